@@ -24,6 +24,8 @@ import (
 const (
 	// trialTime is how long a new agent has to stay healthy.
 	trialTime = 2 * time.Second
+	// settleTime limits the wait for the health of an agent that has come back after a failed upgrade.
+	settleTime = 15 * time.Second
 	// attachTime is how long a task's sandbox may take to answer. The worker attaches the task later if it does not.
 	attachTime    = 2 * time.Second
 	attachWorkers = 16
@@ -217,6 +219,18 @@ func (d *daemon) standTrial(ctx context.Context) {
 			d.cfg.Parent.TookOver(fmt.Sprintf("it has been so for less than %s", trialTime))
 		default:
 			d.cfg.Parent.Healthy()
+		}
+	}
+}
+
+// awaitHealth returns when all has worked for trialTime that did before, or after settleTime. An agent that comes back
+// has no trial, and hears the outcome before it has opened its ports: the inherited sockets must stay until then.
+func awaitHealth(ctx context.Context, before health, now func() health) {
+	ctx, cancel := context.WithTimeout(ctx, settleTime)
+	defer cancel()
+	for since := time.Now(); time.Since(since) < trialTime && ctxtime.Sleep(ctx, parent.Heartbeat) == nil; {
+		if now().lacks(before) != "" {
+			since = time.Now()
 		}
 	}
 }

@@ -1,9 +1,15 @@
 package agent
 
 import (
+	"context"
+	"log/slog"
+	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/parent"
 	"github.com/meshswarm/meshswarm/agent/program"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -40,6 +46,54 @@ func TestLevelOnTrial(t *testing.T) {
 	close(trial.judged)
 	if got := u.level(); got != state.Level {
 		t.Errorf("after it: %d", got)
+	}
+}
+
+// An agent that comes back hears of the failure before it has opened its ports. If it released the inherited sockets
+// then, their clients would be refused.
+func TestSocketsStayOnTheWayBack(t *testing.T) {
+	for name, c := range map[string]struct {
+		failure string
+		before  health
+		want    time.Duration
+	}{
+		"after its trial":     {"", health{Member: true}, 0},
+		"back, healthy":       {"killed", health{}, trialTime},
+		"back, never healthy": {"killed", health{Member: true}, settleTime},
+	} {
+		t.Run(name, func(t *testing.T) {
+			file, err := os.Open(os.DevNull)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer file.Close()
+			fd, err := handover.Dup(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			synctest.Test(t, func(t *testing.T) {
+				events := make(chan parent.Event)
+				d := &daemon{sockets: new(handover.Sockets)}
+				d.cfg.Logger, d.cfg.Parent = slog.New(slog.DiscardHandler), &parent.Client{Next: true, Events: events}
+				d.upgrader = newUpgrader(d)
+				over := &takeover{listeners: []int{fd}, judged: make(chan struct{})}
+				over.Health, over.Sockets = c.before, []string{"udp :53"}
+				if err := d.inherit(over); err != nil {
+					t.Fatal(err)
+				}
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				go d.upgrader.run(ctx)
+				began := time.Now()
+				events <- parent.Event{Failure: c.failure}
+				for synctest.Wait(); d.sockets.Shared("udp", ":53") && time.Since(began) < time.Hour; synctest.Wait() {
+					<-time.After(parent.Heartbeat)
+				}
+				if got := time.Since(began); got != c.want || d.upgrader.isBusy() {
+					t.Errorf("released after %v, want %v; busy: %v", got, c.want, d.upgrader.isBusy())
+				}
+			})
+		})
 	}
 }
 

@@ -215,6 +215,9 @@ func (u *upgrader) run(ctx context.Context) *handover.Conn {
 			default:
 				if t := u.d.takeover; t != nil && u.onTrial() {
 					close(t.judged)
+					if e.Failure != "" {
+						awaitHealth(ctx, t.Health, u.d.health)
+					}
 				}
 				u.end(e.Failure)
 			}
