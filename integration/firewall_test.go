@@ -52,26 +52,20 @@ func TestFirewalls(t *testing.T) {
 	}
 	importImage(t, s.nodes[0].host, imageProbe) // the others copy it
 	s.on(1, "deploy", "--wait", "--compose-file", file, "any")
-	var talkers []talker
-	for i := 1; i <= coneB; i++ {
+	talkers := map[int][]talker{}
+	talkFrom := func(i int) {
 		s.awaitTasks(i, tasks)
 		if i != openFollower {
 			task := s.taskOn(i, "any_probe")
-			talkers = append(talkers, s.talk(task, "tasks.probe", tasks, "100ms"), s.talk(task, "probe", 1, "100ms"))
+			talkers[i] = []talker{s.talk(task, "tasks.probe", tasks, "100ms"), s.talk(task, "probe", 1, "100ms")}
 		}
+	}
+	for i := 1; i <= coneB; i++ {
+		talkFrom(i)
 	}
 	allAnswer := func(after string) {
 		t.Helper()
-		trips := make([]func() (_, _ time.Duration), len(talkers))
-		for i, ask := range talkers {
-			trips[i] = ask()
-		}
-		var worst time.Duration
-		for _, wait := range trips {
-			_, longest := wait()
-			worst = max(worst, longest)
-		}
-		t.Logf("%s: the longest round trip took %v", after, worst)
+		t.Logf("%s: the longest round trip took %v", after, longestTrip(talkers))
 	}
 	if out := s.on(1, "service", "logs", "any_probe"); strings.Count(out, "@node") < tasks {
 		t.Errorf("not all tasks have output: %s", out)
@@ -108,6 +102,7 @@ func TestFirewalls(t *testing.T) {
 		for _, i := range []int{behindProxy, symmetricA, coneA, openFollower} {
 			t.Log(s.on(1, "upgrade", "--timeout", "2m", "--to", next, fmt.Sprint("node", i)))
 			s.awaitOutput(i, "upgrade is complete", "node", "logs", "self")
+			talkFrom(i) // its execs have ended, but not the connections from the other nodes
 			allAnswer(fmt.Sprintf("node%d is upgraded", i))
 		}
 		s.awaitWay(coneA, coneB, "direct")
@@ -262,6 +257,21 @@ func (s *machines) taskOn(i int, service string) string {
 // A talker asks for another answer on all its connections. The result waits for that, and returns the round trips since
 // the last time.
 type talker func() (wait func() (median, longest time.Duration))
+
+// longestTrip asks the talkers of all nodes at once.
+func longestTrip(nodes map[int][]talker) (worst time.Duration) {
+	var trips []func() (_, _ time.Duration)
+	for _, talkers := range nodes {
+		for _, ask := range talkers {
+			trips = append(trips, ask())
+		}
+	}
+	for _, wait := range trips {
+		_, longest := wait()
+		worst = max(worst, longest)
+	}
+	return worst
+}
 
 // talk has a task keep connections to a number of addresses that a name has, until the test ends (probe talk).
 func (s *machines) talk(task, name string, addresses int, pause string) talker {
