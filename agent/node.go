@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/handover"
+	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -178,6 +179,7 @@ func (d *daemon) serve(ctx context.Context) (err error) {
 	g.Go(func() error { return d.api.Run(ctx) })
 	g.Go(func() error { return serveMetrics(ctx, d.cfg, d.sockets, d.wasMember) })
 	g.Go(func() error { return d.runMemberships(ctx) })
+	g.Go(func() error { return trimWhileIdle(ctx, processorTime, sandbox.TrimMemory) })
 	err = g.Wait()
 	if errors.Is(err, errDown) {
 		d.cfg.Logger.Info("node is down", "err", err)
@@ -323,7 +325,6 @@ func (d *daemon) runMembership(ctx context.Context, o *order, ready func(Info)) 
 	metrics := newMetricsScope(s.Registry)
 	defer metrics.end()
 	s.Registry = metrics.registerer()
-	s.Logger = s.Logger.With("node", m.identity.NodeID())
 	began := false
 	s.Ready = func(i Info) {
 		began = true

@@ -85,7 +85,6 @@ func (c *Collector) Run(ctx context.Context) {
 func (c *Collector) round(ctx context.Context, now time.Time) *snapshot {
 	last, v := c.now.Load(), c.cfg.Store.View()
 	nodes, watched := v.Nodes(), now.Sub(time.Unix(c.read.Load(), 0)) < idleInterval
-	unused := c.read.Load() == 0 && len(v.Services()) == 0 // then the nodes stay as small as they start
 	interval := minInterval * time.Duration(1+(max(len(nodes), 1)-1)/nodesPerInterval)
 	ctx, cancel := context.WithTimeout(ctx, interval)
 	defer cancel()
@@ -96,7 +95,7 @@ func (c *Collector) round(ctx context.Context, now time.Time) *snapshot {
 	g.SetLimit(maxFetches)
 	for i, n := range nodes {
 		switch before := last.reports[n.ID]; {
-		case unused || !n.Answers():
+		case !n.Answers():
 		case !watched && before.mayRest(now) && !slices.ContainsFunc(v.TasksByNode(n.ID), mayRun):
 			results[i] = before
 		default:

@@ -244,15 +244,14 @@ func TestIdleNodeRests(t *testing.T) {
 	equal(t, "with a task", asked(3), 3)
 }
 
-func TestEmptySwarmRests(t *testing.T) {
+// The first `meshswarm status` of a new swarm has figures.
+func TestEmptySwarmIsMeasured(t *testing.T) {
 	s := newTestSwarm(t)
 	v := s.store.View()
 	s.apply(state.Delete, v.Task("web1"), v.Task("db1"), v.Service("web"), v.Service("db"))
 	s.work(1)
-	for _, want := range []bool{false, true} {
-		s.step()
-		equal(t, "a node reports", s.Stats().Nodes[0].Reporting, want)
-	}
+	s.step()
+	equal(t, "a node reports", s.Stats().Nodes[0].Reporting, true)
 }
 
 // A node's report counts only for its own tasks and their services, and no figure in it breaks a response.
