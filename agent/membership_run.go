@@ -156,7 +156,8 @@ func (m *membership) awaitReady(ctx context.Context) error {
 			m.settings.Logger.Warn("keep the flags for the next start", "err", err)
 		}
 	}
-	m.settings.Logger.Info("node is ready", "addr", m.settings.advertised().String())
+	m.settings.Logger.Info("node is ready", "node", m.member.identity.NodeID(),
+		"addr", m.settings.advertised().String())
 	m.reportReady(problem, alone)
 	sandbox.TrimMemory()
 	return nil

@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/sirupsen/logrus"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
@@ -68,6 +69,8 @@ func runNode(ctx context.Context, o *upOptions, log *slog.Logger, ready func(nod
 	if err := noCore(); err != nil {
 		log.Warn("a crash may write a core dump, which contains keys", "err", err)
 	}
+	// Docker's routers have a log of their own, which calls it an error when a name server does not answer a pull.
+	logrus.SetOutput(slog.NewLogLogger(log.Handler(), slog.LevelDebug).Writer())
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
