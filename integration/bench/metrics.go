@@ -21,7 +21,7 @@ func added(against string, must, aim float64) report.Claim {
 func (b *built) onNode() []harness.Trial {
 	near := ours(b.client.Space, b.near.VIP, loads.Port)
 	dns := ours(b.client.Space, "127.0.0.11", 53)
-	dns.Server = b.swarm.Agents[0].Pid
+	dns.Server = b.swarm.Agents[0]
 	return []harness.Trial{
 		{
 			Load: loads.Spec{Kind: loads.Upload},

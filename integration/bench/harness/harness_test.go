@@ -3,6 +3,7 @@ package harness
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -73,6 +74,14 @@ func TestBedClose(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := p.Await(t.Context(), time.Minute, func() error { _, err := Resident(p.Pid); return err }); err != nil {
+		t.Error(err)
+	}
+	if err := p.Await(t.Context(), time.Minute, func() error {
+		if children, err := Children(p.Pid); len(children) != 1 {
+			return fmt.Errorf("the children are %v: %v", children, err)
+		}
+		return nil
+	}); err != nil {
 		t.Error(err)
 	}
 	if _, err := CPU(p.Pid); err != nil {

@@ -27,7 +27,7 @@ type MemoryWays struct{ VIP, Published harness.Way }
 // Memory measures node two, a worker: its memory when it is idle, and how much more it needs per object of each kind.
 // The node must not have worked yet, because it would use the memory from that again.
 func (s *Swarm) Memory(ctx context.Context, ways MemoryWays, n Scale) ([]report.Row, error) {
-	pid := s.Agents[1].Pid
+	pid := s.Agents[1]
 	idle, err := settled(ctx, pid)
 	if err != nil {
 		return nil, err
@@ -140,7 +140,7 @@ func (s *Swarm) publishing(ctx context.Context, pid, n int) (float64, error) {
 		return 0, err
 	}
 	last := fmt.Sprintf("test $(ss -Hltn 'sport >= %d and sport < %d' | wc -l) = %d", first, first+n, n)
-	if err := s.Agents[1].Await(ctx, startLimit, func() error { return s.bed.Sh(ctx, s.two, last) }); err != nil {
+	if err := s.nodes[1].Await(ctx, startLimit, func() error { return s.bed.Sh(ctx, s.two, last) }); err != nil {
 		return 0, err
 	}
 	after, err := settled(ctx, pid)

@@ -18,9 +18,10 @@ import (
 
 // Swarm has two nodes, one on each host: "one", a manager, and "two", a worker.
 type Swarm struct {
-	bed *harness.Bed
-	// Agents are the IDs of the nodes' processes.
-	Agents [2]*harness.Process
+	bed   *harness.Bed
+	nodes [2]*harness.Process
+	// Agents are the IDs of the processes that do the nodes' work.
+	Agents [2]int
 	api    *client.Client
 	image  string
 	two    harness.Space
@@ -101,7 +102,7 @@ func (s *Swarm) up(ctx context.Context, i int, in harness.Space, program, name, 
 	if err != nil {
 		return err
 	}
-	s.Agents[i] = p
+	s.nodes[i] = p
 	s.bed.Defer(func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), startLimit)
 		defer cancel()
@@ -119,7 +120,9 @@ func (s *Swarm) up(ctx context.Context, i int, in harness.Space, program, name, 
 	if err != nil {
 		return fmt.Errorf("node %s: %w", name, err)
 	}
-	return nil
+	children, err := harness.Children(p.Pid)
+	s.Agents[i] = append(children, p.Pid)[0] // the first release has no parent process
+	return err
 }
 
 // Task is the only task of a service.
