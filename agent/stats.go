@@ -119,6 +119,7 @@ func (m *membership) collectFor(ctx context.Context, cluster api.Cluster) {
 		},
 		Report:     m.fetchReport,
 		ListenAddr: cmp.Or(m.settings.listen.Addr(), netip.IPv4Unspecified()),
+		Sockets:    m.daemon.sockets,
 		Logger:     m.settings.Logger.With("component", "stats"),
 	})
 	m.collector.Store(c)

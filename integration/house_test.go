@@ -136,8 +136,8 @@ var rooms = parseRooms(`
 cmd:             cmd/compose agent agent/api agent/engine agent/parent agent/program agent/sandbox agent/userns
                  cmd/dashboard raft/state sched cmd/health agent/access
 cmd/compose:
-cmd/dashboard:   cmd/health
-cmd/health:
+cmd/dashboard:   agent/api cmd/health
+cmd/health:      agent/api
 agent:           agent/api agent/cfssl agent/csi agent/discovery agent/dispatch agent/docker agent/engine
                  agent/handover agent/image agent/manager agent/parent agent/program agent/rpc agent/sandbox
                  agent/secretdriver agent/stats agent/task mesh mesh/relay netstack raft raft/state sched secrets
@@ -160,7 +160,7 @@ agent/manager:   agent/api agent/discovery agent/dispatch agent/rpc mesh/relay r
 agent/rpc:       mesh/relay raft/state secrets
 agent/sandbox:
 agent/secretdriver: raft/state
-agent/stats:     agent/api raft/state
+agent/stats:     agent/api agent/handover raft/state
 agent/task:      raft/state
 sched:           raft/state
 sched/assign:    raft/state

@@ -14,8 +14,8 @@ type Stats struct {
 	Services []ServiceStats `json:"Services"`
 	// Traffic has the pairs that have talked within the last minutes, so its rates may be 0.
 	Traffic []Traffic `json:"Traffic"`
-	// MetricsAddr is where this manager serves the swarm's metrics, and MetricsError why it cannot. Both are empty if
-	// it was not asked to.
+	// MetricsAddr is where this manager should serve the swarm's metrics, and MetricsError why it cannot. Both are
+	// empty if it was not asked to.
 	MetricsAddr  string `json:"MetricsAddr,omitempty"`
 	MetricsError string `json:"MetricsError,omitempty"`
 }
@@ -57,8 +57,7 @@ const (
 // NodeStats describes a node.
 type NodeStats struct {
 	ID string `json:"ID"`
-	// Reporting is false for a node that is down, does not answer, or has an older program, and in the first response
-	// of a swarm without services. The rest is zero then.
+	// Reporting is false for a node that is down, does not answer, or has an older program. The rest is zero then.
 	Reporting bool `json:"Reporting"`
 	// CPU is the number of cores in use on the whole machine, of Cores.
 	CPU   float64 `json:"CPU"`

@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -31,7 +32,7 @@ const (
 	idleInterval = time.Minute
 )
 
-// CollectorConfig is what a Collector needs. All fields must be set.
+// CollectorConfig is what a Collector needs. All fields but Sockets must be set.
 type CollectorConfig struct {
 	// Store is the manager's replica.
 	Store *state.Store
@@ -41,7 +42,9 @@ type CollectorConfig struct {
 	Report func(ctx context.Context, nodeID string) (*Report, error)
 	// ListenAddr is where the metrics are served if state.LabelMetrics names only a port.
 	ListenAddr netip.Addr
-	Logger     *slog.Logger
+	// Sockets keeps the metrics address open in an upgrade. It may be nil.
+	Sockets *handover.Sockets
+	Logger  *slog.Logger
 }
 
 // A Collector keeps the figures of the whole swarm on one manager. It implements api.StatsSource, and is safe for
@@ -51,7 +54,8 @@ type Collector struct {
 	now      atomic.Pointer[snapshot]
 	restarts restarts
 	listener atomic.Pointer[listenerStatus]
-	read     atomic.Int64 // when a client has last read the figures, in seconds since 1970
+	read     atomic.Int64  // when a client has last read the figures, in seconds since 1970
+	measured chan struct{} // closed after the first round
 
 	mu        sync.Mutex
 	histories map[string]history // by the IDs of services and of nodes
@@ -59,7 +63,7 @@ type Collector struct {
 
 // NewCollector asks no node yet.
 func NewCollector(cfg CollectorConfig) *Collector {
-	c := &Collector{cfg: cfg, histories: map[string]history{}}
+	c := &Collector{cfg: cfg, measured: make(chan struct{}), histories: map[string]history{}}
 	c.now.Store(&snapshot{interval: minInterval})
 	c.listener.Store(&listenerStatus{})
 	return c
@@ -119,6 +123,9 @@ func (c *Collector) round(ctx context.Context, now time.Time) *snapshot {
 	next.interval, next.leader = interval, c.cfg.HasLeader()
 	c.record(last, next)
 	c.now.Store(next)
+	if last.time.IsZero() {
+		close(c.measured)
+	}
 	return next
 }
 

@@ -22,6 +22,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -366,7 +367,7 @@ func TestMetricsAddress(t *testing.T) {
 	defer func() { stop(); <-done }()
 	eventually(t, "an error", func() bool { return strings.Contains(s.Stats().MetricsError, addr) })
 	other.Close()
-	eventually(t, "the address", func() bool { return s.Stats().MetricsAddr == addr && !s.Stats().Time.IsZero() })
+	eventually(t, "the address", func() bool { return s.Stats().MetricsAddr == addr && s.Stats().MetricsError == "" })
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	for path, want := range map[string]string{"/metrics": "meshswarm_swarm_has_leader 1", "/_ping": "not found"} {
 		resp, err := client.Get("http://" + addr + path)
@@ -421,4 +422,37 @@ func BenchmarkRound(b *testing.B) {
 			s.now.Load().renderMetrics()
 		}
 	})
+}
+
+// A scrape that comes between two agents of an upgrade is answered by the second, after its first round.
+func TestMetricsOutliveAnUpgrade(t *testing.T) {
+	sockets := new(handover.Sockets)
+	defer sockets.Release()
+	const addr = "127.94.65.2:9465"
+	run := func() (s *testSwarm, end func()) {
+		s = newTestSwarm(t)
+		s.cfg.Sockets = sockets
+		change(s, s.store.View().Cluster(), func(c *state.Cluster) {
+			c.Spec.Labels = map[string]string{state.LabelMetrics: addr}
+		})
+		ctx, stop := context.WithCancel(t.Context())
+		done := make(chan struct{})
+		go func() { defer close(done); s.Run(ctx) }()
+		return s, func() { stop(); <-done }
+	}
+	old, end := run()
+	eventually(t, "the address", func() bool { return old.Stats().MetricsAddr == addr })
+	equal(t, "keep", sockets.Keep(), nil)
+	end()
+	c, err := net.Dial("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	fmt.Fprint(c, "GET /metrics HTTP/1.0\r\n\r\n")
+	_, end = run()
+	defer end()
+	if text, err := io.ReadAll(c); !strings.Contains(string(text), "meshswarm_swarm_has_leader 1") {
+		t.Errorf("%v: %s", err, text)
+	}
 }

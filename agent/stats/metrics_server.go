@@ -20,16 +20,18 @@ import (
 // listenerLook is how often a manager looks where it should serve the metrics.
 const listenerLook = time.Second
 
-// listenerStatus is where the metrics are served, or why they are not.
+// listenerStatus is where the metrics should be served, and why they are not.
 type listenerStatus struct{ addr, problem string }
 
 // ServeMetrics implements api.StatsSource. The text is rendered once in a round, however many clients ask.
+// They wait for the first round.
 func (c *Collector) ServeMetrics(w http.ResponseWriter, r *http.Request) {
-	s := c.snapshot()
-	if s.metrics == nil {
-		http.Error(w, "this manager has not measured yet: try again in a few seconds", http.StatusServiceUnavailable)
+	select {
+	case <-c.measured:
+	case <-r.Context().Done():
 		return
 	}
+	s := c.snapshot()
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
 	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
 		w.Header().Set("Content-Encoding", "gzip")
@@ -46,7 +48,7 @@ func (c *Collector) serveMetrics(ctx context.Context) {
 		status := listenerStatus{}
 		if addr := c.metricsAddr(); addr.IsValid() {
 			if err := c.serveAt(ctx, addr); err != nil {
-				status.problem = err.Error()
+				status = listenerStatus{addr.String(), err.Error()}
 			} else {
 				continue
 			}
@@ -70,7 +72,9 @@ func (c *Collector) metricsAddr() netip.AddrPort {
 
 // serveAt serves until ctx ends, or the spec has another address.
 func (c *Collector) serveAt(ctx context.Context, addr netip.AddrPort) error {
-	ln, err := net.Listen("tcp", addr.String())
+	ln, err := c.cfg.Sockets.Listen("tcp", addr.String(), func() (net.Listener, error) {
+		return net.Listen("tcp", addr.String())
+	})
 	if err != nil {
 		return fmt.Errorf("%w: choose another address with `meshswarm swarm update --metrics`", err)
 	}

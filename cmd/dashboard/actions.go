@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 )
@@ -114,6 +115,10 @@ func (s *Server) act(ctx context.Context, w http.ResponseWriter, r *http.Request
 	manager := s.watcher.manager()
 	if a.Do == "stack.plan" || a.Do == "stack.deploy" {
 		d := Deployment{Stack: a.Target, Variables: a.Variables, Prune: a.Prune, DryRun: a.Do == "stack.plan"}
+		if i := slices.IndexFunc(d.Variables, func(v string) bool { return strings.Index(v, "=") < 1 }); i >= 0 {
+			http.Error(w, fmt.Sprintf("variable %d is not NAME=VALUE", i+1), http.StatusBadRequest)
+			return
+		}
 		respond(w, a.Content, func(streams Streams) error { return s.cfg.Commands.Deploy(ctx, manager, d, streams) })
 		return
 	}

@@ -20,6 +20,7 @@ func TestActions(t *testing.T) {
 			`"--detach" "--" "a" "-"] new.`,
 		`{"Do":"node.remove","Target":"fail"}`:                                  `["node" "rm" "--" "fail"] it failed.`,
 		`{"Do":"stack.plan","Target":"a","Variables":["B=c"],"Content":"bmV3"}`: `{a [B=c] false true} new.`,
+		`{"Do":"stack.plan","Variables":["B=","C"]}`:                            `variable 2 is not NAME=VALUE`,
 		`{"Do":"stack.deploy","Prune":true}`:                                    `{ [] true false} .`,
 		`{"Do":"swarm.leave","Target":"a"}`:                                     `there is no action "swarm.leave"`,
 		`{"Do":"service.remove"}`:                                               `the action has no target`,

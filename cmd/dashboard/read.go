@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,12 +9,14 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/health"
 )
 
@@ -43,9 +46,11 @@ type reader struct {
 	manager  *client.Client
 	name     string // the manager's
 	rights   rights
+	wasLive  bool
 
 	index           string // of the store at the last reading
 	listed, counted time.Time
+	stats           api.Stats
 }
 
 // greet finds out who the manager is, and who the person is there.
@@ -57,6 +62,10 @@ func (r *reader) greet(ctx context.Context) error {
 		return err
 	}
 	if !info.Swarm.ControlAvailable {
+		// A manager that has started without a majority has no store to answer from.
+		if ping, _ := r.manager.Ping(ctx); ping.SwarmStatus != nil && ping.SwarmStatus.ControlAvailable {
+			return errdefs.ErrUnavailable.WithMessage("this manager has no majority of the managers")
+		}
 		return errors.New("this node is not a swarm manager: name one with --host")
 	}
 	switch self := ask(ctx, r.commands, r.manager, "/meshswarm/access/self"); {
@@ -69,10 +78,9 @@ func (r *reader) greet(ctx context.Context) error {
 			return fmt.Errorf("read what you may do: %w", err)
 		}
 	}
-	r.name = info.Name
-	if node, _, err := r.manager.NodeInspectWithRaw(ctx, info.Swarm.NodeID); err == nil {
-		r.name = nodeName(&node)
-	}
+	var machine api.Machine // it needs no leader; info has the name of the engine's machine
+	_ = json.Unmarshal(ask(ctx, r.commands, r.manager, "/meshswarm/machine").Value, &machine)
+	r.name = cmp.Or(machine.Hostname, info.Name)
 	return nil
 }
 
@@ -82,18 +90,22 @@ func (r *reader) read(ctx context.Context) (tables snapshot, state string, err e
 	if err != nil {
 		return nil, "", err
 	}
-	tables = snapshot{}
-	if index == "" || index != r.index || time.Since(r.listed) > maxAge {
-		if tables, err = r.lists(ctx); err != nil {
+	tables = snapshot{"rights": {"": encode(r.rights)}}
+	if time.Since(r.counted) > statsAge {
+		stats := ask(ctx, r.commands, r.manager, "/meshswarm/stats")
+		tables["stats"], r.stats, r.counted = table{"": encode(stats)}, api.Stats{}, time.Now()
+		_ = json.Unmarshal(stats.Value, &r.stats) // without them, the problems are those of the lists
+	}
+	switch {
+	case state != live: // only a leader lists anything
+		r.index = ""
+	case index == "" || index != r.index || time.Since(r.listed) > maxAge:
+		lists, err := r.lists(ctx)
+		if err != nil {
 			return nil, "", err
 		}
-		r.index, r.listed = index, time.Now()
+		tables, r.index, r.listed = tables.with(lists), index, time.Now()
 	}
-	if time.Since(r.counted) > statsAge {
-		tables["stats"] = table{"": encode(ask(ctx, r.commands, r.manager, "/meshswarm/stats"))}
-		r.counted = time.Now()
-	}
-	tables["rights"] = table{"": encode(r.rights)}
 	return tables, state, nil
 }
 
@@ -107,9 +119,9 @@ func (r *reader) storeIndex(ctx context.Context) (index, state string, err error
 	}
 	defer response.Body.Close()
 	if response.StatusCode == http.StatusServiceUnavailable {
-		return "", "leaderless", nil
+		return "", leaderless, nil
 	}
-	return response.Header.Get("X-Meshswarm-Index"), "live", nil
+	return response.Header.Get("X-Meshswarm-Index"), live, nil
 }
 
 // objects are the lists of one reading.
@@ -154,7 +166,7 @@ func (r *reader) lists(ctx context.Context) (snapshot, error) {
 			tables["unread"][name] = encode(err.Error())
 		}
 	}
-	tables["problems"] = table{"": encode(health.Problems(o.nodes, o.services, o.tasks, time.Now()))}
+	tables["problems"] = table{"": encode(health.Problems(o.nodes, o.services, o.tasks, r.stats, time.Now()))}
 	return tables, nil
 }
 

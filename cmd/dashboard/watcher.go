@@ -1,16 +1,27 @@
 package dashboard
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/docker/docker/client"
+)
+
+// The states of a link.
+const (
+	connecting = "connecting"
+	live       = "live"
+	leaderless = "leaderless"
+	refused    = "refused" // the person's access has ended
+	lost       = "lost"
 )
 
 // link is the row that says how the connection to the swarm is.
 type link struct {
-	// State is "connecting", "live", "leaderless" (the manager answers with what it last knew) or "lost".
 	State string
 	// Manager is the host name of the manager that answers, or that answered last.
 	Manager string
@@ -32,7 +43,7 @@ type watcher struct {
 
 func newWatcher(cfg Config) *watcher {
 	w := &watcher{cfg: cfg, wake: make(chan struct{}, 1), changed: make(chan struct{})}
-	w.publish(linkTable(link{State: "connecting"}))
+	w.publish(linkTable(link{State: connecting}))
 	return w
 }
 
@@ -88,9 +99,11 @@ func (w *watcher) watched() bool {
 // run follows one manager after another, until ctx ends.
 func (w *watcher) run(ctx context.Context) {
 	past, name := &timeline{}, ""
+	var failures []link // of the last try at each manager, since one was live
 	for ctx.Err() == nil {
 		if !w.watched() {
-			w.publish(linkTable(link{State: "connecting", Manager: name}))
+			failures = nil
+			w.publish(linkTable(link{State: connecting, Manager: name}))
 			w.pause(ctx, 0, time.Hour)
 			continue
 		}
@@ -99,14 +112,36 @@ func (w *watcher) run(ctx context.Context) {
 		if name = r.name; !w.watched() {
 			continue
 		}
-		if err != nil {
-			w.publish(linkTable(link{State: "lost", Manager: name, Error: err.Error()}))
+		if r.wasLive {
+			failures = nil
 		}
+		failures = append(failures[max(len(failures)+1-len(w.cfg.Managers), 0):], failure(name, err))
+		w.publish(linkTable(telling(failures)))
 		w.mu.Lock()
 		w.at = (w.at + 1) % len(w.cfg.Managers)
 		w.mu.Unlock()
 		w.pause(ctx, w.cfg.Interval, 0)
 	}
+}
+
+// failure describes why a manager was left. err is nil for one without a leader.
+func failure(manager string, err error) link {
+	switch {
+	case err == nil || errdefs.IsUnavailable(err):
+		return link{State: leaderless, Manager: manager}
+	case errdefs.IsPermissionDenied(err):
+		return link{State: refused, Manager: manager, Error: err.Error()}
+	}
+	return link{State: lost, Manager: manager, Error: err.Error()}
+}
+
+// telling chooses the failure that says most: a manager that answers knows more than one that is gone. The choice does
+// not depend on the order, so the page keeps still while the managers are tried in turn.
+func telling(failures []link) link {
+	states := []string{refused, leaderless, lost}
+	return slices.MinFunc(failures, func(a, b link) int {
+		return cmp.Or(slices.Index(states, a.State)-slices.Index(states, b.State), cmp.Compare(a.Error, b.Error))
+	})
 }
 
 // follow reads from one manager until it fails, or no page is open. It also leaves a manager without a leader if there
@@ -133,7 +168,7 @@ func (w *watcher) follow(ctx context.Context, r *reader, past *timeline) error {
 		}
 		tables["events"] = past.table()
 		w.publish(tables.with(linkTable(link{State: state, Manager: r.name})))
-		if state != "live" && len(w.cfg.Managers) > 1 {
+		if r.wasLive = r.wasLive || state == live; state != live && len(w.cfg.Managers) > 1 {
 			return nil
 		}
 		// A large swarm is read less often, so that a page takes at most a third of a manager's processor.

@@ -3,7 +3,9 @@ package dashboard
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -96,10 +98,44 @@ func TestAnotherManager(t *testing.T) {
 	until(t, stream, `"viewer"`)
 	until(t, v.stream(), `"live"`, `"two"`)
 
-	two.set("/meshswarm/index", http.StatusServiceUnavailable)
-	until(t, stream, `"leaderless"`)
-	two.set("/meshswarm/index", http.StatusNoContent)
-	until(t, stream, `"live"`)
+	two.set("/info", http.StatusForbidden)
+	two.set("/tasks", http.StatusForbidden)
+	until(t, stream, `"refused"`)
+}
+
+// A manager without a leader lists nothing. That is no lost connection, also while the others are tried in vain.
+func TestNoLeader(t *testing.T) {
+	for name, unavailable := range map[string][]string{
+		"at its socket": {"/meshswarm/index", "/tasks"},
+		"for people":    {"/meshswarm/index", "/tasks", "/info"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m, broken := newManager(t, "machine"), newManager(t, "broken")
+			m.set("/meshswarm/machine", map[string]string{"Hostname": "node1"})
+			broken.set("/info", http.StatusInternalServerError)
+			before := maps.Clone(m.answers)
+			for _, path := range unavailable {
+				m.set(path, http.StatusServiceUnavailable)
+			}
+			stream := start(t, m, broken).stream()
+			until(t, stream, `"leaderless"`)
+			for deadline := time.Now().Add(time.Minute); broken.times("/info") < 2 && time.Now().Before(deadline); {
+				time.Sleep(time.Millisecond)
+			}
+			for _, path := range slices.Backward(unavailable[1:]) {
+				m.set(path, before[path])
+			}
+			m.set(unavailable[0], before[unavailable[0]])
+			for {
+				l := string(until(t, stream, `"link"`)["link"][""])
+				if strings.Contains(l, `"live","Manager":"node1"`) {
+					break
+				} else if !strings.Contains(l, leaderless) {
+					t.Fatal(l)
+				}
+			}
+		})
+	}
 }
 
 // TestRowsHaveNoValues: what users keep in variables, arguments and configs does not reach the browser. Objects without

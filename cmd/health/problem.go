@@ -9,6 +9,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/fvbommel/sortorder"
+
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 // The severities of problems, the worst first.
@@ -39,10 +41,21 @@ type Problem struct {
 	Command string
 }
 
+// NoLeader is the problem of a swarm whose managers cannot list anything.
+func NoLeader() Problem {
+	return Problem{
+		Severity: Error, Kind: KindSwarm, Command: "meshswarm doctor",
+		Text: "has no leader that this manager reaches: tasks keep running, but nothing is changed or replaced " +
+			"until more than half of the managers are back",
+	}
+}
+
 // Problems returns what is not as it should be, the worst first. The services must have been listed with their status,
-// and tasks must include those that have ended.
-func Problems(nodes []swarm.Node, services []swarm.Service, tasks []swarm.Task, now time.Time) []Problem {
-	found := managerProblems(nodes)
+// and tasks must include those that have ended. stats may be empty.
+func Problems(
+	nodes []swarm.Node, services []swarm.Service, tasks []swarm.Task, stats api.Stats, now time.Time,
+) []Problem {
+	found := slices.Concat(managerProblems(nodes), metricsProblems(stats))
 	for _, n := range nodes {
 		found = append(found, nodeProblems(n)...)
 	}
@@ -53,6 +66,7 @@ func Problems(nodes []swarm.Node, services []swarm.Service, tasks []swarm.Task, 
 	for i := range services {
 		found = append(found, serviceProblems(&services[i], byService[services[i].ID], now)...)
 	}
+	found = append(found, refusalProblems(services, stats.Traffic)...)
 	for i := range found {
 		p := &found[i]
 		p.Name, p.Text, p.Command = OneLine(p.Name), OneLine(p.Text), OneLine(p.Command)

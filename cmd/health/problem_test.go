@@ -7,6 +7,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/meshswarm/meshswarm/agent/api"
 )
 
 var now = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
@@ -63,7 +65,7 @@ func TestNodes(t *testing.T) {
 			[]swarm.Node{node("x; reboot", swarm.NodeStateDown, "a\x1b[2J\nb\u202e")},
 			[]string{"error node x; reboot is down: a [2J b | meshswarm node inspect --pretty id1"}},
 	} {
-		if diff := cmp.Diff(tc.want, lines(Problems(tc.nodes, nil, nil, now))); diff != "" {
+		if diff := cmp.Diff(tc.want, lines(Problems(tc.nodes, nil, nil, api.Stats{}, now))); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
 	}
@@ -132,8 +134,40 @@ func TestServices(t *testing.T) {
 		if tc.want != "" {
 			want = []string{tc.want}
 		}
-		if diff := cmp.Diff(want, lines(Problems(nil, []swarm.Service{s}, tc.tasks, now))); diff != "" {
+		found := Problems(nil, []swarm.Service{s}, tc.tasks, api.Stats{}, now)
+		if diff := cmp.Diff(want, lines(found)); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
+		}
+	}
+}
+
+func TestFigures(t *testing.T) {
+	var services []swarm.Service
+	for _, name := range []string{"a", "b", "c", "db", "off"} {
+		s := swarm.Service{ID: name + "-id", ServiceStatus: &swarm.ServiceStatus{RunningTasks: 1, DesiredTasks: 1}}
+		if s.Spec.Name = name; name == "off" {
+			s.ServiceStatus = &swarm.ServiceStatus{}
+		}
+		services = append(services, s)
+	}
+	pair := func(from, to string, refusals float64) api.Traffic {
+		return api.Traffic{From: from, To: to, TCPStats: api.TCPStats{Connections: 100, Refusals: refusals}}
+	}
+	const advice = ": does it listen at the port that they use? | meshswarm service logs --tail 50 db"
+	for want, stats := range map[string]api.Stats{
+		"[]": {Traffic: []api.Traffic{
+			pair("a-id", "db-id", 5), pair("a-id", "off-id", 100), pair("gone", "db-id", 100), {To: "db-id"},
+		}},
+		"[warning service db refuses connections of a, its published ports" + advice + "]": {
+			Traffic: []api.Traffic{pair("", "db-id", 6), pair("a-id", "db-id", 100), pair("b-id", "db-id", 0)},
+		},
+		"[warning service db refuses connections of a, b, c and others" + advice + "]": {Traffic: []api.Traffic{
+			pair("db-id", "db-id", 9), pair("c-id", "db-id", 9), pair("b-id", "db-id", 9), pair("a-id", "db-id", 9),
+		}},
+		"[warning swarm  has no metrics at this manager: in use | meshswarm node logs self]": {MetricsError: "in use"},
+	} {
+		if got := fmt.Sprint(lines(Problems(nil, services, nil, stats, now))); got != want {
+			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	}
 }

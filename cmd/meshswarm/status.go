@@ -7,9 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
@@ -131,15 +133,41 @@ func (p *program) watchStatus(
 
 // screen draws a text over the one before, as far as it fits.
 func screen(text string, width, height int) string {
-	lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
+	var lines []string
+	width = max(width-1, 2*len(problemIndent))
+	for line := range strings.Lines(text) {
+		if line = strings.TrimRight(line, " \n"); problemLine.MatchString(line) {
+			lines = append(lines, wrap(line, width)...) // its reason is at the end
+		} else {
+			lines = append(lines, line)
+		}
+	}
 	if room := max(height-1, 2); len(lines) > room {
 		lines = append(lines[:room-1], fmt.Sprintf("… and %d more lines", len(lines)-room+1))
 	}
 	out := bytes.NewBufferString("\x1b[H")
 	for _, line := range lines {
-		fmt.Fprintf(out, "%s\x1b[K\n", ellipsis(strings.TrimRight(line, " "), max(width-1, 2)))
+		fmt.Fprintf(out, "%s\x1b[K\n", ellipsis(line, width))
 	}
 	return out.String() + "\x1b[J"
+}
+
+// problemIndent is as wide as the severity before a problem.
+const problemIndent = "         "
+
+var problemLine = regexp.MustCompile(`^(error|warning|info):`)
+
+// wrap breaks a problem at spaces into at most three lines.
+func wrap(line string, width int) (lines []string) {
+	for text := []rune(line); len(text) > width && len(lines) < 2; text = []rune(line) {
+		head := string(text[:width+1])
+		at := strings.LastIndexByte(head, ' ')
+		if at <= len(problemIndent) {
+			break
+		}
+		lines, line = append(lines, line[:at]), problemIndent+line[at+1:]
+	}
+	return append(lines, line)
 }
 
 // readStatus returns nil if the node does not answer.
@@ -162,8 +190,13 @@ func readStatus(ctx context.Context, node *client.Client) (*swarmStatus, error) 
 	s.Node.Hostname, s.Node.Role = cmp.Or(machine.Hostname, info.Name), "manager"
 	switch {
 	case in.ControlAvailable:
-		return s, s.readSwarm(ctx, node)
+		err := s.readSwarm(ctx, node)
+		if errdefs.IsUnavailable(err) {
+			s.Problems = append(s.Problems, health.NoLeader())
+		}
+		return s, err
 	case isManager(ctx, node):
+		s.Problems = append(s.Problems, health.NoLeader())
 		return s, errors.New("this manager has no majority of the managers, and cannot answer for the swarm: " +
 			lostMajority)
 	case machine.NoLeader:
@@ -190,7 +223,7 @@ func (s *swarmStatus) readSwarm(ctx context.Context, node *client.Client) error 
 	}
 	var stats api.Stats
 	_ = callAPI(ctx, node, http.MethodGet, "/meshswarm/stats", &stats) // older managers have none
-	s.Problems = append(s.Problems, health.Problems(nodes, services, tasks, time.Now())...)
+	s.Problems = append(s.Problems, health.Problems(nodes, services, tasks, stats, time.Now())...)
 	s.Nodes, s.Services = statusNodes(nodes, tasks, stats), statusServices(services, stats)
 	return nil
 }

@@ -112,10 +112,12 @@ func printStatus(w io.Writer, s *swarmStatus) error {
 		return nil
 	}
 	fmt.Fprintf(w, "This node is %s, a %s at %s.\n%s", s.Node.Hostname, s.Node.Role, s.Node.Addr, s.note)
+	if len(s.Nodes)+len(s.Problems) > 0 {
+		printProblems(w, s.Problems)
+	}
 	if len(s.Nodes) == 0 {
 		return nil
 	}
-	printProblems(w, s.Problems)
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(table, "\nHOSTNAME\tSTATUS\tAVAILABILITY\tMANAGER STATUS\tTASKS\tCPUS\tMEMORY\tVERSION")
 	for _, n := range s.Nodes {
@@ -154,6 +156,9 @@ func printCells(table io.Writer, cells ...string) {
 }
 
 func shortSize(bytes uint64) string {
+	if bytes < units.MiB {
+		return fmt.Sprintf("%.0fKiB", float64(bytes)/units.KiB)
+	}
 	if bytes < units.GiB {
 		return fmt.Sprintf("%.0fMiB", float64(bytes)/units.MiB)
 	}

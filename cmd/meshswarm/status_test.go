@@ -50,3 +50,11 @@ func TestWatchStatus(t *testing.T) {
 		t.Errorf("got:\n%s\nwant:\n%s", &out, want)
 	}
 }
+
+func TestScreenKeepsTheReason(t *testing.T) {
+	got := screen("error:   service web runs 0 of 1 tasks: größe\n", 31, 9)
+	want := "\x1b[Herror:   service web runs 0 of\x1b[K\n         1 tasks: größe\x1b[K\n\x1b[J"
+	if got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -2,10 +2,13 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"encoding/csv"
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/netip"
 	"strings"
 	"time"
 
@@ -14,6 +17,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -148,6 +152,29 @@ func setMetrics(spec *swarm.Spec, addr string) {
 	spec.Labels[state.LabelMetrics] = addr
 }
 
+// reportMetrics waits a moment for the manager to open the metrics address, and says how that has gone.
+func (p *program) reportMetrics(ctx context.Context, node *client.Client, label string) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	for {
+		var stats api.Stats
+		if callAPI(ctx, node, http.MethodGet, "/meshswarm/stats", &stats) != nil {
+			return // an older manager, or the time is up: `meshswarm status` names a failure, too
+		}
+		at, _ := netip.ParseAddrPort(stats.MetricsAddr)
+		switch want, err := state.MetricsAddr(label, at.Addr()); {
+		case err != nil || want != at:
+			time.Sleep(100 * time.Millisecond)
+		case stats.MetricsError != "":
+			fmt.Fprintf(p.err, "warning: this manager does not serve the metrics: %s\n", stats.MetricsError)
+			return
+		default:
+			fmt.Fprintf(p.err, "This manager serves the metrics at http://%s/metrics\n", at)
+			return
+		}
+	}
+}
+
 func (p *program) swarmUpdate() *cli.Command {
 	var spec swarmSpec
 	var metrics string
@@ -176,6 +203,9 @@ func (p *program) swarmUpdate() *cli.Command {
 				return err
 			}
 			fmt.Fprintln(p.out, "Swarm updated.")
+			if addr := now.Spec.Labels[state.LabelMetrics]; c.IsSet("metrics") && addr != "" {
+				p.reportMetrics(c.Context, node, addr)
+			}
 			if now.Spec.EncryptionConfig.AutoLockManagers && !locked {
 				return p.showUnlockKey(c.Context, node)
 			}

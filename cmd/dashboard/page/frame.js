@@ -54,7 +54,7 @@ export function Frame() {
       <${Banner} />
       ${store.table('nodes').size
         ? html`<${Guarded} key=${`${name}/${id}`} view=${view} id=${id} tab=${tab} />`
-        : html`<${Page} title=${t.link.connecting} />`}
+        : html`<${Page} title=${t.link[linkState() === 'live' ? 'connecting' : linkState()]} />`}
       <${Confirmation} />
     </main>`;
 }
@@ -92,7 +92,7 @@ function Connection() {
   const state = linkState();
   const { Name, Role } = swarm.rights();
   // A change of manager can be over before the person has seen the banner.
-  const manager = state === 'live' && store.one('link').Manager;
+  const manager = state === 'live' && swarm.manager();
   const last = useRef();
   useEffect(() => {
     if (!manager) return;
@@ -111,7 +111,7 @@ function Connection() {
 
 function Banner() {
   const text = t.banner[linkState()];
-  const reason = linkState() === 'lost' && store.one('link').Error;
+  const reason = linkState() !== 'gone' && store.one('link')?.Error;
   return html`
     <div class="banner" role="alert">
       ${text && html`<p>${text} ${reason && html`<small>${reason}</small>`}</p>`}

@@ -63,8 +63,9 @@ export const worst = (list) => tones.find((tone) => list.includes(tone)) ?? 'idl
 export const toneRank = (tone) => tones.indexOf(tone);
 
 export function serviceTone(s) {
-  const own = s.Running < s.Desired ? 'busy' : s.Running || s.Completed ? 'good' : 'idle';
-  return worst([own, ...problemsOf(s.ID).map(problemTone)]);
+  const changes = s.Running < s.Desired || s.Update?.State === 'updating';
+  const own = changes ? 'busy' : s.Running || s.Completed ? 'good' : 'idle';
+  return worst([own, ...problemsOf(s.ID).filter((p) => p.Severity !== 'info').map(problemTone)]);
 }
 
 export function nodeTone(n) {
@@ -96,3 +97,4 @@ export const traffic = derived(['stats', 'services'], () =>
 export const rights = () => store.one('rights') ?? {};
 export const mayChange = () => rights().Role === 'admin';
 export const live = () => store.session === 'open' && store.one('link')?.State === 'live';
+export const manager = () => store.one('link')?.Manager;

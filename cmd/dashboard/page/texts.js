@@ -27,13 +27,15 @@ export const t = {
   link: {
     live: (manager) => `Live from ${manager}`, as: (name, role) => `${name}, ${role}`,
     changed: (now) => `The page continues at ${now}.`, left: (before) => `The connection to ${before} was lost.`,
-    connecting: 'Connecting…', leaderless: 'No leader', lost: 'Connection lost', gone: 'Dashboard ended',
+    connecting: 'Connecting…', leaderless: 'No leader', lost: 'Connection lost', refused: 'Access refused',
+    gone: 'Dashboard ended',
   },
   banner: {
     lost: 'The connection to the manager is lost. This is the last known state; the dashboard keeps ' +
       'trying all managers that it knows.',
-    leaderless: 'The managers have no leader. This is the last state that one of them knows, ' +
-      'and nothing can be changed.',
+    leaderless: 'The managers have no leader. Tasks keep running, but nothing can be changed, and this is the last ' +
+      'known state. meshswarm doctor on a manager says which are missing.',
+    refused: 'The managers refuse this access. This is the last known state.',
     gone: 'meshswarm dashboard no longer answers. This is the last known state. ' +
       'Start the command again for a new link.',
   },
@@ -122,6 +124,7 @@ export const t = {
     show: 'Show the plan', plan: 'Plan', before: 'The plan appears here. Nothing changes before you confirm it.',
     confirm: 'Deploy this plan', busy: 'Working…', output: 'Output of the command',
     done: (stack) => `${stack} is deployed.`,
+    places: (text) => text.replace(/standard input:(\d+)/g, 'line $1'), // the command reads the file from there
   },
   resources: {
     ingress: 'ingress', internal: 'internal', attachable: 'attachable', away: 'node away',
@@ -135,6 +138,7 @@ export const t = {
   },
   confirm: {
     cancel: 'Cancel', busy: 'Working…', done: (what) => `${what}: done.`, dismiss: 'Dismiss',
+    begun: (what) => `${what}: started.`,
     lost: 'The dashboard has ended before the answer. The change may have been made.',
     file: 'Or choose a file', tooLarge: 'The file is too large.',
   },
@@ -195,7 +199,9 @@ export const t = {
     },
     'node.demote': {
       button: 'Demote', title: (node) => `Demote ${node.Name}`,
-      says: (node) => `It becomes a worker, which leaves ${n(node.Managers - 1, 'manager')}. Its tasks keep running.`,
+      says: (node) => `It becomes a worker, and its tasks keep running. ` +
+        `Then changes need ${Math.floor((node.Managers - 1) / 2) + 1} of ${n(node.Managers - 1, 'manager')}.` +
+        (node.Connected ? ' This page is connected to it, and will need another manager.' : ''),
     },
     'node.remove': {
       button: 'Remove', title: (node) => `Remove ${node.Name}`,

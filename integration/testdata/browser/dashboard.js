@@ -112,7 +112,7 @@ const steps = {
     const lines = page.getByRole('group', { name: 'Lines of the log' });
     await see(`hello ${hostile}`, lines);
     await scale(2, '1 more task will start');
-    await see('2/2 healthy');
+    await see(/^2\/2 (healthy|warning)/); // shop_client knocks at a port where it does not listen
     await see('shop_web.2', lines);
     await see('other', lines);
     await page.getByLabel('Search the log').fill('ONERROR=alert(');
@@ -147,6 +147,7 @@ const steps = {
     await inspect(page, 'service, dark');
     await visit('Overview');
     await see('refused', page.getByRole('group', { name: 'Picture of the traffic' }));
+    await see(/shop_web refuses connections of shop_client/);
     await inspect(page, 'overview, dark');
   },
 
@@ -166,6 +167,7 @@ const steps = {
     await press('Pause');
     await confirm('Pause', 'It gets no new ones');
     await main().getByRole('button', { name: 'Activate' }).waitFor();
+    assert.equal(await page.evaluate(() => document.activeElement.tagName), 'H1');
     await inspect(page, 'node, phone');
     await page.setViewportSize(size);
   },
@@ -179,7 +181,7 @@ const steps = {
     await see('Replicas');
     assert.equal(await main().getByText(/^(Scale|Remove|Logs|Terminal)$/).count(), 0);
     await run('access', 'rm', 'vic');
-    await see('connection to the manager is lost', page.getByRole('alert'));
+    await see(/refuse this access.*has been removed/, page.getByRole('alert'));
     assert.deepEqual(page.complaints, []);
     await page.close();
     page = own;

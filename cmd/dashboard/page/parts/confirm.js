@@ -6,6 +6,8 @@ import { live, mayChange } from '../model.js';
 
 const maxFile = 4 << 20;
 const dangerous = (name) => name.endsWith('.remove');
+// These go on after the command has returned.
+const lasting = (name) => /\.(scale|update|rollback|restart|rebalance|rotate|drain)$/.test(name);
 let ask = () => {};
 export let announce = () => {};
 
@@ -59,8 +61,12 @@ function Dialog({ name, of, target, value: first = '', then, close }) {
       const printed = await act({ Do: name, Target: target, ...given }, () => {}, t.confirm.lost);
       // Commands print what they were given. The rest is news: warnings, or which tasks move.
       const news = printed.split('\n').filter((line) => line.includes(' ') && !line.includes(target));
-      announce(t.confirm.done(texts.title(of)), news.slice(0, 8).join('\n'));
-      dialog.current?.close();
+      announce(t.confirm[lasting(name) ? 'begun' : 'done'](texts.title(of)), news.slice(0, 8).join('\n'));
+      if (dialog.current) {
+        dialog.current.close();
+        // The focus returns to the button, which most changes of nodes and lists take away.
+        if (!name.startsWith('service.')) document.querySelector('h1')?.focus({ preventScroll: true });
+      }
       then?.();
     } catch (e) {
       if (dialog.current) setState({ error: e.message });

@@ -2,10 +2,12 @@
 import { html, useState } from '../ui.js';
 import { t } from '../texts.js';
 import { to } from '../route.js';
-import { problemTone } from '../model.js';
+import { mayChange, problemTone, rights } from '../model.js';
 import { Badge, Card } from './basics.js';
 
 const few = 6;
+const mayRun = (command) =>
+  (/^meshswarm node logs /.test(command) ? mayChange() : !/^meshswarm service logs /.test(command) || rights().Logs);
 
 // On an object's own page, its name is no link.
 export function Problems({ problems, linked }) {
@@ -21,7 +23,7 @@ export function Problems({ problems, linked }) {
           <li>
             <${Badge} tone=${problemTone(p)}>${t.problems.severity[p.Severity]}<//>
             <p>${name(p)} ${p.Text}</p>
-            ${p.Command && html`<code>${p.Command}</code>`}
+            ${mayRun(p.Command) && html`<code>${p.Command}</code>`}
           </li>`)}
       </ul>
       ${!all && problems.length > few && html`

@@ -84,9 +84,9 @@ export function Deploy() {
         <//>
         <${Card} title=${t.deploy.plan}>
           <div class="plan" ref=${result} tabindex="-1" role="group" aria-label=${t.deploy.output}>
-            ${(busy || error || ready) && printed?.split('\n').map((line) => html`
+            ${(busy || error || ready) && printed?.split('\n').map(t.deploy.places).map((line) => html`
               <div class=${lineTone(line)}>${line.replace(/(sha256:\w{12})\w{52}/g, '$1…')}</div>`)}
-            ${error && html`<p class="error">${error}</p>`}
+            ${error && html`<p class="error">${t.deploy.places(error)}</p>`}
           </div>
           ${!error && !ready && html`<${Empty}>${busy ? t.deploy.busy : t.deploy.before}<//>`}
           ${ready && html`

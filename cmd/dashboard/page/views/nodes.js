@@ -78,7 +78,10 @@ function Known({ node: n }) {
 }
 
 function Actions({ node: n }) {
-  const of = { ...n, Tasks: taskCount(n), Managers: swarm.nodes().filter((one) => one.Role === 'manager').length };
+  const of = {
+    ...n, Tasks: taskCount(n), Managers: swarm.nodes().filter((one) => one.Role === 'manager').length,
+    Connected: n.Name === swarm.manager(),
+  };
   return Object.entries({
     activate: n.Availability !== 'active',
     pause: n.Availability === 'active',

@@ -43,7 +43,9 @@ function Totals() {
   const loads = nodes.map((n) => swarm.nodeStats(n.ID)).filter(Boolean);
   const load = (key) => swarm.sum(loads, (stats) => stats[key]);
   const tile = (section, label, value, whole) => html`
-    <a class="tile" href=${to(section)}><small>${label}</small><span><b>${value}</b> / ${whole}</span></a>`;
+    <a class="tile" href=${to(section)}>
+      <small>${label}</small><span><b>${value}</b> <span>/ ${whole}</span></span>
+    </a>`;
   const well = services.filter((s) => ['good', 'idle'].includes(swarm.serviceTone(s)));
   return html`
     <div class="tiles">
