@@ -250,7 +250,7 @@ func flagValueHint(c *cli.Command, text string) string {
 		}
 		switch f.(type) {
 		case *cli.DurationFlag:
-			return ": write a time with its unit, such as 90s or 5m"
+			return ": write a time with its unit, such as 90s, 5m or 24h"
 		case *cli.BoolFlag:
 			return ": write true or false"
 		}

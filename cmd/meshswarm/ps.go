@@ -23,6 +23,7 @@ func (p *program) psCommand() *cli.Command {
 			filter := list.filter.Value()
 			if !all && !filter.Contains("desired-state") {
 				filter.Add("desired-state", "running")
+				filter.Add("desired-state", "ready") // those of a service that crashes wait here most of the time
 			}
 			if err := resolveNodeFilter(c.Context, node, filter); err != nil {
 				return err

@@ -110,6 +110,9 @@ func execStatus(ctx context.Context, engine *client.Client, id string) error {
 	for deadline := time.Now().Add(5 * time.Second); ; {
 		state, err := engine.ContainerExecInspect(ctx, id)
 		switch {
+		case err != nil && ctx.Err() == nil:
+			return fmt.Errorf("the connection to the command has ended, as it does when its node restarts or is "+
+				"upgraded, and its exit code is not known: %w", err)
 		case err != nil:
 			return err
 		case state.Running && time.Now().Before(deadline):

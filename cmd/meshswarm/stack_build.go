@@ -39,6 +39,10 @@ func (p *program) buildImages(ctx context.Context, node *client.Client, stack *c
 			named = append(named, s.Key)
 		}
 	}
+	if len(unnamed) > 0 && o.sealed {
+		return fmt.Errorf("%s an image that is not built yet: name one that is there (image: …), or run "+
+			"`meshswarm deploy --build`", servicesHave(unnamed))
+	}
 	if len(unnamed) > 0 {
 		return fmt.Errorf("%s an image that is not built yet: deploy with --build, or name an image that is there "+
 			"(image: …)", servicesHave(unnamed))
