@@ -17,6 +17,7 @@ if [ ! -x "$program" ]; then
   git archive "$commit" | tar -x -C "$source"
   (cd "$source" && make --no-print-directory build VERSION="$commit" >&2)
   mkdir -p "$(dirname "$program")"
-  mv "$source/bin/meshswarm" "$program"
+  mv "$source/bin/meshswarm" "$program.$$" # a copy, if that is another file system: nobody may see half of it
+  mv "$program.$$" "$program"
 fi
 echo "$program"

@@ -33,7 +33,7 @@ CGO_ENABLED=0 go build -trimpath -ldflags '-s -w -X main.version=99.0.0' -o "$ro
 go run ./integration/images/load "${images[@]}"
 docker save --output "$root/srv/images.tar" "${images[@]}"
 mkdir "$root/srv/tests"
-CGO_ENABLED=0 go test -trimpath -c -o "$root/srv/tests/integration.test" ./integration
+CGO_ENABLED=0 go test -vet=off -trimpath -c -o "$root/srv/tests/integration.test" ./integration
 cp "$(command -v docker)" "$root/srv/tests/" # the client, which only the tests have in their PATH
 chmod -R a+rX "$root/srv"
 # Not chroot: the kernel allows no user namespaces there. All processes end with the first one.

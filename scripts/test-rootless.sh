@@ -39,7 +39,7 @@ dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 chmod 755 "$dir"
 install -m 755 "${MESHSWARM_TEST_BINARY:-bin/meshswarm}" "$dir/meshswarm"
-CGO_ENABLED=0 go test -trimpath -c -o "$dir/integration.test" ./integration
+CGO_ENABLED=0 go test -vet=off -trimpath -c -o "$dir/integration.test" ./integration
 cp -r examples docs "$dir"
 mkdir "$dir/integration" # tests look for ../examples and ../docs
 chmod -R go+rX "$dir"

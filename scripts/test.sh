@@ -21,9 +21,9 @@ fi
 
 scripts/tools.sh
 
-# The same settings as those of the program, so that its packages are not compiled again.
-plain() { CGO_ENABLED=0 go test -trimpath "$@"; }
-racing() { CGO_ENABLED=1 go test -race "$@"; }
+# The same settings as those of the program, so that its packages are not compiled again. `make lint` runs vet.
+plain() { CGO_ENABLED=0 go test -vet=off -trimpath "$@"; }
+racing() { CGO_ENABLED=1 go test -vet=off -race "$@"; }
 if ! command -v "${CC:-gcc}" >/dev/null; then
   echo "test: no C compiler: no race detector (apt-get install gcc libc6-dev)" >&2
   racing() { plain "$@"; }
@@ -31,7 +31,6 @@ fi
 short=-short commands=plain
 [ -z "${LONG:-}" ] || short=-short=false commands=racing
 
-scripts/released.sh >/dev/null # TestUpgrade starts with this version
 plain ./integration -run '^TestHouse' # they only read files, ten times faster without the race detector
 mapfile -t rooms < <(go list ./... | grep -v '/integration$' | grep -v '/integration/sim$')
 # These start or read the whole program again and again, which takes ten times as long with the race detector.
@@ -42,4 +41,5 @@ plain ./agent/manager -run TestManagersMove # the race detector leaves it out
 # The simulation and the integration tests run last and alone: many nodes share two cores, and the race detector must not
 # delay their heartbeats. So the nodes run bin/meshswarm without it; the tests of the packages above cover them.
 plain -timeout 10m ./integration/sim -args -agents 60 -tasks 1000
+scripts/released.sh >/dev/null # TestUpgrade starts with this version
 MESHSWARM_TEST_BINARY=$PWD/bin/meshswarm $commands $short -skip '^TestHouse' -timeout 45m ./integration
