@@ -8,7 +8,11 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"time"
 )
+
+// flushTime is how long a connection stays busy after its handler, unless the server has sent the response before.
+const flushTime = time.Second
 
 // connLimit is a listener that limits the number of open connections. At the limit, a new connection replaces an idle
 // one (without a request), so that clients that send nothing, or send it slowly, cannot keep others out. It replaces
@@ -42,7 +46,7 @@ func (l *connLimit) serve(srv *http.Server, secure *tls.Config) error {
 	srv.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if conn, ok := r.Context().Value(limitedConnKey{}).(*limitedConn); ok {
 			conn.setBusy()
-			defer conn.setIdle()
+			defer conn.setIdleSoon()
 		}
 		next.ServeHTTP(w, r)
 	})
@@ -50,8 +54,11 @@ func (l *connLimit) serve(srv *http.Server, secure *tls.Config) error {
 		return context.WithValue(ctx, limitedConnKey{}, underlyingConn(c))
 	}
 	srv.ConnState = func(c net.Conn, state http.ConnState) {
-		if conn, ok := underlyingConn(c).(*limitedConn); ok && state == http.StateHijacked {
+		switch conn, ok := underlyingConn(c).(*limitedConn); {
+		case ok && state == http.StateHijacked:
 			conn.setHijacked()
+		case ok && state == http.StateIdle:
+			conn.setIdle()
 		}
 	}
 	if secure != nil {
@@ -150,6 +157,7 @@ type limitedConn struct {
 
 	// The fields below are guarded by connLimit.mu.
 	idleEntry *list.Element // in the list of idle connections; nil while busy or closed
+	requests  int           // how many have begun
 	hijacked  bool          // not an HTTP connection any more
 	closed    bool
 }
@@ -157,7 +165,23 @@ type limitedConn struct {
 func (c *limitedConn) setBusy() {
 	c.connLimit.mu.Lock()
 	defer c.connLimit.mu.Unlock()
+	c.requests++
 	c.removeIdleLocked()
+}
+
+// setIdleSoon is called when a handler returns. The server still has to send its response, which a replacement would
+// cut off. A client that delays this, by its body or by not reading, cannot keep the connection busy.
+func (c *limitedConn) setIdleSoon() {
+	c.connLimit.mu.Lock()
+	defer c.connLimit.mu.Unlock()
+	request := c.requests
+	time.AfterFunc(flushTime, func() {
+		c.connLimit.mu.Lock()
+		defer c.connLimit.mu.Unlock()
+		if c.requests == request {
+			c.setIdleLocked()
+		}
+	})
 }
 
 func (c *limitedConn) removeIdleLocked() {
@@ -169,10 +193,14 @@ func (c *limitedConn) removeIdleLocked() {
 
 func (c *limitedConn) setIdle() {
 	c.connLimit.mu.Lock()
+	defer c.connLimit.mu.Unlock()
+	c.setIdleLocked()
+}
+
+func (c *limitedConn) setIdleLocked() {
 	if !c.closed && !c.hijacked && c.idleEntry == nil {
 		c.idleEntry = c.connLimit.idle.PushBack(c)
 	}
-	c.connLimit.mu.Unlock()
 	c.connLimit.signalFreed()
 }
 

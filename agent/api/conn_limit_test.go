@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -190,4 +191,32 @@ func TestServeMetrics(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
+}
+
+// A connection that waits does not replace one whose response is still on its way, unless that client stalls.
+func TestResponseIsNotCutOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ln := pipes{make(chan net.Conn), make(chan struct{})}
+		srv := &http.Server{Handler: http.NotFoundHandler()}
+		go func() { _ = newConnLimit(ln, 1).serve(srv, nil) }()
+		defer srv.Close()
+		ask := func() net.Conn {
+			c, far := net.Pipe()
+			ln.conns <- far
+			go func() { _, _ = io.WriteString(c, "GET / HTTP/1.1\r\nHost: d\r\n\r\n") }()
+			synctest.Wait()
+			return c
+		}
+		answered := func(who string, c net.Conn) {
+			defer c.Close()
+			if _, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil {
+				t.Errorf("%s: %v", who, err)
+			}
+		}
+		first, stalling := ask(), ask()
+		defer stalling.Close()
+		answered("before one that waits", first)
+		synctest.Wait()
+		answered("after one that does not read", ask())
+	})
 }
