@@ -70,7 +70,7 @@ func TestHandover(t *testing.T) {
 	stopLoad := h.load(t)
 	before := h.unchanged(t)
 
-	t.Log(h.on(t, 1, "upgrade", "--to", h.next))
+	t.Log(h.on(t, 1, "upgrade", "--timeout", "2m", "--to", h.next)) // the load leaves little time for it
 	h.allRun(t, nextVersion)
 	if !sameBytes(t, h.installed, h.next) {
 		t.Error("the new program is not installed")

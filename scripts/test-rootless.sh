@@ -20,6 +20,7 @@ if [ -z "${LONG:-}" ] && [ $# -le 1 ]; then
   short=-test.short
   # These are about the data plane or the API more than about the engine.
   elsewhere+='|ClientAddress|Clients|DockerCLI|DownUp|Failures|Monitoring|Nginx|Resume|UpdateLosesNothing'
+  elsewhere+='|Secrecy|Stack'
 fi
 
 kind=${1:-}

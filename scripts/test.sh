@@ -32,11 +32,10 @@ short=-short commands=plain
 [ -z "${LONG:-}" ] || short=-short=false commands=racing
 
 plain ./integration -run '^TestHouse' # they only read files, ten times faster without the race detector
-mapfile -t rooms < <(go list ./... | grep -v '/integration$' | grep -v '/integration/sim$')
-# These start or read the whole program again and again, which takes ten times as long with the race detector.
-starts='^Test(AsDocker|ReleasedEnvironment|Scripts|UpgradeCommand)$'
-racing $short -p 2 -timeout 15m -skip "$starts" "${rooms[@]}"
-$commands $short -timeout 15m ./cmd/meshswarm -run "$starts"
+mapfile -t rooms < <(go list ./... | grep -Ev '/(integration|integration/sim|cmd/compose|cmd/meshswarm)$')
+racing $short -p 2 -timeout 15m "${rooms[@]}"
+# These do little at once, and start the program or read files again and again: ten times slower with the race detector.
+$commands $short -timeout 15m ./cmd/compose ./cmd/meshswarm
 plain ./agent/manager -run TestManagersMove # the race detector leaves it out
 # The simulation and the integration tests run last and alone: many nodes share two cores, and the race detector must not
 # delay their heartbeats. So the nodes run bin/meshswarm without it; the tests of the packages above cover them.
