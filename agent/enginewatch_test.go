@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/dispatch"
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 )
 
 // An engine that is away is told of at once, and given up only when it stays away.
 func TestEngineWatch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
 		s, err := newSettings(Config{
 			DataDir: "/d", Socket: "/s", Flags: Flags{Hostname: "h", ListenAddr: "127.0.0.1", EngineTimeout: time.Minute},
 		})

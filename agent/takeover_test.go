@@ -12,6 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/parent"
 	"github.com/meshswarm/meshswarm/agent/program"
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -71,7 +72,7 @@ func TestSocketsStayOnTheWayBack(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			synctest.Test(t, func(t *testing.T) {
+			bubbletest.Test(t, func(t *testing.T) {
 				events := make(chan parent.Event)
 				d := &daemon{sockets: new(handover.Sockets)}
 				d.cfg.Logger, d.cfg.Parent = slog.New(slog.DiscardHandler), &parent.Client{Next: true, Events: events}

@@ -4,13 +4,14 @@ import (
 	"context"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 )
 
 // Only a minute without work ends with a trim, and the work of a trim does not count.
 func TestTrimWhileIdle(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
 		work := []time.Duration{time.Minute, 0, idleCPU, idleCPU + 1, time.Second} // of each minute
 		began := time.Now()
 		minute := func() int { return int(time.Since(began) / trimInterval) }

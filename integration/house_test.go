@@ -278,6 +278,16 @@ func permitted(room, imported string) bool {
 	return true
 }
 
+// TestHouseBubbles: package bubbletest says why tests do not make bubbles themselves.
+func TestHouseBubbles(t *testing.T) {
+	direct := regexp.MustCompile(`\bsynctest\.Test\(`)
+	for _, s := range sources(t) {
+		if s.dir() != "integration/bubbletest" && direct.Match(s.text) {
+			t.Errorf("%s calls synctest.Test, which can crash under the race detector: use bubbletest.Test", s.path)
+		}
+	}
+}
+
 // TestHouseNoSleep: tests wait by polling with a deadline. Any other sleep is too short on a busy machine, or longer
 // than necessary.
 func TestHouseNoSleep(t *testing.T) {

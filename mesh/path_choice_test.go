@@ -6,9 +6,9 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/mesh/device"
 	"github.com/meshswarm/meshswarm/mesh/meshtest"
 )
@@ -26,7 +26,7 @@ type pair struct {
 // scenario runs a test with a pair that does not run yet.
 func scenario(t *testing.T, name string, test func(p *pair), nats ...*meshtest.NAT) {
 	t.Run(name, func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Test(t, func(t *testing.T) {
 			p := &pair{T: t, relays: newTestRelays(t, "one", "two")}
 			p.network, p.n = relayedNodes(t, p.relays, nats...)
 			test(p)

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 )
 
 // TestConnLimit: connections that send nothing, or an endless header, are replaced by others; those with a request in
@@ -195,7 +197,7 @@ func TestServeMetrics(t *testing.T) {
 
 // A connection that waits does not replace one whose response is still on its way, unless that client stalls.
 func TestResponseIsNotCutOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
 		ln := pipes{make(chan net.Conn), make(chan struct{})}
 		srv := &http.Server{Handler: http.NotFoundHandler()}
 		go func() { _ = newConnLimit(ln, 1).serve(srv, nil) }()

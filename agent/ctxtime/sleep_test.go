@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 )
 
 func TestSleep(t *testing.T) {
@@ -22,7 +22,7 @@ func TestSleep(t *testing.T) {
 		{"ends with the context", time.Second, time.Second, stop},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubbletest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeoutCause(t.Context(), c.end, stop)
 				defer cancel()
 				begin := time.Now()

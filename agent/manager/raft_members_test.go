@@ -5,8 +5,8 @@ import (
 	"errors"
 	"log/slog"
 	"testing"
-	"testing/synctest"
 
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -39,7 +39,7 @@ func TestVoteIsAskedForAgain(t *testing.T) {
 		"after it entered": {asked: 1, members: []state.Member{{ID: "b", Addr: addr}}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubbletest.Test(t, func(t *testing.T) {
 				m := &Cluster{nodeID: "b", raft: c, store: state.New(), log: slog.New(slog.DiscardHandler)}
 				ctx, cancel := context.WithTimeout(t.Context(), 10*memberCheckEvery)
 				defer cancel()

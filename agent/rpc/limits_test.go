@@ -11,9 +11,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -118,7 +118,7 @@ func TestTurns(t *testing.T) {
 
 // TestTurnsRate: after a burst the requests of a caller are served at a rate. Another caller does not wait for them.
 func TestTurnsRate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
 		limits := newCallerLimits()
 		waits := func(caller string, requests int) time.Duration {
 			start := time.Now()

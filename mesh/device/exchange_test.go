@@ -13,6 +13,7 @@ import (
 
 	"golang.zx2c4.com/wireguard/tun/tuntest"
 
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/mesh/meshtest"
 )
 
@@ -106,7 +107,7 @@ func TestInitiationsCross(t *testing.T) {
 	for _, later := range []time.Duration{0, time.Millisecond, 49 * time.Millisecond, 51 * time.Millisecond} {
 		for first := range 2 {
 			t.Run(fmt.Sprint("the other one ", later, " after ", first), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubbletest.Test(t, func(t *testing.T) {
 					x := newExchangeTest(t, 50*time.Millisecond, nil)
 					x.initiate(t, first)
 					<-time.After(later) // of the bubble
@@ -130,7 +131,7 @@ func TestInitiationsCross(t *testing.T) {
 
 // TestLostHandshakeMessages: whatever message of a handshake is lost once or several times, it is sent again soon.
 func TestLostHandshakeMessages(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
 		x := newExchangeTest(t, 0, func(int, string) bool { return true })
 		x.initiate(t, 0)
 		<-time.After(RekeyTimeout - time.Millisecond) // of the bubble
@@ -141,7 +142,7 @@ func TestLostHandshakeMessages(t *testing.T) {
 	})
 	for name, within := range map[string]time.Duration{"initiation": firstResend, "response": firstResend} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubbletest.Test(t, func(t *testing.T) {
 				lost := false
 				x := newExchangeTest(t, 0, func(_ int, message string) bool {
 					lose := !lost && message == name
@@ -161,7 +162,7 @@ func TestLostHandshakeMessages(t *testing.T) {
 // TestInitiationOneWay: the messages of the device whose initiation counts never arrive. In the end the other one's
 // initiation is accepted, and that device is the one that has to be able to send.
 func TestInitiationOneWay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
 		x := newExchangeTest(t, 0, func(from int, message string) bool { return from == 0 && message == "initiation" })
 		x.initiate(t, 0)
 		x.initiate(t, 1)
@@ -175,7 +176,7 @@ func TestInitiationOneWay(t *testing.T) {
 // TestStandby: the first initiation of a standby peer is reported and has no effect. Once the peer is a normal one, its
 // next copy makes a session, and no initiation to it crosses that.
 func TestStandby(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
 		x := newExchangeTest(t, 0, nil)
 		key, used := x.peer[0].handshake.remoteStatic, make(chan NoisePublicKey, 10)
 		x.dev[0].OnStandby = func(k NoisePublicKey) { used <- k }

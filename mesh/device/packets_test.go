@@ -10,12 +10,13 @@ import (
 	"net/netip"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.zx2c4.com/wireguard/conn"
 	upstream "golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/tun/tuntest"
+
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 )
 
 // numbered is a Source of numbered packets.
@@ -173,7 +174,7 @@ func TestUpstream(t *testing.T) {
 // TestReceiveErrors: a socket is read again even after many errors: without it, the node would receive nothing,
 // unnoticed.
 func TestReceiveErrors(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
 		dev := &Device{log: NewLogger(LogLevelSilent, "")}
 		dev.pools.init(messageSize(DefaultMTU), 1)
 		calls := 0

@@ -4,8 +4,9 @@ import (
 	"runtime"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 )
 
 func TestTimer(t *testing.T) {
@@ -37,7 +38,7 @@ func TestTimer(t *testing.T) {
 		}, []time.Duration{time.Second, 3 * time.Second}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubbletest.Test(t, func(t *testing.T) {
 				begin := time.Now()
 				calls := make(chan time.Duration, 10)
 				tm := newTimer(func() { calls <- time.Since(begin) })

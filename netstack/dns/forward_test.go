@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/miekg/dns"
 
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/netstack/dns/dnstest"
 )
 
@@ -125,7 +126,7 @@ func TestForgedReplies(t *testing.T) {
 
 // The same query of many clients is sent once.
 func TestForwardDeduplicates(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
 		var dials atomic.Int32
 		release := make(chan struct{})
 		gone := errors.New("gone")
