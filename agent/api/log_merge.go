@@ -74,7 +74,7 @@ func (s *logStream) merge(ctx context.Context, logs []*taskLog) {
 		l.opts.Follow = false
 		s.readers.Go(func() {
 			defer close(l.lines)
-			s.readTask(ctx, l, func(m *backend.LogMessage) error {
+			_, err := s.readTask(ctx, l, func(m *backend.LogMessage) error {
 				select {
 				case l.lines <- m:
 					return nil
@@ -82,6 +82,7 @@ func (s *logStream) merge(ctx context.Context, logs []*taskLog) {
 					return context.Cause(ctx)
 				}
 			})
+			s.reportFailure(ctx, l, err)
 			l.opts.Follow = follow
 		})
 	}

@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/backend"
 	"github.com/docker/docker/api/types/container"
@@ -309,56 +308,6 @@ func (s *logStream) findTask(ctx context.Context, logs []*taskLog, v state.View,
 	l.opts.Details = s.opts.Details && hasDetails(v, t)
 	return append(logs, l)
 }
-
-// read sends the new lines of one task's log.
-func (s *logStream) read(ctx context.Context, l *taskLog) {
-	s.readTask(ctx, l, func(m *backend.LogMessage) error {
-		if l.repeated(m) {
-			return nil
-		}
-		if !s.send(ctx, m) {
-			return context.Cause(ctx)
-		}
-		return nil
-	})
-}
-
-// readTask reads one task's log to its end.
-func (s *logStream) readTask(ctx context.Context, l *taskLog, emit func(*backend.LogMessage) error) {
-	t := l.task
-	stream, tty, err := s.cluster.Logs(ctx, t.NodeID, t.ID, l.opts)
-	if err != nil {
-		if ctx.Err() == nil && !(cerrdefs.IsNotFound(err) && state.Terminal(t.Status.State)) {
-			l.failed = true
-			s.reportProblem(ctx, t, fmt.Sprintf("task %s on node %s: %v", t.ID, l.node, err))
-		}
-		return
-	}
-	unblock := context.AfterFunc(ctx, func() { stream.Close() })
-	defer unblock()
-	defer stream.Close()
-	attrs := logAttrs(t)
-	err = readLog(stream, tty, func(source string, at time.Time, line []byte) error {
-		if !s.until.IsZero() && at.After(s.until) {
-			return errLogEnd
-		}
-		// Docker's writer sorts Attrs in place, so each message needs its own.
-		m := &backend.LogMessage{Source: source, Timestamp: at, Line: line, Attrs: slices.Clone(attrs)}
-		if l.opts.Details {
-			var details []backend.LogAttr
-			details, m.Line = cutDetails(line)
-			m.Attrs = append(m.Attrs, details...)
-		}
-		return emit(m)
-	})
-	if err != nil && !errors.Is(err, errLogEnd) && ctx.Err() == nil {
-		l.failed = true
-		s.reportProblem(ctx, t, fmt.Sprintf("task %s on node %s: %v", t.ID, l.node, err))
-	}
-}
-
-// errLogEnd ends the reading of a log after the requested time.
-var errLogEnd = errors.New("end of the log that was asked for")
 
 // logAttrs are what Docker's client needs to name the origin of a line.
 func logAttrs(t *state.Task) []backend.LogAttr {

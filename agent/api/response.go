@@ -32,7 +32,8 @@ func (c *bufferedResponse) copyTo(w http.ResponseWriter) error {
 // statusRecorder records the status of a response.
 type statusRecorder struct {
 	http.ResponseWriter
-	code int
+	code    int
+	flushed bool // the response is a stream
 }
 
 func (w *statusRecorder) WriteHeader(code int) {
@@ -53,7 +54,10 @@ func (w *statusRecorder) Write(b []byte) (int, error) {
 func (w *statusRecorder) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // Flush is for Docker's log writer, which needs the interface.
-func (w *statusRecorder) Flush() { _ = http.NewResponseController(w.ResponseWriter).Flush() }
+func (w *statusRecorder) Flush() {
+	w.flushed = true
+	_ = http.NewResponseController(w.ResponseWriter).Flush()
+}
 
 // Hijack is for the proxy's connection upgrades.
 func (w *statusRecorder) Hijack() (net.Conn, *bufio.ReadWriter, error) {
@@ -72,7 +76,8 @@ func copyResponse(w http.ResponseWriter, resp *http.Response) {
 	flushCopy(w, resp.Body)
 }
 
-// flushCopy copies until the end and flushes after each read, so that streams do not wait in a buffer.
+// flushCopy copies until the end and flushes after each read, so that streams do not wait in a buffer. If r breaks
+// off, so does the response.
 func flushCopy(w http.ResponseWriter, r io.Reader) {
 	rc := http.NewResponseController(w)
 	buf := make([]byte, 32<<10)
@@ -84,8 +89,11 @@ func flushCopy(w http.ResponseWriter, r io.Reader) {
 			}
 			_ = rc.Flush()
 		}
-		if err != nil {
+		if err == io.EOF {
 			return
+		}
+		if err != nil {
+			panic(http.ErrAbortHandler)
 		}
 	}
 }

@@ -250,6 +250,9 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 	}
 	s.metrics.observe(rt.path, rw.code, start)
 	s.log.Debug("answered", "method", r.Method, "path", r.URL.Path, "code", rw.code, "dur", time.Since(start))
+	if rw.flushed && rw.code != http.StatusSwitchingProtocols && r.Context().Err() != nil {
+		panic(http.ErrAbortHandler) // the agent ends, and a stream with a proper end would seem complete
+	}
 }
 
 // acquireBody waits until the bodies of all requests in progress leave room for this one. A body of unknown length

@@ -1,7 +1,10 @@
 package api
 
 import (
+	"bufio"
 	"context"
+	"errors"
+	"io"
 	"net"
 	"net/http"
 	"os"
@@ -176,7 +179,14 @@ func TestRunEndsStreams(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-began
+	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
 	cancel()
+	if _, err := io.ReadAll(resp.Body); !errors.Is(err, io.ErrUnexpectedEOF) {
+		t.Errorf("the client takes the stream for complete: %v", err)
+	}
 	select {
 	case err := <-done:
 		if err != nil {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -46,7 +45,7 @@ func (p *program) nodeLogs() *cli.Command {
 			case c.Context.Err() != nil:
 				return nil
 			case follow || lines.Err() != nil:
-				return errors.New("the log breaks off: the node has stopped, or cannot be reached any more")
+				return errLogBreaks
 			}
 			return nil
 		}),

@@ -135,8 +135,13 @@ func (p *program) logs(ctx context.Context, node *client.Client, o *logsOptions,
 	if ctx.Err() != nil && o.follow {
 		return nil
 	}
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		return errLogBreaks
+	}
 	return err
 }
+
+var errLogBreaks = errors.New("the log breaks off: the node has stopped, was upgraded, or cannot be reached any more")
 
 // query is the query of the request for logs, with times relative to now. The details of a line say which task wrote
 // it.
