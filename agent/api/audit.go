@@ -102,6 +102,11 @@ func describeChange(r *http.Request, path string) (kind, verb, object string) {
 		verb, object = "port-forward "+segs[last], segs[1]
 	case kind == "task" && last > 1:
 		verb, object = segs[last], segs[1]
+	case kind == "node" && last == 2 && "/"+segs[2] == pathProgram:
+		verb, object = "program upload", segs[1]
+		if r.Method == http.MethodDelete {
+			verb = "program cleanup"
+		}
 	case r.Method == http.MethodDelete && (last == 1 || kind != "node"):
 		verb, object = "remove", strings.Join(segs[1:], "/")
 	case r.Method == http.MethodPut && last == 1:

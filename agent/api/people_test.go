@@ -384,3 +384,13 @@ func accountOfTest(t *testing.T) string {
 	}
 	return fmt.Sprint(os.Geteuid())
 }
+
+func TestAuditTellsProgramsApart(t *testing.T) {
+	for method, want := range map[string]string{"PUT": "node program upload n", "DELETE": "node program cleanup n"} {
+		const path = "/meshswarm/nodes/n/program"
+		kind, verb, object := describeChange(httptest.NewRequest(method, path, nil), path)
+		if got := kind + " " + verb + " " + object; got != want {
+			t.Errorf("%s: %q, want %q", method, got, want)
+		}
+	}
+}
