@@ -2,6 +2,7 @@ package sandbox
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net"
 	"runtime"
@@ -64,7 +65,9 @@ func (p *packetNamespace) open(d DeviceSpec) (fd int, mac net.HardwareAddr, err 
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.MTU = d.Name, d.MTU
 	veth := &netlink.Veth{LinkAttrs: attrs, PeerName: d.Name, PeerMTU: uint32(d.MTU), PeerNamespace: netlink.NsFd(p.fd)}
-	if err := netlink.LinkAdd(veth); err != nil {
+	if err := netlink.LinkAdd(veth); errors.Is(err, unix.EOPNOTSUPP) {
+		return -1, nil, errors.New("the kernel has no veth devices: root can load them with `modprobe veth`")
+	} else if err != nil {
 		return -1, nil, fmt.Errorf("create veth pair: %w", err)
 	}
 	link, err := netlink.LinkByName(d.Name)
