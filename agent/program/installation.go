@@ -60,6 +60,11 @@ func PackageManager(ctx context.Context, path string) string {
 	if _, err := output(ctx, "dpkg", "--search", path); err == nil {
 		return "apt"
 	}
+	// A query would create the database, which on Debian is in the account's home.
+	database, err := output(ctx, "rpm", "--eval", "%_dbpath")
+	if _, absent := os.Stat(strings.TrimSpace(string(database))); err != nil || absent != nil {
+		return ""
+	}
 	if _, err := output(ctx, "rpm", "--query", "--file", path); err == nil {
 		return "dnf"
 	}

@@ -117,11 +117,25 @@ func TestUnfitProgramLeavesNothing(t *testing.T) {
 	}
 }
 
+func TestRPMGetsNoDatabase(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	const rpm = "#!/bin/sh\n[ \"$1\" = --eval ] && echo \"$0.db\" || : >\"$0.db\"\n"
+	if err := os.WriteFile(filepath.Join(dir, "rpm"), []byte(rpm), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	got := PackageManager(t.Context(), "/usr/bin/meshswarm")
+	if _, err := os.Stat(filepath.Join(dir, "rpm.db")); got != "" || err == nil {
+		t.Errorf("the package manager is %q; its database: %v", got, err)
+	}
+}
+
 func TestPackageIsNotReplaced(t *testing.T) {
+	const owns = "#!/bin/sh\necho /\n"
 	for tool, want := range map[string]string{"dpkg": "sudo apt install", "rpm": "sudo dnf install"} {
 		s := newStore(t)
 		text, sum := script("new")
-		if err := errors.Join(os.WriteFile(filepath.Join(os.Getenv("PATH"), tool), []byte("#!/bin/sh\n"), 0o700),
+		if err := errors.Join(os.WriteFile(filepath.Join(os.Getenv("PATH"), tool), []byte(owns), 0o700),
 			s.Receive(sum, strings.NewReader(text))); err != nil {
 			t.Fatal(err)
 		}
