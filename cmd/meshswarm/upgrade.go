@@ -74,8 +74,8 @@ func (p *program) upgradeCommand() *cli.Command {
 			if err := u.printPlan(steps); err != nil {
 				return err
 			}
-			if u.printNewVersion(c.Context, steps, programs[runtime.GOARCH]); dryRun {
-				return nil
+			if err := u.printNewVersion(c.Context, steps, programs[runtime.GOARCH]); err != nil || dryRun {
+				return err
 			}
 			return u.run(c.Context, slices.DeleteFunc(steps, func(s *upgradeStep) bool { return s.skip != "" }))
 		}),

@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"text/tabwriter"
 
+	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/fvbommel/sortorder"
 	"golang.org/x/sync/errgroup"
@@ -30,6 +32,7 @@ var upgradeOrder = []string{"manager", "worker", "leader"}
 type upgradeStep struct {
 	id, name, role string
 	from           api.Program
+	down           bool
 	// sum is that of the node's next program. file is where it is here; empty if the node has it installed.
 	sum, file string
 	// skip is why the node is left out, and obstacle why nothing can be done until a person has helped.
@@ -73,9 +76,11 @@ func (u upgrade) findNodes(ctx context.Context, names []string) (steps []*upgrad
 	if err != nil {
 		return nil, err
 	}
+	alone := []*upgradeStep{{id: selfNode, name: "this node", role: "-"}}
+	onlySelf := slices.Equal(names, []string{selfNode})
 	if !info.Swarm.ControlAvailable {
-		if slices.Equal(names, []string{selfNode}) || len(names) == 0 && info.Swarm.NodeID == "" {
-			return []*upgradeStep{{id: selfNode, name: "this node", role: "-"}}, nil
+		if onlySelf || len(names) == 0 && info.Swarm.NodeID == "" {
+			return alone, nil
 		}
 		return nil, errors.New("this node is not a manager: run the command on one, or upgrade this node alone: " +
 			"meshswarm upgrade [--to FILE] self")
@@ -91,6 +96,9 @@ func (u upgrade) findNodes(ctx context.Context, names []string) (steps []*upgrad
 			name = info.Swarm.NodeID
 		}
 		n, _, err := u.node.NodeInspectWithRaw(ctx, name)
+		if onlySelf && errdefs.IsUnavailable(err) { // there is no leader, and the new program may be the remedy
+			return alone, nil
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -119,10 +127,10 @@ func newUpgradeStep(n swarm.Node, named bool) *upgradeStep {
 		s.role = "manager"
 	}
 	s.from.Version = state.ProgramOf(n.Description).Version
-	switch down := n.Status.State == swarm.NodeStateDown; {
-	case down && named:
+	switch s.down = n.Status.State == swarm.NodeStateDown; {
+	case s.down && named:
 		s.obstacle = "it is down"
-	case down:
+	case s.down:
 		s.skip = "it is down: upgrade it when it is back"
 	case s.from.Version == "":
 		s.obstacle = "its program is too old to hand over: install the new one there, and restart the node"
@@ -148,7 +156,7 @@ func (s *upgradeStep) choose(programs map[string]newProgram, sums []string) {
 	case len(sums) > 0 && !slices.ContainsFunc(sums, func(sum string) bool { return strings.EqualFold(sum, s.sum) }):
 		s.obstacle = "its new program has the SHA-256 " + s.sum + ", which --sha256 does not name"
 	case from.Upgrading:
-		s.obstacle = "another upgrade of it is in progress"
+		s.obstacle = "another upgrade of it is in progress: that ends by itself, usually within seconds"
 	case s.sum == from.SHA256 && programs == nil:
 		s.skip = "it runs the installed program; --to names another"
 	case s.sum == from.SHA256 && s.file == "":
@@ -179,8 +187,12 @@ func (u upgrade) printPlan(steps []*upgradeStep) error {
 		fmt.Fprintf(table, "%s\t%s\t%s\t%.12s\t%s\n", s.name, s.role, printable(cmp.Or(s.from.Version, "older")),
 			printable(cmp.Or(s.sum, "-")), printable(action))
 	}
-	if err := table.Flush(); err != nil || len(obstacles) == 0 {
+	if err := table.Flush(); err != nil {
 		return err
+	}
+	if len(obstacles) == 0 {
+		u.warnOfMajority(steps)
+		return nil
 	}
 	others := ""
 	if len(obstacles) < len(steps) {
@@ -189,13 +201,38 @@ func (u upgrade) printPlan(steps []*upgradeStep) error {
 	return fmt.Errorf("%s\nNo node was changed.%s", strings.Join(obstacles, "\n"), others)
 }
 
+// warnOfMajority says if managers that are down leave the others none to spare.
+func (u upgrade) warnOfMajority(steps []*upgradeStep) {
+	var managers, down, changing int
+	for _, s := range steps {
+		if s.role != "manager" && s.role != "leader" {
+			continue
+		}
+		if managers++; s.down {
+			down++
+		} else if s.skip == "" {
+			changing++
+		}
+	}
+	if down > 0 && changing > 0 && managers-down-1 <= managers/2 {
+		fmt.Fprintf(u.err, "With %d of %d managers down, the swarm has no leader for some seconds while another one "+
+			"changes. Tasks keep running.\n", down, managers)
+	}
+}
+
 // printNewVersion asks the program for this machine, if a node is to get it, and so its sum is accepted.
-func (u upgrade) printNewVersion(ctx context.Context, steps []*upgradeStep, p newProgram) {
+func (u upgrade) printNewVersion(ctx context.Context, steps []*upgradeStep, p newProgram) error {
 	if p.path == "" || !slices.ContainsFunc(steps, func(s *upgradeStep) bool { return s.sum == p.sum }) {
-		return
+		return nil
 	}
 	path, _ := filepath.Abs(p.path)
-	if v, err := nodeprogram.Describe(ctx, path); err == nil { // a download may not be executable
+	switch v, err := nodeprogram.Describe(ctx, path); {
+	case errors.Is(err, fs.ErrPermission): // as after a download
+		fmt.Fprintln(u.out, "The file is not executable here. Each node tries it before it changes.")
+	case err != nil:
+		return fmt.Errorf("%s: %w\nNo node was changed", p.path, err)
+	default:
 		fmt.Fprintf(u.out, "The new program is meshswarm %s.\n", v.Version)
 	}
+	return nil
 }

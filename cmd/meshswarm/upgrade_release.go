@@ -58,8 +58,9 @@ func addProgram(programs map[string]newProgram, path, want string) error {
 	if err != nil {
 		return err
 	}
-	notOurs := fmt.Errorf("%s is not a meshswarm program: name the file %sARCH of a release, or its folder; "+
-		"a package is installed on each machine, before `meshswarm upgrade` without --to", path, releaseProgram)
+	notOurs := fmt.Errorf("%s is not a meshswarm program, or not a whole one: name the file %sARCH of a "+
+		"release, or its folder; a package is installed on each machine, before `meshswarm upgrade` without --to",
+		path, releaseProgram)
 	if !info.Mode().IsRegular() || info.Size() > nodeprogram.MaxSize {
 		return notOurs
 	}

@@ -26,7 +26,8 @@ type upgradeSwarm struct {
 	mu       sync.Mutex
 	nodes    map[string]*swarm.Node
 	programs map[string]*api.Program
-	failing  string   // the node that keeps its program
+	failing  string // the node that keeps its program
+	noLeader bool
 	changes  []string // NODE:SUM
 }
 
@@ -53,6 +54,8 @@ func (s *upgradeSwarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case len(path) == 1: // _ping
 	case path[1] == "info":
 		answer = system.Info{Swarm: swarm.Info{NodeID: "a-leader", ControlAvailable: true}}
+	case s.noLeader && path[0] != "meshswarm":
+		w.WriteHeader(http.StatusServiceUnavailable)
 	case len(path) == 2:
 		var all []*swarm.Node
 		for _, n := range s.nodes {
@@ -117,6 +120,16 @@ func TestUpgradeCommand(t *testing.T) {
 				s.programs["w10"].SHA256, s.programs["w10"].InstalledSHA256 = sum, sum
 			},
 		},
+		"without a leader": {
+			args: "--to DIR self", changes: "self:NEW",
+			prepare: func(s *upgradeSwarm) { s.noLeader, s.programs["self"] = true, s.programs["a-leader"] },
+		},
+		"no manager to spare": {
+			args: "--to DIR --dry-run", says: "With 1 of 3 managers down",
+			prepare: func(s *upgradeSwarm) {
+				s.nodes["w2"].Status.State, s.nodes["w2"].ManagerStatus = swarm.NodeStateDown, &swarm.ManagerStatus{}
+			},
+		},
 		"a package": {
 			args: "--to DIR", prepare: func(s *upgradeSwarm) { s.programs["w2"].NotReplaceable = "apt\x1b" },
 			says: "w2: apt\ufffd\nNo node was changed", fails: true,
@@ -171,5 +184,20 @@ func TestDamagedRelease(t *testing.T) {
 	}
 	if _, err := readPrograms(dir); err == nil || !strings.Contains(err.Error(), "does not have the checksum") {
 		t.Error(err)
+	}
+}
+
+func TestDryRunTriesTheProgram(t *testing.T) {
+	for mode, want := range map[os.FileMode]string{0o700: "does not run here", 0o600: "is not executable here"} {
+		path := filepath.Join(t.TempDir(), "broken")
+		if err := os.WriteFile(path, []byte("#!/bin/sh\nexit 2\n"), mode); err != nil {
+			t.Fatal(err)
+		}
+		var out strings.Builder
+		u := upgrade{program: &program{out: &out}}
+		err := u.printNewVersion(t.Context(), []*upgradeStep{{sum: "new"}}, newProgram{path, "new"})
+		if fmt.Fprint(&out, err); !strings.Contains(out.String(), want) || (err != nil) != (mode == 0o700) {
+			t.Errorf("%v: %s", mode, &out)
+		}
 	}
 }
