@@ -19,6 +19,38 @@ import (
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
+// LastMembership is what a node has last known of its swarm.
+type LastMembership struct {
+	// Manager is set if the node was a manager, and Locked if nothing more can be read without the unlock key.
+	Manager, Locked bool
+	// Managers counts those of the swarm, with this one.
+	Managers int
+}
+
+// ReadLastMembership reads it from a data directory. What cannot be read is zero.
+func ReadLastMembership(dataDir string) (m LastMembership) {
+	dir := filepath.Join(dataDir, certDir)
+	if self, err := secrets.LoadPeer(dir); err != nil || self.Role != secrets.RoleManager {
+		return m
+	}
+	m.Manager = true
+	identity, err := secrets.LoadIdentity(dir, nil)
+	if m.Locked = errors.Is(err, secrets.ErrLocked); err != nil {
+		return m
+	}
+	seal, err := secrets.NewSealer(identity.StorageKeys()...)
+	if err != nil {
+		return m
+	}
+	last, _ := loadAssignments(dataDir, seal)
+	for _, n := range last.Nodes {
+		if n.ControlAddr != "" {
+			m.Managers++
+		}
+	}
+	return m
+}
+
 // Uninstall is Purge, and also removes the built-in engine, the images of sandboxes that no other node uses, and if
 // asked to, the node's volumes. It returns the volumes that stay. Files in dataDir that are not the node's stay, too.
 func Uninstall(ctx context.Context, dataDir string, volumes bool) (kept []string, err error) {

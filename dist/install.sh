@@ -36,6 +36,7 @@ check() { # NAME: gets a file, and checks it
 	fetch SHA256SUMS
 	if [ -n "$key" ]; then
 		command -v ssh-keygen >/dev/null || fail "--key needs ssh-keygen, of OpenSSH 8.1 or later"
+		[ -r "$key" ] && [ ! -d "$key" ] || fail "cannot read the key $key; nothing was installed"
 		fetch SHA256SUMS.sig
 		sed -n 's/^\(ssh\|ecdsa\|sk\)-/meshswarm &/p' <"$key" >"$work/signers"
 		ssh-keygen -Y verify -f "$work/signers" -I meshswarm -n meshswarm -s "$work/SHA256SUMS.sig" \

@@ -82,10 +82,12 @@ echo "the package for rpm"
 rpm --install /srv/dist/*.rpm
 rpm --verify meshswarm
 test -s /usr/share/man/man1/meshswarm-up.1.gz
-says created user meshswarm up --detach --listen-addr 127.0.0.1
+says created user meshswarm up --detach --listen-addr 127.0.0.1 --data-dir "$data"
 serve 1
 says 'sudo dnf install' ! user meshswarm upgrade --to /srv/next
-says 'removed.*dnf remove' user meshswarm uninstall --force --volumes
+says "boot on --data-dir '$data'" ! user meshswarm boot on
+says "uninstall --data-dir '$data'" ! user meshswarm uninstall --force
+says 'removed.*dnf remove' user meshswarm uninstall --force --volumes --data-dir "$data"
 rpm --erase meshswarm
 no_trace
 

@@ -138,7 +138,7 @@ func (p *program) restoreCommand() *cli.Command {
 func (p *program) printRestored(about agent.Backup, dataDir string) {
 	up := "meshswarm up"
 	if dataDir != defaultDataDir() {
-		up += " --data-dir " + dataDir
+		up += " --data-dir " + shellWord(dataDir)
 	}
 	fmt.Fprintf(p.out, `This machine holds swarm %s as it was on %s.
 

@@ -57,7 +57,14 @@ func (p *program) bootCommand() *cli.Command {
 				Name: "on", Usage: "Start the node at each boot, with the flags of its last start",
 				Description: "It uses a unit of systemd, or else cron. The node is neither started nor stopped now.",
 				Flags:       []cli.Flag{flagString(&dataDir, "data-dir", "Data folder of the node")},
-				Action:      thenStatus(func(ctx context.Context) error { return bootOn(ctx, starters(), dataDir) }),
+				Action: thenStatus(func(ctx context.Context) error {
+					if _, err := lastOwner(dataDir); err != nil && dataDir == defaultDataDir() {
+						if err := p.otherDataDir(ctx, "boot on"); err != nil {
+							return err
+						}
+					}
+					return bootOn(ctx, starters(), dataDir)
+				}),
 			},
 			{
 				Name: "off", Usage: "Do not start the node at boot any more; it keeps running",

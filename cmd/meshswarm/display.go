@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -130,3 +131,13 @@ func (d *liveDisplay) flush() {
 }
 
 func (d *liveDisplay) close() { d.flush() }
+
+var bareShellWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+
+// shellWord quotes a word of a command that a person is to copy, if a shell would change it.
+func shellWord(word string) string {
+	if bareShellWord.MatchString(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}

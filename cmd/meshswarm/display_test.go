@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"os/exec"
 	"testing"
 )
 
@@ -30,5 +31,16 @@ func TestDisplays(t *testing.T) {
 	want := "\ra: 1\x1b[K\n\rb: long…\x1b[K\n" + "\x1b[2A\ra: 2\x1b[K\n\rb: long…\x1b[K\n"
 	if out.String() != want {
 		t.Errorf("live: %q, not %q", out.String(), want)
+	}
+}
+
+func TestShellWord(t *testing.T) {
+	for word, plain := range map[string]bool{
+		"unix:///run/user/1000/m.sock": true, "/home/my p%x/bin": false, "it's $HOME": false, "~": false, "": false,
+	} {
+		out, err := exec.Command("sh", "-c", "printf '<%s>' "+shellWord(word)).Output()
+		if string(out) != "<"+word+">" || (shellWord(word) == word) != plain {
+			t.Errorf("%q is %s, which a shell reads as %s, %v", word, shellWord(word), out, err)
+		}
 	}
 }

@@ -5,14 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 
+	"github.com/docker/docker/api/types/swarm"
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/api"
 	nodeprogram "github.com/meshswarm/meshswarm/agent/program"
 )
 
@@ -43,6 +46,11 @@ func (p *program) uninstallCommand() *cli.Command {
 			if err != nil && (c.IsSet("data-dir") || !errors.Is(err, fs.ErrNotExist)) {
 				return fmt.Errorf("%s is not the data folder of a node of this account: %w", dir, err)
 			}
+			if err != nil {
+				if err := p.otherDataDir(c.Context, "uninstall"); err != nil {
+					return err
+				}
+			}
 			named := p.host != "" || p.context != "" || os.Getenv(hostEnv) != ""
 			if named && p.address() != "unix://"+last.Socket {
 				return fmt.Errorf("the node at %s is not the one of %s: name its folder with --data-dir",
@@ -65,14 +73,11 @@ func (p *program) uninstall(ctx context.Context, dir string, last owner, force, 
 		files, boot = nil, "" // both are another node's
 	}
 	if last.Socket != "" {
-		if err := checkNotNeeded(ctx, last); err != nil {
+		member := agent.ReadLastMembership(dir)
+		if err := checkNotNeeded(ctx, last, member); err != nil {
 			return err
 		}
-		plan = append(plan, "the node of "+dir+", with its containers and its membership",
-			"if it is the only manager: the swarm, with all services, secrets and configs")
-		if volumes {
-			plan = append(plan, "its volumes, with their data")
-		}
+		plan = nodePlan(dir, member, volumes)
 	}
 	if boot != "" {
 		plan = append(plan, "the start at boot")
@@ -100,16 +105,65 @@ func (p *program) uninstall(ctx context.Context, dir string, last owner, force, 
 
 var unescapePercent = strings.NewReplacer("%%", "%", `\%`, "%")
 
-// checkNotNeeded refuses to remove a running manager that other nodes rely on.
-func checkNotNeeded(ctx context.Context, last owner) error {
+// otherDataDir returns an error that names the folder of the node that answers on this machine, if one does. It is for
+// a command that has found no node in the default folder.
+func (p *program) otherDataDir(ctx context.Context, command string) error {
+	if !strings.HasPrefix(p.address(), "unix://") {
+		return nil
+	}
+	node, err := p.client()
+	if err != nil {
+		return nil
+	}
+	defer node.Close()
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	var machine api.Machine
+	if callAPI(ctx, node, http.MethodGet, "/meshswarm/machine", &machine) != nil || machine.DataDir == "" {
+		return nil
+	}
+	return fmt.Errorf("the node that runs here has a data folder of its own: meshswarm %s --data-dir %s", command,
+		shellWord(machine.DataDir))
+}
+
+// nodePlan says what the removal of a node takes with it.
+func nodePlan(dir string, member agent.LastMembership, volumes bool) []string {
+	plan := []string{"the node of " + dir + ", with its containers and its membership"}
+	if member.Manager {
+		plan = append(plan, "the swarm, with all services, secrets and configs, if this is its only manager")
+	}
+	if volumes {
+		return append(plan, "its volumes, with their data")
+	}
+	plan[0] += ", but not its volumes (--volumes)"
+	return plan
+}
+
+// checkNotNeeded refuses to remove a manager that other nodes rely on. One that does not run still counts for the
+// majority of the others.
+func checkNotNeeded(ctx context.Context, last owner, member agent.LastMembership) error {
+	const then = ", and demote it (`meshswarm node demote`), or give up its part with `meshswarm leave --force`"
+	switch {
+	case last.runs(ctx):
+	case member.Managers > 1:
+		return fmt.Errorf("this node was one of %d managers when it stopped, and the others may need it for their "+
+			"majority: start it (`meshswarm up --detach`)%s", member.Managers, then)
+	case member.Locked:
+		return errors.New("this node is a locked manager, which others may need for their majority: start it " +
+			"(`meshswarm up --detach`), unlock it" + then)
+	default:
+		return nil
+	}
 	node, err := dialHost("unix://" + last.Socket)
-	if err != nil || !last.runs(ctx) {
+	if err != nil {
 		return err
 	}
 	defer node.Close()
 	info, err := node.Info(ctx)
 	switch s := info.Swarm; {
-	case err != nil || !s.ControlAvailable || s.Nodes == 1:
+	case err == nil && s.LocalNodeState == swarm.LocalNodeStateLocked:
+		return errors.New("this node is a locked manager, which others may need for their majority: unlock it" + then)
+	case err != nil || !s.ControlAvailable && member.Managers < 2 || s.Nodes == 1:
 		return err
 	case s.Managers == 1:
 		return errors.New("this node is the only manager of a swarm with other nodes: promote another one " +
@@ -159,6 +213,10 @@ func (p *program) removeNode(ctx context.Context, dir string, last owner, volume
 	}
 	if err := os.Remove(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		fmt.Fprintf(p.out, "%s stays, because it is not empty.\n", dir)
+		if len(kept) > 0 && filepath.IsAbs(kept[0]) { // rm may not do: their files can be those of other user IDs
+			fmt.Fprintf(p.out, "The program removes those volumes later, too: meshswarm uninstall --volumes "+
+				"--data-dir %s\n", shellWord(dir))
+		}
 	}
 	return nil
 }
@@ -195,7 +253,8 @@ func (p *program) removeProgram(ctx context.Context, self string, files []string
 	case manager != "":
 		fmt.Fprintf(p.out, "The program belongs to a package: sudo %s remove meshswarm\n", manager)
 	default:
-		fmt.Fprintf(p.out, "The program stays. If no other node needs it, its owner removes it: rm %s\n", self)
+		fmt.Fprintf(p.out, "The program stays. If no other node needs it, its owner removes it: rm %s\n",
+			shellWord(self))
 	}
 	return nil
 }

@@ -52,7 +52,7 @@ func (p *program) greet(ctx context.Context, info nodeInfo, tokens bool) {
 	socket := "unix://" + info.Socket
 	flag := ""
 	if info.Socket != defaultSocket() {
-		flag = "-H " + socket + " "
+		flag = "-H " + shellWord(socket) + " "
 	}
 	if info.State == swarm.LocalNodeStateLocked {
 		fmt.Fprintf(p.out, "The node runs and is locked: it does no work in its swarm until it has the swarm's "+
@@ -63,7 +63,7 @@ func (p *program) greet(ctx context.Context, info nodeInfo, tokens bool) {
 		fmt.Fprintf(p.out, "The node runs and is not part of a swarm.%s\n\nTo create one, or to join one:\n\n"+
 			"    meshswarm %sswarm init\n    meshswarm %sswarm join --token TOKEN HOST:PORT\n\n",
 			engineUsed(info), flag, flag)
-		fmt.Fprintf(p.out, "To use the docker command on this node:\n\n    export DOCKER_HOST=%s\n\n", socket)
+		p.greetDocker(socket)
 		return
 	}
 	how := "joined"
@@ -82,7 +82,11 @@ func (p *program) greet(ctx context.Context, info nodeInfo, tokens bool) {
 	if info.Manager {
 		p.greetManager(ctx, socket, flag, tokens)
 	}
-	fmt.Fprintf(p.out, "To use the docker command on this node:\n\n    export DOCKER_HOST=%s\n\n", socket)
+	p.greetDocker(socket)
+}
+
+func (p *program) greetDocker(socket string) {
+	fmt.Fprintf(p.out, "To use the docker command on this node:\n\n    export DOCKER_HOST=%s\n\n", shellWord(socket))
 }
 
 func (p *program) greetManager(ctx context.Context, socket, flag string, tokens bool) {
