@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Builds a release for this machine's architecture, and tries it on a clean Debian without a network, an engine or Go:
-# scripts/test-dist-inside.sh runs there. As root, on a Debian-like machine.
+# scripts/test-dist-inside.sh runs there. As root, on a Debian-like machine. With --prepare it only makes that Debian,
+# which is kept in bin.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -10,7 +11,6 @@ tests=(TestMainJob TestHandover)
 images=(meshswarm-example/{nginx,probe,redis,web}:1)
 
 scripts/tools.sh
-scripts/setup.sh
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 root=$dir/root
@@ -21,6 +21,8 @@ if [ ! -f "$clean" ]; then
   mmdebstrap --quiet --variant=essential --include=$packages bookworm "$dir/clean.tar"
   mv "$dir/clean.tar" "$clean"
 fi
+[ "${1:-}" != --prepare ] || exit 0
+scripts/setup.sh
 mkdir "$root"
 tar -xf "$clean" -C "$root" --exclude './dev/*'
 ssh-keygen -q -t ed25519 -N '' -f "$dir/key"
