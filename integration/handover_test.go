@@ -222,7 +222,7 @@ func (h *handover) client(t *testing.T, name, mode string, args ...string) (stop
 // Each node's socket gets some, too.
 func (h *handover) load(t *testing.T) (stop func() load.Report) {
 	t.Helper()
-	inside := h.client(t, "load", "global", "load", fmt.Sprint(h.rate/2/h.nodes+1), "64", "new", "http://web:8080/")
+	inside := h.client(t, "load", "global", "load", fmt.Sprint(h.rate/2/h.nodes+1), "256", "new", "http://web:8080/")
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
@@ -235,7 +235,7 @@ func (h *handover) load(t *testing.T) (stop func() load.Report) {
 	probe := filepath.Join(t.TempDir(), "probe")
 	h.docker(t, 1, "cp", strings.Fields(h.docker(t, 1, "ps", "--quiet", "--filter", "name=load"))[0]+":/probe", probe)
 	offer := func(rate int, connections string) load.Report {
-		r := generate(ctx, t, append([]string{probe, "load", fmt.Sprint(rate), "64", connections}, ports...))
+		r := generate(ctx, t, append([]string{probe, "load", fmt.Sprint(rate), "512", connections}, ports...))
 		if r.Sent == 0 {
 			t.Errorf("no requests over %s connections", connections)
 		}
