@@ -48,7 +48,11 @@ type handover struct {
 // TestHandover is the promise about upgrades: while `meshswarm upgrade` replaces the program of all nodes, no request
 // fails, no connection ends, no task moves, and no node counts as down. That is with one manager. Unless -short is
 // set, the connections then also outlive an upgrade of three locked managers, and one that fails and is taken back.
+// With -short it runs only on an installed release (scripts/test-dist.sh), which names the next version.
 func TestHandover(t *testing.T) {
+	if os.Getenv(envNext) == "" {
+		long(t)
+	}
 	h := newHandover(t)
 	h.on(t, 1, "network", "create", "app")
 	h.deploy(t, unwatched, "--name", "web", "--replicas", "2", "--network", "app",

@@ -26,6 +26,7 @@ const faults = 5
 // and disconnected. The responses are linearizable, no acknowledged change is lost, no address, port or slot has two
 // owners, and in the end all managers have the same state.
 func TestLinearizable(t *testing.T) {
+	long(t)
 	s := newMachines(t, 3)
 	s.swarm(3)
 	h := rafttest.NewHistory()

@@ -207,6 +207,7 @@ func (l *lab) checkRefusedRestores(t *testing.T, backup string) {
 // TestStorageFails: a manager whose disk fails stops managing and reports it, keeps its tasks, and gets a new copy of
 // the state.
 func TestStorageFails(t *testing.T) {
+	long(t)
 	l := newLab(t, 3, 3)
 	l.on(t, 1, "service", "create", "--name", "each", "--update-monitor", "1ms", "--mode", "global", imageProbe)
 	victim := 1 + l.leader(t, 1)%3
