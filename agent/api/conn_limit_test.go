@@ -59,8 +59,18 @@ func TestConnLimit(t *testing.T) {
 		}
 		resp.Body.Close()
 	}
-	long := dial("GET /long HTTP/1.1\r\nHost: d\r\n\r\n")
-	<-served
+	// Until its request is read, a connection is idle, and the next one may replace it.
+	busy := func() net.Conn {
+		t.Helper()
+		c := dial("GET /long HTTP/1.1\r\nHost: d\r\n\r\n")
+		select {
+		case <-served:
+		case <-time.After(20 * time.Second):
+			t.Fatal("a request is not served")
+		}
+		return c
+	}
+	long := busy()
 	for range 3 * room {
 		dial("")
 		dial("GET / HTTP/1.1\r\nHo")
@@ -68,9 +78,7 @@ func TestConnLimit(t *testing.T) {
 	answered(dial("GET / HTTP/1.1\r\nHost: d\r\n\r\n"))
 
 	// If all connections are busy, the next one waits until one has ended.
-	others := []net.Conn{dial("GET /long HTTP/1.1\r\nHost: d\r\n\r\n"), dial("GET /long HTTP/1.1\r\nHost: d\r\n\r\n")}
-	<-served
-	<-served
+	others := []net.Conn{busy(), busy()}
 	last := dial("GET / HTTP/1.1\r\nHost: d\r\n\r\n")
 	close(release)
 	for _, c := range append(others, long, last) {

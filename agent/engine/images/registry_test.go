@@ -20,6 +20,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -256,7 +257,17 @@ func TestLogin(t *testing.T) {
 
 // TestToken: a login as at Docker Hub, with tokens that end in the middle of a pull.
 func TestToken(t *testing.T) {
-	var given, used atomic.Int64
+	var given atomic.Int64
+	// Each blob takes the first token that it sees for expired, in whatever order the downloads come.
+	var expired sync.Map
+	valid := func(r *http.Request) bool {
+		var token int64
+		if _, err := fmt.Sscanf(r.Header.Get("Authorization"), "Bearer %d", &token); err != nil {
+			return false
+		}
+		first, _ := expired.LoadOrStore(r.URL.Path, token)
+		return token <= given.Load() && (token != first || !strings.Contains(r.URL.Path, "/blobs/"))
+	}
 	host := ""
 	host = serve(t, func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -270,7 +281,7 @@ func TestToken(t *testing.T) {
 				return
 			}
 			own := r.Method != http.MethodGet && r.Method != http.MethodHead // the test's push
-			if !own && (r.Header.Get("Authorization") != fmt.Sprintf("Bearer %d", given.Load()) || used.Add(1)%3 == 0) {
+			if !own && !valid(r) {
 				w.Header().Set("WWW-Authenticate", `Bearer realm="http://`+host+`/token",service="here"`)
 				w.WriteHeader(http.StatusUnauthorized)
 				return
