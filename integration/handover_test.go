@@ -43,6 +43,8 @@ type handover struct {
 	flags string
 	// rate is the number of requests per second.
 	rate int
+	// pause is the time between two steps on a kept connection.
+	pause time.Duration
 }
 
 // TestHandover is the promise about upgrades: while `meshswarm upgrade` replaces the program of all nodes, no request
@@ -145,9 +147,11 @@ func newHandover(t *testing.T) *handover {
 		h.lab = newLabOf(t, h.installed, "", 3, 1)
 		h.loadArchive(t, engine, imageProbe)
 		h.rate = offered / 25 // with gVisor, a hundred a second can take two processors
+		h.pause = 500 * time.Millisecond
 	} else {
 		h.lab = newLabOf(t, h.installed, engine, 3, 1)
 		h.rate = offered
+		h.pause = 50 * time.Millisecond
 	}
 	h.version = strings.TrimSpace(h.on(t, 1, "version", "--format", "{{.Node}}"))
 	return h
@@ -265,7 +269,7 @@ func (h *handover) load(t *testing.T) (stop func() load.Report) {
 
 // askSocket sends requests to a node's socket, each over a new connection, until ctx ends.
 func (h *handover) askSocket(ctx context.Context, t *testing.T, i int) {
-	every(ctx, t, fmt.Sprint("the socket of node", i), func() error {
+	every(ctx, t, 50*time.Millisecond, fmt.Sprint("the socket of node", i), func() error {
 		c, err := client.NewClientWithOpts(client.WithHost(h.socket(i)))
 		if err != nil {
 			return err
@@ -276,9 +280,9 @@ func (h *handover) askSocket(ctx context.Context, t *testing.T, i int) {
 	})
 }
 
-// every calls step twenty times a second, until ctx ends or it fails.
-func every(ctx context.Context, t *testing.T, what string, step func() error) {
-	tick := time.NewTicker(50 * time.Millisecond)
+// every calls step at an interval, until ctx ends or it fails.
+func every(ctx context.Context, t *testing.T, interval time.Duration, what string, step func() error) {
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
 		if err := step(); err != nil {
@@ -310,7 +314,7 @@ func (h *handover) keepConnections(t *testing.T) (stop func()) {
 			defer c.Close()
 			what := fmt.Sprint(network, " to ", c.RemoteAddr())
 			timed := func() error { return errors.Join(c.SetDeadline(time.Now().Add(time.Minute)), step()) }
-			every(ctx, t, what, timed)
+			every(ctx, t, h.pause, what, timed)
 		})
 	}
 	for i := range 3 * h.nodes {
