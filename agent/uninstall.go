@@ -23,8 +23,8 @@ import (
 type LastMembership struct {
 	// Manager is set if the node was a manager, and Locked if nothing more can be read without the unlock key.
 	Manager, Locked bool
-	// Managers counts those of the swarm, with this one.
-	Managers int
+	// Managers and Nodes count those of a manager's swarm, with this one.
+	Managers, Nodes int
 }
 
 // ReadLastMembership reads it from a data directory. What cannot be read is zero.
@@ -43,6 +43,7 @@ func ReadLastMembership(dataDir string) (m LastMembership) {
 		return m
 	}
 	last, _ := loadAssignments(dataDir, seal)
+	m.Nodes = len(last.Nodes)
 	for _, n := range last.Nodes {
 		if n.ControlAddr != "" {
 			m.Managers++

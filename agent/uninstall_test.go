@@ -15,7 +15,7 @@ func TestReadLastMembership(t *testing.T) {
 	if err := saveAssignments(p.settings.DataDir, p.seal, state.Assignments{Nodes: nodes}); err != nil {
 		t.Fatal(err)
 	}
-	if got := ReadLastMembership(p.settings.DataDir); got != (LastMembership{Manager: true, Managers: 2}) {
+	if got := ReadLastMembership(p.settings.DataDir); got != (LastMembership{Manager: true, Managers: 2, Nodes: 3}) {
 		t.Errorf("one of two managers: %+v", got)
 	}
 }

@@ -62,7 +62,7 @@ says joined user meshswarm up --detach --listen-addr 127.0.0.2 --publish-addr 12
 serve 1 2
 says 'sudo apt install.*No node was changed' ! user meshswarm upgrade --to /srv/next
 says 'on: .*cron' user meshswarm boot on --data-dir "$data"
-user meshswarm -H "$data/socket" down
+says "up --data-dir '$data'. brings it back" user meshswarm -H "$data/socket" down
 cron # as at boot
 soon 'hello.hello' busybox wget -qO- http://127.0.0.2:8080/
 soon 'node is down.*node is ready' user meshswarm node logs second

@@ -136,10 +136,7 @@ func (p *program) restoreCommand() *cli.Command {
 }
 
 func (p *program) printRestored(about agent.Backup, dataDir string) {
-	up := "meshswarm up"
-	if dataDir != defaultDataDir() {
-		up += " --data-dir " + shellWord(dataDir)
-	}
+	up := upLine(dataDir)
 	fmt.Fprintf(p.out, `This machine holds swarm %s as it was on %s.
 
 Start its manager, at best at the address of a former one, where the other nodes look for it:

@@ -164,7 +164,7 @@ func (d *doctor) checkNode(ctx context.Context) []finding {
 	if err != nil {
 		if client.IsErrConnectionFailed(err) {
 			if _, err := os.Stat(filepath.Join(d.dataDir, "node.json")); err == nil && !agent.HasLeft(d.dataDir) {
-				return oneFinding(check, stateBroken, "meshswarm up", "this machine is part of a swarm, but its "+
+				return oneFinding(check, stateBroken, upLine(d.dataDir), "this machine is part of a swarm, but its "+
 					"node does not run")
 			}
 			return append(oneFinding(check, stateOK, "", "none runs at %s", d.p.address()),

@@ -28,7 +28,7 @@ func (p *program) downCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			free := withoutSwarm(c.Context, node)
+			free, up := withoutSwarm(c.Context, node), upLine(dataDirOf(c.Context, node))
 			warning, err := requestDown(c.Context, node, p.err)
 			if err != nil {
 				return err
@@ -44,7 +44,7 @@ func (p *program) downCommand() *cli.Command {
 				fmt.Fprintln(p.out, "The node has stopped. It was not part of a swarm.")
 				return nil
 			}
-			fmt.Fprintln(p.out, "The node and its tasks have stopped. `meshswarm up` brings it back into its swarm.")
+			fmt.Fprintf(p.out, "The node and its tasks have stopped. `%s` brings it back into its swarm.\n", up)
 			return nil
 		},
 	}

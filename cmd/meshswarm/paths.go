@@ -85,3 +85,12 @@ func checkSocketPath(path string) error {
 	return fmt.Errorf("socket path %s has %d bytes, the system allows %d: choose a shorter folder", path,
 		len(path), maxSocketPath)
 }
+
+// upLine is the command that starts the node of a data folder; "" is the default one. Without its folder, the command
+// would start another node, with a new swarm.
+func upLine(dataDir string) string {
+	if dataDir == "" || dataDir == defaultDataDir() {
+		return "meshswarm up"
+	}
+	return "meshswarm up --data-dir " + shellWord(dataDir)
+}

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
@@ -74,7 +75,7 @@ func (p *program) uninstall(ctx context.Context, dir string, last owner, force, 
 	}
 	if last.Socket != "" {
 		member := agent.ReadLastMembership(dir)
-		if err := checkNotNeeded(ctx, last, member); err != nil {
+		if err := checkNotNeeded(ctx, dir, last, member); err != nil {
 			return err
 		}
 		plan = nodePlan(dir, member, volumes)
@@ -116,14 +117,21 @@ func (p *program) otherDataDir(ctx context.Context, command string) error {
 		return nil
 	}
 	defer node.Close()
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	var machine api.Machine
-	if callAPI(ctx, node, http.MethodGet, "/meshswarm/machine", &machine) != nil || machine.DataDir == "" {
+	dir := dataDirOf(ctx, node)
+	if dir == "" {
 		return nil
 	}
 	return fmt.Errorf("the node that runs here has a data folder of its own: meshswarm %s --data-dir %s", command,
-		shellWord(machine.DataDir))
+		shellWord(dir))
+}
+
+// dataDirOf returns a node's data folder, or "" if the node does not say.
+func dataDirOf(ctx context.Context, node *client.Client) string {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	var machine api.Machine
+	_ = callAPI(ctx, node, http.MethodGet, "/meshswarm/machine", &machine)
+	return machine.DataDir
 }
 
 // nodePlan says what the removal of a node takes with it.
@@ -141,16 +149,22 @@ func nodePlan(dir string, member agent.LastMembership, volumes bool) []string {
 
 // checkNotNeeded refuses to remove a manager that other nodes rely on. One that does not run still counts for the
 // majority of the others.
-func checkNotNeeded(ctx context.Context, last owner, member agent.LastMembership) error {
+func checkNotNeeded(ctx context.Context, dir string, last owner, member agent.LastMembership) error {
 	const then = ", and demote it (`meshswarm node demote`), or give up its part with `meshswarm leave --force`"
+	const handOver = "promote another one (`meshswarm node promote`) and demote this one, or end the swarm with " +
+		"`meshswarm leave --force`"
+	start := "start it (`" + upLine(dir) + " --detach`)"
 	switch {
 	case last.runs(ctx):
 	case member.Managers > 1:
 		return fmt.Errorf("this node was one of %d managers when it stopped, and the others may need it for their "+
-			"majority: start it (`meshswarm up --detach`)%s", member.Managers, then)
+			"majority: %s%s", member.Managers, start, then)
+	case member.Nodes > 1:
+		return fmt.Errorf("this node was the only manager of %d nodes when it stopped: %s, then %s",
+			member.Nodes, start, handOver)
 	case member.Locked:
-		return errors.New("this node is a locked manager, which others may need for their majority: start it " +
-			"(`meshswarm up --detach`), unlock it" + then)
+		return errors.New("this node is a locked manager, which others may need for their majority: " + start +
+			", unlock it" + then)
 	default:
 		return nil
 	}
@@ -166,8 +180,7 @@ func checkNotNeeded(ctx context.Context, last owner, member agent.LastMembership
 	case err != nil || !s.ControlAvailable && member.Managers < 2 || s.Nodes == 1:
 		return err
 	case s.Managers == 1:
-		return errors.New("this node is the only manager of a swarm with other nodes: promote another one " +
-			"(`meshswarm node promote`) and demote this one, or end the swarm with `meshswarm leave --force`")
+		return errors.New("this node is the only manager of a swarm with other nodes: " + handOver)
 	}
 	return errors.New("this node manages a swarm with other nodes: demote it first (`meshswarm node demote`), or " +
 		"give up its part with `meshswarm leave --force`")
