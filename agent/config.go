@@ -163,7 +163,7 @@ type Info struct {
 	// Engine is the address of the engine that runs the node's containers, RuntimeBuiltin for the one in this program.
 	Engine string
 	// OCIRuntime is crun or runc, if the built-in engine runs containers with it. RuntimeLimits says what containers
-	// cannot do with it here.
+	// cannot do here, or why none can start.
 	OCIRuntime, RuntimeLimits string
 }
 

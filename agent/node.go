@@ -281,6 +281,10 @@ func (d *daemon) started(ctx context.Context, i Info, err error) {
 	if d.builtin != nil {
 		i.Engine = RuntimeBuiltin
 		i.OCIRuntime, i.RuntimeLimits = d.builtin.engine.Runtime()
+		if err := d.builtin.engine.Check(); err != nil {
+			i.RuntimeLimits = "No container can start here: " + err.Error()
+			d.cfg.Logger.Error("the built-in engine cannot start containers", "err", err)
+		}
 	}
 	select {
 	case <-d.api.Listening():

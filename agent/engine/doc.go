@@ -17,7 +17,7 @@
 //	container.go   what is known of a container, and its state
 //	create.go      container create: defaults, mounts
 //	lifecycle.go   start, stop, kill, wait; remove.go: docker rm
-//	launch.go      the start of a container's shim, in its namespaces
+//	launch.go      the start of a container's shim, in its namespaces; why a machine allows none
 //	limits.go      limits of memory, processors and processes; the guard of the machine's memory
 //	cgroup.go      control groups made by systemd
 //	spec.go        the OCI runtime's configuration; rootfs.go: users, links and volumes' first files from the image

@@ -69,6 +69,7 @@ func TestEngine(t *testing.T) {
 			testAttach(t, e)
 		})
 	}
+	t.Run("gVisor fails", func(t *testing.T) { testGVisorFails(t, program) })
 	testNative(t, program)
 }
 

@@ -2,13 +2,14 @@ package engine
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"syscall"
 
 	"github.com/docker/docker/errdefs"
 
+	"github.com/meshswarm/meshswarm/agent/engine/runsc"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
+	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
 // launch starts the container's shim, in namespaces of its own or in another container's.
@@ -48,12 +49,30 @@ func (e *Engine) startShim(ctx context.Context, c *ctr) (pid int, err error) {
 		}
 		return pid, nil
 	}
-	pid, err = shim.Start(c.dir, namespaces(!c.HostConfig.NetworkMode.IsHost()), &e.ids)
-	if errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.ENOSPC) {
-		err = fmt.Errorf("%w: this machine does not let the account make user namespaces (`meshswarm doctor` says "+
-			"how to allow them)", err)
+	return shim.Start(c.dir, namespaces(!c.HostConfig.NetworkMode.IsHost()), &e.ids)
+}
+
+// Check returns why this machine does not let the engine start containers, if it does not. It runs a process.
+func (e *Engine) Check() error {
+	err := userns.Check()
+	if err == nil && e.native == nil {
+		err = runsc.CheckExecMem()
 	}
-	return pid, err
+	if err != nil {
+		return fmt.Errorf("%w (`meshswarm doctor` says what to do)", err)
+	}
+	return nil
+}
+
+// explain puts the machine's reason, if there is one, before the error of a container's start.
+func (e *Engine) explain(failure error) error {
+	if failure == nil {
+		return nil
+	}
+	if err := e.Check(); err != nil {
+		return fmt.Errorf("%v: %w", err, failure)
+	}
+	return failure
 }
 
 // namespaces are those of a container that shares none, besides its user namespace.

@@ -49,11 +49,11 @@ func (e *Engine) ContainerStart(ctx context.Context, name, checkpoint, _ string)
 		if c.HostConfig.AutoRemove { // `docker run --rm` waits for it
 			err = errors.Join(err, e.ContainerRm(c.ID, &backend.ContainerRmConfig{RemoveVolume: true}))
 		}
-		return err
+		return e.explain(err)
 	}
 	e.followLocked(c)
 	e.mu.Unlock()
-	return e.awaitStart(ctx, c)
+	return e.explain(e.awaitStart(ctx, c))
 }
 
 // awaitStart returns when a container runs. One that could not be started is an error; one that has ended by itself is

@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/agent/engine/runsc"
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
@@ -64,7 +65,8 @@ func (d *doctor) checkEngine(ctx context.Context) []finding {
 	addr, info, err := d.findEngine(ctx)
 	switch {
 	case err != nil && d.canUseBuiltin(ctx):
-		return oneFinding(check, stateOK, "", "none answers at %s: a node runs its containers on the built-in engine", addr)
+		return append(oneFinding(check, stateOK, "", "none answers at %s: a node runs its containers on the built-in "+
+			"engine", addr), execMemFinding(runsc.CheckExecMem())...)
 	case errors.Is(err, os.ErrPermission):
 		return oneFinding(check, stateBroken, "start a rootless engine (below), or sudo usermod -aG docker $USER and "+
 			"log in again: that makes this account as powerful as root",
@@ -103,6 +105,20 @@ func describeEngine(addr string, info agent.Engine) string {
 		limits, info.Driver)
 }
 
+// execMemFinding explains an error of runsc.CheckExecMem. The two families of SELinux policies have different switches.
+func execMemFinding(err error) []finding {
+	if err == nil {
+		return nil
+	}
+	fix := "meshswarm up --oci-runtime crun"
+	for name, value := range map[string]string{"allow_execmem": "on", "deny_execmem": "off"} {
+		if _, err := os.Stat("/sys/fs/selinux/booleans/" + name); err == nil {
+			fix = "sudo setsebool -P " + name + " " + value
+		}
+	}
+	return oneFinding("engine", stateBroken, fix, "%v", err)
+}
+
 // hybridCgroups reports whether the machine has both versions of control groups mounted.
 func hybridCgroups() bool {
 	_, err := os.Stat("/sys/fs/cgroup/unified/cgroup.controllers")
@@ -117,7 +133,13 @@ func engineLimits(info agent.Engine, hybrid bool) (out []finding) {
 			"of control groups",
 			"install runc, and write runtime = \"runc\" under [engine] in ~/.config/containers/containers.conf"})
 	}
-	if agent.IsBuiltin(info) && info.DefaultRuntime != engine.BuiltinRuntime {
+	if agent.IsBuiltin(info) && userns.Check() != nil {
+		out = append(out, finding{check, stateBroken, "it cannot start containers without user namespaces",
+			"allow them (below), then restart the node"})
+	}
+	if agent.IsBuiltin(info) && info.DefaultRuntime == engine.BuiltinRuntime {
+		out = append(out, execMemFinding(runsc.CheckExecMem())...)
+	} else if agent.IsBuiltin(info) {
 		n, err := engine.FindNative(info.DefaultRuntime)
 		if err != nil {
 			out = append(out, finding{check, stateBroken, err.Error(), "meshswarm up --oci-runtime PATH"})

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 
@@ -23,6 +25,37 @@ func TestStoppedManagerIsNeeded(t *testing.T) {
 		}
 		if err != nil && !strings.Contains(err.Error(), "`meshswarm up --data-dir '/my node' --detach`") {
 			t.Errorf("%+v: %v: that command starts another node", member, err)
+		}
+	}
+}
+
+func TestRunningManagerIsNeeded(t *testing.T) {
+	for name, c := range map[string]struct {
+		swarm    string
+		managers int
+		want     string
+	}{
+		"worker":         {`"LocalNodeState":"active"`, 0, "<nil>"},
+		"alone":          {`"ControlAvailable":true,"Managers":1,"Nodes":1`, 1, "<nil>"},
+		"with workers":   {`"ControlAvailable":true,"Managers":1,"Nodes":2`, 1, "the only manager"},
+		"one of three":   {`"ControlAvailable":true,"Managers":3,"Nodes":3`, 3, "demote it first"},
+		"without leader": {`"LocalNodeState":"active"`, 3, "demote it first"},
+		"locked":         {`"LocalNodeState":"locked"`, 0, "majority: unlock it"},
+	} {
+		dir := t.TempDir()
+		if err := errors.Join(os.Mkdir(dir+"/GET", 0o700),
+			os.WriteFile(dir+"/GET/info.json", []byte(`{"Swarm":{`+c.swarm+`}}`), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		node, err := startFakeNode(dir+"/s", dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = checkNotNeeded(t.Context(), dir, owner{Socket: dir + "/s", locked: true},
+			agent.LastMembership{Managers: c.managers})
+		node.stop()
+		if !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%s: %v, want %s", name, err, c.want)
 		}
 	}
 }

@@ -61,7 +61,8 @@ func place(info fs.FileInfo, to string) error {
 	}
 	defer os.Remove(tmp.Name()) // gone after the rename
 	_, err = io.Copy(tmp, from)
-	if err = errors.Join(err, tmp.Chmod(0o700), tmp.Close()); err != nil {
+	// The folder keeps others out. If the file did, gVisor would give that as the reason for every failed start.
+	if err = errors.Join(err, tmp.Chmod(0o755), tmp.Close()); err != nil {
 		return err
 	}
 	return os.Rename(tmp.Name(), to)

@@ -9,7 +9,7 @@
 //
 //	protocol.go   the files of a container's folder, and the messages
 //	client.go     the engine's side
-//	main.go       the process: start, wait, exit code
+//	main.go       the process: start, wait, exit code; panic.go: why gVisor has failed
 //	server.go     requests
 //	native.go     root file systems for runtimes without a kernel of their own
 //	limits.go     what a container may use; memory.go: how much memory it uses

@@ -2,6 +2,7 @@ package shim
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -187,6 +188,9 @@ func (s *shim) runContainer() Exit {
 	default:
 		e.Error = s.runtimeError(err)
 	}
+	if e.Code != 0 {
+		e.Error = cmp.Or(s.sentryFailure(), e.Error)
+	}
 	return e
 }
 
@@ -195,7 +199,11 @@ func (s *shim) command() *exec.Cmd {
 	name, args := "/proc/self/exe", s.spec.Args
 	if len(s.spec.Runtime) > 0 {
 		name = s.spec.Runtime[0]
-		args = slices.Concat(s.spec.Runtime[1:], []string{"run"}, programFlag(s.spec.Program))
+		args = slices.Clone(s.spec.Runtime[1:])
+		if s.spec.State != "" {
+			args = append(args, "--panic-log", filepath.Join(s.dir, panicFile))
+		}
+		args = slices.Concat(args, []string{"run"}, programFlag(s.spec.Program))
 		args = append(args, "--bundle", filepath.Join(s.dir, BundleDir), "--pid-file", filepath.Join(s.dir, pidFile),
 			s.spec.ID)
 	}

@@ -20,6 +20,7 @@ const (
 	lockFile   = "shim.lock" // locked while the shim lives
 	pidFile    = "pid"
 	exitFile   = "exit.json"
+	panicFile  = "panic.log" // the standard error of gVisor's kernel
 	// LogFile has the container's output, as Docker's json-file driver writes it.
 	LogFile = "container-json.log"
 	// BundleDir is the OCI bundle.
@@ -220,7 +221,7 @@ func closeAll(files []*os.File) {
 
 // Clean removes what the last run of a container has left in its folder, except for its log.
 func Clean(dir string) error {
-	for _, name := range []string{exitFile, pidFile, socketFile} {
+	for _, name := range []string{exitFile, panicFile, pidFile, socketFile} {
 		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}

@@ -15,6 +15,8 @@ import (
 	"strconv"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/engine/archive"
 	"github.com/meshswarm/meshswarm/agent/engine/runsc"
@@ -42,6 +44,11 @@ func run(args []string) error {
 		cfg := engine.Config{Dir: args[1], Version: "test", Logger: slog.Default()}
 		if len(args) > 2 {
 			cfg.Runtime = args[2]
+		}
+		if os.Getenv("DENY_WRITE_EXECUTE") != "" {
+			if err := unix.Prctl(unix.PR_SET_MDWE, unix.PR_MDWE_REFUSE_EXEC_GAIN, 0, 0, 0); err != nil {
+				return err
+			}
 		}
 		e, err := engine.New(cfg)
 		if err != nil {
