@@ -50,6 +50,7 @@ func (d *daemon) newAPI() (*api.Server, error) {
 		Usage:            d.usage(),
 		Stats:            d.stats,
 		DataDir:          d.cfg.DataDir,
+		StartError:       d.startError,
 		LogFile:          d.cfg.LogFile,
 		Version:          d.cfg.Version,
 		Logger:           d.cfg.Logger,

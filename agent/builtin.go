@@ -108,6 +108,16 @@ func newBuiltin(dataDir, version, ociRuntime string, log *slog.Logger) (*builtin
 	return &builtin{engine: e, ended: make(chan error, 1)}, nil
 }
 
+// startError returns why the machine lets the built-in engine start no container; "" if it does, or for another engine.
+func (d *daemon) startError() string {
+	if d.builtin != nil {
+		if err := d.builtin.engine.Obstacle(); err != nil {
+			return err.Error()
+		}
+	}
+	return ""
+}
+
 // start runs the engine until stop, and returns when its socket accepts connections.
 func (b *builtin) start() error {
 	ctx, cancel := context.WithCancel(context.Background())

@@ -163,8 +163,10 @@ type Info struct {
 	// Engine is the address of the engine that runs the node's containers, RuntimeBuiltin for the one in this program.
 	Engine string
 	// OCIRuntime is crun or runc, if the built-in engine runs containers with it. RuntimeLimits says what containers
-	// cannot do here, or why none can start.
+	// cannot do with it here.
 	OCIRuntime, RuntimeLimits string
+	// StartError is why the machine lets the built-in engine start no container; empty if it does.
+	StartError string
 }
 
 // settings is a Config with its defaults filled and its addresses parsed.

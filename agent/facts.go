@@ -37,6 +37,8 @@ type factsConfig struct {
 	level    func() int
 	settings settings
 	describer
+	// startError returns why no container can start; nil if the node cannot know that.
+	startError func() string
 	// meshKey and nextMeshKey are the node's public WireGuard keys.
 	meshKey, nextMeshKey string
 	// trusts returns the root CAs that this node trusts.
@@ -238,9 +240,13 @@ func (f *facts) look(ctx context.Context) bool {
 		d.Resources.GenericResources = mergeResources(own, d.Resources.GenericResources)
 	}
 	f.lookForVolumes(ctx)
+	noStart := ""
+	if f.startError != nil {
+		noStart = f.startError()
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.current.Description = d
+	f.current.Description, f.current.StartError = d, noStart
 	return true
 }
 

@@ -73,3 +73,25 @@ func TestFirstFacts(t *testing.T) {
 		})
 	}
 }
+
+// A node that can start no container says so until it can. It does not give up the tasks that run.
+func TestStartErrorIsReported(t *testing.T) {
+	s, err := newSettings(Config{DataDir: "/d", Socket: "/s", Flags: Flags{Hostname: "h", ListenAddr: "127.0.0.1"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var why string
+	f := newFacts(factsConfig{
+		settings:   s,
+		describer:  describes(func() (swarm.NodeDescription, error) { return swarm.NodeDescription{}, nil }),
+		startError: func() string { return why },
+		trusts:     func() []string { return nil },
+	})
+	close(f.looked)
+	for _, why = range []string{"forbidden", ""} {
+		f.look(t.Context())
+		if got := f.get(); got.StartError != why || got.Leaving || got.EngineError != "" {
+			t.Errorf("with %q: %+v", why, got)
+		}
+	}
+}

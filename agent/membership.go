@@ -167,6 +167,7 @@ func (m *membership) buildSession() (err error) {
 		settings:    m.settings,
 		level:       m.daemon.upgrader.level,
 		describer:   m.executor,
+		startError:  m.daemon.startError,
 		meshKey:     present,
 		nextMeshKey: next,
 		trusts:      func() []string { return m.identity.get().Trusts() },

@@ -281,10 +281,9 @@ func (d *daemon) started(ctx context.Context, i Info, err error) {
 	if d.builtin != nil {
 		i.Engine = RuntimeBuiltin
 		i.OCIRuntime, i.RuntimeLimits = d.builtin.engine.Runtime()
-		if err := d.builtin.engine.Check(); err != nil {
-			i.RuntimeLimits = "No container can start here: " + err.Error()
-			d.cfg.Logger.Error("the built-in engine cannot start containers", "err", err)
-		}
+	}
+	if i.StartError = d.startError(); i.StartError != "" {
+		d.cfg.Logger.Error("no container can start here: see `meshswarm doctor`", "err", i.StartError)
 	}
 	select {
 	case <-d.api.Listening():

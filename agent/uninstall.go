@@ -21,6 +21,8 @@ import (
 
 // LastMembership is what a node has last known of its swarm.
 type LastMembership struct {
+	// NodeID is empty if the node was in no swarm.
+	NodeID string
 	// Manager is set if the node was a manager, and Locked if nothing more can be read without the unlock key.
 	Manager, Locked bool
 	// Managers and Nodes count those of a manager's swarm, with this one.
@@ -30,10 +32,13 @@ type LastMembership struct {
 // ReadLastMembership reads it from a data directory. What cannot be read is zero.
 func ReadLastMembership(dataDir string) (m LastMembership) {
 	dir := filepath.Join(dataDir, certDir)
-	if self, err := secrets.LoadPeer(dir); err != nil || self.Role != secrets.RoleManager {
+	self, err := secrets.LoadPeer(dir)
+	if err != nil {
 		return m
 	}
-	m.Manager = true
+	if m.NodeID, m.Manager = self.NodeID, self.Role == secrets.RoleManager; !m.Manager {
+		return m
+	}
 	identity, err := secrets.LoadIdentity(dir, nil)
 	if m.Locked = errors.Is(err, secrets.ErrLocked); err != nil {
 		return m

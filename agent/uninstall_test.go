@@ -15,7 +15,8 @@ func TestReadLastMembership(t *testing.T) {
 	if err := saveAssignments(p.settings.DataDir, p.seal, state.Assignments{Nodes: nodes}); err != nil {
 		t.Fatal(err)
 	}
-	if got := ReadLastMembership(p.settings.DataDir); got != (LastMembership{Manager: true, Managers: 2, Nodes: 3}) {
+	want := LastMembership{NodeID: p.identity.get().NodeID(), Manager: true, Managers: 2, Nodes: 3}
+	if got := ReadLastMembership(p.settings.DataDir); got != want {
 		t.Errorf("one of two managers: %+v", got)
 	}
 }

@@ -62,19 +62,19 @@ says joined user meshswarm up --detach --listen-addr 127.0.0.2 --publish-addr 12
 serve 1 2
 says 'sudo apt install.*No node was changed' ! user meshswarm upgrade --to /srv/next
 says 'on: .*cron' user meshswarm boot on --data-dir "$data"
-says "up --data-dir '$data'. brings it back" user meshswarm -H "$data/socket" down
+says "up --data-dir '$data' --detach. brings it back" user meshswarm -H "$data/socket" down
 cron # as at boot
 soon 'hello.hello' busybox wget -qO- http://127.0.0.2:8080/
 soon 'node is down.*node is ready' user meshswarm node logs second
 says 'only manager.*promote another' ! user meshswarm uninstall --force
 says 'not the data folder' ! user meshswarm uninstall --force --data-dir /home/user
 says 'This removes' user meshswarm uninstall --volumes --data-dir "$data" <<<no
-says 'volumes stay:.*pages.*apt remove' user meshswarm uninstall --data-dir "$data" <<<yes
+says 'rm --force [a-z0-9]{25}.*volumes stay:.*pages.*program stays for the node' user meshswarm uninstall --data-dir "$data" <<<yes
 says hello grep -r hello "$data/engine/volumes"
 says '^0 5 \* \* \* true # mine$' user crontab -l
 says removed user meshswarm uninstall --force --volumes --data-dir "$data"
 user meshswarm node rm --force second
-says removed user meshswarm uninstall --force --volumes
+says 'removed.*apt remove' user meshswarm uninstall --force --volumes
 dpkg --purge meshswarm
 no_trace
 
@@ -114,5 +114,13 @@ says '^hello$' busybox wget -qO- http://127.0.0.1:8080/ # the task has not start
 image=$(user meshswarm image load -i /srv/dist/meshswarm-image.tar)
 user meshswarm service create --quiet --name job --mode replicated-job "${image##* }" version
 says 'meshswarm [0-9]' user meshswarm logs job
-says 'bin/meshswarm is removed' user meshswarm uninstall --force --volumes
+second=(--data-dir "$data" --socket "$data/socket" --listen-addr 127.0.0.2 --publish-addr 127.0.0.2)
+says joined user meshswarm up --detach "${second[@]}" --join 127.0.0.1 --token "$(user meshswarm join-token -q manager)"
+soon Reachable user meshswarm node ls
+soon 'node +manager [a-z0-9]+ at 127.0.0.2' user sh -c 'meshswarm doctor --data-dir "$0" || true' "$data"
+user meshswarm node demote "$(user meshswarm node inspect --format '{{.ID}}' self)"
+says 'program stays for the node that runs' user meshswarm uninstall --force --volumes
+says "\`meshswarm -H 'unix://$data/socket' leave --force" ! user meshswarm uninstall --force --data-dir "$data"
+user meshswarm -H "$data/socket" leave --force
+says 'bin/meshswarm is removed' user meshswarm uninstall --force --volumes --data-dir "$data"
 no_trace

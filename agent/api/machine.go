@@ -20,6 +20,8 @@ type Machine struct {
 	ProxyError string `json:"ProxyError,omitempty"`
 	// Hostname is the node's name in the swarm; Docker's info has the engine's.
 	Hostname string `json:"Hostname,omitempty"`
+	// StartError is why the machine lets the node's built-in engine start no container.
+	StartError string `json:"StartError,omitempty"`
 	// PortErrors has the published ports that the node cannot serve ("8080/tcp"), with the reasons.
 	PortErrors map[string]string `json:"PortErrors,omitempty"`
 }
@@ -31,12 +33,16 @@ func (s *Server) describeMachine(_ context.Context, w http.ResponseWriter, _ *ht
 	}
 	// Go programs raise the soft limit to the hard one.
 	st := s.cfg.Node.Status()
-	return httputils.WriteJSON(w, http.StatusOK, Machine{
+	m := Machine{
 		DataDir:    s.cfg.DataDir,
 		OpenFiles:  limit.Max,
 		NoLeader:   st.NoLeader,
 		ProxyError: st.ProxyError,
 		Hostname:   st.Hostname,
 		PortErrors: st.PortErrors,
-	})
+	}
+	if s.cfg.StartError != nil {
+		m.StartError = s.cfg.StartError()
+	}
+	return httputils.WriteJSON(w, http.StatusOK, m)
 }

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/docker/docker/api/types/swarm"
 )
 
 // A log is followed through its rotation, and its last lines may begin in the file before.
@@ -47,5 +49,26 @@ func TestNodeLog(t *testing.T) {
 	rotate("four\n")
 	if got, err := io.ReadAll(io.LimitReader(body, 11)); string(got) != "three\nfour\n" {
 		t.Errorf("followed: %q, %v", got, err)
+	}
+}
+
+// A worker cannot look up nodes, but it knows its own name.
+func TestWorkerLogByName(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "log")
+	if err := os.WriteFile(path, []byte("one\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	worker := &fakeNode{status: Status{State: swarm.LocalNodeStateActive, NodeID: "id2", Hostname: "node2"}}
+	s, err := New(Config{Socket: "unused", Engine: startEngine(t, http.NewServeMux()), Node: worker, LogFile: path})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]bool{"self": true, "node2": true, "id2": true, "node1": false} {
+		w := httptest.NewRecorder()
+		r := httptest.NewRequest(http.MethodGet, "/", nil)
+		err := s.onNode(pathOwnLog, "", "")(t.Context(), w, r, map[string]string{"id": name})
+		if (w.Body.String() == "one\n") != want || (err == nil) != want {
+			t.Errorf("%s: %q, %v", name, w.Body, err)
+		}
 	}
 }

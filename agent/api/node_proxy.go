@@ -37,6 +37,9 @@ func (s *Server) onNode(path, ifDown, ifOld string) httputils.APIFunc {
 			return s.nodeHandler(path)(ctx, w, r)
 		}
 		_, v, err := s.backend.view()
+		if st := s.cfg.Node.Status(); err != nil && (vars["id"] == st.Hostname || vars["id"] == st.NodeID) {
+			return s.nodeHandler(path)(ctx, w, r) // a worker knows only itself
+		}
 		if err != nil {
 			return err
 		}

@@ -104,6 +104,8 @@ type Config struct {
 	Sockets *handover.Sockets
 	// DataDir is the node's data directory, which `meshswarm doctor` shows. The audit log is in it.
 	DataDir string
+	// StartError returns Machine.StartError; it may be nil.
+	StartError func() string
 	// LogFile is the node's log.
 	LogFile string
 	// Version is meshswarm's own.

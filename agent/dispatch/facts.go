@@ -109,7 +109,7 @@ func (f *Facts) check() error {
 	for k, v := range f.PortErrors {
 		f.PortErrors[k] = clip(v, maxText)
 	}
-	f.EngineError = clip(f.EngineError, maxText)
+	f.EngineError, f.StartError = clip(f.EngineError, maxText), clip(f.StartError, maxText)
 	return nil
 }
 
@@ -253,6 +253,8 @@ func (s *session) describe(old *state.Node, f Facts) *state.Node {
 	if f.EngineError != "" {
 		n.Status.State, n.Status.Message = swarm.NodeStateDisconnected,
 			"its container engine does not answer: "+f.EngineError
+	} else if f.StartError != "" && !f.Leaving {
+		n.Status.State, n.Status.Message = swarm.NodeStateDisconnected, "no container can start there: "+f.StartError
 	}
 	if n.Status.Addr == "" {
 		n.Status.Addr = s.addr

@@ -97,9 +97,13 @@ func TestDescribeWithoutEngine(t *testing.T) {
 		n.Status.Message != "its container engine does not answer: connection refused" || !n.Answers() {
 		t.Errorf("a node without its engine is %+v", n.Status)
 	}
+	n = s.describe(old, Facts{Description: now, StartError: "forbidden"})
+	if n.Status.State != swarm.NodeStateDisconnected || n.Status.Message != "no container can start there: forbidden" {
+		t.Errorf("a node that can start no container is %+v", n.Status)
+	}
 	full := swarm.NodeDescription{Engine: swarm.EngineDescription{EngineVersion: "28.5.2"}}
-	n = s.describe(old, Facts{Description: full, Leaving: true})
-	if n.Description.Resources.NanoCPUs != 0 || !n.Leaving {
+	n = s.describe(old, Facts{Description: full, Leaving: true, StartError: "forbidden"})
+	if n.Description.Resources.NanoCPUs != 0 || !n.Leaving || n.Status.State != swarm.NodeStateReady {
 		t.Errorf("the engine's description is ignored: %+v", n)
 	}
 }

@@ -40,6 +40,8 @@ type Facts struct {
 	Leaving bool `json:"Leaving,omitempty"`
 	// EngineError is why the node's container engine does not answer; empty if it does.
 	EngineError string `json:"EngineError,omitempty"`
+	// StartError is why the machine lets the engine start no container. Those that run are not affected.
+	StartError string `json:"StartError,omitempty"`
 }
 
 // TaskStatus is the status of one task.

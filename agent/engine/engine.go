@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/docker/docker/api"
@@ -60,6 +61,8 @@ type Engine struct {
 	ids     userns.IDs
 	events  *eventLog
 	volumes *volumes
+	// allowed is set while the machine is known to allow containers.
+	allowed atomic.Bool
 	// listening is closed when the socket accepts connections.
 	listening chan struct{}
 

@@ -52,16 +52,23 @@ func (e *Engine) startShim(ctx context.Context, c *ctr) (pid int, err error) {
 	return shim.Start(c.dir, namespaces(!c.HostConfig.NetworkMode.IsHost()), &e.ids)
 }
 
-// Check returns why this machine does not let the engine start containers, if it does not. It runs a process.
-func (e *Engine) Check() error {
-	err := userns.Check()
-	if err == nil && e.native == nil {
-		err = runsc.CheckExecMem()
+// Obstacle returns why this machine does not let the engine start containers, or nil. Once it has found none, it only
+// looks again after a start has failed.
+func (e *Engine) Obstacle() error {
+	if e.allowed.Load() {
+		return nil
 	}
-	if err != nil {
-		return fmt.Errorf("%w (`meshswarm doctor` says what to do)", err)
+	err := CheckMachine(e.native == nil)
+	e.allowed.Store(err == nil)
+	return err
+}
+
+// CheckMachine returns why this process could not start containers, with gVisor or with another runtime.
+func CheckMachine(gVisor bool) error {
+	if err := userns.Check(); err != nil || !gVisor {
+		return err
 	}
-	return nil
+	return runsc.CheckExecMem()
 }
 
 // explain puts the machine's reason, if there is one, before the error of a container's start.
@@ -69,8 +76,9 @@ func (e *Engine) explain(failure error) error {
 	if failure == nil {
 		return nil
 	}
-	if err := e.Check(); err != nil {
-		return fmt.Errorf("%v: %w", err, failure)
+	e.allowed.Store(false)
+	if err := e.Obstacle(); err != nil {
+		return fmt.Errorf("%v (`meshswarm doctor` says what to do): %w", err, failure)
 	}
 	return failure
 }

@@ -55,10 +55,21 @@ func Check() error {
 	if errors.As(err, &exit) {
 		return fmt.Errorf("%w: %s", ErrNoRights, strings.TrimSpace(text.String()))
 	}
-	if err != nil {
-		return fmt.Errorf("make a user namespace: %w", err)
+	return explain(err)
+}
+
+// explain says what the kernel means by its refusal to start a process in a new user namespace.
+func explain(err error) error {
+	errno, _ := errors.AsType[syscall.Errno](err)
+	switch {
+	case err == nil:
+		return nil
+	case errno == unix.ENOSPC:
+		return errors.New("user or network namespaces are switched off, or used up")
+	case errno == unix.EPERM, errno == unix.EACCES:
+		return errors.New("this account may not use user namespaces")
 	}
-	return nil
+	return fmt.Errorf("make a user namespace: %w", err)
 }
 
 // loopbackUp brings up the device lo, which takes the right to configure the network.

@@ -3,6 +3,8 @@ package userns
 import (
 	"errors"
 	"os"
+	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -17,5 +19,16 @@ func TestCheck(t *testing.T) {
 	}
 	if err != nil {
 		t.Skip("this account cannot use user namespaces: ", err)
+	}
+}
+
+// The kernel's words for a limit of namespaces are those for a full disk.
+func TestExplain(t *testing.T) {
+	for errno, want := range map[syscall.Errno]string{
+		syscall.ENOSPC: "switched off", syscall.EPERM: "may not use", syscall.ENOMEM: "cannot allocate memory",
+	} {
+		if err := explain(&os.PathError{Op: "fork/exec", Err: errno}); !strings.Contains(err.Error(), want) {
+			t.Errorf("%v: %v, want %s", errno, err, want)
+		}
 	}
 }

@@ -83,6 +83,12 @@ func (p *program) doctorCommand() *cli.Command {
 			if format != "" && format != "table" && format != "json" {
 				return usageError(c.Command.HelpName, "format %q: write table or json", format)
 			}
+			socket := ""
+			if c.IsSet("data-dir") && !p.namesNode() {
+				if last, err := lastOwner(d.dataDir); err == nil && last.Socket != "" {
+					socket, p.host = last.Socket, "unix://"+last.Socket
+				}
+			}
 			if network {
 				return p.checkNetwork(c.Context, format == "json")
 			}
@@ -90,7 +96,11 @@ func (p *program) doctorCommand() *cli.Command {
 			if !c.IsSet("data-dir") {
 				d.dataDir = cmp.Or(d.node.DataDir, d.dataDir)
 			}
-			return p.printFindings(d.runChecks(c.Context), format == "json")
+			found := d.runChecks(c.Context)
+			for i := range found {
+				found[i].Fix = forNode(found[i].Fix, d.dataDir, socket)
+			}
+			return p.printFindings(found, format == "json")
 		},
 	}
 }

@@ -65,14 +65,22 @@ func (d *doctor) checkEngine(ctx context.Context) []finding {
 	addr, info, err := d.findEngine(ctx)
 	switch {
 	case err != nil && d.canUseBuiltin(ctx):
-		return append(oneFinding(check, stateOK, "", "none answers at %s: a node runs its containers on the built-in "+
-			"engine", addr), execMemFinding(runsc.CheckExecMem())...)
+		if err := engine.CheckMachine(true); err != nil {
+			return noStartFinding(err.Error())
+		}
+		return oneFinding(check, stateOK, "", "none answers at %s: a node runs its containers on the built-in engine", addr)
+	case d.node.StartError != "" && d.engine == "": // the node may have other limits than this process
+		return noStartFinding(d.node.StartError)
 	case errors.Is(err, os.ErrPermission):
 		return oneFinding(check, stateBroken, "start a rootless engine (below), or sudo usermod -aG docker $USER and "+
 			"log in again: that makes this account as powerful as root",
 			"%s is closed to this account", addr)
 	case err != nil:
-		return oneFinding(check, stateBroken, "start it, install one, or name it with --docker-host",
+		fix := "start it, install one, or name it with --docker-host"
+		if userns.Check() != nil {
+			fix += "; or allow user namespaces (below), and the built-in engine can run"
+		}
+		return oneFinding(check, stateBroken, fix,
 			"none answers at %s: %v", addr, err)
 	}
 	return append(oneFinding(check, stateOK, "", "%s", describeEngine(addr, info)),
@@ -105,18 +113,21 @@ func describeEngine(addr string, info agent.Engine) string {
 		limits, info.Driver)
 }
 
-// execMemFinding explains an error of runsc.CheckExecMem. The two families of SELinux policies have different switches.
-func execMemFinding(err error) []finding {
-	if err == nil {
-		return nil
-	}
-	fix := "meshswarm up --oci-runtime crun"
-	for name, value := range map[string]string{"allow_execmem": "on", "deny_execmem": "off"} {
-		if _, err := os.Stat("/sys/fs/selinux/booleans/" + name); err == nil {
-			fix = "sudo setsebool -P " + name + " " + value
+// noStartFinding says what to do if the built-in engine can start no container.
+func noStartFinding(why string) []finding {
+	fix := "lift that limit where the node is started, such as its unit, and start it again"
+	switch err := engine.CheckMachine(true); {
+	case errors.Is(err, runsc.ErrNoExecMem):
+		// The two families of SELinux policies have different switches.
+		for name, value := range map[string]string{"allow_execmem": "on", "deny_execmem": "off"} {
+			if _, err := os.Stat("/sys/fs/selinux/booleans/" + name); err == nil {
+				fix = "sudo setsebool -P " + name + " " + value
+			}
 		}
+	case err != nil:
+		fix = "allow user namespaces (below), and start the node again"
 	}
-	return oneFinding("engine", stateBroken, fix, "%v", err)
+	return oneFinding("engine", stateBroken, fix, "the built-in one can start no container: %s", why)
 }
 
 // hybridCgroups reports whether the machine has both versions of control groups mounted.
@@ -133,13 +144,7 @@ func engineLimits(info agent.Engine, hybrid bool) (out []finding) {
 			"of control groups",
 			"install runc, and write runtime = \"runc\" under [engine] in ~/.config/containers/containers.conf"})
 	}
-	if agent.IsBuiltin(info) && userns.Check() != nil {
-		out = append(out, finding{check, stateBroken, "it cannot start containers without user namespaces",
-			"allow them (below), then restart the node"})
-	}
-	if agent.IsBuiltin(info) && info.DefaultRuntime == engine.BuiltinRuntime {
-		out = append(out, execMemFinding(runsc.CheckExecMem())...)
-	} else if agent.IsBuiltin(info) {
+	if agent.IsBuiltin(info) && info.DefaultRuntime != engine.BuiltinRuntime {
 		n, err := engine.FindNative(info.DefaultRuntime)
 		if err != nil {
 			out = append(out, finding{check, stateBroken, err.Error(), "meshswarm up --oci-runtime PATH"})
@@ -186,8 +191,8 @@ func (d *doctor) checkNode(ctx context.Context) []finding {
 	if err != nil {
 		if client.IsErrConnectionFailed(err) {
 			if _, err := os.Stat(filepath.Join(d.dataDir, "node.json")); err == nil && !agent.HasLeft(d.dataDir) {
-				return oneFinding(check, stateBroken, upLine(d.dataDir), "this machine is part of a swarm, but its "+
-					"node does not run")
+				return oneFinding(check, stateBroken, "meshswarm up --detach", "this machine is part of a swarm, but "+
+					"its node does not run")
 			}
 			return append(oneFinding(check, stateOK, "", "none runs at %s", d.p.address()),
 				checkPortsFree(controlPort, agent.DefaultDataPathPort)...)

@@ -28,7 +28,7 @@ func (p *program) downCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			free, up := withoutSwarm(c.Context, node), upLine(dataDirOf(c.Context, node))
+			free, up := withoutSwarm(c.Context, node), upLine(dataDirOf(c.Context, node))+" --detach"
 			warning, err := requestDown(c.Context, node, p.err)
 			if err != nil {
 				return err

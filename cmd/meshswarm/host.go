@@ -109,6 +109,11 @@ func (p *program) address() string {
 	return host
 }
 
+// namesNode reports whether the user has said which node to talk to.
+func (p *program) namesNode() bool {
+	return p.host != "" || p.context != "" || os.Getenv(hostEnv) != ""
+}
+
 func hostEndpoint(host string) (endpoint, error) {
 	if strings.HasPrefix(host, "ssh://") {
 		return sshEndpoint(host)

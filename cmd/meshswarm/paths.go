@@ -7,6 +7,8 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strings"
 
 	"github.com/adrg/xdg"
 )
@@ -93,4 +95,20 @@ func upLine(dataDir string) string {
 		return "meshswarm up"
 	}
 	return "meshswarm up --data-dir " + shellWord(dataDir)
+}
+
+var advisedCommand = regexp.MustCompile(`\bmeshswarm (up|down|leave|node|swarm|service|status|doctor)\b`)
+
+// forNode makes the commands in a piece of advice act on the node of a data folder, and not on the default one. socket
+// is that node's; "" if the user has named it.
+func forNode(advice, dataDir, socket string) string {
+	return advisedCommand.ReplaceAllStringFunc(advice, func(command string) string {
+		if command == "meshswarm up" {
+			return upLine(dataDir)
+		}
+		if socket == "" || socket == accountSocket() {
+			return command
+		}
+		return strings.Replace(command, " ", " -H "+shellWord("unix://"+socket)+" ", 1)
+	})
 }

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
@@ -52,8 +51,7 @@ func (p *program) uninstallCommand() *cli.Command {
 					return err
 				}
 			}
-			named := p.host != "" || p.context != "" || os.Getenv(hostEnv) != ""
-			if named && p.address() != "unix://"+last.Socket {
+			if p.namesNode() && p.address() != "unix://"+last.Socket {
 				return fmt.Errorf("the node at %s is not the one of %s: name its folder with --data-dir",
 					p.address(), dir)
 			}
@@ -72,6 +70,10 @@ func (p *program) uninstall(ctx context.Context, dir string, last owner, force, 
 	var plan []string
 	if strings.Contains(boot, "--data-dir") && !strings.Contains(unescapePercent.Replace(boot), "'"+dir+"'") {
 		files, boot = nil, "" // both are another node's
+	}
+	other := otherNode(self, dir, last)
+	if other != "" {
+		files = nil
 	}
 	if last.Socket != "" {
 		member := agent.ReadLastMembership(dir)
@@ -97,9 +99,13 @@ func (p *program) uninstall(ctx context.Context, dir string, last owner, force, 
 		}
 	}
 	if last.Socket == "" {
-		fmt.Fprintf(p.out, "There is no node in %s.\n", dir)
+		fmt.Fprintf(p.out, "There is no node in %s. One in another folder is removed only with --data-dir.\n", dir)
 	} else if err := p.removeNode(ctx, dir, last, volumes); err != nil {
 		return err
+	}
+	if other != "" {
+		fmt.Fprintf(p.out, "The program stays for %s.\n", other)
+		return nil
 	}
 	return p.removeProgram(ctx, self, files)
 }
@@ -147,45 +153,6 @@ func nodePlan(dir string, member agent.LastMembership, volumes bool) []string {
 	return plan
 }
 
-// checkNotNeeded refuses to remove a manager that other nodes rely on. One that does not run still counts for the
-// majority of the others.
-func checkNotNeeded(ctx context.Context, dir string, last owner, member agent.LastMembership) error {
-	const then = ", and demote it (`meshswarm node demote`), or give up its part with `meshswarm leave --force`"
-	const handOver = "promote another one (`meshswarm node promote`) and demote this one, or end the swarm with " +
-		"`meshswarm leave --force`"
-	start := "start it (`" + upLine(dir) + " --detach`)"
-	switch {
-	case last.runs(ctx):
-	case member.Managers > 1:
-		return fmt.Errorf("this node was one of %d managers when it stopped, and the others may need it for their "+
-			"majority: %s%s", member.Managers, start, then)
-	case member.Nodes > 1:
-		return fmt.Errorf("this node was the only manager of %d nodes when it stopped: %s, then %s",
-			member.Nodes, start, handOver)
-	case member.Locked:
-		return errors.New("this node is a locked manager, which others may need for their majority: " + start +
-			", unlock it" + then)
-	default:
-		return nil
-	}
-	node, err := dialHost("unix://" + last.Socket)
-	if err != nil {
-		return err
-	}
-	defer node.Close()
-	info, err := node.Info(ctx)
-	switch s := info.Swarm; {
-	case err == nil && s.LocalNodeState == swarm.LocalNodeStateLocked:
-		return errors.New("this node is a locked manager, which others may need for their majority: unlock it" + then)
-	case err != nil || !s.ControlAvailable && member.Managers < 2 || s.Nodes == 1:
-		return err
-	case s.Managers == 1:
-		return errors.New("this node is the only manager of a swarm with other nodes: " + handOver)
-	}
-	return errors.New("this node manages a swarm with other nodes: demote it first (`meshswarm node demote`), or " +
-		"give up its part with `meshswarm leave --force`")
-}
-
 func (p *program) removeNode(ctx context.Context, dir string, last owner, volumes bool) error {
 	if last.runs(ctx) {
 		node, err := dialHost("unix://" + last.Socket)
@@ -205,6 +172,7 @@ func (p *program) removeNode(ctx context.Context, dir string, last owner, volume
 		return err
 	}
 	defer lock.Close()
+	member := agent.ReadLastMembership(dir)
 	kept, err := agent.Uninstall(ctx, dir, volumes)
 	if err != nil {
 		return fmt.Errorf("remove the node: %s: run the command again when that is mended", err) // not a node's error
@@ -220,15 +188,19 @@ func (p *program) removeNode(ctx context.Context, dir string, last owner, volume
 	for up := filepath.Dir(last.Socket); strings.Contains(up, "/meshswarm") && os.Remove(up) == nil; {
 		up = filepath.Dir(up)
 	}
-	fmt.Fprintln(p.out, "The node is removed. If its swarm goes on, take it off the list there: meshswarm node rm NODE")
+	fmt.Fprintln(p.out, "The node is removed.")
+	if member.NodeID != "" && !member.Manager {
+		fmt.Fprintf(p.out, "To take it off its swarm's list, run on a manager: meshswarm node rm --force %s\n",
+			member.NodeID)
+	}
 	if len(kept) > 0 {
 		fmt.Fprintf(p.out, "These volumes stay:\n  %s\n", strings.Join(kept, "\n  "))
 	}
 	if err := os.Remove(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		fmt.Fprintf(p.out, "%s stays, because it is not empty.\n", dir)
 		if len(kept) > 0 && filepath.IsAbs(kept[0]) { // rm may not do: their files can be those of other user IDs
-			fmt.Fprintf(p.out, "The program removes those volumes later, too: meshswarm uninstall --volumes "+
-				"--data-dir %s\n", shellWord(dir))
+			fmt.Fprintf(p.out, "To remove those volumes later, with any copy of the program: meshswarm uninstall "+
+				"--volumes --data-dir %s\n", shellWord(dir))
 		}
 	}
 	return nil

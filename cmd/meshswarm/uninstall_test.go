@@ -19,12 +19,14 @@ func TestStoppedManagerIsNeeded(t *testing.T) {
 		{Manager: true, Managers: 2, Nodes: 3}: "one of 2 managers",
 		{Manager: true, Locked: true}:          "a locked manager",
 	} {
-		err := checkNotNeeded(t.Context(), "/my node", owner{}, member)
+		err := checkNotNeeded(t.Context(), "/my node", owner{Socket: "/its socket"}, member)
 		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%+v: %v, want %s", member, err, want)
 		}
-		if err != nil && !strings.Contains(err.Error(), "`meshswarm up --data-dir '/my node' --detach`") {
-			t.Errorf("%+v: %v: that command starts another node", member, err)
+		for _, command := range []string{"up --data-dir '/my node' --detach", "-H 'unix:///its socket' leave"} {
+			if err != nil && !strings.Contains(err.Error(), "`meshswarm "+command) {
+				t.Errorf("%+v: %v: the advice is for another node", member, err)
+			}
 		}
 	}
 }
@@ -35,15 +37,15 @@ func TestRunningManagerIsNeeded(t *testing.T) {
 		managers int
 		want     string
 	}{
-		"worker":         {`"LocalNodeState":"active"`, 0, "<nil>"},
 		"alone":          {`"ControlAvailable":true,"Managers":1,"Nodes":1`, 1, "<nil>"},
 		"with workers":   {`"ControlAvailable":true,"Managers":1,"Nodes":2`, 1, "the only manager"},
-		"one of three":   {`"ControlAvailable":true,"Managers":3,"Nodes":3`, 3, "demote it first"},
+		"one of three":   {`"ControlAvailable":true,"Managers":3,"Nodes":3`, 3, "node demote n1`"},
 		"without leader": {`"LocalNodeState":"active"`, 3, "demote it first"},
 		"locked":         {`"LocalNodeState":"locked"`, 0, "majority: unlock it"},
 	} {
 		dir := t.TempDir()
-		if err := errors.Join(os.Mkdir(dir+"/GET", 0o700),
+		if err := errors.Join(os.MkdirAll(dir+"/GET/nodes", 0o700),
+			os.WriteFile(dir+"/GET/nodes/n1.json", []byte(`{"ID":"n1","Spec":{"Role":"manager"}}`), 0o600),
 			os.WriteFile(dir+"/GET/info.json", []byte(`{"Swarm":{`+c.swarm+`}}`), 0o600)); err != nil {
 			t.Fatal(err)
 		}
@@ -52,7 +54,7 @@ func TestRunningManagerIsNeeded(t *testing.T) {
 			t.Fatal(err)
 		}
 		err = checkNotNeeded(t.Context(), dir, owner{Socket: dir + "/s", locked: true},
-			agent.LastMembership{Managers: c.managers})
+			agent.LastMembership{NodeID: "n1", Manager: true, Managers: c.managers})
 		node.stop()
 		if !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%s: %v, want %s", name, err, c.want)

@@ -41,6 +41,10 @@ func engineUsed(info nodeInfo) string {
 
 // greet prints what the user needs next, with or without the join tokens.
 func (p *program) greet(ctx context.Context, info nodeInfo, tokens bool) {
+	if info.StartError != "" { // last, where it is seen
+		defer fmt.Fprintf(p.err, "WARNING: no container can start here, so the node gets no tasks: %s.\n"+
+			"`meshswarm doctor` says what to do.\n\n", info.StartError)
+	}
 	if info.Problem != "" {
 		fmt.Fprintf(p.err, "Node %s runs, but %s\n", info.NodeID, info.Problem)
 		return
