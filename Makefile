@@ -6,7 +6,7 @@ COMMIT := $(shell git describe --always --exclude '*' --abbrev=7 --dirty=.dirty 
 VERSION := $(RELEASE)$(and $(filter %-dev,$(RELEASE)),$(COMMIT),+$(COMMIT))
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
-.PHONY: help setup build dist images demo test test-long lint sim upgrade vm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay clean
+.PHONY: help setup build dist images demo test test-long lint sim upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay clean
 
 help:
 	@echo "make demo    start three nodes, deploy the example, show failures and recovery; needs no container engine"
@@ -15,6 +15,7 @@ help:
 	@echo "make sim     the whole control loop with 1,000 simulated nodes and 20,000 tasks; SIM='-agents 100 -tasks 2000' for others"
 	@echo "make upgrade a swarm goes from the released version to this one, node by node, under changes"
 	@echo "make vm      a node without a container engine under systemd, in a virtual machine"
+	@echo "make vm-lsm  the set-up for AppArmor, firewalld and SELinux, in virtual machines"
 	@echo "make vm-arm64  the arm64 program with two nodes and a service, on an emulated processor"
 	@echo "make go-install  the main job with a program from a plain go install, on both engines; as root"
 	@echo "make build   bin/meshswarm, one static program"
@@ -71,6 +72,11 @@ upgrade: build
 vm:
 	$(MAKE) dist ARCHS=amd64
 	scripts/vm.sh
+
+vm-lsm:
+	$(MAKE) dist ARCHS=amd64
+	LSM=apparmor scripts/vm.sh scripts/vm-apparmor-test.sh
+	LSM=selinux scripts/vm.sh scripts/vm-selinux-test.sh
 
 vm-arm64:
 	$(MAKE) dist ARCHS=arm64

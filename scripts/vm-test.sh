@@ -1,30 +1,8 @@
 #!/bin/bash
 # Runs in the virtual machine of scripts/vm.sh, as root, once after each of two starts: a node of an ordinary account
 # under its systemd, with limits by control groups.
-failed=0
-check() { # WHAT, COMMAND…: the command has to succeed within five minutes
-	local what=$1 end=$((SECONDS + 300))
-	shift
-	while [ $SECONDS -lt $end ]; do
-		if "$@" >/tmp/out 2>&1; then
-			echo "ok    $what"
-			return
-		fi
-		sleep 5
-	done
-	echo "FAIL  $what: $(tail -n 3 /tmp/out)"
-	failed=1
-}
-user() {
-	setpriv --reuid 1000 --regid 1000 --init-groups \
-		env -i PATH="$PATH" HOME=/home/user XDG_RUNTIME_DIR=/run/user/1000 "$@"
-}
+. /srv/vm-lib.sh
 api() { user curl -sS --unix-socket /run/user/1000/meshswarm/meshswarm.sock "http://node/$1"; }
-output() { # TEXT, COMMAND…: the command prints the text
-	local text=$1
-	shift
-	"$@" 2>&1 | tee /tmp/output | grep -E -- "$text" || { cat /tmp/output; return 1; }
-}
 container() { api containers/json | grep -o '"/busy\.1\.[a-z0-9]*' | cut -c3-; }
 field() { api "containers/$(container)/json" | grep -o "\"$1\":[^,]*"; }
 stats() { api "containers/$(container)/stats?stream=false"; }
@@ -32,9 +10,6 @@ service() { # NAME, SHELL COMMAND, FLAGS…
 	local name=$1 script=$2
 	shift 2
 	user meshswarm service create --detach --name "$name" --restart-condition none "$@" box /bin/busybox sh -c "$script"
-}
-new_package() { # apt would replace the file in the same way
-	{ cat /usr/bin/meshswarm && echo new; } >/usr/bin/new && chmod 755 /usr/bin/new && mv /usr/bin/new /usr/bin/meshswarm
 }
 group() { echo /sys/fs/cgroup/user.slice/user-1000.slice/user@1000.service/*/meshswarm-*.scope/container; }
 limited() { grep 50000 "$(group)/cpu.max"; }
@@ -47,7 +22,7 @@ half_processor() { # the container uses no more processor time than its limit
 }
 
 if [ ! -e /var/second ]; then
-	mkdir -p /tmp/box/bin && cp /bin/busybox /tmp/box/bin/ && tar -cf /tmp/box.tar -C /tmp/box .
+	box
 	check "the package's unit starts" user systemctl --user start meshswarm
 	check "a swarm" user meshswarm swarm init --advertise-addr 127.0.0.1
 	check "with patience for an emulated processor" user meshswarm swarm update --dispatcher-heartbeat 1m

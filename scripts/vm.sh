@@ -5,6 +5,7 @@
 #
 #   scripts/vm.sh            runs scripts/vm-test.sh in the machine
 #   scripts/vm.sh FILE       runs another script there
+#   LSM=apparmor|selinux …   makes it a Debian 13 with that security module, firewalld and Podman
 #   ACCEL=tcg scripts/vm.sh  emulates the processor, where KVM inside another virtual machine fails
 set -eu
 cd "$(dirname "$0")/.."
@@ -18,18 +19,24 @@ for command in qemu-system-x86_64 mmdebstrap mke2fs; do
 	}
 done
 
-if [ ! -f $dir/root.tar ]; then
+suite=bookworm packages=linux-image-cloud-amd64,systemd-sysv,dbus-user-session,libpam-systemd,iproute2,busybox-static,curl
+options=systemd.show_status=1 size='-m 1536'
+if [ -n "${LSM:-}" ]; then
+	suite=trixie packages=$packages,sudo,apparmor,firewalld,podman,uidmap,passt,selinux-basics,selinux-policy-default
+	options="$options security=$LSM enforcing=1" size='-m 3072 -smp 2'
+fi
+
+if [ ! -f $dir/$suite.tar ]; then
 	echo "installing Debian in $dir"
 	mmdebstrap --quiet --variant=minbase --aptopt='Acquire::Languages "none"' \
 		--dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/man/*' \
-		--include=linux-image-cloud-amd64,systemd-sysv,dbus-user-session,libpam-systemd,iproute2,busybox-static,curl \
-		bookworm $dir/new.tar
-	mv $dir/new.tar $dir/root.tar
+		--include=$packages $suite $dir/new.tar
+	mv $dir/new.tar $dir/$suite.tar
 fi
 
 root=$(mktemp -d $dir/root.XXXXXX)
 trap 'rm -rf "$root" $dir/disk' EXIT
-tar -xf $dir/root.tar -C "$root" --exclude './dev/*'
+tar -xf $dir/$suite.tar -C "$root" --xattrs --xattrs-include '*' --exclude './dev/*'
 mv "$root"/boot/vmlinuz-* $dir/vmlinuz
 mv "$root"/boot/initrd.img-* $dir/initrd
 chroot "$root" useradd --create-home --uid 1000 --shell /bin/bash user
@@ -37,6 +44,7 @@ mkdir -p "$root"/var/lib/systemd/linger
 touch "$root"/var/lib/systemd/linger/user
 dpkg --root="$root" --log=/dev/null --install bin/dist/*_amd64.deb
 install "$test" "$root"/usr/local/bin/vm-test
+cp scripts/vm-lib.sh docs/rootless.md "$root"/srv
 cat >"$root"/etc/systemd/system/vm-test.service <<'END'
 [Unit]
 After=multi-user.target user@1000.service
@@ -50,14 +58,19 @@ END
 mkdir -p "$root"/etc/systemd/system/default.target.wants
 ln -s ../vm-test.service "$root"/etc/systemd/system/default.target.wants/
 ln -s /dev/null "$root"/etc/systemd/system/serial-getty@ttyS0.service # it would cut off the test's output
-truncate -s 2G $dir/disk
+[ -z "${LSM:-}" ] || echo 'user ALL=(ALL) NOPASSWD: ALL' >"$root"/etc/sudoers.d/user
+if [ "${LSM:-}" = selinux ]; then
+	rm -f "$root"/.autorelabel
+	chroot "$root" setfiles -F -m /etc/selinux/default/contexts/files/file_contexts /
+fi
+truncate -s 3G $dir/disk
 mke2fs -q -F -t ext4 -d "$root" $dir/disk
 
 accel=tcg
 [ -w /dev/kvm ] && accel=kvm
 accel=${ACCEL:-$accel} cpu=max
 [ "$accel" = kvm ] || cpu=max,avx2=off # checksums would use these instructions, whose emulation is slow
-qemu-system-x86_64 -machine q35,accel="$accel" -cpu $cpu -m 1536 -nodefaults -display none -serial stdio -device virtio-rng-pci \
-	-kernel $dir/vmlinuz -initrd $dir/initrd -append "root=/dev/vda rw console=ttyS0 systemd.show_status=1" \
+qemu-system-x86_64 -machine q35,accel="$accel" -cpu $cpu $size -nodefaults -display none -serial stdio -device virtio-rng-pci \
+	-kernel $dir/vmlinuz -initrd $dir/initrd -append "root=/dev/vda rw console=ttyS0 $options" \
 	-drive file=$dir/disk,if=virtio,format=raw,cache=unsafe </dev/null | tee $dir/log
 grep -q '^result: 0' $dir/log
