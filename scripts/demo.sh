@@ -89,7 +89,7 @@ echo "60 visits over the three nodes, by replica:"
 visits 60
 
 title "A container dies"
-run "$meshswarm" exec web.1 /web crash
+run "$meshswarm" exec web.1 /web crash || [ $? = 137 ] # the container may take the command with it
 wait_replicas 5/6
 visits 12
 wait_replicas 6/6
