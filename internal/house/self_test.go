@@ -1,4 +1,4 @@
-package integration
+package house
 
 import (
 	"go/ast"
@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestHouseRulesFindViolations: each rule finds violations.
-func TestHouseRulesFindViolations(t *testing.T) {
+// TestRulesFindViolations: each rule finds violations.
+func TestRulesFindViolations(t *testing.T) {
 	parse := func(text string) *ast.File {
 		t.Helper()
 		tree, err := parser.ParseFile(token.NewFileSet(), "x.go", "package x\n"+text, parser.ParseComments)
@@ -77,8 +77,8 @@ func TestHouseRulesFindViolations(t *testing.T) {
 	}
 }
 
-// TestHouseSizesFindViolations: the rules for lengths find lines and functions just above the limit, and no others.
-func TestHouseSizesFindViolations(t *testing.T) {
+// TestSizesFindViolations: the rules for lengths find lines and functions just above the limit, and no others.
+func TestSizesFindViolations(t *testing.T) {
 	full := strings.Repeat("ä", maxColumns)
 	for text, want := range map[string]int{
 		full + "\n":                     0,

@@ -1,4 +1,4 @@
-package integration
+package house
 
 import (
 	"fmt"
@@ -24,10 +24,10 @@ var otherJSON = map[string]string{
 	"main.readyMessage":    "between two processes of the same program",
 }
 
-// TestHouseGolden: the golden files have all types that are stored or sent as JSON, so that a new file or message
+// TestStoredTypes: the golden files have all types that are stored or sent as JSON, so that a new file or message
 // cannot be forgotten. A type with json tags counts as covered if a golden_test.go names it, or another type that
 // contains it.
-func TestHouseGolden(t *testing.T) {
+func TestStoredTypes(t *testing.T) {
 	for _, missing := range uncoveredTypes(sources(t)) {
 		t.Errorf("%s: add it to the package's golden_test.go, or to otherJSON with a reason", missing)
 	}
@@ -50,8 +50,8 @@ func uncoveredTypes(all []source) (missing []string) {
 	return missing
 }
 
-// TestHouseGoldenFindsUncovered: a type is covered if a golden test names it, or a type that contains it.
-func TestHouseGoldenFindsUncovered(t *testing.T) {
+// TestStoredTypesFindsUncovered: a type is covered if a golden test names it, or a type that contains it.
+func TestStoredTypesFindsUncovered(t *testing.T) {
 	var all []source
 	for name, text := range map[string]string{
 		"a/golden_test.go": "package a\nvar _ = check[message]()",

@@ -1,4 +1,4 @@
-package integration
+package house
 
 import (
 	"go/ast"
@@ -14,7 +14,7 @@ const (
 	// maxColumns is the width of a line. A tab counts as four.
 	maxColumns = 120
 	// longLines is how many lines are wider, from before this rule. The number may only fall: lower it to the one that
-	// go test ./integration -run HouseLineWidth -v prints.
+	// go test ./internal/house -run LineWidth -v prints.
 	longLines = 289
 	// maxFunction is the length of a function in lines. Tests may be longer, for their tables.
 	maxFunction = 80
@@ -27,7 +27,7 @@ var longFunctions = []string{
 	"integration/bench/bench", // the sequence of a measurement
 }
 
-func TestHouseFileLength(t *testing.T) {
+func TestFileLength(t *testing.T) {
 	for _, s := range ownSources(t) {
 		if n := strings.Count(string(s.text), "\n"); n > maxLines {
 			t.Errorf("%s has %d lines, more than %d: move one of its topics to a file of its own", s.path, n, maxLines)
@@ -35,7 +35,7 @@ func TestHouseFileLength(t *testing.T) {
 	}
 }
 
-func TestHouseLineWidth(t *testing.T) {
+func TestLineWidth(t *testing.T) {
 	n := 0
 	for _, s := range ownSources(t) {
 		n += wideLines(string(s.text))
@@ -46,7 +46,7 @@ func TestHouseLineWidth(t *testing.T) {
 			n, maxColumns, n-longLines)
 	}
 	if n < longLines {
-		t.Logf("set longLines in integration/house_size_test.go to %d", n)
+		t.Logf("set longLines in internal/house/size_test.go to %d", n)
 	}
 }
 
@@ -61,7 +61,7 @@ func wideLines(text string) int {
 	return n
 }
 
-func TestHouseFunctionLength(t *testing.T) {
+func TestFunctionLength(t *testing.T) {
 	for _, s := range ownSources(t) {
 		if s.test() {
 			continue

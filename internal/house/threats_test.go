@@ -1,16 +1,17 @@
-package integration
+package house
 
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"testing"
 )
 
-// TestHouseThreats: the tests that the threat model names exist, so that each promise is tested, and the table of other
+// TestThreatModel: the tests that the threat model names exist, so that each promise is tested, and the table of other
 // programs' failures is complete.
-func TestHouseThreats(t *testing.T) {
-	page, err := os.ReadFile("../docs/threat-model.md")
+func TestThreatModel(t *testing.T) {
+	page, err := os.ReadFile(filepath.Join(root, "docs", "threat-model.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

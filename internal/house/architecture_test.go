@@ -1,0 +1,120 @@
+package house
+
+import (
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"testing/fstest"
+)
+
+// namedFile finds file names in backticks. One without a folder is in a folder that the same line names before it; if
+// there is none, it is a file that every room has, such as doc.go.
+var namedFile = regexp.MustCompile("`([a-zA-Z0-9_./-]+\\.(?:go|md))`")
+
+// TestMap: the files that ARCHITECTURE.md names exist.
+func TestMap(t *testing.T) {
+	text, err := os.ReadFile(filepath.Join(root, "ARCHITECTURE.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range missingFiles(os.DirFS(root), string(text)) {
+		t.Errorf("ARCHITECTURE.md names %s, which does not exist: name the file that has its content now", name)
+	}
+}
+
+// missingFiles returns the named files of a text that do not exist.
+func missingFiles(root fs.FS, text string) []string {
+	var missing []string
+	for line := range strings.Lines(text) {
+		var folders []string
+		for _, m := range namedFile.FindAllStringSubmatch(line, -1) {
+			name, in := m[1], folders
+			if strings.Contains(name, "/") {
+				in = []string{"."}
+				folders = append(folders, path.Dir(name))
+			}
+			exists := func(folder string) bool {
+				_, err := fs.Stat(root, path.Join(folder, name))
+				return err == nil
+			}
+			if len(in) > 0 && !slices.ContainsFunc(in, exists) {
+				missing = append(missing, name)
+			}
+		}
+	}
+	return missing
+}
+
+func TestMapFindsMissingFiles(t *testing.T) {
+	root := fstest.MapFS{"sched/filter.go": {}, "sched/sched.go": {}}
+	text := "`sched/filter.go`, `sched.go`, `gone.go`\n`sched/lost.go`, `filter.go`\neach room's `doc.go`"
+	if got, want := missingFiles(root, text), []string{"gone.go", "sched/lost.go"}; !slices.Equal(got, want) {
+		t.Errorf("%q are missing, not %q", got, want)
+	}
+}
+
+// reasons finds the modules that a row of ARCHITECTURE.md's table gives a reason for.
+var reasons = regexp.MustCompile(`(?:^\| |, )([a-z0-9.-]+\.[a-z]+(?:/[A-Za-z0-9._-]+)+)`)
+
+// TestArchitecture: ARCHITECTURE.md names every room, and has a reason for every imported module, and for no
+// other.
+func TestArchitecture(t *testing.T) {
+	text, err := os.ReadFile(filepath.Join(root, "ARCHITECTURE.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name := range rooms {
+		if !strings.Contains(string(text), "`"+name) {
+			t.Errorf("ARCHITECTURE.md does not name room %s", name)
+		}
+	}
+	modules := requiredModules(t)
+	seen := map[string]bool{}
+	for _, s := range sources(t) {
+		for _, imported := range s.imports() {
+			for _, m := range modules {
+				if (imported == m || strings.HasPrefix(imported, m+"/")) && !seen[m] {
+					seen[m] = true
+					if !strings.Contains(string(text), m) {
+						t.Errorf("ARCHITECTURE.md has no reason for %s, which %s imports", m, s.path)
+					}
+				}
+			}
+		}
+	}
+	_, table, _ := strings.Cut(string(text), "## Direct dependencies")
+	table, _, _ = strings.Cut(table, "\n## ")
+	for line := range strings.Lines(table) {
+		row, _, _ := strings.Cut(strings.TrimPrefix(line, "| "), " |")
+		for _, m := range reasons.FindAllStringSubmatch("| "+row, -1) {
+			if !seen[m[1]] {
+				t.Errorf("ARCHITECTURE.md gives a reason for %s, which nothing imports", m[1])
+			}
+		}
+	}
+}
+
+// requiredModules lists the direct and indirect requirements in go.mod.
+func requiredModules(t *testing.T) []string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(root, "go.mod"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var list []string
+	for line := range strings.Lines(string(text)) {
+		words := strings.Fields(line)
+		if len(words) >= 2 && strings.HasPrefix(words[1], "v") && strings.Contains(words[0], ".") {
+			list = append(list, words[0])
+		}
+	}
+	if len(list) < 10 {
+		t.Fatalf("found only %d modules in go.mod", len(list))
+	}
+	return list
+}

@@ -1,0 +1,18 @@
+// Package house has the house rules as tests. They only read the repository's files, need no engine, and take a few
+// seconds:
+//
+//	go test ./internal/house
+//
+// The rules, by file:
+//
+//   - form_test.go: gofmt, comments on packages and exported names, no marks of unfinished work;
+//   - size_test.go: the lengths of files, lines and functions;
+//   - imports_test.go: which room may import which, and modules that only some rooms may import;
+//   - tests_test.go: tests do not sleep, skip themselves or make their own bubbles;
+//   - stored_test.go: every type that is stored or sent has a golden file;
+//   - architecture_test.go: ARCHITECTURE.md names the rooms, files and dependencies that exist;
+//   - threats_test.go: the tests that docs/threat-model.md names exist.
+//
+// source_test.go parses the repository once for all of them. The rules see syntax, not types. A new rule comes with a
+// test which shows that it finds a violation, beside it or in self_test.go.
+package house

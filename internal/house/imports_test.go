@@ -1,0 +1,175 @@
+package house
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// room returns the room that a folder belongs to: the longest entry of rooms that contains it.
+func room(dir string) string {
+	best := ""
+	for name := range rooms {
+		if within(dir, name) && len(name) > len(best) {
+			best = name
+		}
+	}
+	return best
+}
+
+// rooms lists which rooms each room may import. This is the one-way order of ARCHITECTURE.md: cmd → agent → the others.
+// The rooms in agent import each other only as listed, and none imports agent itself. Those of leaves are not repeated.
+var rooms = parseRooms(`
+cmd:             cmd/compose agent agent/api agent/engine agent/parent agent/program agent/sandbox agent/userns
+                 cmd/dashboard raft/state sched cmd/health agent/access
+cmd/compose:
+cmd/dashboard:   agent/api cmd/health
+cmd/health:      agent/api
+agent:           agent/api agent/cfssl agent/csi agent/discovery agent/dispatch agent/docker agent/engine
+                 agent/handover agent/image agent/manager agent/parent agent/program agent/rpc agent/sandbox
+                 agent/secretdriver agent/stats agent/task mesh mesh/relay netstack raft raft/state sched secrets
+                 agent/access
+agent/access:    raft/state
+agent/api:       agent/access agent/handover raft/state
+agent/cfssl:     raft/state secrets
+agent/csi:       agent/task raft/state
+agent/discovery: agent/rpc raft/state
+agent/dispatch:  agent/rpc raft/state sched/assign secrets
+agent/engine:    agent/engine/images agent/sandbox raft/state
+agent/engine/images:
+agent/docker:    agent/image agent/sandbox agent/task raft/state
+agent/handover:
+agent/image:
+agent/parent:    agent/handover agent/sandbox
+agent/program:
+agent/manager:   agent/api agent/discovery agent/dispatch agent/rpc mesh/relay raft raft/state sched
+                 sched/assign secrets
+agent/rpc:       mesh/relay raft/state secrets
+agent/sandbox:
+agent/secretdriver: raft/state
+agent/stats:     agent/api agent/handover raft/state
+agent/task:      raft/state
+sched:           raft/state
+sched/assign:    raft/state
+raft:            raft/state
+raft/state:
+mesh:            mesh/relay
+mesh/relay:
+netstack:        netstack/dns netstack/packet
+netstack/dns:
+netstack/packet:
+secrets:
+examples:
+integration:
+agent/ctxtime:
+agent/userns:
+secrets/durable:
+internal/house:
+internal/runner:
+internal/skiptest:
+
+# A compromised node for tests, made of the real one's client.
+integration/evil:  agent/dispatch agent/rpc raft/state secrets
+# Separate modules.
+dist:
+integration/bench: mesh netstack
+`)
+
+// leaves are small rooms without imports: waiting with a context, user namespaces, and files that survive a crash. The
+// value is the folder whose rooms may import them, empty for all.
+var leaves = map[string]string{"agent/ctxtime": "agent", "agent/userns": "agent", "secrets/durable": ""}
+
+func mayImport(from, to string) bool {
+	above, leaf := leaves[to]
+	return from == to || slices.Contains(rooms[from], to) || leaf && strings.HasPrefix(from, above)
+}
+
+func parseRooms(table string) map[string][]string {
+	rooms := map[string][]string{}
+	name := ""
+	for line := range strings.Lines(table) {
+		if strings.HasPrefix(line, "#") {
+			continue
+		}
+		if before, after, found := strings.Cut(line, ":"); found {
+			name, line = before, after
+			rooms[name] = nil
+		}
+		rooms[name] = append(rooms[name], strings.Fields(line)...)
+	}
+	delete(rooms, "")
+	return rooms
+}
+
+// integrationTest reports whether the file is an integration test or a part of their lab.
+func (s source) integrationTest() bool {
+	return s.test() && room(s.dir()) == "integration" || within(s.dir(), lab)
+}
+
+// TestImportOrder: a room imports only the rooms that are listed for it. Only tests may use the in-memory doubles
+// ("…test" packages) of other rooms; integration tests may use everything.
+func TestImportOrder(t *testing.T) {
+	for _, s := range sources(t) {
+		from := room(s.dir())
+		if from == "" {
+			t.Errorf("%s belongs to no room: put its folder into rooms and ARCHITECTURE.md", s.path)
+			continue
+		}
+		if s.integrationTest() {
+			continue
+		}
+		for _, imported := range s.imports() {
+			rel, ours := strings.CutPrefix(imported, module+"/")
+			if !ours {
+				continue
+			}
+			if strings.HasSuffix(rel, "test") {
+				if !s.forTests() {
+					t.Errorf("%s imports the test double %s", s.path, rel)
+				}
+				continue
+			}
+			if !mayImport(from, room(rel)) {
+				t.Errorf("%s imports %s: room %s may import %v", s.path, rel, from, rooms[from])
+			}
+		}
+	}
+}
+
+// forbidden lists modules that only some rooms may import. Of WireGuard, netstack may only use the device interface
+// that it shares with mesh. The last two would pull the whole engine into the program.
+var forbidden = []struct {
+	what  *regexp.Regexp
+	rooms []string
+}{
+	{regexp.MustCompile(`^github\.com/hashicorp/raft(-.*)?(/|$)`), []string{"raft"}},
+	{regexp.MustCompile(`^gvisor\.dev/`), []string{"netstack", "netstack/packet", "agent/engine"}},
+	{regexp.MustCompile(`^golang\.zx2c4\.com/wireguard/tun$`), []string{"mesh", "netstack"}},
+	{regexp.MustCompile(`^golang\.zx2c4\.com/wireguard(/([^t]|t[^u]).*)?$`), []string{"mesh"}},
+	{regexp.MustCompile(`^github\.com/docker/docker/api/server$`), nil},
+	{regexp.MustCompile(`^github\.com/docker/docker/(libnetwork|daemon)(/|$)`), nil},
+}
+
+func TestForbiddenImports(t *testing.T) {
+	for _, s := range sources(t) {
+		in := room(s.dir())
+		if s.integrationTest() {
+			continue
+		}
+		for _, imported := range s.imports() {
+			if !permitted(in, imported) {
+				t.Errorf("%s imports %s, which room %s must not", s.path, imported, in)
+			}
+		}
+	}
+}
+
+func permitted(room, imported string) bool {
+	for _, f := range forbidden {
+		if f.what.MatchString(imported) && !slices.Contains(f.rooms, room) {
+			return false
+		}
+	}
+	return true
+}

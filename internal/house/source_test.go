@@ -1,0 +1,105 @@
+package house
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+)
+
+const module = "github.com/meshswarm/meshswarm"
+
+// root is the repository's folder.
+const root = "../.."
+
+// adopted is another project's code with changes. It keeps its form, so that upstream corrections can be adopted.
+const adopted = "mesh/device/"
+
+// lab has what the integration tests share. The rules for tests apply to it.
+const lab = "integration/internal"
+
+// source is one Go file of the repository.
+type source struct {
+	path string // slashes, from the root
+	text []byte
+	tree *ast.File
+	set  *token.FileSet
+}
+
+func (s source) dir() string         { return path.Dir(s.path) }
+func (s source) test() bool          { return strings.HasSuffix(s.path, "_test.go") }
+func (s source) line(n ast.Node) int { return s.set.Position(n.Pos()).Line }
+
+// forTests reports whether only tests use the file: it is a test, in a "…test" package, or in the lab.
+func (s source) forTests() bool {
+	return s.test() || strings.HasSuffix(s.dir(), "test") || within(s.dir(), lab)
+}
+
+// within reports whether dir is the folder, or below it.
+func within(dir, folder string) bool { return dir == folder || strings.HasPrefix(dir, folder+"/") }
+
+func (s source) imports() []string {
+	var list []string
+	for _, i := range s.tree.Imports {
+		list = append(list, strings.Trim(i.Path.Value, `"`))
+	}
+	return list
+}
+
+// sources returns every Go file of the repository.
+func sources(t *testing.T) []source {
+	t.Helper()
+	list, err := parseSources()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(list) < 10 {
+		t.Fatalf("found only %d Go files", len(list))
+	}
+	return slices.Clone(list)
+}
+
+var parseSources = sync.OnceValues(func() ([]source, error) {
+	var list []source
+	files := os.DirFS(root)
+	err := fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if d.IsDir() && name != "." && (strings.HasPrefix(d.Name(), ".") || d.Name() == "testdata" || name == "bin") {
+			return fs.SkipDir
+		}
+		if d.IsDir() || !strings.HasSuffix(name, ".go") {
+			return nil
+		}
+		text, err := fs.ReadFile(files, name)
+		if err != nil {
+			return err
+		}
+		set := token.NewFileSet()
+		tree, err := parser.ParseFile(set, name, text, parser.ParseComments|parser.SkipObjectResolution)
+		if err != nil {
+			return err
+		}
+		list = append(list, source{name, text, tree, set})
+		return nil
+	})
+	return list, err
+})
+
+// parsed returns a made-up file, for the tests of the rules themselves.
+func parsed(t *testing.T, name, text string) source {
+	t.Helper()
+	set := token.NewFileSet()
+	tree, err := parser.ParseFile(set, name, text, parser.ParseComments)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return source{name, []byte(text), tree, set}
+}

@@ -1,0 +1,46 @@
+// Package skiptest has the three reasons for which a test may be skipped. Tests do not call Skip themselves; a house
+// rule sees to that.
+//
+// CI runs every test. There Lacks fails, and the runner (internal/runner) fails for a test that was skipped in each
+// stage that had it.
+package skiptest
+
+import (
+	"os"
+	"os/exec"
+	"testing"
+)
+
+// Lacks skips the test because the machine lacks something; the text says what, and how to get it. In CI the test
+// fails.
+func Lacks(t testing.TB, format string, args ...any) {
+	t.Helper()
+	if os.Getenv("CI") == "true" {
+		t.Fatalf("CI must have what this test needs: "+format, args...)
+	}
+	t.Skipf(format, args...)
+}
+
+// Program returns the path of a program in PATH. Without it, the test lacks what the Debian package has.
+func Program(t testing.TB, name, debianPackage string) string {
+	t.Helper()
+	path, err := exec.LookPath(name)
+	if err != nil {
+		Lacks(t, "%s is not installed (apt-get install %s)", name, debianPackage)
+	}
+	return path
+}
+
+// Elsewhere skips a test that another stage runs, for example as another account or with another engine.
+func Elsewhere(t testing.TB, format string, args ...any) {
+	t.Helper()
+	t.Skipf(format, args...)
+}
+
+// Long skips a test with -short.
+func Long(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("a long test: make test-long runs it")
+	}
+}
