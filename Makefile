@@ -5,15 +5,22 @@ RELEASE := $(shell cat cmd/meshswarm/VERSION)
 COMMIT := $(shell git describe --always --exclude '*' --abbrev=7 --dirty=.dirty 2>/dev/null)
 VERSION := $(RELEASE)$(and $(filter %-dev,$(RELEASE)),$(COMMIT),+$(COMMIT))
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
+GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.10.0
+MODULES := . dist integration/bench sched/swarmkitbench
 
-.PHONY: help setup build dist images demo test test-long lint sim upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay clean
+# The same settings for all that is built here, so that each package is compiled once, and once more for the race
+# detector. Nothing here needs a debugger's tables.
+export GOFLAGS := $(filter-out -trimpath -gcflags=%,$(shell go env GOFLAGS)) -trimpath -gcflags=all=-dwarf=false
+
+.PHONY: help setup build dist images demo check test test-long lint audit sim upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay clean
 
 help:
 	@echo "make demo    start three nodes, deploy the example, show failures and recovery; needs no container engine"
+	@echo "make check   the house rules, go vet, and the unit tests that need no engine"
 	@echo "make test    the tests, the integration tests with a Docker engine among them"
 	@echo "make test-long  the same, with the long forms that make test leaves out"
 	@echo "make sim     the whole control loop with 1,000 simulated nodes and 20,000 tasks; SIM='-agents 100 -tasks 2000' for others"
-	@echo "make upgrade a swarm goes from the released version to this one, node by node, under changes"
+	@echo "make upgrade a swarm goes from each release to this one, node by node, under changes"
 	@echo "make vm      a node without a container engine under systemd, in a virtual machine"
 	@echo "make vm-lsm  the set-up for AppArmor, firewalld and SELinux, in virtual machines"
 	@echo "make vm-arm64  the arm64 program with two nodes and a service, on an emulated processor"
@@ -23,6 +30,7 @@ help:
 	@echo "make setup   make sure that a Docker engine is reachable (installs and starts one if it may)"
 	@echo "make images  make the example images, without a registry, for the engine or node at DOCKER_HOST"
 	@echo "make lint    gofmt, go vet, staticcheck"
+	@echo "make audit   known vulnerabilities in Go and the dependencies (govulncheck); needs the network"
 	@echo "make bench   the data plane beside its peers, as root; BENCH=-short for one quick round"
 	@echo "make bench-sched  the scheduler and swarmkit's on the same loads; BENCH=\"-long -huge\" for the large ones, too"
 	@echo "make bench-managers  kill the leader of three managers 50 times; the result goes into docs/measurements.md"
@@ -47,11 +55,17 @@ images:
 demo:
 	scripts/demo.sh
 
-test: build
-	scripts/test.sh
+check:
+	@scripts/test.sh check
 
-test-long: build
-	LONG=1 scripts/test.sh
+# .ci/run sets PLAN=ci.
+PLAN ?= test
+
+test:
+	@scripts/test.sh $(PLAN)
+
+test-long:
+	@scripts/test.sh long
 
 SIM ?= -agents 1000 -tasks 20000
 
@@ -60,14 +74,16 @@ sim:
 
 lint:
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); [ -z "$$unformatted" ] || { echo "gofmt -w $$unformatted"; exit 1; }
-	go vet ./...
-	go run $(STATICCHECK) ./...
-	cd dist && go vet . && go run $(STATICCHECK) .
+	for m in $(MODULES); do (cd $$m && export CGO_ENABLED=0 && go vet ./... && go run $(STATICCHECK) ./...) || exit; done
+
+# AUDIT='-db URL' names another database.
+audit:
+	@failed=0; for m in $(MODULES); do echo "== $$m"; (cd $$m && CGO_ENABLED=0 go run $(GOVULNCHECK) $(AUDIT) ./...) || failed=1; done; exit $$failed
 
 # Every change at every step, and steps back; the tests do a shorter round.
 upgrade: build
 	scripts/setup.sh && go run ./integration/images/load && scripts/released.sh >/dev/null
-	MESHSWARM_TEST_BINARY=$$PWD/bin/meshswarm go test ./integration -run TestUpgrade -count 1 -timeout 30m -v -args -whole-upgrade
+	CGO_ENABLED=0 go test ./integration/upgrade -run TestUpgrade -count 1 -timeout 30m -v -args -whole-upgrade
 
 vm:
 	$(MAKE) dist ARCHS=amd64
@@ -95,26 +111,21 @@ bench-sched:
 
 KILLS ?= 50
 
-# In a network of its own, so that it can run beside a lab.
 bench-managers: build
-	go test -c -o bin/managers.test ./integration
-	unshare $$([ "$$(id -u)" = 0 ] || echo --map-root-user) --net sh -c 'ip link set lo up && cd integration && \
-		MESHSWARM_TEST_BINARY=$$PWD/../bin/meshswarm ../bin/managers.test -test.run - -test.bench LeaderDeath -test.benchtime $(KILLS)x \
-		-test.timeout 30m -results ../docs/measurements.md'
+	CGO_ENABLED=0 go test ./integration/managers -run - -bench LeaderDeath -benchtime $(KILLS)x -timeout 30m \
+		-args -results docs/measurements.md
 
 ROUNDS ?= 7
 
 bench-engines: build
 	go run ./integration/images/load $(patsubst %,meshswarm-example/%:1,load nginx postgres probe redis)
-	go test -c -o bin/engines.test ./integration
-	unshare --net sh -c 'ip link set lo up && cd integration && MESHSWARM_TEST_BINARY=$$PWD/../bin/meshswarm \
-		../bin/engines.test -test.run - -test.bench Engines -test.benchtime $(ROUNDS)x -test.timeout 60m -test.v \
-		-results ../docs/measurements.md'
+	CGO_ENABLED=0 go test ./integration/engines -run - -bench Engines -benchtime $(ROUNDS)x -timeout 60m -v \
+		-args -results docs/measurements.md
 
 bench-relay: build
 	scripts/setup.sh && scripts/tools.sh && go run ./integration/images/load $(patsubst %,meshswarm-example/%:1,load probe)
-	MESHSWARM_TEST_BINARY=$$PWD/bin/meshswarm go test ./integration -run - -bench Relay -benchtime 1x -timeout 30m -v \
-		-args -results ../docs/measurements.md
+	CGO_ENABLED=0 go test ./integration/firewalls -run - -bench Relay -benchtime 1x -timeout 30m -v \
+		-args -results docs/measurements.md
 
 clean:
 	rm -rf bin

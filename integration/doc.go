@@ -1,6 +1,4 @@
-// Package integration tests meshswarm as a whole: the house rules (house_test.go: formatting, documents, the import
-// order of the rooms), and clusters on a real container engine.
-//
-// It has no code of its own. What tests and examples share is in the packages beside it; for example, images makes
+// Package integration has no code. Each folder with a main_test.go tests one area with whole swarms on a real container
+// engine, over package internal/lab. The other folders have what tests and examples share; for example, images makes
 // container images without a registry.
 package integration

@@ -31,15 +31,18 @@ serve() { # NODES…: a service with a volume answers at their published ports
     /bin/busybox sh -c 'echo hello >>/www/index.html; exec /bin/busybox httpd -f -h /www'
   for i; do soon hello busybox wget -qO- "http://127.0.0.$i:8080/"; done
 }
-integration() { # TESTS…: each of them passes; one that is skipped or does not exist is a failure
+integration() { # AREA/TEST…: each of them passes; one that is skipped or does not exist is a failure
   local node=/home/user/images name
   # The engine of a node without a swarm has the images, as in scripts/test-rootless.sh.
   says 'built-in engine' user meshswarm up --detach --no-swarm --data-dir $node --socket $node/socket
   user meshswarm -H $node/socket image load --input /srv/images.tar
-  user setpriv --no-new-privs env PATH=/usr/bin:/srv/tests CI=true MESHSWARM_TEST_BINARY=/usr/bin/meshswarm \
-    MESHSWARM_TEST_ENGINE=unix://$node/engine/engine.sock MESHSWARM_TEST_NEXT="$(echo /srv/next/meshswarm-*)" \
-    integration.test -test.short -test.v -test.timeout 15m -test.run "^($(IFS='|' && echo "$*"))\$" | tee /srv/tests/log
-  for name; do says "^--- PASS: $name " grep -e "^--- .*: $name " /srv/tests/log; done
+  for name; do
+    user setpriv --no-new-privs env PATH=/usr/bin:/srv/tests CI=true MESHSWARM_TEST_BINARY=/usr/bin/meshswarm \
+      MESHSWARM_TEST_ENGINE=unix://$node/engine/engine.sock MESHSWARM_TEST_NEXT="$(echo /srv/next/meshswarm-*)" \
+      MESHSWARM_TEST_ROOT=/srv "${name%/*}.test" -test.short -test.v -test.timeout 15m -test.run "^${name#*/}\$" |
+      tee /srv/tests/log
+    says "^--- PASS: ${name#*/} " grep -e "^--- .*: ${name#*/} " /srv/tests/log
+  done
   says removed user meshswarm uninstall --force --volumes --data-dir $node
 }
 

@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 
 # The integration tests that run there, with the installed package and as an ordinary account, and the example images
 # that they get. The tests of this list belong in `elsewhere` of scripts/test-rootless.sh, or they run twice.
-tests=(TestMainJob TestHandover)
+tests=(traffic/TestMainJob upgrade/TestHandover)
 images=(meshswarm-example/{nginx,probe,redis,web}:1)
 
 scripts/tools.sh
@@ -35,7 +35,7 @@ CGO_ENABLED=0 go build -trimpath -ldflags '-s -w -X main.version=99.0.0' -o "$ro
 go run ./integration/images/load "${images[@]}"
 docker save --output "$root/srv/images.tar" "${images[@]}"
 mkdir "$root/srv/tests"
-CGO_ENABLED=0 go test -vet=off -trimpath -c -o "$root/srv/tests/integration.test" ./integration
+CGO_ENABLED=0 go test -vet=off -trimpath -c -o "$root/srv/tests/" $(printf './integration/%s\n' "${tests[@]%/*}")
 cp "$(command -v docker)" "$root/srv/tests/" # the client, which only the tests have in their PATH
 chmod -R a+rX "$root/srv"
 # Not chroot: the kernel allows no user namespaces there. All processes end with the first one.

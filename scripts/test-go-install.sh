@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Installs the last commit by its module path with a plain `go install`, cgo on, and runs the main job with that
-# program: on Docker, and on the built-in engine as an ordinary account. As root; it compiles everything once more.
+# program: on Docker, and on the built-in engine as an ordinary account. As root.
 #
-# Arguments are for the test program, for example -test.run NAME.
+# Arguments are for go test, for example -json.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -22,11 +22,8 @@ echo "ok   version $got"
 
 scripts/setup.sh
 go run ./integration/images/load
-go test -c -o "$dir/integration.test" ./integration
 export CI=true MESHSWARM_TEST_BINARY=$dir/meshswarm
 # TestVolumes copies files, for which the built-in engine runs the program inside gVisor.
-tests=(-test.v -test.run '^(TestMainJob|TestVolumes)$' "$@")
-# In a network of its own, so that it can run beside a lab.
-apart() { unshare --net sh -c 'ip link set lo up && exec "$@"' sh "$@"; }
-(cd integration && apart "$dir/integration.test" "${tests[@]}")
-apart scripts/test-rootless.sh builtin -test.skip= "${tests[@]}"
+tests=(-short -run '^(TestMainJob|TestVolumes)$' "$@")
+CGO_ENABLED=0 go test -vet=off -trimpath -count 1 "${tests[@]}" ./integration/traffic ./integration/volumes
+AREAS='traffic volumes' scripts/test-rootless.sh builtin -skip= "${tests[@]}"

@@ -1,74 +1,76 @@
 #!/usr/bin/env bash
-# Runs the integration tests without privileges. Run it as root, to prepare the accounts.
+# Runs the integration tests without privileges. Run it as root, to prepare the accounts and the tests' networks.
 #
 #   scripts/test-rootless.sh builtin [ARG…]   without a container engine: the nodes run the containers
 #   scripts/test-rootless.sh docker [ARG…]    the main job with a rootless Docker; swarms that also have other engines
 #
-# Arguments are for the test program, for example -test.run NAME. MESHSWARM_TEST_BINARY replaces bin/meshswarm.
-# LONG=1 runs the long forms, too.
+# Arguments are for go test, for example -run NAME. MESHSWARM_TEST_BINARY replaces bin/meshswarm.
+# LONG=1 runs the long forms, too, and AREAS='A B' only these packages of integration.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # Neither the engine nor privileges matter to these tests of managers, the scheduler and certificates, or they belong to
 # the other kind.
-elsewhere='House|BadInput|Drills|EvilNode|ExternalCA|Listeners|Managers|Memory|Mixed|Orchestration|OtherListeners'
-elsewhere+='|Podman|RemovedNode|Roles|SecretDriver|StorageFails|Swarm|Trust|Upgrade|Access|Dashboard'
+elsewhere='BadInput|Dashboard|Memory|MixedSwarm|Orchestration|Podman|RemovedNode|SecretDriver|Swarm|Upgrade'
+elsewhere+='|Access|ExternalCA|Managers|Roles|Trust'
 # scripts/test-dist.sh runs these without privileges and without an engine, with the installed package.
 elsewhere+='|Handover|MainJob'
-short=-test.short=false
-if [ -z "${LONG:-}" ] && [ $# -le 1 ]; then
-  short=-test.short
+areas=(upgrade services clients volumes network engines)
+short=-short=false
+if [ -z "${LONG:-}" ] && [[ " $* " != *" -run"* ]]; then
+  short=-short
   # These are about the data plane or the API more than about the engine.
-  elsewhere+='|ClientAddress|Clients|DockerCLI|DownUp|Failures|Monitoring|Nginx|Resume|UpdateLosesNothing'
-  elsewhere+='|Secrecy|Stack'
+  elsewhere+='|ClientAddress|Clients|ClusterVolumes|DockerCLI|Failures'
+else
+  areas+=(commands managers monitoring nodes traffic trust)
 fi
 
 kind=${1:-}
 shift || true
 case $kind in
-builtin)
-  tests=(-test.skip "^Test($elsewhere)")
-  echo "left to the other jobs: ${elsewhere//|/, }" >&2
-  ;;
-docker) tests=(-test.run 'TestMainJob|TestPodman|TestMixedSwarm') ;;
+builtin) tests=(-skip "^Test($elsewhere)\$") ;;
+docker) areas=(engines traffic) tests=(-run 'TestMainJob|TestPodman|TestMixedSwarm') ;;
 *) sed -n '2,8s/^# \{0,1\}//p' "$0" >&2; exit 2 ;;
 esac
+[ -z "${AREAS:-}" ] || areas=($AREAS)
 
 [ -n "${MESHSWARM_TEST_BINARY:-}" ] || make --no-print-directory build
+scripts/released.sh >/dev/null
 # The accounts may not be able to read this checkout.
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-chmod 755 "$dir"
-install -m 755 "${MESHSWARM_TEST_BINARY:-bin/meshswarm}" "$dir/meshswarm"
-CGO_ENABLED=0 go test -vet=off -trimpath -c -o "$dir/integration.test" ./integration
-cp -r examples docs "$dir"
-mkdir "$dir/integration" # tests look for ../examples and ../docs
+cp -r --parents examples docs bin/released "$dir"
+cp "${MESHSWARM_TEST_BINARY:-bin/meshswarm}" "$dir/bin/meshswarm"
 chmod -R go+rX "$dir"
-tests=("$dir/integration.test" $short -test.timeout 35m "${tests[@]}" "$@")
-variables=(MESHSWARM_TEST_BINARY="$dir/meshswarm")
+
+# as UID:GID ENGINE COMMAND… runs the tests through a command that sets their environment.
+as() {
+  CGO_ENABLED=0 go test -vet=off -trimpath -count 1 -p 2 -timeout 35m $short "${tests[@]}" "${arguments[@]}" -exec \
+    "${*:3} LANG=C.UTF-8 ${CI:+CI=$CI} MESHSWARM_TEST_ROOT=$dir MESHSWARM_TEST_ACCOUNT=$1 MESHSWARM_TEST_ENGINE=$2" \
+    "${areas[@]/#/./integration/}"
+}
+arguments=("$@")
 
 if [ "$kind" = docker ]; then
   engine=$(scripts/rootless.sh start)
   engine=${engine#DOCKER_HOST=}
   DOCKER_HOST=$engine go run ./integration/images/load
-  checkout=$PWD
-  cd "$dir/integration"
-  "$checkout/scripts/rootless.sh" run env MESHSWARM_TEST_ENGINE="$engine" "${variables[@]}" "${tests[@]}"
+  ids=$(scripts/rootless.sh run sh -c 'echo "$(id -u):$(id -g)"')
+  as "$ids" "$engine" env -i $(scripts/rootless.sh run env | grep -v ^PATH=) PATH=/usr/local/bin:/usr/bin:/usr/sbin
   exit
 fi
 
 # An account without a name, groups, subordinate IDs, /dev/net/tun and Go.
 uid=23456
 install -d -m 700 -o $uid -g $uid "$dir/home"
-account() {
-  (cd "$dir/integration" && setpriv --reuid $uid --regid $uid --clear-groups --no-new-privs env -i HOME="$dir/home" \
-    XDG_RUNTIME_DIR="$dir/home" PATH=/usr/local/bin:/usr/bin:/bin LANG=C.UTF-8 ${CI:+CI="$CI"} "${variables[@]}" "$@")
+environment=(env -i HOME="$dir/home" XDG_RUNTIME_DIR="$dir/home" PATH=/usr/local/bin:/usr/bin:/bin)
+meshswarm() {
+  (cd "$dir" && setpriv --reuid $uid --regid $uid --clear-groups --no-new-privs "${environment[@]}" bin/meshswarm "$@")
 }
 # The engine of a node without a swarm has the images for all tests. Most labs share it; others have one in each node.
 node=unix://$dir/home/socket
-account "$dir/meshswarm" up --detach --no-swarm --runtime builtin --data-dir "$dir/home/node" --socket "${node#unix://}"
-trap 'account "$dir/meshswarm" -H "$node" down || true; rm -rf "$dir"' EXIT
+meshswarm up --detach --no-swarm --runtime builtin --data-dir "$dir/home/node" --socket "${node#unix://}"
+trap 'meshswarm -H "$node" down || true; rm -rf "$dir"' EXIT
 engine=unix://$dir/home/node/engine/engine.sock
 DOCKER_HOST=$engine go run ./integration/images/load
-variables+=(MESHSWARM_TEST_ENGINE="$engine")
-account "${tests[@]}"
+as $uid:$uid "$engine" setpriv --no-new-privs "${environment[@]}"

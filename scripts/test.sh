@@ -1,44 +1,133 @@
 #!/usr/bin/env bash
-# Runs the tests, with the race detector if there is a C compiler, which Go needs for it. Without a Docker engine the
-# tests that need one are skipped; in CI that is a failure. LONG=1 runs the long forms, too (CONTRIBUTING.md).
-set -euo pipefail
+# Runs the stages of a plan. After a failure it goes on, and it ends with a report (internal/runner). The stages' whole
+# output is in bin/test. CONTRIBUTING.md says what each plan has.
+#
+#     scripts/test.sh check|test|long|ci
+set -uo pipefail
 cd "$(dirname "$0")/.."
 
-if scripts/setup.sh; then
-  demo=/tmp/meshswarm-demo-$(id -u) # see scripts/demo.sh
-  if [ -O "$demo" ] && [ -e "$demo/lab.json" ]; then
-    echo "test: stopping the nodes of \`make demo\`: the tests need their addresses" >&2
+plan=${1:-}
+[[ $plan =~ ^(check|test|long|ci)$ ]] || { sed -n '2,5s/^# \{0,1\}//p' "$0" >&2; exit 2; }
+export CGO_ENABLED=0
+logs=bin/test/$plan
+rm -rf "$logs"
+go build -o "$logs/runner" ./internal/runner || exit
+
+# stage NAME COMMAND… runs a command, which may print the events of `go test -json`.
+stage() {
+  { "${@:2}" </dev/null 2>&1; printf '\nstage-exit %d\n' $?; } | "$logs/runner" record "$logs" "$1"
+}
+report() { "$logs/runner" report "$logs"; }
+trap 'report; exit 130' INT
+
+# Only `make check` takes results from Go's cache.
+count=-count=1
+[ "$plan" != check ] || count=
+gotest() { go test -json -vet=off -timeout 20m $count "$@"; }
+racing() {
+  if command -v "${CC:-gcc}" >/dev/null || [ "${CI:-}" = true ]; then
+    CGO_ENABLED=1 gotest -race "$@"
+  else
+    echo "test: no C compiler, so no race detector (apt-get install gcc libc6-dev)" >&3
+    gotest "$@"
+  fi
+}
+exec 3>&2
+
+# The areas are the packages that start labs. The longest come first, so that none of them is left alone at the end.
+areas=(./integration/{upgrade,services,engines,firewalls} $(dirname $(grep -l 'lab\.Main' ./integration/*/main_test.go)))
+# These do little at once, and start the program or read files again and again: ten times slower with the race detector.
+commands=(./cmd/meshswarm ./cmd/compose ./internal/house)
+# Their tests start containers.
+engines=(./agent/engine ./agent/docker)
+# without PACKAGE… prints all other packages that have tests.
+without() {
+  go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... |
+    sed "s,^$(go list -m),.," | grep -vxFf <(printf '%s\n' "$@")
+}
+
+engine() {
+  scripts/tools.sh
+  if scripts/setup.sh; then
+    go run ./integration/images/load
+  else
+    [ "${CI:-}" != true ] # elsewhere the tests that need an engine are skipped, and the report lists them
+  fi
+}
+
+programs() {
+  rm -f bin/meshswarm # no test may get an old one
+  GOGC=400 make --no-print-directory build && GOGC=400 scripts/released.sh || return
+  local demo=/tmp/meshswarm-demo-$UID # see scripts/demo.sh
+  if [ $UID != 0 ] && [ -O "$demo" ] && [ -e "$demo/lab.json" ]; then
+    echo "test: stopping the nodes of \`make demo\`: without root, the tests need their addresses" >&3
     bin/meshswarm lab down --force --dir "$demo"
   fi
-  go run ./integration/images/load
-  [ "${CI:-}" != true ] || scripts/clients.sh # otherwise TestClients says what it needs
-elif [ "${CI:-}" = true ]; then
-  echo "test: CI without a Docker engine is a failure" >&2
-  exit 1
-else
-  echo "test: no Docker engine: the tests that need one are skipped" >&2
+}
+
+# The race detector leaves out the first test, and a build without cgo the second.
+tagged() {
+  gotest ./agent/manager -run '^TestManagersMove$' || return
+  [ "$plan" = test ] || CGO_ENABLED=1 gotest ./cmd/meshswarm -run '^TestStaticWithCgo$'
+}
+
+other_modules() {
+  local module failed=0
+  for module in dist integration/bench sched/swarmkitbench; do
+    (cd $module && go build -o /dev/null ./... && gotest ./...) || failed=1
+  done
+  return $failed
+}
+
+# Each target gets a number of new inputs, made from its seeds.
+fuzz() {
+  local target failed=0
+  for target in netstack/packet:FuzzParse secrets:FuzzArchive mesh/relay:FuzzFrames; do
+    gotest "./${target%:*}" -run '^$' -fuzz "^${target#*:}\$" -fuzztime 5s -fuzzminimizetime 5s || failed=1
+  done
+  return $failed
+}
+
+if [ "$plan" = check ]; then
+  stage vet go vet ./...
+  stage unit gotest -short -p 4 -parallel 8 $(without "${areas[@]}" "${engines[@]}" ./integration/sim)
+  report
+  exit
 fi
 
-scripts/tools.sh
+short=-short
+[ "$plan" = test ] || { short=-short=false && export LONG=1; }
+stage engine engine &
+stage programs programs
+wait
+unset LONG
 
-# The same settings as those of the program, so that its packages are not compiled again. `make lint` runs vet.
-plain() { CGO_ENABLED=0 go test -vet=off -trimpath "$@"; }
-racing() { CGO_ENABLED=1 go test -vet=off -race "$@"; }
-if ! command -v "${CC:-gcc}" >/dev/null; then
-  echo "test: no C compiler: no race detector (apt-get install gcc libc6-dev)" >&2
-  racing() { plain "$@"; }
+stage unit racing $short -p 3 -parallel 8 $(without "${areas[@]}" "${commands[@]}" ./integration/sim)
+stage commands gotest $short -parallel 8 "${commands[@]}"
+stage tagged tagged
+# From here on, many nodes share two cores, and the race detector would delay their heartbeats.
+stage simulation gotest ./integration/sim -args -agents 60 -tasks 1000
+if [ "$plan" = test ]; then
+  stage integration gotest -short -p 4 "${areas[@]}"
+  report
+  exit
 fi
-short=-short commands=plain
-[ -z "${LONG:-}" ] || short=-short=false commands=racing
+# The full load of these takes both processors.
+loads='^Test(MainJob|UpdateLosesNothing|Handover.*)$'
+stage integration gotest -p 4 -skip "$loads" "${areas[@]}"
+stage load gotest -p 1 -run "$loads" ./integration/{traffic,upgrade}
 
-plain ./integration -run '^TestHouse' # they only read files, ten times faster without the race detector
-mapfile -t rooms < <(go list ./... | grep -Ev '/(integration|integration/sim|cmd/compose|cmd/meshswarm)$')
-racing $short -p 2 -timeout 15m "${rooms[@]}"
-# These do little at once, and start the program or read files again and again: ten times slower with the race detector.
-$commands $short -timeout 15m ./cmd/compose ./cmd/meshswarm
-plain ./agent/manager -run TestManagersMove # the race detector leaves it out
-# The simulation and the integration tests run last and alone: many nodes share two cores, and the race detector must not
-# delay their heartbeats. So the nodes run bin/meshswarm without it; the tests of the packages above cover them.
-plain -timeout 10m ./integration/sim -args -agents 60 -tasks 1000
-scripts/released.sh >/dev/null # TestUpgrade starts with this version
-MESHSWARM_TEST_BINARY=$PWD/bin/meshswarm $commands $short -skip '^TestHouse' -timeout 45m ./integration
+if [ "$plan" = ci ]; then
+  export MESHSWARM_TEST_BINARY=$PWD/bin/meshswarm
+  # These labs mostly wait. Meanwhile the rest is compiled, on the processor time that they leave.
+  stage lint scripts/idle.sh make --no-print-directory lint &
+  stage rootless-builtin scripts/test-rootless.sh builtin -json
+  stage rootless-docker scripts/test-rootless.sh docker -json
+  stage go-install scripts/test-go-install.sh -json
+  stage demo scripts/demo.sh
+  wait
+  stage modules other_modules
+  stage fuzz fuzz
+  stage dist scripts/test-dist.sh # alone: its load needs both processors
+fi
+report

@@ -2,15 +2,18 @@
 # Installs the programs that some tests need, as root on a Debian-like machine; without them these tests are skipped.
 # strace makes a node's disk fail, the built-in engine can run containers with crun and runc, the next three are
 # firewalls, NATs and an HTTP proxy between nodes, and the last two make a clean system and sign a release for it.
-# TestDashboard drives Chromium with Node.js (20 or later) and the npm packages in integration/testdata/browser.
-# Prometheus checks and evaluates the alert rules.
+# TestDashboard drives Chromium with Node.js (20 or later) and the npm packages in integration/monitoring/testdata/browser.
+# Prometheus evaluates the alert rules. It, Docker's Python SDK and ansible are clients of a node in TestClients; only
+# the long tests need ansible, and LONG=1 installs it. Podman is the engine of TestPodman.
 set -euo pipefail
 
 missing=()
 for pair in strace:strace crun:crun runc:runc nft:nftables conntrack:conntrack tinyproxy:tinyproxy-bin \
-  chromium:chromium npm:npm promtool:prometheus mmdebstrap:mmdebstrap ssh-keygen:openssh-client; do
+  chromium:chromium npm:npm promtool:prometheus mmdebstrap:mmdebstrap ssh-keygen:openssh-client podman:podman \
+  ${LONG:+ansible-playbook:ansible}; do
   command -v "${pair%%:*}" >/dev/null || missing+=("${pair#*:}")
 done
+/usr/bin/python3 -c 'import docker' 2>/dev/null || missing+=(python3-docker)
 if [ ${#missing[@]} != 0 ] && [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
   export DEBIAN_FRONTEND=noninteractive
   if [ ! -e /usr/sbin/policy-rc.d ]; then # no package starts its service
@@ -23,7 +26,7 @@ if [ ${#missing[@]} != 0 ] && [ "$(id -u)" = 0 ] && command -v apt-get >/dev/nul
     echo "tools: could not install ${missing[*]}" >&2
 fi
 
-browser=$(dirname "$0")/../integration/testdata/browser
+browser=$(dirname "$0")/../integration/monitoring/testdata/browser
 if command -v npm >/dev/null && ! [ "$browser/node_modules" -nt "$browser/package-lock.json" ]; then
   (cd "$browser" && npm ci --ignore-scripts --no-audit --no-fund >/dev/null) ||
     echo "tools: could not install the npm packages of TestDashboard" >&2

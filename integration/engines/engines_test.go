@@ -1,0 +1,218 @@
+package engines
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+)
+
+// enginesMethod is the text above the table of BenchmarkEngines, for a number of rounds.
+const enginesMethod = `
+A swarm has a node with each engine, and clients on a third node, which reach the tasks through their VIPs. Each of %d
+rounds measures both, one after the other; the table has the medians of the figures and of the rounds' ratios.
+` + "`make bench-engines` writes it.\n\n"
+
+var onlyFigures = flag.String("figures", "", "measure only what matches this regular expression (BenchmarkEngines)")
+
+// engineFigure is a row of the comparison.
+type engineFigure struct {
+	what, unit, format string
+	// least and most are the goals of the built-in engine's ratio to Docker's; zero: none.
+	least, most float64
+	of          func(b *testing.B, l *lab.Lab, node engineNode) float64
+}
+
+var engineFigures = []engineFigure{
+	{what: "`service create` → task running", unit: "ms", format: "%.0f", most: 0.6, of: startOfTask},
+	{what: "memory of an idle task, its sandbox and the processes beside it", unit: "MiB", format: "%.1f",
+		of: idleTask},
+	{what: "one TCP stream to a task", unit: "Gbit/s", format: "%.2f", least: 0.7,
+		of: byClient(`([0-9.]+) Gbits/sec +receiver`, "iperf3 -f g -t 2 -c iperf-NODE")},
+	{what: "one TCP stream from a task", unit: "Gbit/s", format: "%.2f", least: 0.7,
+		of: byClient(`([0-9.]+) Gbits/sec +receiver`, "iperf3 -f g -t 2 -R -c iperf-NODE")},
+	{what: "nginx, 32 connections", unit: "requests/s", format: "%.0f",
+		of: byClient(`Requests/sec: +([0-9.]+)`, "wrk -t 1 -c 32 -d 2 http://nginx-NODE:80/")},
+	{what: "redis, `SET`, 50 connections", unit: "requests/s", format: "%.0f",
+		of: byClient(`"SET","([0-9.]+)"`, "redis-benchmark -h redis-NODE -t set -n 20000 --csv")},
+	{what: "`pgbench`, 4 connections, data in a volume", unit: "transactions/s", format: "%.0f",
+		of: byClient(`tps = ([0-9.]+)`, "pgbench -h postgres-NODE -U postgres -n -c 4 -T 2 postgres")},
+	{what: "the same, only reading", unit: "transactions/s", format: "%.0f",
+		of: byClient(`tps = ([0-9.]+)`, "pgbench -h postgres-NODE -U postgres -n -S -c 4 -T 2 postgres")},
+}
+
+// engineNode is a node whose tasks are measured, and its engine.
+type engineNode struct {
+	name   string
+	engine *client.Client
+}
+
+// BenchmarkEngines compares tasks on the built-in engine with tasks on Docker. `make bench-engines` runs it.
+func BenchmarkEngines(b *testing.B) {
+	l := lab.New(b, 2, 1)
+	own := lab.NewSoleNode(b, l)
+	own.Up(b, "--join", lab.Addr(1)+":2377", "--token", strings.TrimSpace(l.On(b, 1, "join-token", "-q", "worker")),
+		"--listen-addr", lab.Addr(3), "--publish-addr", lab.Addr(3), "--hostname", "node3", "--runtime", "builtin")
+	nodes := []engineNode{
+		{"node2", lab.Connect(b, l.Engine)},
+		{"node3", lab.Connect(b, "unix://"+filepath.Join(own.Dir, "d", "engine", "engine.sock"))},
+	}
+	l.On(b, 1, "network", "create", "app")
+	serve := func(name, node string, args ...string) {
+		l.On(b, 1, append([]string{"service", "create", lab.Unwatched, "--no-healthcheck", "--network", "app",
+			"--name", name, "--constraint", "node.hostname==" + node}, args...)...)
+	}
+	serve("clients", "node1", images.Load, "sleep", "1000000")
+	for _, n := range nodes {
+		serve("idle-"+n.name, n.name, images.Probe)
+		serve("iperf-"+n.name, n.name, images.Load)
+		serve("nginx-"+n.name, n.name, images.Nginx)
+		serve("redis-"+n.name, n.name, images.Redis)
+		serve("postgres-"+n.name, n.name, "--user", "postgres", "--mount", "type=volume,target=/data", images.Postgres,
+			"sh", "-c", "initdb -D /data/db -U postgres --auth trust --no-locale --no-sync && "+
+				"echo host all all all trust >>/data/db/pg_hba.conf && "+
+				"exec postgres -D /data/db -c listen_addresses='*' -c unix_socket_directories=/tmp")
+		lab.Eventually(b, time.Minute, "the database on "+n.name, func() error {
+			out, err := l.Run("-H", l.Socket(1), "service", "exec", "clients", "pgbench", "-h", "postgres-"+n.name,
+				"-U", "postgres", "-i", "-s", "5", "postgres")
+			if err != nil {
+				return fmt.Errorf("%w %s", err, out)
+			}
+			return nil
+		})
+	}
+	figures := slices.DeleteFunc(slices.Clone(engineFigures), func(f engineFigure) bool {
+		return !regexp.MustCompile(*onlyFigures).MatchString(f.what)
+	})
+	got := make([][2][]float64, len(figures))
+	for round := range b.N {
+		for i, f := range figures {
+			for turn := range nodes {
+				n := (round + turn) % len(nodes) // each comes first in turn
+				got[i][n] = append(got[i][n], f.of(b, l, nodes[n]))
+			}
+		}
+	}
+	table := "| | Docker | built-in | | ratio |\n|---|---|---|---|---|\n"
+	for i, f := range figures {
+		b.Logf("%s: %.4g, built-in %.4g %s", f.what, got[i][0], got[i][1], f.unit)
+		table += f.row(got[i][0], got[i][1])
+	}
+	b.Log("\n" + table)
+	if *lab.ResultsFile == "" || b.N == 1 {
+		return
+	}
+	text := fmt.Sprintf(enginesMethod, b.N) + table
+	if err := lab.PutSection(*lab.ResultsFile, "The built-in engine beside Docker", text); err != nil {
+		b.Fatal(err)
+	}
+}
+
+// row is the table's row for the figures of all rounds.
+func (f engineFigure) row(docker, builtin []float64) string {
+	var ratios []float64
+	for i := range docker {
+		ratios = append(ratios, builtin[i]/docker[i])
+	}
+	goal := ""
+	if f.least > 0 {
+		goal = fmt.Sprintf(" (goal: at least %g)", f.least)
+	} else if f.most > 0 {
+		goal = fmt.Sprintf(" (goal: at most %g)", f.most)
+	}
+	return fmt.Sprintf("| %s | "+f.format+" | "+f.format+" | %s | %.2f%s |\n",
+		f.what, lab.Median(docker), lab.Median(builtin), f.unit, lab.Median(ratios), goal)
+}
+
+func startOfTask(b *testing.B, l *lab.Lab, n engineNode) float64 {
+	name := fmt.Sprint("start", time.Now().UnixNano())
+	return float64(runAsService(b, lab.Connect(b, l.Socket(1)), name, n.name).Microseconds()) / 1000
+}
+
+// byClient returns a measurement by a command of the clients' image. NODE stands for the node's name, and the pattern's
+// group is the result.
+func byClient(pattern, command string) func(*testing.B, *lab.Lab, engineNode) float64 {
+	return func(b *testing.B, l *lab.Lab, n engineNode) float64 {
+		words := strings.Fields(strings.ReplaceAll(command, "NODE", n.name))
+		out := l.On(b, 1, append([]string{"service", "exec", "clients"}, words...)...)
+		return lab.Number(b, pattern, out)
+	}
+}
+
+// idleTask returns the memory of a task's processes in MiB: all that only they use, without pages of files, which the
+// kernel can drop. Memory that several processes share is divided by their number.
+func idleTask(b *testing.B, l *lab.Lab, n engineNode) float64 {
+	tasks, err := lab.Connect(b, l.Socket(1)).TaskList(b.Context(), swarm.TaskListOptions{Filters: filters.NewArgs(
+		filters.Arg("service", "idle-"+n.name), filters.Arg("desired-state", "running"))})
+	if err != nil || len(tasks) != 1 {
+		b.Fatalf("%d idle tasks on %s: %v", len(tasks), n.name, err)
+	}
+	id := tasks[0].Status.ContainerStatus.ContainerID
+	c, err := n.engine.ContainerInspect(b.Context(), id)
+	if err != nil {
+		b.Fatal(err)
+	}
+	sum := 0
+	for _, pid := range processesBeside(b, id, c.HostConfig.NetworkMode.ConnectedContainer()) {
+		sum += lab.ProcKiB(b, fmt.Sprintf("/proc/%d/smaps_rollup", pid), "Pss_Anon:", "Pss_Shmem:")
+	}
+	return float64(sum) / 1024
+}
+
+// processesBeside returns the processes whose command lines have the ID of a container, and their descendants.
+func processesBeside(b *testing.B, containers ...string) (found []int) {
+	b.Helper()
+	files, err := filepath.Glob("/proc/[0-9]*/stat")
+	if err != nil {
+		b.Fatal(err)
+	}
+	children, own := map[int][]int{}, map[int]bool{}
+	for _, f := range files {
+		stat, err1 := os.ReadFile(f)
+		line, err2 := os.ReadFile(filepath.Join(filepath.Dir(f), "cmdline"))
+		if err1 != nil || err2 != nil { // it has ended
+			continue
+		}
+		var pid, parent int
+		var state string
+		_, rest, _ := strings.Cut(string(stat), ") ")
+		if _, err := fmt.Sscan(string(stat), &pid); err != nil {
+			b.Fatal(err)
+		}
+		if _, err := fmt.Sscan(rest, &state, &parent); err != nil {
+			b.Fatal(err)
+		}
+		children[parent] = append(children[parent], pid)
+		own[pid] = slices.ContainsFunc(containers, func(id string) bool {
+			return strings.Contains(string(line), id[:12])
+		})
+	}
+	var add func(pid int)
+	add = func(pid int) {
+		if slices.Contains(found, pid) {
+			return
+		}
+		found = append(found, pid)
+		for _, c := range children[pid] {
+			add(c)
+		}
+	}
+	for pid, is := range own {
+		if is {
+			add(pid)
+		}
+	}
+	return found
+}

@@ -1,0 +1,147 @@
+package engines
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
+)
+
+// startPodman serves Podman's API for the account that runs the tests, and returns its address.
+func startPodman(t *testing.T) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "msw")
+	if err != nil {
+		t.Fatal(err)
+	}
+	host := "unix://" + filepath.Join(dir, "podman.sock")
+	args := []string{"system", "service", "--time", "0", host}
+	if _, err := exec.LookPath("runc"); err == nil { // crun refuses machines with both versions of control groups
+		args = append([]string{"--runtime", "runc"}, args...)
+	}
+	service := exec.Command("podman", args...)
+	service.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if err := service.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		// Podman runs itself again in a user namespace.
+		if err := syscall.Kill(-service.Process.Pid, syscall.SIGKILL); err != nil {
+			t.Error(err)
+		}
+		_ = service.Wait() // it was killed
+		if err := os.RemoveAll(dir); err != nil {
+			t.Error(err)
+		}
+	})
+	lab.Eventually(t, time.Minute, "Podman", func() error {
+		out, err := lab.Command("docker", []string{"DOCKER_HOST=" + host}, "info")
+		if err != nil {
+			return fmt.Errorf("%w %s", err, out)
+		}
+		return nil
+	})
+	return host
+}
+
+// TestPodman: a node with Podman as its engine, without privileges, beside one with Docker.
+func TestPodman(t *testing.T) {
+	if os.Getuid() == 0 {
+		skiptest.Elsewhere(t, "scripts/test-rootless.sh runs this test with an unprivileged account")
+	}
+	lab.Installed(t, "podman", "--version")
+	podman := startPodman(t)
+	l := lab.New(t, 1, 1)
+	n := lab.NewSoleNode(t, l)
+	const addr = "127.0.0.77"
+	n.Up(t, "--join", lab.Addr(1)+":2377", "--token", strings.TrimSpace(l.On(t, 1, "join-token", "-q", "worker")),
+		"--listen-addr", addr,
+		"--publish-addr", addr, "--hostname", "pod", "--docker-host", podman)
+	do := func(args ...string) string {
+		t.Helper()
+		out, err := lab.Command("docker", []string{"DOCKER_HOST=" + podman}, args...)
+		if err != nil {
+			t.Fatalf("docker %s: %v\n%s", strings.Join(args, " "), err, out)
+		}
+		return strings.TrimSpace(out)
+	}
+
+	// The engine gets the image from the other node.
+	l.On(t, 1, "network", "create", "app")
+	l.Deploy(t, lab.Unwatched, "--name", "both", "--mode", "global", "--network", "app", "--publish", "8124:8080",
+		images.Probe)
+	for _, from := range []string{lab.Addr(1), addr} {
+		by := map[string]bool{}
+		lab.Eventually(t, time.Minute, "responses of both tasks at "+from, func() error {
+			out, err := lab.Fetch("http://"+from+":8124/", 15*time.Second)
+			if err != nil {
+				return err
+			}
+			if by[strings.Fields(out + " ?")[0]] = true; len(by) < 2 {
+				return fmt.Errorf("only %v responded", by)
+			}
+			return nil
+		})
+	}
+
+	key := filepath.Join(t.TempDir(), "key")
+	if err := os.WriteFile(key, []byte("sesame"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	l.On(t, 1, "secret", "create", "key", key)
+	l.Deploy(t, lab.Unwatched, "--name", "one", "--network", "app", "--constraint", "node.hostname==pod",
+		"--hostname", "own-name", "--secret", "key",
+		"--mount", "type=volume,source=podman-test,target=/data", "--health-cmd", "test -e /data",
+		"--health-interval", "1s",
+		images.Tools, "sh", "-c", `trap "echo bye; exit 0" TERM; while :; do sleep 0.1; done`)
+	out := l.On(t, 1, "service", "exec", "one", "sh",
+		"-c", "cat /run/secrets/key; echo; hostname; echo kept >/data/file")
+	if strings.TrimSpace(out) != "sesame\nown-name" {
+		t.Errorf("in the container: %q", out)
+	}
+	mounts, err := lab.Command("podman", nil, "unshare", "cat", "/proc/self/mounts")
+	inMemory := regexp.MustCompile(`(?m)^\S+ \S+/volumes/meshswarm-sandbox-\S+ (ramfs|tmpfs) `)
+	if err != nil || !inMemory.MatchString(mounts) {
+		t.Errorf("the secret is not only in memory: %v\n%s", err, mounts)
+	}
+	if out := l.On(t, 1, "service", "top", "one"); !strings.Contains(out, "one.1 ") || !strings.Contains(out, "trap") {
+		t.Errorf("top:\n%s", out)
+	}
+
+	// A task that dies is replaced, one that is updated ends by itself, and the data remains.
+	before := do("ps", "-q", "--filter", "name=^one")
+	do("kill", before)
+	lab.Eventually(t, time.Minute, "another container", func() error {
+		if now := do("ps", "-q", "--filter", "name=^one"); now == "" || now == before {
+			return errors.New(now)
+		}
+		return nil
+	})
+	l.AwaitReplicas(t, time.Minute, "one", "1/1")
+	old := do("ps", "-q", "--filter", "name=^one")
+	l.On(t, 1, "service", "update", "--env-add", "A=1", "one")
+	if out := do("inspect", "--format", "{{.State.Status}} {{.State.ExitCode}}", old); out != "exited 0" {
+		t.Errorf("the updated task's container: %s, want it to have ended by itself", out)
+	}
+	if out := l.On(t, 1, "service", "exec", "one", "cat", "/data/file"); strings.TrimSpace(out) != "kept" {
+		t.Errorf("the volume has %q", out)
+	}
+	l.On(t, 1, "service", "rm", "one", "both")
+	lab.Eventually(t, time.Minute, "removal of the services", func() error {
+		if left := do("ps", "-aq", "--filter", "label=meshswarm.task"); left != "" {
+			return errors.New(left)
+		}
+		return nil
+	})
+	do("volume", "rm", "podman-test") // fails if the volume does not exist
+}

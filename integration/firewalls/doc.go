@@ -1,0 +1,2 @@
+// Package firewalls tests nodes behind firewalls, NATs and proxies.
+package firewalls

@@ -1,0 +1,12 @@
+// Package lab starts swarms for the integration tests, as users do: with the program under test and a real engine.
+//
+// A Lab has its nodes on 127.0.0.1, 127.0.0.2, …, with the usual ports. So only one runs at a time in a network, and
+// Main gives the tests of each package a network namespace: packages run beside each other, the tests of one package in
+// turn. Tests that need no swarm of their own use Shared. Machines are nodes with a network namespace each, for tests
+// that cut cables and change addresses.
+//
+// All packages use the same engine. A test finds its containers by the ID of its swarm (Lab.Containers), and gives its
+// volumes and images names that no other test uses.
+//
+// The working directory of the tests is the root of the repository.
+package lab

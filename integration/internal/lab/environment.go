@@ -1,0 +1,94 @@
+package lab
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/internal/skiptest"
+)
+
+// Environment variables that choose what is tested.
+const (
+	EnvEngine = "MESHSWARM_TEST_ENGINE" // address of the engine; default the usual socket
+	envBinary = "MESHSWARM_TEST_BINARY" // a built meshswarm; default bin/meshswarm of this checkout
+	envDevice = "MESHSWARM_TEST_DEVICE" // tun or veth: what kind of device tasks get; default what the node chooses
+)
+
+const defaultBinary = "bin/meshswarm"
+
+// EngineHost returns the address of the engine under test.
+func EngineHost(t testing.TB) string {
+	t.Helper()
+	host := os.Getenv(EnvEngine)
+	if host == "" {
+		host = client.DefaultDockerHost
+	}
+	c, err := client.NewClientWithOpts(client.WithHost(host), client.WithAPIVersionNegotiation())
+	if err == nil {
+		defer c.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		_, err = c.Ping(ctx)
+	}
+	if err != nil {
+		skiptest.Lacks(t, "no container engine at %s (`make setup` installs one): %v", host, err)
+	}
+	return host
+}
+
+// Binary returns the path of the meshswarm under test.
+func Binary(t testing.TB) string {
+	t.Helper()
+	abs, err := filepath.Abs(cmp.Or(os.Getenv(envBinary), defaultBinary))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(abs); err != nil {
+		t.Fatalf("no binary to test: %v (`make build` makes it)", err)
+	}
+	return abs
+}
+
+// InstallCopy returns a copy of a program, for upgrades to replace.
+func InstallCopy(t *testing.T, program string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "meshswarm")
+	if out, err := Command("install", nil, program, path); err != nil {
+		t.Fatalf("copy the program: %v %s", err, out)
+	}
+	return path
+}
+
+// UsesBuiltin reports whether an engine is one that is built into a node.
+func UsesBuiltin(t testing.TB, engine string) bool {
+	t.Helper()
+	out, err := Command("docker", []string{"DOCKER_HOST=" + engine}, "version",
+		"--format", "{{.Server.Platform.Name}}")
+	if err != nil {
+		t.Fatalf("docker version: %v\n%s", err, out)
+	}
+	return strings.Contains(out, "built-in")
+}
+
+// Installed checks that a command works, which the test needs.
+func Installed(t *testing.T, program string, args ...string) {
+	t.Helper()
+	if out, err := Command(program, nil, args...); err != nil {
+		skiptest.Lacks(t, "%s %s: %v %s (scripts/tools.sh installs it)", program, strings.Join(args, " "), err, out)
+	}
+}
+
+// AsRoot leaves the test to the stages that run as root; what says what it needs the privileges for.
+func AsRoot(t testing.TB, what string) {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		skiptest.Elsewhere(t, "only root may %s", what)
+	}
+}

@@ -1,0 +1,155 @@
+package lab
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// Lab is a swarm of nodes in separate processes, on 127.0.0.1, 127.0.0.2, …
+type Lab struct {
+	Binary, Dir, Engine string
+	Nodes               int
+}
+
+// New starts a lab, and removes it at the end of the test.
+func New(t testing.TB, nodes, managers int, flags ...string) *Lab {
+	t.Helper()
+	return NewOn(t, EngineHost(t), nodes, managers, flags...)
+}
+
+// NewOn is like New, with an engine that belongs to the test; without one, each node uses its built-in engine.
+func NewOn(t testing.TB, engine string, nodes, managers int, flags ...string) *Lab {
+	t.Helper()
+	return NewOf(t, Binary(t), engine, nodes, managers, flags...)
+}
+
+// NewOf starts the lab with another program than the one under test, which is used for everything else.
+func NewOf(t testing.TB, program, engine string, nodes, managers int, flags ...string) *Lab {
+	t.Helper()
+	if err := removeShared(); err != nil { // it has the same addresses
+		t.Fatal(err)
+	}
+	l := &Lab{Binary: Binary(t), Engine: engine, Nodes: nodes}
+	t.Cleanup(func() {
+		if t.Failed() {
+			l.dumpLogs(t)
+		}
+		if err := l.remove(); err != nil {
+			t.Error(err)
+		}
+	})
+	if err := l.up(program, managers, flags...); err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
+
+func (l *Lab) up(program string, managers int, flags ...string) (err error) {
+	if l.Dir, err = os.MkdirTemp("", tempPrefix()); err != nil {
+		return err
+	}
+	args := []string{"lab", "up", "--dir", l.Dir, "--nodes", fmt.Sprint(l.Nodes), "--managers", fmt.Sprint(managers)}
+	if l.Engine == "" {
+		args = append(args, "--runtime", "builtin")
+	} else {
+		args = append(args, "--docker-host", l.Engine)
+	}
+	if d := os.Getenv(envDevice); d != "" {
+		args = append(args, "--task-device", d)
+	}
+	if out, err := Command(program, nil, append(args, flags...)...); err != nil {
+		return fmt.Errorf("lab up: %w\n%s", err, out)
+	}
+	return nil
+}
+
+func (l *Lab) remove() error {
+	var failed error
+	if _, err := os.Stat(filepath.Join(l.Dir, "lab.json")); err == nil {
+		if out, err := l.Run("lab", "down", "--dir", l.Dir); err != nil {
+			failed = fmt.Errorf("lab down: %w\n%s", err, out)
+		}
+	}
+	return errors.Join(failed, os.RemoveAll(l.Dir))
+}
+
+// NewOwn is like New, for tests that reach the engine only through the nodes. If the engine under test is a
+// built-in one, each node has its own, like those of users. The first node gets the images from an archive.
+func NewOwn(t *testing.T, nodes, managers int, names ...string) *Lab {
+	t.Helper()
+	engine := EngineHost(t)
+	if !UsesBuiltin(t, engine) {
+		return NewOn(t, engine, nodes, managers)
+	}
+	l := NewOn(t, "", nodes, managers)
+	l.LoadArchive(t, engine, names...)
+	return l
+}
+
+// dumpLogs logs the end of each node's log.
+func (l *Lab) dumpLogs(t testing.TB) {
+	for i := 1; i <= l.Nodes; i++ {
+		b, err := os.ReadFile(filepath.Join(l.Dir, fmt.Sprintf("node%d", i), "log"))
+		if err != nil {
+			t.Logf("log of node%d: %v", i, err)
+			continue
+		}
+		const last = 6 << 10
+		t.Logf("node%d:\n%s", i, b[max(0, len(b)-last):])
+	}
+}
+
+// Socket returns the address of node i's API, counted from 1.
+func (l *Lab) Socket(i int) string {
+	return "unix://" + filepath.Join(l.Dir, fmt.Sprintf("node%d", i), "meshswarm.sock")
+}
+
+// Data returns node i's data directory.
+func (l *Lab) Data(i int) string { return filepath.Join(l.Dir, fmt.Sprintf("node%d", i), "data") }
+
+// Addr returns node i's address.
+func Addr(i int) string { return fmt.Sprintf("127.0.0.%d", i) }
+
+// Run runs the command line, and returns its output.
+func (l *Lab) Run(args ...string) (string, error) {
+	return Command(l.Binary, nil, args...)
+}
+
+// On runs a command with node i, which must succeed.
+func (l *Lab) On(t testing.TB, i int, args ...string) string {
+	t.Helper()
+	out, err := l.Run(append([]string{"-H", l.Socket(i)}, args...)...)
+	if err != nil {
+		t.Fatalf("meshswarm %s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+	return out
+}
+
+// Control runs a `lab` subcommand for this lab, which must succeed.
+func (l *Lab) Control(t *testing.T, args ...string) string {
+	t.Helper()
+	out, err := l.Run(append(append([]string{"lab"}, args[0], "--dir", l.Dir), args[1:]...)...)
+	if err != nil {
+		t.Fatalf("lab %s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+	return out
+}
+
+// Docker runs the unmodified docker command with node i, which must succeed.
+func (l *Lab) Docker(t *testing.T, i int, args ...string) string {
+	t.Helper()
+	out, err := l.TryDocker(i, args...)
+	if err != nil {
+		t.Fatalf("docker %s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+	return out
+}
+
+// TryDocker is like Docker, for commands that may fail.
+func (l *Lab) TryDocker(i int, args ...string) (string, error) {
+	return Command("docker", []string{"DOCKER_HOST=" + l.Socket(i)}, args...)
+}

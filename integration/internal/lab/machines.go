@@ -1,0 +1,294 @@
+package lab
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/client"
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
+)
+
+// machine is a node with its own network, which a cable connects to the others.
+type machine struct {
+	Number    int
+	Dir, Host string
+	API       *client.Client
+	Env       []string // of its `meshswarm up`
+	Wrapper   []string // the command that executes it, if any
+}
+
+// Machines are nodes in separate network namespaces, as on separate machines, with addresses on a common switch. They
+// can be killed, stopped and disconnected, and return with other addresses.
+type Machines struct {
+	T      testing.TB
+	Binary string
+	Engine string // empty: each node has the built-in one
+	Tag    string // the prefix of the namespaces' names
+	Nodes  []*machine
+}
+
+// NewMachines prepares n machines; no node runs yet. It needs root, to create networks.
+func NewMachines(t testing.TB, n int) *Machines {
+	t.Helper()
+	AsRoot(t, "give each node a network of its own")
+	skiptest.Program(t, "ip", "iproute2")
+	skiptest.Program(t, "nsenter", "util-linux")
+	s := &Machines{T: t, Engine: EngineHost(t), Binary: Binary(t), Tag: fmt.Sprintf("msw%d", os.Getpid())}
+	if out, err := Command("ip", nil, "netns", "add", s.Tag+"-0"); err != nil {
+		skiptest.Lacks(t, "no network namespace can be made here: %v %s", err, out)
+	}
+	t.Cleanup(func() { s.IP("netns", "del", s.Tag+"-0") })
+	s.IP("-n", s.Tag+"-0", "link", "add", "switch", "type", "bridge")
+	s.IP("-n", s.Tag+"-0", "link", "set", "switch", "up")
+	s.IP("-n", s.Tag+"-0", "addr", "add", MachineAddr(254)+"/24", "dev", "switch")
+	for i := 1; i <= n; i++ {
+		s.add(i)
+	}
+	return s
+}
+
+// IP runs the ip command, which must succeed.
+func (s *Machines) IP(args ...string) {
+	s.T.Helper()
+	if out, err := Command("ip", nil, args...); err != nil {
+		s.T.Errorf("ip %s: %v %s", strings.Join(args, " "), err, out)
+	}
+}
+
+func (s *Machines) add(i int) {
+	s.T.Helper()
+	dir, err := os.MkdirTemp("", "msw")
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	ns, port := fmt.Sprintf("%s-%d", s.Tag, i), fmt.Sprint("port", i)
+	s.IP("netns", "add", ns)
+	s.IP("-n", ns, "link", "set", "lo", "up")
+	s.IP("-n", ns, "link", "add", "eth0", "type", "veth", "peer", "name", port, "netns", s.Tag+"-0")
+	s.IP("-n", s.Tag+"-0", "link", "set", port, "master", "switch", "up")
+	s.IP("-n", ns, "link", "set", "eth0", "up")
+	n := &machine{Number: i, Dir: dir, Host: "unix://" + filepath.Join(dir, "s")}
+	n.API = Connect(s.T, n.Host)
+	s.Nodes = append(s.Nodes, n)
+	s.Address(i, MachineAddr(i))
+	s.T.Cleanup(func() {
+		if s.T.Failed() {
+			b, _ := os.ReadFile(filepath.Join(dir, "d", "log"))
+			s.T.Logf("node%d:\n%s", i, b[max(0, len(b)-6<<10):])
+		}
+		s.Kill(i)
+		if err := agent.Purge(context.Background(), filepath.Join(dir, "d"), s.Engine); err != nil {
+			s.T.Errorf("clear up after node%d: %v", i, err)
+		}
+		s.IP("netns", "del", ns)
+		if err := os.RemoveAll(dir); err != nil {
+			s.T.Error(err)
+		}
+	})
+}
+
+// MachineAddr returns the address of machine i; 254 is the machine beside the nodes.
+func MachineAddr(i int) string { return fmt.Sprintf("10.88.0.%d", i) }
+
+// Address replaces all addresses of a node's machine.
+func (s *Machines) Address(i int, addr string) {
+	s.T.Helper()
+	ns := fmt.Sprintf("%s-%d", s.Tag, i)
+	s.IP("-n", ns, "addr", "flush", "dev", "eth0", "scope", "global")
+	s.IP("-n", ns, "addr", "add", addr+"/24", "dev", "eth0")
+}
+
+// Up starts a node; args are those of `meshswarm up`.
+func (s *Machines) Up(i int, args ...string) (string, error) {
+	n := s.Nodes[i-1]
+	engine := "--docker-host=" + s.Engine
+	if s.Engine == "" {
+		engine = "--runtime=builtin"
+	}
+	all := append([]string{fmt.Sprintf("--net=/run/netns/%s-%d", s.Tag, i)}, n.Wrapper...)
+	all = append(all, s.Binary, "up", "--detach", engine,
+		"--data-dir", filepath.Join(n.Dir, "d"), "--socket", filepath.Join(n.Dir, "s"),
+		"--hostname", fmt.Sprint("node", i))
+	return Command("nsenter", n.Env, append(all, args...)...)
+}
+
+// Start starts a node that has to come up.
+func (s *Machines) Start(i int, args ...string) {
+	s.T.Helper()
+	if out, err := s.Up(i, args...); err != nil {
+		s.T.Fatalf("start node%d: %v %s", i, err, out)
+	}
+}
+
+// Join starts a node that joins the first one's swarm in a role, at an address.
+func (s *Machines) Join(i int, role, at string, args ...string) {
+	s.T.Helper()
+	s.Start(i, append(args, "--join", at, "--token", s.On(1, "join-token", "-q", role))...)
+}
+
+// On runs a command of meshswarm against a node.
+func (s *Machines) On(i int, args ...string) string {
+	s.T.Helper()
+	out, err := Command(s.Binary, nil, append([]string{"-H", s.Nodes[i-1].Host}, args...)...)
+	if err != nil {
+		s.T.Fatalf("meshswarm %s: %v %s", strings.Join(args, " "), err, out)
+	}
+	return strings.TrimSpace(out)
+}
+
+// Swarm starts all nodes. The first one creates the swarm, and the others join, as managers while there are fewer than
+// wanted.
+func (s *Machines) Swarm(managers int) {
+	s.T.Helper()
+	for i := range s.Nodes {
+		i++
+		args := []string{"--listen-addr", MachineAddr(i), "--advertise-addr", MachineAddr(i)}
+		switch {
+		case i == 1:
+			s.Start(i, args...)
+		case i <= managers:
+			s.Join(i, "manager", MachineAddr(1)+":2377", args...)
+		default:
+			s.Join(i, "worker", MachineAddr(1)+":2377", args...)
+		}
+	}
+}
+
+// Signal sends a signal to a node's process, and returns false if there is none.
+func (s *Machines) Signal(i int, sig syscall.Signal) bool {
+	b, err := os.ReadFile(filepath.Join(s.Nodes[i-1].Dir, "d", "lock"))
+	var owner struct{ PID int }
+	if err != nil || json.Unmarshal(b, &owner) != nil || owner.PID == 0 {
+		return false
+	}
+	// Another process may have this ID by now.
+	cmd, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", owner.PID))
+	if err != nil || !strings.Contains(string(cmd), s.Nodes[i-1].Dir) {
+		return false
+	}
+	if sig == syscall.SIGSTOP || sig == syscall.SIGCONT { // no process can pass these on
+		for _, agent := range Children(owner.PID) {
+			_ = syscall.Kill(agent, sig)
+		}
+	}
+	return syscall.Kill(owner.PID, sig) == nil
+}
+
+// Kill kills a node's process, and returns when it is gone.
+func (s *Machines) Kill(i int) {
+	if !s.Signal(i, syscall.SIGKILL) {
+		return
+	}
+	for deadline := time.Now().Add(time.Minute); s.Signal(i, 0) || s.locked(i); <-time.After(10 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			s.T.Errorf("node%d does not end", i)
+			return
+		}
+	}
+}
+
+// locked reports whether a node's folder is locked. A process that dies loses its command line before its locks.
+func (s *Machines) locked(i int) bool {
+	f, err := os.Open(filepath.Join(s.Nodes[i-1].Dir, "d", "lock"))
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	return unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB) != nil
+}
+
+// PlugCable connects a node's machine to the others, or disconnects it.
+func (s *Machines) PlugCable(i int, plugged bool) {
+	state := "down"
+	if plugged {
+		state = "up"
+	}
+	s.IP("-n", s.Tag+"-0", "link", "set", fmt.Sprint("port", i), state)
+}
+
+// OpenSocket calls open in the network of a node's machine, or for 0 in that of a machine beside the nodes.
+func OpenSocket[T any](s *Machines, i int, open func() (T, error)) (socket T, err error) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		// Never unlocked: the thread is in the other network namespace, and so must end with this goroutine.
+		runtime.LockOSThread()
+		if err = Enter(fmt.Sprintf("/run/netns/%s-%d", s.Tag, i)); err == nil {
+			socket, err = open()
+		}
+	}()
+	<-done
+	return socket, err
+}
+
+// Dial connects to an address from a machine, as openSocket has it.
+func (s *Machines) Dial(ctx context.Context, i int, network, addr string) (net.Conn, error) {
+	return OpenSocket(s, i, func() (net.Conn, error) {
+		return (&net.Dialer{Timeout: 3 * time.Second}).DialContext(ctx, network, addr)
+	})
+}
+
+// Fetch gets a URL from a machine beside the nodes.
+func (s *Machines) Fetch(url string) (string, error) { return s.FetchFrom(0, url) }
+
+// FetchFrom gets a URL from a node's machine.
+func (s *Machines) FetchFrom(i int, url string) (string, error) {
+	c := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true,
+		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			return s.Dial(ctx, i, network, addr)
+		}}}
+	resp, err := c.Get(url)
+	if err != nil {
+		return "", err
+	}
+	defer resp.Body.Close()
+	b, err := io.ReadAll(resp.Body)
+	return string(b), err
+}
+
+// Enter moves the calling thread into a network namespace.
+func Enter(path string) error {
+	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd)
+	return unix.Setns(fd, unix.CLONE_NEWNET)
+}
+
+// Get requests a route of a node's API that Docker's API does not have.
+func (n *machine) Get(ctx context.Context, path string, into any) error {
+	socket := strings.TrimPrefix(n.Host, "unix://")
+	c := &http.Client{Transport: &http.Transport{DisableKeepAlives: true,
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return (&net.Dialer{}).DialContext(ctx, "unix", socket)
+		}}}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://node"+path, http.NoBody)
+	if err != nil {
+		return err
+	}
+	resp, err := c.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		b, _ := io.ReadAll(resp.Body)
+		return fmt.Errorf("%s: %s", resp.Status, b)
+	}
+	return json.NewDecoder(resp.Body).Decode(into)
+}

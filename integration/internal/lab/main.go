@@ -1,0 +1,173 @@
+package lab
+
+import (
+	"cmp"
+	"errors"
+	"flag"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"go.uber.org/goleak"
+)
+
+// Environment variables that scripts set for Main.
+const (
+	envRoot    = "MESHSWARM_TEST_ROOT"    // the folder with docs and examples; default this checkout
+	envAccount = "MESHSWARM_TEST_ACCOUNT" // UID:GID that the tests change to, if root starts them
+)
+
+// envParent is set in the process that Main starts in a new network namespace: the ID of its parent.
+const envParent = "MESHSWARM_TEST_PARENT"
+
+// outsideAddr is the address that a new network namespace has besides its loopback addresses (RFC 2544).
+const outsideAddr = "198.18.0.2/24"
+
+// Main is the TestMain of each area. As root it runs the tests in a new process with its own network namespace. An
+// ordinary account cannot make one without changing what its nodes may do, so there the packages take turns.
+func Main(m *testing.M) {
+	code, err := 0, error(nil)
+	if os.Getenv(envParent) == "" && os.Geteuid() == 0 {
+		code, err = runApart()
+	} else {
+		code, err = runHere(m)
+	}
+	if errors.Is(err, errNoNamespace) {
+		code, err = runHere(m)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		code = 1
+	}
+	os.Exit(code)
+}
+
+var errNoNamespace = errors.New("this machine allows no new network namespace")
+
+// runApart runs this program again in a new network namespace, and returns its exit code. Nodes outlive a test that
+// panics or is interrupted, and nobody would see them there, so it removes the labs that are left.
+func runApart() (int, error) {
+	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
+	cmd.Env = append(os.Environ(), fmt.Sprint(envParent, "=", os.Getpid()))
+	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT)
+	defer signal.Stop(signals)
+	if err := cmd.Start(); errors.Is(err, syscall.EPERM) {
+		return 0, errNoNamespace
+	} else if err != nil {
+		return 0, fmt.Errorf("run the tests in a network namespace: %w", err)
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- cmd.Wait() }()
+	for {
+		select {
+		case s := <-signals:
+			_ = cmd.Process.Signal(s) // it may have ended
+		case err := <-ended:
+			if err == nil {
+				return 0, nil
+			}
+			return 1, removeLabs()
+		}
+	}
+}
+
+// tempPrefix begins the names of this run's folders for nodes. Their paths are short, because they contain sockets.
+func tempPrefix() string { return "msw" + cmp.Or(os.Getenv(envParent), fmt.Sprint(os.Getpid())) + "-" }
+
+func removeLabs() error {
+	left, err := filepath.Glob(filepath.Join(os.TempDir(), tempPrefix()+"*", "lab.json"))
+	for _, file := range left {
+		program := cmp.Or(os.Getenv(envBinary), filepath.Join(root(), defaultBinary))
+		if out, failed := Command(program, nil, "lab", "down", "--force", "--dir", filepath.Dir(file)); failed != nil {
+			err = errors.Join(err, fmt.Errorf("remove the lab in %s: %w: %s", filepath.Dir(file), failed, out))
+		}
+	}
+	return err
+}
+
+func root() string { return cmp.Or(os.Getenv(envRoot), filepath.Join("..", "..")) }
+
+func runHere(m *testing.M) (int, error) {
+	if os.Getenv(envParent) != "" {
+		if err := prepareNetwork(); err != nil {
+			return 0, fmt.Errorf("prepare the tests' network: %w", err)
+		}
+	}
+	if err := errors.Join(os.Chdir(root()), becomeAccount()); err != nil {
+		return 0, err
+	}
+	turn, err := awaitTurn()
+	if err != nil {
+		return 0, err
+	}
+	defer turn.Close()
+	// Subtests that run in parallel mostly wait, so there may be more of them than processors.
+	flag.Parse()
+	if err := flag.Set("test.parallel", "8"); err != nil {
+		return 0, err
+	}
+	code := m.Run()
+	if err := removeShared(); err != nil || code != 0 {
+		return code, err
+	}
+	return 0, goleak.Find(goleak.IgnoreTopFunction("net/http.(*persistConn).writeLoop"),
+		goleak.IgnoreTopFunction("net/http.(*persistConn).readLoop"))
+}
+
+// prepareNetwork makes a new namespace like a machine without a route to the internet, on which all accounts may ping.
+func prepareNetwork() error {
+	lo, err := netlink.LinkByName("lo")
+	if err != nil {
+		return err
+	}
+	addr, err := netlink.ParseAddr(outsideAddr)
+	if err != nil {
+		return err
+	}
+	eth0 := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "eth0"}, PeerName: "wire"}
+	if err := netlink.LinkAdd(eth0); err != nil {
+		return err
+	}
+	wire, err := netlink.LinkByName(eth0.PeerName)
+	if err != nil {
+		return err
+	}
+	return errors.Join(netlink.LinkSetUp(lo), netlink.LinkSetUp(eth0), netlink.LinkSetUp(wire),
+		netlink.AddrAdd(eth0, addr), os.WriteFile("/proc/sys/net/ipv4/ping_group_range", []byte("0 2147483647"), 0))
+}
+
+func becomeAccount() error {
+	account := os.Getenv(envAccount)
+	if account == "" {
+		return nil
+	}
+	var uid, gid int
+	if _, err := fmt.Sscanf(account, "%d:%d", &uid, &gid); err != nil {
+		return fmt.Errorf("%s=%s is not UID:GID", envAccount, account)
+	}
+	if err := errors.Join(syscall.Setgroups(nil), syscall.Setgid(gid), syscall.Setuid(uid)); err != nil {
+		return fmt.Errorf("change to the account %s: %w", account, err)
+	}
+	return nil
+}
+
+// awaitTurn waits until no other tests use this network's loopback addresses. The lock is an abstract socket, because
+// each network namespace has its own.
+func awaitTurn() (net.Listener, error) {
+	for deadline := time.Now().Add(2 * time.Hour); ; time.Sleep(200 * time.Millisecond) {
+		lock, err := net.Listen("unix", "@meshswarm-test-labs")
+		if !errors.Is(err, syscall.EADDRINUSE) || time.Now().After(deadline) {
+			return lock, err
+		}
+	}
+}

@@ -1,0 +1,81 @@
+package lab
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+)
+
+// Eventually polls until check returns nil, and otherwise fails the test with the last error. Most checks run a
+// command, which costs as much as starting a task's program, so more frequent ones would delay what they wait for.
+func Eventually(t testing.TB, limit time.Duration, what string, check func() error) {
+	t.Helper()
+	deadline := time.Now().Add(limit)
+	tick := time.NewTicker(250 * time.Millisecond)
+	defer tick.Stop()
+	for {
+		err := check()
+		if err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("%s: not within %v: %v", what, limit, err)
+		}
+		select {
+		case <-tick.C:
+		case <-t.Context().Done():
+			t.Fatalf("%s: %v", what, err)
+		}
+	}
+}
+
+// ErrOr returns err, or a stand-in for nil, for messages that wrap the error of a command that may have succeeded.
+func ErrOr(err error) error {
+	if err == nil {
+		return fmt.Errorf("so far")
+	}
+	return err
+}
+
+// AnswerOf waits until a URL responds, and returns the body. A service may be reported as running before each node
+// knows it.
+func AnswerOf(t *testing.T, url string) (body string) {
+	t.Helper()
+	Eventually(t, time.Minute, url, func() (err error) {
+		if body, err = Fetch(url, 15*time.Second); err != nil {
+			err = fmt.Errorf("%w %s", err, body)
+		}
+		return err
+	})
+	return body
+}
+
+// alone uses a separate connection for each request.
+var alone = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+
+// Fetch gets a URL over a separate connection.
+func Fetch(url string, limit time.Duration) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return "", err
+	}
+	resp, err := alone.Do(req)
+	if err != nil {
+		return "", err
+	}
+	defer resp.Body.Close()
+	var b bytes.Buffer
+	if _, err := b.ReadFrom(resp.Body); err != nil {
+		return "", err
+	}
+	if resp.StatusCode != http.StatusOK {
+		return b.String(), errors.New(resp.Status)
+	}
+	return b.String(), nil
+}

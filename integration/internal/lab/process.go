@@ -1,0 +1,101 @@
+package lab
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// Parents returns the process IDs of the nodes.
+func (l *Lab) Parents(t *testing.T) []int {
+	t.Helper()
+	var pids []int
+	for line := range strings.Lines(l.Control(t, "ps")) {
+		if f := strings.Fields(line); len(f) > 3 && strings.HasPrefix(f[0], "node") {
+			pid, err := strconv.Atoi(f[3])
+			if err != nil {
+				t.Fatalf("lab ps: %v in %q", err, line)
+			}
+			pids = append(pids, pid)
+		}
+	}
+	if len(pids) != l.Nodes {
+		t.Fatalf("%d agents of %d nodes", len(pids), l.Nodes)
+	}
+	return pids
+}
+
+// Agents returns the process IDs of the nodes' agents.
+func (l *Lab) Agents(t *testing.T) (pids []int) {
+	t.Helper()
+	for _, parent := range l.Parents(t) {
+		pids = append(pids, AgentOf(t, parent))
+	}
+	return pids
+}
+
+// AgentOf returns the ID of the process that does the work of a node.
+func AgentOf(t *testing.T, parent int) int {
+	t.Helper()
+	all := Children(parent)
+	if len(all) != 1 {
+		t.Fatalf("process %d has the children %v", parent, all)
+	}
+	return all[0]
+}
+
+// Children returns the IDs of the children of a process.
+func Children(parent int) (pids []int) {
+	all, _ := filepath.Glob("/proc/[0-9]*/stat")
+	for _, path := range all {
+		stat, _ := os.ReadFile(path)
+		var pid, of int
+		var state string
+		_, _ = fmt.Sscan(string(stat), &pid)
+		_, _ = fmt.Sscan(string(stat[bytes.LastIndexByte(stat, ')')+1:]), &state, &of)
+		if of == parent {
+			pids = append(pids, pid)
+		}
+	}
+	return pids
+}
+
+// Zombie reports whether a process has ended, but has no parent that waits for it, as in a container without an init.
+func Zombie(pid int) bool {
+	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	_, rest, _ := strings.Cut(string(b), ") ")
+	return strings.HasPrefix(rest, "Z")
+}
+
+// ProcKiB returns the sum of fields in a file under /proc that have values in kB.
+func ProcKiB(t testing.TB, path string, fields ...string) int {
+	t.Helper()
+	f, err := os.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	sum, found := 0, 0
+	for s := bufio.NewScanner(f); s.Scan(); {
+		words := strings.Fields(s.Text())
+		for _, want := range fields {
+			if len(words) > 1 && words[0] == want {
+				n, err := strconv.Atoi(words[1])
+				if err != nil {
+					t.Fatal(err)
+				}
+				sum += n
+				found++
+			}
+		}
+	}
+	if found != len(fields) {
+		t.Fatalf("%s has %d of %v", path, found, fields)
+	}
+	return sum
+}

@@ -1,0 +1,45 @@
+package monitoring
+
+import (
+	"context"
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
+)
+
+// TestDashboard has a person use the page in Chromium, with three managers. The steps are in testdata/browser.
+func TestDashboard(t *testing.T) {
+	const dir = "integration/monitoring/testdata/browser"
+	chromium := skiptest.Program(t, "chromium", "chromium")
+	skiptest.Program(t, "node", "nodejs")
+	if _, err := os.Stat(filepath.Join(dir, "node_modules")); err != nil {
+		skiptest.Lacks(t, "%v (scripts/tools.sh installs it)", err)
+	}
+	l := lab.New(t, 3, 3)
+	admin, viewer := filepath.Join(l.Dir, "ann.access"), filepath.Join(l.Dir, "vic.access")
+	l.On(t, 1, "access", "add", "--role", "admin", "--output", admin, "ann")
+	l.On(t, 1, "access", "add", "--role", "viewer", "--output", viewer, "vic")
+	setup, err := json.Marshal(map[string]string{
+		"chromium": chromium, "program": l.Binary, "lab": l.Dir, "admin": admin, "viewer": viewer,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "node", "dashboard.js", string(setup))
+	cmd.Dir, cmd.WaitDelay = dir, 10*time.Second
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGINT) } // it ends what it has started
+	out, err := cmd.CombinedOutput()
+	t.Logf("\n%s", out)
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,2 @@
+// Package monitoring tests metrics with Prometheus, and the dashboard in a browser.
+package monitoring

@@ -1,0 +1,2 @@
+// Package nodes tests the life of a node: joining, stopping, resuming, leaving, and its memory.
+package nodes

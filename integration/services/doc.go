@@ -1,0 +1,2 @@
+// Package services tests the lives of services and tasks: modes, updates, placement, containers and nodes that die.
+package services

@@ -1,0 +1,34 @@
+// Command runner keeps the results of the stages of scripts/test.sh, and reports them all at the end.
+//
+//	runner record FOLDER STAGE   reads the output of a stage; prints a line for each package and each failure
+//	runner report FOLDER         prints the failures, what was skipped, the times; fails if anything has failed
+//
+// A stage prints the events of `go test -json`, or any text, and last the line "stage-exit CODE". With CI=true, a test
+// that was skipped in every stage that had it is a failure.
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+)
+
+var errFailed = errors.New("the tests have failed")
+
+func main() {
+	var err error
+	switch args := os.Args[1:]; {
+	case len(args) == 3 && args[0] == "record":
+		err = record(args[1], args[2], os.Stdin, os.Stdout)
+	case len(args) == 2 && args[0] == "report":
+		err = report(args[1], os.Getenv("CI") == "true", os.Stdout)
+	default:
+		err = errors.New("usage: runner record FOLDER STAGE, or runner report FOLDER")
+	}
+	if err != nil {
+		if !errors.Is(err, errFailed) { // the report has said so
+			fmt.Fprintln(os.Stderr, "runner:", err)
+		}
+		os.Exit(1)
+	}
+}

@@ -1,0 +1,94 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// sample is a module whose tests end in every way.
+var sample = map[string]string{
+	"go.mod": "module sample\n",
+	"good/good_test.go": `package good
+import ("os"; "testing")
+func TestPasses(t *testing.T) {}
+func TestNeeds(t *testing.T) { if os.Getenv("HAVE") == "" { t.Log("looking"); t.Skip("no such thing: here") } }`,
+	"bad/bad_test.go": `package bad
+import "testing"
+func TestParent(t *testing.T) { t.Run("child", func(t *testing.T) { t.Error("the wrong value") }) }`,
+	"cut/cut_test.go": `package cut
+import ("os"; "testing")
+func TestCutOff(t *testing.T) { os.Exit(3) }`,
+	"broken/broken_test.go": "package broken\nvar _ = missing\n",
+}
+
+// goTest returns the output of a stage that tests packages of the sample.
+func goTest(t *testing.T, have string, packages ...string) string {
+	t.Helper()
+	dir := t.TempDir()
+	for name, text := range sample {
+		path := filepath.Join(dir, name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755),
+			os.WriteFile(path, []byte(text), 0o644)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	cmd := exec.Command("go", append([]string{"test", "-json", "-vet=off", "-count=1"}, packages...)...)
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "HAVE="+have)
+	out, _ := cmd.CombinedOutput()
+	return fmt.Sprintf("%s\nstage-exit %d\n", out, cmd.ProcessState.ExitCode())
+}
+
+func TestReport(t *testing.T) {
+	lacking, having := goTest(t, "", "./good"), goTest(t, "it", "./good")
+	for _, c := range []struct {
+		name           string
+		stages         []string
+		strict, failed bool
+		want           []string
+	}{
+		{name: "a skipped test", stages: []string{lacking},
+			want: []string{"Skipped:\n  sample/good TestNeeds: no such thing: here\n", "1 passed, 0 failed, 1 skipped",
+				"sample/good TestPasses (stage0)", "  stage0\n"}},
+		{name: "a test that CI never runs", stages: []string{lacking}, strict: true, failed: true,
+			want: []string{"no stage ran sample/good TestNeeds", "1 passed, 1 failed, 0 skipped"}},
+		{name: "a test that another stage runs", stages: []string{lacking, having}, strict: true,
+			want: []string{"3 passed, 0 failed, 0 skipped"}},
+		{name: "failures", stages: []string{goTest(t, "", "./bad", "./cut", "./broken"), having}, failed: true,
+			want: []string{"the wrong value", "undefined: missing", "  sample/bad TestParent/child (",
+				"  sample/cut TestCutOff (", "  sample/broken (", "2 passed, 3 failed, 0 skipped"}},
+		{name: "a script that fails", stages: []string{"no engine\n\nstage-exit 2\n"}, failed: true,
+			want: []string{"no engine\n", "stage stage0 ended with 2"}},
+		{name: "an interrupted stage", stages: []string{"so far"}, failed: true,
+			want: []string{"stage stage0 was interrupted"}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			dir := t.TempDir()
+			var out strings.Builder
+			for i, text := range c.stages {
+				if err := record(dir, fmt.Sprint("stage", i), strings.NewReader(text), &out); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if err := report(dir, c.strict, &out); errors.Is(err, errFailed) != c.failed || err != nil && !c.failed {
+				t.Errorf("the report ends with %v, want a failure: %v", err, c.failed)
+			}
+			for _, want := range c.want {
+				if !strings.Contains(out.String(), want) {
+					t.Errorf("no %q in:\n%s", want, out.String())
+				}
+			}
+		})
+	}
+}
+
+func TestReportWithoutStages(t *testing.T) {
+	if err := report(t.TempDir(), false, io.Discard); err == nil {
+		t.Error("a run in which nothing ran has passed")
+	}
+}

@@ -1,0 +1,183 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+)
+
+const module = "github.com/meshswarm/meshswarm/"
+
+// The outcomes of a test, as `go test -json` calls them.
+const (
+	pass = "pass"
+	fail = "fail"
+	skip = "skip"
+)
+
+// stage is the result of a command.
+type stage struct {
+	Name  string
+	Began time.Time
+	Took  time.Duration
+	// Ended is false if the stage was interrupted. Code is the command's exit code otherwise.
+	Ended   bool
+	Code    int
+	Results []result
+}
+
+// result is that of a test, or of a package that has failed without one.
+type result struct {
+	Package, Test, Outcome string
+	Took                   time.Duration
+	// Reason is why a test was skipped.
+	Reason string
+}
+
+func (r result) name() string { return strings.TrimSpace(r.Package + " " + r.Test) }
+
+// event is a line of `go test -json` (go doc cmd/test2json).
+type event struct {
+	Action, Package, Test, Output string
+	Time                          time.Time
+}
+
+// recorder turns the output of a stage into its results.
+type recorder struct {
+	stage
+	progress, log io.Writer
+	// running has the output of the tests and packages that have begun, and not ended.
+	running map[[2]string][]string
+	// began is when they began to run. The duration that go test reports lacks that of parallel subtests.
+	began map[[2]string]time.Time
+	// text is the output that belongs to no test.
+	text []string
+}
+
+// record reads the output of a stage, and writes its log and its results into dir. It returns at the stage's last line,
+// because a server that the stage has started may keep the pipe open.
+func record(dir, name string, output io.Reader, progress io.Writer) error {
+	log, err := os.Create(logOf(dir, name))
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	r := &recorder{stage: stage{Name: name, Began: time.Now()}, progress: progress, log: log,
+		running: map[[2]string][]string{}, began: map[[2]string]time.Time{}}
+	if err := r.save(dir); err != nil { // if this process is killed, the report still has the stage
+		return err
+	}
+	fmt.Fprintf(progress, "== %s\n", name)
+	for lines := bufio.NewReader(output); !r.Ended && err == nil; {
+		var line string
+		line, err = lines.ReadString('\n')
+		r.read(line)
+	}
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	r.Took = time.Since(r.Began)
+	if r.Code != 0 {
+		fmt.Fprintf(progress, "%sFAIL  stage %s\n", excerpt(r.text), name)
+	}
+	return errors.Join(err, r.save(dir))
+}
+
+func logOf(dir, stage string) string { return filepath.Join(dir, stage+".log") }
+
+func (s stage) save(dir string) error {
+	text, err := json.Marshal(s)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, s.Name+".json"), text, 0o644)
+}
+
+func (r *recorder) read(line string) {
+	if _, err := fmt.Sscanf(line, "stage-exit %d", &r.Code); err == nil {
+		r.Ended = true
+		return
+	}
+	var e event
+	if json.Unmarshal([]byte(line), &e) != nil || e.Action == "" {
+		e = event{Output: line}
+	}
+	fmt.Fprint(r.log, e.Output)
+	key := [2]string{strings.TrimPrefix(e.Package, module), e.Test}
+	switch {
+	case e.Package == "":
+		r.text = append(r.text, e.Output)
+	case e.Action == pass || e.Action == fail || e.Action == skip:
+		r.end(result{Package: key[0], Test: e.Test, Outcome: e.Action, Took: e.Time.Sub(r.began[key])})
+	case e.Action == "start" || e.Action == "run" || e.Action == "cont":
+		r.began[key] = e.Time
+		r.running[key] = append(r.running[key], "")
+	case !strings.HasPrefix(e.Output, "=== "): // go test's own marks
+		r.running[key] = append(r.running[key], e.Output)
+	}
+}
+
+func (r *recorder) end(x result) {
+	key := [2]string{x.Package, x.Test}
+	output := r.running[key]
+	delete(r.running, key)
+	switch {
+	case x.Test == "":
+		r.endPackage(x, output)
+		return
+	case x.Outcome == fail:
+		fmt.Fprintf(r.progress, "FAIL  %s\n%s", x.name(), excerpt(output))
+	case x.Outcome == skip:
+		x.Reason = reason(output)
+	}
+	r.Results = append(r.Results, x)
+}
+
+// endPackage also ends the tests that a panic or the time limit has cut off.
+func (r *recorder) endPackage(p result, output []string) {
+	byName := func(a, b [2]string) int { return cmp.Compare(a[1], b[1]) }
+	for _, key := range slices.SortedFunc(maps.Keys(r.running), byName) {
+		if key[0] == p.Package && p.Outcome == fail {
+			r.end(result{Package: key[0], Test: key[1], Outcome: fail})
+		}
+	}
+	switch p.Outcome {
+	case pass:
+		fmt.Fprintf(r.progress, "ok    %s %.1fs\n", p.Package, p.Took.Seconds())
+	case fail:
+		fmt.Fprint(r.progress, excerpt(output))
+		if !slices.ContainsFunc(r.Results, func(x result) bool { return x.Package == p.Package && x.Outcome == fail }) {
+			r.Results = append(r.Results, p) // it does not compile, or leaks goroutines
+		}
+	}
+}
+
+// reason returns the last message of a skipped test, without its place in the source.
+func reason(output []string) string {
+	for _, line := range slices.Backward(output) {
+		if _, after, found := strings.Cut(line, ".go:"); found {
+			_, message, _ := strings.Cut(after, ": ")
+			return strings.TrimSpace(message)
+		}
+	}
+	return "no reason is given"
+}
+
+// excerpt returns the beginning and the end of a long output: the first error, and what was going on.
+func excerpt(lines []string) string {
+	const first, last = 60, 140
+	if len(lines) > first+last {
+		left := fmt.Sprintf("[%d more lines are in the stage's log]\n", len(lines)-first-last)
+		lines = slices.Concat(lines[:first], []string{left}, lines[len(lines)-last:])
+	}
+	return strings.Join(lines, "")
+}
