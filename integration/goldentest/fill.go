@@ -19,6 +19,25 @@ func Filled[T any]() (v T) {
 	return v
 }
 
+// Keys returns the paths of all JSON keys that a value of this type can have, like "Spec.Ports.Name". Lists and maps
+// add nothing to a path.
+func Keys(t reflect.Type) (paths []string) {
+	switch t.Kind() {
+	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+		return Keys(t.Elem())
+	case reflect.Struct:
+		for _, f := range fields(t) {
+			if f.key != "" {
+				paths = append(paths, f.key)
+			}
+			for _, below := range Keys(t.FieldByIndex(f.index).Type) {
+				paths = append(paths, join(f.key, below))
+			}
+		}
+	}
+	return paths
+}
+
 // fill sets every field to a value that is derived from its path of keys.
 func fill(v reflect.Value, path string) {
 	h := fnv.New32a()

@@ -2,12 +2,13 @@
 // versions wrote.
 //
 // Check fills a value by reflection, so that no field can be forgotten: the value of each field is derived from its
-// path of JSON keys. The golden files of a package are in testdata/golden/VERSION/NAME, and contain what that released
+// path of JSON keys. The golden files of a package are in testdata/golden/COMMIT/NAME, and contain what that released
 // version wrote for the filled value. They never change. The current program must read all of them, and write the same
 // keys.
 //
 // When a type gets a new field, its encoding differs from that of the newest release. UPDATE_GOLDEN=next writes the
-// changed ones to testdata/golden/next. A release renames that folder to its version.
+// changed ones to testdata/golden/next. A release renames that folder to its commit. So a release has only the files
+// that it has changed; integration/releasedtest/releases.txt has the order of the releases.
 package goldentest
 
 import (
@@ -21,6 +22,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/integration/releasedtest"
 )
 
 const (
@@ -143,10 +146,26 @@ func releases(t *testing.T, name string) []string {
 	for _, p := range paths {
 		list = append(list, filepath.Base(filepath.Dir(p)))
 	}
-	if i := slices.Index(list, next); i >= 0 {
-		list = append(slices.Delete(list, i, i+1), next)
+	if err := sortVersions(list); err != nil {
+		t.Fatal(err)
 	}
 	return list
+}
+
+// sortVersions sorts names of folders by the order of the releases. The names themselves have no order.
+func sortVersions(list []string) error {
+	var order []string
+	for _, r := range releasedtest.Releases() {
+		order = append(order, r.Commit)
+	}
+	order = append(order, next)
+	for _, v := range list {
+		if !slices.Contains(order, v) {
+			return fmt.Errorf("%s/%s is no release: integration/releasedtest/releases.txt lists them", root, v)
+		}
+	}
+	slices.SortFunc(list, func(a, b string) int { return slices.Index(order, a) - slices.Index(order, b) })
+	return nil
 }
 
 func read(t *testing.T, version, name string) []byte {

@@ -1,8 +1,9 @@
 // Package releasedtest compares what the program offers with what its released versions offered.
 //
-// A file testdata/released/VERSION/LIST has a line for each thing that users and programs rely on in that version: its
-// name and, after a tab, its meaning. Later versions may add entries, but not remove any. A release adds a folder,
-// which tests write when they run with UPDATE_RELEASED=VERSION. The files of a released version never change.
+// A file testdata/released/COMMIT/LIST has a line for each thing that users and programs rely on in that version: its
+// name and, after a tab, its meaning. Later versions may add entries, but not remove any. A release adds a line to
+// releases.txt, and a folder, which tests write when they run with UPDATE_RELEASED=COMMIT. The files of a released
+// version never change.
 package releasedtest
 
 import (
@@ -30,7 +31,7 @@ func Check(t testing.TB, list string, today map[string]string, kept func(was, no
 	}
 	files, err := filepath.Glob(filepath.Join(folder, "*", list))
 	if err != nil || len(files) == 0 {
-		t.Fatalf("no released version has a list of its %s (%v): UPDATE_RELEASED=VERSION writes one", list, err)
+		t.Fatalf("no released version has a list of its %s (%v): UPDATE_RELEASED=COMMIT writes one", list, err)
 	}
 	for _, file := range files {
 		text, err := os.ReadFile(file)
@@ -51,6 +52,21 @@ func Check(t testing.TB, list string, today map[string]string, kept func(was, no
 			}
 		}
 	}
+}
+
+// Added returns the names of today that the newest release's list does not have, sorted.
+func Added(t testing.TB, list string, today map[string]string) []string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(folder, Last().Commit, list))
+	if err != nil {
+		t.Fatal(err)
+	}
+	added := maps.Clone(today)
+	for line := range strings.SplitSeq(string(text), "\n") {
+		name, _, _ := strings.Cut(line, "\t")
+		delete(added, name)
+	}
+	return slices.Sorted(maps.Keys(added))
 }
 
 func as(meaning string) string {

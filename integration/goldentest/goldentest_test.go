@@ -1,0 +1,32 @@
+package goldentest
+
+import (
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+)
+
+func TestSortVersions(t *testing.T) {
+	list := []string{"6208dae", "ff8506e", next} // as a folder lists them
+	if err := sortVersions(list); err != nil || !slices.Equal(list, []string{"ff8506e", "6208dae", next}) {
+		t.Errorf("the order is %v, %v", list, err)
+	}
+	if err := sortVersions([]string{"ff8506e", "nxet"}); err == nil {
+		t.Error("a folder that is no release has a place in the order")
+	}
+}
+
+func TestKeys(t *testing.T) {
+	type Head struct{ ID string }
+	type object struct {
+		Head
+		At      time.Time                          `json:"at,omitzero"`
+		Ports   map[string][]*struct{ Number int } `json:"Ports"`
+		Derived int                                `json:"-"`
+	}
+	got, want := Keys(reflect.TypeFor[*object]()), []string{"ID", "at", "Ports", "Ports.Number"}
+	if !slices.Equal(got, want) {
+		t.Errorf("the keys are %q, not %q", got, want)
+	}
+}
