@@ -2,7 +2,10 @@ package api
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -36,6 +39,27 @@ func TestReleasedRoutes(t *testing.T) {
 		versions[fmt.Sprintf("Docker API v1.%d", v)] = ""
 	}
 	releasedtest.Check(t, "versions", versions, nil)
+}
+
+// TestReleasedAuditActions: the audit log names each change as a released version did, because programs search it.
+func TestReleasedAuditActions(t *testing.T) {
+	s, err := New(Config{Socket: "none", Node: &fakeNode{}, Engine: deadEngine(t)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	today := map[string]string{}
+	for _, r := range s.routes {
+		if r.method == http.MethodGet || r.method == http.MethodHead || strings.Contains(r.path, "...") ||
+			!strings.HasPrefix(r.path, "/") {
+			continue
+		}
+		path := regexp.MustCompile(`\{.*?\}`).ReplaceAllString(r.path, "NAME")
+		kind, verb, _ := describeChange(httptest.NewRequest(r.method, path, nil), path)
+		if action := strings.TrimSpace(kind + " " + verb); !slices.Contains(changesNothing, action) {
+			today[r.method+" "+r.path] = action
+		}
+	}
+	releasedtest.Check(t, "audit-actions", today, nil)
 }
 
 // TestReleasedLabels: the sources still contain all labels of a released version, and services accept this program's

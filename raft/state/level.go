@@ -13,11 +13,13 @@ import (
 // soon as every node runs a program that supports the next one, and older programs are refused from then on. A feature
 // that needs a level waits until the swarm has it.
 //
-//	1  the first release
-//	2  managers preserve fields that they do not know (unknown.go)
+//	1  0.1
+//	2  0.2: managers preserve fields that they do not know (unknown.go); people; ports at single addresses
 //
-// So a new field that must not get lost is stored from level 2 on. It needs a new level if an older program would do
-// something wrong because it ignores the field. A new kind of object and a new action of a batch always need one.
+// Both are released, so what they mean never changes. What is stored next waits for level 3: a field, a kind of object,
+// an action of a batch. Managers of 0.2 would preserve a new field, but decide as if it were not there. The first such
+// change raises Level, and all until the next release share it; TestReleasedFields fails for one that does not. A new
+// field in a message, or a new meaning of a stored value, waits, too, if 0.2 would do something wrong with it.
 const Level = 2
 
 // ErrNewer refuses data of a level above this program's.
@@ -38,7 +40,7 @@ func (v View) Level() int {
 }
 
 // Types of the entries in a node's list of plugins that contain the program it runs. They are sent as plugins because
-// leaders of the first release pass on plugins, but drop fields that they do not know.
+// leaders of 0.1 pass on plugins, but drop fields that they do not know.
 const (
 	pluginVersion = "Meshswarm"
 	pluginLevel   = "MeshswarmLevel"
@@ -46,7 +48,7 @@ const (
 
 // Program is which meshswarm a node runs.
 type Program struct {
-	Version string // "" for the first release, which did not report it
+	Version string // "" for 0.1, which did not report it
 	Level   int
 }
 
