@@ -30,7 +30,7 @@ func (s *Server) nodeHandler(path string) nodeHandler {
 }
 
 // onNode has the node {id} answer a path. "self" needs no manager and no swarm. ifDown is advice for a node that is
-// down, and ifOld says what the program of the first release cannot do.
+// down, and ifOld says what the program of 0.1 cannot do.
 func (s *Server) onNode(path, ifDown, ifOld string) httputils.APIFunc {
 	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
 		if vars["id"] == "self" {

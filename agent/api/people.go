@@ -86,7 +86,7 @@ func checkNewPerson(v state.View, req *access.Request) error {
 	switch {
 	case v.Level() < 2:
 		return unavailable("nobody can get access yet, because managers with an older meshswarm would forget it: " +
-			"install this version on all nodes first (meshswarm node ls)")
+			"install 0.2 or later on all nodes first (meshswarm node ls)")
 	case a == nil:
 		return checkAccessPort(v, cmp.Or(req.Port, access.DefaultPort))
 	case slices.ContainsFunc(a.People, func(p state.Person) bool { return p.Name == req.Name }):

@@ -157,7 +157,7 @@ func checkPublishAt(v state.View, s, old *state.Service) error {
 				k, name, state.LabelPublish)
 		case v.Level() < 2:
 			return invalid("port %s cannot be bound to %s yet: nodes with an older meshswarm would open it at all "+
-				"their addresses; install this version on all nodes first (meshswarm node ls)", name, s.Spec.Labels[k])
+				"their addresses; install 0.2 or later on all nodes first (meshswarm node ls)", name, s.Spec.Labels[k])
 		}
 	}
 	return nil

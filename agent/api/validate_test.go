@@ -427,7 +427,7 @@ func TestMountDefaults(t *testing.T) {
 	}
 }
 
-// TestTmpfsOptionsStay: a service keeps its options from the first release. Others may use them when all nodes run a
+// TestTmpfsOptionsStay: a service keeps its options from 0.1. Others may use them when all nodes run a
 // later version.
 func TestTmpfsOptionsStay(t *testing.T) {
 	fc, c := startManager(t)

@@ -7,8 +7,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// levelHeader has the level that the caller's program supports (state.Level). Programs of the first release do not send
-// it.
+// levelHeader has the level that the caller's program supports (state.Level). Programs of 0.1 do not send it.
 const levelHeader = "Meshswarm-Level"
 
 func withLevel(h http.Header) http.Header {

@@ -19,7 +19,7 @@ func TestLevel(t *testing.T) {
 		s.handle(post("/member", AccessMember), whoami)
 	})
 	c := h.client(h.identity("w1", secrets.RoleWorker))
-	first := func(method, path string) int { // as the first release calls
+	first := func(method, path string) int { // as 0.1 calls
 		t.Helper()
 		r, err := http.NewRequestWithContext(t.Context(), method, "https://"+h.addr+path, strings.NewReader("null"))
 		if err != nil {
@@ -39,7 +39,7 @@ func TestLevel(t *testing.T) {
 		swarm = tt.swarm
 		for _, path := range []string{"/any", "/member"} {
 			if status := first(http.MethodPost, path); (status == http.StatusOK) != tt.first {
-				t.Errorf("level %d: the first release gets %d at %s", swarm, status, path)
+				t.Errorf("level %d: 0.1 gets %d at %s", swarm, status, path)
 			}
 			err := c.Call(t.Context(), h.addr, path, nil, nil)
 			if (err == nil) != tt.here || err != nil && !errors.Is(err, ErrOutdated) {

@@ -56,7 +56,7 @@ func (plan *stackPlan) checkByManagers(ctx context.Context) error {
 		return fmt.Errorf("read the node's answer: %w", err)
 	}
 	if response.StatusCode == http.StatusNotFound {
-		return nil // a manager of the first release: it only validates requests when they are made
+		return nil // a manager of 0.1: it only validates requests when they are made
 	}
 	var answer api.DryRunResponse
 	if response.StatusCode != http.StatusOK {

@@ -18,8 +18,8 @@ import (
 const publishLevel = 2
 
 // omitPublishAddrs removes the addresses of published ports, if a node of the swarm would open the ports at all of its
-// addresses, as the first release does. So a stack can be deployed during an upgrade. The next deploy after the upgrade
-// closes the ports at the other addresses.
+// addresses, as 0.1 does. So a stack can be deployed during an upgrade. The next deploy after the upgrade closes the
+// ports at the other addresses.
 func (p *program) omitPublishAddrs(ctx context.Context, node *client.Client, stack *compose.Stack) error {
 	bound := func(s compose.Service) bool {
 		return slices.ContainsFunc(slices.Collect(maps.Keys(s.Spec.Labels)), isPublishLabel)

@@ -144,7 +144,7 @@ func TestUpgradeCommand(t *testing.T) {
 			args: "--to DIR", prepare: func(s *upgradeSwarm) { s.programs["w2"].Arch = "other" },
 			says: "no program for its architecture, other", fails: true,
 		},
-		"the first release": {
+		"version 0.1": {
 			args: "--to DIR", prepare: func(s *upgradeSwarm) { s.nodes["w2"].Description = swarm.NodeDescription{} },
 			says: "w2: its program is too old", fails: true,
 		},

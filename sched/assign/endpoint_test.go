@@ -36,11 +36,11 @@ func TestEndpointState(t *testing.T) {
 	}
 }
 
-// TestRemovedServiceAtLevel1: nodes of the first release would treat a service that is being removed like one that
+// TestRemovedServiceAtLevel1: nodes of 0.1 would treat a service that is being removed like one that
 // stays.
 func TestRemovedServiceAtLevel1(t *testing.T) {
 	if newServiceBody(state.New().View(), &state.Service{ID: "s", PendingDelete: true}) != nil {
-		t.Error("nodes of the first release are told of a removed service")
+		t.Error("nodes of 0.1 are told of a removed service")
 	}
 }
 

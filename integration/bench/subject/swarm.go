@@ -121,7 +121,7 @@ func (s *Swarm) up(ctx context.Context, i int, in harness.Space, program, name, 
 		return fmt.Errorf("node %s: %w", name, err)
 	}
 	children, err := harness.Children(p.Pid)
-	s.Agents[i] = append(children, p.Pid)[0] // the first release has no parent process
+	s.Agents[i] = append(children, p.Pid)[0] // 0.1 has no parent process
 	return err
 }
 
