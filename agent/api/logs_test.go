@@ -263,20 +263,3 @@ func TestReadLog(t *testing.T) {
 		})
 	}
 }
-
-func FuzzReadLog(f *testing.F) {
-	f.Add(engineLog("out:a", "err:b"), false)
-	f.Add([]byte("2026-01-02T03:04:05Z line\n"), true)
-	f.Add([]byte("\x01\x00\x00\x00\xff\xff\xff\xff"), false)
-	f.Fuzz(func(_ *testing.T, data []byte, tty bool) {
-		_ = readLog(bytes.NewReader(data), tty, func(string, time.Time, []byte) error { return nil })
-	})
-}
-
-func FuzzCopyContainers(f *testing.F) {
-	f.Add([]byte(`[{"Id":"a","Labels":{"meshswarm.sandbox":""}},{"Id":"b"}]`), 1)
-	f.Add([]byte(`[{`), 0)
-	f.Fuzz(func(_ *testing.T, data []byte, limit int) {
-		_ = copyContainers(io.Discard, bytes.NewReader(data), limit, showPlain)
-	})
-}

@@ -29,10 +29,8 @@ func FuzzLoad(f *testing.F) {
 		if (stack == nil) == (err == nil) {
 			t.Errorf("%v and %v", stack, err)
 		}
-		if _, _, err := Merged(t.Context(), Source{Files: []string{stdin}, Stdin: strings.NewReader(text),
-			Raw: true}); err == nil && stack == nil {
-			t.Skip("merged, and means nothing")
-		}
+		// Merged may accept what Load refuses, because it leaves the variables in.
+		_, _, _ = Merged(t.Context(), Source{Files: []string{stdin}, Stdin: strings.NewReader(text), Raw: true})
 	})
 }
 

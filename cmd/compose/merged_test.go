@@ -2,21 +2,41 @@ package compose
 
 import (
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestMergedAgain: for every file of the corpus, the output of Merged makes the same stack as the file, and Merged does
-// not change it again.
+// accepted returns the files of the corpus whose golden file has a stack, and no error.
+func accepted(t *testing.T) (files []string) {
+	t.Helper()
+	for _, file := range corpus(t) {
+		golden, err := os.ReadFile(strings.TrimSuffix(file, ".yaml") + ".golden")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !strings.HasPrefix(string(golden), "error: ") {
+			files = append(files, file)
+		}
+	}
+	if len(files) < 100 {
+		t.Fatalf("only %d files of the corpus make a stack", len(files))
+	}
+	return files
+}
+
+// TestMergedAgain: for every file of the corpus that makes a stack, the output of Merged makes the same stack, and
+// Merged does not change it again.
 func TestMergedAgain(t *testing.T) {
 	t.Setenv("HOME", "/home/me")
-	for _, file := range corpus(t) {
+	for _, file := range accepted(t) {
 		t.Run(file, func(t *testing.T) {
 			want, err := Load(t.Context(), sourceOf(t, file))
 			if err != nil {
-				t.Skip(err)
+				t.Fatal(err)
 			}
 			text, _, err := Merged(t.Context(), sourceOf(t, file))
 			if err != nil {
@@ -56,21 +76,27 @@ func meant(s *Stack) *Stack {
 // included file may come from its own .env.
 func TestMergedRaw(t *testing.T) {
 	t.Setenv("HOME", "/home/me")
-	compared := 0
-	for _, file := range corpus(t) {
+	files := slices.DeleteFunc(accepted(t), func(file string) bool {
+		text, _ := os.ReadFile(file)
+		// In photo_library.yaml, a variable determines which service another one extends.
+		return strings.Contains("\n"+string(text), "\ninclude:") || filepath.Base(file) == "photo_library.yaml"
+	})
+	if len(files) < 80 {
+		t.Errorf("only %d files are compared", len(files))
+	}
+	for _, file := range files {
 		t.Run(file, func(t *testing.T) {
 			from := sourceOf(t, file)
 			want, err := Load(t.Context(), from)
-			if text, _ := os.ReadFile(file); err != nil || strings.Contains("\n"+string(text), "\ninclude:") {
-				t.Skip(err)
+			if err != nil {
+				t.Fatal(err)
 			}
 			raw := from
 			raw.Raw = true
 			text, _, err := Merged(t.Context(), raw)
 			if err != nil {
-				t.Skip(err) // a variable determines which service another one extends
+				t.Fatal(err)
 			}
-			compared++
 			from.Files, from.Stdin, from.Stack = []string{stdin}, strings.NewReader(string(text)), want.Name
 			got, err := Load(t.Context(), from)
 			if err != nil {
@@ -80,9 +106,6 @@ func TestMergedRaw(t *testing.T) {
 				t.Errorf("it means something else (-file +printed):\n%s\n%s", diff, text)
 			}
 		})
-	}
-	if compared < 80 {
-		t.Errorf("only %d files were compared", compared)
 	}
 }
 
