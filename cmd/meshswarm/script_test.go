@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 func TestMain(m *testing.M) {
@@ -19,6 +21,8 @@ func TestMain(m *testing.M) {
 // TestScripts runs testdata/script: command lines, the requests that they send to the node (a fakeNode that answers
 // from the script's api folder), and their output.
 func TestScripts(t *testing.T) {
+	t.Parallel()
+	skiptest.Program(t, "bash", "bash") // complete.txtar runs it
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/script",
 		RequireExplicitExec: true,

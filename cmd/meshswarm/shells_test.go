@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // shells load the completion as `completion --help` says. Each prints "loaded" at the end, written so that the echo of
@@ -29,15 +31,14 @@ var shells = []struct {
 	{"fish", []string{"--no-config", "-i"}, "meshswarm completion fish | source; echo loa''ded"},
 }
 
-// TestShells presses the tab key in real shells, those that are installed: the shell completes the node's name, and the
-// command line that it then runs has that name.
+// TestShells presses the tab key in real shells: the shell completes the node's name, and the command line that it then
+// runs has that name.
 func TestShells(t *testing.T) {
+	t.Parallel()
 	for _, shell := range shells {
 		t.Run(shell.name, func(t *testing.T) {
-			path, err := exec.LookPath(shell.name)
-			if err != nil {
-				t.Skip(err)
-			}
+			t.Parallel()
+			path := skiptest.Program(t, shell.name, shell.name)
 			dir, err := os.MkdirTemp("", "ms") // a socket's path is short
 			if err != nil {
 				t.Fatal(err)
@@ -87,7 +88,7 @@ func startInTerminal(t *testing.T, path string, args, env []string) *terminal {
 	t.Helper()
 	keys, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	if err != nil {
-		t.Skip("no terminal: ", err)
+		skiptest.Lacks(t, "no terminal: %v", err)
 	}
 	if err := unix.IoctlSetPointerInt(int(keys.Fd()), unix.TIOCSPTLCK, 0); err != nil {
 		t.Fatal(err)

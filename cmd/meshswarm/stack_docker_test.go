@@ -20,19 +20,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // TestAsDocker: the unmodified docker command and meshswarm deploy create the same services from all files of the
 // corpus that docker accepts. Both talk to a paperSwarm, which records their requests. A first line "# docker: REASON"
 // marks files that docker accepts and that have another meaning here, or are refused.
 func TestAsDocker(t *testing.T) {
-	docker, err := exec.LookPath("docker")
-	if err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
-		t.Skip("the docker command is not installed (`make setup`)")
-	}
+	docker := skiptest.Program(t, "docker", "docker.io")
 	files, err := filepath.Glob("../compose/testdata/corpus/*.yaml")
 	if err != nil || len(files) < 40 {
 		t.Fatalf("%d files, %v", len(files), err)
@@ -50,7 +45,8 @@ func TestAsDocker(t *testing.T) {
 			cmd := exec.Command(docker, append([]string{"--host", theirs.host, "stack", "deploy"}, args...)...)
 			out, err := cmd.CombinedOutput()
 			if err != nil {
-				t.Skipf("docker does not take it: %s", out)
+				t.Logf("docker does not take it, so there is nothing to compare: %s", out)
+				return
 			}
 			both++
 			ours := newPaperSwarm(t)

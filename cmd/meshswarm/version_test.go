@@ -1,9 +1,10 @@
 package main
 
 import (
-	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // TestVersion: two builds between releases have different versions.
@@ -22,10 +23,7 @@ func TestVersion(t *testing.T) {
 
 // TestCheckStatic: a dynamically linked program cannot run a node.
 func TestCheckStatic(t *testing.T) {
-	dynamic, err := exec.LookPath("ls")
-	if err != nil {
-		t.Skip(err)
-	}
+	dynamic := skiptest.Program(t, "ls", "coreutils")
 	if err := checkStatic(dynamic); err == nil || !strings.Contains(err.Error(), "CGO_ENABLED=0 go install") {
 		t.Errorf("%s: %v", dynamic, err)
 	}
