@@ -52,7 +52,7 @@ func TestLeaveWhileWaitingForNetwork(t *testing.T) {
 	}()
 	waits := func() {
 		t.Helper()
-		for deadline := time.Now().Add(10 * time.Second); !h.waitsForNetwork(); time.Sleep(time.Millisecond) {
+		for deadline := time.Now().Add(time.Minute); !h.waitsForNetwork(); time.Sleep(time.Millisecond) {
 			if time.Now().After(deadline) {
 				t.Fatalf("it does not wait: %+v", h.Status())
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/sandbox"
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -85,9 +86,11 @@ func TestDrain(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := &drained{looks: tt.looks, err: tt.err}
-			if err := d.drainer().drain(t.Context(), drainedTask()); err != nil {
-				t.Fatal(err)
-			}
+			bubbletest.Test(t, func(t *testing.T) {
+				if err := d.drainer().drain(t.Context(), drainedTask()); err != nil {
+					t.Fatal(err)
+				}
+			})
 			looks := 0
 			for _, a := range d.asked {
 				if a == "look" {
@@ -103,28 +106,34 @@ func TestDrain(t *testing.T) {
 
 // Clients that never pause do not hold a task for ever, a request that is under way does, until the time is over.
 func TestDrainOfBusyClients(t *testing.T) {
-	d := &drained{looks: []sandbox.Traffic{{Connections: 50, Silent: 1}}}
-	begin := time.Now()
-	if err := d.drainer().drain(t.Context(), drainedTask()); err != nil || time.Since(begin) < busyClients {
-		t.Errorf("after %v: %v", time.Since(begin), err)
-	}
-	d = &drained{looks: []sandbox.Traffic{{Connections: 50, Waiting: 1, Silent: 1}}}
-	over := errors.New("over")
-	ctx, cancel := context.WithTimeoutCause(t.Context(), busyClients+sandbox.Silence, over)
-	defer cancel()
-	if err := d.drainer().drain(ctx, drainedTask()); !errors.Is(err, over) {
-		t.Errorf("a request is under way: %v", err)
-	}
+	bubbletest.Test(t, func(t *testing.T) {
+		d := &drained{looks: []sandbox.Traffic{{Connections: 50, Silent: 1}}}
+		begin := time.Now()
+		err := d.drainer().drain(t.Context(), drainedTask())
+		if err != nil || time.Since(begin) < busyClients {
+			t.Errorf("after %v: %v", time.Since(begin), err)
+		}
+		d = &drained{looks: []sandbox.Traffic{{Connections: 50, Waiting: 1, Silent: 1}}}
+		over := errors.New("over")
+		ctx, cancel := context.WithTimeoutCause(t.Context(), busyClients+sandbox.Silence, over)
+		defer cancel()
+		if err := d.drainer().drain(ctx, drainedTask()); !errors.Is(err, over) {
+			t.Errorf("a request is under way: %v", err)
+		}
+	})
 }
 
 // Clients that find tasks by name have their addresses for a while.
 func TestDrainByName(t *testing.T) {
-	at := drainedTask()
-	at.EndpointSpec = &swarm.EndpointSpec{Mode: swarm.ResolutionModeDNSRR}
-	begin := time.Now()
-	if err := (&drained{looks: []sandbox.Traffic{{Silent: -1}}}).drainer().drain(t.Context(), at); err != nil || time.Since(begin) < nameTime {
-		t.Errorf("after %v: %v", time.Since(begin), err)
-	}
+	bubbletest.Test(t, func(t *testing.T) {
+		at := drainedTask()
+		at.EndpointSpec = &swarm.EndpointSpec{Mode: swarm.ResolutionModeDNSRR}
+		begin := time.Now()
+		d := &drained{looks: []sandbox.Traffic{{Silent: -1}}}
+		if err := d.drainer().drain(t.Context(), at); err != nil || time.Since(begin) < nameTime {
+			t.Errorf("after %v: %v", time.Since(begin), err)
+		}
+	})
 }
 
 func TestDrainUnknown(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/manager"
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -89,7 +90,8 @@ func TestEndWithoutEngine(t *testing.T) {
 				said = said || strings.Contains(l.waitsFor, "does not answer")
 				return errors.New("connection refused")
 			}
-			err := do(l)
+			var err error
+			bubbletest.Test(t, func(*testing.T) { err = do(l) })
 			if name == "leave, unless" {
 				if !errors.Is(err, errNoEngine) || end != nil {
 					t.Errorf("without --force: %v; the node's end: %v", err, end)

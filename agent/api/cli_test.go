@@ -14,15 +14,25 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // TestDockerCLI runs the unmodified docker command, if it is installed.
 func TestDockerCLI(t *testing.T) {
+	t.Parallel()
+	found := false
 	for _, bin := range []string{"/usr/local/bin/docker", "/usr/bin/docker"} {
 		if _, err := os.Stat(bin); err == nil {
-			t.Run(bin, func(t *testing.T) { driveCLI(t, bin) })
+			found = true
+			t.Run(bin, func(t *testing.T) {
+				t.Parallel()
+				driveCLI(t, bin)
+			})
 		}
+	}
+	if !found {
+		driveCLI(t, skiptest.Program(t, "docker", "docker.io"))
 	}
 }
 
@@ -182,10 +192,8 @@ func runAll(t *testing.T, fc *fakeCluster, s *state.Service) {
 
 // TestDockerCLIModes runs the docker command's progress displays, which read tasks in their own way, and its lists.
 func TestDockerCLIModes(t *testing.T) {
-	bin, err := exec.LookPath("docker")
-	if err != nil {
-		t.Skip("no docker command")
-	}
+	t.Parallel()
+	bin := skiptest.Program(t, "docker", "docker.io")
 	fc := newFakeCluster(t)
 	check := func(exprs []string) error {
 		if exprs[0] == "node.rol==worker" {

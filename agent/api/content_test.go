@@ -76,6 +76,7 @@ func TestSecrets(t *testing.T) {
 }
 
 func TestConfigs(t *testing.T) {
+	t.Parallel()
 	_, c := startManager(t)
 	ctx := t.Context()
 	if l, err := c.ConfigList(ctx, swarm.ConfigListOptions{}); err != nil || l == nil || len(l) != 0 {

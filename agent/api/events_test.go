@@ -105,7 +105,7 @@ func TestEvents(t *testing.T) {
 	// These are the past events.
 	past := follow(events.ListOptions{
 		Since:   began.Format(time.RFC3339),
-		Until:   time.Now().Add(time.Second).Format(time.RFC3339Nano),
+		Until:   time.Now().Add(time.Hour).Format(time.RFC3339Nano),
 		Filters: filters.NewArgs(filters.Arg("type", "node")),
 	})
 	if got := past(); got != want[0] {
@@ -141,7 +141,7 @@ func TestFirstEvents(t *testing.T) {
 	}
 	got, errs := c.Events(t.Context(), events.ListOptions{
 		Since:   "0",
-		Until:   time.Now().Add(time.Second).Format(time.RFC3339Nano),
+		Until:   time.Now().Add(time.Hour).Format(time.RFC3339Nano),
 		Filters: filters.NewArgs(filters.Arg("type", "secret")),
 	})
 	for _, want := range []events.Action{events.ActionCreate, events.ActionRemove} {

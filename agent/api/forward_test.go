@@ -36,7 +36,8 @@ func (s *toServer) RoundTrip(r *http.Request) (*http.Response, error) {
 	u, _ := url.Parse(s.url)
 	r = r.Clone(r.Context())
 	r.URL.Scheme, r.URL.Host = u.Scheme, u.Host
-	return http.DefaultTransport.RoundTrip(r)
+	// Not the default transport: each test that closes a server also closes idle connections there.
+	return (&http.Transport{DisableKeepAlives: true}).RoundTrip(r)
 }
 
 // pair returns a leader, and a follower whose store gets the leader's commits.
@@ -51,7 +52,6 @@ func pair(t *testing.T) (leader, follower *fakeCluster, c *client.Client, rt *to
 		},
 	})
 	hs := httptest.NewServer(ls.Handler())
-	t.Cleanup(func() { http.DefaultTransport.(*http.Transport).CloseIdleConnections() })
 	t.Cleanup(hs.Close)
 	follower = newFakeCluster(t)
 	follower.self = testWorker
@@ -162,6 +162,7 @@ func TestForward(t *testing.T) {
 }
 
 func TestForwardWithoutLeader(t *testing.T) {
+	t.Parallel()
 	leader, follower, c, rt := pair(t)
 	// The leader is deposed, and the follower becomes leader while the request waits.
 	leader.setLeader("")

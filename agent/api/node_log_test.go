@@ -14,6 +14,7 @@ import (
 
 // A log is followed through its rotation, and its last lines may begin in the file before.
 func TestNodeLog(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "log")
 	rotate := func(text string) {
 		_ = os.Rename(path, path+".1")

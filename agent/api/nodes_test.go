@@ -239,6 +239,7 @@ func TestSwarmMembership(t *testing.T) {
 }
 
 func TestNoManager(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name   string
 		status Status

@@ -254,7 +254,6 @@ func TestRevocation(t *testing.T) {
 	replicate(t, leader, follower)
 	ls, c := start(t, Config{Node: first})
 	hs := httptest.NewServer(ls.Handler())
-	t.Cleanup(http.DefaultTransport.(*http.Transport).CloseIdleConnections)
 	t.Cleanup(hs.Close)
 	var ahead atomic.Int64
 	start(t, Config{Node: second, Forward: &toServer{url: hs.URL}, Engine: startEngine(t, endlessEngine()),

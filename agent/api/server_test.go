@@ -112,6 +112,7 @@ func TestSocket(t *testing.T) {
 // TestSocketComesBack: the socket's directory may disappear while the node runs, for example with a user's runtime
 // directory at the last logout.
 func TestSocketComesBack(t *testing.T) {
+	t.Parallel()
 	dir := shortDir(t)
 	path := filepath.Join(dir, "run", "m.sock")
 	start(t, Config{Node: &fakeNode{}, Engine: deadEngine(t), Socket: path})

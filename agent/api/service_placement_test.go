@@ -110,6 +110,7 @@ func TestRebalance(t *testing.T) {
 // TestOwnRoutesElsewhere: without their functions, the routes return an error that says so. On a worker they respond
 // like Docker's routes.
 func TestOwnRoutesElsewhere(t *testing.T) {
+	t.Parallel()
 	_, manager := startManager(t)
 	create(t, manager, spec("web"))
 	_, worker := start(t, Config{Node: &fakeNode{status: Status{State: swarm.LocalNodeStateActive, NodeID: "n"}}})

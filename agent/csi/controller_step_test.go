@@ -71,6 +71,7 @@ func (w *world) remove(name string) {
 // TestForcedWhileTaskStops: a forced removal does not detach the storage of a task that is still stopping. The node
 // unmounts it afterwards, as usual.
 func TestForcedWhileTaskStops(t *testing.T) {
+	t.Parallel()
 	w := newAttached(t)
 	path := w.mount("t1", "data")
 	w.remove("data")
@@ -90,6 +91,7 @@ func TestForcedWhileTaskStops(t *testing.T) {
 
 // TestForcedMadeLate: a volume that the plugin creates after its forced removal has begun is deleted there, too.
 func TestForcedMadeLate(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.create("data", volume.ScopeSingleNode)
 	w.remove("data")
@@ -103,6 +105,7 @@ func TestForcedMadeLate(t *testing.T) {
 
 // TestProblemDoesNotWake: when the leader records a volume's problem, that does not cause another try at once.
 func TestProblemDoesNotWake(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name   string
 		change func(*state.ClusterVolume)
@@ -124,6 +127,7 @@ func TestProblemDoesNotWake(t *testing.T) {
 
 // TestStagedOnly: a volume that was staged, and could not be published, is unstaged.
 func TestStagedOnly(t *testing.T) {
+	t.Parallel()
 	w := newAttached(t)
 	w.storage.Fail("NodePublishVolume", status.Error(codes.Internal, "no"))
 	w.storage.Fail("NodeUnpublishVolume", status.Error(codes.NotFound, "it is not published"))
@@ -143,6 +147,7 @@ func TestStagedOnly(t *testing.T) {
 
 // TestUnmountAll: a node that leaves unmounts all volumes, also those that the leader does not release.
 func TestUnmountAll(t *testing.T) {
+	t.Parallel()
 	w := newAttached(t)
 	path := w.mount("t1", "data")
 	if err := w.nodes["n1"].UnmountAll(t.Context(), false); err == nil ||
@@ -161,6 +166,7 @@ func TestUnmountAll(t *testing.T) {
 
 // TestIdle: a node unmounts a volume without tasks by itself, and keeps one that a task has.
 func TestIdle(t *testing.T) {
+	t.Parallel()
 	w := newAttached(t)
 	path, node := w.mount("t1", "data"), w.nodes["n1"]
 	if idle := node.unmountIdle(t.Context(), map[string]bool{"id-data": true}); len(idle) > 0 {

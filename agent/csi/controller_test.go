@@ -220,6 +220,7 @@ func (w *world) mount(task, vol string) string {
 // TestVolumeMoves: a volume is created, moves from one node to another with its data, through a change of the leader and a
 // node's restart, and is removed.
 func TestVolumeMoves(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	stop := w.lead()
 	defer func() { stop() }()
@@ -264,6 +265,7 @@ func TestVolumeMoves(t *testing.T) {
 // TestPluginErrors: a plugin's error is in the volume's status, and the call is repeated. A forced removal skips a node that
 // is down, and a plugin that fails.
 func TestPluginErrors(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	defer w.lead()()
 	w.storage.Fail("CreateVolume", status.Error(codes.ResourceExhausted, "disks are\x1b full"))
@@ -296,6 +298,7 @@ func TestPluginErrors(t *testing.T) {
 
 // TestNoPlugin: a volume without a plugin reports where the plugin's socket belongs, and can be removed.
 func TestNoPlugin(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	defer w.lead()()
 	w.apply(
@@ -316,6 +319,7 @@ func TestNoPlugin(t *testing.T) {
 // TestDescribe: a plugin whose description the managers would reject, here for a line break in the node's ID, is left
 // out. Otherwise the node would lose its place in the swarm.
 func TestDescribe(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	stop, err := w.storage.Serve(filepath.Join(w.dirs["n1"], "odd.sock"), "host-n1\n")
 	if err != nil {

@@ -4,6 +4,7 @@ import "testing"
 
 // The machine sees the mounts of a managed plugin where Docker propagates them, in whichever folder of the plugin.
 func TestHostPath(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct{ propagated, inside, want string }{
 		{"/data/published", "/data/published", "/p/propagated-mount"},
 		{"/data/published", "/data", "/p/rootfs/data"},

@@ -15,6 +15,7 @@ import (
 )
 
 func TestAuthorizer(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	f.addNode("worker", swarm.NodeRoleWorker)
 	f.addNode("manager", swarm.NodeRoleManager)
@@ -69,6 +70,7 @@ func TestAuthorizer(t *testing.T) {
 
 // The connections of nodes that are removed or demoted are closed, and no others.
 func TestAuthorizerDisconnects(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	for _, id := range []string{"a", "b", "c"} {
 		f.addNode(id, swarm.NodeRoleManager)

@@ -108,6 +108,7 @@ func (f *swarmFixture) beginRotation() *secrets.Authority {
 
 // A CA rotation continues when the leader dies, and waits for a node that is away. A node can join meanwhile.
 func TestRotation(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	first, second := f.startManager("m1").lead(), f.startManager("m2")
 	for _, m := range []*manager{first, second} {
@@ -179,6 +180,7 @@ func TestRotation(t *testing.T) {
 
 // After a rotation was cancelled, all nodes have certificates of the old CA again.
 func TestRotationCancelled(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	f.addNode("m1", swarm.NodeRoleManager)
@@ -198,6 +200,7 @@ func TestRotationCancelled(t *testing.T) {
 
 // A node whose certificate has expired gets a new one with its key, unless it was removed.
 func TestExpired(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	expired := func(id string) *atomic.Pointer[secrets.Identity] {
@@ -236,6 +239,7 @@ func TestExpired(t *testing.T) {
 
 // A leader with a wrong clock locks no node out: a valid certificate is not replaced by one that is not valid yet.
 func TestLeaderAheadOfTime(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	leaders := newClock()
 	leaders.advance(24 * time.Hour)
@@ -262,6 +266,7 @@ func TestLeaderAheadOfTime(t *testing.T) {
 
 // A manager signs its own certificate if no other manager has a valid one.
 func TestExpiredManagers(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	var id atomic.Pointer[secrets.Identity]
 	id.Store(secretstest.IdentityAt(t, f.authority, "m1", secrets.RoleManager, time.Now().Add(-30*time.Minute),
@@ -284,6 +289,7 @@ func TestExpiredManagers(t *testing.T) {
 
 // A certificate is renewed between 50 and 80 % of its validity, by the wall clock.
 func TestRenewalWindow(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	f.addNode("w1", swarm.NodeRoleWorker)
@@ -334,6 +340,7 @@ func TestRenewalWindow(t *testing.T) {
 
 // A repeated join request adds one node only, and the token must be valid when the node is stored.
 func TestJoinOnce(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	_, csr, err := secrets.NewKey()

@@ -14,6 +14,7 @@ import (
 
 // TestContent: a node gets what its tasks were granted while they are supposed to run, and nothing else.
 func TestContent(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1")
 	follower := f.startManager("m2")
@@ -69,6 +70,7 @@ func TestContent(t *testing.T) {
 
 // The value of a secret with a driver comes from the driver, for each task. After an error the node may try again.
 func TestSecretDriver(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1", func(c *Config) {
 		c.SecretDriver = func(_ context.Context, _ state.View, s *state.Secret, task *state.Task) ([]byte, error) {

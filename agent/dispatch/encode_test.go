@@ -18,6 +18,7 @@ import (
 
 // The assignments that a node gets in deltas are those that assigntest.Assign computes.
 func TestSessionSendsAssignments(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	n := f.startNode("n1", m)
@@ -37,6 +38,7 @@ func TestSessionSendsAssignments(t *testing.T) {
 
 // A large update is sent in parts, which the client joins before it applies them.
 func TestEncodeInParts(t *testing.T) {
+	t.Parallel()
 	big := func(i int) []byte {
 		return fmt.Appendf(nil, `"n%d":{"ID":"n%d","Hostname":%q}`, i, i, longText(100<<10))
 	}

@@ -42,6 +42,7 @@ func FuzzUpMessage(f *testing.F) {
 // A node's mesh key and endpoint are sent to all other nodes. So a key must have one spelling, or two nodes could have
 // it, and an endpoint must be nothing but an address.
 func TestFactsOfTheMesh(t *testing.T) {
+	t.Parallel()
 	key := base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{1}, meshKeySize))
 	other := base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{2}, meshKeySize))
 	for name, tc := range map[string]struct {
@@ -69,6 +70,7 @@ func TestFactsOfTheMesh(t *testing.T) {
 
 // A node whose engine does not answer keeps its processors and labels in the store, and so its tasks.
 func TestDescribeWithoutEngine(t *testing.T) {
+	t.Parallel()
 	old := &state.Node{ID: "n1", Leaving: true, Description: swarm.NodeDescription{
 		Hostname: "before", Engine: swarm.EngineDescription{
 			EngineVersion: "28.5.2",

@@ -36,6 +36,7 @@ func termWith(t *testing.T, n, silent int) (*term, time.Time) {
 // If a quarter of many nodes seem to be silent, the leader concludes that it is late itself, but only a few times in a
 // row.
 func TestLeaderDoubtsItself(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ nodes, silent, down int }{
 		{1, 1, 1}, {3, 2, 2}, {100, 10, 10}, {100, 24, 24}, {100, 30, 0},
 	} {
@@ -57,6 +58,7 @@ func TestLeaderDoubtsItself(t *testing.T) {
 }
 
 func TestLateLeaderGivesTime(t *testing.T) {
+	t.Parallel()
 	m, _ := termWith(t, 4, 4)
 	m.extendDeadlines(time.Second)
 	if n := len(m.removeSilent()); n != 0 {
@@ -70,6 +72,7 @@ func TestLateLeaderGivesTime(t *testing.T) {
 
 // A round lasts until all sessions have computed their updates, or none has for a while.
 func TestRound(t *testing.T) {
+	t.Parallel()
 	r := newRound()
 	r.wait(t.Context())
 	r.begin([]string{"a", "b"})
@@ -109,6 +112,7 @@ func (s *slowStore) Propose(ctx context.Context, b state.Batch) (uint64, error) 
 // While a busy leader stores that a node is ready, it does not read the node's messages. It must not conclude that the
 // node is silent, and must send heartbeats itself.
 func TestSlowStoreIsNotSilence(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	clk, slow := newClock(), &slowStore{Proposer: f.proposer}
 	m := f.startManager("m1", func(c *Config) { c.Clock, c.Proposer = clk, slow }).lead()
@@ -136,6 +140,7 @@ func TestSlowStoreIsNotSilence(t *testing.T) {
 
 // A silent node whose machine still acknowledges gets more time than a dead one, but not forever.
 func TestStarvedNodeGetsTime(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	clk := newClock()
 	var dead atomic.Bool
@@ -164,6 +169,7 @@ func TestStarvedNodeGetsTime(t *testing.T) {
 
 // A longer heartbeat period in the swarm's spec gives silent nodes more time; a shorter one changes nothing.
 func TestHeartbeatPeriodOfSpec(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	clk := newClock()
 	m := f.startManager("m1", func(c *Config) { c.Clock = clk }).lead()

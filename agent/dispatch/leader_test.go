@@ -21,6 +21,7 @@ import (
 
 // A node that has only a follower's address finds the leader, and the next one.
 func TestLeaderRedirect(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	follower := f.startManager("m1")
 	first := f.startManager("m2").lead()
@@ -38,6 +39,7 @@ func TestLeaderRedirect(t *testing.T) {
 
 // A node with a dead manager in its list gets a session all the same.
 func TestDeadManagerInList(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	live := f.startManager("m2").lead()
 	f.startNode("n1", &manager{addr: "127.0.0.1:1"}, live)
@@ -45,6 +47,7 @@ func TestDeadManagerInList(t *testing.T) {
 }
 
 func TestVolumes(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	f.startNode("n1", m)
@@ -64,6 +67,7 @@ func TestVolumes(t *testing.T) {
 }
 
 func TestLogs(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	n := f.startNode("n1", m)
@@ -197,6 +201,7 @@ func (broken) Read([]byte) (int, error) { return 0, errors.New("engine is gone")
 
 // Only the node that got the request can open the stream.
 func TestReverseIsBoundToNode(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	f.addNode("n1", swarm.NodeRoleWorker)
@@ -250,6 +255,7 @@ func joinError(t *testing.T, addr, token string) error {
 }
 
 func TestJoin(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	follower := f.startManager("m1")
 	leader := f.startManager("m2").lead()
@@ -323,6 +329,7 @@ func TestJoin(t *testing.T) {
 }
 
 func TestRenewer(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	follower := f.startManager("m1")
 	f.startManager("m2").lead()

@@ -28,6 +28,7 @@ func (f *swarmFixture) setLevel(level int) {
 
 // Nodes get the swarm's level. One whose program is too old gets no session, and the store says why it is down.
 func TestSessionLevel(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	f.addNode("n1", swarm.NodeRoleWorker)
@@ -37,7 +38,7 @@ func TestSessionLevel(t *testing.T) {
 	f.setLevel(2)
 	s.until("the new level", func(m downMessage) bool { return m.Level == 2 })
 
-	// A program of the first release does not send its level.
+	// A program of 0.1 does not send its level.
 	f.addNode("old", swarm.NodeRoleWorker)
 	change(f, f.store.View().Node("old"), func(n *state.Node) {
 		n.Status.State = swarm.NodeStateDown

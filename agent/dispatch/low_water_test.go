@@ -14,6 +14,7 @@ import (
 
 // A node that waits for an index gets the mark only when the store is in effect on every node up to there.
 func TestWaitForIndex(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	n1, n2 := f.startNode("n1", m), f.startNode("n2", m)
@@ -37,14 +38,15 @@ func TestWaitForIndex(t *testing.T) {
 	index := f.store.Index()
 	eventually(t, "n2 has it", func() bool { n2.mu.Lock(); defer n2.mu.Unlock(); return len(n2.last.Nodes) == 4 })
 	eventually(t, "n1 has it", func() bool { n1.mu.Lock(); defer n1.mu.Unlock(); return len(n1.last.Nodes) == 4 })
-	waits := known(n1, index)
-	eventually(t, "n1 asks", func() bool {
+	asks := func() bool {
 		l := m.dispatcher.term.lowWater
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		_, at, ok := l.waiting.min()
 		return ok && at == index
-	})
+	}
+	waits := known(n1, index)
+	eventually(t, "n1 asks", asks)
 	if err := <-known(n1, index-1); err != nil {
 		t.Errorf("waiting for the index before: %v", err)
 	}
@@ -71,7 +73,17 @@ func TestWaitForIndex(t *testing.T) {
 	if s := f.nodeState("n2"); s != swarm.NodeStateReady {
 		t.Fatalf("n2 is %s at once", s)
 	}
-	if err := <-known(n1, f.store.Index()); err != nil {
+	index = f.store.Index()
+	waits = known(n1, index)
+	eventually(t, "n1 has it", func() bool { n1.mu.Lock(); defer n1.mu.Unlock(); return len(n1.last.Nodes) == 5 })
+	eventually(t, "n1 asks", asks)
+	select {
+	case err := <-waits:
+		t.Fatalf("reached before n2 is down: %v", err)
+	case <-time.After(DefaultPeriod): // n1 reports its own index meanwhile
+	}
+	m.expire("n2")
+	if err := <-waits; err != nil {
 		t.Error(err)
 	}
 	if s := f.nodeState("n2"); s != swarm.NodeStateDown {
@@ -91,6 +103,7 @@ func TestWaitForIndex(t *testing.T) {
 // TestLowWater: whatever sessions and nodes do, the mark is never higher than the index that is in effect on a ready
 // node, and reaches the store's index when all nodes are up to date.
 func TestLowWater(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(r *rapid.T) {
 		l := newLowWater()
 		w := &lowWaterModel{l: l, index: 1, nodes: map[string]*modelNode{}}
@@ -230,6 +243,7 @@ func (w *lowWaterModel) apply(n *modelNode) {
 }
 
 func TestWaitingIsLimited(t *testing.T) {
+	t.Parallel()
 	l := newLowWater()
 	s := &session{node: "a", wake: make(chan struct{}, 1)}
 	l.addSession(s)
@@ -252,8 +266,9 @@ func TestWaitingIsLimited(t *testing.T) {
 
 // A node that reports an index that it was never sent does not move the mark.
 func TestLowWaterOfLiar(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
-	m := f.startManager("m1", func(c *Config) { c.Timeout = time.Hour }).lead() // the liar sends no heartbeats
+	m := f.startManager("m1").lead()
 	n := f.startNode("n1", m)
 	f.becomes("n1", swarm.NodeStateReady)
 	f.addNode("liar", swarm.NodeRoleWorker)
@@ -298,6 +313,7 @@ func TestLowWaterOfLiar(t *testing.T) {
 
 // A node reports its index in each session, even if nothing has changed. Otherwise all others would wait for it.
 func TestAppliedIsSentInEachSession(t *testing.T) {
+	t.Parallel()
 	k := newLowWaterClient()
 	for range 2 {
 		k.reset()

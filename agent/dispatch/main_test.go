@@ -164,6 +164,9 @@ func (f *swarmFixture) startManager(id string, options ...managerOption) *manage
 	for _, o := range options {
 		o(&cfg)
 	}
+	if cfg.Clock == nil && cfg.Timeout == 0 {
+		cfg.Timeout = time.Hour // no node is down because the machine is busy; see expire
+	}
 	if m.dispatcher, err = New(cfg); err != nil {
 		t.Fatal(err)
 	}
@@ -194,6 +197,20 @@ func (m *manager) lead() *manager {
 	m.stopTerm = m.run("term", m.dispatcher.Run)
 	eventually(m.t, "leading", func() bool { _, err := m.dispatcher.current(); return err == nil })
 	return m
+}
+
+// expire lets the deadline of a node pass now.
+func (m *manager) expire(node string) {
+	m.t.Helper()
+	t := m.dispatcher.term
+	t.mu.Lock()
+	_, has := t.deadlines[node]
+	t.deadlines[node] = t.cfg.Clock.Now()
+	t.mu.Unlock()
+	if !has {
+		m.t.Fatalf("%s has no deadline", node)
+	}
+	t.newHeartbeat <- struct{}{} // the failure detector reads its deadlines again
 }
 
 // run starts fn, and returns a function that ends it and waits.

@@ -11,6 +11,7 @@ import (
 
 // Nodes change their mesh keys one at a time, and no other node can claim a node's next key.
 func TestNextMeshKey(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	clk := newClock()
 	// With this timeout no node counts as silent.

@@ -7,6 +7,7 @@ import (
 
 // After a quiet time a burst needs no gaps. An event that takes longer than the gap delays the next one more.
 func TestPace(t *testing.T) {
+	t.Parallel()
 	p := pace{gap: 10 * time.Millisecond, burst: 3}
 	now := time.Now()
 	for i, want := range []time.Duration{0, 0, 0, 10, 20} {

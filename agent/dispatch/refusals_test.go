@@ -19,6 +19,7 @@ import (
 // TestRefusals: a node can neither report on another node's tasks, nor get their secrets, nor claim its key. The
 // metrics count each attempt, and the log mentions them without filling up.
 func TestRefusals(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	var out syncBuffer
 	reg := prometheus.NewRegistry()
@@ -99,6 +100,7 @@ func (s *syncBuffer) String() string {
 }
 
 func TestClip(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		in   string
 		n    int
@@ -118,6 +120,7 @@ func TestClip(t *testing.T) {
 
 // TestAbsentNodes: a join token is not enough to fill the store with nodes that do not exist.
 func TestAbsentNodes(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	for i := range maxAbsent {

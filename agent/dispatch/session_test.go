@@ -18,6 +18,7 @@ import (
 )
 
 func TestSessionFlow(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	n := f.startNode("n1", m)
@@ -75,6 +76,7 @@ func TestSessionFlow(t *testing.T) {
 	if s := f.nodeState("n1"); s != swarm.NodeStateReady {
 		t.Errorf("node is %s at once", s)
 	}
+	m.expire("n1")
 	f.becomes("n1", swarm.NodeStateDown)
 	f.runNode("n1", m)
 	f.becomes("n1", swarm.NodeStateReady)
@@ -156,6 +158,7 @@ func (r *rawSession) ends(what string) {
 }
 
 func TestResync(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	f.addNode("n1", swarm.NodeRoleWorker)
@@ -180,6 +183,7 @@ func TestResync(t *testing.T) {
 
 // After a gap the client requests all assignments once, and ignores deltas until they arrive.
 func TestClientNoticesGap(t *testing.T) {
+	t.Parallel()
 	c, err := NewClient(ClientConfig{
 		RPC:      &rpc.Client{},
 		Managers: func() []string { return nil },
@@ -218,6 +222,7 @@ func TestClientNoticesGap(t *testing.T) {
 }
 
 func TestHeartbeatLossMarksDown(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	clk := newClock()
 	m := f.startManager("m1", func(c *Config) { c.Clock = clk }).lead()
@@ -258,6 +263,7 @@ func TestHeartbeatLossMarksDown(t *testing.T) {
 
 // A node that restarts gets extra time, more if it asks for that, and does not count as flapping.
 func TestRestartIsNoFailure(t *testing.T) {
+	t.Parallel()
 	for asks, gets := range map[time.Duration]time.Duration{
 		0: MaxSilence, time.Minute: time.Minute, time.Hour: maxAbsence,
 	} {
@@ -293,6 +299,7 @@ func testRestart(t *testing.T, asks, gets time.Duration) {
 
 // Only the latest failures of a node are kept.
 func TestDownsAreLimited(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	f.addNode("n1", swarm.NodeRoleWorker)
 	m := f.startManager("m1").lead()
@@ -322,6 +329,7 @@ func TestDownsAreLimited(t *testing.T) {
 
 // A new leader gives every ready node six periods.
 func TestGraceOfNewLeader(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	f.addNode("n1", swarm.NodeRoleWorker)
 	change(f, f.store.View().Node("n1"), func(n *state.Node) { n.Status.State = swarm.NodeStateReady })
@@ -342,6 +350,7 @@ func TestGraceOfNewLeader(t *testing.T) {
 
 // A node that is marked as down while it has a session becomes ready again.
 func TestSessionKeepsNodeReady(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	f.startNode("n1", m)
@@ -351,6 +360,7 @@ func TestSessionKeepsNodeReady(t *testing.T) {
 }
 
 func TestNewerSessionReplaces(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	f.addNode("n1", swarm.NodeRoleWorker)
@@ -362,6 +372,7 @@ func TestNewerSessionReplaces(t *testing.T) {
 }
 
 func TestBadNodes(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	many := make([]TaskStatus, maxOps+1)
@@ -402,6 +413,7 @@ func TestBadNodes(t *testing.T) {
 }
 
 func TestFactsAreStoredOnlyWhenChanged(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	f.addNode("n1", swarm.NodeRoleWorker)
@@ -440,6 +452,7 @@ func TestFactsAreStoredOnlyWhenChanged(t *testing.T) {
 }
 
 func TestRemovedNode(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	n := f.startNode("n1", m)
@@ -455,6 +468,7 @@ func TestRemovedNode(t *testing.T) {
 }
 
 func TestRoleChangeRenews(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	n := f.startNode("n1", m)

@@ -12,6 +12,7 @@ import (
 )
 
 func TestAccept(t *testing.T) {
+	t.Parallel()
 	at := time.Now()
 	status := func(s swarm.TaskState, ms int, message string) swarm.TaskStatus {
 		return swarm.TaskStatus{State: s, Timestamp: at.Add(time.Duration(ms) * time.Millisecond), Message: message}
@@ -67,6 +68,7 @@ func TestAccept(t *testing.T) {
 }
 
 func TestOutbox(t *testing.T) {
+	t.Parallel()
 	o := newOutbox()
 	running := swarm.TaskStatus{State: swarm.TaskStateRunning}
 	o.put("a", swarm.TaskStatus{State: swarm.TaskStateStarting})
@@ -108,6 +110,7 @@ func TestOutbox(t *testing.T) {
 
 // A status is not lost if the term ends before it is stored.
 func TestStatusesSurvive(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	n := f.startNode("n1", m)
@@ -125,6 +128,7 @@ func TestStatusesSurvive(t *testing.T) {
 }
 
 func TestManyStatuses(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	m := f.startManager("m1").lead()
 	const nodes, tasks = 3, maxOps + 50
@@ -158,6 +162,7 @@ func TestManyStatuses(t *testing.T) {
 
 // A permanent error of the store ends the term: leadership without a store makes no sense.
 func TestProposerFailureEndsTerm(t *testing.T) {
+	t.Parallel()
 	f := newSwarm(t)
 	f.addNode("n1", swarm.NodeRoleWorker)
 	change(f, f.store.View().Node("n1"), func(n *state.Node) { n.Status.State = swarm.NodeStateReady })

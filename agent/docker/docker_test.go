@@ -23,6 +23,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/agent/task/tasktest"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -354,7 +355,7 @@ func TestSandboxMemory(t *testing.T) {
 	at := attach(tasktest.NewTask("run"), "net1", "10.0.16.9/24")
 	run(t, n.life(t), at)
 	if os.Getuid() != 0 {
-		t.Skip("only root may read the memory of the engine's processes")
+		skiptest.Elsewhere(t, "only root may read the memory of the engine's processes")
 	}
 	anonymous := func() int { return memory(t, api, at.Task.ID)["Anonymous"] }
 	if got := anonymous(); got == 0 || got > 6<<10 {
@@ -371,7 +372,7 @@ func memory(t *testing.T, api *client.Client, taskID string) map[string]int {
 	}
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(found.State.Pid) + "/smaps_rollup")
 	if err != nil {
-		t.Skip("the engine's processes are elsewhere: ", err)
+		skiptest.Lacks(t, "needs an engine whose processes are on this machine: %v", err)
 	}
 	out := map[string]int{}
 	for _, m := range private.FindAllStringSubmatch(string(b), -1) {

@@ -26,6 +26,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/agent/sandbox/sandboxtest"
 	"github.com/meshswarm/meshswarm/agent/task/tasktest"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -64,10 +65,7 @@ func engine(t *testing.T) *client.Client {
 	}
 	t.Cleanup(func() { api.Close() })
 	if _, err := api.Ping(t.Context()); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatalf("needs a Docker engine (make setup): %v", err)
-		}
-		t.Skipf("needs a Docker engine (make setup): %v", err)
+		skiptest.Lacks(t, "needs a Docker engine (make setup): %v", err)
 	}
 	shared.once.Do(func() { shared.err = prepare(t.Context(), api) })
 	if shared.err != nil {

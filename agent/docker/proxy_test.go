@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // proxy is a proxy between an executor and its engine that can be interrupted.
@@ -27,7 +29,7 @@ func throughProxy(t *testing.T, api *client.Client) (*client.Client, *proxy) {
 	t.Helper()
 	u, err := url.Parse(api.DaemonHost())
 	if err != nil || u.Scheme != "unix" {
-		t.Skipf("the engine is not on a unix socket: %s", api.DaemonHost())
+		skiptest.Lacks(t, "the engine is not on a unix socket: %s", api.DaemonHost())
 	}
 	p := &proxy{upstream: u.Path, path: filepath.Join(t.TempDir(), "engine.sock"), conns: map[net.Conn]bool{}}
 	p.setAway(t, false)

@@ -24,6 +24,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/task/tasktest"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 const registryPassword = "canary-password"
@@ -103,7 +104,7 @@ func TestPullWithCredentials(t *testing.T) {
 		t.Fatal(err)
 	}
 	if slices.Contains(info.SecurityOptions, "name=rootless") {
-		t.Skip("a rootless engine does not reach a registry at this machine's 127.0.0.1")
+		skiptest.Elsewhere(t, "a rootless engine does not reach a registry at this machine's 127.0.0.1")
 	}
 	name := startRegistry(t) + "/team/private:1"
 	t.Cleanup(func() { _, _ = api.ImageRemove(context.Background(), name, dockerimage.RemoveOptions{}) })

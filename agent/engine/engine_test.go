@@ -23,6 +23,7 @@ import (
 	"github.com/docker/docker/pkg/stdcopy"
 
 	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 const testImage = "test/program:1"
@@ -62,6 +63,7 @@ func TestEngine(t *testing.T) {
 	}
 	for name, account := range accounts {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			e := newEngine(t, program, account)
 			testLimits(t, e)
 			testLife(t, e)
@@ -69,6 +71,7 @@ func TestEngine(t *testing.T) {
 			testAttach(t, e)
 		})
 	}
+	// This one sets the environment, and has ended before the others go on.
 	t.Run("gVisor fails", func(t *testing.T) { testGVisorFails(t, program) })
 	testNative(t, program)
 }
@@ -86,7 +89,10 @@ func newEngine(t *testing.T, program string, account *syscall.Credential, runtim
 	// gVisor's parts are links to the program, which an account can only make to its own files.
 	data, err := os.ReadFile(program)
 	if err == nil {
+		// A child of another test would inherit the open file, and the program could not be executed (ETXTBSY).
+		syscall.ForkLock.RLock()
 		err = os.WriteFile(dir+"/program", data, 0o755)
+		syscall.ForkLock.RUnlock()
 	}
 	if err == nil && account != nil {
 		err = errors.Join(os.Chown(dir, int(account.Uid), -1), os.Chown(dir+"/program", int(account.Uid), -1))
@@ -120,7 +126,7 @@ func needUserNamespaces(t *testing.T, account *syscall.Credential) {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: account}
 	}
 	if err := cmd.Run(); err != nil {
-		t.Skipf("this machine does not let accounts make user namespaces: %v", err)
+		skiptest.Lacks(t, "this machine does not let accounts make user namespaces: %v", err)
 	}
 }
 

@@ -7,12 +7,14 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // testGVisorFails runs an engine as systemd's MemoryDenyWriteExecute does. SELinux without execmem has the same effect.
 func testGVisorFails(t *testing.T, program string) {
 	if _, err := unix.PrctlRetInt(unix.PR_GET_MDWE, 0, 0, 0, 0); err != nil {
-		t.Skipf("Linux before 6.3: %v", err)
+		skiptest.Lacks(t, "needs Linux 6.3 or later: %v", err)
 	}
 	t.Setenv("DENY_WRITE_EXECUTE", "1")
 	e := newEngine(t, program, nil)

@@ -2,7 +2,6 @@ package engine_test
 
 import (
 	"os"
-	"os/exec"
 	"strconv"
 	"strings"
 	"syscall"
@@ -12,24 +11,25 @@ import (
 	"github.com/docker/docker/api/types/mount"
 
 	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // testNative runs the containers of testLife with the machine's OCI runtimes.
 func testNative(t *testing.T, program string) {
 	for _, name := range []string{"crun", "runc"} {
 		t.Run(name, func(t *testing.T) {
-			path, err := exec.LookPath(name)
-			if err != nil {
-				t.Skipf("%s is not installed (apt-get install %s)", name, name)
-			}
-			if os.Getuid() == 0 && (name == "crun" || !testing.Short()) {
+			t.Parallel()
+			path := skiptest.Program(t, name, name)
+			if os.Getuid() == 0 {
 				t.Run("as root", func(t *testing.T) {
+					t.Parallel()
 					e := newEngine(t, program, nil, path)
 					testUsers(t, e)
 					testLife(t, e)
 				})
 			}
 			t.Run("without privileges", func(t *testing.T) {
+				t.Parallel()
 				var account *syscall.Credential
 				if os.Getuid() == 0 {
 					account = &syscall.Credential{Uid: 23456, Gid: 23456}

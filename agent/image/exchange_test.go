@@ -102,6 +102,7 @@ func silent(string) {}
 
 // A worker finds the image of its task and gets it, and can get no other image.
 func TestCopyForATask(t *testing.T) {
+	t.Parallel()
 	w, n := newWorld(t, 2, 2)
 	id, data := built(t, "layer", "shop:1")
 	n[1].engine.add(id, data, "shop:1")
@@ -151,6 +152,7 @@ func TestDescribe(t *testing.T) {
 // A source that sends something else, fails half-way or is gone is replaced by one that works, and leaves nothing
 // behind.
 func TestCopyFromNextSource(t *testing.T) {
+	t.Parallel()
 	w, n := newWorld(t, 4, 1)
 	id, data := built(t, "layer")
 	evil, evilData := built(t, "evil", "nginx:latest")

@@ -150,6 +150,7 @@ func TestFollowLeader(t *testing.T) {
 // A join that is interrupted while the swarm adds the node still returns the certificate, with which the node can
 // withdraw. A manager that does not answer cannot delay the interruption for long.
 func TestJoinInterrupted(t *testing.T) {
+	t.Parallel()
 	interrupts := make(chan func(), 1)
 	var token string
 	var h *harness

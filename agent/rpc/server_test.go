@@ -167,6 +167,7 @@ func TestRaftStreams(t *testing.T) {
 }
 
 func TestCertificateEndsConnection(t *testing.T) {
+	t.Parallel()
 	h := newHarness(t, Limits{}, nil)
 	h.server.RaftStream("x:1", nil)
 	id := secretstest.IdentityAt(t, h.authority, "m2", secrets.RoleManager, time.Now(), 4*time.Second)

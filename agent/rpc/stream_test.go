@@ -129,6 +129,7 @@ func TestServerClosesStream(t *testing.T) {
 
 // A manager whose machine is gone sends nothing, not even a reset: pings notice.
 func TestDeadManagerIsNoticed(t *testing.T) {
+	t.Parallel()
 	done := make(chan error, 1)
 	h := newHarness(t, Limits{}, func(s *Server) { s.HandleStream(PathSession, echo(done)) })
 	id := h.identity("w1", secrets.RoleWorker)

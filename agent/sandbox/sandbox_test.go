@@ -17,6 +17,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/agent/sandbox/sandboxtest"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // host is one namespace with a sandbox and a task.
@@ -56,10 +57,7 @@ func start(t *testing.T, spec sandbox.Spec) *host {
 		t.Fatal(err)
 	}
 	if err := c.Start(); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatalf("user namespaces: %v", err)
-		}
-		t.Skipf("needs user namespaces: %v", err)
+		skiptest.Lacks(t, "needs user namespaces: %v", err)
 	}
 	t.Cleanup(func() {
 		in.Close()
@@ -99,7 +97,7 @@ func kinds(t *testing.T, test func(t *testing.T, kind sandbox.Kind)) {
 	t.Run("tun", func(t *testing.T) {
 		f, err := os.OpenFile(sandbox.TUNPath, os.O_RDWR, 0)
 		if err != nil {
-			t.Skip("TUN is closed to this user: ", err)
+			skiptest.Lacks(t, "TUN is closed to this user: %v", err)
 		}
 		f.Close()
 		test(t, sandbox.KindTUN)

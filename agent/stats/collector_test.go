@@ -347,6 +347,7 @@ func TestRestarts(t *testing.T) {
 
 // The metrics address follows the swarm's spec, and is tried again while another program has it.
 func TestMetricsAddress(t *testing.T) {
+	t.Parallel()
 	s := newTestSwarm(t)
 	s.cfg.ListenAddr = netip.MustParseAddr("127.94.65.1")
 	other, err := net.Listen("tcp", "127.94.65.1:0")

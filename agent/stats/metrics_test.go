@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -82,12 +83,8 @@ func TestNamedMetricsExist(t *testing.T) {
 // Prometheus' own tool accepts the metrics, the example's configuration and the dashboard's queries, and finds that the
 // alerts fire when they should.
 func TestPromtool(t *testing.T) {
-	if _, err := exec.LookPath("promtool"); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
-		t.Skipf("scripts/tools.sh installs what this needs: %v", err)
-	}
+	t.Parallel()
+	skiptest.Program(t, "promtool", "prometheus")
 	var dashboard struct {
 		Panels []struct{ Targets []struct{ Expr string } }
 	}

@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // Only the account's lines count, by its name or number.
@@ -21,7 +23,7 @@ func TestSubordinate(t *testing.T) {
 // A process in a namespace with all users of the account removes files that the account itself cannot.
 func TestRemoveAll(t *testing.T) {
 	if err := Check(); err != nil {
-		t.Skip("this account cannot use user namespaces: ", err)
+		skiptest.Lacks(t, "this account cannot use user namespaces: %v", err)
 	}
 	dir := filepath.Join(t.TempDir(), "a")
 	if err := os.MkdirAll(filepath.Join(dir, "closed", "b"), 0o755); err != nil {

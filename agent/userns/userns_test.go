@@ -6,6 +6,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // On a machine without user namespaces, Check says so; elsewhere it succeeds.
@@ -18,7 +20,7 @@ func TestCheck(t *testing.T) {
 		return
 	}
 	if err != nil {
-		t.Skip("this account cannot use user namespaces: ", err)
+		skiptest.Lacks(t, "this account cannot use user namespaces: %v", err)
 	}
 }
 

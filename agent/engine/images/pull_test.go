@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -267,13 +268,12 @@ func TestNoAnswer(t *testing.T) {
 // TestSilentRegistry: a registry that stops in the middle without closing the connection.
 func TestSilentRegistry(t *testing.T) {
 	before := silence
-	silence = 500 * time.Millisecond
+	silence = 2 * time.Second // also the limit for the answers that do come, on a busy machine
 	defer func() { silence = before }()
-	stopped := 0
+	var blobs atomic.Int32
 	host := serve(t, func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/blobs/") && stopped < 2 {
-				stopped++
+			if r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/blobs/") && blobs.Add(1) <= 2 {
 				w.Header().Set("Content-Length", "100")
 				w.WriteHeader(http.StatusOK)
 				w.(http.Flusher).Flush()

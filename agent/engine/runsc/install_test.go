@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // The parts are installed once for each build, also where the program cannot be linked to, and removed when no
@@ -11,7 +13,7 @@ import (
 func TestInstall(t *testing.T) {
 	other, err := os.MkdirTemp("/dev/shm", "install-*") // most likely another file system than the program's
 	if err != nil {
-		t.Skip(err)
+		skiptest.Lacks(t, "needs a folder in /dev/shm: %v", err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(other) })
 	program, err := os.Stat(self)

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // Memory of a process counts when it is used, also if it belongs to a file that is only in memory.
@@ -38,9 +40,9 @@ func TestUsage(t *testing.T) {
 
 // What a process has in common with its children counts once.
 func TestUsageOfTree(t *testing.T) {
-	child := exec.Command("sleep", "60")
+	child := exec.Command(skiptest.Program(t, "sleep", "coreutils"), "600")
 	if err := child.Start(); err != nil {
-		t.Skip(err)
+		t.Fatal(err)
 	}
 	defer func() {
 		_ = child.Process.Kill()

@@ -62,9 +62,11 @@ func Suite(t *testing.T, s Subject) {
 		{"leftovers", testLeftovers},
 		{"logs", testLogs},
 		{"describe", testDescribe},
-		{"away", testAway},
 	} {
 		t.Run(c.name, func(t *testing.T) { c.test(t, s) })
+	}
+	if s.SetAway != nil {
+		t.Run("away", func(t *testing.T) { testAway(t, s) })
 	}
 }
 
@@ -337,9 +339,6 @@ func testDescribe(t *testing.T, s Subject) {
 }
 
 func testAway(t *testing.T, s Subject) {
-	if s.SetAway == nil {
-		t.Skip("this runtime cannot be made unreachable")
-	}
 	e := s.New(t)
 	c := started(t, e, NewTask("run"))
 	s.SetAway(true)
