@@ -99,6 +99,16 @@ func Main() {
 }
 
 func (r Request) run(in io.Reader, out io.Writer) error {
+	o := &archive.TarOptions{NoOverwriteDirNonDir: r.KeepType}
+	if r.Root != "" && r.Do == Write {
+		// Before Linux 6.6, modes are set through /proc/self/fd. The container's /proc does not have this process.
+		withProc, done, err := archive.WithProcSelfFD(o)
+		if err != nil {
+			return fmt.Errorf("prepare to write files: %v", err) // not wrapped: it would count as NotFound
+		}
+		defer done()
+		o = withProc
+	}
 	if r.Root != "" {
 		if err := errors.Join(unix.Chroot(r.Root), os.Chdir("/")); err != nil {
 			return fmt.Errorf("enter the container: %w", err)
@@ -113,7 +123,7 @@ func (r Request) run(in io.Reader, out io.Writer) error {
 	case Read:
 		return read(name, r.Exclude, out)
 	case Write:
-		return r.write(name, in)
+		return r.write(name, in, o)
 	case Hold:
 		ended := make(chan os.Signal, 1)
 		signal.Notify(ended, syscall.SIGTERM)
@@ -162,7 +172,7 @@ func read(name string, exclude []string, out io.Writer) error {
 	return err
 }
 
-func (r Request) write(name string, in io.Reader) error {
+func (r Request) write(name string, in io.Reader, o *archive.TarOptions) error {
 	dir, err := filepath.EvalSymlinks(name)
 	if err != nil {
 		return err
@@ -172,7 +182,6 @@ func (r Request) write(name string, in io.Reader) error {
 	} else if !info.IsDir() {
 		return &Failure{Text: "extraction point is not a directory", Invalid: true} // Docker's text
 	}
-	o := &archive.TarOptions{NoOverwriteDirNonDir: r.KeepType}
 	if r.Owner != nil {
 		o.ChownOpts = &archive.ChownOpts{UID: r.Owner.UID, GID: r.Owner.GID}
 	}
