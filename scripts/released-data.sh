@@ -1,18 +1,27 @@
 #!/usr/bin/env bash
 # Creates integration/testdata/released/COMMIT: data folders as that version leaves them, with what it reads from them
-# itself. The tests of integration/releaseddatatest open them. The nodes run on 127.0.0.60 to 127.0.0.63 for about five
+# itself. The tests of integration/releaseddatatest open them. The nodes run on 127.0.0.60 to 127.0.0.64 for about five
 # minutes, because the first snapshot takes that long.
 #
-#     scripts/released-data.sh [COMMIT]
+#     scripts/released-data.sh COMMIT
+#
+# A new release needs a folder integration/released/testdata/COMMIT: copy that of the last one, and make it compile.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 die() { echo "released-data: $*" >&2; exit 1; }
 say() { echo "released-data: $*"; }
 
-commit=${1:-ff8506e}
+commit=${1:-}
+[ -d "integration/released/testdata/${commit:-none}/agent" ] ||
+  die "name a commit that has a folder in integration/released/testdata"
 command -v docker >/dev/null || die "the docker command is missing: it starts a container in a network of the swarm"
 out=integration/testdata/released/$commit
+# since_0_2 reports whether the version has the built-in engine, people and the audit log.
+since_0_2() { [ "$commit" != ff8506e ]; }
+if since_0_2; then
+  command -v gcc >/dev/null && [ "$(uname -m)" = x86_64 ] || die "the images' program needs gcc on x86-64"
+fi
 
 dir=$(mktemp -d) # a short path: sockets live in it
 nodes=$dir/nodes released=$dir/released
@@ -22,6 +31,12 @@ probe=meshswarm-example/probe:1 tools=meshswarm-example/tools:1
 
 clean_up() {
   local names
+  if [ -d "$nodes/builtin" ]; then # only its node can end its containers
+    process builtin >/dev/null || up builtin 127.0.0.64 || true
+    on builtin down >/dev/null || true
+    (wait_for 60 ended builtin) || true # it stops the containers that are no tasks last
+    rm -rf "$nodes/builtin"
+  fi
   mapfile -t names < <(ls "$nodes")
   (stop "${names[@]}") || true
   [ ${#names[@]} = 0 ] || "$released" purge "${names[@]/#/$nodes/}" || true
@@ -75,8 +90,8 @@ git archive "$commit" 2>/dev/null | tar -x -C "$dir/source" 2>/dev/null ||
   die "this checkout has no commit $commit: fetch the history (git fetch --unshallow)"
 meshswarm=$(scripts/released.sh "$commit")
 scripts/setup.sh
-go run ./integration/images/load
-cp -r integration/released/testdata/. "$dir/source"
+go run ./integration/images/load $probe $tools
+cp -r integration/released/testdata/{released,shop.yaml,"$commit"/agent} "$dir/source"
 (cd "$dir/source" && CGO_ENABLED=0 go build -o "$released" ./released)
 
 say "starting a manager and a worker"
@@ -149,6 +164,12 @@ changed() { [ "$(grep -c BEGIN "$nodes/locked/certificates/swarm-node.crt")" = 2
 wait_for 60 changed
 stop locked
 
+if since_0_2; then
+  service --name local --label meshswarm.publish.18082/tcp=127.0.0.60 --publish 18082:8080 $probe >/dev/null
+  say "starting a node with the built-in engine, and with people"
+  . scripts/released-builtin.sh
+fi
+
 say "waiting for a snapshot"
 snapshot() { ls "$nodes"/manager/raft/snapshots/*[0-9]/state.bin; }
 wait_for 300 snapshot
@@ -179,15 +200,23 @@ stop manager worker
 # pack NODE [UNLOCK-KEY] packs a node's folder without logs and sockets, and records what the released program reads
 # from the packed files.
 pack() {
-  tar -C "$nodes/$1" --exclude ./log --exclude ./lock --exclude '*.sock' --exclude ./csi/mounts --sort name --owner 0 --group 0 -c . |
-    gzip -9n >"$dir/out/$1.tar.gz"
+  local socket
   mkdir "$dir/$1"
-  tar -C "$dir/$1" -xzf "$dir/out/$1.tar.gz"
+  # engine/runsc has copies of the program. engine/run has process IDs, which mean other processes where tests run.
+  tar -C "$nodes/$1" --exclude ./log --exclude ./lock --exclude '*.sock' --exclude ./csi/mounts \
+    --exclude ./engine/runsc --exclude ./engine/run -c . | tar -C "$dir/$1" -xp
+  # An archive has no sockets. A file refuses connections, too, like the socket of a shim after a loss of power.
+  for socket in $(cd "$nodes/$1" && find . -name shim.sock); do : >"$dir/$1/$socket"; done
+  tar -C "$dir/$1" --sort name --owner 0 --group 0 -c . | gzip -9n >"$dir/out/$1.tar.gz"
   "$released" read "$dir/$1" "$dir/out/$1" "${@:2}"
 }
 pack manager
 pack worker
 pack locked "$key"
+if since_0_2; then
+  pack builtin
+  cat "$dir/builtin.jsonl" >>"$dir/out/builtin.node.jsonl"
+fi
 mkdir -p "$out"
 rm -f "$out"/*
 cp "$dir"/out/* "$out"

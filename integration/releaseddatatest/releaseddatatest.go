@@ -1,6 +1,9 @@
 // Package releaseddatatest gives tests the data folders of released versions, and what those versions read in them.
 // Both are in integration/testdata/released, made by scripts/released-data.sh. If a later version reads something else
 // in such a folder, an upgrade breaks a node.
+//
+// Each release has the folders manager, worker and locked. Since 0.2 there is also builtin: a manager with the built-in
+// engine and with people. Its containers ran when it was packed, so it is like a machine that has lost power.
 package releaseddatatest
 
 import (
@@ -13,6 +16,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -25,6 +29,8 @@ type Folder struct {
 	Identity Identity
 	// Manager reports whether the folder contains a swarm's state.
 	Manager bool
+	// AccessFiles are the paths of the files that the swarm has given to people, by their names.
+	AccessFiles map[string]string
 
 	node   map[string]any    // by kind
 	state  map[string]object // by kind and key
@@ -43,8 +49,14 @@ type Identity struct {
 // Each runs a test for each folder of each released version.
 func Each(t *testing.T, test func(t *testing.T, f *Folder)) {
 	t.Helper()
+	EachNamed(t, "*", test)
+}
+
+// EachNamed runs a test for the folder with this name, of each released version that has one.
+func EachNamed(t *testing.T, folder string, test func(t *testing.T, f *Folder)) {
+	t.Helper()
 	root := find(t)
-	packed, err := filepath.Glob(filepath.Join(root, "*", "*"+packedSuffix))
+	packed, err := filepath.Glob(filepath.Join(root, "*", folder+packedSuffix))
 	if err != nil || len(packed) == 0 {
 		t.Fatalf("no released data in %s: %v", root, err)
 	}
@@ -62,7 +74,11 @@ const (
 	packedSuffix = ".tar.gz"
 	nodeSuffix   = ".node.jsonl"  // a line for each kind of file
 	stateSuffix  = ".state.jsonl" // a snapshot of the swarm's state; managers only
+	accessSuffix = ".access"      // after a dot and the person's name
 )
+
+// Has reports whether the released version has read this kind of file. An older one may not know it.
+func (f *Folder) Has(kind string) bool { return f.node[kind] != nil }
 
 // find returns the path of the released data, searching upwards from the test's folder.
 func find(t *testing.T) string {
@@ -85,12 +101,28 @@ func find(t *testing.T) string {
 
 func open(t *testing.T, path string) *Folder {
 	t.Helper()
-	f := &Folder{Dir: t.TempDir(), node: map[string]any{}, fields: map[string]bool{}}
+	dir, err := os.MkdirTemp("", "released") // t.TempDir is too long for the sockets in a node's folder
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := os.RemoveAll(dir); err != nil {
+			t.Error(err)
+		}
+	})
+	f := &Folder{Dir: dir, AccessFiles: map[string]string{}, node: map[string]any{}, fields: map[string]bool{}}
 	if err := unpack(path, f.Dir); err != nil {
 		t.Fatalf("unpack %s: %v", path, err)
 	}
 	base := strings.TrimSuffix(path, packedSuffix)
+	people, _ := filepath.Glob(base + ".*" + accessSuffix) // the pattern is valid
+	for _, file := range people {
+		f.AccessFiles[strings.TrimSuffix(strings.TrimPrefix(file, base+"."), accessSuffix)] = file
+	}
 	text, err := os.ReadFile(base + nodeSuffix)
+	if err == nil {
+		text, err = relocate(text, dir)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,6 +161,26 @@ func open(t *testing.T, path string) *Folder {
 	return f
 }
 
+// relocate replaces the path that a folder had when it was recorded. The built-in engine has it in the records of its
+// containers, and so in what it has said about them. That is in node, which is returned with the new path.
+func relocate(node []byte, dir string) ([]byte, error) {
+	was := regexp.MustCompile(`(?m)^\{"Kind":"folder","Object":"(.*)"\}$`).FindSubmatch(node)
+	if was == nil {
+		return node, nil
+	}
+	records, err := filepath.Glob(filepath.Join(dir, "engine", "c", "*", "*.json"))
+	for _, path := range records {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			return nil, err
+		}
+		if err := os.WriteFile(path, bytes.ReplaceAll(text, was[1], []byte(dir)), 0o600); err != nil {
+			return nil, err
+		}
+	}
+	return bytes.ReplaceAll(node, was[1], []byte(dir)), err
+}
+
 // unpack writes the files of a packed folder.
 func unpack(path, dir string) error {
 	packed, err := os.Open(path)
@@ -150,7 +202,7 @@ func unpack(path, dir string) error {
 		}
 		to := filepath.Join(dir, filepath.FromSlash(h.Name))
 		if h.FileInfo().IsDir() {
-			if err := os.MkdirAll(to, 0o700); err != nil {
+			if err := os.MkdirAll(to, h.FileInfo().Mode().Perm()); err != nil {
 				return err
 			}
 			continue

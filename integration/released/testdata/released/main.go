@@ -1,9 +1,12 @@
 // Command released is built within the sources of a released version (scripts/released-data.sh).
 //
-//	released read DATA-FOLDER OUT [UNLOCK-KEY]    what that version reads in a stopped node's folder: OUT.node.jsonl, OUT.state.jsonl
-//	released plugin FOLDER SOCKET…                 a CSI plugin for nodes, until it is stopped
-//	released shorten SOCKET                        has managers keep a short log after a snapshot, which no command does
-//	released purge DATA-FOLDER…                    removes what stopped nodes have in the engine, and their membership
+//	released read DATA-FOLDER OUT [UNLOCK-KEY]  what that version reads in a stopped node's folder: OUT.*.jsonl
+//	released engine SOCKET                      more lines for OUT.node.jsonl, from a running node's engine
+//	released plugin FOLDER SOCKET…              a CSI plugin for nodes, until it is stopped
+//	released shorten SOCKET                     has managers keep a short log after a snapshot, which no command does
+//	released purge DATA-FOLDER…                 removes what stopped nodes have in the engine, and their membership
+//
+// It needs names that the version does not export. The files in ../COMMIT add them to that version's packages.
 package main
 
 import (
@@ -28,9 +31,11 @@ import (
 )
 
 func main() {
-	commands := map[string]func(args []string) error{"read": read, "plugin": plugin, "shorten": shorten, "purge": purge}
+	commands := map[string]func(args []string) error{
+		"read": read, "engine": engine, "plugin": plugin, "shorten": shorten, "purge": purge,
+	}
 	if len(os.Args) < 3 || commands[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "usage: released read|plugin|shorten|purge …")
+		fmt.Fprintln(os.Stderr, "usage: released read|engine|plugin|shorten|purge …")
 		os.Exit(2)
 	}
 	if err := commands[os.Args[1]](os.Args[2:]); err != nil {

@@ -1,0 +1,208 @@
+package released
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/image"
+	"github.com/docker/docker/api/types/volume"
+
+	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/integration/releaseddatatest"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
+)
+
+func TestMain(m *testing.M) { lab.Main(m) }
+
+// TestReleasedBuiltin: a node with the built-in engine comes back from the folder that a release has left while its
+// containers ran. scripts/released-builtin.sh shows what is in it.
+func TestReleasedBuiltin(t *testing.T) {
+	skiptest.Program(t, "docker", "docker-cli")
+	if err := userns.Check(); err != nil {
+		skiptest.Lacks(t, "the built-in engine needs user namespaces: %v", err)
+	}
+	if runtime.GOARCH != "amd64" {
+		skiptest.Lacks(t, "the recorded images are for amd64")
+	}
+	releaseddatatest.EachNamed(t, "builtin", func(t *testing.T, f *releaseddatatest.Folder) {
+		n := start(t, f)
+		t.Run("records", n.testRecords)
+		t.Run("images", n.testImages)
+		t.Run("containers", n.testContainers)
+		t.Run("service", n.testService)
+		t.Run("people", n.testPeople)
+	})
+}
+
+// node is this program on a released folder.
+type node struct {
+	folder        *releaseddatatest.Folder
+	program, host string
+}
+
+// start starts the node with the addresses in its folder, which are also those in the access files.
+func start(t *testing.T, f *releaseddatatest.Folder) *node {
+	t.Helper()
+	n := &node{folder: f, program: lab.Binary(t), host: "unix://" + filepath.Join(f.Dir, "s")}
+	n.do(t, "up", "--detach", "--data-dir", f.Dir, "--socket", filepath.Join(f.Dir, "s"))
+	t.Cleanup(func() {
+		if log, err := os.ReadFile(filepath.Join(f.Dir, "log")); err == nil && t.Failed() {
+			t.Logf("the node's log:\n%s", log)
+		}
+		n.do(t, "down")
+		awaitEnd(t, f.Dir)
+	})
+	return n
+}
+
+// awaitEnd waits for the node's process, which stops the containers that are no tasks after it has closed its socket.
+func awaitEnd(t *testing.T, dir string) {
+	lock, err := os.Open(filepath.Join(dir, "lock"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer lock.Close()
+	// The test's context has ended, so lab.Eventually would not wait.
+	deadline := time.Now().Add(time.Minute)
+	for ; syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil; time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("the node does not end")
+		}
+	}
+}
+
+func (n *node) do(t *testing.T, args ...string) string {
+	t.Helper()
+	return output(t, n.program, "MESHSWARM_HOST="+n.host, args)
+}
+
+func (n *node) docker(t *testing.T, args ...string) string {
+	t.Helper()
+	return output(t, "docker", "DOCKER_HOST="+n.host, args)
+}
+
+func output(t *testing.T, program, variable string, args []string) string {
+	t.Helper()
+	out, err := lab.Command(program, []string{variable}, args...)
+	if err != nil {
+		t.Fatalf("%s %s: %v\n%s", filepath.Base(program), strings.Join(args, " "), err, out)
+	}
+	return strings.TrimSpace(out)
+}
+
+// prints checks the output of a docker command, whose words have no spaces.
+func (n *node) prints(t *testing.T, command, want string) {
+	t.Helper()
+	if got := n.docker(t, strings.Fields(command)...); got != want {
+		t.Errorf("docker %s prints %q, not %q", command, got, want)
+	}
+}
+
+// testRecords: the engine says about its images, volumes and containers what the release has said.
+func (n *node) testRecords(t *testing.T) {
+	ctx, c := t.Context(), lab.Connect(t, n.host)
+	imageList, errImages := c.ImageList(ctx, image.ListOptions{})
+	volumeList, errVolumes := c.VolumeList(ctx, volume.ListOptions{})
+	containerList, errContainers := c.ContainerList(ctx, container.ListOptions{All: true})
+	err := errors.Join(errImages, errVolumes, errContainers)
+	if err != nil {
+		t.Fatal(err)
+	}
+	images, volumes, containers := map[string]any{}, map[string]any{}, map[string]any{}
+	for _, i := range imageList {
+		if images[i.ID], err = c.ImageInspect(ctx, i.ID); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, v := range volumeList.Volumes {
+		volumes[v.Name] = v
+	}
+	for _, listed := range containerList {
+		whole, err := c.ContainerInspect(ctx, listed.ID)
+		if err != nil {
+			t.Fatal(err)
+		}
+		name := whole.Name[1:]
+		if name == "running" || name == "restarting" || strings.HasPrefix(name, "keeper.") { // these ran
+			whole.State, whole.NetworkSettings, whole.RestartCount = nil, nil, 0
+		}
+		containers[name] = whole
+	}
+	n.folder.Compare(t, "engine images", images)
+	n.folder.Compare(t, "engine volumes", volumes)
+	n.folder.Compare(t, "engine containers", containers)
+}
+
+// testImages: new containers run from the root file systems, and the layers can be saved and loaded again.
+func (n *node) testImages(t *testing.T) {
+	const run = "run --rm --network none "
+	n.prints(t, run+"released/small cat /layer", "lower")
+	n.prints(t, run+"released/layered:1 cat /layer", "upper")
+	archive := filepath.Join(t.TempDir(), "images.tar")
+	n.docker(t, "save", "--output", archive, "released/small:1", "released/layered:1")
+	n.docker(t, "load", "--input", archive)
+}
+
+func (n *node) testContainers(t *testing.T) {
+	n.prints(t, "start --attach created", "from a container") // from a volume
+	n.prints(t, "logs running", "waiting")
+	n.prints(t, "wait failed running", "3\n137")
+	n.docker(t, "start", "running")
+	n.prints(t, "exec running /small cat /data/first", "from the image") // in an anonymous volume
+	lab.Eventually(t, time.Minute, "the restart of a container by its policy", func() error {
+		if log := n.docker(t, "logs", "restarting"); log != "waiting\nwaiting" {
+			return fmt.Errorf("its log is %q", log)
+		}
+		return nil
+	})
+	n.docker(t, "rm", "--force", "--volumes", "created", "ended", "failed", "running", "restarting")
+}
+
+// testService: a new task replaces the one that ran, and has its volume and the secret.
+func (n *node) testService(t *testing.T) {
+	var task string
+	lab.Eventually(t, time.Minute, "a new task", func() error {
+		states := n.do(t, "service", "ps", "keeper", "--format", "{{.CurrentState}}")
+		if !strings.HasPrefix(states, "Running") || !strings.Contains(states, "\n") {
+			return fmt.Errorf("the tasks are %q", states)
+		}
+		task = n.docker(t, "ps", "--quiet", "--filter", "name=keeper")
+		return nil
+	})
+	n.prints(t, "exec "+task+" /small cat /data/second", "from a task")
+	n.prints(t, "exec "+task+" /small cat /run/secrets/password", "a secret")
+}
+
+// testPeople: each access file allows what it did, and the audit log goes on.
+func (n *node) testPeople(t *testing.T) {
+	for _, c := range []struct {
+		person, command, want string
+		refused               bool
+	}{
+		{person: "bob", command: "service ls", want: "keeper"},
+		{person: "bob", command: "service logs keeper", want: "waiting"},
+		{person: "bob", command: "config rm remote", want: "bob is a viewer", refused: true},
+		{person: "eve", command: "service ls", want: "access", refused: true}, // she was removed
+		{person: "ada", command: "config rm remote", want: "remote"},
+	} {
+		args := append([]string{"--host", n.folder.AccessFiles[c.person]}, strings.Fields(c.command)...)
+		out, err := lab.Command(n.program, nil, args...)
+		if (err != nil) != c.refused || !strings.Contains(out, c.want) {
+			t.Errorf("%s: %s: %v, want %q in\n%s", c.person, c.command, err, c.want, out)
+		}
+	}
+	log := strings.Join(strings.Fields(n.do(t, "access", "log")), " ")
+	_, after, found := strings.Cut(log, "ada 127.0.0.1 builtin config create remote ok")
+	if !found || !strings.Contains(after, "ada 127.0.0.1 builtin config remove remote ok") {
+		t.Errorf("the audit log lacks the release's entry for ada, or the new one after it: %s", log)
+	}
+}

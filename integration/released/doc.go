@@ -1,0 +1,10 @@
+// Package released starts this program on the data folders of released versions, and uses what is in them. The rooms
+// that own the files compare them field by field (releaseddata_test.go in each).
+//
+// scripts/released-data.sh writes the folders, with what is in testdata here:
+//
+//	released    a program that is built within a release's sources, and prints what that release reads
+//	COMMIT      what that program needs of the release's unexported names
+//	small       the program in the built-in engine's images
+//	shop.yaml   a stack
+package released
