@@ -10,6 +10,8 @@
 //   - imports_test.go: which room may import which, and modules that only some rooms may import;
 //   - tests_test.go: tests do not sleep, skip themselves or make their own bubbles;
 //   - stored_test.go: every type that is stored or sent has a golden file;
+//   - exported_test.go: the Go names that a release exports stay;
+//   - releases_test.go: what is recorded of releases is complete, and the tree's version is above theirs;
 //   - architecture_test.go: ARCHITECTURE.md names the rooms, files and dependencies that exist;
 //   - threats_test.go: the tests that docs/threat-model.md names exist.
 //

@@ -1,0 +1,188 @@
+package house
+
+import (
+	"fmt"
+	"go/ast"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/integration/releasedtest"
+)
+
+// TestReleasedNames: other programs may import our packages, so a name that a release exports stays, also that of a
+// method or a field. One that moves leaves an alias behind. Signatures are not compared.
+func TestReleasedNames(t *testing.T) {
+	releasedtest.Check(t, "names", exportedNames(sources(t)), nil)
+}
+
+// exportedNames returns the names of importable packages, like "raft/state.Level" and "raft/state.View.Level", as keys.
+func exportedNames(all []source) map[string]string {
+	x := exports{names: map[string]bool{}, members: map[string][]string{}, inherits: map[string][]string{}}
+	for _, s := range all {
+		if !s.test() && s.tree.Name.Name != "main" {
+			x.addFile(s)
+		}
+	}
+	names := map[string]string{}
+	for name := range x.names {
+		if !strings.Contains("/"+strings.Replace(name, ".", "/", 1), "/internal/") {
+			names[name] = ""
+			for _, member := range x.membersOf(name, nil) {
+				names[name+"."+member] = ""
+			}
+		}
+	}
+	return names
+}
+
+// exports collects names. The keys are like "raft/state.View".
+type exports struct {
+	names map[string]bool
+	// members are the exported methods and fields of a type. It also has those of the types in inherits, which it
+	// embeds, or is an alias of.
+	members, inherits map[string][]string
+}
+
+func (x exports) addFile(s source) {
+	add := func(name *ast.Ident) {
+		if name.IsExported() {
+			x.names[s.dir()+"."+name.Name] = true
+		}
+	}
+	for _, decl := range s.tree.Decls {
+		switch d := decl.(type) {
+		case *ast.FuncDecl:
+			if d.Recv == nil {
+				add(d.Name)
+			} else {
+				x.addMember(typeName(s, d.Recv.List[0].Type), d.Name.Name)
+			}
+		case *ast.GenDecl:
+			for _, spec := range d.Specs {
+				switch spec := spec.(type) {
+				case *ast.TypeSpec:
+					add(spec.Name)
+					x.addType(s, spec)
+				case *ast.ValueSpec:
+					for _, name := range spec.Names {
+						add(name)
+					}
+				}
+			}
+		}
+	}
+}
+
+func (x exports) addType(s source, spec *ast.TypeSpec) {
+	name := s.dir() + "." + spec.Name.Name
+	var fields []*ast.Field
+	switch t := spec.Type.(type) {
+	case *ast.StructType:
+		fields = t.Fields.List
+	case *ast.InterfaceType:
+		fields = t.Methods.List
+	default:
+		if spec.Assign.IsValid() {
+			x.inherits[name] = append(x.inherits[name], typeName(s, t))
+		}
+	}
+	for _, f := range fields {
+		for _, field := range f.Names {
+			x.addMember(name, field.Name)
+		}
+		if len(f.Names) == 0 {
+			embedded := typeName(s, f.Type)
+			x.inherits[name] = append(x.inherits[name], embedded)
+			if _, isStruct := spec.Type.(*ast.StructType); isStruct {
+				x.addMember(name, strings.TrimPrefix(path.Ext(embedded), "."))
+			}
+		}
+	}
+}
+
+func (x exports) addMember(typ, name string) {
+	if ast.IsExported(name) {
+		x.members[typ] = append(x.members[typ], name)
+	}
+}
+
+// membersOf returns a type's own members and those that it inherits. seen ends circles of embedded pointers.
+func (x exports) membersOf(typ string, seen []string) []string {
+	if slices.Contains(seen, typ) {
+		return nil
+	}
+	list := slices.Clone(x.members[typ])
+	for _, other := range x.inherits[typ] {
+		list = append(list, x.membersOf(other, append(seen, typ))...)
+	}
+	return list
+}
+
+// typeName returns the key of a named type, or of a pointer to one; "" for other types.
+func typeName(s source, typ ast.Expr) string {
+	switch t := typ.(type) {
+	case *ast.StarExpr:
+		return typeName(s, t.X)
+	case *ast.IndexExpr:
+		return typeName(s, t.X)
+	case *ast.IndexListExpr:
+		return typeName(s, t.X)
+	case *ast.Ident:
+		return s.dir() + "." + t.Name
+	case *ast.SelectorExpr:
+		pkg := fmt.Sprint(t.X)
+		for i, imported := range s.imports() {
+			as := s.tree.Imports[i].Name
+			if as == nil && path.Base(imported) == pkg || as != nil && as.Name == pkg {
+				return strings.TrimPrefix(imported, module+"/") + "." + t.Sel.Name
+			}
+		}
+		return "?." + t.Sel.Name
+	}
+	return ""
+}
+
+// complaints is a test that only records its errors.
+type complaints struct {
+	testing.TB
+	gone []string
+}
+
+func (c *complaints) Errorf(_ string, args ...any) { c.gone = append(c.gone, fmt.Sprint(args[0])) }
+
+func TestReleasedNamesFindsLosses(t *testing.T) {
+	const (
+		values  = "const C, c = 1, 2\nvar V int\nfunc F() {}\n"
+		typ     = "type T struct{ X, y int }\nfunc (*T) M() {}\n"
+		other   = "type I interface{ Do() }\n"
+		imports = `import "` + module + `/internal/moved";`
+	)
+	t.Chdir(t.TempDir())
+	t.Setenv("UPDATE_RELEASED", "first")
+	releasedtest.Check(t, "names", exportedNames([]source{
+		parsed(t, "a/a.go", "package a\n"+values+typ+other),
+		parsed(t, "a/a_test.go", "package a\nfunc TestA() {}"),
+		parsed(t, "a/internal/b/b.go", "package b\nfunc B() {}"),
+		parsed(t, "internal/b.go", "package b\nfunc B() {}"),
+		parsed(t, "cmd/main.go", "package main\nfunc Run() {}"),
+	}), nil)
+	t.Setenv("UPDATE_RELEASED", "")
+	moved := parsed(t, "internal/moved/moved.go", "package moved\n"+typ)
+	for _, c := range []struct{ name, now, gone string }{
+		{"more than before", values + typ + other + "func G() {}", ""},
+		{"values and functions", "func f() {}\n" + typ + other, "a.C a.F a.V"},
+		{"a type", values + other, "a.T a.T.M a.T.X"},
+		{"members", values + "type T struct{ x int }\ntype I interface{}", "a.I.Do a.T.M a.T.X"},
+		{"members of an embedded type", values + other + "type T struct{ *u }\n" +
+			"type u struct{ *T; X int }\nfunc (u) M() {}", ""},
+		{"moved, with an alias", imports + "type T = moved.T\n" + values + other, ""},
+	} {
+		got := &complaints{TB: t}
+		releasedtest.Check(got, "names", exportedNames([]source{parsed(t, "a/a.go", "package a\n"+c.now), moved}), nil)
+		if gone := strings.Join(got.gone, " "); gone != c.gone {
+			t.Errorf("%s: %q are gone, not %q", c.name, gone, c.gone)
+		}
+	}
+}
