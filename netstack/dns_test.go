@@ -159,7 +159,7 @@ func TestDNSAtGateway(t *testing.T) {
 		if network == "tcp" { // dns.Conn adds the length to messages because c is no PacketConn
 			_ = c.SetDeadline(time.Now().Add(2 * time.Minute))
 		}
-		client := &dns.Client{Net: network, Timeout: 10 * time.Second}
+		client := &dns.Client{Net: network, Timeout: time.Minute}
 		r, _, err := client.ExchangeWithConn(new(dns.Msg).SetQuestion(name, dns.TypeA), conn)
 		if err != nil {
 			t.Fatalf("%s %s: %v", network, name, err)

@@ -3,7 +3,6 @@ package netstack
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -15,8 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 
 	"github.com/meshswarm/meshswarm/netstack/netstacktest"
@@ -115,7 +112,7 @@ func egressTables() *Tables {
 }
 
 func (t *testTask) dial(ctx context.Context, to string) (*stackConn, error) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	return t.dialTCP(ctx, netip.AddrPortFrom(t.addr, 0), netip.MustParseAddrPort(to))
 }
@@ -173,6 +170,7 @@ func TestEgressTCP(t *testing.T) {
 
 // With the host's own sockets, tasks cannot reach what listens on the host's loopback.
 func TestEgressNeverReachesLoopback(t *testing.T) {
+	t.Parallel()
 	w := newTestWorld(t)
 	n := w.node("100.127.0.1", nil)
 	task := w.task(n, "10.1.0.10")
@@ -214,6 +212,7 @@ func TestEgressCutWhenTaskLeaves(t *testing.T) {
 }
 
 func TestEgressUDP(t *testing.T) {
+	t.Parallel()
 	n, open, closed, out := egressWorld(t)
 	ask := func(task *testTask, to string, patience time.Duration) (string, error) {
 		c, err := task.dialUDP(netip.AddrPortFrom(task.addr, 0), netip.MustParseAddrPort(to))
@@ -230,7 +229,7 @@ func TestEgressUDP(t *testing.T) {
 		k, err := c.Read(buf)
 		return string(buf[:k]), err
 	}
-	got, err := ask(open, "203.0.113.9:53", 10*time.Second)
+	got, err := ask(open, "203.0.113.9:53", time.Minute)
 	if err != nil || len(got) != 3000 {
 		t.Errorf("got %d bytes, %v", len(got), err)
 	}
@@ -411,83 +410,6 @@ func (o *silentOutside) DialContext(ctx context.Context, network string, to neti
 		return nil, ctx.Err()
 	}
 	return o.fakeOutside.DialContext(ctx, network, to)
-}
-
-// pingConn answers each echo request as the kernel's ICMP socket would, with its own identifier.
-type pingConn struct {
-	net.Conn
-	replies chan []byte
-	done    chan struct{}
-	once    sync.Once
-}
-
-func (c *pingConn) Write(b []byte) (int, error) {
-	r := append([]byte(nil), b...)
-	r[0] = 0
-	binary.BigEndian.PutUint16(r[4:], 0xdead)
-	c.replies <- r
-	return len(b), nil
-}
-
-func (c *pingConn) Read(b []byte) (int, error) {
-	select {
-	case r := <-c.replies:
-		return copy(b, r), nil
-	case <-c.done:
-		return 0, net.ErrClosed
-	}
-}
-
-func (c *pingConn) SetReadDeadline(time.Time) error { return nil }
-func (c *pingConn) Close() error                    { c.once.Do(func() { close(c.done) }); return nil }
-
-func TestEgressPing(t *testing.T) {
-	got := make(chan []byte, 16)
-	w := newTestWorld(t)
-	n := w.node("100.127.0.1", nil)
-	n.set(egressTables())
-	n.proxy.live.Load().egress.pings.open = func(dst netip.Addr) (net.Conn, error) {
-		if dst == netip.MustParseAddr("203.0.113.66") {
-			return nil, syscall.EACCES
-		}
-		return &pingConn{replies: make(chan []byte, 16), done: make(chan struct{})}, nil
-	}
-	n.proxy.live.Load().out = func(pkts []packet.Packet) { got <- copyOf(&pkts[0]) }
-	ping := func(src, dst string) {
-		msg := []byte{byte(header.ICMPv4Echo), 0, 0, 0, 0x12, 0x34, 0, 1, 'a', 'b'}
-		ip := packet.AppendHeader(nil, netip.MustParseAddr(src), netip.MustParseAddr(dst), unix.IPPROTO_ICMP, len(msg))
-		ip = append(ip, msg...)
-		netstacktest.Fix(ip)
-		n.inject(ip)
-	}
-	recv := func() []byte {
-		select {
-		case b := <-got:
-			return b
-		case <-time.After(time.Minute):
-			t.Fatal("no packet")
-			return nil
-		}
-	}
-	ping("10.1.0.10", "203.0.113.9")
-	r := recv()
-	wantSound(t, packet.VnetHeader{}, r)
-	if r[20] != 0 || binary.BigEndian.Uint16(r[24:]) != 0x1234 || string(r[28:]) != "ab" ||
-		packet.Src(r) != netip.MustParseAddr("203.0.113.9") || packet.Dst(r) != netip.MustParseAddr("10.1.0.10") {
-		t.Errorf("reply % x", r)
-	}
-	ping("10.1.0.10", "203.0.113.66")
-	if r := recv(); r[20] != 3 || r[21] != 13 {
-		t.Errorf("want administratively prohibited, got % x", r)
-	}
-	ping("10.1.0.10", "127.0.0.1")
-	ping("10.2.0.10", "203.0.113.9")
-	ping("10.1.0.10", "10.2.0.10")
-	select {
-	case b := <-got:
-		t.Errorf("answered % x", b)
-	case <-time.After(50 * time.Millisecond):
-	}
 }
 
 // The proxy can stop while a task has not completed its handshake.

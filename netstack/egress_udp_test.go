@@ -209,13 +209,15 @@ func TestUDPTimer(t *testing.T) {
 
 // If a task sends first, it does so from the port at which it is published, also after its flow with the client has
 // ended.
-func TestPublishUDPTaskSendsFirst(t *testing.T) {
+func TestPublishUDPTaskSendsFirst(t *testing.T) { inNamespace(t, testTaskSendsFirst) }
+
+func testTaskSendsFirst(t *testing.T) {
 	w := newTestWorld(t)
 	n := w.node("100.127.0.1", func(c *Config) { c.PublishAddr = netip.Addr{} })
 	a, b := w.task(n, "10.1.0.10"), w.task(n, "10.1.0.11")
 	port := freePort(t, "udp")
 	w.publish("udp", port, backend(a, n), backend(b, n))
-	client, err := net.ListenUDP("udp4", &net.UDPAddr{IP: outwardAddr(t).AsSlice()})
+	client, err := net.ListenUDP("udp4", &net.UDPAddr{IP: outwardAddr.AsSlice()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -244,14 +246,4 @@ func TestPublishUDPTaskSendsFirst(t *testing.T) {
 		_ = s.Close()
 		n.proxy.live.Load().publish.udp.endIf(func(*udpFlow) bool { return true })
 	}
-}
-
-// outwardAddr returns an address of this host that is not loopback. It sends nothing.
-func outwardAddr(t *testing.T) netip.Addr {
-	t.Helper()
-	a := sourceAddrTo(netip.MustParseAddrPort("192.0.2.1:9"))
-	if !a.IsValid() || !a.IsGlobalUnicast() {
-		t.Skip("this host has no route to the outside")
-	}
-	return a
 }

@@ -120,6 +120,7 @@ func TestPartialChecksumIsFinishedForThePeerOnly(t *testing.T) {
 }
 
 func TestDrops(t *testing.T) {
+	t.Parallel()
 	n1 := newFabricNode(t, node1)
 	n1.set(twoNetworks())
 	a2 := n1.task("a2", "a", TUN, nil, "10.0.16.2", "fd00:16::2")
@@ -186,6 +187,7 @@ func TestDrops(t *testing.T) {
 }
 
 func TestMeshDrops(t *testing.T) {
+	t.Parallel()
 	n1 := newFabricNode(t, node1)
 	n1.set(twoNetworks())
 	a2 := n1.task("a2", "a", TUN, nil, "10.0.16.2")

@@ -254,6 +254,7 @@ func drain(t *testing.T, a *testAgent) (ended chan int) {
 }
 
 func TestConnectionsOutliveAgents(t *testing.T) {
+	t.Parallel()
 	m := newMachine(t)
 	first := m.start(t, nil)
 	oldest, checkOldest := m.open(t)

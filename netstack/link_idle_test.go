@@ -49,6 +49,7 @@ func talk(t *testing.T, l *Link, ip []byte) (sent *atomic.Int32, paused func() b
 }
 
 func TestWaitIdle(t *testing.T) {
+	t.Parallel()
 	for name, tt := range map[string]struct {
 		packet []byte
 		counts bool
@@ -59,6 +60,7 @@ func TestWaitIdle(t *testing.T) {
 		"TCP":                 {netstacktest.Segment("10.0.16.9:40000", "10.0.16.3:80", 1, 1, packet.ACK, nil), false},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			n := newWholeNode(t, node1)
 			n.set(vipTables(on(3)))
 			n.task(t, TUN, "10.0.16.3", "fd00:16::3")

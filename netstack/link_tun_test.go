@@ -16,6 +16,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
@@ -30,7 +31,7 @@ type kernelTask struct {
 func newKernelTask(tb testing.TB, kind Kind, addr netip.Addr) *kernelTask {
 	tb.Helper()
 	if f, err := os.OpenFile("/dev/net/tun", os.O_RDWR, 0); err != nil {
-		tb.Skipf("needs /dev/net/tun and namespaces: %v", err)
+		skiptest.Lacks(tb, "no TUN devices (modprobe tun): %v", err)
 	} else {
 		f.Close()
 	}
@@ -49,7 +50,7 @@ func newKernelTask(tb testing.TB, kind Kind, addr netip.Addr) *kernelTask {
 	}()
 	if err := <-ready; err != nil {
 		close(k.calls)
-		tb.Skipf("make namespace: %v", err)
+		skiptest.Lacks(tb, "no network namespace with a device (run as root): %v", err)
 	}
 	tb.Cleanup(func() { close(k.calls) })
 	return k

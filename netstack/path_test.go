@@ -65,6 +65,7 @@ func TestPath(t *testing.T) {
 
 // From one moment on, large packets between two nodes disappear without an error. Connections continue all the same.
 func TestBlackHole(t *testing.T) {
+	t.Parallel()
 	n1, n2 := newWholeNode(t, node1), newWholeNode(t, node2)
 	tables := vipTables(on(10))
 	n1.set(tables)
@@ -93,8 +94,10 @@ func (n *fabricNode) narrow(node string, size int) {
 
 // If the path carries jumbo frames, several segments of a kernel are sent in one packet, and arrive as several.
 func TestJumboFrames(t *testing.T) {
+	t.Parallel()
 	for _, kind := range []Kind{TUN, Packet} {
 		t.Run(fmt.Sprint(kind), func(t *testing.T) {
+			t.Parallel()
 			n1, n2 := newFabricNode(t, node1), newFabricNode(t, node2)
 			join(t, n1, n2)
 			for _, n := range []*fabricNode{n1, n2} {

@@ -11,10 +11,14 @@ import (
 
 	"golang.org/x/sys/unix"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
+
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // Both kinds of ICMP socket send an echo request, and only get the replies to their own.
-func TestOpenPing(t *testing.T) {
+func TestOpenPing(t *testing.T) { inNamespace(t, testOpenPing) }
+
+func testOpenPing(t *testing.T) {
 	for name, open := range map[string]func(netip.Addr) (net.Conn, error){
 		"unprivileged": openPingSocket,
 		"raw":          openRawPing,
@@ -23,9 +27,8 @@ func TestOpenPing(t *testing.T) {
 			t.Run(name+" "+dst, func(t *testing.T) {
 				addr := netip.MustParseAddr(dst)
 				c, err := open(addr)
-				if errors.Is(err, unix.EACCES) || errors.Is(err, unix.EPERM) || errors.Is(err, unix.EADDRNOTAVAIL) ||
-					errors.Is(err, unix.EAFNOSUPPORT) {
-					t.Skipf("not allowed for this account, or not possible on this machine: %v", err)
+				if errors.Is(err, unix.EADDRNOTAVAIL) || errors.Is(err, unix.EAFNOSUPPORT) {
+					skiptest.Lacks(t, "this kernel has no IPv6: %v", err)
 				}
 				if err != nil {
 					t.Fatal(err)
@@ -36,7 +39,7 @@ func TestOpenPing(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer other.Close()
-				if err := c.SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
+				if err := c.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 					t.Fatal(err)
 				}
 				for i, from := range []net.Conn{other, c} {

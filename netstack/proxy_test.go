@@ -247,23 +247,34 @@ func (t *testTask) echoUDP(tb testing.TB, port uint16) *stackPacketConn {
 	return c
 }
 
-// freePort returns a port that is not in use.
+// portsGiven counts the ports that freePort has tried, from a random start.
+var portsGiven = func() *atomic.Uint32 {
+	var n atomic.Uint32
+	n.Store(rand.Uint32N(1 << 16))
+	return &n
+}()
+
+// freePort returns a port that is not in use, and that no parallel test gets. The ports are above those of
+// TestManyPorts, and below those that the kernel gives to sockets without a port.
 func freePort(t testing.TB, network string) uint16 {
 	t.Helper()
-	if network == "udp" {
-		c, err := net.ListenPacket("udp", loopback+":0")
-		if err != nil {
-			t.Fatal(err)
+	const first, count = 21000, 9000
+	var err error
+	for range 100 {
+		at := netip.AddrPortFrom(addr(loopback), uint16(first+portsGiven.Add(1)%count))
+		var socket io.Closer
+		if network == "udp" {
+			socket, err = net.ListenPacket(network, at.String())
+		} else {
+			socket, err = net.Listen(network, at.String())
 		}
-		defer c.Close()
-		return uint16(c.LocalAddr().(*net.UDPAddr).Port)
+		if err == nil {
+			_ = socket.Close()
+			return at.Port()
+		}
 	}
-	l, err := net.Listen("tcp", loopback+":0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return uint16(l.Addr().(*net.TCPAddr).Port)
+	t.Fatalf("no free port: %v", err)
+	return 0
 }
 
 // eventually polls until ok, for a minute.

@@ -115,6 +115,7 @@ func TestPublishTaskStarts(t *testing.T) {
 
 // If the node of the only backend is too busy to answer in time, the client waits.
 func TestPublishOnlyBackendIsLate(t *testing.T) {
+	t.Parallel()
 	w, _, n2, _, t2 := twoNodes(t)
 	t2.echoTCP(t, 80)
 	port := freePort(t, "tcp")
@@ -129,6 +130,7 @@ func TestPublishOnlyBackendIsLate(t *testing.T) {
 
 // A client that waits for a backend can get one that has come meanwhile, but none that drains meanwhile.
 func TestPublishTablesChangeWhileDialling(t *testing.T) {
+	t.Parallel()
 	w, n1, _, t1, t2 := twoNodes(t)
 	t1.echoTCP(t, 80)
 	t2.echoTCP(t, 80)
@@ -144,5 +146,19 @@ func TestPublishTablesChangeWhileDialling(t *testing.T) {
 	defer change.Stop()
 	if task, _ := who(t, dialPublished(t, port)); task != "10.1.0.10" {
 		t.Errorf("served by %q", task)
+	}
+}
+
+// The client of a port whose only backend is new is reset, after the backend has had time to start.
+func TestPublishOnlyBackendRefuses(t *testing.T) {
+	t.Parallel()
+	for name, node := range map[string]string{"it does not listen": node1, "its node does not know it": node2} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w, _, _, t1, _ := twoNodes(t)
+			port := freePort(t, "tcp")
+			w.publish("tcp", port, PortBackend{Addr: t1.addr, Node: addr(node)})
+			wantNoBackend(t, port)
+		})
 	}
 }

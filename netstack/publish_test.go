@@ -290,6 +290,7 @@ func TestPublishBackendLeaves(t *testing.T) {
 }
 
 func TestPublishRefusingBackends(t *testing.T) {
+	t.Parallel()
 	w, n1, n2, t1, t2 := twoNodes(t)
 	t2.echoTCP(t, 80) // t1 does not listen
 	port := freePort(t, "tcp")
@@ -299,14 +300,11 @@ func TestPublishRefusingBackends(t *testing.T) {
 			t.Fatalf("served by %s", task)
 		}
 	}
-	w.publish("tcp", port, backend(t1, n1))
-	wantNoBackend(t, port)
-	w.publish("tcp", port, PortBackend{Addr: t1.addr, Node: n2.self}) // not a task of that node
-	wantNoBackend(t, port)
 }
 
 // A dead node costs one client a second, and then none.
 func TestPublishDeadNode(t *testing.T) {
+	t.Parallel()
 	w, n1, _, t1, t2 := twoNodes(t)
 	t1.echoTCP(t, 80)
 	port := freePort(t, "tcp")
@@ -463,14 +461,16 @@ func TestPeerServerRefuses(t *testing.T) {
 }
 
 func TestProcAddr(t *testing.T) {
-	if binary.NativeEndian.Uint16([]byte{1, 0}) != 1 {
-		t.Skip("the samples are from a little-endian machine")
+	samples := []string{
+		"0100007F:1F90", "00000000000000000000000001000000:0050", "0000000000000000FFFF00000100007F:0050",
 	}
-	for s, want := range map[string]string{
-		"0100007F:1F90":                         "127.0.0.1:8080",
-		"00000000000000000000000001000000:0050": "[::1]:80",
-		"0000000000000000FFFF00000100007F:0050": "127.0.0.1:80",
-	} {
+	if binary.NativeEndian.Uint16([]byte{0, 1}) == 1 { // big-endian
+		samples = []string{
+			"7F000001:1F90", "00000000000000000000000000000001:0050", "00000000000000000000FFFF7F000001:0050",
+		}
+	}
+	for i, want := range []string{"127.0.0.1:8080", "[::1]:80", "127.0.0.1:80"} {
+		s := samples[i]
 		if got, err := procAddr(s); err != nil || got.String() != want {
 			t.Errorf("%s: %s, %v", s, got, err)
 		}

@@ -93,6 +93,7 @@ func TestPublishUDPBackendLeaves(t *testing.T) {
 
 // A backend without a socket is noticed, on this node and on another.
 func TestPublishUDPRefusing(t *testing.T) {
+	t.Parallel()
 	w, n1, n2, t1, t2 := twoNodes(t)
 	t3 := w.task(n2, "10.1.0.12")
 	t3.echoUDP(t, 80)

@@ -78,6 +78,7 @@ func TestForward(t *testing.T) {
 }
 
 func TestFailingUpstreams(t *testing.T) {
+	t.Parallel()
 	fails := dnstest.NewServer(t, func(w dns.ResponseWriter, m *dns.Msg) {
 		_ = w.WriteMsg(new(dns.Msg).SetRcode(m, dns.RcodeServerFailure))
 	})
@@ -98,6 +99,7 @@ func TestFailingUpstreams(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
 			server := serve(t, testView{front: true, upstream: tt.servers})
 			if r := dnstest.Query(t, "udp", server, "example.test.", dns.TypeA, nil); r.Rcode != tt.rcode {
 				t.Errorf("rcode %s", dns.RcodeToString[r.Rcode])

@@ -80,7 +80,7 @@ func testConfig(v testView) Config {
 	}
 	return Config{
 		View:      v,
-		Forwarder: newForwarder(dialer, 2*time.Second),
+		Forwarder: NewForwarder(dialer),
 		Limit:     noLimit{},
 		Queries:   prometheus.NewCounterVec(prometheus.CounterOpts{Name: "queries"}, []string{"result"}),
 		Logger:    slog.New(slog.DiscardHandler),
@@ -152,6 +152,7 @@ func TestLocalNames(t *testing.T) {
 }
 
 func TestMalformedQueries(t *testing.T) {
+	t.Parallel()
 	server := serve(t, testView{front: true})
 	send := func(raw []byte, patience time.Duration) *dns.Msg {
 		c, err := net.Dial("udp", server)
@@ -202,7 +203,7 @@ func TestMalformedQueries(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			patience := 10 * time.Second
+			patience := time.Minute
 			if tt.rcode == -1 {
 				patience = 300 * time.Millisecond
 			}

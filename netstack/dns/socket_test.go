@@ -12,6 +12,7 @@ import (
 
 // Queries that arrive at once, from two clients and with noise between them, each get their own reply.
 func TestBatch(t *testing.T) {
+	t.Parallel()
 	addr := serve(t, testView{front: true})
 	const each = 3 * batchSize
 	names := []string{"web.", "six."}
@@ -29,7 +30,7 @@ func TestBatch(t *testing.T) {
 		}
 	}
 	b := make([]byte, maxQuery)
-	for deadline := time.Now().Add(30 * time.Second); len(missing[0])+len(missing[1]) > 0; {
+	for deadline := time.Now().Add(time.Minute); len(missing[0])+len(missing[1]) > 0; {
 		if time.Now().After(deadline) {
 			t.Fatalf("no reply to %d and %d of %d queries", len(missing[0]), len(missing[1]), each)
 		}
