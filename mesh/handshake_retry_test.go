@@ -6,46 +6,39 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/mesh/device"
 )
 
 // TestSessionAfterLostInitiations: the first initiation is lost when two nodes learn of each other at different
 // moments. WireGuard alone would send it again after five seconds.
 func TestSessionAfterLostInitiations(t *testing.T) {
-	network, n, _, addrs := memoryNodes(t, 2)
-	for _, x := range n {
-		must(t, x.SetPeers(nil))
-	}
+	bubbletest.Test(t, testSessionAfterLostInitiations)
+}
+
+func testSessionAfterLostInitiations(t *testing.T) {
+	// The nodes were never peers: an earlier initiation with the same timestamp would make the next one a replay.
+	network, n, _, addrs := strangers(t, 2)
 	var mu sync.Mutex
-	initiations := map[netip.AddrPort][]time.Time{}
+	initiations := map[netip.AddrPort]int{}
 	network.Filter(func(from, _ netip.AddrPort, b []byte) bool {
 		mu.Lock()
 		defer mu.Unlock()
 		if len(b) == 0 || b[0] != device.MessageInitiationType {
 			return true
 		}
-		initiations[from] = append(initiations[from], time.Now())
-		return len(initiations[from]) > 1
+		initiations[from]++
+		return initiations[from] > 1
 	})
+	start := time.Now()
 	for i, x := range n {
 		must(t, x.SetPeers([]Peer{n[1-i].peer(addrs[1-i])}))
 	}
 	connected := func(n *node) bool { return !n.Peers()[0].LastHandshake.IsZero() }
-	for deadline := time.Now().Add(time.Minute); !connected(n[0]) || !connected(n[1]); {
-		if time.Now().After(deadline) {
-			mu.Lock()
-			defer mu.Unlock()
-			t.Fatalf("no session; initiations so far: %v", initiations)
-		}
-		time.Sleep(10 * time.Millisecond)
+	waitFor(t, "session", func() bool { return connected(n[0]) && connected(n[1]) })
+	if d := time.Since(start); d == 0 || d > time.Second {
+		t.Errorf("the nodes have a session after %s", d)
 	}
-	mu.Lock()
-	for from, at := range initiations {
-		if len(at) > 1 && at[1].Sub(at[0]) >= device.RekeyTimeout {
-			t.Errorf("%s sent its initiation again after %s", from, at[1].Sub(at[0]))
-		}
-	}
-	mu.Unlock()
 	expect(t, n[0], n[1], udp4(n[0].addr, n[1].addr, "there"))
 	expect(t, n[1], n[0], udp4(n[1].addr, n[0].addr, "back"))
 }

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/crypto/curve25519"
 	"golang.zx2c4.com/wireguard/tai64n"
 
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/mesh/device"
 	"github.com/meshswarm/meshswarm/mesh/meshtest"
 )
@@ -94,6 +95,7 @@ func ms(n int) time.Duration { return time.Duration(n) * time.Millisecond }
 // without a valid mac1, valid ones of an unknown node, and recorded ones of the peer. A third node claims the address,
 // too. The two nodes have a session all the same.
 func TestForgedRequestsHoldNothingUp(t *testing.T) {
+	t.Parallel()
 	network, n, _, addrs := memoryNodes(t, 3)
 	for _, x := range n {
 		must(t, x.SetPeers(nil))
@@ -142,7 +144,9 @@ func TestForgedRequestsHoldNothingUp(t *testing.T) {
 
 // TestSessionsOverSlowPaths: nodes that learn of each other at about the same time soon have a session that works in
 // both directions, even if packets take long. An overloaded machine is as far away as another continent.
-func TestSessionsOverSlowPaths(t *testing.T) {
+func TestSessionsOverSlowPaths(t *testing.T) { bubbletest.Test(t, testSessionsOverSlowPaths) }
+
+func testSessionsOverSlowPaths(t *testing.T) {
 	var wg sync.WaitGroup
 	for _, delay := range []int{50, 100, 200, 400} {
 		for _, later := range []int{0, 200, 400, 600} {

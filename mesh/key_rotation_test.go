@@ -8,13 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/mesh/meshtest"
 )
 
 // stream sends numbered packets from a to b until stop is closed. It returns how many were sent, and how many of them
 // arrived.
 func stream(a, b *node, arrived *atomic.Int64, stop <-chan struct{}) (sent, got int) {
-	const every = 200 * time.Microsecond
+	const every = time.Millisecond // the packets of a handshake with a far peer fit into those that may wait for it
 	seen, end := map[uint32]bool{}, time.After(time.Hour)
 	tick := time.NewTicker(every)
 	defer tick.Stop()
@@ -52,22 +53,16 @@ func stream(a, b *node, arrived *atomic.Int64, stop <-chan struct{}) (sent, got 
 }
 
 // TestSetKey: a node changes its key twice while packets go both ways. None is lost, and the old key is useless
-// afterwards. An overloaded machine loses a few packets, and now and then many.
+// afterwards.
 func TestSetKey(t *testing.T) {
 	for name, delay := range map[string]time.Duration{"near": 0, "far": 30 * time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
-			for try := 1; !changeKeys(t, delay); try++ {
-				if try == 5 {
-					t.Fatal("many packets are lost whenever the key changes")
-				}
-			}
+			bubbletest.Test(t, func(t *testing.T) { changeKeys(t, delay) })
 		})
 	}
 }
 
-// changeKeys reports whether at least 95 % of the packets arrived.
-func changeKeys(t *testing.T, delay time.Duration) bool {
-	t.Helper()
+func changeKeys(t *testing.T, delay time.Duration) {
 	net := meshtest.NewNetwork()
 	net.Delay(delay)
 	at := func(i int) netip.AddrPort { return netip.MustParseAddrPort(fmt.Sprintf("192.0.2.%d:51820", i)) }
@@ -95,12 +90,13 @@ func changeKeys(t *testing.T, delay time.Duration) bool {
 			}
 		}
 	}
-	stop, done := make(chan struct{}), make(chan bool, 2)
+	stop, done := make(chan struct{}), make(chan struct{}, 2)
 	for _, way := range [][2]*node{{a, b}, {b, a}} {
 		go func() {
-			sent, got := stream(way[0], way[1], &arrived, stop)
-			t.Logf("%s → %s: %d of %d packets lost", way[0].addr, way[1].addr, sent-got, sent)
-			done <- sent > 0 && 20*(sent-got) <= sent
+			if sent, got := stream(way[0], way[1], &arrived, stop); sent == 0 || got < sent {
+				t.Errorf("%s → %s: %d of %d packets lost", way[0].addr, way[1].addr, sent-got, sent)
+			}
+			done <- struct{}{}
 		}()
 	}
 	old := a.key.Public()
@@ -116,9 +112,9 @@ func changeKeys(t *testing.T, delay time.Duration) bool {
 	}
 	awaitPackets(200)
 	close(stop)
-	there, back := <-done, <-done
+	<-done
+	<-done
 	if peers := b.Peers(); len(peers) != 1 || peers[0].Key != old {
 		t.Errorf("peers after the changes: %v", peers)
 	}
-	return there && back
 }

@@ -115,18 +115,21 @@ func udp4(src, dst netip.Addr, payload string) []byte {
 	return b
 }
 
-// expect sends pkt from a, again and again, until b gets it.
+// expect sends pkt from a, again and again, until b gets it. It discards what a gets meanwhile, such as the repetitions
+// of an earlier call: a node whose device accepts nothing receives no handshake and no pong either.
 func expect(t *testing.T, a, b *node, pkt []byte) {
 	t.Helper()
-	deadline := time.After(time.Minute)
+	deadline, again := time.After(time.Minute), time.After(0)
 	for {
-		a.tun.Outbound <- pkt
 		select {
+		case <-again:
+			a.tun.Outbound <- pkt
+			again = time.After(100 * time.Millisecond)
+		case <-a.tun.Inbound:
 		case got := <-b.tun.Inbound:
 			if bytes.Equal(got, pkt) {
 				return
 			}
-		case <-time.After(100 * time.Millisecond):
 		case <-deadline:
 			t.Fatalf("packet did not arrive\n%s", a.log.String())
 		}
@@ -149,6 +152,7 @@ func never(t *testing.T, b *node, payloads ...string) {
 }
 
 func TestMeshOverUDP(t *testing.T) {
+	t.Parallel()
 	for _, tc := range []struct{ name, a, b string }{
 		{"same port, different addresses", "127.0.0.1:0", "127.0.0.2:0"},
 		{"IPv6", "[::1]:0", "[::1]:0"},
@@ -193,8 +197,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// memoryNodes returns nodes on an in-memory network, each a peer of all others.
-func memoryNodes(t *testing.T, count int) (*meshtest.Network, []*node, []*meshtest.Bind, []netip.AddrPort) {
+// strangers returns running nodes on an in-memory network that have no peers.
+func strangers(t *testing.T, count int) (*meshtest.Network, []*node, []*meshtest.Bind, []netip.AddrPort) {
 	t.Helper()
 	net := meshtest.NewNetwork()
 	nodes, binds, addrs := make([]*node, count), make([]*meshtest.Bind, count), make([]netip.AddrPort, count)
@@ -204,6 +208,13 @@ func memoryNodes(t *testing.T, count int) (*meshtest.Network, []*node, []*meshte
 		nodes[i] = newNode(t, i+1, addrs[i], binds[i])
 		nodes[i].run(t)
 	}
+	return net, nodes, binds, addrs
+}
+
+// memoryNodes returns nodes on an in-memory network, each a peer of all others.
+func memoryNodes(t *testing.T, count int) (*meshtest.Network, []*node, []*meshtest.Bind, []netip.AddrPort) {
+	t.Helper()
+	net, nodes, binds, addrs := strangers(t, count)
 	for i, n := range nodes {
 		var peers []Peer
 		for j, o := range nodes {
@@ -217,6 +228,7 @@ func memoryNodes(t *testing.T, count int) (*meshtest.Network, []*node, []*meshte
 }
 
 func TestSourceOfAnotherNodeIsDropped(t *testing.T) {
+	t.Parallel()
 	_, n, _, _ := memoryNodes(t, 3)
 	expect(t, n[0], n[1], udp4(n[0].addr, n[1].addr, "hello"))
 	n[0].tun.Outbound <- udp4(n[2].addr, n[1].addr, "I am the third")
@@ -228,6 +240,7 @@ func TestSourceOfAnotherNodeIsDropped(t *testing.T) {
 // TestOnlySealedPacketsOnce: packets that an attacker on the path sends unencrypted, forges, or records and sends again
 // never reach the device.
 func TestOnlySealedPacketsOnce(t *testing.T) {
+	t.Parallel()
 	net, n, _, addrs := memoryNodes(t, 2)
 	expect(t, n[0], n[1], udp4(n[0].addr, n[1].addr, "hello"))
 	var recorded [][]byte
@@ -263,6 +276,7 @@ func TestOnlySealedPacketsOnce(t *testing.T) {
 }
 
 func TestPeersAreChangedByDifference(t *testing.T) {
+	t.Parallel()
 	net, n, _, addrs := memoryNodes(t, 2)
 	expect(t, n[0], n[1], udp4(n[0].addr, n[1].addr, "hello"))
 
@@ -300,6 +314,7 @@ func TestPeersAreChangedByDifference(t *testing.T) {
 }
 
 func TestPeerMoves(t *testing.T) {
+	t.Parallel()
 	net, n, binds, _ := memoryNodes(t, 2)
 	expect(t, n[0], n[1], udp4(n[0].addr, n[1].addr, "hello"))
 	moved := netip.MustParseAddrPort("198.51.100.9:4711")

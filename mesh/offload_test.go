@@ -3,6 +3,8 @@ package mesh
 import (
 	"net"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // TestW3SegmentationDamages: the self-test passes on a kernel that splits datagrams correctly, and fails on one that
@@ -14,7 +16,7 @@ func TestW3SegmentationDamages(t *testing.T) {
 	}
 	defer from.close()
 	if !from.gso.Load() {
-		t.Skip("this kernel has no UDP segmentation")
+		skiptest.Lacks(t, "this kernel has no UDP segmentation offload (Linux 4.18)")
 	}
 	to, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {

@@ -8,6 +8,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 func TestInnerMTU(t *testing.T) {
@@ -74,7 +76,7 @@ func TestPathMTU(t *testing.T) {
 		}
 	}()
 	if err := <-skip; err != nil {
-		t.Skipf("make a namespace with a link: %v", err)
+		skiptest.Lacks(t, "no network namespace with a veth (run as root): %v", err)
 	}
 }
 
@@ -93,6 +95,7 @@ func TestMTUOfPeers(t *testing.T) {
 // TestLargePackets: the sender of packets above the Device's MTU has called MTU before; the receiver enlarges its
 // buffers after the first one.
 func TestLargePackets(t *testing.T) {
+	t.Parallel()
 	for name, nodes := range map[string]func(*testing.T) [2]*node{
 		"in memory": func(t *testing.T) [2]*node {
 			_, n, _, _ := memoryNodes(t, 2)
@@ -106,7 +109,7 @@ func TestLargePackets(t *testing.T) {
 			must(t, a.SetPeers([]Peer{b.peer(netip.AddrPortFrom(netip.MustParseAddr("127.0.0.2"), b.port()))}))
 			must(t, b.SetPeers([]Peer{a.peer(netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), a.port()))}))
 			if got := a.MTU(b.addr); got < 8000 {
-				t.Skipf("the loopback carries packets of %d bytes", got)
+				skiptest.Lacks(t, "the loopback carries packets of only %d bytes (ip link set lo mtu 65536)", got)
 			}
 			return [2]*node{a, b}
 		},

@@ -13,6 +13,7 @@ import (
 
 	"golang.zx2c4.com/wireguard/tun/tuntest"
 
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/mesh/meshtest"
 	"github.com/meshswarm/meshswarm/mesh/relay"
 )
@@ -156,7 +157,9 @@ func (n *node) relayUsed() string { return n.Peers()[0].Relay }
 
 // TestRelayWithoutUDP: two nodes between which no UDP passes reach each other at once. When it does pass they use it,
 // and when it ends without a word they do without it again. No packet is lost for long, and none while UDP begins.
-func TestRelayWithoutUDP(t *testing.T) {
+func TestRelayWithoutUDP(t *testing.T) { bubbletest.Test(t, testRelayWithoutUDP) }
+
+func testRelayWithoutUDP(t *testing.T) {
 	relays := newTestRelays(t, "relay")
 	network, n := relayedNodes(t, relays)
 	var open atomic.Bool

@@ -13,6 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/conn"
+
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 func openBind(t *testing.T, addr string) (*bind, []conn.ReceiveFunc, conn.Endpoint) {
@@ -115,7 +117,7 @@ func TestW4SegmentationRefused(t *testing.T) {
 		from, _, _ := openBind(t, "127.0.0.1:0")
 		_, fns, to := openBind(t, "127.0.0.1:0")
 		if !from.v4.gso.Load() {
-			t.Skip("this kernel has no UDP segmentation offload")
+			skiptest.Lacks(t, "this kernel has no UDP segmentation offload (Linux 4.18)")
 		}
 		from.v4.fault = func(segmented bool) syscall.Errno {
 			if segmented {
