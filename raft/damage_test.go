@@ -333,16 +333,55 @@ func FuzzSnapshot(f *testing.F) {
 	})
 }
 
-// FuzzEntry opens a stored entry.
+// FuzzEntry: a stored entry opens as it was written, and only with its own index, term and type. Whatever else opens as
+// an entry, or decodes as a ballot, is stored as the same bytes again.
 func FuzzEntry(f *testing.F) {
-	l := hraft.Log{Index: 3, Term: 1}
-	f.Add(plainSealer{}.Seal(logAD(&l), make([]byte, 12)), uint64(3))
+	f.Add(plainSealer{}.Seal(logAD(&hraft.Log{Index: 3, Term: 1}), make([]byte, 12)), uint64(3))
+	f.Add(ballot{term: 2, voteTerm: 2, candidate: []byte("a")}.encode(), uint64(1))
+	f.Add(ballot{term: 2, voteTerm: 3}.encode(), uint64(1))
 	f.Add([]byte(nil), uint64(0))
 	f.Fuzz(func(t *testing.T, data []byte, index uint64) {
-		l := hraft.Log{Index: index, Term: 1, Data: data}
-		if _, err := openEntry(plainSealer{}, index, &l); err == nil {
-			_, _ = state.DecodeBatch(l.Data)
+		store := func(data []byte, committed uint64) (stored hraft.Log) {
+			disk := hraft.NewInmemStore()
+			log := sealedLog{
+				inner: disk, sealer: plainSealer{}, failStop: newFailStop(),
+				committed: func() uint64 { return committed },
+			}
+			err := errors.Join(log.StoreLog(&hraft.Log{Index: index, Term: 1, Data: data}), disk.GetLog(index, &stored))
+			if err != nil {
+				t.Fatal(err)
+			}
+			return stored
 		}
-		_, _ = decodeBallot(data)
+		stored := store(data, index/2)
+		l := stored
+		if c, err := openEntry(plainSealer{}, index, &l); err != nil || c != index/2 || !bytes.Equal(l.Data, data) {
+			t.Errorf("the entry opens as %x, committed up to %d: %v", l.Data, c, err)
+		}
+		for name, c := range map[string]struct {
+			at uint64
+			l  hraft.Log
+		}{
+			"in another place":   {index + 1, stored},
+			"with another index": {index + 1, hraft.Log{Index: index + 1, Term: 1, Data: stored.Data}},
+			"with another term":  {index, hraft.Log{Index: index, Term: 2, Data: stored.Data}},
+			"with another type":  {index, hraft.Log{Index: index, Term: 1, Type: hraft.LogNoop, Data: stored.Data}},
+		} {
+			if _, err := openEntry(plainSealer{}, c.at, &c.l); err == nil {
+				t.Errorf("the entry opens %s", name)
+			}
+		}
+		for _, sealed := range [][]byte{data, plainSealer{}.Seal(logAD(&stored), data)} {
+			l := hraft.Log{Index: index, Term: 1, Data: sealed}
+			if c, err := openEntry(plainSealer{}, index, &l); err == nil {
+				_, _ = state.DecodeBatch(l.Data)
+				if again := store(l.Data, c).Data; !bytes.Equal(again, sealed) {
+					t.Errorf("%x opens, and is stored as %x", sealed, again)
+				}
+			}
+		}
+		if b, err := decodeBallot(data); err == nil && (b.voteTerm > b.term || !bytes.Equal(b.encode(), data)) {
+			t.Errorf("%x is taken for the ballot %+v", data, b)
+		}
 	})
 }

@@ -26,6 +26,7 @@ var (
 // made to transfer their leadership. The answers must be linearizable, and afterwards all managers must have the same
 // state.
 func TestLinearizable(t *testing.T) {
+	t.Parallel()
 	first := *linearFirst
 	if first == 0 {
 		first = uint64(time.Now().UnixNano())

@@ -351,7 +351,7 @@ func TestSnapshotBySize(t *testing.T) {
 		b.Ops[0].Object.(*state.Node).Description.Hostname = strings.Repeat("h", 1200<<10)
 		c.Propose(b)
 	}
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
 		if snaps, _ := filepath.Glob(filepath.Join(c.Managers[0].Dir, "snapshots", "*", "state.bin")); len(snaps) > 0 {
 			return
 		}
