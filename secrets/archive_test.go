@@ -2,15 +2,24 @@ package secrets
 
 import (
 	"bytes"
+	"crypto/sha256"
+	"crypto/subtle"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
+	"sync"
 	"testing"
+
+	"golang.org/x/crypto/argon2"
 )
+
+// archiveKey is derived once, because that takes long on purpose.
+var archiveKey = sync.OnceValues(func() (ArchiveKey, error) { return NewArchiveKey([]byte("right")) })
 
 func archive(t testing.TB, size int) (file []byte, key ArchiveKey) {
 	t.Helper()
-	key, err := NewArchiveKey([]byte("right"))
+	key, err := archiveKey()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,12 +107,67 @@ func TestArchive(t *testing.T) {
 	}
 }
 
+// archiveParts returns a small archive in its parts: the head, three chunks with the content, and the last chunk.
+func archiveParts(t testing.TB, key []byte) (parts [][]byte, size int) {
+	t.Helper()
+	how := Derivation{Argon2id: argon2.Version, Salt: make([]byte, 16), Time: 1, Memory: 8, Factor: 1}
+	var out bytes.Buffer
+	done := func(err error) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		parts = append(parts, bytes.Clone(out.Next(out.Len())))
+	}
+	w, err := NewArchive(&out, ArchiveKey{Key: key, How: how}, map[string]string{"Swarm": "s1"})
+	done(err)
+	for _, chunk := range []string{"one", "two", "three"} {
+		done(w.(*archiveWriter).put([]byte(chunk), false))
+		size += len(chunk)
+	}
+	done(w.Close())
+	return parts, size
+}
+
+// withChecksum returns the file with the third line that fits the first two. Anybody can compute it.
+func withChecksum(file []byte) []byte {
+	lines := bytes.SplitAfterN(file, []byte("\n"), 4)
+	if len(lines) == 4 {
+		lines[2] = fmt.Appendf(nil, "%x\n", sha256.Sum256(slices.Concat(lines[:2]...)))
+	}
+	return slices.Concat(lines...)
+}
+
+// FuzzArchive: an archive opens only as it was written. Each process seals with other nonces, so the input is a change
+// and not a file: the order of the parts, and the bytes that replace cut bytes at an offset, XORed with them.
 func FuzzArchive(f *testing.F) {
-	file, key := archive(f, 100)
-	f.Add(file)
-	f.Add(file[:80])
-	f.Add([]byte(archiveMagic + "{}\n"))
-	f.Fuzz(func(_ *testing.T, file []byte) {
-		_, _ = readArchive(file, key.Key)
+	key := bytes.Repeat([]byte{7}, SealKeySize)
+	parts, size := archiveParts(f, key)
+	written, inOrder := slices.Concat(parts...), []byte{0, 1, 2, 3, 4}
+	for _, order := range [][]byte{
+		inOrder, {0}, {0, 4}, {0, 1, 2, 3}, {0, 1, 2, 4}, {0, 2, 1, 3, 4}, {0, 1, 1, 2, 3, 4}, {0, 1, 2, 3, 4, 4},
+	} {
+		f.Add(order, uint16(0), uint16(0), []byte(nil))
+	}
+	head := len(parts[0])
+	for _, at := range []int{0, bytes.Index(written, []byte("s1")), head - 1, head, len(written) - 1} {
+		f.Add(inOrder, uint16(at), uint16(1), []byte{1})
+	}
+	f.Fuzz(func(t *testing.T, order []byte, at, cut uint16, with []byte) {
+		var file []byte
+		for _, i := range order {
+			file = append(file, parts[int(i)%len(parts)]...)
+		}
+		from, to := min(int(at), len(file)), min(int(at)+int(cut), len(file))
+		with = bytes.Clone(with)
+		subtle.XORBytes(with, with, file[from:to])
+		file = slices.Replace(file, from, to, with...)
+		for _, file := range [][]byte{file, withChecksum(file)} {
+			n, err := readArchive(file, key)
+			if same := bytes.Equal(file, written); same && (err != nil || n != size) {
+				t.Fatalf("read %d of %d bytes: %v", n, size, err)
+			} else if !same && err == nil {
+				t.Fatalf("a changed archive was accepted:\n%q, written as\n%q", file, written)
+			}
+		}
 	})
 }
