@@ -20,9 +20,12 @@ func TestOpenHostPorts(t *testing.T) {
 	s.command([]string{"service", "all", fmt.Sprintf("port=%d:80", firstOpen+5)})
 	s.command([]string{"service", "one", "replicas=600", "port=0:80/host"})
 	s.settle()
-	used := map[string]string{}
+	used, assigned := map[string]string{}, map[string]state.Assignments{}
+	for _, n := range s.store.View().Nodes() {
+		assigned[n.ID] = assigntest.Assign(s.store.View(), n.ID)
+	}
 	for _, task := range s.store.View().TasksByService("svc-one") {
-		at := assigntest.Assign(s.store.View(), task.NodeID).Tasks[task.ID]
+		at := assigned[task.NodeID].Tasks[task.ID]
 		port := at.EndpointSpec.Ports[0]
 		where := fmt.Sprint(task.NodeID, " ", port.PublishedPort)
 		if port.PublishedPort < firstOpen || port.PublishedPort > lastDynamic || port.PublishedPort == firstOpen+5 ||

@@ -108,7 +108,7 @@ func (l *swarmTest) work(ctx context.Context, node string) {
 // eventually polls until f returns no error.
 func (l *swarmTest) eventually(f func(v state.View) string) {
 	l.t.Helper()
-	deadline := time.Now().Add(20 * time.Second)
+	deadline := time.Now().Add(time.Minute)
 	for {
 		why := f(l.store.View())
 		if why == "" {

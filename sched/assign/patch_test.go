@@ -2,6 +2,7 @@ package assign
 
 import (
 	"encoding/json"
+	"reflect"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -49,5 +50,9 @@ func TestPatch(t *testing.T) {
 
 // diffAssignments describes the differences between assignments, except for statuses that nodes have reported.
 func diffAssignments(want, got state.Assignments) string {
-	return cmp.Diff(assigntest.WithoutReports(want), assigntest.WithoutReports(got), assigntest.Equate)
+	want, got = assigntest.WithoutReports(want), assigntest.WithoutReports(got)
+	if reflect.DeepEqual(want, got) { // many times faster
+		return ""
+	}
+	return cmp.Diff(want, got, assigntest.Equate)
 }
