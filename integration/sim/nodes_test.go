@@ -6,7 +6,6 @@ import (
 	"net"
 	netrpc "net/rpc"
 	"net/rpc/jsonrpc"
-	"os"
 	"sync"
 	"testing"
 	"time"
@@ -19,12 +18,8 @@ import (
 // nodesEnv has the socket on which the process with the managers waits for the one with the nodes.
 const nodesEnv = "MESHSWARM_SIM_NODES"
 
-// TestNodes is the process with the nodes, which TestControlLoop starts. It does nothing by itself.
-func TestNodes(t *testing.T) {
-	path := os.Getenv(nodesEnv)
-	if path == "" {
-		t.Skip("TestControlLoop runs this in a separate process")
-	}
+// serveNodes is the process with the nodes. It obeys the process that waits on the socket at path.
+func serveNodes(t *testing.T, path string) {
 	conn, err := net.Dial("unix", path)
 	if err != nil {
 		t.Fatal(err)

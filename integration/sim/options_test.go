@@ -1,7 +1,9 @@
 package sim
 
 import (
+	"cmp"
 	"flag"
+	"testing"
 	"time"
 )
 
@@ -18,11 +20,14 @@ type options struct {
 	downlink                      float64
 }
 
+// The size of a run with -short.
+const shortAgents, shortTasks = 30, 400
+
 var flags options
 
 func init() {
-	flag.IntVar(&flags.agents, "agents", defaultAgents, "simulated nodes")
-	flag.IntVar(&flags.tasks, "tasks", defaultTasks, "tasks of all services together")
+	flag.IntVar(&flags.agents, "agents", 0, "simulated nodes; 0: as many as suit a test")
+	flag.IntVar(&flags.tasks, "tasks", 0, "tasks of all services together; 0: as many as suit a test")
 	flag.IntVar(&flags.lost, "lost", 0, "nodes that are lost at once; 0: a tenth")
 	flag.IntVar(&flags.replicas, "replicas", 0, "replicas of the service that is updated; 0: a quarter of the tasks")
 	flag.Uint64Var(&flags.parallelism, "parallelism", 0, "of the update; 0: a twentieth of the replicas")
@@ -38,6 +43,11 @@ func init() {
 
 // derived returns the options with those that follow from the others.
 func (o options) derived() options {
+	agents, tasks := defaultAgents, defaultTasks
+	if testing.Short() {
+		agents, tasks = shortAgents, shortTasks
+	}
+	o.agents, o.tasks = cmp.Or(o.agents, agents), cmp.Or(o.tasks, tasks)
 	if o.lost == 0 {
 		o.lost = max(1, o.agents/10)
 	}

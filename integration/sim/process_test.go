@@ -30,7 +30,7 @@ func startProcess(t *testing.T) *process {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	p := &process{t: t, cmd: exec.Command(os.Args[0], "-test.run=^TestNodes$", "-test.timeout=0")}
+	p := &process{t: t, cmd: exec.Command(os.Args[0], "-test.run=^TestControlLoop$", "-test.timeout=0")}
 	if f := flag.Lookup("test.cpuprofile"); f != nil && f.Value.String() != "" {
 		p.cmd.Args = append(p.cmd.Args, "-test.cpuprofile="+f.Value.String()+".nodes")
 	}

@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"os"
 	"sync"
 	"testing"
 	"time"
@@ -17,6 +18,10 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // TestControlLoop runs the scenario, and checks its results. Durations are measured, but not checked.
 func TestControlLoop(t *testing.T) {
+	if path := os.Getenv(nodesEnv); path != "" { // see startProcess
+		serveNodes(t, path)
+		return
+	}
 	s := newSimulation(t, flags.derived())
 	defer s.stop()
 	sampled := make(chan struct{})
