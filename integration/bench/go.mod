@@ -1,6 +1,6 @@
 module github.com/meshswarm/meshswarm/integration/bench
 
-go 1.26.3
+go 1.26.8
 
 require github.com/meshswarm/meshswarm v0.0.0
 
@@ -8,9 +8,9 @@ require (
 	github.com/coredns/coredns v1.14.7
 	github.com/docker/docker v28.5.2+incompatible
 	github.com/miekg/dns v1.1.73
-	golang.org/x/crypto v0.58.0
-	golang.org/x/sync v0.24.0
-	golang.org/x/sys v0.49.0
+	golang.org/x/crypto v0.59.0
+	golang.org/x/sync v0.25.0
+	golang.org/x/sys v0.50.0
 )
 
 require (
@@ -57,7 +57,7 @@ require (
 	go.uber.org/mock v0.6.0 // indirect
 	golang.org/x/exp v0.0.0-20260209203927-2842357ff358 // indirect
 	golang.org/x/net v0.62.0 // indirect
-	golang.org/x/text v0.43.0 // indirect
+	golang.org/x/text v0.44.0 // indirect
 	golang.org/x/time v0.15.0 // indirect
 	golang.zx2c4.com/wintun v0.0.0-20230126152724-0fa3db229ce2 // indirect
 	golang.zx2c4.com/wireguard v0.0.0-20260522210424-ecfc5a8d5446 // indirect

@@ -66,10 +66,10 @@ var loads = []load{
 // BenchmarkSwarmkit measures the time from when the tasks are in swarmkit's store until all are assigned there.
 func BenchmarkSwarmkit(b *testing.B) {
 	for _, l := range loads {
+		if l.alone && l.nodes*l.tasks > 50_000_000 && !*long || l.tasks > 200_000 && !*huge {
+			continue
+		}
 		b.Run(l.String(), func(b *testing.B) {
-			if l.alone && l.nodes*l.tasks > 50_000_000 && !*long || l.tasks > 200_000 && !*huge {
-				b.Skip("takes long: -long, -huge")
-			}
 			m := &meter{B: b}
 			for range b.N {
 				b.StopTimer()
@@ -84,10 +84,10 @@ func BenchmarkSwarmkit(b *testing.B) {
 // all are assigned there.
 func BenchmarkMeshswarm(b *testing.B) {
 	for _, l := range loads {
+		if l.tasks > 200_000 && !*huge {
+			continue
+		}
 		b.Run(l.String(), func(b *testing.B) {
-			if l.tasks > 200_000 && !*huge {
-				b.Skip("takes long: -huge")
-			}
 			m := &meter{B: b}
 			for range b.N {
 				b.StopTimer()

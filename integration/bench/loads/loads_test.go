@@ -11,6 +11,22 @@ import (
 	"github.com/miekg/dns"
 )
 
+// patiently runs a load for longer and longer until its result is the wanted one. On a busy machine nothing may move in
+// a short time.
+func patiently(t *testing.T, spec Spec, wanted func(Result, error) bool) {
+	t.Helper()
+	for spec.For = 100 * time.Millisecond; ; spec.For *= 4 {
+		r, err := Run(t.Context(), spec)
+		if wanted(r, err) {
+			return
+		}
+		if spec.For > 5*time.Second {
+			t.Errorf("%+v: %+v, %v", spec, r, err)
+			return
+		}
+	}
+}
+
 // TestRun: every kind of traffic reaches the server, and is counted.
 func TestRun(t *testing.T) {
 	s, err := Listen(0)
@@ -21,15 +37,8 @@ func TestRun(t *testing.T) {
 	ended := make(chan error)
 	go func() { ended <- s.Run(ctx) }()
 	for _, kind := range []Kind{Upload, Download, Connect, Echo, Datagrams} {
-		r, err := Run(t.Context(), Spec{Kind: kind, Addr: fmt.Sprintf("127.0.0.1:%d", s.Port()), Streams: 2,
-			For: 100 * time.Millisecond})
-		if err != nil {
-			t.Errorf("%s: %v", kind, err)
-			continue
-		}
-		if r.Value <= 0 || kind == Echo && r.P99 < r.Value {
-			t.Errorf("%s: %+v", kind, r)
-		}
+		patiently(t, Spec{Kind: kind, Addr: fmt.Sprintf("127.0.0.1:%d", s.Port()), Streams: 2},
+			func(r Result, err error) bool { return err == nil && r.Value > 0 && (kind != Echo || r.P99 >= r.Value) })
 	}
 	if _, err := Run(t.Context(), Spec{Kind: "none"}); err == nil {
 		t.Error("an unknown load has no error")
@@ -76,9 +85,7 @@ func TestQuestions(t *testing.T) {
 	go func() { _ = server.ActivateAndServe() }()
 	t.Cleanup(func() { _ = server.Shutdown() })
 	spec := Spec{Kind: DNS, Addr: conn.LocalAddr().String(), Streams: 2, Name: "here", For: 100 * time.Millisecond}
-	if r, err := Run(t.Context(), spec); err != nil || r.Total < r.Count {
-		t.Errorf("%+v, %v", r, err)
-	}
+	patiently(t, spec, func(r Result, err error) bool { return err == nil && r.Total >= r.Count })
 	spec.Name = "nowhere"
 	if r, err := Run(t.Context(), spec); err == nil {
 		t.Errorf("a name that nobody has: %+v", r)
