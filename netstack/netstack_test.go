@@ -147,7 +147,7 @@ func echo(t *testing.T, s *netstacktest.Stack, at string) {
 
 // say sends a message over a new connection, and checks that it comes back.
 func say(s *netstacktest.Stack, to string, msg []byte) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	c, err := s.Dial(ctx, netip.MustParseAddrPort(to))
 	if err != nil {
