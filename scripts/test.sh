@@ -35,7 +35,7 @@ racing() {
 exec 3>&2
 
 # The areas are the packages that start labs. The longest come first, so that none of them is left alone at the end.
-areas=(./integration/{upgrade,services,engines,firewalls} $(dirname $(grep -l 'lab\.Main' ./integration/*/main_test.go)))
+areas=(./integration/{upgrade,services,engines,firewalls} $(dirname $(grep -l 'lab\.Main' ./integration/*/*_test.go)))
 # These do little at once, and start the program or read files again and again: ten times slower with the race detector.
 commands=(./cmd/meshswarm ./cmd/compose ./internal/house)
 # Their tests start containers.
@@ -79,11 +79,12 @@ other_modules() {
   return $failed
 }
 
-# Each target gets a number of new inputs, made from its seeds.
+# Each target gets a number of new inputs, made from its seeds; that takes some seconds. With a limit of time instead,
+# Go's fuzzer sometimes reports the limit itself as a failure.
 fuzz() {
   local target failed=0
-  for target in netstack/packet:FuzzParse secrets:FuzzArchive mesh/relay:FuzzFrames; do
-    gotest "./${target%:*}" -run '^$' -fuzz "^${target#*:}\$" -fuzztime 5s -fuzzminimizetime 5s || failed=1
+  for target in secrets:FuzzArchive raft:FuzzEntry sched/assign:FuzzShare agent/sandbox:FuzzParseRights; do
+    gotest "./${target%:*}" -run '^$' -fuzz "^${target#*:}\$" -fuzztime 5000x -fuzzminimizetime 100x || failed=1
   done
   return $failed
 }
