@@ -44,6 +44,7 @@ type ipStack struct {
 	*stack.Stack
 	link    *stackLink
 	buffers *bufferBudget
+	windows *shrunkWindows
 	// inUse reports whether the stack of an earlier process has a connection; nil if there is no such process.
 	inUse func(Tuple) bool
 
@@ -54,18 +55,22 @@ type ipStack struct {
 // limitGVisorLog stops gVisor from logging each odd packet of a task to standard error. Its log level is global.
 var limitGVisorLog = sync.OnceFunc(func() { log.SetLevel(log.Warning) })
 
-func newIPStack(link *stackLink) (*ipStack, error) {
+func newIPStack(link *stackLink) (*ipStack, error) { return newIPStackOn(tcpip.NewStdClock(), link) }
+
+func newIPStackOn(clock tcpip.Clock, link *stackLink) (*ipStack, error) {
 	limitGVisorLog()
+	windows := newShrunkWindows(clock, link.deliver)
 	s := stack.New(stack.Options{
+		Clock:            clock,
 		NetworkProtocols: []stack.NetworkProtocolFactory{ipv4.NewProtocol, ipv6.NewProtocol},
 		TransportProtocols: []stack.TransportProtocolFactory{
-			tcp.NewProtocol,
+			tcp.NewProtocolProbe(windows.observe),
 			udp.NewProtocol,
 			icmp.NewProtocol4,
 			icmp.NewProtocol6,
 		},
 	})
-	ip := &ipStack{Stack: s, link: link, own: make(map[netip.Addr]struct{})}
+	ip := &ipStack{Stack: s, link: link, windows: windows, own: make(map[netip.Addr]struct{})}
 	ip.buffers = &bufferBudget{
 		limit: maxBufferGrowth,
 		apply: func(first, most int) { _ = ip.setBuffers(first, most) }, // fails only if first is more than most
@@ -102,6 +107,9 @@ func (ip *ipStack) configureTCP() error {
 	moderate := tcpip.TCPModerateReceiveBufferOption(true)
 	wait := tcpip.TCPTimeWaitTimeoutOption(timeWait)
 	// RACK makes gVisor's sender take reordering for loss (gVisor issue 9778); SACK recovery is what it does well.
+	// RACK can also stop a connection for good. Its tail loss probe replaces the retransmission timer, and gVisor sets
+	// that timer again only if it counts packets in flight. After a recovery the count can be zero while data is
+	// unacknowledged. If the probe is lost then, nothing is ever sent again.
 	recovery := tcpip.TCPRecovery(0)
 	for _, opt := range []tcpip.SettableTransportProtocolOption{&sack, &moderate, &wait, &recovery} {
 		if err := ip.SetTransportProtocolOption(tcp.ProtocolNumber, opt); err != nil {
@@ -167,7 +175,10 @@ func (ip *ipStack) abortAll() {
 }
 
 // close ends all connections and waits for the stack's goroutines.
-func (ip *ipStack) close() { ip.Destroy() }
+func (ip *ipStack) close() {
+	ip.windows.close()
+	ip.Destroy()
+}
 
 func protocolOf(a netip.Addr) tcpip.NetworkProtocolNumber {
 	if a.Is4() {

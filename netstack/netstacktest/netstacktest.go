@@ -2,7 +2,8 @@
 //
 // NewTUN and NewPacket return the file that a link gets, and its other end, where a test sends and receives frames.
 // They are the two ends of a SOCK_SEQPACKET socket pair, so the link's code runs as it does on a real device. NewStack
-// connects a gVisor stack to such an end: a task with real TCP, UDP and ICMP.
+// connects a gVisor stack to such an end: a task with real TCP, UDP and ICMP. Clock lets a test own the time of a
+// gVisor stack, and Senders shows why one of its connections stands still.
 //
 // Segment, Datagram and others build packets, and Check verifies them. They use gVisor's headers, not the code of
 // package packet that they test.

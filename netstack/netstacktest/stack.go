@@ -3,8 +3,10 @@ package netstacktest
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"net/netip"
+	"sync"
 
 	"gvisor.dev/gvisor/pkg/buffer"
 	"gvisor.dev/gvisor/pkg/tcpip"
@@ -26,6 +28,10 @@ type Stack struct {
 	link   *channel.Endpoint
 	cancel context.CancelFunc
 	done   chan struct{}
+
+	mu   sync.Mutex
+	loss float64
+	rand *rand.Rand
 }
 
 // NewStack starts a task with the addresses. Close ends it, and closes dev.
@@ -38,6 +44,11 @@ func NewStack(dev *Device, mtu int, addrs ...netip.Addr) (*Stack, error) {
 			tcp.NewProtocol, udp.NewProtocol, icmp.NewProtocol4, icmp.NewProtocol6,
 		},
 	})
+	// With RACK, gVisor's sender can be left without a timer after a loss. It is off in a node's stack, too.
+	recovery := tcpip.TCPRecovery(0)
+	if err := s.stack.SetTransportProtocolOption(tcp.ProtocolNumber, &recovery); err != nil {
+		return nil, fmt.Errorf("turn RACK off: %s", err)
+	}
 	if err := s.stack.CreateNIC(1, s.link); err != nil {
 		return nil, fmt.Errorf("create NIC: %s", err)
 	}
@@ -71,6 +82,20 @@ func proto(a netip.Addr) tcpip.NetworkProtocolNumber {
 	return ipv4.ProtocolNumber
 }
 
+// Lose makes the task lose a share, between 0 and 1, of the packets that it sends and receives from now on. A
+// super-packet is lost as a whole. The seed decides which ones.
+func (s *Stack) Lose(share float64, seed uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.loss, s.rand = share, rand.New(rand.NewPCG(seed, seed))
+}
+
+func (s *Stack) loses() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.loss > 0 && s.rand.Float64() < s.loss
+}
+
 func (s *Stack) write(ctx context.Context) {
 	for {
 		p := s.link.ReadContext(ctx)
@@ -78,7 +103,9 @@ func (s *Stack) write(ctx context.Context) {
 			return
 		}
 		v := p.ToView()
-		_ = s.dev.Send(Header{}, v.AsSlice())
+		if !s.loses() {
+			_ = s.dev.Send(Header{}, v.AsSlice())
+		}
 		v.Release()
 		p.DecRef()
 	}
@@ -90,6 +117,9 @@ func (s *Stack) read() {
 		_, ip, err := s.dev.Receive(0)
 		if err != nil {
 			return
+		}
+		if s.loses() {
+			continue
 		}
 		n := tcpip.NetworkProtocolNumber(ipv4.ProtocolNumber)
 		if ip[0]>>4 == 6 {

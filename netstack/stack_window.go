@@ -1,0 +1,100 @@
+package netstack
+
+import (
+	"sync"
+
+	"golang.org/x/sys/unix"
+	"gvisor.dev/gvisor/pkg/tcpip"
+	"gvisor.dev/gvisor/pkg/tcpip/header"
+	"gvisor.dev/gvisor/pkg/tcpip/seqnum"
+	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
+
+	"github.com/meshswarm/meshswarm/netstack/packet"
+)
+
+// shrunkAfter is how long a window may stay shrunk before it is restored. No retransmission is due earlier, and without
+// loss the peer's next segment ends the state.
+const shrunkAfter = tcp.MinRTO
+
+// shrunkWindows keeps gVisor's sender going when the peer has taken back a part of its window. gVisor's own receiver
+// does that all the time, because it rounds a scaled window down.
+//
+// gVisor does not retransmit a segment if the window is smaller than both that segment and the MSS. It then sets no
+// timer, probes only a window of zero, and sends no keepalives while data is unacknowledged. So if the peer's next
+// window update is lost, the connection stands still for good. shrunkWindows gives such a sender an acknowledgement
+// with as much of the earlier window as the retransmission needs. A sender may repeat old data beyond a shrunk window
+// (RFC 9293 section 3.8.6), and the peer's answer has the true one. Safe for concurrent use.
+type shrunkWindows struct {
+	clock   tcpip.Clock
+	deliver func(ip []byte) // to the stack
+
+	mu    sync.Mutex
+	conns map[tcp.TCPEndpointID]*shrunkWindow // nil after close
+}
+
+// shrunkWindow has the fields of the acknowledgement that restores a window.
+type shrunkWindow struct {
+	seq, ack seqnum.Value
+	window   uint16 // scaled
+	timer    tcpip.Timer
+}
+
+func newShrunkWindows(clock tcpip.Clock, deliver func([]byte)) *shrunkWindows {
+	return &shrunkWindows{clock: clock, deliver: deliver, conns: make(map[tcp.TCPEndpointID]*shrunkWindow)}
+}
+
+// observe gets the state of a connection after each segment that it has received. Only a segment can shrink a window.
+func (s *shrunkWindows) observe(state *tcp.TCPEndpointState) {
+	snd := &state.Sender
+	needed := min(snd.SndUna.Size(snd.SndNxt), seqnum.Size(snd.MaxPayloadSize))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	id := state.ID
+	w := s.conns[id]
+	if snd.SndWnd == 0 || snd.SndWnd >= needed || s.conns == nil {
+		if w != nil {
+			w.timer.Stop()
+			delete(s.conns, id)
+		}
+		return
+	}
+	if w == nil {
+		w = &shrunkWindow{timer: s.clock.AfterFunc(shrunkAfter, func() { s.restore(id) })}
+		s.conns[id] = w
+	}
+	w.seq, w.ack = state.Receiver.RcvNxt, snd.SndUna
+	w.window = uint16((needed-1)>>snd.SndWndScale + 1)
+}
+
+func (s *shrunkWindows) restore(id tcp.TCPEndpointID) {
+	s.mu.Lock()
+	w := s.conns[id]
+	delete(s.conns, id)
+	s.mu.Unlock()
+	if w == nil {
+		return
+	}
+	// The stack verifies no TCP checksum. The packet has its own memory, so that a lack of buffers cannot lose it.
+	t := header.TCP(make([]byte, header.TCPMinimumSize))
+	t.Encode(&header.TCPFields{
+		SrcPort:    id.RemotePort,
+		DstPort:    id.LocalPort,
+		SeqNum:     uint32(w.seq),
+		AckNum:     uint32(w.ack),
+		DataOffset: header.TCPMinimumSize,
+		Flags:      header.TCPFlagAck,
+		WindowSize: w.window,
+	})
+	ip := packet.AppendHeader(nil, netipAddr(id.RemoteAddress), netipAddr(id.LocalAddress), unix.IPPROTO_TCP, len(t))
+	s.deliver(append(ip, t...))
+}
+
+// close stops the timers. No window is restored any more.
+func (s *shrunkWindows) close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, w := range s.conns {
+		w.timer.Stop()
+	}
+	s.conns = nil
+}

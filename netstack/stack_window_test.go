@@ -1,0 +1,118 @@
+package netstack
+
+import (
+	"bytes"
+	"net/netip"
+	"testing"
+	"time"
+
+	"gvisor.dev/gvisor/pkg/tcpip"
+	"gvisor.dev/gvisor/pkg/tcpip/header"
+	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
+)
+
+// TestShrunkWindow: a segment is lost, and the peer's window becomes too small for it. The segment is sent again,
+// although no window update follows.
+func TestShrunkWindow(t *testing.T) {
+	oneProcessor(t)
+	for name, c := range map[string]struct {
+		addrs   [2]netip.AddrPort
+		windows []uint16 // what the peer announces after the loss, in units of 256 bytes
+		end     func(*stackConn) error
+	}{
+		"IPv4":                {addrs: wireIPv4, windows: []uint16{1}},
+		"IPv6":                {addrs: wireIPv6, windows: []uint16{1}},
+		"closed, then opened": {addrs: wireIPv4, windows: []uint16{0, 1}},
+		"after CloseWrite":    {addrs: wireIPv4, windows: []uint16{1}, end: (*stackConn).CloseWrite},
+		"after Close":         {addrs: wireIPv4, windows: []uint16{1}, end: (*stackConn).Close},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newStackWire(t, c.addrs)
+			defer w.close()
+			chosenFlaw(t)(w.stacks[0])
+			conns := w.connect()
+			w.carry = func(int, header.TCP) (time.Duration, bool) { return 0, false }
+			sent := lossData[:1000]
+			if _, err := conns[0].Write(sent); err != nil {
+				t.Fatal(err)
+			}
+			if c.end != nil {
+				if err := c.end(conns[0]); err != nil {
+					t.Fatal(err)
+				}
+			}
+			for _, window := range c.windows {
+				w.announce(conns[1], window)
+				w.run(5 * time.Second)
+			}
+			w.carry = func(int, header.TCP) (time.Duration, bool) { return time.Millisecond, true }
+			w.run(time.Minute)
+			got := make([]byte, 2*len(sent))
+			if n, err := conns[1].tryRead(got); !bytes.Equal(got[:n], sent) {
+				t.Errorf("%d of %d bytes have arrived (%v)\n%s", n, len(sent), err, w.senders())
+			}
+		})
+	}
+}
+
+// announce makes the second stack acknowledge what it has, with a window that it does not have. Nothing else arrives.
+func (w *stackWire) announce(c *stackConn, window uint16) {
+	w.t.Helper()
+	announced := false
+	w.carry = func(from int, segment header.TCP) (time.Duration, bool) {
+		announced = announced || from == 1
+		segment.SetWindowSize(window)
+		return time.Millisecond, from == 1
+	}
+	// A stack acknowledges at once if its buffer grows from nothing.
+	o := c.ep.SocketOptions()
+	size := o.GetReceiveBufferSize()
+	o.SetReceiveBufferSize(1, false)
+	o.SetReceiveBufferSize(size, true)
+	if !announced {
+		w.t.Fatal("the stack has sent no acknowledgement")
+	}
+}
+
+// TestRoundedWindow: the same happens between two nodes with a slow reader, and needs only two losses: that of the
+// segment that fills the window, and that of the window update. How far the window is rounded down depends on the
+// sizes of the segments, so the test tries several.
+func TestRoundedWindow(t *testing.T) {
+	oneProcessor(t)
+	for first := 1; first < 1340; first += 32 {
+		w := newStackWire(t, wireIPv4)
+		chosenFlaw(t)(w.stacks[0])
+		w.stacks[1].buffers.change(16384, 0)
+		conns := w.connect()
+		var edge uint32 // of the reader's window
+		lost, dark := false, false
+		w.carry = func(from int, s header.TCP) (time.Duration, bool) {
+			if from == 1 {
+				edge = s.AckNumber() + uint32(s.WindowSize())<<8
+			} else if !lost && s.SequenceNumber()+uint32(len(s.Payload())) == edge {
+				lost = true
+				return 0, false
+			}
+			return time.Millisecond, !dark
+		}
+		reader := &lossEnd{conn: conns[1]}
+		const total = 32 << 10
+		for _, part := range [][]byte{lossData[:first], lossData[first:total]} {
+			if _, err := conns[0].ep.Write(bytes.NewReader(part), tcpip.WriteOptions{}); err != nil {
+				t.Fatal(err)
+			}
+			w.run(10 * tcp.MinRTO)
+		}
+		for dark = true; reader.read < total && w.clock.Elapsed() < standstill; w.run(time.Second) {
+			if err := reader.receive(); err != nil {
+				t.Fatal(err)
+			}
+			dark = false
+		}
+		if !lost || reader.read < total {
+			t.Errorf("first segment of %d bytes: lost %t, %d of %d bytes have arrived\n%s", first, lost, reader.read,
+				total, w.senders())
+		}
+		w.close()
+	}
+}
