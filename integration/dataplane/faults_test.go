@@ -37,6 +37,7 @@ func nothing() {}
 
 // TestFaults: lost, duplicated, damaged and reordered packets cost time, but no bytes.
 func TestFaults(t *testing.T) {
+	t.Parallel()
 	for name, f := range map[string]meshtest.Faults{
 		"loss":       {Drop: 0.05},
 		"reordering": {Reorder: 0.2},
@@ -45,6 +46,7 @@ func TestFaults(t *testing.T) {
 		"all":        {Drop: 0.01, Reorder: 0.05, Duplicate: 0.05, Corrupt: 0.01},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			w, s := withTraffic(t)
 			f.Seed = 7
 			w.net.Faults(f)
@@ -57,25 +59,31 @@ func TestFaults(t *testing.T) {
 // TestRoaming: the address of a node behind a NAT that forgets its mapping changes from one datagram to the next. Its
 // peers notice at its next datagram. The test sends one, because it cannot wait for a keepalive, after 25 s.
 func TestRoaming(t *testing.T) {
+	t.Parallel()
 	w, s := withTraffic(t)
 	near, far := w.tasks[1], w.tasks[2]
+	// These may lose their SYN. Then they wait three seconds after each loss, which would slow every round down.
+	fresh := &streams{w: w}
 	for port := range uint16(3) {
 		for _, moves := range []struct{ from, to *task }{{near, far}, {far, near}} {
 			s.round(func() {
 				n := moves.from.node
 				w.net.Move(n.bind, netip.AddrPortFrom(n.at.Addr(), 40000+port))
-				s.dial(moves.from, moves.to.addr, 1)
+				fresh.dial(moves.from, moves.to.addr, 1)
 			})
 		}
 		if testing.Short() {
 			break
 		}
 	}
+	fresh.round(nothing)
+	fresh.end()
 	s.end()
 }
 
 // TestKeyRotation: nodes change their keys while their tasks communicate.
 func TestKeyRotation(t *testing.T) {
+	t.Parallel()
 	w, s := withTraffic(t)
 	for range 2 {
 		for _, n := range w.nodes {
@@ -102,6 +110,7 @@ func (w *world) rekey(n *node) {
 
 // TestCut: connections between tasks survive a temporary interruption between their nodes.
 func TestCut(t *testing.T) {
+	t.Parallel()
 	w, s := withTraffic(t)
 	s.round(func() {
 		var lost atomic.Int64
@@ -120,6 +129,7 @@ func TestCut(t *testing.T) {
 
 // TestDeadBackend: when the tasks of a service die, its clients get an error, and other connections are not affected.
 func TestDeadBackend(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, 2)
 	client, beside := w.client(w.nodes[0]), w.server(w.nodes[1])
 	beside.role = netstack.Backend{}
@@ -147,6 +157,7 @@ func TestDeadBackend(t *testing.T) {
 // TestTablesChange: while the tables are replaced every 10 ms, and the service's tasks drain and return, connections
 // stay open, and new ones reach a task.
 func TestTablesChange(t *testing.T) {
+	t.Parallel()
 	w, s := withTraffic(t)
 	over, changed := make(chan struct{}), make(chan struct{})
 	go func() {

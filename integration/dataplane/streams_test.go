@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"os"
 	"sync"
 	"time"
 )
@@ -29,13 +30,8 @@ func payload(seed uint64) []byte {
 	return b
 }
 
-// echo serves port 80 until the end of the test, and returns what it receives.
-func (w *world) echo(k *task) {
-	w.t.Helper()
-	l, err := k.Listen(netip.AddrPortFrom(k.addr, 80))
-	if err != nil {
-		w.t.Fatal(err)
-	}
+// echo serves until the end of the test, and returns what it receives.
+func (w *world) echo(l net.Listener) {
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for {
@@ -45,7 +41,7 @@ func (w *world) echo(k *task) {
 			}
 			wg.Go(func() {
 				defer c.Close()
-				_ = c.SetDeadline(time.Now().Add(patience))
+				_ = c.SetDeadline(time.Now().Add(2 * patience)) // the client gives up first
 				_, _ = io.Copy(c, c)
 			})
 		}
@@ -110,7 +106,7 @@ func (s *streams) round(during func()) {
 	var all sync.WaitGroup
 	for _, k := range s.conns {
 		if k.err == nil {
-			all.Go(func() { k.err = k.roundTrip() })
+			all.Go(func() { k.err = k.roundTrip(s.w.senders) })
 		}
 	}
 	during()
@@ -120,7 +116,15 @@ func (s *streams) round(during func()) {
 // errGarbled is an error that no fault of the network may cause.
 var errGarbled = errors.New("the received bytes differ from those that were sent")
 
-func (k *stream) roundTrip() error {
+// explain adds the state of the tasks' senders to a timeout. gVisor's timeout becomes os.ErrDeadlineExceeded, too.
+func explain(err error, senders func() string) error {
+	if e, ok := errors.AsType[net.Error](err); ok && e.Timeout() {
+		return fmt.Errorf("%w; tasks with unacknowledged data:\n%s", os.ErrDeadlineExceeded, senders())
+	}
+	return err
+}
+
+func (k *stream) roundTrip(senders func() string) error {
 	if err := k.conn.SetDeadline(time.Now().Add(patience)); err != nil {
 		return err
 	}
@@ -132,9 +136,9 @@ func (k *stream) roundTrip() error {
 	received := make([]byte, len(k.payload))
 	n, err := io.ReadFull(k.conn, received)
 	if err != nil {
+		err = fmt.Errorf("receive: %w", explain(err, senders))
 		k.conn.Close() // otherwise Write may block
 		<-sent
-		err = fmt.Errorf("receive: %w", err)
 	} else {
 		err = <-sent
 	}
@@ -147,23 +151,27 @@ func (k *stream) roundTrip() error {
 // end closes all streams. The test fails for each that has had an error.
 func (s *streams) end() {
 	s.w.t.Helper()
+	var all sync.WaitGroup
 	for _, k := range s.conns {
 		if k.err == nil {
-			k.err = k.finish()
+			all.Go(func() { k.err = k.finish(s.w.senders) })
 		}
+	}
+	all.Wait()
+	for _, k := range s.conns {
 		if k.err != nil {
 			s.w.t.Errorf("%s: %v", k.name, k.err)
 		}
 	}
 }
 
-func (k *stream) finish() error {
+func (k *stream) finish(senders func() string) error {
 	defer k.conn.Close()
 	if err := k.conn.(interface{ CloseWrite() error }).CloseWrite(); err != nil {
 		return fmt.Errorf("close for writing: %w", err)
 	}
 	if n, err := io.Copy(io.Discard, k.conn); n > 0 || err != nil {
-		return fmt.Errorf("after the end: %d bytes, %w", n, err)
+		return fmt.Errorf("after the end: %d bytes, %w", n, explain(err, senders))
 	}
 	return nil
 }

@@ -3,11 +3,12 @@ package dataplane
 import (
 	"bytes"
 	"context"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net"
 	"net/netip"
-	"runtime"
+	"runtime/pprof"
 	"slices"
 	"sync"
 	"testing"
@@ -23,7 +24,11 @@ import (
 	"github.com/meshswarm/meshswarm/netstack/netstacktest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+// TestMain lets more tests run at once than there are processors, because they mostly wait for retransmissions.
+func TestMain(m *testing.M) {
+	_ = flag.Set("test.parallel", "16") // the command line is parsed later, and overrides it
+	goleak.VerifyTestMain(m)
+}
 
 // patience is how long anything may take on a machine that is far too busy.
 const patience = 2 * time.Minute
@@ -36,6 +41,8 @@ type world struct {
 	tasks []*task
 	last  netip.Addr // the last address of a task
 	port  uint16     // the published port, on each node's own address of this host
+
+	outside *outside
 }
 
 // node is the data plane of a node.
@@ -68,6 +75,7 @@ var vip = netip.MustParseAddr("10.0.16.100")
 func newWorld(t *testing.T, nodes int) *world {
 	t.Helper()
 	w := &world{t: t, net: meshtest.NewNetwork(), last: netip.MustParseAddr("10.0.16.1")}
+	pprof.SetGoroutineLabels(pprof.WithLabels(context.Background(), pprof.Labels("world", t.Name())))
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("the last packets:\n%s", w.net.Trace())
@@ -75,6 +83,7 @@ func newWorld(t *testing.T, nodes int) *world {
 	})
 	w.guard(nil)
 	loopback := netip.AddrFrom4([4]byte{127, byte(1 + rand.IntN(250)), byte(1 + rand.IntN(250)), 0})
+	w.outside = newOutside(w)
 	for range nodes {
 		loopback = loopback.Next()
 		if w.port == 0 {
@@ -109,7 +118,7 @@ func (w *world) addNode(host netip.Addr) {
 	if n.key, err = mesh.NewKey(); err != nil {
 		w.t.Fatal(err)
 	}
-	n.Netstack, err = netstack.New(netstack.Config{PublishAddr: host, Registry: n.metrics,
+	n.Netstack, err = netstack.New(netstack.Config{PublishAddr: host, Registry: n.metrics, Outside: w.outside,
 		Resolvers: []netip.AddrPort{netip.AddrPortFrom(host, 1)}})
 	if err != nil {
 		w.t.Fatal(err)
@@ -207,7 +216,11 @@ func (w *world) addTask(n *node, serves bool) *task {
 	w.t.Cleanup(k.stop)
 	if serves {
 		k.role.Addr = k.addr
-		w.echo(k)
+		l, err := k.Listen(netip.AddrPortFrom(k.addr, 80))
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		w.echo(l)
 	}
 	w.tasks = append(w.tasks, k)
 	w.update()
@@ -236,47 +249,10 @@ func (w *world) guard(lose func(from, to netip.AddrPort) bool) {
 	})
 }
 
-// count returns a gauge of the node's metrics, the sum of all labels.
-func (n *node) count(t *testing.T, name string) (sum float64) {
-	t.Helper()
-	families, err := n.metrics.Gather()
-	if err != nil {
-		t.Fatal(err)
+// senders describes the connections of the tasks that have unacknowledged data.
+func (w *world) senders() (text string) {
+	for _, k := range w.tasks {
+		text += k.Senders()
 	}
-	for _, f := range families {
-		if f.GetName() == name {
-			for _, m := range f.GetMetric() {
-				sum += m.GetGauge().GetValue()
-			}
-		}
-	}
-	return sum
-}
-
-// idleGoroutines is more than the number of goroutines without connections.
-const idleGoroutines = 200
-
-// awaitIdle waits until nothing is left of earlier connections: no goroutines, buffers or proxied flows.
-func (w *world) awaitIdle() {
-	w.t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(5 * time.Millisecond) {
-		left := ""
-		if n := runtime.NumGoroutine(); n > idleGoroutines {
-			left = fmt.Sprintf("%d goroutines", n)
-		}
-		for _, n := range w.nodes {
-			for _, name := range []string{"meshswarm_netstack_buffers_bytes",
-				"meshswarm_netstack_proxied_flows_count"} {
-				if c := n.count(w.t, name); c > 0 {
-					left = fmt.Sprintf("%s: %s is %v", n.self, name, c)
-				}
-			}
-		}
-		if left == "" {
-			return
-		}
-		if time.Now().After(deadline) {
-			w.t.Fatalf("left behind: %s", left)
-		}
-	}
+	return text
 }
