@@ -84,7 +84,7 @@ other_modules() {
 fuzz() {
   local target failed=0
   for target in secrets:FuzzArchive raft:FuzzEntry sched/assign:FuzzShare agent/sandbox:FuzzParseRights; do
-    gotest "./${target%:*}" -run '^$' -fuzz "^${target#*:}\$" -fuzztime 5000x -fuzzminimizetime 100x || failed=1
+    gotest "./${target%:*}" -run '^$' -fuzz "^${target#*:}\$" -fuzztime 25000x -fuzzminimizetime 100x || failed=1
   done
   return $failed
 }
