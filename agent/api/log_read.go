@@ -9,6 +9,7 @@ import (
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/backend"
+	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -43,7 +44,13 @@ func (s *logStream) read(ctx context.Context, l *taskLog) {
 		if opened && (broke.IsZero() || time.Since(asked) > logPatience) {
 			broke = time.Now()
 		}
-		if err == nil || time.Since(broke) > logPatience || ctxtime.Sleep(ctx, logRetry) != nil {
+		again := err != nil && time.Since(broke) <= logPatience
+		if err == nil && l.task.Status.State == swarm.TaskStateStarting {
+			// Its container may not have run yet. An engine ends the log of such a container at once.
+			l.task = s.cluster.Store().View().Task(l.task.ID)
+			again = l.task != nil
+		}
+		if !again || ctxtime.Sleep(ctx, logRetry) != nil {
 			s.reportFailure(ctx, l, err)
 			return
 		}
