@@ -64,16 +64,16 @@ func (noVolumes) UnmountAll(context.Context, bool) error { return nil }
 
 // A node goes down, and leaves if forced, though its engine does not answer, and reports what it waits for.
 func TestEndWithoutEngine(t *testing.T) {
-	for name, do := range map[string]func(*memberBackend) error{
-		"down": func(l *memberBackend) error {
-			err := l.Down(t.Context())
+	for name, do := range map[string]func(context.Context, *memberBackend) error{
+		"down": func(ctx context.Context, l *memberBackend) error {
+			err := l.Down(ctx)
 			if !errors.Is(err, api.ErrStillRunning) {
 				t.Errorf("down says %v", err)
 			}
 			return nil
 		},
-		"leave":         func(l *memberBackend) error { return l.Leave(t.Context(), true) },
-		"leave, unless": func(l *memberBackend) error { return l.Leave(t.Context(), false) },
+		"leave":         func(ctx context.Context, l *memberBackend) error { return l.Leave(ctx, true) },
+		"leave, unless": func(ctx context.Context, l *memberBackend) error { return l.Leave(ctx, false) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			var end error
@@ -91,7 +91,7 @@ func TestEndWithoutEngine(t *testing.T) {
 				return errors.New("connection refused")
 			}
 			var err error
-			bubbletest.Test(t, func(*testing.T) { err = do(l) })
+			bubbletest.Test(t, func(t *testing.T) { err = do(t.Context(), l) })
 			if name == "leave, unless" {
 				if !errors.Is(err, errNoEngine) || end != nil {
 					t.Errorf("without --force: %v; the node's end: %v", err, end)

@@ -103,7 +103,8 @@ stage programs programs
 wait
 unset LONG
 
-stage unit racing $short -p 3 -parallel 8 $(without "${areas[@]}" "${commands[@]}" ./integration/sim)
+# netstack takes longest, so it comes first.
+stage unit racing $short -p 3 -parallel 8 ./netstack $(without "${areas[@]}" "${commands[@]}" ./integration/sim)
 stage commands gotest $short -parallel 8 "${commands[@]}"
 stage tagged tagged
 # From here on, many nodes share two cores, and the race detector would delay their heartbeats.
