@@ -36,6 +36,8 @@ exec 3>&2
 
 # The areas are the packages that start labs. The longest come first, so that none of them is left alone at the end.
 areas=(./integration/{upgrade,services,engines,firewalls} $(dirname $(grep -l 'lab\.Main' ./integration/*/*_test.go)))
+# Only root can give each of them a network; otherwise they take turns.
+labs=$((UID == 0 ? 4 : 1))
 # These do little at once, and start the program or read files again and again: ten times slower with the race detector.
 commands=(./cmd/meshswarm ./cmd/compose ./internal/house)
 # Their tests start containers.
@@ -110,13 +112,13 @@ stage tagged tagged
 # From here on, many nodes share two cores, and the race detector would delay their heartbeats.
 stage simulation gotest ./integration/sim -args -agents 60 -tasks 1000
 if [ "$plan" = test ]; then
-  stage integration gotest -short -p 4 "${areas[@]}"
+  stage integration gotest -short -p $labs "${areas[@]}"
   report
   exit
 fi
 # The full load of these takes both processors.
 loads='^Test(MainJob|UpdateLosesNothing|Handover.*)$'
-stage integration gotest -p 4 -skip "$loads" "${areas[@]}"
+stage integration gotest -p $labs -skip "$loads" "${areas[@]}"
 stage load gotest -p 1 -run "$loads" ./integration/{traffic,upgrade}
 
 if [ "$plan" = ci ]; then
