@@ -3,7 +3,6 @@ package clients
 import (
 	"encoding/json"
 	"fmt"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -14,9 +13,6 @@ import (
 
 // TestDockerCLI uses the unmodified docker command with a node's socket.
 func TestDockerCLI(t *testing.T) {
-	if _, err := exec.LookPath("docker"); err != nil {
-		t.Fatalf("the docker command is not installed (`make setup`): %v", err)
-	}
 	l := lab.Shared(t)
 	d := func(args ...string) string { t.Helper(); return l.Docker(t, 1, args...) }
 

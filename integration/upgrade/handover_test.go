@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/integration/releasedtest"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
@@ -44,9 +45,9 @@ type handover struct {
 	pause time.Duration
 }
 
-// TestHandoverFromRelease upgrades a swarm of 0.2, the first release that can, with its own `meshswarm upgrade`.
+// TestHandoverFromRelease upgrades a swarm of the latest release to this program, with its own `meshswarm upgrade`.
 func TestHandoverFromRelease(t *testing.T) {
-	h := newHandover(t, release02.program(t), lab.Binary(t))
+	h := newHandover(t, release(releasedtest.Last()).program(t), lab.Binary(t))
 	h.Binary = h.installed
 	h.upgradeUnderLoad(t, func() {})
 }

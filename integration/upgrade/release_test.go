@@ -5,31 +5,30 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/integration/releasedtest"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // release is a version that users have.
-type release struct {
-	name, commit string
-	level        int
-	// shown is what `node ls` shows as the version of its nodes.
-	shown string
-}
+type release releasedtest.Release
 
-var (
-	release01 = release{name: "0.1", commit: "ff8506e", level: 1, shown: "older"}
-	release02 = release{name: "0.2", commit: "6208dae", level: 2, shown: "0.2.0"}
-)
+// shown returns what `node ls` shows as the version of the release's nodes. Those of 0.1 do not report it.
+func (r release) shown() string {
+	if r.Level == 1 {
+		return "older"
+	}
+	return r.Version
+}
 
 // program returns the path of the release's program.
 func (r release) program(t *testing.T) string {
 	t.Helper()
-	path, err := filepath.Abs(filepath.Join("bin", "released", r.commit, "meshswarm"))
+	path, err := filepath.Abs(filepath.Join("bin", "released", r.Commit, "meshswarm"))
 	if err == nil {
 		_, err = os.Stat(path)
 	}
 	if err != nil {
-		skiptest.Lacks(t, "no program of %s (scripts/released.sh builds it): %v", r.name, err)
+		skiptest.Lacks(t, "no program of %s (scripts/released.sh builds it): %v", r.Version, err)
 	}
 	return path
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/integration/releasedtest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -37,8 +38,8 @@ type upgrade struct {
 // managers, with old and new leaders. Nothing is lost or restarted. Afterwards a release of a lower level refuses to
 // start, and one of the same level still takes part.
 func TestUpgrade(t *testing.T) {
-	for _, from := range []release{release01, release02} {
-		t.Run(from.name, func(t *testing.T) { upgradeFrom(t, from) })
+	for _, from := range releasedtest.Releases() {
+		t.Run(from.Version, func(t *testing.T) { upgradeFrom(t, release(from)) })
 	}
 }
 
@@ -116,7 +117,7 @@ func upgradeFrom(t *testing.T, from release) {
 		lab.AnswerOf(t, fmt.Sprintf("http://%s:8200/", lab.Addr(i)))
 	}
 
-	if from.level == state.Level {
+	if from.Level == state.Level {
 		u.restart(t, 3, u.released)
 		u.change(t, 3)
 		return
@@ -190,18 +191,18 @@ func (u *upgrade) behind(t *testing.T, i int, nodes ...string) {
 			return fmt.Errorf("%s: %w", out, err)
 		}
 		for _, n := range nodes {
-			if !strings.Contains(out, n+" "+u.from.shown+"\n") {
+			if !strings.Contains(out, n+" "+u.from.shown()+"\n") {
 				return fmt.Errorf("%s is not listed:\n%s", n, out)
 			}
 		}
-		if strings.Count(out, " "+u.from.shown+"\n") != len(nodes) {
+		if strings.Count(out, " "+u.from.shown()+"\n") != len(nodes) {
 			return fmt.Errorf("other nodes than %v are listed:\n%s", nodes, out)
 		}
 		return nil
 	})
 	out, _ := u.Run("-H", u.Socket(i), "doctor")
 	want := " on " + strings.Join(nodes, ", ") + ": until it is upgraded"
-	if u.from.level == state.Level {
+	if u.from.Level == state.Level {
 		want = "several, which work together"
 	}
 	if !strings.Contains(out, want) {

@@ -26,6 +26,7 @@ const defaultBinary = "bin/meshswarm"
 // EngineHost returns the address of the engine under test.
 func EngineHost(t testing.TB) string {
 	t.Helper()
+	skiptest.Program(t, "docker", "docker.io") // the labs use this client with every engine
 	host := os.Getenv(EnvEngine)
 	if host == "" {
 		host = client.DefaultDockerHost

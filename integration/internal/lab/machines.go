@@ -18,7 +18,6 @@ import (
 	"github.com/docker/docker/client"
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
@@ -47,7 +46,7 @@ func NewMachines(t testing.TB, n int) *Machines {
 	AsRoot(t, "give each node a network of its own")
 	skiptest.Program(t, "ip", "iproute2")
 	skiptest.Program(t, "nsenter", "util-linux")
-	s := &Machines{T: t, Engine: EngineHost(t), Binary: Binary(t), Tag: fmt.Sprintf("msw%d", os.Getpid())}
+	s := &Machines{T: t, Engine: EngineHost(t), Binary: Binary(t), Tag: tempPrefix() + "net"}
 	if out, err := Command("ip", nil, "netns", "add", s.Tag+"-0"); err != nil {
 		skiptest.Lacks(t, "no network namespace can be made here: %v %s", err, out)
 	}
@@ -71,7 +70,7 @@ func (s *Machines) IP(args ...string) {
 
 func (s *Machines) add(i int) {
 	s.T.Helper()
-	dir, err := os.MkdirTemp("", "msw")
+	dir, err := os.MkdirTemp("", tempPrefix())
 	if err != nil {
 		s.T.Fatal(err)
 	}
@@ -90,14 +89,10 @@ func (s *Machines) add(i int) {
 			b, _ := os.ReadFile(filepath.Join(dir, "d", "log"))
 			s.T.Logf("node%d:\n%s", i, b[max(0, len(b)-6<<10):])
 		}
-		s.Kill(i)
-		if err := agent.Purge(context.Background(), filepath.Join(dir, "d"), s.Engine); err != nil {
+		if err := removeNode(dir); err != nil {
 			s.T.Errorf("clear up after node%d: %v", i, err)
 		}
 		s.IP("netns", "del", ns)
-		if err := os.RemoveAll(dir); err != nil {
-			s.T.Error(err)
-		}
 	})
 }
 
@@ -169,46 +164,13 @@ func (s *Machines) Swarm(managers int) {
 }
 
 // Signal sends a signal to a node's process, and returns false if there is none.
-func (s *Machines) Signal(i int, sig syscall.Signal) bool {
-	b, err := os.ReadFile(filepath.Join(s.Nodes[i-1].Dir, "d", "lock"))
-	var owner struct{ PID int }
-	if err != nil || json.Unmarshal(b, &owner) != nil || owner.PID == 0 {
-		return false
-	}
-	// Another process may have this ID by now.
-	cmd, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", owner.PID))
-	if err != nil || !strings.Contains(string(cmd), s.Nodes[i-1].Dir) {
-		return false
-	}
-	if sig == syscall.SIGSTOP || sig == syscall.SIGCONT { // no process can pass these on
-		for _, agent := range Children(owner.PID) {
-			_ = syscall.Kill(agent, sig)
-		}
-	}
-	return syscall.Kill(owner.PID, sig) == nil
-}
+func (s *Machines) Signal(i int, sig syscall.Signal) bool { return signalNode(s.Nodes[i-1].Dir, sig) }
 
 // Kill kills a node's process, and returns when it is gone.
 func (s *Machines) Kill(i int) {
-	if !s.Signal(i, syscall.SIGKILL) {
-		return
+	if err := killNode(s.Nodes[i-1].Dir); err != nil {
+		s.T.Error(err)
 	}
-	for deadline := time.Now().Add(time.Minute); s.Signal(i, 0) || s.locked(i); <-time.After(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			s.T.Errorf("node%d does not end", i)
-			return
-		}
-	}
-}
-
-// locked reports whether a node's folder is locked. A process that dies loses its command line before its locks.
-func (s *Machines) locked(i int) bool {
-	f, err := os.Open(filepath.Join(s.Nodes[i-1].Dir, "d", "lock"))
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	return unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB) != nil
 }
 
 // PlugCable connects a node's machine to the others, or disconnects it.

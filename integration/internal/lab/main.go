@@ -24,24 +24,23 @@ const (
 	envAccount = "MESHSWARM_TEST_ACCOUNT" // UID:GID that the tests change to, if root starts them
 )
 
-// envParent is set in the process that Main starts in a new network namespace: the ID of its parent.
-const envParent = "MESHSWARM_TEST_PARENT"
+// Environment variables of the process that Main starts.
+const (
+	envParent = "MESHSWARM_TEST_PARENT" // the ID of its parent
+	envApart  = "MESHSWARM_TEST_APART"  // "true" if it has a new network namespace
+)
 
 // outsideAddr is the address that a new network namespace has besides its loopback addresses (RFC 2544).
 const outsideAddr = "198.18.0.2/24"
 
-// Main is the TestMain of each area. As root it runs the tests in a new process with its own network namespace. An
+// Main is the TestMain of each area. It runs the tests in a new process, as root with its own network namespace. An
 // ordinary account cannot make one without changing what its nodes may do, so there the packages take turns.
 func Main(m *testing.M) {
-	code, err := 0, error(nil)
-	if os.Getenv(envParent) == "" && os.Geteuid() == 0 {
-		code, err = runApart()
-	} else {
-		code, err = runHere(m)
+	run := supervise
+	if os.Getenv(envParent) != "" {
+		run = func() (int, error) { return runHere(m) }
 	}
-	if errors.Is(err, errNoNamespace) {
-		code, err = runHere(m)
-	}
+	code, err := run()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		code = 1
@@ -49,22 +48,29 @@ func Main(m *testing.M) {
 	os.Exit(code)
 }
 
-var errNoNamespace = errors.New("this machine allows no new network namespace")
-
-// runApart runs this program again in a new network namespace, and returns its exit code. Nodes outlive a test that
-// panics or is interrupted, and nobody would see them there, so it removes the labs that are left.
-func runApart() (int, error) {
+// start starts this program again.
+func start(apart bool) (*exec.Cmd, error) {
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
-	cmd.Env = append(os.Environ(), fmt.Sprint(envParent, "=", os.Getpid()))
+	cmd.Env = append(os.Environ(), fmt.Sprint(envParent, "=", os.Getpid()), fmt.Sprint(envApart, "=", apart))
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
+	if apart {
+		cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
+	}
+	return cmd, cmd.Start()
+}
+
+// supervise runs the tests in a new process, and returns its exit code. Nodes outlive a test that panics or is
+// interrupted, so it removes those that are left.
+func supervise() (int, error) {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT)
 	defer signal.Stop(signals)
-	if err := cmd.Start(); errors.Is(err, syscall.EPERM) {
-		return 0, errNoNamespace
-	} else if err != nil {
-		return 0, fmt.Errorf("run the tests in a network namespace: %w", err)
+	cmd, err := start(true)
+	if errors.Is(err, syscall.EPERM) {
+		cmd, err = start(false)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("start the tests: %w", err)
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
@@ -76,29 +82,15 @@ func runApart() (int, error) {
 			if err == nil {
 				return 0, nil
 			}
-			return 1, removeLabs()
+			return 1, removeLeft()
 		}
 	}
-}
-
-// tempPrefix begins the names of this run's folders for nodes. Their paths are short, because they contain sockets.
-func tempPrefix() string { return "msw" + cmp.Or(os.Getenv(envParent), fmt.Sprint(os.Getpid())) + "-" }
-
-func removeLabs() error {
-	left, err := filepath.Glob(filepath.Join(os.TempDir(), tempPrefix()+"*", "lab.json"))
-	for _, file := range left {
-		program := cmp.Or(os.Getenv(envBinary), filepath.Join(root(), defaultBinary))
-		if out, failed := Command(program, nil, "lab", "down", "--force", "--dir", filepath.Dir(file)); failed != nil {
-			err = errors.Join(err, fmt.Errorf("remove the lab in %s: %w: %s", filepath.Dir(file), failed, out))
-		}
-	}
-	return err
 }
 
 func root() string { return cmp.Or(os.Getenv(envRoot), filepath.Join("..", "..")) }
 
 func runHere(m *testing.M) (int, error) {
-	if os.Getenv(envParent) != "" {
+	if os.Getenv(envApart) == "true" {
 		if err := prepareNetwork(); err != nil {
 			return 0, fmt.Errorf("prepare the tests' network: %w", err)
 		}

@@ -22,7 +22,7 @@ type SoleNode struct {
 // NewSoleNode prepares a node, which leaves its swarm at the end of the test.
 func NewSoleNode(t testing.TB, l *Lab) *SoleNode {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "msw")
+	dir, err := os.MkdirTemp("", tempPrefix())
 	if err != nil {
 		t.Fatal(err)
 	}

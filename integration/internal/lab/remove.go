@@ -1,0 +1,91 @@
+package lab
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent"
+)
+
+// tempPrefix begins the names of this run's network namespaces, and of its folders for nodes. Their paths are short,
+// because they contain sockets.
+func tempPrefix() string { return "msw" + cmp.Or(os.Getenv(envParent), fmt.Sprint(os.Getpid())) + "-" }
+
+// removeLeft removes the nodes and namespaces that this run's tests have left.
+func removeLeft() (err error) {
+	program := cmp.Or(os.Getenv(envBinary), filepath.Join(root(), defaultBinary))
+	dirs, _ := filepath.Glob(filepath.Join(os.TempDir(), tempPrefix()+"*")) // the pattern is right
+	for _, dir := range dirs {
+		if _, none := os.Stat(filepath.Join(dir, "lab.json")); none != nil {
+			err = errors.Join(err, removeNode(dir))
+		} else if out, failed := Command(program, nil, "lab", "down", "--force", "--dir", dir); failed != nil {
+			err = errors.Join(err, fmt.Errorf("remove the lab in %s: %w: %s", dir, failed, out))
+		}
+	}
+	namespaces, _ := filepath.Glob("/run/netns/" + tempPrefix() + "*")
+	for _, path := range namespaces {
+		if out, failed := Command("ip", nil, "netns", "del", filepath.Base(path)); failed != nil {
+			err = errors.Join(err, fmt.Errorf("remove %s: %w: %s", path, failed, out))
+		}
+	}
+	return err
+}
+
+// removeNode kills a node outside a lab, and removes its containers and its folder. Its data is in dir/d.
+func removeNode(dir string) error {
+	if err := killNode(dir); err != nil {
+		return err
+	}
+	return errors.Join(agent.Purge(context.Background(), filepath.Join(dir, "d"), ""), os.RemoveAll(dir))
+}
+
+func killNode(dir string) error {
+	if !signalNode(dir, syscall.SIGKILL) {
+		return nil
+	}
+	for deadline := time.Now().Add(time.Minute); signalNode(dir, 0) || locked(dir); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			return fmt.Errorf("the node in %s does not end", dir)
+		}
+	}
+	return nil
+}
+
+func signalNode(dir string, sig syscall.Signal) bool {
+	b, err := os.ReadFile(filepath.Join(dir, "d", "lock"))
+	var owner struct{ PID int }
+	if err != nil || json.Unmarshal(b, &owner) != nil || owner.PID == 0 {
+		return false
+	}
+	// Another process may have this ID by now.
+	cmd, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", owner.PID))
+	if err != nil || !strings.Contains(string(cmd), dir) {
+		return false
+	}
+	if sig == syscall.SIGSTOP || sig == syscall.SIGCONT { // no process can pass these on
+		for _, agent := range Children(owner.PID) {
+			_ = syscall.Kill(agent, sig)
+		}
+	}
+	return syscall.Kill(owner.PID, sig) == nil
+}
+
+// locked reports whether a node's folder is locked. A process that dies loses its command line before its locks.
+func locked(dir string) bool {
+	f, err := os.Open(filepath.Join(dir, "d", "lock"))
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	return unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB) != nil
+}
