@@ -12,7 +12,7 @@ import (
 func everything() []Object {
 	cluster, network, service := goldentest.Filled[Cluster](), goldentest.Filled[Network](),
 		goldentest.Filled[Service]()
-	cluster.Level = Level
+	cluster.Level = 2 // one that this program knows; the golden files have it, so it does not follow Level
 	// the store reads them
 	network.IPAM.Configs[0].Gateway, service.Endpoint.VirtualIPs[0].Addr = "10.1.2.1", "10.1.2.2/24"
 	return []Object{
