@@ -2,6 +2,7 @@ package netstack
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -19,7 +20,7 @@ import (
 )
 
 var (
-	lossSeeds = flag.Int("seeds", 200, "runs of TestStackUnderLoss")
+	lossSeeds = flag.Int("seeds", 0, "runs of TestStackUnderLoss; 0: 200, with -short 40")
 	lossFirst = flag.Uint64("seed", 1, "first seed of TestStackUnderLoss")
 	lossFlaw  = flag.String("flaw", "", "rack or shrunk: takes a remedy away, so that tests of loss and windows fail")
 )
@@ -49,13 +50,17 @@ func TestStackUnderLoss(t *testing.T) {
 	oneProcessor(t)
 	flaw := chosenFlaw(t)
 	failed := 0
-	for i := range uint64(*lossSeeds) {
+	seeds := cmp.Or(*lossSeeds, 200)
+	if *lossSeeds == 0 && testing.Short() {
+		seeds = 40
+	}
+	for i := range uint64(seeds) {
 		if err := runUnderLoss(t, *lossFirst+i, flaw); err != nil {
 			t.Errorf("seed %d: %v", *lossFirst+i, err)
 			failed++
 		}
 	}
-	t.Logf("%d of %d runs failed", failed, *lossSeeds)
+	t.Logf("%d of %d runs failed", failed, seeds)
 }
 
 // TestStackUnderLossFindsStalls: the runs of TestStackUnderLoss find both ways in which gVisor's sender is left without

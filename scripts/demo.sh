@@ -119,5 +119,5 @@ The three nodes keep running. To try them:
     meshswarm service logs --follow web
     DOCKER_HOST=\$MESHSWARM_HOST docker service ls     # the docker command does the same
 
-To stop and remove them: meshswarm lab down --dir $lab
+To stop and remove them: $meshswarm lab down --dir $lab
 END

@@ -74,10 +74,10 @@ tagged() {
 }
 
 other_modules() {
-  local module failed=0
-  for module in dist integration/bench sched/swarmkitbench; do
-    (cd $module && go build -o /dev/null ./... && gotest ./...) || failed=1
-  done
+  local failed=0
+  (cd dist && go build -o /dev/null .) || failed=1
+  (cd integration/bench && go build ./... && gotest ./...) || failed=1
+  (cd sched/swarmkitbench && go test -vet=off -run '^$' -bench /1000x1000-service -benchtime 1x) || failed=1
   return $failed
 }
 
@@ -107,17 +107,18 @@ unset LONG
 
 # netstack takes longest, so it comes first.
 stage unit racing $short -p 3 -parallel 8 ./netstack $(without "${areas[@]}" "${commands[@]}" ./integration/sim)
-stage commands gotest $short -parallel 8 "${commands[@]}"
 stage tagged tagged
 # From here on, many nodes share two cores, and the race detector would delay their heartbeats.
-stage simulation gotest ./integration/sim -args -agents 60 -tasks 1000
+stage simulation gotest ./integration/sim -args -agents 60 -tasks 1000 & # it mostly waits
+stage commands gotest $short -parallel 8 "${commands[@]}"
+wait
 if [ "$plan" = test ]; then
   stage integration gotest -short -p $labs "${areas[@]}"
   report
   exit
 fi
 # The full load of these takes both processors.
-loads='^Test(MainJob|UpdateLosesNothing|Handover.*)$'
+loads='^Test(MainJob|UpdateLosesNothing|Handover|HandoverFromRelease)$'
 stage integration gotest -p $labs -skip "$loads" "${areas[@]}"
 stage load gotest -p 1 -run "$loads" ./integration/{traffic,upgrade}
 

@@ -15,6 +15,9 @@ import (
 // method or a field. One that moves leaves an alias behind. Signatures are not compared.
 func TestReleasedNames(t *testing.T) {
 	releasedtest.Check(t, "names", exportedNames(sources(t)), nil)
+	if t.Failed() {
+		t.Log("A name that has moved or is renamed leaves an alias: type Old = New, or a function that calls the new one.")
+	}
 }
 
 // exportedNames returns the names of importable packages, like "raft/state.Level" and "raft/state.View.Level", as keys.

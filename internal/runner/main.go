@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/signal"
 )
 
 var errFailed = errors.New("the tests have failed")
@@ -19,6 +20,7 @@ func main() {
 	var err error
 	switch args := os.Args[1:]; {
 	case len(args) == 3 && args[0] == "record":
+		signal.Ignore(os.Interrupt) // the stage ends, and its results so far are kept
 		err = record(args[1], args[2], os.Stdin, os.Stdout)
 	case len(args) == 2 && args[0] == "report":
 		err = report(args[1], os.Getenv("CI") == "true", os.Stdout)

@@ -150,13 +150,16 @@ func (r *recorder) endPackage(p result, output []string) {
 			r.end(result{Package: key[0], Test: key[1], Outcome: fail})
 		}
 	}
+	if p.Outcome == pass && !slices.ContainsFunc(r.Results, func(x result) bool { return x.Package == p.Package }) {
+		p.Outcome, output = fail, append(output, "the stage's filter matches no test of "+p.Package+"\n")
+	}
 	switch p.Outcome {
 	case pass:
 		fmt.Fprintf(r.progress, "ok    %s %.1fs\n", p.Package, p.Took.Seconds())
 	case fail:
 		fmt.Fprint(r.progress, excerpt(output))
 		if !slices.ContainsFunc(r.Results, func(x result) bool { return x.Package == p.Package && x.Outcome == fail }) {
-			r.Results = append(r.Results, p) // it does not compile, or leaks goroutines
+			r.Results = append(r.Results, p) // it does not compile, leaks goroutines, or ran nothing
 		}
 	}
 }
