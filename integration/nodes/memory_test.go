@@ -11,9 +11,7 @@ import (
 
 // The memory limits of an idle node, in KiB.
 const (
-	// Most of an agent's resident memory is its program's file, of which the kernel maps 24 to 29 MiB for the same
-	// work.
-	maxAgentRSS       = 48 << 10
+	maxAgentRSS       = 40 << 10
 	maxAgentOwn       = 16 << 10
 	maxSandboxPrivate = 6 << 10
 	maxParentPrivate  = 6 << 10
@@ -23,16 +21,20 @@ const (
 func TestMemory(t *testing.T) {
 	// A copy, as users have it: of the file that the linker has just written, the kernel maps up to 6 MiB more.
 	program := lab.InstallCopy(t, lab.Binary(t))
-	l := lab.NewOf(t, program, lab.EngineHost(t), 3, 1)
-	agents := l.Agents(t)
-	for i, pid := range agents {
-		status := fmt.Sprintf("/proc/%d/status", pid)
-		rss, own := lab.ProcKiB(t, status, "VmRSS:"), lab.ProcKiB(t, status, "RssAnon:")
-		t.Logf("idle agent of node%d: %.1f MiB RSS, %.1f its own", i+1, float64(rss)/1024, float64(own)/1024)
-		if rss > maxAgentRSS || own > maxAgentOwn {
-			t.Errorf("idle agent of node%d: %d KiB RSS, %d its own; limits %d and %d", i+1, rss, own, maxAgentRSS,
-				maxAgentOwn)
+	// Most of an agent's resident memory is that file, and in some starts up to 5 MiB more of it are mapped. So the
+	// limit is for the best of some starts. That of the agent's own memory is for each.
+	var l *lab.Lab
+	for start := 1; ; start++ {
+		l = lab.NewOf(t, program, lab.EngineHost(t), 3, 1)
+		rss := largestAgent(t, l)
+		if rss <= maxAgentRSS {
+			break
 		}
+		if start == 5 {
+			t.Errorf("an idle agent is above %d KiB RSS in each of %d starts, last with %d", maxAgentRSS, start, rss)
+			break
+		}
+		l.Control(t, "down")
 	}
 	for i, pid := range l.Parents(t) {
 		private := lab.ProcKiB(t, fmt.Sprintf("/proc/%d/smaps_rollup", pid), "Private_Clean:", "Private_Dirty:")
@@ -59,4 +61,19 @@ func TestMemory(t *testing.T) {
 			t.Errorf("sandbox %s: %d KiB private, limit %d", pid, private, maxSandboxPrivate)
 		}
 	}
+}
+
+// largestAgent returns the most resident memory of an agent in KiB, and checks how much each has of its own.
+func largestAgent(t *testing.T, l *lab.Lab) (most int) {
+	t.Helper()
+	for i, pid := range l.Agents(t) {
+		status := fmt.Sprintf("/proc/%d/status", pid)
+		rss, own := lab.ProcKiB(t, status, "VmRSS:"), lab.ProcKiB(t, status, "RssAnon:")
+		t.Logf("idle agent of node%d: %.1f MiB RSS, %.1f its own", i+1, float64(rss)/1024, float64(own)/1024)
+		if own > maxAgentOwn {
+			t.Errorf("idle agent of node%d: %d KiB of its own, limit %d", i+1, own, maxAgentOwn)
+		}
+		most = max(most, rss)
+	}
+	return most
 }
