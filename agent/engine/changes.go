@@ -15,7 +15,6 @@ import (
 
 	"github.com/docker/docker/errdefs"
 	"github.com/moby/go-archive"
-	"github.com/opencontainers/go-digest"
 )
 
 // ContainerChanges implements Docker's container backend: `docker diff`. Of a container that does not run, only what
@@ -50,11 +49,7 @@ func (e *Engine) ContainerChanges(ctx context.Context, name string) ([]archive.C
 		return nil, err
 	}
 	defer layer.Close()
-	rootfs, err := e.images.RootFS(digest.Digest(c.Image))
-	if err != nil {
-		return nil, err
-	}
-	image, done, err := openRootFS(rootfs)
+	image, done, err := e.imageFiles(c.Image)
 	if err != nil {
 		return nil, err
 	}

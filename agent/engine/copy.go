@@ -15,7 +15,6 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/errdefs"
-	"github.com/opencontainers/go-digest"
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
@@ -75,11 +74,12 @@ func (e *Engine) ContainerExtractToDir(name, path string, copyOwner, keepType bo
 			return err
 		}
 		if c.Config.User != "" && !c.Direct {
-			rootfs, err := e.images.RootFS(digest.Digest(c.Image))
+			files, done, err := e.imageFiles(c.Image)
 			if err != nil {
 				return err
 			}
-			who, _, err := findUser(rootfs, c.Config.User, nil)
+			defer done()
+			who, _, err := findUser(files, c.Config.User, nil)
 			if err != nil {
 				return err
 			}

@@ -20,7 +20,6 @@ import (
 	"github.com/docker/docker/errdefs"
 	"github.com/docker/docker/pkg/stringid"
 	"github.com/docker/docker/volume/mounts"
-	"github.com/moby/sys/signal"
 	"github.com/opencontainers/go-digest"
 
 	"github.com/meshswarm/meshswarm/agent/engine/images"
@@ -104,11 +103,12 @@ func (e *Engine) warnings(c *ctr) []string {
 	if c.Direct || e.native != nil || !c.HostConfig.ReadonlyRootfs {
 		return out
 	}
-	rootfs, err := e.images.RootFS(digest.Digest(c.Image))
+	files, done, err := e.imageFiles(c.Image)
 	if err != nil {
 		return out // the start reports it
 	}
-	if missing, err := missingMountPoint(rootfs, ociMounts(c)); err == nil && missing != "" {
+	defer done()
+	if missing, err := missingMountPoint(files, ociMounts(c)); err == nil && missing != "" {
 		out = append(out, fmt.Sprintf("The root file system is not read-only, because the image has no %s to mount "+
 			"something on. Changes are in memory, and end with the container.", missing))
 	}
@@ -149,33 +149,6 @@ func (e *Engine) add(c *ctr, name string) error {
 	}
 	e.containers[c.ID] = c
 	return nil
-}
-
-// check rejects what this engine cannot do, by name.
-func (e *Engine) check(cfg *container.Config, host *container.HostConfig) error {
-	refuse := func(what, instead string) error {
-		return errdefs.NotImplemented(fmt.Errorf("the built-in container engine has no %s: %s", what, instead))
-	}
-	n := host.NetworkMode
-	switch {
-	case host.Privileged:
-		return refuse("privileged containers", "use a node with Docker")
-	case len(host.Devices) > 0 && !e.isSandbox(cfg.Image):
-		return refuse("devices", "use a node with Docker")
-	case !n.IsNone() && !n.IsHost() && !n.IsContainer() && !cfg.NetworkDisabled:
-		return refuse("bridge networks", "use --network host, or an attachable network of the swarm")
-	case host.PidMode.IsHost(), host.PidMode.IsContainer(), host.IpcMode.IsHost(), host.IpcMode.IsContainer():
-		return refuse("namespaces shared with others", "leave out --pid and --ipc")
-	}
-	if cfg.StopSignal != "" {
-		if _, err := signal.ParseSignal(cfg.StopSignal); err != nil {
-			return errdefs.InvalidParameter(err)
-		}
-	}
-	if err := checkHosts(host.ExtraHosts); err != nil {
-		return errdefs.InvalidParameter(err)
-	}
-	return e.checkLimits(host.Resources)
 }
 
 // merge fills in what the request leaves to the image, as Docker does.

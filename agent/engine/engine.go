@@ -54,6 +54,8 @@ type Engine struct {
 	cfg    Config
 	log    *slog.Logger
 	images *images.Store
+	// format is nil while version 0.2 must be able to open the folder.
+	format *format
 	// runtime is the command line of the OCI runtime, with its global flags.
 	runtime []string
 	// native is set if that is not the built-in one. ids are the users that containers can have.
@@ -91,19 +93,22 @@ func New(cfg Config) (*Engine, error) {
 		containers: map[string]*ctr{},
 		execs:      map[string]*execution{},
 	}
-	for _, dir := range []string{cfg.Dir, e.path("c"), e.path("run")} {
+	var err error
+	if e.format, err = readFormat(cfg.Dir); err != nil {
+		return nil, err
+	}
+	for _, dir := range []string{e.path("c"), e.path("run")} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, err
 		}
 	}
-	var err error
-	if e.images, err = images.Open(e.path("images"), e.log); err != nil {
+	if err := e.findRuntime(); err != nil {
+		return nil, err
+	}
+	if err := e.openImages(); err != nil {
 		return nil, err
 	}
 	if e.volumes, err = openVolumes(e.path(volumesDir)); err != nil {
-		return nil, err
-	}
-	if err := e.findRuntime(); err != nil {
 		return nil, err
 	}
 	if err := e.load(); err != nil {

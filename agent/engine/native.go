@@ -19,7 +19,6 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/agent/engine/images"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
@@ -76,26 +75,6 @@ func (n *Native) command(state string) []string {
 		return []string{n.Path, "--root", state, "--cgroup-manager=disabled"}
 	}
 	return []string{n.Path, "--root", state, "--log", "/dev/null"} // errors also go to standard error
-}
-
-// nativeShim is what a container's shim prepares for the runtime.
-func (e *Engine) nativeShim(c *ctr) (*shim.Native, error) {
-	image, err := e.images.Get(c.Image)
-	if err != nil {
-		return nil, err
-	}
-	rootfs, err := e.images.RootFS(image.ID)
-	if err != nil {
-		return nil, err
-	}
-	tree, err := e.images.Tree(image.ID, e.native.ids)
-	if err != nil {
-		return nil, err
-	}
-	return &shim.Native{
-		Tree: tree, Unpack: images.UnpackCommand(rootfs), HideCgroups: e.native.Name == "crun",
-		SingleUser: e.native.ids.Single(),
-	}, nil
 }
 
 // configure completes a container's configuration for a runtime without a kernel of its own, as Docker does. names are

@@ -10,9 +10,7 @@ import (
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/backend"
-	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/events"
-	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/errdefs"
 
@@ -80,26 +78,6 @@ func (e *Engine) ContainerRm(name string, o *backend.ContainerRmConfig) error {
 		e.emit(c, events.ActionDestroy, nil)
 	}
 	return nil
-}
-
-// ContainersPrune implements Docker's container backend.
-func (e *Engine) ContainersPrune(_ context.Context, f filters.Args) (*container.PruneReport, error) {
-	out := &container.PruneReport{}
-	e.mu.Lock()
-	var ids []string
-	for id, c := range e.containers {
-		if !c.Running && f.MatchKVList("label", c.Config.Labels) {
-			ids = append(ids, id)
-		}
-	}
-	e.mu.Unlock()
-	for _, id := range ids {
-		if err := e.ContainerRm(id, &backend.ContainerRmConfig{}); err != nil {
-			return out, err
-		}
-		out.ContainersDeleted = append(out.ContainersDeleted, id)
-	}
-	return out, nil
 }
 
 // Remove removes the folder of an engine that does not run and has no containers, with or without its volumes. It

@@ -2,21 +2,47 @@ package engine
 
 import (
 	"errors"
-	"fmt"
-	"io"
 	"io/fs"
 	"os"
-	"slices"
 	"strings"
 
-	"github.com/docker/docker/errdefs"
 	"github.com/erofs/go-erofs"
-	"github.com/moby/sys/user"
-	"github.com/opencontainers/runtime-spec/specs-go"
+	"github.com/opencontainers/go-digest"
 
-	"github.com/meshswarm/meshswarm/agent/engine/archive"
 	"github.com/meshswarm/meshswarm/agent/engine/images"
+	"github.com/meshswarm/meshswarm/agent/engine/shim"
 )
+
+// imagesDir has the store of images.
+const imagesDir = "images"
+
+// openImages opens the store of images, when the engine knows its runtime and its users.
+func (e *Engine) openImages() (err error) {
+	e.images, err = images.Open(e.path(imagesDir), e.log)
+	return err
+}
+
+// imageFiles opens the files of an image for reading, with the owners that the image gives them (ownerOf).
+func (e *Engine) imageFiles(id string) (root fs.FS, done func(), err error) {
+	file, err := e.images.RootFS(digest.Digest(id))
+	if err != nil {
+		return nil, nil, err
+	}
+	return openRootFS(file)
+}
+
+// imageFolders returns an image in the form that a shim mounts in the machine's kernel.
+func (e *Engine) imageFolders(id string) (*shim.Native, error) {
+	rootfs, err := e.images.RootFS(digest.Digest(id))
+	if err != nil {
+		return nil, err
+	}
+	tree, err := e.images.Tree(digest.Digest(id), e.ids)
+	if err != nil {
+		return nil, err
+	}
+	return &shim.Native{Tree: tree, Unpack: images.UnpackCommand(rootfs)}, nil
+}
 
 // openRootFS opens the root file system of an image, an EROFS file.
 func openRootFS(file string) (root fs.FS, done func(), err error) {
@@ -28,76 +54,6 @@ func openRootFS(file string) (root fs.FS, done func(), err error) {
 		return nil, nil, errors.Join(err, f.Close())
 	}
 	return root, func() { _ = f.Close() }, nil
-}
-
-// resolveMounts follows the image's symbolic links in the paths of mounts, within the image: gVisor makes no folder
-// where a link leads to nothing.
-func resolveMounts(rootfs string, mounts []specs.Mount) error {
-	root, done, err := openRootFS(rootfs)
-	if err != nil {
-		return err
-	}
-	defer done()
-	for i, m := range mounts {
-		if mounts[i].Destination, err = archive.FollowLinks(root, m.Destination); err != nil {
-			return errdefs.InvalidParameter(fmt.Errorf("mount %s: %w", m.Destination, err))
-		}
-	}
-	return nil
-}
-
-// missingMountPoint returns a path that the image does not have. gVisor makes it in memory, which it cannot if the root
-// file system is read-only.
-func missingMountPoint(rootfs string, mounts []specs.Mount) (string, error) {
-	root, done, err := openRootFS(rootfs)
-	if err != nil {
-		return "", err
-	}
-	defer done()
-	for _, m := range mounts {
-		inOther := slices.ContainsFunc(mounts, func(o specs.Mount) bool {
-			return o.Type != "bind" && strings.HasPrefix(m.Destination, o.Destination+"/")
-		})
-		if _, err := fs.Stat(root, strings.TrimPrefix(m.Destination, "/")); err != nil && !inOther {
-			return m.Destination, nil
-		}
-	}
-	return "", nil
-}
-
-// findUser looks up USER[:GROUP] in the image's files.
-func findUser(rootfs, name string, extra []string) (u specs.User, home string, err error) {
-	root, done, err := openRootFS(rootfs)
-	if err != nil {
-		return u, "", err
-	}
-	defer done()
-	open := func(name string) io.Reader {
-		file, err := root.Open(name)
-		if err != nil {
-			return strings.NewReader("")
-		}
-		defer file.Close()
-		data, _ := io.ReadAll(io.LimitReader(file, 1<<20))
-		return strings.NewReader(string(data))
-	}
-	found, err := user.GetExecUser(name, &user.ExecUser{Home: "/"}, open("etc/passwd"), open("etc/group"))
-	if err != nil {
-		return u, "", errdefs.InvalidParameter(fmt.Errorf("user %q of the container: %w", name, err))
-	}
-	u.UID, u.GID = uint32(found.Uid), uint32(found.Gid)
-	groups := found.Sgids
-	if len(extra) > 0 {
-		more, err := user.GetAdditionalGroups(extra, open("etc/group"))
-		if err != nil {
-			return u, "", errdefs.InvalidParameter(err)
-		}
-		groups = append(groups, more...)
-	}
-	for _, g := range groups {
-		u.AdditionalGids = append(u.AdditionalGids, uint32(g))
-	}
-	return u, found.Home, nil
 }
 
 // copyOut copies a folder of an image to the host, for a new volume. A missing one is no error. Without privileges, all

@@ -3,18 +3,15 @@ package engine
 import (
 	"encoding/json"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/errdefs"
 	"github.com/docker/docker/oci/caps"
-	"github.com/docker/go-units"
 	"github.com/opencontainers/runtime-spec/specs-go"
 
 	"github.com/meshswarm/meshswarm/agent/engine/images"
@@ -51,9 +48,10 @@ func (e *Engine) shimSpec(c *ctr) (s shim.Spec, err error) {
 	}
 	s.Runtime = e.runtime
 	if e.native != nil {
-		if s.Native, err = e.nativeShim(c); err != nil {
+		if s.Native, err = e.imageFolders(c.Image); err != nil {
 			return s, err
 		}
+		s.Native.HideCgroups, s.Native.SingleUser = e.native.Name == "crun", e.ids.Single()
 	} else {
 		s.State = e.path("run", fmt.Sprintf("%s_sandbox:%[1]s.state", s.ID))
 	}
@@ -80,30 +78,6 @@ func (e *Engine) shimSpec(c *ctr) (s shim.Spec, err error) {
 	return s, os.WriteFile(filepath.Join(bundle, "config.json"), data, 0o600)
 }
 
-// logLimits reads the options of Docker's json-file driver. "local" has the same, and "none" keeps nothing.
-func logLimits(c container.LogConfig) (size int64, files int, err error) {
-	files = 1
-	switch c.Type {
-	case "", "json-file", "local":
-	case "none":
-		return 1, 1, nil
-	default:
-		return 0, 0, errdefs.InvalidParameter(fmt.Errorf("the built-in container engine has no log driver %q: "+
-			"there are json-file, local and none", c.Type))
-	}
-	if v := c.Config["max-size"]; v != "" && v != "-1" {
-		if size, err = units.RAMInBytes(v); err != nil {
-			return 0, 0, errdefs.InvalidParameter(fmt.Errorf("max-size %q: %w", v, err))
-		}
-	}
-	if v := c.Config["max-file"]; v != "" {
-		if files, err = strconv.Atoi(v); err != nil || files < 1 {
-			return 0, 0, errdefs.InvalidParameter(fmt.Errorf("max-file %q is not a number of files", v))
-		}
-	}
-	return size, files, nil
-}
-
 // ociSpec is the runtime's configuration of a container.
 func (e *Engine) ociSpec(c *ctr) (*specs.Spec, error) {
 	image, err := e.images.Get(c.Image)
@@ -114,6 +88,11 @@ func (e *Engine) ociSpec(c *ctr) (*specs.Spec, error) {
 	if err != nil {
 		return nil, err
 	}
+	files, done, err := e.imageFiles(c.Image)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
 	process, err := e.process(c, image, container.ExecOptions{
 		User: c.Config.User, Tty: c.Config.Tty, WorkingDir: c.Config.WorkingDir,
 		Cmd: slices.Concat([]string(c.Config.Entrypoint), []string(c.Config.Cmd)),
@@ -149,7 +128,7 @@ func (e *Engine) ociSpec(c *ctr) (*specs.Spec, error) {
 	if _, err := os.Stat(c.written()); err == nil {
 		s.Annotations["dev.gvisor.tar.rootfs.upper"] = c.written()
 	}
-	who, err := mappedUser(rootfs, c, process.User)
+	who, err := mappedUser(files, c, process.User)
 	if err != nil {
 		return nil, err
 	}
@@ -158,11 +137,11 @@ func (e *Engine) ociSpec(c *ctr) (*specs.Spec, error) {
 		s.Linux.UIDMappings = []specs.LinuxIDMapping{{ContainerID: who.UID, HostID: who.UID, Size: 1}}
 		s.Linux.GIDMappings = []specs.LinuxIDMapping{{ContainerID: who.GID, HostID: who.GID, Size: 1}}
 	}
-	if err := resolveMounts(rootfs, s.Mounts); err != nil {
+	if err := resolveMounts(files, s.Mounts); err != nil {
 		return nil, err
 	}
 	if c.HostConfig.ReadonlyRootfs {
-		missing, err := missingMountPoint(rootfs, s.Mounts)
+		missing, err := missingMountPoint(files, s.Mounts)
 		if err != nil {
 			return nil, err
 		}
@@ -172,31 +151,6 @@ func (e *Engine) ociSpec(c *ctr) (*specs.Spec, error) {
 		}
 	}
 	return s, nil
-}
-
-// mappedUser is the user whom the files of volumes and bind mounts belong to, as the container sees them. Without
-// privileges, the node can map its account to a single user: the container's own, or if that is root, the owner of a
-// volume's folder in the image. Images of databases begin as root, and go on as that user.
-func mappedUser(rootfs string, c *ctr, own specs.User) (who specs.User, err error) {
-	if own.UID != 0 {
-		return own, nil
-	}
-	root, done, err := openRootFS(rootfs)
-	if err != nil {
-		return own, err
-	}
-	defer done()
-	for _, m := range c.Mounts {
-		if m.Type != mount.TypeVolume {
-			continue
-		}
-		if info, err := fs.Stat(root, strings.TrimPrefix(m.Destination, "/")); err == nil {
-			if uid, gid := ownerOf(info); uid != 0 {
-				return specs.User{UID: uint32(uid), GID: uint32(gid)}, nil
-			}
-		}
-	}
-	return own, nil
 }
 
 // hostname is the container's, or that of the container whose network it has.
@@ -280,11 +234,12 @@ func tmpfsOptions(c *ctr, p container.MountPoint) []string {
 
 // process is a process in the container: its own, or another one of `docker exec`.
 func (e *Engine) process(c *ctr, image images.Image, o container.ExecOptions) (*specs.Process, error) {
-	rootfs, err := e.images.RootFS(image.ID)
+	files, done, err := e.imageFiles(image.ID.String())
 	if err != nil {
 		return nil, err
 	}
-	who, home, err := findUser(rootfs, o.User, c.HostConfig.GroupAdd)
+	defer done()
+	who, home, err := findUser(files, o.User, c.HostConfig.GroupAdd)
 	if err != nil {
 		return nil, err
 	}

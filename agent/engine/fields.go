@@ -1,0 +1,36 @@
+package engine
+
+import (
+	"fmt"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/errdefs"
+	"github.com/moby/sys/signal"
+)
+
+// check rejects what this engine cannot do, by name.
+func (e *Engine) check(cfg *container.Config, host *container.HostConfig) error {
+	refuse := func(what, instead string) error {
+		return errdefs.NotImplemented(fmt.Errorf("the built-in container engine has no %s: %s", what, instead))
+	}
+	n := host.NetworkMode
+	switch {
+	case host.Privileged:
+		return refuse("privileged containers", "use a node with Docker")
+	case len(host.Devices) > 0 && !e.isSandbox(cfg.Image):
+		return refuse("devices", "use a node with Docker")
+	case !n.IsNone() && !n.IsHost() && !n.IsContainer() && !cfg.NetworkDisabled:
+		return refuse("bridge networks", "use --network host, or an attachable network of the swarm")
+	case host.PidMode.IsHost(), host.PidMode.IsContainer(), host.IpcMode.IsHost(), host.IpcMode.IsContainer():
+		return refuse("namespaces shared with others", "leave out --pid and --ipc")
+	}
+	if cfg.StopSignal != "" {
+		if _, err := signal.ParseSignal(cfg.StopSignal); err != nil {
+			return errdefs.InvalidParameter(err)
+		}
+	}
+	if err := checkHosts(host.ExtraHosts); err != nil {
+		return errdefs.InvalidParameter(err)
+	}
+	return e.checkLimits(host.Resources)
+}

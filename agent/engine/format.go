@@ -1,0 +1,66 @@
+package engine
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/meshswarm/meshswarm/secrets/durable"
+)
+
+// formatFile is in the folder of an engine that never goes back to version 0.2. Without it, the engine converts
+// nothing, and stores only what 0.2 reads.
+const formatFile = "format.json"
+
+// format is the content of formatFile.
+type format struct {
+	// Range: files belong to a range of user IDs, which the containers of every runtime need from then on.
+	Range bool `json:"range,omitempty"`
+}
+
+// Convertible reports whether the engine with this folder may store what version 0.2 cannot read: it is new, or
+// AllowConversion has been called.
+func Convertible(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, formatFile))
+	_, used := os.Stat(filepath.Join(dir, imagesDir))
+	return err == nil || errors.Is(used, fs.ErrNotExist)
+}
+
+// AllowConversion records that the engine with this folder never goes back to version 0.2. It takes effect when the
+// engine is next opened.
+func AllowConversion(dir string) error {
+	if _, err := os.Stat(filepath.Join(dir, formatFile)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return format{}.write(dir)
+}
+
+// readFormat returns the format of an engine's folder; nil: that of version 0.2.
+func readFormat(dir string) (*format, error) {
+	if !Convertible(dir) {
+		return nil, nil
+	}
+	if err := errors.Join(os.MkdirAll(dir, 0o700), AllowConversion(dir)); err != nil {
+		return nil, err
+	}
+	data, err := os.ReadFile(filepath.Join(dir, formatFile))
+	if err != nil {
+		return nil, err
+	}
+	f := &format{}
+	if err := json.Unmarshal(data, f); err != nil {
+		return nil, fmt.Errorf("read %s: %w", filepath.Join(dir, formatFile), err)
+	}
+	return f, nil
+}
+
+func (f format) write(dir string) error {
+	data, err := json.Marshal(f)
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(filepath.Join(dir, formatFile), data)
+}

@@ -1,0 +1,96 @@
+package shim
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// Native is what a runtime without a kernel of its own (crun, runc) needs: a root file system that the kernel can
+// mount. It is the image's, and above it, on the disk, what the container has written.
+type Native struct {
+	// Tree is the folder with the image's files.
+	Tree string `json:"tree"`
+	// Unpack is the command line by which this program copies them into the folder that is added as its last argument,
+	// for systems without overlays.
+	Unpack []string `json:"unpack"`
+	// HideCgroups: the runtime sees none. crun refuses to run where both versions are in use.
+	HideCgroups bool `json:"hide_cgroups,omitempty"`
+	// SingleUser: the container's processes have one user.
+	SingleUser bool `json:"single_user,omitempty"`
+}
+
+// Folders of a container with its files.
+const (
+	changesDir = "changes" // above the image's
+	workDir    = "work"    // of the overlay
+	copyDir    = "copy"    // all files, without overlays
+)
+
+// mountRoot mounts a root file system at to: the image's files, and above them what the container with the folder dir
+// has written.
+func (n *Native) mountRoot(dir, to string) error {
+	overlay := n.overlay(dir, to)
+	if overlay == nil {
+		return nil
+	}
+	files := filepath.Join(dir, copyDir)
+	if _, err := os.Stat(files); errors.Is(err, fs.ErrNotExist) {
+		fmt.Fprintf(os.Stderr, "no overlay (%v): copying the image's files\n", overlay)
+		if err := n.copy(files); err != nil {
+			return fmt.Errorf("mount the image's files: %w; copy them: %w", overlay, err)
+		}
+	}
+	if err := unix.Mount(files, to, "", unix.MS_BIND, ""); err != nil {
+		return fmt.Errorf("mount the container's files: %w", err)
+	}
+	return nil
+}
+
+// overlay mounts the image's files with the container's changes.
+func (n *Native) overlay(dir, to string) error {
+	changes, work := filepath.Join(dir, changesDir), filepath.Join(dir, workDir)
+	if _, err := os.Stat(filepath.Join(dir, copyDir)); err == nil {
+		return errors.New("it began without one")
+	}
+	if err := os.MkdirAll(work, 0o700); err != nil {
+		return err
+	}
+	if err := os.Mkdir(changes, 0o755); err == nil { // the root folder is the upper one
+		info, err := os.Stat(n.Tree)
+		if err != nil {
+			return err
+		}
+		s := info.Sys().(*syscall.Stat_t)
+		if err := errors.Join(os.Chown(changes, int(s.Uid), int(s.Gid)), os.Chmod(changes, info.Mode())); err != nil {
+			return err
+		}
+	} else if !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	escape := strings.NewReplacer(`\`, `\\`, `:`, `\:`, `,`, `\,`).Replace
+	options := fmt.Sprintf("userxattr,lowerdir=%s,upperdir=%s,workdir=%s",
+		escape(n.Tree), escape(changes), escape(work))
+	return unix.Mount("overlay", to, "overlay", 0, options)
+}
+
+// copy makes a folder with the image's files. Half a copy has another name.
+func (n *Native) copy(to string) error {
+	part := to + ".part"
+	if err := errors.Join(os.RemoveAll(part), os.Mkdir(part, 0o755)); err != nil {
+		return err
+	}
+	cmd := exec.Command("/proc/self/exe")
+	cmd.Args = append(n.Unpack[:len(n.Unpack):len(n.Unpack)], part)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%w: %s", err, lastLine(out))
+	}
+	return os.Rename(part, to)
+}
