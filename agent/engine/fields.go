@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/docker/docker/api/types/container"
@@ -33,4 +34,23 @@ func (e *Engine) check(cfg *container.Config, host *container.HostConfig) error 
 		return errdefs.InvalidParameter(err)
 	}
 	return e.checkLimits(host.Resources)
+}
+
+// ContainerUpdate implements Docker's container backend: only the restart policy can be changed.
+func (e *Engine) ContainerUpdate(name string, host *container.HostConfig) (container.UpdateResponse, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	c, err := e.findLocked(name)
+	if err != nil {
+		return container.UpdateResponse{}, err
+	}
+	if host.Memory != 0 || host.NanoCPUs != 0 || host.CPUQuota != 0 || host.PidsLimit != nil && *host.PidsLimit != 0 {
+		return container.UpdateResponse{}, errdefs.NotImplemented(errors.New("the built-in container engine cannot " +
+			"change limits of a container: run a new one"))
+	}
+	if host.RestartPolicy.Name != "" {
+		c.HostConfig.RestartPolicy = host.RestartPolicy
+		e.changeLocked(c)
+	}
+	return container.UpdateResponse{}, nil
 }

@@ -370,25 +370,6 @@ func (e *Engine) setPaused(name string, paused bool) error {
 	return nil
 }
 
-// ContainerUpdate implements Docker's container backend: only the restart policy can be changed.
-func (e *Engine) ContainerUpdate(name string, host *container.HostConfig) (container.UpdateResponse, error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	c, err := e.findLocked(name)
-	if err != nil {
-		return container.UpdateResponse{}, err
-	}
-	if host.Memory != 0 || host.NanoCPUs != 0 || host.CPUQuota != 0 || host.PidsLimit != nil && *host.PidsLimit != 0 {
-		return container.UpdateResponse{}, errdefs.NotImplemented(errors.New("the built-in container engine cannot " +
-			"change limits of a container: run a new one"))
-	}
-	if host.RestartPolicy.Name != "" {
-		c.HostConfig.RestartPolicy = host.RestartPolicy
-		e.changeLocked(c)
-	}
-	return container.UpdateResponse{}, nil
-}
-
 // ContainerResize implements Docker's container backend.
 func (e *Engine) ContainerResize(ctx context.Context, name string, height, width uint32) error {
 	c, err := e.find(name)

@@ -11,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/network"
+	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/errdefs"
 	"github.com/docker/go-units"
 )
@@ -129,4 +130,22 @@ func describeState(s *container.State) string {
 		return "Up " + at(s.StartedAt) + " (" + health + ")"
 	}
 	return "Up " + at(s.StartedAt)
+}
+
+// List implements Docker's volume backend.
+func (v *volumes) List(_ context.Context, f filters.Args) ([]*volume.Volume, []string, error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	out := []*volume.Volume{}
+	for _, name := range slices.Sorted(maps.Keys(v.all)) {
+		x := v.all[name]
+		unused := len(x.Users) == 0
+		if f.Contains("name") && !f.Match("name", name) || !f.MatchKVList("label", x.Labels) ||
+			f.Contains("driver") && !f.ExactMatch("driver", "local") ||
+			f.Contains("dangling") && (f.ExactMatch("dangling", "true") || f.ExactMatch("dangling", "1")) != unused {
+			continue
+		}
+		out = append(out, x.api())
+	}
+	return out, nil, nil
 }

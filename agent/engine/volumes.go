@@ -16,7 +16,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/errdefs"
 	"github.com/docker/docker/volume/service/opts"
@@ -257,24 +256,6 @@ func (x *vol) api() *volume.Volume {
 	}
 }
 
-// List implements Docker's volume backend.
-func (v *volumes) List(_ context.Context, f filters.Args) ([]*volume.Volume, []string, error) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	out := []*volume.Volume{}
-	for _, name := range slices.Sorted(maps.Keys(v.all)) {
-		x := v.all[name]
-		unused := len(x.Users) == 0
-		if f.Contains("name") && !f.Match("name", name) || !f.MatchKVList("label", x.Labels) ||
-			f.Contains("driver") && !f.ExactMatch("driver", "local") ||
-			f.Contains("dangling") && (f.ExactMatch("dangling", "true") || f.ExactMatch("dangling", "1")) != unused {
-			continue
-		}
-		out = append(out, x.api())
-	}
-	return out, nil, nil
-}
-
 // Get implements Docker's volume backend.
 func (v *volumes) Get(_ context.Context, name string, _ ...opts.GetOption) (*volume.Volume, error) {
 	v.mu.Lock()
@@ -322,29 +303,6 @@ func (v *volumes) Remove(_ context.Context, name string, o ...opts.RemoveOption)
 		return errdefs.Conflict(fmt.Errorf("remove %s: volume is in use - [%s]", name, strings.Join(x.Users, ", ")))
 	}
 	return v.removeLocked(x)
-}
-
-// Prune implements Docker's volume backend: unused anonymous volumes, and all unused ones with the filter all.
-func (v *volumes) Prune(_ context.Context, f filters.Args) (*volume.PruneReport, error) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	all, err := f.GetBoolOrDefault("all", false)
-	if err != nil {
-		return nil, errdefs.InvalidParameter(err)
-	}
-	out := &volume.PruneReport{}
-	for _, name := range slices.Sorted(maps.Keys(v.all)) {
-		x := v.all[name]
-		if len(x.Users) > 0 || !x.Anonymous && !all || !f.MatchKVList("label", x.Labels) {
-			continue
-		}
-		size := sizeOf(x.dir)
-		if err := v.removeLocked(x); err != nil {
-			return out, err
-		}
-		out.VolumesDeleted, out.SpaceReclaimed = append(out.VolumesDeleted, name), out.SpaceReclaimed+uint64(size)
-	}
-	return out, nil
 }
 
 // usage lists all volumes with their sizes.
