@@ -117,6 +117,9 @@ func (m *membership) buildClient() (err error) {
 	if err != nil {
 		return err
 	}
+	if b := m.daemon.builtin; b != nil {
+		b.engine.UseProxy(proxy.URL, proxy.Without)
+	}
 	m.dialer = &managerDialer{
 		settings: m.settings,
 		proxy:    proxy,

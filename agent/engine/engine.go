@@ -26,6 +26,7 @@ import (
 	"github.com/docker/docker/pkg/sysinfo"
 	"github.com/docker/docker/runconfig"
 	"github.com/gorilla/mux"
+	"golang.org/x/net/http/httpproxy"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/engine/images"
@@ -65,6 +66,8 @@ type Engine struct {
 	volumes *volumes
 	// allowed is set while the machine is known to allow containers.
 	allowed atomic.Bool
+	// proxy is the HTTP proxy for registries; nil: the one of the environment.
+	proxy atomic.Pointer[httpproxy.Config]
 	// listening is closed when the socket accepts connections.
 	listening chan struct{}
 
@@ -218,7 +221,7 @@ func (e *Engine) handler() http.Handler {
 		systemrouter.NewRouter(e, nil, nil, func() map[string]bool { return nil }),
 	} {
 		for _, route := range r.Routes() {
-			h := answer(version.WrapHandler(route.Handler()))
+			h := answer(version.WrapHandler(checked(route)))
 			m.Path("/v{version:[0-9.]+}" + route.Path()).Methods(route.Method()).Handler(h)
 			m.Path(route.Path()).Methods(route.Method()).Handler(h)
 		}

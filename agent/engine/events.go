@@ -2,9 +2,11 @@ package engine
 
 import (
 	"maps"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/distribution/reference"
 	"github.com/docker/docker/api/types/events"
 	"github.com/docker/docker/api/types/filters"
 )
@@ -55,13 +57,22 @@ func (l *eventLog) add(kind events.Type, action events.Action, id string, attrib
 }
 
 func matchesEvent(f filters.Args, m events.Message) bool {
-	exact := func(key, value string) bool { return !f.Contains(key) || f.ExactMatch(key, value) }
-	name := m.Actor.Attributes["name"]
-	return exact("type", string(m.Type)) && (!f.Contains("event") || f.FuzzyMatch("event", string(m.Action))) &&
-		(!f.Contains("container") || m.Type == events.ContainerEventType &&
-			(f.FuzzyMatch("container", m.Actor.ID) || f.ExactMatch("container", name))) &&
-		f.MatchKVList("label", m.Actor.Attributes) && exact("image", m.Actor.Attributes["image"]) &&
-		exact("scope", m.Scope)
+	for _, kind := range strings.Fields("config container daemon network node plugin secret service volume") {
+		if f.Contains(kind) && (string(m.Type) != kind ||
+			!f.FuzzyMatch(kind, m.Actor.ID) && !f.FuzzyMatch(kind, m.Actor.Attributes["name"])) {
+			return false
+		}
+	}
+	action, _, _ := strings.Cut(string(m.Action), ":") // like "health_status: healthy"
+	image := m.Actor.Attributes["image"]
+	repository := image
+	if ref, err := reference.ParseNormalizedNamed(image); err == nil {
+		repository = reference.FamiliarName(ref)
+	}
+	return f.ExactMatch("type", string(m.Type)) && f.ExactMatch("scope", m.Scope) &&
+		(f.ExactMatch("event", string(m.Action)) || f.ExactMatch("event", action)) &&
+		(f.ExactMatch("image", image) || f.ExactMatch("image", repository)) &&
+		f.MatchKVList("label", m.Actor.Attributes)
 }
 
 // SubscribeToEvents implements Docker's system backend.

@@ -11,9 +11,6 @@ import (
 
 // check rejects what this engine cannot do, by name.
 func (e *Engine) check(cfg *container.Config, host *container.HostConfig) error {
-	refuse := func(what, instead string) error {
-		return errdefs.NotImplemented(fmt.Errorf("the built-in container engine has no %s: %s", what, instead))
-	}
 	n := host.NetworkMode
 	switch {
 	case host.Privileged:
@@ -53,4 +50,11 @@ func (e *Engine) ContainerUpdate(name string, host *container.HostConfig) (conta
 		e.changeLocked(c)
 	}
 	return container.UpdateResponse{}, nil
+}
+
+const useDocker = "use a node with Docker"
+
+// refuse returns the error for something that the engine does not have.
+func refuse(what, instead string) error {
+	return errdefs.NotImplemented(fmt.Errorf("the built-in container engine has no %s: %s", what, instead))
 }

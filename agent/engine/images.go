@@ -9,18 +9,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/distribution/reference"
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/server/router"
-	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/image"
 	"github.com/docker/docker/api/types/network"
-	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/errdefs"
 	"github.com/docker/docker/pkg/ioutils"
 	"github.com/docker/docker/pkg/jsonmessage"
-	"github.com/opencontainers/go-digest"
-	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/meshswarm/meshswarm/agent/engine/images"
 )
@@ -45,28 +40,11 @@ func (r imageRoutes) Routes() []router.Route {
 	}
 }
 
-func (r imageRoutes) list(_ context.Context, w http.ResponseWriter, req *http.Request, _ map[string]string) error {
-	if err := httputils.ParseForm(req); err != nil {
-		return err
-	}
-	f, err := filters.FromJSON(req.Form.Get("filters"))
-	if err != nil {
-		return err
-	}
-	return httputils.WriteJSON(w, http.StatusOK, r.imageSummaries(image.ListOptions{Filters: f}))
-}
-
 // imageSummaries lists the images.
 func (e *Engine) imageSummaries(o image.ListOptions) []*image.Summary {
 	out := []*image.Summary{}
 	for _, i := range e.images.List() {
-		names := slices.Concat(i.RepoTags, i.RepoDigests)
-		dangling := len(i.RepoTags) == 0
-		f := o.Filters
-		wanted := func(name string) bool { return matchesReference(f, name) }
-		if f.Contains("dangling") && f.ExactMatch("dangling", "true") != dangling ||
-			!f.MatchKVList("label", i.Config.Config.Labels) ||
-			f.Contains("reference") && !slices.ContainsFunc(names, wanted) {
+		if !e.matchesImage(&i, o.Filters) {
 			continue
 		}
 		out = append(out, &image.Summary{
@@ -76,17 +54,6 @@ func (e *Engine) imageSummaries(o image.ListOptions) []*image.Summary {
 		})
 	}
 	return out
-}
-
-func matchesReference(f filters.Args, name string) bool {
-	ref, err := reference.ParseNormalizedNamed(name)
-	if err != nil {
-		return false
-	}
-	return slices.ContainsFunc(f.Get("reference"), func(pattern string) bool {
-		found, err := reference.FamiliarMatch(pattern, ref)
-		return err == nil && (found || pattern == reference.FamiliarName(ref))
-	})
 }
 
 func (r imageRoutes) inspect(_ context.Context, w http.ResponseWriter, _ *http.Request, vars map[string]string) error {
@@ -143,77 +110,6 @@ func messages(w http.ResponseWriter) (images.Progress, func(error)) {
 	}
 }
 
-func (r imageRoutes) pull(ctx context.Context, w http.ResponseWriter, req *http.Request, _ map[string]string) error {
-	if err := httputils.ParseForm(req); err != nil {
-		return err
-	}
-	name, tag := req.Form.Get("fromImage"), req.Form.Get("tag")
-	if name == "" {
-		return r.importImage(ctx, w, req)
-	}
-	ref, err := reference.ParseNormalizedNamed(strings.TrimSuffix(name, ":"))
-	if err != nil {
-		return errdefs.InvalidParameter(err)
-	}
-	if tag != "" {
-		if d, derr := digest.Parse(tag); derr == nil {
-			ref, err = reference.WithDigest(reference.TrimNamed(ref), d)
-		} else {
-			ref, err = reference.WithTag(reference.TrimNamed(ref), tag)
-		}
-		if err != nil {
-			return errdefs.InvalidParameter(err)
-		}
-	}
-	o, err := registries(dockerDirs())
-	if err != nil {
-		return err
-	}
-	if p := req.Form.Get("platform"); p != "" {
-		parts := strings.Split(p, "/")
-		o.Platform = &ocispec.Platform{OS: parts[0]}
-		if len(parts) > 1 {
-			o.Platform.Architecture = parts[1]
-		}
-		if len(parts) > 2 {
-			o.Platform.Variant = parts[2]
-		}
-	}
-	o.Auth = login(req)
-	progress, end := messages(w)
-	_, err = r.images.Pull(ctx, reference.TagNameOnly(ref), o, progress)
-	end(err)
-	return nil
-}
-
-// login is the login at the registry that a request contains.
-func login(req *http.Request) registry.AuthConfig {
-	a, err := registry.DecodeAuthConfig(req.Header.Get(registry.AuthHeader))
-	if err != nil || a == nil {
-		return registry.AuthConfig{}
-	}
-	return *a
-}
-
-func (r imageRoutes) distribution(
-	ctx context.Context, w http.ResponseWriter, req *http.Request, vars map[string]string,
-) error {
-	ref, err := reference.ParseNormalizedNamed(vars["name"])
-	if err != nil {
-		return errdefs.InvalidParameter(err)
-	}
-	o, err := registries(dockerDirs())
-	if err != nil {
-		return err
-	}
-	o.Auth = login(req)
-	found, err := r.images.Distribution(ctx, reference.TagNameOnly(ref), o)
-	if err != nil {
-		return err
-	}
-	return httputils.WriteJSON(w, http.StatusOK, found)
-}
-
 func (r imageRoutes) load(ctx context.Context, w http.ResponseWriter, req *http.Request, _ map[string]string) error {
 	progress, end := messages(w)
 	names, err := r.images.Load(ctx, req.Body, progress)
@@ -229,9 +125,6 @@ func (r imageRoutes) load(ctx context.Context, w http.ResponseWriter, req *http.
 }
 
 func (r imageRoutes) save(ctx context.Context, w http.ResponseWriter, req *http.Request, vars map[string]string) error {
-	if err := httputils.ParseForm(req); err != nil {
-		return err
-	}
 	names := req.Form["names"]
 	if name := vars["name"]; name != "" {
 		names = []string{name}
@@ -246,9 +139,6 @@ func (r imageRoutes) save(ctx context.Context, w http.ResponseWriter, req *http.
 }
 
 func (r imageRoutes) tag(_ context.Context, w http.ResponseWriter, req *http.Request, vars map[string]string) error {
-	if err := httputils.ParseForm(req); err != nil {
-		return err
-	}
 	target := req.Form.Get("repo")
 	if tag := req.Form.Get("tag"); tag != "" {
 		target += ":" + tag
@@ -261,32 +151,11 @@ func (r imageRoutes) tag(_ context.Context, w http.ResponseWriter, req *http.Req
 }
 
 func (r imageRoutes) remove(_ context.Context, w http.ResponseWriter, req *http.Request, vars map[string]string) error {
-	if err := httputils.ParseForm(req); err != nil {
-		return err
-	}
 	out, err := r.images.Remove(vars["name"], httputils.BoolValue(req, "force"))
 	if err != nil {
 		return err
 	}
 	return httputils.WriteJSON(w, http.StatusOK, out)
-}
-
-func (r imageRoutes) prune(_ context.Context, w http.ResponseWriter, req *http.Request, _ map[string]string) error {
-	if err := httputils.ParseForm(req); err != nil {
-		return err
-	}
-	f, err := filters.FromJSON(req.Form.Get("filters"))
-	if err != nil {
-		return err
-	}
-	dangling := !f.Contains("dangling") || f.ExactMatch("dangling", "true") || f.ExactMatch("dangling", "1")
-	keep := func(i images.Image) bool { return !f.MatchKVList("label", i.Config.Config.Labels) }
-	freed, removed, err := r.images.Prune(keep, dangling)
-	if err != nil {
-		return err
-	}
-	report := image.PruneReport{ImagesDeleted: removed, SpaceReclaimed: uint64(freed)}
-	return httputils.WriteJSON(w, http.StatusOK, report)
 }
 
 // networkRoutes are the networks that the engine has: none of its own, and the machine's.
@@ -299,18 +168,11 @@ func (networkRoutes) Routes() []router.Route {
 		{Name: "none", ID: "none", Scope: "local", Driver: "null", Labels: map[string]string{}},
 	}
 	list := func(_ context.Context, w http.ResponseWriter, req *http.Request, _ map[string]string) error {
-		if err := httputils.ParseForm(req); err != nil {
-			return err
-		}
-		f, err := filters.FromJSON(req.Form.Get("filters"))
-		if err != nil {
-			return err
-		}
-		exact := func(key string, v string) bool { return !f.Contains(key) || f.ExactMatch(key, v) }
+		f := filtersOf(req)
 		wanted := slices.DeleteFunc(slices.Clone(all), func(n network.Inspect) bool {
-			return f.Contains("name") && !f.Match("name", n.Name) || f.Contains("id") && !f.Match("id", n.ID) ||
-				!f.MatchKVList("label", n.Labels) || !exact("driver", n.Driver) || !exact("scope", n.Scope) ||
-				!exact("type", "builtin") || !exact("dangling", "false") && !exact("dangling", "0")
+			return !f.Match("name", n.Name) || !f.Match("id", n.ID) || !f.MatchKVList("label", n.Labels) ||
+				!f.ExactMatch("driver", n.Driver) || !f.ExactMatch("scope", n.Scope) ||
+				!f.ExactMatch("type", "builtin") || !is(f, "dangling", false)
 		})
 		return httputils.WriteJSON(w, http.StatusOK, wanted)
 	}

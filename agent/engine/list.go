@@ -1,40 +1,37 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
+	"github.com/distribution/reference"
+	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/image"
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/errdefs"
+	"github.com/docker/go-connections/nat"
 	"github.com/docker/go-units"
-)
 
-// listFilters are the filters of a list.
-var listFilters = map[string]bool{
-	"ancestor": true, "before": true, "exited": true, "expose": true, "health": true, "id": true, "is-task": true,
-	"isolation": true, "label": true, "name": true, "network": true, "publish": true, "since": true, "status": true,
-	"volume": true,
-}
+	"github.com/meshswarm/meshswarm/agent/engine/images"
+)
 
 // Containers implements Docker's container backend: the list.
 func (e *Engine) Containers(_ context.Context, o *container.ListOptions) ([]*container.Summary, error) {
-	if err := o.Filters.Validate(listFilters); err != nil {
-		return nil, errdefs.InvalidParameter(err)
-	}
-	for _, status := range o.Filters.Get("status") {
-		if err := container.ValidateContainerState(status); err != nil {
-			return nil, errdefs.InvalidParameter(err)
-		}
-	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	if err := e.checkListLocked(o.Filters); err != nil {
+		return nil, err
+	}
 	all := slices.SortedFunc(maps.Values(e.containers), func(a, b *ctr) int { return b.Created.Compare(a.Created) })
 	out := []*container.Summary{}
 	for _, c := range all {
@@ -58,6 +55,25 @@ func (e *Engine) Containers(_ context.Context, o *container.ListOptions) ([]*con
 		}
 	}
 	return out, nil
+}
+
+// checkListLocked checks the values of a list's filters.
+func (e *Engine) checkListLocked(f filters.Args) error {
+	exists := func(name string) error { _, err := e.findLocked(name); return err }
+	if err := cmp.Or(f.WalkValues("before", exists), f.WalkValues("since", exists)); err != nil {
+		return err
+	}
+	port := func(p string) error {
+		_, ports := nat.SplitProtoPort(p)
+		_, _, err := nat.ParsePortRange(ports)
+		return err
+	}
+	return errdefs.InvalidParameter(cmp.Or(
+		f.WalkValues("status", container.ValidateContainerState),
+		f.WalkValues("health", container.ValidateHealthStatus),
+		f.WalkValues("exited", func(code string) error { _, err := strconv.Atoi(code); return err }),
+		f.WalkValues("expose", port), f.WalkValues("publish", port),
+	))
 }
 
 // networks are those of a container, as Docker names them.
@@ -92,9 +108,13 @@ func (e *Engine) matchesLocked(c *ctr, s *container.State, f filters.Args) bool 
 	for _, m := range c.Mounts {
 		mounts = append(mounts, m.Name, m.Destination, m.Source)
 	}
-	if f.Contains("publish") || f.Contains("expose") { // no ports are published here
+	if (f.Contains("publish") || f.Contains("expose")) && !slices.ContainsFunc(f.Get("expose"), c.exposes) {
+		return false // no ports are published here
+	}
+	if f.Contains("exited") && s.Status != container.StateExited {
 		return false
 	}
+	sameImage := func(name string) bool { i, err := e.images.Get(name); return err == nil && i.ID.String() == c.Image }
 	for _, bound := range []string{"before", "since"} {
 		for _, name := range f.Get(bound) {
 			other, err := e.findLocked(name)
@@ -107,8 +127,19 @@ func (e *Engine) matchesLocked(c *ctr, s *container.State, f filters.Args) bool 
 		exact("network", string(c.HostConfig.NetworkMode)) && exact("health", health) &&
 		(!f.Contains("name") || f.Match("name", "/"+c.Name) || f.Match("name", c.Name)) &&
 		(!f.Contains("id") || f.Match("id", c.ID)) && exact("volume", mounts...) &&
-		exact("ancestor", c.Config.Image, c.Image, strings.TrimPrefix(c.Image, "sha256:")) &&
-		exact("exited", fmt.Sprint(s.ExitCode))
+		(exact("ancestor", c.Config.Image, c.Image, strings.TrimPrefix(c.Image, "sha256:")) ||
+			e.images != nil && slices.ContainsFunc(f.Get("ancestor"), sameImage)) &&
+		exact("exited", fmt.Sprint(s.ExitCode)) && exact("isolation", "default") &&
+		is(f, "is-task", c.Config.Labels["com.docker.swarm.task.id"] != "")
+}
+
+// exposes reports whether a container exposes one of some ports: FIRST[-LAST][/PROTOCOL].
+func (c *ctr) exposes(ports string) bool {
+	proto, ports := nat.SplitProtoPort(ports)
+	first, last, _ := nat.ParsePortRangeToInt(ports)
+	return slices.ContainsFunc(slices.Collect(maps.Keys(c.Config.ExposedPorts)), func(p nat.Port) bool {
+		return p.Proto() == proto && first <= p.Int() && p.Int() <= last
+	})
 }
 
 // describeState is the column STATUS of `docker ps`.
@@ -139,13 +170,50 @@ func (v *volumes) List(_ context.Context, f filters.Args) ([]*volume.Volume, []s
 	out := []*volume.Volume{}
 	for _, name := range slices.Sorted(maps.Keys(v.all)) {
 		x := v.all[name]
-		unused := len(x.Users) == 0
-		if f.Contains("name") && !f.Match("name", name) || !f.MatchKVList("label", x.Labels) ||
-			f.Contains("driver") && !f.ExactMatch("driver", "local") ||
-			f.Contains("dangling") && (f.ExactMatch("dangling", "true") || f.ExactMatch("dangling", "1")) != unused {
-			continue
+		if f.Match("name", name) && f.MatchKVList("label", x.Labels) && f.ExactMatch("driver", "local") &&
+			is(f, "dangling", len(x.Users) == 0) {
+			out = append(out, x.api())
 		}
-		out = append(out, x.api())
 	}
 	return out, nil, nil
+}
+
+func (r imageRoutes) list(_ context.Context, w http.ResponseWriter, req *http.Request, _ map[string]string) error {
+	f := filtersOf(req)
+	if name := req.Form.Get("filter"); name != "" { // before version 1.41 of the API
+		f.Add("reference", name)
+	}
+	for _, name := range slices.Concat(f.Get("before"), f.Get("since")) {
+		if _, err := r.images.Get(name); err != nil {
+			return err
+		}
+	}
+	return httputils.WriteJSON(w, http.StatusOK, r.imageSummaries(image.ListOptions{Filters: f}))
+}
+
+// matchesImage applies the filters of a list. It leaves an image only the names that the filter reference asks for.
+func (e *Engine) matchesImage(i *images.Image, f filters.Args) bool {
+	for bound, order := range map[string]int{"before": -1, "since": 1} {
+		for _, name := range f.Get(bound) {
+			if other, err := e.images.Get(name); err != nil || i.Created.Compare(other.Created) != order {
+				return false
+			}
+		}
+	}
+	if !is(f, "dangling", len(i.RepoTags) == 0) || !selects(f, i.Config.Config.Labels, i.Created) {
+		return false
+	}
+	if !f.Contains("reference") {
+		return true
+	}
+	unwanted := func(name string) bool {
+		ref, err := reference.ParseNormalizedNamed(name)
+		return err != nil || !slices.ContainsFunc(f.Get("reference"), func(pattern string) bool {
+			found, _ := reference.FamiliarMatch(pattern, ref)
+			return found
+		})
+	}
+	i.RepoTags = slices.DeleteFunc(slices.Clone(i.RepoTags), unwanted)
+	i.RepoDigests = slices.DeleteFunc(slices.Clone(i.RepoDigests), unwanted)
+	return len(i.RepoTags)+len(i.RepoDigests) > 0
 }

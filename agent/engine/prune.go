@@ -3,13 +3,19 @@ package engine
 import (
 	"context"
 	"maps"
+	"net/http"
 	"slices"
 
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/backend"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/image"
 	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/errdefs"
+
+	"github.com/meshswarm/meshswarm/agent/engine/images"
 )
 
 // ContainersPrune implements Docker's container backend.
@@ -18,13 +24,17 @@ func (e *Engine) ContainersPrune(_ context.Context, f filters.Args) (*container.
 	e.mu.Lock()
 	var ids []string
 	for id, c := range e.containers {
-		if !c.Running && f.MatchKVList("label", c.Config.Labels) {
+		if !c.Running && selects(f, c.Config.Labels, c.Created) {
 			ids = append(ids, id)
 		}
 	}
 	e.mu.Unlock()
 	for _, id := range ids {
-		if err := e.ContainerRm(id, &backend.ContainerRmConfig{}); err != nil {
+		err := e.ContainerRm(id, &backend.ContainerRmConfig{})
+		if cerrdefs.IsNotFound(err) || cerrdefs.IsConflict(err) { // removed or started meanwhile
+			continue
+		}
+		if err != nil {
 			return out, err
 		}
 		out.ContainersDeleted = append(out.ContainersDeleted, id)
@@ -43,7 +53,7 @@ func (v *volumes) Prune(_ context.Context, f filters.Args) (*volume.PruneReport,
 	out := &volume.PruneReport{}
 	for _, name := range slices.Sorted(maps.Keys(v.all)) {
 		x := v.all[name]
-		if len(x.Users) > 0 || !x.Anonymous && !all || !f.MatchKVList("label", x.Labels) {
+		if len(x.Users) > 0 || !x.Anonymous && !all || !selects(f, x.Labels, x.Created) {
 			continue
 		}
 		size := sizeOf(x.dir)
@@ -53,4 +63,15 @@ func (v *volumes) Prune(_ context.Context, f filters.Args) (*volume.PruneReport,
 		out.VolumesDeleted, out.SpaceReclaimed = append(out.VolumesDeleted, name), out.SpaceReclaimed+uint64(size)
 	}
 	return out, nil
+}
+
+func (r imageRoutes) prune(_ context.Context, w http.ResponseWriter, req *http.Request, _ map[string]string) error {
+	f := filtersOf(req)
+	keep := func(i images.Image) bool { return !selects(f, i.Config.Config.Labels, i.Created) }
+	freed, removed, err := r.images.Prune(keep, is(f, "dangling", true))
+	if err != nil {
+		return err
+	}
+	report := image.PruneReport{ImagesDeleted: removed, SpaceReclaimed: uint64(freed)}
+	return httputils.WriteJSON(w, http.StatusOK, report)
 }

@@ -6,13 +6,20 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/adrg/xdg"
+	"github.com/distribution/reference"
+	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/errdefs"
 	dockerregistry "github.com/docker/docker/registry"
+	"github.com/opencontainers/go-digest"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+	"golang.org/x/net/http/httpproxy"
 
 	"github.com/meshswarm/meshswarm/agent/engine/images"
 )
@@ -49,6 +56,25 @@ func registries(dirs []string) (o images.PullOptions, err error) {
 	return o, nil
 }
 
+// UseProxy sets the proxy for registries with TLS, and the addresses that need none, in place of HTTPS_PROXY and
+// NO_PROXY. It may be called at any time.
+func (e *Engine) UseProxy(url, without string) {
+	if url != "" {
+		e.proxy.Store(&httpproxy.Config{
+			HTTPSProxy: url, HTTPProxy: httpproxy.FromEnvironment().HTTPProxy, NoProxy: without,
+		})
+		return
+	}
+	e.proxy.Store(nil)
+}
+
+// pullOptions returns the settings for a request to a registry.
+func (e *Engine) pullOptions() (images.PullOptions, error) {
+	o, err := registries(dockerDirs())
+	o.Proxy = e.proxy.Load()
+	return o, err
+}
+
 // registryConfig is what `docker info` shows.
 func (e *Engine) registryConfig() *registry.ServiceConfig {
 	o, err := registries(dockerDirs())
@@ -66,7 +92,7 @@ func (e *Engine) registryConfig() *registry.ServiceConfig {
 
 // AuthenticateToRegistry implements Docker's system backend: `docker login`.
 func (e *Engine) AuthenticateToRegistry(ctx context.Context, a *registry.AuthConfig) (status, token string, err error) {
-	o, err := registries(dockerDirs())
+	o, err := e.pullOptions()
 	if err != nil {
 		return "", "", err
 	}
@@ -79,4 +105,75 @@ func (e *Engine) AuthenticateToRegistry(ctx context.Context, a *registry.AuthCon
 		return "", "", err
 	}
 	return "Login Succeeded", "", nil
+}
+
+func (r imageRoutes) pull(ctx context.Context, w http.ResponseWriter, req *http.Request, _ map[string]string) error {
+	name, tag := req.Form.Get("fromImage"), req.Form.Get("tag")
+	if name == "" {
+		return r.importImage(ctx, w, req)
+	}
+	ref, err := reference.ParseNormalizedNamed(strings.TrimSuffix(name, ":"))
+	if err != nil {
+		return errdefs.InvalidParameter(err)
+	}
+	if tag == "" && reference.IsNameOnly(ref) {
+		return refuse("pull of all tags", "name one")
+	}
+	if tag != "" {
+		if d, derr := digest.Parse(tag); derr == nil {
+			ref, err = reference.WithDigest(reference.TrimNamed(ref), d)
+		} else {
+			ref, err = reference.WithTag(reference.TrimNamed(ref), tag)
+		}
+		if err != nil {
+			return errdefs.InvalidParameter(err)
+		}
+	}
+	o, err := r.pullOptions()
+	if err != nil {
+		return err
+	}
+	if p := req.Form.Get("platform"); p != "" {
+		parts := strings.Split(p, "/")
+		o.Platform = &ocispec.Platform{OS: parts[0]}
+		if len(parts) > 1 {
+			o.Platform.Architecture = parts[1]
+		}
+		if len(parts) > 2 {
+			o.Platform.Variant = parts[2]
+		}
+	}
+	o.Auth = login(req)
+	progress, end := messages(w)
+	_, err = r.images.Pull(ctx, reference.TagNameOnly(ref), o, progress)
+	end(err)
+	return nil
+}
+
+// login is the login at the registry that a request contains.
+func login(req *http.Request) registry.AuthConfig {
+	a, err := registry.DecodeAuthConfig(req.Header.Get(registry.AuthHeader))
+	if err != nil || a == nil {
+		return registry.AuthConfig{}
+	}
+	return *a
+}
+
+func (r imageRoutes) distribution(
+	ctx context.Context, w http.ResponseWriter, req *http.Request, vars map[string]string,
+) error {
+	ref, err := reference.ParseNormalizedNamed(vars["name"])
+	if err != nil {
+		return errdefs.InvalidParameter(err)
+	}
+	o, err := r.pullOptions()
+	if err != nil {
+		return err
+	}
+	o.Auth = login(req)
+	found, err := r.images.Distribution(ctx, reference.TagNameOnly(ref), o)
+	if err != nil {
+		return err
+	}
+	return httputils.WriteJSON(w, http.StatusOK, found)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/opencontainers/image-spec/identity"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+	"golang.org/x/net/http/httpproxy"
 )
 
 // Image is an image in the store. Its parts are shared and must not be changed.
@@ -49,6 +50,8 @@ type PullOptions struct {
 	Certs []string
 	// Mirrors are base URLs of mirrors of Docker Hub, which are tried first, as in Docker's registry-mirrors.
 	Mirrors []string
+	// Proxy has the HTTP proxies through which registries are reached. Nil: those of the environment.
+	Proxy *httpproxy.Config
 }
 
 // configured reads the configuration of an image.
