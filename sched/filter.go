@@ -30,7 +30,7 @@ type filter struct {
 }
 
 // filters is the number of filters.
-const filters = 11
+const filters = 12
 
 // pipeline has the filters in the order in which they are applied. A node counts as refused by the first one that it
 // fails.
@@ -69,6 +69,11 @@ var pipeline = [filters]filter{
 		why: func(j *filterRun, n *nodeInfo) string {
 			return "its engine cannot limit " + strings.Join(missingLimits(j.r, n), ", ")
 		},
+	},
+	{
+		name: "runtime", asks: func(r *revisionInfo) bool { return r.gVisor },
+		fits: func(_ *filterRun, n *nodeInfo) bool { return state.RuntimeOf(&n.node.Description).CanGVisor },
+		text: on("gVisor (" + state.LabelRuntime + ") not available"), why: whyNoGVisor,
 	},
 	{
 		name: "constraints", asks: func(r *revisionInfo) bool { return r.constraints.any() },
@@ -187,8 +192,8 @@ func (r *revisionInfo) selectFilters() {
 		}
 	}
 	slices.Sort(ports)
-	r.class = fmt.Sprintf("%q %q %q %q %q %d", r.constraints.texts(), r.platforms, r.volumeDrivers, r.logDriver,
-		r.limits, ports[:min(1, len(ports))])
+	r.class = fmt.Sprintf("%q %q %q %q %q %t %d", r.constraints.texts(), r.platforms, r.volumeDrivers, r.logDriver,
+		r.limits, r.gVisor, ports[:min(1, len(ports))])
 	r.ask = fmt.Sprintf("%s %d %d %v %v", r.class, r.cpu, r.memory, r.generic, r.hostPorts)
 	for _, m := range r.mounts {
 		r.ask += fmt.Sprintf(" %q %t", m.Source, m.ReadOnly)
@@ -292,6 +297,13 @@ func missingLimits(r *revisionInfo, n *nodeInfo) (out []string) {
 		}
 	}
 	return out
+}
+
+func whyNoGVisor(_ *filterRun, n *nodeInfo) string {
+	if state.RuntimeOf(&n.node.Description).Name == "" {
+		return "only the built-in engine has gVisor"
+	}
+	return "its built-in engine cannot run gVisor: `meshswarm doctor` there says why"
 }
 
 func platformFits(want []swarm.Platform, n *state.Node) bool {

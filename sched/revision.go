@@ -29,6 +29,7 @@ type revisionInfo struct {
 	spread         []string // keys of labels, outermost first
 	platforms      []swarm.Platform
 	limits         []state.Limit // those that its tasks have
+	gVisor         bool          // its tasks must run there
 	maxReplicas    uint64
 	filters        []int  // of the pipeline, those that apply to it
 	changing       []int  // those of them whose result changes when a node gets tasks
@@ -43,7 +44,7 @@ func newRevisionInfo(r *state.Revision) *revisionInfo {
 		res := r.Spec.Resources.Reservations
 		i.cpu, i.memory, i.generic = res.NanoCPUs, res.MemoryBytes, genericNeeds(res.GenericResources)
 	}
-	i.limits = state.LimitsOf(r.Spec.Resources)
+	i.limits, i.gVisor = state.LimitsOf(r.Spec.Resources), state.WantsGVisor(&r.Spec)
 	if r.Endpoint != nil {
 		for _, p := range r.Endpoint.Ports {
 			switch {

@@ -262,6 +262,10 @@ func (u *updater) change(s *serviceInfo, r *rollout, p state.Place, c swarm.Upda
 	u.b.together()
 	tasks := s.currentTasks(p)
 	startFirst := c.Order == swarm.UpdateOrderStartFirst
+	if startFirst && slices.ContainsFunc(s.tasksIn(p), func(t *state.Task) bool { return u.b.stopsFirst(s, t) }) {
+		startFirst = false
+		u.noteStopsFirst(s)
+	}
 	t := newestUpToDate(tasks, u.b.specCheck(s))
 	if t == nil || !live(t) || state.Terminal(t.Status.State) ||
 		t.DesiredState == swarm.TaskStateReady && t.Crashes > 0 {
@@ -282,6 +286,13 @@ func (u *updater) change(s *serviceInfo, r *rollout, p state.Place, c swarm.Upda
 		r.work[p], r.watched[t.ID] = t.ID, struct{}{}
 		u.b.wakePlace(s.id, p, u.deadline(s, t))
 	}
+}
+
+// stopsFirst is state.StopsFirst for a task that may run, or still be stopping, and its service's present spec.
+func (b *board) stopsFirst(s *serviceInfo, t *state.Task) bool {
+	old, next, n := s.revisions[t.SpecVersion], s.revision(), b.nodes[t.NodeID]
+	return old != nil && next != nil && n != nil && n.node != nil && !state.Terminal(t.Status.State) && !b.lost(t) &&
+		state.StopsFirst(&old.Spec, &next.Spec, &n.node.Description)
 }
 
 func (u *updater) stopOthers(tasks []*state.Task, but string) {

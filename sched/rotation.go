@@ -196,8 +196,7 @@ func (r rotations) restore(old *state.Service, k state.Kind, from, to, message s
 	}
 	return []state.Op{
 		{Action: state.Update, Object: s, Expected: old.Modified, SpecChange: true},
-		{Action: state.Create, Object: &state.Revision{ServiceID: s.ID, SpecVersion: s.SpecVersion,
-			Spec: s.Spec.TaskTemplate, Endpoint: s.Spec.EndpointSpec}},
+		{Action: state.Create, Object: s.Revision()},
 	}
 }
 

@@ -36,8 +36,7 @@ func (w *world) create(id string, spec swarm.ServiceSpec) {
 	}
 	w.apply(
 		state.Op{Action: state.Create, Object: c},
-		state.Op{Action: state.Create, Object: &state.Revision{ServiceID: id, SpecVersion: 1, Spec: spec.TaskTemplate,
-			Endpoint: spec.EndpointSpec}},
+		state.Op{Action: state.Create, Object: c.Revision()},
 	)
 }
 
@@ -57,11 +56,9 @@ func (w *world) updateService(is *state.Service, spec swarm.ServiceSpec) {
 func (w *world) storeSpec(is, c *state.Service) {
 	w.t.Helper()
 	ops := []state.Op{{Action: state.Update, Object: c, Expected: is.Modified, SpecChange: true}}
-	if !equal(is.Spec.TaskTemplate, c.Spec.TaskTemplate) || !equal(is.Spec.EndpointSpec, c.Spec.EndpointSpec) {
+	if !equal(is.Revision(), c.Revision()) {
 		c.SpecVersion++
-		ops = append(ops, state.Op{Action: state.Create, Object: &state.Revision{
-			ServiceID: c.ID, SpecVersion: c.SpecVersion, Spec: c.Spec.TaskTemplate, Endpoint: c.Spec.EndpointSpec,
-		}})
+		ops = append(ops, state.Op{Action: state.Create, Object: c.Revision()})
 	}
 	w.apply(ops...)
 }

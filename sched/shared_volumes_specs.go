@@ -29,7 +29,7 @@ func SharedVolumes(specs []swarm.ServiceSpec) []SharedVolume {
 	for i, spec := range specs {
 		id := fmt.Sprint(i)
 		b.set(&state.Service{ID: id, Spec: spec})
-		b.set(&state.Revision{ServiceID: id, Spec: spec.TaskTemplate, Endpoint: spec.EndpointSpec})
+		b.set(&state.Revision{ServiceID: id, Spec: state.TaskSpecOf(&spec), Endpoint: spec.EndpointSpec})
 		r := b.services[id].revision()
 		for _, name := range r.volumes {
 			if _, one := b.servicesByVolume[name][id]; one && b.followsVolumes(r) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -193,8 +194,7 @@ func (u *updater) rollBack(s *serviceInfo, message string) {
 	c.UpdateStatus = &st
 	s.rollout = nil
 	u.b.putSpec(&c)
-	u.b.put(&state.Revision{ServiceID: c.ID, SpecVersion: c.SpecVersion, Spec: c.Spec.TaskTemplate,
-		Endpoint: c.Spec.EndpointSpec})
+	u.b.put(c.Revision())
 	u.b.wakeAt(s.id, u.b.now)
 	u.log.Warn("update rolled back", "service", s.id, "err", message)
 }
@@ -236,6 +236,9 @@ func (u *updater) setStatus(s *serviceInfo, to swarm.UpdateState, message string
 	st := swarm.UpdateStatus{State: to, Message: message, StartedAt: &now}
 	if is := s.service.UpdateStatus; is != nil && is.StartedAt != nil && to != swarm.UpdateStateUpdating {
 		st.StartedAt = is.StartedAt
+		if strings.HasSuffix(is.Message, stopsFirstNote) {
+			st.Message += stopsFirstNote
+		}
 	}
 	if to == swarm.UpdateStateCompleted || to == swarm.UpdateStateRollbackCompleted {
 		st.CompletedAt = &now
@@ -252,6 +255,19 @@ func (u *updater) setStatus(s *serviceInfo, to swarm.UpdateState, message string
 		c.Rebalance = nil
 	}
 	u.b.put(&c)
+}
+
+// stopsFirstNote ends the status of an update that has stopped a task first, although its order is start-first.
+const stopsFirstNote = "; " + state.WhyStopsFirst
+
+// noteStopsFirst adds stopsFirstNote to the status of the update in progress.
+func (u *updater) noteStopsFirst(s *serviceInfo) {
+	if is := s.service.UpdateStatus; is != nil && !strings.HasSuffix(is.Message, stopsFirstNote) {
+		c, st := *s.service, *is
+		st.Message += stopsFirstNote
+		c.UpdateStatus = &st
+		u.b.put(&c)
+	}
 }
 
 func tasks(n int) string {

@@ -88,7 +88,9 @@ func (f *fields) field(key string) *fields {
 	return f.below["*"]
 }
 
-// visibleLabel reports whether a viewer sees a label: those that lists need to group objects and to show ports.
+// visibleLabel reports whether a viewer sees a label: those that lists need to group objects, and to show ports and
+// problems.
 func visibleLabel(key string) bool {
-	return key == state.LabelStack || key == state.LabelVersionOf || strings.HasPrefix(key, state.LabelPublish)
+	return key == state.LabelStack || key == state.LabelVersionOf || key == state.LabelRuntime ||
+		strings.HasPrefix(key, state.LabelPublish)
 }

@@ -35,6 +35,7 @@ func (b *Backend) UpdateService(
 		out.Warnings = warnings(b.pinImage(&spec, cmp.Or(auth, b.keptAuth(id, opts))))
 	}
 	out.Warnings = append(out.Warnings, skippedPreferences(&spec)...)
+	var order []string
 	err = b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		old, err := findService(v, id)
 		if err != nil {
@@ -51,11 +52,13 @@ func (b *Backend) UpdateService(
 		if err := b.checkService(v, s, old); err != nil {
 			return nil, err
 		}
+		order = stopsFirstWarning(v, s, old, opts.Rollback == rollbackPrevious)
 		return b.serviceUpdate(s, old, opts.Rollback == rollbackPrevious), nil
 	})
 	if err != nil {
 		return nil, err
 	}
+	out.Warnings = append(out.Warnings, order...)
 	return &out, nil
 }
 
@@ -136,9 +139,9 @@ func (b *Backend) serviceUpdate(s, old *state.Service, rollback bool) []state.Op
 		}
 	}
 	ops := []state.Op{{}}
-	if !sameJSON(s.Spec.TaskTemplate, old.Spec.TaskTemplate) || !sameJSON(s.Spec.EndpointSpec, old.Spec.EndpointSpec) {
+	if !sameJSON(s.Revision(), old.Revision()) {
 		s.SpecVersion++
-		ops = append(ops, state.Op{Action: state.Create, Object: revision(s)})
+		ops = append(ops, state.Op{Action: state.Create, Object: s.Revision()})
 	}
 	ops[0] = updateOp(s, true)
 	return ops

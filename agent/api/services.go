@@ -85,7 +85,7 @@ func (b *Backend) CreateService(
 		}
 		return []state.Op{
 			{Action: state.Create, Object: s},
-			{Action: state.Create, Object: revision(s)},
+			{Action: state.Create, Object: s.Revision()},
 		}, nil
 	})
 	if err != nil {
@@ -100,15 +100,6 @@ func warnings(text string) []string {
 		return nil
 	}
 	return []string{text}
-}
-
-func revision(s *state.Service) *state.Revision {
-	return &state.Revision{
-		ServiceID:   s.ID,
-		SpecVersion: s.SpecVersion,
-		Spec:        s.Spec.TaskTemplate,
-		Endpoint:    s.Spec.EndpointSpec,
-	}
 }
 
 // prepare fills in a spec's defaults and checks it by itself.
@@ -130,6 +121,9 @@ func (b *Backend) checkService(v state.View, s, old *state.Service) error {
 		return err
 	}
 	if err := checkTmpfs(v, s, old); err != nil {
+		return err
+	}
+	if err := checkTaskLabels(v, s); err != nil {
 		return err
 	}
 	networks, err := b.resolveNetworks(v, s.Spec.TaskTemplate.Networks)

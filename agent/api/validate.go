@@ -37,7 +37,7 @@ func validateService(s *swarm.ServiceSpec) error {
 		return err
 	}
 	for _, validate := range []func(*swarm.ServiceSpec) error{
-		validateTask, validatePlacement, validateUpdates, validateOwnLabels, validateOwnNetwork,
+		validateTask, validatePlacement, validateUpdates, validateOwnLabels, validateTaskLabels, validateOwnNetwork,
 	} {
 		if err := validate(s); err != nil {
 			return err

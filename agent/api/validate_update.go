@@ -1,6 +1,7 @@
 package api
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -79,7 +80,7 @@ func checkStartFirst(e *swarm.EndpointSpec, what string) error {
 func validateOwnLabels(s *swarm.ServiceSpec) error {
 	for k, value := range s.Labels {
 		switch {
-		case !strings.HasPrefix(k, state.LabelPrefix):
+		case !strings.HasPrefix(k, state.LabelPrefix), slices.Contains(state.TaskLabels, k):
 		case k == state.LabelUpdateTimeout:
 			if d, err := time.ParseDuration(value); err != nil || d < state.MinUpdateTimeout {
 				return invalid("invalid label %s=%q: must be a duration of at least %s, such as 10m",
@@ -102,9 +103,9 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 				return invalid("invalid label %s=%q: %w", k, value, err)
 			}
 		default:
-			return invalid("unknown label %s: of those that start with %q there are %s, %s, %s and %sPORT/PROTOCOL",
-				k, state.LabelPrefix, state.LabelRebalance, state.LabelUpdateTimeout, state.LabelVolumeWait,
-				state.LabelPublish)
+			return invalid("unknown label %s: of those that start with %q there are %s, %s, %s, %s, %s and "+
+				"%sPORT/PROTOCOL", k, state.LabelPrefix, state.LabelOwner, state.LabelRuntime, state.LabelRebalance,
+				state.LabelUpdateTimeout, state.LabelVolumeWait, state.LabelPublish)
 		}
 	}
 	return nil

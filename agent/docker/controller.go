@@ -114,6 +114,9 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 	if err := checkLimits(c.task.Spec.Resources, info.Info); err != nil {
 		return err
 	}
+	if err := checkRuntime(&c.task.Spec, info); err != nil {
+		return err
+	}
 	if err := c.checkVersion(spec); err != nil {
 		return err
 	}

@@ -46,6 +46,8 @@ type Config struct {
 	// Client is the engine's client. It must negotiate its version.
 	Client                    *client.Client
 	NodeID, SwarmID, Hostname string
+	// RuntimeWhy is state.Runtime.Why, for the built-in engine.
+	RuntimeWhy string
 	// Dir is the node's data folder. A sandbox and the node share the folder Dir/sandboxes/TASKID.
 	Dir string
 	// Binary is the node's own static executable, which becomes the sandbox image. Default: /proc/self/exe.
@@ -185,6 +187,14 @@ func (e *Executor) Describe(ctx context.Context) (swarm.NodeDescription, error) 
 	}
 	d.Resources.GenericResources = info.GenericResources
 	d.Engine.Plugins = e.plugins(ctx, info.Info)
+	if info.Builtin() {
+		name := filepath.Base(info.DefaultRuntime)
+		if name == gVisorRuntime {
+			name = state.GVisor
+		}
+		runtime := state.Runtime{Name: name, Why: e.cfg.RuntimeWhy, CanGVisor: info.hasGVisor()}
+		d.Engine.Plugins = append(d.Engine.Plugins, runtime.Plugins()...)
+	}
 	d.CSIInfo = e.cfg.ClusterVolumes.Describe(ctx)
 	return d, nil
 }

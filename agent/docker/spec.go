@@ -42,6 +42,9 @@ func checkSpec(t state.AssignedTask) error {
 			return fmt.Errorf("mounts of type %q are not supported", m.Type)
 		}
 	}
+	if err := state.CheckTaskLabels(s.Labels); err != nil {
+		return fmt.Errorf("invalid label %w", err)
+	}
 	return nil
 }
 
@@ -75,6 +78,25 @@ func checkLimits(r *swarm.ResourceRequirements, info system.Info) error {
 	return fmt.Errorf("this node's engine cannot limit %s (cgroup v%s, driver %s): a rootless engine needs cgroup v2 "+
 		"with delegation; remove the limit or place the service elsewhere",
 		strings.Join(missing, " and "), info.CgroupVersion, info.CgroupDriver)
+}
+
+// gVisorRuntime is the built-in engine's name of gVisor.
+const gVisorRuntime = "runsc"
+
+// hasGVisor reports whether the engine runs a container in gVisor on request. A runsc of Docker or Podman does not
+// count: it would not use the network that the node prepares.
+func (e Engine) hasGVisor() bool {
+	_, ok := e.Runtimes[gVisorRuntime]
+	return ok && e.Builtin()
+}
+
+// checkRuntime rejects a task that would get less isolation than it asks for. The scheduler avoids such nodes.
+func checkRuntime(spec *swarm.TaskSpec, e Engine) error {
+	if state.WantsGVisor(spec) && !e.hasGVisor() {
+		return fmt.Errorf("the service asks for gVisor (%s), and this node's engine cannot run it: place it on a node "+
+			"with the built-in engine, where `meshswarm doctor` finds nothing against gVisor", state.LabelRuntime)
+	}
+	return nil
 }
 
 // checkVersion rejects what an older engine would silently ignore.
@@ -165,6 +187,9 @@ func (c *controller) hostConfig(s *swarm.ContainerSpec) *container.HostConfig {
 		CapDrop:        s.CapabilityDrop,
 		OomScoreAdj:    int(s.OomScoreAdj),
 		SecurityOpt:    securityOptions(s.Privileges),
+	}
+	if state.WantsGVisor(&c.task.Spec) {
+		h.Runtime = gVisorRuntime
 	}
 	for k, v := range s.Sysctls {
 		if !strings.HasPrefix(k, "net.") { // those are the sandbox's

@@ -42,6 +42,9 @@ func TestCheckSpec(t *testing.T) {
 		{"good", func(*swarm.TaskSpec) {}, ""},
 		{"plugin", func(s *swarm.TaskSpec) { s.Runtime = swarm.RuntimePlugin }, "only services that run containers"},
 		{"no image", func(s *swarm.TaskSpec) { s.ContainerSpec.Image = "" }, "names no image"},
+		{"unknown runtime", func(s *swarm.TaskSpec) {
+			s.ContainerSpec.Labels = map[string]string{state.LabelRuntime: "kata"}
+		}, `meshswarm.runtime="kata"`},
 		{"hyperv", func(s *swarm.TaskSpec) { s.ContainerSpec.Isolation = "hyperv" }, "Windows"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -52,6 +55,27 @@ func TestCheckSpec(t *testing.T) {
 				t.Errorf("got %v, want %q", err, c.want)
 			}
 		})
+	}
+}
+
+// A task that asks for gVisor gets it, or does not run.
+func TestCheckRuntime(t *testing.T) {
+	runsc := map[string]system.RuntimeWithStatus{"runsc": {}}
+	wants := &swarm.ContainerSpec{Labels: map[string]string{state.LabelRuntime: state.GVisor}}
+	for name, c := range map[string]struct {
+		info system.Info
+		ok   bool
+	}{
+		"built in":                {system.Info{ID: BuiltinID, Runtimes: runsc}, true},
+		"built in without gVisor": {system.Info{ID: BuiltinID}, false},
+		"Docker with a runsc":     {system.Info{Runtimes: runsc}, false},
+	} {
+		if err := checkRuntime(&swarm.TaskSpec{ContainerSpec: wants}, Engine{Info: c.info}); (err == nil) != c.ok {
+			t.Errorf("%s: %v", name, err)
+		}
+		if err := checkRuntime(&swarm.TaskSpec{}, Engine{Info: c.info}); err != nil {
+			t.Errorf("%s, without the label: %v", name, err)
+		}
 	}
 }
 

@@ -62,6 +62,7 @@ var specParts = []specPart{
 	{"ulimits", func(_ *serviceSpec, c *containerSpec) { c.Ulimits = nil }},
 	{"isolation", func(_ *serviceSpec, c *containerSpec) { c.Isolation = "" }},
 	{"deploy.mode", func(s *serviceSpec, _ *containerSpec) { s.Mode = swarm.ServiceMode{} }},
+	{"labels", func(_ *serviceSpec, c *containerSpec) { c.Labels = nil }},
 	{"deploy.labels", func(s *serviceSpec, _ *containerSpec) { s.Labels = nil }},
 }
 

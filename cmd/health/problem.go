@@ -55,7 +55,7 @@ func NoLeader() Problem {
 func Problems(
 	nodes []swarm.Node, services []swarm.Service, tasks []swarm.Task, stats api.Stats, now time.Time,
 ) []Problem {
-	found := slices.Concat(managerProblems(nodes), metricsProblems(stats))
+	found := slices.Concat(managerProblems(nodes), metricsProblems(stats), writerProblems(nodes, services, tasks))
 	for _, n := range nodes {
 		found = append(found, nodeProblems(n)...)
 	}

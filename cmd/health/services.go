@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const (
@@ -155,6 +157,9 @@ func updateProblem(s *swarm.Service, now time.Time) Problem {
 		}
 	case swarm.UpdateStateUpdating:
 		p.Severity, p.Text = Info, "is being updated"
+		if strings.HasSuffix(u.Message, state.WhyStopsFirst) {
+			p.Text = because(p.Text, state.WhyStopsFirst)
+		}
 	}
 	return p
 }

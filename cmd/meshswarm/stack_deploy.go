@@ -88,6 +88,9 @@ func (p *program) deployStack(ctx context.Context, node *client.Client, o *stack
 	if err := plan.sharedVolumes(ctx); err != nil {
 		return err
 	}
+	if err := plan.sharedWriters(ctx); err != nil {
+		return err
+	}
 	if err := plan.checkByManagers(ctx); err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ cmd:             cmd/compose agent agent/api agent/engine agent/parent agent/pro
                  cmd/dashboard raft/state sched cmd/health agent/access
 cmd/compose:
 cmd/dashboard:   agent/api cmd/health
-cmd/health:      agent/api
+cmd/health:      agent/api raft/state
 agent:           agent/api agent/cfssl agent/csi agent/discovery agent/dispatch agent/docker agent/engine
                  agent/handover agent/image agent/manager agent/parent agent/program agent/rpc agent/sandbox
                  agent/secretdriver agent/stats agent/task mesh mesh/relay netstack raft raft/state sched secrets

@@ -25,6 +25,10 @@ const (
 	// an empty volume. Without the label, the task waits as long as the node is in the swarm. With 0s, the service is
 	// placed as if its volumes were empty.
 	LabelVolumeWait = "meshswarm.volumes.wait"
+	// LabelRuntime, whose only value is GVisor, has the tasks run in gVisor, whatever their node's runtime is.
+	LabelRuntime = "meshswarm.runtime"
+	// LabelOwner (UID[:GID]) is the user to whom a task's files belong where the built-in engine pretends users.
+	LabelOwner = "meshswarm.owner"
 )
 
 // Labels of the swarm's objects.

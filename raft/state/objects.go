@@ -210,7 +210,7 @@ type Service struct {
 	// PausedVersion is the SpecVersion whose update was paused because tasks failed, until that update is resumed and
 	// completed.
 	PausedVersion uint64 `json:"PausedVersion,omitempty"`
-	// SpecVersion numbers the versions of what the tasks follow: it grows by one whenever Spec.TaskTemplate or
+	// SpecVersion numbers the versions of what the tasks follow: it grows by one whenever TaskSpecOf(Spec) or
 	// Spec.EndpointSpec changes. The Revision with this number holds the task spec.
 	SpecVersion uint64         `json:"SpecVersion"`
 	Endpoint    swarm.Endpoint `json:"Endpoint"`

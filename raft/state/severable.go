@@ -17,7 +17,10 @@ func Severable(at swarm.TaskState, spec *swarm.TaskSpec) bool {
 	if OwnNetworkOf(spec) != "" {
 		return false
 	}
-	return spec.ContainerSpec == nil || !slices.ContainsFunc(spec.ContainerSpec.Mounts, func(m mount.Mount) bool {
-		return m.Type != mount.TypeTmpfs && m.Type != mount.TypeImage && m.Source != "" && !m.ReadOnly
-	})
+	return spec.ContainerSpec == nil || !slices.ContainsFunc(spec.ContainerSpec.Mounts, outlivesTask)
+}
+
+// outlivesTask reports whether a task can write to a mount, and what it writes there stays after its end.
+func outlivesTask(m mount.Mount) bool {
+	return m.Type != mount.TypeTmpfs && m.Type != mount.TypeImage && m.Source != "" && !m.ReadOnly
 }

@@ -1,0 +1,153 @@
+package state
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+)
+
+// GVisor names the runtime that gives each container a kernel of its own, in LabelRuntime and in Runtime.
+const GVisor = "gvisor"
+
+// TaskLabels are the labels of a service that become labels of its containers, where they may also be written. They
+// wait for level 3: version 0.2 would ignore them.
+var TaskLabels = []string{LabelRuntime, LabelOwner}
+
+// TaskSpecOf returns the spec that a service's tasks follow: its template, with its TaskLabels on the container. So a
+// change of these is a new revision.
+func TaskSpecOf(s *swarm.ServiceSpec) swarm.TaskSpec {
+	t := s.TaskTemplate
+	for _, key := range TaskLabels {
+		if value, ok := s.Labels[key]; ok && t.ContainerSpec != nil {
+			c := *t.ContainerSpec
+			c.Labels = map[string]string{}
+			maps.Copy(c.Labels, t.ContainerSpec.Labels)
+			c.Labels[key], t.ContainerSpec = value, &c
+		}
+	}
+	return t
+}
+
+// Revision returns the revision of the service's present spec.
+func (s *Service) Revision() *Revision {
+	return &Revision{
+		ServiceID: s.ID, SpecVersion: s.SpecVersion, Spec: TaskSpecOf(&s.Spec), Endpoint: s.Spec.EndpointSpec,
+	}
+}
+
+var ownerForm = regexp.MustCompile(`^\d+(:\d+)?$`)
+
+// CheckTaskLabels returns an error if one of TaskLabels has a value without a meaning.
+func CheckTaskLabels(labels map[string]string) error {
+	if value, ok := labels[LabelRuntime]; ok && value != GVisor {
+		return fmt.Errorf("%s=%q: must be %q; without the label, tasks have their node's runtime",
+			LabelRuntime, value, GVisor)
+	}
+	tooLarge := func(id string) bool {
+		_, err := strconv.ParseInt(id, 10, 32)
+		return err != nil
+	}
+	value, ok := labels[LabelOwner]
+	if ok && (!ownerForm.MatchString(value) || slices.ContainsFunc(strings.Split(value, ":"), tooLarge)) {
+		return fmt.Errorf("%s=%q: must be UID or UID:GID in numbers, such as 999:999", LabelOwner, value)
+	}
+	return nil
+}
+
+// WantsGVisor reports whether the tasks of a revision's spec must run in gVisor.
+func WantsGVisor(spec *swarm.TaskSpec) bool {
+	return spec.ContainerSpec != nil && spec.ContainerSpec.Labels[LabelRuntime] == GVisor
+}
+
+// Types of the entries in a node's list of plugins that contain its Runtime.
+const (
+	pluginRuntime    = "MeshswarmRuntime"
+	pluginRuntimeWhy = "MeshswarmRuntimeWhy"
+	pluginCanRun     = "MeshswarmCanRun"
+)
+
+// Runtime is how a node's built-in engine runs containers. It is empty for other engines.
+type Runtime struct {
+	// Name is GVisor, "native", "crun" or "runc". Why says, for people, how the node came to it.
+	Name, Why string
+	// CanGVisor is set if tasks that ask for gVisor can run there.
+	CanGVisor bool
+}
+
+// Plugins returns the entries for a node's list of plugins.
+func (r Runtime) Plugins() (out []swarm.PluginDescription) {
+	if r.Name != "" {
+		out = append(out, swarm.PluginDescription{Type: pluginRuntime, Name: r.Name})
+	}
+	if r.Why != "" {
+		out = append(out, swarm.PluginDescription{Type: pluginRuntimeWhy, Name: r.Why})
+	}
+	if r.CanGVisor {
+		out = append(out, swarm.PluginDescription{Type: pluginCanRun, Name: GVisor})
+	}
+	return out
+}
+
+// engineOf02 matches the version of a built-in engine of 0.2, which tells its runtime only there.
+var engineOf02 = regexp.MustCompile(`^meshswarm-.*?(?: \((crun|runc)\))?$`)
+
+// RuntimeOf reads what Runtime.Plugins returned.
+func RuntimeOf(d *swarm.NodeDescription) (r Runtime) {
+	for _, p := range d.Engine.Plugins {
+		switch p.Type {
+		case pluginRuntime:
+			r.Name = p.Name
+		case pluginRuntimeWhy:
+			r.Why = p.Name
+		case pluginCanRun:
+			r.CanGVisor = r.CanGVisor || p.Name == GVisor
+		}
+	}
+	if r.Name != "" {
+		return r
+	}
+	switch m := engineOf02.FindStringSubmatch(d.Engine.EngineVersion); {
+	case m == nil:
+		return Runtime{}
+	case m[1] == "":
+		return Runtime{Name: GVisor, CanGVisor: true}
+	default:
+		return Runtime{Name: m[1]}
+	}
+}
+
+// InGVisor reports whether a task of a revision's spec runs in gVisor on a node.
+func InGVisor(spec *swarm.TaskSpec, d *swarm.NodeDescription) bool {
+	return WantsGVisor(spec) || RuntimeOf(d).Name == GVisor
+}
+
+// WritableMounts returns the volumes and bind mounts through which tasks can write files that other tasks may see.
+func WritableMounts(spec *swarm.TaskSpec) (out []mount.Mount) {
+	if spec.ContainerSpec == nil {
+		return nil
+	}
+	for _, m := range spec.ContainerSpec.Mounts {
+		socket := m.Type == mount.TypeBind && strings.HasSuffix(m.Source, ".sock")
+		if outlivesTask(m) && !socket {
+			out = append(out, m)
+		}
+	}
+	return out
+}
+
+// StopsFirst reports whether a task of the spec old, on a node, must have stopped before its replacement of the spec
+// next starts, whatever the update's order: one of them writes to a mount in gVisor, whose file locks hold only inside
+// one task.
+func StopsFirst(old, next *swarm.TaskSpec, d *swarm.NodeDescription) bool {
+	return len(WritableMounts(old)) > 0 && InGVisor(old, d) || len(WritableMounts(next)) > 0 && InGVisor(next, d)
+}
+
+// WhyStopsFirst tells users about StopsFirst.
+const WhyStopsFirst = "tasks that write to a volume or folder in gVisor stop first, because its file locks do not " +
+	"hold between tasks"
