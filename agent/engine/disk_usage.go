@@ -22,9 +22,7 @@ func (e *Engine) SystemDiskUsage(ctx context.Context, o backend.DiskUsageOptions
 	if o.Images {
 		//lint:ignore SA1019 the backend of this version needs it
 		u.Images = &image.DiskUsage{Items: e.imageSummaries(image.ListOptions{All: true})}
-		for _, i := range u.Images.Items {
-			u.Images.TotalSize += i.Size
-		}
+		_, u.Images.TotalSize = e.images.Usage()
 	}
 	if o.Containers {
 		all, err := e.Containers(ctx, &container.ListOptions{All: true})

@@ -1,18 +1,31 @@
 // Package images stores the images of a node that has no other container engine: it pulls them from registries, reads
-// and writes archives, and makes one root file system of each image's layers.
+// and writes archives, and unpacks their layers for the node's runtime.
 //
 // Everything is in one folder:
 //
 //	lock            locked by the process that owns the store
 //	images.json     the images with their names; an image exists when it is here
 //	blobs/sha256/…  manifests, configurations and layers as they came, each named after its digest
-//	rootfs/…        an EROFS file for each list of layers; also as a folder, where the OCI runtime cannot read it
+//	rootfs/…        an EROFS file for each list of layers; also as a folder (Tree), for crun before level 3
+//	layers/…        a folder for each unpacked layer, named after the chain of layers up to it and its files' owners
 //	tmp/…           what operations are working on; removed when the store is opened
 //
-// A blob is stored once for all images that have it, and is removed with the last of them. So an image takes the space
-// of its layers, as compressed as they came, and of its files.
+// Everything is stored once for all images that have it, and is removed with the last of them. An image has one of two
+// forms:
 //
-// Operations run concurrently. Two that need the same blob or root file system share the work. Each holds the files
+//   - Open is for gVisor, and for folders that version 0.2 must be able to read. An image has its layers as they came,
+//     and a root file system of its own.
+//   - OpenShared is for runtimes in the machine's kernel. Layers are lower folders of overlays, and their blobs are
+//     removed. Each keeps its archive's headers, so the archive can be made again with its digest. An image's top layer
+//     is the store's own: it has the mount points, and a list of all files with the owners that the image gives them.
+//
+// Either store makes what it needs of the other form. Only the second converts: an image gives up its blobs, its root
+// file system and layers with other owners when its top layer is on the disk. Those that containers have stay longer.
+//
+// Files may belong to other IDs of the account's range, or be closed to their owner. So an account arranges and reads
+// them by starting this program as root of a user namespace.
+//
+// Operations run concurrently. Two that need the same file or folder share the work. Each holds the files
 // that it needs until it ends, and what no image needs then is removed: an operation that fails leaves nothing behind.
 // A mutex guards the list of images. It is not held during downloads, while layers are read, or while large files are
 // removed.
@@ -23,10 +36,11 @@
 // Not here: which images a node should have (agent/docker), copies from other nodes (agent/image), containers
 // (agent/engine).
 //
-//	store.go      the folder, its index, and what is removed; operation.go: shared work, new files
+//	store.go      the folder and its index; space.go: what is kept and counted; operation.go: shared work, new files
 //	names.go      names, tags, removal in Docker's way
 //	pull.go       pulling an image; registry.go: requests to a registry
 //	load.go       reading archives of images; save.go: writing them; import.go: archives of files
 //	layer.go      decompressing layers; tree.go: merging them; erofs.go: the root file system's format
-//	unpack.go     root file systems as folders
+//	shared.go     unpacked layers; stack.go: what each one has; split.go: their archives; owners.go: work as root
+//	files.go      reading an image's files; unpack.go: copying them to a folder
 package images

@@ -26,7 +26,7 @@ type Image struct {
 	// image was pulled: nginx@sha256:….
 	RepoTags, RepoDigests []string
 	Created               time.Time
-	// Size is that of the root file system, in bytes.
+	// Size is that of the root file system, or of the unpacked layers, in bytes. Usage has what all its forms take.
 	Size int64
 	// Config is the configuration with Docker's additions: Healthcheck, OnBuild, Shell.
 	Config dockerspec.DockerOCIImage
@@ -74,9 +74,11 @@ func (s *Store) configured(m ocispec.Manifest) (*entry, error) {
 		e.Created = *e.Config.Created
 	}
 	name := "empty"
-	if len(e.Layers) > 0 {
-		name = identity.ChainID(e.Layers).Encoded()
+	for _, chain := range identity.ChainIDs(slices.Clone(e.Layers)) { // a layer's files depend on the layers below
+		name = chain.Encoded()
+		e.stems = append(e.stems, filepath.Join(s.dir, layersDir, name))
 	}
+	e.top = filepath.Join(s.dir, layersDir, topPrefix+name)
 	e.root = filepath.Join(s.dir, rootsDir, name+rootsSuffix)
 	return e, nil
 }
@@ -104,30 +106,23 @@ type layerReady struct {
 	unpacked func(layer int, bytes int64, all bool)
 }
 
+// prepare makes the form of a new image that this store's containers run from. The caller holds the files.
+func (s *Store) prepare(ctx context.Context, e *entry, m ocispec.Manifest, r layerReady) error {
+	if s.sharing != nil {
+		return s.makeLayers(ctx, e, m, r)
+	}
+	return s.makeRoot(ctx, e, m, r)
+}
+
 // makeRoot makes the root file system of an image, unless there is one for the same layers. The caller holds the files.
 func (s *Store) makeRoot(ctx context.Context, e *entry, m ocispec.Manifest, r layerReady) error {
 	_, err := s.once(ctx, e.root, func(*job) {}, func(*job) error {
 		return s.produce(e.root, func(f *os.File) error {
 			out := newEROFS(f, s.room)
 			t := newTree(out)
-			for i, l := range m.Layers {
-				if r.wait != nil {
-					if err := r.wait(i); err != nil {
-						return err
-					}
-				}
-				read := int64(0)
-				count := func(n int) {
-					if read += int64(n); r.unpacked != nil {
-						r.unpacked(i, read, false)
-					}
-				}
-				apply := func(r io.Reader) error { return t.apply(ctx, r) }
-				if err := readLayer(ctx, s.blob(l.Digest), e.Layers[i], count, apply); err != nil {
-					return fmt.Errorf("layer %d of %d of the image: %w", i+1, len(m.Layers), err)
-				}
-				if r.unpacked != nil {
-					r.unpacked(i, read, true)
+			for i := range m.Layers {
+				if err := s.readLayer(ctx, e, m, i, r, func(r io.Reader) error { return t.apply(ctx, r) }); err != nil {
+					return err
 				}
 			}
 			if err := t.addMountPoints(); err != nil {

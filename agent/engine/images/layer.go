@@ -112,14 +112,38 @@ func (c contextReader) Read(b []byte) (int, error) {
 	return c.r.Read(b)
 }
 
-// readLayer calls use for the content of a layer, and compares its digest, which is in the image's configuration.
-func readLayer(ctx context.Context, file string, want digest.Digest, count func(int), use func(io.Reader) error) error {
-	f, err := os.Open(file)
-	if err != nil {
-		return err
+// readLayer calls use for the content of an image's layer, when that has arrived.
+func (s *Store) readLayer(
+	ctx context.Context, e *entry, m ocispec.Manifest, i int, r layerReady, use func(io.Reader) error,
+) error {
+	if r.wait != nil {
+		if err := r.wait(i); err != nil {
+			return err
+		}
 	}
-	defer f.Close()
-	plain, err := decompress(contextReader{ctx, counter{f, count}})
+	read := int64(0)
+	count := func(n int) {
+		if read += int64(n); r.unpacked != nil {
+			r.unpacked(i, read, false)
+		}
+	}
+	f, err := s.openLayer(e, m, i)
+	if err == nil {
+		defer f.Close()
+		err = verified(contextReader{ctx, counter{f, count}}, e.Layers[i], use)
+	}
+	if err != nil {
+		return fmt.Errorf("layer %d of %d of the image: %w", i+1, len(m.Layers), err)
+	}
+	if r.unpacked != nil {
+		r.unpacked(i, read, true)
+	}
+	return nil
+}
+
+// verified calls use for the content of a layer, and compares its digest, which is in the image's configuration.
+func verified(layer io.Reader, want digest.Digest, use func(io.Reader) error) error {
+	plain, err := decompress(layer)
 	if err != nil {
 		return fmt.Errorf("decompress: %w", err)
 	}

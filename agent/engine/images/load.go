@@ -113,8 +113,8 @@ func (s *Store) unpackLoaded(ctx context.Context, op *operation, l loadedImage, 
 	if err := suits(e, nil); err != nil {
 		return nil, err
 	}
-	op.hold(e.root)
-	err = s.makeRoot(ctx, e, m, layerReady{unpacked: func(i int, n int64, all bool) {
+	op.holdImage(e)
+	err = s.prepare(ctx, e, m, layerReady{unpacked: func(i int, n int64, all bool) {
 		if all {
 			progress.bytes(short(e.Layers[i]), "Loading layer", n, n)
 		}

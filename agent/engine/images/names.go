@@ -167,8 +167,7 @@ func (s *Store) Remove(name string, force bool) ([]image.DeleteResponse, error) 
 			return nil, conflict("unable to delete %s (must be forced) - image is referenced in multiple repositories",
 				short(e.ID))
 		}
-		done, _, err := s.drop(e)
-		return done, err
+		return s.drop(e)
 	}
 	if !force && len(users) > 0 && oneRepository(e.names) {
 		return nil, conflict("unable to remove repository reference %q (must force) - container %s is using its "+
@@ -194,8 +193,7 @@ func (s *Store) Remove(name string, force bool) ([]image.DeleteResponse, error) 
 		}
 	}
 	if len(gone) >= len(e.names) && len(users) == 0 {
-		done, _, err := s.drop(e)
-		return done, err
+		return s.drop(e)
 	}
 	if err := s.rename(e, nil, gone); err != nil {
 		return nil, err
@@ -204,14 +202,14 @@ func (s *Store) Remove(name string, force bool) ([]image.DeleteResponse, error) 
 }
 
 // drop removes an image with all its names. The caller has s.mu, and releases it with unlock.
-func (s *Store) drop(e *entry) (done []image.DeleteResponse, freed int64, err error) {
+func (s *Store) drop(e *entry) ([]image.DeleteResponse, error) {
 	delete(s.images, e.ID)
 	if err := s.writeIndex(); err != nil {
 		s.images[e.ID] = e
-		return nil, 0, err
+		return nil, err
 	}
-	freed = s.sweep()
-	return append(untagged(e.names), image.DeleteResponse{Deleted: e.ID.String()}), freed, nil
+	s.sweep()
+	return append(untagged(e.names), image.DeleteResponse{Deleted: e.ID.String()}), nil
 }
 
 func untagged(names []reference.Named) (list []image.DeleteResponse) {
@@ -246,14 +244,14 @@ func (s *Store) Prune(keep func(Image) bool, danglingOnly bool) (int64, []image.
 		}
 		s.mu.Lock()
 		if e := s.images[i.ID]; e != nil && len(s.using[i.ID]) == 0 && !(danglingOnly && len(e.RepoTags) > 0) {
-			done, n, err := s.drop(e)
+			done, err := s.drop(e)
 			if err != nil {
 				s.unlock()
 				return freed, removed, err
 			}
-			freed, removed = freed+n, append(removed, done...)
+			removed = append(removed, done...)
 		}
-		s.unlock()
+		freed += s.unlock()
 	}
 	return freed, removed, nil
 }

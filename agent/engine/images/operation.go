@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -32,6 +33,11 @@ func (o *operation) hold(paths ...string) {
 		o.s.held[p]++
 	}
 	o.held = append(o.held, paths...)
+}
+
+// holdImage keeps all forms of an image.
+func (o *operation) holdImage(e *entry) {
+	o.hold(slices.Concat(e.files, e.stems, []string{e.root, e.top})...)
 }
 
 func (o *operation) end() {

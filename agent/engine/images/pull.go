@@ -137,7 +137,7 @@ func (o *operation) existing(id digest.Digest) *entry {
 	if e == nil {
 		return nil
 	}
-	o.hold(e.files...)
+	o.holdImage(e)
 	if _, err := o.s.read(e.Manifest); err != nil { // removed before it was held
 		return nil
 	}
@@ -165,14 +165,14 @@ func (s *Store) download(
 	if err := suits(e, platform); err != nil {
 		return nil, err
 	}
-	op.hold(e.root)
+	op.holdImage(e)
 	group, ctx := errgroup.WithContext(ctx)
 	arrived := make([]chan struct{}, len(m.Layers))
 	slots := make(chan struct{}, maxDownloads)
 	for i, l := range m.Layers {
 		arrived[i] = make(chan struct{})
 		id := short(l.Digest)
-		if _, err := os.Stat(s.blob(l.Digest)); err == nil {
+		if s.hasLayer(e, m, i) {
 			progress.status(id, "Already exists")
 			close(arrived[i])
 			continue
@@ -206,7 +206,7 @@ func (s *Store) unpack(
 	ctx context.Context, e *entry, m ocispec.Manifest, arrived []chan struct{}, progress Progress,
 ) error {
 	last := int64(0)
-	err := s.makeRoot(ctx, e, m, layerReady{
+	err := s.prepare(ctx, e, m, layerReady{
 		wait: func(i int) error {
 			last = 0
 			select {

@@ -48,7 +48,7 @@ func (s *Store) Save(ctx context.Context, w io.Writer, names []string) error {
 			tags[e.ID] = append(tags[e.ID], ref)
 		}
 	}
-	a := &packer{ctx: ctx, s: s, out: tar.NewWriter(w), written: map[digest.Digest]bool{}}
+	a := &packer{ctx: ctx, s: s, op: op, out: tar.NewWriter(w), written: map[digest.Digest]bool{}}
 	return a.pack(entries, tags)
 }
 
@@ -80,6 +80,7 @@ func (s *Store) expand(names []string) (list []string) {
 type packer struct {
 	ctx     context.Context //nolint:containedctx // lives as long as the call
 	s       *Store
+	op      *operation
 	out     *tar.Writer
 	written map[digest.Digest]bool
 }
@@ -97,11 +98,11 @@ func (p *packer) pack(entries []*entry, tags map[digest.Digest][]reference.Named
 		}
 	}
 	for _, e := range entries {
-		m, err := p.s.manifest(e.Manifest)
+		id, m, err := p.layers(e)
 		if err != nil {
 			return err
 		}
-		manifest := ocispec.Descriptor{MediaType: m.MediaType, Digest: e.Manifest, Platform: &ocispec.Platform{
+		manifest := ocispec.Descriptor{MediaType: m.MediaType, Digest: id, Platform: &ocispec.Platform{
 			Architecture: e.Config.Architecture, OS: e.Config.OS, Variant: e.Config.Variant,
 		}}
 		if manifest.MediaType == "" {
@@ -110,14 +111,11 @@ func (p *packer) pack(entries []*entry, tags map[digest.Digest][]reference.Named
 		one := savedImage{Config: member(m.Config.Digest), RepoTags: []string{}, Layers: []string{}}
 		for _, l := range m.Layers {
 			one.Layers = append(one.Layers, member(l.Digest))
-			if _, err := p.blob(l.Digest); err != nil {
-				return err
-			}
 		}
 		if _, err = p.blob(m.Config.Digest); err != nil {
 			return err
 		}
-		if manifest.Size, err = p.blob(e.Manifest); err != nil {
+		if manifest.Size, err = p.blob(id); err != nil {
 			return err
 		}
 		for _, t := range tags[e.ID] {
@@ -139,12 +137,56 @@ func (p *packer) pack(entries []*entry, tags map[digest.Digest][]reference.Named
 	)
 }
 
+// layers writes the layers of an image, and returns the manifest that names them. That is a new one if they have to be
+// made of their folders: they are not compressed then.
+func (p *packer) layers(e *entry) (digest.Digest, ocispec.Manifest, error) {
+	m, err := p.s.manifest(e.Manifest)
+	if err != nil {
+		return "", m, err
+	}
+	folders := p.s.unpacked(e)
+	var plain []ocispec.Descriptor
+	for i, l := range m.Layers {
+		if folders == nil {
+			_, err = p.blob(l.Digest)
+		} else {
+			plain = append(plain, ocispec.Descriptor{Digest: e.Layers[i]})
+			plain[i].Size, err = p.folder(e.Layers[i], folders[i])
+		}
+		if err != nil {
+			return "", m, err
+		}
+	}
+	if plain == nil {
+		return e.Manifest, m, nil
+	}
+	id, err := p.op.describe(m.Config, plain)
+	if err == nil {
+		m, err = p.s.manifest(id)
+	}
+	return id, m, err
+}
+
+// folder writes the archive of an unpacked layer once, and returns its size.
+func (p *packer) folder(d digest.Digest, dir string) (size int64, err error) {
+	pieces, err := readPieces(dir)
+	for _, p := range pieces {
+		size += p.before + p.size
+	}
+	if err != nil || p.written[d] {
+		return size, err
+	}
+	r := asOwnersReader(joinName, dir)
+	defer r.Close()
+	return size, p.write(d, size, r)
+}
+
 var epoch = time.Unix(0, 0)
 
 // member returns the path of a blob in an archive.
 func member(d digest.Digest) string { return "blobs/sha256/" + d.Encoded() }
 
-// blob writes a blob once, and returns its size. It compares the digest, because disks forget.
+// blob writes a blob once, and returns its size.
 func (p *packer) blob(d digest.Digest) (int64, error) {
 	f, err := os.Open(p.s.blob(d))
 	if err != nil {
@@ -158,19 +200,24 @@ func (p *packer) blob(d digest.Digest) (int64, error) {
 	if p.written[d] {
 		return info.Size(), nil
 	}
+	return info.Size(), p.write(d, info.Size(), f)
+}
+
+// write compares the digest, because disks forget.
+func (p *packer) write(d digest.Digest, size int64, r io.Reader) error {
 	p.written[d] = true
-	header := &tar.Header{Name: member(d), Typeflag: tar.TypeReg, Mode: 0o644, Size: info.Size(), ModTime: epoch}
+	header := &tar.Header{Name: member(d), Typeflag: tar.TypeReg, Mode: 0o644, Size: size, ModTime: epoch}
 	if err := p.out.WriteHeader(header); err != nil {
-		return 0, err
+		return err
 	}
 	sum := d.Verifier()
-	if _, err := io.Copy(io.MultiWriter(p.out, sum), contextReader{p.ctx, f}); err != nil {
-		return 0, err
+	if _, err := io.Copy(io.MultiWriter(p.out, sum), contextReader{p.ctx, r}); err != nil {
+		return err
 	}
 	if !sum.Verified() {
-		return 0, fmt.Errorf("the content of %s has changed on the disk", d)
+		return fmt.Errorf("the content of %s has changed on the disk", d)
 	}
-	return info.Size(), nil
+	return nil
 }
 
 func (p *packer) document(name string, v any) error {

@@ -1,6 +1,7 @@
 package images
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -28,6 +29,7 @@ const (
 	indexFile = "images.json"
 	blobsDir  = "blobs/sha256"
 	rootsDir  = "rootfs"
+	layersDir = "layers"
 	tempDir   = "tmp"
 )
 
@@ -43,6 +45,9 @@ type Store struct {
 	lock *os.File
 	// free returns how many bytes the disk has left; tests replace it.
 	free func() (uint64, error)
+	// sharing is nil if layers are kept as they came. stop ends the conversion of images.
+	sharing *Sharing
+	stop    func()
 
 	mu     sync.Mutex
 	images map[digest.Digest]*entry
@@ -50,15 +55,23 @@ type Store struct {
 	held   map[string]int             // files that operations need, by path
 	jobs   map[string]*job            // files that are being made, by path
 	trash  []string                   // files that unlock removes
+	// outdated: a container has kept an image's earlier form from being removed.
+	outdated bool
 }
 
 // entry is an image with what the store keeps about it.
 type entry struct {
 	Image
 	names []reference.Named // with a tag or a digest
-	files []string          // paths of its blobs and its root file system
-	root  string            // the path of the latter
+	files []string          // its manifest, configuration and root file system; from firstLayer on, its blobs
+	root  string            // the path of the root file system
+	// The folders of its layers, and of its top layer, without the ending that says whom their files belong to.
+	stems []string
+	top   string
 }
+
+// firstLayer is an index of entry.files.
+const firstLayer = 3
 
 // record is an image in the index file.
 type record struct {
@@ -68,9 +81,11 @@ type record struct {
 
 // Open opens the store in dir, and removes what an interrupted operation has left. It fails if another process has it
 // open.
-func Open(dir string, log *slog.Logger) (*Store, error) {
+func Open(dir string, log *slog.Logger) (*Store, error) { return openStore(dir, log, nil) }
+
+func openStore(dir string, log *slog.Logger, sharing *Sharing) (*Store, error) {
 	s := &Store{
-		dir: dir, log: log,
+		dir: filepath.Clean(dir), log: log, sharing: sharing, stop: func() {},
 		images: map[digest.Digest]*entry{},
 		using:  map[digest.Digest][]string{},
 		held:   map[string]int{},
@@ -102,12 +117,18 @@ func Open(dir string, log *slog.Logger) (*Store, error) {
 }
 
 // Close lets another process open the store. No operation may be running.
-func (s *Store) Close() error { return s.lock.Close() }
+func (s *Store) Close() error {
+	s.stop()
+	return s.lock.Close()
+}
 
 // load reads the index, and removes everything that is not in it.
 func (s *Store) load() error {
 	temp := filepath.Join(s.dir, tempDir)
-	if err := errors.Join(userns.RemoveAll(temp), os.Mkdir(temp, 0o700)); err != nil {
+	if err := userns.RemoveAll(temp); err != nil { // files of a range of IDs that the account has lost, for example
+		s.log.Error("clean the image store", "err", err)
+	}
+	if err := os.MkdirAll(temp, 0o700); err != nil {
 		return err
 	}
 	data, err := os.ReadFile(filepath.Join(s.dir, indexFile))
@@ -158,17 +179,22 @@ func (s *Store) read(manifest digest.Digest) (*entry, error) {
 	for _, l := range m.Layers {
 		e.files = append(e.files, s.blob(l.Digest))
 	}
-	for _, f := range e.files {
-		info, err := os.Stat(f)
-		if errors.Is(err, fs.ErrNotExist) && f == e.root {
-			continue // of another version of this program: RootFS makes it again
+	if folders := s.unpacked(e); folders != nil {
+		for _, f := range folders {
+			if _, err := os.Stat(f); err != nil {
+				return nil, err
+			}
+			e.Size += space(f)
 		}
-		if err != nil {
+		return e, nil
+	}
+	for _, f := range e.files[firstLayer:] {
+		if _, err := os.Stat(f); err != nil {
 			return nil, err
 		}
-		if f == e.root {
-			e.Size = info.Size()
-		}
+	}
+	if info, err := os.Stat(e.root); err == nil { // else RootFS makes it again
+		e.Size = info.Size()
 	}
 	return e, nil
 }
@@ -188,52 +214,6 @@ func (s *Store) writeIndex() error {
 		return err
 	}
 	return durable.WriteFile(filepath.Join(s.dir, indexFile), data)
-}
-
-// sweep gives up all files that neither an image nor an operation needs, and returns how much space they have. The
-// caller has s.mu, and releases it with unlock.
-func (s *Store) sweep() (freed int64) {
-	needed := map[string]bool{}
-	for _, e := range s.images {
-		for _, f := range e.files {
-			needed[f] = true
-		}
-	}
-	for _, dir := range []string{blobsDir, rootsDir} {
-		list, err := os.ReadDir(filepath.Join(s.dir, dir))
-		if err != nil {
-			s.log.Error("clean the image store", "err", err)
-		}
-		for _, f := range list {
-			path := filepath.Join(s.dir, dir, f.Name())
-			if needed[rootOf(path)] || s.held[path] > 0 {
-				continue
-			}
-			var st unix.Stat_t
-			if err := unix.Stat(path, &st); err == nil {
-				freed += st.Blocks * 512
-			}
-			trash := filepath.Join(s.dir, tempDir, f.Name())
-			if err := os.Rename(path, trash); err != nil {
-				s.log.Error("clean the image store", "err", err)
-				continue
-			}
-			s.trash = append(s.trash, trash)
-		}
-	}
-	return freed
-}
-
-// unlock releases s.mu, and then removes what sweep has given up: that takes seconds for large files.
-func (s *Store) unlock() {
-	trash := s.trash
-	s.trash = nil
-	s.mu.Unlock()
-	for _, f := range trash {
-		if err := userns.RemoveAll(f); err != nil {
-			s.log.Error("clean the image store", "err", err)
-		}
-	}
 }
 
 // blob returns the path of a blob, whose digest must be valid.
@@ -324,8 +304,11 @@ func (s *Store) List() []Image {
 }
 
 // RootFS returns the path of the image's root file system: one EROFS file, which gVisor mounts read-only and all
-// containers of the image share. It is made when the image arrives.
+// containers of the image share. It is made when the image arrives; in a store from OpenShared, at the first call.
 func (s *Store) RootFS(id digest.Digest) (string, error) {
+	if s.sharing != nil {
+		_, _ = s.convert(context.Background(), id) // first, because it removes that file; gVisor can do without it
+	}
 	s.mu.Lock()
 	e := s.images[id]
 	s.mu.Unlock()
@@ -337,7 +320,7 @@ func (s *Store) RootFS(id digest.Digest) (string, error) {
 	}
 	o := s.begin()
 	defer o.end()
-	o.hold(e.files...)
+	o.holdImage(e)
 	m, err := s.manifest(e.Manifest)
 	if err != nil {
 		return "", err
@@ -351,7 +334,7 @@ func (s *Store) RootFS(id digest.Digest) (string, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	e.Size = info.Size()
+	e.Size = cmp.Or(e.Size, info.Size())
 	return e.root, nil
 }
 
@@ -365,12 +348,15 @@ func (s *Store) Use(id digest.Digest, container string) (release func(), err err
 	s.using[id] = append(s.using[id], container)
 	return sync.OnceFunc(func() {
 		s.mu.Lock()
-		defer s.mu.Unlock()
+		defer s.unlock()
 		if i := slices.Index(s.using[id], container); i >= 0 {
 			s.using[id] = slices.Delete(s.using[id], i, i+1)
 		}
 		if len(s.using[id]) == 0 {
 			delete(s.using, id)
+		}
+		if s.outdated {
+			s.sweep()
 		}
 	}), nil
 }

@@ -13,14 +13,38 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Limits for a root file system: files, the sum of their sizes, and the way to one of them.
+// Limits for a root file system: the sum of its files' sizes, and the way to one of them.
 const (
-	maxFiles   = 4 << 20
 	maxSize    = 256 << 30 // as for copies between nodes
 	maxName    = 255
 	maxFollows = 40
 	maxDepth   = 2048 // of folders
 )
+
+// budget is the memory that is left for the list of an image's files, in bytes.
+type budget int
+
+// What a file, and a folder besides, take of it, without their names.
+const (
+	fileCost   = 200
+	folderCost = 400
+)
+
+// newBudget returns a sixteenth of the machine's memory, within bounds: enough for 300,000 to 1,200,000 files.
+func newBudget() budget {
+	var machine unix.Sysinfo_t
+	_ = unix.Sysinfo(&machine)
+	return budget(min(max(machine.Totalram*uint64(machine.Unit)/16, 64<<20), 256<<20))
+}
+
+// spend accounts for a file that takes so many bytes besides fileCost.
+func (b *budget) spend(bytes int) error {
+	if *b -= budget(fileCost + bytes); *b < 0 {
+		return fmt.Errorf("the image has too many files and folders: their list may take %s of this node's memory",
+			units.BytesSize(float64(newBudget())))
+	}
+	return nil
+}
 
 // Names by which a layer removes what lower layers have.
 const (
@@ -29,24 +53,33 @@ const (
 	whiteoutOther  = ".wh..wh."     // notes of AUFS
 )
 
-const capabilityRecord = "SCHILY.xattr.security.capability"
+const capabilityRecord = "SCHILY.xattr." + capabilityAttribute
+
+// maxNamed is how many files a message names.
+const maxNamed = 10
 
 // tree is the root file system of an image while its layers are applied, the lowest first.
 type tree struct {
-	root  *inode
-	out   *erofsWriter
-	files []*inode // everything with data, whether or not a later layer has replaced it
-	layer int
-	count int
-	size  uint64
-	limit uint64 // for size
-	// capable are the files that lose their capabilities: gVisor reads no extended attributes from EROFS.
-	capable []string
+	root *inode
+	out  *erofsWriter
+	// data stores the content of a regular file, and returns inode.block.
+	data   func(*tar.Header, io.Reader) (uint32, error)
+	files  []*inode // everything with data, whether or not a later layer has replaced it
+	layer  int
+	memory budget
+	size   uint64
+	limit  uint64 // for size
+	// capabilities are those of programs, and capable the paths of the first few.
+	capabilities map[*inode]string
+	capable      []string
 }
 
 func newTree(out *erofsWriter) *tree {
-	root := &inode{mode: unix.S_IFDIR | 0o755, children: map[string]child{}, place: -1}
-	return &tree{out: out, limit: maxSize, root: root}
+	return &tree{
+		root: &inode{mode: unix.S_IFDIR | 0o755, children: map[string]child{}, place: -1},
+		out:  out, limit: maxSize, memory: newBudget(), capabilities: map[*inode]string{},
+		data: func(h *tar.Header, r io.Reader) (uint32, error) { return out.data(r, uint64(h.Size)) },
+	}
 }
 
 // apply adds the next layer.
@@ -74,16 +107,13 @@ func (t *tree) add(h *tar.Header, r io.Reader) error {
 	if err != nil {
 		return err
 	}
-	if t.count++; t.count > maxFiles {
-		return fmt.Errorf("the image has more than %d files", maxFiles)
+	dir, base := path.Split(name)
+	if err := t.memory.spend(len(base) + len(h.Linkname) + len(h.PAXRecords[capabilityRecord])); err != nil {
+		return err
 	}
-	if name == "." {
-		if h.Typeflag == tar.TypeDir {
-			t.root.describe(h)
-		}
+	if name == "." { // as in Docker, the root folder is root's and open to all
 		return nil
 	}
-	dir, base := path.Split(name)
 	if len(base) > maxName+len(whiteout) {
 		return fmt.Errorf("the name has more than %d bytes", maxName)
 	}
@@ -135,7 +165,7 @@ func (t *tree) hide(parent *inode, name string) {
 
 // inode returns what an entry of a layer describes, with its data written.
 func (t *tree) inode(h *tar.Header, r io.Reader) (*inode, error) {
-	i := &inode{place: -1}
+	i := &inode{place: -1, layer: uint32(t.layer)}
 	i.describe(h)
 	switch h.Typeflag {
 	case tar.TypeLink:
@@ -143,6 +173,7 @@ func (t *tree) inode(h *tar.Header, r io.Reader) (*inode, error) {
 	case tar.TypeDir:
 		i.mode |= unix.S_IFDIR
 		i.children = map[string]child{}
+		t.memory -= folderCost
 	case tar.TypeSymlink:
 		if h.Linkname == "" || len(h.Linkname) > maxTarget {
 			return nil, fmt.Errorf("a symbolic link to a path of %d bytes", len(h.Linkname))
@@ -164,7 +195,7 @@ func (t *tree) inode(h *tar.Header, r io.Reader) (*inode, error) {
 		t.size += uint64(h.Size)
 		i.size = uint64(h.Size)
 		var err error
-		if i.block, err = t.out.data(r, i.size); err != nil {
+		if i.block, err = t.data(h, r); err != nil {
 			return nil, err
 		}
 		if i.size > 0 {
@@ -173,8 +204,10 @@ func (t *tree) inode(h *tar.Header, r io.Reader) (*inode, error) {
 	default:
 		return nil, fmt.Errorf("a file of unknown type %q", h.Typeflag)
 	}
-	if h.PAXRecords[capabilityRecord] != "" {
-		t.capable = append(t.capable, "/"+path.Clean(strings.TrimLeft(h.Name, "/")))
+	if value := h.PAXRecords[capabilityRecord]; value != "" && i.kind() == unix.S_IFREG {
+		if t.capabilities[i] = strings.Clone(value); len(t.capable) < maxNamed {
+			t.capable = append(t.capable, "/"+path.Clean(strings.TrimLeft(h.Name, "/")))
+		}
 	}
 	return i, nil
 }
@@ -241,6 +274,9 @@ func (t *tree) folder(name string, create bool) (*inode, error) {
 			}
 			if len(part) > maxName {
 				return nil, fmt.Errorf("a folder's name has more than %d bytes", maxName)
+			}
+			if err := t.memory.spend(folderCost + len(part)); err != nil {
+				return nil, err
 			}
 			next = &inode{mode: unix.S_IFDIR | 0o755, children: map[string]child{}, place: -1}
 			at.children[strings.Clone(part)] = child{next, t.layer}

@@ -172,7 +172,7 @@ func TestLayers(t *testing.T) {
 				{name: "pipe", kind: tar.TypeFifo}, {name: "empty", uid: 5},
 			}},
 			map[string]string{
-				"": "40711 0:0", "/bin": "41777 70000:7", "/bin/su": "104755 0:0 1 x", "/bin/sh": "120777 0:0 /bin/su",
+				"": "40755 0:0", "/bin": "41777 70000:7", "/bin/su": "104755 0:0 1 x", "/bin/sh": "120777 0:0 /bin/su",
 				"/null": "20644 0:0 1:3", "/disk": "60644 0:0 8:0", "/pipe": "10644 0:0", "/empty": "100644 5:0 1 ",
 			},
 		},

@@ -7,9 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/erofs/go-erofs"
@@ -26,20 +24,7 @@ const (
 	// treeFiles is the folder in it with the files. A folder can only be moved with write permission for it, which an
 	// image's may not give.
 	treeFiles = "files"
-	// unpackName is argv[0] of the process that unpacks as another user.
-	unpackName = "meshswarm-unpack"
 )
-
-func init() {
-	if len(os.Args) != 4 || os.Args[0] != unpackName {
-		return
-	}
-	if err := unpack(os.Args[1], os.Args[2], os.Args[3]); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	os.Exit(0)
-}
 
 // Tree returns a folder with the image's root file system, for OCI runtimes that cannot read EROFS. Its files belong to
 // the given IDs. It is made at the first call, and removed with the image.
@@ -53,32 +38,18 @@ func (s *Store) Tree(id digest.Digest, ids userns.IDs) (string, error) {
 	defer o.end()
 	o.hold(root, path)
 	_, err = s.once(context.Background(), path, func(*job) {}, func(*job) error {
-		tmp, err := os.MkdirTemp(filepath.Join(s.dir, tempDir), "")
-		if err != nil {
-			return err
-		}
-		defer userns.RemoveAll(tmp) // gone after the rename
-		files := filepath.Join(tmp, treeFiles)
-		if err := os.Mkdir(files, 0o755); err != nil {
-			return err
-		}
-		if err := Unpack(root, ".", files, ids); err != nil {
-			return fmt.Errorf("unpack the image: %w", err)
-		}
-		if err := syncDisk(tmp); err != nil {
-			return err
-		}
-		return os.Rename(tmp, path)
+		return s.produceFolder(path, func(dir string) error {
+			files := filepath.Join(dir, treeFiles)
+			if err := os.Mkdir(files, 0o755); err != nil {
+				return err
+			}
+			if err := Unpack(root, ".", files, ids); err != nil {
+				return fmt.Errorf("unpack the image: %w", err)
+			}
+			return syncDisk(dir)
+		})
 	})
 	return filepath.Join(path, treeFiles), err
-}
-
-// rootOf returns the root file system that a tree was made from, and other paths as they are.
-func rootOf(path string) string {
-	if i := strings.Index(path, rootsSuffix+"."); i >= 0 {
-		return path[:i+len(rootsSuffix)]
-	}
-	return path
 }
 
 // syncDisk writes everything to the disk that a folder is on: a file at a time would take longer.
@@ -91,41 +62,27 @@ func syncDisk(dir string) error {
 	return unix.Syncfs(int(f.Fd()))
 }
 
-// Unpack copies a folder of a root file system, an EROFS file, to the host. The files belong to the given IDs.
+// Unpack copies a folder of an image to the host. root is from RootFS or Folders. The files belong to the given IDs.
 func Unpack(root, dir, to string, ids userns.IDs) error {
-	if os.Getuid() == 0 || ids.Single() {
+	if ids.Single() && !isTop(root) {
 		return unpack(root, dir, to)
 	}
-	cmd := exec.Command("/proc/self/exe")
-	cmd.Args = []string{unpackName, root, dir, to}
-	var text strings.Builder
-	cmd.Stderr = &text
-	if err := ids.Start(cmd); err != nil {
-		return err
-	}
-	if err := cmd.Wait(); err != nil {
-		return errors.Join(err, errors.New(strings.TrimSpace(text.String())))
-	}
-	return nil
+	return asOwners(ids, nil, nil, unpackName, root, dir, to)
 }
 
-// unpack is Unpack in this process. If it is not root, all files belong to it.
+// unpack is Unpack in this process. If it has a single user, all files belong to that one.
 func unpack(file, dir, to string) error {
-	f, err := os.Open(file)
+	from, done, err := OpenFiles(file)
 	if err != nil {
 		return err
 	}
-	defer f.Close()
-	from, err := erofs.Open(f)
-	if err != nil {
-		return err
-	}
+	defer done()
 	root, err := os.OpenRoot(to)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
-	u := unpacking{from: from, to: root, owners: os.Getuid() == 0, links: map[uint64]string{}}
+	u := unpacking{from: from, to: root, owners: hasOwners(), links: map[uint64]string{}}
 	err = fs.WalkDir(from, dir, func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -201,15 +158,12 @@ func (u *unpacking) add(name, target string, d fs.DirEntry) error {
 			}
 			u.links[s.Ino()] = target
 		}
-		if err := u.copy(name, target); err != nil {
-			return err
-		}
-		return u.describe(target, info)
+		return u.copy(name, target, info)
 	}
 	return nil // devices and pipes: containers have their own
 }
 
-func (u *unpacking) copy(name, target string) error {
+func (u *unpacking) copy(name, target string, info fs.FileInfo) error {
 	in, err := u.from.Open(name)
 	if err != nil {
 		return err
@@ -220,7 +174,28 @@ func (u *unpacking) copy(name, target string) error {
 		return err
 	}
 	_, err = io.Copy(out, in)
-	return errors.Join(err, out.Close())
+	if err := errors.Join(err, u.describe(target, info)); err != nil {
+		return errors.Join(err, out.Close())
+	}
+	return errors.Join(copyCapabilities(in, out), out.Close())
+}
+
+// copyCapabilities gives a copy the capabilities of a layer's file that has been read.
+func copyCapabilities(from fs.File, to *os.File) error {
+	l, ok := from.(*layeredFile)
+	if !ok {
+		return nil
+	}
+	content, ok := l.content.(*os.File)
+	if !ok {
+		return nil
+	}
+	value := make([]byte, 24)
+	n, err := unix.Fgetxattr(int(content.Fd()), capabilityAttribute, value)
+	if err != nil {
+		return nil // it has none
+	}
+	return setCapabilities(to, string(value[:n]))
 }
 
 func (u *unpacking) chown(target string, info fs.FileInfo) error {
@@ -229,7 +204,7 @@ func (u *unpacking) chown(target string, info fs.FileInfo) error {
 		return nil
 	}
 	if err := u.to.Lchown(target, int(s.UID()), int(s.GID())); err != nil {
-		return fmt.Errorf("give it to user %d and group %d: %w", s.UID(), s.GID(), err)
+		return ownerError(s.UID(), s.GID(), err)
 	}
 	return nil
 }

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 
 	"golang.org/x/sys/unix"
 )
@@ -16,8 +15,10 @@ import (
 // Native is what a runtime without a kernel of its own (crun, runc) needs: a root file system that the kernel can
 // mount. It is the image's, and above it, on the disk, what the container has written.
 type Native struct {
-	// Tree is the folder with the image's files.
-	Tree string `json:"tree"`
+	// Tree is the folder with the image's files, or with its highest layer; Lower are the others, downwards. Without
+	// a Tree there is no overlay.
+	Tree  string   `json:"tree"`
+	Lower []string `json:"lower,omitempty"`
 	// Unpack is the command line by which this program copies them into the folder that is added as its last argument,
 	// for systems without overlays.
 	Unpack []string `json:"unpack"`
@@ -60,24 +61,34 @@ func (n *Native) overlay(dir, to string) error {
 	if _, err := os.Stat(filepath.Join(dir, copyDir)); err == nil {
 		return errors.New("it began without one")
 	}
+	if n.Tree == "" {
+		return errors.New("the file system of the images has no whiteouts")
+	}
 	if err := os.MkdirAll(work, 0o700); err != nil {
 		return err
 	}
-	if err := os.Mkdir(changes, 0o755); err == nil { // the root folder is the upper one
-		info, err := os.Stat(n.Tree)
-		if err != nil {
-			return err
-		}
-		s := info.Sys().(*syscall.Stat_t)
-		if err := errors.Join(os.Chown(changes, int(s.Uid), int(s.Gid)), os.Chmod(changes, info.Mode())); err != nil {
+	if err := os.Mkdir(changes, 0o755); err == nil {
+		if err := os.Chmod(changes, 0o755); err != nil { // it is the root folder, whatever the umask
 			return err
 		}
 	} else if !errors.Is(err, fs.ErrExist) {
 		return err
 	}
+	var lower []string // by descriptor: the options have to fit into a page
+	for _, layer := range append([]string{n.Tree}, n.Lower...) {
+		f, err := os.Open(layer)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		lower = append(lower, fmt.Sprintf("/proc/self/fd/%d", f.Fd()))
+	}
 	escape := strings.NewReplacer(`\`, `\\`, `:`, `\:`, `,`, `\,`).Replace
 	options := fmt.Sprintf("userxattr,lowerdir=%s,upperdir=%s,workdir=%s",
-		escape(n.Tree), escape(changes), escape(work))
+		strings.Join(lower, ":"), escape(changes), escape(work))
+	if len(options) >= os.Getpagesize() { // the kernel would cut them
+		return fmt.Errorf("the image has %d layers", len(lower)-1)
+	}
 	return unix.Mount("overlay", to, "overlay", 0, options)
 }
 

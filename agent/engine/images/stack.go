@@ -1,0 +1,204 @@
+package images
+
+import (
+	"archive/tar"
+	"bytes"
+	"context"
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// stack is an image while its layers become folders, the lowest first.
+//
+// A layer's folder has the difference between the tree before and after it. So it is the tree that follows symbolic
+// links and applies whiteouts, in memory, and no path of an archive reaches the disk.
+type stack struct {
+	s      *Store
+	tree   *tree
+	layers []string // the folders so far
+}
+
+// step makes one file or folder in a layer's folder.
+type step struct {
+	Path string
+	// Mode is that of stat. A character device is a whiteout.
+	Mode, UID, GID uint32
+	Time           time.Time
+	// From is the target of a symbolic link, or the content of a regular file: in the layer's dataDir, or with Link
+	// another name of the file, as a path in the store.
+	From         string
+	Link         bool
+	Capabilities string
+}
+
+// replay adds a layer to the tree that has its folder already.
+func (b *stack) replay(ctx context.Context, dir string) error {
+	next := uint32(0)
+	b.tree.data = func(*tar.Header, io.Reader) (uint32, error) {
+		next++
+		return next - 1, nil
+	}
+	open := func(string) (io.ReadCloser, error) { return unread{}, nil }
+	return joined(dir, open, func(r io.Reader) error { return b.tree.apply(ctx, contextReader{ctx, r}) })
+}
+
+// write makes the folder of the layer that change adds to the tree.
+func (b *stack) write(dir string, change func(*splitter) error) error {
+	if err := os.Mkdir(filepath.Join(dir, dataDir), 0o700); err != nil {
+		return err
+	}
+	before := b.tree.root.snapshot()
+	l := &splitter{dir: dir, out: newEROFS(nil, b.s.room)}
+	b.tree.data = l.data
+	if err := writeCompressed(filepath.Join(dir, headersFile), func(w io.Writer) error {
+		l.headers = &roomy{w: w, s: b.s}
+		return change(l)
+	}); err != nil {
+		return err
+	}
+	d := &difference{stack: b, layer: l, memory: newBudget(), lower: map[int][]piece{}}
+	if err := d.add(treeFiles, before, b.tree.root); err != nil {
+		return err
+	}
+	var steps bytes.Buffer
+	err := errors.Join(b.s.room(d.folders*blockSize), l.writePieces(), gob.NewEncoder(&steps).Encode(d.steps))
+	if err != nil {
+		return err
+	}
+	return asOwners(b.s.sharing.IDs, &steps, nil, arrangeName, dir)
+}
+
+// finish makes the top layer.
+func (b *stack) finish(dir string) error {
+	b.tree.layer++
+	var lower strings.Builder
+	for _, l := range slices.Backward(b.layers) {
+		fmt.Fprintln(&lower, filepath.Base(l))
+	}
+	if err := os.WriteFile(filepath.Join(dir, lowerFile), []byte(lower.String()), 0o600); err != nil {
+		return err
+	}
+	return b.write(dir, func(*splitter) error {
+		if err := b.tree.addMountPoints(); err != nil {
+			return err
+		}
+		f, err := os.Create(filepath.Join(dir, listFile))
+		if err != nil {
+			return err
+		}
+		return errors.Join(newEROFS(f, b.s.room).finish(b.tree.root, nil), f.Close())
+	})
+}
+
+// snapshot returns a copy that later layers do not change. They replace all but folders, so the rest is shared.
+func (i *inode) snapshot() *inode {
+	if !i.isDir() {
+		return i
+	}
+	c := *i
+	c.children = make(map[string]child, len(i.children))
+	for name, in := range i.children {
+		c.children[name] = child{inode: in.snapshot()}
+	}
+	return &c
+}
+
+// difference collects the steps for a layer's folder.
+type difference struct {
+	*stack
+	layer   *splitter
+	steps   []step
+	folders int64
+	memory  budget
+	lower   map[int][]piece // of the layers that hard links lead to
+}
+
+// add adds the steps by which a path changes from old to now. Either may be nil.
+func (d *difference) add(name string, old, now *inode) error {
+	if now != nil && (now.kind() == unix.S_IFCHR || now.kind() == unix.S_IFBLK) && old != now {
+		now = nil // containers have their own devices
+	}
+	if old == now {
+		return nil
+	}
+	if len(name) > maxTarget {
+		return fmt.Errorf("the path %.200q has more than %d bytes", strings.TrimPrefix(name, treeFiles), maxTarget)
+	}
+	s := step{Path: name, Mode: unix.S_IFCHR}
+	if now != nil {
+		s = step{
+			Path: name, Mode: uint32(now.mode), UID: now.uid, GID: now.gid, From: now.target,
+			Time: time.Unix(int64(now.mtime), int64(now.nsec)), Capabilities: d.tree.capabilities[now],
+		}
+	}
+	switch s.Mode & unix.S_IFMT {
+	case unix.S_IFDIR:
+		return d.addFolder(s, old, now)
+	case unix.S_IFREG:
+		if err := d.find(&s, now); err != nil {
+			return err
+		}
+	}
+	d.steps = append(d.steps, s)
+	return d.memory.spend(len(s.Path) + len(s.From))
+}
+
+// addFolder adds a folder if it, or something in it, has changed. What is gone gets a whiteout, so that no folder has
+// to be opaque: that takes extended attributes.
+func (d *difference) addFolder(s step, old, now *inode) error {
+	isNew := old == nil || !old.isDir() || s.Path == treeFiles
+	if old == nil {
+		old = &inode{}
+	}
+	d.steps = append(d.steps, s)
+	count := len(d.steps)
+	names := slices.AppendSeq(slices.Collect(maps.Keys(old.children)), maps.Keys(now.children))
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		if err := d.add(path.Join(s.Path, name), old.children[name].inode, now.children[name].inode); err != nil {
+			return err
+		}
+	}
+	if !isNew && len(d.steps) == count && old.mode == now.mode && old.uid == now.uid && old.gid == now.gid &&
+		old.mtime == now.mtime {
+		d.steps = d.steps[:count-1]
+		return nil
+	}
+	d.folders++
+	return d.memory.spend(len(s.Path))
+}
+
+// find sets where the content of a regular file is.
+func (d *difference) find(s *step, i *inode) (err error) {
+	dir, pieces := d.layer.dir, d.layer.pieces
+	if below := int(i.layer) - 1; below < len(d.layers) {
+		if dir, pieces = d.layers[below], d.lower[below]; pieces == nil {
+			if pieces, err = readPieces(dir); err != nil {
+				return err
+			}
+			d.lower[below] = pieces
+		}
+	}
+	if int(i.block) >= len(pieces) {
+		return fmt.Errorf("the list of files in %s is damaged", dir)
+	}
+	p := &pieces[i.block]
+	if dir == d.layer.dir && path.Dir(p.path) == dataDir { // its first name
+		s.From, p.path = p.path, s.Path
+		return nil
+	}
+	s.Link = true
+	s.From, err = filepath.Rel(d.s.dir, filepath.Join(dir, p.path))
+	return err
+}
