@@ -63,7 +63,7 @@ func (e *Engine) ContainerAttach(name string, o *backend.ContainerAttachConfig) 
 	if o.UseStdin && c.Config.OpenStdin {
 		in = stdin
 	}
-	s, err := openStreams(false, in, stdout, stderr)
+	s, err := openStreams(nil, in, stdout, stderr)
 	if err != nil {
 		return err
 	}

@@ -15,10 +15,13 @@ import (
 
 	"github.com/docker/docker/errdefs"
 	"github.com/moby/go-archive"
+
+	files "github.com/meshswarm/meshswarm/agent/engine/archive"
+	"github.com/meshswarm/meshswarm/agent/engine/shim"
 )
 
-// ContainerChanges implements Docker's container backend: `docker diff`. Of a container that does not run, only what
-// `docker cp` has written is left.
+// ContainerChanges implements Docker's container backend: `docker diff`. Of a container in gVisor that does not run,
+// only what `docker cp` has written is left.
 func (e *Engine) ContainerChanges(ctx context.Context, name string) ([]archive.Change, error) {
 	c, err := e.find(name)
 	if err != nil {
@@ -27,12 +30,17 @@ func (e *Engine) ContainerChanges(ctx context.Context, name string) ([]archive.C
 	if c.Direct {
 		return nil, errdefs.Conflict(errors.New("the sandbox of a task has no files of its own"))
 	}
-	if e.native != nil {
-		return nil, errdefs.NotImplemented(errors.New("changed files are only listed with the built-in runtime"))
-	}
 	e.mu.Lock()
 	running := c.Running
 	e.mu.Unlock()
+	image, done, err := e.imageFiles(c.Image)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	if e.nativePid(c) != 0 || !running && e.runtimeOf(c) != nil {
+		return e.nativeChanges(c, image)
+	}
 	written := c.written()
 	if running {
 		written = filepath.Join(c.dir, "changes-"+newID()[:12]+".tar")
@@ -49,11 +57,24 @@ func (e *Engine) ContainerChanges(ctx context.Context, name string) ([]archive.C
 		return nil, err
 	}
 	defer layer.Close()
-	image, done, err := e.imageFiles(c.Image)
-	if err != nil {
-		return nil, err
+	return changes(layer, image)
+}
+
+// nativeChanges lists the changes of a container in the machine's kernel.
+func (e *Engine) nativeChanges(c *ctr, image fs.FS) ([]archive.Change, error) {
+	dir := shim.Changes(c.dir)
+	if dir == "" {
+		return nil, errdefs.NotImplemented(errors.New("changed files cannot be listed: the node's file system has no overlays"))
 	}
-	defer done()
+	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		return []archive.Change{}, nil
+	}
+	layer, w := io.Pipe()
+	defer layer.Close()
+	go func() {
+		r := files.Request{Do: files.Read, Root: dir, Path: "/", Exclude: []string{"dev"}}
+		w.CloseWithError(e.archive(r, nil, &afterLine{to: w}))
+	}()
 	return changes(layer, image)
 }
 

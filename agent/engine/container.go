@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -45,6 +46,12 @@ type record struct {
 	// Stopped: the last end was wanted.
 	Stopped  bool `json:"stopped,omitempty"`
 	Restarts int  `json:"restarts,omitempty"`
+	// IDs names the users of the last start (userns.IDs.Key); empty for version 0.2.
+	IDs string `json:"ids,omitempty"`
+	// Became is the pretended user with whom this container has failed, or the last one of its service.
+	Became *became `json:"became,omitempty"`
+	// Secrets is the owner that the node has given to the files in a sandbox's volume, if that is not root.
+	Secrets *owner `json:"secrets,omitempty"`
 }
 
 // ctr is a container. Engine.mu guards it, except for what never changes: ID, Config, Mounts.
@@ -52,8 +59,14 @@ type ctr struct {
 	record
 	dir     string
 	removed bool
-	clients int // that are attached before the next start
-	health  *container.Health
+	// removing: it does not start any more.
+	removing bool
+	// files is held while the container starts, and while its files are mounted although it does not run. standsFor is
+	// set in the container that mounts them then.
+	files     sync.Mutex
+	standsFor *ctr
+	clients   int // that are attached before the next start
+	health    *container.Health
 	// changed is closed and replaced after each change.
 	changed chan struct{}
 	// imageInUse releases the image.

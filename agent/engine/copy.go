@@ -96,7 +96,8 @@ func (e *Engine) ContainerExport(ctx context.Context, name string, out io.Writer
 		return err
 	}
 	r := archive.Request{Do: archive.Read, Path: "/"}
-	for _, m := range ociMounts(c) {
+	for _, m := range append(containerMounts(c, &shim.Spec{}, true), specs.Mount{Destination: "/proc"},
+		specs.Mount{Destination: "/dev"}, specs.Mount{Destination: "/sys"}) {
 		r.Exclude = append(r.Exclude, strings.TrimPrefix(m.Destination, "/")+"/*")
 	}
 	return e.files(ctx, name, r, nil, &afterLine{to: out})
@@ -126,19 +127,23 @@ func (e *Engine) files(ctx context.Context, name string, r archive.Request, in i
 	if err != nil {
 		return err
 	}
+	if err := e.await(ctx, c, func() (bool, error) { return c.Pid != 0 || !c.Running, nil }); err != nil {
+		return err
+	}
 	e.mu.Lock()
 	running, paused, ended := c.Running, c.Paused, !c.Started.IsZero()
 	e.mu.Unlock()
+	inKernel := e.runtimeOf(c) != nil
 	switch {
 	case c.Direct:
 		err = e.mountedFiles(c, r, in, out)
 	case paused:
 		return errdefs.Conflict(fmt.Errorf("container %s is paused, unpause the container before copying", c.ID))
 	case running:
-		err = e.program(ctx, c, r, in, out)
+		err = e.runProgram(ctx, c, r, in, out)
 	default:
 		err = e.whileStopped(ctx, c, func(holder *ctr) error {
-			if err := e.program(ctx, holder, r, in, out); err != nil || r.Do != archive.Write {
+			if err := e.runProgram(ctx, holder, r, in, out); err != nil || r.Do != archive.Write || inKernel {
 				return err
 			}
 			return e.keepWritten(ctx, holder, c)
@@ -148,7 +153,7 @@ func (e *Engine) files(ctx context.Context, name string, r archive.Request, in i
 	switch {
 	case !errors.As(err, &f):
 		return err
-	case f.NotFound && ended && !running:
+	case f.NotFound && ended && !running && !inKernel:
 		//lint:ignore ST1005 Docker's text
 		return errdefs.NotFound(fmt.Errorf("Could not find the file %s in container %s: the container has ended, and "+
 			"what it has written outside of volumes and mounts is gone with it", r.Path, name))
@@ -161,12 +166,13 @@ func (e *Engine) files(ctx context.Context, name string, r archive.Request, in i
 	return errdefs.System(err)
 }
 
-// program runs this program in a container, as its root with all rights.
-func (e *Engine) program(ctx context.Context, c *ctr, r archive.Request, in io.Reader, out io.Writer) error {
-	if e.native != nil {
-		e.mu.Lock()
-		r.Root = fmt.Sprintf("/proc/%d/root", c.Pid)
-		e.mu.Unlock()
+// runProgram runs this program in a container, as its root with all rights.
+func (e *Engine) runProgram(ctx context.Context, c *ctr, r archive.Request, in io.Reader, out io.Writer) error {
+	if first := e.nativePid(c); first != 0 {
+		r.Root = fmt.Sprintf("/proc/%d/root", first)
+		if s, err := shim.ReadSpec(c.dir); err == nil && (s.Supervisor.Users || s.Native.SingleUser) {
+			r.Owner = &archive.Owner{UID: s.UID, GID: s.GID} // there is no other
+		}
 	}
 	args, err := r.Args()
 	if err != nil {
@@ -184,7 +190,7 @@ func (e *Engine) program(ctx context.Context, c *ctr, r archive.Request, in io.R
 	if out == nil {
 		out = io.Discard
 	}
-	s, err := openStreams(false, in, out, &failure)
+	s, err := openStreams(nil, in, out, &failure)
 	if err != nil {
 		return err
 	}
@@ -210,22 +216,22 @@ func (e *Engine) program(ctx context.Context, c *ctr, r archive.Request, in io.R
 
 // whileStopped runs a container with the files and mounts of c, which does not run, for as long as do takes.
 func (e *Engine) whileStopped(ctx context.Context, c *ctr, do func(holder *ctr) error) (err error) {
-	if e.native != nil {
-		return errdefs.NotImplemented(errors.New("the files of a container that does not run can only be copied with " +
-			"the built-in runtime: start the container"))
-	}
-	args, err := archive.Request{Do: archive.Hold}.Args()
-	if err != nil {
-		return err
-	}
-	h := &ctr{record: record{
-		ID: newID(), Name: c.Name, Image: c.Image, Mounts: c.Mounts,
-		Config: &container.Config{User: c.Config.User, Entrypoint: []string{Name}, Cmd: args},
+	c.files.Lock()
+	defer c.files.Unlock()
+	e.mu.Lock()
+	changed := c.Running || c.removing
+	h := &ctr{standsFor: c, record: record{
+		ID: newID(), Name: c.Name, Image: c.Image, Mounts: c.Mounts, Became: c.Became, IDs: e.ids.Key(),
+		Config: &container.Config{User: c.Config.User, Env: c.Config.Env, Labels: c.Config.Labels},
 		HostConfig: &container.HostConfig{
 			NetworkMode: "none", ReadonlyRootfs: c.HostConfig.ReadonlyRootfs, Tmpfs: c.HostConfig.Tmpfs,
-			Mounts: c.HostConfig.Mounts,
+			Mounts: c.HostConfig.Mounts, Runtime: c.HostConfig.Runtime, Init: new(true), // without a command, it waits
 		},
 	}}
+	e.mu.Unlock()
+	if changed {
+		return errdefs.Conflict(fmt.Errorf("container %s has been started or removed meanwhile: try again", c.ID))
+	}
 	h.dir = e.path("c", h.ID[:12]) // without container.json, it is removed when the engine starts
 	if err := os.Mkdir(h.dir, 0o700); err != nil {
 		return err
@@ -240,7 +246,7 @@ func (e *Engine) whileStopped(ctx context.Context, c *ctr, do func(holder *ctr) 
 	if err != nil {
 		return err
 	}
-	spec.Program = true
+	spec.Files = c.dir
 	if err := spec.Write(h.dir); err != nil {
 		return err
 	}
@@ -249,7 +255,10 @@ func (e *Engine) whileStopped(ctx context.Context, c *ctr, do func(holder *ctr) 
 	}
 	started, ended := make(chan struct{}), make(chan shim.Exit, 1)
 	go func() {
-		exit, _ := h.shim().Follow(context.WithoutCancel(ctx), func(int) { close(started) })
+		exit, _ := h.shim().Follow(context.WithoutCancel(ctx), func(pid int) {
+			h.Pid, h.Running = pid, true
+			close(started)
+		})
 		ended <- exit
 	}()
 	select {
@@ -272,6 +281,9 @@ func (c *ctr) written() string { return filepath.Join(c.dir, "written.tar") }
 
 // keepWritten stores the changed files of a holder for the container that it stands for.
 func (e *Engine) keepWritten(ctx context.Context, holder, c *ctr) error {
+	if bundle, err := shim.ReadBundle(holder.dir); err != nil || bundle.Root.Readonly { // only mounts have changed
+		return err
+	}
 	tmp := c.written() + ".tmp"
 	if err := writeUpper(ctx, holder, tmp); err != nil {
 		return errors.Join(fmt.Errorf("keep the copied files: %w", err), os.Remove(tmp))

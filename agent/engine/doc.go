@@ -5,26 +5,29 @@
 // is not here answers with a sentence and code 501.
 //
 // A container is a folder (container.go) and a process beside it (agent/engine/shim), which goes on while the node is
-// restarted. An OCI runtime runs the container: gVisor, which is part of this program (agent/engine/runsc), or another
-// that the machine has. Images are in agent/engine/images; their root file systems are single EROFS files, which all
-// containers of an image share.
+// restarted. An OCI runtime runs the container. Two are part of this program: the native one, in the machine's kernel
+// (agent/engine/internal/native), and gVisor (agent/engine/runsc). crun and runc can take the place of the first. Images
+// are in agent/engine/images.
 //
 // No privileges are needed. A container with a network of its own gets a user and a network namespace. Others join them
 // through that container's shim: the sandbox of a task (agent/sandbox) is such a container, and runs directly instead
-// of in the runtime.
+// of in the runtime. An account without a range of user IDs is a single user there, the owner of all files; the other
+// users are pretended (agent/engine/internal/supervisor).
 //
 //	engine.go      the engine, its socket and its routes; Docker's own routers parse the requests
 //	container.go   what is known of a container, and its state
-//	create.go      container create: defaults, mounts
+//	create.go      container create: defaults; mounts.go: what is mounted; format.go: what version 0.2 must still read
+//	runtime.go     which runtime runs a container, and why a machine allows none
 //	lifecycle.go   start, stop, kill, wait; remove.go: docker rm
-//	launch.go      the start of a container's shim, in its namespaces; why a machine allows none
+//	launch.go      the start of a container's shim, in its namespaces
 //	limits.go      limits of memory, processors and processes; the guard of the machine's memory
 //	cgroup.go      control groups made by systemd
-//	spec.go        the OCI runtime's configuration; rootfs.go: users, links and volumes' first files from the image
+//	spec.go        the OCI runtime's configuration; native.go, gvisor.go: what each kind adds
+//	rootfs.go      the files of an image; users.go: users, and whom files belong to
 //	etc_files.go   /etc/hosts, hostname and resolv.conf
 //	exec.go        docker exec; attach.go: docker attach and run; health.go: health checks
 //	copy.go        docker cp and export, by the process in agent/engine/archive; changes.go: docker diff
-//	native.go      containers of crun and runc, in the machine's kernel; processes.go: docker top and stats for them
+//	processes.go   docker top, and the processes that stats counts
 //	mounted.go     secrets and configs, which the node hands to a task's sandbox
 //	logs.go, stats.go, volumes.go, images.go, import.go, system.go, events.go: what their names say
 package engine

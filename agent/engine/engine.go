@@ -30,8 +30,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/engine/images"
-	"github.com/meshswarm/meshswarm/agent/engine/runsc"
-	"github.com/meshswarm/meshswarm/agent/engine/shim"
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
@@ -42,7 +40,7 @@ const minAPIVersion = "1.24"
 type Config struct {
 	// Dir has everything that the engine keeps. Its path must be short enough for sockets in it.
 	Dir string
-	// Runtime is the program of an OCI runtime (crun, runc). Empty: gVisor, which is part of this program.
+	// Runtime is NativeRuntime, or the program of an OCI runtime (crun, runc). Empty: gVisor.
 	Runtime string
 	// SandboxRepository is the name of the images of this program, whose containers run directly (agent/docker).
 	SandboxRepository string
@@ -57,9 +55,9 @@ type Engine struct {
 	images *images.Store
 	// format is nil while version 0.2 must be able to open the folder.
 	format *format
-	// runtime is the command line of the OCI runtime, with its global flags.
-	runtime []string
-	// native is set if that is not the built-in one. ids are the users that containers can have.
+	// program is the path of this program's file, which stays while containers use it. Under that name it is gVisor.
+	program string
+	// native is the runtime of containers that do not ask for gVisor; nil: gVisor. ids are the users that they can have.
 	native  *Native
 	ids     userns.IDs
 	events  *eventLog
@@ -114,24 +112,11 @@ func New(cfg Config) (*Engine, error) {
 	if e.volumes, err = openVolumes(e.path(volumesDir)); err != nil {
 		return nil, err
 	}
+	e.volumes.realOwners = e.hasRange()
 	if err := e.load(); err != nil {
 		return nil, err
 	}
 	return e, e.removeOldRuntimes()
-}
-
-// removeOldRuntimes removes the runtimes of earlier builds that no container uses any more.
-func (e *Engine) removeOldRuntimes() error {
-	if e.cfg.Runtime != "" {
-		return nil
-	}
-	used := map[string]bool{e.runtime[0]: true}
-	for _, c := range e.containers {
-		if s, err := shim.ReadSpec(c.dir); err == nil && c.Running && len(s.Runtime) > 0 {
-			used[s.Runtime[0]] = true
-		}
-	}
-	return runsc.RemoveOthers(e.path("runsc"), used)
 }
 
 // volumesDir has a folder for each volume.
@@ -139,29 +124,6 @@ const volumesDir = "volumes"
 
 func (e *Engine) path(elem ...string) string {
 	return filepath.Join(append([]string{e.cfg.Dir}, elem...)...)
-}
-
-// findRuntime prepares the command line of the OCI runtime.
-func (e *Engine) findRuntime() error {
-	if e.cfg.Runtime != "" {
-		var err error
-		if e.native, err = FindNative(e.cfg.Runtime); err != nil {
-			return err
-		}
-		e.runtime, e.ids = e.native.command(e.path("run")), e.native.ids
-		return nil
-	}
-	e.ids = userns.Own()
-	command, err := runsc.Install(e.path("runsc"))
-	if err != nil {
-		return err
-	}
-	// host-uds is for sockets in mounts: those of the machine, like the node's own, and those that containers share.
-	e.runtime = []string{
-		command, "--root", e.path("run"), "--rootless", "--ignore-cgroups", "--network=host", "--host-uds=all",
-		"--allow-rootfs-tar-annotation",
-	}
-	return nil
 }
 
 // Listening is closed when the socket accepts connections.

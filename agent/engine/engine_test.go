@@ -285,9 +285,7 @@ func testLife(t *testing.T, e *testEngine) {
 	if out, errs := e.logs(t, other); out != "kept" {
 		t.Errorf("another container at a socket in the volume: %q, %q", out, errs)
 	}
-	err := e.ContainerPause(t.Context(), long)
-	paused := err == nil
-	if !paused && len(e.runtime) == 0 { // crun and runc may need a cgroup
+	if err := e.ContainerPause(t.Context(), long); err != nil {
 		t.Fatal(err)
 	}
 	before, err := e.ContainerInspect(t.Context(), long)
@@ -298,7 +296,7 @@ func testLife(t *testing.T, e *testEngine) {
 	e.start(t)
 	await(t, "the container after the engine's restart", func() bool {
 		now, err := e.ContainerInspect(t.Context(), long)
-		return err == nil && now.State.Running && now.State.Paused == paused && now.State.Pid == before.State.Pid &&
+		return err == nil && now.State.Running && now.State.Paused && now.State.Pid == before.State.Pid &&
 			now.State.StartedAt == before.State.StartedAt
 	})
 	if err := e.ContainerStop(t.Context(), long, container.StopOptions{}); err != nil {

@@ -16,11 +16,9 @@ import (
 // etcMounts writes a container's /etc/hosts, /etc/hostname and /etc/resolv.conf, and returns their mounts, except where
 // the container has others. As in Docker, a container in another one's network has the names of that one.
 func (e *Engine) etcMounts(c *ctr) (mounts []specs.Mount, err error) {
-	owner := c
-	for owner.HostConfig.NetworkMode.IsContainer() {
-		if owner, err = e.find(owner.HostConfig.NetworkMode.ConnectedContainer()); err != nil {
-			return nil, err
-		}
+	owner, err := e.networkOwner(c)
+	if err != nil {
+		return nil, err
 	}
 	dir := filepath.Join(c.dir, "etc")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -50,11 +48,21 @@ func (e *Engine) etcMounts(c *ctr) (mounts []specs.Mount, err error) {
 		if err := errors.Join(os.WriteFile(source, []byte(text), 0o644), os.Chmod(source, 0o644)); err != nil {
 			return nil, err
 		}
-		mounts = append(mounts, specs.Mount{
-			Destination: target, Type: "bind", Source: source, Options: []string{"rbind"},
-		})
+		mounts = append(mounts, bindMount(source, target))
 	}
 	return mounts, nil
+}
+
+// networkOwner returns the container whose shim has made the network of c, or that has the machine's.
+func (e *Engine) networkOwner(c *ctr) (owner *ctr, err error) {
+	for seen := map[*ctr]bool{}; err == nil && c.HostConfig.NetworkMode.IsContainer(); {
+		if seen[c] {
+			return nil, fmt.Errorf("container %s would have to join its own network", c.ID)
+		}
+		seen[c] = true
+		c, err = e.find(c.HostConfig.NetworkMode.ConnectedContainer())
+	}
+	return c, err
 }
 
 // hosts returns the names that need no name server. Those of the machine are for containers in its network.

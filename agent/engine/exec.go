@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"sync"
 	"time"
@@ -23,9 +24,11 @@ const keptExecs = 5 * time.Minute
 
 // execution is a process of `docker exec`. Engine.mu guards it.
 type execution struct {
-	id       string
-	c        *ctr
-	options  container.ExecOptions
+	id      string
+	c       *ctr
+	options container.ExecOptions
+	// check: it is a health check, and is killed when nobody waits for it any more.
+	check    bool
 	started  bool
 	running  bool
 	pid      int
@@ -35,6 +38,10 @@ type execution struct {
 
 // ContainerExecCreate implements Docker's container backend.
 func (e *Engine) ContainerExecCreate(name string, o *container.ExecOptions) (string, error) {
+	return e.createExec(name, o, false)
+}
+
+func (e *Engine) createExec(name string, o *container.ExecOptions, check bool) (string, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	c, err := e.findLocked(name)
@@ -50,7 +57,7 @@ func (e *Engine) ContainerExecCreate(name string, o *container.ExecOptions) (str
 	case len(o.Cmd) == 0:
 		return "", errdefs.InvalidParameter(errors.New("no exec command specified"))
 	}
-	x := &execution{id: newID(), c: c, options: *o}
+	x := &execution{id: newID(), c: c, options: *o, check: check}
 	if x.options.User == "" {
 		x.options.User = c.Config.User
 	}
@@ -142,22 +149,25 @@ func (e *Engine) ContainerExecStart(ctx context.Context, id string, o backend.Ex
 
 // runExec runs the process, and copies its input and output.
 func (e *Engine) runExec(ctx context.Context, x *execution, o backend.ExecStartConfig, runs func()) (int, error) {
-	image, err := e.images.Get(x.c.Image)
+	// One that is just starting has no process yet whose namespaces could be entered.
+	if err := e.await(ctx, x.c, func() (bool, error) { return x.c.Pid != 0 || !x.c.Running, nil }); err != nil {
+		return 0, err
+	}
+	spec, err := shim.ReadSpec(x.c.dir)
 	if err != nil {
 		return 0, err
 	}
-	p, err := e.process(x.c, image, x.options)
+	data, err := e.execProcess(x, spec)
 	if err != nil {
 		return 0, err
 	}
-	if err := limitExec(x.c, p); err != nil {
-		return 0, err
+	var terminal func() (master, slave *os.File, err error)
+	if root := fmt.Sprintf("/proc/%d/root", e.nativePid(x.c)); x.options.Tty && spec.Launch {
+		terminal = func() (*os.File, *os.File, error) { return shim.OpenTerminal(root, "/dev/pts") }
+	} else if x.options.Tty {
+		terminal = pty.Open
 	}
-	data, err := json.Marshal(p)
-	if err != nil {
-		return 0, err
-	}
-	s, err := openStreams(x.options.Tty, o.Stdin, whileThere(o.Stdout), whileThere(o.Stderr))
+	s, err := openStreams(terminal, o.Stdin, whileThere(o.Stdout), whileThere(o.Stderr))
 	if err != nil {
 		return 0, err
 	}
@@ -171,15 +181,38 @@ func (e *Engine) runExec(ctx context.Context, x *execution, o backend.ExecStartC
 		e.mu.Unlock()
 	}
 	var once sync.Once
-	code, err := x.c.shim().Exec(ctx, data, x.options.Tty, s.theirs, func(pid int) {
+	started := func(pid int) {
 		e.mu.Lock()
 		x.pid = pid
 		e.mu.Unlock()
 		s.given()
 		once.Do(runs)
-	})
-	s.finish()
-	return code, err
+	}
+	defer s.finish()
+	if x.check {
+		return x.c.shim().Check(ctx, data, s.theirs, started)
+	}
+	return x.c.shim().Exec(ctx, data, x.options.Tty, s.theirs, started)
+}
+
+// execProcess returns the OCI process of an execution in a container that runs with this spec.
+func (e *Engine) execProcess(x *execution, s shim.Spec) (json.RawMessage, error) {
+	files, done, err := e.imageFiles(x.c.Image)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	if live := liveFiles(e.nativePid(x.c)); live != 0 { // it may have added users, unless it has changed its root
+		if _, err := fs.Stat(live, "etc/passwd"); err == nil {
+			files = live
+		}
+	}
+	p, err := e.process(x.c, files, x.options)
+	if err != nil {
+		return nil, err
+	}
+	adaptProcess(s, p)
+	return json.Marshal(p)
 }
 
 // ContainerExecResize implements Docker's container backend.
@@ -205,17 +238,19 @@ type streams struct {
 	once     sync.Once
 }
 
-// openStreams opens pipes, or a terminal, for the streams that the client has.
-func openStreams(tty bool, stdin io.Reader, stdout, stderr io.Writer) (s *streams, err error) {
+// openStreams opens a terminal for the streams that the client has, or without that function pipes.
+func openStreams(
+	terminal func() (master, slave *os.File, err error), stdin io.Reader, stdout, stderr io.Writer,
+) (s *streams, err error) {
 	s = &streams{}
 	defer func() {
 		if err != nil {
 			s.close()
 		}
 	}()
-	if tty {
+	if terminal != nil {
 		var slave *os.File
-		if s.terminal, slave, err = pty.Open(); err != nil {
+		if s.terminal, slave, err = terminal(); err != nil {
 			return s, err
 		}
 		s.theirs.Stdin = slave

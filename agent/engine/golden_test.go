@@ -10,4 +10,5 @@ import (
 func TestGolden(t *testing.T) {
 	goldentest.Check(t, "container.json", goldentest.JSON[record]())
 	goldentest.Check(t, "volume.json", goldentest.JSON[volumeRecord]())
+	goldentest.Check(t, formatFile, goldentest.JSON[format]())
 }

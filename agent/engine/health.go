@@ -91,7 +91,7 @@ func (e *Engine) check1(
 	r := &container.HealthcheckResult{Start: time.Now(), ExitCode: -1}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	id, err := e.ContainerExecCreate(c.ID, &container.ExecOptions{Cmd: command, AttachStdout: true, AttachStderr: true})
+	id, err := e.createExec(c.ID, &container.ExecOptions{Cmd: command, AttachStdout: true, AttachStderr: true}, true)
 	var out limitedBuffer
 	if err == nil {
 		err = e.ContainerExecStart(ctx, id, backend.ExecStartConfig{Stdout: &out, Stderr: &out})

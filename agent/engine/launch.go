@@ -7,13 +7,13 @@ import (
 
 	"github.com/docker/docker/errdefs"
 
-	"github.com/meshswarm/meshswarm/agent/engine/runsc"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
-	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
 // launch starts the container's shim, in namespaces of its own or in another container's.
 func (e *Engine) launch(ctx context.Context, c *ctr) error {
+	c.files.Lock()
+	defer c.files.Unlock()
 	if err := e.endNative(c); err != nil {
 		return err
 	}
@@ -27,9 +27,23 @@ func (e *Engine) launch(ctx context.Context, c *ctr) error {
 	if err := spec.Write(c.dir); err != nil {
 		return err
 	}
-	pid, err := e.startShim(ctx, c)
-	if err != nil || spec.Unit == "" {
+	release, err := shim.Hold(c.dir)
+	if err != nil {
 		return err
+	}
+	defer release()
+	pid, err := e.startShim(ctx, c, spec)
+	if err != nil {
+		return err
+	}
+	if spec.Native != nil {
+		if err := raiseLimits(c, pid); err != nil {
+			_ = syscall.Kill(pid, syscall.SIGKILL)
+			return err
+		}
+	}
+	if spec.Unit == "" {
+		return nil
 	}
 	if err := findSystemd().startScope(ctx, spec.Unit, "container "+c.Name, pid); err != nil {
 		_ = syscall.Kill(pid, syscall.SIGKILL)
@@ -38,11 +52,19 @@ func (e *Engine) launch(ctx context.Context, c *ctr) error {
 	return nil
 }
 
-func (e *Engine) startShim(ctx context.Context, c *ctr) (pid int, err error) {
+func (e *Engine) startShim(ctx context.Context, c *ctr, spec shim.Spec) (pid int, err error) {
 	if n := c.HostConfig.NetworkMode; n.IsContainer() {
 		other, err := e.find(n.ConnectedContainer())
 		if err != nil {
 			return 0, err
+		}
+		// The other's shim starts this one, from its own program and with its own users.
+		e.mu.Lock()
+		users := other.IDs
+		e.mu.Unlock()
+		if users != e.ids.Key() && (spec.Native != nil || len(spec.Subpaths) > 0 || users != "" || e.hasRange()) {
+			return 0, errdefs.Conflict(fmt.Errorf("container %s, whose network this one joins, is from before the "+
+				"node's upgrade or change of users: start it again", other.Name))
 		}
 		if pid, err = other.shim().Spawn(ctx, c.dir); err != nil {
 			return 0, errdefs.Conflict(fmt.Errorf("join the namespaces of container %s: %w", other.Name, err))
@@ -50,37 +72,6 @@ func (e *Engine) startShim(ctx context.Context, c *ctr) (pid int, err error) {
 		return pid, nil
 	}
 	return shim.Start(c.dir, namespaces(!c.HostConfig.NetworkMode.IsHost()), &e.ids)
-}
-
-// Obstacle returns why this machine does not let the engine start containers, or nil. Once it has found none, it only
-// looks again after a start has failed.
-func (e *Engine) Obstacle() error {
-	if e.allowed.Load() {
-		return nil
-	}
-	err := CheckMachine(e.native == nil)
-	e.allowed.Store(err == nil)
-	return err
-}
-
-// CheckMachine returns why this process could not start containers, with gVisor or with another runtime.
-func CheckMachine(gVisor bool) error {
-	if err := userns.Check(); err != nil || !gVisor {
-		return err
-	}
-	return runsc.CheckExecMem()
-}
-
-// explain puts the machine's reason, if there is one, before the error of a container's start.
-func (e *Engine) explain(failure error) error {
-	if failure == nil {
-		return nil
-	}
-	e.allowed.Store(false)
-	if err := e.Obstacle(); err != nil {
-		return fmt.Errorf("%v (`meshswarm doctor` says what to do): %w", err, failure)
-	}
-	return failure
 }
 
 // namespaces are those of a container that shares none, besides its user namespace.

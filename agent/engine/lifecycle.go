@@ -32,11 +32,14 @@ func (e *Engine) ContainerStart(ctx context.Context, name, checkpoint, _ string)
 	}
 	e.mu.Lock()
 	c, err := e.findLocked(name)
+	if err == nil && c.removing {
+		err = errdefs.Conflict(fmt.Errorf("container %s is marked for removal and cannot be started", c.ID))
+	}
 	if err != nil || c.Running {
 		e.mu.Unlock()
 		return err
 	}
-	c.Running, c.Stopped, c.Pid, c.Exit = true, false, 0, shim.Exit{}
+	c.Running, c.Stopped, c.Pid, c.Exit, c.IDs = true, false, 0, shim.Exit{}, e.ids.Key()
 	e.changeLocked(c)
 	e.mu.Unlock()
 	err = e.launch(ctx, c)
@@ -119,11 +122,14 @@ func (e *Engine) followLocked(c *ctr) {
 
 // ended records the end of a container, and restarts it if its policy says so.
 func (e *Engine) ended(c *ctr, exit shim.Exit) {
-	e.mu.Lock()
-	c.Running, c.Paused, c.Exit = false, false, exit
-	if c.health != nil {
-		c.health = nil
+	if err := e.endNative(c); err != nil {
+		e.log.Warn("end a container that has lost its shim", "container", c.Name, "err", err)
 	}
+	e.mu.Lock()
+	if exit.Error == "" && (exit.Code != 0 && !c.Stopped || c.health != nil && c.health.Status == container.Unhealthy) {
+		exit.Error = c.blameUsers(exit)
+	}
+	c.Running, c.Paused, c.Exit, c.health = false, false, exit, nil
 	again := !c.removed && !c.Stopped && c.Pid != 0 && wantsRestart(c.HostConfig.RestartPolicy, exit.Code, c.Restarts)
 	remove := c.HostConfig.AutoRemove && !again && !c.removed
 	e.changeLocked(c)
@@ -241,19 +247,7 @@ func (e *Engine) ContainerStop(ctx context.Context, name string, o container.Sto
 	if err != nil || !running {
 		return err
 	}
-	sig, grace := "SIGTERM", stopTime
-	if c.Config.StopSignal != "" {
-		sig = c.Config.StopSignal
-	}
-	if o.Signal != "" {
-		sig = o.Signal
-	}
-	if c.Config.StopTimeout != nil {
-		grace = time.Duration(*c.Config.StopTimeout) * time.Second
-	}
-	if o.Timeout != nil {
-		grace = time.Duration(*o.Timeout) * time.Second
-	}
+	sig, grace := c.stopping(o)
 	// The container stops also if the client does not wait for it.
 	wait, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
@@ -273,6 +267,24 @@ func (e *Engine) ContainerStop(ctx context.Context, name string, o container.Sto
 	}
 	e.emit(c, events.ActionStop, nil)
 	return nil
+}
+
+// stopping returns the signal that stops a container, and how long it has then; negative: for ever.
+func (c *ctr) stopping(o container.StopOptions) (sig string, grace time.Duration) {
+	sig, grace = "SIGTERM", stopTime
+	if c.Config.StopSignal != "" {
+		sig = c.Config.StopSignal
+	}
+	if o.Signal != "" {
+		sig = o.Signal
+	}
+	if c.Config.StopTimeout != nil {
+		grace = time.Duration(*c.Config.StopTimeout) * time.Second
+	}
+	if o.Timeout != nil {
+		grace = time.Duration(*o.Timeout) * time.Second
+	}
+	return sig, grace
 }
 
 // ContainerRestart implements Docker's container backend.
@@ -353,14 +365,16 @@ func (e *Engine) setPaused(name string, paused bool) error {
 	if err != nil {
 		return err
 	}
-	do, action := "pause", events.ActionPause
+	do, sig, action := "pause", syscall.SIGSTOP, events.ActionPause
 	if !paused {
-		do, action = "resume", events.ActionUnPause
+		do, sig, action = "resume", syscall.SIGCONT, events.ActionUnPause
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), startTime)
 	defer cancel()
-	if _, err := c.shim().Runtime(ctx, []string{do}); err != nil {
-		return pauseError(c, err)
+	if first := e.nativePid(c); first != 0 {
+		signalAll(first, sig)
+	} else if _, err := c.shim().Runtime(ctx, []string{do}); err != nil {
+		return err
 	}
 	e.mu.Lock()
 	c.Paused = paused

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -14,8 +13,9 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/errdefs"
 	"github.com/docker/go-units"
-	"github.com/opencontainers/runtime-spec/specs-go"
+	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 )
 
@@ -35,23 +35,6 @@ func (e *Engine) checkLimits(r container.Resources) error {
 	return nil
 }
 
-// limit writes a container's limits into the specs of its shim and its runtime.
-func (e *Engine) limit(c *ctr, s *shim.Spec, spec *specs.Spec) {
-	r, native := c.HostConfig.Resources, e.native != nil
-	if s.GroupLimits = findSystemd().groupLimits(r, native); len(s.GroupLimits) > 0 {
-		s.Unit = fmt.Sprintf("meshswarm-%s-%s.scope", s.ID, newID()[:8]) // the last start's may still be there
-	}
-	s.MemoryLimit = r.Memory
-	if r.PidsLimit != nil && *r.PidsLimit > 0 && !native {
-		s.PidsLimit = *r.PidsLimit
-		s.Runtime = append(slices.Clip(s.Runtime), "--in-sandbox-cgroup=v2")
-		spec.Mounts = append(spec.Mounts, specs.Mount{ // without it, gVisor has no control group for the container
-			Destination: "/sys/fs/cgroup", Type: "cgroup", Source: "cgroup",
-			Options: []string{"nosuid", "noexec", "nodev", "ro"},
-		})
-	}
-}
-
 // oomScore returns a container's oom_score_adj: above the node's, so that the kernel ends containers first. Only root
 // may choose a lower one.
 func oomScore(wanted int) *int {
@@ -61,6 +44,26 @@ func oomScore(wanted int) *int {
 		wanted = min(1000, max(wanted, own+100))
 	}
 	return &wanted
+}
+
+// raiseLimits gives a container's shim the limits above the node's own that the container asks for. Only root can, and
+// only from outside of the user namespace.
+func raiseLimits(c *ctr, shim int) error {
+	for _, u := range c.HostConfig.Ulimits {
+		var limit unix.Rlimit
+		resource := native.Resource(strings.ToUpper(u.Name))
+		if err := unix.Prlimit(shim, resource, nil, &limit); err != nil || uint64(u.Hard) <= limit.Max {
+			continue
+		}
+		if unix.Prlimit(shim, resource, &unix.Rlimit{Cur: limit.Cur, Max: uint64(u.Hard)}, nil) != nil {
+			return errdefs.InvalidParameter(fmt.Errorf("the ulimit %s is above the node's own, %d: ask for less, or raise "+
+				"that (limits.conf, or Limit%s in the node's unit)", u, limit.Max, strings.ToUpper(u.Name)))
+		}
+	}
+	if score := c.HostConfig.OomScoreAdj; score < 0 && os.Getuid() == 0 {
+		return os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", shim), []byte(strconv.Itoa(score)), 0)
+	}
+	return nil
 }
 
 // leastMemory returns how little available memory endangers the machine: below that, the kernel would end processes.

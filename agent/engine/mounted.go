@@ -1,7 +1,9 @@
 package engine
 
 import (
+	"archive/tar"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -34,9 +36,41 @@ func (e *Engine) mountedFiles(c *ctr, r archive.Request, in io.Reader, out io.Wr
 		return err
 	}
 	r.Root, r.Path = m.Source, below
-	if e.ids.Single() {
-		r.Owner = &archive.Owner{}
+	if !e.ids.Single() || r.Do != archive.Write {
+		return e.archive(r, in, out)
 	}
+	r.Owner = &archive.Owner{}
+	// The owner that is lost here may be the one whom all files of the task should belong to.
+	files, copied := io.Pipe()
+	found := make(chan *owner)
+	go func() { found <- firstOwner(files) }()
+	err = e.archive(r, io.TeeReader(in, copied), out)
+	_ = copied.Close()
+	who := <-found
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	c.Secrets = cmp.Or(c.Secrets, who)
+	e.changeLocked(c)
+	return err
+}
+
+// firstOwner reads an archive to its end, and returns the first owner in it that is not root.
+func firstOwner(r io.Reader) (found *owner) {
+	for files := tar.NewReader(r); found == nil; {
+		h, err := files.Next()
+		if err != nil {
+			break
+		}
+		if h.Uid != 0 {
+			found = &owner{uint32(h.Uid), uint32(h.Gid)}
+		}
+	}
+	_, _ = io.Copy(io.Discard, r)
+	return found
+}
+
+// archive does what r says in a folder of the machine, as root of the containers' users.
+func (e *Engine) archive(r archive.Request, in io.Reader, out io.Writer) error {
 	args, err := r.Args()
 	if err != nil {
 		return err

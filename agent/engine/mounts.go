@@ -1,38 +1,252 @@
 package engine
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/errdefs"
+	"github.com/docker/docker/volume/mounts"
+	"github.com/docker/go-units"
 	"github.com/opencontainers/runtime-spec/specs-go"
 
 	"github.com/meshswarm/meshswarm/agent/engine/archive"
+	"github.com/meshswarm/meshswarm/agent/engine/images"
+	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
+	"github.com/meshswarm/meshswarm/agent/engine/shim"
 )
 
-// resolveMounts follows the image's symbolic links in the paths of mounts, within the image: gVisor makes no folder
-// where a link leads to nothing.
-func resolveMounts(root fs.FS, mounts []specs.Mount) (err error) {
-	for i, m := range mounts {
-		if mounts[i].Destination, err = archive.FollowLinks(root, m.Destination); err != nil {
-			return errdefs.InvalidParameter(fmt.Errorf("mount %s: %w", m.Destination, err))
+// makeMounts finds out what is mounted where, and makes volumes and folders that do not exist yet.
+func (e *Engine) makeMounts(ctx context.Context, c *ctr, image images.Image) error {
+	all := slices.Clone(c.HostConfig.Mounts)
+	parser := mounts.NewLinuxParser()
+	for _, b := range c.HostConfig.Binds {
+		m, err := parser.ParseMountRaw(b, "local")
+		if err != nil {
+			return errdefs.InvalidParameter(err)
+		}
+		spec := m.Spec
+		if spec.Type == mount.TypeBind {
+			spec.BindOptions = &mount.BindOptions{CreateMountpoint: true, Propagation: m.Propagation}
+		}
+		all = append(all, spec)
+	}
+	for target := range c.Config.Volumes {
+		if !slices.ContainsFunc(all, func(m mount.Mount) bool { return path.Clean(m.Target) == path.Clean(target) }) {
+			all = append(all, mount.Mount{Type: mount.TypeVolume, Target: target})
+		}
+	}
+	for _, m := range all {
+		if !path.IsAbs(m.Target) || path.Clean(m.Target) == "/" {
+			return errdefs.InvalidParameter(fmt.Errorf(
+				"invalid mount path %q: it must be absolute, and not /", m.Target))
+		}
+		if target := path.Clean(m.Target); target == "/proc" || strings.HasPrefix(target, "/proc/") {
+			return errdefs.InvalidParameter(fmt.Errorf("%q cannot be mounted because it is inside /proc", target))
+		}
+		p := container.MountPoint{
+			Type: m.Type, Source: m.Source, Destination: path.Clean(m.Target), RW: !m.ReadOnly,
+			Propagation: "rprivate",
+		}
+		var err error
+		switch m.Type {
+		case mount.TypeBind:
+			if m.BindOptions != nil {
+				p.Propagation = cmp.Or(m.BindOptions.Propagation, p.Propagation)
+			}
+			err = checkBind(m)
+		case mount.TypeVolume:
+			err = e.mountVolume(ctx, c, m, &p, image)
+		case mount.TypeTmpfs:
+			p.Source = ""
+		default:
+			err = errdefs.NotImplemented(fmt.Errorf("the built-in container engine has no mounts of type %q", m.Type))
+		}
+		if err == nil || p.Name != "" { // a volume that was made is also removed with the container
+			c.Mounts = append(c.Mounts, p)
+		}
+		if err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// missingMountPoint returns a path that the image does not have. gVisor makes it in memory, which it cannot if the root
-// file system is read-only.
-func missingMountPoint(root fs.FS, mounts []specs.Mount) (string, error) {
-	for _, m := range mounts {
-		inOther := slices.ContainsFunc(mounts, func(o specs.Mount) bool {
-			return o.Type != "bind" && strings.HasPrefix(m.Destination, o.Destination+"/")
-		})
-		if _, err := fs.Stat(root, strings.TrimPrefix(m.Destination, "/")); err != nil && !inOther {
-			return m.Destination, nil
+// checkBind makes sure that the source of a bind mount exists.
+func checkBind(m mount.Mount) error {
+	_, err := os.Stat(m.Source)
+	if err == nil {
+		return nil
+	}
+	if m.BindOptions != nil && m.BindOptions.CreateMountpoint {
+		if err := os.MkdirAll(m.Source, 0o755); err != nil {
+			return errdefs.InvalidParameter(fmt.Errorf("make the folder of a bind mount: %w", err))
+		}
+		return nil
+	}
+	return errdefs.InvalidParameter(fmt.Errorf(
+		"invalid mount config for type \"bind\": bind source path does not exist: %s", m.Source))
+}
+
+// mountVolume makes the volume of a mount, if there is none, and fills a new one from the image.
+func (e *Engine) mountVolume(
+	ctx context.Context, c *ctr, m mount.Mount, p *container.MountPoint, image images.Image,
+) error {
+	o := m.VolumeOptions
+	if o == nil {
+		o = &mount.VolumeOptions{}
+	}
+	driver := &mount.Driver{}
+	if o.DriverConfig != nil {
+		driver = o.DriverConfig
+	}
+	name := m.Source
+	if name == "" {
+		name = newID()
+	}
+	v, err := e.volumes.use(ctx, name, driver.Name, driver.Options, o.Labels, c.ID, m.Source == "")
+	if err != nil {
+		return err
+	}
+	p.Name, p.Driver = name, "local"
+	p.Source = v.dir
+	if o.Subpath != "" {
+		root, err := os.OpenRoot(v.dir)
+		if err != nil {
+			return err
+		}
+		defer root.Close()
+		if _, err := root.Stat(o.Subpath); err != nil {
+			return errdefs.InvalidParameter(fmt.Errorf("subpath %s of volume %s: %w", o.Subpath, name, err))
+		}
+		p.Source = filepath.Join(v.dir, o.Subpath)
+		return nil
+	}
+	if o.NoCopy || c.Direct {
+		return nil
+	}
+	return e.volumes.fill(v, func(to string) error { return e.copyOut(image, p.Destination, to) })
+}
+
+// removeAnonymous removes the volumes that only this container has had, and that no user has named.
+func (e *Engine) removeAnonymous(ctx context.Context, c *ctr) error {
+	var errs []error
+	for _, m := range c.Mounts {
+		if m.Type == mount.TypeVolume {
+			errs = append(errs, e.volumes.release(ctx, m.Name, c.ID, true))
 		}
 	}
-	return "", nil
+	return errors.Join(errs...)
+}
+
+// request returns what the request says about a mount besides its source and target.
+func (c *ctr) request(p container.MountPoint) (m mount.Mount) {
+	for _, m := range c.HostConfig.Mounts {
+		if path.Clean(m.Target) == p.Destination {
+			return m
+		}
+	}
+	return m
+}
+
+// containerMounts are the mounts that the request names. Those of subpaths go through the shim.
+func containerMounts(c *ctr, s *shim.Spec, gVisor bool) (out []specs.Mount) {
+	for i, p := range c.Mounts {
+		m, o := c.request(p), bindMount(p.Source, p.Destination)
+		bind := cmp.Or(m.BindOptions, &mount.BindOptions{})
+		switch {
+		case p.Type == mount.TypeTmpfs:
+			o = specs.Mount{Destination: p.Destination, Type: "tmpfs", Source: "tmpfs", Options: tmpfsOptions(m)}
+		case m.VolumeOptions != nil && m.VolumeOptions.Subpath != "":
+			sub := filepath.Clean(m.VolumeOptions.Subpath)
+			o.Source = filepath.Join(c.dir, fmt.Sprint("subpath-", i))
+			s.Subpaths = append(s.Subpaths,
+				shim.Subpath{Volume: strings.TrimSuffix(p.Source, "/"+sub), Path: sub, To: o.Source})
+		case bind.NonRecursive:
+			o.Options = []string{"bind"}
+		}
+		if p.Propagation == mount.PropagationSlave || p.Propagation == mount.PropagationRSlave {
+			o.Options = append(o.Options, string(p.Propagation))
+		}
+		if !p.RW {
+			o.Options = append(o.Options, "ro")
+		}
+		// gVisor makes all that is mounted below read-only by itself. Older crun and runc, and kernels, cannot.
+		if !p.RW && o.Type == "bind" && !gVisor && !bind.ReadOnlyNonRecursive &&
+			(s.Launch || bind.ReadOnlyForceRecursive) {
+			o.Options = append(o.Options, "rro")
+		}
+		out = append(out, o)
+	}
+	for _, target := range slices.Sorted(maps.Keys(c.HostConfig.Tmpfs)) {
+		o := specs.Mount{Destination: path.Clean(target), Type: "tmpfs", Source: "tmpfs", Options: tmpfsDefaults()}
+		for v := range strings.SplitSeq(c.HostConfig.Tmpfs[target], ",") {
+			o.Options = addOption(o.Options, v)
+		}
+		out = append(out, o)
+	}
+	return out
+}
+
+// sortMounts puts outer paths before inner ones, as Docker does. The order of the request cannot be chosen for secrets,
+// configs and an image's volumes.
+func sortMounts(all []specs.Mount, image fs.FS) {
+	depth := map[string]int{}
+	for _, m := range all {
+		real, _ := archive.FollowLinks(image, m.Destination) // /var/run may be /run
+		depth[m.Destination] = strings.Count(cmp.Or(real, m.Destination), "/")
+	}
+	slices.SortStableFunc(all, func(a, b specs.Mount) int { return depth[a.Destination] - depth[b.Destination] })
+}
+
+func bindMount(source, target string, options ...string) specs.Mount {
+	return specs.Mount{Destination: target, Type: "bind", Source: source, Options: append([]string{"rbind"}, options...)}
+}
+
+// mountInit gives a container this program, at native.InitPath.
+func (e *Engine) mountInit(o *specs.Spec) {
+	if !slices.ContainsFunc(o.Mounts, func(m specs.Mount) bool { return m.Destination == native.InitPath }) {
+		o.Mounts = append(o.Mounts, bindMount(e.program, native.InitPath, "ro"))
+	}
+}
+
+func shmMount(c *ctr, options ...string) specs.Mount {
+	size := fmt.Sprint("size=", cmp.Or(c.HostConfig.ShmSize, 64*units.MiB))
+	return specs.Mount{
+		Destination: "/dev/shm", Type: "tmpfs", Source: "shm", Options: slices.Concat(options, []string{"mode=1777", size}),
+	}
+}
+
+func tmpfsDefaults() []string { return []string{"nosuid", "nodev", "noexec"} }
+
+// addOption adds an option of a mount, in place of its opposite.
+func addOption(all []string, o string) []string {
+	if o == "" {
+		return all
+	}
+	return append(slices.DeleteFunc(all, func(have string) bool { return have == "no"+o }), o)
+}
+
+func tmpfsOptions(m mount.Mount) []string {
+	out, o := tmpfsDefaults(), cmp.Or(m.TmpfsOptions, &mount.TmpfsOptions{})
+	if o.SizeBytes > 0 {
+		out = append(out, fmt.Sprintf("size=%d", o.SizeBytes))
+	}
+	if o.Mode != 0 {
+		out = append(out, fmt.Sprintf("mode=%o", o.Mode))
+	}
+	for _, option := range o.Options {
+		out = addOption(out, strings.Join(option, "="))
+	}
+	return out
 }

@@ -14,34 +14,30 @@ import (
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
-// testNative runs the containers of testLife with the machine's OCI runtimes.
+// testNative runs the containers of the other tests with the runtimes in the machine's kernel.
 func testNative(t *testing.T, program string) {
-	for _, name := range []string{"crun", "runc"} {
+	for _, name := range []string{engine.NativeRuntime, "crun", "runc"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			path := skiptest.Program(t, name, name)
+			path := name
+			if name != engine.NativeRuntime {
+				path = skiptest.Program(t, name, name)
+			}
+			accounts := map[string]*syscall.Credential{"own account": nil}
 			if os.Getuid() == 0 {
-				t.Run("as root", func(t *testing.T) {
+				accounts["without privileges"] = &syscall.Credential{Uid: 23456, Gid: 23456}
+			}
+			for name, account := range accounts {
+				t.Run(name, func(t *testing.T) {
 					t.Parallel()
-					e := newEngine(t, program, nil, path)
+					e := newEngine(t, program, account, path)
+					testKilledShim(t, e)
 					testUsers(t, e)
+					testLimits(t, e)
 					testLife(t, e)
+					testAttach(t, e)
 				})
 			}
-			t.Run("without privileges", func(t *testing.T) {
-				t.Parallel()
-				var account *syscall.Credential
-				if os.Getuid() == 0 {
-					account = &syscall.Credential{Uid: 23456, Gid: 23456}
-				}
-				e := newEngine(t, program, account, path)
-				testKilledShim(t, e)
-				if name == "runc" {
-					testSingleUser(t, e)
-					return
-				}
-				testLife(t, e)
-			})
 		})
 	}
 }
@@ -65,7 +61,7 @@ func (e *testEngine) remove(t *testing.T, id string) {
 	}
 }
 
-// testUsers: root has all users, and what a container writes outlives its stop, as in Docker.
+// testUsers: what a container writes outlives its stop, as in Docker.
 func testUsers(t *testing.T, e *testEngine) {
 	id, err := e.startAs(t, "", "write", "/new", "kept")
 	if err != nil {
@@ -81,16 +77,7 @@ func testUsers(t *testing.T, e *testEngine) {
 	}
 }
 
-// testSingleUser: without a range of user IDs, runc cannot run a container as another user than root, and says so.
-func testSingleUser(t *testing.T, e *testEngine) {
-	id, err := e.startAs(t, "1000", "exit", "0")
-	defer e.remove(t, id)
-	if err == nil || !strings.Contains(err.Error(), "the account has no range of user IDs") {
-		t.Errorf("started as another user: %v", err)
-	}
-}
-
-// testKilledShim: the processes of a container whose shim was killed end with its next start, or its removal.
+// testKilledShim: the processes of a container whose shim was killed end with it.
 func testKilledShim(t *testing.T, e *testEngine) {
 	id, err := e.startAs(t, "", "write", "/data/file", "")
 	if err != nil {
@@ -110,8 +97,11 @@ func testKilledShim(t *testing.T, e *testEngine) {
 		now, err := e.ContainerInspect(t.Context(), id)
 		return err == nil && !now.State.Running
 	})
+	await(t, "the end of its process", func() bool {
+		line, _ := os.ReadFile("/proc/" + strconv.Itoa(i.State.Pid) + "/cmdline")
+		return len(line) == 0
+	})
 	e.remove(t, id)
-	await(t, "the end of its process", func() bool { return syscall.Kill(i.State.Pid, 0) != nil })
 }
 
 // FindNative accepts no other program.

@@ -27,48 +27,29 @@ type process struct {
 	command     string
 }
 
-// processes returns the processes of a container that runs without a kernel of its own; false: it has one.
-func (e *Engine) processes(c *ctr) ([]process, bool) {
+// nativePid returns the first process of a container that runs in the machine's kernel, else 0.
+func (e *Engine) nativePid(c *ctr) int {
 	s, err := shim.ReadSpec(c.dir)
-	if err != nil || s.Native == nil {
-		return nil, false
-	}
 	e.mu.Lock()
-	first := c.Pid
-	e.mu.Unlock()
-	namespace, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/pid", first))
-	if err != nil {
-		return nil, true // it has just ended
+	defer e.mu.Unlock()
+	if err != nil || s.Native == nil || !c.Running {
+		return 0
 	}
-	all, _ := filepath.Glob("/proc/[0-9]*")
-	var out []process
-	for _, dir := range all {
-		if in, err := os.Readlink(dir + "/ns/pid"); err != nil || in != namespace {
-			continue
-		}
-		if p, err := readProcess(dir); err == nil {
-			out = append(out, p)
-		}
-	}
-	return out, true
+	return c.Pid
 }
 
-// sandboxProcesses returns the machine's processes of a container in gVisor: the sentry and those that it has started.
-func (e *Engine) sandboxProcesses(c *ctr) (all []process) {
+// processes returns the machine's processes of a container. In gVisor these are the sentry and those that it has
+// started.
+func (e *Engine) processes(c *ctr) (all []process) {
 	e.mu.Lock()
-	pids := []string{strconv.Itoa(c.Pid)}
+	first, running := c.Pid, c.Running
 	e.mu.Unlock()
-	for i := 0; i < len(pids); i++ {
-		dir := "/proc/" + pids[i]
-		p, err := readProcess(dir)
-		if err != nil {
-			continue // it has just ended
-		}
-		all = append(all, p)
-		children, _ := filepath.Glob(dir + "/task/*/children")
-		for _, file := range children {
-			text, _ := os.ReadFile(file)
-			pids = append(pids, strings.Fields(string(text))...)
+	if !running || first == 0 {
+		return nil
+	}
+	for _, pid := range shim.Processes(first) {
+		if p, err := readProcess(fmt.Sprint("/proc/", pid)); err == nil { // else it has just ended
+			all = append(all, p)
 		}
 	}
 	return all

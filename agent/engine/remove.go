@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 
 	cerrdefs "github.com/containerd/errdefs"
@@ -14,7 +13,6 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/errdefs"
 
-	"github.com/meshswarm/meshswarm/agent/engine/shim"
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
@@ -30,6 +28,9 @@ func (e *Engine) ContainerRm(name string, o *backend.ContainerRmConfig) error {
 			"before removing or force remove", "/"+c.Name))
 	}
 	running := err == nil && c.Running
+	if err == nil {
+		c.removing = true
+	}
 	e.mu.Unlock()
 	if err != nil {
 		return err
@@ -39,22 +40,12 @@ func (e *Engine) ContainerRm(name string, o *backend.ContainerRmConfig) error {
 			return err
 		}
 	}
+	c.files.Lock()
+	defer c.files.Unlock()
 	if err := e.endNative(c); err != nil {
 		return err
 	}
-	if left, _ := filepath.Glob(e.path("run", "*"+c.ID[:12]+"*")); len(left) > 0 { // by a runtime that was killed
-		runtime := e.runtime
-		if s, err := shim.ReadSpec(c.dir); err == nil && len(s.Runtime) > 0 {
-			if _, err := os.Stat(s.Runtime[0]); err == nil {
-				runtime = s.Runtime // maybe an earlier build's
-			}
-		}
-		args := append(runtime[1:len(runtime):len(runtime)], "delete", "--force", c.ID[:12])
-		_ = exec.Command(runtime[0], args...).Run()
-		for _, path := range left { // gVisor forgets the socket of a container that it has not stored yet
-			_ = os.RemoveAll(path)
-		}
-	}
+	e.deleteGVisor(c)
 	for _, m := range c.Mounts {
 		if m.Type == mount.TypeVolume {
 			if err := e.volumes.release(context.Background(), m.Name, c.ID, o.RemoveVolume); err != nil {

@@ -1,30 +1,35 @@
 package engine
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/docker/docker/api/types/container"
-	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/errdefs"
 	"github.com/docker/docker/oci/caps"
+	"github.com/moby/sys/signal"
 	"github.com/opencontainers/runtime-spec/specs-go"
 
-	"github.com/meshswarm/meshswarm/agent/engine/images"
+	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 	"github.com/meshswarm/meshswarm/agent/engine/runsc"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 )
 
 const defaultPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-// shimSpec writes what the container's shim and its runtime need, and returns the shim's part.
+// shimSpec writes what the container's runtime needs, and returns the shim's part.
 func (e *Engine) shimSpec(c *ctr) (s shim.Spec, err error) {
+	n := c.HostConfig.NetworkMode
 	s = shim.Spec{
-		ID: c.ID[:12], TTY: c.Config.Tty, Stdin: c.Config.OpenStdin, Sysctls: map[string]string{},
+		ID: c.ID[:12], TTY: c.Config.Tty, Stdin: c.Config.OpenStdin, Console: c.HostConfig.ConsoleSize,
+		Network: !n.IsHost() && !n.IsContainer(), Sysctls: map[string]string{},
 	}
 	e.mu.Lock()
 	s.Clients = c.clients
@@ -32,125 +37,97 @@ func (e *Engine) shimSpec(c *ctr) (s shim.Spec, err error) {
 	if s.LogSize, s.LogFiles, err = logLimits(c.HostConfig.LogConfig); err != nil {
 		return s, err
 	}
-	if n := c.HostConfig.NetworkMode; !n.IsHost() && !n.IsContainer() { // Docker's defaults
-		s.Sysctls["net.ipv4.ip_unprivileged_port_start"] = "0"
-		s.Sysctls["net.ipv4.ping_group_range"] = "0 0"
+	stop, grace := c.stopping(container.StopOptions{})
+	number, _ := signal.ParseSignal(stop)
+	s.StopSignal, s.StopTime = max(0, int(number)), grace
+	if c.Direct {
+		var dir string
+		dir, err = c.sandboxDir()
+		s.Args = []string{"sandbox", dir}
+	} else {
+		err = e.writeBundle(c, &s)
+	}
+	if s.Network { // Docker's defaults, for the group that the shim has
+		s.Sysctls["net.ipv4.ip_unprivileged_port_start"], s.Sysctls["net.ipv4.ping_group_range"] = "0", "0 0"
+		if s.Supervisor.Users {
+			s.Sysctls["net.ipv4.ping_group_range"] = fmt.Sprint(s.GID, s.GID)
+		}
 	}
 	for k, v := range c.HostConfig.Sysctls {
 		if strings.HasPrefix(k, "net.") {
 			s.Sysctls[k] = v
 		}
 	}
-	if c.Direct {
-		dir, err := c.sandboxDir()
-		s.Args = []string{"sandbox", dir}
-		return s, err
-	}
-	s.Runtime = e.runtime
-	if e.native != nil {
-		if s.Native, err = e.imageFolders(c.Image); err != nil {
-			return s, err
-		}
-		s.Native.HideCgroups, s.Native.SingleUser = e.native.Name == "crun", e.ids.Single()
-	} else {
-		s.State = e.path("run", fmt.Sprintf("%s_sandbox:%[1]s.state", s.ID))
-	}
-	spec, err := e.ociSpec(c)
-	if err != nil {
-		return s, err
-	}
-	e.limit(c, &s, spec)
-	bundle := filepath.Join(c.dir, shim.BundleDir)
-	if err := os.MkdirAll(filepath.Join(bundle, "rootfs"), 0o755); err != nil {
-		return s, err
-	}
-	if l := spec.Linux; len(l.UIDMappings) > 0 && s.Native == nil {
-		s.UID, s.GID = int(l.UIDMappings[0].ContainerID), int(l.GIDMappings[0].ContainerID)
-	} else if s.Native == nil {
-		// The container may open raw sockets, if it has the capability. gVisor's own processes need it for that, and
-		// as another user than root they have none.
-		s.Runtime = append(slices.Clone(s.Runtime), "--net-raw")
-	}
-	data, err := json.Marshal(spec)
-	if err != nil {
-		return s, err
-	}
-	return s, os.WriteFile(filepath.Join(bundle, "config.json"), data, 0o600)
+	return s, err
 }
 
-// ociSpec is the runtime's configuration of a container.
-func (e *Engine) ociSpec(c *ctr) (*specs.Spec, error) {
-	image, err := e.images.Get(c.Image)
-	if err != nil {
-		return nil, err
-	}
-	rootfs, err := e.images.RootFS(image.ID)
-	if err != nil {
-		return nil, err
-	}
+// writeBundle writes the runtime's configuration of a container, and completes the shim's.
+func (e *Engine) writeBundle(c *ctr, s *shim.Spec) error {
 	files, done, err := e.imageFiles(c.Image)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer done()
-	process, err := e.process(c, image, container.ExecOptions{
+	o, err := e.ociSpec(c, files)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Join(c.dir, shim.BundleDir, "rootfs"), 0o755); err != nil {
+		return err
+	}
+	who := e.filesOwner(c, files, o.Process.User)
+	if e.ids.Single() {
+		s.UID, s.GID = int(who.UID), int(who.GID)
+	} else if err := e.adoptVolumes(c, who); err != nil {
+		return err
+	}
+	runtime := e.runtimeOf(c)
+	s.Launch, s.MemoryLimit = runtime != nil && runtime.Name == NativeRuntime, c.HostConfig.Memory
+	if s.GroupLimits = findSystemd().groupLimits(c.HostConfig.Resources, runtime != nil); len(s.GroupLimits) > 0 {
+		s.Unit = fmt.Sprintf("meshswarm-%s-%s.scope", s.ID, newID()[:8]) // the last start's may still be there
+	}
+	o.Mounts = append(o.Mounts, containerMounts(c, s, runtime == nil)...)
+	if runtime == nil {
+		err = e.configureGVisor(c, files, s, o)
+	} else {
+		err = e.configureNative(c, runtime, s, o)
+	}
+	if err != nil {
+		return err
+	}
+	sortMounts(o.Mounts, files)
+	data, err := json.Marshal(o)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(c.dir, shim.BundleConfig), data, 0o600)
+}
+
+// ociSpec is what all runtimes need to know of a container. files are those of its image.
+func (e *Engine) ociSpec(c *ctr, files fs.FS) (*specs.Spec, error) {
+	process, err := e.process(c, files, container.ExecOptions{
 		User: c.Config.User, Tty: c.Config.Tty, WorkingDir: c.Config.WorkingDir,
 		Cmd: slices.Concat([]string(c.Config.Entrypoint), []string(c.Config.Cmd)),
 	})
 	if err != nil {
 		return nil, err
 	}
-	names, err := e.etcMounts(c)
-	if err != nil {
-		return nil, err
-	}
-	s := &specs.Spec{
-		Version:  specs.Version,
-		Process:  process,
-		Root:     &specs.Root{Path: "rootfs"},
-		Hostname: e.hostname(c),
-		Mounts:   append(ociMounts(c), names...),
+	o := &specs.Spec{
+		Version: specs.Version, Process: process, Root: &specs.Root{Path: "rootfs"},
+		Hostname: e.hostname(c), Domainname: c.Config.Domainname,
 		Linux: &specs.Linux{
 			Namespaces: []specs.LinuxNamespace{
 				{Type: specs.PIDNamespace}, {Type: specs.MountNamespace}, {Type: specs.IPCNamespace},
 				{Type: specs.UTSNamespace},
 			},
 		},
-		Annotations: map[string]string{
-			"dev.gvisor.spec.rootfs.source":  rootfs,
-			"dev.gvisor.spec.rootfs.type":    "erofs",
-			"dev.gvisor.spec.rootfs.overlay": "memory",
-		},
 	}
-	if e.native != nil {
-		return s, e.configure(c, s, names)
+	o.Mounts, err = e.etcMounts(c)
+	if init := c.HostConfig.Init; init != nil && *init {
+		process.Args = native.Init(process.Args)
+		e.mountInit(o)
 	}
-	if _, err := os.Stat(c.written()); err == nil {
-		s.Annotations["dev.gvisor.tar.rootfs.upper"] = c.written()
-	}
-	who, err := mappedUser(files, c, process.User)
-	if err != nil {
-		return nil, err
-	}
-	if os.Getuid() != 0 && who.UID != 0 {
-		s.Linux.Namespaces = append(s.Linux.Namespaces, specs.LinuxNamespace{Type: specs.UserNamespace})
-		s.Linux.UIDMappings = []specs.LinuxIDMapping{{ContainerID: who.UID, HostID: who.UID, Size: 1}}
-		s.Linux.GIDMappings = []specs.LinuxIDMapping{{ContainerID: who.GID, HostID: who.GID, Size: 1}}
-	}
-	if err := resolveMounts(files, s.Mounts); err != nil {
-		return nil, err
-	}
-	if c.HostConfig.ReadonlyRootfs {
-		missing, err := missingMountPoint(files, s.Mounts)
-		if err != nil {
-			return nil, err
-		}
-		if s.Root.Readonly = missing == ""; !s.Root.Readonly {
-			e.log.Warn("the container can write to its root file system, in memory only: its image has no "+
-				"folder or file for a mount", "container", c.Name, "missing", missing)
-		}
-	}
-	return s, nil
+	return o, err
 }
 
 // hostname is the container's, or that of the container whose network it has.
@@ -171,74 +148,8 @@ func (e *Engine) hostname(c *ctr) string {
 	return c.ID[:12]
 }
 
-func ociMounts(c *ctr) []specs.Mount {
-	return append([]specs.Mount{
-		{Destination: "/proc", Type: "proc", Source: "proc"},
-		{Destination: "/dev", Type: "tmpfs", Source: "tmpfs", Options: []string{"nosuid", "mode=755"}},
-		{Destination: "/dev/pts", Type: "devpts", Source: "devpts"},
-		{Destination: "/dev/shm", Type: "tmpfs", Source: "shm", Options: []string{"nosuid", "nodev", "mode=1777"}},
-		{Destination: "/sys", Type: "sysfs", Source: "sysfs", Options: []string{"nosuid", "noexec", "nodev", "ro"}},
-	}, containerMounts(c)...)
-}
-
-// containerMounts are the mounts that the request names.
-func containerMounts(c *ctr) (out []specs.Mount) {
-	for _, m := range c.Mounts {
-		o := specs.Mount{Destination: m.Destination, Type: "bind", Source: m.Source, Options: []string{"rbind"}}
-		if m.Type == mount.TypeTmpfs {
-			o = specs.Mount{Destination: m.Destination, Type: "tmpfs", Source: "tmpfs", Options: tmpfsOptions(c, m)}
-		}
-		if !m.RW {
-			o.Options = append(o.Options, "ro")
-		}
-		out = append(out, o)
-	}
-	for target, options := range c.HostConfig.Tmpfs {
-		o := specs.Mount{Destination: target, Type: "tmpfs", Source: "tmpfs", Options: tmpfsDefaults()}
-		for _, v := range strings.Split(options, ",") {
-			o.Options = addOption(o.Options, v)
-		}
-		out = append(out, o)
-	}
-	return out
-}
-
-func tmpfsDefaults() []string { return []string{"nosuid", "nodev", "noexec"} }
-
-// addOption adds an option of a mount, in place of its opposite.
-func addOption(all []string, o string) []string {
-	if o == "" {
-		return all
-	}
-	return append(slices.DeleteFunc(all, func(have string) bool { return have == "no"+o }), o)
-}
-
-func tmpfsOptions(c *ctr, p container.MountPoint) []string {
-	out := tmpfsDefaults()
-	for _, m := range c.HostConfig.Mounts {
-		if m.Type != mount.TypeTmpfs || filepath.Clean(m.Target) != p.Destination || m.TmpfsOptions == nil {
-			continue
-		}
-		if m.TmpfsOptions.SizeBytes > 0 {
-			out = append(out, fmt.Sprintf("size=%d", m.TmpfsOptions.SizeBytes))
-		}
-		if m.TmpfsOptions.Mode != 0 {
-			out = append(out, fmt.Sprintf("mode=%o", m.TmpfsOptions.Mode))
-		}
-		for _, o := range m.TmpfsOptions.Options {
-			out = addOption(out, strings.Join(o, "="))
-		}
-	}
-	return out
-}
-
-// process is a process in the container: its own, or another one of `docker exec`.
-func (e *Engine) process(c *ctr, image images.Image, o container.ExecOptions) (*specs.Process, error) {
-	files, done, err := e.imageFiles(image.ID.String())
-	if err != nil {
-		return nil, err
-	}
-	defer done()
+// process is a process in the container: its own, or another one of `docker exec`. files has the names of users.
+func (e *Engine) process(c *ctr, files fs.FS, o container.ExecOptions) (*specs.Process, error) {
 	who, home, err := findUser(files, o.User, c.HostConfig.GroupAdd)
 	if err != nil {
 		return nil, err
@@ -257,6 +168,9 @@ func (e *Engine) process(c *ctr, image images.Image, o container.ExecOptions) (*
 	}
 	if p.Cwd == "" {
 		p.Cwd = "/"
+	}
+	if value, given := securityOption(c, "no-new-privileges"); given {
+		p.NoNewPrivileges, _ = strconv.ParseBool(cmp.Or(value, "true"))
 	}
 	for _, u := range c.HostConfig.Ulimits {
 		p.Rlimits = append(p.Rlimits, specs.POSIXRlimit{

@@ -20,8 +20,8 @@ func (e *Engine) ContainerTop(name, _ string) (*container.TopResponse, error) {
 	if err != nil {
 		return nil, err
 	}
-	if all, ok := e.processes(c); ok {
-		return topOf(all), nil
+	if e.nativePid(c) != 0 {
+		return topOf(e.processes(c)), nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), startTime)
 	defer cancel()
@@ -99,10 +99,8 @@ func (e *Engine) ContainerStats(ctx context.Context, name string, o *backend.Con
 		s := container.StatsResponse{
 			ID: c.ID, Name: "/" + c.Name, Read: time.Now(), PreRead: lastRead, PreCPUStats: last,
 		}
-		if all, ok := e.processes(c); ok {
-			addStats(all, &s)
-		} else {
-			addStats(e.sandboxProcesses(c), &s) // gVisor's own figure includes the time in which it waits
+		addStats(e.processes(c), &s) // gVisor's own figure includes the time in which it waits
+		if e.nativePid(c) == 0 {
 			if !c.Direct && time.Since(counted) > countInterval {
 				pids, counted = c.countProcesses(ctx), time.Now()
 			}

@@ -11,13 +11,12 @@ import (
 	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/system"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/engine/runsc"
 )
 
 // Name is what `docker info` shows as the engine's version, so that users see which one it is.
 const Name = "meshswarm"
-
-// BuiltinRuntime is the name of the OCI runtime in this program.
-const BuiltinRuntime = "runsc"
 
 // SystemInfo implements Docker's system backend.
 func (e *Engine) SystemInfo(context.Context) (*system.Info, error) {
@@ -32,7 +31,7 @@ func (e *Engine) SystemInfo(context.Context) (*system.Info, error) {
 		OSType: "linux", Architecture: machine(), KernelVersion: kernel(), OperatingSystem: osName(),
 		NCPU: runtime.NumCPU(), MemTotal: total, SystemTime: time.Now().Format(time.RFC3339Nano),
 		LoggingDriver: "json-file", CgroupDriver: driver, CgroupVersion: "2", DefaultRuntime: e.runtimeName(),
-		Runtimes:        map[string]system.RuntimeWithStatus{e.runtimeName(): {}},
+		Runtimes:        map[string]system.RuntimeWithStatus{},
 		SecurityOptions: []string{"name=rootless"},
 		Plugins: system.PluginsInfo{
 			Volume: []string{"local"}, Network: []string{"host", "null"}, Log: []string{"json-file", "local", "none"},
@@ -40,8 +39,14 @@ func (e *Engine) SystemInfo(context.Context) (*system.Info, error) {
 		RegistryConfig: e.registryConfig(),
 		MemoryLimit:    true,
 		CPUCfsQuota:    manager.has("cpu"),
-		PidsLimit:      e.native == nil || manager.has("pids"),
+		PidsLimit:      true,
 		Images:         len(e.images.List()),
+	}
+	if e.native != nil {
+		i.Runtimes[e.runtimeName()] = system.RuntimeWithStatus{}
+	}
+	if runsc.Check() == nil {
+		i.Runtimes[BuiltinRuntime] = system.RuntimeWithStatus{}
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -57,13 +62,6 @@ func (e *Engine) SystemInfo(context.Context) (*system.Info, error) {
 		}
 	}
 	return i, nil
-}
-
-func (e *Engine) runtimeName() string {
-	if e.native == nil {
-		return BuiltinRuntime
-	}
-	return e.native.Path
 }
 
 // version is the engine's as users see it, with the runtime that they have chosen.

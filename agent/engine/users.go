@@ -1,19 +1,28 @@
 package engine
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
+	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/docker/docker/api/types/mount"
-
 	"github.com/docker/docker/errdefs"
 	"github.com/moby/sys/user"
 	"github.com/opencontainers/runtime-spec/specs-go"
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/engine/archive"
+	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
+	"github.com/meshswarm/meshswarm/agent/engine/shim"
 )
 
-// findUser looks up USER[:GROUP] in the image's files.
+// findUser looks up USER[:GROUP] in the files of an image or a container.
 func findUser(root fs.FS, name string, extra []string) (u specs.User, home string, err error) {
 	open := func(name string) io.Reader {
 		file, err := root.Open(name)
@@ -29,7 +38,7 @@ func findUser(root fs.FS, name string, extra []string) (u specs.User, home strin
 		return u, "", errdefs.InvalidParameter(fmt.Errorf("user %q of the container: %w", name, err))
 	}
 	u.UID, u.GID = uint32(found.Uid), uint32(found.Gid)
-	groups := found.Sgids
+	groups := append([]int{found.Gid}, found.Sgids...) // so that a set-group-ID program cannot shed it (CVE-2022-36109)
 	if len(extra) > 0 {
 		more, err := user.GetAdditionalGroups(extra, open("etc/group"))
 		if err != nil {
@@ -38,27 +47,166 @@ func findUser(root fs.FS, name string, extra []string) (u specs.User, home strin
 		groups = append(groups, more...)
 	}
 	for _, g := range groups {
-		u.AdditionalGids = append(u.AdditionalGids, uint32(g))
+		if !slices.Contains(u.AdditionalGids, uint32(g)) {
+			u.AdditionalGids = append(u.AdditionalGids, uint32(g))
+		}
 	}
 	return u, found.Home, nil
 }
 
-// mappedUser is the user whom the files of volumes and bind mounts belong to, as the container sees them. Without
-// privileges, the node can map its account to a single user: the container's own, or if that is root, the owner of a
-// volume's folder in the image. Images of databases begin as root, and go on as that user.
-func mappedUser(root fs.FS, c *ctr, own specs.User) (who specs.User, err error) {
-	if own.UID != 0 {
-		return own, nil
+// liveFiles are the regular files of a container that runs in the machine's kernel, by its first process.
+type liveFiles int
+
+// Open implements fs.FS.
+func (pid liveFiles) Open(name string) (fs.File, error) {
+	root, err := os.Open(fmt.Sprintf("/proc/%d/root", pid))
+	if err != nil {
+		return nil, err
 	}
-	for _, m := range c.Mounts {
-		if m.Type != mount.TypeVolume {
-			continue
-		}
-		if info, err := fs.Stat(root, strings.TrimPrefix(m.Destination, "/")); err == nil {
-			if uid, gid := ownerOf(info); uid != 0 {
-				return specs.User{UID: uint32(uid), GID: uint32(gid)}, nil
+	defer root.Close()
+	fd, err := native.Root(root.Fd()).Open(name, unix.O_PATH)
+	if err != nil {
+		return nil, err
+	}
+	defer unix.Close(fd)
+	if st := (unix.Stat_t{}); unix.Fstat(fd, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG {
+		return nil, fs.ErrInvalid
+	}
+	return os.Open(fmt.Sprintf("/proc/self/fd/%d", fd))
+}
+
+// ownerLabel names the user whom a container's files belong to, where the account has only one.
+const ownerLabel = "meshswarm.owner"
+
+// owner is a user and a group.
+type owner struct {
+	UID uint32 `json:"uid"`
+	GID uint32 `json:"gid"`
+}
+
+func (o owner) String() string { return fmt.Sprintf("%d:%d", o.UID, o.GID) }
+
+// parseOwner reads the numbers of a user and, if that is not empty, a group.
+func parseOwner(user, group string) (owner, error) {
+	uid, err := strconv.ParseUint(user, 10, 31)
+	gid, gerr := strconv.ParseUint(cmp.Or(group, user), 10, 31)
+	return owner{uint32(uid), uint32(gid)}, cmp.Or(err, gerr)
+}
+
+func labelledOwner(labels map[string]string) (o owner, given bool, err error) {
+	text, given := labels[ownerLabel]
+	user, group, _ := strings.Cut(text, ":")
+	if o, err = parseOwner(user, group); given && err != nil {
+		return o, false, fmt.Errorf("the label %s=%s is not of the form UID or UID:GID, with numbers", ownerLabel, text)
+	}
+	return o, given, nil
+}
+
+// became is a user that a container of an image has pretended to be.
+type became struct {
+	Owner owner  `json:"owner"`
+	Image string `json:"image"`
+}
+
+// filesOwner returns the user whom a container's files belong to if the account has only one. That should be the user
+// who works with them: many images begin as root and go on as another, and PostgreSQL, git and sshd refuse the files of
+// others. image has the image's files, and first is the user of the first process.
+func (e *Engine) filesOwner(c *ctr, image fs.FS, first specs.User) owner {
+	if o, given, _ := labelledOwner(c.Config.Labels); given {
+		return o
+	}
+	env := map[string]string{}
+	for _, v := range c.Config.Env {
+		key, value, _ := strings.Cut(v, "=")
+		env[key] = value
+	}
+	sandbox, _ := e.networkOwner(c)
+	e.mu.Lock()
+	last, secrets := *cmp.Or(c.Became, &became{}), *cmp.Or(cmp.Or(sandbox, c).Secrets, &owner{})
+	e.mu.Unlock()
+	hints := []owner{{first.UID, first.GID}}
+	if last.Image == c.Image {
+		hints = append(hints, last.Owner)
+	}
+	if o, err := parseOwner(cmp.Or(env["PUID"], env["USER_UID"]), cmp.Or(env["PGID"], env["USER_GID"])); err == nil {
+		hints = append(hints, o)
+	}
+	for _, kind := range []mount.Type{mount.TypeVolume, mount.TypeBind} {
+		for _, m := range c.Mounts {
+			if info, err := fs.Stat(image, m.Destination[1:]); err == nil && m.Type == kind {
+				uid, gid := ownerOf(info)
+				hints = append(hints, owner{uint32(uid), uint32(gid)})
 			}
 		}
 	}
-	return own, nil
+	named, _, _ := findUser(image, env["USER"], nil) // Gitea's image has it
+	for _, o := range append(hints, last.Owner, owner{named.UID, named.GID}, secrets) {
+		if o.UID != 0 {
+			return o
+		}
+	}
+	return owner{}
+}
+
+// lastBecameLocked returns the user that the newest container of c's service remembers.
+func (e *Engine) lastBecameLocked(c *ctr) (found *became) {
+	const service = "com.docker.swarm.service.id"
+	var newest time.Time
+	for _, other := range e.containers {
+		id := other.Config.Labels[service]
+		if id != "" && id == c.Config.Labels[service] && other.Became != nil && other.Created.After(newest) {
+			found, newest = other.Became, other.Created
+		}
+	}
+	return found
+}
+
+// blameUsers says what a container that has failed may have lacked because its users are pretended, and remembers the
+// user for the next one. Engine.mu is held.
+func (c *ctr) blameUsers(exit shim.Exit) string {
+	s, err := shim.ReadSpec(c.dir)
+	switch files, user := (owner{uint32(s.UID), uint32(s.GID)}), (owner{exit.UID, exit.GID}); {
+	case err != nil:
+	case exit.Setuid != "":
+		return fmt.Sprintf("it ran %q, a set-user-ID program, which may need real users: %s", exit.Setuid, realUsers)
+	case user.UID != 0 && user.UID != files.UID:
+		c.Became = &became{user, c.Image}
+		next := "the next task tries that user by itself"
+		if _, given, _ := labelledOwner(c.Config.Labels); given || c.Config.User != "" && files.UID != 0 {
+			next = fmt.Sprintf("set the label %s=%s", ownerLabel, user)
+		}
+		return fmt.Sprintf("it went on as user %s, but users are pretended, and all its files belong to %s. If that "+
+			"is the reason, %s; or %s", user, files, next, realUsers)
+	}
+	return ""
+}
+
+// hasRange reports whether the account's containers have gone on from one user to a range, or may have.
+func (e *Engine) hasRange() bool { return e.format != nil && e.format.Range && !e.ids.Single() }
+
+// adoptVolumes gives the files of volumes to the user whom they seemed to belong to while the account had only one.
+func (e *Engine) adoptVolumes(c *ctr, to owner) error {
+	for _, m := range c.Mounts {
+		if m.Type != mount.TypeVolume || to.UID == 0 || !e.hasRange() {
+			continue
+		}
+		err := e.volumes.adopt(m.Name, func(dir string, users []string) error {
+			e.mu.Lock()
+			busy := slices.IndexFunc(users, func(id string) bool {
+				other := e.containers[id]
+				return other != nil && other.Running && other.IDs != e.ids.Key()
+			})
+			e.mu.Unlock()
+			if busy >= 0 {
+				return errdefs.Conflict(fmt.Errorf("container %.12s still uses it with a single user: stop that first",
+					users[busy]))
+			}
+			who := &archive.Owner{UID: int(to.UID), GID: int(to.GID)}
+			return e.archive(archive.Request{Do: archive.Adopt, Root: dir, Owner: who}, nil, nil)
+		})
+		if err != nil {
+			return fmt.Errorf("give volume %s to user %s: %w", m.Name, to, err)
+		}
+	}
+	return nil
 }

@@ -28,6 +28,8 @@ type volumes struct {
 	dir string
 	// memory is a folder that is never written to a disk, for volumes of type tmpfs and ramfs.
 	memory string
+	// realOwners is that of new volumes.
+	realOwners bool
 
 	mu  sync.Mutex
 	all map[string]*vol
@@ -50,6 +52,8 @@ type volumeRecord struct {
 	Filled bool `json:"filled,omitempty"`
 	// Filling: files are being copied from an image. If that was interrupted, they are removed at the next start.
 	Filling bool `json:"filling,omitempty"`
+	// RealOwners: its files have the owners of a range of user IDs. Else they may all belong to the account.
+	RealOwners bool `json:"real_owners,omitempty"`
 	// Users are the IDs of containers that mount it.
 	Users []string `json:"users,omitempty"`
 }
@@ -136,7 +140,7 @@ func (v *volumes) createLocked(r volumeRecord, driver string) (*vol, error) {
 			"options of volumes it has type=tmpfs only. Mount the file system yourself, and use a bind mount"))
 	}
 	x := &vol{volumeRecord: r, dir: v.dataDir(r)}
-	x.Created = time.Now().UTC()
+	x.Created, x.RealOwners = time.Now().UTC(), v.realOwners
 	if err := os.MkdirAll(filepath.Join(v.dir, r.Name), 0o711); err != nil {
 		return nil, err
 	}
@@ -208,6 +212,23 @@ func (v *volumes) fill(x *vol, copy func(to string) error) error {
 	return v.saveLocked(x)
 }
 
+// adopt calls give for a volume that may have no real owners yet, with its folder and its containers.
+func (v *volumes) adopt(name string, give func(dir string, users []string) error) error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	x := v.all[name]
+	if x == nil || x.RealOwners {
+		return nil
+	}
+	if info, err := os.Stat(x.dir); err == nil && int(info.Sys().(*syscall.Stat_t).Uid) == os.Getuid() {
+		if err := give(x.dir, x.Users); err != nil {
+			return err
+		}
+	}
+	x.RealOwners = true
+	return v.saveLocked(x)
+}
+
 // emptyLocked removes the files of a volume that was not filled completely.
 func (v *volumes) emptyLocked(x *vol) error {
 	entries, err := os.ReadDir(x.dir)
@@ -215,7 +236,7 @@ func (v *volumes) emptyLocked(x *vol) error {
 		return err
 	}
 	for _, e := range entries {
-		if err := os.RemoveAll(filepath.Join(x.dir, e.Name())); err != nil {
+		if err := userns.RemoveAll(filepath.Join(x.dir, e.Name())); err != nil {
 			return err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/moby/sys/user"
+	"golang.org/x/sys/unix"
 )
 
 // awaitEnv names the descriptor by which a process learns that its user namespace has users.
@@ -84,6 +85,18 @@ func (i IDs) Key() string {
 		fmt.Fprintf(&b, "%x.", m.HostID)
 	}
 	return b.String() + strconv.FormatInt(int64(i.UIDs[len(i.UIDs)-1].Size), 16)
+}
+
+// As makes a process start in a user namespace of its own, where this process' user and group are others. It keeps all
+// capabilities there, also if it is not root.
+func As(attr *syscall.SysProcAttr, uid, gid int) {
+	attr.Cloneflags |= syscall.CLONE_NEWUSER
+	attr.UidMappings = []syscall.SysProcIDMap{{ContainerID: uid, HostID: os.Getuid(), Size: 1}}
+	attr.GidMappings = []syscall.SysProcIDMap{{ContainerID: gid, HostID: os.Getgid(), Size: 1}}
+	attr.Credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid), NoSetGroups: true}
+	for c := uintptr(0); unix.Prctl(unix.PR_CAPBSET_READ, c, 0, 0, 0) == nil; c++ { // up to the kernel's last
+		attr.AmbientCaps = append(attr.AmbientCaps, c)
+	}
 }
 
 // Start starts this program as root of a new user namespace with these IDs. Cmd's other namespaces belong to it.

@@ -32,7 +32,7 @@ func init() {
 	if len(os.Args) != 1 || os.Args[0] != childName {
 		return
 	}
-	if err := loopbackUp(); err != nil {
+	if err := LoopbackUp(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
@@ -72,8 +72,8 @@ func explain(err error) error {
 	return fmt.Errorf("make a user namespace: %w", err)
 }
 
-// loopbackUp brings up the device lo, which takes the right to configure the network.
-func loopbackUp() error {
+// LoopbackUp brings up the device lo, which takes the right to configure the network.
+func LoopbackUp() error {
 	s, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return err

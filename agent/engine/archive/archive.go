@@ -56,6 +56,7 @@ const (
 	Read  = "read"  // writes the same, and after the line's end an archive
 	Write = "write" // extracts the archive that it reads from standard input, below Path
 	Hold  = "hold"  // does nothing until it is ended, so that others can run in the container
+	Adopt = "adopt" // gives all files to Owner, unless some have other owners than root
 )
 
 // Args returns the arguments of the process.
@@ -124,6 +125,8 @@ func (r Request) run(in io.Reader, out io.Writer) error {
 		return read(name, r.Exclude, out)
 	case Write:
 		return r.write(name, in, o)
+	case Adopt:
+		return adopt(*r.Owner)
 	case Hold:
 		ended := make(chan os.Signal, 1)
 		signal.Notify(ended, syscall.SIGTERM)
@@ -186,6 +189,36 @@ func (r Request) write(name string, in io.Reader, o *archive.TarOptions) error {
 		o.ChownOpts = &archive.ChownOpts{UID: r.Owner.UID, GID: r.Owner.GID}
 	}
 	return archive.Untar(in, dir, o)
+}
+
+// adopt changes the root folder last, so that it can go on after an interruption.
+func adopt(to Owner) error {
+	others := errors.New("files have real owners")
+	walk := func(do func(name string, st *syscall.Stat_t) error) error {
+		return filepath.Walk("/", func(name string, info fs.FileInfo, err error) error {
+			if err != nil || name == "/" {
+				return err
+			}
+			return do(name, info.Sys().(*syscall.Stat_t))
+		})
+	}
+	err := walk(func(_ string, st *syscall.Stat_t) error {
+		if st.Uid != 0 && int(st.Uid) != to.UID {
+			return others
+		}
+		return nil
+	})
+	if err == nil {
+		err = walk(func(name string, _ *syscall.Stat_t) error { return os.Lchown(name, to.UID, to.GID) })
+	}
+	if err == nil {
+		unix.Sync()
+		err = os.Lchown("/", to.UID, to.GID)
+	}
+	if errors.Is(err, others) {
+		return nil
+	}
+	return err
 }
 
 // maxLinks bounds the symbolic links in a path.

@@ -2,6 +2,9 @@
 // does for sandboxes: one lives as long as each container.
 package early
 
-import "github.com/meshswarm/meshswarm/agent/engine/shim"
+import (
+	_ "github.com/meshswarm/meshswarm/agent/engine/internal/native/early" // its processes start sooner
+	"github.com/meshswarm/meshswarm/agent/engine/shim"
+)
 
 func init() { shim.Main() }

@@ -8,8 +8,10 @@ package runsc
 import (
 	"context"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"slices"
+	"syscall"
 
 	"github.com/google/subcommands"
 	"gvisor.dev/gvisor/runsc/cli"
@@ -37,6 +39,8 @@ func Main() {
 	sentry.Main()
 	switch filepath.Base(os.Args[0]) {
 	case commandName, goferName:
+		// At a shutdown every process gets it. These have to serve the container until its shim has stopped it.
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM)
 		sentry.PostponeGC()
 		cli.Run(nil, commands(), nil)
 	}

@@ -165,6 +165,11 @@ func (c Client) Exec(
 	return c.exec(ctx, request{Process: process, TTY: tty}, s, started)
 }
 
+// Check is Exec without a terminal, for a process that is killed when ctx ends.
+func (c Client) Check(ctx context.Context, process json.RawMessage, s Streams, started func(pid int)) (int, error) {
+	return c.exec(ctx, request{Process: process, Attended: true}, s, started)
+}
+
 // Program runs this program in the container with some arguments, which are also those of the OCI process, and returns
 // its exit code.
 func (c Client) Program(
@@ -182,6 +187,7 @@ func (c Client) exec(ctx context.Context, what request, s Streams, started func(
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	r, files := s.request(doExec)
 	r.Process, r.TTY, r.Program, r.Args = what.Process, what.TTY, what.Program, what.Args
+	r.Attended = what.Attended
 	if err := send(conn, r, files...); err != nil {
 		return 0, err
 	}

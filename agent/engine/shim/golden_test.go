@@ -3,6 +3,7 @@ package shim
 import (
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 	"github.com/meshswarm/meshswarm/integration/goldentest"
 )
 
@@ -13,4 +14,5 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "log-entry", goldentest.JSON[Entry]())
 	goldentest.Check(t, "request", goldentest.JSON[request]())
 	goldentest.Check(t, "reply", goldentest.JSON[reply]())
+	goldentest.Check(t, "launch", goldentest.JSON[native.Config]())
 }

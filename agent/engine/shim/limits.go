@@ -62,7 +62,7 @@ func makeGroup(unit string, limits map[string]string) (dir string, err error) {
 		if time.Now().After(until) {
 			return "", fmt.Errorf("systemd has not made the control group %s", unit)
 		}
-		own = strings.TrimPrefix(strings.TrimSpace(string(data)), "0::")
+		own = value(append([]byte("\n"), data...), "0::") // other lines are of version 1
 	}
 	own = filepath.Join("/sys/fs/cgroup", own)
 	controllers := map[string]bool{}
@@ -85,21 +85,11 @@ func makeGroup(unit string, limits map[string]string) (dir string, err error) {
 	return dir, err
 }
 
-// enter has a process start in the container's control group, if there is one. leave releases what that takes.
-func (s *shim) enter(attr *syscall.SysProcAttr) (leave func(), err error) {
-	if s.group == "" {
-		return func() {}, nil
-	}
-	dir, err := os.Open(s.group)
-	if err != nil {
-		return nil, err
-	}
-	attr.UseCgroupFD, attr.CgroupFD = true, int(dir.Fd())
-	return func() { _ = dir.Close() }, nil
-}
-
 // ranOutOfMemory reports whether the kernel has killed processes of a control group for their memory.
-func ranOutOfMemory(cgroup string) bool {
-	data, err := os.ReadFile(filepath.Join(cgroup, "memory.events"))
-	return cgroup != "" && err == nil && !strings.Contains(string(data), "\noom_kill 0\n")
+func ranOutOfMemory(group *os.File) bool {
+	if group == nil {
+		return false
+	}
+	data, err := os.ReadFile(fmt.Sprintf("/proc/self/fd/%d/memory.events", group.Fd())) // its path may be hidden
+	return err == nil && value(data, "oom_kill ") != "0"
 }

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,17 +21,25 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
+	"github.com/meshswarm/meshswarm/agent/engine/internal/supervisor"
+	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
 // Command is the argument by which this program becomes a shim.
 const Command = "shim"
 
-// Main runs a shim if this process was started as one, and does not return then.
+// Main runs a shim, or a process of the native runtime, if this process was started as one,
+// and does not return then.
 func Main() {
+	native.Main()
 	if len(os.Args) != 3 || os.Args[1] != Command {
 		return
 	}
+	runtime.LockOSThread() // or a goroutine could take this thread, and /proc/self with it, into the container
 	s := &shim{
 		dir: os.Args[2], connected: make(chan struct{}), started: make(chan struct{}), ended: make(chan struct{}),
 	}
@@ -48,7 +57,11 @@ type shim struct {
 	out  *output
 
 	// container is the process that the shim has started: the runtime's, or the program itself.
-	container *exec.Cmd
+	container atomic.Pointer[process]
+	// program is this program's file, for launchers. supervisor is nil if the container needs none.
+	program    *os.File
+	supervisor *supervisor.Supervisor
+
 	terminal  *os.File // of a container with a TTY
 	input     io.WriteCloser
 	connected chan struct{} // closed when terminal and input are there
@@ -56,7 +69,9 @@ type shim struct {
 	startOnce sync.Once
 	started   chan struct{} // closed when the container runs
 	pid       int
-	group     string // the folder of the container's control group; empty: none
+	first     int          // a pidfd of the container's first process, if that is the machine's
+	used      atomic.Int64 // bytes of memory, as the guard has last read them
+	group     *os.File     // the folder of the container's control group; nil: none
 	// killed is how the container has ended, if the shim has killed it because of a limit.
 	killed atomic.Pointer[Exit]
 	ended  chan struct{} // closed when it has ended
@@ -85,7 +100,11 @@ func (s *shim) run() (err error) {
 	}
 	// Processes whose parent has ended belong to the shim, which reaps them.
 	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-	signal.Ignore(unix.SIGHUP, unix.SIGINT, unix.SIGPIPE)
+	// Caught, not ignored: the container would inherit that.
+	signal.Notify(make(chan os.Signal, 1), unix.SIGHUP, unix.SIGINT, unix.SIGPIPE, unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU)
+	terminated := make(chan os.Signal, 1)
+	signal.Notify(terminated, unix.SIGTERM)
+	go s.stopOn(terminated)
 	var serving sync.WaitGroup
 	serving.Go(func() { s.serve(ln, &serving) })
 	s.exit = s.runContainer()
@@ -96,6 +115,22 @@ func (s *shim) run() (err error) {
 	_ = ln.Close()
 	wait(&serving, 2*time.Second) // the answers to those that wait for the end
 	return err
+}
+
+// stopOn stops the container as `docker stop` does, when the machine shuts down or the account's session ends.
+func (s *shim) stopOn(terminated <-chan os.Signal) {
+	<-terminated
+	<-s.started
+	_ = s.signal(cmp.Or(syscall.Signal(s.spec.StopSignal), unix.SIGTERM))
+	if s.spec.StopTime >= 0 {
+		time.AfterFunc(s.spec.StopTime, func() { _ = s.signal(unix.SIGKILL) })
+	}
+}
+
+// Hold keeps the next shim of a folder from doing anything until release is called.
+func Hold(dir string) (release func(), err error) {
+	lock, err := takeLock(dir, startPatience/2)
+	return func() { _ = lock.Close() }, err
 }
 
 // takeLock locks a container's folder. It waits for the shim of the last run, which reports the end before it exits,
@@ -119,74 +154,60 @@ func takeLock(dir string, patience time.Duration) (*os.File, error) {
 
 // runContainer returns when the container has ended.
 func (s *shim) runContainer() Exit {
-	for k, v := range s.spec.Sysctls {
-		path := "/proc/sys/" + strings.ReplaceAll(k, ".", "/")
-		if err := os.WriteFile(path, []byte(v), 0); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return Exit{Code: 126, Error: fmt.Sprintf("set the sysctl %s: %v", k, err)}
-		}
+	if err := s.prepare(); err != nil {
+		return Exit{Code: 126, Error: err.Error()}
 	}
-	if s.spec.Native != nil {
-		if err := s.spec.Native.prepare(s.dir); err != nil {
-			return Exit{Code: 126, Error: err.Error()}
-		}
-	}
-	cmd := s.command()
-	if s.spec.Program {
-		defer passProgram(cmd)()
-	}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	if s.spec.UID != 0 {
-		runAs(cmd.SysProcAttr, s.spec.UID, s.spec.GID)
-	}
-	var err error
-	if s.spec.Unit != "" {
-		if s.group, err = makeGroup(s.spec.Unit, s.spec.GroupLimits); err != nil {
-			return Exit{Code: 126, Error: fmt.Sprintf("limit the container: %v", err)}
-		}
-	}
-	leave, err := s.enter(cmd.SysProcAttr)
+	cmd, launch, err := s.command()
 	if err != nil {
 		return Exit{Code: 126, Error: err.Error()}
 	}
-	defer leave()
 	finish, err := s.connect(cmd)
 	if err != nil {
 		return Exit{Code: 126, Error: err.Error()}
 	}
 	s.out.awaitClients()
-	s.container = cmd
-	err = cmd.Start()
+	p, err := s.start(cmd, launch)
 	finish.started()
 	if err != nil {
 		return Exit{Code: 127, Error: err.Error()}
 	}
-	done := make(chan struct{})
-	go s.awaitStart(cmd.Process.Pid, done)
+	s.container.Store(p)
+	go s.awaitStart(p)
 	if s.spec.MemoryLimit > 0 {
-		go s.guardMemory(done)
+		go s.guardMemory(p.done)
 	}
 	if s.spec.PidsLimit > 0 {
-		go s.limitPids(done)
+		go s.limitPids(p.done)
 	}
-	err = cmd.Wait()
-	close(done)
+	<-p.done
+	if p.status.Signaled() {
+		endOrphans()
+	}
 	finish.ended()
-	e := Exit{Code: exitCode(cmd.ProcessState)}
+	return s.outcome(p)
+}
+
+// outcome returns how the container has ended.
+func (s *shim) outcome(p *process) Exit {
 	if killed := s.killed.Load(); killed != nil {
 		return *killed
 	}
 	if ranOutOfMemory(s.group) {
 		return outOfMemory("")
 	}
-	if s.failedToStart(e.Code) {
-		e.Code = 127 // as in Docker
-	} else {
-		s.noteStart(0) // one that ended at once has left its process ID, too
+	e := Exit{Code: native.Code(p.status), UID: p.seen.UID, GID: p.seen.GID, Setuid: p.seen.Setuid}
+	if p.seen.Crash != 0 {
+		e.Code = 128 + int(p.seen.Crash)
+	}
+	if !s.failedToStart(e.Code) {
+		s.noteStart(p) // one that ended at once has left its process ID, too
 	}
 	select {
 	case <-s.started:
 	default:
-		e.Error = s.runtimeError(err)
+		if e.Error = s.runtimeError(e.Code); e.Error != "" && !p.status.Signaled() {
+			e.Code = 127 // as in Docker
+		}
 	}
 	if e.Code != 0 {
 		e.Error = cmp.Or(s.sentryFailure(), e.Error)
@@ -194,36 +215,48 @@ func (s *shim) runContainer() Exit {
 	return e
 }
 
-// command returns the process that runs the container.
-func (s *shim) command() *exec.Cmd {
-	name, args := "/proc/self/exe", s.spec.Args
+// command returns the process that runs the container, and what a launcher does for it, if it needs one.
+func (s *shim) command() (*exec.Cmd, *native.Config, error) {
+	cmd := exec.Command("/proc/self/exe", s.spec.Args...)
 	if len(s.spec.Runtime) > 0 {
-		name = s.spec.Runtime[0]
-		args = slices.Clone(s.spec.Runtime[1:])
+		args := slices.Clone(s.spec.Runtime[1:])
 		if s.spec.State != "" {
 			args = append(args, "--panic-log", filepath.Join(s.dir, panicFile))
 		}
-		args = slices.Concat(args, []string{"run"}, programFlag(s.spec.Program))
-		args = append(args, "--bundle", filepath.Join(s.dir, BundleDir), "--pid-file", filepath.Join(s.dir, pidFile),
-			s.spec.ID)
+		cmd = exec.Command(s.spec.Runtime[0], slices.Concat(args, []string{
+			"run", "--bundle", filepath.Join(s.dir, BundleDir), "--pid-file", filepath.Join(s.dir, pidFile), s.spec.ID,
+		})...)
 	}
-	cmd := exec.Command(name, args...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: unix.SIGKILL}
 	if s.spec.State != "" {
 		cmd.Env = append(os.Environ(), "GOGC=off") // gVisor's processes turn it on when they have started
+		if s.spec.UID != os.Getuid() {
+			userns.As(cmd.SysProcAttr, s.spec.UID, s.spec.GID) // gVisor makes its own namespaces from there
+		}
 	}
-	return cmd
+	if s.spec.Native == nil {
+		return cmd, nil, nil
+	}
+	bundle, err := ReadBundle(s.dir)
+	if err != nil {
+		return nil, nil, err
+	}
+	if !s.spec.Launch {
+		return cmd, s.supervised(cmd, bundle.Process.User.AdditionalGids), nil
+	}
+	bundle.Root.Path = filepath.Join(s.dir, BundleDir, bundle.Root.Path)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Cloneflags: native.Namespaces}
+	return cmd, &native.Config{Container: bundle, Process: bundle.Process}, nil
 }
 
-// runAs starts a process in a user namespace where the account is this user instead of root. It keeps all capabilities:
-// gVisor makes its own namespaces from there.
-func runAs(attr *syscall.SysProcAttr, uid, gid int) {
-	attr.Cloneflags |= syscall.CLONE_NEWUSER
-	attr.UidMappings = []syscall.SysProcIDMap{{ContainerID: uid, HostID: os.Getuid(), Size: 1}}
-	attr.GidMappings = []syscall.SysProcIDMap{{ContainerID: gid, HostID: os.Getgid(), Size: 1}}
-	attr.Credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid), NoSetGroups: true}
-	for c := range uintptr(unix.CAP_LAST_CAP + 1) {
-		attr.AmbientCaps = append(attr.AmbientCaps, c)
+// ReadBundle reads the OCI configuration of a container's last start.
+func ReadBundle(dir string) (*specs.Spec, error) {
+	data, err := os.ReadFile(filepath.Join(dir, BundleConfig))
+	if err != nil {
+		return nil, err
 	}
+	s := &specs.Spec{}
+	return s, json.Unmarshal(data, s)
 }
 
 // gVisor's exit code for errors of its own, and how its message begins if it is about a start.
@@ -239,14 +272,10 @@ func (s *shim) failedToStart(code int) bool {
 
 // awaitStart notices that the container runs. An OCI runtime writes the ID of its first process then; gVisor writes it
 // before, and tells more in a file of its own.
-func (s *shim) awaitStart(pid int, done <-chan struct{}) {
-	if len(s.spec.Runtime) == 0 {
-		s.noteStart(pid)
-		return
-	}
-	for !s.runsNow() || !s.noteStart(0) {
+func (s *shim) awaitStart(p *process) {
+	for !s.runsNow() || !s.noteStart(p) {
 		select {
-		case <-done:
+		case <-p.done:
 			return
 		case <-time.After(startPoll):
 		}
@@ -262,43 +291,40 @@ func (s *shim) runsNow() bool {
 	return err == nil && bytes.Contains(data, []byte(`"status":"running"`))
 }
 
-// noteStart records that the container runs, or has run. Without a process ID it looks for the runtime's.
-func (s *shim) noteStart(pid int) bool {
-	if pid == 0 {
-		data, err := os.ReadFile(filepath.Join(s.dir, pidFile))
-		if err != nil {
-			return false
-		}
-		if pid, err = strconv.Atoi(strings.TrimSpace(string(data))); err != nil {
+// noteStart records that the container runs, or has run, unless its runtime has not yet said so.
+func (s *shim) noteStart(p *process) bool {
+	pid, path := p.pid, filepath.Join(s.dir, pidFile)
+	if len(s.spec.Runtime) > 0 && !s.spec.Launch {
+		data, _ := os.ReadFile(path)
+		if pid, _ = strconv.Atoi(strings.TrimSpace(string(data))); pid == 0 {
 			return false
 		}
 	}
 	s.startOnce.Do(func() {
 		s.pid = pid
+		if s.spec.Launch {
+			_ = os.WriteFile(path, []byte(strconv.Itoa(pid)), 0o600)
+		}
+		if s.spec.Native != nil {
+			s.first, _ = unix.PidfdOpen(pid, 0) // -1 if it has ended
+		}
 		close(s.started)
 	})
 	return true
 }
 
 // runtimeError returns why the container did not start: the last line that the runtime has written.
-func (s *shim) runtimeError(err error) string {
+func (s *shim) runtimeError(code int) string {
 	if text := s.out.lastErrors(); text != "" {
 		if _, reason, found := strings.Cut(text, "starting sandbox: "); found { // gVisor's steps until then say nothing
 			return reason
 		}
-		return text
+		return strings.Replace(text, "No such file", "no such file", 1) // crun's, as the docker command knows it
 	}
-	if err == nil {
+	if code == 0 {
 		return "" // a container that ended at once
 	}
-	return err.Error()
-}
-
-func exitCode(p *os.ProcessState) int {
-	if ws, ok := p.Sys().(syscall.WaitStatus); ok && ws.Signaled() {
-		return 128 + int(ws.Signal())
-	}
-	return p.ExitCode()
+	return fmt.Sprintf("the runtime has ended with code %d", code)
 }
 
 // writeExit writes the exit file, whole.

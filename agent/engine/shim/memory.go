@@ -10,6 +10,10 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 )
 
 const (
@@ -36,6 +40,8 @@ type Usage struct {
 	file string
 	// native: the container's processes are the machine's.
 	native bool
+	// tmpfs are the paths of its file systems in memory.
+	tmpfs []string
 }
 
 // Read returns the usage in bytes. Below enough, it may be too high.
@@ -59,14 +65,21 @@ func (u *Usage) Read(enough int64) (int64, error) {
 // find looks for gVisor's memory file.
 func (u *Usage) find() error {
 	program, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", u.Pid))
-	if err != nil || len(program) == 0 {
+	if err != nil {
 		return errNoUsage
 	}
 	name, _, _ := bytes.Cut(program, []byte{0})
-	if u.native = !strings.HasPrefix(filepath.Base(string(name)), "runsc"); u.native {
+	dir := shimDir(shimOf(u.Pid))
+	spec, _ := ReadSpec(dir)
+	inNative := dir != "" && spec.Native != nil // whatever it calls itself
+	if len(program) == 0 && !inNative {
+		return errNoUsage
+	}
+	if u.native = !strings.HasPrefix(filepath.Base(string(name)), "runsc") || inNative; u.native {
+		u.findTmpfs(dir)
 		return nil
 	}
-	dir := fmt.Sprintf("/proc/%d/fd", u.Pid)
+	dir = fmt.Sprintf("/proc/%d/fd", u.Pid)
 	files, err := os.ReadDir(dir)
 	if err != nil {
 		return errNoUsage
@@ -81,34 +94,53 @@ func (u *Usage) find() error {
 	return errNoUsage // the sentry has not made it yet
 }
 
-// tree returns the memory of the container's first process and its descendants. What they share counts once for each of
-// them, which costs little to read, unless the sum is above enough.
-func (u *Usage) tree(enough int64) (total int64, err error) {
-	pids := []int{u.Pid}
-	for i := 0; i < len(pids); i++ {
-		anonymous, shared, err := resident(pids[i])
-		if err != nil && i == 0 {
-			return 0, err
-		}
-		total += anonymous + shared
-		tasks, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pids[i]))
-		for _, t := range tasks {
-			children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%s/children", pids[i], t.Name()))
-			for _, c := range strings.Fields(string(children)) {
-				if pid, err := strconv.Atoi(c); err == nil {
-					pids = append(pids, pid)
-				}
+// findTmpfs looks for the file systems in memory of the container with this folder.
+func (u *Usage) findTmpfs(dir string) {
+	if bundle, err := ReadBundle(dir); dir != "" && err == nil {
+		for _, m := range bundle.Mounts {
+			if m.Type == "tmpfs" {
+				u.tmpfs = append(u.tmpfs, m.Destination)
 			}
 		}
 	}
-	if total <= enough || len(pids) == 1 {
+}
+
+// files returns the size of the files in the container's file systems in memory.
+func (u *Usage) files() (total int64) {
+	root, err := os.Open(fmt.Sprintf("/proc/%d/root", u.Pid))
+	if err != nil {
+		return 0
+	}
+	defer root.Close()
+	for _, path := range u.tmpfs {
+		fd, err := native.Root(root.Fd()).Open(path, unix.O_PATH)
+		if st := (unix.Statfs_t{}); err == nil && unix.Fstatfs(fd, &st) == nil && st.Type == unix.TMPFS_MAGIC {
+			total += int64(st.Blocks-st.Bfree) * st.Bsize
+		}
+		_ = unix.Close(fd)
+	}
+	return total
+}
+
+// tree returns the memory of the container's processes and of its files in memory. What processes share counts once for
+// each of them, which costs little to read, unless the sum is above enough.
+func (u *Usage) tree(enough int64) (int64, error) {
+	if _, _, err := resident(u.Pid); err != nil {
+		return 0, err
+	}
+	pids, files := Processes(u.Pid), u.files()
+	sum := func(read func(pid int) (anonymous, shared int64, err error)) (own int64) {
+		var mapped int64
+		for _, pid := range pids {
+			anonymous, shared, _ := read(pid)
+			own, mapped = own+anonymous, mapped+shared
+		}
+		return own + max(mapped, files) // what is mapped may be these files
+	}
+	if total := sum(resident); total <= enough || len(pids) == 1 {
 		return total, nil
 	}
-	total = 0
-	for _, pid := range pids {
-		total += proportional(pid)
-	}
-	return total, nil
+	return sum(proportional), nil
 }
 
 // resident returns a process' own memory, and what it has in memory of files that are only there.
@@ -121,16 +153,17 @@ func resident(pid int) (anonymous, shared int64, err error) {
 }
 
 // proportional is like resident, with the process' share of what it has in common with others.
-func proportional(pid int) int64 {
-	data, _ := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", pid))
-	return field(data, "Pss_Anon:") + field(data, "Pss_Shmem:")
+func proportional(pid int) (anonymous, shared int64, err error) {
+	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", pid))
+	if err != nil {
+		return resident(pid)
+	}
+	return field(data, "Pss_Anon:"), field(data, "Pss_Shmem:"), nil
 }
 
 // field returns a number of a file in /proc that has kilobytes, in bytes.
 func field(data []byte, name string) int64 {
-	_, rest, _ := bytes.Cut(data, []byte("\n"+name))
-	line, _, _ := bytes.Cut(rest, []byte("\n"))
-	n, _ := strconv.ParseInt(strings.TrimSuffix(strings.TrimSpace(string(line)), " kB"), 10, 64)
+	n, _ := strconv.ParseInt(strings.TrimSuffix(value(data, name), " kB"), 10, 64)
 	return n << 10
 }
 
@@ -159,8 +192,36 @@ func (s *shim) guardMemory(done <-chan struct{}) {
 			return
 		default:
 			wait = UntilGrown(limit - used)
+			if s.used.Swap(used)>>20 != used>>20 && s.spec.Native != nil {
+				_ = s.showMemory(used)
+			}
 		}
 	}
+}
+
+// showMemory writes the files in which the container's programs look for their memory: that of a control group, and
+// /proc/meminfo. The texts keep their length, so that a reader never finds an empty file.
+func (s *shim) showMemory(used int64) (err error) {
+	var machine unix.Sysinfo_t
+	_ = unix.Sysinfo(&machine)
+	total := min(s.spec.MemoryLimit, int64(machine.Totalram)*int64(machine.Unit))
+	sizes := map[string]int64{"MemTotal": total, "MemFree": max(0, total-used), "MemAvailable": max(0, total-used)}
+	meminfo := ""
+	for _, name := range strings.Fields("MemTotal MemFree MemAvailable Buffers Cached SwapCached Active Inactive " +
+		"SwapTotal SwapFree Dirty Shmem Slab SReclaimable") {
+		meminfo += fmt.Sprintf("%-15s %12d kB\n", name+":", sizes[name]>>10)
+	}
+	for name, text := range map[string]string{
+		"meminfo": meminfo, "memory.max": fmt.Sprintln(s.spec.MemoryLimit),
+	} {
+		f, ferr := os.OpenFile(filepath.Join(s.dir, LimitsDir, name), os.O_CREATE|os.O_WRONLY, 0o644)
+		if ferr == nil {
+			_, ferr = f.WriteString(text)
+			ferr = errors.Join(ferr, f.Chmod(0o644), f.Close())
+		}
+		err = errors.Join(err, ferr)
+	}
+	return err
 }
 
 // UntilGrown returns when to look again at memory that can grow by so many bytes before something has to be done.

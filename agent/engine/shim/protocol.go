@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/engine/internal/supervisor"
 )
 
 // Files in a container's folder.
@@ -25,6 +27,13 @@ const (
 	LogFile = "container-json.log"
 	// BundleDir is the OCI bundle.
 	BundleDir = "bundle"
+	// BundleConfig is its configuration.
+	BundleConfig = BundleDir + "/config.json"
+	// A shim mounts these folders for its container: the terminals, the /sys of its network, and the files that say
+	// how much memory the container has where no control group does.
+	TerminalsDir = "pts"
+	SysfsDir     = "sys"
+	LimitsDir    = "limits"
 	// RuntimeLog has the errors of the OCI runtime.
 	RuntimeLog = "runtime.log"
 )
@@ -36,15 +45,29 @@ type Spec struct {
 	// is a program that runs directly in the shim's namespaces.
 	Runtime []string `json:"runtime,omitempty"`
 	Args    []string `json:"args,omitempty"`
-	// Native is set for runtimes that need a root file system from the shim.
+	// Native is set for runtimes that need a root file system from the shim. Files is the folder of the container whose
+	// changes that has, if it is another one.
 	Native *Native `json:"native,omitempty"`
+	Files  string  `json:"files,omitempty"`
+	// Launch: the runtime is the native one, and Runtime has only the path of this program.
+	Launch bool `json:"launch,omitempty"`
+	// Supervisor says which system calls the shim answers. Filters are the compiled seccomp filters that it installs.
+	Supervisor supervisor.Config `json:"supervisor,omitzero"`
+	Filters    [][]byte          `json:"filters,omitempty"`
+	// Subpaths are mounted before the start.
+	Subpaths []Subpath `json:"subpaths,omitempty"`
+	// Network: the shim has a new network namespace.
+	Network bool `json:"network,omitempty"`
+	// StopSignal is sent to the container when the shim gets SIGTERM, and SIGKILL after StopTime, unless that is negative.
+	StopSignal int           `json:"stop_signal,omitempty"`
+	StopTime   time.Duration `json:"stop_time,omitempty"`
 	// State is gVisor's file about the container. Other runtimes need none: the ID of the first process shows that it
 	// runs.
 	State string `json:"state,omitempty"`
 	// UID and GID are the user and group that the runtime's account has in the container; zero: root.
 	UID int `json:"uid,omitempty"`
 	GID int `json:"gid,omitempty"`
-	// Program: the container runs this program, which its image does not have.
+	// Program is not used any more: a container that runs this program has it mounted.
 	Program bool `json:"program,omitempty"`
 	// MemoryLimit is how many bytes the container may use, and PidsLimit how many processes and threads it may have,
 	// where the shim has to see to that; zero: no limit.
@@ -59,11 +82,20 @@ type Spec struct {
 	// TTY: the container has a terminal. Stdin: its standard input is open.
 	TTY   bool `json:"tty,omitempty"`
 	Stdin bool `json:"stdin,omitempty"`
+	// Console is the first height and width of the terminal.
+	Console [2]uint `json:"console,omitzero"`
 	// Clients is how many clients want the output from the beginning: the container starts when they are attached.
 	Clients int `json:"clients,omitempty"`
 	// LogSize and LogFiles limit the log, in bytes for each file and in files; zero: no limit.
 	LogSize  int64 `json:"log_size,omitempty"`
 	LogFiles int   `json:"log_files,omitempty"`
+}
+
+// Subpath is a file or folder in a volume. Containers can replace it with a link, so it is not mounted by its path.
+type Subpath struct {
+	Volume string `json:"volume"`
+	Path   string `json:"path"`
+	To     string `json:"to"`
 }
 
 // Write writes the spec into a container's folder.
@@ -90,6 +122,10 @@ type Exit struct {
 	OOM      bool      `json:"oom,omitempty"`
 	Error    string    `json:"error,omitempty"` // it did not start, or its runtime died
 	Finished time.Time `json:"finished"`
+	// With pretended users: the last user besides root that a process has become, and a set-user-ID program that has run.
+	UID    uint32 `json:"uid,omitempty"`
+	GID    uint32 `json:"gid,omitempty"`
+	Setuid string `json:"setuid,omitempty"`
 }
 
 // ReadExit returns how the container of a folder ended; os.ErrNotExist if it has not.
@@ -118,6 +154,8 @@ type request struct {
 	Process json.RawMessage `json:"process,omitempty"`
 	TTY     bool            `json:"tty,omitempty"`
 	Program bool            `json:"program,omitempty"`
+	// Attended: the process is killed when the connection ends.
+	Attended bool `json:"attended,omitempty"`
 	// Stdin, Stdout, Stderr say which descriptors come with the request, in this order.
 	Stdin  bool `json:"stdin,omitempty"`
 	Stdout bool `json:"stdout,omitempty"`

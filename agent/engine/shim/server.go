@@ -18,6 +18,7 @@ import (
 	"github.com/creack/pty"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
@@ -61,7 +62,8 @@ func (s *shim) answer(c *net.UnixConn) {
 		_ = enc.Encode(reply{Output: out, Code: code, Error: text(rerr)})
 		return
 	case doExec:
-		s.exec(enc, r, files)
+		code, err := s.exec(c, r, files, func(pid int) { _ = enc.Encode(reply{Started: pid}) })
+		_ = enc.Encode(reply{Exit: &Exit{Code: code}, Error: text(err)})
 		return
 	case doAttach:
 		err = s.attach(r, files)
@@ -87,13 +89,19 @@ func text(err error) string {
 	return err.Error()
 }
 
-// answerWait reports the start and the end of the container.
-func (s *shim) answerWait(c *net.UnixConn, enc *json.Encoder) {
+// hangup returns a channel that is closed when a caller has gone that sends no more.
+func hangup(c *net.UnixConn) <-chan struct{} {
 	gone := make(chan struct{})
-	go func() { // the caller sends no more: this is its end
-		_, _ = c.Read(make([]byte, 1))
+	go func() {
+		_, _ = io.Copy(io.Discard, c)
 		close(gone)
 	}()
+	return gone
+}
+
+// answerWait reports the start and the end of the container.
+func (s *shim) answerWait(c *net.UnixConn, enc *json.Encoder) {
+	gone := hangup(c)
 	select {
 	case <-s.started:
 		if enc.Encode(reply{Started: s.pid}) != nil {
@@ -117,16 +125,23 @@ func (s *shim) signal(sig syscall.Signal) error {
 		return nil
 	case <-s.started:
 	default:
-		if s.container == nil || s.container.Process == nil {
+		p := s.container.Load()
+		if p == nil {
 			return errors.New("the container has not started")
 		}
-		return s.container.Process.Signal(syscall.SIGKILL) // what there is of it
+		if !s.spec.Launch {
+			return p.signal(syscall.SIGKILL) // what there is of it
+		}
+		<-s.started
 	}
 	if len(s.spec.Runtime) == 0 {
-		return s.container.Process.Signal(sig)
+		return s.container.Load().signal(sig)
 	}
 	if s.spec.Native != nil {
-		return SignalNative(s.dir, sig)
+		if err := unix.PidfdSendSignal(s.first, sig, nil, 0); s.first >= 0 && !errors.Is(err, unix.ESRCH) {
+			return err
+		}
+		return nil
 	}
 	out, code, err := s.runtime([]string{"kill"}, []string{strconv.Itoa(int(sig))})
 	if err == nil && code != 0 {
@@ -142,14 +157,14 @@ func (s *shim) signal(sig syscall.Signal) error {
 
 // runtime calls the OCI runtime for the container, and returns its output and exit code.
 func (s *shim) runtime(args, after []string) ([]byte, int, error) {
-	if len(s.spec.Runtime) == 0 {
+	if len(s.spec.Runtime) == 0 || s.spec.Launch {
 		return nil, 0, errors.New("this is not a container of the runtime")
 	}
 	cmd := exec.Command(s.spec.Runtime[0], slices.Concat(s.spec.Runtime[1:], args, []string{s.spec.ID}, after)...)
 	out, err := cmd.CombinedOutput()
 	var exited *exec.ExitError
 	if errors.As(err, &exited) {
-		return out, exitCode(exited.ProcessState), nil
+		return out, native.Code(unix.WaitStatus(exited.Sys().(syscall.WaitStatus))), nil
 	}
 	return out, 0, err
 }
@@ -176,71 +191,6 @@ func passProgram(cmd *exec.Cmd) (done func()) {
 func lastLine(out []byte) string {
 	lines := bytes.Split(bytes.TrimSpace(out), []byte("\n"))
 	return string(lines[len(lines)-1])
-}
-
-// exec runs another process in the container. Its input and output are the descriptors of the request.
-func (s *shim) exec(enc *json.Encoder, r request, files []*os.File) {
-	dir, err := os.MkdirTemp(s.dir, "exec-")
-	if err != nil {
-		_ = enc.Encode(reply{Error: err.Error()})
-		return
-	}
-	defer os.RemoveAll(dir)
-	process := filepath.Join(dir, "process.json")
-	if err := os.WriteFile(process, r.Process, 0o600); err != nil {
-		_ = enc.Encode(reply{Error: err.Error()})
-		return
-	}
-	started := filepath.Join(dir, "pid")
-	args := slices.Concat(s.spec.Runtime[1:], []string{"exec"}, programFlag(r.Program))
-	if s.spec.State != "" {
-		args = append(args, "--internal-pid-file", started)
-	}
-	args = append(args, "--process", process, s.spec.ID)
-	cmd := exec.Command(s.spec.Runtime[0], args...)
-	if r.Program && s.spec.Native != nil { // it enters the container itself
-		cmd = exec.Command("/proc/self/exe", r.Args...)
-	} else if r.Program {
-		defer passProgram(cmd)()
-	}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: r.TTY}
-	leave, err := s.enter(cmd.SysProcAttr)
-	if err != nil {
-		_ = enc.Encode(reply{Error: err.Error()})
-		return
-	}
-	defer leave()
-	next := func(wanted bool) *os.File {
-		if !wanted || len(files) == 0 {
-			return nil
-		}
-		f := files[0]
-		files = files[1:]
-		return f
-	}
-	if f := next(r.Stdin); f != nil {
-		cmd.Stdin = f
-	}
-	if f := next(r.Stdout); f != nil {
-		cmd.Stdout = f
-	}
-	if f := next(r.Stderr); f != nil {
-		cmd.Stderr = f
-	}
-	if r.TTY && cmd.Stdin != nil {
-		cmd.Stdout, cmd.Stderr = cmd.Stdin.(*os.File), cmd.Stdin.(*os.File)
-	}
-	if err := cmd.Start(); err != nil {
-		_ = enc.Encode(reply{Error: err.Error()})
-		return
-	}
-	_ = enc.Encode(reply{Started: cmd.Process.Pid})
-	_ = cmd.Wait()
-	code := exitCode(cmd.ProcessState)
-	if _, err := os.Stat(started); err != nil && code == gvisorFailed {
-		code = 127 // as in Docker; gVisor has written the reason to the process' standard error
-	}
-	_ = enc.Encode(reply{Exit: &Exit{Code: code}})
 }
 
 var errEnded = errors.New("the container has ended")
@@ -281,7 +231,8 @@ func (s *shim) attach(r request, files []*os.File) error {
 }
 
 // Start starts the shim of a container's folder in new namespaces that belong to a user namespace with the given IDs,
-// or in those of this process if ids is nil. It returns the shim's process ID.
+// or in those of this process if ids is nil. With pretended users, it gets a user namespace where the account is the
+// owner of the container's files. It returns the shim's process ID.
 func Start(dir string, attr *syscall.SysProcAttr, ids *userns.IDs) (pid int, err error) {
 	log, err := os.OpenFile(filepath.Join(dir, RuntimeLog), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -291,16 +242,20 @@ func Start(dir string, attr *syscall.SysProcAttr, ids *userns.IDs) (pid int, err
 	if attr == nil {
 		attr = &syscall.SysProcAttr{}
 	}
-	if spec, err := ReadSpec(dir); err == nil && spec.Native != nil {
-		attr.Cloneflags |= syscall.CLONE_NEWNS
-	}
+	attr.Cloneflags |= syscall.CLONE_NEWNS
 	attr.Setsid = true
 	cmd := exec.Command("/proc/self/exe", Command, dir)
 	cmd.Args[0] = "meshswarm"
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, attr
 	cmd.Dir, cmd.Env = "/", []string{"PATH=" + os.Getenv("PATH")}
 	start := cmd.Start
-	if ids != nil {
+	spec, err := ReadSpec(dir)
+	if err != nil {
+		return 0, err
+	}
+	if spec.Supervisor.Users && (ids != nil || spec.UID != os.Getuid() || spec.GID != os.Getgid()) {
+		userns.As(attr, spec.UID, spec.GID)
+	} else if ids != nil {
 		start = func() error { return ids.Start(cmd) }
 	}
 	if err := start(); err != nil {

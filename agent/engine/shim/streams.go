@@ -1,12 +1,16 @@
 package shim
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 
 	"github.com/creack/pty"
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 )
 
 // streams are the shim's ends of a process' input and output.
@@ -41,10 +45,15 @@ func (s *shim) connect(cmd *exec.Cmd) (*streams, error) {
 		}
 	}
 	if s.spec.TTY {
-		master, slave, err := pty.Open()
+		open := pty.Open
+		if s.spec.Launch {
+			open = func() (*os.File, *os.File, error) { return OpenTerminal(s.dir, TerminalsDir) }
+		}
+		master, slave, err := open()
 		if err != nil {
 			return nil, fmt.Errorf("open a terminal: %w", err)
 		}
+		_ = pty.Setsize(master, &pty.Winsize{Rows: uint16(s.spec.Console[0]), Cols: uint16(s.spec.Console[1])})
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = slave, slave, slave
 		cmd.SysProcAttr.Setctty = true
 		s.terminal, s.input = master, master
@@ -73,4 +82,26 @@ func (s *shim) connect(cmd *exec.Cmd) (*streams, error) {
 		out.theirs = append(out.theirs, r)
 	}
 	return out, nil
+}
+
+// OpenTerminal opens a terminal in a container's own devpts, which is mounted at dir below root.
+func OpenTerminal(root, dir string) (master, slave *os.File, err error) {
+	top, err := os.Open(root)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer top.Close()
+	fd, err := native.Root(top.Fd()).Open(dir+"/ptmx", unix.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK)
+	if err != nil {
+		return nil, nil, err
+	}
+	master = os.NewFile(uintptr(fd), "ptmx")
+	if err := unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0); err != nil {
+		return nil, nil, errors.Join(err, master.Close())
+	}
+	peer, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), unix.TIOCGPTPEER, unix.O_RDWR|unix.O_NOCTTY|unix.O_CLOEXEC)
+	if errno != 0 {
+		return nil, nil, errors.Join(errno, master.Close())
+	}
+	return master, os.NewFile(peer, "pts"), nil
 }

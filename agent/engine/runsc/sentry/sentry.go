@@ -20,6 +20,9 @@ import (
 // name is argv[0] when gVisor executes this program as the sentry.
 const name = "runsc-sandbox"
 
+// MemoryFile, in a bundle, has the number of bytes that the container sees as the machine's memory.
+const MemoryFile = "memory"
+
 // Main runs the sentry if this process was started as one, and does not return then.
 func Main() {
 	if filepath.Base(os.Args[0]) != name {
@@ -38,6 +41,10 @@ type boot struct{ *sentrycmd.Boot }
 // Execute implements subcommands.Command.
 func (b boot) Execute(ctx context.Context, f *flag.FlagSet, args ...any) subcommands.ExitStatus {
 	RunAsMapped(f)
+	// gVisor itself takes the limit only from a control group that it has made.
+	if limit, err := os.ReadFile(filepath.Join(f.Lookup("bundle").Value.String(), MemoryFile)); err == nil {
+		_ = f.Set("total-memory", string(limit))
+	}
 	return b.Boot.Execute(ctx, f, args...)
 }
 

@@ -27,8 +27,8 @@ import (
 var filled [][]byte
 
 func main() {
-	runsc.Main()
 	shim.Main()
+	runsc.Main()
 	archive.Main()
 	if err := run(os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -1,0 +1,170 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/errdefs"
+	"github.com/opencontainers/go-digest"
+	"github.com/opencontainers/runtime-spec/specs-go"
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/engine/archive"
+	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
+	"github.com/meshswarm/meshswarm/agent/engine/runsc"
+	"github.com/meshswarm/meshswarm/agent/engine/runsc/sentry"
+	"github.com/meshswarm/meshswarm/agent/engine/shim"
+)
+
+// gVisor returns gVisor's command line. host-uds is for sockets in mounts: those of the machine, like the node's own,
+// and those that containers share.
+func (e *Engine) gVisor() []string {
+	return []string{
+		e.program, "--root", e.path("run"), "--rootless", "--ignore-cgroups", "--network=host", "--host-uds=all",
+		"--allow-rootfs-tar-annotation", "--allow-suid",
+	}
+}
+
+// configureGVisor completes the configurations of a container in gVisor. files are those of its image.
+func (e *Engine) configureGVisor(c *ctr, files fs.FS, s *shim.Spec, o *specs.Spec) error {
+	rootfs, err := e.images.RootFS(digest.Digest(c.Image))
+	if err != nil {
+		return err
+	}
+	s.Runtime, s.State = e.gVisor(), e.path("run", fmt.Sprintf("%s_sandbox:%[1]s.state", s.ID))
+	// What the container writes goes into a file without a name. The flag cannot name a folder with a comma.
+	overlay := "dir=" + c.dir
+	if strings.Contains(c.dir, ",") {
+		overlay = "memory"
+		e.log.Warn("gVisor keeps a container's files in memory, because its folder has a comma", "container", c.Name)
+	}
+	s.Runtime = append(s.Runtime, "--overlay2=root:"+overlay)
+	o.Annotations = map[string]string{
+		"dev.gvisor.spec.rootfs.source": rootfs, "dev.gvisor.spec.rootfs.type": "erofs",
+		"dev.gvisor.spec.rootfs.overlay": overlay,
+	}
+	if _, err := os.Stat(c.written()); err == nil {
+		o.Annotations["dev.gvisor.tar.rootfs.upper"] = c.written()
+	}
+	if uid, gid := uint32(s.UID), uint32(s.GID); uid != 0 {
+		o.Linux.Namespaces = append(o.Linux.Namespaces, specs.LinuxNamespace{Type: specs.UserNamespace})
+		o.Linux.UIDMappings = []specs.LinuxIDMapping{{ContainerID: uid, HostID: uid, Size: 1}}
+		o.Linux.GIDMappings = []specs.LinuxIDMapping{{ContainerID: gid, HostID: gid, Size: 1}}
+	} else {
+		// The container may open raw sockets, if it has the capability. gVisor's own processes need it for that, and
+		// as another user than root they have none.
+		s.Runtime = append(s.Runtime, "--net-raw")
+	}
+	o.Mounts = append(gVisorMounts(c, files), o.Mounts...)
+	if err := errors.Join(limitGVisor(c, s, o), filterGVisor(c, s, o), resolveMounts(files, o.Mounts)); err != nil {
+		return err
+	}
+	if !c.HostConfig.ReadonlyRootfs {
+		return nil
+	}
+	if o.Root.Readonly = hasMountPoints(files, o); o.Root.Readonly || c.standsFor != nil {
+		return nil
+	}
+	e.mountInit(o)
+	return native.ReadOnly(o.Process, runsc.Capabilities())
+}
+
+// gVisorMounts are the file systems of every container in gVisor.
+func gVisorMounts(c *ctr, files fs.FS) []specs.Mount {
+	all := []specs.Mount{
+		{Destination: "/proc", Type: "proc", Source: "proc"},
+		{Destination: "/dev", Type: "tmpfs", Source: "tmpfs", Options: []string{"nosuid", "mode=755"}},
+		{Destination: "/dev/pts", Type: "devpts", Source: "devpts"},
+		shmMount(c, "nosuid", "nodev"),
+		{Destination: "/sys", Type: "sysfs", Source: "sysfs", Options: []string{"nosuid", "noexec", "nodev", "ro"}},
+	}
+	// gVisor puts an empty /tmp into memory unless there is a mount for it, and ignores mounts of unknown types.
+	if tmp, err := fs.Stat(files, "tmp"); err == nil && tmp.Mode().Perm() == 0o777 && !c.HostConfig.ReadonlyRootfs {
+		all = append(all, specs.Mount{Destination: "/tmp", Type: "rootfs", Source: "rootfs"})
+	}
+	return all
+}
+
+// limitGVisor shows the container its memory, and prepares the limit of its processes.
+func limitGVisor(c *ctr, s *shim.Spec, o *specs.Spec) error {
+	if most := c.HostConfig.PidsLimit; most != nil && *most > 0 {
+		s.PidsLimit = *most
+		s.Runtime = append(s.Runtime, "--in-sandbox-cgroup=v2")
+		o.Mounts = append(o.Mounts, specs.Mount{ // without it, gVisor has no control group for the container
+			Destination: "/sys/fs/cgroup", Type: "cgroup", Source: "cgroup",
+			Options: []string{"nosuid", "noexec", "nodev", "ro"},
+		})
+	}
+	if total, _ := memory(); s.MemoryLimit == 0 || s.MemoryLimit > total {
+		return nil
+	}
+	path := filepath.Join(c.dir, shim.BundleDir, sentry.MemoryFile)
+	return os.WriteFile(path, strconv.AppendInt(nil, s.MemoryLimit, 10), 0o600)
+}
+
+// filterGVisor applies a seccomp profile of the request. Docker's is for the machine's kernel, which gVisor protects.
+func filterGVisor(c *ctr, s *shim.Spec, o *specs.Spec) (err error) {
+	if text, _ := securityOption(c, "seccomp"); text == "" || text == "builtin" {
+		return nil
+	}
+	if o.Linux.Seccomp, err = seccompProfile(c, o.Process); o.Linux.Seccomp == nil {
+		return err
+	}
+	s.Runtime = append(s.Runtime, "--oci-seccomp")
+	for i, rule := range o.Linux.Seccomp.Syscalls {
+		// gVisor knows only EPERM. With that for clone3, the C library would start no thread.
+		if rule.ErrnoRet != nil && *rule.ErrnoRet == uint(unix.ENOSYS) && slices.Equal(rule.Names, []string{"clone3"}) {
+			o.Linux.Seccomp.Syscalls[i].Action = specs.ActAllow
+		}
+	}
+	return nil
+}
+
+// resolveMounts follows the image's symbolic links in the paths of mounts, within the image: gVisor makes no folder
+// where a link leads to nothing.
+func resolveMounts(root fs.FS, mounts []specs.Mount) (err error) {
+	for i, m := range mounts {
+		if mounts[i].Destination, err = archive.FollowLinks(root, m.Destination); err != nil {
+			return errdefs.InvalidParameter(fmt.Errorf("mount %s: %w", m.Destination, err))
+		}
+	}
+	return nil
+}
+
+// hasMountPoints reports whether an image has the working directory, and all that something is mounted on.
+func hasMountPoints(root fs.FS, o *specs.Spec) bool {
+	return !slices.ContainsFunc(append([]specs.Mount{{Destination: o.Process.Cwd}}, o.Mounts...), func(m specs.Mount) bool {
+		inOther := slices.ContainsFunc(o.Mounts, func(other specs.Mount) bool {
+			return strings.HasPrefix(m.Destination, other.Destination+"/") || m.Type == "" && m.Destination == other.Destination
+		})
+		_, err := fs.Stat(root, path.Join(".", m.Destination))
+		return err != nil && !inOther
+	})
+}
+
+// deleteGVisor removes what a gVisor that was killed has left of a container.
+func (e *Engine) deleteGVisor(c *ctr) {
+	left, _ := filepath.Glob(e.path("run", "*"+c.ID[:12]+"*"))
+	var machine unix.Sysinfo_t
+	_ = unix.Sysinfo(&machine)
+	// gVisor kills the processes whose IDs it has stored. After the machine's restart, these are others.
+	s, err := shim.ReadSpec(c.dir)
+	if len(left) > 0 && err == nil && s.State != "" && time.Since(c.Started) < time.Duration(machine.Uptime)*time.Second {
+		if _, err := os.Stat(s.Runtime[0]); err != nil { // an earlier build's
+			s.Runtime = e.gVisor()
+		}
+		_ = exec.Command(s.Runtime[0], append(s.Runtime[1:], "delete", "--force", s.ID)...).Run()
+	}
+	for _, path := range left { // gVisor forgets the socket of a container that it has not stored yet
+		_ = os.RemoveAll(path)
+	}
+}

@@ -1,0 +1,7 @@
+// Package early runs the native runtime's processes before nearly all of the program is initialized, as
+// agent/sandbox/early does for sandboxes.
+package early
+
+import "github.com/meshswarm/meshswarm/agent/engine/internal/native"
+
+func init() { native.Main() }

@@ -1,0 +1,131 @@
+package native
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"runtime"
+	"strconv"
+
+	"github.com/opencontainers/runtime-spec/specs-go"
+	"golang.org/x/sys/unix"
+)
+
+// Namespaces are those that a container has for itself, besides what it shares with its shim.
+const Namespaces = unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWIPC | unix.CLONE_NEWUTS | unix.CLONE_NEWCGROUP
+
+// launcherName is argv[0] of a launcher. Its socket is descriptor 3, and its program descriptor 4.
+const launcherName = "meshswarm-launcher"
+
+// Config is what a launcher does.
+type Config struct {
+	// Container is set for a container's first process. The path of its root is absolute, and a mount.
+	Container *specs.Spec `json:"container,omitempty"`
+	// Process is what the launcher becomes. Without capabilities it is another runtime, and keeps all that it has.
+	Process *specs.Process `json:"process"`
+	// Pretended: the process keeps the launcher's user, and a supervisor says that it has another.
+	Pretended bool `json:"pretended,omitempty"`
+	// Filters are compiled seccomp filters.
+	Filters [][]byte `json:"filters,omitempty"`
+}
+
+// Main runs a process of the native runtime if this process was started as one, and does not return then.
+func Main() {
+	var err error
+	switch os.Args[0] {
+	case launcherName:
+		socket := os.NewFile(3, "shim")
+		_, _ = io.WriteString(socket, launch(socket).Error())
+		os.Exit(1)
+	case InitPath:
+		err = runInit(os.Args[1:])
+	case checkName:
+		err = check(len(os.Args) > 1)
+	default:
+		return
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(ExitCode(err))
+	}
+	os.Exit(0)
+}
+
+// launch returns only if it fails.
+func launch(socket *os.File) error {
+	runtime.LockOSThread() // users, capabilities and filters are those of one thread, and exec ends the others
+	var c Config
+	if err := json.NewDecoder(socket).Decode(&c); err != nil {
+		return fmt.Errorf("read the configuration: %w", err)
+	}
+	unix.CloseOnExec(3)
+	_ = unix.Close(4)
+	if score := c.Process.OOMScoreAdj; score != nil {
+		if err := os.WriteFile("/proc/self/oom_score_adj", []byte(strconv.Itoa(*score)), 0); err != nil {
+			return err
+		}
+	}
+	// Until exec, the container's processes cannot look into this one.
+	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
+		return err
+	}
+	if c.Container != nil {
+		if err := enter(c.Container); err != nil {
+			return err
+		}
+	}
+	return c.become()
+}
+
+// Launcher is the shim's side of a launcher.
+type Launcher struct{ ours, theirs *os.File }
+
+// NewLauncher changes a command into the start of a launcher, which is executed from the open file of this program.
+func NewLauncher(cmd *exec.Cmd, program *os.File) (*Launcher, error) {
+	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	l := &Launcher{os.NewFile(uintptr(fds[0]), "launcher"), os.NewFile(uintptr(fds[1]), "shim")}
+	cmd.Path, cmd.Args, cmd.Env = "/proc/self/fd/4", []string{launcherName}, []string{"GOGC=off"}
+	cmd.ExtraFiles = []*os.File{l.theirs, program}
+	return l, nil
+}
+
+// Launch tells a launcher that has been started what to do, and returns when it has become the process.
+func (l *Launcher) Launch(c Config) error {
+	_ = l.theirs.Close()
+	sent := json.NewEncoder(l.ours).Encode(c)
+	text, err := io.ReadAll(l.ours)
+	if len(text) > 0 {
+		return errors.New(string(text))
+	}
+	return errors.Join(sent, err)
+}
+
+// Close releases the launcher's socket.
+func (l *Launcher) Close() { _, _ = l.ours.Close(), l.theirs.Close() }
+
+// OpenProgram opens a file on a mount of its own, through which nobody can change it.
+func OpenProgram(path string) (*os.File, error) {
+	fd, err := cloneMount(path, 0, unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY})
+	if err != nil {
+		return nil, fmt.Errorf("mount %s: %w", path, err)
+	}
+	return os.NewFile(uintptr(fd), path), nil
+}
+
+// Join moves the calling thread, and the processes that it starts, into the namespaces of a container's first process,
+// given as a pidfd. The goroutine must stay locked to the thread until it ends.
+func Join(first int) error {
+	if err := unix.Unshare(unix.CLONE_FS); err != nil {
+		return err
+	}
+	if err := unix.Setns(first, Namespaces); err != nil {
+		return fmt.Errorf("enter the container: %w", err)
+	}
+	return nil
+}

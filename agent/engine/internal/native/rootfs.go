@@ -1,0 +1,136 @@
+package native
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/opencontainers/runtime-spec/specs-go"
+	"golang.org/x/sys/unix"
+)
+
+// enter builds a container's file system, and makes it this process' only one.
+func enter(s *specs.Spec) error {
+	unix.Umask(0o022)
+	if err := unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, ""); err != nil {
+		return fmt.Errorf("separate the container's mounts: %w", err)
+	}
+	fd, err := unix.Open(s.Root.Path, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return fmt.Errorf("open %s: %w", s.Root.Path, err)
+	}
+	defer unix.Close(fd)
+	if err := Root(fd).populate(s); err != nil {
+		return err
+	}
+	if err := configure(s); err != nil {
+		return err
+	}
+	// The old root ends up above the new one, and is taken away from there: pivot_root(2).
+	if err := unix.Fchdir(fd); err != nil {
+		return err
+	}
+	if err := unix.PivotRoot(".", "."); err != nil {
+		return fmt.Errorf("pivot_root: %w", err)
+	}
+	if err := errors.Join(unix.Unmount(".", unix.MNT_DETACH), unix.Chdir("/")); err != nil {
+		return fmt.Errorf("leave the machine's files: %w", err)
+	}
+	return protect(s)
+}
+
+// populate makes the mounts, the devices and the working directory.
+func (r Root) populate(s *specs.Spec) error {
+	for _, name := range []string{"proc", "sys"} { // elsewhere, their masked paths would be open
+		var st unix.Stat_t
+		if unix.Fstatat(int(r), name, &st, unix.AT_SYMLINK_NOFOLLOW) == nil && st.Mode&unix.S_IFMT != unix.S_IFDIR {
+			return fmt.Errorf("the image's /%s is no folder", name)
+		}
+	}
+	for _, m := range s.Mounts {
+		err := r.mount(m)
+		if err == nil && m.Destination == "/dev" && m.Type == "tmpfs" {
+			err = r.addDevices()
+		}
+		if err != nil {
+			return fmt.Errorf("mount %s: %w", m.Destination, err)
+		}
+	}
+	cwd, err := r.make(s.Process.Cwd, true, 0)
+	if err != nil {
+		return fmt.Errorf("make the working directory %s: %w", s.Process.Cwd, err)
+	}
+	return unix.Close(cwd)
+}
+
+// addDevices fills /dev. A user namespace cannot make devices, so they are the machine's.
+func (r Root) addDevices() error {
+	for _, name := range []string{"null", "zero", "full", "random", "urandom", "tty"} {
+		m := specs.Mount{Source: "/dev/" + name, Destination: "/dev/" + name}
+		if st := (unix.Stat_t{}); unix.Stat(m.Source, &st) == nil && st.Uid == 0 {
+			m.Options = []string{"ro"} // or the container's root could change their modes; writing to them still works
+		}
+		if err := r.bind(m); err != nil {
+			return fmt.Errorf("%s: %w", m.Source, err)
+		}
+	}
+	dev, err := r.Open("/dev", unix.O_PATH)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(dev)
+	for name, target := range map[string]string{
+		"fd": "/proc/self/fd", "stdin": "/proc/self/fd/0", "stdout": "/proc/self/fd/1", "stderr": "/proc/self/fd/2",
+		"ptmx": "pts/ptmx",
+	} {
+		err = errors.Join(err, unix.Symlinkat(target, dev, name))
+	}
+	return err
+}
+
+// configure sets what belongs to the container's namespaces. Any /proc shows those of the process that looks.
+func configure(s *specs.Spec) error {
+	if err := unix.Sethostname([]byte(s.Hostname)); err != nil {
+		return fmt.Errorf("set the host name: %w", err)
+	}
+	if s.Domainname != "" {
+		if err := unix.Setdomainname([]byte(s.Domainname)); err != nil {
+			return fmt.Errorf("set the domain name: %w", err)
+		}
+	}
+	for k, v := range s.Linux.Sysctl {
+		if err := os.WriteFile("/proc/sys/"+strings.ReplaceAll(k, ".", "/"), []byte(v), 0); err != nil {
+			return fmt.Errorf("set the sysctl %s: %w", k, errors.Unwrap(err))
+		}
+	}
+	return nil
+}
+
+// protect hides what shows or changes the machine.
+func protect(s *specs.Spec) error {
+	for _, path := range slices.Concat(s.Linux.ReadonlyPaths, s.Linux.MaskedPaths) {
+		info, err := os.Stat(path)
+		switch {
+		case errors.Is(err, os.ErrNotExist), errors.Is(err, os.ErrPermission):
+			continue
+		case err != nil:
+		case !slices.Contains(s.Linux.MaskedPaths, path):
+			if err = unix.Mount(path, path, "", unix.MS_BIND|unix.MS_REC, ""); err == nil {
+				err = readOnly(unix.AT_FDCWD, path)
+			}
+		case info.IsDir():
+			err = unix.Mount("tmpfs", path, "tmpfs", unix.MS_RDONLY, "")
+		default:
+			err = unix.Mount("/dev/null", path, "", unix.MS_BIND, "")
+		}
+		if err != nil {
+			return fmt.Errorf("protect %s: %w", path, err)
+		}
+	}
+	if s.Root.Readonly {
+		return readOnly(unix.AT_FDCWD, "/")
+	}
+	return nil
+}

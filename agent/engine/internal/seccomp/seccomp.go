@@ -1,0 +1,201 @@
+// Package seccomp turns the seccomp profile of an OCI configuration into a filter for the kernel, without cgo.
+//
+// The libraries that do so know one architecture and one error number. Docker's profile needs both: it lets 32-bit
+// programs run, and answers clone3 with ENOSYS, on which the C library falls back to clone.
+package seccomp
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"runtime"
+	"slices"
+
+	"github.com/elastic/go-seccomp-bpf/arch"
+	"github.com/opencontainers/runtime-spec/specs-go"
+	"golang.org/x/net/bpf"
+	"golang.org/x/sys/unix"
+)
+
+// architecture is one whose programs a machine can run.
+type architecture struct {
+	name specs.Arch
+	*arch.Info
+}
+
+// architectures has the machine's own first.
+var architectures = map[string][]architecture{
+	"amd64": {{specs.ArchX86_64, arch.X86_64}, {specs.ArchX86, arch.I386}},
+	"arm64": {{specs.ArchAARCH64, arch.AARCH64}, {specs.ArchARM, arch.ARM}},
+}[runtime.GOARCH]
+
+// Offsets in struct seccomp_data. Both machines are little-endian.
+const (
+	offsetNumber = 0
+	offsetArch   = 4
+	offsetArgs   = 16
+)
+
+// x32 is set in the numbers of the x32 ABI, which has the architecture of amd64. No filter allows them.
+const x32 = 0x40000000
+
+var noSuchCall = bpf.RetConstant{Val: unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS)}
+
+// Compile returns the filter of a profile, as an array of struct sock_filter. As in runc, names that an architecture
+// lacks are left out, and calls that are newer than all of a list of allowed calls fail with ENOSYS.
+func Compile(profile *specs.LinuxSeccomp) ([]byte, error) {
+	var program []bpf.Instruction
+	for i, a := range architectures {
+		if i > 0 && !slices.Contains(profile.Architectures, a.name) {
+			continue
+		}
+		calls, err := compileCalls(profile, a)
+		if err != nil {
+			return nil, err
+		}
+		program = append(program,
+			bpf.LoadAbsolute{Off: offsetArch, Size: 4},
+			bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(a.ID), SkipTrue: 1},
+			bpf.Jump{Skip: uint32(len(calls))})
+		program = append(program, calls...)
+	}
+	raw, err := bpf.Assemble(append(program, bpf.RetConstant{Val: unix.SECCOMP_RET_KILL_PROCESS}))
+	if err != nil {
+		return nil, err
+	}
+	if len(raw) > unix.BPF_MAXINSNS {
+		return nil, fmt.Errorf("it takes %d instructions, and Linux allows %d", len(raw), unix.BPF_MAXINSNS)
+	}
+	return binary.Append(nil, binary.NativeEndian, raw)
+}
+
+// compileCalls returns what decides on the calls of one architecture.
+func compileCalls(profile *specs.LinuxSeccomp, a architecture) ([]bpf.Instruction, error) {
+	otherwise, err := result(profile.DefaultAction, profile.DefaultErrnoRet)
+	if err != nil {
+		return nil, err
+	}
+	rules := map[int][]bpf.Instruction{0: nil}
+	// A rule without conditions ends the decision, so those with conditions come first.
+	sorted := slices.SortedStableFunc(slices.Values(profile.Syscalls), func(a, b specs.LinuxSyscall) int {
+		return cmp.Compare(min(len(b.Args), 1), min(len(a.Args), 1))
+	})
+	for _, s := range sorted {
+		rule, err := compileRule(s, a.ID&auditArch64 != 0)
+		if err != nil {
+			return nil, fmt.Errorf("rule for %q: %w", s.Names, err)
+		}
+		for _, name := range s.Names {
+			if n, ok := a.SyscallNames[name]; ok {
+				rules[n] = append(rules[n], rule...)
+			}
+		}
+	}
+	out := []bpf.Instruction{bpf.LoadAbsolute{Off: offsetNumber, Size: 4}}
+	upTo := func(last int, block ...bpf.Instruction) {
+		out = append(out, bpf.JumpIf{Cond: bpf.JumpLessOrEqual, Val: uint32(last), SkipTrue: 1},
+			bpf.Jump{Skip: uint32(len(block))})
+		out = append(out, block...)
+	}
+	numbers := slices.Sorted(maps.Keys(rules))
+	for i, n := range numbers {
+		if i > 0 && numbers[i-1] < n-1 {
+			upTo(n-1, otherwise)
+		}
+		if next, ok := rules[n+1]; !ok || !slices.Equal(next, rules[n]) { // else the next one's range has it
+			upTo(n, append(slices.Clip(rules[n]), otherwise)...)
+		}
+	}
+	if profile.DefaultAction != specs.ActErrno {
+		upTo(x32-1, otherwise)
+	}
+	return append(out, noSuchCall), nil
+}
+
+// auditArch64 is set in the IDs of architectures with 64 bits.
+const auditArch64 = 0x80000000
+
+// compileRule returns what ends the filter with the rule's result if the call meets its conditions. As in runc, several
+// conditions on one argument are alternatives.
+func compileRule(s specs.LinuxSyscall, wide bool) (out []bpf.Instruction, err error) {
+	ret, err := result(s.Action, s.ErrnoRet)
+	if err != nil {
+		return nil, err
+	}
+	alternatives, seen := [][]specs.LinuxSeccompArg{s.Args}, map[uint]bool{}
+	for _, arg := range s.Args {
+		seen[arg.Index] = true
+	}
+	if len(seen) < len(s.Args) {
+		alternatives = slices.Collect(slices.Chunk(s.Args, 1))
+	}
+	for _, args := range alternatives {
+		rest := []bpf.Instruction{ret}
+		for _, arg := range args {
+			test, err := compare(arg, wide, uint8(len(rest)))
+			if err != nil {
+				return nil, err
+			}
+			rest = append(test, rest...)
+		}
+		out = append(out, rest...)
+	}
+	return out, nil
+}
+
+// compare returns what goes on behind its end if an argument meets the condition, and otherwise skips so many
+// instructions. A filter has words of 32 bits: the upper halves decide, unless they are equal.
+func compare(arg specs.LinuxSeccompArg, wide bool, skip uint8) ([]bpf.Instruction, error) {
+	op, known := map[specs.LinuxSeccompOperator]struct {
+		test         bpf.JumpTest
+		above, below bool // the result if the argument's upper half is so
+	}{
+		specs.OpEqualTo: {test: bpf.JumpEqual}, specs.OpMaskedEqual: {test: bpf.JumpEqual},
+		specs.OpNotEqual:    {bpf.JumpNotEqual, true, true},
+		specs.OpGreaterThan: {bpf.JumpGreaterThan, true, false}, specs.OpLessThan: {bpf.JumpLessThan, false, true},
+		specs.OpGreaterEqual: {bpf.JumpGreaterOrEqual, true, false},
+		specs.OpLessEqual:    {bpf.JumpLessOrEqual, false, true},
+	}[arg.Op]
+	if !known || arg.Index > 5 {
+		return nil, fmt.Errorf("there is no comparison %q of argument %d", arg.Op, arg.Index)
+	}
+	mask, value := ^uint64(0), arg.Value
+	if arg.Op == specs.OpMaskedEqual {
+		mask, value = arg.Value, arg.ValueTwo
+	}
+	offset := offsetArgs + 8*uint32(arg.Index)
+	lower := []bpf.Instruction{
+		bpf.LoadAbsolute{Off: offset, Size: 4},
+		bpf.ALUOpConstant{Op: bpf.ALUOpAnd, Val: uint32(mask)},
+		bpf.JumpIf{Cond: op.test, Val: uint32(value), SkipFalse: skip},
+	}
+	if !wide {
+		return lower, nil
+	}
+	to := map[bool]uint8{true: uint8(len(lower)), false: uint8(len(lower)) + skip}
+	return append([]bpf.Instruction{
+		bpf.LoadAbsolute{Off: offset + 4, Size: 4},
+		bpf.ALUOpConstant{Op: bpf.ALUOpAnd, Val: uint32(mask >> 32)},
+		bpf.JumpIf{Cond: bpf.JumpGreaterThan, Val: uint32(value >> 32), SkipTrue: 1 + to[op.above]},
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(value >> 32), SkipFalse: to[op.below]},
+	}, lower...), nil
+}
+
+// result returns the instruction that ends a filter with an action.
+func result(action specs.LinuxSeccompAction, errno *uint) (bpf.Instruction, error) {
+	data := uint32(unix.EPERM)
+	if errno != nil {
+		data = uint32(*errno) & unix.SECCOMP_RET_DATA
+	}
+	value, known := map[specs.LinuxSeccompAction]uint32{
+		specs.ActAllow: unix.SECCOMP_RET_ALLOW, specs.ActLog: unix.SECCOMP_RET_LOG, specs.ActTrap: unix.SECCOMP_RET_TRAP,
+		specs.ActErrno: unix.SECCOMP_RET_ERRNO | data, specs.ActTrace: unix.SECCOMP_RET_TRACE | data,
+		specs.ActKill: unix.SECCOMP_RET_KILL_THREAD, specs.ActKillThread: unix.SECCOMP_RET_KILL_THREAD,
+		specs.ActKillProcess: unix.SECCOMP_RET_KILL_PROCESS,
+	}[action]
+	if !known {
+		return nil, fmt.Errorf("the action %q is not supported", action)
+	}
+	return bpf.RetConstant{Val: value}, nil
+}

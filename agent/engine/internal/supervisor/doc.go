@@ -1,0 +1,22 @@
+// Package supervisor answers those system calls of a container that the kernel would answer wrongly for lack of a range
+// of user IDs, or of a control group. It runs in the container's shim.
+//
+//   - Without a range, a container has one real user. Its processes pretend to be others: the supervisor keeps the
+//     real, effective and saved IDs and the groups of each thread, and changes them by Linux's rules. Changes of a
+//     file's owner succeed without effect. This separates nobody: the kernel sees one user.
+//   - Above the limit of processes, clone fails with EAGAIN.
+//   - sysinfo reports the limit of memory as the machine's.
+//
+// A seccomp filter (Config.Profile) stops these calls, and the supervisor is the tracer of all processes (ptrace).
+// Other calls run at full speed; signals pass through the tracer. Notifications (SECCOMP_RET_USER_NOTIF) would not do:
+// a signal interrupts the wait for them, and getuid would return -EINTR as an ID. The price is that no debugger can
+// attach to these processes. The kernel kills them when their tracer ends.
+//
+// Each process that the shim starts has a thread that traces it and its descendants. Tracers share only the count of
+// processes.
+//
+//	calls.go         the filter, and the answers
+//	credentials.go   the IDs of a thread, and Linux's rules for them
+//	tracer.go        following processes; ptrace*.go: the kernel's side of that
+//	supervisor.go    what the tracers of a container share
+package supervisor

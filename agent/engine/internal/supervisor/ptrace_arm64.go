@@ -1,0 +1,27 @@
+package supervisor
+
+import (
+	"errors"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// Sets of registers, as in linux/elf.h.
+const (
+	generalRegisters = 1
+	callNumber       = 0x404
+)
+
+// skip makes a stopped call return a result without running. That is in the first register.
+func skip(tid int, c call, result int64) error {
+	set := func(registers uintptr, value int64, size uint64) error {
+		first := unix.Iovec{Base: (*byte)(unsafe.Pointer(&value)), Len: size}
+		return ptraceAt(unix.PTRACE_SETREGSET, tid, registers, unsafe.Pointer(&first))
+	}
+	size := uint64(4)
+	if c.wide() {
+		size = 8
+	}
+	return errors.Join(set(callNumber, -1, 4), set(generalRegisters, result, size))
+}

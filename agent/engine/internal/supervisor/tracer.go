@@ -1,0 +1,202 @@
+package supervisor
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/opencontainers/runtime-spec/specs-go"
+	"golang.org/x/sys/unix"
+)
+
+// Seen is what a process and its descendants have done.
+type Seen struct {
+	// UID and GID are those of the last process that has given up root; zero: none has.
+	UID, GID uint32
+	// Setuid is the name of a set-user-ID program that another user than root has started.
+	Setuid string
+	// Crash is the signal of a fault for which the container's first process was killed.
+	Crash unix.Signal
+}
+
+// Tracer follows a process and its descendants. Only the thread that has made it can use it.
+type Tracer struct {
+	s       *Supervisor
+	first   int
+	threads map[int]*thread
+	seen    Seen
+	// cloning is how many threads are in clone. A new thread may stop before its parent reports it, and then waits in
+	// unknown. If the parent is killed meanwhile, that never happens: lost is the last such parent.
+	cloning int
+	unknown map[int]unix.WaitStatus
+	lost    thread
+}
+
+type thread struct {
+	id int
+	credentials
+	// inside: it runs a program of the container, not of the runtime, and counts against the limit.
+	inside  bool
+	cloning bool
+}
+
+// Trace makes the calling thread, to which the goroutine must be locked, the tracer of its child. The child has not yet
+// installed the filter, and pretends to be the user.
+func (s *Supervisor) Trace(pid int, user specs.User) (*Tracer, error) {
+	const options = unix.PTRACE_O_EXITKILL | unix.PTRACE_O_TRACESECCOMP | unix.PTRACE_O_TRACESYSGOOD |
+		unix.PTRACE_O_TRACEEXEC | unix.PTRACE_O_TRACECLONE | unix.PTRACE_O_TRACEFORK | unix.PTRACE_O_TRACEVFORK
+	if err := ptrace(unix.PTRACE_SEIZE, pid, 0, options); err != nil {
+		return nil, fmt.Errorf("supervise the container's processes (ptrace): %w", err)
+	}
+	first := thread{id: pid, credentials: credentialsOf(user)}
+	return &Tracer{
+		s: s, first: pid, threads: map[int]*thread{pid: &first}, unknown: map[int]unix.WaitStatus{}, lost: first,
+	}, nil
+}
+
+// Run answers calls until the child and all its descendants have ended. It calls ended as soon as the child has.
+func (t *Tracer) Run(ended func(unix.WaitStatus, Seen)) {
+	for {
+		var status unix.WaitStatus
+		id, err := unix.Wait4(-1, &status, unix.WALL|unix.WNOTHREAD, nil)
+		if errors.Is(err, unix.EINTR) {
+			continue
+		}
+		if err != nil {
+			return
+		}
+		if th := t.threads[id]; th != nil {
+			t.handle(th, status)
+		} else {
+			t.unknown[id] = status
+		}
+		for id := range t.unknown {
+			if t.cloning == 0 {
+				t.adopt(id, t.lost, t.lost.inside && t.s.reserve())
+			}
+		}
+		if id == t.first && !status.Stopped() {
+			t.first = 0
+			ended(status, t.seen)
+		}
+	}
+}
+
+// handle acts on a stop or the end of a thread. Requests fail if it is killed meanwhile, and its end is reported next.
+func (t *Tracer) handle(th *thread, status unix.WaitStatus) {
+	if !status.Stopped() {
+		t.forget(th, th.id)
+		return
+	}
+	resume, deliver := unix.PTRACE_CONT, unix.Signal(0)
+	switch event, signal := int(status>>16), status.StopSignal(); {
+	case event == unix.PTRACE_EVENT_SECCOMP:
+		if c, err := stoppedCall(th.id); err == nil {
+			if result, answered := t.answer(th, c); answered {
+				_ = skip(th.id, c, result)
+			}
+		}
+		if th.cloning {
+			resume = unix.PTRACE_SYSCALL // stops again if clone fails
+		}
+	case event == unix.PTRACE_EVENT_EXEC:
+		t.executed(th)
+	case event == unix.PTRACE_EVENT_STOP:
+		if signal != unix.SIGTRAP { // stopped by a signal, until SIGCONT
+			resume = unix.PTRACE_LISTEN
+		}
+	case event != 0 && th.cloning:
+		if child, err := unix.PtraceGetEventMsg(th.id); err == nil {
+			th.cloning = false
+			t.cloning--
+			t.adopt(int(child), *th, th.inside)
+		}
+	case event != 0: // a thread from before the filter
+	case signal == unix.SIGTRAP|0x80:
+		t.cloneFailed(th)
+	default:
+		deliver = signal
+		t.endIfCrashed(th, signal)
+	}
+	_ = ptrace(resume, th.id, 0, uintptr(deliver))
+}
+
+// adopt follows a new thread.
+func (t *Tracer) adopt(id int, parent thread, counted bool) {
+	th := &thread{id: id, credentials: parent.credentials, inside: counted}
+	if parent.inside && !counted {
+		_ = unix.Kill(id, unix.SIGKILL) // it has lost its place with its parent
+	}
+	t.threads[id] = th
+	if status, ok := t.unknown[id]; ok {
+		delete(t.unknown, id)
+		t.handle(th, status)
+	}
+}
+
+func (t *Tracer) cloneFailed(th *thread) {
+	if !th.cloning {
+		return
+	}
+	th.cloning = false
+	t.cloning--
+	if th.inside {
+		t.s.release(0)
+	}
+}
+
+// forget is for a thread that has ended, and may be a zombie with this ID.
+func (t *Tracer) forget(th *thread, zombie int) {
+	if th.cloning {
+		t.lost = *th
+	}
+	t.cloneFailed(th)
+	if th.inside {
+		t.s.release(zombie)
+	}
+	delete(t.threads, th.id)
+}
+
+// executed follows the start of another program. The thread that has started it takes the ID of the process' leader.
+func (t *Tracer) executed(th *thread) {
+	if former, err := unix.PtraceGetEventMsg(th.id); err == nil && int(former) != th.id {
+		if other := t.threads[int(former)]; other != nil {
+			t.forget(th, 0)
+			delete(t.threads, other.id)
+			other.id, t.threads[th.id], th = th.id, other, other
+		}
+	}
+	if !th.inside && t.s.stat(th.id, "ns/pid").Ino != t.s.outside {
+		// As with a control group, `docker exec` works at the limit, too.
+		t.s.mu.Lock()
+		t.s.tasks++
+		t.s.mu.Unlock()
+		th.inside = true
+	}
+	// Files have one owner here. Nearly all programs with this bit are root's.
+	setuid := t.s.cfg.Users && th.user.effective != 0 && t.s.stat(th.id, "exe").Mode&unix.S_ISUID != 0
+	if setuid {
+		field := t.s.status(th.id)
+		if setuid = field("NoNewPrivs") == "0"; setuid {
+			t.seen.Setuid = field("Name")
+		}
+	}
+	th.exec(setuid)
+}
+
+// endIfCrashed kills the first process of a PID namespace that has a fault and no handler for it. While that process is
+// traced, the kernel drops the signal, and it would repeat the fault for ever.
+func (t *Tracer) endIfCrashed(th *thread, signal unix.Signal) {
+	switch signal {
+	case unix.SIGSEGV, unix.SIGBUS, unix.SIGILL, unix.SIGFPE, unix.SIGTRAP, unix.SIGSYS:
+	default:
+		return
+	}
+	field := t.s.status(th.id)
+	caught, _ := strconv.ParseUint(field("SigCgt"), 16, 64)
+	if caught&(1<<(signal-1)) == 0 && strings.HasSuffix(field("NStgid"), "\t1") && fromKernel(th.id) {
+		t.seen.Crash = signal
+		_ = unix.Kill(th.id, unix.SIGKILL)
+	}
+}

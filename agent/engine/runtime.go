@@ -1,0 +1,257 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/errdefs"
+	"github.com/opencontainers/runtime-spec/specs-go"
+
+	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
+	"github.com/meshswarm/meshswarm/agent/engine/runsc"
+	"github.com/meshswarm/meshswarm/agent/engine/shim"
+	"github.com/meshswarm/meshswarm/agent/userns"
+)
+
+// Names of the OCI runtimes in this program.
+const (
+	// BuiltinRuntime is gVisor.
+	BuiltinRuntime = "runsc"
+	// NativeRuntime runs containers in the machine's own kernel (agent/engine/internal/native).
+	NativeRuntime = "native"
+)
+
+// Native is a runtime whose containers are processes of the machine's kernel: fast, and separated by namespaces and a
+// filter of system calls.
+type Native struct {
+	Name string // native, crun or runc
+	Path string // empty for the first, which is in this program
+	// ids are the users that its containers can have.
+	ids userns.IDs
+}
+
+// FindNative checks the program of an OCI runtime, unless that is NativeRuntime.
+func FindNative(path string) (*Native, error) {
+	if path == NativeRuntime {
+		return &Native{Name: NativeRuntime, ids: userns.Available()}, nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	full, err := exec.LookPath(path)
+	if err != nil {
+		return nil, fmt.Errorf("OCI runtime: %w: install crun or runc, or use the native one", err)
+	}
+	if full, err = filepath.Abs(full); err != nil {
+		return nil, err
+	}
+	out, err := exec.CommandContext(ctx, full, "--version").Output()
+	name, _, _ := strings.Cut(string(out), " version ")
+	if err != nil || name != "crun" && name != "runc" {
+		return nil, fmt.Errorf("OCI runtime: %s is neither crun nor runc", path)
+	}
+	return &Native{Name: name, Path: full, ids: userns.Available()}, nil
+}
+
+// Limits returns what containers cannot do with this runtime and this account, in a sentence; empty: nothing.
+func (n *Native) Limits() string {
+	if !n.ids.Single() {
+		return ""
+	}
+	return "Users are pretended, and those inside one task are not separated from each other. For real ones, " + realUsers
+}
+
+// realUsers is the remedy for all that a single user lacks.
+const realUsers = "give the account a range of user IDs (newuidmap, /etc/subuid and /etc/subgid; see docs/rootless.md)"
+
+// Runtime returns the name of the runtime in the machine's kernel that containers run with, and what they cannot do with
+// it. Both are empty for gVisor.
+func (e *Engine) Runtime() (name, limits string) {
+	if e.native == nil {
+		return "", ""
+	}
+	return e.native.Name, e.native.Limits()
+}
+
+// command is the command line with global flags. Containers are in the cgroup of their shim.
+func (n *Native) command(program, state string) []string {
+	switch n.Name {
+	case NativeRuntime:
+		return []string{program}
+	case "crun":
+		return []string{n.Path, "--root", state, "--cgroup-manager=disabled"}
+	}
+	return []string{n.Path, "--root", state, "--log", "/dev/null"} // errors also go to standard error
+}
+
+// findRuntime prepares the runtimes, and decides which users containers have.
+func (e *Engine) findRuntime() (err error) {
+	if e.cfg.Runtime == NativeRuntime && e.format == nil {
+		return errors.New("the native runtime converts the node's images, and version 0.2 could not read them again: " +
+			"start the node as before, and change the runtime when the swarm has level 3")
+	}
+	e.ids = userns.Own()
+	if e.cfg.Runtime != "" {
+		if e.native, err = FindNative(e.cfg.Runtime); err != nil {
+			return err
+		}
+		e.ids = e.native.ids
+	}
+	switch {
+	case e.format == nil || os.Getuid() == 0:
+	case e.format.Range:
+		e.ids = userns.Available()
+	case !e.ids.Single():
+		e.format.Range = true
+		if err := e.format.write(e.cfg.Dir); err != nil {
+			return err
+		}
+	}
+	e.program, err = runsc.Install(e.path("runsc"))
+	return err
+}
+
+// removeOldRuntimes removes the programs of earlier builds that no container uses any more.
+func (e *Engine) removeOldRuntimes() error {
+	used := map[string]bool{e.program: true}
+	for _, c := range e.containers {
+		if s, err := shim.ReadSpec(c.dir); err == nil && c.Running && len(s.Runtime) > 0 {
+			used[s.Runtime[0]] = true
+		}
+	}
+	return runsc.RemoveOthers(e.path("runsc"), used)
+}
+
+// runtimeOf returns the runtime of a container's next start; nil: gVisor. Only that reads what `docker cp` has written
+// for it.
+func (e *Engine) runtimeOf(c *ctr) *Native {
+	if _, err := os.Stat(c.written()); err == nil || c.HostConfig.Runtime == BuiltinRuntime {
+		return nil
+	}
+	return e.native
+}
+
+// runtimeName is the engine's own runtime, as `docker info` and `docker run --runtime` name it.
+func (e *Engine) runtimeName() string {
+	if e.native == nil {
+		return BuiltinRuntime
+	}
+	return cmp.Or(e.native.Path, e.native.Name)
+}
+
+// checkRuntime refuses a container that its runtime cannot run as it is described. None gets less isolation than the
+// engine's own runtime gives.
+func (e *Engine) checkRuntime(c *ctr) error {
+	if name := c.HostConfig.Runtime; name != "" && name != BuiltinRuntime && name != e.runtimeName() {
+		return refuse(fmt.Sprintf("runtime %q on this node", name),
+			"leave out --runtime, or ask for gVisor with --runtime "+BuiltinRuntime)
+	}
+	if _, _, err := labelledOwner(c.Config.Labels); err != nil {
+		return errdefs.InvalidParameter(err)
+	}
+	if _, err := seccompProfile(c, &specs.Process{Capabilities: &specs.LinuxCapabilities{}}); err != nil {
+		return err
+	}
+	for _, u := range c.HostConfig.Ulimits {
+		if native.Resource("RLIMIT_"+strings.ToUpper(u.Name)) < 0 {
+			return errdefs.InvalidParameter(fmt.Errorf("there is no ulimit %q", u.Name))
+		}
+	}
+	for name := range c.HostConfig.Sysctls {
+		if err := checkSysctl(c, name, e.runtimeOf(c) == nil); err != nil {
+			return err
+		}
+	}
+	if c.Direct || e.runtimeOf(c) != nil {
+		return nil
+	}
+	if len(c.HostConfig.MaskedPaths)+len(c.HostConfig.ReadonlyPaths) > 0 {
+		return refuse("masked or read-only paths in gVisor", useNative)
+	}
+	if err := runsc.Check(); err != nil && e.native != nil { // else the start fails, and the node says why
+		return errdefs.NotImplemented(err)
+	}
+	return nil
+}
+
+const useNative = "use the native runtime (`meshswarm up --oci-runtime native`)"
+
+// checkSysctl refuses a setting of the kernel that is not the container's own.
+func checkSysctl(c *ctr, name string, gVisor bool) error {
+	within := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
+	switch {
+	case strings.Contains(name, "/"):
+	case within("net.") && (c.HostConfig.NetworkMode.IsHost() || c.HostConfig.NetworkMode.IsContainer()):
+		return errdefs.InvalidParameter(fmt.Errorf("the sysctl %s needs a network of the container's own", name))
+	case within("net."):
+		return nil
+	case slices.ContainsFunc([]string{"kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue."}, within):
+		if gVisor {
+			return refuse("sysctl "+name+" in gVisor", "leave it out, or "+useNative)
+		}
+		return nil
+	}
+	return errdefs.InvalidParameter(fmt.Errorf("the sysctl %s is the whole machine's: set it there", name))
+}
+
+// Obstacle returns why this machine does not let the engine start containers, or nil. Once it has found none, it only
+// looks again after a start has failed.
+func (e *Engine) Obstacle() error {
+	if e.allowed.Load() {
+		return nil
+	}
+	var err error
+	if e.cfg.Runtime == NativeRuntime {
+		err = CheckNative()
+	} else {
+		err = CheckMachine(e.native == nil)
+	}
+	e.allowed.Store(err == nil)
+	return err
+}
+
+// CheckMachine returns why this process could not start containers, with gVisor or with crun or runc.
+func CheckMachine(gVisor bool) error {
+	if err := userns.Check(); err != nil || !gVisor {
+		return err
+	}
+	return runsc.Check()
+}
+
+// CheckNative returns why this process could not start containers with the native runtime.
+func CheckNative() error {
+	if err := userns.Check(); err != nil {
+		return err
+	}
+	ids := userns.Available()
+	cmd := native.CheckCommand(ids.Single())
+	var text strings.Builder
+	cmd.Stderr = &text
+	err := ids.Start(cmd)
+	if err == nil {
+		err = cmd.Wait()
+	}
+	if err != nil {
+		return fmt.Errorf("the native runtime cannot run here: %s", cmp.Or(strings.TrimSpace(text.String()), err.Error()))
+	}
+	return nil
+}
+
+// explain puts the machine's reason, if there is one, before the error of a container's start.
+func (e *Engine) explain(failure error) error {
+	if failure == nil {
+		return nil
+	}
+	e.allowed.Store(false)
+	if err := e.Obstacle(); err != nil {
+		return fmt.Errorf("%v (`meshswarm doctor` says what to do): %w", err, failure)
+	}
+	return failure
+}

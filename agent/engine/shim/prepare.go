@@ -1,0 +1,159 @@
+package shim
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
+	"github.com/meshswarm/meshswarm/agent/engine/internal/supervisor"
+	"github.com/meshswarm/meshswarm/agent/userns"
+)
+
+// prepare sets up what a container needs before its runtime starts. The shim has a mount namespace of its own, with
+// which the mounts end.
+func (s *shim) prepare() error {
+	// Unless the container has a limit of its own, it inherits this one. Some programs take time or memory for each
+	// descriptor that they could have, so it is Docker's at most.
+	if open := (unix.Rlimit{}); unix.Getrlimit(unix.RLIMIT_NOFILE, &open) == nil {
+		open.Cur = min(open.Max, 1<<20)
+		_ = unix.Setrlimit(unix.RLIMIT_NOFILE, &open)
+	}
+	if s.spec.Network {
+		if err := s.prepareNetwork(); err != nil {
+			return err
+		}
+	}
+	for k, v := range s.spec.Sysctls {
+		path := "/proc/sys/" + strings.ReplaceAll(k, ".", "/")
+		if err := os.WriteFile(path, []byte(v), 0); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("set the sysctl %s: %w", k, err)
+		}
+	}
+	for _, p := range s.spec.Subpaths {
+		if err := p.mount(); err != nil {
+			return fmt.Errorf("mount the subpath %s of a volume: %w", p.Path, err)
+		}
+	}
+	if s.spec.Unit != "" {
+		dir, err := makeGroup(s.spec.Unit, s.spec.GroupLimits)
+		if err == nil {
+			s.group, err = os.Open(dir)
+		}
+		if err != nil {
+			return fmt.Errorf("limit the container: %w", err)
+		}
+	}
+	if s.spec.Native == nil {
+		return nil
+	}
+	return s.prepareNative()
+}
+
+// prepareNetwork brings up the loopback device, and mounts the network's /sys. A container with a user namespace of its
+// own could not do that.
+func (s *shim) prepareNetwork() error {
+	const flags = unix.MS_RDONLY | unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
+	if s.mount(SysfsDir, "sysfs", flags, "") != nil { // as where parts of the machine's are hidden
+		if err := unix.Mount("/sys", filepath.Join(s.dir, SysfsDir), "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
+			return fmt.Errorf("mount /sys: %w", err)
+		}
+	}
+	return userns.LoopbackUp()
+}
+
+// prepareNative is for runtimes in the machine's kernel.
+func (s *shim) prepareNative() (err error) {
+	if s.spec.Native.HideCgroups {
+		const cgroups = "/sys/fs/cgroup"
+		err := unix.Mount("none", cgroups, "tmpfs", unix.MS_RDONLY, "")
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("hide %s: %w", cgroups, err)
+		}
+	}
+	if err := s.spec.Native.mountRoot(cmp.Or(s.spec.Files, s.dir), filepath.Join(s.dir, BundleDir, "rootfs")); err != nil {
+		return err
+	}
+	if s.spec.MemoryLimit > 0 {
+		if err := errors.Join(s.mount(LimitsDir, "tmpfs", 0, "mode=755"), s.showMemory(0)); err != nil {
+			return fmt.Errorf("show the limit of memory: %w", err)
+		}
+	}
+	if s.spec.Supervisor != (supervisor.Config{}) {
+		if s.supervisor, err = supervisor.New(s.spec.Supervisor, s.used.Load); err != nil {
+			return err
+		}
+	}
+	if !s.spec.Launch {
+		s.program, err = os.Open("/proc/self/exe") // its launchers stay outside of the container
+		return err
+	}
+	options := "newinstance,ptmxmode=0666,mode=0620"
+	if !s.spec.Supervisor.Users {
+		options += ",gid=5"
+	}
+	if err := s.mount(TerminalsDir, "devpts", unix.MS_NOSUID|unix.MS_NOEXEC, options); err != nil {
+		return err
+	}
+	s.program, err = native.OpenProgram(s.spec.Runtime[0])
+	return err
+}
+
+// mount mounts a new file system in the container's folder.
+func (s *shim) mount(name, kind string, flags uintptr, options string) error {
+	dir := filepath.Join(s.dir, name)
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	if err := unix.Mount(kind, dir, kind, flags, options); err != nil {
+		return fmt.Errorf("mount %s: %w", kind, err)
+	}
+	return nil
+}
+
+func (p Subpath) mount() error {
+	root, err := os.OpenRoot(p.Volume)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	info, err := root.Stat(p.Path)
+	if err != nil {
+		return err
+	}
+	volume, err := root.Open(".")
+	if err != nil {
+		return err
+	}
+	defer volume.Close()
+	from, err := native.Root(volume.Fd()).Open(p.Path, unix.O_PATH)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(from)
+	_ = os.Remove(p.To) // of the last start
+	if info.IsDir() {
+		err = os.Mkdir(p.To, 0o700)
+	} else {
+		err = os.WriteFile(p.To, nil, 0o600)
+	}
+	if err != nil {
+		return err
+	}
+	return unix.Mount(fmt.Sprintf("/proc/self/fd/%d", from), p.To, "", unix.MS_BIND|unix.MS_REC, "")
+}
+
+// Changes returns the folder with what a container in the machine's kernel has written, in the form of an overlay's upper
+// layer; "" if it has a copy of its image instead.
+func Changes(dir string) string {
+	if _, err := os.Stat(filepath.Join(dir, copyDir)); err == nil {
+		return ""
+	}
+	return filepath.Join(dir, changesDir)
+}

@@ -1,0 +1,226 @@
+package shim
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/opencontainers/runtime-spec/specs-go"
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
+	"github.com/meshswarm/meshswarm/agent/engine/internal/supervisor"
+)
+
+// process is a child of the shim: a runtime's, or with the native runtime the container's own.
+type process struct {
+	pid    int
+	signal func(os.Signal) error
+	// done is closed when it has ended. Then the rest is known.
+	done   chan struct{}
+	status unix.WaitStatus
+	seen   supervisor.Seen
+}
+
+// supervised returns what a launcher does to put a command of another runtime under the supervisor; nil: there is none.
+// The container's processes inherit the filter, and the runtime's change of the user is pretended like any other.
+// It leaves out the groups, because the kernel would refuse them.
+func (s *shim) supervised(cmd *exec.Cmd, groups []uint32) *native.Config {
+	if s.supervisor == nil {
+		return nil
+	}
+	return &native.Config{Process: &specs.Process{
+		Args: cmd.Args, Env: os.Environ(), User: specs.User{AdditionalGids: groups},
+	}}
+}
+
+// start starts a command in the container's control group, or with launch a launcher in its place.
+func (s *shim) start(cmd *exec.Cmd, launch *native.Config) (*process, error) {
+	if s.group != nil {
+		cmd.SysProcAttr.UseCgroupFD, cmd.SysProcAttr.CgroupFD = true, int(s.group.Fd())
+	}
+	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0) // here: later the path may be the container's
+	if err != nil {
+		return nil, err
+	}
+	defer null.Close()
+	cmd.Stdin = cmp.Or[io.Reader](cmd.Stdin, null)
+	cmd.Stdout, cmd.Stderr = cmp.Or[io.Writer](cmd.Stdout, null), cmp.Or[io.Writer](cmd.Stderr, null)
+	var launcher *native.Launcher
+	if launch != nil {
+		if launcher, err = native.NewLauncher(cmd, s.program); err != nil {
+			return nil, err
+		}
+		defer launcher.Close()
+		launch.Pretended, launch.Filters = s.spec.Supervisor.Users, s.spec.Filters
+	}
+	p, started := &process{done: make(chan struct{})}, make(chan error)
+	go s.parent(p, cmd, launch, started)
+	if err := <-started; err != nil || launch == nil {
+		return p, err
+	}
+	if err := launcher.Launch(*launch); err != nil {
+		_ = p.signal(unix.SIGKILL)
+		<-p.done
+		return nil, err
+	}
+	return p, nil
+}
+
+// parent starts a process, and waits for it on the same thread: the kernel ties a tracer, the signal of a parent's death
+// and the namespaces of children to a thread. The thread ends with the goroutine.
+func (s *shim) parent(p *process, cmd *exec.Cmd, launch *native.Config, started chan<- error) {
+	runtime.LockOSThread()
+	var err error
+	if launch != nil && s.spec.Launch && launch.Container == nil {
+		err = native.Join(s.first)
+	}
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		started <- err
+		return
+	}
+	p.pid, p.signal = cmd.Process.Pid, cmd.Process.Signal
+	var tracer *supervisor.Tracer
+	if launch != nil && s.supervisor != nil {
+		if tracer, err = s.supervisor.Trace(p.pid, launch.Process.User); err != nil {
+			_ = cmd.Process.Kill()
+		}
+	}
+	started <- err
+	if tracer != nil {
+		tracer.Run(func(status unix.WaitStatus, seen supervisor.Seen) {
+			p.status, p.seen = status, seen
+			close(p.done)
+		})
+		_ = cmd.Wait() // only closes its pidfd
+		return
+	}
+	if _ = cmd.Wait(); cmd.ProcessState != nil {
+		p.status = unix.WaitStatus(cmd.ProcessState.Sys().(syscall.WaitStatus))
+	}
+	close(p.done)
+}
+
+// endOrphans kills what a runtime has left when it was killed: that would go on starting the container, or running it.
+// The shim is the parent of these processes now.
+func endOrphans() {
+	for left, until := true, time.Now().Add(startPatience); left && time.Now().Before(until); time.Sleep(startPoll) {
+		left = false
+		for _, pid := range children(os.Getpid()) {
+			if state := procValue(pid, "status", "State:"); state != "" && state[0] != 'Z' && shimDir(pid) == "" {
+				left = unix.Kill(pid, unix.SIGKILL) == nil || left
+			}
+		}
+	}
+}
+
+// children returns the IDs of a process' children.
+func children(pid int) (all []int) {
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
+	for _, file := range files {
+		text, _ := os.ReadFile(file)
+		for _, field := range strings.Fields(string(text)) {
+			if child, err := strconv.Atoi(field); err == nil {
+				all = append(all, child)
+			}
+		}
+	}
+	return all
+}
+
+// procValue returns what follows a key in a file of a process.
+func procValue(pid int, file, key string) string {
+	data, _ := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, file))
+	return value(data, key)
+}
+
+func value(data []byte, key string) string {
+	_, rest, _ := bytes.Cut(data, []byte("\n"+key))
+	line, _, _ := bytes.Cut(rest, []byte("\n"))
+	return strings.TrimSpace(string(line))
+}
+
+// shimDir returns the folder of a process that is a shim, else "".
+func shimDir(pid int) string {
+	line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+	dir, ok := strings.CutPrefix(string(line), "meshswarm\x00"+Command+"\x00")
+	if !ok || inContainer(pid) { // there, a process can take any name
+		return ""
+	}
+	return strings.TrimSuffix(dir, "\x00")
+}
+
+// inContainer reports whether a process is in a PID namespace below the machine's.
+func inContainer(pid int) bool { return strings.Contains(procValue(pid, "status", "NSpid:"), "\t") }
+
+// shimOf returns the shim of a container's first process: its parent, or that of its runtime. 0: it has none.
+func shimOf(pid int) int {
+	for range 2 {
+		if pid, _ = strconv.Atoi(procValue(pid, "status", "PPid:")); shimDir(pid) != "" {
+			return pid
+		}
+	}
+	return 0
+}
+
+// Processes returns the processes of a container in the machine's kernel, given its first one. Those of `docker exec`
+// descend from the shim, too.
+func Processes(first int) []int {
+	all := []int{first}
+	if shim := shimOf(first); shim != 0 && inContainer(first) {
+		all = nil
+		for outside := []int{shim}; len(outside) > 0; outside = outside[1:] {
+			for _, pid := range children(outside[0]) {
+				if inContainer(pid) {
+					all = append(all, pid)
+				} else if shimDir(pid) == "" {
+					outside = append(outside, pid)
+				}
+			}
+		}
+	}
+	for i := 0; i < len(all); i++ {
+		all = append(all, children(all[i])...)
+	}
+	return all
+}
+
+// SignalNative sends a signal to the first process of a container that runs without a kernel of its own. It needs no
+// shim, and no runtime. A container that has ended is no error.
+func SignalNative(dir string, sig syscall.Signal) error {
+	data, err := os.ReadFile(filepath.Join(dir, pidFile))
+	if err != nil {
+		return nil
+	}
+	pid, err := strconv.Atoi(strings.TrimSpace(string(data)))
+	if err != nil {
+		return err
+	}
+	process, err := unix.PidfdOpen(pid, 0)
+	if err != nil {
+		return nil
+	}
+	defer unix.Close(process)
+	// Another process may have its number meanwhile: only the container's has its folder mounted.
+	mounts, err := os.ReadFile(fmt.Sprintf("/proc/%d/mountinfo", pid))
+	if err != nil || !strings.Contains(string(mounts), "/"+filepath.Base(dir)+"/") {
+		return nil
+	}
+	if err := unix.PidfdSendSignal(process, sig, nil, 0); !errors.Is(err, unix.ESRCH) {
+		return err
+	}
+	return nil
+}
