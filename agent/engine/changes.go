@@ -64,7 +64,8 @@ func (e *Engine) ContainerChanges(ctx context.Context, name string) ([]archive.C
 func (e *Engine) nativeChanges(c *ctr, image fs.FS) ([]archive.Change, error) {
 	dir := shim.Changes(c.dir)
 	if dir == "" {
-		return nil, errdefs.NotImplemented(errors.New("changed files cannot be listed: the node's file system has no overlays"))
+		return nil, errdefs.NotImplemented(errors.New(
+			"changed files cannot be listed: the node's file system has no overlays"))
 	}
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return []archive.Change{}, nil

@@ -6,8 +6,8 @@
 //
 // A container is a folder (container.go) and a process beside it (agent/engine/shim), which goes on while the node is
 // restarted. An OCI runtime runs the container. Two are part of this program: the native one, in the machine's kernel
-// (agent/engine/internal/native), and gVisor (agent/engine/runsc). crun and runc can take the place of the first. Images
-// are in agent/engine/images.
+// (agent/engine/internal/native), and gVisor (agent/engine/runsc). crun and runc can take the place of the first.
+// Images are in agent/engine/images.
 //
 // No privileges are needed. A container with a network of its own gets a user and a network namespace. Others join them
 // through that container's shim: the sandbox of a task (agent/sandbox) is such a container, and runs directly instead

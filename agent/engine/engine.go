@@ -57,7 +57,8 @@ type Engine struct {
 	format *format
 	// program is the path of this program's file, which stays while containers use it. Under that name it is gVisor.
 	program string
-	// native is the runtime of containers that do not ask for gVisor; nil: gVisor. ids are the users that they can have.
+	// native is the runtime of containers that do not ask for gVisor; nil: gVisor. ids are the users that they can
+	// have.
 	native  *Native
 	ids     userns.IDs
 	events  *eventLog

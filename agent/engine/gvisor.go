@@ -142,12 +142,14 @@ func resolveMounts(root fs.FS, mounts []specs.Mount) (err error) {
 
 // hasMountPoints reports whether an image has the working directory, and all that something is mounted on.
 func hasMountPoints(root fs.FS, o *specs.Spec) bool {
-	return !slices.ContainsFunc(append([]specs.Mount{{Destination: o.Process.Cwd}}, o.Mounts...), func(m specs.Mount) bool {
-		inOther := slices.ContainsFunc(o.Mounts, func(other specs.Mount) bool {
-			return strings.HasPrefix(m.Destination, other.Destination+"/") || m.Type == "" && m.Destination == other.Destination
-		})
-		_, err := fs.Stat(root, path.Join(".", m.Destination))
-		return err != nil && !inOther
+	needed := []string{o.Process.Cwd + "/"}
+	for _, m := range o.Mounts {
+		needed = append(needed, m.Destination)
+	}
+	return !slices.ContainsFunc(needed, func(name string) bool {
+		inMount := func(m specs.Mount) bool { return strings.HasPrefix(name, m.Destination+"/") }
+		_, err := fs.Stat(root, path.Join(".", name))
+		return err != nil && !slices.ContainsFunc(o.Mounts, inMount)
 	})
 }
 
@@ -157,8 +159,8 @@ func (e *Engine) deleteGVisor(c *ctr) {
 	var machine unix.Sysinfo_t
 	_ = unix.Sysinfo(&machine)
 	// gVisor kills the processes whose IDs it has stored. After the machine's restart, these are others.
-	s, err := shim.ReadSpec(c.dir)
-	if len(left) > 0 && err == nil && s.State != "" && time.Since(c.Started) < time.Duration(machine.Uptime)*time.Second {
+	sameBoot := time.Since(c.Started) < time.Duration(machine.Uptime)*time.Second
+	if s, err := shim.ReadSpec(c.dir); len(left) > 0 && err == nil && s.State != "" && sameBoot {
 		if _, err := os.Stat(s.Runtime[0]); err != nil { // an earlier build's
 			s.Runtime = e.gVisor()
 		}

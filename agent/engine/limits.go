@@ -56,8 +56,8 @@ func raiseLimits(c *ctr, shim int) error {
 			continue
 		}
 		if unix.Prlimit(shim, resource, &unix.Rlimit{Cur: limit.Cur, Max: uint64(u.Hard)}, nil) != nil {
-			return errdefs.InvalidParameter(fmt.Errorf("the ulimit %s is above the node's own, %d: ask for less, or raise "+
-				"that (limits.conf, or Limit%s in the node's unit)", u, limit.Max, strings.ToUpper(u.Name)))
+			return errdefs.InvalidParameter(fmt.Errorf("the ulimit %s is above the node's own, %d: ask for less, "+
+				"or raise that (limits.conf, or Limit%s in the node's unit)", u, limit.Max, strings.ToUpper(u.Name)))
 		}
 	}
 	if score := c.HostConfig.OomScoreAdj; score < 0 && os.Getuid() == 0 {

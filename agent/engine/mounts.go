@@ -210,7 +210,8 @@ func sortMounts(all []specs.Mount, image fs.FS) {
 }
 
 func bindMount(source, target string, options ...string) specs.Mount {
-	return specs.Mount{Destination: target, Type: "bind", Source: source, Options: append([]string{"rbind"}, options...)}
+	options = append([]string{"rbind"}, options...)
+	return specs.Mount{Destination: target, Type: "bind", Source: source, Options: options}
 }
 
 // mountInit gives a container this program, at native.InitPath.
@@ -221,10 +222,8 @@ func (e *Engine) mountInit(o *specs.Spec) {
 }
 
 func shmMount(c *ctr, options ...string) specs.Mount {
-	size := fmt.Sprint("size=", cmp.Or(c.HostConfig.ShmSize, 64*units.MiB))
-	return specs.Mount{
-		Destination: "/dev/shm", Type: "tmpfs", Source: "shm", Options: slices.Concat(options, []string{"mode=1777", size}),
-	}
+	own := []string{"mode=1777", fmt.Sprint("size=", cmp.Or(c.HostConfig.ShmSize, 64*units.MiB))}
+	return specs.Mount{Destination: "/dev/shm", Type: "tmpfs", Source: "shm", Options: append(own, options...)}
 }
 
 func tmpfsDefaults() []string { return []string{"nosuid", "nodev", "noexec"} }

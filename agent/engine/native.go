@@ -36,7 +36,7 @@ func (e *Engine) configureNative(c *ctr, n *Native, s *shim.Spec, o *specs.Spec)
 		o.Linux.ReadonlyPaths = p
 	}
 	o.Linux.Sysctl = maps.Clone(c.HostConfig.Sysctls)
-	maps.DeleteFunc(o.Linux.Sysctl, func(k, _ string) bool { return strings.HasPrefix(k, "net.") }) // the shim sets these
+	maps.DeleteFunc(o.Linux.Sysctl, func(k, _ string) bool { return strings.HasPrefix(k, "net.") }) // the shim's
 	if len(o.Linux.Sysctl) > 0 && s.UID != 0 {
 		return errdefs.NotImplemented(fmt.Errorf("only root sets sysctls, and the only real user of this container is "+
 			"%d: leave them out, or %s", s.UID, realUsers))
@@ -184,7 +184,8 @@ func maskedPaths() []string {
 
 var readonlyPaths = []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"}
 
-// securityOption returns the last value of a security option of the form NAME=VALUE, or in Docker's older one NAME:VALUE.
+// securityOption returns the last value of a security option of the form NAME=VALUE, or in Docker's older one
+// NAME:VALUE.
 func securityOption(c *ctr, name string) (value string, given bool) {
 	for _, o := range c.HostConfig.SecurityOpt {
 		if rest, ok := strings.CutPrefix(o, name); ok && (rest == "" || rest[0] == '=' || rest[0] == ':') {
@@ -222,8 +223,8 @@ func (e *Engine) endNative(c *ctr) error {
 	return os.RemoveAll(e.path("run", s.ID))
 }
 
-// signalAll sends a signal to all processes of a container in the machine's kernel. With SIGSTOP and SIGCONT that pauses
-// it without a control group.
+// signalAll sends a signal to all processes of a container in the machine's kernel. With SIGSTOP and SIGCONT that
+// pauses it without a control group.
 func signalAll(first int, sig syscall.Signal) {
 	for sent, more := map[int]bool{}, true; more; { // until no process has been started meanwhile
 		more = false

@@ -65,14 +65,15 @@ func (n *Native) Limits() string {
 	if !n.ids.Single() {
 		return ""
 	}
-	return "Users are pretended, and those inside one task are not separated from each other. For real ones, " + realUsers
+	return "Users are pretended, and those inside one task are not separated from each other. For real ones, " +
+		realUsers
 }
 
 // realUsers is the remedy for all that a single user lacks.
 const realUsers = "give the account a range of user IDs (newuidmap, /etc/subuid and /etc/subgid; see docs/rootless.md)"
 
-// Runtime returns the name of the runtime in the machine's kernel that containers run with, and what they cannot do with
-// it. Both are empty for gVisor.
+// Runtime returns the name of the runtime in the machine's kernel that containers run with, and what they cannot do
+// with it. Both are empty for gVisor.
 func (e *Engine) Runtime() (name, limits string) {
 	if e.native == nil {
 		return "", ""
@@ -239,7 +240,8 @@ func CheckNative() error {
 		err = cmd.Wait()
 	}
 	if err != nil {
-		return fmt.Errorf("the native runtime cannot run here: %s", cmp.Or(strings.TrimSpace(text.String()), err.Error()))
+		return fmt.Errorf("the native runtime cannot run here: %s",
+			cmp.Or(strings.TrimSpace(text.String()), err.Error()))
 	}
 	return nil
 }

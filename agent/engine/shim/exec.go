@@ -21,8 +21,8 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 )
 
-// exec runs another process in the container, and returns its exit code. Its input and output are the descriptors of the
-// request.
+// exec runs another process in the container, and returns its exit code. Its input and output are the descriptors of
+// the request.
 func (s *shim) exec(c *net.UnixConn, r request, files []*os.File, started func(pid int)) (int, error) {
 	select {
 	case <-s.started:

@@ -77,7 +77,8 @@ func (s *shim) prepareNative() (err error) {
 			return fmt.Errorf("hide %s: %w", cgroups, err)
 		}
 	}
-	if err := s.spec.Native.mountRoot(cmp.Or(s.spec.Files, s.dir), filepath.Join(s.dir, BundleDir, "rootfs")); err != nil {
+	root := filepath.Join(s.dir, BundleDir, "rootfs")
+	if err := s.spec.Native.mountRoot(cmp.Or(s.spec.Files, s.dir), root); err != nil {
 		return err
 	}
 	if s.spec.MemoryLimit > 0 {
@@ -149,8 +150,8 @@ func (p Subpath) mount() error {
 	return unix.Mount(fmt.Sprintf("/proc/self/fd/%d", from), p.To, "", unix.MS_BIND|unix.MS_REC, "")
 }
 
-// Changes returns the folder with what a container in the machine's kernel has written, in the form of an overlay's upper
-// layer; "" if it has a copy of its image instead.
+// Changes returns the folder with what a container in the machine's kernel has written, in the form of an overlay's
+// upper layer; "" if it has a copy of its image instead.
 func Changes(dir string) string {
 	if _, err := os.Stat(filepath.Join(dir, copyDir)); err == nil {
 		return ""

@@ -77,8 +77,8 @@ func (s *shim) start(cmd *exec.Cmd, launch *native.Config) (*process, error) {
 	return p, nil
 }
 
-// parent starts a process, and waits for it on the same thread: the kernel ties a tracer, the signal of a parent's death
-// and the namespaces of children to a thread. The thread ends with the goroutine.
+// parent starts a process, and waits for it on the same thread: the kernel ties a tracer, the signal of a parent's
+// death and the namespaces of children to a thread. The thread ends with the goroutine.
 func (s *shim) parent(p *process, cmd *exec.Cmd, launch *native.Config, started chan<- error) {
 	runtime.LockOSThread()
 	var err error

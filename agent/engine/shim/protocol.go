@@ -58,7 +58,8 @@ type Spec struct {
 	Subpaths []Subpath `json:"subpaths,omitempty"`
 	// Network: the shim has a new network namespace.
 	Network bool `json:"network,omitempty"`
-	// StopSignal is sent to the container when the shim gets SIGTERM, and SIGKILL after StopTime, unless that is negative.
+	// StopSignal is sent to the container when the shim gets SIGTERM, and SIGKILL after StopTime, unless that is
+	// negative.
 	StopSignal int           `json:"stop_signal,omitempty"`
 	StopTime   time.Duration `json:"stop_time,omitempty"`
 	// State is gVisor's file about the container. Other runtimes need none: the ID of the first process shows that it
@@ -122,7 +123,8 @@ type Exit struct {
 	OOM      bool      `json:"oom,omitempty"`
 	Error    string    `json:"error,omitempty"` // it did not start, or its runtime died
 	Finished time.Time `json:"finished"`
-	// With pretended users: the last user besides root that a process has become, and a set-user-ID program that has run.
+	// With pretended users: the last user besides root that a process has become, and a set-user-ID program that has
+	// run.
 	UID    uint32 `json:"uid,omitempty"`
 	GID    uint32 `json:"gid,omitempty"`
 	Setuid string `json:"setuid,omitempty"`

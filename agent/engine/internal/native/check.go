@@ -42,7 +42,7 @@ func check(supervised bool) error {
 		return fmt.Errorf("containers cannot have a /proc, as where parts of the machine's are hidden: %w", err)
 	}
 	if err := unix.PivotRoot("/proc", "/proc"); err != nil {
-		return fmt.Errorf("containers cannot have a root of their own, as where the machine's is its initramfs: %w", err)
+		return fmt.Errorf("containers cannot have a root of their own, as in an initramfs: %w", err)
 	}
 	allow := []byte{unix.BPF_RET, 0, 0, 0, 0, 0, 0xff, 0x7f}
 	return install([][]byte{allow})

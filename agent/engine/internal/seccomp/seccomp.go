@@ -189,7 +189,8 @@ func result(action specs.LinuxSeccompAction, errno *uint) (bpf.Instruction, erro
 		data = uint32(*errno) & unix.SECCOMP_RET_DATA
 	}
 	value, known := map[specs.LinuxSeccompAction]uint32{
-		specs.ActAllow: unix.SECCOMP_RET_ALLOW, specs.ActLog: unix.SECCOMP_RET_LOG, specs.ActTrap: unix.SECCOMP_RET_TRAP,
+		specs.ActAllow: unix.SECCOMP_RET_ALLOW, specs.ActLog: unix.SECCOMP_RET_LOG,
+		specs.ActTrap:  unix.SECCOMP_RET_TRAP,
 		specs.ActErrno: unix.SECCOMP_RET_ERRNO | data, specs.ActTrace: unix.SECCOMP_RET_TRACE | data,
 		specs.ActKill: unix.SECCOMP_RET_KILL_THREAD, specs.ActKillThread: unix.SECCOMP_RET_KILL_THREAD,
 		specs.ActKillProcess: unix.SECCOMP_RET_KILL_PROCESS,

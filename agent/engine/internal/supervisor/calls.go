@@ -27,8 +27,8 @@ const (
 	callSysinfo
 
 	forGroup = 1
-	// narrow is added for a call that has a successor in programs of 32 bits. There it has IDs of 16 bits, and is left to
-	// the kernel.
+	// narrow is added for a call that has a successor in programs of 32 bits. There it has IDs of 16 bits, and is left
+	// to the kernel.
 	narrow = 0x1000
 )
 
