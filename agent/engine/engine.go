@@ -184,7 +184,7 @@ func (e *Engine) handler() http.Handler {
 		systemrouter.NewRouter(e, nil, nil, func() map[string]bool { return nil }),
 	} {
 		for _, route := range r.Routes() {
-			h := answer(version.WrapHandler(checked(route)))
+			h := answer(version.WrapHandler(e.checked(route)))
 			m.Path("/v{version:[0-9.]+}" + route.Path()).Methods(route.Method()).Handler(h)
 			m.Path(route.Path()).Methods(route.Method()).Handler(h)
 		}

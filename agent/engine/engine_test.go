@@ -69,6 +69,7 @@ func TestEngine(t *testing.T) {
 			testLife(t, e)
 			testCopy(t, e)
 			testAttach(t, e)
+			testFollow(t, e)
 		})
 	}
 	// This one sets the environment, and has ended before the others go on.

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/containerd/platforms"
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/server/router"
 	"github.com/docker/docker/api/types/filters"
@@ -33,7 +35,7 @@ var knownFilters = map[string]string{
 }
 
 // checked returns the handler of a route, behind a check of the request's filters and options.
-func checked(route router.Route) httputils.APIFunc {
+func (e *Engine) checked(route router.Route) httputils.APIFunc {
 	path := strings.TrimSuffix(route.Path(), "/")
 	known := strings.Fields(knownFilters[path])
 	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
@@ -57,7 +59,7 @@ func checked(route router.Route) httputils.APIFunc {
 		if _, err := until(f); err != nil {
 			return err
 		}
-		if err := checkQuery(path, r.Form); err != nil {
+		if err := cmp.Or(checkQuery(path, r.Form), e.checkBody(path, r)); err != nil {
 			return err
 		}
 		return route.Handler()(ctx, w, r, vars)
@@ -71,11 +73,26 @@ func checkQuery(path string, query map[string][]string) error {
 		case strings.Join(query[key], "") == "":
 		case key == "checkpoint", key == "checkpoint-dir":
 			return refuse("checkpoints", useDocker)
+		case key == "ps_args" && query[key][0] != "-ef":
+			return refuse("options of ps", "leave them out")
 		case strings.HasPrefix(key, "platform") && strings.HasPrefix(path, "/images/") && path != "/images/create":
 			return refuse("images for several platforms", "leave out --platform")
 		}
 	}
 	return nil
+}
+
+// platformOf returns the platform that a request names, or nil.
+func platformOf(r *http.Request) (*platforms.Platform, error) {
+	name := r.Form.Get("platform")
+	if name == "" {
+		return nil, nil
+	}
+	p, err := platforms.Parse(name)
+	if err != nil {
+		return nil, errdefs.InvalidParameter(err)
+	}
+	return &p, nil
 }
 
 // filtersOf returns the filters of a request that has been checked.

@@ -9,12 +9,14 @@ import (
 	"net/http"
 	"path"
 	"strings"
+	"time"
 
 	"github.com/distribution/reference"
 	"github.com/docker/docker/errdefs"
 	"github.com/docker/docker/pkg/jsonmessage"
 	"github.com/docker/go-connections/nat"
 	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
 // importImage makes an image of an archive of files: `docker import`.
@@ -34,6 +36,16 @@ func (r imageRoutes) importImage(ctx context.Context, w http.ResponseWriter, req
 		}
 	}
 	var config dockerspec.DockerOCIImage
+	platform, err := platformOf(req)
+	if err != nil {
+		return err
+	}
+	if platform != nil {
+		config.Platform = *platform
+	}
+	if message := req.Form.Get("message"); message != "" {
+		config.History = []ocispec.History{{Created: new(time.Now().UTC()), Comment: message, EmptyLayer: true}}
+	}
 	for _, change := range req.Form["changes"] {
 		if err := applyChange(&config.Config, change); err != nil {
 			return errdefs.InvalidParameter(err)

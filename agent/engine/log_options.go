@@ -2,25 +2,48 @@ package engine
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/errdefs"
 	"github.com/docker/go-units"
+
+	"github.com/meshswarm/meshswarm/agent/engine/shim"
 )
 
-// logLimits reads the options of Docker's json-file driver. "local" has the same, and "none" keeps nothing.
+// checkLog refuses a driver or an option that the engine does not have.
+func checkLog(c container.LogConfig) error {
+	_, _, err := logLimits(c)
+	if err != nil || c.Type == "none" {
+		return err
+	}
+	for _, key := range slices.Sorted(maps.Keys(c.Config)) {
+		option := key + "=" + c.Config[key]
+		if key != "max-size" && key != "max-file" && option != "mode=blocking" && option != "compress=false" {
+			return refuse("log option "+key, "leave it out; there are max-size and max-file")
+		}
+	}
+	return nil
+}
+
+// logLimits reads the options of Docker's json-file driver. "local" has other defaults, and "none" keeps nothing.
 func logLimits(c container.LogConfig) (size int64, files int, err error) {
 	files = 1
 	switch c.Type {
-	case "", "json-file", "local":
+	case "", "json-file":
+	case "local":
+		size, files = 20<<20, 5
 	case "none":
-		return 1, 1, nil
+		return shim.NoLog, 1, nil
 	default:
 		return 0, 0, errdefs.InvalidParameter(fmt.Errorf("the built-in container engine has no log driver %q: "+
 			"there are json-file, local and none", c.Type))
 	}
-	if v := c.Config["max-size"]; v != "" && v != "-1" {
+	if v := c.Config["max-size"]; v == "-1" {
+		size = 0
+	} else if v != "" {
 		if size, err = units.RAMInBytes(v); err != nil {
 			return 0, 0, errdefs.InvalidParameter(fmt.Errorf("max-size %q: %w", v, err))
 		}

@@ -1,14 +1,9 @@
 package engine
 
 import (
-	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"strconv"
 	"time"
@@ -21,7 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 )
 
-// logPoll is how often a followed log is looked at.
+// logPoll is how often a followed log is looked at, at least.
 const logPoll = 50 * time.Millisecond
 
 // logQuery says which lines of a log are wanted.
@@ -67,6 +62,9 @@ func (e *Engine) ContainerLogs(
 	if err != nil {
 		return nil, false, err
 	}
+	if c.HostConfig.LogConfig.Type == "none" {
+		return nil, false, errdefs.NotImplemented(errors.New("configured logging driver does not support reading"))
+	}
 	q, err := parseLogQuery(o)
 	if err != nil {
 		return nil, false, err
@@ -95,115 +93,43 @@ func (e *Engine) ContainerLogs(
 
 // readLog calls f for the lines that are wanted, until f returns false.
 func (e *Engine) readLog(ctx context.Context, c *ctr, q logQuery, f func(shim.Entry) bool) error {
-	path := filepath.Join(c.dir, shim.LogFile)
-	var lines []shim.Entry // those that tail keeps back
-	take := func(l shim.Entry) bool {
-		switch {
-		case !q.wants(l):
-			return true
-		case q.tail < 0:
-			return f(l)
-		}
-		if lines = append(lines, l); len(lines) > q.tail {
-			lines = lines[1:]
-		}
-		return true
-	}
-	for n := oldestLog(path); n > 0; n-- {
-		file, err := os.Open(fmt.Sprintf("%s.%d", path, n))
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		_, err = readEntries(file, take)
-		_ = file.Close()
-		if err != nil {
-			return err
-		}
-	}
-	file, err := os.Open(path)
-	for errors.Is(err, fs.ErrNotExist) { // never started
-		if !q.follow {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(logPoll):
-		}
-		file, err = os.Open(path)
-	}
-	if err != nil {
+	r := logReader{path: filepath.Join(c.dir, shim.LogFile), buffer: make([]byte, logChunk)}
+	defer func() { closeAll(r.files) }()
+	if err := r.openNewer(); err != nil {
 		return err
 	}
-	defer func() { _ = file.Close() }()
-	more, err := readEntries(file, take)
-	for _, l := range lines {
-		if !f(l) {
-			return nil
+	left := -1 // lines
+	if q.tail >= 0 {
+		if err := r.seekTail(ctx, q); err != nil || q.tail == 0 && !q.follow {
+			return err
+		}
+		if !q.follow {
+			left = q.tail
 		}
 	}
-	q.tail = -1
-	for err == nil && more && q.follow {
+	for pause := time.Millisecond; ; pause = min(2*pause, logPoll) {
 		e.mu.Lock()
-		over := !c.Running && !c.Exit.Finished.IsZero() || c.removed
+		over := !q.follow || !c.Running && !c.Exit.Finished.IsZero() || c.removed ||
+			!q.until.IsZero() && time.Now().After(q.until)
 		e.mu.Unlock()
-		if more, err = readEntries(file, take); err != nil || !more || over {
-			break
+		if err := r.openNewer(); err != nil {
+			return err
 		}
-		if now, serr := os.Stat(path); serr == nil {
-			if was, ferr := file.Stat(); ferr == nil && !os.SameFile(now, was) { // a new file, after a rotation
-				next, oerr := os.Open(path)
-				if oerr != nil {
-					return oerr
-				}
-				_ = file.Close()
-				file = next
-				continue
+		more, err := r.read(func(l shim.Entry) bool {
+			pause = time.Millisecond
+			if !q.wants(l) {
+				return ctx.Err() == nil
 			}
+			left--
+			return f(l) && left != 0
+		})
+		if err != nil || !more || over {
+			return err
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(logPoll):
-		}
-	}
-	return err
-}
-
-func oldestLog(path string) int {
-	n := 0
-	for {
-		if _, err := os.Stat(fmt.Sprintf("%s.%d", path, n+1)); err != nil {
-			return n
-		}
-		n++
-	}
-}
-
-// readEntries reads whole lines to the end of the file, and reports whether f wants more. What comes of a line that is
-// being written is read again later.
-func readEntries(file *os.File, f func(shim.Entry) bool) (more bool, err error) {
-	at, err := file.Seek(0, io.SeekCurrent)
-	if err != nil {
-		return false, err
-	}
-	r := bufio.NewReader(file)
-	for {
-		line, err := r.ReadBytes('\n')
-		if err == io.EOF {
-			_, err = file.Seek(at, io.SeekStart)
-			return true, err
-		}
-		if err != nil {
-			return false, err
-		}
-		at += int64(len(line))
-		var l shim.Entry
-		if json.Unmarshal(line, &l) == nil && !f(l) {
-			return false, nil
+		case <-time.After(pause):
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -18,6 +19,10 @@ const (
 	maxLine = 16 << 10
 	// clientsTime is how long a container waits for the clients that want its output from the beginning.
 	clientsTime = 10 * time.Second
+	// readersTime is how long a rotation waits for a reader of the log that would lose lines by it.
+	readersTime = time.Second
+	// NoLog is the Spec.LogSize of a container whose output is not kept.
+	NoLog = 1
 )
 
 // Entry is a line of the log, as Docker's json-file driver writes it.
@@ -35,6 +40,7 @@ type output struct {
 
 	mu       sync.Mutex
 	log      *os.File
+	dropped  *os.File // the file that the last rotation has removed, if it was being read
 	written  int64
 	pending  map[string][]byte // beginnings of lines, by stream
 	last     string            // the last line of standard error
@@ -109,6 +115,9 @@ func (o *output) entryLocked(stream string, line []byte) {
 	if stream == "stderr" {
 		o.last = string(line)
 	}
+	if o.size == NoLog {
+		return
+	}
 	data, err := json.Marshal(Entry{Log: string(line), Stream: stream, Time: time.Now().UTC()})
 	if err != nil {
 		return
@@ -121,16 +130,31 @@ func (o *output) entryLocked(stream string, line []byte) {
 	o.written += int64(n)
 }
 
-// rotateLocked begins another log file: container-json.log.1 is the one before.
-func (o *output) rotateLocked() {
-	name := func(n int) string {
-		if n == 0 {
-			return o.path
-		}
-		return fmt.Sprintf("%s.%d", o.path, n)
+// LogName returns the name of a log's file: number 0 is written, and number 1 is the one before.
+func LogName(path string, n int) string {
+	if n == 0 {
+		return path
 	}
+	return fmt.Sprintf("%s.%d", path, n)
+}
+
+// rotateLocked begins another log file. It empties none, so a reader can finish the one that it has open. Readers have
+// a shared lock (flock) on that: one that is still in the file that was removed last has not yet opened the next to go.
+func (o *output) rotateLocked() {
+	if o.dropped != nil {
+		for late := time.Now().Add(readersTime); isRead(o.dropped) && time.Now().Before(late); {
+			time.Sleep(time.Millisecond)
+		}
+		_ = o.dropped.Close()
+	}
+	oldest := LogName(o.path, o.files-1)
+	if o.dropped, _ = os.Open(oldest); o.dropped != nil && !isRead(o.dropped) {
+		_ = o.dropped.Close() // it would keep its space on the disk
+		o.dropped = nil
+	}
+	_ = os.Remove(oldest)
 	for n := o.files - 1; n > 0; n-- {
-		if err := os.Rename(name(n-1), name(n)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := os.Rename(LogName(o.path, n-1), LogName(o.path, n)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return
 		}
 	}
@@ -140,6 +164,11 @@ func (o *output) rotateLocked() {
 	}
 	_ = o.log.Close()
 	o.log, o.written = f, 0
+}
+
+// isRead reports whether a reader has a lock on a file of the log.
+func isRead(f *os.File) bool {
+	return errors.Is(syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK)
 }
 
 // attach adds a client; it gets what the container writes from now on. After the end there is nothing to attach to.
@@ -189,6 +218,6 @@ func (o *output) close() {
 	for c := range o.attached {
 		o.detachLocked(c)
 	}
-	_ = o.log.Close()
+	_, _ = o.log.Close(), o.dropped.Close()
 	o.closed = true
 }

@@ -1,0 +1,155 @@
+package engine
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"syscall"
+
+	"github.com/meshswarm/meshswarm/agent/engine/shim"
+)
+
+const (
+	// logChunk is how much of a log is read at once: more than the longest entry.
+	logChunk = 128 << 10
+	// logMark is how much of an entry's end tells it from others: its time is there.
+	logMark = 40
+)
+
+// logReader reads the files of a log, while the shim writes and rotates them.
+type logReader struct {
+	path   string
+	buffer []byte
+	// files are those that are not finished, the oldest first. at is the position in the first one.
+	files []*os.File
+	at    int64
+	// mark is what was before that position. If it changes, the file has been emptied: so the shim of 0.2 rotates.
+	mark []byte
+}
+
+func closeAll(files []*os.File) {
+	for _, f := range files {
+		_ = f.Close()
+	}
+}
+
+// openNewer adds the files that have been begun since the last call.
+func (r *logReader) openNewer() error {
+	stat := func(f *os.File) fs.FileInfo { info, _ := f.Stat(); return info }
+	for {
+		before, _ := os.Stat(r.path)
+		var found []*os.File
+		// A rotation moves files to higher numbers, and leaves one number free for a moment.
+		for n, missing := 0, 0; missing < 2; n++ {
+			f, err := os.Open(shim.LogName(r.path, n))
+			if errors.Is(err, fs.ErrNotExist) {
+				missing++
+				continue
+			}
+			if err != nil {
+				closeAll(found)
+				return err
+			}
+			missing = 0
+			same := func(other *os.File) bool { return os.SameFile(stat(f), stat(other)) }
+			if slices.ContainsFunc(r.files, same) {
+				_ = f.Close()
+				break
+			}
+			if len(found) > 0 && same(found[0]) {
+				_ = f.Close()
+				continue
+			}
+			_ = syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB) // tells the shim where this reader is
+			found = slices.Insert(found, 0, f)
+		}
+		if after, _ := os.Stat(r.path); before == nil && after == nil || os.SameFile(before, after) {
+			r.files = append(r.files, found...)
+			return nil
+		}
+		closeAll(found) // they may be out of order
+	}
+}
+
+// read calls f for the whole entries of the open files, and reports whether f wants more. The last file stays open.
+func (r *logReader) read(f func(shim.Entry) bool) (more bool, err error) {
+	for len(r.files) > 0 {
+		n, err := r.files[0].ReadAt(r.buffer, r.at-int64(len(r.mark)))
+		if err != nil && err != io.EOF {
+			return false, err
+		}
+		data, same := bytes.CutPrefix(r.buffer[:n], r.mark)
+		end := bytes.LastIndexByte(data, '\n') + 1
+		switch {
+		case !same:
+			r.at, r.mark = 0, nil
+			continue
+		case end > 0:
+			data = data[:end]
+		case err == nil: // too long for an entry
+		case len(r.files) == 1:
+			return true, nil
+		default:
+			_ = r.files[0].Close()
+			r.files, r.at, r.mark = r.files[1:], 0, nil
+			continue
+		}
+		r.at, r.mark = r.at+int64(len(data)), bytes.Clone(data[max(0, len(data)-logMark):])
+		for line := range bytes.Lines(data) {
+			var l shim.Entry
+			if json.Unmarshal(line, &l) == nil && !f(l) {
+				return false, nil
+			}
+		}
+	}
+	return true, nil
+}
+
+// seekTail goes back from the end, until q.tail of the wanted entries follow.
+func (r *logReader) seekTail(ctx context.Context, q logQuery) error {
+	for i, file := range slices.Backward(r.files) {
+		end, err := file.Seek(0, io.SeekEnd)
+		if err != nil {
+			return err
+		}
+		for end > 0 {
+			start := max(0, end-logChunk)
+			n, err := file.ReadAt(r.buffer[:end-start], start)
+			if err != nil && err != io.EOF {
+				return err
+			}
+			if ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			data := r.buffer[:bytes.LastIndexByte(r.buffer[:n], '\n')+1]
+			for len(data) > 0 {
+				if q.tail == 0 {
+					closeAll(r.files[:i])
+					r.files, r.at = r.files[i:], start+int64(len(data))
+					r.mark = bytes.Clone(data[max(0, len(data)-logMark):])
+					return nil
+				}
+				begin := bytes.LastIndexByte(data[:len(data)-1], '\n') + 1
+				if begin == 0 && start > 0 { // the next chunk has all of this entry
+					break
+				}
+				var l shim.Entry
+				if json.Unmarshal(data[begin:], &l) == nil && q.wants(l) {
+					q.tail--
+				}
+				data = data[:begin]
+			}
+			if next := start + int64(len(data)); next < end {
+				end = next
+			} else { // too long for an entry
+				end = start
+			}
+		}
+	}
+	return nil
+}
