@@ -18,7 +18,6 @@ import (
 	"github.com/docker/docker/errdefs"
 	dockerregistry "github.com/docker/docker/registry"
 	"github.com/opencontainers/go-digest"
-	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/net/http/httpproxy"
 
 	"github.com/meshswarm/meshswarm/agent/engine/images"
@@ -50,7 +49,12 @@ func registries(dirs []string) (o images.PullOptions, err error) {
 		if err != nil {
 			return o, errdefs.InvalidParameter(fmt.Errorf("the registries in %s: %w", path, err))
 		}
-		o.Insecure = append(o.Insecure, found.InsecureRegistries...)
+		for _, entry := range found.InsecureRegistries {
+			if _, host, ok := strings.Cut(entry, "://"); ok {
+				entry = host
+			}
+			o.Insecure = append(o.Insecure, entry)
+		}
 		o.Mirrors = append(o.Mirrors, found.Mirrors...)
 	}
 	return o, nil
@@ -133,15 +137,8 @@ func (r imageRoutes) pull(ctx context.Context, w http.ResponseWriter, req *http.
 	if err != nil {
 		return err
 	}
-	if p := req.Form.Get("platform"); p != "" {
-		parts := strings.Split(p, "/")
-		o.Platform = &ocispec.Platform{OS: parts[0]}
-		if len(parts) > 1 {
-			o.Platform.Architecture = parts[1]
-		}
-		if len(parts) > 2 {
-			o.Platform.Variant = parts[2]
-		}
+	if o.Platform, err = platformOf(req); err != nil {
+		return err
 	}
 	o.Auth = login(req)
 	progress, end := messages(w)

@@ -41,6 +41,9 @@ func (s *Store) Distribution(
 	if len(m.Manifests) > 0 {
 		return out, nil
 	}
+	if valid(m.Config.Digest) != nil {
+		return out, checkManifest(m.Manifest)
+	}
 	if m.Config.Size > maxDocument {
 		return out, errors.New("the image's configuration is too large")
 	}

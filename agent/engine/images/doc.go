@@ -38,7 +38,8 @@
 //
 //	store.go      the folder and its index; space.go: what is kept and counted; operation.go: shared work, new files
 //	names.go      names, tags, removal in Docker's way
-//	pull.go       pulling an image; registry.go: requests to a registry
+//	pull.go       pulling an image
+//	source.go     mirrors; registry.go: requests to a registry; transport.go: their TLS, retries and limits
 //	load.go       reading archives of images; save.go: writing them; import.go: archives of files
 //	layer.go      decompressing layers; tree.go: merging them; erofs.go: the root file system's format
 //	shared.go     unpacked layers; stack.go: what each one has; split.go: their archives; owners.go: work as root

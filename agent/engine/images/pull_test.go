@@ -82,9 +82,9 @@ func TestPull(t *testing.T) {
 	if again, err := s.Pull(t.Context(), byDigest, PullOptions{}, nil); err != nil || again.ID != got.ID {
 		t.Errorf("%v, %v", again.ID, err)
 	}
-	for _, missing := range []string{"shop:2", "none"} {
+	for missing, want := range map[string]string{"shop:2": "manifest unknown", "none": "/none not found"} {
 		_, err := s.Pull(t.Context(), named(t, host+"/"+missing), PullOptions{}, nil)
-		if !errdefs.IsNotFound(err) || !strings.Contains(err.Error(), "manifest unknown") {
+		if !errdefs.IsNotFound(err) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", missing, err)
 		}
 	}

@@ -1,17 +1,18 @@
 package images
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net"
+	"io/fs"
 	"net/http"
-	"net/netip"
 	"net/url"
+	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -28,12 +29,17 @@ import (
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 )
 
-const dockerHub = "docker.io"
-
-// How often a request is repeated when the registry breaks off. For a blob, tries that bring new bytes do not count.
+// Docker Hub in the names of images, and the host that serves it.
 const (
-	maxSilentTries   = 5
-	maxManifestTries = 2
+	dockerHub     = "docker.io"
+	dockerHubHost = "registry-1.docker.io"
+)
+
+// How often a request is repeated when the registry breaks off or is busy. For a blob, tries that bring new bytes do
+// not count.
+const (
+	maxSilentTries = 5
+	maxTries       = 2
 )
 
 // Variables, because tests do not wait that long.
@@ -59,35 +65,38 @@ var manifestTypes = strings.Join([]string{
 // repository is a repository in a registry, with a login there.
 type repository struct {
 	http *http.Client
+	host string
 	base string // URL
-	ref  reference.Named
 	idle func()
+	// others log in at the sources that come after this one. They are asked for what it does not deliver.
+	others []func() (*repository, error)
 }
 
-// dial logs in at a registry. host replaces the one in ref, for mirrors.
-func dial(ctx context.Context, ref reference.Named, host string, o PullOptions) (*repository, error) {
-	path := reference.Path(ref)
-	c, err := connect(ctx, host, o, "repository:"+path+":pull")
-	if err != nil {
-		return nil, err
+// connect logs in at a registry for some scopes. The result has no repository's path yet.
+func connect(ctx context.Context, from source, scopes ...string) (*repository, error) {
+	ctx, cancel := patient(ctx, from.host)
+	defer cancel()
+	host, o := from.host, from.PullOptions
+	if host == dockerHub || host == dockerregistry.IndexHostname {
+		host = dockerHubHost
 	}
-	c.base += path
-	c.ref = ref
-	return c, nil
-}
-
-// connect logs in at a registry for some scopes. The result has no path yet.
-func connect(ctx context.Context, host string, o PullOptions, scopes ...string) (*repository, error) {
-	insecure := isInsecure(host, o.Insecure)
+	insecure := host != dockerHubHost && isInsecure(ctx, host, o.Insecure)
 	tlsConfig := &tls.Config{InsecureSkipVerify: insecure} // the user's choice, or Docker's rule for this machine
 	for _, certs := range o.Certs {
-		if err := dockerregistry.ReadCertsDirectory(tlsConfig, filepath.Join(certs, host)); err != nil {
+		dir := filepath.Join(certs, from.host)
+		if _, err := os.ReadDir(dir); errors.Is(err, fs.ErrPermission) {
+			continue // an account may not be allowed to read the machine's
+		}
+		if err := dockerregistry.ReadCertsDirectory(tlsConfig, dir); err != nil {
 			return nil, fmt.Errorf("certificates for the registry %s: %w", host, err)
 		}
 	}
 	base := http.DefaultTransport.(*http.Transport).Clone()
 	base.TLSClientConfig = tlsConfig
 	base.ResponseHeaderTimeout = silence
+	if o.Proxy != nil {
+		base.Proxy = func(r *http.Request) (*url.URL, error) { return o.Proxy.ProxyFunc()(r.URL) }
+	}
 	var options []name.Option
 	if insecure {
 		options = append(options, name.Insecure)
@@ -96,27 +105,30 @@ func connect(ctx context.Context, host string, o PullOptions, scopes ...string) 
 	if err != nil {
 		return nil, invalid("%w", err)
 	}
-	var tr http.RoundTripper = base
-	if !insecure {
-		tr = onlyTLS{base, reg.RegistryStr()}
-	}
+	tr := wire{RoundTripper: base, host: host, path: from.path, insecure: insecure}
 	login, err := transport.NewWithContext(ctx, reg, authenticator(o.Auth), tr, scopes)
 	if err != nil {
 		base.CloseIdleConnections()
-		return nil, err
+		return nil, because(ctx, err)
 	}
 	return &repository{
 		http: &http.Client{Transport: login},
-		base: "https://" + reg.RegistryStr() + "/v2/", // login replaces the scheme where there is no TLS
+		host: host,
+		base: "https://" + host + from.path + "/v2/", // login replaces the scheme where there is no TLS
 		idle: base.CloseIdleConnections,
 	}, nil
 }
 
+// patient limits the time for everything but blobs.
+func patient(ctx context.Context, host string) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, 4*silence, fmt.Errorf("the registry %s does not answer", host))
+}
+
 // Login checks whether a registry accepts a login. host is a name or an address, with or without a port.
 func Login(ctx context.Context, host string, o PullOptions) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, 4*silence, fmt.Errorf("the registry %s does not answer", host))
+	ctx, cancel := patient(ctx, host)
 	defer cancel()
-	r, err := connect(ctx, host, o)
+	r, err := connect(ctx, source{host: host, PullOptions: o})
 	if err == nil {
 		defer r.idle()
 		var resp *http.Response
@@ -143,41 +155,6 @@ func authenticator(a registry.AuthConfig) authn.Authenticator {
 	return authn.FromConfig(c)
 }
 
-// onlyTLS refuses to talk to a registry without TLS. The library would try it for private addresses, which Docker does
-// not.
-type onlyTLS struct {
-	http.RoundTripper
-	host string
-}
-
-func (t onlyTLS) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.URL.Scheme != "https" && r.URL.Host == t.host {
-		return nil, fmt.Errorf("the registry %s has no TLS, and is none of the insecure registries", t.host)
-	}
-	return t.RoundTripper.RoundTrip(r)
-}
-
-// isInsecure reports whether a registry may have no valid certificate: it is on this machine, or in the list.
-func isInsecure(host string, list []string) bool {
-	bare := host
-	if h, _, err := net.SplitHostPort(host); err == nil {
-		bare = h
-	}
-	if bare == "localhost" {
-		return true
-	}
-	addr, err := netip.ParseAddr(strings.Trim(bare, "[]"))
-	if err == nil && addr.Unmap().IsLoopback() {
-		return true
-	}
-	return slices.ContainsFunc(list, func(l string) bool {
-		if network, cidrErr := netip.ParsePrefix(l); cidrErr == nil {
-			return err == nil && network.Contains(addr.Unmap())
-		}
-		return l == host || l == bare
-	})
-}
-
 // get sends a request, and returns the answer if it has the status 200 or 206.
 func (r *repository) get(ctx context.Context, path string, header http.Header) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, r.base+path, nil)
@@ -196,10 +173,11 @@ func (r *repository) get(ctx context.Context, path string, header http.Header) (
 	return resp, nil
 }
 
-// manifest gets a manifest or an index by its tag or digest.
-func (r *repository) manifest(ctx context.Context, version string) ([]byte, error) {
+// ownManifest gets a manifest or an index by its tag or digest.
+func (r *repository) ownManifest(ctx context.Context, version string) ([]byte, error) {
 	resp, err := r.get(ctx, "/manifests/"+version, http.Header{"Accept": {manifestTypes}})
-	for try := 0; err != nil && temporary(err) && try < maxManifestTries; try++ {
+	var answer *transport.Error // that has been asked for again already
+	for try := 0; err != nil && temporary(err) && !errors.As(err, &answer) && try < maxTries; try++ {
 		if err := ctxtime.Sleep(ctx, retryDelay<<try); err != nil {
 			return nil, err
 		}
@@ -223,14 +201,19 @@ func (r *repository) manifest(ctx context.Context, version string) ([]byte, erro
 	if d := digest.Digest(version); d.Validate() == nil && digest.FromBytes(data) != d {
 		return nil, fmt.Errorf("the registry sends another manifest than %s", version)
 	}
+	if !json.Valid(data) {
+		return nil, errors.New("read the manifest: the registry sends something that is no JSON")
+	}
 	return data, nil
 }
 
-// blob copies a blob to w, and continues where the registry has broken off. It counts the bytes.
-func (r *repository) blob(ctx context.Context, d ocispec.Descriptor, w io.Writer, count func(int)) error {
-	sum := d.Digest.Verifier()
-	for at, tries := int64(0), 0; at < d.Size; {
-		n, err := r.part(ctx, d, at, io.MultiWriter(w, sum), count)
+// rest copies a blob to w from a position on, and continues where the registry has broken off. It returns the position
+// that it has reached.
+func (r *repository) rest(
+	ctx context.Context, d ocispec.Descriptor, at int64, w io.Writer, count func(int),
+) (int64, error) {
+	for tries := 0; at < d.Size; {
+		n, err := r.part(ctx, d, at, w, count)
 		at += n
 		if n > 0 {
 			tries = 0
@@ -238,23 +221,16 @@ func (r *repository) blob(ctx context.Context, d ocispec.Descriptor, w io.Writer
 		var local *writeError
 		switch {
 		case at >= d.Size:
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
-		case errors.As(err, &local):
-			return local.error
-		case !temporary(err), tries == maxSilentTries:
-			return fmt.Errorf("download %s: %w", d.Digest, err)
+		case ctx.Err() != nil, errors.As(err, &local), !temporary(err), tries == maxSilentTries:
+			return at, err
 		default:
 			if err := ctxtime.Sleep(ctx, retryDelay<<tries); err != nil {
-				return err
+				return at, err
 			}
 			tries++
 		}
 	}
-	if !sum.Verified() {
-		return fmt.Errorf("download %s: the registry has sent something else (another digest)", d.Digest)
-	}
-	return nil
+	return at, nil
 }
 
 // part copies what comes of a blob from a position on.
@@ -267,7 +243,7 @@ func (r *repository) part(
 		cancel(fmt.Errorf("the registry has sent nothing for %v", silence))
 	})
 	defer quiet.Stop()
-	header := http.Header{}
+	header := http.Header{"Accept": {"*/*"}}
 	if at > 0 {
 		header.Set("Range", fmt.Sprintf("bytes=%d-%d", at, d.Size-1))
 	}
@@ -317,30 +293,36 @@ func (w localWriter) Write(b []byte) (int, error) {
 func temporary(err error) bool {
 	var answer *transport.Error
 	if errors.As(err, &answer) {
-		return answer.StatusCode >= http.StatusInternalServerError || answer.StatusCode == http.StatusTooManyRequests ||
-			answer.StatusCode == http.StatusRequestTimeout
+		return busy(answer.StatusCode) && answer.StatusCode != http.StatusTooManyRequests // wire has waited for that
 	}
 	var badURL *url.Error
 	var cert *tls.CertificateVerificationError
 	return !errors.As(err, &cert) && !(errors.As(err, &badURL) && badURL.Op == "parse")
 }
 
-// explain says what users can do about a registry's answer, in Docker's words.
+// explain says what users can do about a registry's answer, in Docker's words, and adds the registry's.
 func explain(err error, ref reference.Named) error {
 	var answer *transport.Error
 	if !errors.As(err, &answer) {
 		return err
 	}
-	short := reference.FamiliarString(ref)
-	switch answer.StatusCode {
-	case http.StatusNotFound:
-		return errdefs.ErrNotFound.WithMessage("manifest for " + short + " not found: manifest unknown")
-	case http.StatusUnauthorized, http.StatusForbidden:
+	reason := ""
+	for _, d := range answer.Errors {
+		reason += ": " + cmp.Or(d.Message, string(d.Code))
+	}
+	switch code := answer.StatusCode; {
+	case code == http.StatusNotFound && len(answer.Errors) > 0 &&
+		answer.Errors[0].Code == transport.NameUnknownErrorCode:
+		return errdefs.ErrNotFound.WithMessage("repository " + reference.FamiliarName(ref) + " not found" + reason)
+	case code == http.StatusNotFound:
+		return errdefs.ErrNotFound.WithMessage("manifest for " + reference.FamiliarString(ref) +
+			" not found: manifest unknown" + strings.TrimPrefix(reason, ": manifest unknown"))
+	case code == http.StatusUnauthorized, code == http.StatusForbidden:
 		return errdefs.ErrPermissionDenied.WithMessage("pull access denied for " + reference.FamiliarName(ref) +
-			", repository does not exist or may require 'docker login'")
-	case http.StatusTooManyRequests:
+			", repository does not exist or may require 'docker login'" + cmp.Or(reason, ": "+answer.Error()))
+	case code == http.StatusTooManyRequests:
 		return errdefs.ErrResourceExhausted.WithMessage("toomanyrequests: the registry allows no more pulls now; a " +
-			"login may raise its limit")
+			"login may raise its limit" + reason)
 	}
 	return err
 }

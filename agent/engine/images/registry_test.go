@@ -15,6 +15,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -36,6 +37,10 @@ import (
 
 func TestMain(m *testing.M) {
 	retryDelay, silence = time.Millisecond, 10*time.Second
+	lookup = func(_ context.Context, _, host string) ([]netip.Addr, error) {
+		addr, err := netip.ParseAddr(map[string]string{"lan.test": "10.77.0.5", "here.test": "127.0.0.1"}[host])
+		return []netip.Addr{addr}, err
+	}
 	os.Exit(m.Run())
 }
 
@@ -330,7 +335,10 @@ func TestTLS(t *testing.T) {
 		!strings.Contains(err.Error(), "certificate signed by unknown authority") {
 		t.Errorf("an unknown certificate: %v", err)
 	}
-	if _, err := open(t).Pull(t.Context(), ref, PullOptions{Insecure: []string{"example.com"}}, nil); err != nil {
+	if _, err := open(t).Pull(t.Context(), ref, PullOptions{Insecure: []string{"example.com"}}, nil); err == nil {
+		t.Error("a registry at another port is insecure, too")
+	}
+	if _, err := open(t).Pull(t.Context(), ref, PullOptions{Insecure: []string{"example.com:5000"}}, nil); err != nil {
 		t.Errorf("an insecure registry: %v", err)
 	}
 	dir := filepath.Join(certs, "example.com:5000")
@@ -352,7 +360,7 @@ func TestWithoutTLS(t *testing.T) {
 	defer server.Close()
 	push(t, server.Listener.Addr().String(), "shop:1", built(t, runtime.GOARCH, one))
 	away(t, server)
-	for _, host := range []string{"10.1.2.3:5000", "registry.local", "registry.example:5000"} {
+	for _, host := range []string{"10.1.2.3:5000", "registry.local", "registry.example:5000", "lan.test"} {
 		_, err := open(t).Pull(t.Context(), named(t, host+"/shop:1"), PullOptions{}, nil)
 		if err == nil {
 			t.Errorf("%s: no error", host)
@@ -360,7 +368,7 @@ func TestWithoutTLS(t *testing.T) {
 	}
 	for host, list := range map[string][]string{
 		"10.1.2.3:5000": {"10.0.0.0/8"}, "registry.example:5000": {"registry.example:5000"}, "localhost:5000": nil,
-		"127.9.9.9:5000": nil,
+		"127.9.9.9:5000": nil, "lan.test:5000": {"10.77.0.0/24"}, "here.test": nil,
 	} {
 		if _, err := open(t).Pull(t.Context(), named(t, host+"/shop:1"), PullOptions{Insecure: list}, nil); err != nil {
 			t.Errorf("%s: %v", host, err)

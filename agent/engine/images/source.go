@@ -5,10 +5,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/url"
+	"strings"
+	"sync"
 
 	"github.com/containerd/errdefs"
 	"github.com/distribution/reference"
+	"github.com/docker/docker/api/types/registry"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
@@ -27,44 +31,115 @@ func version(ref reference.Named) string {
 	return ""
 }
 
-// resolve gets the manifest or index that a name refers to, from a mirror or the registry itself.
-func (s *Store) resolve(ctx context.Context, ref reference.Named, o PullOptions) (*repository, []byte, error) {
-	host := reference.Domain(ref)
-	if host == dockerHub {
-		for _, m := range o.Mirrors {
-			u, err := url.Parse(m)
-			if err != nil || u.Host == "" {
-				return nil, nil, invalid("%q is no URL of a mirror", m)
-			}
-			mirror := PullOptions{Insecure: o.Insecure, Certs: o.Certs} // the login is for Docker Hub alone
-			if u.Scheme == "http" {
-				mirror.Insecure = append([]string{u.Host}, o.Insecure...)
-			}
-			repo, data, err := first(ctx, ref, u.Host, mirror)
-			if err == nil {
-				return repo, data, nil
-			}
-			s.log.Warn("a mirror does not have an image, or does not answer", "addr", u.Host, "image", ref, "err", err)
-		}
-	}
-	repo, data, err := first(ctx, ref, host, o)
-	return repo, data, explain(err, ref)
+// source is where images come from: a registry or a mirror, with the settings for it.
+type source struct {
+	PullOptions
+	host, path string // the path comes before /v2/
 }
 
-// first logs in at a registry, and gets the manifest or index of a name.
-func first(ctx context.Context, ref reference.Named, host string, o PullOptions) (*repository, []byte, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, 4*silence, fmt.Errorf("the registry %s does not answer", host))
-	defer cancel()
-	repo, err := dial(ctx, ref, host, o)
-	if err != nil {
-		return nil, nil, because(ctx, err)
+// sources returns where an image may be, in Docker's order: at the mirrors, and in its registry.
+func sources(ref reference.Named, o PullOptions) (all []source, err error) {
+	host := reference.Domain(ref)
+	for _, m := range o.Mirrors {
+		if host != dockerHub {
+			break
+		}
+		u, err := url.Parse(m)
+		if err != nil || u.Host == "" {
+			return nil, invalid("%q is no URL of a mirror", m)
+		}
+		mirror := source{PullOptions: o, host: u.Host, path: strings.TrimSuffix(u.Path, "/")}
+		mirror.Auth = registry.AuthConfig{} // the login is for Docker Hub alone
+		if u.Scheme == "http" {
+			mirror.Insecure = append([]string{u.Host}, o.Insecure...)
+		}
+		all = append(all, mirror)
 	}
-	data, err := repo.manifest(ctx, version(ref))
-	if err != nil {
-		repo.idle()
-		return nil, nil, because(ctx, err)
+	return append(all, source{PullOptions: o, host: host}), nil
+}
+
+// dial logs in for an image's repository.
+func (from source) dial(ctx context.Context, ref reference.Named) (*repository, error) {
+	repo, err := connect(ctx, from, "repository:"+reference.Path(ref)+":pull")
+	if err == nil {
+		repo.base += reference.Path(ref)
 	}
-	return repo, data, nil
+	return repo, err
+}
+
+// resolve gets the manifest or index that a name refers to, from the first source that has it.
+func (s *Store) resolve(ctx context.Context, ref reference.Named, o PullOptions) (*repository, []byte, error) {
+	all, err := sources(ref, o)
+	for i, from := range all {
+		var repo *repository
+		var data []byte
+		if repo, err = from.dial(ctx, ref); err == nil {
+			if data, err = repo.manifest(ctx, version(ref)); err != nil {
+				repo.idle()
+			}
+		}
+		if err == nil {
+			for _, next := range all[i+1:] {
+				dial := func() (*repository, error) { return next.dial(ctx, ref) }
+				repo.others = append(repo.others, sync.OnceValues(dial))
+			}
+			return repo, data, nil
+		}
+		if i < len(all)-1 {
+			s.log.Warn("a mirror does not have an image, or does not answer", "addr", from.host, "image", ref,
+				"err", err)
+		}
+	}
+	return nil, nil, explain(err, ref)
+}
+
+// each calls get for this source and then for the others, until one delivers. The error is the last one's.
+func (r *repository) each(ctx context.Context, get func(*repository) error) error {
+	err := get(r)
+	var local *writeError
+	for _, dial := range r.others {
+		if err == nil || ctx.Err() != nil || errors.As(err, &local) {
+			break
+		}
+		var other *repository
+		if other, err = dial(); err == nil {
+			err = get(other)
+			other.idle()
+		}
+	}
+	return because(ctx, err)
+}
+
+// manifest gets a manifest or an index by its tag or digest.
+func (r *repository) manifest(ctx context.Context, version string) (data []byte, err error) {
+	err = r.each(ctx, func(r *repository) error {
+		ctx, cancel := patient(ctx, r.host)
+		defer cancel()
+		data, err = r.ownManifest(ctx, version)
+		return because(ctx, err)
+	})
+	return data, err
+}
+
+// blob copies a blob to w, and counts the bytes. A source goes on where the one before has given up.
+func (r *repository) blob(ctx context.Context, d ocispec.Descriptor, w io.Writer, count func(int)) error {
+	sum, at := d.Digest.Verifier(), int64(0)
+	err := r.each(ctx, func(r *repository) (err error) {
+		at, err = r.rest(ctx, d, at, io.MultiWriter(w, sum), count)
+		return err
+	})
+	var local *writeError
+	switch {
+	case errors.As(err, &local):
+		return local.error
+	case err != nil && ctx.Err() != nil:
+		return context.Cause(ctx)
+	case err != nil:
+		return fmt.Errorf("download %s: %w", d.Digest, err)
+	case !sum.Verified():
+		return fmt.Errorf("download %s: the registry has sent something else (another digest)", d.Digest)
+	}
+	return nil
 }
 
 // choose finds the manifest for the wanted platform, and stores it.

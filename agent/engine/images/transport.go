@@ -1,0 +1,118 @@
+package images
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+)
+
+const (
+	// How many bytes are read of an error, and of an answer with a token. The library reads and prints whole bodies.
+	maxError = 4 << 10
+	maxToken = 64 << 10
+	// maxRetryAfter is the longest wait that a registry can ask for. If it asks for more, the request fails at once.
+	maxRetryAfter = 20 * time.Second
+	// lookupTime limits the search for a registry's addresses. Behind a proxy there may be no name server.
+	lookupTime = 2 * time.Second
+)
+
+// lookup is a variable, because tests have names of their own.
+var lookup = net.DefaultResolver.LookupNetIP
+
+// isInsecure reports whether a registry may have no valid certificate, by Docker's rules: the list has its host and
+// port, or one of its addresses is this machine's or in a network of the list.
+func isInsecure(ctx context.Context, host string, list []string) bool {
+	bare := (&url.URL{Host: host}).Hostname()
+	if bare == "localhost" || slices.Contains(list, host) {
+		return true
+	}
+	addr, err := netip.ParseAddr(bare)
+	addrs := []netip.Addr{addr}
+	if err != nil {
+		ctx, cancel := context.WithTimeout(ctx, lookupTime)
+		defer cancel()
+		addrs, _ = lookup(ctx, "ip", bare) // the connection reports it
+	}
+	return slices.ContainsFunc(addrs, func(a netip.Addr) bool {
+		return a.Unmap().IsLoopback() || slices.ContainsFunc(list, func(l string) bool {
+			network, err := netip.ParsePrefix(l)
+			return err == nil && network.Contains(a.Unmap())
+		})
+	})
+}
+
+// wire carries all requests to a registry and its token server, below the library that logs in.
+type wire struct {
+	http.RoundTripper
+	host, path string // the path comes before /v2/
+	insecure   bool
+}
+
+// RoundTrip repeats a request that a server is too busy for, and limits what is read of the answer.
+func (t wire) RoundTrip(r *http.Request) (*http.Response, error) {
+	// The library would try it without TLS for private addresses, which Docker does not.
+	if r.URL.Host == t.host && r.URL.Scheme != "https" && !t.insecure {
+		return nil, fmt.Errorf("the registry %s has no TLS, and is none of the insecure registries", t.host)
+	}
+	if r.URL.Host == t.host && r.URL.Path == "/v2/" {
+		r = r.Clone(r.Context())
+		r.URL.Path = t.path + r.URL.Path
+	}
+	for try := 0; ; try++ {
+		resp, err := t.RoundTripper.RoundTrip(r)
+		if err != nil {
+			return nil, err
+		}
+		wait := max(retryDelay<<try, retryAfter(resp))
+		if !busy(resp.StatusCode) || try == maxTries || wait > maxRetryAfter {
+			if resp.StatusCode >= http.StatusMultipleChoices {
+				resp.Body = limit(resp.Body, maxError)
+			} else if r.Header.Get("Accept") == "" { // requests for manifests and blobs have it
+				resp.Body = limit(resp.Body, maxToken)
+			}
+			return resp, nil
+		}
+		_ = resp.Body.Close()
+		if err := ctxtime.Sleep(r.Context(), wait); err != nil {
+			return nil, err
+		}
+		if r.GetBody != nil {
+			r = r.Clone(r.Context())
+			if r.Body, err = r.GetBody(); err != nil {
+				return nil, err
+			}
+		}
+	}
+}
+
+func limit(body io.ReadCloser, n int64) io.ReadCloser {
+	return struct {
+		io.Reader
+		io.Closer
+	}{io.LimitReader(body, n), body}
+}
+
+// busy reports whether a server may answer better next time.
+func busy(status int) bool {
+	return status >= http.StatusInternalServerError || status == http.StatusTooManyRequests ||
+		status == http.StatusRequestTimeout
+}
+
+// retryAfter returns how long a server wants to be left alone (RFC 9110, Retry-After).
+func retryAfter(resp *http.Response) time.Duration {
+	text := resp.Header.Get("Retry-After")
+	if at, err := http.ParseTime(text); err == nil {
+		return time.Until(at)
+	}
+	seconds, _ := strconv.ParseUint(text, 10, 31)
+	return time.Duration(seconds) * time.Second
+}
