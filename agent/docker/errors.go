@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"regexp"
 	"strings"
 	"syscall"
 
@@ -47,4 +48,16 @@ func away(err error) bool {
 		return true
 	}
 	return false
+}
+
+// deniedPull matches what engines say when a registry wants a login. The errors of a pull come as text alone.
+var deniedPull = regexp.MustCompile(`(?i)access denied|denied:|unauthorized|authentication required|no basic auth`)
+
+// loginHint adds how a task gets a login, if its pull may have failed for lack of one.
+func loginHint(err error, auth string) error {
+	if auth != "" || !deniedPull.MatchString(err.Error()) {
+		return err
+	}
+	return fmt.Errorf("%w (the service has no login: for a private image, deploy or update it with "+
+		"--with-registry-auth)", err)
 }

@@ -197,7 +197,7 @@ func (e *Executor) pull(
 		e.pulls.WithLabelValues("failed").Inc()
 	}
 	if err != nil {
-		return got, err
+		return got, loginHint(err, want.auth)
 	}
 	if got, err = e.lookupImage(ctx, ref); err != nil {
 		return got, err

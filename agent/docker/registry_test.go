@@ -128,7 +128,8 @@ func TestPullWithCredentials(t *testing.T) {
 		}
 		err = c.Prepare(t.Context())
 		if got := fmt.Sprint(err); tt.problem == "" && err != nil || !strings.Contains(got, tt.problem) ||
-			strings.Contains(got, registryPassword) {
+			strings.Contains(got, registryPassword) ||
+			strings.Contains(got, "--with-registry-auth") != (tt.password == "") {
 			t.Errorf("password %q: %v", tt.password, err)
 		}
 		if err := c.Remove(t.Context()); err != nil {

@@ -65,13 +65,19 @@ func (p *program) loginCommand() *cli.Command {
 	}
 }
 
+// maxPassword is the longest password. Encoded and with its names, it fits into the 64 KiB that a service's login has.
+const maxPassword = 40 << 10
+
 // readLogin returns the password, and asks for the user's name if there is none.
 func (p *program) readLogin(c *cli.Context, user *string, fromStdin bool) (string, error) {
 	if fromStdin {
 		if *user == "" {
 			return "", errors.New("--password-stdin needs --username")
 		}
-		data, err := io.ReadAll(io.LimitReader(p.in, maxTypedKey))
+		data, err := io.ReadAll(io.LimitReader(p.in, maxPassword+1))
+		if len(data) > maxPassword {
+			return "", fmt.Errorf("the password on standard input has more than %d bytes", maxPassword)
+		}
 		if password := strings.TrimRight(string(data), "\r\n"); password != "" || err != nil {
 			return password, err
 		}

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/containerd/errdefs"
+	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/registry"
@@ -88,6 +89,20 @@ func (p *program) planStack(ctx context.Context, node *client.Client, stack *com
 			strings.Join(plan.local, ", "))
 	}
 	return plan, nil
+}
+
+// noteMissing reports why a registry has not described an image.
+func (plan *stackPlan) noteMissing(image string, err error) {
+	if !cerrdefs.IsUnauthorized(err) && !cerrdefs.IsPermissionDenied(err) {
+		plan.local = append(plan.local, image)
+		return
+	}
+	remedy := "deploy with --with-registry-auth, after `meshswarm login`"
+	if plan.o.auth {
+		remedy = "renew it with `meshswarm login`"
+	}
+	fmt.Fprintf(plan.p.err, "note: the registry wants a login for %s, or has no such image: %s; until then each node "+
+		"uses the image that it has\n", image, remedy)
 }
 
 func (plan *stackPlan) add(s planStep) { plan.steps = append(plan.steps, s) }

@@ -170,7 +170,7 @@ func (plan *stackPlan) askRegistry(ctx context.Context, image string) (*registry
 	found, err := plan.node.DistributionInspect(ctx, image, auth)
 	if err != nil {
 		plan.registry[image] = nil
-		plan.local = append(plan.local, image)
+		plan.noteMissing(image, err)
 		return nil, ctx.Err()
 	}
 	plan.registry[image] = &found
