@@ -113,7 +113,8 @@ func TestLogOfOldShim(t *testing.T) {
 
 func TestLogLimits(t *testing.T) {
 	for want, c := range map[string]container.LogConfig{
-		"0 1": {}, "20971520 5": {Type: "local"}, "1024 5": {Type: "local", Config: map[string]string{"max-size": "1k"}},
+		"0 1": {}, "20971520 5": {Type: "local"},
+		"1024 5": {Type: "local", Config: map[string]string{"max-size": "1k"}},
 	} {
 		if size, files, err := logLimits(c); fmt.Sprint(size, files) != want || err != nil {
 			t.Errorf("%v: %d, %d, %v", c, size, files, err)
