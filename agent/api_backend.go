@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"time"
@@ -92,11 +93,17 @@ func (d *daemon) Down(ctx context.Context) error {
 	if p := d.membership(); p != nil {
 		return p.backend.Down(ctx)
 	}
+	var err error
+	if d.builtin != nil { // a locked node has tasks, too
+		if err = stopContainers(ctx, d.engine); err != nil {
+			err = fmt.Errorf("%w: %w", api.ErrStillRunning, err)
+		}
+	}
 	select {
 	case d.down <- struct{}{}:
 	default:
 	}
-	return nil
+	return err
 }
 
 // await returns when the node is in the wanted state, or cannot reach it any more.

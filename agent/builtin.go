@@ -10,7 +10,6 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/client"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/engine"
@@ -32,8 +31,8 @@ const (
 	maxEngineDir = 107 - 25
 )
 
-// builtinAddr returns the address of the built-in engine of the node with a data directory.
-func builtinAddr(dataDir string) string {
+// BuiltinAddr returns the address of the built-in engine of the node with a data directory.
+func BuiltinAddr(dataDir string) string {
 	return "unix://" + engine.SocketPath(filepath.Join(dataDir, engineDir))
 }
 
@@ -79,7 +78,8 @@ func (f Flags) usesBuiltin() bool { return f.DockerHost == "" && f.LastEngine ==
 
 // builtin is the container engine in this process.
 type builtin struct {
-	engine *engine.Engine
+	engine  *engine.Engine
+	runtime runtimeChoice
 	// end ends it; its containers go on. ended receives the reason for the end.
 	end   context.CancelFunc
 	ended chan error
@@ -151,22 +151,6 @@ func (b *builtin) stop() error {
 	return <-b.ended
 }
 
-// stopContainers stops the containers that users have run by hand: after `meshswarm down` there is no engine with which
-// they could do it.
-func stopContainers(ctx context.Context, c *client.Client) error {
-	ctx, cancel := context.WithTimeout(ctx, stopTime)
-	defer cancel()
-	all, err := c.ContainerList(ctx, container.ListOptions{})
-	if err != nil {
-		return fmt.Errorf("list the containers of the built-in engine: %w", err)
-	}
-	var g errgroup.Group
-	for _, one := range all {
-		g.Go(func() error { return c.ContainerStop(ctx, one.ID, container.StopOptions{}) })
-	}
-	return g.Wait()
-}
-
 // RemoveBuiltinEngine removes the built-in engine of a node that has stopped for good, with all its containers, volumes
 // and images. There may be none. The caller makes sure that no node runs on dataDir.
 func RemoveBuiltinEngine(ctx context.Context, dataDir string) error {
@@ -205,7 +189,7 @@ func withBuiltin(dataDir string, do func(c *client.Client) error) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.stop()) }()
-	c, err := EngineClient(builtinAddr(dataDir))
+	c, err := EngineClient(BuiltinAddr(dataDir))
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -76,8 +77,8 @@ type Flags struct {
 
 	// Runtime says where containers run: RuntimeAuto (the default), RuntimeDocker or RuntimeBuiltin.
 	Runtime string `json:"Runtime,omitempty"`
-	// OCIRuntime is the program that runs the containers of the built-in engine: crun or runc. Empty or RuntimeBuiltin:
-	// gVisor, which is in this program.
+	// OCIRuntime runs the containers of the built-in engine: "native", RuntimeBuiltin or "gvisor" for gVisor, or the
+	// program crun or runc. Empty: what the engine had, and for a new one the native runtime if it can run (runtime.go).
 	OCIRuntime string `json:"OCIRuntime,omitempty"`
 	// DockerHost is the engine (unix:///…, tcp://…); empty = the result of EngineAddr.
 	DockerHost string `json:"DockerHost,omitempty"`
@@ -144,6 +145,8 @@ type Config struct {
 	// Ready is called once, when the node serves its API and has its first assignments, or when it has started without
 	// a swarm.
 	Ready func(Info)
+	// ShuttingDown reports whether the machine is shutting down. The node asks when Run's context ends. Nil: it is not.
+	ShuttingDown func(context.Context) bool
 }
 
 // Info is what the user is told when the node is up.
@@ -162,9 +165,9 @@ type Info struct {
 	Alone bool
 	// Engine is the address of the engine that runs the node's containers, RuntimeBuiltin for the one in this program.
 	Engine string
-	// OCIRuntime is crun or runc, if the built-in engine runs containers with it. RuntimeLimits says what containers
-	// cannot do with it here.
-	OCIRuntime, RuntimeLimits string
+	// OCIRuntime is native, crun or runc, if the built-in engine runs containers with it, and empty for gVisor.
+	// RuntimeWhy says how the node came to its runtime, and RuntimeLimits what containers cannot do with it here.
+	OCIRuntime, RuntimeWhy, RuntimeLimits string
 	// StartError is why the machine lets the built-in engine start no container; empty if it does.
 	StartError string
 }

@@ -76,7 +76,7 @@ func EngineOf(dataDir string) string {
 // engineAddr is the address of the engine that the flags of a node with a data directory name.
 func (f Flags) engineAddr(dataDir string) string {
 	if f.usesBuiltin() {
-		return builtinAddr(dataDir)
+		return BuiltinAddr(dataDir)
 	}
 	return cmp.Or(f.DockerHost, f.LastEngine)
 }

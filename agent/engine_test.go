@@ -83,7 +83,7 @@ func TestRuntimeIsKept(t *testing.T) {
 			t.Errorf("with DOCKER_HOST=%s and %+v: %s, not %s", env, now, got, want)
 		}
 	}
-	own := builtinAddr(c.DataDir)
+	own := BuiltinAddr(c.DataDir)
 	start("unix:///other.sock", Flags{}, "unix:///other.sock")
 	start("unix:///other.sock", Flags{Runtime: RuntimeBuiltin}, own)
 	start("", Flags{}, own)

@@ -48,6 +48,7 @@ func TestGolden(t *testing.T) {
 	), proxy)
 
 	goldentest.Check(t, "release", goldentest.JSON[release]()) // from one agent to the next
+	goldentest.Check(t, runtimeFile, goldentest.JSON[runtimeChoice]())
 	goldentest.Check(t, "backup", goldentest.JSON[Backup]())
 	goldentest.CheckWords(t, map[string]any{
 		"node.json": membershipFile, "certificates": certDir, "raft": raftDir, "tasks": tasksDir, "plugins": pluginsDir, "sandboxes": sandboxesDir, "csi": csiDir,

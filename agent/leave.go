@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
@@ -95,8 +96,14 @@ func ordered(tasks map[string]state.AssignedTask) bool {
 // Down stops the node and its tasks; the membership stays on disk.
 func (b *memberBackend) Down(ctx context.Context) error {
 	defer b.setWaitsFor("")
+	var others errgroup.Group
+	if b.stopByHand != nil {
+		others.Go(func() error { return b.stopByHand(ctx) })
+	}
 	b.handOver(ctx)
 	err := b.stop(ctx)
+	b.setWaitsFor("the containers that are no tasks to stop")
+	err = errors.Join(err, others.Wait())
 	if err != nil {
 		b.settings.Logger.Warn("the node stops, and tasks of it may go on", "err", err)
 		err = fmt.Errorf("%w: %w", api.ErrStillRunning, err)

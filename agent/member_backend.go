@@ -43,6 +43,8 @@ type memberBackend struct {
 	disconnect func()
 	// announceLeaving tells the leader that this node is about to stop.
 	announceLeaving func()
+	// stopByHand stops the containers that are no tasks, and would have no engine after the node's end; it may be nil.
+	stopByHand func(ctx context.Context) error
 	// end stops the node; the cause decides what happens afterwards.
 	end func(cause error)
 

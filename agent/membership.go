@@ -185,7 +185,7 @@ func (m *membership) buildSession() (err error) {
 		Trust:     m.trust,
 		Connected: m.setConnected,
 		Logger:    m.settings.Logger,
-		Level:     func(level int) { m.member.setLevel(m.settings, level) },
+		Level:     m.setLevel,
 	})
 	if err != nil {
 		return err
@@ -210,6 +210,14 @@ func (m *membership) setConnected(addr string) {
 	}
 }
 
+// setLevel takes the swarm's level from the leader.
+func (m *membership) setLevel(level int) {
+	m.member.setLevel(m.settings, level)
+	if level >= conversionLevel {
+		m.daemon.allowConversion()
+	}
+}
+
 // buildBackend constructs what answers the API for this membership.
 func (m *membership) buildBackend(end func(error)) {
 	m.backend = &memberBackend{
@@ -230,6 +238,7 @@ func (m *membership) buildBackend(end func(error)) {
 		},
 		disconnect:      m.executor.Disconnect,
 		announceLeaving: m.facts.leave,
+		stopByHand:      m.daemon.stopByHand,
 		end:             end,
 		isManager:       m.identity.isManager,
 		cluster:         m.supervisor.Cluster,

@@ -17,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
+	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -31,9 +32,10 @@ func New(cfg Config) (*Node, error) {
 	return &Node{cfg: cfg}, nil
 }
 
-// Run runs the node until ctx ends (its tasks keep running), until `meshswarm down` (they are stopped), or until
-// something fails that the node cannot do without. The socket outlives the membership: a node that left its swarm can
-// create or join another one. After an upgrade Run returns when the connections that have stayed here have ended.
+// Run runs the node until ctx ends (its tasks keep running, unless the machine shuts down: shutdown.go), until
+// `meshswarm down` (they are stopped), or until something fails that the node cannot do without. The socket outlives
+// the membership: a node that left its swarm can create or join another one. After an upgrade Run returns when the
+// connections that have stayed here have ended.
 func (n *Node) Run(ctx context.Context) error {
 	var t *takeover
 	if n.cfg.Parent != nil && n.cfg.Parent.Next {
@@ -113,27 +115,39 @@ type order struct {
 // errNoSwarm: there is no membership on disk, and no new one was asked for.
 var errNoSwarm = errors.New("this node is not part of a swarm")
 
+// complete returns what the last start has kept, and c with those flags and its engine. It changes nothing.
+func (c Config) complete() (old persistentState, whole Config, s settings, err error) {
+	if old, err = loadPersistentState(c.DataDir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return old, whole, s, err
+	}
+	if err := old.checkLevel(c.DataDir); err != nil {
+		return old, whole, s, err
+	}
+	whole = old.withFlags(c)
+	s, err = newSettings(whole)
+	if errors.Is(err, errAddrMissing) && (c.NoSwarm && errors.Is(err, errAmbiguousAddr) || isMember(c.DataDir)) {
+		err = nil // a member waits for its addresses
+	}
+	if err == nil {
+		err = whole.chooseEngine(c.Flags)
+	}
+	if whole.OCIRuntime == state.GVisor {
+		whole.OCIRuntime = RuntimeBuiltin // the name that 0.2 knows
+	}
+	return old, whole, s, err
+}
+
 // newDaemon reads what an earlier start left on disk and constructs the parts of the process. Nothing runs yet.
 func newDaemon(cfg Config) (*daemon, error) {
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
 		return nil, fmt.Errorf("data directory: %w: choose another with --data-dir", err)
 	}
-	old, err := loadPersistentState(cfg.DataDir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
-	if err := old.checkLevel(cfg.DataDir); err != nil {
-		return nil, err
-	}
-	s, err := newSettings(old.withFlags(cfg))
-	if errors.Is(err, errAddrMissing) && (cfg.NoSwarm && errors.Is(err, errAmbiguousAddr) || isMember(cfg.DataDir)) {
-		err = nil // a member waits for its addresses
-	}
+	old, whole, s, err := cfg.complete()
 	if err != nil {
 		return nil, err
 	}
 	h := &daemon{
-		cfg:          old.withFlags(cfg),
+		cfg:          whole,
 		sockets:      new(handover.Sockets),
 		orders:       make(chan *order, 1),
 		down:         make(chan struct{}, 1),
@@ -144,11 +158,8 @@ func newDaemon(cfg Config) (*daemon, error) {
 		wasMember:    isMember(cfg.DataDir),
 	}
 	h.cfg.Logger, h.hostname = s.Logger, s.Hostname
-	if err := h.cfg.chooseEngine(cfg.Flags); err != nil {
-		return nil, err
-	}
 	if h.cfg.usesBuiltin() {
-		if h.builtin, err = newBuiltin(cfg.DataDir, cfg.Version, h.cfg.OCIRuntime, h.cfg.Logger); err != nil {
+		if err := h.openBuiltin(old); err != nil {
 			return nil, err
 		}
 	}
@@ -168,6 +179,8 @@ func newDaemon(cfg Config) (*daemon, error) {
 
 // serve serves the socket until ctx ends, `meshswarm down`, or something fails that the node cannot do without.
 func (d *daemon) serve(ctx context.Context) (err error) {
+	ctx, release := d.downAtShutdown(ctx)
+	defer release()
 	g, ctx := errgroup.WithContext(ctx)
 	if b := d.builtin; b != nil { // it ends after everything that uses it
 		if err := b.start(); err != nil {
@@ -175,6 +188,7 @@ func (d *daemon) serve(ctx context.Context) (err error) {
 		}
 		defer func() { err = errors.Join(err, b.stop()) }()
 		g.Go(func() error { return b.watch(ctx) })
+		g.Go(func() error { d.restartNoted(ctx); return nil })
 	}
 	g.Go(func() error { return d.api.Run(ctx) })
 	g.Go(func() error { return serveMetrics(ctx, d.cfg, d.sockets, d.wasMember) })
@@ -223,6 +237,7 @@ func (d *daemon) runMemberships(ctx context.Context) error {
 			continue
 		case errors.Is(err, errLeft):
 			keepFlags(d.cfg)
+			d.allowConversionIfFree()
 			d.setState(swarm.LocalNodeStateInactive, "")
 		case errors.Is(err, errNoSwarm) && o.cfg.ForceNewCluster:
 			return fmt.Errorf("%s holds no state to make a new cluster of: start without --force-new-cluster",
@@ -281,6 +296,9 @@ func (d *daemon) started(ctx context.Context, i Info, err error) {
 	if d.builtin != nil {
 		i.Engine = RuntimeBuiltin
 		i.OCIRuntime, i.RuntimeLimits = d.builtin.engine.Runtime()
+		i.RuntimeWhy = d.builtin.runtime.Why
+	} else if d.cfg.OCIRuntime == RuntimeBuiltin {
+		i.RuntimeLimits = "They do not run in gVisor: --oci-runtime is for the built-in engine (--runtime builtin)"
 	}
 	if i.StartError = d.startError(); i.StartError != "" {
 		d.cfg.Logger.Error("no container can start here: see `meshswarm doctor`", "err", i.StartError)

@@ -154,6 +154,8 @@ func checkSuccessor(v program.Version, dataDir string) error {
 			v.Version)
 	case v.Level < kept.Level:
 		return fmt.Errorf("meshswarm %s is too old for this swarm, which is at level %d", v.Version, kept.Level)
+	case v.Level < conversionLevel && kept.usesBuiltin() && engine.Convertible(filepath.Join(dataDir, engineDir)):
+		return fmt.Errorf("meshswarm %s is too old for the folder of this node's built-in engine", v.Version)
 	}
 	return nil
 }
@@ -218,6 +220,9 @@ func (u *upgrader) run(ctx context.Context) *handover.Conn {
 					if e.Failure != "" {
 						awaitHealth(ctx, t.Health, u.d.health)
 					}
+				}
+				if e.Failure == "" {
+					u.d.allowConversionIfFree()
 				}
 				u.end(e.Failure)
 			}

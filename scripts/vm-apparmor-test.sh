@@ -44,7 +44,8 @@ check "the doctor finds that engine broken" refused '^broken +engine' user meshs
 check "the node goes" user meshswarm uninstall --force
 check "the profile is loaded" documented apparmor_parser
 check "and then it has them" output '^ok +user namespaces' user meshswarm doctor
-check "a node" user meshswarm up --detach --runtime builtin --hostname first --advertise-addr 10.99.0.1
+check "a node" user meshswarm up --detach --runtime builtin --oci-runtime builtin --hostname first \
+	--advertise-addr 10.99.0.1
 check "with patience for an emulated processor" user meshswarm swarm update --dispatcher-heartbeat 1m
 check "an image" user meshswarm image import /tmp/box.tar box
 web() {

@@ -35,7 +35,7 @@ check "it reads its secret" inside '/bin/busybox grep word /run/secrets/word'
 check "and reaches its service by the name" inside '/bin/busybox wget -O - http://web/'
 check "the node leaves" user meshswarm uninstall --force
 
-node --runtime builtin
+node --runtime builtin --oci-runtime builtin
 check "an image" user meshswarm image import /tmp/box.tar box
 web box
 check "the node gets no task" output 'Disconnected.*SELinux \(execmem\)' user meshswarm node ls

@@ -81,9 +81,23 @@ func (s systemd) startScope(ctx context.Context, name, description string, pid i
 		{"TasksMax", dbus.MakeVariant(uint64(math.MaxUint64))},
 		{"CollectMode", dbus.MakeVariant("inactive-or-failed")},
 	}
+	if node := ownUnit(); node != "" { // at a shutdown the node stops the container, before systemd ends the scope
+		properties = append(properties, property{"Before", dbus.MakeVariant([]string{node})})
+	}
 	manager := conn.Object("org.freedesktop.systemd1", "/org/freedesktop/systemd1")
 	return manager.CallWithContext(ctx, "org.freedesktop.systemd1.Manager.StartTransientUnit", 0,
 		name, "fail", properties, []unit{}).Err
+}
+
+// ownUnit returns the service of systemd that this process belongs to; "" if there is none.
+func ownUnit() string {
+	data, _ := os.ReadFile("/proc/self/cgroup")
+	for line := range strings.Lines(string(data)) {
+		if line = strings.TrimSpace(line); strings.HasPrefix(line, "0::") && strings.HasSuffix(line, ".service") {
+			return filepath.Base(line)
+		}
+	}
+	return ""
 }
 
 // groupLimits returns the files of a container's control group, with the values that limit it. gVisor's own processes

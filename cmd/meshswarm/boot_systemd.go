@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/adrg/xdg"
 )
@@ -43,6 +45,38 @@ func (s systemd) control(ctx context.Context, args ...string) (string, error) {
 		args = append([]string{"--user"}, args...)
 	}
 	return runTool(ctx, "", append([]string{"systemctl"}, args...)...)
+}
+
+// runs reports whether a process is the node of the unit.
+func (s systemd) runs(ctx context.Context, pid int) bool {
+	out, _ := s.control(ctx, "show", "--property", "MainPID", unitName)
+	return strings.TrimSpace(out) == "MainPID="+strconv.Itoa(pid)
+}
+
+// shuttingDown reports whether the systemd of the machine or of the account is stopping all its units. The node asks
+// that itself, so that it works with every unit.
+func shuttingDown(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	for _, manager := range []string{"--user", "--system"} {
+		out, _ := exec.CommandContext(ctx, "systemctl", manager, "is-system-running").Output() // 1 unless "running"
+		if strings.TrimSpace(string(out)) == "stopping" {
+			return true
+		}
+	}
+	return false
+}
+
+// checkUnit finds a unit that `boot on` has written without the time that tasks need at a shutdown.
+func (d *doctor) checkUnit(ctx context.Context) []finding {
+	path := newSystemd().path
+	text, _ := os.ReadFile(path)
+	if !strings.HasPrefix(string(text), bootMark) || strings.Contains(string(text), "TimeoutStopSec=") ||
+		!strings.Contains(string(text), quoteWords([]string{d.dataDir}, "%%")) || !d.usesBuiltin(ctx) {
+		return nil
+	}
+	return oneFinding("start at boot", stateLimited, "meshswarm boot on --data-dir "+shellWord(d.dataDir),
+		"%s is of an older version: at a shutdown, tasks have 90 s to stop, whatever their grace period", path)
 }
 
 // lingers reports whether the units run while nobody is logged in.

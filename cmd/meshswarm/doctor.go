@@ -108,8 +108,8 @@ func (p *program) doctorCommand() *cli.Command {
 // runChecks runs all checks at once, and returns their findings in the order of the list.
 func (d *doctor) runChecks(ctx context.Context) []finding {
 	checks := []func(context.Context) []finding{
-		checkProgram, d.checkEngine, d.checkDevice, d.checkRootless, checkNamespaces, checkCgroups, d.checkPorts,
-		checkBuffers, d.checkFiles, checkClock, d.checkDisk, checkMTU, d.checkNode,
+		checkProgram, d.checkEngine, d.checkRuntime, d.checkDevice, d.checkRootless, checkNamespaces, d.checkCgroups,
+		d.checkPorts, checkBuffers, d.checkFiles, checkClock, d.checkDisk, checkMTU, d.checkUnit, d.checkNode,
 	}
 	found := make([][]finding, len(checks))
 	var all sync.WaitGroup

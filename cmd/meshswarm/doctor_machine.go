@@ -17,6 +17,7 @@ import (
 	"github.com/docker/go-units"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
@@ -84,34 +85,52 @@ func appArmorProfile(program string) string {
 		dir, name)
 }
 
-func checkCgroups(context.Context) []finding {
+// checkCgroups says what the machine's control groups mean for limits on the node's engine.
+func (d *doctor) checkCgroups(ctx context.Context) []finding {
+	found, fix, lacks := findCgroups()
+	_, info, err := d.findEngine(ctx)
+	builtin := agent.IsBuiltin(info) || d.usesBuiltin(ctx)
+	if err == nil { // the engine knows best
+		lacks = !info.CPUCfsQuota || !info.MemoryLimit || !info.PidsLimit
+	}
+	return cgroupFinding(found, fix, lacks, builtin)
+}
+
+func cgroupFinding(found, fix string, lacks, builtin bool) []finding {
 	const check = "control groups"
+	switch {
+	case !lacks:
+		return oneFinding(check, stateOK, "", "%s", found)
+	case builtin:
+		return oneFinding(check, stateLimited, fix, "%s: the built-in engine enforces --limit-memory and --limit-pids "+
+			"itself; --limit-cpu takes systemd and version 2, so a task with it waits for another node", found)
+	}
+	return oneFinding(check, stateLimited, fix, "%s: a task with a limit that the engine cannot enforce "+
+		"(--limit-cpu, --limit-memory, --limit-pids) waits for another node", found)
+}
+
+// findCgroups describes the control groups of the machine, and reports whether this account lacks some of their limits.
+func findCgroups() (found, fix string, lacks bool) {
 	controllers, err := os.ReadFile("/sys/fs/cgroup/cgroup.controllers")
 	if err != nil {
 		if _, err := os.Stat("/sys/fs/cgroup/memory"); err != nil {
-			return oneFinding(check, stateLimited, "", "not mounted: limits for processors and memory (--limit-cpu, "+
-				"--limit-memory) have no effect")
+			return "not mounted", "", true
 		}
-		if isRoot() {
-			return oneFinding(check, stateOK, "", "version 1")
-		}
-		return oneFinding(check, stateLimited, "boot with systemd.unified_cgroup_hierarchy=1",
-			"version 1: a rootless engine cannot limit processors and memory, the built-in one no processors")
+		return "version 1", "boot with systemd.unified_cgroup_hierarchy=1", !isRoot()
 	}
 	if isRoot() {
-		return oneFinding(check, stateOK, "", "version 2")
+		return "version 2", "", false
 	}
 	own := fmt.Sprintf("/sys/fs/cgroup/user.slice/user-%d.slice/user@%d.service/cgroup.controllers",
 		os.Getuid(), os.Getuid())
 	delegated, _ := os.ReadFile(own)
 	for _, c := range []string{"cpu", "memory", "pids"} {
 		if strings.Contains(string(controllers), c) && !strings.Contains(string(delegated), c) {
-			return oneFinding(check, stateLimited, "delegate cpu, memory and pids to accounts: Delegate=cpu cpuset "+
-				"io memory pids in a drop-in of user@.service",
-				"version 2, but this account may not limit %s", c)
+			return "version 2, but this account may not limit " + c, "delegate cpu, memory and pids to accounts: " +
+				"Delegate=cpu cpuset io memory pids in a drop-in of user@.service", true
 		}
 	}
-	return oneFinding(check, stateOK, "", "version 2, delegated to this account")
+	return "version 2, delegated to this account", "", false
 }
 
 // checkPorts says which ports the node may open, and which published ports it cannot, because other programs use them.

@@ -19,7 +19,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/engine"
-	"github.com/meshswarm/meshswarm/agent/engine/runsc"
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
@@ -65,12 +64,12 @@ func (d *doctor) checkEngine(ctx context.Context) []finding {
 	addr, info, err := d.findEngine(ctx)
 	switch {
 	case err != nil && d.canUseBuiltin(ctx):
-		if err := engine.CheckMachine(true); err != nil {
-			return noStartFinding(err.Error())
+		if err := engine.CheckMachine(true); err != nil && engine.CheckNative() != nil {
+			return d.noStartFinding(err.Error())
 		}
 		return oneFinding(check, stateOK, "", "none answers at %s: a node runs its containers on the built-in engine", addr)
 	case d.node.StartError != "" && d.engine == "": // the node may have other limits than this process
-		return noStartFinding(d.node.StartError)
+		return d.noStartFinding(d.node.StartError)
 	case errors.Is(err, os.ErrPermission):
 		return oneFinding(check, stateBroken, "start a rootless engine (below), or sudo usermod -aG docker $USER and "+
 			"log in again: that makes this account as powerful as root",
@@ -105,29 +104,12 @@ func describeEngine(addr string, info agent.Engine) string {
 	}
 	switch {
 	case agent.IsBuiltin(info) && !info.CPUCfsQuota:
-		limits = "limits of memory, none of processors"
+		limits = "limits of memory and processes, none of processors"
 	case info.CgroupDriver == "" || info.CgroupDriver == "none":
 		limits = "no limits of processors and memory"
 	}
 	return fmt.Sprintf("%s %s at %s, %s, %s, images on %s", product, info.ServerVersion, addr, kind,
 		limits, info.Driver)
-}
-
-// noStartFinding says what to do if the built-in engine can start no container.
-func noStartFinding(why string) []finding {
-	fix := "lift that limit where the node is started, such as its unit, and start it again"
-	switch err := engine.CheckMachine(true); {
-	case errors.Is(err, runsc.ErrNoExecMem):
-		// The two families of SELinux policies have different switches.
-		for name, value := range map[string]string{"allow_execmem": "on", "deny_execmem": "off"} {
-			if _, err := os.Stat("/sys/fs/selinux/booleans/" + name); err == nil {
-				fix = "sudo setsebool -P " + name + " " + value
-			}
-		}
-	case err != nil:
-		fix = "allow user namespaces (below), and start the node again"
-	}
-	return oneFinding("engine", stateBroken, fix, "the built-in one can start no container: %s", why)
 }
 
 // hybridCgroups reports whether the machine has both versions of control groups mounted.
@@ -143,14 +125,6 @@ func engineLimits(info agent.Engine, hybrid bool) (out []finding) {
 		out = append(out, finding{check, stateBroken, "crun cannot start containers on a machine with both versions " +
 			"of control groups",
 			"install runc, and write runtime = \"runc\" under [engine] in ~/.config/containers/containers.conf"})
-	}
-	if agent.IsBuiltin(info) && info.DefaultRuntime != engine.BuiltinRuntime {
-		n, err := engine.FindNative(info.DefaultRuntime)
-		if err != nil {
-			out = append(out, finding{check, stateBroken, err.Error(), "meshswarm up --oci-runtime PATH"})
-		} else if limits := n.Limits(); limits != "" {
-			out = append(out, finding{check, stateLimited, limits, "meshswarm up --oci-runtime builtin"})
-		}
 	}
 	if info.Driver == "vfs" {
 		out = append(out, finding{check, stateLimited, "vfs copies a whole image for each container: tasks start " +

@@ -131,6 +131,16 @@ func TestDoctorEngine(t *testing.T) {
 	}
 }
 
+// Without control groups a limit is never ignored: the built-in engine enforces it, or the task waits.
+func TestDoctorCgroups(t *testing.T) {
+	for builtin, want := range map[bool]string{true: "enforces --limit-memory and --limit-pids", false: "waits for"} {
+		f := cgroupFinding("not mounted", "", true, builtin)[0]
+		if f.State != stateLimited || !strings.Contains(f.Found, want) {
+			t.Errorf("built in %t: %+v", builtin, f)
+		}
+	}
+}
+
 func TestDoctorRootless(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "subuid")
 	if err := os.WriteFile(path, []byte("alice:100000:65536\n1007:165536:65536\n\n"), 0o600); err != nil {

@@ -16,6 +16,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/docker/go-units"
+
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const inspectUsage = `Format the output: "json" or a Go template`
@@ -83,10 +85,13 @@ var prettyFuncs = template.FuncMap{
 	},
 	"memory":    func(bytes int64) string { return units.BytesSize(float64(bytes)) },
 	"resources": resourceList,
+	"runtime":   nodeRuntime,
 	"plugins": func(list []swarm.PluginDescription) map[string][]string {
 		byType := map[string][]string{}
 		for _, plugin := range list {
-			byType[plugin.Type] = append(byType[plugin.Type], plugin.Name)
+			if !state.IsRuntimePlugin(plugin) {
+				byType[plugin.Type] = append(byType[plugin.Type], plugin.Name)
+			}
 		}
 		return byType
 	},

@@ -7,6 +7,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 func (p *program) nodeInspect() *cli.Command {
@@ -43,6 +45,19 @@ func (p *program) nodeInspect() *cli.Command {
 			})
 		}),
 	}
+}
+
+// nodeRuntime says which runtime a node's built-in engine has, and why; "" for another engine.
+func nodeRuntime(d swarm.NodeDescription) string {
+	r := state.RuntimeOf(&d)
+	text := r.Name
+	if r.Why != "" {
+		text += " (" + r.Why + ")"
+	}
+	if r.Name != "" && !r.CanGVisor {
+		text += "; cannot run gVisor"
+	}
+	return text
 }
 
 // nodeWithWay is a node, and how the one that answers reaches it.
@@ -95,6 +110,9 @@ Plugins:
  {{$type}}:		{{join $names ", "}}
 {{- end}}{{end}}
 Engine Version:		{{.Description.Engine.EngineVersion}}
+{{- with runtime .Description}}
+Runtime:		{{.}}
+{{- end}}
 {{- with .Description.Engine.Labels}}
 Engine Labels:
 {{- range $k, $v := .}}

@@ -57,6 +57,9 @@ func (r *report) close() {
 
 // upDetached starts the node as a process in its own session.
 func (p *program) upDetached(ctx context.Context, o *upOptions) error {
+	if started, err := p.stopForRuntime(ctx, o); started || err != nil {
+		return err
+	}
 	node, err := spawn(ctx, o, filepath.Join(o.DataDir, logName))
 	if err != nil {
 		return err

@@ -53,7 +53,8 @@ func (p *program) upCommand() *cli.Command {
 			"of the last start unless you give others. With --no-swarm the first start does neither: use `meshswarm " +
 			"swarm init`\n" +
 			"or `swarm join`, or the docker command on the node's socket.\n" +
-			"SIGTERM stops the node and leaves its tasks running; `meshswarm down` stops both.\n" +
+			"SIGTERM stops the node and leaves its tasks running; `meshswarm down` stops both, and so does, with the " +
+			"built-in engine,\nthe machine's shutdown.\n" +
 			"SIGUSR2 changes it to the program that is installed now, like `meshswarm upgrade self`.",
 		Flags: o.flags(),
 		Action: func(c *cli.Context) error {
@@ -127,9 +128,10 @@ func (o *upOptions) flags() []cli.Flag {
 			`Do not use this offload of the kernel and the network card: "send" or "receive" (several `+
 				`datagrams at once), "tasks" (large packets); "none" enables all`),
 		flagBool(&o.NoSwarm, "no-swarm", "Start without a swarm, if the node is not a member of one yet"),
-		withDefault(agent.RuntimeBuiltin, flagString(&o.OCIRuntime, "oci-runtime",
-			"Program that runs the containers of the built-in engine: PATH of crun or runc (faster, less "+
-				"isolated; see docs/rootless.md)")),
+		flagString(&o.OCIRuntime, "oci-runtime",
+			`Runtime of the built-in engine: "native", "gvisor" (also called "builtin"), or PATH of crun or runc; `+
+				`with --detach it also changes that of a running node (default: the last one; at first native, `+
+				`if it can run)`),
 		flagString(&o.PublishAddr, "publish-addr", "Address that published ports listen on (default: all)"),
 		flagRuntime(&o.Runtime),
 		flagString(&o.Socket, "socket", "Unix socket to listen on for clients"),

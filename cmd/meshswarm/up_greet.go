@@ -23,20 +23,18 @@ const noLeader = "no leader of its swarm answers: its tasks keep running, and no
 
 // engineUsed is a line that says where the node's containers run; empty if that is not known.
 func engineUsed(info nodeInfo) string {
+	text := "\nIts containers run on the engine at " + info.Engine
 	switch info.Engine {
 	case "":
 		return ""
 	case agent.RuntimeBuiltin:
-		text := "\nIts containers run on the built-in engine"
-		if info.OCIRuntime != "" {
-			text += ", with " + info.OCIRuntime
-		}
-		if info.RuntimeLimits != "" {
-			text += ".\n" + info.RuntimeLimits
-		}
-		return text + "."
+		text = fmt.Sprintf("\nIts containers run on the built-in engine, with %s (%s)", runtimeWords(info.OCIRuntime),
+			info.RuntimeWhy)
 	}
-	return "\nIts containers run on the engine at " + info.Engine + "."
+	if info.RuntimeLimits != "" {
+		text += ".\n" + info.RuntimeLimits
+	}
+	return text + "."
 }
 
 // greet prints what the user needs next, with or without the join tokens.

@@ -80,6 +80,7 @@ func runNode(ctx context.Context, o *upOptions, log *slog.Logger, ready func(nod
 	cfg.Logger = log
 	cfg.Registry, cfg.Metrics = registry, registry
 	cfg.Ready = ready
+	cfg.ShuttingDown = shuttingDown
 	node, err := agent.New(cfg)
 	if err != nil {
 		return err
@@ -88,13 +89,12 @@ func runNode(ctx context.Context, o *upOptions, log *slog.Logger, ready func(nod
 }
 
 // noCore prevents core dumps, because the memory contains keys. With a limit of one byte the kernel does not pipe them
-// to a program either (do_coredump in Linux).
+// to a program either (do_coredump in Linux). The hard limit stays, for containers that ask for more.
 func noCore() error {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_CORE, &limit); err != nil {
 		return err
 	}
-	limit.Max = min(limit.Max, 1)
-	limit.Cur = limit.Max
+	limit.Cur = min(limit.Max, 1)
 	return unix.Setrlimit(unix.RLIMIT_CORE, &limit)
 }

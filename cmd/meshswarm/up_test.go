@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // TestUpKeepsTokensOutOfLogs: the output of a node in the foreground goes into a service manager's log at every start.
@@ -89,5 +91,17 @@ func TestWithPort(t *testing.T) {
 		if got := withPort(in, "2377"); got != want {
 			t.Errorf("%q: %q, not %q", in, got, want)
 		}
+	}
+}
+
+// Containers inherit the hard limit, and may ask for core dumps.
+func TestNoCoreKeepsHardLimit(t *testing.T) {
+	var before, after unix.Rlimit
+	if err := errors.Join(unix.Getrlimit(unix.RLIMIT_CORE, &before), noCore(),
+		unix.Getrlimit(unix.RLIMIT_CORE, &after)); err != nil {
+		t.Fatal(err)
+	}
+	if after.Cur > 1 || after.Max != before.Max {
+		t.Errorf("%+v, before %+v", after, before)
 	}
 }

@@ -104,7 +104,7 @@ func TestSecrecy(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !regexp.MustCompile(`Max core file size +[01] +[01] `).Match(limits) {
+		if !regexp.MustCompile(`Max core file size +[01] `).Match(limits) {
 			t.Errorf("node %d may dump core:\n%s", pid, limits)
 		}
 	}

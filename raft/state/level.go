@@ -15,7 +15,7 @@ import (
 //
 //	1  0.1
 //	2  0.2: managers preserve fields that they do not know (unknown.go); people; ports at single addresses
-//	3  not released: nodes convert the folders of their built-in engines; labels that choose a task's runtime and owner
+//	3  not released: nodes convert the folders of their built-in engines; labels for a task's runtime and owner
 //
 // What a released level means never changes. What is stored next waits for level 3: a field, a kind of object, an
 // action of a batch. Managers of 0.2 would preserve a new field, but decide as if it were not there. All such changes

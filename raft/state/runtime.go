@@ -94,6 +94,11 @@ func (r Runtime) Plugins() (out []swarm.PluginDescription) {
 	return out
 }
 
+// IsRuntimePlugin reports whether an entry is one of Runtime.Plugins.
+func IsRuntimePlugin(p swarm.PluginDescription) bool {
+	return p.Type == pluginRuntime || p.Type == pluginRuntimeWhy || p.Type == pluginCanRun
+}
+
 // engineOf02 matches the version of a built-in engine of 0.2, which tells its runtime only there.
 var engineOf02 = regexp.MustCompile(`^meshswarm-.*?(?: \((crun|runc)\))?$`)
 

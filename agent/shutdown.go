@@ -1,0 +1,129 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/client"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/secrets/durable"
+)
+
+// restartFile, in the engine's folder, has the IDs of containers with a restart policy that a shutdown has stopped. The
+// engine takes them for stopped by their user.
+const restartFile = "restart"
+
+// downAtShutdown returns a context that ends after ctx. If the machine is shutting down then, the node first stops the
+// containers of its built-in engine, as `meshswarm down` does: systemd would kill them.
+func (d *daemon) downAtShutdown(ctx context.Context) (_ context.Context, release func()) {
+	later, end := context.WithCancelCause(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		defer end(context.Cause(ctx))
+		if d.builtin == nil || d.cfg.ShuttingDown == nil || errors.Is(context.Cause(ctx), errHandover) ||
+			!d.cfg.ShuttingDown(later) {
+			return
+		}
+		d.cfg.Logger.Info("the machine shuts down: the node stops its containers")
+		if err := errors.Join(d.noteRestarts(later), d.Down(later)); err != nil {
+			d.cfg.Logger.Warn("stop the containers", "err", err)
+		}
+	})
+	return later, func() { stop(); end(nil) }
+}
+
+// noteRestarts writes restartFile.
+func (d *daemon) noteRestarts(ctx context.Context) error {
+	running, err := d.engine.ContainerList(ctx, container.ListOptions{})
+	var ids []string
+	for _, one := range running {
+		if c, err := d.engine.ContainerInspect(ctx, one.ID); err == nil && !c.HostConfig.RestartPolicy.IsNone() {
+			ids = append(ids, one.ID)
+		}
+	}
+	if len(ids) == 0 {
+		return err
+	}
+	return durable.WriteFile(filepath.Join(d.cfg.DataDir, engineDir, restartFile), []byte(strings.Join(ids, "\n")))
+}
+
+// restartNoted starts the containers of restartFile.
+func (d *daemon) restartNoted(ctx context.Context) {
+	path := filepath.Join(d.cfg.DataDir, engineDir, restartFile)
+	ids, _ := os.ReadFile(path) // most starts find none
+	for id := range strings.FieldsSeq(string(ids)) {
+		if err := d.engine.ContainerStart(ctx, id, container.StartOptions{}); ctx.Err() != nil {
+			return
+		} else if err != nil {
+			d.cfg.Logger.Warn("start a container after the machine's shutdown", "container", id, "err", err)
+		}
+	}
+	_ = os.Remove(path)
+}
+
+// stopByHand stops the containers that users have run on the built-in engine: after `meshswarm down` there is no engine
+// with which they could do it.
+func (d *daemon) stopByHand(ctx context.Context) error {
+	if d.builtin == nil {
+		return nil
+	}
+	return stopThose(ctx, d.engine, func(labels map[string]string) bool { return labels[state.LabelTask] == "" })
+}
+
+// stopContainers stops all containers of the built-in engine, and last the sandboxes, which have the others' networks.
+func stopContainers(ctx context.Context, c *client.Client) error {
+	return errors.Join(
+		stopThose(ctx, c, func(labels map[string]string) bool { return labels[state.LabelSandbox] == "" }),
+		stopThose(ctx, c, func(map[string]string) bool { return true }))
+}
+
+// stopThose stops containers at once, each with its own signal and grace period.
+func stopThose(ctx context.Context, c *client.Client, those func(labels map[string]string) bool) error {
+	running, err := c.ContainerList(ctx, container.ListOptions{})
+	if err != nil {
+		return fmt.Errorf("list the containers of the built-in engine: %w", err)
+	}
+	var g errgroup.Group
+	for _, one := range running {
+		if !those(one.Labels) {
+			continue
+		}
+		g.Go(func() error {
+			limit := stopTime
+			if whole, err := c.ContainerInspect(ctx, one.ID); err == nil && whole.Config.StopTimeout != nil {
+				limit += time.Duration(max(0, *whole.Config.StopTimeout)) * time.Second
+			}
+			ctx, cancel := context.WithTimeout(ctx, limit)
+			defer cancel()
+			if err := c.ContainerStop(ctx, one.ID, container.StopOptions{}); err != nil && !cerrdefs.IsNotFound(err) {
+				return fmt.Errorf("stop container %.12s: %w", one.ID, err)
+			}
+			return nil
+		})
+	}
+	return g.Wait()
+}
+
+// endContainers stops all containers, and removes those of tasks that ran. Such a task then counts as failed, and not
+// as complete, which many restart policies would leave at that.
+func endContainers(c *client.Client) error {
+	ctx := context.Background()
+	running, err := c.ContainerList(ctx, container.ListOptions{})
+	if err := errors.Join(err, stopContainers(ctx, c)); err != nil {
+		return err
+	}
+	for _, one := range running {
+		if one.Labels[state.LabelTask] != "" && one.Labels[state.LabelSandbox] == "" {
+			err = errors.Join(err, c.ContainerRemove(ctx, one.ID, container.RemoveOptions{RemoveVolumes: true}))
+		}
+	}
+	return err
+}
