@@ -40,17 +40,18 @@ func (r imageRoutes) Routes() []router.Route {
 	}
 }
 
-// imageSummaries lists the images.
+// imageSummaries lists the images, with the space that they take on the disk.
 func (e *Engine) imageSummaries(o image.ListOptions) []*image.Summary {
 	out := []*image.Summary{}
+	usage, _ := e.images.Usage()
 	for _, i := range e.images.List() {
 		if !e.matchesImage(&i, o.Filters) {
 			continue
 		}
+		u := usage[i.ID]
 		out = append(out, &image.Summary{
 			ID: i.ID.String(), RepoTags: i.RepoTags, RepoDigests: i.RepoDigests, Created: i.Created.Unix(),
-			Size:       i.Size,
-			SharedSize: -1, Containers: -1, Labels: i.Config.Config.Labels,
+			Size: u.Size, SharedSize: u.Shared, Containers: u.Containers, Labels: i.Config.Config.Labels,
 		})
 	}
 	return out

@@ -22,7 +22,7 @@ func room(dir string) string {
 // The rooms in agent import each other only as listed, and none imports agent itself. Those of leaves are not repeated.
 var rooms = parseRooms(`
 cmd:             cmd/compose agent agent/api agent/engine agent/parent agent/program agent/sandbox agent/userns
-                 cmd/dashboard raft/state sched cmd/health agent/access agent/engine/archive
+                 cmd/dashboard raft/state sched cmd/health agent/access
 cmd/compose:
 cmd/dashboard:   agent/api cmd/health
 cmd/health:      agent/api raft/state
@@ -36,9 +36,8 @@ agent/cfssl:     raft/state secrets
 agent/csi:       agent/task raft/state
 agent/discovery: agent/rpc raft/state
 agent/dispatch:  agent/rpc raft/state sched/assign secrets
-agent/engine:    agent/engine/archive agent/engine/images agent/sandbox raft/state
-agent/engine/archive:
-agent/engine/images: agent/engine/archive
+agent/engine:    agent/engine/images agent/sandbox raft/state
+agent/engine/images:
 agent/docker:    agent/image agent/sandbox agent/task raft/state
 agent/handover:
 agent/image:

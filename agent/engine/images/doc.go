@@ -16,8 +16,8 @@
 //   - Open is for gVisor, and for folders that version 0.2 must be able to read. An image has its layers as they came,
 //     and a root file system of its own.
 //   - OpenShared is for runtimes in the machine's kernel. Layers are lower folders of overlays, and their blobs are
-//     removed. Each keeps its archive's headers, so the archive can be made again with its digest. An image's top layer
-//     is the store's own: it has the mount points, and a list of all files with the owners that the image gives them.
+//     removed. Each keeps its archive's headers, so the archive can be made again with its digest, and a list of its
+//     files with the owners that the image gives them. An image's top layer is the store's own, with the mount points.
 //
 // Either store makes what it needs of the other form. Only the second converts: an image gives up its blobs, its root
 // file system and layers with other owners when its top layer is on the disk. Those that containers have stay longer.

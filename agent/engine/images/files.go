@@ -7,73 +7,184 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/erofs/go-erofs"
-
-	containerfiles "github.com/meshswarm/meshswarm/agent/engine/archive"
 )
 
 // OpenFiles opens the files of an image for reading, with the owners that the image gives them. root is from RootFS or
 // Folders. The result is an fs.ReadLinkFS.
 func OpenFiles(root string) (files fs.FS, done func(), err error) {
-	list := root
-	if isTop(root) {
-		list = filepath.Join(root, listFile)
+	if !isTop(root) {
+		return openEROFS(root)
 	}
-	f, err := os.Open(list)
+	dirs, err := layersOf(root)
+	if err != nil {
+		return nil, nil, err
+	}
+	var all layered
+	done = func() {
+		for _, l := range all {
+			l.close()
+		}
+	}
+	for _, dir := range dirs {
+		l := &listedLayer{dir: dir}
+		if l.list, l.close, err = openEROFS(filepath.Join(dir, listFile)); err != nil {
+			done()
+			return nil, nil, err
+		}
+		all = append(all, l)
+	}
+	return all, done, nil
+}
+
+func isTop(root string) bool { return strings.HasPrefix(filepath.Base(root), topPrefix) }
+
+func openEROFS(file string) (files fs.FS, done func(), err error) {
+	f, err := os.Open(file)
 	if err != nil {
 		return nil, nil, err
 	}
 	if files, err = erofs.Open(f); err != nil {
 		return nil, nil, errors.Join(err, f.Close())
 	}
-	if list != root {
-		files = layered{files.(fs.ReadLinkFS), root}
-	}
 	return files, func() { _ = f.Close() }, nil
 }
 
-func isTop(root string) bool { return strings.HasPrefix(filepath.Base(root), topPrefix) }
+// listedLayer is the folder of a layer, with its listFile open.
+type listedLayer struct {
+	dir   string
+	list  fs.FS
+	close func()
+}
 
-// layered has the names and owners of a top layer's listFile, and the contents of the layers' folders.
-type layered struct {
-	fs.ReadLinkFS
-	top string
+// layered merges the lists of layers, the highest first, as an overlay merges their folders.
+type layered []*listedLayer
+
+// child returns the layers that make up a path, of those that make up its folder: one, or several for a folder.
+func (l layered) child(name string) (in layered, info fs.FileInfo) {
+	for _, layer := range l {
+		its, err := fs.Lstat(layer.list, name)
+		if err != nil {
+			continue
+		}
+		if info == nil && its.Mode()&fs.ModeDevice == 0 || its.IsDir() {
+			if in = append(in, layer); info == nil {
+				info = its
+			}
+		}
+		if !its.IsDir() {
+			break
+		}
+	}
+	return in, info
+}
+
+// find looks a path up. It follows symbolic links within the image, the last one only with follow.
+func (l layered) find(name string, follow bool) (*layeredFile, error) {
+	root := &layeredFile{path: "."}
+	if root.in, root.info = l.child("."); root.info == nil || !fs.ValidPath(name) {
+		return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrInvalid}
+	}
+	way, rest := []*layeredFile{root}, strings.Split(name, "/")
+	for follows := 0; len(rest) > 0; {
+		at, part := way[len(way)-1], rest[0]
+		rest = rest[1:]
+		next := &layeredFile{path: path.Join(at.path, part)}
+		switch {
+		case !at.info.IsDir():
+			return nil, &fs.PathError{Op: "open", Path: name, Err: syscall.ENOTDIR}
+		case part == "..":
+			way = way[:max(1, len(way)-1)]
+			continue
+		case next.path == at.path:
+			continue
+		}
+		if next.in, next.info = at.in.child(next.path); next.info == nil {
+			return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
+		}
+		if next.info.Mode().Type() != fs.ModeSymlink || len(rest) == 0 && !follow {
+			way = append(way, next)
+			continue
+		}
+		target, err := fs.ReadLink(next.in[0].list, next.path)
+		if follows++; err != nil || follows > maxFollows {
+			return nil, &fs.PathError{Op: "open", Path: name, Err: errors.Join(err, syscall.ELOOP)}
+		}
+		if rest = append(strings.Split(target, "/"), rest...); path.IsAbs(target) {
+			way = way[:1]
+		}
+	}
+	return way[len(way)-1], nil
 }
 
 // Open implements fs.FS.
 func (l layered) Open(name string) (fs.File, error) {
-	f, err := l.ReadLinkFS.Open(name)
+	f, err := l.find(name, true)
 	if err != nil {
 		return nil, err
 	}
-	if info, err := f.Stat(); err != nil || info.IsDir() {
-		return f, err
+	return f, nil
+}
+
+// Lstat implements fs.ReadLinkFS.
+func (l layered) Lstat(name string) (fs.FileInfo, error) {
+	f, err := l.find(name, false)
+	if err != nil {
+		return nil, err
 	}
-	return &layeredFile{File: f, in: l, name: name}, nil
+	return f.info, nil
+}
+
+// ReadLink implements fs.ReadLinkFS.
+func (l layered) ReadLink(name string) (string, error) {
+	f, err := l.find(name, false)
+	if err != nil {
+		return "", err
+	}
+	return fs.ReadLink(f.in[0].list, f.path)
+}
+
+// ReadDir implements fs.ReadDirFS.
+func (l layered) ReadDir(name string) (all []fs.DirEntry, err error) {
+	f, err := l.find(name, true)
+	if err != nil {
+		return nil, err
+	}
+	for _, layer := range f.in {
+		list, err := fs.ReadDir(layer.list, f.path)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, list...)
+	}
+	slices.SortStableFunc(all, func(a, b fs.DirEntry) int { return strings.Compare(a.Name(), b.Name()) })
+	all = slices.CompactFunc(all, func(a, b fs.DirEntry) bool { return a.Name() == b.Name() })
+	return slices.DeleteFunc(all, func(e fs.DirEntry) bool { return e.Type()&fs.ModeDevice != 0 }), nil
 }
 
 // layeredFile opens its content at the first Read.
 type layeredFile struct {
-	fs.File
 	in      layered
-	name    string
+	path    string // without symbolic links
+	info    fs.FileInfo
 	content io.ReadCloser
 }
 
+func (f *layeredFile) Stat() (fs.FileInfo, error) { return f.info, nil }
+
 func (f *layeredFile) Read(b []byte) (int, error) {
+	if !f.info.Mode().IsRegular() {
+		return 0, &fs.PathError{Op: "read", Path: f.path, Err: fs.ErrInvalid}
+	}
 	if f.content == nil {
-		if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
-			return 0, io.EOF
-		}
-		name, err := containerfiles.FollowLinks(f.in.ReadLinkFS, "/"+f.name)
-		if err != nil {
-			return 0, err
-		}
-		switch file, err := openContent(f.in.top, name); {
+		dir, name := f.in[0].dir, path.Join(treeFiles, f.path)
+		switch file, err := os.OpenInRoot(dir, name); {
 		case errors.Is(err, fs.ErrPermission):
-			f.content = asOwnersReader(readName, f.in.top, name)
+			f.content = asOwnersReader(readName, dir, name)
 		case err != nil:
 			return 0, err
 		default:
@@ -84,29 +195,15 @@ func (f *layeredFile) Read(b []byte) (int, error) {
 }
 
 func (f *layeredFile) Close() error {
-	if f.content != nil {
-		_ = f.content.Close()
+	if f.content == nil {
+		return nil
 	}
-	return f.File.Close()
+	return f.content.Close()
 }
 
-// openContent opens a regular file of an image, in the highest layer that has it. Its path has no symbolic links.
-func openContent(top, name string) (*os.File, error) {
-	layers, err := layersOf(top)
-	if err != nil {
-		return nil, err
-	}
-	for _, l := range layers {
-		if f, err := os.OpenInRoot(l, path.Join(treeFiles, name)); !errors.Is(err, fs.ErrNotExist) {
-			return f, err
-		}
-	}
-	return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
-}
-
-// readContent writes what openContent opens.
-func readContent(top, name string, w io.Writer) error {
-	f, err := openContent(top, name)
+// readContent writes a file of a layer's folder.
+func readContent(dir, name string, w io.Writer) error {
+	f, err := os.OpenInRoot(dir, name)
 	if err != nil {
 		return err
 	}

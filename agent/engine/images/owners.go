@@ -25,7 +25,7 @@ const (
 	unpackName  = "meshswarm-unpack"  // ROOT FOLDER TO
 	arrangeName = "meshswarm-arrange" // LAYER; the steps are its input
 	joinName    = "meshswarm-join"    // LAYER
-	readName    = "meshswarm-read"    // TOP PATH
+	readName    = "meshswarm-read"    // LAYER PATH
 	measureName = "meshswarm-measure" // FOLDER
 )
 
@@ -181,12 +181,15 @@ func (a *arranging) describe(s step, parent int, name string) error {
 			return err
 		}
 	}
-	if s.Capabilities != "" {
+	if value := s.Capabilities; value != "" {
+		if len(value) == 24 && value[3] == 3 { // of version 3, which names a user of the machine that built the image
+			value = value[:3] + "\x02" + value[4:20]
+		}
 		f, err := a.store.Open(path.Join(a.layer, s.Path))
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(setCapabilities(f, s.Capabilities), f.Close()); err != nil {
+		if err := errors.Join(setCapabilities(f, value), f.Close()); err != nil {
 			return err
 		}
 	}
@@ -203,9 +206,6 @@ func ownerError(uid, gid uint32, err error) error {
 
 // setCapabilities gives a program its capabilities. Like Docker, it goes on where the file system has none.
 func setCapabilities(f *os.File, value string) error {
-	if len(value) == 24 && value[3] == 3 { // of version 3, which names a user of the machine that built the image
-		value = value[:3] + "\x02" + value[4:20]
-	}
 	err := unix.Fsetxattr(int(f.Fd()), capabilityAttribute, []byte(value), 0)
 	if err != nil && !errors.Is(err, unix.EOPNOTSUPP) {
 		return fmt.Errorf("set its capabilities: %w", err)

@@ -26,12 +26,11 @@ const (
 	dataDir     = "data"       // contents before they have a name, and those that the layer itself has replaced
 	sizeFile    = "size"       // of the folder on the disk
 	flatFile    = "flat"       // the file system has no whiteouts, so the layer is not fit for overlays
-	// Only in an image's top layer, which has the mount points:
-	lowerFile = "lower" // the names of the other layers, the highest first
-	listFile  = "list"  // EROFS with all files of the image, without their contents
+	listFile    = "list"       // EROFS with the files as the image describes them, without their contents
+	lowerFile   = "lower"      // only in an image's top layer: the names of the other layers, the highest first
 )
 
-// topPrefix begins the names of top layers.
+// topPrefix begins the names of top layers, which have an image's mount points.
 const topPrefix = "top-"
 
 // Sharing are the settings of a store whose images share their unpacked layers.

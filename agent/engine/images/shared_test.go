@@ -223,6 +223,41 @@ func TestSharedFiles(t *testing.T) {
 	}
 }
 
+// TestSharedLookup: paths lead where they do in a container, and a copy keeps the hard links of each layer apart.
+func TestSharedLookup(t *testing.T) {
+	s := openShared(t)
+	i := built(t, runtime.GOARCH,
+		[]file{text("d/a", "1"), hardlink("d/b", "d/a"), symlink("e", "d"), text("f/old", ""), symlink("loop", "loop")},
+		[]file{text("d/c", "2"), hardlink("d/d", "d/c"), text(".wh.f", ""), text(".wh.e", "")},
+		[]file{dir("e/"), symlink("f/up", "../../d"), symlink("f/root", "/f/up/c")})
+	loaded(t, s, i)
+	root, _ := folders(t, s, i.id())
+	files, done, err := OpenFiles(root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer done()
+	for name, want := range map[string]string{
+		"f/up/a": "1", "f/root": "2", "e/a": "does not exist", "f/old": "does not exist", "loop": "too many levels",
+		"d/a/x": "not a directory",
+	} {
+		if data, err := fs.ReadFile(files, name); string(data) != want && !strings.Contains(errText(err), want) {
+			t.Errorf("%s: %q, %v", name, data, err)
+		}
+	}
+	to := t.TempDir()
+	if err := Unpack(root, "f/up", to, userns.Available()); err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]string{"a": "1", "b": "1", "c": "2", "d": "2"} {
+		var st unix.Stat_t
+		data, err := os.ReadFile(filepath.Join(to, name))
+		if errors.Join(err, unix.Stat(filepath.Join(to, name), &st)) != nil || string(data) != want || st.Nlink != 2 {
+			t.Errorf("the copy of %s: %q with %d names, %v", name, data, st.Nlink, err)
+		}
+	}
+}
+
 // TestSharedArchives: archives that other programs write are saved byte for byte.
 func TestSharedArchives(t *testing.T) {
 	dir, s := t.TempDir(), openShared(t)
@@ -295,6 +330,9 @@ func noise(size int) string {
 func TestSpace(t *testing.T) {
 	const size = 8 << 20
 	host, base := serve(t, nil), []file{text("base", noise(size))}
+	for n := range 1000 { // an image must not list these again
+		base = append(base, text(fmt.Sprint("empty", n), ""))
+	}
 	for _, s := range []*Store{openShared(t), open(t)} {
 		var ids []digest.Digest
 		for n := range 4 {
@@ -309,8 +347,8 @@ func TestSpace(t *testing.T) {
 			}
 			ids = append(ids, i.id())
 		}
-		if s.sharing != nil && onDisk(t, s) > size*11/10 {
-			t.Errorf("four images take %d bytes", onDisk(t, s))
+		if each, all := s.Usage(); s.sharing != nil && (all > size*11/10 || all-each[ids[0]].Size > 3*150<<10) {
+			t.Errorf("four images take %d bytes, one %d", all, each[ids[0]].Size)
 		}
 		_, err := s.RootFS(ids[0])
 		if s.sharing == nil && err == nil {

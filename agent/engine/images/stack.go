@@ -40,6 +40,8 @@ type step struct {
 	From         string
 	Link         bool
 	Capabilities string
+
+	inode *inode // nil for a whiteout
 }
 
 // replay adds a layer to the tree that has its folder already.
@@ -72,8 +74,8 @@ func (b *stack) write(dir string, change func(*splitter) error) error {
 		return err
 	}
 	var steps bytes.Buffer
-	err := errors.Join(b.s.room(d.folders*blockSize), l.writePieces(), gob.NewEncoder(&steps).Encode(d.steps))
-	if err != nil {
+	err := gob.NewEncoder(&steps).Encode(d.steps)
+	if err := errors.Join(err, b.s.room(d.folders*blockSize), l.writePieces(), d.writeList()); err != nil {
 		return err
 	}
 	return asOwners(b.s.sharing.IDs, &steps, nil, arrangeName, dir)
@@ -89,16 +91,7 @@ func (b *stack) finish(dir string) error {
 	if err := os.WriteFile(filepath.Join(dir, lowerFile), []byte(lower.String()), 0o600); err != nil {
 		return err
 	}
-	return b.write(dir, func(*splitter) error {
-		if err := b.tree.addMountPoints(); err != nil {
-			return err
-		}
-		f, err := os.Create(filepath.Join(dir, listFile))
-		if err != nil {
-			return err
-		}
-		return errors.Join(newEROFS(f, b.s.room).finish(b.tree.root, nil), f.Close())
-	})
+	return b.write(dir, func(*splitter) error { return b.tree.addMountPoints() })
 }
 
 // snapshot returns a copy that later layers do not change. They replace all but folders, so the rest is shared.
@@ -139,7 +132,7 @@ func (d *difference) add(name string, old, now *inode) error {
 	if now != nil {
 		s = step{
 			Path: name, Mode: uint32(now.mode), UID: now.uid, GID: now.gid, From: now.target,
-			Time: time.Unix(int64(now.mtime), int64(now.nsec)), Capabilities: d.tree.capabilities[now],
+			Time: time.Unix(int64(now.mtime), int64(now.nsec)), Capabilities: d.tree.capabilities[now], inode: now,
 		}
 	}
 	switch s.Mode & unix.S_IFMT {
@@ -177,6 +170,30 @@ func (d *difference) addFolder(s step, old, now *inode) error {
 	}
 	d.folders++
 	return d.memory.spend(len(s.Path))
+}
+
+// writeList writes listFile.
+func (d *difference) writeList() error {
+	folders := map[string]*inode{".": {children: map[string]child{}}}
+	for _, s := range d.steps {
+		i := s.inode
+		switch {
+		case i == nil:
+			i = &inode{mode: unix.S_IFCHR}
+		case i.isDir():
+			i = &inode{mode: i.mode, uid: i.uid, gid: i.gid, mtime: i.mtime, nsec: i.nsec, children: map[string]child{}}
+			folders[s.Path] = i
+		case i.kind() == unix.S_IFLNK:
+			i.block = 0 // with a hard link, it may be in a lower layer's list, too
+		}
+		i.place = -1
+		folders[path.Dir(s.Path)].children[path.Base(s.Path)] = child{inode: i}
+	}
+	f, err := os.Create(filepath.Join(d.layer.dir, listFile))
+	if err != nil {
+		return err
+	}
+	return errors.Join(newEROFS(f, d.s.room).finish(folders[treeFiles], nil), f.Close())
 }
 
 // find sets where the content of a regular file is.

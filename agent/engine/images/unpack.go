@@ -82,7 +82,7 @@ func unpack(file, dir, to string) error {
 		return err
 	}
 	defer root.Close()
-	u := unpacking{from: from, to: root, owners: hasOwners(), links: map[uint64]string{}}
+	u := unpacking{from: from, to: root, owners: hasOwners(), links: map[fileID]string{}}
 	err = fs.WalkDir(from, dir, func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -113,7 +113,13 @@ type unpacking struct {
 	to      *os.Root
 	owners  bool
 	folders []unpackedFolder
-	links   map[uint64]string // the first names of files that have several
+	links   map[fileID]string // the first names of files that have several
+}
+
+// fileID tells files apart. Each layer numbers its own.
+type fileID struct {
+	layer *listedLayer
+	inode uint64
 }
 
 type unpackedFolder struct {
@@ -151,13 +157,6 @@ func (u *unpacking) add(name, target string, d fs.DirEntry) error {
 		}
 		return u.chown(target, info)
 	case 0:
-		s, ok := info.(stored)
-		if ok && s.Nlink() > 1 {
-			if first, ok := u.links[s.Ino()]; ok {
-				return u.to.Link(first, target)
-			}
-			u.links[s.Ino()] = target
-		}
 		return u.copy(name, target, info)
 	}
 	return nil // devices and pipes: containers have their own
@@ -169,6 +168,16 @@ func (u *unpacking) copy(name, target string, info fs.FileInfo) error {
 		return err
 	}
 	defer in.Close()
+	if s, ok := info.(stored); ok && s.Nlink() > 1 {
+		id := fileID{inode: s.Ino()}
+		if l, ok := in.(*layeredFile); ok {
+			id.layer = l.in[0]
+		}
+		if first, ok := u.links[id]; ok {
+			return u.to.Link(first, target)
+		}
+		u.links[id] = target
+	}
 	out, err := u.to.OpenFile(target, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err

@@ -1,0 +1,59 @@
+package released
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/integration/releaseddatatest"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
+)
+
+// TestReleasedImagesConvert: a released node changes to the native runtime and back. Its images keep their IDs, and
+// share their layers.
+func TestReleasedImagesConvert(t *testing.T) {
+	skiptest.Program(t, "docker", "docker-cli")
+	if err := userns.Check(); err != nil || runtime.GOARCH != "amd64" {
+		skiptest.Lacks(t, "the recorded images need amd64, and user namespaces: %v", err)
+	}
+	releaseddatatest.EachNamed(t, "builtin", func(t *testing.T, f *releaseddatatest.Folder) {
+		n, dir := start(t, f), filepath.Join(f.Dir, "engine")
+		const list = "images --no-trunc --format {{.ID}},{{.Repository}}:{{.Tag}}"
+		want := n.docker(t, strings.Fields(list)...)
+		lab.Eventually(t, time.Minute, "the swarm's level 3", func() error {
+			if !engine.Convertible(dir) {
+				return errors.New("the engine may not convert its folder")
+			}
+			return nil
+		})
+		for _, runtime := range []string{"native", "builtin"} {
+			n.do(t, "down")
+			awaitEnd(t, f.Dir)
+			n.do(t, "up", "--detach", "--data-dir", f.Dir, "--socket", filepath.Join(f.Dir, "s"),
+				"--oci-runtime", runtime)
+			lab.Eventually(t, time.Minute, "the conversion", func() error {
+				// Each of two images has a manifest, a configuration and a top layer. They have two layers together.
+				blobs, _ := filepath.Glob(filepath.Join(dir, "images", "blobs", "sha256", "*"))
+				layers, _ := filepath.Glob(filepath.Join(dir, "images", "layers", "*"))
+				if len(blobs) != 4 || len(layers) != 4 {
+					return fmt.Errorf("the store has %q and %q", blobs, layers)
+				}
+				return nil
+			})
+			n.testImages(t)
+			n.prints(t, list, want)
+			n.prints(t, "start --attach created", "from a container")
+			roots, _ := filepath.Glob(filepath.Join(dir, "images", "rootfs", "*"))
+			if runtime == "native" && roots != nil {
+				t.Errorf("root file systems beside the layers: %q", roots)
+			}
+		}
+	})
+}
