@@ -35,7 +35,8 @@ racing() {
 exec 3>&2
 
 # The areas are the packages that start labs. The longest come first, so that none of them is left alone at the end.
-areas=(./integration/{upgrade,services,engines,firewalls} $(dirname $(grep -l 'lab\.Main' ./integration/*/*_test.go)))
+areas=(./integration/{upgrade,runtimes,services,engines,firewalls})
+areas+=($(dirname $(grep -l 'lab\.Main' ./integration/*/*_test.go)))
 # Only root can give each of them a network; otherwise they take turns.
 labs=$((UID == 0 ? 4 : 1))
 # These do little at once, and start the program or read files again and again: ten times slower with the race detector.
@@ -51,7 +52,8 @@ without() {
 engine() {
   scripts/tools.sh
   if scripts/setup.sh; then
-    go run ./integration/images/load
+    go run ./integration/images/load || return
+    [ -z "${LONG:-}" ] || go run ./integration/images/load -make meshswarm-example/applications:1
   else
     [ "${CI:-}" != true ] # elsewhere the tests that need an engine are skipped, and the report lists them
   fi

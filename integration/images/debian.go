@@ -34,7 +34,7 @@ var skipped = []string{
 	"adduser", "debconf", "cdebconf", "dpkg", "init-system-helpers", "iproute2", "lsb-base", "passwd", "perl",
 	"perl-base",
 	"procps", "sysvinit-utils", "tar", "nginx-core", "nginx-extras", "nginx-light", "logrotate",
-	"postgresql-common", "postgresql-client-common", "ssl-cert", "locales", "locales-all", "ucf",
+	"postgresql-common", "postgresql-client-common", "ssl-cert", "locales", "locales-all", "ucf", "systemd",
 }
 
 // needless reports whether a package is only for the installation, or (LLVM) for an optional part that is not kept.
@@ -114,20 +114,23 @@ func makePrometheus(ctx context.Context, b *Builder, tarPath string) error {
 	})
 }
 
+var (
+	postgresPrograms = []string{
+		"/usr/lib/postgresql/*/bin/postgres", "/usr/lib/postgresql/*/bin/initdb", "/usr/lib/postgresql/*/bin/psql",
+		"/usr/lib/postgresql/*/bin/pg_isready",
+	}
+	postgresFiles = []string{
+		"/usr/lib/postgresql/*/lib/plpgsql.so", "/usr/lib/postgresql/*/lib/dict_snowball.so",
+		"/usr/lib/postgresql/*/lib/*_and_*.so",
+		"/usr/share/postgresql/*/*.*", "/usr/share/postgresql/*/extension/plpgsql*",
+		"/usr/share/postgresql/*/timezonesets", "/usr/share/postgresql/*/tsearch_data",
+		"/usr/share/zoneinfo/Etc",
+	}
+)
+
 func makePostgres(ctx context.Context, b *Builder, tarPath string) error {
 	return b.makeDebian(ctx, "postgres", tarPath, debian{
-		packages: []string{"busybox", "postgresql"}, shell: true,
-		programs: []string{
-			"/usr/lib/postgresql/*/bin/postgres", "/usr/lib/postgresql/*/bin/initdb", "/usr/lib/postgresql/*/bin/psql",
-			"/usr/lib/postgresql/*/bin/pg_isready",
-		},
-		keep: []string{
-			"/usr/lib/postgresql/*/lib/plpgsql.so", "/usr/lib/postgresql/*/lib/dict_snowball.so",
-			"/usr/lib/postgresql/*/lib/*_and_*.so",
-			"/usr/share/postgresql/*/*.*", "/usr/share/postgresql/*/extension/plpgsql*",
-			"/usr/share/postgresql/*/timezonesets", "/usr/share/postgresql/*/tsearch_data",
-			"/usr/share/zoneinfo/Etc",
-		},
+		packages: []string{"busybox", "postgresql"}, shell: true, programs: postgresPrograms, keep: postgresFiles,
 		add: map[string]string{"/data/": "", "/tmp/": ""},
 	})
 }
@@ -217,6 +220,9 @@ func match(full, pattern string) ([]string, error) {
 	}
 	found, err := filepath.Glob(filepath.Join(full, pattern))
 	if err == nil && len(found) == 0 {
+		if !strings.HasPrefix(pattern, "/usr/") { // merged /usr
+			return match(full, "/usr"+pattern)
+		}
 		err = fmt.Errorf("%s is in none of the packages", pattern)
 	}
 	for i := range found {

@@ -28,6 +28,8 @@ const (
 	Load = "meshswarm-example/load:1"
 	// Prometheus is that of examples/monitoring. It is made only by name.
 	Prometheus = "meshswarm-example/prometheus:1"
+	// Applications has the programs of the tests in integration/runtimes. It is made only by name.
+	Applications = "meshswarm-example/applications:1"
 )
 
 // recipeLabel has the digest of the files that an image was made from.
@@ -63,6 +65,7 @@ var recipes = []recipe{
 	{name: Prometheus, file: "prometheus.tar", make: makePrometheus, rare: true, changes: []string{
 		`ENTRYPOINT ["/usr/bin/prometheus"]`, `EXPOSE 9090`,
 	}},
+	{name: Applications, file: "applications.tar", make: makeApplications, rare: true, changes: []string{`CMD ["sh"]`}},
 	{name: Probe, file: "probe.tar", make: makeProbe, fresh: true, changes: []string{`CMD ["/probe","serve"]`}},
 	{name: Web, file: "web.tar", make: makeWeb, fresh: true, changes: []string{
 		`ENTRYPOINT ["/web"]`, `EXPOSE 8080`,
@@ -97,6 +100,19 @@ func (b *Builder) Ensure(ctx context.Context, c client.ImageAPIClient, names ...
 		}
 	}
 	return nil
+}
+
+// File returns the tar file of an image's root that Ensure has made earlier. It is for tests without a network.
+func (b *Builder) File(name string) (string, error) {
+	i := slices.IndexFunc(recipes, func(r recipe) bool { return r.name == name })
+	if i < 0 {
+		return "", fmt.Errorf("%s is no example image", name)
+	}
+	path := filepath.Join(b.Dir, recipes[i].file)
+	if _, err := os.Stat(path); err != nil {
+		return "", fmt.Errorf("%w: `go run ./integration/images/load -make %s` makes it", err, name)
+	}
+	return path, nil
 }
 
 func (b *Builder) ensure(ctx context.Context, c client.ImageAPIClient, r recipe) error {

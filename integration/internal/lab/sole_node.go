@@ -17,6 +17,8 @@ import (
 type SoleNode struct {
 	*Lab
 	Dir, Host string
+	// Account is the user and group ID of the node, if that is not the tests' own.
+	Account int
 }
 
 // NewSoleNode prepares a node, which leaves its swarm at the end of the test.
@@ -48,7 +50,7 @@ func (n *SoleNode) Up(t testing.TB, args ...string) string {
 	t.Helper()
 	args = append([]string{"up", "--detach", "--data-dir", filepath.Join(n.Dir, "d"),
 		"--socket", filepath.Join(n.Dir, "s")}, args...)
-	out, err := n.Run(args...)
+	out, err := n.runAsAccount(args...)
 	if err != nil {
 		t.Fatalf("%s: %v\n%s", strings.Join(args, " "), err, out)
 	}
@@ -56,7 +58,7 @@ func (n *SoleNode) Up(t testing.TB, args ...string) string {
 }
 
 // Do runs a command with the node, which must succeed.
-func (n *SoleNode) Do(t *testing.T, args ...string) string {
+func (n *SoleNode) Do(t testing.TB, args ...string) string {
 	t.Helper()
 	out, err := n.Run(append([]string{"-H", n.Host}, args...)...)
 	if err != nil {

@@ -1,0 +1,58 @@
+package lab
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// plainAccount has no name, no groups and no range of user IDs. That of scripts/test-rootless.sh is another one.
+const plainAccount = 23457
+
+// NewAccountNode is like NewSoleNode, for a node of an account without privileges and without a range of user IDs. The
+// node has its own copy of the program, which upgrades may replace.
+func NewAccountNode(t testing.TB, l *Lab) *SoleNode {
+	t.Helper()
+	AsRoot(t, "start a node of another account")
+	own := *l
+	n := NewSoleNode(t, &own)
+	n.Account, n.Binary = plainAccount, filepath.Join(n.Dir, "meshswarm")
+	id := fmt.Sprint(n.Account)
+	if out, err := Command("install", nil, "-o", id, "-g", id, l.Binary, n.Binary); err != nil {
+		t.Fatalf("copy the program: %v %s", err, out)
+	}
+	if err := os.Chown(n.Dir, n.Account, n.Account); err != nil {
+		t.Fatal(err)
+	}
+	return n
+}
+
+// Folder makes a folder for bind mounts, as the node's account would.
+func (n *SoleNode) Folder(t testing.TB) string {
+	t.Helper()
+	dir, err := os.MkdirTemp(n.Dir, "folder")
+	if err == nil {
+		err = os.Chmod(dir, 0o755)
+	}
+	if err == nil && n.Account != 0 {
+		err = os.Chown(dir, n.Account, n.Account)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+// runAsAccount runs the command line as in a login shell of the node's account, with the usual limit of open files.
+func (n *SoleNode) runAsAccount(args ...string) (string, error) {
+	if n.Account == 0 {
+		return n.Run(args...)
+	}
+	id := fmt.Sprint(n.Account)
+	return Command("prlimit", nil, append([]string{
+		"--nofile=1024:", "setpriv", "--reuid", id, "--regid", id, "--clear-groups",
+		"env", "-i", "-C", n.Dir, "HOME=" + n.Dir, "XDG_RUNTIME_DIR=" + n.Dir, "PATH=/usr/local/bin:/usr/bin:/bin",
+		n.Binary,
+	}, args...)...)
+}
