@@ -21,54 +21,71 @@ import (
 
 // enginesMethod is the text above the table of BenchmarkEngines, for a number of rounds.
 const enginesMethod = `
-A swarm has a node with each engine, and clients on a third node, which reach the tasks through their VIPs. Each of %d
-rounds measures both, one after the other; the table has the medians of the figures and of the rounds' ratios.
-` + "`make bench-engines` writes it.\n\n"
+A swarm has a node for each column, and clients on another node, which reach the tasks through their VIPs. The nodes run
+as root, so users are real. Only the node with pretended users belongs to an account without privileges and without a
+range of user IDs. Each of %d rounds measures all, one after the other; the table has the medians of the figures, and in
+brackets those of the rounds' ratios to Docker. ` + "`make bench-engines` writes it.\n\n"
 
 var onlyFigures = flag.String("figures", "", "measure only what matches this regular expression (BenchmarkEngines)")
 
 // engineFigure is a row of the comparison.
 type engineFigure struct {
 	what, unit, format string
-	// least and most are the goals of the built-in engine's ratio to Docker's; zero: none.
-	least, most float64
-	of          func(b *testing.B, l *lab.Lab, node engineNode) float64
+	// goal is what the native runtime, and perhaps gVisor, should reach.
+	goal string
+	of   func(b *testing.B, l *lab.Lab, node engineNode) float64
 }
 
 var engineFigures = []engineFigure{
-	{what: "`service create` → task running", unit: "ms", format: "%.0f", most: 0.6, of: startOfTask},
+	{what: "`service create` → task running", unit: "ms", format: "%.0f", goal: "ratio ≤ 0.4; gVisor ≤ 0.6",
+		of: startOfTask},
 	{what: "memory of an idle task, its sandbox and the processes beside it", unit: "MiB", format: "%.1f",
-		of: idleTask},
-	{what: "one TCP stream to a task", unit: "Gbit/s", format: "%.2f", least: 0.7,
+		goal: "≤ 12 MiB", of: idleTask},
+	{what: "one TCP stream to a task", unit: "Gbit/s", format: "%.2f", goal: "ratio ≥ 0.7, gVisor too",
 		of: byClient(`([0-9.]+) Gbits/sec +receiver`, "iperf3 -f g -t 2 -c iperf-NODE")},
-	{what: "one TCP stream from a task", unit: "Gbit/s", format: "%.2f", least: 0.7,
+	{what: "one TCP stream from a task", unit: "Gbit/s", format: "%.2f", goal: "ratio ≥ 0.7, gVisor too",
 		of: byClient(`([0-9.]+) Gbits/sec +receiver`, "iperf3 -f g -t 2 -R -c iperf-NODE")},
-	{what: "nginx, 32 connections", unit: "requests/s", format: "%.0f",
+	{what: "nginx, 32 connections", unit: "requests/s", format: "%.0f", goal: "ratio ≥ 0.9",
 		of: byClient(`Requests/sec: +([0-9.]+)`, "wrk -t 1 -c 32 -d 2 http://nginx-NODE:80/")},
-	{what: "redis, `SET`, 50 connections", unit: "requests/s", format: "%.0f",
+	{what: "redis, `SET`, 50 connections", unit: "requests/s", format: "%.0f", goal: "ratio ≥ 0.9",
 		of: byClient(`"SET","([0-9.]+)"`, "redis-benchmark -h redis-NODE -t set -n 20000 --csv")},
-	{what: "`pgbench`, 4 connections, data in a volume", unit: "transactions/s", format: "%.0f",
+	{what: "`pgbench`, 4 connections, data in a volume", unit: "transactions/s", format: "%.0f", goal: "ratio ≥ 0.9",
 		of: byClient(`tps = ([0-9.]+)`, "pgbench -h postgres-NODE -U postgres -n -c 4 -T 2 postgres")},
-	{what: "the same, only reading", unit: "transactions/s", format: "%.0f",
+	{what: "the same, only reading", unit: "transactions/s", format: "%.0f", goal: "ratio ≥ 0.9",
 		of: byClient(`tps = ([0-9.]+)`, "pgbench -h postgres-NODE -U postgres -n -S -c 4 -T 2 postgres")},
 }
 
-// engineNode is a node whose tasks are measured, and its engine.
+// engineNode is a node whose tasks are measured, its column in the table, and its engine.
 type engineNode struct {
-	name   string
-	engine *client.Client
+	name, column string
+	engine       *client.Client
+}
+
+// engineNodes adds a node for each runtime of the built-in engine to a lab of two. Docker's node comes first.
+func engineNodes(b *testing.B, l *lab.Lab) []engineNode {
+	nodes := []engineNode{{"node2", "Docker", lab.Connect(b, l.Engine)}}
+	token := strings.TrimSpace(l.On(b, 1, "join-token", "-q", "worker"))
+	for i, kind := range []struct {
+		column, runtime string
+		create          func(testing.TB, *lab.Lab) *lab.SoleNode
+	}{
+		{"native", "native", lab.NewSoleNode},
+		{"native, pretended users", "native", lab.NewAccountNode},
+		{"gVisor", "builtin", lab.NewSoleNode},
+	} {
+		own, name, addr := kind.create(b, l), fmt.Sprint("node", i+3), lab.Addr(i+3)
+		own.Up(b, "--join", lab.Addr(1)+":2377", "--token", token, "--listen-addr", addr, "--publish-addr", addr,
+			"--hostname", name, "--runtime", "builtin", "--oci-runtime", kind.runtime)
+		engine := lab.Connect(b, "unix://"+filepath.Join(own.Dir, "d", "engine", "engine.sock"))
+		nodes = append(nodes, engineNode{name, kind.column, engine})
+	}
+	return nodes
 }
 
 // BenchmarkEngines compares tasks on the built-in engine with tasks on Docker. `make bench-engines` runs it.
 func BenchmarkEngines(b *testing.B) {
 	l := lab.New(b, 2, 1)
-	own := lab.NewSoleNode(b, l)
-	own.Up(b, "--join", lab.Addr(1)+":2377", "--token", strings.TrimSpace(l.On(b, 1, "join-token", "-q", "worker")),
-		"--listen-addr", lab.Addr(3), "--publish-addr", lab.Addr(3), "--hostname", "node3", "--runtime", "builtin")
-	nodes := []engineNode{
-		{"node2", lab.Connect(b, l.Engine)},
-		{"node3", lab.Connect(b, "unix://"+filepath.Join(own.Dir, "d", "engine", "engine.sock"))},
-	}
+	nodes := engineNodes(b, l)
 	l.On(b, 1, "network", "create", "app")
 	serve := func(name, node string, args ...string) {
 		l.On(b, 1, append([]string{"service", "create", lab.Unwatched, "--no-healthcheck", "--network", "app",
@@ -96,7 +113,10 @@ func BenchmarkEngines(b *testing.B) {
 	figures := slices.DeleteFunc(slices.Clone(engineFigures), func(f engineFigure) bool {
 		return !regexp.MustCompile(*onlyFigures).MatchString(f.what)
 	})
-	got := make([][2][]float64, len(figures))
+	got := make([][][]float64, len(figures)) // by figure, node and round
+	for i := range got {
+		got[i] = make([][]float64, len(nodes))
+	}
 	for round := range b.N {
 		for i, f := range figures {
 			for turn := range nodes {
@@ -105,10 +125,14 @@ func BenchmarkEngines(b *testing.B) {
 			}
 		}
 	}
-	table := "| | Docker | built-in | | ratio |\n|---|---|---|---|---|\n"
+	table := "| |"
+	for _, n := range nodes {
+		table += " " + n.column + " |"
+	}
+	table += " | goal of native |\n|" + strings.Repeat("---|", len(nodes)+3) + "\n"
 	for i, f := range figures {
-		b.Logf("%s: %.4g, built-in %.4g %s", f.what, got[i][0], got[i][1], f.unit)
-		table += f.row(got[i][0], got[i][1])
+		b.Logf("%s: %.4g %s", f.what, got[i], f.unit)
+		table += f.row(got[i])
 	}
 	b.Log("\n" + table)
 	if *lab.ResultsFile == "" || b.N == 1 {
@@ -120,20 +144,18 @@ func BenchmarkEngines(b *testing.B) {
 	}
 }
 
-// row is the table's row for the figures of all rounds.
-func (f engineFigure) row(docker, builtin []float64) string {
-	var ratios []float64
-	for i := range docker {
-		ratios = append(ratios, builtin[i]/docker[i])
+// row is the table's row for the figures of all nodes and rounds.
+func (f engineFigure) row(got [][]float64) string {
+	docker := got[0]
+	row := fmt.Sprintf("| %s | "+f.format+" |", f.what, lab.Median(docker))
+	for _, rounds := range got[1:] {
+		var ratios []float64
+		for i := range rounds {
+			ratios = append(ratios, rounds[i]/docker[i])
+		}
+		row += fmt.Sprintf(" "+f.format+" (%.2f) |", lab.Median(rounds), lab.Median(ratios))
 	}
-	goal := ""
-	if f.least > 0 {
-		goal = fmt.Sprintf(" (goal: at least %g)", f.least)
-	} else if f.most > 0 {
-		goal = fmt.Sprintf(" (goal: at most %g)", f.most)
-	}
-	return fmt.Sprintf("| %s | "+f.format+" | "+f.format+" | %s | %.2f%s |\n",
-		f.what, lab.Median(docker), lab.Median(builtin), f.unit, lab.Median(ratios), goal)
+	return fmt.Sprintf("%s %s | %s |\n", row, f.unit, f.goal)
 }
 
 func startOfTask(b *testing.B, l *lab.Lab, n engineNode) float64 {
