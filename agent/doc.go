@@ -20,6 +20,9 @@
 // A member that resumes waits for its machine's addresses (await_addr.go). Containers that removed nodes have left in
 // the engine are orphans, and removed (orphans.go). The join of a node that cannot start is undone (withdraw.go).
 //
+// The engine may be the built-in one, which runs in this process (builtin.go) with the runtime that the node has chosen
+// and kept (runtime.go). Its containers stop with the machine (shutdown.go).
+//
 // The process is a child of agent/parent. In an upgrade (upgrade.go) it stops all but its data plane (data_plane.go),
 // and gives the node to the next agent (handover.go, takeover.go).
 //

@@ -80,6 +80,9 @@ func (s *Server) createContainer(
 	if err := s.checkOptions(ctx, vars["version"], containerOptions(&whole)); err != nil {
 		return err
 	}
+	if err := checkContainerRuntime(&whole); err != nil {
+		return err
+	}
 	builtin, names := req.networks()
 	if len(names) == 0 {
 		return s.createEngineContainer(ctx, w, r, vars, &whole)

@@ -3,6 +3,7 @@ package api
 import (
 	"slices"
 
+	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -35,6 +36,14 @@ func checkTaskLabels(v state.View, s *state.Service) error {
 		}
 	}
 	return nil
+}
+
+// checkContainerRuntime refuses state.LabelRuntime on a container that is no task, where nothing would honour it.
+func checkContainerRuntime(r *container.CreateRequest) error {
+	if r.Config == nil || r.Labels[state.LabelRuntime] == "" || r.HostConfig != nil && r.HostConfig.Runtime == "runsc" {
+		return nil
+	}
+	return invalid("label %s is for services: a container gets gVisor with --runtime runsc", state.LabelRuntime)
 }
 
 // stopsFirstWarning warns of an update or rollback that asks for start-first, and cannot have it for some tasks.

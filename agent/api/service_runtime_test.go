@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
@@ -46,6 +47,17 @@ func TestTaskLabels(t *testing.T) {
 	}
 	if own := inspect(t, c, id).Spec.TaskTemplate.ContainerSpec.Labels; len(own) > 0 {
 		t.Errorf("the service's spec has got container labels: %v", own)
+	}
+}
+
+func TestRuntimeLabelOfContainer(t *testing.T) {
+	_, _, _, c := attachedNode(t)
+	config := &container.Config{Image: "busybox", Labels: map[string]string{state.LabelRuntime: state.GVisor}}
+	_, err := c.ContainerCreate(t.Context(), config, nil, nil, nil, "one")
+	wantError(t, err, cerrdefs.IsInvalidArgument, "--runtime runsc")
+	host := &container.HostConfig{Runtime: "runsc"}
+	if _, err = c.ContainerCreate(t.Context(), config, host, nil, nil, "one"); err != nil {
+		t.Error(err)
 	}
 }
 

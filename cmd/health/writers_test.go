@@ -38,6 +38,7 @@ func TestSharedWriters(t *testing.T) {
 		"similar names":     {[2]string{"a gvisor /srv/db", "b gvisor /srv/db2"}, ""},
 		"separate subpaths": {[2]string{"a gvisor v x", "b gvisor v y"}, ""},
 		"a volume per slot": {[2]string{"a gvisor v{{.Task.Slot}}", "a gvisor v{{.Task.Slot}}"}, ""},
+		"the node's socket": {[2]string{"a gvisor /run/meshswarm", "b gvisor /run/meshswarm/"}, ""},
 		"a socket":          {[2]string{"a gvisor /run/docker.sock", "b gvisor /run/docker.sock"}, ""},
 	} {
 		var tasks []swarm.Task

@@ -33,6 +33,9 @@ func diffSpecs(have, want swarm.ServiceSpec, names map[string]string) specDiff {
 			d.tasks = true
 		}
 	})
+	if slices.ContainsFunc(state.TaskLabels, func(key string) bool { return have.Labels[key] != want.Labels[key] }) {
+		d.tasks = true
+	}
 	if addsFolderCreation(have, want) {
 		d.fields = append(d.fields, "missing folders of bind mounts are created")
 	}

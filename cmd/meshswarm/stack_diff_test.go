@@ -20,3 +20,12 @@ func TestSpecDiffDefaults(t *testing.T) {
 		t.Errorf("%q, tasks replaced: %v", d.fields, d.tasks)
 	}
 }
+
+func TestSpecDiffLabels(t *testing.T) {
+	for key, replaces := range map[string]bool{"meshswarm.runtime": true, "meshswarm.owner": true, "team": false} {
+		want := swarm.ServiceSpec{Annotations: swarm.Annotations{Labels: map[string]string{key: "x"}}}
+		if d := diffSpecs(swarm.ServiceSpec{}, want, nil); d.tasks != replaces {
+			t.Errorf("%s: tasks replaced: %v", key, d.tasks)
+		}
+	}
+}

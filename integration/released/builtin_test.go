@@ -64,7 +64,7 @@ func start(t *testing.T, f *releaseddatatest.Folder) *node {
 	return n
 }
 
-// awaitEnd waits for the node's process, which stops the containers that are no tasks after it has closed its socket.
+// awaitEnd waits for the node's process, which ends a moment after it has closed its socket.
 func awaitEnd(t *testing.T, dir string) {
 	lock, err := os.Open(filepath.Join(dir, "lock"))
 	if err != nil {

@@ -132,14 +132,16 @@ func InGVisor(spec *swarm.TaskSpec, d *swarm.NodeDescription) bool {
 	return WantsGVisor(spec) || RuntimeOf(d).Name == GVisor
 }
 
+// socketPath matches sockets, and the default folders of nodes' sockets, which have no data.
+var socketPath = regexp.MustCompile(`\.sock$|^(/var)?/run(/user/\d+)?/meshswarm/?$`)
+
 // WritableMounts returns the volumes and bind mounts through which tasks can write files that other tasks may see.
 func WritableMounts(spec *swarm.TaskSpec) (out []mount.Mount) {
 	if spec.ContainerSpec == nil {
 		return nil
 	}
 	for _, m := range spec.ContainerSpec.Mounts {
-		socket := m.Type == mount.TypeBind && strings.HasSuffix(m.Source, ".sock")
-		if outlivesTask(m) && !socket {
+		if outlivesTask(m) && !(m.Type == mount.TypeBind && socketPath.MatchString(m.Source)) {
 			out = append(out, m)
 		}
 	}
