@@ -37,7 +37,7 @@ func inLab(dir string, create bool, do func(l *lab) error) error {
 }
 
 func (p *program) labUp() *cli.Command {
-	var dir, dockerHost, runtime, taskDevice string
+	var dir, dockerHost, runtime, ociRuntime, taskDevice string
 	nodes, managers, logLevel := uint64(3), uint64(1), "info"
 	var metrics bool
 	labels, resources := opts.NewListOpts(nil), opts.NewListOpts(nil)
@@ -56,6 +56,7 @@ func (p *program) labUp() *cli.Command {
 			flagUint(&managers, "managers", "Number of managers among the nodes"),
 			flagBool(&metrics, "metrics", "Serve each node's metrics at its address, port 9464"),
 			flagUint(&nodes, "nodes", "Number of nodes"),
+			flagString(&ociRuntime, "oci-runtime", "Runtime of the nodes' built-in engines, as for up"),
 			flagRuntime(&runtime),
 			flagString(&taskDevice, "task-device",
 				`Kind of network device that tasks get, "tun" or "veth" (default: what works here)`),
@@ -66,6 +67,9 @@ func (p *program) labUp() *cli.Command {
 			}
 			return inLab(dir, true, func(l *lab) error {
 				if err := l.chooseEngine(dockerHost, runtime); err != nil {
+					return err
+				}
+				if err := l.chooseRuntime(ociRuntime); err != nil {
 					return err
 				}
 				if c.IsSet("task-device") {
@@ -112,6 +116,18 @@ func (l *lab) chooseEngine(dockerHost, runtime string) error {
 	}
 	// The address is saved, because DOCKER_HOST may name a node of the lab when the lab is taken down.
 	l.DockerHost = cmp.Or(dockerHost, agent.EngineAddr("", ""))
+	return nil
+}
+
+// chooseRuntime sets the --oci-runtime of the nodes, unless it is empty.
+func (l *lab) chooseRuntime(name string) (err error) {
+	if name, err = absRuntime(name); err != nil || name == "" || name == l.OCIRuntime {
+		return err
+	}
+	if slices.ContainsFunc(l.Nodes, func(n *labNode) bool { return n.Joined }) {
+		return errors.New("the nodes of this lab run with another --oci-runtime: `meshswarm lab down` first")
+	}
+	l.OCIRuntime = name
 	return nil
 }
 

@@ -36,6 +36,7 @@ type labState struct {
 	LogLevel   string `json:"LogLevel"`
 	TaskDevice string `json:"TaskDevice"`
 	Runtime    string `json:"Runtime,omitempty"`
+	OCIRuntime string `json:"OCIRuntime,omitempty"`
 	Metrics    bool   `json:"Metrics,omitempty"`
 	// Labels and Resources are flags of the nodes: KEY=VALUE for all of them, NODE:KEY=VALUE for one.
 	Labels    []string   `json:"Labels,omitempty"`
@@ -85,7 +86,7 @@ func (n *labNode) options(s *labState) *upOptions {
 	o.DataDir, o.Socket = n.dataDir(), n.socket()
 	o.ListenAddr, o.AdvertiseAddr, o.PublishAddr = n.Addr+":"+controlPort, n.Addr, n.Addr
 	o.Hostname, o.DockerHost, o.logLevel, o.TaskDevice = n.Name, s.DockerHost, s.LogLevel, s.TaskDevice
-	o.Runtime = s.Runtime
+	o.Runtime, o.OCIRuntime = s.Runtime, s.OCIRuntime
 	if s.Metrics {
 		o.MetricsAddr = n.Addr + ":9464"
 	}

@@ -144,6 +144,14 @@ func (o *upOptions) flags() []cli.Flag {
 	}
 }
 
+// absRuntime makes a value of --oci-runtime that is a path independent of the working directory.
+func absRuntime(name string) (string, error) {
+	if !strings.Contains(name, "/") {
+		return name, nil
+	}
+	return filepath.Abs(name)
+}
+
 func flagRuntime(to *string) cli.Flag {
 	return withDefault(agent.RuntimeAuto, flagString(to, "runtime",
 		`Where containers run: "docker" (or Podman), "builtin" (in this program), or "auto": on an engine that answers, `+
@@ -205,10 +213,8 @@ func (o *upOptions) normalize(stdin io.Reader) error {
 			return err
 		}
 	}
-	if strings.Contains(o.OCIRuntime, "/") {
-		if o.OCIRuntime, err = filepath.Abs(o.OCIRuntime); err != nil {
-			return err
-		}
+	if o.OCIRuntime, err = absRuntime(o.OCIRuntime); err != nil {
+		return err
 	}
 	if o.Socket, err = filepath.Abs(strings.TrimPrefix(o.Socket, "unix://")); err != nil {
 		return err
