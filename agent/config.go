@@ -78,12 +78,13 @@ type Flags struct {
 	// Runtime says where containers run: RuntimeAuto (the default), RuntimeDocker or RuntimeBuiltin.
 	Runtime string `json:"Runtime,omitempty"`
 	// OCIRuntime runs the containers of the built-in engine: "native", RuntimeBuiltin or "gvisor" for gVisor, or the
-	// program crun or runc. Empty: what the engine had, and for a new one the native runtime if it can run (runtime.go).
+	// program crun or runc. Empty: what the engine had, and for a new one the native runtime if it can run
+	// (runtime.go).
 	OCIRuntime string `json:"OCIRuntime,omitempty"`
 	// DockerHost is the engine (unix:///…, tcp://…); empty = the result of EngineAddr.
 	DockerHost string `json:"DockerHost,omitempty"`
-	// LastEngine is no flag, but the engine that an earlier start without DockerHost found; RuntimeBuiltin is the one in
-	// this program.
+	// LastEngine is no flag, but the engine that an earlier start without DockerHost found; RuntimeBuiltin is the one
+	// in this program.
 	LastEngine string `json:"LastEngine,omitempty"`
 	// EngineTimeout is how long the engine may be away before the node's tasks run elsewhere.
 	EngineTimeout time.Duration `json:"EngineTimeout,omitempty"`

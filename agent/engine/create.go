@@ -80,7 +80,7 @@ func (e *Engine) ContainerCreate(
 		return out, err
 	}
 	e.emit(c, events.ActionCreate, nil)
-	return container.CreateResponse{ID: c.ID, Warnings: []string{}}, nil
+	return container.CreateResponse{ID: c.ID, Warnings: logWarnings(host.LogConfig)}, nil
 }
 
 // setDefaults fills in what users see of a container whose request leaves it out, as Docker does.

@@ -4,12 +4,15 @@ import (
 	"archive/tar"
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
+	"log"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -35,33 +38,55 @@ type testEngine struct {
 	account *syscall.Credential
 	runtime []string // the machine's OCI runtime, if there is one
 	process *exec.Cmd
+	// subIDs: the account has a range of user IDs.
+	subIDs bool
 }
 
-// TestEngine runs containers as the account of the tests. If that is root, an account without privileges does the same.
-func TestEngine(t *testing.T) {
-	base, err := os.MkdirTemp("/tmp", "engine") // sockets need a short path
-	if err != nil {
+// base has the program of the tests, and the folders of their engines. Sockets need a short path.
+var base string
+
+func TestMain(m *testing.M) {
+	var err error
+	if base, err = os.MkdirTemp("/tmp", "engine"); err != nil {
+		log.Fatal(err)
+	}
+	m.Run()
+	if err := os.RemoveAll(base); err != nil {
+		log.Fatal(err)
+	}
+}
+
+var build = sync.OnceValue(func() error {
+	cmd := exec.Command("go", "build", "-trimpath", "-ldflags", "-s -w", "-o", base+"/program", "./testdata/program")
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("build the test's program: %w: %s", err, out)
+	}
+	return os.Chmod(base, 0o755)
+})
+
+// testProgram returns the path of testdata/program.
+func testProgram(t *testing.T) string {
+	t.Helper()
+	if err := build(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		if err := os.RemoveAll(base); err != nil {
-			t.Error(err)
-		}
-	})
-	if err := os.Chmod(base, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	program := filepath.Join(base, "program")
-	build := exec.Command("go", "build", "-trimpath", "-ldflags", "-s -w", "-o", program, "./testdata/program")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the test's program: %v: %s", err, out)
-	}
-	accounts := map[string]*syscall.Credential{"own account": nil}
+	return base + "/program"
+}
+
+// accounts are that of the tests and, if that is root, one without privileges.
+func accounts() map[string]*syscall.Credential {
+	all := map[string]*syscall.Credential{"own account": nil}
 	if os.Getuid() == 0 {
-		accounts["without privileges"] = &syscall.Credential{Uid: 23456, Gid: 23456}
+		all["without privileges"] = &syscall.Credential{Uid: 23456, Gid: 23456}
 	}
-	for name, account := range accounts {
+	return all
+}
+
+// TestEngine runs containers with each runtime, as each account.
+func TestEngine(t *testing.T) {
+	program := testProgram(t)
+	for name, account := range accounts() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			e := newEngine(t, program, account)
@@ -69,6 +94,7 @@ func TestEngine(t *testing.T) {
 			testLife(t, e)
 			testCopy(t, e)
 			testAttach(t, e)
+			testTerminated(t, e)
 			testFollow(t, e)
 		})
 	}
@@ -134,8 +160,11 @@ func needUserNamespaces(t *testing.T, account *syscall.Credential) {
 func (e *testEngine) start(t *testing.T) {
 	t.Helper()
 	e.process = exec.Command(e.dir+"/program", append([]string{"engine", e.dir + "/e"}, e.runtime...)...)
-	e.process.Stderr = os.Stderr
 	e.process.SysProcAttr = &syscall.SysProcAttr{Credential: e.account}
+	if e.subIDs {
+		e.process = withSubIDs(t, e.account, e.process.Args)
+	}
+	e.process.Stderr = os.Stderr
 	if err := e.process.Start(); err != nil {
 		t.Fatal(err)
 	}

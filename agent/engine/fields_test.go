@@ -14,7 +14,7 @@ import (
 // honoured are the fields that have their effect, or whose values the engine refuses one by one.
 var honoured = map[string]string{
 	"Config": "Hostname Domainname User Tty OpenStdin Env Cmd Healthcheck Image Volumes WorkingDir Entrypoint " +
-		"NetworkDisabled Labels StopSignal StopTimeout Shell",
+		"NetworkDisabled Labels StopSignal StopTimeout Shell StdinOnce",
 	"HostConfig": "Binds LogConfig NetworkMode RestartPolicy AutoRemove ConsoleSize CapAdd CapDrop DNS DNSOptions " +
 		"DNSSearch ExtraHosts GroupAdd OomScoreAdj ReadonlyRootfs SecurityOpt Tmpfs ShmSize Sysctls Runtime Mounts " +
 		"MaskedPaths ReadonlyPaths Init Memory MemoryReservation NanoCPUs CPUPeriod CPUQuota PidsLimit Ulimits",
@@ -31,7 +31,6 @@ var harmless = map[string]string{
 	"Config.AttachStdin":         "a note of the client; the request to attach names the streams",
 	"Config.AttachStdout":        "as AttachStdin",
 	"Config.AttachStderr":        "as AttachStdin",
-	"Config.StdinOnce":           "the input always ends with the first client's, as this asks; docs/limits.md says so",
 	"Config.ExposedPorts":        "it documents ports, and opens none",
 	"Config.ArgsEscaped":         "about the command lines of Windows",
 	"Config.OnBuild":             "for builds",

@@ -31,7 +31,8 @@ var knownFilters = map[string]string{
 	"/networks":         "dangling driver id label name scope type",
 	"/networks/prune":   "label label! until",
 	"/plugins":          "capability enabled",
-	"/events":           "config container daemon event image label network node plugin scope secret service type volume",
+	"/events": "config container daemon event image label network node plugin scope secret service type " +
+		"volume",
 }
 
 // checked returns the handler of a route, behind a check of the request's filters and options.

@@ -87,7 +87,7 @@ func TestPruneFilters(t *testing.T) {
 				t.Errorf("%s with %s leaves %s", kind.prune, after, list)
 			}
 		}
-		for _, wrong := range []string{"lable=scratch", "until=soon", "dangling=perhaps", "all=perhaps", "name=scratch"} {
+		for wrong := range strings.FieldsSeq("lable=scratch until=soon dangling=perhaps all=perhaps name=scratch") {
 			all := kind.all
 			if strings.Split(all, "=")[0] == strings.Split(wrong, "=")[0] {
 				all = wrong

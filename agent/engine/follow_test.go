@@ -24,7 +24,7 @@ func testFollow(t *testing.T, e *testEngine) {
 	for _, files := range []string{"1", "3"} {
 		log := container.LogConfig{Config: map[string]string{"max-size": "4k", "max-file": files}}
 		c, err := e.ContainerCreate(t.Context(),
-			&container.Config{Image: testImage, Cmd: []string{"read", "/dev/stdin"}, OpenStdin: true},
+			&container.Config{Image: testImage, Cmd: []string{"read", "/dev/stdin"}, OpenStdin: true, StdinOnce: true},
 			&container.HostConfig{NetworkMode: "none", LogConfig: log}, nil, nil, "")
 		if err == nil {
 			err = e.ContainerStart(t.Context(), c.ID, container.StartOptions{})

@@ -52,6 +52,9 @@ func (e *Engine) configureGVisor(c *ctr, files fs.FS, s *shim.Spec, o *specs.Spe
 		"dev.gvisor.spec.rootfs.source": rootfs, "dev.gvisor.spec.rootfs.type": "erofs",
 		"dev.gvisor.spec.rootfs.overlay": overlay,
 	}
+	if disk := (unix.Statfs_t{}); unix.Statfs(c.dir, &disk) == nil && disk.Blocks > 0 { // for df
+		o.Annotations["dev.gvisor.spec.rootfs.options"] = fmt.Sprint("size=", disk.Blocks*uint64(disk.Bsize))
+	}
 	if _, err := os.Stat(c.written()); err == nil {
 		o.Annotations["dev.gvisor.tar.rootfs.upper"] = c.written()
 	}
@@ -84,7 +87,7 @@ func gVisorMounts(c *ctr, files fs.FS) []specs.Mount {
 		{Destination: "/proc", Type: "proc", Source: "proc"},
 		{Destination: "/dev", Type: "tmpfs", Source: "tmpfs", Options: []string{"nosuid", "mode=755"}},
 		{Destination: "/dev/pts", Type: "devpts", Source: "devpts"},
-		shmMount(c, "nosuid", "nodev"),
+		shmMount(c.HostConfig.ShmSize, "nosuid", "nodev"),
 		{Destination: "/sys", Type: "sysfs", Source: "sysfs", Options: []string{"nosuid", "noexec", "nodev", "ro"}},
 	}
 	// gVisor puts an empty /tmp into memory unless there is a mount for it, and ignores mounts of unknown types.

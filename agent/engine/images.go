@@ -36,6 +36,7 @@ func (r imageRoutes) Routes() []router.Route {
 		router.NewPostRoute("/images/create", r.pull),
 		router.NewPostRoute("/images/{name:.*}/tag", r.tag),
 		router.NewPostRoute("/images/prune", r.prune),
+		router.NewPostRoute("/build/prune", pruneBuilds),
 		router.NewDeleteRoute("/images/{name:.*}", r.remove),
 	}
 }

@@ -126,7 +126,8 @@ func (e *Engine) ended(c *ctr, exit shim.Exit) {
 		e.log.Warn("end a container that has lost its shim", "container", c.Name, "err", err)
 	}
 	e.mu.Lock()
-	if exit.Error == "" && (exit.Code != 0 && !c.Stopped || c.health != nil && c.health.Status == container.Unhealthy) {
+	failed := exit.Code != 0 && !c.Stopped && !exit.OOM || c.health != nil && c.health.Status == container.Unhealthy
+	if failed && exit.Error == "" && e.ids.Single() {
 		exit.Error = c.blameUsers(exit)
 	}
 	c.Running, c.Paused, c.Exit, c.health = false, false, exit, nil

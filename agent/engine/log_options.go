@@ -20,12 +20,26 @@ func checkLog(c container.LogConfig) error {
 		return err
 	}
 	for _, key := range slices.Sorted(maps.Keys(c.Config)) {
-		option := key + "=" + c.Config[key]
-		if key != "max-size" && key != "max-file" && option != "mode=blocking" && option != "compress=false" {
+		if key != "max-size" && key != "max-file" && !slices.Contains(idleLogOptions, key) {
 			return refuse("log option "+key, "leave it out; there are max-size and max-file")
 		}
 	}
 	return nil
+}
+
+// idleLogOptions change only how Docker stores lines, not what a container does. Many Compose files have them.
+var idleLogOptions = []string{"compress", "env", "env-regex", "labels", "labels-regex", "max-buffer-size", "mode",
+	"tag"}
+
+// logWarnings names the options that have no effect.
+func logWarnings(c container.LogConfig) []string {
+	out := []string{}
+	for _, key := range idleLogOptions {
+		if value, ok := c.Config[key]; ok && value != "blocking" && value != "false" {
+			out = append(out, "The log option "+key+" has no effect on the built-in container engine.")
+		}
+	}
+	return out
 }
 
 // logLimits reads the options of Docker's json-file driver. "local" has other defaults, and "none" keeps nothing.

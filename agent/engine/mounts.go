@@ -17,7 +17,6 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/errdefs"
 	"github.com/docker/docker/volume/mounts"
-	"github.com/docker/go-units"
 	"github.com/opencontainers/runtime-spec/specs-go"
 
 	"github.com/meshswarm/meshswarm/agent/engine/archive"
@@ -221,9 +220,13 @@ func (e *Engine) mountInit(o *specs.Spec) {
 	}
 }
 
-func shmMount(c *ctr, options ...string) specs.Mount {
-	own := []string{"mode=1777", fmt.Sprint("size=", cmp.Or(c.HostConfig.ShmSize, 64*units.MiB))}
-	return specs.Mount{Destination: "/dev/shm", Type: "tmpfs", Source: "shm", Options: append(own, options...)}
+// shmMount is /dev/shm. Without a size it can take half of the memory.
+func shmMount(size int64, options ...string) specs.Mount {
+	options = append([]string{"mode=1777"}, options...)
+	if size > 0 {
+		options = append(options, fmt.Sprint("size=", size))
+	}
+	return specs.Mount{Destination: "/dev/shm", Type: "tmpfs", Source: "shm", Options: options}
 }
 
 func tmpfsDefaults() []string { return []string{"nosuid", "nodev", "noexec"} }

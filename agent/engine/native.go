@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/docker/docker/errdefs"
+	"github.com/docker/go-units"
 	profiles "github.com/moby/profiles/seccomp"
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
@@ -35,16 +37,11 @@ func (e *Engine) configureNative(c *ctr, n *Native, s *shim.Spec, o *specs.Spec)
 	if p := c.HostConfig.ReadonlyPaths; p != nil {
 		o.Linux.ReadonlyPaths = p
 	}
-	o.Linux.Sysctl = maps.Clone(c.HostConfig.Sysctls)
-	maps.DeleteFunc(o.Linux.Sysctl, func(k, _ string) bool { return strings.HasPrefix(k, "net.") }) // the shim's
-	if len(o.Linux.Sysctl) > 0 && s.UID != 0 {
-		return errdefs.NotImplemented(fmt.Errorf("only root sets sysctls, and the only real user of this container is "+
-			"%d: leave them out, or %s", s.UID, realUsers))
-	}
-	if o.Domainname != "" && !s.Launch { // older runtimes lack the field
-		o.Linux.Sysctl = maps.Collect(maps.All(o.Linux.Sysctl))
-		o.Linux.Sysctl["kernel.domainname"], o.Domainname = o.Domainname, ""
-	}
+	s.IPC = maps.Clone(c.HostConfig.Sysctls)
+	maps.DeleteFunc(s.IPC, func(k, _ string) bool { return strings.HasPrefix(k, "net.") })
+	o.Linux.Namespaces = slices.DeleteFunc(o.Linux.Namespaces, func(n specs.LinuxNamespace) bool {
+		return n.Type == specs.IPCNamespace && len(s.IPC) > 0
+	})
 	adaptProcess(*s, o.Process)
 	for i, m := range o.Mounts {
 		if m.Type == "tmpfs" && s.Supervisor.Users { // it belongs to the only user
@@ -146,7 +143,7 @@ func (e *Engine) nativeMounts(c *ctr, s shim.Spec) ([]specs.Mount, error) {
 		},
 		pts,
 		{Destination: "/dev/mqueue", Type: "mqueue", Source: "mqueue", Options: safe},
-		shmMount(c, safe...),
+		shmMount(cmp.Or(c.HostConfig.ShmSize, 64*units.MiB), safe...),
 		bindMount(sys, "/sys", append(safe, "rro")...),
 	}, nil
 }
@@ -214,7 +211,7 @@ func seccompProfile(c *ctr, p *specs.Process) (profile *specs.LinuxSeccomp, err 
 // endNative ends what is left of a container whose shim was killed, and removes what its runtime has stored.
 func (e *Engine) endNative(c *ctr) error {
 	s, err := shim.ReadSpec(c.dir)
-	if err != nil || s.Native == nil || shim.Alive(c.dir) {
+	if err != nil || s.Native == nil {
 		return nil
 	}
 	if err := shim.SignalNative(c.dir, syscall.SIGKILL); err != nil {

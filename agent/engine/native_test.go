@@ -1,6 +1,9 @@
 package engine_test
 
 import (
+	"cmp"
+	"context"
+	"fmt"
 	"os"
 	"strconv"
 	"strings"
@@ -9,6 +12,7 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/pkg/parsers/kernel"
 
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
@@ -23,11 +27,7 @@ func testNative(t *testing.T, program string) {
 			if name != engine.NativeRuntime {
 				path = skiptest.Program(t, name, name)
 			}
-			accounts := map[string]*syscall.Credential{"own account": nil}
-			if os.Getuid() == 0 {
-				accounts["without privileges"] = &syscall.Credential{Uid: 23456, Gid: 23456}
-			}
-			for name, account := range accounts {
+			for name, account := range accounts() {
 				t.Run(name, func(t *testing.T) {
 					t.Parallel()
 					e := newEngine(t, program, account, path)
@@ -36,6 +36,10 @@ func testNative(t *testing.T, program string) {
 					testLimits(t, e)
 					testLife(t, e)
 					testAttach(t, e)
+					testCrash(t, e)
+					testSysctls(t, e)
+					testStoppedFiles(t, e)
+					testTerminated(t, e)
 				})
 			}
 		})
@@ -72,6 +76,9 @@ func testUsers(t *testing.T, e *testEngine) {
 	if err := e.ContainerRestart(t.Context(), id, container.StopOptions{}); err != nil {
 		t.Fatal(err)
 	}
+	if _, code := e.exec(t, id, "/missing"); code == 0 { // crun leaves a process then, which has to be waited for
+		t.Error("exec of a program that is not there has succeeded")
+	}
 	if out, code := e.exec(t, id, "/program", "read", "/new"); out != "0 kept\n" || code != 0 {
 		t.Errorf("after a restart: %q, %d", out, code)
 	}
@@ -87,12 +94,7 @@ func testKilledShim(t *testing.T, e *testEngine) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, pid := range e.processes() {
-		line, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
-		if strings.HasPrefix(string(line), "meshswarm\x00shim\x00") {
-			_ = syscall.Kill(pid, syscall.SIGKILL)
-		}
-	}
+	e.signalShims(syscall.SIGKILL)
 	await(t, "the end of the container", func() bool {
 		now, err := e.ContainerInspect(t.Context(), id)
 		return err == nil && !now.State.Running
@@ -102,6 +104,104 @@ func testKilledShim(t *testing.T, e *testEngine) {
 		return len(line) == 0
 	})
 	e.remove(t, id)
+}
+
+func (e *testEngine) signalShims(s syscall.Signal) {
+	for _, pid := range e.processes() {
+		line, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
+		if strings.HasPrefix(string(line), "meshswarm\x00shim\x00") {
+			_ = syscall.Kill(pid, s)
+		}
+	}
+}
+
+// testTerminated: at a shutdown, all processes beside a container get SIGTERM. The container has time to stop.
+func testTerminated(t *testing.T, e *testEngine) {
+	id, err := e.startAs(t, "", "write", "/data/file", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer e.remove(t, id)
+	await(t, "the container's output", func() bool { out, _ := e.logs(t, id); return out == "written\n" })
+	for _, pid := range e.processes() {
+		if pid != e.process.Process.Pid {
+			_ = syscall.Kill(pid, syscall.SIGTERM)
+		}
+	}
+	code := e.wait(t, id)
+	if out, _ := e.logs(t, id); code != 7 || out != "written\nstopped\n" {
+		t.Errorf("after SIGTERM: exit code %d, %q", code, out)
+	}
+}
+
+// testSysctls: a container has its own settings for IPC, also if its files belong to another user than root.
+func testSysctls(t *testing.T, e *testEngine) {
+	cfg := container.Config{Cmd: []string{"read", "/proc/sys/kernel/msgmax"}, User: "1000"}
+	got := e.once(t, cfg, container.HostConfig{Sysctls: map[string]string{"kernel.msgmax": "9000"}})
+	old := !kernel.CheckKernelVersion(6, 9, 0) && strings.Contains(got.failure, "needs Linux 6.9")
+	if got.output != "1000 9000\n\n" && !old {
+		t.Errorf("a sysctl: %+v", got)
+	}
+	for _, name := range []string{"kernel.shmall2", "net.ipv4.nothing", "vm.swappiness"} {
+		got := e.once(t, cfg, container.HostConfig{Sysctls: map[string]string{name: "1"}})
+		if got.code != -1 || !strings.Contains(got.failure, name) {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}
+
+// testCrash: the kernel does not end a first process with a fault while that is traced.
+func testCrash(t *testing.T, e *testEngine) {
+	host := container.HostConfig{Resources: container.Resources{PidsLimit: new(int64(100))}}
+	if got := e.once(t, container.Config{Cmd: []string{"crash"}}, host); got.code != 139 {
+		t.Errorf("a container with a fault: %+v", got)
+	}
+}
+
+// testStoppedFiles: the files of a container can be copied and listed while it does not run.
+func testStoppedFiles(t *testing.T, e *testEngine) {
+	id, err := e.startAs(t, "", "mkdir", "/made")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer e.remove(t, id)
+	e.wait(t, id)
+	if err := e.put(t, id, "/made"); err != nil {
+		t.Error(err)
+	}
+	if got, err := e.get(t, id, "/made/new/file"); err != nil || !strings.HasSuffix(got, " text\n") {
+		t.Errorf("a copied file: %q, %v", got, err)
+	}
+	if changes, err := e.ContainerDiff(t.Context(), id); !strings.Contains(fmt.Sprint(changes), "A /made/new/file") {
+		t.Errorf("changes: %s, %v", changes, err)
+	}
+}
+
+// outcome is how a container has ended. failure is the error of its creation or start, or that in its state.
+type outcome struct {
+	code            int64
+	output, failure string
+}
+
+// once runs a container to its end. It is removed with the test.
+func (e *testEngine) once(t *testing.T, cfg container.Config, host container.HostConfig) outcome {
+	t.Helper()
+	cfg.Image, host.NetworkMode = cmp.Or(cfg.Image, testImage), "none"
+	c, err := e.ContainerCreate(t.Context(), &cfg, &host, nil, nil, "")
+	if err == nil {
+		t.Cleanup(func() { _ = e.ContainerRemove(context.Background(), c.ID, container.RemoveOptions{Force: true}) })
+		err = e.ContainerStart(t.Context(), c.ID, container.StartOptions{})
+	}
+	if err != nil {
+		return outcome{code: -1, failure: err.Error()}
+	}
+	code := e.wait(t, c.ID)
+	i, err := e.ContainerInspect(t.Context(), c.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, errs := e.logs(t, c.ID)
+	return outcome{code, out + errs, i.State.Error}
 }
 
 // FindNative accepts no other program.

@@ -170,7 +170,9 @@ func (e *Engine) checkRuntime(c *ctr) error {
 			return err
 		}
 	}
-	if c.Direct || e.runtimeOf(c) != nil {
+	if n := e.runtimeOf(c); n != nil && n.Path != "" && c.Config.Domainname != "" && !c.Direct {
+		return refuse("domain names with "+n.Name, useNative)
+	} else if n != nil || c.Direct {
 		return nil
 	}
 	if len(c.HostConfig.MaskedPaths)+len(c.HostConfig.ReadonlyPaths) > 0 {

@@ -29,7 +29,7 @@ func (e *Engine) shimSpec(c *ctr) (s shim.Spec, err error) {
 	n := c.HostConfig.NetworkMode
 	s = shim.Spec{
 		ID: c.ID[:12], TTY: c.Config.Tty, Stdin: c.Config.OpenStdin, Console: c.HostConfig.ConsoleSize,
-		Network: !n.IsHost() && !n.IsContainer(), Sysctls: map[string]string{},
+		StdinStays: !c.Config.StdinOnce, Network: !n.IsHost() && !n.IsContainer(), Sysctls: map[string]string{},
 	}
 	e.mu.Lock()
 	s.Clients = c.clients

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/errdefs"
 	"github.com/moby/sys/user"
@@ -161,12 +162,16 @@ func (e *Engine) lastBecameLocked(c *ctr) (found *became) {
 	return found
 }
 
-// blameUsers says what a container that has failed may have lacked because its users are pretended, and remembers the
-// user for the next one. Engine.mu is held.
+// blameUsers says what a container that has failed may have lacked because the account has a single user, and remembers
+// the user for the next one. Engine.mu is held.
 func (c *ctr) blameUsers(exit shim.Exit) string {
+	writesFiles := func(m container.MountPoint) bool { return m.RW && m.Type != mount.TypeTmpfs }
 	s, err := shim.ReadSpec(c.dir)
 	switch files, user := (owner{uint32(s.UID), uint32(s.GID)}), (owner{exit.UID, exit.GID}); {
 	case err != nil:
+	case s.State != "" && s.UID == 0 && slices.ContainsFunc(c.Mounts, writesFiles):
+		return fmt.Sprintf("in gVisor the files of its volumes and mounts stay root's. If it needs them as another "+
+			"user, set the label %s=UID:GID, or %s", ownerLabel, useNative)
 	case exit.Setuid != "":
 		return fmt.Sprintf("it ran %q, a set-user-ID program, which may need real users: %s", exit.Setuid, realUsers)
 	case user.UID != 0 && user.UID != files.UID:

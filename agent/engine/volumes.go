@@ -198,7 +198,9 @@ func (v *volumes) fill(x *vol, copy func(to string) error) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	entries, err := os.ReadDir(x.dir)
-	if x.Filled || len(entries) > 0 || err != nil {
+	if x.Filled || len(entries) > 0 || errors.Is(err, fs.ErrPermission) { // a container has given it to its user
+		return nil
+	} else if err != nil {
 		return err
 	}
 	x.Filling = true

@@ -16,7 +16,8 @@ var ErrNoExecMem = errors.New("gVisor has to make memory executable, which SELin
 // Check returns why gVisor cannot run on this machine, or nil.
 func Check() error {
 	if size := os.Getpagesize(); size != hostarch.PageSize {
-		return fmt.Errorf("gVisor needs memory pages of %d KiB, and this kernel has %d KiB", hostarch.PageSize>>10, size>>10)
+		return fmt.Errorf("gVisor needs memory pages of %d KiB, and this kernel has %d KiB",
+			hostarch.PageSize>>10, size>>10)
 	}
 	if _, err := unix.Openat2(-1, "", &unix.OpenHow{}); errors.Is(err, unix.ENOSYS) {
 		return errors.New("gVisor needs Linux 5.6 or later")

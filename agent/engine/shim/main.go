@@ -61,6 +61,7 @@ type shim struct {
 	// program is this program's file, for launchers. supervisor is nil if the container needs none.
 	program    *os.File
 	supervisor *supervisor.Supervisor
+	ipc        *os.File // the IPC namespace, if the shim has made it
 
 	terminal  *os.File // of a container with a TTY
 	input     io.WriteCloser
@@ -247,6 +248,9 @@ func (s *shim) command() (*exec.Cmd, *native.Config, error) {
 	}
 	bundle.Root.Path = filepath.Join(s.dir, BundleDir, bundle.Root.Path)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Cloneflags: native.Namespaces}
+	if s.ipc != nil {
+		cmd.SysProcAttr.Cloneflags &^= unix.CLONE_NEWIPC
+	}
 	return cmd, &native.Config{Container: bundle, Process: bundle.Process}, nil
 }
 

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -30,11 +32,8 @@ func (s *shim) prepare() error {
 			return err
 		}
 	}
-	for k, v := range s.spec.Sysctls {
-		path := "/proc/sys/" + strings.ReplaceAll(k, ".", "/")
-		if err := os.WriteFile(path, []byte(v), 0); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return fmt.Errorf("set the sysctl %s: %w", k, err)
-		}
+	if err := setSysctls(s.spec.Sysctls); err != nil {
+		return err
 	}
 	for _, p := range s.spec.Subpaths {
 		if err := p.mount(); err != nil {
@@ -54,6 +53,47 @@ func (s *shim) prepare() error {
 		return nil
 	}
 	return s.prepareNative()
+}
+
+// setSysctls changes the namespaces of the calling thread.
+func setSysctls(all map[string]string) error {
+	for k, v := range all {
+		f, err := os.OpenFile("/proc/sys/"+strings.ReplaceAll(k, ".", "/"), os.O_WRONLY, 0)
+		if err == nil {
+			_, err = f.WriteString(v)
+			_ = f.Close()
+		}
+		if err != nil {
+			return fmt.Errorf("set the sysctl %s: %w", k, errors.Unwrap(err))
+		}
+	}
+	return nil
+}
+
+// prepareIPC makes the container's IPC namespace, and sets its sysctls. Only the root of its user namespace may, and
+// the container's may have no root: so a short-lived process makes it in another one. The shim's main thread stays in
+// it.
+func (s *shim) prepareIPC() (err error) {
+	maker := &exec.Cmd{Path: "/proc/self/exe", Args: []string{native.InitPath}}
+	maker.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWIPC, Pdeathsig: unix.SIGKILL}
+	if os.Getuid() != 0 {
+		userns.As(maker.SysProcAttr, 0, 0)
+	}
+	if err := maker.Start(); err != nil {
+		return err
+	}
+	s.ipc, err = os.Open(fmt.Sprintf("/proc/%d/ns/ipc", maker.Process.Pid))
+	_, _ = maker.Process.Kill(), maker.Wait()
+	if err == nil {
+		err = unix.Setns(int(s.ipc.Fd()), unix.CLONE_NEWIPC)
+	}
+	if err == nil {
+		err = setSysctls(s.spec.IPC)
+	}
+	if errors.Is(err, os.ErrPermission) {
+		return fmt.Errorf("%w: an account needs Linux 6.9 or later for that", err)
+	}
+	return err
 }
 
 // prepareNetwork brings up the loopback device, and mounts the network's /sys. A container with a user namespace of its
@@ -81,6 +121,11 @@ func (s *shim) prepareNative() (err error) {
 	if err := s.spec.Native.mountRoot(cmp.Or(s.spec.Files, s.dir), root); err != nil {
 		return err
 	}
+	if len(s.spec.IPC) > 0 {
+		if err := s.prepareIPC(); err != nil {
+			return err
+		}
+	}
 	if s.spec.MemoryLimit > 0 {
 		if err := errors.Join(s.mount(LimitsDir, "tmpfs", 0, "mode=755"), s.showMemory(0)); err != nil {
 			return fmt.Errorf("show the limit of memory: %w", err)
@@ -92,6 +137,7 @@ func (s *shim) prepareNative() (err error) {
 		}
 	}
 	if !s.spec.Launch {
+		go reapOrphans()
 		s.program, err = os.Open("/proc/self/exe") // its launchers stay outside of the container
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"runtime"
 	"strconv"
@@ -84,6 +85,8 @@ func (s *shim) parent(p *process, cmd *exec.Cmd, launch *native.Config, started 
 	var err error
 	if launch != nil && s.spec.Launch && launch.Container == nil {
 		err = native.Join(s.first)
+	} else if s.ipc != nil {
+		err = unix.Setns(int(s.ipc.Fd()), unix.CLONE_NEWIPC)
 	}
 	if err == nil {
 		err = cmd.Start()
@@ -112,6 +115,20 @@ func (s *shim) parent(p *process, cmd *exec.Cmd, launch *native.Config, started 
 		p.status = unix.WaitStatus(cmd.ProcessState.Sys().(syscall.WaitStatus))
 	}
 	close(p.done)
+}
+
+// reapOrphans waits for the container's processes that crun or runc have left to the shim. Until then, the kernel does
+// not let the container end.
+func reapOrphans() {
+	ended := make(chan os.Signal, 1)
+	signal.Notify(ended, unix.SIGCHLD)
+	for range ended {
+		for _, pid := range children(os.Getpid()) {
+			if inContainer(pid) && procValue(pid, "status", "TracerPid:") == "0" { // else its tracer comes first
+				_, _ = unix.Wait4(pid, nil, unix.WNOHANG, nil)
+			}
+		}
+	}
 }
 
 // endOrphans kills what a runtime has left when it was killed: that would go on starting the container, or running it.

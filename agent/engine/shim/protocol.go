@@ -80,9 +80,14 @@ type Spec struct {
 	GroupLimits map[string]string `json:"group_limits,omitempty"`
 	// Sysctls are set before the start, in the shim's network namespace.
 	Sysctls map[string]string `json:"sysctls,omitempty"`
+	// IPC are the sysctls of an IPC namespace that the shim makes for the container; without any, its runtime makes
+	// one.
+	IPC map[string]string `json:"ipc,omitempty"`
 	// TTY: the container has a terminal. Stdin: its standard input is open.
 	TTY   bool `json:"tty,omitempty"`
 	Stdin bool `json:"stdin,omitempty"`
+	// StdinStays: it does not end with that of a client.
+	StdinStays bool `json:"stdin_stays,omitempty"`
 	// Console is the first height and width of the terminal.
 	Console [2]uint `json:"console,omitzero"`
 	// Clients is how many clients want the output from the beginning: the container starts when they are attached.

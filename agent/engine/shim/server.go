@@ -214,7 +214,7 @@ func (s *shim) attach(r request, files []*os.File) error {
 			go func() {
 				defer f.Close()
 				_, _ = io.Copy(s.input, f)
-				if s.terminal == nil {
+				if s.terminal == nil && !s.spec.StdinStays {
 					_ = s.input.Close()
 				}
 			}()

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
@@ -25,7 +24,7 @@ func enter(s *specs.Spec) error {
 	if err := Root(fd).populate(s); err != nil {
 		return err
 	}
-	if err := configure(s); err != nil {
+	if err := setNames(s); err != nil {
 		return err
 	}
 	// The old root ends up above the new one, and is taken away from there: pivot_root(2).
@@ -90,19 +89,14 @@ func (r Root) addDevices() error {
 	return err
 }
 
-// configure sets what belongs to the container's namespaces. Any /proc shows those of the process that looks.
-func configure(s *specs.Spec) error {
+// setNames names the container's UTS namespace.
+func setNames(s *specs.Spec) error {
 	if err := unix.Sethostname([]byte(s.Hostname)); err != nil {
 		return fmt.Errorf("set the host name: %w", err)
 	}
 	if s.Domainname != "" {
 		if err := unix.Setdomainname([]byte(s.Domainname)); err != nil {
 			return fmt.Errorf("set the domain name: %w", err)
-		}
-	}
-	for k, v := range s.Linux.Sysctl {
-		if err := os.WriteFile("/proc/sys/"+strings.ReplaceAll(k, ".", "/"), []byte(v), 0); err != nil {
-			return fmt.Errorf("set the sysctl %s: %w", k, errors.Unwrap(err))
 		}
 	}
 	return nil

@@ -14,7 +14,7 @@ import (
 type Seen struct {
 	// UID and GID are those of the last process that has given up root; zero: none has.
 	UID, GID uint32
-	// Setuid is the name of a set-user-ID program that another user than root has started.
+	// Setuid is the name of a set-user-ID program that may have needed real users.
 	Setuid string
 	// Crash is the signal of a fault for which the container's first process was killed.
 	Crash unix.Signal
@@ -175,11 +175,13 @@ func (t *Tracer) executed(th *thread) {
 		th.inside = true
 	}
 	// Files have one owner here. Nearly all programs with this bit are root's.
-	setuid := t.s.cfg.Users && th.user.effective != 0 && t.s.stat(th.id, "exe").Mode&unix.S_ISUID != 0
+	setuid := t.s.cfg.Users && t.s.stat(th.id, "exe").Mode&unix.S_ISUID != 0
 	if setuid {
 		field := t.s.status(th.id)
-		if setuid = field("NoNewPrivs") == "0"; setuid {
-			t.seen.Setuid = field("Name")
+		setuid = field("NoNewPrivs") == "0"
+		if name := field("Name"); setuid && th.user.effective != 0 ||
+			name == "sudo" { // it checks owners, even for root
+			t.seen.Setuid = name
 		}
 	}
 	th.exec(setuid)

@@ -118,5 +118,8 @@ func run(args []string) error {
 		fmt.Printf("%d %s\n", os.Getuid(), data)
 		return err
 	}
+	if known, err := others(args); known {
+		return err
+	}
 	return fmt.Errorf("unknown command %q", args[0])
 }

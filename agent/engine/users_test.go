@@ -1,0 +1,116 @@
+package engine_test
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/docker/docker/api/types/container"
+
+	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
+)
+
+// restart starts the engine again with another runtime; without one, with gVisor.
+func (e *testEngine) restart(t *testing.T, runtime ...string) {
+	t.Helper()
+	e.stop(syscall.SIGTERM)
+	e.runtime = runtime
+	e.start(t)
+}
+
+// withSubIDs returns a command that runs as an account, and finds a range of user IDs for it.
+func withSubIDs(t *testing.T, account *syscall.Credential, args []string) *exec.Cmd {
+	t.Helper()
+	skiptest.Program(t, "newuidmap", "uidmap")
+	file := filepath.Join(t.TempDir(), "subid")
+	if err := os.WriteFile(file, fmt.Appendf(nil, "%d:900000:65536\n", account.Uid), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	const script = `mount --bind "$0" /etc/subuid && mount --bind "$0" /etc/subgid && exec setpriv --clear-groups "$@"`
+	ids := []string{fmt.Sprint("--reuid=", account.Uid), fmt.Sprint("--regid=", account.Gid)}
+	return exec.Command("unshare", append(append([]string{"--mount", "sh", "-c", script, file}, ids...), args...)...)
+}
+
+// nobody is an account that has a name, as newuidmap demands, and no range of user IDs.
+func nobody(t *testing.T) *syscall.Credential {
+	t.Helper()
+	if os.Getuid() != 0 {
+		skiptest.Lacks(t, "needs root, to be another account")
+	}
+	return &syscall.Credential{Uid: 65534, Gid: 65534}
+}
+
+// Where users are pretended, the files belong to the one who most likely needs them.
+func TestOwnerOfFiles(t *testing.T) {
+	t.Parallel()
+	e := newEngine(t, testProgram(t), nobody(t), engine.NativeRuntime)
+	become := func(uid string) []string { return []string{"become", uid, "/program"} }
+	label := func(owner string) map[string]string { return map[string]string{"meshswarm.owner": owner} }
+	folder := container.HostConfig{Binds: []string{e.dir + "/folder:/data"}}
+	for name, c := range map[string]struct {
+		cfg     container.Config
+		host    container.HostConfig
+		failure string
+	}{
+		"no hint":           {cfg: container.Config{Cmd: become("0")}},
+		"the image's owner": {cfg: container.Config{Cmd: become("1000")}, host: folder},
+		"PUID":              {cfg: container.Config{Cmd: become("911"), Env: []string{"PUID=911"}}, host: folder},
+		"user":              {cfg: container.Config{Cmd: become("70"), User: "70:70", Env: []string{"PUID=911"}}},
+		"label":             {cfg: container.Config{Cmd: become("5"), Labels: label("5"), Env: []string{"PUID=911"}}},
+		"wrong label": {
+			cfg: container.Config{Cmd: become("6"), Labels: label("5")}, failure: "set the label meshswarm.owner=6:6",
+		},
+		"bad label": {cfg: container.Config{Cmd: become("5"), Labels: label("www")}, failure: "UID or UID:GID"},
+	} {
+		got := e.once(t, c.cfg, c.host)
+		if (got.code == 0) != (c.failure == "") || !strings.Contains(got.failure, c.failure) {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+
+	task := container.Config{Cmd: become("77"), Labels: map[string]string{"com.docker.swarm.service.id": "a"}}
+	if got := e.once(t, task, folder); !strings.Contains(got.failure, "user 77:77") ||
+		!strings.Contains(got.failure, "/etc/subuid") {
+		t.Errorf("the first task of a service: %+v", got)
+	}
+	for range 2 {
+		if got := e.once(t, task, folder); got.code != 0 {
+			t.Errorf("a later task: %+v", got)
+		}
+	}
+}
+
+// When an account gets a range of IDs, users become real, and volumes keep the owner that their files seemed to have.
+func TestFromOneUserToRange(t *testing.T) {
+	t.Parallel()
+	e := newEngine(t, testProgram(t), nobody(t)) // gVisor
+	volume := container.HostConfig{Binds: []string{"data:/data"}}
+	mkdir := func(user, name string) outcome {
+		return e.once(t, container.Config{Cmd: []string{"mkdir", name}, User: user}, volume)
+	}
+	if got := mkdir("1000", "/data/a"); got.code != 0 {
+		t.Fatalf("%+v", got)
+	}
+	other := container.HostConfig{Binds: []string{"other:/v"}}
+	if got := e.once(t, container.Config{Cmd: []string{"become", "7", "/v"}}, other); !strings.Contains(got.failure,
+		"set the label meshswarm.owner") {
+		t.Errorf("a container that needs a volume as another user: %+v", got)
+	}
+	e.subIDs = true
+	e.restart(t, engine.NativeRuntime)
+	if got := mkdir("1000", "/data/a/b"); got.code != 0 {
+		t.Errorf("the volume's user, with real users: %+v", got)
+	}
+	if got := mkdir("1001", "/data/a/c"); !strings.Contains(got.output, "permission denied") {
+		t.Errorf("another user: %+v", got)
+	}
+	e.restart(t)
+	if got := mkdir("1000", "/data/a/b/c"); got.code != 0 {
+		t.Errorf("in gVisor again: %+v", got)
+	}
+}
