@@ -9,9 +9,11 @@ import (
 
 // The reasons for differences.
 const (
-	ownKernel = "each container has a kernel of its own, which knows only what happens in that container"
-	oneOwner  = "the account has one user ID, so all files have one owner"
-	oneUser   = "the kernel checks permissions for the account's only user ID, not for the pretended one"
+	ownKernel    = "each container has a kernel of its own, which knows only what happens in that container"
+	oneOwner     = "the account has one user ID, so all files have one owner"
+	noAttributes = "gVisor reads no extended attributes from an image"
+	asBefore     = "services of version 0.2 may rely on that"
+	oneUser      = "the kernel checks permissions for the account's only user ID, not for the pretended one"
 )
 
 var sharingProbes = []probe{
@@ -40,6 +42,11 @@ var mountProbes = []probe{
 	{name: "secret in a tmpfs", want: "content; written",
 		run: service("--secret src=SECRET,target=a --mount type=tmpfs,dst=/run {probe} " +
 			"read:/run/secrets/a write:/run/b")},
+	{name: "read-only", want: "write: read-only file system; write: read-only file system; written",
+		run: run("--read-only -v VOLUME:/data {probe} write:/a write:/tmp/a write:/data/a"),
+		differs: map[kind]difference{gvisor: {
+			"write: read-only file system; written; written", "an empty /tmp is a tmpfs, and " + asBefore,
+		}}},
 	{name: "read-only without the mount point", want: "write: read-only file system; written",
 		run: run("--read-only -v VOLUME:/missing/too {probe} write:/a write:/missing/too/a")},
 	{name: "read-only without the working directory", want: "/missing; write: read-only file system",
@@ -53,8 +60,12 @@ var userProbes = []probe{
 	{name: "owner of a secret", want: "101:101 400; content",
 		run: service("--user 101:101 --secret src=SECRET,target=a,uid=101,gid=101,mode=0400 {probe} " +
 			"owner:/run/secrets/a read:/run/secrets/a")},
-	{name: "secret of the user that root becomes", want: "content",
-		run: service("--secret src=SECRET,target=a,uid=101,gid=101,mode=0400 {probe} become:101 read:/run/secrets/a")},
+	{name: "secret of the user that root becomes", want: "101:101 400; content",
+		run: service("--secret src=SECRET,target=a,uid=101,gid=101,mode=0400 {probe} " +
+			"become:101 owner:/run/secrets/a read:/run/secrets/a")},
+	{name: "chown and change the user", want: "written",
+		run:     run("-v VOLUME:/data {probe} mkdir:/data/a chown:/data/a:1000 become:1000 write:/data/a/b"),
+		differs: map[kind]difference{gvisor: {"write: permission denied", oneOwner + ", and nothing names that user"}}},
 	{name: "two owners", want: "7:7 700; 8:8 700",
 		run:     run("{probe} mkdir:/a mkdir:/b chown:/a:7 chown:/b:8 owner:/a owner:/b"),
 		differs: map[kind]difference{pretended: {"0:0 700; 0:0 700", oneOwner}}},
@@ -65,16 +76,25 @@ var userProbes = []probe{
 		run: run("--label meshswarm.owner=1000:1000 -v FOLDER:/data {probe} " +
 			"mkdir:/data/a chown:/data/a:1000 become:1000 owner:/data/a write:/data/a/b")},
 	{name: "no way back to root",
-		run:  run("{probe} become:1000 effective:0 exec:/probe:ids"),
+		run:  run("{probe} become:1000 effective:0 exec:/probe ids"),
 		want: "effective: operation not permitted; user 1000 1000 1000, group 1000 1000 1000"},
 	{name: "saved user",
 		run:  run("{probe} effective:1000 ids effective:0 ids"),
 		want: "user 0 1000 0, group 0 0 0; user 0 0 0, group 0 0 0"},
 	{name: "setuid program", want: "user 1000 0 0, group 1000 1000 1000",
-		run: run("--user 1000:1000 {probe} exec:/setuid:ids")},
+		run: run("--user 1000:1000 {probe} exec:/setuid ids")},
 	{name: "setuid program without new privileges", want: "user 1000 1000 1000, group 1000 1000 1000",
-		run: run("--user 1000:1000 --security-opt no-new-privileges {probe} exec:/setuid:ids")},
+		run: run("--user 1000:1000 --security-opt no-new-privileges {probe} exec:/setuid ids")},
 	{name: "capabilities of root", want: "0xa80425fb", run: run("{probe} capabilities")},
+	{name: "file capabilities", want: "0x0; 0x400",
+		run: run("--user 1000 {probe} capabilities exec:/setcap capabilities"),
+		differs: map[kind]difference{
+			gvisor:    {"0x0; 0x0", noAttributes},
+			pretended: {"0x0; 0x0", "file capabilities need a user namespace with a root, and only a task has one"},
+		}},
+	{name: "file capabilities in a task", want: "0x0; 0x400",
+		run:     service("--user 1000 {probe} capabilities exec:/setcap capabilities"),
+		differs: map[kind]difference{gvisor: {"0x0; 0x0", noAttributes}}},
 	{name: "standard output of a user", want: "logged", run: run("--user 1000 {probe} stdout")},
 }
 
@@ -105,10 +125,14 @@ var noShmmax = difference{
 }
 
 var limitProbes = []probe{
-	{name: "shm", want: "64 MiB", run: run("{probe} size:/dev/shm")},
+	{name: "shm", want: "64 MiB", run: run("{probe} size:/dev/shm"),
+		differs: map[kind]difference{gvisor: {"half of the memory", "that is gVisor's default, and " + asBefore}}},
 	{name: "shm size", want: "128 MiB", run: run("--shm-size 128m {probe} size:/dev/shm")},
 	{name: "shmmax", want: "100000000",
 		run:     run("--sysctl kernel.shmmax=100000000 {probe} read:/proc/sys/kernel/shmmax"),
+		differs: map[kind]difference{gvisor: noShmmax}},
+	{name: "shmmax for a user", want: "100000000",
+		run:     run("--user 1000 --sysctl kernel.shmmax=100000000 {probe} read:/proc/sys/kernel/shmmax"),
 		differs: map[kind]difference{gvisor: noShmmax}},
 	{name: "memory as programs read it", want: "Java 256 MiB, Node.js 256 MiB",
 		run: run("--memory 256m {probe} memory")},

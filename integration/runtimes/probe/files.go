@@ -41,7 +41,12 @@ func cwd(...string) (string, error) { return unix.Getwd() }
 func size(args ...string) (string, error) {
 	var s unix.Statfs_t
 	err := unix.Statfs(args[0], &s)
-	return fmt.Sprint(s.Blocks*uint64(s.Bsize)>>20, " MiB"), err
+	mib := s.Blocks * uint64(s.Bsize) >> 20
+	var info unix.Sysinfo_t
+	if unix.Sysinfo(&info) == nil && mib == uint64(info.Totalram)*uint64(info.Unit)>>21 {
+		return "half of the memory", err
+	}
+	return fmt.Sprint(mib, " MiB"), err
 }
 
 // fill:PATH:MIB writes a large file. It leaves few pages dirty, because these count against a limit of memory.

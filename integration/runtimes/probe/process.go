@@ -26,8 +26,11 @@ func pid(...string) (string, error) {
 	return fmt.Sprint("child of process ", os.Getppid()), nil
 }
 
-// exec:PATH:STEP… goes on as another copy of this program, with steps that have no arguments.
-func execute(args ...string) (string, error) { return "", syscall.Exec(args[0], args, os.Environ()) }
+// exec:PATH does the other steps as another copy of this program.
+func execute(args ...string) (string, error) {
+	rest := os.Args[slices.Index(os.Args, "exec:"+args[0])+1:]
+	return "", syscall.Exec(args[0], append(args, rest...), os.Environ())
+}
 
 // orphans leaves a process without its parent, kills it, and says whether somebody has reaped it. orphans:parent is
 // that parent.
