@@ -2,6 +2,7 @@
 # Runs the integration tests without privileges. Run it as root, to prepare the accounts and the tests' networks.
 #
 #   scripts/test-rootless.sh builtin [ARG…]   without a container engine: the nodes run the containers
+#   scripts/test-rootless.sh gvisor [ARG…]    the same with gVisor, for the main job and volumes
 #   scripts/test-rootless.sh docker [ARG…]    the main job with a rootless Docker; swarms that also have other engines
 #
 # Arguments are for go test, for example -run NAME. MESHSWARM_TEST_BINARY replaces bin/meshswarm.
@@ -25,12 +26,13 @@ else
   areas+=(commands managers monitoring nodes traffic trust)
 fi
 
-kind=${1:-}
+kind=${1:-} runtime=
 shift || true
 case $kind in
 builtin) tests=(-skip "^Test($elsewhere)\$") ;;
+gvisor) areas=(traffic volumes) tests=(-run '^Test(MainJob|Volumes)$') runtime=builtin ;;
 docker) areas=(engines traffic) tests=(-run 'TestMainJob|TestPodman|TestMixedSwarm') ;;
-*) sed -n '2,8s/^# \{0,1\}//p' "$0" >&2; exit 2 ;;
+*) sed -n '2,9s/^# \{0,1\}//p' "$0" >&2; exit 2 ;;
 esac
 [ -z "${AREAS:-}" ] || areas=($AREAS)
 
@@ -69,8 +71,9 @@ meshswarm() {
 }
 # The engine of a node without a swarm has the images for all tests. Most labs share it; others have one in each node.
 node=unix://$dir/home/socket
-meshswarm up --detach --no-swarm --runtime builtin --data-dir "$dir/home/node" --socket "${node#unix://}"
+meshswarm up --detach --no-swarm --runtime builtin ${runtime:+--oci-runtime $runtime} \
+  --data-dir "$dir/home/node" --socket "${node#unix://}"
 trap 'meshswarm -H "$node" down || true; rm -rf "$dir"' EXIT
 engine=unix://$dir/home/node/engine/engine.sock
 DOCKER_HOST=$engine go run ./integration/images/load
-as $uid:$uid "$engine" setpriv --no-new-privs "${environment[@]}"
+as $uid:$uid "$engine" setpriv --no-new-privs "${environment[@]}" ${runtime:+MESHSWARM_TEST_RUNTIME=$runtime}

@@ -287,8 +287,8 @@ func checkFlags(t *testing.T, l *lab.Lab, service string, inContainer []serviceF
 		}
 		got := strings.Split(kind.ask(all.String()), cut)
 		for i, f := range kind.flags {
-			if strings.Contains(f.at, "/proc/sys/net") && lab.UsesBuiltin(t, l.Engine) {
-				t.Log("the built-in engine sets a network's sysctls, but containers cannot read them: not tested")
+			if strings.Contains(f.at, "/proc/sys/net") && lab.UsesGVisor(t, l.Engine) {
+				t.Log("the built-in engine sets a network's sysctls, but in gVisor programs cannot read them: not tested")
 				continue
 			}
 			if i >= len(got) || !slices.Equal(parts(got[i]), parts(fill(want(f)))) {

@@ -19,6 +19,8 @@ const (
 	EnvEngine = "MESHSWARM_TEST_ENGINE" // address of the engine; default the usual socket
 	envBinary = "MESHSWARM_TEST_BINARY" // a built meshswarm; default bin/meshswarm of this checkout
 	envDevice = "MESHSWARM_TEST_DEVICE" // tun or veth: what kind of device tasks get; default what the node chooses
+	// envRuntime is the --oci-runtime of labs with built-in engines; default what the node chooses.
+	envRuntime = "MESHSWARM_TEST_RUNTIME"
 )
 
 const defaultBinary = "bin/meshswarm"
@@ -76,6 +78,16 @@ func UsesBuiltin(t testing.TB, engine string) bool {
 		t.Fatalf("docker version: %v\n%s", err, out)
 	}
 	return strings.Contains(out, "built-in")
+}
+
+// UsesGVisor reports whether an engine runs its containers in gVisor unless they ask for another runtime.
+func UsesGVisor(t testing.TB, engine string) bool {
+	t.Helper()
+	info, err := Connect(t, engine).Info(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return info.DefaultRuntime == "runsc"
 }
 
 // Installed checks that a command works, which the test needs.

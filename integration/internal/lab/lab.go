@@ -55,6 +55,9 @@ func (l *Lab) up(program string, managers int, flags ...string) (err error) {
 	args := []string{"lab", "up", "--dir", l.Dir, "--nodes", fmt.Sprint(l.Nodes), "--managers", fmt.Sprint(managers)}
 	if l.Engine == "" {
 		args = append(args, "--runtime", "builtin")
+		if r := os.Getenv(envRuntime); r != "" {
+			args = append(args, "--oci-runtime", r)
+		}
 	} else {
 		args = append(args, "--docker-host", l.Engine)
 	}
