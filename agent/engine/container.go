@@ -230,13 +230,13 @@ func (e *Engine) ContainerInspect(
 	if len(args) > 0 {
 		path, args = args[0], args[1:]
 	}
-	host := *c.HostConfig
+	host, driver := *c.HostConfig, e.runtimeOf(c).driver()
 	return &container.InspectResponse{
 		ContainerJSONBase: &container.ContainerJSONBase{
 			ID: c.ID, Created: stamp(c.Created), Path: path, Args: args, State: c.stateLocked(), Image: c.Image,
 			LogPath: filepath.Join(c.dir, shim.LogFile), Name: "/" + c.Name, RestartCount: c.Restarts,
-			Driver: "erofs", Platform: "linux", HostConfig: &host,
-			GraphDriver: storage.DriverData{Name: "erofs", Data: map[string]string{}},
+			Driver: driver, Platform: "linux", HostConfig: &host,
+			GraphDriver: storage.DriverData{Name: driver, Data: map[string]string{}},
 		},
 		Mounts:          c.Mounts,
 		Config:          c.Config,

@@ -169,7 +169,7 @@ func (e *Engine) files(ctx context.Context, name string, r archive.Request, in i
 // runProgram runs this program in a container, as its root with all rights.
 func (e *Engine) runProgram(ctx context.Context, c *ctr, r archive.Request, in io.Reader, out io.Writer) error {
 	if first := e.nativePid(c); first != 0 {
-		r.Root = fmt.Sprintf("/proc/%d/root", first)
+		r.Root, r.Namespace = fmt.Sprintf("/proc/%d/root", first), fmt.Sprintf("/proc/%d/ns/mnt", first)
 		if s, err := shim.ReadSpec(c.dir); err == nil && (s.Supervisor.Users || s.Native.SingleUser) {
 			r.Owner = &archive.Owner{UID: s.UID, GID: s.GID} // there is no other
 		}

@@ -162,8 +162,8 @@ func (e *Engine) runExec(ctx context.Context, x *execution, o backend.ExecStartC
 		return 0, err
 	}
 	var terminal func() (master, slave *os.File, err error)
-	if root := fmt.Sprintf("/proc/%d/root", e.nativePid(x.c)); x.options.Tty && spec.Launch {
-		terminal = func() (*os.File, *os.File, error) { return shim.OpenTerminal(root, "/dev/pts") }
+	if x.options.Tty && spec.Launch {
+		terminal = func() (*os.File, *os.File, error) { return shim.OpenTerminal(x.c.dir, e.nativePid(x.c)) }
 	} else if x.options.Tty {
 		terminal = pty.Open
 	}

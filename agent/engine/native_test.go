@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"strconv"
 	"strings"
@@ -37,6 +38,7 @@ func testNative(t *testing.T, program string) {
 					testLife(t, e)
 					testAttach(t, e)
 					testCrash(t, e)
+					testChangedRoot(t, e)
 					testSysctls(t, e)
 					testStoppedFiles(t, e)
 					testTerminated(t, e)
@@ -147,6 +149,32 @@ func testSysctls(t *testing.T, e *testEngine) {
 		if got.code != -1 || !strings.Contains(got.failure, name) {
 			t.Errorf("%s: %+v", name, got)
 		}
+	}
+}
+
+// testChangedRoot: a first process that has changed its root, as name servers do, hides nothing from the engine.
+func testChangedRoot(t *testing.T, e *testEngine) {
+	id, err := e.startAs(t, "", "chroot", "/data")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer e.remove(t, id)
+	await(t, "the container's output", func() bool { out, _ := e.logs(t, id); return out == "changed\n" })
+	if _, err := e.ContainerStatPath(t.Context(), id, "/program"); err != nil {
+		t.Error(err)
+	}
+	x, err := e.ContainerExecCreate(t.Context(), id,
+		container.ExecOptions{Cmd: []string{"/program", "exit", "0"}, Tty: true, AttachStdout: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	a, err := e.ContainerExecAttach(t.Context(), x.ID, container.ExecAttachOptions{Tty: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.Close()
+	if out, _ := io.ReadAll(a.Reader); !strings.HasSuffix(strings.TrimSpace(string(out)), "to standard error") {
+		t.Errorf("exec with a terminal: %q", out)
 	}
 }
 

@@ -92,6 +92,14 @@ func (n *Native) command(program, state string) []string {
 	return []string{n.Path, "--root", state, "--log", "/dev/null"} // errors also go to standard error
 }
 
+// driver is the storage driver that Docker's API shows for a runtime; nil is gVisor.
+func (n *Native) driver() string {
+	if n == nil {
+		return "erofs"
+	}
+	return "overlayfs"
+}
+
 // findRuntime prepares the runtimes, and decides which users containers have.
 func (e *Engine) findRuntime() (err error) {
 	if e.cfg.Runtime == NativeRuntime && e.format == nil {

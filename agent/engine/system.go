@@ -27,7 +27,7 @@ func (e *Engine) SystemInfo(context.Context) (*system.Info, error) {
 		driver = "systemd"
 	}
 	i := &system.Info{
-		ID: Name, Name: host, ServerVersion: e.version(), Driver: "erofs", DockerRootDir: e.cfg.Dir,
+		ID: Name, Name: host, ServerVersion: e.version(), Driver: e.native.driver(), DockerRootDir: e.cfg.Dir,
 		OSType: "linux", Architecture: machine(), KernelVersion: kernel(), OperatingSystem: osName(),
 		NCPU: runtime.NumCPU(), MemTotal: total, SystemTime: time.Now().Format(time.RFC3339Nano),
 		LoggingDriver: "json-file", CgroupDriver: driver, CgroupVersion: "2", DefaultRuntime: e.runtimeName(),

@@ -17,7 +17,9 @@ import (
 	"os/signal"
 	"path"
 	"path/filepath"
+	"runtime"
 	"strings"
+	"sync"
 	"syscall"
 
 	"github.com/docker/docker/api/types/container"
@@ -36,6 +38,9 @@ type Request struct {
 	Path string `json:"path,omitempty"`
 	// Root is the directory that the process uses as /, where no runtime has put it into the container.
 	Root string `json:"root,omitempty"`
+	// Namespace is the file of a mount namespace, whose root is used instead: the process that Root belongs to may have
+	// changed its own. Version 0.2 knows only Root.
+	Namespace string `json:"namespace,omitempty"`
 	// Exclude are patterns of files below Path that Read leaves out.
 	Exclude []string `json:"exclude,omitempty"`
 	// Owner gets the files that Write makes; nil: their owners are those in the archive.
@@ -111,7 +116,7 @@ func (r Request) run(in io.Reader, out io.Writer) error {
 		o = withProc
 	}
 	if r.Root != "" {
-		if err := errors.Join(unix.Chroot(r.Root), os.Chdir("/")); err != nil {
+		if err := r.enter(); err != nil {
 			return fmt.Errorf("enter the container: %w", err)
 		}
 	}
@@ -134,6 +139,32 @@ func (r Request) run(in io.Reader, out io.Writer) error {
 		return nil
 	}
 	return fmt.Errorf("unknown request %q", r.Do)
+}
+
+// enter makes the container's root that of all threads.
+func (r Request) enter() error {
+	if r.Namespace == "" {
+		return errors.Join(unix.Chroot(r.Root), os.Chdir("/"))
+	}
+	namespace, err := os.Open(r.Namespace)
+	if err != nil {
+		return err
+	}
+	defer namespace.Close()
+	var root *os.File
+	var thread sync.WaitGroup
+	thread.Go(func() {
+		runtime.LockOSThread() // it ends in the namespace
+		err = errors.Join(unix.Unshare(unix.CLONE_FS), unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNS))
+		if err == nil {
+			root, err = os.Open("/")
+		}
+	})
+	if thread.Wait(); err != nil {
+		return err
+	}
+	defer root.Close()
+	return errors.Join(root.Chdir(), unix.Chroot("."))
 }
 
 // stat writes what Docker's API says about a path.

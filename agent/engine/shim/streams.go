@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 
 	"github.com/creack/pty"
 	"golang.org/x/sys/unix"
@@ -47,7 +48,7 @@ func (s *shim) connect(cmd *exec.Cmd) (*streams, error) {
 	if s.spec.TTY {
 		open := pty.Open
 		if s.spec.Launch {
-			open = func() (*os.File, *os.File, error) { return OpenTerminal(s.dir, TerminalsDir) }
+			open = func() (*os.File, *os.File, error) { return openTerminal(os.Getpid(), s.dir) }
 		}
 		master, slave, err := open()
 		if err != nil {
@@ -84,14 +85,20 @@ func (s *shim) connect(cmd *exec.Cmd) (*streams, error) {
 	return out, nil
 }
 
-// OpenTerminal opens a terminal in a container's own devpts, which is mounted at dir below root.
-func OpenTerminal(root, dir string) (master, slave *os.File, err error) {
-	top, err := os.Open(root)
+// OpenTerminal opens a terminal of a container that the native runtime runs, given its folder and its first process.
+func OpenTerminal(dir string, first int) (master, slave *os.File, err error) {
+	return openTerminal(shimOf(first), dir)
+}
+
+// openTerminal opens a terminal in the devpts that a shim has mounted.
+func openTerminal(shim int, dir string) (master, slave *os.File, err error) {
+	root, err := os.Open(fmt.Sprintf("/proc/%d/root", shim))
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, errEnded
 	}
-	defer top.Close()
-	fd, err := native.Root(top.Fd()).Open(dir+"/ptmx", unix.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK)
+	defer root.Close()
+	const flags = unix.O_RDWR | unix.O_NOCTTY | unix.O_NONBLOCK
+	fd, err := native.Root(root.Fd()).Open(filepath.Join(dir, TerminalsDir, "ptmx"), flags)
 	if err != nil {
 		return nil, nil, err
 	}

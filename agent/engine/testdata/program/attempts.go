@@ -101,6 +101,13 @@ func others(args []string) (bool, error) {
 			return true, fmt.Errorf("it belongs to %d: %v", st.Uid, err)
 		}
 		return true, nil
+	case "chroot": // FOLDER, and wait
+		err := unix.Chroot(args[1])
+		fmt.Println("changed")
+		for err == nil {
+			_ = unix.Pause()
+		}
+		return true, err
 	case "crash":
 		return true, crash()
 	}
