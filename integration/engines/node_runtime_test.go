@@ -14,7 +14,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/integration/releasedtest"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
@@ -76,14 +75,43 @@ func contains(t *testing.T, text, want string) {
 	}
 }
 
+// programOf02 returns the path of version 0.2.
+func programOf02(t *testing.T) string {
+	t.Helper()
+	path, err := filepath.Abs("bin/released/6208dae/meshswarm")
+	if err == nil {
+		_, err = os.Stat(path)
+	}
+	if err != nil {
+		skiptest.Lacks(t, "no program of 0.2 (scripts/released.sh builds it): %v", err)
+	}
+	return path
+}
+
+// TestConversionWaitsForLevel: a worker goes back to 0.2 as long as another node runs that, and not after it.
+func TestConversionWaitsForLevel(t *testing.T) {
+	t.Setenv(client.EnvOverrideHost, "")
+	old := programOf02(t)
+	l := lab.NewOf(t, lab.InstallCopy(t, old), "", 2, 1)
+	convertible := func(i int) bool { return builtin.Convertible(filepath.Join(l.Data(i), "engine")) }
+	l.On(t, 1, "upgrade", "--to", l.Binary, "node2")
+	if convertible(2) {
+		t.Fatal("the worker may convert its folder in a swarm of level 2")
+	}
+	l.On(t, 1, "upgrade", "--to", old, "node2")
+	l.On(t, 1, "upgrade", "--to", l.Binary)
+	lab.Eventually(t, time.Minute, "both nodes may convert their folders", func() error {
+		if !convertible(1) || !convertible(2) {
+			return fmt.Errorf("manager: %t, worker: %t", convertible(1), convertible(2))
+		}
+		return nil
+	})
+}
+
 // TestRuntimeOfReleasedNode: a node of 0.2 keeps gVisor, and its data in start-first updates, until its owner changes
 // the runtime; and cannot do that while it may have to go back.
 func TestRuntimeOfReleasedNode(t *testing.T) {
-	released, err := filepath.Abs(filepath.Join("bin", "released", releasedtest.Last().Commit, "meshswarm"))
-	if _, missing := os.Stat(released); err != nil || missing != nil {
-		skiptest.Lacks(t, "no program of the last release (scripts/released.sh builds it): %v", missing)
-	}
-	n := startSoleBuiltin(t, released)
+	n := startSoleBuiltin(t, programOf02(t))
 	n.Do(t, append([]string{"service", "create", "--name", "db", "--update-order", "start-first",
 		"--restart-condition", "on-failure", "--update-monitor", "1s"}, n.careful("db")...)...)
 	n.Binary = lab.Binary(t)
