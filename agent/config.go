@@ -147,7 +147,7 @@ type Config struct {
 	// a swarm.
 	Ready func(Info)
 	// ShuttingDown reports whether the machine is shutting down. The node asks when Run's context ends. Nil: it is not.
-	ShuttingDown func(context.Context) bool
+	ShuttingDown func(context.Context) (bool, error)
 }
 
 // Info is what the user is told when the node is up.

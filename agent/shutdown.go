@@ -28,8 +28,13 @@ func (d *daemon) downAtShutdown(ctx context.Context) (_ context.Context, release
 	later, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
 		defer end(context.Cause(ctx))
-		if d.builtin == nil || d.cfg.ShuttingDown == nil || errors.Is(context.Cause(ctx), errHandover) ||
-			!d.cfg.ShuttingDown(later) {
+		if d.builtin == nil || d.cfg.ShuttingDown == nil || errors.Is(context.Cause(ctx), errHandover) {
+			return
+		}
+		if down, err := d.cfg.ShuttingDown(later); !down {
+			if err != nil {
+				d.cfg.Logger.Warn("ask whether the machine shuts down: containers keep running", "err", err)
+			}
 			return
 		}
 		d.cfg.Logger.Info("the machine shuts down: the node stops its containers")

@@ -40,6 +40,7 @@ reboot_to() { # STAGE
 }
 
 stage=$(cat /var/stage 2>/dev/null || echo first)
+grep -s 'shuts down' /var/lib/meshswarm/log /home/user/.local/share/meshswarm/log
 if [ "$stage" = first ]; then
 	box
 	check "the package's unit starts" user systemctl --user start meshswarm

@@ -58,6 +58,7 @@ END
 mkdir -p "$root"/etc/systemd/system/default.target.wants
 ln -s ../vm-test.service "$root"/etc/systemd/system/default.target.wants/
 ln -s /dev/null "$root"/etc/systemd/system/serial-getty@ttyS0.service # it would cut off the test's output
+ln -s /dev/null "$root"/etc/systemd/system/e2scrub_reap.service         # it delays each start
 [ -z "${LSM:-}" ] || echo 'user ALL=(ALL) NOPASSWD: ALL' >"$root"/etc/sudoers.d/user
 if [ "${LSM:-}" = selinux ]; then
 	rm -f "$root"/.autorelabel

@@ -54,17 +54,21 @@ func (s systemd) runs(ctx context.Context, pid int) bool {
 }
 
 // shuttingDown reports whether the systemd of the machine or of the account is stopping all its units. The node asks
-// that itself, so that it works with every unit.
-func shuttingDown(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+// that itself, so that it works with every unit. A machine that shuts down is busy, so the node is patient: half of
+// what a unit has by default.
+func shuttingDown(ctx context.Context) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, 45*time.Second)
 	defer cancel()
 	for _, manager := range []string{"--user", "--system"} {
+		if manager == "--user" && isRoot() {
+			continue
+		}
 		out, _ := exec.CommandContext(ctx, "systemctl", manager, "is-system-running").Output() // 1 unless "running"
 		if strings.TrimSpace(string(out)) == "stopping" {
-			return true
+			return true, nil
 		}
 	}
-	return false
+	return false, ctx.Err()
 }
 
 // checkUnit finds a unit that `boot on` has written without the time that tasks need at a shutdown.
