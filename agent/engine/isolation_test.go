@@ -106,6 +106,16 @@ func TestNativeLinks(t *testing.T) {
 			}
 		}
 
+		for target, want := range map[string]string{"/proc": "inside", "/proc/1": "inside", "/": "root folder"} {
+			e.importLink(t, "linked", "x", target)
+			cfg := container.Config{Image: "linked", Cmd: []string{"/none"}}
+			host := container.HostConfig{Mounts: []mount.Mount{
+				{Type: mount.TypeVolume, Target: "/x", VolumeOptions: &mount.VolumeOptions{NoCopy: true}},
+			}}
+			if got := e.once(t, cfg, host); !strings.Contains(got.failure, want) {
+				t.Errorf("a volume at a link to %s: %+v", target, got)
+			}
+		}
 		e.importLink(t, "linked", "proc", "etc")
 		got := e.once(t, container.Config{Image: "linked", Cmd: []string{"/none"}}, container.HostConfig{})
 		if !strings.Contains(got.failure, "/proc is no folder") {

@@ -194,6 +194,9 @@ func testStoppedFiles(t *testing.T, e *testEngine) {
 	}
 	defer e.remove(t, id)
 	e.wait(t, id)
+	if err := os.Truncate(e.dir+"/e/c/"+id[:12]+"/pid", 0); err != nil { // as after a loss of power
+		t.Fatal(err)
+	}
 	if err := e.put(t, id, "/made"); err != nil {
 		t.Error(err)
 	}

@@ -192,7 +192,7 @@ func (e *Engine) hasRange() bool { return e.format != nil && e.format.Range && !
 // adoptVolumes gives the files of volumes to the user whom they seemed to belong to while the account had only one.
 func (e *Engine) adoptVolumes(c *ctr, to owner) error {
 	for _, m := range c.Mounts {
-		if m.Type != mount.TypeVolume || to.UID == 0 || !e.hasRange() {
+		if m.Type != mount.TypeVolume || !m.RW || to.UID == 0 || !e.hasRange() {
 			continue
 		}
 		err := e.volumes.adopt(m.Name, func(dir string, users []string) error {

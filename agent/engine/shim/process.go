@@ -84,7 +84,7 @@ func (s *shim) parent(p *process, cmd *exec.Cmd, launch *native.Config, started 
 	runtime.LockOSThread()
 	var err error
 	if launch != nil && s.spec.Launch && launch.Container == nil {
-		err = native.Join(s.first)
+		err = native.Join(s.first, cmd.SysProcAttr)
 	} else if s.ipc != nil {
 		err = unix.Setns(int(s.ipc.Fd()), unix.CLONE_NEWIPC)
 	}
@@ -222,10 +222,7 @@ func SignalNative(dir string, sig syscall.Signal) error {
 	if err != nil {
 		return nil
 	}
-	pid, err := strconv.Atoi(strings.TrimSpace(string(data)))
-	if err != nil {
-		return err
-	}
+	pid, _ := strconv.Atoi(strings.TrimSpace(string(data))) // a loss of power can leave the file empty
 	process, err := unix.PidfdOpen(pid, 0)
 	if err != nil {
 		return nil

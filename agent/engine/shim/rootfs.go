@@ -44,6 +44,9 @@ func (n *Native) mountRoot(dir, to string) error {
 	}
 	files := filepath.Join(dir, copyDir)
 	if _, err := os.Stat(files); errors.Is(err, fs.ErrNotExist) {
+		if written, _ := os.ReadDir(filepath.Join(dir, changesDir)); len(written) > 0 { // a copy would hide it
+			return fmt.Errorf("mount the container's files: %w", overlay)
+		}
 		fmt.Fprintf(os.Stderr, "no overlay (%v): copying the image's files\n", overlay)
 		if err := n.copy(files); err != nil {
 			return fmt.Errorf("mount the image's files: %w; copy them: %w", overlay, err)

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"runtime"
 	"strconv"
+	"syscall"
 
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
@@ -120,11 +121,15 @@ func OpenProgram(path string) (*os.File, error) {
 
 // Join moves the calling thread, and the processes that it starts, into the namespaces of a container's first process,
 // given as a pidfd. The goroutine must stay locked to the thread until it ends.
-func Join(first int) error {
+//
+// The process of attr gets a cgroup namespace with the same root instead: from within the container's, the kernel would
+// not let a thread in the shim's control group start it in the container's (nsdelegate).
+func Join(first int, attr *syscall.SysProcAttr) error {
+	attr.Cloneflags |= unix.CLONE_NEWCGROUP
 	if err := unix.Unshare(unix.CLONE_FS); err != nil {
 		return err
 	}
-	if err := unix.Setns(first, Namespaces); err != nil {
+	if err := unix.Setns(first, Namespaces&^unix.CLONE_NEWCGROUP); err != nil {
 		return fmt.Errorf("enter the container: %w", err)
 	}
 	return nil

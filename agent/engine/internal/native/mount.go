@@ -63,6 +63,27 @@ func (r Root) make(name string, folder bool, links int) (int, error) {
 	return r.Open(name, unix.O_PATH)
 }
 
+// mountPoint opens the place of a mount. Links must not lead it onto /proc or the root: the shim finds the launchers of
+// `docker exec` there, and would run the container's own program with all capabilities.
+func (r Root) mountPoint(name string, folder bool) (int, error) {
+	fd, err := r.make(name, folder, 0)
+	if err != nil {
+		return -1, err
+	}
+	var fs unix.Statfs_t
+	var place, root unix.Stat_t
+	switch err = errors.Join(unix.Fstatfs(fd, &fs), unix.Fstat(fd, &place), unix.Fstat(int(r), &root)); {
+	case err != nil:
+	case fs.Type == unix.PROC_SUPER_MAGIC && name != "/proc/meminfo":
+		err = errors.New("it is inside /proc")
+	case place.Dev == root.Dev && place.Ino == root.Ino:
+		err = errors.New("it is the root folder")
+	default:
+		return fd, nil
+	}
+	return -1, errors.Join(err, unix.Close(fd))
+}
+
 // flags are the options of mounts that are not the file system's own. The first four have the same values in
 // mount_setattr.
 var flags = map[string]uintptr{
@@ -93,7 +114,7 @@ func (r Root) mount(m specs.Mount) error {
 		}
 		_ = unix.Close(fd)
 	}
-	to, err := r.make(m.Destination, true, 0)
+	to, err := r.mountPoint(m.Destination, true)
 	if err != nil {
 		return err
 	}
@@ -127,12 +148,12 @@ func (r Root) bind(m specs.Mount) error {
 		return err
 	}
 	if has("ro") {
-		if err := readOnly(from, ""); err != nil {
+		if err := readOnly(from); err != nil {
 			return err
 		}
 	}
 	folder := st.Mode&unix.S_IFMT == unix.S_IFDIR
-	to, err := r.make(m.Destination, folder, 0)
+	to, err := r.mountPoint(m.Destination, folder)
 	if err != nil {
 		return err
 	}
@@ -140,6 +161,11 @@ func (r Root) bind(m specs.Mount) error {
 	if unix.Fstat(to, &st) == nil && folder != (st.Mode&unix.S_IFMT == unix.S_IFDIR) {
 		return fmt.Errorf("only one of it and %s is a folder: %w", m.Source, unix.ENOTDIR)
 	}
+	return attach(from, to)
+}
+
+// attach puts a mount of cloneMount on an open file or folder.
+func attach(from, to int) error {
 	return unix.MoveMount(from, "", to, "", unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_EMPTY_PATH)
 }
 
@@ -156,6 +182,6 @@ func cloneMount(path string, recursive uint, attr unix.MountAttr) (int, error) {
 }
 
 // readOnly makes one mount read-only. Unlike a remount, it keeps the flags that a user namespace may not clear.
-func readOnly(dir int, name string) error {
-	return unix.MountSetattr(dir, name, unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY})
+func readOnly(mount int) error {
+	return unix.MountSetattr(mount, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY})
 }

@@ -95,6 +95,9 @@ func ownStream(fd int, uid uint32, pretended bool) error {
 		if err != nil {
 			return err
 		}
+		if found := (unix.Stat_t{}); unix.Fstat(again, &found) != nil || found.Rdev != st.Rdev {
+			return fmt.Errorf("%s is not that device", name)
+		}
 		if err := errors.Join(unix.Dup3(again, fd, 0), unix.Close(again)); err != nil {
 			return err
 		}

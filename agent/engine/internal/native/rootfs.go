@@ -24,7 +24,7 @@ func enter(s *specs.Spec) error {
 	if err := Root(fd).populate(s); err != nil {
 		return err
 	}
-	if err := setNames(s); err != nil {
+	if err := errors.Join(Root(fd).protect(s), setNames(s)); err != nil {
 		return err
 	}
 	// The old root ends up above the new one, and is taken away from there: pivot_root(2).
@@ -37,7 +37,7 @@ func enter(s *specs.Spec) error {
 	if err := errors.Join(unix.Unmount(".", unix.MNT_DETACH), unix.Chdir("/")); err != nil {
 		return fmt.Errorf("leave the machine's files: %w", err)
 	}
-	return protect(s)
+	return nil
 }
 
 // populate makes the mounts, the devices and the working directory.
@@ -102,29 +102,38 @@ func setNames(s *specs.Spec) error {
 	return nil
 }
 
-// protect hides what shows or changes the machine.
-func protect(s *specs.Spec) error {
+// protect hides what shows or changes the machine. It takes nothing for that from the container's own /dev.
+func (r Root) protect(s *specs.Spec) error {
 	for _, path := range slices.Concat(s.Linux.ReadonlyPaths, s.Linux.MaskedPaths) {
-		info, err := os.Stat(path)
-		switch {
-		case errors.Is(err, os.ErrNotExist), errors.Is(err, os.ErrPermission):
+		fd, err := r.Open(path, unix.O_PATH)
+		if errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission) {
 			continue
-		case err != nil:
-		case !slices.Contains(s.Linux.MaskedPaths, path):
-			if err = unix.Mount(path, path, "", unix.MS_BIND|unix.MS_REC, ""); err == nil {
-				err = readOnly(unix.AT_FDCWD, path)
-			}
-		case info.IsDir():
-			err = unix.Mount("tmpfs", path, "tmpfs", unix.MS_RDONLY, "")
-		default:
-			err = unix.Mount("/dev/null", path, "", unix.MS_BIND, "")
+		}
+		if err == nil {
+			err = errors.Join(cover(fd, slices.Contains(s.Linux.MaskedPaths, path)), unix.Close(fd))
 		}
 		if err != nil {
 			return fmt.Errorf("protect %s: %w", path, err)
 		}
 	}
 	if s.Root.Readonly {
-		return readOnly(unix.AT_FDCWD, "/")
+		return readOnly(int(r))
 	}
 	return nil
+}
+
+// cover makes an open file or folder read-only, and with hide also empty.
+func cover(fd int, hide bool) error {
+	source := fmt.Sprintf("/proc/self/fd/%d", fd)
+	if info, err := os.Stat(source); hide && err == nil && info.IsDir() {
+		return unix.Mount("tmpfs", source, "tmpfs", unix.MS_RDONLY, "")
+	} else if hide {
+		source = os.DevNull
+	}
+	from, err := cloneMount(source, unix.AT_RECURSIVE, unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY})
+	if err != nil {
+		return err
+	}
+	defer unix.Close(from)
+	return attach(from, fd)
 }
