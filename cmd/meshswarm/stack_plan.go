@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/containerd/errdefs"
-	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/registry"
@@ -93,7 +92,7 @@ func (p *program) planStack(ctx context.Context, node *client.Client, stack *com
 
 // noteMissing reports why a registry has not described an image.
 func (plan *stackPlan) noteMissing(image string, err error) {
-	if !cerrdefs.IsUnauthorized(err) && !cerrdefs.IsPermissionDenied(err) {
+	if !errdefs.IsUnauthorized(err) && !errdefs.IsPermissionDenied(err) {
 		plan.local = append(plan.local, image)
 		return
 	}
