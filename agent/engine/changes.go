@@ -74,7 +74,7 @@ func (e *Engine) nativeChanges(c *ctr, image fs.FS) ([]archive.Change, error) {
 	defer layer.Close()
 	go func() {
 		r := files.Request{Do: files.Read, Root: dir, Path: "/", Exclude: []string{"dev"}}
-		w.CloseWithError(e.archive(r, nil, &afterLine{to: w}))
+		w.CloseWithError(runArchive(e.ids, r, nil, &afterLine{to: w}))
 	}()
 	return changes(layer, image)
 }

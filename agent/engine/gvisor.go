@@ -99,7 +99,7 @@ func gVisorMounts(c *ctr, files fs.FS) []specs.Mount {
 
 // limitGVisor shows the container its memory, and prepares the limit of its processes.
 func limitGVisor(c *ctr, s *shim.Spec, o *specs.Spec) error {
-	if most := c.HostConfig.PidsLimit; most != nil && *most > 0 {
+	if most := c.limits().PidsLimit; most != nil && *most > 0 {
 		s.PidsLimit = *most
 		s.Runtime = append(s.Runtime, "--in-sandbox-cgroup=v2")
 		o.Mounts = append(o.Mounts, specs.Mount{ // without it, gVisor has no control group for the container

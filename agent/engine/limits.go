@@ -35,6 +35,18 @@ func (e *Engine) checkLimits(r container.Resources) error {
 	return nil
 }
 
+// initThreads is how many threads the init process may have, as a Go program. Docker's has one.
+const initThreads = 10
+
+// limits returns those of a container, with room for its init process.
+func (c *ctr) limits() container.Resources {
+	r := c.HostConfig.Resources
+	if init := c.HostConfig.Init; init != nil && *init && r.PidsLimit != nil && *r.PidsLimit > 0 {
+		r.PidsLimit = new(*r.PidsLimit + initThreads)
+	}
+	return r
+}
+
 // oomScore returns a container's oom_score_adj: above the node's, so that the kernel ends containers first. Only root
 // may choose a lower one.
 func oomScore(wanted int) *int {

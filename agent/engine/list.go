@@ -27,6 +27,14 @@ import (
 
 // Containers implements Docker's container backend: the list.
 func (e *Engine) Containers(_ context.Context, o *container.ListOptions) ([]*container.Summary, error) {
+	all, err := e.list(o)
+	for i := 0; o.Size && i < len(all); i++ {
+		all[i].SizeRw = e.writtenBytes(all[i].ID)
+	}
+	return all, err
+}
+
+func (e *Engine) list(o *container.ListOptions) ([]*container.Summary, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if err := e.checkListLocked(o.Filters); err != nil {

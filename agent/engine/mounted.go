@@ -17,6 +17,7 @@ import (
 	"github.com/docker/docker/errdefs"
 
 	"github.com/meshswarm/meshswarm/agent/engine/archive"
+	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
 // mountedFiles does what r says with the files of a task's sandbox. It has no root file system, but volumes, in which
@@ -37,14 +38,14 @@ func (e *Engine) mountedFiles(c *ctr, r archive.Request, in io.Reader, out io.Wr
 	}
 	r.Root, r.Path = m.Source, below
 	if !e.ids.Single() || r.Do != archive.Write {
-		return e.archive(r, in, out)
+		return runArchive(e.ids, r, in, out)
 	}
 	r.Owner = &archive.Owner{}
 	// The owner that is lost here may be the one whom all files of the task should belong to.
 	files, copied := io.Pipe()
 	found := make(chan *owner)
 	go func() { found <- firstOwner(files) }()
-	err = e.archive(r, io.TeeReader(in, copied), out)
+	err = runArchive(e.ids, r, io.TeeReader(in, copied), out)
 	_ = copied.Close()
 	who := <-found
 	e.mu.Lock()
@@ -69,8 +70,8 @@ func firstOwner(r io.Reader) (found *owner) {
 	return found
 }
 
-// archive does what r says in a folder of the machine, as root of the containers' users.
-func (e *Engine) archive(r archive.Request, in io.Reader, out io.Writer) error {
+// runArchive does what r says in a folder of the machine, as root of the containers' users.
+func runArchive(ids userns.IDs, r archive.Request, in io.Reader, out io.Writer) error {
 	args, err := r.Args()
 	if err != nil {
 		return err
@@ -79,7 +80,7 @@ func (e *Engine) archive(r archive.Request, in io.Reader, out io.Writer) error {
 	cmd.Args[0] = Name
 	var failure bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, out, &failure
-	if err := e.ids.Start(cmd); err != nil {
+	if err := ids.Start(cmd); err != nil {
 		return err
 	}
 	if err := cmd.Wait(); err != nil {

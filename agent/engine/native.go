@@ -77,7 +77,7 @@ func adaptProcess(s shim.Spec, p *specs.Process) {
 
 // limitNative has the supervisor and the shim do what no control group does.
 func limitNative(c *ctr, s *shim.Spec, o *specs.Spec) {
-	if most := c.HostConfig.PidsLimit; most != nil && s.GroupLimits["pids.max"] == "" {
+	if most := c.limits().PidsLimit; most != nil && s.GroupLimits["pids.max"] == "" {
 		s.Supervisor.Pids = max(0, *most)
 	}
 	switch limits := filepath.Join(c.dir, shim.LimitsDir); {

@@ -38,6 +38,7 @@ func testNative(t *testing.T, program string) {
 					testLife(t, e)
 					testAttach(t, e)
 					testCrash(t, e)
+					testCopyOntoMount(t, e)
 					testChangedRoot(t, e)
 					testSysctls(t, e)
 					testStoppedFiles(t, e)
@@ -178,11 +179,36 @@ func testChangedRoot(t *testing.T, e *testEngine) {
 	}
 }
 
+// testCopyOntoMount: a copy replaces neither a mounted file, nor the one that it hides.
+func testCopyOntoMount(t *testing.T, e *testEngine) {
+	c, err := e.ContainerCreate(t.Context(), &container.Config{Image: testImage, Cmd: []string{"fill", "0"}},
+		&container.HostConfig{NetworkMode: "none", Binds: []string{e.dir + "/program:/new/file:ro"}}, nil, nil, "")
+	if err == nil {
+		err = e.ContainerStart(t.Context(), c.ID, container.StartOptions{})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer e.remove(t, c.ID)
+	if err := e.put(t, c.ID, "/"); !strings.Contains(fmt.Sprint(err), "cannot be replaced") {
+		t.Errorf("a copy onto a mounted file: %v", err)
+	}
+	if stat, err := e.ContainerStatPath(t.Context(), c.ID, "/new/file"); err != nil || stat.Size < 1<<20 {
+		t.Errorf("the mounted file: %+v, %v", stat, err)
+	}
+}
+
 // testCrash: the kernel does not end a first process with a fault while that is traced.
 func testCrash(t *testing.T, e *testEngine) {
 	host := container.HostConfig{Resources: container.Resources{PidsLimit: new(int64(100))}}
 	if got := e.once(t, container.Config{Cmd: []string{"crash"}}, host); got.code != 139 {
 		t.Errorf("a container with a fault: %+v", got)
+	}
+	// The limit has room for an init process.
+	host.Init, host.PidsLimit = new(true), new(int64(2))
+	cfg := container.Config{Entrypoint: []string{"/missing"}}
+	if got := e.once(t, cfg, host); got.code != 127 {
+		t.Errorf("an init process with a limit of two: %+v", got)
 	}
 }
 
@@ -202,6 +228,10 @@ func testStoppedFiles(t *testing.T, e *testEngine) {
 	}
 	if got, err := e.get(t, id, "/made/new/file"); err != nil || !strings.HasSuffix(got, " text\n") {
 		t.Errorf("a copied file: %q, %v", got, err)
+	}
+	all, err := e.ContainerList(t.Context(), container.ListOptions{Size: true, Limit: 1})
+	if err != nil || len(all) != 1 || all[0].SizeRw != int64(len("text")) {
+		t.Errorf("its size: %+v, %v", all, err)
 	}
 	if changes, err := e.ContainerDiff(t.Context(), id); !strings.Contains(fmt.Sprint(changes), "A /made/new/file") {
 		t.Errorf("changes: %s, %v", changes, err)

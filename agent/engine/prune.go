@@ -31,6 +31,7 @@ func (e *Engine) ContainersPrune(_ context.Context, f filters.Args) (*container.
 	}
 	e.mu.Unlock()
 	for _, id := range ids {
+		size := e.writtenBytes(id)
 		err := e.ContainerRm(id, &backend.ContainerRmConfig{})
 		if cerrdefs.IsNotFound(err) || cerrdefs.IsConflict(err) { // removed or started meanwhile
 			continue
@@ -39,6 +40,7 @@ func (e *Engine) ContainersPrune(_ context.Context, f filters.Args) (*container.
 			return out, err
 		}
 		out.ContainersDeleted = append(out.ContainersDeleted, id)
+		out.SpaceReclaimed += uint64(size)
 	}
 	return out, nil
 }

@@ -47,7 +47,7 @@ func FindNative(path string) (*Native, error) {
 	defer cancel()
 	full, err := exec.LookPath(path)
 	if err != nil {
-		return nil, fmt.Errorf("OCI runtime: %w: install crun or runc, or use the native one", err)
+		return nil, fmt.Errorf("OCI runtime: %w: there are native, gvisor, and the programs crun and runc", err)
 	}
 	if full, err = filepath.Abs(full); err != nil {
 		return nil, err

@@ -83,7 +83,7 @@ func (e *Engine) writeBundle(c *ctr, s *shim.Spec) error {
 	}
 	runtime := e.runtimeOf(c)
 	s.Launch, s.MemoryLimit = runtime != nil && runtime.Name == NativeRuntime, c.HostConfig.Memory
-	if s.GroupLimits = findSystemd().groupLimits(c.HostConfig.Resources, runtime != nil); len(s.GroupLimits) > 0 {
+	if s.GroupLimits = findSystemd().groupLimits(c.limits(), runtime != nil); len(s.GroupLimits) > 0 {
 		s.Unit = fmt.Sprintf("meshswarm-%s-%s.scope", s.ID, newID()[:8]) // the last start's may still be there
 	}
 	o.Mounts = append(o.Mounts, containerMounts(c, s, runtime == nil)...)

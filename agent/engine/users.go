@@ -207,7 +207,7 @@ func (e *Engine) adoptVolumes(c *ctr, to owner) error {
 					users[busy]))
 			}
 			who := &archive.Owner{UID: int(to.UID), GID: int(to.GID)}
-			return e.archive(archive.Request{Do: archive.Adopt, Root: dir, Owner: who}, nil, nil)
+			return runArchive(e.ids, archive.Request{Do: archive.Adopt, Root: dir, Owner: who}, nil, nil)
 		})
 		if err != nil {
 			return fmt.Errorf("give volume %s to user %s: %w", m.Name, to, err)

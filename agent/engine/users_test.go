@@ -5,11 +5,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/volume"
 
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
@@ -89,9 +92,9 @@ func TestOwnerOfFiles(t *testing.T) {
 func TestFromOneUserToRange(t *testing.T) {
 	t.Parallel()
 	e := newEngine(t, testProgram(t), nobody(t)) // gVisor
-	volume := container.HostConfig{Binds: []string{"data:/data"}}
+	data := container.HostConfig{Binds: []string{"data:/data"}}
 	mkdir := func(user, name string) outcome {
-		return e.once(t, container.Config{Cmd: []string{"mkdir", name}, User: user}, volume)
+		return e.once(t, container.Config{Cmd: []string{"mkdir", name}, User: user}, data)
 	}
 	if got := mkdir("1000", "/data/a"); got.code != 0 {
 		t.Fatalf("%+v", got)
@@ -110,6 +113,18 @@ func TestFromOneUserToRange(t *testing.T) {
 	}
 	if got := mkdir("1001", "/data/a/c"); !strings.Contains(got.output, "permission denied") {
 		t.Errorf("another user: %+v", got)
+	}
+	// The account itself cannot look into the volume any more.
+	id := e.run(t, "write", "/data/file", "12345")
+	await(t, "the container's output", func() bool { out, _ := e.logs(t, id); return out == "written\n" })
+	e.remove(t, id)
+	usage, err := e.DiskUsage(t.Context(), types.DiskUsageOptions{})
+	counted := func(v *volume.Volume) bool { return v.Name == "data" && v.UsageData.Size == 5 }
+	if err != nil || !slices.ContainsFunc(usage.Volumes, counted) {
+		t.Errorf("the size of the volume is wrong: %v", err)
+	}
+	if err := e.VolumeRemove(t.Context(), "memory", false); err != nil {
+		t.Error(err)
 	}
 	e.restart(t)
 	if got := mkdir("1000", "/data/a/b/c"); got.code != 0 {

@@ -341,16 +341,3 @@ func (v *volumes) usage() []*volume.Volume {
 	}
 	return out
 }
-
-func sizeOf(dir string) (total int64) {
-	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return nil // it went away meanwhile, or belongs to somebody else
-		}
-		if info, err := d.Info(); err == nil && info.Mode().IsRegular() {
-			total += info.Size()
-		}
-		return nil
-	})
-	return total
-}

@@ -12,13 +12,17 @@ import (
 // them. A node of systemd it also starts again, and reports that.
 func (p *program) stopForRuntime(ctx context.Context, o *upOptions) (started bool, err error) {
 	last, err := lastOwner(o.DataDir)
-	if o.OCIRuntime == "" || err != nil || !last.runs(ctx) {
+	if o.OCIRuntime == "" || err != nil {
 		return false, nil
 	}
 	cfg := o.Config
 	cfg.Program = o.programFlags()
 	if changes, err := agent.ChangesRuntime(cfg); err != nil || !changes {
 		return false, err
+	}
+	if !last.runs(ctx) {
+		fmt.Fprintln(p.err, "The runtime changes: containers that still run are stopped, and their tasks replaced.")
+		return false, nil
 	}
 	manager := newSystemd()
 	inUnit := manager.runs(ctx, last.PID)

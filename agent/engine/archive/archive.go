@@ -19,7 +19,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
-	"sync"
 	"syscall"
 
 	"github.com/docker/docker/api/types/container"
@@ -62,6 +61,7 @@ const (
 	Write = "write" // extracts the archive that it reads from standard input, below Path
 	Hold  = "hold"  // does nothing until it is ended, so that others can run in the container
 	Adopt = "adopt" // gives all files to Owner, unless some have other owners than root
+	Size  = "size"  // writes how many bytes all files have
 )
 
 // Args returns the arguments of the process.
@@ -100,6 +100,9 @@ func Main() {
 	if errors.Is(err, unix.EROFS) {
 		f = &Failure{Text: "the file system at " + r.Path + " is read-only", Invalid: true}
 	}
+	if errors.Is(err, unix.EBUSY) {
+		f = &Failure{Text: "a mounted file, such as a secret, cannot be replaced: " + err.Error(), Invalid: true}
+	}
 	_ = json.NewEncoder(os.Stderr).Encode(f)
 	os.Exit(1)
 }
@@ -130,6 +133,9 @@ func (r Request) run(in io.Reader, out io.Writer) error {
 		return read(name, r.Exclude, out)
 	case Write:
 		return r.write(name, in, o)
+	case Size:
+		size, _ := SizeOf("/")
+		return json.NewEncoder(out).Encode(size)
 	case Adopt:
 		return adopt(*r.Owner)
 	case Hold:
@@ -141,7 +147,8 @@ func (r Request) run(in io.Reader, out io.Writer) error {
 	return fmt.Errorf("unknown request %q", r.Do)
 }
 
-// enter makes the container's root that of all threads.
+// enter makes the container's root that of all threads. The calling one also joins its mount namespace: from outside,
+// the kernel would let it remove the container's mount points, and write to what they hide.
 func (r Request) enter() error {
 	if r.Namespace == "" {
 		return errors.Join(unix.Chroot(r.Root), os.Chdir("/"))
@@ -151,20 +158,18 @@ func (r Request) enter() error {
 		return err
 	}
 	defer namespace.Close()
-	var root *os.File
-	var thread sync.WaitGroup
-	thread.Go(func() {
-		runtime.LockOSThread() // it ends in the namespace
-		err = errors.Join(unix.Unshare(unix.CLONE_FS), unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNS))
-		if err == nil {
-			root, err = os.Open("/")
-		}
-	})
-	if thread.Wait(); err != nil {
+	runtime.LockOSThread()
+	if err := errors.Join(unix.Unshare(unix.CLONE_FS), unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNS)); err != nil {
+		return err
+	}
+	root, err := os.Open("/")
+	if err != nil {
 		return err
 	}
 	defer root.Close()
-	return errors.Join(root.Chdir(), unix.Chroot("."))
+	others := make(chan error)
+	go func() { others <- errors.Join(root.Chdir(), unix.Chroot(".")) }()
+	return <-others
 }
 
 // stat writes what Docker's API says about a path.
@@ -220,6 +225,18 @@ func (r Request) write(name string, in io.Reader, o *archive.TarOptions) error {
 		o.ChownOpts = &archive.ChownOpts{UID: r.Owner.UID, GID: r.Owner.GID}
 	}
 	return archive.Untar(in, dir, o)
+}
+
+// SizeOf returns the bytes of the files in a folder, and whether this process could read all its folders.
+func SizeOf(dir string) (size int64, whole bool) {
+	whole = true
+	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
+		if whole = whole && !errors.Is(err, fs.ErrPermission); err == nil && info.Mode().IsRegular() {
+			size += info.Size()
+		}
+		return nil
+	})
+	return size, whole
 }
 
 // adopt changes the root folder last, so that it can go on after an interruption.

@@ -55,6 +55,7 @@ func runInit(args []string) error {
 
 // supervise runs a command, and exits as it does.
 func supervise(command []string) error {
+	runtime.GOMAXPROCS(1) // its threads count as the container's
 	signals := make(chan os.Signal, 64)
 	signal.Notify(signals)
 	cmd := exec.Command(command[0], command[1:]...)
