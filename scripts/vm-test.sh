@@ -58,6 +58,9 @@ if [ "$stage" = first ]; then
 	check "an image" user meshswarm image import /tmp/box.tar box
 	service seeing 'cat /sys/fs/cgroup/memory.max' --limit-memory 64M
 	check "a task sees its memory limit" output 67108864 user meshswarm logs seeing
+	service entered 'sleep 1000' --limit-memory 64M
+	check "a command in a task with limits" output '^0::/$' user meshswarm exec entered /bin/busybox cat /proc/self/cgroup
+	user meshswarm service rm entered
 	service boxed '/bin/busybox dmesg; tail /dev/zero' --limit-memory 64M --label meshswarm.runtime=gvisor
 	check "a task in gVisor" output gVisor user meshswarm logs boxed
 	check "above its memory limit" output 'out of memory' user meshswarm ps --no-trunc boxed
