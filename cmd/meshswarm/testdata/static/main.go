@@ -21,7 +21,7 @@ func main() {
 	fmt.Println(must(user.LookupGroupId("0")).Name, must(user.LookupGroup("root")).Gid)
 	fmt.Println(user.LookupId("1234567"))
 
-	runtime.GOMAXPROCS(2) // as gVisor does; else Go itself calls sched_getaffinity, once a second
+	runtime.GOMAXPROCS(2) // else Go itself calls sched_getaffinity, once a second
 	forbid(unix.SYS_BRK, unix.SYS_SCHED_GETAFFINITY, unix.SYS_OPENAT)
 	var started sync.WaitGroup
 	for range 500 {
