@@ -7,6 +7,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/releasedtest"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // release is a version that users have.
@@ -16,6 +17,9 @@ type release releasedtest.Release
 func (r release) shown() string {
 	if r.Level == 1 {
 		return "older"
+	}
+	if r.Level < state.Level {
+		return r.Version + " (older)"
 	}
 	return r.Version
 }

@@ -125,10 +125,17 @@ func upgradeFrom(t *testing.T, from release) {
 	// From now on, the released version refuses to start, and the attempt does no harm.
 	u.stop(t, 3)
 	out, err := lab.Command(u.released, nil, "lab", "start", "--dir", u.Dir, "node3")
-	if err == nil || !strings.Contains(out, "upgrade this node") {
+	// 0.1 learns that from the leader, which then lists it. Later versions find it in their own data.
+	refusal, listed := "install the version that the other nodes run", from.Level == 1
+	if listed {
+		refusal = "upgrade this node"
+	}
+	if err == nil || !strings.Contains(out, refusal) {
 		t.Errorf("the released program starts with newer data: %v\n%s", err, out)
 	}
-	u.behind(t, 1, "node3")
+	if listed {
+		u.behind(t, 1, "node3")
+	}
 	u.restart(t, 3, u.Binary)
 	u.change(t, 3)
 }
