@@ -71,6 +71,7 @@ func TestVoteForNewVoter(t *testing.T) {
 		}
 		return nil
 	})
+	c.Propose(create("n0")) // so the leader has heard that, too
 	c.Net.Cut(leader.Addr, behind.Addr)
 	c.Net.Heal(leader.Addr, next.Addr)
 	if err := <-added; err != nil {
