@@ -112,6 +112,12 @@ func (f *fabric) detach(l *Link) error {
 func (f *fabric) run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	f.mu.Lock()
+	// First, so that the group is never empty while links can be added to it.
+	g.Go(func() error {
+		<-ctx.Done()
+		f.closeAll()
+		return nil
+	})
 	f.start = func(l *Link) {
 		g.Go(func() error {
 			l.run(ctx)
@@ -125,11 +131,6 @@ func (f *fabric) run(ctx context.Context) error {
 	close(f.running)
 	g.Go(func() error { return f.tick(ctx) })
 	g.Go(func() error { return f.paths.watch(ctx) })
-	g.Go(func() error {
-		<-ctx.Done()
-		f.closeAll()
-		return nil
-	})
 	return g.Wait()
 }
 
