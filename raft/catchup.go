@@ -26,6 +26,10 @@ var (
 type learner struct {
 	is   atomic.Bool
 	self string // the address by which it would vote for itself
+	// committed is the commit index in the leader's last request, and lastIndex reads that of this manager's last
+	// entry.
+	committed atomic.Uint64
+	lastIndex func() (uint64, error)
 }
 
 // loadCaughtUp reads whether this manager has ever caught up.
@@ -38,6 +42,7 @@ func (d *sealedDisk) loadCaughtUp(cfg Config) error {
 	if err != nil {
 		return err
 	}
+	d.stable.lastIndex = d.log.LastIndex
 	return d.stable.begin(cfg.Addr, last == 0 && len(snapshots) == 0, cfg.Bootstrap)
 }
 
@@ -70,7 +75,24 @@ func (s *stableStore) setLearner(is bool) error {
 
 // learn checks the entries from a leader: a manager that has everything that is committed has caught up.
 func (s *stableStore) learn(req *hraft.AppendEntriesRequest, last uint64) {
-	if s.is.Load() && req.LeaderCommitIndex > 0 && last >= req.LeaderCommitIndex {
+	if req.LeaderCommitIndex > 0 {
+		s.committed.Store(req.LeaderCommitIndex)
+		s.learnUpTo(last)
+	}
+}
+
+func (s *stableStore) learnUpTo(last uint64) {
+	if committed := s.committed.Load(); s.is.Load() && committed > 0 && last >= committed {
 		_ = s.setLearner(false) // an error ends Run
 	}
+}
+
+// stillLearns reports whether this manager is a learner. It may have caught up with the leader's very last request. If
+// that has also given it its vote, no other manager can be elected.
+func (s *stableStore) stillLearns() bool {
+	if s.is.Load() && s.committed.Load() > 0 {
+		last, _ := s.lastIndex()
+		s.learnUpTo(last)
+	}
+	return s.is.Load()
 }

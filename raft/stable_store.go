@@ -131,7 +131,7 @@ func (s *stableStore) SetUint64(k []byte, v uint64) error {
 }
 
 func (s *stableStore) Set(_, candidate []byte) error {
-	if s.is.Load() && string(candidate) == s.self {
+	if string(candidate) == s.self && s.stillLearns() {
 		return errLearner
 	}
 	s.mu.Lock()
