@@ -16,6 +16,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"go.uber.org/goleak"
+	"golang.org/x/sys/unix"
 )
 
 // Environment variables that scripts set for Main.
@@ -150,7 +151,8 @@ func becomeAccount() error {
 	if err := errors.Join(syscall.Setgroups(nil), syscall.Setgid(gid), syscall.Setuid(uid)); err != nil {
 		return fmt.Errorf("change to the account %s: %w", account, err)
 	}
-	return nil
+	// The change has given its files in /proc to root, and without them it could not make a user namespace.
+	return unix.Prctl(unix.PR_SET_DUMPABLE, 1, 0, 0, 0)
 }
 
 // awaitTurn waits until no other tests use this network's loopback addresses. The lock is an abstract socket, because
