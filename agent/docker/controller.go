@@ -237,7 +237,7 @@ func (c *controller) started(ctx context.Context) (bool, error) {
 		return true, nil
 	}
 	if h.Status == container.Unhealthy {
-		return false, c.unhealthy(ctx)
+		return false, c.unhealthy(ctx, found.State)
 	}
 	return false, nil
 }
@@ -259,7 +259,7 @@ func (c *controller) Wait(ctx context.Context) error {
 		case !found.State.Running:
 			return exitError(found.State, nil)
 		case found.State.Health != nil && found.State.Health.Status == container.Unhealthy:
-			return c.unhealthy(ctx)
+			return c.unhealthy(ctx, found.State)
 		}
 		if err := c.attach(ctx); err != nil {
 			return err
@@ -303,7 +303,7 @@ func (c *controller) inspectBoth(ctx context.Context) (*container.InspectRespons
 }
 
 // unhealthy stops a container that has become unhealthy.
-func (c *controller) unhealthy(ctx context.Context) error {
+func (c *controller) unhealthy(ctx context.Context, last *container.State) error {
 	if err := c.stop(ctx); err != nil {
 		return err
 	}
@@ -315,7 +315,7 @@ func (c *controller) unhealthy(ctx context.Context) error {
 	if found != nil {
 		st = found.State
 	}
-	return exitError(st, errUnhealthy)
+	return exitError(st, unhealthyError(last))
 }
 
 // exitError returns nil for exit code 0 without a cause.

@@ -1,0 +1,28 @@
+package docker
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/docker/docker/api/types/container"
+)
+
+func TestUnhealthyError(t *testing.T) {
+	type log = []*container.HealthcheckResult
+	for want, checks := range map[string]log{
+		"": nil,
+		": the health check exited with 1 and printed nothing": {{ExitCode: 1}},
+		": the health check exited with 7: curl: refused": {
+			{ExitCode: 1, Output: "earlier"}, {ExitCode: 7, Output: "curl:\n refused\n"}, {Output: "well"},
+		},
+		": the health check exited with 1: …" + strings.Repeat("ä", 118) + "end": {
+			{ExitCode: 1, Output: strings.Repeat("ä", 2000) + "end"},
+		},
+	} {
+		err := unhealthyError(&container.State{Health: &container.Health{Log: checks}})
+		if !errors.Is(err, errUnhealthy) || err.Error() != errUnhealthy.Error()+want {
+			t.Errorf("got %q, want the ending %q", err, want)
+		}
+	}
+}
