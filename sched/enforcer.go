@@ -60,6 +60,10 @@ func (e *enforcer) node(i *nodeInfo, was *state.Node) {
 			e.evict(t.Task, evictedMessage, evictedErr)
 			continue
 		}
+		if old := outgoing(t.place.tasks, t.Task); old != nil && old.NodeID == t.NodeID &&
+			t.DesiredState == swarm.TaskStateReady {
+			continue // it gets the resources of the old task
+		}
 		lacks := t.rev.cpu > 0 && t.rev.cpu > has.NanoCPUs-cpu ||
 			t.rev.memory > 0 && t.rev.memory > has.MemoryBytes-memory ||
 			!offered.holds(t.Task, t.rev)

@@ -149,6 +149,9 @@ func (b *board) whyHeldBack(s *serviceInfo, t *state.Task) (string, time.Time) {
 	at := b.startAt(s, t)
 	wait := at.Sub(b.now).Round(time.Second)
 	switch r := s.revisions[t.SpecVersion]; {
+	case b.awaitsOutgoing(s, t):
+		return fmt.Sprintf("%s is at it: %s%s; the task before it runs until this one is prepared",
+			nodeName(b.nodes[t.NodeID]), t.Status.Message, because(t.Status.Err)), time.Time{}
 	case wait <= 0:
 		return "is about to be started", time.Time{}
 	case b.predecessorStuck(s, t) != nil:

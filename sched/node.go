@@ -135,9 +135,13 @@ func (n *nodeInfo) count(t *taskInfo, by int) {
 			delete(n.by, t.ServiceID)
 		}
 	}
-	if state.Terminal(t.Status.State) {
-		return
+	if !state.Terminal(t.Status.State) {
+		n.use(t, by)
 	}
+}
+
+// use counts the resources and host-mode ports of a task.
+func (n *nodeInfo) use(t *taskInfo, by int) {
 	if len(t.GenericResources) > 0 || t.rev != nil && len(t.rev.generic) > 0 {
 		n.generic.use(t.Task, t.rev, by)
 	}

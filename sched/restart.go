@@ -56,7 +56,7 @@ func (o *orchestrator) restart(s *serviceInfo, p state.Place) {
 			continue // the node gets no new tasks
 		}
 		desired := swarm.TaskStateReady // until release
-		if lost && !b.stopping(s, p) {
+		if lost && !b.stopping(s, p) && !b.oldStopsFirst(s, p) {
 			desired = s.goal()
 		}
 		b.put(o.newTask(s, p, desired, s.crashesAfter(t)))
@@ -158,9 +158,10 @@ func endedItself(t *state.Task) bool {
 // release starts the tasks of a place that are held at READY when their time has come.
 func (o *orchestrator) release(s *serviceInfo, p state.Place) {
 	for _, t := range s.tasksIn(p) {
-		if t.DesiredState != swarm.TaskStateReady || state.Terminal(t.Status.State) {
+		if t.DesiredState != swarm.TaskStateReady || state.Terminal(t.Status.State) || o.takeOver(s, t) {
 			continue
 		}
+		t = o.b.tasks[t.ID].Task
 		if at := o.b.startAt(s, t); at.After(o.b.now) {
 			o.b.wakePlace(s.id, p, at)
 			o.announce(s, t, at)
@@ -183,7 +184,7 @@ func (b *board) startAt(s *serviceInfo, t *state.Task) time.Time {
 		}
 		before = p
 		if !state.Terminal(p.Status.State) && !b.lost(p) {
-			at = later(at, t.CreatedAt.Add(s.revisions[p.SpecVersion].stopTimeout()))
+			at = later(at, heldSince(t).Add(s.revisions[p.SpecVersion].stopTimeout()))
 			if b.stuck(p) {
 				at = later(at, b.now.Add(leastStop)) // checked again then
 			}

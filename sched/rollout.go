@@ -175,8 +175,11 @@ func (u *updater) advance(s *serviceInfo, r *rollout, p state.Place, c swarm.Upd
 		return
 	}
 	if state.Rank(t.Status.State) < state.Rank(swarm.TaskStateRunning) {
-		if at := u.deadline(s, t.Task); at.After(u.b.now) || t.DesiredState == swarm.TaskStateReady {
+		held := t.DesiredState == swarm.TaskStateReady &&
+			(t.Status.State == swarm.TaskStateReady || outgoing(s.tasksIn(p), t.Task) == nil)
+		if at := u.deadline(s, t.Task); at.After(u.b.now) || held {
 			u.b.wakePlace(s.id, p, later(at, u.b.now.Add(time.Second)))
+			u.makeRoom(s, r, t.Task)
 		} else {
 			u.giveUp(s, r, p, t.Task, c)
 		}
@@ -264,7 +267,7 @@ func (u *updater) change(s *serviceInfo, r *rollout, p state.Place, c swarm.Upda
 	startFirst := c.Order == swarm.UpdateOrderStartFirst
 	if startFirst && slices.ContainsFunc(s.tasksIn(p), func(t *state.Task) bool { return u.b.stopsFirst(s, t) }) {
 		startFirst = false
-		u.noteStopsFirst(s)
+		u.note(s, stopsFirstNote)
 	}
 	t := newestUpToDate(tasks, u.b.specCheck(s))
 	if t == nil || !live(t) || state.Terminal(t.Status.State) ||
@@ -277,7 +280,7 @@ func (u *updater) change(s *serviceInfo, r *rollout, p state.Place, c swarm.Upda
 		u.b.put(t)
 	}
 	running := t.Status.State == swarm.TaskStateRunning
-	if startFirst && !running {
+	if !running && (startFirst || t.DesiredState == swarm.TaskStateReady && u.b.preparesFirst()) {
 		u.stopIdle(tasks, t.ID)
 	} else {
 		u.stopOthers(tasks, t.ID)
@@ -285,6 +288,7 @@ func (u *updater) change(s *serviceInfo, r *rollout, p state.Place, c swarm.Upda
 	if !running {
 		r.work[p], r.watched[t.ID] = t.ID, struct{}{}
 		u.b.wakePlace(s.id, p, u.deadline(s, t))
+		u.makeRoom(s, r, t)
 	}
 }
 

@@ -63,6 +63,18 @@ func (w *world) storeSpec(is, c *state.Service) {
 	w.apply(ops...)
 }
 
+// prepare reports the held tasks as ready whose predecessors run until then.
+func (s *scenario) prepare() {
+	s.settle()
+	v := s.store.View()
+	for _, t := range v.Tasks() {
+		if b := s.loop.board; t.Status.State == swarm.TaskStateAssigned && b.awaitsOutgoing(b.service(t.ServiceID), t) {
+			s.report(t.ID, swarm.TaskStateReady, "prepared")
+		}
+	}
+	s.settle()
+}
+
 // rollback swaps the specs, as the API does on request.
 func (s *scenario) rollback(name string) {
 	is := s.store.View().ServiceByName(name)

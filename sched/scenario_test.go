@@ -105,6 +105,8 @@ func (s *scenario) command(f []string) string {
 		s.apply(state.Op{Action: state.Update, Object: c, Expected: c.Modified})
 	case "work":
 		s.work()
+	case "prepare": // the nodes prepare the tasks that are held until the old ones have stopped
+		s.prepare()
 	case "think":
 		s.settle()
 	case "leader":

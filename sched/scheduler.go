@@ -34,8 +34,10 @@ func (s *scheduler) run() {
 	if len(groups) == 0 {
 		return
 	}
+	defer b.discountOutgoing(groups)()
 	s.classes, s.refusals = newNodeClasses(b), map[string]string{}
 	for _, g := range groups {
+		s.placeReplacements(g)
 		s.place(g)
 	}
 	s.classes, s.refusals = nil, nil

@@ -305,7 +305,7 @@ func (b *board) markTask(old, t *state.Task) {
 	}
 	switch s := b.services[t.ServiceID]; {
 	case t.Status.State == swarm.TaskStateRunning && (s.rollout != nil || hasPredecessor(s.tasksIn(t.Place()), t)),
-		t.Status.State == swarm.TaskStateReady && t.Crashes > freeCrashes:
+		t.Status.State == swarm.TaskStateReady && (t.Crashes > freeCrashes || hasPredecessor(s.tasksIn(t.Place()), t)):
 		b.touchPlace(t.ServiceID, t.Place())
 	case t.Status.State == swarm.TaskStateAssigned && rebalancesItself(s.service):
 		b.touch(t.ServiceID)

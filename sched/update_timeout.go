@@ -15,7 +15,8 @@ func (u *updater) deadline(s *serviceInfo, t *state.Task) time.Time {
 	from := u.b.startAt(s, t)
 	for _, p := range s.tasksIn(t.Place()) {
 		if byAge(p, t) < 0 && !live(p) && state.Terminal(p.Status.State) {
-			if at := endedAt(p); at.Before(t.CreatedAt.Add(s.revisions[p.SpecVersion].stopTimeout())) {
+			limit := later(t.CreatedAt, t.AppliedAt).Add(s.revisions[p.SpecVersion].stopTimeout())
+			if at := endedAt(p); at.Before(limit) {
 				from = later(from, at)
 			}
 		}

@@ -236,9 +236,7 @@ func (u *updater) setStatus(s *serviceInfo, to swarm.UpdateState, message string
 	st := swarm.UpdateStatus{State: to, Message: message, StartedAt: &now}
 	if is := s.service.UpdateStatus; is != nil && is.StartedAt != nil && to != swarm.UpdateStateUpdating {
 		st.StartedAt = is.StartedAt
-		if strings.HasSuffix(is.Message, stopsFirstNote) {
-			st.Message += stopsFirstNote
-		}
+		st.Message += noteOf(is.Message)
 	}
 	if to == swarm.UpdateStateCompleted || to == swarm.UpdateStateRollbackCompleted {
 		st.CompletedAt = &now
@@ -260,11 +258,21 @@ func (u *updater) setStatus(s *serviceInfo, to swarm.UpdateState, message string
 // stopsFirstNote ends the status of an update that has stopped a task first, although its order is start-first.
 const stopsFirstNote = "; " + state.WhyStopsFirst
 
-// noteStopsFirst adds stopsFirstNote to the status of the update in progress.
-func (u *updater) noteStopsFirst(s *serviceInfo) {
-	if is := s.service.UpdateStatus; is != nil && !strings.HasSuffix(is.Message, stopsFirstNote) {
+// noteOf returns the note at the end of a status, or "".
+func noteOf(message string) string {
+	for _, note := range []string{stopsFirstNote, inTheWayNote} {
+		if strings.HasSuffix(message, note) {
+			return note
+		}
+	}
+	return ""
+}
+
+// note ends the status of the update in progress with a note. inTheWayNote stays, because oldStopsFirst reads it.
+func (u *updater) note(s *serviceInfo, note string) {
+	if is := s.service.UpdateStatus; is != nil && noteOf(is.Message) != note && noteOf(is.Message) != inTheWayNote {
 		c, st := *s.service, *is
-		st.Message += stopsFirstNote
+		st.Message = strings.TrimSuffix(st.Message, stopsFirstNote) + note
 		c.UpdateStatus = &st
 		u.b.put(&c)
 	}

@@ -22,7 +22,7 @@ out of memory: the container reached its memory limit, or the node ran out
 (create|start|stop|remove) (container|sandbox)|create volume|hand secrets and configs to the engine
 image @: not on this node and cannot be (pulled|copied)
 crashed # times in a row|waits before its next start|restart in #(, by the delay of the restart policy)?
-waits until task @ has stopped, which uses the same files
+waits until task @ has stopped, which uses the same files|the task before it runs until this one is prepared
 port #/[a-z]+ is not served on @|no way from @(, @)*( and # more)? to @
 no suitable node|# nodes? not available for new tasks|max replicas per node limit exceed
 down|leaving|drained|paused|without a container engine

@@ -157,8 +157,10 @@ func updateProblem(s *swarm.Service, now time.Time) Problem {
 		}
 	case swarm.UpdateStateUpdating:
 		p.Severity, p.Text = Info, "is being updated"
-		if strings.HasSuffix(u.Message, state.WhyStopsFirst) {
-			p.Text = because(p.Text, state.WhyStopsFirst)
+		for _, why := range []string{state.WhyStopsFirst, state.WhyInTheWay} {
+			if strings.HasSuffix(u.Message, why) {
+				p.Text = because(p.Text, why)
+			}
 		}
 	}
 	return p

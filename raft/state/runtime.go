@@ -155,6 +155,9 @@ func StopsFirst(old, next *swarm.TaskSpec, d *swarm.NodeDescription) bool {
 	return len(WritableMounts(old)) > 0 && InGVisor(old, d) || len(WritableMounts(next)) > 0 && InGVisor(next, d)
 }
 
+// WhyInTheWay tells users why a start-first update has stopped a task first.
+const WhyInTheWay = "a task stops first where it holds the host-mode port or the resources that the new one needs"
+
 // WhyStopsFirst tells users about StopsFirst.
 const WhyStopsFirst = "tasks that write to a volume or folder in gVisor stop first, because its file locks do not " +
 	"hold between tasks"
