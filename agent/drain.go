@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"time"
@@ -18,6 +19,11 @@ const (
 	// busyClients is how long to wait for clients that keep sending requests over old connections: after that it is
 	// enough that no request is in progress. Only the server can make them leave, once it has its stop signal.
 	busyClients = time.Second
+	// maxWait bounds the wait for clients. A stream never ends by itself: only the program can end it, and the grace
+	// period after the signal is its time for that. maxWaitAlone is the bound while no other task of the service serves,
+	// because new clients are refused meanwhile.
+	maxWait      = 5 * time.Second
+	maxWaitAlone = 2 * time.Second
 	// nameTime is how long clients may keep the address of a task that they found by name (ttlTask in netstack/dns).
 	nameTime = time.Second
 	// maxLag bounds how long packets are waited for that are on their way.
@@ -26,6 +32,8 @@ const (
 	minLook = 20 * time.Millisecond
 	maxLook = 100 * time.Millisecond
 )
+
+var errSteadyClients = errors.New("the clients do not pause")
 
 // drainer decides when a task that was ordered to stop can be stopped without a failed request.
 type drainer struct {
@@ -36,10 +44,12 @@ type drainer struct {
 	awaitIdle func(ctx context.Context, addrs []netip.Addr, tcp, udp bool) error
 	// traffic looks at a task's connections (sandbox.ReadTraffic).
 	traffic func(ctx context.Context, task string) (sandbox.Traffic, error)
+	// served reports whether a task of a service takes new clients.
+	served func(service string) bool
 }
 
 // drain returns when no node sends the task new flows, what was on its way has arrived, and its clients have their
-// answers. It is task.Config.Drain: t is the task as the order to stop brought it.
+// answers, or have had a few seconds for them. It is task.Config.Drain: t is the task as the order to stop brought it.
 func (d drainer) drain(ctx context.Context, t state.AssignedTask) error {
 	begin := time.Now()
 	if err := d.awaitApplied(ctx, t.Task.Modified); err != nil {
@@ -60,10 +70,16 @@ func (d drainer) drain(ctx context.Context, t state.AssignedTask) error {
 			addrs = append(addrs, a.Addr())
 		}
 	}
+	limit := maxWaitAlone
+	if d.served(t.Task.ServiceID) {
+		limit = maxWait
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, errSteadyClients)
+	defer cancel()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return d.awaitIdle(ctx, addrs, false, true) })
 	g.Go(func() error { return d.answered(ctx, t.Task.ID, addrs) })
-	if err := g.Wait(); err != nil {
+	if err := g.Wait(); err != nil && !errors.Is(context.Cause(ctx), errSteadyClients) {
 		return fmt.Errorf("wait until the task's clients have their answers: %w", err)
 	}
 	return nil
@@ -93,4 +109,14 @@ func (d drainer) answered(ctx context.Context, task string, addrs []netip.Addr) 
 			wait = max(minLook, min(sandbox.Silence-silent, maxLook))
 		}
 	}
+}
+
+// served reports whether a task of a service takes new clients.
+func (as *assignments) served(service string) bool {
+	for _, e := range as.get().Endpoints {
+		if e.ServiceID == service && e.State == state.EndpointServing {
+			return true
+		}
+	}
+	return false
 }

@@ -32,6 +32,7 @@ func (d *drained) note(what string) {
 
 func (d *drained) drainer() drainer {
 	return drainer{
+		served: func(string) bool { return true },
 		awaitApplied: func(_ context.Context, index uint64) error {
 			if index != 7 {
 				return errors.New("another index")
@@ -146,5 +147,43 @@ func TestDrainUnknown(t *testing.T) {
 	defer cancel()
 	if err := d.drain(ctx, drainedTask()); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("a node does not know yet: %v", err)
+	}
+}
+
+// A client that never pauses delays the signal by seconds, whatever the grace period is.
+func TestDrainOfSteadyClients(t *testing.T) {
+	for name, tt := range map[string]struct {
+		traffic   sandbox.Traffic
+		datagrams bool
+		other     state.EndpointState
+		want      time.Duration
+	}{
+		"a stream to the only replica": {sandbox.Traffic{Waiting: 1}, false, state.EndpointUp, 2 * time.Second},
+		"a stream from it":             {sandbox.Traffic{Answering: 1}, false, state.EndpointDraining, 2 * time.Second},
+		"datagrams":                    {sandbox.Traffic{Silent: -1}, true, state.EndpointUp, 2 * time.Second},
+		"another replica serves":       {sandbox.Traffic{Waiting: 1}, false, state.EndpointServing, 5 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Test(t, func(t *testing.T) {
+				d := (&drained{looks: []sandbox.Traffic{tt.traffic}}).drainer()
+				d.served = (&assignments{current: state.Assignments{Endpoints: map[string]state.Endpoint{
+					"other":    {ServiceID: "s", State: tt.other},
+					"stranger": {ServiceID: "x", State: state.EndpointServing},
+				}}}).served
+				if tt.datagrams {
+					d.awaitIdle = func(ctx context.Context, _ []netip.Addr, _, _ bool) error {
+						<-ctx.Done()
+						return context.Cause(ctx)
+					}
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), 40*time.Second)
+				defer cancel()
+				at, begin := drainedTask(), time.Now()
+				at.Task.ServiceID = "s"
+				if err := d.drain(ctx, at); err != nil || time.Since(begin) != tt.want {
+					t.Errorf("after %v: %v, want %v", time.Since(begin), err, tt.want)
+				}
+			})
+		})
 	}
 }

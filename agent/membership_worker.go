@@ -66,6 +66,7 @@ func (m *membership) buildWorker() (err error) {
 	drains := drainer{
 		awaitApplied: func(ctx context.Context, index uint64) error { return m.session.WaitForIndex(ctx, index) },
 		awaitIdle:    m.netstack.WaitIdle,
+		served:       func(service string) bool { return m.assignments.served(service) },
 		traffic: func(ctx context.Context, task string) (sandbox.Traffic, error) {
 			return sandbox.ReadTraffic(ctx, s.path(sandboxesDir, task))
 		},
