@@ -125,11 +125,28 @@ func backends(network string, vip netip.Addr, tasks []state.Endpoint) []netstack
 	return out
 }
 
-// names fills a network's DNS: the service (its VIP, or all tasks for dnsrr), tasks.<service>, aliases and their
-// tasks.<alias>, each task's container name, <slot>.<service>, short ID and hostname; and the reverse.
+// byState has addresses by the state of their tasks.
+type byState map[state.EndpointState][]netip.Addr
+
+// first returns the addresses of the first of the states that has some.
+func (b byState) first(states ...state.EndpointState) []netip.Addr {
+	for _, s := range states {
+		if len(b[s]) > 0 {
+			return b[s]
+		}
+	}
+	return nil
+}
+
+// best returns the serving tasks. While there are none it returns those that stop, or else those that start.
+func (b byState) best() []netip.Addr {
+	return b.first(state.EndpointServing, state.EndpointDraining, state.EndpointUp)
+}
+
+// names fills a network's DNS, and the reverse. Services come first: neither tasks nor containers can take their names.
 func (v view) names(n *netstack.Network, endpoints []state.Endpoint) {
-	serving, stopping := map[string][]netip.Addr{}, map[string][]netip.Addr{} // service ID → addresses of its tasks
-	var singles []state.Endpoint
+	tasks := map[string]byState{} // by service ID
+	var members, singles []state.Endpoint
 	for _, e := range endpoints {
 		addrs := e.Addrs[n.ID]
 		if len(addrs) == 0 {
@@ -142,46 +159,36 @@ func (v view) names(n *netstack.Network, endpoints []state.Endpoint) {
 			singles = append(singles, e)
 			continue
 		}
-		switch e.State {
-		case state.EndpointServing:
-			serving[e.ServiceID] = append(serving[e.ServiceID], addrs...)
-		case state.EndpointDraining:
-			stopping[e.ServiceID] = append(stopping[e.ServiceID], addrs...)
+		members = append(members, e)
+		if tasks[e.ServiceID] == nil {
+			tasks[e.ServiceID] = byState{}
 		}
-		// A task answers by its own name from its start: what waits for a peer to become healthy must reach it.
-		s := v.Services[e.ServiceID]
-		own := []string{e.Name, e.TaskID, short(e.TaskID), e.Hostname}
-		if s.Name != "" && e.Slot > 0 {
-			own = append(own, strconv.Itoa(e.Slot)+"."+s.Name)
-		}
-		for _, name := range own {
-			addName(n.Names, name, netstack.Name{Owner: e.ServiceID, Stack: s.Stack, Addrs: addrs})
-		}
+		tasks[e.ServiceID][e.State] = append(tasks[e.ServiceID][e.State], addrs...)
 	}
 	for _, removed := range []bool{false, true} { // those that stay first
 		for _, id := range slices.Sorted(maps.Keys(v.Services)) {
 			if s := v.Services[id]; s.Removed == removed {
-				v.serviceNames(n, s, serving[id], stopping[id])
+				v.serviceNames(n, s, tasks[id])
 			}
 		}
 	}
+	v.taskNames(n, members)
 	v.singleNames(n, singles)
 }
 
-// serviceNames adds the names of a service. The last tasks of a removed service keep their names until they have ended,
-// except names that another service of the stack has taken.
-func (v view) serviceNames(n *netstack.Network, s state.AssignedService, serving, stopping []netip.Addr) {
-	vips, tasks := s.VIPs[n.ID], serving
-	if len(tasks) == 0 {
-		tasks = stopping
-	}
-	if len(vips) == 0 && len(tasks) == 0 || s.Removed && len(tasks) == 0 {
+// serviceNames adds a service's name and aliases (its VIP, or its tasks for dnsrr), each also as tasks.NAME and
+// peers.NAME. The last tasks of a removed service keep their names until they have ended, except names that another
+// service of the stack has taken.
+func (v view) serviceNames(n *netstack.Network, s state.AssignedService, tasks byState) {
+	vips, running := s.VIPs[n.ID], tasks.first(state.EndpointServing, state.EndpointDraining)
+	if len(vips)+len(tasks)+len(s.Aliases[n.ID]) == 0 || s.Removed && len(running) == 0 {
 		return
 	}
 	face := vips
 	if len(face) == 0 {
-		face = tasks
+		face = running
 	}
+	peers := slices.Concat(tasks[state.EndpointServing], tasks[state.EndpointUp])
 	for _, name := range append([]string{s.Name}, s.Aliases[n.ID]...) {
 		taken := slices.ContainsFunc(n.Names[strings.ToLower(name)], func(o netstack.Name) bool {
 			other := v.Services[o.Owner]
@@ -189,11 +196,44 @@ func (v view) serviceNames(n *netstack.Network, s state.AssignedService, serving
 		})
 		if !s.Removed || !taken {
 			addName(n.Names, name, netstack.Name{Owner: s.ID, Stack: s.Stack, Addrs: face})
-			addName(n.Names, "tasks."+name, netstack.Name{Owner: s.ID, Stack: s.Stack, Addrs: tasks})
+			addName(n.Names, "tasks."+name, netstack.Name{Owner: s.ID, Stack: s.Stack, Addrs: tasks.best()})
+			addName(n.Names, "peers."+name, netstack.Name{Owner: s.ID, Stack: s.Stack, Addrs: peers})
 		}
 	}
 	for _, a := range vips {
 		n.PTR[a] = s.Name
+	}
+}
+
+// taskNames adds each task's container name, ID, short ID, host name and SLOT.SERVICE. A task has them from its start,
+// because what waits for a peer to become healthy must reach it. A name that tasks share means those that serve.
+func (v view) taskNames(n *netstack.Network, tasks []state.Endpoint) {
+	type key struct{ service, name string }
+	var order []key
+	addrs := map[key]byState{}
+	for _, e := range tasks {
+		s := v.Services[e.ServiceID]
+		own := []string{e.Name, e.TaskID, short(e.TaskID), e.Hostname}
+		if s.Name != "" && e.Slot > 0 {
+			own = append(own, strconv.Itoa(e.Slot)+"."+s.Name)
+		}
+		for i, name := range own {
+			k := key{e.ServiceID, strings.TrimSuffix(strings.ToLower(name), ".")}
+			ofService := slices.ContainsFunc(n.Names[k.name], func(o netstack.Name) bool {
+				return o.Stack == s.Stack || strings.EqualFold(v.Services[o.Owner].Name, k.name)
+			})
+			if ofService || slices.Contains(own[:i], name) {
+				continue
+			}
+			if addrs[k] == nil {
+				order, addrs[k] = append(order, k), byState{}
+			}
+			addrs[k][e.State] = append(addrs[k][e.State], e.Addrs[n.ID]...)
+		}
+	}
+	for _, k := range order {
+		to := netstack.Name{Owner: k.service, Stack: v.Services[k.service].Stack, Addrs: addrs[k].best()}
+		addName(n.Names, k.name, to)
 	}
 }
 

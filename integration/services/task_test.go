@@ -148,8 +148,10 @@ func testHealth(t *testing.T, l *lab.Lab, eye string) {
 		}
 		return nil
 	})
-	if out := l.Probe(t, eye, "lookup", "tasks.dawn"); strings.Contains(out, "10.") {
-		t.Errorf("tasks.dawn: %s", out)
+	for _, name := range []string{"tasks.dawn", "peers.dawn"} { // while none serves, both have those that start
+		if out := l.Probe(t, eye, "lookup", name); !strings.Contains(out, "10.") {
+			t.Errorf("%s: %s", name, out)
+		}
 	}
 	l.PsShows(t, "dawn", "Starting")
 	l.On(t, 1, "service", "rm", "dawn", "well")

@@ -46,6 +46,9 @@ func newServiceBody(v source, s *state.Service) *serviceBody {
 	}
 	for _, a := range state.Attachments(s.Spec.TaskTemplate) {
 		b.addNetwork(a.Target)
+		if len(a.Aliases) == 0 && len(s.Endpoint.VirtualIPs) == 0 {
+			a.Aliases = []string{s.Spec.Name} // nothing else tells a node that the network has the name
+		}
 		if len(a.Aliases) > 0 {
 			if b.Aliases == nil {
 				b.Aliases = map[string][]string{}

@@ -114,6 +114,8 @@ func newService(s *state.Service) service {
 		out.networks[a.Target] = true
 		if len(a.Aliases) > 0 {
 			out.Aliases[a.Target] = a.Aliases
+		} else if len(s.Endpoint.VirtualIPs) == 0 {
+			out.Aliases[a.Target] = []string{s.Spec.Name}
 		}
 	}
 	return out
