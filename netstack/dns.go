@@ -12,10 +12,10 @@ import (
 	"github.com/meshswarm/meshswarm/netstack/dns"
 )
 
-// The queries of one task, and of all tasks of a network at its gateway, that are being forwarded at once.
+// The queries of one task, and of all tasks of a network at its gateway, that are being forwarded or wait for that.
 const (
-	maxTaskForwards    = 64
-	maxGatewayForwards = 1024
+	maxTaskForwards    = 1024
+	maxGatewayForwards = 4096
 )
 
 // DNSConfig describes the DNS server of one task.

@@ -101,10 +101,13 @@ func TestDNSWithholds(t *testing.T) {
 // While many queries of a task are being forwarded, it can still resolve local names, and another task can resolve all.
 func TestDNSForwardLimit(t *testing.T) {
 	release := make(chan struct{})
-	var queries atomic.Int32
+	var seen sync.Map
+	var distinct atomic.Int32
 	up := dnstest.NewServer(t, func(w dns.ResponseWriter, m *dns.Msg) {
-		queries.Add(1)
 		if strings.HasPrefix(m.Question[0].Name, "slow") {
+			if _, again := seen.LoadOrStore(m.Question[0].Name, true); !again {
+				distinct.Add(1)
+			}
 			<-release
 		}
 		dnstest.Reply(w, m)
@@ -120,8 +123,10 @@ func TestDNSForwardLimit(t *testing.T) {
 	for i := range maxTaskForwards {
 		b, _ := new(dns.Msg).SetQuestion(fmt.Sprintf("slow%d.test.", i), dns.TypeA).Pack()
 		_, _ = c.Write(b)
+		if i%32 == 31 { // the server has read them all when it answers this one
+			dnstest.Query(t, "udp", greedy, "web.", dns.TypeA, nil)
+		}
 	}
-	eventually(t, "the task is at its limit", func() bool { return queries.Load() == maxTaskForwards })
 	if r := dnstest.Query(t, "udp", greedy, "one.more.test.", dns.TypeA, nil); r.Rcode != dns.RcodeServerFailure {
 		t.Errorf("over the limit: %s", dns.RcodeToString[r.Rcode])
 	}
@@ -132,6 +137,9 @@ func TestDNSForwardLimit(t *testing.T) {
 		t.Errorf("another task: %s", dns.RcodeToString[r.Rcode])
 	}
 	close(release)
+	eventually(t, "those that have waited for a place are forwarded", func() bool {
+		return distinct.Load() == maxTaskForwards
+	})
 }
 
 func TestDNSAtGateway(t *testing.T) {
@@ -242,7 +250,7 @@ func TestDNSRace(t *testing.T) {
 	for range 4 {
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				if r := dnstest.Query(t, "udp", server, "web.", dns.TypeA, nil); len(r.Answer) != 2 {
+				if r := dnstest.Query(t, "udp", server, "web.", dns.TypeA, nil); len(r.Answer) != 1 {
 					t.Errorf("%d answers", len(r.Answer))
 				}
 			}

@@ -28,7 +28,7 @@ const (
 	idleHalfClosed  = 60 * 60      // one FIN
 	idleClosed      = 10           // both FINs, or a RST
 	idleDead        = 120          // the backend is gone, and the client may not know yet
-	idleUDP         = 60
+	idleUDP         = 300          // as the longest of published ports (udpStreamTimeout)
 )
 
 // Bits of flow.state.

@@ -169,7 +169,7 @@ func TestFlowsAge(t *testing.T) {
 		{"both FINs", unix.IPPROTO_TCP, flowEstablished | flowClientFIN | flowServerFIN, idleClosed},
 		{"reset", unix.IPPROTO_TCP, flowEstablished | flowRST, idleClosed},
 		{"backend gone", unix.IPPROTO_TCP, flowEstablished | flowDead, idleDead},
-		{"udp", unix.IPPROTO_UDP, flowEstablished, idleUDP},
+		{"udp", unix.IPPROTO_UDP, flowEstablished, int64(udpStreamTimeout.Seconds())},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			ft := newFlowTable(noneDown)

@@ -99,7 +99,7 @@ func (s *paths) hostMTU(node netip.Addr) int {
 // nextRound evaluates the last round, and returns the sizes of the next one's probes. The caller holds paths.mu.
 func (p *path) nextRound(top int) (sizes []int) {
 	mtu := int(p.mtu.Load())
-	unanswered := p.answered == 0
+	unanswered, missed := p.answered == 0, false
 	switch {
 	case !p.probed:
 	case p.searching && unanswered:
@@ -109,7 +109,7 @@ func (p *path) nextRound(top int) (sizes []int) {
 	case p.answered >= mtu:
 		p.misses = 0
 	case !unanswered || mtu > DefaultMTU:
-		p.misses++
+		p.misses, missed = p.misses+1, true
 	}
 	if p.searching {
 		p.pause = min(2*p.pause+1, pathRest)
@@ -120,7 +120,8 @@ func (p *path) nextRound(top int) (sizes []int) {
 	p.mtu.Store(int32(mtu))
 	p.answered = 0
 	p.round++ // late answers are ignored
-	if p.probed = p.busy.Swap(false); !p.probed {
+	// After a miss the rounds go on without further packets: those of a single datagram must find the MTU, too.
+	if p.probed = p.busy.Swap(false) || missed; !p.probed {
 		return nil
 	}
 	p.idle = 0

@@ -63,6 +63,23 @@ func TestPath(t *testing.T) {
 	}
 }
 
+// One large datagram is enough to find a black hole within two seconds. Then the probes end.
+func TestPathAfterOneDatagram(t *testing.T) {
+	p := &path{}
+	p.mtu.Store(DefaultMTU)
+	p.busy.Store(true)
+	for range 2 * time.Second / pathInterval {
+		for _, size := range p.nextRound(DefaultMTU) {
+			if size <= 1220 {
+				p.answered = max(p.answered, size)
+			}
+		}
+	}
+	if got := p.mtu.Load(); got != 1200 || p.probed {
+		t.Errorf("packets of %d bytes, want 1200; more probes: %v", got, p.probed)
+	}
+}
+
 // From one moment on, large packets between two nodes disappear without an error. Connections continue all the same.
 func TestBlackHole(t *testing.T) {
 	t.Parallel()

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/netip"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/miekg/dns"
@@ -19,8 +20,10 @@ import (
 const (
 	// forwardTimeout is how long a client waits for a forwarded query in all (Docker: 4 s).
 	forwardTimeout = 4 * time.Second
-	// maxForwards bounds the queries that are forwarded at once, of all clients (Docker: 1024).
-	maxForwards = 1024
+	// maxForwards bounds the queries that are forwarded at once, of all clients (Docker: 1024), and maxServerForwards
+	// those of one Server. Further ones wait for a place.
+	maxForwards       = 2048
+	maxServerForwards = 256
 	// maxDatagram is the largest reply that is accepted in a datagram; a larger one is fetched over TCP. Common
 	// resolvers send at most 4096 bytes.
 	maxDatagram = 4096
@@ -71,15 +74,15 @@ func (f *Forwarder) forward(ctx context.Context, up Upstream, raw []byte, req *d
 		up.Servers = up.Servers[:maxServers]
 	}
 	ch := f.flights.DoChan(flightKey(up, raw), func() (any, error) {
-		select {
-		case f.slots <- struct{}{}:
-			defer func() { <-f.slots }()
-		default:
-			return nil, errBusy
-		}
 		// Several clients may wait for this query, so it must not end with the context of the first.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), f.timeout)
 		defer cancel()
+		select {
+		case f.slots <- struct{}{}:
+			defer func() { <-f.slots }()
+		case <-ctx.Done():
+			return nil, errBusy
+		}
 		return f.tryServers(ctx, up, raw, req.Question[0])
 	})
 	select {
@@ -109,28 +112,50 @@ func flightKey(up Upstream, raw []byte) string {
 	return b.String()
 }
 
-// tryServers queries the servers in turn until one does not fail. A single server is queried twice, because a datagram
-// may be lost.
+// tryServers returns the first reply that is no failure. It queries the next server when one has failed, or has been
+// silent for a quarter of the time; a late reply still counts. A single server is queried twice, because a datagram may
+// be lost.
 func (f *Forwarder) tryServers(ctx context.Context, up Upstream, raw []byte, q dns.Question) ([]byte, error) {
 	servers := up.Servers
 	if len(servers) == 1 {
 		servers = []netip.AddrPort{servers[0], servers[0]}
 	}
+	type result struct {
+		answer []byte
+		err    error
+	}
+	var queries sync.WaitGroup
+	defer queries.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	results := make(chan result, len(servers))
 	var last []byte
 	var errs []error
-	for _, s := range servers {
-		ctx, cancel := context.WithTimeout(ctx, f.timeout/time.Duration(len(servers)))
-		answer, err := f.query(ctx, server{s, up.Overlay}, raw, q)
-		cancel()
-		if err != nil {
-			errs = append(errs, fmt.Errorf("ask name server %s: %w", s, err))
-			continue
+	for asked, ended := 0, 0; ended < len(servers); {
+		var silent <-chan time.Time
+		if asked < len(servers) {
+			s := servers[asked]
+			asked, silent = asked+1, time.After(f.timeout/4)
+			queries.Go(func() {
+				answer, err := f.query(ctx, server{s, up.Overlay}, raw, q)
+				if err != nil {
+					err = fmt.Errorf("ask name server %s: %w", s, err)
+				}
+				results <- result{answer, err}
+			})
 		}
-		last = answer
-		switch int(answer[3] & 0xf) {
-		case dns.RcodeServerFailure, dns.RcodeRefused, dns.RcodeNotImplemented:
-		default:
-			return answer, nil
+		select {
+		case <-silent:
+		case r := <-results:
+			if ended++; r.err != nil {
+				errs = append(errs, r.err)
+				continue
+			}
+			switch last = r.answer; int(last[3] & 0xf) {
+			case dns.RcodeServerFailure, dns.RcodeRefused, dns.RcodeNotImplemented:
+			default:
+				return last, nil
+			}
 		}
 	}
 	if last != nil {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/miekg/dns"
@@ -158,5 +159,31 @@ func TestForwardDeduplicates(t *testing.T) {
 		}
 		close(release)
 		wg.Wait()
+	})
+}
+
+// The reply to the first attempt counts until the whole time is over.
+func TestSlowUpstream(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		var servers sync.WaitGroup
+		defer servers.Wait()
+		f := NewForwarder(func(context.Context, string, netip.AddrPort, bool) (net.Conn, error) {
+			near, far := net.Pipe()
+			servers.Go(func() {
+				msg := make([]byte, maxQuery)
+				n, _ := far.Read(msg)
+				msg[2] |= flagQR
+				<-time.After(3500 * time.Millisecond)
+				_, _ = far.Write(msg[:n])
+			})
+			return near, nil
+		})
+		m := new(dns.Msg).SetQuestion("example.test.", dns.TypeA)
+		raw, _ := m.Pack()
+		for n := 1; n <= maxServers; n++ {
+			if _, err := f.forward(t.Context(), Upstream{Servers: make([]netip.AddrPort, n)}, raw, m); err != nil {
+				t.Errorf("%d servers: %v", n, err)
+			}
+		}
 	})
 }

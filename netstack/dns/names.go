@@ -3,6 +3,7 @@ package dns
 import (
 	"cmp"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -104,10 +105,11 @@ func (v Names) owners(name string) (owners []string) {
 	return owners
 }
 
-// addrs returns the addresses that the owners have under a name in all networks, without duplicates.
+// addrs returns the addresses that the owners have under a name in the first network in which they have some, without
+// duplicates. So a task that is in several networks counts once.
 func (v Names) addrs(name string, owners []string) (addrs []netip.Addr, vip bool) {
-	vip = true
 	for _, n := range v.networks {
+		vip = true
 		for _, o := range n.Names[name] {
 			if !slices.Contains(owners, o.Owner) {
 				continue
@@ -120,26 +122,39 @@ func (v Names) addrs(name string, owners []string) (addrs []netip.Addr, vip bool
 				}
 			}
 		}
+		if len(addrs) > 0 {
+			return addrs, vip
+		}
 	}
-	return addrs, vip && len(addrs) > 0
+	return nil, false
 }
 
+// privateDomains are the domains in which routers, clouds and companies name their machines (RFC 6762 appendix G).
+var privateDomains = []string{"internal", "intranet", "private", "corp", "home", "lan", "local", "localdomain"}
+
+// swarmHost matches the forms of the swarm's names: NAME, tasks.NAME, peers.NAME, SLOT.NAME and a task's container.
+var swarmHost = regexp.MustCompile(`^((tasks|peers|[0-9]+)\.)?[^.]+$|\.[0-9a-z]{25}$`)
+
 // internal reports whether a name that is unknown here is a name of the swarm, such as that of a service that is gone.
-// Queries for such names must not leak to name servers outside. If a network has the name of a public domain (shop),
+// Queries for such names must not leak to name servers outside. If a network has the name of a domain (shop, lan),
 // names below it are forwarded, because tasks could not reach that domain otherwise.
 func (v Names) internal(name string) bool {
 	last := name[strings.LastIndexByte(name, '.')+1:]
 	if strings.Contains(last, "_") { // STACK_SERVICE or NAME.STACK_NETWORK; no top-level domain has a "_"
 		return true
 	}
-	if service, ok := strings.CutPrefix(name, "tasks."); ok && service == last && !isPublic(last) {
+	if (name == "tasks."+last || name == "peers."+last) && !isDomain(last) {
 		return true
 	}
 	return slices.ContainsFunc(v.networks, func(n *Network) bool {
 		network := strings.ToLower(n.Name)
-		return network != "" && strings.HasSuffix(name, "."+network) && !isPublic(network)
+		host, below := strings.CutSuffix(name, "."+network)
+		return network != "" && below && swarmHost.MatchString(host) && !isDomain(network)
 	})
 }
+
+// isDomain reports whether machines outside of the swarm are known to have names below domain.
+func isDomain(domain string) bool { return slices.Contains(privateDomains, domain) || isPublic(domain) }
 
 // isPublic reports whether domains are registered below domain.
 func isPublic(domain string) bool {

@@ -43,8 +43,8 @@ func TestNamesOfStacks(t *testing.T) {
 		query       string
 		want        []string // nil: unknown
 	}{
-		{"own network first", "one", []int{0, 1}, "db", []string{"10.2.0.2", "10.1.0.2"}},
-		{"the other way round", "one", []int{1, 0}, "db", []string{"10.2.0.2", "10.1.0.2"}},
+		{"own network first", "one", []int{0, 1}, "db", []string{"10.2.0.2"}},
+		{"the other way round", "one", []int{1, 0}, "db", []string{"10.2.0.2"}},
 		{"shared network only", "one", []int{0}, "db", []string{"10.1.0.2"}},
 		{"the other stack", "two", []int{0}, "db", []string{"10.1.0.3"}},
 		{"the other stack by its full name", "one", []int{0, 1}, "two_db", []string{"10.1.0.3"}},
@@ -72,11 +72,13 @@ func TestNamesOfStacks(t *testing.T) {
 // Queries for names of the swarm never leave the node; those for names that may be a domain do.
 func TestInternalNames(t *testing.T) {
 	all := stacks()
-	names := NewNames([]*Network{&all[0], &all[1], &all[3]}, "one")
+	names := NewNames([]*Network{&all[0], &all[1], &all[3], {Name: "internal"}, {Name: "lan"}}, "one")
 	for name, want := range map[string]bool{
 		"gone.one_default": true, "gone.proxy": true, "one_gone": true, "db.two_default": true, "tasks.gone": true,
 		"example.com": false, "www.example.shop": false, "nas": false, "_http._tcp.example.com": false,
 		"tasks.example.com": false, "tasks.org": false,
+		"db.eu.compute.internal": false, "nas.lan": false, "tasks.lan": false, "www.office.proxy": false,
+		"peers.gone": true, "tasks.gone.proxy": true, "2.gone.proxy": true, "gone.2.iamy8re96r78bnw635mxdqfb6.proxy": true,
 	} {
 		if got := names.internal(name); got != want {
 			t.Errorf("%s is internal: %v, want %v", name, got, want)

@@ -47,7 +47,8 @@ type View interface {
 	Isolated() bool
 }
 
-// Limit bounds the queries that are forwarded at once for a client. A successful Acquire is followed by Release.
+// Limit bounds the queries of a client that are being forwarded, or wait for that. A successful Acquire is followed by
+// Release.
 type Limit interface {
 	Acquire(client netip.Addr) bool
 	Release(client netip.Addr)
@@ -71,6 +72,7 @@ type Server struct {
 	cfg    Config
 	cancel context.CancelFunc
 	done   sync.WaitGroup
+	slots  chan struct{} // one for each query that is being forwarded
 
 	mu     sync.Mutex
 	closed bool
@@ -81,6 +83,7 @@ type Server struct {
 func Serve(cfg Config) *Server {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Server{cfg: cfg, cancel: cancel, open: make(map[io.Closer]struct{})}
+	s.slots = make(chan struct{}, maxServerForwards)
 	if cfg.UDP != nil && s.track(cfg.UDP) {
 		s.done.Go(func() { s.serveUDP(ctx, cfg.UDP) })
 	}
@@ -299,6 +302,15 @@ func unsupported(req *dns.Msg) *dns.Msg {
 
 // forward forwards a query and returns the client's reply, of at most limit bytes.
 func (s *Server) forward(ctx context.Context, raw []byte, req *dns.Msg, limit int) []byte {
+	select {
+	case s.slots <- struct{}{}:
+		defer func() { <-s.slots }()
+	case <-ctx.Done():
+		return nil
+	case <-time.After(forwardTimeout):
+		s.count("busy")
+		return s.pack(req, failure(req, dns.RcodeServerFailure), limit)
+	}
 	answer, err := s.cfg.Forwarder.forward(ctx, s.cfg.View.Upstream(), raw, req)
 	if err != nil {
 		s.count("failed")

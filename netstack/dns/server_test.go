@@ -113,8 +113,8 @@ func TestLocalNames(t *testing.T) {
 		want            []string
 	}{
 		{"service", internal, "web.", dns.TypeA, 0, []string{"5 A 10.2.0.2"}},
-		{"service in two networks", both, "web.", dns.TypeA, 0, []string{"5 A 10.1.0.2", "5 A 10.2.0.2"}},
-		{"case", both, "WeB.", dns.TypeA, 0, []string{"5 A 10.1.0.2", "5 A 10.2.0.2"}},
+		{"service in two networks", both, "web.", dns.TypeA, 0, []string{"5 A 10.2.0.2"}},
+		{"case", both, "WeB.", dns.TypeA, 0, []string{"5 A 10.2.0.2"}},
 		{"tasks", both, "tasks.web.", dns.TypeA, 0, []string{"1 A 10.1.0.10", "1 A 10.1.0.11"}},
 		{"container", both, "web.1.abc.", dns.TypeA, 0, []string{"1 A 10.1.0.10"}},
 		{"escaped dot is another name", internal, `web\.1\.abc.`, dns.TypeA, dns.RcodeNameError, nil},
