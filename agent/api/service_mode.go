@@ -6,8 +6,13 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// maxTasks limits the tasks of one service: a typing error must not cost the managers' memory.
-const maxTasks = 1 << 20
+const (
+	// maxTasks limits the tasks that one service has at once: a typing error must not cost the managers' memory. A
+	// pending task takes about 5 KB of it, so these take about 270 MB.
+	maxTasks = 50_000
+	// maxCompletions limits the numbers of a job.
+	maxCompletions = 1 << 20
+)
 
 // modeDefaults rejects more than one mode, and fills in Docker's defaults.
 func modeDefaults(m swarm.ServiceMode) (swarm.ServiceMode, error) {
@@ -39,10 +44,10 @@ func modeDefaults(m swarm.ServiceMode) (swarm.ServiceMode, error) {
 	return m, nil
 }
 
-// validateMode checks the numbers of a mode that has its defaults.
+// validateMode checks the numbers of a mode that has its defaults. checkTaskCount has the limit on replicas.
 func validateMode(m swarm.ServiceMode) error {
-	if r := m.Replicated; r != nil {
-		return validateCount(*r.Replicas, "Number of replicas must be non-negative", "Number of replicas")
+	if r := m.Replicated; r != nil && int64(*r.Replicas) < 0 {
+		return invalid("Number of replicas must be non-negative")
 	}
 	j := m.ReplicatedJob
 	if j == nil {
@@ -69,8 +74,38 @@ func validateCount(n uint64, negative, what string) error {
 	switch {
 	case int64(n) < 0:
 		return invalid("%s", negative)
-	case n > maxTasks:
-		return invalid("%s must be at most %d", what, maxTasks)
+	case n > maxCompletions:
+		return invalid("%s must be at most %d", what, maxCompletions)
 	}
 	return nil
+}
+
+// checkTaskCount rejects more than maxTasks tasks at once. A service that got more from an earlier version may keep
+// them, and roll back to them. old is nil for a new service.
+func checkTaskCount(s, old *state.Service) error {
+	limit := uint64(maxTasks)
+	if old != nil {
+		limit = max(limit, tasksAtOnce(old.Spec.Mode))
+		if old.PreviousSpec != nil {
+			limit = max(limit, tasksAtOnce(old.PreviousSpec.Mode))
+		}
+	}
+	switch {
+	case tasksAtOnce(s.Spec.Mode) <= limit:
+		return nil
+	case s.Spec.Mode.ReplicatedJob != nil:
+		return invalid("Maximum concurrent jobs must be at most %d", limit)
+	}
+	return invalid("Number of replicas must be at most %d", limit)
+}
+
+// tasksAtOnce is 0 for the global modes.
+func tasksAtOnce(m swarm.ServiceMode) uint64 {
+	if r := m.Replicated; r != nil && r.Replicas != nil {
+		return *r.Replicas
+	}
+	if j := m.ReplicatedJob; j != nil && j.MaxConcurrent != nil && j.TotalCompletions != nil {
+		return min(*j.MaxConcurrent, *j.TotalCompletions)
+	}
+	return 0
 }

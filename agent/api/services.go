@@ -120,6 +120,9 @@ func (b *Backend) checkService(v state.View, s, old *state.Service) error {
 	if err := checkReferences(v, s.Spec.TaskTemplate.ContainerSpec); err != nil {
 		return err
 	}
+	if err := checkTaskCount(s, old); err != nil {
+		return err
+	}
 	if err := checkTmpfs(v, s, old); err != nil {
 		return err
 	}

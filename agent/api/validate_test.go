@@ -103,7 +103,7 @@ func TestServiceSpecs(t *testing.T) {
 			"Number of replicas must be non-negative"},
 		{"too many replicas",
 			edits{withMode(swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: number(maxTasks + 1)}})},
-			400, "Number of replicas must be at most 1048576"},
+			400, "Number of replicas must be at most 50000"},
 		{"no replicas", edits{withMode(swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: number(0)}})},
 			201, ""},
 		{"negative concurrency", edits{jobMode(number(minusOne), nil)}, 400,

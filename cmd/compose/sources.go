@@ -14,7 +14,7 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// Limits for the files. A stack of a thousand services is far below them. Larger files are a mistake, or an attack.
+// Limits for the files. They allow 400 services of 70 nodes each. Larger files are a mistake, or an attack.
 const (
 	maxFile  = 4 << 20  // bytes of one file
 	maxFiles = 200      // files, counted as often as they are included
@@ -100,10 +100,14 @@ func (s *sourceFiles) add(path, dir string, text []byte) error {
 			}
 		}
 		f = &sourceFile{name: displayPath(path), path: path}
-		decoder := yaml.NewDecoder(bytes.NewReader(text))
+		budget := &parseBudget{text: bytes.NewReader(text)}
+		decoder := yaml.NewDecoder(budget)
 		for {
 			var doc yaml.Node
 			err := decoder.Decode(&doc)
+			if budget.exceeded {
+				return fmt.Errorf("%s: %w", f.name, errTooLarge)
+			}
 			if errors.Is(err, io.EOF) {
 				break
 			}

@@ -11,6 +11,15 @@ import (
 	"time"
 )
 
+// usualBlock is what the services of a stack often share. docs/stacks.md says how many of them fit.
+const usualBlock = `x-usual: &usual
+  logging: {driver: json-file, options: {max-size: 10m, max-file: "3"}}
+  healthcheck: {test: [CMD, wget, localhost], interval: 10s, timeout: 3s, retries: 3}
+  deploy:
+    resources: {limits: {cpus: "1", memory: 256M}}
+    update_config: {parallelism: 1, delay: 5s, order: start-first, failure_action: rollback}
+`
+
 // TestBombs: files that would need endless time or memory are refused quickly, or result in a small stack, and need
 // less than 256 MiB. "large" is a legitimate file, half as large as the limit.
 func TestBombs(t *testing.T) {
@@ -59,6 +68,24 @@ func TestBombs(t *testing.T) {
 		"two hundred long": {files: map[string]string{"": "services: {a: {image: a, hostname: \"" + strings.Repeat("${A:-b}", 200) + "\"}}\n"}},
 		"port range":       {files: map[string]string{"": "services: {a: {image: a, ports: [" + repeat(200, func(i int) string { return fmt.Sprintf("\"1-65535:%d\", ", i+1) }) + "]}}\n"}, want: "more than 30000 nodes"},
 		"variable ports":   {files: map[string]string{"": "services: {a: {image: a, ports: [" + repeat(200, func(i int) string { return fmt.Sprintf("\"$R:%d\", ", i+1) }) + "]}}\n"}, env: []string{"R=1-65535"}, want: "ports"},
+		"long list": {
+			files: map[string]string{"": service + "x-a: [" + strings.Repeat("a,", 2_000_000) + "]\n"},
+			want:  "more than 30000 nodes",
+		},
+		"long block list": {
+			files: map[string]string{"": service + "x-a:\n" + strings.Repeat("-\n", 2_000_000)},
+			want:  "more than 30000 nodes",
+		},
+		"many documents": {
+			files: map[string]string{"": service + strings.Repeat("---\n", 1_000_000)},
+			want:  "more than 30000 nodes",
+		},
+		"long strings": {
+			files: map[string]string{"": service + "x-a: |\n" + strings.Repeat("  [a, b: c],\n", 300_000)},
+		},
+		"400 usual services": {files: map[string]string{"": usualBlock + "services:\n" + repeat(400, func(i int) string {
+			return fmt.Sprintf("  s%d: {<<: *usual, image: a, environment: {A: 1, B: 2, C: 3, D: 4, E: 5}}\n", i)
+		})}},
 		"large": {files: map[string]string{"": "services:\n" + repeat(400, func(i int) string {
 			return fmt.Sprintf("  s%d: {image: \"a:${T:-1}\", environment: {A: 1, B: 2, C: 3}, ports: [\"%d:80\"], networks: {n: {aliases: [x%d]}}, deploy: {replicas: 2, placement: {constraints: [node.role==worker]}}}\n", i, i+1, i)
 		}) + "networks: {n: }\n"}},
