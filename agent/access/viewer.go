@@ -14,7 +14,7 @@ const (
 
 	taskSpecFields = `Runtime ForceUpdate Networks{Target Aliases}
 		ContainerSpec{Image TTY ReadOnly Init StopSignal StopGracePeriod Labels:l Mounts{Type Target ReadOnly}
-			Secrets{SecretID SecretName} Configs{ConfigID ConfigName}}
+			Secrets{SecretID SecretName File{Name}} Configs{ConfigID ConfigName File{Name}}}
 		Resources{Limits{NanoCPUs MemoryBytes Pids} Reservations{NanoCPUs MemoryBytes}}
 		RestartPolicy{Condition Delay MaxAttempts Window} Placement{MaxReplicas Platforms{Architecture OS}}`
 

@@ -49,6 +49,7 @@ var accessTable = []accessRow{
 	{"viewer", "GET /services?status=1", `"com.docker.stack.namespace":"shop"`, true},
 	{"viewer", `GET /services?filters={"label":["com.docker.stack.namespace=shop"]}`, `"Name":"web"`, true},
 	{"viewer", "GET /services/web?insertDefaults=1", `"Image":"nginx:latest"`, true},
+	{"viewer", "GET /services/web", `"File":{"Name":"pw"}`, true},
 	{"viewer", "GET /tasks", `"Err":"start container ` + access.Hidden, true},
 	{"viewer", "GET /tasks/task1", `"State":"running"`, true},
 	{"viewer", "GET /secrets", `"Name":"pw"`, true},
@@ -163,7 +164,7 @@ func viewerSwarm(t *testing.T, asked *atomic.Int32) (*Server, map[string]person)
 	})
 	team := map[string]string{"team": hidden, state.LabelStack: "shop"}
 	named := func(name string) swarm.Annotations { return swarm.Annotations{Name: name, Labels: team} }
-	_, err1 := c.SecretCreate(t.Context(), swarm.SecretSpec{Annotations: named("pw"), Data: []byte(hidden)})
+	pw, err1 := c.SecretCreate(t.Context(), swarm.SecretSpec{Annotations: named("pw"), Data: []byte(hidden)})
 	_, err2 := c.ConfigCreate(t.Context(), swarm.ConfigSpec{Annotations: named("conf"), Data: []byte(hidden)})
 	_, err3 := c.NetworkCreate(t.Context(), "app", network.CreateOptions{Driver: "overlay", Labels: team})
 	if err1 != nil || err2 != nil || err3 != nil {
@@ -177,6 +178,9 @@ func viewerSwarm(t *testing.T, asked *atomic.Int32) (*Server, map[string]person)
 		cs.Env, cs.Args, cs.Command, cs.Labels = []string{"PW=" + hidden}, []string{hidden}, []string{hidden}, team
 		cs.Healthcheck = &container.HealthConfig{Test: []string{"CMD", hidden}}
 		cs.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: "/" + hidden, Target: "/data"}}
+		cs.Secrets = []*swarm.SecretReference{
+			{SecretID: pw.ID, SecretName: "pw", File: &swarm.SecretReferenceFileTarget{Name: "pw", UID: "0", GID: "0"}},
+		}
 	}))
 	service := fc.store.View().Service(id).Clone()
 	service.PreviousSpec = new(spec(hidden))
