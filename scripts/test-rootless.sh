@@ -73,7 +73,7 @@ meshswarm() {
 node=unix://$dir/home/socket
 meshswarm up --detach --no-swarm --runtime builtin ${runtime:+--oci-runtime $runtime} \
   --data-dir "$dir/home/node" --socket "${node#unix://}"
-trap 'meshswarm -H "$node" down || true; rm -rf "$dir"' EXIT
+trap 'meshswarm -H "$node" down --force || true; rm -rf "$dir"' EXIT
 engine=unix://$dir/home/node/engine/engine.sock
 DOCKER_HOST=$engine go run ./integration/images/load
 as $uid:$uid "$engine" setpriv --no-new-privs "${environment[@]}" ${runtime:+MESHSWARM_TEST_RUNTIME=$runtime}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -158,8 +157,8 @@ func (p *program) passphrase(ctx context.Context, from string, twice bool) ([]by
 			return nil, err
 		}
 		defer f.Close()
-		text, err := io.ReadAll(io.LimitReader(f, maxTypedKey))
-		return bytes.TrimSpace(text), err
+		text, err := io.ReadAll(io.LimitReader(f, maxTypedKey+2))
+		return []byte(p.cutKey(string(text))), err
 	}
 	f := file(p.in)
 	asks := f != nil && term.IsTerminal(f.Fd())

@@ -24,7 +24,7 @@ func (p *program) dashboardCommand() *cli.Command {
 		Name: "dashboard", Usage: "Show the swarm in the browser",
 		Description: "The page is served on 127.0.0.1 of this machine while the command runs, and can do what the " +
 			"command line can do with\n" +
-			"the same --host. A link opens it once. Press Enter for a new link, after a reload or for another tab.",
+			"the same --host. A link opens it once. Press Enter for a new link, for another tab.",
 		Flags: []cli.Flag{
 			flagBool(&noBrowser, "no-browser", "Only print the link"),
 			flagUint(&port, "port", "Port on 127.0.0.1 (default: a free one)"),

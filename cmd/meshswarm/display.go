@@ -26,7 +26,7 @@ func newDisplay(out io.Writer, quiet bool) display {
 		return silent{}
 	}
 	if _, _, ok := terminalSize(out); ok {
-		return &liveDisplay{lines: newLines(), out: out, size: func() (int, int) {
+		return &liveDisplay{lines: newLines(), out: unfiltered(out), size: func() (int, int) {
 			width, height, _ := terminalSize(out)
 			return width, height
 		}}
@@ -124,7 +124,7 @@ func (d *liveDisplay) flush() {
 		shown = shown[:height-1]
 	}
 	for _, name := range shown {
-		fmt.Fprintf(&frame, "\r%s\x1b[K\n", ellipsis(labelled(name, d.text[name]), width-1))
+		fmt.Fprintf(&frame, "\r%s\x1b[K\n", ellipsis(printable(labelled(name, d.text[name])), width-1))
 	}
 	d.drawn = len(shown)
 	io.WriteString(d.out, frame.String())

@@ -18,6 +18,8 @@
 //   - service_options.go declares the flags of service create and update, service_spec.go converts them into a new
 //     spec, and service_change*.go applies them to an existing one.
 //   - converge*.go waits until a service's tasks run, or until its update or job has ended.
+//   - text_writer.go is behind both output streams, and shows control characters as text.
+//   - compose_habits.go takes or suggests what users of Compose mean.
 //   - api.go sends requests that Docker's API does not have, such as those of down and service explain.
 //   - task_container.go reaches the containers of tasks on other nodes, for exec, top and stats.
 //   - For stacks, package compose reads the Compose files. stack_plan.go and stack_services.go compare them with the

@@ -17,6 +17,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/userns"
@@ -286,6 +287,10 @@ func (d *doctor) checkPeers(ctx context.Context, node *client.Client) []finding 
 	const check = "mesh"
 	var peers []api.PeerProbe
 	if err := callAPI(ctx, node, http.MethodGet, "/meshswarm/peers", &peers); err != nil {
+		var self access.Rights
+		if callAPI(ctx, node, http.MethodGet, access.PathSelf, &self) == nil && self.Role == access.Viewer {
+			return nil // only admins may ask
+		}
 		return oneFinding(check, stateBroken, "", "%v", err)
 	}
 	var out []finding

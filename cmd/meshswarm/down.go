@@ -18,8 +18,11 @@ import (
 )
 
 func (p *program) downCommand() *cli.Command {
+	var force bool
 	return &cli.Command{
 		Name: "down", Usage: "Stop this machine's node and its tasks; it stays a member of its swarm",
+		Description: "On a terminal it asks first. `meshswarm stack rm` removes one stack.",
+		Flags:       []cli.Flag{flagBool(&force, "force,f", "Do not ask")},
 		Action: func(c *cli.Context) error {
 			if err := noArgs(c); err != nil {
 				return err
@@ -27,6 +30,11 @@ func (p *program) downCommand() *cli.Command {
 			node, err := p.client()
 			if err != nil {
 				return err
+			}
+			if !force && p.attended() {
+				if err := p.confirmDown(c.Context, node); err != nil {
+					return err
+				}
 			}
 			free, up := withoutSwarm(c.Context, node), upLine(dataDirOf(c.Context, node))+" --detach"
 			warning, err := requestDown(c.Context, node, p.err)

@@ -141,14 +141,14 @@ func (p *program) dialStdioCommand() *cli.Command {
 			}
 			defer conn.Close()
 			defer context.AfterFunc(c.Context, func() { conn.Close() })()
-			if _, err := io.WriteString(p.out, stdioGreeting); err != nil {
+			if _, err := io.WriteString(unfiltered(p.out), stdioGreeting); err != nil {
 				return err
 			}
 			go func() { // ends with the process
 				_, _ = io.Copy(conn, p.in)
 				closeWrite(conn)
 			}()
-			_, err = io.Copy(p.out, conn)
+			_, err = io.Copy(unfiltered(p.out), conn)
 			return err
 		},
 	}

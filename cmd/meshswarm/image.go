@@ -29,7 +29,7 @@ func (p *program) imageCommand() *cli.Command {
 // showProgress prints the engine's messages about an image, and returns the error among them.
 func (p *program) showProgress(body io.ReadCloser, quiet bool) error {
 	defer body.Close()
-	out, fd, terminal := p.out, uintptr(0), false
+	out, fd, terminal := allowing(p.out, progressCodes), uintptr(0), false
 	if f := file(p.out); f != nil {
 		fd, terminal = f.Fd(), term.IsTerminal(f.Fd())
 	}
@@ -180,7 +180,7 @@ func (p *program) imageSave() *cli.Command {
 				_, err = io.Copy(f, body)
 				return errors.Join(err, f.Close())
 			}
-			_, err = io.Copy(p.out, body)
+			_, err = io.Copy(unfiltered(p.out), body)
 			return err
 		}),
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"text/template"
@@ -108,13 +109,18 @@ func inspectRenderer(format string) (func(p *program, object any, raw []byte) er
 	if err != nil {
 		return nil, fmt.Errorf("template parsing error: %w", err)
 	}
+	pretty := slices.Contains([]string{servicePretty, nodePretty, secretKind.pretty, configKind.pretty}, format)
 	return func(p *program, object any, raw []byte) error {
 		var text bytes.Buffer
+		out := p.out
+		if !pretty {
+			out = dataStream(out)
+		}
 		if err := tmpl.Execute(&text, object); err != nil {
 			var loose any
 			decoder := json.NewDecoder(bytes.NewReader(raw))
 			decoder.UseNumber()
-			if decoder.Decode(&loose) != nil {
+			if pretty || decoder.Decode(&loose) != nil {
 				return fmt.Errorf("template parsing error: %w", err)
 			}
 			text.Reset()
@@ -122,7 +128,7 @@ func inspectRenderer(format string) (func(p *program, object any, raw []byte) er
 				return fmt.Errorf("template parsing error: %w", err)
 			}
 		}
-		_, err := fmt.Fprintln(p.out, text.String())
+		_, err := fmt.Fprintln(out, text.String())
 		return err
 	}, nil
 }

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"reflect"
+	"regexp"
 	"sort"
 	"strings"
 	"time"
@@ -53,7 +55,11 @@ func (f *listFlags) context(p *program, table string) formatter.Context {
 			format = formatter.DefaultQuietFormat
 		}
 	}
-	return formatter.Context{Output: p.out, Format: format, Trunc: !f.noTrunc}
+	out := p.out
+	if !format.IsTable() {
+		out = dataStream(out)
+	}
+	return formatter.Context{Output: out, Format: format, Trunc: !f.noTrunc}
 }
 
 // presetFormat is the format that the user's config.json (Docker's, in DOCKER_CONFIG or ~/.docker) sets for a table, or
@@ -93,12 +99,45 @@ func joinLabels(labels map[string]string) string {
 
 // write prints one row per item.
 func write[T any](c formatter.Context, header formatter.SubContext, items []T, row func(T) formatter.SubContext) error {
+	var fields [][]string
+	if c.Format.IsTable() {
+		fields = templateField.FindAllStringSubmatch(string(c.Format), -1)
+	}
 	return c.Write(header, func(format func(formatter.SubContext) error) error {
 		for _, item := range items {
-			if err := format(row(item)); err != nil {
+			if err := format(printableCells(row(item), fields)); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
+}
+
+var templateField = regexp.MustCompile(`\.([A-Z]\w*)`)
+
+// cells is a row of a table, by the names of its fields.
+type cells map[string]any
+
+// FullHeader implements formatter.SubContext.
+func (cells) FullHeader() any { return nil }
+
+// printableCells returns the fields of a row, so that a tab or a line break in a value begins no column and no row. If
+// a template does more than read fields, it gets the row itself.
+func printableCells(row formatter.SubContext, fields [][]string) formatter.SubContext {
+	if len(fields) == 0 {
+		return row
+	}
+	out := cells{}
+	for _, field := range fields {
+		get := reflect.ValueOf(row).MethodByName(field[1])
+		if !get.IsValid() || get.Type().NumIn() != 0 || get.Type().NumOut() != 1 {
+			return row
+		}
+		value := get.Call(nil)[0].Interface()
+		if text, ok := value.(string); ok {
+			value = printable(text)
+		}
+		out[field[1]] = value
+	}
+	return out
 }

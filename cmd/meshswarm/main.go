@@ -28,13 +28,14 @@ func run(args []string, node nodeFunc) int {
 	// A second signal kills the process.
 	context.AfterFunc(ctx, stop)
 
-	p := &program{in: os.Stdin, out: os.Stdout, err: os.Stderr, node: node}
+	p := &program{in: os.Stdin, out: textWriter{os.Stdout, layoutCodes}, err: textWriter{os.Stderr, layoutCodes},
+		node: node}
 	err := p.run(ctx, args)
 	if err == nil {
 		return 0
 	}
 	if msg := p.describeError(err); msg != "" {
-		fmt.Fprintln(os.Stderr, msg)
+		fmt.Fprintln(p.err, msg)
 	}
 	var status *statusError
 	if errors.As(err, &status) {

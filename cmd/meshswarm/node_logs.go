@@ -6,8 +6,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
-	"unicode"
 
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
@@ -39,7 +37,7 @@ func (p *program) nodeLogs() *cli.Command {
 			defer log.Close()
 			lines := bufio.NewScanner(log)
 			for lines.Buffer(nil, maxLog); lines.Scan(); {
-				fmt.Fprintln(p.out, printable(lines.Text()))
+				fmt.Fprintln(p.out, lines.Text())
 			}
 			switch {
 			case c.Context.Err() != nil:
@@ -50,14 +48,4 @@ func (p *program) nodeLogs() *cli.Command {
 			return nil
 		}),
 	}
-}
-
-// printable replaces control characters in a text of another machine, which must not control the terminal.
-func printable(text string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) && r != '\t' {
-			return unicode.ReplacementChar
-		}
-		return r
-	}, text)
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/docker/docker/client"
+	"github.com/moby/term"
 	"github.com/urfave/cli/v2"
 )
 
@@ -183,21 +184,25 @@ func exactArgs(c *cli.Context, n int) error {
 	if c.NArg() == n {
 		return nil
 	}
-	return usageError(c.Command.HelpName, "requires exactly %d %s", n, plural(n, "argument"))
+	return argsError(c, "exactly", n)
 }
 
 func minArgs(c *cli.Context, n int) error {
 	if c.NArg() >= n {
 		return nil
 	}
-	return usageError(c.Command.HelpName, "requires at least %d %s", n, plural(n, "argument"))
+	return argsError(c, "at least", n)
 }
 
 func maxArgs(c *cli.Context, n int) error {
 	if c.NArg() <= n {
 		return nil
 	}
-	return usageError(c.Command.HelpName, "requires at most %d %s", n, plural(n, "argument"))
+	return argsError(c, "at most", n)
+}
+
+func argsError(c *cli.Context, bound string, n int) error {
+	return usageError(c.Command.HelpName, "requires %s %d %s: %s", bound, n, plural(n, "argument"), c.Command.ArgsUsage)
 }
 
 func noArgs(c *cli.Context) error {
@@ -236,8 +241,16 @@ func (p *program) forEachName(names []string, do func(name string) error) error 
 
 // file returns the file behind a stream, nil if there is none (tests, pipes in memory).
 func file(stream any) *os.File {
+	if w, ok := stream.(io.Writer); ok {
+		stream = unfiltered(w)
+	}
 	f, _ := stream.(*os.File)
 	return f
+}
+
+func isTerminal(stream any) bool {
+	f := file(stream)
+	return f != nil && term.IsTerminal(f.Fd())
 }
 
 // flagValueHint says which values the flag in an error message accepts.

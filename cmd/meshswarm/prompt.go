@@ -2,11 +2,15 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 
 	"github.com/moby/term"
 )
@@ -15,7 +19,9 @@ import (
 // continues would assume that the command did its work.
 func (p *program) confirm(question string) (bool, error) {
 	fmt.Fprint(p.err, question+"\nAre you sure you want to continue? [y/N] ")
-	line, err := bufio.NewReader(p.in).ReadString('\n')
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	line, err := readLine(ctx, bufio.NewReader(p.in))
 	switch strings.ToLower(strings.TrimSpace(line)) {
 	case "y", "yes":
 		return true, nil
@@ -23,14 +29,30 @@ func (p *program) confirm(question string) (bool, error) {
 	if err != nil {
 		fmt.Fprintln(p.err)
 	}
+	if ctx.Err() != nil {
+		return false, context.Canceled
+	}
 	if err != nil && line == "" {
 		return false, errors.New("there is no input for an answer: --force continues without asking")
 	}
 	return false, nil
 }
 
-// maxTypedKey limits the length of a key that the user types.
+// maxTypedKey is how many bytes of a key or passphrase count. Backups exist whose key was cut there, so a longer one
+// is neither used whole nor refused.
 const maxTypedKey = 4096
+
+// cutKey returns the part of a key that counts, and says so if that is not all. The caller reads two bytes more
+// than count, because a line break at the end is no loss.
+func (p *program) cutKey(key string) string {
+	if len(key) > maxTypedKey {
+		if key[maxTypedKey:] != "\n" {
+			fmt.Fprintf(p.err, "note: only the first %d bytes of the key or passphrase count\n", maxTypedKey)
+		}
+		key = key[:maxTypedKey]
+	}
+	return strings.TrimSpace(key)
+}
 
 // readSecret reads a line: from the terminal, after a prompt and without an echo, or else from standard input.
 func (p *program) readSecret(ctx context.Context, question string) (string, error) {
@@ -46,22 +68,32 @@ func (p *program) readSecret(ctx context.Context, question string) (string, erro
 		}
 		defer term.RestoreTerminal(f.Fd(), state)
 	}
+	in := bufio.NewReaderSize(io.LimitReader(p.in, maxTypedKey+2), maxTypedKey+2)
+	line, err := readLine(ctx, in)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return "", err
+	}
+	if rest, _ := in.Peek(in.Buffered()); len(bytes.TrimSpace(rest)) > 0 {
+		fmt.Fprintln(p.err, "note: only the first line of standard input counts as the key or passphrase")
+	}
+	return p.cutKey(line), nil
+}
+
+// readLine is in.ReadString('\n') that ends with ctx. After that, in must not be used.
+func readLine(ctx context.Context, in *bufio.Reader) (string, error) {
 	type answer struct {
 		line string
 		err  error
 	}
 	read := make(chan answer, 1)
 	go func() { // an interrupted command does not wait for the read
-		line, err := bufio.NewReader(io.LimitReader(p.in, maxTypedKey)).ReadString('\n')
+		line, err := in.ReadString('\n')
 		read <- answer{line, err}
 	}()
 	select {
 	case <-ctx.Done():
 		return "", ctx.Err()
 	case a := <-read:
-		if errors.Is(a.err, io.EOF) {
-			a.err = nil
-		}
-		return strings.TrimSpace(a.line), a.err
+		return a.line, a.err
 	}
 }

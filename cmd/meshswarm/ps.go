@@ -13,12 +13,12 @@ func (p *program) psCommand() *cli.Command {
 	return &cli.Command{
 		Name: "ps", Usage: "List the tasks of the swarm, or those of some services", ArgsUsage: "[SERVICE...]",
 		Description: "Without a service it lists the tasks that should run now. With services it also lists earlier " +
-			"ones, as `service ps` does.",
+			"ones, as `service ps` does. It also takes a stack, or a service's name in its Compose file.",
 		Flags: append(list.flags("Only display task IDs"), list.truncFlag(), list.resolveFlag(),
 			flagBool(&all, "all,a", "Also list tasks that have ended")),
 		Action: p.onNode(0, func(c *cli.Context, node *client.Client) error {
 			if c.Args().Present() {
-				return p.servicesTasks(c.Context, node, &list, c.Args().Slice())
+				return p.servicesTasks(c.Context, node, &list, c.Args().Slice(), true)
 			}
 			filter := list.filter.Value()
 			if !all && !filter.Contains("desired-state") {

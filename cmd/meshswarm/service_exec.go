@@ -44,7 +44,13 @@ func (p *program) serviceExec() *cli.Command {
 		},
 		Action: p.onNode(2, func(c *cli.Context, node *client.Client) error {
 			p.noteStrayFlags(c)
-			if in := file(p.in); o.tty && o.interactive && (in == nil || !term.IsTerminal(in.Fd())) {
+			command := c.Args().Tail()
+			if command[0] == "--" {
+				if command = command[1:]; len(command) == 0 {
+					return argsError(c, "at least", 2)
+				}
+			}
+			if o.tty && o.interactive && !isTerminal(p.in) {
 				return errors.New("the input device is not a TTY")
 			}
 			tasks, err := runningTasks(c.Context, node, c.Args().First())
@@ -55,7 +61,7 @@ func (p *program) serviceExec() *cli.Command {
 			if err != nil {
 				return err
 			}
-			return p.exec(c.Context, engine, &o, c.Args().Tail())
+			return p.exec(c.Context, engine, &o, command)
 		}),
 	}
 }
@@ -92,9 +98,9 @@ func (p *program) exec(ctx context.Context, engine *client.Client, o *execOption
 		}()
 	}
 	if o.tty {
-		_, err = io.Copy(p.out, stream.Reader)
+		_, err = io.Copy(unfiltered(p.out), stream.Reader)
 	} else {
-		_, err = stdcopy.StdCopy(p.out, p.err, stream.Reader)
+		_, err = stdcopy.StdCopy(unfiltered(p.out), unfiltered(p.err), stream.Reader)
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()

@@ -202,13 +202,13 @@ Mounts:
 {{- with .Configs}}
 Configs:
 {{- range .}}
- Target:	{{.File.Name}}
+ Target:	{{with .File}}{{.Name}}{{end}}
   Source:	{{.ConfigName}}
 {{- end}}{{end}}
 {{- with .Secrets}}
 Secrets:
 {{- range .}}
- Target:	{{.File.Name}}
+ Target:	{{with .File}}{{.Name}}{{end}}
   Source:	{{.SecretName}}
 {{- end}}{{end}}{{end}}
 {{- with .Spec.TaskTemplate.LogDriver}}

@@ -33,13 +33,14 @@ func (p *program) serviceLogs() *cli.Command {
 	o := logsOptions{tail: "all"}
 	return &cli.Command{
 		Name: "logs", Usage: "Fetch the logs of a service or task", ArgsUsage: "SERVICE|TASK",
+		Description: "`meshswarm logs` also takes a stack, or a service's name in its Compose file.",
 		Flags: []cli.Flag{
 			flagBool(&o.details, "details", "Show extra details provided to logs"),
 			flagBool(&o.follow, "follow,f", "Follow log output"),
 			flagBool(&o.noResolve, "no-resolve", "Do not map IDs to Names in output"),
 			flagBool(&o.noTaskIDs, "no-task-ids", "Do not include task IDs in output"),
 			flagBool(&o.noTrunc, "no-trunc", "Do not truncate output"),
-			flagBool(&o.raw, "raw", "Do not neatly format logs"),
+			flagBool(&o.raw, "raw", "Do not neatly format logs, and let all control codes reach the terminal"),
 			flagString(&o.since, "since",
 				`Show logs since timestamp (e.g. "2013-01-02T13:23:37Z") or relative (e.g. "42m" for 42 minutes)`),
 			flagString(&o.tail, "tail,n", "Number of lines to show from the end of the logs"),
@@ -55,7 +56,17 @@ func (p *program) serviceLogs() *cli.Command {
 			if err != nil {
 				return err
 			}
-			return p.logs(c.Context, node, &o, c.Args().First())
+			name := c.Args().First()
+			err = p.logs(c.Context, node, &o, name)
+			if _, missing := errors.AsType[*noSuchServiceError](err); !missing {
+				return err
+			}
+			if !strings.HasSuffix(c.Command.HelpName, "service logs") { // that one is Docker's
+				if names := p.takeServices(c.Context, node, name); names != nil {
+					return p.logsMeant(c.Context, node, &o, names)
+				}
+			}
+			return suggestService(c.Context, node, name, err)
 		},
 	}
 }
@@ -85,7 +96,7 @@ func findLogSource(ctx context.Context, node *client.Client, name string) (logSo
 	}
 	task, _, err := node.TaskInspectWithRaw(ctx, name)
 	if errdefs.IsNotFound(err) {
-		return logSource{}, fmt.Errorf("no such task or service: %s", name)
+		return logSource{}, &noSuchServiceError{"no such task or service: " + name}
 	}
 	if err != nil {
 		return logSource{}, err
@@ -119,9 +130,9 @@ func (p *program) logs(ctx context.Context, node *client.Client, o *logsOptions,
 	defer body.Close()
 	switch {
 	case source.tty:
-		_, err = io.Copy(p.out, body)
+		_, err = io.Copy(unfiltered(p.out), body)
 	case o.raw:
-		_, err = stdcopy.StdCopy(p.out, p.err, body)
+		_, err = stdcopy.StdCopy(unfiltered(p.out), unfiltered(p.err), body)
 	default:
 		names := &taskNames{
 			node:     node,
@@ -130,7 +141,8 @@ func (p *program) logs(ctx context.Context, node *client.Client, o *logsOptions,
 			resolver: idresolver.New(node, o.noResolve),
 			cache:    map[logOrigin]string{},
 		}
-		_, err = stdcopy.StdCopy(&logWriter{ctx, o, names, p.out}, &logWriter{ctx, o, names, p.err}, body)
+		_, err = stdcopy.StdCopy(&logWriter{ctx, o, names, allowing(p.out, colourCodes)},
+			&logWriter{ctx, o, names, allowing(p.err, colourCodes)}, body)
 	}
 	if ctx.Err() != nil && o.follow {
 		return nil

@@ -30,18 +30,21 @@ func (p *program) servicePs() *cli.Command {
 		Name: "ps", Usage: "List the tasks of one or more services", ArgsUsage: "SERVICE [SERVICE...]",
 		Flags: append(list.flags("Only display task IDs"), list.truncFlag(), list.resolveFlag()),
 		Action: p.onNode(1, func(c *cli.Context, node *client.Client) error {
-			return p.servicesTasks(c.Context, node, &list, c.Args().Slice())
+			return p.servicesTasks(c.Context, node, &list, c.Args().Slice(), false)
 		}),
 	}
 }
 
-// servicesTasks prints the tasks of the services that exist, and returns an error for the names that do not.
-func (p *program) servicesTasks(ctx context.Context, node *client.Client, list *listFlags, names []string) error {
+// servicesTasks prints the tasks of the services that exist, and returns an error for the names that do not. With
+// loose, a name may also be what Compose takes: see servicesMeant.
+func (p *program) servicesTasks(
+	ctx context.Context, node *client.Client, list *listFlags, names []string, loose bool,
+) error {
 	filter := list.filter.Value()
 	if err := resolveNodeFilter(ctx, node, filter); err != nil {
 		return err
 	}
-	found, missing, err := findServices(ctx, node, names)
+	found, missing, err := p.findServices(ctx, node, names, loose)
 	if err != nil {
 		return err
 	}
@@ -61,7 +64,9 @@ func (p *program) servicesTasks(ctx context.Context, node *client.Client, list *
 }
 
 // findServices looks names up as an ID, then as a name, then as the beginning of an ID.
-func findServices(ctx context.Context, node *client.Client, names []string) (ids []string, missing []error, err error) {
+func (p *program) findServices(
+	ctx context.Context, node *client.Client, names []string, loose bool,
+) (ids []string, missing []error, err error) {
 	byID, byName := filters.NewArgs(), filters.NewArgs()
 	for _, name := range names {
 		byID.Add("id", name)
@@ -77,6 +82,15 @@ func findServices(ctx context.Context, node *client.Client, names []string) (ids
 	}
 	for _, name := range names {
 		id, err := matchService(name, withID, withName)
+		if _, none := errors.AsType[*noSuchServiceError](err); none {
+			if loose {
+				if meant := p.takeServices(ctx, node, name); meant != nil {
+					ids = append(ids, meant...) // the filter takes names, too
+					continue
+				}
+			}
+			err = suggestService(ctx, node, name, err)
+		}
 		if err != nil {
 			missing = append(missing, err)
 			continue
@@ -105,7 +119,7 @@ func matchService(name string, withID, withName []swarm.Service) (string, error)
 	}
 	switch len(found) {
 	case 0:
-		return "", fmt.Errorf("no such service: %s", name)
+		return "", &noSuchServiceError{"no such service: " + name}
 	case 1:
 		return found[0], nil
 	}

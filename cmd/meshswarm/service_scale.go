@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
@@ -86,6 +87,9 @@ func (p *program) scaleServices(ctx context.Context, wanted []scaling, detach bo
 
 func (p *program) scaleService(ctx context.Context, node *client.Client, s scaling) error {
 	service, _, err := node.ServiceInspectWithRaw(ctx, s.service, swarm.ServiceInspectOptions{})
+	if errdefs.IsNotFound(err) {
+		return suggestService(ctx, node, s.service, err)
+	}
 	if err != nil {
 		return err
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/client"
 	"github.com/docker/go-units"
-	"github.com/moby/term"
 	"github.com/urfave/cli/v2"
 )
 
@@ -34,8 +33,7 @@ func (p *program) serviceStats() *cli.Command {
 			if err := exactArgs(c, 1); err != nil {
 				return err
 			}
-			out := file(p.out)
-			live := !noStream && out != nil && term.IsTerminal(out.Fd())
+			live := !noStream && isTerminal(p.out)
 			for {
 				tasks, err := runningTasks(c.Context, node, c.Args().First())
 				if err != nil {
@@ -46,7 +44,7 @@ func (p *program) serviceStats() *cli.Command {
 					return err
 				}
 				if live {
-					fmt.Fprint(p.out, "\033[H\033[2J")
+					fmt.Fprint(unfiltered(p.out), "\033[H\033[2J")
 				}
 				list := listFlags{format: format}
 				header := &statsRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{

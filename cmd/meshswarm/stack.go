@@ -172,7 +172,7 @@ func (p *program) stackConfig() *cli.Command {
 			for _, note := range notes {
 				fmt.Fprintln(p.err, "note:", note)
 			}
-			_, err = p.out.Write(text)
+			_, err = dataStream(p.out).Write(text)
 			return err
 		},
 	}

@@ -113,7 +113,7 @@ func (p *program) buildImage(ctx context.Context, node *client.Client, s *compos
 
 // buildProgress prints the engine's messages and returns the image's ID.
 func (p *program) buildProgress(body io.Reader, quiet bool) (id string, err error) {
-	out := p.out
+	out := allowing(p.out, progressCodes)
 	if quiet {
 		out = io.Discard
 	}

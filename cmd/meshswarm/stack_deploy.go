@@ -68,6 +68,9 @@ func (p *program) deployStack(ctx context.Context, node *client.Client, o *stack
 	for _, note := range stack.Notes {
 		fmt.Fprintln(p.err, "note:", note)
 	}
+	if !o.sealed {
+		p.noteLocalMounts(stack)
+	}
 	for i := range stack.Services {
 		p.noteEngineSocket(&stack.Services[i].Spec)
 		limitFolderCreation(&stack.Services[i].Spec)

@@ -95,7 +95,7 @@ func (p *program) watchStatus(
 	_, _, live := terminalSize(p.out)
 	live = live && forPeople
 	if live {
-		fmt.Fprint(p.out, "\x1b[H\x1b[2J")
+		fmt.Fprint(unfiltered(p.out), "\x1b[H\x1b[2J")
 	}
 	for last := ""; ; {
 		look, cancel := context.WithTimeout(ctx, statusTimeout)
@@ -114,7 +114,7 @@ func (p *program) watchStatus(
 		switch {
 		case live:
 			width, height, _ := terminalSize(p.out)
-			fmt.Fprint(p.out, screen(text+failure, width, height))
+			fmt.Fprint(unfiltered(p.out), screen(text+failure, width, height))
 		case text+failure != last:
 			if last != "" && forPeople {
 				fmt.Fprintln(p.out)
@@ -135,7 +135,7 @@ func (p *program) watchStatus(
 func screen(text string, width, height int) string {
 	var lines []string
 	width = max(width-1, 2*len(problemIndent))
-	for line := range strings.Lines(text) {
+	for line := range strings.Lines(escapeControls(text, layoutCodes)) {
 		if line = strings.TrimRight(line, " \n"); problemLine.MatchString(line) {
 			lines = append(lines, wrap(line, width)...) // its reason is at the end
 		} else {

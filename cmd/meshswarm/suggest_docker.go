@@ -14,11 +14,13 @@ import (
 var commandHints = map[string]string{
 	"attach": "`meshswarm logs --follow SERVICE`, or `meshswarm exec -it SERVICE sh`",
 	"create": "`meshswarm service create IMAGE`",
+	"images": "`meshswarm image ls`",
 	"init":   "`meshswarm up --detach`, which starts this machine's node and creates a swarm",
 	"join":   "`meshswarm up --detach --join HOST --token TOKEN`",
 	"kill":   "`meshswarm scale SERVICE=0`",
 	"port":   "`meshswarm service ls`, which shows published ports",
 	"rm":     "`meshswarm service rm SERVICE` or `meshswarm stack rm STACK`",
+	"rmi":    "`meshswarm image rm IMAGE`",
 	"run":    "`meshswarm service create IMAGE`",
 	"start":  "`meshswarm up --detach` for this machine's node, `meshswarm scale SERVICE=1` for a service",
 	"stop":   "`meshswarm down` for this machine's node, `meshswarm scale SERVICE=0` for a service",
@@ -28,7 +30,7 @@ var commandHints = map[string]string{
 	"compose config":  "`meshswarm stack config`",
 	"compose down":    "`meshswarm stack rm STACK`",
 	"compose exec":    "`meshswarm exec STACK_SERVICE COMMAND`",
-	"compose logs":    "`meshswarm logs STACK_SERVICE`",
+	"compose logs":    "`meshswarm logs STACK`",
 	"compose ls":      "`meshswarm stack ls`",
 	"compose ps":      "`meshswarm stack ps STACK`",
 	"compose restart": "`meshswarm service restart STACK_SERVICE`",
@@ -44,13 +46,12 @@ var commandHints = map[string]string{
 	"service start": "`meshswarm scale SERVICE=1`",
 	"service stop":  "`meshswarm scale SERVICE=0`",
 	"stack down":    "`meshswarm stack rm STACK`",
-	"stack logs":    "`meshswarm logs STACK_SERVICE`",
+	"stack logs":    "`meshswarm logs STACK`",
 }
 
 // engineCommands are commands of docker for one machine's images and containers.
 var engineCommands = strings.Fields("build builder buildx commit container context cp diff events export history " +
-	"image images import load manifest pause plugin pull push rename rmi save search system tag " +
-	"trust unpause wait")
+	"import manifest pause plugin push rename search system trust unpause wait")
 
 // commandHint returns the replacement of an unknown command, "" if there is none. rest are the arguments after it.
 func commandHint(path, name string, rest []string, top []*cli.Command) string {
@@ -63,23 +64,44 @@ func commandHint(path, name string, rest []string, top []*cli.Command) string {
 	if does := commandHints[path]; does != "" {
 		return does
 	}
+	for _, group := range top { // "restart web", "pull nginx"
+		if (group.Name == "service" || group.Name == "image") && slices.ContainsFunc(group.Subcommands,
+			func(c *cli.Command) bool { return c.HasName(path) }) {
+			return fmt.Sprintf("`meshswarm %s %s`", group.Name, path)
+		}
+	}
 	if slices.Contains(engineCommands, path) {
 		return fmt.Sprintf("`docker %s`, because it belongs to a machine's engine", path)
-	}
-	for _, group := range top { // "restart web"
-		if group.Name == "service" && slices.ContainsFunc(group.Subcommands,
-			func(c *cli.Command) bool { return c.HasName(path) }) {
-			return fmt.Sprintf("`meshswarm service %s`", path)
-		}
 	}
 	return ""
 }
 
 const volumeHint = "type=volume,source=NAME,target=/PATH, or type=bind,source=/HERE,target=/PATH"
 
-// flagHints has the replacements of options of `docker run`, and of options of `service create` that have another name
-// in `service update`.
+const (
+	upHint   = "`up` starts this machine's node; `meshswarm deploy -c FILE STACK` starts a Compose file"
+	downHint = "`down` stops this machine's node; `meshswarm stack rm STACK` removes a stack, and keeps its volumes"
+)
+
+var deployHints = map[string]string{
+	"-f": "-c FILE", "--file": "-c FILE", "--remove-orphans": "--prune",
+	"-p": "the stack's name is the argument", "--project-name": "the stack's name is the argument",
+}
+
+// flagHints has the replacements of options of `docker run` and of Compose, and of options of `service create` that
+// have another name in `service update`.
 var flagHints = map[string]map[string]string{
+	"meshswarm": {"-f": upHint, "--file": upHint, "-p": upHint, "--project-name": upHint},
+	"meshswarm up": {
+		"--host": "--hostname, or --join for a manager's address",
+		"-f":     upHint, "--file": upHint, "--build": upHint + ", and takes --build", "--wait": upHint,
+		"--remove-orphans": upHint, "--force-recreate": upHint, "--pull": upHint, "--env-file": upHint,
+		"--profile": upHint,
+	},
+	"meshswarm down":         {"-v": downHint, "--volumes": downHint, "--remove-orphans": downHint, "--rmi": downHint},
+	"meshswarm deploy":       deployHints,
+	"meshswarm stack deploy": deployHints,
+	"meshswarm stack config": {"-f": "-c FILE", "--file": "-c FILE"},
 	"meshswarm service create": {
 		"-i":                   "a service has no terminal: `meshswarm exec -it SERVICE sh` opens a shell in a task",
 		"-m":                   "--limit-memory",
@@ -102,6 +124,7 @@ var flagHints = map[string]map[string]string{
 		"--privileged":         "--cap-add, for each capability that it needs",
 	},
 	"meshswarm service update": {
+		"--host":    "--host-add, or for the node to talk to, --host before the command",
 		"-e":        "--env-add",
 		"-l":        "--label-add",
 		"-p":        "--publish-add",
@@ -117,6 +140,10 @@ var flagHints = map[string]map[string]string{
 // flagHint returns ": write FLAG", or "".
 func flagHint(path, flag string) string {
 	does := flagHints[path][flag]
+	if does == "" && slices.Contains([]string{"--host", "-H", "--context"}, flag) {
+		return fmt.Sprintf(": it comes before the command: `meshswarm %s NAME%s`", flag,
+			strings.TrimPrefix(path, "meshswarm"))
+	}
 	if strings.HasPrefix(does, "-") {
 		does = "write " + does
 	}

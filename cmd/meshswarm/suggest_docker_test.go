@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -47,16 +48,16 @@ func TestFlagHints(t *testing.T) {
 	p := &program{out: io.Discard, err: io.Discard}
 	app := p.app()
 	for path, flags := range flagHints {
-		command := strings.Fields(path)
+		command := slices.Clip(strings.Fields(path))
 		for flag, does := range flags {
-			if _, err := arrange(app, append(command[:3:3], flag+"=x")); err == nil || !strings.Contains(err.Error(), does) {
+			if _, err := arrange(app, append(command, flag+"=x")); err == nil || !strings.Contains(err.Error(), does) {
 				t.Errorf("%s %s: %v", path, flag, err)
 			}
 			name, isFlag := strings.CutPrefix(strings.FieldsFunc(does, func(r rune) bool { return r == ' ' || r == ',' })[0], "--")
 			if !isFlag {
 				continue
 			}
-			if _, err := arrange(app, append(command[:3:3], "--"+name+"=x")); err != nil {
+			if _, err := arrange(app, append(command, "--"+name+"=x")); err != nil {
 				t.Errorf("%s %s: %v", path, flag, err)
 			}
 		}

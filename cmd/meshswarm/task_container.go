@@ -38,7 +38,8 @@ func runningTasks(ctx context.Context, node *client.Client, name string) ([]runn
 	if errdefs.IsNotFound(err) {
 		task, _, err := node.TaskInspectWithRaw(ctx, name)
 		if errdefs.IsNotFound(err) {
-			return nil, fmt.Errorf("no such service or task: %s", name)
+			return nil, suggestService(ctx, node, strings.TrimSuffix(name, "."+place),
+				fmt.Errorf("no such service or task: %s", name))
 		}
 		return []runningTask{{task.ID, task.ID}}, err
 	}

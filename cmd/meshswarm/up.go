@@ -68,6 +68,9 @@ func (p *program) upCommand() *cli.Command {
 			if err := o.normalize(p.in); err != nil {
 				return err
 			}
+			if err := p.checkUpIsMeant(c, o); err != nil {
+				return err
+			}
 			if o.detach {
 				return p.upDetached(c.Context, o)
 			}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/docker/docker/api/types/swarm"
-	"github.com/moby/term"
 
 	"github.com/meshswarm/meshswarm/agent"
 )
@@ -13,8 +12,7 @@ import (
 // interactive reports whether the output is a terminal. The output of a node that a service manager starts goes into a
 // log.
 func (p *program) interactive() bool {
-	out := file(p.out)
-	return out != nil && term.IsTerminal(out.Fd())
+	return isTerminal(p.out)
 }
 
 // noLeader describes a node that has resumed and found no leader.

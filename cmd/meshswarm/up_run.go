@@ -35,7 +35,7 @@ func (p *program) runAgent(ctx context.Context, o *upOptions) error {
 
 func (p *program) runUp(ctx context.Context, o *upOptions, report *report) error {
 	level, _ := parseLevel(o.logLevel)
-	out, logPath, closeLog := openLog(p.err, o.DataDir, o.Parent.Log)
+	out, logPath, closeLog := openLog(unfiltered(p.err), o.DataDir, o.Parent.Log)
 	defer closeLog()
 	o.LogFile = logPath
 	log := slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: level}))

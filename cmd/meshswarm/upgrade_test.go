@@ -132,7 +132,7 @@ func TestUpgradeCommand(t *testing.T) {
 		},
 		"a package": {
 			args: "--to DIR", prepare: func(s *upgradeSwarm) { s.programs["w2"].NotReplaceable = "apt\x1b" },
-			says: "w2: apt\ufffd\nNo node was changed", fails: true,
+			says: "w2: apt\\x1b\nNo node was changed", fails: true,
 		},
 		"a package that is installed": {
 			args: "", changes: "w2:deb",
