@@ -1,6 +1,7 @@
 // Starts the page: spends the link's token, and draws again whenever the swarm, the address or the time changes.
 import { html, render } from './ui.js';
 import { connect, setSession, store } from './store.js';
+import { resumeSession } from './session.js';
 import { Frame } from './frame.js';
 
 let scheduled = false;
@@ -13,7 +14,7 @@ function draw() {
   });
 }
 
-// A new link can be pasted into a page that has been reloaded. The page then stays where it was.
+// A new link can be pasted into a page whose session has ended. The page then stays where it was.
 let place = '#/';
 function navigated() {
   const token = location.hash.match(/^#token=(\w+)$/)?.[1];
@@ -29,7 +30,8 @@ function navigated() {
 store.onChange(draw);
 addEventListener('hashchange', navigated);
 setInterval(draw, 5000);
-if (!navigated()) setSession('locked');
+const resumed = resumeSession();
+if (!navigated()) resumed ? connect() : setSession('locked');
 
 addEventListener('keydown', (event) => {
   const search = document.querySelector('main input[type=search]');

@@ -17,6 +17,8 @@ export const byteRate = known((n) => `${bytes(n)}/s`);
 export const rate = known((n) => `${n > 0 && n < 0.01 ? '<0.01' : short(n)}/s`);
 export const percent = known((part) =>
   `${part < 0.0005 ? 0 : part < 0.1 ? (part * 100).toFixed(1) : short(part * 100)}%`);
+// CPU is counted in cores everywhere, as in `meshswarm status`.
+export const cores = known((n) => n.toFixed(2));
 export const roundTrip = (seconds) => (seconds ? `${short(seconds * 1000)} ms` : '–');
 
 export function ago(ms) {
@@ -29,6 +31,9 @@ export function ago(ms) {
 
 const clockFormat = new Intl.DateTimeFormat(undefined, { timeStyle: 'medium', hourCycle: 'h23' });
 export const clock = known((ms) => clockFormat.format(ms));
+// In local time: 2026-01-31 23:59:59.
+export const stamp = known((ms) =>
+  new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toISOString().slice(0, 19).replace('T', ' '));
 const momentFormat = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'medium', hourCycle: 'h23' });
 export const moment = (ms) => (ms ? momentFormat.format(ms) : '');
 

@@ -1,7 +1,25 @@
-// Requests to the dashboard's server. The session's key is only in this module's memory.
+// Requests to the dashboard's server. While the page is open, the session's key is only in this module's memory.
 import { useEffect, useState } from './ui.js';
 
 let key = '';
+
+// The key crosses a reload in the storage of this tab and port. A cookie would go to every port of the machine.
+function storage(use) {
+  try {
+    return use(sessionStorage);
+  } catch {
+    return undefined; // the browser forbids it: a reload needs a new link
+  }
+}
+addEventListener('pagehide', () => key && storage((s) => s.setItem('key', key)));
+addEventListener('pageshow', (event) => event.persisted && resumeSession());
+
+// Takes the key that the page had before a reload, and reports whether there is one.
+export function resumeSession() {
+  key = storage((s) => s.getItem('key')) ?? key;
+  storage((s) => s.removeItem('key'));
+  return Boolean(key);
+}
 
 export class SessionEnded extends Error {}
 

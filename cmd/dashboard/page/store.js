@@ -1,6 +1,6 @@
 // The tables of the swarm, kept up to date by the server's stream. A table that changes is replaced, so what is derived
 // from it can be remembered by its identity.
-import { SessionEnded, messages, openSession, pause } from './session.js';
+import { SessionEnded, messages, openSession, pause, resumeSession } from './session.js';
 
 const none = new Map();
 let tables = {};
@@ -41,13 +41,13 @@ const nextVisibility = () => new Promise((done) => document.addEventListener('vi
 
 let following = false;
 
-// Opens a session with a link's token, and follows the swarm while it lasts.
+// Opens a session with a link's token, or without one goes on with the present one, and follows the swarm while it
+// lasts.
 export async function connect(token) {
   try {
-    await openSession(token);
+    if (token) await openSession(token);
   } catch {
-    if (!following) setSession('locked');
-    return;
+    if (!resumeSession()) return setSession('locked');
   }
   if (following) return;
   for (following = true; following;) {

@@ -21,7 +21,7 @@ export const t = {
   },
   locked: {
     title: 'This page needs a new link',
-    why: 'A link opens the dashboard once, and the browser stores nothing. So a reload or a new tab needs another one.',
+    why: 'A link opens the dashboard once, in one tab. A new tab, or a new start of the command, needs another one.',
     how: 'Press Enter in the terminal where meshswarm dashboard runs, and open the link that it prints.',
   },
   link: {
@@ -42,11 +42,12 @@ export const t = {
   time: { now: 'just now', ago: (time) => `${time} ago` },
   tone: { good: 'healthy', busy: 'changing', warn: 'warning', bad: 'failing', idle: 'idle' },
   column: {
-    name: 'Name', state: 'State', tasks: 'Tasks', image: 'Image', ports: 'Ports', cpu: 'CPU', memory: 'Memory',
-    node: 'Node', since: 'Since', message: 'Message', stack: 'Stack', services: 'Services', role: 'Role',
-    address: 'Address', driver: 'Driver', subnet: 'Subnets', usedBy: 'Used by', created: 'Created', actions: 'Actions',
-    kind: 'Kind', from: 'From', to: 'To', sent: 'Sent', received: 'Received', connections: 'New connections',
-    refused: 'Refused', retransmitted: 'Sent again', roundTrip: 'Round trip', way: 'Way', reason: 'Reason',
+    name: 'Name', state: 'State', tasks: 'Tasks', image: 'Image', ports: 'Ports', cpu: 'CPU cores',
+    memory: 'Memory', node: 'Node', since: 'Since', message: 'Message', stack: 'Stack', services: 'Services',
+    role: 'Role', address: 'Address', driver: 'Driver', subnet: 'Subnets', usedBy: 'Used by', created: 'Created',
+    actions: 'Actions', kind: 'Kind', from: 'From', to: 'To', sent: 'Sent', received: 'Received',
+    connections: 'New connections', refused: 'Refused', retransmitted: 'Sent again', roundTrip: 'Round trip',
+    way: 'Way', reason: 'Reason',
   },
   table: {
     filter: (what) => `Filter ${what.toLowerCase()}`, none: 'None.', noMatch: 'Nothing matches the filter.',
@@ -62,7 +63,7 @@ export const t = {
     failed: (why) => `The numbers cannot be read: ${why}`,
     of: (part, whole) => `${part} of ${whole}`, cores: (count) => n(count, 'core'),
     title: 'Over time', range: 'Time range', ranges: { 900: '15 min', 3600: '1 hour', Infinity: 'All' },
-    waiting: 'The first measurements are being taken.', cpu: 'CPU', cpuUnit: '100% is one core', memory: 'Memory',
+    waiting: 'The first measurements are being taken.', cpu: 'CPU', cpuUnit: 'cores', memory: 'Memory',
     network: 'Network', in: 'in', out: 'out', disk: 'Disk', read: 'read', write: 'written',
     connections: 'Connections', new: 'new', refused: 'refused', restarts: 'Restarts',
     summary: (title, now, peak) => `${title}: ${now} now, at most ${peak}`,
@@ -103,7 +104,7 @@ export const t = {
   logs: {
     search: 'Search the log', task: 'Task', all: 'All tasks', follow: 'Follow', lines: 'Lines of the log',
     none: 'Nothing has been logged yet.', noMatch: 'No line matches.', again: (why) => `${why} Trying again…`,
-    count: (count) => n(count, 'line'),
+    count: (count) => n(count, 'line'), save: 'Save', older: 'Show older lines',
   },
   terminal: {
     task: 'Task', command: 'Command', open: 'Open terminal', close: 'Close terminal', reader: 'For a screen reader',

@@ -1,13 +1,13 @@
 // The past of a service or node, as charts that share their time and their cursor.
 import { html, useState } from '../ui.js';
 import { t } from '../texts.js';
-import { byteRate, bytes, clock, count, percent, rate } from '../format.js';
+import { byteRate, bytes, clock, cores, count, rate } from '../format.js';
 import { Card, Empty, NoStats } from './basics.js';
 
 const s = t.stats;
 // least is the lowest top of the scale, so that noise stays flat. A line is its column, its name and its tone.
 const charts = [
-  { title: s.cpu, unit: s.cpuUnit, format: percent, least: 0.05, lines: [['CPU']] },
+  { title: s.cpu, unit: s.cpuUnit, format: cores, least: 0.05, lines: [['CPU']] },
   { title: s.memory, format: bytes, least: 1 << 20, lines: [['Memory']] },
   { title: s.network, format: byteRate, least: 1024, lines: [['BytesIn', s.in], ['BytesOut', s.out, 'second']] },
   { title: s.connections, format: rate, least: 1, lines: [['Connections', s.new], ['Refusals', s.refused, 'bad']] },

@@ -2,16 +2,31 @@
 import { html, useState } from '../ui.js';
 import { t } from '../texts.js';
 import { to } from '../route.js';
-import { bytes, image, percent } from '../format.js';
+import { bytes, cores, image } from '../format.js';
 import * as swarm from '../model.js';
 import { Ago, Badge, Checkbox, Dot, NodeLink, ServiceLink, replicas } from './basics.js';
 import { Table, numberColumn } from './table.js';
 
 // usage returns a row's numbers, if there are any.
 export const usageColumns = (usage, minor = true) => [
-  numberColumn(t.column.cpu, (row) => usage(row)?.CPU, percent, { width: 8 }),
+  numberColumn(t.column.cpu, (row) => usage(row)?.CPU, cores),
   numberColumn(t.column.memory, (row) => usage(row)?.Memory, bytes, { minor }),
 ];
+
+// A service's published ports. Those of TCP are links to a node that runs one of its tasks, so they are right for both
+// publish modes. A port that is bound to addresses leads to the first of them.
+export function portLinks(s) {
+  const node = swarm.node(swarm.tasksOf(s.ID).find(swarm.runs)?.Node);
+  return s.Ports?.map((text) => {
+    const [, port, target] = text.match(/^([1-9]\d*)→(\d+)\/tcp$/) ?? [];
+    const bound = s.Labels?.[`meshswarm.publish.${port}/tcp`]?.split(',')[0];
+    const addr = bound && !/^[0.:]+$/.test(bound) ? bound : node?.Addr;
+    if (!port || !/^[\da-f.:]+$/i.test(addr ?? '')) return text;
+    const scheme = [port, target].some((one) => one === '443' || one === '8443') ? 'https' : 'http';
+    const href = `${scheme}://${addr.includes(':') ? `[${addr}]` : addr}:${port}/`;
+    return html`<a href=${href} title=${href} target="_blank" rel="noreferrer">${text}</a>`;
+  });
+}
 
 export const ServiceTable = ({ services }) => html`
   <${Table} name=${t.section.services} rows=${services} empty=${t.service.none} columns=${[
@@ -22,7 +37,10 @@ export const ServiceTable = ({ services }) => html`
         <span class="muted"> ${t.service.update[s.Update?.State]}</span>`,
     },
     { title: t.column.image, value: (s) => image(s.Image), minor: true },
-    { title: t.column.ports, value: (s) => s.Ports?.join(', '), width: 14, minor: true },
+    {
+      title: t.column.ports, value: (s) => s.Ports?.join(', '), width: 14, minor: true,
+      show: (s) => portLinks(s)?.map((link, i) => html`${i > 0 && ', '}${link}`),
+    },
     ...usageColumns((s) => swarm.serviceStats(s.ID), false),
   ]} />`;
 

@@ -1,24 +1,27 @@
 // The log of all tasks of a service: live, and searchable.
 import { html, useEffect, useLayoutEffect, useRef, useState } from '../ui.js';
 import { t } from '../texts.js';
-import { clock } from '../format.js';
+import { stamp } from '../format.js';
 import { messages, pause } from '../session.js';
 import { store } from '../store.js';
 import { compareNames } from '../model.js';
 import { Card, Checkbox, Empty } from './basics.js';
-import { useWindow } from './window.js';
 
 const maxLines = 10_000;
 const maxLength = 4000;
 const lineHeight = 20; // as in parts.css
+// Wrapped lines differ in height, so all that are drawn are elements: the last ones, and older ones on request.
+const drawnAtOnce = 500;
 // Colours and other commands for terminals, and what changes the direction of text.
 const controls = /\x1b\[[0-?]*[ -/]*[@-~]|[\x00-\x08\x0b-\x1f\x7f\u202a-\u202e\u2066-\u2069]/g;
+
+let lastID = 0;
 
 // Parses a line of `meshswarm service logs --timestamps`: "TIME web.1@node1    | text".
 function parse(line, raw) {
   const [, time, task = '', node = '', text = line] =
     line.match(raw ? /^(\S+) ()()(.*)$/s : /^(\S+) (\S+?)@(.*?) {4,}\| (.*)$/s) ?? [];
-  return { time: Date.parse(time), task, node, text: text.slice(0, maxLength).replace(controls, '') };
+  return { id: ++lastID, time: Date.parse(time), task, node, text: text.slice(0, maxLength).replace(controls, '') };
 }
 
 // Follows the log, and starts again with its last lines when the stream ends. The view gets new lines a few times a
@@ -84,6 +87,7 @@ export function Logs({ service }) {
           ${tasks.map((name) => html`<option key=${name} value=${name}>${name}</option>`)}
         </select>
         <${Checkbox} checked=${!held} onChange=${follow}>${t.logs.follow}<//>
+        <button disabled=${!shown.length} onClick=${() => save(service.Name, shown)}>${t.logs.save}</button>
         <span class="muted end">${t.logs.count(shown.length)}</span>
       </div>
       ${log.error && html`<p class="error">${t.logs.again(log.error)}</p>`}
@@ -93,26 +97,46 @@ export function Logs({ service }) {
     <//>`;
 }
 
+// Has the browser save lines as a file.
+function save(name, lines) {
+  const text = lines.map(({ time, task, node, text }) =>
+    `${time ? new Date(time).toISOString() : '-'} ${task && `${task}@${node} | `}${text}\n`);
+  const href = URL.createObjectURL(new Blob(text, { type: 'text/plain' }));
+  Object.assign(document.createElement('a'), { href, download: `${name}.log` }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60_000);
+}
+
 function Lines({ lines, word, tasks, following, follow }) {
   const frame = useRef();
   const lastTop = useRef(0);
-  const view = useWindow(lines.length, lineHeight);
+  const [drawn, setDrawn] = useState(drawnAtOnce);
+  const fromEnd = useRef(0);
+  const older = () => {
+    fromEnd.current = frame.current.scrollHeight - frame.current.scrollTop;
+    follow(false);
+    setDrawn(drawn + drawnAtOnce);
+  };
   useLayoutEffect(() => {
-    if (following) frame.current.scrollTop = frame.current.scrollHeight;
+    frame.current.scrollTop = frame.current.scrollHeight - (following ? 0 : fromEnd.current);
+  }, [drawn]);
+  useLayoutEffect(() => {
+    if (!following) return;
+    setDrawn(drawnAtOnce);
+    frame.current.scrollTop = frame.current.scrollHeight;
   }, [following, lines.at(-1), lines.length]);
   const scrolled = (event) => {
     const { scrollTop, scrollHeight, clientHeight } = event.currentTarget;
-    view.onScroll(event);
     if (following && scrollTop < lastTop.current &&
       scrollHeight - scrollTop - clientHeight > 2 * lineHeight) follow(false);
     lastTop.current = scrollTop;
   };
   return html`
     <div class="log" ref=${frame} role="group" aria-label=${t.logs.lines} tabindex="0" onScroll=${scrolled}>
-      <div style=${{ padding: `${view.before}px 0 ${view.after}px` }}>
-        ${lines.slice(view.first, view.last).map((line) => html`
-          <div>
-            <span class="muted minor">${clock(line.time)} </span>
+      ${lines.length > drawn && html`<button onClick=${older}>${t.logs.older}</button>`}
+      <div>
+        ${lines.slice(-drawn).map((line) => html`
+          <div key=${line.id}>
+            <span class="muted minor">${stamp(line.time)} </span>
             <span class="hue${tasks.indexOf(line.task) % 4}" title=${line.node}>${line.task} </span>
             ${marked(line.text, word)}
           </div>`)}

@@ -2,7 +2,7 @@
 import { html } from '../ui.js';
 import { t } from '../texts.js';
 import { to } from '../route.js';
-import { bytes, percent } from '../format.js';
+import { bytes, cores } from '../format.js';
 import * as swarm from '../model.js';
 import { Badge, Dot, Meter } from './basics.js';
 
@@ -15,7 +15,7 @@ export const NodeBadge = ({ node }) => html`<${Badge} tone=${swarm.nodeTone(node
 
 export const Load = ({ stats }) => html`
   <${Meter} label=${t.stats.cpu} part=${stats.CPU / stats.Cores}
-    text=${t.stats.of(percent(stats.CPU / stats.Cores), t.stats.cores(stats.Cores))} />
+    text=${t.stats.of(cores(stats.CPU), t.stats.cores(stats.Cores))} />
   <${Meter} label=${t.stats.memory} part=${stats.Memory / stats.MemoryTotal}
     text=${t.stats.of(bytes(stats.Memory), bytes(stats.MemoryTotal))} />`;
 
@@ -26,11 +26,17 @@ export const waysOf = (id) => Object.entries(swarm.nodeStats(id)?.Ways ?? {})
   .sort((a, b) => swarm.compareNames(a.Name, b.Name));
 export const wayTone = (way) => ({ direct: 'good', relayed: 'warn' })[way] ?? 'bad';
 
+// A way that is not direct is on the card of the end that has more of them, because the cause is there.
+function detoursOf(id) {
+  const count = (of, way) => Object.values(swarm.nodeStats(of)?.Ways ?? {}).filter((one) => one === way).length;
+  return waysOf(id).filter((w) => w.Way !== 'direct' && count(id, w.Way) >= count(w.ID, w.Way));
+}
+
 export function Machine({ node }) {
   const stats = swarm.nodeStats(node.ID);
   const here = [...swarm.groupBy(swarm.tasksOn(node.ID).filter(swarm.current), (task) => swarm.service(task.Service))];
   const stacks = swarm.groupBy(here.slice(0, maxServices), ([s]) => s.Stack);
-  const detours = swarm.groupBy(waysOf(node.ID).filter((w) => w.Way !== 'direct'), (w) => w.Way);
+  const detours = swarm.groupBy(detoursOf(node.ID), (w) => w.Way);
   const chip = ([s, tasks]) => html`
     <a class="chip" href=${to('services', s.ID)} title=${s.Name}>
       <${Dot}

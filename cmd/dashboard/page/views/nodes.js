@@ -2,7 +2,7 @@
 import { html } from '../ui.js';
 import { t } from '../texts.js';
 import { go, to } from '../route.js';
-import { bytes, count, percent } from '../format.js';
+import { bytes, cores, count, percent } from '../format.js';
 import { useLookup } from '../session.js';
 import * as swarm from '../model.js';
 import { Badge, Card, Facts, NodeLink, Page, labelList } from '../parts/basics.js';
@@ -12,12 +12,13 @@ import { TaskTable } from '../parts/lists.js';
 import { Load, NodeBadge, nodeRole, nodeState, wayTone, waysOf } from '../parts/machines.js';
 import { Problems } from '../parts/problems.js';
 import { Table, numberColumn } from '../parts/table.js';
+import { NodeVolumes } from './resources.js';
 
 const nameColumn = { title: t.column.name, value: (n) => n.Name, show: (n) => html`<${NodeLink} id=${n.ID} />` };
 const taskCount = (n) => swarm.tasksOn(n.ID).filter(swarm.runs).length;
-const share = (part, whole) => (n) => {
+const memoryShare = (n) => {
   const stats = swarm.nodeStats(n.ID);
-  return stats && stats[part] / stats[whole];
+  return stats && stats.Memory / stats.MemoryTotal;
 };
 
 export const Nodes = () => html`
@@ -29,8 +30,8 @@ export const Nodes = () => html`
         { title: t.column.role, value: nodeRole, width: 12 },
         { title: t.column.address, value: (n) => n.Addr, width: 18, minor: true },
         numberColumn(t.column.tasks, taskCount, count),
-        numberColumn(t.column.cpu, share('CPU', 'Cores'), percent),
-        numberColumn(t.column.memory, share('Memory', 'MemoryTotal'), percent),
+        numberColumn(t.column.cpu, (n) => swarm.nodeStats(n.ID)?.CPU, cores),
+        numberColumn(t.column.memory, memoryShare, percent),
       ]} />
     <//>
   <//>`;
@@ -74,6 +75,7 @@ function Known({ node: n }) {
       </div>
       <${History} answer=${numbers} />
       <${Card} title=${t.section.tasks}><${TaskTable} tasks=${swarm.tasksOn(n.ID)} usage=${numbers.Value?.Tasks} /><//>
+      <${NodeVolumes} id=${n.ID} />
     <//>`;
 }
 

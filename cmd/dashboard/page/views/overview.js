@@ -2,7 +2,7 @@
 import { html } from '../ui.js';
 import { t } from '../texts.js';
 import { to } from '../route.js';
-import { bytes, count, percent } from '../format.js';
+import { bytes, cores, count } from '../format.js';
 import * as swarm from '../model.js';
 import { Page } from '../parts/basics.js';
 import { Icon } from '../parts/icons.js';
@@ -54,7 +54,7 @@ function Totals() {
       ${tile('tasks', t.overview.tasks, count(swarm.sum(services, (s) => s.Running)),
         count(swarm.sum(services, (s) => s.Desired)))}
       ${loads.length > 0 && [
-        tile('nodes', t.stats.cpu, percent(load('CPU') / load('Cores')), t.stats.cores(load('Cores'))),
+        tile('nodes', t.stats.cpu, cores(load('CPU')), t.stats.cores(load('Cores'))),
         tile('nodes', t.stats.memory, bytes(load('Memory')), bytes(load('MemoryTotal'))),
       ]}
     </div>`;

@@ -71,6 +71,17 @@ export function Volumes() {
       ]} />`;
 }
 
+export function NodeVolumes({ id }) {
+  const { Value, Error: error } = useLookup('volumes', '', { every: 20_000 });
+  const rows = (Value?.Volumes ?? []).filter((v) => v.NodeID === id).map((v) => ({ ...v, ID: v.Name }));
+  return html`
+    <${Card} title=${t.section.volumes}>
+      ${[error, ...(Value?.Warnings ?? [])].map((text) => text && html`<p class="error">${text}</p>`)}
+      <${Table} name=${t.section.volumes} rows=${withUsers(rows, 'Volumes', 'Name')} filter=${false}
+        empty=${Value || error ? undefined : t.table.loading} columns=${[nameColumn, usersColumn]} />
+    <//>`;
+}
+
 const contents = (kind, rows, field) => () => html`
   <${List} section="${kind}s" rows=${withUsers(rows(), field)} note=${t.resources.values}
     buttons=${(c) => html`

@@ -9,7 +9,7 @@ import * as swarm from '../model.js';
 import { Ago, Badge, Card, Facts, Page, StackLink, labelList, replicas } from '../parts/basics.js';
 import { History } from '../parts/charts.js';
 import { Action } from '../parts/confirm.js';
-import { TaskTable } from '../parts/lists.js';
+import { TaskTable, portLinks } from '../parts/lists.js';
 import { Logs } from '../parts/logs.js';
 import { Problems } from '../parts/problems.js';
 import { Replicas } from '../parts/replicas.js';
@@ -65,7 +65,7 @@ function Summary({ service: s }) {
         [t.service.mode, s.Mode],
         [t.service.updated, html`<${Ago} time=${s.Updated} />`],
         [t.service.restarts, swarm.serviceStats(s.ID)?.Restarts],
-        [t.column.ports, s.Ports],
+        [t.column.ports, portLinks(s)],
         [t.section.networks, names('networks', s.Networks)],
         [t.service.addresses, s.Address],
         [t.section.volumes, s.Volumes],

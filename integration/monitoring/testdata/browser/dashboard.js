@@ -1,6 +1,7 @@
 // The steps of TestDashboard. The argument is JSON with the paths of chromium, program, lab, admin and viewer.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import { readFile } from 'node:fs/promises';
 import { promisify } from 'node:util';
 import { inspect, open, startBrowser, startDashboard } from './harness.js';
 
@@ -8,12 +9,14 @@ const setup = JSON.parse(process.argv[2]);
 const run = async (...args) => (await promisify(execFile)(setup.program, ['--host', setup.admin, ...args])).stdout;
 const hostile = '<img id=hostile src=x onerror=alert(1)>';
 const image = 'meshswarm-example/tools:1';
+const volume = `dashboard-${process.pid}`;
 const compose = `
 services:
   web:
     image: ${image}
     init: true
-    command: [sh, -c, 'echo "$$GREETING"; echo other; exec busybox httpd -f -p 8080 -h /www']
+    command: [sh, -c, 'echo "$$GREETING"; echo other $$(busybox seq 200); exec busybox httpd -f -p 8080 -h /www']
+    ports: ['18480:8080']
     environment: {GREETING: "\${GREETING}"}
     secrets: [key]
     deploy:
@@ -104,6 +107,8 @@ const steps = {
   async 'scale, and search the log of all tasks'() {
     await visit('Services', 'shop_web');
     await see(`note=${hostile}`);
+    assert.match(await main().getByRole('link', { name: '18480→8080/tcp' }).getAttribute('href'),
+      /^http:\/\/127\.[\d.]+:18480\/$/);
     await press('Scale');
     await inspect(page, 'dialog');
     await page.keyboard.press('Escape');
@@ -115,6 +120,11 @@ const steps = {
     await see(/^2\/2 (healthy|warning)/); // shop_client knocks at a port where it does not listen
     await see('shop_web.2', lines);
     await see('other', lines);
+    await see(/^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d/, lines);
+    assert.ok(await lines.evaluate((log) => log.scrollWidth <= log.clientWidth), 'a long line is not wrapped');
+    const [saved] = await Promise.all([page.waitForEvent('download'), press('Save')]);
+    assert.equal(saved.suggestedFilename(), 'shop_web.log');
+    assert.match(await readFile(await saved.path(), 'utf8'), /^\d{4}-\S+Z shop_web\.\d@node\d \| other 1 2 .* 200$/m);
     await page.getByLabel('Search the log').fill('ONERROR=alert(');
     await see('onerror=alert(', lines.locator('mark'));
     assert.equal(await lines.getByText('other').count(), 0);
@@ -163,7 +173,11 @@ const steps = {
       await see(text);
       await inspect(page, `${section}, phone`);
     }
+    await run('volume', 'create', '--node', 'node3', volume);
     await visit('Nodes', 'node3');
+    await see(volume, page.getByRole('table', { name: 'Volumes' }));
+    await run('volume', 'rm', '--node', 'node3', volume);
+    await see(/^\d+\.\d\d of \d+ cores?$/);
     await press('Pause');
     await confirm('Pause', 'It gets no new ones');
     await main().getByRole('button', { name: 'Activate' }).waitFor();
@@ -179,6 +193,11 @@ const steps = {
     await visit('Services', 'shop_web');
     await see('vic, viewer', page);
     await see('Replicas');
+    const asViewer = (...args) => promisify(execFile)(setup.program, ['--host', setup.viewer, ...args]);
+    assert.match((await asViewer('service', 'inspect', '--pretty', 'shop_web')).stdout, /Secrets:\n Target:\t\S*key/);
+    assert.match((await asViewer('node', 'inspect', '--pretty', 'node2')).stdout, /Hostname:\s+node2/);
+    const checks = JSON.parse((await asViewer('doctor', '--format', 'json').catch((failed) => failed)).stdout);
+    assert.deepEqual(checks.filter((c) => c.State === 'broken' && ['node', 'managers', 'mesh'].includes(c.Check)), []);
     assert.equal(await main().getByText(/^(Scale|Remove|Logs|Terminal)$/).count(), 0);
     await run('access', 'rm', 'vic');
     await see(/refuse this access.*has been removed/, page.getByRole('alert'));
@@ -202,14 +221,59 @@ const steps = {
     await page.getByRole('row', { name: /shop_client/ }).waitFor({ state: 'detached' });
   },
 
-  async 'after a reload, Enter gives a new link'() {
+  async 'a reload keeps the session, and for another tab Enter gives a new link'() {
     await visit('Nodes');
-    await page.reload();
+    for (let i = 0; i < 2; i++) {
+      await page.reload();
+      await page.getByRole('row', { name: /node3/ }).waitFor();
+      assert.equal(await page.evaluate(() => sessionStorage.length), 0);
+    }
+    assert.deepEqual(page.complaints, []);
+    const first = page;
+    page = await open(browser, page.url());
+    await first.close();
     await see('This page needs a new link');
     await inspect(page, 'locked');
     dashboard.pressEnter();
     await page.goto(await dashboard.link());
     await page.getByRole('heading', { level: 1, name: 'Nodes' }).waitFor();
+  },
+
+  async 'a long log, and one node that is relayed'() {
+    await run('service', 'create', '--detach', '--name', 'talker', '--init', '--no-resolve-image', image,
+      'sh', '-c', 'busybox seq -w 700 | busybox sed s/^/line/; exec busybox sleep 999');
+    await visit('Services', 'talker');
+    await follow('Logs');
+    await see('line700');
+    assert.equal(await main().getByText('line001').count(), 0);
+    await press('Show older lines');
+    await see('line001');
+    await run('service', 'rm', 'talker');
+
+    // The cards are drawn from figures in which c has no direct way.
+    const warned = await page.evaluate(async () => {
+      const [{ store }, { html, render }, { Machine }] =
+        await Promise.all(['/store.js', '/ui.js', '/parts/machines.js'].map((file) => import(file)));
+      const ways = {
+        a: { b: 'direct', c: 'relayed' }, b: { a: 'direct', c: 'relayed' }, c: { a: 'relayed', b: 'relayed' },
+      };
+      const nodes = Object.keys(ways).map((ID) => ({ ID, Name: ID, State: 'ready', Availability: 'active' }));
+      const figures = nodes.map(({ ID }) => ({ ID, Reporting: true, Cores: 1, Ways: ways[ID] }));
+      const tables = {
+        nodes: new Map(nodes.map((n) => [n.ID, n])), stats: new Map([['', { Value: { Nodes: figures } }]]),
+      };
+      const real = { ...store };
+      store.table = (name) => tables[name] ?? new Map();
+      store.one = (name) => tables[name]?.get('');
+      const found = nodes.filter((node) => {
+        const card = document.createElement('div');
+        render(html`<${Machine} node=${node} />`, card);
+        return card.querySelector('.dot.warn');
+      });
+      Object.assign(store, real);
+      return found.map((n) => n.ID);
+    });
+    assert.deepEqual(warned, ['c']);
   },
 
   async 'ten thousand tasks, and why they wait'() {
