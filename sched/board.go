@@ -27,6 +27,7 @@ type board struct {
 	ports            map[portKey]string // published ingress ports: service ID
 	nodesByOwner     map[owner]set      // nodes that have volumes made for a place
 	nodesByVolume    map[string]set     // nodes that have a volume of this name
+	copiedVolumes    set                // names of volumes that several nodes have
 	servicesByVolume map[string]set     // services that use a volume of this name
 	clusterVolumes   *clusterVolumes    // cluster volumes
 	mesh             *pool              // the nodes' mesh addresses
@@ -91,6 +92,7 @@ func newBoard(v state.View, at time.Time) *board {
 		nodesByOwner:     map[owner]set{},
 		clusterVolumes:   newClusterVolumes(),
 		nodesByVolume:    map[string]set{},
+		copiedVolumes:    set{},
 		servicesByVolume: map[string]set{},
 		unallocated:      set{},
 		reapable:         set{},
@@ -251,6 +253,7 @@ func (b *board) setCluster(c *state.Cluster) {
 			}
 		}
 	}
+	b.capacity = b.capacity || b.cluster != nil && !slices.Equal(b.cluster.LostVolumes, c.LostVolumes)
 	b.cluster = c
 	b.freed = true
 	for _, s := range b.services {

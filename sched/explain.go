@@ -208,7 +208,7 @@ func (b *board) explainNodes(e *Explanation, s *serviceInfo, r *revisionInfo) {
 			ID: id, Hostname: n.node.Description.Hostname, Order: order[n], Fits: order[n] > 0,
 			Failures:     n.recentFailures(k, b.now),
 			ServiceTasks: rank.same, Tasks: rank.active, HeldUntil: pointer(n.heldUntil(b.now)),
-			Volumes: b.volumesOf(n, s),
+			Volumes: volumesOf(n, s),
 		}
 		if len(r.spread) > 0 {
 			x.Branch, x.BranchTasks = n.branchOf(r.spread), branches[n]

@@ -80,8 +80,10 @@ func (b *board) unmetReason(s *serviceInfo, t *state.Task) (reason string, next 
 			return "waits for a node: the leader has not looked for one yet", next
 		}
 		i := b.tasks[t.ID]
-		if i.rev != nil && b.followsVolumes(i.rev) && len(b.volumeNodes(i.rev, i, b.sharers(i.rev))) > 0 {
-			return b.whyWaitsForVolume(s, t)
+		if i.rev != nil && b.followsVolumes(i.rev) {
+			if nodes, hold := b.dataNodes(i.rev, i, b.sharers(i.rev)); len(nodes) > 0 || hold != "" {
+				return b.whyWaitsForVolume(s, t)
+			}
 		}
 		return t.Status.Err, b.nextRoom()
 	}

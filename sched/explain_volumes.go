@@ -6,14 +6,17 @@ import (
 	"strings"
 )
 
-// volumesOf returns the volumes on a node with data of a service, or that it shares: NAME (the SERVICE.SLOT that it was
-// created for).
-func (b *board) volumesOf(n *nodeInfo, s *serviceInfo) []string {
-	r := b.sharing(s.id)
+// volumesOf returns the volumes on a node that a service mounts or that were created for it: NAME (the SERVICE.SLOT
+// that it was created for), or only NAME for one that was created by hand.
+func volumesOf(n *nodeInfo, s *serviceInfo) []string {
+	r := s.revision()
 	var out []string
-	for i := range n.node.Volumes {
-		v := &n.node.Volumes[i]
-		if v.Service == s.service.Spec.Name || r != nil && slices.Contains(r.volumes, v.Name) && b.madeForSharer(r, v) {
+	for _, v := range n.node.Volumes {
+		switch {
+		case v.Service != s.service.Spec.Name && (r == nil || !slices.Contains(r.volumes, v.Name)):
+		case v.Service == "":
+			out = append(out, v.Name)
+		default:
 			out = append(out, fmt.Sprintf("%s (%s.%d)", v.Name, v.Service, v.Slot))
 		}
 	}

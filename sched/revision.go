@@ -61,7 +61,7 @@ func newRevisionInfo(r *state.Revision) *revisionInfo {
 		i.platforms, i.maxReplicas = p.Platforms, p.MaxReplicas
 		i.spread = spreadKeys(p.Preferences)
 	}
-	i.volumeDrivers, i.volumes = volumeDrivers(r.Spec.ContainerSpec), localVolumes(r.Spec.ContainerSpec)
+	i.volumeDrivers, i.volumes = volumeDrivers(r.Spec.ContainerSpec), state.LocalVolumes(r.Spec.ContainerSpec)
 	i.mounts = clusterMounts(r.Spec.ContainerSpec)
 	i.logDriver = driverToFind(r.Spec.LogDriver)
 	i.selectFilters()

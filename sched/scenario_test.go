@@ -90,7 +90,7 @@ func (s *scenario) command(f []string) string {
 	case "node":
 		s.node(f[1], f[2:])
 	case "rmnode":
-		s.apply(state.Op{Action: state.Delete, Object: s.store.View().Node(f[1])})
+		s.removeNode(f[1])
 	case "network":
 		s.network(f[1], f[2:])
 	case "rmnetwork":
@@ -134,11 +134,11 @@ func (s *scenario) command(f []string) string {
 	// Crash SERVICE.SLOT|SERVICE.NODE TIMES: the task fails at once, repeatedly; prints the delay of each restart.
 	case "crash":
 		return s.crash(f[1], f[2])
-	case "volume": // volume NODE NAME: created by hand
-		s.makeVolume(f[1], state.Volume{Name: f[2]})
+	case "volume": // volume NODE NAME [SERVICE|unclaimed]: created by hand, or long ago for a service
+		s.makeVolume(f[1], s.describedVolume(f[2], f[3:]))
 	case "rmvolume": // rmvolume NODE NAME
 		n := s.store.View().Node(f[1]).Clone()
-		n.Volumes = slices.DeleteFunc(n.Volumes, func(v state.Volume) bool { return v.Name == f[2] })
+		n.SetVolumes(slices.DeleteFunc(n.Volumes, func(v state.Volume) bool { return v.Name == f[2] }))
 		s.apply(state.Op{Action: state.Update, Object: n, Expected: n.Modified})
 	case "storage": // storage NAME OPTION=VALUE: a cluster volume
 		s.clusterVolume(f[1], f[2:])

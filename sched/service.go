@@ -247,11 +247,12 @@ func (b *board) setService(id string, s *state.Service) {
 		}
 		b.freed = true
 	}
+	single := b.single(id)
 	i.service = s
 	if old != nil && s != nil && old.Spec.Labels[state.LabelVolumeWait] != s.Spec.Labels[state.LabelVolumeWait] {
 		b.capacity = true // tasks that wait for their data may no longer have to
 	}
-	if shared && b.sharing(id) == nil {
+	if single && !b.single(id) || shared && b.sharing(id) == nil {
 		b.capacity = true // and neither may those that share it
 	}
 	if old == nil || s == nil || !sameOrders(old, s) {

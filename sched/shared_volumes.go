@@ -25,7 +25,7 @@ type sharer struct {
 func (b *board) sharing(serviceID string) *revisionInfo {
 	s := b.services[serviceID]
 	if s == nil || s.service == nil || s.service.PendingDelete || s.service.Spec.Labels[state.LabelStack] == "" ||
-		!runsOnce(s.service) {
+		!state.RunsOnce(s.service) {
 		return nil
 	}
 	r := s.revision()
@@ -36,18 +36,6 @@ func (b *board) sharing(serviceID string) *revisionInfo {
 		return nil
 	}
 	return r
-}
-
-// runsOnce reports whether a service has at most one task.
-func runsOnce(s *state.Service) bool {
-	switch s.Mode() {
-	case state.ModeReplicated:
-		return replicas(s) <= 1
-	case state.ModeReplicatedJob:
-		_, total := jobSize(s)
-		return total <= 1
-	}
-	return false
 }
 
 // sharers returns the services that share data with one that has revision r: first those that use one of its volumes,

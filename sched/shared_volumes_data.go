@@ -88,12 +88,6 @@ func (b *board) madeForSharer(r *revisionInfo, v *state.Volume) bool {
 
 // sharesNothing reports whether the service that a volume was created for still exists, but does not share its volumes.
 func (b *board) sharesNothing(v *state.Volume) bool {
-	for id := range b.servicesByVolume[v.Name] {
-		s := b.services[id]
-		if s != nil && s.service != nil && !s.service.PendingDelete && s.service.Spec.Name == v.Service &&
-			b.sharing(id) == nil {
-			return true
-		}
-	}
-	return false
+	id := b.user(v.Name, v.Service)
+	return id != "" && b.sharing(id) == nil
 }

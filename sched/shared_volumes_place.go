@@ -134,7 +134,7 @@ func (s *scheduler) regroup(t *taskInfo, r *revisionInfo, at volumeNode, sharers
 
 // mayHaveStarted reports whether a task or one of its predecessors may have used its volumes.
 func (b *board) mayHaveStarted(t *taskInfo) bool {
-	return slices.ContainsFunc(t.place.tasks, touchedDisk) || len(b.ownVolumeNode(t.rev, t)) > 0 ||
+	return slices.ContainsFunc(t.place.tasks, state.TouchedDisk) || len(b.ownVolumeNode(t.rev, t)) > 0 ||
 		b.has(b.nodes[t.NodeID], t.rev, t.Task, func(*state.Volume) bool { return true }) != nil
 }
 

@@ -57,7 +57,7 @@ func (b *board) sharedBy(volume string, users []*revisionInfo) SharedVolume {
 		} else {
 			v.Apart = append(v.Apart, s.Spec.Name)
 		}
-		alike = alike && runsOnce(s) && equal(placementOf(r), placementOf(users[0]))
+		alike = alike && state.RunsOnce(s) && equal(placementOf(r), placementOf(users[0]))
 	}
 	switch {
 	case len(users) < 2 || alike && len(v.Together) == 0:

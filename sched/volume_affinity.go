@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -19,47 +18,12 @@ type owner struct {
 	slot    int
 }
 
-// localVolumes returns the volumes of a spec whose data is on the node's own disk, with the spec's names: named volumes
-// of the engine's default driver without a device. The data of a device or another driver may be available on all
-// nodes.
-func localVolumes(c *swarm.ContainerSpec) []string {
-	if c == nil {
-		return nil
-	}
-	var names []string
-	for _, m := range c.Mounts {
-		if m.Type != mount.TypeVolume || m.Source == "" {
-			continue
-		}
-		if o := m.VolumeOptions; o != nil && o.DriverConfig != nil {
-			d := o.DriverConfig
-			if d.Name != "" && d.Name != "local" || d.Options["device"] != "" || d.Options["type"] != "" {
-				continue
-			}
-		}
-		if !slices.Contains(names, m.Source) {
-			names = append(names, m.Source)
-		}
-	}
-	return names
-}
-
-// volumeWait returns how long tasks of a service wait for the node with their data, or false if they wait without
-// limit.
-func volumeWait(s *state.Service) (time.Duration, bool) {
-	if s == nil {
-		return 0, false
-	}
-	d, err := time.ParseDuration(s.Spec.Labels[state.LabelVolumeWait])
-	return d, err == nil
-}
-
 // followsVolumes reports whether tasks of a revision are placed where their data is.
 func (b *board) followsVolumes(r *revisionInfo) bool {
 	if len(r.volumes) == 0 {
 		return false
 	}
-	d, limited := volumeWait(b.service(r.ServiceID).service)
+	d, limited := state.VolumeWait(b.service(r.ServiceID).service)
 	return !limited || d > 0
 }
 
@@ -68,12 +32,7 @@ func (n *nodeInfo) volume(name string) *state.Volume {
 	if n == nil || n.node == nil {
 		return nil
 	}
-	i, found := slices.BinarySearchFunc(n.node.Volumes, name,
-		func(v state.Volume, name string) int { return strings.Compare(v.Name, name) })
-	if !found {
-		return nil
-	}
-	return &n.node.Volumes[i]
+	return n.node.Volume(name)
 }
 
 // has returns a node's volume that a task would use there, or nil.
@@ -136,17 +95,35 @@ func (b *board) volumeNodes(r *revisionInfo, t *taskInfo, sharers []sharer) []vo
 	return made
 }
 
-// ownVolumeNode returns the node where a task of the place ran last, or otherwise the one with the newest volume that
-// was created for the place.
-func (b *board) ownVolumeNode(r *revisionInfo, t *taskInfo) []volumeNode {
+// lastVolumeNode returns the node with the volume that a task of the place used last, if that is known.
+func (b *board) lastVolumeNode(r *revisionInfo, t *taskInfo) []volumeNode {
 	for _, p := range slices.Backward(t.place.tasks) {
-		if p.ID == t.ID || p.NodeID == "" || !touchedDisk(p) {
+		if p.ID == t.ID || p.NodeID == "" || !state.TouchedDisk(p) {
 			continue
 		}
 		n := b.nodes[p.NodeID]
 		if v := b.has(n, r, t.Task, func(*state.Volume) bool { return true }); v != nil {
 			return []volumeNode{{n, v.Name, ""}}
 		}
+	}
+	for _, name := range r.volumes {
+		if _, copied := b.copiedVolumes[name]; !copied || t.Slot != 1 {
+			continue
+		}
+		for _, c := range b.copies(name) {
+			if slices.Contains(c.node.UsedCopies, state.UsedCopy{Volume: name, Service: t.ServiceName}) {
+				return []volumeNode{{c.nodeInfo, name, ""}}
+			}
+		}
+	}
+	return nil
+}
+
+// ownVolumeNode returns the node where a task of the place ran last, or otherwise the one with the newest volume that
+// was created for the place.
+func (b *board) ownVolumeNode(r *revisionInfo, t *taskInfo) []volumeNode {
+	if last := b.lastVolumeNode(r, t); len(last) > 0 {
+		return last
 	}
 	var best volumeNode
 	var newest time.Time
@@ -169,7 +146,7 @@ func (b *board) createdVolumeNodes(r *revisionInfo, t *taskInfo) []volumeNode {
 	var all []volumeNode
 	for _, id := range sorted(b.nodesByOwner[owner{}]) {
 		n := b.nodes[id]
-		if v := b.has(n, r, t.Task, func(v *state.Volume) bool { return v.Service == "" }); v != nil {
+		if v := b.has(n, r, t.Task, func(v *state.Volume) bool { return v.Service == "" && v.Slot == 0 }); v != nil {
 			all = append(all, volumeNode{n, v.Name, ""})
 		}
 	}
@@ -190,13 +167,17 @@ func (b *board) keepVolumes(id string, old, n *state.Node) {
 	if old != nil {
 		for _, v := range old.Volumes {
 			removeFrom(b.nodesByOwner, owner{v.Service, v.Slot}, id)
-			removeFrom(b.nodesByVolume, v.Name, id)
+			if removeFrom(b.nodesByVolume, v.Name, id); len(b.nodesByVolume[v.Name]) < 2 {
+				delete(b.copiedVolumes, v.Name)
+			}
 		}
 	}
 	if n != nil {
 		for _, v := range n.Volumes {
 			addTo(b.nodesByOwner, owner{v.Service, v.Slot}, id)
-			addTo(b.nodesByVolume, v.Name, id)
+			if addTo(b.nodesByVolume, v.Name, id); len(b.nodesByVolume[v.Name]) > 1 {
+				b.copiedVolumes[v.Name] = struct{}{}
+			}
 		}
 	}
 }
@@ -215,30 +196,26 @@ func removeFrom[K comparable](sets map[K]set, of K, key string) {
 	}
 }
 
-// touchedDisk reports whether a task may have used its volumes.
-func touchedDisk(t *state.Task) bool {
-	return !t.RunningAt.IsZero() || t.Status.ContainerStatus != nil && t.Status.ContainerStatus.ContainerID != ""
-}
-
 // placeByVolumes assigns tasks to the nodes that have their data, or lets them wait. The first of several tasks that
 // share data and have none yet is placed where the others fit, too. It returns the tasks that can run anywhere.
 func (s *scheduler) placeByVolumes(r *revisionInfo, tasks []queued) (others []queued) {
 	b := s.b
-	wait, limited := volumeWait(b.service(r.ServiceID).service)
+	wait, limited := state.VolumeWait(b.service(r.ServiceID).service)
 	sharers := b.sharers(r)
 	for _, q := range tasks {
 		if b.regrouping(sharers) {
 			continue // it is placed with them in the next pass
 		}
-		volumeNodes := b.volumeNodes(r, q.task, sharers)
+		volumeNodes, hold := b.dataNodes(r, q.task, sharers)
 		j := newExplainingRun(r, b.now)
 		j.lenient = true // there is no better node to wait for
 		if at := s.bestVolumeNode(j, volumeNodes, sharers); at.node != nil {
 			s.assignAll(at, q.task, r)
+			b.capacity = b.capacity || len(b.copiedVolumes) > 0 && b.single(r.ServiceID) // others may follow it
 			continue
 		}
 		end := q.task.CreatedAt.Add(wait)
-		if len(volumeNodes) == 0 || limited && !end.After(b.now) {
+		if len(volumeNodes) == 0 && hold == "" || limited && !end.After(b.now) {
 			if at := s.placeWithSharers(r, sharers); at.node != nil {
 				s.assignAll(at, q.task, r)
 			} else {
@@ -246,13 +223,16 @@ func (s *scheduler) placeByVolumes(r *revisionInfo, tasks []queued) (others []qu
 			}
 			continue
 		}
-		if s.regroup(q.task, r, volumeNodes[0], sharers) {
+		if hold == "" && s.regroup(q.task, r, volumeNodes[0], sharers) {
 			continue
 		}
 		if limited {
 			b.waitingForVolume.add(q.task.ID, end)
 		}
-		s.refuse(q.task.Task, j.whyVolumeNodesRefuse(volumeNodes))
+		if hold == "" {
+			hold = j.whyVolumeNodesRefuse(volumeNodes)
+		}
+		s.refuse(q.task.Task, hold)
 	}
 	return others
 }
@@ -280,11 +260,11 @@ func (j *filterRun) whyVolumeNodesRefuse(volumeNodes []volumeNode) string {
 
 // whyWaitsForVolume explains what a task waits for whose data is on another node, and what a user can do.
 func (b *board) whyWaitsForVolume(s *serviceInfo, t *state.Task) (string, time.Time) {
-	if wait, limited := volumeWait(s.service); limited {
+	if wait, limited := state.VolumeWait(s.service); limited {
 		at := t.CreatedAt.Add(wait)
 		return fmt.Sprintf("%s; starts elsewhere with an empty volume in %s", t.Status.Err,
 			at.Sub(b.now).Round(time.Second)), at
 	}
-	return fmt.Sprintf("%s; to start it elsewhere with an empty volume, set the service label %s=0s or remove the node",
+	return fmt.Sprintf("%s; to start it elsewhere with an empty volume, set the service label %s=0s",
 		t.Status.Err, state.LabelVolumeWait), time.Time{}
 }

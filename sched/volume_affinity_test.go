@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 	"pgregory.net/rapid"
@@ -20,7 +21,7 @@ func (w *world) useVolumes(t *state.Task) {
 	if r == nil {
 		return
 	}
-	for _, name := range localVolumes(r.Spec.ContainerSpec) {
+	for _, name := range state.LocalVolumes(r.Spec.ContainerSpec) {
 		name, err := state.NewPlaceholders(t, nil, t.NodeID, swarm.Platform{}).Expand(name)
 		if err != nil {
 			w.t.Fatal(err)
@@ -54,9 +55,29 @@ func (w *world) makeVolume(node string, v state.Volume) {
 	}
 }
 
+func (w *world) describedVolume(name string, owner []string) state.Volume {
+	switch {
+	case len(owner) == 0:
+		return state.Volume{Name: name, Created: w.clock.Now()}
+	case owner[0] == "unclaimed":
+		return state.Volume{Name: name, Slot: state.Unclaimed, Created: w.clock.Now()}
+	}
+	return state.Volume{Name: name, Service: owner[0], Slot: 1, Created: epoch.Add(-time.Hour)}
+}
+
+// removeNode removes a node as the API does.
+func (w *world) removeNode(id string) {
+	v := w.store.View()
+	c := v.Cluster().Clone()
+	if c.LostVolumes = state.LostWith(v, id, w.clock.Now()); len(c.LostVolumes) > 0 {
+		w.apply(state.Op{Action: state.Update, Object: c, Expected: c.Modified})
+	}
+	w.apply(state.Op{Action: state.Delete, Object: v.Node(id)})
+}
+
 // checkData checks that each task is where the data is that a task of its place had used when it was created.
 func (s *scenario) checkData(r *rapid.T, v state.View, svc *state.Service) {
-	if _, limited := volumeWait(svc); limited {
+	if _, limited := state.VolumeWait(svc); limited {
 		return
 	}
 	tasks := v.TasksByService(svc.ID)
@@ -66,8 +87,8 @@ func (s *scenario) checkData(r *rapid.T, v state.View, svc *state.Service) {
 		p := last[t.Place()]
 		if p != nil && live(t) && t.Slot != 0 && t.NodeID != "" && t.NodeID != p.NodeID &&
 			p.RunningAt.Before(t.CreatedAt) {
-			name := strings.ReplaceAll(strings.Join(localVolumes(v.Revision(svc.ID, t.SpecVersion).Spec.ContainerSpec),
-				""), "{{.Task.Slot}}", fmt.Sprint(t.Slot))
+			names := state.LocalVolumes(v.Revision(svc.ID, t.SpecVersion).Spec.ContainerSpec)
+			name := strings.ReplaceAll(strings.Join(names, ""), "{{.Task.Slot}}", fmt.Sprint(t.Slot))
 			n := v.Node(p.NodeID)
 			if n != nil && slices.ContainsFunc(n.Volumes,
 				func(v state.Volume) bool { return v.Name == name && v.Created.Before(t.CreatedAt) }) {

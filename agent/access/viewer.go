@@ -69,6 +69,7 @@ const (
 	usageFields = ` CPU Memory DiskRead DiskWrite BytesIn BytesOut` + tcpFields
 	nodeStats   = `ID Reporting CPU Cores Memory MemoryTotal DiskFree EngineError:t Ways{*} Tasks{` + usageFields + `}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
+		Volumes{Name Service Nodes Single Used Waits ReadOnly}
 		Traffic{From To Sent Received` + tcpFields + `}`
 	historyFields = ` Tasks{ID NodeID Slot` + usageFields + `} History{Times Restarts` + usageFields + `}`
 

@@ -84,7 +84,11 @@ func (b *Backend) RemoveNode(id string, force bool) error {
 		}
 		ops := []state.Op{{Action: state.Delete, Object: n, Expected: n.Modified}}
 		if old := v.Cluster(); old != nil {
-			ops = append(ops, updateOp(b.addRemovedNode(old.Clone(), n), false))
+			next := b.addRemovedNode(old.Clone(), n)
+			if v.Level() >= 3 {
+				next.LostVolumes = state.LostWith(v, n.ID, b.now())
+			}
+			ops = append(ops, updateOp(next, false))
 		}
 		return ops, nil
 	})

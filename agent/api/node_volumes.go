@@ -218,6 +218,9 @@ func (s *Server) createSwarmVolume(
 	if len(got.Volumes) != 1 {
 		return fmt.Errorf("node %s does not say what it created", n.Name())
 	}
+	if err := s.backend.replaceLostVolume(got.Volumes[0]); err != nil {
+		return err
+	}
 	return httputils.WriteJSON(w, http.StatusCreated,
 		SwarmVolume{EngineVolume: got.Volumes[0], NodeID: n.ID, Node: n.Name()})
 }
@@ -251,6 +254,15 @@ func (s *Server) removeSwarmVolume(
 		w.WriteHeader(http.StatusNoContent)
 		return nil
 	}
+	if len(on) == 0 && names == nil && force { // tasks stop waiting for a volume of a removed node
+		switch found, err := s.backend.changeLostVolumes(name, func(*state.LostVolume) bool { return false }); {
+		case err != nil:
+			return err
+		case found:
+			w.WriteHeader(http.StatusNoContent)
+			return nil
+		}
+	}
 	switch {
 	case len(on) == 0 && len(list.Warnings) > 0:
 		return notFound("no such volume: %s (%s)", name, strings.Join(list.Warnings, "; "))
@@ -260,17 +272,25 @@ func (s *Server) removeSwarmVolume(
 		return conflict("volume %s is on %d nodes (%s): say which one with --node",
 			name, len(on), strings.Join(on, ", "))
 	}
-	x := list.Volumes[0]
-	n := v.Node(x.NodeID)
+	if err := s.removeNodeVolume(ctx, c, v, list.Volumes[0], force); err != nil {
+		return err
+	}
+	w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+func (s *Server) removeNodeVolume(ctx context.Context, c Cluster, v state.View, x SwarmVolume, force bool) error {
+	n, name := v.Node(x.NodeID), x.Name
 	switch owner := volumeOwner(v, n, name); {
 	case x.Away:
 		return unavailable("volume %s is on node %s, which does not answer", name, x.Node)
-	case len(x.UsedBy) > 0 && owner != "": // perhaps by ended tasks that are kept as the service's history
+	case onlyEnded(x.UsedBy) && force: // the node removes the containers of ended tasks, and refuses for others
+	case len(x.UsedBy) > 0 && owner != "" && !onlyEnded(x.UsedBy):
 		return conflict("volume %s on node %s has data of service %s, and is in use by %s: remove the service first",
 			name, x.Node, owner, strings.Join(x.UsedBy, ", "))
-	case len(x.UsedBy) > 0:
+	case len(x.UsedBy) > 0 && owner == "":
 		return conflict("volume %s on node %s is in use by %s", name, x.Node, strings.Join(x.UsedBy, ", "))
-	case owner != "" && !force:
+	case owner != "":
 		return conflict("volume %s on node %s has data of service %s: remove the service first, or remove the "+
 			"volume with --force", name, x.Node, owner)
 	}
@@ -278,8 +298,10 @@ func (s *Server) removeSwarmVolume(
 	if _, err := c.Volumes(ctx, n.ID, req); err != nil {
 		return conflict("node %s: %w", x.Node, err)
 	}
-	w.WriteHeader(http.StatusNoContent)
-	return nil
+	gone := n.Volume(name)
+	_, err := s.backend.changeLostVolumes(name,
+		func(l *state.LostVolume) bool { return gone == nil || !l.ReplacedBy(gone) })
+	return err
 }
 
 func (s *Server) pruneSwarmVolumes(
@@ -316,18 +338,15 @@ func (s *Server) pruneSwarmVolumes(
 }
 
 // volumeOwner names a service that has data in a volume of a node, even if no container uses it at present because the
-// service is scaled down or waits for the node. A volume that a user has created belongs to any service that mounts it.
+// service is scaled down or waits for the node. Whoever has created a volume, it belongs to any service that mounts it.
 // It returns "" if there is none.
 func volumeOwner(v state.View, n *state.Node, name string) string {
 	i := slices.IndexFunc(n.Volumes, func(x state.Volume) bool { return x.Name == name })
 	if i < 0 {
 		return ""
 	}
-	if owner := n.Volumes[i].Service; owner != "" {
-		if s := v.ServiceByName(owner); s != nil && mountsVolume(s, name, true) {
-			return owner
-		}
-		return ""
+	if s := v.ServiceByName(n.Volumes[i].Service); s != nil && mountsVolume(s, name, true) {
+		return s.Spec.Name
 	}
 	for _, s := range v.Services() {
 		if mountsVolume(s, name, false) {

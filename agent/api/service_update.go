@@ -53,6 +53,7 @@ func (b *Backend) UpdateService(
 			return nil, err
 		}
 		order = stopsFirstWarning(v, s, old, opts.Rollback == rollbackPrevious)
+		order = append(order, volumeWarnings(v, s, old)...)
 		return b.serviceUpdate(s, old, opts.Rollback == rollbackPrevious), nil
 	})
 	if err != nil {

@@ -75,6 +75,7 @@ func (b *Backend) CreateService(
 	}
 	out.Warnings = append(out.Warnings, skippedPreferences(&spec)...)
 	id := state.NewID()
+	var volumes []string
 	err = b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		s := &state.Service{ID: id, Spec: spec, SpecVersion: 1, RegistryAuth: auth}
 		if state.ModeOf(spec.Mode).Job() {
@@ -83,6 +84,7 @@ func (b *Backend) CreateService(
 		if err := b.checkService(v, s, nil); err != nil {
 			return nil, err
 		}
+		volumes = volumeWarnings(v, s, nil)
 		return []state.Op{
 			{Action: state.Create, Object: s},
 			{Action: state.Create, Object: s.Revision()},
@@ -92,6 +94,7 @@ func (b *Backend) CreateService(
 		return nil, err
 	}
 	out.ID = id
+	out.Warnings = append(out.Warnings, volumes...)
 	return &out, nil
 }
 

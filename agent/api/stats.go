@@ -1,6 +1,10 @@
 package api
 
-import "time"
+import (
+	"time"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
 
 // Stats is the response of GET /meshswarm/stats: what the swarm uses and sends now, as the manager that answers has
 // last measured it. Rates are averages over the last interval. No list is null.
@@ -14,6 +18,8 @@ type Stats struct {
 	Services []ServiceStats `json:"Services"`
 	// Traffic has the pairs that have talked within the last minutes, so its rates may be 0.
 	Traffic []Traffic `json:"Traffic"`
+	// Volumes are those on the nodes' own disks that services mount, as the nodes have last reported them.
+	Volumes []state.ServiceVolume `json:"Volumes,omitempty"`
 	// MetricsAddr is where this manager should serve the swarm's metrics, and MetricsError why it cannot. Both are
 	// empty if it was not asked to.
 	MetricsAddr  string `json:"MetricsAddr,omitempty"`

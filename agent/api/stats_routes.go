@@ -48,11 +48,13 @@ func (s *Server) stats() (StatsSource, state.View, error) {
 
 // getStats answers GET /meshswarm/stats.
 func (s *Server) getStats(_ context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
-	source, _, err := s.stats()
+	source, v, err := s.stats()
 	if err != nil {
 		return err
 	}
-	return httputils.WriteJSON(w, http.StatusOK, source.Stats())
+	out := source.Stats()
+	out.Volumes = state.ServiceVolumes(v)
+	return httputils.WriteJSON(w, http.StatusOK, out)
 }
 
 // serviceStats answers GET /meshswarm/stats/services/{id}.

@@ -279,7 +279,7 @@ func (s *session) describe(old *state.Node, f Facts) *state.Node {
 		n.Unreached = f.Unreached
 	}
 	if f.Volumes != nil {
-		n.Volumes = f.Volumes
+		n.SetVolumes(f.Volumes)
 	}
 	if s.peer.Expiry.After(n.CertExpiry) {
 		n.CertExpiry = s.peer.Expiry

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
@@ -74,7 +75,8 @@ func (e *Executor) foreign(v *volume.Volume) bool {
 }
 
 // DataVolumes lists the named volumes with data of services on this node's own disk, by name: those that were created
-// for tasks or by CreateVolume, and others that tasks use. Of more than state.MaxVolumes, the oldest are left out.
+// for tasks or by CreateVolume, others that tasks use, and the rest as state.Unclaimed. Of more than state.MaxVolumes,
+// the unclaimed and then the oldest are left out.
 func (e *Executor) DataVolumes(ctx context.Context) ([]state.Volume, error) {
 	all, used, err := e.volumes(ctx)
 	if err != nil {
@@ -88,11 +90,14 @@ func (e *Executor) DataVolumes(ctx context.Context) ([]state.Volume, error) {
 		d := state.Volume{Name: v.Name, Service: v.Labels[state.LabelService]}
 		d.Slot, _ = strconv.Atoi(v.Labels[state.LabelSlot])
 		if _, marked := v.Labels[state.LabelHost]; !marked || e.foreign(v) {
-			u := used[v.Name]
-			if len(u) == 0 || u[0].service == "" {
+			switch u := used[v.Name]; {
+			case len(u) > 0 && u[0].service != "":
+				d.Service, d.Slot = u[0].service, u[0].slot
+			case marked:
 				continue
+			default:
+				d.Service, d.Slot = "", state.Unclaimed
 			}
-			d.Service, d.Slot = u[0].service, u[0].slot
 		}
 		if at, err := time.Parse(time.RFC3339, v.CreatedAt); err == nil {
 			d.Created = at.UTC()
@@ -100,7 +105,9 @@ func (e *Executor) DataVolumes(ctx context.Context) ([]state.Volume, error) {
 		out = append(out, d)
 	}
 	if len(out) > state.MaxVolumes {
-		slices.SortFunc(out, func(a, b state.Volume) int { return b.Created.Compare(a.Created) })
+		slices.SortFunc(out, func(a, b state.Volume) int {
+			return cmp.Or(cmp.Compare(min(b.Slot, 0), min(a.Slot, 0)), b.Created.Compare(a.Created))
+		})
 		out = out[:state.MaxVolumes]
 	}
 	slices.SortFunc(out, func(a, b state.Volume) int { return cmp.Compare(a.Name, b.Name) })
@@ -186,7 +193,8 @@ func usersText(users []volumeUser) string {
 	return strings.Join(names, ", ")
 }
 
-// Volumes lists the engine's volumes by name, except those that other nodes on the engine created.
+// Volumes lists the engine's volumes by name, except those that other nodes on the engine created, and those that
+// hold the secrets and configs of tasks.
 func (e *Executor) Volumes(ctx context.Context) ([]state.EngineVolume, error) {
 	all, used, err := e.volumes(ctx)
 	if err != nil {
@@ -194,7 +202,7 @@ func (e *Executor) Volumes(ctx context.Context) ([]state.EngineVolume, error) {
 	}
 	out := []state.EngineVolume{}
 	for _, v := range all {
-		if e.foreign(v) {
+		if e.foreign(v) || anonymous(v) && v.Labels[state.LabelTask] != "" {
 			continue
 		}
 		var users []string
@@ -220,7 +228,8 @@ func (e *Executor) CreateVolume(ctx context.Context, o volume.CreateOptions) (st
 	return state.EngineVolume{Volume: v}, wrap("create volume", err)
 }
 
-// RemoveVolume removes a volume. If containers use it, the error names them.
+// RemoveVolume removes a volume. If containers use it, the error names them. With force, it first removes the
+// containers if all are those of tasks that have ended.
 func (e *Executor) RemoveVolume(ctx context.Context, name string, force bool) error {
 	all, used, err := e.volumes(ctx)
 	if err != nil {
@@ -230,11 +239,17 @@ func (e *Executor) RemoveVolume(ctx context.Context, name string, force bool) er
 	switch {
 	case i < 0 || e.foreign(all[i]):
 		return fmt.Errorf("no such volume: %s", name)
-	case len(used[name]) > 0:
+	case slices.ContainsFunc(used[name], func(u volumeUser) bool { return !force || u.running || u.service == "" }):
 		return fmt.Errorf("volume %s is in use by %s", name, usersText(used[name]))
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+	for _, u := range used[name] {
+		err := e.api.ContainerRemove(ctx, u.container, container.RemoveOptions{RemoveVolumes: true})
+		if err != nil && !cerrdefs.IsNotFound(err) {
+			return wrap("remove container "+u.container, err)
+		}
+	}
 	err = e.api.VolumeRemove(ctx, name, force)
 	e.volumesChanged()
 	return wrap("remove volume "+name, err)

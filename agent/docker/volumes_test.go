@@ -3,6 +3,7 @@ package docker_test
 import (
 	"context"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -110,7 +111,7 @@ func TestVolumes(t *testing.T) {
 	if len(changed) == 0 {
 		t.Error("the new volume was not reported")
 	}
-	data, err := e.DataVolumes(t.Context())
+	data, err := dataVolumes(t, e, name)
 	if err != nil || len(data) != 1 || data[0].Name != name+"-1" || data[0].Service != "web" || data[0].Slot != 1 ||
 		data[0].Created.IsZero() {
 		t.Errorf("volumes with data: %+v, %v", data, err)
@@ -128,23 +129,38 @@ func TestVolumes(t *testing.T) {
 	if left != 2 {
 		t.Errorf("%d volumes are left, want the two with a name", left)
 	}
-	if data, err := e.DataVolumes(t.Context()); err != nil || len(data) != 1 {
+	if data, err := dataVolumes(t, e, name); err != nil || len(data) != 1 {
 		t.Errorf("without the task, volumes with data: %+v, %v", data, err)
 	}
+	checkOtherVolumes(t, n, e, name)
+}
+
+// dataVolumes leaves out the volumes of other tests, which every node on the engine reports as unclaimed.
+func dataVolumes(t *testing.T, e *docker.Executor, prefix string) ([]state.Volume, error) {
+	all, err := e.DataVolumes(t.Context())
+	return slices.DeleteFunc(all, func(v state.Volume) bool {
+		return v.Slot == state.Unclaimed && !strings.HasPrefix(v.Name, prefix)
+	}), err
+}
+
+func checkOtherVolumes(t *testing.T, n *node, e *docker.Executor, name string) {
 	host2 := newNode(t, n.api, func(c *docker.Config) { c.Hostname = "host2" }).life(t)
-	if others, err := host2.DataVolumes(t.Context()); err != nil ||
+	if others, err := dataVolumes(t, host2, name); err != nil ||
 		len(others) != 0 {
 		t.Errorf("another node on the engine has %+v, %v", others, err)
 	}
-	// A volume that was created in another way is known while a task uses it.
+	// A volume that was created in another way is unclaimed until a task uses it.
 	if _, err := n.api.VolumeCreate(t.Context(), volume.CreateOptions{Name: name + "-own"}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = n.api.VolumeRemove(context.Background(), name+"-own", true) })
+	if data, err := dataVolumes(t, e, name); err != nil || len(data) != 2 || data[1].Slot != state.Unclaimed {
+		t.Errorf("with a volume that no task uses: %+v, %v", data, err)
+	}
 	at = tasktest.NewTask("run")
 	at.Spec.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: name + "-own", Target: "/own"}}
 	run(t, e, at)
-	if data, err := e.DataVolumes(t.Context()); err != nil || len(data) != 2 || data[1].Name != name+"-own" ||
+	if data, err := dataVolumes(t, e, name); err != nil || len(data) != 2 || data[1].Name != name+"-own" ||
 		data[1].Service != "web" ||
 		data[1].Slot != 1 {
 		t.Errorf("with a volume made by other means: %+v, %v", data, err)

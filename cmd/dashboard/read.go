@@ -18,6 +18,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/health"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const (
@@ -132,12 +133,13 @@ type objects struct {
 	networks []network.Summary
 	secrets  []swarm.Secret
 	configs  []swarm.Config
+	volumes  []state.ServiceVolume
 }
 
 func (r *reader) lists(ctx context.Context) (snapshot, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	var o objects
+	o := objects{volumes: r.stats.Volumes}
 	var g errgroup.Group
 	m := r.manager
 	// The page is useful without these lists: networks need the manager's engine, and a role may lack one.

@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/meshswarm/meshswarm/cmd/health"
 )
 
 // Rows have what the page shows and nothing else. They go only to the page of the same program, so their fields are
@@ -23,6 +24,8 @@ type nodeRow struct {
 	CPUs                                float64
 	Memory                              int64 // bytes
 	Labels                              map[string]string
+	// Data has a sentence for each volume whose data no other node has.
+	Data []string `json:",omitempty"`
 }
 
 type serviceRow struct {
@@ -68,7 +71,11 @@ type contentRow struct {
 
 func (o *objects) tables(old map[string]bool) snapshot {
 	return snapshot{
-		"nodes":    tableOf(o.nodes, func(n *swarm.Node) (string, any) { return n.ID, newNodeRow(n) }),
+		"nodes": tableOf(o.nodes, func(n *swarm.Node) (string, any) {
+			row := newNodeRow(n)
+			row.Data = health.DataOn(n.ID, o.volumes)
+			return n.ID, row
+		}),
 		"services": tableOf(o.services, func(s *swarm.Service) (string, any) { return s.ID, newServiceRow(s) }),
 		"tasks": tableOf(o.tasks, func(t *swarm.Task) (string, any) {
 			return t.ID, taskRow{

@@ -66,6 +66,7 @@ func Problems(
 	for i := range services {
 		found = append(found, serviceProblems(&services[i], byService[services[i].ID], now)...)
 	}
+	found = append(found, volumeProblems(nodes, services, stats.Volumes)...)
 	found = append(found, refusalProblems(services, stats.Traffic)...)
 	for i := range found {
 		p := &found[i]

@@ -22,9 +22,10 @@ const passphraseUsage = "File with the passphrase or key, - for standard input (
 func (p *program) backupCommand() *cli.Command {
 	var from string
 	return &cli.Command{
-		Name: "backup", Usage: "Write the complete state of the swarm to an encrypted file", ArgsUsage: "FILE",
+		Name: "backup", Usage: "Write the swarm's state, without volumes and images, to an encrypted file",
+		ArgsUsage: "FILE",
 		Description: "The file has the services, networks, secrets, configs, nodes, join tokens and the certificate " +
-			"authority of one moment.\n" +
+			"authority of one moment. It has neither the data in volumes nor images: save those separately.\n" +
 			"`meshswarm restore` restores the swarm from it. Any manager can make a backup, even one that has " +
 			"lost the others.",
 		Flags: []cli.Flag{flagString(&from, "passphrase-file", passphraseUsage)},

@@ -217,7 +217,12 @@ func (p *program) nodeRemove() *cli.Command {
 		Flags:     []cli.Flag{flagBool(&force, "force,f", "Force remove a node from the swarm")},
 		Action: p.onNode(1, func(c *cli.Context, node *client.Client) error {
 			return p.forEachName(c.Args().Slice(), func(name string) error {
-				return node.NodeRemove(c.Context, name, swarm.NodeRemoveOptions{Force: force})
+				warnings := dataOn(c.Context, node, name)
+				if err := node.NodeRemove(c.Context, name, swarm.NodeRemoveOptions{Force: force}); err != nil {
+					return err
+				}
+				p.warn(warnings)
+				return nil
 			})
 		}),
 	}

@@ -49,6 +49,9 @@ func (p *program) nodeUpdate() *cli.Command {
 			if err != nil {
 				return err
 			}
+			if availability == string(swarm.NodeAvailabilityDrain) {
+				p.warn(dataOn(c.Context, node, name))
+			}
 			fmt.Fprintln(p.out, name)
 			return nil
 		},

@@ -88,6 +88,9 @@ func (p *program) deployStack(ctx context.Context, node *client.Client, o *stack
 	if err != nil {
 		return err
 	}
+	if err := plan.externalVolumes(ctx); err != nil {
+		return err
+	}
 	if err := plan.sharedVolumes(ctx); err != nil {
 		return err
 	}

@@ -234,7 +234,7 @@ func (p *program) volumeRemove() *cli.Command {
 	return &cli.Command{
 		Name: "rm", Aliases: []string{"remove"}, Usage: "Remove one or more volumes", ArgsUsage: "VOLUME [VOLUME...]",
 		Description: "You cannot remove a volume that is in use by a container. To remove the data of a service that " +
-			"has no task now, use --force.",
+			"has no task there now, use --force: it also removes the containers of ended tasks, with their logs.",
 		Flags: []cli.Flag{
 			flagBool(&force, "force,f", "Also remove the data of a service that exists"),
 			flagString(&on, "node", "Node to remove it from, if several have a volume of this name"),

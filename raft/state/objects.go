@@ -82,6 +82,8 @@ type Cluster struct {
 	// RemovedNodes maps the IDs of removed nodes whose certificate is still valid to the end of that certificate. These
 	// certificates are refused everywhere.
 	RemovedNodes map[string]time.Time `json:"RemovedNodes,omitempty"`
+	// LostVolumes are those that tasks had on nodes which were removed, the oldest first, at most MaxVolumes.
+	LostVolumes []LostVolume `json:"LostVolumes,omitempty"`
 	// Access is nil while no person has access.
 	Access *Access `json:"Access,omitempty"`
 }
@@ -158,6 +160,8 @@ type Node struct {
 	// Volumes are the volumes with data on the node's own disk that tasks of services used, or that were created for
 	// them, as last reported by the node, by name.
 	Volumes []Volume `json:"Volumes,omitempty"`
+	// UsedCopies has those of Volumes that a service used last among several with the name. The leader writes it.
+	UsedCopies []UsedCopy `json:"UsedCopies,omitempty"`
 }
 
 // Name returns the node's hostname, or its ID if it has not reported one.
@@ -173,7 +177,7 @@ func (n *Node) Answers() bool {
 type Volume struct {
 	Name string `json:"Name"`
 	// Service and Slot identify the task that it was created for: the name of its service, and its slot (0: none).
-	// Service is empty for a volume that was created by hand, for any task that mounts it.
+	// Service is empty for a volume that was created by hand, for any task that mounts it. See also Unclaimed.
 	Service string `json:"Service,omitempty"`
 	Slot    int    `json:"Slot,omitempty"`
 	// Created is when it was created, by the node's clock.

@@ -3,6 +3,7 @@
 const n = (count, word) => `${count.toLocaleString('en')} ${word}${count === 1 ? '' : 's'}`;
 const list = (names) =>
   (names.length > 8 ? `${names.slice(0, 8).join(', ')} and ${names.length - 8} more` : names.join(', '));
+const data = (node) => (node.Data ?? []).map((text) => ` The ${text}.`).join('');
 const pace = (s) =>
   `${s.Parallelism ? `${s.Parallelism} at a time` : 'all at once'}, ` +
   (s.Order === 'start-first'
@@ -183,7 +184,7 @@ export const t = {
     'node.drain': {
       button: 'Drain', title: (node) => `Drain ${node.Name}`,
       says: (node) => `${n(node.Tasks, 'task')} will stop here, and start on other nodes where possible. ` +
-        `The node gets no new ones.`,
+        `The node gets no new ones.${data(node)}`,
     },
     'node.pause': {
       button: 'Pause', title: (node) => `Pause ${node.Name}`,
@@ -206,7 +207,8 @@ export const t = {
     },
     'node.remove': {
       button: 'Remove', title: (node) => `Remove ${node.Name}`,
-      says: () => 'The swarm forgets the node and refuses its certificate. To come back it has to join again.',
+      says: (node) => 'The swarm forgets the node and refuses its certificate. To come back it has to join again.' +
+        data(node),
     },
     'network.remove': {
       button: 'Remove', title: (network) => `Remove the network ${network.Name}`,

@@ -1,0 +1,100 @@
+package api
+
+import (
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func TestVolumeWarnings(t *testing.T) {
+	fc, c := startManager(t)
+	for id, volumes := range map[string][]state.Volume{
+		testNode:   {{Name: "both", Service: "a", Slot: 1}, {Name: "one", Service: "a", Slot: 1}, {Name: "seed"}},
+		testWorker: {{Name: "both"}},
+	} {
+		n := fc.store.View().Node(id).Clone()
+		n.Volumes = volumes
+		fc.change(t, n)
+	}
+	three := swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: new(uint64(3))}}
+	const elsewhere = "volume one is only on node1: a task of service"
+	for _, tt := range []struct {
+		name, volume string
+		readOnly     bool
+		mode         swarm.ServiceMode
+		labels       map[string]string
+		want         string
+	}{
+		{name: "follows", volume: "one"},
+		{name: "creates", volume: "new"},
+		{name: "reads-later", volume: "new", readOnly: true},
+		{name: "misspelled", volume: "onf", readOnly: true, want: "no node has volume onf"},
+		{name: "external", volume: "ong", labels: map[string]string{state.LabelStack: "s"}, want: "no node has"},
+		{name: "copies", volume: "both", want: "volume both is on node1, node2, each with files of its own"},
+		{name: "replicas", volume: "one", mode: three, want: elsewhere},
+		{name: "seeded", volume: "seed", mode: three},
+		{name: "global", volume: "one", mode: swarm.ServiceMode{Global: &swarm.GlobalService{}}, want: elsewhere},
+		{name: "cache", volume: "one", labels: map[string]string{state.LabelVolumeWait: "0s"}, want: elsewhere},
+	} {
+		s := spec(tt.name,
+			withMount(mount.Mount{Type: mount.TypeVolume, Source: tt.volume, Target: "/v", ReadOnly: tt.readOnly}))
+		s.Mode, s.Labels = tt.mode, tt.labels
+		made, err := c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{})
+		got := strings.Join(made.Warnings, "\n")
+		if err != nil || !strings.Contains(got, tt.want) || tt.want == "" && got != "" {
+			t.Errorf("%s: %q, %v; want %q", tt.name, got, err, tt.want)
+		}
+	}
+	// An update warns of what it changes, once.
+	for _, want := range []int{1, 0} {
+		s := fc.store.View().ServiceByName("follows").Clone()
+		s.Spec.Mode = three
+		done, err := c.ServiceUpdate(t.Context(), s.ID, s.Version, s.Spec, swarm.ServiceUpdateOptions{})
+		if err != nil || len(done.Warnings) != want {
+			t.Errorf("three replicas: %q, %v; want %d warnings", done.Warnings, err, want)
+		}
+	}
+}
+
+// A removed node's volumes are recorded from level 3 on, until a user gives them up.
+func TestLostVolumes(t *testing.T) {
+	for _, level := range []int{2, 3} {
+		fc, c := startManager(t)
+		cluster := fc.store.View().Cluster().Clone()
+		cluster.Level = level
+		fc.change(t, cluster)
+		create(t, c, spec("db", withMount(mount.Mount{Type: mount.TypeVolume, Source: "pg", Target: "/v"})))
+		n := fc.store.View().Node(testWorker).Clone()
+		n.Volumes = []state.Volume{{Name: "pg", Created: time.Unix(1000, 0).UTC()}, {Name: "unused"}}
+		fc.change(t, n)
+		if err := c.NodeRemove(t.Context(), testWorker, swarm.NodeRemoveOptions{Force: true}); err != nil {
+			t.Fatal(err)
+		}
+		lost := fc.store.View().Cluster().LostVolumes
+		if level == 2 {
+			if len(lost) > 0 {
+				t.Errorf("stored at level 2: %+v", lost)
+			}
+			continue
+		}
+		if len(lost) != 1 || lost[0].Name != "pg" || lost[0].Service != "db" || lost[0].Node != "node2" {
+			t.Fatalf("lost: %+v", lost)
+		}
+		// The volume that a user names counts, however old it is.
+		volumeCall(t, c, "POST", "/create", url.Values{"node": {"node1"}}, `{"Name":"pg"}`)
+		if old := (&state.Volume{Name: "pg"}); lost[0].ReplacedBy(old) ||
+			!fc.store.View().Cluster().LostVolumes[0].ReplacedBy(old) {
+			t.Errorf("after volume create: %+v", fc.store.View().Cluster().LostVolumes)
+		}
+		_, code, text := volumeCall(t, c, "DELETE", "/pg", url.Values{"force": {"1"}}, "")
+		if lost := fc.store.View().Cluster().LostVolumes; code != 204 || len(lost) > 0 {
+			t.Errorf("volume rm --force: %d %s, %+v", code, text, lost)
+		}
+	}
+}

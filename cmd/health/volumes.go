@@ -1,0 +1,89 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// volumeProblems names the volumes of which a service with one task could get another copy than the one it needs.
+func volumeProblems(nodes []swarm.Node, services []swarm.Service, uses []state.ServiceVolume) (out []Problem) {
+	names := map[string]string{}
+	for _, n := range nodes {
+		names[n.ID] = cmp.Or(n.Description.Hostname, n.ID)
+	}
+	for _, u := range uses {
+		i := slices.IndexFunc(services, func(s swarm.Service) bool { return s.Spec.Name == u.Service })
+		if !u.Single || len(u.Nodes) < 2 || i < 0 {
+			continue
+		}
+		p := Problem{
+			Severity: Info, Kind: KindService, ID: services[i].ID, Name: u.Service,
+			Command: "meshswarm volume inspect " + u.Name,
+		}
+		var others []string
+		for _, id := range u.Nodes {
+			if id == u.Used {
+				continue
+			}
+			others = append(others, cmp.Or(names[id], id))
+			// A copy that another service writes to may be meant so.
+			if !slices.ContainsFunc(uses, func(o state.ServiceVolume) bool {
+				return o.Name == u.Name && (!o.Single || o.Used == id && !o.ReadOnly && !u.ReadOnly)
+			}) {
+				p.Severity = Warning
+			}
+		}
+		slices.SortFunc(others, naturalCompare)
+		if len(others) > 5 {
+			others = append(others[:5], fmt.Sprintf("%d more", len(others)-5))
+		}
+		p.Text = fmt.Sprintf("has copies of volume %s on %s, each with files of its own", u.Name,
+			strings.Join(others, ", "))
+		if u.Used != "" {
+			p.Text = fmt.Sprintf("uses volume %s on %s, and there is another copy with files of its own on %s", u.Name,
+				cmp.Or(names[u.Used], u.Used), strings.Join(others, ", "))
+		}
+		if p.Severity == Warning {
+			p.Text += ": remove the one that does not count with `meshswarm volume rm --force --node NODE " +
+				u.Name + "`"
+		}
+		out = append(out, p)
+	}
+	return out
+}
+
+// DataOn returns a sentence for each volume whose data is on a node and no other: which services use it, and what they
+// do without the node. uses are those of api.Stats.
+func DataOn(nodeID string, uses []state.ServiceVolume) (out []string) {
+	type group struct {
+		volume string
+		waits  bool
+	}
+	var order []group
+	services := map[group][]string{}
+	for _, u := range uses {
+		if !u.OnlyOn(nodeID) && (u.Single || !u.Waits || !slices.Contains(u.Nodes, nodeID)) {
+			continue
+		}
+		g := group{u.Name, u.Waits && u.OnlyOn(nodeID)}
+		if services[g] == nil {
+			order = append(order, g)
+		}
+		services[g] = append(services[g], u.Service)
+	}
+	for _, g := range order {
+		then := "tasks that start elsewhere do not have it"
+		if g.waits {
+			then = "tasks wait for it"
+		}
+		out = append(out, OneLine(fmt.Sprintf("volume %s has data of %s that is only on this node: %s", g.volume,
+			strings.Join(services[g], ", "), then)))
+	}
+	return out
+}

@@ -1,0 +1,60 @@
+package health
+
+import (
+	"testing"
+
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func TestVolumeProblems(t *testing.T) {
+	services := []swarm.Service{{Spec: swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "db"}}}}
+	both := []string{"n1", "n2"}
+	db := state.ServiceVolume{Name: "pg", Service: "db", Nodes: both, Single: true, Waits: true, Used: "n1"}
+	const two = "uses volume pg on n1, and there is another copy with files of its own on n2"
+	const remove = ": remove the one that does not count with `meshswarm volume rm --force --node NODE pg`"
+	for _, tt := range []struct {
+		name string
+		uses []state.ServiceVolume
+		want string
+	}{
+		{"one copy", []state.ServiceVolume{{Name: "pg", Service: "db", Nodes: both[:1], Single: true}}, ""},
+		{"replicas", []state.ServiceVolume{{Name: "pg", Service: "db", Nodes: both, Waits: true}}, ""},
+		{"a copy that nothing uses", []state.ServiceVolume{db}, "warning " + two + remove},
+		{"a reader of the other copy", []state.ServiceVolume{db,
+			{Name: "pg", Service: "bk", Nodes: both, Single: true, Used: "n2", ReadOnly: true}},
+			"warning " + two + remove},
+		{"a writer for each copy", []state.ServiceVolume{db,
+			{Name: "pg", Service: "db2", Nodes: both, Single: true, Used: "n2"}}, "info " + two},
+		{"never used", []state.ServiceVolume{{Name: "pg", Service: "db", Nodes: both, Single: true}},
+			"warning has copies of volume pg on n1, n2, each with files of its own" + remove},
+	} {
+		got := ""
+		for _, p := range volumeProblems(nil, services, tt.uses) {
+			got += p.Severity + " " + p.Text
+		}
+		if got != tt.want {
+			t.Errorf("%s: %q, want %q", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestDataOn(t *testing.T) {
+	both := []string{"n1", "n2"}
+	got := DataOn("n1", []state.ServiceVolume{
+		{Name: "cache", Service: "web", Nodes: both},
+		{Name: "kv", Service: "kv", Nodes: both, Waits: true},
+		{Name: "old", Service: "moved", Nodes: both, Single: true, Waits: true, Used: "n2"},
+		{Name: "pg", Service: "bk", Nodes: both[:1], Single: true, Waits: true, ReadOnly: true},
+		{Name: "pg", Service: "db", Nodes: both[:1], Single: true, Waits: true},
+	})
+	want := []string{
+		"volume kv has data of kv that is only on this node: tasks that start elsewhere do not have it",
+		"volume pg has data of bk, db that is only on this node: tasks wait for it",
+	}
+	if d := cmp.Diff(want, got); d != "" {
+		t.Error(d)
+	}
+}

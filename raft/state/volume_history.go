@@ -1,0 +1,52 @@
+package state
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+// Unclaimed is the Slot of a Volume that was created past the swarm, on the node's engine, and that no task uses.
+// Managers of 0.2 place no task by it.
+const Unclaimed = -1
+
+// UsedCopy says that a service with one task used a node's copy of a volume last, while other nodes had one, too.
+type UsedCopy struct {
+	Volume string `json:"Volume"`
+	// Service is the name, so that it holds for a service that is removed and created again.
+	Service string `json:"Service"`
+}
+
+// LostVolume is the data of a task on a node that was removed. The task waits until the volume is back.
+type LostVolume struct {
+	// Volume has the Service and Slot of the task that waits, whichever the volume was created for.
+	Volume
+	// Node is the node's hostname.
+	Node    string    `json:"Node"`
+	Removed time.Time `json:"Removed"`
+}
+
+// ReplacedBy reports whether v is the lost volume on a node that has joined again, or was created after the loss. Any
+// other volume with the name is an older copy.
+func (l LostVolume) ReplacedBy(v *Volume) bool {
+	return v.Name == l.Name && (v.Created.Equal(l.Created) || !v.Created.Before(l.Removed.Truncate(time.Second)))
+}
+
+// SetVolumes replaces the node's volumes, and forgets the use of those that are gone: a later one with the name has
+// other data.
+func (n *Node) SetVolumes(volumes []Volume) {
+	n.Volumes = volumes
+	n.UsedCopies = slices.DeleteFunc(n.UsedCopies, func(u UsedCopy) bool {
+		return !slices.ContainsFunc(volumes, func(v Volume) bool { return v.Name == u.Volume })
+	})
+}
+
+// Volume returns the node's volume with this name, or nil.
+func (n *Node) Volume(name string) *Volume {
+	i, found := slices.BinarySearchFunc(n.Volumes, name,
+		func(v Volume, name string) int { return strings.Compare(v.Name, name) })
+	if !found {
+		return nil
+	}
+	return &n.Volumes[i]
+}

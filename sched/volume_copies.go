@@ -1,0 +1,257 @@
+package sched
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// A volume is known by its name, and several nodes may have a copy. A service with one task gets no new, empty one
+// while there is a copy, and where the leader cannot tell which copy counts, the task waits for a person.
+
+// single reports whether a service has at most one task, which is placed where its data is.
+func (b *board) single(serviceID string) bool {
+	s := b.services[serviceID]
+	if s == nil || s.service == nil || s.service.PendingDelete || !state.RunsOnce(s.service) {
+		return false
+	}
+	r := s.revision()
+	return r != nil && b.followsVolumes(r)
+}
+
+// dataNodes returns the nodes on which a task finds its data, or none if there is none. If no node is right, hold says
+// why, and what a user can do.
+func (b *board) dataNodes(r *revisionInfo, t *taskInfo, sharers []sharer) (nodes []volumeNode, hold string) {
+	nodes = b.volumeNodes(r, t, sharers)
+	single := b.single(r.ServiceID)
+	if single {
+		nodes, hold = b.chooseCopy(r, t, sharers, nodes)
+	}
+	for _, l := range b.lostVolumes(r, t) {
+		back := slices.DeleteFunc(b.copies(l.Name), func(c volumeNode) bool { return !l.ReplacedBy(c.get()) })
+		switch {
+		case len(back) == 0:
+			return nil, fmt.Sprintf("waits for its volume %s, which was on the removed node %s: let that node join "+
+				"again, or say where the data is now with `meshswarm volume create --node NODE %[1]s` (a new volume "+
+				"is empty; to fill it first, scale the service to 0)", l.Name, l.Node)
+		case len(back) == 1:
+			nodes, hold = back, ""
+		case len(nodes) != 1 || !slices.ContainsFunc(back, func(c volumeNode) bool { return c.id == nodes[0].id }):
+			return nil, whyChoose(back)
+		}
+	}
+	if !single || len(nodes) == 0 {
+		return nodes, hold
+	}
+	for _, name := range r.volumes {
+		all, first := b.copies(name), nodes[0]
+		if len(all) == 0 || r.declares(name) {
+			continue // a stack's services that ran apart stay so
+		}
+		nodes = slices.DeleteFunc(nodes, func(n volumeNode) bool { return n.nodeInfo.volume(name) == nil })
+		if len(nodes) == 0 {
+			return nil, fmt.Sprintf("waits because no node has all its volumes: %s is on %s, and %s on %s; bring "+
+				"them to one node (`meshswarm volume create --node NODE VOLUME` creates an empty one)", first.volume,
+				nodeName(first.nodeInfo), name, nodeNames(all))
+		}
+	}
+	return nodes, ""
+}
+
+// chooseCopy corrects the nodes that volumeNodes found for a single task by the copies that it does not count.
+func (b *board) chooseCopy(
+	r *revisionInfo, t *taskInfo, sharers []sharer, found []volumeNode,
+) (nodes []volumeNode, hold string) {
+	for _, name := range r.volumes {
+		if !r.writes(name) && !r.declares(name) { // it has no data of its own there, wherever it ran before
+			if at := b.copiesInUse(r, name, true); len(at) == 1 && r.constraints.match(at[0].node) {
+				return at, ""
+			}
+		}
+	}
+	if len(b.lastVolumeNode(r, t)) > 0 {
+		return found, ""
+	}
+	own := len(b.ownVolumeNode(r, t)) > 0
+	if !own && slices.ContainsFunc(sharers, b.decided) {
+		return found, ""
+	}
+	for _, name := range r.volumes {
+		all := slices.DeleteFunc(b.copies(name), func(c volumeNode) bool { return b.keptApart(r, c) })
+		allowed := slices.DeleteFunc(slices.Clone(all), func(c volumeNode) bool { return !r.constraints.match(c.node) })
+		inUse := slices.DeleteFunc(b.copiesInUse(r, name, false), func(c volumeNode) bool { return b.keptApart(r, c) })
+		switch {
+		case len(all) > 1 && len(allowed) == 1:
+			return allowed, ""
+		case own && !slices.ContainsFunc(all, func(c volumeNode) bool { return b.mayBeOwn(r, c, found[0]) }):
+		case len(inUse) == 1:
+			return inUse, ""
+		case len(all) > 1 && !b.alike(all):
+			return nil, whyChoose(all)
+		case len(found) == 0:
+			found = all
+		}
+	}
+	return found, ""
+}
+
+func whyChoose(copies []volumeNode) string {
+	return fmt.Sprintf("waits for you to choose a copy of volume %s, which is on %s: add the constraint "+
+		"node.hostname==NODE, or remove the others with `meshswarm volume rm --force --node NODE %[1]s`",
+		copies[0].volume, nodeNames(copies))
+}
+
+// decided reports whether a sharer has a node, or waits for the one where it ran last.
+func (b *board) decided(s sharer) bool {
+	return slices.ContainsFunc(b.liveTasks(s.rev.ServiceID), func(t *taskInfo) bool {
+		return t.NodeID != "" || t.rev != nil && len(b.lastVolumeNode(t.rev, t)) > 0
+	})
+}
+
+// get returns the volume, or nil if the node has not reported it yet.
+func (c volumeNode) get() *state.Volume { return c.nodeInfo.volume(c.volume) }
+
+// copies returns the nodes that have a volume.
+func (b *board) copies(name string) (all []volumeNode) {
+	for _, id := range sorted(b.nodesByVolume[name]) {
+		n := b.nodes[id]
+		if v := n.volume(name); v != nil {
+			all = append(all, volumeNode{n, name, v.Service})
+		}
+	}
+	return all
+}
+
+// copiesInUse returns the nodes on which other single tasks use a volume, or wait to use it again. Those that only read
+// it count if none writes to it, and writers is false.
+func (b *board) copiesInUse(r *revisionInfo, name string, writers bool) []volumeNode {
+	by := map[bool][]volumeNode{}
+	for _, id := range sorted(b.servicesByVolume[name]) {
+		if id == r.ServiceID || !b.single(id) {
+			continue
+		}
+		for _, t := range b.liveTasks(id) {
+			if t.rev == nil || !slices.Contains(t.rev.volumes, name) {
+				continue
+			}
+			n, writes := b.nodes[t.NodeID], t.rev.writes(name)
+			if last := b.lastVolumeNode(t.rev, t); t.NodeID == "" && len(last) > 0 {
+				n = last[0].nodeInfo
+			}
+			if n != nil && n.node != nil &&
+				!slices.ContainsFunc(by[writes], func(c volumeNode) bool { return c.nodeInfo == n }) {
+				by[writes] = append(by[writes], volumeNode{n, name, t.ServiceName})
+			}
+		}
+	}
+	return by[writers || len(by[true]) > 0]
+}
+
+// user returns the ID of the service with this name, if it exists and mounts a volume.
+func (b *board) user(volume, service string) string {
+	for id := range b.servicesByVolume[volume] {
+		if s := b.services[id]; s != nil && s.service != nil && !s.service.PendingDelete &&
+			s.service.Spec.Name == service {
+			return id
+		}
+	}
+	return ""
+}
+
+// ofSibling reports whether a copy belongs to another service of the stack that creates the volume.
+func (b *board) ofSibling(r *revisionInfo, c volumeNode) bool {
+	return r.declares(c.volume) && c.with != b.services[r.ServiceID].service.Spec.Name &&
+		strings.HasPrefix(c.with, b.stackOf(r)+"_")
+}
+
+// keptApart reports whether a stack keeps a writer away from the copy of another of its services, as it does with the
+// members of a cluster that each have their own node. A deploy says so.
+func (b *board) keptApart(r *revisionInfo, c volumeNode) bool {
+	return r.writes(c.volume) && b.ofSibling(r, c) && b.user(c.volume, c.with) != "" && !r.constraints.match(c.node)
+}
+
+// mayBeOwn reports whether a copy may have later data of a service than the one that was created for it.
+func (b *board) mayBeOwn(r *revisionInfo, c, created volumeNode) bool {
+	return c.nodeInfo != created.nodeInfo && !b.ofSibling(r, c) &&
+		(c.with == created.get().Service || b.user(c.volume, c.with) == "")
+}
+
+// alike reports whether any of the copies will do: all were created by hand, or for a service with one on each node.
+func (b *board) alike(copies []volumeNode) bool {
+	return !slices.ContainsFunc(copies, func(c volumeNode) bool {
+		id := b.user(c.volume, c.with)
+		return c.with != copies[0].with || c.with != "" && (id == "" || b.single(id))
+	})
+}
+
+func nodeNames(nodes []volumeNode) string {
+	var names []string
+	for _, n := range nodes[:min(len(nodes), 5)] {
+		names = append(names, nodeName(n.nodeInfo))
+	}
+	if len(nodes) > len(names) {
+		names = append(names, fmt.Sprintf("%d more", len(nodes)-len(names)))
+	}
+	return strings.Join(names, ", ")
+}
+
+// lostVolumes returns the volumes of a task that were on a removed node, unless its place has run elsewhere since.
+func (b *board) lostVolumes(r *revisionInfo, t *taskInfo) (lost []*state.LostVolume) {
+	if b.cluster == nil {
+		return nil
+	}
+	for i := range b.cluster.LostVolumes {
+		l := &b.cluster.LostVolumes[i]
+		own := l.Service == t.ServiceName && l.Slot == t.Slot
+		if !own && (!b.single(r.ServiceID) || len(b.nodesByVolume[l.Name]) > 0) {
+			continue
+		}
+		anywhere := &nodeInfo{node: &state.Node{}}
+		if slices.ContainsFunc(r.volumes, func(v string) bool { return b.volumeName(v, anywhere, t.Task) == l.Name }) &&
+			!slices.ContainsFunc(t.place.tasks, func(p *state.Task) bool {
+				return p.RunningAt.After(l.Removed) && b.nodes[p.NodeID].volume(l.Name) != nil
+			}) {
+			lost = append(lost, l)
+		}
+	}
+	return lost
+}
+
+// recordCopies stores which copy each single task runs on (Node.UsedCopies), because the service's tasks are forgotten
+// when it is removed or scaled to 0.
+func (b *board) recordCopies() {
+	if b.cluster == nil || b.cluster.Level < 3 {
+		return
+	}
+	for _, name := range slices.Sorted(maps.Keys(b.copiedVolumes)) {
+		for _, id := range sorted(b.servicesByVolume[name]) {
+			if !b.single(id) {
+				continue
+			}
+			live := b.liveTasks(id)
+			if len(live) == 0 || !state.TouchedDisk(live[0].Task) || live[0].rev == nil ||
+				!slices.Contains(live[0].rev.volumes, name) || b.nodes[live[0].NodeID].volume(name) == nil {
+				continue
+			}
+			b.together()
+			for _, c := range b.copies(name) {
+				b.recordCopy(c.node, state.UsedCopy{Volume: name, Service: live[0].ServiceName}, c.id == live[0].NodeID)
+			}
+		}
+	}
+}
+
+func (b *board) recordCopy(old *state.Node, u state.UsedCopy, used bool) {
+	if slices.Contains(old.UsedCopies, u) == used {
+		return
+	}
+	n := *old
+	n.UsedCopies = slices.DeleteFunc(slices.Clone(old.UsedCopies), func(o state.UsedCopy) bool { return o == u })
+	if used {
+		n.UsedCopies = append(n.UsedCopies[max(0, len(n.UsedCopies)+1-state.MaxVolumes):], u)
+	}
+	b.put(&n)
+}
