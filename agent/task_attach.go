@@ -12,6 +12,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/netstack"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -90,7 +91,7 @@ func (a *taskAttacher) flows(ctx context.Context, task string) ([]netstack.FlowK
 }
 
 func (a *taskAttacher) connect(att *attachment, t state.AssignedTask, h *sandbox.Handover, flows []netstack.FlowKey) error {
-	internal := true
+	internal := len(docker.LocalNetworks(&t.Spec)) == 0
 	var networks []string
 	for i := range h.Devices {
 		d := &h.Devices[i]

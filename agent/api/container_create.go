@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,8 +10,8 @@ import (
 	"maps"
 	"net/http"
 	"net/netip"
+	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/docker/docker/api/types/container"
@@ -22,8 +23,8 @@ import (
 )
 
 // A container that a user runs in networks of the swarm (`docker run --network`) is created so that it joins the
-// network namespace of a sandbox each time it starts. A label of the container holds what the sandbox needs to know, so
-// there is no other record that could disagree with it.
+// network namespace of a sandbox each time it starts. A label of the container holds what the sandbox needs to know,
+// until its networks are changed (network_connect.go).
 const (
 	attachedSandbox = "meshswarm-attached-"
 	maxAttached     = 64
@@ -32,7 +33,8 @@ const (
 // containerRequest has the fields of a create request that concern networks.
 type containerRequest struct {
 	Hostname, Domainname string
-	MacAddress           string
+	MacAddress, Image    string
+	ExposedPorts         nat.PortSet
 	HostConfig           struct {
 		NetworkMode                string
 		PortBindings               nat.PortMap
@@ -94,11 +96,7 @@ func (s *Server) createContainer(
 	if len(found) == 0 {
 		return s.createEngineContainer(ctx, w, r, vars, &whole)
 	}
-	if others = append(builtin, others...); len(others) > 0 {
-		return notSupported("a container cannot be in the swarm network %s and in this node's own network %s at "+
-			"once: use one of them, or a second swarm network", found[0].Name, others[0])
-	}
-	a, err := req.attached(found)
+	a, err := s.attached(ctx, &req, found, append(builtin, others...))
 	if err != nil {
 		return err
 	}
@@ -154,17 +152,16 @@ func (s *Server) swarmNetworks(
 	return found, others, nil
 }
 
-// attached returns what the sandbox needs to know about the container.
-func (r *containerRequest) attached(networks []state.AssignedNetwork) (state.AttachedContainer, error) {
-	h := r.HostConfig
+// attached returns what the sandbox needs to know about a container in these networks of the swarm and of the engine.
+func (s *Server) attached(
+	ctx context.Context, r *containerRequest, networks []state.AssignedNetwork, local []string,
+) (state.AttachedContainer, error) {
+	h, endpoints := r.HostConfig, r.NetworkingConfig.EndpointsConfig
 	a := state.AttachedContainer{
 		Sandbox:  attachedSandbox + state.NewID(),
 		Hostname: r.Hostname,
 		Hosts:    h.ExtraHosts,
 		Sysctls:  map[string]string{},
-	}
-	if len(networks) > maxAttached {
-		return a, invalid("a container may be in %d networks", maxAttached)
 	}
 	if r.Domainname != "" && r.Hostname != "" {
 		a.Hostname = r.Hostname + "." + r.Domainname
@@ -173,8 +170,8 @@ func (r *containerRequest) attached(networks []state.AssignedNetwork) (state.Att
 		return a, notSupported("--link does not work in a network of the swarm: containers find each other there by " +
 			"name")
 	}
-	if err := r.checkEndpoints(); err != nil {
-		return a, err
+	if r.MacAddress != "" {
+		return a, notSupported(textNoMAC)
 	}
 	if len(h.DNS)+len(h.DNSOptions)+len(h.DNSSearch) > 0 {
 		a.DNS = &swarm.DNSConfig{Nameservers: h.DNS, Options: h.DNSOptions, Search: h.DNSSearch}
@@ -185,119 +182,115 @@ func (r *containerRequest) attached(networks []state.AssignedNetwork) (state.Att
 		}
 	}
 	var err error
-	if a.Ports, a.PublishAt, err = r.ports(); err != nil {
+	if a.Ports, a.PublishAt, err = attachedPorts(s.bindings(ctx, r)); err != nil {
 		return a, err
 	}
 	for _, n := range networks {
-		e := r.NetworkingConfig.EndpointsConfig[n.Name]
-		if e == nil {
-			e = r.NetworkingConfig.EndpointsConfig[n.ID]
-		}
 		place := state.AttachedNetwork{ID: n.ID, Name: n.Name}
-		if e != nil {
-			place.Aliases = e.Aliases
-			if c := e.IPAMConfig; c != nil {
-				for _, text := range []string{c.IPv4Address, c.IPv6Address} {
-					if text == "" {
-						continue
-					}
-					addr, err := netip.ParseAddr(text)
-					if err != nil {
-						return a, invalid("invalid address %s in network %s", text, n.Name)
-					}
-					place.Addrs = append(place.Addrs, addr)
-				}
-			}
+		if err := addNetwork(&a, place, true, cmp.Or(endpoints[n.Name], endpoints[n.ID])); err != nil {
+			return a, err
 		}
-		a.Networks = append(a.Networks, place)
+	}
+	for _, name := range local {
+		place, err := s.engineNetwork(ctx, name)
+		if err == nil {
+			err = addNetwork(&a, place, false, endpoints[name])
+		}
+		if err != nil {
+			return a, err
+		}
 	}
 	return a, nil
 }
 
-// checkEndpoints rejects options that networks of the swarm do not have.
-func (r *containerRequest) checkEndpoints() error {
-	mac := r.MacAddress != ""
-	for name, e := range r.NetworkingConfig.EndpointsConfig {
-		if e == nil {
-			continue
-		}
-		mac = mac || e.MacAddress != ""
-		switch {
-		case len(e.DriverOpts) > 0:
-			return notSupported("network %s: options of the driver (%s) do not work in a network of the swarm",
-				name, strings.Join(slices.Sorted(maps.Keys(e.DriverOpts)), ", "))
-		case len(e.Links) > 0:
-			return notSupported("network %s: links do not work in a network of the swarm: containers find each "+
-				"other there by name", name)
-		case e.IPAMConfig != nil && len(e.IPAMConfig.LinkLocalIPs) > 0:
-			return notSupported("network %s: --link-local-ip does not work in a network of the swarm", name)
-		case e.GwPriority != 0:
-			return notSupported("network %s: gw-priority does not work in a network of the swarm: the first one "+
-				"that is not internal leads outside", name)
+// bindings returns the ports to publish: with --publish-all, also those that the container or its image exposes.
+func (s *Server) bindings(ctx context.Context, r *containerRequest) nat.PortMap {
+	all := nat.PortMap{}
+	maps.Copy(all, r.HostConfig.PortBindings)
+	if r.HostConfig.PublishAllPorts {
+		for _, exposed := range []nat.PortSet{r.ExposedPorts, s.exposed.read(ctx, s.engine, r.Image)} {
+			for p := range exposed {
+				if len(all[p]) == 0 {
+					all[p] = []nat.PortBinding{{}}
+				}
+			}
 		}
 	}
-	if mac {
-		return notSupported("--mac-address does not work in a network of the swarm: packets there have no hardware " +
-			"addresses")
+	return all
+}
+
+// optionInterface is the option of an endpoint that names its device.
+const optionInterface = "com.docker.network.endpoint.ifname"
+
+// interfaceName matches the names that a sandbox accepts.
+var interfaceName = regexp.MustCompile(`^[a-z][a-z0-9]{0,14}$`)
+
+// addNetwork adds a network of the swarm or of the engine to a container, with the settings of e, which may be nil. It
+// does not write to a's lists.
+func addNetwork(a *state.AttachedContainer, n state.AttachedNetwork, ofSwarm bool, e *network.EndpointSettings) error {
+	e = cmp.Or(e, &network.EndpointSettings{})
+	options := maps.Clone(e.DriverOpts)
+	a.Interfaces = maps.Clone(a.Interfaces)
+	delete(a.Interfaces, n.ID)
+	if name, ok := options[optionInterface]; ok && ofSwarm {
+		if !interfaceName.MatchString(name) || name == "lo" {
+			return invalid("network %s: the name of an interface has up to 15 small letters and digits, not %q", n.Name,
+				name)
+		}
+		delete(options, optionInterface)
+		a.Interfaces = labels(a.Interfaces)
+		a.Interfaces[n.ID] = name
+	}
+	if err := checkEndpoint(n.Name, e, options); err != nil {
+		return err
+	}
+	n.Aliases = e.Aliases
+	if c := e.IPAMConfig; c != nil {
+		for _, text := range []string{c.IPv4Address, c.IPv6Address} {
+			if text == "" {
+				continue
+			}
+			addr, err := netip.ParseAddr(text)
+			if err != nil {
+				return invalid("invalid address %s in network %s", text, n.Name)
+			}
+			n.Addrs = append(n.Addrs, addr)
+		}
+	}
+	switch {
+	case len(a.Networks)+len(a.Local) >= maxAttached:
+		return invalid("a container may be in %d networks", maxAttached)
+	case ofSwarm:
+		a.Networks = append(slices.Clip(a.Networks), n)
+	case n.Name == network.NetworkHost || n.Name == network.NetworkNone:
+		return invalid("a container cannot be in the network %s and in a network of the swarm at once", n.Name)
+	default:
+		a.Local = append(slices.Clip(a.Local), n)
 	}
 	return nil
 }
 
-// ports returns the container's published ports, and labels with the addresses that they are bound to. They are open on
-// this node only, like the engine's.
-func (r *containerRequest) ports() ([]swarm.PortConfig, map[string]string, error) {
-	if r.HostConfig.PublishAllPorts {
-		return nil, nil, notSupported("--publish-all does not work in a network of the swarm: name the ports, for " +
-			"instance -p 8080:80")
+// checkEndpoint rejects settings that a container in a network of the swarm cannot have.
+func checkEndpoint(name string, e *network.EndpointSettings, options map[string]string) error {
+	switch {
+	case len(options) > 0:
+		return notSupported("network %s: options of the driver (%s) do not work in a network of the swarm",
+			name, strings.Join(slices.Sorted(maps.Keys(options)), ", "))
+	case len(e.Links) > 0:
+		return notSupported("network %s: links do not work in a network of the swarm: containers find each "+
+			"other there by name", name)
+	case e.IPAMConfig != nil && len(e.IPAMConfig.LinkLocalIPs) > 0:
+		return notSupported("network %s: --link-local-ip does not work in a network of the swarm", name)
+	case e.GwPriority != 0:
+		return notSupported("network %s: gw-priority does not work in a network of the swarm: the first one "+
+			"that is not internal leads outside", name)
+	case e.MacAddress != "":
+		return notSupported(textNoMAC)
 	}
-	var out []swarm.PortConfig
-	at := map[string][]string{} // by label; "" means all addresses
-	for port, bindings := range r.HostConfig.PortBindings {
-		for _, b := range bindings {
-			host, err := strconv.ParseUint(b.HostPort, 10, 16)
-			switch {
-			case err != nil || host == 0:
-				return nil, nil, notSupported("container port %s: in a network of the swarm the node's port has to "+
-					"be named, for instance -p 8080:%s", port, port.Port())
-			case port.Proto() != "tcp" && port.Proto() != "udp":
-				return nil, nil, notSupported("container port %s: only TCP and UDP are published in a network of "+
-					"the swarm", port)
-			}
-			p := swarm.PortConfig{
-				Protocol:      swarm.PortConfigProtocol(port.Proto()),
-				TargetPort:    uint32(port.Int()),
-				PublishedPort: uint32(host),
-				PublishMode:   swarm.PortConfigPublishModeHost,
-			}
-			if !slices.Contains(out, p) {
-				out = append(out, p)
-			}
-			if b.HostIP == "0.0.0.0" || b.HostIP == "::" {
-				b.HostIP = ""
-			}
-			label := state.LabelPublish + state.PortName(p)
-			at[label] = append(at[label], b.HostIP)
-		}
-	}
-	slices.SortFunc(out, func(x, y swarm.PortConfig) int { return int(x.PublishedPort) - int(y.PublishedPort) })
-	labels, err := publishLabels(at)
-	return out, labels, err
+	return nil
 }
 
-// publishLabels returns the labels of the ports that are bound to some addresses only.
-func publishLabels(at map[string][]string) (map[string]string, error) {
-	out := map[string]string{}
-	for label, ips := range at {
-		if slices.Contains(ips, "") {
-			continue
-		}
-		out[label] = strings.Join(ips, ",")
-		if _, err := state.ParsePublishAt(out[label]); err != nil {
-			return nil, invalid("published port %s: %w", strings.TrimPrefix(label, state.LabelPublish), err)
-		}
-	}
-	return out, nil
-}
+const textNoMAC = "--mac-address does not work in a network of the swarm: packets there have no hardware addresses"
 
 // joinSandbox changes a create request: the container joins the sandbox's network namespace, and the sandbox gets the
 // settings that belong there. Fields that this function does not know stay as they are.

@@ -56,6 +56,8 @@ type containerEngine struct {
 	made   container.CreateRequest
 	asked  []string
 	broken bool // it cannot start containers
+	// startsAfter is how many lists of containers it takes until the container runs.
+	startsAfter int
 }
 
 func (e *containerEngine) start(t *testing.T) *client.Client {
@@ -107,6 +109,13 @@ func (e *containerEngine) start(t *testing.T) *client.Client {
 			})
 		}
 	}
+	handle("GET /v1.41/containers/json", func(_ http.ResponseWriter, r *http.Request) (int, any) {
+		status := container.StateRunning
+		if e.startsAfter--; e.startsAfter > 0 {
+			status = container.StateExited
+		}
+		return http.StatusOK, []container.Summary{{ID: "one", State: status, Labels: e.made.Labels}}
+	})
 	handle("DELETE /v1.41/containers/c0123456789abcdef", func(http.ResponseWriter, *http.Request) (int, any) {
 		e.asked = append(e.asked, "remove")
 		return http.StatusNoContent, nil
@@ -238,13 +247,10 @@ func TestContainerRefusedInSwarmNetwork(t *testing.T) {
 		net  map[string]*network.EndpointSettings
 		want string
 	}{
-		"two worlds": {shop(container.HostConfig{}), map[string]*network.EndpointSettings{"shop": {}, "bridge": {}},
-			"own network bridge at once"},
-		"all ports": {shop(container.HostConfig{PublishAllPorts: true}), nil, "--publish-all"},
-		"any port":  {shop(container.HostConfig{PortBindings: nat.PortMap{"80/tcp": {{}}}}), nil, "-p 8080:80"},
+		"SCTP": {shop(container.HostConfig{PortBindings: nat.PortMap{"80/sctp": {{}}}}), nil, "only TCP and UDP"},
 		"driver options": {shop(container.HostConfig{}), map[string]*network.EndpointSettings{
-			"shop": {DriverOpts: map[string]string{"com.docker.network.endpoint.ifname": "x"}},
-		}, "endpoint.ifname"},
+			"shop": {DriverOpts: map[string]string{"com.docker.network.endpoint.sysctls": "x"}},
+		}, "endpoint.sysctls"},
 		"MAC address": {shop(container.HostConfig{}),
 			map[string]*network.EndpointSettings{"shop": {MacAddress: "02:42:ac:11:00:02"}},
 			"--mac-address does not work"},
@@ -259,8 +265,6 @@ func TestContainerRefusedInSwarmNetwork(t *testing.T) {
 	if n, err := c.NetworkInspect(t.Context(), "shop", network.InspectOptions{}); err != nil || !n.Attachable {
 		t.Errorf("a worker does not tell of an attachable network: %+v, %v", n, err)
 	}
-	wantError(t, c.NetworkConnect(t.Context(), "shop", "one", nil), cerrdefs.IsNotImplemented,
-		"docker run --network shop")
 	if _, err := c.ContainerCreate(t.Context(), &container.Config{Image: "busybox"},
 		&container.HostConfig{NetworkMode: "bridge"}, nil, nil, ""); err != nil {
 		t.Errorf("a container in the engine's own network: %v", err)
@@ -274,4 +278,39 @@ func TestContainerRefusedInSwarmNetwork(t *testing.T) {
 	_, err := m.ContainerCreate(t.Context(), &container.Config{Image: "busybox"},
 		&container.HostConfig{NetworkMode: "back"}, nil, nil, "")
 	wantError(t, err, cerrdefs.IsPermissionDenied, "not manually attachable")
+}
+
+func TestFirstListWaitsForRestarts(t *testing.T) {
+	e, _, l, c := attachedNode(t)
+	l.status.NodeID = "n"
+	shopContainer(t, c, false)
+	e.made.HostConfig.RestartPolicy.Name, e.startsAfter = container.RestartPolicyAlways, 3
+	list, err := c.ContainerList(t.Context(), container.ListOptions{})
+	if err != nil || len(list) != 1 || list[0].State != container.StateRunning {
+		t.Errorf("%+v, %v", list, err)
+	}
+}
+
+func TestContainerAfterLeave(t *testing.T) {
+	_, _, l, c := attachedNode(t)
+	shopContainer(t, c, false)
+	l.status.State = swarm.LocalNodeStateInactive
+	seen, err := c.ContainerInspect(t.Context(), "one")
+	if err != nil || len(seen.NetworkSettings.Networks) > 0 {
+		t.Errorf("%+v, %v", seen.NetworkSettings, err)
+	}
+}
+
+func TestConnectionsOutliveTheNode(t *testing.T) {
+	dir := t.TempDir()
+	first, next := &Server{cfg: Config{DataDir: dir}}, &Server{cfg: Config{DataDir: dir}}
+	for _, id := range []string{"gone", "stays"} {
+		err := first.storeConnection(id, connection{FirstID: "first-ID-of-" + id}, func(string) bool { return true })
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := next.engineID("first-ID-of-stays"); got != "stays" || len(next.connected()) != 1 {
+		t.Errorf("%s, %v", got, next.connected())
+	}
 }

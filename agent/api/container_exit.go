@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"time"
 
@@ -66,6 +65,5 @@ func (s *Server) hasExited(ctx context.Context, vars map[string]string, v state.
 	}
 	var c runningContainer
 	err := s.engine.container(ctx, vars["version"], r.Spec.NetworkAttachmentSpec.ContainerID, &c)
-	var answered *engineError
-	return errors.As(err, &answered) && answered.code == http.StatusNotFound || err == nil && !c.State.Running
+	return isMissing(err) || err == nil && !c.State.Running
 }

@@ -1,12 +1,19 @@
 package api
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
+	"time"
 
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -18,7 +25,10 @@ type runningContainer struct {
 		StartedAt string
 	}
 	Config     struct{ Labels map[string]string }
-	HostConfig struct{ AutoRemove bool }
+	HostConfig struct {
+		AutoRemove    bool
+		RestartPolicy container.RestartPolicy
+	}
 }
 
 // attachedContainer finds a container that is attached to the swarm's networks; false for all others.
@@ -28,17 +38,18 @@ func (s *Server) attachedContainer(
 	if s.cfg.Attacher == nil || s.engine.container(ctx, vars["version"], vars["id"], &c) != nil {
 		return c, a, false // the engine reports what is wrong
 	}
-	note, ok := c.Config.Labels[state.LabelAttached]
-	if !ok || json.Unmarshal([]byte(note), &a) != nil {
+	now, ok := connectionOf(s.connected(), c.ID, c.Config.Labels)
+	if !ok {
 		return c, a, false
 	}
+	a, id := now.Attached, cmp.Or(now.FirstID, c.ID)
+	id = id[:min(hostnameLen, len(id))]
 	a.Container, a.Name, a.Started = c.ID, strings.TrimPrefix(c.Name, "/"), c.State.StartedAt
-	if a.Hostname == "" {
-		a.Hostname = c.ID[:min(12, len(c.ID))]
-	}
+	a.Hostname = cmp.Or(a.Hostname, id)
 	// As with the engine's networks, the first characters of its ID are a name of the container, too.
+	a.Networks = slices.Clone(a.Networks)
 	for i := range a.Networks {
-		a.Networks[i].Aliases = append(a.Networks[i].Aliases, c.ID[:min(12, len(c.ID))])
+		a.Networks[i].Aliases = append(slices.Clip(a.Networks[i].Aliases), id)
 	}
 	return c, a, true
 }
@@ -87,4 +98,40 @@ func (s *Server) restartContainer(
 	start := r.Clone(ctx)
 	start.URL.Path, start.URL.RawPath, start.URL.RawQuery = strings.TrimSuffix(r.URL.Path, "/restart")+"/start", "", ""
 	return s.startContainer(ctx, w, start, vars)
+}
+
+const (
+	// restartsTimeout is how long after the node's start a list of containers may wait for those that start again.
+	restartsTimeout = 8 * time.Second
+	restartsPoll    = 100 * time.Millisecond
+)
+
+// awaitRestarts waits until the attached containers run that start again with the node. An engine starts its own before
+// it answers.
+func (s *Server) awaitRestarts(ctx context.Context) {
+	ctx, cancel := context.WithDeadline(ctx, s.restartsUntil)
+	defer cancel()
+	for ctx.Err() == nil && s.cfg.Attacher != nil && s.restartPending(ctx) {
+		_ = ctxtime.Sleep(ctx, restartsPoll) // the loop ends with ctx
+	}
+}
+
+// restartPending reports whether an attached container of this node has ended that should always run.
+func (s *Server) restartPending(ctx context.Context) bool {
+	st := s.cfg.Node.Status()
+	if st.State == swarm.LocalNodeStateInactive || st.State == swarm.LocalNodeStateLocked {
+		return false
+	}
+	f, err := filters.ToJSON(filters.NewArgs(filters.Arg("label", state.LabelAttached)))
+	var list []containerSummary
+	if err != nil || s.engine.query(ctx, "", http.MethodGet, "/containers/json",
+		url.Values{"all": {"1"}, "filters": {f}}, &list) != nil {
+		return false
+	}
+	return slices.ContainsFunc(list, func(found containerSummary) bool {
+		var c runningContainer
+		return found.State == container.StateExited && (st.NodeID == "" || found.Labels[state.LabelNode] == st.NodeID) &&
+			s.engine.container(ctx, "", found.ID, &c) == nil &&
+			(c.HostConfig.RestartPolicy.IsAlways() || c.HostConfig.RestartPolicy.IsUnlessStopped())
+	})
 }

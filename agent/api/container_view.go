@@ -1,8 +1,12 @@
 package api
 
 import (
+	"cmp"
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"path"
 	"slices"
@@ -33,6 +37,8 @@ type shownContainer struct {
 	sysctls       map[string]string
 	// innerMounts are the targets of the mounts that meshswarm adds to a task's container.
 	innerMounts []string
+	// attached is set for a container that a user has created.
+	attached *connection
 }
 
 // containerView completes the engine's containers with what the node knows from its assignments.
@@ -40,15 +46,33 @@ type containerView struct {
 	assigned state.Assignments
 	// publishAddr is the address on which the node opens published ports.
 	publishAddr netip.Addr
+	connections map[string]connection
+	// left reports whether the node has left the swarm with this ID.
+	left func(swarmID string) bool
 }
 
 func (s *Server) containerView() *containerView {
-	return &containerView{s.cfg.Node.Assignments(), s.cfg.Node.Status().PublishAddr}
+	st := s.cfg.Node.Status()
+	return &containerView{s.cfg.Node.Assignments(), st.PublishAddr, s.connected(), func(swarmID string) bool {
+		if st.State == swarm.LocalNodeStateInactive || s.cfg.Attacher == nil {
+			return true
+		}
+		now := s.cfg.Attacher.Labels()[state.LabelSwarm]
+		return now != "" && now != swarmID
+	}}
 }
 
 // container returns what completes a container with these labels; nil if the engine knows everything about it.
 func (v *containerView) container(id string, labels map[string]string, running bool) *shownContainer {
-	f := newShownContainer(&v.assigned, id, labels, running)
+	var f *shownContainer
+	if c, ok := connectionOf(v.connections, id, labels); ok {
+		f = newShownAttached(&v.assigned, id, c)
+		if v.left(labels[state.LabelSwarm]) { // its sandbox is gone, with all networks and ports
+			f.networks, f.ports = map[string]*network.EndpointSettings{}, nil
+		}
+	} else {
+		f = newShownContainer(&v.assigned, labels, running)
+	}
 	if f != nil {
 		f.publishAddr = netip.IPv4Unspecified().String()
 		if v.publishAddr.IsValid() {
@@ -58,14 +82,7 @@ func (v *containerView) container(id string, labels map[string]string, running b
 	return f
 }
 
-func newShownContainer(a *state.Assignments, id string, labels map[string]string, running bool) *shownContainer {
-	if note, ok := labels[state.LabelAttached]; ok {
-		var c state.AttachedContainer
-		if json.Unmarshal([]byte(note), &c) != nil || len(c.Networks) == 0 {
-			return nil
-		}
-		return newShownAttached(a, id, c)
-	}
+func newShownContainer(a *state.Assignments, labels map[string]string, running bool) *shownContainer {
 	t, ok := a.Tasks[labels[state.LabelTask]]
 	if !ok || t.Spec.ContainerSpec == nil {
 		return nil
@@ -87,20 +104,24 @@ func newShownContainer(a *state.Assignments, id string, labels map[string]string
 }
 
 // newShownAttached is newShownContainer for an attached container. It has addresses as long as its task lives.
-func newShownAttached(a *state.Assignments, id string, c state.AttachedContainer) *shownContainer {
+func newShownAttached(a *state.Assignments, id string, now connection) *shownContainer {
+	c, shownID := now.Attached, cmp.Or(now.FirstID, id)
 	f := &shownContainer{
-		networkMode: c.Networks[0].Name,
+		attached:    &now,
+		networkMode: now.Mode,
 		networks:    map[string]*network.EndpointSettings{},
 		ports:       c.Ports,
 		labels:      c.PublishAt,
 		sysctls:     c.Sysctls,
 	}
-	for _, n := range c.Networks {
+	for _, n := range slices.Concat(c.Networks, c.Local) {
+		f.networkMode = cmp.Or(f.networkMode, n.Name)
 		f.networks[n.Name] = &network.EndpointSettings{
 			NetworkID: n.ID,
-			Aliases:   append(slices.Clone(n.Aliases), id[:min(12, len(id))]),
+			Aliases:   append(slices.Clone(n.Aliases), shownID[:min(hostnameLen, len(shownID))]),
 		}
 	}
+	f.networkMode = cmp.Or(f.networkMode, network.NetworkNone)
 	for _, t := range a.Tasks {
 		if spec := t.Spec.NetworkAttachmentSpec; spec == nil || spec.ContainerID != id ||
 			state.Terminal(t.Task.Status.State) {
@@ -209,7 +230,41 @@ func (c *shownContainer) inspect(o jsonObject) error {
 			return err
 		}
 	}
-	return c.inspectHost(o)
+	return errors.Join(c.inspectHost(o), c.inspectAttached(o))
+}
+
+// inspectAttached shows the settings of an attached container that its sandbox has got.
+func (c *shownContainer) inspectAttached(o jsonObject) error {
+	if c.attached == nil {
+		return nil
+	}
+	a := c.attached.Attached
+	host, config := map[string]any{"ExtraHosts": a.Hosts}, map[string]any{}
+	if d := a.DNS; d != nil {
+		host["Dns"], host["DnsOptions"], host["DnsSearch"] = d.Nameservers, d.Options, d.Search
+	}
+	if a.Hostname != "" {
+		config["Hostname"] = a.Hostname
+	}
+	return errors.Join(o.merge("HostConfig", host), o.merge("Config", config), c.showID(o))
+}
+
+// showID shows a container that was created again by its first ID.
+func (c *shownContainer) showID(o jsonObject) error {
+	if c.attached == nil || c.attached.FirstID == "" {
+		return nil
+	}
+	return o.set("Id", c.attached.FirstID)
+}
+
+// addLocalEndpoints adds a container's addresses in the engine's networks, which the engine knows as its sandbox's.
+func (s *Server) addLocalEndpoints(ctx context.Context, c *shownContainer, running bool) {
+	var box connectTarget
+	if c.attached == nil || len(c.attached.Attached.Local) == 0 || !running ||
+		s.engine.container(ctx, "", c.attached.Attached.Sandbox, &box) != nil {
+		return
+	}
+	maps.Copy(c.networks, box.NetworkSettings.Networks)
 }
 
 // inspectHost completes a container's HostConfig.
@@ -267,7 +322,7 @@ func (c *shownContainer) summary(o jsonObject, running bool, exposed nat.PortSet
 		}
 	}
 	slices.SortFunc(ports, func(a, b container.Port) int { return int(a.PrivatePort) - int(b.PrivatePort) })
-	if err := o.set("Ports", ports); err != nil {
+	if err := errors.Join(o.set("Ports", ports), c.showID(o)); err != nil {
 		return err
 	}
 	if err := o.merge("HostConfig", map[string]any{"NetworkMode": c.networkMode}); err != nil {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -44,6 +45,7 @@ func (s *Server) listContainers(
 	if includesSandboxes(f) {
 		return s.proxy(ctx, w, r, vars)
 	}
+	s.awaitRestarts(ctx)
 	limit, err := strconv.Atoi(q.Get("limit"))
 	if q.Get("limit") != "" && err != nil {
 		return invalid("invalid limit %q: %w", q.Get("limit"), err)
@@ -207,19 +209,29 @@ func (e *exposedPorts) of(ctx context.Context, eng *engine, image string) nat.Po
 	if ok || image == "" {
 		return ports
 	}
-	var found struct {
-		Config struct{ ExposedPorts nat.PortSet }
-	}
-	if err := eng.query(ctx, "", http.MethodGet, "/images/"+url.PathEscape(image)+"/json", nil, &found); err != nil {
-		return nil // the image was removed, or the engine is away
+	if ports = e.read(ctx, eng, image); ports == nil {
+		return nil
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.byImage == nil || len(e.byImage) >= maxImages {
 		e.byImage = map[string]nat.PortSet{}
 	}
-	e.byImage[image] = found.Config.ExposedPorts
-	return found.Config.ExposedPorts
+	e.byImage[image] = ports
+	return ports
+}
+
+// read asks the engine. It returns nil if the image is missing, or the engine is away.
+func (*exposedPorts) read(ctx context.Context, eng *engine, image string) nat.PortSet {
+	var found struct {
+		Config struct{ ExposedPorts nat.PortSet }
+	}
+	if err := eng.query(ctx, "", http.MethodGet, "/images/"+image+"/json", nil, &found); err != nil {
+		return nil
+	}
+	ports := nat.PortSet{}
+	maps.Copy(ports, found.Config.ExposedPorts)
+	return ports
 }
 
 // copyContainers streams a JSON list of containers, one at a time, after show has changed each. It copies at most limit
@@ -281,6 +293,7 @@ func (s *Server) inspectContainer(
 		}
 	}
 	if f := s.containerView().container(c.ID, c.Config.Labels, c.State.Running); f != nil {
+		s.addLocalEndpoints(ctx, f, c.State.Running)
 		if err := f.inspect(raw); err != nil {
 			return err
 		}

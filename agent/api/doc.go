@@ -14,7 +14,8 @@
 //   - All other requests are proxied to the node's container engine (proxy.go), including connection upgrades. The API
 //     version in the path is lowered to the engine's, and options that the engine is too old for are rejected
 //     (engine_version.go). Sandbox containers are hidden from lists of containers. Containers in the network namespace
-//     of a sandbox are shown with their networks and ports in the swarm (container_view.go).
+//     of a sandbox are shown with their networks and ports in the swarm (container_view.go). The networks of
+//     those that users have created can change (network_connect.go).
 //
 // A spec is validated before anything else happens (service_defaults.go, service_mode.go, validate.go and what that
 // calls), with the rules and texts of Swarm's control API. Settings that could never work, or would silently have no
@@ -32,7 +33,7 @@
 //
 // Concurrency: there is one goroutine per request (net/http), and one per task in a log stream. All of them end with
 // Run's context. Everything exported is safe for concurrent use. The package keeps no state of its own except recent
-// events, people's connections, and the API version that the engine last reported.
+// events, people's connections, the changed networks of containers (in a file), and the API version that the engine last reported.
 //
 // The package does not decide what runs where (sched), does not move nodes in or out of the swarm (package agent does
 // that, behind LocalNode) and does not fetch logs (agent/dispatch and agent/rpc do that, behind Cluster).

@@ -135,11 +135,20 @@ func (e *engine) container(ctx context.Context, version, id string, out any) err
 // doJSON sends a request and decodes the JSON response. version is the client's API version; path does not include it.
 // An error response is returned as *engineError.
 func (e *engine) doJSON(ctx context.Context, version, method, path string, query url.Values, out any) error {
+	return e.send(ctx, version, method, path, query, nil, out)
+}
+
+// send is doJSON with a body, which may be nil.
+func (e *engine) send(ctx context.Context, version, method, path string, query url.Values, body []byte, out any) error {
 	v, err := e.negotiate(ctx, version)
 	if err != nil {
 		return err
 	}
-	resp, err := e.do(ctx, method, "/v"+v+path, query, nil)
+	var in io.Reader
+	if body != nil {
+		in = bytes.NewReader(body)
+	}
+	resp, err := e.do(ctx, method, "/v"+v+path, query, in)
 	if err != nil {
 		return err
 	}

@@ -78,7 +78,7 @@ func (s *Server) getEvents(ctx context.Context, w http.ResponseWriter, r *http.R
 	}
 	// The engine ends the stream: it gets the same until.
 	done := make(chan error, 1)
-	go func() { done <- out.copy(resp.Body) }()
+	go func() { done <- out.copy(resp.Body, s.showFirstIDs) }()
 	for {
 		select {
 		case e, ok := <-reader.ch:
@@ -134,7 +134,7 @@ func (e *eventWriter) write(event []byte) {
 	}
 }
 
-func (e *eventWriter) copy(r io.Reader) error {
+func (e *eventWriter) copy(r io.Reader, show func([]byte) []byte) error {
 	for in := json.NewDecoder(r); ; {
 		var event json.RawMessage
 		if err := in.Decode(&event); err != nil {
@@ -144,7 +144,7 @@ func (e *eventWriter) copy(r io.Reader) error {
 			return err
 		}
 		if e.own || !ofSandbox(event) {
-			e.write(event)
+			e.write(show(event))
 		}
 	}
 }

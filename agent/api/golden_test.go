@@ -10,6 +10,7 @@ import (
 // Command lines and managers of released versions understand a node's responses, and a node finds the containers that
 // an earlier version has attached to networks. TestReleasedRoutes checks the routes.
 func TestGolden(t *testing.T) {
+	goldentest.Check(t, "connection", goldentest.JSON[connection]())
 	goldentest.Check(t, "attached", goldentest.JSON[state.AttachedContainer]())
 	goldentest.Check(t, "state", goldentest.JSON[StateDigest]())
 	goldentest.Check(t, "peers", goldentest.JSON[[]PeerProbe]())

@@ -182,32 +182,6 @@ func (s *Server) deleteNetwork(
 	})(ctx, w, r, vars)
 }
 
-func (s *Server) connectNetwork(
-	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
-) error {
-	if isForwarded(ctx) {
-		return notFound("page not found")
-	}
-	n, found, err := s.backend.network(vars["id"], false)
-	if err != nil {
-		return err
-	}
-	if !found {
-		all, _, err := s.swarmNetworks(ctx, []string{vars["id"]})
-		if err != nil {
-			return err
-		}
-		if found = len(all) > 0; found {
-			n.Name = all[0].Name
-		}
-	}
-	if found {
-		return notSupported("a container cannot be connected to the swarm network %s or disconnected later on: give "+
-			"it its networks when it is made (docker run --network %s)", n.Name, n.Name)
-	}
-	return s.proxy(ctx, w, r, vars)
-}
-
 // pruneNetworks removes unused networks of the swarm (on the leader) and of this node's engine.
 func (s *Server) pruneNetworks(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,

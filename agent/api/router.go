@@ -183,7 +183,7 @@ func (s *Server) serveSocket(w http.ResponseWriter, r *http.Request) {
 	s.active.Add(1)
 	defer s.active.Done()
 	version, path := splitVersion(r.URL.Path)
-	r, path = s.resolveHostname(r, path)
+	r, path = s.resolveFirstIDs(s.resolveHostname(r, path))
 	rt, vars := s.match(r.Method, path)
 	if rt == nil {
 		rt = s.fallback(path)

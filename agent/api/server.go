@@ -128,6 +128,7 @@ type Server struct {
 	metrics     *metrics
 	eventBuffer *eventBuffer
 	exposed     exposedPorts
+	connections connections
 	audit       access.AuditLog
 	active      sync.WaitGroup
 	// listening is closed when the socket takes connections.
@@ -141,7 +142,9 @@ type Server struct {
 	leaderMissing atomic.Bool
 	// shutdownTimeout is how long Run waits for requests in progress after their contexts have ended.
 	shutdownTimeout time.Duration
-	bodies          *semaphore.Weighted // bytes
+	// restartsUntil is until when a list of containers waits for those that start again with the node.
+	restartsUntil time.Time
+	bodies        *semaphore.Weighted // bytes
 }
 
 // New checks the configuration. It does not open anything.
@@ -184,6 +187,8 @@ func New(cfg Config) (*Server, error) {
 		draining:        make(chan struct{}),
 		leaderWait:      leaderWait,
 		shutdownTimeout: shutdownTimeout,
+		restartsUntil:   time.Now().Add(restartsTimeout),
+		connections:     connections{changing: make(chan struct{}, 1)},
 		bodies:          semaphore.NewWeighted(maxBodies),
 	}
 	s.backend = &Backend{

@@ -2,6 +2,7 @@ package docker
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -28,6 +29,13 @@ const (
 func AttachmentSpec(a state.AttachedContainer) swarm.TaskSpec {
 	labels := map[string]string{sandboxLabel: a.Sandbox, startedLabel: a.Started}
 	maps.Copy(labels, a.PublishAt)
+	for id, name := range a.Interfaces {
+		labels[interfaceLabel+id] = name
+	}
+	if len(a.Local) > 0 {
+		text, _ := json.Marshal(a.Local) // plain data
+		labels[localLabel] = string(text)
+	}
 	return swarm.TaskSpec{
 		Runtime:               swarm.RuntimeNetworkAttachment,
 		NetworkAttachmentSpec: &swarm.NetworkAttachmentSpec{ContainerID: a.Container},
@@ -268,6 +276,7 @@ func (c *controller) configureEtcFiles(spec *swarm.ContainerSpec, cfg *container
 		host.DNSSearch = d.Search
 		host.DNSOptions = append(host.DNSOptions, d.Options...)
 	}
+	c.configureLocal(host)
 }
 
 var _ task.Controller = (*attachmentController)(nil)

@@ -68,7 +68,7 @@ func (c *controller) createSandbox(ctx context.Context, spec *swarm.ContainerSpe
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("make the sandbox's folder: %w", err)
 	}
-	s := sandbox.Spec{Kind: c.e.cfg.Kind, Devices: devices}
+	s := sandbox.Spec{Kind: c.e.cfg.Kind, Devices: devices, BesideEngine: len(LocalNetworks(&c.task.Spec)) > 0}
 	if err := s.Write(dir); err != nil {
 		return err
 	}
@@ -126,6 +126,9 @@ func (c *controller) runSandbox(
 	made, err := c.e.api.ContainerCreate(ctx, cfg, host, nil, nil, c.sandboxName)
 	if err != nil {
 		return wrap("create sandbox", err)
+	}
+	if err := c.connectLocal(ctx, made.ID); err != nil {
+		return errors.Join(err, c.e.removeContainer(ctx, made.ID))
 	}
 	if err := c.e.api.ContainerStart(ctx, made.ID, container.StartOptions{}); err != nil {
 		err = wrap("start sandbox", err)
@@ -293,6 +296,9 @@ func (c *controller) devices() ([]sandbox.DeviceSpec, error) {
 		}
 	}
 	all := append(own, ingress...)
+	if c.isAttachment {
+		return c.attachmentDevices(all), nil
+	}
 	for i := range all {
 		all[i].Name = fmt.Sprintf("eth%d", i)
 	}

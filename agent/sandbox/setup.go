@@ -53,7 +53,11 @@ func (s *setup) run(spec Spec) error {
 			return fmt.Errorf("device %s: %w", d.Name, err)
 		}
 	}
-	s.dnsUDP, s.dnsTCP, err = openDNS()
+	addr := DNSAddr
+	if spec.BesideEngine {
+		addr = SecondDNSAddr
+	}
+	s.dnsUDP, s.dnsTCP, err = openDNS(addr)
 	return err
 }
 
@@ -119,7 +123,8 @@ func (s *setup) configure(d device, table int) error {
 	index := link.Attrs().Index
 	for _, g := range d.Gateways {
 		if d.Default {
-			if err := netlink.RouteAdd(routeVia(g, index, defaultPrefix(g))); err != nil {
+			err := netlink.RouteAdd(routeVia(g, index, defaultPrefix(g)))
+			if err != nil && !errors.Is(err, unix.EEXIST) { // a network of the engine leads outside
 				return fmt.Errorf("add default route via %s: %w", g, err)
 			}
 		}

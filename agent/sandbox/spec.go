@@ -51,6 +51,8 @@ type Spec struct {
 	Kind Kind `json:"Kind,omitempty"`
 	// Devices are in the order in which they are created. A task without networks has none, but still DNS and loopback.
 	Devices []DeviceSpec `json:"Devices,omitempty"`
+	// BesideEngine says that the engine has put devices into the namespace, too. Then DNS is at SecondDNSAddr.
+	BesideEngine bool `json:"BesideEngine,omitempty"`
 }
 
 // DeviceSpec describes one network interface of the task.

@@ -16,6 +16,10 @@ type AttachedContainer struct {
 	// Sandbox is the name of the container that owns the network namespace.
 	Sandbox  string            `json:"Sandbox"`
 	Networks []AttachedNetwork `json:"Networks"`
+	// Local are networks of the node's engine that it is in, too.
+	Local []AttachedNetwork `json:"Local,omitempty"`
+	// Interfaces are the names that the user has chosen for its devices, by the IDs of Networks.
+	Interfaces map[string]string `json:"Interfaces,omitempty"`
 	// The engine accepts these settings only for the container that owns the network namespace.
 	Hostname string             `json:"Hostname,omitempty"`
 	Hosts    []string           `json:"Hosts,omitempty"` // "name:address", as in docker run --add-host

@@ -1,0 +1,137 @@
+package api
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/secrets/durable"
+)
+
+// connectionsFile is in the data directory. It has a connection for each container ID.
+const connectionsFile = "connections.json"
+
+// connection is a container whose networks were changed after it was created. It replaces the container's label, which
+// no engine can change.
+type connection struct {
+	Attached state.AttachedContainer `json:"Attached"`
+	// FirstID is the ID by which clients know a container that had to be created again (network_connect.go), and Mode
+	// the network mode that it had.
+	FirstID string `json:"FirstID,omitempty"`
+	Mode    string `json:"Mode,omitempty"`
+}
+
+// connections are those of this node's containers.
+type connections struct {
+	// changing has a token while a request changes the networks of a container.
+	changing chan struct{}
+
+	mu  sync.Mutex
+	all map[string]connection // replaced, never changed; nil until the file is read
+}
+
+// connected returns the connections by the engine's IDs. The caller must not change them.
+func (s *Server) connected() map[string]connection {
+	c := &s.connections
+	c.mu.Lock()
+	all := c.all
+	c.mu.Unlock()
+	if all != nil || s.cfg.DataDir == "" {
+		return all
+	}
+	all = map[string]connection{}
+	data, err := os.ReadFile(filepath.Join(s.cfg.DataDir, connectionsFile))
+	if err == nil {
+		err = json.Unmarshal(data, &all)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		s.log.Error("containers are back in the networks that they were created with", "err", err)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.all == nil {
+		c.all = all
+	}
+	return c.all
+}
+
+// storeConnection stores a container's connection, and forgets those of containers that are gone.
+func (s *Server) storeConnection(id string, c connection, gone func(id string) bool) error {
+	all := map[string]connection{}
+	maps.Copy(all, s.connected())
+	maps.DeleteFunc(all, func(id string, _ connection) bool { return gone(id) })
+	all[id] = c
+	if s.cfg.DataDir != "" {
+		data, err := json.Marshal(all)
+		if err == nil {
+			err = durable.WriteFile(filepath.Join(s.cfg.DataDir, connectionsFile), data)
+		}
+		if err != nil {
+			return fmt.Errorf("store the container's networks: %w", err)
+		}
+	}
+	s.connections.mu.Lock()
+	defer s.connections.mu.Unlock()
+	s.connections.all = all
+	return nil
+}
+
+// connectionOf returns the present networks of an attached container; false for all others. The lists in it are shared.
+func connectionOf(all map[string]connection, id string, labels map[string]string) (c connection, ok bool) {
+	if c, ok = all[id]; ok {
+		return c, true
+	}
+	note, ok := labels[state.LabelAttached]
+	return c, ok && json.Unmarshal([]byte(note), &c.Attached) == nil
+}
+
+// engineID returns the engine's ID for a container's first ID, also in its short form. Other names stay as they are.
+func (s *Server) engineID(name string) string {
+	for id, c := range s.connected() {
+		if len(name) >= hostnameLen && strings.HasPrefix(c.FirstID, name) {
+			return id
+		}
+	}
+	return name
+}
+
+// resolveFirstIDs replaces containers' first IDs in a request's path and parameters.
+func (s *Server) resolveFirstIDs(r *http.Request, path string) (*http.Request, string) {
+	all := s.connected()
+	if len(all) == 0 {
+		return r, path
+	}
+	r = r.Clone(r.Context())
+	if segs := segments(path); segs[0] == "containers" && len(segs) > 1 {
+		prefix := strings.TrimSuffix(r.URL.Path, path)
+		segs[1] = s.engineID(segs[1])
+		path = "/" + strings.Join(segs, "/")
+		r.URL.Path, r.URL.RawPath = prefix+path, ""
+	}
+	for id, c := range all {
+		if c.FirstID != "" {
+			r.URL.RawQuery = strings.NewReplacer(c.FirstID, id, c.FirstID[:min(hostnameLen, len(c.FirstID))], id).
+				Replace(r.URL.RawQuery)
+		}
+	}
+	return r, path
+}
+
+// showFirstIDs puts containers' first IDs into an event of the engine.
+func (s *Server) showFirstIDs(event []byte) []byte {
+	for id, c := range s.connected() {
+		if c.FirstID != "" {
+			event = bytes.ReplaceAll(event, []byte(id), []byte(c.FirstID))
+		}
+	}
+	return event
+}

@@ -1,0 +1,260 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/network"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// An attached container gets a new sandbox at each start, so its networks can change while it does not run. Any other
+// container has a network namespace that the engine makes, and no engine can change that. Before its first start it is
+// created again as an attached one, and clients go on knowing it by its first ID (container_connections.go).
+
+// connectTarget has the needed fields of a container whose networks change.
+type connectTarget struct {
+	ID, Name, Image string
+	State           struct{ Status string }
+	Config          jsonObject
+	HostConfig      jsonObject
+	Mounts          []container.MountPoint
+	NetworkSettings struct {
+		Networks map[string]*network.EndpointSettings
+	}
+}
+
+// connectNetwork serves connect and disconnect. The engine does them itself, unless the network is the swarm's or the
+// container is in one.
+func (s *Server) connectNetwork(
+	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
+) error {
+	if isForwarded(ctx) {
+		return notFound("page not found")
+	}
+	var req network.ConnectOptions
+	if err := peek(r, &req); err != nil {
+		return err
+	}
+	select {
+	case s.connections.changing <- struct{}{}:
+		defer func() { <-s.connections.changing }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	var (
+		t      connectTarget
+		labels map[string]string
+	)
+	if err := s.engine.container(ctx, vars["version"], s.engineID(req.Container), &t); err != nil {
+		if _, ofSwarm, _ := s.backend.network(vars["id"], false); ofSwarm || !isMissing(err) {
+			return err
+		}
+		return s.proxy(ctx, w, r, vars) // by force, the engine disconnects a container that is gone
+	}
+	_ = json.Unmarshal(t.Config["Labels"], &labels) // it may have none
+	c, attached := connectionOf(s.connected(), t.ID, labels)
+	leaves := strings.HasSuffix(r.URL.Path, "/disconnect")
+	n, ofSwarm, err := s.connectedNetwork(ctx, vars, &c.Attached, leaves)
+	switch {
+	case !attached && !ofSwarm && (err == nil || isMissing(err)):
+		return s.proxy(ctx, w, r, vars)
+	case err != nil:
+		return err
+	}
+	t.Name = strings.TrimPrefix(t.Name, "/")
+	if err := changeNetworks(&c.Attached, t.Name, n, ofSwarm, leaves, req.EndpointConfig); err != nil {
+		return err
+	}
+	switch {
+	case labels[state.LabelTask] != "":
+		return forbidden("container %s belongs to a service: use `service update --network-add`", t.Name)
+	case !attached:
+		return s.createAttached(context.WithoutCancel(ctx), vars, &t, c.Attached)
+	case t.State.Status != container.StateCreated && t.State.Status != container.StateExited:
+		return conflict("container %s is %s, and gets the swarm's networks when it starts: stop it, change its "+
+			"networks, and start it again", t.Name, t.State.Status)
+	}
+	return s.storeConnection(t.ID, c, s.containerGone(ctx))
+}
+
+func isMissing(err error) bool {
+	var answered *engineError
+	return errors.As(err, &answered) && answered.code == http.StatusNotFound
+}
+
+func (s *Server) containerGone(ctx context.Context) func(id string) bool {
+	return func(id string) bool { return isMissing(s.engine.container(ctx, "", id, &struct{}{})) }
+}
+
+// connectedNetwork finds the network of a request. A container can also leave one that has been removed.
+func (s *Server) connectedNetwork(
+	ctx context.Context, vars map[string]string, a *state.AttachedContainer, leaves bool,
+) (n state.AttachedNetwork, ofSwarm bool, err error) {
+	term := vars["id"]
+	for i, n := range slices.Concat(a.Networks, a.Local) {
+		if leaves && (n.Name == term || n.ID == term) {
+			return n, i < len(a.Networks), nil
+		}
+	}
+	if leaves && predefinedNetwork(term) { // tools leave bridge first, which the built-in engine does not have
+		return state.AttachedNetwork{Name: term}, false, nil
+	}
+	if known, found, err := s.backend.network(term, false); err != nil {
+		return n, true, err
+	} else if found {
+		term = known.ID
+	}
+	found, _, err := s.swarmNetworks(ctx, []string{term})
+	if err != nil {
+		return n, true, err
+	}
+	if len(found) > 0 {
+		return state.AttachedNetwork{ID: found[0].ID, Name: found[0].Name}, true, nil
+	}
+	n, err = s.engineNetwork(ctx, term)
+	return n, false, err
+}
+
+// engineNetwork finds a network of the engine.
+func (s *Server) engineNetwork(ctx context.Context, term string) (state.AttachedNetwork, error) {
+	var n struct{ ID, Name string }
+	err := s.engine.query(ctx, "", http.MethodGet, "/networks/"+url.PathEscape(term), nil, &n)
+	return state.AttachedNetwork{ID: n.ID, Name: n.Name}, err
+}
+
+// changeNetworks adds a network to those of a container, or removes it. The texts of the errors are Docker's, by which
+// tools know them. It does not write to a's lists.
+func changeNetworks(
+	a *state.AttachedContainer, name string, n state.AttachedNetwork, ofSwarm, leaves bool, e *network.EndpointSettings,
+) error {
+	list := &a.Local
+	if ofSwarm {
+		list = &a.Networks
+	}
+	i := slices.IndexFunc(*list, func(o state.AttachedNetwork) bool { return o.Name == n.Name })
+	switch {
+	case leaves && i < 0:
+		return fmt.Errorf("container %s is not connected to the network %s", name, n.Name)
+	case leaves:
+		*list = slices.Delete(slices.Clone(*list), i, i+1)
+		return nil
+	case i >= 0: // as in Docker, a container that does not run gets the new settings
+		*list = slices.Delete(slices.Clone(*list), i, i+1)
+	}
+	return addNetwork(a, n, ofSwarm, e)
+}
+
+// createAttached replaces a container that has never run by an attached one, which is in the networks of added, too.
+func (s *Server) createAttached(
+	ctx context.Context, vars map[string]string, t *connectTarget, added state.AttachedContainer,
+) error {
+	if err := s.checkUnused(ctx, vars, t); err != nil {
+		return err
+	}
+	body, c, err := s.attachedRequest(ctx, t, added)
+	if err != nil {
+		return err
+	}
+	var made container.CreateResponse
+	if err := s.engine.send(ctx, vars["version"], http.MethodPost, "/containers/create", nil, body, &made); err != nil {
+		return err
+	}
+	remove := func(id string) error { // without the volumes, which both have
+		return s.command(ctx, vars, http.MethodDelete, "/containers/"+id, nil, nil)
+	}
+	var next connectTarget
+	err = s.engine.container(ctx, vars["version"], made.ID, &next)
+	if err == nil && next.Image != t.Image {
+		err = conflict("the name of the image of container %s now means another one: create it again", t.Name)
+	}
+	if err == nil {
+		err = remove(t.ID)
+	}
+	if err != nil {
+		return errors.Join(err, remove(made.ID))
+	}
+	return errors.Join(s.storeConnection(made.ID, c, s.containerGone(ctx)),
+		s.command(ctx, vars, http.MethodPost, "/containers/"+made.ID+"/rename", url.Values{"name": {t.Name}}, nil))
+}
+
+// checkUnused rejects a container that has something which a new one would not have: a log, or files.
+func (s *Server) checkUnused(ctx context.Context, vars map[string]string, t *connectTarget) error {
+	var changes []container.FilesystemChange
+	if t.State.Status == container.StateCreated {
+		err := s.engine.doJSON(ctx, vars["version"], http.MethodGet, "/containers/"+t.ID+"/changes", nil, &changes)
+		if err != nil || len(changes) == 0 {
+			return err
+		}
+	}
+	return conflict("container %s was created without a network of the swarm, and has been started or got files "+
+		"since: create it again, and connect it first, or give it the network with --network", t.Name)
+}
+
+// attachedRequest returns the request that creates a container again as an attached one, and its connection.
+func (s *Server) attachedRequest(
+	ctx context.Context, t *connectTarget, added state.AttachedContainer,
+) (body []byte, c connection, err error) {
+	if err := keepVolumes(t); err != nil {
+		return nil, c, err
+	}
+	whole := maps.Clone(t.Config)
+	var req containerRequest
+	if err = whole.set("HostConfig", t.HostConfig); err == nil {
+		if body, err = json.Marshal(whole); err == nil {
+			err = json.Unmarshal(body, &req)
+		}
+	}
+	if err != nil {
+		return nil, c, fmt.Errorf("decode the engine's answer: %w", err)
+	}
+	if m := container.NetworkMode(req.HostConfig.NetworkMode); m.IsHost() || m.IsContainer() {
+		return nil, c, invalid("container sharing network namespace with another container or host cannot be " +
+			"connected to any other network")
+	}
+	req.NetworkingConfig.EndpointsConfig = t.NetworkSettings.Networks
+	local := slices.DeleteFunc(slices.Sorted(maps.Keys(t.NetworkSettings.Networks)),
+		func(name string) bool { return name == network.NetworkNone })
+	c = connection{FirstID: t.ID, Mode: cmp.Or(req.HostConfig.NetworkMode, network.NetworkDefault)}
+	if c.Attached, err = s.attached(ctx, &req, nil, local); err != nil {
+		return nil, c, err
+	}
+	c.Attached.Networks, c.Attached.Interfaces = added.Networks, added.Interfaces
+	body, err = joinSandbox(body, c.Attached, s.cfg.Attacher.Labels())
+	return body, c, err
+}
+
+// keepVolumes puts the names of a container's anonymous volumes into its HostConfig. Files may have been copied there.
+func keepVolumes(t *connectTarget) error {
+	var (
+		binds  []string
+		mounts []mount.Mount
+	)
+	if err := errors.Join(json.Unmarshal(takeKey(t.HostConfig, "Binds"), &binds),
+		json.Unmarshal(takeKey(t.HostConfig, "Mounts"), &mounts)); err != nil {
+		return fmt.Errorf("decode the engine's answer: %w", err)
+	}
+	for _, m := range t.Mounts {
+		if m.Type != mount.TypeVolume {
+			continue
+		}
+		if i := slices.IndexFunc(mounts, func(o mount.Mount) bool { return o.Target == m.Destination }); i >= 0 {
+			mounts[i].Source = m.Name
+		} else if !slices.ContainsFunc(binds, func(b string) bool { return strings.HasPrefix(b, m.Name+":") }) {
+			binds = slices.DeleteFunc(binds, func(b string) bool { return b == m.Destination })
+			binds = append(binds, m.Name+":"+m.Destination+map[bool]string{false: ":ro"}[m.RW])
+		}
+	}
+	return errors.Join(t.HostConfig.set("Binds", binds), t.HostConfig.set("Mounts", mounts))
+}

@@ -1,0 +1,98 @@
+package docker
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/network"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/sandbox"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// An attached container can be in networks of the engine, too. The engine connects its sandbox to these, and the
+// sandbox adds the swarm's devices beside the engine's. The engine's name server knows the local names, and passes all
+// other queries on to the node's.
+
+// More labels in the ContainerSpec of an attachment.
+const (
+	localLabel     = "local"      // AttachedContainer.Local as JSON
+	interfaceLabel = "interface." // and the ID of a network
+)
+
+// LocalNetworks returns the engine's networks that an attachment's task is in; none for other tasks.
+func LocalNetworks(t *swarm.TaskSpec) (local []state.AttachedNetwork) {
+	if t.NetworkAttachmentSpec != nil && t.ContainerSpec != nil {
+		_ = json.Unmarshal([]byte(t.ContainerSpec.Labels[localLabel]), &local) // most have no such label
+	}
+	return local
+}
+
+// attachmentDevices names the devices of an attachment: as the user wants, or with the numbers after the engine's.
+func (c *controller) attachmentDevices(all []sandbox.DeviceSpec) []sandbox.DeviceSpec {
+	if len(c.task.Spec.Networks) == 0 && c.task.EndpointSpec == nil {
+		return nil // it was disconnected from all networks, so ingress must not lead it outside
+	}
+	for i := range all {
+		all[i].Name = c.task.Spec.ContainerSpec.Labels[interfaceLabel+all[i].NetworkID]
+	}
+	next := len(LocalNetworks(&c.task.Spec))
+	for i := range all {
+		for ; all[i].Name == ""; next++ {
+			name := fmt.Sprintf("eth%d", next)
+			if !slices.ContainsFunc(all, func(d sandbox.DeviceSpec) bool { return d.Name == name }) {
+				all[i].Name = name
+			}
+		}
+	}
+	return all
+}
+
+// configureLocal prepares a sandbox for networks of the engine.
+func (c *controller) configureLocal(host *container.HostConfig) {
+	local := LocalNetworks(&c.task.Spec)
+	if len(local) == 0 {
+		return
+	}
+	// With an option ndots, some engines would not pass short names on.
+	host.DNS, host.DNSOptions = []string{sandbox.SecondDNSAddr}, host.DNSOptions[1:]
+	host.NetworkMode = container.NetworkMode(local[0].Name)
+	for _, key := range []string{"net.ipv6.conf.all.disable_ipv6", "net.ipv6.conf.default.disable_ipv6"} {
+		if _, own := c.task.Spec.ContainerSpec.Sysctls[key]; !own && host.Sysctls[key] == "1" {
+			delete(host.Sysctls, key) // the engine decides that for its devices
+		}
+	}
+}
+
+// connectLocal connects a sandbox that has not started to its networks of the engine, with the container's names.
+func (c *controller) connectLocal(ctx context.Context, id string) error {
+	for i, n := range LocalNetworks(&c.task.Spec) {
+		e := &network.EndpointSettings{}
+		if n.Name != network.NetworkBridge { // which has no names
+			e.Aliases = append(n.Aliases, c.task.Task.ServiceName)
+		}
+		for _, addr := range n.Addrs {
+			if e.IPAMConfig == nil {
+				e.IPAMConfig = &network.EndpointIPAMConfig{}
+			}
+			if addr.Is4() {
+				e.IPAMConfig.IPv4Address = addr.String()
+			} else {
+				e.IPAMConfig.IPv6Address = addr.String()
+			}
+		}
+		if i == 0 { // it was created in that one, without these settings
+			if err := c.e.api.NetworkDisconnect(ctx, n.Name, id, false); err != nil {
+				return wrap("prepare network "+n.Name, err)
+			}
+		}
+		if err := c.e.api.NetworkConnect(ctx, n.Name, id, e); err != nil {
+			return wrap("connect to network "+n.Name, err)
+		}
+	}
+	return nil
+}
