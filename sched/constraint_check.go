@@ -16,15 +16,36 @@ const noName = "NAME"
 
 // CheckConstraints returns an error if a spec's placement constraints are invalid. It refuses what Swarm refuses, with
 // Swarm's messages, and also what would never match in Swarm: unknown keys (the error suggests a known one), values
-// that no node can have, and constraints that exclude each other.
+// that no node can have, and constraints that exclude each other. The errors of the last two kinds have a method
+// Unsatisfiable: such a spec is well-formed, and its tasks would wait.
 func CheckConstraints(exprs []string) error {
-	seen := make(map[string]*constraintSet) // by canonical key
+	var all []constraint
 	for _, e := range exprs {
 		c, err := parseConstraint(e)
+		if err == nil {
+			err = c.checkKey()
+		}
 		if err != nil {
 			return err
 		}
-		if err := c.possible(); err != nil {
+		all = append(all, c)
+	}
+	if err := satisfiable(all); err != nil {
+		return unsatisfiableError{err}
+	}
+	return nil
+}
+
+type unsatisfiableError struct{ error }
+
+// Unsatisfiable marks the error.
+func (unsatisfiableError) Unsatisfiable() {}
+
+// satisfiable returns why no node can satisfy all constraints.
+func satisfiable(all []constraint) error {
+	seen := make(map[string]*constraintSet) // by canonical key
+	for _, c := range all {
+		if err := c.checkValue(); err != nil {
 			return err
 		}
 		key := c.canonical()
@@ -78,8 +99,8 @@ func (s *constraintSet) add(c constraint) (rivals []constraint) {
 	return rivals
 }
 
-// possible refuses keys that do not exist, and values that no node can have.
-func (c *constraint) possible() error {
+// checkKey refuses keys that do not exist.
+func (c *constraint) checkKey() error {
 	key := c.canonical()
 	if !slices.ContainsFunc(knownKeys, func(k string) bool {
 		if strings.HasSuffix(k, ".") {
@@ -92,7 +113,12 @@ func (c *constraint) possible() error {
 		}
 		return fmt.Errorf("constraint %q: unknown key '%s': the keys are %s", c.text, c.key, keyList())
 	}
-	switch key {
+	return nil
+}
+
+// checkValue refuses values that no node can have.
+func (c *constraint) checkValue() error {
+	switch c.canonical() {
 	case "node.role":
 		if !slices.Contains([]string{"manager", "worker"}, strings.ToLower(c.value)) {
 			return fmt.Errorf("constraint %q: a node's role is manager or worker", c.text)

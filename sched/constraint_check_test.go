@@ -47,11 +47,16 @@ func TestCheckConstraints(t *testing.T) {
 		{"node.ip==10.1.2.3,node.ip!=10.0.0.0/8", "contradict each other"},
 		{"node.platform.arch==amd64,node.platform.arch!=x86_64", "contradict each other"},
 
+		{"node.role==boss,colour==red", "unknown key"},
 		{"node.role==boss", "manager or worker"},
 		{"node.ip==here", "want an IP address"},
 	} {
 		err := CheckConstraints(strings.Split(tc.exprs, ","))
+		_, never := err.(interface{ Unsatisfiable() })
 		switch {
+		case never != (strings.Contains(tc.want, "contradict") || strings.Contains(tc.want, `" and "`) ||
+			tc.exprs == "node.role==boss" || tc.exprs == "node.ip==here"):
+			t.Errorf("%s: unsatisfiable is %v: %v", tc.exprs, never, err)
 		case tc.want == "" && err != nil:
 			t.Errorf("%s: %v", tc.exprs, err)
 		case tc.want != "" && (err == nil || !strings.Contains(err.Error(), tc.want)):

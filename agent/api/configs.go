@@ -60,6 +60,7 @@ func (b *Backend) CreateConfig(spec swarm.ConfigSpec) (string, error) {
 	if _, err := b.manager(); err != nil {
 		return "", err
 	}
+	spec.Templating = templating(spec.Templating)
 	if err := validateConfig(&spec); err != nil {
 		return "", err
 	}

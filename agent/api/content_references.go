@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -134,4 +135,32 @@ func missing(kind string, names []string) error {
 		return invalid("%s not found: %s", kind, names[0])
 	}
 	return invalid("%ss not found: %s", kind, strings.Join(names, ", "))
+}
+
+// upwardTargets returns a warning for each secret and config whose target has "..": where the file really is.
+func upwardTargets(s *swarm.ServiceSpec) (warnings []string) {
+	check := func(target, file string) {
+		if slices.Contains(strings.Split(target, "/"), "..") {
+			warnings = append(warnings, fmt.Sprintf("the target %s is the file %s", target, file))
+		}
+	}
+	for _, r := range s.TaskTemplate.ContainerSpec.Secrets {
+		if file, err := state.SecretPath(r); err == nil {
+			check(r.File.Name, file)
+		}
+	}
+	for _, r := range s.TaskTemplate.ContainerSpec.Configs {
+		if file, err := state.ConfigPath(r); err == nil {
+			check(r.File.Name, file)
+		}
+	}
+	return warnings
+}
+
+// checkUpwardTargets rejects such targets while the swarm may have nodes that would reject their tasks.
+func checkUpwardTargets(v state.View, s *state.Service) error {
+	if found := upwardTargets(&s.Spec); len(found) > 0 && v.Level() < 3 {
+		return invalid("%s: write that, because .. works only when all nodes run meshswarm 0.3 or later", found[0])
+	}
+	return nil
 }

@@ -223,8 +223,7 @@ func (s *Server) createEngineNetwork(
 	}
 	// This is the response of an engine that would need the managers of a swarm of its own.
 	if made.code == http.StatusServiceUnavailable && req.Driver != "" {
-		return notSupported("networks of driver %q are for all nodes of a swarm, and not supported: use overlay",
-			req.Driver)
+		return notSupported("the network driver %q is not supported in swarm mode: use overlay", req.Driver)
 	}
 	return made.copyTo(w)
 }

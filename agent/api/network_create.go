@@ -101,7 +101,7 @@ func unsupportedNetwork(req network.CreateRequest) error {
 		return forbidden("cannot downgrade network scope for %s networks",
 			cmp.Or(req.Driver, overlay)) // libnetwork's text
 	case req.Driver != overlay && req.Driver != "":
-		return notSupported("a swarm network with driver %q is not supported: use overlay", req.Driver)
+		return notSupported("a swarm network with driver %q is not supported in swarm mode: use overlay", req.Driver)
 	case req.ConfigOnly || req.ConfigFrom != nil && req.ConfigFrom.Network != "":
 		return notSupported("a swarm network by configuration (--config-only, --config-from) is not supported yet")
 	case req.EnableIPv4 != nil && !*req.EnableIPv4:

@@ -68,6 +68,7 @@ func (b *Backend) CreateSecret(spec swarm.SecretSpec) (string, error) {
 	if _, err := b.manager(); err != nil {
 		return "", err
 	}
+	spec.Templating = templating(spec.Templating)
 	if err := validateSecret(&spec); err != nil {
 		return "", err
 	}

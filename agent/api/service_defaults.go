@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types/container"
@@ -56,6 +57,7 @@ func normalize(in swarm.ServiceSpec) (swarm.ServiceSpec, error) {
 		c.Secrets, c.Configs = sortedSecrets(c.Secrets), sortedConfigs(c.Configs)
 		s.TaskTemplate.ContainerSpec = &c
 	}
+	s.TaskTemplate.Placement = placementDefaults(s.TaskTemplate.Placement)
 	// The deprecated list only counts if the other one is empty, as in Docker.
 	if len(s.TaskTemplate.Networks) == 0 {
 		s.TaskTemplate.Networks = s.Networks //lint:ignore SA1019 old clients use it
@@ -130,22 +132,12 @@ func withDefaults(s swarm.ServiceSpec) swarm.ServiceSpec {
 }
 
 func restartDefaults(in *swarm.RestartPolicy) *swarm.RestartPolicy {
-	r := swarm.RestartPolicy{}
-	if in != nil {
-		r = *in
-	}
-	if r.Condition == "" {
-		r.Condition = swarm.RestartPolicyConditionAny
-	}
+	r := state.ShownRestartPolicy(cmp.Or(in, &swarm.RestartPolicy{}))
 	if r.Delay == nil {
 		delay := state.DefaultRestartDelay
 		r.Delay = &delay
 	}
-	if r.MaxAttempts == nil {
-		var unlimited uint64
-		r.MaxAttempts = &unlimited
-	}
-	return &r
+	return r
 }
 
 func updateDefaults(in *swarm.UpdateConfig) *swarm.UpdateConfig {
@@ -155,4 +147,23 @@ func updateDefaults(in *swarm.UpdateConfig) *swarm.UpdateConfig {
 	u := updateWords(in)
 	u.Monitor = cmp.Or(u.Monitor, state.DefaultMonitor)
 	return u
+}
+
+// templating returns the template driver of a secret or config. One without a name is none.
+func templating(d *swarm.Driver) *swarm.Driver {
+	if d != nil && d.Name == "" && len(d.Options) == 0 {
+		return nil
+	}
+	return d
+}
+
+// placementDefaults leaves out empty preferences, as Docker does.
+func placementDefaults(in *swarm.Placement) *swarm.Placement {
+	if in == nil {
+		return nil
+	}
+	p := *in
+	p.Preferences = slices.DeleteFunc(slices.Clone(p.Preferences),
+		func(pref swarm.PlacementPreference) bool { return pref.Spread == nil })
+	return &p
 }

@@ -34,7 +34,7 @@ func (b *Backend) UpdateService(
 	if queryRegistry && opts.Rollback != rollbackPrevious {
 		out.Warnings = warnings(b.pinImage(&spec, cmp.Or(auth, b.keptAuth(id, opts))))
 	}
-	out.Warnings = append(out.Warnings, skippedPreferences(&spec)...)
+	out.Warnings = append(out.Warnings, b.specWarnings(&spec)...)
 	var order []string
 	err = b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		old, err := findService(v, id)
@@ -109,6 +109,11 @@ func nextSpec(spec swarm.ServiceSpec, old *state.Service, opts swarm.ServiceUpda
 		return spec, invalid("service %s does not have a previous spec", old.ID)
 	case opts.Rollback == rollbackPrevious:
 		return *old.PreviousSpec, nil
+	}
+	// A policy is shown with more than is stored. If it comes back like that, nothing has changed.
+	if had := old.Spec.TaskTemplate.RestartPolicy; sameJSON(state.ShownRestartPolicy(had),
+		state.ShownRestartPolicy(spec.TaskTemplate.RestartPolicy)) {
+		spec.TaskTemplate.RestartPolicy = had
 	}
 	return spec, nil
 }

@@ -73,7 +73,7 @@ func (b *Backend) CreateService(
 	if queryRegistry {
 		out.Warnings = warnings(b.pinImage(&spec, auth))
 	}
-	out.Warnings = append(out.Warnings, skippedPreferences(&spec)...)
+	out.Warnings = append(out.Warnings, b.specWarnings(&spec)...)
 	id := state.NewID()
 	var volumes []string
 	err = b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
@@ -111,7 +111,8 @@ func (b *Backend) prepare(spec swarm.ServiceSpec) (swarm.ServiceSpec, error) {
 	if err != nil {
 		return spec, err
 	}
-	return spec, b.placementConstraints(&spec)
+	_, err = b.placementConstraints(&spec)
+	return spec, err
 }
 
 // checkService checks a new or changed service against the rest of the swarm, and resolves its networks to IDs. It does
@@ -127,6 +128,9 @@ func (b *Backend) checkService(v state.View, s, old *state.Service) error {
 		return err
 	}
 	if err := checkTmpfs(v, s, old); err != nil {
+		return err
+	}
+	if err := cmp.Or(checkUpwardTargets(v, s), b.checkNewConstraints(s, old)); err != nil {
 		return err
 	}
 	if err := checkTaskLabels(v, s); err != nil {
@@ -231,6 +235,7 @@ func toServiceSpec(s swarm.ServiceSpec) swarm.ServiceSpec {
 }
 
 func toTaskSpec(t swarm.TaskSpec) swarm.TaskSpec {
+	t.RestartPolicy = state.ShownRestartPolicy(t.RestartPolicy)
 	if t.ContainerSpec == nil {
 		return t
 	}

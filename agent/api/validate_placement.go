@@ -1,7 +1,9 @@
 package api
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -22,11 +24,6 @@ func validatePlacement(s *swarm.ServiceSpec) error {
 		return invalid("replicas-max-per-node can only be used with replicated or replicated-job mode")
 	case int64(p.MaxReplicas) < 0:
 		return invalid("replicas-max-per-node must not be negative")
-	}
-	for _, pref := range p.Preferences {
-		if pref.Spread == nil {
-			return invalid("placement preference without a spread: spread is the only kind of preference")
-		}
 	}
 	return nil
 }
@@ -58,17 +55,40 @@ func spreadKey(descriptor string) bool {
 	return false
 }
 
-// placementConstraints rejects constraints that the scheduler cannot parse.
-func (b *Backend) placementConstraints(s *swarm.ServiceSpec) error {
+// placementConstraints rejects constraints that the scheduler cannot parse. For those that no node can satisfy it
+// returns a warning.
+func (b *Backend) placementConstraints(s *swarm.ServiceSpec) (warning string, err error) {
 	p := s.TaskTemplate.Placement
 	switch {
 	case p == nil || len(p.Constraints) == 0:
-		return nil
+		return "", nil
 	case b.checkConstraints == nil:
-		return notSupported("service %s: placement by constraints (--constraint)%s", s.Name, notYet)
+		return "", notSupported("service %s: placement by constraints (--constraint)%s", s.Name, notYet)
 	}
-	if err := b.checkConstraints(p.Constraints); err != nil {
-		return invalid("%w", err)
+	var never interface{ Unsatisfiable() }
+	if err := b.checkConstraints(p.Constraints); errors.As(err, &never) {
+		return err.Error(), nil
+	} else if err != nil {
+		return "", invalid("%w", err)
+	}
+	return "", nil
+}
+
+// checkNewConstraints rejects an update to constraints that no node can satisfy: it would stop tasks for nothing. A new
+// service has none to lose.
+func (b *Backend) checkNewConstraints(s, old *state.Service) error {
+	if old == nil {
+		return nil
+	}
+	had, _ := b.placementConstraints(&old.Spec)
+	if has, _ := b.placementConstraints(&s.Spec); has != "" && had == "" {
+		return invalid("%s", has)
 	}
 	return nil
+}
+
+// specWarnings returns what is accepted in a valid spec, as by Docker, but is probably a mistake.
+func (b *Backend) specWarnings(s *swarm.ServiceSpec) []string {
+	never, _ := b.placementConstraints(s)
+	return slices.Concat(warnings(never), skippedPreferences(s), upwardTargets(s))
 }

@@ -204,7 +204,7 @@ func TestServiceSpecs(t *testing.T) {
 		{"spread over a label without a name", edits{spread("node.labels.")}, 201,
 			"placement preference spread=node.labels. has no effect"},
 		{"preference of nothing", edits{withPlacement(swarm.Placement{Preferences: []swarm.PlacementPreference{{}}})},
-			400, "spread is the only kind"},
+			201, ""},
 
 		{"health interval", edits{withHealth(container.HealthConfig{Interval: short})}, 400,
 			"ContainerSpec: Interval in HealthConfig cannot be less than 1ms"},

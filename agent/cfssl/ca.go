@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"slices"
 	"sync"
 	"time"
@@ -163,9 +164,9 @@ const (
 	optionLabel   = "label"
 )
 
-// CheckServers checks the servers of a request. New ones must answer with a certificate of their CA. It returns them
-// with the root certificates of their CAs, so that they still belong to these after a rotation. A server without one
-// belongs to the present CA.
+// CheckServers checks the servers of a request. New ones that answer must have a certificate of their CA. It returns
+// them with the root certificates of their CAs, so that they still belong to these after a rotation. A server without
+// one belongs to the present CA.
 func (e *CA) CheckServers(
 	ctx context.Context, present []byte, old, servers []*swarm.ExternalCA,
 ) ([]*swarm.ExternalCA, error) {
@@ -205,8 +206,12 @@ func (e *CA) check(ctx context.Context, old []*swarm.ExternalCA, s *swarm.Extern
 	if err != nil {
 		return err
 	}
-	if err := Reach(ctx, cfg, s.URL); err != nil {
-		return fmt.Errorf("it must be reachable, with a certificate of its own authority: %w", err)
+	err = Reach(ctx, cfg, s.URL)
+	if failed := (*net.OpError)(nil); errors.As(err, &failed) && failed.Op == "dial" {
+		// It may be started later. Whoever needs a signature at once finds out that there is none.
+		e.log.Warn("a new external certificate authority does not answer yet", "addr", s.URL, "err", err)
+	} else if err != nil {
+		return fmt.Errorf("it must answer with a certificate of its own authority: %w", err)
 	}
 	return nil
 }

@@ -4,10 +4,13 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/cfssl"
 	"github.com/meshswarm/meshswarm/agent/cfssl/cfssltest"
@@ -62,5 +65,22 @@ func TestRefusals(t *testing.T) {
 				t.Errorf("%v, want one with %q", err, c.want)
 			}
 		})
+	}
+}
+
+// A server that does not answer yet is accepted; one that answers for another CA is not.
+func TestCheckServers(t *testing.T) {
+	s, other := cfssltest.New(t), cfssltest.New(t)
+	check := func() error {
+		_, err := cfssl.New(nil, slog.New(slog.DiscardHandler)).CheckServers(t.Context(), other.CertPEM, nil,
+			[]*swarm.ExternalCA{{URL: s.URL}})
+		return err
+	}
+	if err := check(); err == nil {
+		t.Error("a server with the certificate of another CA is accepted")
+	}
+	s.Stop()
+	if err := check(); err != nil {
+		t.Errorf("a server that does not run: %v", err)
 	}
 }

@@ -171,7 +171,7 @@ func TestContentRefused(t *testing.T) {
 	}{
 		{"removed", secret("gone", "a", 0o400), "secret gone-name: it was removed"},
 		{"template", secret("template", "a", 0o400), "secret target no not found"},
-		{"upwards", secret("a", "../a", 0o400), ".. is not allowed"},
+		{"upwards", secret("a", "../../../a", 0o400), "leads out of the container"},
 		{"below proc", secret("a", "/proc/a", 0o400), "/proc"},
 		{"over a folder", secret("a", "/proc", 0o400), "proc"},
 		{"no target", &swarm.SecretReference{SecretID: "a", SecretName: "a-name"}, "secret a-name has no target"},

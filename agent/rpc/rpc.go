@@ -74,7 +74,8 @@ var (
 	// ErrUnknownNode: the manager's store does not have the node, perhaps not yet.
 	ErrUnknownNode = newError(http.StatusForbidden, "unknown_node", "this manager does not know the node")
 	ErrBadToken    = newError(http.StatusForbidden, "bad_token",
-		"the join token is not valid (any more): get the present one with `meshswarm join-token worker` on a manager")
+		"the join token is not valid (any more), and a valid join token is necessary: get the present one with "+
+			"`meshswarm join-token worker` on a manager")
 	// ErrOutdated: the caller's program is too old for this swarm.
 	ErrOutdated = newError(http.StatusForbidden, "outdated",
 		"this node's meshswarm is older than its swarm allows: install the version that the managers run")

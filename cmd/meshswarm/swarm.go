@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"strings"
@@ -69,7 +70,7 @@ func (p *program) swarmInit() *cli.Command {
 				return err
 			}
 			req := swarm.InitRequest{
-				ListenAddr:       e.listenAddr,
+				ListenAddr:       cmp.Or(e.listenAddr, "0.0.0.0:2377"), // as docker sends it: the node chooses
 				AdvertiseAddr:    e.advertiseAddr,
 				DataPathAddr:     e.dataPathAddr,
 				DataPathPort:     uint32(port),

@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -106,16 +107,17 @@ func contentPath(folder, target string) (string, error) {
 	if strings.ContainsFunc(target, func(r rune) bool { return r < ' ' || r == 0x7f }) {
 		return wrong("a path has no control characters")
 	}
-	if last := path.Base(target); target == "" || last == "/" || last == "." || strings.HasSuffix(target, "/") {
+	if last := path.Base(target); target == "" || last == "/" || last == "." || last == ".." ||
+		strings.HasSuffix(target, "/") {
 		return wrong("it names no file")
 	}
 	for part := range strings.SplitSeq(target, "/") {
-		if part == ".." {
-			return wrong("a path with .. is not allowed")
-		}
 		if len(part) > maxPathPart {
 			return wrong(fmt.Sprintf("a name has at most %d bytes", maxPathPart))
 		}
+	}
+	if !filepath.IsLocal(strings.TrimLeft(p, "/")) {
+		return wrong("it leads out of the container")
 	}
 	return path.Clean(p), nil
 }

@@ -13,6 +13,7 @@ import (
 // environment, secrets and configs are sorted, because the docker command reorders some of them in each update. Whether
 // the engine creates the folders of bind mounts is left out. The given spec is not changed.
 func Ordered(spec swarm.TaskSpec) swarm.TaskSpec {
+	spec.RestartPolicy = ShownRestartPolicy(spec.RestartPolicy)
 	if spec.ContainerSpec == nil {
 		return spec
 	}
@@ -41,6 +42,17 @@ func Ordered(spec swarm.TaskSpec) swarm.TaskSpec {
 	})
 	spec.ContainerSpec = &c
 	return spec
+}
+
+// ShownRestartPolicy returns a copy of a policy as Docker shows it, with its condition and its attempts; nil for none.
+func ShownRestartPolicy(in *swarm.RestartPolicy) *swarm.RestartPolicy {
+	if in == nil {
+		return nil
+	}
+	p := *in
+	p.Condition = cmp.Or(p.Condition, swarm.RestartPolicyConditionAny)
+	p.MaxAttempts = cmp.Or(p.MaxAttempts, new(uint64))
+	return &p
 }
 
 // bound returns bind options without CreateMountpoint, nil if no others are set.

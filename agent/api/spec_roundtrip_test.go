@@ -1,0 +1,87 @@
+package api
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/swarm"
+)
+
+const anyAddr = "0.0.0.0:2377"
+
+// A policy is stored as it came, as by 0.2, and shown as by Docker.
+func TestRestartPolicySentBack(t *testing.T) {
+	fc, c := startManager(t)
+	id := create(t, c, spec("web", func(s *swarm.ServiceSpec) { s.TaskTemplate.RestartPolicy = &swarm.RestartPolicy{} }))
+	got := inspect(t, c, id)
+	p := got.Spec.TaskTemplate.RestartPolicy
+	if p.Condition != swarm.RestartPolicyConditionAny || p.MaxAttempts == nil || *p.MaxAttempts != 0 {
+		t.Fatalf("the policy is %+v", p)
+	}
+	for _, want := range []uint64{1, 2} { // unchanged, then changed
+		if _, err := c.ServiceUpdate(t.Context(), id, got.Version, got.Spec, swarm.ServiceUpdateOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		if s := fc.store.View().Service(id); s.SpecVersion != want || (s.PreviousSpec != nil) != (want == 2) {
+			t.Errorf("revision %d, want %d; the previous spec: %v", s.SpecVersion, want, s.PreviousSpec)
+		}
+		got = inspect(t, c, id)
+		*got.Spec.TaskTemplate.RestartPolicy.MaxAttempts = 3
+	}
+}
+
+type neverError struct{ error }
+
+func (neverError) Unsatisfiable() {}
+
+func TestConstraintThatNoNodeMeets(t *testing.T) {
+	_, c := start(t, Config{Node: managerNode(newFakeCluster(t)), CheckConstraints: func([]string) error {
+		return neverError{errors.New("no such role")}
+	}})
+	never := func(s *swarm.ServiceSpec) {
+		s.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.role==boss"}}
+	}
+	made, err := c.ServiceCreate(t.Context(), spec("waits", never), swarm.ServiceCreateOptions{})
+	if err != nil || strings.Join(made.Warnings, "") != "no such role" {
+		t.Fatalf("a new service: %+v, %v", made, err)
+	}
+	update := func(name string) error {
+		_, err := c.ServiceUpdate(t.Context(), name, inspect(t, c, name).Version, spec(name, never),
+			swarm.ServiceUpdateOptions{})
+		return err
+	}
+	if err := update("waits"); err != nil {
+		t.Errorf("a service that has the constraint already: %v", err)
+	}
+	create(t, c, spec("runs"))
+	wantError(t, update("runs"), cerrdefs.IsInvalidArgument, "no such role")
+}
+
+func TestUpwardTarget(t *testing.T) {
+	fc, c := startManager(t)
+	secret, err := c.SecretCreate(t.Context(), secretSpec("s", "a"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := spec("web", func(s *swarm.ServiceSpec) {
+		s.TaskTemplate.ContainerSpec.Secrets = []*swarm.SecretReference{
+			{SecretID: secret.ID, SecretName: "s", File: &swarm.SecretReferenceFileTarget{Name: "../secret"}},
+		}
+	})
+	setLevel(t, fc, 2)
+	_, err = c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{})
+	wantError(t, err, cerrdefs.IsInvalidArgument, "0.3 or later")
+	setLevel(t, fc, 3)
+	made, err := c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{})
+	if err != nil || strings.Join(made.Warnings, "") != "the target ../secret is the file /run/secret" {
+		t.Errorf("%+v, %v", made, err)
+	}
+}
+
+func TestInitNeedsListenAddr(t *testing.T) {
+	_, c := start(t, Config{Node: &fakeNode{status: Status{State: swarm.LocalNodeStateInactive}}})
+	_, err := c.SwarmInit(t.Context(), swarm.InitRequest{})
+	wantError(t, err, cerrdefs.IsInvalidArgument, "invalid ListenAddr")
+}
