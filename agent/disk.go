@@ -27,6 +27,8 @@ const (
 	assignmentsFile = "assignments"
 	httpProxyFile   = "proxy"
 	meshKeyFile     = "mesh.key"
+
+	fetchedImagesFile = "fetched-images.json" // agent/image's
 )
 
 // sealer encrypts file contents, against readers of the disk (secrets.Sealer).
@@ -149,7 +151,7 @@ func saveSealed(dir, name string, s sealer, v any) error {
 func forget(dir string) error {
 	var errs []error
 	for _, f := range []string{certDir, raftDir, tasksDir, membershipFile, assignmentsFile, meshKeyFile, sandboxesDir,
-		httpProxyFile} {
+		fetchedImagesFile, httpProxyFile} {
 		errs = append(errs, os.RemoveAll(filepath.Join(dir, f)))
 	}
 	for _, f := range raft.SiblingDirs(filepath.Join(dir, raftDir)) {

@@ -19,10 +19,13 @@ func (m *membership) buildImages() (err error) {
 		Dial:     m.netstack.DialPeer,
 		Peers:    func() []image.Peer { return imagePeers(m.assignments.get(), m.member.identity.NodeID()) },
 		Runs:     m.runsImage,
+		Needs:    m.needsImage,
+		Fetched:  &image.Fetched{Engine: m.engine, Path: m.settings.path(fetchedImagesFile)},
 		Logger:   m.settings.Logger,
 		Registry: m.settings.Registry,
 	}
 	m.images, err = image.New(c)
+	m.secondCopies = &image.SecondCopies{Exchange: m.images, Self: m.member.identity.NodeID()}
 	return err
 }
 

@@ -50,6 +50,7 @@ type membership struct {
 	taskAttacher *taskAttacher
 	engine       *client.Client
 	images       *image.Exchange
+	secondCopies *image.SecondCopies
 	executor     *docker.Executor
 	// clusterVolumes mounts the cluster volumes of tasks, with CSI plugins.
 	clusterVolumes *csi.Node

@@ -42,6 +42,8 @@ func (m *membership) run(ctx context.Context) error {
 	run(m.announcements.Run)
 	run(m.gossip.Run)
 	run(m.images.Run)
+	run(m.keepSecondCopies)
+	run(m.collectImages)
 	run(func(ctx context.Context) error { return m.serveTaskProxy(ctx, m.withReport(m.api.TaskProxy())) })
 	run(m.executor.Run)
 	run(m.clusterVolumes.Run)

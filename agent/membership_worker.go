@@ -44,6 +44,7 @@ func (m *membership) buildWorker() (err error) {
 		Content:        m.content,
 		ClusterVolumes: m.clusterVolumes,
 		Images:         m.images,
+		Pulling:        m.images.Fetching,
 		VolumesChanged: func() { m.facts.volumesChanged() },
 		Answered:       func(err error) { m.facts.engine.answered(err) },
 		Logger:         s.Logger,

@@ -151,7 +151,7 @@ func (m *membership) fetchReport(ctx context.Context, nodeID string) (*stats.Rep
 func (d *daemon) stats() api.StatsSource {
 	if p := d.membership(); p != nil {
 		if c := p.collector.Load(); c != nil {
-			return c
+			return withLoneImages{c, p.secondCopies}
 		}
 	}
 	return nil

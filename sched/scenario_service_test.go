@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
@@ -146,6 +147,9 @@ func serviceSpec(name string, o map[string][]string) swarm.ServiceSpec {
 	if strings.HasSuffix(one(o, "mode", ""), "job") {
 		spec.UpdateConfig, spec.RollbackConfig = nil, nil
 		spec.TaskTemplate.RestartPolicy.Condition = swarm.RestartPolicyCondition(one(o, "restart", "on-failure"))
+	}
+	if d := duration(o, "start-period"); d > 0 {
+		spec.TaskTemplate.ContainerSpec.Healthcheck = &container.HealthConfig{StartPeriod: d}
 	}
 	spec.TaskTemplate.ForceUpdate = uint64(number(o, "force", 0))
 	for _, l := range o["label"] {

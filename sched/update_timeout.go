@@ -10,7 +10,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// deadline returns when a new task of the update must run. The timeout starts when nothing delays the task any more.
+// deadline returns when a new task of the update must run. The timeout starts when nothing delays the task any more:
+// after its last progress, and after the start period of its health check.
 func (u *updater) deadline(s *serviceInfo, t *state.Task) time.Time {
 	from := u.b.startAt(s, t)
 	for _, p := range s.tasksIn(t.Place()) {
@@ -19,6 +20,14 @@ func (u *updater) deadline(s *serviceInfo, t *state.Task) time.Time {
 			if at := endedAt(p); at.Before(limit) {
 				from = later(from, at)
 			}
+		}
+	}
+	if t.Status.Err == "" {
+		from = later(from, t.AppliedAt) // a slow pull that goes on is no failure
+	}
+	if r := s.revisions[t.SpecVersion]; r != nil && t.Status.State == swarm.TaskStateStarting {
+		if c := r.Spec.ContainerSpec; c != nil && c.Healthcheck != nil {
+			from = from.Add(c.Healthcheck.StartPeriod)
 		}
 	}
 	return from.Add(updateTimeout(s.service))

@@ -70,7 +70,8 @@ const (
 	nodeStats   = `ID Reporting CPU Cores Memory MemoryTotal DiskFree EngineError:t Ways{*} Tasks{` + usageFields + `}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly}
-		Traffic{From To Sent Received` + tcpFields + `}`
+		Traffic{From To Sent Received` + tcpFields + `}
+		LoneImages{Image NodeID Error:t}`
 	historyFields = ` Tasks{ID NodeID Slot` + usageFields + `} History{Times Restarts` + usageFields + `}`
 
 	cpuFields      = `cpu_usage{total_usage percpu_usage} system_cpu_usage online_cpus`

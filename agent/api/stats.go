@@ -24,6 +24,16 @@ type Stats struct {
 	// empty if it was not asked to.
 	MetricsAddr  string `json:"MetricsAddr,omitempty"`
 	MetricsError string `json:"MetricsError,omitempty"`
+	// LoneImages is absent unless images of services lack their second copy.
+	LoneImages []LoneImage `json:"LoneImages,omitempty"`
+}
+
+// LoneImage is an image of a service that only one node has, and no registry.
+type LoneImage struct {
+	Image  string `json:"Image"`
+	NodeID string `json:"NodeID"`
+	// Error is why the second copy has failed; empty while it is being made.
+	Error string `json:"Error,omitempty"`
 }
 
 // Usage is what a task uses, or several together.

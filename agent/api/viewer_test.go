@@ -270,6 +270,7 @@ func TestAccessTable(t *testing.T) {
 func TestViewerStats(t *testing.T) {
 	all := goldentest.Filled[Stats]()
 	all.MetricsAddr, all.MetricsError, all.Nodes[0].EngineError = "", "", ""
+	all.LoneImages[0].Error = ""
 	node := goldentest.Filled[NodeHistory]()
 	node.Now.EngineError = ""
 	for route, answer := range map[string]any{

@@ -156,7 +156,7 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 	if info.Podman && own == "" {
 		cfg.Hostname = c.hostname(spec) // Docker uses the sandbox's, and accepts no other
 	}
-	made, err := c.e.api.ContainerCreate(ctx, cfg, host, nil, nil, c.name)
+	made, err := c.createWithLogLimit(ctx, cfg, host, info)
 	if cerrdefs.IsConflict(err) {
 		if found, ferr := c.inspect(ctx); ferr != nil {
 			return ferr

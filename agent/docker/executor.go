@@ -72,6 +72,8 @@ type Config struct {
 	ClusterVolumes ClusterVolumes
 	// Images copies images from other nodes. Optional: without it, images are only pulled.
 	Images Images
+	// Pulling is called before a pull, and its result with the image's ID after it (image.Exchange.Fetching). Optional.
+	Pulling func(ctx context.Context, name string) (arrived func(id string))
 	// Answered gets the result of calls to the engine: nil, or why it does not answer. It must not block. Optional.
 	Answered func(err error)
 	// VolumesChanged is called when the result of DataVolumes may have changed. It must not block. Optional.
@@ -89,6 +91,8 @@ type Executor struct {
 	pulls *prometheus.CounterVec
 	// disconnects: see Disconnect.
 	disconnects atomic.Bool
+	// noLogLimit: the engine's own configuration does not limit logs.
+	noLogLimit atomic.Bool
 
 	mu       sync.Mutex
 	watchers map[string]map[chan struct{}]struct{} // by task ID
@@ -310,7 +314,9 @@ func (e *Executor) dir(taskID string) string {
 func (e *Executor) setInfo(info *Engine) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.info = info
+	if e.info = info; info == nil {
+		e.noLogLimit.Store(false) // it may return with another configuration
+	}
 }
 
 // cachedInfo returns the engine's last description; nil before the first request, and after the engine was away.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -189,6 +190,10 @@ func (e *Executor) pull(
 	ctx context.Context, ref string, want wantedImage, patience time.Duration, report func(string),
 ) (got engineImage, err error) {
 	e.log.Info("pulling image", "image", ref)
+	arrived := func(string) {}
+	if e.cfg.Pulling != nil {
+		arrived = e.cfg.Pulling(ctx, want.name)
+	}
 	err = e.pullOnce(ctx, ref, want.auth, patience, report)
 	switch {
 	case err == nil:
@@ -210,7 +215,23 @@ func (e *Executor) pull(
 			e.log.Warn("name an image that was pulled", "image", want.name, "err", err)
 		}
 	}
+	arrived(got.id)
 	return got, nil
+}
+
+// HidesOrigin reports whether the engine lists a registry's digest even for images that were built or loaded.
+func (e *Executor) HidesOrigin(ctx context.Context) bool {
+	info, err := e.engine(ctx)
+	return err == nil && (info.Podman || slices.Contains(info.DriverStatus,
+		[2]string{"driver-type", "io.containerd.snapshotter.v1"}))
+}
+
+// RootDir returns the folder in which the engine keeps its images, or "" while that is unknown.
+func (e *Executor) RootDir() string {
+	if info := e.cachedInfo(); info != nil {
+		return info.DockerRootDir
+	}
+	return ""
 }
 
 func (e *Executor) pullOnce(ctx context.Context, ref, auth string, patience time.Duration, report func(string)) error {

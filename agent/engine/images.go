@@ -11,6 +11,7 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/server/router"
+	"github.com/docker/docker/api/types/events"
 	"github.com/docker/docker/api/types/image"
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/errdefs"
@@ -120,6 +121,7 @@ func (r imageRoutes) load(ctx context.Context, w http.ResponseWriter, req *http.
 		if strings.HasPrefix(name, "sha256:") {
 			what = "Loaded image ID: "
 		}
+		r.events.add(events.ImageEventType, events.ActionLoad, name, map[string]string{"name": name})
 		progress(jsonmessage.JSONMessage{Stream: what + name + "\n"})
 	}
 	end(err)

@@ -14,6 +14,7 @@ import (
 	"github.com/adrg/xdg"
 	"github.com/distribution/reference"
 	"github.com/docker/docker/api/server/httputils"
+	"github.com/docker/docker/api/types/events"
 	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/errdefs"
 	dockerregistry "github.com/docker/docker/registry"
@@ -142,7 +143,10 @@ func (r imageRoutes) pull(ctx context.Context, w http.ResponseWriter, req *http.
 	}
 	o.Auth = login(req)
 	progress, end := messages(w)
-	_, err = r.images.Pull(ctx, reference.TagNameOnly(ref), o, progress)
+	if _, err = r.images.Pull(ctx, reference.TagNameOnly(ref), o, progress); err == nil {
+		name = reference.FamiliarString(reference.TagNameOnly(ref))
+		r.events.add(events.ImageEventType, events.ActionPull, name, map[string]string{"name": name})
+	}
 	end(err)
 	return nil
 }

@@ -127,7 +127,9 @@ func (x *Exchange) Copy(ctx context.Context, id, name string, report func(string
 	if err != nil {
 		return "", err
 	}
+	arrived := func(string) {}
 	if own = found.ID; own == "" {
+		arrived = x.Fetching(ctx, name)
 		if own, err = x.copy(ctx, id, report); err != nil {
 			x.copies.WithLabelValues("in", "failed").Inc()
 			return "", err
@@ -137,6 +139,7 @@ func (x *Exchange) Copy(ctx context.Context, id, name string, report func(string
 	if err := Tag(ctx, x.cfg.Engine, own, name, id); err != nil {
 		x.log.Warn("name an image that was copied", "image", name, "err", err)
 	}
+	arrived(own)
 	return own, nil
 }
 

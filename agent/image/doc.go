@@ -2,17 +2,19 @@
 // one of them has built or loaded.
 //
 // Each node serves the others at port 2379 of its mesh address. WireGuard authenticates the calling node; tasks and
-// other machines cannot reach the port. There are two requests:
+// other machines cannot reach the port. These are the requests:
 //
 //	GET /v1/find?name=shop:1       which image does the name refer to? Only managers answer, and only their answers
 //	                               count: the ID, which is a hash of the content. A worker gets an answer for the
 //	                               images of its tasks.
 //	GET /v1/images/sha256:…        the image, in the format of the engine's save: one stream, a layer after
 //	                               another. Every node that has it answers.
+//	POST /v1/keep?id=…&name=…      a manager asks the node to copy an image that only one node has.
+//	GET /v1/needed?key=…           does a service need the image with one of these digests or names? Managers answer.
 //
-// So a node can get an image if it knows the full ID, and it learns the IDs of what its tasks run. It does not matter
-// which node sends the image: repack passes on exactly that one image, without names, and the engine verifies each
-// layer that it loads.
+// So a node can get an image if it knows the full ID, and it learns the IDs of what its tasks run, or it keeps. It does
+// not matter which node sends the image: repack passes on exactly that one image, without names, and the engine
+// verifies each layer that it loads.
 //
 // The ID is the hash of the image's configuration, or of its manifest if the engine has containerd's store. An engine
 // of the other kind gives the copy an ID of its own. In that case the requested ID becomes a tag (Tag), by which Lookup
@@ -28,6 +30,8 @@
 //	lookup.go        images of an engine
 //	copy.go          finding sources; source.go: one transfer from a source; repack.go: its archive
 //	serve.go         answering other nodes
+//	second_copy.go   keeping images that no registry has on two nodes
+//	fetched.go       the record of what this node has fetched, and removing what no service needs
 //	distribution.go  Docker's distribution endpoint, without a registry
 //	messages.go      an engine's progress messages
 package image

@@ -17,6 +17,7 @@ import (
 	"testing"
 
 	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/events"
 	dockerimage "github.com/docker/docker/api/types/image"
 	"github.com/docker/docker/client"
 )
@@ -149,10 +150,16 @@ type fakeEngine struct {
 	// save and load replace the engine's functions if they are set, to fail or to wait.
 	save func(id string) (io.ReadCloser, error)
 	load error
+	// inUse is the image of a container.
+	inUse  string
+	events chan events.Message
 }
 
 func newFakeEngine() *fakeEngine {
-	return &fakeEngine{images: map[string][]byte{}, tags: map[string]string{}, digests: map[string][]string{}}
+	return &fakeEngine{
+		images: map[string][]byte{}, tags: map[string]string{}, digests: map[string][]string{},
+		events: make(chan events.Message),
+	}
 }
 
 func (e *fakeEngine) add(id string, data []byte, tags ...string) {

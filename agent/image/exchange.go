@@ -45,7 +45,11 @@ type Config struct {
 	Peers func() []Peer
 	// Runs reports whether a node has a task of the image with this name in its service. If nil, find requests are
 	// rejected.
-	Runs     func(nodeID, name string) bool
+	Runs func(nodeID, name string) bool
+	// Needs reports whether a service needs an image with one of the keys (Key), if this node knows that. Fetched is
+	// the record of what this node has fetched. Only Collect needs the two.
+	Needs    func(keys []string) (needed, known bool)
+	Fetched  *Fetched
 	Logger   *slog.Logger
 	Registry prometheus.Registerer
 }
@@ -59,6 +63,7 @@ type Exchange struct {
 
 	downloads chan struct{} // slots for copies to this node
 	uploads   chan struct{} // slots for copies to other nodes
+	keeping   chan struct{} // the slot for a second copy
 
 	mu sync.Mutex
 	// recipients are the nodes that have recently got an image from here, by the image's ID.
@@ -85,6 +90,7 @@ func New(cfg Config) (*Exchange, error) {
 	x := &Exchange{
 		cfg: cfg, log: cfg.Logger.With("component", "image"),
 		downloads: make(chan struct{}, maxDownloads), uploads: make(chan struct{}, maxUploads),
+		keeping:    make(chan struct{}, 1),
 		recipients: map[string][]netip.Addr{}, uploadsTo: map[netip.Addr]int{},
 		copies: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "meshswarm_image_copies_total",
@@ -133,6 +139,12 @@ func (x *Exchange) Run(ctx context.Context) error {
 		}
 		return nil
 	})
+	if f := x.cfg.Fetched; f != nil {
+		g.Go(func() error {
+			f.watch(ctx)
+			return nil
+		})
+	}
 	g.Go(func() error {
 		<-ctx.Done()
 		return s.Close()

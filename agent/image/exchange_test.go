@@ -8,6 +8,8 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -25,6 +27,7 @@ type world struct {
 	peers []Peer
 	ports map[netip.Addr]int
 	runs  map[string]bool // "node name": that node has a task of the image
+	specs []string        // the images of services
 }
 
 type node struct {
@@ -74,6 +77,14 @@ func (w *world) start(i int) *node {
 			}
 			return out
 		},
+	}
+	c.Fetched = &Fetched{Engine: n.engine, Path: filepath.Join(w.t.TempDir(), "fetched")}
+	c.Needs = func(keys []string) (needed, known bool) {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		return self.Manager && slices.ContainsFunc(w.specs, func(name string) bool {
+			return slices.Contains(keys, Key(name))
+		}), self.Manager
 	}
 	if self.Manager {
 		c.Runs = func(node, name string) bool {

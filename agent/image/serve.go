@@ -32,6 +32,8 @@ func (x *Exchange) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+pathFind, x.serveFind)
 	mux.HandleFunc("GET "+pathImages+"{id}", x.serveImage) // and HEAD
+	mux.HandleFunc("POST "+pathKeep, x.serveKeep)
+	mux.HandleFunc("GET "+pathNeeded, x.serveNeeded)
 	return mux
 }
 

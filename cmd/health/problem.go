@@ -68,6 +68,7 @@ func Problems(
 	}
 	found = append(found, volumeProblems(nodes, services, stats.Volumes)...)
 	found = append(found, refusalProblems(services, stats.Traffic)...)
+	found = append(found, imageProblems(nodes, stats)...)
 	for i := range found {
 		p := &found[i]
 		p.Name, p.Text, p.Command = OneLine(p.Name), OneLine(p.Text), OneLine(p.Command)

@@ -91,7 +91,7 @@ func reason(t *swarm.Task) string {
 
 func serviceProblems(s *swarm.Service, tasks []*swarm.Task, now time.Time) []Problem {
 	var found []Problem
-	for _, p := range []Problem{taskProblem(s, count(tasks, now), now), updateProblem(s, now)} {
+	for _, p := range []Problem{taskProblem(s, count(tasks, now), now), withCause(updateProblem(s, now), s, tasks)} {
 		if p.Severity != "" {
 			p.Kind, p.ID, p.Name = KindService, s.ID, s.Spec.Name
 			p.Command = "meshswarm " + p.Command + " " + s.Spec.Name

@@ -84,7 +84,8 @@ func (p *program) planStack(ctx context.Context, node *client.Client, stack *com
 	}
 	plan.removeLeftovers()
 	if len(plan.local) > 0 {
-		fmt.Fprintf(p.err, "note: no registry answers for %s: each node uses the image that it has\n",
+		fmt.Fprintf(p.err, "note: no registry answers for %s, and no manager has such an image: tasks start only "+
+			"on nodes that have it, and running ones stay until then; check the name, or build or load it\n",
 			strings.Join(plan.local, ", "))
 	}
 	return plan, nil
@@ -100,8 +101,8 @@ func (plan *stackPlan) noteMissing(image string, err error) {
 	if plan.o.auth {
 		remedy = "renew it with `meshswarm login`"
 	}
-	fmt.Fprintf(plan.p.err, "note: the registry wants a login for %s, or has no such image: %s; until then each node "+
-		"uses the image that it has\n", image, remedy)
+	fmt.Fprintf(plan.p.err, "note: the registry wants a login for %s, or has no such image: %s; until then tasks "+
+		"start only on nodes that have it\n", image, remedy)
 }
 
 func (plan *stackPlan) add(s planStep) { plan.steps = append(plan.steps, s) }

@@ -22,6 +22,7 @@ func TestImageCopies(t *testing.T) {
 	l.Nodes = 2
 	l.Control(t, "up", "--nodes", "2", "--docker-host", second.host())
 
+	checkSecondCopy := keepSecondCopy(t, l)
 	out := l.Docker(t, 1, "service", "create", "--name", "probe", "--mode", "global", "--update-monitor", "1ms",
 		"--health-interval", "1s", images.Probe)
 	if strings.Contains(out, "could not be accessed on a registry") {
@@ -81,5 +82,6 @@ func TestImageCopies(t *testing.T) {
 		t.Errorf("an image that no node has: %v\n%s", err, out)
 	}
 
+	checkSecondCopy()
 	testLongEngineStop(t, l, second)
 }

@@ -117,7 +117,7 @@ func testHealth(t *testing.T, l *lab.Lab, eye string) {
 	first := l.AnyTask(t, "well")
 	lab.AnswerOf(t, "http://127.0.0.2:8101/")
 	l.OnEngine(t, "cp", "/etc/hostname", first+":/sick")
-	l.PsShows(t, "well", "unhealthy container")
+	l.PsShows(t, "well", "unhealthy container: the health check exited with 1")
 	l.AwaitReplicas(t, time.Minute, "well", "1/1")
 	if second := l.AnyTask(t, "well"); second == first {
 		t.Errorf("%s is unhealthy and was not replaced", first)

@@ -1,0 +1,259 @@
+package image
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/http"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/events"
+	"github.com/docker/docker/api/types/filters"
+	dockerimage "github.com/docker/docker/api/types/image"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/secrets/durable"
+)
+
+const (
+	pathNeeded = "/v1/needed"
+
+	// keepUnneeded is how long an image stays that no service needs, and keepIfTight if the disk is nearly full. The
+	// latter covers the time between the removal of a stack and its next deployment.
+	keepUnneeded = 24 * time.Hour
+	keepIfTight  = time.Minute
+)
+
+// Remover is an engine that can remove images (client.Client).
+type Remover interface {
+	Inspector
+	ImageList(ctx context.Context, o dockerimage.ListOptions) ([]dockerimage.Summary, error)
+	ImageRemove(ctx context.Context, name string, o dockerimage.RemoveOptions) ([]dockerimage.DeleteResponse, error)
+	ContainerList(ctx context.Context, o container.ListOptions) ([]container.Summary, error)
+	Events(ctx context.Context, o events.ListOptions) (<-chan events.Message, <-chan error)
+}
+
+// Fetched is the record of the images that this node has pulled or copied, and that its engine did not have before.
+// Only these are ever removed. Its methods are safe for concurrent use.
+type Fetched struct {
+	Engine Remover
+	// Path is the file that has the record.
+	Path string
+
+	mu       sync.Mutex
+	unneeded map[string]time.Time // since when, by ID
+}
+
+// fetchedImage is an image as it was right after it arrived.
+type fetchedImage struct {
+	// Name is the one in the service.
+	Name   string    `json:"Name"`
+	Tags   []string  `json:"Tags,omitempty"`
+	Tagged time.Time `json:"Tagged,omitzero"`
+	At     time.Time `json:"At"`
+}
+
+// update changes the record, and returns it. A missing or damaged file is an empty record: no image is lost by that.
+func (f *Fetched) update(change func(map[string]fetchedImage)) (map[string]fetchedImage, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	data, err := os.ReadFile(f.Path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	var all map[string]fetchedImage
+	if json.Unmarshal(data, &all) != nil || all == nil {
+		all = map[string]fetchedImage{}
+	}
+	if change == nil {
+		return all, nil
+	}
+	change(all)
+	if data, err = json.Marshal(all); err != nil {
+		return nil, err
+	}
+	return all, durable.WriteFile(f.Path, data)
+}
+
+// Fetching is called before an image is pulled or copied for a name in a service. The result is called with the
+// engine's ID for it, after the image has got its names.
+func (x *Exchange) Fetching(ctx context.Context, name string) (arrived func(id string)) {
+	f := x.cfg.Fetched
+	if f == nil {
+		return func(string) {}
+	}
+	before, err := f.Engine.ImageList(ctx, dockerimage.ListOptions{All: true})
+	return func(id string) {
+		// Podman lists IDs without the algorithm, depending on its version.
+		if slices.ContainsFunc(before, func(s dockerimage.Summary) bool { return strings.HasSuffix(id, s.ID) }) {
+			return
+		}
+		var i dockerimage.InspectResponse
+		if err == nil {
+			i, err = f.Engine.ImageInspect(ctx, id)
+		}
+		if err == nil {
+			_, err = f.update(func(all map[string]fetchedImage) {
+				all[id] = fetchedImage{Name: name, Tags: i.RepoTags, Tagged: i.Metadata.LastTagTime, At: time.Now()}
+			})
+		}
+		if err != nil {
+			x.log.Warn("record an image that was fetched; it will not be removed", "image", name, "err", err)
+		}
+	}
+}
+
+// watch drops an image from the record when somebody loads or pulls it again, until ctx ends. The image itself shows no
+// trace of that.
+func (f *Fetched) watch(ctx context.Context) {
+	only := events.ListOptions{Filters: filters.NewArgs(filters.Arg("type", string(events.ImageEventType)))}
+	for ok := true; ok; ok = ctxtime.Sleep(ctx, 10*time.Second) == nil {
+		messages, ended := f.Engine.Events(ctx, only)
+		for open := true; open; {
+			select {
+			case <-ended:
+				open = false
+			case m := <-messages:
+				if m.Action == events.ActionLoad || m.Action == events.ActionPull {
+					f.release(ctx, m.Actor.ID, time.Unix(0, m.TimeNano))
+				}
+			}
+		}
+	}
+}
+
+// release drops an image from the record if it arrived before that time.
+func (f *Fetched) release(ctx context.Context, name string, at time.Time) {
+	all, _ := f.update(nil) // Collect reports errors of the record
+	if len(all) == 0 {
+		return
+	}
+	i, err := f.Engine.ImageInspect(ctx, name)
+	if was, ours := all[i.ID]; err == nil && ours && was.At.Before(at) {
+		_, _ = f.update(func(all map[string]fetchedImage) { delete(all, i.ID) })
+	}
+}
+
+// Collect removes the fetched images that no service and no container has needed for a while. tight says that the disk
+// is nearly full. Calls must not overlap.
+func (x *Exchange) Collect(ctx context.Context, tight bool, now time.Time) error {
+	f := x.cfg.Fetched
+	all, err := f.update(nil)
+	if err != nil {
+		return err
+	}
+	patience, unneeded := keepUnneeded, map[string]time.Time{}
+	if tight {
+		patience = keepIfTight
+	}
+	var errs []error
+	for _, id := range slices.Sorted(maps.Keys(all)) {
+		was := all[id]
+		i, err := f.Engine.ImageInspect(ctx, id)
+		switch {
+		case cerrdefs.IsNotFound(err), err == nil && was.adopted(i):
+			_, err = f.update(func(all map[string]fetchedImage) { delete(all, id) })
+		case err == nil && !x.needed(ctx, was.keys(i)):
+			since, known := f.unneeded[id]
+			if !known {
+				since = now
+			}
+			if unneeded[id] = since; now.Sub(since) >= patience {
+				err = x.remove(ctx, i, was.Name)
+			}
+		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("image %s: %w", was.Name, err))
+		}
+	}
+	f.unneeded = unneeded
+	return errors.Join(errs...)
+}
+
+// adopted reports whether somebody else has built or tagged the image since. Then it is theirs.
+func (was fetchedImage) adopted(i dockerimage.InspectResponse) bool {
+	return i.Metadata.LastTagTime.After(was.Tagged) ||
+		slices.ContainsFunc(i.RepoTags, func(tag string) bool { return !slices.Contains(was.Tags, tag) })
+}
+
+// Key returns what identifies the image of a service: its digest, or its name if it has none.
+func Key(name string) string {
+	if d := DigestOf(name); d != "" {
+		return d
+	}
+	if hash, ok := strings.CutPrefix(name[strings.LastIndex(name, "/")+1:], "copy:"); ok &&
+		strings.HasSuffix(name, copies+":"+hash) {
+		return "sha256:" + hash
+	}
+	return Name(strings.TrimPrefix(name, "localhost/")) // Podman's prefix for names without a registry
+}
+
+// keys returns all keys by which a service may refer to the image.
+func (was fetchedImage) keys(i dockerimage.InspectResponse) (keys []string) {
+	for _, name := range slices.Concat([]string{was.Name, i.ID}, i.RepoTags, i.RepoDigests) {
+		keys = append(keys, Key(name))
+	}
+	return keys
+}
+
+// needed asks all managers whether a service needs an image with one of the keys. In doubt it does.
+func (x *Exchange) needed(ctx context.Context, keys []string) bool {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	needed, answered := x.cfg.Needs(keys)
+	for _, p := range x.cfg.Peers() {
+		if !p.Manager || needed {
+			continue
+		}
+		resp, err := x.request(ctx, http.MethodGet, p.Addr, pathNeeded+"?"+url.Values{"key": keys}.Encode())
+		if err != nil {
+			return true
+		}
+		resp.Body.Close()
+		needed, answered = resp.StatusCode != http.StatusGone, true
+	}
+	return needed || !answered
+}
+
+// serveNeeded answers 410 if no service needs the image. Nodes that do not know the request answer 404.
+func (x *Exchange) serveNeeded(w http.ResponseWriter, r *http.Request) {
+	if _, known := x.caller(r); !known || x.cfg.Needs == nil {
+		http.Error(w, "managers tell the nodes of the swarm, and nobody else does", http.StatusForbidden)
+	} else if needed, known := x.cfg.Needs(r.URL.Query()["key"]); !known {
+		http.Error(w, "this node does not know the services now", http.StatusServiceUnavailable)
+	} else if !needed {
+		w.WriteHeader(http.StatusGone)
+	}
+}
+
+// remove removes an image unless a container has it, whoever that belongs to. It never uses force.
+func (x *Exchange) remove(ctx context.Context, i dockerimage.InspectResponse, name string) error {
+	engine := x.cfg.Fetched.Engine
+	list, err := engine.ContainerList(ctx, container.ListOptions{All: true})
+	if err != nil || slices.ContainsFunc(list, func(c container.Summary) bool {
+		return c.ImageID != "" && strings.HasSuffix(i.ID, c.ImageID)
+	}) {
+		return err
+	}
+	for _, ref := range append(slices.Clone(i.RepoTags), i.ID) {
+		_, err := engine.ImageRemove(ctx, ref, dockerimage.RemoveOptions{})
+		if cerrdefs.IsConflict(err) {
+			return nil // another image is built on it, or a container has just been made
+		}
+		if err != nil && !cerrdefs.IsNotFound(err) {
+			return err
+		}
+	}
+	x.log.Info("removed an image that no service needs", "image", name)
+	return nil
+}

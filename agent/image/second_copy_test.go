@@ -1,0 +1,79 @@
+package image
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestSecondCopies: two managers and two workers, of which one node has the image of a service.
+func TestSecondCopies(t *testing.T) {
+	t.Parallel()
+	id, data := built(t, "layer", "shop:1")
+	for name, tt := range map[string]struct {
+		on                      int
+		pulled, hides, pullable bool
+		full                    []int // nodes that cannot load
+		want                    string
+	}{
+		"on the first manager":                {on: 0, want: "[0 1]"},
+		"on the other one":                    {on: 1, want: "[0 1]"},
+		"on a worker":                         {on: 3, want: "[0 3]"},
+		"a manager is full":                   {on: 0, full: []int{1}, want: "[0 2]"},
+		"all are full":                        {on: 0, full: []int{1, 2, 3}, want: "[0]"},
+		"from a registry":                     {pulled: true, want: "[0]"},
+		"of unknown origin":                   {pulled: true, hides: true, want: "[0 1]"},
+		"of unknown origin, a registry knows": {pulled: true, hides: true, pullable: true, want: "[0]"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, n := newWorld(t, 2, 2)
+			n[tt.on].engine.add(id, data, "shop:1")
+			names := []string{"shop:1@" + id, "unknown:1"}
+			if tt.pulled {
+				n[tt.on].engine.digests[id] = []string{"shop@" + id}
+			}
+			for _, i := range tt.full {
+				n[i].engine.load = errors.New("no space left")
+			}
+			s := &SecondCopies{
+				Exchange: n[0].Exchange, Self: "n0",
+				HidesOrigin: func(context.Context) bool { return tt.hides },
+				Pullable:    func(context.Context, string) bool { return tt.pullable },
+			}
+			s.Check(t.Context(), names, time.Now())
+			s.Check(t.Context(), names, time.Now())
+			var holders []int
+			for i := range n {
+				if n[i].engine.has(id) != "" {
+					holders = append(holders, i)
+				}
+			}
+			if got := fmt.Sprint(holders); got != tt.want {
+				t.Errorf("nodes %s have it, want %s", got, tt.want)
+			}
+			if lone := s.Lone(time.Now()); len(tt.full) == 3 {
+				if len(lone) != 1 || lone[0].NodeID != "n0" || !strings.Contains(lone[0].Err, "no space left") {
+					t.Fatalf("reported: %+v", lone)
+				}
+				n[2].engine.load = nil
+				s.Check(t.Context(), names, time.Now())
+			}
+			if lone := s.Lone(time.Now().Add(time.Hour)); len(lone) > 0 {
+				t.Errorf("reported: %+v", lone)
+			}
+		})
+	}
+}
+
+func TestOnlyManagersAskToKeep(t *testing.T) {
+	t.Parallel()
+	w, n := newWorld(t, 1, 1)
+	id, data := built(t, "layer")
+	n[1].engine.add(id, data)
+	if err := n[1].askToKeep(t.Context(), w.peers[0], id, id); err == nil || n[0].engine.has(id) != "" {
+		t.Errorf("a worker has put an image on a manager: %v", err)
+	}
+}

@@ -1,0 +1,43 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/api"
+)
+
+// imageProblems reports the images that would be lost with one node.
+func imageProblems(nodes []swarm.Node, stats api.Stats) (found []Problem) {
+	for _, l := range stats.LoneImages {
+		p := Problem{Severity: Warning, Kind: KindNode, ID: l.NodeID, Name: l.NodeID}
+		if i := slices.IndexFunc(nodes, func(n swarm.Node) bool { return n.ID == l.NodeID }); i >= 0 {
+			p.Name = cmp.Or(nodes[i].Description.Hostname, p.Name)
+		}
+		name, _, _ := strings.Cut(l.Image, "@")
+		p.Text = fmt.Sprintf("has the only copy of image %s, which no registry is known to have (%s): push it to a "+
+			"registry, or save it there and load it on another node", name, cmp.Or(l.Error, "it is being copied"))
+		p.Command = "meshswarm image save --output image.tar " + name
+		found = append(found, p)
+	}
+	return found
+}
+
+// withCause adds to the problem of a paused update why its task has failed, and the way back. The old tasks may still
+// run, so that nothing else names the cause for long.
+func withCause(p Problem, s *swarm.Service, tasks []*swarm.Task) Problem {
+	if s.UpdateStatus == nil || s.UpdateStatus.State != swarm.UpdateStatePaused {
+		return p
+	}
+	for _, t := range tasks {
+		if t.ID != "" && t.Status.Err != "" && strings.Contains(s.UpdateStatus.Message, "task "+t.ID) {
+			p.Text = fmt.Sprintf("%s: %s; correct that, or go back with `meshswarm service rollback %s`", p.Text,
+				reason(t), s.Spec.Name)
+		}
+	}
+	return p
+}
