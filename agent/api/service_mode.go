@@ -10,8 +10,8 @@ const (
 	// maxTasks limits the tasks that one service has at once: a typing error must not cost the managers' memory. A
 	// pending task takes about 5 KB of it, so these take about 270 MB.
 	maxTasks = 50_000
-	// maxCompletions limits the numbers of a job.
-	maxCompletions = 1 << 20
+	// maxCount limits every number of a mode. No version has accepted more.
+	maxCount = 1 << 20
 )
 
 // modeDefaults rejects more than one mode, and fills in Docker's defaults.
@@ -44,20 +44,23 @@ func modeDefaults(m swarm.ServiceMode) (swarm.ServiceMode, error) {
 	return m, nil
 }
 
-// validateMode checks the numbers of a mode that has its defaults. checkTaskCount has the limit on replicas.
+// validateMode checks the numbers of a mode that has its defaults. checkTaskCount, which knows the service as it is,
+// has the exact limit on tasks.
 func validateMode(m swarm.ServiceMode) error {
-	if r := m.Replicated; r != nil && int64(*r.Replicas) < 0 {
-		return invalid("Number of replicas must be non-negative")
+	if r := m.Replicated; r != nil {
+		return validateCount(*r.Replicas, maxTasks, "Number of replicas must be non-negative", "Number of replicas")
 	}
 	j := m.ReplicatedJob
 	if j == nil {
 		return nil
 	}
-	err := validateCount(*j.MaxConcurrent, "Maximum concurrent jobs must not be negative", "Maximum concurrent jobs")
+	err := validateCount(*j.MaxConcurrent, maxTasks, "Maximum concurrent jobs must not be negative",
+		"Maximum concurrent jobs")
 	if err != nil {
 		return err
 	}
-	err = validateCount(*j.TotalCompletions, "Total completed jobs must not be negative", "Total completed jobs")
+	err = validateCount(*j.TotalCompletions, maxCount, "Total completed jobs must not be negative",
+		"Total completed jobs")
 	if err != nil {
 		return err
 	}
@@ -69,13 +72,13 @@ func validateMode(m swarm.ServiceMode) error {
 }
 
 // validateCount rejects a negative number that was converted to an unsigned one, with Swarm's text for it (negative),
-// and one that is far too large.
-func validateCount(n uint64, negative, what string) error {
+// and one that is far too large. limit is the one that the error names.
+func validateCount(n, limit uint64, negative, what string) error {
 	switch {
 	case int64(n) < 0:
 		return invalid("%s", negative)
-	case n > maxCompletions:
-		return invalid("%s must be at most %d", what, maxCompletions)
+	case n > maxCount:
+		return invalid("%s must be at most %d", what, limit)
 	}
 	return nil
 }
