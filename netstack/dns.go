@@ -131,7 +131,7 @@ func isInside(outer, p netip.Prefix) bool {
 func (v *dnsView) Upstream() dns.Upstream {
 	switch {
 	case len(v.upstream) > 0:
-		return dns.Upstream{Servers: v.permitted(), Overlay: true}
+		return v.permitted()
 	case v.internal:
 		return dns.Upstream{}
 	}
@@ -139,20 +139,21 @@ func (v *dnsView) Upstream() dns.Upstream {
 }
 
 // permitted returns those of the task's own name servers that it may query: servers in its own networks always, others
-// only if it is not internal.
-func (v *dnsView) permitted() []netip.AddrPort {
+// only if it is not internal. An address in another overlay network means a machine outside, so it cannot be in one
+// list with servers in the task's own.
+func (v *dnsView) permitted() dns.Upstream {
 	t := v.proxy.tables()
-	var list []netip.AddrPort
-	for _, s := range v.upstream {
+	own := func(s netip.AddrPort) bool {
 		n := t.networkOf(s.Addr())
-		switch {
-		case n == nil && !v.internal && !t.inMesh(s.Addr()):
-			list = append(list, s)
-		case n != nil && slices.Contains(v.networkIDs, n.ID):
-			list = append(list, s)
+		return n != nil && slices.Contains(v.networkIDs, n.ID)
+	}
+	up := dns.Upstream{Overlay: slices.ContainsFunc(v.upstream, own)}
+	for _, s := range v.upstream {
+		if own(s) || !v.internal && (!up.Overlay || t.networkOf(s.Addr()) == nil) {
+			up.Servers = append(up.Servers, s)
 		}
 	}
-	return list
+	return up
 }
 
 // Isolated implements dns.View.

@@ -119,7 +119,8 @@ func (e *egress) permitted(src, dst netip.Addr, protocol string) bool {
 	return false
 }
 
-// mayLeave reports whether src is in a network that is not internal, and dst is a unicast address outside.
+// mayLeave reports whether src is in a network that is not internal, and dst is a unicast address outside of that
+// network. A task loses only its own networks' subnets, and the addresses of the stack itself.
 func mayLeave(t *tables, src, dst netip.Addr) bool {
 	n := t.networkOf(src)
 	if n == nil || n.Internal || t.inMesh(src) {
@@ -128,7 +129,7 @@ func mayLeave(t *tables, src, dst netip.Addr) bool {
 	if _, gateway := t.gateways[src]; gateway {
 		return false
 	}
-	return isOutside(t, dst)
+	return isRemote(dst, func(a netip.Addr) bool { return t.networkOf(a) == n || t.gateways[a] != nil || a == t.Self })
 }
 
 // metadataIPv6 is the only well-known address of a cloud's metadata service that is not link-local.
@@ -144,13 +145,15 @@ var (
 	sixToFour    = netip.MustParsePrefix("2002::/16")
 )
 
-// isOutside reports whether a is an address outside. It is not if it belongs to the host (loopback, unspecified), is
-// link-local, multicast or broadcast, or is in an overlay network or the mesh, in whatever notation.
+// isOutside reports whether a is the address of another machine that no overlay network and not the mesh has.
 func isOutside(t *tables, a netip.Addr) bool {
-	if a.Is4In6() || a.Zone() != "" || !a.IsGlobalUnicast() || a == metadataIPv6 {
-		return false
-	}
-	if t.inMesh(a) || t.networkOf(a) != nil {
+	return isRemote(a, func(a netip.Addr) bool { return t.inMesh(a) || t.networkOf(a) != nil })
+}
+
+// isRemote reports whether a is the address of another machine. It is not if it belongs to the host (loopback,
+// unspecified), is link-local, multicast or broadcast, or is taken, in whatever notation.
+func isRemote(a netip.Addr, taken func(netip.Addr) bool) bool {
+	if a.Is4In6() || a.Zone() != "" || !a.IsGlobalUnicast() || a == metadataIPv6 || taken(a) {
 		return false
 	}
 	if a.Is4() {
@@ -159,9 +162,9 @@ func isOutside(t *tables, a netip.Addr) bool {
 	b := a.As16()
 	switch {
 	case v4Compatible.Contains(a), nat64.Contains(a):
-		return isOutside(t, netip.AddrFrom4([4]byte(b[12:])))
+		return isRemote(netip.AddrFrom4([4]byte(b[12:])), taken)
 	case sixToFour.Contains(a):
-		return isOutside(t, netip.AddrFrom4([4]byte(b[2:6])))
+		return isRemote(netip.AddrFrom4([4]byte(b[2:6])), taken)
 	}
 	return true
 }

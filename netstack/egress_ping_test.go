@@ -85,7 +85,7 @@ func TestEgressPing(t *testing.T) {
 	}
 	ping("10.1.0.10", "127.0.0.1")
 	ping("10.2.0.10", "203.0.113.9")
-	ping("10.1.0.10", "10.2.0.10")
+	ping("10.1.0.10", "10.1.0.77")
 	select {
 	case b := <-got:
 		t.Errorf("answered % x", b)

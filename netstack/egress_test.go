@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -141,7 +142,8 @@ func TestEgressTCP(t *testing.T) {
 	}{
 		"unspecified":                {open, "0.0.0.0:80"},
 		"link-local":                 {open, "169.254.169.254:80"},
-		"other network":              {open, "10.2.0.10:80"},
+		"its own network":            {open, "10.1.0.77:80"},
+		"another network's gateway":  {open, "10.2.0.1:80"},
 		"its gateway":                {open, "10.1.0.1:80"},
 		"mesh":                       {open, "100.127.0.1:80"},
 		"from internal":              {closed, "203.0.113.9:80"},
@@ -166,6 +168,32 @@ func TestEgressTCP(t *testing.T) {
 		}
 	})
 	eventually(t, "nothing is half open", func() bool { return n.proxy.live.Load().egress.halfOpen.limit.count() == 0 })
+}
+
+// A task keeps the ranges of networks that it is not in, and that of the mesh: there it reaches machines outside.
+func TestEgressToRangesOfOthers(t *testing.T) {
+	n, open, _, out := egressWorld(t)
+	tabs := egressTables()
+	tabs.MeshSubnet = netip.MustParsePrefix("100.127.0.0/16")
+	n.set(tabs)
+	for i, to := range []string{"10.2.0.10:80", "10.2.0.77:80", "100.127.5.5:80"} {
+		c, err := open.dial(t.Context(), to)
+		if err != nil || out.count() != i+1 {
+			t.Fatalf("%s: %v, after %d connections to the outside", to, err, out.count())
+		}
+		c.abort()
+	}
+	for _, tt := range []struct{ servers, want string }{
+		{"10.2.0.10", "{[10.2.0.10:53] false}"}, {"10.2.0.10 10.1.0.10", "{[10.1.0.10:53] true}"},
+	} {
+		v := dnsView{proxy: n.proxy, networkIDs: []string{"net1"}}
+		for _, a := range addrs(strings.Fields(tt.servers)...) {
+			v.upstream = append(v.upstream, netip.AddrPortFrom(a, 53))
+		}
+		if got := fmt.Sprint(v.Upstream()); got != tt.want {
+			t.Errorf("--dns %s: %s, want %s", tt.servers, got, tt.want)
+		}
+	}
 }
 
 // With the host's own sockets, tasks cannot reach what listens on the host's loopback.
@@ -234,7 +262,7 @@ func TestEgressUDP(t *testing.T) {
 		t.Errorf("got %d bytes, %v", len(got), err)
 	}
 	dialed := out.count()
-	for _, to := range []string{"127.0.0.1:53", "10.2.0.10:53", "224.0.0.1:53"} {
+	for _, to := range []string{"127.0.0.1:53", "10.1.0.77:53", "224.0.0.1:53"} {
 		if got, err := ask(open, to, 300*time.Millisecond); err == nil {
 			t.Errorf("%s answered %q", to, got)
 		}

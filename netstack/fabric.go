@@ -92,16 +92,16 @@ func (f *fabric) fromLink(l *Link, p *pkt) {
 	}
 	l.countSent(t, p.IP, &h)
 	dst := packet.Dst(p.IP)
-	if to := f.link(dst); to != nil {
-		f.toTask(l, net, to, p, &h)
+	if to := f.link(dst); to != nil && to.cfg.NetworkID == l.cfg.NetworkID {
+		f.toTask(net, to, p, &h)
 		return
 	}
-	if e, ok := t.endpoints[dst]; ok {
+	if e, ok := t.endpoints[dst]; ok && e.net == net {
 		f.toPeer(l, t, net, e, p, &h)
 		return
 	}
-	if v, ok := t.vips[dst]; ok {
-		if v.net != net || net.Ingress { // the tasks behind a VIP of the ingress network are of other services
+	if v, ok := t.vips[dst]; ok && v.net == net {
+		if net.Ingress { // the tasks behind a VIP of the ingress network are of other services
 			f.drop(dropIsolation)
 			return
 		}
@@ -121,8 +121,8 @@ func (f *fabric) fromLink(l *Link, p *pkt) {
 
 // toTask delivers a packet to a task of this node in the same network. It translates what comes from the backend of a
 // flow to a VIP.
-func (f *fabric) toTask(from *Link, net *network, to *Link, p *pkt, h *packet.Info) {
-	if to.cfg.NetworkID != from.cfg.NetworkID || net.Ingress {
+func (f *fabric) toTask(net *network, to *Link, p *pkt, h *packet.Info) {
+	if net.Ingress {
 		f.drop(dropIsolation)
 		return
 	}
@@ -134,7 +134,7 @@ func (f *fabric) toTask(from *Link, net *network, to *Link, p *pkt, h *packet.In
 // toPeer sends a packet to a task of another node in the same network.
 func (f *fabric) toPeer(l *Link, t *tables, net *network, e endpoint, p *pkt, h *packet.Info) {
 	switch {
-	case e.net != net || net.Ingress:
+	case net.Ingress:
 		f.drop(dropIsolation)
 	case !e.node.IsValid() || e.node == t.Self:
 		f.drop(dropNoRoute) // the task's link is not attached yet, or no longer
@@ -145,12 +145,13 @@ func (f *fabric) toPeer(l *Link, t *tables, net *network, e endpoint, p *pkt, h 
 	}
 }
 
-// toOutside hands a packet that leaves the overlay networks to the stack.
+// toOutside hands a packet that leaves its network to the stack. The address of a task in another network means a
+// machine outside, too: the stack connects to it as the host, never through the fabric.
 func (f *fabric) toOutside(t *tables, net *network, dst netip.Addr, p *pkt) {
-	switch in := t.networkOf(dst); {
-	case in == net:
+	switch {
+	case t.networkOf(dst) == net:
 		f.drop(dropNoRoute)
-	case in != nil || t.inMesh(dst):
+	case dst == t.Self:
 		f.drop(dropIsolation)
 	case !isRoutable(dst):
 		f.drop(dropNotRoutable)

@@ -147,13 +147,8 @@ func TestDrops(t *testing.T) {
 		{"source of a neighbour, IPv6", a2, udp6("fd00:16::3", "fd00:16::2"), dropSource},
 		{"source link-local", a2, udp6("fe80::1", "fd00:16::3"), dropSource},
 		{"own address in another network", a2, udp("10.0.17.2", "10.0.17.1"), dropSource},
-		{"task of another network", a2, udp("10.0.16.2", "10.0.17.2"), dropIsolation},
-		{"VIP of another network", a2, udp("10.0.16.2", "10.0.17.50"), dropIsolation},
 		{"gateway of another network", a2, udp("10.0.16.2", "10.0.17.1"), dropIsolation},
 		{"ping of another network's gateway", a2, netstacktest.Ping("10.0.16.2", "10.0.17.1"), dropIsolation},
-		{"free address of another network", a2, udp("10.0.16.2", "10.0.17.99"), dropIsolation},
-		{"ingress task from an overlay", a2, udp("10.0.16.2", "10.0.0.2"), dropIsolation},
-		{"mesh address", a2, udp("10.0.16.2", node2), dropIsolation},
 		{"own mesh address", a2, udp("10.0.16.2", node1), dropIsolation},
 		{"free address", a2, udp("10.0.16.2", "10.0.16.99"), dropNoRoute},
 		{"ingress to ingress", i2, udp("10.0.0.2", "10.0.0.3"), dropIsolation},
@@ -161,6 +156,7 @@ func TestDrops(t *testing.T) {
 		{"ingress to the VIP of another service", i2, udp("10.0.0.2", "10.0.0.50"), dropIsolation},
 		{"ping of the VIP of another service", i2, netstacktest.Ping("10.0.0.2", "10.0.0.50"), dropIsolation},
 		{"internal to the outside", in2, udp("10.0.18.2", "192.0.2.1"), dropInternal},
+		{"internal to another network", in2, udp("10.0.18.2", "10.0.17.2"), dropInternal},
 		{"loopback", a2, udp("10.0.16.2", "127.0.0.1"), dropNotRoutable},
 		{"loopback, IPv6", a2, udp6("fd00:16::2", "::1"), dropNotRoutable},
 		{"unspecified", a2, udp("10.0.16.2", "0.0.0.0"), dropNotRoutable},
@@ -177,6 +173,18 @@ func TestDrops(t *testing.T) {
 			tc.from.send(tc.pkt)
 			n1.wantDrop(tc.reason, before)
 		})
+	}
+	// Addresses of other networks and nodes mean machines outside: a task, a VIP, a free one, ingress, the mesh.
+	for _, to := range []string{"10.0.17.2", "10.0.17.50", "10.0.17.99", "10.0.0.2", node2} {
+		a2.send(udp("10.0.16.2", to))
+		select {
+		case got := <-n1.got:
+			if packet.Dst(got) != addr(to) {
+				t.Errorf("the stack got %x, want a packet to %s", got, to)
+			}
+		case <-time.After(time.Minute):
+			t.Fatalf("the packet to %s did not reach the stack", to)
+		}
 	}
 	for _, k := range []*testTaskLink{a2, a3, b2, in2, i2, i3} {
 		k.never()

@@ -165,7 +165,9 @@ func (w *watchedFabric) allowedFromTask(n *Network, o fabricOutput) bool {
 	src, dst := addr(o.Src), addr(o.Dst)
 	switch o.To {
 	case "stack":
-		outside := w.networkOf(dst) == nil && !w.given.MeshSubnet.Contains(dst) && dst.IsGlobalUnicast()
+		in := w.networkOf(dst)
+		outside := in != n && (in == nil || !slices.Contains(in.Gateways, dst)) && dst != w.given.Self &&
+			dst.IsGlobalUnicast()
 		return slices.Contains(n.Gateways, dst) || outside && !n.Internal
 	case "mesh":
 		return w.stays(n, o) && slices.Contains(n.Endpoints, Endpoint{dst, addr(node2)})

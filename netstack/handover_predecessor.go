@@ -87,7 +87,7 @@ func (p *predecessor) owns(t *tables, ip []byte, h *packet.Info) bool {
 	c := tupleOf(ip, h)
 	switch {
 	case c.UDP:
-		return p.has(c) || p.has(Tuple{UDP: true, Remote: c.Remote}) && isOutside(t, c.Local.Addr())
+		return p.has(c) || p.has(Tuple{UDP: true, Remote: c.Remote}) && mayLeave(t, c.Remote.Addr(), c.Local.Addr())
 	case h.Proto != unix.IPPROTO_TCP:
 		return false
 	case h.Flags&(packet.SYN|packet.ACK) == packet.SYN:

@@ -53,6 +53,18 @@ type manyTask struct {
 	node    int
 }
 
+// outsideStack counts the packets for which the stack has no address of its own, so that they leave the machine.
+type outsideStack struct {
+	tables  *tables
+	packets uint64
+}
+
+func (s *outsideStack) inject(pkts []packet.Packet) {
+	if s.tables.gateways[packet.Dst(pkts[0].IP)] == nil {
+		s.packets++
+	}
+}
+
 // manyMemory limits the memory for the tables of 200 networks with 2,000 tasks.
 const manyMemory = 8 << 20
 
@@ -77,7 +89,8 @@ func TestManyNetworksStayApart(t *testing.T) {
 			t.Errorf("the tables take %d bytes, more than %d", kept, manyMemory)
 		}
 
-		f := newFabric(Config{MTU: DefaultMTU}, func() *tables { return tabs }, noStack{})
+		out := &outsideStack{tables: tabs}
+		f := newFabric(Config{MTU: DefaultMTU}, func() *tables { return tabs }, out)
 		local := map[netip.Addr]*Link{}
 		for i, task := range tasks {
 			if task.node == node {
@@ -110,7 +123,7 @@ func TestManyNetworksStayApart(t *testing.T) {
 				f.fromLink(l, &p)
 			}
 		}
-		if got := f.metrics.drops[dropIsolation].Load(); got != tried || tried < 1_000_000 {
+		if got := f.metrics.drops[dropIsolation].Load() + out.packets; got != tried || tried < 1_000_000 {
 			t.Errorf("node %d: %d of %d packets to other networks were kept from them", node+1, got, tried)
 		}
 		// The same packet inside the network is sent to the other node.
@@ -125,7 +138,7 @@ func TestManyNetworksStayApart(t *testing.T) {
 				p.Release()
 			}
 		}
-		if got := f.metrics.drops[dropIsolation].Load(); got != tried {
+		if got := f.metrics.drops[dropIsolation].Load() + out.packets; got != tried {
 			t.Errorf("node %d: a network is kept apart from itself", node+1)
 		}
 		if (sent > 0) != (tasks[0].node == node) {
