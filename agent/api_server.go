@@ -43,6 +43,7 @@ func (d *daemon) newAPI() (*api.Server, error) {
 		Held:             sched.Held,
 		Explain:          explain,
 		PlanRebalance:    planRebalance,
+		Overlaps:         d.overlaps,
 		DescribeImage:    d.describeImage,
 		Backup:           d.backup,
 		Attacher:         currentAttacher{d},

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
-	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/netstack"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -93,7 +92,7 @@ func (as *assignments) apply(a state.Assignments, between func()) {
 	as.mu.Lock()
 	as.current = a
 	as.mu.Unlock()
-	v := view{Assignments: a, self: as.nodeID, meshSubnet: manager.MeshSubnet}
+	v := view{Assignments: a, self: as.nodeID}
 	as.tables(v.tables())
 	peers, err := v.peers()
 	if err = errors.Join(err, as.peers(peers)); err != nil {

@@ -169,6 +169,8 @@ type Info struct {
 	// OCIRuntime is native, crun or runc, if the built-in engine runs containers with it, and empty for gVisor.
 	// RuntimeWhy says how the node came to its runtime, and RuntimeLimits what containers cannot do with it here.
 	OCIRuntime, RuntimeWhy, RuntimeLimits string
+	// Overlaps has a line for each subnet of the swarm that the machine also has a route to, and one with its remedy.
+	Overlaps string
 	// StartError is why the machine lets the built-in engine start no container; empty if it does.
 	StartError string
 }

@@ -119,9 +119,6 @@ func lookupHost(ctx context.Context, v string, last netip.Addr) (netip.Addr, err
 var hostName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9.-]*$`)
 
 func parsePools(pools []string, subnetSize int) ([]netip.Prefix, error) {
-	if len(pools) == 0 {
-		pools = []string{"10.0.0.0/8"}
-	}
 	out := make([]netip.Prefix, 0, len(pools))
 	for _, p := range pools {
 		prefix, err := netip.ParsePrefix(p)

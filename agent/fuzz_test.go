@@ -5,8 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-
-	"github.com/meshswarm/meshswarm/agent/manager"
 )
 
 // FuzzMembership reads a damaged node.json: an error, or something that the node can start from or refuses with a
@@ -79,7 +77,7 @@ func FuzzAssignments(f *testing.F) {
 		if err != nil {
 			return
 		}
-		v := view{Assignments: a, self: "n1", meshSubnet: manager.MeshSubnet}
+		v := view{Assignments: a, self: "n1"}
 		if v.tables() == nil {
 			t.Fatal("no tables")
 		}

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -13,6 +14,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // ownAddr is the address that this machine uses to reach others: that of a default route, or the only one it has; IPv4
@@ -152,10 +155,14 @@ func join(addrs []netip.Addr) string {
 	return b.String()
 }
 
+// maxHostPrefixes is how many routes the leader accepts of a node. The widest are reported.
+const maxHostPrefixes = 1024
+
 // hostPrefixes are the networks that this machine routes itself. Overlays avoid them, so that a task never loses the
-// route to a real neighbour. The default route and loopback do not count.
+// route to a real neighbour. Default routes and loopback do not count. VPNs keep their routes in tables of their own.
 func hostPrefixes() ([]netip.Prefix, error) {
-	routes, err := netlink.RouteList(nil, netlink.FAMILY_ALL)
+	routes, err := netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Type: unix.RTN_UNICAST},
+		netlink.RT_FILTER_TABLE|netlink.RT_FILTER_TYPE)
 	if err != nil {
 		return nil, fmt.Errorf("list this machine's routes: %w", err)
 	}
@@ -167,15 +174,16 @@ func hostPrefixes() ([]netip.Prefix, error) {
 		addr, ok := netip.AddrFromSlice(r.Dst.IP)
 		ones, _ := r.Dst.Mask.Size()
 		p := netip.PrefixFrom(addr.Unmap(), ones)
-		if !ok || ones == 0 || !p.IsValid() || addr.IsLoopback() || addr.IsMulticast() || addr.IsLinkLocalUnicast() {
+		if !ok || !state.IsNarrowRoute(p) || addr.IsLoopback() || addr.IsMulticast() || addr.IsLinkLocalUnicast() {
 			continue
 		}
 		out = append(out, p.Masked())
 	}
 	slices.SortFunc(out, func(a, b netip.Prefix) int {
-		return strings.Compare(a.String(), b.String())
+		return cmp.Or(a.Bits()-b.Bits(), a.Addr().Compare(b.Addr()))
 	})
-	return slices.Compact(out), nil
+	out = slices.Compact(out)
+	return out[:min(len(out), maxHostPrefixes)], nil
 }
 
 // minPort is the lowest port that this process may listen on.

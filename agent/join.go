@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/raft"
+	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -76,6 +77,16 @@ func (s *settings) newSwarm() manager.SwarmConfig {
 		DataPathPort:    s.DataPathPort,
 		Advertise:       s.advertise,
 		Availability:    s.Availability,
+	}
+	var err error
+	if c.HostPrefixes, err = hostPrefixes(); err != nil {
+		s.Logger.Warn("list the host's networks", "err", err)
+	}
+	if len(c.DefaultAddrPool) == 0 {
+		c.DefaultAddrPool = []netip.Prefix{state.DefaultPool(c.HostPrefixes)}
+		if c.SubnetSize < 20 { // the pool would hold too few networks
+			c.DefaultAddrPool[0] = state.SwarmPool
+		}
 	}
 	if s.Spec != nil {
 		c.Spec = *s.Spec

@@ -300,6 +300,9 @@ func (d *daemon) started(ctx context.Context, i Info, err error) {
 	} else if d.cfg.OCIRuntime == RuntimeBuiltin {
 		i.RuntimeLimits = "They do not run in gVisor: --oci-runtime is for the built-in engine (--runtime builtin)"
 	}
+	for _, o := range d.overlaps() {
+		i.Overlaps += "WARNING: " + o.Text() + ".\n    " + o.Remedy() + "\n\n"
+	}
 	if i.StartError = d.startError(); i.StartError != "" {
 		d.cfg.Logger.Error("no container can start here: see `meshswarm doctor`", "err", i.StartError)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/netstack"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -19,12 +20,16 @@ import (
 // view is what tables and peers are computed from: the assignments of this node, seen from this node.
 type view struct {
 	state.Assignments
-	self       string // this node's ID
-	meshSubnet netip.Prefix
+	self string // this node's ID
 }
 
 // meshAddr is a node's own address in the mesh; zero while it has none.
 func (v view) meshAddr(node string) netip.Addr { return v.Nodes[node].Mesh.Addr }
+
+// meshSubnet returns the subnet of all mesh addresses; it is invalid while this node has none.
+func (v view) meshSubnet() netip.Prefix {
+	return netip.PrefixFrom(v.meshAddr(v.self), manager.MeshSubnet.Bits()).Masked()
+}
 
 // reachable reports whether packets can be sent to a task: it is on this node, or its node has a mesh address.
 func (v view) reachable(e state.Endpoint) bool {
@@ -44,7 +49,7 @@ func (v view) endpoints() []state.Endpoint {
 
 // tables computes the data plane's tables from what the leader assigned.
 func (v view) tables() *netstack.Tables {
-	t := &netstack.Tables{Self: v.meshAddr(v.self), MeshSubnet: v.meshSubnet}
+	t := &netstack.Tables{Self: v.meshAddr(v.self), MeshSubnet: v.meshSubnet()}
 	endpoints := v.endpoints()
 	tasks := map[string][]state.Endpoint{} // of each service, those that may have flows
 	for _, e := range endpoints {

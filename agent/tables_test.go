@@ -9,7 +9,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/netstack"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -35,7 +34,7 @@ func sample(t *testing.T) view {
 	endpoint := func(id, service, node string, slot int, st state.EndpointState, addrs map[string][]netip.Addr) state.Endpoint {
 		return state.Endpoint{TaskID: id, ServiceID: service, NodeID: node, Slot: slot, Name: service + "." + id, State: st, Addrs: addrs}
 	}
-	return view{self: "n1", meshSubnet: manager.MeshSubnet, Assignments: state.Assignments{
+	return view{self: "n1", Assignments: state.Assignments{
 		Networks: map[string]state.AssignedNetwork{
 			"in":  {ID: "in", Name: "ingress", Ingress: true, Subnets: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/20")}, Gateways: []netip.Addr{addr("10.0.0.1")}},
 			"app": {ID: "app", Name: "app", Subnets: []netip.Prefix{netip.MustParsePrefix("10.0.16.0/24")}, Gateways: []netip.Addr{addr("10.0.16.1")}},

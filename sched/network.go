@@ -3,6 +3,7 @@ package sched
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -39,6 +40,11 @@ func (b *board) setNetwork(id string, n *state.Network) {
 	if before == nil || !equal(before.IPAM, n.IPAM) {
 		i.makePools()
 	}
+	if before != nil && n.Spec.Ingress && slices.ContainsFunc(i.pools, i.leaves) {
+		for service := range b.services {
+			b.touch(service) // its virtual IP moves
+		}
+	}
 	switch {
 	case n.PendingDelete:
 		b.removedNetworks[id] = struct{}{}
@@ -47,7 +53,12 @@ func (b *board) setNetwork(id string, n *state.Network) {
 	}
 }
 
+// leaves reports whether the network is moving away from a pool's subnet.
+func (i *networkInfo) leaves(p *pool) bool { return i.network.Leaves(p.subnet) }
+
+// makePools makes a pool for each subnet. A subnet that stays keeps its pool, with the addresses in use.
 func (i *networkInfo) makePools() {
+	old := i.pools
 	i.pools = nil
 	if i.network.IPAM == nil {
 		return
@@ -55,6 +66,10 @@ func (i *networkInfo) makePools() {
 	for _, c := range i.network.IPAM.Configs {
 		subnet, err := netip.ParsePrefix(c.Subnet)
 		if err != nil {
+			continue
+		}
+		if j := slices.IndexFunc(old, func(p *pool) bool { return p.subnet == subnet }); j >= 0 {
+			i.pools = append(i.pools, old[j])
 			continue
 		}
 		within, _ := netip.ParsePrefix(c.Range)
@@ -101,11 +116,11 @@ func firstOf(pools []*pool, ask func(*pool) netip.Addr) netip.Prefix {
 	return netip.Prefix{}
 }
 
-// family returns the pools of an address family.
+// family returns the pools from which addresses of a family are allocated.
 func (i *networkInfo) family(four bool) []*pool {
 	var out []*pool
 	for _, p := range i.pools {
-		if p.subnet.Addr().Is4() == four {
+		if p.subnet.Addr().Is4() == four && !i.leaves(p) {
 			out = append(out, p)
 		}
 	}

@@ -45,6 +45,7 @@ func (r *reaper) run() {
 	for _, id := range sorted(b.removedNetworks) {
 		r.network(b.networks[id])
 	}
+	r.leftSubnets()
 }
 
 // keptAsHistory reports whether a task that has ended and should be removed is kept as history, with its logs: that of

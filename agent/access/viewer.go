@@ -70,6 +70,7 @@ const (
 	nodeStats   = `ID Reporting CPU Cores Memory MemoryTotal DiskFree EngineError:t Ways{*} Tasks{` + usageFields + `}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly}
+		Overlaps{Network Ingress Subnet Node Route Hidden}
 		Traffic{From To Sent Received` + tcpFields + `}
 		LoneImages{Image NodeID Error:t}`
 	historyFields = ` Tasks{ID NodeID Slot` + usageFields + `} History{Times Restarts` + usageFields + `}`

@@ -22,6 +22,8 @@ type Machine struct {
 	Hostname string `json:"Hostname,omitempty"`
 	// StartError is why the machine lets the node's built-in engine start no container.
 	StartError string `json:"StartError,omitempty"`
+	// Overlaps are the subnets that the node knows, and that its machine also has routes to.
+	Overlaps []Overlap `json:"Overlaps,omitempty"`
 	// PortErrors has the published ports that the node cannot serve ("8080/tcp"), with the reasons.
 	PortErrors map[string]string `json:"PortErrors,omitempty"`
 }
@@ -40,6 +42,9 @@ func (s *Server) describeMachine(_ context.Context, w http.ResponseWriter, _ *ht
 		ProxyError: st.ProxyError,
 		Hostname:   st.Hostname,
 		PortErrors: st.PortErrors,
+	}
+	if s.cfg.Overlaps != nil {
+		m.Overlaps = s.cfg.Overlaps()
 	}
 	if s.cfg.StartError != nil {
 		m.StartError = s.cfg.StartError()

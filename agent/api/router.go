@@ -114,6 +114,7 @@ func (s *Server) allRoutes() []route {
 	add(http.MethodGet, pathState, byNode, s.digest)
 	add(http.MethodGet, "/meshswarm/services/{id}/explain", byLeader, s.explainService)
 	add(http.MethodPost, "/meshswarm/services/{id}/rebalance", byLeader, s.rebalanceService)
+	add(http.MethodPost, PathMoveIngress, byLeader, s.moveIngress)
 	add(http.MethodGet, "/meshswarm/volumes", byLeader, s.listSwarmVolumes)
 	add(http.MethodPost, "/meshswarm/volumes/create", byLeader, s.createSwarmVolume)
 	add(http.MethodPost, "/meshswarm/volumes/prune", byLeader, s.pruneSwarmVolumes)

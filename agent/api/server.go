@@ -80,6 +80,8 @@ type Config struct {
 	// Explain returns why the tasks of a service run where they do, or do not run (sched.Explain). The service exists
 	// in v, and the response is the result as JSON. If it is nil, this is not supported.
 	Explain func(v state.View, serviceID string, now time.Time) (any, error)
+	// Overlaps returns Machine.Overlaps; it may be nil.
+	Overlaps func() []Overlap
 	// PlanRebalance returns the replicas of a service that should run on other nodes (sched.PlanRebalance), none if
 	// they are evenly spread. If it is nil, this is not supported.
 	PlanRebalance func(v state.View, serviceID string, now time.Time) ([]state.Move, error)

@@ -20,6 +20,8 @@ type Stats struct {
 	Traffic []Traffic `json:"Traffic"`
 	// Volumes are those on the nodes' own disks that services mount, as the nodes have last reported them.
 	Volumes []state.ServiceVolume `json:"Volumes,omitempty"`
+	// Overlaps are the subnets of the swarm that nodes also have routes to.
+	Overlaps []Overlap `json:"Overlaps,omitempty"`
 	// MetricsAddr is where this manager should serve the swarm's metrics, and MetricsError why it cannot. Both are
 	// empty if it was not asked to.
 	MetricsAddr  string `json:"MetricsAddr,omitempty"`

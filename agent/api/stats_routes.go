@@ -55,6 +55,7 @@ func (s *Server) getStats(_ context.Context, w http.ResponseWriter, _ *http.Requ
 	out := source.Stats()
 	out.Volumes = state.ServiceVolumes(v)
 	return httputils.WriteJSON(w, http.StatusOK, out)
+	stats.Overlaps = swarmOverlaps(v)
 }
 
 // serviceStats answers GET /meshswarm/stats/services/{id}.

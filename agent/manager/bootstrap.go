@@ -13,13 +13,10 @@ import (
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
-// Addresses of a new swarm.
-var (
-	// MeshSubnet holds the nodes' own addresses: shared address space (RFC 6598), which no overlay is carved from.
-	MeshSubnet = netip.MustParsePrefix("100.127.0.0/16")
-	// ingressSubnet has room for 4,000 tasks with published ports; Swarm's /24 runs out at 250.
-	ingressSubnet = netip.MustParsePrefix("10.0.0.0/20")
-)
+// MeshSubnet holds the nodes' own addresses in a new swarm. They never reach a kernel, so they come from the reserved
+// range that networks of machines do not use (RFC 1112 section 4). Swarms that 0.1 or 0.2 has created have
+// 100.127.0.0/16. A node tells its swarm's subnet from its own address, so the length never changes.
+var MeshSubnet = netip.MustParsePrefix("240.127.0.0/16")
 
 const (
 	// DefaultSubnetSize is the prefix length of automatic overlay subnets, as Swarm's default.
@@ -34,6 +31,8 @@ type SwarmConfig struct {
 	DefaultAddrPool []netip.Prefix
 	SubnetSize      int
 	DataPathPort    uint16
+	// HostPrefixes are the routes of the node's machine, which the ingress network avoids.
+	HostPrefixes []netip.Prefix
 	// Advertise is the node's control port, Availability the node's own.
 	Advertise    netip.AddrPort
 	Availability swarm.NodeAvailability
@@ -124,34 +123,30 @@ func (s *NewSwarm) Batch(now time.Time) (state.Batch, error) {
 			Annotations: swarm.Annotations{Labels: map[string]string{}},
 			Role:        swarm.NodeRoleManager, Availability: s.Availability,
 		},
-		Status:      swarm.NodeStatus{State: swarm.NodeStateUnknown, Addr: s.Advertise.Addr().String()},
-		ControlAddr: s.Advertise.String(),
-		CertExpiry:  s.Identity.Expiry(),
+		Status:       swarm.NodeStatus{State: swarm.NodeStateUnknown, Addr: s.Advertise.Addr().String()},
+		ControlAddr:  s.Advertise.String(),
+		CertExpiry:   s.Identity.Expiry(),
+		HostPrefixes: s.HostPrefixes,
 	}
 	return state.Batch{Time: now, Ops: []state.Op{
 		{Action: state.Create, Object: cluster},
 		{Action: state.Create, Object: node},
-		{Action: state.Create, Object: ingressNetwork(s.DefaultAddrPool)},
+		{Action: state.Create, Object: ingressNetwork(s.DefaultAddrPool, s.HostPrefixes)},
 	}}, nil
 }
 
-// ingressNetwork is the network by which tasks with published ports are reached. Its subnet is fixed if the pools
-// contain it, so that users recognise it; otherwise the allocator finds one.
-func ingressNetwork(pools []netip.Prefix) *state.Network {
+// ingressNetwork is the network by which tasks with published ports are reached. It gets a large subnet if the
+// pools have one in a quiet range; otherwise the allocator finds one.
+func ingressNetwork(pools, routes []netip.Prefix) *state.Network {
 	n := &state.Network{ID: state.NewID(), Spec: swarm.NetworkSpec{
 		Annotations:         swarm.Annotations{Name: ingressName, Labels: map[string]string{}},
 		DriverConfiguration: &swarm.Driver{Name: "overlay"},
 		Ingress:             true, Scope: "swarm",
 	}}
-	for _, p := range pools {
-		if p.Overlaps(ingressSubnet) && p.Bits() <= ingressSubnet.Bits() {
-			n.Spec.IPAMOptions = &swarm.IPAMOptions{
-				Driver: swarm.Driver{Name: "default"},
-				Configs: []swarm.IPAMConfig{{
-					Subnet:  ingressSubnet.String(),
-					Gateway: ingressSubnet.Addr().Next().String(),
-				}},
-			}
+	if p, ok := state.IngressSubnet(pools, routes); ok {
+		n.Spec.IPAMOptions = &swarm.IPAMOptions{
+			Driver:  swarm.Driver{Name: "default"},
+			Configs: []swarm.IPAMConfig{{Subnet: p.String(), Gateway: p.Addr().Next().String()}},
 		}
 	}
 	return n

@@ -67,6 +67,7 @@ func Problems(
 		found = append(found, serviceProblems(&services[i], byService[services[i].ID], now)...)
 	}
 	found = append(found, volumeProblems(nodes, services, stats.Volumes)...)
+	found = append(found, overlapProblems(stats)...)
 	found = append(found, refusalProblems(services, stats.Traffic)...)
 	found = append(found, imageProblems(nodes, stats)...)
 	for i := range found {

@@ -111,6 +111,7 @@ func (d *doctor) runChecks(ctx context.Context) []finding {
 		checkProgram, d.checkEngine, d.checkRuntime, d.checkDevice, d.checkRootless, checkNamespaces, d.checkCgroups,
 		d.checkPorts, checkBuffers, d.checkFiles, checkClock, d.checkDisk, checkMTU, d.checkUnit, d.checkNode,
 	}
+	checks = append(checks, d.checkSubnets)
 	found := make([][]finding, len(checks))
 	var all sync.WaitGroup
 	for i, check := range checks {

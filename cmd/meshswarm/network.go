@@ -24,7 +24,7 @@ func (p *program) networkCommand() *cli.Command {
 		Name: "network", Usage: "Manage networks",
 		Subcommands: []*cli.Command{
 			p.networkConnect(), p.networkCreate(), p.networkDisconnect(), p.networkInspect(), p.networkList(),
-			p.networkPrune(), p.networkRemove(),
+			p.networkMoveIngress(), p.networkPrune(), p.networkRemove(),
 		},
 	}
 }

@@ -60,7 +60,7 @@ func (p *program) swarmInit() *cli.Command {
 				"stopped manager)"),
 			flagUint(&port, "data-path-port", "Port number to use for data path traffic (1024 - 49151; default: that "+
 				"of the node, or 4789)"),
-			flagList(&pools, "default-addr-pool", "Default address pool in CIDR format (default 10.0.0.0/8)"),
+			flagList(&pools, "default-addr-pool", "Default address pool in CIDR format (default 10.232.0.0/13)"),
 			flagUint(&mask, "default-addr-pool-mask-length", "Default address pool subnet mask length (default 24)"),
 			flagBool(&force, "force-new-cluster", "Force create a new cluster from current state"),
 		),

@@ -105,7 +105,7 @@ func (o *upOptions) flags() []cli.Flag {
 		withDefault(strconv.Itoa(agent.DefaultDataPathPort),
 			flagUint(&o.dataPathPort, "data-path-port", "UDP port of the mesh")),
 		flagList(opts.NewListOptsRef(&o.DefaultAddrPool, nil), "default-addr-pool",
-			"CIDR for the subnets of networks in a new swarm (default 10.0.0.0/8)"),
+			"CIDR for the subnets of networks in a new swarm (default 10.232.0.0/13)"),
 		withDefault("24",
 			flagUint(&o.subnetSize, "default-addr-pool-mask-length", "Prefix length of these subnets")),
 		flagBool(&o.detach, "detach,d", "Run in the background; return when the node is ready"),

@@ -37,6 +37,7 @@ func engineUsed(info nodeInfo) string {
 
 // greet prints what the user needs next, with or without the join tokens.
 func (p *program) greet(ctx context.Context, info nodeInfo, tokens bool) {
+	defer fmt.Fprint(p.err, info.Overlaps)
 	if info.StartError != "" { // last, where it is seen
 		defer fmt.Fprintf(p.err, "WARNING: no container can start here, so the node gets no tasks: %s.\n"+
 			"`meshswarm doctor` says what to do.\n\n", info.StartError)

@@ -143,7 +143,7 @@ func TestNetwork(t *testing.T) {
 			"another network's task":          {c, "tcp", aAddr + ":8080", "!open"},
 			"another network's VIP":           {c, "tcp", bVIP + ":8080", "!open"},
 			"another network by ping":         {c, "ping", aAddr, "!pong"},
-			"a node's mesh address":           {a, "tcp", "100.127.0.1:2378", "!open"},
+			"a node's mesh address":           {a, "tcp", "240.127.0.1:2378", "!open"},
 			"gateway has no open port but 53": {a, "tcp", gatewayOf(aAddr) + ":2377", "!open"},
 		}
 		for name, tt := range tests {
@@ -185,7 +185,7 @@ func TestNetwork(t *testing.T) {
 		}()
 		port := canary.Addr().(*net.TCPAddr).Port
 		t.Run("by", func(t *testing.T) {
-			for _, ip := range []string{"127.0.0.1", gatewayOf(aAddr), bVIP, "10.0.0.1", "100.127.0.1", "169.254.1.1"} {
+			for _, ip := range []string{"127.0.0.1", gatewayOf(aAddr), bVIP, "10.232.0.1", "240.127.0.1", "169.254.1.1"} {
 				t.Run(ip, func(t *testing.T) {
 					t.Parallel()
 					l.ProbeFor(t, silence, a, "tcp", fmt.Sprintf("%s:%d", ip, port))

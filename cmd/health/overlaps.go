@@ -1,0 +1,17 @@
+package health
+
+import "github.com/meshswarm/meshswarm/agent/api"
+
+// overlapProblems are the subnets of the swarm that hide machines outside from tasks.
+func overlapProblems(stats api.Stats) (found []Problem) {
+	for _, o := range stats.Overlaps {
+		severity := Warning
+		if o.Network == "" && o.Hidden == "" { // tasks reach all machines there
+			severity = Info
+		}
+		found = append(found, Problem{
+			Severity: severity, Kind: KindSwarm, Text: "has a subnet in use elsewhere: " + o.Text(), Command: o.Remedy(),
+		})
+	}
+	return found
+}
