@@ -20,8 +20,8 @@ const (
 	// enough that no request is in progress. Only the server can make them leave, once it has its stop signal.
 	busyClients = time.Second
 	// maxWait bounds the wait for clients. A stream never ends by itself: only the program can end it, and the grace
-	// period after the signal is its time for that. maxWaitAlone is the bound while no other task of the service serves,
-	// because new clients are refused meanwhile.
+	// period after the signal is its time for that. maxWaitAlone is the bound while no other task of the service
+	// serves, because new clients are refused meanwhile.
 	maxWait      = 5 * time.Second
 	maxWaitAlone = 2 * time.Second
 	// nameTime is how long clients may keep the address of a task that they found by name (ttlTask in netstack/dns).

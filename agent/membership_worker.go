@@ -64,17 +64,9 @@ func (m *membership) buildWorker() (err error) {
 		log:   s.Logger,
 		wake:  make(chan struct{}, 1),
 	}
-	drains := drainer{
-		awaitApplied: func(ctx context.Context, index uint64) error { return m.session.WaitForIndex(ctx, index) },
-		awaitIdle:    m.netstack.WaitIdle,
-		served:       func(service string) bool { return m.assignments.served(service) },
-		traffic: func(ctx context.Context, task string) (sandbox.Traffic, error) {
-			return sandbox.ReadTraffic(ctx, s.path(sandboxesDir, task))
-		},
-	}
 	m.worker, err = task.NewWorker(task.Config{
 		Executor: m.executor,
-		Drain:    drains.drain,
+		Drain:    m.newDrainer().drain,
 		Dir:      s.path(tasksDir),
 		Sealer:   m.seal,
 		Logger:   s.Logger,
@@ -95,4 +87,16 @@ func (m *membership) buildWorker() (err error) {
 		Report: func(id string, st swarm.TaskStatus) { m.session.Report(id, st) },
 	})
 	return err
+}
+
+// newDrainer constructs what delays a task's stop signal for its clients.
+func (m *membership) newDrainer() drainer {
+	return drainer{
+		awaitApplied: func(ctx context.Context, index uint64) error { return m.session.WaitForIndex(ctx, index) },
+		awaitIdle:    m.netstack.WaitIdle,
+		served:       m.assignments.served,
+		traffic: func(ctx context.Context, task string) (sandbox.Traffic, error) {
+			return sandbox.ReadTraffic(ctx, m.settings.path(sandboxesDir, task))
+		},
+	}
 }

@@ -51,3 +51,14 @@ func TestTablesNames(t *testing.T) {
 		}
 	}
 }
+
+// A node follows the mesh of its swarm, also of one that an earlier release has created.
+func TestTablesMeshSubnet(t *testing.T) {
+	for own, want := range map[string]string{"100.127.3.1": "100.127.0.0/16", "240.127.0.1": "240.127.0.0/16"} {
+		v := sample(t)
+		v.Nodes["n1"] = state.AssignedNode{ID: "n1", Mesh: state.MeshIdentity{Addr: addr(own)}}
+		if got := v.tables().MeshSubnet.String(); got != want {
+			t.Errorf("a node at %s has the mesh %s, want %s", own, got, want)
+		}
+	}
+}

@@ -20,7 +20,9 @@ func (r *reaper) leftSubnets() {
 		return
 	}
 	n, left := in.network.Clone(), in.pools[i].subnet
-	n.IPAM.Configs = slices.DeleteFunc(n.IPAM.Configs, func(c swarm.IPAMConfig) bool { return state.SubnetOf(c) == left })
+	n.IPAM.Configs = slices.DeleteFunc(n.IPAM.Configs, func(c swarm.IPAMConfig) bool {
+		return state.SubnetOf(c) == left
+	})
 	r.b.together()
 	r.b.put(n)
 }

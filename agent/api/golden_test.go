@@ -20,6 +20,7 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "program", goldentest.JSON[Program]())
 	goldentest.Check(t, "volumes", goldentest.JSON[VolumeList]())
 	goldentest.Check(t, "rebalance", goldentest.JSON[RebalanceResponse]())
+	goldentest.Check(t, "ingress-move", goldentest.JSON[IngressMove]())
 	goldentest.Check(t, "rotate", goldentest.JSON[RotateResponse]())
 	goldentest.Check(t, "compare", goldentest.JSON[SecretComparison]())
 	goldentest.Check(t, "dry-run-request", goldentest.JSON[DryRunRequest]())

@@ -9,9 +9,8 @@ func overlapProblems(stats api.Stats) (found []Problem) {
 		if o.Network == "" && o.Hidden == "" { // tasks reach all machines there
 			severity = Info
 		}
-		found = append(found, Problem{
-			Severity: severity, Kind: KindSwarm, Text: "has a subnet in use elsewhere: " + o.Text(), Command: o.Remedy(),
-		})
+		text := "has a subnet in use elsewhere: " + o.Text()
+		found = append(found, Problem{Severity: severity, Kind: KindSwarm, Text: text, Command: o.Remedy()})
 	}
 	return found
 }

@@ -13,7 +13,8 @@ var _ = add(fault{
 		s.Start(1, "--listen-addr", lab.MachineAddr(1), "--default-addr-pool", "10.88.0.0/24")
 		return s.Nodes[0].Host
 	},
-	cause: `ingress \(10.88.0.0/24\) overlaps 10.88.0.0/24, to which node node1`, remedy: `meshswarm network move-ingress`,
+	cause:  `ingress \(10.88.0.0/24\) overlaps 10.88.0.0/24, to which node node1`,
+	remedy: `meshswarm network move-ingress`,
 }, fault{
 	name: "a network has the machine's own network",
 	make: func(t *testing.T) string {

@@ -185,7 +185,8 @@ func TestNetwork(t *testing.T) {
 		}()
 		port := canary.Addr().(*net.TCPAddr).Port
 		t.Run("by", func(t *testing.T) {
-			for _, ip := range []string{"127.0.0.1", gatewayOf(aAddr), bVIP, "10.232.0.1", "240.127.0.1", "169.254.1.1"} {
+			ips := []string{"127.0.0.1", gatewayOf(aAddr), bVIP, "10.232.0.1", "240.127.0.1", "169.254.1.1"}
+			for _, ip := range ips {
 				t.Run(ip, func(t *testing.T) {
 					t.Parallel()
 					l.ProbeFor(t, silence, a, "tcp", fmt.Sprintf("%s:%d", ip, port))

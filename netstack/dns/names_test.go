@@ -78,7 +78,8 @@ func TestInternalNames(t *testing.T) {
 		"example.com": false, "www.example.shop": false, "nas": false, "_http._tcp.example.com": false,
 		"tasks.example.com": false, "tasks.org": false,
 		"db.eu.compute.internal": false, "nas.lan": false, "tasks.lan": false, "www.office.proxy": false,
-		"peers.gone": true, "tasks.gone.proxy": true, "2.gone.proxy": true, "gone.2.iamy8re96r78bnw635mxdqfb6.proxy": true,
+		"peers.gone": true, "tasks.gone.proxy": true, "2.gone.proxy": true,
+		"gone.2.iamy8re96r78bnw635mxdqfb6.proxy": true,
 	} {
 		if got := names.internal(name); got != want {
 			t.Errorf("%s is internal: %v, want %v", name, got, want)
