@@ -54,8 +54,8 @@ func (s *Server) getStats(_ context.Context, w http.ResponseWriter, _ *http.Requ
 	}
 	out := source.Stats()
 	out.Volumes = state.ServiceVolumes(v)
+	out.Overlaps = swarmOverlaps(v)
 	return httputils.WriteJSON(w, http.StatusOK, out)
-	stats.Overlaps = swarmOverlaps(v)
 }
 
 // serviceStats answers GET /meshswarm/stats/services/{id}.
