@@ -130,8 +130,8 @@ func (s *Server) restartPending(ctx context.Context) bool {
 	}
 	return slices.ContainsFunc(list, func(found containerSummary) bool {
 		var c runningContainer
-		return found.State == container.StateExited && (st.NodeID == "" || found.Labels[state.LabelNode] == st.NodeID) &&
-			s.engine.container(ctx, "", found.ID, &c) == nil &&
+		ours := st.NodeID == "" || found.Labels[state.LabelNode] == st.NodeID
+		return ours && found.State == container.StateExited && s.engine.container(ctx, "", found.ID, &c) == nil &&
 			(c.HostConfig.RestartPolicy.IsAlways() || c.HostConfig.RestartPolicy.IsUnlessStopped())
 	})
 }

@@ -33,7 +33,8 @@
 //
 // Concurrency: there is one goroutine per request (net/http), and one per task in a log stream. All of them end with
 // Run's context. Everything exported is safe for concurrent use. The package keeps no state of its own except recent
-// events, people's connections, the changed networks of containers (in a file), and the API version that the engine last reported.
+// events, people's connections, the changed networks of containers (in a file), and the API version that the engine
+// last reported.
 //
 // The package does not decide what runs where (sched), does not move nodes in or out of the swarm (package agent does
 // that, behind LocalNode) and does not fetch logs (agent/dispatch and agent/rpc do that, behind Cluster).

@@ -14,7 +14,9 @@ const anyAddr = "0.0.0.0:2377"
 // A policy is stored as it came, as by 0.2, and shown as by Docker.
 func TestRestartPolicySentBack(t *testing.T) {
 	fc, c := startManager(t)
-	id := create(t, c, spec("web", func(s *swarm.ServiceSpec) { s.TaskTemplate.RestartPolicy = &swarm.RestartPolicy{} }))
+	id := create(t, c, spec("web", func(s *swarm.ServiceSpec) {
+		s.TaskTemplate.RestartPolicy = &swarm.RestartPolicy{}
+	}))
 	got := inspect(t, c, id)
 	p := got.Spec.TaskTemplate.RestartPolicy
 	if p.Condition != swarm.RestartPolicyConditionAny || p.MaxAttempts == nil || *p.MaxAttempts != 0 {

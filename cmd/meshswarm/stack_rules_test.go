@@ -107,7 +107,8 @@ var unwritable = []string{
 	"a network attachment is no service", "a credential spec", "invalid argument for resource %s: a service reserves", "invalid generic resource: no amount",
 	"malformed", "ContainerSpec: an empty ulimit", "config %s: a config that is no file", "invalid seccomp mode", "a seccomp profile goes with", "invalid AppArmor mode",
 	"invalid mount config for type %q: field", "secret driver must", "secret %s: its driver", "meta: name must", "name must be provided",
-	"Maximum concurrent jobs is 0", "invalid tmpfs option %q: write each by itself", "invalid volume mount source", "%s: %w",
+	"Maximum concurrent jobs is 0", "invalid tmpfs option %q: write each by itself",
+	"invalid volume mount source", "%s: %w",
 }
 
 // repeated returns n items of a list, each with its number.
