@@ -53,17 +53,7 @@ func (m *membership) buildWorker() (err error) {
 	if err != nil {
 		return err
 	}
-	m.orphans = &orphans{
-		hostname: s.Hostname,
-		engine:   m.executor,
-		nodes:    func() map[string]state.AssignedNode { return m.assignments.get().Nodes },
-		removed: func(ctx context.Context, ids []string) ([]string, error) {
-			return m.leader().RemovedNodes(ctx, ids)
-		},
-		begun: time.Now(),
-		log:   s.Logger,
-		wake:  make(chan struct{}, 1),
-	}
+	m.orphans = m.newOrphans()
 	m.worker, err = task.NewWorker(task.Config{
 		Executor: m.executor,
 		Drain:    m.newDrainer().drain,
@@ -98,5 +88,20 @@ func (m *membership) newDrainer() drainer {
 		traffic: func(ctx context.Context, task string) (sandbox.Traffic, error) {
 			return sandbox.ReadTraffic(ctx, m.settings.path(sandboxesDir, task))
 		},
+	}
+}
+
+func (m *membership) newOrphans() *orphans {
+	s := m.settings
+	return &orphans{
+		hostname: s.Hostname,
+		engine:   m.executor,
+		nodes:    func() map[string]state.AssignedNode { return m.assignments.get().Nodes },
+		removed: func(ctx context.Context, ids []string) ([]string, error) {
+			return m.leader().RemovedNodes(ctx, ids)
+		},
+		begun: time.Now(),
+		log:   s.Logger,
+		wake:  make(chan struct{}, 1),
 	}
 }

@@ -23,6 +23,7 @@
 //	etc_files.go, content.go                files that tasks get: names; secrets and configs
 //	volumes.go, cluster_volumes.go          volumes on this node; those of CSI plugins
 //	image_fetch.go                          images: pulled, or from other nodes
+//	log_limit.go                            the default limit of a task's log
 //	attachment.go, ownnetwork.go            containers of `docker run --network`; tasks in the engine's own networks
 //	foreign_containers.go                   what other nodes have created in the engine
 //	logs.go, stats.go                       output and resource usage

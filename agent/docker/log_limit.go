@@ -21,7 +21,8 @@ const (
 // here. Podman does not report its default driver.
 func unlimitedLog(c container.LogConfig, info Engine) bool {
 	driver := cmp.Or(c.Type, info.LoggingDriver)
-	return (driver == "json-file" || info.Podman && (driver == "" || driver == "k8s-file")) && c.Config["max-size"] == ""
+	inFile := driver == "json-file" || info.Podman && (driver == "" || driver == "k8s-file")
+	return inFile && c.Config["max-size"] == ""
 }
 
 // limitLog returns a configuration with the default limit. Podman has only one file, which it empties when it is full.

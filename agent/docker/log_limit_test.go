@@ -54,7 +54,8 @@ func TestLogLimit(t *testing.T) {
 					fmt.Fprint(w, `{"Id":"c"}`)
 				},
 				"GET containers/c/json": func(w http.ResponseWriter, _ *http.Request) {
-					fmt.Fprintf(w, `{"HostConfig":{"LogConfig":{"Type":"json-file","Config":{"max-size":%q}}}}`, size[0])
+					fmt.Fprintf(w, `{"HostConfig":{"LogConfig":{"Type":"json-file","Config":{"max-size":%q}}}}`,
+						size[0])
 				},
 			})
 			c := &controller{e: &Executor{api: api}, name: "web.1"}

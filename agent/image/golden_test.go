@@ -9,5 +9,6 @@ import (
 // The requests for images of released versions are still understood.
 func TestGolden(t *testing.T) {
 	goldentest.Check(t, "image", goldentest.JSON[Image]())
+	goldentest.Check(t, "fetched image", goldentest.JSON[fetchedImage]())
 	goldentest.CheckWords(t, map[string]any{"/v1/find": pathFind, "/v1/images/": pathImages, "Image-Size": headerSize})
 }
