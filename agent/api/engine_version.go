@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
@@ -221,8 +222,10 @@ func (s *Server) createEngineNetwork(
 	if err := s.proxy(ctx, made, r, vars); err != nil {
 		return err
 	}
-	// This is the response of an engine that would need the managers of a swarm of its own.
-	if made.code == http.StatusServiceUnavailable && req.Driver != "" {
+	// This is the response of an engine that would need the managers of a swarm of its own. Docker 20.10 gives it
+	// the status of any failure, so only its text tells it apart.
+	if req.Driver != "" && (made.code == http.StatusServiceUnavailable ||
+		made.code == http.StatusInternalServerError && strings.Contains(made.String(), "not a swarm manager")) {
 		return notSupported("the network driver %q is not supported in swarm mode: use overlay", req.Driver)
 	}
 	return made.copyTo(w)

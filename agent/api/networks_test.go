@@ -102,7 +102,7 @@ func TestNetworks(t *testing.T) {
 	}
 	_, err = c.NetworkInspect(t.Context(), "mine", network.InspectOptions{Scope: "swarm"})
 	wantError(t, err, cerrdefs.IsNotFound, "network mine not found")
-	wantError(t, c.NetworkConnect(t.Context(), "back", "x", nil), cerrdefs.IsNotImplemented, "swarm network back")
+	wantError(t, c.NetworkConnect(t.Context(), "back", "x", nil), cerrdefs.IsNotFound, "engine: no such thing")
 	if err := c.NetworkConnect(t.Context(), "mine", "x", nil); err != nil {
 		t.Errorf("local connect: %v", err)
 	}

@@ -2,10 +2,12 @@ package api
 
 import (
 	"errors"
+	"net/http"
 	"strings"
 	"testing"
 
 	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 )
 
@@ -86,4 +88,18 @@ func TestInitNeedsListenAddr(t *testing.T) {
 	_, c := start(t, Config{Node: &fakeNode{status: Status{State: swarm.LocalNodeStateInactive}}})
 	_, err := c.SwarmInit(t.Context(), swarm.InitRequest{})
 	wantError(t, err, cerrdefs.IsInvalidArgument, "invalid ListenAddr")
+}
+
+func TestGlobalNetworkDriver(t *testing.T) {
+	for _, code := range []int{http.StatusInternalServerError, http.StatusServiceUnavailable} {
+		engine := startEngine(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Api-Version", "1.41")
+			if r.Method == http.MethodPost {
+				http.Error(w, `{"message":"This node is not a swarm manager."}`, code)
+			}
+		}))
+		_, c := start(t, Config{Node: managerNode(newFakeCluster(t)), Engine: engine})
+		_, err := c.NetworkCreate(t.Context(), "foo", network.CreateOptions{Driver: "plugin"})
+		wantError(t, err, cerrdefs.IsNotImplemented, "not supported in swarm mode")
+	}
 }
