@@ -98,6 +98,8 @@ type Executor struct {
 	watchers map[string]map[chan struct{}]struct{} // by task ID
 	fetches  map[wantedImage]*fetch                // images that are being fetched
 	info     *Engine                               // nil before the first request, and after the engine was away
+
+	adopted sync.Map // the times of creation of other nodes' volumes that count as this one's, by name
 }
 
 var _ task.Executor = (*Executor)(nil)

@@ -68,8 +68,12 @@ func (e *Executor) labelVolume(labels map[string]string) {
 	labels[state.LabelHost] = e.cfg.Hostname
 }
 
-// foreign reports whether another node created a volume: several nodes may share one engine, for tests.
+// foreign reports whether another node created a volume: several nodes may share one engine, for tests. A user
+// can give it to this node with CreateVolume, because that may be the same machine with another name.
 func (e *Executor) foreign(v *volume.Volume) bool {
+	if created, ok := e.adopted.Load(v.Name); ok && created == v.CreatedAt {
+		return false
+	}
 	host, marked := v.Labels[state.LabelHost]
 	return marked && host != e.cfg.Hostname && v.Labels[state.LabelNode] != e.cfg.NodeID
 }
@@ -224,6 +228,9 @@ func (e *Executor) CreateVolume(ctx context.Context, o volume.CreateOptions) (st
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	v, err := e.api.VolumeCreate(ctx, o)
+	if err == nil && e.foreign(&v) {
+		e.adopted.Store(v.Name, v.CreatedAt)
+	}
 	e.volumesChanged()
 	return state.EngineVolume{Volume: v}, wrap("create volume", err)
 }

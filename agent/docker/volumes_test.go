@@ -149,6 +149,12 @@ func checkOtherVolumes(t *testing.T, n *node, e *docker.Executor, name string) {
 		len(others) != 0 {
 		t.Errorf("another node on the engine has %+v, %v", others, err)
 	}
+	if _, err := host2.CreateVolume(t.Context(), volume.CreateOptions{Name: name + "-1"}); err != nil {
+		t.Fatal(err)
+	}
+	if given, err := dataVolumes(t, host2, name); err != nil || len(given) != 1 {
+		t.Errorf("a node that was given the volume has %+v, %v", given, err)
+	}
 	// A volume that was created in another way is unclaimed until a task uses it.
 	if _, err := n.api.VolumeCreate(t.Context(), volume.CreateOptions{Name: name + "-own"}); err != nil {
 		t.Fatal(err)
@@ -157,7 +163,7 @@ func checkOtherVolumes(t *testing.T, n *node, e *docker.Executor, name string) {
 	if data, err := dataVolumes(t, e, name); err != nil || len(data) != 2 || data[1].Slot != state.Unclaimed {
 		t.Errorf("with a volume that no task uses: %+v, %v", data, err)
 	}
-	at = tasktest.NewTask("run")
+	at := tasktest.NewTask("run")
 	at.Spec.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: name + "-own", Target: "/own"}}
 	run(t, e, at)
 	if data, err := dataVolumes(t, e, name); err != nil || len(data) != 2 || data[1].Name != name+"-own" ||

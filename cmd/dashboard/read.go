@@ -18,7 +18,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/health"
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const (
@@ -133,13 +132,13 @@ type objects struct {
 	networks []network.Summary
 	secrets  []swarm.Secret
 	configs  []swarm.Config
-	volumes  []state.ServiceVolume
+	stats    api.Stats
 }
 
 func (r *reader) lists(ctx context.Context) (snapshot, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	o := objects{volumes: r.stats.Volumes}
+	o := objects{stats: r.stats}
 	var g errgroup.Group
 	m := r.manager
 	// The page is useful without these lists: networks need the manager's engine, and a role may lack one.

@@ -99,6 +99,9 @@ func TestDrills(t *testing.T) {
 		t.Errorf("nodes whose tasks write to the volume: %q, want the lost one, %q", got, id)
 	}
 	l.On(t, 1, "node", "rm", "--force", "node1")
+	// The new node has another host name, so it does not take the volume for its own.
+	l.PsShows(t, "db", "which was on the removed node node1")
+	l.On(t, 1, "volume", "create", volume)
 	lab.Eventually(t, time.Minute, "the new node's task instead of the lost one's", func() error {
 		got := writers()
 		if strings.Count(got, "\n") > 1 {

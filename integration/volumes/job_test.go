@@ -29,7 +29,7 @@ func TestReaderFollowsVolume(t *testing.T) {
 	l.Deploy(t, "--name", "db", "--constraint", "node.hostname==node2", "--config", "conf", "--mount", mount,
 		images.Probe)
 	l.Deploy(t, "--name", "reader", "--mount", mount+",readonly", images.Probe)
-	if on := l.On(t, 1, "service", "ps", "--format", "{{.Node}}", "reader"); on != "node2" {
+	if on := l.On(t, 1, "service", "ps", "--format", "{{.Node}}", "reader"); on != "node2\n" {
 		t.Errorf("the reader runs on %q, and the volume is on node2", on)
 	}
 	listed := l.On(t, 1, "volume", "ls", "--format", "{{.Name}} {{.Labels}}")

@@ -22,8 +22,8 @@ const (
 	LabelRebalance = "meshswarm.rebalance"
 	RebalanceAuto  = "auto"
 	// LabelVolumeWait is the time that a task waits for the node with its place's data, before it starts elsewhere with
-	// an empty volume. Without the label, the task waits as long as the node is in the swarm. With 0s, the service is
-	// placed as if its volumes were empty.
+	// an empty volume. Without the label, the task waits without limit. With 0s, the service is placed as if
+	// its volumes were empty.
 	LabelVolumeWait = "meshswarm.volumes.wait"
 	// LabelRuntime, whose only value is GVisor, has the tasks run in gVisor, whatever their node's runtime is.
 	LabelRuntime = "meshswarm.runtime"
