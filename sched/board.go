@@ -15,6 +15,10 @@ import (
 // board is the leader's own copy of the store, indexed for its parts. It already includes the changes of the current
 // pass. It changes only through set and unset: by commits, by drafts (draft.go), and when refused drafts are reverted.
 type board struct {
+	// jump is how far the clock went back before this board was made. corrected has the results of past.
+	jump      time.Duration
+	corrected map[int64]time.Time
+
 	now   time.Time // of the current pass
 	index uint64    // of the newest commit on the board
 	news  bool      // commits were added since the start of the last pass

@@ -1,6 +1,9 @@
 package sched
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // Clock is the leader's source of time. Tests use schedtest.Clock, which they control.
 type Clock interface {
@@ -17,4 +20,40 @@ func (wall) Now() time.Time { return time.Now() }
 func (wall) Timer(d time.Duration) (<-chan time.Time, func()) {
 	t := time.NewTimer(d)
 	return t.C, func() { t.Stop() }
+}
+
+// leastJump is how far the clock must go back for the leader to compute its waits again.
+const leastJump = time.Second
+
+// clockJump ends a loop whose clock has gone back, because all the times on its board are too late then.
+type clockJump struct{ by time.Duration }
+
+func (j clockJump) Error() string {
+	return fmt.Sprintf("the clock has gone back by %s", j.by.Round(time.Second))
+}
+
+// wentBack returns how far a clock was set back between two readings.
+func wentBack(before, now time.Time) time.Duration {
+	return max(now.Sub(before), 0) - now.Round(0).Sub(before.Round(0)) // Round strips the monotonic reading
+}
+
+// past returns when something has happened that the store has a time for. A time in the future is from a clock that was
+// fast. It counts as earlier by the jump that this leader has seen, and at the latest as the moment when the leader
+// first reads it. So no wait is longer than its delay.
+func (b *board) past(at time.Time) time.Time {
+	if was, ok := b.corrected[at.UnixNano()]; ok {
+		return was
+	}
+	if at.Sub(b.now) <= leastJump {
+		return at
+	}
+	was := at.Add(-b.jump)
+	if was.After(b.now) {
+		was = b.now
+	}
+	if b.corrected == nil {
+		b.corrected = map[int64]time.Time{}
+	}
+	b.corrected[at.UnixNano()] = was
+	return was
 }

@@ -53,7 +53,7 @@ func whyHeld(j *filterRun, n *nodeInfo) string { return Held(n.node, j.now) }
 // Held returns why a node that went down repeatedly gets no new tasks, and for how long, or "".
 func Held(n *state.Node, now time.Time) string {
 	end := holdEnd(n.Downs)
-	if !end.After(now) {
+	if !end.After(now) || end.After(now.Add(maxHold)) {
 		return ""
 	}
 	return fmt.Sprintf("went down %d times within %.0f minutes; the next tasks come in %s", recentDowns(n.Downs),

@@ -33,7 +33,7 @@ func (o *orchestrator) handOver(s *serviceInfo, p state.Place, t *state.Task) bo
 		b.wakePlace(s.id, p, b.now.Add(handOverLook))
 		return next.Status.Err == ""
 	}
-	end := next.CreatedAt.Add(updateTimeout(s.service))
+	end := b.past(next.CreatedAt).Add(updateTimeout(s.service))
 	b.wakePlace(s.id, p, end)
 	return end.After(b.now)
 }

@@ -40,13 +40,15 @@ type loop struct {
 	scheduler    *scheduler
 	reaper       *reaper
 
-	refusals int // passes in a row that were refused
+	refusals int       // passes in a row that were refused
+	lastPass time.Time // as the clock gave it
 }
 
 func newLoop(cfg Config, met *metrics, v state.View) *loop {
 	b := newBoard(v, now(cfg.Clock))
 	a := &allocator{b: b}
 	return &loop{
+		lastPass: cfg.Clock.Now(),
 		proposer: cfg.Proposer,
 		clock:    cfg.Clock,
 		log:      cfg.Logger,
@@ -118,6 +120,11 @@ func backoff(n int) time.Duration {
 func (m *loop) pass(ctx context.Context, in *commitQueue) error {
 	start := time.Now()
 	b := m.board
+	before := m.lastPass
+	m.lastPass = m.clock.Now()
+	if by := wentBack(before, m.lastPass); by > leastJump {
+		return clockJump{by}
+	}
 	b.begin(now(m.clock))
 	m.orchestrator.orphan()
 	m.enforcer.run()

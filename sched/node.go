@@ -57,7 +57,9 @@ func (b *board) setNode(id string, n *state.Node) {
 	delete(b.held, id)
 	if n != nil {
 		i.generic.offer(n.Description.Resources.GenericResources)
-		if i.hold = holdEnd(n.Downs); i.hold.After(b.now) {
+		if i.hold = holdEnd(n.Downs); i.hold.After(b.now.Add(maxHold)) {
+			i.hold = time.Time{} // the clock has gone back since
+		} else if i.hold.After(b.now) {
 			b.held[id] = i.hold
 		}
 	}

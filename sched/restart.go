@@ -176,7 +176,8 @@ func (o *orchestrator) release(s *serviceInfo, p state.Place) {
 // predecessor ended by itself, and after that one has stopped, but no later than after stopTimeout. If the engine is
 // down and the predecessor could still write to a volume, there is no such limit.
 func (b *board) startAt(s *serviceInfo, t *state.Task) time.Time {
-	at := t.CreatedAt
+	created := b.past(t.CreatedAt)
+	at := created
 	var before *state.Task
 	for _, p := range s.tasksIn(t.Place()) {
 		if p.ID == t.ID || live(p) || byAge(p, t) > 0 {
@@ -184,7 +185,7 @@ func (b *board) startAt(s *serviceInfo, t *state.Task) time.Time {
 		}
 		before = p
 		if !state.Terminal(p.Status.State) && !b.lost(p) {
-			at = later(at, heldSince(t).Add(s.revisions[p.SpecVersion].stopTimeout()))
+			at = later(at, b.past(heldSince(t)).Add(s.revisions[p.SpecVersion].stopTimeout()))
 			if b.stuck(p) {
 				at = later(at, b.now.Add(leastStop)) // checked again then
 			}
@@ -192,7 +193,7 @@ func (b *board) startAt(s *serviceInfo, t *state.Task) time.Time {
 	}
 	if before != nil && before.SpecVersion == t.SpecVersion && before.Iteration == t.Iteration && endedItself(before) &&
 		!b.onDrained(before) {
-		at = later(at, t.CreatedAt.Add(s.revisions[t.SpecVersion].restartAfter(t.Crashes)))
+		at = later(at, created.Add(s.revisions[t.SpecVersion].restartAfter(t.Crashes)))
 	}
 	return at
 }

@@ -134,7 +134,7 @@ func (u *updater) resume(s *serviceInfo, r *rollout, c swarm.UpdateConfig) (fail
 		case live(t) && !state.Terminal(t.Status.State):
 			r.watched[t.ID] = struct{}{}
 			if t.Status.State == swarm.TaskStateRunning {
-				r.ran = later(r.ran, runningSince(t))
+				r.ran = later(r.ran, u.b.past(runningSince(t)))
 			}
 		case endedItself(t) && s.failedEarly(t, c):
 			r.failed++
@@ -187,7 +187,7 @@ func (u *updater) advance(s *serviceInfo, r *rollout, p state.Place, c swarm.Upd
 	}
 	delete(r.work, p)
 	if t.Status.State == swarm.TaskStateRunning {
-		r.ran = later(r.ran, runningSince(t.Task))
+		r.ran = later(r.ran, u.b.past(runningSince(t.Task)))
 		u.stopOthers(s.currentTasks(p), t.ID)
 	} else {
 		r.again[p] = u.deadline(s, t.Task)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
@@ -59,12 +60,12 @@ func New(cfg Config) (*Leader, error) {
 // Run runs for a term of leadership. It returns nil when ctx ends, and an error when the store can no longer be
 // changed.
 func (l *Leader) Run(ctx context.Context) error {
-	for {
-		err := l.follow(ctx)
-		switch {
+	for jump := (clockJump{}); ; {
+		err := l.follow(ctx, jump.by)
+		switch jump = (clockJump{}); {
 		case ctx.Err() != nil:
 			return nil
-		case errors.Is(err, state.ErrLagged):
+		case errors.Is(err, state.ErrLagged), errors.As(err, &jump):
 			l.cfg.Logger.Warn("read the store again", "err", err)
 		default:
 			return err
@@ -72,13 +73,17 @@ func (l *Leader) Run(ctx context.Context) error {
 	}
 }
 
-// follow works with one view of the store until its watch ends.
-func (l *Leader) follow(ctx context.Context) error {
+// follow works with one view of the store until its watch ends or the clock goes back. jump is board.jump.
+func (l *Leader) follow(ctx context.Context, jump time.Duration) error {
 	view, watch := l.cfg.Store.ViewAndWatch()
 	defer watch.Close()
 	g, ctx := errgroup.WithContext(ctx)
 	in := newCommitQueue()
 	g.Go(func() error { return in.fill(ctx, watch) })
-	g.Go(func() error { return newLoop(l.cfg, l.met, view).run(ctx, in) })
+	g.Go(func() error {
+		m := newLoop(l.cfg, l.met, view)
+		m.board.jump = jump
+		return m.run(ctx, in)
+	})
 	return g.Wait()
 }

@@ -334,11 +334,12 @@ func done(t *state.Task) bool {
 	return t.DesiredState == swarm.TaskStateComplete && t.Status.State == swarm.TaskStateComplete
 }
 
-// byAge orders the tasks of a place, oldest first. A draft has no index yet, and is the newest.
+// byAge orders the tasks of a place, oldest first: by the store's index, because clocks may go back. A draft has no
+// index yet, and is the newest.
 func byAge(a, b *state.Task) int {
 	return cmp.Or(
-		a.CreatedAt.Compare(b.CreatedAt),
 		cmp.Compare(a.Version.Index-1, b.Version.Index-1),
+		a.CreatedAt.Compare(b.CreatedAt),
 		cmp.Compare(a.ID, b.ID),
 	)
 }

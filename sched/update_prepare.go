@@ -109,7 +109,7 @@ func (u *updater) makeRoom(s *serviceInfo, r *rollout, t *state.Task) {
 	}
 	b.wakePlace(s.id, p, b.now.Add(handOverLook))
 	if t.Status.Err == "" || !b.inTheWay(s.revision(), b.tasks[old.ID]) ||
-		b.now.Sub(t.CreatedAt) < updateTimeout(s.service)/2 && b.freesRoom() {
+		b.now.Sub(b.past(t.CreatedAt)) < updateTimeout(s.service)/2 && b.freesRoom() {
 		return
 	}
 	b.together()

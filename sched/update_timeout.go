@@ -18,7 +18,7 @@ func (u *updater) deadline(s *serviceInfo, t *state.Task) time.Time {
 		if byAge(p, t) < 0 && !live(p) && state.Terminal(p.Status.State) {
 			limit := later(t.CreatedAt, t.AppliedAt).Add(s.revisions[p.SpecVersion].stopTimeout())
 			if at := endedAt(p); at.Before(limit) {
-				from = later(from, at)
+				from = later(from, u.b.past(at))
 			}
 		}
 	}
@@ -51,7 +51,7 @@ func (u *updater) retryFailed(s *serviceInfo, r *rollout, c swarm.UpdateConfig) 
 		if t.Status.State != swarm.TaskStateRunning {
 			r.queue = append(r.queue, p)
 			r.total++
-		} else if at := runningSince(t); at.Add(c.Monitor).After(u.b.now) {
+		} else if at := u.b.past(runningSince(t)); at.Add(c.Monitor).After(u.b.now) {
 			r.watched[t.ID] = struct{}{}
 			r.ran = later(r.ran, at)
 			r.total++
@@ -96,7 +96,7 @@ func (u *updater) retry(s *serviceInfo, r *rollout, p state.Place) {
 		r.givenUp[p] = struct{}{}
 	case len(tasks) < 2: // there is no old task left to replace
 	case t.Status.State == swarm.TaskStateRunning:
-		r.ran = later(r.ran, runningSince(t))
+		r.ran = later(r.ran, u.b.past(runningSince(t)))
 		u.stopOthers(tasks, t.ID)
 	case until.After(u.b.now):
 		u.b.wakePlace(s.id, p, until)

@@ -86,7 +86,7 @@ func (u *updater) watch(s *serviceInfo, places []state.Place) bool {
 				}
 			default:
 				if t.Status.State == swarm.TaskStateRunning {
-					r.ran = later(r.ran, runningSince(t))
+					r.ran = later(r.ran, u.b.past(runningSince(t)))
 				}
 				continue
 			}

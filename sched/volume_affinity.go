@@ -214,7 +214,7 @@ func (s *scheduler) placeByVolumes(r *revisionInfo, tasks []queued) (others []qu
 			b.capacity = b.capacity || len(b.copiedVolumes) > 0 && b.single(r.ServiceID) // others may follow it
 			continue
 		}
-		end := q.task.CreatedAt.Add(wait)
+		end := b.past(q.task.CreatedAt).Add(wait)
 		if len(volumeNodes) == 0 && hold == "" || limited && !end.After(b.now) {
 			if at := s.placeWithSharers(r, sharers); at.node != nil {
 				s.assignAll(at, q.task, r)
@@ -261,7 +261,7 @@ func (j *filterRun) whyVolumeNodesRefuse(volumeNodes []volumeNode) string {
 // whyWaitsForVolume explains what a task waits for whose data is on another node, and what a user can do.
 func (b *board) whyWaitsForVolume(s *serviceInfo, t *state.Task) (string, time.Time) {
 	if wait, limited := state.VolumeWait(s.service); limited {
-		at := t.CreatedAt.Add(wait)
+		at := b.past(t.CreatedAt).Add(wait)
 		return fmt.Sprintf("%s; starts elsewhere with an empty volume in %s", t.Status.Err,
 			at.Sub(b.now).Round(time.Second)), at
 	}

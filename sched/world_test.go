@@ -126,7 +126,12 @@ func (w *world) settle() {
 			w.t.Fatal(err)
 		}
 		before := w.seen()
-		if err := w.loop.pass(w.ctx, w.in); err != nil {
+		err := w.loop.pass(w.ctx, w.in)
+		if jump, ok := errors.AsType[clockJump](err); ok { // like Run
+			w.lead()
+			w.loop.board.jump = jump.by
+			continue
+		} else if err != nil {
 			w.t.Fatal(err)
 		}
 		if w.seen() == before && w.loop.refusals == 0 {

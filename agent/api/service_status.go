@@ -14,7 +14,7 @@ func finished(v state.View, s *state.Service) bool {
 		if !state.Terminal(t.Status.State) {
 			return false
 		}
-		if old := newest[t.Place()]; old == nil || t.CreatedAt.After(old.CreatedAt) {
+		if old := newest[t.Place()]; old == nil || t.Version.Index > old.Version.Index {
 			newest[t.Place()] = t
 		}
 	}
@@ -58,8 +58,8 @@ func serviceStatus(v state.View, s *state.Service) *swarm.ServiceStatus {
 		case t.Status.State == swarm.TaskStateRunning && shouldRun(t):
 			st.RunningTasks++
 		}
-		if l := last[t.NodeID]; l == nil || l.CreatedAt.Before(t.CreatedAt) ||
-			l.CreatedAt.Equal(t.CreatedAt) && shouldRun(t) {
+		if l := last[t.NodeID]; l == nil || l.Version.Index < t.Version.Index ||
+			l.Version.Index == t.Version.Index && shouldRun(t) {
 			last[t.NodeID] = t
 		}
 	}
