@@ -18,6 +18,7 @@ const phrases = `
 created|accepted|preparing|prepared|starting|started|finished|shutdown before it was assigned|shutdown
 pending task scheduling|scheduler assigned task to node|task rejected by (constraint|volume) enforcer
 task: non-zero exit \(-?#\)|dockerexec: unhealthy container|the task's container (is gone|was never started)
+its machine restarted|it was stopped with its machine or its container engine
 out of memory: the container reached its memory limit, or the node ran out
 (create|start|stop|remove) (container|sandbox)|create volume|hand secrets and configs to the engine
 image @: not on this node and cannot be (pulled|copied)

@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,6 +44,8 @@ type controller struct {
 	attached bool        // this process has connected the sandbox
 	mounted  bool        // this process has mounted the cluster volumes
 	image    engineImage // zero before Prepare
+	// watched: this process has seen the container run, and the engine has answered ever since.
+	watched bool
 
 	mu      sync.Mutex
 	fresh   swarm.ContainerStatus
@@ -189,6 +192,11 @@ func (c *controller) Start(ctx context.Context) error {
 		if c.image.id != "" && found.Image != c.image.id {
 			return fmt.Errorf("the name %s was given to another image while the container was made", c.image.name)
 		}
+		if !c.attached { // an earlier process has prepared it
+			if err := c.interrupted(ctx, found.State); err != nil {
+				return err
+			}
+		}
 		if err := c.attach(ctx); err != nil {
 			return err
 		}
@@ -198,6 +206,7 @@ func (c *controller) Start(ctx context.Context) error {
 		if err := c.start(ctx, found.ID); err != nil {
 			return err
 		}
+		c.watched = true
 	}
 	defer c.runHealthChecks(ctx)()
 	for {
@@ -226,7 +235,10 @@ func (c *controller) started(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	if !found.State.Running {
-		return true, exitError(found.State, nil) // exit code 0: Wait reports the end
+		if exitError(found.State, nil) == nil {
+			return true, nil // Wait reports the end
+		}
+		return true, c.ended(ctx, found.State)
 	}
 	if err := c.attach(ctx); err != nil {
 		return false, err
@@ -257,7 +269,7 @@ func (c *controller) Wait(ctx context.Context) error {
 		case found.State.Status == container.StateCreated:
 			return errors.New("the task's container was never started")
 		case !found.State.Running:
-			return exitError(found.State, nil)
+			return c.ended(ctx, found.State)
 		case found.State.Health != nil && found.State.Health.Status == container.Unhealthy:
 			return c.unhealthy(ctx, found.State)
 		}
@@ -281,6 +293,7 @@ func (c *controller) inspectBoth(ctx context.Context) (*container.InspectRespons
 	found, err = c.inspect(ctx)
 	wg.Wait()
 	if err != nil {
+		c.watched = false
 		return nil, err
 	}
 	if found == nil {
@@ -289,7 +302,7 @@ func (c *controller) inspectBoth(ctx context.Context) (*container.InspectRespons
 	if !found.State.Running {
 		return found, nil
 	}
-	if dead == nil || !errors.Is(dead, errSandboxDied) {
+	if c.watched = true; dead == nil || !errors.Is(dead, errSandboxDied) {
 		return found, dead
 	}
 	// The engine may be stopping both. Then the task's own end is the better answer.
@@ -299,7 +312,7 @@ func (c *controller) inspectBoth(ctx context.Context) (*container.InspectRespons
 	if err := c.stop(ctx); err != nil {
 		return nil, err
 	}
-	return nil, dead
+	return nil, cmp.Or(c.interrupted(ctx, found.State), dead)
 }
 
 // unhealthy stops a container that has become unhealthy.

@@ -9,7 +9,8 @@
 //
 // A task stays READY until more than READY is desired. An error ends the task: as REJECTED before STARTING, and as
 // FAILED from there on. An ErrTemporary does not: the same step is repeated after a second, and the status contains the
-// reason. A task that is no longer assigned is stopped, and everything that is left of it is removed.
+// reason. A task that is no longer assigned is stopped, and everything that is left of it is removed. One that was
+// stopped with its machine or its engine ends as SHUTDOWN, so that it is replaced and uses up no attempt.
 //
 // Config.Drain is called between the order to stop and the stop signal. It waits until no node sends the task new
 // flows, and the old ones have ended. The task's grace period bounds it, and if it fails, the task stops anyway.

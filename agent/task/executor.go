@@ -72,6 +72,12 @@ type temporary struct{ error }
 
 func (t temporary) Unwrap() []error { return []error{t.error, ErrTemporary} }
 
+// Errors of Start and Wait for a container that has not ended by itself, whatever its exit code is.
+var (
+	ErrRebooted    = errors.New(state.WhyRebooted)
+	ErrInterrupted = errors.New(state.WhyInterrupted)
+)
+
 // ExitError is the end of a task with an exit code other than 0. The text is Swarm's.
 type ExitError struct {
 	Code int

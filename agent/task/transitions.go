@@ -94,6 +94,8 @@ func (r *runner) fail(ctx context.Context, err error) error {
 	case errors.Is(err, ErrTemporary), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		r.setError(err.Error())
 		return err
+	case errors.Is(err, ErrRebooted), errors.Is(err, ErrInterrupted):
+		return r.end(ctx, swarm.TaskStateShutdown, "shutdown", err.Error())
 	}
 	to := swarm.TaskStateFailed
 	if state.Rank(r.status.State) < state.Rank(swarm.TaskStateStarting) {

@@ -3,6 +3,8 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,6 +18,8 @@ const (
 	recent = 10 * time.Minute
 	// slowStart is how long a task may take to start before that is worth a warning.
 	slowStart = 5 * time.Minute
+	// longRun is after how long a task counts as a server, whose end is a problem whatever its exit code is.
+	longRun = 10 * time.Minute
 )
 
 // tally is what a service's tasks say about it.
@@ -26,6 +30,9 @@ type tally struct {
 	failures int
 	// unreplaced is the last task that failed and has no successor that runs or has completed.
 	unreplaced *swarm.Task
+	// ended has not failed, but should run and has no successor. interrupted was stopped with its machine or engine,
+	// recently. troubled runs, and has an error: for example, a node does not serve its port.
+	ended, interrupted, troubled *swarm.Task
 }
 
 // place is a slot, or the node of a global service's task.
@@ -41,40 +48,62 @@ func placeOf(t *swarm.Task) place {
 	return place{node: t.NodeID}
 }
 
-func count(tasks []*swarm.Task, now time.Time) (c tally) {
-	worked := map[place]time.Time{} // when the last task that runs or has completed was created
-	var failed []*swarm.Task
-	for _, t := range tasks {
-		switch t.Status.State {
-		case swarm.TaskStateRunning, swarm.TaskStateComplete:
-			if t.CreatedAt.After(worked[placeOf(t)]) {
-				worked[placeOf(t)] = t.CreatedAt
+// byAge orders tasks, the oldest first. The index comes first, because clocks may go back.
+func byAge(a, b *swarm.Task) int {
+	return cmp.Or(cmp.Compare(a.Version.Index, b.Version.Index), a.CreatedAt.Compare(b.CreatedAt))
+}
+
+func count(tasks []*swarm.Task, missing bool, now time.Time) (c tally) {
+	tasks = slices.SortedStableFunc(slices.Values(tasks), byAge)
+	seen, worked := map[place]bool{}, map[place]bool{} // by the newer tasks
+	for _, t := range slices.Backward(tasks) {
+		p := placeOf(t)
+		last, fresh := !seen[p], now.Sub(t.Status.Timestamp) < recent
+		seen[p] = true
+		switch st := t.Status; {
+		case t.DesiredState == swarm.TaskStateRemove:
+		case st.State == swarm.TaskStateRunning:
+			if worked[p] = true; st.Err != "" && t.DesiredState == swarm.TaskStateRunning {
+				c.troubled = t
 			}
-		case swarm.TaskStateFailed, swarm.TaskStateRejected:
-			if t.DesiredState != swarm.TaskStateRemove {
-				failed = append(failed, t)
+		case st.State == swarm.TaskStateComplete:
+			if worked[p] = true; last && t.DesiredState == swarm.TaskStateShutdown && lasting(t) {
+				c.ended = t
 			}
-		case swarm.TaskStateShutdown, swarm.TaskStateOrphaned, swarm.TaskStateRemove:
+		case state.Interrupted(st):
+			if worked[p] = true; last && missing {
+				c.ended = t
+			} else if fresh {
+				c.interrupted = later(c.interrupted, t)
+			}
+		case st.State == swarm.TaskStateFailed, st.State == swarm.TaskStateRejected:
+			if missing && !reflect.DeepEqual(t.Spec, tasks[len(tasks)-1].Spec) {
+				continue // the spec has been changed since, so this is not why tasks are missing now
+			}
+			if c.failed = later(c.failed, t); fresh {
+				c.failures++
+			}
+			if !worked[p] {
+				c.unreplaced = later(c.unreplaced, t)
+			}
+		case state.Terminal(st.State):
+			worked[p] = worked[p] || st.ContainerStatus != nil
+		case t.DesiredState == swarm.TaskStateShutdown:
+		case st.Err != "" && (st.State == swarm.TaskStatePending || t.NodeID == ""):
+			c.waiting = t
 		default:
-			switch {
-			case t.DesiredState == swarm.TaskStateShutdown || t.DesiredState == swarm.TaskStateRemove:
-			case t.Status.Err != "" && (t.Status.State == swarm.TaskStatePending || t.NodeID == ""):
-				c.waiting = t
-			case c.starting == nil || t.CreatedAt.Before(c.starting.CreatedAt):
-				c.starting = t
-			}
-		}
-	}
-	for _, t := range failed {
-		c.failed = later(c.failed, t)
-		if now.Sub(t.Status.Timestamp) < recent {
-			c.failures++
-		}
-		if !worked[placeOf(t)].After(t.CreatedAt) {
-			c.unreplaced = later(c.unreplaced, t)
+			c.starting = t
 		}
 	}
 	return c
+}
+
+// lasting reports whether a task that has completed was meant to go on: it is no job's, and its policy restarts it
+// after a success, or it has run for longer than a one-off command does.
+func lasting(t *swarm.Task) bool {
+	p := cmp.Or(t.Spec.RestartPolicy, &swarm.RestartPolicy{})
+	return t.JobIteration == nil && (t.Status.Timestamp.Sub(t.CreatedAt) > longRun ||
+		p.Condition != swarm.RestartPolicyConditionNone && p.Condition != swarm.RestartPolicyConditionOnFailure)
 }
 
 // later returns the task whose status is newer. a may be nil.
@@ -91,7 +120,9 @@ func reason(t *swarm.Task) string {
 
 func serviceProblems(s *swarm.Service, tasks []*swarm.Task, now time.Time) []Problem {
 	var found []Problem
-	for _, p := range []Problem{taskProblem(s, count(tasks, now), now), withCause(updateProblem(s, now), s, tasks)} {
+	status := cmp.Or(s.ServiceStatus, &swarm.ServiceStatus{})
+	c := count(tasks, status.RunningTasks < status.DesiredTasks, now)
+	for _, p := range []Problem{taskProblem(s, c, now), runningProblem(c), withCause(updateProblem(s, now), s, tasks)} {
 		if p.Severity != "" {
 			p.Kind, p.ID, p.Name = KindService, s.ID, s.Spec.Name
 			p.Command = "meshswarm " + p.Command + " " + s.Spec.Name
@@ -112,6 +143,9 @@ func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 		return Problem{Severity: Error, Text: because(runs, reason(c.waiting)), Command: "service explain"}
 	case missing && c.unreplaced != nil:
 		return Problem{Severity: Error, Text: because(runs, reason(c.unreplaced)), Command: explains(c.unreplaced)}
+	case c.ended != nil && (missing || s.Spec.Mode.Global != nil):
+		return Problem{Severity: Error, Command: "service update --force", Text: runs + ": " +
+			cmp.Or(c.ended.Status.Err, "one has ended with exit code 0") + ", and the restart policy starts no other"}
 	case missing && c.starting != nil && now.Sub(c.starting.CreatedAt) > slowStart:
 		return Problem{Severity: Warning, Command: ps,
 			Text: fmt.Sprintf("%s: one has been %s for more than %.0f minutes", runs, c.starting.Status.State,
@@ -128,8 +162,19 @@ func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 		return Problem{Severity: Info, Text: runs + ": the others are starting", Command: ps}
 	case missing && status.RunningTasks+status.CompletedTasks < status.DesiredTasks:
 		return Problem{Severity: Warning, Text: runs, Command: "service explain"}
+	case c.interrupted != nil && status.DesiredTasks > 0:
+		return Problem{Severity: Info, Text: because(runs+", and one was replaced", reason(c.interrupted)), Command: ps}
 	}
 	return Problem{}
+}
+
+// runningProblem is like taskProblem, for tasks that run.
+func runningProblem(c tally) Problem {
+	if c.troubled == nil {
+		return Problem{}
+	}
+	return Problem{Severity: Warning, Text: because("runs, but not as it should", reason(c.troubled)),
+		Command: "service explain"}
 }
 
 // explains returns the command that says why a task has failed: its log, if its program has run.

@@ -1,0 +1,58 @@
+package health
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func TestPresentReason(t *testing.T) {
+	const running = swarm.TaskStateRunning
+	// ended ran until a minute ago.
+	ended := func(to swarm.TaskState, minutes time.Duration, err string, c swarm.RestartPolicyCondition) swarm.Task {
+		t := task(1, to, minutes, err)
+		t.DesiredState, t.Status.Timestamp = swarm.TaskStateShutdown, now.Add(-time.Minute)
+		t.Spec.RestartPolicy = &swarm.RestartPolicy{Condition: c}
+		return t
+	}
+	typo := task(1, swarm.TaskStateRejected, 6, "No such image")
+	typo.Spec.ContainerSpec = &swarm.ContainerSpec{Image: "typo"}
+	early, late := task(1, swarm.TaskStateFailed, 20, "exit 1"), task(1, running, 30, "")
+	early.Version.Index, late.Version.Index = 1, 2
+	const stays = ", and the restart policy starts no other | meshswarm service update --force web"
+	for name, tc := range map[string]struct {
+		running, desired uint64
+		tasks            []swarm.Task
+		want             string
+	}{
+		"a command has done its work": {0, 1, []swarm.Task{ended("complete", 2, "", "on-failure")}, ""},
+		"a server has ended": {0, 1, []swarm.Task{ended("complete", 600, "", "on-failure")},
+			"error service web runs 0 of 1 tasks: one has ended with exit code 0" + stays},
+		"no attempt is left": {0, 1, []swarm.Task{ended("complete", 2, "", "any")},
+			"error service web runs 0 of 1 tasks: one has ended with exit code 0" + stays},
+		"reboot without restarts": {0, 1, []swarm.Task{ended("shutdown", 2, state.WhyRebooted, "none")},
+			"error service web runs 0 of 1 tasks: its machine restarted" + stays},
+		"reboot": {1, 1, []swarm.Task{ended("shutdown", 2, state.WhyRebooted, "any"), task(1, running, 1, "")},
+			"info service web runs 1 of 1 tasks, and one was replaced: its machine restarted | "},
+		"a corrected image": {1, 2, []swarm.Task{typo, task(1, running, 5, ""), task(2, "starting", 0, "")},
+			"info service web runs 1 of 2 tasks: the others are starting | "},
+		"the clock went back": {1, 2, []swarm.Task{early, late, task(2, "starting", 0, "")},
+			"info service web runs 1 of 2 tasks: the others are starting | "},
+		"a port is not served": {1, 1, []swarm.Task{task(1, running, 5, "port 80/tcp is not served on n")},
+			"warning service web runs, but not as it should: port 80/tcp is not served on n | "},
+	} {
+		s := swarm.Service{ID: "s", ServiceStatus: &swarm.ServiceStatus{
+			RunningTasks: tc.running, DesiredTasks: tc.desired, CompletedTasks: 1 - tc.running,
+		}}
+		s.Spec.Name = "web"
+		got := strings.Join(lines(Problems(nil, []swarm.Service{s}, tc.tasks, api.Stats{}, now)), "\n")
+		if !strings.HasPrefix(got, tc.want) || tc.want == "" && got != "" {
+			t.Errorf("%s:\ngot  %s\nwant %s", name, got, tc.want)
+		}
+	}
+}
