@@ -27,6 +27,7 @@ const (
 	assignmentsFile = "assignments"
 	httpProxyFile   = "proxy"
 	meshKeyFile     = "mesh.key"
+	meshTimeFile    = "mesh.time"
 
 	fetchedImagesFile = "fetched-images.json" // agent/image's
 )
@@ -151,7 +152,7 @@ func saveSealed(dir, name string, s sealer, v any) error {
 func forget(dir string) error {
 	var errs []error
 	for _, f := range []string{certDir, raftDir, tasksDir, membershipFile, assignmentsFile, meshKeyFile, sandboxesDir,
-		fetchedImagesFile, httpProxyFile} {
+		fetchedImagesFile, httpProxyFile, meshTimeFile} {
 		errs = append(errs, os.RemoveAll(filepath.Join(dir, f)))
 	}
 	for _, f := range raft.SiblingDirs(filepath.Join(dir, raftDir)) {

@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/meshswarm/meshswarm/agent/discovery"
 	"github.com/meshswarm/meshswarm/agent/rpc"
@@ -56,7 +57,14 @@ func (m *membership) buildNetwork() (err error) {
 	if s.DataPathAddr != "" {
 		dataPath = s.meshAt.Addr()
 	}
+	kept, _ := loadSealed[time.Time](s.DataDir, meshTimeFile, m.seal) // without it, the clock decides
 	m.mesh, err = mesh.New(mesh.Config{
+		KeptTime: kept,
+		KeepTime: func(at time.Time) {
+			if err := saveSealed(s.DataDir, meshTimeFile, m.seal, at); err != nil {
+				s.Logger.Debug("keep the time of the last handshake", "err", err)
+			}
+		},
 		DataPath: dataPath,
 		Sockets:  m.daemon.sockets.ListenPacket,
 		Relays:   m.relays,

@@ -41,6 +41,10 @@ type Config struct {
 	Bind conn.Bind
 	// Relays pass datagrams to peers that UDP does not reach; nil for none.
 	Relays *relay.Client
+	// KeepTime gets the time of the latest handshake, every few seconds at most; it may be nil. KeptTime is what it got
+	// last in an earlier process. With them, peers accept this node at once after a restart with a clock that is behind.
+	KeepTime func(time.Time)
+	KeptTime time.Time
 }
 
 // Peer is another node.
@@ -153,6 +157,8 @@ func (m *Mesh) Ready() <-chan struct{} { return m.ready }
 // Run opens the mesh and keeps it open until ctx ends, when it returns nil, or its device fails. It can run once.
 func (m *Mesh) Run(ctx context.Context) error {
 	dev := device.NewDevice(m.filter, m.cfg.Bind, m.logger())
+	clock := newHandshakeClock(time.Now, m.cfg.KeptTime)
+	dev.Timestamp = clock.stamp
 	dev.OnStandby = func(key device.NoisePublicKey) {
 		select {
 		case m.nextKeyUsed <- PublicKey(key):
@@ -166,6 +172,9 @@ func (m *Mesh) Run(ctx context.Context) error {
 	close(m.ready)
 	parent := ctx // when it ends, the Device may close before the goroutines notice
 	g, ctx := errgroup.WithContext(ctx)
+	if m.cfg.KeepTime != nil {
+		g.Go(func() error { clock.keep(ctx, m.cfg.KeepTime); return nil })
+	}
 	g.Go(func() error {
 		select {
 		case <-ctx.Done():

@@ -13,6 +13,7 @@ import (
 
 	"golang.zx2c4.com/wireguard/conn"
 	"golang.zx2c4.com/wireguard/ratelimiter"
+	"golang.zx2c4.com/wireguard/tai64n"
 	"golang.zx2c4.com/wireguard/tun"
 )
 
@@ -76,6 +77,8 @@ type Device struct {
 
 	// OnStandby is called with the key of a standby peer that has sent a valid initiation. It must not block.
 	OnStandby func(NoisePublicKey)
+	// Timestamp returns the time for an initiation. It may be replaced before the device has peers.
+	Timestamp func() tai64n.Timestamp
 
 	configuring sync.Mutex // held while peers are changed
 	closed      chan struct{}
@@ -272,6 +275,7 @@ func (device *Device) SetPrivateKey(sk NoisePrivateKey) error {
 
 func NewDevice(tunDevice tun.Device, bind conn.Bind, logger *Logger) *Device {
 	device := new(Device)
+	device.Timestamp = tai64n.Now
 	device.state.state.Store(uint32(deviceStateDown))
 	device.closed = make(chan struct{})
 	device.log = logger

@@ -1,0 +1,78 @@
+package mesh
+
+import (
+	"context"
+	"encoding/binary"
+	"sync"
+	"time"
+
+	"golang.zx2c4.com/wireguard/tai64n"
+)
+
+const (
+	// keepEvery is the shortest time between two calls of Config.KeepTime.
+	keepEvery = 5 * time.Second
+	// unkept is more than the handshakes of an earlier process can be ahead of the time that it has kept.
+	unkept = time.Minute
+	// stampStep is the resolution of WireGuard's timestamps.
+	stampStep = 1 << 24
+	// taiBase is the TAI64 label of 1970.
+	taiBase = 1<<62 + 10
+)
+
+// handshakeClock gives the times of handshakes. A peer takes one that is not later than the last for a replay, so they
+// must not go back, even if the machine's clock does.
+type handshakeClock struct {
+	now  func() time.Time
+	used chan struct{} // capacity 1: last has changed
+
+	mu   sync.Mutex
+	last time.Time
+}
+
+// newHandshakeClock takes the time that an earlier process has kept, or zero.
+func newHandshakeClock(now func() time.Time, kept time.Time) *handshakeClock {
+	c := &handshakeClock{now: now, used: make(chan struct{}, 1)}
+	if now().Before(kept) {
+		c.last = kept.Add(unkept)
+	}
+	return c
+}
+
+// stamp returns the machine's time, or the moment after the last result if that is later.
+func (c *handshakeClock) stamp() (s tai64n.Timestamp) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := c.now()
+	if now = time.Unix(now.Unix(), int64(now.Nanosecond()/stampStep*stampStep)); now.After(c.last) {
+		c.last = now
+	} else {
+		c.last = c.last.Add(time.Nanosecond)
+	}
+	select {
+	case c.used <- struct{}{}:
+	default:
+	}
+	binary.BigEndian.PutUint64(s[:], uint64(taiBase+c.last.Unix()))
+	binary.BigEndian.PutUint32(s[8:], uint32(c.last.Nanosecond()))
+	return s
+}
+
+// keep passes the last time to save after handshakes, until ctx ends.
+func (c *handshakeClock) keep(ctx context.Context, save func(time.Time)) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-c.used:
+		}
+		c.mu.Lock()
+		last := c.last
+		c.mu.Unlock()
+		save(last)
+		select {
+		case <-ctx.Done():
+		case <-time.After(keepEvery):
+		}
+	}
+}
