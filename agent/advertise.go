@@ -23,8 +23,9 @@ func (s *settings) advertised() netip.AddrPort {
 // connections do not notice that; a manager joins raft again with the new address.
 func (m *membership) followAddr(ctx context.Context) error {
 	s := m.settings
+	m.addrLost()
 	for last := time.Now(); ctxtime.Sleep(ctx, lookupLost) == nil; {
-		if m.connected.Load() && len(m.mesh.Unreached()) == 0 && time.Since(last) < lookupEvery {
+		if !m.addrLost() && m.connected.Load() && len(m.mesh.Unreached()) == 0 && time.Since(last) < lookupEvery {
 			continue
 		}
 		last = time.Now()
@@ -39,6 +40,18 @@ func (m *membership) followAddr(ctx context.Context) error {
 		m.supervisor.Restart()
 	}
 	return nil
+}
+
+// addrLost reports whether the machine had the address that the node advertises, and has it no longer. That of a NAT it
+// never had.
+func (m *membership) addrLost() bool {
+	addr := m.settings.advertised().Addr()
+	if checkHasAddr(addr) == nil {
+		m.hadAddr.Store(&addr)
+		return false
+	}
+	had := m.hadAddr.Load()
+	return had != nil && *had == addr
 }
 
 // addrNow returns what a host name or an interface in --advertise-addr stands for. An address that the node has chosen

@@ -38,6 +38,7 @@ type assignments struct {
 
 	// applying serializes changes: the newest assignments must also be the last that are applied.
 	applying sync.Mutex
+	applied  bool // there were assignments; guarded by applying
 
 	mu      sync.Mutex
 	current state.Assignments
@@ -56,6 +57,15 @@ func (as *assignments) restore(a state.Assignments) {
 		return
 	}
 	as.apply(a, func() {})
+}
+
+// restoreLate is restore, unless other assignments have been applied.
+func (as *assignments) restoreLate(a state.Assignments) {
+	as.applying.Lock()
+	defer as.applying.Unlock()
+	if !as.applied {
+		as.applyLocked(a, func() {})
+	}
 }
 
 // assign takes new assignments from a session, and calls inForce when the data plane follows them. The list of tasks is
@@ -89,6 +99,11 @@ func (as *assignments) assign(a state.Assignments, inForce func()) {
 func (as *assignments) apply(a state.Assignments, between func()) {
 	as.applying.Lock()
 	defer as.applying.Unlock()
+	as.applyLocked(a, between)
+}
+
+func (as *assignments) applyLocked(a state.Assignments, between func()) {
+	as.applied = true
 	as.mu.Lock()
 	as.current = a
 	as.mu.Unlock()

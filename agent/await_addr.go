@@ -16,21 +16,21 @@ type leaveOrder struct{ *order }
 
 func (*leaveOrder) Error() string { return "the node is to leave its swarm" }
 
-// awaitMember is becomeMember with patience: after a machine boots, its networks may come up later than the node.
-// Whoever started the node is told about the wait.
+// awaitMember is becomeMember with patience: after a machine boots, its networks may come up and its clock may be set
+// later than the node starts. Whoever started the node is told about the wait.
 func (d *daemon) awaitMember(ctx context.Context, o *order, ready func(Info)) (settings, *member, error) {
 	late := time.After(readyTimeout)
 	last := ""
 	for {
 		s, m, err := becomeMember(ctx, o)
-		var away *missingAddr
+		var away *notYet
 		if !errors.As(err, &away) {
 			if leave := d.endAwaitAddr(); leave != nil {
 				return s, nil, leave
 			}
 			return s, m, err
 		}
-		if text := "waits for its network: " + err.Error(); text != last {
+		if text := "waits for its " + away.what + ": " + err.Error(); text != last {
 			last = text
 			s.Logger.Warn("this node "+text, "node", away.nodeID)
 			if leave := d.awaitAddr("this node " + text); leave != nil {

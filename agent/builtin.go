@@ -67,10 +67,18 @@ func (c *Config) chooseEngine(now Flags) (err error) {
 		last = ""
 	}
 	c.LastEngine = EngineAddr("unix://"+c.Socket, last)
-	if c.LastEngine == "" && c.Runtime != RuntimeDocker && !isMember(c.DataDir) && userns.Check() == nil {
+	if c.LastEngine == "" && c.Runtime != RuntimeDocker && !hasRun(c.DataDir) && userns.Check() == nil {
 		c.LastEngine = RuntimeBuiltin
 	}
 	return nil
+}
+
+// hasRun reports whether a data directory is of a member that may have containers. One that was restored from a backup
+// is a manager that has never had assignments.
+func hasRun(dir string) bool {
+	old, _ := loadPersistentState(dir) // the caller has read it
+	_, err := os.Stat(filepath.Join(dir, assignmentsFile))
+	return isMember(dir) && (!old.RaftMember || !errors.Is(err, os.ErrNotExist))
 }
 
 // usesBuiltin reports whether the node's containers run on the built-in engine.

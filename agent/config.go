@@ -188,6 +188,8 @@ type settings struct {
 	pools     []netip.Prefix
 	// anyPort: no port was chosen for the mesh.
 	anyPort bool
+	// machineName: Hostname is the machine's, at the start.
+	machineName bool
 }
 
 // newSettings checks a Config and fills in what it leaves out.
@@ -204,7 +206,7 @@ func newSettings(c Config) (settings, error) {
 		if err != nil {
 			return s, fmt.Errorf("find this machine's name: %w (give --hostname)", err)
 		}
-		s.Hostname = name
+		s.Hostname, s.machineName = name, true
 	}
 	if s.ElectionTimeout == 0 {
 		s.ElectionTimeout = DefaultElectionTimeout
@@ -317,6 +319,14 @@ func checkResources(list []swarm.GenericResource) error {
 		}
 	}
 	return nil
+}
+
+// hostname returns the node's name at present.
+func (s settings) hostname() string {
+	if name, err := os.Hostname(); s.machineName && err == nil && name != "" {
+		return name
+	}
+	return s.Hostname
 }
 
 // path names a file in the data directory.

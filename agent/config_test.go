@@ -182,7 +182,7 @@ func TestMemberWaitsForItsNetwork(t *testing.T) {
 				}
 			}
 			_, _, err := becomeMember(t.Context(), &order{cfg: cfg})
-			var waits *missingAddr
+			var waits *notYet
 			if err == nil || errors.As(err, &waits) != member {
 				t.Errorf("listen at %s, member %t: %v", listen, member, err)
 			}

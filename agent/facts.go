@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net/netip"
@@ -18,6 +19,8 @@ import (
 const (
 	// factsEvery is how often a node looks at itself again, as Swarm's nodes do.
 	factsEvery = 20 * time.Second
+	// glanceEvery is how often it looks at what costs nothing, and what people change and then try at once.
+	glanceEvery = time.Second
 	// firstLook is how long a session waits for the first look. Without that, a node that resumes would look to the
 	// leader as if it had lost its CPUs and labels, and its tasks would be moved.
 	firstLook = 5 * time.Second
@@ -58,6 +61,7 @@ type facts struct {
 
 	mu      sync.Mutex
 	current dispatch.Facts
+	name    string // the machine's, if the node has no other
 }
 
 func newFacts(c factsConfig) *facts {
@@ -93,6 +97,9 @@ func (f *facts) get() dispatch.Facts {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	c := f.current
+	if f.name != "" {
+		c.Description.Hostname = f.name
+	}
 	state.SetProgram(&c.Description, state.Program{Version: f.settings.Version, Level: level})
 	c.PortErrors = maps.Clone(c.PortErrors)
 	c.Trusts = f.trusts()
@@ -171,6 +178,8 @@ func (f *facts) ports() map[string]string {
 func (f *facts) run(ctx context.Context) error {
 	tick := time.NewTicker(factsEvery)
 	defer tick.Stop()
+	glance := time.NewTicker(glanceEvery)
+	defer glance.Stop()
 	for first := true; ; first = false {
 		seen := f.look(ctx)
 		if first {
@@ -187,11 +196,26 @@ func (f *facts) run(ctx context.Context) error {
 				if f.lookForVolumes(ctx) {
 					f.changed()
 				}
+			case <-glance.C:
+				if f.glance(f.settings.hostname(), minPort()) {
+					f.changed()
+				}
 			case <-tick.C:
 				again = true
 			}
 		}
 	}
+}
+
+// glance takes the node's name and the lowest port that it may open, and reports whether one has changed.
+func (f *facts) glance(name string, port uint16) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	same := name == cmp.Or(f.name, f.settings.Hostname) && port == f.current.MinPort
+	if f.current.MinPort = port; f.settings.machineName {
+		f.name = name
+	}
+	return !same
 }
 
 // volumesChanged makes run list the volumes soon.

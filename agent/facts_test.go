@@ -95,3 +95,20 @@ func TestStartErrorIsReported(t *testing.T) {
 		}
 	}
 }
+
+func TestNameAndPortsAreReadAgain(t *testing.T) {
+	for flag, want := range map[string]string{"": "renamed", "given": "given"} {
+		s, err := newSettings(Config{DataDir: "/d", Socket: "/s", Flags: Flags{Hostname: flag, ListenAddr: "127.0.0.1"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		f := newFacts(factsConfig{settings: s, trusts: func() []string { return nil }})
+		close(f.looked)
+		if f.glance(s.hostname(), minPort()) {
+			t.Error("a change where there is none")
+		}
+		if !f.glance(want, 81) || f.get().Description.Hostname != want || f.get().MinPort != 81 {
+			t.Errorf("--hostname %q: %+v", flag, f.get())
+		}
+	}
+}

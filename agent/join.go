@@ -40,7 +40,7 @@ func becomeMember(ctx context.Context, o *order) (settings, *member, error) {
 		serr = s.checkAddrs(identity)
 	}
 	if err == nil && errors.Is(serr, errAddrMissing) {
-		serr = &missingAddr{identity.NodeID(), serr}
+		serr = &notYet{identity.NodeID(), "network", serr}
 	}
 	if serr != nil {
 		return s, nil, serr
@@ -120,14 +120,15 @@ func (s *settings) checkMeshPort() error {
 	return conn.Close()
 }
 
-// missingAddr: a member cannot resume yet, because the machine lacks an address.
-type missingAddr struct {
+// notYet: a member cannot resume yet, because the machine lacks an address, or its clock is not set.
+type notYet struct {
 	nodeID string
+	what   string // "network" or "clock"
 	err    error
 }
 
-func (w *missingAddr) Error() string { return w.err.Error() }
-func (w *missingAddr) Unwrap() error { return w.err }
+func (w *notYet) Error() string { return w.err.Error() }
+func (w *notYet) Unwrap() error { return w.err }
 
 // checkAddrs returns errAddrMissing if a member has to wait for an address: one that it listens at, or any address at
 // all by which other nodes reach it.
@@ -156,7 +157,43 @@ func (s *settings) checkAddrs(identity *secrets.Identity) error {
 	return nil
 }
 
+// askTime is how long a member waits for the manager at --join, to learn whose its token is.
+const askTime = 5 * time.Second
+
+// checkToken rejects the token of another swarm. A token for a CA that the node does not trust may also be one of its
+// own swarm, from before or after a change of the CA: in a script that starts the node at each boot, for example.
+func checkToken(ctx context.Context, s settings, old persistentState, identity *secrets.Identity) error {
+	token, err := secrets.ParseToken(s.Token)
+	if err != nil {
+		return nil // a member needs none
+	}
+	if _, err := secrets.PinnedRoot(identity.RootPEM(), token); !errors.Is(err, secrets.ErrPin) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTime)
+	defer cancel()
+	id, err := rpc.SwarmOf(ctx, s.Join, token)
+	if id == identity.SwarmID() || err != nil && slices.Contains(old.Managers, s.Join) {
+		return nil
+	}
+	return fmt.Errorf("this node is in swarm %s, and the token is of another: start it without --join and --token, "+
+		"run `meshswarm leave --force`, which removes its tasks, and then join", identity.SwarmID())
+}
+
 func resume(ctx context.Context, s settings, old persistentState, identity *secrets.Identity) (*member, error) {
+	if now := time.Now(); !now.After(identity.Expiry()) {
+		var clock *secrets.ClockError
+		if err := identity.CheckTime(now); errors.As(err, &clock) && now.Before(clock.NotBefore) {
+			early := fmt.Errorf("%s is not valid before %s: set this machine's clock", clock.What,
+				clock.NotBefore.UTC().Format(time.RFC3339))
+			return nil, &notYet{identity.NodeID(), "clock", early}
+		} else if err != nil {
+			return nil, fmt.Errorf("node certificate: %w", err)
+		}
+	}
+	if err := checkToken(ctx, s, old, identity); err != nil {
+		return nil, err
+	}
 	if s.Join != "" && !slices.Contains(old.Managers, s.Join) {
 		s.Logger.Info("this node is a member already: it looks for the managers at --join, too", "node",
 			identity.NodeID())
@@ -164,8 +201,6 @@ func resume(ctx context.Context, s settings, old persistentState, identity *secr
 	}
 	if now := time.Now(); now.After(identity.Expiry()) {
 		identity = renewExpired(ctx, s, identity, now)
-	} else if err := identity.CheckTime(now); err != nil {
-		return nil, fmt.Errorf("node certificate: %w", err)
 	}
 	m := &member{persistentState: old, identity: identity, resumed: true}
 	if identity.Role() != secrets.RoleManager {

@@ -27,6 +27,9 @@ type member struct {
 func (m *member) keepFlags(s settings) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if s.machineName { // the machine may have another one by now
+		s.Hostname = ""
+	}
 	m.remember(s.Config)
 	if err := m.persistentState.save(s.DataDir); err != nil {
 		return fmt.Errorf("keep the membership: %w", err)

@@ -69,7 +69,7 @@ func (b *memberBackend) Status() api.Status {
 		State:       swarm.LocalNodeStateActive,
 		NodeID:      b.member.identity.NodeID(),
 		NodeAddr:    b.settings.advertised().Addr().String(),
-		Hostname:    b.settings.Hostname,
+		Hostname:    b.settings.hostname(),
 		PublishAddr: b.settings.publish,
 		ListenAddr:  b.settings.listen.Addr(),
 		Manager:     b.isManager(),

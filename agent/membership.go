@@ -22,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/mesh/relay"
 	"github.com/meshswarm/meshswarm/netstack"
+	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -68,7 +69,11 @@ type membership struct {
 	plane *dataPlane
 	// connected: there is a session with the leader.
 	connected atomic.Bool
-	// removed is closed when the node learns that it was removed from the swarm.
+	// hadAddr is the last advertised address that was one of this machine's.
+	hadAddr atomic.Pointer[netip.Addr]
+	// cached are the assignments on disk, if they wait for resumeMoved.
+	cached state.Assignments
+	// removed is closed when the node learns that it was removed from the swarm, or is a copy of another.
 	removed chan struct{}
 }
 
@@ -108,7 +113,12 @@ func build(h *daemon, s settings, m *member, end func(error)) (*membership, erro
 	if err != nil {
 		s.Logger.Warn("cannot read the last assignments; the leader sends them again", "err", err)
 	}
-	p.assignments.restore(cached)
+	if was := cached.Nodes[m.identity.NodeID()].Mesh.Endpoint.Addr(); h.takeover == nil && was.IsValid() &&
+		was != s.meshAt.Addr() && !s.meshAt.Addr().IsUnspecified() {
+		p.cached, p.assignments.current = cached, cached
+	} else {
+		p.assignments.restore(cached)
+	}
 	return p, nil
 }
 

@@ -33,6 +33,7 @@ func (m *membership) newManager(r prometheus.Registerer) (manager.Instance, erro
 		NodeID:          m.member.identity.NodeID(),
 		Listen:          s.listen,
 		Advertise:       s.advertised(),
+		AddrLost:        m.addrLost,
 		Dir:             s.path(raftDir),
 		Sealer:          m.seal,
 		ElectionTimeout: s.ElectionTimeout,

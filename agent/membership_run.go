@@ -10,9 +10,12 @@ import (
 	"github.com/docker/docker/client"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/dispatch"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const (
@@ -58,6 +61,7 @@ func (m *membership) run(ctx context.Context) error {
 	run(m.rekeyer.run)
 	run(m.supervisor.Run)
 	run(m.collectStats)
+	run(m.resumeMoved)
 	run(m.runSession)
 	run(m.awaitReady)
 	err = g.Wait()
@@ -77,19 +81,35 @@ func meshPortError(err error) error {
 	return err
 }
 
-// runSession keeps the session with the leader. A node that was removed from the swarm stops its tasks and closes its
-// published ports. Its socket stays open, so that `meshswarm` can show the reason and make the node leave.
+// runSession keeps the session with the leader. A node that was removed from the swarm, or is a copy of another, stops
+// its tasks and closes its published ports. Its socket stays open, so that `meshswarm` can show the reason and make the
+// node leave.
 func (m *membership) runSession(ctx context.Context) error {
 	err := m.session.Run(ctx)
-	if !errors.Is(err, rpc.ErrRemoved) {
+	what, endManager := "this node was removed from the swarm", m.supervisor.Disable
+	if errors.Is(err, dispatch.ErrCopy) { // the other one may be the copy, so a manager keeps its state
+		what, endManager = "the swarm refuses this node", func() error { m.supervisor.Suspend(); return nil }
+	} else if !errors.Is(err, rpc.ErrRemoved) {
 		return err
 	}
-	m.settings.Logger.Error("this node was removed from the swarm", "err", err)
+	m.settings.Logger.Error(what, "err", err)
 	m.backend.fail(err.Error())
 	close(m.removed)
 	m.executor.Disconnect()
-	return errors.Join(m.supervisor.Disable(), m.worker.Stop(ctx),
-		m.assignments.clear(m.settings.path(assignmentsFile)))
+	return errors.Join(endManager(), m.worker.Stop(ctx), m.assignments.clear(m.settings.path(assignmentsFile)))
+}
+
+// movedPatience is how long a node that starts with another address waits for the leader's answer before it uses its
+// last assignments. If it is a copy, it would run the original's tasks and take its place in the mesh.
+const movedPatience = 4 * time.Second
+
+// resumeMoved applies the last assignments of such a node, if no leader has answered in time.
+func (m *membership) resumeMoved(ctx context.Context) error {
+	if len(m.cached.Nodes) > 0 && ctxtime.Sleep(ctx, movedPatience) == nil {
+		m.assignments.restoreLate(m.cached)
+	}
+	m.cached = state.Assignments{}
+	return nil
 }
 
 // renew keeps the certificate fresh. That the node was removed is no failure here: the session reports it.

@@ -33,6 +33,7 @@ func (m *membership) buildWorker() (err error) {
 		NodeID:         m.member.identity.NodeID(),
 		SwarmID:        m.member.identity.SwarmID(),
 		Hostname:       s.Hostname,
+		Renamed:        s.hostname,
 		RuntimeWhy:     m.daemon.runtime().Why,
 		Dir:            s.DataDir,
 		Networks:       m.assignments.network,

@@ -55,6 +55,8 @@ func (m *membership) registerMetrics() error {
 			func() float64 { return number(m.connected.Load()) }},
 		{"unreported_statuses_count", "Task statuses that are not in the store yet, as far as the node knows.",
 			func() float64 { return float64(m.session.Unreported()) }},
+		{"unserved_ports_count", "Published ports that the node cannot open.",
+			func() float64 { return float64(len(m.facts.ports())) }},
 		{"disk_free_bytes", "Room for the node's account on the file system of its data.",
 			func() float64 { return freeBytes(dir) }},
 		{"disk_used_bytes", "What the node's data takes.", func() float64 { return usedBytes(dir) }},

@@ -30,6 +30,7 @@ down|leaving|drained|paused|without a container engine
 (held down after it went down repeatedly|insufficient resources|missing plugin|limits not supported) on # nodes?
 (scheduling constraints not satisfied|unsupported platform|cannot fulfill requested CSI volume mounts) on # nodes?
 host-mode port (needs privileges|already in use) on # nodes?|#[KMGT]i?B of memory|# CPUs?
+shares its identity with another machine
 heartbeat failure|its container engine does not answer|no container can start there
 went down # times within # minutes; the next tasks come in #
 update (in progress|completed)|rollback completed|manually requested rollback

@@ -1,7 +1,9 @@
 package api
 
 import (
+	"cmp"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -46,20 +48,46 @@ func ingressNetwork(v state.View) *state.Network {
 	return nil
 }
 
-// checkPrivileged rejects ports that a ready node may not open.
-func checkPrivileged(v state.View, ports []swarm.PortConfig) error {
-	for _, p := range ports {
-		if p.PublishedPort == 0 {
-			continue
-		}
+// checkPrivileged rejects ports that ready nodes would have to open, and may not. The error names all these nodes.
+func (b *Backend) checkPrivileged(v state.View, s *state.Service, ports []swarm.PortConfig) error {
+	fits := func(*state.Node) bool { return true }
+	if p := s.Spec.TaskTemplate.Placement; p != nil && b.placeable != nil {
+		fits = b.placeable(p)
+	}
+	everywhere := s.Spec.Mode.Global != nil || s.Spec.Mode.GlobalJob != nil
+	for _, p := range slices.SortedFunc(slices.Values(ports), func(x, y swarm.PortConfig) int {
+		return cmp.Compare(x.PublishedPort, y.PublishedPort)
+	}) {
+		var unable []string
+		able, at := false, state.PublishedAt(s.Spec.Labels, p)
 		for _, n := range v.Nodes() {
-			if n.Answers() && p.PublishedPort < uint32(n.MinPort) {
-				return invalid("port %d needs privileges on node %s: publish %d, or lower "+
-					"net.ipv4.ip_unprivileged_port_start", p.PublishedPort, n.Name(), unprivileged(p.PublishedPort))
+			switch {
+			case p.PublishedPort == 0 || !n.Answers() || !opensAt(n, at) || !state.Ingress(p) && !fits(n):
+			case p.PublishedPort < uint32(n.MinPort):
+				unable = append(unable, n.Name())
+			default:
+				able = true
 			}
 		}
+		if len(unable) == 0 || able && !state.Ingress(p) && !everywhere { // the scheduler chooses one that is able
+			continue
+		}
+		slices.Sort(unable)
+		nodes := "node "
+		if len(unable) > 1 {
+			nodes = "nodes "
+		}
+		return invalid("port %[1]d needs privileges on %[2]s: publish %[3]d, or lower "+
+			"net.ipv4.ip_unprivileged_port_start there: %[4]s", p.PublishedPort, nodes+strings.Join(unable, ", "),
+			unprivileged(p.PublishedPort), state.AllowPorts(p.PublishedPort))
 	}
 	return nil
+}
+
+// opensAt reports whether a node is known to have one of the addresses of a port; none means all.
+func opensAt(n *state.Node, at []netip.Addr) bool {
+	return len(at) == 0 ||
+		slices.ContainsFunc(at, func(a netip.Addr) bool { return a.IsLoopback() || a.String() == n.Status.Addr })
 }
 
 // unprivileged suggests a port: 80 → 8080, 443 → 8443.

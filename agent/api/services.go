@@ -149,7 +149,7 @@ func (b *Backend) checkService(v state.View, s, old *state.Service) error {
 		return err
 	}
 	if state.OwnNetworkOf(&s.Spec.TaskTemplate) == "" { // otherwise each node's engine opens them
-		if err := checkPrivileged(v, ports); err != nil {
+		if err := b.checkPrivileged(v, s, ports); err != nil {
 			return err
 		}
 	}

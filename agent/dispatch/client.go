@@ -156,14 +156,14 @@ func (c *Client) Moved() {
 	}
 }
 
-// Run keeps a session until ctx ends. It returns rpc.ErrRemoved if the node is no longer a member, and rpc.ErrOutdated
-// if its program is too old for the swarm. After any other error it tries again.
+// Run keeps a session until ctx ends. It returns rpc.ErrRemoved if the node is no longer a member, rpc.ErrOutdated if
+// its program is too old for the swarm, and ErrCopy. After any other error it tries again.
 func (c *Client) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return c.passAssignments(ctx) })
 	g.Go(func() error { return c.keepSession(ctx) })
 	err := g.Wait()
-	if errors.Is(err, rpc.ErrRemoved) || errors.Is(err, rpc.ErrOutdated) {
+	if errors.Is(err, rpc.ErrRemoved) || errors.Is(err, rpc.ErrOutdated) || errors.Is(err, ErrCopy) {
 		return err
 	}
 	if ctx.Err() != nil {
@@ -188,6 +188,8 @@ func (c *Client) keepSession(ctx context.Context) error {
 			return nil
 		case errors.Is(err, rpc.ErrRemoved), errors.Is(err, rpc.ErrOutdated):
 			return fmt.Errorf("session with %s: %w", addr, err)
+		case errors.Is(err, ErrCopy):
+			return err // another attempt could take the session while the original restarts
 		case errors.Is(err, errReconnect):
 			backoff = minBackoff
 			continue

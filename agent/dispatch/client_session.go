@@ -209,6 +209,9 @@ func (s *clientSession) receive() error {
 		if err != nil {
 			return fmt.Errorf("decode message: %w", err)
 		}
+		if m.CopyOf != "" {
+			return copyError(m.CopyOf)
+		}
 		if m.Welcome != nil && !s.welcomed {
 			s.welcomed = true
 			s.leader.Store(s.addr)

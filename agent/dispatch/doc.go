@@ -62,6 +62,14 @@
 // nodes that time, and also the time in which it stores that a node is ready. A node that was late does not blame the
 // leader.
 //
+// A leader whose machine has lost its address marks no node as down, for 30 s at most: the nodes cannot reach it.
+//
+// # Copies
+//
+// A new session replaces the node's old one. If it comes from another address or host name, the leader first waits
+// until the old one has ended or has been silent for three periods. If that goes on instead, the new one is of a copy
+// of the node's data. It is refused (ErrCopy), and the node's status names both addresses for ten minutes.
+//
 // # Trust
 //
 // A worker reports on its own tasks only, and the observed state of a task only advances. Secrets and configs are not

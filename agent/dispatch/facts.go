@@ -148,12 +148,15 @@ func (s *session) register(ctx context.Context) error {
 			return errGone
 		}
 		s.mu.Lock()
-		facts, version := s.facts, s.factsVersion
+		facts, version, note := s.facts, s.factsVersion, s.copyNote
 		s.mu.Unlock()
 		if s.storedAs == old.Modified && s.storedVersion == version {
 			return nil
 		}
 		n := s.describe(old, facts)
+		if n.Status.Message == "" {
+			n.Status.Message = note
+		}
 		var ops []state.Op
 		if other := nodeChangingKey(view, n); n.Mesh.NextKey != "" && other != nil {
 			if s.term.keyChangeOverdue(other) {

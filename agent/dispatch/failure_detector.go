@@ -133,8 +133,10 @@ func (t *term) expire(ctx context.Context) error {
 func (t *term) removeSilent() []string {
 	var nodes []string
 	var dead []*session
+	lost := t.cfg.AddrLost != nil && t.cfg.AddrLost()
 	t.mu.Lock()
 	now := t.cfg.Clock.Now()
+	t.extendIfMoved(lost, now)
 	for id, at := range t.deadlines {
 		if now.Before(at) || t.extendBusy(id, now) {
 			continue
@@ -308,4 +310,27 @@ func (t *term) extendIfLate(now time.Time) bool {
 		t.deadlines[id] = now.Add(t.timeout())
 	}
 	return true
+}
+
+// maxAddrLost is how long a leader without its address waits for a new one, before silent nodes count as down.
+const maxAddrLost = 30 * time.Second
+
+// extendIfMoved gives all nodes more time while this machine lacks its address: their silence says nothing about them
+// then. It needs mu.
+func (t *term) extendIfMoved(lost bool, now time.Time) {
+	switch {
+	case !lost:
+		t.addrLostAt = time.Time{}
+		return
+	case t.addrLostAt.IsZero():
+		t.addrLostAt = now
+	case now.Sub(t.addrLostAt) >= maxAddrLost:
+		return
+	}
+	least := now.Add(gracePeriods * t.cfg.Period)
+	for id, at := range t.deadlines {
+		if at.Before(least) {
+			t.deadlines[id] = least
+		}
+	}
 }

@@ -205,3 +205,18 @@ func TestHeartbeatPeriodOfSpec(t *testing.T) {
 	clk.step(MaxSilence)
 	f.becomes("n2", swarm.NodeStateDown)
 }
+
+func TestLeaderWithoutItsAddress(t *testing.T) {
+	t.Parallel()
+	m, _ := termWith(t, 2, 2)
+	m.cfg.AddrLost = func() bool { return true }
+	for range 2 {
+		if down := m.removeSilent(); len(down) != 0 {
+			t.Errorf("down: %v", down)
+		}
+		m.cfg.Clock.(*clock).step(maxAddrLost / 2)
+	}
+	if down := m.removeSilent(); len(down) != 2 {
+		t.Errorf("down in the end: %v", down)
+	}
+}

@@ -87,6 +87,8 @@ type downMessage struct {
 	Renew   bool         `json:"Renew,omitempty"` // get a new certificate: for another role, or by another CA
 	Roots   []byte       `json:"Roots,omitempty"` // the certificates of the CAs that the node must trust from now on
 	Level   int          `json:"Level,omitempty"` // the swarm's (state.Level)
+	// CopyOf refuses the session: the node has one at this address. Nodes of 0.2 only see the session end.
+	CopyOf string `json:"CopyOf,omitempty"`
 }
 
 type welcome struct {

@@ -54,7 +54,10 @@ type session struct {
 	ack          uint64
 	lowWaterMark uint64 // to be sent; 0: none
 	toOpen       []openRequest
-	mustRenew    bool // the node must get a certificate of another CA now
+	mustRenew    bool        // the node must get a certificate of another CA now
+	heard        time.Time   // when the last message came, by the machine's clock
+	copyNote     string      // see noteCopy
+	copyTimer    *time.Timer // ends copyNote
 }
 
 // maxMessages limits the messages of one node in a second.
@@ -92,6 +95,7 @@ func (d *Dispatcher) ServeSession(w http.ResponseWriter, r *http.Request) {
 	s := newSession(t, peer, r.RemoteAddr, stream)
 	err = s.serve(r.Context())
 	t.removeSession(s)
+	s.noteCopy("")
 	d.log.Debug("session ended", "node", s.node, "addr", s.addr, "err", err)
 }
 
@@ -118,6 +122,7 @@ func newSession(t *term, peer secrets.Peer, remote string, stream *rpc.Stream) *
 		remote:       remote,
 		stream:       stream,
 		wake:         make(chan struct{}, 1),
+		heard:        time.Now(),
 		changed:      true,
 		full:         true,
 		messageLimit: limitOf(maxMessages, time.Second),
@@ -143,6 +148,12 @@ func (s *session) serve(parent context.Context) error {
 	defer stop2()
 	g.Go(func() error { return s.sendHeartbeats(ctx) })
 	g.Go(func() error {
+		if err := s.refuseCopy(ctx); err != nil {
+			return err
+		}
+		if err := s.term.addSession(s); err != nil {
+			return err
+		}
 		if err := s.welcome(ctx); err != nil {
 			return err
 		}
@@ -168,10 +179,7 @@ func (s *session) readFacts() error {
 		return errors.New("read facts: the first message holds none")
 	}
 	timer.Stop()
-	if err := s.setFacts(*first.Facts); err != nil {
-		return err
-	}
-	return s.term.addSession(s)
+	return s.setFacts(*first.Facts)
 }
 
 // welcome stores that the node is ready. From then on its heartbeats count.
@@ -197,6 +205,9 @@ func (s *session) runReceiver() error {
 		if !s.messageLimit.Allow() {
 			return fmt.Errorf("node sends more than %d messages in a second", maxMessages)
 		}
+		s.mu.Lock()
+		s.heard = time.Now()
+		s.mu.Unlock()
 		s.term.extendDeadline(s)
 		if err := s.handle(m); err != nil {
 			return err

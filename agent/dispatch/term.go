@@ -30,6 +30,7 @@ type term struct {
 	stopped      map[string]struct{}        // nodes whose process shut down cleanly and is not back
 	heartbeat    atomic.Int64               // the period in the swarm's spec
 	newHeartbeat chan struct{}              // capacity 1: that period has changed
+	addrLostAt   time.Time                  // see extendIfMoved
 	extensions   int                        // of extendIfLate, in a row
 	reverse      map[string]*pendingReverse // by ID
 	reverseCount map[string]int             // reverse streams that are pending or open, by node ID
@@ -130,14 +131,15 @@ func (t *term) addSession(s *session) error {
 func (t *term) removeSession(s *session) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if s.assignments == nil {
+		return // it was never added
+	}
 	if t.sessions[s.node] == s {
 		delete(t.sessions, s.node)
 	}
 	t.lowWater.removeSession(s)
 	t.round.done(s.node)
-	if s.assignments != nil {
-		s.assignments.Close()
-	}
+	s.assignments.Close()
 }
 
 func (t *term) session(node string) *session {

@@ -46,6 +46,8 @@ type Config struct {
 	// Client is the engine's client. It must negotiate its version.
 	Client                    *client.Client
 	NodeID, SwarmID, Hostname string
+	// Renamed returns the node's name at present, for templates. Optional: without it, that is Hostname.
+	Renamed func() string
 	// RuntimeWhy is state.Runtime.Why, for the built-in engine.
 	RuntimeWhy string
 	// Dir is the node's data folder. A sandbox and the node share the folder Dir/sandboxes/TASKID.
@@ -127,6 +129,9 @@ func New(cfg Config) (*Executor, error) {
 	}
 	if cfg.ClusterVolumes == nil {
 		cfg.ClusterVolumes = noClusterVolumes{}
+	}
+	if cfg.Renamed == nil {
+		cfg.Renamed = func() string { return cfg.Hostname }
 	}
 	if cfg.Answered == nil {
 		cfg.Answered = func(error) {}

@@ -22,5 +22,5 @@ func (c *controller) expand(ctx context.Context) (*swarm.ContainerSpec, error) {
 func (c *controller) placeholders(ctx context.Context) (state.Placeholders, error) {
 	info, err := c.e.engine(ctx)
 	platform := swarm.Platform{Architecture: info.Architecture, OS: info.OSType}
-	return state.NewPlaceholders(&c.task.Task, c.task.ServiceLabels, c.e.cfg.Hostname, platform), err
+	return state.NewPlaceholders(&c.task.Task, c.task.ServiceLabels, c.e.cfg.Renamed(), platform), err
 }

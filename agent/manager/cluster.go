@@ -96,6 +96,7 @@ func (c *Cluster) RemoveManager(ctx context.Context, id string) error {
 
 // nodeClient requests from nodes what only they have (dispatch.Dispatcher).
 type nodeClient interface {
+	CheckControlAddr(ctx context.Context, nodeID, addr string) error
 	Logs(ctx context.Context, nodeID string, req dispatch.LogRequest) (io.ReadCloser, error)
 	Volumes(ctx context.Context, nodeID string, req state.VolumeRequest) (state.VolumeAnswer, error)
 }

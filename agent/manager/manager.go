@@ -28,6 +28,8 @@ type Config struct {
 	NodeID string
 	// Listen is where the control port is opened, Advertise where others reach it.
 	Listen, Advertise netip.AddrPort
+	// AddrLost is dispatch.Config.AddrLost.
+	AddrLost func() bool
 	// Dir is raft's folder, sealed with Sealer.
 	Dir             string
 	Sealer          *secrets.Sealer
@@ -136,6 +138,7 @@ func (m *Manager) buildLeader() (err error) {
 		Proposer:     m.raft,
 		Leader:       func() string { _, addr := m.raft.Leader(); return addr },
 		Acknowledges: m.server.Acknowledges,
+		AddrLost:     m.AddrLost,
 		SecretDriver: m.SecretDriver,
 		Logger:       m.Logger,
 		Registry:     m.Registry,

@@ -73,6 +73,12 @@ func (c *Cluster) serveJoinRaft(w http.ResponseWriter, r *http.Request) {
 		rpc.WriteError(w, rpc.ErrBadRequest.With("control address %q: %v", req.Addr, err))
 		return
 	}
+	if c.nodes != nil {
+		if err := c.nodes.CheckControlAddr(r.Context(), peer.NodeID, req.Addr); err != nil {
+			rpc.WriteError(w, rpc.ErrForbidden.With("%v", err))
+			return
+		}
+	}
 	if err := c.admit(r.Context(), peer.NodeID, req.Addr); err != nil {
 		rpc.WriteError(w, err)
 		return

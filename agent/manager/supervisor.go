@@ -99,6 +99,12 @@ func (s *Supervisor) Enable() {
 
 // Disable stops the manager and deletes its state. Both are done when it returns nil.
 func (s *Supervisor) Disable() error {
+	s.Suspend()
+	return s.RemoveState()
+}
+
+// Suspend is Disable, but keeps the state.
+func (s *Supervisor) Suspend() {
 	s.mu.Lock()
 	s.enabled, s.problem = false, ""
 	end, ended := s.end, s.ended
@@ -107,7 +113,6 @@ func (s *Supervisor) Disable() error {
 		end()
 		<-ended
 	}
-	return s.RemoveState()
 }
 
 // Restart ends the manager's run, if there is one, so that a new one is constructed.

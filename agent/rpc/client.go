@@ -305,7 +305,7 @@ func (c *Client) Open(ctx context.Context, addr, path string) (*Stream, error) {
 		return nil, err
 	}
 	s := &Stream{in: resp.Body, out: pw, maxIn: MaxDown, maxOut: MaxUp, flush: func() error { return nil }}
-	s.lastRead.Store(time.Now().UnixNano())
+	s.lastRead.Store(int64(time.Since(epoch)))
 	s.close = func() {
 		cancel()
 		_ = pw.CloseWithError(net.ErrClosed)

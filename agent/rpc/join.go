@@ -98,6 +98,30 @@ func join(
 	return id, resp, nil
 }
 
+// SwarmOf returns the ID of the swarm that a token belongs to, if the manager at addr is of that swarm. It sends nothing
+// of the token.
+func SwarmOf(ctx context.Context, addr string, token secrets.Token) (string, error) {
+	bundle, err := fetchRoots(ctx, DialTCP, addr)
+	if err != nil {
+		return "", err
+	}
+	root, err := secrets.PinnedRoot(bundle, token)
+	if err != nil {
+		return "", err
+	}
+	cfg, err := secrets.JoinTLS(root, ProtoHTTP)
+	if err != nil {
+		return "", err
+	}
+	conn, err := dialTLS(ctx, DialTCP, addr, cfg)
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close()
+	manager, err := secrets.ServerOf(conn.ConnectionState())
+	return manager.SwarmID, err
+}
+
 // fetchRoots returns the certificates of the CAs that a manager trusts. They are not verified yet.
 func fetchRoots(ctx context.Context, dial dialFunc, addr string) ([]byte, error) {
 	t := newTransport(func(ctx context.Context, addr string) (net.Conn, error) {

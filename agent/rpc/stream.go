@@ -22,11 +22,14 @@ type Stream struct {
 	flush    func() error
 	deadline func(time.Time) error // nil: none
 	close    func()
-	lastRead atomic.Int64 // unix nanoseconds
+	lastRead atomic.Int64 // nanoseconds since epoch
 
 	mu     sync.Mutex // orders deadlines and Close
 	closed bool
 }
+
+// epoch has a reading of the monotonic clock, so that setting the machine's clock does not move LastRead.
+var epoch = time.Now()
 
 // sendTimeout limits how long the receiver may block a message; then the stream ends.
 const sendTimeout = 30 * time.Second
@@ -50,7 +53,7 @@ func AcceptStream(w http.ResponseWriter, r *http.Request) (*Stream, error) {
 			_ = rc.SetWriteDeadline(time.Unix(1, 0))
 		},
 	}
-	s.lastRead.Store(time.Now().UnixNano())
+	s.lastRead.Store(int64(time.Since(epoch)))
 	return s, nil
 }
 
@@ -114,14 +117,14 @@ func (s *Stream) Receive(v any) error {
 func (s *Stream) Read(p []byte) (int, error) {
 	n, err := s.in.Read(p)
 	if n > 0 {
-		s.lastRead.Store(time.Now().UnixNano())
+		s.lastRead.Store(int64(time.Since(epoch)))
 	}
 	return n, err
 }
 
 // LastRead returns when the last byte arrived; before the first one, when the stream was opened. Safe for concurrent
 // use.
-func (s *Stream) LastRead() time.Time { return time.Unix(0, s.lastRead.Load()) }
+func (s *Stream) LastRead() time.Time { return epoch.Add(time.Duration(s.lastRead.Load())) }
 
 // Close ends the stream at once; pending calls return. It may be called concurrently and more than once.
 func (s *Stream) Close() {

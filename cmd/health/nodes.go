@@ -6,6 +6,8 @@ import (
 	"regexp"
 
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // managerProblems finds a majority of the managers that the next failure would end.
@@ -34,10 +36,11 @@ func managerProblems(nodes []swarm.Node) []Problem {
 // plainName matches the host names that can stand in a shell's command. Nodes choose their names themselves.
 var plainName = regexp.MustCompile(`^[[:alnum:]][[:alnum:]_.-]*$`)
 
-func nodeProblems(n swarm.Node) []Problem {
+// nodeProblems takes the number of nodes with each name: a command needs the ID if there are several.
+func nodeProblems(n swarm.Node, names map[string]int) []Problem {
 	p := Problem{Kind: KindNode, ID: n.ID, Name: cmp.Or(n.Description.Hostname, n.ID)}
 	word := p.Name
-	if !plainName.MatchString(word) {
+	if !plainName.MatchString(word) || names[word] > 1 {
 		word = n.ID
 	}
 	p.Command = "meshswarm node inspect --pretty " + word
@@ -52,6 +55,8 @@ func nodeProblems(n swarm.Node) []Problem {
 		p.Command = "meshswarm node logs " + word
 	case n.Status.State != swarm.NodeStateReady:
 		p.Severity, p.Text = Warning, "has not reported to the leader yet"
+	case state.HasCopy(message):
+		p.Severity, p.Text = Warning, message
 	case message != "":
 		p.Severity, p.Text = Warning, because("gets no new tasks", message)
 	case n.Spec.Availability == swarm.NodeAvailabilityDrain:

@@ -56,8 +56,12 @@ func Problems(
 	nodes []swarm.Node, services []swarm.Service, tasks []swarm.Task, stats api.Stats, now time.Time,
 ) []Problem {
 	found := slices.Concat(managerProblems(nodes), metricsProblems(stats), writerProblems(nodes, services, tasks))
+	names := map[string]int{}
 	for _, n := range nodes {
-		found = append(found, nodeProblems(n)...)
+		names[n.Description.Hostname]++
+	}
+	for _, n := range nodes {
+		found = append(found, nodeProblems(n, names)...)
 	}
 	byService := make(map[string][]*swarm.Task, len(services))
 	for i := range tasks {

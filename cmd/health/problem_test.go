@@ -61,6 +61,8 @@ func TestNodes(t *testing.T) {
 				"error node n10 is down | meshswarm node inspect --pretty n10",
 				"warning node b gets no new tasks: disk full | meshswarm node inspect --pretty b",
 				"info node a is drained, and runs no tasks | meshswarm node inspect --pretty a"}},
+		"two with one name": {[]swarm.Node{node("a", swarm.NodeStateDown, ""), node("a", swarm.NodeStateReady, "")},
+			[]string{"error node a is down | meshswarm node inspect --pretty id1"}},
 		"what a node reports stays text": {
 			[]swarm.Node{node("x; reboot", swarm.NodeStateDown, "a\x1b[2J\nb\u202e")},
 			[]string{"error node x; reboot is down: a [2J b | meshswarm node inspect --pretty id1"}},

@@ -19,6 +19,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // The checks of the machine. Each reads a file or makes a system call, and changes nothing.
@@ -136,24 +137,28 @@ func findCgroups() (found, fix string, lacks bool) {
 // checkPorts says which ports the node may open, and which published ports it cannot, because other programs use them.
 func (d *doctor) checkPorts(context.Context) []finding {
 	const check = "published ports"
+	first, ok := kernelNumber("net/ipv4/ip_unprivileged_port_start")
 	var out []finding
 	for _, port := range slices.Sorted(maps.Keys(d.node.PortErrors)) {
 		number, _, _ := strings.Cut(port, "/")
+		fix := "free it, or have the service publish another"
+		if n, _ := strconv.Atoi(number); !isRoot() && n < int(first) {
+			fix = state.AllowPorts(uint32(min(n, 80)))
+		}
 		out = append(out, finding{
 			check, stateLimited, port + " of a service is not served here: " +
 				strings.TrimPrefix(d.node.PortErrors[port], "port "+number+": "),
-			"free it, or have the service publish another",
+			fix,
 		})
 	}
 	if len(out) > 0 {
 		return out
 	}
-	first, ok := kernelNumber("net/ipv4/ip_unprivileged_port_start")
 	if isRoot() || ok && first <= 80 {
 		return oneFinding(check, stateOK, "", "all")
 	}
-	return oneFinding(check, stateLimited, "sudo sysctl net.ipv4.ip_unprivileged_port_start=80",
-		"from %d on: a service that publishes a lower one needs a node where that is open", max(first, 1))
+	return oneFinding(check, stateLimited, state.AllowPorts(80),
+		"from %d on: a lower one must be allowed on every node that publishes it", max(first, 1))
 }
 
 func checkBuffers(context.Context) []finding {

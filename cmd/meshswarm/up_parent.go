@@ -32,7 +32,11 @@ func (o *upOptions) execParent(ctx context.Context) error {
 		return fmt.Errorf("find own program: %w", err)
 	}
 	lock, err := lockDataDir(ctx, o.DataDir, o.Socket)
-	if err != nil {
+	if by, oerr := lastOwner(o.DataDir); err != nil && o.Join != "" && oerr == nil && by.locked {
+		return fmt.Errorf("a node already runs with data directory %s: process %d. If it is in another swarm than "+
+			"the token's, run `meshswarm -H unix://%s leave --force`, which removes its tasks, and then join again",
+			o.DataDir, by.PID, by.Socket)
+	} else if err != nil {
 		return err
 	}
 	defer lock.Close()

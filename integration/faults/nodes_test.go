@@ -1,7 +1,12 @@
 package faults
 
 import (
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
@@ -16,4 +21,56 @@ var _ = add(fault{
 		return l.Socket(1)
 	},
 	cause: `far runs 0 of 1 tasks: .*constraint`, remedy: `meshswarm service explain far`,
+}, fault{
+	name: "a task without restarts was stopped with its engine",
+	make: func(t *testing.T) string {
+		l := lab.Shared(t)
+		l.Deploy(t, "--name", "once", "--restart-condition", "none", images.Probe)
+		both := strings.Fields(l.OnEngine(t, "ps", "--quiet", "--filter", l.SwarmFilter(t)))
+		slices.Reverse(both) // the sandbox first
+		l.OnEngine(t, append([]string{"stop"}, both...)...)
+		return l.Socket(1)
+	},
+	cause: `once runs 0 of 1 tasks: it was stopped with its machine`, remedy: `meshswarm service update --force once`,
+}, fault{
+	name: "a node does not serve a port",
+	make: func(t *testing.T) string {
+		l := lab.Shared(t)
+		holder, err := net.Listen("tcp", lab.Addr(2)+":8171")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { holder.Close() })
+		l.On(t, 1, "service", "create", "--detach", "--name", "web", "--publish", "8171:8080", images.Probe)
+		return l.Socket(1)
+	},
+	cause: `port 8171/tcp is not served on node2: address already in use`, remedy: `meshswarm service explain web`,
+}, fault{
+	name: "a worker was cloned", ownLab: true, make: cloneWorker,
+	cause: `node2 .* at 127.0.0.2, and a copy at 127.0.0.81`, remedy: `meshswarm leave --force`,
 })
+
+// cloneWorker starts a copy of a worker's data with another address and engine. The original keeps its task.
+func cloneWorker(t *testing.T) string {
+	l := lab.New(t, 2, 1)
+	l.Deploy(t, "--name", "pinned", "--constraint", "node.hostname==node2", "--publish", "8172:8080", images.Probe)
+	task := l.TaskOn(t, "pinned", "node2")
+	lab.AnswerOf(t, "http://127.0.0.1:8172/")
+	clone := lab.NewSoleNode(t, l)
+	if out, err := lab.Command("cp", nil, "-a", l.Data(2), filepath.Join(clone.Dir, "d")); err != nil {
+		t.Fatal(err, out)
+	}
+	stop := lab.StartLoad(t, 8172, "/", 1)
+	const at = "127.0.0.81"
+	out, _ := l.Run("up", "--detach", "--data-dir", filepath.Join(clone.Dir, "d"), "--socket",
+		filepath.Join(clone.Dir, "s"), "--runtime", "builtin", "--hostname", "clone",
+		"--listen-addr", at, "--advertise-addr", at, "--publish-addr", at)
+	if !strings.Contains(out, "identity, at 127.0.0.2") || !strings.Contains(out, "leave --force") {
+		t.Errorf("the copy says:\n%s", out)
+	}
+	lab.CheckFailures(t, stop(), time.Time{})
+	if now := l.TaskOn(t, "pinned", "node2"); now != task {
+		t.Errorf("the original's task is %s, and was %s", now, task)
+	}
+	return l.Socket(1)
+}

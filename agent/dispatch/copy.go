@@ -1,0 +1,120 @@
+package dispatch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// A copy of a node's data, as a cloned machine has it, has the node's identity. It differs from a node that has moved
+// or restarted in one thing: the session from the old address goes on.
+
+// ErrCopy ends a Client whose identity is in use on another machine.
+var ErrCopy = errors.New("another machine runs with this node's identity")
+
+const (
+	// copyNoted is how long a node's status names a copy that was refused. The copy does not try again.
+	copyNoted = 10 * time.Minute
+	// aliveLook is how often alive looks at a session.
+	aliveLook = 20 * time.Millisecond
+	// deadPeriods is after how many silent periods a session may be replaced. A node gives up its session after as
+	// many, so one that has moved does not wait.
+	deadPeriods = 3
+)
+
+// alive reports whether the node goes on sending in this session. It waits for two messages with a pause between them,
+// because the last ones of a dead session may be late.
+func (s *session) alive(ctx context.Context) bool {
+	period, asked := s.term.cfg.Period, time.Now()
+	for first := (time.Time{}); ; {
+		s.mu.Lock()
+		heard := s.heard
+		s.mu.Unlock()
+		switch {
+		case s.ctx.Err() != nil || s.term.session(s.node) != s || time.Since(heard) >= deadPeriods*period:
+			return false
+		case first.IsZero() && heard.After(asked):
+			first = heard
+		case !first.IsZero() && heard.Sub(first) > period/2:
+			return true
+		}
+		if ctxtime.Sleep(ctx, aliveLook) != nil {
+			return false
+		}
+	}
+}
+
+// machine returns what tells the machines of two sessions apart, and the address that people know.
+func (s *session) machine() (key [3]string, addr string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if addr = s.facts.Addr; addr == "" {
+		addr = s.addr
+	}
+	return [3]string{s.addr, s.facts.Addr, s.facts.Description.Hostname}, addr
+}
+
+// refuseCopy returns an error, and tells the caller why, if its node has a living session on another machine.
+func (s *session) refuseCopy(ctx context.Context) error {
+	old := s.term.session(s.node)
+	if old == nil {
+		return nil
+	}
+	mine, here := s.machine()
+	theirs, there := old.machine()
+	if mine == theirs || !old.alive(ctx) {
+		return context.Cause(ctx)
+	}
+	s.term.refuse(s.node, "session", "session refused: a copy of the node's data runs on another machine",
+		"addr", here, "peer", there)
+	old.noteCopy(state.CopyRefused(there, here))
+	if err := s.send(downMessage{CopyOf: there}); err != nil {
+		return err
+	}
+	_ = ctxtime.Sleep(ctx, s.term.cfg.Period) // closing the stream would discard the message
+	return ErrCopy
+}
+
+// noteCopy makes a text the message of the node's status for copyNoted.
+func (s *session) noteCopy(text string) {
+	s.schedule(func() {
+		s.copyNote, s.changed = text, true
+		s.factsVersion++
+		if s.copyTimer != nil {
+			s.copyTimer.Stop()
+		}
+		if text != "" {
+			s.copyTimer = time.AfterFunc(copyNoted, func() { s.noteCopy("") })
+		}
+	})
+}
+
+// copyError is what a node reports that was refused because of the one at addr.
+func copyError(addr string) error {
+	return fmt.Errorf("%w, at %s: was this one cloned from it? To make this machine a new node, run `meshswarm leave "+
+		"--force` here, then join again", ErrCopy, clip(addr, maxText))
+}
+
+// CheckControlAddr returns an error if a manager has a living session with this one, in which it gives another control
+// address: then addr is that of a copy.
+func (d *Dispatcher) CheckControlAddr(ctx context.Context, nodeID, addr string) error {
+	t, err := d.current()
+	if err != nil {
+		return nil // only the leader has sessions
+	}
+	s := t.session(nodeID)
+	differs := func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return s.facts.ControlAddr != "" && fillHost(s.facts.ControlAddr, s.addr) != addr
+	}
+	if s != nil && differs() && s.alive(ctx) && differs() {
+		_, there := s.machine()
+		return copyError(there)
+	}
+	return context.Cause(ctx)
+}
