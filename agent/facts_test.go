@@ -98,7 +98,8 @@ func TestStartErrorIsReported(t *testing.T) {
 
 func TestNameAndPortsAreReadAgain(t *testing.T) {
 	for flag, want := range map[string]string{"": "renamed", "given": "given"} {
-		s, err := newSettings(Config{DataDir: "/d", Socket: "/s", Flags: Flags{Hostname: flag, ListenAddr: "127.0.0.1"}})
+		flags := Flags{Hostname: flag, ListenAddr: "127.0.0.1"}
+		s, err := newSettings(Config{DataDir: "/d", Socket: "/s", Flags: flags})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -59,7 +59,8 @@ func TestTokenOfMember(t *testing.T) {
 func TestRestoredFolderHasNotRun(t *testing.T) {
 	dir := t.TempDir()
 	id := secretstest.Identity(t, secretstest.Authority(t), "n1", secrets.RoleManager)
-	if err := errors.Join(persistentState{RaftMember: true}.save(dir), id.Save(filepath.Join(dir, certDir))); err != nil {
+	restored := persistentState{RaftMember: true}
+	if err := errors.Join(restored.save(dir), id.Save(filepath.Join(dir, certDir))); err != nil {
 		t.Fatal(err)
 	}
 	if hasRun(dir) {

@@ -42,7 +42,7 @@ type Config struct {
 	// Relays pass datagrams to peers that UDP does not reach; nil for none.
 	Relays *relay.Client
 	// KeepTime gets the time of the latest handshake, every few seconds at most; it may be nil. KeptTime is what it got
-	// last in an earlier process. With them, peers accept this node at once after a restart with a clock that is behind.
+	// last in an earlier process. With them, peers accept this node at once after a restart with a slow clock.
 	KeepTime func(time.Time)
 	KeptTime time.Time
 }

@@ -209,7 +209,7 @@ func TestCreateServiceRefused(t *testing.T) {
 		{"ingress port over host", spec("x", publish(9001, "")), cerrdefs.IsInvalidArgument,
 			"as a host-published port"},
 		{"privileged port", spec("x", publish(80, "")), cerrdefs.IsInvalidArgument,
-			"port 80 needs privileges on node node1: publish 8080, or lower net.ipv4.ip_unprivileged_port_start"},
+			"port 80 needs privileges on nodes node1, node2: publish 8080, or lower net.ipv4.ip_unprivileged_port_start"},
 		{"unknown network", spec("x", attach("nope")), cerrdefs.IsInternal, "network nope not found"},
 		{"ingress network", spec("x", attach("ingress")), cerrdefs.IsInvalidArgument,
 			"explicitly attached to the ingress network"},
@@ -391,5 +391,5 @@ func TestOldPortsStay(t *testing.T) {
 	s = inspect(t, c, id)
 	publish(443, "")(&s.Spec)
 	_, err := c.ServiceUpdate(t.Context(), id, s.Version, s.Spec, swarm.ServiceUpdateOptions{})
-	wantError(t, err, cerrdefs.IsInvalidArgument, "port 443 needs privileges on node node1: publish 8443")
+	wantError(t, err, cerrdefs.IsInvalidArgument, "port 443 needs privileges on nodes node1, node2: publish 8443")
 }

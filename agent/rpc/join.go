@@ -98,8 +98,8 @@ func join(
 	return id, resp, nil
 }
 
-// SwarmOf returns the ID of the swarm that a token belongs to, if the manager at addr is of that swarm. It sends nothing
-// of the token.
+// SwarmOf returns the ID of the swarm that a token belongs to, if the manager at addr is of that swarm. It sends
+// nothing of the token.
 func SwarmOf(ctx context.Context, addr string, token secrets.Token) (string, error) {
 	bundle, err := fetchRoots(ctx, DialTCP, addr)
 	if err != nil {
