@@ -203,7 +203,7 @@ func TestSwarmMembership(t *testing.T) {
 	fc := newFakeCluster(t)
 	l := managerNode(fc)
 	_, c := start(t, Config{Node: l})
-	_, err := c.SwarmInit(t.Context(), swarm.InitRequest{ListenAddr: anyAddr})
+	_, err := c.SwarmInit(t.Context(), swarm.InitRequest{})
 	wantError(t, err, cerrdefs.IsUnavailable, "already part of a swarm")
 	wantError(t, c.SwarmLeave(t.Context(), false), cerrdefs.IsUnavailable,
 		"Removing the last manager erases all current state of the swarm")
@@ -228,7 +228,7 @@ func TestSwarmMembership(t *testing.T) {
 
 	_, c = start(t, Config{Node: &fakeNode{status: Status{State: swarm.LocalNodeStateInactive}}})
 	wantError(t, c.SwarmLeave(t.Context(), true), cerrdefs.IsUnavailable, "not part of a swarm")
-	if id, err := c.SwarmInit(t.Context(), swarm.InitRequest{ListenAddr: anyAddr}); err != nil || id != "newnode" {
+	if id, err := c.SwarmInit(t.Context(), swarm.InitRequest{}); err != nil || id != "newnode" {
 		t.Errorf("init: %q, %v", id, err)
 	}
 	wantError(t, c.SwarmJoin(t.Context(), swarm.JoinRequest{JoinToken: "t"}), cerrdefs.IsInvalidArgument, "RemoteAddr")

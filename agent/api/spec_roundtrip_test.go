@@ -11,8 +11,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 )
 
-const anyAddr = "0.0.0.0:2377"
-
 // A policy is stored as it came, as by 0.2, and shown as by Docker.
 func TestRestartPolicySentBack(t *testing.T) {
 	fc, c := startManager(t)
@@ -82,12 +80,6 @@ func TestUpwardTarget(t *testing.T) {
 	if err != nil || strings.Join(made.Warnings, "") != "the target ../secret is the file /run/secret" {
 		t.Errorf("%+v, %v", made, err)
 	}
-}
-
-func TestInitNeedsListenAddr(t *testing.T) {
-	_, c := start(t, Config{Node: &fakeNode{status: Status{State: swarm.LocalNodeStateInactive}}})
-	_, err := c.SwarmInit(t.Context(), swarm.InitRequest{})
-	wantError(t, err, cerrdefs.IsInvalidArgument, "invalid ListenAddr")
 }
 
 func TestGlobalNetworkDriver(t *testing.T) {

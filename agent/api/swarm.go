@@ -36,9 +36,6 @@ func (b *Backend) Init(req swarm.InitRequest) (string, error) {
 		}
 		return id, nil
 	}
-	if req.ListenAddr == "" {
-		return "", invalid("invalid ListenAddr: it is empty; 0.0.0.0:2377 leaves the choice to the node")
-	}
 	ca := req.Spec.CAConfig
 	if ca.SigningCACert == "" && ca.SigningCAKey != "" {
 		return "", invalid(textKeyAlone)

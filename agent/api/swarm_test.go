@@ -54,7 +54,7 @@ func TestUnlock(t *testing.T) {
 	wantError(t, c.SwarmUnlock(t.Context(), swarm.UnlockRequest{UnlockKey: "SWMKEY-1-wrong"}), cerrdefs.IsUnauthorized,
 		"invalid key provided")
 	wantError(t, c.SwarmLeave(t.Context(), false), cerrdefs.IsUnavailable, "encrypted and locked")
-	_, err := c.SwarmInit(t.Context(), swarm.InitRequest{ListenAddr: anyAddr})
+	_, err := c.SwarmInit(t.Context(), swarm.InitRequest{})
 	wantError(t, err, cerrdefs.IsUnavailable, "already part of a swarm")
 	if err := c.SwarmUnlock(t.Context(), swarm.UnlockRequest{UnlockKey: "SWMKEY-1-right"}); err != nil {
 		t.Error(err)
@@ -74,7 +74,7 @@ func TestInitSpec(t *testing.T) {
 	for asked, want := range map[time.Duration]time.Duration{
 		0: time.Second, 5 * time.Second: time.Second, 2 * time.Second: 2 * time.Second,
 	} {
-		req := swarm.InitRequest{ListenAddr: anyAddr, AutoLockManagers: true}
+		req := swarm.InitRequest{AutoLockManagers: true}
 		req.Spec.Dispatcher.HeartbeatPeriod, req.Spec.CAConfig.NodeCertExpiry = asked, 2*time.Hour
 		if _, err := c.SwarmInit(t.Context(), req); err != nil {
 			t.Fatal(err)
@@ -85,7 +85,7 @@ func TestInitSpec(t *testing.T) {
 			t.Errorf("asked for %s: %+v", asked, got)
 		}
 	}
-	req := swarm.InitRequest{ListenAddr: anyAddr}
+	req := swarm.InitRequest{}
 	req.Spec.CAConfig.NodeCertExpiry = time.Minute
 	_, err := c.SwarmInit(t.Context(), req)
 	wantError(t, err, cerrdefs.IsInvalidArgument, "minimum certificate expiry")

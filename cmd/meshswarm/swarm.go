@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"strings"
@@ -70,7 +69,7 @@ func (p *program) swarmInit() *cli.Command {
 				return err
 			}
 			req := swarm.InitRequest{
-				ListenAddr:       cmp.Or(e.listenAddr, "0.0.0.0:2377"), // as docker sends it: the node chooses
+				ListenAddr:       e.listenAddr,
 				AdvertiseAddr:    e.advertiseAddr,
 				DataPathAddr:     e.dataPathAddr,
 				DataPathPort:     uint32(port),
