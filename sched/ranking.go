@@ -24,6 +24,7 @@ type nodeRank struct {
 	id                     string
 	failures, same, active int
 	node                   *nodeInfo
+	volume                 int64 // for scaling down: when the service's volume was created there, so that the oldest data stays
 }
 
 func (x *nodeRank) before(y *nodeRank) bool {
@@ -32,6 +33,8 @@ func (x *nodeRank) before(y *nodeRank) bool {
 		return x.failures < y.failures
 	case x.same != y.same:
 		return x.same < y.same
+	case x.volume != y.volume:
+		return x.volume < y.volume
 	case x.active != y.active:
 		return x.active < y.active
 	}

@@ -59,8 +59,27 @@ func (o *orchestrator) restart(s *serviceInfo, p state.Place) {
 		if lost && !b.stopping(s, p) && !b.oldStopsFirst(s, p) {
 			desired = s.goal()
 		}
-		b.put(o.newTask(s, p, desired, s.crashesAfter(t)))
+		next := o.newTask(s, p, desired, s.crashesAfter(t))
+		next.SpecVersion = s.versionFor(p)
+		b.put(next)
 	}
+}
+
+// versionFor returns the version of the spec with which a place is restarted: the current one, unless its update is
+// paused before it ever started there. Then it is the last that ran, whose image can be had.
+func (s *serviceInfo) versionFor(p state.Place) uint64 {
+	current := s.service.SpecVersion
+	if s.service.PausedVersion != current || !inState(s.service, swarm.UpdateStatePaused) {
+		return current
+	}
+	for _, t := range slices.Backward(s.tasksIn(p)) {
+		started := !t.RunningAt.IsZero() || t.Status.State == swarm.TaskStateFailed ||
+			t.Status.State == swarm.TaskStateComplete
+		if started && s.revisions[t.SpecVersion] != nil {
+			return t.SpecVersion
+		}
+	}
+	return current
 }
 
 // replaces reports whether t needs no replacement because of n, which is newer, or runs beside it with the current

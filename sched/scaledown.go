@@ -2,6 +2,7 @@ package sched
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -37,7 +38,13 @@ func (b *board) lastPlaced(r *revisionInfo, have map[state.Place][]*state.Task, 
 		}
 		leaf := g.leaf(node, len(places))
 		rank := i.rank(k, b.now)
+		rank.volume = math.MaxInt64
 		rank.same = len(places)
+		// Between nodes with as many replicas, the age of their data decides, not their other tasks.
+		v := b.has(i, r, have[places[0]][0], func(*state.Volume) bool { return true })
+		if v != nil && b.followsVolumes(r) {
+			rank.volume, rank.failures = v.Created.Unix(), 0
+		}
 		leaf.nodes = append(leaf.nodes, rank)
 	}
 	g.build()
