@@ -88,6 +88,12 @@ func withIngressSubnet(v state.View, old *state.Network, subnet string) (*state.
 	case slices.Contains(has, p) && !old.Leaves(p):
 		return old, nil, nil
 	}
+	for route, nodes := range routesOf(v) {
+		if route.Overlaps(p) {
+			return nil, nil, conflict("%s overlaps %s, a route of node %s, which tasks could not reach any more: "+
+				"choose another subnet, or leave out --subnet", p, route, nodes[0].Name)
+		}
+	}
 	config.Gateway = p.Addr().Next().String()
 	n := old.Clone()
 	n.Spec.IPAMOptions = &swarm.IPAMOptions{Driver: n.IPAM.Driver, Configs: []swarm.IPAMConfig{config}}

@@ -53,6 +53,7 @@ func TestMoveIngress(t *testing.T) {
 	fc.change(t, cluster)
 	move("fd00::/64", 400, "no IPv4 subnet")
 	move("10.0.1.0/24", 403, "of network ingress")
+	move("10.232.0.0/20", 409, "a route of node node2")
 	move("100.127.0.0/24", 403, "in the mesh")
 	for _, subnet := range []string{"", "", "10.72.0.0/20"} { // the later ones continue
 		move(subnet, 200, `{"Subnet":"10.72.0.0/20","Leaving":["10.0.0.0/20"],"Moving":["web"],"Staying":["the last `+

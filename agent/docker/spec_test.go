@@ -124,7 +124,7 @@ func TestGlobalTask(t *testing.T) {
 		},
 	}
 	e := &Executor{
-		cfg:  Config{NodeID: "node1", Hostname: "host1"},
+		cfg:  Config{NodeID: "node1", Renamed: func() string { return "host1" }},
 		info: &Engine{Info: system.Info{OSType: "linux", Architecture: "x86_64"}},
 		log:  slog.New(slog.DiscardHandler),
 	}

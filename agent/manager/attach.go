@@ -224,7 +224,8 @@ func newAttachmentTask(v state.View, node string, req AttachRequest) (*state.Tas
 		return nil, nil, refused("the node has %d containers in the swarm's networks already: run more as a service",
 			singles)
 	case req.Name == "" || len(req.Name) > 255 || len(req.Networks) > maxAttached || len(req.Ports) > maxAttached:
-		return nil, nil, rpc.ErrBadRequest.With("a container has a name and up to %d networks and ports", maxAttached)
+		return nil, nil, rpc.ErrBadRequest.With("a container needs a name, and has at most %d networks and ports",
+			maxAttached)
 	}
 	id := state.NewID()
 	t := &state.Task{

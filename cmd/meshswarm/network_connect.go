@@ -25,8 +25,7 @@ func (p *program) networkConnect() *cli.Command {
 	return &cli.Command{
 		Name: "connect", Usage: "Connect a container to a network", ArgsUsage: "NETWORK CONTAINER",
 		Description: "The container and the network are those of this node's engine. A container can join the " +
-			"swarm's networks only when it is created:\n" +
-			"docker run --network NETWORK.",
+			"swarm's networks only while it does not run.",
 		Flags: []cli.Flag{
 			flagList(&o.aliases, "alias", "Add network-scoped alias for the container"),
 			flagList(&o.settings, "driver-opt", "Driver options for the network"),
