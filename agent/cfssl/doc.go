@@ -3,8 +3,8 @@
 // managers do not. As in Docker Swarm, a request is posted to exactly the configured URL, usually
 // https://HOST:8888/api/v1/cfssl/sign.
 //
-// The rest of the program meets it as one value, a CA (ca.go), which is dispatch.ExternalCA and manager.ExternalCA. It
-// is not called if the managers have the CA's key. sign.go has the requests.
+// Other packages use only CA (ca.go), as dispatch.ExternalCA and manager.ExternalCA. It is not called if the managers
+// have the CA's key. sign.go has the requests.
 //
 // A CA does not check the certificates that it gets: the callers do (secrets.Authority). Nothing runs here. Everything
 // is safe for concurrent use.

@@ -19,8 +19,8 @@ import (
 )
 
 // systemd is the service manager of this account, or the machine's for root. It makes a control group (version 2) for
-// each container with limits: a scope of its own. Below the node's own unit, they would keep that from starting again:
-// a group with limited children cannot have processes.
+// each container with limits: a scope of its own. Scopes inside the node's unit would stop systemd from restarting the
+// node: a group with limited children cannot have processes.
 type systemd struct {
 	// socket is where it listens, without a D-Bus daemon.
 	socket string

@@ -1,6 +1,6 @@
 // Package secretdriver gets the values of secrets from Docker's secret drivers: plugins that serve POST
 // /SecretProvider.GetSecret on a unix socket (docker.secretprovider/1.0; swarmkit, manager/drivers/secrets.go). The
-// leader meets it as one function, Drivers.Secret, which is dispatch.SecretDriver.
+// leader uses only Drivers.Secret, as dispatch.SecretDriver.
 //
 // Plugins are found where Docker looks for them: among the engine's managed plugins (docker plugin install), as a
 // socket NAME.sock in a folder, or by an address in NAME.spec or NAME.json, which may ask for TLS. Each call looks

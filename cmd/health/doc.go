@@ -1,4 +1,4 @@
-// Package health says what is not as it should be in a swarm, from the lists of Docker's API and the statistics.
+// Package health finds the problems of a swarm, from the lists of Docker's API and the statistics.
 // `meshswarm status` and the dashboard show the same problems in the same words.
 //
 // The package has no IO and no state. It works with the reduced objects that viewers get.

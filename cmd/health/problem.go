@@ -30,7 +30,7 @@ const (
 	KindService = "service"
 )
 
-// Problem is one thing that is not as it should be.
+// Problem is one thing that needs attention.
 type Problem struct {
 	Severity string
 	// Kind, ID and Name are the object's. The swarm has neither ID nor name.
@@ -50,7 +50,7 @@ func NoLeader() Problem {
 	}
 }
 
-// Problems returns what is not as it should be, the worst first. The services must have been listed with their status,
+// Problems returns the swarm's problems, the worst first. The services must have been listed with their status,
 // and tasks must include those that have ended. stats may be empty.
 func Problems(
 	nodes []swarm.Node, services []swarm.Service, tasks []swarm.Task, stats api.Stats, now time.Time,

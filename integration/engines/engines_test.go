@@ -31,27 +31,25 @@ var onlyFigures = flag.String("figures", "", "measure only what matches this reg
 // engineFigure is a row of the comparison.
 type engineFigure struct {
 	what, unit, format string
-	// goal is what the native runtime, and perhaps gVisor, should reach.
-	goal string
-	of   func(b *testing.B, l *lab.Lab, node engineNode) float64
+	of                 func(b *testing.B, l *lab.Lab, node engineNode) float64
 }
 
 var engineFigures = []engineFigure{
-	{what: "`service create` → task running", unit: "ms", format: "%.0f", goal: "ratio ≤ 0.4; gVisor ≤ 0.6",
+	{what: "`service create` → task running", unit: "ms", format: "%.0f",
 		of: startOfTask},
 	{what: "memory of an idle task, its sandbox and the processes beside it", unit: "MiB", format: "%.1f",
-		goal: "≤ 12 MiB", of: idleTask},
-	{what: "one TCP stream to a task", unit: "Gbit/s", format: "%.2f", goal: "ratio ≥ 0.7, gVisor too",
+		of: idleTask},
+	{what: "one TCP stream to a task", unit: "Gbit/s", format: "%.2f",
 		of: byClient(`([0-9.]+) Gbits/sec +receiver`, "iperf3 -f g -t 2 -c iperf-NODE")},
-	{what: "one TCP stream from a task", unit: "Gbit/s", format: "%.2f", goal: "ratio ≥ 0.7, gVisor too",
+	{what: "one TCP stream from a task", unit: "Gbit/s", format: "%.2f",
 		of: byClient(`([0-9.]+) Gbits/sec +receiver`, "iperf3 -f g -t 2 -R -c iperf-NODE")},
-	{what: "nginx, 32 connections", unit: "requests/s", format: "%.0f", goal: "ratio ≥ 0.9",
+	{what: "nginx, 32 connections", unit: "requests/s", format: "%.0f",
 		of: byClient(`Requests/sec: +([0-9.]+)`, "wrk -t 1 -c 32 -d 2 http://nginx-NODE:80/")},
-	{what: "redis, `SET`, 50 connections", unit: "requests/s", format: "%.0f", goal: "ratio ≥ 0.9",
+	{what: "redis, `SET`, 50 connections", unit: "requests/s", format: "%.0f",
 		of: byClient(`"SET","([0-9.]+)"`, "redis-benchmark -h redis-NODE -t set -n 20000 --csv")},
-	{what: "`pgbench`, 4 connections, data in a volume", unit: "transactions/s", format: "%.0f", goal: "ratio ≥ 0.9",
+	{what: "`pgbench`, 4 connections, data in a volume", unit: "transactions/s", format: "%.0f",
 		of: byClient(`tps = ([0-9.]+)`, "pgbench -h postgres-NODE -U postgres -n -c 4 -T 2 postgres")},
-	{what: "the same, only reading", unit: "transactions/s", format: "%.0f", goal: "ratio ≥ 0.9",
+	{what: "the same, only reading", unit: "transactions/s", format: "%.0f",
 		of: byClient(`tps = ([0-9.]+)`, "pgbench -h postgres-NODE -U postgres -n -S -c 4 -T 2 postgres")},
 }
 
@@ -129,7 +127,7 @@ func BenchmarkEngines(b *testing.B) {
 	for _, n := range nodes {
 		table += " " + n.column + " |"
 	}
-	table += " | goal of native |\n|" + strings.Repeat("---|", len(nodes)+3) + "\n"
+	table += " |\n|" + strings.Repeat("---|", len(nodes)+2) + "\n"
 	for i, f := range figures {
 		b.Logf("%s: %.4g %s", f.what, got[i], f.unit)
 		table += f.row(got[i])
@@ -155,7 +153,7 @@ func (f engineFigure) row(got [][]float64) string {
 		}
 		row += fmt.Sprintf(" "+f.format+" (%.2f) |", lab.Median(rounds), lab.Median(ratios))
 	}
-	return fmt.Sprintf("%s %s | %s |\n", row, f.unit, f.goal)
+	return fmt.Sprintf("%s %s |\n", row, f.unit)
 }
 
 func startOfTask(b *testing.B, l *lab.Lab, n engineNode) float64 {

@@ -26,11 +26,11 @@ through its VIP, while UDP is opened and closed 5 times; the figures are medians
 21 workers that reach only the leader of three managers download from each other as fast as the two cores allow, for
 20 s. ` + "`make bench-relay`" + ` writes the table.
 
-| | direct | relayed | | goal |
-|---|---|---|---|---|
+| | direct | relayed | |
+|---|---|---|---|
 `
 
-// BenchmarkRelay compares a way through a manager with the direct one. `make bench-relay` runs it.
+// BenchmarkRelay compares a path through a manager with the direct one. `make bench-relay` runs it.
 func BenchmarkRelay(b *testing.B) {
 	table := relayMethod
 	b.Run("pair", func(b *testing.B) { table += relayedPair(b) })
@@ -72,11 +72,11 @@ func relayedPair(b *testing.B) (rows string) {
 			trip[i] = append(trip[i], lab.Number(b, `(\d+)`, out)/1000)
 		}
 	}
-	return fmt.Sprintf("| one TCP stream, Gbit/s | %.2f | %.2f | ratio %.2f | at least 0.5 |\n",
+	return fmt.Sprintf("| one TCP stream, Gbit/s | %.2f | %.2f | ratio %.2f |\n",
 		lab.Median(stream[0]), lab.Median(stream[1]), lab.Median(stream[1])/lab.Median(stream[0])) +
-		fmt.Sprintf("| round trip of one byte, µs | %.0f | %.0f | %.0f more, with the wire | at most 200 more |\n",
+		fmt.Sprintf("| round trip of one byte, µs | %.0f | %.0f | %.0f more, with the wire |\n",
 			lab.Median(trip[0]), lab.Median(trip[1]), lab.Median(trip[1])-lab.Median(trip[0])) +
-		fmt.Sprintf("| silence in TCP at the change to this way, ms | %d | %d | | at most 100 and 1,000 |\n",
+		fmt.Sprintf("| silence in TCP at the change to this path, ms | %d | %d | |\n",
 			silence[0].Milliseconds(), silence[1].Milliseconds())
 }
 
@@ -119,12 +119,12 @@ func relayedCrowd(b *testing.B) (rows string) {
 		elections[way] = term() - before
 	}
 	return fmt.Sprintf("| `up --join` begins → first answer of a task elsewhere, ms "+
-		"| | %.0f | longest %.0f | at most 1,000 |\n",
+		"| | %.0f | longest %.0f |\n",
 		lab.Median(first), slices.Max(first)) +
-		fmt.Sprintf("| 210 pairs together, Gbit/s | %.2f | %.2f | | |\n", rate[0], rate[1]) +
-		fmt.Sprintf("| a change through the API meanwhile, median and longest, ms | %.0f, %.0f | %.0f, %.0f | | |\n",
+		fmt.Sprintf("| 210 pairs together, Gbit/s | %.2f | %.2f | |\n", rate[0], rate[1]) +
+		fmt.Sprintf("| a change through the API meanwhile, median and longest, ms | %.0f, %.0f | %.0f, %.0f | |\n",
 			lab.Median(changes[0]), slices.Max(changes[0]), lab.Median(changes[1]), slices.Max(changes[1])) +
-		fmt.Sprintf("| elections meanwhile | %.0f | %.0f | | none |\n", elections[0], elections[1])
+		fmt.Sprintf("| elections meanwhile | %.0f | %.0f | |\n", elections[0], elections[1])
 }
 
 // downloadAll has some machines download from the tasks on all of them. It returns the rate in Gbit/s, and how many

@@ -34,7 +34,7 @@ func (l *Lab) RunDocumented(t *testing.T, i int, heading string, n int) string {
 		switch args[0] {
 		case "up":
 			args = append(args, "--data-dir", l.Data(i), "--socket", strings.TrimPrefix(l.Socket(i), "unix://"),
-				"--docker-host", l.Engine)
+				"--docker-host", l.Engine, "--listen-addr", Addr(i)) // the lab's nodes share a machine
 		case "restore":
 			args = append(args[:1:1], append([]string{"--data-dir", l.Data(i)}, args[1:]...)...)
 		}
