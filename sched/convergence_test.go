@@ -263,7 +263,8 @@ func randomService(r *rapid.T, name string) []string {
 		"restart="+rapid.SampledFrom([]string{"any", "on-failure", "none"}).Draw(r, "restart"))
 }
 
-// converge removes all obstacles, and checks that every service gets its tasks.
+// converge removes all obstacles, decides about lost volumes as a user would, and checks that every service gets its
+// tasks.
 func (s *scenario) converge(r *rapid.T, nodes []string) {
 	s.interfere = nil
 	for _, n := range nodes {
@@ -278,6 +279,7 @@ func (s *scenario) converge(r *rapid.T, nodes []string) {
 	}
 	for range 12 {
 		s.work()
+		s.followAdvice(nodes[0])
 		s.finishJobs()
 		s.advance(time.Minute)
 	}

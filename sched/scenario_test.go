@@ -136,6 +136,9 @@ func (s *scenario) command(f []string) string {
 		return s.crash(f[1], f[2])
 	case "volume": // volume NODE NAME [SERVICE|unclaimed]: created by hand, or long ago for a service
 		s.makeVolume(f[1], s.describedVolume(f[2], f[3:]))
+		if len(f) == 3 {
+			s.replaceLostVolume(f[1], f[2])
+		}
 	case "rmvolume": // rmvolume NODE NAME
 		n := s.store.View().Node(f[1]).Clone()
 		n.SetVolumes(slices.DeleteFunc(n.Volumes, func(v state.Volume) bool { return v.Name == f[2] }))

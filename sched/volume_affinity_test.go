@@ -3,6 +3,7 @@ package sched
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -73,6 +74,42 @@ func (w *world) removeNode(id string) {
 		w.apply(state.Op{Action: state.Update, Object: c, Expected: c.Modified})
 	}
 	w.apply(state.Op{Action: state.Delete, Object: v.Node(id)})
+}
+
+// replaceLostVolume lets a node's volume stand for a lost one, as the API does for `volume create --node`.
+func (w *world) replaceLostVolume(node, name string) {
+	v := w.store.View()
+	c := v.Cluster().Clone()
+	for i, l := range c.LostVolumes {
+		if l.Name == name {
+			c.LostVolumes[i].Chosen, c.LostVolumes[i].Created = node, v.Node(node).Volume(name).Created
+		}
+	}
+	if !slices.Equal(c.LostVolumes, v.Cluster().LostVolumes) {
+		w.apply(state.Op{Action: state.Update, Object: c, Expected: c.Modified})
+	}
+}
+
+var (
+	saysLost   = regexp.MustCompile(`^waits for its volume (\S+), which was on the removed node`)
+	saysChoose = regexp.MustCompile(`^waits for you to choose a copy of volume (\S+), which is on \w+, (\w+)`)
+)
+
+// followAdvice does what the first task says that waits for a user's decision about its data.
+func (s *scenario) followAdvice(node string) {
+	for _, t := range s.store.View().Tasks() {
+		if !live(t) {
+			continue
+		}
+		if m := saysLost.FindStringSubmatch(t.Status.Err); m != nil {
+			s.command([]string{"volume", node, m[1]})
+			return
+		}
+		if m := saysChoose.FindStringSubmatch(t.Status.Err); m != nil {
+			s.command([]string{"rmvolume", m[2], m[1]})
+			return
+		}
+	}
 }
 
 // checkData checks that each task is where the data is that a task of its place had used when it was created.

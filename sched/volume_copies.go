@@ -31,8 +31,7 @@ func (b *board) dataNodes(r *revisionInfo, t *taskInfo, sharers []sharer) (nodes
 		nodes, hold = b.chooseCopy(r, t, sharers, nodes)
 	}
 	for _, l := range b.lostVolumes(r, t) {
-		back := slices.DeleteFunc(b.copies(l.Name), func(c volumeNode) bool { return !l.ReplacedBy(c.get()) })
-		switch {
+		switch back := b.replacements(r, l); {
 		case len(back) == 0:
 			return nil, fmt.Sprintf("waits for its volume %s, which was on the removed node %s: let that node join "+
 				"again, or say where the data is now with `meshswarm volume create --node NODE %[1]s` (a new volume "+
@@ -59,6 +58,24 @@ func (b *board) dataNodes(r *revisionInfo, t *taskInfo, sharers []sharer) (nodes
 		}
 	}
 	return nodes, ""
+}
+
+// replacements returns the copies that may stand for a lost volume; of several, those that the constraints allow. One
+// that a task of another place has created since the loss began empty, and does not count while its service uses it.
+func (b *board) replacements(r *revisionInfo, l *state.LostVolume) []volumeNode {
+	if n := b.nodes[l.Chosen]; n != nil && n.node != nil && l.Is(n.node) {
+		return []volumeNode{{n, l.Name, n.volume(l.Name).Service}}
+	}
+	all := slices.DeleteFunc(b.copies(l.Name), func(c volumeNode) bool {
+		v := c.get()
+		ofOthers := (v.Service != l.Service || v.Slot != l.Slot) && b.user(v.Name, v.Service) != ""
+		return !l.ReplacedBy(c.node) || ofOthers && !l.Is(c.node)
+	})
+	allowed := slices.DeleteFunc(slices.Clone(all), func(c volumeNode) bool { return !r.constraints.match(c.node) })
+	if len(allowed) == 0 {
+		return all
+	}
+	return allowed
 }
 
 // chooseCopy corrects the nodes that volumeNodes found for a single task by the copies that it does not count.

@@ -218,7 +218,7 @@ func (s *Server) createSwarmVolume(
 	if len(got.Volumes) != 1 {
 		return fmt.Errorf("node %s does not say what it created", n.Name())
 	}
-	if err := s.backend.replaceLostVolume(got.Volumes[0]); err != nil {
+	if err := s.backend.replaceLostVolume(n.ID, got.Volumes[0]); err != nil {
 		return err
 	}
 	return httputils.WriteJSON(w, http.StatusCreated,
@@ -298,9 +298,7 @@ func (s *Server) removeNodeVolume(ctx context.Context, c Cluster, v state.View, 
 	if _, err := c.Volumes(ctx, n.ID, req); err != nil {
 		return conflict("node %s: %w", x.Node, err)
 	}
-	gone := n.Volume(name)
-	_, err := s.backend.changeLostVolumes(name,
-		func(l *state.LostVolume) bool { return gone == nil || !l.ReplacedBy(gone) })
+	_, err := s.backend.changeLostVolumes(name, func(l *state.LostVolume) bool { return !l.Is(n) })
 	return err
 }
 

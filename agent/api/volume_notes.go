@@ -88,9 +88,12 @@ func (b *Backend) changeLostVolumes(name string, change func(l *state.LostVolume
 
 // replaceLostVolume makes a volume that a user has created, or named again, take the place of a lost one. The entry
 // stays, so that tasks wait until the node has reported the volume.
-func (b *Backend) replaceLostVolume(x state.EngineVolume) error {
+func (b *Backend) replaceLostVolume(nodeID string, x state.EngineVolume) error {
 	created, _ := time.Parse(time.RFC3339, x.CreatedAt) // as the node reports it
-	_, err := b.changeLostVolumes(x.Name, func(l *state.LostVolume) bool { l.Created = created.UTC(); return true })
+	_, err := b.changeLostVolumes(x.Name, func(l *state.LostVolume) bool {
+		l.Chosen, l.Created = nodeID, created.UTC()
+		return true
+	})
 	return err
 }
 

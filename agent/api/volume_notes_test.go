@@ -88,8 +88,10 @@ func TestLostVolumes(t *testing.T) {
 		}
 		// The volume that a user names counts, however old it is.
 		volumeCall(t, c, "POST", "/create", url.Values{"node": {"node1"}}, `{"Name":"pg"}`)
-		if old := (&state.Volume{Name: "pg"}); lost[0].ReplacedBy(old) ||
-			!fc.store.View().Cluster().LostVolumes[0].ReplacedBy(old) {
+		named := &state.Node{ID: testNode, Volumes: []state.Volume{{Name: "pg"}}}
+		other := &state.Node{ID: "other", Volumes: named.Volumes}
+		if now := fc.store.View().Cluster().LostVolumes[0]; lost[0].ReplacedBy(named) || !now.ReplacedBy(named) ||
+			now.ReplacedBy(other) {
 			t.Errorf("after volume create: %+v", fc.store.View().Cluster().LostVolumes)
 		}
 		_, code, text := volumeCall(t, c, "DELETE", "/pg", url.Values{"force": {"1"}}, "")

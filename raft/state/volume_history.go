@@ -24,12 +24,21 @@ type LostVolume struct {
 	// Node is the node's hostname.
 	Node    string    `json:"Node"`
 	Removed time.Time `json:"Removed"`
+	// Chosen is the ID of the node whose copy a user has put in its place. Created is that copy's then.
+	Chosen string `json:"Chosen,omitempty"`
 }
 
-// ReplacedBy reports whether v is the lost volume on a node that has joined again, or was created after the loss. Any
-// other volume with the name is an older copy.
-func (l LostVolume) ReplacedBy(v *Volume) bool {
-	return v.Name == l.Name && (v.Created.Equal(l.Created) || !v.Created.Before(l.Removed.Truncate(time.Second)))
+// Is reports whether a node's copy is the chosen one, or the lost one on a machine that has joined again. The time of
+// creation does not tell alone: a global service creates its volumes on all nodes in the same second.
+func (l LostVolume) Is(n *Node) bool {
+	v := n.Volume(l.Name)
+	return v != nil && v.Created.Equal(l.Created) && (n.ID == l.Chosen || !n.CreatedAt.Before(l.Removed))
+}
+
+// ReplacedBy reports whether a node's copy is the lost volume, or was created after the loss. Any other one is older.
+func (l LostVolume) ReplacedBy(n *Node) bool {
+	v := n.Volume(l.Name)
+	return l.Is(n) || v != nil && !v.Created.Before(l.Removed.Truncate(time.Second))
 }
 
 // SetVolumes replaces the node's volumes, and forgets the use of those that are gone: a later one with the name has
