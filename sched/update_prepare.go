@@ -50,7 +50,7 @@ func hasRoom(n *nodeInfo, r *revisionInfo) bool {
 }
 
 // takeOver stops the outgoing task when the held task t is prepared. It reports whether t has to wait for that still.
-// It does not wait for a task that can only be prepared with the address or the cluster volume of the old one.
+// It does not wait for a task that can only be prepared when the old one has ended.
 func (o *orchestrator) takeOver(s *serviceInfo, t *state.Task) (waits bool) {
 	b, tasks := o.b, s.tasksIn(t.Place())
 	if !b.awaitsOutgoing(s, t) {
@@ -84,7 +84,36 @@ func (b *board) needsLeftovers(s *serviceInfo, t, old *state.Task) bool {
 	if t.Status.State == swarm.TaskStateNew {
 		return len(old.Networks) > 0 && !b.cooldownEnd.After(b.now) // no address is free, or about to be
 	}
-	return len(old.Volumes) > 0 && !volumesFit(b.node(old.NodeID), s.revision())
+	return len(old.Volumes) > 0 && !volumesFit(b.node(old.NodeID), s.revision()) || b.deadlocked(s, b.tasks[old.ID])
+}
+
+// deadlocked reports whether updates wait for each other's room in a circle that includes this old task of s, as those
+// of two services do that exchange their host-mode ports or their nodes.
+func (b *board) deadlocked(s *serviceInfo, old *taskInfo) bool {
+	seen := set{s.id: {}}
+	for blockers := []*taskInfo{old}; len(blockers) > 0; blockers = blockers[1:] {
+		if blockers[0].ServiceID != s.id && b.inTheWay(s.revision(), blockers[0]) {
+			return true
+		}
+		for id, other := range b.services {
+			if _, ok := seen[id]; !ok && other.rollout != nil && b.inTheWay(other.revision(), blockers[0]) {
+				seen[id] = struct{}{}
+				blockers = append(blockers, b.outgoingWithoutSuccessor(other)...)
+			}
+		}
+	}
+	return false
+}
+
+// outgoingWithoutSuccessor returns the tasks of an update that still run because their replacements find no node.
+func (b *board) outgoingWithoutSuccessor(s *serviceInfo) (old []*taskInfo) {
+	for p, id := range s.rollout.work {
+		if t := b.tasks[id]; t != nil && t.Status.State == swarm.TaskStatePending && t.Status.Err != "" &&
+			b.awaitsOutgoing(s, t.Task) {
+			old = append(old, b.tasks[outgoing(s.tasksIn(p), t.Task).ID])
+		}
+	}
+	return old
 }
 
 // heldSince returns from when the time counts that the predecessors of a held task have for stopping.
