@@ -9,6 +9,8 @@ cd "$(dirname "$0")/.."
 plan=${1:-}
 [[ $plan =~ ^(check|test|long|ci)$ ]] || { sed -n '2,5s/^# \{0,1\}//p' "$0" >&2; exit 2; }
 export CGO_ENABLED=0
+# The properties get the same cases in every run, so that a commit passes or fails. `make test-long` draws new ones.
+[ "$plan" = long ] || export RAPID_SEED=${RAPID_SEED:-1}
 logs=bin/test/$plan
 rm -rf "$logs"
 go build -o "$logs/runner" ./internal/runner || exit
