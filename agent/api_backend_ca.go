@@ -7,6 +7,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/cfssl"
 	"github.com/meshswarm/meshswarm/agent/manager"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -20,7 +21,7 @@ func (d *daemon) ChangeCA(ctx context.Context, c *state.Cluster, want api.CAChan
 }
 
 // ProbeCA implements api.Authority.
-func (d *daemon) ProbeCA(ctx context.Context) (probe api.CAProbe) {
+func (d *daemon) ProbeCA(ctx context.Context) (probe ownapi.CAProbe) {
 	p := d.membership()
 	if p == nil {
 		return probe
@@ -32,7 +33,7 @@ func (d *daemon) ProbeCA(ctx context.Context) (probe api.CAProbe) {
 	servers, expires := cfssl.New(p.identity.get, p.settings.Logger).Probe(ctx, c.Store().View())
 	probe.Expires = expires
 	for _, s := range servers {
-		probe.Servers = append(probe.Servers, api.ServerProbe(s))
+		probe.Servers = append(probe.Servers, ownapi.ServerProbe(s))
 	}
 	return probe
 }

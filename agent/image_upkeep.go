@@ -12,6 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/image"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -106,10 +107,10 @@ type withLoneImages struct {
 }
 
 // Stats implements api.StatsSource.
-func (w withLoneImages) Stats() api.Stats {
+func (w withLoneImages) Stats() ownapi.Stats {
 	s := w.StatsSource.Stats()
 	for _, l := range w.copies.Lone(time.Now()) {
-		s.LoneImages = append(s.LoneImages, api.LoneImage{Image: l.Name, NodeID: l.NodeID, Error: l.Err})
+		s.LoneImages = append(s.LoneImages, ownapi.LoneImage{Image: l.Name, NodeID: l.NodeID, Error: l.Err})
 	}
 	return s
 }

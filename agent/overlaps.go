@@ -6,11 +6,12 @@ import (
 	"slices"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // overlaps returns the subnets that this node knows, and that its machine also has routes to. It knows the mesh, the
 // ingress network, and the networks of its tasks.
-func (d *daemon) overlaps() []api.Overlap {
+func (d *daemon) overlaps() []ownapi.Overlap {
 	prefixes, _ := hostPrefixes() // the facts log an error
 	st := d.Status()
 	v := view{Assignments: d.Assignments(), self: st.NodeID}

@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -21,24 +21,24 @@ const (
 )
 
 // ProbePeers implements api.Dialer.
-func (d *daemon) ProbePeers(ctx context.Context, o api.ProbeOptions) []api.PeerProbe {
+func (d *daemon) ProbePeers(ctx context.Context, o ownapi.ProbeOptions) []ownapi.PeerProbe {
 	p := d.membership()
 	if p == nil {
 		return nil
 	}
 	self := p.identity.get().NodeID()
-	var out []api.PeerProbe
+	var out []ownapi.PeerProbe
 	for id, n := range p.assignments.get().Nodes {
 		if id == self || o.Node != "" && id != o.Node {
 			continue
 		}
-		probe := api.PeerProbe{ID: id, Hostname: n.Hostname, Down: n.Down}
+		probe := ownapi.PeerProbe{ID: id, Hostname: n.Hostname, Down: n.Down}
 		if n.Mesh.Endpoint.IsValid() {
 			probe.Addr = n.Mesh.Endpoint.String()
 		}
 		out = append(out, probe)
 	}
-	slices.SortFunc(out, func(a, b api.PeerProbe) int {
+	slices.SortFunc(out, func(a, b ownapi.PeerProbe) int {
 		return cmp.Or(cmp.Compare(a.Hostname, b.Hostname), cmp.Compare(a.ID, b.ID))
 	})
 	var g errgroup.Group
@@ -66,7 +66,7 @@ func (d *daemon) ProbePeers(ctx context.Context, o api.ProbeOptions) []api.PeerP
 }
 
 // measure records the quality of the way to a node.
-func (m *membership) measure(ctx context.Context, probe *api.PeerProbe) {
+func (m *membership) measure(ctx context.Context, probe *ownapi.PeerProbe) {
 	key, err := mesh.ParsePublicKey(m.assignments.get().Nodes[probe.ID].Mesh.PublicKey)
 	if err != nil {
 		return // it has just been removed
@@ -76,7 +76,7 @@ func (m *membership) measure(ctx context.Context, probe *api.PeerProbe) {
 }
 
 // addWays records the ways that the mesh uses to the nodes.
-func (m *membership) addWays(probes []api.PeerProbe) {
+func (m *membership) addWays(probes []ownapi.PeerProbe) {
 	nodes, own := m.assignments.get().Nodes, m.mesh.NAT().String()
 	ways := map[string]mesh.PeerStatus{}
 	for _, s := range m.mesh.Peers() {

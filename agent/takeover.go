@@ -13,11 +13,11 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/parent"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/netstack"
 )
 
@@ -56,7 +56,7 @@ func awaitRelease(ctx context.Context, c Config) (*takeover, error) {
 	switch t.listeners, err = old.Receive(&t.release); {
 	case errors.Is(err, io.EOF):
 		c.Logger.Warn("the old agent has ended before its handover: starting without")
-		t.old, t.DrainTimeout = nil, api.DefaultDrainTimeout
+		t.old, t.DrainTimeout = nil, ownapi.DefaultDrainTimeout
 		return t, old.Close()
 	case err != nil:
 		return nil, fmt.Errorf("take over from the old agent: %w", err)
@@ -67,7 +67,7 @@ func awaitRelease(ctx context.Context, c Config) (*takeover, error) {
 // inherit makes a node that does not run yet the successor in an upgrade.
 func (d *daemon) inherit(t *takeover) error {
 	d.takeover = t
-	d.upgrader.request = api.Upgrade{Timeout: api.DefaultUpgradeTimeout, DrainTimeout: t.DrainTimeout}
+	d.upgrader.request = ownapi.Upgrade{Timeout: ownapi.DefaultUpgradeTimeout, DrainTimeout: t.DrainTimeout}
 	return d.sockets.Inherit(t.Sockets, t.listeners)
 }
 

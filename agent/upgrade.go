@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/parent"
 	"github.com/meshswarm/meshswarm/agent/program"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -35,7 +36,7 @@ type upgrader struct {
 	mu sync.Mutex
 	// busy is true from a request until its outcome, in the old agent and in the new one.
 	busy    bool
-	request api.Upgrade
+	request ownapi.Upgrade
 	failure string
 }
 
@@ -54,8 +55,8 @@ func newUpgrader(d *daemon) *upgrader {
 }
 
 // Program implements api.Upgrader.
-func (u *upgrader) Program(ctx context.Context, inspect bool) (p api.Program, err error) {
-	p = api.Program{Version: u.d.cfg.Version, Arch: runtime.GOARCH}
+func (u *upgrader) Program(ctx context.Context, inspect bool) (p ownapi.Program, err error) {
+	p = ownapi.Program{Version: u.d.cfg.Version, Arch: runtime.GOARCH}
 	if m := u.d.membership(); m != nil {
 		p.Draining = m.draining()
 	}
@@ -105,7 +106,7 @@ func (u *upgrader) RemovePrograms() error {
 }
 
 // Upgrade implements api.Upgrader.
-func (u *upgrader) Upgrade(ctx context.Context, r api.Upgrade) error {
+func (u *upgrader) Upgrade(ctx context.Context, r ownapi.Upgrade) error {
 	if !u.isBusy() && u.programs.Runs(r.SHA256) {
 		u.log.Info("nothing to upgrade: the node runs the installed program", "version", u.d.cfg.Version)
 		return nil
@@ -126,7 +127,7 @@ func (u *upgrader) Upgrade(ctx context.Context, r api.Upgrade) error {
 	return nil
 }
 
-func (u *upgrader) begin(ctx context.Context, r api.Upgrade) error {
+func (u *upgrader) begin(ctx context.Context, r ownapi.Upgrade) error {
 	if err := u.d.checkRestart(ctx); err != nil {
 		return err
 	}
@@ -210,7 +211,7 @@ func (u *upgrader) run(ctx context.Context) *handover.Conn {
 			case e.Successor != nil:
 				return e.Successor
 			case e.Reload:
-				r := api.Upgrade{Timeout: reloadTimeout, DrainTimeout: api.DefaultDrainTimeout}
+				r := ownapi.Upgrade{Timeout: reloadTimeout, DrainTimeout: ownapi.DefaultDrainTimeout}
 				if err := u.Upgrade(ctx, r); errors.Is(err, errUpgrading) { // other errors are in the log
 					u.log.Warn("SIGUSR2 is ignored", "err", err)
 				}

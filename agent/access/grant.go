@@ -10,11 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// The routes about people, all for admins:
-//
-//	GET    /meshswarm/access          200 List
-//	POST   /meshswarm/access/create   Request → 201 Grant
-//	DELETE /meshswarm/access/{name}   204
+// The routes that list users and give one access.
 const (
 	PathList   = "/meshswarm/access"
 	PathCreate = PathList + "/create"

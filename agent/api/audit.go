@@ -14,9 +14,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/access"
 )
 
-// pathAudit is where a node serves its audit log, below /meshswarm/nodes/{id}: ?tail=N entries, as a JSON list.
-const pathAudit = "/audit"
-
 func (s *Server) serveAudit(_ context.Context, w http.ResponseWriter, r *http.Request) error {
 	if s.audit.Dir == "" {
 		return notSupported("this node has no data folder for an audit log")
@@ -102,7 +99,7 @@ func describeChange(r *http.Request, path string) (kind, verb, object string) {
 		verb, object = "port-forward "+segs[last], segs[1]
 	case kind == "task" && last > 1:
 		verb, object = segs[last], segs[1]
-	case kind == "node" && last == 2 && "/"+segs[2] == pathProgram:
+	case kind == "node" && last == 2 && segs[2] == "program":
 		verb, object = "program upload", segs[1]
 		if r.Method == http.MethodDelete {
 			verb = "program cleanup"

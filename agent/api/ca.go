@@ -8,11 +8,11 @@ import (
 	"net/http"
 	"reflect"
 	"slices"
-	"time"
 
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -21,7 +21,7 @@ type Authority interface {
 	// ChangeCA applies the requested change to the CA in c. Its errors say what is wrong with the request.
 	ChangeCA(ctx context.Context, c *state.Cluster, want CAChange) error
 	// ProbeCA reports whether this manager reaches the external CA.
-	ProbeCA(ctx context.Context) CAProbe
+	ProbeCA(ctx context.Context) ownapi.CAProbe
 }
 
 // CAChange is a requested change of the CA.
@@ -34,22 +34,9 @@ type CAChange struct {
 	Cert, Key []byte
 }
 
-// CAProbe describes the external CAs. It is empty where the managers sign certificates themselves.
-type CAProbe struct {
-	Servers []ServerProbe `json:"Servers"`
-	// Expires is when the first of the nodes' certificates expires.
-	Expires time.Time `json:"Expires"`
-}
-
-// ServerProbe is one external CA; Err says why it cannot be reached.
-type ServerProbe struct {
-	URL string `json:"URL"`
-	Err string `json:"Err,omitempty"`
-}
-
 // probeCA answers GET /meshswarm/authority.
 func (s *Server) probeCA(ctx context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
-	var probe CAProbe
+	var probe ownapi.CAProbe
 	if s.cfg.Authority != nil {
 		probe = s.cfg.Authority.ProbeCA(ctx)
 	}

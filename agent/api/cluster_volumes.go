@@ -15,6 +15,7 @@ import (
 	"github.com/docker/docker/api/types/versions"
 	"github.com/docker/docker/api/types/volume"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -346,13 +347,13 @@ func placesOf(v state.View, c *state.ClusterVolume) string {
 }
 
 // swarmVolumesOf lists the cluster volumes for GET /meshswarm/volumes.
-func swarmVolumesOf(v state.View, f filters.Args) []SwarmVolume {
-	var out []SwarmVolume
+func swarmVolumesOf(v state.View, f filters.Args) []ownapi.SwarmVolume {
+	var out []ownapi.SwarmVolume
 	for _, c := range v.ClusterVolumes() {
 		if !matchVolume(f, c) {
 			continue
 		}
-		x := SwarmVolume{EngineVolume: state.EngineVolume{Volume: *toVolume(c)}, Node: placesOf(v, c)}
+		x := ownapi.SwarmVolume{EngineVolume: state.EngineVolume{Volume: *toVolume(c)}, Node: placesOf(v, c)}
 		for _, t := range v.Tasks() {
 			if !state.Terminal(t.Status.State) &&
 				slices.ContainsFunc(t.Volumes, func(u state.VolumeUse) bool { return u.ID == c.ID }) {

@@ -10,19 +10,9 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
-
-// RotateResponse answers POST /meshswarm/secrets/{id}/rotate and /meshswarm/configs/{id}/rotate. The request's body is
-// the new content.
-type RotateResponse struct {
-	// ID is the new version's, which now has the name. If the rotation is rolled back, this object is deleted.
-	ID string `json:"ID"`
-	// Services are the IDs of the services that are being updated to it.
-	Services []string `json:"Services"`
-	// Previous is the new name of the old version, which remains while it is needed.
-	Previous string `json:"Previous"`
-}
 
 func (s *Server) rotate(k state.Kind) httputils.APIFunc {
 	return func(_ context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
@@ -41,8 +31,8 @@ func (s *Server) rotate(k state.Kind) httputils.APIFunc {
 // rotateContent replaces the content of a secret or config. Since content is immutable, this creates another object,
 // which takes over the name, and updates all services that use the old one. The leader watches their updates (sched,
 // rotation.go).
-func (b *Backend) rotateContent(k state.Kind, term string, data []byte) (RotateResponse, error) {
-	answer := RotateResponse{ID: state.NewID(), Services: []string{}}
+func (b *Backend) rotateContent(k state.Kind, term string, data []byte) (ownapi.RotateResponse, error) {
+	answer := ownapi.RotateResponse{ID: state.NewID(), Services: []string{}}
 	err := b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		old, err := findContent(v, k, term)
 		if err != nil {

@@ -10,55 +10,20 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// A dry run makes changes one after another on a private copy of the swarm's state, with the same code as real changes,
-// and reports which would be rejected. Later changes see the earlier ones: a service may use a network of the same dry
-// run.
-//
-//	POST /meshswarm/dry-run   DryRunRequest → 200 DryRunResponse
-//
-// The leader serves it, and asks no registries.
-
-// DryRunRequest has the changes in the order in which they would be made.
-type DryRunRequest struct {
-	Changes []Change `json:"Changes"`
-}
-
-// Change is one request to the API.
-type Change struct {
-	Do   string `json:"Do"`   // create, update or remove
-	Kind string `json:"Kind"` // network, secret, config, volume (a cluster volume) or service
-	// ID and Version identify the object to update or remove.
-	ID      string `json:"ID,omitempty"`
-	Version uint64 `json:"Version,omitempty"`
-	// Spec is the body of the API request. Secrets and configs need no content, unless they are templates. A reference
-	// to a secret or config without an ID refers to it by name.
-	Spec json.RawMessage `json:"Spec,omitempty"`
-}
-
-// DryRunResponse is empty if all changes would succeed.
-type DryRunResponse struct {
-	Refused []Refusal `json:"Refused"`
-}
-
-// Refusal is a change that would be rejected. The changes after it are checked as if it had not been requested.
-type Refusal struct {
-	Change  int    `json:"Change"` // its index in the request
-	Message string `json:"Message"`
-}
-
 func (s *Server) dryRun(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
-	var req DryRunRequest
+	var req ownapi.DryRunRequest
 	if err := peek(r, &req); err != nil {
 		return err
 	}
-	answer := DryRunResponse{Refused: []Refusal{}}
+	answer := ownapi.DryRunResponse{Refused: []ownapi.Refusal{}}
 	if !isForwarded(ctx) {
 		for i, c := range req.Changes {
-			if name := c.network(); name != "" && s.engine.localNetwork(name) {
-				answer.Refused = append(answer.Refused, Refusal{i, nameTaken(name).Error()})
+			if name := createdNetwork(c); name != "" && s.engine.localNetwork(name) {
+				answer.Refused = append(answer.Refused, ownapi.Refusal{Change: i, Message: nameTaken(name).Error()})
 			}
 		}
 		if len(answer.Refused) > 0 {
@@ -74,15 +39,15 @@ func (s *Server) dryRun(ctx context.Context, w http.ResponseWriter, r *http.Requ
 		trial.local = trialNode{s.backend.local, &trialCluster{cluster, cluster.Store().Branch()}}
 		for i, c := range req.Changes {
 			if err := trial.dryRun(c); err != nil {
-				answer.Refused = append(answer.Refused, Refusal{i, err.Error()})
+				answer.Refused = append(answer.Refused, ownapi.Refusal{Change: i, Message: err.Error()})
 			}
 		}
 		return httputils.WriteJSON(w, http.StatusOK, answer)
 	})(ctx, w, r, vars)
 }
 
-// network returns the name of the network that a change creates.
-func (c Change) network() string {
+// createdNetwork returns the name of the network that a change creates.
+func createdNetwork(c ownapi.Change) string {
 	var spec struct{ Name string }
 	if c.Do != "create" || c.Kind != "network" || json.Unmarshal(c.Spec, &spec) != nil {
 		return ""
@@ -118,7 +83,7 @@ func (c *trialCluster) Propose(_ context.Context, b state.Batch) (uint64, error)
 }
 
 // dryRun makes a change on the trial copy.
-func (b *Backend) dryRun(c Change) error {
+func (b *Backend) dryRun(c ownapi.Change) error {
 	switch c.Do + " " + c.Kind {
 	case "create network":
 		return dryRunWith(c, func(req network.CreateRequest) error {
@@ -163,7 +128,7 @@ func (b *Backend) dryRun(c Change) error {
 	return invalid("a dry run cannot %s a %s", c.Do, c.Kind)
 }
 
-func dryRunWith[T any](c Change, do func(T) error) error {
+func dryRunWith[T any](c ownapi.Change, do func(T) error) error {
 	var spec T
 	if err := json.Unmarshal(c.Spec, &spec); err != nil {
 		return invalid("%s of a %s: %w", c.Do, c.Kind, err)

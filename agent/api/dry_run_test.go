@@ -8,6 +8,8 @@ import (
 
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // TestDryRun: the response has all rejections at once, with the texts of the real changes, and nothing is changed.
@@ -31,7 +33,7 @@ func TestDryRun(t *testing.T) {
 	overlaps := network.CreateRequest{Name: "more", CreateOptions: network.CreateOptions{
 		Driver: "overlay", IPAM: &network.IPAM{Config: []network.IPAMConfig{{Subnet: "10.200.0.0/24"}}},
 	}}
-	changes := []Change{
+	changes := []ownapi.Change{
 		{
 			Do:   "create",
 			Kind: "network",
@@ -51,8 +53,9 @@ func TestDryRun(t *testing.T) {
 		{Do: "create", Kind: "service", Spec: body(spec("second", publish(8080, swarm.PortConfigPublishModeIngress)))},
 		{Do: "paint", Kind: "service"},
 	}
-	code, _, text := raw(t, socketOf(c), http.MethodPost, "/meshswarm/dry-run", string(body(DryRunRequest{changes})))
-	var answer DryRunResponse
+	code, _, text := raw(t, socketOf(c), http.MethodPost, "/meshswarm/dry-run",
+		string(body(ownapi.DryRunRequest{Changes: changes})))
+	var answer ownapi.DryRunResponse
 	if err := json.Unmarshal([]byte(text), &answer); err != nil || code != http.StatusOK {
 		t.Fatalf("%d %s %v", code, text, err)
 	}

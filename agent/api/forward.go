@@ -18,6 +18,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -25,8 +26,6 @@ import (
 const ForwardPrefix = "/v1/api"
 
 const (
-	// indexHeader has the index of the leader's store after the request.
-	indexHeader = "X-Meshswarm-Index"
 	// notLeaderHeader marks the response of a manager that did nothing because it does not lead.
 	notLeaderHeader = "X-Meshswarm-Not-Leader"
 
@@ -194,9 +193,9 @@ func (s *Server) forward(
 	if resp.Header.Get(notLeaderHeader) != "" {
 		return false, nil
 	}
-	if !reads || r.URL.Path == pathIndex {
-		s.catchUp(ctx, c, resp.Header.Get(indexHeader))
-		noteIndex(w, resp.Header.Get(indexHeader))
+	if !reads || r.URL.Path == ownapi.PathIndex {
+		s.catchUp(ctx, c, resp.Header.Get(ownapi.IndexHeader))
+		noteIndex(w, resp.Header.Get(ownapi.IndexHeader))
 	}
 	copyResponse(w, resp)
 	return true, nil
@@ -229,12 +228,9 @@ func deposed(ctx context.Context, c Cluster, addr string, answered <-chan struct
 	}
 }
 
-// pathIndex returns no content, only the index of the leader's store.
-const pathIndex = "/meshswarm/index"
-
 func (s *Server) index(_ context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
 	if c, manager := s.cfg.Node.Cluster(); manager { // also for a client of the leader itself
-		w.Header().Set(indexHeader, strconv.FormatUint(c.Store().Index(), 10))
+		w.Header().Set(ownapi.IndexHeader, strconv.FormatUint(c.Store().Index(), 10))
 	}
 	w.WriteHeader(http.StatusNoContent)
 	return nil
@@ -247,7 +243,7 @@ func (s *Server) caughtUp(next httputils.APIFunc) httputils.APIFunc {
 		if _, manager := s.cfg.Node.Cluster(); manager && !isForwarded(ctx) {
 			ask, cancel := context.WithTimeout(ctx, managersTimeout)
 			defer cancel()
-			req, err := http.NewRequestWithContext(ask, http.MethodGet, pathIndex, http.NoBody)
+			req, err := http.NewRequestWithContext(ask, http.MethodGet, ownapi.PathIndex, http.NoBody)
 			if err != nil {
 				return err
 			}
@@ -289,7 +285,7 @@ func (w *indexWriter) WriteHeader(code int) {
 	if !w.wrote {
 		w.wrote = true
 		if c, ok := w.server.cfg.Node.Cluster(); ok {
-			w.Header().Set(indexHeader, strconv.FormatUint(c.Store().Index(), 10))
+			w.Header().Set(ownapi.IndexHeader, strconv.FormatUint(c.Store().Index(), 10))
 		}
 	}
 	w.ResponseWriter.WriteHeader(code)

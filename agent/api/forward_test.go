@@ -19,6 +19,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -152,7 +153,7 @@ func TestForward(t *testing.T) {
 		t.Error("the follower did not wait after the removal")
 	}
 	before := rt.calls.Load()
-	if code, _, text := raw(t, socketOf(c), http.MethodGet, pathState, ""); code != 200 ||
+	if code, _, text := raw(t, socketOf(c), http.MethodGet, ownapi.PathState, ""); code != 200 ||
 		!strings.Contains(text, `"SHA256":"`) {
 		t.Errorf("the follower's own state: %d %s", code, text)
 	}
@@ -268,7 +269,7 @@ func TestForwardedRequests(t *testing.T) {
 		if rec.Code != tt.code {
 			t.Errorf("%s %s: %d %s", tt.method, tt.path, rec.Code, rec.Body)
 		}
-		if rec.Header().Get(indexHeader) == "" {
+		if rec.Header().Get(ownapi.IndexHeader) == "" {
 			t.Errorf("%s %s: no index", tt.method, tt.path)
 		}
 	}

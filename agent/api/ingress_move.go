@@ -11,30 +11,15 @@ import (
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
-
-// PathMoveIngress is where POST moves the ingress network to the IPv4 subnet in the parameter "subnet", or without it
-// to a free one. The network has both subnets until the tasks in the old one are replaced, so published ports stay
-// open. While it moves, a request without another subnet continues the move, and reports how far it is.
-const PathMoveIngress = "/meshswarm/ingress/move"
 
 // moveLevel is the level from which leaders know subnets that a network leaves.
 const moveLevel = 3
 
-// IngressMove answers a request to PathMoveIngress.
-type IngressMove struct {
-	Subnet string `json:"Subnet"`
-	// Leaving are the old subnets; the move is over when there are none.
-	Leaving []string `json:"Leaving,omitempty"`
-	// Moving are the names of the services whose tasks there are being replaced.
-	Moving []string `json:"Moving,omitempty"`
-	// Staying says why other tasks are not, and what to do.
-	Staying []string `json:"Staying,omitempty"`
-}
-
 func (s *Server) moveIngress(_ context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string) error {
-	var move IngressMove
+	var move ownapi.IngressMove
 	err := s.backend.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		old := ingressNetwork(v)
 		switch {
@@ -47,7 +32,7 @@ func (s *Server) moveIngress(_ context.Context, w http.ResponseWriter, r *http.R
 		if err != nil {
 			return nil, err
 		}
-		move = IngressMove{}
+		move = ownapi.IngressMove{}
 		for _, p := range subnetsOf(n.IPAM) {
 			if n.Leaves(p) {
 				move.Leaving = append(move.Leaving, p.String())
@@ -143,7 +128,7 @@ func freeIngressSubnet(v state.View) (netip.Prefix, []state.Op, error) {
 
 // replaceLeaving returns the ops that replace the tasks in the subnets which n leaves, as a rebalance does: by the
 // rules of each service's updates, and without a new spec. It notes the services in move.
-func (b *Backend) replaceLeaving(v state.View, n *state.Network, move *IngressMove) (ops []state.Op) {
+func (b *Backend) replaceLeaving(v state.View, n *state.Network, move *ownapi.IngressMove) (ops []state.Op) {
 	note := func(list *[]string, text string) {
 		if !slices.Contains(*list, text) {
 			*list = append(*list, text)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -23,7 +24,8 @@ func TestMoveIngress(t *testing.T) {
 	}
 	fc.change(t, in)
 	fc.change(t, node)
-	want := []Overlap{{Network: "ingress", Ingress: true, Subnet: "10.0.0.0/20", Node: "node2", Route: "10.0.0.0/24"}}
+	want := []ownapi.Overlap{{Network: "ingress", Ingress: true, Subnet: "10.0.0.0/20", Node: "node2",
+		Route: "10.0.0.0/24"}}
 	if got := swarmOverlaps(fc.store.View()); !slices.Equal(got, want) {
 		t.Errorf("overlaps: %+v", got)
 	}
@@ -42,7 +44,7 @@ func TestMoveIngress(t *testing.T) {
 	fc.change(t, stuck)
 	move := func(subnet string, status int, says string) {
 		t.Helper()
-		code, _, text := raw(t, socketOf(c), http.MethodPost, PathMoveIngress+"?subnet="+subnet, "")
+		code, _, text := raw(t, socketOf(c), http.MethodPost, ownapi.PathMoveIngress+"?subnet="+subnet, "")
 		if code != status || !strings.Contains(text, says) {
 			t.Errorf("to %q: %d %s, want %d %s", subnet, code, text, status, says)
 		}

@@ -15,12 +15,8 @@ import (
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 )
 
-const (
-	// pathOwnLog is where a node serves its log to managers, beside the task proxy.
-	pathOwnLog = "/log"
-	// logPoll is how often a log that is followed is looked at.
-	logPoll = 200 * time.Millisecond
-)
+// logPoll is how often a log that is followed is looked at.
+const logPoll = 200 * time.Millisecond
 
 // serveLog answers GET /log?tail=LINES&follow=1 with this node's log: the file before the last rotation, then the
 // current one.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // A log is followed through its rotation, and its last lines may begin in the file before.
@@ -33,7 +35,7 @@ func TestNodeLog(t *testing.T) {
 	defer node.Close()
 	node.Client().Timeout = time.Minute
 	get := func(query string) io.ReadCloser {
-		resp, err := node.Client().Get(node.URL + pathOwnLog + query)
+		resp, err := node.Client().Get(node.URL + "/log" + query)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -67,7 +69,7 @@ func TestWorkerLogByName(t *testing.T) {
 	for name, want := range map[string]bool{"self": true, "node2": true, "id2": true, "node1": false} {
 		w := httptest.NewRecorder()
 		r := httptest.NewRequest(http.MethodGet, "/", nil)
-		err := s.onNode(pathOwnLog, "", "")(t.Context(), w, r, map[string]string{"id": name})
+		err := s.onNode(ownapi.PathNodeLog, "", "")(t.Context(), w, r, map[string]string{"id": name})
 		if (w.Body.String() == "one\n") != want || (err == nil) != want {
 			t.Errorf("%s: %q, %v", name, w.Body, err)
 		}

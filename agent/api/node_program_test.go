@@ -13,16 +13,20 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/handover"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 type fakeUpgrader struct {
 	mu       sync.Mutex
 	received int64
-	request  Upgrade
+	request  ownapi.Upgrade
 }
 
-func (u *fakeUpgrader) Program(context.Context, bool) (Program, error) { return Program{}, nil }
-func (u *fakeUpgrader) RemovePrograms() error                          { return nil }
+func (u *fakeUpgrader) Program(context.Context, bool) (ownapi.Program, error) {
+	return ownapi.Program{}, nil
+}
+
+func (u *fakeUpgrader) RemovePrograms() error { return nil }
 
 func (u *fakeUpgrader) ReceiveProgram(_ string, r io.Reader) (err error) {
 	u.mu.Lock()
@@ -31,7 +35,7 @@ func (u *fakeUpgrader) ReceiveProgram(_ string, r io.Reader) (err error) {
 	return err
 }
 
-func (u *fakeUpgrader) Upgrade(_ context.Context, r Upgrade) error {
+func (u *fakeUpgrader) Upgrade(_ context.Context, r ownapi.Upgrade) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.request = r
@@ -93,7 +97,8 @@ func TestUpgradeRequests(t *testing.T) {
 		}
 	}
 	stop()
-	if u.received != maxSwarmBody+1 || u.request != (Upgrade{SHA256: "x", Timeout: DefaultUpgradeTimeout}) {
+	if u.received != maxSwarmBody+1 || u.request != (ownapi.Upgrade{SHA256: "x",
+		Timeout: ownapi.DefaultUpgradeTimeout}) {
 		t.Errorf("%d bytes, %+v", u.received, u.request)
 	}
 }

@@ -3,27 +3,29 @@ package api
 import (
 	"context"
 	"net/http"
+	"strings"
 
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // nodeHandler answers a request about this node itself.
 type nodeHandler func(ctx context.Context, w http.ResponseWriter, r *http.Request) error
 
-// nodeHandler returns the handler of a path below /meshswarm/nodes/{id}, nil if there is none. A node serves the same
-// paths to managers, beside the task proxy.
+// nodeHandler returns the handler of a route below ownapi.PathNode, nil if there is none. A node serves the same
+// routes to managers without that prefix, beside the task proxy.
 func (s *Server) nodeHandler(path string) nodeHandler {
 	switch path {
-	case pathOwnLog:
+	case ownapi.PathNodeLog:
 		return s.serveLog
-	case pathAudit:
+	case ownapi.PathNodeAudit:
 		return s.serveAudit
-	case pathProgram:
+	case ownapi.PathNodeProgram:
 		return s.serveProgram
-	case pathUpgrade:
+	case ownapi.PathNodeUpgrade:
 		return s.serveUpgrade
 	}
 	return nil
@@ -53,20 +55,7 @@ func (s *Server) onNode(path, ifDown, ifOld string) httputils.APIFunc {
 		case state.ProgramOf(n.Description).Version == "":
 			return notSupported("the node's program is too old to %s", ifOld)
 		default:
-			return s.proxyToNode(w, r, n, path)
+			return s.proxyToNode(w, r, n, strings.TrimPrefix(path, ownapi.PathNode))
 		}
 	}
 }
-
-// nodeRoutes calls add for each route below /meshswarm/nodes/{id}.
-func (s *Server) nodeRoutes(add func(method, path string, p servedBy, h httputils.APIFunc)) {
-	const ifDown, ifOld = "upgrade it when it is back", "be upgraded while it runs"
-	add(http.MethodGet, pathNode+pathOwnLog, byNode,
-		s.onNode(pathOwnLog, `its log is the file "log" in its data folder`, "send its log"))
-	for _, method := range []string{http.MethodGet, http.MethodPut, http.MethodDelete} {
-		add(method, pathNode+pathProgram, byNode, s.onNode(pathProgram, ifDown, ifOld))
-	}
-	add(http.MethodPost, pathNode+pathUpgrade, byNode, s.onNode(pathUpgrade, ifDown, ifOld))
-}
-
-const pathNode = "/meshswarm/nodes/{id}"

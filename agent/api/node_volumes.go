@@ -16,36 +16,9 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
-
-// The routes for the volumes of all nodes. Docker's API has none: /volumes lists those of one engine. The leader serves
-// them.
-//
-//	GET    /meshswarm/volumes?filters=             200 VolumeList; filters: name, driver, label, dangling, node
-//	POST   /meshswarm/volumes/create?node=         201 SwarmVolume; the body is Docker's
-//	DELETE /meshswarm/volumes/{name}?node=&force=  204; 409 if a container uses it, a service has data in it, or
-//	                                               several nodes have such a volume and the request names none
-//	POST   /meshswarm/volumes/prune?filters=       200 VolumeList of what was removed
-//
-// node is an ID, a hostname or the start of an ID. Errors of single nodes are in VolumeList.Warnings.
-
-// SwarmVolume is a volume and the node that has it.
-type SwarmVolume struct {
-	state.EngineVolume
-	NodeID string `json:"NodeID"`
-	Node   string `json:"Node"` // the hostname
-	// Away is true if the node does not answer. Then only what it last reported is known: its volumes with data of
-	// services.
-	Away bool `json:"Away,omitempty"`
-}
-
-// VolumeList has the volumes of many nodes.
-type VolumeList struct {
-	Volumes        []SwarmVolume `json:"Volumes"`
-	SpaceReclaimed uint64        `json:"SpaceReclaimed,omitempty"`
-	Warnings       []string      `json:"Warnings,omitempty"`
-}
 
 const (
 	// volumeTimeout limits how long one node may take to answer.
@@ -58,7 +31,7 @@ const (
 // warnings, and in silent.
 func queryNodes(
 	ctx context.Context, c Cluster, nodes []*state.Node, request func(n *state.Node) state.VolumeRequest,
-) (out VolumeList, silent []*state.Node) {
+) (out ownapi.VolumeList, silent []*state.Node) {
 	var mu sync.Mutex
 	var wait sync.WaitGroup
 	slots := make(chan struct{}, maxQueries)
@@ -83,7 +56,7 @@ func queryNodes(
 			}
 			out.SpaceReclaimed += got.Reclaimed
 			for _, v := range got.Volumes {
-				out.Volumes = append(out.Volumes, SwarmVolume{EngineVolume: v, NodeID: n.ID, Node: n.Name()})
+				out.Volumes = append(out.Volumes, ownapi.SwarmVolume{EngineVolume: v, NodeID: n.ID, Node: n.Name()})
 			}
 		})
 	}
@@ -92,15 +65,15 @@ func queryNodes(
 	return out, silent
 }
 
-func sortVolumes(list []SwarmVolume) {
-	slices.SortFunc(list, func(a, b SwarmVolume) int {
+func sortVolumes(list []ownapi.SwarmVolume) {
+	slices.SortFunc(list, func(a, b ownapi.SwarmVolume) int {
 		return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.Node, b.Node),
 			strings.Compare(a.NodeID, b.NodeID))
 	})
 }
 
 // swarmVolumes lists the volumes of nodes. For nodes that do not answer, it lists what they last reported.
-func swarmVolumes(ctx context.Context, c Cluster, nodes []*state.Node) VolumeList {
+func swarmVolumes(ctx context.Context, c Cluster, nodes []*state.Node) ownapi.VolumeList {
 	list := func(*state.Node) state.VolumeRequest { return state.VolumeRequest{Do: state.VolumesList} }
 	out, silent := queryNodes(ctx, c, nodes, list)
 	for _, n := range silent {
@@ -109,7 +82,7 @@ func swarmVolumes(ctx context.Context, c Cluster, nodes []*state.Node) VolumeLis
 			if !v.Created.IsZero() {
 				known.CreatedAt = v.Created.Format(time.RFC3339)
 			}
-			out.Volumes = append(out.Volumes, SwarmVolume{
+			out.Volumes = append(out.Volumes, ownapi.SwarmVolume{
 				EngineVolume: state.EngineVolume{Volume: known},
 				NodeID:       n.ID,
 				Node:         n.Name(),
@@ -171,7 +144,7 @@ func (s *Server) listSwarmVolumes(
 		return err
 	}
 	out := swarmVolumes(ctx, c, nodes)
-	out.Volumes = slices.DeleteFunc(out.Volumes, func(x SwarmVolume) bool {
+	out.Volumes = slices.DeleteFunc(out.Volumes, func(x ownapi.SwarmVolume) bool {
 		return f.Contains("dangling") && (x.Away || (len(x.UsedBy) == 0) != dangling) ||
 			f.Contains("driver") &&
 				!f.ExactMatch("driver", x.Driver) || f.Contains("name") && !f.Match("name", x.Name) ||
@@ -182,7 +155,7 @@ func (s *Server) listSwarmVolumes(
 		sortVolumes(out.Volumes)
 	}
 	if out.Volumes == nil {
-		out.Volumes = []SwarmVolume{}
+		out.Volumes = []ownapi.SwarmVolume{}
 	}
 	return httputils.WriteJSON(w, http.StatusOK, out)
 }
@@ -222,7 +195,7 @@ func (s *Server) createSwarmVolume(
 		return err
 	}
 	return httputils.WriteJSON(w, http.StatusCreated,
-		SwarmVolume{EngineVolume: got.Volumes[0], NodeID: n.ID, Node: n.Name()})
+		ownapi.SwarmVolume{EngineVolume: got.Volumes[0], NodeID: n.ID, Node: n.Name()})
 }
 
 func (s *Server) removeSwarmVolume(
@@ -242,7 +215,7 @@ func (s *Server) removeSwarmVolume(
 	}
 	name, force := vars["name"], httputils.BoolValue(r, "force")
 	list := swarmVolumes(ctx, c, nodes)
-	list.Volumes = slices.DeleteFunc(list.Volumes, func(x SwarmVolume) bool { return x.Name != name })
+	list.Volumes = slices.DeleteFunc(list.Volumes, func(x ownapi.SwarmVolume) bool { return x.Name != name })
 	var on []string
 	for _, x := range list.Volumes {
 		on = append(on, x.Node)
@@ -279,7 +252,9 @@ func (s *Server) removeSwarmVolume(
 	return nil
 }
 
-func (s *Server) removeNodeVolume(ctx context.Context, c Cluster, v state.View, x SwarmVolume, force bool) error {
+func (s *Server) removeNodeVolume(
+	ctx context.Context, c Cluster, v state.View, x ownapi.SwarmVolume, force bool,
+) error {
 	n, name := v.Node(x.NodeID), x.Name
 	switch owner := volumeOwner(v, n, name); {
 	case x.Away:

@@ -14,13 +14,14 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // volumeCall calls one of the routes for the volumes of all nodes.
 func volumeCall(
 	t *testing.T, c *client.Client, method, path string, query url.Values, body string,
-) (VolumeList, int, string) {
+) (ownapi.VolumeList, int, string) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, "http://x/meshswarm/volumes"+path+"?"+query.Encode(),
 		bytes.NewReader([]byte(body)))
@@ -37,12 +38,12 @@ func volumeCall(
 	if err != nil {
 		t.Fatal(err)
 	}
-	var out VolumeList
+	var out ownapi.VolumeList
 	_ = json.Unmarshal(text, &out)
 	return out, resp.StatusCode, string(text)
 }
 
-func volumeNames(l VolumeList) string {
+func volumeNames(l ownapi.VolumeList) string {
 	var names []string
 	for _, v := range l.Volumes {
 		names = append(names, fmt.Sprintf("%s/%s", v.Node, v.Name))

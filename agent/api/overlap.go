@@ -2,52 +2,13 @@ package api
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
-
-// Overlap is a subnet of the swarm that a node also has a route to.
-type Overlap struct {
-	// Network is the name of the subnet's network, and empty for the mesh.
-	Network string `json:"Network,omitempty"`
-	Ingress bool   `json:"Ingress,omitempty"`
-	Subnet  string `json:"Subnet"`
-	// Node is the name of a node that has Route.
-	Node  string `json:"Node"`
-	Route string `json:"Route"`
-	// Hidden is, for the mesh, the address in Route that the node's tasks cannot reach; empty if there is none.
-	Hidden string `json:"Hidden,omitempty"`
-}
-
-// Text says in one line what overlaps, and whom that harms.
-func (o Overlap) Text() string {
-	what, harm := "network "+o.Network, "its tasks cannot reach machines there"
-	switch {
-	case o.Ingress:
-		harm = "tasks with published ports or without a network cannot reach machines there"
-	case o.Network == "" && o.Hidden != "":
-		what, harm = "the mesh", "tasks on that node cannot reach a machine at "+o.Hidden
-	case o.Network == "":
-		what, harm = "the mesh", "tasks do not see the addresses of clients from there"
-	}
-	return fmt.Sprintf("%s (%s) overlaps %s, to which node %s has a route: %s", what, o.Subnet, o.Route, o.Node, harm)
-}
-
-// Remedy returns a command, or a few words, that end the harm.
-func (o Overlap) Remedy() string {
-	switch {
-	case o.Ingress:
-		return "meshswarm network move-ingress"
-	case o.Network == "":
-		return "give such machines addresses outside of " + o.Subnet + ", or create a new swarm: the mesh cannot move"
-	}
-	return "meshswarm network create NEW, then for each service: meshswarm service update --network-add NEW " +
-		"--network-rm " + o.Network + " SERVICE, then: meshswarm network rm " + o.Network
-}
 
 // Router is a node with a route.
 type Router struct {
@@ -70,7 +31,7 @@ func routesOf(v state.View) map[netip.Prefix][]Router {
 }
 
 // swarmOverlaps returns the overlaps of all networks and the mesh with the routes of all nodes.
-func swarmOverlaps(v state.View) []Overlap {
+func swarmOverlaps(v state.View) []ownapi.Overlap {
 	var networks []state.AssignedNetwork
 	for _, n := range v.Networks() {
 		if visibleNetwork(n) {
@@ -86,23 +47,25 @@ func swarmOverlaps(v state.View) []Overlap {
 }
 
 // Overlaps returns one Overlap for each subnet of the networks and the mesh that a route overlaps, ordered by network.
-func Overlaps(networks []state.AssignedNetwork, mesh netip.Prefix, routes map[netip.Prefix][]Router) (out []Overlap) {
+func Overlaps(
+	networks []state.AssignedNetwork, mesh netip.Prefix, routes map[netip.Prefix][]Router,
+) (out []ownapi.Overlap) {
 	sorted := slices.SortedFunc(maps.Keys(routes), func(a, b netip.Prefix) int {
 		return cmp.Or(a.Addr().Compare(b.Addr()), a.Bits()-b.Bits())
 	})
 	for _, n := range networks {
 		for _, p := range n.Subnets {
 			if i := slices.IndexFunc(sorted, p.Overlaps); i >= 0 {
-				out = append(out, Overlap{Network: n.Name, Ingress: n.Ingress, Subnet: p.String(),
+				out = append(out, ownapi.Overlap{Network: n.Name, Ingress: n.Ingress, Subnet: p.String(),
 					Node: routes[sorted[i]][0].Name, Route: sorted[i].String()})
 			}
 		}
 	}
-	slices.SortStableFunc(out, func(a, b Overlap) int { return cmp.Compare(a.Network, b.Network) })
-	var worst *Overlap
+	slices.SortStableFunc(out, func(a, b ownapi.Overlap) int { return cmp.Compare(a.Network, b.Network) })
+	var worst *ownapi.Overlap
 	for _, route := range slices.DeleteFunc(sorted, func(p netip.Prefix) bool { return !p.Overlaps(mesh) }) {
 		for _, r := range routes[route] {
-			o := Overlap{Subnet: mesh.String(), Node: r.Name, Route: route.String()}
+			o := ownapi.Overlap{Subnet: mesh.String(), Node: r.Name, Route: route.String()}
 			if route.Contains(r.Mesh) {
 				o.Hidden = r.Mesh.String()
 				return append(out, o)

@@ -18,18 +18,6 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-const pathPerson = access.PathList + "/{name}"
-
-// accessRoutes calls add for each route about people and the audit log.
-func (s *Server) accessRoutes(add func(method, path string, p servedBy, h httputils.APIFunc)) {
-	add(http.MethodGet, access.PathSelf, byNode, s.describeCaller)
-	add(http.MethodGet, access.PathList, byLeader, s.listPeople)
-	add(http.MethodPost, access.PathCreate, byLeader, s.addPerson)
-	add(http.MethodDelete, pathPerson, byLeader, s.removePerson)
-	add(http.MethodGet, pathNode+pathAudit, byNode,
-		s.onNode(pathAudit, "its entries are in the file "+access.AuditFile+" in its data folder", "keep an audit log"))
-}
-
 func (s *Server) listPeople(_ context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
 	_, v, err := s.backend.view()
 	if err != nil {

@@ -10,10 +10,11 @@ import (
 	"github.com/docker/docker/api/types"
 
 	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // notForPeople are the routes about one node's membership. A person does not choose which manager answers.
-var notForPeople = set("/meshswarm/down", "/swarm/init", "/swarm/join", "/swarm/leave", "/swarm/unlock")
+var notForPeople = set(ownapi.PathDown, "/swarm/init", "/swarm/join", "/swarm/leave", "/swarm/unlock")
 
 // servePerson serves a request at the port for people. TLS has verified that the authority signed the certificate.
 func (p *peopleServer) servePerson(w http.ResponseWriter, r *http.Request) {
@@ -48,7 +49,7 @@ func (p *peopleServer) admit(w http.ResponseWriter, r *http.Request) error {
 	person := p.holder(fingerprint)
 	switch {
 	case person == nil:
-	case rt.path == pathPerson && person.Name == vars["name"]: // admins who remove themselves get their answer
+	case rt.path == ownapi.PathPerson && person.Name == vars["name"]: // admins who remove themselves get their answer
 		ctx = context.WithoutCancel(ctx)
 	default:
 		p.conns.expose(conns, conn, cancel)
@@ -76,7 +77,7 @@ func (p *peopleServer) admit(w http.ResponseWriter, r *http.Request) error {
 func (s *Server) confirm(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, pathIndex, http.NoBody)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, ownapi.PathIndex, http.NoBody)
 	if err != nil {
 		return err
 	}
@@ -90,7 +91,7 @@ func (s *Server) confirm(ctx context.Context) error {
 	return nil
 }
 
-// indexAnswer is the response to a forwarded request for pathIndex.
+// indexAnswer is the response to a forwarded request for ownapi.PathIndex.
 type indexAnswer struct {
 	bufferedResponse
 	// index is that of the leader's store; 0 if this manager leads.

@@ -16,6 +16,8 @@ import (
 	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/versions"
 
+	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -94,34 +96,45 @@ func (s *Server) allRoutes() []route {
 	add(http.MethodPut, "/volumes/{name}", byEither, s.updateVolume)
 	add(http.MethodDelete, "/volumes/{name}", byEither, s.deleteVolume)
 	add(http.MethodGet, "/distribution/{name...}/json", byNode, s.inspectDistribution)
-	add(http.MethodPost, "/meshswarm/down", byNode, s.down)
-	add(http.MethodGet, "/meshswarm/machine", byNode, s.describeMachine)
-	add(http.MethodGet, "/meshswarm/peers", byNode, s.probePeers)
-	add(http.MethodGet, "/meshswarm/stats", byNode, s.getStats)
-	add(http.MethodGet, "/meshswarm/stats/services/{id}", byNode, s.serviceStats)
-	add(http.MethodGet, "/meshswarm/stats/nodes/{id}", byNode, s.nodeStats)
-	add(http.MethodGet, "/meshswarm/metrics", byNode, s.swarmMetrics)
-	s.nodeRoutes(add)
-	s.accessRoutes(add)
-	add(http.MethodGet, "/meshswarm/authority", byNode, s.probeCA)
-	add(http.MethodGet, "/meshswarm/engine", byNode, s.engineAddr)
-	add(http.MethodPost, "/meshswarm/backup", byNode, s.caughtUp(s.backup))
-	add(http.MethodGet, pathIndex, byLeader, s.index)
-	add(http.MethodPost, "/meshswarm/dry-run", byEither, s.dryRun)
-	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodPost} {
-		add(method, "/meshswarm/tasks/{id}/{path...}", byNode, s.proxyTask)
+	add(http.MethodPost, ownapi.PathDown, byNode, s.down)
+	add(http.MethodGet, ownapi.PathMachine, byNode, s.describeMachine)
+	add(http.MethodGet, ownapi.PathPeers, byNode, s.probePeers)
+	add(http.MethodGet, ownapi.PathStats, byNode, s.getStats)
+	add(http.MethodGet, ownapi.PathServiceStats, byNode, s.serviceStats)
+	add(http.MethodGet, ownapi.PathNodeStats, byNode, s.nodeStats)
+	add(http.MethodGet, ownapi.PathMetrics, byNode, s.swarmMetrics)
+	onNode := func(method, path, ifDown, ifOld string) { add(method, path, byNode, s.onNode(path, ifDown, ifOld)) }
+	const ifDown, ifOld = "upgrade it when it is back", "be upgraded while it runs"
+	onNode(http.MethodGet, ownapi.PathNodeLog, `its log is the file "log" in its data folder`, "send its log")
+	onNode(http.MethodGet, ownapi.PathNodeAudit, "its entries are in the file "+access.AuditFile+" in its data folder",
+		"keep an audit log")
+	for _, method := range []string{http.MethodGet, http.MethodPut, http.MethodDelete} {
+		onNode(method, ownapi.PathNodeProgram, ifDown, ifOld)
 	}
-	add(http.MethodGet, pathState, byNode, s.digest)
-	add(http.MethodGet, "/meshswarm/services/{id}/explain", byLeader, s.explainService)
-	add(http.MethodPost, "/meshswarm/services/{id}/rebalance", byLeader, s.rebalanceService)
-	add(http.MethodPost, PathMoveIngress, byLeader, s.moveIngress)
-	add(http.MethodGet, "/meshswarm/volumes", byLeader, s.listSwarmVolumes)
-	add(http.MethodPost, "/meshswarm/volumes/create", byLeader, s.createSwarmVolume)
-	add(http.MethodPost, "/meshswarm/volumes/prune", byLeader, s.pruneSwarmVolumes)
-	add(http.MethodDelete, "/meshswarm/volumes/{name}", byLeader, s.removeSwarmVolume)
-	add(http.MethodPost, "/meshswarm/secrets/{id}/compare", byLeader, s.compareSecret)
-	add(http.MethodPost, "/meshswarm/secrets/{id}/rotate", byLeader, s.rotate(state.KindSecret))
-	add(http.MethodPost, "/meshswarm/configs/{id}/rotate", byLeader, s.rotate(state.KindConfig))
+	onNode(http.MethodPost, ownapi.PathNodeUpgrade, ifDown, ifOld)
+	add(http.MethodGet, ownapi.PathSelf, byNode, s.describeCaller)
+	add(http.MethodGet, ownapi.PathPeople, byLeader, s.listPeople)
+	add(http.MethodPost, ownapi.PathAddPerson, byLeader, s.addPerson)
+	add(http.MethodDelete, ownapi.PathPerson, byLeader, s.removePerson)
+	add(http.MethodGet, ownapi.PathAuthority, byNode, s.probeCA)
+	add(http.MethodGet, ownapi.PathEngine, byNode, s.engineAddr)
+	add(http.MethodPost, ownapi.PathBackup, byNode, s.caughtUp(s.backup))
+	add(http.MethodGet, ownapi.PathIndex, byLeader, s.index)
+	add(http.MethodPost, ownapi.PathDryRun, byEither, s.dryRun)
+	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodPost} {
+		add(method, ownapi.PathTask, byNode, s.proxyTask)
+	}
+	add(http.MethodGet, ownapi.PathState, byNode, s.digest)
+	add(http.MethodGet, ownapi.PathExplain, byLeader, s.explainService)
+	add(http.MethodPost, ownapi.PathRebalance, byLeader, s.rebalanceService)
+	add(http.MethodPost, ownapi.PathMoveIngress, byLeader, s.moveIngress)
+	add(http.MethodGet, ownapi.PathVolumes, byLeader, s.listSwarmVolumes)
+	add(http.MethodPost, ownapi.PathCreateVolume, byLeader, s.createSwarmVolume)
+	add(http.MethodPost, ownapi.PathPruneVolumes, byLeader, s.pruneSwarmVolumes)
+	add(http.MethodDelete, ownapi.PathVolume, byLeader, s.removeSwarmVolume)
+	add(http.MethodPost, ownapi.PathCompareSecret, byLeader, s.compareSecret)
+	add(http.MethodPost, ownapi.PathRotateSecret, byLeader, s.rotate(state.KindSecret))
+	add(http.MethodPost, ownapi.PathRotateConfig, byLeader, s.rotate(state.KindConfig))
 	return out
 }
 
@@ -233,7 +246,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 		handler = s.caughtUp(handler)
 	}
 	// A program is not held in memory, and has a limit of its own.
-	if (rt.servedBy != byNode || swarmRoots[segments(rt.path)[0]]) && rt.path != pathNode+pathProgram {
+	if (rt.servedBy != byNode || swarmRoots[segments(rt.path)[0]]) && rt.path != ownapi.PathNodeProgram {
 		r.Body = http.MaxBytesReader(rw, r.Body, maxSwarmBody)
 		leave, err := s.acquireBody(r)
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -116,11 +117,6 @@ func (b *Backend) RemoveSecret(id string) error {
 	})
 }
 
-// SecretComparison answers POST /meshswarm/secrets/{id}/compare, whose body is the content to compare.
-type SecretComparison struct {
-	Same bool `json:"Same"`
-}
-
 // compareSecret reports whether a secret has the content that the client sends, so that a deploy can be planned without
 // changes. It reveals no more than UpdateSecret does.
 func (s *Server) compareSecret(
@@ -139,5 +135,5 @@ func (s *Server) compareSecret(
 		return err
 	}
 	return httputils.WriteJSON(w, http.StatusOK,
-		SecretComparison{Same: subtle.ConstantTimeCompare(data, secret.Spec.Data) == 1})
+		ownapi.SecretComparison{Same: subtle.ConstantTimeCompare(data, secret.Spec.Data) == 1})
 }

@@ -28,6 +28,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/handover"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -81,7 +82,7 @@ type Config struct {
 	// in v, and the response is the result as JSON. If it is nil, this is not supported.
 	Explain func(v state.View, serviceID string, now time.Time) (any, error)
 	// Overlaps returns Machine.Overlaps; it may be nil.
-	Overlaps func() []Overlap
+	Overlaps func() []ownapi.Overlap
 	// PlanRebalance returns the replicas of a service that should run on other nodes (sched.PlanRebalance), none if
 	// they are evenly spread. If it is nil, this is not supported.
 	PlanRebalance func(v state.View, serviceID string, now time.Time) ([]state.Move, error)

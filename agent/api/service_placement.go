@@ -7,23 +7,9 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
-
-// The routes that explain and change where the tasks of a service run. Docker's API has none. The leader serves them.
-//
-//	GET  /meshswarm/services/{id}/explain    200 with the result of Config.Explain; 404
-//	POST /meshswarm/services/{id}/rebalance  200 {"Moves":[{"TaskID","Slot","From"}]}, empty if nothing has to move;
-//	                                         400 for a service that is not replicated; 404; 409 during an update,
-//	                                         even a paused one, or another rebalancing
-//
-// Like Docker's routes, both answer 503 on a worker and without a leader.
-
-// RebalanceResponse answers a rebalance request.
-type RebalanceResponse struct {
-	// Moves are the requested moves. If there are none, the replicas are spread as evenly as possible.
-	Moves []state.Move `json:"Moves"`
-}
 
 func (s *Server) explainService(
 	_ context.Context, w http.ResponseWriter, _ *http.Request, vars map[string]string,
@@ -53,7 +39,7 @@ func (s *Server) rebalanceService(
 	if err != nil {
 		return err
 	}
-	return httputils.WriteJSON(w, http.StatusOK, RebalanceResponse{Moves: moves})
+	return httputils.WriteJSON(w, http.StatusOK, ownapi.RebalanceResponse{Moves: moves})
 }
 
 // rebalance requests the fewest moves that spread a service evenly, by the rules of its updates.

@@ -6,16 +6,17 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // StatsSource has what a manager has measured. Its methods are safe for concurrent use.
 type StatsSource interface {
 	// Stats returns the last measurement of the whole swarm.
-	Stats() Stats
+	Stats() ownapi.Stats
 	// Service and Node return the figures of an ID; they are empty for one that has not been measured yet.
-	Service(id string) ServiceHistory
-	Node(id string) NodeHistory
+	Service(id string) ownapi.ServiceHistory
+	Node(id string) ownapi.NodeHistory
 	// ServeMetrics answers with the last measurement in Prometheus' text format.
 	ServeMetrics(w http.ResponseWriter, r *http.Request)
 }

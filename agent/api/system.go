@@ -11,6 +11,8 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // twoManagers is Docker's own warning.
@@ -29,7 +31,7 @@ func (s *Server) ping(ctx context.Context, w http.ResponseWriter, r *http.Reques
 	h.Set("Swarm", s.swarmHeader())
 	h.Set("Content-Type", "text/plain; charset=utf-8")
 	if waits := s.cfg.Node.Status().WaitsFor; waits != "" {
-		h.Set(WaitsHeader, waits)
+		h.Set(ownapi.WaitsHeader, waits)
 		_, err := w.Write([]byte("OK")) // at once: the node may be waiting for the engine
 		return err
 	}
@@ -45,29 +47,15 @@ func (s *Server) ping(ctx context.Context, w http.ResponseWriter, r *http.Reques
 	return err
 }
 
-// EngineAddr answers GET /meshswarm/engine.
-type EngineAddr struct {
-	// Addr is the address of the node's container engine, in the form of DOCKER_HOST.
-	Addr string `json:"Addr"`
-}
-
 func (s *Server) engineAddr(_ context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
-	return httputils.WriteJSON(w, http.StatusOK, EngineAddr{s.cfg.Engine.DaemonHost()})
+	return httputils.WriteJSON(w, http.StatusOK, ownapi.EngineAddr{Addr: s.cfg.Engine.DaemonHost()})
 }
-
-// DownResponse is the response of a node that stops but leaves something running.
-type DownResponse struct {
-	Warning string `json:"Warning"`
-}
-
-// WaitsHeader is in responses to pings while the node stops or leaves. It says what the node waits for.
-const WaitsHeader = "Meshswarm-Waits"
 
 // down stops the node and its tasks; Docker's API has no such request.
 func (s *Server) down(ctx context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
 	switch err := s.cfg.Node.Down(context.WithoutCancel(ctx)); {
 	case errors.Is(err, ErrStillRunning):
-		return httputils.WriteJSON(w, http.StatusOK, DownResponse{Warning: err.Error()})
+		return httputils.WriteJSON(w, http.StatusOK, ownapi.DownResponse{Warning: err.Error()})
 	case err != nil:
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -32,7 +33,7 @@ type Dialer interface {
 	// DialNode connects to another node's Server.TaskProxy.
 	DialNode(ctx context.Context, nodeID string) (net.Conn, error)
 	// ProbePeers connects to other nodes.
-	ProbePeers(ctx context.Context, o ProbeOptions) []PeerProbe
+	ProbePeers(ctx context.Context, o ownapi.ProbeOptions) []ownapi.PeerProbe
 	// TaskContainer returns the engine's ID of the container of one of this node's tasks; fs.ErrNotExist if there is
 	// none.
 	TaskContainer(ctx context.Context, taskID string) (string, error)
@@ -104,7 +105,7 @@ func (s *Server) TaskProxy() http.Handler {
 		s.active.Add(1)
 		defer s.active.Done()
 		rw := &statusRecorder{ResponseWriter: w}
-		serve := s.nodeHandler(r.URL.Path)
+		serve := s.nodeHandler(ownapi.PathNode + r.URL.Path)
 		if serve == nil {
 			serve = s.serveTask
 		}

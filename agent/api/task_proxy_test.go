@@ -17,6 +17,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -33,7 +34,7 @@ func (r fakeDialer) DialNode(ctx context.Context, id string) (net.Conn, error) {
 	return r.node(ctx)
 }
 
-func (r fakeDialer) ProbePeers(context.Context, ProbeOptions) []PeerProbe { return nil }
+func (r fakeDialer) ProbePeers(context.Context, ownapi.ProbeOptions) []ownapi.PeerProbe { return nil }
 
 func (r fakeDialer) TaskContainer(_ context.Context, task string) (string, error) {
 	if task != r.task {
@@ -158,7 +159,8 @@ func TestTaskProxyStreams(t *testing.T) {
 			defer conn.Close()
 			fmt.Fprintf(
 				conn,
-				"POST /meshswarm/tasks/%s/%s HTTP/1.1\r\nHost: d\r\nConnection: Upgrade\r\nUpgrade: tcp\r\nContent-Length: 0\r\n\r\n",
+				"POST /meshswarm/tasks/%s/%s HTTP/1.1\r\nHost: d\r\nConnection: Upgrade\r\nUpgrade: "+
+					"tcp\r\nContent-Length: 0\r\n\r\n",
 				task,
 				path,
 			)

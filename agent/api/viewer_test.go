@@ -21,6 +21,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/integration/goldentest"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -269,14 +270,14 @@ func TestAccessTable(t *testing.T) {
 
 // TestViewerStats: a viewer gets all numbers of the statistics.
 func TestViewerStats(t *testing.T) {
-	all := goldentest.Filled[Stats]()
+	all := goldentest.Filled[ownapi.Stats]()
 	all.MetricsAddr, all.MetricsError, all.Nodes[0].EngineError = "", "", ""
 	all.LoneImages[0].Error = ""
-	node := goldentest.Filled[NodeHistory]()
+	node := goldentest.Filled[ownapi.NodeHistory]()
 	node.Now.EngineError = ""
 	for route, answer := range map[string]any{
 		"/meshswarm/stats": all, "/meshswarm/stats/nodes/{id}": node,
-		"/meshswarm/stats/services/{id}": goldentest.Filled[ServiceHistory](),
+		"/meshswarm/stats/services/{id}": goldentest.Filled[ownapi.ServiceHistory](),
 	} {
 		r, _ := http.NewRequest(http.MethodGet, "/", http.NoBody)
 		rule, err := access.Admit(access.Rights{Role: access.Viewer}, r, route, "")

@@ -13,9 +13,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/handover"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -163,7 +163,7 @@ func (c *Collector) record(last, s *snapshot) {
 		return
 	}
 	limit := rowLimit(len(s.nodes) + len(s.services))
-	add := func(id string, u api.Usage) {
+	add := func(id string, u ownapi.Usage) {
 		c.histories[id] = c.histories[id].add(newRow(s.time, u, since(s.restarts[id], last.restarts[id])), limit)
 	}
 	for id, service := range s.services {
@@ -178,29 +178,29 @@ func (c *Collector) record(last, s *snapshot) {
 }
 
 // Stats implements api.StatsSource.
-func (c *Collector) Stats() api.Stats {
+func (c *Collector) Stats() ownapi.Stats {
 	stats, l := c.snapshot().stats(), c.listener.Load()
 	stats.MetricsAddr, stats.MetricsError = l.addr, l.problem
 	return stats
 }
 
 // Service implements api.StatsSource.
-func (c *Collector) Service(id string) api.ServiceHistory {
+func (c *Collector) Service(id string) ownapi.ServiceHistory {
 	s := c.now.Load()
 	now := s.services[id]
 	now.ID = id
 	tasks := s.tasks(func(t *task) bool { return t.ServiceID == id })
-	return api.ServiceHistory{Now: now, Tasks: taskStats(tasks), History: c.history(id)}
+	return ownapi.ServiceHistory{Now: now, Tasks: taskStats(tasks), History: c.history(id)}
 }
 
 // Node implements api.StatsSource.
-func (c *Collector) Node(id string) api.NodeHistory {
+func (c *Collector) Node(id string) ownapi.NodeHistory {
 	s := c.snapshot()
 	tasks := s.tasks(func(t *task) bool { return t.NodeID == id })
-	return api.NodeHistory{Now: s.node(id), Tasks: taskStats(tasks), History: c.history(id)}
+	return ownapi.NodeHistory{Now: s.node(id), Tasks: taskStats(tasks), History: c.history(id)}
 }
 
-func (c *Collector) history(id string) api.History {
+func (c *Collector) history(id string) ownapi.History {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.histories[id].columns()

@@ -3,7 +3,7 @@ package stats
 import (
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -27,8 +27,8 @@ func (r *rates) add(o rates) {
 }
 
 // tcp returns the figures of connections. Without a new handshake the round trip stays as it was.
-func (r rates) tcp(lastRTT float64) api.TCPStats {
-	s := api.TCPStats{
+func (r rates) tcp(lastRTT float64) ownapi.TCPStats {
+	s := ownapi.TCPStats{
 		Connections: r.connections, Refusals: r.refusals, Retransmissions: r.retransmissions, RTT: lastRTT,
 	}
 	if r.handshakes > 0 {
@@ -78,7 +78,7 @@ type task struct {
 	Resources
 	Counts
 	rates rates
-	usage api.Usage
+	usage ownapi.Usage
 }
 
 // share is a node's part of a pair's traffic.
@@ -137,12 +137,12 @@ func newNode(v state.View, id string, r *Report, last *node, now time.Time) *nod
 func (n *node) mayRest(now time.Time) bool { return n != nil && n.idle && now.Sub(n.at) < idleInterval }
 
 func newTask(stored *state.Task, r TaskReport, last *task, perSecond float64) *task {
-	t := &task{Task: stored, Resources: r.Resources, Counts: r.Counts, usage: api.Usage{Memory: r.Memory}}
+	t := &task{Task: stored, Resources: r.Resources, Counts: r.Counts, usage: ownapi.Usage{Memory: r.Memory}}
 	if last == nil {
 		return t
 	}
 	t.rates = r.since(last.Counts).times(perSecond)
-	t.usage = api.Usage{
+	t.usage = ownapi.Usage{
 		CPU:       float64(since(r.CPU, last.CPU)) * perSecond / 1e9,
 		Memory:    r.Memory,
 		DiskRead:  float64(since(r.Read, last.Read)) * perSecond,
@@ -180,7 +180,7 @@ func knownNodes(v state.View, ids []string) (known []string) {
 }
 
 // addUsage adds all but the figures of connections.
-func addUsage(sum *api.Usage, u api.Usage) {
+func addUsage(sum *ownapi.Usage, u ownapi.Usage) {
 	sum.CPU += u.CPU
 	sum.Memory += u.Memory
 	sum.DiskRead += u.DiskRead

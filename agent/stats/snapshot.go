@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -28,8 +28,8 @@ type snapshot struct {
 	leader   bool // the manager knows one
 	// reports has the nodes that report.
 	reports  map[string]*node
-	nodes    map[string]api.NodeStats // without Ways
-	services map[string]api.ServiceStats
+	nodes    map[string]ownapi.NodeStats // without Ways
+	services map[string]ownapi.ServiceStats
 	restarts map[string]uint64 // of services, since the Collector began
 	pairs    map[pair]*traffic
 	// metrics returns the text for Prometheus, compressed with gzip.
@@ -48,13 +48,13 @@ type traffic struct {
 func (s *snapshot) next(now time.Time, v state.View, reports map[string]*node, ended restartCounts) *snapshot {
 	n := &snapshot{
 		time: now, view: v, reports: reports, restarts: ended.total,
-		nodes: map[string]api.NodeStats{}, services: map[string]api.ServiceStats{},
+		nodes: map[string]ownapi.NodeStats{}, services: map[string]ownapi.ServiceStats{},
 	}
 	n.metrics = sync.OnceValue(n.renderMetrics)
 	n.addPairs(s)
-	usage, clients := map[string]api.Usage{}, map[string]rates{}
+	usage, clients := map[string]ownapi.Usage{}, map[string]rates{}
 	for _, stored := range v.Nodes() {
-		stats := api.NodeStats{ID: stored.ID}
+		stats := ownapi.NodeStats{ID: stored.ID}
 		if r := reports[stored.ID]; r != nil {
 			stats = r.stats(stored.ID, s.nodes[stored.ID].Tasks.RTT)
 			for _, t := range r.tasks {
@@ -75,7 +75,7 @@ func (s *snapshot) next(now time.Time, v state.View, reports map[string]*node, e
 		if id := stored.ID; !stored.PendingDelete {
 			u, tcp := usage[id], clients[id].tcp(s.services[id].RTT)
 			u.Connections, u.Refusals, u.RTT = tcp.Connections, tcp.Refusals, tcp.RTT
-			n.services[id] = api.ServiceStats{ID: id, Usage: u, Restarts: ended.lastHour[id]}
+			n.services[id] = ownapi.ServiceStats{ID: id, Usage: u, Restarts: ended.lastHour[id]}
 		}
 	}
 	return n
@@ -116,9 +116,9 @@ func (s *snapshot) addPairs(last *snapshot) {
 	}
 }
 
-func (n *node) stats(id string, lastRTT float64) api.NodeStats {
+func (n *node) stats(id string, lastRTT float64) ownapi.NodeStats {
 	r := &n.report
-	stats := api.NodeStats{
+	stats := ownapi.NodeStats{
 		ID: id, Reporting: true, CPU: n.cpu, Cores: int(r.Cores), Memory: r.Memory, MemoryTotal: r.MemoryTotal,
 		DiskFree: r.DiskFree, EngineError: r.EngineError,
 	}
@@ -132,7 +132,7 @@ func (n *node) stats(id string, lastRTT float64) api.NodeStats {
 }
 
 // node returns a node with its ways.
-func (s *snapshot) node(id string) api.NodeStats {
+func (s *snapshot) node(id string) ownapi.NodeStats {
 	stats := s.nodes[id]
 	stats.ID, stats.Ways = id, map[string]string{}
 	n := s.reports[id]
@@ -141,23 +141,23 @@ func (s *snapshot) node(id string) api.NodeStats {
 	}
 	if len(s.nodes) <= allWays {
 		for other := range s.nodes {
-			stats.Ways[other] = api.WayDirect
+			stats.Ways[other] = ownapi.WayDirect
 		}
 	}
 	for _, other := range n.report.Relayed {
-		stats.Ways[other] = api.WayRelayed
+		stats.Ways[other] = ownapi.WayRelayed
 	}
 	for _, other := range n.report.Unreached {
-		stats.Ways[other] = api.WayNone
+		stats.Ways[other] = ownapi.WayNone
 	}
 	delete(stats.Ways, id)
 	return stats
 }
 
-func (s *snapshot) stats() api.Stats {
-	out := api.Stats{
+func (s *snapshot) stats() ownapi.Stats {
+	out := ownapi.Stats{
 		Time: s.time, Interval: s.interval.Seconds(),
-		Nodes: []api.NodeStats{}, Services: []api.ServiceStats{}, Traffic: []api.Traffic{},
+		Nodes: []ownapi.NodeStats{}, Services: []ownapi.ServiceStats{}, Traffic: []ownapi.Traffic{},
 	}
 	for _, id := range slices.Sorted(maps.Keys(s.nodes)) {
 		out.Nodes = append(out.Nodes, s.node(id))
@@ -167,7 +167,7 @@ func (s *snapshot) stats() api.Stats {
 	}
 	for _, key := range s.sortedPairs() {
 		if t := s.pairs[key]; s.time.Sub(t.active) <= quietAfter {
-			out.Traffic = append(out.Traffic, api.Traffic{
+			out.Traffic = append(out.Traffic, ownapi.Traffic{
 				From: key.from, To: key.to, Sent: t.rates.sent, Received: t.rates.received,
 				TCPStats: t.rates.tcp(t.rtt),
 			})
@@ -197,10 +197,10 @@ func (s *snapshot) tasks(keep func(*task) bool) (list []*task) {
 	return list
 }
 
-func taskStats(tasks []*task) []api.TaskStats {
-	out := make([]api.TaskStats, 0, len(tasks))
+func taskStats(tasks []*task) []ownapi.TaskStats {
+	out := make([]ownapi.TaskStats, 0, len(tasks))
 	for _, t := range tasks {
-		out = append(out, api.TaskStats{ID: t.ID, NodeID: t.NodeID, Slot: t.Slot, Usage: t.usage})
+		out = append(out, ownapi.TaskStats{ID: t.ID, NodeID: t.NodeID, Slot: t.Slot, Usage: t.usage})
 	}
 	return out
 }

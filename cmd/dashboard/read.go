@@ -16,8 +16,8 @@ import (
 	"github.com/docker/docker/client"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/health"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 const (
@@ -50,7 +50,7 @@ type reader struct {
 
 	index           string // of the store at the last reading
 	listed, counted time.Time
-	stats           api.Stats
+	stats           ownapi.Stats
 }
 
 // greet finds out who the manager is, and who the person is there.
@@ -78,7 +78,7 @@ func (r *reader) greet(ctx context.Context) error {
 			return fmt.Errorf("read what you may do: %w", err)
 		}
 	}
-	var machine api.Machine // it needs no leader; info has the name of the engine's machine
+	var machine ownapi.Machine // it needs no leader; info has the name of the engine's machine
 	_ = json.Unmarshal(ask(ctx, r.commands, r.manager, "/meshswarm/machine").Value, &machine)
 	r.name = cmp.Or(machine.Hostname, info.Name)
 	return nil
@@ -93,7 +93,7 @@ func (r *reader) read(ctx context.Context) (tables snapshot, state string, err e
 	tables = snapshot{"rights": {"": encode(r.rights)}}
 	if time.Since(r.counted) > statsAge {
 		stats := ask(ctx, r.commands, r.manager, "/meshswarm/stats")
-		tables["stats"], r.stats, r.counted = table{"": encode(stats)}, api.Stats{}, time.Now()
+		tables["stats"], r.stats, r.counted = table{"": encode(stats)}, ownapi.Stats{}, time.Now()
 		_ = json.Unmarshal(stats.Value, &r.stats) // without them, the problems are those of the lists
 	}
 	switch {
@@ -132,7 +132,7 @@ type objects struct {
 	networks []network.Summary
 	secrets  []swarm.Secret
 	configs  []swarm.Config
-	stats    api.Stats
+	stats    ownapi.Stats
 }
 
 func (r *reader) lists(ctx context.Context) (snapshot, error) {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 const (
@@ -17,7 +17,7 @@ const (
 )
 
 // refusalProblems finds the services that run, and yet refuse their clients.
-func refusalProblems(services []swarm.Service, traffic []api.Traffic) (found []Problem) {
+func refusalProblems(services []swarm.Service, traffic []ownapi.Traffic) (found []Problem) {
 	names := map[string]string{"": "its published ports"}
 	for _, s := range services {
 		names[s.ID] = s.Spec.Name
@@ -47,7 +47,7 @@ func refusalProblems(services []swarm.Service, traffic []api.Traffic) (found []P
 	return found
 }
 
-func metricsProblems(stats api.Stats) []Problem {
+func metricsProblems(stats ownapi.Stats) []Problem {
 	if stats.MetricsError == "" {
 		return nil
 	}

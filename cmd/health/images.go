@@ -8,11 +8,11 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // imageProblems reports the images that would be lost with one node.
-func imageProblems(nodes []swarm.Node, stats api.Stats) (found []Problem) {
+func imageProblems(nodes []swarm.Node, stats ownapi.Stats) (found []Problem) {
 	for _, l := range stats.LoneImages {
 		p := Problem{Severity: Warning, Kind: KindNode, ID: l.NodeID, Name: l.NodeID}
 		if i := slices.IndexFunc(nodes, func(n swarm.Node) bool { return n.ID == l.NodeID }); i >= 0 {

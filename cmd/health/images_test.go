@@ -7,12 +7,12 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 func TestLoneImage(t *testing.T) {
 	nodes := []swarm.Node{{ID: "n1", Description: swarm.NodeDescription{Hostname: "vm1"}}}
-	stats := api.Stats{LoneImages: []api.LoneImage{{Image: "db:1@sha256:00", NodeID: "n1", Error: "no space"}}}
+	stats := ownapi.Stats{LoneImages: []ownapi.LoneImage{{Image: "db:1@sha256:00", NodeID: "n1", Error: "no space"}}}
 	for _, p := range Problems(nodes, nil, nil, stats, time.Now()) {
 		if p.Name == "vm1" && p.Severity == Warning && strings.Contains(p.Text, "only copy of image db:1, ") &&
 			strings.Contains(p.Text, "no space") {

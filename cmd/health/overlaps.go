@@ -1,9 +1,11 @@
 package health
 
-import "github.com/meshswarm/meshswarm/agent/api"
+import (
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
 
 // overlapProblems are the subnets of the swarm that hide machines outside from tasks.
-func overlapProblems(stats api.Stats) (found []Problem) {
+func overlapProblems(stats ownapi.Stats) (found []Problem) {
 	for _, o := range stats.Overlaps {
 		severity := Warning
 		if o.Network == "" && o.Hidden == "" { // tasks reach all machines there

@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/fvbommel/sortorder"
 
-	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // The severities of problems, the worst first.
@@ -53,7 +53,7 @@ func NoLeader() Problem {
 // Problems returns the swarm's problems, the worst first. The services must have been listed with their status,
 // and tasks must include those that have ended. stats may be empty.
 func Problems(
-	nodes []swarm.Node, services []swarm.Service, tasks []swarm.Task, stats api.Stats, now time.Time,
+	nodes []swarm.Node, services []swarm.Service, tasks []swarm.Task, stats ownapi.Stats, now time.Time,
 ) []Problem {
 	found := slices.Concat(managerProblems(nodes), metricsProblems(stats), writerProblems(nodes, services, tasks))
 	names := map[string]int{}

@@ -8,7 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 var now = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
@@ -67,7 +67,7 @@ func TestNodes(t *testing.T) {
 			[]swarm.Node{node("x; reboot", swarm.NodeStateDown, "a\x1b[2J\nb\u202e")},
 			[]string{"error node x; reboot is down: a [2J b | meshswarm node inspect --pretty id1"}},
 	} {
-		if diff := cmp.Diff(tc.want, lines(Problems(tc.nodes, nil, nil, api.Stats{}, now))); diff != "" {
+		if diff := cmp.Diff(tc.want, lines(Problems(tc.nodes, nil, nil, ownapi.Stats{}, now))); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
 	}
@@ -136,7 +136,7 @@ func TestServices(t *testing.T) {
 		if tc.want != "" {
 			want = []string{tc.want}
 		}
-		found := Problems(nil, []swarm.Service{s}, tc.tasks, api.Stats{}, now)
+		found := Problems(nil, []swarm.Service{s}, tc.tasks, ownapi.Stats{}, now)
 		if diff := cmp.Diff(want, lines(found)); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
@@ -152,18 +152,18 @@ func TestFigures(t *testing.T) {
 		}
 		services = append(services, s)
 	}
-	pair := func(from, to string, refusals float64) api.Traffic {
-		return api.Traffic{From: from, To: to, TCPStats: api.TCPStats{Connections: 100, Refusals: refusals}}
+	pair := func(from, to string, refusals float64) ownapi.Traffic {
+		return ownapi.Traffic{From: from, To: to, TCPStats: ownapi.TCPStats{Connections: 100, Refusals: refusals}}
 	}
 	const advice = ": does it listen at the port that they use? | meshswarm service logs --tail 50 db"
-	for want, stats := range map[string]api.Stats{
-		"[]": {Traffic: []api.Traffic{
+	for want, stats := range map[string]ownapi.Stats{
+		"[]": {Traffic: []ownapi.Traffic{
 			pair("a-id", "db-id", 5), pair("a-id", "off-id", 100), pair("gone", "db-id", 100), {To: "db-id"},
 		}},
 		"[warning service db refuses connections of a, its published ports" + advice + "]": {
-			Traffic: []api.Traffic{pair("", "db-id", 6), pair("a-id", "db-id", 100), pair("b-id", "db-id", 0)},
+			Traffic: []ownapi.Traffic{pair("", "db-id", 6), pair("a-id", "db-id", 100), pair("b-id", "db-id", 0)},
 		},
-		"[warning service db refuses connections of a, b, c and others" + advice + "]": {Traffic: []api.Traffic{
+		"[warning service db refuses connections of a, b, c and others" + advice + "]": {Traffic: []ownapi.Traffic{
 			pair("db-id", "db-id", 9), pair("c-id", "db-id", 9), pair("b-id", "db-id", 9), pair("a-id", "db-id", 9),
 		}},
 		"[warning swarm  has no metrics at this manager: in use | meshswarm node logs self]": {MetricsError: "in use"},

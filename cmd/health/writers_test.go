@@ -8,7 +8,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -60,7 +60,7 @@ func TestSharedWriters(t *testing.T) {
 			}
 			tasks = append(tasks, task)
 		}
-		got := lines(Problems(nodes, services, tasks, api.Stats{}, now))
+		got := lines(Problems(nodes, services, tasks, ownapi.Stats{}, now))
 		if len(got) != min(len(tc.want), 1) || !strings.Contains(strings.Join(got, ""), tc.want) {
 			t.Errorf("%s: %q, want %q", name, got, tc.want)
 		}

@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // The machines of TestFirewalls.
@@ -239,7 +239,7 @@ func awaitWay(s *lab.Machines, a, b int, want string) {
 				if err != nil {
 					return err
 				}
-				var got []api.PeerProbe
+				var got []ownapi.PeerProbe
 				err = s.Nodes[from-1].Get(s.T.Context(), "/meshswarm/peers?node="+info.Swarm.NodeID, &got)
 				if len(got) != 1 || got[0].Err != "" || cmp.Or(got[0].Relay, "direct") != want {
 					return fmt.Errorf("%+v %v", got, err)

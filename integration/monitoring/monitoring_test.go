@@ -14,9 +14,9 @@ import (
 
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // TestMonitoring deploys examples/monitoring beside two services that talk. Both managers know who talks to whom,
@@ -52,16 +52,16 @@ func TestMonitoring(t *testing.T) {
 	}
 	serving := 0
 	for node := 1; node <= 2; node++ {
-		var stats api.Stats
+		var stats ownapi.Stats
 		lab.Eventually(t, 2*time.Minute, fmt.Sprintf("node %d has the traffic and its past", node), func() error {
-			var cache api.ServiceHistory
-			var first api.NodeHistory
-			stats = api.Stats{}
+			var cache ownapi.ServiceHistory
+			var first ownapi.NodeHistory
+			stats = ownapi.Stats{}
 			if err := errors.Join(getStats(t, l, node, "", &stats), getStats(t, l, node, "/services/cache", &cache),
 				getStats(t, l, node, "/nodes/node1", &first)); err != nil {
 				return err
 			}
-			talks := func(p api.Traffic) bool { return p.From == app && p.To == cache.Now.ID && p.RTT > 0 }
+			talks := func(p ownapi.Traffic) bool { return p.From == app && p.To == cache.Now.ID && p.RTT > 0 }
 			if !slices.ContainsFunc(stats.Traffic, talks) || len(cache.Tasks) != 1 || len(first.History.CPU) == 0 ||
 				slices.Max(append(cache.History.Memory, 0)) == 0 || first.Now.Ways[cache.Tasks[0].NodeID] != "direct" {
 				return fmt.Errorf("%+v\n%+v\n%+v", stats, cache, first)

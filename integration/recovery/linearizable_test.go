@@ -16,9 +16,9 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/rafttest"
 )
 
@@ -251,9 +251,9 @@ func (h *allocations) check(t *testing.T) {
 func sameState(s *lab.Machines, managers int) {
 	s.T.Helper()
 	lab.Eventually(s.T, time.Minute, "the same state on all managers", func() error {
-		var first api.StateDigest
+		var first ownapi.StateDigest
 		for i, n := range s.Nodes[:managers] {
-			var d api.StateDigest
+			var d ownapi.StateDigest
 			if err := n.Get(s.T.Context(), "/meshswarm/state", &d); err != nil {
 				return err
 			}

@@ -22,16 +22,16 @@ func room(dir string) string {
 // The rooms in agent import each other only as listed, and none imports agent itself. Those of leaves are not repeated.
 var rooms = parseRooms(`
 cmd:             cmd/compose agent agent/api agent/engine agent/parent agent/program agent/sandbox agent/userns
-                 cmd/dashboard raft/state sched cmd/health agent/access
+                 cmd/dashboard raft/state sched cmd/health agent/access internal/ownapi
 cmd/compose:
-cmd/dashboard:   agent/api cmd/health
-cmd/health:      agent/api raft/state
+cmd/dashboard:   internal/ownapi cmd/health
+cmd/health:      internal/ownapi raft/state
 agent:           agent/api agent/cfssl agent/csi agent/discovery agent/dispatch agent/docker agent/engine
                  agent/handover agent/image agent/manager agent/parent agent/program agent/rpc agent/sandbox
                  agent/secretdriver agent/stats agent/task mesh mesh/relay netstack raft raft/state sched secrets
-                 agent/access
+                 agent/access internal/ownapi
 agent/access:    raft/state
-agent/api:       agent/access agent/handover raft/state
+agent/api:       agent/access agent/handover internal/ownapi raft/state
 agent/cfssl:     raft/state secrets
 agent/csi:       agent/task raft/state
 agent/discovery: agent/rpc raft/state
@@ -48,7 +48,7 @@ agent/manager:   agent/api agent/discovery agent/dispatch agent/rpc mesh/relay r
 agent/rpc:       mesh/relay raft/state secrets
 agent/sandbox:
 agent/secretdriver: raft/state
-agent/stats:     agent/api agent/handover raft/state
+agent/stats:     agent/api agent/handover internal/ownapi raft/state
 agent/task:      raft/state
 sched:           raft/state
 sched/assign:    raft/state
@@ -66,6 +66,7 @@ agent/ctxtime:
 agent/userns:
 secrets/durable:
 internal/house:
+internal/ownapi: agent/access raft/state
 internal/runner:
 internal/skiptest:
 

@@ -1,4 +1,4 @@
-package api
+package ownapi
 
 import (
 	"time"

@@ -1,0 +1,76 @@
+package ownapi
+
+import (
+	"net/url"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/agent/access"
+)
+
+// The paths of the routes. A segment in braces stands for the ID or name of an object, and one with dots for the rest
+// of the path. The methods of Client describe the routes.
+const (
+	PathMachine   = "/meshswarm/machine"
+	PathEngine    = "/meshswarm/engine"
+	PathPeers     = "/meshswarm/peers"
+	PathAuthority = "/meshswarm/authority"
+	PathDown      = "/meshswarm/down"
+	PathBackup    = "/meshswarm/backup"
+	PathState     = "/meshswarm/state"
+	PathIndex     = "/meshswarm/index"
+
+	PathStats        = "/meshswarm/stats"
+	PathServiceStats = "/meshswarm/stats/services/{id}"
+	PathNodeStats    = "/meshswarm/stats/nodes/{id}"
+	PathMetrics      = "/meshswarm/metrics"
+
+	// Below PathNode, the ID "self" means the node that answers. That needs no manager and no swarm.
+	PathNode        = "/meshswarm/nodes/{id}"
+	PathNodeLog     = PathNode + "/log"
+	PathNodeAudit   = PathNode + "/audit"
+	PathNodeProgram = PathNode + "/program"
+	PathNodeUpgrade = PathNode + "/upgrade"
+	PathTask        = "/meshswarm/tasks/{id}/{path...}"
+
+	PathDryRun        = "/meshswarm/dry-run"
+	PathExplain       = "/meshswarm/services/{id}/explain"
+	PathRebalance     = "/meshswarm/services/{id}/rebalance"
+	PathMoveIngress   = "/meshswarm/ingress/move"
+	PathCompareSecret = "/meshswarm/secrets/{id}/compare"
+	PathRotateSecret  = "/meshswarm/secrets/{id}/rotate"
+	PathRotateConfig  = "/meshswarm/configs/{id}/rotate"
+
+	PathVolumes      = "/meshswarm/volumes"
+	PathVolume       = "/meshswarm/volumes/{name}"
+	PathCreateVolume = "/meshswarm/volumes/create"
+	PathPruneVolumes = "/meshswarm/volumes/prune"
+
+	PathSelf      = access.PathSelf
+	PathPeople    = access.PathList
+	PathPerson    = access.PathList + "/{name}"
+	PathAddPerson = access.PathCreate
+)
+
+// IndexHeader has the index of the leader's store, in the response for PathIndex and in responses to other managers.
+const IndexHeader = "X-Meshswarm-Index"
+
+// Path returns the path of a route for the object with an ID or name, if the route is about one. query has names and
+// values of parameters in turn; a parameter with an empty value is left out.
+func Path(route, object string, query ...string) string {
+	path := strings.NewReplacer("{id}", url.PathEscape(object), "{name}", url.PathEscape(object)).Replace(route)
+	values := url.Values{}
+	for i := 0; i < len(query); i += 2 {
+		if query[i+1] != "" {
+			values.Set(query[i], query[i+1])
+		}
+	}
+	return strings.TrimSuffix(path+"?"+values.Encode(), "?")
+}
+
+// flag returns the value of a parameter that is on or left out.
+func flag(on bool) string {
+	if on {
+		return "1"
+	}
+	return ""
+}
