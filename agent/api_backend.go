@@ -28,9 +28,9 @@ const (
 // Status implements api.LocalNode.
 func (d *daemon) Status() api.Status {
 	d.mu.Lock()
-	p, st, problem, returning := d.current, d.state, d.problem, d.wasMember && time.Since(d.startedAt) < returnTime
+	m, st, problem, returning := d.current, d.state, d.problem, d.wasMember && time.Since(d.startedAt) < returnTime
 	d.mu.Unlock()
-	if p == nil {
+	if m == nil {
 		return api.Status{
 			State:     st,
 			Error:     problem,
@@ -38,8 +38,8 @@ func (d *daemon) Status() api.Status {
 			Rejoining: returning && st == swarm.LocalNodeStatePending,
 		}
 	}
-	out := p.backend.Status()
-	_, open := p.backend.Cluster()
+	out := m.backend.Status()
+	_, open := m.backend.Cluster()
 	out.Rejoining = returning && (st == swarm.LocalNodeStatePending || out.Manager && !open)
 	if out.State == swarm.LocalNodeStateActive {
 		out.State = st // pending until it is ready
@@ -49,24 +49,24 @@ func (d *daemon) Status() api.Status {
 
 // Cluster implements api.LocalNode.
 func (d *daemon) Cluster() (api.Cluster, bool) {
-	if p := d.membership(); p != nil {
-		return p.backend.Cluster()
+	if m := d.membership(); m != nil {
+		return m.backend.Cluster()
 	}
 	return nil, false
 }
 
 // Assignments implements api.LocalNode.
 func (d *daemon) Assignments() state.Assignments {
-	if p := d.membership(); p != nil {
-		return p.assignments.get()
+	if m := d.membership(); m != nil {
+		return m.assignments.Get()
 	}
 	return state.Assignments{}
 }
 
 // Leave implements api.LocalNode. When it returns, the node can join another swarm.
 func (d *daemon) Leave(ctx context.Context, force bool) error {
-	p := d.membership()
-	if p == nil {
+	m := d.membership()
+	if m == nil {
 		if !force && d.waitsForNetwork() {
 			return errdefs.Unavailable(errors.New("this node waits for its network, so its swarm would not hear " +
 				"that it leaves: use --force, and `meshswarm node rm --force` on a manager"))
@@ -74,7 +74,7 @@ func (d *daemon) Leave(ctx context.Context, force bool) error {
 		_, err := d.submit(ctx, swarm.LocalNodeStateLocked, &order{cfg: d.cfg, purge: true})
 		return err
 	}
-	if err := p.backend.Leave(ctx, force); err != nil {
+	if err := m.backend.Leave(ctx, force); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, leftTime)
@@ -90,8 +90,8 @@ func (d *daemon) waitsForNetwork() bool {
 
 // Down implements api.LocalNode.
 func (d *daemon) Down(ctx context.Context) error {
-	if p := d.membership(); p != nil {
-		return p.backend.Down(ctx)
+	if m := d.membership(); m != nil {
+		return m.backend.Down(ctx)
 	}
 	var err error
 	if d.builtin != nil { // a locked node has tasks, too
@@ -127,22 +127,22 @@ func (d *daemon) await(ctx context.Context, want swarm.LocalNodeState) error {
 
 // RoundTrip sends requests to other managers with the node's certificate: api.Config.Forward.
 func (d *daemon) RoundTrip(r *http.Request) (*http.Response, error) {
-	p := d.membership()
-	if p == nil {
+	m := d.membership()
+	if m == nil {
 		return nil, errNoSwarm
 	}
 	if _, _, err := net.SplitHostPort(r.URL.Host); err != nil {
 		return nil, err
 	}
-	return p.client.Do(r.URL.Host, r)
+	return m.client.Do(r.URL.Host, r)
 }
 
 func (d *daemon) describeImage(ctx context.Context, name string) (registry.DistributionInspect, error) {
-	p := d.membership()
-	if p == nil {
+	m := d.membership()
+	if m == nil {
 		return registry.DistributionInspect{}, errNoSwarm
 	}
-	return p.images.Describe(ctx, name)
+	return m.images.Describe(ctx, name)
 }
 
 // currentAttacher is the containerAttacher of the current membership (api.Attacher).
@@ -150,24 +150,24 @@ type currentAttacher struct{ *daemon }
 
 // Labels implements api.Attacher.
 func (h currentAttacher) Labels() map[string]string {
-	if p := h.membership(); p != nil {
-		return p.containers.Labels()
+	if m := h.membership(); m != nil {
+		return m.containers.Labels()
 	}
 	return nil
 }
 
 // Attachable implements api.Attacher.
 func (h currentAttacher) Attachable(ctx context.Context) ([]state.AssignedNetwork, error) {
-	if p := h.membership(); p != nil {
-		return p.containers.Attachable(ctx)
+	if m := h.membership(); m != nil {
+		return m.containers.Attachable(ctx)
 	}
 	return nil, errNoSwarm
 }
 
 // Attach implements api.Attacher.
 func (h currentAttacher) Attach(ctx context.Context, a state.AttachedContainer) (detach func(), err error) {
-	if p := h.membership(); p != nil {
-		return p.containers.Attach(ctx, a)
+	if m := h.membership(); m != nil {
+		return m.containers.Attach(ctx, a)
 	}
 	return nil, errNoSwarm
 }

@@ -13,24 +13,24 @@ import (
 
 // ChangeCA implements api.Authority.
 func (d *daemon) ChangeCA(ctx context.Context, c *state.Cluster, want api.CAChange) error {
-	p := d.membership()
-	if p == nil {
+	m := d.membership()
+	if m == nil {
 		return errors.New("this node is in no swarm")
 	}
-	return manager.ChangeCA(ctx, cfssl.New(p.identity.get, p.settings.Logger), c, want)
+	return manager.ChangeCA(ctx, cfssl.New(m.identity.get, m.settings.Logger), c, want)
 }
 
 // ProbeCA implements api.Authority.
 func (d *daemon) ProbeCA(ctx context.Context) (probe ownapi.CAProbe) {
-	p := d.membership()
-	if p == nil {
+	m := d.membership()
+	if m == nil {
 		return probe
 	}
-	c := p.supervisor.Cluster()
+	c := m.supervisor.Cluster()
 	if c == nil {
 		return probe
 	}
-	servers, expires := cfssl.New(p.identity.get, p.settings.Logger).Probe(ctx, c.Store().View())
+	servers, expires := cfssl.New(m.identity.get, m.settings.Logger).Probe(ctx, c.Store().View())
 	probe.Expires = expires
 	for _, s := range servers {
 		probe.Servers = append(probe.Servers, ownapi.ServerProbe(s))

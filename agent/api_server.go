@@ -14,7 +14,7 @@ import (
 // usage returns what measures a task's container, because Docker has no statistics of one in a sandbox's network. The
 // built-in engine has them.
 func (d *daemon) usage() func(pid int) (*container.StatsResponse, error) {
-	if d.cfg.usesBuiltin() {
+	if d.cfg.UsesBuiltin() {
 		return nil
 	}
 	return func(pid int) (*container.StatsResponse, error) { return docker.CgroupStats(os.DirFS("/"), pid) }

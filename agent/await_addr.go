@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/config"
 )
 
 // addressLook is how often a member that waits for an address checks whether the machine has it.
@@ -18,7 +20,7 @@ func (*leaveOrder) Error() string { return "the node is to leave its swarm" }
 
 // awaitMember is becomeMember with patience: after a machine boots, its networks may come up and its clock may be set
 // later than the node starts. Whoever started the node is told about the wait.
-func (d *daemon) awaitMember(ctx context.Context, o *order, ready func(Info)) (settings, *member, error) {
+func (d *daemon) awaitMember(ctx context.Context, o *order, ready func(config.Info)) (config.Settings, *member, error) {
 	late := time.After(readyTimeout)
 	last := ""
 	for {
@@ -45,7 +47,9 @@ func (d *daemon) awaitMember(ctx context.Context, o *order, ready func(Info)) (s
 		case leave := <-d.orders:
 			return s, nil, &leaveOrder{leave}
 		case <-late:
-			ready(Info{Socket: d.cfg.Socket, State: swarm.LocalNodeStatePending, NodeID: away.nodeID, Problem: last})
+			ready(config.Info{
+				Socket: d.cfg.Socket, State: swarm.LocalNodeStatePending, NodeID: away.nodeID, Problem: last,
+			})
 		case <-time.After(addressLook):
 		}
 	}

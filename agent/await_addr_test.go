@@ -14,6 +14,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/config"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/secrets"
 	"github.com/meshswarm/meshswarm/secrets/secretstest"
 )
@@ -30,20 +32,20 @@ func TestLeaveWhileWaitingForNetwork(t *testing.T) {
 		fmt.Fprint(w, "[]")
 	}))
 	defer engine.Close()
-	cfg := Config{
+	cfg := config.Config{
 		DataDir: t.TempDir(), Socket: filepath.Join(t.TempDir(), "s"), Logger: slog.New(slog.DiscardHandler),
-		Flags: Flags{ListenAddr: "192.0.2.77:2377", DockerHost: "tcp://" + engine.Listener.Addr().String()},
+		Flags: config.Flags{ListenAddr: "192.0.2.77:2377", DockerHost: "tcp://" + engine.Listener.Addr().String()},
 	}
-	if err := secretstest.Identity(t, secretstest.Authority(t), "n1", secrets.RoleWorker).Save(filepath.Join(cfg.DataDir, certDir)); err != nil {
+	if err := secretstest.Identity(t, secretstest.Authority(t), "n1", secrets.RoleWorker).Save(filepath.Join(cfg.DataDir, datadir.Certs)); err != nil {
 		t.Fatal(err)
 	}
-	h, err := newDaemon(cfg)
+	d, err := newDaemon(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, end := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- h.runMemberships(ctx) }()
+	go func() { ended <- d.runMemberships(ctx) }()
 	defer func() {
 		end()
 		if err := <-ended; err != nil {
@@ -52,26 +54,26 @@ func TestLeaveWhileWaitingForNetwork(t *testing.T) {
 	}()
 	waits := func() {
 		t.Helper()
-		for deadline := time.Now().Add(time.Minute); !h.waitsForNetwork(); time.Sleep(time.Millisecond) {
+		for deadline := time.Now().Add(time.Minute); !d.waitsForNetwork(); time.Sleep(time.Millisecond) {
 			if time.Now().After(deadline) {
-				t.Fatalf("it does not wait: %+v", h.Status())
+				t.Fatalf("it does not wait: %+v", d.Status())
 			}
 		}
 	}
 	waits()
-	if err := h.Leave(ctx, false); err == nil || !strings.Contains(err.Error(), "--force") {
+	if err := d.Leave(ctx, false); err == nil || !strings.Contains(err.Error(), "--force") {
 		t.Errorf("without --force: %v", err)
 	}
 	broken.Store(true)
-	if err := h.Leave(ctx, true); err == nil || !isMember(cfg.DataDir) {
+	if err := d.Leave(ctx, true); err == nil || !datadir.IsMember(cfg.DataDir) {
 		t.Errorf("without its engine: %v", err)
 	}
 	waits()
 	broken.Store(false)
-	if err := h.Leave(ctx, true); err != nil || isMember(cfg.DataDir) {
+	if err := d.Leave(ctx, true); err != nil || datadir.IsMember(cfg.DataDir) {
 		t.Errorf("it is still a member: %v", err)
 	}
-	if err := h.await(ctx, swarm.LocalNodeStateInactive); err != nil {
+	if err := d.await(ctx, swarm.LocalNodeStateInactive); err != nil {
 		t.Error(err)
 	}
 }

@@ -16,7 +16,9 @@ import (
 	"github.com/docker/docker/errdefs"
 
 	"github.com/meshswarm/meshswarm/agent/cfssl"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/dispatch"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
@@ -35,8 +37,8 @@ type Backup struct {
 // backup implements api.Config.Backup: it writes the whole store, and nothing else from this node's disk. how is a
 // secrets.ArchiveKey.
 func (d *daemon) backup(v state.View, how []byte, w io.Writer) error {
-	p, c := d.membership(), v.Cluster()
-	if p == nil || c == nil {
+	m, c := d.membership(), v.Cluster()
+	if m == nil || c == nil {
 		return errNoSwarm
 	}
 	var key secrets.ArchiveKey
@@ -45,7 +47,7 @@ func (d *daemon) backup(v state.View, how []byte, w io.Writer) error {
 	}
 	about := Backup{
 		SwarmID: c.ID,
-		NodeID:  p.member.identity.NodeID(),
+		NodeID:  m.member.identity.NodeID(),
 		Index:   v.Index(),
 		Time:    time.Now().UTC().Truncate(time.Second),
 		Version: d.cfg.Version,
@@ -57,7 +59,7 @@ func (d *daemon) backup(v state.View, how []byte, w io.Writer) error {
 	if err := v.Snapshot(out); err != nil {
 		return err
 	}
-	p.settings.Logger.Info("backup made", "index", about.Index)
+	m.settings.Logger.Info("backup made", "index", about.Index)
 	return out.Close()
 }
 
@@ -103,7 +105,7 @@ func Restore(ctx context.Context, dataDir string, in io.Reader, passphrase func(
 
 // mayRestore refuses a directory with a state.
 func mayRestore(dataDir, swarmID string) error {
-	id, err := secrets.LoadIdentity(filepath.Join(dataDir, certDir), nil)
+	id, err := secrets.LoadIdentity(filepath.Join(dataDir, datadir.Certs), nil)
 	const then = "end the node, keep or remove that folder, or choose another with --data-dir"
 	switch {
 	case errors.Is(err, fs.ErrNotExist): // all else in it is left over from a start or a restore that did not finish
@@ -159,21 +161,21 @@ func writeRestored(ctx context.Context, dataDir string, store *state.Store) erro
 	if err := os.MkdirAll(dataDir, 0o700); err != nil {
 		return err
 	}
-	if err := forget(dataDir); err != nil {
+	if err := datadir.Forget(dataDir); err != nil {
 		return err
 	}
 	if err := raft.Reinitialize(raft.SoleManager{
 		NodeID: nodeID,
 		Addr:   anywhere,
-		Dir:    filepath.Join(dataDir, raftDir),
+		Dir:    filepath.Join(dataDir, datadir.Raft),
 		Sealer: seal,
 	}, store); err != nil {
 		return err
 	}
-	if err := (persistentState{RaftMember: true}).save(dataDir); err != nil {
+	if err := (config.Stored{RaftMember: true}).Save(dataDir); err != nil {
 		return err
 	}
-	return identity.Save(filepath.Join(dataDir, certDir))
+	return identity.Save(filepath.Join(dataDir, datadir.Certs))
 }
 
 // BackupKey seals one backup, with a passphrase or a key that a person keeps.

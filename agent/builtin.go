@@ -11,83 +11,20 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/engine"
-	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 )
 
-// What Flags.Runtime may be: where the node's containers run.
-const (
-	RuntimeAuto    = "auto"    // on an engine that answers, else on the built-in one
-	RuntimeDocker  = "docker"  // on Docker or Podman
-	RuntimeBuiltin = "builtin" // on the engine in this program (agent/engine)
-)
-
-const (
-	// engineDir is the built-in engine's folder in the data directory.
-	engineDir = "engine"
-	// maxEngineDir is the longest path of that folder: the system allows 107 bytes for the path of a socket, and
-	// "/c/", a container's 12 characters, and "/shim.sock" come after it.
-	maxEngineDir = 107 - 25
-)
-
-// BuiltinAddr returns the address of the built-in engine of the node with a data directory.
-func BuiltinAddr(dataDir string) string {
-	return "unix://" + engine.SocketPath(filepath.Join(dataDir, engineDir))
-}
-
-// chooseEngine decides where the node's containers run, and keeps the result in LastEngine unless DockerHost names it.
-// c has the flags of this start, now, completed by those of the last one. A node stays with its last engine, because
-// its containers are there.
-func (c *Config) chooseEngine(now Flags) (err error) {
-	switch {
-	case now.Runtime == RuntimeBuiltin && now.DockerHost != "":
-		return errors.New("--runtime builtin and --docker-host exclude each other")
-	case now.Runtime == RuntimeBuiltin:
-		c.DockerHost = ""
-	case now.DockerHost != "" && c.Runtime == RuntimeBuiltin:
-		c.Runtime = RuntimeDocker
-	}
-	if now.OCIRuntime != "" && now.OCIRuntime != RuntimeBuiltin {
-		defer func() {
-			if err == nil && !c.usesBuiltin() {
-				err = errors.New("--oci-runtime is for the built-in engine, and this node uses another: add " +
-					"--runtime builtin")
-			}
-		}()
-	}
-	last := c.LastEngine
-	switch {
-	case c.DockerHost != "":
-		return nil
-	case c.Runtime == RuntimeBuiltin, last == RuntimeBuiltin && c.Runtime != RuntimeDocker:
-		c.LastEngine = RuntimeBuiltin
-		return nil
-	case last == RuntimeBuiltin:
-		last = ""
-	}
-	c.LastEngine = EngineAddr("unix://"+c.Socket, last)
-	if c.LastEngine == "" && c.Runtime != RuntimeDocker && !hasRun(c.DataDir) && userns.Check() == nil {
-		c.LastEngine = RuntimeBuiltin
-	}
-	return nil
-}
-
-// hasRun reports whether a data directory is of a member that may have containers. One that was restored from a backup
-// is a manager that has never had assignments.
-func hasRun(dir string) bool {
-	old, _ := loadPersistentState(dir) // the caller has read it
-	_, err := os.Stat(filepath.Join(dir, assignmentsFile))
-	return isMember(dir) && (!old.RaftMember || !errors.Is(err, os.ErrNotExist))
-}
-
-// usesBuiltin reports whether the node's containers run on the built-in engine.
-func (f Flags) usesBuiltin() bool { return f.DockerHost == "" && f.LastEngine == RuntimeBuiltin }
+// maxEngineDir is the longest path of the engine's directory: the system allows 107 bytes for the path of a socket, and
+// "/c/", a container's 12 characters, and "/shim.sock" come after it.
+const maxEngineDir = 107 - 25
 
 // builtin is the container engine in this process.
 type builtin struct {
 	engine  *engine.Engine
-	runtime runtimeChoice
+	runtime config.RuntimeChoice
 	// end ends it; its containers go on. ended receives the reason for the end.
 	end   context.CancelFunc
 	ended chan error
@@ -95,13 +32,13 @@ type builtin struct {
 
 // newBuiltin opens the built-in engine of a data directory. Nothing runs yet. ociRuntime is Flags.OCIRuntime.
 func newBuiltin(dataDir, version, ociRuntime string, log *slog.Logger) (*builtin, error) {
-	if ociRuntime == RuntimeBuiltin {
+	if ociRuntime == config.RuntimeBuiltin {
 		ociRuntime = ""
 	}
-	dir := filepath.Join(dataDir, engineDir)
+	dir := filepath.Join(dataDir, datadir.Engine)
 	if len(dir) > maxEngineDir {
-		return nil, fmt.Errorf("the path of the built-in container engine's folder, %s, is %d bytes long, and may have "+
-			"%d, because there are sockets in it: choose a shorter --data-dir", dir, len(dir), maxEngineDir)
+		return nil, fmt.Errorf("the path of the built-in container engine's folder, %s, is %d bytes long, and "+
+			"may have %d, because there are sockets in it: choose a shorter --data-dir", dir, len(dir), maxEngineDir)
 	}
 	e, err := engine.New(engine.Config{
 		Dir:               dir,
@@ -116,7 +53,7 @@ func newBuiltin(dataDir, version, ociRuntime string, log *slog.Logger) (*builtin
 	return &builtin{engine: e, ended: make(chan error, 1)}, nil
 }
 
-// startError returns why the machine lets the built-in engine start no container; "" if it does, or for another engine.
+// StartError returns why the machine lets the built-in engine start no container; "" if it does, or for another engine.
 func (d *daemon) startError() string {
 	if d.builtin != nil {
 		if err := d.builtin.engine.Obstacle(); err != nil {
@@ -165,12 +102,12 @@ func RemoveBuiltinEngine(ctx context.Context, dataDir string) error {
 	if err := removeBuiltinContainers(ctx, dataDir); err != nil {
 		return err
 	}
-	_, err := engine.Remove(filepath.Join(dataDir, engineDir), true)
+	_, err := engine.Remove(filepath.Join(dataDir, datadir.Engine), true)
 	return err
 }
 
 func removeBuiltinContainers(ctx context.Context, dataDir string) error {
-	if _, err := os.Stat(filepath.Join(dataDir, engineDir)); err != nil {
+	if _, err := os.Stat(filepath.Join(dataDir, datadir.Engine)); err != nil {
 		return nil
 	}
 	err := withBuiltin(dataDir, func(c *client.Client) error {
@@ -197,10 +134,74 @@ func withBuiltin(dataDir string, do func(c *client.Client) error) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.stop()) }()
-	c, err := EngineClient(BuiltinAddr(dataDir))
+	c, err := config.EngineClient(config.BuiltinAddr(dataDir))
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	return do(c)
+}
+
+// Engine is a container engine's description of itself.
+type Engine = docker.Engine
+
+// AskEngine asks an engine for its description.
+func AskEngine(ctx context.Context, c *client.Client) (Engine, error) {
+	return docker.InspectEngine(ctx, c)
+}
+
+// IsBuiltin reports whether an engine is the one in this program.
+func IsBuiltin(e Engine) bool { return e.Builtin() }
+
+// openBuiltin opens the built-in engine with the runtime of this start.
+func (d *daemon) openBuiltin(old config.Stored) error {
+	dataDir, next := d.cfg.DataDir, d.cfg.Parent != nil && d.cfg.Parent.Next
+	c, changes, err := old.ChooseRuntime(dataDir, d.cfg.OCIRuntime, config.CheckRuntime)
+	if err != nil {
+		return err
+	}
+	if changes { // the leader, and the owner, take the node's runtime for that of all its containers
+		d.cfg.Logger.Info("the runtime changes: containers stop, and tasks are replaced", "runtime", c.Name())
+		if err := withBuiltin(dataDir, endContainers); err != nil {
+			return fmt.Errorf("stop the containers of the last runtime: %w", err)
+		}
+	}
+	if err := old.KeepRuntime(dataDir, c); err != nil {
+		return fmt.Errorf("keep the choice of the runtime: %w", err)
+	}
+	// A node that is about to join may come into a swarm of 0.2.
+	free := !d.wasMember && !next && (d.cfg.Join == "" || c.Runtime == engine.NativeRuntime)
+	if free || old.Level >= config.ConversionLevel {
+		d.allowConversion()
+	}
+	if d.builtin, err = newBuiltin(dataDir, d.cfg.Version, c.Runtime, d.cfg.Logger); err == nil {
+		d.builtin.runtime = c
+	}
+	return err
+}
+
+// allowConversion is called when this node cannot go back to version 0.2 any more.
+func (d *daemon) allowConversion() {
+	if !d.cfg.UsesBuiltin() {
+		return
+	}
+	dir := filepath.Join(d.cfg.DataDir, datadir.Engine)
+	if err := errors.Join(os.MkdirAll(dir, 0o700), engine.AllowConversion(dir)); err != nil {
+		d.cfg.Logger.Warn("let the built-in engine convert its folder", "err", err)
+	}
+}
+
+// allowConversionIfFree calls allowConversion for a node that is in no swarm, unless its upgrade may still fail.
+func (d *daemon) allowConversionIfFree() {
+	if !datadir.IsMember(d.cfg.DataDir) && (d.takeover == nil || !d.upgrader.onTrial()) {
+		d.allowConversion()
+	}
+}
+
+// runtime returns the built-in engine's; the zero value for another engine.
+func (d *daemon) runtime() config.RuntimeChoice {
+	if d.builtin == nil {
+		return config.RuntimeChoice{}
+	}
+	return d.builtin.runtime
 }

@@ -5,25 +5,21 @@
 // directory, or creates or joins a swarm, as its flags or a request on the socket demand (join.go, init_join.go). A
 // membership runs, in one errgroup (membership.go, membership_run.go):
 //
-//   - the data plane: netstack (links, fabric, gVisor stack, DNS, published ports) on top of mesh (WireGuard);
+//   - the data plane (internal/dataplane): netstack on top of mesh (WireGuard), with the tables of the assignments;
 //   - the worker (agent/task) over the container engine (agent/docker), whose sandboxes are attached to the fabric;
 //   - the session (agent/dispatch) that brings assignments down and task statuses up;
 //   - on managers: the control plane (agent/manager).
 //
-// The leader's assignments are the only source of the data plane's tables: tables.go turns state.Assignments into
-// netstack.Tables and mesh peers. The newest assignments are kept on disk, sealed, so that a restarted agent forwards
-// packets before it has found a manager (assignments.go).
-//
-// A manager (agent/manager) starts and stops with the role in the node's certificate (identity.go), while the data plane
-// continues. Managers that come back with new addresses are found through the mesh (agent/discovery).
+// A manager (agent/manager) starts and stops with the role in the node's certificate (identity.go), while the data
+// plane continues. Managers that come back with new addresses are found through the mesh (agent/discovery).
 //
 // A member that resumes waits for its machine's addresses (await_addr.go). Containers that removed nodes have left in
-// the engine are orphans, and removed (orphans.go). The join of a node that cannot start is undone (withdraw.go).
+// the engine are orphans, and removed (internal/orphans). The join of a node that cannot start is undone (join.go).
 //
 // The engine may be the built-in one, which runs in this process (builtin.go) with the runtime that the node has chosen
-// and kept (runtime.go). Its containers stop with the machine (shutdown.go).
+// and kept (agent/config). Its containers stop with the machine (shutdown.go).
 //
-// The process is a child of agent/parent. In an upgrade (upgrade.go) it stops all but its data plane (data_plane.go),
+// The process is a child of agent/parent. In an upgrade (upgrade.go) it stops all but its data plane,
 // and gives the node to the next agent (handover.go, takeover.go).
 //
 // membership.go is the only file that knows all packages; it only constructs and connects.

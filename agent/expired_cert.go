@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/cfssl"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/dispatch"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/secrets"
 )
@@ -24,16 +26,16 @@ func (m *membership) signSelf(ctx context.Context, csr []byte) (dispatch.Signed,
 // renewExpired renews the certificate of a node that starts with an expired one. A manager signs its own, with the
 // state on its disk: if the certificates of all managers have expired, none can ask another. If that fails, and on
 // workers, the running node asks the managers (dispatch.Renewer).
-func renewExpired(ctx context.Context, s settings, id *secrets.Identity, now time.Time) *secrets.Identity {
+func renewExpired(ctx context.Context, s config.Settings, id *secrets.Identity, now time.Time) *secrets.Identity {
 	log := s.Logger.With("node", id.NodeID(), "err", id.CheckTime(now))
 	if id.Role() != secrets.RoleManager {
 		log.Warn("the certificate has expired while the node was off: it asks the managers for another one")
 		return id
 	}
 	external := cfssl.New(func() *secrets.Identity { return id }, log)
-	next, err := manager.SignOffline(ctx, external, s.path(raftDir), id)
+	next, err := manager.SignOffline(ctx, external, s.Path(datadir.Raft), id)
 	if err == nil {
-		err = next.Save(s.path(certDir))
+		err = next.Save(s.Path(datadir.Certs))
 	}
 	if err != nil {
 		log.Warn("the certificate has expired while the node was off, and it cannot sign another one itself: it "+

@@ -9,6 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -26,7 +27,7 @@ func (m *membership) forceNewCluster(ctx context.Context) error {
 		return errors.New("this node is a worker, and only managers have the state for a new cluster: use " +
 			"--force-new-cluster on a manager")
 	}
-	self := m.settings.advertised().String()
+	self := m.settings.Advertised().String()
 	managers := manager.Client{RPC: m.client, Managers: slices.Concat(m.otherManagers(), m.raftAddrs(), []string{self})}
 	f := managers.AwaitLeader(ctx, self, elections*m.settings.ElectionTimeout)
 	switch {
@@ -47,7 +48,7 @@ func (m *membership) raftAddrs() []string {
 	if c := m.supervisor.Cluster(); c != nil {
 		return c.Addrs()
 	}
-	found, err := raft.Salvage(m.settings.path(raftDir), m.seal)
+	found, err := raft.Salvage(m.settings.Path(datadir.Raft), m.seal)
 	if err != nil {
 		return nil // reinitialize reports it
 	}
@@ -80,11 +81,11 @@ func (m *membership) forceNewClusterAtStart(ctx context.Context, asked bool) err
 // reinitialize rewrites the raft state while no manager runs. While it does, the persistent state says so.
 func (m *membership) reinitialize() error {
 	s := m.settings
-	found, err := raft.Salvage(s.path(raftDir), m.seal)
+	found, err := raft.Salvage(s.Path(datadir.Raft), m.seal)
 	if err != nil {
 		return fmt.Errorf("read the swarm's state: %w", err)
 	}
-	former, batch := soleManager(found.Store.View(), m.member.identity.NodeID(), s.advertised().String())
+	former, batch := soleManager(found.Store.View(), m.member.identity.NodeID(), s.Advertised().String())
 	if err := found.Store.Apply(raft.NextEpoch(found.Store.Index()), batch); err != nil {
 		return fmt.Errorf("begin a new cluster: %w", err)
 	}
@@ -93,8 +94,8 @@ func (m *membership) reinitialize() error {
 	}
 	sole := raft.SoleManager{
 		NodeID: m.member.identity.NodeID(),
-		Addr:   s.advertised().String(),
-		Dir:    s.path(raftDir),
+		Addr:   s.Advertised().String(),
+		Dir:    s.Path(datadir.Raft),
 		Sealer: m.seal,
 	}
 	if err := raft.Reinitialize(sole, found.Store); err != nil {
@@ -105,7 +106,8 @@ func (m *membership) reinitialize() error {
 	}
 	s.Logger.Warn("this node is the swarm's only manager now", "former", former, "open", found.Open, "lost", found.Lost)
 	if found.Open > 0 {
-		s.Logger.Warn("some of the last changes were not known to be agreed on by a majority: they are in force now", "count", found.Open)
+		s.Logger.Warn("some of the last changes were not known to be agreed on by a majority: they are in force now",
+			"count", found.Open)
 	}
 	if found.Damage != nil {
 		s.Logger.Warn("the state was damaged: what could not be read is lost", "count", found.Lost, "err", found.Damage)

@@ -11,7 +11,10 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/cfssl"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/discovery"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/raft"
@@ -23,10 +26,10 @@ import (
 // 127.0.0.1:9.
 func lostManager(t *testing.T) *membership {
 	t.Helper()
-	s := settings{Config: Config{DataDir: filepath.Join(t.TempDir(), "data"), Logger: slog.New(slog.DiscardHandler)}}
+	s := config.Settings{Config: config.Config{DataDir: filepath.Join(t.TempDir(), "data"), Logger: slog.New(slog.DiscardHandler)}}
 	s.ElectionTimeout = time.Millisecond
-	s.advertise = netip.MustParseAddrPort("127.0.0.1:8")
-	first, err := manager.CreateSwarm(t.Context(), time.Now(), s.newSwarm(), cfssl.New(nil, s.Logger))
+	s.Advertise = netip.MustParseAddrPort("127.0.0.1:8")
+	first, err := manager.CreateSwarm(t.Context(), time.Now(), s.NewSwarm(), cfssl.New(nil, s.Logger))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,13 +49,13 @@ func lostManager(t *testing.T) *membership {
 }
 
 // restarted is what a start of the node makes of its disk.
-func restarted(t *testing.T, s settings) *membership {
+func restarted(t *testing.T, s config.Settings) *membership {
 	t.Helper()
-	id, err := secrets.LoadIdentity(s.path(certDir), nil)
+	id, err := secrets.LoadIdentity(s.Path(datadir.Certs), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	old, err := loadPersistentState(s.DataDir)
+	old, err := config.Load(s.DataDir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,17 +63,17 @@ func restarted(t *testing.T, s settings) *membership {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &membership{
-		settings: s, member: &member{persistentState: old, identity: id, resumed: true}, seal: seal,
-		assignments: newAssignments(assignmentsConfig{}), announcements: &discovery.Listener{}, gossip: &discovery.Gossip{},
+	m := &membership{
+		settings: s, member: &member{Stored: old, identity: id, resumed: true}, seal: seal,
+		assignments: new(dataplane.Assignments), announcements: &discovery.Listener{}, gossip: &discovery.Gossip{},
 	}
-	p.supervisor = p.newSupervisor()
-	p.identity = newCurrentIdentity(id, s.path(certDir), seal, p.supervisor, nil)
-	if p.client, err = rpc.NewClient(rpc.ClientConfig{Identity: p.identity.get}); err != nil {
+	m.supervisor = m.newSupervisor()
+	m.identity = newCurrentIdentity(id, s.Path(datadir.Certs), seal, m.supervisor, nil)
+	if m.client, err = rpc.NewClient(rpc.ClientConfig{Identity: m.identity.get}); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(p.client.Close)
-	return p
+	t.Cleanup(m.client.Close)
+	return m
 }
 
 // A crash on the way to a forced new cluster, before or after the state was changed: the next start ends it, also where
@@ -78,30 +81,30 @@ func restarted(t *testing.T, s settings) *membership {
 func TestForcedNewClusterAfterCrash(t *testing.T) {
 	for name, changed := range map[string]bool{"before the change": false, "after it": true} {
 		t.Run(name, func(t *testing.T) {
-			p := lostManager(t)
-			if err := p.member.setRaftDamage(p.settings, "damaged"); err != nil {
+			m := lostManager(t)
+			if err := m.member.setRaftDamage(m.settings, "damaged"); err != nil {
 				t.Fatal(err)
 			}
 			if changed {
-				if err := p.reinitialize(); err != nil {
+				if err := m.reinitialize(); err != nil {
 					t.Fatal(err)
 				}
-				p.member.RaftDamage = "damaged" // as before
+				m.member.RaftDamage = "damaged" // as before
 			}
-			if err := p.member.setForcingNewCluster(p.settings, true); err != nil {
+			if err := m.member.setForcingNewCluster(m.settings, true); err != nil {
 				t.Fatal(err)
 			}
-			p = restarted(t, p.settings)
-			if !slices.Contains(p.raftAddrs(), "127.0.0.1:9") {
-				t.Errorf("asks %v for a leader", p.raftAddrs())
+			m = restarted(t, m.settings)
+			if !slices.Contains(m.raftAddrs(), "127.0.0.1:9") {
+				t.Errorf("asks %v for a leader", m.raftAddrs())
 			}
-			if err := p.forceNewClusterAtStart(t.Context(), false); err != nil {
+			if err := m.forceNewClusterAtStart(t.Context(), false); err != nil {
 				t.Fatal(err)
 			}
-			if m, err := loadPersistentState(p.settings.DataDir); err != nil || m.ForcingNewCluster || m.RaftDamage != "" || !m.RaftMember {
-				t.Errorf("on disk: %+v, %v", m, err)
+			if st, err := config.Load(m.settings.DataDir); err != nil || st.ForcingNewCluster || st.RaftDamage != "" || !st.RaftMember {
+				t.Errorf("on disk: %+v, %v", st, err)
 			}
-			if found, err := raft.Salvage(p.settings.path(raftDir), p.seal); err != nil || found.Store.View().Node(p.member.identity.NodeID()).ControlAddr != "127.0.0.1:8" {
+			if found, err := raft.Salvage(m.settings.Path(datadir.Raft), m.seal); err != nil || found.Store.View().Node(m.member.identity.NodeID()).ControlAddr != "127.0.0.1:8" {
 				t.Errorf("the new state: %v", err)
 			}
 		})
@@ -111,15 +114,15 @@ func TestForcedNewClusterAfterCrash(t *testing.T) {
 // If a crash has interrupted forcing a new cluster, and forcing is impossible now, the node still starts, without
 // running its manager.
 func TestForcedNewClusterImpossibleAfterCrash(t *testing.T) {
-	p := lostManager(t)
-	if err := errors.Join(p.member.setForcingNewCluster(p.settings, true), os.WriteFile(p.settings.path(raftDir, "raft.db"), []byte("no log"), 0o600), os.RemoveAll(p.settings.path(raftDir, "snapshots"))); err != nil {
+	m := lostManager(t)
+	if err := errors.Join(m.member.setForcingNewCluster(m.settings, true), os.WriteFile(m.settings.Path(datadir.Raft, "raft.db"), []byte("no log"), 0o600), os.RemoveAll(m.settings.Path(datadir.Raft, "snapshots"))); err != nil {
 		t.Fatal(err)
 	}
-	p = restarted(t, p.settings)
-	if err := p.forceNewClusterAtStart(t.Context(), true); err == nil {
+	m = restarted(t, m.settings)
+	if err := m.forceNewClusterAtStart(t.Context(), true); err == nil {
 		t.Error("a person who asks for it is not told")
 	}
-	if err := p.forceNewClusterAtStart(t.Context(), false); err != nil || p.member.raftDamage(p.settings) == nil {
-		t.Errorf("start: %v, stands aside for %v", err, p.member.raftDamage(p.settings))
+	if err := m.forceNewClusterAtStart(t.Context(), false); err != nil || m.member.raftDamage(m.settings) == nil {
+		t.Errorf("start: %v, stands aside for %v", err, m.member.raftDamage(m.settings))
 	}
 }

@@ -7,7 +7,10 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/image"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/integration/goldentest"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -21,37 +24,44 @@ func TestGolden(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	goldentest.Check(t, "node.json", goldentest.JSON[persistentState]())
+	goldentest.Check(t, "node.json", goldentest.JSON[config.Stored]())
 	assignments := state.Assignments{Nodes: map[string]state.AssignedNode{"n": {ID: "n", Hostname: "h"}}} // raft/state has all of them
 	goldentest.CheckValue(t, "assignments", sealed(t, "assignments",
-		func(a state.Assignments, dir string) error { return saveAssignments(dir, seal, a) },
-		func(dir string) (state.Assignments, error) { return loadAssignments(dir, seal) },
+		func(a state.Assignments, dir string) error { return datadir.SaveAssignments(dir, seal, a) },
+		func(dir string) (state.Assignments, error) { return datadir.LoadAssignments(dir, seal) },
 	), assignments)
 	type keys [2][32]byte
 	goldentest.CheckValue(t, "mesh.key", sealed(t, "mesh.key",
 		func(k keys, dir string) error {
-			return (&meshKeys{path: filepath.Join(dir, meshKeyFile), seal: seal, present: k[0], next: k[1]}).save()
+			kept, err := dataplane.LoadMeshKeys(dir, seal)
+			if err != nil {
+				return err
+			}
+			kept.Present, kept.Next = k[0], k[1]
+			return kept.Save()
 		},
 		func(dir string) (keys, error) {
-			k, err := loadMeshKeys(dir, seal)
+			k, err := dataplane.LoadMeshKeys(dir, seal)
 			if err != nil {
 				return keys{}, err
 			}
-			return keys{k.present, k.next}, nil
+			return keys{k.Present, k.Next}, nil
 		},
 	), keys{{1, 2, 3}, {4, 5, 6}})
 
 	proxy := rpc.HTTPProxy{URL: "http://me:secret@proxy.example:3128", Without: "10.0.0.0/8"}
-	goldentest.CheckValue(t, httpProxyFile, sealed(t, httpProxyFile,
-		func(p rpc.HTTPProxy, dir string) error { return saveSealed(dir, httpProxyFile, seal, p) },
-		func(dir string) (rpc.HTTPProxy, error) { return loadSealed[rpc.HTTPProxy](dir, httpProxyFile, seal) },
+	goldentest.CheckValue(t, datadir.HTTPProxy, sealed(t, datadir.HTTPProxy,
+		func(p rpc.HTTPProxy, dir string) error { return datadir.SaveSealed(dir, datadir.HTTPProxy, seal, p) },
+		func(dir string) (rpc.HTTPProxy, error) {
+			return datadir.LoadSealed[rpc.HTTPProxy](dir, datadir.HTTPProxy, seal)
+		},
 	), proxy)
 
 	goldentest.Check(t, "release", goldentest.JSON[release]()) // from one agent to the next
-	goldentest.Check(t, runtimeFile, goldentest.JSON[runtimeChoice]())
+	goldentest.Check(t, config.RuntimeFile, goldentest.JSON[config.RuntimeChoice]())
 	goldentest.Check(t, "backup", goldentest.JSON[Backup]())
 	goldentest.CheckWords(t, map[string]any{
-		"node.json": membershipFile, "certificates": certDir, "raft": raftDir, "tasks": tasksDir, "plugins": pluginsDir, "sandboxes": sandboxesDir, "csi": csiDir,
+		"node.json": datadir.Node, "certificates": datadir.Certs, "raft": datadir.Raft, "tasks": datadir.Tasks, "plugins": datadir.Plugins, "sandboxes": datadir.Sandboxes, "csi": datadir.CSI,
 		"2379": image.Port, "4791": taskProxyPort,
 	})
 }

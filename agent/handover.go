@@ -3,12 +3,12 @@ package agent
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/handover"
+	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 )
 
@@ -26,9 +26,6 @@ const (
 	// goBackTime is added to the upgrade's timeout for an agent of the old program to come back.
 	goBackTime = 30 * time.Second
 )
-
-// errHandover is why the parts of a node end when another agent takes over.
-var errHandover = errors.New("another agent takes over")
 
 // release is what a new agent needs before it starts.
 type release struct {
@@ -61,13 +58,13 @@ func (d *daemon) run(ctx context.Context) error {
 	beside.Go(func() {
 		if next = d.upgrader.run(serving); next != nil {
 			r = d.prepareHandover(serving, d.membership())
-			end(errHandover)
+			end(dataplane.ErrHandover)
 		}
 	})
 	err := d.serve(serving)
 	end(nil)
 	beside.Wait()
-	if !errors.Is(context.Cause(serving), errHandover) || d.wentDown {
+	if !errors.Is(context.Cause(serving), dataplane.ErrHandover) || d.wentDown {
 		return err
 	}
 	if err != nil {
@@ -77,7 +74,7 @@ func (d *daemon) run(ctx context.Context) error {
 	return nil
 }
 
-// prepareHandover is called before the parts of the node are ended with errHandover. m is nil without a membership.
+// prepareHandover is called before the parts of the node are ended with ErrHandover. m is nil without a membership.
 func (d *daemon) prepareHandover(ctx context.Context, m *membership) release {
 	u := d.upgrader
 	u.mu.Lock()
@@ -121,11 +118,11 @@ func (m *membership) stepDown(ctx context.Context) {
 func (d *daemon) handOver(ctx context.Context, m *membership, r release, next *handover.Conn) {
 	log := d.upgrader.log
 	if m != nil {
-		defer m.closeDataPlane()
-		if err := m.assignments.saveNow(); err != nil {
+		defer m.close()
+		if err := m.assignments.SaveNow(); err != nil {
 			log.Warn("keep the assignments on disk", "err", err)
 		}
-		r.Unlock, r.Tasks = m.identity.unlockKey(), m.taskAttacher.attached()
+		r.Unlock, r.Tasks = m.identity.unlockKey(), m.plane.Tasks.Attached()
 	}
 	for next != nil {
 		if err := d.handTo(ctx, m, r, next); err != nil && ctx.Err() == nil {
@@ -138,7 +135,7 @@ func (d *daemon) handOver(ctx context.Context, m *membership, r release, next *h
 		return
 	}
 	log.Info("the replaced agent ends after its connections", "version", d.cfg.Version,
-		"connections", m.netstack.Connections(), "dur", r.DrainTimeout)
+		"connections", m.plane.Stack.Connections(), "dur", r.DrainTimeout)
 	sandbox.TrimMemory()
 	drain, cancel := context.WithTimeout(ctx, r.DrainTimeout)
 	defer cancel()
@@ -147,7 +144,7 @@ func (d *daemon) handOver(ctx context.Context, m *membership, r release, next *h
 			d.awaitOutcome(drain)
 		}
 	}()
-	left := m.netstack.Drain(drain)
+	left := m.plane.Stack.Drain(drain)
 	if left > 0 && errors.Is(drain.Err(), context.DeadlineExceeded) {
 		log.Warn("the replaced agent resets connections that are still open, and ends; `meshswarm upgrade "+
 			"--drain-timeout` gives them more time", "version", d.cfg.Version, "connections", left)
@@ -179,29 +176,5 @@ func (d *daemon) handTo(ctx context.Context, m *membership, r release, next *han
 	if err := next.Send(r, fds...); err != nil || m == nil {
 		return err
 	}
-	fds, err := next.Receive(&struct{}{})
-	if err != nil {
-		return err
-	}
-	if len(fds) != 1 {
-		handover.Close(fds...)
-		return fmt.Errorf("it has sent %d sockets for packets", len(fds))
-	}
-	packets, err := handover.Socket(fds[0])
-	if err != nil {
-		return err
-	}
-	h, earlier := m.netstack.HandOver(packets)
-	m.plane.stopMesh()
-	<-m.plane.meshEnded
-	fds = nil
-	defer func() { handover.Close(fds...) }()
-	for _, c := range earlier {
-		fd, err := handover.Dup(c)
-		if err != nil {
-			return err
-		}
-		fds = append(fds, fd)
-	}
-	return next.Send(h, fds...)
+	return m.plane.HandOver(next)
 }

@@ -35,7 +35,7 @@ func newCurrentIdentity(
 
 func (c *currentIdentity) get() *secrets.Identity { return c.current.Load() }
 
-// isManager reports whether the node is a manager by its certificate.
+// IsManager reports whether the node is a manager by its certificate.
 func (c *currentIdentity) isManager() bool { return c.get().Role() == secrets.RoleManager }
 
 // unlockKey returns the key that the identity on disk is sealed with, nil if there is none.

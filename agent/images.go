@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/meshswarm/meshswarm/agent/image"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -15,12 +16,12 @@ const imageConns = 16
 func (m *membership) buildImages() (err error) {
 	c := image.Config{
 		Engine:   m.engine,
-		Listen:   func() (net.Listener, error) { return m.netstack.ListenPeers(image.Port, imageConns) },
-		Dial:     m.netstack.DialPeer,
-		Peers:    func() []image.Peer { return imagePeers(m.assignments.get(), m.member.identity.NodeID()) },
+		Listen:   func() (net.Listener, error) { return m.plane.Stack.ListenPeers(image.Port, imageConns) },
+		Dial:     m.plane.Stack.DialPeer,
+		Peers:    func() []image.Peer { return imagePeers(m.assignments.Get(), m.member.identity.NodeID()) },
 		Runs:     m.runsImage,
 		Needs:    m.needsImage,
-		Fetched:  &image.Fetched{Engine: m.engine, Path: m.settings.path(fetchedImagesFile)},
+		Fetched:  &image.Fetched{Engine: m.engine, Path: m.settings.Path(datadir.FetchedImages)},
 		Logger:   m.settings.Logger,
 		Registry: m.settings.Registry,
 	}

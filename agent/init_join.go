@@ -13,7 +13,9 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/errdefs"
 
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/secrets"
 )
 
 // dockerListenAddr is what the docker command sends when no address was chosen. The node's own flags take precedence
@@ -32,25 +34,25 @@ var errMember = errors.New(`This node is already part of a swarm. Use "docker sw
 
 // Init implements api.LocalNode.
 func (d *daemon) Init(ctx context.Context, req swarm.InitRequest) (string, error) {
-	if p := d.membership(); p != nil && req.ForceNewCluster {
-		if a := req.AdvertiseAddr; a != "" && a != p.settings.advertised().String() &&
-			a != p.settings.advertised().Addr().String() {
+	if m := d.membership(); m != nil && req.ForceNewCluster {
+		if a := req.AdvertiseAddr; a != "" && a != m.settings.Advertised().String() &&
+			a != m.settings.Advertised().Addr().String() {
 			return "", errdefs.InvalidParameter(errors.New("a running node keeps its address: end it, and begin " +
 				"with `meshswarm up --force-new-cluster --advertise-addr " + a + "`"))
 		}
-		if err := p.forceNewCluster(ctx); err != nil {
+		if err := m.forceNewCluster(ctx); err != nil {
 			return "", err
 		}
-		for m := p.supervisor.Cluster(); m == nil || !m.IsLeader(); m = p.supervisor.Cluster() {
-			if err := ctxtime.Sleep(ctx, minLook); err != nil {
+		for c := m.supervisor.Cluster(); c == nil || !c.IsLeader(); c = m.supervisor.Cluster() {
+			if err := ctxtime.Sleep(ctx, pollEvery); err != nil {
 				return "", errLate
 			}
 		}
-		return p.member.identity.NodeID(), nil
+		return m.member.identity.NodeID(), nil
 	}
 	cfg := d.cfg
 	cfg.Join, cfg.Token = "", ""
-	cfg.addresses(req.ListenAddr, req.AdvertiseAddr, req.DataPathAddr)
+	setAddrs(&cfg, req.ListenAddr, req.AdvertiseAddr, req.DataPathAddr)
 	if req.DataPathPort != 0 {
 		if req.DataPathPort < 1024 || req.DataPathPort > 49151 {
 			//lint:ignore ST1005 Docker's text
@@ -69,10 +71,10 @@ func (d *daemon) Init(ctx context.Context, req swarm.InitRequest) (string, error
 // Join implements api.LocalNode.
 func (d *daemon) Join(ctx context.Context, req swarm.JoinRequest) error {
 	cfg := d.cfg
-	cfg.addresses(req.ListenAddr, req.AdvertiseAddr, req.DataPathAddr)
+	setAddrs(&cfg, req.ListenAddr, req.AdvertiseAddr, req.DataPathAddr)
 	manager := req.RemoteAddrs[0]
 	if _, _, err := net.SplitHostPort(manager); err != nil {
-		manager = net.JoinHostPort(strings.Trim(manager, "[]"), strconv.Itoa(DefaultControlPort))
+		manager = net.JoinHostPort(strings.Trim(manager, "[]"), strconv.Itoa(config.DefaultControlPort))
 	}
 	cfg.Join, cfg.Token, cfg.Availability = manager, strings.TrimSpace(req.JoinToken), req.Availability
 	if _, err := d.initOrJoin(ctx, cfg); err != nil {
@@ -90,15 +92,15 @@ const managerTime = 5 * time.Second
 func (d *daemon) awaitManager(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, managerTime)
 	defer cancel()
-	for p := d.membership(); p != nil && p.identity.isManager(); p = d.membership() {
-		if _, ok := p.backend.Cluster(); ok || ctxtime.Sleep(ctx, minLook) != nil {
+	for m := d.membership(); m != nil && m.identity.isManager(); m = d.membership() {
+		if _, ok := m.backend.Cluster(); ok || ctxtime.Sleep(ctx, pollEvery) != nil {
 			return
 		}
 	}
 }
 
-// addresses takes this node's addresses from a request.
-func (c *Config) addresses(listen, advertise, dataPath string) {
+// setAddrs takes this node's addresses from a request.
+func setAddrs(c *config.Config, listen, advertise, dataPath string) {
 	if listen != dockerListenAddr {
 		c.ListenAddr = cmp.Or(listen, c.ListenAddr)
 	}
@@ -107,8 +109,8 @@ func (c *Config) addresses(listen, advertise, dataPath string) {
 }
 
 // initOrJoin makes an inactive node a member, and returns its ID when it is ready.
-func (d *daemon) initOrJoin(ctx context.Context, cfg Config) (nodeID string, err error) {
-	if _, err := newSettings(cfg); err != nil {
+func (d *daemon) initOrJoin(ctx context.Context, cfg config.Config) (nodeID string, err error) {
+	if _, err := config.NewSettings(cfg); err != nil {
 		return "", errdefs.InvalidParameter(err)
 	}
 	nodeID, err = d.submit(ctx, swarm.LocalNodeStateInactive, &order{cfg: cfg})
@@ -124,11 +126,11 @@ var errState = errors.New("this node is busy with another change of its membersh
 // submit has runMemberships carry out an order if the node is in state from, and returns when the node is ready.
 func (d *daemon) submit(ctx context.Context, from swarm.LocalNodeState, o *order) (nodeID string, err error) {
 	type answer struct {
-		info Info
+		info config.Info
 		err  error
 	}
 	answered := make(chan answer, 1)
-	o.done = func(i Info, err error) { answered <- answer{i, err} }
+	o.done = func(i config.Info, err error) { answered <- answer{i, err} }
 	if !d.enqueue(from, o) {
 		return "", errState
 	}
@@ -155,13 +157,32 @@ func (d *daemon) enqueue(from swarm.LocalNodeState, o *order) bool {
 	return true
 }
 
-// availability checks the availability that a request of Docker's API asks for.
-func availability(a swarm.NodeAvailability) (swarm.NodeAvailability, error) {
-	switch a {
-	case "":
-		return swarm.NodeAvailabilityActive, nil
-	case swarm.NodeAvailabilityActive, swarm.NodeAvailabilityPause, swarm.NodeAvailabilityDrain:
-		return a, nil
+// newUnlockKey makes an unlock key, as text.
+func newUnlockKey() (string, error) {
+	key, err := secrets.NewSealKey()
+	return secrets.FormatUnlockKey(key), err
+}
+
+// Unlock implements api.LocalNode. While too few managers are unlocked for a majority it does not wait for the swarm:
+// the node is open, and the next one has to be unlocked, too.
+func (d *daemon) Unlock(ctx context.Context, text string) error {
+	key, err := secrets.ParseUnlockKey(text)
+	if err != nil {
+		return errdefs.InvalidParameter(err)
 	}
-	return "", fmt.Errorf("invalid Availability: %q: write active, pause or drain", a)
+	soon, cancel := context.WithTimeout(ctx, managerTime)
+	defer cancel()
+	_, err = d.submit(soon, swarm.LocalNodeStateLocked, &order{cfg: d.cfg, resume: true, unlock: key})
+	switch {
+	case errors.Is(err, errLate) && ctx.Err() == nil:
+		return nil
+	case errors.Is(err, secrets.ErrUnlockKey):
+		return errdefs.Unauthorized(err)
+	case errors.Is(err, errState):
+		return errdefs.Conflict(errors.New("swarm is not locked"))
+	case err != nil:
+		return fmt.Errorf("swarm component could not be started: %w", err)
+	}
+	d.awaitManager(ctx)
+	return nil
 }

@@ -5,41 +5,41 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
-	"net/netip"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/cfssl"
+	"github.com/meshswarm/meshswarm/agent/config"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/host"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/raft"
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
 // becomeMember resumes the membership on disk, or else joins the swarm that cfg names, or else creates a new one. An
 // order that only resumes gets errNoSwarm if there is nothing on disk, and secrets.ErrLocked if a locked manager's key
 // is missing.
-func becomeMember(ctx context.Context, o *order) (settings, *member, error) {
+func becomeMember(ctx context.Context, o *order) (config.Settings, *member, error) {
 	cfg := o.cfg
-	old, err := loadPersistentState(cfg.DataDir)
+	old, err := config.Load(cfg.DataDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return settings{}, nil, err
+		return config.Settings{}, nil, err
 	}
-	identity, err := secrets.LoadIdentity(filepath.Join(cfg.DataDir, certDir), o.unlock)
+	identity, err := secrets.LoadIdentity(filepath.Join(cfg.DataDir, datadir.Certs), o.unlock)
 	if errors.Is(err, fs.ErrNotExist) && o.resume {
-		return settings{}, nil, errNoSwarm
+		return config.Settings{}, nil, errNoSwarm
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return settings{}, nil, err
+		return config.Settings{}, nil, err
 	}
-	s, serr := newSettings(cfg)
+	s, serr := config.NewSettings(cfg)
 	if err == nil && serr == nil {
-		serr = s.checkAddrs(identity)
+		serr = s.CheckAddrs(identity)
 	}
-	if err == nil && errors.Is(serr, errAddrMissing) {
+	if err == nil && errors.Is(serr, host.ErrAddrMissing) {
 		serr = &notYet{identity.NodeID(), "network", serr}
 	}
 	if serr != nil {
@@ -51,73 +51,21 @@ func becomeMember(ctx context.Context, o *order) (settings, *member, error) {
 	}
 	// Without an identity, all else in the directory is left over from a start that did not finish: no manager knows
 	// this node.
-	if err := forget(s.DataDir); err != nil {
+	if err := datadir.Forget(s.DataDir); err != nil {
 		return s, nil, fmt.Errorf("clear the data directory: %w", err)
 	}
-	if err := s.checkPorts(); err != nil {
+	if err := s.CheckPorts(); err != nil {
 		return s, nil, err
 	}
 	if s.Join != "" {
 		m, err := joinSwarm(ctx, &s)
 		return s, m, err
 	}
-	created, err := manager.CreateSwarm(ctx, time.Now(), s.newSwarm(), cfssl.New(nil, s.Logger))
+	created, err := manager.CreateSwarm(ctx, time.Now(), s.NewSwarm(), cfssl.New(nil, s.Logger))
 	if err != nil {
 		return s, nil, err
 	}
 	return s, &member{identity: created.Identity, creating: created, created: true}, nil
-}
-
-// newSwarm is what a swarm gets from this node's settings when the node creates it.
-func (s *settings) newSwarm() manager.SwarmConfig {
-	c := manager.SwarmConfig{
-		Spec:            manager.DefaultSpec(),
-		DefaultAddrPool: s.pools,
-		SubnetSize:      s.SubnetSize,
-		DataPathPort:    s.DataPathPort,
-		Advertise:       s.advertise,
-		Availability:    s.Availability,
-	}
-	var err error
-	if c.HostPrefixes, err = hostPrefixes(); err != nil {
-		s.Logger.Warn("list the host's networks", "err", err)
-	}
-	if len(c.DefaultAddrPool) == 0 {
-		c.DefaultAddrPool = []netip.Prefix{state.DefaultPool(c.HostPrefixes)}
-		if c.SubnetSize < 20 { // the pool would hold too few networks
-			c.DefaultAddrPool[0] = state.SwarmPool
-		}
-	}
-	if s.Spec != nil {
-		c.Spec = *s.Spec
-	}
-	return c
-}
-
-// checkPorts returns an error that lists all ports the node could not open. It is called before the node joins: one
-// that joined and then failed would stay in the list of nodes. Ports that only the swarm can tell a joining node are
-// not tried.
-func (s *settings) checkPorts() error {
-	var errs []error
-	if s.Join == "" {
-		ln, err := rpc.Listen(s.listen.String())
-		if err == nil {
-			err = ln.Close()
-		}
-		errs = append(errs, err)
-	}
-	if s.Join == "" || !s.anyPort {
-		errs = append(errs, s.checkMeshPort())
-	}
-	return errors.Join(errs...)
-}
-
-func (s *settings) checkMeshPort() error {
-	conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(s.meshBind))
-	if err != nil {
-		return meshPortError(fmt.Errorf("open the port of WireGuard: %w", err))
-	}
-	return conn.Close()
 }
 
 // notYet: a member cannot resume yet, because the machine lacks an address, or its clock is not set.
@@ -130,39 +78,12 @@ type notYet struct {
 func (w *notYet) Error() string { return w.err.Error() }
 func (w *notYet) Unwrap() error { return w.err }
 
-// checkAddrs returns errAddrMissing if a member has to wait for an address: one that it listens at, or any address at
-// all by which other nodes reach it.
-func (s *settings) checkAddrs(identity *secrets.Identity) error {
-	for _, at := range []struct {
-		flag string
-		addr netip.Addr
-	}{{"--listen-addr", s.listen.Addr()}, {"--data-path-addr", s.meshBind.Addr()}} {
-		if err := checkHasAddr(at.addr); err != nil {
-			return fmt.Errorf("%w; %s names it, now or at an earlier start", err, at.flag)
-		}
-	}
-	if s.AdvertiseAddr != "" || !s.listen.Addr().IsUnspecified() || !s.advertise.Addr().IsLoopback() {
-		return nil
-	}
-	seal, err := secrets.NewSealer(identity.StorageKeys()...)
-	if err != nil {
-		return nil // build reports it
-	}
-	last, _ := loadAssignments(s.DataDir, seal)
-	for id, n := range last.Nodes {
-		if id != identity.NodeID() && n.Mesh.Endpoint.IsValid() && !n.Mesh.Endpoint.Addr().IsLoopback() {
-			return addrMissingError("this machine has no address by which other nodes reach it")
-		}
-	}
-	return nil
-}
-
 // askTime is how long a member waits for the manager at --join, to learn whose its token is.
 const askTime = 5 * time.Second
 
 // checkToken rejects the token of another swarm. A token for a CA that the node does not trust may also be one of its
 // own swarm, from before or after a change of the CA: in a script that starts the node at each boot, for example.
-func checkToken(ctx context.Context, s settings, old persistentState, identity *secrets.Identity) error {
+func checkToken(ctx context.Context, s config.Settings, old config.Stored, identity *secrets.Identity) error {
 	token, err := secrets.ParseToken(s.Token)
 	if err != nil {
 		return nil // a member needs none
@@ -180,7 +101,7 @@ func checkToken(ctx context.Context, s settings, old persistentState, identity *
 		"run `meshswarm leave --force`, which removes its tasks, and then join", identity.SwarmID())
 }
 
-func resume(ctx context.Context, s settings, old persistentState, identity *secrets.Identity) (*member, error) {
+func resume(ctx context.Context, s config.Settings, old config.Stored, identity *secrets.Identity) (*member, error) {
 	if now := time.Now(); !now.After(identity.Expiry()) {
 		var clock *secrets.ClockError
 		if err := identity.CheckTime(now); errors.As(err, &clock) && now.Before(clock.NotBefore) {
@@ -202,22 +123,22 @@ func resume(ctx context.Context, s settings, old persistentState, identity *secr
 	if now := time.Now(); now.After(identity.Expiry()) {
 		identity = renewExpired(ctx, s, identity, now)
 	}
-	m := &member{persistentState: old, identity: identity, resumed: true}
+	m := &member{Stored: old, identity: identity, resumed: true}
 	if identity.Role() != secrets.RoleManager {
 		// The process may have ended after the worker's certificate was saved and before the manager's state was
 		// removed.
 		return m, m.removeManagerState(s)
 	}
-	if old.RaftMember && old.RaftDamage == "" && !raft.Exists(s.path(raftDir)) {
+	if old.RaftMember && old.RaftDamage == "" && !raft.Exists(s.Path(datadir.Raft)) {
 		m.RaftDamage = "it is missing"
 	}
 	return m, nil
 }
 
 // joinSwarm asks a manager for membership and writes it to disk before anything else happens.
-func joinSwarm(ctx context.Context, s *settings) (*member, error) {
+func joinSwarm(ctx context.Context, s *config.Settings) (*member, error) {
 	identity, resp, err := rpc.Join(ctx, s.Join, s.Token, rpc.JoinRequest{
-		Hostname: s.Hostname, Availability: string(s.Availability), ControlAddr: s.advertise.String(),
+		Hostname: s.Hostname, Availability: string(s.Availability), ControlAddr: s.Advertise.String(),
 	})
 	if err != nil {
 		return nil, err
@@ -225,12 +146,12 @@ func joinSwarm(ctx context.Context, s *settings) (*member, error) {
 	others := slices.DeleteFunc(resp.Managers, func(addr string) bool { return addr == s.Join })
 	m := &member{identity: identity}
 	m.Managers = append([]string{s.Join}, others...) // first the one that has answered
-	if s.anyPort && resp.DataPathPort != 0 {         // only the answer says which port the swarm uses
+	if s.AnyPort && resp.DataPathPort != 0 {         // only the answer says which port the swarm uses
 		s.DataPathPort = resp.DataPathPort
-		err = s.meshAddrs()
+		err = s.MeshAddrs()
 	}
 	if err == nil {
-		err = s.checkMeshPort()
+		err = s.CheckMeshPort()
 	}
 	if err == nil {
 		err = m.save(*s)
@@ -239,4 +160,26 @@ func joinSwarm(ctx context.Context, s *settings) (*member, error) {
 		return nil, errors.Join(err, withdraw(ctx, *s, m))
 	}
 	return m, nil
+}
+
+// withdrawTime bounds the cleanup after a failed join.
+const withdrawTime = 5 * time.Second
+
+// withdraw undoes the join of a node that cannot start: it is removed from the swarm's list of nodes and from the disk.
+// If no leader answers, both stay. The reason why the node does not start may be the end of ctx.
+func withdraw(ctx context.Context, s config.Settings, m *member) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTime)
+	defer cancel()
+	client, err := rpc.NewClient(rpc.ClientConfig{Identity: func() *secrets.Identity { return m.identity }})
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	// The leader closes the connections of a removed node, so its answer may be lost; then the other managers do not
+	// know the node.
+	err = manager.Client{RPC: client, Managers: m.Managers}.Withdraw(ctx)
+	if err != nil && !errors.Is(err, rpc.ErrUnknownNode) {
+		return fmt.Errorf("node %s stays in the swarm's list: %w", m.identity.NodeID(), err)
+	}
+	return datadir.Forget(s.DataDir)
 }

@@ -2,21 +2,26 @@ package agent
 
 import (
 	"errors"
+	"log/slog"
+	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/config"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/secrets"
 	"github.com/meshswarm/meshswarm/secrets/secretstest"
 )
 
 func TestMemberWaitsForItsClock(t *testing.T) {
-	cfg := Config{DataDir: t.TempDir(), Socket: "/s", Flags: Flags{ListenAddr: "127.0.0.1:1"}}
+	cfg := config.Config{DataDir: t.TempDir(), Socket: "/s", Flags: config.Flags{ListenAddr: "127.0.0.1:1"}}
 	id := secretstest.IdentityAt(t, secretstest.Authority(t), "n1", secrets.RoleWorker, time.Now().Add(48*time.Hour),
 		time.Hour)
-	if err := id.Save(filepath.Join(cfg.DataDir, certDir)); err != nil {
+	if err := id.Save(filepath.Join(cfg.DataDir, datadir.Certs)); err != nil {
 		t.Fatal(err)
 	}
 	_, _, err := becomeMember(t.Context(), &order{cfg: cfg})
@@ -47,26 +52,64 @@ func TestTokenOfMember(t *testing.T) {
 		"before a change of CAs": {known, token(secretstest.Authority(t)), false},
 		"another swarm":          {unknown, token(secretstest.Authority(t)), true},
 	} {
-		s := settings{Config: Config{Join: tc.join, Token: tc.token}}
-		err := checkToken(t.Context(), s, persistentState{Managers: []string{known}}, id)
+		s := config.Settings{Config: config.Config{Join: tc.join, Token: tc.token}}
+		err := checkToken(t.Context(), s, config.Stored{Managers: []string{known}}, id)
 		if tc.refused != (err != nil) || err != nil && !strings.Contains(err.Error(), "meshswarm leave --force") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
-// A restored folder chooses its engine like a new one.
-func TestRestoredFolderHasNotRun(t *testing.T) {
-	dir := t.TempDir()
-	id := secretstest.Identity(t, secretstest.Authority(t), "n1", secrets.RoleManager)
-	restored := persistentState{RaftMember: true}
-	if err := errors.Join(restored.save(dir), id.Save(filepath.Join(dir, certDir))); err != nil {
+// TestPortsTaken: a new swarm whose ports are taken is not begun, and every port in the way is named.
+func TestPortsTaken(t *testing.T) {
+	control, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
 		t.Fatal(err)
 	}
-	if hasRun(dir) {
-		t.Error("it counts as one with containers")
+	defer control.Close()
+	mesh, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(dir, assignmentsFile), nil, 0o600); err != nil || !hasRun(dir) {
-		t.Errorf("with assignments it counts as new: %v", err)
+	defer mesh.Close()
+	port := netip.MustParseAddrPort(mesh.LocalAddr().String()).Port()
+	for name, c := range map[string]struct {
+		cfg     config.Config
+		control bool // the control port is named, too
+	}{
+		"create":                  {cfg: config.Config{}, control: true},
+		"join with a chosen port": {cfg: config.Config{Join: "127.0.0.1:1", Token: "SWMTKN-1-a-b"}},
+	} {
+		cfg := c.cfg
+		cfg.Socket = filepath.Join(t.TempDir(), "s")
+		cfg.DataDir, cfg.ListenAddr, cfg.DataPathPort, cfg.Logger = t.TempDir(), control.Addr().String(), port, slog.New(slog.DiscardHandler)
+		_, _, err := becomeMember(t.Context(), &order{cfg: cfg})
+		if err == nil || !strings.Contains(err.Error(), "--data-path-port") || strings.Contains(err.Error(), "--listen-addr") != c.control {
+			t.Errorf("%s: %v", name, err)
+		}
+		if left, err := os.ReadDir(cfg.DataDir); err != nil || len(left) > 0 {
+			t.Errorf("%s: left in the data directory: %v, %v", name, left, err)
+		}
+	}
+}
+
+// TestMemberWaitsForItsNetwork: after a machine's start its addresses may come later than the node. Only a member waits
+// for them: at a first start a person reads what is wrong.
+func TestMemberWaitsForItsNetwork(t *testing.T) {
+	for _, listen := range []string{"192.0.2.77:2377", "nosuch0:2377"} {
+		for _, member := range []bool{true, false} {
+			cfg := config.Config{DataDir: t.TempDir(), Socket: "/s", Logger: slog.New(slog.DiscardHandler)}
+			cfg.ListenAddr = listen
+			if member {
+				if err := secretstest.Identity(t, secretstest.Authority(t), "n1", secrets.RoleWorker).Save(filepath.Join(cfg.DataDir, datadir.Certs)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			_, _, err := becomeMember(t.Context(), &order{cfg: cfg})
+			var waits *notYet
+			if err == nil || errors.As(err, &waits) != member {
+				t.Errorf("listen at %s, member %t: %v", listen, member, err)
+			}
+		}
 	}
 }

@@ -30,6 +30,8 @@ const (
 	stopTime = time.Minute
 	// clearTime bounds the cleanup after the tasks have stopped, when a node leaves.
 	clearTime = time.Minute
+	// pollEvery is how often a request looks at the state that it waits for.
+	pollEvery = 20 * time.Millisecond
 )
 
 // Leave ends the membership: tasks are stopped, a manager leaves raft, and the node's identity is deleted.
@@ -78,7 +80,7 @@ func (b *memberBackend) handOver(ctx context.Context) {
 	b.announceLeaving()
 	ctx, cancel := context.WithTimeout(ctx, handOverTime)
 	defer cancel()
-	for !ordered(b.assignments.get().Tasks) && ctxtime.Sleep(ctx, minLook) == nil {
+	for !ordered(b.assignments.Get().Tasks) && ctxtime.Sleep(ctx, pollEvery) == nil {
 	}
 }
 
@@ -164,7 +166,7 @@ func (b *memberBackend) watchEngine(ctx context.Context, giveUp func(error)) {
 
 // running returns the names of the tasks that may still run, and their longest grace period.
 func (b *memberBackend) running() (names []string, grace time.Duration) {
-	for _, t := range b.assignments.get().Tasks {
+	for _, t := range b.assignments.Get().Tasks {
 		if state.Terminal(t.Task.Status.State) {
 			continue
 		}

@@ -6,30 +6,32 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/config"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // A program that is too old for a node's data ends before it changes any of it.
 func TestDowngradeIsRefused(t *testing.T) {
 	dir := t.TempDir()
-	m := persistentState{Managers: []string{"192.0.2.1:2377"}}
+	m := config.Stored{Managers: []string{"192.0.2.1:2377"}}
 	for _, level := range []int{0, 1, state.Level, state.Level + 1} {
 		m.Level = level
-		if err := m.save(dir); err != nil {
+		if err := m.Save(dir); err != nil {
 			t.Fatal(err)
 		}
-		before, err := os.ReadFile(filepath.Join(dir, membershipFile))
+		before, err := os.ReadFile(filepath.Join(dir, datadir.Node))
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = newDaemon(Config{
+		_, err = newDaemon(config.Config{
 			DataDir: dir, Socket: filepath.Join(t.TempDir(), "s"),
-			Flags: Flags{ListenAddr: "127.0.0.1:1", DockerHost: "unix:///nowhere"},
+			Flags: config.Flags{ListenAddr: "127.0.0.1:1", DockerHost: "unix:///nowhere"},
 		})
 		if refused := errors.Is(err, state.ErrNewer); refused != (level > state.Level) {
 			t.Errorf("level %d: %v", level, err)
 		}
-		if after, err := os.ReadFile(filepath.Join(dir, membershipFile)); err != nil || string(after) != string(before) {
+		if after, err := os.ReadFile(filepath.Join(dir, datadir.Node)); err != nil || string(after) != string(before) {
 			t.Errorf("level %d: changed to %s, %v", level, after, err)
 		}
 	}

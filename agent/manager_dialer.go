@@ -8,13 +8,15 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/internal/host"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 )
 
 // managerDialer opens connections to managers' control ports.
 type managerDialer struct {
-	settings settings
+	settings config.Settings
 	proxy    rpc.HTTPProxy
 	manages  func() bool
 	log      *rpc.LogLimiter
@@ -27,8 +29,8 @@ type managerDialer struct {
 // dial connects to a manager. This node's own is dialled at its listen address: a machine behind NAT or port forwarding
 // often cannot reach itself at the address that it advertises.
 func (d *managerDialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	if addr == d.settings.advertised().String() && d.manages() {
-		return rpc.HTTPProxy{}.DialContext(ctx, network, localAddr(d.settings.listen).String())
+	if addr == d.settings.Advertised().String() && d.manages() {
+		return rpc.HTTPProxy{}.DialContext(ctx, network, localAddr(d.settings.Listen).String())
 	}
 	c, err := d.proxy.DialContext(ctx, network, addr)
 	byProxy := errors.Is(err, rpc.ErrProxy) && !errors.Is(err, context.Canceled)
@@ -71,7 +73,7 @@ func (d *managerDialer) run(ctx context.Context) error {
 		}
 		d.mu.Unlock()
 		for a, conns := range from {
-			if !a.IsLoopback() && checkHasAddr(a) != nil {
+			if !a.IsLoopback() && host.CheckAddr(a) != nil {
 				for _, c := range conns {
 					_ = c.Close()
 				}

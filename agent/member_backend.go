@@ -10,6 +10,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/config"
+	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/agent/manager"
 )
 
@@ -20,15 +22,15 @@ type stopper interface {
 
 // memberBackend answers the API for one membership, and ends it. The daemon passes the calls of api.LocalNode on to it.
 type memberBackend struct {
-	settings    settings
+	settings    config.Settings
 	member      *member
-	assignments *assignments
+	assignments *dataplane.Assignments
 	worker      stopper
 	executor    remover
 	volumes     interface {
 		UnmountAll(ctx context.Context, connected bool) error
 	}
-	// isManager reports whether the node is a manager; cluster is the swarm as that manager sees it, nil while none
+	// IsManager reports whether the node is a manager; cluster is the swarm as that manager sees it, nil while none
 	// runs.
 	isManager func() bool
 	cluster   func() *manager.Cluster
@@ -68,10 +70,10 @@ func (b *memberBackend) Status() api.Status {
 	st := api.Status{
 		State:       swarm.LocalNodeStateActive,
 		NodeID:      b.member.identity.NodeID(),
-		NodeAddr:    b.settings.advertised().Addr().String(),
-		Hostname:    b.settings.hostname(),
-		PublishAddr: b.settings.publish,
-		ListenAddr:  b.settings.listen.Addr(),
+		NodeAddr:    b.settings.Advertised().Addr().String(),
+		Hostname:    b.settings.Name(),
+		PublishAddr: b.settings.Publish,
+		ListenAddr:  b.settings.Listen.Addr(),
 		Manager:     b.isManager(),
 		Error:       problem,
 		WaitsFor:    waits,
@@ -84,7 +86,7 @@ func (b *memberBackend) Status() api.Status {
 	if problem != "" {
 		st.State = swarm.LocalNodeStateError
 	}
-	for id, n := range b.assignments.get().Nodes {
+	for id, n := range b.assignments.Get().Nodes {
 		if n.ControlAddr != "" {
 			st.Managers = append(st.Managers, swarm.Peer{NodeID: id, Addr: n.ControlAddr})
 		}

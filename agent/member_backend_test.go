@@ -13,6 +13,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/config"
+	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -20,22 +22,21 @@ import (
 
 // stopped notes what a node's tasks were told by the leader when they were stopped.
 type stopped struct {
-	assignments *assignments
+	assignments *dataplane.Assignments
 	was         swarm.TaskState
 }
 
 func (s *stopped) Stop(context.Context) error {
-	s.was = s.assignments.get().Tasks["t1"].Task.DesiredState
+	s.was = s.assignments.Get().Tasks["t1"].Task.DesiredState
 	return nil
 }
 
 // A node that goes down has the leader order its tasks elsewhere before it stops them.
 func TestDownTellsTheLeaderFirst(t *testing.T) {
-	p := newAssignments(assignmentsConfig{})
+	p := new(dataplane.Assignments)
 	tell := func(desired swarm.TaskState) {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.current.Tasks = map[string]state.AssignedTask{"t1": {Task: state.Task{ID: "t1", DesiredState: desired}}}
+		t1 := state.AssignedTask{Task: state.Task{ID: "t1", DesiredState: desired}}
+		p.Hold(state.Assignments{Tasks: map[string]state.AssignedTask{"t1": t1}})
 	}
 	tell(swarm.TaskStateRunning)
 	worker := &stopped{assignments: p}
@@ -79,7 +80,7 @@ func TestEndWithoutEngine(t *testing.T) {
 			var end error
 			log := slog.New(slog.DiscardHandler)
 			l := &memberBackend{
-				settings: settings{Config: Config{Logger: log}}, assignments: newAssignments(assignmentsConfig{}), worker: stuck{}, volumes: noVolumes{}, announceLeaving: func() {}, disconnect: func() {},
+				settings: config.Settings{Config: config.Config{Logger: log}}, assignments: new(dataplane.Assignments), worker: stuck{}, volumes: noVolumes{}, announceLeaving: func() {}, disconnect: func() {},
 				cluster: func() *manager.Cluster { return nil }, connected: func() bool { return true }, silence: 50 * time.Millisecond,
 				end: func(cause error) { end = cause },
 			}
@@ -114,7 +115,7 @@ func TestReachesItself(t *testing.T) {
 	defer ln.Close()
 	at := netip.MustParseAddrPort(ln.Addr().String())
 	for _, listen := range []netip.AddrPort{at, netip.AddrPortFrom(netip.IPv4Unspecified(), at.Port())} {
-		s := settings{listen: listen, advertise: netip.MustParseAddrPort("192.0.2.1:1")}
+		s := config.Settings{Listen: listen, Advertise: netip.MustParseAddrPort("192.0.2.1:1")}
 		d := managerDialer{settings: s, manages: func() bool { return true }}
 		conn, err := d.dial(t.Context(), "tcp", "192.0.2.1:1")
 		if err != nil {

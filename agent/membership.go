@@ -10,45 +10,42 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/csi"
 	"github.com/meshswarm/meshswarm/agent/discovery"
 	"github.com/meshswarm/meshswarm/agent/dispatch"
 	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/image"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
+	"github.com/meshswarm/meshswarm/agent/internal/facts"
+	"github.com/meshswarm/meshswarm/agent/internal/orphans"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/agent/stats"
 	"github.com/meshswarm/meshswarm/agent/task"
-	"github.com/meshswarm/meshswarm/mesh"
-	"github.com/meshswarm/meshswarm/mesh/relay"
-	"github.com/meshswarm/meshswarm/netstack"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
-// membership holds the connected parts of a node that is a member of a swarm. Each part is constructed whole, after those
-// that it needs. Where two parts need each other, the earlier one calls the later one through a function here: nothing
-// is called before all of them exist.
+// membership holds the connected parts of a node that is a member of a swarm. Each part is constructed whole, after
+// those that it needs. Where two parts need each other, the earlier one calls the later one through a function here:
+// nothing is called before all of them exist.
 type membership struct {
 	daemon      *daemon
-	settings    settings
+	settings    config.Settings
 	member      *member
 	identity    *currentIdentity
-	seal        *secrets.Sealer // the node's storage key
-	assignments *assignments
-	facts       *facts
+	seal        *secrets.Sealer        // the node's storage key
+	assignments *dataplane.Assignments // the plane's
+	facts       *facts.Facts
 	backend     *memberBackend
 	containers  *containerAttacher
 
 	dialer       *managerDialer
 	client       *rpc.Client
 	renewer      *dispatch.Renewer
-	netstack     *netstack.Netstack
-	mesh         *mesh.Mesh
-	relays       *relay.Client
-	meshKeys     *meshKeys
-	rekeyer      *rekeyer
-	taskAttacher *taskAttacher
+	plane        *dataplane.Plane
 	engine       *client.Client
 	images       *image.Exchange
 	secondCopies *image.SecondCopies
@@ -56,7 +53,7 @@ type membership struct {
 	// clusterVolumes mounts the cluster volumes of tasks, with CSI plugins.
 	clusterVolumes *csi.Node
 	worker         *task.Worker
-	orphans        *orphans
+	orphans        *orphans.Orphans
 	session        *dispatch.Client
 	api            *api.Server // the daemon's
 	announcements  *discovery.Listener
@@ -65,8 +62,6 @@ type membership struct {
 	// sampler measures this node. collector has the figures of all nodes while the manager runs.
 	sampler   *stats.Sampler
 	collector atomic.Pointer[stats.Collector]
-	// plane is set by run.
-	plane *dataPlane
 	// connected: there is a session with the leader.
 	connected atomic.Bool
 	// hadAddr is the last advertised address that was one of this machine's.
@@ -78,53 +73,53 @@ type membership struct {
 }
 
 // build constructs the parts of a membership. Nothing runs yet, nothing is open.
-func build(h *daemon, s settings, m *member, end func(error)) (*membership, error) {
-	seal, err := secrets.NewSealer(m.identity.StorageKeys()...)
+func build(d *daemon, s config.Settings, self *member, end func(error)) (*membership, error) {
+	seal, err := secrets.NewSealer(self.identity.StorageKeys()...)
 	if err != nil {
 		return nil, fmt.Errorf("the node's storage key: %w", err)
 	}
-	s.moved = new(atomic.Pointer[netip.AddrPort])
-	p := &membership{
-		daemon:   h,
+	m := &membership{
+		daemon:   d,
 		settings: s,
-		member:   m,
+		member:   self,
 		seal:     seal,
-		engine:   h.engine,
-		api:      h.api,
+		engine:   d.engine,
+		api:      d.api,
 		removed:  make(chan struct{}),
 	}
-	p.supervisor = p.newSupervisor()
-	p.identity = newCurrentIdentity(m.identity, s.path(certDir), seal, p.supervisor, func() { p.session.Reconnect() })
-	p.assignments = p.newAssignments()
+	m.supervisor = m.newSupervisor()
+	m.identity = newCurrentIdentity(self.identity, s.Path(datadir.Certs), seal, m.supervisor,
+		func() { m.session.Reconnect() })
 	for _, step := range []func() error{
-		p.buildClient,
-		p.buildNetwork,
-		p.buildWorker,
-		p.buildSession,
-		p.buildSampler,
-		p.registerMetrics,
+		m.buildClient,
+		m.buildNetwork,
+		m.buildWorker,
+		m.buildSession,
+		m.buildSampler,
+		m.registerMetrics,
 	} {
 		if err := step(); err != nil {
 			return nil, err
 		}
 	}
-	p.buildBackend(end)
-	cached, err := loadAssignments(s.DataDir, seal)
+	m.buildBackend(end)
+	cached, err := datadir.LoadAssignments(s.DataDir, seal)
 	if err != nil {
 		s.Logger.Warn("cannot read the last assignments; the leader sends them again", "err", err)
 	}
-	if was := cached.Nodes[m.identity.NodeID()].Mesh.Endpoint.Addr(); h.takeover == nil && was.IsValid() &&
-		was != s.meshAt.Addr() && !s.meshAt.Addr().IsUnspecified() {
-		p.cached, p.assignments.current = cached, cached
+	if was := cached.Nodes[self.identity.NodeID()].Mesh.Endpoint.Addr(); d.takeover == nil && was.IsValid() &&
+		was != s.MeshAt.Addr() && !s.MeshAt.Addr().IsUnspecified() {
+		m.cached = cached
+		m.assignments.Hold(cached)
 	} else {
-		p.assignments.restore(cached)
+		m.assignments.Restore(cached)
 	}
-	return p, nil
+	return m, nil
 }
 
 // buildClient constructs the client for calls to managers, and what renews the node's certificate.
 func (m *membership) buildClient() (err error) {
-	proxy, err := keepHTTPProxy(m.settings.DataDir, m.seal)
+	proxy, err := config.KeepHTTPProxy(m.settings.DataDir, m.seal)
 	if err != nil {
 		return err
 	}
@@ -159,7 +154,7 @@ func (m *membership) buildClient() (err error) {
 // reachedManagers returns the control addresses of the managers whose relays this node is connected to. Without
 // one, it returns the addresses of its join that no manager advertises: a load balancer's may be the only way in.
 func (m *membership) reachedManagers() (addrs []string) {
-	for _, l := range m.relays.Links() {
+	for _, l := range m.plane.Relays.Links() {
 		if !l.Tunneled {
 			addrs = append(addrs, l.Addr)
 		}
@@ -167,7 +162,7 @@ func (m *membership) reachedManagers() (addrs []string) {
 	if len(addrs) > 0 {
 		return addrs
 	}
-	known := m.assignments.managers()
+	known := m.assignments.Managers()
 	return slices.DeleteFunc(slices.Clone(m.member.Managers), func(a string) bool { return slices.Contains(known, a) })
 }
 
@@ -176,21 +171,21 @@ func (m *membership) manages() bool { return m.supervisor.Cluster() != nil }
 
 // buildSession constructs the session with the leader, and what the node reports in it.
 func (m *membership) buildSession() (err error) {
-	present, next := m.meshKeys.public()
-	m.facts = newFacts(factsConfig{
-		settings:    m.settings,
-		level:       m.daemon.upgrader.level,
-		describer:   m.executor,
-		startError:  m.daemon.startError,
-		meshKey:     present,
-		nextMeshKey: next,
-		trusts:      func() []string { return m.identity.get().Trusts() },
-		changed:     func() { m.session.Refresh() },
+	present, next := m.plane.Keys.Public()
+	m.facts = facts.New(facts.Config{
+		Settings:    m.settings,
+		Level:       m.daemon.upgrader.level,
+		Engine:      m.executor,
+		StartError:  m.daemon.startError,
+		MeshKey:     present,
+		NextMeshKey: next,
+		Trusts:      func() []string { return m.identity.get().Trusts() },
+		Changed:     func() { m.session.Refresh() },
 	})
 	m.session, err = dispatch.NewClient(dispatch.ClientConfig{
 		RPC:       m.client,
 		Managers:  m.managers,
-		Facts:     m.facts.get,
+		Facts:     m.facts.Get,
 		Handler:   sessionHandler{m.assignments, m.executor, m.executor, m.clusterVolumes},
 		Renew:     m.renewer.Renew,
 		Trust:     m.trust,
@@ -198,33 +193,21 @@ func (m *membership) buildSession() (err error) {
 		Logger:    m.settings.Logger,
 		Level:     m.setLevel,
 	})
-	if err != nil {
-		return err
-	}
-	m.rekeyer = &rekeyer{
-		keys:         m.meshKeys,
-		tell:         m.facts.setMeshKeys,
-		planned:      m.assignments.nextMeshKey,
-		set:          m.mesh.SetKey,
-		log:          m.settings.Logger,
-		due:          make(chan struct{}, 1),
-		awaitApplied: m.session.WaitForApplied,
-	}
-	return nil
+	return err
 }
 
 // setConnected records the address of the session's leader; empty: there is no session. What has ended a session, or
 // allows one again, may have done the same to the connections to relays.
 func (m *membership) setConnected(addr string) {
 	if m.connected.Swap(addr != "") != (addr != "") {
-		m.relays.Check()
+		m.plane.Relays.Check()
 	}
 }
 
 // setLevel takes the swarm's level from the leader.
 func (m *membership) setLevel(level int) {
 	m.member.setLevel(m.settings, level)
-	if level >= conversionLevel {
+	if level >= config.ConversionLevel {
 		m.daemon.allowConversion()
 	}
 }
@@ -241,14 +224,14 @@ func (m *membership) buildBackend(end func(error)) {
 		client:      m.client,
 		connected:   m.connected.Load,
 		proxyError:  m.dialer.proxyError,
-		ports:       m.facts.ports,
+		ports:       m.facts.Ports,
 		silence:     silentTime,
 		ping: func(ctx context.Context) error {
 			_, err := m.engine.Ping(ctx)
 			return err
 		},
 		disconnect:      m.executor.Disconnect,
-		announceLeaving: m.facts.leave,
+		announceLeaving: m.facts.Leave,
 		stopByHand:      m.daemon.stopByHand,
 		end:             end,
 		isManager:       m.identity.isManager,
@@ -272,11 +255,11 @@ func (m *membership) leader() manager.Client {
 func (m *membership) managers() []string {
 	var out []string
 	if m.manages() {
-		out = append(out, m.settings.advertised().String())
+		out = append(out, m.settings.Advertised().String())
 	}
 	out = append(out, m.announcements.Managers()...)
 	out = append(out, m.gossip.Managers()...)
-	out = append(out, m.assignments.managers()...)
+	out = append(out, m.assignments.Managers()...)
 	out = append(out, m.member.Managers...)
 	slices.Sort(out[min(1, len(out)):])
 	return slices.Compact(out)

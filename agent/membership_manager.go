@@ -4,6 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/meshswarm/meshswarm/agent/cfssl"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/secretdriver"
 	"github.com/meshswarm/meshswarm/raft"
@@ -31,10 +32,10 @@ func (m *membership) newManager(r prometheus.Registerer) (manager.Instance, erro
 	s := m.settings
 	return manager.New(manager.Config{
 		NodeID:          m.member.identity.NodeID(),
-		Listen:          s.listen,
-		Advertise:       s.advertised(),
+		Listen:          s.Listen,
+		Advertise:       s.Advertised(),
 		AddrLost:        m.addrLost,
-		Dir:             s.path(raftDir),
+		Dir:             s.Path(datadir.Raft),
 		Sealer:          m.seal,
 		ElectionTimeout: s.ElectionTimeout,
 		Identity:        m.identity.get,
@@ -44,9 +45,9 @@ func (m *membership) newManager(r prometheus.Registerer) (manager.Instance, erro
 		Forwarded:       m.api.Handler(),
 		NewSwarm:        m.member.newSwarm,
 		Joined:          func() error { return m.member.ensureJoined(s) },
-		DialPeer:        m.netstack.DialPeer,
+		DialPeer:        m.plane.Stack.DialPeer,
 		ExternalCA:      cfssl.New(m.identity.get, s.Logger),
-		SecretDriver:    secretdriver.New(m.engine, s.path(pluginsDir)).Secret,
+		SecretDriver:    secretdriver.New(m.engine, s.Path(datadir.Plugins)).Secret,
 		ClusterVolumes:  m.clusterVolumes,
 		Logger:          s.Logger,
 		Registry:        r,

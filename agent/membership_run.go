@@ -4,14 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"syscall"
 	"time"
 
 	"github.com/docker/docker/client"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/dispatch"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/agent/userns"
@@ -26,7 +28,7 @@ const (
 	startTimeout = time.Minute
 )
 
-// run runs all parts until ctx ends or one of them fails. If ctx ends with errHandover, the data plane goes on.
+// run runs all parts until ctx ends or one of them fails. If ctx ends with ErrHandover, the data plane goes on.
 func (m *membership) run(ctx context.Context) error {
 	if err := checkEngine(ctx, m.engine); err != nil {
 		if !m.member.resumed {
@@ -38,10 +40,10 @@ func (m *membership) run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("take over the data plane: %w", err)
 	}
-	m.plane = m.startDataPlane(ctx, took)
+	m.plane.Start(ctx, took)
 	g, ctx := errgroup.WithContext(ctx)
 	run := func(fn func(context.Context) error) { g.Go(func() error { return fn(ctx) }) }
-	run(m.plane.follow)
+	run(m.plane.Follow)
 	run(m.announcements.Run)
 	run(m.gossip.Run)
 	run(m.images.Run)
@@ -51,32 +53,24 @@ func (m *membership) run(ctx context.Context) error {
 	run(m.executor.Run)
 	run(m.clusterVolumes.Run)
 	run(m.worker.Run)
-	run(m.orphans.run)
-	run(m.assignments.run)
-	run(m.facts.run)
+	run(m.orphans.Run)
+	run(m.assignments.Run)
+	run(m.facts.Run)
 	run(m.reportUnreached)
 	run(m.followAddr)
 	run(m.dialer.run)
 	run(m.renew)
-	run(m.rekeyer.run)
+	run(m.plane.Rekeyer.Run)
 	run(m.supervisor.Run)
 	run(m.collectStats)
 	run(m.resumeMoved)
 	run(m.runSession)
 	run(m.awaitReady)
 	err = g.Wait()
-	if errors.Is(context.Cause(ctx), errHandover) {
+	if errors.Is(context.Cause(ctx), dataplane.ErrHandover) {
 		m.daemon.released = m
 	} else {
-		m.closeDataPlane()
-	}
-	return err
-}
-
-// meshPortError adds advice to the error of opening the mesh's port.
-func meshPortError(err error) error {
-	if errors.Is(err, syscall.EADDRINUSE) {
-		return fmt.Errorf("%w: another node or program holds it; choose another with --data-path-port", err)
+		m.close()
 	}
 	return err
 }
@@ -96,7 +90,7 @@ func (m *membership) runSession(ctx context.Context) error {
 	m.backend.fail(err.Error())
 	close(m.removed)
 	m.executor.Disconnect()
-	return errors.Join(endManager(), m.worker.Stop(ctx), m.assignments.clear(m.settings.path(assignmentsFile)))
+	return errors.Join(endManager(), m.worker.Stop(ctx), m.assignments.Clear(m.settings.Path(datadir.Assignments)))
 }
 
 // movedPatience is how long a node that starts with another address waits for the leader's answer before it uses its
@@ -106,7 +100,7 @@ const movedPatience = 4 * time.Second
 // resumeMoved applies the last assignments of such a node, if no leader has answered in time.
 func (m *membership) resumeMoved(ctx context.Context) error {
 	if len(m.cached.Nodes) > 0 && ctxtime.Sleep(ctx, movedPatience) == nil {
-		m.assignments.restoreLate(m.cached)
+		m.assignments.RestoreLate(m.cached)
 	}
 	m.cached = state.Assignments{}
 	return nil
@@ -158,7 +152,7 @@ func (m *membership) awaitReady(ctx context.Context) error {
 		if !m.member.resumed {
 			return fmt.Errorf("no manager accepted this node within %v: can the others, and this machine "+
 				"itself, reach it at %s? Check --advertise-addr and --listen-addr",
-				limit, m.settings.advertised())
+				limit, m.settings.Advertised())
 		}
 		m.settings.Logger.Warn("no manager answers yet: continuing with the last assignments")
 		alone = true
@@ -167,7 +161,7 @@ func (m *membership) awaitReady(ctx context.Context) error {
 		} else if f := m.dialer.proxyError(); f != "" {
 			problem = "reaches no manager: " + f + ": check HTTPS_PROXY"
 		}
-	case <-m.assignments.synced:
+	case <-m.assignments.Synced():
 	case <-m.removed:
 		m.reportReady(m.backend.Status().Error, false)
 		return nil
@@ -179,7 +173,7 @@ func (m *membership) awaitReady(ctx context.Context) error {
 		}
 	}
 	m.settings.Logger.Info("node is ready", "node", m.member.identity.NodeID(),
-		"addr", m.settings.advertised().String())
+		"addr", m.settings.Advertised().String())
 	m.reportReady(problem, alone)
 	sandbox.TrimMemory()
 	return nil
@@ -188,7 +182,7 @@ func (m *membership) awaitReady(ctx context.Context) error {
 // reportReady passes the node's state to the caller that asked for the membership.
 func (m *membership) reportReady(problem string, alone bool) {
 	id := m.member.identity
-	m.settings.Ready(Info{
+	m.settings.Ready(config.Info{
 		State:         m.backend.Status().State,
 		NodeID:        id.NodeID(),
 		SwarmID:       id.SwarmID(),
@@ -196,8 +190,14 @@ func (m *membership) reportReady(problem string, alone bool) {
 		Socket:        m.settings.Socket,
 		Problem:       problem,
 		Alone:         alone,
-		AdvertiseAddr: m.settings.advertised().String(),
+		AdvertiseAddr: m.settings.Advertised().String(),
 		Created:       m.member.created,
 		Resumed:       m.member.resumed,
 	})
+}
+
+// close ends the data plane, and what it has used of the membership.
+func (m *membership) close() {
+	m.plane.Close()
+	m.client.Close()
 }

@@ -2,13 +2,15 @@ package agent
 
 import (
 	"context"
-	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/csi"
 	"github.com/meshswarm/meshswarm/agent/docker"
-	"github.com/meshswarm/meshswarm/agent/sandbox"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
+	"github.com/meshswarm/meshswarm/agent/internal/orphans"
 	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -20,7 +22,7 @@ func (m *membership) buildWorker() (err error) {
 		return err
 	}
 	m.clusterVolumes, err = csi.NewNode(csi.NodeConfig{
-		Dir:     s.path(csiDir),
+		Dir:     s.Path(datadir.CSI),
 		Engine:  m.engine,
 		Content: m.content,
 		Logger:  s.Logger,
@@ -33,76 +35,57 @@ func (m *membership) buildWorker() (err error) {
 		NodeID:         m.member.identity.NodeID(),
 		SwarmID:        m.member.identity.SwarmID(),
 		Hostname:       s.Hostname,
-		Renamed:        s.hostname,
+		Renamed:        s.Name,
 		RuntimeWhy:     m.daemon.runtime().Why,
 		Dir:            s.DataDir,
-		Networks:       m.assignments.network,
-		MTU:            DefaultMTU,
-		Network:        m.taskAttacher,
-		PublishAddr:    s.publish,
-		HostAddr:       s.advertise.Addr(),
-		Kind:           s.kind,
+		Networks:       m.assignments.Network,
+		MTU:            config.DefaultMTU,
+		Network:        m.plane.Tasks,
+		PublishAddr:    s.Publish,
+		HostAddr:       s.Advertise.Addr(),
+		Kind:           s.Kind,
 		Content:        m.content,
 		ClusterVolumes: m.clusterVolumes,
 		Images:         m.images,
 		Pulling:        m.images.Fetching,
-		VolumesChanged: func() { m.facts.volumesChanged() },
-		Answered:       func(err error) { m.facts.engine.answered(err) },
+		VolumesChanged: func() { m.facts.VolumesChanged() },
+		Answered:       func(err error) { m.facts.Watch.Answered(err) },
 		Logger:         s.Logger,
 		Registry:       s.Registry,
 	})
 	if err != nil {
 		return err
 	}
-	m.orphans = m.newOrphans()
+	m.orphans = orphans.New(orphans.Config{
+		Hostname: s.Hostname,
+		Engine:   m.executor,
+		Nodes:    func() map[string]state.AssignedNode { return m.assignments.Get().Nodes },
+		Removed: func(ctx context.Context, ids []string) ([]string, error) {
+			return m.leader().RemovedNodes(ctx, ids)
+		},
+		Log: s.Logger,
+	})
 	m.worker, err = task.NewWorker(task.Config{
 		Executor: m.executor,
-		Drain:    m.newDrainer().drain,
-		Dir:      s.path(tasksDir),
+		Drain:    m.plane.Drain,
+		Dir:      s.Path(datadir.Tasks),
 		Sealer:   m.seal,
 		Logger:   s.Logger,
 		Registry: s.Registry,
 		Permit: func(ctx context.Context, t state.AssignedTask) error {
-			if err := m.orphans.permit(ctx, t); err != nil {
+			if err := m.orphans.Permit(ctx, t); err != nil {
 				return err
 			}
-			return hostPorts{m.netstack.PortFree, m.executor.Publisher}.permit(ctx, t)
+			return dataplane.HostPorts{Free: m.plane.Stack.PortFree, Holder: m.executor.Publisher}.Permit(ctx, t)
 		},
 		Sever: func(id string) bool {
-			_, givenUp := m.facts.engine.state()
+			_, givenUp := m.facts.Watch.State()
 			if givenUp {
-				m.taskAttacher.Detach(id)
+				m.plane.Tasks.Detach(id)
 			}
 			return givenUp
 		},
 		Report: func(id string, st swarm.TaskStatus) { m.session.Report(id, st) },
 	})
 	return err
-}
-
-// newDrainer constructs what delays a task's stop signal for its clients.
-func (m *membership) newDrainer() drainer {
-	return drainer{
-		awaitApplied: func(ctx context.Context, index uint64) error { return m.session.WaitForIndex(ctx, index) },
-		awaitIdle:    m.netstack.WaitIdle,
-		served:       m.assignments.served,
-		traffic: func(ctx context.Context, task string) (sandbox.Traffic, error) {
-			return sandbox.ReadTraffic(ctx, m.settings.path(sandboxesDir, task))
-		},
-	}
-}
-
-func (m *membership) newOrphans() *orphans {
-	s := m.settings
-	return &orphans{
-		hostname: s.Hostname,
-		engine:   m.executor,
-		nodes:    func() map[string]state.AssignedNode { return m.assignments.get().Nodes },
-		removed: func(ctx context.Context, ids []string) ([]string, error) {
-			return m.leader().RemovedNodes(ctx, ids)
-		},
-		begun: time.Now(),
-		log:   s.Logger,
-		wake:  make(chan struct{}, 1),
-	}
 }

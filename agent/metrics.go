@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"sync"
 	"syscall"
 	"time"
 
@@ -13,13 +14,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/handover"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 )
 
 // serveMetrics serves the process's metrics at the configured address until ctx ends. With patient, it waits until the
 // machine has the address.
-func serveMetrics(ctx context.Context, c Config, sockets *handover.Sockets, patient bool) error {
+func serveMetrics(ctx context.Context, c config.Config, sockets *handover.Sockets, patient bool) error {
 	if c.MetricsAddr == "" || c.Metrics == nil {
 		return nil
 	}
@@ -56,12 +59,12 @@ func (m *membership) registerMetrics() error {
 		{"unreported_statuses_count", "Task statuses that are not in the store yet, as far as the node knows.",
 			func() float64 { return float64(m.session.Unreported()) }},
 		{"unserved_ports_count", "Published ports that the node cannot open.",
-			func() float64 { return float64(len(m.facts.ports())) }},
+			func() float64 { return float64(len(m.facts.Ports())) }},
 		{"disk_free_bytes", "Room for the node's account on the file system of its data.",
 			func() float64 { return freeBytes(dir) }},
 		{"disk_used_bytes", "What the node's data takes.", func() float64 { return usedBytes(dir) }},
 		{"raft_disk_used_bytes", "What the log and the snapshots of a manager take.",
-			func() float64 { return usedBytes(filepath.Join(dir, raftDir)) }},
+			func() float64 { return usedBytes(filepath.Join(dir, datadir.Raft)) }},
 	} {
 		c := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "meshswarm_agent_" + g.name, Help: g.help}, g.value)
 		if err := m.settings.Registry.Register(c); err != nil {
@@ -108,4 +111,55 @@ func usedBytes(dir string) float64 {
 		return nil
 	})
 	return float64(total)
+}
+
+// metricsScope is a registry for parts that end before the process does, and may start again with the same metrics.
+type metricsScope struct {
+	registry prometheus.Registerer // nil: no metrics are wanted
+
+	mu         sync.Mutex
+	collectors []prometheus.Collector
+}
+
+func newMetricsScope(r prometheus.Registerer) *metricsScope { return &metricsScope{registry: r} }
+
+// registerer returns the scope for parts to register with; nil if there is no registry.
+func (s *metricsScope) registerer() prometheus.Registerer {
+	if s.registry == nil {
+		return nil
+	}
+	return s
+}
+
+// Register implements prometheus.Registerer.
+func (s *metricsScope) Register(c prometheus.Collector) error {
+	if err := s.registry.Register(c); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.collectors = append(s.collectors, c)
+	return nil
+}
+
+// MustRegister implements prometheus.Registerer.
+func (s *metricsScope) MustRegister(cs ...prometheus.Collector) {
+	for _, c := range cs {
+		if err := s.Register(c); err != nil {
+			panic(err)
+		}
+	}
+}
+
+// Unregister implements prometheus.Registerer.
+func (s *metricsScope) Unregister(c prometheus.Collector) bool { return s.registry.Unregister(c) }
+
+// end unregisters all metrics of the scope.
+func (s *metricsScope) end() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.collectors {
+		s.registry.Unregister(c)
+	}
+	s.collectors = nil
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"sync"
 	"time"
@@ -15,17 +14,18 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/handover"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
-	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
 // Node is one machine's part in a swarm.
-type Node struct{ cfg Config }
+type Node struct{ cfg config.Config }
 
 // New checks what can be checked without touching anything.
-func New(cfg Config) (*Node, error) {
+func New(cfg config.Config) (*Node, error) {
 	if cfg.DataDir == "" || cfg.Socket == "" {
 		return nil, errors.New("a node needs a data directory and a socket path")
 	}
@@ -46,23 +46,23 @@ func (n *Node) Run(ctx context.Context) error {
 			return err
 		}
 	}
-	h, err := newDaemon(n.cfg)
+	d, err := newDaemon(n.cfg)
 	if err != nil {
 		return err
 	}
 	if t != nil {
-		if err := h.inherit(t); err != nil {
+		if err := d.inherit(t); err != nil {
 			return err
 		}
 	}
-	return h.run(ctx)
+	return d.run(ctx)
 }
 
 // daemon is the part of a node that outlives its memberships: the socket and the client of the engine. Below it runs
 // one membership after another, or none. One goroutine, runMemberships, starts and ends them all.
 type daemon struct {
 	// cfg is what a membership starts with: the flags of this start, completed by those of the last one.
-	cfg Config
+	cfg config.Config
 	// hostname is the node's name, also when no flag gives one.
 	hostname string
 	engine   *client.Client
@@ -100,7 +100,7 @@ type daemon struct {
 
 // order asks for a membership: the one on disk, or else a new one.
 type order struct {
-	cfg Config
+	cfg config.Config
 	// resume: only the one on disk. unlock is the swarm's unlock key, for a locked manager.
 	resume bool
 	unlock []byte
@@ -109,44 +109,22 @@ type order struct {
 	// instead is the order to continue with if purge fails; if nil, the node is locked then.
 	instead *order
 	// done is called once, when the node is ready or has failed to become ready.
-	done func(Info, error)
+	done func(config.Info, error)
 }
 
 // errNoSwarm: there is no membership on disk, and no new one was asked for.
 var errNoSwarm = errors.New("this node is not part of a swarm")
 
-// complete returns what the last start has kept, and c with those flags and its engine. It changes nothing.
-func (c Config) complete() (old persistentState, whole Config, s settings, err error) {
-	if old, err = loadPersistentState(c.DataDir); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return old, whole, s, err
-	}
-	if err := old.checkLevel(c.DataDir); err != nil {
-		return old, whole, s, err
-	}
-	whole = old.withFlags(c)
-	s, err = newSettings(whole)
-	if errors.Is(err, errAddrMissing) && (c.NoSwarm && errors.Is(err, errAmbiguousAddr) || isMember(c.DataDir)) {
-		err = nil // a member waits for its addresses
-	}
-	if err == nil {
-		err = whole.chooseEngine(c.Flags)
-	}
-	if whole.OCIRuntime == state.GVisor {
-		whole.OCIRuntime = RuntimeBuiltin // the name that 0.2 knows
-	}
-	return old, whole, s, err
-}
-
 // newDaemon reads what an earlier start left on disk and constructs the parts of the process. Nothing runs yet.
-func newDaemon(cfg Config) (*daemon, error) {
+func newDaemon(cfg config.Config) (*daemon, error) {
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
 		return nil, fmt.Errorf("data directory: %w: choose another with --data-dir", err)
 	}
-	old, whole, s, err := cfg.complete()
+	old, whole, s, err := cfg.Complete()
 	if err != nil {
 		return nil, err
 	}
-	h := &daemon{
+	d := &daemon{
 		cfg:          whole,
 		sockets:      new(handover.Sockets),
 		orders:       make(chan *order, 1),
@@ -155,26 +133,27 @@ func newDaemon(cfg Config) (*daemon, error) {
 		state:        swarm.LocalNodeStatePending,
 		stateChanged: make(chan struct{}),
 		startedAt:    time.Now(),
-		wasMember:    isMember(cfg.DataDir),
+		wasMember:    datadir.IsMember(cfg.DataDir),
 	}
-	h.cfg.Logger, h.hostname = s.Logger, s.Hostname
-	if h.cfg.usesBuiltin() {
-		if err := h.openBuiltin(old); err != nil {
+	d.cfg.Logger, d.hostname = s.Logger, s.Hostname
+	if d.cfg.UsesBuiltin() {
+		if err := d.openBuiltin(old); err != nil {
 			return nil, err
 		}
 	}
-	if h.engine, err = EngineClient(cmp.Or(h.cfg.engineAddr(cfg.DataDir), client.DefaultDockerHost)); err != nil {
+	d.engine, err = config.EngineClient(cmp.Or(d.cfg.EngineAddr(cfg.DataDir), client.DefaultDockerHost))
+	if err != nil {
 		return nil, err
 	}
-	if h.engine.DaemonHost() == "unix://"+s.Socket {
+	if d.engine.DaemonHost() == "unix://"+s.Socket {
 		return nil, fmt.Errorf("the engine's address is this node's own socket, %s: name the engine with "+
 			"--docker-host", s.Socket)
 	}
 	if cfg.Parent != nil {
-		h.upgrader = newUpgrader(h)
+		d.upgrader = newUpgrader(d)
 	}
-	h.api, err = h.newAPI()
-	return h, err
+	d.api, err = d.newAPI()
+	return d, err
 }
 
 // serve serves the socket until ctx ends, `meshswarm down`, or something fails that the node cannot do without.
@@ -213,10 +192,10 @@ func (d *daemon) runMemberships(ctx context.Context) error {
 	if d.takeover != nil {
 		o.unlock, d.takeover.Unlock = d.takeover.Unlock, nil
 	}
-	o.done = func(i Info, err error) { d.started(ctx, i, err) }
+	o.done = func(i config.Info, err error) { d.started(ctx, i, err) }
 	for first := true; ; first = false {
 		answered := false
-		err := d.runMembership(ctx, o, func(i Info) {
+		err := d.runMembership(ctx, o, func(i config.Info) {
 			if !answered {
 				o.done(i, nil)
 			}
@@ -228,9 +207,9 @@ func (d *daemon) runMemberships(ctx context.Context) error {
 			return err
 		case errors.As(err, &leave):
 			if !answered {
-				o.done(Info{Socket: d.cfg.Socket, State: swarm.LocalNodeStateInactive}, nil)
+				o.done(config.Info{Socket: d.cfg.Socket, State: swarm.LocalNodeStateInactive}, nil)
 			}
-			o.done = func(Info, error) {}
+			o.done = func(config.Info, error) {}
 			o.resume = true // it is a member
 			leave.instead = o
 			o = leave.order
@@ -248,28 +227,28 @@ func (d *daemon) runMemberships(ctx context.Context) error {
 			}
 			keepFlags(d.cfg)
 			d.setState(swarm.LocalNodeStateInactive, "")
-			o.done(Info{Socket: d.cfg.Socket, State: swarm.LocalNodeStateInactive}, nil)
+			o.done(config.Info{Socket: d.cfg.Socket, State: swarm.LocalNodeStateInactive}, nil)
 		case isLocked(err):
 			d.setState(swarm.LocalNodeStateLocked, "")
 			problem := err
 			if first {
 				problem = nil // a locked node that starts has done all it can
 			}
-			o.done(Info{Socket: d.cfg.Socket, State: swarm.LocalNodeStateLocked}, problem)
+			o.done(config.Info{Socket: d.cfg.Socket, State: swarm.LocalNodeStateLocked}, problem)
 		case o.instead != nil:
-			o.done(Info{}, err)
+			o.done(config.Info{}, err)
 			o = o.instead
 			continue
 		case first || answered:
 			return err
 		case o.resume || o.purge:
 			d.setState(swarm.LocalNodeStateLocked, err.Error())
-			o.done(Info{}, err)
+			o.done(config.Info{}, err)
 		default:
 			// Nothing ran on this node yet, and the caller gets the error: nothing is worth keeping.
-			err = errors.Join(err, forget(d.cfg.DataDir))
+			err = errors.Join(err, datadir.Forget(d.cfg.DataDir))
 			d.setState(swarm.LocalNodeStateInactive, "")
-			o.done(Info{}, err)
+			o.done(config.Info{}, err)
 		}
 		select {
 		case <-ctx.Done():
@@ -288,16 +267,16 @@ func isLocked(err error) bool {
 }
 
 // started reports to the caller of Run how the start went, once the socket accepts connections.
-func (d *daemon) started(ctx context.Context, i Info, err error) {
+func (d *daemon) started(ctx context.Context, i config.Info, err error) {
 	if err != nil || d.cfg.Ready == nil {
 		return
 	}
 	i.Engine = d.engine.DaemonHost()
 	if d.builtin != nil {
-		i.Engine = RuntimeBuiltin
+		i.Engine = config.RuntimeBuiltin
 		i.OCIRuntime, i.RuntimeLimits = d.builtin.engine.Runtime()
 		i.RuntimeWhy = d.builtin.runtime.Why
-	} else if d.cfg.OCIRuntime == RuntimeBuiltin {
+	} else if d.cfg.OCIRuntime == config.RuntimeBuiltin {
 		i.RuntimeLimits = "They do not run in gVisor: --oci-runtime is for the built-in engine (--runtime builtin)"
 	}
 	for _, o := range d.overlaps() {
@@ -329,20 +308,20 @@ func (d *daemon) setStateLocked(state swarm.LocalNodeState, problem string) {
 
 // runMembership runs one membership from its beginning to its end. The error is the reason for the end; it is nil only
 // when ctx has ended.
-func (d *daemon) runMembership(ctx context.Context, o *order, ready func(Info)) error {
+func (d *daemon) runMembership(ctx context.Context, o *order, ready func(config.Info)) error {
 	if o.purge {
 		if err := Purge(ctx, o.cfg.DataDir, d.engine.DaemonHost()); err != nil {
 			return err
 		}
-		ready(Info{})
+		ready(config.Info{})
 		return errLeft
 	}
-	if o.cfg.Join != "" && !isMember(o.cfg.DataDir) { // before a node that can run nothing joins
+	if o.cfg.Join != "" && !datadir.IsMember(o.cfg.DataDir) { // before a node that can run nothing joins
 		if err := checkEngine(ctx, d.engine); err != nil {
 			return err
 		}
 	}
-	s, m, err := d.awaitMember(ctx, o, ready)
+	s, self, err := d.awaitMember(ctx, o, ready)
 	if err != nil {
 		return err
 	}
@@ -350,44 +329,44 @@ func (d *daemon) runMembership(ctx context.Context, o *order, ready func(Info)) 
 	defer metrics.end()
 	s.Registry = metrics.registerer()
 	began := false
-	s.Ready = func(i Info) {
+	s.Ready = func(i config.Info) {
 		began = true
 		d.setState(swarm.LocalNodeStateActive, "")
 		ready(i)
 	}
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	p, err := build(d, s, m, end)
+	m, err := build(d, s, self, end)
 	if err != nil {
 		return err
 	}
-	if err := p.forceNewClusterAtStart(ctx, o.cfg.ForceNewCluster); err != nil {
-		p.client.Close()
+	if err := m.forceNewClusterAtStart(ctx, o.cfg.ForceNewCluster); err != nil {
+		m.client.Close()
 		return err
 	}
-	d.setMembership(p)
+	d.setMembership(m)
 	defer d.setMembership(nil)
-	err = p.run(ctx)
+	err = m.run(ctx)
 	switch cause := context.Cause(ctx); {
 	case errors.Is(cause, errLeft):
-		if err := errors.Join(err, forget(s.DataDir)); err != nil {
+		if err := errors.Join(err, datadir.Forget(s.DataDir)); err != nil {
 			return err
 		}
 		s.Logger.Info("node left the swarm")
 		return errLeft
 	case errors.Is(cause, errDown):
 		return errors.Join(err, errDown)
-	case !began && !m.resumed && !m.created: // it failed, or its start was cancelled
-		return errors.Join(err, withdraw(ctx, s, m))
+	case !began && !self.resumed && !self.created: // it failed, or its start was cancelled
+		return errors.Join(err, withdraw(ctx, s, self))
 	}
 	return err
 }
 
-func (d *daemon) setMembership(p *membership) {
+func (d *daemon) setMembership(m *membership) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.current = p
-	if p == nil {
+	d.current = m
+	if m == nil {
 		d.setStateLocked(swarm.LocalNodeStatePending, "")
 	}
 }
@@ -397,4 +376,13 @@ func (d *daemon) membership() *membership {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.current
+}
+
+// keepFlags keeps the flags of a node without a swarm for its next start.
+func keepFlags(c config.Config) {
+	var m config.Stored
+	m.Remember(c)
+	if err := m.Save(c.DataDir); err != nil {
+		c.Logger.Warn("keep the flags for the next start", "err", err)
+	}
 }

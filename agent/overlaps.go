@@ -6,18 +6,21 @@ import (
 	"slices"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
+	"github.com/meshswarm/meshswarm/agent/internal/host"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // overlaps returns the subnets that this node knows, and that its machine also has routes to. It knows the mesh, the
 // ingress network, and the networks of its tasks.
 func (d *daemon) overlaps() []ownapi.Overlap {
-	prefixes, _ := hostPrefixes() // the facts log an error
+	prefixes, _ := host.Prefixes() // the facts log an error
 	st := d.Status()
-	v := view{Assignments: d.Assignments(), self: st.NodeID}
+	a := d.Assignments()
+	own := a.Nodes[st.NodeID].Mesh.Addr
 	routes := map[netip.Prefix][]api.Router{}
 	for _, p := range prefixes {
-		routes[p] = []api.Router{{Name: st.Hostname, Mesh: v.meshAddr(v.self)}}
+		routes[p] = []api.Router{{Name: st.Hostname, Mesh: own}}
 	}
-	return api.Overlaps(slices.Collect(maps.Values(v.Networks)), v.meshSubnet(), routes)
+	return api.Overlaps(slices.Collect(maps.Values(a.Networks)), dataplane.MeshSubnet(own), routes)
 }

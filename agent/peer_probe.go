@@ -22,13 +22,13 @@ const (
 
 // ProbePeers implements api.Dialer.
 func (d *daemon) ProbePeers(ctx context.Context, o ownapi.ProbeOptions) []ownapi.PeerProbe {
-	p := d.membership()
-	if p == nil {
+	m := d.membership()
+	if m == nil {
 		return nil
 	}
-	self := p.identity.get().NodeID()
+	self := m.identity.get().NodeID()
 	var out []ownapi.PeerProbe
-	for id, n := range p.assignments.get().Nodes {
+	for id, n := range m.assignments.Get().Nodes {
 		if id == self || o.Node != "" && id != o.Node {
 			continue
 		}
@@ -55,31 +55,31 @@ func (d *daemon) ProbePeers(ctx context.Context, o ownapi.ProbeOptions) []ownapi
 			}
 			out[i].Took = time.Since(start)
 			if o.Measure {
-				p.measure(ctx, &out[i])
+				m.measure(ctx, &out[i])
 			}
 			return c.Close()
 		})
 	}
 	_ = g.Wait()
-	p.addWays(out)
+	m.addWays(out)
 	return out
 }
 
 // measure records the quality of the way to a node.
 func (m *membership) measure(ctx context.Context, probe *ownapi.PeerProbe) {
-	key, err := mesh.ParsePublicKey(m.assignments.get().Nodes[probe.ID].Mesh.PublicKey)
+	key, err := mesh.ParsePublicKey(m.assignments.Get().Nodes[probe.ID].Mesh.PublicKey)
 	if err != nil {
 		return // it has just been removed
 	}
-	got := m.mesh.Measure(ctx, key)
+	got := m.plane.Mesh.Measure(ctx, key)
 	probe.Pings, probe.Lost, probe.RTT, probe.MTU = got.Sent, got.Sent-got.Answered, got.RTT, got.MTU
 }
 
 // addWays records the ways that the mesh uses to the nodes.
 func (m *membership) addWays(probes []ownapi.PeerProbe) {
-	nodes, own := m.assignments.get().Nodes, m.mesh.NAT().String()
+	nodes, own := m.assignments.Get().Nodes, m.plane.Mesh.NAT().String()
 	ways := map[string]mesh.PeerStatus{}
-	for _, s := range m.mesh.Peers() {
+	for _, s := range m.plane.Mesh.Peers() {
 		ways[s.Key.String()] = s
 	}
 	for i := range probes {
@@ -101,12 +101,12 @@ const unreachedEvery = 2 * time.Second
 // a row: one that has just come back would otherwise be reported by all others.
 func (m *membership) reportUnreached(ctx context.Context) error {
 	for before := []string(nil); ctxtime.Sleep(ctx, unreachedEvery) == nil; {
-		nodes := m.assignments.get().Nodes
-		now := slices.DeleteFunc(m.mesh.Unreached(), func(id string) bool {
+		nodes := m.assignments.Get().Nodes
+		now := slices.DeleteFunc(m.plane.Mesh.Unreached(), func(id string) bool {
 			return nodes[id].Down || !m.connected.Load()
 		})
 		now = now[:min(len(now), state.MaxUnreached)]
-		m.facts.setUnreached(slices.DeleteFunc(slices.Clone(now), func(id string) bool {
+		m.facts.SetUnreached(slices.DeleteFunc(slices.Clone(now), func(id string) bool {
 			return !slices.Contains(before, id)
 		}))
 		before = now

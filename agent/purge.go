@@ -11,8 +11,10 @@ import (
 
 	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/csi"
 	"github.com/meshswarm/meshswarm/agent/docker"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
@@ -22,23 +24,23 @@ import (
 // and its membership in dataDir. dockerHost is the engine it used; empty = the one in dataDir. A dataDir without a
 // membership is no error. The caller makes sure that no node runs on dataDir.
 func Purge(ctx context.Context, dataDir, dockerHost string) error {
-	if m, err := loadPersistentState(dataDir); err == nil && dockerHost == "" && m.usesBuiltin() {
+	if m, err := config.Load(dataDir); err == nil && dockerHost == "" && m.UsesBuiltin() {
 		return withBuiltin(dataDir, func(c *client.Client) error { return Purge(ctx, dataDir, c.DaemonHost()) })
 	}
-	self, err := secrets.LoadPeer(filepath.Join(dataDir, certDir))
+	self, err := secrets.LoadPeer(filepath.Join(dataDir, datadir.Certs))
 	if errors.Is(err, fs.ErrNotExist) {
-		return forget(dataDir)
+		return datadir.Forget(dataDir)
 	}
 	if err != nil {
 		return err
 	}
-	engine, err := EngineClient(cmp.Or(dockerHost, EngineOf(dataDir)))
+	engine, err := config.EngineClient(cmp.Or(dockerHost, config.EngineOf(dataDir)))
 	if err != nil {
 		return err
 	}
 	defer engine.Close()
 	volumes, err := csi.NewNode(csi.NodeConfig{
-		Dir:    filepath.Join(dataDir, csiDir),
+		Dir:    filepath.Join(dataDir, datadir.CSI),
 		Engine: engine,
 		Logger: slog.New(slog.DiscardHandler),
 	})
@@ -64,7 +66,7 @@ func Purge(ctx context.Context, dataDir, dockerHost string) error {
 	if err = volumes.UnmountAll(ctx, false); err != nil {
 		err = fmt.Errorf("cluster volumes stay mounted: %w", err)
 	}
-	return errors.Join(err, forget(dataDir))
+	return errors.Join(err, datadir.Forget(dataDir))
 }
 
 // remover removes tasks in any state (docker.Executor).

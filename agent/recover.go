@@ -6,13 +6,14 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/raft"
 )
 
 // otherManagers returns the control addresses of the other managers, as far as this node knows.
 func (m *membership) otherManagers() []string {
-	self := m.settings.advertised().String()
+	self := m.settings.Advertised().String()
 	return slices.DeleteFunc(m.managers(), func(a string) bool { return a == self })
 }
 
@@ -21,7 +22,7 @@ func (m *membership) otherManagers() []string {
 // removed this manager from raft: without a leader, and in a swarm of one, the damaged files are the best copy
 // there is.
 func (m *membership) recoverStorage(ctx context.Context, failure *raft.StorageError) error {
-	dir := m.settings.path(raftDir)
+	dir := m.settings.Path(datadir.Raft)
 	if err := raft.Writable(dir); err != nil || !failure.Damaged {
 		return err
 	}
@@ -29,7 +30,7 @@ func (m *membership) recoverStorage(ctx context.Context, failure *raft.StorageEr
 	if len(managers) == 0 {
 		managers = m.raftAddrs() // as far as the damaged state can be read
 	}
-	f := manager.Client{RPC: m.client, Managers: managers}.FindLeader(ctx, m.settings.advertised().String())
+	f := manager.Client{RPC: m.client, Managers: managers}.FindLeader(ctx, m.settings.Advertised().String())
 	switch {
 	case f.Leader != "":
 	case f.Rejected != nil:

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/raft"
 )
 
@@ -14,10 +15,10 @@ import (
 func TestMissingState(t *testing.T) {
 	p := lostManager(t)
 	s := p.settings
-	if err := os.RemoveAll(s.path(raftDir)); err != nil {
+	if err := os.RemoveAll(s.Path(datadir.Raft)); err != nil {
 		t.Fatal(err)
 	}
-	m, err := resume(t.Context(), s, p.member.persistentState, p.member.identity)
+	m, err := resume(t.Context(), s, p.member.Stored, p.member.identity)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +31,7 @@ func TestMissingState(t *testing.T) {
 		t.Errorf("begins anew without a leader: %v", err)
 	}
 	m.RaftMember, m.RaftDamage = false, ""
-	if m, err := resume(t.Context(), s, m.persistentState, m.identity); err != nil || m.raftDamage(s) != nil {
+	if m, err := resume(t.Context(), s, m.Stored, m.identity); err != nil || m.raftDamage(s) != nil {
 		t.Errorf("one that was no member yet: %v, %v", m.raftDamage(s), err)
 	}
 }
@@ -40,7 +41,7 @@ func TestDamagedCopyStays(t *testing.T) {
 	p := lostManager(t)
 	failure := &raft.StorageError{File: "raft.db", Doing: "read", Damaged: true, Err: errors.New("damaged")}
 	p.settings.ElectionTimeout = time.Millisecond
-	if err := p.recoverStorage(t.Context(), failure); err == nil || !raft.Exists(p.settings.path(raftDir)) || p.member.RaftDamage != "" {
+	if err := p.recoverStorage(t.Context(), failure); err == nil || !raft.Exists(p.settings.Path(datadir.Raft)) || p.member.RaftDamage != "" {
 		t.Errorf("%v, noted as %q", err, p.member.RaftDamage)
 	}
 }

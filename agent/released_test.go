@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/meshswarm/meshswarm/agent/cfssl"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/integration/releasedtest"
 )
@@ -20,28 +21,28 @@ import (
 func TestReleasedMetrics(t *testing.T) {
 	dir := t.TempDir()
 	all := &everyMetric{Registry: prometheus.NewRegistry()}
-	h, err := newDaemon(Config{
+	d, err := newDaemon(config.Config{
 		DataDir: dir, Socket: filepath.Join(dir, "s"), Registry: all,
-		Flags: Flags{DockerHost: "unix://" + filepath.Join(dir, "engine"), ListenAddr: "127.0.0.42"},
+		Flags: config.Flags{DockerHost: "unix://" + filepath.Join(dir, "engine"), ListenAddr: "127.0.0.42"},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer h.engine.Close()
-	s, err := newSettings(h.cfg)
+	defer d.engine.Close()
+	s, err := config.NewSettings(d.cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	created, err := manager.CreateSwarm(t.Context(), time.Now(), s.newSwarm(), cfssl.New(nil, s.Logger))
+	created, err := manager.CreateSwarm(t.Context(), time.Now(), s.NewSwarm(), cfssl.New(nil, s.Logger))
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := build(h, s, &member{identity: created.Identity, creating: created, created: true}, func(error) {})
+	m, err := build(d, s, &member{identity: created.Identity, creating: created, created: true}, func(error) {})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer p.client.Close()
-	built, err := p.newManager(all)
+	defer m.client.Close()
+	built, err := m.newManager(all)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,9 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/config"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/integration/releaseddatatest"
 	"github.com/meshswarm/meshswarm/raft"
@@ -25,7 +28,7 @@ func TestReleasedData(t *testing.T) {
 				key  []byte
 				want error
 			}{{nil, secrets.ErrLocked}, {make([]byte, secrets.SealKeySize), secrets.ErrUnlockKey}} {
-				if _, err := secrets.LoadIdentity(filepath.Join(f.Dir, certDir), c.key); !errors.Is(err, c.want) {
+				if _, err := secrets.LoadIdentity(filepath.Join(f.Dir, datadir.Certs), c.key); !errors.Is(err, c.want) {
 					t.Errorf("a locked manager: %v, not %v", err, c.want)
 				}
 			}
@@ -36,7 +39,7 @@ func TestReleasedData(t *testing.T) {
 			compareFiles(t, f) // it has heard of nothing new
 			return
 		}
-		found, err := raft.Salvage(filepath.Join(f.Dir, raftDir), seal)
+		found, err := raft.Salvage(filepath.Join(f.Dir, datadir.Raft), seal)
 		if err != nil || found.Damage != nil {
 			t.Fatalf("the state after a run: %v, damage %v", err, found.Damage)
 		}
@@ -47,7 +50,7 @@ func TestReleasedData(t *testing.T) {
 // compareFiles compares the node's identity and assignments, and returns the sealer of its files.
 func compareFiles(t *testing.T, f *releaseddatatest.Folder) *secrets.Sealer {
 	t.Helper()
-	id, err := secrets.LoadIdentity(filepath.Join(f.Dir, certDir), f.Identity.Lock.Key)
+	id, err := secrets.LoadIdentity(filepath.Join(f.Dir, datadir.Certs), f.Identity.Lock.Key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,29 +62,29 @@ func compareFiles(t *testing.T, f *releaseddatatest.Folder) *secrets.Sealer {
 		"NodeID": id.NodeID(), "SwarmID": id.SwarmID(), "Role": id.Role(), "Issuer": id.Peer().Issuer, "Trusts": id.Trusts(),
 		"Issued": id.Issued(), "Expiry": id.Expiry(), "StorageKeys": id.StorageKeys(), "Lock": id.Lock(),
 	})
-	m, err := loadPersistentState(f.Dir)
+	m, err := config.Load(f.Dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	f.Compare(t, "membership", m)
-	a, err := loadAssignments(f.Dir, seal)
+	a, err := datadir.LoadAssignments(f.Dir, seal)
 	if err != nil {
 		t.Fatal(err)
 	}
 	f.Compare(t, "assignments", a)
-	keys, err := loadMeshKeys(f.Dir, seal)
+	keys, err := dataplane.LoadMeshKeys(f.Dir, seal)
 	if err != nil {
 		t.Fatal(err)
 	}
-	present, next := keys.public()
+	present, next := keys.Public()
 	f.Compare(t, "mesh key", map[string]any{"Present": present, "Next": next})
-	entries, err := os.ReadDir(filepath.Join(f.Dir, sandboxesDir))
+	entries, err := os.ReadDir(filepath.Join(f.Dir, datadir.Sandboxes))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		t.Fatal(err)
 	}
 	sandboxes := map[string]sandbox.Spec{}
 	for _, e := range entries {
-		if sandboxes[e.Name()], err = sandbox.ReadSpec(filepath.Join(f.Dir, sandboxesDir, e.Name())); err != nil {
+		if sandboxes[e.Name()], err = sandbox.ReadSpec(filepath.Join(f.Dir, datadir.Sandboxes, e.Name())); err != nil {
 			t.Error(err)
 		}
 	}
@@ -109,10 +112,10 @@ func runReleased(t *testing.T, f *releaseddatatest.Folder) {
 	if err := errors.Join(control.Close(), mesh.Close()); err != nil {
 		t.Fatal(err)
 	}
-	ready := make(chan Info, 1)
-	h, err := newDaemon(Config{
-		DataDir: f.Dir, Socket: filepath.Join(dir, "s"), NoSwarm: true, Ready: func(i Info) { ready <- i },
-		Flags: Flags{
+	ready := make(chan config.Info, 1)
+	d, err := newDaemon(config.Config{
+		DataDir: f.Dir, Socket: filepath.Join(dir, "s"), NoSwarm: true, Ready: func(i config.Info) { ready <- i },
+		Flags: config.Flags{
 			DockerHost: "unix://" + filepath.Join(dir, "engine"),
 			ListenAddr: control.Addr().String(), DataPathPort: uint16(mesh.LocalAddr().(*net.UDPAddr).Port),
 		},
@@ -122,7 +125,7 @@ func runReleased(t *testing.T, f *releaseddatatest.Folder) {
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- h.run(ctx) }()
+	go func() { ended <- d.run(ctx) }()
 	defer func() {
 		stop()
 		if err := <-ended; err != nil {
@@ -131,7 +134,7 @@ func runReleased(t *testing.T, f *releaseddatatest.Folder) {
 	}()
 	if !f.Manager {
 		rafttest.Eventually(t, "the node runs", func() error {
-			if h.membership() == nil {
+			if d.membership() == nil {
 				return errors.New("it has no place in a swarm")
 			}
 			return nil
@@ -145,7 +148,7 @@ func runReleased(t *testing.T, f *releaseddatatest.Folder) {
 		t.Fatalf("the node does not start: %v", err)
 	}
 	if key := f.Identity.Lock.Key; len(key) > 0 {
-		if err := h.Unlock(ctx, secrets.FormatUnlockKey(key)); err != nil {
+		if err := d.Unlock(ctx, secrets.FormatUnlockKey(key)); err != nil {
 			t.Fatalf("unlock the manager: %v", err)
 		}
 	}

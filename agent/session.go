@@ -9,8 +9,12 @@ import (
 	"os"
 	"strings"
 
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/volume"
+
 	"github.com/meshswarm/meshswarm/agent/csi"
 	"github.com/meshswarm/meshswarm/agent/dispatch"
+	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -19,18 +23,18 @@ import (
 
 // sessionHandler handles what the leader sends in a session: dispatch.Handler.
 type sessionHandler struct {
-	assignments    *assignments
+	assignments    *dataplane.Assignments
 	executor       task.Executor
 	volumes        volumeKeeper
 	clusterVolumes *csi.Node
 }
 
 // Assign implements dispatch.Handler.
-func (h sessionHandler) Assign(a state.Assignments, inForce func()) { h.assignments.assign(a, inForce) }
+func (h sessionHandler) Assign(a state.Assignments, inForce func()) { h.assignments.Assign(a, inForce) }
 
 // Logs implements dispatch.Handler.
 func (h sessionHandler) Logs(ctx context.Context, req dispatch.LogRequest) (io.ReadCloser, error) {
-	if _, ok := h.assignments.get().Tasks[req.TaskID]; !ok {
+	if _, ok := h.assignments.Get().Tasks[req.TaskID]; !ok {
 		return nil, fmt.Errorf("task %s is not on this node", req.TaskID)
 	}
 	out, _, err := h.executor.Logs(ctx, req.TaskID, req.Options)
@@ -46,7 +50,7 @@ func (m *membership) renewed(id *secrets.Identity) error {
 	if err := m.identity.replace(id); err != nil {
 		return err
 	}
-	m.rekeyer.renewed(old, id)
+	m.plane.Rekeyer.Renewed(old, id)
 	return nil
 }
 
@@ -67,4 +71,56 @@ func (m *membership) content(ctx context.Context, task string, kind state.Kind, 
 		err = fmt.Errorf("%w: %w", fs.ErrNotExist, err)
 	}
 	return c.Data, c.Template, err
+}
+
+// volumeKeeper has the volumes of a node's engine (docker.Executor).
+type volumeKeeper interface {
+	Volumes(ctx context.Context) ([]state.EngineVolume, error)
+	CreateVolume(ctx context.Context, o volume.CreateOptions) (state.EngineVolume, error)
+	RemoveVolume(ctx context.Context, name string, force bool) error
+	PruneVolumes(
+		ctx context.Context, all bool, keep []string, matches func(*volume.Volume) bool,
+	) ([]state.EngineVolume, uint64, error)
+}
+
+// Volumes implements dispatch.Handler.
+func (h sessionHandler) Volumes(
+	ctx context.Context, req state.VolumeRequest,
+) (out state.VolumeAnswer, err error) {
+	switch req.Do {
+	case state.VolumesList:
+		out.Volumes, err = h.volumes.Volumes(ctx)
+	case state.VolumesCreate:
+		var v state.EngineVolume
+		v, err = h.volumes.CreateVolume(ctx,
+			volume.CreateOptions{Name: req.Name, Driver: req.Driver, DriverOpts: req.Options, Labels: req.Labels})
+		out.Volumes = []state.EngineVolume{v}
+	case state.VolumesRemove:
+		err = h.volumes.RemoveVolume(ctx, req.Name, req.Force)
+	case state.VolumesPrune:
+		labels := labelFilter(req.Filters)
+		out.Volumes, out.Reclaimed, err = h.volumes.PruneVolumes(ctx, req.All, req.Keep,
+			func(v *volume.Volume) bool { return matchLabels(labels, v.Labels) })
+	case state.VolumesRelease:
+		out.Users, err = h.clusterVolumes.Release(ctx, req.Name)
+	default:
+		err = fmt.Errorf("this node does not know how to %q volumes: its meshswarm is another version than the "+
+			"manager's", req.Do)
+	}
+	return out, err
+}
+
+func labelFilter(in map[string][]string) filters.Args {
+	f := filters.NewArgs()
+	for k, values := range in {
+		for _, v := range values {
+			f.Add(k, v)
+		}
+	}
+	return f
+}
+
+// matchLabels is Docker's way with "label" and "label!".
+func matchLabels(f filters.Args, labels map[string]string) bool {
+	return f.MatchKVList("label", labels) && (!f.Contains("label!") || !f.MatchKVList("label!", labels))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 
 	"github.com/meshswarm/meshswarm/agent/dispatch"
+	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -26,7 +27,8 @@ func (p *pruned) Logs(_ context.Context, _ string, o container.LogsOptions) (io.
 
 func TestLogsOfPrunedTask(t *testing.T) {
 	engine := &pruned{}
-	h := sessionHandler{assignments: &assignments{current: state.Assignments{Tasks: map[string]state.AssignedTask{"t1": {}}}}, executor: engine}
+	h := sessionHandler{assignments: new(dataplane.Assignments), executor: engine}
+	h.assignments.Hold(state.Assignments{Tasks: map[string]state.AssignedTask{"t1": {}}})
 	out, err := h.Logs(t.Context(), dispatch.LogRequest{TaskID: "t1", Options: container.LogsOptions{Details: true}})
 	if err != nil {
 		t.Fatal(err)

@@ -14,6 +14,8 @@ import (
 	"github.com/docker/docker/client"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
@@ -28,7 +30,7 @@ func (d *daemon) downAtShutdown(ctx context.Context) (_ context.Context, release
 	later, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
 		defer end(context.Cause(ctx))
-		if d.builtin == nil || d.cfg.ShuttingDown == nil || errors.Is(context.Cause(ctx), errHandover) {
+		if d.builtin == nil || d.cfg.ShuttingDown == nil || errors.Is(context.Cause(ctx), dataplane.ErrHandover) {
 			return
 		}
 		if down, err := d.cfg.ShuttingDown(later); !down {
@@ -57,12 +59,12 @@ func (d *daemon) noteRestarts(ctx context.Context) error {
 	if len(ids) == 0 {
 		return err
 	}
-	return durable.WriteFile(filepath.Join(d.cfg.DataDir, engineDir, restartFile), []byte(strings.Join(ids, "\n")))
+	return durable.WriteFile(filepath.Join(d.cfg.DataDir, datadir.Engine, restartFile), []byte(strings.Join(ids, "\n")))
 }
 
 // restartNoted starts the containers of restartFile.
 func (d *daemon) restartNoted(ctx context.Context) {
-	path := filepath.Join(d.cfg.DataDir, engineDir, restartFile)
+	path := filepath.Join(d.cfg.DataDir, datadir.Engine, restartFile)
 	ids, _ := os.ReadFile(path) // most starts find none
 	for id := range strings.FieldsSeq(string(ids)) {
 		if err := d.engine.ContainerStart(ctx, id, container.StartOptions{}); ctx.Err() != nil {

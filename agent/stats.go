@@ -65,7 +65,7 @@ func (m *membership) traffic() (map[string]stats.Counts, []stats.PairReport) {
 			Retransmissions: c.Retransmissions, Handshakes: c.Handshakes, RTT: uint64(c.RTT),
 		}
 	}
-	t := m.netstack.Traffic()
+	t := m.plane.Stack.Traffic()
 	tasks, pairs := make(map[string]stats.Counts, len(t.Tasks)), make([]stats.PairReport, 0, len(t.Pairs))
 	for id, c := range t.Tasks {
 		tasks[id] = counts(c)
@@ -79,15 +79,15 @@ func (m *membership) traffic() (map[string]stats.Counts, []stats.PairReport) {
 // describe adds the node's disk, engine and ways to a report.
 func (m *membership) describe(r *stats.Report) {
 	r.DiskFree = uint64(freeBytes(m.settings.DataDir))
-	r.EngineError, _ = m.facts.engine.state()
+	r.EngineError, _ = m.facts.Watch.State()
 	ways := map[string]mesh.PeerStatus{}
-	for _, s := range m.mesh.Peers() {
+	for _, s := range m.plane.Mesh.Peers() {
 		ways[s.Key.String()] = s
 	}
-	for id, n := range m.assignments.get().Nodes {
+	for id, n := range m.assignments.Get().Nodes {
 		switch {
 		case id == m.member.identity.NodeID():
-		case n.Down || !m.mesh.Reachable(n.Mesh.Addr):
+		case n.Down || !m.plane.Mesh.Reachable(n.Mesh.Addr):
 			r.Unreached = append(r.Unreached, id)
 		case ways[n.Mesh.PublicKey].Relay != "":
 			r.Relayed = append(r.Relayed, id)
@@ -118,7 +118,7 @@ func (m *membership) collectFor(ctx context.Context, cluster api.Cluster) {
 			return id != ""
 		},
 		Report:     m.fetchReport,
-		ListenAddr: cmp.Or(m.settings.listen.Addr(), netip.IPv4Unspecified()),
+		ListenAddr: cmp.Or(m.settings.Listen.Addr(), netip.IPv4Unspecified()),
 		Sockets:    m.daemon.sockets,
 		Logger:     m.settings.Logger.With("component", "stats"),
 	})
@@ -149,9 +149,9 @@ func (m *membership) fetchReport(ctx context.Context, nodeID string) (*stats.Rep
 
 // stats returns the figures of this node's manager, nil if there are none.
 func (d *daemon) stats() api.StatsSource {
-	if p := d.membership(); p != nil {
-		if c := p.collector.Load(); c != nil {
-			return withLoneImages{c, p.secondCopies}
+	if m := d.membership(); m != nil {
+		if c := m.collector.Load(); c != nil {
+			return withLoneImages{c, m.secondCopies}
 		}
 	}
 	return nil

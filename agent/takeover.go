@@ -5,20 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
-	"golang.org/x/sync/errgroup"
 
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/parent"
-	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/netstack"
 )
 
 const (
@@ -26,9 +22,6 @@ const (
 	trialTime = 2 * time.Second
 	// settleTime limits the wait for the health of an agent that has come back after a failed upgrade.
 	settleTime = 15 * time.Second
-	// attachTime is how long a task's sandbox may take to answer. The worker attaches the task later if it does not.
-	attachTime    = 2 * time.Second
-	attachWorkers = 16
 )
 
 // takeover is the new agent's side of an upgrade; handover.go has the old one's.
@@ -43,7 +36,7 @@ type takeover struct {
 }
 
 // awaitRelease returns when the old agent has left the data directory to this one.
-func awaitRelease(ctx context.Context, c Config) (*takeover, error) {
+func awaitRelease(ctx context.Context, c config.Config) (*takeover, error) {
 	t := &takeover{judged: make(chan struct{})}
 	select {
 	case <-ctx.Done():
@@ -71,8 +64,7 @@ func (d *daemon) inherit(t *takeover) error {
 	return d.sockets.Inherit(t.Sockets, t.listeners)
 }
 
-// takeOver attaches the old agent's tasks, and has it leave the data plane to this membership, which must start its own
-// at once. It reports whether there was one to take over. t may be nil.
+// takeOver gives the old agent's data plane to the first membership, and reports whether there was one. t may be nil.
 func (m *membership) takeOver(ctx context.Context, t *takeover) (bool, error) {
 	if t == nil {
 		return false, nil
@@ -82,64 +74,12 @@ func (m *membership) takeOver(ctx context.Context, t *takeover) (bool, error) {
 	if t.old = nil; old == nil {
 		return false, nil
 	}
-	defer old.Close()
-	defer context.AfterFunc(ctx, func() { _ = old.Close() })()
-	m.attachAll(ctx, t.Tasks)
-	own, theirs, err := handover.Pair()
-	if err != nil {
-		return false, err
-	}
-	err = old.Send(struct{}{}, theirs)
-	handover.Close(theirs)
-	var h netstack.Handover
-	var earlier []int
-	if err == nil {
-		earlier, err = old.Receive(&h)
-	}
-	if err != nil { // it has ended, or has had no data plane
-		handover.Close(own)
-		m.settings.Logger.Warn("no data plane to take over: starting without", "err", err)
-		return false, nil
-	}
-	var conns []*net.UnixConn
-	for _, fd := range append([]int{own}, earlier...) {
-		c, err := handover.Socket(fd)
-		if err != nil {
-			return false, err // this process ends
-		}
-		conns = append(conns, c)
-	}
-	m.netstack.TakeOver(h, conns)
-	return true, nil
-}
-
-// attachAll attaches running tasks without the engine, so that none is cut off while the worker adopts them.
-func (m *membership) attachAll(ctx context.Context, tasks []string) {
-	var g errgroup.Group
-	g.SetLimit(attachWorkers)
-	for id, t := range m.assignments.get().Tasks {
-		if !slices.Contains(tasks, id) {
-			continue
-		}
-		g.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, attachTime)
-			defer cancel()
-			h, err := sandbox.RequestHandover(ctx, m.settings.path(sandboxesDir, id))
-			if err == nil {
-				err = m.taskAttacher.Attach(ctx, t, h)
-			}
-			if err != nil {
-				m.settings.Logger.Warn("take over a task's network", "task", id, "err", err)
-			}
-			return nil
-		})
-	}
-	_ = g.Wait()
+	return m.plane.TakeOver(ctx, old, t.Tasks)
 }
 
 // draining reports whether an earlier agent still has connections.
 func (m *membership) draining() bool {
-	return m.daemon.takeover != nil && m.daemon.takeover.done.Load() && m.netstack.HasPredecessor()
+	return m.daemon.takeover != nil && m.daemon.takeover.done.Load() && m.plane.Stack.HasPredecessor()
 }
 
 // health is what works on a node. A new agent is healthy when all works that did with the old one.
@@ -167,9 +107,9 @@ func (d *daemon) health() (h health) {
 		h.Raft = leader != ""
 	}
 	others := false
-	for id, n := range m.assignments.get().Nodes {
+	for id, n := range m.assignments.Get().Nodes {
 		if id != st.NodeID && !n.Down && n.Mesh.Addr.IsValid() {
-			others, h.Mesh = true, h.Mesh || m.mesh.Reachable(n.Mesh.Addr)
+			others, h.Mesh = true, h.Mesh || m.plane.Mesh.Reachable(n.Mesh.Addr)
 		}
 	}
 	h.Mesh = h.Mesh || !others

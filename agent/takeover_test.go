@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/parent"
 	"github.com/meshswarm/meshswarm/agent/program"
@@ -100,7 +101,7 @@ func TestSocketsStayOnTheWayBack(t *testing.T) {
 
 func TestCheckSuccessor(t *testing.T) {
 	dir := t.TempDir()
-	if err := (persistentState{Level: state.Level}).save(dir); err != nil {
+	if err := (config.Stored{Level: state.Level}).Save(dir); err != nil {
 		t.Fatal(err)
 	}
 	if err := checkSuccessor(program.Version{Level: state.Level, Handover: parent.Protocol}, dir); err != nil {

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -23,12 +24,12 @@ const (
 
 // serveTaskProxy gives the swarm's managers access to the containers of this node's tasks, until ctx ends.
 func (m *membership) serveTaskProxy(ctx context.Context, proxy http.Handler) error {
-	ln, err := m.netstack.ListenPeers(taskProxyPort, taskProxyConns)
+	ln, err := m.plane.Stack.ListenPeers(taskProxyPort, taskProxyConns)
 	if err != nil {
 		return err
 	}
 	srv := &http.Server{
-		Handler:           managersOnly(func() state.Assignments { return m.assignments.get() }, proxy),
+		Handler:           managersOnly(func() state.Assignments { return m.assignments.Get() }, proxy),
 		ReadHeaderTimeout: taskProxyTimeout, IdleTimeout: taskProxyTimeout, MaxHeaderBytes: 16 << 10,
 		BaseContext: func(net.Listener) context.Context { return ctx },
 	}
@@ -55,49 +56,49 @@ func managersOnly(now func() state.Assignments, next http.Handler) http.Handler 
 
 // DialNode implements api.Dialer.
 func (d *daemon) DialNode(ctx context.Context, nodeID string) (net.Conn, error) {
-	p := d.membership()
-	if p == nil {
+	m := d.membership()
+	if m == nil {
 		return nil, errNoSwarm
 	}
-	n, ok := p.assignments.get().Nodes[nodeID]
+	n, ok := m.assignments.Get().Nodes[nodeID]
 	if !ok || !n.Mesh.Addr.IsValid() {
 		return nil, fmt.Errorf("node %s is not in the mesh", nodeID)
 	}
 	ctx, cancel := context.WithTimeout(ctx, taskProxyTimeout)
 	defer cancel()
-	return p.netstack.DialPeer(ctx, netip.AddrPortFrom(n.Mesh.Addr, taskProxyPort))
+	return m.plane.Stack.DialPeer(ctx, netip.AddrPortFrom(n.Mesh.Addr, taskProxyPort))
 }
 
 // TaskContainer implements api.Dialer.
 func (d *daemon) TaskContainer(ctx context.Context, taskID string) (string, error) {
-	p, err := d.ownTask(taskID)
+	m, err := d.ownTask(taskID)
 	if err != nil {
 		return "", err
 	}
-	return p.executor.Container(ctx, taskID)
+	return m.executor.Container(ctx, taskID)
 }
 
 // DialTask implements api.Dialer.
 func (d *daemon) DialTask(ctx context.Context, taskID string, port uint16) (net.Conn, error) {
-	p, err := d.ownTask(taskID)
+	m, err := d.ownTask(taskID)
 	if err != nil {
 		return nil, err
 	}
-	t := p.assignments.get().Tasks[taskID]
+	t := m.assignments.Get().Tasks[taskID]
 	if own := state.OwnNetworkOf(&t.Spec); own != "" {
 		return nil, fmt.Errorf("task %s is in the network %q of its node, where nothing of the swarm leads: "+
 			"publish the port with mode=host", t.Task.Name(), own)
 	}
-	return sandbox.Connect(ctx, p.settings.path(sandboxesDir, taskID), port)
+	return sandbox.Connect(ctx, m.settings.Path(datadir.Sandboxes, taskID), port)
 }
 
 func (d *daemon) ownTask(taskID string) (*membership, error) {
-	p := d.membership()
-	if p == nil {
+	m := d.membership()
+	if m == nil {
 		return nil, errNoSwarm
 	}
-	if _, ok := p.assignments.get().Tasks[taskID]; !ok {
+	if _, ok := m.assignments.Get().Tasks[taskID]; !ok {
 		return nil, fmt.Errorf("task %s is not on this node: %w", taskID, fs.ErrNotExist)
 	}
-	return p, nil
+	return m, nil
 }

@@ -13,8 +13,10 @@ import (
 	"github.com/docker/docker/api/types/volume"
 
 	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
 )
@@ -31,7 +33,7 @@ type LastMembership struct {
 
 // ReadLastMembership reads it from a data directory. What cannot be read is zero.
 func ReadLastMembership(dataDir string) (m LastMembership) {
-	dir := filepath.Join(dataDir, certDir)
+	dir := filepath.Join(dataDir, datadir.Certs)
 	self, err := secrets.LoadPeer(dir)
 	if err != nil {
 		return m
@@ -47,7 +49,7 @@ func ReadLastMembership(dataDir string) (m LastMembership) {
 	if err != nil {
 		return m
 	}
-	last, _ := loadAssignments(dataDir, seal)
+	last, _ := datadir.LoadAssignments(dataDir, seal)
 	m.Nodes = len(last.Nodes)
 	for _, n := range last.Nodes {
 		if n.ControlAddr != "" {
@@ -60,13 +62,13 @@ func ReadLastMembership(dataDir string) (m LastMembership) {
 // Uninstall is Purge, and also removes the built-in engine, the images of sandboxes that no other node uses, and if
 // asked to, the node's volumes. It returns the volumes that stay. Files in dataDir that are not the node's stay, too.
 func Uninstall(ctx context.Context, dataDir string, volumes bool) (kept []string, err error) {
-	last, lastErr := loadPersistentState(dataDir)
-	self, _ := secrets.LoadPeer(filepath.Join(dataDir, certDir)) // none after `leave`
-	host := EngineOf(dataDir)
+	last, lastErr := config.Load(dataDir)
+	self, _ := secrets.LoadPeer(filepath.Join(dataDir, datadir.Certs)) // none after `leave`
+	host := config.EngineOf(dataDir)
 	if err := Purge(ctx, dataDir, ""); err != nil {
 		return nil, err
 	}
-	if lastErr == nil && !last.usesBuiltin() {
+	if lastErr == nil && !last.UsesBuiltin() {
 		if !volumes {
 			self.NodeID = ""
 		}
@@ -82,9 +84,9 @@ func Uninstall(ctx context.Context, dataDir string, volumes bool) (kept []string
 			return nil, err
 		}
 	}
-	own, err := engine.Remove(filepath.Join(dataDir, engineDir), volumes)
-	for _, name := range []string{filepath.Join(csiDir, "volumes.json"), csiDir, pluginsDir, access.AuditFile,
-		access.OldAuditFile} {
+	own, err := engine.Remove(filepath.Join(dataDir, datadir.Engine), volumes)
+	for _, name := range []string{filepath.Join(datadir.CSI, "volumes.json"), datadir.CSI, datadir.Plugins,
+		access.AuditFile, access.OldAuditFile} {
 		_ = os.Remove(filepath.Join(dataDir, name)) // the sockets of plugins are the user's
 	}
 	return append(kept, own...), err
@@ -93,7 +95,7 @@ func Uninstall(ctx context.Context, dataDir string, volumes bool) (kept []string
 // clearEngine removes unused images of sandboxes from an engine, and the volumes of the node with an ID, if any.
 // It returns the other volumes of tasks: they may be those of another node on the engine.
 func clearEngine(ctx context.Context, host, volumesOf string) (kept []string, err error) {
-	c, err := EngineClient(host)
+	c, err := config.EngineClient(host)
 	if err != nil {
 		return nil, err
 	}

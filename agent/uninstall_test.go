@@ -3,6 +3,7 @@ package agent
 import (
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -10,13 +11,13 @@ func TestReadLastMembership(t *testing.T) {
 	if got := ReadLastMembership(t.TempDir()); got != (LastMembership{}) {
 		t.Errorf("an empty folder: %+v", got)
 	}
-	p := lostManager(t)
+	m := lostManager(t)
 	nodes := map[string]state.AssignedNode{"a": {ControlAddr: "a:2377"}, "b": {ControlAddr: "b:2377"}, "w": {}}
-	if err := saveAssignments(p.settings.DataDir, p.seal, state.Assignments{Nodes: nodes}); err != nil {
+	if err := datadir.SaveAssignments(m.settings.DataDir, m.seal, state.Assignments{Nodes: nodes}); err != nil {
 		t.Fatal(err)
 	}
-	want := LastMembership{NodeID: p.identity.get().NodeID(), Manager: true, Managers: 2, Nodes: 3}
-	if got := ReadLastMembership(p.settings.DataDir); got != want {
+	want := LastMembership{NodeID: m.identity.get().NodeID(), Manager: true, Managers: 2, Nodes: 3}
+	if got := ReadLastMembership(m.settings.DataDir); got != want {
 		t.Errorf("one of two managers: %+v", got)
 	}
 }

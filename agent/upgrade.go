@@ -15,8 +15,10 @@ import (
 	"github.com/docker/docker/errdefs"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/handover"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/agent/parent"
 	"github.com/meshswarm/meshswarm/agent/program"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -41,7 +43,8 @@ type upgrader struct {
 }
 
 func newPrograms(dataDir, installed string) *program.Store {
-	return &program.Store{Dir: filepath.Join(dataDir, programsDir), Installed: installed, Running: "/proc/self/exe"}
+	dir := filepath.Join(dataDir, datadir.Programs)
+	return &program.Store{Dir: dir, Installed: installed, Running: "/proc/self/exe"}
 }
 
 func newUpgrader(d *daemon) *upgrader {
@@ -148,14 +151,15 @@ func (u *upgrader) begin(ctx context.Context, r ownapi.Upgrade) error {
 
 // checkSuccessor returns an error if a program cannot take over the node of a data directory.
 func checkSuccessor(v program.Version, dataDir string) error {
-	kept, _ := loadPersistentState(dataDir) // checkRestart has read it
+	kept, _ := config.Load(dataDir) // checkRestart has read it
 	switch {
 	case v.Handover != parent.Protocol:
 		return fmt.Errorf("meshswarm %s cannot take over from a node that runs: install it, and restart the node",
 			v.Version)
 	case v.Level < kept.Level:
 		return fmt.Errorf("meshswarm %s is too old for this swarm, which is at level %d", v.Version, kept.Level)
-	case v.Level < conversionLevel && kept.usesBuiltin() && engine.Convertible(filepath.Join(dataDir, engineDir)):
+	case v.Level < config.ConversionLevel && kept.UsesBuiltin() &&
+		engine.Convertible(filepath.Join(dataDir, datadir.Engine)):
 		return fmt.Errorf("meshswarm %s is too old for the folder of this node's built-in engine", v.Version)
 	}
 	return nil
@@ -168,7 +172,7 @@ func (u *upgrader) end(failure string) {
 	u.busy, u.failure = false, failure
 	u.mu.Unlock()
 	if m := u.d.membership(); m != nil {
-		m.facts.changed() // its level
+		m.facts.Changed() // its level
 	}
 	if failure != "" {
 		u.log.Error("upgrade has failed: the node keeps its program", "version", u.d.cfg.Version, "err", failure)
@@ -238,14 +242,14 @@ func (d *daemon) checkRestart(ctx context.Context) error {
 		return fmt.Errorf("the node's state is %q, not \"active\": wait for that, or install the new program and "+
 			"restart the node", st.State)
 	}
-	kept, err := loadPersistentState(d.cfg.DataDir)
+	kept, err := config.Load(d.cfg.DataDir)
 	if err == nil && m != nil {
-		err = m.settings.checkAddrs(m.identity.get())
+		err = m.settings.CheckAddrs(m.identity.get())
 	}
 	if err == nil && kept.APIAddr != "" {
 		err = api.TCP{Certs: kept.APICerts}.Check()
 	}
-	if err == nil && d.builtin != nil && kept.OCIRuntime != "" && kept.OCIRuntime != RuntimeBuiltin {
+	if err == nil && d.builtin != nil && kept.OCIRuntime != "" && kept.OCIRuntime != config.RuntimeBuiltin {
 		_, err = engine.FindNative(kept.OCIRuntime)
 	}
 	if err == nil {

@@ -21,15 +21,24 @@ func room(dir string) string {
 // rooms lists which rooms each room may import. This is the one-way order of ARCHITECTURE.md: cmd → agent → the others.
 // The rooms in agent import each other only as listed, and none imports agent itself. Those of leaves are not repeated.
 var rooms = parseRooms(`
-cmd:             cmd/compose agent agent/api agent/engine agent/parent agent/program agent/sandbox agent/userns
-                 cmd/dashboard raft/state sched cmd/health agent/access internal/ownapi
+cmd:             cmd/compose agent agent/config agent/api agent/engine agent/parent agent/program agent/sandbox
+                 cmd/dashboard raft/state sched cmd/health agent/access agent/userns internal/ownapi
 cmd/compose:
 cmd/dashboard:   internal/ownapi cmd/health
 cmd/health:      internal/ownapi raft/state
 agent:           agent/api agent/cfssl agent/csi agent/discovery agent/dispatch agent/docker agent/engine
                  agent/handover agent/image agent/manager agent/parent agent/program agent/rpc agent/sandbox
                  agent/secretdriver agent/stats agent/task mesh mesh/relay netstack raft raft/state sched secrets
-                 agent/access internal/ownapi
+                 agent/access agent/config agent/internal/datadir agent/internal/dataplane agent/internal/facts
+                 agent/internal/host agent/internal/orphans internal/ownapi
+agent/config:    agent/engine agent/internal/datadir agent/internal/host agent/manager agent/parent agent/rpc
+                 agent/sandbox raft/state secrets
+agent/internal/datadir: raft raft/state secrets
+agent/internal/dataplane: agent/config agent/docker agent/handover agent/internal/datadir agent/internal/host
+                 agent/manager agent/sandbox mesh mesh/relay netstack raft/state secrets
+agent/internal/facts: agent/config agent/dispatch agent/internal/host raft/state
+agent/internal/host: raft/state
+agent/internal/orphans: agent/dispatch agent/docker agent/task raft/state
 agent/access:    raft/state
 agent/api:       agent/access agent/handover internal/ownapi raft/state
 agent/cfssl:     raft/state secrets

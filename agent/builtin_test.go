@@ -1,0 +1,85 @@
+package agent
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/agent/config"
+	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/agent/parent"
+	"github.com/meshswarm/meshswarm/agent/program"
+)
+
+// A node stays with the engine of its last start, whoever named it, until a start names another.
+func TestEngineIsKept(t *testing.T) {
+	data, run := t.TempDir(), t.TempDir()
+	socket := filepath.Join(run, "node.sock")
+	start := func(env, flag, want string) {
+		t.Helper()
+		t.Setenv(client.EnvOverrideHost, env)
+		d, err := newDaemon(config.Config{DataDir: data, Socket: socket, Flags: config.Flags{ListenAddr: "127.0.0.1:1", DockerHost: flag}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer d.engine.Close()
+		if got := d.engine.DaemonHost(); got != want {
+			t.Errorf("with DOCKER_HOST=%s and --docker-host %q: %s, not %s", env, flag, got, want)
+		}
+		var m config.Stored
+		m.Remember(d.cfg)
+		if err := m.Save(data); err != nil {
+			t.Fatal(err)
+		}
+		if got := config.EngineOf(data); got != want {
+			t.Errorf("%s is kept, not %s", got, want)
+		}
+	}
+	start("unix:///rootless.sock", "", "unix:///rootless.sock")
+	start("", "", "unix:///rootless.sock")
+	start("unix://"+socket, "", "unix:///rootless.sock") // for the docker command
+	start("unix:///other.sock", "", "unix:///other.sock")
+	start("", "unix:///named.sock", "unix:///named.sock")
+	start("unix:///other.sock", "", "unix:///named.sock")
+}
+
+// The path of the built-in engine's folder may be too long for the sockets in it.
+func TestBuiltinInLongPath(t *testing.T) {
+	_, err := newBuiltin("/"+strings.Repeat("a", maxEngineDir), "", "", nil)
+	if err == nil || !strings.Contains(err.Error(), "shorter --data-dir") {
+		t.Error(err)
+	}
+}
+
+// A node without a swarm goes back to 0.2 until the trial of its upgrade is over, and not after that.
+func TestConversionWaitsForTrial(t *testing.T) {
+	dir, flags := t.TempDir(), config.Flags{LastEngine: config.RuntimeBuiltin}
+	for _, part := range []string{"images", "c"} { // as version 0.2 has made them
+		if err := os.MkdirAll(filepath.Join(dir, datadir.Engine, part), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := (config.Stored{Flags: flags}).Save(dir); err != nil {
+		t.Fatal(err)
+	}
+	d := &daemon{
+		cfg:      config.Config{DataDir: dir, Flags: flags, Logger: slog.New(slog.DiscardHandler)},
+		takeover: &takeover{judged: make(chan struct{})},
+	}
+	d.upgrader = &upgrader{d: d}
+	for _, judged := range []bool{false, true} {
+		if judged {
+			close(d.takeover.judged)
+		}
+		d.allowConversionIfFree()
+		back := checkSuccessor(program.Version{Level: 2, Handover: parent.Protocol}, dir)
+		if got := engine.Convertible(filepath.Join(dir, datadir.Engine)); got != judged || (back != nil) != judged {
+			t.Errorf("judged %t: convertible %t, the way back: %v", judged, got, back)
+		}
+	}
+}

@@ -1,0 +1,40 @@
+package agent
+
+import "github.com/meshswarm/meshswarm/agent/config"
+
+// Names that have moved to agent/config.
+type (
+	Config       = config.Config
+	Flags        = config.Flags
+	Info         = config.Info
+	ProgramFlags = config.ProgramFlags
+)
+
+// Constants that have moved to agent/config.
+const (
+	DefaultControlPort     = config.DefaultControlPort
+	DefaultDataPathPort    = config.DefaultDataPathPort
+	DefaultElectionTimeout = config.DefaultElectionTimeout
+	DefaultEngineTimeout   = config.DefaultEngineTimeout
+	DefaultMTU             = config.DefaultMTU
+	OffloadNone            = config.OffloadNone
+	OffloadReceive         = config.OffloadReceive
+	OffloadSend            = config.OffloadSend
+	OffloadTasks           = config.OffloadTasks
+	RuntimeAuto            = config.RuntimeAuto
+	RuntimeBuiltin         = config.RuntimeBuiltin
+	RuntimeDocker          = config.RuntimeDocker
+)
+
+// Functions that have moved to agent/config.
+var (
+	BuiltinAddr      = config.BuiltinAddr
+	ChangesRuntime   = config.ChangesRuntime
+	EngineAddr       = config.EngineAddr
+	EngineClient     = config.EngineClient
+	EngineOf         = config.EngineOf
+	HasLeft          = config.HasLeft
+	KeepFlags        = config.KeepFlags
+	LastProgramFlags = config.LastProgramFlags
+	RuntimeOf        = config.RuntimeOf
+)

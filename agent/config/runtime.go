@@ -1,0 +1,164 @@
+package config
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/secrets/durable"
+)
+
+const (
+	// RuntimeFile, in the engine's folder, has a RuntimeChoice. It outlives node.json, which a failed start does not
+	// write, and the end of a membership removes.
+	RuntimeFile = "runtime.json"
+	// ConversionLevel is the level from which on no node goes back to version 0.2.
+	ConversionLevel = 3
+	// maxWhy is the length of a reason, which must fit into a node's facts.
+	maxWhy = 400
+)
+
+// Reasons for a node's runtime.
+const (
+	whyDefault  = "the default"
+	whyChosen   = "chosen with --oci-runtime"
+	whyKept     = "kept from version 0.2"
+	whyNoNative = "native was impossible: "
+)
+
+// RuntimeChoice is the runtime of a built-in engine.
+type RuntimeChoice struct {
+	// Runtime is a value of Flags.OCIRuntime. Empty: nothing could run here yet, and the next start chooses again.
+	Runtime string `json:"Runtime"`
+	Why     string `json:"Why"`
+}
+
+// Name returns state.Runtime.Name.
+func (c RuntimeChoice) Name() string {
+	if c.Runtime == "" || c.Runtime == RuntimeBuiltin {
+		return state.GVisor
+	}
+	return filepath.Base(c.Runtime)
+}
+
+// CheckRuntime returns why this machine cannot run a runtime, which is a value of Flags.OCIRuntime.
+func CheckRuntime(runtime string) error {
+	switch runtime {
+	case RuntimeBuiltin:
+		return engine.CheckMachine(true)
+	case engine.NativeRuntime:
+		return engine.CheckNative()
+	}
+	_, err := engine.FindNative(runtime)
+	return err
+}
+
+// lastRuntime returns the runtime that a node had at its last start; the zero value if it had no built-in engine.
+func (st Stored) lastRuntime(dataDir string) (c RuntimeChoice, err error) {
+	path := filepath.Join(dataDir, datadir.Engine, RuntimeFile)
+	data, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		if st.OCIRuntime != "" {
+			return RuntimeChoice{st.OCIRuntime, whyChosen}, nil
+		}
+		if parts, _ := os.ReadDir(filepath.Dir(path)); len(parts) > 1 { // `uninstall` may have left the volumes
+			return RuntimeChoice{RuntimeBuiltin, whyKept}, nil
+		}
+		return c, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(data, &c)
+	}
+	if err != nil {
+		return c, fmt.Errorf("read %s: %w: remove it, and start the node with --oci-runtime", path, err)
+	}
+	return c, nil
+}
+
+// ChooseRuntime returns the runtime of a start with this --oci-runtime, and whether containers may have another. It
+// changes nothing. check is CheckRuntime.
+func (st Stored) ChooseRuntime(
+	dataDir, flag string, check func(string) error,
+) (c RuntimeChoice, changes bool, err error) {
+	last, err := st.lastRuntime(dataDir)
+	switch {
+	case err != nil:
+		return c, false, err
+	case flag != "":
+		c = RuntimeChoice{flag, whyChosen}
+	case last.Runtime != "":
+		return last, false, nil
+	default:
+		c = defaultRuntime(check)
+	}
+	if changes = last != (RuntimeChoice{}) && c.Name() != last.Name(); flag == "" || c.Name() == last.Name() {
+		return c, changes, nil
+	}
+	if flag == engine.NativeRuntime && datadir.IsMember(dataDir) && st.Level < ConversionLevel &&
+		!engine.Convertible(filepath.Join(dataDir, datadir.Engine)) {
+		return c, false, errors.New("--oci-runtime native: this node must be able to go back to version 0.2 until " +
+			"its swarm has level 3: upgrade all nodes (`meshswarm doctor` names those that are left), let this one " +
+			"run with its present runtime until then, and try again")
+	}
+	if err := check(flag); err != nil {
+		return c, false, fmt.Errorf("--oci-runtime %s: %w (see `meshswarm doctor`)", flag, err)
+	}
+	return c, changes, nil
+}
+
+// defaultRuntime chooses the runtime of a new engine.
+func defaultRuntime(check func(string) error) RuntimeChoice {
+	err := check(engine.NativeRuntime)
+	if err == nil {
+		return RuntimeChoice{engine.NativeRuntime, whyDefault}
+	}
+	why := whyNoNative + err.Error()
+	c := RuntimeChoice{Why: strings.ToValidUTF8(why[:min(len(why), maxWhy)], "")}
+	if check(RuntimeBuiltin) == nil {
+		c.Runtime = RuntimeBuiltin
+	}
+	return c
+}
+
+// KeepRuntime stores a choice that is not the last one.
+func (st Stored) KeepRuntime(dataDir string, c RuntimeChoice) error {
+	if last, _ := st.lastRuntime(dataDir); last == c {
+		return nil
+	}
+	data, err := json.Marshal(c)
+	if err != nil {
+		return err
+	}
+	dir := filepath.Join(dataDir, datadir.Engine)
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	return durable.WriteFile(filepath.Join(dir, RuntimeFile), data)
+}
+
+// RuntimeOf returns the runtime that the built-in engine of a data directory has, or would get at its first start, as a
+// value of Flags.OCIRuntime, and why. kept is set if that is only because the node comes from version 0.2.
+func RuntimeOf(dataDir string) (runtime, why string, kept bool, err error) {
+	st, _ := Load(dataDir) // a new node has none
+	c, _, err := st.ChooseRuntime(dataDir, "", CheckRuntime)
+	return cmp.Or(c.Runtime, RuntimeBuiltin), c.Why, c.Why == whyKept, err
+}
+
+// ChangesRuntime reports whether a start with this configuration gives the built-in engine of a node another runtime.
+// The error is why that start would be refused. It changes nothing, so the node may be running.
+func ChangesRuntime(cfg Config) (bool, error) {
+	old, whole, _, err := cfg.Complete()
+	if err != nil || !whole.UsesBuiltin() {
+		return false, err
+	}
+	_, changes, err := old.ChooseRuntime(cfg.DataDir, whole.OCIRuntime, CheckRuntime)
+	return changes, err
+}

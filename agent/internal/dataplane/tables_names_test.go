@@ -1,0 +1,64 @@
+package dataplane
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// In the sample, web has the VIP .2, serves at .10 and .11, and starts at .12. redis has the VIP .3.
+func TestTablesNames(t *testing.T) {
+	tasks := func(v view, change func(*state.Endpoint)) {
+		for id, e := range v.Endpoints {
+			if e.ServiceID == "web" {
+				change(&e)
+				v.Endpoints[id] = e
+			}
+		}
+	}
+	hostname := func(name string) func(view) {
+		return func(v view) { tasks(v, func(e *state.Endpoint) { e.Hostname = name }) }
+	}
+	starting := func(v view) { tasks(v, func(e *state.Endpoint) { e.State = state.EndpointUp }) }
+	dnsrr := func(v view) { clear(v.Services["web"].VIPs) }
+	const serving, all = "[10.0.16.10 10.0.16.11]", "[10.0.16.10 10.0.16.11 10.0.16.12]"
+	for _, tt := range []struct {
+		what       string
+		changes    []func(view)
+		name, want string
+	}{
+		{"the host name is the service's", []func(view){hostname("web")}, "web", "[10.0.16.2]"},
+		{"or an alias", []func(view){hostname("WWW")}, "www", "[10.0.16.2]"},
+		{"or another service's", []func(view){hostname("redis")}, "redis", "[10.0.16.3]"},
+		{"without a VIP", []func(view){hostname("web"), dnsrr}, "web", serving},
+		{"replicas share a host name", []func(view){hostname("box")}, "box", serving},
+		{"and none serves yet", []func(view){hostname("box"), starting}, "box", all},
+		{"two tasks in a slot", nil, "1.redis", "[10.0.16.21]"},
+		{"tasks that all start", []func(view){starting}, "tasks.web", all},
+		{"peers, whether they serve or not", nil, "peers.www", all},
+		{"but not those that stop", nil, "peers.redis", "[10.0.16.21]"},
+		{"no VIP, and none serves", []func(view){dnsrr, starting}, "web", "[]"},
+		{"no VIP, and no task", []func(view){dnsrr, func(v view) { clear(v.Endpoints) }}, "web", "[]"},
+	} {
+		v := sample(t)
+		for _, change := range tt.changes {
+			change(v)
+		}
+		names := appOf(t, v).Names
+		if got := fmt.Sprint(meaning(names, tt.name)); got != tt.want || names[tt.name] == nil {
+			t.Errorf("%s: %s is %v, want %s", tt.what, tt.name, names[tt.name], tt.want)
+		}
+	}
+}
+
+// A node follows the mesh of its swarm, also of one that an earlier release has created.
+func TestTablesMeshSubnet(t *testing.T) {
+	for own, want := range map[string]string{"100.127.3.1": "100.127.0.0/16", "240.127.0.1": "240.127.0.0/16"} {
+		v := sample(t)
+		v.Nodes["n1"] = state.AssignedNode{ID: "n1", Mesh: state.MeshIdentity{Addr: addr(own)}}
+		if got := v.tables().MeshSubnet.String(); got != want {
+			t.Errorf("a node at %s has the mesh %s, want %s", own, got, want)
+		}
+	}
+}
