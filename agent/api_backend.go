@@ -1,11 +1,13 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/docker/docker/api/types/registry"
@@ -38,8 +40,8 @@ func (d *daemon) Status() api.Status {
 			Rejoining: returning && st == swarm.LocalNodeStatePending,
 		}
 	}
-	out := m.backend.Status()
-	_, open := m.backend.Cluster()
+	out := m.status()
+	_, open := m.cluster()
 	out.Rejoining = returning && (st == swarm.LocalNodeStatePending || out.Manager && !open)
 	if out.State == swarm.LocalNodeStateActive {
 		out.State = st // pending until it is ready
@@ -50,7 +52,7 @@ func (d *daemon) Status() api.Status {
 // Cluster implements api.LocalNode.
 func (d *daemon) Cluster() (api.Cluster, bool) {
 	if m := d.membership(); m != nil {
-		return m.backend.Cluster()
+		return m.cluster()
 	}
 	return nil, false
 }
@@ -74,7 +76,7 @@ func (d *daemon) Leave(ctx context.Context, force bool) error {
 		_, err := d.submit(ctx, swarm.LocalNodeStateLocked, &order{cfg: d.cfg, purge: true})
 		return err
 	}
-	if err := m.backend.Leave(ctx, force); err != nil {
+	if err := m.leaver.Leave(ctx, force); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, leftTime)
@@ -91,7 +93,7 @@ func (d *daemon) waitsForNetwork() bool {
 // Down implements api.LocalNode.
 func (d *daemon) Down(ctx context.Context) error {
 	if m := d.membership(); m != nil {
-		return m.backend.Down(ctx)
+		return m.leaver.Down(ctx)
 	}
 	var err error
 	if d.builtin != nil { // a locked node has tasks, too
@@ -170,4 +172,48 @@ func (h currentAttacher) Attach(ctx context.Context, a state.AttachedContainer) 
 		return m.containers.Attach(ctx, a)
 	}
 	return nil, errNoSwarm
+}
+
+// status describes the node as a member of its swarm.
+func (m *membership) status() api.Status {
+	st := api.Status{
+		State:       swarm.LocalNodeStateActive,
+		NodeID:      m.member.identity.NodeID(),
+		NodeAddr:    m.settings.Advertised().Addr().String(),
+		Hostname:    m.settings.Name(),
+		PublishAddr: m.settings.Publish,
+		ListenAddr:  m.settings.Listen.Addr(),
+		Manager:     m.identity.isManager(),
+		Error:       m.supervisor.Problem(),
+		NoLeader:    !m.connected.Load(),
+		PortErrors:  m.facts.Ports(),
+	}
+	st.WaitsFor, _ = m.leaver.waitsFor.Load().(string)
+	if st.NoLeader {
+		st.ProxyError = m.dialer.proxyError()
+	}
+	select {
+	case <-m.removed:
+		st.Error = m.why
+	default:
+	}
+	if st.Error != "" {
+		st.State = swarm.LocalNodeStateError
+	}
+	for id, n := range m.assignments.Get().Nodes {
+		if n.ControlAddr != "" {
+			st.Managers = append(st.Managers, swarm.Peer{NodeID: id, Addr: n.ControlAddr})
+		}
+	}
+	slices.SortFunc(st.Managers, func(x, y swarm.Peer) int { return cmp.Compare(x.NodeID, y.NodeID) })
+	return st
+}
+
+// cluster returns the swarm as this manager sees it; false if the node is no manager, or has no state yet.
+func (m *membership) cluster() (api.Cluster, bool) {
+	c := m.supervisor.Cluster()
+	if c == nil || c.Store().View().Cluster() == nil {
+		return nil, false
+	}
+	return c, true
 }

@@ -51,7 +51,7 @@ func (d *daemon) newAPI() (*api.Server, error) {
 		Usage:            d.usage(),
 		Stats:            d.stats,
 		DataDir:          d.cfg.DataDir,
-		StartError:       d.startError,
+		StartError:       d.builtin.startError,
 		LogFile:          d.cfg.LogFile,
 		Version:          d.cfg.Version,
 		Logger:           d.cfg.Logger,

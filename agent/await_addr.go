@@ -20,32 +20,32 @@ func (*leaveOrder) Error() string { return "the node is to leave its swarm" }
 
 // awaitMember is becomeMember with patience: after a machine boots, its networks may come up and its clock may be set
 // later than the node starts. Whoever started the node is told about the wait.
-func (d *daemon) awaitMember(ctx context.Context, o *order, ready func(config.Info)) (config.Settings, *member, error) {
+func (d *daemon) awaitMember(ctx context.Context, o *order, ready func(config.Info)) (*member, error) {
 	late := time.After(readyTimeout)
 	last := ""
 	for {
-		s, m, err := becomeMember(ctx, o)
+		m, err := becomeMember(ctx, o)
 		var away *notYet
 		if !errors.As(err, &away) {
 			if leave := d.endAwaitAddr(); leave != nil {
-				return s, nil, leave
+				return nil, leave
 			}
-			return s, m, err
+			return m, err
 		}
 		if text := "waits for its " + away.what + ": " + err.Error(); text != last {
 			last = text
-			s.Logger.Warn("this node "+text, "node", away.nodeID)
+			d.cfg.Logger.Warn("this node "+text, "node", away.nodeID)
 			if leave := d.awaitAddr("this node " + text); leave != nil {
-				return s, nil, leave
+				return nil, leave
 			}
 		}
 		select {
 		case <-ctx.Done():
-			return s, nil, context.Cause(ctx)
+			return nil, context.Cause(ctx)
 		case <-d.down:
-			return s, nil, errDown
+			return nil, errDown
 		case leave := <-d.orders:
-			return s, nil, &leaveOrder{leave}
+			return nil, &leaveOrder{leave}
 		case <-late:
 			ready(config.Info{
 				Socket: d.cfg.Socket, State: swarm.LocalNodeStatePending, NodeID: away.nodeID, Problem: last,

@@ -53,10 +53,10 @@ func newBuiltin(dataDir, version, ociRuntime string, log *slog.Logger) (*builtin
 	return &builtin{engine: e, ended: make(chan error, 1)}, nil
 }
 
-// StartError returns why the machine lets the built-in engine start no container; "" if it does, or for another engine.
-func (d *daemon) startError() string {
-	if d.builtin != nil {
-		if err := d.builtin.engine.Obstacle(); err != nil {
+// startError returns why the machine lets the engine start no container; "" if it does, or if b is nil.
+func (b *builtin) startError() string {
+	if b != nil {
+		if err := b.engine.Obstacle(); err != nil {
 			return err.Error()
 		}
 	}
@@ -172,7 +172,7 @@ func (d *daemon) openBuiltin(old config.Stored) error {
 	// A node that is about to join may come into a swarm of 0.2.
 	free := !d.wasMember && !next && (d.cfg.Join == "" || c.Runtime == engine.NativeRuntime)
 	if free || old.Level >= config.ConversionLevel {
-		d.allowConversion()
+		allowConversion(d.cfg)
 	}
 	if d.builtin, err = newBuiltin(dataDir, d.cfg.Version, c.Runtime, d.cfg.Logger); err == nil {
 		d.builtin.runtime = c
@@ -181,27 +181,19 @@ func (d *daemon) openBuiltin(old config.Stored) error {
 }
 
 // allowConversion is called when this node cannot go back to version 0.2 any more.
-func (d *daemon) allowConversion() {
-	if !d.cfg.UsesBuiltin() {
+func allowConversion(c config.Config) {
+	if !c.UsesBuiltin() {
 		return
 	}
-	dir := filepath.Join(d.cfg.DataDir, datadir.Engine)
+	dir := filepath.Join(c.DataDir, datadir.Engine)
 	if err := errors.Join(os.MkdirAll(dir, 0o700), engine.AllowConversion(dir)); err != nil {
-		d.cfg.Logger.Warn("let the built-in engine convert its folder", "err", err)
+		c.Logger.Warn("let the built-in engine convert its folder", "err", err)
 	}
 }
 
 // allowConversionIfFree calls allowConversion for a node that is in no swarm, unless its upgrade may still fail.
 func (d *daemon) allowConversionIfFree() {
-	if !datadir.IsMember(d.cfg.DataDir) && (d.takeover == nil || !d.upgrader.onTrial()) {
-		d.allowConversion()
+	if !datadir.IsMember(d.cfg.DataDir) && !d.takeover.onTrial() {
+		allowConversion(d.cfg)
 	}
-}
-
-// runtime returns the built-in engine's; the zero value for another engine.
-func (d *daemon) runtime() config.RuntimeChoice {
-	if d.builtin == nil {
-		return config.RuntimeChoice{}
-	}
-	return d.builtin.runtime
 }

@@ -68,10 +68,9 @@ func TestConversionWaitsForTrial(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := &daemon{
-		cfg:      config.Config{DataDir: dir, Flags: flags, Logger: slog.New(slog.DiscardHandler)},
-		takeover: &takeover{judged: make(chan struct{})},
+		cfg:     config.Config{DataDir: dir, Flags: flags, Logger: slog.New(slog.DiscardHandler)},
+		process: process{takeover: &takeover{judged: make(chan struct{})}},
 	}
-	d.upgrader = &upgrader{d: d}
 	for _, judged := range []bool{false, true} {
 		if judged {
 			close(d.takeover.judged)

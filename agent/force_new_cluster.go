@@ -75,7 +75,7 @@ func (m *membership) forceNewClusterAtStart(ctx context.Context, asked bool) err
 		return err
 	}
 	reason := "the node ended while it was made the only manager, and cannot become that now: " + err.Error()
-	return m.member.setRaftDamage(m.settings, reason)
+	return m.member.setRaftDamage(reason)
 }
 
 // reinitialize rewrites the raft state while no manager runs. While it does, the persistent state says so.
@@ -89,7 +89,7 @@ func (m *membership) reinitialize() error {
 	if err := found.Store.Apply(raft.NextEpoch(found.Store.Index()), batch); err != nil {
 		return fmt.Errorf("begin a new cluster: %w", err)
 	}
-	if err := m.member.setForcingNewCluster(s, true); err != nil {
+	if err := m.member.setForcingNewCluster(true); err != nil {
 		return err
 	}
 	sole := raft.SoleManager{
@@ -99,9 +99,9 @@ func (m *membership) reinitialize() error {
 		Sealer: m.seal,
 	}
 	if err := raft.Reinitialize(sole, found.Store); err != nil {
-		return errors.Join(err, m.member.setForcingNewCluster(s, false))
+		return errors.Join(err, m.member.setForcingNewCluster(false))
 	}
-	if err := m.member.setForcedNewCluster(s); err != nil {
+	if err := m.member.setForcedNewCluster(); err != nil {
 		return err
 	}
 	s.Logger.Warn("this node is the swarm's only manager now", "former", former, "open", found.Open, "lost", found.Lost)

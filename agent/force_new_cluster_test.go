@@ -64,7 +64,8 @@ func restarted(t *testing.T, s config.Settings) *membership {
 		t.Fatal(err)
 	}
 	m := &membership{
-		settings: s, member: &member{Stored: old, identity: id, resumed: true}, seal: seal,
+		settings: s, member: &member{settings: s, Stored: old, identity: id, resumed: true},
+		seal:        seal,
 		assignments: new(dataplane.Assignments), announcements: &discovery.Listener{}, gossip: &discovery.Gossip{},
 	}
 	m.supervisor = m.newSupervisor()
@@ -82,7 +83,7 @@ func TestForcedNewClusterAfterCrash(t *testing.T) {
 	for name, changed := range map[string]bool{"before the change": false, "after it": true} {
 		t.Run(name, func(t *testing.T) {
 			m := lostManager(t)
-			if err := m.member.setRaftDamage(m.settings, "damaged"); err != nil {
+			if err := m.member.setRaftDamage("damaged"); err != nil {
 				t.Fatal(err)
 			}
 			if changed {
@@ -91,7 +92,7 @@ func TestForcedNewClusterAfterCrash(t *testing.T) {
 				}
 				m.member.RaftDamage = "damaged" // as before
 			}
-			if err := m.member.setForcingNewCluster(m.settings, true); err != nil {
+			if err := m.member.setForcingNewCluster(true); err != nil {
 				t.Fatal(err)
 			}
 			m = restarted(t, m.settings)
@@ -115,14 +116,14 @@ func TestForcedNewClusterAfterCrash(t *testing.T) {
 // running its manager.
 func TestForcedNewClusterImpossibleAfterCrash(t *testing.T) {
 	m := lostManager(t)
-	if err := errors.Join(m.member.setForcingNewCluster(m.settings, true), os.WriteFile(m.settings.Path(datadir.Raft, "raft.db"), []byte("no log"), 0o600), os.RemoveAll(m.settings.Path(datadir.Raft, "snapshots"))); err != nil {
+	if err := errors.Join(m.member.setForcingNewCluster(true), os.WriteFile(m.settings.Path(datadir.Raft, "raft.db"), []byte("no log"), 0o600), os.RemoveAll(m.settings.Path(datadir.Raft, "snapshots"))); err != nil {
 		t.Fatal(err)
 	}
 	m = restarted(t, m.settings)
 	if err := m.forceNewClusterAtStart(t.Context(), true); err == nil {
 		t.Error("a person who asks for it is not told")
 	}
-	if err := m.forceNewClusterAtStart(t.Context(), false); err != nil || m.member.raftDamage(m.settings) == nil {
-		t.Errorf("start: %v, stands aside for %v", err, m.member.raftDamage(m.settings))
+	if err := m.forceNewClusterAtStart(t.Context(), false); err != nil || m.member.raftDamage() == nil {
+		t.Errorf("start: %v, stands aside for %v", err, m.member.raftDamage())
 	}
 }

@@ -80,7 +80,7 @@ func (d *daemon) prepareHandover(ctx context.Context, m *membership) release {
 	u.mu.Lock()
 	request := u.request
 	u.mu.Unlock()
-	r := release{Health: d.health(), Level: u.level(), DrainTimeout: request.DrainTimeout}
+	r := release{Health: d.health(), Level: d.takeover.level(), DrainTimeout: request.DrainTimeout}
 	if err := d.sockets.Keep(); err != nil {
 		u.log.Warn("some ports close for a moment", "err", err)
 	}

@@ -93,7 +93,7 @@ func (d *daemon) awaitManager(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, managerTime)
 	defer cancel()
 	for m := d.membership(); m != nil && m.identity.isManager(); m = d.membership() {
-		if _, ok := m.backend.Cluster(); ok || ctxtime.Sleep(ctx, pollEvery) != nil {
+		if _, ok := m.cluster(); ok || ctxtime.Sleep(ctx, pollEvery) != nil {
 			return
 		}
 	}

@@ -22,18 +22,18 @@ import (
 // becomeMember resumes the membership on disk, or else joins the swarm that cfg names, or else creates a new one. An
 // order that only resumes gets errNoSwarm if there is nothing on disk, and secrets.ErrLocked if a locked manager's key
 // is missing.
-func becomeMember(ctx context.Context, o *order) (config.Settings, *member, error) {
+func becomeMember(ctx context.Context, o *order) (*member, error) {
 	cfg := o.cfg
 	old, err := config.Load(cfg.DataDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return config.Settings{}, nil, err
+		return nil, err
 	}
 	identity, err := secrets.LoadIdentity(filepath.Join(cfg.DataDir, datadir.Certs), o.unlock)
 	if errors.Is(err, fs.ErrNotExist) && o.resume {
-		return config.Settings{}, nil, errNoSwarm
+		return nil, errNoSwarm
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return config.Settings{}, nil, err
+		return nil, err
 	}
 	s, serr := config.NewSettings(cfg)
 	if err == nil && serr == nil {
@@ -43,29 +43,27 @@ func becomeMember(ctx context.Context, o *order) (config.Settings, *member, erro
 		serr = &notYet{identity.NodeID(), "network", serr}
 	}
 	if serr != nil {
-		return s, nil, serr
+		return nil, serr
 	}
 	if err == nil {
-		m, err := resume(ctx, s, old, identity)
-		return s, m, err
+		return resume(ctx, s, old, identity)
 	}
 	// Without an identity, all else in the directory is left over from a start that did not finish: no manager knows
 	// this node.
 	if err := datadir.Forget(s.DataDir); err != nil {
-		return s, nil, fmt.Errorf("clear the data directory: %w", err)
+		return nil, fmt.Errorf("clear the data directory: %w", err)
 	}
 	if err := s.CheckPorts(); err != nil {
-		return s, nil, err
+		return nil, err
 	}
 	if s.Join != "" {
-		m, err := joinSwarm(ctx, &s)
-		return s, m, err
+		return joinSwarm(ctx, s)
 	}
 	created, err := manager.CreateSwarm(ctx, time.Now(), s.NewSwarm(), cfssl.New(nil, s.Logger))
 	if err != nil {
-		return s, nil, err
+		return nil, err
 	}
-	return s, &member{identity: created.Identity, creating: created, created: true}, nil
+	return &member{settings: s, identity: created.Identity, creating: created, created: true}, nil
 }
 
 // notYet: a member cannot resume yet, because the machine lacks an address, or its clock is not set.
@@ -123,11 +121,11 @@ func resume(ctx context.Context, s config.Settings, old config.Stored, identity 
 	if now := time.Now(); now.After(identity.Expiry()) {
 		identity = renewExpired(ctx, s, identity, now)
 	}
-	m := &member{Stored: old, identity: identity, resumed: true}
+	m := &member{Stored: old, settings: s, identity: identity, resumed: true}
 	if identity.Role() != secrets.RoleManager {
 		// The process may have ended after the worker's certificate was saved and before the manager's state was
 		// removed.
-		return m, m.removeManagerState(s)
+		return m, m.removeManagerState()
 	}
 	if old.RaftMember && old.RaftDamage == "" && !raft.Exists(s.Path(datadir.Raft)) {
 		m.RaftDamage = "it is missing"
@@ -136,7 +134,7 @@ func resume(ctx context.Context, s config.Settings, old config.Stored, identity 
 }
 
 // joinSwarm asks a manager for membership and writes it to disk before anything else happens.
-func joinSwarm(ctx context.Context, s *config.Settings) (*member, error) {
+func joinSwarm(ctx context.Context, s config.Settings) (*member, error) {
 	identity, resp, err := rpc.Join(ctx, s.Join, s.Token, rpc.JoinRequest{
 		Hostname: s.Hostname, Availability: string(s.Availability), ControlAddr: s.Advertise.String(),
 	})
@@ -144,20 +142,20 @@ func joinSwarm(ctx context.Context, s *config.Settings) (*member, error) {
 		return nil, err
 	}
 	others := slices.DeleteFunc(resp.Managers, func(addr string) bool { return addr == s.Join })
-	m := &member{identity: identity}
+	m := &member{settings: s, identity: identity}
 	m.Managers = append([]string{s.Join}, others...) // first the one that has answered
 	if s.AnyPort && resp.DataPathPort != 0 {         // only the answer says which port the swarm uses
-		s.DataPathPort = resp.DataPathPort
-		err = s.MeshAddrs()
+		m.settings.DataPathPort = resp.DataPathPort
+		err = m.settings.MeshAddrs()
 	}
 	if err == nil {
-		err = s.CheckMeshPort()
+		err = m.settings.CheckMeshPort()
 	}
 	if err == nil {
-		err = m.save(*s)
+		err = m.save()
 	}
 	if err != nil {
-		return nil, errors.Join(err, withdraw(ctx, *s, m))
+		return nil, errors.Join(err, m.withdraw(ctx))
 	}
 	return m, nil
 }
@@ -167,7 +165,7 @@ const withdrawTime = 5 * time.Second
 
 // withdraw undoes the join of a node that cannot start: it is removed from the swarm's list of nodes and from the disk.
 // If no leader answers, both stay. The reason why the node does not start may be the end of ctx.
-func withdraw(ctx context.Context, s config.Settings, m *member) error {
+func (m *member) withdraw(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTime)
 	defer cancel()
 	client, err := rpc.NewClient(rpc.ClientConfig{Identity: func() *secrets.Identity { return m.identity }})
@@ -181,5 +179,5 @@ func withdraw(ctx context.Context, s config.Settings, m *member) error {
 	if err != nil && !errors.Is(err, rpc.ErrUnknownNode) {
 		return fmt.Errorf("node %s stays in the swarm's list: %w", m.identity.NodeID(), err)
 	}
-	return datadir.Forget(s.DataDir)
+	return datadir.Forget(m.settings.DataDir)
 }

@@ -24,7 +24,7 @@ func TestMemberWaitsForItsClock(t *testing.T) {
 	if err := id.Save(filepath.Join(cfg.DataDir, datadir.Certs)); err != nil {
 		t.Fatal(err)
 	}
-	_, _, err := becomeMember(t.Context(), &order{cfg: cfg})
+	_, err := becomeMember(t.Context(), &order{cfg: cfg})
 	if wait, ok := errors.AsType[*notYet](err); !ok || wait.what != "clock" {
 		t.Errorf("it does not wait: %v", err)
 	}
@@ -83,7 +83,7 @@ func TestPortsTaken(t *testing.T) {
 		cfg := c.cfg
 		cfg.Socket = filepath.Join(t.TempDir(), "s")
 		cfg.DataDir, cfg.ListenAddr, cfg.DataPathPort, cfg.Logger = t.TempDir(), control.Addr().String(), port, slog.New(slog.DiscardHandler)
-		_, _, err := becomeMember(t.Context(), &order{cfg: cfg})
+		_, err := becomeMember(t.Context(), &order{cfg: cfg})
 		if err == nil || !strings.Contains(err.Error(), "--data-path-port") || strings.Contains(err.Error(), "--listen-addr") != c.control {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -105,7 +105,7 @@ func TestMemberWaitsForItsNetwork(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			_, _, err := becomeMember(t.Context(), &order{cfg: cfg})
+			_, err := becomeMember(t.Context(), &order{cfg: cfg})
 			var waits *notYet
 			if err == nil || errors.As(err, &waits) != member {
 				t.Errorf("listen at %s, member %t: %v", listen, member, err)

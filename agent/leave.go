@@ -6,13 +6,17 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
+	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -23,7 +27,7 @@ var (
 )
 
 const (
-	// pingTime is how long an engine may take to answer a ping, silentTime is memberBackend.silence.
+	// pingTime is how long an engine may take to answer a ping, silentTime is leaver.silence.
 	pingTime   = 2 * time.Second
 	silentTime = 5 * time.Second
 	// stopTime is how long stopping all tasks may take beyond the longest grace period: connections are drained first.
@@ -34,39 +38,72 @@ const (
 	pollEvery = 20 * time.Millisecond
 )
 
+// leaver ends a membership, or the whole node.
+type leaver struct {
+	settings    config.Settings
+	assignments *dataplane.Assignments
+	worker      interface{ Stop(context.Context) error }
+	executor    remover
+	volumes     interface {
+		UnmountAll(ctx context.Context, connected bool) error
+	}
+	// IsManager reports whether the node is a manager; cluster is the swarm as that manager sees it, nil while none
+	// runs.
+	isManager func() bool
+	cluster   func() *manager.Cluster
+	client    manager.Caller
+	// connected reports whether the node has a session with the leader.
+	connected func() bool
+	// disconnect keeps containers of `docker run --network` alive when the swarm's networks go away.
+	disconnect func()
+	// announceLeaving tells the leader that this node is about to stop.
+	announceLeaving func()
+	// stopByHand stops the containers that are no tasks, and would have no engine after the node's end; it may be nil.
+	stopByHand func(ctx context.Context) error
+	// end stops the node; the cause decides what happens afterwards.
+	end func(cause error)
+
+	// ping checks the container engine; silence is how long it may fail to answer while tasks are being stopped.
+	ping    func(ctx context.Context) error
+	silence time.Duration
+
+	// waitsFor is what the end is waiting for, a string; empty when it is over.
+	waitsFor atomic.Value
+}
+
 // Leave ends the membership: tasks are stopped, a manager leaves raft, and the node's identity is deleted.
-func (b *memberBackend) Leave(ctx context.Context, force bool) error {
-	defer b.setWaitsFor("")
-	if err := b.engineAnswers(ctx); err != nil && !force {
+func (l *leaver) Leave(ctx context.Context, force bool) error {
+	defer l.waitsFor.Store("")
+	if err := l.engineAnswers(ctx); err != nil && !force {
 		return fmt.Errorf("%w: the containers of this node's tasks would stay. Start it, or leave with --force", err)
 	}
-	b.disconnect()
-	b.handOver(ctx)
-	b.setWaitsFor("the other managers")
-	if m := b.cluster(); m != nil {
-		if err := m.LeaveRaft(ctx, b.client); err != nil && !force {
+	l.disconnect()
+	l.handOver(ctx)
+	l.waitsFor.Store("the other managers")
+	if m := l.cluster(); m != nil {
+		if err := m.LeaveRaft(ctx, l.client); err != nil && !force {
 			return fmt.Errorf("leave raft: %w", err)
 		}
 	}
-	stopped := b.stop(ctx)
+	stopped := l.stop(ctx)
 	if stopped != nil && !force {
 		return stopped
 	}
 	ctx, cancel := context.WithTimeout(ctx, clearTime)
 	defer cancel()
 	if stopped == nil {
-		b.setWaitsFor("the container engine, to remove the node's tasks")
-		if err := removeAll(ctx, b.executor); err != nil && !force {
+		l.waitsFor.Store("the container engine, to remove the node's tasks")
+		if err := removeAll(ctx, l.executor); err != nil && !force {
 			return err
 		}
 	} else {
-		b.settings.Logger.Warn("the node leaves, and its containers stay", "err", stopped)
+		l.settings.Logger.Warn("the node leaves, and its containers stay", "err", stopped)
 	}
-	b.setWaitsFor("the node's cluster volumes, to unmount them")
-	if err := b.volumes.UnmountAll(ctx, b.connected()); err != nil && !force {
+	l.waitsFor.Store("the node's cluster volumes, to unmount them")
+	if err := l.volumes.UnmountAll(ctx, l.connected()); err != nil && !force {
 		return fmt.Errorf("unmount the node's cluster volumes: %w", err)
 	}
-	b.end(errLeft)
+	l.end(errLeft)
 	return nil
 }
 
@@ -76,11 +113,11 @@ const handOverTime = 2 * time.Second
 
 // handOver tells the leader that the node is about to stop, and waits until the leader has ordered all its tasks to
 // stop: then no node sends them new clients, and replacements start elsewhere.
-func (b *memberBackend) handOver(ctx context.Context) {
-	b.announceLeaving()
+func (l *leaver) handOver(ctx context.Context) {
+	l.announceLeaving()
 	ctx, cancel := context.WithTimeout(ctx, handOverTime)
 	defer cancel()
-	for !ordered(b.assignments.Get().Tasks) && ctxtime.Sleep(ctx, pollEvery) == nil {
+	for !ordered(l.assignments.Get().Tasks) && ctxtime.Sleep(ctx, pollEvery) == nil {
 	}
 }
 
@@ -96,48 +133,48 @@ func ordered(tasks map[string]state.AssignedTask) bool {
 }
 
 // Down stops the node and its tasks; the membership stays on disk.
-func (b *memberBackend) Down(ctx context.Context) error {
-	defer b.setWaitsFor("")
+func (l *leaver) Down(ctx context.Context) error {
+	defer l.waitsFor.Store("")
 	var others errgroup.Group
-	if b.stopByHand != nil {
-		others.Go(func() error { return b.stopByHand(ctx) })
+	if l.stopByHand != nil {
+		others.Go(func() error { return l.stopByHand(ctx) })
 	}
-	b.handOver(ctx)
-	err := b.stop(ctx)
-	b.setWaitsFor("the containers that are no tasks to stop")
+	l.handOver(ctx)
+	err := l.stop(ctx)
+	l.waitsFor.Store("the containers that are no tasks to stop")
 	err = errors.Join(err, others.Wait())
 	if err != nil {
-		b.settings.Logger.Warn("the node stops, and tasks of it may go on", "err", err)
+		l.settings.Logger.Warn("the node stops, and tasks of it may go on", "err", err)
 		err = fmt.Errorf("%w: %w", api.ErrStillRunning, err)
 	}
-	b.end(errDown)
+	l.end(errDown)
 	return err
 }
 
 var errNoEngine = errors.New("the container engine does not answer")
 
-func (b *memberBackend) engineAnswers(ctx context.Context) error {
+func (l *leaver) engineAnswers(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, pingTime)
 	defer cancel()
-	if err := b.ping(ctx); err != nil {
+	if err := l.ping(ctx); err != nil {
 		return fmt.Errorf("%w: %v", errNoEngine, err)
 	}
 	return nil
 }
 
 // stop stops the node's tasks. It returns in bounded time, whatever the engine does.
-func (b *memberBackend) stop(ctx context.Context) error {
-	names, grace := b.running()
-	b.setWaitsFor("its tasks to stop: " + strings.Join(names, ", "))
+func (l *leaver) stop(ctx context.Context) error {
+	names, grace := l.running()
+	l.waitsFor.Store("its tasks to stop: " + strings.Join(names, ", "))
 	ctx, cancel := context.WithTimeoutCause(ctx, grace+stopTime, errors.New("the container engine does not stop them"))
 	defer cancel()
 	ctx, end := context.WithCancelCause(ctx)
 	watched := make(chan struct{})
 	go func() {
 		defer close(watched)
-		b.watchEngine(ctx, end)
+		l.watchEngine(ctx, end)
 	}()
-	err := b.worker.Stop(ctx)
+	err := l.worker.Stop(ctx)
 	end(nil)
 	<-watched
 	if err != nil {
@@ -147,26 +184,26 @@ func (b *memberBackend) stop(ctx context.Context) error {
 }
 
 // watchEngine calls giveUp when the engine has not answered for too long.
-func (b *memberBackend) watchEngine(ctx context.Context, giveUp func(error)) {
+func (l *leaver) watchEngine(ctx context.Context, giveUp func(error)) {
 	alive := time.Now()
 	for ctx.Err() == nil {
-		err := b.engineAnswers(ctx)
+		err := l.engineAnswers(ctx)
 		switch {
 		case err == nil:
 			alive = time.Now()
-		case time.Since(alive) > b.silence:
+		case time.Since(alive) > l.silence:
 			giveUp(err)
 			return
 		default:
-			b.setWaitsFor("the container engine, which does not answer")
+			l.waitsFor.Store("the container engine, which does not answer")
 		}
-		_ = ctxtime.Sleep(ctx, b.silence/5)
+		_ = ctxtime.Sleep(ctx, l.silence/5)
 	}
 }
 
 // running returns the names of the tasks that may still run, and their longest grace period.
-func (b *memberBackend) running() (names []string, grace time.Duration) {
-	for _, t := range b.assignments.Get().Tasks {
+func (l *leaver) running() (names []string, grace time.Duration) {
+	for _, t := range l.assignments.Get().Tasks {
 		if state.Terminal(t.Task.Status.State) {
 			continue
 		}

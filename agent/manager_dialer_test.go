@@ -2,11 +2,14 @@ package agent
 
 import (
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"strings"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 )
 
@@ -28,5 +31,24 @@ func TestProxyRefusalIsReported(t *testing.T) {
 		if !strings.Contains(text, "407 Proxy") || strings.Contains(text, "canary") {
 			t.Errorf("reported: %q", text)
 		}
+	}
+}
+
+// A manager reaches itself at its listen address, whatever address it advertises.
+func TestReachesItself(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	at := netip.MustParseAddrPort(ln.Addr().String())
+	for _, listen := range []netip.AddrPort{at, netip.AddrPortFrom(netip.IPv4Unspecified(), at.Port())} {
+		s := config.Settings{Listen: listen, Advertise: netip.MustParseAddrPort("192.0.2.1:1")}
+		d := managerDialer{settings: s, manages: func() bool { return true }}
+		conn, err := d.dial(t.Context(), "tcp", "192.0.2.1:1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn.Close()
 	}
 }

@@ -18,6 +18,7 @@ type member struct {
 	// mu is held while the persistent state is changed and written; its Managers never change.
 	mu sync.Mutex
 	config.Stored
+	settings config.Settings
 	identity *secrets.Identity
 	// creating is set while the swarm is new and its first log entry is not written yet.
 	creating *manager.NewSwarm
@@ -25,61 +26,60 @@ type member struct {
 	created, resumed bool
 }
 
-// keepFlags writes the persistent state with the flags of this start.
-func (m *member) keepFlags(s config.Settings) error {
+// update changes the persistent state, and writes it.
+func (m *member) update(change func()) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if s.MachineName { // the machine may have another one by now
-		s.Hostname = ""
-	}
-	m.Remember(s.Config)
-	if err := m.Stored.Save(s.DataDir); err != nil {
+	change()
+	if err := m.Save(m.settings.DataDir); err != nil {
 		return fmt.Errorf("keep the membership: %w", err)
 	}
 	return nil
 }
 
-// NewSwarm returns what the first log entry is made of, nil if this node has none to write.
+// keepFlags writes the persistent state with the flags of this start, after a change.
+func (m *member) keepFlags(change func()) error {
+	c := m.settings.Config
+	if m.settings.MachineName { // the machine may have another one by now
+		c.Hostname = ""
+	}
+	return m.update(func() { change(); m.Remember(c) })
+}
+
+// newSwarm returns what the first log entry is made of, nil if this node has none to write.
 func (m *member) newSwarm() *manager.NewSwarm {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.creating
 }
 
-// ensureJoined calls setJoined unless that was done before.
-func (m *member) ensureJoined(s config.Settings) error {
-	m.mu.Lock()
-	in := m.RaftMember
-	m.mu.Unlock()
-	if in {
-		return nil
-	}
-	return m.setJoined(s)
-}
-
 // setJoined records that the node is a member of raft. From here on the swarm's creator is a member on disk.
-func (m *member) setJoined(s config.Settings) error {
+func (m *member) setJoined() error {
 	m.mu.Lock()
-	first := m.creating != nil
+	was, first := m.RaftMember, m.creating != nil
 	m.RaftMember, m.creating = true, nil
 	m.mu.Unlock()
-	if first {
-		return m.save(s)
+	switch {
+	case was:
+		return nil
+	case first:
+		return m.save()
 	}
-	return m.keepFlags(s) // the certificate may have been renewed since
+	return m.keepFlags(func() {}) // the certificate may have been renewed since
 }
 
 // removeManagerState deletes the node's manager state after a demotion.
-func (m *member) removeManagerState(s config.Settings) error {
+func (m *member) removeManagerState() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.RaftMember || m.RaftDamage != "" || m.ForcingNewCluster {
 		m.RaftMember, m.RaftDamage, m.ForcingNewCluster = false, "", false
-		if err := m.Stored.Save(s.DataDir); err != nil {
+		if err := m.Save(m.settings.DataDir); err != nil {
 			return fmt.Errorf("keep the membership: %w", err)
 		}
 	}
-	for _, dir := range append(raft.SiblingDirs(s.Path(datadir.Raft)), s.Path(datadir.Raft)) {
+	own := m.settings.Path(datadir.Raft)
+	for _, dir := range append(raft.SiblingDirs(own), own) {
 		if err := os.RemoveAll(dir); err != nil {
 			return fmt.Errorf("remove the manager's state: %w", err)
 		}
@@ -88,67 +88,52 @@ func (m *member) removeManagerState(s config.Settings) error {
 }
 
 // save writes the membership to disk: from here on the node resumes it.
-func (m *member) save(s config.Settings) error {
-	if err := m.keepFlags(s); err != nil {
+func (m *member) save() error {
+	if err := m.keepFlags(func() {}); err != nil {
 		return err
 	}
-	if err := m.identity.Save(s.Path(datadir.Certs)); err != nil {
+	if err := m.identity.Save(m.settings.Path(datadir.Certs)); err != nil {
 		return fmt.Errorf("keep the node's certificate: %w", err)
 	}
 	return nil
 }
 
 // setLevel records the swarm's level on disk: an older program must not start with this node's data.
-func (m *member) setLevel(s config.Settings, level int) {
+func (m *member) setLevel(level int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.Level == level {
 		return
 	}
 	m.Level = level
-	if err := m.Stored.Save(s.DataDir); err != nil {
-		s.Logger.Warn("keep the swarm's level on disk", "err", err)
+	if err := m.Save(m.settings.DataDir); err != nil {
+		m.settings.Logger.Warn("keep the swarm's level on disk", "err", err)
 	}
 }
 
 // setRaftDamage records on disk that the manager's raft files cannot be used, and why. An empty reason means that the
 // files are gone and the node is not a member of raft.
-func (m *member) setRaftDamage(s config.Settings, why string) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.RaftDamage, m.ForcingNewCluster = why, false
-	if why == "" {
-		m.RaftMember = false
-	}
-	if err := m.Stored.Save(s.DataDir); err != nil {
-		return fmt.Errorf("keep the membership: %w", err)
-	}
-	return nil
+func (m *member) setRaftDamage(why string) error {
+	return m.update(func() { m.RaftDamage, m.ForcingNewCluster, m.RaftMember = why, false, m.RaftMember && why != "" })
 }
 
 // setForcingNewCluster records on disk whether a new cluster is being made from this manager's state.
-func (m *member) setForcingNewCluster(s config.Settings, begins bool) error {
-	m.mu.Lock()
-	m.ForcingNewCluster = begins
-	m.mu.Unlock()
-	return m.keepFlags(s)
+func (m *member) setForcingNewCluster(begins bool) error {
+	return m.keepFlags(func() { m.ForcingNewCluster = begins })
 }
 
 // setForcedNewCluster records on disk that the new cluster exists.
-func (m *member) setForcedNewCluster(s config.Settings) error {
-	m.mu.Lock()
-	m.ForcingNewCluster, m.RaftDamage, m.RaftMember = false, "", true
-	m.mu.Unlock()
-	return m.keepFlags(s)
+func (m *member) setForcedNewCluster() error {
+	return m.keepFlags(func() { m.ForcingNewCluster, m.RaftDamage, m.RaftMember = false, "", true })
 }
 
 // raftDamage returns what an earlier start found wrong with the manager's raft files, nil if they are sound.
-func (m *member) raftDamage(s config.Settings) *raft.StorageError {
+func (m *member) raftDamage() *raft.StorageError {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.RaftDamage == "" {
 		return nil
 	}
-	err := errors.New(m.RaftDamage)
-	return &raft.StorageError{File: s.Path(datadir.Raft), Doing: "use the swarm's state", Damaged: true, Err: err}
+	dir, err := m.settings.Path(datadir.Raft), errors.New(m.RaftDamage)
+	return &raft.StorageError{File: dir, Doing: "use the swarm's state", Damaged: true, Err: err}
 }

@@ -23,8 +23,8 @@ func TestRemoveManagerState(t *testing.T) {
 	if err := os.MkdirAll(s.Path(datadir.Raft), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	m := &member{Stored: config.Stored{RaftMember: true, RaftDamage: "damaged"}}
-	if err := m.removeManagerState(s); err != nil {
+	m := &member{settings: s, Stored: config.Stored{RaftMember: true, RaftDamage: "damaged"}}
+	if err := m.removeManagerState(); err != nil {
 		t.Fatal(err)
 	}
 	old, err := config.Load(s.DataDir)

@@ -3,18 +3,19 @@ package agent
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"net/netip"
 	"slices"
 	"sync/atomic"
 
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/csi"
 	"github.com/meshswarm/meshswarm/agent/discovery"
 	"github.com/meshswarm/meshswarm/agent/dispatch"
 	"github.com/meshswarm/meshswarm/agent/docker"
+	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
@@ -28,25 +29,36 @@ import (
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
+// process is what a membership gets from the node's process, which outlives it.
+type process struct {
+	engine *client.Client
+	// builtin is the engine that runs in this process; nil if the node uses another.
+	builtin *builtin
+	// sockets are the listeners. takeover is nil unless this agent replaces another.
+	sockets  *handover.Sockets
+	takeover *takeover
+	// forwarded serves the API's requests that other managers pass on, and taskProxy those that come through the mesh.
+	forwarded, taskProxy http.Handler
+}
+
 // membership holds the connected parts of a node that is a member of a swarm. Each part is constructed whole, after
 // those that it needs. Where two parts need each other, the earlier one calls the later one through a function here:
 // nothing is called before all of them exist.
 type membership struct {
-	daemon      *daemon
+	process
 	settings    config.Settings
 	member      *member
 	identity    *currentIdentity
 	seal        *secrets.Sealer        // the node's storage key
 	assignments *dataplane.Assignments // the plane's
 	facts       *facts.Facts
-	backend     *memberBackend
+	leaver      *leaver
 	containers  *containerAttacher
 
 	dialer       *managerDialer
 	client       *rpc.Client
 	renewer      *dispatch.Renewer
 	plane        *dataplane.Plane
-	engine       *client.Client
 	images       *image.Exchange
 	secondCopies *image.SecondCopies
 	executor     *docker.Executor
@@ -55,7 +67,6 @@ type membership struct {
 	worker         *task.Worker
 	orphans        *orphans.Orphans
 	session        *dispatch.Client
-	api            *api.Server // the daemon's
 	announcements  *discovery.Listener
 	gossip         *discovery.Gossip
 	supervisor     *manager.Supervisor // runs the manager, on managers
@@ -68,46 +79,34 @@ type membership struct {
 	hadAddr atomic.Pointer[netip.Addr]
 	// cached are the assignments on disk, if they wait for resumeMoved.
 	cached state.Assignments
-	// removed is closed when the node learns that it was removed from the swarm, or is a copy of another.
+	// removed is closed when the node learns that it was removed from the swarm, or is a copy of another; why says so.
 	removed chan struct{}
+	why     string
 }
 
 // build constructs the parts of a membership. Nothing runs yet, nothing is open.
-func build(d *daemon, s config.Settings, self *member, end func(error)) (*membership, error) {
+func build(p process, s config.Settings, self *member, end func(error)) (*membership, error) {
 	seal, err := secrets.NewSealer(self.identity.StorageKeys()...)
 	if err != nil {
 		return nil, fmt.Errorf("the node's storage key: %w", err)
 	}
-	m := &membership{
-		daemon:   d,
-		settings: s,
-		member:   self,
-		seal:     seal,
-		engine:   d.engine,
-		api:      d.api,
-		removed:  make(chan struct{}),
-	}
+	m := &membership{process: p, settings: s, member: self, seal: seal, removed: make(chan struct{})}
 	m.supervisor = m.newSupervisor()
 	m.identity = newCurrentIdentity(self.identity, s.Path(datadir.Certs), seal, m.supervisor,
 		func() { m.session.Reconnect() })
-	for _, step := range []func() error{
-		m.buildClient,
-		m.buildNetwork,
-		m.buildWorker,
-		m.buildSession,
-		m.buildSampler,
-		m.registerMetrics,
-	} {
+	steps := []func() error{m.buildClient, m.buildNetwork, m.buildWorker, m.buildSession, m.registerMetrics}
+	for _, step := range steps {
 		if err := step(); err != nil {
 			return nil, err
 		}
 	}
+	m.buildSampler()
 	m.buildBackend(end)
 	cached, err := datadir.LoadAssignments(s.DataDir, seal)
 	if err != nil {
 		s.Logger.Warn("cannot read the last assignments; the leader sends them again", "err", err)
 	}
-	if was := cached.Nodes[self.identity.NodeID()].Mesh.Endpoint.Addr(); d.takeover == nil && was.IsValid() &&
+	if was := cached.Nodes[self.identity.NodeID()].Mesh.Endpoint.Addr(); p.takeover == nil && was.IsValid() &&
 		was != s.MeshAt.Addr() && !s.MeshAt.Addr().IsUnspecified() {
 		m.cached = cached
 		m.assignments.Hold(cached)
@@ -123,7 +122,7 @@ func (m *membership) buildClient() (err error) {
 	if err != nil {
 		return err
 	}
-	if b := m.daemon.builtin; b != nil {
+	if b := m.builtin; b != nil {
 		b.engine.UseProxy(proxy.URL, proxy.Without)
 	}
 	m.dialer = &managerDialer{
@@ -174,9 +173,9 @@ func (m *membership) buildSession() (err error) {
 	present, next := m.plane.Keys.Public()
 	m.facts = facts.New(facts.Config{
 		Settings:    m.settings,
-		Level:       m.daemon.upgrader.level,
+		Level:       m.takeover.level,
 		Engine:      m.executor,
-		StartError:  m.daemon.startError,
+		StartError:  m.builtin.startError,
 		MeshKey:     present,
 		NextMeshKey: next,
 		Trusts:      func() []string { return m.identity.get().Trusts() },
@@ -206,25 +205,22 @@ func (m *membership) setConnected(addr string) {
 
 // setLevel takes the swarm's level from the leader.
 func (m *membership) setLevel(level int) {
-	m.member.setLevel(m.settings, level)
+	m.member.setLevel(level)
 	if level >= config.ConversionLevel {
-		m.daemon.allowConversion()
+		allowConversion(m.settings.Config)
 	}
 }
 
 // buildBackend constructs what answers the API for this membership.
 func (m *membership) buildBackend(end func(error)) {
-	m.backend = &memberBackend{
+	m.leaver = &leaver{
 		settings:    m.settings,
-		member:      m.member,
 		assignments: m.assignments,
 		worker:      m.worker,
 		executor:    m.executor,
 		volumes:     m.clusterVolumes,
 		client:      m.client,
 		connected:   m.connected.Load,
-		proxyError:  m.dialer.proxyError,
-		ports:       m.facts.Ports,
 		silence:     silentTime,
 		ping: func(ctx context.Context) error {
 			_, err := m.engine.Ping(ctx)
@@ -232,11 +228,11 @@ func (m *membership) buildBackend(end func(error)) {
 		},
 		disconnect:      m.executor.Disconnect,
 		announceLeaving: m.facts.Leave,
-		stopByHand:      m.daemon.stopByHand,
 		end:             end,
-		isManager:       m.identity.isManager,
 		cluster:         m.supervisor.Cluster,
-		problem:         m.supervisor.Problem,
+	}
+	if m.builtin != nil {
+		m.leaver.stopByHand = func(ctx context.Context) error { return stopByHand(ctx, m.engine) }
 	}
 	m.containers = &containerAttacher{
 		swarmID: m.member.identity.SwarmID(),

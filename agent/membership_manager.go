@@ -7,7 +7,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/secretdriver"
-	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -16,8 +15,8 @@ func (m *membership) newSupervisor() *manager.Supervisor {
 	return manager.NewSupervisor(manager.SupervisorConfig{
 		Enabled:     m.member.identity.Role() == secrets.RoleManager,
 		New:         m.newManager,
-		RemoveState: func() error { return m.member.removeManagerState(m.settings) },
-		Damage:      func() *raft.StorageError { return m.member.raftDamage(m.settings) },
+		RemoveState: m.member.removeManagerState,
+		Damage:      m.member.raftDamage,
 		Recover:     m.recoverStorage,
 		Metrics: func() (prometheus.Registerer, func()) {
 			scope := newMetricsScope(m.settings.Registry)
@@ -42,9 +41,9 @@ func (m *membership) newManager(r prometheus.Registerer) (manager.Instance, erro
 		Lock:            m.identity.lock,
 		Client:          m.client,
 		Managers:        m.managers,
-		Forwarded:       m.api.Handler(),
+		Forwarded:       m.forwarded,
 		NewSwarm:        m.member.newSwarm,
-		Joined:          func() error { return m.member.ensureJoined(s) },
+		Joined:          m.member.setJoined,
 		DialPeer:        m.plane.Stack.DialPeer,
 		ExternalCA:      cfssl.New(m.identity.get, s.Logger),
 		SecretDriver:    secretdriver.New(m.engine, s.Path(datadir.Plugins)).Secret,

@@ -17,7 +17,7 @@ func (m *membership) buildNetwork() (err error) {
 		Settings:       m.settings,
 		NodeID:         m.member.identity.NodeID(),
 		Seal:           m.seal,
-		Sockets:        m.daemon.sockets,
+		Sockets:        m.sockets,
 		Relays:         relay.ClientConfig{Relays: m.relayAddrs, Dial: m.client.DialRelay, Logger: m.settings.Logger},
 		Assigned:       func() { m.orphans.Look() },
 		Tasks:          func(tasks map[string]state.AssignedTask) { m.worker.Assign(tasks) },

@@ -28,17 +28,18 @@ const (
 	startTimeout = time.Minute
 )
 
-// run runs all parts until ctx ends or one of them fails. If ctx ends with ErrHandover, the data plane goes on.
-func (m *membership) run(ctx context.Context) error {
+// run runs all parts until ctx ends or one of them fails. If ctx ends with dataplane.ErrHandover, the membership is
+// released: its data plane goes on, and the caller has to close it.
+func (m *membership) run(ctx context.Context) (released bool, err error) {
 	if err := checkEngine(ctx, m.engine); err != nil {
 		if !m.member.resumed {
-			return err
+			return false, err
 		}
 		m.settings.Logger.Warn("tasks wait for the container engine", "err", err)
 	}
-	took, err := m.takeOver(ctx, m.daemon.takeover)
+	took, err := m.takeover.adopt(ctx, m.plane)
 	if err != nil {
-		return fmt.Errorf("take over the data plane: %w", err)
+		return false, fmt.Errorf("take over the data plane: %w", err)
 	}
 	m.plane.Start(ctx, took)
 	g, ctx := errgroup.WithContext(ctx)
@@ -49,7 +50,7 @@ func (m *membership) run(ctx context.Context) error {
 	run(m.images.Run)
 	run(m.keepSecondCopies)
 	run(m.collectImages)
-	run(func(ctx context.Context) error { return m.serveTaskProxy(ctx, m.withReport(m.api.TaskProxy())) })
+	run(m.serveTaskProxy)
 	run(m.executor.Run)
 	run(m.clusterVolumes.Run)
 	run(m.worker.Run)
@@ -67,12 +68,10 @@ func (m *membership) run(ctx context.Context) error {
 	run(m.runSession)
 	run(m.awaitReady)
 	err = g.Wait()
-	if errors.Is(context.Cause(ctx), dataplane.ErrHandover) {
-		m.daemon.released = m
-	} else {
+	if released = errors.Is(context.Cause(ctx), dataplane.ErrHandover); !released {
 		m.close()
 	}
-	return err
+	return released, err
 }
 
 // runSession keeps the session with the leader. A node that was removed from the swarm, or is a copy of another, stops
@@ -87,7 +86,7 @@ func (m *membership) runSession(ctx context.Context) error {
 		return err
 	}
 	m.settings.Logger.Error(what, "err", err)
-	m.backend.fail(err.Error())
+	m.why = err.Error()
 	close(m.removed)
 	m.executor.Disconnect()
 	return errors.Join(endManager(), m.worker.Stop(ctx), m.assignments.Clear(m.settings.Path(datadir.Assignments)))
@@ -100,7 +99,7 @@ const movedPatience = 4 * time.Second
 // resumeMoved applies the last assignments of such a node, if no leader has answered in time.
 func (m *membership) resumeMoved(ctx context.Context) error {
 	if len(m.cached.Nodes) > 0 && ctxtime.Sleep(ctx, movedPatience) == nil {
-		m.assignments.RestoreLate(m.cached)
+		m.assignments.Restore(m.cached)
 	}
 	m.cached = state.Assignments{}
 	return nil
@@ -163,12 +162,12 @@ func (m *membership) awaitReady(ctx context.Context) error {
 		}
 	case <-m.assignments.Synced():
 	case <-m.removed:
-		m.reportReady(m.backend.Status().Error, false)
+		m.reportReady(m.status().Error, false)
 		return nil
 	}
 	if m.member.resumed {
 		// This start has succeeded, so the next one uses the same flags.
-		if err := m.member.keepFlags(m.settings); err != nil {
+		if err := m.member.keepFlags(func() {}); err != nil {
 			m.settings.Logger.Warn("keep the flags for the next start", "err", err)
 		}
 	}
@@ -183,7 +182,7 @@ func (m *membership) awaitReady(ctx context.Context) error {
 func (m *membership) reportReady(problem string, alone bool) {
 	id := m.member.identity
 	m.settings.Ready(config.Info{
-		State:         m.backend.Status().State,
+		State:         m.status().State,
 		NodeID:        id.NodeID(),
 		SwarmID:       id.SwarmID(),
 		Manager:       m.identity.isManager(),

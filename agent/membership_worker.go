@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -36,7 +37,7 @@ func (m *membership) buildWorker() (err error) {
 		SwarmID:        m.member.identity.SwarmID(),
 		Hostname:       s.Hostname,
 		Renamed:        s.Name,
-		RuntimeWhy:     m.daemon.runtime().Why,
+		RuntimeWhy:     cmp.Or(m.builtin, &builtin{}).runtime.Why,
 		Dir:            s.DataDir,
 		Networks:       m.assignments.Network,
 		MTU:            config.DefaultMTU,

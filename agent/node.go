@@ -61,18 +61,14 @@ func (n *Node) Run(ctx context.Context) error {
 // daemon is the part of a node that outlives its memberships: the socket and the client of the engine. Below it runs
 // one membership after another, or none. One goroutine, runMemberships, starts and ends them all.
 type daemon struct {
+	process
 	// cfg is what a membership starts with: the flags of this start, completed by those of the last one.
 	cfg config.Config
 	// hostname is the node's name, also when no flag gives one.
 	hostname string
-	engine   *client.Client
-	// builtin is the engine that runs in this process; nil if the node uses another.
-	builtin *builtin
-	api     *api.Server
-	// sockets are the listeners. upgrader is nil without a parent, and takeover unless this agent replaces another.
-	sockets  *handover.Sockets
+	api      *api.Server
+	// upgrader is nil without a parent.
 	upgrader *upgrader
-	takeover *takeover
 	// released is the membership that has ended for a handover, and whose data plane still runs.
 	released *membership
 	// wentDown: serve has ended because of `meshswarm down`.
@@ -126,7 +122,7 @@ func newDaemon(cfg config.Config) (*daemon, error) {
 	}
 	d := &daemon{
 		cfg:          whole,
-		sockets:      new(handover.Sockets),
+		process:      process{sockets: new(handover.Sockets)},
 		orders:       make(chan *order, 1),
 		down:         make(chan struct{}, 1),
 		ended:        make(chan struct{}),
@@ -152,8 +148,11 @@ func newDaemon(cfg config.Config) (*daemon, error) {
 	if cfg.Parent != nil {
 		d.upgrader = newUpgrader(d)
 	}
-	d.api, err = d.newAPI()
-	return d, err
+	if d.api, err = d.newAPI(); err != nil {
+		return nil, err
+	}
+	d.forwarded, d.taskProxy = d.api.Handler(), d.api.TaskProxy()
+	return d, nil
 }
 
 // serve serves the socket until ctx ends, `meshswarm down`, or something fails that the node cannot do without.
@@ -282,7 +281,7 @@ func (d *daemon) started(ctx context.Context, i config.Info, err error) {
 	for _, o := range d.overlaps() {
 		i.Overlaps += "WARNING: " + o.Text() + ".\n    " + o.Remedy() + "\n\n"
 	}
-	if i.StartError = d.startError(); i.StartError != "" {
+	if i.StartError = d.builtin.startError(); i.StartError != "" {
 		d.cfg.Logger.Error("no container can start here: see `meshswarm doctor`", "err", i.StartError)
 	}
 	select {
@@ -321,10 +320,11 @@ func (d *daemon) runMembership(ctx context.Context, o *order, ready func(config.
 			return err
 		}
 	}
-	s, self, err := d.awaitMember(ctx, o, ready)
+	self, err := d.awaitMember(ctx, o, ready)
 	if err != nil {
 		return err
 	}
+	s := self.settings
 	metrics := newMetricsScope(s.Registry)
 	defer metrics.end()
 	s.Registry = metrics.registerer()
@@ -336,7 +336,7 @@ func (d *daemon) runMembership(ctx context.Context, o *order, ready func(config.
 	}
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	m, err := build(d, s, self, end)
+	m, err := build(d.process, s, self, end)
 	if err != nil {
 		return err
 	}
@@ -346,7 +346,10 @@ func (d *daemon) runMembership(ctx context.Context, o *order, ready func(config.
 	}
 	d.setMembership(m)
 	defer d.setMembership(nil)
-	err = m.run(ctx)
+	released, err := m.run(ctx)
+	if released {
+		d.released = m
+	}
 	switch cause := context.Cause(ctx); {
 	case errors.Is(cause, errLeft):
 		if err := errors.Join(err, datadir.Forget(s.DataDir)); err != nil {
@@ -357,7 +360,7 @@ func (d *daemon) runMembership(ctx context.Context, o *order, ready func(config.
 	case errors.Is(cause, errDown):
 		return errors.Join(err, errDown)
 	case !began && !self.resumed && !self.created: // it failed, or its start was cancelled
-		return errors.Join(err, withdraw(ctx, s, self))
+		return errors.Join(err, self.withdraw(ctx))
 	}
 	return err
 }

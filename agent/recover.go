@@ -40,7 +40,7 @@ func (m *membership) recoverStorage(ctx context.Context, failure *raft.StorageEr
 		return errors.New("no leader answers that could send a new copy (see docs/recovery.md)")
 	}
 	// From here on the old copy must never be used again: the others may have formed a majority without it.
-	if err := m.member.setRaftDamage(m.settings, failure.Error()); err != nil {
+	if err := m.member.setRaftDamage(failure.Error()); err != nil {
 		return err
 	}
 	leader := manager.Client{RPC: m.client, Managers: []string{f.Leader}}
@@ -53,5 +53,5 @@ func (m *membership) recoverStorage(ctx context.Context, failure *raft.StorageEr
 	}
 	m.settings.Logger.Warn("the damaged copy of the swarm's state was put aside; the leader sends a new one", "err",
 		failure, "path", aside)
-	return m.member.setRaftDamage(m.settings, "")
+	return m.member.setRaftDamage("")
 }

@@ -22,7 +22,7 @@ func TestMissingState(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	failure := m.raftDamage(s)
+	failure := m.raftDamage()
 	if failure == nil || !failure.Damaged {
 		t.Fatalf("stands aside for %v", failure)
 	}
@@ -31,8 +31,8 @@ func TestMissingState(t *testing.T) {
 		t.Errorf("begins anew without a leader: %v", err)
 	}
 	m.RaftMember, m.RaftDamage = false, ""
-	if m, err := resume(t.Context(), s, m.Stored, m.identity); err != nil || m.raftDamage(s) != nil {
-		t.Errorf("one that was no member yet: %v, %v", m.raftDamage(s), err)
+	if m, err := resume(t.Context(), s, m.Stored, m.identity); err != nil || m.raftDamage() != nil {
+		t.Errorf("one that was no member yet: %v, %v", m.raftDamage(), err)
 	}
 }
 

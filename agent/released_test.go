@@ -37,7 +37,8 @@ func TestReleasedMetrics(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := build(d, s, &member{identity: created.Identity, creating: created, created: true}, func(error) {})
+	self := &member{settings: s, identity: created.Identity, creating: created, created: true}
+	m, err := build(d.process, s, self, func(error) {})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/csi"
 	"github.com/meshswarm/meshswarm/agent/dispatch"
+	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/agent/task"
@@ -25,7 +26,7 @@ import (
 type sessionHandler struct {
 	assignments    *dataplane.Assignments
 	executor       task.Executor
-	volumes        volumeKeeper
+	volumes        *docker.Executor
 	clusterVolumes *csi.Node
 }
 
@@ -71,16 +72,6 @@ func (m *membership) content(ctx context.Context, task string, kind state.Kind, 
 		err = fmt.Errorf("%w: %w", fs.ErrNotExist, err)
 	}
 	return c.Data, c.Template, err
-}
-
-// volumeKeeper has the volumes of a node's engine (docker.Executor).
-type volumeKeeper interface {
-	Volumes(ctx context.Context) ([]state.EngineVolume, error)
-	CreateVolume(ctx context.Context, o volume.CreateOptions) (state.EngineVolume, error)
-	RemoveVolume(ctx context.Context, name string, force bool) error
-	PruneVolumes(
-		ctx context.Context, all bool, keep []string, matches func(*volume.Volume) bool,
-	) ([]state.EngineVolume, uint64, error)
 }
 
 // Volumes implements dispatch.Handler.

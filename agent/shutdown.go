@@ -78,11 +78,8 @@ func (d *daemon) restartNoted(ctx context.Context) {
 
 // stopByHand stops the containers that users have run on the built-in engine: after `meshswarm down` there is no engine
 // with which they could do it.
-func (d *daemon) stopByHand(ctx context.Context) error {
-	if d.builtin == nil {
-		return nil
-	}
-	return stopThose(ctx, d.engine, func(labels map[string]string) bool { return labels[state.LabelTask] == "" })
+func stopByHand(ctx context.Context, c *client.Client) error {
+	return stopThose(ctx, c, func(labels map[string]string) bool { return labels[state.LabelTask] == "" })
 }
 
 // stopContainers stops all containers of the built-in engine, and last the sandboxes, which have the others' networks.

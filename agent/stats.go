@@ -3,7 +3,6 @@ package agent
 import (
 	"cmp"
 	"context"
-	"net/http"
 	"net/netip"
 	"os"
 	"slices"
@@ -24,26 +23,14 @@ import (
 const roleLook = time.Second
 
 // buildSampler constructs what measures this node for the managers.
-func (m *membership) buildSampler() error {
+func (m *membership) buildSampler() {
 	m.sampler = stats.NewSampler(stats.SamplerConfig{
 		Root:       os.DirFS("/"),
 		Containers: m.runningContainers,
-		Builtin:    m.daemon.builtin != nil,
+		Builtin:    m.builtin != nil,
 		Memory:     engine.Memory,
 		Traffic:    m.traffic,
 		Describe:   m.describe,
-	})
-	return nil
-}
-
-// withReport adds the node's report to what managers can request through the mesh.
-func (m *membership) withReport(rest http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == stats.ReportPath {
-			m.sampler.ServeHTTP(w, r)
-		} else {
-			rest.ServeHTTP(w, r)
-		}
 	})
 }
 
@@ -119,7 +106,7 @@ func (m *membership) collectFor(ctx context.Context, cluster api.Cluster) {
 		},
 		Report:     m.fetchReport,
 		ListenAddr: cmp.Or(m.settings.Listen.Addr(), netip.IPv4Unspecified()),
-		Sockets:    m.daemon.sockets,
+		Sockets:    m.sockets,
 		Logger:     m.settings.Logger.With("component", "stats"),
 	})
 	m.collector.Store(c)
@@ -140,7 +127,7 @@ func (m *membership) fetchReport(ctx context.Context, nodeID string) (*stats.Rep
 	if nodeID == m.member.identity.NodeID() {
 		return m.sampler.Report(), nil
 	}
-	conn, err := m.daemon.DialNode(ctx, nodeID)
+	conn, err := m.dialNode(ctx, nodeID)
 	if err != nil {
 		return nil, err
 	}

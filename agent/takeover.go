@@ -13,8 +13,10 @@ import (
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/handover"
+	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/agent/parent"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const (
@@ -24,7 +26,7 @@ const (
 	settleTime = 15 * time.Second
 )
 
-// takeover is the new agent's side of an upgrade; handover.go has the old one's.
+// takeover is the new agent's side of an upgrade; handover.go has the old one's. It is nil in any other agent.
 type takeover struct {
 	release
 	listeners []int // that have come with it
@@ -64,8 +66,8 @@ func (d *daemon) inherit(t *takeover) error {
 	return d.sockets.Inherit(t.Sockets, t.listeners)
 }
 
-// takeOver gives the old agent's data plane to the first membership, and reports whether there was one. t may be nil.
-func (m *membership) takeOver(ctx context.Context, t *takeover) (bool, error) {
+// adopt gives the old agent's data plane to that of the first membership, and reports whether there was one.
+func (t *takeover) adopt(ctx context.Context, p *dataplane.Plane) (bool, error) {
 	if t == nil {
 		return false, nil
 	}
@@ -74,12 +76,34 @@ func (m *membership) takeOver(ctx context.Context, t *takeover) (bool, error) {
 	if t.old = nil; old == nil {
 		return false, nil
 	}
-	return m.plane.TakeOver(ctx, old, t.Tasks)
+	return p.TakeOver(ctx, old, t.Tasks)
+}
+
+// onTrial reports whether the upgrade that has started this agent may still fail.
+func (t *takeover) onTrial() bool {
+	if t == nil {
+		return false
+	}
+	select {
+	case <-t.judged:
+		return false
+	default:
+		return true
+	}
+}
+
+// level returns the level that the node reports. On trial it is that of the old program: a swarm whose level has risen
+// would refuse to have that back.
+func (t *takeover) level() int {
+	if t.onTrial() && t.Level > 0 {
+		return min(state.Level, t.Level)
+	}
+	return state.Level
 }
 
 // draining reports whether an earlier agent still has connections.
 func (m *membership) draining() bool {
-	return m.daemon.takeover != nil && m.daemon.takeover.done.Load() && m.plane.Stack.HasPredecessor()
+	return m.takeover != nil && m.takeover.done.Load() && m.plane.Stack.HasPredecessor()
 }
 
 // health is what works on a node. A new agent is healthy when all works that did with the old one.
@@ -102,7 +126,7 @@ func (d *daemon) health() (h health) {
 	}
 	st := d.Status()
 	h = health{Member: st.State == swarm.LocalNodeStateActive, Session: !st.NoLeader, PortErrors: st.PortErrors}
-	if c, ok := m.backend.Cluster(); ok {
+	if c, ok := m.cluster(); ok {
 		leader, _ := c.Leader()
 		h.Raft = leader != ""
 	}
@@ -139,7 +163,7 @@ func (h health) lacks(before health) string {
 // standTrial reports this agent's health to the parent, until that has decided or ctx ends.
 func (d *daemon) standTrial(ctx context.Context) {
 	since := time.Now()
-	for d.upgrader.onTrial() && ctxtime.Sleep(ctx, parent.Heartbeat) == nil {
+	for d.takeover.onTrial() && ctxtime.Sleep(ctx, parent.Heartbeat) == nil {
 		st := d.Status()
 		if !d.takeover.done.Load() && st.State == swarm.LocalNodeStatePending {
 			since = time.Now()

@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
+	"github.com/meshswarm/meshswarm/agent/stats"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -22,14 +24,21 @@ const (
 	taskProxyTimeout = 10 * time.Second
 )
 
-// serveTaskProxy gives the swarm's managers access to the containers of this node's tasks, until ctx ends.
-func (m *membership) serveTaskProxy(ctx context.Context, proxy http.Handler) error {
+// serveTaskProxy gives the swarm's managers access to this node and the containers of its tasks, until ctx ends.
+func (m *membership) serveTaskProxy(ctx context.Context) error {
 	ln, err := m.plane.Stack.ListenPeers(taskProxyPort, taskProxyConns)
 	if err != nil {
 		return err
 	}
+	proxy := func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == stats.ReportPath {
+			m.sampler.ServeHTTP(w, r)
+		} else {
+			m.taskProxy.ServeHTTP(w, r)
+		}
+	}
 	srv := &http.Server{
-		Handler:           managersOnly(func() state.Assignments { return m.assignments.Get() }, proxy),
+		Handler:           managersOnly(m.assignments, http.HandlerFunc(proxy)),
 		ReadHeaderTimeout: taskProxyTimeout, IdleTimeout: taskProxyTimeout, MaxHeaderBytes: 16 << 10,
 		BaseContext: func(net.Listener) context.Context { return ctx },
 	}
@@ -41,14 +50,11 @@ func (m *membership) serveTaskProxy(ctx context.Context, proxy http.Handler) err
 }
 
 // managersOnly rejects callers that are not managers. The mesh has authenticated their addresses.
-func managersOnly(now func() state.Assignments, next http.Handler) http.Handler {
+func managersOnly(as *dataplane.Assignments, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		from, err := netip.ParseAddrPort(r.RemoteAddr)
-		for _, n := range now().Nodes {
-			if err == nil && n.ControlAddr != "" && n.Mesh.Addr == from.Addr().Unmap() {
-				next.ServeHTTP(w, r)
-				return
-			}
+		if from, err := netip.ParseAddrPort(r.RemoteAddr); err == nil && as.IsManager(from.Addr().Unmap()) {
+			next.ServeHTTP(w, r)
+			return
 		}
 		http.Error(w, `{"message":"only managers reach the containers of other nodes"}`, http.StatusForbidden)
 	})
@@ -60,6 +66,10 @@ func (d *daemon) DialNode(ctx context.Context, nodeID string) (net.Conn, error) 
 	if m == nil {
 		return nil, errNoSwarm
 	}
+	return m.dialNode(ctx, nodeID)
+}
+
+func (m *membership) dialNode(ctx context.Context, nodeID string) (net.Conn, error) {
 	n, ok := m.assignments.Get().Nodes[nodeID]
 	if !ok || !n.Mesh.Addr.IsValid() {
 		return nil, fmt.Errorf("node %s is not in the mesh", nodeID)

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -15,9 +16,10 @@ func TestManagersOnly(t *testing.T) {
 		n.Mesh.Addr = netip.MustParseAddr(addr)
 		return n
 	}
-	now := func() state.Assignments {
-		return state.Assignments{Nodes: map[string]state.AssignedNode{"m": node("100.127.0.1", "192.0.2.1:2377"), "w": node("100.127.0.2", "")}}
-	}
+	now := new(dataplane.Assignments)
+	now.Hold(state.Assignments{Nodes: map[string]state.AssignedNode{
+		"m": node("100.127.0.1", "192.0.2.1:2377"), "w": node("100.127.0.2", ""),
+	}})
 	h := managersOnly(now, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	for from, want := range map[string]int{
 		"100.127.0.1:5": http.StatusOK, "[::ffff:100.127.0.1]:5": http.StatusOK,

@@ -22,7 +22,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/parent"
 	"github.com/meshswarm/meshswarm/agent/program"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // reloadTimeout is the time for a new agent after SIGUSR2, which has no flag for slow machines.
@@ -181,24 +180,6 @@ func (u *upgrader) end(failure string) {
 	u.log.Info("upgrade is complete", "version", u.d.cfg.Version)
 }
 
-// level returns the level that the node reports. On trial it is that of the old program: a swarm whose level has risen
-// would refuse to have that back.
-func (u *upgrader) level() int {
-	if u != nil && u.d.takeover != nil && u.d.takeover.Level > 0 && u.onTrial() {
-		return min(state.Level, u.d.takeover.Level)
-	}
-	return state.Level
-}
-
-func (u *upgrader) onTrial() bool {
-	select {
-	case <-u.d.takeover.judged:
-		return false
-	default:
-		return true
-	}
-}
-
 // run follows the parent until ctx ends, or this agent has to hand over. It then returns the connection to the next.
 func (u *upgrader) run(ctx context.Context) *handover.Conn {
 	if !u.parent.Next {
@@ -220,7 +201,7 @@ func (u *upgrader) run(ctx context.Context) *handover.Conn {
 					u.log.Warn("SIGUSR2 is ignored", "err", err)
 				}
 			default:
-				if t := u.d.takeover; t != nil && u.onTrial() {
+				if t := u.d.takeover; t.onTrial() {
 					close(t.judged)
 					if e.Failure != "" {
 						awaitHealth(ctx, t.Health, u.d.health)

@@ -43,20 +43,11 @@ type Assignments struct {
 	mu      sync.Mutex
 	current state.Assignments
 	synced  chan struct{} // closed with the first assignments of a session
-	isFresh bool
+	first   sync.Once
 }
 
 func newAssignments(c assignmentsConfig) *Assignments {
 	return &Assignments{assignmentsConfig: c, dirty: make(chan struct{}, 1), synced: make(chan struct{})}
-}
-
-// Restore applies the assignments on disk, so that the data plane works before a manager is found. Tasks continue as
-// they were.
-func (as *Assignments) Restore(a state.Assignments) {
-	if len(a.Nodes) == 0 {
-		return
-	}
-	as.apply(a, func() {})
 }
 
 // Hold makes a the present assignments without applying them.
@@ -69,11 +60,12 @@ func (as *Assignments) Hold(a state.Assignments) {
 // Synced is closed with the first assignments of a session.
 func (as *Assignments) Synced() <-chan struct{} { return as.synced }
 
-// RestoreLate is restore, unless other assignments have been applied.
-func (as *Assignments) RestoreLate(a state.Assignments) {
+// Restore applies the assignments on disk, unless others have been applied: so the data plane works before a manager
+// is found. Tasks continue as they were.
+func (as *Assignments) Restore(a state.Assignments) {
 	as.applying.Lock()
 	defer as.applying.Unlock()
-	if !as.applied {
+	if !as.applied && len(a.Nodes) > 0 {
 		as.applyLocked(a, func() {})
 	}
 }
@@ -85,20 +77,14 @@ func (as *Assignments) Assign(a state.Assignments, inForce func()) {
 	had := as.Get().Tasks
 	as.apply(a, func() {
 		inForce()
-		if sameTasks(had, a.Tasks) {
+		if maps.EqualFunc(had, a.Tasks, func(_, _ state.AssignedTask) bool { return true }) {
 			return
 		}
 		if err := as.save(a); err != nil {
 			as.log.Warn("keep the assignments on disk", "err", err)
 		}
 	})
-	as.mu.Lock()
-	first := !as.isFresh
-	as.isFresh = true
-	as.mu.Unlock()
-	if first {
-		close(as.synced)
-	}
+	as.first.Do(func() { close(as.synced) })
 	select {
 	case as.dirty <- struct{}{}:
 	default:
@@ -132,18 +118,6 @@ func (as *Assignments) Clear(path string) error {
 		return fmt.Errorf("forget the assignments: %w", err)
 	}
 	return nil
-}
-
-func sameTasks(a, b map[string]state.AssignedTask) bool {
-	if len(a) != len(b) {
-		return false
-	}
-	for id := range a {
-		if _, ok := b[id]; !ok {
-			return false
-		}
-	}
-	return true
 }
 
 // Get returns the assignments; they are shared and must not be changed.

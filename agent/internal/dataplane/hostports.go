@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"net/netip"
 
-	"github.com/docker/docker/api/types/swarm"
-
 	"github.com/meshswarm/meshswarm/agent/internal/host"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -30,10 +28,7 @@ func (h HostPorts) Permit(ctx context.Context, t state.AssignedTask) error {
 		if p.PublishedPort < uint32(host.MinPort()) && state.OwnNetworkOf(&t.Spec) != "" {
 			continue // the engine opens it, and may have the privilege for it
 		}
-		protocol := string(p.Protocol)
-		if protocol == "" {
-			protocol = string(swarm.PortConfigProtocolTCP)
-		}
+		protocol := string(state.Protocol(p))
 		if err := h.Free(protocol, uint16(p.PublishedPort), t.PublishedAt(p)); err != nil {
 			if name := h.Holder(ctx, protocol, uint16(p.PublishedPort)); name != "" {
 				return fmt.Errorf("host-mode %w for container %s", err, name)

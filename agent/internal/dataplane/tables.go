@@ -9,8 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/docker/docker/api/types/swarm"
-
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/netstack"
@@ -286,7 +284,7 @@ func (v view) ingressPorts(s state.AssignedService, tasks []state.Endpoint) []ne
 			continue
 		}
 		port := netstack.Port{
-			Protocol: protocol(p),
+			Protocol: string(state.Protocol(p)),
 			Port:     uint16(p.PublishedPort),
 			Target:   uint16(p.TargetPort),
 			Service:  s.Name,
@@ -337,7 +335,7 @@ func (v view) hostPorts() []netstack.Port {
 				continue
 			}
 			port := netstack.Port{
-				Protocol: protocol(p),
+				Protocol: string(state.Protocol(p)),
 				Port:     uint16(p.PublishedPort),
 				Target:   uint16(p.TargetPort),
 				Host:     true,
@@ -351,10 +349,6 @@ func (v view) hostPorts() []netstack.Port {
 		}
 	}
 	return out
-}
-
-func protocol(p swarm.PortConfig) string {
-	return string(state.Protocol(p))
 }
 
 // peers are the other nodes of the mesh. A node may send from its own mesh address and from the addresses of the tasks

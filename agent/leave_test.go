@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net"
-	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -41,7 +39,7 @@ func TestDownTellsTheLeaderFirst(t *testing.T) {
 	tell(swarm.TaskStateRunning)
 	worker := &stopped{assignments: p}
 	var end error
-	l := &memberBackend{
+	l := &leaver{
 		assignments: p, worker: worker, ping: func(context.Context) error { return nil }, silence: time.Minute, end: func(cause error) { end = cause },
 		announceLeaving: func() { go tell(swarm.TaskStateShutdown) }, // as the leader does
 	}
@@ -65,30 +63,29 @@ func (noVolumes) UnmountAll(context.Context, bool) error { return nil }
 
 // A node goes down, and leaves if forced, though its engine does not answer, and reports what it waits for.
 func TestEndWithoutEngine(t *testing.T) {
-	for name, do := range map[string]func(context.Context, *memberBackend) error{
-		"down": func(ctx context.Context, l *memberBackend) error {
+	for name, do := range map[string]func(context.Context, *leaver) error{
+		"down": func(ctx context.Context, l *leaver) error {
 			err := l.Down(ctx)
 			if !errors.Is(err, api.ErrStillRunning) {
 				t.Errorf("down says %v", err)
 			}
 			return nil
 		},
-		"leave":         func(ctx context.Context, l *memberBackend) error { return l.Leave(ctx, true) },
-		"leave, unless": func(ctx context.Context, l *memberBackend) error { return l.Leave(ctx, false) },
+		"leave":         func(ctx context.Context, l *leaver) error { return l.Leave(ctx, true) },
+		"leave, unless": func(ctx context.Context, l *leaver) error { return l.Leave(ctx, false) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			var end error
 			log := slog.New(slog.DiscardHandler)
-			l := &memberBackend{
+			l := &leaver{
 				settings: config.Settings{Config: config.Config{Logger: log}}, assignments: new(dataplane.Assignments), worker: stuck{}, volumes: noVolumes{}, announceLeaving: func() {}, disconnect: func() {},
 				cluster: func() *manager.Cluster { return nil }, connected: func() bool { return true }, silence: 50 * time.Millisecond,
 				end: func(cause error) { end = cause },
 			}
 			said := false
 			l.ping = func(context.Context) error {
-				l.mu.Lock()
-				defer l.mu.Unlock()
-				said = said || strings.Contains(l.waitsFor, "does not answer")
+				waits, _ := l.waitsFor.Load().(string)
+				said = said || strings.Contains(waits, "does not answer")
 				return errors.New("connection refused")
 			}
 			var err error
@@ -103,24 +100,5 @@ func TestEndWithoutEngine(t *testing.T) {
 				t.Errorf("%v; the node's end: %v; it said what it waits for: %t", err, end, said)
 			}
 		})
-	}
-}
-
-// A manager reaches itself at its listen address, whatever address it advertises.
-func TestReachesItself(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	at := netip.MustParseAddrPort(ln.Addr().String())
-	for _, listen := range []netip.AddrPort{at, netip.AddrPortFrom(netip.IPv4Unspecified(), at.Port())} {
-		s := config.Settings{Listen: listen, Advertise: netip.MustParseAddrPort("192.0.2.1:1")}
-		d := managerDialer{settings: s, manages: func() bool { return true }}
-		conn, err := d.dial(t.Context(), "tcp", "192.0.2.1:1")
-		if err != nil {
-			t.Fatal(err)
-		}
-		conn.Close()
 	}
 }
