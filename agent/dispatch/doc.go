@@ -25,8 +25,9 @@
 //   - A request to the leader: a row in agent/rpc/routes.go. In agent/manager, its handler and the Client's method that
 //     calls it side by side, its registration in Cluster.routes, and a second opinion on who may call it in
 //     access_test.go.
-//   - A request to a node, or a stream of any kind: a kind of reverse stream, with Dispatcher.Reverse on the leader and
-//     a case in clientSession.openSource on the node.
+//   - A request to a node, or a stream of any kind: not here, but through the mesh, to the node's port 4791. It needs a
+//     path in internal/ownapi, a case in Server.nodeHandler (agent/api), and an onNode row in its router.
+//     ARCHITECTURE.md compares this path with the reverse streams, which get no new kinds.
 //
 // # Sessions
 //
@@ -74,8 +75,9 @@
 //
 // A worker reports on its own tasks only, and the observed state of a task only advances. Secrets and configs are not
 // part of the assignments: a node that prepares a task fetches those that were granted to the task (Client.Content),
-// and keeps none. What a manager requests from a node (logs, volumes) goes through the session; the node answers with a
-// request of its own, whose body is the stream: a reverse stream. So managers never dial nodes.
+// and keeps none. A manager's request for the logs of a task or for a node's volumes goes through the session; the node
+// answers with a request of its own, whose body is the stream: a reverse stream. For all else a manager calls port 4791
+// of the node in the mesh. So it never dials the host address of a worker.
 //
 // Package sched/assign computes the assignments. The store changes through a Proposer, which has a fake in the tests.
 package dispatch
