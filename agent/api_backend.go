@@ -15,6 +15,7 @@ import (
 	"github.com/docker/docker/errdefs"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -27,13 +28,13 @@ const (
 	leftTime = time.Minute
 )
 
-// Status implements api.LocalNode.
-func (d *daemon) Status() api.Status {
+// Status implements control.LocalNode.
+func (d *daemon) Status() control.Status {
 	d.mu.Lock()
 	m, st, problem, returning := d.current, d.state, d.problem, d.wasMember && time.Since(d.startedAt) < returnTime
 	d.mu.Unlock()
 	if m == nil {
-		return api.Status{
+		return control.Status{
 			State:     st,
 			Error:     problem,
 			Hostname:  d.hostname,
@@ -49,15 +50,15 @@ func (d *daemon) Status() api.Status {
 	return out
 }
 
-// Cluster implements api.LocalNode.
-func (d *daemon) Cluster() (api.Cluster, bool) {
+// Cluster implements control.LocalNode.
+func (d *daemon) Cluster() (control.Cluster, bool) {
 	if m := d.membership(); m != nil {
 		return m.cluster()
 	}
 	return nil, false
 }
 
-// Assignments implements api.LocalNode.
+// Assignments implements control.LocalNode.
 func (d *daemon) Assignments() state.Assignments {
 	if m := d.membership(); m != nil {
 		return m.assignments.Get()
@@ -65,7 +66,7 @@ func (d *daemon) Assignments() state.Assignments {
 	return state.Assignments{}
 }
 
-// Leave implements api.LocalNode. When it returns, the node can join another swarm.
+// Leave implements control.LocalNode. When it returns, the node can join another swarm.
 func (d *daemon) Leave(ctx context.Context, force bool) error {
 	m := d.membership()
 	if m == nil {
@@ -90,7 +91,7 @@ func (d *daemon) waitsForNetwork() bool {
 	return d.awaitsAddr
 }
 
-// Down implements api.LocalNode.
+// Down implements control.LocalNode.
 func (d *daemon) Down(ctx context.Context) error {
 	if m := d.membership(); m != nil {
 		return m.leaver.Down(ctx)
@@ -98,7 +99,7 @@ func (d *daemon) Down(ctx context.Context) error {
 	var err error
 	if d.builtin != nil { // a locked node has tasks, too
 		if err = stopContainers(ctx, d.engine); err != nil {
-			err = fmt.Errorf("%w: %w", api.ErrStillRunning, err)
+			err = fmt.Errorf("%w: %w", control.ErrStillRunning, err)
 		}
 	}
 	select {

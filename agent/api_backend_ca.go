@@ -4,15 +4,15 @@ import (
 	"context"
 	"errors"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/cfssl"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// ChangeCA implements api.Authority.
-func (d *daemon) ChangeCA(ctx context.Context, c *state.Cluster, want api.CAChange) error {
+// ChangeCA implements control.Authority.
+func (d *daemon) ChangeCA(ctx context.Context, c *state.Cluster, want control.CAChange) error {
 	m := d.membership()
 	if m == nil {
 		return errors.New("this node is in no swarm")
@@ -20,7 +20,7 @@ func (d *daemon) ChangeCA(ctx context.Context, c *state.Cluster, want api.CAChan
 	return manager.ChangeCA(ctx, cfssl.New(m.identity.get, m.settings.Logger), c, want)
 }
 
-// ProbeCA implements api.Authority.
+// ProbeCA implements control.Authority.
 func (d *daemon) ProbeCA(ctx context.Context) (probe ownapi.CAProbe) {
 	m := d.membership()
 	if m == nil {

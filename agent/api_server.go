@@ -7,8 +7,8 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/docker"
+	"github.com/meshswarm/meshswarm/agent/internal/listen"
 	"github.com/meshswarm/meshswarm/agent/manager"
-	"github.com/meshswarm/meshswarm/sched"
 )
 
 // usage returns what measures a task's container, because Docker has no statistics of one in a sandbox's network. The
@@ -27,34 +27,29 @@ func (d *daemon) newAPI() (*api.Server, error) {
 		upgrader = d.upgrader
 	}
 	return api.New(api.Config{
-		Upgrader:         upgrader,
-		Sockets:          d.sockets,
-		Socket:           d.cfg.Socket,
-		TCP:              api.TCP{Addr: d.cfg.APIAddr, Certs: d.cfg.APICerts, WaitForAddr: d.wasMember},
-		Node:             d,
-		Engine:           d.engine,
-		Forward:          d,
-		NewToken:         manager.NewToken,
-		Authority:        d,
-		NewSpec:          manager.DefaultSpec,
-		NewUnlockKey:     newUnlockKey,
-		CheckConstraints: sched.CheckConstraints,
-		Placeable:        sched.Placeable,
-		Held:             sched.Held,
-		Explain:          explain,
-		PlanRebalance:    planRebalance,
-		Overlaps:         d.overlaps,
-		DescribeImage:    d.describeImage,
-		Backup:           d.backup,
-		Attacher:         currentAttacher{d},
-		Dialer:           d,
-		Usage:            d.usage(),
-		Stats:            d.stats,
-		DataDir:          d.cfg.DataDir,
-		StartError:       d.builtin.startError,
-		LogFile:          d.cfg.LogFile,
-		Version:          d.cfg.Version,
-		Logger:           d.cfg.Logger,
-		Registry:         d.cfg.Registry,
+		Upgrader:      upgrader,
+		Sockets:       d.sockets,
+		Socket:        d.cfg.Socket,
+		TCP:           listen.TCP{Addr: d.cfg.APIAddr, Certs: d.cfg.APICerts, WaitForAddr: d.wasMember},
+		Node:          d,
+		Engine:        d.engine,
+		Forward:       d,
+		NewToken:      manager.NewToken,
+		Authority:     d,
+		NewSpec:       manager.DefaultSpec,
+		NewUnlockKey:  newUnlockKey,
+		Overlaps:      d.overlaps,
+		DescribeImage: d.describeImage,
+		Backup:        d.backup,
+		Attacher:      currentAttacher{d},
+		Dialer:        d,
+		Usage:         d.usage(),
+		Stats:         d.stats,
+		DataDir:       d.cfg.DataDir,
+		StartError:    d.builtin.startError,
+		LogFile:       d.cfg.LogFile,
+		Version:       d.cfg.Version,
+		Logger:        d.cfg.Logger,
+		Registry:      d.cfg.Registry,
 	})
 }

@@ -9,10 +9,10 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/cfssl"
 	"github.com/meshswarm/meshswarm/agent/cfssl/cfssltest"
 	"github.com/meshswarm/meshswarm/agent/dispatch"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
@@ -54,14 +54,14 @@ func TestExternalCA(t *testing.T) {
 	c := newCluster(t, old)
 	self := secretstest.Identity(t, old, "manager1", secrets.RoleManager)
 	ca := cfssl.New(func() *secrets.Identity { return self }, slog.New(slog.DiscardHandler))
-	change := func(c *state.Cluster, want api.CAChange) error { return manager.ChangeCA(t.Context(), ca, c, want) }
+	change := func(c *state.Cluster, want control.CAChange) error { return manager.ChangeCA(t.Context(), ca, c, want) }
 
-	if err := change(c, api.CAChange{Rotate: true, Cert: s.CertPEM}); err == nil ||
+	if err := change(c, control.CAChange{Rotate: true, Cert: s.CertPEM}); err == nil ||
 		!strings.Contains(err.Error(), "no server is configured") {
 		t.Errorf("an authority without a key and a server: %v", err)
 	}
 	c = newCluster(t, old)
-	if err := change(c, api.CAChange{Rotate: true, Cert: s.CertPEM, Servers: serverOf(s)}); err != nil {
+	if err := change(c, control.CAChange{Rotate: true, Cert: s.CertPEM, Servers: serverOf(s)}); err != nil {
 		t.Fatal(err)
 	}
 	if c.Rotation == nil || len(c.Rotation.Key) != 0 {
@@ -87,24 +87,24 @@ func TestExternalCA(t *testing.T) {
 	other := cfssltest.New(t)
 	err = change(
 		c.Clone(),
-		api.CAChange{Rotate: true, Cert: other.CertPEM, Servers: append(serverOf(s), serverOf(other)...)},
+		control.CAChange{Rotate: true, Cert: other.CertPEM, Servers: append(serverOf(s), serverOf(other)...)},
 	)
 	if err == nil ||
 		!strings.Contains(err.Error(), "rotating from one external CA to a different external CA is not supported") {
 		t.Errorf("from one external CA to another: %v", err)
 	}
-	if err := change(c.Clone(), api.CAChange{Servers: serverOf(other)}); err == nil ||
+	if err := change(c.Clone(), control.CAChange{Servers: serverOf(other)}); err == nil ||
 		!strings.Contains(err.Error(), "no server is configured") {
 		t.Errorf("a server of another authority instead: %v", err)
 	}
 
 	back := c.Clone()
-	if err := change(back, api.CAChange{Rotate: true, Cert: s.CertPEM, Key: s.KeyPEM}); err != nil ||
+	if err := change(back, control.CAChange{Rotate: true, Cert: s.CertPEM, Key: s.KeyPEM}); err != nil ||
 		len(back.RootKey) == 0 ||
 		back.Rotation != nil {
 		t.Errorf("with its key: %v", err)
 	}
-	if err := change(c, api.CAChange{Rotate: true}); err != nil {
+	if err := change(c, control.CAChange{Rotate: true}); err != nil {
 		t.Fatalf("back to an authority of the swarm's own: %v", err)
 	}
 	if id, err = newSignedIdentity(t, ca, c, swarm.NodeRoleManager); err != nil || id.Peer().Issuer != c.Rotation.ID {

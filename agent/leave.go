@@ -12,9 +12,9 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -145,7 +145,7 @@ func (l *leaver) Down(ctx context.Context) error {
 	err = errors.Join(err, others.Wait())
 	if err != nil {
 		l.settings.Logger.Warn("the node stops, and tasks of it may go on", "err", err)
-		err = fmt.Errorf("%w: %w", api.ErrStillRunning, err)
+		err = fmt.Errorf("%w: %w", control.ErrStillRunning, err)
 	}
 	l.end(errDown)
 	return err

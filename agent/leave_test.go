@@ -10,8 +10,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/config"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/integration/bubbletest"
@@ -66,7 +66,7 @@ func TestEndWithoutEngine(t *testing.T) {
 	for name, do := range map[string]func(context.Context, *leaver) error{
 		"down": func(ctx context.Context, l *leaver) error {
 			err := l.Down(ctx)
-			if !errors.Is(err, api.ErrStillRunning) {
+			if !errors.Is(err, control.ErrStillRunning) {
 				t.Errorf("down says %v", err)
 			}
 			return nil
@@ -78,7 +78,8 @@ func TestEndWithoutEngine(t *testing.T) {
 			var end error
 			log := slog.New(slog.DiscardHandler)
 			l := &leaver{
-				settings: config.Settings{Config: config.Config{Logger: log}}, assignments: new(dataplane.Assignments), worker: stuck{}, volumes: noVolumes{}, announceLeaving: func() {}, disconnect: func() {},
+				settings: config.Settings{Config: config.Config{Logger: log}}, assignments: new(dataplane.Assignments),
+				worker: stuck{}, volumes: noVolumes{}, announceLeaving: func() {}, disconnect: func() {},
 				cluster: func() *manager.Cluster { return nil }, connected: func() bool { return true }, silence: 50 * time.Millisecond,
 				end: func(cause error) { end = cause },
 			}

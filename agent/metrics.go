@@ -13,11 +13,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/listen"
 )
 
 // serveMetrics serves the process's metrics at the configured address until ctx ends. With patient, it waits until the
@@ -27,7 +27,7 @@ func serveMetrics(ctx context.Context, c config.Config, sockets *handover.Socket
 		return nil
 	}
 	for warned := false; ; warned = true {
-		err := api.ServeMetrics(ctx, sockets, c.MetricsAddr, c.Metrics, c.Logger)
+		err := listen.ServeMetrics(ctx, sockets, c.MetricsAddr, c.Metrics, c.Logger)
 		if !patient || !errors.Is(err, syscall.EADDRNOTAVAIL) {
 			return err
 		}

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/agent/internal/host"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -18,9 +18,9 @@ func (d *daemon) overlaps() []ownapi.Overlap {
 	st := d.Status()
 	a := d.Assignments()
 	own := a.Nodes[st.NodeID].Mesh.Addr
-	routes := map[netip.Prefix][]api.Router{}
+	routes := map[netip.Prefix][]control.Router{}
 	for _, p := range prefixes {
-		routes[p] = []api.Router{{Name: st.Hostname, Mesh: own}}
+		routes[p] = []control.Router{{Name: st.Hostname, Mesh: own}}
 	}
-	return api.Overlaps(slices.Collect(maps.Values(a.Networks)), dataplane.MeshSubnet(own), routes)
+	return control.Overlaps(slices.Collect(maps.Values(a.Networks)), dataplane.MeshSubnet(own), routes)
 }

@@ -5,7 +5,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
-	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/internal/validate"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
 )
@@ -17,23 +17,25 @@ type Specs struct{}
 
 // Service checks a service. Its secrets and configs need IDs, any will do.
 func (Specs) Service(s swarm.ServiceSpec) error {
-	if err := api.CheckService(s); err != nil || s.TaskTemplate.Placement == nil {
+	if err := validate.CheckService(s); err != nil || s.TaskTemplate.Placement == nil {
 		return err
 	}
 	return sched.CheckConstraints(s.TaskTemplate.Placement.Constraints)
 }
 
 // Network checks a new network.
-func (Specs) Network(name string, o network.CreateOptions) error { return api.CheckNetwork(name, o) }
+func (Specs) Network(name string, o network.CreateOptions) error {
+	return validate.CheckNetwork(name, o)
+}
 
 // Secret checks a new secret.
-func (Specs) Secret(s swarm.SecretSpec) error { return api.CheckSecret(s) }
+func (Specs) Secret(s swarm.SecretSpec) error { return validate.Secret(s) }
 
 // Config checks a new config.
-func (Specs) Config(c swarm.ConfigSpec) error { return api.CheckConfig(c) }
+func (Specs) Config(c swarm.ConfigSpec) error { return validate.Config(c) }
 
 // Volume checks a new cluster volume.
-func (Specs) Volume(o volume.CreateOptions) error { return api.CheckVolume(o) }
+func (Specs) Volume(o volume.CreateOptions) error { return validate.CheckVolume(o) }
 
 // Limits for the data of secrets and configs, in bytes, exclusive.
 const (

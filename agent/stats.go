@@ -14,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/stats"
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/netstack"
@@ -97,7 +98,7 @@ func (m *membership) collectStats(ctx context.Context) error {
 }
 
 // collectFor collects until ctx or that manager ends.
-func (m *membership) collectFor(ctx context.Context, cluster api.Cluster) {
+func (m *membership) collectFor(ctx context.Context, cluster control.Cluster) {
 	c := stats.NewCollector(stats.CollectorConfig{
 		Store: cluster.Store(),
 		HasLeader: func() bool {

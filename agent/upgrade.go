@@ -14,11 +14,11 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/errdefs"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/listen"
 	"github.com/meshswarm/meshswarm/agent/parent"
 	"github.com/meshswarm/meshswarm/agent/program"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -228,7 +228,7 @@ func (d *daemon) checkRestart(ctx context.Context) error {
 		err = m.settings.CheckAddrs(m.identity.get())
 	}
 	if err == nil && kept.APIAddr != "" {
-		err = api.TCP{Certs: kept.APICerts}.Check()
+		err = listen.TCP{Certs: kept.APICerts}.Check()
 	}
 	if err == nil && d.builtin != nil && kept.OCIRuntime != "" && kept.OCIRuntime != config.RuntimeBuiltin {
 		_, err = engine.FindNative(kept.OCIRuntime)

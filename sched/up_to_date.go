@@ -40,14 +40,22 @@ func (c *specCheck) upToDate(t *state.Task) bool {
 		d = compare(c.s.revisions[t.SpecVersion], c.s.revision())
 		c.memo[t.SpecVersion] = d
 	}
-	switch d {
-	case same:
-		return true
-	case placementOnly:
-		n := c.b.nodes[t.NodeID]
-		return n != nil && n.node != nil && c.s.revision().placeable(n.node)
+	if d != placementOnly {
+		return d == same
 	}
-	return false
+	n := c.b.nodes[t.NodeID]
+	return n != nil && n.node != nil && c.s.revision().placeable(n.node)
+}
+
+// UpToDate returns a function that reports whether an update to the revision now leaves a task of old alone on a node.
+// Revisions and nodes that do not exist are nil.
+func UpToDate(old, now *state.Revision) func(n *state.Node) bool {
+	if old == nil || now == nil {
+		return func(*state.Node) bool { return false }
+	}
+	r := newRevisionInfo(now)
+	d := compare(&revisionInfo{Revision: old}, r)
+	return func(n *state.Node) bool { return d == same || d == placementOnly && n != nil && r.placeable(n) }
 }
 
 // Placeable parses a placement once, and returns a function that reports whether a node satisfies its constraints and

@@ -25,6 +25,7 @@ import (
 	"github.com/docker/docker/errdefs"
 	"go.uber.org/goleak"
 
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -219,17 +220,17 @@ func (c *fakeCluster) Volumes(_ context.Context, nodeID string, req state.Volume
 
 // fakeNode is a node.
 type fakeNode struct {
-	cluster     Cluster
-	status      Status
+	cluster     control.Cluster
+	status      control.Status
 	assignments state.Assignments
 	left        atomic.Bool
 	made        swarm.InitRequest
 }
 
-func managerNode(c Cluster) *fakeNode {
+func managerNode(c control.Cluster) *fakeNode {
 	return &fakeNode{
 		cluster: c,
-		status: Status{
+		status: control.Status{
 			State:    swarm.LocalNodeStateActive,
 			NodeID:   testNode,
 			NodeAddr: "192.0.2.1",
@@ -239,14 +240,19 @@ func managerNode(c Cluster) *fakeNode {
 	}
 }
 
-func (l *fakeNode) Status() Status                 { return l.status }
+func (l *fakeNode) Status() control.Status { return l.status }
+
 func (l *fakeNode) Assignments() state.Assignments { return l.assignments }
-func (l *fakeNode) Cluster() (Cluster, bool)       { return l.cluster, l.cluster != nil }
+
+func (l *fakeNode) Cluster() (control.Cluster, bool) { return l.cluster, l.cluster != nil }
+
 func (l *fakeNode) Init(_ context.Context, req swarm.InitRequest) (string, error) {
 	l.made = req
 	return "newnode", nil
 }
+
 func (l *fakeNode) Join(context.Context, swarm.JoinRequest) error { return nil }
+
 func (l *fakeNode) Unlock(_ context.Context, key string) error {
 	if key != "SWMKEY-1-right" {
 		return errdefs.Unauthorized(errors.New("swarm could not be unlocked: invalid key provided"))
@@ -324,7 +330,7 @@ func start(t *testing.T, cfg Config) (*Server, *client.Client) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.leaderWait = 5 * time.Second
+	s.leader.wait = 5 * time.Second
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()

@@ -12,11 +12,12 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 
 	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
 )
 
 func (s *Server) serveAudit(_ context.Context, w http.ResponseWriter, r *http.Request) error {
 	if s.audit.Dir == "" {
-		return notSupported("this node has no data folder for an audit log")
+		return apierr.NotSupported("this node has no data folder for an audit log")
 	}
 	entries, err := s.audit.Entries()
 	if err != nil {
@@ -25,7 +26,7 @@ func (s *Server) serveAudit(_ context.Context, w http.ResponseWriter, r *http.Re
 	if tail := r.FormValue("tail"); tail != "" {
 		n, err := strconv.Atoi(tail)
 		if err != nil || n < 0 {
-			return invalid("tail: %q is not a number of entries", tail)
+			return apierr.Invalid("tail: %q is not a number of entries", tail)
 		}
 		entries = entries[max(0, len(entries)-n):]
 	}
@@ -125,7 +126,7 @@ func describeChange(r *http.Request, path string) (kind, verb, object string) {
 
 // nameOf returns the name of one of the swarm's objects, or else id.
 func (s *Server) nameOf(kind, id string) string {
-	_, v, err := s.backend.view()
+	_, v, err := s.backend.View()
 	switch {
 	case err != nil:
 	case kind == "service" && v.Service(id) != nil:

@@ -1,17 +1,11 @@
 package api
 
 import (
-	"context"
 	"crypto/tls"
-	"net"
 	"net/http"
-	"os/user"
-	"strconv"
-
-	"github.com/docker/docker/api/server/httputils"
-	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/agent/internal/listen"
 )
 
 type personKey struct{}
@@ -28,8 +22,8 @@ func callerOf(r *http.Request) access.Rights {
 	rights := access.Rights{Role: access.Admin, Logs: true, Exec: true}
 	if r.TLS != nil {
 		rights.Name = commonName(r.TLS)
-	} else if conn, ok := r.Context().Value(limitedConnKey{}).(*limitedConn); ok {
-		rights.Name = accountOf(conn.Conn)
+	} else if conn := listen.ConnOf(r); conn != nil {
+		rights.Name = conn.Account()
 	}
 	return rights
 }
@@ -39,29 +33,4 @@ func commonName(cs *tls.ConnectionState) string {
 		return ""
 	}
 	return cs.PeerCertificates[0].Subject.CommonName
-}
-
-// accountOf returns the account at the other end of a unix socket, "" if the kernel does not say.
-func accountOf(conn net.Conn) (name string) {
-	socket, ok := conn.(*net.UnixConn)
-	if !ok {
-		return ""
-	}
-	raw, err := socket.SyscallConn()
-	if err != nil {
-		return ""
-	}
-	_ = raw.Control(func(fd uintptr) {
-		if peer, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
-			name = strconv.FormatUint(uint64(peer.Uid), 10)
-		}
-	})
-	if account, err := user.LookupId(name); err == nil {
-		return account.Username
-	}
-	return name
-}
-
-func (s *Server) describeCaller(_ context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string) error {
-	return httputils.WriteJSON(w, http.StatusOK, callerOf(r))
 }

@@ -3,7 +3,6 @@ package api
 import (
 	"bytes"
 	"context"
-	"errors"
 	"io"
 	"os"
 	"os/exec"
@@ -195,13 +194,7 @@ func TestDockerCLIModes(t *testing.T) {
 	t.Parallel()
 	bin := skiptest.Program(t, "docker", "docker.io")
 	fc := newFakeCluster(t)
-	check := func(exprs []string) error {
-		if exprs[0] == "node.rol==worker" {
-			return errors.New("unknown key")
-		}
-		return nil
-	}
-	_, c := start(t, Config{Node: managerNode(fc), Version: "0.1.0", CheckConstraints: check})
+	_, c := start(t, Config{Node: managerNode(fc), Version: "0.1.0"})
 	converge(t, fc)
 	run := func(args string) (string, error) {
 		cmd := exec.CommandContext(t.Context(), bin, strings.Fields(args)...)

@@ -1,9 +1,22 @@
 package api
 
-import "github.com/meshswarm/meshswarm/internal/ownapi"
+import (
+	"github.com/meshswarm/meshswarm/agent/internal/control"
+	"github.com/meshswarm/meshswarm/agent/internal/listen"
+	"github.com/meshswarm/meshswarm/agent/internal/validate"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
 
 // These types of 0.2 have moved to other packages.
 type (
+	Authority = control.Authority
+	Backend   = control.Backend
+	CAChange  = control.CAChange
+	Cluster   = control.Cluster
+	LocalNode = control.LocalNode
+	Status    = control.Status
+	TCP       = listen.TCP
+
 	CAProbe           = ownapi.CAProbe
 	Change            = ownapi.Change
 	DownResponse      = ownapi.DownResponse
@@ -45,6 +58,20 @@ const (
 	WayDirect             = ownapi.WayDirect
 	WayNone               = ownapi.WayNone
 	WayRelayed            = ownapi.WayRelayed
+)
+
+// These functions and errors of 0.2 have moved to other packages.
+var (
+	CheckConfig     = validate.Config
+	CheckNetwork    = validate.CheckNetwork
+	CheckSecret     = validate.Secret
+	CheckService    = validate.CheckService
+	CheckVolume     = validate.CheckVolume
+	ErrStillRunning = control.ErrStillRunning
+	KeepsQuorum     = control.KeepsQuorum
+	Replicas        = control.Replicas
+	ServeMetrics    = listen.ServeMetrics
+	ServeScrapes    = listen.ServeScrapes
 )
 
 // IngressMove is for cmd/meshswarm, until that uses ownapi.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"maps"
 	"net/http"
 	"os"
@@ -32,6 +33,8 @@ type connection struct {
 
 // connections are those of this node's containers.
 type connections struct {
+	dir string // the data directory; without one, nothing is stored
+	log *slog.Logger
 	// changing has a token while a request changes the networks of a container.
 	changing chan struct{}
 
@@ -40,21 +43,20 @@ type connections struct {
 }
 
 // connected returns the connections by the engine's IDs. The caller must not change them.
-func (s *Server) connected() map[string]connection {
-	c := &s.connections
+func (c *connections) connected() map[string]connection {
 	c.mu.Lock()
 	all := c.all
 	c.mu.Unlock()
-	if all != nil || s.cfg.DataDir == "" {
+	if all != nil || c.dir == "" {
 		return all
 	}
 	all = map[string]connection{}
-	data, err := os.ReadFile(filepath.Join(s.cfg.DataDir, connectionsFile))
+	data, err := os.ReadFile(filepath.Join(c.dir, connectionsFile))
 	if err == nil {
 		err = json.Unmarshal(data, &all)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.log.Error("containers are back in the networks that they were created with", "err", err)
+		c.log.Error("containers are back in the networks that they were created with", "err", err)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -65,23 +67,23 @@ func (s *Server) connected() map[string]connection {
 }
 
 // storeConnection stores a container's connection, and forgets those of containers that are gone.
-func (s *Server) storeConnection(id string, c connection, gone func(id string) bool) error {
+func (c *connections) storeConnection(id string, conn connection, gone func(id string) bool) error {
 	all := map[string]connection{}
-	maps.Copy(all, s.connected())
+	maps.Copy(all, c.connected())
 	maps.DeleteFunc(all, func(id string, _ connection) bool { return gone(id) })
-	all[id] = c
-	if s.cfg.DataDir != "" {
+	all[id] = conn
+	if c.dir != "" {
 		data, err := json.Marshal(all)
 		if err == nil {
-			err = durable.WriteFile(filepath.Join(s.cfg.DataDir, connectionsFile), data)
+			err = durable.WriteFile(filepath.Join(c.dir, connectionsFile), data)
 		}
 		if err != nil {
 			return fmt.Errorf("store the container's networks: %w", err)
 		}
 	}
-	s.connections.mu.Lock()
-	defer s.connections.mu.Unlock()
-	s.connections.all = all
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.all = all
 	return nil
 }
 
@@ -95,9 +97,9 @@ func connectionOf(all map[string]connection, id string, labels map[string]string
 }
 
 // engineID returns the engine's ID for a container's first ID, also in its short form. Other names stay as they are.
-func (s *Server) engineID(name string) string {
-	for id, c := range s.connected() {
-		if len(name) >= hostnameLen && strings.HasPrefix(c.FirstID, name) {
+func (c *connections) engineID(name string) string {
+	for id, conn := range c.connected() {
+		if len(name) >= hostnameLen && strings.HasPrefix(conn.FirstID, name) {
 			return id
 		}
 	}
@@ -105,21 +107,22 @@ func (s *Server) engineID(name string) string {
 }
 
 // resolveFirstIDs replaces containers' first IDs in a request's path and parameters.
-func (s *Server) resolveFirstIDs(r *http.Request, path string) (*http.Request, string) {
-	all := s.connected()
+func (c *connections) resolveFirstIDs(r *http.Request, path string) (*http.Request, string) {
+	all := c.connected()
 	if len(all) == 0 {
 		return r, path
 	}
 	r = r.Clone(r.Context())
 	if segs := segments(path); segs[0] == "containers" && len(segs) > 1 {
 		prefix := strings.TrimSuffix(r.URL.Path, path)
-		segs[1] = s.engineID(segs[1])
+		segs[1] = c.engineID(segs[1])
 		path = "/" + strings.Join(segs, "/")
 		r.URL.Path, r.URL.RawPath = prefix+path, ""
 	}
-	for id, c := range all {
-		if c.FirstID != "" {
-			r.URL.RawQuery = strings.NewReplacer(c.FirstID, id, c.FirstID[:min(hostnameLen, len(c.FirstID))], id).
+	for id, conn := range all {
+		if conn.FirstID != "" {
+			r.URL.RawQuery = strings.NewReplacer(conn.FirstID, id, conn.FirstID[:min(hostnameLen, len(conn.FirstID))],
+				id).
 				Replace(r.URL.RawQuery)
 		}
 	}
@@ -127,10 +130,10 @@ func (s *Server) resolveFirstIDs(r *http.Request, path string) (*http.Request, s
 }
 
 // showFirstIDs puts containers' first IDs into an event of the engine.
-func (s *Server) showFirstIDs(event []byte) []byte {
-	for id, c := range s.connected() {
-		if c.FirstID != "" {
-			event = bytes.ReplaceAll(event, []byte(id), []byte(c.FirstID))
+func (c *connections) showFirstIDs(event []byte) []byte {
+	for id, conn := range c.connected() {
+		if conn.FirstID != "" {
+			event = bytes.ReplaceAll(event, []byte(id), []byte(conn.FirstID))
 		}
 	}
 	return event

@@ -19,6 +19,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/go-connections/nat"
 
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/validate"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -58,7 +60,7 @@ func (r *containerRequest) networks() (builtin, others []string) {
 	for _, n := range names {
 		switch {
 		case n == "default":
-		case predefinedNetwork(n):
+		case validate.PredefinedNetwork(n):
 			builtin = append(builtin, n)
 		default:
 			others = append(others, n)
@@ -69,7 +71,7 @@ func (r *containerRequest) networks() (builtin, others []string) {
 
 // createContainer has the engine create a container. If it is to be in networks of the swarm, it is created to join a
 // sandbox.
-func (s *Server) createContainer(
+func (s *containerServer) createContainer(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {
 	var (
@@ -79,22 +81,22 @@ func (s *Server) createContainer(
 	if err := errors.Join(peek(r, &req), peek(r, &whole)); err != nil {
 		return err
 	}
-	if err := s.checkOptions(ctx, vars["version"], containerOptions(&whole)); err != nil {
+	if err := s.engine.checkOptions(ctx, vars["version"], containerOptions(&whole)); err != nil {
 		return err
 	}
-	if err := checkContainerRuntime(&whole); err != nil {
+	if err := validate.ContainerRuntime(&whole); err != nil {
 		return err
 	}
 	builtin, names := req.networks()
 	if len(names) == 0 {
-		return s.createEngineContainer(ctx, w, r, vars, &whole)
+		return s.engine.createEngineContainer(ctx, w, r, vars, &whole)
 	}
 	found, others, err := s.swarmNetworks(ctx, names)
 	if err != nil {
 		return err
 	}
 	if len(found) == 0 {
-		return s.createEngineContainer(ctx, w, r, vars, &whole)
+		return s.engine.createEngineContainer(ctx, w, r, vars, &whole)
 	}
 	a, err := s.attached(ctx, &req, found, append(builtin, others...))
 	if err != nil {
@@ -104,26 +106,26 @@ func (s *Server) createContainer(
 	if err != nil {
 		return err
 	}
-	if body, err = joinSandbox(body, a, s.cfg.Attacher.Labels()); err != nil {
+	if body, err = joinSandbox(body, a, s.attacher.Labels()); err != nil {
 		return err
 	}
 	r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
-	return s.proxy(ctx, w, r, vars)
+	return s.engine.proxy(ctx, w, r, vars)
 }
 
 // swarmNetworks finds the networks of the swarm among names. The others are the engine's, or do not exist.
-func (s *Server) swarmNetworks(
+func (s *containerServer) swarmNetworks(
 	ctx context.Context, names []string,
 ) (found []state.AssignedNetwork, others []string, err error) {
-	known := s.backend.networks()
-	attaches := s.cfg.Attacher != nil && s.backend.local.Status().State == swarm.LocalNodeStateActive
+	known := s.backend.Networks()
+	attaches := s.attacher != nil && s.node.Status().State == swarm.LocalNodeStateActive
 	var all []state.AssignedNetwork // fetched once
 	asked := false
 	for _, name := range names {
 		i := slices.IndexFunc(known, func(n network.Inspect) bool { return n.Name == name || n.ID == name })
-		if i >= 0 && (!known[i].Attachable || s.cfg.Attacher == nil) {
-			return nil, nil, forbidden("could not attach to network %s: it is not manually attachable: create it "+
-				"with --attachable, or run a service", known[i].Name)
+		if i >= 0 && (!known[i].Attachable || s.attacher == nil) {
+			return nil, nil, apierr.Forbidden("could not attach to network %s: it is not manually attachable: create "+
+				"it with --attachable, or run a service", known[i].Name)
 		}
 		if i < 0 && (!attaches || s.engine.hasNetwork(name)) {
 			others = append(others, name)
@@ -131,17 +133,17 @@ func (s *Server) swarmNetworks(
 		}
 		if !asked {
 			asked = true
-			if all, err = s.cfg.Attacher.Attachable(ctx); err != nil {
+			if all, err = s.attacher.Attachable(ctx); err != nil {
 				if i < 0 {
 					others = append(others, name) // the engine reports that it does not exist
 					continue
 				}
-				return nil, nil, unavailable("ask the managers for network %s: %w", name, err)
+				return nil, nil, apierr.Unavailable("ask the managers for network %s: %w", name, err)
 			}
 		}
 		j := slices.IndexFunc(all, func(n state.AssignedNetwork) bool { return n.Name == name || n.ID == name })
 		if i >= 0 && j < 0 {
-			return nil, nil, unavailable("network %s has no addresses yet: try again in a moment", name)
+			return nil, nil, apierr.Unavailable("network %s has no addresses yet: try again in a moment", name)
 		}
 		if j < 0 {
 			others = append(others, name)
@@ -153,7 +155,7 @@ func (s *Server) swarmNetworks(
 }
 
 // attached returns what the sandbox needs to know about a container in these networks of the swarm and of the engine.
-func (s *Server) attached(
+func (s *containerServer) attached(
 	ctx context.Context, r *containerRequest, networks []state.AssignedNetwork, local []string,
 ) (state.AttachedContainer, error) {
 	h, endpoints := r.HostConfig, r.NetworkingConfig.EndpointsConfig
@@ -167,11 +169,11 @@ func (s *Server) attached(
 		a.Hostname = r.Hostname + "." + r.Domainname
 	}
 	if len(h.Links) > 0 {
-		return a, notSupported("--link does not work in a network of the swarm: containers find each other there by " +
-			"name")
+		return a, apierr.NotSupported("--link does not work in a network of the swarm: containers find each other " +
+			"there by name")
 	}
 	if r.MacAddress != "" {
-		return a, notSupported(textNoMAC)
+		return a, apierr.NotSupported(textNoMAC)
 	}
 	if len(h.DNS)+len(h.DNSOptions)+len(h.DNSSearch) > 0 {
 		a.DNS = &swarm.DNSConfig{Nameservers: h.DNS, Options: h.DNSOptions, Search: h.DNSSearch}
@@ -192,7 +194,7 @@ func (s *Server) attached(
 		}
 	}
 	for _, name := range local {
-		place, err := s.engineNetwork(ctx, name)
+		place, err := s.engine.engineNetwork(ctx, name)
 		if err == nil {
 			err = addNetwork(&a, place, false, endpoints[name])
 		}
@@ -204,7 +206,7 @@ func (s *Server) attached(
 }
 
 // bindings returns the ports to publish: with --publish-all, also those that the container or its image exposes.
-func (s *Server) bindings(ctx context.Context, r *containerRequest) nat.PortMap {
+func (s *containerServer) bindings(ctx context.Context, r *containerRequest) nat.PortMap {
 	all := nat.PortMap{}
 	maps.Copy(all, r.HostConfig.PortBindings)
 	if r.HostConfig.PublishAllPorts {
@@ -234,11 +236,11 @@ func addNetwork(a *state.AttachedContainer, n state.AttachedNetwork, ofSwarm boo
 	delete(a.Interfaces, n.ID)
 	if name, ok := options[optionInterface]; ok && ofSwarm {
 		if !interfaceName.MatchString(name) || name == "lo" {
-			return invalid("network %s: the name of an interface has up to 15 small letters and digits, not %q", n.Name,
-				name)
+			return apierr.Invalid("network %s: the name of an interface has up to 15 small letters and digits, not %q",
+				n.Name, name)
 		}
 		delete(options, optionInterface)
-		a.Interfaces = labels(a.Interfaces)
+		a.Interfaces = validate.Labels(a.Interfaces)
 		a.Interfaces[n.ID] = name
 	}
 	if err := checkEndpoint(n.Name, e, options); err != nil {
@@ -252,18 +254,18 @@ func addNetwork(a *state.AttachedContainer, n state.AttachedNetwork, ofSwarm boo
 			}
 			addr, err := netip.ParseAddr(text)
 			if err != nil {
-				return invalid("invalid address %s in network %s", text, n.Name)
+				return apierr.Invalid("invalid address %s in network %s", text, n.Name)
 			}
 			n.Addrs = append(n.Addrs, addr)
 		}
 	}
 	switch {
 	case len(a.Networks)+len(a.Local) >= maxAttached:
-		return invalid("a container may be in %d networks", maxAttached)
+		return apierr.Invalid("a container may be in %d networks", maxAttached)
 	case ofSwarm:
 		a.Networks = append(slices.Clip(a.Networks), n)
 	case n.Name == network.NetworkHost || n.Name == network.NetworkNone:
-		return invalid("a container cannot be in the network %s and in a network of the swarm at once", n.Name)
+		return apierr.Invalid("a container cannot be in the network %s and in a network of the swarm at once", n.Name)
 	default:
 		a.Local = append(slices.Clip(a.Local), n)
 	}
@@ -274,18 +276,18 @@ func addNetwork(a *state.AttachedContainer, n state.AttachedNetwork, ofSwarm boo
 func checkEndpoint(name string, e *network.EndpointSettings, options map[string]string) error {
 	switch {
 	case len(options) > 0:
-		return notSupported("network %s: options of the driver (%s) do not work in a network of the swarm",
+		return apierr.NotSupported("network %s: options of the driver (%s) do not work in a network of the swarm",
 			name, strings.Join(slices.Sorted(maps.Keys(options)), ", "))
 	case len(e.Links) > 0:
-		return notSupported("network %s: links do not work in a network of the swarm: containers find each "+
+		return apierr.NotSupported("network %s: links do not work in a network of the swarm: containers find each "+
 			"other there by name", name)
 	case e.IPAMConfig != nil && len(e.IPAMConfig.LinkLocalIPs) > 0:
-		return notSupported("network %s: --link-local-ip does not work in a network of the swarm", name)
+		return apierr.NotSupported("network %s: --link-local-ip does not work in a network of the swarm", name)
 	case e.GwPriority != 0:
-		return notSupported("network %s: gw-priority does not work in a network of the swarm: the first one "+
+		return apierr.NotSupported("network %s: gw-priority does not work in a network of the swarm: the first one "+
 			"that is not internal leads outside", name)
 	case e.MacAddress != "":
-		return notSupported(textNoMAC)
+		return apierr.NotSupported(textNoMAC)
 	}
 	return nil
 }
@@ -301,14 +303,14 @@ func joinSandbox(body []byte, a state.AttachedContainer, labels map[string]strin
 	}
 	var request, host map[string]json.RawMessage
 	if err := json.Unmarshal(body, &request); err != nil {
-		return nil, invalid("read the request: %w", err)
+		return nil, apierr.Invalid("read the request: %w", err)
 	}
 	if err := json.Unmarshal(takeKey(request, "HostConfig"), &host); err != nil {
-		return nil, invalid("read the request's HostConfig: %w", err)
+		return nil, apierr.Invalid("read the request's HostConfig: %w", err)
 	}
 	all := map[string]string{}
 	if err := json.Unmarshal(takeKey(request, "Labels"), &all); err != nil {
-		return nil, invalid("read the request's Labels: %w", err)
+		return nil, apierr.Invalid("read the request's Labels: %w", err)
 	}
 	if all == nil {
 		all = map[string]string{}
@@ -332,7 +334,7 @@ func joinSandbox(body []byte, a state.AttachedContainer, labels map[string]strin
 	}
 	var sysctls map[string]string
 	if err := json.Unmarshal(takeKey(host, "Sysctls"), &sysctls); err != nil {
-		return nil, invalid("read the request's Sysctls: %w", err)
+		return nil, apierr.Invalid("read the request's Sysctls: %w", err)
 	}
 	for k := range a.Sysctls {
 		delete(sysctls, k)

@@ -20,6 +20,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/docker/go-connections/nat"
 
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -130,7 +131,7 @@ func (e *containerEngine) start(t *testing.T) *client.Client {
 func attachedNode(t *testing.T) (*containerEngine, *fakeAttacher, *fakeNode, *client.Client) {
 	t.Helper()
 	e, f := &containerEngine{}, &fakeAttacher{}
-	l := &fakeNode{status: Status{State: swarm.LocalNodeStateActive, NodeID: testWorker}}
+	l := &fakeNode{status: control.Status{State: swarm.LocalNodeStateActive, NodeID: testWorker}}
 	_, c := start(t, Config{Node: l, Engine: e.start(t), Attacher: f})
 	return e, f, l, c
 }
@@ -303,7 +304,7 @@ func TestContainerAfterLeave(t *testing.T) {
 
 func TestConnectionsOutliveTheNode(t *testing.T) {
 	dir := t.TempDir()
-	first, next := &Server{cfg: Config{DataDir: dir}}, &Server{cfg: Config{DataDir: dir}}
+	first, next := &connections{dir: dir}, &connections{dir: dir}
 	for _, id := range []string{"gone", "stays"} {
 		err := first.storeConnection(id, connection{FirstID: "first-ID-of-" + id}, func(string) bool { return true })
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -16,8 +17,8 @@ const exitTimeout = 10 * time.Second
 
 // awaitExits waits until the swarm has noticed the end of those of this node's attached containers that have exited:
 // Docker's engine releases networks and ports before it reports that a container has exited.
-func (s *Server) awaitExits(ctx context.Context, vars map[string]string) {
-	c, ok := s.cfg.Node.Cluster()
+func (s *containerServer) awaitExits(ctx context.Context, vars map[string]string) {
+	c, ok := s.node.Cluster()
 	if !ok {
 		return
 	}
@@ -26,13 +27,13 @@ func (s *Server) awaitExits(ctx context.Context, vars map[string]string) {
 	v, w := c.Store().ViewAndWatch()
 	defer w.Close()
 	var ended []string
-	for _, t := range v.TasksByNode(s.cfg.Node.Status().NodeID) {
-		if t.Single() && holdsNetworks(t) && s.hasExited(ctx, vars, v, t) {
+	for _, t := range v.TasksByNode(s.node.Status().NodeID) {
+		if t.Single() && control.HoldsNetworks(t) && s.hasExited(ctx, vars, v, t) {
 			ended = append(ended, t.ID)
 		}
 	}
 	for _, id := range ended {
-		for t := v.Task(id); t != nil && holdsNetworks(t); t = v.Task(id) {
+		for t := v.Task(id); t != nil && control.HoldsNetworks(t); t = v.Task(id) {
 			commits, err := w.Next(ctx)
 			if err != nil {
 				return // then the response says what is in use
@@ -43,7 +44,7 @@ func (s *Server) awaitExits(ctx context.Context, vars map[string]string) {
 }
 
 // afterExits calls awaitExits before a request, on the node that the client called: no other node knows its containers.
-func (s *Server) afterExits(next httputils.APIFunc) httputils.APIFunc {
+func (s *containerServer) afterExits(next httputils.APIFunc) httputils.APIFunc {
 	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
 		if !isForwarded(ctx) {
 			s.awaitExits(ctx, vars)
@@ -52,13 +53,8 @@ func (s *Server) afterExits(next httputils.APIFunc) httputils.APIFunc {
 	}
 }
 
-// holdsNetworks reports whether a task prevents the removal of its networks.
-func holdsNetworks(t *state.Task) bool {
-	return holdsAddresses(t) && state.Rank(t.DesiredState) <= state.Rank(swarm.TaskStateRunning)
-}
-
 // hasExited reports whether the container of an attachment task has exited, according to the engine.
-func (s *Server) hasExited(ctx context.Context, vars map[string]string, v state.View, t *state.Task) bool {
+func (s *containerServer) hasExited(ctx context.Context, vars map[string]string, v state.View, t *state.Task) bool {
 	r := v.Revision(t.ServiceID, t.SpecVersion)
 	if r == nil || r.Spec.NetworkAttachmentSpec == nil || t.Status.State != swarm.TaskStateRunning {
 		return false

@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/go-connections/nat"
 
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -20,12 +21,12 @@ func attachedPorts(bindings nat.PortMap) ([]swarm.PortConfig, map[string]string,
 	for port, list := range bindings {
 		for _, b := range list {
 			if port.Proto() != "tcp" && port.Proto() != "udp" {
-				return nil, nil, notSupported("container port %s: only TCP and UDP are published in a network of "+
-					"the swarm", port)
+				return nil, nil, apierr.NotSupported("container port %s: only TCP and UDP are published in a network "+
+					"of the swarm", port)
 			}
 			host, err := hostPort(port.Proto(), b.HostPort, out)
 			if err != nil {
-				return nil, nil, invalid("container port %s: %w", port, err)
+				return nil, nil, apierr.Invalid("container port %s: %w", port, err)
 			}
 			p := swarm.PortConfig{
 				Protocol:      swarm.PortConfigProtocol(port.Proto()),
@@ -90,7 +91,7 @@ func publishLabels(at map[string][]string) (map[string]string, error) {
 		}
 		out[label] = strings.Join(ips, ",")
 		if _, err := state.ParsePublishAt(out[label]); err != nil {
-			return nil, invalid("published port %s: %w", strings.TrimPrefix(label, state.LabelPublish), err)
+			return nil, apierr.Invalid("published port %s: %w", strings.TrimPrefix(label, state.LabelPublish), err)
 		}
 	}
 	return out, nil

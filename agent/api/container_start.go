@@ -14,6 +14,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -32,13 +33,13 @@ type runningContainer struct {
 }
 
 // attachedContainer finds a container that is attached to the swarm's networks; false for all others.
-func (s *Server) attachedContainer(
+func (s *containerServer) attachedContainer(
 	ctx context.Context, vars map[string]string,
 ) (c runningContainer, a state.AttachedContainer, ok bool) {
-	if s.cfg.Attacher == nil || s.engine.container(ctx, vars["version"], vars["id"], &c) != nil {
+	if s.attacher == nil || s.engine.container(ctx, vars["version"], vars["id"], &c) != nil {
 		return c, a, false // the engine reports what is wrong
 	}
-	now, ok := connectionOf(s.connected(), c.ID, c.Config.Labels)
+	now, ok := connectionOf(s.connections.connected(), c.ID, c.Config.Labels)
 	if !ok {
 		return c, a, false
 	}
@@ -55,22 +56,22 @@ func (s *Server) attachedContainer(
 }
 
 // startContainer starts a container. An attached one is connected to the swarm's networks first.
-func (s *Server) startContainer(
+func (s *containerServer) startContainer(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {
 	c, a, ok := s.attachedContainer(ctx, vars)
 	if !ok || c.State.Running {
-		return s.proxy(ctx, w, r, vars)
+		return s.engine.proxy(ctx, w, r, vars)
 	}
-	detach, err := s.cfg.Attacher.Attach(ctx, a)
+	detach, err := s.attacher.Attach(ctx, a)
 	if err != nil {
 		if c.HostConfig.AutoRemove { // the docker command waits for its removal
-			_ = s.removeContainer(ctx, vars, c.ID)
+			_ = s.engine.removeContainer(ctx, vars, c.ID)
 		}
-		return conflict("container %s: %w", a.Name, err)
+		return apierr.Conflict("container %s: %w", a.Name, err)
 	}
 	answer := &statusRecorder{ResponseWriter: w}
-	err = s.proxy(ctx, answer, r, vars)
+	err = s.engine.proxy(ctx, answer, r, vars)
 	if err != nil || answer.code >= http.StatusBadRequest {
 		detach()
 	}
@@ -78,21 +79,22 @@ func (s *Server) startContainer(
 }
 
 // removeContainer removes a container with its anonymous volumes, even if it runs.
-func (s *Server) removeContainer(ctx context.Context, vars map[string]string, id string) error {
+func (e *engine) removeContainer(ctx context.Context, vars map[string]string, id string) error {
 	query := url.Values{"force": {"1"}, "v": {"1"}}
-	return s.command(ctx, vars, http.MethodDelete, "/containers/"+id, query, nil)
+	return e.command(ctx, vars, http.MethodDelete, "/containers/"+id, query, nil)
 }
 
 // restartContainer restarts a container. An attached one is stopped and started: if the engine restarted it, it would
 // look for the sandbox of the last run.
-func (s *Server) restartContainer(
+func (s *containerServer) restartContainer(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {
 	c, _, ok := s.attachedContainer(ctx, vars)
 	if !ok {
-		return s.proxy(ctx, w, r, vars)
+		return s.engine.proxy(ctx, w, r, vars)
 	}
-	if err := s.command(ctx, vars, http.MethodPost, "/containers/"+c.ID+"/stop", r.URL.Query(), nil); err != nil {
+	if err := s.engine.command(ctx, vars, http.MethodPost, "/containers/"+c.ID+"/stop", r.URL.Query(),
+		nil); err != nil {
 		return err
 	}
 	start := r.Clone(ctx)
@@ -108,17 +110,17 @@ const (
 
 // awaitRestarts waits until the attached containers run that start again with the node. An engine starts its own before
 // it answers.
-func (s *Server) awaitRestarts(ctx context.Context) {
+func (s *containerServer) awaitRestarts(ctx context.Context) {
 	ctx, cancel := context.WithDeadline(ctx, s.restartsUntil)
 	defer cancel()
-	for ctx.Err() == nil && s.cfg.Attacher != nil && s.restartPending(ctx) {
+	for ctx.Err() == nil && s.attacher != nil && s.restartPending(ctx) {
 		_ = ctxtime.Sleep(ctx, restartsPoll) // the loop ends with ctx
 	}
 }
 
 // restartPending reports whether an attached container of this node has ended that should always run.
-func (s *Server) restartPending(ctx context.Context) bool {
-	st := s.cfg.Node.Status()
+func (s *containerServer) restartPending(ctx context.Context) bool {
+	st := s.node.Status()
 	if st.State == swarm.LocalNodeStateInactive || st.State == swarm.LocalNodeStateLocked {
 		return false
 	}

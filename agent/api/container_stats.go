@@ -27,11 +27,11 @@ type statsTarget struct {
 
 // containerStats passes on the engine's statistics. For a container in a sandbox's network namespace the engine has
 // none, or returns an error: the node measures it itself.
-func (s *Server) containerStats(
+func (s *containerServer) containerStats(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {
-	if s.cfg.Usage == nil {
-		return s.proxy(ctx, w, r, vars)
+	if s.measure == nil {
+		return s.engine.proxy(ctx, w, r, vars)
 	}
 	if err := httputils.ParseForm(r); err != nil {
 		return err
@@ -47,11 +47,11 @@ func (s *Server) containerStats(
 	_, task := c.Config.Labels[state.LabelTask]
 	_, attached := c.Config.Labels[state.LabelAttached]
 	if !task && !attached || !strings.HasPrefix(c.HostConfig.NetworkMode, "container:") {
-		return s.proxy(ctx, w, r, vars)
+		return s.engine.proxy(ctx, w, r, vars)
 	}
 	first, err := s.usage(&c)
 	if err != nil && c.State.Pid != 0 { // the engine's processes are on another machine
-		return s.proxy(ctx, w, r, vars)
+		return s.engine.proxy(ctx, w, r, vars)
 	}
 	w.Header().Set("Content-Type", "application/json")
 	rc, out := http.NewResponseController(w), json.NewEncoder(w)
@@ -101,11 +101,11 @@ func (s *Server) containerStats(
 }
 
 // usage measures a running container.
-func (s *Server) usage(c *statsTarget) (*container.StatsResponse, error) {
+func (s *containerServer) usage(c *statsTarget) (*container.StatsResponse, error) {
 	if c.State.Pid == 0 {
 		return nil, errNotRunning
 	}
-	now, err := s.cfg.Usage(c.State.Pid)
+	now, err := s.measure(c.State.Pid)
 	if err != nil {
 		return nil, err
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/go-connections/nat"
 
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -51,13 +52,13 @@ type containerView struct {
 	left func(swarmID string) bool
 }
 
-func (s *Server) containerView() *containerView {
-	st := s.cfg.Node.Status()
-	return &containerView{s.cfg.Node.Assignments(), st.PublishAddr, s.connected(), func(swarmID string) bool {
-		if st.State == swarm.LocalNodeStateInactive || s.cfg.Attacher == nil {
+func (s *containerServer) containerView() *containerView {
+	st := s.node.Status()
+	return &containerView{s.node.Assignments(), st.PublishAddr, s.connections.connected(), func(swarmID string) bool {
+		if st.State == swarm.LocalNodeStateInactive || s.attacher == nil {
 			return true
 		}
-		now := s.cfg.Attacher.Labels()[state.LabelSwarm]
+		now := s.attacher.Labels()[state.LabelSwarm]
 		return now != "" && now != swarmID
 	}}
 }
@@ -128,7 +129,7 @@ func newShownAttached(a *state.Assignments, id string, now connection) *shownCon
 			continue
 		}
 		for _, n := range c.Networks {
-			if at, ok := attachment(&t.Task, n.ID); ok {
+			if at, ok := control.Attachment(&t.Task, n.ID); ok {
 				aliases := f.networks[n.Name].Aliases
 				f.networks[n.Name] = endpoint(a, &t.Task, at, true)
 				f.networks[n.Name].Aliases = aliases
@@ -258,7 +259,7 @@ func (c *shownContainer) showID(o jsonObject) error {
 }
 
 // addLocalEndpoints adds a container's addresses in the engine's networks, which the engine knows as its sandbox's.
-func (s *Server) addLocalEndpoints(ctx context.Context, c *shownContainer, running bool) {
+func (s *containerServer) addLocalEndpoints(ctx context.Context, c *shownContainer, running bool) {
 	var box connectTarget
 	if c.attached == nil || len(c.attached.Attached.Local) == 0 || !running ||
 		s.engine.container(ctx, "", c.attached.Attached.Sandbox, &box) != nil {

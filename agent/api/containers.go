@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"maps"
 	"net/http"
 	"net/url"
@@ -13,11 +14,14 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/go-connections/nat"
 
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -28,13 +32,30 @@ const (
 	maxContainerList = 256 << 20
 )
 
+// containerServer serves the routes about containers, to which it adds the swarm's networks. attacher, dialer and
+// measure may be nil: see Config.
+type containerServer struct {
+	node     control.LocalNode
+	attacher Attacher
+	dialer   Dialer
+	measure  func(pid int) (*container.StatsResponse, error)
+	backend  *control.Backend
+	engine   *engine
+	log      *slog.Logger
+
+	connections *connections
+	exposed     exposedPorts
+	// restartsUntil is until when a list of containers waits for those that start again with the node.
+	restartsUntil time.Time
+}
+
 // includesSandboxes reports whether a filter asks for meshswarm's own containers, which are hidden otherwise.
 func includesSandboxes(f filters.Args) bool {
 	return slices.ContainsFunc(f.Get("label"), func(l string) bool { return strings.HasPrefix(l, state.LabelPrefix) })
 }
 
 // listContainers returns the engine's list without sandboxes, unless a label filter on meshswarm.* asks for them.
-func (s *Server) listContainers(
+func (s *containerServer) listContainers(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {
 	q := r.URL.Query()
@@ -43,12 +64,12 @@ func (s *Server) listContainers(
 		return err
 	}
 	if includesSandboxes(f) {
-		return s.proxy(ctx, w, r, vars)
+		return s.engine.proxy(ctx, w, r, vars)
 	}
 	s.awaitRestarts(ctx)
 	limit, err := strconv.Atoi(q.Get("limit"))
 	if q.Get("limit") != "" && err != nil {
-		return invalid("invalid limit %q: %w", q.Get("limit"), err)
+		return apierr.Invalid("invalid limit %q: %w", q.Get("limit"), err)
 	}
 	wanted, rest, err := splitFilters(f)
 	if err != nil {
@@ -102,7 +123,7 @@ type containerSummary struct {
 }
 
 // showContainer completes a container in a list; it returns nil for a hidden one.
-func (s *Server) showContainer(
+func (s *containerServer) showContainer(
 	ctx context.Context, known *containerView, raw json.RawMessage, wanted func(*containerSummary) bool,
 ) (json.RawMessage, error) {
 	var c containerSummary
@@ -151,12 +172,12 @@ func splitFilters(f filters.Args) (wanted func(*containerSummary) bool, rest fil
 	for key, into := range map[string]map[string]bool{"publish": published, "expose": exposed} {
 		for _, value := range f.Get(key) {
 			if strings.Contains(value, ":") {
-				return nil, f, invalid("filter for '%s' should not contain ':': %s", key, value)
+				return nil, f, apierr.Invalid("filter for '%s' should not contain ':': %s", key, value)
 			}
 			proto, ports := nat.SplitProtoPort(value)
 			first, last, err := nat.ParsePortRange(ports)
 			if err != nil {
-				return nil, f, invalid("error while looking up for %s %s: %w", key, value, err)
+				return nil, f, apierr.Invalid("error while looking up for %s %s: %w", key, value, err)
 			}
 			for p := first; p <= last; p++ {
 				into[fmt.Sprintf("%d/%s", p, proto)] = true
@@ -276,7 +297,7 @@ func copyContainers(w io.Writer, r io.Reader, limit int, show func(json.RawMessa
 }
 
 // inspectContainer shows a container in the swarm's networks as if the engine knew these networks.
-func (s *Server) inspectContainer(
+func (s *containerServer) inspectContainer(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {
 	raw := jsonObject{}
@@ -304,16 +325,16 @@ func (s *Server) inspectContainer(
 
 // resolveHostname replaces a task's host name in the path by the ID of its container. The host name is the start of the
 // task's ID. In Docker it is the start of the container's ID, and programs use it to inspect their own container.
-func (s *Server) resolveHostname(r *http.Request, path string) (*http.Request, string) {
+func (s *containerServer) resolveHostname(r *http.Request, path string) (*http.Request, string) {
 	segs := segments(path)
-	if s.cfg.Dialer == nil || segs[0] != "containers" || len(segs) < 2 || len(segs[1]) != hostnameLen {
+	if s.dialer == nil || segs[0] != "containers" || len(segs) < 2 || len(segs[1]) != hostnameLen {
 		return r, path
 	}
-	for task := range s.cfg.Node.Assignments().Tasks {
+	for task := range s.node.Assignments().Tasks {
 		if !strings.HasPrefix(task, segs[1]) {
 			continue
 		}
-		id, err := s.cfg.Dialer.TaskContainer(r.Context(), task)
+		id, err := s.dialer.TaskContainer(r.Context(), task)
 		if err != nil {
 			break // the engine reports that it does not know the name
 		}
@@ -330,3 +351,15 @@ func (s *Server) resolveHostname(r *http.Request, path string) (*http.Request, s
 // hostnameLen is how many characters of its task's ID a container's host name has, as many as Docker takes of the
 // container's ID.
 const hostnameLen = 12
+
+// Attacher connects containers of `docker run --network` to the swarm's networks.
+type Attacher interface {
+	// Labels returns the labels that such a container must have, so that the node notices its start and its end.
+	Labels() map[string]string
+	// Attachable lists the attachable networks, including those that this node does not carry.
+	Attachable(ctx context.Context) ([]state.AssignedNetwork, error)
+	// Attach connects a container. When it returns, a container named a.Sandbox runs, whose network namespace the
+	// attached one joins when it starts. The connection ends with that sandbox. detach ends it earlier, if the
+	// container does not start.
+	Attach(ctx context.Context, a state.AttachedContainer) (detach func(), err error)
+}

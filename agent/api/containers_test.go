@@ -15,6 +15,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/go-connections/nat"
 
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -111,7 +112,7 @@ func (taskDialer) TaskContainer(context.Context, string) (string, error) { retur
 // A task's container looks as in Docker's swarm, for users and for programs that inspect their own container.
 func TestContainerOfTask(t *testing.T) {
 	l := &fakeNode{
-		status: Status{State: swarm.LocalNodeStateActive, NodeID: testWorker},
+		status: control.Status{State: swarm.LocalNodeStateActive, NodeID: testWorker},
 		assignments: state.Assignments{
 			Tasks: map[string]state.AssignedTask{taskID: {
 				Task: state.Task{ID: taskID, ServiceID: "s", Networks: []state.Attachment{

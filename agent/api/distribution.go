@@ -9,11 +9,11 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/distribution/reference"
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/registry"
-	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
 )
 
 const (
@@ -88,7 +88,7 @@ func (e *engine) distribution(
 	u := url.URL{Scheme: "http", Host: client.DummyHost, Path: "/v" + v + "/distribution/" + name + "/json"}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
 	if err != nil {
-		return found, invalid("image name %q: %w", name, err)
+		return found, apierr.Invalid("image name %q: %w", name, err)
 	}
 	if auth != "" {
 		req.Header.Set(registry.AuthHeader, auth)
@@ -109,30 +109,4 @@ func (e *engine) distribution(
 		return found, fmt.Errorf("decode the engine's answer about image %s: %w", name, err)
 	}
 	return found, nil
-}
-
-// pinImage adds the digest to a spec for clients that leave this to the server (API before 1.30). It returns a warning
-// if it finds none.
-func (b *Backend) pinImage(spec *swarm.ServiceSpec, auth string) (warning string) {
-	c := spec.TaskTemplate.ContainerSpec
-	if c == nil || b.resolveImage == nil {
-		return ""
-	}
-	ref, err := reference.ParseNormalizedNamed(c.Image)
-	if err != nil {
-		return "" // an ID, or a name that validation rejects
-	}
-	if _, pinned := ref.(reference.Digested); pinned {
-		return ""
-	}
-	ref = reference.TagNameOnly(ref)
-	found, err := b.resolveImage(context.Background(), "", reference.FamiliarString(ref), auth)
-	if err == nil {
-		var pinned reference.Canonical
-		if pinned, err = reference.WithDigest(ref, found.Descriptor.Digest); err == nil {
-			c.Image = reference.FamiliarString(pinned)
-			return ""
-		}
-	}
-	return fmt.Sprintf("unable to pin image %s to digest: %s", c.Image, err)
 }

@@ -3,12 +3,11 @@
 //
 // One router (router.go) serves four kinds of requests:
 //
-//   - Swarm routes (/swarm, /services, /nodes, /tasks, /secrets, /configs) go to Docker's own swarm router with
-//     Backend, which reads views of the cluster's store and proposes batches. The leader serves them. Other managers
-//     forward them to it (forward.go) and, after a change, wait until their own store has caught up, so that users read
-//     what they have written. A worker answers with Docker's own 503. The program's own routes about services
-//     (service_placement.go) and secrets (secrets.go) work in the same way.
-//   - Networks (networks.go) and volumes (cluster_volumes.go) are those of the swarm and those of the node's engine.
+//   - Swarm routes (/swarm, /services, /nodes, /tasks, /secrets, /configs) go to control.Backend. The leader serves
+//     them. Other managers forward them to it (forward.go) and, after a change, wait until their own store has caught
+//     up, so that users read what they have written. A worker answers with Docker's own 503. The own routes that change
+//     the swarm work in the same way; those about one node are in own_routes.go. Package ownapi has their client.
+//   - Networks (networks.go) and volumes (volumes.go) are those of the swarm and those of the node's engine.
 //   - System routes (system.go: _ping, version, info) return the engine's responses with the part about the swarm
 //     replaced.
 //   - All other requests are proxied to the node's container engine (proxy.go), including connection upgrades. The API
@@ -16,13 +15,6 @@
 //     (engine_version.go). Sandbox containers are hidden from lists of containers. Containers in the network namespace
 //     of a sandbox are shown with their networks and ports in the swarm (container_view.go). The networks of
 //     those that users have created can change (network_connect.go).
-//
-// A spec is validated before anything else happens (service_defaults.go, service_mode.go, validate.go and what that
-// calls), with the rules and texts of Swarm's control API. Settings that could never work, or would silently have no
-// effect, are rejected, too.
-//
-// A feature that meshswarm does not have answers 501 and names the feature (service_unsupported.go), never a false
-// success. Errors have the classes of Docker's errors, which Docker's httpstatus maps to a status.
 //
 // While people have access, a manager also serves them on a port of their own (people_server.go, people_request.go).
 // A viewer's requests and answers pass through the rules of agent/access (viewer.go). Changes go to the audit log
@@ -36,6 +28,6 @@
 // events, people's connections, the changed networks of containers (in a file), and the API version that the engine
 // last reported.
 //
-// The package does not decide what runs where (sched), does not move nodes in or out of the swarm (package agent does
-// that, behind LocalNode) and does not fetch logs (agent/dispatch and agent/rpc do that, behind Cluster).
+// Below agent/internal, control answers from the store, validate checks specs, listen opens the addresses, and apierr
+// gives errors their status.
 package api

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/url"
@@ -14,6 +15,9 @@ import (
 
 	"github.com/docker/docker/api/types/versions"
 	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/validate"
 )
 
 const (
@@ -29,6 +33,7 @@ const (
 type engine struct {
 	host      string // as users write it: unix:///var/run/docker.sock
 	transport *http.Transport
+	log       *slog.Logger
 
 	mu       sync.Mutex
 	last     pingResult
@@ -38,9 +43,9 @@ type engine struct {
 // pingResult has the engine's API version and the version of its builder.
 type pingResult struct{ version, builder string }
 
-func newEngine(c *client.Client) *engine {
+func newEngine(c *client.Client, log *slog.Logger) *engine {
 	dial := c.Dialer()
-	return &engine{host: c.DaemonHost(), transport: &http.Transport{
+	return &engine{host: c.DaemonHost(), log: log, transport: &http.Transport{
 		DialContext:         func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
 		DisableCompression:  true,
 		MaxIdleConnsPerHost: 8,
@@ -52,7 +57,7 @@ func (e *engine) close() { e.transport.CloseIdleConnections() }
 
 // unreachable returns the error for an engine that does not answer.
 func (e *engine) unreachable(err error) error {
-	return unavailable("the container engine at %s does not answer: %w", e.host, err)
+	return apierr.Unavailable("the container engine at %s does not answer: %w", e.host, err)
 }
 
 // ping returns the engine's versions, from the cache if they are recent.
@@ -180,7 +185,7 @@ func (e *engine) localNetwork(name string) bool {
 	defer cancel()
 	var n struct{ Name, Scope string }
 	return name != "" && e.query(ctx, "", http.MethodGet, "/networks/"+url.PathEscape(name), nil, &n) == nil &&
-		n.Name == name && n.Scope != scopeSwarm
+		n.Name == name && n.Scope != validate.ScopeSwarm
 }
 
 // engineError is an error response of the engine, which the client gets as it is.
@@ -205,10 +210,10 @@ func (e *engineError) write(w http.ResponseWriter) {
 
 // command sends the engine a request of this program's own, in the client's API version. An error response is returned
 // as *engineError.
-func (s *Server) command(
+func (e *engine) command(
 	ctx context.Context, vars map[string]string, method, path string, query url.Values, body []byte,
 ) error {
-	v, err := s.engine.negotiate(ctx, vars["version"])
+	v, err := e.negotiate(ctx, vars["version"])
 	if err != nil {
 		return err
 	}
@@ -216,7 +221,7 @@ func (s *Server) command(
 	if body != nil {
 		in = bytes.NewReader(body)
 	}
-	resp, err := s.engine.do(ctx, method, "/v"+v+path, query, in)
+	resp, err := e.do(ctx, method, "/v"+v+path, query, in)
 	if err != nil {
 		return err
 	}
@@ -226,7 +231,7 @@ func (s *Server) command(
 	}
 	text, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
 	if err != nil {
-		return s.engine.unreachable(err)
+		return e.unreachable(err)
 	}
 	return &engineError{code: resp.StatusCode, body: text}
 }

@@ -13,6 +13,9 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/versions"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/listen"
 )
 
 // Clients rely on the API version of the socket, which is often newer than the engine's. Options that an older engine
@@ -27,17 +30,17 @@ const multipleNetworksVersion = "1.44"
 type versionedOption struct{ name, since string }
 
 // checkOptions rejects options that the client's API version has and the engine's does not.
-func (s *Server) checkOptions(ctx context.Context, version string, used []versionedOption) error {
+func (e *engine) checkOptions(ctx context.Context, version string, used []versionedOption) error {
 	if len(used) == 0 {
 		return nil
 	}
-	p, err := s.engine.ping(ctx)
+	p, err := e.ping(ctx)
 	if err != nil {
 		return err
 	}
 	for _, o := range used {
 		if engineLacks(p, version, o.since) {
-			return invalid("%q requires API version %s, but the Docker daemon API version is %s",
+			return apierr.Invalid("%q requires API version %s, but the Docker daemon API version is %s",
 				o.name, o.since, p.version)
 		}
 	}
@@ -110,15 +113,15 @@ func containerOptions(r *container.CreateRequest) []versionedOption {
 }
 
 // createEngineContainer has the engine create a container in its own networks.
-func (s *Server) createEngineContainer(
+func (e *engine) createEngineContainer(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string, req *container.CreateRequest,
 ) error {
-	p, err := s.engine.ping(ctx)
+	p, err := e.ping(ctx)
 	if err != nil {
 		return err
 	}
 	if req.NetworkingConfig == nil || !engineLacks(p, vars["version"], multipleNetworksVersion) {
-		return s.proxy(ctx, w, r, vars)
+		return e.proxy(ctx, w, r, vars)
 	}
 	first, later := splitEndpoints(req)
 	if err := changeBody(r, func(o jsonObject) error {
@@ -136,18 +139,18 @@ func (s *Server) createEngineContainer(
 		return err
 	}
 	if len(later) == 0 {
-		return s.proxy(ctx, w, r, vars)
+		return e.proxy(ctx, w, r, vars)
 	}
-	made := &bufferedResponse{header: http.Header{}}
-	if err := s.proxy(ctx, made, r, vars); err != nil {
+	made := &listen.Buffer{}
+	if err := e.proxy(ctx, made, r, vars); err != nil {
 		return err
 	}
-	if made.code == http.StatusCreated {
-		if err := s.connectNetworks(ctx, vars, made.Bytes(), later); err != nil {
+	if made.Code == http.StatusCreated {
+		if err := e.connectNetworks(ctx, vars, made.Bytes(), later); err != nil {
 			return err
 		}
 	}
-	return made.copyTo(w)
+	return made.CopyTo(w)
 }
 
 // splitEndpoints chooses the network in which an older engine creates a container. It is connected to the others later.
@@ -175,21 +178,21 @@ func splitEndpoints(r *container.CreateRequest) (first, later map[string]*networ
 }
 
 // connectNetworks connects a new container to the other networks. If that fails, it removes the container.
-func (s *Server) connectNetworks(
+func (e *engine) connectNetworks(
 	ctx context.Context, vars map[string]string, made []byte, later map[string]*network.EndpointSettings,
 ) error {
 	var c container.CreateResponse
 	if err := json.Unmarshal(made, &c); err != nil {
 		return err
 	}
-	for name, e := range later {
-		body, err := json.Marshal(network.ConnectOptions{Container: c.ID, EndpointConfig: e})
+	for name, endpoint := range later {
+		body, err := json.Marshal(network.ConnectOptions{Container: c.ID, EndpointConfig: endpoint})
 		if err != nil {
 			return err
 		}
-		err = s.command(ctx, vars, http.MethodPost, "/networks/"+url.PathEscape(name)+"/connect", nil, body)
+		err = e.command(ctx, vars, http.MethodPost, "/networks/"+url.PathEscape(name)+"/connect", nil, body)
 		if err != nil {
-			_ = s.removeContainer(context.WithoutCancel(ctx), vars, c.ID)
+			_ = e.removeContainer(context.WithoutCancel(ctx), vars, c.ID)
 			return err
 		}
 	}
@@ -198,15 +201,15 @@ func (s *Server) connectNetworks(
 
 // createEngineNetwork has the engine create a network of its own. An older engine creates a second network of the same
 // name, unless the request has CheckDuplicate.
-func (s *Server) createEngineNetwork(
+func (e *engine) createEngineNetwork(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string, req *network.CreateRequest,
 ) error {
-	p, err := s.engine.ping(ctx)
+	p, err := e.ping(ctx)
 	if err != nil {
 		return err
 	}
 	if req.EnableIPv4 != nil && !*req.EnableIPv4 {
-		if err := s.checkOptions(ctx, vars["version"], []versionedOption{{"--ipv4", "1.48"}}); err != nil {
+		if err := e.checkOptions(ctx, vars["version"], []versionedOption{{"--ipv4", "1.48"}}); err != nil {
 			return err
 		}
 	}
@@ -218,15 +221,15 @@ func (s *Server) createEngineNetwork(
 			return err
 		}
 	}
-	made := &bufferedResponse{header: http.Header{}}
-	if err := s.proxy(ctx, made, r, vars); err != nil {
+	made := &listen.Buffer{}
+	if err := e.proxy(ctx, made, r, vars); err != nil {
 		return err
 	}
 	// This is the response of an engine that would need the managers of a swarm of its own. Docker 20.10 gives it
 	// the status of any failure, so only its text tells it apart.
-	if req.Driver != "" && (made.code == http.StatusServiceUnavailable ||
-		made.code == http.StatusInternalServerError && strings.Contains(made.String(), "not a swarm manager")) {
-		return notSupported("the network driver %q is not supported in swarm mode: use overlay", req.Driver)
+	if req.Driver != "" && (made.Code == http.StatusServiceUnavailable ||
+		made.Code == http.StatusInternalServerError && strings.Contains(made.String(), "not a swarm manager")) {
+		return apierr.NotSupported("the network driver %q is not supported in swarm mode: use overlay", req.Driver)
 	}
-	return made.copyTo(w)
+	return made.CopyTo(w)
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/docker/docker/api/types/filters"
 	timetypes "github.com/docker/docker/api/types/time"
 
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -32,7 +34,8 @@ func (s *Server) getEvents(ctx context.Context, w http.ResponseWriter, r *http.R
 		return err
 	}
 	if !until.IsZero() && until.Before(since) {
-		return invalid("`since` time (%s) cannot be after `until` time (%s)", r.Form.Get("since"), r.Form.Get("until"))
+		return apierr.Invalid("`since` time (%s) cannot be after `until` time (%s)", r.Form.Get("since"),
+			r.Form.Get("until"))
 	}
 	f, err := filters.FromJSON(r.Form.Get("filters"))
 	if err != nil {
@@ -42,8 +45,8 @@ func (s *Server) getEvents(ctx context.Context, w http.ResponseWriter, r *http.R
 	if err != nil {
 		return err
 	}
-	s.eventBuffer.catchUp(ctx)
-	past, reader, end := s.eventBuffer.subscribe()
+	s.eventBuffer.CatchUp(ctx)
+	past, reader, end := s.eventBuffer.Subscribe()
 	defer end()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -62,7 +65,7 @@ func (s *Server) getEvents(ctx context.Context, w http.ResponseWriter, r *http.R
 	_ = out.rc.Flush()
 	ours := func(e events.Message) {
 		at := time.Unix(0, e.TimeNano)
-		if matchEvent(f, e) && (until.IsZero() || at.Before(until)) {
+		if control.MatchEvent(f, e) && (until.IsZero() || at.Before(until)) {
 			text, err := json.Marshal(e)
 			if err == nil {
 				out.write(text)
@@ -78,10 +81,10 @@ func (s *Server) getEvents(ctx context.Context, w http.ResponseWriter, r *http.R
 	}
 	// The engine ends the stream: it gets the same until.
 	done := make(chan error, 1)
-	go func() { done <- out.copy(resp.Body, s.showFirstIDs) }()
+	go func() { done <- out.copy(resp.Body, s.containers.connections.showFirstIDs) }()
 	for {
 		select {
-		case e, ok := <-reader.ch:
+		case e, ok := <-reader.Events:
 			if !ok { // the client is too slow
 				cancel()
 				<-done
@@ -101,11 +104,11 @@ func eventTime(text string, now time.Time) (time.Time, error) {
 	}
 	ts, err := timetypes.GetTimestamp(text, now)
 	if err != nil {
-		return time.Time{}, invalid("%w", err)
+		return time.Time{}, apierr.Invalid("%w", err)
 	}
 	sec, nano, err := timetypes.ParseTimestamps(ts, -1)
 	if err != nil {
-		return time.Time{}, invalid("%w", err)
+		return time.Time{}, apierr.Invalid("%w", err)
 	}
 	if sec == -1 {
 		return time.Time{}, nil

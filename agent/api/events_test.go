@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -39,9 +40,9 @@ func TestEvents(t *testing.T) {
 				Spec: swarm.SecretSpec{Annotations: swarm.Annotations{Name: state.NewID()}},
 			},
 		})
-		s.eventBuffer.mu.Lock()
-		defer s.eventBuffer.mu.Unlock()
-		return len(s.eventBuffer.past) > 0
+		past, _, end := s.eventBuffer.Subscribe()
+		defer end()
+		return len(past) > 0
 	})
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -122,7 +123,7 @@ type lateManager struct {
 	ready atomic.Bool
 }
 
-func (l *lateManager) Cluster() (Cluster, bool) { return l.cluster, l.ready.Load() }
+func (l *lateManager) Cluster() (control.Cluster, bool) { return l.cluster, l.ready.Load() }
 
 // The first changes on a new manager are events, like all others.
 func TestFirstEvents(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
@@ -16,8 +17,12 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/errdefs"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
+	"github.com/meshswarm/meshswarm/agent/internal/listen"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -35,19 +40,31 @@ const (
 	missingLeaderWait = time.Second
 	leaderPoll        = 20 * time.Millisecond
 	// forwardTimeout limits a forwarded request that is not a stream. It is longer than the leader's own limit.
-	forwardTimeout = requestTimeout + 5*time.Second
+	forwardTimeout = control.RequestTimeout + 5*time.Second
 	// deposedGrace is how long a manager that no longer leads may still take to answer.
 	deposedGrace = 2 * time.Second
 	// catchUpTimeout limits how long a follower waits for its own replica after a forwarded change.
 	catchUpTimeout = 5 * time.Second
 )
 
+// forwarder takes requests to the leader.
+type forwarder struct {
+	node      control.LocalNode
+	backend   *control.Backend
+	transport http.RoundTripper // Config.Forward
+	metrics   *metrics
+	log       *slog.Logger
+	// wait limits how long requests wait for a leader. missing is set while the last one has waited in vain.
+	wait    time.Duration
+	missing atomic.Bool
+}
+
 // viaLeader runs a handler on the leader: on this node, or by forwarding the request. During an election it waits for
 // the next leader. It repeats a request only if that is known to have changed nothing. If this is not known, the error
 // says so.
-func (s *Server) viaLeader(next httputils.APIFunc) httputils.APIFunc {
+func (f *forwarder) viaLeader(next httputils.APIFunc) httputils.APIFunc {
 	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
-		c, err := s.awaitManager(ctx)
+		c, err := f.awaitManager(ctx)
 		if err != nil {
 			return err
 		}
@@ -64,7 +81,7 @@ func (s *Server) viaLeader(next httputils.APIFunc) httputils.APIFunc {
 			return !errors.Is(err, state.ErrNotLeader), err
 		}
 		if !isForwarded(ctx) {
-			return s.forwardToLeader(ctx, c, w, r, body, here)
+			return f.forwardToLeader(ctx, c, w, r, body, here)
 		}
 		if done, err := here(); done {
 			return err
@@ -76,10 +93,10 @@ func (s *Server) viaLeader(next httputils.APIFunc) httputils.APIFunc {
 
 // awaitRejoin waits while a node that has just started rejoins its swarm, so that requests directly after a restart
 // succeed.
-func (s *Server) awaitRejoin(ctx context.Context) {
-	wait, cancel := context.WithTimeout(ctx, s.leaderWait)
+func (f *forwarder) awaitRejoin(ctx context.Context) {
+	wait, cancel := context.WithTimeout(ctx, f.wait)
 	defer cancel()
-	for st := s.cfg.Node.Status(); st.Rejoining && st.Error == ""; st = s.cfg.Node.Status() {
+	for st := f.node.Status(); st.Rejoining && st.Error == ""; st = f.node.Status() {
 		if ctxtime.Sleep(wait, leaderPoll) != nil {
 			return
 		}
@@ -87,13 +104,13 @@ func (s *Server) awaitRejoin(ctx context.Context) {
 }
 
 // awaitManager returns this node's view of the cluster. It waits for a manager that has just started to open it.
-func (s *Server) awaitManager(ctx context.Context) (Cluster, error) {
-	s.awaitRejoin(ctx)
-	wait, cancel := context.WithTimeout(ctx, s.leaderWait)
+func (f *forwarder) awaitManager(ctx context.Context) (control.Cluster, error) {
+	f.awaitRejoin(ctx)
+	wait, cancel := context.WithTimeout(ctx, f.wait)
 	defer cancel()
 	for {
-		c, err := s.backend.manager()
-		st := s.cfg.Node.Status()
+		c, err := f.backend.Manager()
+		st := f.node.Status()
 		if err == nil || !st.Manager || st.State != swarm.LocalNodeStateActive || st.Error != "" {
 			return c, err
 		}
@@ -105,50 +122,50 @@ func (s *Server) awaitManager(ctx context.Context) (Cluster, error) {
 
 // forwardToLeader sends the request to the leader, and waits until there is one. here runs it on this node; it returns
 // false if nothing was changed because this node does not lead.
-func (s *Server) forwardToLeader(
+func (f *forwarder) forwardToLeader(
 	ctx context.Context,
-	c Cluster,
+	c control.Cluster,
 	w http.ResponseWriter,
 	r *http.Request,
 	body []byte,
 	here func() (done bool, err error),
 ) error {
-	limit := s.leaderWait
-	if s.leaderMissing.Load() {
+	limit := f.wait
+	if f.missing.Load() {
 		limit = min(limit, missingLeaderWait)
 	}
 	wait, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	tick := time.NewTicker(leaderPoll)
 	defer tick.Stop()
-	self := s.cfg.Node.Status().NodeID
+	self := f.node.Status().NodeID
 	for {
 		done, err := here()
-		if id, addr := c.Leader(); !done && addr != "" && id != self && s.cfg.Forward != nil {
-			if done, err = s.forward(ctx, c, addr, w, r, body); done {
-				s.metrics.forwards.WithLabelValues("answered").Inc()
+		if id, addr := c.Leader(); !done && addr != "" && id != self && f.transport != nil {
+			if done, err = f.forward(ctx, c, addr, w, r, body); done {
+				f.metrics.forwards.WithLabelValues("answered").Inc()
 			} else if _, next := c.Leader(); next != "" && next != addr {
 				continue // even if the old leader took all the time
 			}
 		}
 		if done {
-			s.leaderMissing.Store(false)
+			f.missing.Store(false)
 			return err
 		}
 		select {
 		case <-tick.C:
 		case <-wait.Done():
-			s.metrics.forwards.WithLabelValues("no_leader").Inc()
-			s.leaderMissing.Store(ctx.Err() == nil)
-			return noLeader(c)
+			f.metrics.forwards.WithLabelValues("no_leader").Inc()
+			f.missing.Store(ctx.Err() == nil)
+			return control.NoLeader(c)
 		}
 	}
 }
 
 // forward sends the request to one manager and copies its response. It returns false if that manager has certainly
 // changed nothing and the request should be repeated.
-func (s *Server) forward(
-	ctx context.Context, c Cluster, addr string, w http.ResponseWriter, r *http.Request, body []byte,
+func (f *forwarder) forward(
+	ctx context.Context, c control.Cluster, addr string, w http.ResponseWriter, r *http.Request, body []byte,
 ) (done bool, err error) {
 	if !isStream(r) {
 		var cancel context.CancelFunc
@@ -177,24 +194,24 @@ func (s *Server) forward(
 			stop(errDeposed)
 		}
 	}()
-	resp, err := s.cfg.Forward.RoundTrip(req)
+	resp, err := f.transport.RoundTrip(req)
 	close(answered)
 	if err != nil {
-		s.log.Debug("leader does not answer", "addr", addr, "err", err)
+		f.log.Debug("leader does not answer", "addr", addr, "err", err)
 		switch {
 		case ctx.Err() == nil && (reads || !sent.Load()):
 			return false, nil
 		case reads:
-			return true, unavailable("the leader at %s does not answer: %w", addr, err)
+			return true, apierr.Unavailable("the leader at %s does not answer: %w", addr, err)
 		}
-		return true, unavailable("the leader at %s stopped answering: %s", addr, textOpen)
+		return true, apierr.Unavailable("the leader at %s stopped answering: %s", addr, control.TextOpen)
 	}
 	defer resp.Body.Close()
 	if resp.Header.Get(notLeaderHeader) != "" {
 		return false, nil
 	}
 	if !reads || r.URL.Path == ownapi.PathIndex {
-		s.catchUp(ctx, c, resp.Header.Get(ownapi.IndexHeader))
+		f.catchUp(ctx, c, resp.Header.Get(ownapi.IndexHeader))
 		noteIndex(w, resp.Header.Get(ownapi.IndexHeader))
 	}
 	copyResponse(w, resp)
@@ -205,7 +222,7 @@ var errDeposed = errors.New("it leads no more")
 
 // deposed waits until the manager at addr has answered (false), or another one leads and this one has had its time to
 // answer (true). Without it, a request would wait for a stopped manager, whose connections stay open.
-func deposed(ctx context.Context, c Cluster, addr string, answered <-chan struct{}, reads bool) bool {
+func deposed(ctx context.Context, c control.Cluster, addr string, answered <-chan struct{}, reads bool) bool {
 	tick := time.NewTicker(leaderPoll)
 	defer tick.Stop()
 	var since time.Time
@@ -228,8 +245,8 @@ func deposed(ctx context.Context, c Cluster, addr string, answered <-chan struct
 	}
 }
 
-func (s *Server) index(_ context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
-	if c, manager := s.cfg.Node.Cluster(); manager { // also for a client of the leader itself
+func (f *forwarder) index(_ context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
+	if c, manager := f.node.Cluster(); manager { // also for a client of the leader itself
 		w.Header().Set(ownapi.IndexHeader, strconv.FormatUint(c.Store().Index(), 10))
 	}
 	w.WriteHeader(http.StatusNoContent)
@@ -238,17 +255,17 @@ func (s *Server) index(_ context.Context, w http.ResponseWriter, _ *http.Request
 
 // caughtUp runs a handler that reads this manager's own store when the store has all that any manager has acknowledged
 // so far. Without a leader, the handler sees the store as it is.
-func (s *Server) caughtUp(next httputils.APIFunc) httputils.APIFunc {
+func (f *forwarder) caughtUp(next httputils.APIFunc) httputils.APIFunc {
 	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
-		if _, manager := s.cfg.Node.Cluster(); manager && !isForwarded(ctx) {
+		if _, manager := f.node.Cluster(); manager && !isForwarded(ctx) {
 			ask, cancel := context.WithTimeout(ctx, managersTimeout)
 			defer cancel()
 			req, err := http.NewRequestWithContext(ask, http.MethodGet, ownapi.PathIndex, http.NoBody)
 			if err != nil {
 				return err
 			}
-			if err := s.viaLeader(s.index)(ask, &bufferedResponse{header: http.Header{}}, req, nil); err != nil {
-				s.log.Debug("answered without the leader", "path", r.URL.Path, "err", err)
+			if err := f.viaLeader(f.index)(ask, &listen.Buffer{}, req, nil); err != nil {
+				f.log.Debug("answered without the leader", "path", r.URL.Path, "err", err)
 			}
 		}
 		return next(ctx, w, r, vars)
@@ -262,7 +279,7 @@ func isStream(r *http.Request) bool {
 
 // catchUp waits for this manager's replica, so that the user's next read here sees the change. If the replica stays
 // behind, the change is still a success.
-func (s *Server) catchUp(ctx context.Context, c Cluster, header string) {
+func (f *forwarder) catchUp(ctx context.Context, c control.Cluster, header string) {
 	index, err := strconv.ParseUint(header, 10, 64)
 	if err != nil {
 		return
@@ -270,7 +287,7 @@ func (s *Server) catchUp(ctx context.Context, c Cluster, header string) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	if err := c.Store().WaitIndex(ctx, index); err != nil {
-		s.log.Warn("own store lags behind the leader's", "err", err)
+		f.log.Warn("own store lags behind the leader's", "err", err)
 	}
 }
 
@@ -299,3 +316,6 @@ func (w *indexWriter) Write(b []byte) (int, error) {
 }
 
 func (w *indexWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// errNotLeader answers a forwarded request on a manager that does not lead. The manager that forwarded it tries again.
+var errNotLeader = errdefs.Unavailable(errors.New("this manager is not the leader"))

@@ -19,6 +19,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -45,13 +46,7 @@ func (s *toServer) RoundTrip(r *http.Request) (*http.Response, error) {
 func pair(t *testing.T) (leader, follower *fakeCluster, c *client.Client, rt *toServer) {
 	t.Helper()
 	leader = newFakeCluster(t)
-	ls, _ := start(t, Config{
-		Node:    managerNode(leader),
-		Explain: func(_ state.View, id string, _ time.Time) (any, error) { return id, nil },
-		PlanRebalance: func(state.View, string, time.Time) ([]state.Move, error) {
-			return []state.Move{{TaskID: "t1", Slot: 1}}, nil
-		},
-	})
+	ls, _ := start(t, Config{Node: managerNode(leader)})
 	hs := httptest.NewServer(ls.Handler())
 	t.Cleanup(hs.Close)
 	follower = newFakeCluster(t)
@@ -116,11 +111,12 @@ func TestForward(t *testing.T) {
 	_, _, err := c.ServiceInspectWithRaw(t.Context(), "none", swarm.ServiceInspectOptions{})
 	wantError(t, err, cerrdefs.IsNotFound, "service none not found")
 	if code, _, text := raw(t, socketOf(c), http.MethodGet, "/meshswarm/services/web/explain", ""); code != 200 ||
-		strings.TrimSpace(text) != `"`+id+`"` {
+		!strings.Contains(text, `"ServiceID":"`+id+`"`) {
 		t.Errorf("explain: %d %s", code, text)
 	}
-	if code, _, text := raw(t, socketOf(c), http.MethodPost, "/meshswarm/services/web/rebalance", ""); code != 200 ||
-		follower.store.View().Service(id).Rebalance == nil {
+	uneven := createUneven(t, leader, c, "uneven")
+	if code, _, text := raw(t, socketOf(c), http.MethodPost, "/meshswarm/services/uneven/rebalance", ""); code != 200 ||
+		follower.store.View().Service(uneven).Rebalance == nil {
 		t.Errorf("rebalance: %d %s", code, text)
 	}
 	n, err := c.NetworkCreate(t.Context(), "back", network.CreateOptions{Driver: "overlay"})
@@ -185,7 +181,7 @@ func TestForwardWithoutLeader(t *testing.T) {
 	_, err := c.ServiceList(t.Context(), swarm.ServiceListOptions{})
 	wantError(t, err, cerrdefs.IsUnavailable, "The swarm does not have a leader")
 	follower.setLeader(testNode) // there is a leader, but it does not serve yet
-	wantError(t, noLeader(follower), cerrdefs.IsUnavailable, "The swarm's leader does not answer yet")
+	wantError(t, control.NoLeader(follower), cerrdefs.IsUnavailable, "The swarm's leader does not answer yet")
 	follower.setLeader("")
 	if time.Since(began) < 500*time.Millisecond {
 		t.Error("it did not wait for an election")
@@ -212,7 +208,7 @@ func TestForwardAcrossDeposition(t *testing.T) {
 	follower.lose = errors.New("leadership lost meanwhile")
 	follower.mu.Unlock()
 	_, err := c.ServiceCreate(t.Context(), spec("again"), swarm.ServiceCreateOptions{})
-	wantError(t, err, cerrdefs.IsUnavailable, textOpen)
+	wantError(t, err, cerrdefs.IsUnavailable, control.TextOpen)
 }
 
 // A stopped leader keeps its connections open. Requests to it continue as soon as another manager leads.
@@ -238,7 +234,7 @@ func TestForwardToStoppedLeader(t *testing.T) {
 	follower.leader, follower.addr = testWorker, "192.0.2.2:2377"
 	follower.mu.Unlock()
 	for range 2 {
-		if err := <-got; err != nil && !strings.Contains(err.Error(), textOpen) {
+		if err := <-got; err != nil && !strings.Contains(err.Error(), control.TextOpen) {
 			t.Error(err)
 		}
 	}

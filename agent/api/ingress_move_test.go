@@ -9,6 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -17,7 +18,7 @@ import (
 func TestMoveIngress(t *testing.T) {
 	fc := newFakeCluster(t)
 	_, c := start(t, Config{Node: managerNode(fc)})
-	in, node := ingressNetwork(fc.store.View()).Clone(), fc.store.View().Node(testWorker).Clone()
+	in, node := fc.store.View().NetworkByName("ingress").Clone(), fc.store.View().Node(testWorker).Clone()
 	in.IPAM = in.Spec.IPAMOptions
 	for _, p := range []string{"0.0.0.0/1", "10.0.0.0/24", "10.232.5.0/24"} {
 		node.HostPrefixes = append(node.HostPrefixes, netip.MustParsePrefix(p))
@@ -26,7 +27,7 @@ func TestMoveIngress(t *testing.T) {
 	fc.change(t, node)
 	want := []ownapi.Overlap{{Network: "ingress", Ingress: true, Subnet: "10.0.0.0/20", Node: "node2",
 		Route: "10.0.0.0/24"}}
-	if got := swarmOverlaps(fc.store.View()); !slices.Equal(got, want) {
+	if got := control.SwarmOverlaps(fc.store.View()); !slices.Equal(got, want) {
 		t.Errorf("overlaps: %+v", got)
 	}
 	ids, addr := map[string]string{}, netip.MustParseAddr("10.0.0.2")
@@ -51,7 +52,7 @@ func TestMoveIngress(t *testing.T) {
 	}
 	move("", 409, "upgrade them first")
 	cluster := fc.store.View().Cluster().Clone()
-	cluster.Level = moveLevel
+	cluster.Level = 3
 	fc.change(t, cluster)
 	move("fd00::/64", 400, "no IPv4 subnet")
 	move("10.0.1.0/24", 403, "of network ingress")

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/docker/docker/api/server/httputils"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
 )
 
 // jsonObject is a JSON object of the engine or for it. Fields that this program does not know stay as they are.
@@ -81,7 +83,7 @@ func changeBody(r *http.Request, change func(jsonObject) error) error {
 	}
 	o := jsonObject{}
 	if err := json.Unmarshal(body, &o); err != nil {
-		return invalid("read the request: %w", err)
+		return apierr.Invalid("read the request: %w", err)
 	}
 	if err := change(o); err != nil {
 		return err

@@ -11,12 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/docker/docker/api/types/backend"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/pkg/stdcopy"
-
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // timedLog is a task's log with lines at the given seconds, as an engine sends it.
@@ -89,60 +86,5 @@ func TestServiceLogsAreInOrder(t *testing.T) {
 	slices.Sort(got[min(2, len(got)):])
 	if want := "a17 b18 a20 b20 c20"; strings.Join(got, " ") != want {
 		t.Errorf("followed: %s, want %s", got, want)
-	}
-}
-
-func TestFinished(t *testing.T) {
-	n := func(n uint64) *uint64 { return &n }
-	replicated := swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: n(2)}}
-	job := swarm.ServiceMode{ReplicatedJob: &swarm.ReplicatedJob{MaxConcurrent: n(1), TotalCompletions: n(2)}}
-	const done, failed, running, shutdown = swarm.TaskStateComplete, swarm.TaskStateFailed, swarm.TaskStateRunning,
-		swarm.TaskStateShutdown
-	type tasks [][2]swarm.TaskState // observed, desired
-	for _, tt := range []struct {
-		name  string
-		mode  swarm.ServiceMode
-		tasks tasks
-		want  bool
-	}{
-		{"given up", replicated, tasks{{done, shutdown}, {failed, shutdown}}, true},
-		{"one runs", replicated, tasks{{done, shutdown}, {running, running}}, false},
-		{"one has just ended", replicated, tasks{{done, shutdown}, {failed, running}}, false},
-		{"one is still to come", replicated, tasks{{done, shutdown}}, false},
-		{"job", job, tasks{{done, done}, {done, done}}, true},
-		{"job in the middle", job, tasks{{done, done}}, false},
-		{"job that is tried again", job, tasks{{done, done}, {failed, done}}, false},
-		{"job without attempts left", job, tasks{{done, done}, {failed, shutdown}}, true},
-		{"global job", swarm.ServiceMode{GlobalJob: &swarm.GlobalJob{}}, tasks{{done, done}}, true},
-		{"scaled to nothing", swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: n(0)}}, nil, false},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			fc := newFakeCluster(t)
-			s := &state.Service{ID: "s", Spec: spec("x"), SpecVersion: 1}
-			s.Spec.Mode = tt.mode
-			if tt.mode.Replicated == nil {
-				s.JobStatus = &swarm.JobStatus{}
-			}
-			fc.apply(t, state.Op{Action: state.Create, Object: s})
-			for i, st := range tt.tasks {
-				addTask(t, fc, "s", fmt.Sprint("t", i), i+1, st[0], st[1])
-			}
-			v := fc.store.View()
-			if got := finished(v, v.Service("s")); got != tt.want {
-				t.Errorf("%v", got)
-			}
-		})
-	}
-}
-
-func TestCutDetails(t *testing.T) {
-	for line, want := range map[string]string{
-		"env=a%20b,tag=x hello you": "[{env a b} {tag x}] hello you", " hello": "[] hello", "hello you": "[] hello you",
-		"hello": "[] hello",
-	} {
-		details, text := cutDetails([]byte(line))
-		if got := fmt.Sprint(append([]backend.LogAttr{}, details...), " ", string(text)); got != want {
-			t.Errorf("%q: %q, want %q", line, got, want)
-		}
 	}
 }

@@ -3,7 +3,6 @@ package api
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -227,39 +226,4 @@ type chanWriter chan<- string
 func (w chanWriter) Write(b []byte) (int, error) {
 	w <- string(b)
 	return len(b), nil
-}
-
-func TestReadLog(t *testing.T) {
-	at := time.Date(2026, 1, 2, 3, 4, 0, 1, time.UTC)
-	bad := make([]byte, frameHeader)
-	binary.BigEndian.PutUint32(bad[4:], maxFrame+1)
-	for _, tt := range []struct {
-		name, in string
-		tty      bool
-		want     string
-		fails    bool
-	}{
-		{name: "frames", in: string(engineLog("out:a", "err:b")), want: "stdout a\nstderr b\n"},
-		{name: "empty"},
-		{name: "tty", tty: true, in: at.Format(time.RFC3339Nano) + " a\r\nno time\n",
-			want: "stdout a\r\nstdout no time\n"},
-		{name: "long line of a tty", tty: true, in: strings.Repeat("x", maxLine+5),
-			want: "stdout " + strings.Repeat("x", maxLine) + "stdout xxxxx"},
-		{name: "cut header", in: "\x01\x00\x00", fails: true},
-		{name: "cut body", in: "\x01\x00\x00\x00\x00\x00\x00\x09abc", fails: true},
-		{name: "too large", in: string(bad), fails: true},
-		{name: "unknown stream", in: "\x07\x00\x00\x00\x00\x00\x00\x01a", fails: true},
-		{name: "error of the engine", in: "\x03\x00\x00\x00\x00\x00\x00\x04oops", fails: true},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			var got strings.Builder
-			err := readLog(strings.NewReader(tt.in), tt.tty, func(source string, _ time.Time, line []byte) error {
-				got.WriteString(source + " " + string(line))
-				return nil
-			})
-			if (err != nil) != tt.fails || got.String() != tt.want {
-				t.Errorf("%.80q, %v", got.String(), err)
-			}
-		})
-	}
 }

@@ -16,6 +16,8 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/network"
 
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/validate"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -37,11 +39,11 @@ type connectTarget struct {
 
 // connectNetwork serves connect and disconnect. The engine does them itself, unless the network is the swarm's or the
 // container is in one.
-func (s *Server) connectNetwork(
+func (s *containerServer) connectNetwork(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {
 	if isForwarded(ctx) {
-		return notFound("page not found")
+		return apierr.NotFound("page not found")
 	}
 	var req network.ConnectOptions
 	if err := peek(r, &req); err != nil {
@@ -57,19 +59,19 @@ func (s *Server) connectNetwork(
 		t      connectTarget
 		labels map[string]string
 	)
-	if err := s.engine.container(ctx, vars["version"], s.engineID(req.Container), &t); err != nil {
-		if _, ofSwarm, _ := s.backend.network(vars["id"], false); ofSwarm || !isMissing(err) {
+	if err := s.engine.container(ctx, vars["version"], s.connections.engineID(req.Container), &t); err != nil {
+		if _, ofSwarm, _ := s.backend.Network(vars["id"], false); ofSwarm || !isMissing(err) {
 			return err
 		}
-		return s.proxy(ctx, w, r, vars) // by force, the engine disconnects a container that is gone
+		return s.engine.proxy(ctx, w, r, vars) // by force, the engine disconnects a container that is gone
 	}
 	_ = json.Unmarshal(t.Config["Labels"], &labels) // it may have none
-	c, attached := connectionOf(s.connected(), t.ID, labels)
+	c, attached := connectionOf(s.connections.connected(), t.ID, labels)
 	leaves := strings.HasSuffix(r.URL.Path, "/disconnect")
 	n, ofSwarm, err := s.connectedNetwork(ctx, vars, &c.Attached, leaves)
 	switch {
 	case !attached && !ofSwarm && (err == nil || isMissing(err)):
-		return s.proxy(ctx, w, r, vars)
+		return s.engine.proxy(ctx, w, r, vars)
 	case err != nil:
 		return err
 	}
@@ -79,14 +81,14 @@ func (s *Server) connectNetwork(
 	}
 	switch {
 	case labels[state.LabelTask] != "":
-		return forbidden("container %s belongs to a service: use `service update --network-add`", t.Name)
+		return apierr.Forbidden("container %s belongs to a service: use `service update --network-add`", t.Name)
 	case !attached:
 		return s.createAttached(context.WithoutCancel(ctx), vars, &t, c.Attached)
 	case t.State.Status != container.StateCreated && t.State.Status != container.StateExited:
-		return conflict("container %s is %s, and gets the swarm's networks when it starts: stop it, change its "+
+		return apierr.Conflict("container %s is %s, and gets the swarm's networks when it starts: stop it, change its "+
 			"networks, and start it again", t.Name, t.State.Status)
 	}
-	return s.storeConnection(t.ID, c, s.containerGone(ctx))
+	return s.connections.storeConnection(t.ID, c, s.engine.containerGone(ctx))
 }
 
 func isMissing(err error) bool {
@@ -94,12 +96,12 @@ func isMissing(err error) bool {
 	return errors.As(err, &answered) && answered.code == http.StatusNotFound
 }
 
-func (s *Server) containerGone(ctx context.Context) func(id string) bool {
-	return func(id string) bool { return isMissing(s.engine.container(ctx, "", id, &struct{}{})) }
+func (e *engine) containerGone(ctx context.Context) func(id string) bool {
+	return func(id string) bool { return isMissing(e.container(ctx, "", id, &struct{}{})) }
 }
 
 // connectedNetwork finds the network of a request. A container can also leave one that has been removed.
-func (s *Server) connectedNetwork(
+func (s *containerServer) connectedNetwork(
 	ctx context.Context, vars map[string]string, a *state.AttachedContainer, leaves bool,
 ) (n state.AttachedNetwork, ofSwarm bool, err error) {
 	term := vars["id"]
@@ -108,10 +110,10 @@ func (s *Server) connectedNetwork(
 			return n, i < len(a.Networks), nil
 		}
 	}
-	if leaves && predefinedNetwork(term) { // tools leave bridge first, which the built-in engine does not have
+	if leaves && validate.PredefinedNetwork(term) { // tools leave bridge first, which the built-in engine does not have
 		return state.AttachedNetwork{Name: term}, false, nil
 	}
-	if known, found, err := s.backend.network(term, false); err != nil {
+	if known, found, err := s.backend.Network(term, false); err != nil {
 		return n, true, err
 	} else if found {
 		term = known.ID
@@ -123,14 +125,14 @@ func (s *Server) connectedNetwork(
 	if len(found) > 0 {
 		return state.AttachedNetwork{ID: found[0].ID, Name: found[0].Name}, true, nil
 	}
-	n, err = s.engineNetwork(ctx, term)
+	n, err = s.engine.engineNetwork(ctx, term)
 	return n, false, err
 }
 
 // engineNetwork finds a network of the engine.
-func (s *Server) engineNetwork(ctx context.Context, term string) (state.AttachedNetwork, error) {
+func (e *engine) engineNetwork(ctx context.Context, term string) (state.AttachedNetwork, error) {
 	var n struct{ ID, Name string }
-	err := s.engine.query(ctx, "", http.MethodGet, "/networks/"+url.PathEscape(term), nil, &n)
+	err := e.query(ctx, "", http.MethodGet, "/networks/"+url.PathEscape(term), nil, &n)
 	return state.AttachedNetwork{ID: n.ID, Name: n.Name}, err
 }
 
@@ -157,10 +159,10 @@ func changeNetworks(
 }
 
 // createAttached replaces a container that has never run by an attached one, which is in the networks of added, too.
-func (s *Server) createAttached(
+func (s *containerServer) createAttached(
 	ctx context.Context, vars map[string]string, t *connectTarget, added state.AttachedContainer,
 ) error {
-	if err := s.checkUnused(ctx, vars, t); err != nil {
+	if err := s.engine.checkUnused(ctx, vars, t); err != nil {
 		return err
 	}
 	body, c, err := s.attachedRequest(ctx, t, added)
@@ -172,12 +174,12 @@ func (s *Server) createAttached(
 		return err
 	}
 	remove := func(id string) error { // without the volumes, which both have
-		return s.command(ctx, vars, http.MethodDelete, "/containers/"+id, nil, nil)
+		return s.engine.command(ctx, vars, http.MethodDelete, "/containers/"+id, nil, nil)
 	}
 	var next connectTarget
 	err = s.engine.container(ctx, vars["version"], made.ID, &next)
 	if err == nil && next.Image != t.Image {
-		err = conflict("the name of the image of container %s now means another one: create it again", t.Name)
+		err = apierr.Conflict("the name of the image of container %s now means another one: create it again", t.Name)
 	}
 	if err == nil {
 		err = remove(t.ID)
@@ -185,25 +187,26 @@ func (s *Server) createAttached(
 	if err != nil {
 		return errors.Join(err, remove(made.ID))
 	}
-	return errors.Join(s.storeConnection(made.ID, c, s.containerGone(ctx)),
-		s.command(ctx, vars, http.MethodPost, "/containers/"+made.ID+"/rename", url.Values{"name": {t.Name}}, nil))
+	return errors.Join(s.connections.storeConnection(made.ID, c, s.engine.containerGone(ctx)),
+		s.engine.command(ctx, vars, http.MethodPost, "/containers/"+made.ID+"/rename", url.Values{"name": {t.Name}},
+			nil))
 }
 
 // checkUnused rejects a container that has something which a new one would not have: a log, or files.
-func (s *Server) checkUnused(ctx context.Context, vars map[string]string, t *connectTarget) error {
+func (e *engine) checkUnused(ctx context.Context, vars map[string]string, t *connectTarget) error {
 	var changes []container.FilesystemChange
 	if t.State.Status == container.StateCreated {
-		err := s.engine.doJSON(ctx, vars["version"], http.MethodGet, "/containers/"+t.ID+"/changes", nil, &changes)
+		err := e.doJSON(ctx, vars["version"], http.MethodGet, "/containers/"+t.ID+"/changes", nil, &changes)
 		if err != nil || len(changes) == 0 {
 			return err
 		}
 	}
-	return conflict("container %s was created without a network of the swarm, and has been started or got files "+
-		"since: create it again, and connect it first, or give it the network with --network", t.Name)
+	return apierr.Conflict("container %s was created without a network of the swarm, and has been started or got "+
+		"files since: create it again, and connect it first, or give it the network with --network", t.Name)
 }
 
 // attachedRequest returns the request that creates a container again as an attached one, and its connection.
-func (s *Server) attachedRequest(
+func (s *containerServer) attachedRequest(
 	ctx context.Context, t *connectTarget, added state.AttachedContainer,
 ) (body []byte, c connection, err error) {
 	if err := keepVolumes(t); err != nil {
@@ -220,7 +223,7 @@ func (s *Server) attachedRequest(
 		return nil, c, fmt.Errorf("decode the engine's answer: %w", err)
 	}
 	if m := container.NetworkMode(req.HostConfig.NetworkMode); m.IsHost() || m.IsContainer() {
-		return nil, c, invalid("container sharing network namespace with another container or host cannot be " +
+		return nil, c, apierr.Invalid("container sharing network namespace with another container or host cannot be " +
 			"connected to any other network")
 	}
 	req.NetworkingConfig.EndpointsConfig = t.NetworkSettings.Networks
@@ -231,7 +234,7 @@ func (s *Server) attachedRequest(
 		return nil, c, err
 	}
 	c.Attached.Networks, c.Attached.Interfaces = added.Networks, added.Interfaces
-	body, err = joinSandbox(body, c.Attached, s.cfg.Attacher.Labels())
+	body, err = joinSandbox(body, c.Attached, s.attacher.Labels())
 	return body, c, err
 }
 

@@ -13,6 +13,10 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/versions"
 
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
+	"github.com/meshswarm/meshswarm/agent/internal/listen"
+	"github.com/meshswarm/meshswarm/agent/internal/validate"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -35,7 +39,8 @@ func (s *Server) listNetworks(
 	if err := network.ValidateFilters(f); err != nil {
 		return err
 	}
-	list, err := filterNetworks(append(s.backend.networks(), s.attachableNetworks(ctx)...), f, s.backend.usedNetworks)
+	list, err := control.FilterNetworks(append(s.backend.Networks(), s.attachableNetworks(ctx)...), f,
+		s.backend.UsedNetworks)
 	if err != nil {
 		return err
 	}
@@ -76,7 +81,7 @@ func (s *Server) attachableNetworks(ctx context.Context) []network.Inspect {
 	known := s.cfg.Node.Assignments().Networks
 	for _, n := range all {
 		if _, ok := known[n.ID]; !ok {
-			out = append(out, assignedToNetworkInspect(n))
+			out = append(out, control.AssignedToNetworkInspect(n))
 		}
 	}
 	return out
@@ -90,15 +95,15 @@ func (s *Server) inspectNetwork(
 	if v := q.Get("verbose"); v != "" {
 		var err error
 		if verbose, err = strconv.ParseBool(v); err != nil {
-			return invalid("invalid value for verbose: %s: %w", v, err)
+			return apierr.Invalid("invalid value for verbose: %s: %w", v, err)
 		}
 	}
 	scope := q.Get("scope")
-	if scope == scopeSwarm && state.OwnNetwork(vars["id"]) {
-		return httputils.WriteJSON(w, http.StatusOK, ownNetwork(vars["id"]))
+	if scope == validate.ScopeSwarm && state.OwnNetwork(vars["id"]) {
+		return httputils.WriteJSON(w, http.StatusOK, control.OwnNetwork(vars["id"]))
 	}
-	if scope != scopeLocal {
-		n, found, err := s.backend.network(vars["id"], verbose)
+	if scope != validate.ScopeLocal {
+		n, found, err := s.backend.Network(vars["id"], verbose)
 		if err != nil {
 			return err
 		}
@@ -111,14 +116,14 @@ func (s *Server) inspectNetwork(
 			}
 		}
 	}
-	if scope == scopeSwarm {
+	if scope == validate.ScopeSwarm {
 		if s.engine.hasNetwork(vars["id"]) {
-			return notFound("network %s not found in the swarm: it is this node's own; `network create -d overlay "+
-				"NAME` makes one for services", vars["id"])
+			return apierr.NotFound("network %s not found in the swarm: it is this node's own; `network create -d "+
+				"overlay NAME` makes one for services", vars["id"])
 		}
-		return notFound("network %s not found", vars["id"])
+		return apierr.NotFound("network %s not found", vars["id"])
 	}
-	return s.proxy(ctx, w, r, vars)
+	return s.engine.proxy(ctx, w, r, vars)
 }
 
 func (s *Server) createNetwork(
@@ -132,11 +137,12 @@ func (s *Server) createNetwork(
 		req.EnableIPv4 = nil
 	}
 	if isSwarmNetwork(req) {
-		if !isForwarded(ctx) && !predefinedNetwork(req.Name) && s.engine.localNetwork(req.Name) {
-			return nameTaken(req.Name)
+		if !isForwarded(ctx) && !validate.PredefinedNetwork(req.Name) && s.engine.localNetwork(req.Name) {
+			return control.NameTaken(req.Name)
 		}
-		return s.viaLeader(func(_ context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
-			resp, err := s.backend.createNetwork(req)
+		return s.leader.viaLeader(func(_ context.Context, w http.ResponseWriter, _ *http.Request,
+			_ map[string]string) error {
+			resp, err := s.backend.CreateNetwork(req)
 			if err != nil {
 				return err
 			}
@@ -144,37 +150,35 @@ func (s *Server) createNetwork(
 		})(ctx, w, r, vars)
 	}
 	if isForwarded(ctx) {
-		return notFound("page not found")
+		return apierr.NotFound("page not found")
 	}
 	if c, ok := s.cfg.Node.Cluster(); ok && c.Store().View().NetworkByName(req.Name) != nil {
-		return nameTaken(req.Name)
+		return control.NameTaken(req.Name)
 	}
-	return s.createEngineNetwork(ctx, w, r, vars, &req)
+	return s.engine.createEngineNetwork(ctx, w, r, vars, &req)
 }
 
 // isSwarmNetwork reports whether a request creates a network of the swarm.
 func isSwarmNetwork(req network.CreateRequest) bool {
-	return req.Driver == overlay || req.Scope == scopeSwarm || req.Ingress
+	return req.Driver == validate.Overlay || req.Scope == validate.ScopeSwarm || req.Ingress
 }
-
-// nameTaken returns libnetwork's error.
-func nameTaken(name string) error { return conflict("network with name %s already exists", name) }
 
 func (s *Server) deleteNetwork(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {
-	_, found, err := s.backend.network(vars["id"], false)
+	_, found, err := s.backend.Network(vars["id"], false)
 	if err != nil {
 		return err
 	}
 	if !found && !isForwarded(ctx) {
-		return s.proxy(ctx, w, r, vars)
+		return s.engine.proxy(ctx, w, r, vars)
 	}
 	if !isForwarded(ctx) {
-		s.awaitExits(ctx, vars)
+		s.containers.awaitExits(ctx, vars)
 	}
-	return s.viaLeader(func(ctx context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
-		if err := s.backend.removeNetwork(vars["id"]); err != nil {
+	return s.leader.viaLeader(func(ctx context.Context, w http.ResponseWriter, _ *http.Request,
+		_ map[string]string) error {
+		if err := s.backend.RemoveNetwork(vars["id"]); err != nil {
 			return err
 		}
 		w.WriteHeader(http.StatusNoContent)
@@ -193,8 +197,9 @@ func (s *Server) pruneNetworks(
 	if err != nil {
 		return err
 	}
-	prune := s.viaLeader(func(_ context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
-		report, err := s.backend.pruneNetworks(f)
+	prune := s.leader.viaLeader(func(_ context.Context, w http.ResponseWriter, _ *http.Request,
+		_ map[string]string) error {
+		report, err := s.backend.PruneNetworks(f)
 		if err != nil {
 			return err
 		}
@@ -205,13 +210,13 @@ func (s *Server) pruneNetworks(
 	}
 	report := network.PruneReport{NetworksDeleted: []string{}}
 	if _, ok := s.cfg.Node.Cluster(); ok {
-		s.awaitExits(ctx, vars)
-		part := &bufferedResponse{header: http.Header{}}
+		s.containers.awaitExits(ctx, vars)
+		part := &listen.Buffer{}
 		if err := prune(ctx, part, r, vars); err != nil {
 			return err
 		}
-		if part.code >= http.StatusBadRequest {
-			(&engineError{code: part.code, body: part.Bytes()}).write(w)
+		if part.Code >= http.StatusBadRequest {
+			(&engineError{code: part.Code, body: part.Bytes()}).write(w)
 			return nil
 		}
 		if err := json.Unmarshal(part.Bytes(), &report); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -240,7 +241,7 @@ func TestCreateNetworkRefused(t *testing.T) {
 }
 
 func TestNetworksOfAWorker(t *testing.T) {
-	l := &fakeNode{status: Status{State: swarm.LocalNodeStateActive, NodeID: testWorker}}
+	l := &fakeNode{status: control.Status{State: swarm.LocalNodeStateActive, NodeID: testWorker}}
 	l.assignments = state.Assignments{
 		Networks: map[string]state.AssignedNetwork{
 			"n1": {

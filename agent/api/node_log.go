@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
 )
 
 // logPoll is how often a log that is followed is looked at.
@@ -23,17 +24,17 @@ const logPoll = 200 * time.Millisecond
 func (s *Server) serveLog(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	lines, err := strconv.ParseInt(cmp.Or(r.FormValue("tail"), "-1"), 10, 64)
 	if err != nil {
-		return invalid("tail: %q is not a number of lines", r.FormValue("tail"))
+		return apierr.Invalid("tail: %q is not a number of lines", r.FormValue("tail"))
 	}
 	text, _ := os.ReadFile(s.cfg.LogFile + ".1")
 	f, err := os.Open(s.cfg.LogFile)
 	if err != nil {
-		return unavailable("read the node's log: %w", err)
+		return apierr.Unavailable("read the node's log: %w", err)
 	}
 	defer func() { _ = f.Close() }()
 	all := bytes.NewBuffer(text)
 	if _, err := all.ReadFrom(f); err != nil {
-		return unavailable("read the node's log: %w", err)
+		return apierr.Unavailable("read the node's log: %w", err)
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	_, err = w.Write(tailOf(all.Bytes(), lines))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -61,7 +62,7 @@ func TestWorkerLogByName(t *testing.T) {
 	if err := os.WriteFile(path, []byte("one\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	worker := &fakeNode{status: Status{State: swarm.LocalNodeStateActive, NodeID: "id2", Hostname: "node2"}}
+	worker := &fakeNode{status: control.Status{State: swarm.LocalNodeStateActive, NodeID: "id2", Hostname: "node2"}}
 	s, err := New(Config{Socket: "unused", Engine: startEngine(t, http.NewServeMux()), Node: worker, LogFile: path})
 	if err != nil {
 		t.Fatal(err)

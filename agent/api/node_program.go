@@ -8,6 +8,7 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -20,7 +21,7 @@ type Upgrader interface {
 	Upgrade(ctx context.Context, u ownapi.Upgrade) error
 }
 
-var errNoUpgrader = notSupported("this node was not started by `meshswarm up`, and cannot replace its program")
+var errNoUpgrader = apierr.NotSupported("this node was not started by `meshswarm up`, and cannot replace its program")
 
 func (s *Server) serveProgram(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	query := r.URL.Query()
@@ -41,7 +42,7 @@ func (s *Server) serveProgram(ctx context.Context, w http.ResponseWriter, r *htt
 
 func (s *Server) serveUpgrade(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	if r.Method != http.MethodPost {
-		return notFound("page not found")
+		return apierr.NotFound("page not found")
 	}
 	if s.cfg.Upgrader == nil {
 		return errNoUpgrader
@@ -55,11 +56,11 @@ func (s *Server) serveUpgrade(ctx context.Context, w http.ResponseWriter, r *htt
 			*to, err = time.ParseDuration(query.Get(name))
 		}
 		if err != nil {
-			return invalid("%s: %w", name, err)
+			return apierr.Invalid("%s: %w", name, err)
 		}
 	}
 	if err := u.Check(); err != nil {
-		return invalid("%w", err)
+		return apierr.Invalid("%w", err)
 	}
 	if err := s.cfg.Upgrader.Upgrade(ctx, u); err != nil {
 		return err

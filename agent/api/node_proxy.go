@@ -8,6 +8,8 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -38,22 +40,22 @@ func (s *Server) onNode(path, ifDown, ifOld string) httputils.APIFunc {
 		if vars["id"] == "self" {
 			return s.nodeHandler(path)(ctx, w, r)
 		}
-		_, v, err := s.backend.view()
+		_, v, err := s.backend.View()
 		if st := s.cfg.Node.Status(); err != nil && (vars["id"] == st.Hostname || vars["id"] == st.NodeID) {
 			return s.nodeHandler(path)(ctx, w, r) // a worker knows only itself
 		}
 		if err != nil {
 			return err
 		}
-		switch n, err := findNode(v, vars["id"]); {
+		switch n, err := control.FindNode(v, vars["id"]); {
 		case err != nil:
 			return err
 		case n.ID == s.cfg.Node.Status().NodeID:
 			return s.nodeHandler(path)(ctx, w, r)
 		case n.Status.State == swarm.NodeStateDown || s.cfg.Dialer == nil:
-			return unavailable("node %s is down: %s", n.Name(), ifDown)
+			return apierr.Unavailable("node %s is down: %s", n.Name(), ifDown)
 		case state.ProgramOf(n.Description).Version == "":
-			return notSupported("the node's program is too old to %s", ifOld)
+			return apierr.NotSupported("the node's program is too old to %s", ifOld)
 		default:
 			return s.proxyToNode(w, r, n, strings.TrimPrefix(path, ownapi.PathNode))
 		}

@@ -11,7 +11,9 @@ import (
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched"
 )
 
 func TestNodes(t *testing.T) {
@@ -99,7 +101,7 @@ func TestRemoveNode(t *testing.T) {
 	}
 	removed := fc.store.View().Cluster().RemovedNodes
 	if fc.store.View().Node(testWorker) != nil || len(removed) != 1 ||
-		!removed[testWorker].Equal(n.CertExpiry.Add(removedGrace)) {
+		!removed[testWorker].Equal(n.CertExpiry.Add(7*24*time.Hour)) {
 		t.Errorf("after removal: banned %v", removed)
 	}
 }
@@ -226,7 +228,7 @@ func TestSwarmMembership(t *testing.T) {
 		t.Errorf("down: %d %s", code, text)
 	}
 
-	_, c = start(t, Config{Node: &fakeNode{status: Status{State: swarm.LocalNodeStateInactive}}})
+	_, c = start(t, Config{Node: &fakeNode{status: control.Status{State: swarm.LocalNodeStateInactive}}})
 	wantError(t, c.SwarmLeave(t.Context(), true), cerrdefs.IsUnavailable, "not part of a swarm")
 	if id, err := c.SwarmInit(t.Context(), swarm.InitRequest{}); err != nil || id != "newnode" {
 		t.Errorf("init: %q, %v", id, err)
@@ -239,20 +241,28 @@ func TestSwarmMembership(t *testing.T) {
 }
 
 func TestNoManager(t *testing.T) {
+	const ( // Docker's own texts
+		notInSwarm = `This node is not a swarm manager. Use "docker swarm init" or "docker swarm join" to connect ` +
+			`this node to swarm and try again.`
+		worker = "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state. " +
+			"Please run this command on a manager node or promote the current node to a manager."
+		locked = `Swarm is encrypted and needs to be unlocked before it can be used. Please use "docker swarm ` +
+			`unlock" to unlock it.`
+	)
 	t.Parallel()
 	for _, tt := range []struct {
 		name   string
-		status Status
+		status control.Status
 		text   string
 		header string
 	}{
-		{"inactive", Status{State: swarm.LocalNodeStateInactive}, textNotInSwarm, "inactive"},
-		{"worker", Status{State: swarm.LocalNodeStateActive, NodeID: "n"}, textWorker, "active/worker"},
-		{"manager starting", Status{State: swarm.LocalNodeStatePending, NodeID: "n", Manager: true}, textPreparing,
-			"pending"},
-		{"manager alone", Status{State: swarm.LocalNodeStateActive, NodeID: "n", Manager: true}, textPreparing,
-			"active/manager"},
-		{"locked", Status{State: swarm.LocalNodeStateLocked, NodeID: "n"}, textLocked, "locked"},
+		{"inactive", control.Status{State: swarm.LocalNodeStateInactive}, notInSwarm, "inactive"},
+		{"worker", control.Status{State: swarm.LocalNodeStateActive, NodeID: "n"}, worker, "active/worker"},
+		{"manager starting", control.Status{State: swarm.LocalNodeStatePending, NodeID: "n", Manager: true},
+			control.TextPreparing, "pending"},
+		{"manager alone", control.Status{State: swarm.LocalNodeStateActive, NodeID: "n", Manager: true},
+			control.TextPreparing, "active/manager"},
+		{"locked", control.Status{State: swarm.LocalNodeStateLocked, NodeID: "n"}, locked, "locked"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			_, c := start(t, Config{Node: &fakeNode{status: tt.status}})
@@ -289,7 +299,7 @@ func TestNoManager(t *testing.T) {
 func TestMachine(t *testing.T) {
 	_, c := start(t, Config{
 		DataDir: "/data",
-		Node:    &fakeNode{status: Status{NoLeader: true, PortErrors: map[string]string{"80/tcp": "taken"}}},
+		Node:    &fakeNode{status: control.Status{NoLeader: true, PortErrors: map[string]string{"80/tcp": "taken"}}},
 	})
 	code, _, text := raw(t, socketOf(c), "GET", "/meshswarm/machine", "")
 	for _, want := range []string{
@@ -305,19 +315,20 @@ func TestMachine(t *testing.T) {
 func TestHeldNodes(t *testing.T) {
 	cluster := newFakeCluster(t)
 	away := cluster.store.View().Node(testWorker).Clone()
-	away.Status.Message = "its engine is away"
+	held := cluster.store.View().Node(testNode).Clone()
+	now := time.Now()
+	held.Downs = []time.Time{now, now, now}
+	away.Downs, away.Status.Message = held.Downs, "its engine is away"
 	cluster.change(t, away)
-	_, c := start(t, Config{
-		Node: managerNode(cluster),
-		Held: func(n *state.Node, _ time.Time) string { return n.Description.Hostname + " is held" },
-	})
+	cluster.change(t, held)
+	_, c := start(t, Config{Node: managerNode(cluster), Now: func() time.Time { return now }})
 	nodes, err := c.NodeList(t.Context(), swarm.NodeListOptions{})
 	if err != nil || len(nodes) != 2 {
 		t.Fatalf("%+v, %v", nodes, err)
 	}
 	for _, n := range nodes {
-		want := map[string]string{testNode: "node1 is held", testWorker: "its engine is away"}[n.ID]
-		if n.Status.Message != want {
+		want := map[string]string{testNode: sched.Held(held, now), testWorker: "its engine is away"}[n.ID]
+		if n.Status.Message != want || want == "" {
 			t.Errorf("%s says %q, not %q", n.ID, n.Status.Message, want)
 		}
 	}

@@ -3,6 +3,8 @@ package api
 import (
 	"context"
 	"sync"
+
+	"github.com/meshswarm/meshswarm/agent/internal/listen"
 )
 
 // Limits for one person at one manager.
@@ -26,20 +28,20 @@ type personConns struct {
 
 	// The fields below are guarded by peopleConns.mu. conns has what ends the last request of each connection, or nil
 	// while the connection is spared.
-	conns    map[*limitedConn]context.CancelFunc
+	conns    map[*listen.Conn]context.CancelFunc
 	requests int
 }
 
 // begin records a request on a connection, and returns the function that records its end; false at the limit. The
 // connection is spared until expose is called.
-func (c *peopleConns) begin(fingerprint string, conn *limitedConn) (p *personConns, end func(), ok bool) {
+func (c *peopleConns) begin(fingerprint string, conn *listen.Conn) (p *personConns, end func(), ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.people == nil {
 		c.people = map[string]*personConns{}
 	}
 	if p = c.people[fingerprint]; p == nil {
-		p = &personConns{answers: make(chan struct{}, maxViewerAnswers), conns: map[*limitedConn]context.CancelFunc{}}
+		p = &personConns{answers: make(chan struct{}, maxViewerAnswers), conns: map[*listen.Conn]context.CancelFunc{}}
 		c.people[fingerprint] = p
 	}
 	if p.requests >= maxPersonRequests {
@@ -55,7 +57,7 @@ func (c *peopleConns) begin(fingerprint string, conn *limitedConn) (p *personCon
 }
 
 // expose has cancel called, and the connection closed, when the person's access ends.
-func (c *peopleConns) expose(p *personConns, conn *limitedConn, cancel context.CancelFunc) {
+func (c *peopleConns) expose(p *personConns, conn *listen.Conn, cancel context.CancelFunc) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p.conns[conn] = cancel
@@ -82,14 +84,14 @@ func (c *peopleConns) fingerprints() (all []string) {
 
 // take forgets the closed connections of a person. With all, it also forgets those that are not spared, and returns
 // them.
-func (c *peopleConns) take(fingerprint string, all bool) map[*limitedConn]context.CancelFunc {
+func (c *peopleConns) take(fingerprint string, all bool) map[*listen.Conn]context.CancelFunc {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p, taken := c.people[fingerprint], map[*limitedConn]context.CancelFunc{}
+	p, taken := c.people[fingerprint], map[*listen.Conn]context.CancelFunc{}
 	for conn, cancel := range p.conns {
 		if all && cancel != nil {
 			taken[conn] = cancel
-		} else if !conn.isClosed() {
+		} else if !conn.IsClosed() {
 			continue
 		}
 		delete(p.conns, conn)
@@ -98,10 +100,4 @@ func (c *peopleConns) take(fingerprint string, all bool) map[*limitedConn]contex
 		delete(c.people, fingerprint)
 	}
 	return taken
-}
-
-func (c *limitedConn) isClosed() bool {
-	c.connLimit.mu.Lock()
-	defer c.connLimit.mu.Unlock()
-	return c.closed
 }

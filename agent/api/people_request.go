@@ -10,11 +10,10 @@ import (
 	"github.com/docker/docker/api/types"
 
 	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/listen"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
-
-// notForPeople are the routes about one node's membership. A person does not choose which manager answers.
-var notForPeople = set(ownapi.PathDown, "/swarm/init", "/swarm/join", "/swarm/leave", "/swarm/unlock")
 
 // servePerson serves a request at the port for people. TLS has verified that the authority signed the certificate.
 func (p *peopleServer) servePerson(w http.ResponseWriter, r *http.Request) {
@@ -28,7 +27,7 @@ func (p *peopleServer) servePerson(w http.ResponseWriter, r *http.Request) {
 func (p *peopleServer) admit(w http.ResponseWriter, r *http.Request) error {
 	w.Header().Set("Connection", "close") // unless it is known to end with the access
 	if r.Header.Get("Origin") != "" {
-		return forbidden("requests of web pages are not answered")
+		return apierr.Forbidden("requests of web pages are not answered")
 	}
 	_, path := splitVersion(r.URL.Path)
 	rt, vars := p.match(r.Method, path)
@@ -37,13 +36,13 @@ func (p *peopleServer) admit(w http.ResponseWriter, r *http.Request) error {
 	}
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	fingerprint, conn := access.Fingerprint(r.TLS.PeerCertificates[0].Raw), ctx.Value(limitedConnKey{}).(*limitedConn)
+	fingerprint, conn := access.Fingerprint(r.TLS.PeerCertificates[0].Raw), listen.ConnOf(r)
 	conns, end, ok := p.conns.begin(fingerprint, conn)
 	if !ok {
-		return unavailable("one person may have %d requests open at a manager", maxPersonRequests)
+		return apierr.Unavailable("one person may have %d requests open at a manager", maxPersonRequests)
 	}
 	defer end()
-	if err := p.confirm(ctx); err != nil {
+	if err := p.leader.confirm(ctx); err != nil {
 		return err
 	}
 	person := p.holder(fingerprint)
@@ -57,7 +56,7 @@ func (p *peopleServer) admit(w http.ResponseWriter, r *http.Request) error {
 		w.Header().Del("Connection")
 	}
 	if person == nil {
-		return forbidden("the access of %s has been removed or has expired: ask an admin for a new file",
+		return apierr.Forbidden("the access of %s has been removed or has expired: ask an admin for a new file",
 			commonName(r.TLS))
 	}
 	rights := access.RightsOf(person)
@@ -65,8 +64,8 @@ func (p *peopleServer) admit(w http.ResponseWriter, r *http.Request) error {
 	switch {
 	case rights.Role != access.Admin:
 		return p.serveViewer(w, r, rights, rt.path, vars["path"], conns.answers)
-	case notForPeople[rt.path]:
-		return forbidden("this is about one node, and works only at its socket: use --host ssh://user@machine")
+	case localSwarmPaths[rt.path] || rt.path == ownapi.PathDown: // a person does not choose which manager answers
+		return apierr.Forbidden("this is about one node, and works only at its socket: use --host ssh://user@machine")
 	}
 	p.serveSocket(w, r)
 	return nil
@@ -74,26 +73,26 @@ func (p *peopleServer) admit(w http.ResponseWriter, r *http.Request) error {
 
 // confirm returns when this manager's store has all that any manager has acknowledged, so that nobody is served after
 // a removal. A manager that is cut off from the leader serves nobody.
-func (s *Server) confirm(ctx context.Context) error {
+func (f *forwarder) confirm(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, ownapi.PathIndex, http.NoBody)
 	if err != nil {
 		return err
 	}
-	answer := &indexAnswer{bufferedResponse: bufferedResponse{header: http.Header{}}}
-	err = s.viaLeader(s.index)(ctx, answer, req, nil)
-	c, manager := s.cfg.Node.Cluster()
-	if err != nil || answer.code != http.StatusNoContent || !manager || c.Store().Index() < answer.index {
-		return unavailable("manager %s reaches no leader, so it cannot tell who has access: try another manager, "+
-			"or its socket", s.cfg.Node.Status().Hostname)
+	answer := &indexAnswer{}
+	err = f.viaLeader(f.index)(ctx, answer, req, nil)
+	c, manager := f.node.Cluster()
+	if err != nil || answer.Code != http.StatusNoContent || !manager || c.Store().Index() < answer.index {
+		return apierr.Unavailable("manager %s reaches no leader, so it cannot tell who has access: try another "+
+			"manager, or its socket", f.node.Status().Hostname)
 	}
 	return nil
 }
 
 // indexAnswer is the response to a forwarded request for ownapi.PathIndex.
 type indexAnswer struct {
-	bufferedResponse
+	listen.Buffer
 	// index is that of the leader's store; 0 if this manager leads.
 	index uint64
 }

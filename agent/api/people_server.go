@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -77,7 +78,7 @@ func awaitClusterChange(ctx context.Context, watch *state.Watch, old *state.Clus
 func (p *peopleServer) reconcile(ctx context.Context, a *state.Access) {
 	p.conns.closeUnless(func(fingerprint string) bool {
 		// A manager without a leader would not hear of a removal.
-		return (p.leaderless.IsZero() || time.Since(p.leaderless) <= p.leaderWait) && p.holder(fingerprint) != nil
+		return (p.leaderless.IsZero() || time.Since(p.leaderless) <= p.leader.wait) && p.holder(fingerprint) != nil
 	})
 	if a == nil {
 		p.close()
@@ -97,7 +98,7 @@ func (p *peopleServer) reconcile(ctx context.Context, a *state.Access) {
 }
 
 // renew makes the API's certificate, if the authority or an address has changed.
-func (p *peopleServer) renew(a *state.Access, st Status) error {
+func (p *peopleServer) renew(a *state.Access, st control.Status) error {
 	hosts := []string{st.NodeAddr, st.Hostname, "localhost", "127.0.0.1"} // the last two for tunnels
 	for _, person := range a.People {
 		hosts = append(hosts, person.Hosts...)
@@ -122,7 +123,7 @@ func (p *peopleServer) renew(a *state.Access, st Status) error {
 
 func (p *peopleServer) listen(ctx context.Context, addr netip.AddrPort) error {
 	select {
-	case <-p.draining: // the port is the next agent's
+	case <-p.servers.Draining(): // the port is the next agent's
 		return nil
 	default:
 	}
@@ -134,7 +135,7 @@ func (p *peopleServer) listen(ctx context.Context, addr netip.AddrPort) error {
 	p.log.Info("serving people who have access", "addr", addr)
 	ctx, cancel := context.WithCancel(ctx)
 	var g errgroup.Group
-	p.serveAt(ctx, &g, ln, http.HandlerFunc(p.servePerson), &tls.Config{
+	p.servers.Serve(ctx, &g, ln, http.HandlerFunc(p.servePerson), &tls.Config{
 		MinVersion:         tls.VersionTLS13,
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return p.secure.Load(), nil },
 	})
@@ -157,13 +158,13 @@ func (p *peopleServer) close() {
 
 // holder returns the person whose access a certificate is, by this manager's store; nil if there is none, or its time
 // is over.
-func (s *Server) holder(fingerprint string) *state.Person {
-	c, manager := s.cfg.Node.Cluster()
+func (p *peopleServer) holder(fingerprint string) *state.Person {
+	c, manager := p.cfg.Node.Cluster()
 	if !manager {
 		return nil
 	}
-	if p := c.Store().View().Access().Holder(fingerprint); p != nil && s.cfg.Now().Before(p.Expires) {
-		return p
+	if who := c.Store().View().Access().Holder(fingerprint); who != nil && p.cfg.Now().Before(who.Expires) {
+		return who
 	}
 	return nil
 }

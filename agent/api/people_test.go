@@ -25,6 +25,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/agent/internal/listen"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -291,7 +292,7 @@ func TestCutOffManager(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.leaderWait = 50 * time.Millisecond
+	s.leader.wait = 50 * time.Millisecond
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()
@@ -312,16 +313,16 @@ func TestPersonLimit(t *testing.T) {
 	var conns peopleConns
 	var end func()
 	for range maxPersonRequests {
-		_, end, _ = conns.begin("ada", &limitedConn{})
+		_, end, _ = conns.begin("ada", &listen.Conn{})
 	}
-	if _, _, ok := conns.begin("ada", &limitedConn{}); ok {
+	if _, _, ok := conns.begin("ada", &listen.Conn{}); ok {
 		t.Error("a request above the limit is admitted")
 	}
-	if _, _, ok := conns.begin("bob", &limitedConn{}); !ok {
+	if _, _, ok := conns.begin("bob", &listen.Conn{}); !ok {
 		t.Error("another person is refused")
 	}
 	end()
-	if _, _, ok := conns.begin("ada", &limitedConn{}); !ok {
+	if _, _, ok := conns.begin("ada", &listen.Conn{}); !ok {
 		t.Error("a request that has ended still counts")
 	}
 }
@@ -359,7 +360,10 @@ func TestAudit(t *testing.T) {
 		_, text = ada.do(t, "GET /meshswarm/nodes/self/audit", "")
 		return json.Unmarshal([]byte(text), &entries) == nil && len(entries) >= len(want)
 	})
-	missing := set(want...)
+	missing := map[string]bool{}
+	for _, entry := range want {
+		missing[entry] = true
+	}
 	for _, e := range entries {
 		got := fmt.Sprintf("%s %s %s %s %d", e.Who, e.Via, e.Action, e.Object, e.Status)
 		if !missing[got] || e.Time.IsZero() || (e.From == "") != (e.Via == access.ViaSocket) {

@@ -12,14 +12,14 @@ import (
 // proxy passes a request to the node's engine. Bodies are streamed in both directions, connection upgrades (attach,
 // exec, build sessions) become raw connections that keep half-closes, and a client that disconnects cancels the request
 // in the engine.
-func (s *Server) proxy(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
+func (e *engine) proxy(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
 	version := vars["version"]
 	_, path := splitVersion(r.URL.Path)
-	if err := s.checkOptions(ctx, version, usedParameters(r.Method, path, r.URL.Query())); err != nil {
+	if err := e.checkOptions(ctx, version, usedParameters(r.Method, path, r.URL.Query())); err != nil {
 		return err
 	}
 	if version != "" {
-		v, err := s.engine.negotiate(ctx, version)
+		v, err := e.negotiate(ctx, version)
 		if err != nil {
 			return err
 		}
@@ -34,13 +34,13 @@ func (s *Server) proxy(ctx context.Context, w http.ResponseWriter, r *http.Reque
 				pr.Out.URL.RawPath = withVersion(pr.In.URL.RawPath, version)
 			}
 		},
-		Transport:      s.engine.transport,
+		Transport:      e.transport,
 		FlushInterval:  -1,
 		ModifyResponse: ownHeaders,
-		ErrorLog:       slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
+		ErrorLog:       slog.NewLogLogger(e.log.Handler(), slog.LevelDebug),
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, err error) {
-			s.engine.forgetVersion()
-			failed = s.engine.unreachable(err)
+			e.forgetVersion()
+			failed = e.unreachable(err)
 		},
 	}
 	p.ServeHTTP(w, r)

@@ -95,7 +95,8 @@ func hijackEcho(t *testing.T, w http.ResponseWriter, r *http.Request) {
 	defer conn.Close()
 	fmt.Fprint(
 		conn,
-		"HTTP/1.1 101 UPGRADED\r\nContent-Type: application/vnd.docker.raw-stream\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n",
+		"HTTP/1.1 101 UPGRADED\r\nContent-Type: application/vnd.docker.raw-stream\r\nConnection: Upgrade\r\nUpgrade: "+
+			"tcp\r\n\r\n",
 	)
 	data, err := io.ReadAll(rw)
 	if err != nil {
@@ -244,7 +245,7 @@ func TestEngineGone(t *testing.T) {
 
 // showPlain shows the containers of a node without tasks.
 func showPlain(raw json.RawMessage) (json.RawMessage, error) {
-	return (&Server{}).showContainer(context.Background(), &containerView{}, raw, nil)
+	return (&containerServer{}).showContainer(context.Background(), &containerView{}, raw, nil)
 }
 
 func TestCopyContainers(t *testing.T) {

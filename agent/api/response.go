@@ -2,32 +2,10 @@ package api
 
 import (
 	"bufio"
-	"bytes"
 	"io"
 	"net"
 	"net/http"
 )
-
-// bufferedResponse is a response that is kept in memory.
-type bufferedResponse struct {
-	bytes.Buffer
-	header http.Header
-	code   int
-}
-
-func (c *bufferedResponse) Header() http.Header { return c.header }
-
-func (c *bufferedResponse) WriteHeader(code int) { c.code = code }
-
-// copyTo sends the response.
-func (c *bufferedResponse) copyTo(w http.ResponseWriter) error {
-	if t := c.header.Get("Content-Type"); t != "" {
-		w.Header().Set("Content-Type", t)
-	}
-	w.WriteHeader(c.code)
-	_, err := w.Write(c.Bytes())
-	return err
-}
 
 // statusRecorder records the status of a response.
 type statusRecorder struct {

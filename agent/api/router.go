@@ -11,14 +11,12 @@ import (
 
 	"github.com/docker/docker/api/server/httpstatus"
 	"github.com/docker/docker/api/server/httputils"
-	"github.com/docker/docker/api/server/router"
-	swarmrouter "github.com/docker/docker/api/server/router/swarm"
 	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/versions"
 
 	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // servedBy is where a route is served.
@@ -58,17 +56,12 @@ func (s *Server) allRoutes() []route {
 	add := func(method, path string, p servedBy, h httputils.APIFunc) {
 		out = append(out, route{method: method, path: path, segments: segments(path), servedBy: p, handler: h})
 	}
-	var swarmRoutes router.Router = swarmrouter.NewRouter(s.backend)
-	for _, r := range swarmRoutes.Routes() {
+	for _, r := range s.backend.Routes() {
 		p := byLeader
 		if localSwarmPaths[r.Path()] {
 			p = byNode
 		}
-		h := r.Handler()
-		if strings.HasSuffix(r.Path(), "/logs") {
-			h = withUntil(h)
-		}
-		add(r.Method(), r.Path(), p, h)
+		add(r.Method(), r.Path(), p, r.Handler())
 	}
 	add(http.MethodHead, "/_ping", byNode, s.ping)
 	add(http.MethodGet, "/_ping", byNode, s.ping)
@@ -80,18 +73,18 @@ func (s *Server) allRoutes() []route {
 	add(http.MethodGet, "/networks/{id}", byEither, s.inspectNetwork)
 	add(http.MethodPost, "/networks/create", byEither, s.createNetwork)
 	add(http.MethodPost, "/networks/prune", byEither, s.pruneNetworks)
-	add(http.MethodPost, "/networks/{id}/connect", byEither, s.connectNetwork)
-	add(http.MethodPost, "/networks/{id}/disconnect", byEither, s.connectNetwork)
+	add(http.MethodPost, "/networks/{id}/connect", byEither, s.containers.connectNetwork)
+	add(http.MethodPost, "/networks/{id}/disconnect", byEither, s.containers.connectNetwork)
 	add(http.MethodDelete, "/networks/{id}", byEither, s.deleteNetwork)
-	add(http.MethodGet, "/containers/json", byNode, s.listContainers)
-	add(http.MethodPost, "/containers/create", byNode, s.createContainer)
-	add(http.MethodGet, "/containers/{id}/json", byNode, s.inspectContainer)
-	add(http.MethodGet, "/containers/{id}/stats", byNode, s.containerStats)
-	add(http.MethodPost, "/containers/{id}/start", byNode, s.startContainer)
-	add(http.MethodPost, "/containers/{id}/restart", byNode, s.restartContainer)
+	add(http.MethodGet, "/containers/json", byNode, s.containers.listContainers)
+	add(http.MethodPost, "/containers/create", byNode, s.containers.createContainer)
+	add(http.MethodGet, "/containers/{id}/json", byNode, s.containers.inspectContainer)
+	add(http.MethodGet, "/containers/{id}/stats", byNode, s.containers.containerStats)
+	add(http.MethodPost, "/containers/{id}/start", byNode, s.containers.startContainer)
+	add(http.MethodPost, "/containers/{id}/restart", byNode, s.containers.restartContainer)
 	add(http.MethodGet, "/volumes", byEither, s.listVolumes)
 	add(http.MethodPost, "/volumes/create", byEither, s.createVolume)
-	add(http.MethodPost, "/volumes/prune", byNode, s.pruneVolumes)
+	add(http.MethodPost, "/volumes/prune", byNode, s.engine.pruneVolumes)
 	add(http.MethodGet, "/volumes/{name}", byEither, s.inspectVolume)
 	add(http.MethodPut, "/volumes/{name}", byEither, s.updateVolume)
 	add(http.MethodDelete, "/volumes/{name}", byEither, s.deleteVolume)
@@ -113,28 +106,15 @@ func (s *Server) allRoutes() []route {
 	}
 	onNode(http.MethodPost, ownapi.PathNodeUpgrade, ifDown, ifOld)
 	add(http.MethodGet, ownapi.PathSelf, byNode, s.describeCaller)
-	add(http.MethodGet, ownapi.PathPeople, byLeader, s.listPeople)
-	add(http.MethodPost, ownapi.PathAddPerson, byLeader, s.addPerson)
-	add(http.MethodDelete, ownapi.PathPerson, byLeader, s.removePerson)
 	add(http.MethodGet, ownapi.PathAuthority, byNode, s.probeCA)
 	add(http.MethodGet, ownapi.PathEngine, byNode, s.engineAddr)
-	add(http.MethodPost, ownapi.PathBackup, byNode, s.caughtUp(s.backup))
-	add(http.MethodGet, ownapi.PathIndex, byLeader, s.index)
+	add(http.MethodPost, ownapi.PathBackup, byNode, s.leader.caughtUp(s.backup))
+	add(http.MethodGet, ownapi.PathIndex, byLeader, s.leader.index)
 	add(http.MethodPost, ownapi.PathDryRun, byEither, s.dryRun)
 	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodPost} {
 		add(method, ownapi.PathTask, byNode, s.proxyTask)
 	}
 	add(http.MethodGet, ownapi.PathState, byNode, s.digest)
-	add(http.MethodGet, ownapi.PathExplain, byLeader, s.explainService)
-	add(http.MethodPost, ownapi.PathRebalance, byLeader, s.rebalanceService)
-	add(http.MethodPost, ownapi.PathMoveIngress, byLeader, s.moveIngress)
-	add(http.MethodGet, ownapi.PathVolumes, byLeader, s.listSwarmVolumes)
-	add(http.MethodPost, ownapi.PathCreateVolume, byLeader, s.createSwarmVolume)
-	add(http.MethodPost, ownapi.PathPruneVolumes, byLeader, s.pruneSwarmVolumes)
-	add(http.MethodDelete, ownapi.PathVolume, byLeader, s.removeSwarmVolume)
-	add(http.MethodPost, ownapi.PathCompareSecret, byLeader, s.compareSecret)
-	add(http.MethodPost, ownapi.PathRotateSecret, byLeader, s.rotate(state.KindSecret))
-	add(http.MethodPost, ownapi.PathRotateConfig, byLeader, s.rotate(state.KindConfig))
 	return out
 }
 
@@ -197,7 +177,7 @@ func (s *Server) serveSocket(w http.ResponseWriter, r *http.Request) {
 	s.active.Add(1)
 	defer s.active.Done()
 	version, path := splitVersion(r.URL.Path)
-	r, path = s.resolveFirstIDs(s.resolveHostname(r, path))
+	r, path = s.containers.connections.resolveFirstIDs(s.containers.resolveHostname(r, path))
 	rt, vars := s.match(r.Method, path)
 	if rt == nil {
 		rt = s.fallback(path)
@@ -222,11 +202,11 @@ func (s *Server) fallback(path string) *route {
 	if swarmRoots[segments(path)[0]] {
 		return &route{path: "unknown", handler: pageNotFound}
 	}
-	return &route{path: "engine", handler: s.proxy}
+	return &route{path: "engine", handler: s.engine.proxy}
 }
 
 func pageNotFound(context.Context, http.ResponseWriter, *http.Request, map[string]string) error {
-	return notFound("page not found")
+	return apierr.NotFound("page not found")
 }
 
 func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, rt *route, vars map[string]string) {
@@ -238,12 +218,12 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 	handler := rt.handler
 	switch rt.servedBy {
 	case byLeader:
-		handler = s.viaLeader(handler)
+		handler = s.leader.viaLeader(handler)
 		if publishing[rt.path] {
-			handler = s.afterExits(handler)
+			handler = s.containers.afterExits(handler)
 		}
 	case byEither:
-		handler = s.caughtUp(handler)
+		handler = s.leader.caughtUp(handler)
 	}
 	// A program is not held in memory, and has a limit of its own.
 	if (rt.servedBy != byNode || swarmRoots[segments(rt.path)[0]]) && rt.path != ownapi.PathNodeProgram {
@@ -253,7 +233,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 			return // the client has disconnected
 		}
 		defer leave()
-		s.eventBuffer.refresh(r.Context())
+		s.eventBuffer.Refresh(r.Context())
 	}
 	rw.Header().Set("Docker-Experimental", "false")
 	if err := s.versions.WrapHandler(handler)(r.Context(), rw, r, vars); err != nil {
@@ -286,7 +266,7 @@ func (s *Server) acquireBody(r *http.Request) (leave func(), err error) {
 func (s *Server) writeError(w *statusRecorder, r *http.Request, version string, err error) {
 	var tooLarge *http.MaxBytesError
 	if errors.As(err, &tooLarge) {
-		err = invalid("request body is larger than %d bytes", tooLarge.Limit)
+		err = apierr.Invalid("request body is larger than %d bytes", tooLarge.Limit)
 	}
 	code := httpstatus.FromError(err)
 	if code == http.StatusInternalServerError && r.Context().Err() == nil {

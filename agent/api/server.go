@@ -2,17 +2,13 @@ package api
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"os"
 	"sync"
-	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/docker/docker/api"
@@ -26,8 +22,9 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/meshswarm/meshswarm/agent/access"
-	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/handover"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
+	"github.com/meshswarm/meshswarm/agent/internal/listen"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -38,16 +35,10 @@ const (
 	MinVersion = api.MinSupportedAPIVersion
 )
 
-// Limits of the listeners.
+// Limits of the bodies of requests about the swarm.
 const (
-	maxConns        = 1024
-	maxHeaderBytes  = 256 << 10
-	maxSwarmBody    = 4 << 20  // a raft entry holds 1.5 MiB, which base64 and JSON enlarge
-	maxBodies       = 32 << 20 // of all such requests together
-	headerTimeout   = 10 * time.Second
-	idleTimeout     = 5 * time.Minute
-	shutdownTimeout = 5 * time.Second
-	drainPoll       = 5 * time.Millisecond
+	maxSwarmBody = 4 << 20  // a raft entry holds 1.5 MiB, which base64 and JSON enlarge
+	maxBodies    = 32 << 20 // of all such requests together
 )
 
 // Config configures a Server. Socket, Node and Engine must be set.
@@ -55,8 +46,8 @@ type Config struct {
 	// Socket is the path of the unix socket.
 	Socket string
 	// TCP is an additional address for the API.
-	TCP  TCP
-	Node LocalNode
+	TCP  listen.TCP
+	Node control.LocalNode
 	// Engine is the client of the node's container engine. Only its address and dialer are used.
 	Engine *client.Client
 	// Forward sends a request to another manager: https://<control address>/v1/api/… with this node's certificate. If
@@ -69,23 +60,9 @@ type Config struct {
 	// NewUnlockKey creates a key that seals the managers' data (SWMKEY-1-…). If it is nil, managers cannot be locked.
 	NewUnlockKey func() (string, error)
 	// Authority changes the swarm's CA. If it is nil, the CA cannot be changed.
-	Authority Authority
-	// CheckConstraints checks placement constraints (sched.CheckConstraints). If it is nil, services with constraints
-	// are rejected as not supported.
-	CheckConstraints func(exprs []string) error
-	// Placeable returns a function that reports whether a node satisfies a placement (sched.Placeable). If it is nil, a
-	// task whose spec differs only in its placement counts as up to date when the update has ended.
-	Placeable func(p *swarm.Placement) func(n *state.Node) bool
-	// Held returns why a node gets no tasks for a while, "" if it gets tasks (sched.Held). It may be nil.
-	Held func(n *state.Node, now time.Time) string
-	// Explain returns why the tasks of a service run where they do, or do not run (sched.Explain). The service exists
-	// in v, and the response is the result as JSON. If it is nil, this is not supported.
-	Explain func(v state.View, serviceID string, now time.Time) (any, error)
+	Authority control.Authority
 	// Overlaps returns Machine.Overlaps; it may be nil.
 	Overlaps func() []ownapi.Overlap
-	// PlanRebalance returns the replicas of a service that should run on other nodes (sched.PlanRebalance), none if
-	// they are evenly spread. If it is nil, this is not supported.
-	PlanRebalance func(v state.View, serviceID string, now time.Time) ([]state.Move, error)
 	// DescribeImage returns which image a name means in the swarm, for images that no registry has (image.Exchange). If
 	// it is nil, only registries are asked.
 	DescribeImage func(ctx context.Context, name string) (registry.DistributionInspect, error)
@@ -118,36 +95,29 @@ type Config struct {
 
 	Logger   *slog.Logger
 	Registry prometheus.Registerer
+
+	// The server ignores these fields of 0.2: it calls the functions of these names in package sched.
+	CheckConstraints, Placeable, Held, Explain, PlanRebalance any
 }
 
 // Server serves a node's socket.
 type Server struct {
 	cfg         Config
 	log         *slog.Logger
-	backend     *Backend
+	backend     *control.Backend
 	engine      *engine
 	routes      []route
 	versions    *middleware.VersionMiddleware
 	metrics     *metrics
-	eventBuffer *eventBuffer
-	exposed     exposedPorts
-	connections connections
+	eventBuffer *control.EventBuffer
+	containers  *containerServer
+	leader      *forwarder
+	servers     *listen.Servers
 	audit       access.AuditLog
 	active      sync.WaitGroup
 	// listening is closed when the socket takes connections.
 	listening chan struct{}
-	// draining is closed by Drain. listeners has a channel for each *connLimit, closed after its last Accept.
-	draining  chan struct{}
-	listeners sync.Map
-	// leaderWait limits how long requests wait for a leader. leaderMissing is set while the last one has waited in
-	// vain.
-	leaderWait    time.Duration
-	leaderMissing atomic.Bool
-	// shutdownTimeout is how long Run waits for requests in progress after their contexts have ended.
-	shutdownTimeout time.Duration
-	// restartsUntil is until when a list of containers waits for those that start again with the node.
-	restartsUntil time.Time
-	bodies        *semaphore.Weighted // bytes
+	bodies    *semaphore.Weighted // bytes
 }
 
 // New checks the configuration. It does not open anything.
@@ -180,36 +150,42 @@ func New(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("api: register metrics: %w", err)
 	}
+	log := cfg.Logger.With("component", "api")
 	s := &Server{
-		cfg:             cfg,
-		log:             cfg.Logger.With("component", "api"),
-		versions:        vm,
-		metrics:         m,
-		engine:          newEngine(cfg.Engine),
-		listening:       make(chan struct{}),
-		draining:        make(chan struct{}),
-		leaderWait:      leaderWait,
-		shutdownTimeout: shutdownTimeout,
-		restartsUntil:   time.Now().Add(restartsTimeout),
-		connections:     connections{changing: make(chan struct{}, 1)},
-		bodies:          semaphore.NewWeighted(maxBodies),
+		cfg:       cfg,
+		log:       log,
+		versions:  vm,
+		metrics:   m,
+		engine:    newEngine(cfg.Engine, log),
+		servers:   listen.NewServers(cfg.Sockets, log),
+		listening: make(chan struct{}),
+		bodies:    semaphore.NewWeighted(maxBodies),
 	}
-	s.backend = &Backend{
-		local:            cfg.Node,
-		engine:           s.engine,
-		now:              cfg.Now,
-		newToken:         cfg.NewToken,
-		authority:        cfg.Authority,
-		newSpec:          cfg.NewSpec,
-		newUnlockKey:     cfg.NewUnlockKey,
-		checkConstraints: cfg.CheckConstraints,
-		placeable:        cfg.Placeable,
-		held:             cfg.Held,
-		planRebalance:    cfg.PlanRebalance,
+	s.backend = &control.Backend{
+		Node:         cfg.Node,
+		Now:          cfg.Now,
+		HasNetwork:   s.engine.hasNetwork,
+		ResolveImage: s.resolveImage,
+		NewSpec:      cfg.NewSpec,
+		NewToken:     cfg.NewToken,
+		NewUnlockKey: cfg.NewUnlockKey,
+		Authority:    cfg.Authority,
 	}
-	s.backend.resolveImage = s.resolveImage
+	s.leader = &forwarder{node: cfg.Node, backend: s.backend, transport: cfg.Forward, metrics: m, log: log,
+		wait: leaderWait}
+	s.containers = &containerServer{
+		node:          cfg.Node,
+		attacher:      cfg.Attacher,
+		dialer:        cfg.Dialer,
+		measure:       cfg.Usage,
+		backend:       s.backend,
+		engine:        s.engine,
+		log:           log,
+		connections:   &connections{dir: cfg.DataDir, log: log, changing: make(chan struct{}, 1)},
+		restartsUntil: time.Now().Add(restartsTimeout),
+	}
 	s.audit.Dir = cfg.DataDir
-	s.eventBuffer = newEventBuffer(cfg.Node.Cluster, cfg.Now())
+	s.eventBuffer = control.NewEventBuffer(cfg.Node.Cluster, cfg.Now())
 	s.routes = s.allRoutes()
 	return s, nil
 }
@@ -221,22 +197,8 @@ func (s *Server) Listening() <-chan struct{} { return s.listening }
 // few seconds to finish.
 func (s *Server) Run(ctx context.Context) error {
 	defer s.engine.close()
-	var (
-		tcp    net.Listener
-		secure *tls.Config
-		err    error
-	)
-	if s.cfg.TCP.Addr != "" { // before the socket: a client that finds the socket also finds the address
-		tcp, secure, err = s.cfg.TCP.listen(s.cfg.Sockets)
-		if err != nil && !(s.cfg.TCP.WaitForAddr && errors.Is(err, syscall.EADDRNOTAVAIL)) {
-			return err
-		}
-	}
-	ln, err := listenUnix(ctx, s.cfg.Sockets, s.cfg.Socket)
-	if err != nil {
-		if tcp != nil {
-			_ = tcp.Close()
-		}
+	g, gctx := errgroup.WithContext(ctx)
+	if err := s.servers.ServeAPI(gctx, g, s.cfg.Socket, s.cfg.TCP, http.HandlerFunc(s.serveSocket)); err != nil {
 		return err
 	}
 	close(s.listening)
@@ -245,37 +207,15 @@ func (s *Server) Run(ctx context.Context) error {
 			_ = os.Remove(s.cfg.Socket)
 		}
 	}()
-	g, gctx := errgroup.WithContext(ctx)
-	s.log.Info("serving the Docker Engine API", "addr", s.cfg.Socket)
-	socket := &socketListener{path: s.cfg.Socket, sockets: s.cfg.Sockets, log: s.log, current: ln}
-	s.serveAt(gctx, g, socket, http.HandlerFunc(s.serveSocket), nil)
 	g.Go(func() error {
-		socket.watchFile(gctx)
-		return nil
-	})
-	serveTCP := func() {
-		s.log.Info("serving the Docker Engine API to clients with certificates", "addr", tcp.Addr())
-		s.serveAt(gctx, g, tcp, s.cfg.TCP.noBrowsers(http.HandlerFunc(s.serveSocket)), secure)
-	}
-	if tcp != nil {
-		serveTCP()
-	} else if s.cfg.TCP.Addr != "" {
-		g.Go(func() (err error) {
-			if tcp, secure, err = s.cfg.TCP.await(gctx, s.cfg.Sockets, s.log); tcp != nil {
-				serveTCP()
-			}
-			return err
-		})
-	}
-	g.Go(func() error {
-		s.eventBuffer.run(gctx)
+		s.eventBuffer.Run(gctx)
 		return nil
 	})
 	g.Go(func() error {
 		(&peopleServer{Server: s, conns: &peopleConns{}}).run(gctx)
 		return nil
 	})
-	err = g.Wait()
+	err := g.Wait()
 	s.active.Wait() // http.Server does not wait for hijacked streams
 	if ctx.Err() != nil {
 		return nil
@@ -285,57 +225,7 @@ func (s *Server) Run(ctx context.Context) error {
 
 // Drain leaves new connections to the next agent, and returns when the open ones have ended, or ctx has. It can be
 // called once.
-func (s *Server) Drain(ctx context.Context) {
-	close(s.draining)
-	for limit, accepted := range s.listeners.Range {
-		<-accepted.(chan struct{}) // until then, one more connection may come
-		for ctxtime.Sleep(ctx, drainPoll) == nil && limit.(*connLimit).open() > 0 {
-		}
-	}
-}
-
-// serveAt serves one listener until ctx ends.
-func (s *Server) serveAt(ctx context.Context, g *errgroup.Group, ln net.Listener, h http.Handler, secure *tls.Config) {
-	srv := &http.Server{
-		Handler:           h,
-		ReadHeaderTimeout: headerTimeout,
-		IdleTimeout:       idleTimeout,
-		MaxHeaderBytes:    maxHeaderBytes,
-		BaseContext:       func(net.Listener) context.Context { return ctx },
-		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
-	}
-	limit := newConnLimit(ln, maxConns)
-	accepted := make(chan struct{})
-	s.listeners.Store(limit, accepted)
-	g.Go(func() error {
-		defer close(accepted)
-		err := limit.serve(srv, secure)
-		select {
-		case <-s.draining:
-		default:
-			if !errors.Is(err, http.ErrServerClosed) {
-				return fmt.Errorf("serve %s: %w", ln.Addr(), err)
-			}
-		}
-		return nil
-	})
-	g.Go(func() error {
-		select {
-		case <-ctx.Done():
-		case <-s.draining: // not Shutdown, which drops a request that is accepted and not read yet
-			_ = limit.Close()
-			srv.SetKeepAlivesEnabled(false)
-			<-ctx.Done()
-		}
-		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.shutdownTimeout)
-		defer cancel()
-		if err := srv.Shutdown(end); err != nil {
-			srv.Close()
-		}
-		s.listeners.Delete(limit)
-		return nil
-	})
-}
+func (s *Server) Drain(ctx context.Context) { s.servers.Drain(ctx) }
 
 // Handler serves the requests that another manager forwards (path prefix ForwardPrefix): swarm routes, on the leader
 // only. The caller has authenticated that manager.

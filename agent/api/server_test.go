@@ -136,20 +136,6 @@ func TestSocketComesBack(t *testing.T) {
 	}
 }
 
-// TestLongestPath: a path of the maximum length works, too, although there is no room for a temporary name.
-func TestLongestPath(t *testing.T) {
-	dir := shortDir(t)
-	path := filepath.Join(dir, strings.Repeat("x", maxSocketPath-len(dir)-1))
-	ln, err := listen(t.Context(), path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	if fi, err := os.Stat(path); err != nil || fi.Mode().Perm() != 0o600 {
-		t.Errorf("%v, %v", fi, err)
-	}
-}
-
 func TestRunEndsStreams(t *testing.T) {
 	began, gone := make(chan struct{}, 1), make(chan struct{}, 1)
 	eng := startEngine(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -166,7 +152,7 @@ func TestRunEndsStreams(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.shutdownTimeout = time.Hour // a request that does not end by itself is not cut off
+	s.servers.ShutdownTimeout = time.Hour // a request that does not end by itself is not cut off
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()

@@ -1,29 +1,22 @@
 package api
 
 import (
-	"errors"
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 )
 
 func TestExplain(t *testing.T) {
-	fc := newFakeCluster(t)
-	_, c := start(t, Config{Node: managerNode(fc), Explain: func(v state.View, id string, now time.Time) (any, error) {
-		if now.IsZero() {
-			return nil, errors.New("no time")
-		}
-		return map[string]string{"Service": v.Service(id).Spec.Name}, nil
-	}})
+	_, c := startManager(t)
 	id := create(t, c, spec("web"))
 	for _, term := range []string{"web", id, id[:8]} {
 		code, h, text := raw(t, socketOf(c), http.MethodGet, "/v1.44/meshswarm/services/"+term+"/explain", "")
-		if code != 200 || strings.TrimSpace(text) != `{"Service":"web"}` ||
+		if code != 200 || !strings.HasPrefix(text, `{"ServiceID":"`+id+`","Service":"web",`) ||
 			!strings.HasPrefix(h.Get("Content-Type"), "application/json") {
 			t.Errorf("explain %s: %d %s", term, code, text)
 		}
@@ -34,35 +27,39 @@ func TestExplain(t *testing.T) {
 	}
 }
 
-func TestRebalance(t *testing.T) {
-	fc := newFakeCluster(t)
-	plan := []state.Move{{TaskID: "t1", Slot: 1, From: testWorker}, {TaskID: "t3", Slot: 3, From: testWorker}}
-	_, c := start(t, Config{
-		Node:          managerNode(fc),
-		PlanRebalance: func(state.View, string, time.Time) ([]state.Move, error) { return plan, nil },
-	})
-	id := create(t, c, spec("web"))
-	for i := range 3 {
-		addTask(t, fc, id, []string{"t1", "t2", "t3"}[i], i+1, swarm.TaskStateRunning, swarm.TaskStateRunning)
+// createUneven creates a service with four replicas, t1 to t4, which all run on the worker.
+func createUneven(t *testing.T, fc *fakeCluster, c *client.Client, name string) string {
+	t.Helper()
+	four := swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: number(4)}}
+	id := create(t, c, spec(name, withMode(four)))
+	for i, task := range []string{"t1", "t2", "t3", "t4"} {
+		addTask(t, fc, id, task, i+1, swarm.TaskStateRunning, swarm.TaskStateRunning)
 	}
+	return id
+}
+
+func TestRebalance(t *testing.T) {
+	fc, c := startManager(t)
+	id := createUneven(t, fc, c, "web")
 	ask := func(service string) (int, string) {
 		t.Helper()
 		code, _, text := raw(t, socketOf(c), http.MethodPost, "/meshswarm/services/"+service+"/rebalance", "")
 		return code, strings.TrimSpace(text)
 	}
 	before := inspect(t, c, id)
-	want := `{"Moves":[{"TaskID":"t1","Slot":1,"From":"` + testWorker + `"},{"TaskID":"t3","Slot":3,"From":"` + testWorker + `"}]}`
+	want := `{"Moves":[{"TaskID":"t4","Slot":4,"From":"` + testWorker + `"},{"TaskID":"t3","Slot":3,"From":"` +
+		testWorker + `"}]}`
 	if code, text := ask("web"); code != 200 || text != want {
 		t.Errorf("rebalance: %d %s, want %s", code, text, want)
 	}
 	s := fc.store.View().Service(id)
-	if s.Rebalance == nil || strings.Join(s.Rebalance.Tasks, " ") != "t1 t3" || s.Rebalance.Requested.IsZero() {
+	if s.Rebalance == nil || strings.Join(s.Rebalance.Tasks, " ") != "t4 t3" || s.Rebalance.Requested.IsZero() {
 		t.Errorf("stored: %+v", s.Rebalance)
 	}
 	if s.Version != before.Version {
 		t.Errorf("version %d, was %d: nobody changed the spec", s.Version.Index, before.Version.Index)
 	}
-	if got := listTasks(t, c.TaskList, "service=web,_up-to-date=true"); got != "t2" {
+	if got := listTasks(t, c.TaskList, "service=web,_up-to-date=true"); got != "t1 t2" {
 		t.Errorf("up to date while others are to move: %q", got)
 	}
 	if code, text := ask("web"); code != 409 ||
@@ -89,9 +86,17 @@ func TestRebalance(t *testing.T) {
 	s = fc.store.View().Service(id).Clone()
 	s.UpdateStatus.State = swarm.UpdateStateCompleted
 	fc.change(t, s)
-	plan = nil
+	for _, task := range []string{"t3", "t4"} {
+		moved := fc.store.View().Task(task).Clone()
+		moved.NodeID = testNode
+		fc.change(t, moved)
+	}
 	if code, text := ask("web"); code != 200 || text != `{"Moves":[]}` || fc.store.View().Service(id).Rebalance != nil {
 		t.Errorf("nothing to do: %d %s", code, text)
+	}
+	updateService(t, c, id, swarm.ServiceUpdateOptions{}, func(s *swarm.ServiceSpec) { s.TaskTemplate.ForceUpdate++ })
+	if code, text := ask("web"); code != 409 || !strings.Contains(text, "an update of the service has not ended") {
+		t.Errorf("with tasks of an older spec: %d %s", code, text)
 	}
 	if code, text := ask("nope"); code != 404 {
 		t.Errorf("unknown: %d %s", code, text)
@@ -107,22 +112,17 @@ func TestRebalance(t *testing.T) {
 	}
 }
 
-// TestOwnRoutesElsewhere: without their functions, the routes return an error that says so. On a worker they respond
-// like Docker's routes.
+// TestOwnRoutesElsewhere: on a worker, and without a leader, the routes respond like Docker's routes.
 func TestOwnRoutesElsewhere(t *testing.T) {
 	t.Parallel()
-	_, manager := startManager(t)
-	create(t, manager, spec("web"))
-	_, worker := start(t, Config{Node: &fakeNode{status: Status{State: swarm.LocalNodeStateActive, NodeID: "n"}}})
+	_, worker := start(t, Config{Node: &fakeNode{status: control.Status{State: swarm.LocalNodeStateActive,
+		NodeID: "n"}}})
 	leaderless := newFakeCluster(t)
 	leaderless.setLeader("")
 	_, alone := start(t, Config{Node: managerNode(leaderless)})
 	for method, path := range map[string]string{
 		http.MethodGet: "/meshswarm/services/web/explain", http.MethodPost: "/meshswarm/services/web/rebalance",
 	} {
-		if code, _, text := raw(t, socketOf(manager), method, path, ""); code != 501 {
-			t.Errorf("%s without its function: %d %s", path, code, text)
-		}
 		if code, _, text := raw(t, socketOf(worker), method, path, ""); code != 503 ||
 			!strings.Contains(text, "Worker nodes can't be used") {
 			t.Errorf("%s on a worker: %d %s", path, code, text)

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched"
 )
 
 func spec(name string, edits ...func(*swarm.ServiceSpec)) swarm.ServiceSpec {
@@ -209,7 +209,8 @@ func TestCreateServiceRefused(t *testing.T) {
 		{"ingress port over host", spec("x", publish(9001, "")), cerrdefs.IsInvalidArgument,
 			"as a host-published port"},
 		{"privileged port", spec("x", publish(80, "")), cerrdefs.IsInvalidArgument,
-			"port 80 needs privileges on nodes node1, node2: publish 8080, or lower net.ipv4.ip_unprivileged_port_start"},
+			"port 80 needs privileges on nodes node1, node2: publish 8080, or lower " +
+				"net.ipv4.ip_unprivileged_port_start"},
 		{"unknown network", spec("x", attach("nope")), cerrdefs.IsInternal, "network nope not found"},
 		{"ingress network", spec("x", attach("ingress")), cerrdefs.IsInvalidArgument,
 			"explicitly attached to the ingress network"},
@@ -230,8 +231,8 @@ func TestCreateServiceRefused(t *testing.T) {
 		{"secret", spec("x", container(func(c *swarm.ContainerSpec) { c.Secrets = []*swarm.SecretReference{{}} })),
 			cerrdefs.IsInvalidArgument, "malformed secret reference"},
 		{"constraint", spec("x", func(s *swarm.ServiceSpec) {
-			s.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.role==worker"}}
-		}), cerrdefs.IsNotImplemented, "constraints"},
+			s.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.rol==worker"}}
+		}), cerrdefs.IsInvalidArgument, "node.rol"},
 		{"cluster volume", spec("x", container(func(c *swarm.ContainerSpec) {
 			c.Mounts = []mount.Mount{{Type: mount.TypeCluster, Target: "/a"}}
 		})), cerrdefs.IsInvalidArgument, "cluster volume mount source"},
@@ -353,21 +354,14 @@ func TestServiceListFiltersAndStatus(t *testing.T) {
 }
 
 func TestConstraints(t *testing.T) {
-	fc := newFakeCluster(t)
-	check := func(exprs []string) error {
-		if exprs[0] == "bad" {
-			return errors.New("invalid constraint: bad")
-		}
-		return nil
-	}
-	_, c := start(t, Config{Node: managerNode(fc), CheckConstraints: check})
+	_, c := startManager(t)
 	constrained := func(name, expr string) swarm.ServiceSpec {
 		return spec(name,
 			func(s *swarm.ServiceSpec) { s.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{expr}} })
 	}
 	create(t, c, constrained("good", "node.role==worker"))
 	_, err := c.ServiceCreate(t.Context(), constrained("x", "bad"), swarm.ServiceCreateOptions{})
-	wantError(t, err, cerrdefs.IsInvalidArgument, "invalid constraint: bad")
+	wantError(t, err, cerrdefs.IsInvalidArgument, sched.CheckConstraints([]string{"bad"}).Error())
 }
 
 // TestOldPortsStay: if a node with fewer privileges joins later, existing services can still be updated.

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"errors"
 	"net/http"
 	"strings"
 	"testing"
@@ -9,6 +8,8 @@ import (
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/sched"
 )
 
 // A policy is stored as it came, as by 0.2, and shown as by Docker.
@@ -34,19 +35,14 @@ func TestRestartPolicySentBack(t *testing.T) {
 	}
 }
 
-type neverError struct{ error }
-
-func (neverError) Unsatisfiable() {}
-
 func TestConstraintThatNoNodeMeets(t *testing.T) {
-	_, c := start(t, Config{Node: managerNode(newFakeCluster(t)), CheckConstraints: func([]string) error {
-		return neverError{errors.New("no such role")}
-	}})
+	_, c := startManager(t)
+	why := sched.CheckConstraints([]string{"node.role==boss"}).Error()
 	never := func(s *swarm.ServiceSpec) {
 		s.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.role==boss"}}
 	}
 	made, err := c.ServiceCreate(t.Context(), spec("waits", never), swarm.ServiceCreateOptions{})
-	if err != nil || strings.Join(made.Warnings, "") != "no such role" {
+	if err != nil || strings.Join(made.Warnings, "") != why {
 		t.Fatalf("a new service: %+v, %v", made, err)
 	}
 	update := func(name string) error {
@@ -58,7 +54,7 @@ func TestConstraintThatNoNodeMeets(t *testing.T) {
 		t.Errorf("a service that has the constraint already: %v", err)
 	}
 	create(t, c, spec("runs"))
-	wantError(t, update("runs"), cerrdefs.IsInvalidArgument, "no such role")
+	wantError(t, update("runs"), cerrdefs.IsInvalidArgument, why)
 }
 
 func TestUpwardTarget(t *testing.T) {

@@ -6,6 +6,8 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -21,28 +23,18 @@ type StatsSource interface {
 	ServeMetrics(w http.ResponseWriter, r *http.Request)
 }
 
-// Replicas returns how many tasks of a service should run, and how many do. Tasks that have done their work and are not
-// started again count for neither.
-func Replicas(v state.View, s *state.Service) (desired, running uint64) {
-	st := serviceStatus(v, s)
-	if s.JobStatus == nil && st.CompletedTasks > 0 && finished(v, s) {
-		st.DesiredTasks -= min(st.DesiredTasks, st.CompletedTasks)
-	}
-	return st.DesiredTasks, st.RunningTasks
-}
-
 // stats returns this manager's figures. They need no leader.
 func (s *Server) stats() (StatsSource, state.View, error) {
-	_, v, err := s.backend.view()
+	_, v, err := s.backend.View()
 	if err != nil {
 		return nil, v, err
 	}
 	if s.cfg.Stats == nil {
-		return nil, v, notSupported("measuring the swarm" + notYet)
+		return nil, v, apierr.NotSupported("measuring the swarm is not supported yet")
 	}
 	source := s.cfg.Stats()
 	if source == nil {
-		return nil, v, unavailable(textPreparing)
+		return nil, v, apierr.Unavailable(control.TextPreparing)
 	}
 	return source, v, nil
 }
@@ -55,7 +47,7 @@ func (s *Server) getStats(_ context.Context, w http.ResponseWriter, _ *http.Requ
 	}
 	out := source.Stats()
 	out.Volumes = state.ServiceVolumes(v)
-	out.Overlaps = swarmOverlaps(v)
+	out.Overlaps = control.SwarmOverlaps(v)
 	return httputils.WriteJSON(w, http.StatusOK, out)
 }
 
@@ -65,7 +57,7 @@ func (s *Server) serviceStats(_ context.Context, w http.ResponseWriter, _ *http.
 	if err != nil {
 		return err
 	}
-	service, err := findService(v, vars["id"])
+	service, err := control.FindService(v, vars["id"])
 	if err != nil {
 		return err
 	}
@@ -78,7 +70,7 @@ func (s *Server) nodeStats(_ context.Context, w http.ResponseWriter, _ *http.Req
 	if err != nil {
 		return err
 	}
-	n, err := findNode(v, vars["id"])
+	n, err := control.FindNode(v, vars["id"])
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,8 @@ import (
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 )
 
 // The unlock key follows the spec: it exists while managers are to be locked, and changes when it is rotated.
@@ -50,7 +52,7 @@ func TestAutolock(t *testing.T) {
 }
 
 func TestUnlock(t *testing.T) {
-	_, c := start(t, Config{Node: &fakeNode{status: Status{State: swarm.LocalNodeStateLocked, NodeID: "n"}}})
+	_, c := start(t, Config{Node: &fakeNode{status: control.Status{State: swarm.LocalNodeStateLocked, NodeID: "n"}}})
 	wantError(t, c.SwarmUnlock(t.Context(), swarm.UnlockRequest{UnlockKey: "SWMKEY-1-wrong"}), cerrdefs.IsUnauthorized,
 		"invalid key provided")
 	wantError(t, c.SwarmLeave(t.Context(), false), cerrdefs.IsUnavailable, "encrypted and locked")
@@ -64,7 +66,7 @@ func TestUnlock(t *testing.T) {
 // A new swarm gets this program's heartbeat period if the docker command sends its default, and otherwise the period
 // that the user has chosen.
 func TestInitSpec(t *testing.T) {
-	l := &fakeNode{status: Status{State: swarm.LocalNodeStateInactive}}
+	l := &fakeNode{status: control.Status{State: swarm.LocalNodeStateInactive}}
 	_, c := start(t, Config{Node: l, NewSpec: func() swarm.Spec {
 		return swarm.Spec{
 			Dispatcher: swarm.DispatcherConfig{HeartbeatPeriod: time.Second},

@@ -15,12 +15,6 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// twoManagers is Docker's own warning.
-const twoManagers = `WARNING: Running Swarm in a two-manager configuration. This configuration provides
-         no fault tolerance, and poses a high risk to lose control over the cluster.
-         Refer to https://docs.docker.com/engine/swarm/admin_guide/ to configure the
-         Swarm for fault-tolerance.`
-
 // pingTimeout limits how long _ping waits for the engine: clients ping before every command.
 const pingTimeout = 2 * time.Second
 
@@ -35,7 +29,7 @@ func (s *Server) ping(ctx context.Context, w http.ResponseWriter, r *http.Reques
 		_, err := w.Write([]byte("OK")) // at once: the node may be waiting for the engine
 		return err
 	}
-	if b := s.builderVersion(ctx); b != "" {
+	if b := s.engine.builderVersion(ctx); b != "" {
 		h.Set("Builder-Version", b)
 	}
 	if r.Method == http.MethodHead {
@@ -45,22 +39,6 @@ func (s *Server) ping(ctx context.Context, w http.ResponseWriter, r *http.Reques
 	}
 	_, err := w.Write([]byte("OK"))
 	return err
-}
-
-func (s *Server) engineAddr(_ context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
-	return httputils.WriteJSON(w, http.StatusOK, ownapi.EngineAddr{Addr: s.cfg.Engine.DaemonHost()})
-}
-
-// down stops the node and its tasks; Docker's API has no such request.
-func (s *Server) down(ctx context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
-	switch err := s.cfg.Node.Down(context.WithoutCancel(ctx)); {
-	case errors.Is(err, ErrStillRunning):
-		return httputils.WriteJSON(w, http.StatusOK, ownapi.DownResponse{Warning: err.Error()})
-	case err != nil:
-		return err
-	}
-	w.WriteHeader(http.StatusNoContent)
-	return nil
 }
 
 func (s *Server) swarmHeader() string {
@@ -77,10 +55,10 @@ func (s *Server) swarmHeader() string {
 }
 
 // builderVersion returns the engine's version, because the engine runs builds.
-func (s *Server) builderVersion(ctx context.Context) string {
+func (e *engine) builderVersion(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
-	p, err := s.engine.ping(ctx)
+	p, err := e.ping(ctx)
 	if err != nil {
 		return ""
 	}
@@ -111,7 +89,7 @@ func (s *Server) getVersion(ctx context.Context, w http.ResponseWriter, _ *http.
 // getInfo returns the engine's info with the part about the swarm replaced. Without an engine, it still describes the
 // swarm.
 func (s *Server) getInfo(ctx context.Context, w http.ResponseWriter, _ *http.Request, vars map[string]string) error {
-	s.awaitRejoin(ctx)
+	s.leader.awaitRejoin(ctx)
 	info := jsonObject{}
 	var warnings []string
 	if err := s.engine.query(ctx, vars["version"], http.MethodGet, "/info", nil, &info); err != nil {
@@ -123,7 +101,7 @@ func (s *Server) getInfo(ctx context.Context, w http.ResponseWriter, _ *http.Req
 		}
 		s.engineless(info)
 	}
-	sw := s.backend.info()
+	sw := s.backend.Info()
 	var own []string
 	if raw, ok := info["Warnings"]; ok {
 		_ = json.Unmarshal(raw, &own)
@@ -151,45 +129,4 @@ func (s *Server) engineless(info jsonObject) {
 	} {
 		_ = info.set(k, v) // these can always be encoded
 	}
-}
-
-// info returns the Swarm section of /info.
-func (b *Backend) info() swarm.Info {
-	st := b.local.Status()
-	out := swarm.Info{
-		NodeID:         st.NodeID,
-		NodeAddr:       st.NodeAddr,
-		LocalNodeState: st.State,
-		Error:          st.Error,
-		RemoteManagers: st.Managers,
-	}
-	if out.LocalNodeState == "" {
-		out.LocalNodeState = swarm.LocalNodeStateInactive
-	}
-	c, ok := b.local.Cluster()
-	if !ok {
-		if st.Manager && st.State == swarm.LocalNodeStateActive {
-			out.Error = textPreparing // the node is not a worker
-		}
-		return out
-	}
-	out.ControlAvailable = true
-	v := c.Store().View()
-	out.Nodes = len(v.Nodes())
-	out.RemoteManagers = nil
-	for _, m := range c.Members() {
-		out.Managers++
-		out.RemoteManagers = append(out.RemoteManagers, swarm.Peer{NodeID: m.ID, Addr: m.Addr})
-	}
-	if cl := v.Cluster(); cl != nil {
-		info := clusterInfo(cl)
-		out.Cluster = &info
-	}
-	if id, _ := c.Leader(); id == "" {
-		out.Error = textNoLeader
-	}
-	if out.Managers == 2 {
-		out.Warnings = append(out.Warnings, twoManagers)
-	}
-	return out
 }

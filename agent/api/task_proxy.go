@@ -15,6 +15,8 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -50,19 +52,19 @@ var proxiedRequests = []string{
 
 // proxyTask serves a client of a manager: it finds the task, and passes the request to the task's node.
 func (s *Server) proxyTask(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
-	_, v, err := s.backend.view()
+	_, v, err := s.backend.View()
 	if err != nil {
 		return err
 	}
 	if s.cfg.Dialer == nil {
-		return notSupported("reaching the containers of tasks" + notYet)
+		return apierr.NotSupported("reaching the containers of tasks is not supported yet")
 	}
-	t, err := findTask(v, vars["id"])
+	t, err := control.FindTask(v, vars["id"])
 	if err != nil {
 		return err
 	}
 	if t.Status.State != swarm.TaskStateRunning && t.Status.State != swarm.TaskStateStarting {
-		return conflict("task %s does not run: it is %s", t.ID, t.Status.State)
+		return apierr.Conflict("task %s does not run: it is %s", t.ID, t.Status.State)
 	}
 	path := "/tasks/" + t.ID + "/" + vars["path"]
 	if t.NodeID == s.cfg.Node.Status().NodeID {
@@ -75,7 +77,7 @@ func (s *Server) proxyTask(ctx context.Context, w http.ResponseWriter, r *http.R
 // proxyToNode passes a request to another node.
 func (s *Server) proxyToNode(w http.ResponseWriter, r *http.Request, n *state.Node, path string) (failed error) {
 	if n == nil {
-		return notFound("the task's node is gone")
+		return apierr.NotFound("the task's node is gone")
 	}
 	transport := &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -92,7 +94,7 @@ func (s *Server) proxyToNode(w http.ResponseWriter, r *http.Request, n *state.No
 		},
 		Transport: transport, FlushInterval: -1, ModifyResponse: ownHeaders,
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, err error) {
-			failed = unavailable("node %s does not answer: %w", n.Description.Hostname, err)
+			failed = apierr.Unavailable("node %s does not answer: %w", n.Description.Hostname, err)
 		},
 	}
 	p.ServeHTTP(w, r)
@@ -119,7 +121,7 @@ func (s *Server) TaskProxy() http.Handler {
 func (s *Server) serveTask(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	segs := segments(r.URL.Path)
 	if len(segs) < 4 || s.cfg.Dialer == nil {
-		return notFound("page not found")
+		return apierr.NotFound("page not found")
 	}
 	task, rest := segs[1], segs[3:]
 	switch segs[2] {
@@ -128,11 +130,11 @@ func (s *Server) serveTask(ctx context.Context, w http.ResponseWriter, r *http.R
 	case "port":
 		port, err := strconv.ParseUint(rest[0], 10, 16)
 		if err != nil || port == 0 || len(rest) != 1 {
-			return invalid("port %q is not a number from 1 to 65535", rest[0])
+			return apierr.Invalid("port %q is not a number from 1 to 65535", rest[0])
 		}
 		return s.proxyTaskPort(ctx, w, r, task, uint16(port))
 	}
-	return notFound("page not found")
+	return apierr.NotFound("page not found")
 }
 
 // proxyTaskEngine passes requests about the task's container to the engine, and no others.
@@ -148,11 +150,11 @@ func (s *Server) proxyTaskEngine(
 		return method == r.Method &&
 			slices.EqualFunc(segments(path), rest, func(p, s string) bool { return p == s || p == "*" && s != "" })
 	}) {
-		return notFound("page not found")
+		return apierr.NotFound("page not found")
 	}
 	id, err := s.cfg.Dialer.TaskContainer(ctx, task)
 	if err != nil {
-		return notFound("%w", err)
+		return apierr.NotFound("%w", err)
 	}
 	switch rest[0] {
 	case "containers":
@@ -164,7 +166,7 @@ func (s *Server) proxyTaskEngine(
 			return err
 		}
 		if e.ContainerID != id {
-			return notFound("No such exec instance: %s", rest[1])
+			return apierr.NotFound("No such exec instance: %s", rest[1])
 		}
 	}
 	path := "/" + strings.Join(rest, "/")
@@ -175,9 +177,9 @@ func (s *Server) proxyTaskEngine(
 	r.URL.Path, r.URL.RawPath = path, ""
 	if rest[len(rest)-1] == "stats" {
 		vars["id"] = id
-		return s.containerStats(ctx, w, r, vars)
+		return s.containers.containerStats(ctx, w, r, vars)
 	}
-	return s.proxy(ctx, w, r, vars)
+	return s.engine.proxy(ctx, w, r, vars)
 }
 
 // proxyTaskPort turns the request's connection into a connection to a port of the task.
@@ -185,11 +187,11 @@ func (s *Server) proxyTaskPort(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, task string, port uint16,
 ) error {
 	if r.Header.Get("Upgrade") != "tcp" {
-		return invalid("a connection to a port starts with the headers Connection: Upgrade and Upgrade: tcp")
+		return apierr.Invalid("a connection to a port starts with the headers Connection: Upgrade and Upgrade: tcp")
 	}
 	to, err := s.cfg.Dialer.DialTask(ctx, task, port)
 	if err != nil {
-		return unavailable("%w", err)
+		return apierr.Unavailable("%w", err)
 	}
 	defer to.Close()
 	conn, buffered, err := http.NewResponseController(w).Hijack()

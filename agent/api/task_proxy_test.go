@@ -17,6 +17,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -92,7 +93,7 @@ func proxyLab(t *testing.T) (socket string, taskID string) {
 
 	worker, err := New(Config{
 		Socket: "unused", Engine: startEngine(t, mux),
-		Node:   &fakeNode{status: Status{State: swarm.LocalNodeStateActive, NodeID: testWorker}},
+		Node:   &fakeNode{status: control.Status{State: swarm.LocalNodeStateActive, NodeID: testWorker}},
 		Dialer: fakeDialer{task: task.ID},
 	})
 	if err != nil {

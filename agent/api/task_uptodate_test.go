@@ -11,15 +11,7 @@ import (
 // TestUpToDatePlacement: if only the placement has changed, there may be nothing to update, and no update status. A
 // progress display still ends, and waits for the tasks that have to move.
 func TestUpToDatePlacement(t *testing.T) {
-	fc := newFakeCluster(t)
-	read := 0
-	_, c := start(t, Config{Node: managerNode(fc), CheckConstraints: func([]string) error { return nil },
-		Placeable: func(p *swarm.Placement) func(*state.Node) bool {
-			read++
-			return func(n *state.Node) bool {
-				return p == nil || len(p.Constraints) == 0 || p.Constraints[0] == "node.id=="+n.ID
-			}
-		}})
+	fc, c := startManager(t)
 	id := create(t, c, spec("web"))
 	addTask(t, fc, id, "t1", 1, swarm.TaskStateRunning, swarm.TaskStateRunning)
 	addTask(t, fc, id, "t2", 2, swarm.TaskStateRunning, swarm.TaskStateRunning)
@@ -38,9 +30,8 @@ func TestUpToDatePlacement(t *testing.T) {
 		{"more than the placement", "", func(s *swarm.TaskSpec) { s.ForceUpdate++ }},
 	} {
 		updateService(t, c, id, swarm.ServiceUpdateOptions{}, func(s *swarm.ServiceSpec) { step.edit(&s.TaskTemplate) })
-		read = 0
-		if got := listTasks(t, c.TaskList, "service=web,_up-to-date=true"); got != step.want || read > 1 {
-			t.Errorf("%s: %q are up to date, want %q; placement read %d times", step.name, got, step.want, read)
+		if got := listTasks(t, c.TaskList, "service=web,_up-to-date=true"); got != step.want {
+			t.Errorf("%s: %q are up to date, want %q", step.name, got, step.want)
 		}
 	}
 }

@@ -77,7 +77,8 @@ func TestTasks(t *testing.T) {
 		a[0].Network.Spec.Name != "ingress" {
 		t.Errorf("attachments: %+v", a)
 	}
-	if want := "port 8080/tcp is not served on node2: address already in use by nginx (pid 7)"; task.Status.Err != want {
+	if want := "port 8080/tcp is not served on node2: address already in use by nginx (pid " +
+		"7)"; task.Status.Err != want {
 		t.Errorf("Err %q, want %q", task.Status.Err, want)
 	}
 	if byName, _, err := c.TaskInspectWithRaw(t.Context(), "web.1.web1task"); err != nil || byName.ID != "web1task" {
@@ -119,8 +120,8 @@ func TestTasks(t *testing.T) {
 	if _, err := c.ServiceUpdate(t.Context(), web, s.Version, s.Spec, swarm.ServiceUpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if got := listTasks(t, c.TaskList, "_up-to-date=true"); got != "db1task" {
-		t.Errorf("up to date while the update looks at the placement: %q", got)
+	if got := listTasks(t, c.TaskList, "_up-to-date=true"); got != "db1task web1task" { // the other has no node
+		t.Errorf("up to date after a change of the placement: %q", got)
 	}
 	for filter, is := range map[string]func(error) bool{
 		"service=none": cerrdefs.IsNotFound, "node=none": cerrdefs.IsNotFound, "node=node": cerrdefs.IsInvalidArgument,

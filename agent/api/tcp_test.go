@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/agent/internal/listen"
 )
 
 // testCerts creates a directory with a CA and a certificate for 127.0.0.1 that is valid for both sides.
@@ -65,7 +67,7 @@ func TestTCP(t *testing.T) {
 	}
 	addr := free.Addr().String()
 	free.Close()
-	start(t, Config{Node: managerNode(newFakeCluster(t)), TCP: TCP{Addr: addr, Certs: certs}})
+	start(t, Config{Node: managerNode(newFakeCluster(t)), TCP: listen.TCP{Addr: addr, Certs: certs}})
 	file := func(dir, name string) string { return filepath.Join(dir, name) }
 	c, err := client.NewClientWithOpts(client.WithHost("tcp://"+addr),
 		client.WithTLSClientConfig(file(certs, "ca.pem"), file(certs, "cert.pem"), file(certs, "key.pem")))
@@ -127,7 +129,7 @@ func TestTCPFailsClosed(t *testing.T) {
 			Socket: filepath.Join(shortDir(t), "m.sock"),
 			Node:   managerNode(newFakeCluster(t)),
 			Engine: deadEngine(t),
-			TCP:    TCP{Addr: "127.0.0.1:0", Certs: dir},
+			TCP:    listen.TCP{Addr: "127.0.0.1:0", Certs: dir},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -140,7 +142,8 @@ func TestTCPFailsClosed(t *testing.T) {
 
 // TestTCPWaits: a restarted node serves its socket while the machine does not have the other address yet.
 func TestTCPWaits(t *testing.T) {
-	cfg := Config{Node: &fakeNode{}, Engine: deadEngine(t), TCP: TCP{Addr: "192.0.2.77:2376", Certs: testCerts(t)}}
+	cfg := Config{Node: &fakeNode{}, Engine: deadEngine(t),
+		TCP: listen.TCP{Addr: "192.0.2.77:2376", Certs: testCerts(t)}}
 	cfg.Socket = filepath.Join(shortDir(t), "m.sock")
 	s, err := New(cfg)
 	if err != nil {

@@ -2,7 +2,6 @@ package api
 
 import (
 	"encoding/json"
-	"errors"
 	"math"
 	"net/http"
 	"strings"
@@ -80,13 +79,7 @@ func withLabel(k, v string) func(*swarm.ServiceSpec) {
 // TestServiceSpecs: what Swarm's control API rejects, with its texts, and settings that this program rejects because
 // they would have no effect.
 func TestServiceSpecs(t *testing.T) {
-	fc := newFakeCluster(t)
-	_, c := start(t, Config{Node: managerNode(fc), CheckConstraints: func(exprs []string) error {
-		if strings.HasPrefix(exprs[0], "node.rol ") {
-			return errors.New("unknown key node.rol: did you mean node.role?")
-		}
-		return nil
-	}})
+	_, c := startManager(t)
 	type edits = []func(*swarm.ServiceSpec)
 	second, negative, short := time.Second, -time.Second, 100*time.Microsecond
 	for _, tt := range []struct {
@@ -102,7 +95,7 @@ func TestServiceSpecs(t *testing.T) {
 			edits{withMode(swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: number(minusOne)}})}, 400,
 			"Number of replicas must be non-negative"},
 		{"too many replicas",
-			edits{withMode(swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: number(maxTasks + 1)}})},
+			edits{withMode(swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: number(50_001)}})},
 			400, "Number of replicas must be at most 50000"},
 		{"no replicas", edits{withMode(swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: number(0)}})},
 			201, ""},
@@ -189,7 +182,7 @@ func TestServiceSpecs(t *testing.T) {
 			edits{globalMode(), publish(9200, ""), withUpdate(swarm.UpdateConfig{Order: "start-first"})}, 201, ""},
 
 		{"unknown constraint", edits{withPlacement(swarm.Placement{Constraints: []string{"node.rol == worker"}})}, 400,
-			"unknown key node.rol: did you mean node.role?"},
+			"unknown key 'node.rol': did you mean node.role?"},
 		{"max replicas of a global service", edits{globalMode(), withPlacement(swarm.Placement{MaxReplicas: 1})}, 400,
 			"replicas-max-per-node can only be used with replicated or replicated-job mode"},
 		{"max replicas of a global job", edits{globalJobMode(), withPlacement(swarm.Placement{MaxReplicas: 1})}, 400,

@@ -14,6 +14,8 @@ import (
 	"github.com/docker/docker/api/types"
 
 	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 )
 
 const (
@@ -21,20 +23,18 @@ const (
 	viewerTimeout = time.Minute
 	// maxViewerAnswer limits what is held in memory to be reduced: the list of 100,000 tasks fits.
 	maxViewerAnswer = 256 << 20
-	// bareLogs is the parameter that leaves out what log drivers add to lines, which is labels and variables.
-	bareLogs = "bare"
 )
 
 // serveViewer serves the request of somebody who is no admin, or returns why it is refused. answers has an item for
 // each of the person's answers in memory.
-func (s *Server) serveViewer(
+func (p *peopleServer) serveViewer(
 	w http.ResponseWriter, r *http.Request, who access.Rights, route, rest string, answers chan struct{},
 ) error {
 	rc := http.NewResponseController(w)
 	_ = rc.SetReadDeadline(time.Now().Add(viewerTimeout))
 	rule, err := access.Admit(who, r, route, rest)
 	if err != nil {
-		return forbidden("%w", err)
+		return apierr.Forbidden("%w", err)
 	}
 	_ = rc.SetReadDeadline(time.Time{})
 	if !rule.Stream {
@@ -42,15 +42,15 @@ func (s *Server) serveViewer(
 		case answers <- struct{}{}:
 			defer func() { <-answers }()
 		case <-r.Context().Done():
-			return unavailable("the request has ended")
+			return apierr.Unavailable("the request has ended")
 		}
 	}
 	r.Header.Del("Accept-Encoding")
 	if strings.HasSuffix(route, "/logs") {
-		r.URL.RawQuery += "&" + bareLogs + "=1"
+		r.URL.RawQuery += "&" + control.BareLogs + "=1"
 	}
 	out := &viewerWriter{w: w, rule: rule}
-	s.serveSocket(out, r)
+	p.serveSocket(out, r)
 	if !rule.Stream {
 		_ = rc.SetWriteDeadline(time.Now().Add(viewerTimeout))
 	}

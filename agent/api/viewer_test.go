@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
@@ -157,12 +156,7 @@ func viewerSwarm(t *testing.T, asked *atomic.Int32) (*Server, map[string]person)
 	n := peopleNode(t, fc)
 	s, c := start(t, Config{
 		Node: n, Engine: startEngine(t, viewerEngine(asked)), Dialer: fakeDialer{task: "task1"},
-		DataDir: shortDir(t) + "/" + hidden, CheckConstraints: func([]string) error { return nil },
-		Explain: func(state.View, string, time.Time) (any, error) {
-			const answer = `{"Spread":["?"],"Tasks":[{"Reason":"?"}],
-				"Nodes":[{"Branch":["?"],"Filters":[{"Filter":"constraints","Detail":"has zone=?"}]}]}`
-			return json.RawMessage(strings.ReplaceAll(answer, "?", hidden)), nil
-		},
+		DataDir: shortDir(t) + "/" + hidden,
 	})
 	team := map[string]string{"team": hidden, state.LabelStack: "shop"}
 	named := func(name string) swarm.Annotations { return swarm.Annotations{Name: name, Labels: team} }
@@ -174,7 +168,13 @@ func viewerSwarm(t *testing.T, asked *atomic.Int32) (*Server, map[string]person)
 	}
 	id := create(t, c, spec("web", func(s *swarm.ServiceSpec) {
 		s.Labels = team
-		s.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.labels.team==" + hidden}}
+		s.TaskTemplate.Placement = &swarm.Placement{
+			Constraints: []string{"node.labels.team==" + hidden},
+			Preferences: []swarm.PlacementPreference{
+				{Spread: &swarm.SpreadOver{SpreadDescriptor: "node.labels.team"}},
+				{Spread: &swarm.SpreadOver{SpreadDescriptor: "node.labels." + hidden}},
+			},
+		}
 		s.TaskTemplate.LogDriver = &swarm.Driver{Name: "json-file", Options: map[string]string{"env": hidden}}
 		cs := s.TaskTemplate.ContainerSpec
 		cs.Env, cs.Args, cs.Command, cs.Labels = []string{"PW=" + hidden}, []string{hidden}, []string{hidden}, team
@@ -193,6 +193,9 @@ func viewerSwarm(t *testing.T, asked *atomic.Int32) (*Server, map[string]person)
 	fc.change(t, node)
 	addTask(t, fc, id, "task1", 1, swarm.TaskStateRunning, swarm.TaskStateRunning, func(task *state.Task) {
 		task.NodeID, task.Status.Err = testNode, "start container: exec "+hidden
+	})
+	addTask(t, fc, id, "task2", 2, swarm.TaskStatePending, swarm.TaskStateRunning, func(task *state.Task) {
+		task.NodeID, task.Status.Err = "", "no suitable node ("+hidden+")"
 	})
 	fc.onLogs(func(_ context.Context, _, _ string, o container.LogsOptions) (io.ReadCloser, bool, error) {
 		line := map[bool]string{true: "out:PW=" + hidden + " hello", false: "out:hello"}[o.Details]

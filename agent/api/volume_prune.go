@@ -24,16 +24,16 @@ var anonymousVolume = regexp.MustCompile(`^[0-9a-f]{64}$`)
 
 // pruneVolumes gives a request the meaning that it has for the client even if the engine is older. Passed on unchanged,
 // a harmless prune would remove the data of every service that does not run at the moment.
-func (s *Server) pruneVolumes(
+func (e *engine) pruneVolumes(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {
-	p, err := s.engine.ping(ctx)
+	p, err := e.ping(ctx)
 	if err != nil {
 		return err
 	}
 	if !versions.LessThan(p.version, pruneAnonymousVersion) ||
 		versions.LessThan(cmp.Or(vars["version"], MaxVersion), pruneAnonymousVersion) {
-		return s.proxy(ctx, w, r, vars)
+		return e.proxy(ctx, w, r, vars)
 	}
 	f, err := filters.FromJSON(r.FormValue("filters"))
 	if err != nil {
@@ -50,12 +50,12 @@ func (s *Server) pruneVolumes(
 		if r.URL.RawQuery, err = filterQuery(f); err != nil {
 			return err
 		}
-		return s.proxy(ctx, w, r, vars)
+		return e.proxy(ctx, w, r, vars)
 	}
 	if err := f.Validate(map[string]bool{"label": true, "label!": true}); err != nil {
 		return err
 	}
-	out, err := s.pruneAnonymous(ctx, f)
+	out, err := e.pruneAnonymous(ctx, f)
 	if err != nil {
 		return err
 	}
@@ -63,14 +63,14 @@ func (s *Server) pruneVolumes(
 }
 
 // pruneAnonymous removes the anonymous volumes that match and that no container uses.
-func (s *Server) pruneAnonymous(ctx context.Context, f filters.Args) (volume.PruneReport, error) {
+func (e *engine) pruneAnonymous(ctx context.Context, f filters.Args) (volume.PruneReport, error) {
 	out := volume.PruneReport{VolumesDeleted: []string{}}
 	var unused volume.ListResponse
 	query := url.Values{"filters": {`{"dangling":["true"]}`}}
-	if err := s.engine.query(ctx, "", http.MethodGet, "/volumes", query, &unused); err != nil {
+	if err := e.query(ctx, "", http.MethodGet, "/volumes", query, &unused); err != nil {
 		return out, err
 	}
-	version, err := s.engine.negotiate(ctx, "")
+	version, err := e.negotiate(ctx, "")
 	if err != nil {
 		return out, err
 	}
@@ -80,7 +80,7 @@ func (s *Server) pruneAnonymous(ctx context.Context, f filters.Args) (volume.Pru
 			f.Contains("label!") && f.MatchKVList("label!", v.Labels) {
 			continue
 		}
-		resp, err := s.engine.do(ctx, http.MethodDelete, "/v"+version+"/volumes/"+v.Name, nil, nil)
+		resp, err := e.do(ctx, http.MethodDelete, "/v"+version+"/volumes/"+v.Name, nil, nil)
 		if err != nil {
 			return out, err
 		}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/dispatch"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
@@ -59,7 +59,7 @@ func createAuthority(
 
 // ChangeCA applies a change of the swarm's CA to c: it starts a rotation, or changes the external servers. It fails if
 // no key or server could sign afterwards.
-func ChangeCA(ctx context.Context, external ExternalCA, c *state.Cluster, want api.CAChange) error {
+func ChangeCA(ctx context.Context, external ExternalCA, c *state.Cluster, want control.CAChange) error {
 	if want.Servers != nil {
 		servers, err := external.CheckServers(ctx, c.RootCert, c.Spec.CAConfig.ExternalCAs, want.Servers)
 		if err != nil {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/raft/rafttest"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -45,7 +45,8 @@ func TestSignOffline(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := next.CheckTime(time.Now()); err != nil || next.NodeID() != "manager1" || next.Role() != secrets.RoleManager {
+	if err := next.CheckTime(time.Now()); err != nil || next.NodeID() != "manager1" ||
+		next.Role() != secrets.RoleManager {
 		t.Errorf("%v, %v", next, err)
 	}
 	if _, err := SignOffline(t.Context(), nil, t.TempDir(), id); err == nil {
@@ -57,7 +58,7 @@ func TestRotateCA(t *testing.T) {
 	old := secretstest.Authority(t)
 	c := newCluster(t, old)
 	rotate := func(c *state.Cluster, cert, key []byte) error {
-		return ChangeCA(t.Context(), nil, c, api.CAChange{Rotate: true, Cert: cert, Key: key})
+		return ChangeCA(t.Context(), nil, c, control.CAChange{Rotate: true, Cert: cert, Key: key})
 	}
 	if err := rotate(c, nil, nil); err != nil || c.Rotation == nil || c.RootID != old.ID() {
 		t.Fatalf("a new authority: %v, %+v", err, c.Rotation)

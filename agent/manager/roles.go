@@ -7,8 +7,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -78,7 +78,7 @@ func (c *Cluster) changeRole(ctx context.Context, n *state.Node) error {
 			}
 		})
 	}
-	if !api.KeepsQuorum(c, n.ID) {
+	if !control.KeepsQuorum(c, n.ID) {
 		return errNoMajority
 	}
 	if err := ctxtime.Sleep(ctx, roleGrace); err != nil {

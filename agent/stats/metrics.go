@@ -11,7 +11,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -166,7 +166,7 @@ func (s *snapshot) writeServices(w io.Writer) {
 		if !stored.PendingDelete {
 			name, stack := s.names(stored.ID)
 			of := service{Service: stored, restarts: s.restarts[stored.ID]}
-			of.desired, of.running = api.Replicas(s.view, stored)
+			of.desired, of.running = control.Replicas(s.view, stored)
 			all = append(all, series[service]{labels("service", name, "stack", stack), of})
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/internal/listen"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -88,7 +88,7 @@ func (c *Collector) serveAt(ctx context.Context, addr netip.AddrPort) error {
 		for c.metricsAddr() == addr && ctxtime.Sleep(ctx, listenerLook) == nil {
 		}
 	}()
-	err = api.ServeScrapes(ctx, ln, http.HandlerFunc(c.ServeMetrics), c.cfg.Logger)
+	err = listen.ServeScrapes(ctx, ln, http.HandlerFunc(c.ServeMetrics), c.cfg.Logger)
 	stop()
 	<-watched
 	return err

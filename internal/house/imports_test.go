@@ -30,7 +30,8 @@ agent:           agent/api agent/cfssl agent/csi agent/discovery agent/dispatch 
                  agent/handover agent/image agent/manager agent/parent agent/program agent/rpc agent/sandbox
                  agent/secretdriver agent/stats agent/task mesh mesh/relay netstack raft raft/state sched secrets
                  agent/access agent/config agent/internal/datadir agent/internal/dataplane agent/internal/facts
-                 agent/internal/host agent/internal/orphans internal/ownapi
+                 agent/internal/host agent/internal/orphans internal/ownapi agent/internal/control
+                 agent/internal/listen agent/internal/validate
 agent/config:    agent/engine agent/internal/datadir agent/internal/host agent/manager agent/parent agent/rpc
                  agent/sandbox raft/state secrets
 agent/internal/datadir: raft raft/state secrets
@@ -40,7 +41,12 @@ agent/internal/facts: agent/config agent/dispatch agent/internal/host raft/state
 agent/internal/host: raft/state
 agent/internal/orphans: agent/dispatch agent/docker agent/task raft/state
 agent/access:    raft/state
-agent/api:       agent/access agent/handover internal/ownapi raft/state
+agent/api:       agent/access agent/handover agent/internal/apierr agent/internal/control agent/internal/listen
+                 agent/internal/validate internal/ownapi raft/state sched
+agent/internal/apierr:
+agent/internal/control: agent/access agent/internal/apierr agent/internal/validate internal/ownapi raft/state sched
+agent/internal/listen: agent/handover
+agent/internal/validate: agent/internal/apierr raft/state sched
 agent/cfssl:     raft/state secrets
 agent/csi:       agent/task raft/state
 agent/discovery: agent/rpc raft/state
@@ -52,12 +58,12 @@ agent/handover:
 agent/image:
 agent/parent:    agent/handover agent/sandbox
 agent/program:
-agent/manager:   agent/api agent/discovery agent/dispatch agent/rpc mesh/relay raft raft/state sched
+agent/manager:   agent/internal/control agent/discovery agent/dispatch agent/rpc mesh/relay raft raft/state sched
                  sched/assign secrets
 agent/rpc:       mesh/relay raft/state secrets
 agent/sandbox:
 agent/secretdriver: raft/state
-agent/stats:     agent/api agent/handover internal/ownapi raft/state
+agent/stats:     agent/handover agent/internal/control agent/internal/listen internal/ownapi raft/state
 agent/task:      raft/state
 sched:           raft/state
 sched/assign:    raft/state

@@ -12,10 +12,10 @@ import (
 )
 
 // unreleased has what this tree stores and the last release does not, each with the place where it waits for the next
-// level: "service Spec.Shield": "agent/api/validate.go refuses it". An entry includes the fields below it. A release
+// level: "service Spec.Shield": "agent/internal/validate refuses it". An entry includes the fields below it. A release
 // empties the table.
 var unreleased = map[string]string{
-	"cluster LostVolumes": "agent/api/node_remove.go records none before",
+	"cluster LostVolumes": "agent/internal/control/node_remove.go records none before",
 	"node UsedCopies":     "sched/volume_copies.go records none before",
 }
 

@@ -1,0 +1,123 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	swarmrouter "github.com/docker/docker/api/server/router/swarm"
+	"github.com/docker/docker/api/types/registry"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// RequestTimeout limits a call to the cluster, as Docker's manager does.
+const RequestTimeout = 20 * time.Second
+
+// Backend answers Docker's swarm router from the cluster's store. It is called on the leader only, except for the
+// node's own membership (Init, Join, Leave, UnlockSwarm).
+type Backend struct {
+	Node LocalNode
+	Now  func() time.Time
+	// HasNetwork reports whether the node's engine has a network of this name.
+	HasNetwork func(name string) bool
+	// ResolveImage returns which image a name means, for an API version and the credentials of a registry.
+	ResolveImage func(ctx context.Context, version, name, auth string) (registry.DistributionInspect, error)
+	// The rest is described at the server's Config. Only NewSpec must be set.
+	NewSpec      func() swarm.Spec
+	NewToken     func(rootCertPEM []byte) (string, error)
+	NewUnlockKey func() (string, error)
+	Authority    Authority
+}
+
+var _ swarmrouter.Backend = (*Backend)(nil)
+
+// Manager returns the cluster, or Docker's error that says why this node cannot answer for it.
+func (b *Backend) Manager() (Cluster, error) {
+	if c, ok := b.Node.Cluster(); ok {
+		return c, nil
+	}
+	st := b.Node.Status()
+	switch {
+	case st.State == swarm.LocalNodeStateInactive || st.State == "":
+		return nil, apierr.Unavailable(textNotInSwarm)
+	case st.State == swarm.LocalNodeStateLocked:
+		return nil, apierr.Unavailable(textLocked)
+	case st.State == swarm.LocalNodeStateError:
+		return nil, apierr.Unavailable("%s", st.Error)
+	case st.Manager || st.NodeID == "":
+		return nil, apierr.Unavailable(TextPreparing)
+	}
+	return nil, apierr.Unavailable(textWorker)
+}
+
+// View returns a snapshot of the manager's store.
+func (b *Backend) View() (Cluster, state.View, error) {
+	c, err := b.Manager()
+	if err != nil {
+		return nil, state.View{}, err
+	}
+	return c, c.Store().View(), nil
+}
+
+// maxTries limits how often a change is decided again because the object has changed in the meantime.
+const maxTries = 10
+
+// transaction proposes the ops that decide returns for the present view. If the store has changed before the proposal
+// is applied, it calls decide again. No ops mean success without a proposal.
+func (b *Backend) transaction(decide func(c Cluster, v state.View) ([]state.Op, error)) error {
+	ctx, cancel := context.WithTimeout(context.Background(), RequestTimeout)
+	defer cancel()
+	var err error
+	for range maxTries {
+		c, v, merr := b.View()
+		if merr != nil {
+			return merr
+		}
+		ops, derr := decide(c, v)
+		if derr != nil || len(ops) == 0 {
+			return derr
+		}
+		if _, err = c.Propose(ctx, state.Batch{Ops: ops, Time: b.Now()}); err == nil {
+			return nil
+		}
+		if !errors.Is(err, state.ErrSequence) {
+			return proposalError(err)
+		}
+	}
+	return fmt.Errorf("%s: the object keeps changing: %w", textOutOfSequence, err)
+}
+
+// proposalError gives the error of a rejected proposal its class in Docker's API.
+func proposalError(err error) error {
+	switch {
+	case errors.Is(err, state.ErrNameConflict), errors.Is(err, state.ErrExists), errors.Is(err, state.ErrTaken):
+		return apierr.Conflict("%w", err)
+	case errors.Is(err, state.ErrNotFound):
+		return apierr.NotFound("%w", err)
+	case errors.Is(err, state.ErrTooLarge), errors.Is(err, state.ErrInvalid):
+		return apierr.Invalid("%w", err)
+	case errors.Is(err, context.DeadlineExceeded):
+		return apierr.Unavailable("the swarm did not agree within %s; the change may still happen: %w", RequestTimeout,
+			err)
+	case errors.Is(err, state.ErrNotLeader):
+		return apierr.Unavailable("%w", err)
+	}
+	return apierr.Unavailable("%s: %w", TextOpen, err)
+}
+
+// NoLeader says why no manager decides: there is no leader, or it has only just been elected.
+func NoLeader(c Cluster) error {
+	if id, _ := c.Leader(); id != "" {
+		return apierr.Unavailable(textLeaderBegins)
+	}
+	return apierr.Unavailable(textNoLeader)
+}
+
+// updateOp returns the op that updates an object, which was read from a view and then changed.
+func updateOp(o state.Object, specChange bool) state.Op {
+	return state.Op{Action: state.Update, Object: o, Expected: o.Head().Modified, SpecChange: specChange}
+}

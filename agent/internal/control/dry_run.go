@@ -1,0 +1,143 @@
+package control
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/docker/docker/api/types/network"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/api/types/volume"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// DryRun makes changes on a copy of the swarm's state, and reports which are rejected.
+func (b *Backend) DryRun(req ownapi.DryRunRequest) (ownapi.DryRunResponse, error) {
+	answer := ownapi.DryRunResponse{Refused: []ownapi.Refusal{}}
+	cluster, err := b.Manager()
+	if err != nil {
+		return answer, err
+	}
+	trial := *b
+	trial.Node = trialNode{b.Node, &trialCluster{cluster, cluster.Store().Branch()}}
+	for i, c := range req.Changes {
+		if err := trial.dryRun(c); err != nil {
+			answer.Refused = append(answer.Refused, ownapi.Refusal{Change: i, Message: err.Error()})
+		}
+	}
+	return answer, nil
+}
+
+// trialNode is this node with another copy of the swarm's state.
+type trialNode struct {
+	LocalNode
+	cluster *trialCluster
+}
+
+// Cluster implements LocalNode.
+func (n trialNode) Cluster() (Cluster, bool) { return n.cluster, true }
+
+// trialCluster applies proposals to its own store only.
+type trialCluster struct {
+	Cluster
+	store *state.Store
+}
+
+// Store implements Cluster.
+func (c *trialCluster) Store() *state.Store { return c.store }
+
+// Propose implements Cluster.
+func (c *trialCluster) Propose(_ context.Context, b state.Batch) (uint64, error) {
+	if _, err := b.Encode(c.store.View().Level()); err != nil {
+		return 0, err
+	}
+	index := c.store.Index() + 1
+	return index, c.store.Apply(index, b)
+}
+
+// dryRun makes a change on the trial copy.
+func (b *Backend) dryRun(c ownapi.Change) error {
+	switch c.Do + " " + c.Kind {
+	case "create network":
+		return dryRunWith(c, func(req network.CreateRequest) error {
+			_, err := b.CreateNetwork(req)
+			return err
+		})
+	case "create secret":
+		return dryRunWith(c, func(spec swarm.SecretSpec) error {
+			spec.Data = placeholderContent(spec.Data, spec.Driver)
+			_, err := b.CreateSecret(spec)
+			return err
+		})
+	case "create config":
+		return dryRunWith(c, func(spec swarm.ConfigSpec) error {
+			spec.Data = placeholderContent(spec.Data, nil)
+			_, err := b.CreateConfig(spec)
+			return err
+		})
+	case "create volume":
+		return dryRunWith(c, func(o volume.CreateOptions) error {
+			if o.ClusterVolumeSpec == nil {
+				return apierr.Invalid("volume %s: only cluster volumes are the swarm's", o.Name)
+			}
+			_, err := b.CreateClusterVolume(o)
+			return err
+		})
+	case "create service":
+		return dryRunWith(c, func(spec swarm.ServiceSpec) error {
+			b.resolveContentNames(spec.TaskTemplate.ContainerSpec)
+			_, err := b.CreateService(spec, "", false)
+			return err
+		})
+	case "update service":
+		return dryRunWith(c, func(spec swarm.ServiceSpec) error {
+			b.resolveContentNames(spec.TaskTemplate.ContainerSpec)
+			_, err := b.UpdateService(c.ID, c.Version, spec, swarm.ServiceUpdateOptions{}, false)
+			return err
+		})
+	case "remove service":
+		return b.RemoveService(c.ID)
+	}
+	return apierr.Invalid("a dry run cannot %s a %s", c.Do, c.Kind)
+}
+
+func dryRunWith[T any](c ownapi.Change, do func(T) error) error {
+	var spec T
+	if err := json.Unmarshal(c.Spec, &spec); err != nil {
+		return apierr.Invalid("%s of a %s: %w", c.Do, c.Kind, err)
+	}
+	return do(spec)
+}
+
+// placeholderContent replaces content that the request leaves out.
+func placeholderContent(data []byte, driver *swarm.Driver) []byte {
+	if len(data) == 0 && driver == nil {
+		return []byte("-")
+	}
+	return data
+}
+
+// resolveContentNames fills in the IDs of secrets and configs that have only a name. If there is no such object, the ID
+// becomes the name, which is then reported as not found.
+func (b *Backend) resolveContentNames(c *swarm.ContainerSpec) {
+	_, v, err := b.View()
+	if c == nil || err != nil {
+		return
+	}
+	for _, r := range c.Secrets {
+		if r != nil && r.SecretID == "" {
+			if r.SecretID = r.SecretName; v.SecretByName(r.SecretName) != nil {
+				r.SecretID = v.SecretByName(r.SecretName).ID
+			}
+		}
+	}
+	for _, r := range c.Configs {
+		if r != nil && r.ConfigID == "" {
+			if r.ConfigID = r.ConfigName; v.ConfigByName(r.ConfigName) != nil {
+				r.ConfigID = v.ConfigByName(r.ConfigName).ID
+			}
+		}
+	}
+}

@@ -1,0 +1,179 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"slices"
+
+	"github.com/docker/docker/api/server/httputils"
+	"github.com/docker/docker/api/types/network"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/validate"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// moveLevel is the level from which leaders know subnets that a network leaves.
+const moveLevel = 3
+
+// withIngressSubnet returns the network with a new IPv4 subnet in front of its present ones, and the ops that store it.
+// If it has that subnet already, or is moving and none is asked for, there are no ops.
+func withIngressSubnet(v state.View, old *state.Network, subnet string) (*state.Network, []state.Op, error) {
+	var ops []state.Op
+	has := validate.SubnetsOf(old.IPAM)
+	if subnet == "" {
+		if slices.ContainsFunc(has, old.Leaves) {
+			return old, nil, nil
+		}
+		p, pool, err := freeIngressSubnet(v)
+		if err != nil {
+			return nil, nil, err
+		}
+		subnet, ops = p.String(), pool
+	}
+	config, is6, err := validate.IPAMConfig(network.IPAMConfig{Subnet: subnet})
+	p := state.SubnetOf(config)
+	switch {
+	case err != nil:
+		return nil, nil, err
+	case is6:
+		return nil, nil, apierr.Invalid("%s is no IPv4 subnet", subnet)
+	case slices.Contains(has, p) && !old.Leaves(p):
+		return old, nil, nil
+	}
+	for route, nodes := range routesOf(v) {
+		if route.Overlaps(p) {
+			return nil, nil, apierr.Conflict("%s overlaps %s, a route of node %s, which tasks could not reach any "+
+				"more: choose another subnet, or leave out --subnet", p, route, nodes[0].Name)
+		}
+	}
+	config.Gateway = p.Addr().Next().String()
+	n := old.Clone()
+	n.Spec.IPAMOptions = &swarm.IPAMOptions{Driver: n.IPAM.Driver, Configs: []swarm.IPAMConfig{config}}
+	if _, err := checkOverlap(v, n.Spec); err != nil {
+		return nil, nil, err
+	}
+	for _, other := range v.Networks() {
+		if other.PendingDelete && slices.ContainsFunc(validate.SubnetsOf(other.IPAM), p.Overlaps) {
+			return nil, nil, apierr.Conflict("%s is still used by tasks of the removed network %s", p, other.Spec.Name)
+		}
+	}
+	for _, c := range n.IPAM.Configs {
+		if state.SubnetOf(c).Addr().Is6() {
+			n.Spec.IPAMOptions.Configs = append(n.Spec.IPAMOptions.Configs, c)
+		}
+	}
+	n.IPAM.Configs = slices.Insert(n.IPAM.Configs, 0, config)
+	return n, append(ops, updateOp(n, true)), nil
+}
+
+// freeIngressSubnet returns a subnet that no network has and no node routes. If the swarm has Docker's default pool,
+// the ops replace that: its next network would get the subnet that ingress leaves.
+func freeIngressSubnet(v state.View) (netip.Prefix, []state.Op, error) {
+	c := v.Cluster()
+	var routes []netip.Prefix
+	for route := range routesOf(v) {
+		routes = append(routes, route)
+	}
+	taken := slices.Clone(routes)
+	for _, n := range v.Networks() {
+		taken = slices.Concat(taken, validate.SubnetsOf(n.IPAM), validate.SubnetsOf(n.Spec.IPAMOptions))
+	}
+	var ops []state.Op
+	if slices.Equal(c.DefaultAddrPool, []netip.Prefix{state.SwarmPool}) && c.SubnetSize >= 20 {
+		c = c.Clone()
+		c.DefaultAddrPool[0] = state.DefaultPool(routes)
+		ops = append(ops, updateOp(c, false))
+	}
+	for _, pools := range [][]netip.Prefix{c.DefaultAddrPool, nil} {
+		if p, ok := state.IngressSubnet(pools, taken); ok {
+			return p, ops, nil
+		}
+	}
+	return netip.Prefix{}, nil, apierr.Conflict("networks and the nodes' routes leave no usual subnet free: name one " +
+		"with --subnet")
+}
+
+// maxMovesAtOnce bounds the services that one request changes, and so the size of its batch. The next one goes on.
+const maxMovesAtOnce = 20
+
+func inUpdateState(s *state.Service, states ...swarm.UpdateState) bool {
+	return s.UpdateStatus != nil && slices.Contains(states, s.UpdateStatus.State)
+}
+
+func (h routes) moveIngress(_ context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string) error {
+	var move ownapi.IngressMove
+	err := h.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+		old := ingressNetwork(v)
+		switch {
+		case old == nil || old.IPAM == nil:
+			return nil, apierr.NotFound("there is no ingress network with a subnet: create one with --ingress")
+		case v.Level() < moveLevel:
+			return nil, apierr.Conflict("the ingress network can move once all nodes run 0.3 or later: upgrade them " +
+				"first")
+		}
+		n, ops, err := withIngressSubnet(v, old, r.URL.Query().Get("subnet"))
+		if err != nil {
+			return nil, err
+		}
+		move = ownapi.IngressMove{}
+		for _, p := range validate.SubnetsOf(n.IPAM) {
+			if n.Leaves(p) {
+				move.Leaving = append(move.Leaving, p.String())
+			} else if p.Addr().Is4() {
+				move.Subnet = p.String()
+			}
+		}
+		return append(ops, h.replaceLeaving(v, n, &move)...), nil
+	})
+	if err != nil {
+		return err
+	}
+	return httputils.WriteJSON(w, http.StatusOK, move)
+}
+
+// replaceLeaving returns the ops that replace the tasks in the subnets which n leaves, as a rebalance does: by the
+// rules of each service's updates, and without a new spec. It notes the services in move.
+func (h routes) replaceLeaving(v state.View, n *state.Network, move *ownapi.IngressMove) (ops []state.Op) {
+	note := func(list *[]string, text string) {
+		if !slices.Contains(*list, text) {
+			*list = append(*list, text)
+		}
+	}
+	replace := map[string][]string{} // task IDs by service
+	for _, t := range v.Tasks() {
+		if state.Terminal(t.Status.State) || !slices.ContainsFunc(t.Networks, func(a state.Attachment) bool {
+			return a.NetworkID == n.ID && len(a.Addresses) > 0 && n.Leaves(a.Addresses[0].Masked())
+		}) {
+			continue
+		}
+		s, node := v.Service(t.ServiceID), v.Node(t.NodeID)
+		switch {
+		case node != nil && node.Status.State == swarm.NodeStateDown:
+			note(&move.Staying, fmt.Sprintf("node %s is down: start it, or remove it", node.Name()))
+		case s == nil || s.JobStatus != nil:
+			note(&move.Staying, t.Name()+" is not restarted: wait for its end, or stop it")
+		case inUpdateState(s, swarm.UpdateStatePaused, swarm.UpdateStateRollbackPaused):
+			note(&move.Staying, fmt.Sprintf("the last update of service %s is paused (%s): update it again or roll "+
+				"it back", s.Spec.Name, s.UpdateStatus.Message))
+		default:
+			note(&move.Moving, s.Spec.Name)
+			busy := s.Rebalance != nil || inUpdateState(s, swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted)
+			if !busy && state.Rank(t.DesiredState) <= state.Rank(swarm.TaskStateRunning) {
+				replace[s.ID] = append(replace[s.ID], t.ID)
+			}
+		}
+	}
+	for id, tasks := range replace {
+		s := v.Service(id).Clone()
+		s.Rebalance = &state.Rebalance{Requested: h.Now(), Tasks: tasks}
+		if ops = append(ops, updateOp(s, false)); len(ops) == maxMovesAtOnce {
+			break
+		}
+	}
+	return ops
+}

@@ -1,0 +1,103 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/backend"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// A followed log that breaks off is asked for again, because its node may be restarting or changing its program.
+const (
+	logRetry    = 500 * time.Millisecond
+	logPatience = 30 * time.Second
+)
+
+// errLogEnd ends the reading of a log after the requested time.
+var errLogEnd = errors.New("end of the log that was asked for")
+
+// read sends the new lines of one task's log. After a break it goes on with the next line.
+func (s *logStream) read(ctx context.Context, l *taskLog) {
+	began := time.Now()
+	var broke time.Time // the first break since the log last worked; zero if it never has
+	for {
+		sent, asked := taskLog{last: l.last, same: l.same}, time.Now()
+		opened, err := s.readTask(ctx, l, func(m *backend.LogMessage) error {
+			if l.repeated(m) {
+				return nil
+			}
+			sent.note(m)
+			broke = time.Time{}
+			if !s.send(ctx, m) {
+				return context.Cause(ctx)
+			}
+			return nil
+		})
+		if opened && (broke.IsZero() || time.Since(asked) > logPatience) {
+			broke = time.Now()
+		}
+		again := err != nil && time.Since(broke) <= logPatience
+		if err == nil && l.task.Status.State == swarm.TaskStateStarting {
+			// Its container may not have run yet. An engine ends the log of such a container at once.
+			l.task = s.cluster.Store().View().Task(l.task.ID)
+			again = l.task != nil
+		}
+		if !again || ctxtime.Sleep(ctx, logRetry) != nil {
+			s.reportFailure(ctx, l, err)
+			return
+		}
+		if l.last, l.same = sent.last, sent.same; l.last.IsZero() && l.opts.Tail == "0" {
+			l.last = began // the client wants no older lines
+		}
+		l.resume()
+	}
+}
+
+// readTask reads one task's log to its end. It reports whether the node has begun to send it.
+func (s *logStream) readTask(ctx context.Context, l *taskLog, emit func(*backend.LogMessage) error) (bool, error) {
+	t := l.task
+	stream, tty, err := s.cluster.Logs(ctx, t.NodeID, t.ID, l.opts)
+	if cerrdefs.IsNotFound(err) && state.Terminal(t.Status.State) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	unblock := context.AfterFunc(ctx, func() { stream.Close() })
+	defer unblock()
+	defer stream.Close()
+	attrs := logAttrs(t)
+	err = readLog(stream, tty, func(source string, at time.Time, line []byte) error {
+		if !s.until.IsZero() && at.After(s.until) {
+			return errLogEnd
+		}
+		// Docker's writer sorts Attrs in place, so each message needs its own.
+		m := &backend.LogMessage{Source: source, Timestamp: at, Line: line, Attrs: slices.Clone(attrs)}
+		if l.opts.Details {
+			var details []backend.LogAttr
+			details, m.Line = cutDetails(line)
+			m.Attrs = append(m.Attrs, details...)
+		}
+		return emit(m)
+	})
+	if errors.Is(err, errLogEnd) {
+		return true, nil
+	}
+	return true, err
+}
+
+// reportFailure tells the client why a task's log is not complete, if err says so.
+func (s *logStream) reportFailure(ctx context.Context, l *taskLog, err error) {
+	if err != nil && ctx.Err() == nil {
+		l.failed = true
+		s.reportProblem(ctx, l.task, fmt.Sprintf("task %s on node %s: %v", l.task.ID, l.node, err))
+	}
+}

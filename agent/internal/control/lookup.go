@@ -1,0 +1,105 @@
+package control
+
+import (
+	"strings"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// Objects are found as in Docker: by full ID, then by name, then by a prefix of the ID.
+
+// unique returns the only match, or the error if there is none or more than one.
+func unique[T state.Object](kind, term string, found []T) (T, error) {
+	var none T
+	switch len(found) {
+	case 0:
+		return none, apierr.NotFound("%s %s not found", kind, term)
+	case 1:
+		return found[0], nil
+	}
+	ids := make([]string, 0, maxNamed)
+	for _, o := range found[:min(len(found), maxNamed)] {
+		ids = append(ids, o.Key())
+	}
+	if len(found) > maxNamed {
+		ids = append(ids, "…")
+	}
+	return none, apierr.Invalid("%s %s is ambiguous (%d matches found): %s", kind, term, len(found),
+		strings.Join(ids, ", "))
+}
+
+// maxNamed limits the matches that an error names.
+const maxNamed = 5
+
+// byPrefix lists the visible objects of a kind whose ID starts with term.
+func byPrefix[T state.Object](v state.View, k state.Kind, term string, visible func(T) bool) []T {
+	if term == "" {
+		return nil
+	}
+	var out []T
+	for _, o := range v.ByIDPrefix(k, term, 0) {
+		if t := o.(T); visible(t) {
+			out = append(out, t)
+		}
+	}
+	return out
+}
+
+func visibleService(s *state.Service) bool { return !s.PendingDelete }
+
+func visibleNetwork(n *state.Network) bool { return !n.PendingDelete }
+
+func all[T any](T) bool { return true }
+
+// FindService finds a service that is not being removed.
+func FindService(v state.View, term string) (*state.Service, error) {
+	if s := v.Service(term); s != nil && visibleService(s) {
+		return s, nil
+	}
+	if s := v.ServiceByName(term); s != nil && s.Spec.Name == term {
+		return s, nil
+	}
+	return unique("service", term, byPrefix(v, state.KindService, term, visibleService))
+}
+
+// FindNode finds a node; its name is its host name.
+func FindNode(v state.View, term string) (*state.Node, error) {
+	if n := v.Node(term); n != nil {
+		return n, nil
+	}
+	var named []*state.Node
+	for _, n := range v.Nodes() {
+		if term != "" && n.Description.Hostname == term {
+			named = append(named, n)
+		}
+	}
+	if len(named) == 0 {
+		named = byPrefix(v, state.KindNode, term, all[*state.Node])
+	}
+	return unique("node", term, named)
+}
+
+// FindTask finds a task.
+func FindTask(v state.View, term string) (*state.Task, error) {
+	if t := v.Task(term); t != nil {
+		return t, nil
+	}
+	// A task's name ends in its ID.
+	if i := strings.LastIndexByte(term, '.'); i >= 0 {
+		if t := v.Task(term[i+1:]); t != nil && t.Name() == term {
+			return t, nil
+		}
+	}
+	return unique("task", term, byPrefix(v, state.KindTask, term, all[*state.Task]))
+}
+
+func findNetwork(v state.View, term string) (*state.Network, error) {
+	if n := v.Network(term); n != nil && visibleNetwork(n) {
+		return n, nil
+	}
+	if n := v.NetworkByName(term); n != nil && n.Spec.Name == term {
+		return n, nil
+	}
+	return unique("network", term, byPrefix(v, state.KindNetwork, term, visibleNetwork))
+}

@@ -1,0 +1,340 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/docker/docker/api/server/httputils"
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/api/types/volume"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	// volumeTimeout limits how long one node may take to answer.
+	volumeTimeout = 10 * time.Second
+	// maxQueries limits how many nodes are queried at the same time.
+	maxQueries = 32
+)
+
+// queryNodes sends a request to many nodes in parallel, and merges the responses. Nodes that do not answer are in the
+// warnings, and in silent.
+func queryNodes(
+	ctx context.Context, c Cluster, nodes []*state.Node, request func(n *state.Node) state.VolumeRequest,
+) (out ownapi.VolumeList, silent []*state.Node) {
+	var mu sync.Mutex
+	var wait sync.WaitGroup
+	slots := make(chan struct{}, maxQueries)
+	for _, n := range nodes {
+		if n.Status.State == swarm.NodeStateDown {
+			silent = append(silent, n)
+			out.Warnings = append(out.Warnings, fmt.Sprintf("node %s is down", n.Name()))
+			continue
+		}
+		slots <- struct{}{}
+		wait.Go(func() {
+			defer func() { <-slots }()
+			ctx, cancel := context.WithTimeout(ctx, volumeTimeout)
+			defer cancel()
+			got, err := c.Volumes(ctx, n.ID, request(n))
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				silent = append(silent, n)
+				out.Warnings = append(out.Warnings, fmt.Sprintf("node %s: %v", n.Name(), err))
+				return
+			}
+			out.SpaceReclaimed += got.Reclaimed
+			for _, v := range got.Volumes {
+				out.Volumes = append(out.Volumes, ownapi.SwarmVolume{EngineVolume: v, NodeID: n.ID, Node: n.Name()})
+			}
+		})
+	}
+	wait.Wait()
+	slices.Sort(out.Warnings)
+	return out, silent
+}
+
+func sortVolumes(list []ownapi.SwarmVolume) {
+	slices.SortFunc(list, func(a, b ownapi.SwarmVolume) int {
+		return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.Node, b.Node),
+			strings.Compare(a.NodeID, b.NodeID))
+	})
+}
+
+// swarmVolumes lists the volumes of nodes. For nodes that do not answer, it lists what they last reported.
+func swarmVolumes(ctx context.Context, c Cluster, nodes []*state.Node) ownapi.VolumeList {
+	list := func(*state.Node) state.VolumeRequest { return state.VolumeRequest{Do: state.VolumesList} }
+	out, silent := queryNodes(ctx, c, nodes, list)
+	for _, n := range silent {
+		for _, v := range n.Volumes {
+			known := volume.Volume{Name: v.Name, Driver: "local", Scope: "local"}
+			if !v.Created.IsZero() {
+				known.CreatedAt = v.Created.Format(time.RFC3339)
+			}
+			out.Volumes = append(out.Volumes, ownapi.SwarmVolume{
+				EngineVolume: state.EngineVolume{Volume: known},
+				NodeID:       n.ID,
+				Node:         n.Name(),
+				Away:         true,
+			})
+		}
+	}
+	sortVolumes(out.Volumes)
+	return out
+}
+
+// volumeNodes returns the nodes that a request is about: those named by the filter "node", or all.
+func volumeNodes(v state.View, names []string) ([]*state.Node, error) {
+	if len(names) == 0 {
+		return v.Nodes(), nil
+	}
+	var out []*state.Node
+	for _, name := range names {
+		n, err := FindNode(v, name)
+		if err != nil {
+			return nil, err
+		}
+		if !slices.Contains(out, n) {
+			out = append(out, n)
+		}
+	}
+	return out, nil
+}
+
+func volumeFilters(r *http.Request, known ...string) (filters.Args, error) {
+	f, err := filters.FromJSON(r.FormValue("filters"))
+	if err != nil {
+		return f, err
+	}
+	accepted := map[string]bool{"node": true, "label": true}
+	for _, k := range known {
+		accepted[k] = true
+	}
+	return f, f.Validate(accepted)
+}
+
+// volumeOwner names a service that has data in a volume of a node, even if no container uses it at present because the
+// service is scaled down or waits for the node. Whoever has created a volume, it belongs to any service that mounts it.
+// It returns "" if there is none.
+func volumeOwner(v state.View, n *state.Node, name string) string {
+	i := slices.IndexFunc(n.Volumes, func(x state.Volume) bool { return x.Name == name })
+	if i < 0 {
+		return ""
+	}
+	if s := v.ServiceByName(n.Volumes[i].Service); s != nil && mountsVolume(s, name, true) {
+		return s.Spec.Name
+	}
+	for _, s := range v.Services() {
+		if mountsVolume(s, name, false) {
+			return s.Spec.Name
+		}
+	}
+	return ""
+}
+
+// mountsVolume reports whether a service mounts a volume of this name. With templates, it also counts mounts whose
+// names only the tasks know.
+func mountsVolume(s *state.Service, name string, templates bool) bool {
+	c := s.Spec.TaskTemplate.ContainerSpec
+	return !s.PendingDelete && c != nil && slices.ContainsFunc(c.Mounts, func(m mount.Mount) bool {
+		return m.Type == mount.TypeVolume && (m.Source == name || templates && strings.Contains(m.Source, "{{"))
+	})
+}
+
+func (h routes) listSwarmVolumes(
+	ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string,
+) error {
+	f, err := volumeFilters(r, "dangling", "driver", "name")
+	if err != nil {
+		return err
+	}
+	dangling, err := f.GetBoolOrDefault("dangling", false)
+	if err != nil {
+		return err
+	}
+	c, v, err := h.View()
+	if err != nil {
+		return err
+	}
+	nodes, err := volumeNodes(v, f.Get("node"))
+	if err != nil {
+		return err
+	}
+	out := swarmVolumes(ctx, c, nodes)
+	out.Volumes = slices.DeleteFunc(out.Volumes, func(x ownapi.SwarmVolume) bool {
+		return f.Contains("dangling") && (x.Away || (len(x.UsedBy) == 0) != dangling) ||
+			f.Contains("driver") &&
+				!f.ExactMatch("driver", x.Driver) || f.Contains("name") && !f.Match("name", x.Name) ||
+			f.Contains("label") && !f.MatchKVList("label", x.Labels)
+	})
+	if !f.Contains("node") {
+		out.Volumes = append(out.Volumes, swarmVolumesOf(v, f)...)
+		sortVolumes(out.Volumes)
+	}
+	if out.Volumes == nil {
+		out.Volumes = []ownapi.SwarmVolume{}
+	}
+	return httputils.WriteJSON(w, http.StatusOK, out)
+}
+
+func (h routes) createSwarmVolume(
+	ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string,
+) error {
+	var o volume.CreateOptions
+	if err := httputils.ReadJSON(r, &o); err != nil {
+		return err
+	}
+	if o.ClusterVolumeSpec != nil {
+		return apierr.Invalid("a cluster volume is on no node of its own: create it at /volumes/create")
+	}
+	c, v, err := h.View()
+	if err != nil {
+		return err
+	}
+	n, err := FindNode(v, r.FormValue("node"))
+	if err != nil {
+		return err
+	}
+	got, err := c.Volumes(ctx, n.ID, state.VolumeRequest{
+		Do:      state.VolumesCreate,
+		Name:    o.Name,
+		Driver:  o.Driver,
+		Options: o.DriverOpts,
+		Labels:  o.Labels,
+	})
+	if err != nil {
+		return fmt.Errorf("node %s: %w", n.Name(), err)
+	}
+	if len(got.Volumes) != 1 {
+		return fmt.Errorf("node %s does not say what it created", n.Name())
+	}
+	if err := h.replaceLostVolume(n.ID, got.Volumes[0]); err != nil {
+		return err
+	}
+	return httputils.WriteJSON(w, http.StatusCreated,
+		ownapi.SwarmVolume{EngineVolume: got.Volumes[0], NodeID: n.ID, Node: n.Name()})
+}
+
+func (h routes) removeSwarmVolume(
+	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
+) error {
+	c, v, err := h.View()
+	if err != nil {
+		return err
+	}
+	var names []string
+	if name := r.FormValue("node"); name != "" {
+		names = []string{name}
+	}
+	nodes, err := volumeNodes(v, names)
+	if err != nil {
+		return err
+	}
+	name, force := vars["name"], httputils.BoolValue(r, "force")
+	list := swarmVolumes(ctx, c, nodes)
+	list.Volumes = slices.DeleteFunc(list.Volumes, func(x ownapi.SwarmVolume) bool { return x.Name != name })
+	var on []string
+	for _, x := range list.Volumes {
+		on = append(on, x.Node)
+	}
+	if cluster, err := FindClusterVolume(v, name); len(on) == 0 && err == nil && names == nil {
+		if err := h.RemoveClusterVolume(cluster.ID, force); err != nil {
+			return err
+		}
+		w.WriteHeader(http.StatusNoContent)
+		return nil
+	}
+	if len(on) == 0 && names == nil && force { // tasks stop waiting for a volume of a removed node
+		switch found, err := h.changeLostVolumes(name, func(*state.LostVolume) bool { return false }); {
+		case err != nil:
+			return err
+		case found:
+			w.WriteHeader(http.StatusNoContent)
+			return nil
+		}
+	}
+	switch {
+	case len(on) == 0 && len(list.Warnings) > 0:
+		return apierr.NotFound("no such volume: %s (%s)", name, strings.Join(list.Warnings, "; "))
+	case len(on) == 0:
+		return apierr.NotFound("no such volume: %s", name)
+	case len(on) > 1:
+		return apierr.Conflict("volume %s is on %d nodes (%s): say which one with --node",
+			name, len(on), strings.Join(on, ", "))
+	}
+	if err := h.removeNodeVolume(ctx, c, v, list.Volumes[0], force); err != nil {
+		return err
+	}
+	w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+func (h routes) removeNodeVolume(
+	ctx context.Context, c Cluster, v state.View, x ownapi.SwarmVolume, force bool,
+) error {
+	n, name := v.Node(x.NodeID), x.Name
+	switch owner := volumeOwner(v, n, name); {
+	case x.Away:
+		return apierr.Unavailable("volume %s is on node %s, which does not answer", name, x.Node)
+	case onlyEnded(x.UsedBy) && force: // the node removes the containers of ended tasks, and refuses for others
+	case len(x.UsedBy) > 0 && owner != "" && !onlyEnded(x.UsedBy):
+		return apierr.Conflict("volume %s on node %s has data of service %s, and is in use by %s: remove the service "+
+			"first", name, x.Node, owner, strings.Join(x.UsedBy, ", "))
+	case len(x.UsedBy) > 0 && owner == "":
+		return apierr.Conflict("volume %s on node %s is in use by %s", name, x.Node, strings.Join(x.UsedBy, ", "))
+	case owner != "":
+		return apierr.Conflict("volume %s on node %s has data of service %s: remove the service first, or remove the "+
+			"volume with --force", name, x.Node, owner)
+	}
+	req := state.VolumeRequest{Do: state.VolumesRemove, Name: name, Force: force}
+	if _, err := c.Volumes(ctx, n.ID, req); err != nil {
+		return apierr.Conflict("node %s: %w", x.Node, err)
+	}
+	_, err := h.changeLostVolumes(name, func(l *state.LostVolume) bool { return !l.Is(n) })
+	return err
+}
+
+func (h routes) pruneSwarmVolumes(
+	ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string,
+) error {
+	f, err := volumeFilters(r, "all", "label!")
+	if err != nil {
+		return err
+	}
+	all, err := f.GetBoolOrDefault("all", false)
+	if err != nil {
+		return err
+	}
+	c, v, err := h.View()
+	if err != nil {
+		return err
+	}
+	nodes, err := volumeNodes(v, f.Get("node"))
+	if err != nil {
+		return err
+	}
+	labels := map[string][]string{"label": f.Get("label"), "label!": f.Get("label!")}
+	out, _ := queryNodes(ctx, c, nodes, func(n *state.Node) state.VolumeRequest {
+		req := state.VolumeRequest{Do: state.VolumesPrune, All: all, Filters: labels}
+		for _, x := range n.Volumes {
+			if all && volumeOwner(v, n, x.Name) != "" {
+				req.Keep = append(req.Keep, x.Name)
+			}
+		}
+		return req
+	})
+	sortVolumes(out.Volumes)
+	return httputils.WriteJSON(w, http.StatusOK, out)
+}

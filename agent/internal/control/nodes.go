@@ -1,0 +1,197 @@
+package control
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/validate"
+	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched"
+)
+
+// GetNodes implements swarm.Backend.
+func (b *Backend) GetNodes(opts swarm.NodeListOptions) ([]swarm.Node, error) {
+	c, v, err := b.View()
+	if err != nil {
+		return nil, err
+	}
+	f := opts.Filters
+	if err := f.Validate(set("id", "label", "membership", "name", "node.label", "role")); err != nil {
+		return nil, err
+	}
+	for _, r := range f.Get("role") {
+		if r := strings.ToLower(r); r != "" && r != string(swarm.NodeRoleManager) && r != string(swarm.NodeRoleWorker) {
+			return nil, fmt.Errorf("Invalid role filter: '%s'", r) //lint:ignore ST1005 Docker's text
+		}
+	}
+	for _, m := range f.Get("membership") {
+		if m := strings.ToLower(m); m != "" && m != "accepted" && m != "pending" {
+			return nil, fmt.Errorf("Invalid membership filter: '%s'", m) //lint:ignore ST1005 Docker's text
+		}
+	}
+	out, nv := []swarm.Node{}, b.nodeView(c, v)
+	for _, n := range v.Nodes() {
+		if matchPrefix(f, "id", n.ID) && matchPrefix(f, "name", n.Description.Hostname) &&
+			matchLabels(f, "label", n.Description.Engine.Labels) && matchLabels(f, "node.label", n.Spec.Labels) &&
+			matchFold(f.Get("role"), string(n.Role)) && matchFold(f.Get("membership"), "accepted") {
+			out = append(out, nv.node(n))
+		}
+	}
+	return out, nil
+}
+
+func matchFold(values []string, want string) bool {
+	return len(values) == 0 ||
+		slices.ContainsFunc(values, func(s string) bool { return s == "" || strings.EqualFold(s, want) })
+}
+
+// GetNode implements swarm.Backend.
+func (b *Backend) GetNode(id string) (swarm.Node, error) {
+	c, v, err := b.View()
+	if err != nil {
+		return swarm.Node{}, err
+	}
+	n, err := FindNode(v, id)
+	if err != nil {
+		return swarm.Node{}, err
+	}
+	return b.nodeView(c, v).node(n), nil
+}
+
+// nodeView converts the nodes of one view. It looks up only once what they have in common.
+type nodeView struct {
+	state.View
+	cluster Cluster
+	leader  string
+	members map[string]state.Member
+	tls     tlsView
+	now     time.Time
+}
+
+func (b *Backend) nodeView(c Cluster, v state.View) *nodeView {
+	out := &nodeView{View: v, cluster: c, members: map[string]state.Member{}, now: b.Now()}
+	out.leader, _ = c.Leader()
+	for _, m := range c.Members() {
+		out.members[m.ID] = m
+	}
+	out.tls = newTLSView(v.Cluster())
+	return out
+}
+
+func (v *nodeView) node(n *state.Node) swarm.Node {
+	out := swarm.Node{ID: n.ID, Meta: n.Meta, Spec: n.Spec, Description: n.Description, Status: n.Status}
+	out.Spec.Labels = validate.Labels(n.Spec.Labels)
+	out.Description.TLSInfo = v.tls.of(n)
+	if out.Status.State == "" {
+		out.Status.State = swarm.NodeStateUnknown
+	}
+	if out.Status.State == swarm.NodeStateReady && out.Status.Message == "" {
+		out.Status.Message = sched.Held(n, v.now)
+	}
+	if m, ok := v.members[n.ID]; ok {
+		out.ManagerStatus = &swarm.ManagerStatus{
+			Leader:       m.ID == v.leader,
+			Reachability: swarm.ReachabilityUnreachable,
+			Addr:         m.Addr,
+		}
+		if memberReachable(v.cluster, v.View, m.ID) {
+			out.ManagerStatus.Reachability = swarm.ReachabilityReachable
+		}
+	}
+	return out
+}
+
+// memberReachable reports whether a manager is reachable. The leader is. For the others, both the node's session and
+// raft must agree, because a manager may have stopped while its node continues.
+func memberReachable(c Cluster, v state.View, id string) bool {
+	if slices.ContainsFunc(c.Members(), func(m state.Member) bool { return m.ID == id && m.Silent }) {
+		return false
+	}
+	if leader, _ := c.Leader(); id == leader {
+		return true
+	}
+	n := v.Node(id)
+	return n.Answers()
+}
+
+// KeepsQuorum reports whether raft can do without a manager: a majority of the others is reachable.
+func KeepsQuorum(c Cluster, id string) bool {
+	v, others, reachable := c.Store().View(), 0, 0
+	for _, m := range c.Members() {
+		if m.ID == id || !m.Voter {
+			continue
+		}
+		others++
+		if memberReachable(c, v, m.ID) {
+			reachable++
+		}
+	}
+	return reachable > others/2
+}
+
+// UpdateNode implements swarm.Backend. It only stores a change of the role; the leader carries it out.
+func (b *Backend) UpdateNode(id string, version uint64, spec swarm.NodeSpec) error {
+	spec.Role, spec.Availability = validate.Lowercase(spec.Role), validate.Lowercase(spec.Availability)
+	if spec.Role != swarm.NodeRoleManager && spec.Role != swarm.NodeRoleWorker {
+		return apierr.Invalid("invalid Role: %q", spec.Role)
+	}
+	switch spec.Availability {
+	case swarm.NodeAvailabilityActive, swarm.NodeAvailabilityPause, swarm.NodeAvailabilityDrain:
+	default:
+		return apierr.Invalid("invalid Availability: %q", spec.Availability)
+	}
+	for k := range spec.Labels {
+		if k == "" || strings.ContainsFunc(k, unicode.IsSpace) || strings.Contains(k, "=") {
+			return apierr.Invalid("invalid node label %q: a label's key must not be empty, nor hold a space or =", k)
+		}
+	}
+	return b.transaction(func(c Cluster, v state.View) ([]state.Op, error) {
+		old, err := FindNode(v, id)
+		if err != nil {
+			return nil, err
+		}
+		if old.Version.Index != version {
+			return nil, outOfSequence()
+		}
+		if spec.Role == swarm.NodeRoleManager && old.Spec.Role != spec.Role &&
+			old.Status.State == swarm.NodeStateUnknown && old.Issuer == "" {
+			return nil, apierr.Invalid("node %s has joined and never started: start it, or remove it with `meshswarm "+
+				"node rm --force %s`", old.ID, old.ID)
+		}
+		n := old.Clone()
+		n.Spec = spec
+		n.Spec.Labels = validate.Labels(spec.Labels)
+		ops := []state.Op{updateOp(n, true)}
+		if old.Spec.Role == swarm.NodeRoleManager && spec.Role == swarm.NodeRoleWorker {
+			if err := checkDemotion(c, v, old); err != nil {
+				return nil, err
+			}
+			// Of two concurrent demotions, the second is decided again: together they could leave no manager.
+			ops = append(ops, updateOp(v.Cluster().Clone(), false))
+		}
+		return ops, nil
+	})
+}
+
+// checkDemotion rejects, with Docker's texts, a demotion that would leave the swarm without a manager or a majority.
+func checkDemotion(c Cluster, v state.View, n *state.Node) error {
+	managers := 0
+	for _, o := range v.Nodes() {
+		if o.Spec.Role == swarm.NodeRoleManager {
+			managers++
+		}
+	}
+	if managers == 1 {
+		return apierr.Invalid("attempting to demote the last manager of the swarm")
+	}
+	if slices.ContainsFunc(c.Members(), func(m state.Member) bool { return m.ID == n.ID }) && !KeepsQuorum(c, n.ID) {
+		return apierr.Invalid("can't remove member from the raft: this would result in a loss of quorum")
+	}
+	return nil
+}

@@ -1,0 +1,157 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/server/httputils"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// managersAt returns where the managers serve people, by name.
+func managersAt(v state.View, port uint16) []access.Manager {
+	all := []access.Manager{}
+	for _, n := range v.Nodes() {
+		if host, _, err := net.SplitHostPort(n.ControlAddr); err == nil && n.Spec.Role == swarm.NodeRoleManager {
+			all = append(all, access.Manager{Name: n.Name(), Addr: net.JoinHostPort(host, strconv.Itoa(int(port)))})
+		}
+	}
+	slices.SortFunc(all, func(a, b access.Manager) int { return strings.Compare(a.Name, b.Name) })
+	return all
+}
+
+// checkNewPerson returns why the swarm cannot grant a request.
+func checkNewPerson(v state.View, req *access.Request) error {
+	a := v.Access()
+	switch {
+	case v.Level() < 2:
+		return apierr.Unavailable("nobody can get access yet, because managers with an older meshswarm would forget " +
+			"it: install 0.2 or later on all nodes first (meshswarm node ls)")
+	case a == nil:
+		return checkAccessPort(v, cmp.Or(req.Port, access.DefaultPort))
+	case slices.ContainsFunc(a.People, func(p state.Person) bool { return p.Name == req.Name }):
+		return apierr.Conflict("%s has access already: for a new file, first run `meshswarm access rm %[1]s`", req.Name)
+	case len(a.People) >= state.MaxPeople:
+		return apierr.Conflict("%d people have access, which is the limit: remove one", len(a.People))
+	case req.Port != 0 && req.Port != a.Port:
+		return apierr.Conflict("the managers serve people on port %d: it can change only while nobody has access",
+			a.Port)
+	}
+	return nil
+}
+
+// The ports that services get if they name none.
+const firstAssignedPort, lastAssignedPort = 30000, 32767
+
+// checkAccessPort refuses a port that the swarm uses.
+func checkAccessPort(v state.View, port uint16) error {
+	if port >= firstAssignedPort && port <= lastAssignedPort {
+		return apierr.Invalid("ports %d to %d are for services: choose another with --port", firstAssignedPort,
+			lastAssignedPort)
+	}
+	for _, n := range v.Nodes() {
+		if strings.HasSuffix(n.ControlAddr, ":"+strconv.Itoa(int(port))) {
+			return apierr.Invalid("port %d is the control port of %s: choose another with --port", port, n.Name())
+		}
+		if port < n.MinPort && n.Spec.Role == swarm.NodeRoleManager {
+			return apierr.Invalid("%s may not open ports below %d: choose another with --port", n.Name(), n.MinPort)
+		}
+	}
+	if err := checkPortConflicts(v, "", []swarm.PortConfig{{PublishedPort: uint32(port)}}); err != nil {
+		return apierr.Invalid("%w: choose another with --port", err)
+	}
+	return nil
+}
+
+// grantAccess adds a person to c, and the authority before the first one.
+func grantAccess(c *state.Cluster, req *access.Request, now time.Time) (g access.Grant, err error) {
+	if c.Access == nil {
+		c.Access = &state.Access{Port: cmp.Or(req.Port, access.DefaultPort)}
+		if c.Access.Cert, c.Access.Key, err = access.NewAuthority(now); err != nil {
+			return g, err
+		}
+	}
+	authority, err := access.ParseAuthority(c.Access.Cert, c.Access.Key)
+	if err != nil {
+		return g, err
+	}
+	p := state.Person{
+		Name: req.Name, Role: req.Role, Logs: req.Logs, Exec: req.Exec, Hosts: req.Hosts,
+		Created: now.UTC(), Expires: now.Add(req.Validity).UTC(),
+	}
+	var cert []byte
+	cert, p.Fingerprint, err = authority.Sign([]byte(req.CSR), p.Name, p.Created, p.Expires)
+	if errors.Is(err, access.ErrRequest) {
+		err = apierr.Invalid("%w", err)
+	}
+	c.Access.People = append(c.Access.People, p)
+	return access.Grant{Person: p, CA: string(c.Access.Cert), Cert: string(cert), Port: c.Access.Port}, err
+}
+
+func (h routes) listPeople(_ context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
+	_, v, err := h.View()
+	if err != nil {
+		return err
+	}
+	list := access.List{People: []state.Person{}, Managers: []access.Manager{}}
+	if a := v.Access(); a != nil {
+		list = access.List{People: a.People, Managers: managersAt(v, a.Port)}
+	}
+	return httputils.WriteJSON(w, http.StatusOK, list)
+}
+
+func (h routes) addPerson(_ context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string) error {
+	var req access.Request
+	if err := httputils.ReadJSON(r, &req); err != nil {
+		return err
+	}
+	if err := req.Check(); err != nil {
+		return apierr.Invalid("%w", err)
+	}
+	var grant access.Grant
+	err := h.transaction(func(_ Cluster, v state.View) (ops []state.Op, err error) {
+		if err := checkNewPerson(v, &req); err != nil {
+			return nil, err
+		}
+		c := v.Cluster().Clone()
+		if grant, err = grantAccess(c, &req, h.Now().Truncate(time.Second)); err != nil {
+			return nil, err
+		}
+		grant.Managers = managersAt(v, grant.Port)
+		return []state.Op{updateOp(c, false)}, nil
+	})
+	if err != nil {
+		return err
+	}
+	return httputils.WriteJSON(w, http.StatusCreated, grant)
+}
+
+// removePerson revokes a person's access. The authority goes with the last one, and the managers close their ports.
+func (h routes) removePerson(_ context.Context, w http.ResponseWriter, _ *http.Request, vars map[string]string) error {
+	named := func(p state.Person) bool { return p.Name == vars["name"] }
+	err := h.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+		if a := v.Access(); a == nil || !slices.ContainsFunc(a.People, named) {
+			return nil, apierr.NotFound("%s has no access: see `meshswarm access ls`", vars["name"])
+		}
+		c := v.Cluster().Clone()
+		if c.Access.People = slices.DeleteFunc(c.Access.People, named); len(c.Access.People) == 0 {
+			c.Access = nil
+		}
+		return []state.Op{updateOp(c, false)}, nil
+	})
+	if err == nil {
+		w.WriteHeader(http.StatusNoContent)
+	}
+	return err
+}

@@ -1,0 +1,141 @@
+package control
+
+import (
+	"context"
+	"crypto/subtle"
+	"io"
+	"net/http"
+	"reflect"
+
+	"github.com/docker/docker/api/server/httputils"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/validate"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// The content of a secret goes into the store and to the nodes that need it. No response contains it.
+
+func toSecret(s *state.Secret) swarm.Secret {
+	out := swarm.Secret{ID: s.ID, Meta: s.Meta, Spec: s.Spec}
+	out.Spec.Labels = validate.Labels(s.Spec.Labels)
+	out.Spec.Data = nil
+	return out
+}
+
+func findSecret(v state.View, term string) (*state.Secret, error) {
+	if s := v.Secret(term); s != nil {
+		return s, nil
+	}
+	if s := v.SecretByName(term); s != nil && s.Spec.Name == term {
+		return s, nil
+	}
+	return unique("secret", term, byPrefix(v, state.KindSecret, term, all[*state.Secret]))
+}
+
+// GetSecrets implements swarm.Backend.
+func (b *Backend) GetSecrets(opts swarm.SecretListOptions) ([]swarm.Secret, error) {
+	_, v, err := b.View()
+	if err != nil {
+		return nil, err
+	}
+	if err := opts.Filters.Validate(set("names", "name", "id", "label")); err != nil {
+		return nil, err
+	}
+	out := []swarm.Secret{}
+	for _, s := range v.Secrets() {
+		if matchContent(opts.Filters, s.ID, s.Spec.Annotations) {
+			out = append(out, toSecret(s))
+		}
+	}
+	return out, nil
+}
+
+// GetSecret implements swarm.Backend.
+func (b *Backend) GetSecret(id string) (swarm.Secret, error) {
+	_, v, err := b.View()
+	if err != nil {
+		return swarm.Secret{}, err
+	}
+	s, err := findSecret(v, id)
+	if err != nil {
+		return swarm.Secret{}, err
+	}
+	return toSecret(s), nil
+}
+
+// CreateSecret implements swarm.Backend.
+func (b *Backend) CreateSecret(spec swarm.SecretSpec) (string, error) {
+	if _, err := b.Manager(); err != nil {
+		return "", err
+	}
+	spec.Templating = validate.Templating(spec.Templating)
+	if err := validate.Secret(spec); err != nil {
+		return "", err
+	}
+	spec.Labels = validate.Labels(spec.Labels)
+	id := state.NewID()
+	return id, b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+		if v.SecretByName(spec.Name) != nil {
+			return nil, apierr.Conflict("secret %s already exists", spec.Name)
+		}
+		return []state.Op{{Action: state.Create, Object: &state.Secret{ID: id, Spec: spec}}}, nil
+	})
+}
+
+// UpdateSecret implements swarm.Backend.
+func (b *Backend) UpdateSecret(id string, version uint64, spec swarm.SecretSpec) error {
+	return b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+		old, err := findSecret(v, id)
+		if err != nil {
+			return nil, err
+		}
+		if old.Version.Index != version {
+			return nil, outOfSequence()
+		}
+		if spec.Name != old.Spec.Name || spec.Driver != nil && !reflect.DeepEqual(spec.Driver, old.Spec.Driver) ||
+			spec.Data != nil && subtle.ConstantTimeCompare(spec.Data, old.Spec.Data) == 0 {
+			return nil, errOnlyLabels("secret", old.Spec.Name)
+		}
+		s := old.Clone()
+		s.Spec.Labels = validate.Labels(spec.Labels)
+		return []state.Op{updateOp(s, true)}, nil
+	})
+}
+
+// RemoveSecret implements swarm.Backend.
+func (b *Backend) RemoveSecret(id string) error {
+	return b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+		s, err := findSecret(v, id)
+		if err != nil {
+			return nil, err
+		}
+		if err := contentInUse(v, s); err != nil {
+			return nil, err
+		}
+		return []state.Op{{Action: state.Delete, Object: s, Expected: s.Modified}}, nil
+	})
+}
+
+// compareSecret reports whether a secret has the content that the client sends, so that a deploy can be planned without
+// changes. It reveals no more than UpdateSecret does.
+func (h routes) compareSecret(
+	_ context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
+) error {
+	_, v, err := h.View()
+	if err != nil {
+		return err
+	}
+	secret, err := findSecret(v, vars["id"])
+	if err != nil {
+		return err
+	}
+	data, err := io.ReadAll(r.Body)
+	if err != nil {
+		return err
+	}
+	return httputils.WriteJSON(w, http.StatusOK,
+		ownapi.SecretComparison{Same: subtle.ConstantTimeCompare(data, secret.Spec.Data) == 1})
+}

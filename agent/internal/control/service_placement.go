@@ -1,0 +1,98 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"github.com/docker/docker/api/server/httputils"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched"
+)
+
+// checkRebalance rejects a rebalancing while the service's tasks are being replaced anyway.
+func checkRebalance(s *state.Service) error {
+	name := s.Spec.Name
+	if m := state.ModeOf(s.Spec.Mode); m != state.ModeReplicated {
+		return apierr.Invalid("service %s is in %s mode: only replicated services can be rebalanced", name, m)
+	}
+	if s.Rebalance != nil {
+		return apierr.Conflict("service %s is being rebalanced already: %d tasks are to move", name,
+			len(s.Rebalance.Tasks))
+	}
+	if s.UpdateStatus == nil {
+		return nil
+	}
+	switch s.UpdateStatus.State {
+	case swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted:
+		return apierr.Conflict("service %s is being updated: rebalance it when that is over", name)
+	case swarm.UpdateStatePaused, swarm.UpdateStateRollbackPaused:
+		return apierr.Conflict("the last update of service %s is paused (%s): update it again or roll it back, then "+
+			"rebalance it", name, s.UpdateStatus.Message)
+	}
+	return nil
+}
+
+func (h routes) explainService(
+	_ context.Context, w http.ResponseWriter, _ *http.Request, vars map[string]string,
+) error {
+	_, v, err := h.View()
+	if err != nil {
+		return err
+	}
+	svc, err := FindService(v, vars["id"])
+	if err != nil {
+		return err
+	}
+	out, err := sched.Explain(v, svc.ID, h.Now())
+	if err != nil {
+		return err
+	}
+	return httputils.WriteJSON(w, http.StatusOK, out)
+}
+
+func (h routes) rebalanceService(
+	_ context.Context, w http.ResponseWriter, _ *http.Request, vars map[string]string,
+) error {
+	moves, err := h.rebalance(vars["id"])
+	if err != nil {
+		return err
+	}
+	return httputils.WriteJSON(w, http.StatusOK, ownapi.RebalanceResponse{Moves: moves})
+}
+
+// rebalance requests the fewest moves that spread a service evenly, by the rules of its updates.
+func (h routes) rebalance(term string) ([]state.Move, error) {
+	var moves []state.Move
+	err := h.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+		moves = []state.Move{}
+		old, err := FindService(v, term)
+		if err != nil {
+			return nil, err
+		}
+		if err := checkRebalance(old); err != nil {
+			return nil, err
+		}
+		now := h.Now()
+		plan, err := sched.PlanRebalance(v, old.ID, now)
+		if errors.Is(err, sched.ErrUpdateUnfinished) {
+			return nil, apierr.Conflict("%w", err)
+		}
+		if err != nil || len(plan) == 0 {
+			return nil, err
+		}
+		moves = plan
+		s := old.Clone()
+		s.Rebalance = &state.Rebalance{Requested: now}
+		for _, m := range plan {
+			s.Rebalance.Tasks = append(s.Rebalance.Tasks, m.TaskID)
+		}
+		// This does not count as a change of the spec, so that it does not put a user's update out of sequence.
+		return []state.Op{updateOp(s, false)}, nil
+	})
+	return moves, err
+}

@@ -1,0 +1,218 @@
+package control
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched"
+)
+
+// newPorts returns the published ports of a service that its old spec did not have.
+func newPorts(s, old *state.Service) []swarm.PortConfig {
+	var out []swarm.PortConfig
+	if s.Spec.EndpointSpec == nil {
+		return nil
+	}
+	for _, p := range s.Spec.EndpointSpec.Ports {
+		if old == nil || old.Spec.EndpointSpec == nil || !slices.Contains(old.Spec.EndpointSpec.Ports, p) {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// checkIngress rejects published ports if there is no ingress network.
+func checkIngress(v state.View, ports []swarm.PortConfig) error {
+	if ingressNetwork(v) != nil {
+		return nil
+	}
+	for _, p := range ports {
+		if state.Ingress(p) {
+			return apierr.Invalid("service needs ingress network, but no ingress network is present")
+		}
+	}
+	return nil
+}
+
+func ingressNetwork(v state.View) *state.Network {
+	for _, n := range v.Networks() {
+		if n.Spec.Ingress && visibleNetwork(n) {
+			return n
+		}
+	}
+	return nil
+}
+
+// checkPrivileged rejects ports that ready nodes would have to open, and may not. The error names all these nodes.
+func checkPrivileged(v state.View, s *state.Service, ports []swarm.PortConfig) error {
+	fits := func(*state.Node) bool { return true }
+	if p := s.Spec.TaskTemplate.Placement; p != nil {
+		fits = sched.Placeable(p)
+	}
+	everywhere := s.Spec.Mode.Global != nil || s.Spec.Mode.GlobalJob != nil
+	for _, p := range slices.SortedFunc(slices.Values(ports), func(x, y swarm.PortConfig) int {
+		return cmp.Compare(x.PublishedPort, y.PublishedPort)
+	}) {
+		var unable []string
+		able, at := false, state.PublishedAt(s.Spec.Labels, p)
+		for _, n := range v.Nodes() {
+			switch {
+			case p.PublishedPort == 0 || !n.Answers() || !opensAt(n, at) || !state.Ingress(p) && !fits(n):
+			case p.PublishedPort < uint32(n.MinPort):
+				unable = append(unable, n.Name())
+			default:
+				able = true
+			}
+		}
+		if len(unable) == 0 || able && !state.Ingress(p) && !everywhere { // the scheduler chooses one that is able
+			continue
+		}
+		slices.Sort(unable)
+		nodes := "node "
+		if len(unable) > 1 {
+			nodes = "nodes "
+		}
+		return apierr.Invalid("port %[1]d needs privileges on %[2]s: publish %[3]d, or lower "+
+			"net.ipv4.ip_unprivileged_port_start there: %[4]s", p.PublishedPort, nodes+strings.Join(unable, ", "),
+			unprivileged(p.PublishedPort), state.AllowPorts(p.PublishedPort))
+	}
+	return nil
+}
+
+// opensAt reports whether a node is known to have one of the addresses of a port; none means all.
+func opensAt(n *state.Node, at []netip.Addr) bool {
+	return len(at) == 0 ||
+		slices.ContainsFunc(at, func(a netip.Addr) bool { return a.IsLoopback() || a.String() == n.Status.Addr })
+}
+
+// unprivileged suggests a port: 80 → 8080, 443 → 8443.
+func unprivileged(port uint32) uint32 { return 8000 + port%1000 }
+
+// checkPortConflicts rejects ports of other services. A port that is published on all nodes belongs to one service; two
+// services may publish the same port in host mode, on different nodes.
+func checkPortConflicts(v state.View, serviceID string, ports []swarm.PortConfig) error {
+	want := map[portKey]bool{} // value: ingress
+	for _, p := range ports {
+		if p.PublishedPort != 0 {
+			want[keyOf(p)] = state.Ingress(p)
+		}
+	}
+	if len(want) == 0 {
+		return nil
+	}
+	if a := v.Access(); a != nil {
+		if _, asked := want[portKey{uint32(a.Port), swarm.PortConfigProtocolTCP}]; asked {
+			return apierr.Invalid("port '%d' is already in use by the managers, for people who have access", a.Port)
+		}
+	}
+	for _, other := range v.Services() {
+		if other.ID == serviceID || !visibleService(other) {
+			continue
+		}
+		ports := other.Endpoint.Ports
+		if other.Spec.EndpointSpec != nil {
+			ports = append(ports[:len(ports):len(ports)], other.Spec.EndpointSpec.Ports...)
+			ports = append(ports, assignedPorts(v, other)...)
+		}
+		if err := portConflict(want, ports, other); err != nil {
+			return err
+		}
+	}
+	return containerConflict(v, want)
+}
+
+// containerConflict rejects ports on all nodes that an attached container already publishes: its clients would reach
+// the service instead.
+func containerConflict(v state.View, want map[portKey]bool) error {
+	for _, t := range v.Tasks() {
+		if !t.Single() || !HoldsNetworks(t) {
+			continue
+		}
+		r := v.Revision(t.ServiceID, t.SpecVersion)
+		if r == nil || r.Endpoint == nil {
+			continue
+		}
+		for _, p := range r.Endpoint.Ports {
+			if want[keyOf(p)] {
+				node := t.NodeID
+				if n := v.Node(node); n != nil {
+					node = n.Name()
+				}
+				return apierr.Invalid("port '%d' is already in use by container '%s' on node %s",
+					p.PublishedPort, t.Name(), node)
+			}
+		}
+	}
+	return nil
+}
+
+// assignedPorts returns the host-mode ports that the scheduler has assigned to a service's tasks.
+func assignedPorts(v state.View, s *state.Service) []swarm.PortConfig {
+	chosen := func(p swarm.PortConfig) bool { return !state.Ingress(p) && p.PublishedPort == 0 }
+	if !slices.ContainsFunc(s.Spec.EndpointSpec.Ports, chosen) {
+		return nil
+	}
+	var out []swarm.PortConfig
+	for _, t := range v.TasksByService(s.ID) {
+		if !state.Terminal(t.Status.State) {
+			out = append(out, t.Published(s.Spec.EndpointSpec).Ports...)
+		}
+	}
+	return out
+}
+
+// checkPublishAt checks the labels that set the addresses of published ports (state.LabelPublish). It accepts a label
+// that the service already had, which may be left over from a port that is no longer published: clients that remove the
+// port do not know the label.
+func checkPublishAt(v state.View, s, old *state.Service) error {
+	for _, k := range slices.Sorted(maps.Keys(s.Spec.Labels)) {
+		name, ours := strings.CutPrefix(k, state.LabelPublish)
+		if !ours || old != nil && old.Spec.Labels[k] == s.Spec.Labels[k] {
+			continue
+		}
+		published := s.Spec.EndpointSpec != nil &&
+			slices.ContainsFunc(s.Spec.EndpointSpec.Ports, func(p swarm.PortConfig) bool {
+				return p.PublishedPort != 0 && state.PortName(p) == name
+			})
+		switch {
+		case !published:
+			return apierr.Invalid("label %s: the service does not publish port %s: name one that it does, such as "+
+				"%s8080/tcp", k, name, state.LabelPublish)
+		case v.Level() < 2:
+			return apierr.Invalid("port %s cannot be bound to %s yet: nodes with an older meshswarm would open it at "+
+				"all their addresses; install 0.2 or later on all nodes first (meshswarm node ls)", name,
+				s.Spec.Labels[k])
+		}
+	}
+	return nil
+}
+
+type portKey struct {
+	port  uint32
+	proto swarm.PortConfigProtocol
+}
+
+func keyOf(p swarm.PortConfig) portKey { return portKey{p.PublishedPort, state.Protocol(p)} }
+
+func portConflict(want map[portKey]bool, ports []swarm.PortConfig, holder *state.Service) error {
+	for _, p := range ports {
+		wantIngress, asked := want[keyOf(p)]
+		switch {
+		case !asked || p.PublishedPort == 0:
+		case state.Ingress(p):
+			return apierr.Invalid("port '%d' is already in use by service '%s' (%s) as an ingress port",
+				p.PublishedPort, holder.Spec.Name, holder.ID)
+		case wantIngress:
+			return apierr.Invalid("port '%d' is already in use by service '%s' (%s) as a host-published port",
+				p.PublishedPort, holder.Spec.Name, holder.ID)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,106 @@
+package control
+
+import (
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// finished reports whether a service has finished: all of its tasks have ended, and no new ones will start. The leader
+// shuts a task down, and creates its replacement according to the restart policy, in the same change.
+func finished(v state.View, s *state.Service) bool {
+	newest := map[state.Place]*state.Task{}
+	for _, t := range v.TasksByService(s.ID) {
+		if !state.Terminal(t.Status.State) {
+			return false
+		}
+		if old := newest[t.Place()]; old == nil || t.Version.Index > old.Version.Index {
+			newest[t.Place()] = t
+		}
+	}
+	wanted := uint64(1) // at least, for a service with a task on each node
+	switch m := s.Spec.Mode; {
+	case m.Replicated != nil && m.Replicated.Replicas != nil:
+		wanted = *m.Replicated.Replicas
+	case m.ReplicatedJob != nil && m.ReplicatedJob.TotalCompletions != nil:
+		wanted = *m.ReplicatedJob.TotalCompletions
+	case m.ReplicatedJob != nil && m.ReplicatedJob.MaxConcurrent != nil:
+		wanted = *m.ReplicatedJob.MaxConcurrent
+	}
+	if wanted == 0 || uint64(len(newest)) < wanted || s.Rebalance != nil {
+		return false // scaled to 0, which is not finished, or still starting
+	}
+	for _, t := range newest {
+		job := s.JobStatus != nil
+		if t.SpecVersion != s.SpecVersion || job && t.Iteration != s.JobStatus.JobIteration.Index {
+			return false // an update will replace it
+		}
+		if state.Rank(t.DesiredState) < state.Rank(swarm.TaskStateShutdown) &&
+			!(job && t.Status.State == swarm.TaskStateComplete) {
+			return false // the leader has not handled its end yet
+		}
+	}
+	return true
+}
+
+// serviceStatus counts the tasks for `service ls`. For a job, only the present iteration counts, and the desired number
+// is at most what is still to be completed: a completed job has 0.
+func serviceStatus(v state.View, s *state.Service) *swarm.ServiceStatus {
+	st := &swarm.ServiceStatus{}
+	last := map[string]*state.Task{} // of each node
+	for _, t := range v.TasksByService(s.ID) {
+		if s.JobStatus != nil && t.Iteration != s.JobStatus.JobIteration.Index {
+			continue
+		}
+		switch {
+		case t.Status.State == swarm.TaskStateComplete:
+			st.CompletedTasks++
+		case t.Status.State == swarm.TaskStateRunning && shouldRun(t):
+			st.RunningTasks++
+		}
+		if l := last[t.NodeID]; l == nil || l.Version.Index < t.Version.Index ||
+			l.Version.Index == t.Version.Index && shouldRun(t) {
+			last[t.NodeID] = t
+		}
+	}
+	switch m := s.Spec.Mode; state.ModeOf(m) {
+	case state.ModeReplicated:
+		st.DesiredTasks = *m.Replicated.Replicas
+	case state.ModeReplicatedJob:
+		left := *m.ReplicatedJob.TotalCompletions - min(st.CompletedTasks, *m.ReplicatedJob.TotalCompletions)
+		st.DesiredTasks = min(*m.ReplicatedJob.MaxConcurrent, left)
+	default:
+		for _, t := range last {
+			if shouldHaveRun(t) {
+				st.DesiredTasks++
+			}
+		}
+	}
+	return st
+}
+
+func shouldRun(t *state.Task) bool {
+	return state.Rank(t.DesiredState) <= state.Rank(swarm.TaskStateComplete)
+}
+
+// shouldHaveRun reports whether a node's last task of a service should run, or has permanently failed where one should
+// run.
+func shouldHaveRun(t *state.Task) bool {
+	switch t.Status.State {
+	case swarm.TaskStateComplete:
+		return false
+	case swarm.TaskStateFailed, swarm.TaskStateRejected:
+		return !t.Evicted && t.DesiredState != swarm.TaskStateRemove
+	}
+	return shouldRun(t)
+}
+
+// Replicas returns how many tasks of a service should run, and how many do. Tasks that have done their work and are not
+// started again count for neither.
+func Replicas(v state.View, s *state.Service) (desired, running uint64) {
+	st := serviceStatus(v, s)
+	if s.JobStatus == nil && st.CompletedTasks > 0 && finished(v, s) {
+		st.DesiredTasks -= min(st.DesiredTasks, st.CompletedTasks)
+	}
+	return st.DesiredTasks, st.RunningTasks
+}

@@ -1,0 +1,69 @@
+package control
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func TestFinished(t *testing.T) {
+	n := func(n uint64) *uint64 { return &n }
+	replicated := swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: n(2)}}
+	job := swarm.ServiceMode{ReplicatedJob: &swarm.ReplicatedJob{MaxConcurrent: n(1), TotalCompletions: n(2)}}
+	const done, failed, running, shutdown = swarm.TaskStateComplete, swarm.TaskStateFailed, swarm.TaskStateRunning,
+		swarm.TaskStateShutdown
+	type tasks [][2]swarm.TaskState // observed, desired
+	for _, tt := range []struct {
+		name  string
+		mode  swarm.ServiceMode
+		tasks tasks
+		want  bool
+	}{
+		{"given up", replicated, tasks{{done, shutdown}, {failed, shutdown}}, true},
+		{"one runs", replicated, tasks{{done, shutdown}, {running, running}}, false},
+		{"one has just ended", replicated, tasks{{done, shutdown}, {failed, running}}, false},
+		{"one is still to come", replicated, tasks{{done, shutdown}}, false},
+		{"job", job, tasks{{done, done}, {done, done}}, true},
+		{"job in the middle", job, tasks{{done, done}}, false},
+		{"job that is tried again", job, tasks{{done, done}, {failed, done}}, false},
+		{"job without attempts left", job, tasks{{done, done}, {failed, shutdown}}, true},
+		{"global job", swarm.ServiceMode{GlobalJob: &swarm.GlobalJob{}}, tasks{{done, done}}, true},
+		{"scaled to nothing", swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: n(0)}}, nil, false},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			s := &state.Service{ID: "s", SpecVersion: 1}
+			s.Spec.Mode = tt.mode
+			if tt.mode.Replicated == nil {
+				s.JobStatus = &swarm.JobStatus{}
+			}
+			objects := []state.Object{s}
+			for i, st := range tt.tasks {
+				objects = append(objects, &state.Task{
+					ID: fmt.Sprint("t", i), ServiceID: "s", Slot: i + 1, NodeID: "n", SpecVersion: 1,
+					Status: swarm.TaskStatus{State: st[0]}, DesiredState: st[1],
+				})
+			}
+			v := viewOf(t, objects...)
+			if got := finished(v, v.Service("s")); got != tt.want {
+				t.Errorf("%v", got)
+			}
+		})
+	}
+}
+
+// viewOf returns a swarm that has these objects.
+func viewOf(t *testing.T, objects ...state.Object) state.View {
+	t.Helper()
+	var b state.Batch
+	for _, o := range objects {
+		b.Ops = append(b.Ops, state.Op{Action: state.Create, Object: o})
+	}
+	store := state.New()
+	if err := store.Apply(1, b); err != nil {
+		t.Fatal(err)
+	}
+	return store.View()
+}

@@ -1,0 +1,180 @@
+package control
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/validate"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// rollbackPrevious is the value of the rollback parameter that asks for a service's previous spec.
+const rollbackPrevious = "previous"
+
+// UpdateService implements swarm.Backend. With opts.Rollback "previous", the given spec is checked but not used, as in
+// Docker.
+func (b *Backend) UpdateService(
+	id string, version uint64, spec swarm.ServiceSpec, opts swarm.ServiceUpdateOptions, queryRegistry bool,
+) (*swarm.ServiceUpdateResponse, error) {
+	if _, err := b.Manager(); err != nil {
+		return nil, err
+	}
+	if err := checkUpdateOptions(opts); err != nil {
+		return nil, err
+	}
+	auth, err := validate.RegistryAuth(opts.EncodedRegistryAuth)
+	if err != nil {
+		return nil, err
+	}
+	spec, err = validate.Service(spec)
+	if err != nil {
+		return nil, err
+	}
+	var out swarm.ServiceUpdateResponse
+	if queryRegistry && opts.Rollback != rollbackPrevious {
+		out.Warnings = warnings(b.pinImage(&spec, cmp.Or(auth, b.keptAuth(id, opts))))
+	}
+	out.Warnings = append(out.Warnings, validate.Warnings(&spec)...)
+	var order []string
+	err = b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+		old, err := FindService(v, id)
+		if err != nil {
+			return nil, err
+		}
+		if old.Version.Index != version {
+			return nil, outOfSequence()
+		}
+		s := old.Clone()
+		if s.Spec, err = nextSpec(spec, old, opts); err != nil {
+			return nil, err
+		}
+		s.RegistryAuth = cmp.Or(auth, authFrom(old, opts))
+		if err := b.checkService(v, s, old); err != nil {
+			return nil, err
+		}
+		order = stopsFirstWarning(v, s, old, opts.Rollback == rollbackPrevious)
+		order = append(order, volumeWarnings(v, s, old)...)
+		return b.serviceUpdate(s, old, opts.Rollback == rollbackPrevious), nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	out.Warnings = append(out.Warnings, order...)
+	return &out, nil
+}
+
+func checkUpdateOptions(opts swarm.ServiceUpdateOptions) error {
+	switch opts.Rollback {
+	case "", "none", rollbackPrevious:
+	default:
+		return apierr.Invalid("unrecognized rollback option %s", opts.Rollback)
+	}
+	switch opts.RegistryAuthFrom {
+	case "", swarm.RegistryAuthFromSpec, swarm.RegistryAuthFromPreviousSpec:
+	default:
+		return apierr.Invalid("unsupported registryAuthFrom value")
+	}
+	return nil
+}
+
+// authFrom returns the registry credentials of a service after an update that has none.
+func authFrom(old *state.Service, opts swarm.ServiceUpdateOptions) string {
+	if opts.RegistryAuthFrom == swarm.RegistryAuthFromPreviousSpec || opts.Rollback == rollbackPrevious {
+		return old.PreviousRegistryAuth
+	}
+	return old.RegistryAuth
+}
+
+func (b *Backend) keptAuth(id string, opts swarm.ServiceUpdateOptions) string {
+	_, v, err := b.View()
+	if err != nil {
+		return ""
+	}
+	old, err := FindService(v, id)
+	if err != nil {
+		return ""
+	}
+	return authFrom(old, opts)
+}
+
+// nextSpec returns the spec that a service gets from an update with the given one.
+func nextSpec(spec swarm.ServiceSpec, old *state.Service, opts swarm.ServiceUpdateOptions) (swarm.ServiceSpec, error) {
+	fromPrevious := opts.EncodedRegistryAuth == "" && opts.RegistryAuthFrom == swarm.RegistryAuthFromPreviousSpec
+	switch {
+	case state.ModeOf(spec.Mode) != state.ModeOf(old.Spec.Mode):
+		return spec, apierr.NotSupported("service mode change is not allowed")
+	case spec.Name != old.Spec.Name:
+		return spec, apierr.NotSupported("renaming services is not supported")
+	case old.PreviousSpec == nil && (fromPrevious || opts.Rollback == rollbackPrevious):
+		return spec, apierr.Invalid("service %s does not have a previous spec", old.ID)
+	case opts.Rollback == rollbackPrevious:
+		return *old.PreviousSpec, nil
+	}
+	// A policy is shown with more than is stored. If it comes back like that, nothing has changed.
+	if had := old.Spec.TaskTemplate.RestartPolicy; validate.SameJSON(state.ShownRestartPolicy(had),
+		state.ShownRestartPolicy(spec.TaskTemplate.RestartPolicy)) {
+		spec.TaskTemplate.RestartPolicy = had
+	}
+	return spec, nil
+}
+
+// serviceUpdate returns the ops of an update. Only a change of what tasks follow creates a new revision. A job runs
+// again, whatever has changed, and a rebalancing in progress ends. If the spec is unchanged (a paused update is
+// resumed, a stack is deployed again), the previous spec stays as it was, so that a rollback remains possible.
+func (b *Backend) serviceUpdate(s, old *state.Service, rollback bool) []state.Op {
+	now := b.Now()
+	switch {
+	case rollback:
+		prev := old.Spec
+		s.PreviousSpec, s.PreviousRegistryAuth = &prev, old.RegistryAuth
+	case !validate.SameJSON(s.Spec, old.Spec):
+		s.PreviousSpec, s.PreviousRegistryAuth = old.Before()
+	}
+	s.UpdateStatus, s.Rebalance = nil, nil
+	switch {
+	case s.JobStatus != nil:
+		s.JobStatus = &swarm.JobStatus{
+			JobIteration:  swarm.Version{Index: old.JobStatus.JobIteration.Index + 1},
+			LastExecution: now,
+		}
+	case rollback:
+		s.UpdateStatus = &swarm.UpdateStatus{
+			State:     swarm.UpdateStateRollbackStarted,
+			StartedAt: &now,
+			Message:   "manually requested rollback",
+		}
+	}
+	ops := []state.Op{{}}
+	if !validate.SameJSON(s.Revision(), old.Revision()) {
+		s.SpecVersion++
+		ops = append(ops, state.Op{Action: state.Create, Object: s.Revision()})
+	}
+	ops[0] = updateOp(s, true)
+	return ops
+}
+
+// stopsFirstWarning warns of an update or rollback that asks for start-first, and cannot have it for some tasks.
+func stopsFirstWarning(v state.View, s, old *state.Service, rollback bool) []string {
+	config, next := s.Spec.UpdateConfig, state.TaskSpecOf(&s.Spec)
+	if rollback {
+		config = s.Spec.RollbackConfig
+	}
+	if config == nil || config.Order != swarm.UpdateOrderStartFirst {
+		return nil
+	}
+	stops := slices.ContainsFunc(v.TasksByService(old.ID), func(t *state.Task) bool {
+		r, n := v.Revision(t.ServiceID, t.SpecVersion), v.Node(t.NodeID)
+		return r != nil && n != nil && !state.Terminal(t.Status.State) &&
+			state.StopsFirst(&r.Spec, &next, &n.Description) &&
+			!(validate.SameJSON(state.Ordered(r.Spec), state.Ordered(next)) &&
+				validate.SameJSON(r.Endpoint, s.Spec.EndpointSpec))
+	})
+	if !stops {
+		return nil
+	}
+	return warnings("service " + s.Spec.Name + " asks for start-first, but " + state.WhyStopsFirst +
+		"; with the native runtime they start first")
+}

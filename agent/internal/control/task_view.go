@@ -1,0 +1,221 @@
+package control
+
+import (
+	"fmt"
+	"slices"
+	"sort"
+	"strings"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/validate"
+	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched"
+)
+
+// taskView converts the tasks of one view. It looks up only once what they refer to.
+type taskView struct {
+	state.View
+	specs     map[string]swarm.TaskSpec // by revision key
+	networks  map[string]swarm.Network
+	ports     map[string][]string // ports that some node cannot serve, by service ID
+	unreached map[string]string   // state.Unreached; nil until it is needed
+	// upToDateNodes reports, by revision key, on which nodes its tasks are up to date.
+	upToDateNodes map[string]func(n *state.Node) bool
+	// jobSlotsFromZero numbers the slots of replicated jobs from 0, as Docker's progress display expects. Docker's list
+	// of tasks would take a task with slot 0 for one of a global service.
+	jobSlotsFromZero bool
+}
+
+func newTaskView(v state.View) *taskView {
+	return &taskView{
+		View:          v,
+		specs:         map[string]swarm.TaskSpec{},
+		networks:      map[string]swarm.Network{},
+		ports:         map[string][]string{},
+		upToDateNodes: map[string]func(*state.Node) bool{},
+	}
+}
+
+func (v *taskView) spec(t *state.Task) swarm.TaskSpec {
+	key := state.RevisionKey(t.ServiceID, t.SpecVersion)
+	s, ok := v.specs[key]
+	if !ok {
+		if r := v.Revision(t.ServiceID, t.SpecVersion); r != nil {
+			s = toTaskSpec(r.Spec)
+		}
+		// Clients, and Docker's own log route, read ContainerSpec without checking for nil.
+		if s.ContainerSpec == nil {
+			s.ContainerSpec = &swarm.ContainerSpec{}
+		}
+		v.specs[key] = s
+	}
+	return s
+}
+
+func (v *taskView) network(id string) swarm.Network {
+	n, ok := v.networks[id]
+	if !ok {
+		n.ID = id
+		if sn := v.View.Network(id); sn != nil {
+			n = toSwarmNetwork(sn)
+		}
+		v.networks[id] = n
+	}
+	return n
+}
+
+func (v *taskView) task(t *state.Task) swarm.Task {
+	out := swarm.Task{
+		ID: t.ID, Meta: t.Meta,
+		Annotations: swarm.Annotations{Labels: map[string]string{}},
+		Spec:        v.spec(t),
+		ServiceID:   t.ServiceID, Slot: t.Slot, NodeID: t.NodeID,
+		Status: t.Status, DesiredState: t.DesiredState, GenericResources: t.GenericResources, Volumes: attachments(t),
+	}
+	if s := v.Service(t.ServiceID); s != nil && s.JobStatus != nil {
+		out.JobIteration = &swarm.Version{Index: t.Iteration}
+		if v.jobSlotsFromZero && t.Slot > 0 {
+			out.Slot--
+		}
+	}
+	if own := state.OwnNetworkOf(&out.Spec); own != "" {
+		out.NetworksAttachments = append(out.NetworksAttachments, swarm.NetworkAttachment{Network: swarm.Network{
+			ID: own,
+			Spec: swarm.NetworkSpec{
+				Annotations: swarm.Annotations{Name: own, Labels: predefined},
+				Scope:       validate.ScopeSwarm,
+			},
+			DriverState: swarm.Driver{Name: own},
+		}})
+	}
+	for _, a := range t.Networks {
+		na := swarm.NetworkAttachment{Network: v.network(a.NetworkID)}
+		for _, p := range a.Addresses {
+			na.Addresses = append(na.Addresses, p.String())
+		}
+		out.NetworksAttachments = append(out.NetworksAttachments, na)
+	}
+	// Docker's lists do not show the message. Without an error, users could not see why a task that is ready does not
+	// start.
+	if t.Crashes > 1 && t.DesiredState == swarm.TaskStateReady && out.Status.Err == "" {
+		out.Status.Err = fmt.Sprintf("crashed %d times in a row: waits before its next start", t.Crashes)
+	}
+	if t.Status.State == swarm.TaskStateRunning {
+		out.Status.PortStatus.Ports = v.hostPorts(t)
+		v.publishAt(&out)
+	}
+	if t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning {
+		if e := v.portErrors(t); e != "" && out.Status.Err == "" {
+			out.Status.Err = e
+		}
+		if v.unreached == nil {
+			v.unreached = state.Unreached(v.Nodes())
+		}
+		if out.Status.Err == "" && len(t.Networks) > 0 {
+			out.Status.Err = v.unreached[t.NodeID]
+		}
+	}
+	return out
+}
+
+// hostPorts returns the ports that a task's node publishes for this task only.
+func (v *taskView) hostPorts(t *state.Task) []swarm.PortConfig {
+	r := v.Revision(t.ServiceID, t.SpecVersion)
+	if r == nil || r.Endpoint == nil {
+		return nil
+	}
+	var taken map[string]string
+	if n := v.Node(t.NodeID); n != nil {
+		taken = n.PortErrors
+	}
+	var out []swarm.PortConfig
+	for _, p := range t.Published(r.Endpoint).Ports {
+		if _, no := taken[state.PortName(p)]; !no && !state.Ingress(p) {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// publishAt copies the service's labels that set the addresses of a task's own ports.
+func (v *taskView) publishAt(t *swarm.Task) {
+	if s := v.Service(t.ServiceID); s != nil {
+		for _, p := range t.Status.PortStatus.Ports {
+			if k := state.LabelPublish + state.PortName(p); s.Spec.Labels[k] != "" {
+				t.Labels[k] = s.Spec.Labels[k]
+			}
+		}
+	}
+}
+
+// portErrors returns which published ports of a task's service some node cannot serve, and why. For host-mode ports,
+// only the task's own node counts.
+func (v *taskView) portErrors(t *state.Task) string {
+	s := v.Service(t.ServiceID)
+	if s == nil || !visibleService(s) {
+		return ""
+	}
+	everywhere, known := v.ports[s.ID]
+	if !known {
+		var parts []string
+		for _, p := range s.Endpoint.Ports {
+			if why := state.NowherePublished(v.Nodes(), s.Spec.Labels, p); why != "" && state.Ingress(p) {
+				parts = append(parts, why)
+			}
+			for _, n := range v.Nodes() {
+				if state.Ingress(p) {
+					parts = appendPortError(parts, p, n)
+				}
+			}
+		}
+		sort.Strings(parts)
+		everywhere = parts
+		v.ports[s.ID] = parts
+	}
+	parts := slices.Clip(everywhere)
+	for _, p := range t.Published(&swarm.EndpointSpec{Ports: s.Endpoint.Ports}).Ports {
+		if n := v.Node(t.NodeID); n != nil && !state.Ingress(p) {
+			parts = appendPortError(parts, p, n)
+		}
+	}
+	return strings.Join(parts, "; ")
+}
+
+func appendPortError(parts []string, p swarm.PortConfig, n *state.Node) []string {
+	key := state.PortName(p)
+	why, ok := n.PortErrors[key]
+	if !ok || n.Status.State == swarm.NodeStateDown {
+		return parts
+	}
+	why = strings.TrimPrefix(why, fmt.Sprintf("port %d: ", p.PublishedPort))
+	return append(parts, fmt.Sprintf("port %s is not served on %s: %s", key, n.Name(), why))
+}
+
+// upToDate reports whether a task follows its service's spec, as progress displays need it. Replicas that are about to
+// move to other nodes do not. For a job, the tasks of its present iteration do.
+func (v *taskView) upToDate(s *state.Service, t *state.Task) bool {
+	switch {
+	case s.JobStatus != nil && t.Iteration != s.JobStatus.JobIteration.Index,
+		s.Rebalance != nil && slices.Contains(s.Rebalance.Tasks, t.ID),
+		state.ModeOf(s.Spec.Mode).PerNode() && v.nodeLeft(t):
+		return false
+	case s.JobStatus != nil || s.SpecVersion == t.SpecVersion:
+		return true
+	}
+	key := state.RevisionKey(t.ServiceID, t.SpecVersion)
+	clean, ok := v.upToDateNodes[key]
+	if !ok {
+		clean = sched.UpToDate(v.Revision(s.ID, t.SpecVersion), v.Revision(s.ID, s.SpecVersion))
+		v.upToDateNodes[key] = clean
+	}
+	return clean(v.Node(t.NodeID))
+}
+
+// nodeLeft reports whether a task of a global service was ended because its node was drained, went down or was removed.
+// Docker's progress display would wait forever for that node to run it again.
+func (v *taskView) nodeLeft(t *state.Task) bool {
+	n := v.Node(t.NodeID)
+	return state.Rank(t.DesiredState) > state.Rank(swarm.TaskStateComplete) &&
+		(n == nil || n.Status.State == swarm.NodeStateDown || n.Spec.Availability == swarm.NodeAvailabilityDrain)
+}

@@ -1,0 +1,103 @@
+package control
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/mount"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// volumeWarnings says where tasks of a service may not find the data that its author expects. It leaves out what was
+// true of the old spec, too; old is nil for a new service.
+func volumeWarnings(v state.View, s, old *state.Service) []string {
+	notes := volumeNotes(v, s)
+	if old == nil || len(notes) == 0 {
+		return notes
+	}
+	before := volumeNotes(v, old)
+	return slices.DeleteFunc(notes, func(note string) bool { return slices.Contains(before, note) })
+}
+
+func volumeNotes(v state.View, s *state.Service) (notes []string) {
+	for _, name := range state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec) {
+		var on []string
+		byHand := true
+		for _, n := range v.Nodes() {
+			if x := n.Volume(name); x != nil {
+				on, byHand = append(on, n.Name()), byHand && x.Service == "" && x.Slot != state.Unclaimed
+			}
+		}
+		slices.Sort(on)
+		where := strings.Join(on[:min(len(on), 5)], ", ")
+		if len(on) > 5 {
+			where += fmt.Sprintf(" and %d more", len(on)-5)
+		}
+		switch waits, single := state.WaitsForVolumes(s); {
+		case len(on) == 0 && expectsData(v, s, name):
+			notes = append(notes, fmt.Sprintf("no node has volume %s, so service %s gets a new, empty one: check its "+
+				"name with `meshswarm volume ls`", name, s.Spec.Name))
+		case len(on) > 1 && single:
+			notes = append(notes, fmt.Sprintf("volume %s is on %s, each with files of its own: service %s gets the "+
+				"copy that was used last, or waits until you choose one (`meshswarm status`)",
+				name, where, s.Spec.Name))
+		case len(on) > 0 && len(on) < len(v.Nodes()) && !single && (!waits || !byHand):
+			notes = append(notes, fmt.Sprintf("volume %s is only on %s: a task of service %s on another node gets a "+
+				"new, empty one; to prevent that, add a constraint such as node.hostname==%s", name, where,
+				s.Spec.Name, on[0]))
+		}
+	}
+	return notes
+}
+
+// expectsData reports whether a service mounts a volume read-only or as an external one, and no service fills it.
+func expectsData(v state.View, s *state.Service, name string) bool {
+	return !strings.Contains(name, "{{") &&
+		!slices.ContainsFunc(s.Spec.TaskTemplate.ContainerSpec.Mounts, func(m mount.Mount) bool {
+			declared := m.VolumeOptions != nil && m.VolumeOptions.Labels[state.LabelStack] != ""
+			return m.Source == name && (declared || !m.ReadOnly && s.Spec.Labels[state.LabelStack] == "")
+		}) &&
+		!slices.ContainsFunc(v.Services(), func(o *state.Service) bool {
+			return o.ID != s.ID && mountsVolume(o, name, false)
+		})
+}
+
+// onlyEnded reports whether none of the containers that use a volume runs.
+func onlyEnded(usedBy []string) bool {
+	return !slices.ContainsFunc(usedBy, func(c string) bool { return !strings.HasSuffix(c, " (stopped)") })
+}
+
+// changeLostVolumes replaces the entries of Cluster.LostVolumes with a name. change returns false to delete one.
+func (h routes) changeLostVolumes(name string, change func(l *state.LostVolume) bool) (found bool, _ error) {
+	err := h.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+		old := v.Cluster()
+		found = old != nil &&
+			slices.ContainsFunc(old.LostVolumes, func(l state.LostVolume) bool { return l.Name == name })
+		if !found {
+			return nil, nil
+		}
+		c := old.Clone()
+		c.LostVolumes = nil
+		for _, l := range old.LostVolumes {
+			if l.Name != name || change(&l) {
+				c.LostVolumes = append(c.LostVolumes, l)
+			}
+		}
+		return []state.Op{updateOp(c, false)}, nil
+	})
+	return found, err
+}
+
+// replaceLostVolume makes a volume that a user has created, or named again, take the place of a lost one. The entry
+// stays, so that tasks wait until the node has reported the volume.
+func (h routes) replaceLostVolume(nodeID string, x state.EngineVolume) error {
+	created, _ := time.Parse(time.RFC3339, x.CreatedAt) // as the node reports it
+	_, err := h.changeLostVolumes(x.Name, func(l *state.LostVolume) bool {
+		l.Chosen, l.Created = nodeID, created.UTC()
+		return true
+	})
+	return err
+}
