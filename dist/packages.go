@@ -34,8 +34,8 @@ func (r release) writePackage(format, arch string) error {
 	}
 	zsh := map[string]string{"deb": "vendor-completions", "rpm": "site-functions"}[format]
 	add(program(arch), "/usr/bin/meshswarm", 0o755)
-	add("cmd/meshswarm/meshswarm.service", "/usr/lib/systemd/system/meshswarm.service", 0o644)
-	add("cmd/meshswarm/meshswarm.service", "/usr/lib/systemd/user/meshswarm.service", 0o644)
+	add("cmd/internal/local/meshswarm.service", "/usr/lib/systemd/system/meshswarm.service", 0o644)
+	add("cmd/internal/local/meshswarm.service", "/usr/lib/systemd/user/meshswarm.service", 0o644)
 	// rpm removes only the folders that a package names.
 	info.Contents = append(info.Contents, &files.Content{Destination: "/usr/share/doc/meshswarm", Type: files.TypeDir,
 		FileInfo: &files.ContentFileInfo{Mode: 0o755, MTime: r.time}})

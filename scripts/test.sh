@@ -42,7 +42,7 @@ areas+=($(dirname $(grep -l 'lab\.Main' ./integration/*/*_test.go)))
 # Only root can give each of them a network; otherwise they take turns.
 labs=$((UID == 0 ? 4 : 1))
 # These do little at once, and start the program or read files again and again: ten times slower with the race detector.
-commands=(./cmd/meshswarm ./cmd/compose ./internal/house)
+commands=(./cmd/meshswarm ./cmd/internal/stack ./cmd/compose ./internal/house)
 # Their tests start containers.
 engines=(./agent/engine ./agent/docker)
 # without PACKAGE… prints all other packages that have tests.

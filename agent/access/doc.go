@@ -9,6 +9,6 @@
 // A certificate only names its holder. The role is in the store (state.Person), beside the certificate's fingerprint,
 // so a certificate that is not in the store is worth nothing, whoever has signed it.
 //
-// Nothing here listens, dials or runs by itself: agent/api serves people, and cmd/meshswarm connects with a File.
+// Nothing here listens, dials or runs by itself: agent/api serves people, and the command line connects with a File.
 // Everything is safe for concurrent use.
 package access

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
 
 func TestArrange(t *testing.T) {
@@ -41,11 +43,12 @@ func TestArrange(t *testing.T) {
 		{"missing value of a letter", "service create -p", "", "flag needs an argument: -p"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p := &program{out: io.Discard, err: io.Discard}
-			got, err := arrange(p.app(), append([]string{"meshswarm"}, strings.Fields(c.in)...))
+			p := &command.Program{Out: io.Discard, Err: io.Discard, Commands: commands(nil)}
+			got, err := command.Arrange(p.App(), append([]string{"meshswarm"}, strings.Fields(c.in)...))
 			if c.err != "" {
-				var status *statusError
-				if !errors.As(err, &status) || status.code != usageCode || !strings.Contains(err.Error(), c.err) {
+				var status *command.StatusError
+				if !errors.As(err, &status) || status.Code != command.UsageCode ||
+					!strings.Contains(err.Error(), c.err) {
 					t.Fatalf("error %v, not %q", err, c.err)
 				}
 				return
@@ -68,13 +71,13 @@ func FuzzArrange(f *testing.F) {
 	} {
 		f.Add(seed)
 	}
-	p := &program{out: io.Discard, err: io.Discard}
+	p := &command.Program{Out: io.Discard, Err: io.Discard, Commands: commands(nil)}
 	f.Fuzz(func(t *testing.T, line string) {
-		first, err := arrange(p.app(), append([]string{"meshswarm"}, strings.Split(line, " ")...))
+		first, err := command.Arrange(p.App(), append([]string{"meshswarm"}, strings.Split(line, " ")...))
 		if err != nil {
 			return
 		}
-		second, err := arrange(p.app(), first)
+		second, err := command.Arrange(p.App(), first)
 		if err != nil {
 			t.Fatalf("%q became %q: %v", line, first, err)
 		}

@@ -12,24 +12,27 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
+	"github.com/meshswarm/meshswarm/cmd/internal/stack"
 	"github.com/meshswarm/meshswarm/integration/releasedtest"
 )
 
 // variables are the environment variables that the program reads. honoured sets one and reports whether that has its
-// effect. No connection is made but to a fakeNode.
+// effect. No connection is made but to a nodetest.Node.
 var variables = []struct {
 	name, purpose string
 	honoured      func(t *testing.T) bool
 }{
-	{hostEnv, "where the node listens", func(t *testing.T) bool {
+	{command.HostEnv, "where the node listens", func(t *testing.T) bool {
 		t.Setenv("MESHSWARM_HOST", "/there/node.sock")
-		return new(program).address() == "unix:///there/node.sock"
+		return new(command.Program).Address() == "unix:///there/node.sock"
 	}},
-	{contextEnv, "the node, if the context is from an access file", func(t *testing.T) bool {
+	{command.ContextEnv, "the node, if the context is from an access file", func(t *testing.T) bool {
 		ownContexts(t)
 		runCommandLine(t, "access", "import", accessFileFor(t, nil))
 		t.Setenv("DOCKER_CONTEXT", "ada-node1")
-		return new(program).address() == "tcp://127.0.0.1:0"
+		return new(command.Program).Address() == "tcp://127.0.0.1:0"
 	}},
 	{"DOCKER_HOST", "the engine", func(t *testing.T) bool {
 		t.Setenv("DOCKER_HOST", "unix:///there/engine.sock")
@@ -124,7 +127,7 @@ func TestReleasedEnvironment(t *testing.T) {
 
 // looksFor reports whether the clients of nodes and engines fail for want of a file.
 func looksFor(file string) bool {
-	_, node := dialHost("tcp://127.0.0.1:1")
+	_, node := command.DialHost("tcp://127.0.0.1:1")
 	_, engine := agent.EngineClient("")
 	return node != nil && strings.Contains(node.Error(), file) && engine != nil &&
 		strings.Contains(engine.Error(), file)
@@ -140,29 +143,29 @@ func logsIn(t *testing.T, env string) bool {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	node, err := startFakeNode(filepath.Join(dir, "s"), dir)
+	node, err := nodetest.Start(filepath.Join(dir, "s"), dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer node.stop()
+	defer node.Stop()
 	cmd := exec.Command("meshswarm", "--host", filepath.Join(dir, "s"),
 		"service", "create", "--detach", "--with-registry-auth", "reg.example/web:1")
 	cmd.Env = []string{"HOME=" + dir, env}
 	_ = cmd.Run() // the node makes no service
-	return strings.Contains(string(node.take()), "login of me at reg.example")
+	return strings.Contains(string(node.Take()), "login of me at reg.example")
 }
 
 // helpOf returns a command's help, with the defaults of an account that is not root.
-func helpOf(t *testing.T, env string, command ...string) string {
+func helpOf(t *testing.T, env string, words ...string) string {
 	t.Helper()
-	cmd := exec.Command("/proc/self/exe", append(command, "--help")...)
+	cmd := exec.Command("/proc/self/exe", append(words, "--help")...)
 	cmd.Args[0], cmd.Env = "meshswarm", []string{env}
-	if isRoot() {
+	if command.IsRoot() {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Fatalf("%v: %v\n%s", command, err, out)
+		t.Fatalf("%v: %v\n%s", words, err, out)
 	}
 	return string(out)
 }
@@ -170,7 +173,7 @@ func helpOf(t *testing.T, env string, command ...string) string {
 // images lists the images of a Compose file that is deployed.
 func images(t *testing.T) []string {
 	t.Helper()
-	return imagesOf(t, stackOptions{files: stringList{"-"}}, `
+	return imagesOf(t, stack.Options{Files: stack.StringList{"-"}}, `
 name: shop
 services:
   web: {image: "${COMPOSE_PROJECT_NAME}/web:${TAG:-1}"}
@@ -191,12 +194,12 @@ func imagesHere(t *testing.T) []string {
 			t.Fatal(err)
 		}
 	}
-	return imagesOf(t, stackOptions{}, "")
+	return imagesOf(t, stack.Options{}, "")
 }
 
-func imagesOf(t *testing.T, o stackOptions, stdin string) (list []string) {
+func imagesOf(t *testing.T, o stack.Options, stdin string) (list []string) {
 	t.Helper()
-	stack, err := compose.Load(t.Context(), o.source(&program{in: strings.NewReader(stdin)}, ""))
+	stack, err := compose.Load(t.Context(), o.Source(&command.Program{In: strings.NewReader(stdin)}, ""))
 	if err != nil {
 		t.Fatal(err)
 	}

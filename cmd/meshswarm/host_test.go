@@ -17,15 +17,16 @@ import (
 	"github.com/docker/cli/cli/context/store"
 
 	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
 
 // runCommandLine runs a command line in this process, and returns its output with the error's message.
 func runCommandLine(t *testing.T, args ...string) string {
 	t.Helper()
 	var out bytes.Buffer
-	p := &program{out: &out, err: &out}
-	if err := p.run(t.Context(), append([]string{"meshswarm"}, args...)); err != nil {
-		out.WriteString(p.describeError(err))
+	p := &command.Program{Out: &out, Err: &out, Commands: commands(nil)}
+	if err := p.Run(t.Context(), append([]string{"meshswarm"}, args...)); err != nil {
+		out.WriteString(p.DescribeError(err))
 	}
 	return out.String()
 }
@@ -86,7 +87,7 @@ func ownContexts(t *testing.T) {
 	before := config.Dir()
 	config.SetDir(t.TempDir())
 	t.Cleanup(func() { config.SetDir(before) })
-	t.Setenv(hostEnv, "")
+	t.Setenv(command.HostEnv, "")
 }
 
 // TestHostFile: a command goes past managers that are down, hang, or have no leader.
@@ -94,7 +95,7 @@ func TestHostFile(t *testing.T) {
 	hangs := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	file := accessFileFor(t, nil, hangs, oneConfig("no leader", 503), oneConfig("fourth", 200))
 	wantOutput(t, "fourth", "--host", file, "config", "ls")
-	if all, err := (&program{host: file}).managers(); err != nil || len(all) != 4 {
+	if all, err := (&command.Program{Host: file}).Managers(); err != nil || len(all) != 4 {
 		t.Errorf("%d managers, %v", len(all), err)
 	}
 	wantOutput(t, "nothing listens at 127.0.0.1:0: the manager is down, or nobody has access any more\n"+
@@ -113,27 +114,27 @@ func TestContexts(t *testing.T) {
 	wantOutput(t, `there is no docker context "none"`, "-c", "none", "config", "ls")
 	wantOutput(t, "use one of them", "-c", "ada-node1", "-H", file, "config", "ls")
 
-	err := contextStore().CreateOrUpdate(store.Metadata{Name: "own-node1", Metadata: map[string]any{},
+	err := command.ContextStore().CreateOrUpdate(store.Metadata{Name: "own-node1", Metadata: map[string]any{},
 		Endpoints: map[string]any{"docker": access.ContextEndpoint{Host: "unix:///there/engine.sock"}}})
 	current, _ := json.Marshal(map[string]string{"currentContext": "ada-node1"})
 	if err != nil || os.WriteFile(filepath.Join(config.Dir(), "config.json"), current, 0o600) != nil {
 		t.Fatal("no context", err)
 	}
 	wantOutput(t, "choose other names with --name", "access", "import", "--name", "own", file)
-	if got := (&program{context: "own-node1"}).address(); got != "unix:///there/engine.sock" {
+	if got := (&command.Program{Context: "own-node1"}).Address(); got != "unix:///there/engine.sock" {
 		t.Errorf("--context: %s", got)
 	}
 	for _, name := range []string{"", "own-node1", "none", "default"} {
-		t.Setenv(contextEnv, name)
-		if got := new(program).address(); got != "unix://"+accountSocket() {
-			t.Errorf("%s=%s: %s", contextEnv, name, got)
+		t.Setenv(command.ContextEnv, name)
+		if got := new(command.Program).Address(); got != "unix://"+command.AccountSocket() {
+			t.Errorf("%s=%s: %s", command.ContextEnv, name, got)
 		}
 	}
-	t.Setenv(contextEnv, "ada-node2")
+	t.Setenv(command.ContextEnv, "ada-node2")
 	wantOutput(t, "second", "config", "ls")
-	t.Setenv(hostEnv, "/there/node.sock")
-	if got := new(program).address(); got != "unix:///there/node.sock" {
-		t.Errorf("with %s: %s", hostEnv, got)
+	t.Setenv(command.HostEnv, "/there/node.sock")
+	if got := new(command.Program).Address(); got != "unix:///there/node.sock" {
+		t.Errorf("with %s: %s", command.HostEnv, got)
 	}
 }
 

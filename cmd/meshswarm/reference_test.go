@@ -7,13 +7,16 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/manual"
 )
 
 // TestReference: docs/commands.md has the content of the commands' help. UPDATE_SCRIPTS=1 rewrites it.
 func TestReference(t *testing.T) {
 	const path = "../../docs/commands.md"
-	p := &program{out: io.Discard, err: io.Discard}
-	want := markdown(entries(p.app()))
+	p := &command.Program{Out: io.Discard, Err: io.Discard, Commands: commands(nil)}
+	want := manual.Markdown(manual.Entries(p.App()))
 	if os.Getenv("UPDATE_SCRIPTS") != "" {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
@@ -30,14 +33,14 @@ func TestReference(t *testing.T) {
 
 // TestEntries: every command and every flag has a description.
 func TestEntries(t *testing.T) {
-	p := &program{out: io.Discard, err: io.Discard}
-	for _, e := range entries(p.app()) {
-		if e.usage == "" || strings.HasSuffix(e.usage, ".") {
-			t.Errorf("%s: usage %q is not one line without a full stop", e.name, e.usage)
+	p := &command.Program{Out: io.Discard, Err: io.Discard, Commands: commands(nil)}
+	for _, e := range manual.Entries(p.App()) {
+		if e.Usage == "" || strings.HasSuffix(e.Usage, ".") {
+			t.Errorf("%s: usage %q is not one line without a full stop", e.Name, e.Usage)
 		}
-		for _, f := range e.flags {
-			if f.usage == "" || !strings.HasPrefix(f.names, "-") {
-				t.Errorf("%s: flag %+v", e.name, f)
+		for _, f := range e.Flags {
+			if f.Usage == "" || !strings.HasPrefix(f.Names, "-") {
+				t.Errorf("%s: flag %+v", e.Name, f)
 			}
 		}
 	}

@@ -9,14 +9,17 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/manual"
 	"github.com/meshswarm/meshswarm/integration/releasedtest"
 )
 
 // TestReleasedCommands: every command and flag of a released version, even hidden ones, still has all of its names and
 // accepts the same values.
 func TestReleasedCommands(t *testing.T) {
-	p := &program{out: io.Discard, err: io.Discard}
-	app := p.app()
+	p := &command.Program{Out: io.Discard, Err: io.Discard, Commands: commands(nil)}
+	app := p.App()
 	today := map[string]string{}
 	addFlags(today, app.Name, app.Flags)
 	addCommands(today, app.Name, app.Commands)
@@ -63,9 +66,9 @@ var repeated = []string{"config", "filter", "list", "map", "mount", "network", "
 // flagMeaning describes the values that a flag accepts, and its default. A default that depends on the account is shown
 // as root's.
 func flagMeaning(f cli.Flag) string {
-	kind, value := flagKind(f)
+	kind, value := flags.Kind(f)
 	switch {
-	case !takesValue(f):
+	case !command.TakesValue(f):
 		kind = "no value"
 	case slices.Contains(repeated, kind):
 		kind += repeatable
@@ -74,8 +77,8 @@ func flagMeaning(f cli.Flag) string {
 		return kind
 	}
 	return kind + ", default " + strings.NewReplacer(
-		defaultDataDir(), "/var/lib/meshswarm", defaultSocket(), "/run/meshswarm/meshswarm.sock",
-		defaultLabDir(), "~/.local/state/meshswarm/lab", defaultManDir(), "/usr/local/share/man",
+		command.DefaultDataDir(), "/var/lib/meshswarm", command.DefaultSocket(), "/run/meshswarm/meshswarm.sock",
+		command.DefaultLabDir(), "~/.local/state/meshswarm/lab", manual.DefaultDir(), "/usr/local/share/man",
 	).Replace(value)
 }
 

@@ -7,6 +7,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
@@ -18,7 +20,7 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// TestScripts runs testdata/script: command lines, the requests that they send to the node (a fakeNode that answers
+// TestScripts runs testdata/script: command lines, the requests that they send to the node (a nodetest.Node that answers
 // from the script's api folder), and their output.
 func TestScripts(t *testing.T) {
 	t.Parallel()
@@ -37,13 +39,13 @@ func TestScripts(t *testing.T) {
 			}
 			env.Defer(func() { os.RemoveAll(dir) })
 			socket := filepath.Join(dir, "s")
-			node, err := startFakeNode(socket, filepath.Join(env.WorkDir, "api"))
+			node, err := nodetest.Start(socket, filepath.Join(env.WorkDir, "api"))
 			if err != nil {
 				return err
 			}
-			env.Defer(node.stop)
+			env.Defer(node.Stop)
 			env.Values[fakeNodeKey{}] = node
-			env.Setenv(hostEnv, "unix://"+socket)
+			env.Setenv(command.HostEnv, "unix://"+socket)
 			env.Setenv("SHORT", dir)
 			// The race detector would wait a second at the end of every command.
 			env.Setenv("GORACE", "atexit_sleep_ms=0")
@@ -58,8 +60,8 @@ func TestScripts(t *testing.T) {
 				if neg || len(args) != 1 {
 					ts.Fatalf("usage: requests FILE")
 				}
-				node := ts.Value(fakeNodeKey{}).(*fakeNode)
-				ts.Check(os.WriteFile(ts.MkAbs(args[0]), node.take(), 0o600))
+				node := ts.Value(fakeNodeKey{}).(*nodetest.Node)
+				ts.Check(os.WriteFile(ts.MkAbs(args[0]), node.Take(), 0o600))
 			},
 		},
 	})

@@ -15,6 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
@@ -56,19 +58,19 @@ func TestShells(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			node, err := startFakeNode(filepath.Join(dir, "s"), filepath.Join(dir, "api"))
+			node, err := nodetest.Start(filepath.Join(dir, "s"), filepath.Join(dir, "api"))
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer node.stop()
+			defer node.Stop()
 			term := startInTerminal(t, path, shell.args,
-				append(os.Environ(), hostEnv+"=unix://"+filepath.Join(dir, "s"), "HOME="+dir, "TERM=xterm"))
+				append(os.Environ(), command.HostEnv+"=unix://"+filepath.Join(dir, "s"), "HOME="+dir, "TERM=xterm"))
 			term.enter(shell.load + "\n")
 			term.await("the completion is loaded", func() bool { return strings.Contains(term.screen(), "loaded") })
 			term.enter("meshswarm service rm stor\t\n")
 			var asked strings.Builder
 			term.await("the name is completed", func() bool {
-				asked.Write(node.take())
+				asked.Write(node.Take())
 				return strings.Contains(asked.String(), "DELETE /services/storefront")
 			})
 		})

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
 
 // dockers are the commands of docker and of docker compose.
@@ -14,21 +16,21 @@ search secret service stack start stats status stop swarm system tag top trust u
 
 // TestCommandHints: every command of docker and of docker compose either works or has a hint.
 func TestCommandHints(t *testing.T) {
-	p := &program{out: io.Discard, err: io.Discard}
-	app := p.app()
+	p := &command.Program{Out: io.Discard, Err: io.Discard, Commands: commands(nil)}
+	app := p.App()
 	for word := range strings.FieldsSeq(dockers) {
-		_, err := arrange(app, []string{"meshswarm", word})
+		_, err := command.Arrange(app, []string{"meshswarm", word})
 		if err != nil && !strings.Contains(err.Error(), ": try `") {
 			t.Errorf("%s leads nowhere: %v", word, err)
 		}
 	}
 	// Every command and option in a hint exists.
 	hints := map[string]string{}
-	for word, does := range commandHints {
+	for word, does := range command.CommandHints {
 		hints[word] = does
 	}
 	for word := range strings.FieldsSeq(dockers) {
-		hints[word] = commandHint("meshswarm", word, nil, app.Commands)
+		hints[word] = command.CommandHint("meshswarm", word, nil, app.Commands)
 	}
 	for word, does := range hints {
 		for i, line := range strings.Split(does, "`") {
@@ -36,7 +38,7 @@ func TestCommandHints(t *testing.T) {
 			if i%2 == 0 || !ours {
 				continue
 			}
-			if _, err := arrange(app, append([]string{"meshswarm"}, strings.Fields(line)...)); err != nil {
+			if _, err := command.Arrange(app, append([]string{"meshswarm"}, strings.Fields(line)...)); err != nil {
 				t.Errorf("the hint for %s: %v", word, err)
 			}
 		}
@@ -45,19 +47,20 @@ func TestCommandHints(t *testing.T) {
 
 // TestFlagHints: the options in the hints exist, and the options that they replace do not.
 func TestFlagHints(t *testing.T) {
-	p := &program{out: io.Discard, err: io.Discard}
-	app := p.app()
-	for path, flags := range flagHints {
-		command := slices.Clip(strings.Fields(path))
+	p := &command.Program{Out: io.Discard, Err: io.Discard, Commands: commands(nil)}
+	app := p.App()
+	for path, flags := range command.FlagHints {
+		line := slices.Clip(strings.Fields(path))
 		for flag, does := range flags {
-			if _, err := arrange(app, append(command, flag+"=x")); err == nil || !strings.Contains(err.Error(), does) {
+			_, err := command.Arrange(app, append(line, flag+"=x"))
+			if err == nil || !strings.Contains(err.Error(), does) {
 				t.Errorf("%s %s: %v", path, flag, err)
 			}
 			name, isFlag := strings.CutPrefix(strings.FieldsFunc(does, func(r rune) bool { return r == ' ' || r == ',' })[0], "--")
 			if !isFlag {
 				continue
 			}
-			if _, err := arrange(app, append(command, "--"+name+"=x")); err != nil {
+			if _, err := command.Arrange(app, append(line, "--"+name+"=x")); err != nil {
 				t.Errorf("%s %s: %v", path, flag, err)
 			}
 		}

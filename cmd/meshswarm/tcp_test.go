@@ -11,6 +11,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
 )
 
 // TestOverTCP: requests that Docker's client has no method for also work with a node that serves TCP. The node requires
@@ -32,7 +35,7 @@ func TestOverTCP(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	node := &fakeNode{dir: dir, times: map[string]int{}}
+	node := nodetest.New(dir)
 	var addr string
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Host != addr {
@@ -68,13 +71,13 @@ func TestOverTCP(t *testing.T) {
 		"service logs --raw --until 2026-01-01 web": "hello",
 	} {
 		var out bytes.Buffer
-		p := &program{out: &out, err: &out}
-		err := p.run(t.Context(), append([]string{"meshswarm", "--host", "tcp://" + addr}, strings.Fields(args)...))
+		p := &command.Program{Out: &out, Err: &out, Commands: commands(nil)}
+		err := p.Run(t.Context(), append([]string{"meshswarm", "--host", "tcp://" + addr}, strings.Fields(args)...))
 		if err != nil || !strings.Contains(out.String(), want) {
 			t.Errorf("%s: %v\n%s", args, err, out.String())
 		}
 	}
-	if asked := string(node.take()); !strings.Contains(asked, "until=17") {
+	if asked := string(node.Take()); !strings.Contains(asked, "until=17") {
 		t.Errorf("no end was asked for:\n%s", asked)
 	}
 }

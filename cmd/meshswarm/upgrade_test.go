@@ -18,6 +18,7 @@ import (
 	"github.com/docker/docker/api/types/system"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -80,7 +81,7 @@ func (s *upgradeSwarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // ownRelease returns a release's folder with the test's program, which is built from this package, and its sum.
 func ownRelease(t *testing.T) (dir, sum string) {
 	t.Helper()
-	dir, name := t.TempDir(), releaseProgram+runtime.GOARCH
+	dir, name := t.TempDir(), "meshswarm-linux-"+runtime.GOARCH
 	self, _ := os.Executable()
 	program, err := os.ReadFile(self)
 	sum = fmt.Sprintf("%x", sha256.Sum256(program))
@@ -88,8 +89,8 @@ func ownRelease(t *testing.T) (dir, sum string) {
 		err = os.WriteFile(filepath.Join(dir, name), program, 0o600) // not executable: it would run the tests
 	}
 	if err == nil {
-		sums := fmt.Sprintf("%s  %s\r\n00  %sother\n00  install.sh\n", sum, name, releaseProgram)
-		err = os.WriteFile(filepath.Join(dir, releaseSums), []byte(sums), 0o600)
+		sums := fmt.Sprintf("%s  %s\r\n00  meshswarm-linux-other\n00  install.sh\n", sum, name)
+		err = os.WriteFile(filepath.Join(dir, "SHA256SUMS"), []byte(sums), 0o600)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -162,7 +163,7 @@ func TestUpgradeCommand(t *testing.T) {
 			var out strings.Builder
 			args := "meshswarm -H tcp://" + node.Listener.Addr().String() + " upgrade " + c.args
 			words := strings.Fields(strings.NewReplacer("SUMS", "SUMS", "DIR", dir, "SUM", sum).Replace(args))
-			err := (&program{out: &out, err: &out}).run(t.Context(), words)
+			err := (&command.Program{Out: &out, Err: &out, Commands: commands(nil)}).Run(t.Context(), words)
 			node.Close()
 			if fmt.Fprintln(&out, err); (err != nil) != c.fails || !strings.Contains(out.String(), c.says) {
 				t.Errorf("want %q:\n%s", c.says, &out)
@@ -171,33 +172,5 @@ func TestUpgradeCommand(t *testing.T) {
 				t.Errorf("changes: %s, want %s", got, want)
 			}
 		})
-	}
-}
-
-func TestDamagedRelease(t *testing.T) {
-	dir := t.TempDir()
-	const file = releaseProgram + "x"
-	for name, text := range map[string]string{releaseSums: "00  " + file + "\n", file: "cut"} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if _, err := readPrograms(dir); err == nil || !strings.Contains(err.Error(), "does not have the checksum") {
-		t.Error(err)
-	}
-}
-
-func TestDryRunTriesTheProgram(t *testing.T) {
-	for mode, want := range map[os.FileMode]string{0o700: "does not run here", 0o600: "is not executable here"} {
-		path := filepath.Join(t.TempDir(), "broken")
-		if err := os.WriteFile(path, []byte("#!/bin/sh\nexit 2\n"), mode); err != nil {
-			t.Fatal(err)
-		}
-		var out strings.Builder
-		u := upgrade{program: &program{out: &out}}
-		err := u.printNewVersion(t.Context(), []*upgradeStep{{sum: "new"}}, newProgram{path, "new"})
-		if fmt.Fprint(&out, err); !strings.Contains(out.String(), want) || (err != nil) != (mode == 0o700) {
-			t.Errorf("%v: %s", mode, &out)
-		}
 	}
 }

@@ -1,11 +1,6 @@
 package main
 
-import (
-	"strings"
-	"testing"
-
-	"github.com/meshswarm/meshswarm/internal/skiptest"
-)
+import "testing"
 
 // TestVersion: two builds between releases have different versions.
 func TestVersion(t *testing.T) {
@@ -18,13 +13,5 @@ func TestVersion(t *testing.T) {
 		if got := withCommit(c[0], c[1]); got != c[2] {
 			t.Errorf("%q: %q", c, got)
 		}
-	}
-}
-
-// TestCheckStatic: a dynamically linked program cannot run a node.
-func TestCheckStatic(t *testing.T) {
-	dynamic := skiptest.Program(t, "ls", "coreutils")
-	if err := checkStatic(dynamic); err == nil || !strings.Contains(err.Error(), "CGO_ENABLED=0 go install") {
-		t.Errorf("%s: %v", dynamic, err)
 	}
 }

@@ -22,9 +22,9 @@ const (
 
 // longFunctions may be longer, because splitting them would only hide a table or a sequence.
 var longFunctions = []string{
-	"agent/config/NewSettings", // a check for each flag of the node
-	"cmd/meshswarm/spec",       // a field of the service for each flag
-	"integration/bench/bench",  // the sequence of a measurement
+	"agent/config/NewSettings",  // a check for each flag of the node
+	"cmd/internal/service/spec", // a field of the service for each flag
+	"integration/bench/bench",   // the sequence of a measurement
 }
 
 func TestFileLength(t *testing.T) {

@@ -20,8 +20,8 @@ var otherJSON = map[string]string{
 	"image.descriptor":     "the format of images",
 	"engine.runtimeStats":  "the output of OCI runtimes",
 	"dashboard":            "between a page and the program that has served it",
-	"main.finding":         "output for users, which the scripts of the command line check",
-	"main.readyMessage":    "between two processes of the same program",
+	"doctor.finding":       "output for users, which the scripts of the command line check",
+	"local.readyMessage":   "between two processes of the same program",
 }
 
 // TestStoredTypes: the golden files have all types that are stored or sent as JSON, so that a new file or message

@@ -1,0 +1,254 @@
+// Package access has the commands that give users access to a swarm, and show what they did.
+package access
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/docker/cli/cli/command/formatter"
+	"github.com/docker/cli/opts"
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const personTable = "table {{.Name}}\t{{.Role}}\t{{.Logs}}\t{{.Exec}}\t{{.Created}}\t{{.Expires}}"
+
+// Command is `access`.
+func Command(p *command.Program) *cli.Command {
+	return &cli.Command{
+		Name: "access", Usage: "Let people see or manage the swarm from their own machines",
+		Subcommands: []*cli.Command{addCommand(p), importCommand(p), logCommand(p), listCommand(p), removeCommand(p)},
+	}
+}
+
+// accessOptions are the flags of `access add`.
+type accessOptions struct {
+	request access.Request
+	output  string
+	port    uint64
+	addrs   opts.ListOpts
+}
+
+func addCommand(p *command.Program) *cli.Command {
+	o := accessOptions{addrs: opts.NewListOpts(nil), request: access.Request{Validity: access.DefaultValidity}}
+	return &cli.Command{
+		Name: "add", Usage: "Give a person access, and write the file that they need", ArgsUsage: "NAME",
+		Description: "The file has a new key, which is made here and sent nowhere. With the first person, each " +
+			"manager opens a port for people.",
+		Flags: []cli.Flag{
+			flags.List(&o.addrs, "addr", "Address at which the person reaches a manager, instead of the managers' "+
+				"own (host or host:port)"),
+			flags.Bool(&o.request.Exec, "exec", "Allow a viewer to run commands in tasks, and so to read their "+
+				"variables and secrets"),
+			flags.Duration(&o.request.Validity, "expiry", "Time after which the access ends"),
+			flags.Bool(&o.request.Logs, "logs", "Allow a viewer to read the logs of tasks"),
+			flags.String(&o.output, "output,o", "File to write (default: NAME.access)"),
+			flags.WithDefault(strconv.Itoa(access.DefaultPort),
+				flags.Uint(&o.port, "port", "TCP port on which the managers serve people; the first person sets it")),
+			flags.String(&o.request.Role, "role", `What the person may do ("viewer", "admin")`),
+		},
+		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
+			if err := command.ExactArgs(c, 1); err != nil {
+				return err
+			}
+			if err := o.complete(c.Args().First(), c.IsSet("port")); err != nil {
+				return command.UsageError(c.Command.HelpName, "%w", err)
+			}
+			f, err := o.grant(c.Context, node)
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(p.Out, "Wrote %s. It has a private key: pass it on as you would a password. With it:\n"+
+				"  meshswarm --host %[1]s status\n  meshswarm access import %[1]s    # as docker contexts\n", o.output)
+			tryManagers(c.Context, p, f)
+			return nil
+		}),
+	}
+}
+
+// complete checks the flags, and fills in what follows from them.
+func (o *accessOptions) complete(name string, hasPort bool) error {
+	switch {
+	case o.request.Role == "":
+		return errors.New("say what the person may do: --role viewer or --role admin")
+	case o.port > 65535 || hasPort && o.port == 0:
+		return fmt.Errorf("--port %d: write a number from 1 to 65535", o.port)
+	}
+	o.request.Name, o.request.Port = name, uint16(o.port)
+	for _, addr := range o.addrs.GetSlice() {
+		host, port := splitAddr(addr, access.DefaultPort)
+		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
+			return fmt.Errorf("--addr %s: the port is not a number from 1 to 65535", addr)
+		}
+		o.request.Hosts = append(o.request.Hosts, host)
+	}
+	if o.output == "" {
+		o.output = name + ".access"
+	}
+	return o.request.Check()
+}
+
+// splitAddr splits host:port, where the port may be missing.
+func splitAddr(addr string, defaultPort uint16) (host, port string) {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil {
+		return strings.Trim(addr, "[]"), strconv.Itoa(int(defaultPort))
+	}
+	return host, port
+}
+
+// grant asks for the access and writes the file. It creates that first, so that nobody gets access without a file.
+func (o *accessOptions) grant(ctx context.Context, node *client.Client) (f *access.File, err error) {
+	key, csr, err := access.NewKey()
+	if err != nil {
+		return nil, err
+	}
+	o.request.CSR = string(csr)
+	body, err := json.Marshal(o.request)
+	if err != nil {
+		return nil, err
+	}
+	out, err := os.OpenFile(o.output, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if errors.Is(err, fs.ErrExist) {
+		return nil, fmt.Errorf("%s exists: remove it, or name another file with --output", o.output)
+	} else if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err = errors.Join(err, out.Close()); err != nil {
+			_ = os.Remove(o.output)
+		}
+	}()
+	var g access.Grant
+	if err := command.CallAPIWithBody(ctx, node, http.MethodPost, access.PathCreate, body, &g); err != nil {
+		return nil, err
+	}
+	f = &access.File{Name: g.Person.Name, CA: []byte(g.CA), Cert: []byte(g.Cert), Key: key}
+	for _, addr := range o.addrs.GetSlice() {
+		host, port := splitAddr(addr, g.Port)
+		f.Managers = append(f.Managers, access.Manager{Name: host, Addr: net.JoinHostPort(host, port)})
+	}
+	if f.Managers == nil {
+		f.Managers = g.Managers
+	}
+	text, err := f.Encode()
+	if err == nil {
+		_, err = out.Write(text)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: run `meshswarm access rm %s`, and add the person again", err, o.request.Name)
+	}
+	return f, nil
+}
+
+// openingTime is how long `access add` waits for the managers to open their ports.
+const openingTime = 5 * time.Second
+
+// tryManagers uses a new file at each manager, and warns about those that do not answer from here.
+func tryManagers(ctx context.Context, p *command.Program, f *access.File) {
+	all, err := command.ManagerEndpoints(f)
+	if err != nil {
+		fmt.Fprintf(p.Err, "warning: %v\n", err)
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, openingTime)
+	defer cancel()
+	errs := make([]error, len(all))
+	var asking sync.WaitGroup
+	for i, e := range all {
+		asking.Go(func() {
+			errs[i] = fmt.Errorf("no answer at %s", f.Managers[i].Addr)
+			for ctx.Err() == nil && errs[i] != nil {
+				if err := e.Probe(ctx); err == nil || ctx.Err() == nil {
+					errs[i] = err
+				}
+				if errs[i] != nil {
+					time.Sleep(50 * time.Millisecond)
+				}
+			}
+		})
+	}
+	asking.Wait()
+	for i, err := range errs {
+		if err != nil {
+			fmt.Fprintf(p.Err, "warning: the file does not reach %s from here: %v\n  Open that port in firewalls; if "+
+				"the manager cannot open it, `meshswarm node logs` says why.\n", f.Managers[i].Name, err)
+		}
+	}
+}
+
+func listCommand(p *command.Program) *cli.Command {
+	var list command.ListFlags
+	return &cli.Command{
+		Name: "ls", Aliases: []string{"list"}, Usage: "List the people who have access",
+		Flags: []cli.Flag{
+			flags.String(&list.Format, "format", command.FormatUsage),
+			flags.Bool(&list.Quiet, "quiet,q", "Only display names"),
+		},
+		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
+			var all access.List
+			if err := command.CallAPI(c.Context, node, http.MethodGet, access.PathList, &all); err != nil {
+				return err
+			}
+			header := &personRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+				"ID": formatter.NameHeader, "Name": formatter.NameHeader, "Role": "ROLE", "Logs": "LOGS",
+				"Exec": "EXEC", "Created": "CREATED", "Expires": "EXPIRES",
+			}}}
+			return output.Table(list.Formatter(p, personTable, ""), header, all.People,
+				func(person state.Person) formatter.SubContext { return &personRow{p: person} })
+		}),
+	}
+}
+
+// personRow has the columns of access ls; its methods are the fields of --format.
+type personRow struct {
+	formatter.HeaderContext
+	p state.Person
+}
+
+// MarshalJSON implements json.Marshaler: an object of all columns.
+func (r *personRow) MarshalJSON() ([]byte, error) { return formatter.MarshalJSON(r) }
+
+func (r *personRow) ID() string      { return r.p.Name }
+func (r *personRow) Name() string    { return r.p.Name }
+func (r *personRow) Role() string    { return r.p.Role }
+func (r *personRow) Logs() bool      { return access.RightsOf(&r.p).Logs }
+func (r *personRow) Exec() bool      { return access.RightsOf(&r.p).Exec }
+func (r *personRow) Created() string { return output.Ago(r.p.Created) }
+
+func (r *personRow) Expires() string {
+	if time.Now().After(r.p.Expires) {
+		return "expired"
+	}
+	return r.p.Expires.Local().Format("2006-01-02 15:04")
+}
+
+func removeCommand(p *command.Program) *cli.Command {
+	return &cli.Command{
+		Name: "rm", Aliases: []string{"remove"}, Usage: "End the access of people, and their open connections",
+		ArgsUsage: "NAME [NAME...]",
+		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
+			return p.ForEachName(c.Args().Slice(), func(name string) error {
+				return command.CallAPI(c.Context, node, http.MethodDelete, access.PathList+"/"+url.PathEscape(name),
+					nil)
+			})
+		}),
+	}
+}

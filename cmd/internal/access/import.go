@@ -1,0 +1,69 @@
+package access
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+
+	"github.com/docker/cli/cli/context/store"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+)
+
+// notInContextName matches what the docker command does not accept in the name of a context.
+var notInContextName = regexp.MustCompile(`[^a-zA-Z0-9_.+-]`)
+
+func importCommand(p *command.Program) *cli.Command {
+	var prefix string
+	return &cli.Command{
+		Name: "import", Usage: "Make a docker context for each manager in an access file", ArgsUsage: "FILE",
+		Description: "The contexts are named NAME-MANAGER. They replace those of an earlier import.",
+		Flags:       []cli.Flag{flags.String(&prefix, "name", "Start of the contexts' names (default: the person's)")},
+		Action: func(c *cli.Context) error {
+			if err := command.ExactArgs(c, 1); err != nil {
+				return err
+			}
+			f, err := command.ReadAccessFile(c.Args().First())
+			if err != nil {
+				return err
+			}
+			names, err := contextNames(cmp.Or(prefix, f.Name), f.Managers)
+			if err != nil {
+				return err
+			}
+			for i, name := range names {
+				one := *f
+				one.Managers = f.Managers[i : i+1]
+				text, err := one.Encode()
+				if err == nil {
+					err = store.Import(name, command.ContextStore(), bytes.NewReader(text))
+				}
+				if err != nil {
+					return fmt.Errorf("write docker context %q: %w", name, err)
+				}
+				fmt.Fprintln(p.Out, name)
+			}
+			return nil
+		},
+	}
+}
+
+// contextNames returns a name for each manager's context. It fails if a context of another kind has one of them.
+func contextNames(prefix string, managers []access.Manager) (names []string, err error) {
+	for i, m := range managers {
+		name := notInContextName.ReplaceAllString(prefix+"-"+m.Name, "-")
+		if slices.Contains(names, name) {
+			name += fmt.Sprint("-", i+1)
+		}
+		if c, err := command.ReadContext(name); err == nil && len(c.Metadata.Managers) == 0 {
+			return nil, fmt.Errorf("there is a docker context %q already: choose other names with --name", name)
+		}
+		names = append(names, name)
+	}
+	return names, nil
+}

@@ -1,0 +1,213 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/agent/access"
+)
+
+// dialTimeout limits a TCP connection with its handshake.
+const dialTimeout = 10 * time.Second
+
+// endpoint is one node that --host or --context names.
+type endpoint struct {
+	// host is its address in the form that Docker's client expects.
+	host string
+	// dial returns a connection that is ready for HTTP. If it is nil, Docker's client dials by itself.
+	dial func(ctx context.Context) (net.Conn, error)
+}
+
+// unreachableError says why a node on another machine cannot be used. It hides its cause, which Docker's client would
+// replace by advice about Docker.
+type unreachableError struct{ text string }
+
+func (e *unreachableError) Error() string { return e.text }
+
+// Client returns a client for the node. It does not connect yet. Of several managers it uses the first that answers.
+func (p *Program) Client() (*client.Client, error) {
+	if p.Manager != nil {
+		return p.Manager, nil
+	}
+	all, err := p.endpoints()
+	switch {
+	case err != nil:
+		return nil, err
+	case len(all) == 1:
+		return all[0].client()
+	}
+	return endpoint{host: all[0].host, dial: func(ctx context.Context) (net.Conn, error) {
+		return p.failover.dial(ctx, all)
+	}}.client()
+}
+
+// Managers returns a client for each manager that --host or --context names, in order of preference: all those of an
+// access file, otherwise one. They do not connect yet. Their Dialer gives a connection that is ready for HTTP/1.1,
+// with NodeHost as the host.
+func (p *Program) Managers() ([]*client.Client, error) {
+	all, err := p.endpoints()
+	if err != nil {
+		return nil, err
+	}
+	clients := make([]*client.Client, len(all))
+	for i, e := range all {
+		if clients[i], err = e.client(); err != nil {
+			return nil, err
+		}
+	}
+	return clients, nil
+}
+
+// endpoints returns the nodes that the command line or the environment names; at least one.
+func (p *Program) endpoints() ([]endpoint, error) {
+	if p.Host != "" && p.Context != "" {
+		return nil, UsageError("meshswarm", "--host and --context both name a node: use one of them")
+	}
+	var one endpoint
+	var err error
+	switch name, host := p.ContextName(), p.Address(); {
+	case name != "":
+		one, err = contextEndpoint(name)
+	case !strings.Contains(host, "://"):
+		return fileEndpoints(host)
+	default:
+		one, err = hostEndpoint(host)
+	}
+	return []endpoint{one}, err
+}
+
+// Address is the node's address in the form that Docker's client expects, an ssh address, or the path of an access
+// file.
+func (p *Program) Address() string {
+	if name := p.ContextName(); name != "" {
+		if c, err := ReadContext(name); err == nil {
+			return c.Endpoints[access.DockerEndpoint].Host
+		}
+		return "docker context " + name
+	}
+	host := cmp.Or(p.Host, os.Getenv(HostEnv))
+	if host == "" {
+		return "unix://" + AccountSocket()
+	}
+	if info, err := os.Stat(host); err == nil && info.Mode().IsRegular() {
+		return host
+	}
+	if strings.HasPrefix(host, "/") || strings.HasPrefix(host, ".") {
+		return "unix://" + host
+	}
+	return host
+}
+
+// NamesNode reports whether the user has said which node to talk to.
+func (p *Program) NamesNode() bool {
+	return p.Host != "" || p.Context != "" || os.Getenv(HostEnv) != ""
+}
+
+func hostEndpoint(host string) (endpoint, error) {
+	if strings.HasPrefix(host, "ssh://") {
+		return sshEndpoint(host)
+	}
+	return endpoint{host: host}, nil
+}
+
+// fileEndpoints returns the managers in an access file.
+func fileEndpoints(path string) ([]endpoint, error) {
+	f, err := ReadAccessFile(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, fmt.Errorf("use host %q: there is no such file: name a socket (unix:///run/meshswarm/"+
+			"meshswarm.sock), a machine (ssh://user@machine) or an access file", path)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return ManagerEndpoints(f)
+}
+
+// ManagerEndpoints returns the managers of an access, unless it has expired.
+func ManagerEndpoints(f *access.File) ([]endpoint, error) {
+	secure, err := access.ClientTLS(f.CA, f.Cert, f.Key)
+	if err != nil {
+		return nil, err
+	}
+	if end := secure.Certificates[0].Leaf.NotAfter; time.Now().After(end) {
+		return nil, fmt.Errorf("the access of %s has expired on %s: ask an admin for a new file", f.Name,
+			end.Local().Format(time.DateTime))
+	}
+	var all []endpoint
+	for _, m := range f.Managers {
+		all = append(all, tlsEndpoint(m.Addr, secure))
+	}
+	return all, nil
+}
+
+// ReadAccessFile reads a file that `access add` has written.
+func ReadAccessFile(path string) (*access.File, error) {
+	in, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer in.Close()
+	f, err := access.ReadFile(in)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", path, err)
+	}
+	return f, nil
+}
+
+// tlsEndpoint is the node at host:port.
+func tlsEndpoint(addr string, secure *tls.Config) endpoint {
+	dialer := &tls.Dialer{NetDialer: &net.Dialer{Timeout: dialTimeout}, Config: secure}
+	return endpoint{host: "tcp://" + addr, dial: func(ctx context.Context) (net.Conn, error) {
+		conn, err := dialer.DialContext(ctx, "tcp", addr)
+		var foreign *tls.CertificateVerificationError
+		switch {
+		case err == nil || ctx.Err() != nil:
+			return conn, err
+		case errors.Is(err, syscall.ECONNREFUSED):
+			return nil, &unreachableError{"nothing listens at " + addr +
+				": the manager is down, or nobody has access any more"}
+		case errors.As(err, &foreign):
+			return nil, &unreachableError{fmt.Sprintf("%s is not a manager of the swarm that gave this access, or "+
+				"all access was removed since: %v", addr, foreign.Err)}
+		}
+		return nil, &unreachableError{fmt.Sprintf("no manager answers at %s: %v", addr, err)}
+	}}
+}
+
+func (e endpoint) client() (*client.Client, error) {
+	if e.dial == nil {
+		return DialHost(e.host)
+	}
+	transport := &http.Transport{
+		DialContext:     func(ctx context.Context, _, _ string) (net.Conn, error) { return e.dial(ctx) },
+		IdleConnTimeout: 30 * time.Second,
+	}
+	return client.NewClientWithOpts(client.WithHost(e.host), client.WithAPIVersionNegotiation(),
+		client.WithHTTPClient(&http.Client{Transport: transport, CheckRedirect: client.CheckRedirect}),
+		client.WithUserAgent("meshswarm/"+Version))
+}
+
+// DialHost returns a client for a socket or a tcp:// address. It does not connect yet.
+func DialHost(host string) (*client.Client, error) {
+	options := []client.Opt{client.WithHost(host), client.WithAPIVersionNegotiation(),
+		client.WithUserAgent("meshswarm/" + Version)}
+	if strings.HasPrefix(host, "tcp://") { // DOCKER_CERT_PATH, as for the docker command
+		options = append([]client.Opt{client.WithTLSClientConfigFromEnv()}, options...)
+	}
+	c, err := client.NewClientWithOpts(options...)
+	if err != nil {
+		return nil, fmt.Errorf("use host %q: %w: write it as unix:///run/meshswarm/meshswarm.sock", host, err)
+	}
+	return c, nil
+}

@@ -1,0 +1,117 @@
+package command
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/adrg/xdg"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+)
+
+// HostEnv is the environment variable with the node's address.
+const HostEnv = "MESHSWARM_HOST"
+
+// maxSocketPath is the longest path that a unix socket may have on Linux (sun_path has 108 bytes with the final zero).
+const maxSocketPath = 107
+
+// IsRoot reports whether the defaults for the whole machine apply, and not those for an account.
+func IsRoot() bool { return os.Geteuid() == 0 }
+
+// DefaultDataDir is where a node keeps what must survive a restart.
+func DefaultDataDir() string {
+	if IsRoot() {
+		return "/var/lib/meshswarm"
+	}
+	return filepath.Join(xdg.DataHome, "meshswarm")
+}
+
+// DefaultSocket is where a node listens and where a client looks for it. For an account without a runtime folder (no
+// login session) the socket is in its state folder.
+func DefaultSocket() string {
+	if IsRoot() {
+		return "/run/meshswarm/meshswarm.sock"
+	}
+	dir := xdg.RuntimeDir
+	if info, err := os.Stat(dir); os.Getenv("XDG_RUNTIME_DIR") == "" && (err != nil || !info.IsDir()) {
+		dir = filepath.Join(xdg.StateHome, "meshswarm", "run")
+	}
+	return filepath.Join(dir, "meshswarm", "meshswarm.sock")
+}
+
+// AccountSocket is where the account's node listens. One that cron has started had no runtime folder.
+func AccountSocket() string {
+	if _, err := os.Stat(DefaultSocket()); err != nil {
+		if last, _ := datadir.LastOwner(DefaultDataDir()); last.Locked && last.Socket != "" {
+			return last.Socket
+		}
+	}
+	return DefaultSocket()
+}
+
+// otherSockets are the default sockets of other accounts' nodes.
+func otherSockets() []string {
+	if !IsRoot() {
+		return []string{"/run/meshswarm/meshswarm.sock"}
+	}
+	found, _ := filepath.Glob("/run/user/*/meshswarm/meshswarm.sock")
+	return found
+}
+
+// firstListening returns the first of these sockets on which a node listens, "" if there is none.
+func firstListening(sockets []string) string {
+	for _, path := range sockets {
+		c, err := net.Dial("unix", path)
+		if err == nil {
+			c.Close()
+		}
+		if err == nil || errors.Is(err, fs.ErrPermission) {
+			return path
+		}
+	}
+	return ""
+}
+
+// DefaultLabDir is where the lab keeps its nodes.
+func DefaultLabDir() string { return filepath.Join(xdg.StateHome, "meshswarm", "lab") }
+
+// CheckSocketPath refuses a path that is too long for the kernel, with a clearer message.
+func CheckSocketPath(path string) error {
+	if len(path) <= maxSocketPath {
+		return nil
+	}
+	return fmt.Errorf("socket path %s has %d bytes, the system allows %d: choose a shorter folder", path,
+		len(path), maxSocketPath)
+}
+
+// UpLine is the command that starts the node of a data folder; "" is the default one. Without its folder, the command
+// would start another node, with a new swarm.
+func UpLine(dataDir string) string {
+	if dataDir == "" || dataDir == DefaultDataDir() {
+		return "meshswarm up"
+	}
+	return "meshswarm up --data-dir " + output.ShellWord(dataDir)
+}
+
+var advisedCommand = regexp.MustCompile(`\bmeshswarm (up|down|leave|node|swarm|service|status|doctor)\b`)
+
+// ForNode makes the commands in a piece of advice act on the node of a data folder, and not on the default one. socket
+// is that node's; "" if the user has named it.
+func ForNode(advice, dataDir, socket string) string {
+	return advisedCommand.ReplaceAllStringFunc(advice, func(command string) string {
+		if command == "meshswarm up" {
+			return UpLine(dataDir)
+		}
+		if socket == "" || socket == AccountSocket() {
+			return command
+		}
+		return strings.Replace(command, " ", " -H "+output.ShellWord("unix://"+socket)+" ", 1)
+	})
+}

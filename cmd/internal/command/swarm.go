@@ -1,0 +1,55 @@
+package command
+
+import (
+	"context"
+	"errors"
+
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// LostMajority says what to do when the managers have lost their majority.
+const LostMajority = "start the other managers; if they are lost for good, run here: meshswarm swarm init " +
+	"--force-new-cluster"
+
+// IsManager reports whether a node is a manager, even one that cannot answer for its swarm.
+func IsManager(ctx context.Context, node *client.Client) bool {
+	ping, err := node.Ping(ctx)
+	return err == nil && ping.SwarmStatus != nil && ping.SwarmStatus.ControlAvailable
+}
+
+// NodeID resolves "self".
+func NodeID(ctx context.Context, node *client.Client, name string) (string, error) {
+	if name != "self" {
+		return name, nil
+	}
+	info, err := node.Info(ctx)
+	if err != nil {
+		return "", err
+	}
+	if info.Swarm.NodeID == "" {
+		return "", errors.New("node ID not found in /info: this node is not part of a swarm")
+	}
+	return info.Swarm.NodeID, nil
+}
+
+// nodeRuntime says which runtime a node's built-in engine has, and why; "" for another engine.
+func nodeRuntime(d swarm.NodeDescription) string {
+	r := state.RuntimeOf(&d)
+	text := r.Name
+	if r.Why != "" {
+		text += " (" + r.Why + ")"
+	}
+	if r.Name != "" && !r.CanGVisor {
+		text += "; cannot run gVisor"
+	}
+	return text
+}
+
+// DriverName is "" without a driver.
+func DriverName(d *swarm.Driver) string { return ValueOf(d).Name }
+
+// ControlPort is the default port at which managers accept nodes.
+const ControlPort = "2377"

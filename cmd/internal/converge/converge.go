@@ -1,0 +1,334 @@
+// Package converge waits until a service's tasks run, or until its update or job has ended, and shows the progress.
+package converge
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	// Poll is the time between two looks at a service.
+	Poll    = 200 * time.Millisecond
+	maxBars = 20
+)
+
+// Options says what a command waits for.
+type Options struct {
+	Quiet bool
+	// Rollback is set if the user requested a rollback, so that a completed rollback is a success.
+	Rollback bool
+	// Moves are the tasks that a rebalance moves to other nodes. PreviousUpdate is the status of the update before this
+	// one.
+	Moves          []state.Move
+	PreviousUpdate *swarm.UpdateStatus
+}
+
+// Wait shows the progress of a service's tasks. It returns when all of them have run for the monitoring period,
+// when the update or the job has ended, or with an error when the service will not converge. Ctrl-C (or SIGTERM) ends
+// the display, not the update.
+func Wait(ctx context.Context, p *command.Program, node *client.Client, service string, what Options) error {
+	w := NewWatch(node, service, output.NewDisplay(p.Out, what.Quiet), time.Now(), what)
+	tick := time.NewTicker(Poll)
+	defer tick.Stop()
+	for {
+		done, err := w.Step(ctx)
+		if (err != nil || done) && ctx.Err() == nil {
+			w.show.Close()
+			PrintWarnings(p, w)
+			return err
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			w.show.Close()
+			if w.convergedAt.IsZero() {
+				fmt.Fprintf(p.Out, "Operation continuing in background.\nUse `meshswarm service ps %s` to check "+
+					"progress.\n", service)
+			}
+			return nil
+		}
+	}
+}
+
+// PrintWarnings prints the problems of tasks that run anyway.
+func PrintWarnings(p *command.Program, w *Watch) {
+	for _, c := range w.warnings {
+		fmt.Fprintln(p.Err, "warning:", c)
+	}
+}
+
+// Watch is the state of waiting for one service.
+type Watch struct {
+	Options
+	node    *client.Client
+	Service string
+	show    output.Display
+	began   time.Time
+	since   time.Time // when the change began: earlier failures are not its fault
+
+	lines       map[slotKey]int // the number of a slot's line
+	before      map[string]bool
+	failures    map[string]swarm.Task // since began, by ID: the swarm's history may be shorter
+	convergedAt time.Time
+	// updated is set once an update was in progress, so that its end is also the end of the wait.
+	updated bool
+	// rollbackReason is the swarm's message when it began to roll back.
+	rollbackReason string
+	// warnings are problems of tasks that run anyway, such as a published port that their node cannot open.
+	warnings []string
+	// Failed is the task that the returned error is about.
+	Failed *swarm.Task
+}
+
+// NewWatch begins to wait for a service whose change began at since.
+func NewWatch(node *client.Client, service string, show output.Display, since time.Time, o Options) *Watch {
+	return &Watch{Options: o, node: node, Service: service, show: show, began: time.Now(), since: since}
+}
+
+// snapshot is the service's state at one poll.
+type snapshot struct {
+	service swarm.Service
+	status  *swarm.UpdateStatus // nil if there is no update, or only an earlier one
+	// tasks are those of the service's current spec, and of a job's current iteration.
+	tasks []swarm.Task
+	nodes map[string]swarm.Node
+	// running counts the tasks that run (or, for a job, have completed), out of wanted.
+	running, wanted int
+}
+
+// Step polls once. done means that the service has converged and is stable, or that there is nothing to wait for.
+func (w *Watch) Step(ctx context.Context) (done bool, err error) {
+	var s snapshot
+	if s.service, _, err = w.node.ServiceInspectWithRaw(ctx, w.Service, swarm.ServiceInspectOptions{}); err != nil {
+		return false, err
+	}
+	s.status = w.currentUpdate(s.service.UpdateStatus)
+	if done, err := w.updateStatus(ctx, &s); done || err != nil {
+		return done, err
+	}
+	if err := w.readTasks(ctx, &s); err != nil {
+		return false, err
+	}
+	if isJob(s.service) {
+		if w.updateJobLines(&s) {
+			w.show.Set("", "job complete")
+			return true, nil
+		}
+		return false, w.persistentFailure(&s)
+	}
+	w.updateLines(&s)
+	done = w.stable(&s)
+	w.show.Flush()
+	if done || s.updateIs(swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted) {
+		return done, nil // during an update the swarm decides what counts as a failure
+	}
+	return false, w.persistentFailure(&s)
+}
+
+// readTasks reads the service's tasks and the nodes.
+func (w *Watch) readTasks(ctx context.Context, s *snapshot) error {
+	filter := filters.NewArgs(filters.Arg("service", s.service.ID))
+	// a job's tasks have their iteration; _up-to-date would number their slots from 0, as the docker command expects
+	if !isJob(s.service) {
+		filter.Add("_up-to-date", "true")
+	}
+	tasks, err := w.node.TaskList(ctx, swarm.TaskListOptions{Filters: filter})
+	if err != nil {
+		return err
+	}
+	for _, t := range tasks {
+		if job := s.service.JobStatus; job == nil || t.JobIteration == nil ||
+			t.JobIteration.Index == job.JobIteration.Index {
+			s.tasks = append(s.tasks, t)
+		}
+	}
+	if s.nodes, err = NodesByID(ctx, w.node); err != nil {
+		return err
+	}
+	switch mode := s.service.Spec.Mode; {
+	case mode.Replicated != nil:
+		s.wanted = int(command.ValueOf(mode.Replicated.Replicas))
+	case mode.Global != nil:
+		s.wanted, err = w.wantedNodes(ctx, s)
+	}
+	return err
+}
+
+// NodesByID lists the swarm's nodes.
+func NodesByID(ctx context.Context, node *client.Client) (map[string]swarm.Node, error) {
+	list, err := node.NodeList(ctx, swarm.NodeListOptions{})
+	if err != nil {
+		return nil, err
+	}
+	nodes := make(map[string]swarm.Node, len(list))
+	for _, n := range list {
+		nodes[n.ID] = n
+	}
+	return nodes, nil
+}
+
+// wantedNodes counts the nodes where a global service is to have a task of its current spec: those that have one, and
+// during an update also active nodes that still have an older one.
+func (w *Watch) wantedNodes(ctx context.Context, s *snapshot) (int, error) {
+	on := map[string]bool{}
+	for _, t := range s.tasks {
+		if live(t) && s.nodeUp(t.NodeID) {
+			on[t.NodeID] = true
+		}
+	}
+	if s.updateIs(swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted) {
+		all, err := w.node.TaskList(ctx, swarm.TaskListOptions{Filters: filters.NewArgs(
+			filters.Arg("service", s.service.ID), filters.Arg("desired-state", "running"))})
+		if err != nil {
+			return 0, err
+		}
+		for _, t := range all {
+			if s.nodeUp(t.NodeID) && s.nodes[t.NodeID].Spec.Availability == swarm.NodeAvailabilityActive {
+				on[t.NodeID] = true
+			}
+		}
+	}
+	return len(on), nil
+}
+
+func (s *snapshot) nodeUp(node string) bool {
+	n, there := s.nodes[node]
+	return there && n.Status.State != swarm.NodeStateDown
+}
+
+// updateIs reports whether the update is in one of these states.
+func (s *snapshot) updateIs(states ...swarm.UpdateState) bool {
+	for _, state := range states {
+		if s.status != nil && s.status.State == state {
+			return true
+		}
+	}
+	return false
+}
+
+// currentUpdate returns the update's status, or nil if it belongs to the previous update.
+func (w *Watch) currentUpdate(status *swarm.UpdateStatus) *swarm.UpdateStatus {
+	if old := w.PreviousUpdate; old != nil && status != nil && old.State == status.State &&
+		command.ValueOf(old.StartedAt).Equal(command.ValueOf(status.StartedAt)) {
+		return nil
+	}
+	return status
+}
+
+// updateStatus ends the wait if the update has ended in another way than with all tasks running.
+func (w *Watch) updateStatus(ctx context.Context, s *snapshot) (done bool, err error) {
+	if s.status == nil {
+		return false, nil
+	}
+	name, message := s.service.Spec.Name, s.status.Message
+	switch s.status.State {
+	case swarm.UpdateStateUpdating:
+		w.updated = true
+	case swarm.UpdateStateCompleted:
+		w.updated = true
+		return w.lines == nil, nil // all tasks were ready before the first poll
+	case swarm.UpdateStatePaused:
+		return false, fmt.Errorf("service update paused: %s%s\nThe other tasks stay as they were. See `meshswarm "+
+			"service ps --no-trunc %[3]s`, then continue with another `meshswarm service update`, or go back with "+
+			"`meshswarm service rollback %[3]s`",
+			message, w.lastFailure(ctx, s), name)
+	case swarm.UpdateStateRollbackStarted:
+		w.updated, w.rollbackReason = true, message
+		w.show.Set("rollback", message)
+	case swarm.UpdateStateRollbackCompleted:
+		w.updated = true
+		if !w.Rollback {
+			return false, fmt.Errorf("service %[1]s: %[2]s%[3]s\nThe service runs as before the update. See "+
+				"`meshswarm service ps --no-trunc %[1]s`",
+				name, cmp.Or(w.rollbackReason, message), w.lastFailure(ctx, s))
+		}
+		return w.lines == nil, nil
+	case swarm.UpdateStateRollbackPaused:
+		return false, fmt.Errorf("service rollback paused: %s%s\nThe other tasks stay as they were. See `meshswarm "+
+			"service ps --no-trunc %s`, then continue with `meshswarm service update`", message,
+			w.lastFailure(ctx, s), name)
+	}
+	return false, nil
+}
+
+// stable reports whether all tasks have run for long enough, and shows the time that is left.
+func (w *Watch) stable(s *snapshot) bool {
+	if s.service.Spec.Mode.Global != nil && len(s.tasks) == 0 {
+		return w.noNodes(s)
+	}
+	working := s.updateIs(swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted)
+	if working && len(w.Moves) > 0 {
+		return false // all tasks run, but not yet where they should
+	}
+	if s.running != s.wanted {
+		if !w.convergedAt.IsZero() {
+			w.show.Set("verify", "Detected task failure")
+			w.convergedAt = time.Time{}
+		}
+		return false
+	}
+	if w.convergedAt.IsZero() {
+		w.convergedAt = time.Now()
+	}
+	left := monitor(s) - time.Since(w.convergedAt)
+	switch {
+	case !working && (w.updated || left <= 0): // an update has done the monitoring itself
+		w.show.Set("verify", fmt.Sprintf("Service %s converged", s.service.ID))
+		return true
+	case left > 0:
+		w.show.Set("verify", fmt.Sprintf("Waiting %d seconds to verify that tasks are stable...", left/time.Second+1))
+	}
+	return false
+}
+
+func monitor(s *snapshot) time.Duration {
+	config := s.service.Spec.UpdateConfig
+	if s.updateIs(swarm.UpdateStateRollbackStarted) {
+		config = s.service.Spec.RollbackConfig
+	}
+	if m := command.ValueOf(config).Monitor; m != 0 {
+		return m
+	}
+	return state.DefaultMonitor
+}
+
+// lastFailure describes the newest task that failed since the update began, as text to append to the update's message.
+func (w *Watch) lastFailure(ctx context.Context, s *snapshot) string {
+	if s.status.StartedAt == nil {
+		return ""
+	}
+	tasks, err := w.node.TaskList(ctx,
+		swarm.TaskListOptions{Filters: filters.NewArgs(filters.Arg("service", s.service.ID))})
+	if err != nil {
+		return "" // the caller's error is more important
+	}
+	if s.nodes, err = NodesByID(ctx, w.node); err != nil {
+		return ""
+	}
+	var last *swarm.Task
+	for i, t := range tasks {
+		failed := t.Status.State == swarm.TaskStateFailed || t.Status.State == swarm.TaskStateRejected
+		if failed && !t.CreatedAt.Before(*s.status.StartedAt) && (last == nil || last.CreatedAt.Before(t.CreatedAt)) {
+			last = &tasks[i]
+		}
+	}
+	if last == nil {
+		return ""
+	}
+	w.Failed = last
+	return fmt.Sprintf("\nLast failure: task %s (%s): %s", w.taskName(s, *last), last.Status.State, reason(*last))
+}
+
+func isJob(s swarm.Service) bool {
+	return s.Spec.Mode.ReplicatedJob != nil || s.Spec.Mode.GlobalJob != nil
+}

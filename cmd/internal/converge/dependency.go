@@ -1,0 +1,52 @@
+package converge
+
+import (
+	"context"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+)
+
+// ConditionMet polls once whether a service meets the condition of a dependency. Started and healthy are the same in a
+// swarm: a task counts as running when its health check, if there is one, has succeeded. One such task is enough, as it
+// is for the service's clients.
+func (w *Watch) ConditionMet(ctx context.Context, condition string) (bool, error) {
+	var s snapshot
+	var err error
+	if s.service, _, err = w.node.ServiceInspectWithRaw(ctx, w.Service, swarm.ServiceInspectOptions{}); err != nil {
+		return false, err
+	}
+	s.status = w.currentUpdate(s.service.UpdateStatus)
+	if _, err := w.updateStatus(ctx, &s); err != nil {
+		return false, err
+	}
+	if err := w.readTasks(ctx, &s); err != nil {
+		return false, err
+	}
+	complete := 0
+	if isJob(s.service) {
+		if w.updateJobLines(&s) {
+			return true, nil
+		}
+	} else {
+		w.updateLines(&s)
+		for _, t := range currentTasks(&s) {
+			if t.Status.State == swarm.TaskStateComplete {
+				complete++
+			}
+		}
+	}
+	none := s.service.Spec.Mode.Replicated != nil && s.wanted == 0
+	switch condition {
+	case compose.Completed:
+		if none || s.wanted > 0 && complete >= s.wanted {
+			return true, nil
+		}
+	default:
+		if none || s.running > 0 || s.service.Spec.Mode.Global != nil && len(s.tasks) == 0 && w.noNodes(&s) {
+			return true, nil
+		}
+	}
+	return false, w.persistentFailure(&s)
+}

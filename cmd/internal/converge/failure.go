@@ -1,0 +1,112 @@
+package converge
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// maxAttempts is how often a slot may fail in a row before the command stops waiting and returns an error. The swarm
+// continues to try.
+const maxAttempts = 3
+
+// persistentFailure returns an error if a slot has failed so often since the first poll, or in such a way, that the
+// user has to act.
+func (w *Watch) persistentFailure(s *snapshot) error {
+	first := w.before == nil
+	if first {
+		w.before, w.failures = map[string]bool{}, map[string]swarm.Task{}
+	}
+	failed := map[slotKey][]swarm.Task{}
+	alive := map[slotKey]bool{}
+	for _, t := range s.tasks {
+		key := slotKeyOf(t)
+		switch {
+		case live(t) && (!Ended(t.Status.State) || isJob(s.service) && t.Status.State == swarm.TaskStateComplete),
+			finished(s.service, t):
+			alive[key] = true
+		case !Ended(t.Status.State) || t.Status.State == swarm.TaskStateShutdown:
+		case first && t.CreatedAt.Before(w.since.Add(-state.DefaultMonitor)):
+			w.before[t.ID] = true
+		case !w.before[t.ID]:
+			w.failures[t.ID] = t
+		}
+	}
+	for _, t := range w.failures {
+		failed[slotKeyOf(t)] = append(failed[slotKeyOf(t)], t)
+	}
+	for key, list := range failed {
+		slices.SortFunc(list, func(a, b swarm.Task) int { return a.CreatedAt.Compare(b.CreatedAt) })
+		last := list[len(list)-1]
+		if len(list) >= attempts(s.service, last) && (!alive[key] || len(list) >= maxAttempts) {
+			w.Failed = &last
+			return w.failure(s, last, len(list))
+		}
+	}
+	return nil
+}
+
+// finished reports whether a task has completed and its restart policy does not restart it: the service has done its
+// work.
+func finished(service swarm.Service, t swarm.Task) bool {
+	condition := command.ValueOf(service.Spec.TaskTemplate.RestartPolicy).Condition
+	return t.Status.State == swarm.TaskStateComplete &&
+		(condition == swarm.RestartPolicyConditionNone || condition == swarm.RestartPolicyConditionOnFailure)
+}
+
+// noNodes reports whether a global service has found no node for so long that the command should stop waiting.
+func (w *Watch) noNodes(s *snapshot) bool {
+	if s.status != nil || time.Since(w.began) < state.DefaultMonitor {
+		return false
+	}
+	w.warnings = append(w.warnings,
+		fmt.Sprintf("no node can run service %[1]s. It starts on suitable nodes that join later. See `meshswarm "+
+			"service explain %[1]s`", s.service.Spec.Name))
+	return true
+}
+
+// attempts is how many tasks of a slot may end before the service counts as failed.
+func attempts(service swarm.Service, last swarm.Task) int {
+	policy := command.ValueOf(service.Spec.TaskTemplate.RestartPolicy)
+	limit := maxAttempts
+	if n := command.ValueOf(policy.MaxAttempts); n > 0 {
+		limit = min(limit, int(n)+1)
+	}
+	switch {
+	case policy.Condition == swarm.RestartPolicyConditionNone:
+		return 1
+	case last.Status.State == swarm.TaskStateRejected:
+		return min(limit, 2)
+	}
+	return limit
+}
+
+// reason is why a task ended.
+func reason(t swarm.Task) string {
+	if t.Status.Err != "" {
+		return strings.TrimSpace(t.Status.Err)
+	}
+	return strings.TrimSpace(t.Status.Message)
+}
+
+func (w *Watch) failure(s *snapshot, last swarm.Task, times int) error {
+	once := "once"
+	if times > 1 {
+		once = fmt.Sprintf("%d times", times)
+	}
+	name, ends := s.service.Spec.Name, "converge"
+	if isJob(s.service) {
+		ends = "complete"
+	}
+	return errors.New(fmt.Sprintf("service %s does not %s: task %s ended %s (%s): %s\n",
+		name, ends, w.taskName(s, last), once, last.Status.State, reason(last)) +
+		fmt.Sprintf("The swarm continues according to the service's restart policy. See `meshswarm service ps "+
+			"--no-trunc %[1]s`, then `meshswarm service update` or `meshswarm service rm %[1]s`.", name))
+}

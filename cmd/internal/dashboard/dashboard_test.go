@@ -1,0 +1,93 @@
+package dashboard
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/dashboard"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
+	"github.com/meshswarm/meshswarm/cmd/internal/service"
+)
+
+// TestBrowserGetsNoToken: the link is in a private file, and in no argument.
+func TestBrowserGetsNoToken(t *testing.T) {
+	bin, dir := t.TempDir(), t.TempDir()
+	script := "#!/bin/sh\necho \"$@\" >" + bin + "/args\n"
+	if err := os.WriteFile(filepath.Join(bin, "xdg-open"), []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", bin)
+	const link = "http://127.0.0.1:1234/#token=SECRET"
+	if err := openBrowser(dir, link); err != nil {
+		t.Fatal(err)
+	}
+	var args []byte
+	for deadline := time.Now().Add(time.Minute); len(args) == 0 && time.Now().Before(deadline); {
+		time.Sleep(5 * time.Millisecond)
+		args, _ = os.ReadFile(filepath.Join(bin, "args"))
+	}
+	path := strings.TrimSpace(string(args))
+	info, err := os.Stat(path)
+	if err != nil || strings.Contains(path, "SECRET") {
+		t.Fatalf("the arguments are %q: %v", args, err)
+	}
+	if page, _ := os.ReadFile(path); info.Mode().Perm() != 0o600 || !bytes.Contains(page, []byte(link)) {
+		t.Errorf("mode %v, content %s", info.Mode(), page)
+	}
+}
+
+func TestPageDeployIsSealed(t *testing.T) {
+	t.Setenv("PRIVATE", "value")
+	for file, want := range map[string]string{
+		"services: {web: {image: '${PRIVATE:?not given}'}}":           "not given",
+		"services: {web: {image: '${TYPED:?}', env_file: /dev/null}}": "files of this machine are not read",
+	} {
+		var out bytes.Buffer
+		err := new(pageCommands).Deploy(t.Context(), nil,
+			dashboard.Deployment{Stack: "shop", Variables: []string{"TYPED=x"}},
+			dashboard.Streams{In: strings.NewReader(file), Out: &out, Err: &out})
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: error %v, want one with %q", file, err, want)
+		}
+	}
+}
+
+// TestPageCommandsRunTogether: commands use the manager that they are given, whatever --host says, and several can
+// run at once.
+func TestPageCommandsRunTogether(t *testing.T) {
+	dir := t.TempDir()
+	node, err := nodetest.Start(filepath.Join(dir, "s"), dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer node.Stop()
+	manager, err := client.NewClientWithOpts(client.WithHost("unix://" + filepath.Join(dir, "s")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer manager.Close()
+	p := &command.Program{Host: filepath.Join(dir, "nothing")}
+	p.Commands = func(p *command.Program) []*cli.Command { return []*cli.Command{service.Command(p)} }
+	commands := newPageCommands(p, []*client.Client{manager})
+	var all sync.WaitGroup
+	for _, name := range []string{"a", "b", "c", "--help"} {
+		all.Go(func() {
+			var out bytes.Buffer
+			err := commands.Run(t.Context(), manager, []string{"service", "restart", "--", name},
+				dashboard.Streams{Out: &out, Err: &out})
+			if err == nil || !strings.Contains(err.Error(), "no answer for GET /services/"+name) {
+				t.Errorf("%s: %v\n%s", name, err, &out)
+			}
+		})
+	}
+	all.Wait()
+}

@@ -1,0 +1,253 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"runtime/debug"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/docker/go-units"
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/local"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// The checks of the machine. Each reads a file or makes a system call, and changes nothing.
+
+// kernelNumber reads a number under /proc/sys. ok is false if this kernel does not have it.
+func kernelNumber(name string) (n int64, ok bool) {
+	text, err := os.ReadFile("/proc/sys/" + name)
+	if err != nil {
+		return 0, false
+	}
+	n, err = strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
+	return n, err == nil
+}
+
+// checkProgram has a finding only if this program cannot run a node, or not as well as a release.
+func checkProgram(context.Context) []finding {
+	if err := local.CheckStatic("/proc/self/exe"); err != nil {
+		return oneFinding("program", stateBroken, "", "%v", err)
+	}
+	info, _ := debug.ReadBuildInfo()
+	if slices.Contains(command.ValueOf(info).Settings, debug.BuildSetting{Key: "CGO_ENABLED", Value: "1"}) {
+		return oneFinding("program", stateLimited, "install a release, or build with CGO_ENABLED=0",
+			"built with cgo: gVisor, in the built-in engine, allows itself more system calls")
+	}
+	return nil
+}
+
+func checkNamespaces(context.Context) []finding {
+	program, err := os.Executable()
+	if err != nil {
+		program = "/usr/local/bin/meshswarm"
+	}
+	return namespaceFinding(userns.Check(), kernelNumber, program)
+}
+
+// namespaceFinding explains the error of a try to use user namespaces. sysctl reads the kernel's numbers, and program
+// is the path of the program that needs the namespaces.
+func namespaceFinding(err error, sysctl func(name string) (int64, bool), program string) []finding {
+	const check, closed = "user namespaces", "neither the built-in engine nor a rootless one can run here"
+	if err == nil {
+		return oneFinding(check, stateOK, "", "available")
+	}
+	if n, ok := sysctl("user/max_user_namespaces"); ok && n == 0 {
+		return oneFinding(check, stateLimited, "sudo sysctl user.max_user_namespaces=15000", "switched off: %s", closed)
+	}
+	if n, ok := sysctl("kernel/unprivileged_userns_clone"); ok && n == 0 {
+		return oneFinding(check, stateLimited, "sudo sysctl kernel.unprivileged_userns_clone=1",
+			"closed to accounts by kernel.unprivileged_userns_clone: %s", closed)
+	}
+	if n, ok := sysctl("kernel/apparmor_restrict_unprivileged_userns"); ok && n == 1 {
+		return oneFinding(check, stateLimited, "echo '"+appArmorProfile(program)+"' | sudo tee "+
+			"/etc/apparmor.d/meshswarm && sudo apparmor_parser -r /etc/apparmor.d/meshswarm",
+			"AppArmor gives accounts no rights in them (%v): the built-in engine needs a profile for %s", err, program)
+	}
+	return oneFinding(check, stateLimited, "", "%v: %s", err, closed)
+}
+
+// appArmorProfile is a profile that lets a program use user namespaces, and restricts nothing. What the program
+// executes keeps the profile, unless it has one of its own: so it also holds for the copies in the built-in engine's
+// folder. The second name is the one that a new program has during an upgrade.
+func appArmorProfile(program string) string {
+	dir, name := filepath.Split(program)
+	return fmt.Sprintf(`abi <abi/4.0>, profile meshswarm "%s{%s,.meshswarm.*}" flags=(unconfined) { userns, }`,
+		dir, name)
+}
+
+// checkCgroups says what the machine's control groups mean for limits on the node's engine.
+func (d *doctor) checkCgroups(ctx context.Context) []finding {
+	found, fix, lacks := findCgroups()
+	_, info, err := d.findEngine(ctx)
+	builtin := agent.IsBuiltin(info) || d.usesBuiltin(ctx)
+	if err == nil { // the engine knows best
+		lacks = !info.CPUCfsQuota || !info.MemoryLimit || !info.PidsLimit
+	}
+	return cgroupFinding(found, fix, lacks, builtin)
+}
+
+func cgroupFinding(found, fix string, lacks, builtin bool) []finding {
+	const check = "control groups"
+	switch {
+	case !lacks:
+		return oneFinding(check, stateOK, "", "%s", found)
+	case builtin:
+		return oneFinding(check, stateLimited, fix, "%s: the built-in engine enforces --limit-memory and --limit-pids "+
+			"itself; --limit-cpu takes systemd and version 2, so a task with it waits for another node", found)
+	}
+	return oneFinding(check, stateLimited, fix, "%s: a task with a limit that the engine cannot enforce "+
+		"(--limit-cpu, --limit-memory, --limit-pids) waits for another node", found)
+}
+
+// findCgroups describes the control groups of the machine, and reports whether this account lacks some of their limits.
+func findCgroups() (found, fix string, lacks bool) {
+	controllers, err := os.ReadFile("/sys/fs/cgroup/cgroup.controllers")
+	if err != nil {
+		if _, err := os.Stat("/sys/fs/cgroup/memory"); err != nil {
+			return "not mounted", "", true
+		}
+		return "version 1", "boot with systemd.unified_cgroup_hierarchy=1", !command.IsRoot()
+	}
+	if command.IsRoot() {
+		return "version 2", "", false
+	}
+	own := fmt.Sprintf("/sys/fs/cgroup/user.slice/user-%d.slice/user@%d.service/cgroup.controllers",
+		os.Getuid(), os.Getuid())
+	delegated, _ := os.ReadFile(own)
+	for _, c := range []string{"cpu", "memory", "pids"} {
+		if strings.Contains(string(controllers), c) && !strings.Contains(string(delegated), c) {
+			return "version 2, but this account may not limit " + c, "delegate cpu, memory and pids to accounts: " +
+				"Delegate=cpu cpuset io memory pids in a drop-in of user@.service", true
+		}
+	}
+	return "version 2, delegated to this account", "", false
+}
+
+// checkPorts says which ports the node may open, and which published ports it cannot, because other programs use them.
+func (d *doctor) checkPorts(context.Context) []finding {
+	const check = "published ports"
+	first, ok := kernelNumber("net/ipv4/ip_unprivileged_port_start")
+	var out []finding
+	for _, port := range slices.Sorted(maps.Keys(d.node.PortErrors)) {
+		number, _, _ := strings.Cut(port, "/")
+		fix := "free it, or have the service publish another"
+		if n, _ := strconv.Atoi(number); !command.IsRoot() && n < int(first) {
+			fix = state.AllowPorts(uint32(min(n, 80)))
+		}
+		out = append(out, finding{
+			check, stateLimited, port + " of a service is not served here: " +
+				strings.TrimPrefix(d.node.PortErrors[port], "port "+number+": "),
+			fix,
+		})
+	}
+	if len(out) > 0 {
+		return out
+	}
+	if command.IsRoot() || ok && first <= 80 {
+		return oneFinding(check, stateOK, "", "all")
+	}
+	return oneFinding(check, stateLimited, state.AllowPorts(80),
+		"from %d on: a lower one must be allowed on every node that publishes it", max(first, 1))
+}
+
+func checkBuffers(context.Context) []finding {
+	const check, want = "UDP buffers", 4 << 20
+	n, ok := kernelNumber("net/core/rmem_max")
+	if command.IsRoot() || !ok || n >= want {
+		return oneFinding(check, stateOK, "", "large enough for the mesh")
+	}
+	return oneFinding(check, stateLimited,
+		fmt.Sprintf("sudo sysctl net.core.rmem_max=%d net.core.wmem_max=%d", want, want),
+		"%s: fast connections between nodes lose packets when the machine is busy", units.BytesSize(float64(n)))
+}
+
+func (d *doctor) checkFiles(context.Context) []finding {
+	const check, want = "open files", 4096
+	most := d.node.OpenFiles
+	if most == 0 { // without a node, use the limit of a node that this process would start
+		var limit unix.Rlimit
+		if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
+			return oneFinding(check, stateLimited, "", "unknown: %v", err)
+		}
+		most = limit.Max // Go programs raise the soft limit to the hard one
+	}
+	if most < want {
+		return oneFinding(check, stateLimited, "raise the limit before the node starts: ulimit -n 65536, or "+
+			"LimitNOFILE= of the unit", "%d: each connection through a published port takes two", most)
+	}
+	return oneFinding(check, stateOK, "", "up to %d", most)
+}
+
+func checkClock(context.Context) []finding {
+	const check = "clock"
+	var t unix.Timex
+	state, err := unix.Adjtimex(&t)
+	if err != nil {
+		return oneFinding(check, stateOK, "", "set by the machine's owner (%v)", err)
+	}
+	if state == 5 || t.Status&unix.STA_UNSYNC != 0 { // TIME_ERROR
+		return oneFinding(check, stateLimited, "sudo timedatectl set-ntp true",
+			"not synchronised: nodes refuse each other's certificates when their clocks are hours apart")
+	}
+	return oneFinding(check, stateOK, "", "synchronised")
+}
+
+// checkDisk checks the node's data folder, or if it does not exist, the folder where it would be created.
+func (d *doctor) checkDisk(context.Context) []finding {
+	const check, want = "disk", 1 << 30
+	dir := d.dataDir
+	for {
+		_, err := os.Stat(dir)
+		if !errors.Is(err, fs.ErrNotExist) || dir == filepath.Dir(dir) {
+			break
+		}
+		dir = filepath.Dir(dir)
+	}
+	var s unix.Statfs_t
+	if err := unix.Statfs(dir, &s); err != nil {
+		return oneFinding(check, stateBroken, "choose another folder with --data-dir", "%s: %v", d.dataDir, err)
+	}
+	if err := unix.Access(dir, unix.W_OK); err != nil {
+		return oneFinding(check, stateBroken, "choose another folder with --data-dir", "%s may not be written to", dir)
+	}
+	free := s.Bavail * uint64(s.Bsize)
+	if free < want {
+		return oneFinding(check, stateLimited, "free some space", "%s free at %s: a manager stops when its "+
+			"disk is full", units.BytesSize(float64(free)), dir)
+	}
+	return oneFinding(check, stateOK, "", "%s free at %s", units.BytesSize(float64(free)), dir)
+}
+
+// wholeMTU is the MTU that full-sized packets of tasks need on the way, with the mesh's headers.
+const wholeMTU = 1500
+
+func checkMTU(context.Context) []finding {
+	const check = "MTU"
+	list, err := net.Interfaces()
+	if err != nil {
+		return oneFinding(check, stateLimited, "", "unknown: %v", err)
+	}
+	var small []string
+	for _, i := range list {
+		if i.Flags&net.FlagUp != 0 && i.Flags&(net.FlagLoopback|net.FlagPointToPoint) == 0 && i.MTU < wholeMTU {
+			small = append(small, fmt.Sprintf("%s %d", i.Name, i.MTU))
+		}
+	}
+	if len(small) > 0 {
+		return oneFinding(check, stateOK, "", "%s: packets between nodes are made smaller", strings.Join(small, ", "))
+	}
+	return oneFinding(check, stateOK, "", "%d or more", wholeMTU)
+}

@@ -1,0 +1,336 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+)
+
+// findEngine describes the engine that runs the tasks: the one that --docker-host names, or else the node's. The node
+// itself knows best which one that is.
+func (d *doctor) findEngine(ctx context.Context) (addr string, info agent.Engine, err error) {
+	return engineAt(ctx, cmp.Or(d.namedEngine(ctx), agent.EngineAddr(d.p.Address(), ""), client.DefaultDockerHost))
+}
+
+// namedEngine is the address of the engine that --docker-host names, or that the node uses; "" if the node's next start
+// chooses one.
+func (d *doctor) namedEngine(ctx context.Context) string {
+	if d.engine != "" {
+		return d.engine
+	}
+	var own api.EngineAddr
+	if strings.HasPrefix(d.p.Address(), "unix://") { // otherwise the node is on another machine
+		if node, err := d.p.Client(); err == nil {
+			// the node may not run, or be of an older version
+			_ = command.CallAPI(ctx, node, http.MethodGet, "/meshswarm/engine", &own)
+		}
+	}
+	return cmp.Or(own.Addr, agent.EngineOf(d.dataDir))
+}
+
+func engineAt(ctx context.Context, host string) (addr string, info agent.Engine, err error) {
+	engine, err := agent.EngineClient(host)
+	if err != nil {
+		return host, info, err
+	}
+	defer engine.Close()
+	info, err = agent.AskEngine(ctx, engine)
+	return engine.DaemonHost(), info, err
+}
+
+func rootlessEngine(info agent.Engine) bool {
+	return slices.ContainsFunc(info.SecurityOptions,
+		func(o string) bool { return strings.HasPrefix(o, "name=rootless") })
+}
+
+func (d *doctor) checkEngine(ctx context.Context) []finding {
+	const check = "engine"
+	addr, info, err := d.findEngine(ctx)
+	switch {
+	case err != nil && d.canUseBuiltin(ctx):
+		if err := engine.CheckMachine(true); err != nil && engine.CheckNative() != nil {
+			return d.noStartFinding(err.Error())
+		}
+		return oneFinding(check, stateOK, "", "none answers at %s: a node runs its containers on the built-in engine",
+			addr)
+	case d.node.StartError != "" && d.engine == "": // the node may have other limits than this process
+		return d.noStartFinding(d.node.StartError)
+	case errors.Is(err, os.ErrPermission):
+		return oneFinding(check, stateBroken, "start a rootless engine (below), or sudo usermod -aG docker $USER and "+
+			"log in again: that makes this account as powerful as root",
+			"%s is closed to this account", addr)
+	case err != nil:
+		fix := "start it, install one, or name it with --docker-host"
+		if userns.Check() != nil {
+			fix += "; or allow user namespaces (below), and the built-in engine can run"
+		}
+		return oneFinding(check, stateBroken, fix,
+			"none answers at %s: %v", addr, err)
+	}
+	return append(oneFinding(check, stateOK, "", "%s", describeEngine(addr, info)),
+		engineLimits(info, hybridCgroups())...)
+}
+
+// canUseBuiltin reports whether a node that finds no engine would run its containers on the built-in one.
+func (d *doctor) canUseBuiltin(ctx context.Context) bool {
+	return d.namedEngine(ctx) == "" && agent.EngineAddr(d.p.Address(), "") == "" && userns.Check() == nil
+}
+
+func describeEngine(addr string, info agent.Engine) string {
+	product, kind, limits := "Docker", "as root", "limits by "+info.CgroupDriver
+	switch {
+	case info.Podman:
+		product = "Podman"
+	case agent.IsBuiltin(info):
+		product = "built in,"
+	}
+	if rootlessEngine(info) {
+		kind = "rootless"
+	}
+	switch {
+	case agent.IsBuiltin(info) && !info.CPUCfsQuota:
+		limits = "limits of memory and processes, none of processors"
+	case info.CgroupDriver == "" || info.CgroupDriver == "none":
+		limits = "no limits of processors and memory"
+	}
+	return fmt.Sprintf("%s %s at %s, %s, %s, images on %s", product, info.ServerVersion, addr, kind,
+		limits, info.Driver)
+}
+
+// hybridCgroups reports whether the machine has both versions of control groups mounted.
+func hybridCgroups() bool {
+	_, err := os.Stat("/sys/fs/cgroup/unified/cgroup.controllers")
+	return err == nil
+}
+
+// engineLimits are restrictions of an engine that does answer.
+func engineLimits(info agent.Engine, hybrid bool) (out []finding) {
+	const check = "engine"
+	if info.Podman && hybrid && info.DefaultRuntime == "crun" {
+		out = append(out, finding{check, stateBroken, "crun cannot start containers on a machine with both versions " +
+			"of control groups",
+			"install runc, and write runtime = \"runc\" under [engine] in ~/.config/containers/containers.conf"})
+	}
+	if info.Driver == "vfs" {
+		out = append(out, finding{check, stateLimited, "vfs copies a whole image for each container: tasks start " +
+			"late and fill the disk",
+			"start the engine with --storage-driver overlay2, or fuse-overlayfs where the kernel refuses that"})
+	}
+	return out
+}
+
+// checkDevice says which network device tasks get. The engine's account is the one that opens it.
+func (d *doctor) checkDevice(ctx context.Context) []finding {
+	const check, path = "task device", "/dev/net/tun"
+	_, info, err := d.findEngine(ctx)
+	if err == nil && !rootlessEngine(info) {
+		if _, err := os.Stat(path); err == nil {
+			return oneFinding(check, stateOK, "", "TUN")
+		}
+		return oneFinding(check, stateLimited, "sudo modprobe tun", "veth with packet sockets, because there is no "+
+			"%s: somewhat slower", path)
+	}
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return oneFinding(check, stateLimited, "sudo chmod 0666 "+path, "veth with packet sockets, because %s is "+
+			"closed to this account: somewhat slower", path)
+	}
+	_ = f.Close()
+	return oneFinding(check, stateOK, "", "TUN")
+}
+
+// checkNode requests the node's view of its swarm, and which other nodes it reaches.
+func (d *doctor) checkNode(ctx context.Context) []finding {
+	const check = "node"
+	node, err := d.p.Client()
+	if err != nil {
+		return oneFinding(check, stateBroken, "", "%v", err)
+	}
+	info, err := node.Info(ctx)
+	if err != nil {
+		if client.IsErrConnectionFailed(err) {
+			if _, err := os.Stat(filepath.Join(d.dataDir, "node.json")); err == nil && !agent.HasLeft(d.dataDir) {
+				return oneFinding(check, stateBroken, "meshswarm up --detach", "this machine is part of a swarm, but "+
+					"its node does not run")
+			}
+			return append(oneFinding(check, stateOK, "", "none runs at %s", d.p.Address()),
+				checkPortsFree(command.ControlPort, agent.DefaultDataPathPort)...)
+		}
+		return oneFinding(check, stateBroken, "", "%v", err)
+	}
+	s := info.Swarm
+	switch {
+	case s.LocalNodeState == swarm.LocalNodeStateInactive:
+		return oneFinding(check, stateOK, "", "runs, and is not part of a swarm")
+	case s.LocalNodeState == swarm.LocalNodeStateLocked:
+		return oneFinding(check, stateBroken, "meshswarm swarm unlock", "the swarm is locked")
+	case s.LocalNodeState != swarm.LocalNodeStateActive:
+		return oneFinding(check, stateBroken, "", "%s: %s", s.LocalNodeState, s.Error)
+	case !s.ControlAvailable:
+		return append(d.checkLeaderless(ctx, node, s), d.checkPeers(ctx, node)...)
+	}
+	found := oneFinding(check, stateOK, "", "manager %s at %s, %d %s in the swarm", s.NodeID, s.NodeAddr, s.Nodes,
+		output.Plural(s.Nodes, "node"))
+	// All at once: managers without a leader may use up the time.
+	var managers, signers, peers []finding
+	var all sync.WaitGroup
+	all.Go(func() { managers = checkQuorum(ctx, node) })
+	all.Go(func() { signers = checkSigners(ctx, node) })
+	all.Go(func() { peers = d.checkPeers(ctx, node) })
+	all.Wait()
+	return slices.Concat(found, managers, signers, peers)
+}
+
+// checkLeaderless checks a node that cannot answer for the swarm: a worker, or a manager that came back and found no
+// majority.
+func (d *doctor) checkLeaderless(ctx context.Context, node *client.Client, s swarm.Info) []finding {
+	const check = "node"
+	switch {
+	case d.node.ProxyError != "":
+		return oneFinding(check, stateBroken, "if the managers run, restart the node with the right HTTPS_PROXY, or "+
+			"an empty one", "%s reaches no manager: %s", s.NodeID, d.node.ProxyError)
+	case command.IsManager(ctx, node):
+		return oneFinding(check, stateBroken, command.LostMajority, "manager %s at %s, without a majority of the "+
+			"managers: nothing can be changed", s.NodeID, s.NodeAddr)
+	case d.node.NoLeader:
+		return oneFinding(check, stateLimited, "start the managers, and let TCP through to them",
+			"worker %s at %s, without a connection to a leader: its tasks keep running, but none is "+
+				"changed or replaced",
+			s.NodeID, s.NodeAddr)
+	}
+	return oneFinding(check, stateOK, "", "worker %s at %s", s.NodeID, s.NodeAddr)
+}
+
+// checkSigners checks the external CA, if the managers do not sign certificates themselves.
+func checkSigners(ctx context.Context, node *client.Client) []finding {
+	const check = "certificates"
+	var probe api.CAProbe
+	if err := command.CallAPI(ctx, node, http.MethodGet, "/meshswarm/authority", &probe); err != nil {
+		return nil // an older node, or one with a problem that other checks find
+	}
+	var out []finding
+	for _, s := range probe.Servers {
+		if s.Err == "" {
+			out = append(out, finding{Check: check, State: stateOK, Found: "signed by " + s.URL})
+			continue
+		}
+		out = append(out, finding{
+			check, stateLimited, fmt.Sprintf("%s, which signs them, cannot be reached: %s. Existing ones stay valid, "+
+				"the first until %s; without a server no node can join",
+				s.URL, s.Err, probe.Expires.Local().Format(time.DateTime)),
+			"start it, or name another with meshswarm swarm update --external-ca",
+		})
+	}
+	return out
+}
+
+// checkQuorum checks how many managers may fail, whether all nodes run the same version, and whether they get tasks.
+func checkQuorum(ctx context.Context, node *client.Client) []finding {
+	const check = "managers"
+	nodes, err := node.NodeList(ctx, swarm.NodeListOptions{})
+	if err != nil {
+		return oneFinding(check, stateBroken, command.LostMajority, "%v", err)
+	}
+	return slices.Concat(checkManagers(nodes), checkVersions(nodes), checkNodes(nodes))
+}
+
+func checkManagers(nodes []swarm.Node) []finding {
+	const check = "managers"
+	all, reachable := 0, 0
+	for _, n := range nodes {
+		if n.ManagerStatus != nil {
+			all++
+			if n.ManagerStatus.Reachability == swarm.ReachabilityReachable {
+				reachable++
+			}
+		}
+	}
+	spare := reachable - (all/2 + 1)
+	switch {
+	case reachable < all:
+		return oneFinding(check, stateLimited, "meshswarm node ls shows which",
+			"%d of %d are reachable: %d more may be lost", reachable, all, max(spare, 0))
+	case spare < 1 && len(nodes) >= 3:
+		return oneFinding(check, stateLimited, "meshswarm node promote NODE, until there are three",
+			"%d, so none may be lost", all)
+	}
+	return oneFinding(check, stateOK, "", "%d, of which %d may be lost", all, spare)
+}
+
+func (d *doctor) checkPeers(ctx context.Context, node *client.Client) []finding {
+	const check = "mesh"
+	var peers []api.PeerProbe
+	if err := command.CallAPI(ctx, node, http.MethodGet, "/meshswarm/peers", &peers); err != nil {
+		var self access.Rights
+		if command.CallAPI(ctx, node, http.MethodGet, access.PathSelf, &self) == nil && self.Role == access.Viewer {
+			return nil // only admins may ask
+		}
+		return oneFinding(check, stateBroken, "", "%v", err)
+	}
+	var out []finding
+	var slowest time.Duration
+	reached, relayed := 0, 0
+	for _, p := range peers {
+		switch {
+		case p.Err == "":
+			reached++
+			slowest = max(slowest, p.Took)
+			if p.Relay != "" {
+				relayed++
+			}
+		case p.Addr == "":
+			out = append(out, finding{check, stateLimited, p.Hostname + " has joined, but its node never started",
+				"start it, or meshswarm node rm --force " + p.Hostname})
+		case p.Down:
+			out = append(out, finding{check, stateLimited, fmt.Sprintf("%s (%s) is down", p.Hostname, p.Addr),
+				"start it, or meshswarm node rm " + p.Hostname})
+		default:
+			fix := "let UDP through between the two machines, or TCP from both to one manager"
+			if d.node.NoLeader { // no leader could mark it as down
+				fix = "start it if it does not run; otherwise " + fix
+			}
+			out = append(out, finding{check, stateBroken, fmt.Sprintf("%s does not answer at UDP %s: %s", p.Hostname,
+				p.Addr, p.Err), fix})
+		}
+	}
+	if len(peers) == 0 {
+		return oneFinding(check, stateOK, "", "no other nodes")
+	}
+	if relayed > 0 {
+		out = append(out, finding{
+			Check: check,
+			State: stateLimited,
+			Found: fmt.Sprintf("reaches %d other %s only through managers, which is slower", relayed,
+				output.Plural(relayed, "node")),
+			Fix: "meshswarm doctor network shows which, and what would help",
+		})
+	}
+	if reached > 0 {
+		out = append(out, finding{
+			Check: check,
+			State: stateOK,
+			Found: fmt.Sprintf("reaches %d other %s, the slowest in %s", reached, output.Plural(reached, "node"),
+				slowest.Round(100*time.Microsecond)),
+		})
+	}
+	return out
+}

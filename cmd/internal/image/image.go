@@ -1,0 +1,301 @@
+// Package image has the commands for images and for logins to registries.
+package image
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/docker/cli/cli/command/formatter"
+	"github.com/docker/cli/opts"
+	"github.com/docker/docker/api/types/image"
+	"github.com/docker/docker/client"
+	"github.com/docker/docker/pkg/jsonmessage"
+	"github.com/docker/go-units"
+	"github.com/moby/term"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+)
+
+// Command is `image`.
+func Command(p *command.Program) *cli.Command {
+	return &cli.Command{
+		Name: "image", Usage: "Manage the images of a node's container engine",
+		Description: "Nodes copy the images that their tasks need from each other, so one node has to have an image.",
+		Subcommands: []*cli.Command{importCommand(p), inspectCommand(p), listCommand(p), loadCommand(p),
+			pruneCommand(p),
+			pullCommand(p), removeCommand(p), saveCommand(p), tagCommand(p)},
+	}
+}
+
+// showProgress prints the engine's messages about an image, and returns the error among them.
+func showProgress(p *command.Program, body io.ReadCloser, quiet bool) error {
+	defer body.Close()
+	out, fd, terminal := output.Allowing(p.Out, output.ProgressCodes), uintptr(0), false
+	if f := output.File(p.Out); f != nil {
+		fd, terminal = f.Fd(), term.IsTerminal(f.Fd())
+	}
+	if quiet {
+		out, terminal = io.Discard, false
+	}
+	return jsonmessage.DisplayJSONMessagesStream(body, out, fd, terminal, nil)
+}
+
+func listCommand(p *command.Program) *cli.Command {
+	var list command.ListFlags
+	var all, digests bool
+	return &cli.Command{
+		Name: "ls", Aliases: []string{"list"}, Usage: "List images",
+		Flags: append(list.Flags("Only show image IDs"), list.TruncFlag(),
+			flags.Bool(&all, "all,a", "Show all images (default hides intermediate images)"),
+			flags.Bool(&digests, "digests", "Show digests")),
+		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
+			if err := command.NoArgs(c); err != nil {
+				return err
+			}
+			images, err := node.ImageList(c.Context, image.ListOptions{All: all, Filters: list.Filter.Value()})
+			if err != nil {
+				return err
+			}
+			format := list.Format
+			if format == "" {
+				format = formatter.TableFormatKey
+			}
+			return formatter.ImageWrite(formatter.ImageContext{
+				Context: formatter.Context{
+					Output: p.Out, Format: formatter.NewImageFormat(format, list.Quiet, digests), Trunc: !list.NoTrunc,
+				},
+				Digest: digests,
+			}, images)
+		}),
+	}
+}
+
+func inspectCommand(p *command.Program) *cli.Command {
+	var format string
+	return &cli.Command{
+		Name: "inspect", Usage: "Display detailed information on one or more images", ArgsUsage: "IMAGE [IMAGE...]",
+		Flags: []cli.Flag{flags.String(&format, "format,f", command.InspectUsage)},
+		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
+			return p.Inspect(c.Args().Slice(), format, false, func(name string) (any, []byte, error) {
+				i, err := node.ImageInspect(c.Context, name)
+				if err != nil {
+					return nil, nil, err
+				}
+				raw, err := json.Marshal(i)
+				return i, raw, err
+			})
+		}),
+	}
+}
+
+func pullCommand(p *command.Program) *cli.Command {
+	var quiet bool
+	var platform string
+	return &cli.Command{
+		Name: "pull", Usage: "Download an image from a registry", ArgsUsage: "NAME[:TAG|@DIGEST]",
+		Description: "It uses the logins that `docker login` has saved.",
+		Flags: []cli.Flag{
+			flags.String(&platform, "platform", "Platform of the image (os/architecture)"),
+			flags.Bool(&quiet, "quiet,q", "Suppress verbose output"),
+		},
+		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
+			if err := command.ExactArgs(c, 1); err != nil {
+				return err
+			}
+			name := c.Args().First()
+			auth, err := RegistryAuth(name)
+			if err != nil {
+				return err
+			}
+			body, err := node.ImagePull(c.Context, name, image.PullOptions{RegistryAuth: auth, Platform: platform})
+			if err != nil {
+				return err
+			}
+			return showProgress(p, body, quiet)
+		}),
+	}
+}
+
+// openArchive opens the archive at a path; the standard input without a path, or with "-".
+func openArchive(p *command.Program, path string) (io.ReadCloser, error) {
+	if path != "" && path != "-" {
+		return os.Open(path)
+	}
+	if f := output.File(p.In); f != nil && term.IsTerminal(f.Fd()) {
+		return nil, errors.New("the standard input is a terminal: name the archive's file, or redirect it")
+	}
+	return io.NopCloser(p.In), nil
+}
+
+func loadCommand(p *command.Program) *cli.Command {
+	var input string
+	var quiet bool
+	return &cli.Command{
+		Name: "load", Usage: "Load images from an archive that `image save` or `docker save` has written",
+		Flags: []cli.Flag{
+			flags.String(&input, "input,i", "Read from this file, instead of the standard input"),
+			flags.Bool(&quiet, "quiet,q", "Suppress the load output"),
+		},
+		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
+			if err := command.NoArgs(c); err != nil {
+				return err
+			}
+			archive, err := openArchive(p, input)
+			if err != nil {
+				return err
+			}
+			defer archive.Close()
+			answer, err := node.ImageLoad(c.Context, archive, client.ImageLoadWithQuiet(quiet))
+			if err != nil {
+				return err
+			}
+			if answer.JSON {
+				return showProgress(p, answer.Body, quiet)
+			}
+			defer answer.Body.Close()
+			_, err = io.Copy(p.Out, answer.Body)
+			return err
+		}),
+	}
+}
+
+func saveCommand(p *command.Program) *cli.Command {
+	var path string
+	return &cli.Command{
+		Name: "save", Usage: "Save one or more images to an archive", ArgsUsage: "IMAGE [IMAGE...]",
+		Flags: []cli.Flag{flags.String(&path, "output,o", "Write to this file, instead of the standard output")},
+		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
+			if f := output.File(p.Out); path == "" && f != nil && term.IsTerminal(f.Fd()) {
+				return errors.New("the standard output is a terminal: name a file with --output, or redirect it")
+			}
+			body, err := node.ImageSave(c.Context, c.Args().Slice())
+			if err != nil {
+				return err
+			}
+			defer body.Close()
+			if path != "" {
+				f, err := os.Create(path)
+				if err != nil {
+					return err
+				}
+				_, err = io.Copy(f, body)
+				return errors.Join(err, f.Close())
+			}
+			_, err = io.Copy(output.Unfiltered(p.Out), body)
+			return err
+		}),
+	}
+}
+
+func importCommand(p *command.Program) *cli.Command {
+	var message string
+	var changes []string
+	return &cli.Command{
+		Name: "import", Usage: "Make an image from an archive of its files", ArgsUsage: "FILE|- [NAME[:TAG]]",
+		Flags: []cli.Flag{
+			flags.List(opts.NewListOptsRef(&changes, nil), "change,c",
+				"Apply Dockerfile instruction to the created image"),
+			flags.String(&message, "message,m", "Set commit message for imported image"),
+		},
+		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
+			if err := command.MaxArgs(c, 2); err != nil {
+				return err
+			}
+			archive, err := openArchive(p, c.Args().First())
+			if err != nil {
+				return err
+			}
+			defer archive.Close()
+			body, err := node.ImageImport(c.Context, image.ImportSource{Source: archive, SourceName: "-"},
+				c.Args().Get(1), image.ImportOptions{Changes: changes, Message: message})
+			if err != nil {
+				return err
+			}
+			return showProgress(p, body, false)
+		}),
+	}
+}
+
+func tagCommand(p *command.Program) *cli.Command {
+	return &cli.Command{
+		Name: "tag", Usage: "Give an image another name", ArgsUsage: "IMAGE[:TAG] NAME[:TAG]",
+		Action: p.OnNode(2, func(c *cli.Context, node *client.Client) error {
+			if err := command.ExactArgs(c, 2); err != nil {
+				return err
+			}
+			return node.ImageTag(c.Context, c.Args().First(), c.Args().Get(1))
+		}),
+	}
+}
+
+func removeCommand(p *command.Program) *cli.Command {
+	var force bool
+	return &cli.Command{
+		Name: "rm", Aliases: []string{"remove"}, Usage: "Remove one or more images", ArgsUsage: "IMAGE [IMAGE...]",
+		Flags: []cli.Flag{flags.Bool(&force, "force,f", "Force removal of the image")},
+		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
+			var failures []error
+			for _, name := range c.Args().Slice() {
+				gone, err := node.ImageRemove(c.Context, name, image.RemoveOptions{Force: force, PruneChildren: true})
+				if client.IsErrConnectionFailed(err) {
+					return err
+				}
+				failures = append(failures, err)
+				printRemoved(p, gone)
+			}
+			return errors.Join(failures...)
+		}),
+	}
+}
+
+func printRemoved(p *command.Program, images []image.DeleteResponse) {
+	for _, i := range images {
+		if i.Deleted != "" {
+			fmt.Fprintln(p.Out, "Deleted:", i.Deleted)
+		} else {
+			fmt.Fprintln(p.Out, "Untagged:", i.Untagged)
+		}
+	}
+}
+
+func pruneCommand(p *command.Program) *cli.Command {
+	var all, force bool
+	filter := opts.NewFilterOpt()
+	return &cli.Command{
+		Name: "prune", Usage: "Remove unused images",
+		Flags: []cli.Flag{
+			flags.Bool(&all, "all,a", "Remove all unused images, not just dangling ones"),
+			flags.Var(&filter, "filter", `Provide filter values ("until=<timestamp>")`),
+			flags.Bool(&force, "force,f", "Do not prompt for confirmation"),
+		},
+		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
+			if err := command.NoArgs(c); err != nil {
+				return err
+			}
+			what := "all dangling images."
+			if all {
+				what = "all images without at least one container associated to them."
+			}
+			if !force {
+				if yes, err := p.Confirm("WARNING! This will remove " + what); !yes {
+					return err
+				}
+			}
+			f := filter.Value().Clone()
+			f.Add("dangling", fmt.Sprint(!all))
+			got, err := node.ImagesPrune(c.Context, f)
+			if err != nil {
+				return err
+			}
+			printRemoved(p, got.ImagesDeleted)
+			fmt.Fprintln(p.Out, "Total reclaimed space:", units.HumanSize(float64(got.SpaceReclaimed)))
+			return nil
+		}),
+	}
+}

@@ -1,0 +1,153 @@
+package local
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"unicode"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+)
+
+// bootMark is in what `boot on` writes, so that nothing else is taken for it.
+const bootMark = "# written by meshswarm boot on"
+
+// A starter starts the account's node when the machine boots.
+type starter interface {
+	// on has a command started. An errNoStarter means that this machine or account cannot use the starter.
+	on(ctx context.Context, command []string) error
+	// off undoes on, if there is anything to undo.
+	off(ctx context.Context) error
+	// status says how the node is started; "" if not by this starter.
+	status(ctx context.Context) string
+}
+
+var errNoStarter = errors.New("not available")
+
+// starters returns all of them, the best first.
+func starters() []starter { return []starter{newSystemd(), cron{}} }
+
+// BootCommand is `boot`.
+func BootCommand(p *command.Program) *cli.Command {
+	dataDir := command.DefaultDataDir()
+	thenStatus := func(do func(ctx context.Context) error) cli.ActionFunc {
+		return func(c *cli.Context) error {
+			if err := command.NoArgs(c); err != nil {
+				return err
+			}
+			if err := do(c.Context); err != nil {
+				return err
+			}
+			if how := bootStatus(c.Context); how != "" {
+				fmt.Fprintln(p.Out, "on:", how)
+			} else {
+				fmt.Fprintln(p.Out, "off: the node does not start at boot")
+			}
+			return nil
+		}
+	}
+	return &cli.Command{
+		Name: "boot", Usage: "Start this machine's node at boot",
+		Subcommands: []*cli.Command{
+			{
+				Name: "on", Usage: "Start the node at each boot, with the flags of its last start",
+				Description: "It uses a unit of systemd, or else cron. The node is neither started nor stopped now.",
+				Flags:       []cli.Flag{flags.String(&dataDir, "data-dir", "Data folder of the node")},
+				Action: thenStatus(func(ctx context.Context) error {
+					if _, err := datadir.LastOwner(dataDir); err != nil && dataDir == command.DefaultDataDir() {
+						if err := otherDataDir(ctx, p, "boot on"); err != nil {
+							return err
+						}
+					}
+					return bootOn(ctx, starters(), dataDir)
+				}),
+			},
+			{
+				Name: "off", Usage: "Do not start the node at boot any more; it keeps running",
+				Action: thenStatus(func(ctx context.Context) error { return bootOff(ctx, starters()) }),
+			},
+			{
+				Name: "status", Usage: "Show whether and how the node starts at boot",
+				Action: thenStatus(func(context.Context) error { return nil }),
+			},
+		},
+	}
+}
+
+// bootOn uses the first starter that works, and turns the others off.
+func bootOn(ctx context.Context, all []starter, dataDir string) error {
+	self, err := os.Executable()
+	if err != nil {
+		return fmt.Errorf("find own program: %w", err)
+	}
+	if dataDir, err = filepath.Abs(dataDir); err != nil {
+		return err
+	}
+	for _, path := range []string{self, dataDir} {
+		if strings.ContainsAny(path, `\"'$`) || strings.ContainsFunc(path, unicode.IsControl) {
+			return fmt.Errorf("the path %q cannot be used at boot: choose one without quotes, $ and \\", path)
+		}
+	}
+	if _, err := datadir.LastOwner(dataDir); err != nil {
+		return fmt.Errorf("no node has run with %s: start it once with `meshswarm up --detach`, or name its folder "+
+			"with --data-dir", dataDir)
+	}
+	reasons := errors.New("nothing here can start the node at boot")
+	for i, s := range all {
+		switch err := s.on(ctx, []string{self, "up", "--no-swarm", "--data-dir", dataDir}); {
+		case err == nil:
+			return errors.Join(bootOff(ctx, all[:i]), bootOff(ctx, all[i+1:]))
+		case !errors.Is(err, errNoStarter):
+			return err
+		default:
+			reasons = errors.Join(reasons, err)
+		}
+	}
+	return reasons
+}
+
+func bootOff(ctx context.Context, all []starter) (err error) {
+	for _, s := range all {
+		err = errors.Join(err, s.off(ctx))
+	}
+	return err
+}
+
+// bootStatus says how the node is started at boot; "" if it is not.
+func bootStatus(ctx context.Context) string {
+	for _, s := range starters() {
+		if how := s.status(ctx); how != "" {
+			return how
+		}
+	}
+	return ""
+}
+
+// runTool runs a program of the machine with some input, and returns its output, or with an error its complaint.
+func runTool(ctx context.Context, input string, command ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
+	var said strings.Builder
+	cmd.Stdin, cmd.Stderr, cmd.Env = strings.NewReader(input), &said, append(os.Environ(), "LC_ALL=C")
+	out, err := cmd.Output()
+	if err != nil {
+		words := cmp.Or(output.OneLine(said.String()), err.Error())
+		return words, fmt.Errorf("%s: %s", strings.Join(command, " "), words)
+	}
+	return string(out), nil
+}
+
+// quoteWords joins words for systemd or a shell, with what stands for a percent sign there. They have none of the
+// characters that bootOn refuses.
+func quoteWords(words []string, percent string) string {
+	return strings.ReplaceAll("'"+strings.Join(words, "' '")+"'", "%", percent)
+}

@@ -1,0 +1,58 @@
+package local
+
+import (
+	"context"
+	"fmt"
+	"strings"
+)
+
+// cron starts the node by a line in the account's crontab.
+type cron struct{}
+
+// read returns the node's line, and all others.
+func (cron) read(ctx context.Context) (own, others string, err error) {
+	table, err := runTool(ctx, "", "crontab", "-l")
+	// Only its words tell an empty table from one that cannot be read, and must not be replaced.
+	if err != nil && (strings.Contains(table, "no crontab for") || strings.Contains(table, "No such file")) {
+		return "", "", nil
+	}
+	if err != nil {
+		return "", "", err
+	}
+	for line := range strings.Lines(table) {
+		if line = strings.TrimSuffix(line, "\n"); strings.HasSuffix(line, bootMark) {
+			own = line
+		} else {
+			others += line + "\n"
+		}
+	}
+	return own, others, nil
+}
+
+func (c cron) on(ctx context.Context, command []string) error {
+	_, others, err := c.read(ctx)
+	if err != nil {
+		return fmt.Errorf("cron: %w: %w: install it, or have root allow this account to use it", errNoStarter, err)
+	}
+	line := "@reboot " + quoteWords(command, `\%`) + " --detach >/dev/null " + bootMark + "\n"
+	_, err = runTool(ctx, others+line, "crontab", "-")
+	return err
+}
+
+func (c cron) off(ctx context.Context) (err error) {
+	switch own, others, _ := c.read(ctx); { // an account that cannot use cron has no line
+	case own != "" && others == "":
+		_, err = runTool(ctx, "", "crontab", "-r")
+	case own != "":
+		_, err = runTool(ctx, others, "crontab", "-")
+	}
+	return err
+}
+
+func (c cron) status(ctx context.Context) string {
+	if own, _, _ := c.read(ctx); own != "" {
+		return "the node starts at boot, by cron, which does not start it again after a crash\n    " +
+			strings.TrimSuffix(own, " "+bootMark)
+	}
+	return ""
+}

@@ -1,0 +1,148 @@
+package local
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/adrg/xdg"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+)
+
+// unitText is the unit of the packages, for the system and for accounts alike.
+//
+//go:embed meshswarm.service
+var unitText string
+
+const unitName = "meshswarm.service"
+
+// systemd starts the node by a unit: of the system for root, otherwise of the account.
+type systemd struct {
+	booted bool // the machine runs it (sd_booted(3))
+	user   bool
+	path   string // of the unit
+}
+
+func newSystemd() systemd {
+	_, err := os.Stat("/run/systemd/system")
+	s := systemd{booted: err == nil, user: !command.IsRoot(), path: "/etc/systemd/system/" + unitName}
+	if s.user {
+		s.path = filepath.Join(xdg.ConfigHome, "systemd", "user", unitName)
+	}
+	return s
+}
+
+func (s systemd) control(ctx context.Context, args ...string) (string, error) {
+	if s.user {
+		args = append([]string{"--user"}, args...)
+	}
+	return runTool(ctx, "", append([]string{"systemctl"}, args...)...)
+}
+
+// runs reports whether a process is the node of the unit.
+func (s systemd) runs(ctx context.Context, pid int) bool {
+	out, _ := s.control(ctx, "show", "--property", "MainPID", unitName)
+	return strings.TrimSpace(out) == "MainPID="+strconv.Itoa(pid)
+}
+
+// shuttingDown reports whether the systemd of the machine or of the account is stopping all its units. The node asks
+// that itself, so that it works with every unit. A machine that shuts down is busy, so the node is patient: half of
+// what a unit has by default.
+func shuttingDown(ctx context.Context) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, 45*time.Second)
+	defer cancel()
+	for _, manager := range []string{"--user", "--system"} {
+		if manager == "--user" && command.IsRoot() {
+			continue
+		}
+		out, _ := exec.CommandContext(ctx, "systemctl", manager, "is-system-running").Output() // 1 unless "running"
+		if strings.TrimSpace(string(out)) == "stopping" {
+			return true, nil
+		}
+	}
+	return false, ctx.Err()
+}
+
+// OutdatedUnit returns the path of the unit, if `boot on` has written it for a data directory without the time that
+// tasks need at a shutdown.
+func OutdatedUnit(dataDir string) (path string, outdated bool) {
+	path = newSystemd().path
+	text, _ := os.ReadFile(path)
+	return path, strings.HasPrefix(string(text), bootMark) && !strings.Contains(string(text), "TimeoutStopSec=") &&
+		strings.Contains(string(text), quoteWords([]string{dataDir}, "%%"))
+}
+
+// lingers reports whether the units run while nobody is logged in.
+func (s systemd) lingers(ctx context.Context) bool {
+	if !s.user {
+		return true
+	}
+	out, _ := runTool(ctx, "", "loginctl", "show-user", "--property", "Linger", strconv.Itoa(os.Getuid()))
+	return strings.TrimSpace(out) == "Linger=yes"
+}
+
+func (s systemd) on(ctx context.Context, command []string) error {
+	if !s.booted {
+		return fmt.Errorf("systemd: %w: the machine does not run it", errNoStarter)
+	}
+	if _, err := s.control(ctx, "show-environment"); err != nil {
+		return fmt.Errorf("systemd: %w: %w: log in as this account, not by su or sudo", errNoStarter, err)
+	}
+	if !s.lingers(ctx) {
+		if _, err := runTool(ctx, "", "loginctl", "--no-ask-password", "enable-linger"); err != nil {
+			return fmt.Errorf("systemd: %w: %w: have root run `loginctl enable-linger %d`", errNoStarter, err,
+				os.Getuid())
+		}
+	}
+	if old, err := os.ReadFile(s.path); !errors.Is(err, fs.ErrNotExist) && !strings.HasPrefix(string(old), bootMark) {
+		return fmt.Errorf("%s was not written by this command: enable it with systemctl, or remove it first", s.path)
+	}
+	text := regexp.MustCompile(`ExecStart=.*`).ReplaceAllLiteralString(unitText, "ExecStart="+quoteWords(command, "%%"))
+	if err := os.MkdirAll(filepath.Dir(s.path), 0o755); err != nil {
+		return err
+	}
+	if err := os.WriteFile(s.path, []byte(bootMark+"\n"+text), 0o644); err != nil {
+		return err
+	}
+	_, err := s.control(ctx, "reenable", unitName)
+	return err
+}
+
+func (s systemd) off(ctx context.Context) error {
+	text, _ := os.ReadFile(s.path)
+	own := strings.HasPrefix(string(text), bootMark)
+	// Without a reload, a node that runs keeps the unit's settings.
+	if s.status(ctx) != "" || own && s.booted {
+		if _, err := s.control(ctx, "--no-reload", "disable", unitName); err != nil {
+			return err
+		}
+	}
+	if own {
+		return os.Remove(s.path)
+	}
+	return nil
+}
+
+func (s systemd) status(ctx context.Context) string {
+	if links, _ := filepath.Glob(filepath.Join(filepath.Dir(s.path), "*.wants", unitName)); len(links) == 0 {
+		return ""
+	}
+	how := "the node starts at boot, by systemd"
+	if !s.lingers(ctx) {
+		how = "the node starts only when you log in, until you run `loginctl enable-linger`, by systemd"
+	}
+	if text, err := os.ReadFile(s.path); err == nil {
+		how += " (" + s.path + ")\n    " + regexp.MustCompile(`ExecStart=.*`).FindString(string(text))
+	}
+	return how
+}

@@ -1,0 +1,43 @@
+package local
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// TestBootRefusals has what the real cron and systemd of scripts/test-dist.sh and scripts/vm.sh do not refuse.
+func TestBootRefusals(t *testing.T) {
+	const table = `[ "$1" = -l ] && printf mine || cat >"$0.new"`
+	for name, c := range map[string]struct{ loginctl, crontab, unit, wantErr, wantTable string }{
+		"no lingering":        {loginctl: "exit 1", crontab: table, wantTable: "mine\n@reboot '"},
+		"an unreadable table": {loginctl: "exit 1", crontab: `[ "$1" != -l ] && cat >"$0.new"`, wantErr: "linger"},
+		"a unit of the user":  {crontab: table, unit: "[Unit]", wantErr: "not written by this command"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+			const sh = "#!/bin/sh\n"
+			for file, text := range map[string]string{
+				"systemctl": sh, "loginctl": sh + c.loginctl, "crontab": sh + c.crontab, unitName: c.unit, "lock": "{}",
+			} {
+				if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o700); err != nil {
+					t.Fatal(err)
+				}
+			}
+			s := systemd{booted: true, user: true, path: filepath.Join(dir, unitName)}
+			err := bootOn(t.Context(), []starter{s, cron{}}, dir)
+			if (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+				t.Errorf("error: %v, want %q", err, c.wantErr)
+			}
+			got, _ := os.ReadFile(filepath.Join(dir, "crontab.new"))
+			if !strings.HasPrefix(string(got), c.wantTable) || c.wantTable == "" && got != nil {
+				t.Errorf("the new crontab: %q, want %q…", got, c.wantTable)
+			}
+			if unit, err := os.ReadFile(s.path); string(unit) != c.unit || err != nil {
+				t.Errorf("the unit: %q, %v", unit, err)
+			}
+		})
+	}
+}

@@ -1,0 +1,178 @@
+package local
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+)
+
+// readyFD is the file descriptor on which a spawned node reports.
+const readyFD = 3
+
+// readyMessage is the only line that a spawned node writes to the command that has started it.
+type readyMessage struct {
+	Info  *NodeInfo `json:",omitempty"`
+	Error string    `json:",omitempty"`
+}
+
+// report is the node's end of that pipe. Without a file descriptor it does nothing.
+type report struct{ f *os.File }
+
+func newReport(fd int64) *report {
+	if fd == 0 {
+		return &report{}
+	}
+	syscall.CloseOnExec(int(fd))
+	return &report{os.NewFile(uintptr(fd), "ready")}
+}
+
+// isAwaited reports whether a command waits for the message, and will greet the user itself.
+func (r *report) isAwaited() bool { return r.f != nil }
+
+func (r *report) ready(info NodeInfo) { r.send(readyMessage{Info: &info}) }
+func (r *report) failed(err error)    { r.send(readyMessage{Error: err.Error()}) }
+
+func (r *report) send(m readyMessage) {
+	if r.f != nil {
+		// The node continues if the command has exited.
+		_ = json.NewEncoder(r.f).Encode(m)
+	}
+}
+
+func (r *report) close() {
+	if r.f != nil {
+		r.f.Close()
+	}
+}
+
+// upDetached starts the node as a process in its own session.
+func upDetached(ctx context.Context, p *command.Program, o *UpOptions) error {
+	if started, err := stopForRuntime(ctx, p, o); started || err != nil {
+		return err
+	}
+	node, err := Spawn(ctx, o, filepath.Join(o.DataDir, logName))
+	if err != nil {
+		return err
+	}
+	greet(ctx, p, node.Info, node.Info.Created || interactive(p))
+	fmt.Fprintf(p.Out, "The node runs in the background as process %d and logs to %s.\n", node.PID,
+		filepath.Join(o.DataDir, logName))
+	if !node.Info.Resumed && o.DataDir == command.DefaultDataDir() {
+		fmt.Fprintln(p.Out, "To have it started at boot: meshswarm boot on")
+	}
+	if text := logoutWarning(o.Socket); text != "" {
+		fmt.Fprintln(p.Err, text)
+	}
+	return nil
+}
+
+// spawned is a node that runs as its own process.
+type spawned struct {
+	PID  int
+	Info NodeInfo
+}
+
+// Spawn starts `meshswarm up` in its own session. It returns when the node is ready, or the reason why the start
+// failed. If ctx ends, it stops the node again.
+func Spawn(ctx context.Context, o *UpOptions, logPath string) (spawned, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return spawned{}, fmt.Errorf("find own program: %w", err)
+	}
+	if err := os.MkdirAll(filepath.Dir(logPath), 0o700); err != nil {
+		return spawned{}, fmt.Errorf("create folder for the log: %w", err)
+	}
+	log, err := os.OpenFile(logPath, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		return spawned{}, fmt.Errorf("open log: %w", err)
+	}
+	defer log.Close()
+	start, err := log.Seek(0, io.SeekEnd)
+	if err != nil {
+		return spawned{}, fmt.Errorf("open log: %w", err)
+	}
+	r, w, err := os.Pipe()
+	if err != nil {
+		return spawned{}, fmt.Errorf("make pipe: %w", err)
+	}
+	defer r.Close()
+
+	cmd := exec.Command(self, append([]string{"up", "--ready-fd", strconv.Itoa(readyFD)}, o.args()...)...)
+	cmd.Dir = "/"
+	cmd.Stdin = strings.NewReader(o.Token)
+	cmd.Stdout, cmd.Stderr = log, log
+	cmd.ExtraFiles = []*os.File{w}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	err = cmd.Start()
+	w.Close()
+	if err != nil {
+		return spawned{}, fmt.Errorf("start node: %w", err)
+	}
+	stop := context.AfterFunc(ctx, func() { _ = cmd.Process.Signal(syscall.SIGTERM) })
+	defer stop()
+
+	var message readyMessage
+	err = json.NewDecoder(r).Decode(&message)
+	if err == nil && message.Info != nil {
+		pid := cmd.Process.Pid // Release clears it
+		return spawned{PID: pid, Info: *message.Info}, cmd.Process.Release()
+	}
+	// The node is exiting, with or without a message.
+	waitErr := cmd.Wait()
+	switch {
+	case ctx.Err() != nil:
+		return spawned{}, fmt.Errorf("start of the node interrupted: %w; its log is %s", context.Cause(ctx), logPath)
+	case message.Error != "":
+		return spawned{}, errors.New(message.Error)
+	}
+	return spawned{}, fmt.Errorf("the node ended before it was ready (%v); the end of its log %s:\n%s", waitErr,
+		logPath, Tail(logPath, start, 2048))
+}
+
+// logoutWarning says what happens to a node in the background when the account's last session ends: systemd removes the
+// folder with its socket, and often kills its processes. It is empty if that does not apply.
+func logoutWarning(socket string) string {
+	me, err := user.Current()
+	if err != nil || !removedAtLogout(socket, fmt.Sprintf("/run/user/%s/", me.Uid),
+		filepath.Join("/var/lib/systemd/linger", me.Username)) {
+		return ""
+	}
+	return "Your last logout removes this node's socket, and may stop the node and its engine. To keep them: " +
+		"loginctl enable-linger"
+}
+
+// removedAtLogout reports whether a socket is in the account's runtime folder, and systemd removes that folder at the
+// last logout, because the account does not linger.
+func removedAtLogout(socket, runtime, lingers string) bool {
+	_, err := os.Stat(lingers)
+	return strings.HasPrefix(socket, runtime) && errors.Is(err, fs.ErrNotExist)
+}
+
+// Tail returns what was written to a file after an offset, but not more than its last most bytes.
+func Tail(path string, after, most int64) string {
+	f, err := os.Open(path)
+	if err != nil {
+		return err.Error()
+	}
+	defer f.Close()
+	if info, err := f.Stat(); err == nil {
+		after = max(after, info.Size()-most)
+	}
+	text, err := io.ReadAll(io.NewSectionReader(f, after, most))
+	if err != nil {
+		return err.Error()
+	}
+	return strings.TrimSpace(string(text))
+}

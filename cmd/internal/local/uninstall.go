@@ -1,0 +1,250 @@
+package local
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/api"
+	nodeprogram "github.com/meshswarm/meshswarm/agent/program"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+)
+
+// installedList is where dist/install.sh lists the files that it has installed, from the folder above the program's.
+const installedList = "share/meshswarm.files"
+
+// UninstallCommand is `uninstall`.
+func UninstallCommand(p *command.Program) *cli.Command {
+	dataDir := command.DefaultDataDir()
+	var force, volumes bool
+	return &cli.Command{
+		Name: "uninstall", Usage: "Remove this machine's node, what it has made, and the program",
+		Description: "It says what it will remove, and asks. Volumes stay unless you add --volumes. A program that " +
+			"install.sh has not\ninstalled stays, too, and the command that removes it is named.",
+		Flags: []cli.Flag{
+			flags.String(&dataDir, "data-dir", "Data folder of the node"),
+			flags.Bool(&force, "force,f", "Do not prompt for confirmation"),
+			flags.Bool(&volumes, "volumes", "Also remove the volumes of the node's tasks, with their data"),
+		},
+		Action: func(c *cli.Context) error {
+			if err := command.NoArgs(c); err != nil {
+				return err
+			}
+			dir, err := filepath.Abs(dataDir)
+			if err != nil {
+				return err
+			}
+			last, err := datadir.LastOwner(dir)
+			if err != nil && (c.IsSet("data-dir") || !errors.Is(err, fs.ErrNotExist)) {
+				return fmt.Errorf("%s is not the data folder of a node of this account: %w", dir, err)
+			}
+			if err != nil {
+				if err := otherDataDir(c.Context, p, "uninstall"); err != nil {
+					return err
+				}
+			}
+			if p.NamesNode() && p.Address() != "unix://"+last.Socket {
+				return fmt.Errorf("the node at %s is not the one of %s: name its folder with --data-dir",
+					p.Address(), dir)
+			}
+			return uninstall(c.Context, p, dir, last, force, volumes)
+		},
+	}
+}
+
+// uninstall removes the node of a folder, if that had an owner, and the program.
+func uninstall(ctx context.Context, p *command.Program, dir string, last datadir.Owner, force, volumes bool) error {
+	self, err := os.Executable()
+	if err != nil {
+		return fmt.Errorf("find own program: %w", err)
+	}
+	files, boot := installedFiles(self), bootStatus(ctx)
+	var plan []string
+	if strings.Contains(boot, "--data-dir") && !strings.Contains(unescapePercent.Replace(boot), "'"+dir+"'") {
+		files, boot = nil, "" // both are another node's
+	}
+	other := otherNode(self, dir, last)
+	if other != "" {
+		files = nil
+	}
+	if last.Socket != "" {
+		member := agent.ReadLastMembership(dir)
+		if err := checkNotNeeded(ctx, dir, last, member); err != nil {
+			return err
+		}
+		plan = nodePlan(dir, member, volumes)
+	}
+	if boot != "" {
+		plan = append(plan, "the start at boot")
+	}
+	if len(files) > 0 {
+		plan = append(plan, self+", with its manual pages and completions")
+	}
+	if len(plan) > 0 && !force {
+		if yes, err := p.Confirm("This removes:\n  - " + strings.Join(plan, "\n  - ")); !yes {
+			return err
+		}
+	}
+	if boot != "" {
+		if err := bootOff(ctx, starters()); err != nil {
+			return err
+		}
+	}
+	if last.Socket == "" {
+		fmt.Fprintf(p.Out, "There is no node in %s. One in another folder is removed only with --data-dir.\n", dir)
+	} else if err := removeNode(ctx, p, dir, last, volumes); err != nil {
+		return err
+	}
+	if other != "" {
+		fmt.Fprintf(p.Out, "The program stays for %s.\n", other)
+		return nil
+	}
+	return removeProgram(ctx, p, self, files)
+}
+
+var unescapePercent = strings.NewReplacer("%%", "%", `\%`, "%")
+
+// otherDataDir returns an error that names the folder of the node that answers on this machine, if one does. It is for
+// a command that has found no node in the default folder.
+func otherDataDir(ctx context.Context, p *command.Program, command string) error {
+	if !strings.HasPrefix(p.Address(), "unix://") {
+		return nil
+	}
+	node, err := p.Client()
+	if err != nil {
+		return nil
+	}
+	defer node.Close()
+	dir := dataDirOf(ctx, node)
+	if dir == "" {
+		return nil
+	}
+	return fmt.Errorf("the node that runs here has a data folder of its own: meshswarm %s --data-dir %s", command,
+		output.ShellWord(dir))
+}
+
+// dataDirOf returns a node's data folder, or "" if the node does not say.
+func dataDirOf(ctx context.Context, node *client.Client) string {
+	ctx, cancel := context.WithTimeout(ctx, command.AskTimeout)
+	defer cancel()
+	var machine api.Machine
+	_ = command.CallAPI(ctx, node, http.MethodGet, "/meshswarm/machine", &machine)
+	return machine.DataDir
+}
+
+// nodePlan says what the removal of a node takes with it.
+func nodePlan(dir string, member agent.LastMembership, volumes bool) []string {
+	plan := []string{"the node of " + dir + ", with its containers and its membership"}
+	if member.Manager {
+		plan = append(plan, "the swarm, with all services, secrets and configs, if this is its only manager")
+	}
+	if volumes {
+		return append(plan, "its volumes, with their data")
+	}
+	plan[0] += ", but not its volumes (--volumes)"
+	return plan
+}
+
+func removeNode(ctx context.Context, p *command.Program, dir string, last datadir.Owner, volumes bool) error {
+	if last.Runs(ctx) {
+		node, err := command.DialHost("unix://" + last.Socket)
+		if err != nil {
+			return err
+		}
+		defer node.Close()
+		if _, err := RequestDown(ctx, node, p.Err); err != nil {
+			return err
+		}
+		if err := awaitExit(ctx, node); err != nil {
+			return err
+		}
+	}
+	lock, err := datadir.Lock(ctx, dir, last.Socket)
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	member := agent.ReadLastMembership(dir)
+	kept, err := agent.Uninstall(ctx, dir, volumes)
+	if err != nil {
+		return fmt.Errorf("remove the node: %s: run the command again when that is mended", err) // not a node's error
+	}
+	// What cannot be removed here is not empty, and so not only the node's.
+	_, _ = os.Remove(filepath.Join(dir, logName)), os.Remove(filepath.Join(dir, logName+".1"))
+	if left, _ := os.ReadDir(dir); len(left) == 1 { // otherwise the lock marks the folder for another run
+		_ = os.Remove(filepath.Join(dir, "lock"))
+	}
+	if !last.Answers(ctx) {
+		_ = os.Remove(last.Socket)
+	}
+	for up := filepath.Dir(last.Socket); strings.Contains(up, "/meshswarm") && os.Remove(up) == nil; {
+		up = filepath.Dir(up)
+	}
+	fmt.Fprintln(p.Out, "The node is removed.")
+	if member.NodeID != "" && !member.Manager {
+		fmt.Fprintf(p.Out, "To take it off its swarm's list, run on a manager: meshswarm node rm --force %s\n",
+			member.NodeID)
+	}
+	if len(kept) > 0 {
+		fmt.Fprintf(p.Out, "These volumes stay:\n  %s\n", strings.Join(kept, "\n  "))
+	}
+	if err := os.Remove(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		fmt.Fprintf(p.Out, "%s stays, because it is not empty.\n", dir)
+		if len(kept) > 0 && filepath.IsAbs(kept[0]) { // rm may not do: their files can be those of other user IDs
+			fmt.Fprintf(p.Out, "To remove those volumes later, with any copy of the program: meshswarm uninstall "+
+				"--volumes --data-dir %s\n", output.ShellWord(dir))
+		}
+	}
+	return nil
+}
+
+// installedFiles returns what install.sh has installed with a program, if this account may remove it.
+func installedFiles(program string) (files []string) {
+	prefix := filepath.Dir(filepath.Dir(program))
+	list, err := os.ReadFile(filepath.Join(prefix, installedList))
+	if err != nil || program != filepath.Join(prefix, "bin", "meshswarm") ||
+		unix.Access(filepath.Dir(program), unix.W_OK) != nil {
+		return nil
+	}
+	for _, name := range append(strings.Fields(string(list)), installedList) {
+		if filepath.IsLocal(name) {
+			files = append(files, filepath.Join(prefix, name))
+		}
+	}
+	return files
+}
+
+func removeProgram(ctx context.Context, p *command.Program, self string, files []string) error {
+	if _, err := os.Stat(filepath.Join(command.DefaultLabDir(), "lab.json")); err == nil {
+		fmt.Fprintln(p.Out, "The program stays, because there is a lab: run `meshswarm lab down`, then this again.")
+		return nil
+	}
+	for _, f := range files {
+		if err := os.Remove(f); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	switch manager := nodeprogram.PackageManager(ctx, self); {
+	case len(files) > 0:
+		fmt.Fprintf(p.Out, "%s is removed.\n", self)
+	case manager != "":
+		fmt.Fprintf(p.Out, "The program belongs to a package: sudo %s remove meshswarm\n", manager)
+	default:
+		fmt.Fprintf(p.Out, "The program stays. If no other node needs it, its owner removes it: rm %s\n",
+			output.ShellWord(self))
+	}
+	return nil
+}

@@ -1,0 +1,116 @@
+package local
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+)
+
+// interactive reports whether the output is a terminal. The output of a node that a service manager starts goes into a
+// log.
+func interactive(p *command.Program) bool {
+	return output.IsTerminal(p.Out)
+}
+
+// NoLeader describes a node that has resumed and found no leader.
+const NoLeader = "no leader of its swarm answers: its tasks keep running, and nothing can be changed until a " +
+	"majority of the managers is up and reachable (see `meshswarm doctor`)"
+
+// engineUsed is a line that says where the node's containers run; empty if that is not known.
+func engineUsed(info NodeInfo) string {
+	text := "\nIts containers run on the engine at " + info.Engine
+	switch info.Engine {
+	case "":
+		return ""
+	case agent.RuntimeBuiltin:
+		text = fmt.Sprintf("\nIts containers run on the built-in engine, with %s (%s)", RuntimeWords(info.OCIRuntime),
+			info.RuntimeWhy)
+	}
+	if info.RuntimeLimits != "" {
+		text += ".\n" + info.RuntimeLimits
+	}
+	return text + "."
+}
+
+// greet prints what the user needs next, with or without the join tokens.
+func greet(ctx context.Context, p *command.Program, info NodeInfo, tokens bool) {
+	defer fmt.Fprint(p.Err, info.Overlaps)
+	if info.StartError != "" { // last, where it is seen
+		defer fmt.Fprintf(p.Err, "WARNING: no container can start here, so the node gets no tasks: %s.\n"+
+			"`meshswarm doctor` says what to do.\n\n", info.StartError)
+	}
+	if info.Problem != "" {
+		fmt.Fprintf(p.Err, "Node %s runs, but %s\n", info.NodeID, info.Problem)
+		return
+	}
+	if info.Alone {
+		fmt.Fprintf(p.Err, "Node %s runs, but %s\n", info.NodeID, NoLeader)
+		return
+	}
+	socket := "unix://" + info.Socket
+	flag := ""
+	if info.Socket != command.DefaultSocket() {
+		flag = "-H " + output.ShellWord(socket) + " "
+	}
+	if info.State == swarm.LocalNodeStateLocked {
+		fmt.Fprintf(p.Out, "The node runs and is locked: it does no work in its swarm until it has the swarm's "+
+			"unlock key.\n\n    meshswarm %sswarm unlock\n\n", flag)
+		return
+	}
+	if info.State == swarm.LocalNodeStateInactive {
+		fmt.Fprintf(p.Out, "The node runs and is not part of a swarm.%s\n\nTo create one, or to join one:\n\n"+
+			"    meshswarm %sswarm init\n    meshswarm %sswarm join --token TOKEN HOST:PORT\n\n",
+			engineUsed(info), flag, flag)
+		greetDocker(p, socket)
+		return
+	}
+	how := "joined"
+	switch {
+	case info.Created:
+		how = "created"
+	case info.Resumed:
+		how = "is back in"
+	}
+	role := "worker"
+	if info.Manager {
+		role = "manager"
+	}
+	fmt.Fprintf(p.Out, "Node %s %s swarm %s as %s (%s).%s\n\n", info.NodeID, how, info.SwarmID, role,
+		info.AdvertiseAddr,
+		engineUsed(info))
+	if info.Manager {
+		greetManager(ctx, p, socket, flag, tokens)
+	}
+	greetDocker(p, socket)
+}
+
+func greetDocker(p *command.Program, socket string) {
+	fmt.Fprintf(p.Out, "To use the docker command on this node:\n\n    export DOCKER_HOST=%s\n\n",
+		output.ShellWord(socket))
+}
+
+func greetManager(ctx context.Context, p *command.Program, socket, flag string, tokens bool) {
+	node, err := command.DialHost(socket)
+	if err != nil {
+		fmt.Fprintln(p.Err, p.DescribeError(err))
+		return
+	}
+	defer node.Close()
+	var join command.JoinInfo
+	if tokens {
+		join, err = command.ReadJoinInfo(ctx, node)
+	}
+	if tokens && err == nil {
+		join.Print(p.Out, "worker")
+		join.Print(p.Out, "manager")
+	} else {
+		fmt.Fprintf(p.Out, "How another machine joins: meshswarm %sjoin-token worker|manager\n\n", flag)
+	}
+	fmt.Fprintf(p.Out, "To deploy:\n\n    meshswarm %sservice create --name web --replicas 3 --publish 8080:80 "+
+		"nginx\n    meshswarm %sservice ps web\n\n", flag, flag)
+}

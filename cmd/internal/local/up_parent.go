@@ -1,0 +1,88 @@
+package local
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/parent"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
+)
+
+// becomeParent locks the data directory, and turns this process into the node's parent (agent/parent), which starts
+// the agent with these options. It returns only after an error.
+func becomeParent(ctx context.Context, p *command.Program, o *UpOptions) error {
+	report := newReport(o.readyFD)
+	defer report.close()
+	err := o.execParent(ctx)
+	if ctx.Err() == nil {
+		report.failed(errors.New(p.DescribeError(err)))
+	}
+	return err
+}
+
+func (o *UpOptions) execParent(ctx context.Context) error {
+	program, err := os.Executable()
+	if err != nil {
+		return fmt.Errorf("find own program: %w", err)
+	}
+	lock, err := datadir.Lock(ctx, o.DataDir, o.Socket)
+	if by, oerr := datadir.LastOwner(o.DataDir); err != nil && o.Join != "" && oerr == nil && by.Locked {
+		return fmt.Errorf("a node already runs with data directory %s: process %d. If it is in another swarm than "+
+			"the token's, run `meshswarm -H unix://%s leave --force`, which removes its tasks, and then join again",
+			o.DataDir, by.PID, by.Socket)
+	} else if err != nil {
+		return err
+	}
+	defer lock.Close()
+	c := parent.Config{
+		Program:   program,
+		FirstArgs: append([]string{"up"}, o.args()...),
+		// Later agents resume with the flags on disk, and repeat nothing that is for one start only.
+		NextArgs: []string{
+			"up", "--no-swarm", "--data-dir", o.DataDir, "--socket", o.Socket, "--log-level", o.LogLevel,
+		},
+		LockFD:  int(lock.Fd()),
+		ReadyFD: int(o.readyFD),
+		Log:     ownLog(o.DataDir, o.readyFD != 0),
+	}
+	argv := os.Args
+	if o.Token != "" {
+		if err := passToken(o.Token); err != nil {
+			return fmt.Errorf("pass the join token to the node: %w", err)
+		}
+		// Every account on the machine can read the arguments as long as the node runs.
+		if slices.ContainsFunc(argv, func(a string) bool { return strings.Contains(a, o.Token) }) {
+			argv = append([]string{os.Args[0]}, c.FirstArgs...)
+		}
+	}
+	if o.readyFD != 0 {
+		c.FirstArgs = append(c.FirstArgs, "--ready-fd", strconv.Itoa(parent.ReadyFD))
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return parent.Become(c, argv)
+}
+
+// passToken makes the token the standard input.
+func passToken(token string) error {
+	r, w, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	_, err = w.WriteString(token) // a pipe holds more than maxToken
+	w.Close()
+	if err != nil {
+		return err
+	}
+	return unix.Dup3(int(r.Fd()), int(os.Stdin.Fd()), 0)
+}

@@ -1,0 +1,100 @@
+package local
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// stopForRuntime stops a running node with its tasks, if these options give it another runtime and it can start with
+// them. A node of systemd it also starts again, and reports that.
+func stopForRuntime(ctx context.Context, p *command.Program, o *UpOptions) (started bool, err error) {
+	last, err := datadir.LastOwner(o.DataDir)
+	if o.OCIRuntime == "" || err != nil {
+		return false, nil
+	}
+	cfg := o.Config
+	cfg.Program = o.programFlags()
+	if changes, err := agent.ChangesRuntime(cfg); err != nil || !changes {
+		return false, err
+	}
+	if !last.Runs(ctx) {
+		fmt.Fprintln(p.Err, "The runtime changes: containers that still run are stopped, and their tasks replaced.")
+		return false, nil
+	}
+	manager := newSystemd()
+	inUnit := manager.runs(ctx, last.PID)
+	node, err := command.DialHost("unix://" + last.Socket)
+	if err != nil {
+		return false, err
+	}
+	defer node.Close()
+	fmt.Fprintln(p.Err, "The node stops with its containers, and starts again with the other runtime.")
+	if _, err := RequestDown(ctx, node, p.Err); err != nil { // the start stops what still runs
+		return false, err
+	}
+	if err := awaitExit(ctx, node); err != nil || !inUnit {
+		return false, err
+	}
+	lock, err := datadir.Lock(ctx, o.DataDir, o.Socket)
+	if err != nil {
+		return false, err
+	}
+	err = agent.KeepFlags(cfg)
+	if lock.Close(); err != nil {
+		return false, err
+	}
+	if _, err := manager.control(ctx, "restart", unitName); err != nil {
+		return false, err
+	}
+	return true, awaitUnit(ctx, p, manager, o)
+}
+
+// awaitUnit returns when the node that systemd has started answers, and says which runtime it has.
+func awaitUnit(ctx context.Context, p *command.Program, manager systemd, o *UpOptions) error {
+	tick := time.NewTicker(200 * time.Millisecond)
+	defer tick.Stop()
+	for !(datadir.Owner{Socket: o.Socket}).Answers(ctx) {
+		if _, err := manager.control(ctx, "is-active", "--quiet", unitName); err != nil {
+			return fmt.Errorf("the node has not started again: its log in %s says why", o.DataDir)
+		}
+		<-tick.C
+	}
+	runtime, why, _, err := agent.RuntimeOf(o.DataDir)
+	if err != nil {
+		return err
+	}
+	name, limits, _ := DescribeRuntime(runtime)
+	info := NodeInfo{Engine: agent.RuntimeBuiltin, OCIRuntime: name, RuntimeWhy: why, RuntimeLimits: limits}
+	fmt.Fprintf(p.Out, "systemd has started the node again.%s\n", engineUsed(info))
+	return nil
+}
+
+// RuntimeWords names a runtime in a sentence. Without a name it is gVisor, as in agent.Info.
+func RuntimeWords(name string) string {
+	switch name {
+	case "", state.GVisor:
+		return "gVisor"
+	case engine.NativeRuntime:
+		return "the native runtime"
+	}
+	return name
+}
+
+// DescribeRuntime returns the name of a value of --oci-runtime, and what containers cannot do with it here.
+func DescribeRuntime(runtime string) (name, limits string, err error) {
+	if runtime == agent.RuntimeBuiltin {
+		return "", "", nil
+	}
+	n, err := engine.FindNative(runtime)
+	if err != nil {
+		return "", "", err
+	}
+	return n.Name, n.Limits(), nil
+}

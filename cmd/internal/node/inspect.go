@@ -1,0 +1,116 @@
+package node
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+)
+
+func inspectCommand(p *command.Program) *cli.Command {
+	var format string
+	var pretty bool
+	return &cli.Command{
+		Name: "inspect", Usage: "Display detailed information on one or more nodes", ArgsUsage: "self|NODE [NODE...]",
+		Flags: []cli.Flag{
+			flags.String(&format, "format,f", command.InspectUsage),
+			flags.Bool(&pretty, "pretty", "Print the information in a human friendly format"),
+		},
+		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
+			if pretty && format != "" {
+				return errors.New("--format is incompatible with human friendly format")
+			}
+			if pretty {
+				format = nodePretty
+			}
+			return p.Inspect(c.Args().Slice(), format, pretty, func(name string) (any, []byte, error) {
+				id, err := command.NodeID(c.Context, node, name)
+				if err != nil {
+					return nil, nil, err
+				}
+				n, raw, err := node.NodeInspectWithRaw(c.Context, id)
+				if err != nil || !strings.Contains(format, ".Way") {
+					return n, raw, err
+				}
+				out := nodeWithWay{Node: n}
+				if n.Status.State != swarm.NodeStateDown { // the attempt would take seconds
+					ways, _ := pathsFrom(c.Context, node, n.ID) // the rest is worth showing without it
+					out.Way = ways[n.ID]
+				}
+				return out, raw, nil
+			})
+		}),
+	}
+}
+
+// nodeWithWay is a node, and how the one that answers reaches it.
+type nodeWithWay struct {
+	swarm.Node
+	Way string
+}
+
+const nodePretty = `ID:			{{.ID}}
+{{- with .Spec.Name}}
+Name:			{{.}}
+{{- end}}
+{{- with .Spec.Labels}}
+Labels:
+{{- range $k, $v := .}}
+ - {{$k}}{{if $v}}={{$v}}{{end}}
+{{- end}}{{end}}
+Hostname:		{{.Description.Hostname}}
+Joined at:		{{.CreatedAt}}
+Status:
+ State:			{{title (print .Status.State)}}
+{{- with .Status.Message}}
+ Message:		{{.}}
+{{- end}}
+ Availability:		{{title (print .Spec.Availability)}}
+{{- with .Status.Addr}}
+ Address:		{{.}}
+{{- end}}
+{{- with .Way}}
+ Way:			{{.}}
+{{- end}}
+{{- with .ManagerStatus}}
+Manager Status:
+ Address:		{{.Addr}}
+ Raft Status:		{{title (print .Reachability)}}
+ Leader:		{{if .Leader}}Yes{{else}}No{{end}}
+{{- end}}
+Platform:
+ Operating System:	{{.Description.Platform.OS}}
+ Architecture:		{{.Description.Platform.Architecture}}
+Resources:
+ CPUs:			{{cpus .Description.Resources.NanoCPUs}}
+ Memory:		{{memory .Description.Resources.MemoryBytes}}
+{{- with .Description.Resources.GenericResources}}
+ Generic:		{{resources .}}
+{{- end}}
+{{- with plugins .Description.Engine.Plugins}}
+Plugins:
+{{- range $type, $names := .}}
+ {{$type}}:		{{join $names ", "}}
+{{- end}}{{end}}
+Engine Version:		{{.Description.Engine.EngineVersion}}
+{{- with runtime .Description}}
+Runtime:		{{.}}
+{{- end}}
+{{- with .Description.Engine.Labels}}
+Engine Labels:
+{{- range $k, $v := .}}
+ - {{$k}}{{if $v}}={{$v}}{{end}}
+{{- end}}{{end}}
+{{- with .Description.TLSInfo}}{{if .TrustRoot}}
+TLS Info:
+ TrustRoot:
+{{.TrustRoot}}
+ Issuer Subject:	{{base64 .CertIssuerSubject}}
+ Issuer Public Key:	{{base64 .CertIssuerPublicKey}}
+{{- end}}{{end}}
+`

@@ -1,0 +1,231 @@
+// Package node has the commands for the nodes of a swarm.
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"sort"
+	"strings"
+
+	"github.com/docker/cli/cli/command/formatter"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"github.com/fvbommel/sortorder"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/cmd/internal/service"
+)
+
+const nodeTable = "table {{.ID}} {{if .Self}}*{{else}} {{ end }}" +
+	"\t{{.Hostname}}\t{{.Status}}\t{{.Availability}}\t{{.ManagerStatus}}\t{{.EngineVersion}}"
+
+// Command is `node`.
+func Command(p *command.Program) *cli.Command {
+	return &cli.Command{
+		Name: "node", Usage: "Manage Swarm nodes",
+		Subcommands: []*cli.Command{
+			demoteCommand(p), inspectCommand(p), listCommand(p), logsCommand(p), promoteCommand(p), psCommand(p),
+			removeCommand(p),
+			updateCommand(p),
+		},
+	}
+}
+
+func listCommand(p *command.Program) *cli.Command {
+	var list command.ListFlags
+	return &cli.Command{
+		Name: "ls", Aliases: []string{"list"}, Usage: "List nodes in the swarm",
+		Flags: list.Flags("Only display IDs"),
+		Action: func(c *cli.Context) error {
+			if err := command.NoArgs(c); err != nil {
+				return err
+			}
+			node, err := p.Client()
+			if err != nil {
+				return err
+			}
+			nodes, err := node.NodeList(c.Context, swarm.NodeListOptions{Filters: list.Filter.Value()})
+			if err != nil {
+				return err
+			}
+			self := ""
+			if len(nodes) > 0 && !list.Quiet {
+				info, err := node.Info(c.Context)
+				if err != nil {
+					return err
+				}
+				self = info.Swarm.NodeID
+			}
+			var ways map[string]string
+			if strings.Contains(list.Format, ".Way") { // it takes some time
+				if ways, err = pathsFrom(c.Context, node, ""); err != nil {
+					return err
+				}
+			}
+			return printNodes(p, &list, nodes, self, ways)
+		},
+	}
+}
+
+func printNodes(
+	p *command.Program, list *command.ListFlags, nodes []swarm.Node, self string, ways map[string]string,
+) error {
+	sort.Slice(nodes, func(i, j int) bool {
+		return sortorder.NaturalLess(nodes[i].Description.Hostname, nodes[j].Description.Hostname)
+	})
+	header := &Row{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+		"ID":            "ID",
+		"Self":          "",
+		"Hostname":      "HOSTNAME",
+		"Status":        formatter.StatusHeader,
+		"Availability":  "AVAILABILITY",
+		"ManagerStatus": "MANAGER STATUS",
+		"EngineVersion": "ENGINE VERSION",
+		"TLSStatus":     "TLS STATUS",
+		"Version":       "MESHSWARM",
+		"Problem":       "PROBLEM",
+		"Way":           "WAY",
+	}}}
+	table, setting, newest := nodeTable, "nodesFormat", NewestLevel(nodes)
+	if !SameVersion(nodes) {
+		table, setting = table+"\t{{.Version}}", ""
+	}
+	if anyProblem(nodes) {
+		table, setting = table+"\t{{.Problem}}", ""
+	}
+	return output.Table(list.Formatter(p, table, setting), header, nodes, func(n swarm.Node) formatter.SubContext {
+		return &Row{n: n, self: self, newest: newest, way: ways[n.ID]}
+	})
+}
+
+// Row has the columns of node ls; its methods are the fields of --format.
+type Row struct {
+	formatter.HeaderContext
+	n    swarm.Node
+	self string
+	// newest is the highest level that a node's program supports.
+	newest int
+	way    string
+}
+
+// NewRow returns the row of a node. newest is the highest level among all nodes.
+func NewRow(n swarm.Node, newest int) *Row { return &Row{n: n, newest: newest} }
+
+// MarshalJSON implements json.Marshaler: an object of all columns, without the way if that was not asked for.
+func (r *Row) MarshalJSON() ([]byte, error) {
+	all, err := formatter.MarshalJSON(r)
+	if err != nil || r.way != "" {
+		return all, err
+	}
+	var columns map[string]any
+	if err := json.Unmarshal(all, &columns); err != nil {
+		return nil, err
+	}
+	delete(columns, "Way")
+	return json.Marshal(columns)
+}
+
+// ID and the other methods are the columns.
+func (r *Row) ID() string            { return r.n.ID }
+func (r *Row) Self() bool            { return r.n.ID == r.self }
+func (r *Row) Hostname() string      { return r.n.Description.Hostname }
+func (r *Row) Status() string        { return formatter.PrettyPrint(r.n.Status.State) }
+func (r *Row) Availability() string  { return formatter.PrettyPrint(r.n.Spec.Availability) }
+func (r *Row) EngineVersion() string { return r.n.Description.Engine.EngineVersion }
+
+// Way is how the node that answers reaches this one.
+func (r *Row) Way() string { return r.way }
+
+// Version is that of meshswarm on the node.
+func (r *Row) Version() string { return nodeVersion(r.n, r.newest) }
+
+// ManagerStatus is empty for a worker.
+func (r *Row) ManagerStatus() string {
+	switch m := r.n.ManagerStatus; {
+	case m == nil:
+		return ""
+	case m.Leader:
+		return "Leader"
+	default:
+		return formatter.PrettyPrint(m.Reachability)
+	}
+}
+
+// TLSStatus says whether the node has a certificate of the swarm's current CA.
+func (r *Row) TLSStatus() string {
+	if r.n.Description.TLSInfo.TrustRoot == "" {
+		return "Unknown"
+	}
+	return "Ready"
+}
+
+func psCommand(p *command.Program) *cli.Command {
+	var list command.ListFlags
+	return &cli.Command{
+		Name: "ps", Usage: "List tasks running on one or more nodes, defaults to current node", ArgsUsage: "[NODE...]",
+		Flags: append(list.Flags("Only display task IDs"), list.TruncFlag(), list.ResolveFlag()),
+		Action: func(c *cli.Context) error {
+			node, err := p.Client()
+			if err != nil {
+				return err
+			}
+			names := c.Args().Slice()
+			if len(names) == 0 {
+				names = []string{"self"}
+			}
+			var tasks []swarm.Task
+			var failures []error
+			for _, name := range names {
+				found, err := nodeTasks(c.Context, node, &list, name)
+				if client.IsErrConnectionFailed(err) {
+					return err
+				}
+				if err != nil {
+					failures = append(failures, err)
+				}
+				tasks = append(tasks, found...)
+			}
+			if len(failures) == 0 || len(tasks) > 0 {
+				failures = append(failures, service.PrintTasks(c.Context, p, node, &list, tasks))
+			}
+			return errors.Join(failures...)
+		},
+	}
+}
+
+func nodeTasks(ctx context.Context, node *client.Client, list *command.ListFlags, name string) ([]swarm.Task, error) {
+	id, err := command.NodeID(ctx, node, name)
+	if err != nil {
+		return nil, err
+	}
+	found, _, err := node.NodeInspectWithRaw(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	filter := list.Filter.Value().Clone()
+	filter.Add("node", found.ID)
+	return node.TaskList(ctx, swarm.TaskListOptions{Filters: filter})
+}
+
+func removeCommand(p *command.Program) *cli.Command {
+	var force bool
+	return &cli.Command{
+		Name: "rm", Aliases: []string{"remove"}, Usage: "Remove one or more nodes from the swarm",
+		ArgsUsage: "NODE [NODE...]",
+		Flags:     []cli.Flag{flags.Bool(&force, "force,f", "Force remove a node from the swarm")},
+		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
+			return p.ForEachName(c.Args().Slice(), func(name string) error {
+				warnings := dataOn(c.Context, node, name)
+				if err := node.NodeRemove(c.Context, name, swarm.NodeRemoveOptions{Force: force}); err != nil {
+					return err
+				}
+				p.Warn(warnings)
+				return nil
+			})
+		}),
+	}
+}

@@ -1,0 +1,39 @@
+package node
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+)
+
+// pathsFrom returns how a node reaches the one with an ID, or without it all others, by their IDs.
+func pathsFrom(ctx context.Context, node *client.Client, id string) (map[string]string, error) {
+	var peers []api.PeerProbe
+	if err := command.CallAPI(ctx, node, http.MethodGet, "/meshswarm/peers?node="+url.QueryEscape(id),
+		&peers); err != nil {
+		return nil, err
+	}
+	ways := make(map[string]string, len(peers))
+	for _, p := range peers {
+		ways[p.ID] = PathTo(p)
+	}
+	return ways, nil
+}
+
+// PathTo says how a peer is reached: "direct", "through MANAGER", "none" or "down".
+func PathTo(p api.PeerProbe) string {
+	switch {
+	case p.Err != "" && p.Down:
+		return "down"
+	case p.Err != "":
+		return "none"
+	case p.Relay != "":
+		return "through " + p.Relay
+	}
+	return "direct"
+}

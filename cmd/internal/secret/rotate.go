@@ -1,0 +1,116 @@
+package secret
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/converge"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+)
+
+func rotateCommand(p *command.Program, k *Kind) *cli.Command {
+	var detach, quiet bool
+	return &cli.Command{
+		Name: "rotate", Usage: "Replace the content of a " + k.Name + " in all services that use it",
+		ArgsUsage: "NAME FILE|-",
+		Description: "The new content takes over the name, and every service that uses the " + k.Name +
+			" gets it in a rolling update, according\n" +
+			"to its --update-* flags. If one of these updates fails, all services return to the old content, which " +
+			"gets its name back.\n" +
+			"Otherwise the old version remains, under another name, as long as `service rollback` could need it.",
+		Flags: []cli.Flag{
+			flags.Bool(&detach, "detach,d", "Exit immediately instead of waiting for the services to be updated"),
+			flags.Bool(&quiet, "quiet,q", "Suppress progress output"),
+		},
+		Action: func(c *cli.Context) error {
+			if err := command.ExactArgs(c, 2); err != nil {
+				return err
+			}
+			data, err := readContent(p, k, c.Args().Get(1))
+			if err != nil {
+				return err
+			}
+			node, err := p.Client()
+			if err != nil {
+				return err
+			}
+			return rotate(c.Context, p, node, k, c.Args().First(), data, detach, quiet)
+		},
+	}
+}
+
+func rotate(ctx context.Context, p *command.Program, node *client.Client, k *Kind, name string, data []byte, detach,
+	quiet bool) error {
+	var made api.RotateResponse
+	if err := command.CallAPIWithBody(ctx, node, http.MethodPost,
+		"/meshswarm/"+k.Name+"s/"+url.PathEscape(name)+"/rotate",
+		data, &made); err != nil {
+		return err
+	}
+	fmt.Fprintln(p.Out, made.ID)
+	if detach {
+		return nil
+	}
+	var failed error
+	for _, id := range made.Services {
+		service, _, err := node.ServiceInspectWithRaw(ctx, id, swarm.ServiceInspectOptions{})
+		if errdefs.IsNotFound(err) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		if !quiet {
+			fmt.Fprintf(p.Err, "%s:\n", service.Spec.Name)
+		}
+		if failed = converge.Wait(ctx, p, node, id, converge.Options{Quiet: quiet}); failed != nil {
+			break
+		}
+	}
+	if failed == nil {
+		if _, _, err := k.inspect(ctx, node, made.ID); err == nil || !errdefs.IsNotFound(err) {
+			return err
+		}
+	}
+	if err := awaitRevert(ctx, p, node, k, made.ID); err != nil {
+		return err
+	}
+	fmt.Fprintf(p.Err, "%s %s has its old content again, in all services: an update to the new one failed\n", k.Name,
+		name)
+	if failed == nil {
+		return &command.StatusError{Code: 1}
+	}
+	return failed
+}
+
+// awaitRevert waits until the swarm has given up the new version.
+func awaitRevert(ctx context.Context, p *command.Program, node *client.Client, k *Kind, id string) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	for {
+		_, _, err := k.inspect(ctx, node, id)
+		switch {
+		case errdefs.IsNotFound(err):
+			return nil
+		case ctx.Err() != nil:
+			return fmt.Errorf("the services do not run with the new %s, and the swarm continues to try: see "+
+				"`meshswarm service ps`", k.Name)
+		case err != nil:
+			return err
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(200 * time.Millisecond):
+		}
+	}
+}

@@ -1,0 +1,95 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+)
+
+// What users of Compose type, and what they mean by it. Commands that only read take what was meant. Those that change
+// something say what to type. The hints for unknown commands and flags are in package command.
+
+// noSuchServiceError is the error for a name that no service has.
+type noSuchServiceError struct{ text string }
+
+func (e *noSuchServiceError) Error() string { return e.text }
+
+// servicesMeant returns the services that a name stands for in Compose, sorted: all those of the stack with that name,
+// or else those that have it as their key in a stack's file.
+func servicesMeant(ctx context.Context, node *client.Client, name string) (names []string, stack bool) {
+	// Without the list, the caller's error stands.
+	all, _ := node.ServiceList(ctx, swarm.ServiceListOptions{
+		Filters: filters.NewArgs(filters.Arg("label", compose.LabelStack)),
+	})
+	var members []string
+	for _, s := range all {
+		switch of := s.Spec.Labels[compose.LabelStack]; {
+		case of == "":
+		case of == name:
+			members = append(members, s.Spec.Name)
+		case s.Spec.Name == of+"_"+name:
+			names = append(names, s.Spec.Name)
+		}
+	}
+	if stack = len(members) > 0; stack {
+		names = members
+	}
+	slices.Sort(names)
+	return names, stack
+}
+
+// suggestService adds the services that a name may stand for to the error that there is none with that name.
+func suggestService(ctx context.Context, node *client.Client, name string, err error) error {
+	switch names, stack := servicesMeant(ctx, node, name); {
+	case stack:
+		return fmt.Errorf("%w: that is a stack, with the services %s", err, strings.Join(names, ", "))
+	case len(names) > 0:
+		return fmt.Errorf("%w (did you mean %s?)", err, strings.Join(names, " or "))
+	}
+	return err
+}
+
+// takeServices is servicesMeant for a command that only reads. It returns nothing if several stacks have such a
+// service.
+func takeServices(ctx context.Context, p *command.Program, node *client.Client, name string) []string {
+	names, stack := servicesMeant(ctx, node, name)
+	switch {
+	case stack:
+		return names
+	case len(names) != 1:
+		return nil
+	}
+	fmt.Fprintf(p.Err, "note: there is no service %s: this is %s\n", name, names[0])
+	return names
+}
+
+// logsMeant prints the logs of what a name stands for: one service after the other, or with --follow all at once.
+func logsMeant(ctx context.Context, p *command.Program, node *client.Client, o *logsOptions, names []string) error {
+	var all sync.WaitGroup
+	errs := make([]error, len(names))
+	for i, name := range names {
+		all.Go(func() {
+			if errs[i] = logs(ctx, p, node, o, name); errs[i] != nil && ctx.Err() == nil {
+				fmt.Fprintf(p.Err, "%s: %s\n", name, p.DescribeError(errs[i]))
+			}
+		})
+		if !o.follow {
+			all.Wait()
+		}
+	}
+	all.Wait()
+	if errors.Join(errs...) != nil {
+		return &command.StatusError{Code: 1, Err: ctx.Err()}
+	}
+	return nil
+}

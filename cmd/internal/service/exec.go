@@ -1,0 +1,192 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/docker/cli/opts"
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/client"
+	"github.com/docker/docker/pkg/stdcopy"
+	"github.com/moby/term"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+)
+
+// ExecOptions say how Exec runs a command.
+type ExecOptions struct {
+	Interactive, Tty bool
+	user, workdir    string
+	Env              opts.ListOpts
+	// Terminal prepares the user's terminal when the command starts, and keeps the size of the container's.
+	Terminal func(ctx context.Context, resize ResizeFunc) (restore func(), err error)
+}
+
+// ResizeFunc sets the size of a container's terminal.
+type ResizeFunc = func(ctx context.Context, height, width uint) error
+
+// ExecCommand is `exec` and `service exec`.
+func ExecCommand(p *command.Program) *cli.Command {
+	o := ExecOptions{Env: opts.NewListOpts(opts.ValidateEnv)}
+	o.Terminal = func(ctx context.Context, resize ResizeFunc) (func(), error) { return rawTerminal(ctx, p, resize) }
+	return &cli.Command{
+		Name: "exec", Usage: "Execute a command in a running task, on any node",
+		ArgsUsage:   "SERVICE[.SLOT]|TASK COMMAND [ARG...]",
+		Description: "Without a slot it uses the first running task. The exit code is that of the command.",
+		Flags: []cli.Flag{
+			flags.List(&o.Env, "env,e", "Set environment variables"),
+			flags.Bool(&o.Interactive, "interactive,i", "Keep STDIN open"),
+			flags.Bool(&o.Tty, "tty,t", "Allocate a pseudo-TTY"),
+			flags.String(&o.user, "user,u", "Username or UID (format: <name|uid>[:<group|gid>])"),
+			flags.String(&o.workdir, "workdir,w", "Working directory inside the container"),
+		},
+		Action: p.OnNode(2, func(c *cli.Context, node *client.Client) error {
+			p.NoteStrayFlags(c)
+			words := c.Args().Tail()
+			if words[0] == "--" {
+				if words = words[1:]; len(words) == 0 {
+					return command.ArgsError(c, "at least", 2)
+				}
+			}
+			if o.Tty && o.Interactive && !output.IsTerminal(p.In) {
+				return errors.New("the input device is not a TTY")
+			}
+			tasks, err := runningTasks(c.Context, node, c.Args().First())
+			if err != nil {
+				return err
+			}
+			engine, err := TaskEngine(p, tasks[0].id)
+			if err != nil {
+				return err
+			}
+			return Exec(c.Context, p, engine, &o, words)
+		}),
+	}
+}
+
+// Exec runs a command in a task's container. If the exit code is not 0, the error has it.
+func Exec(ctx context.Context, p *command.Program, engine *client.Client, o *ExecOptions, command []string) error {
+	made, err := engine.ContainerExecCreate(ctx, taskContainer, container.ExecOptions{
+		User: o.user, WorkingDir: o.workdir, Env: o.Env.GetSlice(), Cmd: command, Tty: o.Tty,
+		AttachStdin: o.Interactive, AttachStdout: true, AttachStderr: true,
+	})
+	if err != nil {
+		return err
+	}
+	stream, err := engine.ContainerExecAttach(ctx, made.ID, container.ExecAttachOptions{Tty: o.Tty})
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	stop := context.AfterFunc(ctx, stream.Close)
+	defer stop()
+	if o.Tty {
+		restore, err := o.Terminal(ctx, func(ctx context.Context, height, width uint) error {
+			return engine.ContainerExecResize(ctx, made.ID, container.ResizeOptions{Height: height, Width: width})
+		})
+		if err != nil {
+			return err
+		}
+		defer restore()
+	}
+	if o.Interactive {
+		go func() { // ends with the process: nothing else can interrupt the read of a terminal
+			_, _ = io.Copy(stream.Conn, p.In)
+			_ = stream.CloseWrite()
+		}()
+	}
+	if o.Tty {
+		_, err = io.Copy(output.Unfiltered(p.Out), stream.Reader)
+	} else {
+		_, err = stdcopy.StdCopy(output.Unfiltered(p.Out), output.Unfiltered(p.Err), stream.Reader)
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if err != nil {
+		return fmt.Errorf("read the command's output: %w", err)
+	}
+	return execStatus(ctx, engine, made.ID)
+}
+
+// execStatus waits for the exit code: an engine may close the output a moment before it has that.
+func execStatus(ctx context.Context, engine *client.Client, id string) error {
+	for deadline := time.Now().Add(5 * time.Second); ; {
+		state, err := engine.ContainerExecInspect(ctx, id)
+		switch {
+		case err != nil && ctx.Err() == nil:
+			return fmt.Errorf("the connection to the command has ended, as it does when its node restarts or is "+
+				"upgraded, and its exit code is not known: %w", err)
+		case err != nil:
+			return err
+		case state.Running && time.Now().Before(deadline):
+			time.Sleep(20 * time.Millisecond)
+		case state.Running:
+			return errors.New("the command is still running, but its output has ended")
+		case state.ExitCode != 0:
+			return &command.StatusError{Code: state.ExitCode}
+		default:
+			return nil
+		}
+	}
+}
+
+// rawTerminal passes every key to the container, and sets the size of the container's terminal, now and after each
+// change.
+func rawTerminal(ctx context.Context, p *command.Program, resize ResizeFunc) (restore func(), err error) {
+	out := output.File(p.Out)
+	if out == nil || !term.IsTerminal(out.Fd()) {
+		return func() {}, nil
+	}
+	tell := func() error {
+		size, err := term.GetWinsize(out.Fd())
+		if err != nil || size.Height == 0 {
+			return nil
+		}
+		return resize(ctx, uint(size.Height), uint(size.Width))
+	}
+	var before *term.State
+	in := output.File(p.In)
+	if in != nil && term.IsTerminal(in.Fd()) {
+		if before, err = term.SetRawTerminal(in.Fd()); err != nil {
+			return nil, fmt.Errorf("set the terminal up: %w", err)
+		}
+	}
+	changes := make(chan os.Signal, 1)
+	signal.Notify(changes, syscall.SIGWINCH)
+	ended := make(chan struct{})
+	go func() {
+		// If the command does not run yet, it has no terminal to resize: try again.
+		for wait := 10 * time.Millisecond; tell() != nil && wait < time.Second; wait *= 2 {
+			select {
+			case <-ended:
+				return
+			case <-time.After(wait):
+			}
+		}
+		for {
+			select {
+			case <-ended:
+				return
+			case <-changes:
+				_ = tell()
+			}
+		}
+	}()
+	return func() {
+		signal.Stop(changes)
+		close(ended)
+		if before != nil {
+			_ = term.RestoreTerminal(in.Fd(), before)
+		}
+	}, nil
+}

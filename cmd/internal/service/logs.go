@@ -1,0 +1,311 @@
+package service
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/containerd/errdefs"
+	"github.com/docker/cli/cli/command/formatter"
+	"github.com/docker/cli/cli/command/idresolver"
+	"github.com/docker/docker/api/types/swarm"
+	timetypes "github.com/docker/docker/api/types/time"
+	"github.com/docker/docker/client"
+	"github.com/docker/docker/pkg/stdcopy"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+)
+
+type logsOptions struct {
+	noResolve, noTrunc, noTaskIDs    bool
+	follow, timestamps, details, raw bool
+	since, until, tail               string
+}
+
+// LogsCommand is `logs` and `service logs`.
+func LogsCommand(p *command.Program) *cli.Command {
+	o := logsOptions{tail: "all"}
+	return &cli.Command{
+		Name: "logs", Usage: "Fetch the logs of a service or task", ArgsUsage: "SERVICE|TASK",
+		Description: "`meshswarm logs` also takes a stack, or a service's name in its Compose file.",
+		Flags: []cli.Flag{
+			flags.Bool(&o.details, "details", "Show extra details provided to logs"),
+			flags.Bool(&o.follow, "follow,f", "Follow log output"),
+			flags.Bool(&o.noResolve, "no-resolve", "Do not map IDs to Names in output"),
+			flags.Bool(&o.noTaskIDs, "no-task-ids", "Do not include task IDs in output"),
+			flags.Bool(&o.noTrunc, "no-trunc", "Do not truncate output"),
+			flags.Bool(&o.raw, "raw", "Do not neatly format logs, and let all control codes reach the terminal"),
+			flags.String(&o.since, "since",
+				`Show logs since timestamp (e.g. "2013-01-02T13:23:37Z") or relative (e.g. "42m" for 42 minutes)`),
+			flags.String(&o.tail, "tail,n", "Number of lines to show from the end of the logs"),
+			flags.Bool(&o.timestamps, "timestamps,t", "Show timestamps"),
+			flags.String(&o.until, "until",
+				`Show logs before a timestamp (e.g. "2013-01-02T13:23:37Z") or relative (e.g. "42m" for 42 minutes)`),
+		},
+		Action: func(c *cli.Context) error {
+			if err := command.ExactArgs(c, 1); err != nil {
+				return err
+			}
+			node, err := p.Client()
+			if err != nil {
+				return err
+			}
+			name := c.Args().First()
+			err = logs(c.Context, p, node, &o, name)
+			if _, missing := errors.AsType[*noSuchServiceError](err); !missing {
+				return err
+			}
+			if !strings.HasSuffix(c.Command.HelpName, "service logs") { // that one is Docker's
+				if names := takeServices(c.Context, p, node, name); names != nil {
+					return logsMeant(c.Context, p, node, &o, names)
+				}
+			}
+			return suggestService(c.Context, node, name, err)
+		},
+	}
+}
+
+// logSource is a service or a task whose logs can be read.
+type logSource struct {
+	path  string
+	tty   bool
+	width int // digits of the highest slot
+}
+
+func findLogSource(ctx context.Context, node *client.Client, name string) (logSource, error) {
+	service, _, err := node.ServiceInspectWithRaw(ctx, name, swarm.ServiceInspectOptions{})
+	if err == nil {
+		source := logSource{
+			path:  "/services/" + service.ID + "/logs",
+			tty:   command.ValueOf(service.Spec.TaskTemplate.ContainerSpec).TTY,
+			width: 1,
+		}
+		if mode := service.Spec.Mode.Replicated; mode != nil {
+			source.width = digits(int(command.ValueOf(mode.Replicas)))
+		}
+		return source, nil
+	}
+	if !errdefs.IsNotFound(err) {
+		return logSource{}, err
+	}
+	task, _, err := node.TaskInspectWithRaw(ctx, name)
+	if errdefs.IsNotFound(err) {
+		return logSource{}, &noSuchServiceError{"no such task or service: " + name}
+	}
+	if err != nil {
+		return logSource{}, err
+	}
+	return logSource{
+		path:  "/tasks/" + task.ID + "/logs",
+		tty:   command.ValueOf(task.Spec.ContainerSpec).TTY,
+		width: digits(task.Slot),
+	}, nil
+}
+
+func digits(n int) int { return len(fmt.Sprint(n)) }
+
+func logs(ctx context.Context, p *command.Program, node *client.Client, o *logsOptions, name string) error {
+	source, err := findLogSource(ctx, node, name)
+	if err != nil {
+		return err
+	}
+	if source.tty && !o.raw {
+		return errors.New("tty service logs only supported with --raw")
+	}
+	query, err := o.query(time.Now())
+	if err != nil {
+		return err
+	}
+	// Docker's client has no option for until.
+	body, err := command.OpenResponse(ctx, node, http.MethodGet,
+		"/v"+node.ClientVersion()+source.path+"?"+query.Encode(), nil)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	switch {
+	case source.tty:
+		_, err = io.Copy(output.Unfiltered(p.Out), body)
+	case o.raw:
+		_, err = stdcopy.StdCopy(output.Unfiltered(p.Out), output.Unfiltered(p.Err), body)
+	default:
+		names := &taskNames{
+			node:     node,
+			o:        o,
+			width:    source.width,
+			resolver: idresolver.New(node, o.noResolve),
+			cache:    map[logOrigin]string{},
+		}
+		_, err = stdcopy.StdCopy(&logWriter{ctx, o, names, output.Allowing(p.Out, output.ColourCodes)},
+			&logWriter{ctx, o, names, output.Allowing(p.Err, output.ColourCodes)}, body)
+	}
+	if ctx.Err() != nil && o.follow {
+		return nil
+	}
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		return ErrLogBreaks
+	}
+	return err
+}
+
+// ErrLogBreaks is the error for a log that ends before its last line.
+var ErrLogBreaks = errors.New("the log breaks off: the node has stopped, was upgraded, or cannot be reached any more")
+
+// query is the query of the request for logs, with times relative to now. The details of a line say which task wrote
+// it.
+func (o *logsOptions) query(now time.Time) (url.Values, error) {
+	query := url.Values{"stdout": {"1"}, "stderr": {"1"}, "tail": {o.tail}}
+	for name, on := range map[string]bool{"timestamps": o.timestamps, "follow": o.follow,
+		"details": o.details || !o.raw} {
+		if on {
+			query.Set(name, "1")
+		}
+	}
+	for name, text := range map[string]string{"since": o.since, "until": o.until} {
+		if text == "" {
+			continue
+		}
+		at, err := timetypes.GetTimestamp(text, now)
+		if err != nil {
+			return nil, fmt.Errorf("invalid value for --%s: %w", name, err)
+		}
+		query.Set(name, at)
+	}
+	return query, nil
+}
+
+// logOrigin says which task wrote a line.
+type logOrigin struct{ node, service, task string }
+
+// taskNames returns a name such as "web.1.abc@node1" for an origin, and caches it.
+type taskNames struct {
+	node     *client.Client
+	o        *logsOptions
+	width    int
+	resolver *idresolver.IDResolver
+	cache    map[logOrigin]string
+}
+
+func (n *taskNames) name(ctx context.Context, from logOrigin) (string, error) {
+	if name, ok := n.cache[from]; ok {
+		return name, nil
+	}
+	host, err := n.resolver.Resolve(ctx, swarm.Node{}, from.node)
+	if err != nil {
+		return "", err
+	}
+	service, err := n.resolver.Resolve(ctx, swarm.Service{}, from.service)
+	if err != nil {
+		return "", err
+	}
+	task, _, err := n.node.TaskInspectWithRaw(ctx, from.task)
+	if err != nil {
+		return "", err
+	}
+	name := fmt.Sprintf("%s.%d", service, task.Slot)
+	switch {
+	case n.o.noTaskIDs:
+	case n.o.noTrunc:
+		name += "." + task.ID
+	default:
+		name += "." + formatter.TruncateID(task.ID)
+	}
+	name += "@" + host + strings.Repeat(" ", max(0, n.width-digits(task.Slot)))
+	n.cache[from] = name
+	return name, nil
+}
+
+// logWriter formats lines "[time ]details line" for people. stdcopy passes it one line per Write.
+type logWriter struct {
+	ctx   context.Context
+	o     *logsOptions
+	names *taskNames
+	w     io.Writer
+}
+
+// Write implements io.Writer.
+func (w *logWriter) Write(line []byte) (int, error) {
+	rest := line
+	var out bytes.Buffer
+	if w.o.timestamps {
+		stamp, after, _ := bytes.Cut(rest, []byte(" "))
+		fmt.Fprintf(&out, "%s ", stamp)
+		rest = after
+	}
+	text, message, ok := bytes.Cut(rest, []byte(" "))
+	if !ok {
+		return 0, fmt.Errorf("invalid context in log message: %q", line)
+	}
+	details, err := parseDetails(string(text))
+	if err != nil {
+		return 0, err
+	}
+	from, err := parseOrigin(details)
+	if err != nil {
+		return 0, err
+	}
+	name, err := w.names.name(w.ctx, from)
+	if err != nil {
+		return 0, err
+	}
+	fmt.Fprintf(&out, "%s    | ", name)
+	if w.o.details {
+		pairs := make([]string, 0, len(details))
+		for _, key := range slices.Sorted(maps.Keys(details)) {
+			pairs = append(pairs, key+"="+details[key])
+		}
+		fmt.Fprintf(&out, "%s ", strings.Join(pairs, ","))
+	}
+	out.Write(message)
+	if _, err := w.w.Write(out.Bytes()); err != nil {
+		return 0, err
+	}
+	return len(line), nil
+}
+
+// parseDetails parses "k=v,l=w", with keys and values escaped as in a URL's query (Docker's log stream).
+func parseDetails(text string) (map[string]string, error) {
+	details := map[string]string{}
+	for pair := range strings.SplitSeq(text, ",") {
+		key, value, ok := strings.Cut(pair, "=")
+		if !ok || key == "" {
+			return nil, fmt.Errorf("invalid details in log message: %q", text)
+		}
+		key, err := url.QueryUnescape(key)
+		if err != nil {
+			return nil, fmt.Errorf("invalid details in log message: %w", err)
+		}
+		if value, err = url.QueryUnescape(value); err != nil {
+			return nil, fmt.Errorf("invalid details in log message: %w", err)
+		}
+		details[key] = value
+	}
+	return details, nil
+}
+
+// parseOrigin removes the labels that say which task wrote a line from its details.
+func parseOrigin(details map[string]string) (logOrigin, error) {
+	var from logOrigin
+	for key, field := range map[string]*string{
+		"com.docker.swarm.node.id":    &from.node,
+		"com.docker.swarm.service.id": &from.service,
+		"com.docker.swarm.task.id":    &from.task,
+	} {
+		if *field = details[key]; *field == "" {
+			return logOrigin{}, fmt.Errorf("log message without %s", key)
+		}
+		delete(details, key)
+	}
+	return from, nil
+}

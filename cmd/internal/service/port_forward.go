@@ -1,0 +1,155 @@
+package service
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+)
+
+func portForwardCommand(p *command.Program) *cli.Command {
+	address := "127.0.0.1"
+	return &cli.Command{
+		Name: "port-forward", Usage: "Reach ports of a running task from here, without publishing them",
+		ArgsUsage: "SERVICE[.SLOT]|TASK [LOCAL:]PORT [[LOCAL:]PORT...]",
+		Description: `It runs until you interrupt it, and also reaches programs that only listen on the task's own localhost. When the
+task has ended, the next connection goes to another task of the service.`,
+		Flags: []cli.Flag{flags.String(&address, "address", "Address to listen at here")},
+		Action: p.OnNode(2, func(c *cli.Context, node *client.Client) error {
+			name := c.Args().First()
+			if _, err := runningTasks(c.Context, node, name); err != nil {
+				return err
+			}
+			g, ctx := errgroup.WithContext(c.Context)
+			for _, pair := range c.Args().Tail() {
+				local, port, err := parseForward(pair)
+				if err != nil {
+					return err
+				}
+				var lc net.ListenConfig
+				ln, err := lc.Listen(ctx, "tcp", net.JoinHostPort(address, local))
+				if err != nil {
+					return fmt.Errorf("listen here: %w: choose another port with LOCAL:%d", err, port)
+				}
+				defer ln.Close()
+				context.AfterFunc(ctx, func() { _ = ln.Close() })
+				fmt.Fprintf(p.Out, "%s -> %s port %d\n", ln.Addr(), name, port)
+				g.Go(func() error { return forwardAll(ctx, p, node, ln, name, port) })
+			}
+			err := g.Wait()
+			if c.Context.Err() != nil {
+				return nil
+			}
+			return err
+		}),
+	}
+}
+
+// parseForward parses "8080:80", "80" (the same port here) and ":80" (any port here).
+func parseForward(pair string) (local string, port uint16, err error) {
+	local, remote, ok := strings.Cut(pair, ":")
+	if !ok {
+		remote = local
+	}
+	n, err := strconv.ParseUint(remote, 10, 16)
+	if err == nil && local != "" {
+		_, err = strconv.ParseUint(local, 10, 16)
+	}
+	if err != nil || n == 0 {
+		return "", 0, fmt.Errorf("%q is not a pair of ports: write LOCAL:PORT, for example 8080:80", pair)
+	}
+	if local == "" {
+		local = "0"
+	}
+	return local, uint16(n), nil
+}
+
+// forwardAll serves the connections to one port. If one fails, only that client is affected.
+func forwardAll(ctx context.Context, p *command.Program, node *client.Client, ln net.Listener, name string,
+	port uint16) error {
+	for {
+		conn, err := ln.Accept()
+		if err != nil {
+			return err
+		}
+		go func() {
+			defer conn.Close()
+			if err := forward(ctx, p, node, conn, name, port); err != nil && ctx.Err() == nil {
+				fmt.Fprintf(p.Err, "%s port %d: %v\n", name, port, err)
+			}
+		}()
+	}
+}
+
+func forward(
+	ctx context.Context, p *command.Program, node *client.Client, conn net.Conn, name string, port uint16,
+) error {
+	tasks, err := runningTasks(ctx, node, name)
+	if err != nil {
+		return err
+	}
+	to, answers, err := connectPort(ctx, node, tasks[0].id, port)
+	if err != nil {
+		return err
+	}
+	defer to.Close()
+	defer context.AfterFunc(ctx, func() { to.Close(); conn.Close() })()
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		_, _ = io.Copy(to, conn)
+		command.CloseWrite(to)
+	}()
+	_, _ = io.Copy(conn, answers)
+	command.CloseWrite(conn)
+	<-done
+	return nil
+}
+
+// connectPort opens a raw connection to a port of a task. Read its data from answers, not from conn.
+func connectPort(ctx context.Context, node *client.Client, taskID string,
+	port uint16) (conn net.Conn, answers io.Reader, err error) {
+	conn, err = node.Dialer()(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, fmt.Sprintf("http://%s/meshswarm/tasks/%s/port/%d",
+		command.NodeHost(node), taskID, port), nil)
+	if err == nil {
+		request.Header.Set("Connection", "Upgrade")
+		request.Header.Set("Upgrade", "tcp")
+		err = request.Write(conn)
+	}
+	reader := bufio.NewReader(conn)
+	var response *http.Response
+	if err == nil {
+		response, err = http.ReadResponse(reader, request)
+	}
+	if err == nil && response.StatusCode != http.StatusSwitchingProtocols {
+		err = responseError(response)
+	}
+	if err != nil {
+		conn.Close()
+		return nil, nil, err
+	}
+	return conn, reader, nil
+}
+
+// responseError is the message in the node's response.
+func responseError(response *http.Response) error {
+	defer response.Body.Close()
+	text, _ := io.ReadAll(io.LimitReader(response.Body, command.MaxErrorBody))
+	return errors.New(command.ErrorText(text, response.Status))
+}

@@ -1,0 +1,263 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sort"
+	"strings"
+	"time"
+
+	"github.com/docker/cli/cli/command/formatter"
+	"github.com/docker/cli/cli/command/idresolver"
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"github.com/docker/go-units"
+	"github.com/fvbommel/sortorder"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/converge"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+)
+
+const (
+	taskTable = "table {{.ID}}\t{{.Name}}\t{{.Image}}\t{{.Node}}\t" +
+		"{{.DesiredState}}\t{{.CurrentState}}\t{{.Error}}\t{{.Ports}}"
+	maxTaskError = 30
+)
+
+func psCommand(p *command.Program) *cli.Command {
+	var list command.ListFlags
+	return &cli.Command{
+		Name: "ps", Usage: "List the tasks of one or more services", ArgsUsage: "SERVICE [SERVICE...]",
+		Flags: append(list.Flags("Only display task IDs"), list.TruncFlag(), list.ResolveFlag()),
+		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
+			return servicesTasks(c.Context, p, node, &list, c.Args().Slice(), false)
+		}),
+	}
+}
+
+// servicesTasks prints the tasks of the services that exist, and returns an error for the names that do not. With
+// loose, a name may also be what Compose takes: see servicesMeant.
+func servicesTasks(
+	ctx context.Context, p *command.Program, node *client.Client, list *command.ListFlags, names []string, loose bool,
+) error {
+	filter := list.Filter.Value()
+	if err := ResolveNodeFilter(ctx, node, filter); err != nil {
+		return err
+	}
+	found, missing, err := findServices(ctx, p, node, names, loose)
+	if err != nil {
+		return err
+	}
+	if len(found) > 0 {
+		for _, id := range found {
+			filter.Add("service", id)
+		}
+		tasks, err := node.TaskList(ctx, swarm.TaskListOptions{Filters: filter})
+		if err != nil {
+			return err
+		}
+		if err := PrintTasks(ctx, p, node, list, tasks); err != nil {
+			return err
+		}
+	}
+	return errors.Join(missing...)
+}
+
+// findServices looks names up as an ID, then as a name, then as the beginning of an ID.
+func findServices(
+	ctx context.Context, p *command.Program, node *client.Client, names []string, loose bool,
+) (ids []string, missing []error, err error) {
+	byID, byName := filters.NewArgs(), filters.NewArgs()
+	for _, name := range names {
+		byID.Add("id", name)
+		byName.Add("name", name)
+	}
+	withID, err := node.ServiceList(ctx, swarm.ServiceListOptions{Filters: byID})
+	if err != nil {
+		return nil, nil, err
+	}
+	withName, err := node.ServiceList(ctx, swarm.ServiceListOptions{Filters: byName})
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, name := range names {
+		id, err := matchService(name, withID, withName)
+		if _, none := errors.AsType[*noSuchServiceError](err); none {
+			if loose {
+				if meant := takeServices(ctx, p, node, name); meant != nil {
+					ids = append(ids, meant...) // the filter takes names, too
+					continue
+				}
+			}
+			err = suggestService(ctx, node, name, err)
+		}
+		if err != nil {
+			missing = append(missing, err)
+			continue
+		}
+		ids = append(ids, id)
+	}
+	return ids, missing, nil
+}
+
+func matchService(name string, withID, withName []swarm.Service) (string, error) {
+	for _, s := range withID {
+		if s.ID == name {
+			return s.ID, nil
+		}
+	}
+	for _, s := range withName {
+		if s.Spec.Name == name {
+			return s.ID, nil
+		}
+	}
+	var found []string
+	for _, s := range withID {
+		if strings.HasPrefix(s.ID, name) {
+			found = append(found, s.ID)
+		}
+	}
+	switch len(found) {
+	case 0:
+		return "", &noSuchServiceError{"no such service: " + name}
+	case 1:
+		return found[0], nil
+	}
+	return "", fmt.Errorf("%d services have IDs that start with %s: write more of it", len(found), name)
+}
+
+// ResolveNodeFilter replaces "self" in a node filter by the node's ID.
+func ResolveNodeFilter(ctx context.Context, node *client.Client, filter filters.Args) error {
+	for _, name := range filter.Get("node") {
+		id, err := command.NodeID(ctx, node, name)
+		if err != nil {
+			return err
+		}
+		filter.Del("node", name)
+		filter.Add("node", id)
+	}
+	return nil
+}
+
+// PrintTasks prints tasks sorted by name, the newest of a slot first and its predecessors below it.
+func PrintTasks(
+	ctx context.Context, p *command.Program, node *client.Client, list *command.ListFlags, tasks []swarm.Task,
+) error {
+	if list.Quiet {
+		list.NoTrunc = true
+	}
+	names := idresolver.New(node, list.NoResolve)
+	rows := make([]taskRow, len(tasks))
+	for i, t := range tasks {
+		service, err := names.Resolve(ctx, swarm.Service{}, t.ServiceID)
+		if err != nil {
+			return err
+		}
+		host, err := names.Resolve(ctx, swarm.Node{}, t.NodeID)
+		if err != nil {
+			return err
+		}
+		rows[i] = taskRow{t: t, trunc: !list.NoTrunc, node: host, name: fmt.Sprintf("%s.%s", service, t.NodeID)}
+		if t.Slot != 0 {
+			rows[i].name = fmt.Sprintf("%s.%d", service, t.Slot)
+		}
+	}
+	sort.SliceStable(rows, func(i, j int) bool {
+		if rows[i].name != rows[j].name {
+			return sortorder.NaturalLess(rows[i].name, rows[j].name)
+		}
+		return rows[j].t.CreatedAt.Before(rows[i].t.CreatedAt)
+	})
+	out := list.Formatter(p, taskTable, "tasksFormat")
+	if out.Format.IsTable() {
+		indentPredecessors(rows)
+	}
+	header := &taskRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+		"ID":           "ID",
+		"Name":         formatter.NameHeader,
+		"Image":        formatter.ImageHeader,
+		"Node":         "NODE",
+		"DesiredState": "DESIRED STATE",
+		"CurrentState": "CURRENT STATE",
+		"Error":        formatter.ErrorHeader,
+		"Ports":        formatter.PortsHeader,
+	}}}
+	return output.Table(out, header, rows, func(r taskRow) formatter.SubContext { return &r })
+}
+
+func indentPredecessors(rows []taskRow) {
+	last := ""
+	for i := range rows {
+		if rows[i].name == last {
+			rows[i].name = ` \_ ` + last
+			continue
+		}
+		last = rows[i].name
+	}
+}
+
+// taskRow has the columns of service ps and node ps; its methods are the fields of --format.
+type taskRow struct {
+	formatter.HeaderContext
+	t          swarm.Task
+	name, node string
+	trunc      bool
+}
+
+// MarshalJSON implements json.Marshaler: an object of all columns.
+func (r *taskRow) MarshalJSON() ([]byte, error) { return formatter.MarshalJSON(r) }
+
+func (r *taskRow) ID() string {
+	if r.trunc {
+		return formatter.TruncateID(r.t.ID)
+	}
+	return r.t.ID
+}
+
+func (r *taskRow) Name() string { return r.name }
+func (r *taskRow) Node() string { return r.node }
+
+func (r *taskRow) Image() string {
+	image := command.ValueOf(r.t.Spec.ContainerSpec).Image
+	if r.trunc {
+		return shortImage(image)
+	}
+	return image
+}
+
+func (r *taskRow) DesiredState() string { return formatter.PrettyPrint(r.t.DesiredState) }
+
+func (r *taskRow) CurrentState() string {
+	age := strings.ToLower(units.HumanDuration(time.Since(r.t.Status.Timestamp)))
+	text := fmt.Sprintf("%s %s ago", formatter.PrettyPrint(r.t.Status.State), age)
+	if doing := converge.Preparation(r.t); doing != "" {
+		text += " (" + doing + ")"
+	}
+	return text
+}
+
+func (r *taskRow) Error() string {
+	text := r.t.Status.Err
+	if r.trunc {
+		text = formatter.Ellipsis(text, maxTaskError)
+	}
+	if text == "" {
+		return ""
+	}
+	return `"` + text + `"`
+}
+
+// Ports are the task's host-mode ports.
+func (r *taskRow) Ports() string {
+	var ports []string
+	for _, port := range r.t.Status.PortStatus.Ports {
+		for _, host := range publishedHosts(r.t.Labels, port) {
+			ports = append(ports, fmt.Sprintf("%s:%d->%d/%s", host, port.PublishedPort, port.TargetPort, port.Protocol))
+		}
+	}
+	return strings.Join(ports, ",")
+}

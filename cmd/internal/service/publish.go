@@ -1,0 +1,155 @@
+package service
+
+import (
+	"encoding/csv"
+	"fmt"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/docker/cli/opts/swarmopts"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/go-connections/nat"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// publishOption parses --publish. Unlike with the docker command, a port of a service may have an address, as with
+// docker run: 127.0.0.1:5432:5432, or host_ip=127.0.0.1 in the long form.
+type publishOption struct {
+	swarmopts.PortOpt
+	addrs map[string][]string // the addresses of ports, by their service label
+}
+
+// Set implements value.
+func (o *publishOption) Set(text string) error {
+	plain, addrs, err := splitAddrs(text)
+	if err != nil {
+		return err
+	}
+	if len(addrs) == 0 {
+		return o.PortOpt.Set(plain)
+	}
+	var one swarmopts.PortOpt
+	if err := one.Set(plain); err != nil {
+		return err
+	}
+	for _, p := range one.Value() {
+		label := publishLabel(p)
+		if p.PublishedPort == 0 {
+			return fmt.Errorf("%s: a port with an address needs a number: write %s:8080:%d", text,
+				hostOf(addrs[0]), p.TargetPort)
+		}
+		if len(o.addrs[label]) > 0 && slices.Contains(o.Value(), p) { // another address for the same port
+			o.addrs[label] = append(o.addrs[label], addrs...)
+			continue
+		}
+		if o.addrs == nil {
+			o.addrs = map[string][]string{}
+		}
+		o.addrs[label] = addrs
+		if err := o.PortOpt.Set(longForm(p)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// longForm formats a port for PortOpt.
+func longForm(p swarm.PortConfig) string {
+	return fmt.Sprintf("published=%d,target=%d,protocol=%s,mode=%s", p.PublishedPort, p.TargetPort,
+		p.Protocol, p.PublishMode)
+}
+
+// splitAddrs separates the addresses from the rest of a value of --publish. An address that means all addresses is
+// dropped.
+func splitAddrs(text string) (plain string, addrs []string, err error) {
+	if strings.Contains(text, "=") {
+		fields, err := csv.NewReader(strings.NewReader(text)).Read()
+		if err != nil {
+			return "", nil, err
+		}
+		var others []string
+		for _, f := range fields {
+			if key, ip, _ := strings.Cut(f, "="); strings.EqualFold(key, "host_ip") {
+				addrs = append(addrs, ip)
+				continue
+			}
+			others = append(others, f)
+		}
+		plain = strings.Join(others, ",")
+	} else {
+		specs, err := nat.ParsePortSpec(text)
+		if err != nil || specs[0].Binding.HostIP == "" {
+			return text, nil, nil // PortOpt reports the error
+		}
+		ip := specs[0].Binding.HostIP
+		addrs = []string{ip}
+		plain = strings.TrimPrefix(strings.TrimPrefix(strings.TrimPrefix(text, "["), ip), "]")[1:]
+	}
+	var own []string
+	for _, text := range addrs {
+		ip, err := netip.ParseAddr(text)
+		if err != nil {
+			return "", nil, fmt.Errorf("invalid address %q of a published port: write an IP address, such "+
+				"as 127.0.0.1", text)
+		}
+		if !ip.IsUnspecified() {
+			own = append(own, ip.String())
+		}
+	}
+	if len(own) < len(addrs) {
+		own = nil
+	}
+	return plain, own, nil
+}
+
+// hostOf formats an address for use before a port.
+func hostOf(ip string) string { return strings.TrimSuffix(net.JoinHostPort(ip, ""), ":") }
+
+// publishLabel is the service label with a port's addresses.
+func publishLabel(p swarm.PortConfig) string {
+	return fmt.Sprintf("%s%d/%s", state.LabelPublish, p.PublishedPort, fullPort(p).Protocol)
+}
+
+// publishedHosts are the addresses at which a service's port is open on a node; "*" for all.
+func publishedHosts(labels map[string]string, p swarm.PortConfig) []string {
+	value := labels[publishLabel(p)]
+	if value == "" {
+		return []string{"*"}
+	}
+	hosts := strings.Split(value, ",")
+	for i := range hosts {
+		hosts[i] = hostOf(hosts[i])
+	}
+	return hosts
+}
+
+// updateLabels adjusts a service's labels to its changed ports: a port in the option gets the option's addresses, and a
+// port that is no longer published loses its label.
+func (o *publishOption) updateLabels(spec *swarm.ServiceSpec) {
+	published := map[string]bool{}
+	for _, p := range spec.EndpointSpec.Ports {
+		published[publishLabel(p)] = true
+	}
+	named := map[string]bool{}
+	for _, p := range o.Value() {
+		named[publishLabel(p)] = true
+	}
+	maps.DeleteFunc(spec.Labels, func(k, _ string) bool {
+		return strings.HasPrefix(k, state.LabelPublish) && (!published[k] || named[k])
+	})
+	o.addLabels(spec)
+}
+
+// addLabels sets the labels with the addresses of the option's ports.
+func (o *publishOption) addLabels(spec *swarm.ServiceSpec) {
+	for label, addrs := range o.addrs {
+		if spec.Labels == nil {
+			spec.Labels = map[string]string{}
+		}
+		spec.Labels[label] = strings.Join(addrs, ",")
+	}
+}

@@ -1,0 +1,78 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/converge"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+)
+
+func rebalanceCommand(p *command.Program) *cli.Command {
+	var detach, quiet bool
+	return &cli.Command{
+		Name: "rebalance", Usage: "Spread a service's tasks evenly over the nodes, with as few moves as possible",
+		ArgsUsage: "SERVICE",
+		Description: "Swarm places tasks when they start, and never moves them: a node that joins or returns later " +
+			"gets none.\n" +
+			"This command moves tasks until the nodes that can run the service (and the branches of its placement " +
+			"preferences)\n" +
+			"differ by one task at most. It moves them like an update, with the service's --update-parallelism, " +
+			"--update-order,\n" +
+			"--update-delay and so on. With the label meshswarm.rebalance=auto this happens automatically.",
+		Flags: []cli.Flag{
+			flags.Bool(&detach, "detach,d", "Exit immediately instead of waiting for the tasks to move"),
+			flags.Bool(&quiet, "quiet,q", "Suppress progress output"),
+		},
+		Action: func(c *cli.Context) error {
+			if err := command.ExactArgs(c, 1); err != nil {
+				return err
+			}
+			node, err := p.Client()
+			if err != nil {
+				return err
+			}
+			return rebalance(c.Context, p, node, c.Args().First(), detach, quiet)
+		},
+	}
+}
+
+func rebalance(ctx context.Context, p *command.Program, node *client.Client, name string, detach, quiet bool) error {
+	service, _, err := node.ServiceInspectWithRaw(ctx, name, swarm.ServiceInspectOptions{})
+	if err != nil {
+		return err
+	}
+	var planned api.RebalanceResponse
+	if err := command.CallAPI(ctx, node, http.MethodPost,
+		"/meshswarm/services/"+url.PathEscape(service.ID)+"/rebalance",
+		&planned); err != nil {
+		return err
+	}
+	if len(planned.Moves) == 0 {
+		fmt.Fprintf(p.Out, "%s is already balanced\n", service.Spec.Name)
+		return nil
+	}
+	nodes, err := converge.NodesByID(ctx, node)
+	if err != nil {
+		return err
+	}
+	for _, m := range planned.Moves {
+		fmt.Fprintf(p.Out, "%s.%d leaves %s\n", service.Spec.Name, m.Slot, converge.NodeName(nodes, m.From))
+	}
+	if detach {
+		return nil
+	}
+	return converge.Wait(ctx, p, node, service.ID, converge.Options{
+		Quiet:          quiet,
+		Moves:          planned.Moves,
+		PreviousUpdate: service.UpdateStatus,
+	})
+}

@@ -1,0 +1,51 @@
+package service
+
+import (
+	"fmt"
+
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/converge"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+)
+
+func restartCommand(p *command.Program) *cli.Command {
+	var detach, quiet bool
+	return &cli.Command{
+		Name: "restart", Usage: "Replace all tasks of a service, like an update", ArgsUsage: "SERVICE [SERVICE...]",
+		Description: "The same as `meshswarm service update --force`: the service's --update-* flags say how many " +
+			"tasks at once, and in which order.",
+		Flags: []cli.Flag{
+			flags.Bool(&detach, "detach,d", detachUsage),
+			flags.Bool(&quiet, "quiet,q", "Suppress progress output"),
+		},
+		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
+			for _, name := range c.Args().Slice() {
+				service, _, err := node.ServiceInspectWithRaw(c.Context, name, swarm.ServiceInspectOptions{})
+				if err != nil {
+					return err
+				}
+				service.Spec.TaskTemplate.ForceUpdate++
+				done, err := node.ServiceUpdate(c.Context, service.ID, service.Version, service.Spec,
+					swarm.ServiceUpdateOptions{
+						RegistryAuthFrom: swarm.RegistryAuthFromSpec,
+					})
+				if err != nil {
+					return err
+				}
+				p.Warn(done.Warnings)
+				fmt.Fprintln(p.Out, name)
+				if detach {
+					continue
+				}
+				if err := converge.Wait(c.Context, p, node, service.ID, converge.Options{Quiet: quiet}); err != nil {
+					return err
+				}
+			}
+			return nil
+		}),
+	}
+}

@@ -1,0 +1,70 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/converge"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+)
+
+func rollbackCommand(p *command.Program) *cli.Command {
+	var detach, quiet bool
+	return &cli.Command{
+		Name: "rollback", Usage: "Revert changes to a service's configuration", ArgsUsage: "SERVICE",
+		Description: "The service returns to the configuration before its last update, according to its " +
+			"--rollback-* flags.\n" +
+			"A second rollback undoes the first one.",
+		Flags: []cli.Flag{
+			flags.Bool(&detach, "detach,d", detachUsage),
+			flags.Bool(&quiet, "quiet,q", "Suppress progress output"),
+		},
+		Action: func(c *cli.Context) error {
+			if err := command.ExactArgs(c, 1); err != nil {
+				return err
+			}
+			node, err := p.Client()
+			if err != nil {
+				return err
+			}
+			return rollBack(c.Context, p, node, c.Args().First(), detach, quiet)
+		},
+	}
+}
+
+// rollBack has the swarm return to a service's previous spec, and waits until it has.
+func rollBack(ctx context.Context, p *command.Program, node *client.Client, name string, detach, quiet bool) error {
+	service, _, err := node.ServiceInspectWithRaw(ctx, name, swarm.ServiceInspectOptions{})
+	if err != nil {
+		return err
+	}
+	done, err := node.ServiceUpdate(ctx, service.ID, service.Version, service.Spec, swarm.ServiceUpdateOptions{
+		Rollback: "previous",
+	})
+	if err != nil {
+		return err
+	}
+	p.Warn(done.Warnings)
+	fmt.Fprintln(p.Out, name)
+	if detach {
+		return nil
+	}
+	return converge.Wait(ctx, p, node, service.ID, converge.Options{Quiet: quiet, Rollback: true})
+}
+
+// rollbackAlone refuses --rollback together with flags that change the spec.
+func rollbackAlone(c *cli.Context) error {
+	for _, name := range c.LocalFlagNames() {
+		if !slices.Contains([]string{"rollback", "detach", "d", "quiet", "q"}, name) {
+			return errors.New("other flags may not be combined with --rollback")
+		}
+	}
+	return nil
+}

@@ -1,0 +1,138 @@
+package service
+
+import (
+	"fmt"
+
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/converge"
+	"github.com/meshswarm/meshswarm/cmd/internal/image"
+)
+
+// Command is `service`.
+func Command(p *command.Program) *cli.Command {
+	return &cli.Command{
+		Name: "service", Usage: "Manage services",
+		Subcommands: []*cli.Command{
+			createCommand(p), ExecCommand(p), explainCommand(p), inspectCommand(p), LogsCommand(p),
+			listCommand(p), portForwardCommand(p), psCommand(p), rebalanceCommand(p), restartCommand(p),
+			removeCommand(p), rollbackCommand(p), ScaleCommand(p), statsCommand(p), topCommand(p),
+			updateCommand(p),
+		},
+	}
+}
+
+func createCommand(p *command.Program) *cli.Command {
+	o := newServiceOptions()
+	return &cli.Command{
+		Name: "create", Usage: "Create a new service", ArgsUsage: "IMAGE [COMMAND] [ARG...]",
+		Flags: append(o.commonFlags(), o.createFlags()...),
+		Action: func(c *cli.Context) error {
+			if err := command.MinArgs(c, 1); err != nil {
+				return err
+			}
+			o.image, o.args = c.Args().First(), c.Args().Tail()
+			p.NoteStrayFlags(c)
+			return createService(c, p, o)
+		},
+	}
+}
+
+func createService(c *cli.Context, p *command.Program, o *serviceOptions) error {
+	node, err := p.Client()
+	if err != nil {
+		return err
+	}
+	spec, err := o.spec(c.Context, node, c.IsSet)
+	if err != nil {
+		return err
+	}
+	NoteEngineSocket(p, &spec)
+	var create swarm.ServiceCreateOptions
+	create.QueryRegistry = !o.noResolveImage
+	if o.registryAuth {
+		if create.EncodedRegistryAuth, err = image.RegistryAuth(o.image); err != nil {
+			return err
+		}
+	}
+	made, err := node.ServiceCreate(c.Context, spec, create)
+	if err != nil {
+		return err
+	}
+	p.Warn(made.Warnings)
+	fmt.Fprintln(p.Out, made.ID)
+	if o.detach {
+		return nil
+	}
+	return converge.Wait(c.Context, p, node, made.ID, converge.Options{Quiet: o.quiet})
+}
+
+func updateCommand(p *command.Program) *cli.Command {
+	o := newServiceOptions()
+	return &cli.Command{
+		Name: "update", Usage: "Update a service", ArgsUsage: "SERVICE",
+		Flags: append(o.commonFlags(), o.updateFlags()...),
+		Action: func(c *cli.Context) error {
+			if err := command.ExactArgs(c, 1); err != nil {
+				return err
+			}
+			return updateService(c, p, o, c.Args().First())
+		},
+	}
+}
+
+func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name string) error {
+	node, err := p.Client()
+	if err != nil {
+		return err
+	}
+	if o.rollBack {
+		if err := rollbackAlone(c); err != nil {
+			return err
+		}
+		return rollBack(c.Context, p, node, name, o.detach, o.quiet)
+	}
+	service, _, err := node.ServiceInspectWithRaw(c.Context, name, swarm.ServiceInspectOptions{})
+	if err != nil {
+		return err
+	}
+	change := specChange{o: o, set: c.IsSet, node: node, spec: &service.Spec}
+	if err := change.apply(c.Context); err != nil {
+		return err
+	}
+	if c.IsSet("mount-add") {
+		NoteEngineSocket(p, &service.Spec)
+	}
+	update := swarm.ServiceUpdateOptions{RegistryAuthFrom: swarm.RegistryAuthFromSpec}
+	update.QueryRegistry = c.IsSet("image") && !o.noResolveImage
+	if o.registryAuth {
+		ref := command.ValueOf(service.Spec.TaskTemplate.ContainerSpec).Image
+		if update.EncodedRegistryAuth, err = image.RegistryAuth(ref); err != nil {
+			return err
+		}
+	}
+	done, err := node.ServiceUpdate(c.Context, service.ID, service.Version, service.Spec, update)
+	if err != nil {
+		return err
+	}
+	p.Warn(done.Warnings)
+	fmt.Fprintln(p.Out, name)
+	if o.detach {
+		return nil
+	}
+	return converge.Wait(c.Context, p, node, service.ID, converge.Options{Quiet: o.quiet})
+}
+
+func removeCommand(p *command.Program) *cli.Command {
+	return &cli.Command{
+		Name: "rm", Aliases: []string{"remove"}, Usage: "Remove one or more services",
+		ArgsUsage: "SERVICE [SERVICE...]",
+		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
+			return p.ForEachName(c.Args().Slice(),
+				func(name string) error { return node.ServiceRemove(c.Context, name) })
+		}),
+	}
+}

@@ -1,0 +1,132 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+)
+
+// Requests to the containers of tasks, on whatever node they run. The managers forward them.
+
+// runningTask is a task whose container can be reached.
+type runningTask struct {
+	id, name string // name is like "web.2"
+}
+
+// taskContainer is the name of the task's container in these requests.
+const taskContainer = "task"
+
+// runningTasks finds the running tasks of a name, sorted by slot: all tasks of a service ("web"), one of them ("web.2",
+// or "web.NODE" for a global service), or a task by its ID.
+func runningTasks(ctx context.Context, node *client.Client, name string) ([]runningTask, error) {
+	service, _, err := node.ServiceInspectWithRaw(ctx, name, swarm.ServiceInspectOptions{})
+	place := ""
+	if at := strings.LastIndexByte(name, '.'); errdefs.IsNotFound(err) && at > 0 {
+		place = name[at+1:]
+		service, _, err = node.ServiceInspectWithRaw(ctx, name[:at], swarm.ServiceInspectOptions{})
+	}
+	if errdefs.IsNotFound(err) {
+		task, _, err := node.TaskInspectWithRaw(ctx, name)
+		if errdefs.IsNotFound(err) {
+			return nil, suggestService(ctx, node, strings.TrimSuffix(name, "."+place),
+				fmt.Errorf("no such service or task: %s", name))
+		}
+		return []runningTask{{task.ID, task.ID}}, err
+	}
+	if err != nil {
+		return nil, err
+	}
+	tasks, err := node.TaskList(ctx, swarm.TaskListOptions{Filters: filters.NewArgs(
+		filters.Arg("service", service.ID), filters.Arg("desired-state", "running"),
+	)})
+	if err != nil {
+		return nil, err
+	}
+	tasks = slices.DeleteFunc(tasks, func(t swarm.Task) bool { return t.Status.State != swarm.TaskStateRunning })
+	slices.SortFunc(tasks, func(a, b swarm.Task) int {
+		return cmp.Or(cmp.Compare(a.Slot, b.Slot), cmp.Compare(a.ID, b.ID))
+	})
+	hosts := map[string]string{}
+	var found []runningTask
+	for _, t := range tasks {
+		suffix := strconv.Itoa(t.Slot)
+		if t.Slot == 0 {
+			if suffix = hosts[t.NodeID]; suffix == "" {
+				n, _, err := node.NodeInspectWithRaw(ctx, t.NodeID)
+				if err != nil {
+					return nil, err
+				}
+				suffix = cmp.Or(n.Description.Hostname, t.NodeID)
+				hosts[t.NodeID] = suffix
+			}
+		}
+		if place == "" || place == suffix || place == t.NodeID {
+			found = append(found, runningTask{t.ID, service.Spec.Name + "." + suffix})
+		}
+	}
+	if len(found) == 0 {
+		return nil, fmt.Errorf("no task of %s runs: see `meshswarm service ps %s`", name, service.Spec.Name)
+	}
+	return found, nil
+}
+
+// TaskEngine returns a client of the engine that runs a task, for that task's container only.
+func TaskEngine(p *command.Program, taskID string) (*client.Client, error) {
+	node, err := p.Client()
+	if err != nil {
+		return nil, err
+	}
+	dial := node.Dialer()
+	return client.NewClientWithOpts(
+		client.WithHost("tcp://"+command.NodeHost(node)+"/meshswarm/tasks/"+taskID+"/engine"),
+		client.WithDialContext(func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }),
+		client.WithAPIVersionNegotiation(), client.WithUserAgent("meshswarm/"+command.Version),
+	)
+}
+
+// maxTaskRequests is how many tasks are queried at once.
+const maxTaskRequests = 32
+
+// queryTasks queries the engine of each task. It prints errors, and continues with the other tasks. The answers are in
+// the order of the tasks; those of failed queries are nil.
+func queryTasks[T any](ctx context.Context, p *command.Program, tasks []runningTask,
+	question func(ctx context.Context, engine *client.Client) (*T, error)) ([]*T, error) {
+	answers, errs := make([]*T, len(tasks)), make([]error, len(tasks))
+	var g errgroup.Group
+	g.SetLimit(maxTaskRequests)
+	for i, t := range tasks {
+		g.Go(func() error {
+			engine, err := TaskEngine(p, t.id)
+			if err == nil {
+				answers[i], err = question(ctx, engine)
+				_ = engine.Close()
+			}
+			errs[i] = err
+			return nil
+		})
+	}
+	_ = g.Wait()
+	failed := 0
+	for i, err := range errs {
+		if err != nil {
+			failed++
+			fmt.Fprintf(p.Err, "%s: %v\n", tasks[i].name, err)
+		}
+	}
+	if failed == len(tasks) {
+		return nil, cmp.Or(ctx.Err(), error(&command.StatusError{Code: 1}))
+	}
+	return answers, nil
+}

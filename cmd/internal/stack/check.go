@@ -1,0 +1,142 @@
+package stack
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+
+	"github.com/docker/docker/api/types/network"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+)
+
+// maxCheck is the maximum size of a check's request, in bytes. It is the manager's limit.
+const maxCheck = 4 << 20
+
+// checkByManagers has the managers validate all of the plan's steps before the first one is carried out. They change
+// nothing.
+func (plan *stackPlan) checkByManagers(ctx context.Context) error {
+	var steps []planStep
+	var request api.DryRunRequest
+	for _, s := range plan.steps {
+		if s.change == nil {
+			continue
+		}
+		change, err := s.change()
+		if err != nil {
+			return err
+		}
+		change.Do, change.Kind = s.do, s.kind
+		steps, request.Changes = append(steps, s), append(request.Changes, change)
+	}
+	if len(steps) == 0 {
+		return nil
+	}
+	body, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
+	if len(body) > maxCheck {
+		fmt.Fprintln(plan.p.Err, "note: the stack is too large for the managers to check it before it is deployed")
+		return nil
+	}
+	response, err := command.SendRequest(ctx, plan.node, http.MethodPost, "/meshswarm/dry-run", body)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(response.Body, command.MaxResponse))
+	if err != nil {
+		return fmt.Errorf("read the node's answer: %w", err)
+	}
+	if response.StatusCode == http.StatusNotFound {
+		return nil // a manager of 0.1: it only validates requests when they are made
+	}
+	var answer api.DryRunResponse
+	if response.StatusCode != http.StatusOK {
+		return errors.New("Error response from daemon: " + command.ErrorText(text, response.Status))
+	}
+	if err := json.Unmarshal(text, &answer); err != nil {
+		return fmt.Errorf("read the node's answer: %w", err)
+	}
+	return plan.refusalErrors(steps, answer.Refused)
+}
+
+// refusalErrors is an error with everything that the managers refused, each with its place in the files. It omits what
+// only follows from another refusal, such as a service whose network was refused.
+func (plan *stackPlan) refusalErrors(steps []planStep, refused []api.Refusal) error {
+	missing := map[string]bool{}
+	for _, r := range refused {
+		missing[steps[r.Change].kind+" "+steps[r.Change].name] = true
+	}
+	var errs []error
+	for _, r := range refused {
+		step, place := steps[r.Change], ""
+		if i := slices.IndexFunc(plan.stack.Services,
+			func(s compose.Service) bool { return s.Spec.Name == step.name }); step.kind == "service" && i >= 0 {
+			s := &plan.stack.Services[i]
+			if slices.ContainsFunc(references(&s.Spec), func(what string) bool { return missing[what] }) {
+				continue
+			}
+			place = at(s)
+		}
+		errs = append(errs, fmt.Errorf("%s%s %s: %s", place, step.kind, step.name, r.Message))
+	}
+	if len(errs) > 0 {
+		errs = append(errs, errors.New("nothing was changed"))
+	}
+	return errors.Join(errs...)
+}
+
+// references lists the networks, secrets and configs of a service: kind and name.
+func references(s *swarm.ServiceSpec) []string {
+	var out []string
+	for _, n := range s.TaskTemplate.Networks {
+		out = append(out, "network "+n.Target)
+	}
+	if c := s.TaskTemplate.ContainerSpec; c != nil {
+		for _, r := range c.Secrets {
+			out = append(out, "secret "+r.SecretName)
+		}
+		for _, r := range c.Configs {
+			out = append(out, "config "+r.ConfigName)
+		}
+	}
+	return out
+}
+
+// changeTo is a request to create an object with this spec.
+func changeTo(spec any) func() (api.Change, error) {
+	return func() (api.Change, error) {
+		text, err := json.Marshal(spec)
+		return api.Change{Spec: text}, err
+	}
+}
+
+// changeOf is a request to change an existing service to this spec, or to remove it if the spec is nil.
+func changeOf(have swarm.Service, spec any) func() (api.Change, error) {
+	return func() (api.Change, error) {
+		c, err := changeTo(spec)()
+		c.ID, c.Version = have.ID, have.Version.Index
+		return c, err
+	}
+}
+
+func networkRequest(n compose.Network) network.CreateRequest {
+	return network.CreateRequest{Name: n.Name, CreateOptions: n.Options}
+}
+
+// withoutContent omits the data that a manager does not need to validate a secret or config.
+func withoutContent(spec swarm.SecretSpec) swarm.SecretSpec {
+	if spec.Templating == nil {
+		spec.Data = nil
+	}
+	return spec
+}

@@ -1,0 +1,233 @@
+package stack
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/service"
+)
+
+// DeployCommand is `meshswarm deploy` and `meshswarm stack deploy`.
+func DeployCommand(p *command.Program, name string, aliases ...string) *cli.Command {
+	o := Options{Detach: true, Resolve: ResolveAlways}
+	return &cli.Command{
+		Name: name, Aliases: aliases, Usage: "Deploy a new stack or update an existing stack", ArgsUsage: "[STACK]",
+		Description: `STACK is optional if the Compose file has a name (name: …).
+Without --compose-file it reads the files in COMPOSE_FILE, or the Compose file here and its override.
+Services are created in the order of depends_on, each when its dependencies meet their conditions.`,
+		Flags: append(o.sourceFlags(),
+			flags.Bool(&o.build, "build", "First build the images of services with a build section"),
+			flags.Bool(&o.Detach, "detach,d", "Exit immediately instead of waiting for the stack services to converge"),
+			flags.Bool(&o.DryRun, "dry-run", "Show what would be created, changed and removed, and change nothing"),
+			flags.Bool(&o.Prune, "prune", "Remove services, secrets and configs that are no longer referenced"),
+			flags.Bool(&o.Quiet, "quiet,q", "Suppress progress output"),
+			flags.String(&o.Resolve, "resolve-image",
+				`Query the registry to resolve image digest and supported platforms ("always", "changed", "never")`),
+			flags.Bool(&o.wait, "wait",
+				"Wait until all tasks run; if one fails, exit with an error and its last lines"),
+			flags.Duration(&o.waitTimeout, "wait-timeout", "How long to wait for tasks, including those of "+
+				"dependencies, before it is an error (default: forever)"),
+			flags.Bool(&o.auth, "with-registry-auth", "Send registry authentication details to Swarm agents"),
+		),
+		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
+			for _, arg := range c.Args().Slice() {
+				if isComposeFile(arg) {
+					return command.UsageError(c.Command.HelpName,
+						"%s is a file: write `%s --compose-file %[1]s STACK`", arg,
+						c.Command.HelpName)
+				}
+			}
+			if err := command.MaxArgs(c, 1); err != nil {
+				return err
+			}
+			if !slices.Contains([]string{ResolveAlways, resolveChanged, resolveNever}, o.Resolve) {
+				return command.UsageError(c.Command.HelpName, "invalid option %s for flag --resolve-image: write "+
+					"always, changed or never", o.Resolve)
+			}
+			return Deploy(c.Context, p, node, &o, c.Args().First())
+		}),
+	}
+}
+
+// isComposeFile reports whether an argument looks like a file: no stack can have such a name.
+func isComposeFile(arg string) bool {
+	return arg == "-" || strings.Contains(arg, "/") || slices.Contains([]string{".yaml", ".yml", ".json"},
+		filepath.Ext(arg))
+}
+
+// Deploy makes the stack with a name what its Compose files say.
+func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Options, name string) error {
+	stack, err := compose.Load(ctx, o.Source(p, name))
+	if err != nil {
+		return err
+	}
+	for _, note := range stack.Notes {
+		fmt.Fprintln(p.Err, "note:", note)
+	}
+	if !o.Sealed {
+		noteLocalMounts(p, stack)
+	}
+	for i := range stack.Services {
+		service.NoteEngineSocket(p, &stack.Services[i].Spec)
+		service.LimitFolderCreation(&stack.Services[i].Spec)
+	}
+	if err := NeedsManager(ctx, node); err != nil {
+		return err
+	}
+	if err := buildImages(ctx, p, node, stack, o); err != nil {
+		return err
+	}
+	if err := omitPublishAddrs(ctx, p, node, stack); err != nil {
+		return err
+	}
+	plan, err := planStack(ctx, p, node, stack, o)
+	if err != nil {
+		return err
+	}
+	if err := plan.externalVolumes(ctx); err != nil {
+		return err
+	}
+	if err := plan.sharedVolumes(ctx); err != nil {
+		return err
+	}
+	if err := plan.sharedWriters(ctx); err != nil {
+		return err
+	}
+	if err := plan.checkByManagers(ctx); err != nil {
+		return err
+	}
+	if o.DryRun {
+		plan.print()
+		return nil
+	}
+	wait := ctx
+	if o.waitTimeout > 0 {
+		var cancel context.CancelFunc
+		wait, cancel = context.WithTimeoutCause(ctx, o.waitTimeout, &waitTimeoutError{o.waitTimeout})
+		defer cancel()
+	}
+	if err := plan.apply(ctx, wait); err != nil {
+		return err
+	}
+	if o.wait || !o.Detach {
+		return plan.awaitServices(wait)
+	}
+	return nil
+}
+
+// NeedsManager returns an error unless the node is a manager.
+func NeedsManager(ctx context.Context, node *client.Client) error {
+	info, err := node.Info(ctx)
+	if err != nil {
+		return err
+	}
+	if !info.Swarm.ControlAvailable {
+		return errors.New("this node is not a swarm manager: run the command on one, or name its socket with --host")
+	}
+	return nil
+}
+
+var doing = map[string]string{doCreate: "Creating", doUpdate: "Updating", doRemove: "Removing"}
+
+// apply carries out the plan. It waits for dependencies until wait ends. If a step fails, the earlier ones remain, and
+// the next deploy continues from there.
+func (plan *stackPlan) apply(ctx, wait context.Context) error {
+	done := 0
+	for i, step := range plan.steps {
+		if step.run == nil {
+			if step.why != "" {
+				fmt.Fprintf(plan.p.Err, "note: %s %s: %s\n", step.kind, step.name, step.why)
+			}
+			continue
+		}
+		if err := plan.applyStep(ctx, wait, step); err != nil {
+			return plan.incomplete(err, done, plan.steps[i:])
+		}
+		done++
+	}
+	return nil
+}
+
+func (plan *stackPlan) applyStep(ctx, wait context.Context, step planStep) error {
+	if step.kind == "service" && step.do != doRemove {
+		if err := plan.awaitDependencies(wait, step.name); err != nil {
+			return err
+		}
+	}
+	fmt.Fprintln(plan.p.Out, doing[step.do], step.kind, step.name)
+	if err := step.run(ctx); err != nil {
+		return fmt.Errorf("%s %s %s: %w", step.do, step.kind, step.name, err)
+	}
+	return nil
+}
+
+// incomplete adds the steps that were not carried out to the error.
+func (plan *stackPlan) incomplete(err error, done int, left []planStep) error {
+	var names []string
+	for _, s := range left {
+		if s.run != nil {
+			names = append(names, s.do+" "+s.kind+" "+s.name)
+		}
+	}
+	if done == 0 && len(names) == 1 {
+		return err
+	}
+	return &command.IncompleteError{Err: err, Remaining: fmt.Sprintf("stack %s is partly deployed, and the same "+
+		"command continues from there. Left to do: %s",
+		plan.stack.Name, strings.Join(names, ", "))}
+}
+
+// print shows the plan: one line per object, and a summary.
+func (plan *stackPlan) print() {
+	count := map[string]int{}
+	for _, s := range plan.steps {
+		count[s.do]++
+		line := fmt.Sprintf("%-6s  %-7s  %s", s.do, s.kind, s.name)
+		if s.why != "" {
+			line += ": " + s.why
+		}
+		fmt.Fprintln(plan.p.Out, line)
+	}
+	var sum []string
+	for _, do := range []string{doCreate, doUpdate, doRemove, doKeep} {
+		if count[do] > 0 {
+			sum = append(sum, fmt.Sprintf("%d to %s", count[do], do))
+		}
+	}
+	fmt.Fprintf(plan.p.Out, "\nStack %s: %s. Nothing was changed.\n", plan.stack.Name, strings.Join(sum, ", "))
+}
+
+// noteLocalMounts prints a note for each bind mount of the user's own files, if the swarm is on other machines.
+func noteLocalMounts(p *command.Program, stack *compose.Stack) {
+	if strings.HasPrefix(p.Address(), "unix://") {
+		return
+	}
+	home, _ := os.UserHomeDir()
+	own := []string{home}
+	for _, name := range stack.Files {
+		dir, _ := filepath.Abs(filepath.Dir(name))
+		own = append(own, dir)
+	}
+	for _, s := range stack.Services {
+		for _, m := range command.ValueOf(s.Spec.TaskTemplate.ContainerSpec).Mounts {
+			if m.Type == mount.TypeBind && slices.ContainsFunc(own, func(dir string) bool {
+				return dir != "" && strings.HasPrefix(m.Source+"/", dir+"/")
+			}) {
+				fmt.Fprintf(p.Err, "note: service %s mounts %s, which is not sent to the swarm: its node needs that "+
+					"path, too. Files under `configs:` are sent; data belongs in a volume\n", s.Spec.Name, m.Source)
+			}
+		}
+	}
+}

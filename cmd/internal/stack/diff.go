@@ -1,0 +1,251 @@
+package stack
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// specDiff is the difference between a service's present spec and the new one.
+type specDiff struct {
+	fields []string // what changes, for people; values only if they are short and not secret
+	tasks  bool     // the change replaces tasks
+}
+
+// diffSpecs compares a service's present spec with the new one. It compares networks, secrets and configs by name, and
+// ignores values that the swarm fills in.
+func diffSpecs(have, want swarm.ServiceSpec, names map[string]string) specDiff {
+	a, b := specTree(have, names), specTree(want, names)
+	var d specDiff
+	walkDiff("", a, b, func(path string, old, now any) {
+		d.fields = append(d.fields, describeChange(path, old, now))
+		if strings.HasPrefix(path, "EndpointSpec") || strings.HasPrefix(path, "TaskTemplate") &&
+			!strings.HasPrefix(path, "TaskTemplate.Placement") {
+			d.tasks = true
+		}
+	})
+	if slices.ContainsFunc(state.TaskLabels, func(key string) bool { return have.Labels[key] != want.Labels[key] }) {
+		d.tasks = true
+	}
+	if service.AddsFolderCreation(have, want) {
+		d.fields = append(d.fields, "missing folders of bind mounts are created")
+	}
+	return d
+}
+
+// specTree converts a spec into plain values, with the defaults that the swarm stores.
+func specTree(s swarm.ServiceSpec, names map[string]string) map[string]any {
+	if s.TaskTemplate.Runtime == "" {
+		s.TaskTemplate.Runtime = swarm.RuntimeContainer
+	}
+	if s.Mode.Replicated != nil && s.Mode.Replicated.Replicas == nil {
+		one := uint64(1)
+		s.Mode.Replicated = &swarm.ReplicatedService{Replicas: &one}
+	}
+	s.UpdateConfig, s.RollbackConfig = withUpdateDefaults(s.UpdateConfig), withUpdateDefaults(s.RollbackConfig)
+	endpoint := swarm.EndpointSpec{}
+	if s.EndpointSpec != nil {
+		endpoint = *s.EndpointSpec
+	}
+	if endpoint.Mode == "" {
+		endpoint.Mode = swarm.ResolutionModeVIP
+	}
+	endpoint.Ports = slices.Clone(endpoint.Ports)
+	for i := range endpoint.Ports {
+		p := &endpoint.Ports[i]
+		if p.Protocol == "" {
+			p.Protocol = swarm.PortConfigProtocolTCP
+		}
+		if p.PublishMode == "" {
+			p.PublishMode = swarm.PortConfigPublishModeIngress
+		}
+	}
+	s.EndpointSpec = &endpoint
+	s = state.OrderedService(s)
+	s.TaskTemplate.Networks = slices.Clone(s.TaskTemplate.Networks)
+	for i := range s.TaskTemplate.Networks {
+		if name := names[s.TaskTemplate.Networks[i].Target]; name != "" {
+			s.TaskTemplate.Networks[i].Target = name
+		}
+	}
+	if c := s.TaskTemplate.ContainerSpec; c != nil && c.Isolation.IsDefault() {
+		copied := *c
+		copied.Isolation = container.IsolationEmpty
+		s.TaskTemplate.ContainerSpec = &copied
+	}
+	text, err := json.Marshal(s)
+	if err != nil {
+		panic(err) // plain data
+	}
+	var tree map[string]any
+	if err := json.Unmarshal(text, &tree); err != nil {
+		panic(err)
+	}
+	container, _ := tree["TaskTemplate"].(map[string]any)["ContainerSpec"].(map[string]any)
+	for _, key := range []string{"Secrets", "Configs"} {
+		list, _ := container[key].([]any)
+		for _, one := range list {
+			delete(one.(map[string]any), strings.TrimSuffix(key, "s")+"ID")
+		}
+	}
+	return tree
+}
+
+// withUpdateDefaults fills in defaults of an update's settings.
+func withUpdateDefaults(in *swarm.UpdateConfig) *swarm.UpdateConfig {
+	if in == nil {
+		return nil
+	}
+	u := *in
+	u.FailureAction = cmp.Or(u.FailureAction, swarm.UpdateFailureActionPause)
+	u.Order = cmp.Or(u.Order, swarm.UpdateOrderStopFirst)
+	return &u
+}
+
+// empty reports whether a value means the same as a missing one.
+func empty(v any) bool {
+	switch v := v.(type) {
+	case nil:
+		return true
+	case string:
+		return v == ""
+	case bool:
+		return !v
+	case []any:
+		return len(v) == 0
+	case map[string]any:
+		for _, one := range v {
+			if !empty(one) {
+				return false
+			}
+		}
+		return true
+	}
+	return false
+}
+
+func walkDiff(path string, a, b any, report func(path string, old, now any)) {
+	if empty(a) && empty(b) {
+		return
+	}
+	x, ok1 := a.(map[string]any)
+	y, ok2 := b.(map[string]any)
+	if (ok1 || a == nil) && (ok2 || b == nil) {
+		keys := maps.Clone(x)
+		if keys == nil {
+			keys = map[string]any{}
+		}
+		maps.Copy(keys, y)
+		for _, key := range slices.Sorted(maps.Keys(keys)) {
+			walkDiff(strings.TrimPrefix(path+"."+key, "."), x[key], y[key], report)
+		}
+		return
+	}
+	if !reflect.DeepEqual(a, b) {
+		report(path, a, b)
+	}
+}
+
+// describeChange describes a change with the field's name in the Engine API, without its path. For environment
+// variables it prints only the names: they may contain passwords, and plans end up in logs.
+func describeChange(path string, old, now any) string {
+	for _, prefix := range []string{"TaskTemplate.ContainerSpec.", "TaskTemplate.", "EndpointSpec.",
+		"Mode.Replicated."} {
+		if rest, ok := strings.CutPrefix(path, prefix); ok {
+			path = rest
+			break
+		}
+	}
+	if path == "Env" {
+		return "Env (" + strings.Join(changedNames(old, now), ", ") + ")"
+	}
+	if path == "Secrets" || path == "Configs" {
+		return path + " (" + strings.Join(changedReferences(old, now), ", ") + ")"
+	}
+	a, ok1 := short(old)
+	b, ok2 := short(now)
+	if !ok1 || !ok2 || strings.Contains(path, "Labels") {
+		return path
+	}
+	return fmt.Sprintf("%s %s → %s", path, a, b)
+}
+
+// changedNames are the variables that differ between two lists.
+func changedNames(old, now any) []string {
+	a, b := map[string]string{}, map[string]string{}
+	for list, into := range map[*any]map[string]string{&old: a, &now: b} {
+		values, _ := (*list).([]any)
+		for _, v := range values {
+			into[service.KeyOf(v.(string))] = v.(string)
+		}
+	}
+	var names []string
+	for name := range a {
+		if b[name] != a[name] {
+			names = append(names, name)
+		}
+	}
+	for name := range b {
+		if _, there := a[name]; !there {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// changedReferences are the secrets or configs that a service gains or loses.
+func changedReferences(old, now any) []string {
+	var names []string
+	for _, pair := range [][2]any{{now, old}, {old, now}} {
+		list, _ := pair[0].([]any)
+		other, _ := pair[1].([]any)
+		for _, one := range list {
+			if !slices.ContainsFunc(other, func(o any) bool { return reflect.DeepEqual(o, one) }) {
+				ref := one.(map[string]any)
+				name := ref["SecretName"]
+				if name == nil {
+					name = ref["ConfigName"]
+				}
+				if text := fmt.Sprint(name); !slices.Contains(names, text) {
+					names = append(names, text)
+				}
+			}
+		}
+	}
+	return names
+}
+
+// short formats a value if it fits into a line.
+func short(v any) (string, bool) {
+	switch v := v.(type) {
+	case nil:
+		return "none", true
+	case string:
+		return v, len(v) <= 80 && !strings.Contains(v, "\n")
+	case bool, float64:
+		return fmt.Sprintf("%v", v), true
+	case []any:
+		words := make([]string, len(v))
+		for i, one := range v {
+			text, ok := one.(string)
+			if !ok {
+				return "", false
+			}
+			words[i] = text
+		}
+		text := "[" + strings.Join(words, " ") + "]"
+		return text, len(text) <= 80
+	}
+	return "", false
+}

@@ -1,0 +1,335 @@
+package stack
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/network"
+	"github.com/docker/docker/api/types/registry"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// The kinds of steps.
+const (
+	doCreate = "create"
+	doUpdate = "update"
+	doRemove = "remove"
+	doKeep   = "keep"
+)
+
+// planStep is one change of the swarm, or says that an object stays as it is.
+type planStep struct {
+	do, kind, name string
+	why            string // what changes, or the reason
+	run            func(context.Context) error
+	// change is the request that run makes, so that the managers can validate it before; nil if they do not have to.
+	change func() (api.Change, error)
+}
+
+// stackPlan has the steps of a deploy, in order. Making a plan changes nothing.
+type stackPlan struct {
+	p     *command.Program
+	node  *client.Client
+	o     *Options
+	stack *compose.Stack
+	have  *stackState
+
+	steps []planStep
+	// current has the version of each secret and config that services get: its key is "secret NAME" or "config NAME"
+	// with the name in the files, the value is the version's name. ids has the versions' IDs by "secret VERSION",
+	// including those of versions that a step has just created.
+	current, ids map[string]string
+	// registry caches the registries' answers by image, nil if no registry has the image. local lists those images.
+	registry map[string]*registry.DistributionInspect
+	local    []string
+}
+
+func planStack(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack,
+	o *Options) (*stackPlan, error) {
+	have, err := readStack(ctx, node, stack.Name)
+	if err != nil {
+		return nil, err
+	}
+	plan := &stackPlan{
+		p:        p,
+		node:     node,
+		o:        o,
+		stack:    stack,
+		have:     have,
+		current:  map[string]string{},
+		ids:      map[string]string{},
+		registry: map[string]*registry.DistributionInspect{},
+	}
+	if o.Prune {
+		plan.pruneServices()
+	}
+	for _, step := range []func(context.Context) error{plan.planNetworks, plan.planContents, plan.planVolumes,
+		plan.planServices} {
+		if err := step(ctx); err != nil {
+			return nil, err
+		}
+	}
+	plan.removeLeftovers()
+	if len(plan.local) > 0 {
+		fmt.Fprintf(p.Err, "note: no registry answers for %s, and no manager has such an image: tasks start only "+
+			"on nodes that have it, and running ones stay until then; check the name, or build or load it\n",
+			strings.Join(plan.local, ", "))
+	}
+	return plan, nil
+}
+
+// noteMissing reports why a registry has not described an image.
+func (plan *stackPlan) noteMissing(image string, err error) {
+	if !errdefs.IsUnauthorized(err) && !errdefs.IsPermissionDenied(err) {
+		plan.local = append(plan.local, image)
+		return
+	}
+	remedy := "deploy with --with-registry-auth, after `meshswarm login`"
+	if plan.o.auth {
+		remedy = "renew it with `meshswarm login`"
+	}
+	fmt.Fprintf(plan.p.Err, "note: the registry wants a login for %s, or has no such image: %s; until then tasks "+
+		"start only on nodes that have it\n", image, remedy)
+}
+
+func (plan *stackPlan) add(s planStep) { plan.steps = append(plan.steps, s) }
+
+func (plan *stackPlan) pruneServices() {
+	for _, s := range plan.have.sortedServices() {
+		if slices.ContainsFunc(plan.stack.Services,
+			func(w compose.Service) bool { return w.Spec.Name == s.Spec.Name }) {
+			continue
+		}
+		plan.add(planStep{
+			do: doRemove, kind: "service", name: s.Spec.Name, why: "it is not in the files", change: changeOf(s, nil),
+			run: func(ctx context.Context) error { return plan.node.ServiceRemove(ctx, s.ID) },
+		})
+	}
+}
+
+// planNetworks checks external networks and creates missing ones. Existing networks are not changed, as with Docker.
+func (plan *stackPlan) planNetworks(ctx context.Context) error {
+	for _, n := range plan.stack.Networks {
+		have, there := plan.have.networks[n.Name]
+		switch {
+		case n.External && !container.NetworkMode(n.Name).IsUserDefined():
+		case n.External && !there:
+			if err := plan.externalNetwork(ctx, n.Name); err != nil {
+				return err
+			}
+		case n.External:
+		case there:
+			plan.add(planStep{do: doKeep, kind: "network", name: n.Name, why: networkDrift(n.Options, have)})
+		default:
+			plan.add(planStep{do: doCreate, kind: "network", name: n.Name, change: changeTo(networkRequest(n)),
+				run: func(ctx context.Context) error {
+					_, err := plan.node.NetworkCreate(ctx, n.Name, n.Options)
+					return err
+				}})
+		}
+	}
+	return nil
+}
+
+// externalNetwork returns the reason why an external network is not in the list of the swarm's networks.
+func (plan *stackPlan) externalNetwork(ctx context.Context, name string) error {
+	n, err := plan.node.NetworkInspect(ctx, name, network.InspectOptions{})
+	switch {
+	// the node also finds objects by the beginning of their IDs
+	case errdefs.IsNotFound(err), err == nil && n.Name != name && n.ID != name:
+		return fmt.Errorf("network %q is declared as external, but could not be found: create it with `meshswarm "+
+			"network create %s`", name, name)
+	case err != nil:
+		return err
+	case n.Scope != "swarm":
+		return fmt.Errorf("network %q is declared as external, but it is not in the right scope: %q instead "+
+			"of \"swarm\"", name, n.Scope)
+	}
+	return nil
+}
+
+// networkDrift says how an existing network differs from the files. It cannot be changed while services use it.
+func networkDrift(want network.CreateOptions, have network.Summary) string {
+	var differs []string
+	if want.Internal != have.Internal {
+		differs = append(differs, "internal")
+	}
+	if want.Attachable != have.Attachable {
+		differs = append(differs, "attachable")
+	}
+	if want.IPAM != nil {
+		for _, c := range want.IPAM.Config {
+			if c.Subnet != "" && !slices.ContainsFunc(have.IPAM.Config,
+				func(h network.IPAMConfig) bool { return h.Subnet == c.Subnet }) {
+				differs = append(differs, "subnet")
+			}
+		}
+	}
+	if len(differs) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("it stays as it is, although the files differ in %s: remove the stack first to change a network",
+		strings.Join(differs, " and "))
+}
+
+// planContents finds the version of each secret and config that has the content in the files, or creates one. Content
+// cannot be changed, so services get a new version, in a rolling update.
+func (plan *stackPlan) planContents(ctx context.Context) error {
+	for _, s := range plan.stack.Secrets {
+		if err := plan.planContent(ctx, &stackSecrets, s.External, s.Spec); err != nil {
+			return err
+		}
+	}
+	for _, c := range plan.stack.Configs {
+		if err := plan.planContent(ctx, &stackConfigs, c.External, swarm.SecretSpec{
+			Annotations: c.Spec.Annotations,
+			Data:        c.Spec.Data,
+			Templating:  c.Spec.Templating,
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (plan *stackPlan) planContent(ctx context.Context, k *stackContent, external bool, want swarm.SecretSpec) error {
+	list := *k.listIn(plan.have)
+	key := k.Name + " " + want.Name
+	if external {
+		have, err := named(list, want.Name)
+		if err != nil {
+			return fmt.Errorf("%s %q is declared as external, but could not be found: create it with `meshswarm %s "+
+				"create %s FILE`", k.Name, want.Name, k.Name, want.Name)
+		}
+		plan.current[key], plan.ids[key] = have.Spec.Name, have.ID
+		return nil
+	}
+	known := versions(list, want.Name)
+	for _, have := range known {
+		same, err := k.same(ctx, plan.node, have, want.Data)
+		if err != nil {
+			return fmt.Errorf("%s %s: %w", k.Name, have.Spec.Name, err)
+		}
+		if same && command.DriverName(have.Spec.Templating) == command.DriverName(want.Templating) &&
+			command.DriverName(have.Spec.Driver) == command.DriverName(want.Driver) {
+			plan.current[key], plan.ids[k.Name+" "+have.Spec.Name] = have.Spec.Name, have.ID
+			plan.keepContent(k, have, want)
+			return nil
+		}
+	}
+	step := planStep{do: doCreate, kind: k.Name, name: want.Name}
+	if len(known) > 0 {
+		suffix := k.suffix(want)
+		if plan.o.DryRun && k == &stackSecrets {
+			suffix = "new" // the deploy will generate one
+		}
+		step.name = fmt.Sprintf("%.53s-%s", want.Name, suffix) // names may have 64 characters
+		step.why = "the content of " + want.Name + " has changed"
+		want.Labels = withLabel(want.Labels, state.LabelVersionOf, want.Name)
+		want.Name = step.name
+	}
+	plan.current[key] = want.Name
+	step.change = changeTo(withoutContent(want))
+	step.run = func(ctx context.Context) error {
+		id, err := k.Create(ctx, plan.node, want)
+		plan.ids[k.Name+" "+want.Name] = id
+		return err
+	}
+	plan.add(step)
+	return nil
+}
+
+// keepContent keeps a version, and updates only its labels.
+func (plan *stackPlan) keepContent(k *stackContent, have swarm.Secret, want swarm.SecretSpec) {
+	if base := have.Spec.Labels[state.LabelVersionOf]; base != "" {
+		want.Labels = withLabel(want.Labels, state.LabelVersionOf, base)
+	}
+	want.Name = have.Spec.Name
+	if sameLabels(have.Spec.Labels, want.Labels) {
+		plan.add(planStep{do: doKeep, kind: k.Name, name: have.Spec.Name})
+		return
+	}
+	plan.add(planStep{do: doUpdate, kind: k.Name, name: have.Spec.Name, why: "Labels",
+		run: func(ctx context.Context) error {
+			return k.update(ctx, plan.node, have, want)
+		}})
+}
+
+// suffix distinguishes versions. For a config it is a hash of the content. For a secret it is random, because the hash
+// of a short password is nearly as good as the password.
+func (k *stackContent) suffix(want swarm.SecretSpec) string {
+	hash := sha256.Sum256(append([]byte(command.DriverName(want.Templating)+"\x00"), want.Data...))
+	if k == &stackSecrets {
+		rand.Read(hash[:])
+	}
+	return hex.EncodeToString(hash[:5])
+}
+
+func withLabel(labels map[string]string, key, value string) map[string]string {
+	out := map[string]string{key: value}
+	for k, v := range labels {
+		if k != key {
+			out[k] = v
+		}
+	}
+	return out
+}
+
+func sameLabels(a, b map[string]string) bool {
+	for k, v := range a {
+		if w, there := b[k]; !there || w != v {
+			return false
+		}
+	}
+	return len(a) == len(b)
+}
+
+// removeLeftovers removes versions that no service uses, and that none would use after a rollback. With --prune it also
+// removes secrets and configs that are no longer in the files.
+func (plan *stackPlan) removeLeftovers() {
+	used := plan.have.used(func(service string) string {
+		if i := slices.IndexFunc(plan.steps, func(s planStep) bool {
+			return s.kind == "service" && s.name == service
+		}); i >= 0 {
+			return plan.steps[i].do
+		}
+		return doKeep
+	})
+	for _, k := range stackContents {
+		for _, c := range *k.listIn(plan.have) {
+			current, declared := plan.current[k.Name+" "+baseName(c)]
+			why := "this version is no longer used"
+			if !declared {
+				why = "it is not in the files"
+			}
+			switch {
+			case c.Spec.Labels[compose.LabelStack] != plan.stack.Name, used[c.ID], declared && current == c.Spec.Name,
+				!declared && !plan.o.Prune:
+				continue
+			}
+			plan.add(planStep{
+				do:   doRemove,
+				kind: k.Name,
+				name: c.Spec.Name,
+				why:  why,
+				run:  func(ctx context.Context) error { return k.Remove(ctx, plan.node, c.ID) },
+			})
+		}
+	}
+}
+
+var errModeChange = errors.New("the mode of a service cannot be changed")

@@ -1,0 +1,132 @@
+package stack
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/network"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/converge"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+)
+
+// networkWait is how long the removal of a network waits for tasks to leave it. That is longer than tasks take to stop
+// by default. After that the network remains, with an error.
+const networkWait = 2 * time.Minute
+
+func removeCommand(p *command.Program) *cli.Command {
+	detach := true
+	return &cli.Command{
+		Name: "rm", Aliases: []string{"remove", "down"}, Usage: "Remove one or more stacks",
+		ArgsUsage: "STACK [STACK...]",
+		Flags:     []cli.Flag{flags.Bool(&detach, "detach,d", "Do not wait for stack removal")},
+		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
+			for _, name := range c.Args().Slice() {
+				if _, err := checkStackName(name); err != nil {
+					return err
+				}
+			}
+			var failed []error
+			for _, name := range c.Args().Slice() {
+				if err := removeStack(c.Context, p, node, name, detach); err != nil {
+					if client.IsErrConnectionFailed(err) {
+						return err
+					}
+					failed = append(failed, fmt.Errorf("stack %s: %w", name, err))
+				}
+			}
+			return errors.Join(failed...)
+		}),
+	}
+}
+
+func removeStack(ctx context.Context, p *command.Program, node *client.Client, name string, detach bool) error {
+	have, err := readStack(ctx, node, name)
+	if err != nil {
+		return err
+	}
+	found := false
+	var failed []error
+	remove := func(kind, what string, do func() error) {
+		found = true
+		fmt.Fprintln(p.Out, "Removing", kind, what)
+		if err := do(); err != nil && !errdefs.IsNotFound(err) {
+			failed = append(failed, fmt.Errorf("remove %s %s: %w", kind, what, err))
+		}
+	}
+	for _, s := range have.sortedServices() {
+		remove("service", s.Spec.Name, func() error { return node.ServiceRemove(ctx, s.ID) })
+	}
+	for _, k := range stackContents {
+		for _, c := range *k.listIn(have) {
+			if c.Spec.Labels[compose.LabelStack] == name {
+				remove(k.Name, c.Spec.Name, func() error { return k.Remove(ctx, node, c.ID) })
+			}
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(have.networks)) {
+		if n := have.networks[key]; n.Labels[compose.LabelStack] == name {
+			remove("network", n.Name, func() error { return removeFreeNetwork(ctx, node, have, n) })
+		}
+	}
+	switch {
+	case !found:
+		fmt.Fprintln(p.Err, "Nothing found in stack:", name)
+		return nil
+	case len(failed) > 0 || detach:
+		return errors.Join(failed...)
+	}
+	return awaitEnd(ctx, node, name)
+}
+
+// removeFreeNetwork removes a network as soon as its last task has left it. Docker's stack rm does not wait for that,
+// and leaves the network behind.
+func removeFreeNetwork(ctx context.Context, node *client.Client, have *stackState, n network.Summary) error {
+	for _, s := range have.all {
+		uses := func(a swarm.NetworkAttachmentConfig) bool { return a.Target == n.ID || a.Target == n.Name }
+		if _, ours := have.services[s.Spec.Name]; !ours && slices.ContainsFunc(s.Spec.TaskTemplate.Networks, uses) {
+			return fmt.Errorf("service %s, which is not part of this stack, uses it", s.Spec.Name)
+		}
+	}
+	deadline := time.Now().Add(networkWait)
+	for {
+		err := node.NetworkRemove(ctx, n.ID)
+		if err == nil || errdefs.IsNotFound(err) || client.IsErrConnectionFailed(err) || ctx.Err() != nil ||
+			time.Now().After(deadline) {
+			return err
+		}
+		select {
+		case <-time.After(converge.Poll):
+		case <-ctx.Done():
+			return err
+		}
+	}
+}
+
+// awaitEnd returns when no task of the stack runs any more.
+func awaitEnd(ctx context.Context, node *client.Client, name string) error {
+	for {
+		tasks, err := node.TaskList(ctx, swarm.TaskListOptions{Filters: ofStack(name)})
+		if err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(tasks, func(t swarm.Task) bool { return !converge.Ended(t.Status.State) }) {
+			return nil
+		}
+		select {
+		case <-time.After(converge.Poll):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}

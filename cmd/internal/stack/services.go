@@ -1,0 +1,228 @@
+package stack
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sort"
+	"strings"
+
+	"github.com/distribution/reference"
+	"github.com/docker/docker/api/types/registry"
+	"github.com/docker/docker/api/types/swarm"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/image"
+	"github.com/meshswarm/meshswarm/cmd/internal/service"
+)
+
+// Values of --resolve-image.
+const (
+	ResolveAlways  = "always"
+	resolveChanged = "changed"
+	resolveNever   = "never"
+)
+
+// planServices compares each service with the existing one. A service comes after its dependencies.
+func (plan *stackPlan) planServices(ctx context.Context) error {
+	for i := range plan.stack.Services {
+		s := &plan.stack.Services[i]
+		plan.useVersions(s.Spec.TaskTemplate.ContainerSpec)
+		have, there := plan.have.services[s.Spec.Name]
+		old := &have.Spec
+		if !there {
+			old = nil
+		}
+		if err := plan.chooseImage(ctx, s, old); err != nil {
+			return err
+		}
+		if !there {
+			plan.add(planStep{
+				do: doCreate, kind: "service", name: s.Spec.Name, why: imageNote(s), change: changeTo(&s.Spec),
+				run: func(ctx context.Context) error { return plan.createService(ctx, s) },
+			})
+			continue
+		}
+		if a, b := modeName(have.Spec.Mode), modeName(s.Spec.Mode); a != b {
+			return fmt.Errorf("%sservice %s is %s, and the file says %s: %w; remove it first with `meshswarm "+
+				"service rm %s`", at(s), s.Spec.Name, a, b, errModeChange, s.Spec.Name)
+		}
+		s.Spec.TaskTemplate.ForceUpdate = have.Spec.TaskTemplate.ForceUpdate
+		keepScale(&s.Spec.Mode, have.Spec.Mode)
+		diff := diffSpecs(have.Spec, s.Spec, plan.have.names)
+		if len(diff.fields) == 0 {
+			step := planStep{do: doKeep, kind: "service", name: s.Spec.Name}
+			if s.Build != nil && plan.o.build && plan.o.DryRun {
+				step.why = "updated if the build gives another image"
+			}
+			plan.add(step)
+			continue
+		}
+		why := strings.Join(diff.fields, "; ")
+		if diff.tasks {
+			why += " (its tasks are replaced)"
+		}
+		plan.add(planStep{
+			do: doUpdate, kind: "service", name: s.Spec.Name, why: why, change: changeOf(have, &s.Spec),
+			run: func(ctx context.Context) error { return plan.updateService(ctx, s, have.ID) },
+		})
+	}
+	return nil
+}
+
+// keepScale keeps a service's number of replicas if the files set none.
+func keepScale(want *swarm.ServiceMode, have swarm.ServiceMode) {
+	if want.Replicated != nil && want.Replicated.Replicas == nil && have.Replicated != nil {
+		want.Replicated = have.Replicated
+	}
+}
+
+func at(s *compose.Service) string {
+	if s.At == "" {
+		return ""
+	}
+	return s.At + ": "
+}
+
+func modeName(m swarm.ServiceMode) string {
+	return service.NewRow(swarm.Service{Spec: swarm.ServiceSpec{Mode: m}}).Mode()
+}
+
+func imageNote(s *compose.Service) string { return "from " + s.Spec.TaskTemplate.ContainerSpec.Image }
+
+// useVersions replaces the names of secrets and configs by those of the versions with the files' content.
+func (plan *stackPlan) useVersions(c *swarm.ContainerSpec) {
+	for _, r := range c.Secrets {
+		r.SecretName = plan.current[stackSecrets.Name+" "+r.SecretName]
+	}
+	for _, r := range c.Configs {
+		r.ConfigName = plan.current[stackConfigs.Name+" "+r.ConfigName]
+	}
+	// Docker's order. Another one would replace tasks for nothing.
+	sort.SliceStable(c.Secrets, func(i, j int) bool { return c.Secrets[i].SecretName < c.Secrets[j].SecretName })
+	sort.SliceStable(c.Configs, func(i, j int) bool { return c.Configs[i].ConfigName < c.Configs[j].ConfigName })
+}
+
+// fillIDs sets the IDs of secrets and configs, which all exist now.
+func (plan *stackPlan) fillIDs(c *swarm.ContainerSpec) {
+	for _, r := range c.Secrets {
+		r.SecretID = plan.ids[stackSecrets.Name+" "+r.SecretName]
+	}
+	for _, r := range c.Configs {
+		r.ConfigID = plan.ids[stackConfigs.Name+" "+r.ConfigName]
+	}
+}
+
+// chooseImage pins a service's image to the digest that the registry has now. If the registry does not answer, or
+// --resolve-image says not to ask it, the service keeps the digest that it has.
+func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have *swarm.ServiceSpec) error {
+	c, placement := s.Spec.TaskTemplate.ContainerSpec, s.Spec.TaskTemplate.Placement
+	image := s.Spec.Labels[compose.LabelImage]
+	named, err := reference.ParseNormalizedNamed(image)
+	if c.Image != image || err != nil {
+		return nil // built here, or an ID
+	}
+	_, pinned := named.(reference.Digested)
+	if !pinned {
+		c.Image = reference.FamiliarString(reference.TagNameOnly(named))
+	}
+	same := have != nil && have.Labels[compose.LabelImage] == image && have.TaskTemplate.ContainerSpec != nil
+	if !pinned && (plan.o.Resolve == ResolveAlways || plan.o.Resolve == resolveChanged && !same) {
+		found, err := plan.askRegistry(ctx, image)
+		if err != nil {
+			return err
+		}
+		if found != nil {
+			exact, err := reference.WithDigest(reference.TagNameOnly(named), found.Descriptor.Digest)
+			if err != nil {
+				return fmt.Errorf("service %s: image %s: %w", s.Key, image, err)
+			}
+			c.Image = reference.FamiliarString(exact)
+			if len(placement.Platforms) == 0 {
+				placement.Platforms = platforms(found.Platforms)
+			}
+			return nil
+		}
+	}
+	if same {
+		c.Image = have.TaskTemplate.ContainerSpec.Image
+		if p := have.TaskTemplate.Placement; p != nil && len(placement.Platforms) == 0 {
+			placement.Platforms = p.Platforms
+		}
+	}
+	return nil
+}
+
+// askRegistry asks once for each image. It returns nil if no registry answers or has the image.
+func (plan *stackPlan) askRegistry(ctx context.Context, image string) (*registry.DistributionInspect, error) {
+	if found, asked := plan.registry[image]; asked {
+		return found, nil
+	}
+	if plan.o.build && slices.ContainsFunc(plan.stack.Services, func(s compose.Service) bool {
+		return s.Build != nil && s.Build.Tag == image
+	}) {
+		return nil, nil // --dry-run: it would be built
+	}
+	auth, err := plan.auth(image)
+	if err != nil {
+		return nil, err
+	}
+	found, err := plan.node.DistributionInspect(ctx, image, auth)
+	if err != nil {
+		plan.registry[image] = nil
+		plan.noteMissing(image, err)
+		return nil, ctx.Err()
+	}
+	plan.registry[image] = &found
+	return &found, nil
+}
+
+// platforms are the platforms of an image in the registry, with the names that nodes use. As with Docker, variants of
+// ARM are left to the node.
+func platforms(list []ocispec.Platform) []swarm.Platform {
+	var out []swarm.Platform
+	for _, p := range list {
+		if strings.EqualFold(p.Architecture, "arm") {
+			p.Architecture = ""
+		}
+		out = append(out, swarm.Platform{Architecture: p.Architecture, OS: p.OS})
+	}
+	return out
+}
+
+// auth has the credentials for an image's registry, if the user wants to send them.
+func (plan *stackPlan) auth(ref string) (string, error) {
+	if !plan.o.auth {
+		return "", nil
+	}
+	return image.RegistryAuth(ref)
+}
+
+func (plan *stackPlan) createService(ctx context.Context, s *compose.Service) error {
+	plan.fillIDs(s.Spec.TaskTemplate.ContainerSpec)
+	auth, err := plan.auth(s.Spec.TaskTemplate.ContainerSpec.Image)
+	if err != nil {
+		return err
+	}
+	made, err := plan.node.ServiceCreate(ctx, s.Spec, swarm.ServiceCreateOptions{EncodedRegistryAuth: auth})
+	plan.p.Warn(made.Warnings)
+	return err
+}
+
+func (plan *stackPlan) updateService(ctx context.Context, s *compose.Service, id string) error {
+	plan.fillIDs(s.Spec.TaskTemplate.ContainerSpec)
+	auth, err := plan.auth(s.Spec.TaskTemplate.ContainerSpec.Image)
+	if err != nil {
+		return err
+	}
+	// Read the version again: the dependencies may have taken minutes.
+	have, _, err := plan.node.ServiceInspectWithRaw(ctx, id, swarm.ServiceInspectOptions{})
+	if err != nil {
+		return err
+	}
+	done, err := plan.node.ServiceUpdate(ctx, id, have.Version, s.Spec,
+		swarm.ServiceUpdateOptions{EncodedRegistryAuth: auth})
+	plan.p.Warn(done.Warnings)
+	return err
+}

@@ -1,0 +1,142 @@
+package stack
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/cmd/health"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched"
+)
+
+// sharedVolumes prints notes on services that share a volume: which ones the swarm keeps on one node because of it, and
+// which ones it does not. A volume is on the disk of one node, so a service on another node gets an empty one.
+func (plan *stackPlan) sharedVolumes(ctx context.Context) error {
+	specs := make([]swarm.ServiceSpec, len(plan.stack.Services))
+	for i, s := range plan.stack.Services {
+		specs[i] = s.Spec
+	}
+	for _, v := range sched.SharedVolumes(specs) {
+		if len(v.Apart) > 0 {
+			fmt.Fprintf(plan.p.Err, "note: services %s mount volume %s, which each node has for itself: on different "+
+				"nodes they do not see each other's files; give them a constraint that only one node meets\n",
+				enumerate(append(v.Together, v.Apart...)), v.Name)
+		}
+		apart, err := plan.runApart(ctx, v.Together)
+		switch {
+		case err != nil:
+			return err
+		case apart:
+			fmt.Fprintf(plan.p.Err, "note: services %s run on different nodes, and each has a volume %s with files "+
+				"of its own: `meshswarm service explain` says where\n", enumerate(v.Together), v.Name)
+		case len(v.Together) > 0 && plan.o.DryRun:
+			fmt.Fprintf(plan.p.Err, "note: services %s run on one node, because they share volume %s\n",
+				enumerate(v.Together), v.Name)
+		}
+	}
+	return nil
+}
+
+// sharedWriters prints notes on tasks that may come to write to the same files with one of them in gVisor. It imagines
+// the tasks of the stack on every node that could get them, beside those of other services that run now.
+func (plan *stackPlan) sharedWriters(ctx context.Context) error {
+	var services []swarm.Service
+	inStack := map[string]bool{}
+	for _, s := range plan.stack.Services {
+		if inStack[s.Spec.Name] = true; len(state.WritableMounts(&s.Spec.TaskTemplate)) > 0 {
+			services = append(services, swarm.Service{ID: s.Spec.Name, Spec: s.Spec})
+		}
+	}
+	if len(services) == 0 {
+		return nil
+	}
+	nodes, _ := plan.node.NodeList(ctx, swarm.NodeListOptions{}) // the deploy goes on without the notes
+	nodes = slices.DeleteFunc(nodes, func(n swarm.Node) bool { return !state.RuntimeOf(&n.Description).CanGVisor })
+	if len(nodes) == 0 {
+		return ctx.Err()
+	}
+	running := filters.NewArgs(filters.Arg("desired-state", string(swarm.TaskStateRunning)))
+	tasks, err := plan.node.TaskList(ctx, swarm.TaskListOptions{Filters: running})
+	if err != nil {
+		return err
+	}
+	for _, s := range services {
+		tasks = append(tasks, possibleTasks(s, nodes)...)
+	}
+	others, err := plan.node.ServiceList(ctx, swarm.ServiceListOptions{})
+	if err != nil {
+		return err
+	}
+	others = slices.DeleteFunc(others, func(s swarm.Service) bool { return inStack[s.Spec.Name] })
+	for _, w := range health.SharedWriters(nodes, append(services, others...), tasks) {
+		if slices.ContainsFunc(w.Services, func(name string) bool { return inStack[name] }) {
+			fmt.Fprintln(plan.p.Err, "note:", health.OneLine(w.String()))
+		}
+	}
+	return nil
+}
+
+// possibleTasks returns, for each node, as many tasks as a service could run there at once, but at most two.
+func possibleTasks(s swarm.Service, nodes []swarm.Node) (tasks []swarm.Task) {
+	spec, most := state.TaskSpecOf(&s.Spec), uint64(1)
+	if r := s.Spec.Mode.Replicated; r != nil && r.Replicas != nil {
+		most = *r.Replicas
+	} else if j := s.Spec.Mode.ReplicatedJob; j != nil && j.MaxConcurrent != nil {
+		most = *j.MaxConcurrent
+	}
+	most = min(most, 2, cmp.Or(command.ValueOf(spec.Placement).MaxReplicas, 2))
+	placeable := sched.Placeable(spec.Placement)
+	for _, n := range nodes {
+		node := &state.Node{ID: n.ID, Spec: n.Spec, Role: n.Spec.Role, Description: n.Description, Status: n.Status}
+		if !placeable(node) {
+			continue
+		}
+		for i := range int(most) {
+			tasks = append(tasks, swarm.Task{
+				ID: fmt.Sprint(s.ID, ".", i), ServiceID: s.ID, Slot: i + 1, NodeID: n.ID, Spec: spec,
+				Status: swarm.TaskStatus{State: swarm.TaskStateRunning},
+			})
+		}
+	}
+	return tasks
+}
+
+// runApart reports whether tasks of the services run on more than one node now. Each then keeps the data that it has.
+func (plan *stackPlan) runApart(ctx context.Context, services []string) (bool, error) {
+	running := filters.NewArgs(filters.Arg("desired-state", string(swarm.TaskStateRunning)))
+	for _, name := range services {
+		if have, there := plan.have.services[name]; there {
+			running.Add("service", have.ID)
+		}
+	}
+	if len(running.Get("service")) < 2 {
+		return false, nil
+	}
+	tasks, err := plan.node.TaskList(ctx, swarm.TaskListOptions{Filters: running})
+	if err != nil {
+		return false, err
+	}
+	nodes := map[string]bool{}
+	for _, t := range tasks {
+		if t.Status.State == swarm.TaskStateRunning {
+			nodes[t.NodeID] = true
+		}
+	}
+	return len(nodes) > 1, nil
+}
+
+// enumerate formats a list as "a, b and c".
+func enumerate(names []string) string {
+	last := len(names) - 1
+	if last < 1 {
+		return strings.Join(names, "")
+	}
+	return strings.Join(names[:last], ", ") + " and " + names[last]
+}

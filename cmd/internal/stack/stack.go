@@ -1,0 +1,238 @@
+// Package stack has the commands for stacks. Package compose reads the Compose files. plan.go and services.go compare
+// them with the swarm, deploy.go carries out or prints the plan, and wait.go waits for dependencies and for the end.
+package stack
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"sort"
+	"strings"
+	"time"
+
+	"github.com/docker/cli/cli/command/formatter"
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"github.com/fvbommel/sortorder"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/cmd/internal/service"
+)
+
+const stackTable = "table {{.Name}}\t{{.Services}}"
+
+// Command is `stack`.
+func Command(p *command.Program) *cli.Command {
+	return &cli.Command{
+		Name: "stack", Usage: "Manage stacks: services, networks, secrets and configs from Compose files",
+		Subcommands: []*cli.Command{
+			configCommand(p), DeployCommand(p, "deploy", "up"), listCommand(p), psCommand(p), removeCommand(p),
+			servicesCommand(p),
+		},
+	}
+}
+
+// ofStack is a filter for the objects of a stack.
+func ofStack(name string) filters.Args {
+	return filters.NewArgs(filters.Arg("label", compose.LabelStack+"="+name))
+}
+
+// stackName returns a command's only argument, validated as Docker does.
+func stackName(c *cli.Context) (string, error) {
+	if err := command.ExactArgs(c, 1); err != nil {
+		return "", err
+	}
+	return checkStackName(c.Args().First())
+}
+
+func checkStackName(name string) (string, error) {
+	if strings.Trim(name, " \t\n'\"") == "" {
+		return "", fmt.Errorf("invalid stack name: %q", name)
+	}
+	return name, nil
+}
+
+func listCommand(p *command.Program) *cli.Command {
+	var list command.ListFlags
+	return &cli.Command{
+		Name: "ls", Aliases: []string{"list"}, Usage: "List stacks",
+		Flags: []cli.Flag{flags.String(&list.Format, "format", command.FormatUsage)},
+		Action: func(c *cli.Context) error {
+			if err := command.NoArgs(c); err != nil {
+				return err
+			}
+			node, err := p.Client()
+			if err != nil {
+				return err
+			}
+			services, err := node.ServiceList(c.Context,
+				swarm.ServiceListOptions{Filters: filters.NewArgs(filters.Arg("label", compose.LabelStack))})
+			if err != nil {
+				return err
+			}
+			return output.Table(list.Formatter(p, stackTable, ""), &stackRow{HeaderContext: formatter.HeaderContext{
+				Header: formatter.SubHeaderContext{"Name": formatter.NameHeader, "Services": "SERVICES"},
+			}}, stacksOf(services), func(r stackRow) formatter.SubContext { return &r })
+		},
+	}
+}
+
+// stacksOf counts the services of each stack.
+func stacksOf(services []swarm.Service) []stackRow {
+	count := map[string]int{}
+	for _, s := range services {
+		count[s.Spec.Labels[compose.LabelStack]]++
+	}
+	rows := make([]stackRow, 0, len(count))
+	for name, n := range count {
+		rows = append(rows, stackRow{name: name, services: n})
+	}
+	sort.Slice(rows, func(i, j int) bool { return sortorder.NaturalLess(rows[i].name, rows[j].name) })
+	return rows
+}
+
+// stackRow has the columns of stack ls; its methods are the fields of --format.
+type stackRow struct {
+	formatter.HeaderContext
+	name     string
+	services int
+}
+
+// MarshalJSON implements json.Marshaler: an object of all columns.
+func (r *stackRow) MarshalJSON() ([]byte, error) { return formatter.MarshalJSON(r) }
+
+func (r *stackRow) Name() string     { return r.name }
+func (r *stackRow) Services() string { return fmt.Sprint(r.services) }
+
+func servicesCommand(p *command.Program) *cli.Command {
+	var list command.ListFlags
+	return &cli.Command{
+		Name: "services", Usage: "List the services in the stack", ArgsUsage: "STACK",
+		Flags: list.Flags("Only display IDs"),
+		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
+			name, err := stackName(c)
+			if err != nil {
+				return err
+			}
+			filter := list.Filter.Value()
+			filter.Add("label", compose.LabelStack+"="+name)
+			services, err := node.ServiceList(c.Context, swarm.ServiceListOptions{Filters: filter, Status: !list.Quiet})
+			if err != nil {
+				return err
+			}
+			if len(services) == 0 {
+				fmt.Fprintln(p.Err, "Nothing found in stack:", name)
+				return nil
+			}
+			return service.Print(p, &list, services)
+		}),
+	}
+}
+
+func psCommand(p *command.Program) *cli.Command {
+	var list command.ListFlags
+	return &cli.Command{
+		Name: "ps", Usage: "List the tasks in the stack", ArgsUsage: "STACK",
+		Flags: append(list.Flags("Only display task IDs"), list.TruncFlag(), list.ResolveFlag()),
+		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
+			name, err := stackName(c)
+			if err != nil {
+				return err
+			}
+			filter := list.Filter.Value()
+			if err := service.ResolveNodeFilter(c.Context, node, filter); err != nil {
+				return err
+			}
+			filter.Add("label", compose.LabelStack+"="+name)
+			tasks, err := node.TaskList(c.Context, swarm.TaskListOptions{Filters: filter})
+			if err != nil {
+				return err
+			}
+			if len(tasks) == 0 {
+				return fmt.Errorf("nothing found in stack: %s", name)
+			}
+			return service.PrintTasks(c.Context, p, node, &list, tasks)
+		}),
+	}
+}
+
+func configCommand(p *command.Program) *cli.Command {
+	var o Options
+	return &cli.Command{
+		Name: "config", Usage: "Print the merged Compose files, with variables replaced",
+		Flags: append(o.sourceFlags(),
+			flags.Bool(&o.raw, "skip-interpolation", "Skip interpolation and output only merged config")),
+		Action: func(c *cli.Context) error {
+			if err := command.NoArgs(c); err != nil {
+				return err
+			}
+			text, notes, err := compose.Merged(c.Context, o.Source(p, ""))
+			if err != nil {
+				return err
+			}
+			for _, note := range notes {
+				fmt.Fprintln(p.Err, "note:", note)
+			}
+			_, err = output.DataStream(p.Out).Write(text)
+			return err
+		},
+	}
+}
+
+// Options are the values of the flags of stack deploy and stack config.
+type Options struct {
+	Files, envFiles, profiles StringList
+	raw                       bool
+	// Sealed is for a Compose file from the dashboard: it gets variables, and nothing else of this machine.
+	Sealed    bool
+	Variables []string
+
+	auth, Prune, Detach, wait, Quiet bool
+	waitTimeout                      time.Duration
+	build, DryRun                    bool
+	Resolve                          string
+}
+
+func (o *Options) sourceFlags() []cli.Flag {
+	return []cli.Flag{
+		flags.Var(&o.Files, "compose-file,c", `Path to a Compose file, or "-" to read from stdin`),
+		flags.Var(&o.envFiles, "env-file", "File with variables, instead of .env beside the Compose file"),
+		flags.Var(&o.profiles, "profile", "Profile to enable"),
+	}
+}
+
+// Source says where package compose finds the files and variables of a stack.
+func (o *Options) Source(p *command.Program, stack string) compose.Source {
+	env := os.Environ()
+	if o.Sealed {
+		env = o.Variables
+	}
+	return compose.Source{
+		Files: o.Files, Stdin: p.In, Env: env, EnvFiles: o.envFiles, Profiles: o.profiles,
+		Stack: stack, Raw: o.raw, Sealed: o.Sealed,
+		Rules: agent.Specs{},
+	}
+}
+
+// StringList is a flag that may be given several times, each with several values separated by commas.
+type StringList []string
+
+// Set implements value.
+func (l *StringList) Set(s string) error {
+	if s == "" {
+		return errors.New("it is empty")
+	}
+	*l = append(*l, strings.Split(s, ",")...)
+	return nil
+}
+
+func (l *StringList) String() string { return strings.Join(*l, ",") }
+
+// Type implements value.
+func (*StringList) Type() string { return "stringSlice" }

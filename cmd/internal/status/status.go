@@ -1,0 +1,235 @@
+// Package status is the command that shows the problems, nodes and services of a swarm on one screen.
+package status
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/cmd/health"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+)
+
+const (
+	// statusInterval is the pause between two looks of status --watch.
+	statusInterval = 2 * time.Second
+	// statusTimeout ends a look of status --watch at a node that does not answer.
+	statusTimeout = 20 * time.Second
+)
+
+// swarmStatus is the output of status; its exported fields are those of --format.
+type swarmStatus struct {
+	Node statusSelf
+	// Problems, Nodes and Services are empty unless the node is a manager.
+	Problems []health.Problem
+	Nodes    []statusNode
+	Services []statusService
+
+	// note says why there are no lists.
+	note string
+}
+
+// statusSelf is the node that answers.
+type statusSelf struct {
+	ID, Hostname, Role, Addr string
+	State                    swarm.LocalNodeState
+	// Error is why the node is not in a working swarm.
+	Error string
+}
+
+// Command is `status`.
+func Command(p *command.Program) *cli.Command {
+	var format string
+	var watch bool
+	return &cli.Command{
+		Name: "status", Aliases: []string{"info"},
+		Usage: "Show the swarm on one screen: what is not as it should be, all nodes and all services",
+		Flags: []cli.Flag{
+			flags.String(&format, "format", command.InspectUsage),
+			flags.Bool(&watch, "watch,w", "Show it again whenever it changes, until you interrupt it"),
+		},
+		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
+			render, err := statusRenderer(format)
+			if err != nil {
+				return err
+			}
+			if watch {
+				return watchStatus(c.Context, p, node, render, format == "", statusInterval)
+			}
+			text, err := statusText(c.Context, node, render)
+			fmt.Fprint(p.Out, text)
+			return err
+		}),
+	}
+}
+
+// statusText may return a text and an error: what the node knows by itself, and why that is all.
+func statusText(ctx context.Context, node *client.Client, render renderStatus) (string, error) {
+	s, err := readStatus(ctx, node)
+	if s == nil {
+		return "", err
+	}
+	if err != nil {
+		s.Node.Error = err.Error()
+	}
+	var text strings.Builder
+	if err := render(&text, s); err != nil {
+		return "", &command.StatusError{Code: 64, Err: fmt.Errorf("template parsing error: %w", err)}
+	}
+	return text.String(), err
+}
+
+// watchStatus goes on while the node does not answer, and says so.
+func watchStatus(
+	ctx context.Context, p *command.Program, node *client.Client, render renderStatus, forPeople bool,
+	pause time.Duration,
+) error {
+	_, _, live := output.TerminalSize(p.Out)
+	live = live && forPeople
+	if live {
+		fmt.Fprint(output.Unfiltered(p.Out), "\x1b[H\x1b[2J")
+	}
+	for last := ""; ; {
+		look, cancel := context.WithTimeout(ctx, statusTimeout)
+		text, err := statusText(look, node, render)
+		cancel()
+		if ctx.Err() != nil {
+			return nil
+		}
+		if _, usage := errors.AsType[*command.StatusError](err); usage {
+			return err
+		}
+		failure := ""
+		if err != nil {
+			failure = "error: " + p.DescribeError(err) + "\n"
+		}
+		switch {
+		case live:
+			width, height, _ := output.TerminalSize(p.Out)
+			fmt.Fprint(output.Unfiltered(p.Out), screen(text+failure, width, height))
+		case text+failure != last:
+			if last != "" && forPeople {
+				fmt.Fprintln(p.Out)
+			}
+			fmt.Fprint(p.Out, text)
+			fmt.Fprint(p.Err, failure)
+		}
+		last = text + failure
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(pause):
+		}
+	}
+}
+
+// screen draws a text over the one before, as far as it fits.
+func screen(text string, width, height int) string {
+	var lines []string
+	width = max(width-1, 2*len(problemIndent))
+	for line := range strings.Lines(output.EscapeControls(text, output.LayoutCodes)) {
+		if line = strings.TrimRight(line, " \n"); problemLine.MatchString(line) {
+			lines = append(lines, wrap(line, width)...) // its reason is at the end
+		} else {
+			lines = append(lines, line)
+		}
+	}
+	if room := max(height-1, 2); len(lines) > room {
+		lines = append(lines[:room-1], fmt.Sprintf("… and %d more lines", len(lines)-room+1))
+	}
+	out := bytes.NewBufferString("\x1b[H")
+	for _, line := range lines {
+		fmt.Fprintf(out, "%s\x1b[K\n", output.Ellipsis(line, width))
+	}
+	return out.String() + "\x1b[J"
+}
+
+// problemIndent is as wide as the severity before a problem.
+const problemIndent = "         "
+
+var problemLine = regexp.MustCompile(`^(error|warning|info):`)
+
+// wrap breaks a problem at spaces into at most three lines.
+func wrap(line string, width int) (lines []string) {
+	for text := []rune(line); len(text) > width && len(lines) < 2; text = []rune(line) {
+		head := string(text[:width+1])
+		at := strings.LastIndexByte(head, ' ')
+		if at <= len(problemIndent) {
+			break
+		}
+		lines, line = append(lines, line[:at]), problemIndent+line[at+1:]
+	}
+	return append(lines, line)
+}
+
+// readStatus returns nil if the node does not answer.
+func readStatus(ctx context.Context, node *client.Client) (*swarmStatus, error) {
+	info, err := node.Info(ctx)
+	if err != nil {
+		return nil, err
+	}
+	in := info.Swarm
+	s := &swarmStatus{
+		Node:     statusSelf{ID: in.NodeID, Hostname: info.Name, Addr: in.NodeAddr, State: in.LocalNodeState},
+		Problems: []health.Problem{}, Nodes: []statusNode{}, Services: []statusService{},
+	}
+	if in.LocalNodeState != swarm.LocalNodeStateActive {
+		s.Node.Error = cmp.Or(in.Error, string(in.LocalNodeState))
+		return s, nil
+	}
+	var machine api.Machine
+	_ = command.CallAPI(ctx, node, http.MethodGet, "/meshswarm/machine", &machine) // it only adds details
+	s.Node.Hostname, s.Node.Role = cmp.Or(machine.Hostname, info.Name), "manager"
+	switch {
+	case in.ControlAvailable:
+		err := s.readSwarm(ctx, node)
+		if errdefs.IsUnavailable(err) {
+			s.Problems = append(s.Problems, health.NoLeader())
+		}
+		return s, err
+	case command.IsManager(ctx, node):
+		s.Problems = append(s.Problems, health.NoLeader())
+		return s, errors.New("this manager has no majority of the managers, and cannot answer for the swarm: " +
+			command.LostMajority)
+	case machine.NoLeader:
+		s.Node.Error = "it reaches no leader"
+		s.note = "It reaches no leader: see `meshswarm doctor`.\n"
+	}
+	s.Node.Role = "worker"
+	s.note += "Only managers can list the nodes and services: run the command on one.\n"
+	return s, nil
+}
+
+func (s *swarmStatus) readSwarm(ctx context.Context, node *client.Client) error {
+	nodes, err := node.NodeList(ctx, swarm.NodeListOptions{})
+	if err != nil {
+		return err
+	}
+	services, err := node.ServiceList(ctx, swarm.ServiceListOptions{Status: true})
+	if err != nil {
+		return err
+	}
+	tasks, err := node.TaskList(ctx, swarm.TaskListOptions{})
+	if err != nil {
+		return err
+	}
+	var stats api.Stats
+	_ = command.CallAPI(ctx, node, http.MethodGet, "/meshswarm/stats", &stats) // older managers have none
+	s.Problems = append(s.Problems, health.Problems(nodes, services, tasks, stats, time.Now())...)
+	s.Nodes, s.Services = statusNodes(nodes, tasks, stats), statusServices(services, stats)
+	return nil
+}

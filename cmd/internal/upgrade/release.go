@@ -1,0 +1,84 @@
+package upgrade
+
+import (
+	"debug/buildinfo"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	nodeprogram "github.com/meshswarm/meshswarm/agent/program"
+)
+
+// The files of a release, as `make dist` writes them.
+const (
+	releaseSums    = "SHA256SUMS"
+	releaseProgram = "meshswarm-linux-" // and the architecture
+)
+
+// newProgram is a file that nodes are to run.
+type newProgram struct{ path, sum string }
+
+// readPrograms returns the programs in a file or in a release's folder, by their architectures.
+func readPrograms(to string) (map[string]newProgram, error) {
+	info, err := os.Stat(to)
+	if err != nil {
+		return nil, fmt.Errorf("--to: %w: name a meshswarm program, or the folder of a release", err)
+	}
+	programs := map[string]newProgram{}
+	if !info.IsDir() {
+		return programs, addProgram(programs, to, "")
+	}
+	sums, err := os.ReadFile(filepath.Join(to, releaseSums))
+	if err != nil {
+		return nil, fmt.Errorf("%s is not the folder of a release: %w", to, err)
+	}
+	for line := range strings.Lines(string(sums)) {
+		words := strings.Fields(line)
+		if len(words) != 2 {
+			continue
+		}
+		name := filepath.Base(strings.TrimPrefix(words[1], "*")) // the mark of sha256sum --binary
+		if _, err := os.Stat(filepath.Join(to, name)); err != nil || !strings.HasPrefix(name, releaseProgram) {
+			continue // a copy of a release need not have all architectures
+		}
+		if err := addProgram(programs, filepath.Join(to, name), words[0]); err != nil {
+			return nil, err
+		}
+	}
+	if len(programs) == 0 {
+		return nil, fmt.Errorf("%s has no file %s… that its %s names", to, releaseProgram, releaseSums)
+	}
+	return programs, nil
+}
+
+// addProgram checks a file, against a sum unless that is empty. It does not run it: it may be for another machine.
+func addProgram(programs map[string]newProgram, path, want string) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	notOurs := fmt.Errorf("%s is not a meshswarm program, or not a whole one: name the file %sARCH of a "+
+		"release, or its folder; a package is installed on each machine, before `meshswarm upgrade` without --to",
+		path, releaseProgram)
+	if !info.Mode().IsRegular() || info.Size() > nodeprogram.MaxSize {
+		return notOurs
+	}
+	sum, err := nodeprogram.Sum(path)
+	if err != nil {
+		return err
+	}
+	if want != "" && !strings.EqualFold(sum, want) {
+		return fmt.Errorf("%s does not have the checksum in %s: get the release again", path, releaseSums)
+	}
+	build, err := buildinfo.ReadFile(path)
+	if err != nil || !strings.Contains(build.Path, "/cmd/meshswarm") {
+		return notOurs
+	}
+	settings := map[string]string{}
+	for _, s := range build.Settings {
+		settings[s.Key] = s.Value
+	}
+	programs[settings["GOARCH"]] = newProgram{path, sum}
+	return nil
+}

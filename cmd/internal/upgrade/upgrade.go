@@ -1,0 +1,288 @@
+// Package upgrade is the command that replaces the binary of a swarm's nodes, one after the other.
+package upgrade
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/cli/opts"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+)
+
+const (
+	upgradePoll = 100 * time.Millisecond
+	// goBackTimeout is how much longer than its own timeout a node may take to report the outcome of its upgrade.
+	goBackTimeout = 90 * time.Second
+	// sendTimeout limits the transfer of a program to one node.
+	sendTimeout = 30 * time.Minute
+)
+
+// upgrade is one run of `meshswarm upgrade`.
+type upgrade struct {
+	*command.Program
+	node *client.Client
+	api.Upgrade
+}
+
+// Command is `upgrade`.
+func Command(p *command.Program) *cli.Command {
+	var to string
+	var dryRun bool
+	sums := opts.NewListOpts(nil)
+	times := api.Upgrade{Timeout: api.DefaultUpgradeTimeout, DrainTimeout: api.DefaultDrainTimeout}
+	return &cli.Command{
+		Name: "upgrade", Usage: "Change the nodes to another program, without losing a request",
+		ArgsUsage: "[self|NODE...]",
+		Description: "Without names: all nodes, managers first, the leader last. \"self\" also works on a worker.\n" +
+			"Without --to each node changes to the program that is installed on its machine, such as a new package.\n" +
+			"If a node does not become healthy, it goes back to its old program, and so do those before it.",
+		Flags: []cli.Flag{
+			flags.Duration(&times.DrainTimeout, "drain-timeout", "How long an old agent keeps its open connections"),
+			flags.Bool(&dryRun, "dry-run", "Show the order of the nodes, and change nothing"),
+			flags.List(&sums, "sha256", "Accept only a program with this checksum; one for each architecture"),
+			flags.Duration(&times.Timeout, "timeout", "How long a node may take to become healthy"),
+			flags.String(&to, "to", "The new program: a file, or the folder of a release"),
+		},
+		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
+			if err := times.Check(); err != nil {
+				return err
+			}
+			var programs map[string]newProgram
+			if c.IsSet("to") {
+				var err error
+				if programs, err = readPrograms(to); err != nil {
+					return err
+				}
+			}
+			u := upgrade{Program: p, node: node, Upgrade: times}
+			steps, err := u.plan(c.Context, c.Args().Slice(), programs, sums.GetSlice())
+			if err != nil {
+				return err
+			}
+			if err := u.printPlan(steps); err != nil {
+				return err
+			}
+			if err := u.printNewVersion(c.Context, steps, programs[runtime.GOARCH]); err != nil || dryRun {
+				return err
+			}
+			return u.run(c.Context, slices.DeleteFunc(steps, func(s *upgradeStep) bool { return s.skip != "" }))
+		}),
+	}
+}
+
+// run sends the programs to all nodes, and then has one node after another change to its own.
+func (u upgrade) run(ctx context.Context, steps []*upgradeStep) error {
+	if len(steps) == 0 {
+		fmt.Fprintln(u.Out, "There is nothing to upgrade.")
+		return nil
+	}
+	defer u.removePrograms(context.WithoutCancel(ctx), steps)
+	for _, s := range steps {
+		if err := u.send(ctx, s); err != nil {
+			return fmt.Errorf("send the program to %s: %s; no node was changed", s.name, u.DescribeError(err))
+		}
+	}
+	for i, s := range steps {
+		began := time.Now()
+		now, err := u.change(ctx, s, s.sum)
+		if broken := brokenOff(ctx, s, err); broken != nil {
+			return broken
+		}
+		if err != nil {
+			fmt.Fprintf(u.Err, "%s: %s\n", s.name, output.Printable(err.Error()))
+			return u.goBack(ctx, steps[:i], s)
+		}
+		fmt.Fprintf(u.Out, "%s runs %s, and is healthy (%.1f s)\n", s.name, output.Printable(now.Version),
+			time.Since(began).Seconds())
+	}
+	fmt.Fprintf(u.Out, "%d %s upgraded.\n", len(steps), output.Plural(len(steps), "node"))
+	if draining := u.draining(ctx, steps); len(draining) > 0 {
+		fmt.Fprintf(u.Out, "On %s the old agent ends after its last connection, in %s at the latest.\n",
+			strings.Join(draining, ", "), u.DrainTimeout)
+	}
+	return nil
+}
+
+// brokenOff returns an error if the command cannot go on after the change of a node has ended with err.
+func brokenOff(ctx context.Context, s *upgradeStep, err error) error {
+	const then = "`meshswarm upgrade --dry-run` shows what each node runs"
+	switch {
+	case ctx.Err() != nil:
+		return fmt.Errorf("interrupted: %s finishes its change or goes back by itself; %s", s.name, then)
+	case client.IsErrConnectionFailed(err):
+		return fmt.Errorf("the node that this command talks to has stopped, while %s was changing: start it with "+
+			"`meshswarm up`; then %s", s.name, then)
+	}
+	return nil
+}
+
+// draining returns the nodes whose old agents still have connections. One without any ends within a second.
+func (u upgrade) draining(ctx context.Context, steps []*upgradeStep) (names []string) {
+	soon := time.Now().Add(time.Second)
+	for _, s := range steps {
+		now, err := u.ask(ctx, s.id, false)
+		for ; err == nil && now.Draining && time.Now().Before(soon); now, err = u.ask(ctx, s.id, false) {
+			time.Sleep(upgradePoll)
+		}
+		if err == nil && now.Draining {
+			names = append(names, s.name)
+		}
+	}
+	return names
+}
+
+// goBack changes the nodes back that were upgraded before one has failed. It returns the command's error.
+func (u upgrade) goBack(ctx context.Context, done []*upgradeStep, failed *upgradeStep) error {
+	var stay []string
+	for _, s := range slices.Backward(done) {
+		err := errors.New("its program was not installed by this command")
+		if s.file != "" {
+			_, err = u.change(ctx, s, s.from.SHA256)
+		}
+		if broken := brokenOff(ctx, s, err); broken != nil {
+			return broken
+		}
+		if err != nil {
+			fmt.Fprintf(u.Err, "%s does not go back: %s\n", s.name, output.Printable(err.Error()))
+			stay = append(stay, s.name)
+			continue
+		}
+		fmt.Fprintf(u.Out, "%s is back at %s\n", s.name, output.Printable(s.from.Version))
+	}
+	result := "the upgrade has failed"
+	if len(stay) > 0 {
+		result += ", and the new program stays on " + strings.Join(stay, ", ")
+	} else if len(done) > 0 {
+		result += ", and was taken back"
+	}
+	name := failed.name
+	if failed.id == selfNode {
+		name = selfNode
+	}
+	return fmt.Errorf("%s: `meshswarm node logs %s` says more", result, name)
+}
+
+// ask returns what a node says about its program.
+func (u upgrade) ask(ctx context.Context, id string, inspect bool) (p api.Program, err error) {
+	limit, query := command.AskTimeout, url.Values{}
+	if inspect {
+		limit, query = time.Minute+u.Timeout, url.Values{"inspect": {"1"}} // the node reads its programs
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	err = command.CallAPI(ctx, u.node, http.MethodGet, command.NodePath(id, "program", query), &p)
+	return p, err
+}
+
+func (u upgrade) send(ctx context.Context, s *upgradeStep) error {
+	if s.file == "" {
+		return nil
+	}
+	fmt.Fprintf(u.Out, "Sending the program to %s\n", s.name)
+	f, err := os.Open(s.file)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
+	defer cancel()
+	path := command.NodePath(s.id, "program", url.Values{"sha256": {s.sum}})
+	response, err := command.SendStream(ctx, u.node, http.MethodPut, path, f, "application/octet-stream")
+	if err != nil {
+		return err
+	}
+	answer, err := command.BodyOf(response)
+	if err != nil {
+		return err
+	}
+	return answer.Close()
+}
+
+// removePrograms frees the nodes' disks, unless a node is changing: another command may need the programs. What stays
+// is removed by the next upgrade, or the node's next start.
+func (u upgrade) removePrograms(ctx context.Context, steps []*upgradeStep) {
+	for _, s := range steps {
+		if now, _ := u.ask(ctx, s.id, false); now.Upgrading {
+			return
+		}
+	}
+	for _, s := range steps {
+		if s.file != "" {
+			ctx, cancel := context.WithTimeout(ctx, command.AskTimeout)
+			_ = command.CallAPI(ctx, u.node, http.MethodDelete, command.NodePath(s.id, "program", nil), nil)
+			cancel()
+		}
+	}
+}
+
+// change has a node change to the program with a sum, and returns when it is healthy with it.
+func (u upgrade) change(ctx context.Context, s *upgradeStep, sum string) (now api.Program, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*u.Timeout+goBackTimeout) // to stage the program, and to try it
+	defer cancel()
+	query := url.Values{"sha256": {sum}, "timeout": {u.Timeout.String()}, "drain-timeout": {u.DrainTimeout.String()}}
+	// An error may be that of the answer alone, so the node's state decides.
+	refusal := command.CallAPI(ctx, u.node, http.MethodPost, command.NodePath(s.id, "upgrade", query), nil)
+	tick := time.NewTicker(upgradePoll)
+	defer tick.Stop()
+	late := time.After(u.Timeout)
+	for {
+		switch now, err = u.ask(ctx, s.id, false); {
+		case client.IsErrConnectionFailed(err): // an upgrade does not close the socket
+			return now, err
+		case err != nil:
+		case now.Upgrading:
+			err = errors.New("it is still in progress")
+		case now.SHA256 != sum && now.Failure != "":
+			return now, fmt.Errorf("%s; the node runs %s", now.Failure, now.Version)
+		case now.SHA256 != sum && refusal != nil:
+			return now, refusal
+		case now.SHA256 != sum:
+			return now, fmt.Errorf("the node was restarted meanwhile, and runs %s", now.Version)
+		default:
+			if err = u.checkMember(ctx, s); err == nil {
+				return now, nil
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return now, fmt.Errorf("the outcome of its upgrade is not known: %w", err)
+		case <-late:
+			fmt.Fprintf(u.Err, "Still waiting for %s: %s\n", s.name, output.Printable(err.Error()))
+		case <-tick.C:
+		}
+	}
+}
+
+// checkMember returns an error while the swarm does not have a node back. Only then may the next manager go.
+func (u upgrade) checkMember(ctx context.Context, s *upgradeStep) error {
+	if s.id == selfNode {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, command.AskTimeout)
+	defer cancel()
+	n, _, err := u.node.NodeInspectWithRaw(ctx, s.id)
+	switch {
+	case err != nil:
+		return err
+	case n.Status.State != swarm.NodeStateReady:
+		return fmt.Errorf("the node is %s", n.Status.State)
+	case n.ManagerStatus != nil && n.ManagerStatus.Reachability != swarm.ReachabilityReachable:
+		return fmt.Errorf("the manager is %s", n.ManagerStatus.Reachability)
+	}
+	return nil
+}

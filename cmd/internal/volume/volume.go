@@ -1,0 +1,305 @@
+// Package volume has the commands for the volumes of all nodes, and for cluster volumes.
+package volume
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/docker/cli/cli/command/formatter"
+	"github.com/docker/cli/opts"
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/volume"
+	"github.com/docker/docker/client"
+	"github.com/docker/go-units"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+)
+
+const volumeTable = "table {{.Driver}}\t{{.Name}}\t{{.Node}}"
+
+// Command is `volume`.
+func Command(p *command.Program) *cli.Command {
+	return &cli.Command{
+		Name: "volume", Usage: "Manage the volumes of all nodes",
+		Description: "A volume is on one node; a cluster volume follows its tasks. `docker volume` with this node's " +
+			"socket shows the volumes of this node's engine only.",
+		Subcommands: []*cli.Command{createCommand(p), inspectCommand(p), listCommand(p), pruneCommand(p),
+			removeCommand(p), updateCommand(p)},
+	}
+}
+
+// volumes requests the volumes that match a filter, and prints a warning for each node that does not answer.
+func volumes(c *cli.Context, p *command.Program, node *client.Client, method, path string,
+	f filters.Args) (out api.VolumeList, err error) {
+	text, err := filters.ToJSON(f)
+	if err != nil {
+		return out, err
+	}
+	err = command.CallAPI(c.Context, node, method,
+		"/meshswarm/volumes"+path+"?"+url.Values{"filters": {text}}.Encode(), &out)
+	for _, w := range out.Warnings {
+		fmt.Fprintln(p.Err, "WARNING: "+w)
+	}
+	return out, err
+}
+
+func listCommand(p *command.Program) *cli.Command {
+	var list command.ListFlags
+	var cluster bool
+	return &cli.Command{
+		Name: "ls", Aliases: []string{"list"}, Usage: "List volumes",
+		Description: "Filters: dangling, driver, label, name, and node.",
+		Flags: append(list.Flags("Only display volume names"),
+			flags.Bool(&cluster, "cluster", "Display only cluster volumes, and use cluster volume list formatting")),
+		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
+			if err := command.NoArgs(c); err != nil {
+				return err
+			}
+			got, err := volumes(c, p, node, http.MethodGet, "", list.Filter.Value())
+			if err != nil {
+				return err
+			}
+			table, setting := volumeTable, "volumesFormat"
+			if cluster {
+				table, setting = clusterTable, ""
+				got.Volumes = slices.DeleteFunc(got.Volumes,
+					func(v api.SwarmVolume) bool { return v.ClusterVolume == nil })
+			}
+			if list.Quiet && list.Format == "" {
+				for i, v := range got.Volumes {
+					if i == 0 || got.Volumes[i-1].Name != v.Name {
+						fmt.Fprintln(p.Out, v.Name)
+					}
+				}
+				return nil
+			}
+			header := &volumeRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+				"Name":         "VOLUME NAME",
+				"Driver":       formatter.DriverHeader,
+				"Scope":        formatter.ScopeHeader,
+				"Node":         "NODE",
+				"NodeID":       "NODE ID",
+				"Mountpoint":   "MOUNTPOINT",
+				"Labels":       formatter.LabelsHeader,
+				"CreatedAt":    formatter.CreatedAtHeader,
+				"UsedBy":       "USED BY",
+				"Group":        "GROUP",
+				"Availability": "AVAILABILITY",
+				"Status":       "STATUS",
+			}}}
+			return output.Table(list.Formatter(p, table, setting), header, got.Volumes,
+				func(v api.SwarmVolume) formatter.SubContext { return &volumeRow{v: v} })
+		}),
+	}
+}
+
+// volumeRow has the columns of volume ls; its methods are the fields of --format.
+type volumeRow struct {
+	formatter.HeaderContext
+	v api.SwarmVolume
+}
+
+// MarshalJSON implements json.Marshaler: an object of all columns.
+func (r *volumeRow) MarshalJSON() ([]byte, error) { return formatter.MarshalJSON(r) }
+
+func (r *volumeRow) Name() string             { return r.v.Name }
+func (r *volumeRow) Driver() string           { return r.v.Driver }
+func (r *volumeRow) Scope() string            { return r.v.Scope }
+func (r *volumeRow) Mountpoint() string       { return r.v.Mountpoint }
+func (r *volumeRow) Labels() string           { return output.JoinLabels(r.v.Labels) }
+func (r *volumeRow) Label(name string) string { return r.v.Labels[name] }
+func (r *volumeRow) CreatedAt() string        { return r.v.CreatedAt }
+func (r *volumeRow) NodeID() string           { return r.v.NodeID }
+func (r *volumeRow) UsedBy() string           { return strings.Join(r.v.UsedBy, ",") }
+func (r *volumeRow) Node() string {
+	if r.v.Away {
+		return r.v.Node + " (away)"
+	}
+	return r.v.Node
+}
+
+func inspectCommand(p *command.Program) *cli.Command {
+	var format, on string
+	return &cli.Command{
+		Name: "inspect", Usage: "Display detailed information on one or more volumes, on all nodes that have them",
+		ArgsUsage: "VOLUME [VOLUME...]",
+		Flags: []cli.Flag{flags.String(&format, "format,f", command.InspectUsage),
+			flags.String(&on, "node", "Only of this node")},
+		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
+			f := filters.NewArgs()
+			if on != "" {
+				f.Add("node", on)
+			}
+			all, err := volumes(c, p, node, http.MethodGet, "", f)
+			if err != nil {
+				return err
+			}
+			var keys []string // one for each node that has it
+			found := map[string]api.SwarmVolume{}
+			for _, name := range c.Args().Slice() {
+				missing := true
+				for _, v := range all.Volumes {
+					if v.Name == name {
+						key := name + " " + v.NodeID
+						keys, found[key], missing = append(keys, key), v, false
+					}
+				}
+				if missing {
+					keys = append(keys, name)
+				}
+			}
+			return p.Inspect(keys, format, false, func(key string) (any, []byte, error) {
+				v, there := found[key]
+				if !there {
+					return nil, nil, fmt.Errorf("no such volume: %s", key)
+				}
+				raw, err := json.Marshal(v)
+				return v, raw, err
+			})
+		}),
+	}
+}
+
+func createCommand(p *command.Program) *cli.Command {
+	var on, driver string
+	driver = "local"
+	labels, options := opts.NewListOpts(opts.ValidateLabel), opts.NewMapOpts(nil, nil)
+	flags := []cli.Flag{
+		flags.String(&driver, "driver,d", "Specify volume driver name"),
+		flags.List(&labels, "label", "Set metadata for a volume"),
+		flags.String(&on, "node", "Node for the volume (default: the one that receives the command)"),
+		flags.Var(options, "opt,o", "Set driver specific options"),
+	}
+	cluster := newClusterVolume()
+	flags = append(flags, cluster.flags()...)
+	return &cli.Command{
+		Name: "create", Usage: "Create a volume on a node, or a cluster volume", ArgsUsage: "[VOLUME]",
+		Description: "Services create their volumes themselves. If you create and fill one first, their tasks run on " +
+			"its node. With any flag for cluster volumes it becomes one: storage of a CSI plugin (--driver) that " +
+			"follows its tasks.",
+		Flags: flags,
+		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
+			if err := command.MaxArgs(c, 1); err != nil {
+				return err
+			}
+			if cluster.given(c) {
+				if on != "" {
+					return errors.New("a cluster volume does not belong to a node: leave out --node")
+				}
+				spec, err := cluster.spec()
+				if err != nil {
+					return err
+				}
+				made, err := node.VolumeCreate(c.Context, volume.CreateOptions{
+					Name: c.Args().First(), Driver: driver, DriverOpts: options.GetAll(),
+					Labels: opts.ConvertKVStringsToMap(labels.GetSlice()), ClusterVolumeSpec: spec,
+				})
+				if err != nil {
+					return err
+				}
+				fmt.Fprintln(p.Out, made.Name)
+				return nil
+			}
+			if on == "" {
+				info, err := node.Info(c.Context)
+				if err != nil {
+					return err
+				}
+				on = info.Swarm.NodeID
+			}
+			body, err := json.Marshal(volume.CreateOptions{
+				Name: c.Args().First(), Driver: driver, DriverOpts: options.GetAll(),
+				Labels: opts.ConvertKVStringsToMap(labels.GetSlice()),
+			})
+			if err != nil {
+				return err
+			}
+			var made api.SwarmVolume
+			if err := command.CallAPIWithBody(c.Context, node, http.MethodPost, "/meshswarm/volumes/create?"+
+				url.Values{"node": {on}}.Encode(), body, &made); err != nil {
+				return err
+			}
+			fmt.Fprintln(p.Out, made.Name)
+			return nil
+		}),
+	}
+}
+
+func removeCommand(p *command.Program) *cli.Command {
+	var force bool
+	var on string
+	return &cli.Command{
+		Name: "rm", Aliases: []string{"remove"}, Usage: "Remove one or more volumes", ArgsUsage: "VOLUME [VOLUME...]",
+		Description: "You cannot remove a volume that is in use by a container. To remove the data of a service that " +
+			"has no task there now, use --force: it also removes the containers of ended tasks, with their logs.",
+		Flags: []cli.Flag{
+			flags.Bool(&force, "force,f", "Also remove the data of a service that exists"),
+			flags.String(&on, "node", "Node to remove it from, if several have a volume of this name"),
+		},
+		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
+			query := url.Values{}
+			if force {
+				query.Set("force", "1")
+			}
+			if on != "" {
+				query.Set("node", on)
+			}
+			return p.ForEachName(c.Args().Slice(), func(name string) error {
+				return command.CallAPI(c.Context, node, http.MethodDelete,
+					"/meshswarm/volumes/"+url.PathEscape(name)+"?"+
+						query.Encode(), nil)
+			})
+		}),
+	}
+}
+
+func pruneCommand(p *command.Program) *cli.Command {
+	var all, force bool
+	filter := opts.NewFilterOpt()
+	return &cli.Command{
+		Name: "prune", Usage: "Remove unused volumes on all nodes",
+		Flags: []cli.Flag{
+			flags.Bool(&all, "all,a", "Remove all unused volumes, not just anonymous ones; the data of services "+
+				"that exist stays"),
+			flags.Var(&filter, "filter", `Provide filter values ("label=<label>", "node=<node>")`),
+			flags.Bool(&force, "force,f", "Do not prompt for confirmation"),
+		},
+		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
+			if err := command.NoArgs(c); err != nil {
+				return err
+			}
+			f, what := filter.Value().Clone(), "anonymous volumes not used by at least one container"
+			if all {
+				f.Add("all", "true")
+				what = "volumes not used by at least one container or service"
+			}
+			if !force {
+				if yes, err := p.Confirm("WARNING! This will remove all " + what + ", on all nodes."); !yes {
+					return err
+				}
+			}
+			got, err := volumes(c, p, node, http.MethodPost, "/prune", f)
+			if err != nil {
+				return err
+			}
+			if len(got.Volumes) > 0 {
+				fmt.Fprintln(p.Out, "Deleted Volumes:")
+				for _, v := range got.Volumes {
+					fmt.Fprintf(p.Out, "%s (%s)\n", v.Name, v.Node)
+				}
+				fmt.Fprintln(p.Out)
+			}
+			fmt.Fprintln(p.Out, "Total reclaimed space:", units.HumanSize(float64(got.SpaceReclaimed)))
+			return nil
+		}),
+	}
+}
