@@ -181,7 +181,7 @@ func (o *orchestrator) removePlace(s *serviceInfo, p state.Place) {
 
 func (o *orchestrator) newTask(s *serviceInfo, p state.Place, desired swarm.TaskState, crashes uint32) *state.Task {
 	t := newTask(o.b, o.newID(), s, p, desired)
-	t.Crashes = crashes
+	t.Crashes, t.SpecVersion = crashes, s.versionFor(p)
 	return t
 }
 

@@ -1,6 +1,7 @@
 package sched
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -59,19 +60,30 @@ func (o *orchestrator) restart(s *serviceInfo, p state.Place) {
 		if lost && !b.stopping(s, p) && !b.oldStopsFirst(s, p) {
 			desired = s.goal()
 		}
-		next := o.newTask(s, p, desired, s.crashesAfter(t))
-		next.SpecVersion = s.versionFor(p)
-		b.put(next)
+		b.put(o.newTask(s, p, desired, s.crashesAfter(t)))
 	}
 }
 
-// versionFor returns the version of the spec with which a place is restarted: the current one, unless its update is
-// paused before it ever started there. Then it is the last that ran, whose image can be had.
+// versionFor returns the version of the spec with which a place gets a task outside of an update: the current one,
+// unless its update is paused before it ever started there. Then it is the last that ran, whose image can be had. A
+// place where nothing has run takes the newest that has started in another.
 func (s *serviceInfo) versionFor(p state.Place) uint64 {
 	current := s.service.SpecVersion
 	if s.service.PausedVersion != current || !inState(s.service, swarm.UpdateStatePaused) {
 		return current
 	}
+	if own := s.lastStarted(p); own != 0 {
+		return own
+	}
+	var newest uint64
+	for other := range s.places {
+		newest = max(newest, s.lastStarted(other))
+	}
+	return cmp.Or(newest, current)
+}
+
+// lastStarted returns the version of the last task of a place whose container has started, or 0.
+func (s *serviceInfo) lastStarted(p state.Place) uint64 {
 	for _, t := range slices.Backward(s.tasksIn(p)) {
 		started := !t.RunningAt.IsZero() || t.Status.State == swarm.TaskStateFailed ||
 			t.Status.State == swarm.TaskStateComplete
@@ -79,7 +91,7 @@ func (s *serviceInfo) versionFor(p state.Place) uint64 {
 			return t.SpecVersion
 		}
 	}
-	return current
+	return 0
 }
 
 // replaces reports whether t needs no replacement because of n, which is newer, or runs beside it with the current

@@ -142,7 +142,7 @@ func (b *board) copies(name string) (all []volumeNode) {
 	return all
 }
 
-// copiesInUse returns the nodes on which other single tasks use a volume, or wait to use it again. Those that only read
+// copiesInUse returns the nodes on which other single tasks use a volume, or have used it last. Those that only read
 // it count if none writes to it, and writers is false.
 func (b *board) copiesInUse(r *revisionInfo, name string, writers bool) []volumeNode {
 	by := map[bool][]volumeNode{}
@@ -163,6 +163,13 @@ func (b *board) copiesInUse(r *revisionInfo, name string, writers bool) []volume
 				by[writes] = append(by[writes], volumeNode{n, name, t.ServiceName})
 			}
 		}
+	}
+	if len(by[true]) == 0 { // the writer may be scaled to 0, or removed
+		own := b.services[r.ServiceID].service.Spec.Name
+		by[true] = slices.DeleteFunc(b.copies(name), func(c volumeNode) bool {
+			return !slices.ContainsFunc(c.node.UsedCopies,
+				func(u state.UsedCopy) bool { return u.Volume == name && u.Service != own })
+		})
 	}
 	return by[writers || len(by[true]) > 0]
 }
@@ -223,7 +230,7 @@ func (b *board) lostVolumes(r *revisionInfo, t *taskInfo) (lost []*state.LostVol
 	for i := range b.cluster.LostVolumes {
 		l := &b.cluster.LostVolumes[i]
 		own := l.Service == t.ServiceName && l.Slot == t.Slot
-		if !own && (!b.single(r.ServiceID) || len(b.nodesByVolume[l.Name]) > 0) {
+		if !own && (!b.single(r.ServiceID) || b.hasOwnCopy(r, t, l)) {
 			continue
 		}
 		anywhere := &nodeInfo{node: &state.Node{}}
@@ -237,7 +244,14 @@ func (b *board) lostVolumes(r *revisionInfo, t *taskInfo) (lost []*state.LostVol
 	return lost
 }
 
-// recordCopies stores which copy each single task runs on (Node.UsedCopies), because the service's tasks are forgotten
+// hasOwnCopy reports whether a task writes to another copy than the one that another service has lost: one that it has
+// used, or that its stack gives it.
+func (b *board) hasOwnCopy(r *revisionInfo, t *taskInfo, l *state.LostVolume) bool {
+	return r.writes(l.Name) && len(b.nodesByVolume[l.Name]) > 0 &&
+		(len(b.ownVolumeNode(r, t)) > 0 || b.ofSibling(r, volumeNode{volume: l.Name, with: l.Service}))
+}
+
+// recordCopies stores which copy each single task writes to (Node.UsedCopies), because the service's tasks are forgotten
 // when it is removed or scaled to 0.
 func (b *board) recordCopies() {
 	if b.cluster == nil || b.cluster.Level < 3 {
@@ -250,7 +264,7 @@ func (b *board) recordCopies() {
 			}
 			live := b.liveTasks(id)
 			if len(live) == 0 || !state.TouchedDisk(live[0].Task) || live[0].rev == nil ||
-				!slices.Contains(live[0].rev.volumes, name) || b.nodes[live[0].NodeID].volume(name) == nil {
+				!live[0].rev.writes(name) || b.nodes[live[0].NodeID].volume(name) == nil {
 				continue
 			}
 			b.together()
