@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -44,6 +45,10 @@ func (m *membership) keepSecondCopies(ctx context.Context) error {
 			for _, s := range c.Store().View().Services() {
 				if name := imageOf(&s.Spec.TaskTemplate); name != "" && !s.PendingDelete {
 					logins[name] = max(logins[name], s.RegistryAuth)
+					if s.PreviousSpec != nil { // for a rollback
+						name = cmp.Or(imageOf(&s.PreviousSpec.TaskTemplate), name)
+						logins[name] = max(logins[name], s.RegistryAuth)
+					}
 				}
 			}
 		}

@@ -27,6 +27,7 @@ import (
 
 const (
 	pathNeeded = "/v1/needed"
+	podmanLoad = "loadfromarchive"
 
 	// keepUnneeded is how long an image stays that no service needs, and keepIfTight if the disk is nearly full. The
 	// latter covers the time between the removal of a stack and its next deployment.
@@ -114,9 +115,9 @@ func (x *Exchange) Fetching(ctx context.Context, name string) (arrived func(id s
 }
 
 // watch drops an image from the record when somebody loads or pulls it again, until ctx ends. The image itself shows no
-// trace of that.
+// trace of that. It begins with the events that the engine remembers from the time when the node was down.
 func (f *Fetched) watch(ctx context.Context) {
-	only := events.ListOptions{Filters: filters.NewArgs(filters.Arg("type", string(events.ImageEventType)))}
+	only := events.ListOptions{Since: "1", Filters: filters.NewArgs(filters.Arg("type", string(events.ImageEventType)))}
 	for ok := true; ok; ok = ctxtime.Sleep(ctx, 10*time.Second) == nil {
 		messages, ended := f.Engine.Events(ctx, only)
 		for open := true; open; {
@@ -124,7 +125,7 @@ func (f *Fetched) watch(ctx context.Context) {
 			case <-ended:
 				open = false
 			case m := <-messages:
-				if m.Action == events.ActionLoad || m.Action == events.ActionPull {
+				if m.Action == events.ActionLoad || m.Action == events.ActionPull || m.Action == podmanLoad {
 					f.release(ctx, m.Actor.ID, time.Unix(0, m.TimeNano))
 				}
 			}
