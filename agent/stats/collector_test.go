@@ -457,3 +457,14 @@ func TestMetricsOutliveAnUpgrade(t *testing.T) {
 		t.Errorf("%v: %s", err, text)
 	}
 }
+
+func TestClockAhead(t *testing.T) {
+	for ahead, want := range map[int64]float64{0: 0, -100: 0, 600: 600, -1800: -1800} {
+		s := newTestSwarm(t)
+		s.work(1) // b tells no time, like a node of 0.2
+		s.reports["a"].Time = s.clock.Unix() + ahead
+		s.round(t.Context(), s.clock)
+		nodes := s.Stats().Nodes
+		equal(t, "clocks", []float64{nodes[0].ClockAhead, nodes[1].ClockAhead}, []float64{want, 0})
+	}
+}

@@ -30,6 +30,8 @@ const (
 type Report struct {
 	// Clock is the time of the measurement since the Sampler was made.
 	Clock uint64 `json:"Clock"`
+	// Time is the machine's clock, in seconds since 1970; 0 from a node of 0.2.
+	Time int64 `json:"Time,omitempty"`
 	// CPU is the time that the machine's cores have worked.
 	CPU         uint64 `json:"CPU"`
 	Cores       uint16 `json:"Cores"`

@@ -69,7 +69,7 @@ func (s *Sampler) Report() *Report {
 }
 
 func (s *Sampler) measure(now time.Time, last *Report) *Report {
-	r := &Report{Clock: uint64(now.Sub(s.began))}
+	r := &Report{Clock: uint64(now.Sub(s.began)), Time: now.Unix()}
 	readMachine(s.cfg.Root, r)
 	s.cfg.Describe(r)
 	counts, pairs := s.cfg.Traffic()

@@ -81,12 +81,14 @@ func TestSampler(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	asked := time.Now().Unix()
 	got, err := Fetch(t.Context(), conn)
 	if err != nil {
 		t.Fatal(err)
 	}
 	equal(t, "report", got, &Report{
-		Clock: got.Clock, CPU: second, Cores: 2, Memory: 5 << 10, MemoryTotal: 8 << 10, DiskFree: 3,
+		Clock: got.Clock, Time: min(max(got.Time, asked), time.Now().Unix()),
+		CPU: second, Cores: 2, Memory: 5 << 10, MemoryTotal: 8 << 10, DiskFree: 3,
 		Tasks: []TaskReport{{"task", Resources{CPU: second, Memory: 77}, Counts{Sent: 1}}},
 		Pairs: []PairReport{{"a", "b", Counts{Sent: 2}}},
 	})

@@ -3,6 +3,7 @@ package stats
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -116,11 +117,17 @@ func (s *snapshot) addPairs(last *snapshot) {
 	}
 }
 
+// clockTolerance is by how many seconds a node's clock may differ from the manager's. A round takes less.
+const clockTolerance = 120
+
 func (n *node) stats(id string, lastRTT float64) ownapi.NodeStats {
 	r := &n.report
 	stats := ownapi.NodeStats{
 		ID: id, Reporting: true, CPU: n.cpu, Cores: int(r.Cores), Memory: r.Memory, MemoryTotal: r.MemoryTotal,
 		DiskFree: r.DiskFree, EngineError: r.EngineError,
+	}
+	if ahead := float64(r.Time) - float64(n.at.Unix()); r.Time != 0 && math.Abs(ahead) >= clockTolerance {
+		stats.ClockAhead = ahead
 	}
 	var sum rates
 	for _, t := range n.tasks {

@@ -3,7 +3,6 @@ package health
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -14,10 +13,7 @@ import (
 // imageProblems reports the images that would be lost with one node.
 func imageProblems(nodes []swarm.Node, stats ownapi.Stats) (found []Problem) {
 	for _, l := range stats.LoneImages {
-		p := Problem{Severity: Warning, Kind: KindNode, ID: l.NodeID, Name: l.NodeID}
-		if i := slices.IndexFunc(nodes, func(n swarm.Node) bool { return n.ID == l.NodeID }); i >= 0 {
-			p.Name = cmp.Or(nodes[i].Description.Hostname, p.Name)
-		}
+		p := nodeWarning(nodes, l.NodeID)
 		name, _, _ := strings.Cut(l.Image, "@")
 		p.Text = fmt.Sprintf("has the only copy of image %s, which no registry is known to have (%s): push it to a "+
 			"registry, or save it there and load it on another node", name, cmp.Or(l.Error, "it is being copied"))

@@ -3,10 +3,13 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"regexp"
+	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -67,4 +70,32 @@ func nodeProblems(n swarm.Node, names map[string]int) []Problem {
 		return nil
 	}
 	return []Problem{p}
+}
+
+// nodeWarning returns a warning about a node, without its text.
+func nodeWarning(nodes []swarm.Node, id string) Problem {
+	p := Problem{Severity: Warning, Kind: KindNode, ID: id, Name: id}
+	if i := slices.IndexFunc(nodes, func(n swarm.Node) bool { return n.ID == id }); i >= 0 {
+		p.Name = cmp.Or(nodes[i].Description.Hostname, id)
+	}
+	return p
+}
+
+// clockProblems finds the nodes whose clocks differ from that of the manager which answers.
+func clockProblems(nodes []swarm.Node, stats []ownapi.NodeStats) (found []Problem) {
+	for _, n := range stats {
+		if n.ClockAhead == 0 {
+			continue
+		}
+		p, side := nodeWarning(nodes, n.ID), "ahead of"
+		if n.ClockAhead < 0 {
+			side = "behind"
+		}
+		p.Text = fmt.Sprintf("has a clock that is %.0f minutes %s this manager's, so certificates may count as not "+
+			"valid, and logs are out of order: turn on time synchronization on the machine that is wrong",
+			math.Abs(n.ClockAhead)/60, side)
+		p.Command = "sudo timedatectl set-ntp true"
+		found = append(found, p)
+	}
+	return found
 }

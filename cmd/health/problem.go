@@ -74,6 +74,7 @@ func Problems(
 	found = append(found, overlapProblems(stats)...)
 	found = append(found, refusalProblems(services, stats.Traffic)...)
 	found = append(found, imageProblems(nodes, stats)...)
+	found = append(found, clockProblems(nodes, stats.Nodes)...)
 	for i := range found {
 		p := &found[i]
 		p.Name, p.Text, p.Command = OneLine(p.Name), OneLine(p.Text), OneLine(p.Command)

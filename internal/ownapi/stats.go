@@ -86,6 +86,9 @@ type NodeStats struct {
 	DiskFree    uint64 `json:"DiskFree"`
 	// EngineError says why the container engine does not answer; it is empty while it does.
 	EngineError string `json:"EngineError,omitempty"`
+	// ClockAhead is by how many seconds the node's clock is ahead of this manager's, or behind it if negative. It is
+	// absent while they differ by less than two minutes.
+	ClockAhead float64 `json:"ClockAhead,omitempty"`
 	// Tasks is the sum of the node's tasks.
 	Tasks Usage `json:"Tasks"`
 	// Ways has the way to each other node, by its ID. In a swarm of more than 100 nodes it has only ways that are not
