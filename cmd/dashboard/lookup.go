@@ -4,15 +4,14 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"io"
+	"errors"
 	"net/http"
 	"strings"
 
 	"github.com/docker/docker/client"
-)
 
-// maxAnswer limits what is read of a manager's answer, in bytes.
-const maxAnswer = 64 << 20
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
 
 // answer is a manager's answer in JSON, or why there is none.
 type answer struct {
@@ -22,45 +21,43 @@ type answer struct {
 	Missing bool `json:",omitempty"`
 }
 
-func ask(ctx context.Context, commands Commands, manager *client.Client, path string) answer {
+// ownClient returns the client of a manager's own API, which only reads.
+func ownClient(commands Commands, manager *client.Client) ownapi.Client {
+	return ownapi.Client{Node: manager, Send: func(r *http.Request) (*http.Response, error) {
+		return commands.Get(r.Context(), manager, r.URL.RequestURI())
+	}}
+}
+
+// ask returns an answer as it was sent, for the page.
+func ask(ctx context.Context, c ownapi.Client, path string) answer {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	response, err := commands.Get(ctx, manager, path)
-	if err != nil {
+	value, err := ownapi.Get[json.RawMessage](ctx, c, path)
+	if refusal, ok := errors.AsType[*ownapi.Error](err); ok {
+		return answer{
+			Error:   cmp.Or(refusal.Message, refusal.Status),
+			Missing: refusal.Code == http.StatusNotFound || refusal.Code == http.StatusNotImplemented,
+		}
+	} else if err != nil {
 		return answer{Error: err.Error()}
 	}
-	defer response.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer))
-	switch code := response.StatusCode; {
-	case err != nil:
-		return answer{Error: "read the manager's answer: " + err.Error()}
-	case code != http.StatusOK:
-		var refusal struct{ Message string }
-		_ = json.Unmarshal(text, &refusal) // then the status has to do
-		return answer{
-			Error:   cmp.Or(refusal.Message, response.Status),
-			Missing: code == http.StatusNotFound || code == http.StatusNotImplemented,
-		}
-	case !json.Valid(text):
-		return answer{Error: "the manager's answer is not JSON, or too long"}
-	}
-	return answer{Value: text}
+	return answer{Value: value}
 }
 
 // lookup answers with what a manager says about one thing. A manager's refusal is an answer, too.
 func (s *Server) lookup(w http.ResponseWriter, r *http.Request) {
 	path := map[string]string{
-		"explain": "/meshswarm/services/{id}/explain",
-		"service": "/meshswarm/stats/services/{id}",
-		"node":    "/meshswarm/stats/nodes/{id}",
-		"volumes": "/meshswarm/volumes",
+		"explain": ownapi.PathExplain,
+		"service": ownapi.PathServiceStats,
+		"node":    ownapi.PathNodeStats,
+		"volumes": ownapi.PathVolumes,
 	}[r.PathValue("what")]
 	id := r.URL.Query().Get("id")
 	if path == "" || strings.Contains(path, "{id}") && !isID(id) {
 		http.Error(w, "there is no such thing to look up", http.StatusNotFound)
 		return
 	}
-	_ = newSender(w).send(ask(r.Context(), s.cfg.Commands, s.watcher.manager(), strings.Replace(path, "{id}", id, 1)))
+	_ = newSender(w).send(ask(r.Context(), ownClient(s.cfg.Commands, s.watcher.manager()), ownapi.Path(path, id)))
 }
 
 // isID reports whether a text can be the ID of an object, and so is safe in a path.

@@ -42,11 +42,11 @@ type rights struct {
 
 // reader reads the swarm from one manager.
 type reader struct {
-	commands Commands
-	manager  *client.Client
-	name     string // the manager's
-	rights   rights
-	wasLive  bool
+	own     ownapi.Client
+	manager *client.Client
+	name    string // the manager's
+	rights  rights
+	wasLive bool
 
 	index           string // of the store at the last reading
 	listed, counted time.Time
@@ -68,7 +68,7 @@ func (r *reader) greet(ctx context.Context) error {
 		}
 		return errors.New("this node is not a swarm manager: name one with --host")
 	}
-	switch self := ask(ctx, r.commands, r.manager, "/meshswarm/access/self"); {
+	switch self := ask(ctx, r.own, ownapi.PathSelf); {
 	case self.Missing: // a version without roles
 		r.rights = rights{Role: "admin", Logs: true, Exec: true}
 	case self.Error != "":
@@ -78,8 +78,7 @@ func (r *reader) greet(ctx context.Context) error {
 			return fmt.Errorf("read what you may do: %w", err)
 		}
 	}
-	var machine ownapi.Machine // it needs no leader; info has the name of the engine's machine
-	_ = json.Unmarshal(ask(ctx, r.commands, r.manager, "/meshswarm/machine").Value, &machine)
+	machine, _ := r.own.Machine(ctx) // it needs no leader; info has the name of the engine's machine
 	r.name = cmp.Or(machine.Hostname, info.Name)
 	return nil
 }
@@ -92,7 +91,7 @@ func (r *reader) read(ctx context.Context) (tables snapshot, state string, err e
 	}
 	tables = snapshot{"rights": {"": encode(r.rights)}}
 	if time.Since(r.counted) > statsAge {
-		stats := ask(ctx, r.commands, r.manager, "/meshswarm/stats")
+		stats := ask(ctx, r.own, ownapi.PathStats)
 		tables["stats"], r.stats, r.counted = table{"": encode(stats)}, ownapi.Stats{}, time.Now()
 		_ = json.Unmarshal(stats.Value, &r.stats) // without them, the problems are those of the lists
 	}
@@ -113,15 +112,13 @@ func (r *reader) read(ctx context.Context) (tables snapshot, state string, err e
 func (r *reader) storeIndex(ctx context.Context) (index, state string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	response, err := r.commands.Get(ctx, r.manager, "/meshswarm/index")
-	if err != nil {
+	switch index, err = r.own.Index(ctx); {
+	case ownapi.StatusOf(err) == http.StatusServiceUnavailable:
+		return "", leaderless, nil
+	case err != nil && ownapi.StatusOf(err) == 0:
 		return "", "", err
 	}
-	defer response.Body.Close()
-	if response.StatusCode == http.StatusServiceUnavailable {
-		return "", leaderless, nil
-	}
-	return response.Header.Get("X-Meshswarm-Index"), live, nil
+	return index, live, nil
 }
 
 // objects are the lists of one reading.

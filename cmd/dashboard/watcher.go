@@ -107,7 +107,8 @@ func (w *watcher) run(ctx context.Context) {
 			w.pause(ctx, 0, time.Hour)
 			continue
 		}
-		r := &reader{commands: w.cfg.Commands, manager: w.manager(), name: name}
+		manager := w.manager()
+		r := &reader{own: ownClient(w.cfg.Commands, manager), manager: manager, name: name}
 		err := w.follow(ctx, r, past)
 		if name = r.name; !w.watched() {
 			continue

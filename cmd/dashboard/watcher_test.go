@@ -66,7 +66,8 @@ func TestStreamSendsChanges(t *testing.T) {
 func TestUnchangedStoreIsNotListed(t *testing.T) {
 	m := newManager(t, "one")
 	v := start(t, m)
-	r := &reader{commands: echoCommands{}, manager: v.server.watcher.manager()}
+	manager := v.server.watcher.manager()
+	r := &reader{own: ownClient(echoCommands{}, manager), manager: manager}
 	for i, step := range []struct {
 		index string
 		lists int

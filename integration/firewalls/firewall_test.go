@@ -239,8 +239,8 @@ func awaitWay(s *lab.Machines, a, b int, want string) {
 				if err != nil {
 					return err
 				}
-				var got []ownapi.PeerProbe
-				err = s.Nodes[from-1].Get(s.T.Context(), "/meshswarm/peers?node="+info.Swarm.NodeID, &got)
+				got, err := ownapi.New(s.Nodes[from-1].API).Peers(s.T.Context(),
+					ownapi.ProbeOptions{Node: info.Swarm.NodeID})
 				if len(got) != 1 || got[0].Err != "" || cmp.Or(got[0].Relay, "direct") != want {
 					return fmt.Errorf("%+v %v", got, err)
 				}

@@ -1,7 +1,6 @@
 package monitoring
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/url"
@@ -11,8 +10,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
@@ -53,12 +50,12 @@ func TestMonitoring(t *testing.T) {
 	serving := 0
 	for node := 1; node <= 2; node++ {
 		var stats ownapi.Stats
-		lab.Eventually(t, 2*time.Minute, fmt.Sprintf("node %d has the traffic and its past", node), func() error {
-			var cache ownapi.ServiceHistory
-			var first ownapi.NodeHistory
-			stats = ownapi.Stats{}
-			if err := errors.Join(getStats(t, l, node, "", &stats), getStats(t, l, node, "/services/cache", &cache),
-				getStats(t, l, node, "/nodes/node1", &first)); err != nil {
+		own := ownapi.New(lab.Connect(t, l.Socket(node)))
+		lab.Eventually(t, 2*time.Minute, fmt.Sprintf("node %d has the traffic and its past", node), func() (err error) {
+			stats, err = own.Stats(t.Context())
+			cache, cacheErr := own.ServiceStats(t.Context(), "cache")
+			first, firstErr := own.NodeStats(t.Context(), "node1")
+			if err := errors.Join(err, cacheErr, firstErr); err != nil {
 				return err
 			}
 			talks := func(p ownapi.Traffic) bool { return p.From == app && p.To == cache.Now.ID && p.RTT > 0 }
@@ -111,22 +108,4 @@ func awaitSeries(t *testing.T, query string) {
 		}
 		return err
 	})
-}
-
-// getStats decodes a response of a node below /meshswarm/stats.
-func getStats(t *testing.T, l *lab.Lab, node int, path string, into any) error {
-	c, err := client.NewClientWithOpts(client.WithHost(l.Socket(node)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	resp, err := c.HTTPClient().Get("http://node/meshswarm/stats" + path)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != 200 {
-		return fmt.Errorf("stats%s: %s", path, resp.Status)
-	}
-	return json.NewDecoder(resp.Body).Decode(into)
 }

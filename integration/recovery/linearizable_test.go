@@ -253,8 +253,8 @@ func sameState(s *lab.Machines, managers int) {
 	lab.Eventually(s.T, time.Minute, "the same state on all managers", func() error {
 		var first ownapi.StateDigest
 		for i, n := range s.Nodes[:managers] {
-			var d ownapi.StateDigest
-			if err := n.Get(s.T.Context(), "/meshswarm/state", &d); err != nil {
+			d, err := ownapi.New(n.API).State(s.T.Context())
+			if err != nil {
 				return err
 			}
 			switch {

@@ -1,0 +1,130 @@
+package api
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/volume"
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// ownRoutes returns the routes below /meshswarm/ by method and path, each with the least role that may call it.
+func ownRoutes(s *Server) map[string]string {
+	all := map[string]string{}
+	for _, rt := range s.routes {
+		if !strings.HasPrefix(rt.path, "/meshswarm/") {
+			continue
+		}
+		role := access.Viewer
+		request := httptest.NewRequest(rt.method, "/", nil)
+		if _, err := access.Admit(access.Rights{Role: role}, request, rt.path, ""); err != nil {
+			role = access.Admin
+		}
+		all[rt.method+" "+rt.path] = role
+	}
+	return all
+}
+
+// TestOwnRoutesAreDocumented: docs/api.md lists the own routes and no others, and says who may call them.
+func TestOwnRoutesAreDocumented(t *testing.T) {
+	text, err := os.ReadFile("../../docs/api.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	documented := map[string]string{}
+	rows := regexp.MustCompile("(?m)^\\| (.+?) \\| `(/.+?)` \\| (\\w+)")
+	for _, row := range rows.FindAllStringSubmatch(string(text), -1) {
+		for method := range strings.SplitSeq(row[1], ", ") {
+			documented[method+" "+row[2]] = row[3]
+		}
+	}
+	s, _ := start(t, Config{Node: &fakeNode{}})
+	if diff := cmp.Diff(documented, ownRoutes(s)); diff != "" {
+		t.Errorf("docs/api.md (-) is not what the server has (+):\n%s", diff)
+	}
+}
+
+// TestOwnClientRequests: the client has a method for each own route, which sends what released nodes understand.
+func TestOwnClientRequests(t *testing.T) {
+	s, node := start(t, Config{Node: &fakeNode{}})
+	missing, ctx := ownRoutes(s), t.Context()
+	var sent string
+	c := ownapi.Client{Node: node, Send: func(r *http.Request) (*http.Response, error) {
+		sent = r.Method + " " + strings.TrimPrefix(r.URL.RequestURI(), "/meshswarm")
+		if r.Body != nil {
+			body, _ := io.ReadAll(r.Body)
+			sent = strings.TrimSpace(sent + " " + string(body))
+		}
+		if rt, _ := s.match(r.Method, r.URL.Path); rt != nil {
+			delete(missing, rt.method+" "+rt.path)
+		} else {
+			t.Errorf("%s has no route", sent)
+		}
+		return nil, io.EOF
+	}}
+	data, named := []byte("content"), filters.NewArgs(filters.Arg("name", "a"))
+	const filter = "?filters=%7B%22name%22%3A%7B%22a%22%3Atrue%7D%7D"
+	for want, call := range map[string]func(){
+		"GET /machine":                      func() { c.Machine(ctx) },
+		"GET /engine":                       func() { c.Engine(ctx) },
+		"GET /peers?measure=1&node=n":       func() { c.Peers(ctx, ownapi.ProbeOptions{Node: "n", Measure: true}) },
+		"GET /authority":                    func() { c.Authority(ctx) },
+		"POST /down":                        func() { c.Down(ctx) },
+		"POST /backup content":              func() { c.Backup(ctx, data) },
+		"GET /state":                        func() { c.State(ctx) },
+		"GET /index":                        func() { c.Index(ctx) },
+		"GET /stats":                        func() { c.Stats(ctx) },
+		"GET /stats/services/a%3Fb":         func() { c.ServiceStats(ctx, "a?b") },
+		"GET /stats/nodes/n":                func() { c.NodeStats(ctx, "n") },
+		"GET /metrics":                      func() { c.Metrics(ctx) },
+		"GET /nodes/n/log?follow=1&tail=0":  func() { c.NodeLog(ctx, "n", "0", true) },
+		"GET /nodes/n/audit?tail=3":         func() { c.Audit(ctx, "n", "3") },
+		"GET /nodes/n/program?inspect=1":    func() { c.Program(ctx, "n", true) },
+		"PUT /nodes/n/program?sha256=s ELF": func() { c.SendProgram(ctx, "n", "s", strings.NewReader("ELF")) },
+		"DELETE /nodes/n/program":           func() { c.RemovePrograms(ctx, "n") },
+		`POST /dry-run {"Changes":null}`:    func() { c.DryRun(ctx, ownapi.DryRunRequest{}) },
+		"GET /services/web/explain":         func() { c.Explain(ctx, "web") },
+		"POST /services/web/rebalance":      func() { c.Rebalance(ctx, "web") },
+		"POST /ingress/move?subnet=x":       func() { c.MoveIngress(ctx, "x") },
+		"POST /secrets/s/compare content":   func() { c.CompareSecret(ctx, "s", data) },
+		"POST /secrets/s/rotate content":    func() { c.Rotate(ctx, state.KindSecret, "s", data) },
+		"POST /configs/s/rotate content":    func() { c.Rotate(ctx, state.KindConfig, "s", data) },
+		"GET /volumes" + filter:             func() { c.Volumes(ctx, named) },
+		"POST /volumes/prune" + filter:      func() { c.PruneVolumes(ctx, named) },
+		"DELETE /volumes/v?force=1&node=n":  func() { c.RemoveVolume(ctx, "v", "n", true) },
+		"GET /access/self":                  func() { c.Self(ctx) },
+		"GET /access":                       func() { c.People(ctx) },
+		"DELETE /access/ada":                func() { c.RemovePerson(ctx, "ada") },
+
+		`POST /volumes/create?node=n {"Name":"v"}`: func() {
+			c.CreateVolume(ctx, "n", volume.CreateOptions{Name: "v"})
+		},
+		"POST /nodes/n/upgrade?drain-timeout=0s&sha256=s&timeout=5s": func() {
+			c.Upgrade(ctx, "n", ownapi.Upgrade{SHA256: "s", Timeout: 5 * time.Second})
+		},
+	} {
+		if call(); sent != want {
+			t.Errorf("sent %s, want %s", sent, want)
+		}
+	}
+	c.AddPerson(ctx, access.Request{Rights: access.Rights{Name: "ada"}})
+	if !strings.HasPrefix(sent, `POST /access/create {"Name":"ada"`) {
+		t.Errorf("sent %s", sent)
+	}
+	for route := range missing {
+		if !strings.HasSuffix(route, ownapi.PathTask) { // the client's own tests have it
+			t.Errorf("the client has no method for %s", route)
+		}
+	}
+}

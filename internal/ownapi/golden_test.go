@@ -1,0 +1,28 @@
+package ownapi
+
+import (
+	"testing"
+
+	"github.com/meshswarm/meshswarm/integration/goldentest"
+)
+
+// Command lines and managers of released versions understand a node's responses.
+func TestGolden(t *testing.T) {
+	goldentest.Check(t, "state", goldentest.JSON[StateDigest]())
+	goldentest.Check(t, "peers", goldentest.JSON[[]PeerProbe]())
+	goldentest.Check(t, "authority", goldentest.JSON[CAProbe]())
+	goldentest.Check(t, "engine", goldentest.JSON[EngineAddr]())
+	goldentest.Check(t, "machine", goldentest.JSON[Machine]())
+	goldentest.Check(t, "program", goldentest.JSON[Program]())
+	goldentest.Check(t, "volumes", goldentest.JSON[VolumeList]())
+	goldentest.Check(t, "rebalance", goldentest.JSON[RebalanceResponse]())
+	goldentest.Check(t, "ingress-move", goldentest.JSON[IngressMove]())
+	goldentest.Check(t, "rotate", goldentest.JSON[RotateResponse]())
+	goldentest.Check(t, "compare", goldentest.JSON[SecretComparison]())
+	goldentest.Check(t, "dry-run-request", goldentest.JSON[DryRunRequest]())
+	goldentest.Check(t, "dry-run-response", goldentest.JSON[DryRunResponse]())
+	goldentest.Check(t, "down", goldentest.JSON[DownResponse]())
+	goldentest.Check(t, "stats", goldentest.JSON[Stats]())
+	goldentest.Check(t, "stats-service", goldentest.JSON[ServiceHistory]())
+	goldentest.Check(t, "stats-node", goldentest.JSON[NodeHistory]())
+}
