@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -39,13 +40,16 @@ type Machines struct {
 	Nodes  []*machine
 }
 
+// nets numbers the switches, so that tests can have machines at the same time.
+var nets atomic.Int32
+
 // NewMachines prepares n machines; no node runs yet. It needs root, to create networks.
 func NewMachines(t testing.TB, n int) *Machines {
 	t.Helper()
 	AsRoot(t, "give each node a network of its own")
 	skiptest.Program(t, "ip", "iproute2")
 	skiptest.Program(t, "nsenter", "util-linux")
-	s := &Machines{T: t, Engine: EngineHost(t), Binary: Binary(t), Tag: tempPrefix() + "net"}
+	s := &Machines{T: t, Engine: EngineHost(t), Binary: Binary(t), Tag: fmt.Sprint(tempPrefix(), "net", nets.Add(1))}
 	if out, err := Command("ip", nil, "netns", "add", s.Tag+"-0"); err != nil {
 		skiptest.Lacks(t, "no network namespace can be made here: %v %s", err, out)
 	}

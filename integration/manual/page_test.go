@@ -1,0 +1,140 @@
+package manual
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+// step is something that a reader does on one machine: Script, or else Power.
+type step struct {
+	Line    int
+	Machine string
+	Script  string
+	Output  string // empty if the page does not show it
+	Power   string // "on" or "off"
+}
+
+var (
+	// element finds fenced blocks and the comments for this test.
+	element     = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$|^<!-- test: (.*?) -->$")
+	boldMachine = regexp.MustCompile(`\*\*(node\d)\*\*`)
+	power       = regexp.MustCompile(`^switch (on|off) (node\d)$`)
+)
+
+// parsePage returns the steps of a page. What it does not understand is an error, so that no command is left out.
+func parsePage(page string) (steps []step, err error) {
+	end, last := 0, 0 // of the previous element; the first step of the previous block of commands
+	for _, at := range element.FindAllStringIndex(page, -1) {
+		m, line := element.FindStringSubmatch(page[at[0]:at[1]]), 1+strings.Count(page[:at[0]], "\n")
+		paragraphs := strings.Split(strings.TrimSpace(page[end:at[0]]), "\n\n")
+		machines := boldMachine.FindAllStringSubmatch(paragraphs[len(paragraphs)-1], -1)
+		end = at[1]
+		switch action := power.FindStringSubmatch(m[3]); {
+		case action != nil:
+			steps = append(steps, step{Line: line, Machine: action[2], Power: action[1]})
+			last = len(steps)
+		case m[1] == "sh" && len(machines) > 0:
+			last = len(steps)
+			for _, machine := range machines {
+				steps = append(steps, step{Line: line, Machine: machine[1], Script: m[2]})
+			}
+		case m[1] == "text" && last < len(steps):
+			for ; last < len(steps); last++ {
+				steps[last].Output = m[2]
+			}
+		default:
+			return nil, fmt.Errorf("line %d is neither commands for a machine, nor their output, nor an action", line)
+		}
+	}
+	if len(steps) == 0 {
+		return nil, errors.New("the page has no commands")
+	}
+	return steps, nil
+}
+
+// reading matches scripts that change nothing.
+var reading = regexp.MustCompile(`^((curl|meshswarm (status|ps|logs|\w+ ls))\b.*\n)+$`)
+
+// varying has what differs from run to run, and a placeholder for it.
+var varying = []struct {
+	pattern *regexp.Regexp
+	with    string
+}{
+	{regexp.MustCompile(`[ \t]+`), " "},
+	{regexp.MustCompile(`(?m)^ | $`), ""},
+	{regexp.MustCompile(`\b([a-z0-9]{25}|[a-z0-9]{12})\b`), "ID"},
+	{regexp.MustCompile(` \d+\.\d+\.\d+(-dev\S*)?(\s)`), " VERSION$2"},
+	{regexp.MustCompile(`- -|[\d.]+(/\d+)? [\d.]+[KMG]iB(/[\d.]+[KMG]iB)?`), "CPUS MEMORY"},
+	{regexp.MustCompile(`\b(Leader|Reachable)\b`), "MANAGER"},
+}
+
+// shows reports whether the output that a page shows is what a command has printed.
+func shows(page, printed string) bool {
+	for _, v := range varying {
+		page, printed = v.pattern.ReplaceAllString(page, v.with), v.pattern.ReplaceAllString(printed, v.with)
+	}
+	var pattern strings.Builder
+	for line := range strings.Lines(page) {
+		if line == "…\n" {
+			pattern.WriteString(`(.*\n)*`)
+		} else {
+			pattern.WriteString(strings.ReplaceAll(regexp.QuoteMeta(line), "…", ".*"))
+		}
+	}
+	return regexp.MustCompile("^" + pattern.String() + "$").MatchString(printed)
+}
+
+func TestParsePage(t *testing.T) {
+	const (
+		commands = "On **node1** and **node2**:\n\n```sh\nls\n```\n"
+		output   = "\n```text\nfile\n```\n"
+		off      = "\n<!-- test: switch off node2 -->\n"
+	)
+	got, err := parsePage("Not on **node3**.\n\n" + commands + output + off)
+	want := []step{
+		{Line: 5, Machine: "node1", Script: "ls\n", Output: "file\n"},
+		{Line: 5, Machine: "node2", Script: "ls\n", Output: "file\n"},
+		{Line: 13, Machine: "node2", Power: "off"},
+	}
+	if diff := cmp.Diff(want, got); err != nil || diff != "" {
+		t.Errorf("%v\n%s", err, diff)
+	}
+	for name, page := range map[string]string{
+		"no commands":            "Nothing.\n",
+		"no machine":             commands + "\nThen:\n\n```sh\nls\n```\n",
+		"no kind":                commands + "\nOn **node1**:\n\n```\nls\n```\n",
+		"two outputs":            commands + output + output,
+		"the output of a switch": commands + off + output,
+		"an unknown action":      commands + "\n<!-- test: shake node1 -->\n",
+	} {
+		if _, err := parsePage(page); err == nil {
+			t.Errorf("a page with %s is accepted", name)
+		}
+	}
+}
+
+func TestShows(t *testing.T) {
+	for _, c := range []struct {
+		page, printed string
+		want          bool
+	}{
+		{"node1   Ready   0.1/2   1.5GiB/4.0GiB   0.3.0\n", "node1 Ready 3.0/8 900MiB/23.5GiB 0.4.0-dev+1a2b\n", true},
+		{"a1b2c3d4e5f6 web 3/3\n", "zzzzzzzzzzz9 web 3/3\n", true},
+		{"a … d\n…\nend\n", "a b c d\none\ntwo\nend\n", true},
+		{"web 3/3\n", "web 2/3\n", false},
+		{"at 192.0.2.1\n", "at 192.0.2.2\n", false},
+		{"nginx:1.28\n", "nginx:1.29\n", false},
+		{"a … d\n", "a\nd\n", false},
+		{"done\n", "warning\ndone\n", false},
+		{"done\n", "done\nwarning\n", false},
+	} {
+		if got := shows(c.page, c.printed); got != c.want {
+			t.Errorf("shows(%q, %q) = %t", c.page, c.printed, got)
+		}
+	}
+}
