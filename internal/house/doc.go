@@ -12,7 +12,8 @@
 //   - stored_test.go: every type that is stored or sent has a golden file;
 //   - exported_test.go: the Go names that a release exports stay;
 //   - releases_test.go: what is recorded of releases is complete, and the tree's version is above theirs;
-//   - architecture_test.go: ARCHITECTURE.md names the rooms, files and dependencies that exist;
+//   - architecture_test.go: ARCHITECTURE.md names the rooms and dependencies that exist;
+//   - documents_test.go: the paths, links and anchors in all documents exist;
 //   - threats_test.go: the tests that docs/threat-model.md names exist.
 //
 // source_test.go parses the repository once for all of them. The rules see syntax, not types. A new rule comes with a

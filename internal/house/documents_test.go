@@ -92,7 +92,7 @@ func (d documents) missingPaths(document string) (missing []string) {
 			name := notOfPath.ReplaceAllString(m[1], "")
 			first, _, _ := strings.Cut(name, "/")
 			source := path.Ext(name) == ".go" || path.Ext(name) == ".md"
-			if !source && (first == name || !slices.Contains(d.paths, first)) {
+			if !source && (first == name || first == "." || !slices.Contains(d.paths, first)) {
 				continue
 			}
 			in := append([]string{".", path.Dir(document)}, named...)
@@ -139,7 +139,7 @@ func TestDocumentsFindWhatIsMissing(t *testing.T) {
 		"docs/b.md": {Data: []byte("# One, `two`\n```\n# comment\n```\n")},
 		"docs/a.md": {Data: []byte("`sched/filter.go`, `sched.go`, `gone.go`, `doc.go`\n" +
 			"`sched/lost.go`, `filter.go`\neach package's `doc.go`, and `none.go`\n" +
-			"go test ./sched/... ./sched/old, `sched/f*.go`, `raft/x*.go`, and/or 5 Gbit/s\n" +
+			"go test ./sched/... ./sched/old, `sched/f*.go`, `raft/x*.go`, and/or ./data\n" +
 			"[a](b.md#one-two) [b](b.md#comment) [c](c.md) [d](#here) [e](../sched) [f](https://example.org)\n")},
 	})
 	want := []string{"gone.go", "doc.go", "sched/lost.go", "none.go", "sched/old", "raft/x*.go"}
