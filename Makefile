@@ -23,10 +23,10 @@ help:
 	@echo "make upgrade a swarm goes from each release to this one, node by node, under changes"
 	@echo "make vm      a node without a container engine under systemd, in a virtual machine"
 	@echo "make vm-lsm  the set-up for AppArmor, firewalld and SELinux, in virtual machines"
-	@echo "make vm-arm64  the arm64 program with two nodes and a service, on an emulated processor"
-	@echo "make go-install  the main job with a program from a plain go install, on both engines; as root"
-	@echo "make build   bin/meshswarm, one static program"
-	@echo "make dist    bin/dist, a release: programs, packages, an image, install.sh; KEY=FILE signs it"
+	@echo "make vm-arm64  the arm64 binary with two nodes and a service, on an emulated processor"
+	@echo "make go-install  the main job with a binary from a plain go install, on both engines; as root"
+	@echo "make build   bin/meshswarm, one static binary"
+	@echo "make dist    bin/dist, a release: binaries, packages, an image, install.sh; KEY=FILE signs it"
 	@echo "make setup   make sure that a Docker engine is reachable (installs and starts one if it may)"
 	@echo "make images  make the example images, without a registry, for the engine or node at DOCKER_HOST"
 	@echo "make lint    gofmt, go vet, staticcheck"
@@ -35,7 +35,7 @@ help:
 	@echo "make bench-sched  the scheduler and swarmkit's on the same loads; BENCH=\"-long -huge\" for the large ones, too"
 	@echo "make bench-managers  kill the leader of three managers 50 times; the result goes into docs/measurements.md"
 	@echo "make bench-engines  the built-in engine beside Docker, as root; the result goes into docs/measurements.md"
-	@echo "make bench-relay    a way through a manager beside the direct one, as root; the result goes there, too"
+	@echo "make bench-relay    a path through a manager beside the direct one, as root; the result goes there, too"
 	@echo "make clean   remove bin"
 
 setup:
