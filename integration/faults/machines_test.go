@@ -1,10 +1,12 @@
 package faults
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -53,10 +55,18 @@ func loseLowPorts(t *testing.T) string {
 // cloneManager starts a copy of one of three managers on a fourth machine. The swarm keeps its members.
 func cloneManager(t *testing.T) string {
 	s := lab.NewMachines(t, 4)
+	s.Engine = ""
 	s.Start(1)
+	lab.ImportImage(t, s.Nodes[0].Host, images.Probe)
 	for i := 2; i <= 3; i++ {
 		s.Join(i, "manager", lab.MachineAddr(1)+":2377")
 	}
+	lab.Eventually(t, time.Minute, "three votes", func() error {
+		if out := s.On(2, "node", "ls", "--format", "{{.ManagerStatus}}"); strings.Count(out, "Reachable") != 2 {
+			return errors.New(out)
+		}
+		return nil
+	})
 	s.Kill(2)
 	if out, err := lab.Command("cp", nil, "-a", filepath.Join(s.Nodes[1].Dir, "d"), s.Nodes[3].Dir); err != nil {
 		t.Fatal(err, out)
