@@ -24,7 +24,7 @@
 //
 // With Config.Clock and Config.NewID, a run is deterministic: ties are broken by ID, and there is no randomness.
 //
-// CheckSubnet, CheckConstraints and CheckPreferences validate specs, Explain explains decisions, and Placeable
+// Overlap, CheckConstraints and CheckPreferences validate specs for the API, Explain explains decisions, and UpToDate
 // determines which tasks an update does not replace. Package sched/assign computes what each node is told.
 //
 // The rules are those of Swarm. DESIGN.md describes where and why they differ.

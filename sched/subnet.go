@@ -19,18 +19,28 @@ func CheckSubnet(v state.View, subnet netip.Prefix) error {
 	if err := checkShape(subnet); err != nil {
 		return err
 	}
-	if c := v.Cluster(); c != nil && c.MeshSubnet.IsValid() && c.MeshSubnet.Overlaps(subnet) {
-		return fmt.Errorf("%w: %s overlaps the mesh's own subnet %s: choose another", ErrSubnet, subnet, c.MeshSubnet)
-	}
-	for _, n := range v.Networks() {
-		for _, p := range Subnets(n) {
-			if p.Overlaps(subnet) {
-				return fmt.Errorf("%w: %s overlaps %s of network %s: choose another, or none to have one chosen",
-					ErrSubnet, subnet, p, n.Spec.Name)
-			}
-		}
+	if taken, owner := Overlap(v, subnet); owner != nil {
+		return fmt.Errorf("%w: %s overlaps %s of network %s: choose another, or none to have one chosen",
+			ErrSubnet, subnet, taken, owner.Spec.Name)
+	} else if taken.IsValid() {
+		return fmt.Errorf("%w: %s overlaps the mesh's own subnet %s: choose another", ErrSubnet, subnet, taken)
 	}
 	return nil
+}
+
+// Overlap returns the subnet that keeps a new network from having this one, if there is any, and its network; nil for
+// the mesh. A removed network does not count: the allocator waits until its last task has ended.
+func Overlap(v state.View, subnet netip.Prefix) (taken netip.Prefix, owner *state.Network) {
+	for _, n := range v.Networks() {
+		has := Subnets(n)
+		if i := slices.IndexFunc(has, subnet.Overlaps); i >= 0 && !n.PendingDelete {
+			return has[i], n
+		}
+	}
+	if c := v.Cluster(); c != nil && c.MeshSubnet.Overlaps(subnet) {
+		taken = c.MeshSubnet
+	}
+	return taken, nil
 }
 
 func checkShape(p netip.Prefix) error {

@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/versions"
+	"github.com/gorilla/mux"
 
 	"github.com/meshswarm/meshswarm/agent/internal/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/listen"
@@ -70,11 +71,9 @@ var versionedParameters = []struct {
 
 func usedParameters(method, path string, q url.Values) []versionedOption {
 	var used []versionedOption
+	request := &http.Request{Method: method, URL: &url.URL{Path: path}}
 	for _, p := range versionedParameters {
-		if p.method != method || q.Get(p.parameter) == "" {
-			continue
-		}
-		if _, ok := matchSegments(segments(p.path), segments(path)); ok {
+		if q.Get(p.parameter) != "" && pattern(p.method, p.path).Match(request, &mux.RouteMatch{}) {
 			used = append(used, p.versionedOption)
 		}
 	}

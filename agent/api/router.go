@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/url"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/versions"
+	"github.com/gorilla/mux"
 
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/agent/internal/apierr"
@@ -32,7 +33,7 @@ const (
 // brace, one or more.
 type route struct {
 	method, path string
-	segments     []string
+	pattern      *mux.Route
 	servedBy     servedBy
 	handler      httputils.APIFunc
 }
@@ -54,7 +55,7 @@ var publishing = map[string]bool{"/services/create": true, "/services/{id}/updat
 func (s *Server) allRoutes() []route {
 	var out []route
 	add := func(method, path string, p servedBy, h httputils.APIFunc) {
-		out = append(out, route{method: method, path: path, segments: segments(path), servedBy: p, handler: h})
+		out = append(out, route{method: method, path: path, pattern: pattern(method, path), servedBy: p, handler: h})
 	}
 	for _, r := range s.backend.Routes() {
 		p := byLeader
@@ -121,40 +122,21 @@ func (s *Server) allRoutes() []route {
 // segments keeps the empty segment after a trailing slash, because Docker's clients distinguish these paths.
 func segments(path string) []string { return strings.Split(strings.TrimPrefix(path, "/"), "/") }
 
-// match finds the route of a method and path (without version) and the values of its variables.
-func (s *Server) match(method, path string) (*route, map[string]string) {
-	segs := segments(path)
-	for i := range s.routes {
-		r := &s.routes[i]
-		if r.method != method {
-			continue
-		}
-		if vars, ok := matchSegments(r.segments, segs); ok {
-			return r, vars
-		}
-	}
-	return nil, map[string]string{}
+// pattern returns what matches the requests of a route.
+func pattern(method, path string) *mux.Route {
+	return new(mux.Route).Methods(method).Path(strings.ReplaceAll(path, "...}", ":(?s:.+)}"))
 }
 
-func matchSegments(pattern, segs []string) (map[string]string, bool) {
-	vars := map[string]string{}
-	if i := slices.IndexFunc(pattern, func(p string) bool { return strings.HasSuffix(p, "...}") }); i >= 0 &&
-		len(segs) >= len(pattern) {
-		end := len(segs) - (len(pattern) - i - 1)
-		segs = slices.Concat(segs[:i], []string{strings.Join(segs[i:end], "/")}, segs[end:])
-	}
-	if len(pattern) != len(segs) {
-		return nil, false
-	}
-	for i, p := range pattern {
-		switch {
-		case strings.HasPrefix(p, "{") && segs[i] != "":
-			vars[strings.Trim(p, "{.}")] = segs[i]
-		case p != segs[i]:
-			return nil, false
+// match finds the route of a method and path (without version) and the values of its variables.
+func (s *Server) match(method, path string) (*route, map[string]string) {
+	request := &http.Request{Method: method, URL: &url.URL{Path: path}}
+	found := mux.RouteMatch{Vars: map[string]string{}}
+	for i := range s.routes {
+		if s.routes[i].pattern.Match(request, &found) {
+			return &s.routes[i], found.Vars
 		}
 	}
-	return vars, true
+	return nil, found.Vars
 }
 
 // versionPrefix is Docker's own pattern.

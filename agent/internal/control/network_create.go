@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/validate"
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched"
 )
 
 func ignoreNotFound(err error) error {
@@ -58,20 +59,11 @@ func (b *Backend) CreateNetwork(req network.CreateRequest) (network.CreateRespon
 // own routes it returns a warning.
 func checkOverlap(v state.View, spec swarm.NetworkSpec) (warning string, err error) {
 	for _, want := range validate.SubnetsOf(spec.IPAMOptions) {
-		for _, n := range v.Networks() {
-			if !visibleNetwork(n) {
-				continue // its subnet is free when its last task has ended; the allocator waits for that
-			}
-			for _, have := range append(validate.SubnetsOf(n.IPAM), validate.SubnetsOf(n.Spec.IPAMOptions)...) {
-				if want.Overlaps(have) {
-					return "", apierr.Forbidden("invalid pool request: Pool overlaps with other one on this address "+
-						"space: %s overlaps with %s of network %s", want, have, n.Spec.Name)
-				}
-			}
-		}
-		if c := v.Cluster(); c != nil && c.MeshSubnet.IsValid() && want.Overlaps(c.MeshSubnet) {
-			return "", apierr.Forbidden("invalid pool request: Pool overlaps with other one on this address space: %s "+
-				"overlaps with %s, the nodes' own addresses in the mesh", want, c.MeshSubnet)
+		const refusal = "invalid pool request: Pool overlaps with other one on this address space: %s overlaps with %s"
+		if taken, owner := sched.Overlap(v, want); owner != nil {
+			return "", apierr.Forbidden(refusal+" of network %s", want, taken, owner.Spec.Name)
+		} else if taken.IsValid() {
+			return "", apierr.Forbidden(refusal+", the nodes' own addresses in the mesh", want, taken)
 		}
 		for _, n := range v.Nodes() {
 			for _, p := range n.HostPrefixes {
