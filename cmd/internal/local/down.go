@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
 )
 
 // DownCommand is `down`.
@@ -29,8 +30,9 @@ func DownCommand(p *command.Program) *cli.Command {
 		Description: "On a terminal it asks first. `meshswarm stack rm` removes one stack.",
 		Flags:       []cli.Flag{flags.Bool(&force, "force,f", "Do not ask")},
 		Action: func(c *cli.Context) error {
-			if err := command.NoArgs(c); err != nil {
-				return err
+			if c.NArg() > 0 {
+				return command.UsageError(c.Command.HelpName, "stops this machine's node, and accepts no arguments: "+
+					"`meshswarm stack rm %s` removes a stack", output.ShellWord(c.Args().First()))
 			}
 			node, err := p.Client()
 			if err != nil {

@@ -17,7 +17,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/agent/parent"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 )
 
@@ -278,7 +277,7 @@ func checkUpIsMeant(c *cli.Context, p *command.Program, o *UpOptions) error {
 	if !elsewhere || o.Join != "" || o.NoSwarm || o.readyFD != 0 || c.IsSet("data-dir") || c.IsSet("socket") {
 		return nil
 	}
-	if _, err := datadir.LastOwner(o.DataDir); err == nil {
+	if agent.ReadLastMembership(o.DataDir).NodeID != "" {
 		return nil
 	}
 	text := fmt.Sprintf("`up` creates a swarm on this machine, while other commands go to %s: `meshswarm deploy` "+

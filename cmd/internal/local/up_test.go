@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
@@ -90,7 +91,12 @@ func TestUpWithAnotherHost(t *testing.T) {
 		// Not through the command, whose default folder is the machine's if the test runs as root.
 		c, o := cli.NewContext(nil, flag.NewFlagSet("up", flag.ContinueOnError), nil), NewUpOptions()
 		o.DataDir = t.TempDir()
-		err := checkUpIsMeant(c, p, o)
+		failedStart, err := datadir.Lock(t.Context(), o.DataDir, o.Socket)
+		if err != nil {
+			t.Fatal(err)
+		}
+		failedStart.Close()
+		err = checkUpIsMeant(c, p, o)
 		if (err != nil) != terminal || !strings.Contains(fmt.Sprint(err, &said), "ssh://node1: `meshswarm deploy`") {
 			t.Errorf("on a terminal %t: %v, %q", terminal, err, &said)
 		}
