@@ -5,21 +5,29 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
+	"net/netip"
+	"os"
 	"slices"
 	"time"
 
-	"github.com/docker/docker/api/types/registry"
+	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/errdefs"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/cfssl"
+	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/internal/control"
+	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
+	"github.com/meshswarm/meshswarm/agent/internal/host"
+	"github.com/meshswarm/meshswarm/agent/internal/listen"
+	"github.com/meshswarm/meshswarm/agent/manager"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
-
-// Calls of the API go to the current membership. Without one the daemon answers itself.
 
 const (
 	// returnTime is how long requests may wait for a node that has just started to be back in its swarm.
@@ -64,6 +72,24 @@ func (d *daemon) Assignments() state.Assignments {
 		return m.assignments.Get()
 	}
 	return state.Assignments{}
+}
+
+// member is api.Config.Member.
+func (d *daemon) member() (api.Member, bool) {
+	m := d.membership()
+	if m == nil {
+		return api.Member{}, false
+	}
+	return api.Member{
+		Forward:       m,
+		Authority:     m,
+		Attacher:      m.containers,
+		Dialer:        m.nodes,
+		DescribeImage: m.images.Describe,
+		Backup:        m.backup,
+		Stats:         m.stats,
+		Overlaps:      m.overlaps,
+	}, true
 }
 
 // Leave implements control.LocalNode. When it returns, the node can join another swarm.
@@ -128,51 +154,12 @@ func (d *daemon) await(ctx context.Context, want swarm.LocalNodeState) error {
 	}
 }
 
-// RoundTrip sends requests to other managers with the node's certificate: api.Config.Forward.
-func (d *daemon) RoundTrip(r *http.Request) (*http.Response, error) {
-	m := d.membership()
-	if m == nil {
-		return nil, errNoSwarm
-	}
+// RoundTrip sends requests to other managers with the node's certificate: api.Member.Forward.
+func (m *membership) RoundTrip(r *http.Request) (*http.Response, error) {
 	if _, _, err := net.SplitHostPort(r.URL.Host); err != nil {
 		return nil, err
 	}
 	return m.client.Do(r.URL.Host, r)
-}
-
-func (d *daemon) describeImage(ctx context.Context, name string) (registry.DistributionInspect, error) {
-	m := d.membership()
-	if m == nil {
-		return registry.DistributionInspect{}, errNoSwarm
-	}
-	return m.images.Describe(ctx, name)
-}
-
-// currentAttacher is the containerAttacher of the current membership (api.Attacher).
-type currentAttacher struct{ *daemon }
-
-// Labels implements api.Attacher.
-func (h currentAttacher) Labels() map[string]string {
-	if m := h.membership(); m != nil {
-		return m.containers.Labels()
-	}
-	return nil
-}
-
-// Attachable implements api.Attacher.
-func (h currentAttacher) Attachable(ctx context.Context) ([]state.AssignedNetwork, error) {
-	if m := h.membership(); m != nil {
-		return m.containers.Attachable(ctx)
-	}
-	return nil, errNoSwarm
-}
-
-// Attach implements api.Attacher.
-func (h currentAttacher) Attach(ctx context.Context, a state.AttachedContainer) (detach func(), err error) {
-	if m := h.membership(); m != nil {
-		return m.containers.Attach(ctx, a)
-	}
-	return nil, errNoSwarm
 }
 
 // status describes the node as a member of its swarm.
@@ -217,4 +204,72 @@ func (m *membership) cluster() (api.Cluster, bool) {
 		return nil, false
 	}
 	return c, true
+}
+
+// ChangeCA implements control.Authority.
+func (m *membership) ChangeCA(ctx context.Context, c *state.Cluster, want control.CAChange) error {
+	return manager.ChangeCA(ctx, cfssl.New(m.identity.get, m.settings.Logger), c, want)
+}
+
+// ProbeCA implements control.Authority.
+func (m *membership) ProbeCA(ctx context.Context) (probe ownapi.CAProbe) {
+	c := m.supervisor.Cluster()
+	if c == nil {
+		return probe
+	}
+	servers, expires := cfssl.New(m.identity.get, m.settings.Logger).Probe(ctx, c.Store().View())
+	probe.Expires = expires
+	for _, s := range servers {
+		probe.Servers = append(probe.Servers, ownapi.ServerProbe(s))
+	}
+	return probe
+}
+
+// overlaps returns the subnets that this node knows, and that its machine also has routes to. It knows the mesh, the
+// ingress network, and the networks of its tasks.
+func (m *membership) overlaps() []ownapi.Overlap {
+	prefixes, _ := host.Prefixes() // the facts log an error
+	a := m.assignments.Get()
+	own := a.Nodes[m.member.identity.NodeID()].Mesh.Addr
+	routes := map[netip.Prefix][]control.Router{}
+	for _, p := range prefixes {
+		routes[p] = []control.Router{{Name: m.settings.Name(), Mesh: own}}
+	}
+	return control.Overlaps(slices.Collect(maps.Values(a.Networks)), dataplane.MeshSubnet(own), routes)
+}
+
+// usage returns what measures a task's container, because Docker has no statistics of one in a sandbox's network. The
+// built-in engine has them.
+func (d *daemon) usage() func(pid int) (*container.StatsResponse, error) {
+	if d.cfg.UsesBuiltin() {
+		return nil
+	}
+	return func(pid int) (*container.StatsResponse, error) { return docker.CgroupStats(os.DirFS("/"), pid) }
+}
+
+// newAPI constructs the server of the socket.
+func (d *daemon) newAPI() (*api.Server, error) {
+	var upgrader api.Upgrader
+	if d.upgrader != nil {
+		upgrader = d.upgrader
+	}
+	return api.New(api.Config{
+		Upgrader:     upgrader,
+		Sockets:      d.sockets,
+		Socket:       d.cfg.Socket,
+		TCP:          listen.TCP{Addr: d.cfg.APIAddr, Certs: d.cfg.APICerts, WaitForAddr: d.wasMember},
+		Node:         d,
+		Engine:       d.engine,
+		Member:       d.member,
+		NewToken:     manager.NewToken,
+		NewSpec:      manager.DefaultSpec,
+		NewUnlockKey: newUnlockKey,
+		Usage:        d.usage(),
+		DataDir:      d.cfg.DataDir,
+		StartError:   d.builtin.startError,
+		LogFile:      d.cfg.LogFile,
+		Version:      d.cfg.Version,
+		Logger:       d.cfg.Logger,
+		Registry:     d.cfg.Registry,
+	})
 }

@@ -34,11 +34,11 @@ type Backup struct {
 	Version string    `json:"Version"` // of meshswarm
 }
 
-// backup implements api.Config.Backup: it writes the whole store, and nothing else from this node's disk. how is a
+// backup implements api.Member.Backup: it writes the whole store, and nothing else from this node's disk. how is a
 // secrets.ArchiveKey.
-func (d *daemon) backup(v state.View, how []byte, w io.Writer) error {
-	m, c := d.membership(), v.Cluster()
-	if m == nil || c == nil {
+func (m *membership) backup(v state.View, how []byte, w io.Writer) error {
+	c := v.Cluster()
+	if c == nil {
 		return errNoSwarm
 	}
 	var key secrets.ArchiveKey
@@ -50,7 +50,7 @@ func (d *daemon) backup(v state.View, how []byte, w io.Writer) error {
 		NodeID:  m.member.identity.NodeID(),
 		Index:   v.Index(),
 		Time:    time.Now().UTC().Truncate(time.Second),
-		Version: d.cfg.Version,
+		Version: m.settings.Version,
 	}
 	out, err := secrets.NewArchive(w, key, about)
 	if err != nil {

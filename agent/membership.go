@@ -53,6 +53,7 @@ type membership struct {
 	assignments *dataplane.Assignments // the plane's
 	facts       *facts.Facts
 	leaver      *leaver
+	nodes       meshDialer
 	containers  *containerAttacher
 
 	dialer       *managerDialer
@@ -234,6 +235,7 @@ func (m *membership) buildBackend(end func(error)) {
 	if m.builtin != nil {
 		m.leaver.stopByHand = func(ctx context.Context) error { return stopByHand(ctx, m.engine) }
 	}
+	m.nodes = meshDialer{m.member.identity.NodeID(), m.settings.Path(datadir.Sandboxes), m.plane, m.executor}
 	m.containers = &containerAttacher{
 		swarmID: m.member.identity.SwarmID(),
 		nodeID:  m.member.identity.NodeID(),

@@ -180,7 +180,10 @@ func (m *membership) awaitReady(ctx context.Context) error {
 
 // reportReady passes the node's state to the caller that asked for the membership.
 func (m *membership) reportReady(problem string, alone bool) {
-	id := m.member.identity
+	id, overlaps := m.member.identity, ""
+	for _, o := range m.overlaps() {
+		overlaps += "WARNING: " + o.Text() + ".\n    " + o.Remedy() + "\n\n"
+	}
 	m.settings.Ready(config.Info{
 		State:         m.status().State,
 		NodeID:        id.NodeID(),
@@ -191,6 +194,7 @@ func (m *membership) reportReady(problem string, alone bool) {
 		Alone:         alone,
 		AdvertiseAddr: m.settings.Advertised().String(),
 		Created:       m.member.created,
+		Overlaps:      overlaps,
 		Resumed:       m.member.resumed,
 	})
 }

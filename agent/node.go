@@ -278,9 +278,6 @@ func (d *daemon) started(ctx context.Context, i config.Info, err error) {
 	} else if d.cfg.OCIRuntime == config.RuntimeBuiltin {
 		i.RuntimeLimits = "They do not run in gVisor: --oci-runtime is for the built-in engine (--runtime builtin)"
 	}
-	for _, o := range d.overlaps() {
-		i.Overlaps += "WARNING: " + o.Text() + ".\n    " + o.Remedy() + "\n\n"
-	}
 	if i.StartError = d.builtin.startError(); i.StartError != "" {
 		d.cfg.Logger.Error("no container can start here: see `meshswarm doctor`", "err", i.StartError)
 	}

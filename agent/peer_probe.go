@@ -21,15 +21,10 @@ const (
 )
 
 // ProbePeers implements api.Dialer.
-func (d *daemon) ProbePeers(ctx context.Context, o ownapi.ProbeOptions) []ownapi.PeerProbe {
-	m := d.membership()
-	if m == nil {
-		return nil
-	}
-	self := m.identity.get().NodeID()
+func (d meshDialer) ProbePeers(ctx context.Context, o ownapi.ProbeOptions) []ownapi.PeerProbe {
 	var out []ownapi.PeerProbe
-	for id, n := range m.assignments.Get().Nodes {
-		if id == self || o.Node != "" && id != o.Node {
+	for id, n := range d.plane.Assignments.Get().Nodes {
+		if id == d.self || o.Node != "" && id != o.Node {
 			continue
 		}
 		probe := ownapi.PeerProbe{ID: id, Hostname: n.Hostname, Down: n.Down}
@@ -55,31 +50,31 @@ func (d *daemon) ProbePeers(ctx context.Context, o ownapi.ProbeOptions) []ownapi
 			}
 			out[i].Took = time.Since(start)
 			if o.Measure {
-				m.measure(ctx, &out[i])
+				d.measure(ctx, &out[i])
 			}
 			return c.Close()
 		})
 	}
 	_ = g.Wait()
-	m.addWays(out)
+	d.addWays(out)
 	return out
 }
 
 // measure records the quality of the way to a node.
-func (m *membership) measure(ctx context.Context, probe *ownapi.PeerProbe) {
-	key, err := mesh.ParsePublicKey(m.assignments.Get().Nodes[probe.ID].Mesh.PublicKey)
+func (d meshDialer) measure(ctx context.Context, probe *ownapi.PeerProbe) {
+	key, err := mesh.ParsePublicKey(d.plane.Assignments.Get().Nodes[probe.ID].Mesh.PublicKey)
 	if err != nil {
 		return // it has just been removed
 	}
-	got := m.plane.Mesh.Measure(ctx, key)
+	got := d.plane.Mesh.Measure(ctx, key)
 	probe.Pings, probe.Lost, probe.RTT, probe.MTU = got.Sent, got.Sent-got.Answered, got.RTT, got.MTU
 }
 
 // addWays records the ways that the mesh uses to the nodes.
-func (m *membership) addWays(probes []ownapi.PeerProbe) {
-	nodes, own := m.assignments.Get().Nodes, m.plane.Mesh.NAT().String()
+func (d meshDialer) addWays(probes []ownapi.PeerProbe) {
+	nodes, own := d.plane.Assignments.Get().Nodes, d.plane.Mesh.NAT().String()
 	ways := map[string]mesh.PeerStatus{}
-	for _, s := range m.plane.Mesh.Peers() {
+	for _, s := range d.plane.Mesh.Peers() {
 		ways[s.Key.String()] = s
 	}
 	for i := range probes {

@@ -128,7 +128,7 @@ func (m *membership) fetchReport(ctx context.Context, nodeID string) (*stats.Rep
 	if nodeID == m.member.identity.NodeID() {
 		return m.sampler.Report(), nil
 	}
-	conn, err := m.dialNode(ctx, nodeID)
+	conn, err := m.nodes.DialNode(ctx, nodeID)
 	if err != nil {
 		return nil, err
 	}
@@ -136,11 +136,9 @@ func (m *membership) fetchReport(ctx context.Context, nodeID string) (*stats.Rep
 }
 
 // stats returns the figures of this node's manager, nil if there are none.
-func (d *daemon) stats() api.StatsSource {
-	if m := d.membership(); m != nil {
-		if c := m.collector.Load(); c != nil {
-			return withLoneImages{c, m.secondCopies}
-		}
+func (m *membership) stats() api.StatsSource {
+	if c := m.collector.Load(); c != nil {
+		return withLoneImages{c, m.secondCopies}
 	}
 	return nil
 }

@@ -7,9 +7,10 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"path/filepath"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/agent/stats"
@@ -60,55 +61,50 @@ func managersOnly(as *dataplane.Assignments, next http.Handler) http.Handler {
 	})
 }
 
-// DialNode implements api.Dialer.
-func (d *daemon) DialNode(ctx context.Context, nodeID string) (net.Conn, error) {
-	m := d.membership()
-	if m == nil {
-		return nil, errNoSwarm
-	}
-	return m.dialNode(ctx, nodeID)
+// meshDialer connects the API to other nodes, and to this node's tasks (api.Dialer).
+type meshDialer struct {
+	self      string // this node's ID
+	sandboxes string // their directory
+	plane     *dataplane.Plane
+	executor  *docker.Executor
 }
 
-func (m *membership) dialNode(ctx context.Context, nodeID string) (net.Conn, error) {
-	n, ok := m.assignments.Get().Nodes[nodeID]
+// DialNode implements api.Dialer.
+func (d meshDialer) DialNode(ctx context.Context, nodeID string) (net.Conn, error) {
+	n, ok := d.plane.Assignments.Get().Nodes[nodeID]
 	if !ok || !n.Mesh.Addr.IsValid() {
 		return nil, fmt.Errorf("node %s is not in the mesh", nodeID)
 	}
 	ctx, cancel := context.WithTimeout(ctx, taskProxyTimeout)
 	defer cancel()
-	return m.plane.Stack.DialPeer(ctx, netip.AddrPortFrom(n.Mesh.Addr, taskProxyPort))
+	return d.plane.Stack.DialPeer(ctx, netip.AddrPortFrom(n.Mesh.Addr, taskProxyPort))
 }
 
 // TaskContainer implements api.Dialer.
-func (d *daemon) TaskContainer(ctx context.Context, taskID string) (string, error) {
-	m, err := d.ownTask(taskID)
-	if err != nil {
+func (d meshDialer) TaskContainer(ctx context.Context, taskID string) (string, error) {
+	if _, err := d.ownTask(taskID); err != nil {
 		return "", err
 	}
-	return m.executor.Container(ctx, taskID)
+	return d.executor.Container(ctx, taskID)
 }
 
 // DialTask implements api.Dialer.
-func (d *daemon) DialTask(ctx context.Context, taskID string, port uint16) (net.Conn, error) {
-	m, err := d.ownTask(taskID)
+func (d meshDialer) DialTask(ctx context.Context, taskID string, port uint16) (net.Conn, error) {
+	t, err := d.ownTask(taskID)
 	if err != nil {
 		return nil, err
 	}
-	t := m.assignments.Get().Tasks[taskID]
 	if own := state.OwnNetworkOf(&t.Spec); own != "" {
 		return nil, fmt.Errorf("task %s is in the network %q of its node, where nothing of the swarm leads: "+
 			"publish the port with mode=host", t.Task.Name(), own)
 	}
-	return sandbox.Connect(ctx, m.settings.Path(datadir.Sandboxes, taskID), port)
+	return sandbox.Connect(ctx, filepath.Join(d.sandboxes, taskID), port)
 }
 
-func (d *daemon) ownTask(taskID string) (*membership, error) {
-	m := d.membership()
-	if m == nil {
-		return nil, errNoSwarm
+func (d meshDialer) ownTask(taskID string) (state.AssignedTask, error) {
+	t, ok := d.plane.Assignments.Get().Tasks[taskID]
+	if !ok {
+		return t, fmt.Errorf("task %s is not on this node: %w", taskID, fs.ErrNotExist)
 	}
-	if _, ok := m.assignments.Get().Tasks[taskID]; !ok {
-		return nil, fmt.Errorf("task %s is not on this node: %w", taskID, fs.ErrNotExist)
-	}
-	return m, nil
+	return t, nil
 }

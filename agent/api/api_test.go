@@ -414,3 +414,6 @@ func wantError(t *testing.T, err error, is func(error) bool, text string) {
 		t.Errorf("error %q does not say %q", err, text)
 	}
 }
+
+// memberWith is Config.Member of a node that stays in its swarm.
+func memberWith(m Member) func() (Member, bool) { return func() (Member, bool) { return m, true } }

@@ -79,3 +79,8 @@ type IngressMove = ownapi.IngressMove
 
 // PathMoveIngress is for cmd/meshswarm, until that uses ownapi.
 const PathMoveIngress = ownapi.PathMoveIngress
+
+// fixedMember returns the member that the fields of 0.2 describe.
+func (c Config) fixedMember() (Member, bool) {
+	return Member{c.Forward, c.Authority, c.Attacher, c.Dialer, c.DescribeImage, c.Backup, c.Stats, nil}, true
+}

@@ -106,7 +106,7 @@ func (s *containerServer) createContainer(
 	if err != nil {
 		return err
 	}
-	if body, err = joinSandbox(body, a, s.attacher.Labels()); err != nil {
+	if body, err = joinSandbox(body, a, s.attachedLabels()); err != nil {
 		return err
 	}
 	r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
@@ -118,12 +118,13 @@ func (s *containerServer) swarmNetworks(
 	ctx context.Context, names []string,
 ) (found []state.AssignedNetwork, others []string, err error) {
 	known := s.backend.Networks()
-	attaches := s.attacher != nil && s.node.Status().State == swarm.LocalNodeStateActive
+	m, _ := s.member()
+	attaches := m.Attacher != nil && s.node.Status().State == swarm.LocalNodeStateActive
 	var all []state.AssignedNetwork // fetched once
 	asked := false
 	for _, name := range names {
 		i := slices.IndexFunc(known, func(n network.Inspect) bool { return n.Name == name || n.ID == name })
-		if i >= 0 && (!known[i].Attachable || s.attacher == nil) {
+		if i >= 0 && (!known[i].Attachable || m.Attacher == nil) {
 			return nil, nil, apierr.Forbidden("could not attach to network %s: it is not manually attachable: create "+
 				"it with --attachable, or run a service", known[i].Name)
 		}
@@ -133,7 +134,7 @@ func (s *containerServer) swarmNetworks(
 		}
 		if !asked {
 			asked = true
-			if all, err = s.attacher.Attachable(ctx); err != nil {
+			if all, err = m.Attacher.Attachable(ctx); err != nil {
 				if i < 0 {
 					others = append(others, name) // the engine reports that it does not exist
 					continue

@@ -132,7 +132,7 @@ func attachedNode(t *testing.T) (*containerEngine, *fakeAttacher, *fakeNode, *cl
 	t.Helper()
 	e, f := &containerEngine{}, &fakeAttacher{}
 	l := &fakeNode{status: control.Status{State: swarm.LocalNodeStateActive, NodeID: testWorker}}
-	_, c := start(t, Config{Node: l, Engine: e.start(t), Attacher: f})
+	_, c := start(t, Config{Node: l, Engine: e.start(t), Member: memberWith(Member{Attacher: f})})
 	return e, f, l, c
 }
 
@@ -313,5 +313,40 @@ func TestConnectionsOutliveTheNode(t *testing.T) {
 	}
 	if got := next.engineID("first-ID-of-stays"); got != "stays" || len(next.connected()) != 1 {
 		t.Errorf("%s, %v", got, next.connected())
+	}
+}
+
+// A node that is between two memberships, or locked, starts no attached container without its networks.
+func TestAttachedContainerWithoutMember(t *testing.T) {
+	e, f := &containerEngine{}, &fakeAttacher{}
+	l := &fakeNode{status: control.Status{State: swarm.LocalNodeStateActive, NodeID: testWorker}}
+	var gone atomic.Bool
+	_, c := start(t, Config{Node: l, Engine: e.start(t), Member: func() (Member, bool) {
+		if gone.Load() {
+			return Member{}, false
+		}
+		return Member{Attacher: f}, true
+	}})
+	shopContainer(t, c, false)
+	gone.Store(true)
+	err := c.ContainerStart(t.Context(), "one", container.StartOptions{})
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if err == nil || !strings.Contains(err.Error(), "not part of a swarm") || len(e.asked) > 0 {
+		t.Errorf("%v; the engine was asked to %v", err, e.asked)
+	}
+}
+
+// A Config with the fields of 0.2 describes the member.
+func TestMemberOfReleasedConfig(t *testing.T) {
+	e, f := &containerEngine{}, &fakeAttacher{}
+	l := &fakeNode{status: control.Status{State: swarm.LocalNodeStateActive, NodeID: testWorker}}
+	_, c := start(t, Config{Node: l, Engine: e.start(t), Attacher: f})
+	shopContainer(t, c, false)
+	err := c.ContainerStart(t.Context(), "one", container.StartOptions{})
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if err != nil || len(f.attached) != 1 {
+		t.Errorf("%v; %d containers are attached", err, len(f.attached))
 	}
 }

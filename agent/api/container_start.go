@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"net/url"
 	"slices"
@@ -32,11 +33,25 @@ type runningContainer struct {
 	}
 }
 
+// attaches reports whether the node attaches containers to the swarm's networks, now or once it is a member.
+func (s *containerServer) attaches() bool {
+	m, ok := s.member()
+	return !ok || m.Attacher != nil
+}
+
+// attachedLabels returns Attacher.Labels; nil while the node is in no swarm.
+func (s *containerServer) attachedLabels() map[string]string {
+	if m, _ := s.member(); m.Attacher != nil {
+		return m.Attacher.Labels()
+	}
+	return nil
+}
+
 // attachedContainer finds a container that is attached to the swarm's networks; false for all others.
 func (s *containerServer) attachedContainer(
 	ctx context.Context, vars map[string]string,
 ) (c runningContainer, a state.AttachedContainer, ok bool) {
-	if s.attacher == nil || s.engine.container(ctx, vars["version"], vars["id"], &c) != nil {
+	if !s.attaches() || s.engine.container(ctx, vars["version"], vars["id"], &c) != nil {
 		return c, a, false // the engine reports what is wrong
 	}
 	now, ok := connectionOf(s.connections.connected(), c.ID, c.Config.Labels)
@@ -63,7 +78,10 @@ func (s *containerServer) startContainer(
 	if !ok || c.State.Running {
 		return s.engine.proxy(ctx, w, r, vars)
 	}
-	detach, err := s.attacher.Attach(ctx, a)
+	detach, err := func() {}, errors.New("this node is not part of a swarm")
+	if m, _ := s.member(); m.Attacher != nil {
+		detach, err = m.Attacher.Attach(ctx, a)
+	}
 	if err != nil {
 		if c.HostConfig.AutoRemove { // the docker command waits for its removal
 			_ = s.engine.removeContainer(ctx, vars, c.ID)
@@ -113,7 +131,7 @@ const (
 func (s *containerServer) awaitRestarts(ctx context.Context) {
 	ctx, cancel := context.WithDeadline(ctx, s.restartsUntil)
 	defer cancel()
-	for ctx.Err() == nil && s.attacher != nil && s.restartPending(ctx) {
+	for ctx.Err() == nil && s.attaches() && s.restartPending(ctx) {
 		_ = ctxtime.Sleep(ctx, restartsPoll) // the loop ends with ctx
 	}
 }

@@ -55,10 +55,10 @@ type containerView struct {
 func (s *containerServer) containerView() *containerView {
 	st := s.node.Status()
 	return &containerView{s.node.Assignments(), st.PublishAddr, s.connections.connected(), func(swarmID string) bool {
-		if st.State == swarm.LocalNodeStateInactive || s.attacher == nil {
+		if st.State == swarm.LocalNodeStateInactive || !s.attaches() {
 			return true
 		}
-		now := s.attacher.Labels()[state.LabelSwarm]
+		now := s.attachedLabels()[state.LabelSwarm]
 		return now != "" && now != swarmID
 	}}
 }

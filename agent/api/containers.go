@@ -32,16 +32,15 @@ const (
 	maxContainerList = 256 << 20
 )
 
-// containerServer serves the routes about containers, to which it adds the swarm's networks. attacher, dialer and
-// measure may be nil: see Config.
+// containerServer serves the routes about containers, to which it adds the swarm's networks. Its measure may
+// be nil: see Config.Usage.
 type containerServer struct {
-	node     control.LocalNode
-	attacher Attacher
-	dialer   Dialer
-	measure  func(pid int) (*container.StatsResponse, error)
-	backend  *control.Backend
-	engine   *engine
-	log      *slog.Logger
+	node    control.LocalNode
+	member  func() (Member, bool)
+	measure func(pid int) (*container.StatsResponse, error)
+	backend *control.Backend
+	engine  *engine
+	log     *slog.Logger
 
 	connections *connections
 	exposed     exposedPorts
@@ -327,14 +326,15 @@ func (s *containerServer) inspectContainer(
 // task's ID. In Docker it is the start of the container's ID, and programs use it to inspect their own container.
 func (s *containerServer) resolveHostname(r *http.Request, path string) (*http.Request, string) {
 	segs := segments(path)
-	if s.dialer == nil || segs[0] != "containers" || len(segs) < 2 || len(segs[1]) != hostnameLen {
+	m, _ := s.member()
+	if m.Dialer == nil || segs[0] != "containers" || len(segs) < 2 || len(segs[1]) != hostnameLen {
 		return r, path
 	}
 	for task := range s.node.Assignments().Tasks {
 		if !strings.HasPrefix(task, segs[1]) {
 			continue
 		}
-		id, err := s.dialer.TaskContainer(r.Context(), task)
+		id, err := m.Dialer.TaskContainer(r.Context(), task)
 		if err != nil {
 			break // the engine reports that it does not know the name
 		}

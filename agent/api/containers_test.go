@@ -152,7 +152,8 @@ func TestContainerOfTask(t *testing.T) {
 	usage := func(pid int) (*container.StatsResponse, error) {
 		return &container.StatsResponse{PidsStats: container.PidsStats{Current: uint64(pid)}}, nil
 	}
-	_, c := start(t, Config{Node: l, Engine: startEngine(t, taskEngine(t)), Usage: usage, Dialer: taskDialer{}})
+	_, c := start(t, Config{Node: l, Engine: startEngine(t, taskEngine(t)), Usage: usage,
+		Member: memberWith(Member{Dialer: taskDialer{}})})
 
 	seen, err := c.ContainerInspect(t.Context(), taskID[:hostnameLen]) // its host name
 	if err != nil {

@@ -55,11 +55,12 @@ func (s *Server) resolveImage(ctx context.Context, version, name, auth string) (
 		theirs <- answer{found, err}
 	})
 	_, manager := s.cfg.Node.Cluster()
-	if !manager || s.cfg.DescribeImage == nil {
+	m, _ := s.cfg.Member()
+	if !manager || m.DescribeImage == nil {
 		a := <-theirs
 		return a.found, a.err
 	}
-	ours, err := s.cfg.DescribeImage(ctx, name)
+	ours, err := m.DescribeImage(ctx, name)
 	if err != nil {
 		a := <-theirs
 		return a.found, a.err

@@ -54,12 +54,14 @@ func registryEngine() http.Handler {
 func TestDistribution(t *testing.T) {
 	_, c := start(t, Config{
 		Node: managerNode(newFakeCluster(t)), Engine: startEngine(t, registryEngine()),
-		DescribeImage: func(_ context.Context, name string) (registry.DistributionInspect, error) {
+		Member: memberWith(Member{DescribeImage: func(
+			_ context.Context, name string,
+		) (registry.DistributionInspect, error) {
 			if name != "built:1" && !strings.HasSuffix(name, "/team/shop:1") {
 				return registry.DistributionInspect{}, errors.New("nowhere")
 			}
 			return registry.DistributionInspect{Descriptor: ocispec.Descriptor{Digest: digest.Digest(ourDigest)}}, nil
-		},
+		}}),
 	})
 	for _, tt := range []struct{ name, auth, want string }{
 		{"reg.example:5000/team/shop:1", authHeader("right"), theirDigest},

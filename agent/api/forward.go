@@ -49,11 +49,11 @@ const (
 
 // forwarder takes requests to the leader.
 type forwarder struct {
-	node      control.LocalNode
-	backend   *control.Backend
-	transport http.RoundTripper // Config.Forward
-	metrics   *metrics
-	log       *slog.Logger
+	node    control.LocalNode
+	backend *control.Backend
+	member  func() (Member, bool)
+	metrics *metrics
+	log     *slog.Logger
 	// wait limits how long requests wait for a leader. missing is set while the last one has waited in vain.
 	wait    time.Duration
 	missing atomic.Bool
@@ -141,8 +141,9 @@ func (f *forwarder) forwardToLeader(
 	self := f.node.Status().NodeID
 	for {
 		done, err := here()
-		if id, addr := c.Leader(); !done && addr != "" && id != self && f.transport != nil {
-			if done, err = f.forward(ctx, c, addr, w, r, body); done {
+		m, _ := f.member()
+		if id, addr := c.Leader(); !done && addr != "" && id != self && m.Forward != nil {
+			if done, err = f.forward(ctx, m.Forward, c, addr, w, r, body); done {
 				f.metrics.forwards.WithLabelValues("answered").Inc()
 			} else if _, next := c.Leader(); next != "" && next != addr {
 				continue // even if the old leader took all the time
@@ -165,7 +166,8 @@ func (f *forwarder) forwardToLeader(
 // forward sends the request to one manager and copies its response. It returns false if that manager has certainly
 // changed nothing and the request should be repeated.
 func (f *forwarder) forward(
-	ctx context.Context, c control.Cluster, addr string, w http.ResponseWriter, r *http.Request, body []byte,
+	ctx context.Context, via http.RoundTripper, c control.Cluster, addr string,
+	w http.ResponseWriter, r *http.Request, body []byte,
 ) (done bool, err error) {
 	if !isStream(r) {
 		var cancel context.CancelFunc
@@ -194,7 +196,7 @@ func (f *forwarder) forward(
 			stop(errDeposed)
 		}
 	}()
-	resp, err := f.transport.RoundTrip(req)
+	resp, err := via.RoundTrip(req)
 	close(answered)
 	if err != nil {
 		f.log.Debug("leader does not answer", "addr", addr, "err", err)

@@ -55,7 +55,7 @@ func pair(t *testing.T) (leader, follower *fakeCluster, c *client.Client, rt *to
 	rt = &toServer{url: hs.URL}
 	l := managerNode(follower)
 	l.status.NodeID = testWorker
-	_, c = start(t, Config{Node: l, Forward: rt})
+	_, c = start(t, Config{Node: l, Member: memberWith(Member{Forward: rt})})
 	return leader, follower, c, rt
 }
 
@@ -220,7 +220,7 @@ func TestForwardToStoppedLeader(t *testing.T) {
 	t.Cleanup(stopped.Close)
 	l := managerNode(follower)
 	l.status.NodeID = testWorker
-	_, c := start(t, Config{Node: l, Forward: &toServer{url: stopped.URL}})
+	_, c := start(t, Config{Node: l, Member: memberWith(Member{Forward: &toServer{url: stopped.URL}})})
 	got := make(chan error, 1)
 	go func() {
 		_, err := c.ServiceList(t.Context(), swarm.ServiceListOptions{})

@@ -234,7 +234,7 @@ func (s *containerServer) attachedRequest(
 		return nil, c, err
 	}
 	c.Attached.Networks, c.Attached.Interfaces = added.Networks, added.Interfaces
-	body, err = joinSandbox(body, c.Attached, s.attacher.Labels())
+	body, err = joinSandbox(body, c.Attached, s.attachedLabels())
 	return body, c, err
 }
 

@@ -67,13 +67,14 @@ func (s *Server) listNetworks(
 // attachableNetworks returns the attachable networks that a worker does not carry. Containers on it can join them, too.
 // Managers know all networks anyway.
 func (s *Server) attachableNetworks(ctx context.Context) []network.Inspect {
-	if _, manager := s.cfg.Node.Cluster(); manager || s.cfg.Attacher == nil ||
+	m, _ := s.cfg.Member()
+	if _, manager := s.cfg.Node.Cluster(); manager || m.Attacher == nil ||
 		s.cfg.Node.Status().State != swarm.LocalNodeStateActive {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, managersTimeout)
 	defer cancel()
-	all, err := s.cfg.Attacher.Attachable(ctx)
+	all, err := m.Attacher.Attachable(ctx)
 	if err != nil {
 		s.log.Debug("ask the managers for networks", "err", err)
 	}

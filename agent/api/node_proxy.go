@@ -47,17 +47,18 @@ func (s *Server) onNode(path, ifDown, ifOld string) httputils.APIFunc {
 		if err != nil {
 			return err
 		}
+		m, _ := s.cfg.Member()
 		switch n, err := control.FindNode(v, vars["id"]); {
 		case err != nil:
 			return err
 		case n.ID == s.cfg.Node.Status().NodeID:
 			return s.nodeHandler(path)(ctx, w, r)
-		case n.Status.State == swarm.NodeStateDown || s.cfg.Dialer == nil:
+		case n.Status.State == swarm.NodeStateDown || m.Dialer == nil:
 			return apierr.Unavailable("node %s is down: %s", n.Name(), ifDown)
 		case state.ProgramOf(n.Description).Version == "":
 			return apierr.NotSupported("the node's program is too old to %s", ifOld)
 		default:
-			return s.proxyToNode(w, r, n, strings.TrimPrefix(path, ownapi.PathNode))
+			return proxyToNode(w, r, m.Dialer, n, strings.TrimPrefix(path, ownapi.PathNode))
 		}
 	}
 }

@@ -32,8 +32,8 @@ func (s *Server) describeMachine(_ context.Context, w http.ResponseWriter, _ *ht
 		Hostname:   st.Hostname,
 		PortErrors: st.PortErrors,
 	}
-	if s.cfg.Overlaps != nil {
-		m.Overlaps = s.cfg.Overlaps()
+	if member, _ := s.cfg.Member(); member.Overlaps != nil {
+		m.Overlaps = member.Overlaps()
 	}
 	if s.cfg.StartError != nil {
 		m.StartError = s.cfg.StartError()
@@ -60,9 +60,9 @@ func (s *Server) down(ctx context.Context, w http.ResponseWriter, _ *http.Reques
 // probePeers answers GET /meshswarm/peers: which other nodes this one reaches through the mesh.
 func (s *Server) probePeers(ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string) error {
 	probes := []ownapi.PeerProbe{}
-	if s.cfg.Dialer != nil {
+	if m, _ := s.cfg.Member(); m.Dialer != nil {
 		o := ownapi.ProbeOptions{Node: r.FormValue("node"), Measure: httputils.BoolValue(r, "measure")}
-		probes = append(probes, s.cfg.Dialer.ProbePeers(ctx, o)...)
+		probes = append(probes, m.Dialer.ProbePeers(ctx, o)...)
 	}
 	return httputils.WriteJSON(w, http.StatusOK, probes)
 }
@@ -70,8 +70,8 @@ func (s *Server) probePeers(ctx context.Context, w http.ResponseWriter, r *http.
 // probeCA answers GET /meshswarm/authority.
 func (s *Server) probeCA(ctx context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
 	var probe ownapi.CAProbe
-	if s.cfg.Authority != nil {
-		probe = s.cfg.Authority.ProbeCA(ctx)
+	if m, _ := s.cfg.Member(); m.Authority != nil {
+		probe = m.Authority.ProbeCA(ctx)
 	}
 	return httputils.WriteJSON(w, http.StatusOK, probe)
 }
@@ -87,7 +87,8 @@ func (s *Server) backup(_ context.Context, w http.ResponseWriter, r *http.Reques
 	if err != nil {
 		return err
 	}
-	if s.cfg.Backup == nil {
+	m, _ := s.cfg.Member()
+	if m.Backup == nil {
 		return apierr.NotSupported("backups are not supported here")
 	}
 	if err := httputils.CheckForJSON(r); err != nil {
@@ -98,7 +99,7 @@ func (s *Server) backup(_ context.Context, w http.ResponseWriter, r *http.Reques
 		return apierr.Invalid("read the backup's key: %v", err)
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
-	return s.cfg.Backup(v, how, w)
+	return m.Backup(v, how, w)
 }
 
 func (s *Server) digest(_ context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {

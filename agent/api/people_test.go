@@ -257,8 +257,9 @@ func TestRevocation(t *testing.T) {
 	hs := httptest.NewServer(ls.Handler())
 	t.Cleanup(hs.Close)
 	var ahead atomic.Int64
-	start(t, Config{Node: second, Forward: &toServer{url: hs.URL}, Engine: startEngine(t, endlessEngine()),
-		Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }})
+	start(t, Config{Node: second, Member: memberWith(Member{Forward: &toServer{url: hs.URL}}),
+		Engine: startEngine(t, endlessEngine()),
+		Now:    func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }})
 
 	ada := addPerson(t, socketOf(c), second, access.Rights{Name: "ada", Role: access.Viewer})
 	bob := addPerson(t, socketOf(c), second, access.Rights{Name: "bob", Role: access.Admin})

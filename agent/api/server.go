@@ -50,34 +50,17 @@ type Config struct {
 	Node control.LocalNode
 	// Engine is the client of the node's container engine. Only its address and dialer are used.
 	Engine *client.Client
-	// Forward sends a request to another manager: https://<control address>/v1/api/… with this node's certificate. If
-	// it is nil, a manager that does not lead answers 503.
-	Forward http.RoundTripper
+	// Member returns the node as a member of its swarm, false while it is none.
+	Member func() (Member, bool)
 	// NewToken creates a join token for the CA with this certificate (PEM). If it is nil, tokens cannot be rotated.
 	NewToken func(rootCertPEM []byte) (string, error)
 	// NewSpec returns the default spec of a new swarm.
 	NewSpec func() swarm.Spec
 	// NewUnlockKey creates a key that seals the managers' data (SWMKEY-1-…). If it is nil, managers cannot be locked.
 	NewUnlockKey func() (string, error)
-	// Authority changes the swarm's CA. If it is nil, the CA cannot be changed.
-	Authority control.Authority
-	// Overlaps returns Machine.Overlaps; it may be nil.
-	Overlaps func() []ownapi.Overlap
-	// DescribeImage returns which image a name means in the swarm, for images that no registry has (image.Exchange). If
-	// it is nil, only registries are asked.
-	DescribeImage func(ctx context.Context, name string) (registry.DistributionInspect, error)
-	// Backup writes the state in a view to w, sealed as the request's body says. If it is nil, this is not supported.
-	Backup func(v state.View, how []byte, w io.Writer) error
-	// Attacher connects containers of `docker run --network` to the swarm's networks. If it is nil, such containers are
-	// rejected.
-	Attacher Attacher
-	// Dialer connects requests to the containers of tasks. If it is nil, this is not supported.
-	Dialer Dialer
 	// Usage measures the container of a process on this machine (docker.Usage) where the engine does not. If it is nil,
 	// only the engine measures.
 	Usage func(pid int) (*container.StatsResponse, error)
-	// Stats returns what this node's manager has measured, nil while it starts. If it is nil, this is not supported.
-	Stats func() StatsSource
 	// Upgrader replaces the node's program. If it is nil, this is not supported.
 	Upgrader Upgrader
 	// Sockets provides the listeners, and may keep them for the next agent. It may be nil.
@@ -96,8 +79,34 @@ type Config struct {
 	Logger   *slog.Logger
 	Registry prometheus.Registerer
 
+	// These fields of 0.2 are those of a member that never changes, if Member is nil.
+	Forward       http.RoundTripper
+	Authority     control.Authority
+	Attacher      Attacher
+	Dialer        Dialer
+	DescribeImage func(ctx context.Context, name string) (registry.DistributionInspect, error)
+	Backup        func(v state.View, how []byte, w io.Writer) error
+	Stats         func() StatsSource
 	// The server ignores these fields of 0.2: it calls the functions of these names in package sched.
 	CheckConstraints, Placeable, Held, Explain, PlanRebalance any
+}
+
+// Member is what a node can do only as a member of a swarm. What a nil field stands for is not supported. All fields
+// are nil while the node is in no swarm.
+type Member struct {
+	// Forward sends a request to another manager: https://<control address>/v1/api/… with this node's certificate.
+	Forward   http.RoundTripper
+	Authority control.Authority
+	Attacher  Attacher
+	Dialer    Dialer
+	// DescribeImage returns which image a name means in the swarm, for images that no registry has (image.Exchange).
+	DescribeImage func(ctx context.Context, name string) (registry.DistributionInspect, error)
+	// Backup writes the state in a view to w, sealed as the request's body says.
+	Backup func(v state.View, how []byte, w io.Writer) error
+	// Stats returns what this node's manager has measured, nil while it starts.
+	Stats func() StatsSource
+	// Overlaps returns Machine.Overlaps.
+	Overlaps func() []ownapi.Overlap
 }
 
 // Server serves a node's socket.
@@ -129,6 +138,9 @@ func New(cfg Config) (*Server, error) {
 		return nil, errors.New("api: no Node")
 	case cfg.Engine == nil:
 		return nil, errors.New("api: no engine client")
+	}
+	if cfg.Member == nil {
+		cfg.Member = cfg.fixedMember
 	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now
@@ -169,14 +181,13 @@ func New(cfg Config) (*Server, error) {
 		NewSpec:      cfg.NewSpec,
 		NewToken:     cfg.NewToken,
 		NewUnlockKey: cfg.NewUnlockKey,
-		Authority:    cfg.Authority,
+		Authority:    func() control.Authority { m, _ := cfg.Member(); return m.Authority },
 	}
-	s.leader = &forwarder{node: cfg.Node, backend: s.backend, transport: cfg.Forward, metrics: m, log: log,
+	s.leader = &forwarder{node: cfg.Node, backend: s.backend, member: cfg.Member, metrics: m, log: log,
 		wait: leaderWait}
 	s.containers = &containerServer{
 		node:          cfg.Node,
-		attacher:      cfg.Attacher,
-		dialer:        cfg.Dialer,
+		member:        cfg.Member,
 		measure:       cfg.Usage,
 		backend:       s.backend,
 		engine:        s.engine,

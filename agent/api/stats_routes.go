@@ -29,10 +29,11 @@ func (s *Server) stats() (StatsSource, state.View, error) {
 	if err != nil {
 		return nil, v, err
 	}
-	if s.cfg.Stats == nil {
+	m, _ := s.cfg.Member()
+	if m.Stats == nil {
 		return nil, v, apierr.NotSupported("measuring the swarm is not supported yet")
 	}
-	source := s.cfg.Stats()
+	source := m.Stats()
 	if source == nil {
 		return nil, v, apierr.Unavailable(control.TextPreparing)
 	}

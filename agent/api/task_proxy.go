@@ -56,7 +56,8 @@ func (s *Server) proxyTask(ctx context.Context, w http.ResponseWriter, r *http.R
 	if err != nil {
 		return err
 	}
-	if s.cfg.Dialer == nil {
+	m, _ := s.cfg.Member()
+	if m.Dialer == nil {
 		return apierr.NotSupported("reaching the containers of tasks is not supported yet")
 	}
 	t, err := control.FindTask(v, vars["id"])
@@ -71,17 +72,17 @@ func (s *Server) proxyTask(ctx context.Context, w http.ResponseWriter, r *http.R
 		r.URL.Path, r.URL.RawPath = path, ""
 		return s.serveTask(ctx, w, r)
 	}
-	return s.proxyToNode(w, r, v.Node(t.NodeID), path)
+	return proxyToNode(w, r, m.Dialer, v.Node(t.NodeID), path)
 }
 
 // proxyToNode passes a request to another node.
-func (s *Server) proxyToNode(w http.ResponseWriter, r *http.Request, n *state.Node, path string) (failed error) {
+func proxyToNode(w http.ResponseWriter, r *http.Request, d Dialer, n *state.Node, path string) (failed error) {
 	if n == nil {
 		return apierr.NotFound("the task's node is gone")
 	}
 	transport := &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return s.cfg.Dialer.DialNode(ctx, n.ID)
+			return d.DialNode(ctx, n.ID)
 		},
 		DisableKeepAlives:  true,
 		DisableCompression: true,
@@ -120,26 +121,27 @@ func (s *Server) TaskProxy() http.Handler {
 // serveTask serves a request about a task of this node. The path is /tasks/ID/….
 func (s *Server) serveTask(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	segs := segments(r.URL.Path)
-	if len(segs) < 4 || s.cfg.Dialer == nil {
+	m, _ := s.cfg.Member()
+	if len(segs) < 4 || m.Dialer == nil {
 		return apierr.NotFound("page not found")
 	}
 	task, rest := segs[1], segs[3:]
 	switch segs[2] {
 	case "engine":
-		return s.proxyTaskEngine(ctx, w, r, task, rest)
+		return s.proxyTaskEngine(ctx, w, r, m.Dialer, task, rest)
 	case "port":
 		port, err := strconv.ParseUint(rest[0], 10, 16)
 		if err != nil || port == 0 || len(rest) != 1 {
 			return apierr.Invalid("port %q is not a number from 1 to 65535", rest[0])
 		}
-		return s.proxyTaskPort(ctx, w, r, task, uint16(port))
+		return s.proxyTaskPort(ctx, w, r, m.Dialer, task, uint16(port))
 	}
 	return apierr.NotFound("page not found")
 }
 
 // proxyTaskEngine passes requests about the task's container to the engine, and no others.
 func (s *Server) proxyTaskEngine(
-	ctx context.Context, w http.ResponseWriter, r *http.Request, task string, rest []string,
+	ctx context.Context, w http.ResponseWriter, r *http.Request, d Dialer, task string, rest []string,
 ) error {
 	version := ""
 	if v, ok := strings.CutPrefix(rest[0], "v"); ok && len(rest) > 1 {
@@ -152,7 +154,7 @@ func (s *Server) proxyTaskEngine(
 	}) {
 		return apierr.NotFound("page not found")
 	}
-	id, err := s.cfg.Dialer.TaskContainer(ctx, task)
+	id, err := d.TaskContainer(ctx, task)
 	if err != nil {
 		return apierr.NotFound("%w", err)
 	}
@@ -184,12 +186,12 @@ func (s *Server) proxyTaskEngine(
 
 // proxyTaskPort turns the request's connection into a connection to a port of the task.
 func (s *Server) proxyTaskPort(
-	ctx context.Context, w http.ResponseWriter, r *http.Request, task string, port uint16,
+	ctx context.Context, w http.ResponseWriter, r *http.Request, d Dialer, task string, port uint16,
 ) error {
 	if r.Header.Get("Upgrade") != "tcp" {
 		return apierr.Invalid("a connection to a port starts with the headers Connection: Upgrade and Upgrade: tcp")
 	}
-	to, err := s.cfg.Dialer.DialTask(ctx, task, port)
+	to, err := d.DialTask(ctx, task, port)
 	if err != nil {
 		return apierr.Unavailable("%w", err)
 	}

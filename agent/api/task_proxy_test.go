@@ -94,7 +94,7 @@ func proxyLab(t *testing.T) (socket string, taskID string) {
 	worker, err := New(Config{
 		Socket: "unused", Engine: startEngine(t, mux),
 		Node:   &fakeNode{status: control.Status{State: swarm.LocalNodeStateActive, NodeID: testWorker}},
-		Dialer: fakeDialer{task: task.ID},
+		Member: memberWith(Member{Dialer: fakeDialer{task: task.ID}}),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -105,10 +105,10 @@ func proxyLab(t *testing.T) (socket string, taskID string) {
 	start(t, Config{
 		Socket: socket,
 		Node:   managerNode(fc),
-		Dialer: fakeDialer{node: func(ctx context.Context) (net.Conn, error) {
+		Member: memberWith(Member{Dialer: fakeDialer{node: func(ctx context.Context) (net.Conn, error) {
 			var d net.Dialer
 			return d.DialContext(ctx, "tcp", proxy.Listener.Addr().String())
-		}},
+		}}}),
 	})
 	return socket, task.ID
 }

@@ -155,7 +155,8 @@ func viewerSwarm(t *testing.T, asked *atomic.Int32) (*Server, map[string]person)
 	fc := newFakeCluster(t)
 	n := peopleNode(t, fc)
 	s, c := start(t, Config{
-		Node: n, Engine: startEngine(t, viewerEngine(asked)), Dialer: fakeDialer{task: "task1"},
+		Node: n, Engine: startEngine(t, viewerEngine(asked)),
+		Member:  memberWith(Member{Dialer: fakeDialer{task: "task1"}}),
 		DataDir: shortDir(t) + "/" + hidden,
 	})
 	team := map[string]string{"team": hidden, state.LabelStack: "shop"}

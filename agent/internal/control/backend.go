@@ -26,11 +26,11 @@ type Backend struct {
 	HasNetwork func(name string) bool
 	// ResolveImage returns which image a name means, for an API version and the credentials of a registry.
 	ResolveImage func(ctx context.Context, version, name, auth string) (registry.DistributionInspect, error)
-	// The rest is described at the server's Config. Only NewSpec must be set.
+	// The rest is described at the server's Config. Only NewSpec and Authority must be set.
 	NewSpec      func() swarm.Spec
 	NewToken     func(rootCertPEM []byte) (string, error)
 	NewUnlockKey func() (string, error)
-	Authority    Authority
+	Authority    func() Authority // its result may be nil
 }
 
 var _ swarmrouter.Backend = (*Backend)(nil)

@@ -49,12 +49,13 @@ func (b *Backend) changeCA(c *state.Cluster, want swarm.CAConfig) error {
 	if want.ExternalCAs != nil && !reflect.DeepEqual(want.ExternalCAs, now.ExternalCAs) {
 		change.Servers = want.ExternalCAs
 	}
+	authority := b.Authority()
 	switch {
 	case want.SigningCACert == "" && want.SigningCAKey != "":
 		return apierr.Invalid(textKeyAlone)
 	case !change.Rotate && change.Servers == nil:
 		return nil
-	case b.Authority == nil:
+	case authority == nil:
 		return errors.New("this node cannot change the certificate authority")
 	}
 	if forced {
@@ -62,7 +63,7 @@ func (b *Backend) changeCA(c *state.Cluster, want swarm.CAConfig) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), RequestTimeout)
 	defer cancel()
-	if err := b.Authority.ChangeCA(ctx, c, change); err != nil {
+	if err := authority.ChangeCA(ctx, c, change); err != nil {
 		return apierr.Invalid("%v", err)
 	}
 	return nil
