@@ -67,7 +67,8 @@ const (
 
 	tcpFields   = ` Connections Refusals Retransmissions RTT `
 	usageFields = ` CPU Memory DiskRead DiskWrite BytesIn BytesOut` + tcpFields
-	nodeStats   = `ID Reporting CPU Cores Memory MemoryTotal DiskFree EngineError:t Ways{*} Tasks{` + usageFields + `}`
+	nodeStats   = `ID Reporting CPU Cores Memory MemoryTotal DiskFree ClockAhead EngineError:t Ways{*}
+		Tasks{` + usageFields + `}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly}
 		Overlaps{Network Ingress Subnet Node Route Hidden}
