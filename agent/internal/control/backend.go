@@ -91,6 +91,19 @@ func (b *Backend) transaction(decide func(c Cluster, v state.View) ([]state.Op, 
 	return fmt.Errorf("%s: the object keeps changing: %w", textOutOfSequence, err)
 }
 
+// change is a transaction about the object that find returns for term.
+func change[T any](
+	b *Backend, find func(state.View, string) (T, error), term string, decide func(state.View, T) ([]state.Op, error),
+) error {
+	return b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+		old, err := find(v, term)
+		if err != nil {
+			return nil, err
+		}
+		return decide(v, old)
+	})
+}
+
 // proposalError gives the error of a rejected proposal its class in Docker's API.
 func proposalError(err error) error {
 	switch {

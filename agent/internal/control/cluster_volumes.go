@@ -104,11 +104,7 @@ func (b *Backend) CreateClusterVolume(o volume.CreateOptions) (*volume.Volume, e
 
 // UpdateClusterVolume changes the availability. Nothing else can be changed.
 func (b *Backend) UpdateClusterVolume(term string, version uint64, spec *volume.ClusterVolumeSpec) error {
-	return b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
-		old, err := FindClusterVolume(v, term)
-		if err != nil {
-			return nil, err
-		}
+	return change(b, FindClusterVolume, term, func(v state.View, old *state.ClusterVolume) ([]state.Op, error) {
 		if old.Version.Index != version {
 			return nil, outOfSequence()
 		}

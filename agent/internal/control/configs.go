@@ -78,11 +78,7 @@ func (b *Backend) CreateConfig(spec swarm.ConfigSpec) (string, error) {
 
 // UpdateConfig implements swarm.Backend.
 func (b *Backend) UpdateConfig(id string, version uint64, spec swarm.ConfigSpec) error {
-	return b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
-		old, err := findConfig(v, id)
-		if err != nil {
-			return nil, err
-		}
+	return change(b, findConfig, id, func(v state.View, old *state.Config) ([]state.Op, error) {
 		if old.Version.Index != version {
 			return nil, outOfSequence()
 		}
@@ -97,11 +93,7 @@ func (b *Backend) UpdateConfig(id string, version uint64, spec swarm.ConfigSpec)
 
 // RemoveConfig implements swarm.Backend.
 func (b *Backend) RemoveConfig(id string) error {
-	return b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
-		c, err := findConfig(v, id)
-		if err != nil {
-			return nil, err
-		}
+	return change(b, findConfig, id, func(v state.View, c *state.Config) ([]state.Op, error) {
 		if err := contentInUse(v, c); err != nil {
 			return nil, err
 		}

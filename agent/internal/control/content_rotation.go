@@ -1,14 +1,10 @@
 package control
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
-
-	"github.com/docker/docker/api/server/httputils"
 
 	"github.com/meshswarm/meshswarm/agent/internal/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/validate"
@@ -38,27 +34,21 @@ func nextVersion(old state.Content, id string, data []byte) (state.Content, erro
 	return nil, fmt.Errorf("%s has no versions", old.Kind())
 }
 
-func (h routes) rotateRoute(k state.Kind) httputils.APIFunc {
-	return func(_ context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
-		data, err := io.ReadAll(r.Body)
-		if err != nil {
-			return err
-		}
-		answer, err := h.rotateContent(k, vars["id"], data)
-		if err != nil {
-			return err
-		}
-		return httputils.WriteJSON(w, http.StatusOK, answer)
-	}
-}
+func (r request) rotateSecret() (any, error) { return r.rotateContent(state.KindSecret) }
+
+func (r request) rotateConfig() (any, error) { return r.rotateContent(state.KindConfig) }
 
 // rotateContent replaces the content of a secret or config. Since content is immutable, this creates another object,
 // which takes over the name, and updates all services that use the old one. The leader watches their updates (sched,
 // rotation.go).
-func (h routes) rotateContent(k state.Kind, term string, data []byte) (ownapi.RotateResponse, error) {
+func (r request) rotateContent(k state.Kind) (any, error) {
+	data, err := io.ReadAll(r.Body)
+	if err != nil {
+		return nil, err
+	}
 	answer := ownapi.RotateResponse{ID: state.NewID(), Services: []string{}}
-	err := h.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
-		old, err := findContent(v, k, term)
+	err = r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+		old, err := findContent(v, k, r.object)
 		if err != nil {
 			return nil, err
 		}
@@ -85,7 +75,7 @@ func (h routes) rotateContent(k state.Kind, term string, data []byte) (ownapi.Ro
 		answer.Services = []string{}
 		for _, s := range v.Services() {
 			if visibleService(s) && state.Uses(&s.Spec, k, old.Key()) {
-				users = append(users, h.contentUpdate(s, k, old.Key(), answer.ID)...)
+				users = append(users, r.contentUpdate(s, k, old.Key(), answer.ID)...)
 				answer.Services = append(answer.Services, s.ID)
 			}
 		}
@@ -97,17 +87,17 @@ func (h routes) rotateContent(k state.Kind, term string, data []byte) (ownapi.Ro
 	})
 	if errors.Is(err, state.ErrTooLarge) {
 		err = apierr.Invalid("%s %s and its next version are too large to be changed in one step: create another %s "+
-			"and update the services to it", k, term, k)
+			"and update the services to it", k, r.object, k)
 	}
 	return answer, err
 }
 
 // contentUpdate returns the ops that have a service use another version: a normal update, except that a job does not
 // run again for it.
-func (h routes) contentUpdate(old *state.Service, k state.Kind, from, to string) []state.Op {
+func (r request) contentUpdate(old *state.Service, k state.Kind, from, to string) []state.Op {
 	s := old.Clone()
 	state.Exchange(&s.Spec, k, from, to)
-	ops := h.serviceUpdate(s, old, false)
+	ops := r.serviceUpdate(s, old, false)
 	if state.ModeOf(s.Spec.Mode).Job() {
 		s.JobStatus = old.Clone().JobStatus
 	}

@@ -1,13 +1,10 @@
 package control
 
 import (
-	"context"
 	"fmt"
-	"net/http"
 	"net/netip"
 	"slices"
 
-	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 
@@ -105,9 +102,9 @@ func inUpdateState(s *state.Service, states ...swarm.UpdateState) bool {
 	return s.UpdateStatus != nil && slices.Contains(states, s.UpdateStatus.State)
 }
 
-func (h routes) moveIngress(_ context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string) error {
+func (r request) moveIngress() (any, error) {
 	var move ownapi.IngressMove
-	err := h.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+	err := r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		old := ingressNetwork(v)
 		switch {
 		case old == nil || old.IPAM == nil:
@@ -128,17 +125,14 @@ func (h routes) moveIngress(_ context.Context, w http.ResponseWriter, r *http.Re
 				move.Subnet = p.String()
 			}
 		}
-		return append(ops, h.replaceLeaving(v, n, &move)...), nil
+		return append(ops, r.replaceLeaving(v, n, &move)...), nil
 	})
-	if err != nil {
-		return err
-	}
-	return httputils.WriteJSON(w, http.StatusOK, move)
+	return move, err
 }
 
 // replaceLeaving returns the ops that replace the tasks in the subnets which n leaves, as a rebalance does: by the
 // rules of each service's updates, and without a new spec. It notes the services in move.
-func (h routes) replaceLeaving(v state.View, n *state.Network, move *ownapi.IngressMove) (ops []state.Op) {
+func (r request) replaceLeaving(v state.View, n *state.Network, move *ownapi.IngressMove) (ops []state.Op) {
 	note := func(list *[]string, text string) {
 		if !slices.Contains(*list, text) {
 			*list = append(*list, text)
@@ -170,7 +164,7 @@ func (h routes) replaceLeaving(v state.View, n *state.Network, move *ownapi.Ingr
 	}
 	for id, tasks := range replace {
 		s := v.Service(id).Clone()
-		s.Rebalance = &state.Rebalance{Requested: h.Now(), Tasks: tasks}
+		s.Rebalance = &state.Rebalance{Requested: r.Now(), Tasks: tasks}
 		if ops = append(ops, updateOp(s, false)); len(ops) == maxMovesAtOnce {
 			break
 		}

@@ -33,7 +33,7 @@ func (b *Backend) ServiceLogs(
 	if err != nil {
 		return nil, err
 	}
-	opts, err := b.logOptions(o)
+	opts, err := logOptions(o, b.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -41,7 +41,7 @@ func (b *Backend) ServiceLogs(
 		opts.Details = false
 	}
 	until, _ := ctx.Value(untilKey{}).(string)
-	end, err := b.logTime("until", until)
+	end, err := logTime("until", until, b.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +58,7 @@ func (b *Backend) ServiceLogs(
 }
 
 // logOptions converts the client's options to those for the engines of the tasks.
-func (b *Backend) logOptions(o *container.LogsOptions) (container.LogsOptions, error) {
+func logOptions(o *container.LogsOptions, now time.Time) (container.LogsOptions, error) {
 	out := container.LogsOptions{
 		ShowStdout: o.ShowStdout,
 		ShowStderr: o.ShowStderr,
@@ -77,7 +77,7 @@ func (b *Backend) logOptions(o *container.LogsOptions) (container.LogsOptions, e
 		}
 		out.Tail = o.Tail
 	}
-	since, err := b.logTime("since", o.Since)
+	since, err := logTime("since", o.Since, now)
 	if err == nil && !since.IsZero() {
 		out.Since = fmt.Sprintf("%d.%09d", since.Unix(), since.Nanosecond())
 	}
@@ -85,11 +85,11 @@ func (b *Backend) logOptions(o *container.LogsOptions) (container.LogsOptions, e
 }
 
 // logTime parses a time as the Docker Engine API accepts it; no text is the zero time.
-func (b *Backend) logTime(name, text string) (time.Time, error) {
+func logTime(name, text string, now time.Time) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil
 	}
-	ts, err := timetypes.GetTimestamp(text, b.Now())
+	ts, err := timetypes.GetTimestamp(text, now)
 	if err != nil {
 		return time.Time{}, apierr.Invalid("could not parse %s timestamp: %w", name, err)
 	}

@@ -79,11 +79,7 @@ func checkOverlap(v state.View, spec swarm.NetworkSpec) (warning string, err err
 
 // RemoveNetwork hides a network. The leader deletes it when no task uses it any more.
 func (b *Backend) RemoveNetwork(term string) error {
-	return b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
-		old, err := findNetwork(v, term)
-		if err != nil {
-			return nil, err
-		}
+	return change(b, findNetwork, term, func(v state.View, old *state.Network) ([]state.Op, error) {
 		if old.Spec.Ingress {
 			for _, s := range v.Services() {
 				if visibleService(s) && needsIngress(s) {
@@ -123,7 +119,7 @@ func (b *Backend) PruneNetworks(f filters.Args) (network.PruneReport, error) {
 	if err := f.Validate(set("label", "label!", "until")); err != nil {
 		return report, err
 	}
-	until, err := b.untilFilter(f)
+	until, err := untilFilter(f, b.Now())
 	if err != nil {
 		return report, err
 	}
@@ -145,7 +141,7 @@ func (b *Backend) PruneNetworks(f filters.Args) (network.PruneReport, error) {
 	return report, err
 }
 
-func (b *Backend) untilFilter(f filters.Args) (time.Time, error) {
+func untilFilter(f filters.Args, now time.Time) (time.Time, error) {
 	values := f.Get("until")
 	switch len(values) {
 	case 0:
@@ -154,7 +150,7 @@ func (b *Backend) untilFilter(f filters.Args) (time.Time, error) {
 	default:
 		return time.Time{}, apierr.Invalid("more than one until filter specified")
 	}
-	ts, err := timetypes.GetTimestamp(strings.TrimSpace(values[0]), b.Now())
+	ts, err := timetypes.GetTimestamp(strings.TrimSpace(values[0]), now)
 	if err != nil {
 		return time.Time{}, apierr.Invalid("until filter: %w", err)
 	}

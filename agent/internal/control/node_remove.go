@@ -25,8 +25,7 @@ const (
 
 // addRemovedNode adds a removed node to the list of rejected certificates until its certificate has expired, and
 // deletes expired entries.
-func (b *Backend) addRemovedNode(c *state.Cluster, n *state.Node) *state.Cluster {
-	now := b.Now()
+func addRemovedNode(c *state.Cluster, n *state.Node, now time.Time) *state.Cluster {
 	end := n.CertExpiry
 	if end.IsZero() {
 		end = now.Add(c.Spec.CAConfig.NodeCertExpiry + minCertExpiry)
@@ -85,7 +84,7 @@ func (b *Backend) RemoveNode(id string, force bool) error {
 		}
 		ops := []state.Op{{Action: state.Delete, Object: n, Expected: n.Modified}}
 		if old := v.Cluster(); old != nil {
-			next := b.addRemovedNode(old.Clone(), n)
+			next := addRemovedNode(old.Clone(), n, b.Now())
 			if v.Level() >= 3 {
 				next.LostVolumes = state.LostWith(v, n.ID, b.Now())
 			}

@@ -153,26 +153,20 @@ func mountsVolume(s *state.Service, name string, templates bool) bool {
 	})
 }
 
-func (h routes) listSwarmVolumes(
-	ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string,
-) error {
-	f, err := volumeFilters(r, "dangling", "driver", "name")
+func (r request) listSwarmVolumes() (any, error) {
+	f, err := volumeFilters(r.Request, "dangling", "driver", "name")
 	if err != nil {
-		return err
+		return nil, err
 	}
 	dangling, err := f.GetBoolOrDefault("dangling", false)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	c, v, err := h.View()
+	nodes, err := volumeNodes(r.view, f.Get("node"))
 	if err != nil {
-		return err
+		return nil, err
 	}
-	nodes, err := volumeNodes(v, f.Get("node"))
-	if err != nil {
-		return err
-	}
-	out := swarmVolumes(ctx, c, nodes)
+	out := swarmVolumes(r.Context(), r.cluster, nodes)
 	out.Volumes = slices.DeleteFunc(out.Volumes, func(x ownapi.SwarmVolume) bool {
 		return f.Contains("dangling") && (x.Away || (len(x.UsedBy) == 0) != dangling) ||
 			f.Contains("driver") &&
@@ -180,34 +174,28 @@ func (h routes) listSwarmVolumes(
 			f.Contains("label") && !f.MatchKVList("label", x.Labels)
 	})
 	if !f.Contains("node") {
-		out.Volumes = append(out.Volumes, swarmVolumesOf(v, f)...)
+		out.Volumes = append(out.Volumes, swarmVolumesOf(r.view, f)...)
 		sortVolumes(out.Volumes)
 	}
 	if out.Volumes == nil {
 		out.Volumes = []ownapi.SwarmVolume{}
 	}
-	return httputils.WriteJSON(w, http.StatusOK, out)
+	return out, nil
 }
 
-func (h routes) createSwarmVolume(
-	ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string,
-) error {
+func (r request) createSwarmVolume() (any, error) {
 	var o volume.CreateOptions
-	if err := httputils.ReadJSON(r, &o); err != nil {
-		return err
+	if err := httputils.ReadJSON(r.Request, &o); err != nil {
+		return nil, err
 	}
 	if o.ClusterVolumeSpec != nil {
-		return apierr.Invalid("a cluster volume is on no node of its own: create it at /volumes/create")
+		return nil, apierr.Invalid("a cluster volume is on no node of its own: create it at /volumes/create")
 	}
-	c, v, err := h.View()
+	n, err := FindNode(r.view, r.FormValue("node"))
 	if err != nil {
-		return err
+		return nil, err
 	}
-	n, err := FindNode(v, r.FormValue("node"))
-	if err != nil {
-		return err
-	}
-	got, err := c.Volumes(ctx, n.ID, state.VolumeRequest{
+	got, err := r.cluster.Volumes(r.Context(), n.ID, state.VolumeRequest{
 		Do:      state.VolumesCreate,
 		Name:    o.Name,
 		Driver:  o.Driver,
@@ -215,77 +203,56 @@ func (h routes) createSwarmVolume(
 		Labels:  o.Labels,
 	})
 	if err != nil {
-		return fmt.Errorf("node %s: %w", n.Name(), err)
+		return nil, fmt.Errorf("node %s: %w", n.Name(), err)
 	}
 	if len(got.Volumes) != 1 {
-		return fmt.Errorf("node %s does not say what it created", n.Name())
+		return nil, fmt.Errorf("node %s does not say what it created", n.Name())
 	}
-	if err := h.replaceLostVolume(n.ID, got.Volumes[0]); err != nil {
-		return err
+	if err := r.replaceLostVolume(n.ID, got.Volumes[0]); err != nil {
+		return nil, err
 	}
-	return httputils.WriteJSON(w, http.StatusCreated,
-		ownapi.SwarmVolume{EngineVolume: got.Volumes[0], NodeID: n.ID, Node: n.Name()})
+	return ownapi.SwarmVolume{EngineVolume: got.Volumes[0], NodeID: n.ID, Node: n.Name()}, nil
 }
 
-func (h routes) removeSwarmVolume(
-	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
-) error {
-	c, v, err := h.View()
-	if err != nil {
-		return err
-	}
+func (r request) removeSwarmVolume() (any, error) {
 	var names []string
 	if name := r.FormValue("node"); name != "" {
 		names = []string{name}
 	}
-	nodes, err := volumeNodes(v, names)
+	nodes, err := volumeNodes(r.view, names)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	name, force := vars["name"], httputils.BoolValue(r, "force")
-	list := swarmVolumes(ctx, c, nodes)
+	name, force := r.object, httputils.BoolValue(r.Request, "force")
+	list := swarmVolumes(r.Context(), r.cluster, nodes)
 	list.Volumes = slices.DeleteFunc(list.Volumes, func(x ownapi.SwarmVolume) bool { return x.Name != name })
 	var on []string
 	for _, x := range list.Volumes {
 		on = append(on, x.Node)
 	}
-	if cluster, err := FindClusterVolume(v, name); len(on) == 0 && err == nil && names == nil {
-		if err := h.RemoveClusterVolume(cluster.ID, force); err != nil {
-			return err
-		}
-		w.WriteHeader(http.StatusNoContent)
-		return nil
+	if cluster, err := FindClusterVolume(r.view, name); len(on) == 0 && err == nil && names == nil {
+		return nil, r.RemoveClusterVolume(cluster.ID, force)
 	}
 	if len(on) == 0 && names == nil && force { // tasks stop waiting for a volume of a removed node
-		switch found, err := h.changeLostVolumes(name, func(*state.LostVolume) bool { return false }); {
-		case err != nil:
-			return err
-		case found:
-			w.WriteHeader(http.StatusNoContent)
-			return nil
+		if found, err := r.changeLostVolumes(name, func(*state.LostVolume) bool { return false }); found || err != nil {
+			return nil, err
 		}
 	}
 	switch {
 	case len(on) == 0 && len(list.Warnings) > 0:
-		return apierr.NotFound("no such volume: %s (%s)", name, strings.Join(list.Warnings, "; "))
+		return nil, apierr.NotFound("no such volume: %s (%s)", name, strings.Join(list.Warnings, "; "))
 	case len(on) == 0:
-		return apierr.NotFound("no such volume: %s", name)
+		return nil, apierr.NotFound("no such volume: %s", name)
 	case len(on) > 1:
-		return apierr.Conflict("volume %s is on %d nodes (%s): say which one with --node",
+		return nil, apierr.Conflict("volume %s is on %d nodes (%s): say which one with --node",
 			name, len(on), strings.Join(on, ", "))
 	}
-	if err := h.removeNodeVolume(ctx, c, v, list.Volumes[0], force); err != nil {
-		return err
-	}
-	w.WriteHeader(http.StatusNoContent)
-	return nil
+	return nil, r.removeNodeVolume(list.Volumes[0], force)
 }
 
-func (h routes) removeNodeVolume(
-	ctx context.Context, c Cluster, v state.View, x ownapi.SwarmVolume, force bool,
-) error {
-	n, name := v.Node(x.NodeID), x.Name
-	switch owner := volumeOwner(v, n, name); {
+func (r request) removeNodeVolume(x ownapi.SwarmVolume, force bool) error {
+	n, name := r.view.Node(x.NodeID), x.Name
+	switch owner := volumeOwner(r.view, n, name); {
 	case x.Away:
 		return apierr.Unavailable("volume %s is on node %s, which does not answer", name, x.Node)
 	case onlyEnded(x.UsedBy) && force: // the node removes the containers of ended tasks, and refuses for others
@@ -299,42 +266,36 @@ func (h routes) removeNodeVolume(
 			"volume with --force", name, x.Node, owner)
 	}
 	req := state.VolumeRequest{Do: state.VolumesRemove, Name: name, Force: force}
-	if _, err := c.Volumes(ctx, n.ID, req); err != nil {
+	if _, err := r.cluster.Volumes(r.Context(), n.ID, req); err != nil {
 		return apierr.Conflict("node %s: %w", x.Node, err)
 	}
-	_, err := h.changeLostVolumes(name, func(l *state.LostVolume) bool { return !l.Is(n) })
+	_, err := r.changeLostVolumes(name, func(l *state.LostVolume) bool { return !l.Is(n) })
 	return err
 }
 
-func (h routes) pruneSwarmVolumes(
-	ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string,
-) error {
-	f, err := volumeFilters(r, "all", "label!")
+func (r request) pruneSwarmVolumes() (any, error) {
+	f, err := volumeFilters(r.Request, "all", "label!")
 	if err != nil {
-		return err
+		return nil, err
 	}
 	all, err := f.GetBoolOrDefault("all", false)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	c, v, err := h.View()
+	nodes, err := volumeNodes(r.view, f.Get("node"))
 	if err != nil {
-		return err
-	}
-	nodes, err := volumeNodes(v, f.Get("node"))
-	if err != nil {
-		return err
+		return nil, err
 	}
 	labels := map[string][]string{"label": f.Get("label"), "label!": f.Get("label!")}
-	out, _ := queryNodes(ctx, c, nodes, func(n *state.Node) state.VolumeRequest {
+	out, _ := queryNodes(r.Context(), r.cluster, nodes, func(n *state.Node) state.VolumeRequest {
 		req := state.VolumeRequest{Do: state.VolumesPrune, All: all, Filters: labels}
 		for _, x := range n.Volumes {
-			if all && volumeOwner(v, n, x.Name) != "" {
+			if all && volumeOwner(r.view, n, x.Name) != "" {
 				req.Keep = append(req.Keep, x.Name)
 			}
 		}
 		return req
 	})
 	sortVolumes(out.Volumes)
-	return httputils.WriteJSON(w, http.StatusOK, out)
+	return out, nil
 }

@@ -2,10 +2,8 @@ package control
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"net"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -99,50 +97,43 @@ func grantAccess(c *state.Cluster, req *access.Request, now time.Time) (g access
 	return access.Grant{Person: p, CA: string(c.Access.Cert), Cert: string(cert), Port: c.Access.Port}, err
 }
 
-func (h routes) listPeople(_ context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
-	_, v, err := h.View()
-	if err != nil {
-		return err
-	}
+func (r request) listPeople() (any, error) {
 	list := access.List{People: []state.Person{}, Managers: []access.Manager{}}
-	if a := v.Access(); a != nil {
-		list = access.List{People: a.People, Managers: managersAt(v, a.Port)}
+	if a := r.view.Access(); a != nil {
+		list = access.List{People: a.People, Managers: managersAt(r.view, a.Port)}
 	}
-	return httputils.WriteJSON(w, http.StatusOK, list)
+	return list, nil
 }
 
-func (h routes) addPerson(_ context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string) error {
+func (r request) addPerson() (any, error) {
 	var req access.Request
-	if err := httputils.ReadJSON(r, &req); err != nil {
-		return err
+	if err := httputils.ReadJSON(r.Request, &req); err != nil {
+		return nil, err
 	}
 	if err := req.Check(); err != nil {
-		return apierr.Invalid("%w", err)
+		return nil, apierr.Invalid("%w", err)
 	}
 	var grant access.Grant
-	err := h.transaction(func(_ Cluster, v state.View) (ops []state.Op, err error) {
+	err := r.transaction(func(_ Cluster, v state.View) (ops []state.Op, err error) {
 		if err := checkNewPerson(v, &req); err != nil {
 			return nil, err
 		}
 		c := v.Cluster().Clone()
-		if grant, err = grantAccess(c, &req, h.Now().Truncate(time.Second)); err != nil {
+		if grant, err = grantAccess(c, &req, r.Now().Truncate(time.Second)); err != nil {
 			return nil, err
 		}
 		grant.Managers = managersAt(v, grant.Port)
 		return []state.Op{updateOp(c, false)}, nil
 	})
-	if err != nil {
-		return err
-	}
-	return httputils.WriteJSON(w, http.StatusCreated, grant)
+	return grant, err
 }
 
 // removePerson revokes a person's access. The authority goes with the last one, and the managers close their ports.
-func (h routes) removePerson(_ context.Context, w http.ResponseWriter, _ *http.Request, vars map[string]string) error {
-	named := func(p state.Person) bool { return p.Name == vars["name"] }
-	err := h.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+func (r request) removePerson() (any, error) {
+	named := func(p state.Person) bool { return p.Name == r.object }
+	err := r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		if a := v.Access(); a == nil || !slices.ContainsFunc(a.People, named) {
-			return nil, apierr.NotFound("%s has no access: see `meshswarm access ls`", vars["name"])
+			return nil, apierr.NotFound("%s has no access: see `meshswarm access ls`", r.object)
 		}
 		c := v.Cluster().Clone()
 		if c.Access.People = slices.DeleteFunc(c.Access.People, named); len(c.Access.People) == 0 {
@@ -150,8 +141,5 @@ func (h routes) removePerson(_ context.Context, w http.ResponseWriter, _ *http.R
 		}
 		return []state.Op{updateOp(c, false)}, nil
 	})
-	if err == nil {
-		w.WriteHeader(http.StatusNoContent)
-	}
-	return err
+	return nil, err
 }

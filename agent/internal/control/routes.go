@@ -1,8 +1,12 @@
 package control
 
 import (
+	"cmp"
+	"context"
+	"net/http"
 	"strings"
 
+	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/server/router"
 	swarmrouter "github.com/docker/docker/api/server/router/swarm"
 
@@ -10,8 +14,15 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// routes has the handlers of the own routes that need nothing but the swarm's state.
-type routes struct{ *Backend }
+// request is a request for one of the own routes that need nothing but the swarm's state. Its methods answer them.
+type request struct {
+	*Backend
+	*http.Request
+	cluster Cluster
+	view    state.View
+	// object is the ID or name in the path.
+	object string
+}
 
 // Routes returns the routes that b answers: Docker's swarm routes, and the own ones that change or explain the swarm.
 func (b *Backend) Routes() []router.Route {
@@ -22,20 +33,39 @@ func (b *Backend) Routes() []router.Route {
 		}
 		all = append(all, r)
 	}
-	r := routes{b}
-	return append(all,
-		router.NewGetRoute(ownapi.PathPeople, r.listPeople),
-		router.NewPostRoute(ownapi.PathAddPerson, r.addPerson),
-		router.NewDeleteRoute(ownapi.PathPerson, r.removePerson),
-		router.NewGetRoute(ownapi.PathExplain, r.explainService),
-		router.NewPostRoute(ownapi.PathRebalance, r.rebalanceService),
-		router.NewPostRoute(ownapi.PathMoveIngress, r.moveIngress),
-		router.NewGetRoute(ownapi.PathVolumes, r.listSwarmVolumes),
-		router.NewPostRoute(ownapi.PathCreateVolume, r.createSwarmVolume),
-		router.NewPostRoute(ownapi.PathPruneVolumes, r.pruneSwarmVolumes),
-		router.NewDeleteRoute(ownapi.PathVolume, r.removeSwarmVolume),
-		router.NewPostRoute(ownapi.PathCompareSecret, r.compareSecret),
-		router.NewPostRoute(ownapi.PathRotateSecret, r.rotateRoute(state.KindSecret)),
-		router.NewPostRoute(ownapi.PathRotateConfig, r.rotateRoute(state.KindConfig)),
-	)
+	add := func(method, path string, status int, answer func(request) (any, error)) {
+		all = append(all, router.NewRoute(method, path, b.handler(status, answer)))
+	}
+	add(http.MethodGet, ownapi.PathPeople, http.StatusOK, request.listPeople)
+	add(http.MethodPost, ownapi.PathAddPerson, http.StatusCreated, request.addPerson)
+	add(http.MethodDelete, ownapi.PathPerson, http.StatusNoContent, request.removePerson)
+	add(http.MethodGet, ownapi.PathExplain, http.StatusOK, request.explainService)
+	add(http.MethodPost, ownapi.PathRebalance, http.StatusOK, request.rebalance)
+	add(http.MethodPost, ownapi.PathMoveIngress, http.StatusOK, request.moveIngress)
+	add(http.MethodGet, ownapi.PathVolumes, http.StatusOK, request.listSwarmVolumes)
+	add(http.MethodPost, ownapi.PathCreateVolume, http.StatusCreated, request.createSwarmVolume)
+	add(http.MethodPost, ownapi.PathPruneVolumes, http.StatusOK, request.pruneSwarmVolumes)
+	add(http.MethodDelete, ownapi.PathVolume, http.StatusNoContent, request.removeSwarmVolume)
+	add(http.MethodPost, ownapi.PathCompareSecret, http.StatusOK, request.compareSecret)
+	add(http.MethodPost, ownapi.PathRotateSecret, http.StatusOK, request.rotateSecret)
+	add(http.MethodPost, ownapi.PathRotateConfig, http.StatusOK, request.rotateConfig)
+	return all
+}
+
+// handler responds with a status and the result of answer as JSON, or with its error.
+func (b *Backend) handler(status int, answer func(request) (any, error)) httputils.APIFunc {
+	return func(_ context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
+		c, v, err := b.View()
+		if err != nil {
+			return err
+		}
+		switch out, err := answer(request{b, r, c, v, cmp.Or(vars["id"], vars["name"])}); {
+		case err != nil:
+			return err
+		case status != http.StatusNoContent:
+			return httputils.WriteJSON(w, status, out)
+		}
+		w.WriteHeader(status)
+		return nil
+	}
 }

@@ -1,13 +1,10 @@
 package control
 
 import (
-	"context"
 	"crypto/subtle"
 	"io"
-	"net/http"
 	"reflect"
 
-	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/apierr"
@@ -87,11 +84,7 @@ func (b *Backend) CreateSecret(spec swarm.SecretSpec) (string, error) {
 
 // UpdateSecret implements swarm.Backend.
 func (b *Backend) UpdateSecret(id string, version uint64, spec swarm.SecretSpec) error {
-	return b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
-		old, err := findSecret(v, id)
-		if err != nil {
-			return nil, err
-		}
+	return change(b, findSecret, id, func(v state.View, old *state.Secret) ([]state.Op, error) {
 		if old.Version.Index != version {
 			return nil, outOfSequence()
 		}
@@ -107,11 +100,7 @@ func (b *Backend) UpdateSecret(id string, version uint64, spec swarm.SecretSpec)
 
 // RemoveSecret implements swarm.Backend.
 func (b *Backend) RemoveSecret(id string) error {
-	return b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
-		s, err := findSecret(v, id)
-		if err != nil {
-			return nil, err
-		}
+	return change(b, findSecret, id, func(v state.View, s *state.Secret) ([]state.Op, error) {
 		if err := contentInUse(v, s); err != nil {
 			return nil, err
 		}
@@ -121,21 +110,14 @@ func (b *Backend) RemoveSecret(id string) error {
 
 // compareSecret reports whether a secret has the content that the client sends, so that a deploy can be planned without
 // changes. It reveals no more than UpdateSecret does.
-func (h routes) compareSecret(
-	_ context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
-) error {
-	_, v, err := h.View()
+func (r request) compareSecret() (any, error) {
+	secret, err := findSecret(r.view, r.object)
 	if err != nil {
-		return err
-	}
-	secret, err := findSecret(v, vars["id"])
-	if err != nil {
-		return err
+		return nil, err
 	}
 	data, err := io.ReadAll(r.Body)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return httputils.WriteJSON(w, http.StatusOK,
-		ownapi.SecretComparison{Same: subtle.ConstantTimeCompare(data, secret.Spec.Data) == 1})
+	return ownapi.SecretComparison{Same: subtle.ConstantTimeCompare(data, secret.Spec.Data) == 1}, nil
 }

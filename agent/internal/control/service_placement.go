@@ -1,11 +1,8 @@
 package control
 
 import (
-	"context"
 	"errors"
-	"net/http"
 
-	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/apierr"
@@ -37,47 +34,27 @@ func checkRebalance(s *state.Service) error {
 	return nil
 }
 
-func (h routes) explainService(
-	_ context.Context, w http.ResponseWriter, _ *http.Request, vars map[string]string,
-) error {
-	_, v, err := h.View()
+func (r request) explainService() (any, error) {
+	svc, err := FindService(r.view, r.object)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	svc, err := FindService(v, vars["id"])
-	if err != nil {
-		return err
-	}
-	out, err := sched.Explain(v, svc.ID, h.Now())
-	if err != nil {
-		return err
-	}
-	return httputils.WriteJSON(w, http.StatusOK, out)
-}
-
-func (h routes) rebalanceService(
-	_ context.Context, w http.ResponseWriter, _ *http.Request, vars map[string]string,
-) error {
-	moves, err := h.rebalance(vars["id"])
-	if err != nil {
-		return err
-	}
-	return httputils.WriteJSON(w, http.StatusOK, ownapi.RebalanceResponse{Moves: moves})
+	return sched.Explain(r.view, svc.ID, r.Now())
 }
 
 // rebalance requests the fewest moves that spread a service evenly, by the rules of its updates.
-func (h routes) rebalance(term string) ([]state.Move, error) {
+func (r request) rebalance() (any, error) {
 	var moves []state.Move
-	err := h.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+	err := r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		moves = []state.Move{}
-		old, err := FindService(v, term)
+		old, err := FindService(v, r.object)
 		if err != nil {
 			return nil, err
 		}
 		if err := checkRebalance(old); err != nil {
 			return nil, err
 		}
-		now := h.Now()
+		now := r.Now()
 		plan, err := sched.PlanRebalance(v, old.ID, now)
 		if errors.Is(err, sched.ErrUpdateUnfinished) {
 			return nil, apierr.Conflict("%w", err)
@@ -94,5 +71,5 @@ func (h routes) rebalance(term string) ([]state.Move, error) {
 		// This does not count as a change of the spec, so that it does not put a user's update out of sequence.
 		return []state.Op{updateOp(s, false)}, nil
 	})
-	return moves, err
+	return ownapi.RebalanceResponse{Moves: moves}, err
 }

@@ -39,11 +39,7 @@ func (b *Backend) UpdateService(
 	}
 	out.Warnings = append(out.Warnings, validate.Warnings(&spec)...)
 	var order []string
-	err = b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
-		old, err := FindService(v, id)
-		if err != nil {
-			return nil, err
-		}
+	err = change(b, FindService, id, func(v state.View, old *state.Service) ([]state.Op, error) {
 		if old.Version.Index != version {
 			return nil, outOfSequence()
 		}

@@ -143,11 +143,7 @@ func (b *Backend) checkService(v state.View, s, old *state.Service) error {
 // RemoveService implements swarm.Backend. The service disappears at once. Its tasks stop, and then the leader deletes
 // it.
 func (b *Backend) RemoveService(id string) error {
-	return b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
-		old, err := FindService(v, id)
-		if err != nil {
-			return nil, err
-		}
+	return change(b, FindService, id, func(v state.View, old *state.Service) ([]state.Op, error) {
 		s := old.Clone()
 		s.PendingDelete = true
 		return []state.Op{updateOp(s, false)}, nil

@@ -71,8 +71,8 @@ func onlyEnded(usedBy []string) bool {
 }
 
 // changeLostVolumes replaces the entries of Cluster.LostVolumes with a name. change returns false to delete one.
-func (h routes) changeLostVolumes(name string, change func(l *state.LostVolume) bool) (found bool, _ error) {
-	err := h.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+func (r request) changeLostVolumes(name string, change func(l *state.LostVolume) bool) (found bool, _ error) {
+	err := r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		old := v.Cluster()
 		found = old != nil &&
 			slices.ContainsFunc(old.LostVolumes, func(l state.LostVolume) bool { return l.Name == name })
@@ -93,9 +93,9 @@ func (h routes) changeLostVolumes(name string, change func(l *state.LostVolume) 
 
 // replaceLostVolume makes a volume that a user has created, or named again, take the place of a lost one. The entry
 // stays, so that tasks wait until the node has reported the volume.
-func (h routes) replaceLostVolume(nodeID string, x state.EngineVolume) error {
+func (r request) replaceLostVolume(nodeID string, x state.EngineVolume) error {
 	created, _ := time.Parse(time.RFC3339, x.CreatedAt) // as the node reports it
-	_, err := h.changeLostVolumes(x.Name, func(l *state.LostVolume) bool {
+	_, err := r.changeLostVolumes(x.Name, func(l *state.LostVolume) bool {
 		l.Chosen, l.Created = nodeID, created.UTC()
 		return true
 	})
