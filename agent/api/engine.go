@@ -143,7 +143,7 @@ func (e *engine) doJSON(ctx context.Context, version, method, path string, query
 	return e.send(ctx, version, method, path, query, nil, out)
 }
 
-// send is doJSON with a body, which may be nil.
+// send is doJSON with a body, which may be nil. Without out, the response is not decoded, and 304 is a success.
 func (e *engine) send(ctx context.Context, version, method, path string, query url.Values, body []byte, out any) error {
 	v, err := e.negotiate(ctx, version)
 	if err != nil {
@@ -158,6 +158,9 @@ func (e *engine) send(ctx context.Context, version, method, path string, query u
 		return err
 	}
 	defer resp.Body.Close()
+	if out == nil && resp.StatusCode < http.StatusBadRequest {
+		return nil
+	}
 	data, err := io.ReadAll(io.LimitReader(resp.Body, maxEngineAnswer))
 	if err != nil {
 		return e.unreachable(err)
@@ -213,25 +216,5 @@ func (e *engineError) write(w http.ResponseWriter) {
 func (e *engine) command(
 	ctx context.Context, vars map[string]string, method, path string, query url.Values, body []byte,
 ) error {
-	v, err := e.negotiate(ctx, vars["version"])
-	if err != nil {
-		return err
-	}
-	var in io.Reader
-	if body != nil {
-		in = bytes.NewReader(body)
-	}
-	resp, err := e.do(ctx, method, "/v"+v+path, query, in)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode < http.StatusBadRequest {
-		return nil
-	}
-	text, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
-	if err != nil {
-		return e.unreachable(err)
-	}
-	return &engineError{code: resp.StatusCode, body: text}
+	return e.send(ctx, vars["version"], method, path, query, body, nil)
 }

@@ -15,7 +15,7 @@ import (
 // level: "service Spec.Shield": "agent/internal/validate refuses it". An entry includes the fields below it. A release
 // empties the table.
 var unreleased = map[string]string{
-	"cluster LostVolumes": "agent/internal/control/node_remove.go records none before",
+	"cluster LostVolumes": "agent/internal/control/nodes.go records none before",
 	"node UsedCopies":     "sched/volume_copies.go records none before",
 }
 
