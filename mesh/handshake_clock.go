@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"golang.zx2c4.com/wireguard/tai64n"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 )
 
 const (
@@ -49,10 +52,7 @@ func (c *handshakeClock) stamp() (s tai64n.Timestamp) {
 	} else {
 		c.last = c.last.Add(time.Nanosecond)
 	}
-	select {
-	case c.used <- struct{}{}:
-	default:
-	}
+	wakeup.Send(c.used)
 	binary.BigEndian.PutUint64(s[:], uint64(taiBase+c.last.Unix()))
 	binary.BigEndian.PutUint32(s[8:], uint32(c.last.Nanosecond()))
 	return s
@@ -70,9 +70,6 @@ func (c *handshakeClock) keep(ctx context.Context, save func(time.Time)) {
 		last := c.last
 		c.mu.Unlock()
 		save(last)
-		select {
-		case <-ctx.Done():
-		case <-time.After(keepEvery):
-		}
+		_ = ctxtime.Sleep(ctx, keepEvery)
 	}
 }

@@ -118,9 +118,7 @@ func New(cfg Config) (*Mesh, error) {
 	if cfg.Bind == nil && !cfg.Listen.Addr().IsValid() {
 		return nil, errors.New("mesh: no address to listen on")
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	cfg.Logger = cfg.Logger.With("component", "mesh")
 	m := &Mesh{
 		cfg:         cfg,

@@ -1,10 +1,8 @@
 package netstack
 
 import (
-	"maps"
 	"net/netip"
 	"sync"
-	"time"
 
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
@@ -19,12 +17,8 @@ const maxUDPPeers = 1024
 // same address for all destinations, and only addresses that it has sent to can answer. gVisor only reassembles
 // fragments.
 type egressUDP struct {
-	run   *proxyRun
-	limit *connLimit
-
-	mu     sync.Mutex
-	ended  bool
-	byTask map[netip.AddrPort]*udpMapping
+	*udpFlows[netip.AddrPort, *udpMapping]
+	run *proxyRun
 }
 
 // udpMapping is a socket of a task, and the host's socket that represents it.
@@ -40,12 +34,13 @@ type udpMapping struct {
 	other, done bool
 }
 
+func (m *udpMapping) entry() (netip.AddrPort, netip.Addr, *udpTimer) {
+	return m.task, m.task.Addr(), &m.timer
+}
+func (m *udpMapping) close() { _ = m.out.Close() }
+
 func newEgressUDP(run *proxyRun) *egressUDP {
-	return &egressUDP{
-		run:    run,
-		limit:  newConnLimit(maxTaskUDPFlows, maxUDPFlows),
-		byTask: make(map[netip.AddrPort]*udpMapping),
-	}
+	return &egressUDP{run: run, udpFlows: newUDPFlows[netip.AddrPort, *udpMapping](maxTaskUDPFlows, maxUDPFlows)}
 }
 
 // handleUDP gets the datagrams that belong to no socket of the stack. One goroutine handles those of a task.
@@ -81,19 +76,14 @@ func (e *egress) handleUDP(id stack.TransportEndpointID, pkt *stack.PacketBuffer
 
 // of returns the mapping of a task's socket, or nil if there can be none.
 func (u *egressUDP) of(task netip.AddrPort) *udpMapping {
-	u.mu.Lock()
-	m := u.byTask[task]
-	u.mu.Unlock()
+	m := u.find(task)
 	if m != nil {
 		return m
 	}
 	result := u.run.proxy.metrics.egress
-	if !u.limit.Acquire(task.Addr()) {
-		u.makeRoom(task.Addr())
-		if !u.limit.Acquire(task.Addr()) {
-			result.WithLabelValues("udp", "limit").Inc()
-			return nil
-		}
+	if !u.acquire(task.Addr()) {
+		result.WithLabelValues("udp", "limit").Inc()
+		return nil
 	}
 	out, err := openEgressSocket(u.run.ctx, u.run.proxy.outside, task.Addr())
 	if err != nil {
@@ -102,13 +92,7 @@ func (u *egressUDP) of(task netip.AddrPort) *udpMapping {
 		return nil
 	}
 	m = &udpMapping{task: task, out: out, peers: make(map[netip.Addr]struct{})}
-	u.mu.Lock()
-	ended := u.ended
-	if !ended {
-		u.byTask[task] = m
-	}
-	u.mu.Unlock()
-	if ended || !u.run.spawn(func() { u.answer(m) }) {
+	if !u.put(m) || !u.run.spawn(func() { u.answer(m) }) {
 		u.end(m)
 		return nil
 	}
@@ -176,50 +160,4 @@ func (m *udpMapping) accept(from netip.AddrPort) (known, done bool) {
 	}
 	m.done = !m.other && m.queries <= 0
 	return true, m.done
-}
-
-func (u *egressUDP) makeRoom(task netip.Addr) {
-	u.mu.Lock()
-	first := expiringFirst(maps.Values(u.byTask), func(m *udpMapping) bool { return m.task.Addr() == task },
-		func(m *udpMapping) *udpTimer { return &m.timer })
-	u.mu.Unlock()
-	for _, m := range first {
-		u.end(m)
-	}
-}
-
-// end removes the mapping. It may be called more than once.
-func (u *egressUDP) end(m *udpMapping) {
-	u.mu.Lock()
-	if u.byTask[m.task] == m {
-		delete(u.byTask, m.task)
-		u.limit.Release(m.task.Addr())
-	}
-	u.mu.Unlock()
-	_ = m.out.Close()
-}
-
-func (u *egressUDP) endIf(ended func(*udpMapping) bool) {
-	var list []*udpMapping
-	u.mu.Lock()
-	for _, m := range u.byTask {
-		if ended(m) {
-			list = append(list, m)
-		}
-	}
-	u.mu.Unlock()
-	for _, m := range list {
-		u.end(m)
-	}
-}
-
-func (u *egressUDP) expire(now time.Time) {
-	u.endIf(func(m *udpMapping) bool { return m.timer.expired(now) })
-}
-
-func (u *egressUDP) close() {
-	u.mu.Lock()
-	u.ended = true
-	u.mu.Unlock()
-	u.endIf(func(*udpMapping) bool { return true })
 }

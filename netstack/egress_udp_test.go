@@ -178,12 +178,12 @@ func TestEgressUDPMakesRoom(t *testing.T) {
 	eventually(t, "only sockets that may get more answers are left", func() bool {
 		u.mu.Lock()
 		defer u.mu.Unlock()
-		for _, m := range u.byTask {
+		for _, m := range u.flows {
 			if !m.other {
 				return false
 			}
 		}
-		return len(u.byTask) == u.limit.count() && len(u.byTask) <= 8
+		return len(u.flows) == u.limit.count() && len(u.flows) <= 8
 	})
 }
 

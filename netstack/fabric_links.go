@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 )
 
 // ErrAddressInUse means that the link of another task has the address.
@@ -136,16 +138,10 @@ func (f *fabric) run(ctx context.Context) error {
 
 // tick expires flows once a second.
 func (f *fabric) tick(ctx context.Context) error {
-	t := time.NewTicker(time.Second)
-	defer t.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-t.C:
-			f.flows.age(f.flows.clock.Load() + 1)
-		}
+	for range ctxtime.Ticks(ctx, time.Second) {
+		f.flows.age(f.flows.clock.Load() + 1)
 	}
+	return nil
 }
 
 func (f *fabric) closeAll() {

@@ -183,10 +183,8 @@ func (r *proxyRun) tuples() (list []Tuple) {
 			list = append(list, Tuple{UDP: info.TransProto == udp.ProtocolNumber, Local: local, Remote: remote})
 		}
 	}
-	r.egress.udp.mu.Lock()
-	defer r.egress.udp.mu.Unlock()
-	for task := range r.egress.udp.byTask {
-		list = append(list, Tuple{UDP: true, Remote: task})
+	for _, m := range r.egress.udp.list() {
+		list = append(list, Tuple{UDP: true, Remote: m.task})
 	}
 	return list
 }

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
@@ -111,10 +112,8 @@ func (l *Link) run(ctx context.Context) {
 		case isTemporary(err):
 			// An AF_PACKET socket returns ENETDOWN once when its interface goes down, and works again when that comes
 			// up.
-			select {
-			case <-ctx.Done():
+			if ctxtime.Sleep(ctx, readPause) != nil {
 				return
-			case <-time.After(readPause):
 			}
 		default:
 			l.ended(err)

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
@@ -81,10 +82,8 @@ func (n *Netstack) WaitIdle(ctx context.Context, addrs []netip.Addr, tcp, udp bo
 		if wait <= 0 {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-time.After(wait):
+		if err := ctxtime.Sleep(ctx, wait); err != nil {
+			return err
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package netstack
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -68,15 +69,11 @@ type Netstack struct {
 
 // New checks cfg. It opens nothing.
 func New(cfg Config) (*Netstack, error) {
-	if cfg.MTU == 0 {
-		cfg.MTU = DefaultMTU
-	}
+	cfg.MTU = cmp.Or(cfg.MTU, DefaultMTU)
 	if cfg.MTU < 1280 || cfg.MTU > packet.MaxSize {
 		return nil, errors.New("netstack: MTU must be between 1280 and 65535")
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	n := &Netstack{}
 	n.tabs.Store(compile(&Tables{}))
 	var err error

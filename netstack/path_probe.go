@@ -4,10 +4,10 @@ import (
 	"context"
 	"encoding/binary"
 	"net/netip"
-	"time"
 
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
@@ -29,16 +29,10 @@ const (
 
 // watch checks the paths that are in use until ctx ends.
 func (s *paths) watch(ctx context.Context) error {
-	t := time.NewTicker(pathInterval)
-	defer t.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-t.C:
-			s.check()
-		}
+	for range ctxtime.Ticks(ctx, pathInterval) {
+		s.check()
 	}
+	return nil
 }
 
 func (s *paths) check() {

@@ -107,31 +107,5 @@ func readDatagram(c net.Conn) (*[]byte, int, error) {
 		}
 		return chunk, n, nil
 	}
-	raw, err := u.SyscallConn()
-	if err != nil {
-		return nil, 0, err
-	}
-	var chunk *[]byte
-	var n int
-	var readErr error
-	err = raw.Read(func(fd uintptr) bool {
-		chunk = chunks.Get().(*[]byte)
-		n, readErr = unix.Read(int(fd), *chunk)
-		if errors.Is(readErr, unix.EAGAIN) || errors.Is(readErr, unix.EINTR) {
-			chunks.Put(chunk)
-			chunk = nil
-			return false
-		}
-		return true
-	})
-	if err == nil {
-		err = readErr
-	}
-	if err != nil {
-		if chunk != nil {
-			chunks.Put(chunk)
-		}
-		return nil, 0, err
-	}
-	return chunk, n, nil
+	return readChunk(u, unix.Read)
 }

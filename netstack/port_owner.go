@@ -1,14 +1,19 @@
 package netstack
 
 import (
+	"bufio"
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
 	"io"
 	"net/netip"
 	"os"
+	"slices"
+	"sort"
 	"strconv"
 	"strings"
+
+	"github.com/prometheus/procfs"
 )
 
 // maxProcessScan limits the processes that are searched for the owner of a port.
@@ -21,34 +26,18 @@ func portOwner(key portKey, at netip.Addr) string {
 	if !ok {
 		return ""
 	}
-	want := "socket:[" + inode + "]"
-	procs, err := os.ReadDir("/proc")
+	procs, err := procfs.AllProcs()
 	if err != nil {
 		return ""
 	}
-	for i, d := range procs {
-		if _, err := strconv.Atoi(d.Name()); err != nil || i > maxProcessScan {
-			continue
-		}
-		if hasOpen("/proc/"+d.Name()+"/fd", want) {
-			name, _ := os.ReadFile("/proc/" + d.Name() + "/comm")
-			return fmt.Sprintf("%s (pid %s)", strings.TrimSpace(string(name)), d.Name())
+	sort.Sort(procs)
+	for _, p := range procs[:min(len(procs), maxProcessScan)] {
+		if open, _ := p.FileDescriptorTargets(); slices.Contains(open, "socket:["+inode+"]") {
+			name, _ := p.Comm()
+			return fmt.Sprintf("%s (pid %d)", name, p.PID)
 		}
 	}
 	return "a process of uid " + uid
-}
-
-func hasOpen(dir, want string) bool {
-	fds, err := os.ReadDir(dir)
-	if err != nil {
-		return false
-	}
-	for _, fd := range fds {
-		if target, err := os.Readlink(dir + "/" + fd.Name()); err == nil && target == want {
-			return true
-		}
-	}
-	return false
 }
 
 // socketOf finds the inode and the user of the socket that prevents one at the address and port (proc_net_tcp in the
@@ -60,12 +49,13 @@ func socketOf(key portKey, at netip.Addr) (inode, uid string, ok bool) {
 		state = udpUnconnected
 	}
 	for _, file := range []string{key.protocol, key.protocol + "6"} {
-		data, err := readCapped("/proc/thread-self/net/"+file, 4<<20)
+		table, err := os.Open("/proc/thread-self/net/" + file)
 		if err != nil {
 			continue
 		}
-		for line := range strings.Lines(string(data)) {
-			f := strings.Fields(line)
+		defer table.Close()
+		for lines := bufio.NewScanner(io.LimitReader(table, 4<<20)); lines.Scan(); {
+			f := strings.Fields(lines.Text())
 			if len(f) < 10 || f[3] != state {
 				continue
 			}
@@ -98,13 +88,4 @@ func procAddr(s string) (netip.AddrPort, error) {
 	}
 	a, _ := netip.AddrFromSlice(b)
 	return netip.AddrPortFrom(a.Unmap(), uint16(p)), nil
-}
-
-func readCapped(path string, limit int64) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return io.ReadAll(io.LimitReader(f, limit))
 }

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -116,10 +118,7 @@ func (p *proxy) end(r *proxyRun) {
 	r.close()
 	p.mu.Lock()
 	p.ended = true
-	servers := make([]*taskDNS, 0, len(p.dns))
-	for s := range p.dns {
-		servers = append(servers, s)
-	}
+	servers := slices.Collect(maps.Keys(p.dns))
 	p.mu.Unlock()
 	for _, s := range servers {
 		_ = s.Close()

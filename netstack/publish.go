@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 )
 
 const (
@@ -31,7 +33,7 @@ type publisher struct {
 	avoid    avoidList
 	flows    flowSet[backendKey]
 	peer     *peerServer
-	udp      udpTable
+	udp      *udpTable
 
 	state atomic.Pointer[publishState]
 
@@ -71,6 +73,7 @@ type taskPort struct {
 func newPublisher(r *proxyRun) *publisher {
 	p := &publisher{
 		run:      r,
+		udp:      newUDPTable(),
 		sockets:  cmp.Or[Sockets](r.proxy.cfg.Sockets, newSockets{}),
 		halfOpen: newConnLimit(maxClientHalfOpen, maxPublishHalfOpen),
 		conns:    newConnLimit(maxPublishConns, maxPublishConns),
@@ -204,10 +207,7 @@ func (p *publisher) openAll() {
 		return
 	}
 	p.failed, p.elsewhere = failed, elsewhere
-	select {
-	case p.changed <- struct{}{}:
-	default: // serve will report this change together with the last one
-	}
+	wakeup.Send(p.changed) // serve will report this change together with the last one
 }
 
 // closePorts ends all listeners. Clients that were accepted are still served.

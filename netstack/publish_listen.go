@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 )
 
 // acceptPause is the wait after an error of a listener or socket, such as an accept without a free descriptor.
@@ -120,7 +122,7 @@ func (p *publishedPort) accept(ln net.Listener) {
 	for {
 		c, err := ln.Accept()
 		if err != nil {
-			if errors.Is(err, net.ErrClosed) || !pause(p.pub.run.ctx, acceptPause) {
+			if errors.Is(err, net.ErrClosed) || ctxtime.Sleep(p.pub.run.ctx, acceptPause) != nil {
 				return
 			}
 			continue
@@ -158,16 +160,4 @@ func explainListen(key portKey, at netip.Addr, err error) error {
 		return fmt.Errorf("port %d: %w", key.port, context.Canceled)
 	}
 	return fmt.Errorf("port %d: %w", key.port, err)
-}
-
-// pause waits for d. It returns false if ctx ended first.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
 }

@@ -2,12 +2,9 @@ package netstack
 
 import (
 	"errors"
-	"maps"
 	"net"
 	"net/netip"
-	"sync"
 	"sync/atomic"
-	"time"
 )
 
 // The UDP flows of one node, and of all, to tasks of this node.
@@ -20,13 +17,9 @@ const (
 // as the node that has the client, and as the node that has the task. Datagrams stay datagrams: some may get lost, and
 // none waits for another.
 type peerUDP struct {
-	pub   *publisher
-	sock  atomic.Pointer[stackPacketConn]
-	limit *connLimit
-
-	mu    sync.Mutex
-	ended bool
-	flows map[peerFlowKey]*peerFlow
+	*udpFlows[peerFlowKey, *peerFlow]
+	pub  *publisher
+	sock atomic.Pointer[stackPacketConn]
 }
 
 // peerFlowKey identifies a flow of another node to a task of this one.
@@ -43,12 +36,13 @@ type peerFlow struct {
 	timer  udpTimer
 }
 
+func (f *peerFlow) entry() (peerFlowKey, netip.Addr, *udpTimer) {
+	return f.key, f.key.node.Addr(), &f.timer
+}
+func (f *peerFlow) close() { _ = f.conn.Close() }
+
 func newPeerUDP(pub *publisher) *peerUDP {
-	return &peerUDP{
-		pub:   pub,
-		limit: newConnLimit(maxNodeUDPFlows, maxPeerUDPFlows),
-		flows: make(map[peerFlowKey]*peerFlow),
-	}
+	return &peerUDP{pub: pub, udpFlows: newUDPFlows[peerFlowKey, *peerFlow](maxNodeUDPFlows, maxPeerUDPFlows)}
 }
 
 func (p *peerUDP) listen(at netip.AddrPort) error {
@@ -144,23 +138,15 @@ func (p *peerUDP) toTask(from netip.AddrPort, d peerDatagram, payload []byte) {
 // the address that the task has seen so far.
 func (p *peerUDP) flowOf(from netip.AddrPort, d peerDatagram, source netip.AddrPort) *peerFlow {
 	key := peerFlowKey{node: from, flow: d.flow, task: d.task}
-	p.mu.Lock()
-	f, ended := p.flows[key], p.ended
-	p.mu.Unlock()
+	f := p.find(key)
 	if f != nil && f.client == d.client {
 		return f
 	}
 	if f != nil { // the node has restarted, and uses the number for another client
 		p.end(f)
 	}
-	if ended || !p.pub.state.Load().hasTask(taskPort{"udp", d.task}) {
+	if !p.pub.state.Load().hasTask(taskPort{"udp", d.task}) || !p.acquire(from.Addr()) {
 		return nil
-	}
-	if !p.limit.Acquire(from.Addr()) {
-		p.makeRoom(from.Addr())
-		if !p.limit.Acquire(from.Addr()) {
-			return nil
-		}
 	}
 	var conn *stackPacketConn
 	var err error
@@ -175,25 +161,12 @@ func (p *peerUDP) flowOf(from netip.AddrPort, d peerDatagram, source netip.AddrP
 	}
 	f = &peerFlow{key: key, client: d.client, conn: conn}
 	f.timer.original()
-	p.mu.Lock()
-	p.flows[key] = f // one goroutine at a time adds flows
-	p.mu.Unlock()
-	if !p.pub.run.spawn(func() { p.answer(f) }) {
+	if !p.put(f) || !p.pub.run.spawn(func() { p.answer(f) }) { // one goroutine at a time adds flows
 		p.end(f)
 		return nil
 	}
 	p.pub.run.proxy.metrics.published.WithLabelValues("udp", "peer").Inc()
 	return f
-}
-
-func (p *peerUDP) makeRoom(node netip.Addr) {
-	p.mu.Lock()
-	first := expiringFirst(maps.Values(p.flows), func(f *peerFlow) bool { return f.key.node.Addr() == node },
-		func(f *peerFlow) *udpTimer { return &f.timer })
-	p.mu.Unlock()
-	for _, f := range first {
-		p.end(f)
-	}
 }
 
 // answer sends the task's datagrams to the client's node until the flow ends.
@@ -220,43 +193,8 @@ func (p *peerUDP) refuse(f *peerFlow) {
 	p.end(f)
 }
 
-func (p *peerUDP) end(f *peerFlow) {
-	p.mu.Lock()
-	if p.flows[f.key] == f {
-		delete(p.flows, f.key)
-		p.limit.Release(f.key.node.Addr())
-	}
-	p.mu.Unlock()
-	_ = f.conn.Close()
-}
-
-func (p *peerUDP) endIf(ended func(*peerFlow) bool) {
-	var flows []*peerFlow
-	p.mu.Lock()
-	for _, f := range p.flows {
-		if ended(f) {
-			flows = append(flows, f)
-		}
-	}
-	p.mu.Unlock()
-	for _, f := range flows {
-		p.end(f)
-	}
-}
-
-func (p *peerUDP) expire(now time.Time) {
-	p.endIf(func(f *peerFlow) bool { return f.timer.expired(now) })
-}
-
 func (p *peerUDP) retain(keep func(taskPort) bool) {
 	p.endIf(func(f *peerFlow) bool { return !keep(taskPort{"udp", f.key.task}) })
-}
-
-func (p *peerUDP) close() {
-	p.mu.Lock()
-	p.ended = true
-	p.mu.Unlock()
-	p.endIf(func(*peerFlow) bool { return true })
 }
 
 var _ net.PacketConn = (*stackPacketConn)(nil)

@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 )
 
 const (
@@ -123,7 +125,7 @@ func (p *publishedPort) connect(client netip.AddrPort) (duplex, PortBackend, err
 		}
 		switch {
 		case p.table.Load() != table:
-		case (late || notYet && time.Since(start) < tablesLag) && pause(ctx, retryPause):
+		case (late || notYet && time.Since(start) < tablesLag) && ctxtime.Sleep(ctx, retryPause) == nil:
 		default:
 			return nil, PortBackend{}, errors.Join(errs...)
 		}

@@ -3,14 +3,13 @@ package netstack
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"net"
 	"net/netip"
-	"sync"
-	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 )
 
 const (
@@ -39,20 +38,32 @@ type udpFlow struct {
 	timer   udpTimer
 }
 
-// udpTable has the UDP flows of all published ports. The zero value is ready. Safe for concurrent use.
-type udpTable struct {
-	mu       sync.Mutex
-	ended    bool
-	limit    *connLimit
-	nextID   uint32
-	byClient map[udpClient]*udpFlow
-	byID     map[uint32]*udpFlow
+func (f *udpFlow) entry() (udpClient, netip.Addr, *udpTimer) {
+	return f.client, f.client.client.Addr(), &f.timer
 }
 
-func (t *udpTable) find(c udpClient) *udpFlow {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.byClient[c]
+func (f *udpFlow) close() {
+	if f.conn != nil {
+		_ = f.conn.Close()
+	}
+}
+
+// udpTable has the UDP flows of all published ports. Safe for concurrent use.
+type udpTable struct {
+	*udpFlows[udpClient, *udpFlow]
+	// mu guards these, too.
+	nextID uint32
+	byID   map[uint32]*udpFlow
+}
+
+func newUDPTable() *udpTable {
+	t := &udpTable{
+		udpFlows: newUDPFlows[udpClient, *udpFlow](maxClientUDPFlows, maxPublishUDPFlows),
+		nextID:   rand.Uint32(),
+		byID:     map[uint32]*udpFlow{},
+	}
+	t.removed = func(f *udpFlow) { delete(t.byID, f.id) }
+	return t
 }
 
 func (t *udpTable) findID(id uint32) *udpFlow {
@@ -64,86 +75,26 @@ func (t *udpTable) findID(id uint32) *udpFlow {
 // add adds the flow, and numbers it unless it has a free number. If there are too many, it replaces others. It returns
 // false if the client already has a flow, or the table is closed.
 func (t *udpTable) add(f *udpFlow) bool {
-	added, full := t.tryAdd(f)
-	if full {
-		t.makeRoom(f.client.client.Addr())
-		added, _ = t.tryAdd(f)
+	owner := f.client.client.Addr()
+	if t.find(f.client) != nil || !t.acquire(owner) {
+		return false
 	}
-	return added
-}
-
-func (t *udpTable) tryAdd(f *udpFlow) (added, full bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.byClient == nil {
-		t.byClient, t.byID = make(map[udpClient]*udpFlow), make(map[uint32]*udpFlow)
-		t.limit, t.nextID = newConnLimit(maxClientUDPFlows, maxPublishUDPFlows), rand.Uint32()
-	}
-	if t.ended || t.byClient[f.client] != nil {
-		return false, false
-	}
-	if !t.limit.Acquire(f.client.client.Addr()) {
-		return false, true
+	if t.ended || t.flows[f.client] != nil {
+		t.limit.Release(owner)
+		return false
 	}
 	for f.id == 0 || t.byID[f.id] != nil {
 		f.id = t.nextID
 		t.nextID++
 	}
-	t.byClient[f.client], t.byID[f.id] = f, f
-	return true, false
-}
-
-func (t *udpTable) makeRoom(client netip.Addr) {
-	t.mu.Lock()
-	first := expiringFirst(maps.Values(t.byID), func(f *udpFlow) bool { return f.client.client.Addr() == client },
-		func(f *udpFlow) *udpTimer { return &f.timer })
-	t.mu.Unlock()
-	for _, f := range first {
-		t.end(f)
-	}
-}
-
-// end removes the flow. The client's next datagram starts a new one. It may be called more than once.
-func (t *udpTable) end(f *udpFlow) {
-	t.mu.Lock()
-	if t.byID[f.id] == f {
-		delete(t.byID, f.id)
-		delete(t.byClient, f.client)
-		t.limit.Release(f.client.client.Addr())
-	}
-	t.mu.Unlock()
-	if f.conn != nil {
-		_ = f.conn.Close()
-	}
-}
-
-func (t *udpTable) endIf(ended func(*udpFlow) bool) {
-	var flows []*udpFlow
-	t.mu.Lock()
-	for _, f := range t.byID {
-		if ended(f) {
-			flows = append(flows, f)
-		}
-	}
-	t.mu.Unlock()
-	for _, f := range flows {
-		t.end(f)
-	}
-}
-
-func (t *udpTable) expire(now time.Time) {
-	t.endIf(func(f *udpFlow) bool { return f.timer.expired(now) })
+	t.flows[f.client], t.byID[f.id] = f, f
+	return true
 }
 
 func (t *udpTable) retain(keep func(backendKey) bool) {
 	t.endIf(func(f *udpFlow) bool { return !keep(backendKey{f.client.port, f.backend.Addr}) })
-}
-
-func (t *udpTable) close() {
-	t.mu.Lock()
-	t.ended = true
-	t.mu.Unlock()
-	t.endIf(func(*udpFlow) bool { return true })
 }
 
 func (p *publishedPort) listenUDP(lc *net.ListenConfig, addr string) (*udpSocket, error) {
@@ -176,7 +127,7 @@ func (p *publishedPort) serveUDP(s *udpSocket) {
 				return
 			}
 			// The kernel reports that an earlier client is unreachable.
-			if !errors.Is(err, unix.ECONNREFUSED) && !pause(p.pub.run.ctx, acceptPause) {
+			if !errors.Is(err, unix.ECONNREFUSED) && ctxtime.Sleep(p.pub.run.ctx, acceptPause) != nil {
 				return
 			}
 			continue
@@ -188,7 +139,7 @@ func (p *publishedPort) serveUDP(s *udpSocket) {
 
 // forward sends a client's datagram to the backend of its flow. If there is no flow, it opens one.
 func (p *publishedPort) forward(s *udpSocket, c udpClient, payload []byte) {
-	table := &p.pub.udp
+	table := p.pub.udp
 	f := table.find(c)
 	if f != nil && f.socket != s { // the old socket is closed, because the port listens at other addresses now
 		table.end(f)
@@ -239,9 +190,7 @@ func (p *publisher) addUDP(f *udpFlow) bool {
 	f.timer.original()
 	if !p.udp.add(f) {
 		p.run.proxy.metrics.published.WithLabelValues("udp", "limit").Inc()
-		if f.conn != nil {
-			_ = f.conn.Close()
-		}
+		f.close()
 		return false
 	}
 	if f.conn != nil && !p.run.spawn(func() { p.answerUDP(f) }) ||

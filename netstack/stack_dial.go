@@ -32,17 +32,20 @@ var errPortTaken = errors.New("the source port is in use")
 // gVisor's own choice would use each source port of an address for one connection only. Here two connections can share
 // it if they have different destinations, as on Linux.
 func (ip *ipStack) dialTCP(ctx context.Context, src, dst netip.AddrPort) (*stackConn, error) {
-	var err error
+	return fromFreePort(src, func(src netip.AddrPort) (*stackConn, error) { return ip.dialTCPOnce(ctx, src, dst) })
+}
+
+// fromFreePort calls dial with src, and with other ports if that of src is zero or taken.
+func fromFreePort[C any](src netip.AddrPort, dial func(src netip.AddrPort) (C, error)) (c C, err error) {
 	for attempt := range dialPorts {
 		if attempt > 0 || src.Port() == 0 {
 			src = netip.AddrPortFrom(src.Addr(), randomPort())
 		}
-		var c *stackConn
-		if c, err = ip.dialTCPOnce(ctx, src, dst); err == nil || !errors.Is(err, errPortTaken) {
-			return c, err
+		if c, err = dial(src); !errors.Is(err, errPortTaken) {
+			break
 		}
 	}
-	return nil, err
+	return c, err
 }
 
 func randomPort() uint16 { return uint16(firstPort + rand.IntN(maxSourcePort-firstPort+1)) }
@@ -98,18 +101,7 @@ var errRefused = errors.New("connection refused")
 
 // dialUDP opens a connected UDP socket from src to dst. If src's port is in use, it chooses one.
 func (ip *ipStack) dialUDP(src, dst netip.AddrPort) (*stackPacketConn, error) {
-	var last error
-	for attempt := range dialPorts {
-		if attempt > 0 || src.Port() == 0 {
-			src = netip.AddrPortFrom(src.Addr(), randomPort())
-		}
-		c, err := ip.openUDP(src, dst)
-		if err == nil || !errors.Is(err, errPortTaken) {
-			return c, err
-		}
-		last = err
-	}
-	return nil, last
+	return fromFreePort(src, func(src netip.AddrPort) (*stackPacketConn, error) { return ip.openUDP(src, dst) })
 }
 
 // openUDP binds a UDP socket to local, and connects it to remote if that is valid.

@@ -1,6 +1,7 @@
 package netstack
 
 import (
+	"cmp"
 	"errors"
 	"net"
 	"net/netip"
@@ -29,37 +30,40 @@ func (s *udpSocket) wantDestination() error {
 
 // receive waits for a datagram, without holding memory meanwhile. The caller puts the chunk back.
 func (s *udpSocket) receive() (chunk *[]byte, n int, from netip.AddrPort, local netip.Addr, err error) {
-	raw, err := s.SyscallConn()
-	if err != nil {
-		return nil, 0, from, local, err
-	}
 	var oob [oobSize]byte
 	var oobn int
 	var sa unix.Sockaddr
-	var recvErr error
-	err = raw.Read(func(fd uintptr) bool {
-		chunk = chunks.Get().(*[]byte)
-		n, oobn, _, sa, recvErr = unix.Recvmsg(int(fd), *chunk, oob[:], 0)
-		if errors.Is(recvErr, unix.EAGAIN) || errors.Is(recvErr, unix.EINTR) {
-			chunks.Put(chunk)
-			chunk = nil
-			return false
-		}
-		return true
+	chunk, n, err = readChunk(s.UDPConn, func(fd int, b []byte) (n int, err error) {
+		n, oobn, _, sa, err = unix.Recvmsg(fd, b, oob[:], 0)
+		return n, err
 	})
-	if err == nil {
-		err = recvErr
-	}
 	if err != nil {
-		if chunk != nil {
-			chunks.Put(chunk)
-		}
 		return nil, 0, from, local, err
 	}
 	if local = s.local; s.any {
 		local = s.destination(oob[:oobn])
 	}
 	return chunk, n, addrPortOfSockaddr(sa), local, nil
+}
+
+// readChunk calls read with a chunk when the socket has a datagram, and holds no memory until then.
+func readChunk(c *net.UDPConn, read func(fd int, b []byte) (int, error)) (chunk *[]byte, n int, err error) {
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return nil, 0, err
+	}
+	var readErr error
+	err = raw.Read(func(fd uintptr) bool {
+		chunk = chunks.Get().(*[]byte)
+		if n, readErr = read(int(fd), *chunk); readErr != nil {
+			chunks.Put(chunk)
+		}
+		return !errors.Is(readErr, unix.EAGAIN) && !errors.Is(readErr, unix.EINTR)
+	})
+	if err = cmp.Or(err, readErr); err != nil {
+		return nil, 0, err
+	}
+	return chunk, n, nil
 }
 
 func addrPortOfSockaddr(sa unix.Sockaddr) netip.AddrPort {

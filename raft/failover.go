@@ -8,6 +8,8 @@ import (
 	"time"
 
 	hraft "github.com/hashicorp/raft"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 )
 
 // In hashicorp/raft a follower checks its leader at random times, one to three timeouts after the last contact. This
@@ -119,7 +121,7 @@ func (r *Raft) isDead(ctx context.Context) bool {
 		return false
 	}
 	silence := r.cfg.HeartbeatTimeout / deadSilence
-	pause(ctx, silence-time.Since(r.node.LastContact()))
+	_ = ctxtime.Sleep(ctx, silence-time.Since(r.node.LastContact()))
 	for ctx.Err() == nil {
 		since := time.Since(r.node.LastContact())
 		if now, _ := r.Leader(); now != id || since < silence || since > r.cfg.HeartbeatTimeout {
@@ -133,7 +135,7 @@ func (r *Raft) isDead(ctx context.Context) bool {
 		if errors.Is(err, syscall.ECONNREFUSED) {
 			return true
 		}
-		pause(ctx, silence/10) // a busy machine may be late with its answer
+		_ = ctxtime.Sleep(ctx, silence/10) // a busy machine may be late with its answer
 	}
 	return false
 }
@@ -141,7 +143,7 @@ func (r *Raft) isDead(ctx context.Context) bool {
 // takeOver makes this manager a candidate after its electionDelay, unless another manager was faster.
 func (r *Raft) takeOver(ctx context.Context) {
 	dead, _ := r.Leader()
-	pause(ctx, r.electionDelay())
+	_ = ctxtime.Sleep(ctx, r.electionDelay())
 	now, _ := r.Leader()
 	if now != "" && now != dead || time.Since(r.node.LastContact()) < r.cfg.HeartbeatTimeout/deadSilence ||
 		r.node.State() != hraft.Follower || !r.votes() {

@@ -13,6 +13,7 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -81,7 +82,7 @@ func TestUnknownEntryEndsRun(t *testing.T) {
 		go func() { ended <- r.Run(ctx) }()
 		<-r.Ready()
 		for !r.IsLeader() {
-			if pause(ctx, 10*time.Millisecond); ctx.Err() != nil {
+			if ctxtime.Sleep(ctx, 10*time.Millisecond) != nil {
 				t.Fatal("the only manager does not lead")
 			}
 		}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 )
 
 // retryDelay is the pause before a term's function runs again when no other manager could take the leadership.
@@ -131,7 +133,7 @@ func (r *Raft) leadTerm(ctx context.Context, lead *leadership, fn func(ctx conte
 			}
 			r.giveUp(ctx, err)
 		}
-		pause(ctx, retryDelay)
+		_ = ctxtime.Sleep(ctx, retryDelay)
 	}
 }
 
@@ -140,15 +142,6 @@ func (r *Raft) giveUp(ctx context.Context, because error) {
 	r.log.Warn("giving up leadership", "node", r.cfg.NodeID, "err", because)
 	if err := r.TransferLeadership(ctx); err != nil && ctx.Err() == nil {
 		r.log.Warn("no other manager can take the leadership: continuing", "node", r.cfg.NodeID, "err", err)
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
 	}
 }
 

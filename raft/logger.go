@@ -3,9 +3,8 @@ package raft
 import (
 	"context"
 	"fmt"
-	"io"
-	"log"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,6 +18,8 @@ const repeatAfter = time.Minute
 // logger writes hashicorp/raft's messages to slog, one level lower: its errors are attempts that it repeats by itself,
 // and its info messages are internal details. Run returns the errors that end it.
 type logger struct {
+	hclog.Logger // does nothing, for the methods that hashicorp/raft does not need
+
 	out    *slog.Logger
 	args   []any // added by With
 	said   *repeats
@@ -26,7 +27,7 @@ type logger struct {
 }
 
 func newLogger(out *slog.Logger) *logger {
-	return &logger{out: out, said: &repeats{last: map[string]time.Time{}}}
+	return &logger{Logger: hclog.NewNullLogger(), out: out, said: &repeats{last: map[string]time.Time{}}}
 }
 
 // repeats records when each message was logged, for all loggers derived from one.
@@ -73,7 +74,7 @@ func (l *logger) Log(level hclog.Level, msg string, args ...any) {
 }
 
 func (l *logger) attrs(args []any) []slog.Attr {
-	all := append(append([]any(nil), l.args...), args...)
+	all := slices.Concat(l.args, args)
 	var out []slog.Attr
 	for i := 0; i+1 < len(all); i += 2 {
 		key := fmt.Sprint(all[i])
@@ -101,25 +102,20 @@ func peerOf(attrs []slog.Attr) string {
 	return ""
 }
 
-func (l *logger) Trace(string, ...any)           {}
 func (l *logger) Debug(msg string, args ...any)  { l.Log(hclog.Debug, msg, args...) }
 func (l *logger) Info(msg string, args ...any)   { l.Log(hclog.Info, msg, args...) }
 func (l *logger) Warn(msg string, args ...any)   { l.Log(hclog.Warn, msg, args...) }
 func (l *logger) Error(msg string, args ...any)  { l.Log(hclog.Error, msg, args...) }
-func (l *logger) IsTrace() bool                  { return false }
 func (l *logger) IsDebug() bool                  { return l.out.Enabled(context.Background(), slog.LevelDebug) }
 func (l *logger) IsInfo() bool                   { return l.IsDebug() }
 func (l *logger) IsWarn() bool                   { return true }
 func (l *logger) IsError() bool                  { return true }
-func (l *logger) ImpliedArgs() []any             { return l.args }
-func (l *logger) Name() string                   { return "raft" }
 func (l *logger) Named(name string) hclog.Logger { return l.ResetNamed(l.prefix + name) }
-func (l *logger) SetLevel(hclog.Level)           {}
 func (l *logger) GetLevel() hclog.Level          { return hclog.Debug }
 
 func (l *logger) With(args ...any) hclog.Logger {
 	c := *l
-	c.args = append(append([]any(nil), l.args...), args...)
+	c.args = slices.Concat(l.args, args)
 	return &c
 }
 
@@ -127,12 +123,4 @@ func (l *logger) ResetNamed(name string) hclog.Logger {
 	c := *l
 	c.prefix = name + ": "
 	return &c
-}
-
-func (l *logger) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {
-	return slog.NewLogLogger(l.out.Handler(), slog.LevelDebug)
-}
-
-func (l *logger) StandardWriter(o *hclog.StandardLoggerOptions) io.Writer {
-	return l.StandardLogger(o).Writer()
 }

@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -120,14 +121,10 @@ func New(cfg Config) (*Raft, error) {
 	if err := checkAddr(cfg.Addr); err != nil {
 		return nil, fmt.Errorf("raft: own address: %w", err)
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
-	cfg.HeartbeatTimeout = orDefault(cfg.HeartbeatTimeout, defaultTimeout)
-	cfg.ElectionTimeout = orDefault(cfg.ElectionTimeout, defaultTimeout)
-	if cfg.SnapshotThreshold == 0 {
-		cfg.SnapshotThreshold = defaultSnapshotThreshold
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	cfg.HeartbeatTimeout = cmp.Or(max(cfg.HeartbeatTimeout, 0), defaultTimeout)
+	cfg.ElectionTimeout = cmp.Or(max(cfg.ElectionTimeout, 0), defaultTimeout)
+	cfg.SnapshotThreshold = cmp.Or(cfg.SnapshotThreshold, defaultSnapshotThreshold)
 	r := &Raft{
 		cfg:     cfg,
 		log:     cfg.Logger.With("component", "raft"),
@@ -138,13 +135,6 @@ func New(cfg Config) (*Raft, error) {
 	}
 	r.metrics = newMetrics(r)
 	return r, nil
-}
-
-func orDefault(d, def time.Duration) time.Duration {
-	if d <= 0 {
-		return def
-	}
-	return d
 }
 
 func checkAddr(addr string) error {
@@ -207,11 +197,9 @@ func (r *Raft) Run(ctx context.Context) error {
 
 // drain refuses new calls and gives those in progress a moment to finish.
 func (r *Raft) drain() {
-	timer := time.NewTimer(drainTimeout)
-	defer timer.Stop()
 	select {
 	case <-r.calls.drain():
-	case <-timer.C:
+	case <-time.After(drainTimeout):
 	}
 }
 

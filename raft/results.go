@@ -9,6 +9,8 @@ import (
 	"time"
 
 	hraft "github.com/hashicorp/raft"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 )
 
 const (
@@ -68,7 +70,7 @@ func (r *Raft) awaitResult(ctx context.Context, index uint64, mark []byte) error
 		if r.node.State() == hraft.Shutdown {
 			return ErrLeadershipLost
 		}
-		pause(ctx, resultPoll)
+		_ = ctxtime.Sleep(ctx, resultPoll)
 		if ctx.Err() != nil {
 			return ErrLeadershipLost
 		}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	hraft "github.com/hashicorp/raft"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 )
 
 // disk is what this package needs from its storage. Tests inject faults by the name of the operation.
@@ -74,18 +76,12 @@ func (s *safeStore) tick() bool {
 
 // watch stops this manager when the disk hangs.
 func (s *safeStore) watch(ctx context.Context, file string, f *failStop) error {
-	every := time.NewTicker(time.Second)
-	defer every.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-every.C:
-			if s.tick() {
-				return f.fail(file, "use the log", errStalled)
-			}
+	for range ctxtime.Ticks(ctx, time.Second) {
+		if s.tick() {
+			return f.fail(file, "use the log", errStalled)
 		}
 	}
+	return nil
 }
 
 func (s *safeStore) FirstIndex() (i uint64, err error) {
@@ -139,12 +135,10 @@ func (f *failStop) stopTimeout() time.Duration {
 func within(d time.Duration, what string, end func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- end() }()
-	late := time.NewTimer(d)
-	defer late.Stop()
 	select {
 	case err := <-done:
 		return err
-	case <-late.C:
+	case <-time.After(d):
 		return fmt.Errorf("%s hangs", what)
 	}
 }

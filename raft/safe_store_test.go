@@ -17,6 +17,7 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -252,7 +253,7 @@ func (m *manager) run(s *faultyDisk, halfway func(), enough int) error {
 		} else if ctx.Err() != nil {
 			m.t.Fatalf("%d acknowledged, and nothing more: %v", n, err)
 		} else {
-			pause(ctx, 5*time.Millisecond)
+			_ = ctxtime.Sleep(ctx, 5*time.Millisecond)
 		}
 		if n == 8 && halfway != nil {
 			halfway()
@@ -337,7 +338,7 @@ func TestHangingDisk(t *testing.T) {
 	done := make(chan error)
 	go func() { done <- s.call(func() error { <-free; return nil }) }()
 	for !s.tick() { // the goroutine may not have started yet
-		pause(t.Context(), time.Millisecond)
+		_ = ctxtime.Sleep(t.Context(), time.Millisecond)
 	}
 	close(free)
 	if err := <-done; err != nil || s.tick() {

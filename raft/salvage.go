@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -66,9 +67,7 @@ func Salvage(dir string, sealer Sealer) (Salvaged, error) {
 
 // damaged records the first damage.
 func (s *Salvaged) damaged(err error) {
-	if s.Damage == nil {
-		s.Damage = err
-	}
+	s.Damage = cmp.Or(s.Damage, err)
 }
 
 // snapshot loads the newest snapshot that can be read, and returns its index.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -35,7 +36,7 @@ func TestSettings(t *testing.T) {
 			} else if ctx.Err() != nil {
 				t.Fatal(err)
 			}
-			pause(ctx, 5*time.Millisecond)
+			_ = ctxtime.Sleep(ctx, 5*time.Millisecond)
 		}
 	}
 	entries := 0

@@ -4,6 +4,8 @@ import (
 	"context"
 	"io"
 	"sync"
+
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 )
 
 // minReplay is how many bytes of log are too few for a snapshot: about a second of replay.
@@ -32,10 +34,7 @@ func (w *snapshotPolicy) applied(bytes int) {
 	if w.log += int64(bytes); w.log < max(w.min, w.snapshot) {
 		return
 	}
-	select {
-	case w.due <- struct{}{}:
-	default:
-	}
+	wakeup.Send(w.due)
 }
 
 // taken restarts the count, because a snapshot of everything applied has been taken.

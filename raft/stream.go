@@ -14,6 +14,7 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -255,10 +256,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	}
 	n, err := c.Conn.Read(p)
 	if err != nil && c.to == "" {
-		select {
-		case c.stream.hangups <- struct{}{}:
-		default:
-		}
+		wakeup.Send(c.stream.hangups)
 	}
 	before := c.in.messages
 	if bad := c.in.scan(p[:n]); bad != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/keyheap"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -50,18 +51,19 @@ type board struct {
 	removedNodes    map[string]struct{} // nodes that do not exist and still have tasks that have not ended
 	blocked         map[string]struct{} // services whose endpoint could not be allocated
 	// These marks are set by changes, and cleared by the part that handles them:
-	dirty            map[string]struct{}    // services to reconcile
-	ending           map[string]struct{}    // services that may have leftovers to delete
-	historyGrown     map[placeKey]struct{}  // places with more history than before
-	newUnallocated   map[string]struct{}    // the part of unallocated that was not tried yet
-	newUnassigned    []*taskInfo            // the part of unassigned that was not tried yet
-	wake             delayQueue[placeKey]   // places (or, with no place, services) to check later
-	waitingForVolume delayQueue[string]     // until when tasks wait for the node with their data
-	orphanAt         map[string]time.Time   // when the tasks of nodes that are down are given up
-	held             map[string]time.Time   // until when nodes get no new tasks
-	changedNodes     map[string]*state.Node // as they were when their tasks were last checked; nil if unknown
-	global           map[string]struct{}    // services that need a task on each node
-	autoRebalanced   map[string]struct{}    // services with automatic rebalancing
+	dirty          map[string]struct{}   // services to reconcile
+	ending         map[string]struct{}   // services that may have leftovers to delete
+	historyGrown   map[placeKey]struct{} // places with more history than before
+	newUnallocated map[string]struct{}   // the part of unallocated that was not tried yet
+	newUnassigned  []*taskInfo           // the part of unassigned that was not tried yet
+	orphanAt       map[string]time.Time  // when the tasks of nodes that are down are given up
+
+	wake             *keyheap.Heap[placeKey, time.Time] // places (or, with no place, services) to check later
+	waitingForVolume *keyheap.Heap[string, time.Time]   // until when tasks wait for the node with their data
+	held             map[string]time.Time               // until when nodes get no new tasks
+	changedNodes     map[string]*state.Node             // as they were when their tasks were last checked; nil if unknown
+	global           map[string]struct{}                // services that need a task on each node
+	autoRebalanced   map[string]struct{}                // services with automatic rebalancing
 	// When the next address becomes available that a task waits for; zero if none.
 	cooldownEnd time.Time
 	// An address, a port or a subnet may have become free: try all of unallocated.
@@ -88,6 +90,8 @@ func newBoard(v state.View, at time.Time) *board {
 		now:              at,
 		index:            v.Index(),
 		news:             true,
+		wake:             keyheap.New[placeKey](time.Time.Before),
+		waitingForVolume: keyheap.New[string](time.Time.Before),
 		nodes:            map[string]*nodeInfo{},
 		networks:         map[string]*networkInfo{},
 		services:         map[string]*serviceInfo{},

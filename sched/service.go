@@ -167,17 +167,17 @@ func (b *board) touchPlace(service string, p state.Place) {
 }
 
 // wakeAt makes sure that a service is reconciled at that time or earlier.
-func (b *board) wakeAt(service string, at time.Time) { b.wake.add(placeKey{service: service}, at) }
+func (b *board) wakeAt(service string, at time.Time) { b.wake.Lower(placeKey{service: service}, at) }
 
 // wakePlace makes sure that a place of a service is checked at that time or earlier.
 func (b *board) wakePlace(service string, p state.Place, at time.Time) {
-	b.wake.add(placeKey{service, p}, at)
+	b.wake.Lower(placeKey{service, p}, at)
 }
 
 // awake marks the services and places that are due.
 func (b *board) awake() {
-	b.capacity = b.capacity || len(b.waitingForVolume.take(b.now)) > 0
-	for _, k := range b.wake.take(b.now) {
+	b.capacity = b.capacity || len(b.waitingForVolume.Take(b.now)) > 0
+	for _, k := range b.wake.Take(b.now) {
 		s := b.services[k.service]
 		if s == nil {
 			continue
@@ -190,11 +190,11 @@ func (b *board) awake() {
 }
 
 func (b *board) nextWake() (time.Time, bool) {
-	first, ok := b.wake.next()
+	_, first, ok := b.wake.Min()
 	if !b.cooldownEnd.IsZero() && (!ok || b.cooldownEnd.Before(first)) {
 		first, ok = b.cooldownEnd, true
 	}
-	if at, waits := b.waitingForVolume.next(); waits && (!ok || at.Before(first)) {
+	if _, at, waits := b.waitingForVolume.Min(); waits && (!ok || at.Before(first)) {
 		first, ok = at, true
 	}
 	for _, m := range []map[string]time.Time{b.orphanAt, b.held} {

@@ -227,7 +227,7 @@ func (s *scheduler) placeByVolumes(r *revisionInfo, tasks []queued) (others []qu
 			continue
 		}
 		if limited {
-			b.waitingForVolume.add(q.task.ID, end)
+			b.waitingForVolume.Lower(q.task.ID, end)
 		}
 		if hold == "" {
 			hold = j.whyVolumeNodesRefuse(volumeNodes)

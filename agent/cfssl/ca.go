@@ -173,9 +173,7 @@ func (e *CA) CheckServers(
 	var out []*swarm.ExternalCA
 	for _, given := range servers {
 		s := *given
-		if s.CACert == "" {
-			s.CACert = string(present)
-		}
+		s.CACert = cmp.Or(s.CACert, string(present))
 		if err := e.check(ctx, old, &s); err != nil {
 			return nil, fmt.Errorf("external authority %s: %w", s.URL, err)
 		}

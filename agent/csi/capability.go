@@ -1,15 +1,15 @@
 package csi
 
 import (
+	"cmp"
+
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"github.com/docker/docker/api/types/volume"
 )
 
 // capability converts a volume's access mode to CSI's form.
 func capability(a *volume.AccessMode) *spec.VolumeCapability {
-	if a == nil {
-		a = &volume.AccessMode{}
-	}
+	a = cmp.Or(a, &volume.AccessMode{})
 	out := &spec.VolumeCapability{AccessMode: &spec.VolumeCapability_AccessMode{Mode: accessMode(a)}}
 	if a.BlockVolume != nil {
 		out.AccessType = &spec.VolumeCapability_Block{Block: &spec.VolumeCapability_BlockVolume{}}

@@ -1,6 +1,7 @@
 package csi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -101,10 +104,7 @@ func (t *term) changed(commits []state.Commit) {
 
 // apply updates users by a change, and adds the volumes that the change affects. mu is held.
 func (t *term) apply(v state.View, ch state.Change, affected map[string]struct{}) {
-	o := ch.New
-	if o == nil {
-		o = ch.Old
-	}
+	o := cmp.Or(ch.New, ch.Old)
 	switch o := o.(type) {
 	case *state.ClusterVolume:
 		// The term itself records a volume's problem. That must not lead to another try at once: the texts of some
@@ -169,10 +169,7 @@ func (t *term) poke(id string) {
 		t.start(id, wake)
 		return
 	}
-	select {
-	case wake <- struct{}{}:
-	default:
-	}
+	wakeup.Send(wake)
 }
 
 // run reconciles a volume until there is nothing left to do.
@@ -222,18 +219,11 @@ func (t *term) end(id string, wake <-chan struct{}) bool {
 // sleep waits before the next try. A change of the volume may be what it waits for, and ends the pause early, but never
 // so early that tries follow each other without any.
 func sleep(ctx context.Context, pause time.Duration, wake <-chan struct{}) {
-	late := time.NewTimer(pause)
-	defer late.Stop()
-	early := time.NewTimer(minPause / 4)
-	defer early.Stop()
-	select {
-	case <-early.C:
-	case <-ctx.Done():
-		return
-	}
+	late := time.After(pause)
+	_ = ctxtime.Sleep(ctx, minPause/4)
 	select {
 	case <-wake:
-	case <-late.C:
+	case <-late:
 	case <-ctx.Done():
 	}
 }

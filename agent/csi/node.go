@@ -19,6 +19,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/jsonfile"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -57,14 +58,7 @@ func NewNode(cfg NodeConfig) (*Node, error) {
 		mounted: map[string]*mountedVolume{},
 		locks:   map[string]chan struct{}{},
 	}
-	data, err := os.ReadFile(n.file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return n, nil
-	}
-	if err == nil {
-		err = json.Unmarshal(data, &n.mounted)
-	}
-	if err != nil {
+	if err := jsonfile.Read(n.file, &n.mounted); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read which cluster volumes this node has: %w: without that file the node forgets to "+
 			"give them back", err)
 	}
@@ -163,8 +157,7 @@ func (n *Node) mount(ctx context.Context, taskID, id string) (string, error) {
 	}
 	if err := p.mount(ctx, id, g); err != nil {
 		err = fmt.Errorf("volume %s: %w", g.Name, err)
-		var answer *Error
-		if errors.As(err, &answer) && answer.Temporary() {
+		if answer, ok := errors.AsType[*Error](err); ok && answer.Temporary() {
 			err = task.Temporary(err)
 		}
 		return "", err
@@ -225,8 +218,7 @@ func (n *Node) TaskStopped(taskID string) error {
 // Release returns those tasks.
 func (n *Node) Release(ctx context.Context, id string) (users []string, err error) {
 	err = n.unmount(ctx, id)
-	var used *inUseError
-	if errors.As(err, &used) {
+	if used, ok := errors.AsType[*inUseError](err); ok {
 		return used.tasks, nil
 	}
 	return nil, err

@@ -34,16 +34,11 @@ const idleTime = time.Minute
 // before. But the leader has forgotten a volume that was removed by force while this node was away, and a node that was
 // removed from the swarm has no leader.
 func (n *Node) Run(ctx context.Context) error {
-	ticker := time.NewTicker(idleTime)
-	defer ticker.Stop()
-	for idle := map[string]bool{}; ; {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-			idle = n.unmountIdle(ctx, idle)
-		}
+	idle := map[string]bool{}
+	for range ctxtime.Ticks(ctx, idleTime) {
+		idle = n.unmountIdle(ctx, idle)
 	}
+	return nil
 }
 
 // unmountIdle unmounts the volumes that were idle before and still are, and returns those that are idle now. That is

@@ -2,7 +2,6 @@ package csi
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"os"
@@ -62,12 +61,9 @@ func (n *Node) set(id string, next *mountedVolume) error {
 	} else {
 		all[id] = next
 	}
-	data, err := json.Marshal(all)
+	err := os.MkdirAll(filepath.Dir(n.file), 0o700)
 	if err == nil {
-		err = os.MkdirAll(filepath.Dir(n.file), 0o700)
-	}
-	if err == nil {
-		err = durable.WriteFile(n.file, data)
+		err = durable.WriteJSON(n.file, all)
 	}
 	if err != nil {
 		return fmt.Errorf("keep which cluster volumes this node has: %w", err)

@@ -1,9 +1,10 @@
-// Package ctxtime waits, as package time does, but no longer than a context. The packages of the node use it between
-// tries, polls and rounds.
+// Package ctxtime waits, as package time does, but no longer than a context. All packages use it between tries, polls
+// and rounds.
 package ctxtime
 
 import (
 	"context"
+	"iter"
 	"time"
 )
 
@@ -14,5 +15,21 @@ func Sleep(ctx context.Context, d time.Duration) error {
 		return context.Cause(ctx)
 	case <-time.After(d):
 		return nil
+	}
+}
+
+// Ticks yields the time once in each period, until ctx ends. Like a time.Ticker, it drops ticks for a slow loop.
+func Ticks(ctx context.Context, period time.Duration) iter.Seq[time.Time] {
+	return func(yield func(time.Time) bool) {
+		for tick := time.Tick(period); ; {
+			select {
+			case <-ctx.Done():
+				return
+			case now := <-tick:
+				if !yield(now) {
+					return
+				}
+			}
+		}
 	}
 }

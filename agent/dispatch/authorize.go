@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 
@@ -19,9 +20,7 @@ type Authorizer struct {
 
 // NewAuthorizer returns an Authorizer; cut closes a node's connections (rpc.Server.Cut).
 func NewAuthorizer(store *state.Store, cut func(nodeID string) int, logger *slog.Logger) *Authorizer {
-	if logger == nil {
-		logger = slog.New(slog.DiscardHandler)
-	}
+	logger = cmp.Or(logger, slog.New(slog.DiscardHandler))
 	return &Authorizer{store: store, cut: cut, log: logger.With("component", "guard")}
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
 )
@@ -69,14 +70,7 @@ func (t *term) wakeRotationFor(c state.Change) {
 		_, matters = c.Old.(*state.Node)
 	}
 	if matters {
-		t.wakeRotation()
-	}
-}
-
-func (t *term) wakeRotation() {
-	select {
-	case t.rotationWake <- struct{}{}:
-	default:
+		wakeup.Send(t.rotationWake)
 	}
 }
 

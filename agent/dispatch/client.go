@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/assign"
 )
@@ -94,15 +96,9 @@ func NewClient(cfg ClientConfig) (*Client, error) {
 	if cfg.NewSet == nil {
 		cfg.NewSet = func() AssignmentSet { return assign.NewSet() }
 	}
-	if cfg.Period == 0 {
-		cfg.Period = DefaultPeriod
-	}
-	if cfg.Timeout == 0 {
-		cfg.Timeout = DefaultTimeout
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Period = cmp.Or(cfg.Period, DefaultPeriod)
+	cfg.Timeout = cmp.Or(cfg.Timeout, DefaultTimeout)
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Client{
 		cfg:           cfg,
 		log:           cfg.Logger.With("component", "session"),
@@ -133,27 +129,18 @@ func (c *Client) Leader() string {
 
 // Refresh sends the node's facts again. Call it when they have changed.
 func (c *Client) Refresh() {
-	select {
-	case c.factsChanged <- struct{}{}:
-	default:
-	}
+	wakeup.Send(c.factsChanged)
 }
 
 // Reconnect ends the current session and begins a new one at once. Call it when the node's identity has changed, so
 // that the leader sees the new certificate.
 func (c *Client) Reconnect() {
-	select {
-	case c.reconnect <- struct{}{}:
-	default:
-	}
+	wakeup.Send(c.reconnect)
 }
 
 // Moved says that Managers returns better addresses now. Without a session, the client tries the first one at once.
 func (c *Client) Moved() {
-	select {
-	case c.managersMoved <- struct{}{}:
-	default:
-	}
+	wakeup.Send(c.managersMoved)
 }
 
 // Run keeps a session until ctx ends. It returns rpc.ErrRemoved if the node is no longer a member, rpc.ErrOutdated if
@@ -289,10 +276,7 @@ func (l *latestAssignments) put(a state.Assignments, index uint64) {
 	l.mu.Lock()
 	l.assignments, l.index, l.isSet = a, index, true
 	l.mu.Unlock()
-	select {
-	case l.ready <- struct{}{}:
-	default:
-	}
+	wakeup.Send(l.ready)
 }
 
 func (l *latestAssignments) take() (state.Assignments, uint64, bool) {

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -87,18 +88,10 @@ func New(cfg Config) (*Dispatcher, error) {
 	case cfg.Store == nil, cfg.Proposer == nil, cfg.Leader == nil:
 		return nil, errors.New("dispatch: a Dispatcher needs Store, Proposer and Leader")
 	}
-	if cfg.Clock == nil {
-		cfg.Clock = systemClock{}
-	}
-	if cfg.Period == 0 {
-		cfg.Period = DefaultPeriod
-	}
-	if cfg.Timeout == 0 {
-		cfg.Timeout = DefaultTimeout
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Clock = cmp.Or[Clock](cfg.Clock, systemClock{})
+	cfg.Period = cmp.Or(cfg.Period, DefaultPeriod)
+	cfg.Timeout = cmp.Or(cfg.Timeout, DefaultTimeout)
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	log := cfg.Logger.With("component", "dispatch")
 	d := &Dispatcher{cfg: cfg, log: log, logLimiter: rpc.NewLogLimiter(log)}
 	var err error

@@ -8,6 +8,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -211,18 +213,10 @@ const (
 
 // watchDelay calls late with the delay whenever this process was woken up too late, until ctx ends.
 func watchDelay(ctx context.Context, late func(time.Duration)) {
-	timer := time.NewTimer(tick)
-	defer timer.Stop()
-	for start := time.Now(); ; start = time.Now() {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-		}
+	for start := time.Now(); ctxtime.Sleep(ctx, tick) == nil; start = time.Now() {
 		if d := time.Since(start) - tick; d > usualDelay {
 			late(d)
 		}
-		timer.Reset(tick)
 	}
 }
 
@@ -244,10 +238,7 @@ func (t *term) setHeartbeat(c *state.Cluster) {
 			t.deadlines[id] = latest
 		}
 	}
-	select {
-	case t.newHeartbeat <- struct{}{}:
-	default:
-	}
+	wakeup.Send(t.newHeartbeat)
 }
 
 // timeout is how long a node may be silent. It grows with the heartbeat period of the swarm's spec, but is never below

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
@@ -58,12 +59,8 @@ func NewJoiner(cfg JoinerConfig) (*Joiner, error) {
 	if cfg.Store == nil || cfg.Proposer == nil || cfg.Leader == nil {
 		return nil, errors.New("dispatch: a Joiner needs Store, Proposer and Leader")
 	}
-	if cfg.Clock == nil {
-		cfg.Clock = systemClock{}
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Clock = cmp.Or[Clock](cfg.Clock, systemClock{})
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	log := cfg.Logger.With("component", "join")
 	return &Joiner{
 		cfg:        cfg,
@@ -91,12 +88,10 @@ func (j *Joiner) acquire(r *http.Request, v any) (leader string, release func(),
 	if err := rpc.ReadJSON(r, v); err != nil {
 		return "", nil, err
 	}
-	timer := time.NewTimer(joinTimeout)
-	defer timer.Stop()
 	select {
 	case j.slots <- struct{}{}:
 		return leader, func() { <-j.slots }, nil
-	case <-timer.C:
+	case <-time.After(joinTimeout):
 		return "", nil, rpc.ErrTooMany.With("try again in a moment")
 	case <-r.Context().Done():
 		return "", nil, context.Cause(r.Context())

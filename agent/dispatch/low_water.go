@@ -1,9 +1,12 @@
 package dispatch
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"sync"
+
+	"github.com/meshswarm/meshswarm/internal/keyheap"
 )
 
 // lowWater is the low-water mark of the assignments: the index up to which the store is in effect on every node that is
@@ -17,9 +20,9 @@ type lowWater struct {
 	index uint64 // of the store, as far as advance was called
 	nodes map[string]*progress
 	// behind are the ready nodes that may not be up to date, with the index that they have.
-	behind *priorityQueue[string]
+	behind *keyheap.Heap[string, uint64]
 	// waiting are the sessions that wait for the mark, with the lowest index that they wait for.
-	waiting *priorityQueue[*session]
+	waiting *keyheap.Heap[*session, uint64]
 }
 
 // progress is how far one node follows the store.
@@ -40,8 +43,8 @@ const unsent = math.MaxUint64
 func newLowWater() *lowWater {
 	return &lowWater{
 		nodes:   map[string]*progress{},
-		behind:  newPriorityQueue[string](),
-		waiting: newPriorityQueue[*session](),
+		behind:  keyheap.New[string](cmp.Less[uint64]),
+		waiting: keyheap.New[*session](cmp.Less[uint64]),
 	}
 }
 
@@ -77,9 +80,9 @@ func (l *lowWater) progressOf(node string) *progress {
 // update puts a node into behind or removes it, after a change of its progress. It needs mu.
 func (l *lowWater) update(node string, p *progress) {
 	if !p.ready || p.upToDate() {
-		l.behind.remove(node)
+		l.behind.Remove(node)
 	} else {
-		l.behind.set(node, p.inForce())
+		l.behind.Set(node, p.inForce())
 	}
 	if !p.ready && p.session == nil {
 		delete(l.nodes, node)
@@ -90,16 +93,16 @@ func (l *lowWater) update(node string, p *progress) {
 func (l *lowWater) notify() {
 	mark := l.mark()
 	for {
-		s, index, ok := l.waiting.min()
+		s, index, ok := l.waiting.Min()
 		if !ok || index > mark {
 			return
 		}
 		i, _ := slices.BinarySearch(s.waitingFor, mark+1)
 		s.waitingFor = slices.Delete(s.waitingFor, 0, i)
 		if len(s.waitingFor) == 0 {
-			l.waiting.remove(s)
+			l.waiting.Remove(s)
 		} else {
-			l.waiting.set(s, s.waitingFor[0])
+			l.waiting.Set(s, s.waitingFor[0])
 		}
 		s.schedule(func() { s.lowWaterMark = mark })
 	}
@@ -107,7 +110,7 @@ func (l *lowWater) notify() {
 
 // mark returns the low-water mark. It needs mu.
 func (l *lowWater) mark() uint64 {
-	if _, index, ok := l.behind.min(); ok {
+	if _, index, ok := l.behind.Min(); ok {
 		return min(index, l.index)
 	}
 	return l.index
@@ -176,7 +179,7 @@ func (l *lowWater) addSession(s *session) {
 	defer l.mu.Unlock()
 	p := l.progressOf(s.node)
 	if p.session != nil {
-		l.waiting.remove(p.session)
+		l.waiting.Remove(p.session)
 	}
 	p.session, p.seen, p.sent, p.applied, p.concerned = s, 0, unsent, 0, unsent
 	l.update(s.node, p)
@@ -186,7 +189,7 @@ func (l *lowWater) addSession(s *session) {
 func (l *lowWater) removeSession(s *session) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.waiting.remove(s)
+	l.waiting.Remove(s)
 	p := l.nodes[s.node]
 	if p == nil || p.session != s {
 		return
@@ -251,7 +254,7 @@ func (l *lowWater) ask(s *session, indexes []uint64) {
 	s.waitingFor = slices.Compact(s.waitingFor)
 	s.waitingFor = s.waitingFor[max(0, len(s.waitingFor)-maxWaitingFor):]
 	if len(s.waitingFor) > 0 {
-		l.waiting.set(s, s.waitingFor[0])
+		l.waiting.Set(s, s.waitingFor[0])
 	}
 	l.notify()
 }

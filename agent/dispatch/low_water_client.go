@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 )
 
 // lowWaterClient is the node's side of the low-water mark: it reports the index that is in effect here, and waits for
@@ -73,7 +74,7 @@ func (l *lowWaterClient) addWaiter(index uint64) {
 	ask := index > l.known && !l.asked[index]
 	l.mu.Unlock()
 	if ask {
-		l.signal()
+		wakeup.Send(l.wake)
 	}
 }
 
@@ -86,19 +87,12 @@ func (l *lowWaterClient) removeWaiter(index uint64) {
 	}
 }
 
-func (l *lowWaterClient) signal() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
-}
-
 // apply records the index that is in effect here.
 func (l *lowWaterClient) apply(index uint64) {
 	l.mu.Lock()
 	l.applied, l.unsent = index, true // even if it is the same index: this session's leader may not have it
 	l.mu.Unlock()
-	l.signal()
+	wakeup.Send(l.wake)
 }
 
 // reached returns the index that is in effect on all nodes, and a channel that is closed when it grows.
@@ -141,5 +135,5 @@ func (l *lowWaterClient) reset() {
 	l.mu.Lock()
 	clear(l.asked)
 	l.mu.Unlock()
-	l.signal()
+	wakeup.Send(l.wake)
 }

@@ -42,7 +42,7 @@ func TestWaitForIndex(t *testing.T) {
 		l := m.dispatcher.term.lowWater
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		_, at, ok := l.waiting.min()
+		_, at, ok := l.waiting.Min()
 		return ok && at == index
 	}
 	waits := known(n1, index)
@@ -125,7 +125,7 @@ func TestLowWater(t *testing.T) {
 			w.compute(n)
 			w.apply(n)
 		}
-		if l.mark() != w.index || len(l.behind.heap.list) != 0 {
+		if _, _, behind := l.behind.Min(); l.mark() != w.index || behind {
 			r.Fatalf("the mark is %d of %d when all nodes are up to date", l.mark(), w.index)
 		}
 		s := w.nodes["a"].session
@@ -255,7 +255,7 @@ func TestWaitingIsLimited(t *testing.T) {
 		t.Errorf("waits for %d indexes from %d", len(s.waitingFor), s.waitingFor[0])
 	}
 	l.removeSession(s)
-	if _, _, ok := l.waiting.min(); ok {
+	if _, _, ok := l.waiting.Min(); ok {
 		t.Error("a session that has ended still waits")
 	}
 	l.setReady("a", false)

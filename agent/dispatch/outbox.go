@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -44,14 +45,7 @@ func (o *outbox) put(taskID string, st swarm.TaskStatus) {
 		o.latest[taskID] = unackedStatus{st, o.gen}
 	}
 	o.mu.Unlock()
-	o.signal()
-}
-
-func (o *outbox) signal() {
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
+	wakeup.Send(o.wake)
 }
 
 // take returns the next batch, oldest statuses first, or nothing while one is on its way.
@@ -96,7 +90,7 @@ func (o *outbox) ack(batch uint64) {
 	more := len(o.latest) > 0
 	o.mu.Unlock()
 	if more {
-		o.signal()
+		wakeup.Send(o.wake)
 	}
 }
 
@@ -105,7 +99,7 @@ func (o *outbox) reset() {
 	o.mu.Lock()
 	o.inFlight, o.awaitingAck = nil, false
 	o.mu.Unlock()
-	o.signal()
+	wakeup.Send(o.wake)
 }
 
 // size returns the number of statuses that the leader has not acknowledged.

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -53,21 +55,14 @@ func NewRenewer(cfg RenewerConfig) (*Renewer, error) {
 	if cfg.RPC == nil || cfg.Managers == nil || cfg.Identity == nil || cfg.Replace == nil {
 		return nil, errors.New("dispatch: a Renewer needs RPC, Managers, Identity and Replace")
 	}
-	if cfg.Clock == nil {
-		cfg.Clock = systemClock{}
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Clock = cmp.Or[Clock](cfg.Clock, systemClock{})
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Renewer{cfg: cfg, log: cfg.Logger.With("component", "renewal"), wake: make(chan struct{}, 1)}, nil
 }
 
 // Renew makes Run renew the certificate soon. It never blocks.
 func (r *Renewer) Renew() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	wakeup.Send(r.wake)
 }
 
 // Run renews the certificate in time until ctx ends. After an error it tries again, first after 5 s, at last every

@@ -62,8 +62,6 @@ func (d *Dispatcher) Reverse(ctx context.Context, nodeID, kind string, req any) 
 		return nil, err
 	}
 	s.requestReverse(openRequest{ID: id, Kind: kind, Request: body})
-	timer := time.NewTimer(reverseTimeout)
-	defer timer.Stop()
 	select {
 	case a := <-r.result:
 		if a.err == nil {
@@ -75,7 +73,7 @@ func (d *Dispatcher) Reverse(ctx context.Context, nodeID, kind string, req any) 
 		err = context.Cause(ctx)
 	case <-s.ctx.Done():
 		err = fmt.Errorf("node %s: %w", nodeID, ErrNoSession)
-	case <-timer.C:
+	case <-time.After(reverseTimeout):
 		err = fmt.Errorf("node %s did not answer within %s", nodeID, reverseTimeout)
 	}
 	t.forgetReverse(id, r)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 )
 
 // A round begins at once if there were few lately, otherwise after roundGap. If rounds take longer, so does the gap:
@@ -48,10 +50,7 @@ func (r *round) done(node string) {
 	if !awaited {
 		return
 	}
-	select {
-	case r.progress <- struct{}{}:
-	default:
-	}
+	wakeup.Send(r.progress)
 }
 
 func (r *round) over() bool {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/assign"
 	"github.com/meshswarm/meshswarm/secrets"
@@ -40,14 +41,7 @@ func (s *session) runSender(ctx context.Context) error {
 // sendHeartbeats sends heartbeats, also while the sender waits for other sessions or for the store: on a busy manager
 // that can take longer than a node's timeout. While a message is being sent, it needs no heartbeat.
 func (s *session) sendHeartbeats(ctx context.Context) error {
-	heartbeat := time.NewTicker(s.term.cfg.Period)
-	defer heartbeat.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-heartbeat.C:
-		}
+	for range ctxtime.Ticks(ctx, s.term.cfg.Period) {
 		if !s.sending.TryLock() {
 			continue
 		}
@@ -57,6 +51,7 @@ func (s *session) sendHeartbeats(ctx context.Context) error {
 			return err
 		}
 	}
+	return context.Cause(ctx)
 }
 
 // send sends one message, and sendRaw encoded ones.

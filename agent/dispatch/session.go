@@ -14,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/sched/assign"
 	"github.com/meshswarm/meshswarm/secrets"
 )
@@ -268,10 +269,7 @@ func (s *session) schedule(set func()) {
 	s.mu.Lock()
 	set()
 	s.mu.Unlock()
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	wakeup.Send(s.wake)
 }
 
 // requestReverse makes the sender request a reverse stream.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -69,16 +70,10 @@ func (i *inbox) put(r report) error {
 // signal signals ready and full. It needs mu.
 func (i *inbox) signal() {
 	if len(i.reports) > 0 {
-		select {
-		case i.ready <- struct{}{}:
-		default:
-		}
+		wakeup.Send(i.ready)
 	}
 	if i.total >= maxOps {
-		select {
-		case i.full <- struct{}{}:
-		default:
-		}
+		wakeup.Send(i.full)
 	}
 }
 
@@ -119,13 +114,11 @@ func (t *term) collect(ctx context.Context) error {
 		case <-t.inbox.ready:
 		}
 		if wait := batches.wait(time.Now()); wait > 0 {
-			timer := time.NewTimer(wait)
 			select {
 			case <-ctx.Done():
 			case <-t.inbox.full:
-			case <-timer.C:
+			case <-time.After(wait):
 			}
-			timer.Stop()
 		}
 		reports := t.inbox.take()
 		if len(reports) == 0 {

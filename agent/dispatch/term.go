@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/rpc"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/assign"
 )
@@ -119,7 +120,7 @@ func (t *term) addSession(s *session) error {
 	t.lowWater.addSession(s)
 	s.assignments = t.assigner.Subscribe(s.node)
 	t.mu.Unlock()
-	t.wakeRotation() // rotate may wait for this node
+	wakeup.Send(t.rotationWake) // rotate may wait for this node
 	if old != nil {
 		t.log.Debug("session replaced", "node", s.node, "addr", s.addr)
 		old.cancel(errReplaced)

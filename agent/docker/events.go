@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/events"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -101,10 +102,7 @@ func (e *Executor) kick(taskID string) {
 			continue
 		}
 		for c := range watchers {
-			select {
-			case c <- struct{}{}:
-			default:
-			}
+			wakeup.Send(c)
 		}
 	}
 }

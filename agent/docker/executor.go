@@ -118,15 +118,9 @@ func New(cfg Config) (*Executor, error) {
 	case cfg.Network == nil || cfg.Networks == nil:
 		return nil, errors.New("docker executor: no network")
 	}
-	if cfg.MTU == 0 {
-		cfg.MTU = defaultMTU
-	}
-	if cfg.SandboxTimeout == 0 {
-		cfg.SandboxTimeout = defaultSandboxTimeout
-	}
-	if cfg.Binary == "" {
-		cfg.Binary = "/proc/self/exe"
-	}
+	cfg.MTU = cmp.Or(cfg.MTU, defaultMTU)
+	cfg.SandboxTimeout = cmp.Or(cfg.SandboxTimeout, defaultSandboxTimeout)
+	cfg.Binary = cmp.Or(cfg.Binary, "/proc/self/exe")
 	if cfg.ClusterVolumes == nil {
 		cfg.ClusterVolumes = noClusterVolumes{}
 	}
@@ -136,9 +130,7 @@ func New(cfg Config) (*Executor, error) {
 	if cfg.Answered == nil {
 		cfg.Answered = func(error) {}
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	e := &Executor{
 		cfg: cfg, api: cfg.Client, log: cfg.Logger.With("component", "docker"),
 		image:    sandboxImage{path: cfg.Binary},
@@ -189,9 +181,7 @@ func (e *Executor) Describe(ctx context.Context) (swarm.NodeDescription, error) 
 		Resources: swarm.Resources{NanoCPUs: int64(info.NCPU) * 1e9, MemoryBytes: info.MemTotal},
 		Engine:    swarm.EngineDescription{EngineVersion: info.ServerVersion, Labels: map[string]string{}},
 	}
-	if d.Hostname == "" {
-		d.Hostname = info.Name
-	}
+	d.Hostname = cmp.Or(d.Hostname, info.Name)
 	for _, l := range info.Labels {
 		k, v, _ := strings.Cut(l, "=")
 		d.Engine.Labels[k] = v

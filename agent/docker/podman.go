@@ -15,6 +15,8 @@ import (
 	"github.com/docker/docker/api/types/system"
 	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 )
 
 // Podman has Docker's API. The differences are in this file, and where Engine.Podman is checked.
@@ -116,14 +118,7 @@ func (c *controller) runHealthChecks(ctx context.Context) (stop func()) {
 		if interval <= 0 {
 			interval = defaultHealthInterval
 		}
-		due := time.NewTicker(interval)
-		defer due.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-due.C:
-			}
+		for range ctxtime.Ticks(ctx, interval) {
 			path := "v4.0.0/libpod/containers/" + url.PathEscape(found.ID) + "/healthcheck"
 			if _, _, err := getRaw(ctx, c.e.api, path); err != nil {
 				c.log.Debug("health check", "err", err)

@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -271,9 +272,7 @@ func (c *controller) devices() ([]sandbox.DeviceSpec, error) {
 			return nil, task.Temporary(fmt.Errorf("network %s is not known to this node yet", a.NetworkID))
 		}
 		d := sandbox.DeviceSpec{NetworkID: a.NetworkID, Addrs: a.Addresses, MTU: n.MTU}
-		if d.MTU == 0 {
-			d.MTU = c.e.cfg.MTU
-		}
+		d.MTU = cmp.Or(d.MTU, c.e.cfg.MTU)
 		d.Gateways = gateways(a.Addresses, n.Gateways)
 		for _, p := range n.Subnets {
 			if !slices.ContainsFunc(a.Addresses, func(own netip.Prefix) bool { return p.Contains(own.Addr()) }) {

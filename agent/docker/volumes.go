@@ -41,9 +41,7 @@ func (c *controller) createVolumes(ctx context.Context, spec *swarm.ContainerSpe
 		}
 		o := volume.CreateOptions{Name: m.Source, Labels: map[string]string{}}
 		if v := m.VolumeOptions; v != nil {
-			for k, value := range v.Labels {
-				o.Labels[k] = value
-			}
+			maps.Copy(o.Labels, v.Labels)
 			if v.DriverConfig != nil {
 				o.Driver, o.DriverOpts = v.DriverConfig.Name, v.DriverConfig.Options
 			}

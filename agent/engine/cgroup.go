@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
+	"github.com/meshswarm/meshswarm/agent/internal/usage"
 )
 
 // systemd is the service manager of this account, or the machine's for root. It makes a control group (version 2) for
@@ -91,11 +92,8 @@ func (s systemd) startScope(ctx context.Context, name, description string, pid i
 
 // ownUnit returns the service of systemd that this process belongs to; "" if there is none.
 func ownUnit() string {
-	data, _ := os.ReadFile("/proc/self/cgroup")
-	for line := range strings.Lines(string(data)) {
-		if line = strings.TrimSpace(line); strings.HasPrefix(line, "0::") && strings.HasSuffix(line, ".service") {
-			return filepath.Base(line)
-		}
+	if group := usage.CgroupOf(machineRoot, os.Getpid())[""]; strings.HasSuffix(group, ".service") {
+		return filepath.Base(group)
 	}
 	return ""
 }

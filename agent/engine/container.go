@@ -24,6 +24,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/internal/jsonfile"
 )
 
 // record is what is stored of a container.
@@ -139,15 +140,7 @@ func (c *ctr) removeLeftovers() {
 
 // save stores a container; mu is held, or nobody else knows the container.
 func (c *ctr) save() error {
-	data, err := json.Marshal(c.record)
-	if err != nil {
-		return err
-	}
-	path := filepath.Join(c.dir, "container.json")
-	if err := os.WriteFile(path+".tmp", data, 0o600); err != nil {
-		return err
-	}
-	return os.Rename(path+".tmp", path)
+	return jsonfile.Write(filepath.Join(c.dir, "container.json"), c.record)
 }
 
 // changeLocked stores a change and wakes up those that wait for one.

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,9 +35,7 @@ func (e *Engine) ContainerCreate(
 	ctx context.Context, req backend.ContainerCreateConfig,
 ) (out container.CreateResponse, err error) {
 	cfg, host := req.Config, req.HostConfig
-	if host == nil {
-		host = &container.HostConfig{}
-	}
+	host = cmp.Or(host, &container.HostConfig{})
 	if err := e.check(cfg, host); err != nil {
 		return out, err
 	}
@@ -91,12 +90,8 @@ func (e *Engine) setDefaults(c *ctr) {
 	if c.Config.Hostname == "" && !c.HostConfig.NetworkMode.IsContainer() {
 		c.Config.Hostname = e.hostname(c)
 	}
-	if c.HostConfig.RestartPolicy.Name == "" {
-		c.HostConfig.RestartPolicy.Name = container.RestartPolicyDisabled
-	}
-	if c.HostConfig.LogConfig.Type == "" {
-		c.HostConfig.LogConfig.Type = "json-file"
-	}
+	c.HostConfig.RestartPolicy.Name = cmp.Or(c.HostConfig.RestartPolicy.Name, container.RestartPolicyDisabled)
+	c.HostConfig.LogConfig.Type = cmp.Or(c.HostConfig.LogConfig.Type, "json-file")
 }
 
 // useImage marks the container's image as in use, until the returned function is called.
@@ -138,15 +133,9 @@ func (e *Engine) add(c *ctr, name string) error {
 // merge fills in what the request leaves to the image, as Docker does.
 func merge(cfg *container.Config, image images.Image) error {
 	its := image.Config.Config
-	if cfg.User == "" {
-		cfg.User = its.User
-	}
-	if cfg.WorkingDir == "" {
-		cfg.WorkingDir = its.WorkingDir
-	}
-	if cfg.StopSignal == "" {
-		cfg.StopSignal = its.StopSignal
-	}
+	cfg.User = cmp.Or(cfg.User, its.User)
+	cfg.WorkingDir = cmp.Or(cfg.WorkingDir, its.WorkingDir)
+	cfg.StopSignal = cmp.Or(cfg.StopSignal, its.StopSignal)
 	if len(cfg.Entrypoint) == 0 {
 		if len(cfg.Cmd) == 0 {
 			cfg.Cmd = its.Cmd
@@ -168,10 +157,8 @@ func merge(cfg *container.Config, image images.Image) error {
 			cfg.Env = append(cfg.Env, v)
 		}
 	}
-	labels := maps.Clone(its.Labels)
-	if labels == nil {
-		labels = map[string]string{}
-	}
+	labels := map[string]string{}
+	maps.Copy(labels, its.Labels)
 	maps.Copy(labels, cfg.Labels)
 	cfg.Labels = labels
 	for v := range its.Volumes {
@@ -190,27 +177,16 @@ func mergeHealth(cfg *container.Config, image images.Image) {
 	if its == nil {
 		return
 	}
-	own := cfg.Healthcheck
-	if own == nil {
-		own = &container.HealthConfig{}
-	} else {
-		own = new(*own)
-	}
+	own := *cmp.Or(cfg.Healthcheck, &container.HealthConfig{})
 	if len(own.Test) == 0 {
 		own.Test = its.Test
 	}
-	for _, f := range []struct{ own, its *time.Duration }{
-		{&own.Interval, &its.Interval}, {&own.Timeout, &its.Timeout},
-		{&own.StartPeriod, &its.StartPeriod}, {&own.StartInterval, &its.StartInterval},
-	} {
-		if *f.own == 0 {
-			*f.own = *f.its
-		}
-	}
-	if own.Retries == 0 {
-		own.Retries = its.Retries
-	}
-	cfg.Healthcheck = own
+	own.Interval = cmp.Or(own.Interval, its.Interval)
+	own.Timeout = cmp.Or(own.Timeout, its.Timeout)
+	own.StartPeriod = cmp.Or(own.StartPeriod, its.StartPeriod)
+	own.StartInterval = cmp.Or(own.StartInterval, its.StartInterval)
+	own.Retries = cmp.Or(own.Retries, its.Retries)
+	cfg.Healthcheck = &own
 }
 
 // sandboxDir returns the folder that a task's sandbox shares with the node.

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -58,12 +59,8 @@ func (e *Engine) createExec(name string, o *container.ExecOptions, check bool) (
 		return "", errdefs.InvalidParameter(errors.New("no exec command specified"))
 	}
 	x := &execution{id: newID(), c: c, options: *o, check: check}
-	if x.options.User == "" {
-		x.options.User = c.Config.User
-	}
-	if x.options.WorkingDir == "" {
-		x.options.WorkingDir = c.Config.WorkingDir
-	}
+	x.options.User = cmp.Or(x.options.User, c.Config.User)
+	x.options.WorkingDir = cmp.Or(x.options.WorkingDir, c.Config.WorkingDir)
 	e.execs[x.id] = x
 	return x.id, nil
 }

@@ -1,13 +1,13 @@
 package engine
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 
+	"github.com/meshswarm/meshswarm/internal/jsonfile"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
@@ -46,21 +46,13 @@ func readFormat(dir string) (*format, error) {
 	if err := errors.Join(os.MkdirAll(dir, 0o700), AllowConversion(dir)); err != nil {
 		return nil, err
 	}
-	data, err := os.ReadFile(filepath.Join(dir, formatFile))
-	if err != nil {
-		return nil, err
-	}
 	f := &format{}
-	if err := json.Unmarshal(data, f); err != nil {
+	if err := jsonfile.Read(filepath.Join(dir, formatFile), f); err != nil {
 		return nil, fmt.Errorf("read %s: %w", filepath.Join(dir, formatFile), err)
 	}
 	return f, nil
 }
 
 func (f format) write(dir string) error {
-	data, err := json.Marshal(f)
-	if err != nil {
-		return err
-	}
-	return durable.WriteFile(filepath.Join(dir, formatFile), data)
+	return durable.WriteJSON(filepath.Join(dir, formatFile), f)
 }

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -11,6 +12,8 @@ import (
 	"github.com/docker/docker/api/types/backend"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/events"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 )
 
 // Docker's defaults for health checks.
@@ -48,31 +51,22 @@ func (e *Engine) checkHealth(ctx context.Context, c *ctr) {
 	begun := time.Now()
 	for first := true; ; first = false {
 		starting := time.Since(begun) < h.StartPeriod && e.healthOf(c) == container.Starting
-		wait := orDefault(h.Interval, healthInterval)
+		wait := cmp.Or(h.Interval, healthInterval)
 		if starting {
-			wait = min(wait, orDefault(h.StartInterval, healthStartInterval))
+			wait = min(wait, cmp.Or(h.StartInterval, healthStartInterval))
 		}
 		if first {
 			wait = min(wait, healthFirst)
 		}
-		select {
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, wait) != nil {
 			return
-		case <-time.After(wait):
 		}
-		r := e.check1(ctx, c, command, orDefault(h.Timeout, healthTimeout))
+		r := e.check1(ctx, c, command, cmp.Or(h.Timeout, healthTimeout))
 		if ctx.Err() != nil {
 			return
 		}
 		e.noteCheck(c, r, first || time.Since(begun) < h.StartPeriod)
 	}
-}
-
-func orDefault(d, other time.Duration) time.Duration {
-	if d == 0 {
-		return other
-	}
-	return d
 }
 
 func (e *Engine) healthOf(c *ctr) string {
@@ -112,10 +106,7 @@ func (e *Engine) check1(
 
 // noteCheck changes the container's health by the result of a check. Failures while it starts do not count.
 func (e *Engine) noteCheck(c *ctr, r *container.HealthcheckResult, starting bool) {
-	retries := c.Config.Healthcheck.Retries
-	if retries == 0 {
-		retries = healthRetries
-	}
+	retries := cmp.Or(c.Config.Healthcheck.Retries, healthRetries)
 	e.mu.Lock()
 	if c.health == nil { // it has ended
 		e.mu.Unlock()

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"github.com/docker/docker/errdefs"
 	"github.com/moby/sys/signal"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 )
 
@@ -142,10 +144,8 @@ func (e *Engine) ended(c *ctr, exit shim.Exit) {
 	switch {
 	case again:
 		e.running.Go(func() error {
-			select {
-			case <-e.base.Done():
+			if ctxtime.Sleep(e.base, min(100*time.Millisecond<<min(c.Restarts, 10), time.Minute)) != nil {
 				return nil
-			case <-time.After(min(100*time.Millisecond<<min(c.Restarts, 10), time.Minute)):
 			}
 			e.mu.Lock()
 			c.Restarts++
@@ -272,13 +272,7 @@ func (e *Engine) ContainerStop(ctx context.Context, name string, o container.Sto
 
 // stopping returns the signal that stops a container, and how long it has then; negative: for ever.
 func (c *ctr) stopping(o container.StopOptions) (sig string, grace time.Duration) {
-	sig, grace = "SIGTERM", stopTime
-	if c.Config.StopSignal != "" {
-		sig = c.Config.StopSignal
-	}
-	if o.Signal != "" {
-		sig = o.Signal
-	}
+	sig, grace = cmp.Or(o.Signal, c.Config.StopSignal, "SIGTERM"), stopTime
 	if c.Config.StopTimeout != nil {
 		grace = time.Duration(*c.Config.StopTimeout) * time.Second
 	}

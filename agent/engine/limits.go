@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,8 +14,10 @@ import (
 	"github.com/docker/go-units"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
+	"github.com/meshswarm/meshswarm/agent/internal/usage"
 )
 
 // minMemory is the lowest limit of memory, as in Docker.
@@ -84,12 +85,7 @@ func leastMemory(total int64) int64 { return min(512<<20, max(64<<20, total/50))
 // guardMachine ends the container that uses the most memory above its reservation when the machine has hardly any left.
 // Otherwise the kernel would choose a process, maybe the node's.
 func (e *Engine) guardMachine(ctx context.Context) error {
-	for wait := time.Second; ; {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(wait):
-		}
+	for wait := time.Second; ctxtime.Sleep(ctx, wait) == nil; {
 		total, available := memory()
 		least := leastMemory(total)
 		if available < least {
@@ -97,6 +93,7 @@ func (e *Engine) guardMachine(ctx context.Context) error {
 		}
 		wait = shim.UntilGrown(available - least)
 	}
+	return nil
 }
 
 // freeMemory ends a container, if that is enough for the machine.
@@ -168,19 +165,6 @@ func (e *Engine) runningContainers() (out []running) {
 
 // memory returns the machine's memory, and how much of it programs can still get, swap space included, in bytes.
 func memory() (total, available int64) {
-	data, _ := os.ReadFile("/proc/meminfo")
-	for line := range bytes.Lines(data) {
-		f := strings.Fields(string(line))
-		if len(f) < 2 {
-			continue
-		}
-		n, _ := strconv.ParseInt(f[1], 10, 64)
-		switch f[0] {
-		case "MemTotal:":
-			total = n << 10
-		case "MemAvailable:", "SwapFree:":
-			available += n << 10
-		}
-	}
-	return total, available
+	all, free, swap := usage.ReadMemory(machineRoot)
+	return int64(all), int64(free + swap)
 }

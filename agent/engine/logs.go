@@ -13,6 +13,7 @@ import (
 	timetypes "github.com/docker/docker/api/types/time"
 	"github.com/docker/docker/errdefs"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 )
 
@@ -126,10 +127,8 @@ func (e *Engine) readLog(ctx context.Context, c *ctr, q logQuery, f func(shim.En
 		if err != nil || !more || over {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, pause) != nil {
 			return nil
-		case <-time.After(pause):
 		}
 	}
 }

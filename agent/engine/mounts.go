@@ -101,14 +101,8 @@ func checkBind(m mount.Mount) error {
 func (e *Engine) mountVolume(
 	ctx context.Context, c *ctr, m mount.Mount, p *container.MountPoint, image images.Image,
 ) error {
-	o := m.VolumeOptions
-	if o == nil {
-		o = &mount.VolumeOptions{}
-	}
-	driver := &mount.Driver{}
-	if o.DriverConfig != nil {
-		driver = o.DriverConfig
-	}
+	o := cmp.Or(m.VolumeOptions, &mount.VolumeOptions{})
+	driver := cmp.Or(o.DriverConfig, &mount.Driver{})
 	name := m.Source
 	if name == "" {
 		name = newID()

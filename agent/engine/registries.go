@@ -1,13 +1,12 @@
 package engine
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -22,6 +21,7 @@ import (
 	"golang.org/x/net/http/httpproxy"
 
 	"github.com/meshswarm/meshswarm/agent/engine/images"
+	"github.com/meshswarm/meshswarm/internal/jsonfile"
 )
 
 // The engine uses registries as Docker on the same machine would: with the insecure ones and the mirrors in
@@ -36,13 +36,10 @@ func registries(dirs []string) (o images.PullOptions, err error) {
 	for _, dir := range dirs {
 		o.Certs = append(o.Certs, filepath.Join(dir, "certs.d"))
 		path := filepath.Join(dir, "daemon.json")
-		data, err := os.ReadFile(path)
+		var found dockerregistry.ServiceOptions
+		err := jsonfile.Read(path, &found)
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 			continue // an account may not be allowed to read the machine's
-		}
-		var found dockerregistry.ServiceOptions
-		if err == nil {
-			err = json.Unmarshal(data, &found)
 		}
 		if err == nil {
 			_, err = dockerregistry.NewService(found) // checks them
@@ -102,10 +99,7 @@ func (e *Engine) AuthenticateToRegistry(ctx context.Context, a *registry.AuthCon
 		return "", "", err
 	}
 	o.Auth = *a
-	host := dockerregistry.ConvertToHostname(a.ServerAddress)
-	if host == "" {
-		host = dockerregistry.IndexName
-	}
+	host := cmp.Or(dockerregistry.ConvertToHostname(a.ServerAddress), dockerregistry.IndexName)
 	if err := images.Login(ctx, host, o); err != nil {
 		return "", "", err
 	}

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"io/fs"
 	"os"
@@ -20,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 	"github.com/meshswarm/meshswarm/agent/engine/runsc"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
+	"github.com/meshswarm/meshswarm/internal/jsonfile"
 )
 
 const defaultPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -96,11 +96,7 @@ func (e *Engine) writeBundle(c *ctr, s *shim.Spec) error {
 		return err
 	}
 	sortMounts(o.Mounts, files)
-	data, err := json.Marshal(o)
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(filepath.Join(c.dir, shim.BundleConfig), data, 0o600)
+	return jsonfile.Write(filepath.Join(c.dir, shim.BundleConfig), o)
 }
 
 // ociSpec is what all runtimes need to know of a container. files are those of its image.
@@ -166,9 +162,7 @@ func (e *Engine) process(c *ctr, files fs.FS, o container.ExecOptions) (*specs.P
 	if who.UID != 0 {
 		p.Capabilities.Effective, p.Capabilities.Permitted = nil, nil
 	}
-	if p.Cwd == "" {
-		p.Cwd = "/"
-	}
+	p.Cwd = cmp.Or(p.Cwd, "/")
 	if value, given := securityOption(c, "no-new-privileges"); given {
 		p.NoNewPrivileges, _ = strconv.ParseBool(cmp.Or(value, "true"))
 	}

@@ -5,13 +5,15 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/backend"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/errdefs"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/internal/usage"
 )
 
 // ContainerTop implements Docker's container backend. gVisor has columns of its own.
@@ -107,45 +109,17 @@ func (e *Engine) ContainerStats(ctx context.Context, name string, o *backend.Con
 			s.PidsStats.Current = pids
 		}
 		s.MemoryStats = e.memoryStats(c)
-		s.CPUStats.SystemUsage, s.CPUStats.OnlineCPUs = systemCPU()
-		if !o.Stream && !o.OneShot && lastRead.IsZero() { // the client wants a difference
-			last, lastRead = s.CPUStats, s.Read
-			select {
-			case <-ctx.Done():
-				return nil
-			case <-time.After(time.Second):
-			}
-			continue
-		}
-		if err := enc.Encode(s); err != nil || !o.Stream {
+		cpu := usage.ReadCPU(machineRoot)
+		s.CPUStats.SystemUsage, s.CPUStats.OnlineCPUs = cpu.Busy+cpu.Idle, uint32(cpu.Cores)
+		// A client that asks for one answer wants a difference, so it gets the second reading.
+		if ready := o.Stream || o.OneShot || !lastRead.IsZero(); ready && (enc.Encode(s) != nil || !o.Stream) {
 			return nil
 		}
 		last, lastRead = s.CPUStats, s.Read
-		select {
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, time.Second) != nil {
 			return nil
-		case <-time.After(time.Second):
 		}
 	}
-}
-
-// systemCPU returns the processor time of the whole machine in nanoseconds, and its number of CPUs.
-func systemCPU() (total uint64, cpus uint32) {
-	data, _ := os.ReadFile("/proc/stat")
-	for line := range strings.Lines(string(data)) {
-		f := strings.Fields(line)
-		switch {
-		case len(f) > 7 && f[0] == "cpu":
-			for _, v := range f[1:8] {
-				var n uint64
-				_, _ = fmt.Sscan(v, &n)
-				total += n * uint64(time.Second/100)
-			}
-		case len(f) > 0 && strings.HasPrefix(f[0], "cpu"):
-			cpus++
-		}
-	}
-	return total, cpus
 }
 
 // CreateImageFromContainer implements Docker's container backend.

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -21,6 +20,7 @@ import (
 	"github.com/docker/docker/volume/service/opts"
 
 	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/internal/jsonfile"
 )
 
 // volumes are the volumes of Docker's driver "local": folders on the disk, or in memory.
@@ -70,14 +70,11 @@ func openVolumes(dir string) (*volumes, error) {
 		return nil, err
 	}
 	for _, e := range entries {
-		data, err := os.ReadFile(filepath.Join(dir, e.Name(), "volume.json"))
+		found := &vol{}
+		err := jsonfile.Read(filepath.Join(dir, e.Name(), "volume.json"), &found.volumeRecord)
 		if errors.Is(err, fs.ErrNotExist) { // a creation that did not finish
 			_, _ = os.Remove(filepath.Join(dir, e.Name(), "_data")), os.Remove(filepath.Join(dir, e.Name()))
 			continue
-		}
-		found := &vol{}
-		if err == nil {
-			err = json.Unmarshal(data, &found.volumeRecord)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("read volume %s: %w", e.Name(), err)
@@ -111,15 +108,7 @@ func (v *volumes) dataDir(r volumeRecord) string {
 }
 
 func (v *volumes) saveLocked(x *vol) error {
-	data, err := json.Marshal(x.volumeRecord)
-	if err != nil {
-		return err
-	}
-	path := filepath.Join(v.dir, x.Name, "volume.json")
-	if err := os.WriteFile(path+".tmp", data, 0o600); err != nil {
-		return err
-	}
-	return os.Rename(path+".tmp", path)
+	return jsonfile.Write(filepath.Join(v.dir, x.Name, "volume.json"), x.volumeRecord)
 }
 
 // createLocked returns the volume of this name, and makes it if there is none.

@@ -1,6 +1,7 @@
 package image
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -178,9 +179,7 @@ func (x *Exchange) copy(ctx context.Context, id string, report func(string)) (ow
 			}
 		}
 		if !busy && !slices.ContainsFunc(sources, func(a netip.Addr) bool { return tries[a] < maxTries }) {
-			if last == nil {
-				last = ErrNowhere
-			}
+			last = cmp.Or(last, ErrNowhere)
 			return "", last
 		}
 		if busy {

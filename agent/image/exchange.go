@@ -1,6 +1,7 @@
 package image
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -84,9 +85,7 @@ func New(cfg Config) (*Exchange, error) {
 	if cfg.Engine == nil || cfg.Listen == nil || cfg.Dial == nil || cfg.Peers == nil {
 		return nil, errors.New("image exchange: an engine, a way to other nodes and their list are needed")
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	x := &Exchange{
 		cfg: cfg, log: cfg.Logger.With("component", "image"),
 		downloads: make(chan struct{}, maxDownloads), uploads: make(chan struct{}, maxUploads),

@@ -80,10 +80,7 @@ func (f *Fetched) update(change func(map[string]fetchedImage)) (map[string]fetch
 		return all, nil
 	}
 	change(all)
-	if data, err = json.Marshal(all); err != nil {
-		return nil, err
-	}
-	return all, durable.WriteFile(f.Path, data)
+	return all, durable.WriteJSON(f.Path, all)
 }
 
 // Fetching is called before an image is pulled or copied for a name in a service. The result is called with the

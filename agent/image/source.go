@@ -14,6 +14,8 @@ import (
 
 	"github.com/docker/docker/client"
 	"github.com/docker/go-units"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 )
 
 const (
@@ -165,26 +167,20 @@ func (s *source) Read(b []byte) (int, error) {
 
 // watch reports the progress, and cancels the copy if the source is silent.
 func (s *source) watch(ctx context.Context, cancel context.CancelCauseFunc, report func(n int64, all bool)) {
-	tick := time.NewTicker(progressEvery)
-	defer tick.Stop()
 	last, moved := int64(0), time.Now()
-	for {
-		report(s.n.Load(), s.ended.Load())
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-tick.C:
-			limit := silentTimeout
-			switch n := s.n.Load(); {
-			case n != last || s.ended.Load(): // after the last byte, the engine may take its time
-				last, moved = n, now
-			case n == 0:
-				limit = firstTimeout
-			}
-			if now.Sub(moved) > limit {
-				cancel(errSilent)
-				return
-			}
+	report(s.n.Load(), s.ended.Load())
+	for now := range ctxtime.Ticks(ctx, progressEvery) {
+		limit := silentTimeout
+		switch n := s.n.Load(); {
+		case n != last || s.ended.Load(): // after the last byte, the engine may take its time
+			last, moved = n, now
+		case n == 0:
+			limit = firstTimeout
 		}
+		if now.Sub(moved) > limit {
+			cancel(errSilent)
+			return
+		}
+		report(s.n.Load(), s.ended.Load())
 	}
 }

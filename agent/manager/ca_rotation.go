@@ -136,8 +136,7 @@ func testSign(ctx context.Context, external ExternalCA, c *state.Cluster) error 
 		return err
 	}
 	_, err = dispatch.Sign(ctx, c, external, csr, state.NewID(), swarm.NodeRoleManager, time.Now())
-	var refusal *rpc.Error
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*rpc.Error](err); ok {
 		return fmt.Errorf("an authority whose key the managers do not have needs a server that signs: %s",
 			refusal.Message)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -16,12 +17,7 @@ func reconcileLoop(
 	due func(state.Change) bool, reconcile func(context.Context) (again bool),
 ) error {
 	wake := make(chan struct{}, 1)
-	poke := func() {
-		select {
-		case wake <- struct{}{}:
-		default:
-		}
-	}
+	poke := func() { wakeup.Send(wake) }
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		return store.Follow(ctx, func(state.View) { poke() }, func(commits []state.Commit) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft"
 )
 
@@ -91,10 +92,7 @@ func (s *Supervisor) Enable() {
 	s.mu.Lock()
 	s.enabled = true
 	s.mu.Unlock()
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	wakeup.Send(s.wake)
 }
 
 // Disable stops the manager and deletes its state. Both are done when it returns nil.
@@ -122,10 +120,7 @@ func (s *Supervisor) Restart() {
 	if s.end != nil {
 		s.end()
 	}
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	wakeup.Send(s.wake)
 }
 
 // RestartWith stops the manager, or its recovery, calls do to change its state, and starts it again.

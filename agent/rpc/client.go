@@ -211,8 +211,7 @@ func (f roundTripFunc) RoundTrip(req *http.Request) (*http.Response, error) { re
 
 // explain adds to the error of a request what the user can do.
 func (c *Client) explain(addr string, err error) error {
-	var op *net.OpError
-	if errors.As(err, &op) && op.Op == "remote error" {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" {
 		if own := c.cfg.Identity().CheckTime(time.Now()); own != nil {
 			err = fmt.Errorf("%w: %w", own, err)
 		} else {

@@ -20,6 +20,8 @@ var ErrMessageSize = errors.New("message is too large")
 const headerLen = 4
 
 // AppendFrame appends the length of a message in four bytes (big endian), and the message, to buf.
+//
+// Deprecated: Stream.SendRaw writes frames without copying them.
 func AppendFrame(buf, message []byte, limit int) ([]byte, error) {
 	if err := checkSize(message, limit); err != nil {
 		return buf, err

@@ -82,8 +82,7 @@ func (p HTTPProxy) DialContext(ctx context.Context, network, addr string) (net.C
 
 // withoutPassword leaves out the proxy's URL, which may have a password.
 func withoutPassword(err error) error {
-	var e *url.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*url.Error](err); ok {
 		return e.Err
 	}
 	return errors.New("not the URL of a proxy")

@@ -159,8 +159,7 @@ func callAnonymous(ctx context.Context, dial dialFunc, cfg *tls.Config, addr, pa
 	})
 	defer t.CloseIdleConnections()
 	err := FollowLeader(addr, func(addr string) error { return call(ctx, t, addr, path, in, out) })
-	var refusal *Error
-	if errors.As(err, &refusal) && refusal.Leader != "" {
+	if refusal, ok := errors.AsType[*Error](err); ok && refusal.Leader != "" {
 		return ErrUnavailable.With("managers do not agree on who leads; try again in a moment")
 	}
 	return err

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -65,9 +66,7 @@ func NewServer(cfg ServerConfig) (*Server, error) {
 	if cfg.Identity == nil || cfg.Allowed == nil {
 		return nil, errors.New("rpc: a Server needs Identity and Allowed")
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	log := cfg.Logger.With("component", "rpc")
 	s := &Server{
 		cfg:        cfg,

@@ -9,6 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -74,7 +75,7 @@ func (r *runner) update(o order) {
 		r.hurry(o)
 	}
 	r.mu.Unlock()
-	kick(r.wake)
+	wakeup.Send(r.wake)
 }
 
 func (r *runner) task() state.AssignedTask {
@@ -110,12 +111,10 @@ func (r *runner) run(ctx context.Context) {
 
 // pause waits before a step is repeated, or until there is a new order.
 func (r *runner) pause(ctx context.Context) {
-	t := time.NewTimer(r.w.cfg.Retry)
-	defer t.Stop()
 	select {
 	case <-ctx.Done():
 	case <-r.wake:
-	case <-t.C:
+	case <-time.After(r.w.cfg.Retry):
 	}
 }
 

@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -83,9 +85,7 @@ func NewWorker(cfg Config) (*Worker, error) {
 	if cfg.Report == nil {
 		cfg.Report = func(string, swarm.TaskStatus) {}
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	w := &Worker{
 		cfg:      cfg,
 		log:      cfg.Logger.With("component", "task"),
@@ -116,7 +116,7 @@ func (w *Worker) Assign(tasks map[string]state.AssignedTask) {
 		w.assigned = map[string]state.AssignedTask{}
 	}
 	w.mu.Unlock()
-	kick(w.wake)
+	wakeup.Send(w.wake)
 }
 
 // Statuses returns the last status of each task, which a new session reports.
@@ -221,7 +221,7 @@ func (w *Worker) dropRunner(r *runner) {
 	delete(w.runners, r.id)
 	delete(w.statuses, r.id)
 	w.notify()
-	kick(w.wake) // the task may have been assigned again meanwhile
+	wakeup.Send(w.wake) // the task may have been assigned again meanwhile
 }
 
 // publish records and reports a status.
@@ -237,7 +237,7 @@ func (w *Worker) publish(id string, st swarm.TaskStatus) {
 func (w *Worker) notify() {
 	close(w.changed)
 	w.changed = make(chan struct{})
-	kick(w.save)
+	wakeup.Send(w.save)
 }
 
 // removeLeftovers removes once what the executor has of tasks that are not assigned.
@@ -282,7 +282,7 @@ func (w *Worker) Stop(ctx context.Context) error {
 	w.mu.Lock()
 	w.stopping = true
 	w.mu.Unlock()
-	kick(w.wake)
+	wakeup.Send(w.wake)
 	for {
 		w.mu.Lock()
 		var left []string
@@ -307,12 +307,5 @@ func (w *Worker) Stop(ctx context.Context) error {
 		}
 		slices.Sort(left)
 		return fmt.Errorf("stop tasks %s: %w", strings.Join(left, ", "), err)
-	}
-}
-
-func kick(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }

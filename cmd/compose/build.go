@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -55,9 +56,7 @@ func (l *load) build(name string, s *types.ServiceConfig) *Build {
 	if out.Alone {
 		out.Tag = strings.ToLower(l.stack.Name+"-"+name) + ":latest" // as docker compose names it
 	}
-	if out.Context == "" {
-		out.Context = l.dir
-	}
+	out.Context = cmp.Or(out.Context, l.dir)
 	if len(b.Platforms) == 1 {
 		out.Platform = b.Platforms[0]
 	}

@@ -220,9 +220,7 @@ func (l *load) seccomp(value string) (*swarm.SeccompOpts, error) {
 }
 
 func selinux(p *swarm.Privileges, value string) error {
-	if p.SELinuxContext == nil {
-		p.SELinuxContext = &swarm.SELinuxContext{}
-	}
+	p.SELinuxContext = cmp.Or(p.SELinuxContext, &swarm.SELinuxContext{})
 	c := p.SELinuxContext
 	if value == "disable" {
 		c.Disable = true

@@ -39,9 +39,7 @@ func (l *load) resolveFiles() {
 		for _, path := range s.LabelFiles {
 			l.readValues(name, "label_file", types.EnvFile{Path: path, Required: true}, unknown, labels)
 		}
-		for key, value := range s.Labels {
-			labels[key] = value
-		}
+		maps.Copy(labels, s.Labels)
 		if len(labels) > 0 {
 			s.Labels = types.Labels(labels)
 		}

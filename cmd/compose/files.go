@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -96,10 +97,7 @@ func (l *load) lookup(name string) (string, bool) {
 
 // defaultFiles finds the files if none is named.
 func (l *load) defaultFiles() error {
-	separator := l.env[consts.ComposePathSeparator]
-	if separator == "" {
-		separator = string(os.PathListSeparator)
-	}
+	separator := cmp.Or(l.env[consts.ComposePathSeparator], string(os.PathListSeparator))
 	for name := range strings.SplitSeq(l.env[consts.ComposeFilePath], separator) {
 		if name = strings.TrimSpace(name); name == "" {
 			continue

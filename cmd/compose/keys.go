@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -160,9 +161,7 @@ func knownKeys() *keyTree {
 		at := top
 		for _, part := range p.Parts() {
 			if part == tree.PathMatchAll || part == tree.PathMatchList {
-				if at.any == nil {
-					at.any = &keyTree{}
-				}
+				at.any = cmp.Or(at.any, &keyTree{})
 				at = at.any
 				continue
 			}

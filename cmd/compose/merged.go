@@ -2,6 +2,7 @@ package compose
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -22,9 +23,7 @@ func Merged(ctx context.Context, from Source) (text []byte, notes []string, err 
 	if err != nil {
 		return nil, nil, err
 	}
-	if l.Stack == "" {
-		l.Stack = unnamed
-	}
+	l.Stack = cmp.Or(l.Stack, unnamed)
 	if err := l.merge(ctx); err != nil {
 		return nil, nil, err
 	}

@@ -3,6 +3,7 @@ package compose
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path"
 	"reflect"
@@ -97,13 +98,9 @@ func (l *load) volumeMount(out mount.Mount, v types.ServiceVolumeConfig) (mount.
 		return out, nil
 	}
 	labels := map[string]string{}
-	for k, value := range volume.Labels {
-		labels[k] = value
-	}
+	maps.Copy(labels, volume.Labels)
 	if v.Volume != nil {
-		for k, value := range v.Volume.Labels {
-			labels[k] = value
-		}
+		maps.Copy(labels, v.Volume.Labels)
 	}
 	out.VolumeOptions.Labels = l.stack.labels(labels)
 	if volume.Driver != "" || volume.DriverOpts != nil {

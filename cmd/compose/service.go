@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -48,10 +49,7 @@ func (l *load) service(name string, s *types.ServiceConfig) Service {
 		l.errorAt(at(), "service %s: %q is not a valid name for a service: it may have %d letters, digits, - and _, "+
 			"and must begin and end with a letter or digit", name, full, maxServiceName)
 	}
-	d := s.Deploy
-	if d == nil {
-		d = &types.DeployConfig{}
-	}
+	d := cmp.Or(s.Deploy, &types.DeployConfig{})
 	out := Service{Key: name, Build: l.build(name, s), At: strings.TrimSuffix(l.sources.position(at()...), ": ")}
 	image := s.Image
 	if image == "" && out.Build != nil {

@@ -2,6 +2,7 @@ package compose
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"strings"
 
@@ -105,9 +106,7 @@ func (s *Stack) scope(key string) string { return s.Name + "_" + key }
 // labels adds the stack's label to an object's own ones.
 func (s *Stack) labels(own map[string]string) map[string]string {
 	out := make(map[string]string, len(own)+1)
-	for k, v := range own {
-		out[k] = v
-	}
+	maps.Copy(out, own)
 	out[LabelStack] = s.Name
 	return out
 }

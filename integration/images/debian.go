@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -153,9 +154,7 @@ func (b *Builder) makeDebian(ctx context.Context, name, tarPath string, d debian
 		return err
 	}
 	add := map[string]string{"/etc/passwd": passwd, "/etc/group": groups}
-	for path, text := range d.add {
-		add[path] = text
-	}
+	maps.Copy(add, d.add)
 	for path, text := range add {
 		if err := addFile(root, path, text); err != nil {
 			return err

@@ -6,6 +6,7 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -60,9 +61,7 @@ const tick = 5 * time.Millisecond
 
 // Run sends requests until ctx ends, and returns when all responses have arrived.
 func Run(ctx context.Context, c Config) Report {
-	if c.Timeout == 0 {
-		c.Timeout = 15 * time.Second
-	}
+	c.Timeout = cmp.Or(c.Timeout, 15*time.Second)
 	g := &generator{cfg: c, client: &http.Client{Timeout: c.Timeout, Transport: &http.Transport{
 		DisableKeepAlives: !c.KeepAlive, MaxIdleConnsPerHost: c.Workers,
 		DialContext: (&net.Dialer{Timeout: c.Timeout}).DialContext,

@@ -78,7 +78,11 @@ secrets:
 examples:
 integration:
 agent/ctxtime:
+agent/internal/usage:
 agent/userns:
+internal/jsonfile:
+internal/keyheap:
+internal/wakeup:
 secrets/durable:
 internal/house:
 internal/ownapi: agent/access raft/state
@@ -92,9 +96,11 @@ dist:
 integration/bench: mesh netstack
 `)
 
-// leaves are small rooms without imports: waiting with a context, user namespaces, and files that survive a crash. The
-// value is the folder whose rooms may import them, empty for all.
-var leaves = map[string]string{"agent/ctxtime": "agent", "agent/userns": "agent", "secrets/durable": ""}
+// leaves are small rooms that import no other. The value is the folder whose rooms may import them, empty for all.
+var leaves = map[string]string{
+	"agent/ctxtime": "", "agent/internal/usage": "agent", "agent/userns": "agent", "internal/jsonfile": "",
+	"internal/keyheap": "", "internal/wakeup": "", "secrets/durable": "",
+}
 
 func mayImport(from, to string) bool {
 	above, leaf := leaves[to]

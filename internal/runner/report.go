@@ -2,15 +2,15 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/jsonfile"
 )
 
 // slowest is how many of the slowest tests the report lists.
@@ -55,11 +55,7 @@ func load(dir string) ([]stage, error) {
 	}
 	stages := make([]stage, len(files))
 	for i, file := range files {
-		text, err := os.ReadFile(file)
-		if err == nil {
-			err = json.Unmarshal(text, &stages[i])
-		}
-		if err != nil {
+		if err := jsonfile.Read(file, &stages[i]); err != nil {
 			return nil, fmt.Errorf("read %s: %w", file, err)
 		}
 	}

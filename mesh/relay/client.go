@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -9,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 )
 
 const (
@@ -80,9 +83,7 @@ type Link struct {
 
 // NewClient returns a Client; Run starts it.
 func NewClient(cfg ClientConfig) *Client {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	c := &Client{cfg: cfg, in: make(chan Datagram, received)}
 	c.refresh, c.retry = make(chan struct{}, 1), make(chan struct{})
 	c.links.Store(&[]*Link{})
@@ -97,10 +98,7 @@ func (c *Client) Received() <-chan Datagram { return c.in }
 
 // Refresh says that ClientConfig.Relays may return other addresses now.
 func (c *Client) Refresh() {
-	select {
-	case c.refresh <- struct{}{}:
-	default:
-	}
+	wakeup.Send(c.refresh)
 }
 
 // Check says that the network may have changed. Relays without a connection are tried at once, and each connection

@@ -14,6 +14,8 @@ import (
 
 	"github.com/miekg/dns"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 )
 
 // Port is the port of name servers.
@@ -161,7 +163,7 @@ func (s *Server) serveUDP(ctx context.Context, pc net.PacketConn) {
 // isFinal reports whether a socket has ended with err. After other errors it waits a little.
 func isFinal(ctx context.Context, err error) bool {
 	return ctx.Err() != nil || errors.Is(err, net.ErrClosed) || errors.Is(err, os.ErrDeadlineExceeded) ||
-		!pause(ctx, acceptPause)
+		ctxtime.Sleep(ctx, acceptPause) != nil
 }
 
 // respond returns the reply to a datagram. It returns nil for a datagram that gets none, and for a query that has to be
@@ -367,16 +369,4 @@ func clientOf(a net.Addr) netip.Addr {
 		return a.AddrPort().Addr().Unmap()
 	}
 	return netip.Addr{}
-}
-
-// pause waits for d. It returns false if ctx ended first.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
 }

@@ -185,8 +185,5 @@ var keys = porcupine.Model{
 }
 
 func named(value string) string {
-	if value == "" {
-		return "nothing"
-	}
-	return value
+	return cmp.Or(value, "nothing")
 }

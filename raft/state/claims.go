@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -124,10 +125,7 @@ func net(changes []Change) []Change {
 	at := make(map[id]int, len(changes))
 	out := make([]Change, 0, len(changes))
 	for _, c := range changes {
-		o := c.New
-		if o == nil {
-			o = c.Old
-		}
+		o := cmp.Or(c.New, c.Old)
 		k := id{o.Kind(), o.Key()}
 		if i, ok := at[k]; ok {
 			out[i].New = c.New
@@ -243,10 +241,7 @@ func serviceClaims(s *Service) ([]uniqueKey, error) {
 		if p.PublishedPort == 0 || !Ingress(p) {
 			continue
 		}
-		proto := p.Protocol
-		if proto == "" {
-			proto = swarm.PortConfigProtocolTCP
-		}
+		proto := cmp.Or(p.Protocol, swarm.PortConfigProtocolTCP)
 		out = append(out, uniqueKey{class: classPort, scope: string(proto),
 			name: strconv.FormatUint(uint64(p.PublishedPort), 10)})
 	}

@@ -1,6 +1,7 @@
 package assign
 
 import (
+	"cmp"
 	"maps"
 
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -18,10 +19,7 @@ func newDirty() *dirty {
 
 // note adds the object of a change, and the tasks in v whose rows depend on it.
 func (d *dirty) note(v state.View, c state.Change) {
-	object := c.New
-	if object == nil {
-		object = c.Old
-	}
+	object := cmp.Or(c.New, c.Old)
 	var tasks []*state.Task
 	switch o := object.(type) {
 	case *state.Task:

@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"encoding/json"
 	"errors"
 	"io"
 	"io/fs"
@@ -15,6 +16,15 @@ func WriteFile(path string, data []byte) error {
 		_, err := w.Write(data)
 		return err
 	})
+}
+
+// WriteJSON is WriteFile for the JSON form of v.
+func WriteJSON(path string, v any) error {
+	data, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return WriteFile(path, data)
 }
 
 // Write is like WriteFile, for content that is produced while it is written. After an error from content, which is

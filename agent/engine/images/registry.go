@@ -136,8 +136,7 @@ func Login(ctx context.Context, host string, o PullOptions) error {
 			return resp.Body.Close()
 		}
 	}
-	var answer *transport.Error
-	if errors.As(err, &answer) && answer.StatusCode == http.StatusUnauthorized {
+	if answer, ok := errors.AsType[*transport.Error](err); ok && answer.StatusCode == http.StatusUnauthorized {
 		return errdefs.ErrUnauthenticated.WithMessage(
 			"unauthorized: " + host + " does not accept this user and password")
 	}
@@ -291,8 +290,7 @@ func (w localWriter) Write(b []byte) (int, error) {
 
 // temporary reports whether a registry may answer the same request better next time.
 func temporary(err error) bool {
-	var answer *transport.Error
-	if errors.As(err, &answer) {
+	if answer, ok := errors.AsType[*transport.Error](err); ok {
 		return busy(answer.StatusCode) && answer.StatusCode != http.StatusTooManyRequests // wire has waited for that
 	}
 	var badURL *url.Error

@@ -2,6 +2,7 @@ package images
 
 import (
 	"archive/tar"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -105,9 +106,7 @@ func (p *packer) pack(entries []*entry, tags map[digest.Digest][]reference.Named
 		manifest := ocispec.Descriptor{MediaType: m.MediaType, Digest: id, Platform: &ocispec.Platform{
 			Architecture: e.Config.Architecture, OS: e.Config.OS, Variant: e.Config.Variant,
 		}}
-		if manifest.MediaType == "" {
-			manifest.MediaType = ocispec.MediaTypeImageManifest
-		}
+		manifest.MediaType = cmp.Or(manifest.MediaType, ocispec.MediaTypeImageManifest)
 		one := savedImage{Config: member(m.Config.Digest), RepoTags: []string{}, Layers: []string{}}
 		for _, l := range m.Layers {
 			one.Layers = append(one.Layers, member(l.Digest))

@@ -3,6 +3,7 @@ package images
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/gob"
 	"errors"
@@ -151,9 +152,7 @@ func (d *difference) add(name string, old, now *inode) error {
 // to be opaque: that takes extended attributes.
 func (d *difference) addFolder(s step, old, now *inode) error {
 	isNew := old == nil || !old.isDir() || s.Path == treeFiles
-	if old == nil {
-		old = &inode{}
-	}
+	old = cmp.Or(old, &inode{})
 	d.steps = append(d.steps, s)
 	count := len(d.steps)
 	names := slices.AppendSeq(slices.Collect(maps.Keys(old.children)), maps.Keys(now.children))

@@ -3,7 +3,6 @@ package shim
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -27,6 +26,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/supervisor"
 	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/internal/jsonfile"
 )
 
 // Command is the argument by which this program becomes a shim.
@@ -255,13 +255,9 @@ func (s *shim) command() (*exec.Cmd, *native.Config, error) {
 }
 
 // ReadBundle reads the OCI configuration of a container's last start.
-func ReadBundle(dir string) (*specs.Spec, error) {
-	data, err := os.ReadFile(filepath.Join(dir, BundleConfig))
-	if err != nil {
-		return nil, err
-	}
-	s := &specs.Spec{}
-	return s, json.Unmarshal(data, s)
+func ReadBundle(dir string) (s *specs.Spec, err error) {
+	err = jsonfile.Read(filepath.Join(dir, BundleConfig), &s)
+	return s, err
 }
 
 // gVisor's exit code for errors of its own, and how its message begins if it is about a start.
@@ -333,17 +329,7 @@ func (s *shim) runtimeError(code int) string {
 }
 
 // writeExit writes the exit file, whole.
-func writeExit(dir string, e Exit) error {
-	data, err := json.Marshal(e)
-	if err != nil {
-		return err
-	}
-	tmp := filepath.Join(dir, exitFile+".tmp")
-	if err := os.WriteFile(tmp, data, 0o600); err != nil {
-		return err
-	}
-	return os.Rename(tmp, filepath.Join(dir, exitFile))
-}
+func writeExit(dir string, e Exit) error { return jsonfile.Write(filepath.Join(dir, exitFile), e) }
 
 // wait waits for a group, but not for ever.
 func wait(g *sync.WaitGroup, d time.Duration) {

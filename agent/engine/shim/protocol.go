@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/engine/internal/supervisor"
+	"github.com/meshswarm/meshswarm/internal/jsonfile"
 )
 
 // Files in a container's folder.
@@ -106,20 +107,13 @@ type Subpath struct {
 
 // Write writes the spec into a container's folder.
 func (s Spec) Write(dir string) error {
-	data, err := json.Marshal(s)
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(filepath.Join(dir, specFile), data, 0o600)
+	return jsonfile.Write(filepath.Join(dir, specFile), s)
 }
 
 // ReadSpec reads the spec of the last start from a container's folder.
 func ReadSpec(dir string) (s Spec, err error) {
-	data, err := os.ReadFile(filepath.Join(dir, specFile))
-	if err != nil {
-		return s, err
-	}
-	return s, json.Unmarshal(data, &s)
+	err = jsonfile.Read(filepath.Join(dir, specFile), &s)
+	return s, err
 }
 
 // Exit is how a container ended.
@@ -137,11 +131,8 @@ type Exit struct {
 
 // ReadExit returns how the container of a folder ended; os.ErrNotExist if it has not.
 func ReadExit(dir string) (e Exit, err error) {
-	data, err := os.ReadFile(filepath.Join(dir, exitFile))
-	if err != nil {
-		return e, err
-	}
-	return e, json.Unmarshal(data, &e)
+	err = jsonfile.Read(filepath.Join(dir, exitFile), &e)
+	return e, err
 }
 
 // request is the first message of a connection. Descriptors come with it.

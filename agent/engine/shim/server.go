@@ -162,8 +162,7 @@ func (s *shim) runtime(args, after []string) ([]byte, int, error) {
 	}
 	cmd := exec.Command(s.spec.Runtime[0], slices.Concat(s.spec.Runtime[1:], args, []string{s.spec.ID}, after)...)
 	out, err := cmd.CombinedOutput()
-	var exited *exec.ExitError
-	if errors.As(err, &exited) {
+	if exited, ok := errors.AsType[*exec.ExitError](err); ok {
 		return out, native.Code(unix.WaitStatus(exited.Sys().(syscall.WaitStatus))), nil
 	}
 	return out, 0, err

@@ -8,11 +8,13 @@ import (
 	"strconv"
 	"sync/atomic"
 	"time"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 )
 
 // measure lets the traffic start, and then counts for spec.For: what is added to done, and the processor time.
 func measure(ctx context.Context, spec Spec, done *atomic.Int64) (Result, error) {
-	if err := pause(ctx, max(50*time.Millisecond, spec.For/5)); err != nil {
+	if err := ctxtime.Sleep(ctx, max(50*time.Millisecond, spec.For/5)); err != nil {
 		return Result{}, err
 	}
 	begin, cpu, err := time.Now(), 0.0, error(nil)
@@ -20,7 +22,7 @@ func measure(ctx context.Context, spec Spec, done *atomic.Int64) (Result, error)
 	if cpu, err = busy(); err != nil {
 		return Result{}, err
 	}
-	if err := pause(ctx, spec.For); err != nil {
+	if err := ctxtime.Sleep(ctx, spec.For); err != nil {
 		return Result{}, err
 	}
 	count := float64(done.Load() - before)
@@ -33,15 +35,6 @@ func measure(ctx context.Context, spec Spec, done *atomic.Int64) (Result, error)
 		return Result{}, fmt.Errorf("%s to %s: nothing moved in %v", spec.Kind, spec.Addr, spec.For)
 	}
 	return Result{Value: count / took, Count: count, CPU: end - cpu}, nil
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }
 
 // tick is the unit of times in /proc, the same on every Linux that Go supports.

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"html"
 	"io"
@@ -26,9 +27,7 @@ func (r Row) WriteSVG(w io.Writer) error {
 	for _, s := range r.Series {
 		most = max(most, SpreadOf(s.Values).High)
 	}
-	if most == 0 {
-		most = 1
-	}
+	most = cmp.Or(most, 1)
 	scale := (plotWidth - plotLabel - plotValue) / most
 	height := plotHeader + len(r.Series)*(plotBar+plotGap) + plotGap
 	better := "more is better"

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/integration/bench/harness"
 	"github.com/meshswarm/meshswarm/integration/bench/loads"
 	"github.com/meshswarm/meshswarm/integration/bench/report"
@@ -85,10 +86,8 @@ func settled(ctx context.Context, pid int) (float64, error) {
 		if time.Since(since) > 2*time.Second {
 			return now, nil
 		}
-		select {
-		case <-ctx.Done():
-			return 0, context.Cause(ctx)
-		case <-time.After(100 * time.Millisecond):
+		if err := ctxtime.Sleep(ctx, 100*time.Millisecond); err != nil {
+			return 0, err
 		}
 	}
 }

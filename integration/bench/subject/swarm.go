@@ -12,6 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/integration/bench/harness"
 	"github.com/meshswarm/meshswarm/integration/bench/peers"
 )
@@ -79,10 +80,8 @@ func (s *Swarm) removeAll() error {
 		if err != nil || len(tasks) == 0 {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, 50*time.Millisecond) != nil {
 			return fmt.Errorf("%d tasks are left", len(tasks))
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }
@@ -166,10 +165,8 @@ func (s *Swarm) Run(ctx context.Context, name, node string, ports map[uint32]uin
 			t.Service = made.ID
 			return t, nil
 		}
-		select {
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, 50*time.Millisecond) != nil {
 			return Task{}, fmt.Errorf("service %s: %w: %w", name, context.Cause(ctx), err)
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }

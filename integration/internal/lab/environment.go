@@ -29,10 +29,7 @@ const defaultBinary = "bin/meshswarm"
 func EngineHost(t testing.TB) string {
 	t.Helper()
 	skiptest.Program(t, "docker", "docker.io") // the labs use this client with every engine
-	host := os.Getenv(EnvEngine)
-	if host == "" {
-		host = client.DefaultDockerHost
-	}
+	host := cmp.Or(os.Getenv(EnvEngine), client.DefaultDockerHost)
 	c, err := client.NewClientWithOpts(client.WithHost(host), client.WithAPIVersionNegotiation())
 	if err == nil {
 		defer c.Close()

@@ -2,13 +2,13 @@ package lab
 
 import (
 	"bufio"
-	"bytes"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/prometheus/procfs"
 )
 
 // Parents returns the process IDs of the nodes.
@@ -51,15 +51,10 @@ func AgentOf(t *testing.T, parent int) int {
 
 // Children returns the IDs of the children of a process.
 func Children(parent int) (pids []int) {
-	all, _ := filepath.Glob("/proc/[0-9]*/stat")
-	for _, path := range all {
-		stat, _ := os.ReadFile(path)
-		var pid, of int
-		var state string
-		_, _ = fmt.Sscan(string(stat), &pid)
-		_, _ = fmt.Sscan(string(stat[bytes.LastIndexByte(stat, ')')+1:]), &state, &of)
-		if of == parent {
-			pids = append(pids, pid)
+	all, _ := procfs.AllProcs()
+	for _, p := range all {
+		if stat, err := p.Stat(); err == nil && stat.PPID == parent {
+			pids = append(pids, p.PID)
 		}
 	}
 	return pids

@@ -3,7 +3,6 @@ package lab
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -15,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/internal/jsonfile"
 )
 
 // tempPrefix begins the names of this run's network namespaces, and of its folders for nodes. Their paths are short,
@@ -62,9 +62,8 @@ func killNode(dir string) error {
 }
 
 func signalNode(dir string, sig syscall.Signal) bool {
-	b, err := os.ReadFile(filepath.Join(dir, "d", "lock"))
 	var owner struct{ PID int }
-	if err != nil || json.Unmarshal(b, &owner) != nil || owner.PID == 0 {
+	if jsonfile.Read(filepath.Join(dir, "d", "lock"), &owner) != nil || owner.PID == 0 {
 		return false
 	}
 	// Another process may have this ID by now.

@@ -2,7 +2,6 @@ package lab
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/jsonfile"
 )
 
 // SoleNode is a node that `up` has started, outside a lab.
@@ -81,12 +82,8 @@ func (n *SoleNode) Docker(stdin string, args ...string) (string, error) {
 // PID returns the ID of the node's process.
 func (n *SoleNode) PID(t *testing.T) int {
 	t.Helper()
-	b, err := os.ReadFile(filepath.Join(n.Dir, "d", "lock"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	var owner struct{ PID int }
-	if err := json.Unmarshal(b, &owner); err != nil {
+	if err := jsonfile.Read(filepath.Join(n.Dir, "d", "lock"), &owner); err != nil {
 		t.Fatal(err)
 	}
 	return owner.PID

@@ -87,11 +87,7 @@ func InstallFilters(dir string) error {
 			return fmt.Errorf("compile the filter of system calls: %w", err)
 		}
 	}
-	data, err := json.Marshal(programs)
-	if err != nil {
-		return err
-	}
-	return durable.WriteFile(path, data)
+	return durable.WriteJSON(path, programs)
 }
 
 // loadFilters gives gVisor the filters in the sentry's folder, if there are any.
