@@ -2,7 +2,8 @@
 //
 //	meshswarm-linux-ARCH      the static program, for each architecture
 //	*.deb, *.rpm              the program, manual pages, completions, and units of systemd for the system and accounts
-//	meshswarm-image.tar       an OCI image with the program alone, for all architectures
+//	meshswarm-image.tar       an OCI image with the binary and the notices, for all architectures
+//	NOTICES.txt               the licences of the project, of Go, and of the linked modules; also in the packages
 //	install.sh                installs the program without a package
 //	SHA256SUMS, its .sig      the checksums of all these, signed with an SSH key if one is given
 //

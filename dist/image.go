@@ -42,7 +42,8 @@ func (r release) writeImage(archs []string) error {
 
 func (r release) image(arch string) (v1.Image, error) {
 	file := filepath.Join(r.work, arch+".tar")
-	if err := r.tar(file, "--transform=s/.*/meshswarm/", program(arch)); err != nil {
+	err := r.tar(file, "--transform=s/-linux-.*//", "-C", out, filepath.Base(program(arch)), noticesFile)
+	if err != nil {
 		return nil, err
 	}
 	layer, err := tarball.LayerFromFile(file, tarball.WithMediaType(types.OCILayer), tarball.WithCompressedCaching)

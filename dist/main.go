@@ -67,6 +67,11 @@ func write(archs []string, version, key string) error {
 		if err != nil {
 			return err
 		}
+	}
+	if err := writeNotices(archs); err != nil {
+		return err
+	}
+	for _, arch := range archs {
 		if err := errors.Join(r.writePackage("deb", arch), r.writePackage("rpm", arch)); err != nil {
 			return err
 		}

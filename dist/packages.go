@@ -40,6 +40,7 @@ func (r release) writePackage(format, arch string) error {
 	info.Contents = append(info.Contents, &files.Content{Destination: "/usr/share/doc/meshswarm", Type: files.TypeDir,
 		FileInfo: &files.ContentFileInfo{Mode: 0o755, MTime: r.time}})
 	add("LICENSE", "/usr/share/doc/meshswarm/copyright", 0o644)
+	add(out+"/"+noticesFile, "/usr/share/doc/meshswarm/"+noticesFile, 0o644)
 	add(r.work+"/man1/*", "/usr/share/man/man1/", 0o644)
 	add(r.work+"/bash", "/usr/share/bash-completion/completions/meshswarm", 0o644)
 	add(r.work+"/zsh", "/usr/share/zsh/"+zsh+"/_meshswarm", 0o644)

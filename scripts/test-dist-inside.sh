@@ -56,6 +56,7 @@ before=$(traces)
 echo "the package"
 dpkg --install /srv/dist/*.deb
 test -s /usr/share/man/man1/meshswarm-up.1.gz
+cmp /srv/dist/NOTICES.txt /usr/share/doc/meshswarm/NOTICES.txt
 integration "$@"
 data='/home/user/100% of it'
 says 'no node has run' ! user meshswarm boot on
@@ -84,6 +85,7 @@ no_trace
 echo "the package for rpm"
 rpm --install /srv/dist/*.rpm
 rpm --verify meshswarm
+cmp /srv/dist/NOTICES.txt /usr/share/doc/meshswarm/NOTICES.txt
 test -s /usr/share/man/man1/meshswarm-up.1.gz
 says created user meshswarm up --detach --listen-addr 127.0.0.1 --data-dir "$data"
 serve 1

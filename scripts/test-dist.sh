@@ -28,6 +28,11 @@ tar -xf "$clean" -C "$root" --exclude './dev/*'
 ssh-keygen -q -t ed25519 -N '' -f "$dir/key"
 make --no-print-directory dist ARCHS="$(go env GOARCH)" KEY="$dir/key"
 cp -r bin/dist "$dir/key.pub" scripts/test-dist-inside.sh "$root/srv/"
+# The notices name Go and each module in the binary.
+go version -m bin/meshswarm | awk '$1 == "dep" { print $2, $3 }' | cat - <(echo "Go's standard library") |
+  while read -r module; do
+    grep -qF "==== $module: " bin/dist/NOTICES.txt || { echo "NOTICES.txt lacks $module" && exit 1; }
+  done
 # Another version to upgrade to, with the number that TestHandover expects.
 program=meshswarm-linux-$(go env GOARCH)
 CGO_ENABLED=0 go build -trimpath -ldflags '-s -w -X main.version=99.0.0' -o "$root/srv/next/$program" ./cmd/meshswarm

@@ -79,7 +79,7 @@ tagged() {
 
 other_modules() {
   local failed=0
-  (cd dist && go build -o /dev/null .) || failed=1
+  (cd dist && gotest .) || failed=1
   (cd integration/bench && go build ./... && gotest ./...) || failed=1
   (cd sched/swarmkitbench && go test -vet=off -run '^$' -bench /1000x1000-service -benchtime 1x) || failed=1
   return $failed
