@@ -63,8 +63,7 @@ func (c *stackPacketConn) tryRead(b []byte) (int, netip.AddrPort, error) {
 func (c *stackPacketConn) send(b []byte, to netip.AddrPort) error {
 	var opts tcpip.WriteOptions
 	if to.IsValid() {
-		full := fullAddr(to)
-		opts.To = &full
+		opts.To = new(fullAddr(to))
 	}
 	var r bytes.Reader
 	r.Reset(b)

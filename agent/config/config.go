@@ -4,6 +4,7 @@
 package config
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -203,9 +204,7 @@ func NewSettings(c Config) (Settings, error) {
 	if c.DataDir == "" || c.Socket == "" {
 		return s, errors.New("a node needs a data directory and a socket path")
 	}
-	if s.Logger == nil {
-		s.Logger = slog.New(slog.DiscardHandler)
-	}
+	s.Logger = cmp.Or(s.Logger, slog.New(slog.DiscardHandler))
 	if s.Hostname == "" {
 		name, err := os.Hostname()
 		if err != nil {
@@ -213,16 +212,12 @@ func NewSettings(c Config) (Settings, error) {
 		}
 		s.Hostname, s.MachineName = name, true
 	}
-	if s.ElectionTimeout == 0 {
-		s.ElectionTimeout = DefaultElectionTimeout
-	}
+	s.ElectionTimeout = cmp.Or(s.ElectionTimeout, DefaultElectionTimeout)
 	if s.ElectionTimeout < minElectionTimeout || s.ElectionTimeout > maxElectionTimeout {
 		return s, fmt.Errorf("--election-timeout %s: write a time from %s to %s", s.ElectionTimeout,
 			minElectionTimeout, maxElectionTimeout)
 	}
-	if s.EngineTimeout == 0 {
-		s.EngineTimeout = DefaultEngineTimeout
-	}
+	s.EngineTimeout = cmp.Or(s.EngineTimeout, DefaultEngineTimeout)
 	if s.EngineTimeout < minEngineTimeout {
 		return s, fmt.Errorf("--engine-timeout %s: write a time of at least %s", s.EngineTimeout, minEngineTimeout)
 	}
@@ -284,9 +279,7 @@ func NewSettings(c Config) (Settings, error) {
 	if err := checkResources(c.GenericResources); err != nil {
 		return s, err
 	}
-	if s.SubnetSize == 0 {
-		s.SubnetSize = manager.DefaultSubnetSize
-	}
+	s.SubnetSize = cmp.Or(s.SubnetSize, manager.DefaultSubnetSize)
 	if s.SubnetSize < 8 || s.SubnetSize > 29 {
 		return s, fmt.Errorf("--default-addr-pool-mask-length %d: write a length from 8 to 29", s.SubnetSize)
 	}

@@ -255,7 +255,7 @@ func (t *term) reconcile(ctx context.Context, id string, force bool) (moved bool
 func (t *term) setProblem(ctx context.Context, id string, err error) error {
 	text := ""
 	if err != nil {
-		text = clean(err.Error())
+		text = state.Clip(err.Error(), maxText)
 	}
 	return t.change(ctx, id, func(c *state.ClusterVolume) bool {
 		changed := c.Problem != text

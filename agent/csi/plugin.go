@@ -7,13 +7,14 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
+
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const (
@@ -63,7 +64,8 @@ func (p Plugin) call(
 	}
 	defer conn.Close()
 	if err := do(ctx, conn); err != nil {
-		return &Error{Plugin: p.Name, What: what, Code: status.Code(err), text: clean(status.Convert(err).Message())}
+		text := state.Clip(status.Convert(err).Message(), maxText)
+		return &Error{Plugin: p.Name, What: what, Code: status.Code(err), text: text}
 	}
 	return nil
 }
@@ -98,19 +100,6 @@ func (e *Error) Temporary() bool {
 func isCode(err error, list ...codes.Code) bool {
 	var e *Error
 	return errors.As(err, &e) && slices.Contains(list, e.Code)
-}
-
-// clean prepares a plugin's text to be stored and shown.
-func clean(s string) string {
-	if len(s) > maxText {
-		s = s[:maxText] + "…"
-	}
-	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) {
-			return ' '
-		}
-		return r
-	}, strings.ToValidUTF8(s, ""))
 }
 
 // driverName returns a plugin's name without Docker's default tag, for comparisons.

@@ -34,3 +34,19 @@ func TestSleep(t *testing.T) {
 		})
 	}
 }
+
+func TestTicks(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 3500*time.Millisecond)
+		defer cancel()
+		start, n := time.Now(), 0
+		for now := range ctxtime.Ticks(ctx, time.Second) {
+			if n++; now.Sub(start) != time.Duration(n)*time.Second {
+				t.Errorf("tick %d came after %v", n, now.Sub(start))
+			}
+		}
+		if n != 3 || time.Since(start) != 3500*time.Millisecond {
+			t.Errorf("the loop ended after %d ticks and %v", n, time.Since(start))
+		}
+	})
+}

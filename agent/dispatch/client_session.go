@@ -370,7 +370,7 @@ func (b *reverseBody) Close() (err error) {
 
 // headerText replaces what a header cannot contain.
 func headerText(s string) string {
-	out := []byte(clip(s, maxText))
+	out := []byte(state.Clip(s, maxText))
 	for i, c := range out {
 		if c < ' ' || c > '~' {
 			out[i] = ' '

@@ -59,7 +59,7 @@ func (d *Dispatcher) ServeContent(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		if !errors.Is(err, rpc.ErrNotFound) {
 			d.refuse(peer.NodeID, "content", "node asked for a secret or config that is not for it",
-				"task", clip(req.TaskID, 64), "err", err)
+				"task", state.Clip(req.TaskID, 64), "err", err)
 		}
 		rpc.WriteError(w, err)
 		return
@@ -80,7 +80,8 @@ func granted(v state.View, node string, req ContentRequest) (Content, error) {
 	t := v.Task(req.TaskID)
 	if t == nil || t.NodeID != node || state.Terminal(t.Status.State) ||
 		state.Rank(t.DesiredState) > state.Rank(swarm.TaskStateComplete) {
-		return Content{}, rpc.ErrForbidden.With("task %q is not one that this node should run", clip(req.TaskID, 64))
+		return Content{}, rpc.ErrForbidden.With("task %q is not one that this node should run",
+			state.Clip(req.TaskID, 64))
 	}
 	if req.Kind == state.KindVolume {
 		return grantedVolume(v, t, req.ID)

@@ -96,7 +96,7 @@ func (s *session) noteCopy(text string) {
 // copyError is what a node reports that was refused because of the one at addr.
 func copyError(addr string) error {
 	return fmt.Errorf("%w, at %s: was this one cloned from it? To make this machine a new node, run `meshswarm leave "+
-		"--force` here, then join again", ErrCopy, clip(addr, maxText))
+		"--force` here, then join again", ErrCopy, state.Clip(addr, maxText))
 }
 
 // CheckControlAddr returns an error if a manager has a living session with this one, in which it gives another control

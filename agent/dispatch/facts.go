@@ -107,9 +107,9 @@ func (f *Facts) check() error {
 		return errors.New("mesh key: not a WireGuard public key")
 	}
 	for k, v := range f.PortErrors {
-		f.PortErrors[k] = clip(v, maxText)
+		f.PortErrors[k] = state.Clip(v, maxText)
 	}
-	f.EngineError, f.StartError = clip(f.EngineError, maxText), clip(f.StartError, maxText)
+	f.EngineError, f.StartError = state.Clip(f.EngineError, maxText), state.Clip(f.StartError, maxText)
 	return nil
 }
 
@@ -122,21 +122,6 @@ func isMeshKey(text string) bool {
 	key, err := base64.StdEncoding.DecodeString(text)
 	return err == nil && len(key) == meshKeySize && !bytes.Equal(key, make([]byte, meshKeySize)) &&
 		base64.StdEncoding.EncodeToString(key) == text
-}
-
-// clip shortens a text from another machine to n bytes, and replaces control characters, so that it can be stored and
-// shown in a terminal.
-func clip(s string, n int) string {
-	more := ""
-	if len(s) > n {
-		s, more = s[:n], "…"
-	}
-	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) {
-			return ' '
-		}
-		return r
-	}, strings.ToValidUTF8(s, "")) + more
 }
 
 // register stores the node's facts, and that it is ready, if the store differs.

@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync"
 
@@ -55,10 +56,7 @@ func (o *outbox) take() (batch uint64, statuses []TaskStatus) {
 	if o.awaitingAck || len(o.latest) == 0 {
 		return 0, nil
 	}
-	ids := make([]string, 0, len(o.latest))
-	for id := range o.latest {
-		ids = append(ids, id)
-	}
+	ids := slices.Collect(maps.Keys(o.latest))
 	slices.SortFunc(ids, func(a, b string) int { return cmp.Compare(o.latest[a].gen, o.latest[b].gen) })
 	o.inFlight = map[string]uint64{}
 	size := 0

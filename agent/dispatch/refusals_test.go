@@ -112,7 +112,7 @@ func TestClip(t *testing.T) {
 		{"a\xffb", 100, "ab"},
 		{"\u009b31m", 100, " 31m"},
 	} {
-		if got := clip(tt.in, tt.n); got != tt.want {
+		if got := state.Clip(tt.in, tt.n); got != tt.want {
 			t.Errorf("clip(%q, %d) = %q, want %q", tt.in, tt.n, got, tt.want)
 		}
 	}

@@ -127,7 +127,7 @@ func (t *term) endReverse(node string) {
 func (t *term) refuseReverse(node string, no openRefusal) {
 	if r := t.claimReverse(no.ID, node); r != nil {
 		t.endReverse(node)
-		r.result <- reverseResult{err: fmt.Errorf("node %s: %s", node, clip(no.Message, maxStatusText))}
+		r.result <- reverseResult{err: fmt.Errorf("node %s: %s", node, state.Clip(no.Message, maxStatusText))}
 	}
 }
 
@@ -229,7 +229,7 @@ func (c *reverseConn) Read(p []byte) (int, error) {
 	n, err := c.r.Body.Read(p)
 	if errors.Is(err, io.EOF) {
 		if text := c.r.Trailer.Get(errorTrailer); text != "" {
-			err = errors.New(clip(text, maxStatusText))
+			err = errors.New(state.Clip(text, maxStatusText))
 		}
 	}
 	return n, err

@@ -196,7 +196,8 @@ func (t *term) batchOf(reports []report) state.Batch {
 			}
 			next, verdict := accept(task, r.node, st.Status)
 			if verdict == verdictForeign {
-				t.refuse(r.node, "status", "status refused: the task is not of this node", "task", clip(st.TaskID, 64))
+				t.refuse(r.node, "status", "status refused: the task is not of this node",
+					"task", state.Clip(st.TaskID, 64))
 			}
 			if verdict != verdictNews {
 				t.metrics.dropped.WithLabelValues(string(verdict)).Inc()
@@ -267,10 +268,10 @@ func accept(task *state.Task, node string, st swarm.TaskStatus) (*state.Task, ve
 
 // trim shortens what a node puts into the store.
 func trim(st swarm.TaskStatus) swarm.TaskStatus {
-	st.Message, st.Err = clip(st.Message, maxStatusText), clip(st.Err, maxStatusText)
+	st.Message, st.Err = state.Clip(st.Message, maxStatusText), state.Clip(st.Err, maxStatusText)
 	if c := st.ContainerStatus; c != nil {
 		c := *c
-		c.ContainerID = clip(c.ContainerID, 128)
+		c.ContainerID = state.Clip(c.ContainerID, 128)
 		st.ContainerStatus = &c
 	}
 	if len(st.PortStatus.Ports) > maxPorts {

@@ -56,5 +56,5 @@ func (s *clientSession) openSource(ctx context.Context, o openRequest) (io.ReadC
 		return io.NopCloser(bytes.NewReader(text)), err
 	}
 	return nil, fmt.Errorf("this node does not support %q streams: its meshswarm is another version than the manager's",
-		clip(o.Kind, 64))
+		state.Clip(o.Kind, 64))
 }

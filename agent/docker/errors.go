@@ -40,14 +40,10 @@ func wrap(doing string, err error) error {
 
 // away reports whether the engine did not answer, as opposed to an answer with an error.
 func away(err error) bool {
-	var netErr net.Error
-	switch {
-	case client.IsErrConnectionFailed(err), cerrdefs.IsUnavailable(err), errors.As(err, &netErr),
-		errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, context.DeadlineExceeded),
-		errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE), errors.Is(err, syscall.ECONNREFUSED):
-		return true
-	}
-	return false
+	_, network := errors.AsType[net.Error](err)
+	return network || client.IsErrConnectionFailed(err) || cerrdefs.IsUnavailable(err) ||
+		errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, context.DeadlineExceeded) ||
+		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNREFUSED)
 }
 
 // deniedPull matches what engines say when a registry wants a login. The errors of a pull come as text alone.

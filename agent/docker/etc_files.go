@@ -102,7 +102,6 @@ func (c *controller) writeEtcFiles(ctx context.Context, spec *swarm.ContainerSpe
 func (c *controller) hosts(ctx context.Context, spec *swarm.ContainerSpec) (string, error) {
 	var b strings.Builder
 	b.WriteString("127.0.0.1\tlocalhost\n")
-	var own netip.Addr
 	six := false
 	for _, a := range c.task.Task.Networks {
 		for _, p := range a.Addresses {
@@ -112,9 +111,6 @@ func (c *controller) hosts(ctx context.Context, spec *swarm.ContainerSpec) (stri
 	devices, err := c.devices()
 	if err != nil {
 		return "", err
-	}
-	if len(devices) > 0 {
-		own = devices[0].Addrs[0].Addr()
 	}
 	if six {
 		b.WriteString("::1\tlocalhost ip6-localhost ip6-loopback\nfe00::0\tip6-localnet\n" +
@@ -134,8 +130,8 @@ func (c *controller) hosts(ctx context.Context, spec *swarm.ContainerSpec) (stri
 			fmt.Fprintf(&b, "%s\t%s\n", fields[0], name)
 		}
 	}
-	if own.IsValid() {
-		fmt.Fprintf(&b, "%s\t%s\n", own, c.hostname(spec))
+	if len(devices) > 0 {
+		fmt.Fprintf(&b, "%s\t%s\n", devices[0].Addrs[0].Addr(), c.hostname(spec))
 	}
 	return b.String(), nil
 }

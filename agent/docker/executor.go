@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -176,12 +177,11 @@ func (e *Executor) Describe(ctx context.Context) (swarm.NodeDescription, error) 
 		info = fresh
 	}
 	d := swarm.NodeDescription{
-		Hostname:  e.cfg.Hostname,
+		Hostname:  cmp.Or(e.cfg.Hostname, info.Name),
 		Platform:  swarm.Platform{Architecture: info.Architecture, OS: info.OSType},
 		Resources: swarm.Resources{NanoCPUs: int64(info.NCPU) * 1e9, MemoryBytes: info.MemTotal},
 		Engine:    swarm.EngineDescription{EngineVersion: info.ServerVersion, Labels: map[string]string{}},
 	}
-	d.Hostname = cmp.Or(d.Hostname, info.Name)
 	for _, l := range info.Labels {
 		k, v, _ := strings.Cut(l, "=")
 		d.Engine.Labels[k] = v
@@ -225,12 +225,7 @@ func (e *Executor) Leftovers(ctx context.Context) ([]string, error) {
 	for _, entry := range entries {
 		found[entry.Name()] = true
 	}
-	var ids []string
-	for id := range found {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
-	return ids, nil
+	return slices.Sorted(maps.Keys(found)), nil
 }
 
 // Remove implements task.Executor.

@@ -242,8 +242,7 @@ func (c *controller) removeSandbox(ctx context.Context) error {
 		if engine, err := c.e.engine(ctx); err != nil {
 			return err
 		} else if engine.Podman && !c.isAttachment {
-			now := 0
-			if err := c.e.api.ContainerStop(ctx, found.ID, container.StopOptions{Timeout: &now}); err != nil {
+			if err := c.e.api.ContainerStop(ctx, found.ID, container.StopOptions{Timeout: new(0)}); err != nil {
 				return wrap("stop sandbox", err)
 			}
 			return c.e.removeDir(c.id)
@@ -271,8 +270,7 @@ func (c *controller) devices() ([]sandbox.DeviceSpec, error) {
 		if !ok {
 			return nil, task.Temporary(fmt.Errorf("network %s is not known to this node yet", a.NetworkID))
 		}
-		d := sandbox.DeviceSpec{NetworkID: a.NetworkID, Addrs: a.Addresses, MTU: n.MTU}
-		d.MTU = cmp.Or(d.MTU, c.e.cfg.MTU)
+		d := sandbox.DeviceSpec{NetworkID: a.NetworkID, Addrs: a.Addresses, MTU: cmp.Or(n.MTU, c.e.cfg.MTU)}
 		d.Gateways = gateways(a.Addresses, n.Gateways)
 		for _, p := range n.Subnets {
 			if !slices.ContainsFunc(a.Addresses, func(own netip.Prefix) bool { return p.Contains(own.Addr()) }) {
@@ -322,13 +320,12 @@ func gateways(addrs []netip.Prefix, all []netip.Addr) []netip.Addr {
 // sandboxConfig sets NetworkDisabled: then the engine creates an empty network namespace and does not touch it. That
 // takes half the time of the engine's network "none".
 func (c *controller) sandboxConfig(image string, spec *swarm.ContainerSpec) *container.Config {
-	stop := 2
 	return &container.Config{
 		Image:           image,
 		Hostname:        c.hostname(spec),
 		NetworkDisabled: true,
 		StopSignal:      "SIGTERM",
-		StopTimeout:     &stop,
+		StopTimeout:     new(2),
 		User:            "0:0",
 		Labels: map[string]string{
 			state.LabelSwarm:   c.e.cfg.SwarmID,
@@ -345,9 +342,8 @@ var sandboxCaps = []string{
 }
 
 func (c *controller) sandboxHostConfig(spec *swarm.ContainerSpec, s sandbox.Spec, tun bool) *container.HostConfig {
-	off := false
 	h := &container.HostConfig{
-		NetworkMode: "none", ReadonlyRootfs: true, Init: &off,
+		NetworkMode: "none", ReadonlyRootfs: true, Init: new(false),
 		CapDrop: []string{"ALL"}, CapAdd: sandboxCaps,
 		SecurityOpt: []string{"no-new-privileges", "label=disable"},
 		LogConfig: container.LogConfig{
@@ -367,10 +363,7 @@ func (c *controller) sandboxHostConfig(spec *swarm.ContainerSpec, s sandbox.Spec
 
 // hostname returns the task's host name: that of the spec, or the first 12 characters of the task's ID.
 func (c *controller) hostname(spec *swarm.ContainerSpec) string {
-	if spec.Hostname != "" {
-		return spec.Hostname
-	}
-	return c.id[:min(len(c.id), 12)]
+	return cmp.Or(spec.Hostname, c.id[:min(len(c.id), 12)])
 }
 
 // lowPorts is the sysctl that lets programs without root listen on all ports, in a network namespace that belongs to

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
@@ -128,8 +127,7 @@ func (c *controller) containerConfig(s *swarm.ContainerSpec) *container.Config {
 		Cmd:         s.Args,
 	}
 	if s.StopGracePeriod != nil {
-		seconds := int((*s.StopGracePeriod + time.Second - 1) / time.Second)
-		cfg.StopTimeout = &seconds
+		cfg.StopTimeout = new(graceOf(s))
 	}
 	return cfg
 }

@@ -44,14 +44,8 @@ func networkStats(root fs.FS, pid int) map[string]container.NetworkStats {
 			n[i], _ = strconv.ParseUint(f[i], 10, 64)
 		}
 		out[name] = container.NetworkStats{
-			RxBytes:   n[0],
-			RxPackets: n[1],
-			RxErrors:  n[2],
-			RxDropped: n[3],
-			TxBytes:   n[8],
-			TxPackets: n[9],
-			TxErrors:  n[10],
-			TxDropped: n[11],
+			RxBytes: n[0], RxPackets: n[1], RxErrors: n[2], RxDropped: n[3],
+			TxBytes: n[8], TxPackets: n[9], TxErrors: n[10], TxDropped: n[11],
 		}
 	}
 	return out

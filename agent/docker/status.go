@@ -20,8 +20,7 @@ func (c *controller) Status(ctx context.Context) (*swarm.ContainerStatus, error)
 	if err != nil || found == nil {
 		return nil, err
 	}
-	st := statusOf(found)
-	return &st, nil
+	return new(statusOf(found)), nil
 }
 
 func statusOf(found *container.InspectResponse) swarm.ContainerStatus {

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,7 +35,7 @@ func findSystemd() systemd {
 	uid := os.Getuid()
 	socket, group := "/run/systemd/private", "/sys/fs/cgroup"
 	if uid != 0 {
-		socket = filepath.Join(runtimeDir(), "systemd/private")
+		socket = filepath.Join(cmp.Or(os.Getenv("XDG_RUNTIME_DIR"), fmt.Sprint("/run/user/", uid)), "systemd/private")
 		group += fmt.Sprintf("/user.slice/user-%d.slice/user@%d.service", uid, uid)
 	}
 	data, err := os.ReadFile(filepath.Join(group, "cgroup.controllers"))
@@ -42,13 +43,6 @@ func findSystemd() systemd {
 		return systemd{}
 	}
 	return systemd{socket: socket, controllers: strings.Fields(string(data))}
-}
-
-func runtimeDir() string {
-	if dir := os.Getenv("XDG_RUNTIME_DIR"); dir != "" {
-		return dir
-	}
-	return fmt.Sprintf("/run/user/%d", os.Getuid())
 }
 
 // has reports whether containers can be limited by a controller.

@@ -74,8 +74,6 @@ type ctr struct {
 	imageInUse func()
 }
 
-func (c *ctr) isRunning() bool { return c.Running }
-
 func (c *ctr) shim() shim.Client { return shim.Client{Dir: c.dir} }
 
 func newID() string {

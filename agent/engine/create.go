@@ -23,6 +23,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 )
 
+// validName matches the names of containers and volumes.
 var validName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]+$`)
 
 // isSandbox reports whether an image is this program's own, for the sandboxes of tasks. It needs no store.

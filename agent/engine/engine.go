@@ -149,7 +149,7 @@ func (e *Engine) Run(ctx context.Context) error {
 	e.mu.Lock()
 	e.running, e.base = g, ctx
 	for _, c := range e.containers {
-		if c.isRunning() {
+		if c.Running {
 			e.followLocked(c)
 		}
 	}

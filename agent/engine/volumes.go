@@ -8,7 +8,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -57,8 +56,6 @@ type volumeRecord struct {
 	// Users are the IDs of containers that mount it.
 	Users []string `json:"users,omitempty"`
 }
-
-var volumeName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]+$`)
 
 func openVolumes(dir string) (*volumes, error) {
 	v := &volumes{dir: dir, memory: memoryDir(dir), all: map[string]*vol{}}
@@ -120,7 +117,7 @@ func (v *volumes) createLocked(r volumeRecord, driver string) (*vol, error) {
 	if x := v.all[r.Name]; x != nil {
 		return x, nil
 	}
-	if !volumeName.MatchString(r.Name) {
+	if !validName.MatchString(r.Name) {
 		return nil, errdefs.InvalidParameter(fmt.Errorf("%q includes invalid characters for a local volume name, only "+
 			"[a-zA-Z0-9][a-zA-Z0-9_.-] are allowed", r.Name))
 	}

@@ -13,8 +13,9 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 )
@@ -179,8 +180,7 @@ func (x *Exchange) copy(ctx context.Context, id string, report func(string)) (ow
 			}
 		}
 		if !busy && !slices.ContainsFunc(sources, func(a netip.Addr) bool { return tries[a] < maxTries }) {
-			last = cmp.Or(last, ErrNowhere)
-			return "", last
+			return "", cmp.Or(last, ErrNowhere)
 		}
 		if busy {
 			report("waiting for a node that has the image and is not busy giving it to others")
@@ -231,16 +231,12 @@ func (x *Exchange) holders(ctx context.Context, nodes []netip.Addr, id string) [
 
 // each calls do n times, several at a time, and waits for all calls.
 func each(n int, do func(i int)) {
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, maxRequests)
+	var g errgroup.Group
+	g.SetLimit(maxRequests)
 	for i := range n {
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			do(i)
-		})
+		g.Go(func() error { do(i); return nil })
 	}
-	wg.Wait()
+	_ = g.Wait()
 }
 
 // sizeOf returns the size of an image in the source's answer.

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 )
 
 // Kind is the kind of a device. It decides how packets are framed on the descriptor.
@@ -148,21 +149,11 @@ func (d DeviceSpec) Validate() error {
 
 // HasIPv6 reports whether any device has an IPv6 address.
 func (s Spec) HasIPv6() bool {
-	for _, d := range s.Devices {
-		if d.hasIPv6() {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(s.Devices, DeviceSpec.hasIPv6)
 }
 
 func (d DeviceSpec) hasIPv6() bool {
-	for _, a := range d.Addrs {
-		if a.Addr().Is6() {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(d.Addrs, func(a netip.Prefix) bool { return a.Addr().Is6() })
 }
 
 // subnetOf returns the device's address whose subnet contains g.

@@ -19,7 +19,7 @@ func since(now, before uint64) uint64 { return now - min(now, before) }
 func readMachine(root fs.FS, r *Report) {
 	cpu := usage.ReadCPU(root)
 	total, available, _ := usage.ReadMemory(root)
-	r.Cores, r.CPU, r.MemoryTotal, r.Memory = cpu.Cores, cpu.Busy, total, since(total, available)
+	r.Cores, r.CPU, r.MemoryTotal, r.Memory = uint16(cpu.Cores), cpu.Busy, total, since(total, available)
 }
 
 // readCgroup measures a container by its control group, of either version. It reports whether the container has one of

@@ -38,7 +38,7 @@ func (l *load) build(name string, s *types.ServiceConfig) *Build {
 	out := &Build{
 		Tag:        s.Image,
 		Alone:      s.Image == "",
-		Context:    b.Context,
+		Context:    cmp.Or(b.Context, l.dir),
 		Dockerfile: b.Dockerfile,
 		Inline:     b.DockerfileInline,
 		Target:     b.Target,
@@ -56,7 +56,6 @@ func (l *load) build(name string, s *types.ServiceConfig) *Build {
 	if out.Alone {
 		out.Tag = strings.ToLower(l.stack.Name+"-"+name) + ":latest" // as docker compose names it
 	}
-	out.Context = cmp.Or(out.Context, l.dir)
 	if len(b.Platforms) == 1 {
 		out.Platform = b.Platforms[0]
 	}

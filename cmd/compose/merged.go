@@ -298,11 +298,5 @@ func maplist(v any) []map[string]any {
 
 func submaps(v any) []map[string]any {
 	all, _ := v.(map[string]any)
-	var out []map[string]any
-	for _, one := range all {
-		if m, ok := one.(map[string]any); ok {
-			out = append(out, m)
-		}
-	}
-	return out
+	return maplist(slices.Collect(maps.Values(all)))
 }

@@ -149,20 +149,13 @@ func lastOfEach[T any](l *load, list []T, source func(T) string) []T {
 	return out
 }
 
-// target is the file of a secret or config in a container.
-type target struct {
-	name, uid, gid string
-	mode           os.FileMode
-}
-
 // fileTarget returns the target of a service's reference. Docker's defaults: the key as the file's name, root, readable
 // for all.
-func fileTarget(r types.FileReferenceConfig) target {
-	out := target{name: cmp.Or(r.Target, r.Source), uid: cmp.Or(r.UID, "0"), gid: cmp.Or(r.GID, "0"), mode: 0o444}
-	if r.Mode != nil {
-		out.mode = os.FileMode(*r.Mode)
+func fileTarget(r types.FileReferenceConfig) *swarm.SecretReferenceFileTarget {
+	return &swarm.SecretReferenceFileTarget{
+		Name: cmp.Or(r.Target, r.Source), UID: cmp.Or(r.UID, "0"), GID: cmp.Or(r.GID, "0"),
+		Mode: os.FileMode(*cmp.Or(r.Mode, new(types.FileMode(0o444)))),
 	}
-	return out
 }
 
 // decimalMode matches a mode that was probably meant to be octal: 400 is a decimal number in YAML, 0400 an octal one.
@@ -200,10 +193,9 @@ func (l *load) secretReferences(service string, list []types.ServiceSecretConfig
 				"under secrets, at the top level", service, r.Source)
 			continue
 		}
-		t := fileTarget(types.FileReferenceConfig(r))
 		out = append(out, &swarm.SecretReference{
 			SecretName: l.objectName(r.Source, types.FileObjectConfig(o)),
-			File:       &swarm.SecretReferenceFileTarget{Name: t.name, UID: t.uid, GID: t.gid, Mode: t.mode},
+			File:       fileTarget(types.FileReferenceConfig(r)),
 		})
 	}
 	sort.SliceStable(out, func(i, j int) bool { return out[i].SecretName < out[j].SecretName })
@@ -220,10 +212,9 @@ func (l *load) configReferences(service string, list []types.ServiceConfigObjCon
 				"under configs, at the top level", service, r.Source)
 			continue
 		}
-		t := fileTarget(types.FileReferenceConfig(r))
 		out = append(out, &swarm.ConfigReference{
 			ConfigName: l.objectName(r.Source, types.FileObjectConfig(o)),
-			File:       &swarm.ConfigReferenceFileTarget{Name: t.name, UID: t.uid, GID: t.gid, Mode: t.mode},
+			File:       (*swarm.ConfigReferenceFileTarget)(fileTarget(types.FileReferenceConfig(r))),
 		})
 	}
 	sort.SliceStable(out, func(i, j int) bool { return out[i].ConfigName < out[j].ConfigName })

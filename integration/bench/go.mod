@@ -8,6 +8,7 @@ require (
 	github.com/coredns/coredns v1.14.7
 	github.com/docker/docker v28.5.2+incompatible
 	github.com/miekg/dns v1.1.73
+	github.com/prometheus/procfs v0.22.0
 	golang.org/x/crypto v0.59.0
 	golang.org/x/sync v0.25.0
 	golang.org/x/sys v0.50.0
@@ -42,7 +43,6 @@ require (
 	github.com/prometheus/client_golang v1.25.0 // indirect
 	github.com/prometheus/client_model v0.6.3 // indirect
 	github.com/prometheus/common v0.72.0 // indirect
-	github.com/prometheus/procfs v0.22.0 // indirect
 	github.com/quic-go/qpack v0.6.0 // indirect
 	github.com/quic-go/quic-go v0.61.0 // indirect
 	go.opentelemetry.io/auto/sdk v1.2.1 // indirect

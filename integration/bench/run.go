@@ -135,7 +135,7 @@ func write(r *report.Report, dir string) error {
 			if err != nil {
 				return err
 			}
-			return r.WriteTable(w, ".")
+			return r.WriteTable(w, "") // without links: only this file is committed
 		},
 	}
 	for _, s := range r.Sections {

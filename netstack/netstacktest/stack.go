@@ -169,8 +169,7 @@ func (s *Stack) DialUDP(local, to netip.AddrPort) (*gonet.UDPConn, error) {
 		l, p = &f, proto(local.Addr())
 	}
 	if to.IsValid() {
-		f := full(to)
-		r = &f
+		r = new(full(to))
 	}
 	return gonet.DialUDP(s.stack, l, r, p)
 }

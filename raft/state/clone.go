@@ -7,73 +7,44 @@ import (
 )
 
 // Kind implements Object.
-func (c *Cluster) Kind() Kind { return KindCluster }
-
-// Kind implements Object.
-func (n *Node) Kind() Kind { return KindNode }
-
-// Kind implements Object.
-func (s *Service) Kind() Kind { return KindService }
-
-// Kind implements Object.
-func (r *Revision) Kind() Kind { return KindRevision }
-
-// Kind implements Object.
-func (t *Task) Kind() Kind { return KindTask }
-
-// Kind implements Object.
-func (n *Network) Kind() Kind { return KindNetwork }
-
-// Kind implements Object.
-func (s *Secret) Kind() Kind { return KindSecret }
-
-// Kind implements Object.
-func (c *Config) Kind() Kind { return KindConfig }
-
-// Kind implements Object.
+func (c *Cluster) Kind() Kind       { return KindCluster }
+func (n *Node) Kind() Kind          { return KindNode }
+func (s *Service) Kind() Kind       { return KindService }
+func (r *Revision) Kind() Kind      { return KindRevision }
+func (t *Task) Kind() Kind          { return KindTask }
+func (n *Network) Kind() Kind       { return KindNetwork }
+func (s *Secret) Kind() Kind        { return KindSecret }
+func (c *Config) Kind() Kind        { return KindConfig }
 func (c *ClusterVolume) Kind() Kind { return KindVolume }
 
 // Key implements Object.
-func (c *Cluster) Key() string { return ClusterKey }
-
-// Key implements Object.
-func (n *Node) Key() string { return n.ID }
-
-// Key implements Object.
-func (s *Service) Key() string { return s.ID }
-
-// Key implements Object.
-func (r *Revision) Key() string { return RevisionKey(r.ServiceID, r.SpecVersion) }
-
-// Key implements Object.
-func (t *Task) Key() string { return t.ID }
-
-// Key implements Object.
-func (n *Network) Key() string { return n.ID }
-
-// Key implements Object.
-func (s *Secret) Key() string { return s.ID }
-
-// Key implements Object.
-func (c *Config) Key() string { return c.ID }
-
-// Key implements Object.
+func (c *Cluster) Key() string       { return ClusterKey }
+func (n *Node) Key() string          { return n.ID }
+func (s *Service) Key() string       { return s.ID }
+func (r *Revision) Key() string      { return RevisionKey(r.ServiceID, r.SpecVersion) }
+func (t *Task) Key() string          { return t.ID }
+func (n *Network) Key() string       { return n.ID }
+func (s *Secret) Key() string        { return s.ID }
+func (c *Config) Key() string        { return c.ID }
 func (c *ClusterVolume) Key() string { return c.ID }
 
-// Clone returns a copy that shares nothing with c.
-func (c *Cluster) Clone() *Cluster { return deepClone(c) }
+// CloneObject implements Object.
+func (c *Cluster) CloneObject() Object       { return c.Clone() }
+func (n *Node) CloneObject() Object          { return n.Clone() }
+func (s *Service) CloneObject() Object       { return s.Clone() }
+func (r *Revision) CloneObject() Object      { return r.Clone() }
+func (t *Task) CloneObject() Object          { return t.Clone() }
+func (n *Network) CloneObject() Object       { return n.Clone() }
+func (s *Secret) CloneObject() Object        { return s.Clone() }
+func (c *Config) CloneObject() Object        { return c.Clone() }
+func (c *ClusterVolume) CloneObject() Object { return c.Clone() }
 
-// Clone returns a copy that shares nothing with s.
-func (s *Service) Clone() *Service { return deepClone(s) }
-
-// Clone returns a copy that shares nothing with r.
-func (r *Revision) Clone() *Revision { return deepClone(r) }
-
-// Clone returns a copy that shares nothing with c.
+// Clone returns a copy that shares nothing with the object.
+func (c *Cluster) Clone() *Cluster             { return deepClone(c) }
+func (s *Service) Clone() *Service             { return deepClone(s) }
+func (r *Revision) Clone() *Revision           { return deepClone(r) }
 func (c *ClusterVolume) Clone() *ClusterVolume { return deepClone(c) }
-
-// Clone returns a copy that shares nothing with n.
-func (n *Network) Clone() *Network { return deepClone(n) }
+func (n *Network) Clone() *Network             { return deepClone(n) }
 
 // Clone returns a copy that shares nothing with s but the content, which never changes.
 func (s *Secret) Clone() *Secret {
@@ -116,8 +87,7 @@ func (n *Node) Clone() *Node {
 func (t *Task) Clone() *Task {
 	c := *t
 	if t.Status.ContainerStatus != nil {
-		s := *t.Status.ContainerStatus
-		c.Status.ContainerStatus = &s
+		c.Status.ContainerStatus = new(*t.Status.ContainerStatus)
 	}
 	c.Status.PortStatus.Ports = slices.Clone(t.Status.PortStatus.Ports)
 	c.Networks = slices.Clone(t.Networks)
@@ -131,30 +101,6 @@ func (t *Task) Clone() *Task {
 	c.Volumes = slices.Clone(t.Volumes)
 	return &c
 }
-
-// CloneObject implements Object.
-func (c *Cluster) CloneObject() Object { return c.Clone() }
-
-// CloneObject implements Object.
-func (n *Node) CloneObject() Object { return n.Clone() }
-
-// CloneObject implements Object.
-func (s *Service) CloneObject() Object { return s.Clone() }
-
-// CloneObject implements Object.
-func (r *Revision) CloneObject() Object { return r.Clone() }
-
-// CloneObject implements Object.
-func (t *Task) CloneObject() Object { return t.Clone() }
-
-// CloneObject implements Object.
-func (n *Network) CloneObject() Object { return n.Clone() }
-
-// CloneObject implements Object.
-func (s *Secret) CloneObject() Object { return s.Clone() }
-
-// CloneObject implements Object.
-func (c *Config) CloneObject() Object { return c.Clone() }
 
 // deepClone copies everything that p points to, however Docker's spec types grow.
 func deepClone[T any](p *T) *T {
@@ -214,6 +160,3 @@ func deepen(v reflect.Value) {
 func plain(k reflect.Kind) bool {
 	return k <= reflect.Complex128 || k == reflect.String
 }
-
-// CloneObject implements Object.
-func (c *ClusterVolume) CloneObject() Object { return c.Clone() }

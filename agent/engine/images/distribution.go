@@ -23,10 +23,7 @@ func (s *Store) Distribution(
 		return out, err
 	}
 	defer repo.idle()
-	var m struct {
-		ocispec.Manifest
-		Manifests []ocispec.Descriptor `json:"manifests"`
-	}
+	var m manifestOrIndex
 	if err := json.Unmarshal(data, &m); err != nil {
 		return out, fmt.Errorf("read the manifest: %w", err)
 	}

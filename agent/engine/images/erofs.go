@@ -3,6 +3,7 @@ package images
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -133,12 +134,7 @@ func dirents(dir, parent *inode) []dirent {
 	for name, child := range dir.children {
 		list = append(list, dirent{name, child.inode})
 	}
-	slices.SortFunc(list, func(a, b dirent) int {
-		if a.name < b.name {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(list, func(a, b dirent) int { return cmp.Compare(a.name, b.name) })
 	return list
 }
 

@@ -34,8 +34,7 @@ func (s *Store) Import(
 		config.Platform = platforms.DefaultSpec()
 	}
 	if config.Created == nil {
-		now := time.Now().UTC()
-		config.Created = &now
+		config.Created = new(time.Now().UTC())
 	}
 	config.RootFS = ocispec.RootFS{Type: "layers", DiffIDs: []digest.Digest{plain.Digest()}}
 	config.History = append(config.History, ocispec.History{Created: config.Created, Comment: "Imported"})

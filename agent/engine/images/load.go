@@ -133,8 +133,7 @@ func (a *archive) read(in *tar.Reader) error {
 			return nil
 		}
 		if err != nil {
-			return invalid("this is no archive of images, or it is damaged: %v",
-				noEOF(err))
+			return invalid("this is no archive of images, or it is damaged: %v", noEOF(err))
 		}
 		if n >= maxMembers {
 			return fmt.Errorf("the archive has more than %d files", maxMembers)
@@ -154,8 +153,7 @@ func (a *archive) read(in *tar.Reader) error {
 		case tar.TypeSymlink:
 			a.links[name], err = inside(path.Join(path.Dir(name), h.Linkname))
 			if err != nil || path.IsAbs(h.Linkname) {
-				return invalid("the archive has a link %.200q to %.200q, out of "+
-					"itself", h.Name, h.Linkname)
+				return invalid("the archive has a link %.200q to %.200q, out of itself", h.Name, h.Linkname)
 			}
 		case tar.TypeLink:
 			if a.links[name], err = inside(h.Linkname); err != nil {
@@ -266,10 +264,7 @@ func nameOf(d ocispec.Descriptor) string {
 // resolve finds the manifest of the image for this machine, of which everything is in the archive. Without one, it
 // returns a platform for which there is an image.
 func (a *archive) resolve(d ocispec.Descriptor, depth int) (manifest digest.Digest, platform string) {
-	var m struct {
-		ocispec.Manifest
-		Manifests []ocispec.Descriptor `json:"manifests"`
-	}
+	var m manifestOrIndex
 	if depth > maxIndexes || a.s.document(d.Digest, &m) != nil {
 		return "", ""
 	}
@@ -313,8 +308,7 @@ func (a *archive) resolve(d ocispec.Descriptor, depth int) (manifest digest.Dige
 func (a *archive) describe(one savedImage, found []loadedImage) (digest.Digest, error) {
 	config, ok := a.file(one.Config)
 	if !ok {
-		return "", invalid("the archive lacks the configuration %.200q of %q",
-			one.Config, one.RepoTags)
+		return "", invalid("the archive lacks the configuration %.200q of %q", one.Config, one.RepoTags)
 	}
 	for _, f := range found {
 		if m, err := a.s.manifest(f.manifest); err == nil && m.Config.Digest == config.Digest {

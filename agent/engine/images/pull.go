@@ -109,8 +109,7 @@ func suits(e *entry, platform *ocispec.Platform) error {
 	}
 	match, want := matcher(platform)
 	if own := platforms.Normalize(e.Config.Platform); !match.Match(own) {
-		return invalid("the image is for %s, not for %s", platforms.Format(own),
-			want)
+		return invalid("the image is for %s, not for %s", platforms.Format(own), want)
 	}
 	return nil
 }
@@ -206,7 +205,7 @@ func (s *Store) unpack(
 	ctx context.Context, e *entry, m ocispec.Manifest, arrived []chan struct{}, progress Progress,
 ) error {
 	last := int64(0)
-	err := s.prepare(ctx, e, m, layerReady{
+	return s.prepare(ctx, e, m, layerReady{
 		wait: func(i int) error {
 			last = 0
 			select {
@@ -226,7 +225,6 @@ func (s *Store) unpack(
 			}
 		},
 	})
-	return err
 }
 
 // fetch gets a blob from the registry, unless the store has it or another operation is getting it.

@@ -20,6 +20,12 @@ import (
 // maxIndexes is how many indexes may be in each other.
 const maxIndexes = 3
 
+// manifestOrIndex is what a name in a registry or an archive leads to. It is an index if it has Manifests.
+type manifestOrIndex struct {
+	ocispec.Manifest
+	Manifests []ocispec.Descriptor `json:"manifests"`
+}
+
 // version returns the tag or digest of a name.
 func version(ref reference.Named) string {
 	if d, ok := ref.(reference.Digested); ok {
@@ -147,10 +153,7 @@ func (s *Store) choose(
 	ctx context.Context, op *operation, repo *repository, data []byte, platform *ocispec.Platform,
 ) (digest.Digest, ocispec.Manifest, error) {
 	for range maxIndexes {
-		var m struct {
-			ocispec.Manifest
-			Manifests []ocispec.Descriptor `json:"manifests"`
-		}
+		var m manifestOrIndex
 		if err := json.Unmarshal(data, &m); err != nil {
 			return "", m.Manifest, fmt.Errorf("read the manifest: %w", err)
 		}

@@ -291,15 +291,7 @@ func (s *Store) List() []Image {
 	for _, e := range s.images {
 		list = append(list, e.Image)
 	}
-	slices.SortFunc(list, func(a, b Image) int {
-		if c := b.Created.Compare(a.Created); c != 0 {
-			return c
-		}
-		if a.ID < b.ID {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(list, func(a, b Image) int { return cmp.Or(b.Created.Compare(a.Created), cmp.Compare(a.ID, b.ID)) })
 	return list
 }
 

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/erofs/go-erofs"
@@ -99,8 +100,8 @@ func unpack(file, dir, to string) error {
 	if err != nil {
 		return err
 	}
-	for i := len(u.folders) - 1; i >= 0; i-- { // they may forbid writing, and writing changes their time
-		if err := u.describe(u.folders[i].name, u.folders[i].info); err != nil {
+	for _, f := range slices.Backward(u.folders) { // they may forbid writing, and writing changes their time
+		if err := u.describe(f.name, f.info); err != nil {
 			return err
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/secrets"
 	"github.com/meshswarm/meshswarm/secrets/durable"
@@ -86,10 +87,7 @@ type Rekeyer struct {
 func (r *Rekeyer) Renewed(old, id *secrets.Identity) {
 	aged := time.Since(old.Issued()) >= old.Expiry().Sub(old.Issued())/2
 	if aged || old.Peer().Issuer != id.Peer().Issuer {
-		select {
-		case r.due <- struct{}{}:
-		default:
-		}
+		wakeup.Send(r.due)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/dispatch"
 	"github.com/meshswarm/meshswarm/agent/internal/host"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -225,10 +226,7 @@ func (f *Facts) glance(name string, port uint16) bool {
 
 // VolumesChanged makes run list the volumes soon.
 func (f *Facts) VolumesChanged() {
-	select {
-	case f.volumes <- struct{}{}:
-	default:
-	}
+	wakeup.Send(f.volumes)
 }
 
 // lookForVolumes reports whether the list of volumes has changed. If they cannot be listed, the last list stays.

@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/dispatch"
 	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -71,10 +72,7 @@ func (o *Orphans) Look() {
 		}
 	}
 	if o.last = now; gone {
-		select {
-		case o.wake <- struct{}{}:
-		default:
-		}
+		wakeup.Send(o.wake)
 	}
 }
 

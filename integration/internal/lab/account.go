@@ -19,9 +19,7 @@ func NewAccountNode(t testing.TB, l *Lab) *SoleNode {
 	n := NewSoleNode(t, &own)
 	n.Account, n.Binary = plainAccount, filepath.Join(n.Dir, "meshswarm")
 	id := fmt.Sprint(n.Account)
-	if out, err := Command("install", nil, "-o", id, "-g", id, l.Binary, n.Binary); err != nil {
-		t.Fatalf("copy the program: %v %s", err, out)
-	}
+	must(t, "install", nil, "-o", id, "-g", id, l.Binary, n.Binary)
 	if err := os.Chown(n.Dir, n.Account, n.Account); err != nil {
 		t.Fatal(err)
 	}

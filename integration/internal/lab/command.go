@@ -1,10 +1,11 @@
 package lab
 
 import (
-	"bytes"
 	"context"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -17,11 +18,22 @@ func Command(name string, env []string, args ...string) (string, error) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Env = append(os.Environ(), env...)
-	var out bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &out
-	err := cmd.Run()
-	return out.String(), err
+	out, err := cmd.CombinedOutput()
+	return string(out), err
 }
+
+// must runs a command that has to succeed, and returns all its output.
+func must(t testing.TB, name string, env []string, args ...string) string {
+	t.Helper()
+	out, err := Command(name, env, args...)
+	if err != nil {
+		t.Fatalf("%s %s: %v\n%s", filepath.Base(name), strings.Join(args, " "), err, out)
+	}
+	return out
+}
+
+// dockerAt returns the environment of a docker command for an engine or a node.
+func dockerAt(host string) []string { return []string{"DOCKER_HOST=" + host} }
 
 // Connect returns a client of a node or an engine, until the test ends.
 func Connect(tb testing.TB, host string) *client.Client {

@@ -5,19 +5,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/docker/docker/client"
-
 	"github.com/meshswarm/meshswarm/integration/images"
 )
 
 // OnEngine runs the docker command with the engine itself, without a node.
 func (l *Lab) OnEngine(t *testing.T, args ...string) string {
 	t.Helper()
-	out, err := Command("docker", []string{"DOCKER_HOST=" + l.Engine}, args...)
-	if err != nil {
-		t.Fatalf("docker %s: %v\n%s", strings.Join(args, " "), err, out)
-	}
-	return out
+	return must(t, "docker", dockerAt(l.Engine), args...)
 }
 
 // SwarmFilter returns a filter of `docker ps` for the containers of this lab.
@@ -39,24 +33,15 @@ func (l *Lab) Containers(t *testing.T, service string, flags ...string) []string
 func (l *Lab) LoadArchive(t *testing.T, engine string, names ...string) {
 	t.Helper()
 	archive := filepath.Join(t.TempDir(), "images.tar")
-	out, err := Command("docker", []string{"DOCKER_HOST=" + engine},
-		append([]string{"save", "--output", archive}, names...)...)
-	if err != nil {
-		t.Fatalf("docker save: %v\n%s", err, out)
-	}
+	must(t, "docker", dockerAt(engine), append([]string{"save", "--output", archive}, names...)...)
 	l.On(t, 1, "image", "load", "--input", archive)
 }
 
 // ImportImage makes an example image, and gives it to the node with a socket. The others copy it from that node.
 func ImportImage(t *testing.T, socket, name string) {
 	t.Helper()
-	node, err := client.NewClientWithOpts(client.WithHost(socket), client.WithAPIVersionNegotiation())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer node.Close()
 	builder := images.Builder{Dir: t.TempDir(), Source: ".", Out: t.Output()}
-	if err := builder.Ensure(t.Context(), node, name); err != nil {
+	if err := builder.Ensure(t.Context(), Connect(t, socket), name); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -60,20 +60,14 @@ func Binary(t testing.TB) string {
 func InstallCopy(t *testing.T, program string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "meshswarm")
-	if out, err := Command("install", nil, program, path); err != nil {
-		t.Fatalf("copy the program: %v %s", err, out)
-	}
+	must(t, "install", nil, program, path)
 	return path
 }
 
 // UsesBuiltin reports whether an engine is one that is built into a node.
 func UsesBuiltin(t testing.TB, engine string) bool {
 	t.Helper()
-	out, err := Command("docker", []string{"DOCKER_HOST=" + engine}, "version",
-		"--format", "{{.Server.Platform.Name}}")
-	if err != nil {
-		t.Fatalf("docker version: %v\n%s", err, out)
-	}
+	out := must(t, "docker", dockerAt(engine), "version", "--format", "{{.Server.Platform.Name}}")
 	return strings.Contains(out, "built-in")
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 )
 
@@ -125,34 +124,22 @@ func (l *Lab) Run(args ...string) (string, error) {
 // On runs a command with node i, which must succeed.
 func (l *Lab) On(t testing.TB, i int, args ...string) string {
 	t.Helper()
-	out, err := l.Run(append([]string{"-H", l.Socket(i)}, args...)...)
-	if err != nil {
-		t.Fatalf("meshswarm %s: %v\n%s", strings.Join(args, " "), err, out)
-	}
-	return out
+	return must(t, l.Binary, nil, append([]string{"-H", l.Socket(i)}, args...)...)
 }
 
 // Control runs a `lab` subcommand for this lab, which must succeed.
 func (l *Lab) Control(t *testing.T, args ...string) string {
 	t.Helper()
-	out, err := l.Run(append(append([]string{"lab"}, args[0], "--dir", l.Dir), args[1:]...)...)
-	if err != nil {
-		t.Fatalf("lab %s: %v\n%s", strings.Join(args, " "), err, out)
-	}
-	return out
+	return must(t, l.Binary, nil, append([]string{"lab", args[0], "--dir", l.Dir}, args[1:]...)...)
 }
 
 // Docker runs the unmodified docker command with node i, which must succeed.
 func (l *Lab) Docker(t *testing.T, i int, args ...string) string {
 	t.Helper()
-	out, err := l.TryDocker(i, args...)
-	if err != nil {
-		t.Fatalf("docker %s: %v\n%s", strings.Join(args, " "), err, out)
-	}
-	return out
+	return must(t, "docker", dockerAt(l.Socket(i)), args...)
 }
 
 // TryDocker is like Docker, for commands that may fail.
 func (l *Lab) TryDocker(i int, args ...string) (string, error) {
-	return Command("docker", []string{"DOCKER_HOST=" + l.Socket(i)}, args...)
+	return Command("docker", dockerAt(l.Socket(i)), args...)
 }

@@ -141,11 +141,7 @@ func (s *Machines) Join(i int, role, at string, args ...string) {
 // On runs a command of meshswarm against a node.
 func (s *Machines) On(i int, args ...string) string {
 	s.T.Helper()
-	out, err := Command(s.Binary, nil, append([]string{"-H", s.Nodes[i-1].Host}, args...)...)
-	if err != nil {
-		s.T.Fatalf("meshswarm %s: %v %s", strings.Join(args, " "), err, out)
-	}
-	return strings.TrimSpace(out)
+	return strings.TrimSpace(must(s.T, s.Binary, nil, append([]string{"-H", s.Nodes[i-1].Host}, args...)...))
 }
 
 // Swarm starts all nodes. The first one creates the swarm, and the others join, as managers while there are fewer than

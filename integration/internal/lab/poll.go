@@ -2,6 +2,7 @@ package lab
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,12 +35,7 @@ func Eventually(t testing.TB, limit time.Duration, what string, check func() err
 }
 
 // ErrOr returns err, or a stand-in for nil, for messages that wrap the error of a command that may have succeeded.
-func ErrOr(err error) error {
-	if err == nil {
-		return fmt.Errorf("so far")
-	}
-	return err
-}
+func ErrOr(err error) error { return cmp.Or(err, errors.New("so far")) }
 
 // AnswerOf waits until a URL responds, and returns the body. A service may be reported as running before each node
 // knows it.

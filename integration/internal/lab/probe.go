@@ -20,7 +20,7 @@ func (l *Lab) Probe(t *testing.T, container string, args ...string) string {
 // ProbeFor is like probe, for commands that may get no response. It waits no longer than limit.
 func (l *Lab) ProbeFor(t *testing.T, limit time.Duration, container string, args ...string) string {
 	t.Helper()
-	out, err := Command("docker", []string{"DOCKER_HOST=" + l.Engine},
+	out, err := Command("docker", dockerAt(l.Engine),
 		append([]string{"exec", "--env", "TIMEOUT=" + limit.String(), container, "/probe"}, args...)...)
 	if err != nil && out == "" {
 		t.Fatalf("probe %s: %v", strings.Join(args, " "), err)

@@ -1,7 +1,6 @@
 package lab
 
 import (
-	"bufio"
 	"fmt"
 	"os"
 	"strconv"
@@ -68,29 +67,19 @@ func Zombie(pid int) bool {
 }
 
 // ProcKiB returns the sum of fields in a file under /proc that have values in kB.
-func ProcKiB(t testing.TB, path string, fields ...string) int {
+func ProcKiB(t testing.TB, path string, fields ...string) (sum int) {
 	t.Helper()
-	f, err := os.Open(path)
+	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer f.Close()
-	sum, found := 0, 0
-	for s := bufio.NewScanner(f); s.Scan(); {
-		words := strings.Fields(s.Text())
-		for _, want := range fields {
-			if len(words) > 1 && words[0] == want {
-				n, err := strconv.Atoi(words[1])
-				if err != nil {
-					t.Fatal(err)
-				}
-				sum += n
-				found++
-			}
+	for _, field := range fields {
+		var n int
+		_, rest, _ := strings.Cut(string(text), "\n"+field)
+		if _, err := fmt.Sscan(rest, &n); err != nil {
+			t.Fatalf("%s in %s: %v", field, path, err)
 		}
-	}
-	if found != len(fields) {
-		t.Fatalf("%s has %d of %v", path, found, fields)
+		sum += n
 	}
 	return sum
 }

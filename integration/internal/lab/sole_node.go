@@ -1,7 +1,6 @@
 package lab
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"os/exec"
@@ -61,11 +60,7 @@ func (n *SoleNode) Up(t testing.TB, args ...string) string {
 // Do runs a command with the node, which must succeed.
 func (n *SoleNode) Do(t testing.TB, args ...string) string {
 	t.Helper()
-	out, err := n.Run(append([]string{"-H", n.Host}, args...)...)
-	if err != nil {
-		t.Fatalf("meshswarm %s: %v\n%s", strings.Join(args, " "), err, out)
-	}
-	return strings.TrimSpace(out)
+	return strings.TrimSpace(must(t, n.Binary, nil, append([]string{"-H", n.Host}, args...)...))
 }
 
 // Docker runs the unmodified docker command with the node's socket and this standard input.
@@ -73,10 +68,8 @@ func (n *SoleNode) Docker(stdin string, args ...string) (string, error) {
 	cmd := exec.Command("docker", args...)
 	cmd.Env = append(os.Environ(), "DOCKER_HOST="+n.Host)
 	cmd.Stdin = strings.NewReader(stdin)
-	var out bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &out
-	err := cmd.Run()
-	return strings.TrimSpace(out.String()), err
+	out, err := cmd.CombinedOutput()
+	return strings.TrimSpace(string(out)), err
 }
 
 // PID returns the ID of the node's process.
