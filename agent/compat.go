@@ -1,6 +1,10 @@
 package agent
 
-import "github.com/meshswarm/meshswarm/agent/config"
+import (
+	"github.com/meshswarm/meshswarm/agent/config"
+	"github.com/meshswarm/meshswarm/agent/specs"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
 
 // Names that have moved to agent/config.
 type (
@@ -37,4 +41,13 @@ var (
 	KeepFlags        = config.KeepFlags
 	LastProgramFlags = config.LastProgramFlags
 	RuntimeOf        = config.RuntimeOf
+)
+
+// Specs has moved to agent/specs.
+type Specs = specs.Rules
+
+// Limits for the data of secrets and configs, in bytes, exclusive.
+const (
+	MaxSecret = state.MaxSecret
+	MaxConfig = state.MaxConfig
 )

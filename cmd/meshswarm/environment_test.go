@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
@@ -36,12 +36,12 @@ var variables = []struct {
 	}},
 	{"DOCKER_HOST", "the engine", func(t *testing.T) bool {
 		t.Setenv("DOCKER_HOST", "unix:///there/engine.sock")
-		engine, err := agent.EngineClient("")
+		engine, err := config.EngineClient("")
 		return err == nil && engine.DaemonHost() == "unix:///there/engine.sock"
 	}},
 	{"DOCKER_API_VERSION", "the version of its API that the engine is asked with", func(t *testing.T) bool {
 		t.Setenv("DOCKER_API_VERSION", "1.45")
-		engine, err := agent.EngineClient("")
+		engine, err := config.EngineClient("")
 		return err == nil && engine.ClientVersion() == "1.45"
 	}},
 	{"DOCKER_CERT_PATH", "folder with the certificates for nodes and engines over TCP", func(t *testing.T) bool {
@@ -128,7 +128,7 @@ func TestReleasedEnvironment(t *testing.T) {
 // looksFor reports whether the clients of nodes and engines fail for want of a file.
 func looksFor(file string) bool {
 	_, node := command.DialHost("tcp://127.0.0.1:1")
-	_, engine := agent.EngineClient("")
+	_, engine := config.EngineClient("")
 	return node != nil && strings.Contains(node.Error(), file) && engine != nil &&
 		strings.Contains(engine.Error(), file)
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/system"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -26,14 +26,14 @@ import (
 type upgradeSwarm struct {
 	mu       sync.Mutex
 	nodes    map[string]*swarm.Node
-	programs map[string]*api.Program
+	programs map[string]*ownapi.Program
 	failing  string // the node that keeps its program
 	noLeader bool
 	changes  []string // NODE:SUM
 }
 
 func newUpgradeSwarm() *upgradeSwarm {
-	s := &upgradeSwarm{nodes: map[string]*swarm.Node{}, programs: map[string]*api.Program{}}
+	s := &upgradeSwarm{nodes: map[string]*swarm.Node{}, programs: map[string]*ownapi.Program{}}
 	for _, name := range []string{"a-leader", "w10", "w2", "z-manager"} {
 		n := &swarm.Node{ID: name, Status: swarm.NodeStatus{State: swarm.NodeStateReady}}
 		if n.Description.Hostname = name; name[0] != 'w' {
@@ -41,7 +41,7 @@ func newUpgradeSwarm() *upgradeSwarm {
 		}
 		state.SetProgram(&n.Description, state.Program{Version: "1.0", Level: state.Level})
 		s.nodes[name] = n
-		s.programs[name] = &api.Program{Version: "1.0", Arch: runtime.GOARCH, SHA256: "old", InstalledSHA256: "old"}
+		s.programs[name] = &ownapi.Program{Version: "1.0", Arch: runtime.GOARCH, SHA256: "old", InstalledSHA256: "old"}
 	}
 	return s
 }

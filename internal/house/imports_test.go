@@ -21,8 +21,14 @@ func room(dir string) string {
 // rooms lists which rooms each room may import. This is the one-way order of ARCHITECTURE.md: cmd → agent → the others.
 // The rooms in agent import each other only as listed, and none imports agent itself. Those of leaves are not repeated.
 var rooms = parseRooms(`
-cmd:             cmd/compose agent agent/config agent/api agent/engine agent/parent agent/program agent/sandbox
-                 cmd/dashboard raft/state sched cmd/health agent/access agent/userns internal/ownapi
+cmd:             cmd/internal cmd/internal/doctor cmd/internal/lab cmd/internal/local cmd/compose agent/config
+                 agent/access agent/engine agent/parent agent/sandbox internal/ownapi raft/state
+cmd/internal:    cmd/compose cmd/dashboard cmd/health agent/access agent/program agent/specs internal/ownapi raft/state
+                 sched
+cmd/internal/doctor: cmd/internal cmd/internal/local cmd/health agent agent/access agent/config agent/engine
+                 agent/userns internal/ownapi raft/state
+cmd/internal/lab: cmd/internal cmd/internal/local agent agent/config
+cmd/internal/local: cmd/internal agent agent/config agent/engine agent/parent agent/program internal/ownapi raft/state
 cmd/compose:
 cmd/dashboard:   internal/ownapi cmd/health
 cmd/health:      internal/ownapi raft/state
@@ -31,7 +37,7 @@ agent:           agent/api agent/cfssl agent/csi agent/discovery agent/dispatch 
                  agent/secretdriver agent/stats agent/task mesh mesh/relay netstack raft raft/state sched secrets
                  agent/access agent/config agent/internal/datadir agent/internal/dataplane agent/internal/facts
                  agent/internal/host agent/internal/orphans internal/ownapi agent/internal/control
-                 agent/internal/listen agent/internal/validate
+                 agent/internal/listen agent/internal/validate agent/specs
 agent/config:    agent/engine agent/internal/datadir agent/internal/host agent/manager agent/parent agent/rpc
                  agent/sandbox raft/state secrets
 agent/internal/datadir: raft raft/state secrets
@@ -63,6 +69,7 @@ agent/manager:   agent/internal/control agent/discovery agent/dispatch agent/rpc
 agent/rpc:       mesh/relay raft/state secrets
 agent/sandbox:
 agent/secretdriver: raft/state
+agent/specs:     agent/internal/validate sched
 agent/stats:     agent/handover agent/internal/control agent/internal/listen internal/ownapi raft/state
 agent/task:      raft/state
 sched:           raft/state

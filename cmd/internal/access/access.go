@@ -3,13 +3,10 @@ package access
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"net"
-	"net/http"
-	"net/url"
 	"os"
 	"strconv"
 	"strings"
@@ -25,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -121,10 +119,6 @@ func (o *accessOptions) grant(ctx context.Context, node *client.Client) (f *acce
 		return nil, err
 	}
 	o.request.CSR = string(csr)
-	body, err := json.Marshal(o.request)
-	if err != nil {
-		return nil, err
-	}
 	out, err := os.OpenFile(o.output, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		return nil, fmt.Errorf("%s exists: remove it, or name another file with --output", o.output)
@@ -136,8 +130,8 @@ func (o *accessOptions) grant(ctx context.Context, node *client.Client) (f *acce
 			_ = os.Remove(o.output)
 		}
 	}()
-	var g access.Grant
-	if err := command.CallAPIWithBody(ctx, node, http.MethodPost, access.PathCreate, body, &g); err != nil {
+	g, err := ownapi.New(node).AddPerson(ctx, o.request)
+	if err != nil {
 		return nil, err
 	}
 	f = &access.File{Name: g.Person.Name, CA: []byte(g.CA), Cert: []byte(g.Cert), Key: key}
@@ -203,8 +197,8 @@ func listCommand(p *command.Program) *cli.Command {
 			flags.Bool(&list.Quiet, "quiet,q", "Only display names"),
 		},
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
-			var all access.List
-			if err := command.CallAPI(c.Context, node, http.MethodGet, access.PathList, &all); err != nil {
+			all, err := ownapi.New(node).People(c.Context)
+			if err != nil {
 				return err
 			}
 			header := &personRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
@@ -246,8 +240,7 @@ func removeCommand(p *command.Program) *cli.Command {
 		ArgsUsage: "NAME [NAME...]",
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			return p.ForEachName(c.Args().Slice(), func(name string) error {
-				return command.CallAPI(c.Context, node, http.MethodDelete, access.PathList+"/"+url.PathEscape(name),
-					nil)
+				return ownapi.New(node).RemovePerson(c.Context, name)
 			})
 		}),
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 const auditTable = "table {{.Time}}\t{{.Who}}\t{{.From}}\t{{.Node}}\t{{.Action}}\t{{.Object}}\t{{.Result}}"
@@ -79,15 +79,13 @@ func auditedNodes(ctx context.Context, node *client.Client, names []string) (nod
 func readAudit(
 	ctx context.Context, p *command.Program, node *client.Client, nodes []auditedNode, tail uint64,
 ) (rows []auditRow, complete bool) {
-	query := ""
+	last := ""
 	if tail > 0 {
-		query = fmt.Sprint("?tail=", tail)
+		last = fmt.Sprint(tail)
 	}
 	var failures []string
 	for _, n := range nodes {
-		var entries []access.Entry
-		err := command.CallAPI(ctx, node, http.MethodGet, "/meshswarm/nodes/"+url.PathEscape(n.id)+"/audit"+query,
-			&entries)
+		entries, err := ownapi.New(node).Audit(ctx, n.id, last)
 		if err != nil && !slices.Contains(failures, p.DescribeError(err)) {
 			failures = append(failures, p.DescribeError(err))
 			fmt.Fprintf(p.Err, "the entries of %s are missing: %s\n", n.name, p.DescribeError(err))

@@ -54,7 +54,7 @@ func (p *Program) Client() (*client.Client, error) {
 
 // Managers returns a client for each manager that --host or --context names, in order of preference: all those of an
 // access file, otherwise one. They do not connect yet. Their Dialer gives a connection that is ready for HTTP/1.1,
-// with NodeHost as the host.
+// with ownapi.Client.Host as the host.
 func (p *Program) Managers() ([]*client.Client, error) {
 	all, err := p.endpoints()
 	if err != nil {
@@ -210,4 +210,14 @@ func DialHost(host string) (*client.Client, error) {
 		return nil, fmt.Errorf("use host %q: %w: write it as unix:///run/meshswarm/meshswarm.sock", host, err)
 	}
 	return c, nil
+}
+
+// AskTimeout limits one question to a node, which may be between two agents.
+const AskTimeout = 5 * time.Second
+
+// CloseWrite ends the sending half of a connection, if it has halves.
+func CloseWrite(c net.Conn) {
+	if half, ok := c.(interface{ CloseWrite() error }); ok {
+		_ = half.CloseWrite()
+	}
 }

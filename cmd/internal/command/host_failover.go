@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 const (
@@ -88,7 +88,7 @@ func (e endpoint) Probe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	answer, err := OpenResponse(ctx, node, http.MethodGet, access.PathSelf, nil)
+	answer, err := ownapi.New(node).Open(ctx, http.MethodGet, ownapi.PathSelf, nil)
 	var unreachable *unreachableError
 	switch {
 	case errors.As(err, &unreachable):

@@ -10,11 +10,11 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/docker/cli/cli/connhelper/ssh"
 	"github.com/urfave/cli/v2"
-	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 )
@@ -68,7 +68,14 @@ func (c *sshConn) Close() error {
 
 // dialSSH starts ssh, and returns when the other side has reached its node.
 func dialSSH(ctx context.Context, args []string) (net.Conn, error) {
-	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	// macOS has no SOCK_CLOEXEC. The lock keeps another ssh from inheriting the sockets meanwhile.
+	syscall.ForkLock.RLock()
+	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
+	if err == nil {
+		syscall.CloseOnExec(pair[0])
+		syscall.CloseOnExec(pair[1])
+	}
+	syscall.ForkLock.RUnlock()
 	if err != nil {
 		return nil, err
 	}

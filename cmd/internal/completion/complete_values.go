@@ -2,7 +2,6 @@ package completion
 
 import (
 	"context"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -11,9 +10,9 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // fileNames is a candidate that stands for all file names: the shell completes those itself.
@@ -168,8 +167,7 @@ func networkNames(ctx context.Context, node *client.Client) (all []candidate, er
 }
 
 func volumeNames(ctx context.Context, node *client.Client) (all []candidate, err error) {
-	var list api.VolumeList
-	err = command.CallAPI(ctx, node, http.MethodGet, "/meshswarm/volumes", &list)
+	list, err := ownapi.New(node).Volumes(ctx, filters.Args{})
 	for _, v := range list.Volumes {
 		all = append(all, candidate{v.Name, v.Driver})
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/cmd/internal/stack"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // pageCommands implements dashboard.Commands: it runs the commands of this program, with the manager that the page
@@ -61,7 +62,7 @@ func forPage(p *command.Program, err error) error {
 }
 
 func (c *pageCommands) Get(ctx context.Context, manager *client.Client, path string) (*http.Response, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+command.NodeHost(manager)+path, nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+ownapi.New(manager).Host()+path, nil)
 	if err != nil {
 		return nil, err
 	}

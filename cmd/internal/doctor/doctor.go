@@ -7,7 +7,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"strings"
 	"sync"
 	"text/tabwriter"
@@ -15,10 +14,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // finding is the result of one of the doctor's checks.
@@ -48,7 +47,7 @@ type doctor struct {
 	dataDir string
 	engine  string // the value of --docker-host
 	// node is the answer of the running node; empty if none answers.
-	node api.Machine
+	node ownapi.Machine
 }
 
 // fetchMachine reads the node's limits and data folder: this process has its own limits, and the node may not use the
@@ -61,9 +60,7 @@ func (d *doctor) fetchMachine(ctx context.Context) {
 	defer node.Close()
 	ctx, cancel := context.WithTimeout(ctx, doctorTimeout/4)
 	defer cancel()
-	if err := command.CallAPI(ctx, node, http.MethodGet, "/meshswarm/machine", &d.node); err != nil {
-		d.node = api.Machine{} // no node, or one of an older version
-	}
+	d.node, _ = ownapi.New(node).Machine(ctx) // there may be no node, or one of an older version
 }
 
 // Command is `doctor`.

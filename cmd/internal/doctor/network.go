@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"sort"
 	"strings"
 	"text/tabwriter"
@@ -13,11 +12,11 @@ import (
 
 	"github.com/fvbommel/sortorder"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/node"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // checkNetwork shows how this node reaches each of the others.
@@ -27,8 +26,8 @@ func checkNetwork(ctx context.Context, p *command.Program, asJSON bool) error {
 		return err
 	}
 	defer node.Close()
-	var peers []api.PeerProbe
-	if err := command.CallAPI(ctx, node, http.MethodGet, "/meshswarm/peers?measure=1", &peers); err != nil {
+	peers, err := ownapi.New(node).Peers(ctx, ownapi.ProbeOptions{Measure: true})
+	if err != nil {
 		return err
 	}
 	if asJSON {
@@ -39,7 +38,7 @@ func checkNetwork(ctx context.Context, p *command.Program, asJSON bool) error {
 	return printWays(p, peers)
 }
 
-func printWays(p *command.Program, peers []api.PeerProbe) error {
+func printWays(p *command.Program, peers []ownapi.PeerProbe) error {
 	if len(peers) == 0 {
 		fmt.Fprintln(p.Out, "There are no other nodes.")
 		return nil
@@ -81,7 +80,7 @@ func printWays(p *command.Program, peers []api.PeerProbe) error {
 }
 
 // wayHint says what would make the way to a node a direct one; "" if there is nothing to do.
-func wayHint(p api.PeerProbe) string {
+func wayHint(p ownapi.PeerProbe) string {
 	port := "UDP port " + p.Addr[strings.LastIndex(p.Addr, ":")+1:]
 	behind := func(nat string) bool { return nat != "" && nat != "none" }
 	switch way := node.PathTo(p); {

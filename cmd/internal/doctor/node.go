@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,17 +17,18 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/agent/access"
-	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // findEngine describes the engine that runs the tasks: the one that --docker-host names, or else the node's. The node
 // itself knows best which one that is.
 func (d *doctor) findEngine(ctx context.Context) (addr string, info agent.Engine, err error) {
-	return engineAt(ctx, cmp.Or(d.namedEngine(ctx), agent.EngineAddr(d.p.Address(), ""), client.DefaultDockerHost))
+	return engineAt(ctx, cmp.Or(d.namedEngine(ctx), config.EngineAddr(d.p.Address(), ""), client.DefaultDockerHost))
 }
 
 // namedEngine is the address of the engine that --docker-host names, or that the node uses; "" if the node's next start
@@ -37,18 +37,18 @@ func (d *doctor) namedEngine(ctx context.Context) string {
 	if d.engine != "" {
 		return d.engine
 	}
-	var own api.EngineAddr
+	var own ownapi.EngineAddr
 	if strings.HasPrefix(d.p.Address(), "unix://") { // otherwise the node is on another machine
 		if node, err := d.p.Client(); err == nil {
 			// the node may not run, or be of an older version
-			_ = command.CallAPI(ctx, node, http.MethodGet, "/meshswarm/engine", &own)
+			own, _ = ownapi.New(node).Engine(ctx)
 		}
 	}
-	return cmp.Or(own.Addr, agent.EngineOf(d.dataDir))
+	return cmp.Or(own.Addr, config.EngineOf(d.dataDir))
 }
 
 func engineAt(ctx context.Context, host string) (addr string, info agent.Engine, err error) {
-	engine, err := agent.EngineClient(host)
+	engine, err := config.EngineClient(host)
 	if err != nil {
 		return host, info, err
 	}
@@ -92,7 +92,7 @@ func (d *doctor) checkEngine(ctx context.Context) []finding {
 
 // canUseBuiltin reports whether a node that finds no engine would run its containers on the built-in one.
 func (d *doctor) canUseBuiltin(ctx context.Context) bool {
-	return d.namedEngine(ctx) == "" && agent.EngineAddr(d.p.Address(), "") == "" && userns.Check() == nil
+	return d.namedEngine(ctx) == "" && config.EngineAddr(d.p.Address(), "") == "" && userns.Check() == nil
 }
 
 func describeEngine(addr string, info agent.Engine) string {
@@ -168,12 +168,12 @@ func (d *doctor) checkNode(ctx context.Context) []finding {
 	info, err := node.Info(ctx)
 	if err != nil {
 		if client.IsErrConnectionFailed(err) {
-			if _, err := os.Stat(filepath.Join(d.dataDir, "node.json")); err == nil && !agent.HasLeft(d.dataDir) {
+			if _, err := os.Stat(filepath.Join(d.dataDir, "node.json")); err == nil && !config.HasLeft(d.dataDir) {
 				return oneFinding(check, stateBroken, "meshswarm up --detach", "this machine is part of a swarm, but "+
 					"its node does not run")
 			}
 			return append(oneFinding(check, stateOK, "", "none runs at %s", d.p.Address()),
-				checkPortsFree(command.ControlPort, agent.DefaultDataPathPort)...)
+				checkPortsFree(command.ControlPort, config.DefaultDataPathPort)...)
 		}
 		return oneFinding(check, stateBroken, "", "%v", err)
 	}
@@ -223,8 +223,8 @@ func (d *doctor) checkLeaderless(ctx context.Context, node *client.Client, s swa
 // checkSigners checks the external CA, if the managers do not sign certificates themselves.
 func checkSigners(ctx context.Context, node *client.Client) []finding {
 	const check = "certificates"
-	var probe api.CAProbe
-	if err := command.CallAPI(ctx, node, http.MethodGet, "/meshswarm/authority", &probe); err != nil {
+	probe, err := ownapi.New(node).Authority(ctx)
+	if err != nil {
 		return nil // an older node, or one with a problem that other checks find
 	}
 	var out []finding
@@ -278,10 +278,9 @@ func checkManagers(nodes []swarm.Node) []finding {
 
 func (d *doctor) checkPeers(ctx context.Context, node *client.Client) []finding {
 	const check = "mesh"
-	var peers []api.PeerProbe
-	if err := command.CallAPI(ctx, node, http.MethodGet, "/meshswarm/peers", &peers); err != nil {
-		var self access.Rights
-		if command.CallAPI(ctx, node, http.MethodGet, access.PathSelf, &self) == nil && self.Role == access.Viewer {
+	peers, err := ownapi.New(node).Peers(ctx, ownapi.ProbeOptions{})
+	if err != nil {
+		if self, err := ownapi.New(node).Self(ctx); err == nil && self.Role == access.Viewer {
 			return nil // only admins may ask
 		}
 		return oneFinding(check, stateBroken, "", "%v", err)

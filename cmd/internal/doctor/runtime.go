@@ -5,7 +5,7 @@ import (
 	"errors"
 	"os"
 
-	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/engine/runsc"
 	"github.com/meshswarm/meshswarm/agent/userns"
@@ -17,7 +17,7 @@ const useNative = "meshswarm up --detach --oci-runtime native"
 
 // usesBuiltin reports whether the node has the built-in engine, or would get it.
 func (d *doctor) usesBuiltin(ctx context.Context) bool {
-	return d.namedEngine(ctx) == agent.BuiltinAddr(d.dataDir) || d.canUseBuiltin(ctx)
+	return d.namedEngine(ctx) == config.BuiltinAddr(d.dataDir) || d.canUseBuiltin(ctx)
 }
 
 // checkRuntime says which runtime the built-in engine has, why, and what it cannot do.
@@ -26,7 +26,7 @@ func (d *doctor) checkRuntime(ctx context.Context) []finding {
 	if !d.usesBuiltin(ctx) {
 		return nil
 	}
-	runtime, why, kept, err := agent.RuntimeOf(d.dataDir)
+	runtime, why, kept, err := config.RuntimeOf(d.dataDir)
 	if err != nil {
 		return oneFinding(check, stateBroken, "", "%v", err)
 	}
@@ -66,14 +66,14 @@ func execMemFix(err error) string {
 // noStartFinding says what to do if the built-in engine can start no container.
 func (d *doctor) noStartFinding(why string) []finding {
 	fix := "lift that limit where the node is started, such as its unit, and start it again"
-	runtime, _, _, _ := agent.RuntimeOf(d.dataDir)
+	runtime, _, _, _ := config.RuntimeOf(d.dataDir)
 	native, gVisor := engine.CheckNative(), engine.CheckMachine(true)
 	switch {
 	case userns.Check() != nil:
 		fix = "allow user namespaces (below), and start the node again"
 	case runtime == engine.NativeRuntime && native != nil && gVisor == nil:
 		fix = "meshswarm up --detach --oci-runtime gvisor"
-	case runtime != agent.RuntimeBuiltin || gVisor == nil:
+	case runtime != config.RuntimeBuiltin || gVisor == nil:
 	case execMemFix(gVisor) != "":
 		fix = execMemFix(gVisor)
 	case native == nil:

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -20,12 +19,13 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // bundleRequests are the requests whose responses go into a bundle.
 var bundleRequests = []string{
 	"version", "info", "swarm", "nodes", "services?status=true", "tasks", "networks", "secrets", "configs",
-	"meshswarm/peers", "meshswarm/volumes",
+	ownapi.PathPeers[1:], ownapi.PathVolumes[1:],
 }
 
 // maxBundledLog is how much of the end of a log goes into a bundle, in bytes.
@@ -118,8 +118,8 @@ func (d *doctor) bundle(ctx context.Context, w io.Writer) error {
 func bundleResponse(ctx context.Context, node *client.Client, question string) []byte {
 	ctx, cancel := context.WithTimeout(ctx, doctorTimeout)
 	defer cancel()
-	var answer any
-	if err := command.CallAPI(ctx, node, http.MethodGet, "/"+question, &answer); err != nil {
+	answer, err := ownapi.Get[any](ctx, ownapi.New(node), "/"+question)
+	if err != nil {
 		return []byte(err.Error() + "\n")
 	}
 	text, err := json.MarshalIndent(redact("", answer), "", "  ")

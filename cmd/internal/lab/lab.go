@@ -13,7 +13,7 @@ import (
 	"github.com/docker/cli/opts"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
@@ -110,18 +110,18 @@ func upCommand(p *command.Program) *cli.Command {
 func (l *lab) chooseEngine(dockerHost, runtime string) error {
 	ran := slices.ContainsFunc(l.Nodes, func(n *labNode) bool { return n.Joined })
 	switch {
-	case dockerHost != "" && runtime == agent.RuntimeBuiltin:
+	case dockerHost != "" && runtime == config.RuntimeBuiltin:
 		return errors.New("--runtime builtin and --docker-host exclude each other")
 	case ran && runtime != "" && runtime != l.Runtime:
 		return errors.New("the nodes of this lab run with another --runtime: `meshswarm lab down` first")
 	case !ran:
 		l.DockerHost, l.Runtime = "", runtime // no node ever ran with the old ones, and they may be the reason
 	}
-	if l.Runtime == agent.RuntimeBuiltin || ran && dockerHost == "" {
+	if l.Runtime == config.RuntimeBuiltin || ran && dockerHost == "" {
 		return nil
 	}
 	// The address is saved, because DOCKER_HOST may name a node of the lab when the lab is taken down.
-	l.DockerHost = cmp.Or(dockerHost, agent.EngineAddr("", ""))
+	l.DockerHost = cmp.Or(dockerHost, config.EngineAddr("", ""))
 	return nil
 }
 

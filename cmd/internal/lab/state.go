@@ -13,7 +13,7 @@ import (
 
 	"github.com/docker/cli/opts"
 
-	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
 	"github.com/meshswarm/meshswarm/cmd/internal/process"
@@ -205,7 +205,7 @@ func (l *lab) load() error {
 			return fmt.Errorf("read lab file %s: it is damaged: node %d is not %s", l.path(), i+1, name)
 		}
 		n.dir = filepath.Join(l.dir, n.Name)
-		n.Joined = n.Joined && !agent.HasLeft(n.dataDir())
+		n.Joined = n.Joined && !config.HasLeft(n.dataDir())
 	}
 	return nil
 }

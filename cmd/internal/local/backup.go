@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
@@ -86,7 +86,7 @@ func fetchBackup(ctx context.Context, node *client.Client, key agent.BackupKey,
 	if err != nil {
 		return about, err
 	}
-	answer, err := command.OpenResponse(ctx, node, http.MethodPost, "/meshswarm/backup", body)
+	answer, err := ownapi.New(node).Backup(ctx, body)
 	if err != nil {
 		return about, err
 	}

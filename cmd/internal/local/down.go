@@ -2,7 +2,6 @@ package local
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -16,10 +15,10 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // DownCommand is `down`.
@@ -110,16 +109,9 @@ func RequestDown(ctx context.Context, node *client.Client, say io.Writer) (warni
 		return "", err
 	}
 	err = reportWaits(ctx, node, say, func() error {
-		answer, err := command.OpenResponse(ctx, node, http.MethodPost, "/meshswarm/down", nil)
-		if err != nil {
-			return err
-		}
-		defer answer.Close()
-		var stopped api.DownResponse
-		if json.NewDecoder(answer).Decode(&stopped) == nil {
-			warning = stopped.Warning
-		}
-		return nil
+		stopped, err := ownapi.New(node).Down(ctx)
+		warning = stopped.Warning
+		return err
 	})
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
 		return warning, nil // the node may exit before it has answered
@@ -153,12 +145,12 @@ func reportWaits(ctx context.Context, node *client.Client, say io.Writer, reques
 func waitReason(ctx context.Context, node *client.Client) string {
 	ctx, cancel := context.WithTimeout(ctx, waitReportInterval)
 	defer cancel()
-	answer, err := command.SendRequest(ctx, node, http.MethodGet, "/_ping", nil)
+	answer, err := ownapi.New(node).Do(ctx, http.MethodGet, "/_ping", nil)
 	if err != nil {
 		return ""
 	}
 	defer answer.Body.Close()
-	return answer.Header.Get(api.WaitsHeader)
+	return answer.Header.Get(ownapi.WaitsHeader)
 }
 
 // awaitExit returns when nothing listens on the socket any more.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,12 +14,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent"
-	"github.com/meshswarm/meshswarm/agent/api"
 	nodeprogram "github.com/meshswarm/meshswarm/agent/program"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // installedList is where dist/install.sh lists the files that it has installed, from the folder above the program's.
@@ -140,8 +139,7 @@ func otherDataDir(ctx context.Context, p *command.Program, command string) error
 func dataDirOf(ctx context.Context, node *client.Client) string {
 	ctx, cancel := context.WithTimeout(ctx, command.AskTimeout)
 	defer cancel()
-	var machine api.Machine
-	_ = command.CallAPI(ctx, node, http.MethodGet, "/meshswarm/machine", &machine)
+	machine, _ := ownapi.New(node).Machine(ctx)
 	return machine.DataDir
 }
 

@@ -14,16 +14,16 @@ import (
 	"github.com/docker/cli/opts"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/parent"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 )
 
-// UpOptions are the values of up's flags: the node's own in agent.Config, and those that only this program uses. For
+// UpOptions are the values of up's flags: the node's own in config.Config, and those that only this program uses. For
 // empty fields, the node uses the values of its last start or its defaults.
 type UpOptions struct {
-	agent.Config
+	config.Config
 	// These flags have other types than their fields in Config. normalize converts them.
 	dataPathPort, subnetSize uint64
 	LabelList, ResourceList  opts.ListOpts
@@ -37,7 +37,7 @@ type UpOptions struct {
 // NewUpOptions returns the defaults.
 func NewUpOptions() *UpOptions {
 	return &UpOptions{
-		Config:       agent.Config{DataDir: command.DefaultDataDir(), Socket: command.DefaultSocket()},
+		Config:       config.Config{DataDir: command.DefaultDataDir(), Socket: command.DefaultSocket()},
 		LabelList:    opts.NewListOpts(opts.ValidateLabel),
 		ResourceList: command.NewResourceList(),
 		LogLevel:     "info",
@@ -87,7 +87,7 @@ func UpCommand(p *command.Program, node NodeFunc) *cli.Command {
 	}
 }
 
-// flags declares the flags of up. If a flag's destination is a field of agent.Config, this line is all that it needs
+// flags declares the flags of up. If a flag's destination is a field of config.Config, this line is all that it needs
 // here: a node in another process gets it, too (args).
 func (o *UpOptions) flags() []cli.Flag {
 	ready := flags.Int(&o.readyFD, "ready-fd", "").(*cli.Int64Flag)
@@ -103,7 +103,7 @@ func (o *UpOptions) flags() []cli.Flag {
 		flags.String(&o.DataDir, "data-dir", "Folder for what must survive a restart"),
 		flags.String(&o.DataPathAddr, "data-path-addr",
 			"Address or interface for the mesh (default: the advertised one, and any other that is nearer)"),
-		flags.WithDefault(strconv.Itoa(agent.DefaultDataPathPort),
+		flags.WithDefault(strconv.Itoa(config.DefaultDataPathPort),
 			flags.Uint(&o.dataPathPort, "data-path-port", "UDP port of the mesh")),
 		flags.List(opts.NewListOptsRef(&o.DefaultAddrPool, nil), "default-addr-pool",
 			"CIDR for the subnets of networks in a new swarm (default 10.232.0.0/13)"),
@@ -112,9 +112,9 @@ func (o *UpOptions) flags() []cli.Flag {
 		flags.Bool(&o.detach, "detach,d", "Run in the background; return when the node is ready"),
 		flags.String(&o.DockerHost, "docker-host", "Docker engine to run tasks on (default: DOCKER_HOST, the one of "+
 			"the last start, or the first that answers)"),
-		flags.WithDefault(agent.DefaultElectionTimeout.String(), flags.Duration(&o.ElectionTimeout, "election-timeout",
+		flags.WithDefault(config.DefaultElectionTimeout.String(), flags.Duration(&o.ElectionTimeout, "election-timeout",
 			"How long managers wait for a silent leader before they elect another; the same on all managers")),
-		flags.WithDefault(agent.DefaultEngineTimeout.String(), flags.Duration(&o.EngineTimeout, "engine-timeout",
+		flags.WithDefault(config.DefaultEngineTimeout.String(), flags.Duration(&o.EngineTimeout, "engine-timeout",
 			"How long the Docker engine may be unavailable before this node's tasks run elsewhere")),
 		flags.Bool(&o.ForceNewCluster, "force-new-cluster",
 			"Continue as the only manager, with this node's state, when the other managers are lost"),
@@ -158,7 +158,7 @@ func AbsRuntime(name string) (string, error) {
 
 // FlagRuntime declares --runtime.
 func FlagRuntime(to *string) cli.Flag {
-	return flags.WithDefault(agent.RuntimeAuto, flags.String(to, "runtime",
+	return flags.WithDefault(config.RuntimeAuto, flags.String(to, "runtime",
 		`Where containers run: "docker" (or Podman), "builtin" (in this program), or "auto": on an engine that `+
 			`answers, else built in`))
 }
@@ -183,7 +183,7 @@ func (o *UpOptions) args() []string {
 // useLast takes the flags that the program itself needs from the last start, if they were not given now. The node does
 // the same for its own flags.
 func (o *UpOptions) useLast(given func(flag string) bool) {
-	last := agent.LastProgramFlags(o.DataDir)
+	last := config.LastProgramFlags(o.DataDir)
 	if !given("socket") {
 		o.Socket = cmp.Or(last.Socket, o.Socket)
 	}
@@ -194,8 +194,8 @@ func (o *UpOptions) useLast(given func(flag string) bool) {
 
 // programFlags are the flags that useLast finds at the next start. Defaults are left out, because another version may
 // have other ones.
-func (o *UpOptions) programFlags() agent.ProgramFlags {
-	f, defaults := agent.ProgramFlags{Socket: o.Socket, LogLevel: o.LogLevel}, NewUpOptions()
+func (o *UpOptions) programFlags() config.ProgramFlags {
+	f, defaults := config.ProgramFlags{Socket: o.Socket, LogLevel: o.LogLevel}, NewUpOptions()
 	if f.Socket == defaults.Socket {
 		f.Socket = ""
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 )
@@ -27,7 +27,7 @@ func engineUsed(info NodeInfo) string {
 	switch info.Engine {
 	case "":
 		return ""
-	case agent.RuntimeBuiltin:
+	case config.RuntimeBuiltin:
 		text = fmt.Sprintf("\nIts containers run on the built-in engine, with %s (%s)", RuntimeWords(info.OCIRuntime),
 			info.RuntimeWhy)
 	}

@@ -15,12 +15,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 )
 
 // NodeInfo describes a node when it is ready.
-type NodeInfo = agent.Info
+type NodeInfo = config.Info
 
 // runAgent runs the node in this process, a child of the parent, until ctx ends.
 func runAgent(ctx context.Context, p *command.Program, o *UpOptions, node NodeFunc) error {

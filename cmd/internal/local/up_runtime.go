@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
@@ -21,7 +21,7 @@ func stopForRuntime(ctx context.Context, p *command.Program, o *UpOptions) (star
 	}
 	cfg := o.Config
 	cfg.Program = o.programFlags()
-	if changes, err := agent.ChangesRuntime(cfg); err != nil || !changes {
+	if changes, err := config.ChangesRuntime(cfg); err != nil || !changes {
 		return false, err
 	}
 	if !last.Runs(ctx) {
@@ -46,7 +46,7 @@ func stopForRuntime(ctx context.Context, p *command.Program, o *UpOptions) (star
 	if err != nil {
 		return false, err
 	}
-	err = agent.KeepFlags(cfg)
+	err = config.KeepFlags(cfg)
 	if lock.Close(); err != nil {
 		return false, err
 	}
@@ -66,17 +66,17 @@ func awaitUnit(ctx context.Context, p *command.Program, manager systemd, o *UpOp
 		}
 		<-tick.C
 	}
-	runtime, why, _, err := agent.RuntimeOf(o.DataDir)
+	runtime, why, _, err := config.RuntimeOf(o.DataDir)
 	if err != nil {
 		return err
 	}
 	name, limits, _ := DescribeRuntime(runtime)
-	info := NodeInfo{Engine: agent.RuntimeBuiltin, OCIRuntime: name, RuntimeWhy: why, RuntimeLimits: limits}
+	info := NodeInfo{Engine: config.RuntimeBuiltin, OCIRuntime: name, RuntimeWhy: why, RuntimeLimits: limits}
 	fmt.Fprintf(p.Out, "systemd has started the node again.%s\n", engineUsed(info))
 	return nil
 }
 
-// RuntimeWords names a runtime in a sentence. Without a name it is gVisor, as in agent.Info.
+// RuntimeWords names a runtime in a sentence. Without a name it is gVisor, as in config.Info.
 func RuntimeWords(name string) string {
 	switch name {
 	case "", state.GVisor:
@@ -89,7 +89,7 @@ func RuntimeWords(name string) string {
 
 // DescribeRuntime returns the name of a value of --oci-runtime, and what containers cannot do with it here.
 func DescribeRuntime(runtime string) (name, limits string, err error) {
-	if runtime == agent.RuntimeBuiltin {
+	if runtime == config.RuntimeBuiltin {
 		return "", "", nil
 	}
 	n, err := engine.FindNative(runtime)

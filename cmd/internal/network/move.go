@@ -3,18 +3,16 @@ package network
 import (
 	"context"
 	"fmt"
-	"net/http"
-	"net/url"
 	"strings"
 	"time"
 
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // movePoll is how often a move of the ingress network is continued.
@@ -37,9 +35,8 @@ func moveIngressCommand(p *command.Program) *cli.Command {
 
 func moveIngress(ctx context.Context, p *command.Program, node *client.Client, subnet string) error {
 	for said := ""; ; {
-		var m api.IngressMove
-		path := api.PathMoveIngress + "?subnet=" + url.QueryEscape(subnet)
-		if err := command.CallAPI(ctx, node, http.MethodPost, path, &m); err != nil {
+		m, err := ownapi.New(node).MoveIngress(ctx, subnet)
+		if err != nil {
 			return err
 		}
 		subnet = m.Subnet

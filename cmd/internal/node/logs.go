@@ -3,9 +3,6 @@ package node
 import (
 	"bufio"
 	"fmt"
-	"net/http"
-	"net/url"
-	"strconv"
 
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
@@ -14,6 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 func logsCommand(p *command.Program) *cli.Command {
@@ -28,15 +26,13 @@ func logsCommand(p *command.Program) *cli.Command {
 			if err := command.ExactArgs(c, 1); err != nil {
 				return err
 			}
-			query := url.Values{"follow": {strconv.FormatBool(follow)}}
-			if tail != "all" {
-				query.Set("tail", tail)
+			if tail == "all" {
+				tail = ""
 			}
 			if _, err := node.Ping(c.Context); err != nil {
 				return err
 			}
-			log, err := command.OpenResponse(c.Context, node, http.MethodGet,
-				command.NodePath(c.Args().First(), "log", query), nil)
+			log, err := ownapi.New(node).NodeLog(c.Context, c.Args().First(), tail, follow)
 			if err != nil {
 				return err
 			}

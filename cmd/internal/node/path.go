@@ -2,20 +2,16 @@ package node
 
 import (
 	"context"
-	"net/http"
-	"net/url"
 
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/agent/api"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // pathsFrom returns how a node reaches the one with an ID, or without it all others, by their IDs.
 func pathsFrom(ctx context.Context, node *client.Client, id string) (map[string]string, error) {
-	var peers []api.PeerProbe
-	if err := command.CallAPI(ctx, node, http.MethodGet, "/meshswarm/peers?node="+url.QueryEscape(id),
-		&peers); err != nil {
+	peers, err := ownapi.New(node).Peers(ctx, ownapi.ProbeOptions{Node: id})
+	if err != nil {
 		return nil, err
 	}
 	ways := make(map[string]string, len(peers))
@@ -26,7 +22,7 @@ func pathsFrom(ctx context.Context, node *client.Client, id string) (map[string]
 }
 
 // PathTo says how a peer is reached: "direct", "through MANAGER", "none" or "down".
-func PathTo(p api.PeerProbe) string {
+func PathTo(p ownapi.PeerProbe) string {
 	switch {
 	case p.Err != "" && p.Down:
 		return "down"

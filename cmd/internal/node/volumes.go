@@ -2,19 +2,18 @@ package node
 
 import (
 	"context"
-	"net/http"
 
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // dataOn returns warnings about the data that only a node has. There are none if the manager does not say.
 func dataOn(ctx context.Context, node *client.Client, name string) (warnings []string) {
-	var stats api.Stats
-	if command.CallAPI(ctx, node, http.MethodGet, "/meshswarm/stats", &stats) != nil || len(stats.Volumes) == 0 {
+	stats, err := ownapi.New(node).Stats(ctx)
+	if err != nil || len(stats.Volumes) == 0 {
 		return nil
 	}
 	id, err := command.NodeID(ctx, node, name)

@@ -3,8 +3,6 @@ package secret
 import (
 	"context"
 	"fmt"
-	"net/http"
-	"net/url"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -12,10 +10,11 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 func rotateCommand(p *command.Program, k *Kind) *cli.Command {
@@ -51,10 +50,8 @@ func rotateCommand(p *command.Program, k *Kind) *cli.Command {
 
 func rotate(ctx context.Context, p *command.Program, node *client.Client, k *Kind, name string, data []byte, detach,
 	quiet bool) error {
-	var made api.RotateResponse
-	if err := command.CallAPIWithBody(ctx, node, http.MethodPost,
-		"/meshswarm/"+k.Name+"s/"+url.PathEscape(name)+"/rotate",
-		data, &made); err != nil {
+	made, err := ownapi.New(node).Rotate(ctx, state.Kind(k.Name), name, data)
+	if err != nil {
 		return err
 	}
 	fmt.Fprintln(p.Out, made.ID)

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -18,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/sched"
 )
 
@@ -39,10 +38,8 @@ func explainCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return &command.StatusError{Code: 64, Err: err}
 			}
-			var raw json.RawMessage
-			if err := command.CallAPI(c.Context, node, http.MethodGet,
-				"/meshswarm/services/"+url.PathEscape(c.Args().First())+
-					"/explain", &raw); err != nil {
+			raw, err := ownapi.New(node).Explain(c.Context, c.Args().First())
+			if err != nil {
 				return err
 			}
 			if format == "json" {

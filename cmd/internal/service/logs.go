@@ -25,6 +25,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 type logsOptions struct {
@@ -128,7 +129,7 @@ func logs(ctx context.Context, p *command.Program, node *client.Client, o *logsO
 		return err
 	}
 	// Docker's client has no option for until.
-	body, err := command.OpenResponse(ctx, node, http.MethodGet,
+	body, err := ownapi.New(node).Open(ctx, http.MethodGet,
 		"/v"+node.ClientVersion()+source.path+"?"+query.Encode(), nil)
 	if err != nil {
 		return err

@@ -1,13 +1,12 @@
 package service
 
 import (
-	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"strconv"
 	"strings"
 
@@ -17,6 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 func portForwardCommand(p *command.Program) *cli.Command {
@@ -100,7 +100,10 @@ func forward(
 	if err != nil {
 		return err
 	}
-	to, answers, err := connectPort(ctx, node, tasks[0].id, port)
+	to, answers, err := ownapi.New(node).DialTask(ctx, tasks[0].id, port)
+	if refusal, ok := errors.AsType[*ownapi.Error](err); ok {
+		return errors.New(cmp.Or(refusal.Message, "the node answers "+refusal.Status))
+	}
 	if err != nil {
 		return err
 	}
@@ -116,40 +119,4 @@ func forward(
 	command.CloseWrite(conn)
 	<-done
 	return nil
-}
-
-// connectPort opens a raw connection to a port of a task. Read its data from answers, not from conn.
-func connectPort(ctx context.Context, node *client.Client, taskID string,
-	port uint16) (conn net.Conn, answers io.Reader, err error) {
-	conn, err = node.Dialer()(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, fmt.Sprintf("http://%s/meshswarm/tasks/%s/port/%d",
-		command.NodeHost(node), taskID, port), nil)
-	if err == nil {
-		request.Header.Set("Connection", "Upgrade")
-		request.Header.Set("Upgrade", "tcp")
-		err = request.Write(conn)
-	}
-	reader := bufio.NewReader(conn)
-	var response *http.Response
-	if err == nil {
-		response, err = http.ReadResponse(reader, request)
-	}
-	if err == nil && response.StatusCode != http.StatusSwitchingProtocols {
-		err = responseError(response)
-	}
-	if err != nil {
-		conn.Close()
-		return nil, nil, err
-	}
-	return conn, reader, nil
-}
-
-// responseError is the message in the node's response.
-func responseError(response *http.Response) error {
-	defer response.Body.Close()
-	text, _ := io.ReadAll(io.LimitReader(response.Body, command.MaxErrorBody))
-	return errors.New(command.ErrorText(text, response.Status))
 }

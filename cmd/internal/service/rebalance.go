@@ -3,17 +3,15 @@ package service
 import (
 	"context"
 	"fmt"
-	"net/http"
-	"net/url"
 
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 func rebalanceCommand(p *command.Program) *cli.Command {
@@ -50,10 +48,8 @@ func rebalance(ctx context.Context, p *command.Program, node *client.Client, nam
 	if err != nil {
 		return err
 	}
-	var planned api.RebalanceResponse
-	if err := command.CallAPI(ctx, node, http.MethodPost,
-		"/meshswarm/services/"+url.PathEscape(service.ID)+"/rebalance",
-		&planned); err != nil {
+	planned, err := ownapi.New(node).Rebalance(ctx, service.ID)
+	if err != nil {
 		return err
 	}
 	if len(planned.Moves) == 0 {

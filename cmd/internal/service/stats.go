@@ -21,6 +21,9 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 )
 
+// maxStats limits how much of one measurement is read, in bytes.
+const maxStats = 64 << 10
+
 const statsTable = "table {{.Name}}\t{{.CPUPerc}}\t{{.MemUsage}}\t{{.MemPerc}}\t{{.BlockIO}}\t{{.PIDs}}"
 
 func statsCommand(p *command.Program) *cli.Command {
@@ -79,7 +82,7 @@ func taskStats(ctx context.Context, p *command.Program, tasks []runningTask) ([]
 			}
 			defer answer.Body.Close()
 			var s container.StatsResponse
-			if err := json.NewDecoder(io.LimitReader(answer.Body, command.MaxErrorBody)).Decode(&s); err != nil {
+			if err := json.NewDecoder(io.LimitReader(answer.Body, maxStats)).Decode(&s); err != nil {
 				return nil, fmt.Errorf("read what the task uses: %w", err)
 			}
 			return &s, nil

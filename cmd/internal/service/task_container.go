@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // Requests to the containers of tasks, on whatever node they run. The managers forward them.
@@ -90,7 +91,7 @@ func TaskEngine(p *command.Program, taskID string) (*client.Client, error) {
 	}
 	dial := node.Dialer()
 	return client.NewClientWithOpts(
-		client.WithHost("tcp://"+command.NodeHost(node)+"/meshswarm/tasks/"+taskID+"/engine"),
+		client.WithHost(ownapi.New(node).TaskEngine(taskID)),
 		client.WithDialContext(func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }),
 		client.WithAPIVersionNegotiation(), client.WithUserAgent("meshswarm/"+command.Version),
 	)

@@ -5,16 +5,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // maxCheck is the maximum size of a check's request, in bytes. It is the manager's limit.
@@ -24,7 +22,7 @@ const maxCheck = 4 << 20
 // nothing.
 func (plan *stackPlan) checkByManagers(ctx context.Context) error {
 	var steps []planStep
-	var request api.DryRunRequest
+	var request ownapi.DryRunRequest
 	for _, s := range plan.steps {
 		if s.change == nil {
 			continue
@@ -47,31 +45,19 @@ func (plan *stackPlan) checkByManagers(ctx context.Context) error {
 		fmt.Fprintln(plan.p.Err, "note: the stack is too large for the managers to check it before it is deployed")
 		return nil
 	}
-	response, err := command.SendRequest(ctx, plan.node, http.MethodPost, "/meshswarm/dry-run", body)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(response.Body, command.MaxResponse))
-	if err != nil {
-		return fmt.Errorf("read the node's answer: %w", err)
-	}
-	if response.StatusCode == http.StatusNotFound {
+	answer, err := ownapi.New(plan.node).DryRun(ctx, request)
+	if ownapi.StatusOf(err) == http.StatusNotFound {
 		return nil // a manager of 0.1: it only validates requests when they are made
 	}
-	var answer api.DryRunResponse
-	if response.StatusCode != http.StatusOK {
-		return errors.New("Error response from daemon: " + command.ErrorText(text, response.Status))
-	}
-	if err := json.Unmarshal(text, &answer); err != nil {
-		return fmt.Errorf("read the node's answer: %w", err)
+	if err != nil {
+		return err
 	}
 	return plan.refusalErrors(steps, answer.Refused)
 }
 
 // refusalErrors is an error with everything that the managers refused, each with its place in the files. It omits what
 // only follows from another refusal, such as a service whose network was refused.
-func (plan *stackPlan) refusalErrors(steps []planStep, refused []api.Refusal) error {
+func (plan *stackPlan) refusalErrors(steps []planStep, refused []ownapi.Refusal) error {
 	missing := map[string]bool{}
 	for _, r := range refused {
 		missing[steps[r.Change].kind+" "+steps[r.Change].name] = true
@@ -113,16 +99,16 @@ func references(s *swarm.ServiceSpec) []string {
 }
 
 // changeTo is a request to create an object with this spec.
-func changeTo(spec any) func() (api.Change, error) {
-	return func() (api.Change, error) {
+func changeTo(spec any) func() (ownapi.Change, error) {
+	return func() (ownapi.Change, error) {
 		text, err := json.Marshal(spec)
-		return api.Change{Spec: text}, err
+		return ownapi.Change{Spec: text}, err
 	}
 }
 
 // changeOf is a request to change an existing service to this spec, or to remove it if the spec is nil.
-func changeOf(have swarm.Service, spec any) func() (api.Change, error) {
-	return func() (api.Change, error) {
+func changeOf(have swarm.Service, spec any) func() (ownapi.Change, error) {
+	return func() (ownapi.Change, error) {
 		c, err := changeTo(spec)()
 		c.ID, c.Version = have.ID, have.Version.Index
 		return c, err

@@ -17,9 +17,9 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -37,7 +37,7 @@ type planStep struct {
 	why            string // what changes, or the reason
 	run            func(context.Context) error
 	// change is the request that run makes, so that the managers can validate it before; nil if they do not have to.
-	change func() (api.Change, error)
+	change func() (ownapi.Change, error)
 }
 
 // stackPlan has the steps of a deploy, in order. Making a plan changes nothing.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/specs"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 )
 
@@ -31,16 +31,16 @@ func literal(e ast.Expr) string {
 	return ""
 }
 
-// refusals lists the messages with which agent/api refuses single specs: those in all functions that its Check…
-// functions call.
+// refusals lists the messages with which managers refuse single specs: those in all functions of package validate
+// that specs.Rules calls.
 func refusals(t *testing.T) []string {
 	t.Helper()
-	files, err := filepath.Glob("../../../agent/api/*.go")
+	files, err := filepath.Glob("../../../agent/internal/validate/*.go")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("%d files, %v", len(files), err)
 	}
 	functions := map[string]*ast.FuncDecl{}
-	var open []string
+	open := []string{"CheckService", "CheckNetwork", "CheckVolume", "Secret", "Config"}
 	for _, name := range files {
 		f, err := parser.ParseFile(gotoken.NewFileSet(), name, nil, 0)
 		if err != nil {
@@ -49,9 +49,6 @@ func refusals(t *testing.T) []string {
 		for _, d := range f.Decls {
 			if fn, ok := d.(*ast.FuncDecl); ok && !ofServer(fn) {
 				functions[fn.Name.Name] = fn
-				if strings.HasPrefix(fn.Name.Name, "Check") {
-					open = append(open, fn.Name.Name)
-				}
 			}
 		}
 	}
@@ -69,7 +66,8 @@ func refusals(t *testing.T) []string {
 					add(r)
 				}
 			case *ast.CallExpr:
-				if name, ok := n.Fun.(*ast.Ident); ok && slices.Contains([]string{"invalid", "forbidden", "notSupported"}, name.Name) {
+				if name, ok := n.Fun.(*ast.SelectorExpr); ok &&
+					slices.Contains([]string{"Invalid", "Forbidden", "NotSupported"}, name.Sel.Name) {
 					add(n.Args[0])
 				}
 			case *ast.Ident:
@@ -95,7 +93,8 @@ func ofServer(fn *ast.FuncDecl) bool {
 // refused loads a Compose file as a deploy does.
 func refused(t *testing.T, file string) error {
 	_, err := compose.Load(t.Context(), compose.Source{
-		Files: []string{"-"}, Stdin: strings.NewReader(file), Stack: "shop", Env: []string{"EMPTY=", "FULL=x"}, Rules: agent.Specs{},
+		Files: []string{"-"}, Stdin: strings.NewReader(file), Stack: "shop", Env: []string{"EMPTY=", "FULL=x"},
+		Rules: specs.Rules{},
 	})
 	return err
 }

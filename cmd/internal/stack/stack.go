@@ -17,7 +17,7 @@ import (
 	"github.com/fvbommel/sortorder"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/specs"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -216,7 +216,7 @@ func (o *Options) Source(p *command.Program, stack string) compose.Source {
 	return compose.Source{
 		Files: o.Files, Stdin: p.In, Env: env, EnvFiles: o.envFiles, Profiles: o.profiles,
 		Stack: stack, Raw: o.raw, Sealed: o.Sealed,
-		Rules: agent.Specs{},
+		Rules: specs.Rules{},
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -16,10 +15,9 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/secret"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -113,10 +111,7 @@ var stackSecrets = stackContent{
 	},
 	// Secrets cannot be read, so the node compares them.
 	same: func(ctx context.Context, node *client.Client, have swarm.Secret, data []byte) (bool, error) {
-		var answer api.SecretComparison
-		err := command.CallAPIWithBody(ctx, node, http.MethodPost, "/meshswarm/secrets/"+have.ID+"/compare", data,
-			&answer)
-		return answer.Same, err
+		return ownapi.New(node).CompareSecret(ctx, have.ID, data)
 	},
 }
 

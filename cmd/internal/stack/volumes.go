@@ -5,16 +5,16 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 
+	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -139,8 +139,8 @@ func (plan *stackPlan) externalVolumes(ctx context.Context) error {
 	if external = slices.DeleteFunc(external, func(name string) bool { return declared[name] }); len(external) == 0 {
 		return nil
 	}
-	var list api.VolumeList
-	if command.CallAPI(ctx, plan.node, http.MethodGet, "/meshswarm/volumes", &list) != nil {
+	list, err := ownapi.New(plan.node).Volumes(ctx, filters.Args{})
+	if err != nil {
 		return ctx.Err() // Docker's own managers have no such list
 	}
 	var known []string

@@ -14,11 +14,11 @@ import (
 	"github.com/docker/go-units"
 	"github.com/fvbommel/sortorder"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/node"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // maxProblems is how many problems status prints for people.
@@ -45,8 +45,8 @@ type statusService struct {
 	Load                                   *statusLoad
 }
 
-func statusNodes(nodes []swarm.Node, tasks []swarm.Task, stats api.Stats) []statusNode {
-	running, measured := map[string]int{}, map[string]api.NodeStats{}
+func statusNodes(nodes []swarm.Node, tasks []swarm.Task, stats ownapi.Stats) []statusNode {
+	running, measured := map[string]int{}, map[string]ownapi.NodeStats{}
 	for _, t := range tasks {
 		if t.Status.State == swarm.TaskStateRunning && t.DesiredState != swarm.TaskStateShutdown {
 			running[t.NodeID]++
@@ -70,7 +70,7 @@ func statusNodes(nodes []swarm.Node, tasks []swarm.Task, stats api.Stats) []stat
 	return out
 }
 
-func statusServices(services []swarm.Service, stats api.Stats) []statusService {
+func statusServices(services []swarm.Service, stats ownapi.Stats) []statusService {
 	measured := map[string]*statusLoad{}
 	for _, s := range stats.Services {
 		if s.Memory > 0 {

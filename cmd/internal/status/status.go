@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"regexp"
 	"strings"
 	"time"
@@ -17,11 +16,11 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 const (
@@ -191,8 +190,7 @@ func readStatus(ctx context.Context, node *client.Client) (*swarmStatus, error) 
 		s.Node.Error = cmp.Or(in.Error, string(in.LocalNodeState))
 		return s, nil
 	}
-	var machine api.Machine
-	_ = command.CallAPI(ctx, node, http.MethodGet, "/meshswarm/machine", &machine) // it only adds details
+	machine, _ := ownapi.New(node).Machine(ctx) // it only adds details
 	s.Node.Hostname, s.Node.Role = cmp.Or(machine.Hostname, info.Name), "manager"
 	switch {
 	case in.ControlAvailable:
@@ -227,8 +225,7 @@ func (s *swarmStatus) readSwarm(ctx context.Context, node *client.Client) error 
 	if err != nil {
 		return err
 	}
-	var stats api.Stats
-	_ = command.CallAPI(ctx, node, http.MethodGet, "/meshswarm/stats", &stats) // older managers have none
+	stats, _ := ownapi.New(node).Stats(ctx) // older managers have none
 	s.Problems = append(s.Problems, health.Problems(nodes, services, tasks, stats, time.Now())...)
 	s.Nodes, s.Services = statusNodes(nodes, tasks, stats), statusServices(services, stats)
 	return nil

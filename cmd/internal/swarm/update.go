@@ -7,7 +7,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/netip"
 	"strings"
 	"time"
@@ -17,9 +16,9 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -159,8 +158,8 @@ func reportMetrics(ctx context.Context, p *command.Program, node *client.Client,
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	for {
-		var stats api.Stats
-		if command.CallAPI(ctx, node, http.MethodGet, "/meshswarm/stats", &stats) != nil {
+		stats, err := ownapi.New(node).Stats(ctx)
+		if err != nil {
 			return // an older manager, or the time is up: `meshswarm status` names a failure, too
 		}
 		at, _ := netip.ParseAddrPort(stats.MetricsAddr)

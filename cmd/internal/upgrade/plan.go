@@ -17,9 +17,9 @@ import (
 	"github.com/fvbommel/sortorder"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	nodeprogram "github.com/meshswarm/meshswarm/agent/program"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -32,7 +32,7 @@ var upgradeOrder = []string{"manager", "worker", "leader"}
 // upgradeStep is what an upgrade does with one node.
 type upgradeStep struct {
 	id, name, role string
-	from           api.Program
+	from           ownapi.Program
 	down           bool
 	// sum is that of the node's next program. file is where it is here; empty if the node has it installed.
 	sum, file string

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/url"
 	"os"
 	"runtime"
 	"slices"
@@ -18,10 +16,10 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 const (
@@ -36,7 +34,7 @@ const (
 type upgrade struct {
 	*command.Program
 	node *client.Client
-	api.Upgrade
+	ownapi.Upgrade
 }
 
 // Command is `upgrade`.
@@ -44,7 +42,7 @@ func Command(p *command.Program) *cli.Command {
 	var to string
 	var dryRun bool
 	sums := opts.NewListOpts(nil)
-	times := api.Upgrade{Timeout: api.DefaultUpgradeTimeout, DrainTimeout: api.DefaultDrainTimeout}
+	times := ownapi.Upgrade{Timeout: ownapi.DefaultUpgradeTimeout, DrainTimeout: ownapi.DefaultDrainTimeout}
 	return &cli.Command{
 		Name: "upgrade", Usage: "Change the nodes to another program, without losing a request",
 		ArgsUsage: "[self|NODE...]",
@@ -178,15 +176,14 @@ func (u upgrade) goBack(ctx context.Context, done []*upgradeStep, failed *upgrad
 }
 
 // ask returns what a node says about its program.
-func (u upgrade) ask(ctx context.Context, id string, inspect bool) (p api.Program, err error) {
-	limit, query := command.AskTimeout, url.Values{}
+func (u upgrade) ask(ctx context.Context, id string, inspect bool) (ownapi.Program, error) {
+	limit := command.AskTimeout
 	if inspect {
-		limit, query = time.Minute+u.Timeout, url.Values{"inspect": {"1"}} // the node reads its programs
+		limit = time.Minute + u.Timeout // the node reads its programs
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	err = command.CallAPI(ctx, u.node, http.MethodGet, command.NodePath(id, "program", query), &p)
-	return p, err
+	return ownapi.New(u.node).Program(ctx, id, inspect)
 }
 
 func (u upgrade) send(ctx context.Context, s *upgradeStep) error {
@@ -201,16 +198,7 @@ func (u upgrade) send(ctx context.Context, s *upgradeStep) error {
 	defer f.Close()
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
-	path := command.NodePath(s.id, "program", url.Values{"sha256": {s.sum}})
-	response, err := command.SendStream(ctx, u.node, http.MethodPut, path, f, "application/octet-stream")
-	if err != nil {
-		return err
-	}
-	answer, err := command.BodyOf(response)
-	if err != nil {
-		return err
-	}
-	return answer.Close()
+	return ownapi.New(u.node).SendProgram(ctx, s.id, s.sum, f)
 }
 
 // removePrograms frees the nodes' disks, unless a node is changing: another command may need the programs. What stays
@@ -224,19 +212,20 @@ func (u upgrade) removePrograms(ctx context.Context, steps []*upgradeStep) {
 	for _, s := range steps {
 		if s.file != "" {
 			ctx, cancel := context.WithTimeout(ctx, command.AskTimeout)
-			_ = command.CallAPI(ctx, u.node, http.MethodDelete, command.NodePath(s.id, "program", nil), nil)
+			_ = ownapi.New(u.node).RemovePrograms(ctx, s.id)
 			cancel()
 		}
 	}
 }
 
 // change has a node change to the program with a sum, and returns when it is healthy with it.
-func (u upgrade) change(ctx context.Context, s *upgradeStep, sum string) (now api.Program, err error) {
+func (u upgrade) change(ctx context.Context, s *upgradeStep, sum string) (now ownapi.Program, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*u.Timeout+goBackTimeout) // to stage the program, and to try it
 	defer cancel()
-	query := url.Values{"sha256": {sum}, "timeout": {u.Timeout.String()}, "drain-timeout": {u.DrainTimeout.String()}}
+	to := u.Upgrade
+	to.SHA256 = sum
 	// An error may be that of the answer alone, so the node's state decides.
-	refusal := command.CallAPI(ctx, u.node, http.MethodPost, command.NodePath(s.id, "upgrade", query), nil)
+	refusal := ownapi.New(u.node).Upgrade(ctx, s.id, to)
 	tick := time.NewTicker(upgradePoll)
 	defer tick.Stop()
 	late := time.After(u.Timeout)

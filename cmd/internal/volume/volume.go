@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 
@@ -18,10 +16,10 @@ import (
 	"github.com/docker/go-units"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 const volumeTable = "table {{.Driver}}\t{{.Name}}\t{{.Node}}"
@@ -37,19 +35,11 @@ func Command(p *command.Program) *cli.Command {
 	}
 }
 
-// volumes requests the volumes that match a filter, and prints a warning for each node that does not answer.
-func volumes(c *cli.Context, p *command.Program, node *client.Client, method, path string,
-	f filters.Args) (out api.VolumeList, err error) {
-	text, err := filters.ToJSON(f)
-	if err != nil {
-		return out, err
-	}
-	err = command.CallAPI(c.Context, node, method,
-		"/meshswarm/volumes"+path+"?"+url.Values{"filters": {text}}.Encode(), &out)
-	for _, w := range out.Warnings {
+// warnOfNodes prints a warning for each node that has not answered.
+func warnOfNodes(p *command.Program, list ownapi.VolumeList) {
+	for _, w := range list.Warnings {
 		fmt.Fprintln(p.Err, "WARNING: "+w)
 	}
-	return out, err
 }
 
 func listCommand(p *command.Program) *cli.Command {
@@ -64,7 +54,8 @@ func listCommand(p *command.Program) *cli.Command {
 			if err := command.NoArgs(c); err != nil {
 				return err
 			}
-			got, err := volumes(c, p, node, http.MethodGet, "", list.Filter.Value())
+			got, err := ownapi.New(node).Volumes(c.Context, list.Filter.Value())
+			warnOfNodes(p, got)
 			if err != nil {
 				return err
 			}
@@ -72,7 +63,7 @@ func listCommand(p *command.Program) *cli.Command {
 			if cluster {
 				table, setting = clusterTable, ""
 				got.Volumes = slices.DeleteFunc(got.Volumes,
-					func(v api.SwarmVolume) bool { return v.ClusterVolume == nil })
+					func(v ownapi.SwarmVolume) bool { return v.ClusterVolume == nil })
 			}
 			if list.Quiet && list.Format == "" {
 				for i, v := range got.Volumes {
@@ -97,7 +88,7 @@ func listCommand(p *command.Program) *cli.Command {
 				"Status":       "STATUS",
 			}}}
 			return output.Table(list.Formatter(p, table, setting), header, got.Volumes,
-				func(v api.SwarmVolume) formatter.SubContext { return &volumeRow{v: v} })
+				func(v ownapi.SwarmVolume) formatter.SubContext { return &volumeRow{v: v} })
 		}),
 	}
 }
@@ -105,7 +96,7 @@ func listCommand(p *command.Program) *cli.Command {
 // volumeRow has the columns of volume ls; its methods are the fields of --format.
 type volumeRow struct {
 	formatter.HeaderContext
-	v api.SwarmVolume
+	v ownapi.SwarmVolume
 }
 
 // MarshalJSON implements json.Marshaler: an object of all columns.
@@ -139,12 +130,13 @@ func inspectCommand(p *command.Program) *cli.Command {
 			if on != "" {
 				f.Add("node", on)
 			}
-			all, err := volumes(c, p, node, http.MethodGet, "", f)
+			all, err := ownapi.New(node).Volumes(c.Context, f)
+			warnOfNodes(p, all)
 			if err != nil {
 				return err
 			}
 			var keys []string // one for each node that has it
-			found := map[string]api.SwarmVolume{}
+			found := map[string]ownapi.SwarmVolume{}
 			for _, name := range c.Args().Slice() {
 				missing := true
 				for _, v := range all.Volumes {
@@ -216,16 +208,11 @@ func createCommand(p *command.Program) *cli.Command {
 				}
 				on = info.Swarm.NodeID
 			}
-			body, err := json.Marshal(volume.CreateOptions{
+			made, err := ownapi.New(node).CreateVolume(c.Context, on, volume.CreateOptions{
 				Name: c.Args().First(), Driver: driver, DriverOpts: options.GetAll(),
 				Labels: opts.ConvertKVStringsToMap(labels.GetSlice()),
 			})
 			if err != nil {
-				return err
-			}
-			var made api.SwarmVolume
-			if err := command.CallAPIWithBody(c.Context, node, http.MethodPost, "/meshswarm/volumes/create?"+
-				url.Values{"node": {on}}.Encode(), body, &made); err != nil {
 				return err
 			}
 			fmt.Fprintln(p.Out, made.Name)
@@ -246,17 +233,8 @@ func removeCommand(p *command.Program) *cli.Command {
 			flags.String(&on, "node", "Node to remove it from, if several have a volume of this name"),
 		},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
-			query := url.Values{}
-			if force {
-				query.Set("force", "1")
-			}
-			if on != "" {
-				query.Set("node", on)
-			}
 			return p.ForEachName(c.Args().Slice(), func(name string) error {
-				return command.CallAPI(c.Context, node, http.MethodDelete,
-					"/meshswarm/volumes/"+url.PathEscape(name)+"?"+
-						query.Encode(), nil)
+				return ownapi.New(node).RemoveVolume(c.Context, name, on, force)
 			})
 		}),
 	}
@@ -287,7 +265,8 @@ func pruneCommand(p *command.Program) *cli.Command {
 					return err
 				}
 			}
-			got, err := volumes(c, p, node, http.MethodPost, "/prune", f)
+			got, err := ownapi.New(node).PruneVolumes(c.Context, f)
+			warnOfNodes(p, got)
 			if err != nil {
 				return err
 			}
