@@ -8,7 +8,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/go-units"
-	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/internal/apierr"
 )
@@ -23,8 +22,10 @@ var capabilities = strings.Fields(`ALL AUDIT_CONTROL AUDIT_READ AUDIT_WRITE BLOC
 	WAKE_ALARM`)
 
 var (
-	// otherSignals matches signals that engines know and unix.SignalNum does not.
-	otherSignals = regexp.MustCompile(`^SIG(CLD|IOT|POLL|RTMIN(\+\d+)?|RTMAX(-\d+)?)$`)
+	// signals matches the names of Linux's signals that engines know, whatever system the caller runs on.
+	signals = regexp.MustCompile(`^SIG(ABRT|ALRM|BUS|CHLD|CLD|CONT|FPE|HUP|ILL|INT|IO|IOT|KILL|PIPE|POLL|PROF|PWR|` +
+		`QUIT|SEGV|STKFLT|STOP|SYS|TERM|TRAP|TSTP|TTIN|TTOU|URG|USR1|USR2|VTALRM|WINCH|XCPU|XFSZ|` +
+		`RTMIN(\+\d+)?|RTMAX(-\d+)?)$`)
 	// ownSysctls matches the sysctls that each container has for itself.
 	ownSysctls = regexp.MustCompile(
 		`^(net\.|fs\.mqueue\.|kernel\.(msg(max|mnb|mni)|sem|shm(all|max|mni|_rmid_forced)|domainname)$)`,
@@ -63,7 +64,7 @@ func validateSignal(signal string) error {
 		return nil
 	}
 	name := "SIG" + strings.TrimPrefix(strings.ToUpper(signal), "SIG")
-	if unix.SignalNum(name) == 0 && !otherSignals.MatchString(name) {
+	if !signals.MatchString(name) {
 		return apierr.Invalid("ContainerSpec: unknown stop signal %q: write a name as SIGTERM", signal)
 	}
 	return nil

@@ -62,10 +62,7 @@ func addCommand(p *command.Program) *cli.Command {
 				flags.Uint(&o.port, "port", "TCP port on which the managers serve people; the first person sets it")),
 			flags.String(&o.request.Role, "role", `What the person may do ("viewer", "admin")`),
 		},
-		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
-			if err := command.ExactArgs(c, 1); err != nil {
-				return err
-			}
+		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
 			if err := o.complete(c.Args().First(), c.IsSet("port")); err != nil {
 				return command.UsageError(c.Command.HelpName, "%w", err)
 			}

@@ -125,10 +125,25 @@ func (p *Program) Run(ctx context.Context, args []string) error {
 	return app.RunContext(ctx, args)
 }
 
-// OnNode is the action of a command that needs a client of the node and at least least arguments.
-func (p *Program) OnNode(least int, do func(c *cli.Context, node *client.Client) error) cli.ActionFunc {
+// NodeAction is what a command does with a client of the node.
+type NodeAction func(c *cli.Context, node *client.Client) error
+
+// OnNode is the action of a command that needs the node, and at least n arguments.
+func (p *Program) OnNode(n int, do NodeAction) cli.ActionFunc {
+	return p.action(func(c *cli.Context) error { return MinArgs(c, n) }, do)
+}
+
+// OnNodeExactly is OnNode for exactly n arguments.
+func (p *Program) OnNodeExactly(n int, do NodeAction) cli.ActionFunc {
+	return p.action(func(c *cli.Context) error { return ExactArgs(c, n) }, do)
+}
+
+// OnNodeWithoutArgs is OnNode for no arguments.
+func (p *Program) OnNodeWithoutArgs(do NodeAction) cli.ActionFunc { return p.action(NoArgs, do) }
+
+func (p *Program) action(checkArgs cli.ActionFunc, do NodeAction) cli.ActionFunc {
 	return func(c *cli.Context) error {
-		if err := MinArgs(c, least); err != nil {
+		if err := checkArgs(c); err != nil {
 			return err
 		}
 		node, err := p.Client()
@@ -169,7 +184,7 @@ func (p *Program) DescribeError(err error) string {
 	return err.Error()
 }
 
-// ExactArgs, MinArgs and MaxArgs check the number of arguments.
+// ExactArgs checks that a command has exactly n arguments.
 func ExactArgs(c *cli.Context, n int) error {
 	if c.NArg() == n {
 		return nil
@@ -269,13 +284,3 @@ type IncompleteError struct {
 func (e *IncompleteError) Error() string { return e.Err.Error() + "\n" + e.Remaining }
 
 func (e *IncompleteError) Unwrap() error { return e.Err }
-
-// OnNodeWithoutArgs is the action of a command without arguments that needs a client of the node.
-func (p *Program) OnNodeWithoutArgs(do func(c *cli.Context, node *client.Client) error) cli.ActionFunc {
-	return func(c *cli.Context) error {
-		if err := NoArgs(c); err != nil {
-			return err
-		}
-		return p.OnNode(0, do)(c)
-	}
-}

@@ -54,10 +54,7 @@ func listCommand(p *command.Program) *cli.Command {
 		Flags: append(list.Flags("Only show image IDs"), list.TruncFlag(),
 			flags.Bool(&all, "all,a", "Show all images (default hides intermediate images)"),
 			flags.Bool(&digests, "digests", "Show digests")),
-		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
-			if err := command.NoArgs(c); err != nil {
-				return err
-			}
+		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			images, err := node.ImageList(c.Context, image.ListOptions{All: all, Filters: list.Filter.Value()})
 			if err != nil {
 				return err
@@ -142,10 +139,7 @@ func loadCommand(p *command.Program) *cli.Command {
 			flags.String(&input, "input,i", "Read from this file, instead of the standard input"),
 			flags.Bool(&quiet, "quiet,q", "Suppress the load output"),
 		},
-		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
-			if err := command.NoArgs(c); err != nil {
-				return err
-			}
+		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			archive, err := openArchive(p, input)
 			if err != nil {
 				return err
@@ -274,10 +268,7 @@ func pruneCommand(p *command.Program) *cli.Command {
 			flags.Var(&filter, "filter", `Provide filter values ("until=<timestamp>")`),
 			flags.Bool(&force, "force,f", "Do not prompt for confirmation"),
 		},
-		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
-			if err := command.NoArgs(c); err != nil {
-				return err
-			}
+		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			what := "all dangling images."
 			if all {
 				what = "all images without at least one container associated to them."

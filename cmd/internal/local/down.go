@@ -70,14 +70,7 @@ func LeaveCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "leave", Usage: "Leave the swarm and stop the node",
 		Flags: []cli.Flag{flags.Bool(&force, "force,f", "Force this node to leave the swarm, ignoring warnings")},
-		Action: func(c *cli.Context) error {
-			if err := command.NoArgs(c); err != nil {
-				return err
-			}
-			node, err := p.Client()
-			if err != nil {
-				return err
-			}
+		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			if withoutSwarm(c.Context, node) {
 				return errors.New("this node is not part of a swarm: `meshswarm down` stops it")
 			}
@@ -93,7 +86,7 @@ func LeaveCommand(p *command.Program) *cli.Command {
 			}
 			fmt.Fprintln(p.Out, "Node left the swarm.")
 			return nil
-		},
+		}),
 	}
 }
 

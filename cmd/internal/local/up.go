@@ -14,6 +14,7 @@ import (
 	"github.com/docker/cli/opts"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/parent"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"

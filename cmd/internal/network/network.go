@@ -203,14 +203,7 @@ func listCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "ls", Aliases: []string{"list"}, Usage: "List networks",
 		Flags: append(list.Flags("Only display network IDs"), list.TruncFlag()),
-		Action: func(c *cli.Context) error {
-			if err := command.NoArgs(c); err != nil {
-				return err
-			}
-			node, err := p.Client()
-			if err != nil {
-				return err
-			}
+		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			networks, err := node.NetworkList(c.Context, network.ListOptions{Filters: list.Filter.Value()})
 			if err != nil {
 				return err
@@ -233,7 +226,7 @@ func listCommand(p *command.Program) *cli.Command {
 				func(n network.Summary) formatter.SubContext {
 					return &networkRow{n: n, trunc: !list.NoTrunc}
 				})
-		},
+		}),
 	}
 }
 

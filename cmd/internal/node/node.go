@@ -40,14 +40,7 @@ func listCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "ls", Aliases: []string{"list"}, Usage: "List nodes in the swarm",
 		Flags: list.Flags("Only display IDs"),
-		Action: func(c *cli.Context) error {
-			if err := command.NoArgs(c); err != nil {
-				return err
-			}
-			node, err := p.Client()
-			if err != nil {
-				return err
-			}
+		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			nodes, err := node.NodeList(c.Context, swarm.NodeListOptions{Filters: list.Filter.Value()})
 			if err != nil {
 				return err
@@ -67,7 +60,7 @@ func listCommand(p *command.Program) *cli.Command {
 				}
 			}
 			return printNodes(p, &list, nodes, self, ways)
-		},
+		}),
 	}
 }
 
@@ -168,11 +161,7 @@ func psCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "ps", Usage: "List tasks running on one or more nodes, defaults to current node", ArgsUsage: "[NODE...]",
 		Flags: append(list.Flags("Only display task IDs"), list.TruncFlag(), list.ResolveFlag()),
-		Action: func(c *cli.Context) error {
-			node, err := p.Client()
-			if err != nil {
-				return err
-			}
+		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
 			names := c.Args().Slice()
 			if len(names) == 0 {
 				names = []string{"self"}
@@ -193,7 +182,7 @@ func psCommand(p *command.Program) *cli.Command {
 				failures = append(failures, service.PrintTasks(c.Context, p, node, &list, tasks))
 			}
 			return errors.Join(failures...)
-		},
+		}),
 	}
 }
 

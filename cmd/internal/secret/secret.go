@@ -119,14 +119,7 @@ func listCommand(p *command.Program, k *Kind) *cli.Command {
 	return &cli.Command{
 		Name: "ls", Aliases: []string{"list"}, Usage: "List " + k.Name + "s",
 		Flags: list.Flags("Only display IDs"),
-		Action: func(c *cli.Context) error {
-			if err := command.NoArgs(c); err != nil {
-				return err
-			}
-			node, err := p.Client()
-			if err != nil {
-				return err
-			}
+		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			all, err := k.List(c.Context, node, list.Filter.Value())
 			if err != nil {
 				return err
@@ -140,7 +133,7 @@ func listCommand(p *command.Program, k *Kind) *cli.Command {
 				func(o swarm.Secret) formatter.SubContext {
 					return &contentRow{o: o}
 				})
-		},
+		}),
 	}
 }
 

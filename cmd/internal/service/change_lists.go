@@ -161,7 +161,7 @@ func (c *specChange) applyMounts() error {
 func changePorts(ports, add, remove []swarm.PortConfig) []swarm.PortConfig {
 	ports = slices.DeleteFunc(slices.Clone(ports), func(p swarm.PortConfig) bool {
 		return slices.ContainsFunc(remove, func(r swarm.PortConfig) bool {
-			p, r := fullPort(p), fullPort(r)
+			p, r := FullPort(p), FullPort(r)
 			return p.TargetPort == r.TargetPort && p.Protocol == r.Protocol && p.PublishMode == r.PublishMode
 		})
 	})
@@ -175,8 +175,8 @@ func changePorts(ports, add, remove []swarm.PortConfig) []swarm.PortConfig {
 	return ports
 }
 
-// fullPort fills in the defaults of a port config.
-func fullPort(p swarm.PortConfig) swarm.PortConfig {
+// FullPort fills in the defaults of a port config.
+func FullPort(p swarm.PortConfig) swarm.PortConfig {
 	if p.Protocol == "" {
 		p.Protocol = swarm.PortConfigProtocolTCP
 	}
@@ -187,7 +187,7 @@ func fullPort(p swarm.PortConfig) swarm.PortConfig {
 }
 
 func portKey(p swarm.PortConfig) string {
-	p = fullPort(p)
+	p = FullPort(p)
 	return fmt.Sprintf("%d:%d/%s/%s", p.PublishedPort, p.TargetPort, p.Protocol, p.PublishMode)
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/distribution/reference"
 	"github.com/docker/cli/cli/command/formatter"
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
 	"github.com/fvbommel/sortorder"
 	"github.com/urfave/cli/v2"
 
@@ -24,14 +25,7 @@ func listCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "ls", Aliases: []string{"list"}, Usage: "List services",
 		Flags: list.Flags("Only display IDs"),
-		Action: func(c *cli.Context) error {
-			if err := command.NoArgs(c); err != nil {
-				return err
-			}
-			node, err := p.Client()
-			if err != nil {
-				return err
-			}
+		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			services, err := node.ServiceList(c.Context, swarm.ServiceListOptions{
 				Filters: list.Filter.Value(),
 				Status:  !list.Quiet,
@@ -40,7 +34,7 @@ func listCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			return Print(p, &list, services)
-		},
+		}),
 	}
 }
 

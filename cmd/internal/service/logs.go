@@ -54,16 +54,9 @@ func LogsCommand(p *command.Program) *cli.Command {
 			flags.String(&o.until, "until",
 				`Show logs before a timestamp (e.g. "2013-01-02T13:23:37Z") or relative (e.g. "42m" for 42 minutes)`),
 		},
-		Action: func(c *cli.Context) error {
-			if err := command.ExactArgs(c, 1); err != nil {
-				return err
-			}
-			node, err := p.Client()
-			if err != nil {
-				return err
-			}
+		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
 			name := c.Args().First()
-			err = logs(c.Context, p, node, &o, name)
+			err := logs(c.Context, p, node, &o, name)
 			if _, missing := errors.AsType[*noSuchServiceError](err); !missing {
 				return err
 			}
@@ -73,7 +66,7 @@ func LogsCommand(p *command.Program) *cli.Command {
 				}
 			}
 			return suggestService(c.Context, node, name, err)
-		},
+		}),
 	}
 }
 

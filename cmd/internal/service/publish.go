@@ -111,7 +111,7 @@ func hostOf(ip string) string { return strings.TrimSuffix(net.JoinHostPort(ip, "
 
 // publishLabel is the service label with a port's addresses.
 func publishLabel(p swarm.PortConfig) string {
-	return fmt.Sprintf("%s%d/%s", state.LabelPublish, p.PublishedPort, fullPort(p).Protocol)
+	return fmt.Sprintf("%s%d/%s", state.LabelPublish, p.PublishedPort, FullPort(p).Protocol)
 }
 
 // publishedHosts are the addresses at which a service's port is open on a node; "*" for all.

@@ -30,16 +30,9 @@ func rebalanceCommand(p *command.Program) *cli.Command {
 			flags.Bool(&detach, "detach,d", "Exit immediately instead of waiting for the tasks to move"),
 			flags.Bool(&quiet, "quiet,q", "Suppress progress output"),
 		},
-		Action: func(c *cli.Context) error {
-			if err := command.ExactArgs(c, 1); err != nil {
-				return err
-			}
-			node, err := p.Client()
-			if err != nil {
-				return err
-			}
+		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
 			return rebalance(c.Context, p, node, c.Args().First(), detach, quiet)
-		},
+		}),
 	}
 }
 

@@ -61,14 +61,8 @@ func specTree(s swarm.ServiceSpec, names map[string]string) map[string]any {
 		endpoint.Mode = swarm.ResolutionModeVIP
 	}
 	endpoint.Ports = slices.Clone(endpoint.Ports)
-	for i := range endpoint.Ports {
-		p := &endpoint.Ports[i]
-		if p.Protocol == "" {
-			p.Protocol = swarm.PortConfigProtocolTCP
-		}
-		if p.PublishMode == "" {
-			p.PublishMode = swarm.PortConfigPublishModeIngress
-		}
+	for i, p := range endpoint.Ports {
+		endpoint.Ports[i] = service.FullPort(p)
 	}
 	s.EndpointSpec = &endpoint
 	s = state.OrderedService(s)

@@ -63,14 +63,7 @@ func listCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "ls", Aliases: []string{"list"}, Usage: "List stacks",
 		Flags: []cli.Flag{flags.String(&list.Format, "format", command.FormatUsage)},
-		Action: func(c *cli.Context) error {
-			if err := command.NoArgs(c); err != nil {
-				return err
-			}
-			node, err := p.Client()
-			if err != nil {
-				return err
-			}
+		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			services, err := node.ServiceList(c.Context,
 				swarm.ServiceListOptions{Filters: filters.NewArgs(filters.Arg("label", compose.LabelStack))})
 			if err != nil {
@@ -79,7 +72,7 @@ func listCommand(p *command.Program) *cli.Command {
 			return output.Table(list.Formatter(p, stackTable, ""), &stackRow{HeaderContext: formatter.HeaderContext{
 				Header: formatter.SubHeaderContext{"Name": formatter.NameHeader, "Services": "SERVICES"},
 			}}, stacksOf(services), func(r stackRow) formatter.SubContext { return &r })
-		},
+		}),
 	}
 }
 

@@ -50,10 +50,7 @@ func listCommand(p *command.Program) *cli.Command {
 		Description: "Filters: dangling, driver, label, name, and node.",
 		Flags: append(list.Flags("Only display volume names"),
 			flags.Bool(&cluster, "cluster", "Display only cluster volumes, and use cluster volume list formatting")),
-		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
-			if err := command.NoArgs(c); err != nil {
-				return err
-			}
+		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			got, err := ownapi.New(node).Volumes(c.Context, list.Filter.Value())
 			warnOfNodes(p, got)
 			if err != nil {
@@ -251,10 +248,7 @@ func pruneCommand(p *command.Program) *cli.Command {
 			flags.Var(&filter, "filter", `Provide filter values ("label=<label>", "node=<node>")`),
 			flags.Bool(&force, "force,f", "Do not prompt for confirmation"),
 		},
-		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
-			if err := command.NoArgs(c); err != nil {
-				return err
-			}
+		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			f, what := filter.Value().Clone(), "anonymous volumes not used by at least one container"
 			if all {
 				f.Add("all", "true")
