@@ -63,22 +63,18 @@ func (m *membership) backup(v state.View, how []byte, w io.Writer) error {
 	return out.Close()
 }
 
-// readAbout reads the header of a backup.
-func readAbout(a *secrets.Archive) (b Backup, err error) {
-	if err := json.Unmarshal(a.About, &b); err != nil || b.SwarmID == "" {
-		return b, secrets.ErrArchiveDamaged
+// openBackup reads the header of a backup.
+func openBackup(in io.Reader) (a *secrets.Archive, about Backup, err error) {
+	if a, err = secrets.OpenArchive(in); err == nil && (json.Unmarshal(a.About, &about) != nil || about.SwarmID == "") {
+		err = secrets.ErrArchiveDamaged
 	}
-	return b, nil
+	return a, about, err
 }
 
 // Restore makes dataDir the only manager of a swarm with the state of a backup: a new node, which the next start runs.
 // It refuses a directory that belongs to a swarm already. Until it has succeeded, the directory belongs to none.
 func Restore(ctx context.Context, dataDir string, in io.Reader, passphrase func() ([]byte, error)) (Backup, error) {
-	archive, err := secrets.OpenArchive(in)
-	if err != nil {
-		return Backup{}, err
-	}
-	about, err := readAbout(archive)
+	archive, about, err := openBackup(in)
 	if err != nil {
 		return about, err
 	}
@@ -199,11 +195,7 @@ func (k BackupKey) Request() ([]byte, error) { return json.Marshal(k.key) }
 
 // Check reads a backup to its end and returns its header. Without an error the backup is complete.
 func (k BackupKey) Check(in io.Reader) (Backup, error) {
-	archive, err := secrets.OpenArchive(in)
-	if err != nil {
-		return Backup{}, err
-	}
-	about, err := readAbout(archive)
+	archive, about, err := openBackup(in)
 	if err != nil {
 		return about, err
 	}

@@ -13,7 +13,7 @@
 // A manager (agent/manager) starts and stops with the role in the node's certificate (identity.go), while the data
 // plane continues. Managers that come back with new addresses are found through the mesh (agent/discovery).
 //
-// A member that resumes waits for its machine's addresses (await_addr.go). Containers that removed nodes have left in
+// A member that resumes waits for its machine's addresses (address.go). Containers that removed nodes have left in
 // the engine are orphans, and removed (internal/orphans). The join of a node that cannot start is undone (join.go).
 //
 // The engine may be the built-in one, which runs in this process (builtin.go) with the runtime that the node has chosen

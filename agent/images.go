@@ -1,11 +1,21 @@
 package agent
 
 import (
+	"cmp"
+	"context"
+	"maps"
 	"net"
 	"slices"
+	"time"
 
+	"github.com/docker/docker/api/types/swarm"
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -52,4 +62,107 @@ func (m *membership) runsImage(nodeID, name string) bool {
 		r := v.Revision(t.ServiceID, t.SpecVersion)
 		return r != nil && r.Spec.ContainerSpec != nil && image.Name(r.Spec.ContainerSpec.Image) == image.Name(name)
 	})
+}
+
+const (
+	// secondCopiesEvery and collectImagesEvery are the times between two rounds.
+	secondCopiesEvery  = 15 * time.Second
+	collectImagesEvery = time.Minute
+	// tightDisk is the free part of a disk below which it is nearly full.
+	tightDisk = 0.15
+)
+
+// keepSecondCopies keeps the images that no registry has on two nodes, while this node is a manager.
+func (m *membership) keepSecondCopies(ctx context.Context) error {
+	pullable := map[string]bool{} // a registry that has an image is not asked again
+	var logins map[string]string  // by image
+	m.secondCopies.HidesOrigin = m.executor.HidesOrigin
+	m.secondCopies.Pullable = func(ctx context.Context, name string) bool {
+		if !pullable[name] {
+			ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+			defer cancel()
+			_, err := m.engine.DistributionInspect(ctx, name, logins[name])
+			pullable[name] = err == nil
+		}
+		return pullable[name]
+	}
+	for ctxtime.Sleep(ctx, secondCopiesEvery) == nil {
+		logins = map[string]string{}
+		if c := m.supervisor.Cluster(); c != nil {
+			for _, s := range c.Store().View().Services() {
+				if name := imageOf(&s.Spec.TaskTemplate); name != "" && !s.PendingDelete {
+					logins[name] = max(logins[name], s.RegistryAuth)
+					if s.PreviousSpec != nil { // for a rollback
+						name = cmp.Or(imageOf(&s.PreviousSpec.TaskTemplate), name)
+						logins[name] = max(logins[name], s.RegistryAuth)
+					}
+				}
+			}
+		}
+		maps.DeleteFunc(pullable, func(name string, _ bool) bool { _, used := logins[name]; return !used })
+		m.secondCopies.Check(ctx, slices.Sorted(maps.Keys(logins)), time.Now())
+	}
+	return nil
+}
+
+func imageOf(t *swarm.TaskSpec) string {
+	if t.ContainerSpec == nil {
+		return ""
+	}
+	return image.Name(t.ContainerSpec.Image)
+}
+
+// collectImages removes the images that this node has fetched, when they are no longer needed.
+func (m *membership) collectImages(ctx context.Context) error {
+	for ctxtime.Sleep(ctx, collectImagesEvery) == nil {
+		var s unix.Statfs_t
+		if unix.Statfs(m.executor.RootDir(), &s) != nil {
+			_ = unix.Statfs(m.settings.DataDir, &s) // this account cannot see the engine's folder
+		}
+		round, cancel := context.WithTimeout(ctx, 10*time.Minute)
+		err := m.images.Collect(round, float64(s.Bavail) < tightDisk*float64(s.Blocks), time.Now())
+		cancel()
+		if err != nil && ctx.Err() == nil {
+			m.settings.Logger.Warn("remove images that no service needs", "err", err)
+		}
+	}
+	return nil
+}
+
+// needsImage is image.Config.Needs. A manager without a leader may not know the newest services.
+func (m *membership) needsImage(keys []string) (needed, known bool) {
+	c := m.supervisor.Cluster()
+	if c == nil {
+		return false, false
+	}
+	leader, _ := c.Leader()
+	return needsImage(c.Store().View(), keys), leader != ""
+}
+
+// needsImage reports whether a spec, a previous spec or a task that has not ended has an image with one of the keys.
+func needsImage(v state.View, keys []string) bool {
+	has := func(t *swarm.TaskSpec) bool { return slices.Contains(keys, image.Key(imageOf(t))) }
+	return slices.ContainsFunc(v.Services(), func(s *state.Service) bool {
+		return has(&s.Spec.TaskTemplate) || s.PreviousSpec != nil && has(&s.PreviousSpec.TaskTemplate) ||
+			slices.ContainsFunc(v.Revisions(s.ID), func(r *state.Revision) bool {
+				return has(&r.Spec) && slices.ContainsFunc(v.TasksByService(s.ID), func(t *state.Task) bool {
+					return t.SpecVersion == r.SpecVersion && !state.Terminal(t.Status.State)
+				})
+			})
+	})
+}
+
+// withLoneImages adds the images that lack their second copy to a manager's figures.
+type withLoneImages struct {
+	api.StatsSource
+	copies *image.SecondCopies
+}
+
+// Stats implements api.StatsSource.
+func (w withLoneImages) Stats() ownapi.Stats {
+	s := w.StatsSource.Stats()
+	for _, l := range w.copies.Lone(time.Now()) {
+		s.LoneImages = append(s.LoneImages, ownapi.LoneImage{Image: l.Name, NodeID: l.NodeID, Error: l.Err})
+	}
+	return s
 }

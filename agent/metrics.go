@@ -41,7 +41,7 @@ func serveMetrics(ctx context.Context, c config.Config, sockets *handover.Socket
 }
 
 // registerMetrics registers metrics that belong to the node as a whole.
-func (m *membership) registerMetrics() error {
+func (m *membership) registerMetrics() (err error) {
 	if m.settings.Registry == nil {
 		return nil
 	}
@@ -66,16 +66,14 @@ func (m *membership) registerMetrics() error {
 		{"raft_disk_used_bytes", "What the log and the snapshots of a manager take.",
 			func() float64 { return usedBytes(filepath.Join(dir, datadir.Raft)) }},
 	} {
-		c := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "meshswarm_agent_" + g.name, Help: g.help}, g.value)
-		if err := m.settings.Registry.Register(c); err != nil {
-			return fmt.Errorf("register metrics of the node: %w", err)
-		}
+		opts := prometheus.GaugeOpts{Name: "meshswarm_agent_" + g.name, Help: g.help}
+		err = errors.Join(err, m.settings.Registry.Register(prometheus.NewGaugeFunc(opts, g.value)))
 	}
 	calls := prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "meshswarm_agent_calls_refused_total",
 		Help: "Calls through the mesh about the managers' addresses that were not believed.",
 	}, func() float64 { return float64(m.announcements.Rejected()) })
-	if err := m.settings.Registry.Register(calls); err != nil {
+	if err = errors.Join(err, m.settings.Registry.Register(calls)); err != nil {
 		return fmt.Errorf("register metrics of the node: %w", err)
 	}
 	return nil

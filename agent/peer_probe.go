@@ -73,10 +73,7 @@ func (d meshDialer) measure(ctx context.Context, probe *ownapi.PeerProbe) {
 // addWays records the ways that the mesh uses to the nodes.
 func (d meshDialer) addWays(probes []ownapi.PeerProbe) {
 	nodes, own := d.plane.Assignments.Get().Nodes, d.plane.Mesh.NAT().String()
-	ways := map[string]mesh.PeerStatus{}
-	for _, s := range d.plane.Mesh.Peers() {
-		ways[s.Key.String()] = s
-	}
+	ways := d.plane.Paths()
 	for i := range probes {
 		p := &probes[i]
 		way := ways[nodes[p.ID].Mesh.PublicKey]

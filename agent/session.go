@@ -24,18 +24,15 @@ import (
 
 // sessionHandler handles what the leader sends in a session: dispatch.Handler.
 type sessionHandler struct {
-	assignments    *dataplane.Assignments
+	*dataplane.Assignments
 	executor       task.Executor
 	volumes        *docker.Executor
 	clusterVolumes *csi.Node
 }
 
-// Assign implements dispatch.Handler.
-func (h sessionHandler) Assign(a state.Assignments, inForce func()) { h.assignments.Assign(a, inForce) }
-
 // Logs implements dispatch.Handler.
 func (h sessionHandler) Logs(ctx context.Context, req dispatch.LogRequest) (io.ReadCloser, error) {
-	if _, ok := h.assignments.Get().Tasks[req.TaskID]; !ok {
+	if _, ok := h.Get().Tasks[req.TaskID]; !ok {
 		return nil, fmt.Errorf("task %s is not on this node", req.TaskID)
 	}
 	out, _, err := h.executor.Logs(ctx, req.TaskID, req.Options)

@@ -27,8 +27,8 @@ func (p *pruned) Logs(_ context.Context, _ string, o container.LogsOptions) (io.
 
 func TestLogsOfPrunedTask(t *testing.T) {
 	engine := &pruned{}
-	h := sessionHandler{assignments: new(dataplane.Assignments), executor: engine}
-	h.assignments.Hold(state.Assignments{Tasks: map[string]state.AssignedTask{"t1": {}}})
+	h := sessionHandler{Assignments: new(dataplane.Assignments), executor: engine}
+	h.Hold(state.Assignments{Tasks: map[string]state.AssignedTask{"t1": {}}})
 	out, err := h.Logs(t.Context(), dispatch.LogRequest{TaskID: "t1", Options: container.LogsOptions{Details: true}})
 	if err != nil {
 		t.Fatal(err)

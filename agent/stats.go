@@ -16,7 +16,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/stats"
-	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/netstack"
 )
 
@@ -68,10 +67,7 @@ func (m *membership) traffic() (map[string]stats.Counts, []stats.PairReport) {
 func (m *membership) describe(r *stats.Report) {
 	r.DiskFree = uint64(freeBytes(m.settings.DataDir))
 	r.EngineError, _ = m.facts.Watch.State()
-	ways := map[string]mesh.PeerStatus{}
-	for _, s := range m.plane.Mesh.Peers() {
-		ways[s.Key.String()] = s
-	}
+	ways := m.plane.Paths()
 	for id, n := range m.assignments.Get().Nodes {
 		switch {
 		case id == m.member.identity.NodeID():

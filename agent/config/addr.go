@@ -210,12 +210,7 @@ func (s *Settings) CheckAddrs(identity *secrets.Identity) error {
 	if s.AdvertiseAddr != "" || !s.Listen.Addr().IsUnspecified() || !s.Advertise.Addr().IsLoopback() {
 		return nil
 	}
-	seal, err := secrets.NewSealer(identity.StorageKeys()...)
-	if err != nil {
-		return nil // build reports it
-	}
-	last, _ := datadir.LoadAssignments(s.DataDir, seal)
-	for id, n := range last.Nodes {
+	for id, n := range datadir.LastAssignments(s.DataDir, identity).Nodes {
 		if id != identity.NodeID() && n.Mesh.Endpoint.IsValid() && !n.Mesh.Endpoint.Addr().IsLoopback() {
 			return host.AddrMissingError("this machine has no address by which other nodes reach it")
 		}

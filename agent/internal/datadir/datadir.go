@@ -98,3 +98,11 @@ func IsMember(dir string) bool {
 	_, err := secrets.LoadPeer(filepath.Join(dir, Certs))
 	return err == nil
 }
+
+// LastAssignments returns the assignments that the node with an identity has kept; none if they cannot be read.
+func LastAssignments(dir string, id *secrets.Identity) (last state.Assignments) {
+	if seal, err := secrets.NewSealer(id.StorageKeys()...); err == nil {
+		last, _ = LoadAssignments(dir, seal)
+	}
+	return last
+}

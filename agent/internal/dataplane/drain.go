@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
-	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -129,7 +128,7 @@ func (p *Plane) Drain(ctx context.Context, t state.AssignedTask) error {
 		awaitIdle:    p.Stack.WaitIdle,
 		served:       p.Assignments.served,
 		traffic: func(ctx context.Context, task string) (sandbox.Traffic, error) {
-			return sandbox.ReadTraffic(ctx, p.cfg.Settings.Path(datadir.Sandboxes, task))
+			return sandbox.ReadTraffic(ctx, p.sandboxDir(task))
 		},
 	}.drain(ctx, t)
 }

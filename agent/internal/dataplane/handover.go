@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/handover"
-	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/netstack"
 )
@@ -100,7 +99,7 @@ func (p *Plane) attachAll(ctx context.Context, tasks []string) {
 		g.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, attachTime)
 			defer cancel()
-			h, err := sandbox.RequestHandover(ctx, p.cfg.Settings.Path(datadir.Sandboxes, id))
+			h, err := sandbox.RequestHandover(ctx, p.sandboxDir(id))
 			if err == nil {
 				err = p.Tasks.Attach(ctx, t, h)
 			}

@@ -19,7 +19,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/internal/datadir"
-	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/mesh/relay"
 	"github.com/meshswarm/meshswarm/netstack"
@@ -81,14 +80,7 @@ func New(c Config) (*Plane, error) {
 		save:  func(a state.Assignments) error { return datadir.SaveAssignments(s.DataDir, c.Seal, a) },
 		log:   s.Logger,
 	})
-	p.Tasks = &TaskAttacher{
-		fabric:   p.Stack,
-		networks: p.Assignments.Network,
-		tasks:    map[string]*attachment{},
-		sockets: func(ctx context.Context, task string) ([]sandbox.Socket, error) {
-			return sandbox.Sockets(ctx, s.Path(datadir.Sandboxes, task))
-		},
-	}
+	p.Tasks = &TaskAttacher{plane: p, tasks: map[string]*attachment{}}
 	p.Rekeyer = &Rekeyer{
 		keys:         p.Keys,
 		tell:         c.KeysChanged,
@@ -192,9 +184,22 @@ func (p *Plane) Follow(ctx context.Context) error {
 	return p.err
 }
 
-// Close ends a data plane that was started, and detaches the tasks.
+// Close ends a data plane that was started, and detaches the tasks. Their sandboxes keep their devices.
 func (p *Plane) Close() {
 	p.stop()
 	<-p.ended
-	p.Tasks.Close()
+	for _, id := range p.Tasks.Attached() {
+		p.Tasks.Detach(id)
+	}
+}
+
+func (p *Plane) sandboxDir(task string) string { return p.cfg.Settings.Path(datadir.Sandboxes, task) }
+
+// Paths returns how the mesh reaches each peer, by its public key.
+func (p *Plane) Paths() map[string]mesh.PeerStatus {
+	paths := map[string]mesh.PeerStatus{}
+	for _, s := range p.Mesh.Peers() {
+		paths[s.Key.String()] = s
+	}
+	return paths
 }

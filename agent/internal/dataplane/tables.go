@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/docker/docker/api/types/swarm"
+
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/netstack"
@@ -280,24 +282,29 @@ func addName(names map[string][]netstack.Name, name string, to netstack.Name) {
 func (v view) ingressPorts(s state.AssignedService, tasks []state.Endpoint) []netstack.Port {
 	var out []netstack.Port
 	for _, p := range s.Ports {
-		if !state.Ingress(p) || p.PublishedPort == 0 {
-			continue
+		if state.Ingress(p) && p.PublishedPort != 0 {
+			out = append(out, v.port(p, s.Name, s.PublishAt[state.PortName(p)], tasks...))
 		}
-		port := netstack.Port{
-			Protocol: string(state.Protocol(p)),
-			Port:     uint16(p.PublishedPort),
-			Target:   uint16(p.TargetPort),
-			Service:  s.Name,
-			At:       s.PublishAt[state.PortName(p)],
-		}
-		for _, e := range tasks {
-			if b, ok := v.portBackend(e); ok {
-				port.Backends = append(port.Backends, b)
-			}
-		}
-		out = append(out, port)
 	}
 	return out
+}
+
+// port is a published port of a service, at some addresses of the machine or at all.
+func (v view) port(p swarm.PortConfig, service string, at []netip.Addr, tasks ...state.Endpoint) netstack.Port {
+	port := netstack.Port{
+		Protocol: string(state.Protocol(p)),
+		Port:     uint16(p.PublishedPort),
+		Target:   uint16(p.TargetPort),
+		Host:     !state.Ingress(p),
+		Service:  service,
+		At:       at,
+	}
+	for _, e := range tasks {
+		if b, ok := v.portBackend(e); ok {
+			port.Backends = append(port.Backends, b)
+		}
+	}
+	return port
 }
 
 // portBackend is how published ports reach a task: at its ingress address, or at any it has.
@@ -331,21 +338,9 @@ func (v view) hostPorts() []netstack.Port {
 			continue
 		}
 		for _, p := range t.EndpointSpec.Ports {
-			if state.Ingress(p) || p.PublishedPort == 0 {
-				continue
+			if !state.Ingress(p) && p.PublishedPort != 0 {
+				out = append(out, v.port(p, t.Task.ServiceName, t.PublishedAt(p), e))
 			}
-			port := netstack.Port{
-				Protocol: string(state.Protocol(p)),
-				Port:     uint16(p.PublishedPort),
-				Target:   uint16(p.TargetPort),
-				Host:     true,
-				Service:  t.Task.ServiceName,
-				At:       t.PublishedAt(p),
-			}
-			if b, ok := v.portBackend(e); ok {
-				port.Backends = append(port.Backends, b)
-			}
-			out = append(out, port)
 		}
 	}
 	return out

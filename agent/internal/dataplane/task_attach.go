@@ -18,18 +18,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// fabric is the part of the data plane that tasks are attached to (netstack.Netstack).
-type fabric interface {
-	Attach(netstack.LinkConfig) (*netstack.Link, error)
-	ServeDNS(netstack.DNSConfig) (io.Closer, error)
-}
-
 // TaskAttacher connects tasks' sandboxes to the fabric; it implements docker.Network.
 type TaskAttacher struct {
-	fabric   fabric
-	networks func(id string) (state.AssignedNetwork, bool)
-	// sockets lists a task's connections (sandbox.Sockets).
-	sockets func(ctx context.Context, task string) ([]sandbox.Socket, error)
+	plane *Plane
 
 	mu    sync.Mutex
 	tasks map[string]*attachment
@@ -79,7 +70,7 @@ func (a *TaskAttacher) Attach(ctx context.Context, t state.AssignedTask, h *sand
 // flows are the task's open connections. A task that starts has none; one that a restarted agent takes over may have
 // some to VIPs, and the fabric needs their backends again before it forwards a packet.
 func (a *TaskAttacher) flows(ctx context.Context, task string) ([]netstack.FlowKey, error) {
-	sockets, err := a.sockets(ctx, task)
+	sockets, err := sandbox.Sockets(ctx, a.plane.sandboxDir(task))
 	if err != nil {
 		return nil, fmt.Errorf("list the task's connections: %w", err)
 	}
@@ -99,12 +90,12 @@ func (a *TaskAttacher) connect(
 		d := &h.Devices[i]
 		c := linkConfig(t.Task.ID, *d, flows)
 		d.File = nil // the link's from here on
-		link, err := a.fabric.Attach(c)
+		link, err := a.plane.Stack.Attach(c)
 		if err != nil {
 			return fmt.Errorf("attach %s: %w", d.Name, err)
 		}
 		att.closers = append(att.closers, link)
-		if n, ok := a.networks(d.NetworkID); ok && !n.Internal {
+		if n, ok := a.plane.Assignments.Network(d.NetworkID); ok && !n.Internal {
 			internal = false
 		}
 		networks = append(networks, d.NetworkID)
@@ -132,7 +123,7 @@ func (a *TaskAttacher) serveDNS(
 		udp.Close()
 		return fmt.Errorf("take the DNS listener over: %w", err)
 	}
-	dns, err := a.fabric.ServeDNS(netstack.DNSConfig{
+	dns, err := a.plane.Stack.ServeDNS(netstack.DNSConfig{
 		TaskID:     t.Task.ID,
 		NetworkIDs: networks,
 		Stack:      t.ServiceLabels[state.LabelStack],
@@ -164,17 +155,6 @@ func (a *TaskAttacher) Attached() []string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return slices.Collect(maps.Keys(a.tasks))
-}
-
-// Close detaches everything; the sandboxes keep their devices.
-func (a *TaskAttacher) Close() {
-	a.mu.Lock()
-	tasks := a.tasks
-	a.tasks = map[string]*attachment{}
-	a.mu.Unlock()
-	for _, att := range tasks {
-		_ = att.Close()
-	}
 }
 
 func linkConfig(task string, d sandbox.Device, flows []netstack.FlowKey) netstack.LinkConfig {

@@ -24,7 +24,7 @@ func TestEngineWatch(t *testing.T) {
 		var mu sync.Mutex // timers call changed, too
 		var told []dispatch.Facts
 		var f *Facts
-		f = New(Config{
+		f = newFacts(Config{
 			Settings: s,
 			Trusts:   func() []string { return nil },
 			Changed: func() {

@@ -40,11 +40,11 @@ type describer interface {
 
 // Config says where the facts come from.
 type Config struct {
-	// Level returns the level of the swarm that the node supports; nil is state.Level.
+	// Level returns the level of the swarm that the node supports.
 	Level    func() int
 	Settings config.Settings
 	Engine   describer
-	// StartError returns why no container can start; nil if the node cannot know that.
+	// StartError returns why no container can start; "" if one can.
 	StartError func() string
 	// MeshKey and NextMeshKey are the node's public WireGuard keys.
 	MeshKey, NextMeshKey string
@@ -96,10 +96,7 @@ func (f *Facts) Get() dispatch.Facts {
 	case <-f.looked:
 	case <-time.After(firstLook):
 	}
-	level := state.Level
-	if f.Level != nil {
-		level = f.Level()
-	}
+	level := f.Level()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	c := f.current
@@ -115,31 +112,32 @@ func (f *Facts) Get() dispatch.Facts {
 	return c
 }
 
-// Leave reports to the leader that this node is about to stop.
-func (f *Facts) Leave() {
+// update changes the facts, and has them sent.
+func (f *Facts) update(change func(*dispatch.Facts)) {
 	f.mu.Lock()
-	f.current.Leaving = true
+	change(&f.current)
 	f.mu.Unlock()
 	f.Changed()
+}
+
+// Leave reports to the leader that this node is about to stop.
+func (f *Facts) Leave() {
+	f.update(func(c *dispatch.Facts) { c.Leaving = true })
 }
 
 // SetMeshKeys takes the node's public WireGuard keys.
 func (f *Facts) SetMeshKeys(present, next string) {
-	f.mu.Lock()
-	f.current.MeshKey, f.current.NextMeshKey = present, next
-	f.mu.Unlock()
-	f.Changed()
+	f.update(func(c *dispatch.Facts) { c.MeshKey, c.NextMeshKey = present, next })
 }
 
 // SetAddr takes another address of the node's control port.
 func (f *Facts) SetAddr(a netip.AddrPort) {
-	f.mu.Lock()
-	f.current.Addr, f.current.ControlAddr = a.Addr().String(), a.String()
-	if f.Settings.DataPathAddr == "" {
-		f.current.Endpoint = netip.AddrPortFrom(a.Addr(), f.current.Endpoint.Port())
-	}
-	f.mu.Unlock()
-	f.Changed()
+	f.update(func(c *dispatch.Facts) {
+		c.Addr, c.ControlAddr = a.Addr().String(), a.String()
+		if f.Settings.DataPathAddr == "" {
+			c.Endpoint = netip.AddrPortFrom(a.Addr(), c.Endpoint.Port())
+		}
+	})
 }
 
 // SetUnreached takes the IDs of the nodes that no way reaches.
@@ -167,10 +165,7 @@ func (f *Facts) SetPorts(errors map[string]string, elsewhere []string) {
 	for _, k := range elsewhere[:min(len(elsewhere), maxElsewhere)] {
 		others = append(others, turned(k))
 	}
-	f.mu.Lock()
-	f.current.PortErrors, f.current.PortsElsewhere = ports, others
-	f.mu.Unlock()
-	f.Changed()
+	f.update(func(c *dispatch.Facts) { c.PortErrors, c.PortsElsewhere = ports, others })
 }
 
 // Ports returns the errors that SetPorts took last.
@@ -255,22 +250,16 @@ func (f *Facts) look(ctx context.Context) bool {
 	}
 	f.Watch.Answered(nil)
 	if len(f.Settings.Labels) > 0 {
-		labels := maps.Clone(f.Settings.Labels)
-		for k, v := range d.Engine.Labels {
-			if _, own := labels[k]; !own {
-				labels[k] = v
-			}
-		}
+		labels := map[string]string{}
+		maps.Copy(labels, d.Engine.Labels)
+		maps.Copy(labels, f.Settings.Labels)
 		d.Engine.Labels = labels
 	}
 	if own := f.Settings.GenericResources; len(own) > 0 {
 		d.Resources.GenericResources = mergeResources(own, d.Resources.GenericResources)
 	}
 	f.lookForVolumes(ctx)
-	noStart := ""
-	if f.StartError != nil {
-		noStart = f.StartError()
-	}
+	noStart := f.StartError()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.current.Description, f.current.StartError = d, noStart

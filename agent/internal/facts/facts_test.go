@@ -45,7 +45,7 @@ func TestFirstFacts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			changes, asked := make(chan struct{}, 1), make(chan struct{})
-			f := New(Config{
+			f := newFacts(Config{
 				Settings: s,
 				Engine: describes(func() (swarm.NodeDescription, error) {
 					<-asked
@@ -83,7 +83,7 @@ func TestStartErrorIsReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	var why string
-	f := New(Config{
+	f := newFacts(Config{
 		Settings:   s,
 		Engine:     describes(func() (swarm.NodeDescription, error) { return swarm.NodeDescription{}, nil }),
 		StartError: func() string { return why },
@@ -105,7 +105,7 @@ func TestNameAndPortsAreReadAgain(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		f := New(Config{Settings: s, Trusts: func() []string { return nil }})
+		f := newFacts(Config{Settings: s, Trusts: func() []string { return nil }})
 		close(f.looked)
 		if f.glance(s.Name(), host.MinPort()) {
 			t.Error("a change where there is none")
@@ -131,4 +131,13 @@ func gpus(n int64) swarm.GenericResource {
 
 func device(kind, name string) swarm.GenericResource {
 	return swarm.GenericResource{NamedResourceSpec: &swarm.NamedGenericResource{Kind: kind, Value: name}}
+}
+
+// newFacts is New for a node that is not on trial, and whose containers can start unless c says otherwise.
+func newFacts(c Config) *Facts {
+	c.Level = func() int { return state.Level }
+	if c.StartError == nil {
+		c.StartError = func() string { return "" }
+	}
+	return New(c)
 }
