@@ -67,7 +67,7 @@ func (d *daemon) awaitMember(ctx context.Context, o *order, ready func(config.In
 		m, err := becomeMember(ctx, o)
 		var away *notYet
 		if !errors.As(err, &away) {
-			if leave := d.endAwaitAddr(); leave != nil {
+			if leave := d.awaitAddr(""); leave != nil {
 				return nil, leave
 			}
 			return m, err
@@ -95,33 +95,20 @@ func (d *daemon) awaitMember(ctx context.Context, o *order, ready func(config.In
 	}
 }
 
-// awaitAddr sets what the node waits for, and lets it accept an order to leave. An order that has already arrived is
-// returned.
+// awaitAddr sets what the node waits for, and lets it accept an order to leave; with "" it refuses further orders. An
+// order that has already arrived is returned.
 func (d *daemon) awaitAddr(problem string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if leave := d.pendingLeave(); leave != nil {
-		return leave
-	}
-	d.setStateLocked(swarm.LocalNodeStatePending, problem)
-	d.awaitsAddr = true
-	return nil
-}
-
-// endAwaitAddr makes the node refuse further orders. An order that has already arrived is returned.
-func (d *daemon) endAwaitAddr() error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
 	d.awaitsAddr = false
-	return d.pendingLeave()
-}
-
-// pendingLeave returns an order that has not been handled yet; mu is held.
-func (d *daemon) pendingLeave() error {
 	select {
 	case leave := <-d.orders:
 		return &leaveOrder{leave}
 	default:
-		return nil
 	}
+	if problem != "" {
+		d.setStateLocked(swarm.LocalNodeStatePending, problem)
+		d.awaitsAddr = true
+	}
+	return nil
 }

@@ -19,8 +19,9 @@
 // The engine may be the built-in one, which runs in this process (builtin.go) with the runtime that the node has chosen
 // and kept (agent/config). Its containers stop with the machine (shutdown.go).
 //
-// The process is a child of agent/parent. In an upgrade (upgrade.go) it stops all but its data plane,
-// and gives the node to the next agent (handover.go, takeover.go).
+// The process is a child of agent/parent. In an upgrade (upgrade.go) it stops all but its data plane, and gives the
+// node to the next agent (handover.go, takeover.go).
 //
-// membership.go is the only file that knows all packages; it only constructs and connects.
+// Calls go one way: the API asks the daemon for the present member (api_backend.go), and a membership knows of the
+// process only what the type process has. membership*.go construct and connect its parts.
 package agent

@@ -35,9 +35,9 @@ type currentIdentity struct {
 func newCurrentIdentity(
 	id *secrets.Identity, dir string, seal *secrets.Sealer, s *manager.Supervisor, replaced func(),
 ) *currentIdentity {
-	b := &currentIdentity{dir: dir, supervisor: s, seal: seal, replaced: replaced, saved: id}
-	b.current.Store(id)
-	return b
+	c := &currentIdentity{dir: dir, supervisor: s, seal: seal, replaced: replaced, saved: id}
+	c.current.Store(id)
+	return c
 }
 
 func (c *currentIdentity) get() *secrets.Identity { return c.current.Load() }
@@ -57,7 +57,13 @@ func (c *currentIdentity) unlockKey() []byte {
 func (c *currentIdentity) replace(id *secrets.Identity) error {
 	toManager := id.Role() == secrets.RoleManager
 	c.mu.Lock()
-	err := c.renew(id)
+	var err error
+	if now := c.saved.Lock(); toManager && id.Lock().Version < now.Version { // it has changed since the renewal began
+		id, err = id.WithLock(now)
+	}
+	if err == nil {
+		err = c.keep(id)
+	}
 	if err == nil && toManager {
 		c.current.Store(c.saved)
 	}
@@ -77,17 +83,6 @@ func (c *currentIdentity) replace(id *secrets.Identity) error {
 	}
 	c.replaced()
 	return nil
-}
-
-// renew saves a renewed certificate; mu is held.
-func (c *currentIdentity) renew(id *secrets.Identity) error {
-	if now := c.saved.Lock(); id.Role() == secrets.RoleManager && id.Lock().Version < now.Version {
-		var err error // the lock has changed since the renewal began
-		if id, err = id.WithLock(now); err != nil {
-			return err
-		}
-	}
-	return c.keep(id)
 }
 
 // lock seals a manager's key on disk with the swarm's current unlock key, or unseals it if there is none.

@@ -24,11 +24,8 @@ func (m *membership) newSupervisor() *manager.Supervisor {
 		RemoveState: m.member.removeManagerState,
 		Damage:      m.member.raftDamage,
 		Recover:     m.recoverStorage,
-		Metrics: func() (prometheus.Registerer, func()) {
-			scope := newMetricsScope(m.settings.Registry)
-			return scope.registerer(), scope.end
-		},
-		Logger: m.settings.Logger,
+		Metrics:     func() (prometheus.Registerer, func()) { return newMetricsScope(m.settings.Registry) },
+		Logger:      m.settings.Logger,
 	})
 }
 

@@ -113,25 +113,31 @@ func usedBytes(dir string) float64 {
 
 // metricsScope is a registry for parts that end before the process does, and may start again with the same metrics.
 type metricsScope struct {
-	registry prometheus.Registerer // nil: no metrics are wanted
+	prometheus.Registerer
 
 	mu         sync.Mutex
 	collectors []prometheus.Collector
 }
 
-func newMetricsScope(r prometheus.Registerer) *metricsScope { return &metricsScope{registry: r} }
-
-// registerer returns the scope for parts to register with; nil if there is no registry.
-func (s *metricsScope) registerer() prometheus.Registerer {
-	if s.registry == nil {
-		return nil
+// newMetricsScope returns a scope of r, nil if r is, and a function that unregisters all its metrics.
+func newMetricsScope(r prometheus.Registerer) (_ prometheus.Registerer, end func()) {
+	if r == nil {
+		return nil, func() {}
 	}
-	return s
+	s := &metricsScope{Registerer: r}
+	return s, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for _, c := range s.collectors {
+			r.Unregister(c)
+		}
+		s.collectors = nil
+	}
 }
 
 // Register implements prometheus.Registerer.
 func (s *metricsScope) Register(c prometheus.Collector) error {
-	if err := s.registry.Register(c); err != nil {
+	if err := s.Registerer.Register(c); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -147,17 +153,4 @@ func (s *metricsScope) MustRegister(cs ...prometheus.Collector) {
 			panic(err)
 		}
 	}
-}
-
-// Unregister implements prometheus.Registerer.
-func (s *metricsScope) Unregister(c prometheus.Collector) bool { return s.registry.Unregister(c) }
-
-// end unregisters all metrics of the scope.
-func (s *metricsScope) end() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, c := range s.collectors {
-		s.registry.Unregister(c)
-	}
-	s.collectors = nil
 }

@@ -10,14 +10,14 @@ import (
 func TestMetricsScope(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	for range 2 {
-		l := newMetricsScope(registry)
-		l.registerer().MustRegister(prometheus.NewCounter(prometheus.CounterOpts{Name: "a", Help: "a"}))
+		scope, end := newMetricsScope(registry)
+		scope.MustRegister(prometheus.NewCounter(prometheus.CounterOpts{Name: "a", Help: "a"}))
 		if list, err := registry.Gather(); err != nil || len(list) != 1 {
 			t.Errorf("%d metrics, %v", len(list), err)
 		}
-		l.end()
+		end()
 	}
-	if newMetricsScope(nil).registerer() != nil {
+	if scope, _ := newMetricsScope(nil); scope != nil {
 		t.Error("a registry out of nothing")
 	}
 }

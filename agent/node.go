@@ -192,6 +192,11 @@ func (d *daemon) runMemberships(ctx context.Context) error {
 		o.unlock, d.takeover.Unlock = d.takeover.Unlock, nil
 	}
 	o.done = func(i config.Info, err error) { d.started(ctx, i, err) }
+	// rest leaves the node without a membership, and answers the order.
+	rest := func(state swarm.LocalNodeState, problem string, answer error) {
+		d.setState(state, problem)
+		o.done(config.Info{Socket: d.cfg.Socket, State: state}, answer)
+	}
 	for first := true; ; first = false {
 		answered := false
 		err := d.runMembership(ctx, o, func(i config.Info) {
@@ -225,15 +230,11 @@ func (d *daemon) runMemberships(ctx context.Context) error {
 				return err
 			}
 			keepFlags(d.cfg)
-			d.setState(swarm.LocalNodeStateInactive, "")
-			o.done(config.Info{Socket: d.cfg.Socket, State: swarm.LocalNodeStateInactive}, nil)
+			rest(swarm.LocalNodeStateInactive, "", nil)
+		case isLocked(err) && first: // a locked node that starts has done all it can
+			rest(swarm.LocalNodeStateLocked, "", nil)
 		case isLocked(err):
-			d.setState(swarm.LocalNodeStateLocked, "")
-			problem := err
-			if first {
-				problem = nil // a locked node that starts has done all it can
-			}
-			o.done(config.Info{Socket: d.cfg.Socket, State: swarm.LocalNodeStateLocked}, problem)
+			rest(swarm.LocalNodeStateLocked, "", err)
 		case o.instead != nil:
 			o.done(config.Info{}, err)
 			o = o.instead
@@ -241,13 +242,11 @@ func (d *daemon) runMemberships(ctx context.Context) error {
 		case first || answered:
 			return err
 		case o.resume || o.purge:
-			d.setState(swarm.LocalNodeStateLocked, err.Error())
-			o.done(config.Info{}, err)
+			rest(swarm.LocalNodeStateLocked, err.Error(), err)
 		default:
 			// Nothing ran on this node yet, and the caller gets the error: nothing is worth keeping.
 			err = errors.Join(err, datadir.Forget(d.cfg.DataDir))
-			d.setState(swarm.LocalNodeStateInactive, "")
-			o.done(config.Info{}, err)
+			rest(swarm.LocalNodeStateInactive, "", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -322,9 +321,9 @@ func (d *daemon) runMembership(ctx context.Context, o *order, ready func(config.
 		return err
 	}
 	s := self.settings
-	metrics := newMetricsScope(s.Registry)
-	defer metrics.end()
-	s.Registry = metrics.registerer()
+	registry, unregister := newMetricsScope(s.Registry)
+	defer unregister()
+	s.Registry = registry
 	began := false
 	s.Ready = func(i config.Info) {
 		began = true

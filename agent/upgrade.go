@@ -30,7 +30,6 @@ const reloadTimeout = 3 * time.Minute
 // upgrader begins the upgrades of a node, and knows how they have ended (api.Upgrader). The parent carries them out.
 type upgrader struct {
 	d        *daemon
-	parent   *parent.Client
 	programs *program.Store
 	log      *slog.Logger
 
@@ -49,7 +48,6 @@ func newPrograms(dataDir, installed string) *program.Store {
 func newUpgrader(d *daemon) *upgrader {
 	return &upgrader{
 		d:        d,
-		parent:   d.cfg.Parent,
 		programs: newPrograms(d.cfg.DataDir, d.cfg.Parent.Program),
 		log:      d.cfg.Logger.With("component", "upgrade"),
 		busy:     d.cfg.Parent.Next,
@@ -145,7 +143,7 @@ func (u *upgrader) begin(ctx context.Context, r ownapi.Upgrade) error {
 		return err
 	}
 	u.log.Info("upgrade begins", "from", u.d.cfg.Version, "to", version)
-	return u.parent.Upgrade(parent.Upgrade{Program: path, Timeout: r.Timeout})
+	return u.d.cfg.Parent.Upgrade(parent.Upgrade{Program: path, Timeout: r.Timeout})
 }
 
 // checkSuccessor returns an error if a program cannot take over the node of a data directory.
@@ -182,7 +180,7 @@ func (u *upgrader) end(failure string) {
 
 // run follows the parent until ctx ends, or this agent has to hand over. It then returns the connection to the next.
 func (u *upgrader) run(ctx context.Context) *handover.Conn {
-	if !u.parent.Next {
+	if !u.d.cfg.Parent.Next {
 		if err := u.programs.Clear(); err != nil {
 			u.log.Warn("remove what the last upgrade has left", "err", err)
 		}
@@ -191,7 +189,7 @@ func (u *upgrader) run(ctx context.Context) *handover.Conn {
 		select {
 		case <-ctx.Done():
 			return nil
-		case e := <-u.parent.Events:
+		case e := <-u.d.cfg.Parent.Events:
 			switch {
 			case e.Successor != nil:
 				return e.Successor

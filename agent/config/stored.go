@@ -74,12 +74,6 @@ func (st Stored) Save(dir string) error {
 	return durable.WriteFile(filepath.Join(dir, datadir.Node), b)
 }
 
-// withFlags completes the flags of this start with those of the last one.
-func (st Stored) withFlags(c Config) Config {
-	c.Flags = c.Flags.or(st.Flags)
-	return c
-}
-
 // Remember records the flags of this start.
 func (st *Stored) Remember(c Config) {
 	st.Flags, st.Program = c.Flags, c.Program
@@ -125,7 +119,8 @@ func (c Config) Complete() (old Stored, whole Config, s Settings, err error) {
 	if err := old.checkLevel(c.DataDir); err != nil {
 		return old, whole, s, err
 	}
-	whole = old.withFlags(c)
+	whole = c
+	whole.Flags = c.Flags.or(old.Flags)
 	s, err = NewSettings(whole)
 	if errors.Is(err, host.ErrAddrMissing) &&
 		(c.NoSwarm && errors.Is(err, host.ErrAmbiguousAddr) || datadir.IsMember(c.DataDir)) {

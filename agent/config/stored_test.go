@@ -26,11 +26,11 @@ func TestWithFlags(t *testing.T) {
 		t.Fatal(err)
 	}
 	none := Flags{Labels: map[string]string{}, NoOffloads: []string{}}
-	if d := cmp.Diff(every, m.withFlags(Config{Flags: none}).Flags); d != "" {
+	if d := cmp.Diff(every, none.or(m.Flags)); d != "" {
 		t.Errorf("without flags (-first +later):\n%s", d)
 	}
 	m.Remember(Config{Flags: Flags{ListenAddr: "192.0.2.9:3001", DataPathPort: 5001, Labels: map[string]string{"c": "d"}}})
-	if d := cmp.Diff(every, m.withFlags(Config{Flags: every}).Flags); d != "" {
+	if d := cmp.Diff(every, every.or(m.Flags)); d != "" {
 		t.Errorf("with flags (-given +taken):\n%s", d)
 	}
 }
@@ -73,9 +73,9 @@ func FuzzMembership(f *testing.F) {
 		if err != nil {
 			return
 		}
-		s, err := NewSettings(m.withFlags(Config{
-			DataDir: dir, Socket: "/run/s", Flags: Flags{Hostname: "h", AdvertiseAddr: "192.0.2.1"},
-		}))
+		s, err := NewSettings(Config{
+			DataDir: dir, Socket: "/run/s", Flags: Flags{Hostname: "h", AdvertiseAddr: "192.0.2.1"}.or(m.Flags),
+		})
 		if err == nil && !s.Advertise.IsValid() {
 			t.Fatalf("%+v", s)
 		}
