@@ -11,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -38,8 +39,6 @@ type Options struct {
 // the display, not the update.
 func Wait(ctx context.Context, p *command.Program, node *client.Client, service string, what Options) error {
 	w := NewWatch(node, service, output.NewDisplay(p.Out, what.Quiet), time.Now(), what)
-	tick := time.NewTicker(Poll)
-	defer tick.Stop()
 	for {
 		done, err := w.Step(ctx)
 		if (err != nil || done) && ctx.Err() == nil {
@@ -47,9 +46,7 @@ func Wait(ctx context.Context, p *command.Program, node *client.Client, service 
 			PrintWarnings(p, w)
 			return err
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, Poll) != nil {
 			w.show.Close()
 			if w.convergedAt.IsZero() {
 				fmt.Fprintf(p.Out, "Operation continuing in background.\nUse `meshswarm service ps %s` to check "+

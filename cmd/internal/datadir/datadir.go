@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/cmd/internal/process"
 )
 
@@ -68,8 +69,6 @@ func Lock(ctx context.Context, dir, socket string) (*os.File, error) {
 func awaitLock(ctx context.Context, f *os.File) error {
 	ctx, cancel := context.WithTimeout(ctx, exitTimeout)
 	defer cancel()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
 	for {
 		err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 		if !errors.Is(err, syscall.EWOULDBLOCK) {
@@ -78,10 +77,8 @@ func awaitLock(ctx context.Context, f *os.File) error {
 		if by, _ := ownerOf(f); by.Answers(ctx) && by.exists() {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, 20*time.Millisecond) != nil {
 			return err
-		case <-tick.C:
 		}
 	}
 }

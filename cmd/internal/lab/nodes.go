@@ -16,6 +16,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
@@ -106,8 +107,6 @@ func (l *lab) waitReady(ctx context.Context) error {
 		return err
 	}
 	defer node.Close()
-	tick := time.NewTicker(200 * time.Millisecond)
-	defer tick.Stop()
 	for {
 		nodes, err := node.NodeList(ctx, swarm.NodeListOptions{})
 		if err == nil {
@@ -116,11 +115,9 @@ func (l *lab) waitReady(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, 200*time.Millisecond) != nil {
 			return fmt.Errorf("wait for the nodes to be ready: %w; their logs are in %s", err,
 				filepath.Join(l.dir, "node*", "log"))
-		case <-tick.C:
 		}
 	}
 }

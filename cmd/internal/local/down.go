@@ -15,6 +15,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
@@ -148,16 +149,12 @@ func waitReason(ctx context.Context, node *client.Client) string {
 
 // awaitExit returns when nothing listens on the socket any more.
 func awaitExit(ctx context.Context, node *client.Client) error {
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
 	for {
 		if _, err := node.Ping(ctx); client.IsErrConnectionFailed(err) {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, 100*time.Millisecond) != nil {
 			return fmt.Errorf("wait for the node to stop: %w", context.Cause(ctx))
-		case <-tick.C:
 		}
 	}
 }

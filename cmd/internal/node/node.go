@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 	"sort"
 	"strings"
 
@@ -14,10 +15,13 @@ import (
 	"github.com/fvbommel/sortorder"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/cmd/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const nodeTable = "table {{.ID}} {{if .Self}}*{{else}} {{ end }}" +
@@ -217,4 +221,59 @@ func removeCommand(p *command.Program) *cli.Command {
 			})
 		}),
 	}
+}
+
+// Problem is why a node gets no tasks, or not at the moment; "" if it gets them.
+func (r *Row) Problem() string { return r.n.Status.Message }
+
+// anyProblem reports whether node ls needs the column for problems.
+func anyProblem(nodes []swarm.Node) bool {
+	return slices.ContainsFunc(nodes, func(n swarm.Node) bool { return n.Status.Message != "" })
+}
+
+// nodeVersion is the version of meshswarm that a node runs, for people. newest is the highest level among the nodes.
+func nodeVersion(n swarm.Node, newest int) string {
+	program := state.ProgramOf(n.Description)
+	switch {
+	case program.Version == "":
+		return "older"
+	case program.Level < newest:
+		return program.Version + " (older)"
+	}
+	return program.Version
+}
+
+// NewestLevel returns the highest feature level among the nodes.
+func NewestLevel(nodes []swarm.Node) (newest int) {
+	for _, n := range nodes {
+		newest = max(newest, state.ProgramOf(n.Description).Level)
+	}
+	return newest
+}
+
+// SameVersion reports whether all nodes run the same version.
+func SameVersion(nodes []swarm.Node) bool {
+	newest := NewestLevel(nodes)
+	return !slices.ContainsFunc(nodes,
+		func(n swarm.Node) bool { return nodeVersion(n, newest) != nodeVersion(nodes[0], newest) })
+}
+
+// dataOn returns warnings about the data that only a node has. There are none if the manager does not say.
+func dataOn(ctx context.Context, node *client.Client, name string) (warnings []string) {
+	stats, err := ownapi.New(node).Stats(ctx)
+	if err != nil || len(stats.Volumes) == 0 {
+		return nil
+	}
+	id, err := command.NodeID(ctx, node, name)
+	if err != nil {
+		return nil
+	}
+	n, _, err := node.NodeInspectWithRaw(ctx, id)
+	if err != nil {
+		return nil
+	}
+	for _, text := range health.DataOn(n.ID, stats.Volumes) {
+		warnings = append(warnings, "WARNING: "+name+": "+text)
+	}
+	return warnings
 }

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 )
 
 // ID identifies a process for good: the kernel uses a PID again, but not together with the same start time.
@@ -73,13 +75,9 @@ func (p ID) Signal(s syscall.Signal) error {
 
 // Wait returns when the process has ended.
 func (p ID) Wait(ctx context.Context) error {
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
 	for p.Alive() {
-		select {
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, 50*time.Millisecond) != nil {
 			return fmt.Errorf("wait for process %d to end: %w", p.PID, context.Cause(ctx))
-		case <-tick.C:
 		}
 	}
 	return nil

@@ -259,3 +259,87 @@ func capabilityList(set map[string]bool) []string {
 	}
 	return slices.Sorted(maps.Keys(set))
 }
+
+// placementPrefs is --placement-pref: spread=LABEL, the most important first.
+type placementPrefs []swarm.PlacementPreference
+
+// Set implements value.
+func (o *placementPrefs) Set(s string) error {
+	strategy, over, ok := strings.Cut(s, "=")
+	switch {
+	case !ok || strategy == "" || over == "":
+		return errors.New(`placement preference must be of the format "spread=node.labels.LABEL" or ` +
+			`"spread=engine.labels.LABEL"`)
+	case strategy != "spread":
+		return fmt.Errorf("unsupported placement preference %s (only spread is supported)", strategy)
+	}
+	*o = append(*o, swarm.PlacementPreference{Spread: &swarm.SpreadOver{SpreadDescriptor: over}})
+	return nil
+}
+
+func (o *placementPrefs) String() string {
+	words := make([]string, len(*o))
+	for i, p := range *o {
+		words[i] = prefText(p)
+	}
+	return strings.Join(words, ", ")
+}
+
+// Type implements value.
+func (*placementPrefs) Type() string { return "pref" }
+
+func prefText(p swarm.PlacementPreference) string {
+	return "spread=" + command.ValueOf(p.Spread).SpreadDescriptor
+}
+
+// changePrefs removes the preferences with the same text, and appends the new ones.
+func changePrefs(list, add, remove []swarm.PlacementPreference) []swarm.PlacementPreference {
+	list = slices.DeleteFunc(slices.Clone(list), func(p swarm.PlacementPreference) bool {
+		return slices.ContainsFunc(remove, func(r swarm.PlacementPreference) bool { return prefText(r) == prefText(p) })
+	})
+	return append(list, add...)
+}
+
+// requestedResources parses what each task of a service needs: only numbers, because the scheduler chooses the names.
+func requestedResources(terms []string) ([]swarm.GenericResource, error) {
+	list, err := command.ParseGenericResources(terms)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range list {
+		if r.NamedResourceSpec != nil {
+			return nil, fmt.Errorf("invalid generic-resource request %q: a service requests a number of a kind, such "+
+				"as %s=1, and the scheduler chooses which",
+				command.GenericResource(r), command.ResourceKind(r))
+		}
+	}
+	return list, nil
+}
+
+// changeResources removes resources by kind, and adds or replaces others.
+func changeResources(list []swarm.GenericResource, add, remove []string) ([]swarm.GenericResource, error) {
+	added, err := requestedResources(add)
+	if err != nil {
+		return nil, err
+	}
+	hasKind := func(list []swarm.GenericResource, kind string) bool {
+		return slices.ContainsFunc(list, func(r swarm.GenericResource) bool { return command.ResourceKind(r) == kind })
+	}
+	for _, kind := range remove {
+		if strings.Contains(kind, "=") {
+			return nil, fmt.Errorf("--generic-resource-rm %s: write the kind alone", kind)
+		}
+		if !hasKind(list, kind) {
+			return nil, errors.New("could not find generic-resource " + kind + " to remove it")
+		}
+		list = slices.DeleteFunc(slices.Clone(list),
+			func(r swarm.GenericResource) bool { return command.ResourceKind(r) == kind })
+	}
+	list = slices.DeleteFunc(slices.Clone(list),
+		func(r swarm.GenericResource) bool { return hasKind(added, command.ResourceKind(r)) })
+	list = append(list, added...)
+	slices.SortFunc(list, func(a, b swarm.GenericResource) int {
+		return strings.Compare(command.ResourceKind(a), command.ResourceKind(b))
+	})
+	return list, nil
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/docker/docker/pkg/stdcopy"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
@@ -58,8 +59,6 @@ var conditionWords = map[string]string{compose.Started: "start", compose.Healthy
 
 func (plan *stackPlan) awaitCondition(ctx context.Context, on, condition, waits string) error {
 	w := plan.watch(on, output.Silent{})
-	tick := time.NewTicker(converge.Poll)
-	defer tick.Stop()
 	for told := false; ; {
 		met, err := w.ConditionMet(ctx, condition)
 		if met || err != nil {
@@ -70,9 +69,7 @@ func (plan *stackPlan) awaitCondition(ctx context.Context, on, condition, waits 
 				conditionWords[condition], waits)
 			told = true
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, converge.Poll) != nil {
 			return ctx.Err()
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -130,8 +131,6 @@ func showRoot(out io.Writer, cluster swarm.Swarm) error {
 // the display.
 func watchRotation(ctx context.Context, p *command.Program, node *client.Client, quiet bool) error {
 	show, waited := output.NewDisplay(p.Out, quiet), false
-	tick := time.NewTicker(converge.Poll)
-	defer tick.Stop()
 	for {
 		cluster, done, err := rotationStep(ctx, node, show, &waited)
 		if ctx.Err() == nil && (err != nil || done) {
@@ -141,9 +140,7 @@ func watchRotation(ctx context.Context, p *command.Program, node *client.Client,
 			}
 			return showRoot(p.Out, cluster)
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, converge.Poll) != nil {
 			show.Close()
 			fmt.Fprintf(p.Out, "Operation continuing in background.\nUse `meshswarm swarm ca` to see the current CA.\n")
 			return nil
