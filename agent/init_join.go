@@ -32,7 +32,7 @@ var errLate = errors.New(`Timeout was reached before node joined. The attempt to
 //lint:ignore ST1005 Docker's text
 var errMember = errors.New(`This node is already part of a swarm. Use "docker swarm leave" to leave this swarm and join another one.`)
 
-// Init implements api.LocalNode.
+// Init implements control.LocalNode.
 func (d *daemon) Init(ctx context.Context, req swarm.InitRequest) (string, error) {
 	if m := d.membership(); m != nil && req.ForceNewCluster {
 		if a := req.AdvertiseAddr; a != "" && a != m.settings.Advertised().String() &&
@@ -68,7 +68,7 @@ func (d *daemon) Init(ctx context.Context, req swarm.InitRequest) (string, error
 	return d.initOrJoin(ctx, cfg)
 }
 
-// Join implements api.LocalNode.
+// Join implements control.LocalNode.
 func (d *daemon) Join(ctx context.Context, req swarm.JoinRequest) error {
 	cfg := d.cfg
 	setAddrs(&cfg, req.ListenAddr, req.AdvertiseAddr, req.DataPathAddr)
@@ -163,8 +163,8 @@ func newUnlockKey() (string, error) {
 	return secrets.FormatUnlockKey(key), err
 }
 
-// Unlock implements api.LocalNode. While too few managers are unlocked for a majority it does not wait for the swarm:
-// the node is open, and the next one has to be unlocked, too.
+// Unlock implements control.LocalNode. While too few managers are unlocked for a majority it does not wait for the
+// swarm: the node is open, and the next one has to be unlocked, too.
 func (d *daemon) Unlock(ctx context.Context, text string) error {
 	key, err := secrets.ParseUnlockKey(text)
 	if err != nil {

@@ -115,7 +115,7 @@ type health struct {
 	Raft bool `json:"Raft,omitempty"`
 	// Mesh: another node answers, or none is up.
 	Mesh bool `json:"Mesh,omitempty"`
-	// PortErrors is api.Status.PortErrors.
+	// PortErrors is control.Status.PortErrors.
 	PortErrors map[string]string `json:"PortErrors,omitempty"`
 }
 

@@ -74,12 +74,6 @@ var (
 	ServeScrapes    = listen.ServeScrapes
 )
 
-// IngressMove is for cmd/meshswarm, until that uses ownapi.
-type IngressMove = ownapi.IngressMove
-
-// PathMoveIngress is for cmd/meshswarm, until that uses ownapi.
-const PathMoveIngress = ownapi.PathMoveIngress
-
 // fixedMember returns the member that the fields of 0.2 describe.
 func (c Config) fixedMember() (Member, bool) {
 	return Member{c.Forward, c.Authority, c.Attacher, c.Dialer, c.DescribeImage, c.Backup, c.Stats, nil}, true

@@ -31,7 +31,7 @@ type raftNode interface {
 }
 
 // Cluster is the swarm as one manager sees and changes it: through raft, the store, and the sessions of the nodes. It
-// serves the other managers on the control port, and the API (api.Cluster).
+// serves the other managers on the control port, and the API (control.Cluster).
 type Cluster struct {
 	nodeID string
 	store  *state.Store
@@ -69,27 +69,27 @@ func (c *Cluster) Addrs() []string {
 	return out
 }
 
-// Store implements api.Cluster.
+// Store implements control.Cluster.
 func (c *Cluster) Store() *state.Store { return c.store }
 
-// Propose implements api.Cluster.
+// Propose implements control.Cluster.
 func (c *Cluster) Propose(ctx context.Context, b state.Batch) (uint64, error) {
 	return c.raft.Propose(ctx, b)
 }
 
-// Verify implements api.Cluster.
+// Verify implements control.Cluster.
 func (c *Cluster) Verify(ctx context.Context) error { return c.raft.Verify(ctx) }
 
-// Leader implements api.Cluster.
+// Leader implements control.Cluster.
 func (c *Cluster) Leader() (id, addr string) { return c.raft.Leader() }
 
-// IsLeader implements api.Cluster. A leader that has not caught up yet would answer with an old state of the swarm.
+// IsLeader implements control.Cluster. A leader that has not caught up yet would answer with an old state of the swarm.
 func (c *Cluster) IsLeader() bool { return c.raft.Serves() }
 
-// Members implements api.Cluster.
+// Members implements control.Cluster.
 func (c *Cluster) Members() []state.Member { return c.raft.Members() }
 
-// RemoveManager implements api.Cluster.
+// RemoveManager implements control.Cluster.
 func (c *Cluster) RemoveManager(ctx context.Context, id string) error {
 	return c.raft.RemoveManager(ctx, id)
 }
@@ -101,7 +101,7 @@ type nodeClient interface {
 	Volumes(ctx context.Context, nodeID string, req state.VolumeRequest) (state.VolumeAnswer, error)
 }
 
-// Logs implements api.Cluster.
+// Logs implements control.Cluster.
 func (c *Cluster) Logs(
 	ctx context.Context, nodeID, taskID string, o container.LogsOptions,
 ) (io.ReadCloser, bool, error) {
@@ -117,7 +117,7 @@ func (c *Cluster) Logs(
 	return out, tty, err
 }
 
-// Volumes implements api.Cluster.
+// Volumes implements control.Cluster.
 func (c *Cluster) Volumes(ctx context.Context, nodeID string, req state.VolumeRequest) (state.VolumeAnswer, error) {
 	return c.nodes.Volumes(ctx, nodeID, req)
 }

@@ -59,7 +59,7 @@ func volumeProblems(nodes []swarm.Node, services []swarm.Service, uses []state.S
 }
 
 // DataOn returns a sentence for each volume whose data is on a node and no other: which services use it, and what they
-// do without the node. uses are those of api.Stats.
+// do without the node. uses are those of ownapi.Stats.
 func DataOn(nodeID string, uses []state.ServiceVolume) (out []string) {
 	type group struct {
 		volume string
