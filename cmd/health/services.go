@@ -173,7 +173,7 @@ func runningProblem(c tally) Problem {
 	if c.troubled == nil {
 		return Problem{}
 	}
-	return Problem{Severity: Warning, Text: because("runs, but not as it should", reason(c.troubled)),
+	return Problem{Severity: Warning, Text: because("runs, but has problems", reason(c.troubled)),
 		Command: "service explain"}
 }
 

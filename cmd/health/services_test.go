@@ -44,7 +44,7 @@ func TestPresentReason(t *testing.T) {
 		"the clock went back": {1, 2, []swarm.Task{early, late, task(2, "starting", 0, "")},
 			"info service web runs 1 of 2 tasks: the others are starting | "},
 		"a port is not served": {1, 1, []swarm.Task{task(1, running, 5, "port 80/tcp is not served on n")},
-			"warning service web runs, but not as it should: port 80/tcp is not served on n | "},
+			"warning service web runs, but has problems: port 80/tcp is not served on n | "},
 	} {
 		s := swarm.Service{ID: "s", ServiceStatus: &swarm.ServiceStatus{
 			RunningTasks: tc.running, DesiredTasks: tc.desired, CompletedTasks: 1 - tc.running,

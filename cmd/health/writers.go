@@ -79,7 +79,7 @@ func writesOf(t *swarm.Task, s *swarm.ServiceSpec, d *swarm.NodeDescription) (ou
 		}
 		where := "volume " + source
 		if m.Type == mount.TypeBind {
-			where = "folder " + path.Clean(source)
+			where = "directory " + path.Clean(source)
 		} else if m.VolumeOptions != nil {
 			where = path.Join(where, m.VolumeOptions.Subpath)
 		}

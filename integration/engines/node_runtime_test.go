@@ -168,7 +168,7 @@ func TestMachineShutsDown(t *testing.T) {
 	for file, kernel := range kernels {
 		n.await(t, file, kernel)
 	}
-	contains(t, n.Do(t, "status"), "tasks of boxed, plain can write to folder "+n.out)
+	contains(t, n.Do(t, "status"), "tasks of boxed, plain can write to directory "+n.out)
 
 	n.Terminate(t)
 	n.Up(t)

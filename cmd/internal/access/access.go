@@ -31,7 +31,7 @@ const personTable = "table {{.Name}}\t{{.Role}}\t{{.Logs}}\t{{.Exec}}\t{{.Create
 // Command is `access`.
 func Command(p *command.Program) *cli.Command {
 	return &cli.Command{
-		Name: "access", Usage: "Let people see or manage the swarm from their own machines",
+		Name: "access", Usage: "Let users see or manage the swarm from their own machines",
 		Subcommands: []*cli.Command{addCommand(p), importCommand(p), logCommand(p), listCommand(p), removeCommand(p)},
 	}
 }
@@ -47,11 +47,11 @@ type accessOptions struct {
 func addCommand(p *command.Program) *cli.Command {
 	o := accessOptions{addrs: opts.NewListOpts(nil), request: access.Request{Validity: access.DefaultValidity}}
 	return &cli.Command{
-		Name: "add", Usage: "Give a person access, and write the file that they need", ArgsUsage: "NAME",
-		Description: "The file has a new key, which is made here and sent nowhere. With the first person, each " +
-			"manager opens a port for people.",
+		Name: "add", Usage: "Give a user access, and write the file that they need", ArgsUsage: "NAME",
+		Description: "The file has a new key, which is made here and sent nowhere. With the first user, each " +
+			"manager opens a port for users.",
 		Flags: []cli.Flag{
-			flags.List(&o.addrs, "addr", "Address at which the person reaches a manager, instead of the managers' "+
+			flags.List(&o.addrs, "addr", "Address at which the user reaches a manager, instead of the managers' "+
 				"own (host or host:port)"),
 			flags.Bool(&o.request.Exec, "exec", "Allow a viewer to run commands in tasks, and so to read their "+
 				"variables and secrets"),
@@ -59,8 +59,8 @@ func addCommand(p *command.Program) *cli.Command {
 			flags.Bool(&o.request.Logs, "logs", "Allow a viewer to read the logs of tasks"),
 			flags.String(&o.output, "output,o", "File to write (default: NAME.access)"),
 			flags.WithDefault(strconv.Itoa(access.DefaultPort),
-				flags.Uint(&o.port, "port", "TCP port on which the managers serve people; the first person sets it")),
-			flags.String(&o.request.Role, "role", `What the person may do ("viewer", "admin")`),
+				flags.Uint(&o.port, "port", "TCP port on which the managers serve users; the first user sets it")),
+			flags.String(&o.request.Role, "role", `What the user may do ("viewer", "admin")`),
 		},
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
 			if err := o.complete(c.Args().First(), c.IsSet("port")); err != nil {
@@ -188,10 +188,10 @@ func tryManagers(ctx context.Context, p *command.Program, f *access.File) {
 func listCommand(p *command.Program) *cli.Command {
 	var list command.ListFlags
 	return &cli.Command{
-		Name: "ls", Aliases: []string{"list"}, Usage: "List the people who have access",
+		Name: "ls", Aliases: []string{"list"}, Usage: "List the users who have access",
 		Flags: []cli.Flag{
 			flags.String(&list.Format, "format", command.FormatUsage),
-			flags.Bool(&list.Quiet, "quiet,q", "Only display names"),
+			flags.Bool(&list.Quiet, "quiet,q", "Print only the names"),
 		},
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			all, err := ownapi.New(node).People(c.Context)
@@ -233,7 +233,7 @@ func (r *personRow) Expires() string {
 
 func removeCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
-		Name: "rm", Aliases: []string{"remove"}, Usage: "End the access of people, and their open connections",
+		Name: "rm", Aliases: []string{"remove"}, Usage: "End the access of users, and their open connections",
 		ArgsUsage: "NAME [NAME...]",
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			return p.ForEachName(c.Args().Slice(), func(name string) error {

@@ -23,7 +23,7 @@ func importCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "import", Usage: "Make a docker context for each manager in an access file", ArgsUsage: "FILE",
 		Description: "The contexts are named NAME-MANAGER. They replace those of an earlier import.",
-		Flags:       []cli.Flag{flags.String(&prefix, "name", "Start of the contexts' names (default: the person's)")},
+		Flags:       []cli.Flag{flags.String(&prefix, "name", "Start of the contexts' names (default: the user's)")},
 		Action: func(c *cli.Context) error {
 			if err := command.ExactArgs(c, 1); err != nil {
 				return err

@@ -32,7 +32,7 @@ func logCommand(p *command.Program) *cli.Command {
 			"the logs of all managers. \"self\" is the node that it talks to.",
 		Flags: []cli.Flag{
 			flags.String(&list.Format, "format", command.FormatUsage),
-			flags.Uint(&tail, "tail,n", "Number of entries to show from the end, 0 for all"),
+			flags.Uint(&tail, "tail,n", "How many of the last entries to print, 0 for all"),
 		},
 		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
 			nodes, err := auditedNodes(c.Context, node, c.Args().Slice())

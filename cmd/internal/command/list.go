@@ -26,7 +26,7 @@ const FormatUsage = `Format the output: "table", "table TEMPLATE", "json" or a G
 func (f *ListFlags) Flags(quiet string) []cli.Flag {
 	f.Filter = opts.NewFilterOpt()
 	return []cli.Flag{
-		flags.Var(&f.Filter, "filter,f", "Filter output based on conditions provided"),
+		flags.Var(&f.Filter, "filter,f", "Show only what matches (key=value)"),
 		flags.String(&f.Format, "format", FormatUsage),
 		flags.Bool(&f.Quiet, "quiet,q", quiet),
 	}
@@ -34,12 +34,12 @@ func (f *ListFlags) Flags(quiet string) []cli.Flag {
 
 // TruncFlag declares --no-trunc.
 func (f *ListFlags) TruncFlag() cli.Flag {
-	return flags.Bool(&f.NoTrunc, "no-trunc", "Do not truncate output")
+	return flags.Bool(&f.NoTrunc, "no-trunc", "Print IDs and texts in full")
 }
 
 // ResolveFlag declares --no-resolve.
 func (f *ListFlags) ResolveFlag() cli.Flag {
-	return flags.Bool(&f.NoResolve, "no-resolve", "Do not map IDs to Names")
+	return flags.Bool(&f.NoResolve, "no-resolve", "Print IDs instead of names")
 }
 
 // Formatter chooses the output: the command's own table, only the IDs, JSON, or a template of the user, from the flag

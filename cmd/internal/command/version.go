@@ -29,7 +29,7 @@ type versionInfo struct {
 func (p *Program) VersionCommand(handover int) *cli.Command {
 	var format string
 	return &cli.Command{
-		Name: "version", Usage: "Show the version of this program and of the node",
+		Name: "version", Usage: "Show the version of this binary and of the node",
 		Flags: []cli.Flag{flags.String(&format, "format,f", InspectUsage)},
 		Action: func(c *cli.Context) error {
 			if err := NoArgs(c); err != nil {

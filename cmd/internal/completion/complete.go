@@ -181,5 +181,5 @@ func (t *cursor) flagCandidates() (all []candidate) {
 			all = append(all, candidate{"--" + f.Names()[0], d.GetUsage()})
 		}
 	}
-	return append(all, candidate{"--help", "Print usage"})
+	return append(all, candidate{"--help", "Show this help"})
 }

@@ -74,7 +74,7 @@ func Command(p *command.Program) *cli.Command {
 			"if it is only limited. With \"network\" it shows how this node reaches each of the others: directly, or " +
 			"through a manager if no UDP passes between the two machines.",
 		Flags: []cli.Flag{
-			flags.String(&d.dataDir, "data-dir", "Folder of the node's data"),
+			flags.String(&d.dataDir, "data-dir", "Directory of the node's data"),
 			flags.String(&d.engine, "docker-host", "Docker engine that runs the tasks (default: the node's)"),
 			flags.String(&format, "format", `Format the output: "table" or "json"`),
 		},

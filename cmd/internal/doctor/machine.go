@@ -218,10 +218,11 @@ func (d *doctor) checkDisk(context.Context) []finding {
 	}
 	var s unix.Statfs_t
 	if err := unix.Statfs(dir, &s); err != nil {
-		return oneFinding(check, stateBroken, "choose another folder with --data-dir", "%s: %v", d.dataDir, err)
+		return oneFinding(check, stateBroken, "choose another directory with --data-dir", "%s: %v", d.dataDir, err)
 	}
 	if err := unix.Access(dir, unix.W_OK); err != nil {
-		return oneFinding(check, stateBroken, "choose another folder with --data-dir", "%s may not be written to", dir)
+		return oneFinding(check, stateBroken,
+			"choose another directory with --data-dir", "%s may not be written to", dir)
 	}
 	free := s.Bavail * uint64(s.Bsize)
 	if free < want {

@@ -85,30 +85,30 @@ func wayHint(p ownapi.PeerProbe) string {
 	behind := func(nat string) bool { return nat != "" && nat != "none" }
 	switch way := node.PathTo(p); {
 	case way == "direct" && p.Lost*10 > p.Pings: // there and back
-		return "the direct way loses much. Under load it is left for a manager"
+		return "the direct path loses much. Under load it is left for a manager"
 	case way == "direct", way == "down":
 		return ""
 	case p.Addr == "":
 		return "joined, but never started. Start the node there, or remove it"
 	case way == "none":
-		return "no way. Let " + port + " through between the two machines, or TCP from both to one manager's " +
+		return "no path. Let " + port + " through between the two machines, or TCP from both to one manager's " +
 			"control port"
 	case p.Avoided > 0:
-		return fmt.Sprintf("the direct way has ended or lost too much, and is avoided for another %v. Look for what "+
+		return fmt.Sprintf("the direct path has ended or lost too much, and is avoided for another %v. Look for what "+
 			"drops or throttles UDP", max(p.Avoided.Round(time.Second), time.Second))
 	case p.OwnNAT == "" && p.NAT != "":
-		return "this node reaches no other by UDP. For a direct way, let UDP out of this machine, and its answers in"
+		return "this node reaches no other by UDP. For a direct path, let UDP out of this machine, and its answers in"
 	case p.NAT == "" && p.OwnNAT != "":
-		return "no node is reached from there by UDP. For a direct way, let UDP out there, and its answers in"
+		return "no node is reached from there by UDP. For a direct path, let UDP out there, and its answers in"
 	case p.NAT == "":
-		return "neither side reaches any node by UDP. For a direct way, let " + port + " through between them"
+		return "neither side reaches any node by UDP. For a direct path, let " + port + " through between them"
 	case behind(p.NAT) && behind(p.OwnNAT):
-		return "both sides are behind NATs. For a direct way, forward " + port + " on one of the routers, and give " +
+		return "both sides are behind NATs. For a direct path, forward " + port + " on one of the routers, and give " +
 			"that node the router's address with --advertise-addr"
 	case behind(p.NAT):
-		return "behind a NAT. For a direct way, open this machine's UDP port (--data-path-port)"
+		return "behind a NAT. For a direct path, open this machine's UDP port (--data-path-port)"
 	}
-	return "for a direct way, let this machine reach " + port + " there"
+	return "for a direct path, let this machine reach " + port + " there"
 }
 
 // checkSubnets reports the subnets of the swarm that the node's machine also has routes to.

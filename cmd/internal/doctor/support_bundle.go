@@ -42,7 +42,7 @@ func SupportBundleCommand(p *command.Program) *cli.Command {
 			"environment variables, arguments, options and labels. Look into it before you send it: it does have " +
 			"names and addresses.",
 		Flags: []cli.Flag{
-			flags.String(&d.dataDir, "data-dir", "Folder of the node's data"),
+			flags.String(&d.dataDir, "data-dir", "Directory of the node's data"),
 			flags.String(&d.engine, "docker-host", "Docker engine that runs the tasks (default: the node's)"),
 			flags.String(&output, "output,o", "File to write (default: meshswarm-support-TIME.tar.gz here)"),
 		},

@@ -50,10 +50,10 @@ func listCommand(p *command.Program) *cli.Command {
 	var list command.ListFlags
 	var all, digests bool
 	return &cli.Command{
-		Name: "ls", Aliases: []string{"list"}, Usage: "List images",
-		Flags: append(list.Flags("Only show image IDs"), list.TruncFlag(),
-			flags.Bool(&all, "all,a", "Show all images (default hides intermediate images)"),
-			flags.Bool(&digests, "digests", "Show digests")),
+		Name: "ls", Aliases: []string{"list"}, Usage: "Show the node's images",
+		Flags: append(list.Flags("Print only the IDs"), list.TruncFlag(),
+			flags.Bool(&all, "all,a", "Include the intermediate images of builds"),
+			flags.Bool(&digests, "digests", "Add a column with the digests")),
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			images, err := node.ImageList(c.Context, image.ListOptions{All: all, Filters: list.Filter.Value()})
 			if err != nil {
@@ -76,7 +76,7 @@ func listCommand(p *command.Program) *cli.Command {
 func inspectCommand(p *command.Program) *cli.Command {
 	var format string
 	return &cli.Command{
-		Name: "inspect", Usage: "Display detailed information on one or more images", ArgsUsage: "IMAGE [IMAGE...]",
+		Name: "inspect", Usage: "Show the details of images", ArgsUsage: "IMAGE [IMAGE...]",
 		Flags: []cli.Flag{flags.String(&format, "format,f", command.InspectUsage)},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			return p.Inspect(c.Args().Slice(), format, false, func(name string) (any, []byte, error) {
@@ -95,11 +95,11 @@ func pullCommand(p *command.Program) *cli.Command {
 	var quiet bool
 	var platform string
 	return &cli.Command{
-		Name: "pull", Usage: "Download an image from a registry", ArgsUsage: "NAME[:TAG|@DIGEST]",
+		Name: "pull", Usage: "Pull an image to the node", ArgsUsage: "NAME[:TAG|@DIGEST]",
 		Description: "It uses the logins that `docker login` has saved.",
 		Flags: []cli.Flag{
 			flags.String(&platform, "platform", "Platform of the image (os/architecture)"),
-			flags.Bool(&quiet, "quiet,q", "Suppress verbose output"),
+			flags.Bool(&quiet, "quiet,q", "Print no progress"),
 		},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			if err := command.ExactArgs(c, 1); err != nil {
@@ -137,7 +137,7 @@ func loadCommand(p *command.Program) *cli.Command {
 		Name: "load", Usage: "Load images from an archive that `image save` or `docker save` has written",
 		Flags: []cli.Flag{
 			flags.String(&input, "input,i", "Read from this file, instead of the standard input"),
-			flags.Bool(&quiet, "quiet,q", "Suppress the load output"),
+			flags.Bool(&quiet, "quiet,q", "Print no progress"),
 		},
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			archive, err := openArchive(p, input)
@@ -162,7 +162,7 @@ func loadCommand(p *command.Program) *cli.Command {
 func saveCommand(p *command.Program) *cli.Command {
 	var path string
 	return &cli.Command{
-		Name: "save", Usage: "Save one or more images to an archive", ArgsUsage: "IMAGE [IMAGE...]",
+		Name: "save", Usage: "Write images to an archive", ArgsUsage: "IMAGE [IMAGE...]",
 		Flags: []cli.Flag{flags.String(&path, "output,o", "Write to this file, instead of the standard output")},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			if f := output.File(p.Out); path == "" && f != nil && term.IsTerminal(f.Fd()) {
@@ -194,8 +194,8 @@ func importCommand(p *command.Program) *cli.Command {
 		Name: "import", Usage: "Make an image from an archive of its files", ArgsUsage: "FILE|- [NAME[:TAG]]",
 		Flags: []cli.Flag{
 			flags.List(opts.NewListOptsRef(&changes, nil), "change,c",
-				"Apply Dockerfile instruction to the created image"),
-			flags.String(&message, "message,m", "Set commit message for imported image"),
+				"Setting of the new image, as a line of a Dockerfile"),
+			flags.String(&message, "message,m", "Comment in the new image's history"),
 		},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			if err := command.MaxArgs(c, 2); err != nil {
@@ -231,8 +231,8 @@ func tagCommand(p *command.Program) *cli.Command {
 func removeCommand(p *command.Program) *cli.Command {
 	var force bool
 	return &cli.Command{
-		Name: "rm", Aliases: []string{"remove"}, Usage: "Remove one or more images", ArgsUsage: "IMAGE [IMAGE...]",
-		Flags: []cli.Flag{flags.Bool(&force, "force,f", "Force removal of the image")},
+		Name: "rm", Aliases: []string{"remove"}, Usage: "Delete images from the node", ArgsUsage: "IMAGE [IMAGE...]",
+		Flags: []cli.Flag{flags.Bool(&force, "force,f", "Also if it has several names, or an ended container uses it")},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			var failures []error
 			for _, name := range c.Args().Slice() {
@@ -262,11 +262,11 @@ func pruneCommand(p *command.Program) *cli.Command {
 	var all, force bool
 	filter := opts.NewFilterOpt()
 	return &cli.Command{
-		Name: "prune", Usage: "Remove unused images",
+		Name: "prune", Usage: "Delete images that no container uses",
 		Flags: []cli.Flag{
-			flags.Bool(&all, "all,a", "Remove all unused images, not just dangling ones"),
-			flags.Var(&filter, "filter", `Provide filter values ("until=<timestamp>")`),
-			flags.Bool(&force, "force,f", "Do not prompt for confirmation"),
+			flags.Bool(&all, "all,a", "Also those that have a tag"),
+			flags.Var(&filter, "filter", `Delete only what matches ("until=<timestamp>")`),
+			flags.Bool(&force, "force,f", "Do not ask"),
 		},
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			what := "all dangling images."

@@ -37,7 +37,7 @@ func LoginCommand(p *command.Program) *cli.Command {
 	var user string
 	var fromStdin bool
 	return &cli.Command{
-		Name: "login", Usage: "Log in to a registry", ArgsUsage: "[SERVER]",
+		Name: "login", Usage: "Store a login for a registry", ArgsUsage: "[SERVER]",
 		Description: "The default is Docker Hub. The node checks the login, and the credentials are stored where the " +
 			"docker command has them: in ~/.docker/config.json, or with the credential helper that is set there.",
 		Flags: []cli.Flag{
@@ -109,7 +109,7 @@ func readLogin(c *cli.Context, p *command.Program, user *string, fromStdin bool)
 // LogoutCommand is `logout`.
 func LogoutCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
-		Name: "logout", Usage: "Log out from a registry", ArgsUsage: "[SERVER]",
+		Name: "logout", Usage: "Forget the login for a registry", ArgsUsage: "[SERVER]",
 		Description: "The default is Docker Hub.",
 		Action: func(c *cli.Context) error {
 			if err := command.MaxArgs(c, 1); err != nil {

@@ -29,7 +29,7 @@ func Command(p *command.Program) *cli.Command {
 
 func flagLabDir(dir *string) cli.Flag {
 	*dir = command.DefaultLabDir()
-	return flags.String(dir, "dir", "Folder of the lab")
+	return flags.String(dir, "dir", "Directory of the lab")
 }
 
 // inLab opens the lab for one command.
@@ -197,7 +197,7 @@ func downCommand(p *command.Program) *cli.Command {
 	var dir string
 	var force bool
 	return &cli.Command{
-		Name: "down", Usage: "Stop all nodes and their tasks and remove their folders",
+		Name: "down", Usage: "Stop all nodes and their tasks and remove their directories",
 		Flags: []cli.Flag{
 			flagLabDir(&dir),
 			flags.Bool(&force, "force,f", "Remove the lab even if a node cannot stop its tasks"),

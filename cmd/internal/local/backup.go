@@ -112,7 +112,7 @@ func RestoreCommand(p *command.Program) *cli.Command {
 			"other nodes return automatically if it has the address of a former manager. Changes after the " +
 			"backup are lost.",
 		Flags: []cli.Flag{
-			flags.String(&dataDir, "data-dir", "Folder for what must survive a restart"),
+			flags.String(&dataDir, "data-dir", "Directory for what must survive a restart"),
 			flags.String(&from, "passphrase-file", passphraseUsage),
 		},
 		Action: func(c *cli.Context) error {

@@ -62,7 +62,7 @@ func BootCommand(p *command.Program) *cli.Command {
 			{
 				Name: "on", Usage: "Start the node at each boot, with the flags of its last start",
 				Description: "It uses a unit of systemd, or else cron. The node is neither started nor stopped now.",
-				Flags:       []cli.Flag{flags.String(&dataDir, "data-dir", "Data folder of the node")},
+				Flags:       []cli.Flag{flags.String(&dataDir, "data-dir", "Data directory of the node")},
 				Action: thenStatus(func(ctx context.Context) error {
 					if _, err := datadir.LastOwner(dataDir); err != nil && dataDir == command.DefaultDataDir() {
 						if err := otherDataDir(ctx, p, "boot on"); err != nil {

@@ -70,7 +70,7 @@ func LeaveCommand(p *command.Program) *cli.Command {
 	var force bool
 	return &cli.Command{
 		Name: "leave", Usage: "Leave the swarm and stop the node",
-		Flags: []cli.Flag{flags.Bool(&force, "force,f", "Force this node to leave the swarm, ignoring warnings")},
+		Flags: []cli.Flag{flags.Bool(&force, "force,f", "Leave even if the swarm needs this manager")},
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			if withoutSwarm(c.Context, node) {
 				return errors.New("this node is not part of a swarm: `meshswarm down` stops it")

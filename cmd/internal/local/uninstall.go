@@ -30,12 +30,12 @@ func UninstallCommand(p *command.Program) *cli.Command {
 	dataDir := command.DefaultDataDir()
 	var force, volumes bool
 	return &cli.Command{
-		Name: "uninstall", Usage: "Remove this machine's node, what it has made, and the program",
-		Description: "It says what it will remove, and asks. Volumes stay unless you add --volumes. A program that " +
+		Name: "uninstall", Usage: "Remove this machine's node, what it has made, and the binary",
+		Description: "It says what it will remove, and asks. Volumes stay unless you add --volumes. A binary that " +
 			"install.sh has not\ninstalled stays, too, and the command that removes it is named.",
 		Flags: []cli.Flag{
-			flags.String(&dataDir, "data-dir", "Data folder of the node"),
-			flags.Bool(&force, "force,f", "Do not prompt for confirmation"),
+			flags.String(&dataDir, "data-dir", "Data directory of the node"),
+			flags.Bool(&force, "force,f", "Do not ask"),
 			flags.Bool(&volumes, "volumes", "Also remove the volumes of the node's tasks, with their data"),
 		},
 		Action: func(c *cli.Context) error {

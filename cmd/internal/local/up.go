@@ -57,7 +57,7 @@ func UpCommand(p *command.Program, node NodeFunc) *cli.Command {
 			"or `swarm join`, or the docker command on the node's socket.\n" +
 			"SIGTERM stops the node and leaves its tasks running; `meshswarm down` stops both, and so does, with the " +
 			"built-in engine,\nthe machine's shutdown.\n" +
-			"SIGUSR2 changes it to the program that is installed now, like `meshswarm upgrade self`.",
+			"SIGUSR2 changes it to the binary that is installed now, like `meshswarm upgrade self`.",
 		Flags: o.flags(),
 		Action: func(c *cli.Context) error {
 			if err := command.NoArgs(c); err != nil {
@@ -100,8 +100,8 @@ func (o *UpOptions) flags() []cli.Flag {
 		flags.String(&o.APIAddr, "api-addr",
 			"Also serve the API at IP:PORT, to clients with certificates (default: off)"),
 		flags.String(&o.APICerts, "api-certs",
-			"Folder with the clients' CA (ca.pem), and the server's cert.pem and key.pem"),
-		flags.String(&o.DataDir, "data-dir", "Folder for what must survive a restart"),
+			"Directory with the clients' CA (ca.pem), and the server's cert.pem and key.pem"),
+		flags.String(&o.DataDir, "data-dir", "Directory for what must survive a restart"),
 		flags.String(&o.DataPathAddr, "data-path-addr",
 			"Address or interface for the mesh (default: the advertised one, and any other that is nearer)"),
 		flags.WithDefault(strconv.Itoa(config.DefaultDataPathPort),
@@ -126,7 +126,7 @@ func (o *UpOptions) flags() []cli.Flag {
 		flags.List(&o.LabelList, "label", "Engine label of this node (key=value)"),
 		flags.String(&o.ListenAddr, "listen-addr",
 			"Address of the control port (ip or ip:port; default: all addresses, port "+command.ControlPort+")"),
-		flags.String(&o.LogLevel, "log-level", `Log level ("debug", "info", "warn", "error")`),
+		flags.String(&o.LogLevel, "log-level", `How much to log: "debug", "info", "warn" or "error"`),
 		flags.String(&o.MetricsAddr, "metrics-addr",
 			"Serve metrics for Prometheus at IP:PORT, path /metrics (default: off)"),
 		flags.List(opts.NewListOptsRef(&o.NoOffloads, nil), "no-offload",
@@ -160,7 +160,7 @@ func AbsRuntime(name string) (string, error) {
 // FlagRuntime declares --runtime.
 func FlagRuntime(to *string) cli.Flag {
 	return flags.WithDefault(config.RuntimeAuto, flags.String(to, "runtime",
-		`Where containers run: "docker" (or Podman), "builtin" (in this program), or "auto": on an engine that `+
+		`Where containers run: "docker" (or Podman), "builtin" (in this binary), or "auto": on an engine that `+
 			`answers, else built in`))
 }
 

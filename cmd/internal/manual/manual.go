@@ -92,7 +92,7 @@ func Markdown(all []entry) string {
 		usages[e.Name] = e.Usage
 	}
 	var b strings.Builder
-	b.WriteString("# Commands\n\nGenerated from the program's help: `meshswarm COMMAND --help` prints the same, " +
+	b.WriteString("# Commands\n\nGenerated from the binary's help: `meshswarm COMMAND --help` prints the same, " +
 		"`meshswarm man` installs it as manual pages.\n" +
 		"Commands with the same names as Docker's have the same flags, output and exit codes.\n")
 	cell := strings.NewReplacer("|", `\|`, "\n", " ", "<", `\<`,
@@ -196,8 +196,8 @@ func Command(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "man", Usage: "Install the manual pages of all commands",
 		Description: "Afterwards you can use `man meshswarm` and, for example, `man meshswarm-service-create`.",
-		Flags: []cli.Flag{flags.String(&dir, "dir", "Folder for manual pages; they are written to its "+
-			"subfolder man1")},
+		Flags: []cli.Flag{flags.String(&dir, "dir", "Directory for manual pages; they are written to its "+
+			"subdirectory man1")},
 		Action: func(c *cli.Context) error {
 			if err := command.NoArgs(c); err != nil {
 				return err

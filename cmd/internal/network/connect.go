@@ -26,18 +26,18 @@ func connectCommand(p *command.Program) *cli.Command {
 		settings: opts.NewListOpts(nil),
 	}
 	return &cli.Command{
-		Name: "connect", Usage: "Connect a container to a network", ArgsUsage: "NETWORK CONTAINER",
+		Name: "connect", Usage: "Let a container join a network", ArgsUsage: "NETWORK CONTAINER",
 		Description: "The container and the network are those of this node's engine. A container can join the " +
 			"swarm's networks only while it does not run.",
 		Flags: []cli.Flag{
-			flags.List(&o.aliases, "alias", "Add network-scoped alias for the container"),
-			flags.List(&o.settings, "driver-opt", "Driver options for the network"),
+			flags.List(&o.aliases, "alias", "Another name of the container in this network"),
+			flags.List(&o.settings, "driver-opt", "Option of the container's interface (key=value)"),
 			flags.Int(&o.priority, "gw-priority",
 				"The network with the highest gives the container its default gateway"),
-			flags.String(&o.ip, "ip", "IPv4 address (e.g., 172.30.100.104)"),
-			flags.String(&o.ip6, "ip6", "IPv6 address (e.g., 2001:db8::33)"),
-			flags.List(&o.links, "link", "Add link to another container"),
-			flags.List(&o.linkLocal, "link-local-ip", "Add a link-local address for the container"),
+			flags.String(&o.ip, "ip", "The container's IPv4 address in this network"),
+			flags.String(&o.ip6, "ip6", "The container's IPv6 address in this network"),
+			flags.List(&o.links, "link", "Name for another container (CONTAINER:ALIAS)"),
+			flags.List(&o.linkLocal, "link-local-ip", "Link-local address of the container's interface"),
 		},
 		Action: func(c *cli.Context) error {
 			if err := command.ExactArgs(c, 2); err != nil {
@@ -76,8 +76,8 @@ func (o *connectOptions) endpoint() (*network.EndpointSettings, error) {
 func disconnectCommand(p *command.Program) *cli.Command {
 	var force bool
 	return &cli.Command{
-		Name: "disconnect", Usage: "Disconnect a container from a network", ArgsUsage: "NETWORK CONTAINER",
-		Flags: []cli.Flag{flags.Bool(&force, "force,f", "Force the container to disconnect from a network")},
+		Name: "disconnect", Usage: "Take a container out of a network", ArgsUsage: "NETWORK CONTAINER",
+		Flags: []cli.Flag{flags.Bool(&force, "force,f", "Also if the container is gone")},
 		Action: p.OnNode(2, func(c *cli.Context, node *client.Client) error {
 			if err := command.ExactArgs(c, 2); err != nil {
 				return err

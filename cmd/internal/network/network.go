@@ -27,7 +27,7 @@ const networkTable = "table {{.ID}}\t{{.Name}}\t{{.Driver}}\t{{.Scope}}"
 // Command is `network`.
 func Command(p *command.Program) *cli.Command {
 	return &cli.Command{
-		Name: "network", Usage: "Manage networks",
+		Name: "network", Usage: "Create, show and delete networks",
 		Subcommands: []*cli.Command{
 			connectCommand(p), createCommand(p), disconnectCommand(p), inspectCommand(p), listCommand(p),
 			moveIngressCommand(p), pruneCommand(p), removeCommand(p),
@@ -61,25 +61,25 @@ func createCommand(p *command.Program) *cli.Command {
 		gateways:   plain(),
 	}
 	return &cli.Command{
-		Name: "create", Usage: "Create a network", ArgsUsage: "NETWORK",
+		Name: "create", Usage: "Make a new network", ArgsUsage: "NETWORK",
 		Flags: []cli.Flag{
-			flags.Bool(&o.attachable, "attachable", "Enable manual container attachment"),
-			flags.Var(&o.aux, "aux-address", "Auxiliary IPv4 or IPv6 addresses used by Network driver"),
-			flags.String(&o.configFrom, "config-from", "The network from which to copy the configuration"),
-			flags.Bool(&o.configOnly, "config-only", "Create a configuration only network"),
-			flags.String(&o.driver, "driver,d", "Driver to manage the Network"),
-			flags.List(&o.gateways, "gateway", "IPv4 or IPv6 Gateway for the master subnet"),
-			flags.Bool(&o.ingress, "ingress", "Create swarm routing-mesh network"),
-			flags.Bool(&o.internal, "internal", "Restrict external access to the network"),
-			flags.List(&o.ranges, "ip-range", "Allocate container ip from a sub-range"),
-			flags.String(&o.ipamDriver, "ipam-driver", "IP Address Management Driver"),
-			flags.Var(&o.ipamOpts, "ipam-opt", "Set IPAM driver specific options"),
-			flags.Bool(&o.ipv4, "ipv4", "Enable or disable IPv4 address assignment"),
-			flags.Bool(&o.ipv6, "ipv6", "Enable or disable IPv6 address assignment"),
-			flags.List(&o.labels, "label", "Set metadata on a network"),
-			flags.Var(&o.driverOpts, "opt,o", "Set driver specific options"),
-			flags.String(&o.scope, "scope", "Control the network's scope"),
-			flags.List(&o.subnets, "subnet", "Subnet in CIDR format that represents a network segment"),
+			flags.Bool(&o.attachable, "attachable", "Let containers join that belong to no service"),
+			flags.Var(&o.aux, "aux-address", "Address that no task gets (NAME=ADDRESS)"),
+			flags.String(&o.configFrom, "config-from", "Take the settings of this --config-only network"),
+			flags.Bool(&o.configOnly, "config-only", "Only store settings, for --config-from"),
+			flags.String(&o.driver, "driver,d", "Kind of network"),
+			flags.List(&o.gateways, "gateway", "Gateway address in a --subnet"),
+			flags.Bool(&o.ingress, "ingress", "Make it the ingress network, for published ports"),
+			flags.Bool(&o.internal, "internal", "Give its tasks no route to the outside"),
+			flags.List(&o.ranges, "ip-range", "Part of a --subnet from which tasks get addresses"),
+			flags.String(&o.ipamDriver, "ipam-driver", "Driver that assigns the addresses"),
+			flags.Var(&o.ipamOpts, "ipam-opt", "Option of the --ipam-driver (key=value)"),
+			flags.Bool(&o.ipv4, "ipv4", "Give tasks IPv4 addresses"),
+			flags.Bool(&o.ipv6, "ipv6", "Give tasks IPv6 addresses"),
+			flags.List(&o.labels, "label", "Label of the network (key=value)"),
+			flags.Var(&o.driverOpts, "opt,o", "Option of the driver (key=value)"),
+			flags.String(&o.scope, "scope", `Where it exists: "swarm" or "local"`),
+			flags.List(&o.subnets, "subnet", "Addresses of the network (CIDR)"),
 		},
 		Action: func(c *cli.Context) error {
 			if err := command.ExactArgs(c, 1); err != nil {
@@ -201,8 +201,8 @@ func ipamConfigs(subnets, ranges, gateways []string, aux map[string]string) ([]n
 func listCommand(p *command.Program) *cli.Command {
 	var list command.ListFlags
 	return &cli.Command{
-		Name: "ls", Aliases: []string{"list"}, Usage: "List networks",
-		Flags: append(list.Flags("Only display network IDs"), list.TruncFlag()),
+		Name: "ls", Aliases: []string{"list"}, Usage: "Show the networks",
+		Flags: append(list.Flags("Print only the IDs"), list.TruncFlag()),
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			networks, err := node.NetworkList(c.Context, network.ListOptions{Filters: list.Filter.Value()})
 			if err != nil {
@@ -261,11 +261,11 @@ func inspectCommand(p *command.Program) *cli.Command {
 	var format string
 	var verbose bool
 	return &cli.Command{
-		Name: "inspect", Usage: "Display detailed information on one or more networks",
+		Name: "inspect", Usage: "Show the details of networks",
 		ArgsUsage: "NETWORK [NETWORK...]",
 		Flags: []cli.Flag{
 			flags.String(&format, "format,f", command.InspectUsage),
-			flags.Bool(&verbose, "verbose,v", "Verbose output for diagnostics"),
+			flags.Bool(&verbose, "verbose,v", "Include the services and their tasks"),
 		},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			return p.Inspect(c.Args().Slice(), format, false, func(name string) (any, []byte, error) {
@@ -278,9 +278,9 @@ func inspectCommand(p *command.Program) *cli.Command {
 func removeCommand(p *command.Program) *cli.Command {
 	var force bool
 	return &cli.Command{
-		Name: "rm", Aliases: []string{"remove"}, Usage: "Remove one or more networks",
+		Name: "rm", Aliases: []string{"remove"}, Usage: "Delete networks",
 		ArgsUsage: "NETWORK [NETWORK...]",
-		Flags:     []cli.Flag{flags.Bool(&force, "force,f", "Do not error if the network does not exist")},
+		Flags:     []cli.Flag{flags.Bool(&force, "force,f", "Ignore names that no network has")},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			return p.ForEachName(c.Args().Slice(), func(name string) error {
 				if n, err := node.NetworkInspect(c.Context, name, network.InspectOptions{}); err == nil &&
@@ -305,10 +305,10 @@ func pruneCommand(p *command.Program) *cli.Command {
 	var force bool
 	filter := opts.NewFilterOpt()
 	return &cli.Command{
-		Name: "prune", Usage: "Remove all unused networks",
+		Name: "prune", Usage: "Delete the networks that nothing uses",
 		Flags: []cli.Flag{
-			flags.Var(&filter, "filter", `Provide filter values ("until=<timestamp>", "label=<key>=<value>")`),
-			flags.Bool(&force, "force,f", "Do not prompt for confirmation"),
+			flags.Var(&filter, "filter", `Delete only what matches ("until=<timestamp>", "label=<key>=<value>")`),
+			flags.Bool(&force, "force,f", "Do not ask"),
 		},
 		Action: func(c *cli.Context) error {
 			if err := command.NoArgs(c); err != nil {

@@ -18,10 +18,10 @@ func inspectCommand(p *command.Program) *cli.Command {
 	var format string
 	var pretty bool
 	return &cli.Command{
-		Name: "inspect", Usage: "Display detailed information on one or more nodes", ArgsUsage: "self|NODE [NODE...]",
+		Name: "inspect", Usage: "Show the details of nodes", ArgsUsage: "self|NODE [NODE...]",
 		Flags: []cli.Flag{
 			flags.String(&format, "format,f", command.InspectUsage),
-			flags.Bool(&pretty, "pretty", "Print the information in a human friendly format"),
+			flags.Bool(&pretty, "pretty", "Print a summary instead of JSON"),
 		},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			if pretty && format != "" {

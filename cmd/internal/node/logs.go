@@ -19,8 +19,8 @@ func logsCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "logs", Usage: "Fetch the log of a node; on a manager, of any", ArgsUsage: "self|NODE",
 		Flags: []cli.Flag{
-			flags.Bool(&follow, "follow,f", "Follow log output"),
-			flags.String(&tail, "tail,n", "Number of lines to show from the end of the log"),
+			flags.Bool(&follow, "follow,f", "Keep printing new lines"),
+			flags.String(&tail, "tail,n", "How many of the last lines to print"),
 		},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			if err := command.ExactArgs(c, 1); err != nil {

@@ -30,7 +30,7 @@ const nodeTable = "table {{.ID}} {{if .Self}}*{{else}} {{ end }}" +
 // Command is `node`.
 func Command(p *command.Program) *cli.Command {
 	return &cli.Command{
-		Name: "node", Usage: "Manage Swarm nodes",
+		Name: "node", Usage: "Show, change and remove the swarm's nodes",
 		Subcommands: []*cli.Command{
 			demoteCommand(p), inspectCommand(p), listCommand(p), logsCommand(p), promoteCommand(p), psCommand(p),
 			removeCommand(p),
@@ -42,8 +42,8 @@ func Command(p *command.Program) *cli.Command {
 func listCommand(p *command.Program) *cli.Command {
 	var list command.ListFlags
 	return &cli.Command{
-		Name: "ls", Aliases: []string{"list"}, Usage: "List nodes in the swarm",
-		Flags: list.Flags("Only display IDs"),
+		Name: "ls", Aliases: []string{"list"}, Usage: "Show all nodes",
+		Flags: list.Flags("Print only the IDs"),
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			nodes, err := node.NodeList(c.Context, swarm.NodeListOptions{Filters: list.Filter.Value()})
 			if err != nil {
@@ -163,8 +163,8 @@ func (r *Row) TLSStatus() string {
 func psCommand(p *command.Program) *cli.Command {
 	var list command.ListFlags
 	return &cli.Command{
-		Name: "ps", Usage: "List tasks running on one or more nodes, defaults to current node", ArgsUsage: "[NODE...]",
-		Flags: append(list.Flags("Only display task IDs"), list.TruncFlag(), list.ResolveFlag()),
+		Name: "ps", Usage: "Show the tasks of this node, or of others", ArgsUsage: "[NODE...]",
+		Flags: append(list.Flags("Print only the IDs"), list.TruncFlag(), list.ResolveFlag()),
 		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
 			names := c.Args().Slice()
 			if len(names) == 0 {
@@ -207,9 +207,9 @@ func nodeTasks(ctx context.Context, node *client.Client, list *command.ListFlags
 func removeCommand(p *command.Program) *cli.Command {
 	var force bool
 	return &cli.Command{
-		Name: "rm", Aliases: []string{"remove"}, Usage: "Remove one or more nodes from the swarm",
+		Name: "rm", Aliases: []string{"remove"}, Usage: "End the membership of nodes",
 		ArgsUsage: "NODE [NODE...]",
-		Flags:     []cli.Flag{flags.Bool(&force, "force,f", "Force remove a node from the swarm")},
+		Flags:     []cli.Flag{flags.Bool(&force, "force,f", "Also if the node is not down")},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			return p.ForEachName(c.Args().Slice(), func(name string) error {
 				warnings := dataOn(c.Context, node, name)

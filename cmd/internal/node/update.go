@@ -19,12 +19,13 @@ func updateCommand(p *command.Program) *cli.Command {
 	var role, availability string
 	add, remove := opts.NewListOpts(opts.ValidateLabel), opts.NewListOpts(nil)
 	return &cli.Command{
-		Name: "update", Usage: "Update a node", ArgsUsage: "NODE",
+		Name: "update", Usage: "Change a node's role, availability or labels", ArgsUsage: "NODE",
 		Flags: []cli.Flag{
-			flags.String(&availability, "availability", `Availability of the node ("active", "pause", "drain")`),
-			flags.List(&add, "label-add", `Add or update a node label ("key=value")`),
-			flags.List(&remove, "label-rm", "Remove a node label if exists"),
-			flags.String(&role, "role", `Role of the node ("worker", "manager")`),
+			flags.String(&availability, "availability",
+				`Whether it runs tasks: "active", "pause" (no new ones) or "drain"`),
+			flags.List(&add, "label-add", "Set a label (key=value)"),
+			flags.List(&remove, "label-rm", "Drop the label with this key"),
+			flags.String(&role, "role", `New role: "worker" or "manager"`),
 		},
 		Action: func(c *cli.Context) error {
 			if err := command.ExactArgs(c, 1); err != nil {
@@ -104,12 +105,12 @@ func updateNode(c *cli.Context, node *client.Client, name string,
 }
 
 func promoteCommand(p *command.Program) *cli.Command {
-	return roleCommand(p, "promote", "Promote one or more nodes to manager in the swarm", swarm.NodeRoleManager,
+	return roleCommand(p, "promote", "Turn workers into managers", swarm.NodeRoleManager,
 		"Node %s promoted to a manager in the swarm.\n", "Node %s is already a manager.\n")
 }
 
 func demoteCommand(p *command.Program) *cli.Command {
-	return roleCommand(p, "demote", "Demote one or more nodes from manager in the swarm", swarm.NodeRoleWorker,
+	return roleCommand(p, "demote", "Turn managers into workers", swarm.NodeRoleWorker,
 		"Manager %s demoted in the swarm.\n", "Node %s is already a worker.\n")
 }
 

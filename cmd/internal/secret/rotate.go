@@ -28,8 +28,8 @@ func rotateCommand(p *command.Program, k *Kind) *cli.Command {
 			"gets its name back.\n" +
 			"Otherwise the old version remains, under another name, as long as `service rollback` could need it.",
 		Flags: []cli.Flag{
-			flags.Bool(&detach, "detach,d", "Exit immediately instead of waiting for the services to be updated"),
-			flags.Bool(&quiet, "quiet,q", "Suppress progress output"),
+			flags.Bool(&detach, "detach,d", "Do not wait until the services are updated"),
+			flags.Bool(&quiet, "quiet,q", "Print no progress"),
 		},
 		Action: func(c *cli.Context) error {
 			if err := command.ExactArgs(c, 2); err != nil {

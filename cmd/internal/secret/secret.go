@@ -39,7 +39,7 @@ type Kind struct {
 // Command is `secret` or `config`.
 func Command(p *command.Program, k *Kind) *cli.Command {
 	return &cli.Command{
-		Name: k.Name, Usage: "Manage Swarm " + k.Name + "s",
+		Name: k.Name, Usage: "Create, show and delete " + k.Name + "s",
 		Subcommands: []*cli.Command{createCommand(p, k), inspectCommand(p, k), listCommand(p, k), removeCommand(p, k),
 			rotateCommand(p, k)},
 	}
@@ -117,8 +117,8 @@ func readContent(p *command.Program, k *Kind, name string) ([]byte, error) {
 func listCommand(p *command.Program, k *Kind) *cli.Command {
 	var list command.ListFlags
 	return &cli.Command{
-		Name: "ls", Aliases: []string{"list"}, Usage: "List " + k.Name + "s",
-		Flags: list.Flags("Only display IDs"),
+		Name: "ls", Aliases: []string{"list"}, Usage: "Show all " + k.Name + "s",
+		Flags: list.Flags("Print only the IDs"),
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			all, err := k.List(c.Context, node, list.Filter.Value())
 			if err != nil {
@@ -158,11 +158,11 @@ func inspectCommand(p *command.Program, k *Kind) *cli.Command {
 	var format string
 	var pretty bool
 	return &cli.Command{
-		Name: "inspect", Usage: "Display detailed information on one or more " + k.Name + "s",
+		Name: "inspect", Usage: "Show the details of " + k.Name + "s",
 		ArgsUsage: "NAME [NAME...]",
 		Flags: []cli.Flag{
 			flags.String(&format, "format,f", command.InspectUsage),
-			flags.Bool(&pretty, "pretty", "Print the information in a human friendly format"),
+			flags.Bool(&pretty, "pretty", "Print a summary instead of JSON"),
 		},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			if pretty && format != "" {
@@ -180,7 +180,7 @@ func inspectCommand(p *command.Program, k *Kind) *cli.Command {
 
 func removeCommand(p *command.Program, k *Kind) *cli.Command {
 	return &cli.Command{
-		Name: "rm", Aliases: []string{"remove"}, Usage: "Remove one or more " + k.Name + "s",
+		Name: "rm", Aliases: []string{"remove"}, Usage: "Delete " + k.Name + "s",
 		ArgsUsage: "NAME [NAME...]",
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			return p.ForEachName(c.Args().Slice(), func(name string) error { return k.Remove(c.Context, node, name) })

@@ -39,15 +39,15 @@ func ExecCommand(p *command.Program) *cli.Command {
 	o := ExecOptions{Env: opts.NewListOpts(opts.ValidateEnv)}
 	o.Terminal = func(ctx context.Context, resize ResizeFunc) (func(), error) { return rawTerminal(ctx, p, resize) }
 	return &cli.Command{
-		Name: "exec", Usage: "Execute a command in a running task, on any node",
+		Name: "exec", Usage: "Run a command in a task, on any node",
 		ArgsUsage:   "SERVICE[.SLOT]|TASK COMMAND [ARG...]",
 		Description: "Without a slot it uses the first running task. The exit code is that of the command.",
 		Flags: []cli.Flag{
-			flags.List(&o.Env, "env,e", "Set environment variables"),
-			flags.Bool(&o.Interactive, "interactive,i", "Keep STDIN open"),
-			flags.Bool(&o.Tty, "tty,t", "Allocate a pseudo-TTY"),
-			flags.String(&o.user, "user,u", "Username or UID (format: <name|uid>[:<group|gid>])"),
-			flags.String(&o.workdir, "workdir,w", "Working directory inside the container"),
+			flags.List(&o.Env, "env,e", "Environment variable (NAME=VALUE)"),
+			flags.Bool(&o.Interactive, "interactive,i", "Pass the standard input on"),
+			flags.Bool(&o.Tty, "tty,t", "Run with a terminal"),
+			flags.String(&o.user, "user,u", "User to run as (USER[:GROUP], names or numbers)"),
+			flags.String(&o.workdir, "workdir,w", "Directory in which the command starts"),
 		},
 		Action: p.OnNode(2, func(c *cli.Context, node *client.Client) error {
 			p.NoteStrayFlags(c)

@@ -25,7 +25,7 @@ func explainCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "explain", Usage: "Explain where the tasks of a service can run, and why not elsewhere",
 		ArgsUsage: "SERVICE",
-		Description: "The first lines summarize the service. Then come the tasks that are not as they should be, " +
+		Description: "The first lines summarize the service. Then come the tasks that have problems, " +
 			"with the reason, and the\n" +
 			"nodes: in which order they get tasks of the service (1 is next), how many tasks they have, and why " +
 			"they do not fit.",

@@ -23,8 +23,8 @@ const serviceTable = "table {{.ID}}\t{{.Name}}\t{{.Mode}}\t{{.Replicas}}\t{{.Ima
 func listCommand(p *command.Program) *cli.Command {
 	var list command.ListFlags
 	return &cli.Command{
-		Name: "ls", Aliases: []string{"list"}, Usage: "List services",
-		Flags: list.Flags("Only display IDs"),
+		Name: "ls", Aliases: []string{"list"}, Usage: "Show all services",
+		Flags: list.Flags("Print only the IDs"),
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			services, err := node.ServiceList(c.Context, swarm.ServiceListOptions{
 				Filters: list.Filter.Value(),

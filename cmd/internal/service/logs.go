@@ -38,21 +38,19 @@ type logsOptions struct {
 func LogsCommand(p *command.Program) *cli.Command {
 	o := logsOptions{tail: "all"}
 	return &cli.Command{
-		Name: "logs", Usage: "Fetch the logs of a service or task", ArgsUsage: "SERVICE|TASK",
+		Name: "logs", Usage: "Print what a service or a task has logged", ArgsUsage: "SERVICE|TASK",
 		Description: "`meshswarm logs` also takes a stack, or a service's name in its Compose file.",
 		Flags: []cli.Flag{
-			flags.Bool(&o.details, "details", "Show extra details provided to logs"),
-			flags.Bool(&o.follow, "follow,f", "Follow log output"),
-			flags.Bool(&o.noResolve, "no-resolve", "Do not map IDs to Names in output"),
-			flags.Bool(&o.noTaskIDs, "no-task-ids", "Do not include task IDs in output"),
-			flags.Bool(&o.noTrunc, "no-trunc", "Do not truncate output"),
-			flags.Bool(&o.raw, "raw", "Do not neatly format logs, and let all control codes reach the terminal"),
-			flags.String(&o.since, "since",
-				`Show logs since timestamp (e.g. "2013-01-02T13:23:37Z") or relative (e.g. "42m" for 42 minutes)`),
-			flags.String(&o.tail, "tail,n", "Number of lines to show from the end of the logs"),
-			flags.Bool(&o.timestamps, "timestamps,t", "Show timestamps"),
-			flags.String(&o.until, "until",
-				`Show logs before a timestamp (e.g. "2013-01-02T13:23:37Z") or relative (e.g. "42m" for 42 minutes)`),
+			flags.Bool(&o.details, "details", "Include each line's attributes"),
+			flags.Bool(&o.follow, "follow,f", "Keep printing new lines"),
+			flags.Bool(&o.noResolve, "no-resolve", "Print IDs instead of names"),
+			flags.Bool(&o.noTaskIDs, "no-task-ids", "Leave out the IDs of tasks"),
+			flags.Bool(&o.noTrunc, "no-trunc", "Print IDs and texts in full"),
+			flags.Bool(&o.raw, "raw", "Print the lines as they are, with all control codes"),
+			flags.String(&o.since, "since", `Begin at a time ("2026-05-01T12:00:00Z"), or so long ago ("10m")`),
+			flags.String(&o.tail, "tail,n", "How many of the last lines to print"),
+			flags.Bool(&o.timestamps, "timestamps,t", "Print each line's time"),
+			flags.String(&o.until, "until", `End at a time ("2026-05-01T12:00:00Z"), or so long ago ("10m")`),
 		},
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
 			name := c.Args().First()

@@ -1,7 +1,6 @@
 package service
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/docker/cli/opts"
@@ -12,7 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 )
 
-const detachUsage = "Exit immediately instead of waiting for the service to converge"
+const detachUsage = "Do not wait until the tasks run"
 
 // serviceOptions are the values of the flags of service create and service update.
 type serviceOptions struct {
@@ -128,76 +127,71 @@ func newServiceOptions() *serviceOptions {
 func (o *serviceOptions) commonFlags() []cli.Flag {
 	flags := []cli.Flag{
 		flags.Bool(&o.detach, "detach,d", detachUsage),
-		flags.Bool(&o.quiet, "quiet,q", "Suppress progress output"),
-		flags.Var(&o.replicas, "replicas", "Number of tasks"),
-		flags.List(&o.capAdd, "cap-add", "Add Linux capabilities"),
-		flags.List(&o.capDrop, "cap-drop", "Drop Linux capabilities"),
+		flags.Bool(&o.quiet, "quiet,q", "Print no progress"),
+		flags.Var(&o.replicas, "replicas", "How many tasks to run"),
+		flags.List(&o.capAdd, "cap-add", "Capability that tasks get"),
+		flags.List(&o.capDrop, "cap-drop", "Capability that tasks lose"),
 		flags.Var(flags.WindowsOption("credential-spec"), "credential-spec", "Credential spec of Windows containers: "+
 			"not supported"),
-		flags.String(&o.endpointMode, "endpoint-mode", "Endpoint mode (vip or dnsrr)"),
-		flags.Var(&o.entrypoint, "entrypoint", "Overwrite the default ENTRYPOINT of the image"),
-		flags.String(&o.health.cmd, "health-cmd", "Command to run to check health"),
-		flags.Var(&o.health.interval, "health-interval", "Time between running the check (ms|s|m|h)"),
-		flags.Int(&o.health.retries, "health-retries", "Consecutive failures needed to report unhealthy"),
-		flags.Var(&o.health.startInterval, "health-start-interval", "Time between running the check during the start "+
-			"period (ms|s|m|h)"),
-		flags.Var(&o.health.startPeriod, "health-start-period", "Start period for the container to initialize before "+
-			"counting retries towards unstable (ms|s|m|h)"),
-		flags.Var(&o.health.timeout, "health-timeout", "Maximum time to allow one check to run (ms|s|m|h)"),
-		flags.Bool(&o.health.none, "no-healthcheck", "Disable any container-specified HEALTHCHECK"),
-		flags.String(&o.hostname, "hostname", "Container hostname"),
-		flags.Bool(&o.init, "init", "Use an init inside each service container to forward signals and reap processes"),
+		flags.String(&o.endpointMode, "endpoint-mode",
+			`What its name resolves to: "vip" (one address) or "dnsrr" (all tasks)`),
+		flags.Var(&o.entrypoint, "entrypoint", "Command to run instead of the image's ENTRYPOINT"),
+		flags.String(&o.health.cmd, "health-cmd", "Shell command that succeeds in a healthy task"),
+		flags.Var(&o.health.interval, "health-interval", "Pause between health checks"),
+		flags.Int(&o.health.retries, "health-retries", "How many checks in a row must fail for a task to be unhealthy"),
+		flags.Var(&o.health.startInterval, "health-start-interval", "Pause between health checks while a task starts"),
+		flags.Var(&o.health.startPeriod, "health-start-period",
+			"How long failed checks do not count after a task's start"),
+		flags.Var(&o.health.timeout, "health-timeout", "How long a health check may take"),
+		flags.Bool(&o.health.none, "no-healthcheck", "Run no health check, not even the image's"),
+		flags.String(&o.hostname, "hostname", "Host name in each task"),
+		flags.Bool(&o.init, "init", "Run the command below a small init process"),
 		flags.Var(flags.WindowsOption("string"), "isolation",
 			"Isolation of Windows containers: only \"default\" is supported"),
-		flags.Var(&o.limitCPU, "limit-cpu", "Limit CPUs"),
-		flags.Var(&o.limitMemory, "limit-memory", "Limit Memory"),
-		flags.Int(&o.limitPids, "limit-pids", "Limit maximum number of processes (0 = unlimited)"),
-		flags.String(&o.logDriver, "log-driver", "Logging driver for service"),
-		flags.List(&o.logOpts, "log-opt", "Logging driver options"),
-		flags.Bool(&o.noResolveImage, "no-resolve-image", "Do not query the registry to resolve image digest and "+
-			"supported platforms"),
-		flags.Var(&o.maxConcurrent, "max-concurrent", "Number of job tasks to run concurrently (default equal "+
-			"to --replicas)"),
-		flags.Int(&o.oomScoreAdj, "oom-score-adj", "Tune host's OOM preferences (-1000 to 1000)"),
-		flags.Uint(&o.maxPerNode, "replicas-max-per-node", "Maximum number of tasks per node (default 0 = unlimited)"),
-		flags.Bool(&o.readOnly, "read-only", "Mount the container's root filesystem as read only"),
-		flags.Var(&o.reserveCPU, "reserve-cpu", "Reserve CPUs"),
-		flags.Var(&o.reserveMemory, "reserve-memory", "Reserve Memory"),
+		flags.Var(&o.limitCPU, "limit-cpu", "How many processors a task may use"),
+		flags.Var(&o.limitMemory, "limit-memory", "How much memory a task may use"),
+		flags.Int(&o.limitPids, "limit-pids", "How many processes a task may have; 0 for no limit"),
+		flags.String(&o.logDriver, "log-driver", "Log driver of the tasks"),
+		flags.List(&o.logOpts, "log-opt", "Option of the log driver (key=value)"),
+		flags.Bool(&o.noResolveImage, "no-resolve-image", "Use the image's name as it is, without pinning its digest"),
+		flags.Var(&o.maxConcurrent, "max-concurrent", "How many tasks of a job run at a time (default: all)"),
+		flags.Int(&o.oomScoreAdj, "oom-score-adj",
+			"How readily the kernel kills a task for memory, from -1000 to 1000"),
+		flags.Uint(&o.maxPerNode, "replicas-max-per-node", "How many of the tasks one node may run; 0 for no limit"),
+		flags.Bool(&o.readOnly, "read-only", "Let tasks write only to their mounts"),
+		flags.Var(&o.reserveCPU, "reserve-cpu", "Processors to set aside for each task"),
+		flags.Var(&o.reserveMemory, "reserve-memory", "Memory to set aside for each task"),
 		flags.String(&o.restart.condition, "restart-condition",
-			`Restart when condition is met ("none", "on-failure", "any") (default "any")`),
-		flags.Var(&o.restart.delay, "restart-delay", "Delay between restart attempts (ns|us|ms|s|m|h) (default 5s)"),
-		flags.Var(&o.restart.maxAttempts, "restart-max-attempts", "Maximum number of restarts before giving up"),
-		flags.Var(&o.restart.window, "restart-window", "Window used to evaluate the restart policy (ns|us|ms|s|m|h)"),
-		flags.Var(&o.stopGrace, "stop-grace-period", "Time to wait before force killing a container (ns|us|ms|s|m|h) "+
-			"(default 10s)"),
-		flags.String(&o.stopSignal, "stop-signal", "Signal to stop the container"),
-		flags.Bool(&o.tty, "tty,t", "Allocate a pseudo-TTY"),
-		flags.String(&o.user, "user,u", "Username or UID (format: <name|uid>[:<group|gid>])"),
-		flags.Bool(&o.registryAuth, "with-registry-auth", "Send registry authentication details to swarm agents"),
-		flags.String(&o.workdir, "workdir,w", "Working directory inside the container"),
+			`Which ended tasks are replaced: "none", "on-failure" or "any" (default "any")`),
+		flags.Var(&o.restart.delay, "restart-delay", "Pause before an ended task is replaced (default 5s)"),
+		flags.Var(&o.restart.maxAttempts, "restart-max-attempts", "How often a task is replaced at most"),
+		flags.Var(&o.restart.window, "restart-window", "Period in which --restart-max-attempts counts"),
+		flags.Var(&o.stopGrace, "stop-grace-period", "How long a task has to stop before it is killed (default 10s)"),
+		flags.String(&o.stopSignal, "stop-signal", "Signal that asks a task to end"),
+		flags.Bool(&o.tty, "tty,t", "Run with a terminal"),
+		flags.String(&o.user, "user,u", "User to run as (USER[:GROUP], names or numbers)"),
+		flags.Bool(&o.registryAuth, "with-registry-auth", "Give the nodes your login for the image's registry"),
+		flags.String(&o.workdir, "workdir,w", "Directory in which the command starts"),
 	}
 	flags = append(flags, o.update.flags(`"pause", "continue", "rollback"`)...)
 	return append(flags, o.rollback.flags(`"pause", "continue"`)...)
 }
 
-// flags are --update-delay and so on, or --rollback-delay and so on, with the docker command's descriptions.
+// flags are --update-delay and so on, or --rollback-delay and so on.
 func (u *updateOptions) flags(actions string) []cli.Flag {
-	delay, during, order, done := "Delay between updates", "an update", "Update order",
-		"updated simultaneously (0 to update all at once)"
+	during := "In updates, "
 	if u.kind == "rollback" {
-		delay, during, order, done = "Delay between task rollbacks", "a rollback", "Rollback order",
-			"rolled back simultaneously (0 to roll back all at once)"
+		during = "In rollbacks, "
 	}
-	const units = " (ns|us|ms|s|m|h)"
 	return []cli.Flag{
-		flags.Duration(&u.delay, u.flag("delay"), delay+units),
+		flags.Duration(&u.delay, u.flag("delay"), during+"pause before the next tasks are replaced"),
 		flags.String(&u.failureAction, u.flag("failure-action"),
-			fmt.Sprintf(`Action on %s failure (%s) (default "pause")`, u.kind, actions)),
-		flags.Var(&u.maxFailureRatio, u.flag("max-failure-ratio"), "Failure rate to tolerate during "+during),
-		flags.Duration(&u.monitor, u.flag("monitor"),
-			fmt.Sprintf("Duration after each task %s to monitor for failure%s (default 5s)", u.kind, units)),
-		flags.String(&u.order, u.flag("order"), order+` ("start-first", "stop-first") (default "stop-first")`),
-		flags.Uint(&u.parallelism, u.flag("parallelism"), "Maximum number of tasks "+done),
+			during+"what follows when too many tasks fail: "+actions+` (default "pause")`),
+		flags.Var(&u.maxFailureRatio, u.flag("max-failure-ratio"), during+"share of the tasks that may fail, 0 to 1"),
+		flags.Duration(&u.monitor, u.flag("monitor"), during+"how long a new task's failure counts (default 5s)"),
+		flags.String(&u.order, u.flag("order"),
+			during+`"start-first" starts a new task before the old one stops (default "stop-first")`),
+		flags.Uint(&u.parallelism, u.flag("parallelism"), during+"how many tasks are replaced at a time; 0 for all"),
 	}
 }
 
@@ -214,73 +208,72 @@ func (u *updateOptions) flagNames() []string {
 
 func (o *serviceOptions) createFlags() []cli.Flag {
 	return []cli.Flag{
-		flags.Var(&o.configs, "config", "Specify configurations to expose to the service"),
-		flags.List(&o.constraints, "constraint", "Placement constraints"),
-		flags.List(&o.containerLabels, "container-label", "Container labels"),
-		flags.List(&o.dns, "dns", "Set custom DNS servers"),
-		flags.List(&o.dnsOption, "dns-option", "Set DNS options"),
-		flags.List(&o.dnsSearch, "dns-search", "Set custom DNS search domains"),
-		flags.List(&o.env, "env,e", "Set environment variables"),
-		flags.List(&o.envFile, "env-file", "Read in a file of environment variables"),
-		flags.List(&o.resources, "generic-resource", "User defined resources that each task needs (KIND=NUMBER)"),
-		flags.List(&o.groups, "group", "Set one or more supplementary user groups for the container"),
-		flags.List(&o.hosts, "host", "Set one or more custom host-to-IP mappings (host:ip)"),
-		flags.List(&o.labels, "label,l", "Service labels"),
-		flags.String(&o.mode, "mode", `Service mode ("replicated", "global", "replicated-job", "global-job")`),
-		flags.Var(&o.mounts, "mount", "Attach a filesystem mount to the service"),
-		flags.String(&o.name, "name", "Service name"),
-		flags.Var(&o.networks, "network", "Network attachments"),
-		flags.Var(&o.prefs, "placement-pref", "Add a placement preference (spread=LABEL)"),
-		flags.Var(&o.publish, "publish,p", "Publish a port as a node port"),
-		flags.Var(&o.secrets, "secret", "Specify secrets to expose to the service"),
-		flags.List(&o.sysctls, "sysctl", "Sysctl options"),
-		flags.Var(&o.ulimits, "ulimit", "Ulimit options"),
+		flags.Var(&o.configs, "config", "Config that tasks get as a file"),
+		flags.List(&o.constraints, "constraint", "Condition for the nodes of the tasks (node.role==worker)"),
+		flags.List(&o.containerLabels, "container-label", "Label of each task's container (key=value)"),
+		flags.List(&o.dns, "dns", "Name server for names outside the swarm"),
+		flags.List(&o.dnsOption, "dns-option", "Option in the tasks' resolv.conf"),
+		flags.List(&o.dnsSearch, "dns-search", "Search domain in the tasks' resolv.conf"),
+		flags.List(&o.env, "env,e", "Environment variable (NAME=VALUE)"),
+		flags.List(&o.envFile, "env-file", "File with a NAME=VALUE in each line"),
+		flags.List(&o.resources, "generic-resource", "Generic resource that each task needs (KIND=NUMBER)"),
+		flags.List(&o.groups, "group", "Further group of the tasks' user"),
+		flags.List(&o.hosts, "host", "Entry in the tasks' /etc/hosts (NAME:ADDRESS)"),
+		flags.List(&o.labels, "label,l", "Label of the service (key=value)"),
+		flags.String(&o.mode, "mode", `"replicated", "global" (a task on each node), "replicated-job" or "global-job"`),
+		flags.Var(&o.mounts, "mount", "Volume, directory or tmpfs in each task (type=…,source=…,target=…)"),
+		flags.String(&o.name, "name", "Name of the new service"),
+		flags.Var(&o.networks, "network", "Network that the tasks join"),
+		flags.Var(&o.prefs, "placement-pref", "Spread the tasks over the values of a label (spread=LABEL)"),
+		flags.Var(&o.publish, "publish,p", "Port that the nodes open for the service (PUBLISHED:TARGET)"),
+		flags.Var(&o.secrets, "secret", "Secret that tasks get as a file"),
+		flags.List(&o.sysctls, "sysctl", "Kernel setting in each task (key=value)"),
+		flags.Var(&o.ulimits, "ulimit", "Resource limit of the tasks' processes (NAME=SOFT[:HARD])"),
 	}
 }
 
 func (o *serviceOptions) updateFlags() []cli.Flag {
 	rm := &o.remove
 	return []cli.Flag{
-		flags.Var(&o.updateArgs, "args", "Service command args"),
-		flags.Var(&o.configs, "config-add", "Add or update a config file on a service"),
-		flags.List(&rm.configs, "config-rm", "Remove a configuration file"),
-		flags.List(&o.constraints, "constraint-add", "Add or update a placement constraint"),
-		flags.List(&rm.constraints, "constraint-rm", "Remove a constraint"),
-		flags.List(&o.containerLabels, "container-label-add", "Add or update a container label"),
-		flags.List(&rm.containerLabels, "container-label-rm", "Remove a container label by its key"),
-		flags.List(&o.dns, "dns-add", "Add or update a custom DNS server"),
-		flags.List(&rm.dns, "dns-rm", "Remove a custom DNS server"),
-		flags.List(&o.dnsOption, "dns-option-add", "Add or update a DNS option"),
-		flags.List(&rm.dnsOption, "dns-option-rm", "Remove a DNS option"),
-		flags.List(&o.dnsSearch, "dns-search-add", "Add or update a custom DNS search domain"),
-		flags.List(&rm.dnsSearch, "dns-search-rm", "Remove a DNS search domain"),
-		flags.List(&o.env, "env-add", "Add or update an environment variable"),
-		flags.List(&rm.env, "env-rm", "Remove an environment variable"),
-		flags.Bool(&o.force, "force", "Force update even if no changes require it"),
-		flags.List(&o.resources, "generic-resource-add", "Add or update a user defined resource that each task needs "+
-			"(KIND=NUMBER)"),
-		flags.List(&rm.resources, "generic-resource-rm", "Remove a user defined resource by its kind"),
-		flags.List(&o.groups, "group-add", "Add an additional supplementary user group to the container"),
-		flags.List(&rm.groups, "group-rm", "Remove a previously added supplementary user group from the container"),
-		flags.List(&o.hosts, "host-add", "Add a custom host-to-IP mapping (host:ip)"),
-		flags.List(&rm.hosts, "host-rm", "Remove a custom host-to-IP mapping (host:ip)"),
-		flags.String(&o.image, "image", "Service image tag"),
-		flags.List(&o.labels, "label-add", "Add or update a service label"),
-		flags.List(&rm.labels, "label-rm", "Remove a label by its key"),
-		flags.Var(&o.mounts, "mount-add", "Add or update a mount on a service"),
-		flags.List(&rm.mounts, "mount-rm", "Remove a mount by its target path"),
-		flags.Var(&o.networks, "network-add", "Add a network"),
-		flags.List(&rm.networks, "network-rm", "Remove a network"),
-		flags.Var(&o.prefs, "placement-pref-add", "Add a placement preference (spread=LABEL)"),
-		flags.Var(&rm.prefs, "placement-pref-rm", "Remove a placement preference (spread=LABEL)"),
-		flags.Var(&o.publish, "publish-add", "Add or update a published port"),
-		flags.Var(&rm.publish, "publish-rm", "Remove a published port by its target port"),
-		flags.Bool(&o.rollBack, "rollback", "Rollback to previous specification"),
-		flags.Var(&o.secrets, "secret-add", "Add or update a secret on a service"),
-		flags.List(&rm.secrets, "secret-rm", "Remove a secret"),
-		flags.List(&o.sysctls, "sysctl-add", "Add or update a Sysctl option"),
-		flags.List(&rm.sysctls, "sysctl-rm", "Remove a Sysctl option"),
-		flags.Var(&o.ulimits, "ulimit-add", "Add or update a ulimit option"),
-		flags.List(&rm.ulimits, "ulimit-rm", "Remove a ulimit option"),
+		flags.Var(&o.updateArgs, "args", "New arguments of the tasks' command"),
+		flags.Var(&o.configs, "config-add", "Give the tasks a config"),
+		flags.List(&rm.configs, "config-rm", "Take a config away from the tasks"),
+		flags.List(&o.constraints, "constraint-add", "Set a condition for the nodes of the tasks"),
+		flags.List(&rm.constraints, "constraint-rm", "Drop this condition for the nodes"),
+		flags.List(&o.containerLabels, "container-label-add", "Set a label of each task's container (key=value)"),
+		flags.List(&rm.containerLabels, "container-label-rm", "Drop the containers' label with this key"),
+		flags.List(&o.dns, "dns-add", "Use this name server for names outside the swarm"),
+		flags.List(&rm.dns, "dns-rm", "Stop using this name server"),
+		flags.List(&o.dnsOption, "dns-option-add", "Put an option into the tasks' resolv.conf"),
+		flags.List(&rm.dnsOption, "dns-option-rm", "Take an option out of the tasks' resolv.conf"),
+		flags.List(&o.dnsSearch, "dns-search-add", "Put a search domain into the tasks' resolv.conf"),
+		flags.List(&rm.dnsSearch, "dns-search-rm", "Take a search domain out of the tasks' resolv.conf"),
+		flags.List(&o.env, "env-add", "Set a variable (NAME=VALUE)"),
+		flags.List(&rm.env, "env-rm", "Drop the variable with this name"),
+		flags.Bool(&o.force, "force", "Replace the tasks also if nothing has changed"),
+		flags.List(&o.resources, "generic-resource-add", "Set a generic resource that each task needs (KIND=NUMBER)"),
+		flags.List(&rm.resources, "generic-resource-rm", "Drop the generic resource of this kind"),
+		flags.List(&o.groups, "group-add", "Put the tasks' user into a further group"),
+		flags.List(&rm.groups, "group-rm", "Take the tasks' user out of such a group"),
+		flags.List(&o.hosts, "host-add", "Put an entry into the tasks' /etc/hosts (NAME:ADDRESS)"),
+		flags.List(&rm.hosts, "host-rm", "Take an entry out of the tasks' /etc/hosts (NAME[:ADDRESS])"),
+		flags.String(&o.image, "image", "New image of the tasks"),
+		flags.List(&o.labels, "label-add", "Set a label of the service (key=value)"),
+		flags.List(&rm.labels, "label-rm", "Drop the service's label with this key"),
+		flags.Var(&o.mounts, "mount-add", "Set a mount (type=…,source=…,target=…)"),
+		flags.List(&rm.mounts, "mount-rm", "Drop the mount at this path in the tasks"),
+		flags.Var(&o.networks, "network-add", "Let the tasks join a network"),
+		flags.List(&rm.networks, "network-rm", "Take the tasks out of a network"),
+		flags.Var(&o.prefs, "placement-pref-add", "Spread the tasks over the values of a label (spread=LABEL)"),
+		flags.Var(&rm.prefs, "placement-pref-rm", "Stop spreading over a label (spread=LABEL)"),
+		flags.Var(&o.publish, "publish-add", "Open a port on the nodes (PUBLISHED:TARGET)"),
+		flags.Var(&rm.publish, "publish-rm", "Close the ports that lead to this port of the tasks"),
+		flags.Bool(&o.rollBack, "rollback", "Undo the last update"),
+		flags.Var(&o.secrets, "secret-add", "Give the tasks a secret"),
+		flags.List(&rm.secrets, "secret-rm", "Take a secret away from the tasks"),
+		flags.List(&o.sysctls, "sysctl-add", "Set a kernel setting in each task (key=value)"),
+		flags.List(&rm.sysctls, "sysctl-rm", "Drop the kernel setting with this key"),
+		flags.Var(&o.ulimits, "ulimit-add", "Set a resource limit (NAME=SOFT[:HARD])"),
+		flags.List(&rm.ulimits, "ulimit-rm", "Drop the resource limit with this name"),
 	}
 }

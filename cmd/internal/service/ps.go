@@ -32,8 +32,8 @@ const (
 func psCommand(p *command.Program) *cli.Command {
 	var list command.ListFlags
 	return &cli.Command{
-		Name: "ps", Usage: "List the tasks of one or more services", ArgsUsage: "SERVICE [SERVICE...]",
-		Flags: append(list.Flags("Only display task IDs"), list.TruncFlag(), list.ResolveFlag()),
+		Name: "ps", Usage: "Show the tasks of services", ArgsUsage: "SERVICE [SERVICE...]",
+		Flags: append(list.Flags("Print only the IDs"), list.TruncFlag(), list.ResolveFlag()),
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			return servicesTasks(c.Context, p, node, &list, c.Args().Slice(), false)
 		}),
@@ -271,7 +271,7 @@ func PsAllCommand(p *command.Program) *cli.Command {
 		Name: "ps", Usage: "List the tasks of the swarm, or those of some services", ArgsUsage: "[SERVICE...]",
 		Description: "Without a service it lists the tasks that should run now. With services it also lists earlier " +
 			"ones, as `service ps` does. It also takes a stack, or a service's name in its Compose file.",
-		Flags: append(list.Flags("Only display task IDs"), list.TruncFlag(), list.ResolveFlag(),
+		Flags: append(list.Flags("Print only the IDs"), list.TruncFlag(), list.ResolveFlag(),
 			flags.Bool(&all, "all,a", "Also list tasks that have ended")),
 		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
 			if c.Args().Present() {

@@ -27,8 +27,8 @@ func rebalanceCommand(p *command.Program) *cli.Command {
 			"--update-order,\n" +
 			"--update-delay and so on. With the label meshswarm.rebalance=auto this happens automatically.",
 		Flags: []cli.Flag{
-			flags.Bool(&detach, "detach,d", "Exit immediately instead of waiting for the tasks to move"),
-			flags.Bool(&quiet, "quiet,q", "Suppress progress output"),
+			flags.Bool(&detach, "detach,d", "Do not wait until the tasks have moved"),
+			flags.Bool(&quiet, "quiet,q", "Print no progress"),
 		},
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
 			return rebalance(c.Context, p, node, c.Args().First(), detach, quiet)

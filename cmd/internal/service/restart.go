@@ -20,7 +20,7 @@ func restartCommand(p *command.Program) *cli.Command {
 			"tasks at once, and in which order.",
 		Flags: []cli.Flag{
 			flags.Bool(&detach, "detach,d", detachUsage),
-			flags.Bool(&quiet, "quiet,q", "Suppress progress output"),
+			flags.Bool(&quiet, "quiet,q", "Print no progress"),
 		},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			for _, name := range c.Args().Slice() {

@@ -18,13 +18,13 @@ import (
 func rollbackCommand(p *command.Program) *cli.Command {
 	var detach, quiet bool
 	return &cli.Command{
-		Name: "rollback", Usage: "Revert changes to a service's configuration", ArgsUsage: "SERVICE",
+		Name: "rollback", Usage: "Undo a service's last update", ArgsUsage: "SERVICE",
 		Description: "The service returns to the configuration before its last update, according to its " +
 			"--rollback-* flags.\n" +
 			"A second rollback undoes the first one.",
 		Flags: []cli.Flag{
 			flags.Bool(&detach, "detach,d", detachUsage),
-			flags.Bool(&quiet, "quiet,q", "Suppress progress output"),
+			flags.Bool(&quiet, "quiet,q", "Print no progress"),
 		},
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
 			return rollBack(c.Context, p, node, c.Args().First(), detach, quiet)

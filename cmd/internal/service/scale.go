@@ -21,7 +21,7 @@ import (
 func ScaleCommand(p *command.Program) *cli.Command {
 	var detach bool
 	return &cli.Command{
-		Name: "scale", Usage: "Scale one or multiple replicated services",
+		Name: "scale", Usage: "Set how many tasks services have",
 		ArgsUsage: "SERVICE=REPLICAS [SERVICE=REPLICAS...]",
 		Flags:     []cli.Flag{flags.Bool(&detach, "detach,d", detachUsage)},
 		Action: func(c *cli.Context) error {

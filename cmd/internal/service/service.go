@@ -15,7 +15,7 @@ import (
 // Command is `service`.
 func Command(p *command.Program) *cli.Command {
 	return &cli.Command{
-		Name: "service", Usage: "Manage services",
+		Name: "service", Usage: "Create, change, show and delete services",
 		Subcommands: []*cli.Command{
 			createCommand(p), ExecCommand(p), explainCommand(p), inspectCommand(p), LogsCommand(p),
 			listCommand(p), portForwardCommand(p), psCommand(p), rebalanceCommand(p), restartCommand(p),
@@ -28,7 +28,7 @@ func Command(p *command.Program) *cli.Command {
 func createCommand(p *command.Program) *cli.Command {
 	o := newServiceOptions()
 	return &cli.Command{
-		Name: "create", Usage: "Create a new service", ArgsUsage: "IMAGE [COMMAND] [ARG...]",
+		Name: "create", Usage: "Run an image as a service", ArgsUsage: "IMAGE [COMMAND] [ARG...]",
 		Flags: append(o.commonFlags(), o.createFlags()...),
 		Action: func(c *cli.Context) error {
 			if err := command.MinArgs(c, 1); err != nil {
@@ -73,7 +73,7 @@ func createService(c *cli.Context, p *command.Program, o *serviceOptions) error 
 func updateCommand(p *command.Program) *cli.Command {
 	o := newServiceOptions()
 	return &cli.Command{
-		Name: "update", Usage: "Update a service", ArgsUsage: "SERVICE",
+		Name: "update", Usage: "Change a service, and replace its tasks if need be", ArgsUsage: "SERVICE",
 		Flags: append(o.commonFlags(), o.updateFlags()...),
 		Action: func(c *cli.Context) error {
 			if err := command.ExactArgs(c, 1); err != nil {
@@ -128,7 +128,7 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 
 func removeCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
-		Name: "rm", Aliases: []string{"remove"}, Usage: "Remove one or more services",
+		Name: "rm", Aliases: []string{"remove"}, Usage: "Delete services, and stop their tasks",
 		ArgsUsage: "SERVICE [SERVICE...]",
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			return p.ForEachName(c.Args().Slice(),

@@ -30,11 +30,11 @@ func statsCommand(p *command.Program) *cli.Command {
 	var noStream bool
 	var format string
 	return &cli.Command{
-		Name: "stats", Usage: "Display what a service's tasks use, on all nodes", ArgsUsage: "SERVICE[.SLOT]|TASK",
+		Name: "stats", Usage: "Show what a service's tasks use, on all nodes", ArgsUsage: "SERVICE[.SLOT]|TASK",
 		Description: "On a terminal it runs until you interrupt it.",
 		Flags: []cli.Flag{
 			flags.String(&format, "format", command.FormatUsage),
-			flags.Bool(&noStream, "no-stream", "Display only the first result"),
+			flags.Bool(&noStream, "no-stream", "Print once, and end"),
 		},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			if err := command.ExactArgs(c, 1); err != nil {

@@ -20,7 +20,7 @@ const podmanTitles = "user,pid,ppid,pcpu,etime,tty,time,args"
 
 func topCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
-		Name: "top", Usage: "Display the running processes of a service's tasks, on all nodes",
+		Name: "top", Usage: "Show the processes in a service's tasks, on all nodes",
 		ArgsUsage: "SERVICE[.SLOT]|TASK",
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			if err := command.ExactArgs(c, 1); err != nil {

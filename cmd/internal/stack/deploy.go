@@ -23,23 +23,23 @@ import (
 func DeployCommand(p *command.Program, name string, aliases ...string) *cli.Command {
 	o := Options{Detach: true, Resolve: ResolveAlways}
 	return &cli.Command{
-		Name: name, Aliases: aliases, Usage: "Deploy a new stack or update an existing stack", ArgsUsage: "[STACK]",
+		Name: name, Aliases: aliases, Usage: "Create or change a stack, from Compose files", ArgsUsage: "[STACK]",
 		Description: `STACK is optional if the Compose file has a name (name: …).
 Without --compose-file it reads the files in COMPOSE_FILE, or the Compose file here and its override.
 Services are created in the order of depends_on, each when its dependencies meet their conditions.`,
 		Flags: append(o.sourceFlags(),
 			flags.Bool(&o.build, "build", "First build the images of services with a build section"),
-			flags.Bool(&o.Detach, "detach,d", "Exit immediately instead of waiting for the stack services to converge"),
+			flags.Bool(&o.Detach, "detach,d", "Do not wait until the tasks run"),
 			flags.Bool(&o.DryRun, "dry-run", "Show what would be created, changed and removed, and change nothing"),
-			flags.Bool(&o.Prune, "prune", "Remove services, secrets and configs that are no longer referenced"),
-			flags.Bool(&o.Quiet, "quiet,q", "Suppress progress output"),
+			flags.Bool(&o.Prune, "prune", "Delete the services, secrets and configs that the files no longer have"),
+			flags.Bool(&o.Quiet, "quiet,q", "Print no progress"),
 			flags.String(&o.Resolve, "resolve-image",
-				`Query the registry to resolve image digest and supported platforms ("always", "changed", "never")`),
+				`When to pin the digests of images: "always", "changed" or "never"`),
 			flags.Bool(&o.wait, "wait",
 				"Wait until all tasks run; if one fails, exit with an error and its last lines"),
 			flags.Duration(&o.waitTimeout, "wait-timeout", "How long to wait for tasks, including those of "+
 				"dependencies, before it is an error (default: forever)"),
-			flags.Bool(&o.auth, "with-registry-auth", "Send registry authentication details to Swarm agents"),
+			flags.Bool(&o.auth, "with-registry-auth", "Give the nodes your logins for the images' registries"),
 		),
 		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
 			for _, arg := range c.Args().Slice() {

@@ -27,9 +27,9 @@ const networkWait = 2 * time.Minute
 func removeCommand(p *command.Program) *cli.Command {
 	detach := true
 	return &cli.Command{
-		Name: "rm", Aliases: []string{"remove", "down"}, Usage: "Remove one or more stacks",
+		Name: "rm", Aliases: []string{"remove", "down"}, Usage: "Delete stacks, but not their volumes",
 		ArgsUsage: "STACK [STACK...]",
-		Flags:     []cli.Flag{flags.Bool(&detach, "detach,d", "Do not wait for stack removal")},
+		Flags:     []cli.Flag{flags.Bool(&detach, "detach,d", "Return while the tasks still stop")},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			for _, name := range c.Args().Slice() {
 				if _, err := checkStackName(name); err != nil {

@@ -61,7 +61,7 @@ func checkStackName(name string) (string, error) {
 func listCommand(p *command.Program) *cli.Command {
 	var list command.ListFlags
 	return &cli.Command{
-		Name: "ls", Aliases: []string{"list"}, Usage: "List stacks",
+		Name: "ls", Aliases: []string{"list"}, Usage: "Show all stacks",
 		Flags: []cli.Flag{flags.String(&list.Format, "format", command.FormatUsage)},
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			services, err := node.ServiceList(c.Context,
@@ -106,8 +106,8 @@ func (r *stackRow) Services() string { return fmt.Sprint(r.services) }
 func servicesCommand(p *command.Program) *cli.Command {
 	var list command.ListFlags
 	return &cli.Command{
-		Name: "services", Usage: "List the services in the stack", ArgsUsage: "STACK",
-		Flags: list.Flags("Only display IDs"),
+		Name: "services", Usage: "Show a stack's services", ArgsUsage: "STACK",
+		Flags: list.Flags("Print only the IDs"),
 		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
 			name, err := stackName(c)
 			if err != nil {
@@ -131,8 +131,8 @@ func servicesCommand(p *command.Program) *cli.Command {
 func psCommand(p *command.Program) *cli.Command {
 	var list command.ListFlags
 	return &cli.Command{
-		Name: "ps", Usage: "List the tasks in the stack", ArgsUsage: "STACK",
-		Flags: append(list.Flags("Only display task IDs"), list.TruncFlag(), list.ResolveFlag()),
+		Name: "ps", Usage: "Show a stack's tasks", ArgsUsage: "STACK",
+		Flags: append(list.Flags("Print only the IDs"), list.TruncFlag(), list.ResolveFlag()),
 		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
 			name, err := stackName(c)
 			if err != nil {
@@ -160,7 +160,7 @@ func configCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "config", Usage: "Print the merged Compose files, with variables replaced",
 		Flags: append(o.sourceFlags(),
-			flags.Bool(&o.raw, "skip-interpolation", "Skip interpolation and output only merged config")),
+			flags.Bool(&o.raw, "skip-interpolation", "Leave the variables as they are written")),
 		Action: func(c *cli.Context) error {
 			if err := command.NoArgs(c); err != nil {
 				return err
@@ -194,7 +194,7 @@ type Options struct {
 
 func (o *Options) sourceFlags() []cli.Flag {
 	return []cli.Flag{
-		flags.Var(&o.Files, "compose-file,c", `Path to a Compose file, or "-" to read from stdin`),
+		flags.Var(&o.Files, "compose-file,c", "Compose file, - for standard input"),
 		flags.Var(&o.envFiles, "env-file", "File with variables, instead of .env beside the Compose file"),
 		flags.Var(&o.profiles, "profile", "Profile to enable"),
 	}

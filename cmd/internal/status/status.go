@@ -56,7 +56,7 @@ func Command(p *command.Program) *cli.Command {
 	var watch bool
 	return &cli.Command{
 		Name: "status", Aliases: []string{"info"},
-		Usage: "Show the swarm on one screen: what is not as it should be, all nodes and all services",
+		Usage: "Show the swarm on one screen: its problems, all nodes and all services",
 		Flags: []cli.Flag{
 			flags.String(&format, "format", command.InspectUsage),
 			flags.Bool(&watch, "watch,w", "Show it again whenever it changes, until you interrupt it"),

@@ -33,16 +33,15 @@ func caCommand(p *command.Program) *cli.Command {
 	var expiry time.Duration
 	external := opts.NewListOpts(nil)
 	return &cli.Command{
-		Name: "ca", Usage: "Display and rotate the root CA",
+		Name: "ca", Usage: "Print or replace the swarm's CA",
 		Flags: []cli.Flag{
-			flags.Bool(&rotate, "rotate", "Rotate the swarm CA - if no certificate or key are provided, new ones "+
-				"will be generated"),
-			flags.String(&cert, "ca-cert", "Path to the PEM-formatted root CA certificate to use for the new cluster"),
-			flags.String(&key, "ca-key", "Path to the PEM-formatted root CA key to use for the new cluster"),
-			flags.Duration(&expiry, "cert-expiry", "Validity period for node certificates (ns|us|ms|s|m|h)"),
-			flags.List(&external, "external-ca", "Specifications of one or more certificate signing endpoints"),
-			flags.Bool(&detach, "detach,d", "Exit immediately instead of waiting for the root rotation to converge"),
-			flags.Bool(&quiet, "quiet,q", "Suppress progress output"),
+			flags.Bool(&rotate, "rotate", "Replace the CA, by a generated one unless --ca-cert names another"),
+			flags.String(&cert, "ca-cert", "File with the new CA's certificate (PEM)"),
+			flags.String(&key, "ca-key", "File with the new CA's key (PEM)"),
+			flags.Duration(&expiry, "cert-expiry", "How long the certificates of nodes last"),
+			flags.List(&external, "external-ca", "Server that signs for the swarm (protocol=cfssl,url=URL)"),
+			flags.Bool(&detach, "detach,d", "Do not wait until all nodes have the new CA"),
+			flags.Bool(&quiet, "quiet,q", "Print no progress"),
 		},
 		Action: func(c *cli.Context) error {
 			if err := command.NoArgs(c); err != nil {

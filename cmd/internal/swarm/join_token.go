@@ -18,8 +18,8 @@ func JoinTokenCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "join-token", Usage: "Show how another machine joins the swarm", ArgsUsage: "worker|manager",
 		Flags: []cli.Flag{
-			flags.Bool(&quiet, "quiet,q", "Only display token"),
-			flags.Bool(&rotate, "rotate", "Rotate join token: the old one stops working, nodes that joined stay"),
+			flags.Bool(&quiet, "quiet,q", "Print only the token"),
+			flags.Bool(&rotate, "rotate", "Replace the token: the old one stops working, nodes that joined stay"),
 		},
 		Action: func(c *cli.Context) error {
 			if err := command.ExactArgs(c, 1); err != nil {

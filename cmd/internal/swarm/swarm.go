@@ -19,8 +19,8 @@ import (
 // `up` does both in one step.
 func Command(p *command.Program) *cli.Command {
 	token := JoinTokenCommand(p)
-	token.Usage = "Manage join tokens"
-	return &cli.Command{Name: "swarm", Usage: "Manage Swarm", Subcommands: []*cli.Command{
+	token.Usage = "Print or replace the tokens with which nodes join"
+	return &cli.Command{Name: "swarm", Usage: "Create, join, change and leave a swarm", Subcommands: []*cli.Command{
 		initCommand(p), joinCommand(p), token, leaveCommand(p), unlockCommand(p), unlockKeyCommand(p),
 		updateCommand(p), caCommand(p),
 	}}
@@ -31,12 +31,13 @@ type joinFlags struct{ listenAddr, advertiseAddr, dataPathAddr, availability str
 
 func (e *joinFlags) flags() []cli.Flag {
 	return []cli.Flag{
-		flags.String(&e.advertiseAddr, "advertise-addr", `Advertised address (format: "<ip|interface>[:port]")`),
-		flags.String(&e.availability, "availability", `Availability of the node ("active", "pause", "drain")`),
-		flags.String(&e.dataPathAddr, "data-path-addr",
-			`Address or interface to use for data path traffic (format: "<ip|interface>")`),
+		flags.String(&e.advertiseAddr, "advertise-addr",
+			"Where other nodes reach this one (IP or interface, with or without :PORT)"),
+		flags.String(&e.availability, "availability",
+			`Whether it runs tasks: "active", "pause" (no new ones) or "drain"`),
+		flags.String(&e.dataPathAddr, "data-path-addr", "Address or interface for the mesh"),
 		flags.String(&e.listenAddr, "listen-addr",
-			`Listen address (format: "<ip|interface>[:port]"; default: that of the node, or all and port `+
+			"IP or interface of the control port, with or without :PORT (default: the node's, or all and port "+
 				command.ControlPort+")"),
 	}
 }
@@ -57,15 +58,14 @@ func initCommand(p *command.Program) *cli.Command {
 	pools := opts.NewListOpts(nil)
 	own := append(e.flags(), spec.flags()...)
 	return &cli.Command{
-		Name: "init", Usage: "Initialize a swarm",
+		Name: "init", Usage: "Start a new swarm, with this node as its manager",
 		Flags: append(own,
-			flags.Bool(&spec.autolock, "autolock", "Enable manager autolocking (requiring an unlock key to start a "+
-				"stopped manager)"),
-			flags.Uint(&port, "data-path-port", "Port number to use for data path traffic (1024 - 49151; default: "+
-				"that of the node, or 4789)"),
-			flags.List(&pools, "default-addr-pool", "Default address pool in CIDR format (default 10.232.0.0/13)"),
-			flags.Uint(&mask, "default-addr-pool-mask-length", "Default address pool subnet mask length (default 24)"),
-			flags.Bool(&force, "force-new-cluster", "Force create a new cluster from current state"),
+			flags.Bool(&spec.autolock, "autolock", "Make managers ask for the unlock key at each start"),
+			flags.Uint(&port, "data-path-port",
+				"UDP port of the mesh, from 1024 to 49151 (default: that of the node, or 4789)"),
+			flags.List(&pools, "default-addr-pool", "CIDR for the subnets of networks (default 10.232.0.0/13)"),
+			flags.Uint(&mask, "default-addr-pool-mask-length", "Prefix length of these subnets (default 24)"),
+			flags.Bool(&force, "force-new-cluster", "Continue as the only manager, with this node's state"),
 		),
 		Action: onInactiveNode(p, func(c *cli.Context, node *client.Client) error {
 			availability, err := e.check()
@@ -111,9 +111,9 @@ func joinCommand(p *command.Program) *cli.Command {
 	var e joinFlags
 	var token, tokenFile string
 	return &cli.Command{
-		Name: "join", Usage: "Join a swarm as a node and/or manager", ArgsUsage: "HOST:PORT",
+		Name: "join", Usage: "Make this node a member of a swarm", ArgsUsage: "HOST:PORT",
 		Flags: append(e.flags(),
-			flags.String(&token, "token", "Token for entry into the swarm"),
+			flags.String(&token, "token", "Join token, of a worker or a manager"),
 			flags.String(&tokenFile, "token-file", "File with the token, - for standard input (other accounts on this "+
 				"machine can read the value of --token for a moment)"),
 		),
@@ -180,9 +180,9 @@ func onInactiveNode(p *command.Program, do func(c *cli.Context, node *client.Cli
 func leaveCommand(p *command.Program) *cli.Command {
 	var force bool
 	return &cli.Command{
-		Name: "leave", Usage: "Leave the swarm",
+		Name: "leave", Usage: "End this node's membership",
 		Description: "The node continues without a swarm. `meshswarm leave` also stops it.",
-		Flags:       []cli.Flag{flags.Bool(&force, "force,f", "Force this node to leave the swarm, ignoring warnings")},
+		Flags:       []cli.Flag{flags.Bool(&force, "force,f", "Leave even if the swarm needs this manager")},
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			if err := node.SwarmLeave(c.Context, force); err != nil {
 				return err

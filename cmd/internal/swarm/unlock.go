@@ -16,9 +16,9 @@ import (
 func unlockKeyCommand(p *command.Program) *cli.Command {
 	var rotate, quiet bool
 	return &cli.Command{
-		Name: "unlock-key", Usage: "Manage the unlock key",
-		Flags: []cli.Flag{flags.Bool(&quiet, "quiet,q", "Only display token"),
-			flags.Bool(&rotate, "rotate", "Rotate unlock key")},
+		Name: "unlock-key", Usage: "Print or replace the key that unlocks managers",
+		Flags: []cli.Flag{flags.Bool(&quiet, "quiet,q", "Print only the token"),
+			flags.Bool(&rotate, "rotate", "Replace the key")},
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			if rotate {
 				now, err := node.SwarmInspect(c.Context)
@@ -55,7 +55,7 @@ func unlockKeyCommand(p *command.Program) *cli.Command {
 
 func unlockCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
-		Name: "unlock", Usage: "Unlock swarm",
+		Name: "unlock", Usage: "Give a locked manager its key",
 		Description: "It prompts for the key on the terminal, or reads it from standard input.",
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			info, err := node.Info(c.Context)

@@ -36,18 +36,16 @@ type swarmSpec struct {
 func (s *swarmSpec) flags() []cli.Flag {
 	s.externalCA, s.logOpts = opts.NewListOpts(nil), opts.NewListOpts(nil)
 	return []cli.Flag{
-		flags.Duration(&s.certExpiry, "cert-expiry", "Validity period for node certificates (ns|us|ms|s|m|h; "+
-			"default 2160h)"),
-		flags.Duration(&s.heartbeat, "dispatcher-heartbeat", "Dispatcher heartbeat period (ns|us|ms|s|m|h; "+
-			"default 750ms)"),
-		flags.List(&s.externalCA, "external-ca", "Specifications of one or more certificate signing endpoints"),
+		flags.Duration(&s.certExpiry, "cert-expiry", "How long the certificates of nodes last (default 2160h)"),
+		flags.Duration(&s.heartbeat, "dispatcher-heartbeat", "How often nodes report to the leader (default 750ms)"),
+		flags.List(&s.externalCA, "external-ca", "Server that signs for the swarm (protocol=cfssl,url=URL)"),
 		flags.String(&s.logDriver, "log-driver",
-			`Logging driver of new tasks whose service names none ("": that of the node's engine)`),
-		flags.List(&s.logOpts, "log-opt", "Options of that logging driver"),
-		flags.Uint(&s.maxSnapshots, "max-snapshots", "Number of additional Raft snapshots to retain"),
-		flags.Uint(&s.snapshotInterval, "snapshot-interval", "Number of log entries between Raft snapshots "+
-			"(default 10000)"),
-		flags.Int(&s.history, "task-history-limit", "Task history retention limit (default 5)"),
+			`Log driver of new tasks whose service names none ("": that of the node's engine)`),
+		flags.List(&s.logOpts, "log-opt", "Options of that log driver"),
+		flags.Uint(&s.maxSnapshots, "max-snapshots", "How many older snapshots of the state managers keep"),
+		flags.Uint(&s.snapshotInterval, "snapshot-interval",
+			"After how many changes managers write a snapshot (default 10000)"),
+		flags.Int(&s.history, "task-history-limit", "How many tasks of each slot are remembered (default 5)"),
 	}
 }
 
@@ -180,9 +178,9 @@ func updateCommand(p *command.Program) *cli.Command {
 	var spec swarmSpec
 	var metrics string
 	return &cli.Command{
-		Name: "update", Usage: "Update the swarm",
+		Name: "update", Usage: "Change the swarm's settings",
 		Flags: append(spec.flags(), flags.Bool(&spec.autolock, "autolock",
-			"Change manager autolocking setting (true|false)"),
+			"Make managers ask for the unlock key at each start; =false ends that"),
 			flags.String(&metrics, "metrics", "Have the managers serve the swarm's metrics for Prometheus at PORT or "+
 				`IP:PORT, path /metrics ("off": nowhere)`)),
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {

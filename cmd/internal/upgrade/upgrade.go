@@ -44,17 +44,17 @@ func Command(p *command.Program) *cli.Command {
 	sums := opts.NewListOpts(nil)
 	times := ownapi.Upgrade{Timeout: ownapi.DefaultUpgradeTimeout, DrainTimeout: ownapi.DefaultDrainTimeout}
 	return &cli.Command{
-		Name: "upgrade", Usage: "Change the nodes to another program, without losing a request",
+		Name: "upgrade", Usage: "Change the nodes to another binary, without losing a request",
 		ArgsUsage: "[self|NODE...]",
 		Description: "Without names: all nodes, managers first, the leader last. \"self\" also works on a worker.\n" +
-			"Without --to each node changes to the program that is installed on its machine, such as a new package.\n" +
-			"If a node does not become healthy, it goes back to its old program, and so do those before it.",
+			"Without --to each node changes to the binary that is installed on its machine, such as a new package.\n" +
+			"If a node does not become healthy, it goes back to its old binary, and so do those before it.",
 		Flags: []cli.Flag{
 			flags.Duration(&times.DrainTimeout, "drain-timeout", "How long an old agent keeps its open connections"),
 			flags.Bool(&dryRun, "dry-run", "Show the order of the nodes, and change nothing"),
-			flags.List(&sums, "sha256", "Accept only a program with this checksum; one for each architecture"),
+			flags.List(&sums, "sha256", "Accept only a binary with this checksum; one for each architecture"),
 			flags.Duration(&times.Timeout, "timeout", "How long a node may take to become healthy"),
-			flags.String(&to, "to", "The new program: a file, or the folder of a release"),
+			flags.String(&to, "to", "The new binary: a file, or the directory of a release"),
 		},
 		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
 			if err := times.Check(); err != nil {

@@ -34,7 +34,8 @@ func newClusterVolume() *clusterVolume {
 
 func (v *clusterVolume) flags() []cli.Flag {
 	return []cli.Flag{
-		flags.String(&v.availability, "availability", `Cluster volume: availability ("active", "pause", "drain")`),
+		flags.String(&v.availability, "availability",
+			`Cluster volume: whether tasks get it ("active", "pause", "drain")`),
 		flags.String(&v.group, "group", "Cluster volume: group (tasks can mount any volume of a group)"),
 		flags.Var(&v.limit, "limit-bytes", "Cluster volume: maximum size"),
 		flags.Var(&v.required, "required-bytes", "Cluster volume: minimum size"),
@@ -98,10 +99,10 @@ func (v *clusterVolume) spec() (*volume.ClusterVolumeSpec, error) {
 func updateCommand(p *command.Program) *cli.Command {
 	availability := "active"
 	return &cli.Command{
-		Name: "update", Usage: "Update a cluster volume", ArgsUsage: "VOLUME",
+		Name: "update", Usage: "Change a cluster volume's availability", ArgsUsage: "VOLUME",
 		Description: "With pause, no further tasks get the volume. With drain, the tasks that use it are stopped, too.",
 		Flags: []cli.Flag{flags.String(&availability, "availability",
-			`Cluster volume: availability ("active", "pause", "drain")`)},
+			`Cluster volume: whether tasks get it ("active", "pause", "drain")`)},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			if err := command.MaxArgs(c, 1); err != nil {
 				return err

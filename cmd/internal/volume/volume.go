@@ -46,10 +46,10 @@ func listCommand(p *command.Program) *cli.Command {
 	var list command.ListFlags
 	var cluster bool
 	return &cli.Command{
-		Name: "ls", Aliases: []string{"list"}, Usage: "List volumes",
+		Name: "ls", Aliases: []string{"list"}, Usage: "Show the volumes of all nodes",
 		Description: "Filters: dangling, driver, label, name, and node.",
-		Flags: append(list.Flags("Only display volume names"),
-			flags.Bool(&cluster, "cluster", "Display only cluster volumes, and use cluster volume list formatting")),
+		Flags: append(list.Flags("Print only the names"),
+			flags.Bool(&cluster, "cluster", "Show only cluster volumes, with their own columns")),
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			got, err := ownapi.New(node).Volumes(c.Context, list.Filter.Value())
 			warnOfNodes(p, got)
@@ -118,7 +118,7 @@ func (r *volumeRow) Node() string {
 func inspectCommand(p *command.Program) *cli.Command {
 	var format, on string
 	return &cli.Command{
-		Name: "inspect", Usage: "Display detailed information on one or more volumes, on all nodes that have them",
+		Name: "inspect", Usage: "Show the details of volumes, on all nodes that have them",
 		ArgsUsage: "VOLUME [VOLUME...]",
 		Flags: []cli.Flag{flags.String(&format, "format,f", command.InspectUsage),
 			flags.String(&on, "node", "Only of this node")},
@@ -163,10 +163,10 @@ func createCommand(p *command.Program) *cli.Command {
 	driver = "local"
 	labels, options := opts.NewListOpts(opts.ValidateLabel), opts.NewMapOpts(nil, nil)
 	flags := []cli.Flag{
-		flags.String(&driver, "driver,d", "Specify volume driver name"),
-		flags.List(&labels, "label", "Set metadata for a volume"),
+		flags.String(&driver, "driver,d", "Driver that provides the volume"),
+		flags.List(&labels, "label", "Label of the volume (key=value)"),
 		flags.String(&on, "node", "Node for the volume (default: the one that receives the command)"),
-		flags.Var(options, "opt,o", "Set driver specific options"),
+		flags.Var(options, "opt,o", "Option of the driver (key=value)"),
 	}
 	cluster := newClusterVolume()
 	flags = append(flags, cluster.flags()...)
@@ -222,9 +222,10 @@ func removeCommand(p *command.Program) *cli.Command {
 	var force bool
 	var on string
 	return &cli.Command{
-		Name: "rm", Aliases: []string{"remove"}, Usage: "Remove one or more volumes", ArgsUsage: "VOLUME [VOLUME...]",
-		Description: "You cannot remove a volume that is in use by a container. To remove the data of a service that " +
-			"has no task there now, use --force: it also removes the containers of ended tasks, with their logs.",
+		Name: "rm", Aliases: []string{"remove"}, Usage: "Delete volumes, with their data",
+		ArgsUsage: "VOLUME [VOLUME...]",
+		Description: "A volume stays while a container has it. --force deletes the data of a service that has no " +
+			"task there now, and also the containers of its ended tasks, with their logs.",
 		Flags: []cli.Flag{
 			flags.Bool(&force, "force,f", "Also remove the data of a service that exists"),
 			flags.String(&on, "node", "Node to remove it from, if several have a volume of this name"),
@@ -241,12 +242,11 @@ func pruneCommand(p *command.Program) *cli.Command {
 	var all, force bool
 	filter := opts.NewFilterOpt()
 	return &cli.Command{
-		Name: "prune", Usage: "Remove unused volumes on all nodes",
+		Name: "prune", Usage: "Delete the volumes that nothing uses, on all nodes",
 		Flags: []cli.Flag{
-			flags.Bool(&all, "all,a", "Remove all unused volumes, not just anonymous ones; the data of services "+
-				"that exist stays"),
-			flags.Var(&filter, "filter", `Provide filter values ("label=<label>", "node=<node>")`),
-			flags.Bool(&force, "force,f", "Do not prompt for confirmation"),
+			flags.Bool(&all, "all,a", "Also named volumes; the data of services that exist stays"),
+			flags.Var(&filter, "filter", `Delete only what matches ("label=<label>", "node=<node>")`),
+			flags.Bool(&force, "force,f", "Do not ask"),
 		},
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			f, what := filter.Value().Clone(), "anonymous volumes not used by at least one container"
