@@ -26,6 +26,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/listen"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -128,10 +129,7 @@ func (d *daemon) Down(ctx context.Context) error {
 			err = fmt.Errorf("%w: %w", control.ErrStillRunning, err)
 		}
 	}
-	select {
-	case d.down <- struct{}{}:
-	default:
-	}
+	wakeup.Send(d.down)
 	return err
 }
 

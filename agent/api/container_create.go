@@ -316,9 +316,7 @@ func joinSandbox(body []byte, a state.AttachedContainer, labels map[string]strin
 	if all == nil {
 		all = map[string]string{}
 	}
-	for k, v := range labels {
-		all[k] = v
-	}
+	maps.Copy(all, labels)
 	all[state.LabelAttached] = string(note)
 	for _, k := range []string{
 		"Hostname", "Domainname", "MacAddress", "ExposedPorts", "NetworkingConfig", "NetworkDisabled",

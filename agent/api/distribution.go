@@ -65,15 +65,13 @@ func (s *Server) resolveImage(ctx context.Context, version, name, auth string) (
 		a := <-theirs
 		return a.found, a.err
 	}
-	late := time.NewTimer(registryShortTimeout)
-	defer late.Stop()
 	select {
 	case a := <-theirs:
 		if a.err == nil {
 			return a.found, nil
 		}
 		s.log.Debug("no registry knows the image; the swarm does", "image", name, "err", a.err)
-	case <-late.C:
+	case <-time.After(registryShortTimeout):
 	}
 	return ours, nil
 }

@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -96,9 +97,7 @@ func (e *engine) negotiate(ctx context.Context, want string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if want == "" {
-		want = MaxVersion
-	}
+	want = cmp.Or(want, MaxVersion)
 	if versions.LessThan(p.version, want) {
 		return p.version, nil
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -158,11 +159,7 @@ func splitEndpoints(r *container.CreateRequest) (first, later map[string]*networ
 	if len(all) == 0 {
 		return all, nil
 	}
-	var names []string
-	for name := range all {
-		names = append(names, name)
-	}
-	slices.Sort(names)
+	names := slices.Sorted(maps.Keys(all))
 	main := names[0]
 	if r.HostConfig != nil && all[string(r.HostConfig.NetworkMode)] != nil {
 		main = string(r.HostConfig.NetworkMode)

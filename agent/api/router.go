@@ -246,8 +246,7 @@ func (s *Server) acquireBody(r *http.Request) (leave func(), err error) {
 
 // writeError writes an error in the format of Docker's server.
 func (s *Server) writeError(w *statusRecorder, r *http.Request, version string, err error) {
-	var tooLarge *http.MaxBytesError
-	if errors.As(err, &tooLarge) {
+	if tooLarge, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		err = apierr.Invalid("request body is larger than %d bytes", tooLarge.Limit)
 	}
 	code := httpstatus.FromError(err)

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -148,12 +149,8 @@ func New(cfg Config) (*Server, error) {
 	if cfg.NewSpec == nil {
 		cfg.NewSpec = func() swarm.Spec { return swarm.Spec{} }
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
-	if cfg.Version == "" {
-		cfg.Version = "0.0.0"
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	cfg.Version = cmp.Or(cfg.Version, "0.0.0")
 	vm, err := middleware.NewVersionMiddleware(cfg.Version, MaxVersion, MinVersion)
 	if err != nil {
 		return nil, fmt.Errorf("api: %w", err)

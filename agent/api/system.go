@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -76,9 +77,7 @@ func (s *Server) getVersion(ctx context.Context, w http.ResponseWriter, _ *http.
 	v.Platform.Name = "meshswarm"
 	v.APIVersion, v.MinAPIVersion = MaxVersion, MinVersion
 	v.GoVersion, v.Os, v.Arch = runtime.Version(), runtime.GOOS, runtime.GOARCH
-	if v.Version == "" {
-		v.Version = s.cfg.Version
-	}
+	v.Version = cmp.Or(v.Version, s.cfg.Version)
 	own := types.ComponentVersion{Name: "meshswarm", Version: s.cfg.Version, Details: map[string]string{
 		"ApiVersion": MaxVersion, "MinAPIVersion": MinVersion, "GoVersion": v.GoVersion, "Os": v.Os, "Arch": v.Arch,
 	}}
@@ -93,8 +92,7 @@ func (s *Server) getInfo(ctx context.Context, w http.ResponseWriter, _ *http.Req
 	info := jsonObject{}
 	var warnings []string
 	if err := s.engine.query(ctx, vars["version"], http.MethodGet, "/info", nil, &info); err != nil {
-		var answered *engineError
-		if errors.As(err, &answered) {
+		if answered, ok := errors.AsType[*engineError](err); ok {
 			warnings = append(warnings, "WARNING: the container engine has no info: "+err.Error())
 		} else {
 			warnings = append(warnings, "WARNING: "+err.Error())

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -109,9 +110,7 @@ func (s *Server) TaskProxy() http.Handler {
 		defer s.active.Done()
 		rw := &statusRecorder{ResponseWriter: w}
 		serve := s.nodeHandler(ownapi.PathNode + r.URL.Path)
-		if serve == nil {
-			serve = s.serveTask
-		}
+		serve = cmp.Or(serve, s.serveTask)
 		if err := serve(r.Context(), rw, r); err != nil {
 			s.writeError(rw, r, "", err)
 		}

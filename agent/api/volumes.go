@@ -72,8 +72,7 @@ func (s *Server) listVolumes(
 		Warnings []string
 	}
 	if err := s.engine.query(ctx, vars["version"], http.MethodGet, "/volumes", r.URL.Query(), &out); err != nil {
-		var answered *engineError
-		if errors.As(err, &answered) && answered.code == http.StatusBadRequest {
+		if answered, ok := errors.AsType[*engineError](err); ok && answered.code == http.StatusBadRequest {
 			return apierr.Invalid("%w", err) // an unknown filter
 		}
 		// Without its engine, the node still lists the cluster volumes.

@@ -293,7 +293,7 @@ func keepUnchanged(n, old *state.Node) {
 	if slices.EqualFunc(n.Volumes, old.Volumes, state.Volume.Equal) {
 		n.Volumes = old.Volumes
 	}
-	if sameJSON(n.Description, old.Description) {
+	if state.SameJSON(n.Description, old.Description) {
 		n.Description = old.Description
 	}
 	if n.CertExpiry.Equal(old.CertExpiry) {

@@ -1,9 +1,7 @@
 package dispatch
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"sync"
@@ -283,12 +281,5 @@ func trim(st swarm.TaskStatus) swarm.TaskStatus {
 // sameStatus compares two statuses without their times.
 func sameStatus(a, b swarm.TaskStatus) bool {
 	a.Timestamp, b.Timestamp = time.Time{}, time.Time{}
-	return sameJSON(a, b)
-}
-
-// sameJSON reports whether two values have the same encoding: an absent list equals an empty one.
-func sameJSON(a, b any) bool {
-	x, errA := json.Marshal(a)
-	y, errB := json.Marshal(b)
-	return errA == nil && errB == nil && bytes.Equal(x, y)
+	return state.SameJSON(a, b)
 }

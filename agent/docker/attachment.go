@@ -253,8 +253,7 @@ func (a *attachmentController) Status(ctx context.Context) (*swarm.ContainerStat
 	if err != nil || found == nil {
 		return nil, err
 	}
-	st := statusOf(found)
-	return &st, nil
+	return new(statusOf(found)), nil
 }
 
 // attachmentHosts returns the extra hosts of a sandbox whose files the engine writes, with the container's own name,

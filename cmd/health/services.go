@@ -35,19 +35,6 @@ type tally struct {
 	ended, interrupted, troubled *swarm.Task
 }
 
-// place is a slot, or the node of a global service's task.
-type place struct {
-	slot int
-	node string
-}
-
-func placeOf(t *swarm.Task) place {
-	if t.Slot != 0 {
-		return place{slot: t.Slot}
-	}
-	return place{node: t.NodeID}
-}
-
 // byAge orders tasks, the oldest first. The index comes first, because clocks may go back.
 func byAge(a, b *swarm.Task) int {
 	return cmp.Or(cmp.Compare(a.Version.Index, b.Version.Index), a.CreatedAt.Compare(b.CreatedAt))
@@ -55,9 +42,9 @@ func byAge(a, b *swarm.Task) int {
 
 func count(tasks []*swarm.Task, missing bool, now time.Time) (c tally) {
 	tasks = slices.SortedStableFunc(slices.Values(tasks), byAge)
-	seen, worked := map[place]bool{}, map[place]bool{} // by the newer tasks
+	seen, worked := map[state.Place]bool{}, map[state.Place]bool{} // by the newer tasks
 	for _, t := range slices.Backward(tasks) {
-		p := placeOf(t)
+		p := state.PlaceOf(t.Slot, t.NodeID)
 		last, fresh := !seen[p], now.Sub(t.Status.Timestamp) < recent
 		seen[p] = true
 		switch st := t.Status; {

@@ -62,8 +62,7 @@ func run(args []string, runs local.NodeFunc) int {
 	if msg := p.DescribeError(err); msg != "" {
 		fmt.Fprintln(p.Err, msg)
 	}
-	var status *command.StatusError
-	if errors.As(err, &status) {
+	if status, ok := errors.AsType[*command.StatusError](err); ok {
 		return status.Code
 	}
 	return 1

@@ -319,11 +319,14 @@ type Place struct {
 }
 
 // Place returns the task's position in its service.
-func (t *Task) Place() Place {
-	if t.Slot != 0 {
-		return Place{Slot: t.Slot}
+func (t *Task) Place() Place { return PlaceOf(t.Slot, t.NodeID) }
+
+// PlaceOf returns the place of a task with this slot and node.
+func PlaceOf(slot int, nodeID string) Place {
+	if slot != 0 {
+		return Place{Slot: slot}
 	}
-	return Place{NodeID: t.NodeID}
+	return Place{NodeID: nodeID}
 }
 
 // Attachment is a task's attachment to one network.

@@ -1,7 +1,9 @@
 package state
 
 import (
+	"bytes"
 	"cmp"
+	"encoding/json"
 	"slices"
 	"strings"
 
@@ -89,4 +91,22 @@ func sortedBy[T any](list []T, key func(T) string) []T {
 	list = slices.Clone(list)
 	slices.SortStableFunc(list, func(a, b T) int { return strings.Compare(key(a), key(b)) })
 	return list
+}
+
+// ShownUpdateConfig fills in the keywords that Docker shows even if a config leaves them out.
+func ShownUpdateConfig(in *swarm.UpdateConfig) *swarm.UpdateConfig {
+	if in == nil {
+		return nil
+	}
+	u := *in
+	u.FailureAction = cmp.Or(u.FailureAction, swarm.UpdateFailureActionPause)
+	u.Order = cmp.Or(u.Order, swarm.UpdateOrderStopFirst)
+	return &u
+}
+
+// SameJSON compares specs as clients see them: an empty list equals none.
+func SameJSON(a, b any) bool {
+	x, err1 := json.Marshal(a)
+	y, err2 := json.Marshal(b)
+	return err1 == nil && err2 == nil && bytes.Equal(x, y)
 }

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -301,9 +302,7 @@ func swarmEvent(c state.Change) (events.Message, bool) {
 		}
 	case *state.Node:
 		e.Type, e.Actor.ID, name = events.NodeEventType, o.ID, o.Spec.Name
-		if name == "" {
-			name = o.Description.Hostname
-		}
+		name = cmp.Or(name, o.Description.Hostname)
 		if old, ok := c.Old.(*state.Node); ok && c.New != nil {
 			note("availability", string(old.Spec.Availability), string(o.Spec.Availability))
 			note("role", string(old.Role), string(o.Role))

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"net/netip"
 	"sort"
 
@@ -67,10 +68,7 @@ func toNetworkInspect(n *state.Network) network.Inspect {
 	if d := n.Spec.DriverConfiguration; d != nil && d.Options != nil {
 		out.Options = d.Options
 	}
-	ipam := n.IPAM
-	if ipam == nil {
-		ipam = n.Spec.IPAMOptions
-	}
+	ipam := cmp.Or(n.IPAM, n.Spec.IPAMOptions)
 	if ipam != nil {
 		out.IPAM.Options = ipam.Driver.Options
 		for _, c := range ipam.Configs {

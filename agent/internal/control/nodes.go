@@ -91,9 +91,7 @@ func (v *nodeView) node(n *state.Node) swarm.Node {
 	out := swarm.Node{ID: n.ID, Meta: n.Meta, Spec: n.Spec, Description: n.Description, Status: n.Status}
 	out.Spec.Labels = validate.Labels(n.Spec.Labels)
 	out.Description.TLSInfo = v.tls.of(n)
-	if out.Status.State == "" {
-		out.Status.State = swarm.NodeStateUnknown
-	}
+	out.Status.State = cmp.Or(out.Status.State, swarm.NodeStateUnknown)
 	if out.Status.State == swarm.NodeStateReady && out.Status.Message == "" {
 		out.Status.Message = sched.Held(n, v.now)
 	}

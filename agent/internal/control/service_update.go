@@ -110,7 +110,7 @@ func nextSpec(spec swarm.ServiceSpec, old *state.Service, opts swarm.ServiceUpda
 		return *old.PreviousSpec, nil
 	}
 	// A policy is shown with more than is stored. If it comes back like that, nothing has changed.
-	if had := old.Spec.TaskTemplate.RestartPolicy; validate.SameJSON(state.ShownRestartPolicy(had),
+	if had := old.Spec.TaskTemplate.RestartPolicy; state.SameJSON(state.ShownRestartPolicy(had),
 		state.ShownRestartPolicy(spec.TaskTemplate.RestartPolicy)) {
 		spec.TaskTemplate.RestartPolicy = had
 	}
@@ -126,7 +126,7 @@ func (b *Backend) serviceUpdate(s, old *state.Service, rollback bool) []state.Op
 	case rollback:
 		prev := old.Spec
 		s.PreviousSpec, s.PreviousRegistryAuth = &prev, old.RegistryAuth
-	case !validate.SameJSON(s.Spec, old.Spec):
+	case !state.SameJSON(s.Spec, old.Spec):
 		s.PreviousSpec, s.PreviousRegistryAuth = old.Before()
 	}
 	s.UpdateStatus, s.Rebalance = nil, nil
@@ -144,7 +144,7 @@ func (b *Backend) serviceUpdate(s, old *state.Service, rollback bool) []state.Op
 		}
 	}
 	ops := []state.Op{{}}
-	if !validate.SameJSON(s.Revision(), old.Revision()) {
+	if !state.SameJSON(s.Revision(), old.Revision()) {
 		s.SpecVersion++
 		ops = append(ops, state.Op{Action: state.Create, Object: s.Revision()})
 	}
@@ -165,8 +165,8 @@ func stopsFirstWarning(v state.View, s, old *state.Service, rollback bool) []str
 		r, n := v.Revision(t.ServiceID, t.SpecVersion), v.Node(t.NodeID)
 		return r != nil && n != nil && !state.Terminal(t.Status.State) &&
 			state.StopsFirst(&r.Spec, &next, &n.Description) &&
-			!(validate.SameJSON(state.Ordered(r.Spec), state.Ordered(next)) &&
-				validate.SameJSON(r.Endpoint, s.Spec.EndpointSpec))
+			!(state.SameJSON(state.Ordered(r.Spec), state.Ordered(next)) &&
+				state.SameJSON(r.Endpoint, s.Spec.EndpointSpec))
 	})
 	if !stops {
 		return nil

@@ -201,8 +201,7 @@ func toService(s *state.Service) swarm.Service {
 		JobStatus:    s.JobStatus,
 	}
 	if s.PreviousSpec != nil {
-		p := toServiceSpec(*s.PreviousSpec)
-		out.PreviousSpec = &p
+		out.PreviousSpec = new(toServiceSpec(*s.PreviousSpec))
 	}
 	return out
 }

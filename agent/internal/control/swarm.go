@@ -309,9 +309,7 @@ func (b *Backend) Info() swarm.Info {
 		Error:          st.Error,
 		RemoteManagers: st.Managers,
 	}
-	if out.LocalNodeState == "" {
-		out.LocalNodeState = swarm.LocalNodeStateInactive
-	}
+	out.LocalNodeState = cmp.Or(out.LocalNodeState, swarm.LocalNodeStateInactive)
 	c, ok := b.Node.Cluster()
 	if !ok {
 		if st.Manager && st.State == swarm.LocalNodeStateActive {
@@ -328,8 +326,7 @@ func (b *Backend) Info() swarm.Info {
 		out.RemoteManagers = append(out.RemoteManagers, swarm.Peer{NodeID: m.ID, Addr: m.Addr})
 	}
 	if cl := v.Cluster(); cl != nil {
-		info := clusterInfo(cl)
-		out.Cluster = &info
+		out.Cluster = new(clusterInfo(cl))
 	}
 	if id, _ := c.Leader(); id == "" {
 		out.Error = textNoLeader

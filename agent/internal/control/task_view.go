@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sort"
@@ -45,9 +46,7 @@ func (v *taskView) spec(t *state.Task) swarm.TaskSpec {
 			s = toTaskSpec(r.Spec)
 		}
 		// Clients, and Docker's own log route, read ContainerSpec without checking for nil.
-		if s.ContainerSpec == nil {
-			s.ContainerSpec = &swarm.ContainerSpec{}
-		}
+		s.ContainerSpec = cmp.Or(s.ContainerSpec, &swarm.ContainerSpec{})
 		v.specs[key] = s
 	}
 	return s

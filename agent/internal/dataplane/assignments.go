@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/netstack"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -85,10 +86,7 @@ func (as *Assignments) Assign(a state.Assignments, inForce func()) {
 		}
 	})
 	as.first.Do(func() { close(as.synced) })
-	select {
-	case as.dirty <- struct{}{}:
-	default:
-	}
+	wakeup.Send(as.dirty)
 }
 
 // apply applies a; between is called after the data plane's part and before the tasks' part.

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 )
 
 // flushTime is how long a connection stays busy after its handler, unless the server has sent the response before.
@@ -153,10 +155,7 @@ func (l *connLimit) Close() error {
 }
 
 func (l *connLimit) signalFreed() {
-	select {
-	case l.freed <- struct{}{}:
-	default:
-	}
+	wakeup.Send(l.freed)
 }
 
 // Conn is an accepted connection.

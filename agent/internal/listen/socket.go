@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/handover"
 )
 
@@ -145,14 +146,8 @@ func (l *socketListener) replace(next net.Listener) {
 
 // watchFile checks the file until ctx ends.
 func (l *socketListener) watchFile(ctx context.Context) {
-	tick := time.NewTicker(socketPoll)
-	defer tick.Stop()
-	for said := false; ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	said := false
+	for range ctxtime.Ticks(ctx, socketPoll) {
 		if _, err := os.Lstat(l.path); !errors.Is(err, fs.ErrNotExist) || l.sockets.Shared("unix", l.path) {
 			continue
 		}

@@ -97,10 +97,11 @@ func mountDefaults(in []mount.Mount) []mount.Mount {
 		if m.Type != mount.TypeBind && m.BindOptions != nil && *m.BindOptions == (mount.BindOptions{}) {
 			m.BindOptions = nil
 		}
-		if m.Type != mount.TypeVolume && m.VolumeOptions != nil && SameJSON(m.VolumeOptions, mount.VolumeOptions{}) {
+		if m.Type != mount.TypeVolume && m.VolumeOptions != nil &&
+			state.SameJSON(m.VolumeOptions, mount.VolumeOptions{}) {
 			m.VolumeOptions = nil
 		}
-		if m.Type != mount.TypeTmpfs && m.TmpfsOptions != nil && SameJSON(m.TmpfsOptions, mount.TmpfsOptions{}) {
+		if m.Type != mount.TypeTmpfs && m.TmpfsOptions != nil && state.SameJSON(m.TmpfsOptions, mount.TmpfsOptions{}) {
 			m.TmpfsOptions = nil
 		}
 	}

@@ -1,9 +1,7 @@
 package validate
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
 	"slices"
 	"strings"
 
@@ -17,13 +15,6 @@ import (
 
 // Lowercase returns a keyword as Docker stores it. The API also accepts "TCP" and "Host".
 func Lowercase[T ~string](word T) T { return T(strings.ToLower(string(word))) }
-
-// SameJSON compares specs as clients see them: an empty list equals none.
-func SameJSON(a, b any) bool {
-	x, err1 := json.Marshal(a)
-	y, err2 := json.Marshal(b)
-	return err1 == nil && err2 == nil && bytes.Equal(x, y)
-}
 
 // normalize fills in what Docker's engine fills in before it stores a spec, and validates everything that can be
 // checked without the rest of the swarm. It does not change the caller's spec.
@@ -40,9 +31,7 @@ func normalize(in swarm.ServiceSpec) (swarm.ServiceSpec, error) {
 	if err := unsupportedService(&s); err != nil {
 		return s, err
 	}
-	if s.TaskTemplate.Runtime == "" {
-		s.TaskTemplate.Runtime = swarm.RuntimeContainer
-	}
+	s.TaskTemplate.Runtime = cmp.Or(s.TaskTemplate.Runtime, swarm.RuntimeContainer)
 	if s.TaskTemplate.ContainerSpec != nil {
 		c := *s.TaskTemplate.ContainerSpec
 		// It is shown as "default" and stored as "": reading a spec and sending it back must change nothing.
@@ -60,19 +49,8 @@ func normalize(in swarm.ServiceSpec) (swarm.ServiceSpec, error) {
 	}
 	s.Networks = nil //lint:ignore SA1019 see above
 	s.EndpointSpec = endpointDefaults(s.EndpointSpec, state.OwnNetworkOf(&s.TaskTemplate) == network.NetworkHost)
-	s.UpdateConfig, s.RollbackConfig = updateWords(s.UpdateConfig), updateWords(s.RollbackConfig)
+	s.UpdateConfig, s.RollbackConfig = state.ShownUpdateConfig(s.UpdateConfig), state.ShownUpdateConfig(s.RollbackConfig)
 	return s, validateService(&s)
-}
-
-// updateWords fills in the keywords that Docker shows even if a config leaves them out.
-func updateWords(in *swarm.UpdateConfig) *swarm.UpdateConfig {
-	if in == nil {
-		return nil
-	}
-	u := *in
-	u.FailureAction = cmp.Or(u.FailureAction, swarm.UpdateFailureActionPause)
-	u.Order = cmp.Or(u.Order, swarm.UpdateOrderStopFirst)
-	return &u
 }
 
 // endpointDefaults fills in an endpoint's defaults. In the machine's network (host), a container's ports are the
@@ -81,10 +59,7 @@ func endpointDefaults(in *swarm.EndpointSpec, host bool) *swarm.EndpointSpec {
 	if in == nil {
 		return nil
 	}
-	e := &swarm.EndpointSpec{Mode: in.Mode}
-	if e.Mode == "" {
-		e.Mode = swarm.ResolutionModeVIP
-	}
+	e := &swarm.EndpointSpec{Mode: cmp.Or(in.Mode, swarm.ResolutionModeVIP)}
 	for _, p := range in.Ports {
 		p.Protocol = cmp.Or(Lowercase(p.Protocol), swarm.PortConfigProtocolTCP)
 		p.PublishMode = cmp.Or(Lowercase(p.PublishMode), swarm.PortConfigPublishModeIngress)
@@ -102,21 +77,14 @@ func WithDefaults(s swarm.ServiceSpec) swarm.ServiceSpec {
 	if t.ContainerSpec != nil {
 		c := *t.ContainerSpec
 		if c.StopGracePeriod == nil {
-			grace := state.DefaultStopGrace
-			c.StopGracePeriod = &grace
+			c.StopGracePeriod = new(state.DefaultStopGrace)
 		}
-		if c.DNSConfig == nil {
-			c.DNSConfig = &swarm.DNSConfig{}
-		}
+		c.DNSConfig = cmp.Or(c.DNSConfig, &swarm.DNSConfig{})
 		t.ContainerSpec = &c
 	}
-	if t.Resources == nil {
-		t.Resources = &swarm.ResourceRequirements{}
-	}
+	t.Resources = cmp.Or(t.Resources, &swarm.ResourceRequirements{})
 	t.RestartPolicy = restartDefaults(t.RestartPolicy)
-	if t.Placement == nil {
-		t.Placement = &swarm.Placement{}
-	}
+	t.Placement = cmp.Or(t.Placement, &swarm.Placement{})
 	if !state.ModeOf(s.Mode).Job() {
 		s.UpdateConfig = updateDefaults(s.UpdateConfig)
 		s.RollbackConfig = updateDefaults(s.RollbackConfig)
@@ -130,8 +98,7 @@ func WithDefaults(s swarm.ServiceSpec) swarm.ServiceSpec {
 func restartDefaults(in *swarm.RestartPolicy) *swarm.RestartPolicy {
 	r := state.ShownRestartPolicy(cmp.Or(in, &swarm.RestartPolicy{}))
 	if r.Delay == nil {
-		delay := state.DefaultRestartDelay
-		r.Delay = &delay
+		r.Delay = new(state.DefaultRestartDelay)
 	}
 	return r
 }
@@ -140,7 +107,7 @@ func updateDefaults(in *swarm.UpdateConfig) *swarm.UpdateConfig {
 	if in == nil {
 		in = &swarm.UpdateConfig{Parallelism: 1}
 	}
-	u := updateWords(in)
+	u := state.ShownUpdateConfig(in)
 	u.Monitor = cmp.Or(u.Monitor, state.DefaultMonitor)
 	return u
 }

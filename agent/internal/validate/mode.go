@@ -1,6 +1,8 @@
 package validate
 
 import (
+	"cmp"
+
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/apierr"
@@ -37,9 +39,7 @@ func modeDefaults(m swarm.ServiceMode) (swarm.ServiceMode, error) {
 		if j.MaxConcurrent == nil {
 			j.MaxConcurrent = &one
 		}
-		if j.TotalCompletions == nil {
-			j.TotalCompletions = j.MaxConcurrent
-		}
+		j.TotalCompletions = cmp.Or(j.TotalCompletions, j.MaxConcurrent)
 		m.ReplicatedJob = &j
 	}
 	return m, nil

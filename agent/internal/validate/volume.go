@@ -1,6 +1,7 @@
 package validate
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -50,12 +51,8 @@ func Volume(s *state.VolumeSpec) error {
 		return apierr.Invalid("invalid group %q: only mounts write it with %s", s.Group, state.GroupPrefix)
 	}
 	m := s.AccessMode
-	if m.Scope == "" {
-		m.Scope = volume.ScopeSingleNode
-	}
-	if m.Sharing == "" {
-		m.Sharing = volume.SharingNone
-	}
+	m.Scope = cmp.Or(m.Scope, volume.ScopeSingleNode)
+	m.Sharing = cmp.Or(m.Sharing, volume.SharingNone)
 	if !slices.Contains([]volume.Scope{volume.ScopeSingleNode, volume.ScopeMultiNode}, m.Scope) {
 		return apierr.Invalid("invalid scope %q: use single or multi", m.Scope)
 	}

@@ -73,7 +73,7 @@ type Watch struct {
 	began   time.Time
 	since   time.Time // when the change began: earlier failures are not its fault
 
-	lines       map[slotKey]int // the number of a slot's line
+	lines       map[state.Place]int // the number of a slot's line
 	before      map[string]bool
 	failures    map[string]swarm.Task // since began, by ID: the swarm's history may be shorter
 	convergedAt time.Time
@@ -293,10 +293,7 @@ func monitor(s *snapshot) time.Duration {
 	if s.updateIs(swarm.UpdateStateRollbackStarted) {
 		config = s.service.Spec.RollbackConfig
 	}
-	if m := command.ValueOf(config).Monitor; m != 0 {
-		return m
-	}
-	return state.DefaultMonitor
+	return cmp.Or(command.ValueOf(config).Monitor, state.DefaultMonitor)
 }
 
 // lastFailure describes the newest task that failed since the update began, as text to append to the update's message.

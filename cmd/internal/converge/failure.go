@@ -24,10 +24,10 @@ func (w *Watch) persistentFailure(s *snapshot) error {
 	if first {
 		w.before, w.failures = map[string]bool{}, map[string]swarm.Task{}
 	}
-	failed := map[slotKey][]swarm.Task{}
-	alive := map[slotKey]bool{}
+	failed := map[state.Place][]swarm.Task{}
+	alive := map[state.Place]bool{}
 	for _, t := range s.tasks {
-		key := slotKeyOf(t)
+		key := placeOf(t)
 		switch {
 		case live(t) && (!Ended(t.Status.State) || isJob(s.service) && t.Status.State == swarm.TaskStateComplete),
 			finished(s.service, t):
@@ -40,7 +40,7 @@ func (w *Watch) persistentFailure(s *snapshot) error {
 		}
 	}
 	for _, t := range w.failures {
-		failed[slotKeyOf(t)] = append(failed[slotKeyOf(t)], t)
+		failed[placeOf(t)] = append(failed[placeOf(t)], t)
 	}
 	for key, list := range failed {
 		slices.SortFunc(list, func(a, b swarm.Task) int { return a.CreatedAt.Compare(b.CreatedAt) })

@@ -5,6 +5,8 @@ import (
 	"strconv"
 
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // updateJobLines updates the lines of a job, and reports whether it is complete. The texts are those of the docker
@@ -36,7 +38,7 @@ func (w *Watch) updateJobLines(s *snapshot) (done bool) {
 	return s.running >= s.wanted
 }
 
-func (w *Watch) setJobLines(s *snapshot, newest map[slotKey]swarm.Task, active, concurrent int) {
+func (w *Watch) setJobLines(s *snapshot, newest map[state.Place]swarm.Task, active, concurrent int) {
 	digits := len(strconv.Itoa(s.wanted))
 	w.show.Set("job progress", fmt.Sprintf("%*d out of %d complete %s", digits, s.running, s.wanted,
 		bar(s.running, s.wanted)))
@@ -45,7 +47,7 @@ func (w *Watch) setJobLines(s *snapshot, newest map[slotKey]swarm.Task, active, 
 		w.show.Set("active tasks", fmt.Sprintf("%d out of %d tasks", active, concurrent))
 	}
 	first := w.lines == nil
-	w.lines = map[slotKey]int{}
+	w.lines = map[state.Place]int{}
 	if s.wanted > maxBars {
 		return
 	}
@@ -53,21 +55,21 @@ func (w *Watch) setJobLines(s *snapshot, newest map[slotKey]swarm.Task, active, 
 		w.show.Set(fmt.Sprintf("%d/%d", i, s.wanted), "")
 	}
 	for _, key := range w.sortedSlots(s, newest) {
-		name := s.nodeName(key.node)
-		if key.slot != 0 {
-			name = fmt.Sprintf("%d/%d", key.slot, s.wanted)
+		name := s.nodeName(key.NodeID)
+		if key.Slot != 0 {
+			name = fmt.Sprintf("%d/%d", key.Slot, s.wanted)
 		}
 		w.show.Set(name, taskLine(newest[key]))
 	}
 }
 
 // jobTasks returns one task per slot: one that runs or has completed rather than those that failed before it.
-func jobTasks(s *snapshot) map[slotKey]swarm.Task {
-	newest := map[slotKey]swarm.Task{}
+func jobTasks(s *snapshot) map[state.Place]swarm.Task {
+	newest := map[state.Place]swarm.Task{}
 	for _, t := range s.tasks {
-		old, there := newest[slotKeyOf(t)]
+		old, there := newest[placeOf(t)]
 		if !there || stateRank(t.Status.State) < stateRank(old.Status.State) {
-			newest[slotKeyOf(t)] = t
+			newest[placeOf(t)] = t
 		}
 	}
 	return newest

@@ -18,18 +18,7 @@ import (
 // hintAfter is how long a task may wait for a node before the display tells the user where to find the reason.
 const hintAfter = 3 * time.Second
 
-// slotKey identifies what successive tasks have in common: a slot, or the node of a global service.
-type slotKey struct {
-	slot int
-	node string
-}
-
-func slotKeyOf(t swarm.Task) slotKey {
-	if t.Slot != 0 {
-		return slotKey{slot: t.Slot}
-	}
-	return slotKey{node: t.NodeID}
-}
+func placeOf(t swarm.Task) state.Place { return state.PlaceOf(t.Slot, t.NodeID) }
 
 // updateLines updates the lines of a service that runs permanently, and counts its running tasks.
 func (w *Watch) updateLines(s *snapshot) {
@@ -54,7 +43,7 @@ func (w *Watch) updateLines(s *snapshot) {
 }
 
 // hint tells the user where to find out why a task has no node.
-func (w *Watch) hint(s *snapshot, newest map[slotKey]swarm.Task) {
+func (w *Watch) hint(s *snapshot, newest map[state.Place]swarm.Task) {
 	for _, t := range newest {
 		if t.Status.State == swarm.TaskStatePending && t.Status.Err != "" && time.Since(w.began) > hintAfter {
 			w.show.Set("hint", fmt.Sprintf("`meshswarm service explain %s` shows the reason for each node",
@@ -82,7 +71,7 @@ func (w *Watch) moved(s *snapshot) int {
 	newest := currentTasks(s)
 	n := 0
 	for _, m := range w.Moves {
-		if t, there := newest[slotKey{slot: m.Slot}]; there && t.ID != m.TaskID &&
+		if t, there := newest[state.Place{Slot: m.Slot}]; there && t.ID != m.TaskID &&
 			t.Status.State == swarm.TaskStateRunning {
 			n++
 		}
@@ -95,7 +84,7 @@ func (w *Watch) drawLines(s *snapshot) {
 	if w.lines != nil {
 		return
 	}
-	w.lines = map[slotKey]int{}
+	w.lines = map[state.Place]int{}
 	if s.wanted == 0 {
 		return
 	}
@@ -110,16 +99,16 @@ func (w *Watch) drawLines(s *snapshot) {
 
 // line returns the name of a slot's line: the node of a global service, the slot during a rebalance, or else a number.
 // Slots may have gaps, these numbers have none.
-func (w *Watch) line(s *snapshot, key slotKey) (string, bool) {
+func (w *Watch) line(s *snapshot, key state.Place) (string, bool) {
 	if len(w.Moves) > 0 {
-		moves := slices.ContainsFunc(w.Moves, func(m state.Move) bool { return m.Slot == key.slot })
-		return fmt.Sprintf("%s.%d", s.service.Spec.Name, key.slot), moves && len(w.Moves) <= maxBars
+		moves := slices.ContainsFunc(w.Moves, func(m state.Move) bool { return m.Slot == key.Slot })
+		return fmt.Sprintf("%s.%d", s.service.Spec.Name, key.Slot), moves && len(w.Moves) <= maxBars
 	}
 	if w.lines[key] == 0 {
 		w.lines[key] = len(w.lines) + 1
 	}
-	if key.slot == 0 {
-		return s.nodeName(key.node), s.wanted <= maxBars
+	if key.Slot == 0 {
+		return s.nodeName(key.NodeID), s.wanted <= maxBars
 	}
 	n := w.lines[key]
 	return fmt.Sprintf("%d/%d", n, s.wanted), s.wanted <= maxBars && n <= s.wanted
@@ -178,13 +167,13 @@ func live(t swarm.Task) bool { return stateRank(t.DesiredState) <= stateRank(swa
 // currentTasks returns one task per slot: the one with the lowest desired state, then the lowest state, then the
 // newest, because after a restart the old task is still listed beside the new one. Tasks on nodes that are down do not
 // count.
-func currentTasks(s *snapshot) map[slotKey]swarm.Task {
-	newest := map[slotKey]swarm.Task{}
+func currentTasks(s *snapshot) map[state.Place]swarm.Task {
+	newest := map[state.Place]swarm.Task{}
 	for _, t := range s.tasks {
 		if t.NodeID != "" && !s.nodeUp(t.NodeID) {
 			continue
 		}
-		key := slotKeyOf(t)
+		key := placeOf(t)
 		old, ok := newest[key]
 		if !ok || cmp.Or(
 			cmp.Compare(stateRank(t.DesiredState), stateRank(old.DesiredState)),
@@ -198,9 +187,9 @@ func currentTasks(s *snapshot) map[slotKey]swarm.Task {
 }
 
 // sortedSlots sorts by slot, then by the name of the node.
-func (w *Watch) sortedSlots(s *snapshot, tasks map[slotKey]swarm.Task) []slotKey {
-	return slices.SortedFunc(maps.Keys(tasks), func(a, b slotKey) int {
-		return cmp.Or(cmp.Compare(a.slot, b.slot), cmp.Compare(s.nodeName(a.node), s.nodeName(b.node)))
+func (w *Watch) sortedSlots(s *snapshot, tasks map[state.Place]swarm.Task) []state.Place {
+	return slices.SortedFunc(maps.Keys(tasks), func(a, b state.Place) int {
+		return cmp.Or(cmp.Compare(a.Slot, b.Slot), cmp.Compare(s.nodeName(a.NodeID), s.nodeName(b.NodeID)))
 	})
 }
 

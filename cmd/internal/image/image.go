@@ -2,6 +2,7 @@
 package image
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -59,10 +60,7 @@ func listCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return err
 			}
-			format := list.Format
-			if format == "" {
-				format = formatter.TableFormatKey
-			}
+			format := cmp.Or(list.Format, formatter.TableFormatKey)
 			return formatter.ImageWrite(formatter.ImageContext{
 				Context: formatter.Context{
 					Output: p.Out, Format: formatter.NewImageFormat(format, list.Quiet, digests), Trunc: !list.NoTrunc,

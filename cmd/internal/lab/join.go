@@ -11,6 +11,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
 
@@ -31,10 +32,8 @@ func (l *lab) awaitJoinInfo(ctx context.Context) (command.JoinInfo, error) {
 		if !errdefs.IsUnavailable(err) {
 			return from, err
 		}
-		select {
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, 200*time.Millisecond) != nil {
 			return from, err
-		case <-time.After(200 * time.Millisecond):
 		}
 	}
 }

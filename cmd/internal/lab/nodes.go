@@ -152,10 +152,8 @@ func (l *lab) kill(ctx context.Context, n *labNode) error {
 		if last, _ := datadir.LastOwner(n.dataDir()); !last.Locked {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, 10*time.Millisecond) != nil {
 			return fmt.Errorf("wait for the agent of %s to end: %w", n.Name, context.Cause(ctx))
-		case <-time.After(10 * time.Millisecond):
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/cmd/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -51,10 +52,8 @@ func moveIngress(ctx context.Context, p *command.Program, node *client.Client, s
 			said = moving
 			fmt.Fprintf(p.Out, "Moving to %s: %s\n", subnet, moving)
 		}
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-time.After(movePoll):
+		if err := ctxtime.Sleep(ctx, movePoll); err != nil {
+			return err
 		}
 	}
 }

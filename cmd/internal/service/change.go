@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -127,15 +128,9 @@ func (c *specChange) applyResources() error {
 		return nil
 	}
 	task := &c.spec.TaskTemplate
-	if task.Resources == nil {
-		task.Resources = &swarm.ResourceRequirements{}
-	}
-	if task.Resources.Limits == nil {
-		task.Resources.Limits = &swarm.Limit{}
-	}
-	if task.Resources.Reservations == nil {
-		task.Resources.Reservations = &swarm.Resources{}
-	}
+	task.Resources = cmp.Or(task.Resources, &swarm.ResourceRequirements{})
+	task.Resources.Limits = cmp.Or(task.Resources.Limits, &swarm.Limit{})
+	task.Resources.Reservations = cmp.Or(task.Resources.Reservations, &swarm.Resources{})
 	assign(c, "limit-cpu", &task.Resources.Limits.NanoCPUs, c.o.limitCPU.Value())
 	assign(c, "limit-memory", &task.Resources.Limits.MemoryBytes, c.o.limitMemory.Value())
 	assign(c, "limit-pids", &task.Resources.Limits.Pids, c.o.limitPids)
@@ -154,9 +149,7 @@ func (c *specChange) applyPlacement() {
 		return
 	}
 	task := &c.spec.TaskTemplate
-	if task.Placement == nil {
-		task.Placement = &swarm.Placement{}
-	}
+	task.Placement = cmp.Or(task.Placement, &swarm.Placement{})
 	if c.any("constraint-add", "constraint-rm") {
 		task.Placement.Constraints = changeSorted(task.Placement.Constraints, c.o.constraints, c.o.remove.constraints)
 	}
@@ -189,9 +182,7 @@ func (c *specChange) applyEndpoint() {
 	if !c.any("endpoint-mode", "publish-add", "publish-rm") {
 		return
 	}
-	if c.spec.EndpointSpec == nil {
-		c.spec.EndpointSpec = &swarm.EndpointSpec{}
-	}
+	c.spec.EndpointSpec = cmp.Or(c.spec.EndpointSpec, &swarm.EndpointSpec{})
 	assign(c, "endpoint-mode", &c.spec.EndpointSpec.Mode, swarm.ResolutionMode(strings.ToLower(c.o.endpointMode)))
 	if c.any("publish-add", "publish-rm") {
 		c.spec.EndpointSpec.Ports = changePorts(c.spec.EndpointSpec.Ports, c.o.publish.Value(),
@@ -215,9 +206,7 @@ func (c *specChange) applyHealth() error {
 	if !c.any(healthFlags...) {
 		return nil
 	}
-	if spec.Healthcheck == nil {
-		spec.Healthcheck = &container.HealthConfig{}
-	}
+	spec.Healthcheck = cmp.Or(spec.Healthcheck, &container.HealthConfig{})
 	check := spec.Healthcheck
 	if len(check.Test) > 0 && check.Test[0] == "NONE" {
 		check.Test = nil

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -177,12 +178,8 @@ func changePorts(ports, add, remove []swarm.PortConfig) []swarm.PortConfig {
 
 // FullPort fills in the defaults of a port config.
 func FullPort(p swarm.PortConfig) swarm.PortConfig {
-	if p.Protocol == "" {
-		p.Protocol = swarm.PortConfigProtocolTCP
-	}
-	if p.PublishMode == "" {
-		p.PublishMode = swarm.PortConfigPublishModeIngress
-	}
+	p.Protocol = cmp.Or(p.Protocol, swarm.PortConfigProtocolTCP)
+	p.PublishMode = cmp.Or(p.PublishMode, swarm.PortConfigPublishModeIngress)
 	return p
 }
 

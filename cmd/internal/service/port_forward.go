@@ -70,9 +70,7 @@ func parseForward(pair string) (local string, port uint16, err error) {
 	if err != nil || n == 0 {
 		return "", 0, fmt.Errorf("%q is not a pair of ports: write LOCAL:PORT, for example 8080:80", pair)
 	}
-	if local == "" {
-		local = "0"
-	}
+	local = cmp.Or(local, "0")
 	return local, uint16(n), nil
 }
 

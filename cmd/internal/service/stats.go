@@ -16,6 +16,7 @@ import (
 	"github.com/docker/go-units"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
@@ -63,10 +64,8 @@ func statsCommand(p *command.Program) *cli.Command {
 				if err != nil || !live {
 					return err
 				}
-				select {
-				case <-c.Context.Done():
+				if ctxtime.Sleep(c.Context, time.Second) != nil {
 					return nil
-				case <-time.After(time.Second):
 				}
 			}
 		}),

@@ -2,6 +2,7 @@ package stack
 
 import (
 	"archive/tar"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -36,9 +37,7 @@ func newBuildContext(b *compose.Build) (*buildContext, error) {
 	if b.Inline != "" {
 		c.text, c.dockerfile = []byte(b.Inline), foreignDockerfile
 	} else {
-		if c.dockerfile == "" {
-			c.dockerfile = "Dockerfile"
-		}
+		c.dockerfile = cmp.Or(c.dockerfile, "Dockerfile")
 		path := c.dockerfile
 		if !filepath.IsAbs(path) {
 			path = filepath.Join(c.dir, path)

@@ -12,6 +12,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -45,21 +46,13 @@ func diffSpecs(have, want swarm.ServiceSpec, names map[string]string) specDiff {
 
 // specTree converts a spec into plain values, with the defaults that the swarm stores.
 func specTree(s swarm.ServiceSpec, names map[string]string) map[string]any {
-	if s.TaskTemplate.Runtime == "" {
-		s.TaskTemplate.Runtime = swarm.RuntimeContainer
-	}
+	s.TaskTemplate.Runtime = cmp.Or(s.TaskTemplate.Runtime, swarm.RuntimeContainer)
 	if s.Mode.Replicated != nil && s.Mode.Replicated.Replicas == nil {
-		one := uint64(1)
-		s.Mode.Replicated = &swarm.ReplicatedService{Replicas: &one}
+		s.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(uint64(1))}
 	}
-	s.UpdateConfig, s.RollbackConfig = withUpdateDefaults(s.UpdateConfig), withUpdateDefaults(s.RollbackConfig)
-	endpoint := swarm.EndpointSpec{}
-	if s.EndpointSpec != nil {
-		endpoint = *s.EndpointSpec
-	}
-	if endpoint.Mode == "" {
-		endpoint.Mode = swarm.ResolutionModeVIP
-	}
+	s.UpdateConfig, s.RollbackConfig = state.ShownUpdateConfig(s.UpdateConfig), state.ShownUpdateConfig(s.RollbackConfig)
+	endpoint := command.ValueOf(s.EndpointSpec)
+	endpoint.Mode = cmp.Or(endpoint.Mode, swarm.ResolutionModeVIP)
 	endpoint.Ports = slices.Clone(endpoint.Ports)
 	for i, p := range endpoint.Ports {
 		endpoint.Ports[i] = service.FullPort(p)
@@ -93,17 +86,6 @@ func specTree(s swarm.ServiceSpec, names map[string]string) map[string]any {
 		}
 	}
 	return tree
-}
-
-// withUpdateDefaults fills in defaults of an update's settings.
-func withUpdateDefaults(in *swarm.UpdateConfig) *swarm.UpdateConfig {
-	if in == nil {
-		return nil
-	}
-	u := *in
-	u.FailureAction = cmp.Or(u.FailureAction, swarm.UpdateFailureActionPause)
-	u.Order = cmp.Or(u.Order, swarm.UpdateOrderStopFirst)
-	return &u
 }
 
 // empty reports whether a value means the same as a missing one.

@@ -14,6 +14,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
@@ -105,9 +106,7 @@ func removeFreeNetwork(ctx context.Context, node *client.Client, have *stackStat
 			time.Now().After(deadline) {
 			return err
 		}
-		select {
-		case <-time.After(converge.Poll):
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, converge.Poll) != nil {
 			return err
 		}
 	}
@@ -123,9 +122,7 @@ func awaitEnd(ctx context.Context, node *client.Client, name string) error {
 		if !slices.ContainsFunc(tasks, func(t swarm.Task) bool { return !converge.Ended(t.Status.State) }) {
 			return nil
 		}
-		select {
-		case <-time.After(converge.Poll):
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, converge.Poll) != nil {
 			return ctx.Err()
 		}
 	}
