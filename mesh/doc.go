@@ -2,7 +2,8 @@
 //
 // A Mesh reads packets from its Device, finds the peer whose allowed IPs contain the destination, encrypts and sends.
 // It writes what arrives from a peer to the Device, but only if the source is among that peer's allowed IPs, so that no
-// node can send in another's name. The Device is the mesh port of package netstack; any tun.Device works.
+// node can send in another's name. The Device is the mesh port of package netstack; any tun.Device works whose MTU
+// does not change.
 //
 // The parts beside WireGuard itself:
 //

@@ -6,8 +6,9 @@ import (
 	"testing"
 	"time"
 
+	wg "golang.zx2c4.com/wireguard/device"
+
 	"github.com/meshswarm/meshswarm/integration/bubbletest"
-	"github.com/meshswarm/meshswarm/mesh/device"
 )
 
 // TestSessionAfterLostInitiations: the first initiation is lost when two nodes learn of each other at different
@@ -24,7 +25,7 @@ func testSessionAfterLostInitiations(t *testing.T) {
 	network.Filter(func(from, _ netip.AddrPort, b []byte) bool {
 		mu.Lock()
 		defer mu.Unlock()
-		if len(b) == 0 || b[0] != device.MessageInitiationType {
+		if len(b) == 0 || b[0] != wg.MessageInitiationType {
 			return true
 		}
 		initiations[from]++

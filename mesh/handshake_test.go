@@ -12,10 +12,10 @@ import (
 	"golang.org/x/crypto/blake2s"
 	"golang.org/x/crypto/chacha20poly1305"
 	"golang.org/x/crypto/curve25519"
+	wg "golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/tai64n"
 
 	"github.com/meshswarm/meshswarm/integration/bubbletest"
-	"github.com/meshswarm/meshswarm/mesh/device"
 	"github.com/meshswarm/meshswarm/mesh/meshtest"
 )
 
@@ -44,22 +44,22 @@ func newParties(t *testing.T) (a, b party) {
 // initiation returns a handshake initiation for a peer (wireguard.com/protocol, first message).
 func (p party) initiation(t *testing.T, peer PublicKey, sender uint32, at time.Time) []byte {
 	t.Helper()
-	msg := make([]byte, device.MessageInitiationSize)
-	msg[0] = device.MessageInitiationType
+	msg := make([]byte, wg.MessageInitiationSize)
+	msg[0] = wg.MessageInitiationType
 	binary.LittleEndian.PutUint32(msg[4:], sender)
 	ephemeral, err := NewKey()
 	if err != nil {
 		t.Fatal(err)
 	}
 	var chain, key [blake2s.Size]byte
-	hash := device.InitialHash
+	hash := wg.InitialHash
 	mix := func(b []byte) { hash = blake2s.Sum256(append(hash[:], b...)) }
 	seal := func(secret Key, to, plain []byte) {
 		shared, err := curve25519.X25519(secret[:], peer[:])
 		if err != nil {
 			t.Fatal(err)
 		}
-		device.KDF2(&chain, &key, chain[:], shared)
+		wg.KDF2(&chain, &key, chain[:], shared)
 		aead, err := chacha20poly1305.New(key[:])
 		if err != nil {
 			t.Fatal(err)
@@ -70,7 +70,7 @@ func (p party) initiation(t *testing.T, peer PublicKey, sender uint32, at time.T
 	copy(msg[8:], public[:])
 	mix(peer[:])
 	mix(public[:])
-	device.KDF1(&chain, device.InitialChainKey[:], public[:])
+	wg.KDF1(&chain, wg.InitialChainKey[:], public[:])
 	seal(ephemeral, msg[40:88], p.pub[:])
 	var when tai64n.Timestamp
 	binary.BigEndian.PutUint64(when[:], uint64(at.UnixNano()))
@@ -79,14 +79,14 @@ func (p party) initiation(t *testing.T, peer PublicKey, sender uint32, at time.T
 }
 
 func withMAC1(msg []byte, peer PublicKey) []byte {
-	var macs device.CookieGenerator
-	macs.Init(device.NoisePublicKey(peer))
+	var macs wg.CookieGenerator
+	macs.Init(wg.NoisePublicKey(peer))
 	macs.AddMacs(msg)
 	return msg
 }
 
 func isHandshake(msg []byte) bool {
-	return msg[0] == device.MessageInitiationType || msg[0] == device.MessageResponseType
+	return msg[0] == wg.MessageInitiationType || msg[0] == wg.MessageResponseType
 }
 
 func ms(n int) time.Duration { return time.Duration(n) * time.Millisecond }
@@ -112,7 +112,7 @@ func TestForgedRequestsHoldNothingUp(t *testing.T) {
 	})
 	unknown, _ := newParties(t)
 	garbage := func() []byte {
-		return append([]byte{device.MessageInitiationType}, make([]byte, device.MessageInitiationSize-1)...)
+		return append([]byte{wg.MessageInitiationType}, make([]byte, wg.MessageInitiationSize-1)...)
 	}
 	for i := range 2 {
 		key := n[i].key.Public()
@@ -147,7 +147,7 @@ func TestForgedRequestsHoldNothingUp(t *testing.T) {
 func TestSessionsOverSlowPaths(t *testing.T) { bubbletest.Test(t, testSessionsOverSlowPaths) }
 
 func testSessionsOverSlowPaths(t *testing.T) {
-	var wg sync.WaitGroup
+	var all sync.WaitGroup
 	for _, delay := range []int{50, 100, 200, 400} {
 		for _, later := range []int{0, 200, 400, 600} {
 			net := meshtest.NewNetwork()
@@ -162,11 +162,11 @@ func testSessionsOverSlowPaths(t *testing.T) {
 					t.Error(err)
 				}
 			})
-			wg.Go(func() { sendUntilReceived(t, a, b, fmt.Sprintf("%d ms away, %d ms later", delay, later)) })
-			wg.Go(func() { sendUntilReceived(t, b, a, fmt.Sprintf("%d ms away, %d ms later, back", delay, later)) })
+			all.Go(func() { sendUntilReceived(t, a, b, fmt.Sprintf("%d ms away, %d ms later", delay, later)) })
+			all.Go(func() { sendUntilReceived(t, b, a, fmt.Sprintf("%d ms away, %d ms later, back", delay, later)) })
 		}
 	}
-	wg.Wait()
+	all.Wait()
 }
 
 // sendUntilReceived sends packets from a until b gets one.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshswarm/meshswarm/mesh/device"
+	wg "golang.zx2c4.com/wireguard/device"
 )
 
 // A node changes its key without losing a packet:
@@ -46,7 +46,7 @@ func (m *Mesh) SetKey(k Key) error {
 	var err error
 	if dev != nil {
 		m.filter.resetSessions(keyChangeTime)
-		err = dev.SetPrivateKey(device.NoisePrivateKey(k))
+		err = dev.SetPrivateKey(wg.NoisePrivateKey(k))
 	}
 	m.mu.Unlock()
 	if dev == nil || err != nil {

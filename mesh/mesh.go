@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 	"golang.zx2c4.com/wireguard/conn"
+	wg "golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/tun"
 
 	"github.com/meshswarm/meshswarm/mesh/device"
@@ -157,7 +158,7 @@ func (m *Mesh) Run(ctx context.Context) error {
 	dev := device.NewDevice(m.filter, m.cfg.Bind, m.logger())
 	clock := newHandshakeClock(time.Now, m.cfg.KeptTime)
 	dev.Timestamp = clock.stamp
-	dev.OnStandby = func(key device.NoisePublicKey) {
+	dev.OnStandby = func(key wg.NoisePublicKey) {
 		select {
 		case m.nextKeyUsed <- PublicKey(key):
 		default: // the peer sends its initiation again
@@ -195,7 +196,7 @@ func (m *Mesh) open(dev *device.Device) error {
 	if m.dev != nil || m.closed {
 		return errors.New("mesh: Run was called twice")
 	}
-	if err := dev.SetPrivateKey(device.NoisePrivateKey(m.cfg.Key)); err != nil {
+	if err := dev.SetPrivateKey(wg.NoisePrivateKey(m.cfg.Key)); err != nil {
 		return fmt.Errorf("configure WireGuard: %w", err)
 	}
 	if err := m.configure(dev, nil, m.peers); err != nil {
@@ -266,7 +267,7 @@ func (m *Mesh) apply(want map[PublicKey]Peer) error {
 func (m *Mesh) configure(dev *device.Device, have, want map[PublicKey]Peer) error {
 	for key := range have {
 		if _, ok := want[key]; !ok {
-			dev.RemovePeer(device.NoisePublicKey(key))
+			dev.RemovePeer(wg.NoisePublicKey(key))
 			delete(m.paths, key)
 		}
 	}
@@ -287,10 +288,10 @@ func (m *Mesh) configure(dev *device.Device, have, want map[PublicKey]Peer) erro
 		}
 		ways.addressed.Store(len(p.AllowedIPs) > 0)
 		c := device.PeerConfig{Route: ways, AllowedIPs: p.AllowedIPs, Standby: p.standby, Keepalive: ways.keepalive()}
-		if err := dev.SetPeer(device.NoisePublicKey(key), c); err != nil {
+		if err := dev.SetPeer(wg.NoisePublicKey(key), c); err != nil {
 			return err
 		}
-		ways.peer.Store(dev.LookupPeer(device.NoisePublicKey(key)))
+		ways.peer.Store(dev.LookupPeer(wg.NoisePublicKey(key)))
 	}
 	return nil
 }
@@ -336,7 +337,7 @@ func (m *Mesh) eachPeer(peers []PublicKey, f func(PublicKey, *device.Peer)) {
 		return
 	}
 	for _, key := range peers {
-		if peer := m.dev.LookupPeer(device.NoisePublicKey(key)); peer != nil {
+		if peer := m.dev.LookupPeer(wg.NoisePublicKey(key)); peer != nil {
 			f(key, peer)
 		}
 	}
@@ -344,11 +345,11 @@ func (m *Mesh) eachPeer(peers []PublicKey, f func(PublicKey, *device.Peer)) {
 
 // logger passes WireGuard's log on, all of it at debug level: its errors are about single packets, and there are
 // thousands of them when a network is down.
-func (m *Mesh) logger() *device.Logger {
+func (m *Mesh) logger() *wg.Logger {
 	logf := func(format string, args ...any) {
 		if m.cfg.Logger.Enabled(context.Background(), slog.LevelDebug) {
 			m.cfg.Logger.Debug(fmt.Sprintf(format, args...))
 		}
 	}
-	return &device.Logger{Verbosef: logf, Errorf: logf}
+	return &wg.Logger{Verbosef: logf, Errorf: logf}
 }

@@ -8,8 +8,9 @@ import (
 	"testing"
 	"time"
 
+	wg "golang.zx2c4.com/wireguard/device"
+
 	"github.com/meshswarm/meshswarm/integration/bubbletest"
-	"github.com/meshswarm/meshswarm/mesh/device"
 	"github.com/meshswarm/meshswarm/mesh/meshtest"
 )
 
@@ -221,7 +222,7 @@ func TestWayQuality(t *testing.T) {
 		pings := 0
 		p.network.Filter(func(from, _ netip.AddrPort, b []byte) bool {
 			if from != p.n[0].cfg.Listen || len(b) > 100 {
-				return len(b) <= 1312+device.MessageTransportSize
+				return len(b) <= 1312+wg.MessageTransportSize
 			}
 			pings++
 			return pings%10 != 0

@@ -7,14 +7,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/mesh/device"
+	wg "golang.zx2c4.com/wireguard/device"
 )
 
 const (
 	// overhead4 and overhead6 are the bytes that a datagram over IPv4 and IPv6 has besides the packet in it.
-	overhead4, overhead6 = 20 + 8 + device.MessageTransportSize, 40 + 8 + device.MessageTransportSize
+	overhead4, overhead6 = 20 + 8 + wg.MessageTransportSize, 40 + 8 + wg.MessageTransportSize
 	// padding: WireGuard pads packets to a multiple of it, but not beyond the Device's MTU.
-	padding = device.PaddingMultiple
+	padding = wg.PaddingMultiple
 )
 
 // MTU returns how large a packet to an address of a peer may be so that its datagram is not fragmented, as far as this

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"golang.zx2c4.com/wireguard/conn"
+	wg "golang.zx2c4.com/wireguard/device"
 
 	"github.com/meshswarm/meshswarm/mesh/device"
 	"github.com/meshswarm/meshswarm/mesh/relay"
@@ -116,12 +117,12 @@ func (p *paths) Send(datagrams [][]byte) error {
 	keepalive := false
 	if count == 1 {
 		switch first := datagrams[0]; first[0] {
-		case device.MessageInitiationType:
+		case wg.MessageInitiationType:
 			return p.sendAll(datagrams, p.initiationWays())
-		case device.MessageResponseType:
+		case wg.MessageResponseType:
 			return p.sendAll(datagrams, p.responseWays(binary.LittleEndian.Uint32(first[4:])))
 		default:
-			keepalive = len(first) == device.MessageKeepaliveSize
+			keepalive = len(first) == wg.MessageKeepaliveSize
 		}
 	}
 	w := p.active.Load()

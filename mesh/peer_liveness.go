@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/meshswarm/meshswarm/mesh/device"
+	wg "golang.zx2c4.com/wireguard/device"
 )
 
 const (
@@ -14,7 +14,7 @@ const (
 	// neither side has sent anything, just before it is refused, after 180 s. The limit is some seconds earlier,
 	// because sessions are checked once a second, and packets that are read for a peer whose session is refused wait
 	// for the next session.
-	maxSessionAge = device.RejectAfterTime - 3*time.Second
+	maxSessionAge = wg.RejectAfterTime - 3*time.Second
 	// maxStagedPerPeer is how many packets for a peer that is down may wait in WireGuard at a time, and maxStagedInAll
 	// how many for all such peers: enough to cause a handshake. After stagedLifetime (in seconds) they are useless, and
 	// make room for others.
@@ -37,7 +37,7 @@ const (
 	unreachedAfter = 10
 	// idleRekey is the age at which a session is renewed that no packet has renewed, so that the next packet waits for
 	// no handshake.
-	idleRekey = device.RekeyAfterTime + 10*time.Second
+	idleRekey = wg.RekeyAfterTime + 10*time.Second
 )
 
 // peerState is what the peerFilter knows about a peer.
@@ -183,7 +183,7 @@ func (f *peerFilter) unresponsive(status []PeerStatus) (list []PublicKey) {
 			p.nothingFor++
 		}
 		switch {
-		case s.RxBytes-p.rxBytes > device.MessageResponseSize+device.MessageKeepaliveSize: // more than a handshake
+		case s.RxBytes-p.rxBytes > wg.MessageResponseSize+wg.MessageKeepaliveSize: // more than a handshake
 			p.noDataFor, p.noDataLimit = 0, renewAfter
 		case s.RxBytes != p.rxBytes:
 			p.noDataFor = 0

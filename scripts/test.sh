@@ -89,7 +89,8 @@ other_modules() {
 # Go's fuzzer sometimes reports the limit itself as a failure.
 fuzz() {
   local target failed=0
-  for target in secrets:FuzzArchive raft:FuzzEntry sched/assign:FuzzShare agent/sandbox:FuzzParseRights; do
+  for target in secrets:FuzzArchive raft:FuzzEntry sched/assign:FuzzShare agent/sandbox:FuzzParseRights \
+    mesh/device:FuzzMessages; do
     gotest "./${target%:*}" -run '^$' -fuzz "^${target#*:}\$" -fuzztime 25000x -fuzzminimizetime 100x || failed=1
   done
   return $failed

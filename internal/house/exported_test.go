@@ -3,6 +3,9 @@ package house
 import (
 	"fmt"
 	"go/ast"
+	"maps"
+	"os"
+	"os/exec"
 	"path"
 	"slices"
 	"strings"
@@ -14,10 +17,50 @@ import (
 // TestReleasedNames: other programs may import our packages, so a name that a release exports stays, also that of a
 // method or a field. One that moves leaves an alias behind. Signatures are not compared.
 func TestReleasedNames(t *testing.T) {
-	releasedtest.Check(t, "names", exportedNames(sources(t)), nil)
+	names := exportedNames(append(sources(t), aliasedSources(t)...))
+	maps.DeleteFunc(names, func(name, _ string) bool { return strings.HasPrefix(name, aliased) })
+	for typ, methods := range withdrawn {
+		for method := range strings.FieldsSeq(methods) {
+			if _, there := names[typ+"."+method]; there {
+				t.Errorf("%s.%s is not withdrawn", typ, method)
+			} else if os.Getenv("UPDATE_RELEASED") == "" {
+				names[typ+"."+method] = ""
+			}
+		}
+	}
+	releasedtest.Check(t, "names", names, nil)
 	if t.Failed() {
 		t.Log("A name that has moved or is renamed leaves an alias: type Old = New, or a function that calls the new one.")
 	}
+}
+
+// withdrawn are the only released methods that are gone. They were inner parts of wireguard-go's device.
+var withdrawn = map[string]string{
+	"mesh/device.Device": `Bind BindClose BindUpdate ConsumeMessageInitiation ConsumeMessageResponse
+		CreateMessageInitiation CreateMessageResponse DeleteKeypair Down NewPeer RemoveAllPeers RoutineTUNEventReader
+		SendHandshakeCookie SendKeepalivesToPeersWithCurrentKeypair`,
+	"mesh/device.Peer": `BeginSymmetricSession ExpireCurrentKeypairs ReceivedWithKeypair SendHandshakeResponse Start
+		Stop ZeroAndFlushAll`,
+}
+
+// aliased is a package of another module. Released types are aliases of its types, so it has their members.
+const aliased = "golang.zx2c4.com/wireguard/device"
+
+func aliasedSources(t *testing.T) (list []source) {
+	t.Helper()
+	const format = `{{range .GoFiles}}{{$.Dir}}/{{.}}{{"\n"}}{{end}}`
+	files, err := exec.Command("go", "list", "-f", format, aliased).Output()
+	if err != nil {
+		t.Fatalf("list the files of %s: %v", aliased, err)
+	}
+	for file := range strings.SplitSeq(strings.TrimSpace(string(files)), "\n") {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		list = append(list, parsed(t, path.Join(aliased, path.Base(file)), string(text)))
+	}
+	return list
 }
 
 // exportedNames returns the names of importable packages, like "raft/state.Level" and "raft/state.View.Level", as keys.

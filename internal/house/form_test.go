@@ -51,9 +51,6 @@ var marks = regexp.MustCompile(`\b(TO` + `DO|FIX` + `ME|XX` + `X|not imple` + `m
 
 func TestNothingLeftUndone(t *testing.T) {
 	for _, s := range sources(t) {
-		if strings.HasPrefix(s.path, adopted) {
-			continue
-		}
 		for i, line := range strings.Split(string(s.text), "\n") {
 			if found := marks.FindString(line); found != "" {
 				t.Errorf("%s:%d: %q: finish it, or tell the user what does not exist", s.path, i+1, found)
@@ -66,7 +63,7 @@ func TestNothingLeftUndone(t *testing.T) {
 // parentheses, or functions of one line each without a gap.
 func TestExportedDocumented(t *testing.T) {
 	for _, s := range sources(t) {
-		if s.test() || s.tree.Name.Name == "main" || strings.HasPrefix(s.path, adopted) {
+		if s.test() || s.tree.Name.Name == "main" {
 			continue
 		}
 		covered := 0

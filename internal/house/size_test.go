@@ -28,7 +28,7 @@ var longFunctions = []string{
 }
 
 func TestFileLength(t *testing.T) {
-	for _, s := range ownSources(t) {
+	for _, s := range sources(t) {
 		if n := strings.Count(string(s.text), "\n"); n > maxLines {
 			t.Errorf("%s has %d lines, more than %d: move one of its topics to a file of its own", s.path, n, maxLines)
 		}
@@ -37,7 +37,7 @@ func TestFileLength(t *testing.T) {
 
 func TestLineWidth(t *testing.T) {
 	n := 0
-	for _, s := range ownSources(t) {
+	for _, s := range sources(t) {
 		n += wideLines(string(s.text))
 	}
 	t.Logf("%d lines have more than %d columns", n, maxColumns)
@@ -62,7 +62,7 @@ func wideLines(text string) int {
 }
 
 func TestFunctionLength(t *testing.T) {
-	for _, s := range ownSources(t) {
+	for _, s := range sources(t) {
 		if s.test() {
 			continue
 		}
@@ -84,10 +84,4 @@ func longFuncs(s source) []*ast.FuncDecl {
 		}
 	}
 	return list
-}
-
-// ownSources returns the Go files without adopted code.
-func ownSources(t *testing.T) []source {
-	t.Helper()
-	return slices.DeleteFunc(sources(t), func(s source) bool { return strings.HasPrefix(s.path, adopted) })
 }

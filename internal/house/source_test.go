@@ -18,9 +18,6 @@ const module = "github.com/meshswarm/meshswarm"
 // root is the repository's folder.
 const root = "../.."
 
-// adopted is another project's code with changes. It keeps its form, so that upstream corrections can be adopted.
-const adopted = "mesh/device/"
-
 // lab has what the integration tests share. The rules for tests apply to it.
 const lab = "integration/internal"
 

@@ -1,16 +1,16 @@
 package device
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/netip"
 	"time"
 
 	"golang.zx2c4.com/wireguard/conn"
+	wg "golang.zx2c4.com/wireguard/device"
 )
 
-// A Route carries datagrams to one peer. The device does not know which ways lead there.
+// A Route carries datagrams to one peer. The device does not know which paths lead there.
 type Route interface {
 	// Send sends datagrams to the peer.
 	Send(datagrams [][]byte) error
@@ -33,83 +33,71 @@ type PeerConfig struct {
 }
 
 // SetPeer adds a peer, or changes it. An address that belongs to another peer moves from there.
-func (device *Device) SetPeer(key NoisePublicKey, c PeerConfig) error {
-	device.configuring.Lock()
-	defer device.configuring.Unlock()
-	peer := device.LookupPeer(key)
-	if peer == nil {
-		var err error
-		if peer, err = device.NewPeer(key, c.Route); err != nil {
-			return fmt.Errorf("add a WireGuard peer: %w", err)
-		}
+func (d *Device) SetPeer(key wg.NoisePublicKey, c PeerConfig) error {
+	d.configuring.Lock()
+	defer d.configuring.Unlock()
+	p := d.LookupPeer(key)
+	switch {
+	case d.isClosed():
+		return errClosed
+	case p == nil && len(d.peers) >= wg.MaxPeers:
+		return fmt.Errorf("add a WireGuard peer: there are %d already", wg.MaxPeers)
+	case p == nil:
+		p = newPeer(d, key, c.Route)
 	}
-	peer.exchange.setStandby(c.Standby)
-	device.setAllowedIPs(peer, c.AllowedIPs)
-	keepalive := uint32(c.Keepalive / time.Second)
-	begins := peer.persistentKeepaliveInterval.Swap(keepalive) == 0 && keepalive > 0
-	if !device.isUp() {
-		return nil
+	p.exchange.setStandby(c.Standby)
+	d.allowed.set(p, c.AllowedIPs)
+	d.mu.Lock()
+	d.peers[key] = p
+	d.mu.Unlock()
+	if p.timers.interval.Swap(int64(c.Keepalive.Truncate(time.Second))) == 0 && p.active() {
+		p.persist()
 	}
-	peer.Start()
-	if begins {
-		peer.SendKeepalive()
-	}
-	peer.SendStagedPackets()
+	p.SendStagedPackets()
 	return nil
 }
 
 // SetKeepalive changes PeerConfig.Keepalive.
-func (peer *Peer) SetKeepalive(interval time.Duration) {
-	if peer.persistentKeepaliveInterval.Swap(uint32(interval/time.Second)) == 0 {
-		peer.timersAnyAuthenticatedPacketTraversal()
+func (p *Peer) SetKeepalive(interval time.Duration) {
+	if p.timers.interval.Swap(int64(interval.Truncate(time.Second))) == 0 {
+		p.timers.postpone()
 	}
 }
 
-// setAllowedIPs replaces a peer's addresses. Those that stay are valid all the time.
-func (device *Device) setAllowedIPs(peer *Peer, want []netip.Prefix) {
-	keep := make(map[netip.Prefix]bool, len(want))
-	for _, p := range want {
-		keep[p.Masked()] = true
-	}
-	var gone []netip.Prefix
-	device.allowedips.EntriesForPeer(peer, func(p netip.Prefix) bool {
-		if !keep[p] {
-			gone = append(gone, p)
-		}
-		delete(keep, p)
-		return true
-	})
-	for _, p := range gone {
-		device.allowedips.Remove(p, peer)
-	}
-	for p := range keep {
-		device.allowedips.Insert(p, peer)
+// RemovePeer forgets the peer with a key, if there is one, with its addresses, sessions and waiting packets.
+func (d *Device) RemovePeer(public wg.NoisePublicKey) {
+	d.configuring.Lock()
+	defer d.configuring.Unlock()
+	if p := d.LookupPeer(public); p != nil {
+		d.remove(p)
 	}
 }
 
-// Port returns the port that the device listens on.
-func (device *Device) Port() uint16 {
-	device.net.RLock()
-	defer device.net.RUnlock()
-	return device.net.port
+// remove is RemovePeer for a caller that holds configuring.
+func (d *Device) remove(p *Peer) {
+	d.allowed.set(p, nil)
+	d.mu.Lock()
+	delete(d.peers, p.key)
+	d.mu.Unlock()
+	p.stop()
 }
 
 // PeerStatus is what the device knows about a peer.
 type PeerStatus struct {
-	Key           NoisePublicKey
+	Key           wg.NoisePublicKey
 	LastHandshake time.Time // zero: none yet
 	// RxBytes and TxBytes count authentic messages with their overhead.
 	RxBytes, TxBytes uint64
 }
 
 // Peers returns the status of all peers, in no order.
-func (device *Device) Peers() []PeerStatus {
-	device.peers.RLock()
-	defer device.peers.RUnlock()
-	out := make([]PeerStatus, 0, len(device.peers.keyMap))
-	for key, peer := range device.peers.keyMap {
-		s := PeerStatus{Key: key, RxBytes: peer.rxBytes.Load(), TxBytes: peer.txBytes.Load()}
-		if at := peer.lastHandshakeNano.Load(); at != 0 {
+func (d *Device) Peers() []PeerStatus {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	out := make([]PeerStatus, 0, len(d.peers))
+	for key, p := range d.peers {
+		s := PeerStatus{Key: key, RxBytes: p.rxBytes.Load(), TxBytes: p.txBytes.Load()}
+		if at := p.sessions.confirmedAt.Load(); at != 0 {
 			s.LastHandshake = time.Unix(0, at)
 		}
 		out = append(out, s)
@@ -122,23 +110,16 @@ var errNoSession = errors.New("no session with the peer")
 
 // SendControl encrypts a message of the peer's Route, and passes the datagram to send. The message must begin with four
 // zero bits, so that it is no IP packet: a peer that does not know it drops it.
-func (peer *Peer) SendControl(message []byte, send func(datagram []byte) error) error {
-	keypair := peer.session()
-	if keypair == nil || !peer.isRunning.Load() {
+func (p *Peer) SendControl(message []byte, send func(datagram []byte) error) error {
+	s := p.session()
+	if s == nil || !p.active() {
 		return errNoSession
 	}
-	counter := keypair.sendNonce.Add(1) - 1
-	if counter >= RejectAfterMessages {
+	counter, ok := s.reserve(1)
+	if !ok {
 		return errNoSession
 	}
-	padded := len(message) + calculatePaddingSize(len(message), peer.device.mtu())
-	out := make([]byte, MessageTransportHeaderSize+padded, MessageTransportSize+padded)
-	binary.LittleEndian.PutUint32(out, MessageTransportType)
-	binary.LittleEndian.PutUint32(out[4:], keypair.remoteIndex)
-	binary.LittleEndian.PutUint64(out[8:], counter)
-	copy(out[MessageTransportHeaderSize:], message)
-	var nonce [12]byte
-	binary.LittleEndian.PutUint64(nonce[4:], counter)
-	header, content := out[:MessageTransportHeaderSize], out[MessageTransportHeaderSize:]
-	return send(keypair.send.Seal(header, nonce[:], content, nil))
+	buf := make([]byte, wg.MessageTransportSize+len(message)+wg.PaddingMultiple)
+	size := copy(buf[wg.MessageTransportHeaderSize:], message)
+	return send(s.seal(buf, size, p.device.mtu, counter, new(nonce)))
 }

@@ -1,7 +1,6 @@
 package device
 
 import (
-	"crypto/rand"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -13,12 +12,15 @@ import (
 
 	"golang.org/x/crypto/chacha20poly1305"
 	"golang.zx2c4.com/wireguard/conn"
+	wg "golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/tun/tuntest"
+
+	"github.com/meshswarm/meshswarm/mesh/meshtest"
 )
 
 // counterBind is a Bind that checks the counters of the messages to one peer.
 type counterBind struct {
-	fakeBindSized
+	conn.Bind
 	sent     atomic.Int64 // transport messages
 	others   atomic.Int64
 	next     uint64
@@ -26,9 +28,15 @@ type counterBind struct {
 	maxLate  uint64 // by how many counters a message was too late at most
 }
 
+func newCounterBind() *counterBind {
+	return &counterBind{Bind: meshtest.NewNetwork().Bind(outerAddr(0))}
+}
+
+func (c *counterBind) BatchSize() int { return conn.IdealBatchSize }
+
 func (c *counterBind) Send(bufs [][]byte, _ conn.Endpoint) error {
 	for _, b := range bufs {
-		if binary.LittleEndian.Uint32(b) != MessageTransportType {
+		if binary.LittleEndian.Uint32(b) != wg.MessageTransportType {
 			c.others.Add(1)
 			continue
 		}
@@ -45,32 +53,18 @@ func (c *counterBind) Send(bufs [][]byte, _ conn.Endpoint) error {
 	return nil
 }
 
-// genSession returns a Device that has a session with one peer, to which all addresses belong.
-func genSession(t *testing.T, bind conn.Bind) (*Device, *Peer) {
+// withSession returns a Device that has a session with one peer, the first device.
+func withSession(t *testing.T, bind conn.Bind) (*Device, *Peer) {
 	t.Helper()
-	dev := NewDevice(tuntest.NewChannelTUN().TUN(), bind, NewLogger(LogLevelSilent, ""))
+	dev := NewDevice(tuntest.NewChannelTUN().TUN(), bind, silent())
 	t.Cleanup(dev.Close)
-	keys := genKeys(t)
-	key := keys[1].publicKey()
-	must(t, dev.SetPrivateKey(keys[0]))
-	must(t, dev.SetPeer(key, PeerConfig{
-		Route:      &lastHeard{bind: bind, to: &DummyEndpoint{}},
-		AllowedIPs: []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0")},
-	}))
-	if err := dev.Up(); err != nil {
-		t.Fatal(err)
-	}
-	secret := make([]byte, chacha20poly1305.KeySize)
-	_, _ = rand.Read(secret)
-	keypair := &Keypair{created: time.Now()}
-	var err error
-	if keypair.send, err = chacha20poly1305.New(secret); err != nil {
-		t.Fatal(err)
-	}
-	peer := dev.LookupPeer(key)
-	peer.keypairs.Lock()
-	peer.keypairs.current = keypair
-	peer.keypairs.Unlock()
+	keys := newKeys(t)
+	must(t, dev.SetPrivateKey(keys[0].private))
+	peer := addPeer(t, dev, keys[1].public, 0, meshtest.Endpoint{})
+	must(t, dev.Up())
+	sealer, err := chacha20poly1305.New(make([]byte, chacha20poly1305.KeySize))
+	must(t, err)
+	peer.sessions.current.Store(&session{sealer: sealer, created: time.Now()})
 	return dev, peer
 }
 
@@ -80,12 +74,12 @@ func TestCounters(t *testing.T) {
 	const goroutines, each, burst = 100, 20, 40
 	for _, direct := range []int{0, 8, math.MaxInt} {
 		t.Run(fmt.Sprint(direct, " direct"), func(t *testing.T) {
-			bind := &counterBind{fakeBindSized: fakeBindSized{128}}
-			dev, peer := genSession(t, bind)
+			bind := newCounterBind()
+			dev, peer := withSession(t, bind)
 			dev.direct = direct
-			var wg sync.WaitGroup
+			var all sync.WaitGroup
 			for range goroutines {
-				wg.Go(func() {
+				all.Go(func() {
 					src := &numbered{from: netip.MustParseAddr("1.0.0.2"), to: netip.MustParseAddr("1.0.0.1")}
 					for n := range uint32(each) {
 						size := burst
@@ -97,7 +91,7 @@ func TestCounters(t *testing.T) {
 					}
 				})
 			}
-			wg.Wait()
+			all.Wait()
 			for end := time.Now().Add(time.Minute); !peer.outbound.tryAcquire(); time.Sleep(time.Millisecond) {
 				if time.Now().After(end) {
 					t.Fatal("the queue is never idle")
@@ -116,22 +110,22 @@ func TestCounters(t *testing.T) {
 
 // TestRemovedPeer: packets for a peer that was removed meanwhile are neither sent nor kept.
 func TestRemovedPeer(t *testing.T) {
-	bind := &counterBind{fakeBindSized: fakeBindSized{128}}
-	dev, peer := genSession(t, bind)
-	dev.RemovePeer(peer.handshake.remoteStatic)
+	bind := newCounterBind()
+	dev, peer := withSession(t, bind)
+	dev.RemovePeer(peer.key)
 	m := dev.pools.message()
-	m.packet = m.buf[MessageTransportHeaderSize : MessageTransportHeaderSize+40]
+	m.packet = m.buf[wg.MessageTransportHeaderSize : wg.MessageTransportHeaderSize+40]
 	b := dev.pools.batch(peer)
 	b.messages = append(b.messages, m)
 	peer.send(b)
-	assertNil(t, peer.SendHandshakeInitiation(false))
+	must(t, peer.SendHandshakeInitiation(false))
 	if n := bind.sent.Load() + bind.others.Load(); n > 0 {
 		t.Errorf("%d messages were sent", n)
 	}
 	if n := dev.pools.staged.Load(); n > 0 {
 		t.Errorf("%d packets are staged", n)
 	}
-	if n := len(dev.indexTable.table); n > 0 {
+	if n := dev.indices.count(); n > 0 {
 		t.Errorf("%d sessions are expected", n)
 	}
 }

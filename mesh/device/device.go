@@ -1,463 +1,167 @@
-/* SPDX-License-Identifier: MIT
- *
- * Copyright (C) 2017-2025 WireGuard LLC. All Rights Reserved.
- */
-
 package device
 
 import (
+	"errors"
+	"fmt"
+	"maps"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"golang.zx2c4.com/wireguard/conn"
-	"golang.zx2c4.com/wireguard/ratelimiter"
+	wg "golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/tai64n"
 	"golang.zx2c4.com/wireguard/tun"
 )
 
+// A Device carries the packets of a tun.Device to and from its peers. Its methods may be called concurrently.
 type Device struct {
-	state struct {
-		// state holds the device's state. It is accessed atomically.
-		// Use the device.deviceState method to read it.
-		// device.deviceState does not acquire the mutex, so it captures only a snapshot.
-		// During state transitions, the state variable is updated before the device itself.
-		// The state is thus either the current state of the device or
-		// the intended future state of the device.
-		// For example, while executing a call to Up, state will be deviceStateUp.
-		// There is no guarantee that that intended future state of the device
-		// will become the actual state; Up can fail.
-		// The device can also change state multiple times between time of check and time of use.
-		// Unsynchronized uses of state must therefore be advisory/best-effort only.
-		state atomic.Uint32 // actually a deviceState, but typed uint32 for convenience
-		// stopping blocks until all inputs to Device have been closed.
-		stopping sync.WaitGroup
-		// mu protects state changes.
-		sync.Mutex
-	}
-
-	net struct {
-		stopping sync.WaitGroup
-		sync.RWMutex
-		bind conn.Bind // bind interface
-		port uint16    // listening port
-	}
-
-	staticIdentity struct {
-		sync.RWMutex
-		privateKey NoisePrivateKey
-		publicKey  NoisePublicKey
-	}
-
-	peers struct {
-		sync.RWMutex // protects keyMap
-		keyMap       map[NoisePublicKey]*Peer
-	}
-
-	rate struct {
-		underLoadUntil atomic.Int64
-		limiter        ratelimiter.Ratelimiter
-	}
-
-	allowedips    AllowedIPs
-	indexTable    IndexTable
-	cookieChecker CookieChecker
-
-	pools      pools
-	senders    sync.Pool
-	direct     int           // see directMessages
-	work       chan *batch   // for the workers
-	handshakes chan *message // all except transport messages
-
-	tun struct {
-		device tun.Device
-		mtu    atomic.Int32
-	}
-
 	// OnStandby is called with the key of a standby peer that has sent a valid initiation. It must not block.
-	OnStandby func(NoisePublicKey)
+	OnStandby func(wg.NoisePublicKey)
 	// Timestamp returns the time for an initiation. It may be replaced before the device has peers.
 	Timestamp func() tai64n.Timestamp
 
-	configuring sync.Mutex // held while peers are changed
-	closed      chan struct{}
-	log         *Logger
+	tun   tun.Device
+	bind  conn.Bind
+	log   *wg.Logger
+	mtu   int
+	began time.Time
+
+	identity identity
+	gate     gate
+	allowed  allowedIPs
+	indices  indices
+
+	pools   pools
+	senders sync.Pool
+	direct  int         // see directMessages
+	work    chan *batch // unbuffered: only an idle worker takes a batch
+
+	up      atomic.Bool
+	port    atomic.Uint32
+	closed  chan struct{}
+	running sync.WaitGroup
+
+	configuring sync.Mutex // held by Up, Close and changes of peers
+
+	mu    sync.RWMutex
+	peers map[wg.NoisePublicKey]*Peer
 }
 
-// deviceState represents the state of a Device.
-// There are three states: down, up, closed.
-// Transitions:
-//
-//	down -----+
-//	  ↑↓      ↓
-//	  up -> closed
-type deviceState uint32
+var errClosed = errors.New("the WireGuard device is closed")
 
-//go:generate go run golang.org/x/tools/cmd/stringer -type deviceState -trimprefix=deviceState
-const (
-	deviceStateDown deviceState = iota
-	deviceStateUp
-	deviceStateClosed
-)
-
-// deviceState returns device.state.state as a deviceState
-// See those docs for how to interpret this value.
-func (device *Device) deviceState() deviceState {
-	return deviceState(device.state.state.Load())
+// NewDevice returns a device that does nothing until Up. It reads the MTU once, and ignores the tun.Device's events.
+func NewDevice(packets tun.Device, bind conn.Bind, log *wg.Logger) *Device {
+	mtu, err := packets.MTU()
+	if err != nil || mtu <= 0 {
+		mtu = wg.DefaultMTU
+	}
+	d := &Device{
+		Timestamp: tai64n.Now,
+		tun:       packets,
+		bind:      bind,
+		log:       log,
+		mtu:       mtu,
+		began:     time.Now(),
+		gate:      gate{queue: make(chan *message, wg.QueueHandshakeSize)},
+		allowed:   newAllowedIPs(),
+		indices:   indices{owners: make(map[uint32]owner)},
+		direct:    directMessages,
+		work:      make(chan *batch),
+		closed:    make(chan struct{}),
+		peers:     make(map[wg.NoisePublicKey]*Peer),
+	}
+	d.pools.init(messageSize(mtu), d.BatchSize())
+	d.senders.New = func() any { return d.newSender() }
+	return d
 }
 
-// isClosed reports whether the device is closed (or is closing).
-// See device.state.state comments for how to interpret this value.
-func (device *Device) isClosed() bool {
-	return device.deviceState() == deviceStateClosed
-}
+// BatchSize returns how many packets the device handles at once.
+func (d *Device) BatchSize() int { return max(d.tun.BatchSize(), d.bind.BatchSize()) }
 
-// isUp reports whether the device is up (or is attempting to come up).
-// See device.state.state comments for how to interpret this value.
-func (device *Device) isUp() bool {
-	return device.deviceState() == deviceStateUp
-}
+// Port returns the port that the device listens on.
+func (d *Device) Port() uint16 { return uint16(d.port.Load()) }
 
-// Must hold device.peers.Lock()
-func removePeerLocked(device *Device, peer *Peer, key NoisePublicKey) {
-	// stop routing and processing of packets
-	device.allowedips.RemoveByPeer(peer)
-	peer.Stop()
+// age is the device's monotonic clock, in nanoseconds.
+func (d *Device) age() int64 { return int64(time.Since(d.began)) }
 
-	// remove from peer map
-	delete(device.peers.keyMap, key)
-}
-
-// changeState attempts to change the device state to match want.
-func (device *Device) changeState(want deviceState) (err error) {
-	device.state.Lock()
-	defer device.state.Unlock()
-	old := device.deviceState()
-	if old == deviceStateClosed {
-		// once closed, always closed
-		device.log.Verbosef("Interface closed, ignored requested state %s", want)
+// Up opens the bind and starts the device's goroutines. Peers with a keepalive get their first handshake.
+func (d *Device) Up() error {
+	d.configuring.Lock()
+	defer d.configuring.Unlock()
+	switch {
+	case d.isClosed():
+		return errClosed
+	case d.up.Load():
 		return nil
 	}
-	switch want {
-	case old:
-		return nil
-	case deviceStateUp:
-		device.state.state.Store(uint32(deviceStateUp))
-		err = device.upLocked()
-		if err == nil {
-			break
-		}
-		fallthrough // up failed; bring the device all the way back down
-	case deviceStateDown:
-		device.state.state.Store(uint32(deviceStateDown))
-		errDown := device.downLocked()
-		if err == nil {
-			err = errDown
-		}
-	}
-	device.log.Verbosef("Interface state was %s, requested %s, now %s", old, want, device.deviceState())
-	return
-}
-
-// upLocked attempts to bring the device up and reports whether it succeeded.
-// The caller must hold device.state.mu and is responsible for updating device.state.state.
-func (device *Device) upLocked() error {
-	if err := device.BindUpdate(); err != nil {
-		device.log.Errorf("Unable to update bind: %v", err)
-		return err
-	}
-
-	device.configuring.Lock()
-	defer device.configuring.Unlock()
-
-	device.peers.RLock()
-	for _, peer := range device.peers.keyMap {
-		peer.Start()
-		if peer.persistentKeepaliveInterval.Load() > 0 {
-			peer.SendKeepalive()
-		}
-	}
-	device.peers.RUnlock()
-	return nil
-}
-
-// downLocked attempts to bring the device down.
-// The caller must hold device.state.mu and is responsible for updating device.state.state.
-func (device *Device) downLocked() error {
-	err := device.BindClose()
+	sockets, port, err := d.bind.Open(0)
 	if err != nil {
-		device.log.Errorf("Bind close failed: %v", err)
+		return fmt.Errorf("open the sockets: %w", err)
 	}
-
-	device.peers.RLock()
-	for _, peer := range device.peers.keyMap {
-		peer.Stop()
-	}
-	device.peers.RUnlock()
-	return err
-}
-
-func (device *Device) Up() error {
-	return device.changeState(deviceStateUp)
-}
-
-func (device *Device) Down() error {
-	return device.changeState(deviceStateDown)
-}
-
-func (device *Device) IsUnderLoad() bool {
-	// check if currently under load
-	now := time.Now()
-	underLoad := len(device.handshakes) >= QueueHandshakeSize/8
-	if underLoad {
-		device.rate.underLoadUntil.Store(now.Add(UnderLoadAfterTime).UnixNano())
-		return true
-	}
-	// check if recently under load
-	return device.rate.underLoadUntil.Load() > now.UnixNano()
-}
-
-func (device *Device) SetPrivateKey(sk NoisePrivateKey) error {
-	// lock required resources
-
-	device.staticIdentity.Lock()
-	defer device.staticIdentity.Unlock()
-
-	if sk.Equals(device.staticIdentity.privateKey) {
-		return nil
-	}
-
-	device.peers.Lock()
-	defer device.peers.Unlock()
-
-	lockedPeers := make([]*Peer, 0, len(device.peers.keyMap))
-	for _, peer := range device.peers.keyMap {
-		peer.handshake.mutex.RLock()
-		lockedPeers = append(lockedPeers, peer)
-	}
-
-	// remove peers with matching public keys
-
-	publicKey := sk.publicKey()
-	for key, peer := range device.peers.keyMap {
-		if peer.handshake.remoteStatic.Equals(publicKey) {
-			peer.handshake.mutex.RUnlock()
-			removePeerLocked(device, peer, key)
-			peer.handshake.mutex.RLock()
-		}
-	}
-
-	// update key material
-
-	device.staticIdentity.privateKey = sk
-	device.staticIdentity.publicKey = publicKey
-	device.cookieChecker.Init(publicKey)
-
-	// do static-static DH pre-computations
-
-	expiredPeers := make([]*Peer, 0, len(device.peers.keyMap))
-	for _, peer := range device.peers.keyMap {
-		handshake := &peer.handshake
-		handshake.precomputedStaticStatic, _ = device.staticIdentity.privateKey.sharedSecret(handshake.remoteStatic)
-		expiredPeers = append(expiredPeers, peer)
-	}
-
-	for _, peer := range lockedPeers {
-		peer.handshake.mutex.RUnlock()
-	}
-	for _, peer := range expiredPeers {
-		peer.ExpireCurrentKeypairs()
-	}
-
-	return nil
-}
-
-func NewDevice(tunDevice tun.Device, bind conn.Bind, logger *Logger) *Device {
-	device := new(Device)
-	device.Timestamp = tai64n.Now
-	device.state.state.Store(uint32(deviceStateDown))
-	device.closed = make(chan struct{})
-	device.log = logger
-	device.net.bind = bind
-	device.tun.device = tunDevice
-	mtu, err := device.tun.device.MTU()
-	if err != nil {
-		device.log.Errorf("Trouble determining MTU, assuming default: %v", err)
-		mtu = DefaultMTU
-	}
-	device.tun.mtu.Store(int32(mtu))
-	device.peers.keyMap = make(map[NoisePublicKey]*Peer)
-	device.rate.limiter.Init()
-	device.indexTable.Init()
-
-	device.pools.init(messageSize(mtu), device.BatchSize())
-	device.senders.New = func() any { return device.newSender() }
-	device.direct = directMessages
-	device.work = make(chan *batch)
-	device.handshakes = make(chan *message, QueueHandshakeSize)
-
+	d.port.Store(uint32(port))
+	d.gate.limiter.Init()
+	d.up.Store(true)
+	d.log.Verbosef("WireGuard listens on port %d", port)
 	for range runtime.NumCPU() {
-		go device.worker()
-		go device.handshaker()
+		d.running.Go(d.worker)
+		d.running.Go(d.handshaker)
 	}
-
-	device.state.stopping.Add(1)
-	go device.reader()
-	go device.RoutineTUNEventReader()
-
-	return device
-}
-
-// BatchSize returns the BatchSize for the device as a whole which is the max of
-// the bind batch size and the tun batch size. The batch size reported by device
-// is the size used to construct memory pools, and is the allowed batch size for
-// the lifetime of the device.
-func (device *Device) BatchSize() int {
-	size := device.net.bind.BatchSize()
-	dSize := device.tun.device.BatchSize()
-	if size < dSize {
-		size = dSize
+	for _, receive := range sockets {
+		d.running.Go(func() { d.receiver(d.bind.BatchSize(), receive) })
 	}
-	return size
-}
-
-// mtu returns the tun.Device's MTU.
-func (device *Device) mtu() int { return int(device.tun.mtu.Load()) }
-
-func (device *Device) LookupPeer(pk NoisePublicKey) *Peer {
-	device.peers.RLock()
-	defer device.peers.RUnlock()
-
-	return device.peers.keyMap[pk]
-}
-
-func (device *Device) RemovePeer(key NoisePublicKey) {
-	device.peers.Lock()
-	defer device.peers.Unlock()
-	// stop peer and remove from routing
-
-	peer, ok := device.peers.keyMap[key]
-	if ok {
-		removePeerLocked(device, peer, key)
+	d.running.Go(d.reader)
+	for _, p := range d.allPeers() {
+		p.persist()
 	}
-}
-
-func (device *Device) RemoveAllPeers() {
-	device.peers.Lock()
-	defer device.peers.Unlock()
-
-	for key, peer := range device.peers.keyMap {
-		removePeerLocked(device, peer, key)
-	}
-
-	device.peers.keyMap = make(map[NoisePublicKey]*Peer)
-}
-
-func (device *Device) Close() {
-	device.state.Lock()
-	defer device.state.Unlock()
-	device.configuring.Lock()
-	defer device.configuring.Unlock()
-	if device.isClosed() {
-		return
-	}
-	device.state.state.Store(uint32(deviceStateClosed))
-	device.log.Verbosef("Device closing")
-
-	device.tun.device.Close()
-	device.downLocked()
-
-	// Remove peers before closing queues,
-	// because peers assume that queues are active.
-	device.RemoveAllPeers()
-
-	device.state.stopping.Wait()
-
-	device.rate.limiter.Close()
-
-	device.log.Verbosef("Device closed")
-	close(device.closed)
-}
-
-func (device *Device) Wait() chan struct{} {
-	return device.closed
-}
-
-func (device *Device) SendKeepalivesToPeersWithCurrentKeypair() {
-	if !device.isUp() {
-		return
-	}
-
-	device.peers.RLock()
-	for _, peer := range device.peers.keyMap {
-		peer.keypairs.RLock()
-		sendKeepalive := peer.keypairs.current != nil && !peer.keypairs.current.created.Add(RejectAfterTime).Before(time.Now())
-		peer.keypairs.RUnlock()
-		if sendKeepalive {
-			peer.SendKeepalive()
-		}
-	}
-	device.peers.RUnlock()
-}
-
-// closeBindLocked closes the device's net.bind.
-// The caller must hold the net mutex.
-func closeBindLocked(device *Device) error {
-	var err error
-	netc := &device.net
-	if netc.bind != nil {
-		err = netc.bind.Close()
-	}
-	netc.stopping.Wait()
-	return err
-}
-
-func (device *Device) Bind() conn.Bind {
-	device.net.Lock()
-	defer device.net.Unlock()
-	return device.net.bind
-}
-
-func (device *Device) BindUpdate() error {
-	device.net.Lock()
-	defer device.net.Unlock()
-
-	// close existing sockets
-	if err := closeBindLocked(device); err != nil {
-		return err
-	}
-
-	// open new sockets
-	if !device.isUp() {
-		return nil
-	}
-
-	// bind to new port
-	var err error
-	var recvFns []conn.ReceiveFunc
-	netc := &device.net
-
-	recvFns, netc.port, err = netc.bind.Open(netc.port)
-	if err != nil {
-		netc.port = 0
-		return err
-	}
-
-	// start receiving routines
-	device.net.stopping.Add(len(recvFns))
-	batchSize := netc.bind.BatchSize()
-	for _, fn := range recvFns {
-		go device.receiver(batchSize, fn)
-	}
-
-	device.log.Verbosef("UDP bind has been updated")
 	return nil
 }
 
-func (device *Device) BindClose() error {
-	device.net.Lock()
-	err := closeBindLocked(device)
-	device.net.Unlock()
-	return err
+// Close closes the tun.Device and the bind, forgets all keys, and waits for the goroutines that Up has started.
+func (d *Device) Close() {
+	d.configuring.Lock()
+	defer d.configuring.Unlock()
+	if d.isClosed() {
+		return
+	}
+	d.up.Store(false)
+	close(d.closed)
+	if err := errors.Join(d.tun.Close(), d.bind.Close()); err != nil {
+		d.log.Errorf("close the WireGuard device: %v", err)
+	}
+	for _, p := range d.allPeers() {
+		d.remove(p)
+	}
+	d.running.Wait()
+	d.gate.limiter.Close()
+	d.identity.Lock()
+	defer d.identity.Unlock()
+	clear(d.identity.private[:])
+}
+
+// Wait returns a channel that is closed when the device closes. It does so by itself if its tun.Device fails.
+func (d *Device) Wait() chan struct{} { return d.closed }
+
+func (d *Device) isClosed() bool {
+	select {
+	case <-d.closed:
+		return true
+	default:
+		return false
+	}
+}
+
+// LookupPeer returns the peer with a key, or nil.
+func (d *Device) LookupPeer(key wg.NoisePublicKey) *Peer {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	return d.peers[key]
+}
+
+func (d *Device) allPeers() []*Peer {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	return slices.Collect(maps.Values(d.peers))
 }

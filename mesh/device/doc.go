@@ -1,20 +1,32 @@
-// Package device implements the WireGuard protocol (wireguard.com/protocol).
+// Package device implements the WireGuard protocol. Numbers of sections are those of its paper,
+// wireguard.com/papers/wireguard.pdf.
 //
-// It is golang.zx2c4.com/wireguard/device at commit ecfc5a8d5446 with another data path. The handshake's messages, its
-// cookies, the rules for timers and the allowed IPs are unchanged, file by file, so that upstream's corrections can be
-// adopted. The differences:
+// It has no cryptography of its own. The handshake is github.com/flynn/noise's (noise.go). MACs and cookies, the replay
+// window, timestamps, the rate limiter and the constants are golang.zx2c4.com/wireguard's. The tests run against that
+// module's device, in both roles.
 //
-//   - A peer has a Route instead of an endpoint: the device does not know which ways lead to it (config.go). It is
+//   - handshake.go frames the handshake's messages, and gate.go decides which of them are worth the work.
+//   - session.go has a peer's sessions, timers.go when they are renewed and erased, transport.go their messages.
+//   - outbound.go and inbound.go are the path of a packet; allowed_ips.go finds its peer.
+//
+// What it does that the module's device does not:
+//
+//   - A peer has a Route instead of an endpoint: the device does not know which paths lead to it (config.go). It is
 //     configured by calls instead of WireGuard's text protocol.
 //   - The initiations of two nodes do not cross, which would leave them without a session, or with one that works in
 //     one direction. Lost messages of a handshake are sent again soon (exchange.go).
 //   - The goroutine that has read a few packets also encrypts and sends them, or decrypts and writes them. Workers get
-//     only what keeps a processor busy (worker.go, serial_queue.go). Upstream, a packet passes seven goroutines that
-//     wake each other.
-//   - A silent peer has no goroutine and no queue. Upstream it has two of each, 32 KiB.
-//   - The packets that wait are limited, for each peer and in all, and a buffer is as large as a packet, not 64 KiB
-//     (pools.go).
+//     only what keeps a processor busy (worker.go, serial_queue.go).
+//   - The packets that wait are limited, for each peer and in all, and a buffer is as large as a packet (pools.go).
 //   - Moving a timer is a single store (timer.go).
 //
-// The parts for other systems than Linux, firewall marks, preshared keys, and the control socket are left out.
+// From Up to Close run a reader of the tun.Device, a receiver per socket, and per processor a worker and a goroutine
+// for handshakes. A silent peer has no goroutine. Locks are taken in this order: Device.configuring, the identity, a
+// peer's exchange, those of its Route. No packet is sent under the identity or an exchange, because that may wait for a
+// goroutine that needs them.
+//
+// Ephemeral keys are overwritten when their handshake ends, and the device's copy of the static key by Close. The
+// ciphers' copies of their keys and Noise's chaining key cannot be reached, and are left to the garbage collector.
+//
+// There are no preshared keys, no firewall marks and no control socket.
 package device

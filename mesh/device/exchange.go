@@ -3,16 +3,17 @@ package device
 import (
 	"bytes"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"golang.org/x/crypto/blake2s"
 	"golang.zx2c4.com/wireguard/conn"
+	wg "golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/tai64n"
 )
 
 const (
 	// firstResend is the pause before an initiation without a response is sent again; each further pause is twice as
-	// long, until WireGuard makes a new initiation (RekeyTimeout).
+	// long, until WireGuard makes a new initiation (wg.RekeyTimeout).
 	firstResend = 200 * time.Millisecond
 	// maxDeferral is how long a peer's initiations are refused because ours is on its way: longer than packets take
 	// between busy machines, but short, because ours may never arrive.
@@ -21,8 +22,8 @@ const (
 	overtaken = time.Second
 )
 
-// exchange is what a peer's handshakes need beyond WireGuard's protocol, so that the initiations of two nodes do not
-// cross.
+// exchange is the state of the handshakes with a peer. Beyond WireGuard's protocol, it keeps the initiations of two
+// nodes from crossing.
 //
 // Two nodes learn of each other at the same moment, and renew their sessions at the same moment. When their initiations
 // cross, each side responds to the other, and both responses come too late. So of two initiations that cross, the one
@@ -32,12 +33,18 @@ const (
 // An initiation is sent again until its response comes, and a response when a copy of its initiation comes, so that a
 // session does not have to wait for WireGuard's timeout of five seconds when one of them is lost.
 type exchange struct {
+	// By Device.age: before when no initiation is made, and when a session was last asked for.
+	quietUntil, wantedAt atomic.Int64
+
 	sync.Mutex // held while a message of a handshake is made or processed, up to the session
 
-	sent     []byte // our initiation that waits for its response; nil: none
-	sentAt   time.Time
+	attempt  *attempt      // nil: none
 	pause    time.Duration // before it is sent again
-	response []byte        // our last response
+	response []byte        // our last response, without its MACs
+
+	// Of the last initiation that was accepted: the peer's time in it, and ours.
+	latest     tai64n.Timestamp
+	acceptedAt time.Time
 
 	deferredSince time.Time // since when the peer's initiations are refused in favour of ours
 	completedAt   time.Time // when the response to ours came
@@ -52,116 +59,85 @@ func (x *exchange) setStandby(standby bool) {
 	x.standby = standby
 }
 
-// initiate records an initiation, and returns how long to wait before it is sent. The caller holds the lock.
-func (x *exchange) initiate(packet []byte, now time.Time) (wait time.Duration) {
-	x.sent, x.sentAt, x.pause, x.deferredSince = packet, now, firstResend, time.Time{}
-	return max(0, x.expectedUntil.Sub(now))
+// start sends a new initiation, later if the peer's is expected. The caller holds the exchange's lock.
+func (p *Peer) start(a *attempt) error {
+	x := &p.exchange
+	x.attempt, x.pause, x.deferredSince = a, firstResend, time.Time{}
+	if wait := x.expectedUntil.Sub(a.made); wait > 0 {
+		p.timers.resend.set(wait)
+		return nil
+	}
+	p.timers.resend.set(firstResend)
+	return p.sendHandshake(a.message)
 }
 
 // pending reports whether an initiation of ours can still be answered. The caller holds the lock.
 func (x *exchange) pending(now time.Time) bool {
-	return x.sent != nil && now.Sub(x.sentAt) < RekeyTimeout
+	return x.attempt != nil && now.Sub(x.attempt.made) < wg.RekeyTimeout
 }
 
-// expiredResendInitiation sends an initiation that has no response again.
-func expiredResendInitiation(peer *Peer) {
-	x := &peer.exchange
+// resend sends an initiation that has no response again.
+func (p *Peer) resend() {
+	x := &p.exchange
 	x.Lock()
 	defer x.Unlock()
-	if !x.pending(time.Now()) || !peer.timersActive() {
+	if !x.pending(time.Now()) {
 		return
 	}
 	x.pause *= 2
-	peer.timers.resendInitiation.set(x.pause)
-	peer.route.Unanswered()
-	_ = peer.resendInitiation()
-}
-
-// resendInitiation sends our initiation again. The caller holds the exchange's lock. The cookie may be a new one.
-func (peer *Peer) resendInitiation() error {
-	packet := bytes.Clone(peer.exchange.sent)
-	peer.cookieGenerator.AddMacs(packet)
-	err := peer.SendBuffers([][]byte{packet})
-	if err != nil {
-		peer.device.log.Verbosef("%v - Failed to send handshake initiation: %v", peer, err)
-	}
-	return err
+	p.timers.resend.set(x.pause)
+	p.route.Unanswered()
+	_ = p.sendHandshake(x.attempt.message)
 }
 
 // ResendInitiations sends all initiations without a response again, and returns how many there are.
-func (device *Device) ResendInitiations() (n int) {
-	device.peers.RLock()
-	peers := make([]*Peer, 0, len(device.peers.keyMap))
-	for _, peer := range device.peers.keyMap {
-		peers = append(peers, peer)
-	}
-	device.peers.RUnlock()
-	for _, peer := range peers {
-		peer.exchange.Lock()
-		if peer.exchange.pending(time.Now()) && peer.isRunning.Load() {
-			_ = peer.resendInitiation()
+func (d *Device) ResendInitiations() (n int) {
+	for _, p := range d.allPeers() {
+		p.exchange.Lock()
+		if p.exchange.pending(time.Now()) && p.active() {
+			_ = p.sendHandshake(p.exchange.attempt.message)
 			n++
 		}
-		peer.exchange.Unlock()
+		p.exchange.Unlock()
 	}
 	return n
 }
 
-// initiation is a valid initiation of a peer.
-type initiation struct {
-	peer      *Peer
-	from      conn.Endpoint
-	timestamp tai64n.Timestamp
-	sender    uint32
-	ephemeral NoisePublicKey
-	hash      [blake2s.Size]byte
-	chainKey  [blake2s.Size]byte
-}
-
-// accept decides whether an initiation becomes a session. The caller holds the exchange's lock.
-func (peer *Peer) accept(in *initiation, now time.Time) bool {
-	device, x, handshake := peer.device, &peer.exchange, &peer.handshake
-	handshake.mutex.RLock()
-	latest, consumed := handshake.lastTimestamp, handshake.lastInitiationConsumption
-	handshake.mutex.RUnlock()
+// accept decides whether an authentic initiation becomes a session. The caller holds the identity and the exchange's
+// lock.
+func (p *Peer) accept(timestamp tai64n.Timestamp, from conn.Endpoint, now time.Time) bool {
+	d, x := p.device, &p.exchange
 	switch {
-	case in.timestamp == latest && x.response != nil && peer.keypairs.next.Load() != nil:
-		// The peer does not have our response yet.
-		if err := peer.SendBuffers([][]byte{x.response}); err != nil {
-			device.log.Verbosef("%v - Failed to send handshake response: %v", peer, err)
-		}
+	case timestamp == x.latest && x.response != nil && p.sessions.next.Load() != nil:
+		_ = p.sendHandshake(x.response) // the peer does not have it yet
 		return false
-	case !in.timestamp.After(latest):
-		device.log.Verbosef("%v - ConsumeMessageInitiation: handshake replay @ %v", peer, in.timestamp)
+	case !timestamp.After(x.latest):
+		d.log.Verbosef("%v: drop a replayed initiation of %v", p, timestamp)
 		return false
-	case now.Sub(consumed) <= HandshakeInitationRate:
-		device.log.Verbosef("%v - ConsumeMessageInitiation: handshake flood", peer)
+	case now.Sub(x.acceptedAt) <= wg.HandshakeInitationRate:
+		d.log.Verbosef("%v: drop an initiation that follows the last too soon", p)
 		return false
 	case x.standby:
 		x.expectedUntil = now.Add(overtaken)
-		if device.OnStandby != nil {
-			device.OnStandby(handshake.remoteStatic)
+		if d.OnStandby != nil {
+			d.OnStandby(p.key)
 		}
 		return false
 	case now.Sub(x.completedAt) < overtaken:
 		return false
-	case x.pending(now) && now.After(x.expectedUntil) && peer.oursCounts():
+	case x.pending(now) && now.After(x.expectedUntil) && p.oursCounts():
 		if x.deferredSince.IsZero() {
 			x.deferredSince = now
 		}
-		peer.route.Heard(in.from, 0) // ours will arrive there, wherever it went before
-		if now.Sub(x.deferredSince) < maxDeferral && peer.resendInitiation() == nil {
+		p.route.Heard(from, 0) // ours will arrive there, wherever it went before
+		if now.Sub(x.deferredSince) < maxDeferral && p.sendHandshake(x.attempt.message) == nil {
 			return false
 		}
 	}
-	x.sent, x.expectedUntil = nil, time.Time{}
-	peer.timers.resendInitiation.clear()
+	x.latest, x.acceptedAt, x.expectedUntil = timestamp, now, time.Time{}
+	p.dropAttempt()
 	return true
 }
 
 // oursCounts reports whether our initiation counts if it crosses the peer's: that of the smaller key does.
-func (peer *Peer) oursCounts() bool {
-	peer.device.staticIdentity.RLock()
-	defer peer.device.staticIdentity.RUnlock()
-	return bytes.Compare(peer.device.staticIdentity.publicKey[:], peer.handshake.remoteStatic[:]) < 0
-}
+func (p *Peer) oursCounts() bool { return bytes.Compare(p.device.identity.public[:], p.key[:]) < 0 }

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	wg "golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/tun/tuntest"
 
 	"github.com/meshswarm/meshswarm/integration/bubbletest"
@@ -29,38 +30,31 @@ type exchangeTest struct {
 	lose func(from int, message string) bool
 }
 
-func exchangeAddr(i int) netip.AddrPort {
-	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}), 1)
-}
-
 // newExchangeTest makes the devices. lose says which messages get lost; nil: none.
 func newExchangeTest(t *testing.T, delay time.Duration, lose func(from int, message string) bool) *exchangeTest {
 	t.Helper()
 	x := &exchangeTest{net: meshtest.NewNetwork(), start: time.Now(), lose: lose}
 	x.net.Delay(delay)
 	x.net.Filter(x.filter)
-	keys := genKeys(t)
-	if a, b := keys[0].publicKey(), keys[1].publicKey(); bytes.Compare(a[:], b[:]) > 0 {
-		keys[0], keys[1] = keys[1], keys[0]
-	}
+	keys := newKeys(t)
 	for i := range x.dev {
-		bind := x.net.Bind(exchangeAddr(i))
-		x.dev[i] = NewDevice(tuntest.NewChannelTUN().TUN(), bind, NewLogger(LogLevelSilent, ""))
+		bind := x.net.Bind(outerAddr(i))
+		x.dev[i] = NewDevice(tuntest.NewChannelTUN().TUN(), bind, silent())
 		t.Cleanup(x.dev[i].Close)
-		must(t, x.dev[i].SetPrivateKey(keys[i]))
-		addPeer(t, x.dev[i], keys[1-i].publicKey(), 1-i).Heard(meshtest.Endpoint(exchangeAddr(1-i)), 1)
-		x.peer[i] = x.dev[i].LookupPeer(keys[1-i].publicKey())
+		must(t, x.dev[i].SetPrivateKey(keys[i].private))
+		x.peer[i] = addPeer(t, x.dev[i], keys[1-i].public, 1-i, meshtest.Endpoint(outerAddr(1-i)))
 		must(t, x.dev[i].Up())
 	}
 	return x
 }
 
 func (x *exchangeTest) filter(from, _ netip.AddrPort, b []byte) bool {
-	name, i := map[byte]string{MessageInitiationType: "initiation", MessageResponseType: "response"}[b[0]], 0
+	names := map[byte]string{wg.MessageInitiationType: "initiation", wg.MessageResponseType: "response"}
+	name, i := names[b[0]], 0
 	if name == "" {
 		return true
 	}
-	if from == exchangeAddr(1) {
+	if from == outerAddr(1) {
 		i = 1
 	}
 	x.mu.Lock()
@@ -84,9 +78,9 @@ func (x *exchangeTest) initiate(t *testing.T, from int) {
 
 // sessions returns how many sessions the devices have that work in both directions.
 func (x *exchangeTest) sessions() (n int) {
-	for _, own := range x.peer[0].allKeypairs() {
-		for _, other := range x.peer[1].allKeypairs() {
-			if own.localIndex == other.remoteIndex && own.remoteIndex == other.localIndex {
+	for _, own := range x.peer[0].allSessions() {
+		for _, other := range x.peer[1].allSessions() {
+			if own.local == other.remote && own.remote == other.local {
 				n++
 			}
 		}
@@ -94,11 +88,11 @@ func (x *exchangeTest) sessions() (n int) {
 	return n
 }
 
-func (peer *Peer) allKeypairs() []*Keypair {
-	peer.keypairs.RLock()
-	defer peer.keypairs.RUnlock()
-	all := []*Keypair{peer.keypairs.previous, peer.keypairs.current, peer.keypairs.next.Load()}
-	return slices.DeleteFunc(all, func(k *Keypair) bool { return k == nil })
+func (p *Peer) allSessions() []*session {
+	p.exchange.Lock()
+	defer p.exchange.Unlock()
+	all := []*session{p.sessions.previous, p.sessions.current.Load(), p.sessions.next.Load()}
+	return slices.DeleteFunc(all, func(s *session) bool { return s == nil })
 }
 
 // TestInitiationsCross: two devices that start a handshake at the same moment get one session from it: the one that the
@@ -119,7 +113,7 @@ func TestInitiationsCross(t *testing.T) {
 					}
 					for i, peer := range x.peer {
 						wins := i == 0 && later < 50*time.Millisecond || i == first && later > 50*time.Millisecond
-						if k := peer.keypairs.Current(); k == nil || k.isInitiator != wins {
+						if k := peer.sessions.current.Load(); k == nil || k.initiator != wins {
 							t.Errorf("device %d has the session %+v; sent: %q", i, k, x.messages(i))
 						}
 					}
@@ -134,7 +128,7 @@ func TestLostHandshakeMessages(t *testing.T) {
 	bubbletest.Test(t, func(t *testing.T) {
 		x := newExchangeTest(t, 0, func(int, string) bool { return true })
 		x.initiate(t, 0)
-		<-time.After(RekeyTimeout - time.Millisecond) // of the bubble
+		<-time.After(wg.RekeyTimeout - time.Millisecond) // of the bubble
 		want := "[initiation 0s initiation 200ms initiation 600ms initiation 1.4s initiation 3s]"
 		if got := fmt.Sprint(x.messages(0)); got != want {
 			t.Errorf("sent %s, want %s", got, want)
@@ -166,7 +160,7 @@ func TestInitiationOneWay(t *testing.T) {
 		x := newExchangeTest(t, 0, func(from int, message string) bool { return from == 0 && message == "initiation" })
 		x.initiate(t, 0)
 		x.initiate(t, 1)
-		<-time.After(RekeyTimeout) // of the bubble
+		<-time.After(wg.RekeyTimeout) // of the bubble
 		if n := x.sessions(); n != 1 {
 			t.Errorf("%d sessions; sent: %q", n, x.messages(0))
 		}
@@ -178,8 +172,8 @@ func TestInitiationOneWay(t *testing.T) {
 func TestStandby(t *testing.T) {
 	bubbletest.Test(t, func(t *testing.T) {
 		x := newExchangeTest(t, 0, nil)
-		key, used := x.peer[0].handshake.remoteStatic, make(chan NoisePublicKey, 10)
-		x.dev[0].OnStandby = func(k NoisePublicKey) { used <- k }
+		key, used := x.peer[0].key, make(chan wg.NoisePublicKey, 10)
+		x.dev[0].OnStandby = func(k wg.NoisePublicKey) { used <- k }
 		must(t, x.dev[0].SetPeer(key, PeerConfig{Standby: true}))
 		x.initiate(t, 1)
 		synctest.Wait()
@@ -204,35 +198,34 @@ func TestStandby(t *testing.T) {
 // FuzzHandshake: anybody who knows this device's public key, which is no secret, can send handshake messages with a
 // valid mac1. Without a private key they have no effect and get no answer.
 func FuzzHandshake(f *testing.F) {
-	initiation, response := make([]byte, MessageInitiationSize), make([]byte, MessageResponseSize)
-	initiation[0], response[0] = MessageInitiationType, MessageResponseType
+	initiation, response := make([]byte, wg.MessageInitiationSize), make([]byte, wg.MessageResponseSize)
+	initiation[0], response[0] = wg.MessageInitiationType, wg.MessageResponseType
 	f.Add(initiation)
 	f.Add(response)
-	keys := genKeys(f)
-	bind := &counterBind{fakeBindSized: fakeBindSized{1}}
-	dev := NewDevice(tuntest.NewChannelTUN().TUN(), bind, NewLogger(LogLevelSilent, ""))
+	keys := newKeys(f)
+	bind := newCounterBind()
+	dev := NewDevice(tuntest.NewChannelTUN().TUN(), bind, silent())
 	f.Cleanup(dev.Close)
-	if err := dev.SetPrivateKey(keys[0]); err != nil {
+	if err := dev.SetPrivateKey(keys[0].private); err != nil {
 		f.Fatal(err)
 	}
-	addPeer(f, dev, keys[1].publicKey(), 1)
+	addPeer(f, dev, keys[1].public, 1, meshtest.Endpoint{})
 	if err := dev.Up(); err != nil {
 		f.Fatal(err)
 	}
-	var macs CookieGenerator
-	macs.Init(keys[0].publicKey())
+	var macs wg.CookieGenerator
+	macs.Init(keys[0].public)
 	f.Fuzz(func(t *testing.T, msg []byte) {
-		if len(msg) != MessageInitiationSize && len(msg) != MessageResponseSize {
+		if len(msg) != wg.MessageInitiationSize && len(msg) != wg.MessageResponseSize {
 			return
 		}
 		msg = bytes.Clone(msg)
-		msg[1], msg[2], msg[3] = 0, 0, 0
-		if msg[0] != MessageInitiationType && msg[0] != MessageResponseType {
-			return
-		}
+		copy(msg, map[int][]byte{len(initiation): initiation, len(response): response}[len(msg)][:4])
 		macs.AddMacs(msg)
-		dev.handshake(&message{packet: msg, endpoint: &DummyEndpoint{}})
-		if n := len(dev.indexTable.table); n > 0 || bind.others.Load() > 0 {
+		if dev.handshake(msg, meshtest.Endpoint{}) == nil {
+			t.Error("a forged message is accepted")
+		}
+		if n := dev.indices.count(); n > 0 || bind.others.Load() > 0 {
 			t.Fatalf("a forged message makes %d handshakes, and gets %d answers", n, bind.others.Load())
 		}
 	})
@@ -241,10 +234,9 @@ func FuzzHandshake(f *testing.F) {
 // TestGolden: beyond WireGuard's protocol, two nodes have to agree on whose initiation counts if both send one.
 func TestGolden(t *testing.T) {
 	dev := &Device{}
-	dev.staticIdentity.publicKey = NoisePublicKey{0: 5, 31: 1}
-	for key, want := range map[NoisePublicKey]bool{{0: 4, 31: 9}: false, {0: 6}: true, {0: 5, 31: 2}: true} {
-		peer := &Peer{device: dev}
-		peer.handshake.remoteStatic = key
+	dev.identity.public = wg.NoisePublicKey{0: 5, 31: 1}
+	for key, want := range map[wg.NoisePublicKey]bool{{0: 4, 31: 9}: false, {0: 6}: true, {0: 5, 31: 2}: true} {
+		peer := &Peer{device: dev, key: key}
 		if peer.oursCounts() != want {
 			t.Errorf("our initiation counts against that of %x: %t", key, !want)
 		}

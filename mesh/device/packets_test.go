@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"golang.zx2c4.com/wireguard/conn"
-	upstream "golang.zx2c4.com/wireguard/device"
+	wg "golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/tun/tuntest"
 
 	"github.com/meshswarm/meshswarm/integration/bubbletest"
@@ -41,15 +41,50 @@ func (s *numbered) Fill(bufs [][]byte, sizes []int, offset int) int {
 	return n
 }
 
+// udpEnd is one of two devices that are each other's peers over UDP on the loopback device.
+type udpEnd struct {
+	dev  *Device
+	peer *Peer
+	tun  *tuntest.ChannelTUN
+	ip   netip.Addr
+}
+
+func udpPair(t *testing.T, direct int) (pair [2]udpEnd) {
+	keys := newKeys(t)
+	for i := range pair {
+		end := &pair[i]
+		end.tun, end.ip = tuntest.NewChannelTUN(), innerAddr(i)
+		end.dev = NewDevice(end.tun.TUN(), conn.NewDefaultBind(), silent())
+		end.dev.direct = direct
+		t.Cleanup(end.dev.Close)
+		must(t, end.dev.SetPrivateKey(keys[i].private))
+		must(t, end.dev.Up())
+	}
+	for i := range pair {
+		at, err := pair[i].dev.bind.ParseEndpoint(fmt.Sprint("127.0.0.1:", pair[1-i].dev.Port()))
+		must(t, err)
+		pair[i].peer = addPeer(t, pair[i].dev, keys[1-i].public, 1-i, at)
+	}
+	return pair
+}
+
+// ping sends a packet, and waits for it.
+func (e udpEnd) ping(t *testing.T, to udpEnd) {
+	t.Helper()
+	e.tun.Outbound <- tuntest.Ping(to.ip, e.ip)
+	select {
+	case <-to.tun.Inbound:
+	case <-time.After(time.Minute):
+		t.Fatal("the ping did not arrive")
+	}
+}
+
 // TestBulk: packets arrive once, unchanged and in order, whether they are encrypted directly or by workers.
 func TestBulk(t *testing.T) {
 	for _, direct := range []int{0, 8, math.MaxInt} {
 		t.Run(fmt.Sprint(direct, " direct"), func(t *testing.T) {
-			before := directMessages
-			directMessages = direct
-			pair := genTestPair(t, true)
-			directMessages = before
-			pair.Send(t, Ping, nil)
+			pair := udpPair(t, direct)
+			pair[1].ping(t, pair[0])
 			src := &numbered{from: pair[1].ip, to: pair[0].ip}
 			want := uint32(0)
 			for _, burst := range []uint32{1, 7, 100, 40, 128, 3} {
@@ -74,14 +109,10 @@ func TestBulk(t *testing.T) {
 
 // TestStaged: while there is no session, the latest packets are staged, up to the limit.
 func TestStaged(t *testing.T) {
-	pair := genTestPair(t, true)
-	dev := pair[1].dev
-	var peer *Peer
-	for key := range dev.peers.keyMap {
-		peer = dev.LookupPeer(key)
-	}
-	route := peer.route.(*lastHeard)
-	there := route.to
+	pair := udpPair(t, directMessages)
+	dev, peer := pair[1].dev, pair[1].peer
+	route := peer.route.(*roaming)
+	there := *route.to.Load()
 	route.Heard(nil, 0)
 	src := &numbered{from: pair[1].ip, to: pair[0].ip}
 	const sent = 10 * maxStaged
@@ -93,9 +124,7 @@ func TestStaged(t *testing.T) {
 		}
 	}
 	route.Heard(there, 1)
-	peer.handshake.mutex.Lock()
-	peer.handshake.lastSentHandshake = time.Time{}
-	peer.handshake.mutex.Unlock()
+	peer.exchange.quietUntil.Store(0)
 	if err := peer.SendHandshakeInitiation(false); err != nil {
 		t.Fatal(err)
 	}
@@ -114,30 +143,22 @@ func TestStaged(t *testing.T) {
 	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // TestUpstream: this device and upstream's understand each other, whichever starts the handshake.
 func TestUpstream(t *testing.T) {
 	for _, name := range []string{"this one starts", "upstream starts"} {
 		t.Run(name, func(t *testing.T) {
-			keys := genKeys(t)
+			keys := newKeys(t)
 			ours, theirs := tuntest.NewChannelTUN(), tuntest.NewChannelTUN()
 			bind := conn.NewDefaultBind()
-			a := NewDevice(ours.TUN(), bind, NewLogger(LogLevelSilent, ""))
+			a := NewDevice(ours.TUN(), bind, silent())
 			t.Cleanup(a.Close)
-			silent := upstream.NewLogger(upstream.LogLevelSilent, "")
-			b := upstream.NewDevice(theirs.TUN(), conn.NewDefaultBind(), silent)
+			b := wg.NewDevice(theirs.TUN(), conn.NewDefaultBind(), silent())
 			t.Cleanup(b.Close)
-			must(t, a.SetPrivateKey(keys[0]))
-			route := addPeer(t, a, keys[1].publicKey(), 1)
+			must(t, a.SetPrivateKey(keys[0].private))
+			route := addPeer(t, a, keys[1].public, 1, nil).route
 			must(t, a.Up())
 			must(t, b.IpcSet(fmt.Sprintf("private_key=%x\npublic_key=%x\nallowed_ip=1.0.0.1/32\nendpoint=127.0.0.1:%d\n",
-				keys[1][:], keys[0].publicKey(), a.Port())))
+				keys[1].private[:], keys[0].public[:], a.Port())))
 			must(t, b.Up())
 			var port int
 			get, err := b.IpcGet()
@@ -175,10 +196,9 @@ func TestUpstream(t *testing.T) {
 // unnoticed.
 func TestReceiveErrors(t *testing.T) {
 	bubbletest.Test(t, func(t *testing.T) {
-		dev := &Device{log: NewLogger(LogLevelSilent, "")}
-		dev.pools.init(messageSize(DefaultMTU), 1)
+		dev := &Device{log: silent()}
+		dev.pools.init(messageSize(wg.DefaultMTU), 1)
 		calls := 0
-		dev.net.stopping.Add(1)
 		dev.receiver(1, func([][]byte, []int, []conn.Endpoint) (int, error) {
 			if calls++; calls <= 100 {
 				return 0, syscall.ENOMEM
@@ -193,19 +213,19 @@ func TestReceiveErrors(t *testing.T) {
 
 // TestControl: a message of a Route arrives at the other Route, and not as a packet.
 func TestControl(t *testing.T) {
-	pair := genTestPair(t, true)
-	peer := pair[0].onlyPeer()
+	pair := udpPair(t, directMessages)
+	peer := pair[0].peer
 	message := []byte{0, 1, 2, 3}
 	send := func(datagram []byte) error { return peer.route.Send([][]byte{datagram}) }
 	if err := peer.SendControl(message, send); err == nil {
 		t.Error("a message is sent without a session")
 	}
-	pair.Send(t, Ping, nil)
-	pair.Send(t, Pong, nil)
+	pair[1].ping(t, pair[0])
+	pair[0].ping(t, pair[1])
 	must(t, peer.SendControl(message, send))
 	select {
-	case got := <-pair[1].onlyPeer().route.(*lastHeard).control:
-		if !bytes.Equal(got, append(message, make([]byte, PaddingMultiple-len(message))...)) {
+	case got := <-pair[1].peer.route.(*roaming).control:
+		if !bytes.Equal(got, append(message, make([]byte, wg.PaddingMultiple-len(message))...)) {
 			t.Errorf("got %x", got)
 		}
 	case <-time.After(time.Minute):
@@ -216,11 +236,4 @@ func TestControl(t *testing.T) {
 		t.Errorf("packet %x arrived", p)
 	default:
 	}
-}
-
-func (p *testPeer) onlyPeer() *Peer {
-	for _, peer := range p.dev.peers.keyMap {
-		return peer
-	}
-	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"golang.zx2c4.com/wireguard/conn"
+	wg "golang.zx2c4.com/wireguard/device"
 )
 
 const (
@@ -24,7 +25,7 @@ type message struct {
 
 	// Of received messages.
 	counter  uint64
-	keypair  *Keypair
+	session  *session
 	endpoint conn.Endpoint
 }
 
@@ -35,9 +36,11 @@ type batch struct {
 	messages []*message
 	next     *batch // in a list
 
-	// Of batches to send: the key, and the counter of the first message. The others have the following ones.
-	keypair *Keypair
-	nonce   uint64
+	// Of batches to send: the session, and the counter of the first message. The others have the following ones.
+	session *session
+	counter uint64
+
+	scratch nonce // for seal and open; on their stack it would escape to the heap
 }
 
 // pools keeps messages and batches for reuse.
@@ -50,7 +53,7 @@ type pools struct {
 // messageSize returns the size of buffers for packets of mtu bytes: a transport message and room for the padding. A
 // datagram of 1500 bytes always fits, whatever the peer's MTU is.
 func messageSize(mtu int) int {
-	return max(mtu+MessageTransportSize+PaddingMultiple, 1536)
+	return max(mtu+wg.MessageTransportSize+wg.PaddingMultiple, 1536)
 }
 
 func (p *pools) init(size, batchSize int) {
@@ -72,11 +75,11 @@ func (p *pools) tooSmall(m *message) bool { return len(m.buf) < int(p.size.Load(
 
 // EnlargeBuffers makes the device accept packets of n bytes, in both directions. Large buffers cost memory, so the
 // device has them only on demand.
-func (device *Device) EnlargeBuffers(n int) {
+func (d *Device) EnlargeBuffers(n int) {
 	size := int64(messageSize(min(n, maxPacket)))
 	for {
-		old := device.pools.size.Load()
-		if old >= size || device.pools.size.CompareAndSwap(old, size) {
+		old := d.pools.size.Load()
+		if old >= size || d.pools.size.CompareAndSwap(old, size) {
 			return
 		}
 	}
@@ -89,7 +92,7 @@ func (p *pools) batch(peer *Peer) *batch {
 }
 
 func (p *pools) putMessage(m *message) {
-	m.packet, m.keypair, m.endpoint = nil, nil, nil
+	m.packet, m.session, m.endpoint = nil, nil, nil
 	p.messages.Put(m)
 }
 
@@ -99,7 +102,7 @@ func (p *pools) put(b *batch) {
 		p.putMessage(m)
 		b.messages[i] = nil
 	}
-	b.messages, b.peer, b.keypair = b.messages[:0], nil, nil
+	b.messages, b.peer, b.session = b.messages[:0], nil, nil
 	p.batches.Put(b)
 }
 

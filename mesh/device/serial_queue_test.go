@@ -19,7 +19,7 @@ func TestSerialQueue(t *testing.T) {
 		if running.Add(1) != 1 {
 			t.Error("two batches at a time")
 		}
-		from, n := b.nonce>>32, b.nonce&(1<<32-1)
+		from, n := b.counter>>32, b.counter&(1<<32-1)
 		if next[from] != n {
 			t.Errorf("batch %d of goroutine %d came after %d", n, from, next[from])
 		}
@@ -33,7 +33,7 @@ func TestSerialQueue(t *testing.T) {
 	for g := range uint64(goroutines) {
 		wg.Go(func() {
 			for n := range uint64(each) {
-				b := &batch{nonce: g<<32 | n, messages: make([]*message, 1+n%200)}
+				b := &batch{counter: g<<32 | n, messages: make([]*message, 1+n%200)}
 				if n%3 == 0 && q.tryAcquire() {
 					q.process(b)
 					q.release()

@@ -1,158 +1,146 @@
-/* SPDX-License-Identifier: MIT
- *
- * Copyright (C) 2017-2025 WireGuard LLC. All Rights Reserved.
- *
- * This is based heavily on timers.c from the kernel implementation.
- */
-
 package device
 
 import (
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
+
+	wg "golang.zx2c4.com/wireguard/device"
 )
 
-func (peer *Peer) timersActive() bool {
-	return peer.isRunning.Load() && peer.device != nil && peer.device.isUp()
+const (
+	// silenceLimit is how long data may go unanswered: a peer without data sends a keepalive, which may take a while.
+	silenceLimit = wg.KeepaliveTimeout + wg.RekeyTimeout
+	// lastCallAge is the age at which an initiator that only receives renews a session, before the responder must.
+	lastCallAge = wg.RejectAfterTime - silenceLimit
+	// eraseAfter is how long keys stay in memory without a new session.
+	eraseAfter = 3 * wg.RejectAfterTime
+)
+
+// timers are a peer's timers of the paper's section 6, and the one of the exchange.
+type timers struct {
+	retry      *timer // our initiation has no response: make a new one
+	resend     *timer // the same, earlier: send a copy (exchange.go)
+	keepalive  *timer // data has arrived, and nothing was sent since
+	silence    *timer // data was sent, and nothing has arrived since
+	persistent *timer // nothing has passed in either direction for interval
+	erase      *timer
+
+	interval atomic.Int64 // of persistent; 0: never
 }
 
-func expiredRetransmitHandshake(peer *Peer) {
-	if peer.timers.handshakeAttempts.Load() > MaxTimerHandshakes {
-		peer.device.log.Verbosef("%s - Handshake did not complete after %d attempts, giving up", peer, MaxTimerHandshakes+2)
+func (p *Peer) initTimers() {
+	timer := func(expired func()) *timer {
+		return newTimer(func() {
+			if p.active() { // a packet that was under way may set a timer of a removed peer
+				expired()
+			}
+		})
+	}
+	t := &p.timers
+	t.retry, t.resend = timer(p.retry), timer(p.resend)
+	t.keepalive, t.persistent = timer(p.SendKeepalive), timer(p.persist)
+	t.silence, t.erase = timer(p.renew), timer(p.erase)
+}
 
-		if peer.timersActive() {
-			peer.timers.sendKeepalive.clear()
+func (t *timers) stop() {
+	for _, each := range []*timer{t.retry, t.resend, t.keepalive, t.silence, t.persistent, t.erase} {
+		each.stop()
+	}
+}
+
+// jitter keeps two peers from starting their handshakes at the same moments.
+func jitter() time.Duration { return rand.N(wg.RekeyTimeoutJitterMaxMs * time.Millisecond) }
+
+// sent records an authentic message to the peer. Data is what is neither a keepalive nor part of a handshake.
+func (t *timers) sent(data bool) {
+	t.keepalive.clear()
+	if data && !t.silence.pending() {
+		t.silence.set(silenceLimit + jitter())
+	}
+	t.postpone()
+}
+
+// received records an authentic message from the peer.
+func (t *timers) received(data bool) {
+	t.silence.clear()
+	if data && !t.keepalive.pending() {
+		t.keepalive.set(wg.KeepaliveTimeout)
+	}
+	t.postpone()
+}
+
+// postpone begins the interval of the persistent keepalive anew.
+func (t *timers) postpone() {
+	if interval := t.interval.Load(); interval > 0 {
+		t.persistent.set(time.Duration(interval))
+	}
+}
+
+// persist sends the persistent keepalive, if the peer has one.
+func (p *Peer) persist() {
+	if p.timers.interval.Load() > 0 {
+		p.timers.postpone()
+		p.SendKeepalive()
+	}
+}
+
+// renew asks for a new session.
+func (p *Peer) renew() {
+	if err := p.SendHandshakeInitiation(false); err != nil {
+		p.device.log.Verbosef("%v: start a handshake: %v", p, err)
+	}
+}
+
+// renewAfterSending renews a session that is worn out (6.2). Age counts only for the initiator, so that the two sides
+// do not both start.
+func (p *Peer) renewAfterSending() {
+	s := p.sessions.current.Load()
+	if s == nil {
+		return
+	}
+	if s.counter.Load() > wg.RekeyAfterMessages || s.initiator && time.Since(s.created) > wg.RekeyAfterTime {
+		p.renew()
+	}
+}
+
+// renewAfterReceiving renews a session that is about to end, once (6.2).
+func (p *Peer) renewAfterReceiving() {
+	s := p.sessions.current.Load()
+	if s != nil && s.initiator && time.Since(s.created) > lastCallAge && !s.lastCall.Swap(true) {
+		p.renew()
+	}
+}
+
+// retry makes a new initiation, or gives up when nothing has asked for a session for too long (6.4).
+func (p *Peer) retry() {
+	x, age := &p.exchange, p.device.age()
+	switch wait := time.Duration(x.quietUntil.Load() - age); {
+	case time.Duration(age-x.wantedAt.Load()) > wg.RekeyAttemptTime:
+		p.device.log.Verbosef("%v: no handshake within %s", p, wg.RekeyAttemptTime)
+		p.timers.keepalive.clear()
+		p.FlushStagedPackets()
+		x.Lock()
+		defer x.Unlock()
+		if !x.pending(time.Now()) { // else a packet has just started anew
+			p.dropAttempt()
 		}
-
-		/* We drop all packets without a keypair and don't try again,
-		 * if we try unsuccessfully for too long to make a handshake.
-		 */
-		peer.FlushStagedPackets()
-
-		/* We set a timer for destroying any residue that might be left
-		 * of a partial exchange.
-		 */
-		if peer.timersActive() && !peer.timers.zeroKeyMaterial.pending() {
-			peer.timers.zeroKeyMaterial.set(RejectAfterTime * 3)
-		}
-	} else {
-		peer.timers.handshakeAttempts.Add(1)
-		peer.device.log.Verbosef("%s - Handshake did not complete after %d seconds, retrying (try %d)", peer, int(RekeyTimeout.Seconds()), peer.timers.handshakeAttempts.Load()+1)
-
-		peer.SendHandshakeInitiation(true)
+	case wait > 0: // the peer's initiation was answered meanwhile, but its session is not confirmed
+		p.timers.retry.set(wait + jitter())
+	default:
+		p.route.Unanswered()
+		_ = p.SendHandshakeInitiation(true) // it sets this timer again
 	}
 }
 
-func expiredSendKeepalive(peer *Peer) {
-	peer.SendKeepalive()
-	if peer.timers.needAnotherKeepalive.Load() {
-		peer.timers.needAnotherKeepalive.Store(false)
-		if peer.timersActive() {
-			peer.timers.sendKeepalive.set(KeepaliveTimeout)
-		}
+// erase forgets sessions that have long ended (6.3).
+func (p *Peer) erase() {
+	p.exchange.Lock()
+	defer p.exchange.Unlock()
+	if !p.timers.erase.pending() { // else a session has just begun
+		p.dropSessions()
 	}
-}
-
-func expiredNewHandshake(peer *Peer) {
-	peer.device.log.Verbosef("%s - Retrying handshake because we stopped hearing back after %d seconds", peer, int((KeepaliveTimeout + RekeyTimeout).Seconds()))
-	peer.SendHandshakeInitiation(false)
-}
-
-func expiredZeroKeyMaterial(peer *Peer) {
-	peer.device.log.Verbosef("%s - Removing all keys, since we haven't received a new one in %d seconds", peer, int((RejectAfterTime * 3).Seconds()))
-	peer.ZeroAndFlushAll()
-}
-
-func expiredPersistentKeepalive(peer *Peer) {
-	if peer.persistentKeepaliveInterval.Load() > 0 {
-		peer.SendKeepalive()
+	if !p.timers.retry.pending() { // a session of the peer's has made the attempt needless
+		p.dropAttempt()
 	}
-}
-
-/* Should be called after an authenticated data packet is sent. */
-func (peer *Peer) timersDataSent() {
-	if peer.timersActive() && !peer.timers.newHandshake.pending() {
-		peer.timers.newHandshake.set(KeepaliveTimeout + RekeyTimeout + time.Millisecond*time.Duration(rand.Uint32N(RekeyTimeoutJitterMaxMs)))
-	}
-}
-
-/* Should be called after an authenticated data packet is received. */
-func (peer *Peer) timersDataReceived() {
-	if peer.timersActive() {
-		if !peer.timers.sendKeepalive.pending() {
-			peer.timers.sendKeepalive.set(KeepaliveTimeout)
-		} else {
-			peer.timers.needAnotherKeepalive.Store(true)
-		}
-	}
-}
-
-/* Should be called after any type of authenticated packet is sent -- keepalive, data, or handshake. */
-func (peer *Peer) timersAnyAuthenticatedPacketSent() {
-	if peer.timersActive() {
-		peer.timers.sendKeepalive.clear()
-	}
-}
-
-/* Should be called after any type of authenticated packet is received -- keepalive, data, or handshake. */
-func (peer *Peer) timersAnyAuthenticatedPacketReceived() {
-	if peer.timersActive() {
-		peer.timers.newHandshake.clear()
-	}
-}
-
-/* Should be called after a handshake initiation message is sent. */
-func (peer *Peer) timersHandshakeInitiated() {
-	if peer.timersActive() {
-		peer.timers.retransmitHandshake.set(RekeyTimeout + time.Millisecond*time.Duration(rand.Uint32N(RekeyTimeoutJitterMaxMs)))
-	}
-}
-
-/* Should be called after a handshake response message is received and processed or when getting key confirmation via the first data message. */
-func (peer *Peer) timersHandshakeComplete() {
-	if peer.timersActive() {
-		peer.timers.retransmitHandshake.clear()
-	}
-	peer.timers.handshakeAttempts.Store(0)
-	peer.timers.sentLastMinuteHandshake.Store(false)
-	peer.lastHandshakeNano.Store(time.Now().UnixNano())
-}
-
-/* Should be called after an ephemeral key is created, which is before sending a handshake response or after receiving a handshake response. */
-func (peer *Peer) timersSessionDerived() {
-	if peer.timersActive() {
-		peer.timers.zeroKeyMaterial.set(RejectAfterTime * 3)
-	}
-}
-
-/* Should be called before a packet with authentication -- keepalive, data, or handshake -- is sent, or after one is received. */
-func (peer *Peer) timersAnyAuthenticatedPacketTraversal() {
-	keepalive := peer.persistentKeepaliveInterval.Load()
-	if keepalive > 0 && peer.timersActive() {
-		peer.timers.persistentKeepalive.set(time.Duration(keepalive) * time.Second)
-	}
-}
-
-func (peer *Peer) timersInit() {
-	peer.timers.retransmitHandshake = newTimer(func() { expiredRetransmitHandshake(peer) })
-	peer.timers.resendInitiation = newTimer(func() { expiredResendInitiation(peer) })
-	peer.timers.sendKeepalive = newTimer(func() { expiredSendKeepalive(peer) })
-	peer.timers.newHandshake = newTimer(func() { expiredNewHandshake(peer) })
-	peer.timers.zeroKeyMaterial = newTimer(func() { expiredZeroKeyMaterial(peer) })
-	peer.timers.persistentKeepalive = newTimer(func() { expiredPersistentKeepalive(peer) })
-}
-
-func (peer *Peer) timersStart() {
-	peer.timers.handshakeAttempts.Store(0)
-	peer.timers.sentLastMinuteHandshake.Store(false)
-	peer.timers.needAnotherKeepalive.Store(false)
-}
-
-func (peer *Peer) timersStop() {
-	peer.timers.retransmitHandshake.stop()
-	peer.timers.resendInitiation.stop()
-	peer.timers.sendKeepalive.stop()
-	peer.timers.newHandshake.stop()
-	peer.timers.zeroKeyMaterial.stop()
-	peer.timers.persistentKeepalive.stop()
 }

@@ -17,30 +17,30 @@ var directMessages = func() int {
 
 // delegate lets a worker encrypt or decrypt a locked batch, which waits in its queue meanwhile. If no worker is free,
 // the caller does it.
-func (device *Device) delegate(b *batch) {
+func (d *Device) delegate(b *batch) {
 	select {
-	case device.work <- b:
+	case d.work <- b:
 	default:
-		device.crypt(b)
+		d.crypt(b)
 	}
 }
 
 // worker encrypts and decrypts batches until the device is closed.
-func (device *Device) worker() {
+func (d *Device) worker() {
 	for {
 		select {
-		case b := <-device.work:
-			device.crypt(b)
-		case <-device.closed:
+		case b := <-d.work:
+			d.crypt(b)
+		case <-d.closed:
 			return
 		}
 	}
 }
 
 // crypt encrypts or decrypts a locked batch, and unlocks it.
-func (device *Device) crypt(b *batch) {
-	if b.keypair != nil {
-		b.seal(device.mtu())
+func (d *Device) crypt(b *batch) {
+	if b.session != nil {
+		b.seal(d.mtu)
 	} else {
 		b.open()
 	}

@@ -1,0 +1,178 @@
+package device
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.zx2c4.com/wireguard/conn"
+	wg "golang.zx2c4.com/wireguard/device"
+	"golang.zx2c4.com/wireguard/tai64n"
+)
+
+// The messages of a handshake (paper, 5.4.2 and 5.4.3). Numbers have four bytes, the lowest first.
+//
+//	initiation: type, sender's index,                   Noise message with a timestamp, mac1, mac2
+//	response:   type, sender's index, receiver's index, Noise message without payload,  mac1, mac2
+const (
+	senderAt, receiverAt         = 4, 8
+	initiationBody, responseBody = 8, 12
+	macsSize                     = 32
+)
+
+var errUnexpected = errors.New("no peer expects it")
+
+// frame returns a message of a handshake with room for its MACs.
+func frame(body []byte, header ...uint32) (message []byte) {
+	for _, field := range header {
+		message = binary.LittleEndian.AppendUint32(message, field)
+	}
+	return slices.Concat(message, body, make([]byte, macsSize))
+}
+
+// sendHandshake sends a message with its MACs. They are computed for each copy, because a cookie may have come.
+func (p *Peer) sendHandshake(message []byte) error {
+	message = bytes.Clone(message)
+	p.macs.AddMacs(message)
+	err := p.SendBuffers([][]byte{message})
+	if err != nil {
+		p.device.log.Verbosef("%v: send a handshake message of type %d: %v", p, message[0], err)
+	}
+	return err
+}
+
+// SendHandshakeInitiation starts a handshake, unless this side has begun or answered one within wg.RekeyTimeout. It is
+// repeated until wg.RekeyAttemptTime after the last call that was no retry.
+func (p *Peer) SendHandshakeInitiation(retry bool) error {
+	d, x := p.device, &p.exchange
+	if !retry {
+		x.wantedAt.Store(d.age())
+	}
+	if d.age() < x.quietUntil.Load() { // without a lock: each packet of an old session comes here
+		return nil
+	}
+	d.identity.RLock()
+	defer d.identity.RUnlock()
+	x.Lock()
+	defer x.Unlock()
+	if d.age() < x.quietUntil.Load() || !p.active() {
+		return nil
+	}
+	x.quietUntil.Store(d.age() + int64(wg.RekeyTimeout))
+	p.dropAttempt()
+	a := &attempt{timestamp: d.Timestamp(), made: time.Now()}
+	rand.Read(a.ephemeral[:])
+	state, body, err := a.write(&d.identity, p.key)
+	if err != nil {
+		return fmt.Errorf("make an initiation: %w", err)
+	}
+	wipe(state)
+	a.index = d.indices.claim(p)
+	a.message = frame(body, wg.MessageInitiationType, a.index)
+	p.timers.retry.set(wg.RekeyTimeout + jitter())
+	p.timers.sent(false)
+	return p.start(a)
+}
+
+// dropAttempt forgets our initiation, if there is one. The caller holds the exchange's lock.
+func (p *Peer) dropAttempt() {
+	if a := p.endAttempt(); a != nil {
+		p.device.indices.free(a.index)
+	}
+}
+
+// endAttempt is dropAttempt, but leaves the index to a session.
+func (p *Peer) endAttempt() *attempt {
+	a := p.exchange.attempt
+	if a != nil {
+		clear(a.ephemeral[:])
+		p.exchange.attempt = nil
+		p.timers.resend.clear()
+	}
+	return a
+}
+
+// respond answers an initiation, if it is a peer's and the exchange accepts it.
+func (d *Device) respond(message []byte, from conn.Endpoint) error {
+	d.identity.RLock()
+	defer d.identity.RUnlock()
+	state, err := d.identity.handshakeState(nil, nil)
+	if err != nil {
+		return err
+	}
+	defer wipe(state)
+	payload, _, _, err := state.ReadMessage(nil, message[initiationBody:len(message)-macsSize])
+	if err != nil {
+		return err
+	}
+	p := d.LookupPeer(wg.NoisePublicKey(state.PeerStatic()))
+	if p == nil || p.key == d.identity.public { // the latter would be our own, reflected
+		return errUnexpected
+	}
+	x, now := &p.exchange, time.Now()
+	x.Lock()
+	defer x.Unlock()
+	if !p.active() || !p.accept(tai64n.Timestamp(payload), from, now) {
+		return nil
+	}
+	body, theirs, ours, err := state.WriteMessage(nil, nil)
+	if err != nil {
+		return err
+	}
+	s := &session{
+		sealer:  transportKey(ours),
+		opener:  transportKey(theirs),
+		local:   d.indices.claim(p),
+		remote:  binary.LittleEndian.Uint32(message[senderAt:]),
+		created: now,
+	}
+	p.begin(s)
+	p.heardHandshake(message, from)
+	x.response = frame(body, wg.MessageResponseType, s.local, s.remote)
+	x.quietUntil.Store(d.age() + int64(wg.RekeyTimeout))
+	p.timers.sent(false)
+	_ = p.sendHandshake(x.response) // the peer asks again
+	return nil
+}
+
+// complete ends our handshake with a response, if that is authentic. Otherwise nothing changes.
+func (p *Peer) complete(message []byte, from conn.Endpoint) error {
+	d, x := p.device, &p.exchange
+	d.identity.RLock()
+	defer d.identity.RUnlock()
+	x.Lock()
+	defer x.Unlock()
+	if x.attempt == nil || x.attempt.index != binary.LittleEndian.Uint32(message[receiverAt:]) || !p.active() {
+		return errUnexpected
+	}
+	state, _, err := x.attempt.write(&d.identity, p.key)
+	if err != nil {
+		return err
+	}
+	defer wipe(state)
+	_, ours, theirs, err := state.ReadMessage(nil, message[responseBody:len(message)-macsSize])
+	if err != nil {
+		return err
+	}
+	x.completedAt = time.Now()
+	p.heardHandshake(message, from) // first, so that the session's packets find their path
+	p.begin(&session{
+		sealer:    transportKey(ours),
+		opener:    transportKey(theirs),
+		local:     p.endAttempt().index,
+		remote:    binary.LittleEndian.Uint32(message[senderAt:]),
+		initiator: true,
+		created:   x.completedAt,
+	})
+	return nil
+}
+
+func (p *Peer) heardHandshake(message []byte, from conn.Endpoint) {
+	p.route.Heard(from, 0)
+	p.rxBytes.Add(uint64(len(message)))
+	p.timers.received(false)
+}
