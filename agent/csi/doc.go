@@ -3,10 +3,10 @@
 //
 //	controller.go, controller_step.go  the leader's control loop: creates volumes, attaches them to the nodes whose
 //	                                   tasks have them, and detaches them again
-//	node.go, node_idle.go              the node's part: mounts volumes before a task starts, and unmounts them
+//	node.go, node_mounted.go           the node's part: mounts volumes before a task starts, and unmounts them
 //	plugin.go, plugin_node.go          a plugin behind its unix socket: one connection for each call, with limits for
 //	                                   time and sizes
-//	finder.go, finder_engine.go        where plugins are: sockets in a folder, and the engine's managed plugins
+//	finder.go                          where plugins are: sockets in a folder, and the engine's managed plugins
 //
 // The leader decides by the tasks in the store: a volume belongs on a node while a task there has it and has not ended.
 // Each step is recorded before it is taken, and CSI's calls may be repeated, so the next leader continues where the

@@ -2,12 +2,15 @@ package csi
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
@@ -70,4 +73,55 @@ func (n *Node) set(id string, next *mountedVolume) error {
 	}
 	n.mounted = all
 	return nil
+}
+
+// releaseStart is how long UnmountAll waits for the leader to begin releasing the volumes.
+const releaseStart = 2 * time.Second
+
+// UnmountAll unmounts all volumes of a node that leaves the swarm and has no tasks any more. If the node is still
+// connected to the leader, the leader gets some time to release them: then it knows at once that other nodes may have
+// them. Whatever it does not release in time is unmounted without it.
+func (n *Node) UnmountAll(ctx context.Context, connected bool) error {
+	for end := time.Now().Add(releaseStart); connected && len(n.ids()) > 0 && time.Now().Before(end); {
+		if err := ctxtime.Sleep(ctx, releaseStart/40); err != nil {
+			return err
+		}
+	}
+	var errs []error
+	for _, id := range n.ids() {
+		errs = append(errs, n.unmount(ctx, id))
+	}
+	return errors.Join(errs...)
+}
+
+// idleTime is how often Run looks for volumes without tasks.
+const idleTime = time.Minute
+
+// Run unmounts volumes that have had no tasks for a while, until ctx ends. Usually the leader releases them long
+// before. But the leader has forgotten a volume that was removed by force while this node was away, and a node that was
+// removed from the swarm has no leader.
+func (n *Node) Run(ctx context.Context) error {
+	idle := map[string]bool{}
+	for range ctxtime.Ticks(ctx, idleTime) {
+		idle = n.unmountIdle(ctx, idle)
+	}
+	return nil
+}
+
+// unmountIdle unmounts the volumes that were idle before and still are, and returns those that are idle now. That is
+// safe at any time: a new task has its volumes mounted again.
+func (n *Node) unmountIdle(ctx context.Context, before map[string]bool) map[string]bool {
+	idle := map[string]bool{}
+	for _, id := range n.ids() {
+		if v := n.get(id); v == nil || len(v.Tasks) > 0 {
+			continue
+		}
+		if !before[id] {
+			idle[id] = true
+		} else if err := n.unmount(ctx, id); err != nil {
+			n.log.Debug("a volume without tasks stays mounted", "volume", id, "err", err)
+			idle[id] = true
+		}
+	}
+	return idle
 }

@@ -143,3 +143,24 @@ func (c *Client) Content(ctx context.Context, req ContentRequest) (Content, erro
 	}
 	return Content{Data: data[1:], Template: data[0] == 1}, nil
 }
+
+// SecretDriver returns the value of a secret that has a driver, for one task. The value goes to that task's node and is
+// not stored: the driver is called again for the next task, and when the node repeats its request.
+type SecretDriver func(ctx context.Context, v state.View, s *state.Secret, t *state.Task) ([]byte, error)
+
+// callSecretDriver fills in the content of a secret that has a driver.
+func (d *Dispatcher) callSecretDriver(ctx context.Context, v state.View, req ContentRequest, c *Content) error {
+	s := v.Secret(req.ID)
+	if req.Kind != state.KindSecret || s == nil || s.Spec.Driver == nil {
+		return nil
+	}
+	err := errors.New("this manager has no secret drivers")
+	if d.cfg.SecretDriver != nil {
+		c.Data, err = d.cfg.SecretDriver(ctx, v, s, v.Task(req.TaskID))
+	}
+	if err != nil {
+		d.logLimiter.Warn(s.ID, "secret driver", "task", req.TaskID, "err", err)
+		return rpc.Unavailable(err)
+	}
+	return nil
+}

@@ -19,12 +19,11 @@
 //	executor.go, events.go, plugins.go      the node
 //	controller.go, status.go                a task's container
 //	sandbox.go, sandbox_image.go            its sandbox
-//	spec.go, mounts.go, template.go         from Swarm's spec to the engine's
+//	spec.go                                 from Swarm's spec to the engine's
 //	etc_files.go, content.go                files that tasks get: names; secrets and configs
 //	volumes.go, cluster_volumes.go          volumes on this node; those of CSI plugins
 //	image_fetch.go                          images: pulled, or from other nodes
-//	log_limit.go                            the default limit of a task's log
 //	attachment.go, ownnetwork.go            containers of `docker run --network`; tasks in the engine's own networks
 //	foreign_containers.go                   what other nodes have created in the engine
-//	logs.go, stats.go                       output and resource usage
+//	logs.go, stats.go                       output and its default limit; resource usage
 package docker

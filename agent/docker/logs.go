@@ -2,10 +2,15 @@ package docker
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/docker/docker/api/types/container"
@@ -58,4 +63,83 @@ func (e *Executor) lastLine(ctx context.Context, id string) string {
 	_, _ = stdcopy.StdCopy(&out, &out, io.LimitReader(body, 64<<10))
 	text := strings.TrimSpace(out.String())
 	return text[:min(len(text), 1024)]
+}
+
+// A task's log has at most logFiles files of logSize, unless its service or its engine says otherwise.
+const (
+	logSize  = "10m"
+	logFiles = "3"
+)
+
+// unlimitedLog reports whether a log may grow for ever. The other drivers have limits of their own, or store nothing
+// here. Podman does not report its default driver.
+func unlimitedLog(c container.LogConfig, info Engine) bool {
+	driver := cmp.Or(c.Type, info.LoggingDriver)
+	inFile := driver == "json-file" || info.Podman && (driver == "" || driver == "k8s-file")
+	return inFile && c.Config["max-size"] == ""
+}
+
+// limitLog returns a configuration with the default limit. Podman has only one file, which it empties when it is full.
+func limitLog(c container.LogConfig, info Engine) container.LogConfig {
+	options := map[string]string{"max-file": logFiles}
+	if info.Podman {
+		clear(options)
+	}
+	maps.Copy(options, c.Config)
+	options["max-size"] = logSize
+	return container.LogConfig{Type: cmp.Or(c.Type, info.LoggingDriver), Config: options}
+}
+
+// createWithLogLimit creates a task's container with a log that rotates.
+//
+// Docker shows its default log options only in a container that it has made. So the first container after the node has
+// connected is made without a limit, and made again if Docker has given it none.
+func (c *controller) createWithLogLimit(
+	ctx context.Context, cfg *container.Config, host *container.HostConfig, info Engine,
+) (container.CreateResponse, error) {
+	create := func() (container.CreateResponse, error) {
+		return c.e.api.ContainerCreate(ctx, cfg, host, nil, nil, c.name)
+	}
+	if !unlimitedLog(host.LogConfig, info) || info.Podman && podmanLimitsLogs() {
+		return create()
+	}
+	// Docker's options apply only to its default driver.
+	if !info.Builtin() && !info.Podman && info.LoggingDriver == "json-file" && !c.e.noLogLimit.Load() {
+		made, err := create()
+		if err != nil {
+			return made, err
+		}
+		found, err := c.e.api.ContainerInspect(ctx, made.ID)
+		if err != nil || found.ContainerJSONBase == nil || found.HostConfig == nil ||
+			!unlimitedLog(found.HostConfig.LogConfig, info) {
+			return made, err
+		}
+		if err := c.e.removeContainer(ctx, made.ID); err != nil {
+			return made, err
+		}
+		c.e.noLogLimit.Store(true)
+	}
+	host.LogConfig = limitLog(host.LogConfig, info)
+	return create()
+}
+
+var podmanLogSize = regexp.MustCompile(`(?m)^\s*log_size_max\s*=`)
+
+// podmanLimitsLogs reports whether a containers.conf sets the size of logs. Podman's API does not show that.
+func podmanLimitsLogs() bool {
+	files := []string{os.Getenv("CONTAINERS_CONF")}
+	if files[0] == "" {
+		own, _ := os.UserConfigDir()
+		for _, dir := range []string{"/usr/share", "/etc", own} {
+			file := filepath.Join(dir, "containers", "containers.conf")
+			more, _ := filepath.Glob(file + ".d/*.conf")
+			files = append(append(files, file), more...)
+		}
+	}
+	for _, file := range files {
+		if text, err := os.ReadFile(file); err == nil && podmanLogSize.Match(text) {
+			return true
+		}
+	}
+	return false
 }

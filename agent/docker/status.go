@@ -2,10 +2,18 @@ package docker
 
 import (
 	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/task"
 )
 
 // statusAge is how long Status may use what was seen of a container before.
@@ -41,4 +49,98 @@ func (c *controller) takeStatus() (swarm.ContainerStatus, bool) {
 	at := c.freshAt
 	c.freshAt = time.Time{}
 	return c.fresh, time.Since(at) < statusAge
+}
+
+// maxHealthOutput is how many bytes of a health check's output a task's error has.
+const maxHealthOutput = 240
+
+// unhealthyError returns errUnhealthy with the end of what the last failed health check printed, in one line. The
+// state must be from before the container was stopped, because that makes a running check fail, too.
+func unhealthyError(st *container.State) error {
+	if st.Health == nil {
+		return errUnhealthy
+	}
+	for _, check := range slices.Backward(st.Health.Log) {
+		if check == nil || check.ExitCode == 0 {
+			continue
+		}
+		out := strings.Join(strings.Fields(check.Output), " ")
+		if over := len(out) - maxHealthOutput; over > 0 {
+			out = "…" + strings.ToValidUTF8(out[over:], "")
+		}
+		if out == "" {
+			return fmt.Errorf("%w: the health check exited with %d and printed nothing", errUnhealthy, check.ExitCode)
+		}
+		return fmt.Errorf("%w: the health check exited with %d: %s", errUnhealthy, check.ExitCode, out)
+	}
+	return errUnhealthy
+}
+
+// A task's program cannot end its sandbox, and the node stops that only after it has seen the task's end. So a sandbox
+// that has ended together with the task shows that both were stopped from outside.
+const (
+	// stoppedTogether is how much earlier than its sandbox a container may end when an engine stops both.
+	stoppedTogether = 15 * time.Second
+	// stopSpread is how much later than the end of a container the node may see that of its sandbox then.
+	stopSpread = 300 * time.Millisecond
+)
+
+// interruption returns task.ErrRebooted or task.ErrInterrupted if a container was stopped with its machine or engine,
+// and otherwise nil. sb is its sandbox, or nil. watched is controller.watched.
+func interruption(own *container.State, sb *container.InspectResponse, watched bool, boot time.Time) error {
+	if sb == nil || sb.State.Running || sb.State.OOMKilled || own.OOMKilled {
+		return nil
+	}
+	asked := sb.State.ExitCode == 0 || sb.State.ExitCode == 128+int(syscall.SIGTERM)
+	if !asked && (watched || own.Running) {
+		return nil // it has crashed
+	}
+	if end := timeOf(own.FinishedAt); !own.Running && !end.IsZero() &&
+		timeOf(sb.State.FinishedAt).Sub(end) > stoppedTogether {
+		return nil // the task had ended before
+	}
+	if start := timeOf(sb.State.StartedAt); !start.IsZero() && start.Before(boot) {
+		return task.ErrRebooted
+	}
+	return task.ErrInterrupted
+}
+
+// timeOf reads a time of an engine; zero if there is none.
+func timeOf(text string) time.Time {
+	at, _ := time.Parse(time.RFC3339Nano, text)
+	return at
+}
+
+// bootTime returns when the machine started; zero if that is unknown.
+func bootTime() time.Time {
+	var up unix.Timespec
+	if unix.ClockGettime(unix.CLOCK_BOOTTIME, &up) != nil {
+		return time.Time{}
+	}
+	return time.Now().Add(-time.Duration(up.Nano()))
+}
+
+// interrupted looks at the sandbox, and returns the result of interruption, or why it cannot look.
+func (c *controller) interrupted(ctx context.Context, own *container.State) error {
+	sb, err := c.e.inspect(ctx, c.sandboxName, c.id)
+	if err != nil {
+		c.watched = false
+		return err
+	}
+	return interruption(own, sb, c.watched, bootTime())
+}
+
+// ended returns the result of a container that has run. If that may be the last task of its place, it first gives an
+// engine that is stopping the time to stop the sandbox, too.
+func (c *controller) ended(ctx context.Context, own *container.State) error {
+	if p := c.task.Spec.RestartPolicy; c.watched && p != nil && (p.MaxAttempts != nil && *p.MaxAttempts > 0 ||
+		p.Condition == swarm.RestartPolicyConditionOnFailure && own.ExitCode == 0) {
+		if err := ctxtime.Sleep(ctx, stopSpread); err != nil {
+			return err
+		}
+	}
+	if err := c.interrupted(ctx, own); err != nil {
+		return err
+	}
+	return exitError(own, nil)
 }

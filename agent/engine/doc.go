@@ -27,9 +27,9 @@
 //	etc_files.go   /etc/hosts, hostname and resolv.conf
 //	exec.go        docker exec; attach.go: docker attach and run; health.go: health checks
 //	copy.go        docker cp and export, by the process in agent/engine/archive; changes.go: docker diff
-//	processes.go   docker top, and the processes that stats counts
+//	stats.go       docker stats and docker top
 //	mounted.go     secrets and configs, which the node hands to a task's sandbox
 //	fields.go      the fields of requests that are refused; filters.go: filters and options of routes
 //	log_files.go   reading a log from its end, and across rotations
-//	logs.go, stats.go, volumes.go, images.go, import.go, system.go, events.go: what their names say
+//	logs.go, volumes.go, images.go, import.go, system.go, events.go: what their names say
 package engine

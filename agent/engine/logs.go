@@ -3,8 +3,11 @@ package engine
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
@@ -12,6 +15,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	timetypes "github.com/docker/docker/api/types/time"
 	"github.com/docker/docker/errdefs"
+	"github.com/docker/go-units"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
@@ -146,4 +150,61 @@ func (e *Engine) writeLogs(ctx context.Context, c *ctr, stdout, stderr io.Writer
 		return failed == nil
 	})
 	return errors.Join(err, failed)
+}
+
+// checkLog refuses a driver or an option that the engine does not have.
+func checkLog(c container.LogConfig) error {
+	_, _, err := logLimits(c)
+	if err != nil || c.Type == "none" {
+		return err
+	}
+	for _, key := range slices.Sorted(maps.Keys(c.Config)) {
+		if key != "max-size" && key != "max-file" && !slices.Contains(idleLogOptions, key) {
+			return refuse("log option "+key, "leave it out; there are max-size and max-file")
+		}
+	}
+	return nil
+}
+
+// idleLogOptions change only how Docker stores lines, not what a container does. Many Compose files have them.
+var idleLogOptions = []string{"compress", "env", "env-regex", "labels", "labels-regex", "max-buffer-size", "mode",
+	"tag"}
+
+// logWarnings names the options that have no effect.
+func logWarnings(c container.LogConfig) []string {
+	out := []string{}
+	for _, key := range idleLogOptions {
+		if value, ok := c.Config[key]; ok && value != "blocking" && value != "false" {
+			out = append(out, "The log option "+key+" has no effect on the built-in container engine.")
+		}
+	}
+	return out
+}
+
+// logLimits reads the options of Docker's json-file driver. "local" has other defaults, and "none" keeps nothing.
+func logLimits(c container.LogConfig) (size int64, files int, err error) {
+	files = 1
+	switch c.Type {
+	case "", "json-file":
+	case "local":
+		size, files = 20<<20, 5
+	case "none":
+		return shim.NoLog, 1, nil
+	default:
+		return 0, 0, errdefs.InvalidParameter(fmt.Errorf("the built-in container engine has no log driver %q: "+
+			"there are json-file, local and none", c.Type))
+	}
+	if v := c.Config["max-size"]; v == "-1" {
+		size = 0
+	} else if v != "" {
+		if size, err = units.RAMInBytes(v); err != nil {
+			return 0, 0, errdefs.InvalidParameter(fmt.Errorf("max-size %q: %w", v, err))
+		}
+	}
+	if v := c.Config["max-file"]; v != "" {
+		if files, err = strconv.Atoi(v); err != nil || files < 1 {
+			return 0, 0, errdefs.InvalidParameter(fmt.Errorf("max-file %q is not a number of files", v))
+		}
+	}
+	return size, files, nil
 }

@@ -27,11 +27,10 @@
 // Not here: pulling from registries, and sharing one transfer between all tasks that wait for an image (agent/docker).
 //
 //	exchange.go      the node's part in the exchange
-//	lookup.go        images of an engine
+//	lookup.go        images of an engine, and Docker's distribution endpoint without a registry
 //	copy.go          finding sources; source.go: one transfer from a source; repack.go: its archive
 //	serve.go         answering other nodes
 //	second_copy.go   keeping images that no registry has on two nodes
 //	fetched.go       the record of what this node has fetched, and removing what no service needs
-//	distribution.go  Docker's distribution endpoint, without a registry
 //	messages.go      an engine's progress messages
 package image

@@ -11,9 +11,11 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/container"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/dispatch"
 	"github.com/meshswarm/meshswarm/agent/rpc"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -167,4 +169,73 @@ func (c *Cluster) await(ctx context.Context, wanted func(state.View) bool) error
 		v = commits[len(commits)-1].View
 	}
 	return nil
+}
+
+// keepLevel raises the swarm's level, on the leader, as soon as all nodes run a program that supports the next one.
+// Nodes that are down count: they may come back unchanged.
+func (c *Cluster) keepLevel(ctx context.Context) error {
+	return reconcileLoop(ctx, c.store, roleRetry, func(change state.Change) bool {
+		_, isNode := change.New.(*state.Node)
+		_, wasNode := change.Old.(*state.Node)
+		return isNode || wasNode
+	}, c.raiseLevel)
+}
+
+// raiseLevel reports whether it has to be called again.
+func (c *Cluster) raiseLevel(ctx context.Context) (again bool) {
+	view := c.store.View()
+	old, known := view.Cluster(), state.Level
+	for _, n := range view.Nodes() {
+		known = min(known, state.ProgramOf(n.Description).Level)
+	}
+	if old == nil || known <= view.Level() {
+		return false
+	}
+	next := old.Clone()
+	next.Level = known
+	err := c.commit(ctx, state.Op{Action: state.Update, Object: next, Expected: old.Modified})
+	switch {
+	case err == nil:
+		c.log.Info("all nodes run a program that knows the swarm's next level: older programs are refused from now on", "level", known)
+	case !errors.Is(err, state.ErrSequence) && ctx.Err() == nil:
+		c.log.Warn("raise the swarm's level", "err", err)
+	}
+	return err != nil
+}
+
+// reconcileLoop calls reconcile at once, after each change of the store that is due, and after retry if it has to be
+// called again, until ctx ends. Changes during a call lead to one more call.
+func reconcileLoop(
+	ctx context.Context, store *state.Store, retry time.Duration,
+	due func(state.Change) bool, reconcile func(context.Context) (again bool),
+) error {
+	wake := make(chan struct{}, 1)
+	poke := func() { wakeup.Send(wake) }
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error {
+		return store.Follow(ctx, func(state.View) { poke() }, func(commits []state.Commit) {
+			for _, commit := range commits {
+				for _, change := range commit.Changes {
+					if due(change) {
+						poke()
+					}
+				}
+			}
+		})
+	})
+	g.Go(func() error {
+		for {
+			var again <-chan time.Time
+			if reconcile(ctx) {
+				again = time.After(retry)
+			}
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-wake:
+			case <-again:
+			}
+		}
+	})
+	return g.Wait()
 }

@@ -9,11 +9,11 @@
 //
 //   - who is in raft, at which address (raft_members.go), and which nodes are managers (roles.go);
 //   - the swarm's CA and its rotation (ca_rotation.go), and what seals the managers' keys (autolock.go);
-//   - what a new swarm consists of (bootstrap.go), and the level that all of its programs know (level.go);
+//   - what a new swarm consists of (bootstrap.go), and the level that all of its programs know (cluster.go);
 //   - the tasks for containers of `docker run --network` (attach.go).
 //
 // Nodes send requests to the leader with a Client (client.go). Each of its methods is in the same file as the handler:
-// attach.go, raft_members.go, removed_nodes.go, withdraw.go.
+// attach.go, raft_members.go, roles.go, withdraw.go.
 //
 // What the package leaves to others: what is on the node's disk, and everything that a worker also has. No goroutine
 // outlives Run.

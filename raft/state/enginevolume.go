@@ -1,6 +1,12 @@
 package state
 
-import "github.com/docker/docker/api/types/volume"
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/volume"
+)
 
 // EngineVolume is a volume of a node's engine, with the names of the containers that use it.
 type EngineVolume struct {
@@ -44,4 +50,58 @@ type VolumeAnswer struct {
 	Reclaimed uint64 `json:"Reclaimed,omitempty"`
 	// Users are the tasks that still use a cluster volume, which was therefore not released.
 	Users []string `json:"Users,omitempty"`
+}
+
+// Unclaimed is the Slot of a Volume that was created past the swarm, on the node's engine, and that no task uses.
+// Managers of 0.2 place no task by it.
+const Unclaimed = -1
+
+// UsedCopy says that a service with one task used a node's copy of a volume last, while other nodes had one, too.
+type UsedCopy struct {
+	Volume string `json:"Volume"`
+	// Service is the name, so that it holds for a service that is removed and created again.
+	Service string `json:"Service"`
+}
+
+// LostVolume is the data of a task on a node that was removed. The task waits until the volume is back.
+type LostVolume struct {
+	// Volume has the Service and Slot of the task that waits, whichever the volume was created for.
+	Volume
+	// Node is the node's hostname.
+	Node    string    `json:"Node"`
+	Removed time.Time `json:"Removed"`
+	// Chosen is the ID of the node whose copy a user has put in its place. Created is that copy's then.
+	Chosen string `json:"Chosen,omitempty"`
+}
+
+// Is reports whether a node's copy is the chosen one, or the lost one on a machine that has joined again. The time of
+// creation does not tell alone: a global service creates its volumes on all nodes in the same second.
+func (l LostVolume) Is(n *Node) bool {
+	v := n.Volume(l.Name)
+	return v != nil && v.Created.Equal(l.Created) && (n.ID == l.Chosen || !n.CreatedAt.Before(l.Removed))
+}
+
+// ReplacedBy reports whether a node's copy is the lost volume, or was created after the loss. Any other one is older.
+func (l LostVolume) ReplacedBy(n *Node) bool {
+	v := n.Volume(l.Name)
+	return l.Is(n) || v != nil && !v.Created.Before(l.Removed.Truncate(time.Second))
+}
+
+// SetVolumes replaces the node's volumes, and forgets the use of those that are gone: a later one with the name has
+// other data.
+func (n *Node) SetVolumes(volumes []Volume) {
+	n.Volumes = volumes
+	n.UsedCopies = slices.DeleteFunc(n.UsedCopies, func(u UsedCopy) bool {
+		return !slices.ContainsFunc(volumes, func(v Volume) bool { return v.Name == u.Volume })
+	})
+}
+
+// Volume returns the node's volume with this name, or nil.
+func (n *Node) Volume(name string) *Volume {
+	i, found := slices.BinarySearchFunc(n.Volumes, name,
+		func(v Volume, name string) int { return strings.Compare(v.Name, name) })
+	if !found {
+		return nil
+	}
+	return &n.Volumes[i]
 }
