@@ -92,7 +92,7 @@ func (s *Server) getInfo(ctx context.Context, w http.ResponseWriter, _ *http.Req
 	info := jsonObject{}
 	var warnings []string
 	if err := s.engine.query(ctx, vars["version"], http.MethodGet, "/info", nil, &info); err != nil {
-		if answered, ok := errors.AsType[*engineError](err); ok {
+		if _, answered := errors.AsType[*engineError](err); answered {
 			warnings = append(warnings, "WARNING: the container engine has no info: "+err.Error())
 		} else {
 			warnings = append(warnings, "WARNING: "+err.Error())

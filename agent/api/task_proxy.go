@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -110,7 +109,9 @@ func (s *Server) TaskProxy() http.Handler {
 		defer s.active.Done()
 		rw := &statusRecorder{ResponseWriter: w}
 		serve := s.nodeHandler(ownapi.PathNode + r.URL.Path)
-		serve = cmp.Or(serve, s.serveTask)
+		if serve == nil {
+			serve = s.serveTask
+		}
 		if err := serve(r.Context(), rw, r); err != nil {
 			s.writeError(rw, r, "", err)
 		}
