@@ -36,7 +36,8 @@ func TestLeaveWhileWaitingForNetwork(t *testing.T) {
 		DataDir: t.TempDir(), Socket: filepath.Join(t.TempDir(), "s"), Logger: slog.New(slog.DiscardHandler),
 		Flags: config.Flags{ListenAddr: "192.0.2.77:2377", DockerHost: "tcp://" + engine.Listener.Addr().String()},
 	}
-	if err := secretstest.Identity(t, secretstest.Authority(t), "n1", secrets.RoleWorker).Save(filepath.Join(cfg.DataDir, datadir.Certs)); err != nil {
+	if err := secretstest.Identity(t, secretstest.Authority(t), "n1", secrets.RoleWorker).
+		Save(filepath.Join(cfg.DataDir, datadir.Certs)); err != nil {
 		t.Fatal(err)
 	}
 	d, err := newDaemon(cfg)

@@ -23,7 +23,9 @@ func TestEngineIsKept(t *testing.T) {
 	start := func(env, flag, want string) {
 		t.Helper()
 		t.Setenv(client.EnvOverrideHost, env)
-		d, err := newDaemon(config.Config{DataDir: data, Socket: socket, Flags: config.Flags{ListenAddr: "127.0.0.1:1", DockerHost: flag}})
+		d, err := newDaemon(config.Config{
+			DataDir: data, Socket: socket, Flags: config.Flags{ListenAddr: "127.0.0.1:1", DockerHost: flag},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

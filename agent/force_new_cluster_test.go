@@ -26,7 +26,9 @@ import (
 // 127.0.0.1:9.
 func lostManager(t *testing.T) *membership {
 	t.Helper()
-	s := config.Settings{Config: config.Config{DataDir: filepath.Join(t.TempDir(), "data"), Logger: slog.New(slog.DiscardHandler)}}
+	s := config.Settings{
+		Config: config.Config{DataDir: filepath.Join(t.TempDir(), "data"), Logger: slog.New(slog.DiscardHandler)},
+	}
 	s.ElectionTimeout = time.Millisecond
 	s.Advertise = netip.MustParseAddrPort("127.0.0.1:8")
 	first, err := manager.CreateSwarm(t.Context(), time.Now(), s.NewSwarm(), cfssl.New(nil, s.Logger))
@@ -37,7 +39,8 @@ func lostManager(t *testing.T) *membership {
 	if err != nil {
 		t.Fatal(err)
 	}
-	batch.Ops = append(batch.Ops, state.Op{Action: state.Create, Object: &state.Node{ID: "other", ControlAddr: "127.0.0.1:9"}})
+	batch.Ops = append(batch.Ops,
+		state.Op{Action: state.Create, Object: &state.Node{ID: "other", ControlAddr: "127.0.0.1:9"}})
 	store := state.New()
 	if err := store.Apply(1, batch); err != nil {
 		t.Fatal(err)
@@ -102,10 +105,12 @@ func TestForcedNewClusterAfterCrash(t *testing.T) {
 			if err := m.forceNewClusterAtStart(t.Context(), false); err != nil {
 				t.Fatal(err)
 			}
-			if st, err := config.Load(m.settings.DataDir); err != nil || st.ForcingNewCluster || st.RaftDamage != "" || !st.RaftMember {
+			if st, err := config.Load(m.settings.DataDir); err != nil || st.ForcingNewCluster || st.RaftDamage != "" ||
+				!st.RaftMember {
 				t.Errorf("on disk: %+v, %v", st, err)
 			}
-			if found, err := raft.Salvage(m.settings.Path(datadir.Raft), m.seal); err != nil || found.Store.View().Node(m.member.identity.NodeID()).ControlAddr != "127.0.0.1:8" {
+			if found, err := raft.Salvage(m.settings.Path(datadir.Raft), m.seal); err != nil ||
+				found.Store.View().Node(m.member.identity.NodeID()).ControlAddr != "127.0.0.1:8" {
 				t.Errorf("the new state: %v", err)
 			}
 		})
@@ -116,7 +121,9 @@ func TestForcedNewClusterAfterCrash(t *testing.T) {
 // running its manager.
 func TestForcedNewClusterImpossibleAfterCrash(t *testing.T) {
 	m := lostManager(t)
-	if err := errors.Join(m.member.setForcingNewCluster(true), os.WriteFile(m.settings.Path(datadir.Raft, "raft.db"), []byte("no log"), 0o600), os.RemoveAll(m.settings.Path(datadir.Raft, "snapshots"))); err != nil {
+	if err := errors.Join(m.member.setForcingNewCluster(true),
+		os.WriteFile(m.settings.Path(datadir.Raft, "raft.db"), []byte("no log"), 0o600),
+		os.RemoveAll(m.settings.Path(datadir.Raft, "snapshots"))); err != nil {
 		t.Fatal(err)
 	}
 	m = restarted(t, m.settings)

@@ -25,7 +25,8 @@ func TestGolden(t *testing.T) {
 		t.Fatal(err)
 	}
 	goldentest.Check(t, "node.json", goldentest.JSON[config.Stored]())
-	assignments := state.Assignments{Nodes: map[string]state.AssignedNode{"n": {ID: "n", Hostname: "h"}}} // raft/state has all of them
+	// raft/state has all of them
+	assignments := state.Assignments{Nodes: map[string]state.AssignedNode{"n": {ID: "n", Hostname: "h"}}}
 	goldentest.CheckValue(t, "assignments", sealed(t, "assignments",
 		func(a state.Assignments, dir string) error { return datadir.SaveAssignments(dir, seal, a) },
 		func(dir string) (state.Assignments, error) { return datadir.LoadAssignments(dir, seal) },
@@ -61,13 +62,16 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, config.RuntimeFile, goldentest.JSON[config.RuntimeChoice]())
 	goldentest.Check(t, "backup", goldentest.JSON[Backup]())
 	goldentest.CheckWords(t, map[string]any{
-		"node.json": datadir.Node, "certificates": datadir.Certs, "raft": datadir.Raft, "tasks": datadir.Tasks, "plugins": datadir.Plugins, "sandboxes": datadir.Sandboxes, "csi": datadir.CSI,
+		"node.json": datadir.Node, "certificates": datadir.Certs, "raft": datadir.Raft, "tasks": datadir.Tasks,
+		"plugins": datadir.Plugins, "sandboxes": datadir.Sandboxes, "csi": datadir.CSI,
 		"2379": image.Port, "4791": taskProxyPort,
 	})
 }
 
 // sealed is how a file of the data directory is kept that cannot be read without a key.
-func sealed[T any](t *testing.T, name string, save func(v T, dir string) error, load func(dir string) (T, error)) goldentest.Codec[T] {
+func sealed[T any](
+	t *testing.T, name string, save func(v T, dir string) error, load func(dir string) (T, error),
+) goldentest.Codec[T] {
 	decode := func(data []byte) (v T, err error) {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, name), data, 0o600); err != nil {

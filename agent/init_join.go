@@ -25,12 +25,15 @@ const dockerListenAddr = "0.0.0.0:2377"
 // errLate is Docker's text: the caller stops waiting, and the node continues to join.
 //
 //lint:ignore ST1005 Docker's text
-var errLate = errors.New(`Timeout was reached before node joined. The attempt to join the swarm will continue in the background. Use the "docker info" command to see the current swarm status of your node.`)
+var errLate = errors.New(
+	`Timeout was reached before node joined. The attempt to join the swarm will continue in the background. Use the ` +
+		`"docker info" command to see the current swarm status of your node.`)
 
 // errMember is Docker's text, too.
 //
 //lint:ignore ST1005 Docker's text
-var errMember = errors.New(`This node is already part of a swarm. Use "docker swarm leave" to leave this swarm and join another one.`)
+var errMember = errors.New(
+	`This node is already part of a swarm. Use "docker swarm leave" to leave this swarm and join another one.`)
 
 // Init implements control.LocalNode.
 func (d *daemon) Init(ctx context.Context, req swarm.InitRequest) (string, error) {

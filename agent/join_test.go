@@ -82,9 +82,11 @@ func TestPortsTaken(t *testing.T) {
 	} {
 		cfg := c.cfg
 		cfg.Socket = filepath.Join(t.TempDir(), "s")
-		cfg.DataDir, cfg.ListenAddr, cfg.DataPathPort, cfg.Logger = t.TempDir(), control.Addr().String(), port, slog.New(slog.DiscardHandler)
+		cfg.DataDir, cfg.ListenAddr, cfg.DataPathPort, cfg.Logger = t.TempDir(), control.Addr().String(), port,
+			slog.New(slog.DiscardHandler)
 		_, err := becomeMember(t.Context(), &order{cfg: cfg})
-		if err == nil || !strings.Contains(err.Error(), "--data-path-port") || strings.Contains(err.Error(), "--listen-addr") != c.control {
+		if err == nil || !strings.Contains(err.Error(), "--data-path-port") ||
+			strings.Contains(err.Error(), "--listen-addr") != c.control {
 			t.Errorf("%s: %v", name, err)
 		}
 		if left, err := os.ReadDir(cfg.DataDir); err != nil || len(left) > 0 {
@@ -101,7 +103,8 @@ func TestMemberWaitsForItsNetwork(t *testing.T) {
 			cfg := config.Config{DataDir: t.TempDir(), Socket: "/s", Logger: slog.New(slog.DiscardHandler)}
 			cfg.ListenAddr = listen
 			if member {
-				if err := secretstest.Identity(t, secretstest.Authority(t), "n1", secrets.RoleWorker).Save(filepath.Join(cfg.DataDir, datadir.Certs)); err != nil {
+				if err := secretstest.Identity(t, secretstest.Authority(t), "n1", secrets.RoleWorker).
+					Save(filepath.Join(cfg.DataDir, datadir.Certs)); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -40,7 +40,8 @@ func TestDownTellsTheLeaderFirst(t *testing.T) {
 	worker := &stopped{assignments: p}
 	var end error
 	l := &leaver{
-		assignments: p, worker: worker, ping: func(context.Context) error { return nil }, silence: time.Minute, end: func(cause error) { end = cause },
+		assignments: p, worker: worker, ping: func(context.Context) error { return nil }, silence: time.Minute,
+		end:             func(cause error) { end = cause },
 		announceLeaving: func() { go tell(swarm.TaskStateShutdown) }, // as the leader does
 	}
 	if err := l.Down(t.Context()); err != nil || end != errDown || worker.was != swarm.TaskStateShutdown {
@@ -80,8 +81,9 @@ func TestEndWithoutEngine(t *testing.T) {
 			l := &leaver{
 				settings: config.Settings{Config: config.Config{Logger: log}}, assignments: new(dataplane.Assignments),
 				worker: stuck{}, volumes: noVolumes{}, announceLeaving: func() {}, disconnect: func() {},
-				cluster: func() *manager.Cluster { return nil }, connected: func() bool { return true }, silence: 50 * time.Millisecond,
-				end: func(cause error) { end = cause },
+				cluster: func() *manager.Cluster { return nil }, connected: func() bool { return true },
+				silence: 50 * time.Millisecond,
+				end:     func(cause error) { end = cause },
 			}
 			said := false
 			l.ping = func(context.Context) error {

@@ -41,7 +41,8 @@ func TestDamagedCopyStays(t *testing.T) {
 	p := lostManager(t)
 	failure := &raft.StorageError{File: "raft.db", Doing: "read", Damaged: true, Err: errors.New("damaged")}
 	p.settings.ElectionTimeout = time.Millisecond
-	if err := p.recoverStorage(t.Context(), failure); err == nil || !raft.Exists(p.settings.Path(datadir.Raft)) || p.member.RaftDamage != "" {
+	if err := p.recoverStorage(t.Context(), failure); err == nil || !raft.Exists(p.settings.Path(datadir.Raft)) ||
+		p.member.RaftDamage != "" {
 		t.Errorf("%v, noted as %q", err, p.member.RaftDamage)
 	}
 }

@@ -59,7 +59,8 @@ func compareFiles(t *testing.T, f *releaseddatatest.Folder) *secrets.Sealer {
 		t.Fatal(err)
 	}
 	f.Compare(t, "identity", map[string]any{
-		"NodeID": id.NodeID(), "SwarmID": id.SwarmID(), "Role": id.Role(), "Issuer": id.Peer().Issuer, "Trusts": id.Trusts(),
+		"NodeID": id.NodeID(), "SwarmID": id.SwarmID(), "Role": id.Role(), "Issuer": id.Peer().Issuer,
+		"Trusts": id.Trusts(),
 		"Issued": id.Issued(), "Expiry": id.Expiry(), "StorageKeys": id.StorageKeys(), "Lock": id.Lock(),
 	})
 	m, err := config.Load(f.Dir)

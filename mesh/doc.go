@@ -12,9 +12,9 @@
 //     its memory. Offloads that the kernel or the network card refuses are left out (offload.go).
 //   - peer_filter.go, peer_liveness.go: which peers are up. Packets for a lost peer are dropped, so that they take
 //     neither memory nor time from the others.
-//   - paths.go, way.go: the ways to a peer, UDP addresses and relays (package relay). The device knows a peer by its key
-//     alone. The nodes try the ways (path_search.go) with messages in their session (path_message.go), and take the
-//     best (path_choice.go). own_addrs.go has this node's addresses and its kind of NAT.
+//   - paths.go, way.go: the ways to a peer, UDP addresses and relays (package relay). The device knows a peer by its
+//     key alone. The nodes try the ways (path_search.go) with messages in their session (path_message.go), and take
+//     the best (path_choice.go). own_addrs.go has this node's addresses and its kind of NAT.
 //   - key_rotation.go: gives a node a new key without losing a packet. Its peers learn the next key before the node
 //     uses it.
 //   - path_mtu.go: how large a packet to a peer may be.

@@ -51,12 +51,16 @@ func TestClusterVolumes(t *testing.T) {
 		return o
 	}
 	for want, change := range map[string]func(*volume.CreateOptions){
-		"name must be provided":       func(o *volume.CreateOptions) { o.Name = "" },
-		"invalid name of a volume":    func(o *volume.CreateOptions) { o.Name = "../x" },
-		"driver must be specified":    func(o *volume.CreateOptions) { o.Driver = "local" },
-		"AccessMode must not be nil":  func(o *volume.CreateOptions) { o.ClusterVolumeSpec.AccessMode = nil },
-		"either Mount or Block":       func(o *volume.CreateOptions) { o.ClusterVolumeSpec.AccessMode.MountVolume = nil },
-		`invalid sharing "some"`:      func(o *volume.CreateOptions) { o.ClusterVolumeSpec.AccessMode.Sharing = "some" },
+		"name must be provided":      func(o *volume.CreateOptions) { o.Name = "" },
+		"invalid name of a volume":   func(o *volume.CreateOptions) { o.Name = "../x" },
+		"driver must be specified":   func(o *volume.CreateOptions) { o.Driver = "local" },
+		"AccessMode must not be nil": func(o *volume.CreateOptions) { o.ClusterVolumeSpec.AccessMode = nil },
+		"either Mount or Block": func(o *volume.CreateOptions) {
+			o.ClusterVolumeSpec.AccessMode.MountVolume = nil
+		},
+		`invalid sharing "some"`: func(o *volume.CreateOptions) {
+			o.ClusterVolumeSpec.AccessMode.Sharing = "some"
+		},
 		`invalid availability "gone"`: func(o *volume.CreateOptions) { o.ClusterVolumeSpec.Availability = "gone" },
 		"secret not found: no":        func(o *volume.CreateOptions) { o.ClusterVolumeSpec.Secrets[0].Secret = "no" },
 		"at least 5 bytes and at most 4": func(o *volume.CreateOptions) {

@@ -26,7 +26,8 @@ func TestNewSettings(t *testing.T) {
 		"defaults on loopback": {
 			change: func(c *Config) { c.ListenAddr = "127.0.0.2" },
 			check: func(s Settings) bool {
-				return s.Listen.String() == "127.0.0.2:2377" && s.Advertise == s.Listen && s.MeshAt.String() == "127.0.0.2:4789"
+				return s.Listen.String() == "127.0.0.2:2377" && s.Advertise == s.Listen &&
+					s.MeshAt.String() == "127.0.0.2:4789"
 			},
 		},
 		"advertise without port takes the listen port": {
@@ -40,19 +41,38 @@ func TestNewSettings(t *testing.T) {
 		"advertise an unknown name": {
 			change: func(c *Config) { c.AdvertiseAddr = "nowhere.invalid" }, err: "it cannot be looked up",
 		},
-		"advertise unspecified":  {change: func(c *Config) { c.AdvertiseAddr = "0.0.0.0" }, err: "advertise address must be a non-zero IP address"},
-		"listen to a name":       {change: func(c *Config) { c.ListenAddr = "host:2377" }, err: "neither an IP address nor a network interface"},
-		"listen on an interface": {change: func(c *Config) { c.ListenAddr = "lo:2377" }, check: func(s Settings) bool { return s.Listen.String() == "127.0.0.1:2377" }},
-		"port out of range":      {change: func(c *Config) { c.ListenAddr = "127.0.0.1:70000" }, err: "1 to 65535"},
-		"join without token":     {change: func(c *Config) { c.ListenAddr, c.Join = "127.0.0.1", "a:1" }, err: "go together"},
-		"elections without end":  {change: func(c *Config) { c.ElectionTimeout = time.Millisecond }, err: "from 200ms to 1m0s"},
-		"publish on a name":      {change: func(c *Config) { c.ListenAddr, c.PublishAddr = "127.0.0.1", "eth0" }, err: "not an IP"},
+		"advertise unspecified": {
+			change: func(c *Config) { c.AdvertiseAddr = "0.0.0.0" },
+			err:    "advertise address must be a non-zero IP address",
+		},
+		"listen to a name": {
+			change: func(c *Config) { c.ListenAddr = "host:2377" },
+			err:    "neither an IP address nor a network interface",
+		},
+		"listen on an interface": {
+			change: func(c *Config) { c.ListenAddr = "lo:2377" },
+			check:  func(s Settings) bool { return s.Listen.String() == "127.0.0.1:2377" },
+		},
+		"port out of range": {change: func(c *Config) { c.ListenAddr = "127.0.0.1:70000" }, err: "1 to 65535"},
+		"join without token": {
+			change: func(c *Config) { c.ListenAddr, c.Join = "127.0.0.1", "a:1" }, err: "go together",
+		},
+		"elections without end": {
+			change: func(c *Config) { c.ElectionTimeout = time.Millisecond }, err: "from 200ms to 1m0s",
+		},
+		"publish on a name": {
+			change: func(c *Config) { c.ListenAddr, c.PublishAddr = "127.0.0.1", "eth0" }, err: "not an IP",
+		},
 		"pools overlap": {
-			change: func(c *Config) { c.ListenAddr, c.DefaultAddrPool = "127.0.0.1", []string{"10.0.0.0/8", "10.1.0.0/16"} },
-			err:    "overlaps",
+			change: func(c *Config) {
+				c.ListenAddr, c.DefaultAddrPool = "127.0.0.1",
+					[]string{"10.0.0.0/8", "10.1.0.0/16"}
+			},
+			err: "overlaps",
 		},
 		"pool too small": {
-			change: func(c *Config) { c.ListenAddr, c.DefaultAddrPool = "127.0.0.1", []string{"10.0.0.0/28"} }, err: "at most /24",
+			change: func(c *Config) { c.ListenAddr, c.DefaultAddrPool = "127.0.0.1", []string{"10.0.0.0/28"} },
+			err:    "at most /24",
 		},
 		"mask length": {
 			change: func(c *Config) {
@@ -72,19 +92,22 @@ func TestNewSettings(t *testing.T) {
 		},
 		"resource counted and named": {
 			change: func(c *Config) {
-				c.ListenAddr, c.GenericResources = "127.0.0.1", []swarm.GenericResource{counted("GPU", 1), named("GPU", "a")}
+				c.ListenAddr, c.GenericResources = "127.0.0.1",
+					[]swarm.GenericResource{counted("GPU", 1), named("GPU", "a")}
 			},
 			err: "as a number and by name",
 		},
 		"resource counted twice": {
 			change: func(c *Config) {
-				c.ListenAddr, c.GenericResources = "127.0.0.1", []swarm.GenericResource{counted("GPU", 1), counted("GPU", 2)}
+				c.ListenAddr, c.GenericResources = "127.0.0.1",
+					[]swarm.GenericResource{counted("GPU", 1), counted("GPU", 2)}
 			},
 			err: "given twice",
 		},
 		"resource named twice": {
 			change: func(c *Config) {
-				c.ListenAddr, c.GenericResources = "127.0.0.1", []swarm.GenericResource{named("GPU", "a"), named("GPU", "a")}
+				c.ListenAddr, c.GenericResources = "127.0.0.1",
+					[]swarm.GenericResource{named("GPU", "a"), named("GPU", "a")}
 			},
 			err: "given twice",
 		},

@@ -32,7 +32,9 @@ func TestAnswering(t *testing.T) {
 		t.Fatal(err)
 	}
 	podman := listen(t, filepath.Join(dir, "podman.sock"))
-	if got := answering([]string{filepath.Join(dir, "none.sock"), dead, podman, listen(t, filepath.Join(dir, "other.sock"))}); got != "unix://"+podman {
+	if got := answering([]string{
+		filepath.Join(dir, "none.sock"), dead, podman, listen(t, filepath.Join(dir, "other.sock")),
+	}); got != "unix://"+podman {
 		t.Errorf("found %q", got)
 	}
 	if got := answering([]string{dead}); got != "" {

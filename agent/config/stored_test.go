@@ -29,7 +29,9 @@ func TestWithFlags(t *testing.T) {
 	if d := cmp.Diff(every, none.or(m.Flags)); d != "" {
 		t.Errorf("without flags (-first +later):\n%s", d)
 	}
-	m.Remember(Config{Flags: Flags{ListenAddr: "192.0.2.9:3001", DataPathPort: 5001, Labels: map[string]string{"c": "d"}}})
+	m.Remember(Config{
+		Flags: Flags{ListenAddr: "192.0.2.9:3001", DataPathPort: 5001, Labels: map[string]string{"c": "d"}},
+	})
 	if d := cmp.Diff(every, every.or(m.Flags)); d != "" {
 		t.Errorf("with flags (-given +taken):\n%s", d)
 	}
@@ -61,7 +63,8 @@ func TestOwnName(t *testing.T) {
 // FuzzMembership reads a damaged node.json: an error, or something that the node can start from or refuses with a
 // sentence.
 func FuzzMembership(f *testing.F) {
-	f.Add([]byte(`{"Managers":["192.0.2.1:2377"],"RaftMember":true,"ListenAddr":"0.0.0.0:2377","DataPathPort":4789,"Labels":{"a":"b"}}`))
+	f.Add([]byte(`{"Managers":["192.0.2.1:2377"],"RaftMember":true,"ListenAddr":"0.0.0.0:2377","DataPathPort":4789,` +
+		`"Labels":{"a":"b"}}`))
 	f.Add([]byte(`{"Managers":null,"GenericResources":[{"NamedResourceSpec":{"Kind":"GPU"}},{}]}`))
 	f.Add([]byte(`{"ListenAddr":"[::1%x]:99999","MetricsAddr":":"}`))
 	f.Fuzz(func(t *testing.T, data []byte) {

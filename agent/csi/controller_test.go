@@ -217,8 +217,8 @@ func (w *world) mount(task, vol string) string {
 	return path
 }
 
-// TestVolumeMoves: a volume is created, moves from one node to another with its data, through a change of the leader and a
-// node's restart, and is removed.
+// TestVolumeMoves: a volume is created, moves from one node to another with its data, through a change of the leader
+// and a node's restart, and is removed.
 func TestVolumeMoves(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -262,8 +262,8 @@ func TestVolumeMoves(t *testing.T) {
 	}
 }
 
-// TestPluginErrors: a plugin's error is in the volume's status, and the call is repeated. A forced removal skips a node that
-// is down, and a plugin that fails.
+// TestPluginErrors: a plugin's error is in the volume's status, and the call is repeated. A forced removal skips a node
+// that is down, and a plugin that fails.
 func TestPluginErrors(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

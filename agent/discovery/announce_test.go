@@ -47,7 +47,8 @@ func TestAnnounce(t *testing.T) {
 		return state.Op{Action: state.Create, Object: n}
 	}
 	if err := store.Apply(1, state.Batch{Time: time.Now(), Ops: []state.Op{
-		node("self", "100.127.0.1", swarm.NodeStateUnknown), node("ready", "100.127.0.2", swarm.NodeStateReady), node("silent", "100.127.0.3", swarm.NodeStateUnknown),
+		node("self", "100.127.0.1", swarm.NodeStateUnknown), node("ready", "100.127.0.2", swarm.NodeStateReady),
+		node("silent", "100.127.0.3", swarm.NodeStateUnknown),
 	}}); err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +82,10 @@ func TestAnnounce(t *testing.T) {
 		go func() { _, _ = near.Write([]byte(say)); near.Close() }()
 		return b.receive(from{far, "127.0.0.1:9"})
 	}
-	for _, bad := range []string{"", "[]", `["nowhere"]`, `{"a":1}`, `["` + strings.Repeat("x", maxAnnouncement), `[` + strings.Repeat(`"192.0.2.1:1",`, maxManagers) + `"192.0.2.1:1"]`} {
+	for _, bad := range []string{
+		"", "[]", `["nowhere"]`, `{"a":1}`, `["` + strings.Repeat("x", maxAnnouncement),
+		`[` + strings.Repeat(`"192.0.2.1:1",`, maxManagers) + `"192.0.2.1:1"]`,
+	} {
 		if hear(bad) == nil {
 			t.Errorf("believed %.40q", bad)
 		}

@@ -108,12 +108,15 @@ func TestGossip(t *testing.T) {
 
 // Nodes that lie about where a manager is add addresses to try, a few, and take none away.
 func TestLiesAboutManagers(t *testing.T) {
-	b := &Gossip{NodeID: "self", Log: rpc.NewLogLimiter(slog.New(slog.DiscardHandler)), Nodes: func() map[string]state.AssignedNode {
-		return map[string]state.AssignedNode{"m": {ID: "m", ControlAddr: "10.0.0.1:2377"}, "w": {ID: "w"}}
-	}}
+	b := &Gossip{NodeID: "self", Log: rpc.NewLogLimiter(slog.New(slog.DiscardHandler)),
+		Nodes: func() map[string]state.AssignedNode {
+			return map[string]state.AssignedNode{"m": {ID: "m", ControlAddr: "10.0.0.1:2377"}, "w": {ID: "w"}}
+		}}
 	b.learn("m", managerAddrs{"m": "10.0.9.1:2377"})
 	for i := range 100 {
-		b.learn(fmt.Sprint(i), managerAddrs{"m": fmt.Sprintf("10.0.1.%d:2377", i), "w": "10.0.2.1:2377", "self": "10.0.2.2:2377", "x": "10.0.2.3:2377"})
+		b.learn(fmt.Sprint(i), managerAddrs{
+			"m": fmt.Sprintf("10.0.1.%d:2377", i), "w": "10.0.2.1:2377", "self": "10.0.2.2:2377", "x": "10.0.2.3:2377",
+		})
 	}
 	if got := b.Managers(); !slices.Contains(got, "10.0.9.1:2377") || len(got) > maxSources {
 		t.Errorf("it tries %v", got)

@@ -55,8 +55,8 @@ func (t *term) extendDeadline(s *session) {
 	}
 }
 
-// noteStop gives a node whose process shuts down cleanly time to come back: it may restart for an upgrade, and its tasks
-// continue. A node that stops its tasks, too, gets no extra time. absence is the time that it asks for.
+// noteStop gives a node whose process shuts down cleanly time to come back: it may restart for an upgrade, and its
+// tasks continue. A node that stops its tasks, too, gets no extra time. absence is the time that it asks for.
 func (t *term) noteStop(s *session, absence time.Duration) {
 	s.mu.Lock()
 	leaving := s.facts.Leaving && s.facts.EngineError == ""

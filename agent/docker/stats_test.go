@@ -15,9 +15,12 @@ func TestCgroupStats(t *testing.T) {
 			"cpu0 50 0 25 400 25 0 0 0 0 0\ncpu1 50 0 25 400 25 0 0 0 0 0\nintr 1\n",
 		"proc/meminfo": "MemTotal:        1024 kB\n",
 		"proc/7/net/dev": "Inter-|   Receive                                                |  Transmit\n" +
-			" face |bytes    packets errs drop fifo frame compressed multicast|bytes    packets errs drop fifo colls carrier compressed\n" +
-			"    lo:      99       9    0    0    0     0          0         0       99       9    0    0    0     0       0          0\n" +
-			"  eth0:    1000      10    1    2    0     0          0         0     2000      20    3    4    0     0       0          0\n",
+			" face |bytes    packets errs drop fifo frame compressed multicast|bytes    packets errs drop fifo colls " +
+			"carrier compressed\n" +
+			"    lo:      99       9    0    0    0     0          0         0       99       9    0    0    0     " +
+			"0       0          0\n" +
+			"  eth0:    1000      10    1    2    0     0          0         0     2000      20    3    4    0     " +
+			"0       0          0\n",
 	}
 	want := container.StatsResponse{
 		CPUStats: container.CPUStats{
@@ -46,13 +49,16 @@ func TestCgroupStats(t *testing.T) {
 		files      map[string]string
 	}{
 		{"version 1", "total_inactive_file", map[string]string{
-			"proc/7/cgroup": "8:pids:/docker/a\n7:blkio:/docker/a\n4:memory:/docker/a\n2:cpu,cpuacct:/docker/a\n0::/x\n",
-			"sys/fs/cgroup/memory/docker/a/memory.stat":                              "cache 5\ntotal_inactive_file 4096\n",
-			"sys/fs/cgroup/memory/docker/a/memory.usage_in_bytes":                    "8192\n",
-			"sys/fs/cgroup/memory/docker/a/memory.limit_in_bytes":                    "65536\n",
-			"sys/fs/cgroup/cpuacct/docker/a/cpuacct.usage":                           "3000000\n",
-			"sys/fs/cgroup/pids/docker/a/pids.current":                               "3\n",
-			"sys/fs/cgroup/blkio/docker/a/blkio.throttle.io_service_bytes_recursive": "8:0 read 4096\n8:0 write 512\nTotal 4608\n",
+			"proc/7/cgroup": "8:pids:/docker/a\n7:blkio:/docker/a\n4:memory:/docker/a\n2:cpu,cpuacct:/docker/a\n" +
+				"0::/x\n",
+			"sys/fs/cgroup/memory/docker/a/memory.stat": "cache 5\ntotal_inactive_file " +
+				"4096\n",
+			"sys/fs/cgroup/memory/docker/a/memory.usage_in_bytes": "8192\n",
+			"sys/fs/cgroup/memory/docker/a/memory.limit_in_bytes": "65536\n",
+			"sys/fs/cgroup/cpuacct/docker/a/cpuacct.usage":        "3000000\n",
+			"sys/fs/cgroup/pids/docker/a/pids.current":            "3\n",
+			"sys/fs/cgroup/blkio/docker/a/blkio.throttle.io_service_bytes_recursive": "8:0 read 4096\n8:0 write 512\n" +
+				"Total 4608\n",
 		}},
 		{"version 2", "inactive_file", map[string]string{
 			"proc/7/cgroup":                       "0::/user/a\n",

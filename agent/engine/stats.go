@@ -181,7 +181,8 @@ func topOf(all []process) *container.TopResponse {
 		uid := usage.Table(machineRoot, "proc", p.pid, "status")["Uid"]
 		args := strings.ReplaceAll(usage.Text(machineRoot, "proc", p.pid, "cmdline"), "\x00", " ")
 		command := cmp.Or(strings.TrimSpace(args), "["+p.Name+"]")
-		out.Processes = append(out.Processes, []string{fmt.Sprint(uid), p.pid, fmt.Sprint(p.Parent), tty, used, command})
+		out.Processes = append(out.Processes,
+			[]string{fmt.Sprint(uid), p.pid, fmt.Sprint(p.Parent), tty, used, command})
 	}
 	return out
 }

@@ -38,9 +38,11 @@ func TestAwaitLeader(t *testing.T) {
 		leader  string
 		refused bool
 	}{
-		"nobody":             {of: map[string][]error{self: {rpc.NotLeader("gone")}}},
-		"named by another":   {of: map[string][]error{"a": {rpc.NotLeader("b")}, "b": {nil}}, leader: "b"},
-		"being elected":      {of: map[string][]error{"a": {rpc.NotLeader("gone"), rpc.NotLeader(""), nil}}, leader: "a"},
+		"nobody":           {of: map[string][]error{self: {rpc.NotLeader("gone")}}},
+		"named by another": {of: map[string][]error{"a": {rpc.NotLeader("b")}, "b": {nil}}, leader: "b"},
+		"being elected": {
+			of: map[string][]error{"a": {rpc.NotLeader("gone"), rpc.NotLeader(""), nil}}, leader: "a",
+		},
 		"without a majority": {of: map[string][]error{"a": {rpc.ErrUnavailable, nil}}, leader: "a"},
 		"no manager there":   {of: map[string][]error{"a": {rpc.ErrForbidden}}, refused: true},
 	} {
@@ -53,7 +55,8 @@ func TestAwaitLeader(t *testing.T) {
 		})
 	}
 	others := &answers{of: map[string][]error{"a": {rpc.NotLeader("")}}}
-	if f := (Client{others, []string{"a"}}).AwaitLeader(t.Context(), self, time.Millisecond); f.Leader != "" || !f.others {
+	if f := (Client{others, []string{"a"}}).AwaitLeader(t.Context(), self, time.Millisecond); f.Leader != "" ||
+		!f.others {
 		t.Errorf("too few for a leader: %+v", f)
 	}
 }

@@ -196,7 +196,8 @@ func (c *Cluster) raiseLevel(ctx context.Context) (again bool) {
 	err := c.commit(ctx, state.Op{Action: state.Update, Object: next, Expected: old.Modified})
 	switch {
 	case err == nil:
-		c.log.Info("all nodes run a program that knows the swarm's next level: older programs are refused from now on", "level", known)
+		c.log.Info("all nodes run a program that knows the swarm's next level: older programs are refused from now on",
+			"level", known)
 	case !errors.Is(err, state.ErrSequence) && ctx.Err() == nil:
 		c.log.Warn("raise the swarm's level", "err", err)
 	}

@@ -36,11 +36,21 @@ func TestDemotionHalfWay(t *testing.T) {
 		out    bool // of raft already
 		want   []string
 	}{
-		"marked":                         {func(n *state.Node) { n.Spec.Role, n.Former = works, true }, false, []string{"node1", "node2"}},
-		"out of raft":                    {func(n *state.Node) { n.Spec.Role, n.Former = works, true }, true, []string{"node1", "node2"}},
-		"marked, and wanted again":       {func(n *state.Node) { n.Former = true }, false, []string{"node1", "node2", "node3"}},
-		"out of raft, and wanted again":  {func(n *state.Node) { n.Former = true }, true, []string{"node1", "node2", "node3"}},
-		"promoted, and not wanted again": {func(n *state.Node) { n.Spec.Role = works }, false, []string{"node1", "node2"}},
+		"marked": {
+			func(n *state.Node) { n.Spec.Role, n.Former = works, true }, false, []string{"node1", "node2"},
+		},
+		"out of raft": {
+			func(n *state.Node) { n.Spec.Role, n.Former = works, true }, true, []string{"node1", "node2"},
+		},
+		"marked, and wanted again": {
+			func(n *state.Node) { n.Former = true }, false, []string{"node1", "node2", "node3"},
+		},
+		"out of raft, and wanted again": {
+			func(n *state.Node) { n.Former = true }, true, []string{"node1", "node2", "node3"},
+		},
+		"promoted, and not wanted again": {
+			func(n *state.Node) { n.Spec.Role = works }, false, []string{"node1", "node2"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -53,14 +63,16 @@ func TestDemotionHalfWay(t *testing.T) {
 					return errors.New("nobody leads")
 				}
 				if at.out {
-					if err := m.raft.RemoveManager(t.Context(), "node3"); err != nil && !errors.Is(err, raft.ErrLastManager) {
+					if err := m.raft.RemoveManager(t.Context(), "node3"); err != nil &&
+						!errors.Is(err, raft.ErrLastManager) {
 						return err
 					}
 				}
 				old := m.store.View().Node("node3")
 				n := old.Clone()
 				at.change(n)
-				_, err := m.raft.Propose(t.Context(), state.Batch{Ops: []state.Op{{Action: state.Update, Object: n, Expected: old.Modified}}})
+				_, err := m.raft.Propose(t.Context(),
+					state.Batch{Ops: []state.Op{{Action: state.Update, Object: n, Expected: old.Modified}}})
 				return err
 			})
 			c.managed(at.want...)

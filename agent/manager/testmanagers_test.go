@@ -53,7 +53,8 @@ func newTestManagers(t *testing.T, n int) *testManagers {
 	batch := state.Batch{Time: time.Now(), Ops: []state.Op{{Action: state.Create, Object: &state.Cluster{ID: "swarm"}}}}
 	for i := range n {
 		w := &testManager{
-			testManagers: c, id: fmt.Sprintf("node%d", i+1), addr: fmt.Sprintf("10.99.0.%d:2377", i+1), dir: filepath.Join(dir, fmt.Sprint(i)),
+			testManagers: c, id: fmt.Sprintf("node%d", i+1), addr: fmt.Sprintf("10.99.0.%d:2377", i+1),
+			dir:    filepath.Join(dir, fmt.Sprint(i)),
 			sealer: rafttest.NewSealer(), first: i == 0, manages: i == 0,
 		}
 		c.nodes = append(c.nodes, w)
@@ -62,7 +63,8 @@ func newTestManagers(t *testing.T, n int) *testManagers {
 			role = swarm.NodeRoleManager
 		}
 		batch.Ops = append(batch.Ops, state.Op{Action: state.Create, Object: &state.Node{
-			ID: w.id, Role: role, Spec: swarm.NodeSpec{Role: role}, Status: swarm.NodeStatus{State: swarm.NodeStateReady},
+			ID: w.id, Role: role, Spec: swarm.NodeSpec{Role: role},
+			Status: swarm.NodeStatus{State: swarm.NodeStateReady},
 		}})
 	}
 	t.Cleanup(func() {
@@ -183,7 +185,8 @@ func (w *testManager) newRun() (Instance, error) {
 	store := state.New()
 	me := &Cluster{nodeID: w.id, store: store, log: slog.New(slog.DiscardHandler)}
 	r, err := raft.New(raft.Config{
-		NodeID: w.id, Addr: w.addr, Dir: w.dir, Store: store, Stream: w.net.ListenAs(w.id, w.addr), Sealer: w.sealer, Bootstrap: w.first,
+		NodeID: w.id, Addr: w.addr, Dir: w.dir, Store: store, Stream: w.net.ListenAs(w.id, w.addr), Sealer: w.sealer,
+		Bootstrap:        w.first,
 		HeartbeatTimeout: w.timeout, ElectionTimeout: w.timeout, Locate: me.locate, Logger: me.log,
 	})
 	w.first, me.raft = false, r

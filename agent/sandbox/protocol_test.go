@@ -124,8 +124,14 @@ func TestParseSocket(t *testing.T) {
 		name, line, want string
 	}{
 		{"established", "  0: 0510000A:0050 0610000A:9C40 01 0:0", "10.0.16.5:80 10.0.16.6:40000"},
-		{"mapped", "  0: 0000000000000000FFFF00000510000A:0050 0000000000000000FFFF00000610000A:9C40 08 0:0", "10.0.16.5:80 10.0.16.6:40000"},
-		{"v6", "  0: 000000FD000000000000000005000000:0050 000000FD000000000000000006000000:9C40 01 0:0", "[fd00::5]:80 [fd00::6]:40000"},
+		{
+			"mapped", "  0: 0000000000000000FFFF00000510000A:0050 0000000000000000FFFF00000610000A:9C40 08 0:0",
+			"10.0.16.5:80 10.0.16.6:40000",
+		},
+		{
+			"v6", "  0: 000000FD000000000000000005000000:0050 000000FD000000000000000006000000:9C40 01 0:0",
+			"[fd00::5]:80 [fd00::6]:40000",
+		},
 		{"listening", "  0: 0510000A:0050 00000000:0000 0A 0:0", ""},
 		{"loopback", "  0: 0B00007F:0035 0100007F:9C40 01 0:0", ""},
 		{"title", "  sl  local_address rem_address   st", ""},
@@ -167,13 +173,19 @@ func TestSpecValidate(t *testing.T) {
 		{"name", func(s *Spec) { s.Devices[0].Name = "../x" }, "not usable"},
 		{"loopback name", func(s *Spec) { s.Devices[0].Name = "lo" }, "not usable"},
 		{"no address", func(s *Spec) { s.Devices[0].Addrs = nil }, "0 addresses"},
-		{"loopback address", func(s *Spec) { s.Devices[0].Addrs[0] = netip.MustParsePrefix("127.0.0.1/8") }, "not usable"},
+		{
+			"loopback address", func(s *Spec) { s.Devices[0].Addrs[0] = netip.MustParsePrefix("127.0.0.1/8") },
+			"not usable",
+		},
 		{"small MTU", func(s *Spec) { s.Devices[0].MTU = 100 }, "MTU 100"},
 		{"small MTU for IPv6", func(s *Spec) {
 			s.Devices[0].MTU = 1000
 			s.Devices[0].Addrs = append(s.Devices[0].Addrs, netip.MustParsePrefix("fd00::1/64"))
 		}, "MTU 1000"},
-		{"foreign gateway", func(s *Spec) { s.Devices[0].Gateways[0] = netip.MustParseAddr("10.0.17.1") }, "none of its subnets"},
+		{
+			"foreign gateway", func(s *Spec) { s.Devices[0].Gateways[0] = netip.MustParseAddr("10.0.17.1") },
+			"none of its subnets",
+		},
 		{"too many", func(s *Spec) { s.Devices = make([]DeviceSpec, maxDevices+1) }, "at most 64"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -41,7 +41,9 @@ func TestErrorsHavePlaces(t *testing.T) {
 		"open bracket":    {service + "    command: [a\n", []string{"4: invalid YAML: …bracket"}},
 		"colon in a text": {service + "    command: echo a: b", []string{"4: invalid YAML: …quotes"}},
 		"tab":             {service + "\tuser: y", []string{"4: invalid YAML: …tabs"}},
-		"no-break space":  {"services:\n  a:\u00a0\n    image: x", []string{"2: invalid YAML: there is a no-break space"}},
+		"no-break space": {
+			"services:\n  a:\u00a0\n    image: x", []string{"2: invalid YAML: there is a no-break space"},
+		},
 		"no-break in a value": {
 			"services:\n  a:\n    image:\u00a0x",
 			[]string{"2: services.a must be a mapping: it has a no-break space"},

@@ -25,9 +25,11 @@ func TestSharedWriters(t *testing.T) {
 		tasks [2]string // SERVICE NODE SOURCE [ro|label|ended|SUBPATH]
 		want  string
 	}{
-		"one volume":        {[2]string{"a gvisor v", "b gvisor v"}, "a, b can write to volume v at"},
-		"two replicas":      {[2]string{"a gvisor v", "a gvisor v"}, "tasks of a can write to volume v"},
-		"nested folders":    {[2]string{"a gvisor /srv/db/", "b gvisor /srv"}, "a, b can write to directory /srv/db at"},
+		"one volume":   {[2]string{"a gvisor v", "b gvisor v"}, "a, b can write to volume v at"},
+		"two replicas": {[2]string{"a gvisor v", "a gvisor v"}, "tasks of a can write to volume v"},
+		"nested folders": {
+			[2]string{"a gvisor /srv/db/", "b gvisor /srv"}, "a, b can write to directory /srv/db at",
+		},
 		"the root":          {[2]string{"a gvisor /", "b gvisor /srv"}, "directory /srv at"},
 		"a subpath":         {[2]string{"a gvisor v", "b gvisor v x"}, "volume v/x at"},
 		"one by its label":  {[2]string{"a native v label", "b native v"}, "on native"},

@@ -20,8 +20,8 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// TestScripts runs testdata/script: command lines, the requests that they send to the node (a nodetest.Node that answers
-// from the script's api folder), and their output.
+// TestScripts runs testdata/script: command lines, the requests that they send to the node (a nodetest.Node that
+// answers from the script's api folder), and their output.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	skiptest.Program(t, "bash", "bash") // complete.txtar runs it

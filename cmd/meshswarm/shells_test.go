@@ -47,7 +47,8 @@ func TestShells(t *testing.T) {
 			}
 			defer os.RemoveAll(dir)
 			for name, text := range map[string]string{
-				"GET/services.json":               `[{"ID": "a", "Spec": {"Name": "storefront"}}, {"ID": "b", "Spec": {"Name": "web"}}]`,
+				"GET/services.json": `[{"ID": "a", "Spec": {"Name": "storefront"}}, {"ID": "b", ` +
+					`"Spec": {"Name": "web"}}]`,
 				"DELETE/services/storefront.json": "{}",
 			} {
 				file := filepath.Join(dir, "api", name)

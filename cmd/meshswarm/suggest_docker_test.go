@@ -10,9 +10,10 @@ import (
 )
 
 // dockers are the commands of docker and of docker compose.
-const dockers = `attach build builder buildx commit compose config container context cp create diff events exec export history image images
-import info inspect kill load login logout logs manifest network node pause plugin port ps pull push rename restart rm rmi run save scale
-search secret service stack start stats status stop swarm system tag top trust unpause update version volume wait init join`
+const dockers = `attach build builder buildx commit compose config container context cp create diff events exec export
+history image images import info inspect kill load login logout logs manifest network node pause plugin port ps pull
+push rename restart rm rmi run save scale search secret service stack start stats status stop swarm system tag top
+trust unpause update version volume wait init join`
 
 // TestCommandHints: every command of docker and of docker compose either works or has a hint.
 func TestCommandHints(t *testing.T) {
@@ -56,7 +57,8 @@ func TestFlagHints(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), does) {
 				t.Errorf("%s %s: %v", path, flag, err)
 			}
-			name, isFlag := strings.CutPrefix(strings.FieldsFunc(does, func(r rune) bool { return r == ' ' || r == ',' })[0], "--")
+			name, isFlag := strings.CutPrefix(strings.FieldsFunc(does,
+				func(r rune) bool { return r == ' ' || r == ',' })[0], "--")
 			if !isFlag {
 				continue
 			}

@@ -21,7 +21,8 @@ import (
 func TestOverTCP(t *testing.T) {
 	dir := t.TempDir()
 	for name, answer := range map[string]string{
-		"services/web":                   `{"ID":"s1","Spec":{"Name":"web","TaskTemplate":{"ContainerSpec":{"TTY":true}}}}`,
+		"services/web": `{"ID":"s1","Spec":{"Name":"web",` +
+			`"TaskTemplate":{"ContainerSpec":{"TTY":true}}}}`,
 		"services/s1/logs":               "hello",
 		"tasks":                          `[{"ID":"t1","Slot":1,"Status":{"State":"running"}}]`,
 		"meshswarm/services/web/explain": `{"Service":"web","Mode":"replicated","Summary":"fine"}`,

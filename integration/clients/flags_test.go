@@ -41,7 +41,8 @@ var containerFlags = []serviceFlag{
 	{`--stop-grace-period 3s`, `--stop-grace-period 2s`, `{{.Config.StopTimeout}}`, `3`, `2`},
 	{`--health-cmd true --health-interval 1s --health-timeout 20s --health-retries 4 --health-start-period 3s`,
 		`--no-healthcheck`, `{{json .Config.Healthcheck}}`,
-		`{"Test":["CMD-SHELL","true"],"Interval":1000000000,"Timeout":20000000000,"StartPeriod":3000000000,"Retries":4}`, `{"Test":["NONE"]}`},
+		`{"Test":["CMD-SHELL","true"],"Interval":1000000000,"Timeout":20000000000,"StartPeriod":3000000000,` +
+			`"Retries":4}`, `{"Test":["NONE"]}`},
 	{`--group 2000`, `--group-add 2001 --group-rm 2000`, `{{json .HostConfig.GroupAdd}}`, `["2000"]`, `["2001"]`},
 	{`--cap-add net_raw --cap-drop CHOWN`, `--cap-add SYS_NICE`,
 		`{{json .HostConfig.CapAdd}}{{json .HostConfig.CapDrop}}`, `["CAP_NET_RAW"]["CAP_CHOWN"]`,
@@ -56,9 +57,12 @@ var containerFlags = []serviceFlag{
 		`500000000 67108864 50`, `600000000 68157440 51`},
 	{`--log-driver json-file --log-opt max-size=1m`, `--log-driver local --log-opt max-size=2m`,
 		`{{.HostConfig.LogConfig.Type}} {{index .HostConfig.LogConfig.Config "max-size"}}`, `json-file 1m`, `local 2m`},
-	{`--mount type=tmpfs,target=/scratch,tmpfs-size=1m,tmpfs-mode=1770 --mount type=bind,source=DIR,target=/{{.Service.Name}},readonly --mount type=volume,target=/data,volume-nocopy`,
+	{`--mount type=tmpfs,target=/scratch,tmpfs-size=1m,tmpfs-mode=1770 --mount type=bind,source=DIR,` +
+		`target=/{{.Service.Name}},readonly --mount type=volume,target=/data,volume-nocopy`,
 		`--mount-add type=tmpfs,target=/more,tmpfs-size=2m --mount-rm /data`,
-		`{{range .HostConfig.Mounts}}{{if or (eq .Type "tmpfs") (eq .Type "volume") (eq .Source "DIR")}}{{.Type}} {{.Target}} {{.ReadOnly}}{{with .TmpfsOptions}} {{.SizeBytes}}{{end}}{{with .VolumeOptions}} {{.NoCopy}}{{end}};{{end}}{{end}}`,
+		`{{range .HostConfig.Mounts}}{{if or (eq .Type "tmpfs") (eq .Type "volume") (eq .Source "DIR")}}{{.Type}} ` +
+			`{{.Target}} {{.ReadOnly}}{{with .TmpfsOptions}} {{.SizeBytes}}{{end}}{{with .VolumeOptions}} ` +
+			`{{.NoCopy}}{{end}};{{end}}{{end}}`,
 		`tmpfs /scratch false 1048576;bind /NAME true;volume /data false true;`,
 		`tmpfs /scratch false 1048576;bind /NAME true;tmpfs /more false 2097152;`},
 }
@@ -98,7 +102,8 @@ var specFlags = []serviceFlag{
 		`{{with .Spec.TaskTemplate.Resources.Reservations}}{{.NanoCPUs}} {{.MemoryBytes}}{{end}}`, `10000000 5242880`,
 		`20000000 6291456`},
 	{`--generic-resource gpu=1`, `--generic-resource-add lamp=2 --generic-resource-rm gpu`,
-		`{{range .Spec.TaskTemplate.Resources.Reservations.GenericResources}}{{.DiscreteResourceSpec.Kind}}={{.DiscreteResourceSpec.Value}}{{end}}`, `gpu=1`, `lamp=2`},
+		`{{range .Spec.TaskTemplate.Resources.Reservations.GenericResources}}` +
+			`{{.DiscreteResourceSpec.Kind}}={{.DiscreteResourceSpec.Value}}{{end}}`, `gpu=1`, `lamp=2`},
 	{`--dns 192.0.2.53`, `--dns-add 192.0.2.54 --dns-rm 192.0.2.53`,
 		`{{json .Spec.TaskTemplate.ContainerSpec.DNSConfig.Nameservers}}`, `["192.0.2.53"]`, `["192.0.2.54"]`},
 	{`--restart-condition on-failure --restart-delay 1s --restart-max-attempts 3 --restart-window 1m`,
@@ -106,17 +111,26 @@ var specFlags = []serviceFlag{
 		`{{json .Spec.TaskTemplate.RestartPolicy}}`,
 		`{"Condition":"on-failure","Delay":1000000000,"MaxAttempts":3,"Window":60000000000}`,
 		`{"Condition":"any","Delay":2000000000,"MaxAttempts":4,"Window":120000000000}`},
-	{`--update-parallelism 2 --update-delay 1ms --update-monitor 10ms --update-failure-action continue --update-max-failure-ratio 0.5 --update-order stop-first`,
-		`--update-parallelism 3 --update-delay 2ms --update-monitor 11ms --update-failure-action rollback --update-max-failure-ratio 0.25 --update-order start-first`, `{{json .Spec.UpdateConfig}}`,
-		`{"Parallelism":2,"Delay":1000000,"FailureAction":"continue","Monitor":10000000,"MaxFailureRatio":0.5,"Order":"stop-first"}`,
-		`{"Parallelism":3,"Delay":2000000,"FailureAction":"rollback","Monitor":11000000,"MaxFailureRatio":0.25,"Order":"start-first"}`},
-	{`--rollback-parallelism 2 --rollback-delay 1ms --rollback-monitor 10ms --rollback-failure-action continue --rollback-max-failure-ratio 0.5 --rollback-order start-first`,
-		`--rollback-parallelism 3 --rollback-delay 2ms --rollback-monitor 11ms --rollback-failure-action pause --rollback-max-failure-ratio 0.25 --rollback-order stop-first`, `{{json .Spec.RollbackConfig}}`,
-		`{"Parallelism":2,"Delay":1000000,"FailureAction":"continue","Monitor":10000000,"MaxFailureRatio":0.5,"Order":"start-first"}`,
-		`{"Parallelism":3,"Delay":2000000,"FailureAction":"pause","Monitor":11000000,"MaxFailureRatio":0.25,"Order":"stop-first"}`},
+	{`--update-parallelism 2 --update-delay 1ms --update-monitor 10ms --update-failure-action continue ` +
+		`--update-max-failure-ratio 0.5 --update-order stop-first`,
+		`--update-parallelism 3 --update-delay 2ms --update-monitor 11ms --update-failure-action rollback ` +
+			`--update-max-failure-ratio 0.25 --update-order start-first`, `{{json .Spec.UpdateConfig}}`,
+		`{"Parallelism":2,"Delay":1000000,"FailureAction":"continue","Monitor":10000000,"MaxFailureRatio":0.5,` +
+			`"Order":"stop-first"}`,
+		`{"Parallelism":3,"Delay":2000000,"FailureAction":"rollback","Monitor":11000000,"MaxFailureRatio":0.25,` +
+			`"Order":"start-first"}`},
+	{`--rollback-parallelism 2 --rollback-delay 1ms --rollback-monitor 10ms --rollback-failure-action continue ` +
+		`--rollback-max-failure-ratio 0.5 --rollback-order start-first`,
+		`--rollback-parallelism 3 --rollback-delay 2ms --rollback-monitor 11ms --rollback-failure-action pause ` +
+			`--rollback-max-failure-ratio 0.25 --rollback-order stop-first`, `{{json .Spec.RollbackConfig}}`,
+		`{"Parallelism":2,"Delay":1000000,"FailureAction":"continue","Monitor":10000000,"MaxFailureRatio":0.5,` +
+			`"Order":"start-first"}`,
+		`{"Parallelism":3,"Delay":2000000,"FailureAction":"pause","Monitor":11000000,"MaxFailureRatio":0.25,` +
+			`"Order":"stop-first"}`},
 	{`--endpoint-mode dnsrr --publish mode=host,target=80`,
 		`--publish-add mode=host,target=81,protocol=udp --publish-rm mode=host,target=80`,
-		`{{.Spec.EndpointSpec.Mode}}{{range .Spec.EndpointSpec.Ports}} {{.TargetPort}}/{{.Protocol}} {{.PublishMode}}{{end}}`, `dnsrr 80/tcp host`, `dnsrr 81/udp host`},
+		`{{.Spec.EndpointSpec.Mode}}{{range .Spec.EndpointSpec.Ports}} {{.TargetPort}}/{{.Protocol}} ` +
+			`{{.PublishMode}}{{end}}`, `dnsrr 80/tcp host`, `dnsrr 81/udp host`},
 	{`--network name=front,alias=face`, `--network-add back --network-rm front`,
 		`{{range .Spec.TaskTemplate.Networks}}{{json .Aliases}}{{end}}`, `["face"]`, `null`},
 	{`--no-resolve-image --with-registry-auth --quiet`,
@@ -288,7 +302,8 @@ func checkFlags(t *testing.T, l *lab.Lab, service string, inContainer []serviceF
 		got := strings.Split(kind.ask(all.String()), cut)
 		for i, f := range kind.flags {
 			if strings.Contains(f.at, "/proc/sys/net") && lab.UsesGVisor(t, l.Engine) {
-				t.Log("the built-in engine sets a network's sysctls, but in gVisor programs cannot read them: not tested")
+				t.Log("the built-in engine sets a network's sysctls, but in gVisor programs cannot read them: not " +
+					"tested")
 				continue
 			}
 			if i >= len(got) || !slices.Equal(parts(got[i]), parts(fill(want(f)))) {

@@ -50,7 +50,8 @@ func (n *Node) Attack(ctx context.Context) []Finding {
 		{"list the people who have access", n.get("/meshswarm/access")},
 		{"use its certificate at the port for people", n.asPerson},
 		{"join the quorum", func(ctx context.Context) (string, error) {
-			err := n.client.Call(ctx, n.target.Manager, rpc.PathQuorum, map[string]string{"addr": "127.0.0.66:2377"}, nil)
+			err := n.client.Call(ctx, n.target.Manager, rpc.PathQuorum, map[string]string{"addr": "127.0.0.66:2377"},
+				nil)
 			return "a seat", err
 		}},
 		{"remove the manager from the quorum", func(ctx context.Context) (string, error) {

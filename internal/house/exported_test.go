@@ -30,7 +30,8 @@ func TestReleasedNames(t *testing.T) {
 	}
 	releasedtest.Check(t, "names", names, nil)
 	if t.Failed() {
-		t.Log("A name that has moved or is renamed leaves an alias: type Old = New, or a function that calls the new one.")
+		t.Log("A name that has moved or is renamed leaves an alias: type Old = New, or a function that calls the new " +
+			"one.")
 	}
 }
 

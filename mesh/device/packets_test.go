@@ -157,7 +157,8 @@ func TestUpstream(t *testing.T) {
 			must(t, a.SetPrivateKey(keys[0].private))
 			route := addPeer(t, a, keys[1].public, 1, nil).route
 			must(t, a.Up())
-			must(t, b.IpcSet(fmt.Sprintf("private_key=%x\npublic_key=%x\nallowed_ip=1.0.0.1/32\nendpoint=127.0.0.1:%d\n",
+			must(t, b.IpcSet(fmt.Sprintf(
+				"private_key=%x\npublic_key=%x\nallowed_ip=1.0.0.1/32\nendpoint=127.0.0.1:%d\n",
 				keys[1].private[:], keys[0].public[:], a.Port())))
 			must(t, b.Up())
 			var port int

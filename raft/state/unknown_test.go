@@ -83,8 +83,10 @@ func TestUnknownFieldsStay(t *testing.T) {
 
 // A changed element keeps its unknown fields; those of a removed element are removed, too.
 func TestUnknownFieldsFollow(t *testing.T) {
-	const text = `{"ID":"s1","Spec":{"Name":"web","Color":"red","TaskTemplate":{"ContainerSpec":{"Image":"a","Speed":7,"Mounts":[
-		{"Target":"/a","Depth":1},{"Target":"/b","Depth":2},{"Target":"/c","Depth":3}]}},"EndpointSpec":{"Mode":"vip","Host":"::1"}}}`
+	const text = `{"ID":"s1","Spec":{"Name":"web","Color":"red",
+		"TaskTemplate":{"ContainerSpec":{"Image":"a","Speed":7,"Mounts":[
+		{"Target":"/a","Depth":1},{"Target":"/b","Depth":2},{"Target":"/c","Depth":3}]}},
+		"EndpointSpec":{"Mode":"vip","Host":"::1"}}}`
 	for _, tt := range []struct {
 		name   string
 		change func(*swarm.ServiceSpec)

@@ -322,7 +322,8 @@ func (t *tree) addMountPoints() error {
 		if _, ok := dir.children[path.Base(name)]; ok {
 			continue
 		}
-		if err := t.add(&tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: 0o644}, strings.NewReader("")); err != nil {
+		empty := &tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: 0o644}
+		if err := t.add(empty, strings.NewReader("")); err != nil {
 			return err
 		}
 	}

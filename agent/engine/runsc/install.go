@@ -14,8 +14,8 @@ import (
 // self is this process' own program, even if its file was replaced or deleted meanwhile.
 const self = "/proc/self/exe"
 
-// Install makes a folder in dir with this program under the names that gVisor needs, and returns the path of its command
-// line. Each build has a folder of its own: only the build that started a container understands its state.
+// Install makes a folder in dir with this program under the names that gVisor needs, and returns the path of its
+// command line. Each build has a folder of its own: only the build that started a container understands its state.
 func Install(dir string) (command string, err error) {
 	info, err := os.Stat(self)
 	if err != nil {

@@ -51,7 +51,8 @@ func TestAssignmentsOrder(t *testing.T) {
 		}
 	}
 	if len(r.saved.Tasks) != 1 || len(r.tasks) != 1 || len(r.peers) != 1 || len(r.tables.Networks) != 2 {
-		t.Errorf("saved %d tasks, told of %d tasks, %d peers, %d networks", len(r.saved.Tasks), len(r.tasks), len(r.peers), len(r.tables.Networks))
+		t.Errorf("saved %d tasks, told of %d tasks, %d peers, %d networks", len(r.saved.Tasks), len(r.tasks),
+			len(r.peers), len(r.tables.Networks))
 	}
 	select {
 	case <-r.synced:

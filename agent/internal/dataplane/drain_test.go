@@ -64,7 +64,8 @@ func (d *drained) drainer() drainer {
 
 func drainedTask() state.AssignedTask {
 	t := state.AssignedTask{Task: state.Task{ID: "t", Networks: []state.Attachment{
-		{Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.1.2/24")}}, {Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.2.2/24")}},
+		{Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.1.2/24")}},
+		{Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.2.2/24")}},
 	}}}
 	t.Task.Modified = 7
 	return t
@@ -98,7 +99,8 @@ func TestDrain(t *testing.T) {
 					looks++
 				}
 			}
-			if looks != tt.want || d.asked[0] != "known" || !slices.Contains(d.asked, "udp") || slices.Contains(d.asked, "tcp") != (tt.err != nil) {
+			if looks != tt.want || d.asked[0] != "known" || !slices.Contains(d.asked, "udp") ||
+				slices.Contains(d.asked, "tcp") != (tt.err != nil) {
 				t.Errorf("asked %v, want %d looks", d.asked, tt.want)
 			}
 		})

@@ -45,7 +45,8 @@ func FuzzAssignments(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(seed)
-	f.Add([]byte(`{"Networks":{"a":{"Subnets":["10.0.0.0/24"]}},"Endpoints":{"x":{"TaskID":"x","Addrs":{"a":["::"]}}},"Nodes":{"n2":{"Mesh":{"PublicKey":"","Endpoint":"1.2.3.4:0"}}}}`))
+	f.Add([]byte(`{"Networks":{"a":{"Subnets":["10.0.0.0/24"]}},"Endpoints":{"x":{"TaskID":"x",` +
+		`"Addrs":{"a":["::"]}}},"Nodes":{"n2":{"Mesh":{"PublicKey":"","Endpoint":"1.2.3.4:0"}}}}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, datadir.Assignments), data, 0o600); err != nil {

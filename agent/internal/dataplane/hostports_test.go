@@ -34,7 +34,11 @@ func TestHostPortsArePermitted(t *testing.T) {
 	one := state.AssignedTask{
 		Spec: swarm.TaskSpec{NetworkAttachmentSpec: &swarm.NetworkAttachmentSpec{}, ContainerSpec: &swarm.ContainerSpec{
 			Labels: map[string]string{state.LabelPublish + "5432/udp": "192.0.2.7"}}},
-		EndpointSpec: &swarm.EndpointSpec{Ports: []swarm.PortConfig{{PublishedPort: 5432, Protocol: "udp", PublishMode: swarm.PortConfigPublishModeHost}}},
+		EndpointSpec: &swarm.EndpointSpec{
+			Ports: []swarm.PortConfig{
+				{PublishedPort: 5432, Protocol: "udp", PublishMode: swarm.PortConfigPublishModeHost},
+			},
+		},
 	}
 	if err := h.Permit(t.Context(), one); err == nil || !strings.Contains(err.Error(), "no address 192.0.2.7") {
 		t.Errorf("a container that is run by hand: %v", err)
@@ -49,15 +53,22 @@ func TestHostPortsArePermitted(t *testing.T) {
 		{"free", []swarm.PortConfig{{PublishedPort: 81, PublishMode: swarm.PortConfigPublishModeHost}}, ""},
 		{"a container's", []swarm.PortConfig{{PublishedPort: 80, PublishMode: swarm.PortConfigPublishModeHost}},
 			"host-mode port 80: address already in use by docker-proxy (pid 7) for container old-web"},
-		{"a program's", []swarm.PortConfig{{PublishedPort: 53, Protocol: "udp", PublishMode: swarm.PortConfigPublishModeHost}},
+		{"a program's", []swarm.PortConfig{
+			{PublishedPort: 53, Protocol: "udp", PublishMode: swarm.PortConfigPublishModeHost},
+		},
 			"host-mode port 80: address already in use by docker-proxy (pid 7)"},
-		{"an address's", []swarm.PortConfig{{PublishedPort: 5432, Protocol: "udp", PublishMode: swarm.PortConfigPublishModeHost}},
+		{"an address's", []swarm.PortConfig{
+			{PublishedPort: 5432, Protocol: "udp", PublishMode: swarm.PortConfigPublishModeHost},
+		},
 			"host-mode port 5432: this host has no address 192.0.2.1 to publish on"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			got := ""
 			labels := map[string]string{state.LabelPublish + "5432/udp": "192.0.2.1"}
-			if err := h.Permit(t.Context(), state.AssignedTask{ServiceLabels: labels, EndpointSpec: &swarm.EndpointSpec{Ports: tc.ports}}); err != nil {
+			if err := h.Permit(t.Context(),
+				state.AssignedTask{
+					ServiceLabels: labels, EndpointSpec: &swarm.EndpointSpec{Ports: tc.ports},
+				}); err != nil {
 				got = err.Error()
 			}
 			if got != tc.want {

@@ -31,30 +31,54 @@ func sample(t *testing.T) view {
 	if err != nil {
 		t.Fatal(err)
 	}
-	endpoint := func(id, service, node string, slot int, st state.EndpointState, addrs map[string][]netip.Addr) state.Endpoint {
-		return state.Endpoint{TaskID: id, ServiceID: service, NodeID: node, Slot: slot, Name: service + "." + id, State: st, Addrs: addrs}
+	endpoint := func(
+		id, service, node string, slot int, st state.EndpointState, addrs map[string][]netip.Addr,
+	) state.Endpoint {
+		return state.Endpoint{
+			TaskID: id, ServiceID: service, NodeID: node, Slot: slot, Name: service + "." + id, State: st, Addrs: addrs,
+		}
 	}
 	return view{self: "n1", Assignments: state.Assignments{
 		Networks: map[string]state.AssignedNetwork{
-			"in":  {ID: "in", Name: "ingress", Ingress: true, Subnets: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/20")}, Gateways: []netip.Addr{addr("10.0.0.1")}},
-			"app": {ID: "app", Name: "app", Subnets: []netip.Prefix{netip.MustParsePrefix("10.0.16.0/24")}, Gateways: []netip.Addr{addr("10.0.16.1")}},
+			"in": {
+				ID: "in", Name: "ingress", Ingress: true, Subnets: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/20")},
+				Gateways: []netip.Addr{addr("10.0.0.1")},
+			},
+			"app": {
+				ID: "app", Name: "app", Subnets: []netip.Prefix{netip.MustParsePrefix("10.0.16.0/24")},
+				Gateways: []netip.Addr{addr("10.0.16.1")},
+			},
 		},
 		Services: map[string]state.AssignedService{
-			"web": {ID: "web", Name: "Web", VIPs: map[string][]netip.Addr{"app": {addr("10.0.16.2")}}, Aliases: map[string][]string{"app": {"www"}},
-				Ports: []swarm.PortConfig{{Protocol: "tcp", PublishedPort: 8080, TargetPort: 80, PublishMode: "ingress"}}},
+			"web": {ID: "web", Name: "Web", VIPs: map[string][]netip.Addr{"app": {addr("10.0.16.2")}},
+				Aliases: map[string][]string{"app": {"www"}},
+				Ports: []swarm.PortConfig{
+					{Protocol: "tcp", PublishedPort: 8080, TargetPort: 80, PublishMode: "ingress"},
+				}},
 			"redis": {ID: "redis", Name: "redis", VIPs: map[string][]netip.Addr{"app": {addr("10.0.16.3")}}},
 		},
 		Endpoints: map[string]state.Endpoint{
-			"w1": endpoint("w1", "web", "n1", 1, state.EndpointServing, map[string][]netip.Addr{"app": {addr("10.0.16.10")}, "in": {addr("10.0.0.10")}}),
-			"w2": endpoint("w2", "web", "n2", 2, state.EndpointServing, map[string][]netip.Addr{"app": {addr("10.0.16.11")}, "in": {addr("10.0.0.11")}}),
-			"w3": endpoint("w3", "web", "n2", 3, state.EndpointUp, map[string][]netip.Addr{"app": {addr("10.0.16.12")}, "in": {addr("10.0.0.12")}}),
-			"r0": endpoint("r0", "redis", "n2", 1, state.EndpointDraining, map[string][]netip.Addr{"app": {addr("10.0.16.20")}}),
-			"r1": endpoint("r1", "redis", "n2", 1, state.EndpointServing, map[string][]netip.Addr{"app": {addr("10.0.16.21")}}),
-			"xx": endpoint("xx", "web", "n3", 9, state.EndpointServing, map[string][]netip.Addr{"app": {addr("10.0.16.99")}}),
+			"w1": endpoint("w1", "web", "n1", 1, state.EndpointServing,
+				map[string][]netip.Addr{"app": {addr("10.0.16.10")}, "in": {addr("10.0.0.10")}}),
+			"w2": endpoint("w2", "web", "n2", 2, state.EndpointServing,
+				map[string][]netip.Addr{"app": {addr("10.0.16.11")}, "in": {addr("10.0.0.11")}}),
+			"w3": endpoint("w3", "web", "n2", 3, state.EndpointUp,
+				map[string][]netip.Addr{"app": {addr("10.0.16.12")}, "in": {addr("10.0.0.12")}}),
+			"r0": endpoint("r0", "redis", "n2", 1, state.EndpointDraining,
+				map[string][]netip.Addr{"app": {addr("10.0.16.20")}}),
+			"r1": endpoint("r1", "redis", "n2", 1, state.EndpointServing,
+				map[string][]netip.Addr{"app": {addr("10.0.16.21")}}),
+			"xx": endpoint("xx", "web", "n3", 9, state.EndpointServing,
+				map[string][]netip.Addr{"app": {addr("10.0.16.99")}}),
 		},
 		Nodes: map[string]state.AssignedNode{
 			"n1": {ID: "n1", Mesh: state.MeshIdentity{Addr: addr("100.127.0.1")}},
-			"n2": {ID: "n2", Mesh: state.MeshIdentity{Addr: addr("100.127.0.2"), PublicKey: key.Public().String(), Endpoint: netip.MustParseAddrPort("192.0.2.2:4789")}},
+			"n2": {
+				ID: "n2", Mesh: state.MeshIdentity{
+					Addr: addr("100.127.0.2"), PublicKey: key.Public().String(),
+					Endpoint: netip.MustParseAddrPort("192.0.2.2:4789"),
+				},
+			},
 			"n3": {ID: "n3"}, // joined, has no mesh address yet: nothing can be sent to it
 		},
 	}}
@@ -66,10 +90,12 @@ func TestTablesPorts(t *testing.T) {
 	web.PublishAt = map[string][]netip.Addr{"8080/tcp": {addr("10.9.9.9")}}
 	v.Services["web"] = web
 	got := v.tables().Ports
-	want := []netstack.Port{{Protocol: "tcp", Port: 8080, Target: 80, Service: "Web", At: []netip.Addr{addr("10.9.9.9")}, Backends: []netstack.PortBackend{
-		{Addr: addr("10.0.0.10")},
-		{Addr: addr("10.0.0.11"), Node: addr("100.127.0.2")},
-	}}}
+	want := []netstack.Port{
+		{Protocol: "tcp", Port: 8080, Target: 80, Service: "Web", At: []netip.Addr{addr("10.9.9.9")},
+			Backends: []netstack.PortBackend{
+				{Addr: addr("10.0.0.10")},
+				{Addr: addr("10.0.0.11"), Node: addr("100.127.0.2")},
+			}}}
 	if d := cmp.Diff(want, got, cmpAddrs); d != "" {
 		t.Errorf("ports (-want +got):\n%s", d)
 	}
@@ -80,7 +106,8 @@ func TestTablesSingleNames(t *testing.T) {
 	v := sample(t)
 	v.Endpoints["one"] = state.Endpoint{
 		TaskID: "one", ServiceID: "one", NodeID: "n2", Name: "Shell", Hostname: "redis", State: state.EndpointServing,
-		Addrs: map[string][]netip.Addr{"app": {addr("10.0.16.30")}}, Aliases: map[string][]string{"app": {"tool", "www", "shell"}},
+		Addrs:   map[string][]netip.Addr{"app": {addr("10.0.16.30")}},
+		Aliases: map[string][]string{"app": {"tool", "www", "shell"}},
 	}
 	var names map[string][]netstack.Name
 	for _, n := range v.tables().Networks {
@@ -99,7 +126,9 @@ func TestTablesSingleNames(t *testing.T) {
 func TestTablesPortOfTwoFamilies(t *testing.T) {
 	v := sample(t)
 	e := v.Endpoints["w1"]
-	e.Addrs = map[string][]netip.Addr{"app": {addr("10.0.16.10"), addr("fd00::10")}, "in": {addr("10.0.0.10"), addr("fd01::10")}}
+	e.Addrs = map[string][]netip.Addr{
+		"app": {addr("10.0.16.10"), addr("fd00::10")}, "in": {addr("10.0.0.10"), addr("fd01::10")},
+	}
 	v.Endpoints["w1"] = e
 	want := netstack.PortBackend{Addr: addr("10.0.0.10"), Addr6: addr("fd01::10")}
 	if got := v.tables().Ports[0].Backends[0]; got != want {
@@ -110,14 +139,18 @@ func TestTablesPortOfTwoFamilies(t *testing.T) {
 func TestTablesHostPort(t *testing.T) {
 	v := sample(t)
 	v.Tasks = map[string]state.AssignedTask{"w1": {
-		Task: state.Task{ID: "w1", ServiceName: "Web"}, ServiceLabels: map[string]string{"meshswarm.publish.53/udp": "127.0.0.1"},
+		Task:          state.Task{ID: "w1", ServiceName: "Web"},
+		ServiceLabels: map[string]string{"meshswarm.publish.53/udp": "127.0.0.1"},
 		EndpointSpec: &swarm.EndpointSpec{Ports: []swarm.PortConfig{
 			{Protocol: "udp", PublishedPort: 53, TargetPort: 5353, PublishMode: "host"},
 			{Protocol: "tcp", PublishedPort: 8080, TargetPort: 80, PublishMode: "ingress"},
 		}},
 	}}
 	ports := v.tables().Ports
-	want := netstack.Port{Protocol: "udp", Port: 53, Target: 5353, Host: true, At: []netip.Addr{addr("127.0.0.1")}, Service: "Web", Backends: []netstack.PortBackend{{Addr: addr("10.0.0.10")}}}
+	want := netstack.Port{
+		Protocol: "udp", Port: 53, Target: 5353, Host: true, At: []netip.Addr{addr("127.0.0.1")}, Service: "Web",
+		Backends: []netstack.PortBackend{{Addr: addr("10.0.0.10")}},
+	}
 	if d := cmp.Diff(want, ports[len(ports)-1], cmpAddrs); d != "" || len(ports) != 2 {
 		t.Errorf("host port (-want +got), %d ports:\n%s", len(ports), d)
 	}
@@ -139,8 +172,14 @@ func TestTablesNetwork(t *testing.T) {
 		t.Errorf("%d endpoints, want 5: all of n1 and n2", n)
 	}
 	wantVIPs := []netstack.VIP{
-		{Addr: addr("10.0.16.3"), Service: "redis", Backends: []netstack.Backend{{Addr: addr("10.0.16.20"), Draining: true}, {Addr: addr("10.0.16.21")}}},
-		{Addr: addr("10.0.16.2"), Service: "Web", Backends: []netstack.Backend{{Addr: addr("10.0.16.10")}, {Addr: addr("10.0.16.11")}}},
+		{
+			Addr: addr("10.0.16.3"), Service: "redis",
+			Backends: []netstack.Backend{{Addr: addr("10.0.16.20"), Draining: true}, {Addr: addr("10.0.16.21")}},
+		},
+		{
+			Addr: addr("10.0.16.2"), Service: "Web",
+			Backends: []netstack.Backend{{Addr: addr("10.0.16.10")}, {Addr: addr("10.0.16.11")}},
+		},
 	}
 	if d := cmp.Diff(wantVIPs, app.VIPs, cmpAddrs); d != "" {
 		t.Errorf("VIPs (-want +got):\n%s", d)
@@ -210,20 +249,24 @@ func TestTablesRemovedService(t *testing.T) {
 	v := sample(t)
 	delete(v.Endpoints, "r1")
 	old := v.Services["redis"]
-	old.Removed, old.Stack, old.Name, old.Aliases = true, "shop", "shop_redis", map[string][]string{"app": {"redis", "cache"}}
+	old.Removed, old.Stack, old.Name, old.Aliases = true, "shop", "shop_redis",
+		map[string][]string{"app": {"redis", "cache"}}
 	v.Services["redis"] = old
 	if got := meaning(appOf(t, v).Names, "redis"); !slices.Equal(got, old.VIPs["app"]) {
 		t.Errorf("while its task stops it is at %v", got)
 	}
 	v.Services["next"] = state.AssignedService{
-		ID: "next", Name: "shop_redis", Stack: "shop", VIPs: map[string][]netip.Addr{"app": {addr("10.0.16.4")}}, Aliases: map[string][]string{"app": {"redis"}},
+		ID: "next", Name: "shop_redis", Stack: "shop", VIPs: map[string][]netip.Addr{"app": {addr("10.0.16.4")}},
+		Aliases: map[string][]string{"app": {"redis"}},
 	}
 	v.Services["other"] = state.AssignedService{
-		ID: "other", Name: "two_redis", Stack: "two", VIPs: map[string][]netip.Addr{"app": {addr("10.0.16.5")}}, Aliases: map[string][]string{"app": {"cache"}},
+		ID: "other", Name: "two_redis", Stack: "two", VIPs: map[string][]netip.Addr{"app": {addr("10.0.16.5")}},
+		Aliases: map[string][]string{"app": {"cache"}},
 	}
 	app := appOf(t, v)
 	for name, want := range map[string][]netip.Addr{
-		"shop_redis": {addr("10.0.16.4")}, "redis": {addr("10.0.16.4")}, "cache": {addr("10.0.16.5"), addr("10.0.16.3")},
+		"shop_redis": {addr("10.0.16.4")}, "redis": {addr("10.0.16.4")},
+		"cache": {addr("10.0.16.5"), addr("10.0.16.3")},
 	} {
 		if got := meaning(app.Names, name); !slices.Equal(got, want) {
 			t.Errorf("%s is at %v, want %v", name, got, want)
@@ -263,7 +306,9 @@ func TestPeers(t *testing.T) {
 		t.Fatalf("%d peers, want n2 only", len(peers))
 	}
 	var want []netip.Prefix
-	for _, a := range []string{"10.0.0.11", "10.0.0.12", "10.0.16.11", "10.0.16.12", "10.0.16.20", "10.0.16.21", "100.127.0.2"} {
+	for _, a := range []string{
+		"10.0.0.11", "10.0.0.12", "10.0.16.11", "10.0.16.12", "10.0.16.20", "10.0.16.21", "100.127.0.2",
+	} {
 		want = append(want, netip.PrefixFrom(addr(a), 32))
 	}
 	if d := cmp.Diff(want, peers[0].AllowedIPs, cmpAddrs); d != "" {

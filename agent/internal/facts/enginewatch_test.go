@@ -16,7 +16,8 @@ import (
 func TestEngineWatch(t *testing.T) {
 	bubbletest.Test(t, func(t *testing.T) {
 		s, err := config.NewSettings(config.Config{
-			DataDir: "/d", Socket: "/s", Flags: config.Flags{Hostname: "h", ListenAddr: "127.0.0.1", EngineTimeout: time.Minute},
+			DataDir: "/d", Socket: "/s",
+			Flags: config.Flags{Hostname: "h", ListenAddr: "127.0.0.1", EngineTimeout: time.Minute},
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -34,7 +34,9 @@ func TestFirstFacts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := swarm.NodeDescription{Hostname: "h", Resources: swarm.Resources{NanoCPUs: 1e9, GenericResources: []swarm.GenericResource{gpus(2)}}}
+	want := swarm.NodeDescription{
+		Hostname: "h", Resources: swarm.Resources{NanoCPUs: 1e9, GenericResources: []swarm.GenericResource{gpus(2)}},
+	}
 	want.Engine.Labels = map[string]string{"a": "b"}
 	for name, c := range map[string]struct {
 		sees error
@@ -78,7 +80,9 @@ func TestFirstFacts(t *testing.T) {
 
 // A node that can start no container says so until it can. It does not give up the tasks that run.
 func TestStartErrorIsReported(t *testing.T) {
-	s, err := config.NewSettings(config.Config{DataDir: "/d", Socket: "/s", Flags: config.Flags{Hostname: "h", ListenAddr: "127.0.0.1"}})
+	s, err := config.NewSettings(config.Config{
+		DataDir: "/d", Socket: "/s", Flags: config.Flags{Hostname: "h", ListenAddr: "127.0.0.1"},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

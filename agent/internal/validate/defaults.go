@@ -49,7 +49,8 @@ func normalize(in swarm.ServiceSpec) (swarm.ServiceSpec, error) {
 	}
 	s.Networks = nil //lint:ignore SA1019 see above
 	s.EndpointSpec = endpointDefaults(s.EndpointSpec, state.OwnNetworkOf(&s.TaskTemplate) == network.NetworkHost)
-	s.UpdateConfig, s.RollbackConfig = state.ShownUpdateConfig(s.UpdateConfig), state.ShownUpdateConfig(s.RollbackConfig)
+	s.UpdateConfig = state.ShownUpdateConfig(s.UpdateConfig)
+	s.RollbackConfig = state.ShownUpdateConfig(s.RollbackConfig)
 	return s, validateService(&s)
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/meshswarm/meshswarm/agent/secretdriver"
 )
 
-// Serve runs a plugin on a unix socket until the test ends. answer returns the status and the JSON value of an answer to a
-// request for a secret.
+// Serve runs a plugin on a unix socket until the test ends. answer returns the status and the JSON value of an answer
+// to a request for a secret.
 func Serve(t testing.TB, socket, implements string, answer func(secretdriver.Request) (int, any)) {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Dir(socket), 0o700); err != nil {

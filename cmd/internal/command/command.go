@@ -56,7 +56,9 @@ func UsageError(path, format string, args ...any) error {
 // App builds the tree of commands.
 func (p *Program) App() *cli.App {
 	cli.FlagStringer = flags.Help
-	cli.HelpFlag = &cli.BoolFlag{Name: "help", Aliases: []string{"h"}, Usage: "Show this help", DisableDefaultText: true}
+	cli.HelpFlag = &cli.BoolFlag{
+		Name: "help", Aliases: []string{"h"}, Usage: "Show this help", DisableDefaultText: true,
+	}
 	app := &cli.App{
 		Name:                  "meshswarm",
 		Usage:                 "Docker Swarm mode without privileges: one mesh, one network, any account",

@@ -26,7 +26,8 @@ func Command(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "completion", Usage: "Print the script with which a shell completes meshswarm's commands and names",
 		ArgsUsage: "bash|zsh|fish",
-		Description: `Commands, flags, and the names of services, nodes, networks, secrets and so on. To load it in every new shell:
+		Description: "Commands, flags, and the names of services, nodes, networks, secrets and so on. " +
+			`To load it in every new shell:
 
   bash   echo 'source <(meshswarm completion bash)' >> ~/.bashrc
   zsh    echo 'source <(meshswarm completion zsh)' >> ~/.zshrc      (after compinit)

@@ -26,7 +26,8 @@ func TestDoctorWithoutLeader(t *testing.T) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/_ping", func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Api-Version", "1.51") })
 	mux.HandleFunc("/v1.51/info", func(w http.ResponseWriter, _ *http.Request) {
-		w.Write([]byte(`{"Swarm":{"NodeID":"n1","NodeAddr":"192.0.2.1","LocalNodeState":"active","ControlAvailable":true,"Managers":2,"Nodes":2}}`))
+		w.Write([]byte(`{"Swarm":{"NodeID":"n1","NodeAddr":"192.0.2.1","LocalNodeState":"active",` +
+			`"ControlAvailable":true,"Managers":2,"Nodes":2}}`))
 	})
 	mux.HandleFunc("/v1.51/nodes", func(w http.ResponseWriter, r *http.Request) {
 		select {
@@ -203,9 +204,11 @@ func TestDoctorNamespaces(t *testing.T) {
 		sysctls map[string]int64
 		want    string
 	}{
-		"available":    {nil, map[string]int64{"kernel/apparmor_restrict_unprivileged_userns": 1}, ""},
-		"switched off": {os.ErrPermission, map[string]int64{"user/max_user_namespaces": 0}, "user.max_user_namespaces=15000"},
-		"Debian":       {os.ErrPermission, map[string]int64{"kernel/unprivileged_userns_clone": 0}, "userns_clone=1"},
+		"available": {nil, map[string]int64{"kernel/apparmor_restrict_unprivileged_userns": 1}, ""},
+		"switched off": {
+			os.ErrPermission, map[string]int64{"user/max_user_namespaces": 0}, "user.max_user_namespaces=15000",
+		},
+		"Debian": {os.ErrPermission, map[string]int64{"kernel/unprivileged_userns_clone": 0}, "userns_clone=1"},
 		"Ubuntu 24.04": {
 			userns.ErrNoRights, map[string]int64{"kernel/apparmor_restrict_unprivileged_userns": 1},
 			`profile meshswarm "/there/{meshswarm,.meshswarm.*}" flags=(unconfined) { userns, }`,

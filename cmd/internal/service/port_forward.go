@@ -24,8 +24,8 @@ func portForwardCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "port-forward", Usage: "Reach ports of a running task from here, without publishing them",
 		ArgsUsage: "SERVICE[.SLOT]|TASK [LOCAL:]PORT [[LOCAL:]PORT...]",
-		Description: `It runs until you interrupt it, and also reaches programs that only listen on the task's own localhost. When the
-task has ended, the next connection goes to another task of the service.`,
+		Description: "It runs until you interrupt it, and also reaches programs that only listen on the task's own " +
+			"localhost. When the\ntask has ended, the next connection goes to another task of the service.",
 		Flags: []cli.Flag{flags.String(&address, "address", "Address to listen at here")},
 		Action: p.OnNode(2, func(c *cli.Context, node *client.Client) error {
 			name := c.Args().First()

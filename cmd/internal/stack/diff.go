@@ -50,7 +50,8 @@ func specTree(s swarm.ServiceSpec, names map[string]string) map[string]any {
 	if s.Mode.Replicated != nil && s.Mode.Replicated.Replicas == nil {
 		s.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(uint64(1))}
 	}
-	s.UpdateConfig, s.RollbackConfig = state.ShownUpdateConfig(s.UpdateConfig), state.ShownUpdateConfig(s.RollbackConfig)
+	s.UpdateConfig = state.ShownUpdateConfig(s.UpdateConfig)
+	s.RollbackConfig = state.ShownUpdateConfig(s.RollbackConfig)
 	endpoint := command.ValueOf(s.EndpointSpec)
 	endpoint.Mode = cmp.Or(endpoint.Mode, swarm.ResolutionModeVIP)
 	endpoint.Ports = slices.Clone(endpoint.Ports)

@@ -101,11 +101,16 @@ func refused(t *testing.T, file string) error {
 
 // unwritable are refusals that no Compose file can cause.
 var unwritable = []string{
-	"ingress network cannot be attachable", "cannot downgrade network scope", "a swarm network by configuration", // Compose has no such keys
-	"must specify only one service mode", "service %s: %s", "unsupported runtime", "mismatched Runtime", "plugins do not run as services",
-	"a network attachment is no service", "a credential spec", "invalid argument for resource %s: a service reserves", "invalid generic resource: no amount",
-	"malformed", "ContainerSpec: an empty ulimit", "config %s: a config that is no file", "invalid seccomp mode", "a seccomp profile goes with", "invalid AppArmor mode",
-	"invalid mount config for type %q: field", "secret driver must", "secret %s: its driver", "meta: name must", "name must be provided",
+	// Compose has no such keys
+	"ingress network cannot be attachable", "cannot downgrade network scope", "a swarm network by configuration",
+	"must specify only one service mode", "service %s: %s", "unsupported runtime", "mismatched Runtime",
+	"plugins do not run as services",
+	"a network attachment is no service", "a credential spec", "invalid argument for resource %s: a service reserves",
+	"invalid generic resource: no amount",
+	"malformed", "ContainerSpec: an empty ulimit", "config %s: a config that is no file", "invalid seccomp mode",
+	"a seccomp profile goes with", "invalid AppArmor mode",
+	"invalid mount config for type %q: field", "secret driver must", "secret %s: its driver", "meta: name must",
+	"name must be provided",
 	"Maximum concurrent jobs is 0", "invalid tmpfs option %q: write each by itself",
 	"invalid volume mount source", "%s: %w",
 }
@@ -130,57 +135,166 @@ func TestRefusedBefore(t *testing.T) {
 		// Networks.
 		{"%s is a pre-defined network", "networks: {default: {name: host}}", "host is a pre-defined network"},
 		{"label com.docker.swarm.internal", `networks: {default: {labels: {com.docker.swarm.internal: "true"}}}`, ""},
-		{"invalid %s %q: must be between", `networks: {default: {driver_opts: {com.docker.network.driver.mtu: "10"}}}`, "must be between"},
+		{
+			"invalid %s %q: must be between",
+			`networks: {default: {driver_opts: {com.docker.network.driver.mtu: "10"}}}`, "must be between",
+		},
 		{"name must be valid as a DNS name component", "networks: {default: {name: a b}}", ""},
-		{"name must be 63 characters or fewer", "networks: {default: {name: longlonglonglonglonglonglonglonglonglonglonglonglonglonglonglong}}", ""},
+		{
+			"name must be 63 characters or fewer",
+			"networks: {default: {name: longlonglonglonglonglonglonglonglonglonglonglonglonglonglonglong}}", "",
+		},
 		{"a swarm network with driver %q", "networks: {default: {driver: macvlan}}", "driver macvlan"},
 		{"IPv4 cannot be disabled", "networks: {default: {enable_ipv4: false}}", ""},
 		{"invalid IPAM specified", "networks: {default: {ipam: {driver: dhcp}}}", ""},
-		{"ipam configuration: subnet %s does not contain the auxiliary", "networks: {default: {ipam: {config: [{subnet: 10.9.0.0/24, aux_addresses: {x: 10.8.0.1}}]}}}", "does not contain the auxiliary address x"},
-		{"ipam configuration: the auxiliary address", "networks: {default: {ipam: {config: [{subnet: 10.9.0.0/24, gateway: 10.9.0.1, aux_addresses: {x: 10.9.0.1}}]}}}", "is the gateway"},
-		{"ipam configuration: %d auxiliary addresses", `networks: {default: {ipam: {config: [{subnet: 10.9.0.0/16, aux_addresses: {` + manyOf("x%[1]d: 10.9.1.1", 1025) + `}}]}}}`, "1025 auxiliary addresses"},
-		{"ipam configuration: %d subnets", `networks: {default: {ipam: {config: [` + manyOf("{subnet: 10.%d.0.0/24}", 17) + `]}}}`, "17 subnets"},
-		{"the IPv6 subnet %s needs", `networks: {default: {ipam: {config: [{subnet: "fd00:9::/64"}]}}}`, "the IPv6 subnet fd00:9::/64 needs enable_ipv6: true"},
-		{"ipam configuration: subnets %s and %s overlap", "networks: {default: {ipam: {config: [{subnet: 10.9.0.0/24}, {subnet: 10.9.0.0/16}]}}}", "overlap"},
+		{
+			"ipam configuration: subnet %s does not contain the auxiliary",
+			"networks: {default: {ipam: {config: [{subnet: 10.9.0.0/24, aux_addresses: {x: 10.8.0.1}}]}}}",
+			"does not contain the auxiliary address x",
+		},
+		{
+			"ipam configuration: the auxiliary address",
+			"networks: {default: {ipam: {config: [{subnet: 10.9.0.0/24, gateway: 10.9.0.1, aux_addresses: {x: " +
+				"10.9.0.1}}]}}}", "is the gateway",
+		},
+		{
+			"ipam configuration: %d auxiliary addresses",
+			`networks: {default: {ipam: {config: [{subnet: 10.9.0.0/16, aux_addresses: {` + manyOf("x%[1]d: 10.9.1.1",
+				1025) + `}}]}}}`, "1025 auxiliary addresses",
+		},
+		{
+			"ipam configuration: %d subnets",
+			`networks: {default: {ipam: {config: [` + manyOf("{subnet: 10.%d.0.0/24}", 17) + `]}}}`, "17 subnets",
+		},
+		{
+			"the IPv6 subnet %s needs", `networks: {default: {ipam: {config: [{subnet: "fd00:9::/64"}]}}}`,
+			"the IPv6 subnet fd00:9::/64 needs enable_ipv6: true",
+		},
+		{
+			"ipam configuration: subnets %s and %s overlap",
+			"networks: {default: {ipam: {config: [{subnet: 10.9.0.0/24}, {subnet: 10.9.0.0/16}]}}}", "overlap",
+		},
 		{"ipam configuration: invalid subnet", "networks: {default: {ipam: {config: [{subnet: ten}]}}}", ""},
-		{"ipam configuration: subnet %s is too small", "networks: {default: {ipam: {config: [{subnet: 10.9.0.0/30}]}}}", "is too small"},
-		{"ipam configuration: subnet %s cannot be used", "networks: {default: {ipam: {config: [{subnet: 127.0.0.0/8}]}}}", "cannot be used for a network"},
-		{"ipam configuration: invalid range", "networks: {default: {ipam: {config: [{subnet: 10.9.0.0/24, ip_range: few}]}}}", ""},
-		{"ipam configuration: subnet %s does not contain range", "networks: {default: {ipam: {config: [{subnet: 10.9.0.0/24, ip_range: 10.8.0.0/25}]}}}", "does not contain range"},
-		{"ipam configuration: invalid gateway", "networks: {default: {ipam: {config: [{subnet: 10.9.0.0/24, gateway: door}]}}}", ""},
-		{"ipam configuration: subnet %s does not contain gateway", "networks: {default: {ipam: {config: [{subnet: 10.9.0.0/24, gateway: 10.8.0.1}]}}}", "does not contain gateway"},
+		{
+			"ipam configuration: subnet %s is too small",
+			"networks: {default: {ipam: {config: [{subnet: 10.9.0.0/30}]}}}", "is too small",
+		},
+		{
+			"ipam configuration: subnet %s cannot be used",
+			"networks: {default: {ipam: {config: [{subnet: 127.0.0.0/8}]}}}", "cannot be used for a network",
+		},
+		{
+			"ipam configuration: invalid range",
+			"networks: {default: {ipam: {config: [{subnet: 10.9.0.0/24, ip_range: few}]}}}", "",
+		},
+		{
+			"ipam configuration: subnet %s does not contain range",
+			"networks: {default: {ipam: {config: [{subnet: 10.9.0.0/24, ip_range: 10.8.0.0/25}]}}}",
+			"does not contain range",
+		},
+		{
+			"ipam configuration: invalid gateway",
+			"networks: {default: {ipam: {config: [{subnet: 10.9.0.0/24, gateway: door}]}}}", "",
+		},
+		{
+			"ipam configuration: subnet %s does not contain gateway",
+			"networks: {default: {ipam: {config: [{subnet: 10.9.0.0/24, gateway: 10.8.0.1}]}}}",
+			"does not contain gateway",
+		},
 		// Secrets, configs and cluster volumes.
 		{"invalid name, only %d", "secrets: {s: {name: a b, environment: FULL}}", "invalid name, only 64"},
 		{"%s data must be larger than 0", "secrets: {s: {environment: EMPTY}}", "variable EMPTY is empty"},
 		{"unrecognized template driver", "configs: {c: {content: x, template_driver: jinja}}", ""},
 		{"%s %s is not a template", `configs: {c: {content: "{{", template_driver: golang}}`, "is not a template"},
-		{"invalid name of a volume", "volumes: {v: {name: a b, driver: csi, x-cluster-spec: {access_mode: {mount_volume: {}}}}}", ""},
-		{"driver must be specified", "volumes: {v: {x-cluster-spec: {access_mode: {mount_volume: {}}}}}", "needs a CSI plugin"},
-		{"AccessMode must not be nil", "volumes: {v: {driver: csi, x-cluster-spec: {group: a}}}", "access_mode needs either"},
-		{"volume AccessMode must specify", "volumes: {v: {driver: csi, x-cluster-spec: {access_mode: {mount_volume: {}, block_volume: {}}}}}", "access_mode needs either"},
-		{"invalid group", `volumes: {v: {driver: csi, x-cluster-spec: {group: "group:a", access_mode: {mount_volume: {}}}}}`, ""},
-		{"invalid scope", "volumes: {v: {driver: csi, x-cluster-spec: {access_mode: {scope: all, mount_volume: {}}}}}", `scope "all"`},
-		{"invalid sharing", "volumes: {v: {driver: csi, x-cluster-spec: {access_mode: {sharing: some, mount_volume: {}}}}}", `sharing "some"`},
-		{"invalid capacity", "volumes: {v: {driver: csi, x-cluster-spec: {capacity_range: {required_bytes: 2G, limit_bytes: 1G}, access_mode: {mount_volume: {}}}}}", ""},
-		{"invalid availability", "volumes: {v: {driver: csi, x-cluster-spec: {availability: never, access_mode: {mount_volume: {}}}}}", `availability "never"`},
+		{
+			"invalid name of a volume",
+			"volumes: {v: {name: a b, driver: csi, x-cluster-spec: {access_mode: {mount_volume: {}}}}}", "",
+		},
+		{
+			"driver must be specified", "volumes: {v: {x-cluster-spec: {access_mode: {mount_volume: {}}}}}",
+			"needs a CSI plugin",
+		},
+		{
+			"AccessMode must not be nil", "volumes: {v: {driver: csi, x-cluster-spec: {group: a}}}",
+			"access_mode needs either",
+		},
+		{
+			"volume AccessMode must specify",
+			"volumes: {v: {driver: csi, x-cluster-spec: {access_mode: {mount_volume: {}, block_volume: {}}}}}",
+			"access_mode needs either",
+		},
+		{
+			"invalid group", `volumes: {v: {driver: csi, x-cluster-spec: {group: "group:a", access_mode: ` +
+				`{mount_volume: {}}}}}`, "",
+		},
+		{
+			"invalid scope", "volumes: {v: {driver: csi, x-cluster-spec: {access_mode: {scope: all, mount_volume: " +
+				"{}}}}}", `scope "all"`,
+		},
+		{
+			"invalid sharing", "volumes: {v: {driver: csi, x-cluster-spec: {access_mode: {sharing: some, " +
+				"mount_volume: {}}}}}", `sharing "some"`,
+		},
+		{
+			"invalid capacity", "volumes: {v: {driver: csi, x-cluster-spec: {capacity_range: {required_bytes: 2G, " +
+				"limit_bytes: 1G}, access_mode: {mount_volume: {}}}}}", "",
+		},
+		{
+			"invalid availability", "volumes: {v: {driver: csi, x-cluster-spec: {availability: never, access_mode: " +
+				"{mount_volume: {}}}}}", `availability "never"`,
+		},
 		// What is under deploy.
 		{"replicas-max-per-node can only", `    deploy: {mode: global, placement: {max_replicas_per_node: 1}}`, ""},
-		{"replicas-max-per-node must not be negative", `    deploy: {placement: {max_replicas_per_node: -1}}`, "max_replicas_per_node"},
-		{"Jobs may not have an update config", `    deploy: {mode: replicated-job, update_config: {order: stop-first}}`, ""},
-		{"Jobs may not have a rollback config", `    deploy: {mode: global-job, rollback_config: {order: stop-first}}`, ""},
+		{
+			"replicas-max-per-node must not be negative", `    deploy: {placement: {max_replicas_per_node: -1}}`,
+			"max_replicas_per_node",
+		},
+		{
+			"Jobs may not have an update config",
+			`    deploy: {mode: replicated-job, update_config: {order: stop-first}}`, "",
+		},
+		{
+			"Jobs may not have a rollback config",
+			`    deploy: {mode: global-job, rollback_config: {order: stop-first}}`, "",
+		},
 		{"RollbackConfig: a rollback that fails", `    deploy: {rollback_config: {failure_action: rollback}}`, ""},
 		{"unrecognized update failure action", `    deploy: {update_config: {failure_action: weep}}`, ""},
 		{"unrecognized update order", `    deploy: {update_config: {order: both-first}}`, "value must be one of"},
 		{"TaskSpec: %s-parallelism cannot", `    deploy: {update_config: {parallelism: -1}}`, "-1 overflows"},
 		{"TaskSpec: %s-delay cannot", `    deploy: {update_config: {delay: -1s}}`, "update-delay cannot be negative"},
-		{"TaskSpec: %s-monitor cannot", `    deploy: {rollback_config: {monitor: -1s}}`, "rollback-monitor cannot be negative"},
-		{"TaskSpec: %s-maxfailureratio cannot", `    deploy: {update_config: {max_failure_ratio: 2}}`, "update-maxfailureratio cannot be"},
-		{"%s order start-first cannot work", "    deploy: {mode: global, update_config: {order: start-first}}\n    ports: [{target: 80, published: 80, mode: host}]", "update order start-first cannot work"},
-		{"invalid label %s=%q: must be a duration of at least", `    deploy: {labels: {meshswarm.update.timeout: soon}}`, "must be a duration of at least"},
-		{`invalid label %s=%q: must be "auto"`, `    deploy: {labels: {meshswarm.rebalance: maybe}}`, `must be "auto" or "off"`},
-		{"invalid label %s=%q: only replicated", `    deploy: {mode: global, labels: {meshswarm.rebalance: auto}}`, "only replicated services"},
-		{"invalid label %s=%q: must be a duration such", `    deploy: {labels: {meshswarm.volumes.wait: ever}}`, "must be a duration such"},
-		{"invalid label %s=%q: %w", `    deploy: {labels: {meshswarm.publish.80/tcp: nowhere}}`, `meshswarm.publish.80/tcp="nowhere"`},
+		{
+			"TaskSpec: %s-monitor cannot", `    deploy: {rollback_config: {monitor: -1s}}`,
+			"rollback-monitor cannot be negative",
+		},
+		{
+			"TaskSpec: %s-maxfailureratio cannot", `    deploy: {update_config: {max_failure_ratio: 2}}`,
+			"update-maxfailureratio cannot be",
+		},
+		{
+			"%s order start-first cannot work",
+			"    deploy: {mode: global, update_config: {order: start-first}}\n    ports: [{target: 80, published: " +
+				"80, mode: host}]", "update order start-first cannot work",
+		},
+		{
+			"invalid label %s=%q: must be a duration of at least",
+			`    deploy: {labels: {meshswarm.update.timeout: soon}}`, "must be a duration of at least",
+		},
+		{
+			`invalid label %s=%q: must be "auto"`, `    deploy: {labels: {meshswarm.rebalance: maybe}}`,
+			`must be "auto" or "off"`,
+		},
+		{
+			"invalid label %s=%q: only replicated", `    deploy: {mode: global, labels: {meshswarm.rebalance: auto}}`,
+			"only replicated services",
+		},
+		{
+			"invalid label %s=%q: must be a duration such", `    deploy: {labels: {meshswarm.volumes.wait: ever}}`,
+			"must be a duration such",
+		},
+		{
+			"invalid label %s=%q: %w", `    deploy: {labels: {meshswarm.publish.80/tcp: nowhere}}`,
+			`meshswarm.publish.80/tcp="nowhere"`,
+		},
 		{"invalid label %w", `    deploy: {labels: {meshswarm.runtime: kata}}`, `must be "gvisor"`},
 		{"label %s is %q on the service",
 			"    labels: {meshswarm.owner: '1'}\n    deploy: {labels: {meshswarm.owner: '2'}}", "keep one of them"},
@@ -189,13 +303,31 @@ func TestRefusedBefore(t *testing.T) {
 		{"invalid pids limit", `    deploy: {resources: {limits: {pids: -1}}}`, ""},
 		{"invalid cpu value", `    deploy: {resources: {limits: {cpus: "0.0001"}}}`, ""},
 		{"invalid memory value", `    deploy: {resources: {reservations: {memory: 1k}}}`, ""},
-		{"invalid kind %q of a generic", `    deploy: {resources: {reservations: {generic_resources: [{discrete_resource_spec: {kind: A=B, value: 1}}]}}}`, `invalid kind "A=B"`},
-		{"invalid argument for resource %s: %d", `    deploy: {resources: {reservations: {generic_resources: [{discrete_resource_spec: {kind: GPU, value: -1}}]}}}`, "-1 must not be negative"},
-		{"generic resource %s is listed twice", `    deploy: {resources: {reservations: {generic_resources: [{discrete_resource_spec: {kind: GPU, value: 1}}, {discrete_resource_spec: {kind: gpu, value: 1}}]}}}`, "is listed twice"},
-		{"invalid RestartCondition", `    deploy: {restart_policy: {condition: sometimes}}`, `restart_policy.condition "sometimes": write`},
+		{
+			"invalid kind %q of a generic",
+			`    deploy: {resources: {reservations: {generic_resources: [{discrete_resource_spec: {kind: A=B, value: ` +
+				`1}}]}}}`, `invalid kind "A=B"`,
+		},
+		{
+			"invalid argument for resource %s: %d",
+			`    deploy: {resources: {reservations: {generic_resources: [{discrete_resource_spec: {kind: GPU, value: ` +
+				`-1}}]}}}`, "-1 must not be negative",
+		},
+		{
+			"generic resource %s is listed twice",
+			`    deploy: {resources: {reservations: {generic_resources: [{discrete_resource_spec: {kind: GPU, value: ` +
+				`1}}, {discrete_resource_spec: {kind: gpu, value: 1}}]}}}`, "is listed twice",
+		},
+		{
+			"invalid RestartCondition", `    deploy: {restart_policy: {condition: sometimes}}`,
+			`restart_policy.condition "sometimes": write`,
+		},
 		{"TaskSpec: restart-max-attempts", `    deploy: {restart_policy: {max_attempts: -1}}`, "-1 overflows"},
 		{"TaskSpec: restart-delay", `    deploy: {restart_policy: {delay: -1s}}`, "restart-delay cannot be negative"},
-		{"TaskSpec: restart-window", `    deploy: {restart_policy: {window: -1s}}`, "restart-window cannot be negative"},
+		{
+			"TaskSpec: restart-window", `    deploy: {restart_policy: {window: -1s}}`,
+			"restart-window cannot be negative",
+		},
 		{"%s", `    deploy: {replicas: -1}`, "-1 replicas"},
 		{"%s must be at most", `    deploy: {replicas: 2000000}`, "Number of replicas must be at most"},
 		// Ports and networks.
@@ -204,43 +336,96 @@ func TestRefusedBefore(t *testing.T) {
 		{"invalid publish mode", `    ports: [{target: 80, mode: both}]`, ""},
 		{"invalid target port", `    ports: [{target: 70000}]`, ""},
 		{"invalid published port", `    ports: [{target: 80, published: "70000"}]`, `published port "70000"`},
-		{"EndpointSpec: port published with ingress", "    ports: [\"80:80\"]\n    deploy: {endpoint_mode: dnsrr}", "can't be used with dnsrr mode"},
+		{
+			"EndpointSpec: port published with ingress", "    ports: [\"80:80\"]\n    deploy: {endpoint_mode: dnsrr}",
+			"can't be used with dnsrr mode",
+		},
 		{"EndpointSpec: duplicate published ports", `    ports: ["80:80", "80:81"]`, "published twice"},
 		{"networks of the swarm have no driver options", `    networks: {default: {driver_opts: {a: b}}}`, ""},
-		{"the network %q of each node goes with no other", "    networks: [default, own]\nnetworks: {own: {name: host, external: true}}", "goes with no other network"},
-		{"the network %q of each node has no names", "    networks: {own: {aliases: [b]}}\nnetworks: {own: {name: host, external: true}}", "has no names"},
-		{"port %d cannot be published: with network", "    ports: [\"80:80\"]\n    network_mode: none", "port 80 cannot be published"},
-		{"port %d cannot be published on all nodes", "    ports: [\"80:80\"]\n    networks: [own]\nnetworks: {own: {name: host, external: true}}", "cannot be published on all nodes"},
-		{"port %d cannot be bound to", "    ports: ['80:80']\n    deploy: {labels: {meshswarm.publish.80/tcp: 127.0.0.1}}\n    network_mode: host", "cannot be bound to 127.0.0.1"},
-		{"port %d cannot be published as", "    ports: [\"8080:80\"]\n    network_mode: host", "cannot be published as 8080"},
+		{
+			"the network %q of each node goes with no other",
+			"    networks: [default, own]\nnetworks: {own: {name: host, external: true}}", "goes with no other network",
+		},
+		{
+			"the network %q of each node has no names",
+			"    networks: {own: {aliases: [b]}}\nnetworks: {own: {name: host, external: true}}", "has no names",
+		},
+		{
+			"port %d cannot be published: with network", "    ports: [\"80:80\"]\n    network_mode: none",
+			"port 80 cannot be published",
+		},
+		{
+			"port %d cannot be published on all nodes",
+			"    ports: [\"80:80\"]\n    networks: [own]\nnetworks: {own: {name: host, external: true}}",
+			"cannot be published on all nodes",
+		},
+		{
+			"port %d cannot be bound to",
+			"    ports: ['80:80']\n    deploy: {labels: {meshswarm.publish.80/tcp: 127.0.0.1}}\n    network_mode: host",
+			"cannot be bound to 127.0.0.1",
+		},
+		{
+			"port %d cannot be published as", "    ports: [\"8080:80\"]\n    network_mode: host",
+			"cannot be published as 8080",
+		},
 		// Containers.
 		{"ContainerSpec: image reference must be provided", `  b: {init: true}`, "neither an image nor a build"},
 		{"ContainerSpec: %q is not a valid", `  b: {image: busy box}`, `image "busy box"`},
 		{"ContainerSpec: stop-grace-period", `    stop_grace_period: -1s`, "stop-grace-period cannot be negative"},
 		{"ContainerSpec: name server", `    dns: [resolver]`, `name server "resolver"`},
-		{"ContainerSpec: invalid %w", `    environment: {A: "{{.Nope}}"}`, "invalid template in environment variable A"},
+		{
+			"ContainerSpec: invalid %w", `    environment: {A: "{{.Nope}}"}`,
+			"invalid template in environment variable A",
+		},
 		{"ContainerSpec: unknown capability", "    cap_add: [NET_ADMINN]", `unknown capability "CAP_NET_ADMINN"`},
 		{"ContainerSpec: unknown stop signal", "    stop_signal: SIGSTOPIT", `unknown stop signal "SIGSTOPIT"`},
-		{"ContainerSpec: sysctl %s is", `    sysctls: {vm.max_map_count: 262144}`, "sysctl vm.max_map_count is the whole machine's"},
+		{
+			"ContainerSpec: sysctl %s is", `    sysctls: {vm.max_map_count: 262144}`,
+			"sysctl vm.max_map_count is the whole machine's",
+		},
 		{"ContainerSpec: ulimit %s", `    ulimits: {files: 1024}`, "ulimit files: invalid ulimit type"},
 		{"ContainerSpec: %s in HealthConfig", `    healthcheck: {interval: 1us}`, "Interval in HealthConfig"},
 		{"ContainerSpec: Retries in HealthConfig", `    healthcheck: {retries: -1}`, "etries"},
-		{"%s: invalid uid or gid", "    secrets: [{source: s, uid: root}]\nsecrets: {s: {environment: FULL}}", `invalid uid or gid "root"`},
-		{"%s references '%s' and '%s' have", "    secrets: [{source: s, target: a}, {source: r, target: a}]\nsecrets: {s: {environment: FULL}, r: {environment: FULL}}", "two secrets at a"},
-		{"the targets %s of %s and %s of %s", "    configs: [{source: s, target: /a}, {source: r, target: /a/b}]\nconfigs: {s: {content: x}, r: {content: x}}", "cannot be both"},
-		{"%s has the same target as a mount", "    tmpfs: /run/secrets/s\n    secrets: [s]\nsecrets: {s: {environment: FULL}}", "has the same target as a mount"},
+		{
+			"%s: invalid uid or gid", "    secrets: [{source: s, uid: root}]\nsecrets: {s: {environment: FULL}}",
+			`invalid uid or gid "root"`,
+		},
+		{
+			"%s references '%s' and '%s' have",
+			"    secrets: [{source: s, target: a}, {source: r, target: a}]\nsecrets: {s: {environment: FULL}, r: " +
+				"{environment: FULL}}", "two secrets at a",
+		},
+		{
+			"the targets %s of %s and %s of %s",
+			"    configs: [{source: s, target: /a}, {source: r, target: /a/b}]\nconfigs: {s: {content: x}, r: " +
+				"{content: x}}", "cannot be both",
+		},
+		{
+			"%s has the same target as a mount",
+			"    tmpfs: /run/secrets/s\n    secrets: [s]\nsecrets: {s: {environment: FULL}}",
+			"has the same target as a mount",
+		},
 		// Mounts.
 		{"ContainerSpec: duplicate mount point", "    tmpfs: /a\n    volumes: [/a]", "duplicate mount point"},
 		{"invalid mount target", `    volumes: [data]`, "write data:/PATH"},
 		{"invalid bind mount source", `    volumes: [{type: bind, target: /a}]`, "a bind mount needs a source"},
-		{"invalid mount config for type %q: must not set ReadOnly", `    volumes: [{type: volume, target: /a, read_only: true}]`, "must not set ReadOnly"},
+		{
+			"invalid mount config for type %q: must not set ReadOnly",
+			`    volumes: [{type: volume, target: /a, read_only: true}]`, "must not set ReadOnly",
+		},
 		{"invalid tmpfs source", `    volumes: [{type: tmpfs, source: a, target: /a}]`, "a tmpfs has no source"},
 		{"invalid cluster volume mount source, source", `    volumes: [{type: cluster, target: /a}]`, "needs a source"},
-		{"invalid cluster volume mount source %q", `    volumes: [{type: cluster, source: "group:{{.Task.Slot}}", target: /a}]`, "it has no placeholders"},
+		{
+			"invalid cluster volume mount source %q",
+			`    volumes: [{type: cluster, source: "group:{{.Task.Slot}}", target: /a}]`, "it has no placeholders",
+		},
 		{"mounts of type image", `    volumes: [{type: image, source: busybox, target: /a}]`, ""},
 		{"named pipes", `    volumes: [{type: npipe, source: a, target: /a}]`, "mounts of type npipe"},
 		{"invalid MountType", `    volumes: [{type: nfs, source: a, target: /a}]`, "value must be one of"},
-		{"invalid MountPropagation", `    volumes: [{type: bind, source: /a, target: /a, bind: {propagation: wild}}]`, ""},
+		{
+			"invalid MountPropagation",
+			`    volumes: [{type: bind, source: /a, target: /a, bind: {propagation: wild}}]`, "",
+		},
 		{"invalid volume name", "    volumes: [\"vv:/a\"]\nvolumes: {vv: {name: a b}}", ""},
 		{"invalid tmpfs option %q: there are", `    tmpfs: /a:sticky`, `invalid tmpfs option "sticky"`},
 		{"invalid tmpfs option %q: it needs", `    tmpfs: /a:uid`, "it needs a value"},
@@ -260,7 +445,8 @@ func TestRefusedBefore(t *testing.T) {
 	}
 	for _, text := range all {
 		if !tested(text) {
-			t.Errorf("managers refuse specs with %q: write a Compose file for it here, or say that none leads there", text)
+			t.Errorf("managers refuse specs with %q: write a Compose file for it here, or say that none leads there",
+				text)
 		}
 	}
 	for _, u := range unwritable {
@@ -275,7 +461,8 @@ func TestRefusedBefore(t *testing.T) {
 			}
 			file := "services:\n  a:\n    image: busybox\n" + c.line + "\n"
 			err := refused(t, file)
-			if err == nil || !strings.HasPrefix(err.Error(), "standard input:4: ") || !strings.Contains(err.Error(), cmp.Or(c.says, c.refusal)) || strings.Contains(err.Error(), "\n") {
+			if err == nil || !strings.HasPrefix(err.Error(), "standard input:4: ") ||
+				!strings.Contains(err.Error(), cmp.Or(c.says, c.refusal)) || strings.Contains(err.Error(), "\n") {
 				t.Errorf("%s%v", file, err)
 			}
 		})

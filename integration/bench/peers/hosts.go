@@ -61,7 +61,8 @@ func (h *Hosts) wire(ctx context.Context, name string, a harness.Space, addrA st
 	addrB string) error {
 	return h.Bed.Sh(ctx, "", fmt.Sprintf(`ip link add %[1]s netns %[2]s type veth peer name %[1]s netns %[4]s
 		ip -n %[2]s addr add %[3]s/24 dev %[1]s; ip -n %[2]s link set %[1]s up
-		ip -n %[4]s addr add %[5]s/24 dev %[1]s; ip -n %[4]s link set %[1]s up`, name, a.Name(), addrA, b.Name(), addrB))
+		ip -n %[4]s addr add %[5]s/24 dev %[1]s; ip -n %[4]s link set %[1]s up`, name, a.Name(), addrA, b.Name(),
+		addrB))
 }
 
 // serve starts the benchmark's server in a namespace.

@@ -89,7 +89,8 @@ func (h *Hosts) dnat(ctx context.Context) (harness.Space, error) {
 		return "", err
 	}
 	if err := h.Bed.Sh(ctx, host, `echo 1 >/proc/sys/net/ipv4/ip_forward
-		iptables -w -t nat -A PREROUTING -d 198.18.42.1 -p tcp --dport 9000 -j DNAT --to-destination 198.18.41.2:9000`); err != nil {
+		iptables -w -t nat -A PREROUTING -d 198.18.42.1 -p tcp --dport 9000 \
+			-j DNAT --to-destination 198.18.41.2:9000`); err != nil {
 		return "", err
 	}
 	_, err := h.serve(server, "dnat")

@@ -133,7 +133,8 @@ func (h *Hosts) kit(ctx context.Context, port int) error {
 		return err
 	}
 	const script = `mount --bind "$0" /etc/subuid; mount --bind "$0" /etc/subgid
-		exec rootlesskit --state-dir "$1" --net=slirp4netns --disable-host-loopback --port-driver=builtin -p "0.0.0.0:$2:9000/tcp" "$3" serve`
+		exec rootlesskit --state-dir "$1" --net=slirp4netns --disable-host-loopback --port-driver=builtin \
+			-p "0.0.0.0:$2:9000/tcp" "$3" serve`
 	p, err := h.Bed.Start(h.One, "rootlesskit", "unshare", "--mount", "sh", "-ec", script, ids,
 		filepath.Join(h.Bed.Dir, "kit"), fmt.Sprint(port), h.Bed.Self)
 	if err != nil {

@@ -38,7 +38,8 @@ func (h *Hosts) tapVsock(ctx context.Context, in harness.Space, proxy, forwarder
 	if err != nil {
 		return err
 	}
-	if err := h.Bed.Sh(ctx, in, fmt.Sprintf(`ip tuntap add mode tap tap0; ip link set tap0 address 5a:94:ef:e4:0c:ee mtu %d up
+	if err := h.Bed.Sh(ctx, in,
+		fmt.Sprintf(`ip tuntap add mode tap tap0; ip link set tap0 address 5a:94:ef:e4:0c:ee mtu %d up
 		ip addr add 192.168.127.3/24 dev tap0; ip route add default via 192.168.127.1`, tapMTU)); err != nil {
 		return err
 	}

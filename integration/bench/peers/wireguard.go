@@ -35,7 +35,8 @@ func (h *Hosts) wireguard(ctx context.Context, program string) error {
 		if err != nil {
 			return err
 		}
-		set := fmt.Sprintf("set=1\nprivate_key=%x\nlisten_port=51820\npublic_key=%x\nendpoint=%s:51820\nallowed_ip=198.18.30.0/24\n\n",
+		set := fmt.Sprintf("set=1\nprivate_key=%x\nlisten_port=51820\npublic_key=%x\nendpoint=%s:51820\n"+
+			"allowed_ip=198.18.30.0/24\n\n",
 			keys[i].Bytes(), keys[1-i].PublicKey().Bytes(), addrs[1-i])
 		err = p.Await(ctx, 20*time.Second, func() error { return uapi("/var/run/wireguard/"+dev+".sock", set) })
 		if err != nil {

@@ -21,7 +21,8 @@ func (r *Report) WriteTable(w io.Writer, pictures string) error {
 		fmt.Fprintf(&b, "| %s | %s %s |\n", f.Name, number(f.Value), f.Unit)
 	}
 	for _, s := range r.Sections {
-		fmt.Fprintf(&b, "\n## %s\n\n| metric | ours | against | theirs | result | per CPU second | must | aim | |\n|---|---|---|---|---|---|---|---|---|\n", s.Title)
+		fmt.Fprintf(&b, "\n## %s\n\n| metric | ours | against | theirs | result | per CPU second | must | aim | |\n"+
+			"|---|---|---|---|---|---|---|---|---|\n", s.Title)
 		for _, row := range s.Rows {
 			title := row.Title
 			if pictures != "" {
