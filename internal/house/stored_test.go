@@ -13,15 +13,16 @@ import (
 
 // otherJSON lists types with json tags that need no golden file, or whole packages, each with the reason.
 var otherJSON = map[string]string{
-	"cfssl":                "the API of CFSSL",
-	"secretdriver":         "the protocol of Docker's secret drivers",
-	"api.containerSummary": "Docker's API",
-	"image.Message":        "Docker's API",
-	"image.descriptor":     "the format of images",
-	"engine.runtimeStats":  "the output of OCI runtimes",
-	"dashboard":            "between a page and the program that has served it",
-	"doctor.finding":       "output for users, which the scripts of the command line check",
-	"local.readyMessage":   "between two processes of the same program",
+	"cfssl":                  "the API of CFSSL",
+	"secretdriver":           "the protocol of Docker's secret drivers",
+	"api.containerSummary":   "Docker's API",
+	"image.Message":          "Docker's API",
+	"image.descriptor":       "the format of images",
+	"images.manifestOrIndex": "the format of images",
+	"engine.runtimeStats":    "the output of OCI runtimes",
+	"dashboard":              "between a page and the program that has served it",
+	"doctor.finding":         "output for users, which the scripts of the command line check",
+	"local.readyMessage":     "between two processes of the same program",
 }
 
 // TestStoredTypes: the golden files have all types that are stored or sent as JSON, so that a new file or message
