@@ -24,7 +24,8 @@ type containerAttacher struct {
 	// leader sends requests to the leader.
 	leader func() manager.Client
 	// await returns when a task of this node has reached a state, or its end.
-	await func(ctx context.Context, taskID string, st swarm.TaskState) (swarm.TaskStatus, error)
+	await    func(ctx context.Context, taskID string, st swarm.TaskState) (swarm.TaskStatus, error)
+	executor *docker.Executor
 }
 
 // Labels implements api.Attacher.
@@ -49,7 +50,11 @@ func (a *containerAttacher) Attach(ctx context.Context, req state.AttachedContai
 		// If no manager answers, the task ends by itself: its container does not start.
 		_ = a.leader().Detach(ctx, taskID)
 	}
-	st, err := a.await(ctx, taskID, swarm.TaskStateStarting) // then its ports are known to be free, too
+	ready := swarm.TaskStateStarting // then its ports are known to be free, too
+	if req.Joins {
+		ready = swarm.TaskStateRunning
+	}
+	st, err := a.await(ctx, taskID, ready)
 	switch {
 	case err != nil && st.Err != "":
 		err = fmt.Errorf("%s: %w", st.Err, err)
@@ -61,6 +66,22 @@ func (a *containerAttacher) Attach(ctx context.Context, req state.AttachedContai
 		return nil, fmt.Errorf("connect the container to the swarm's networks: %w", err)
 	}
 	return detach, nil
+}
+
+// Disconnect implements api.Attacher.
+func (a *containerAttacher) Disconnect(ctx context.Context, t state.AssignedTask, networkID string) error {
+	ctx, cancel := context.WithTimeout(ctx, attachTimeout)
+	defer cancel()
+	if _, joins := state.AttachedTo(&t.Spec); !joins {
+		return a.executor.RemoveDevice(ctx, t, networkID, func() error {
+			return a.leader().Disconnect(ctx, t.Task.ID, networkID)
+		})
+	}
+	err := a.leader().Detach(ctx, t.Task.ID)
+	if err == nil {
+		_, _ = a.await(ctx, t.Task.ID, swarm.TaskStateComplete) // it ends in any case
+	}
+	return err
 }
 
 func newAttachRequest(a state.AttachedContainer) manager.AttachRequest {

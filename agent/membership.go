@@ -237,10 +237,11 @@ func (m *membership) buildBackend(end func(error)) {
 	}
 	m.nodes = meshDialer{m.member.identity.NodeID(), m.settings.Path(datadir.Sandboxes), m.plane, m.executor}
 	m.containers = &containerAttacher{
-		swarmID: m.member.identity.SwarmID(),
-		nodeID:  m.member.identity.NodeID(),
-		leader:  m.leader,
-		await:   m.worker.Await,
+		swarmID:  m.member.identity.SwarmID(),
+		nodeID:   m.member.identity.NodeID(),
+		leader:   m.leader,
+		await:    m.worker.Await,
+		executor: m.executor,
 	}
 }
 

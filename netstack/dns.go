@@ -32,6 +32,11 @@ type DNSConfig struct {
 	Upstream []netip.AddrPort
 	// Internal is true if all networks of the task are internal: then no name server outside may be asked.
 	Internal bool
+	// Via connects to Upstream in place of the node. Optional.
+	Via dns.Dialer
+	// Shared returns the present networks of a namespace that several tasks share, and whether all are internal. It
+	// takes the place of NetworkIDs and Internal. Optional.
+	Shared func() (networkIDs []string, internal bool)
 }
 
 // ServeDNS answers the DNS queries of a task until the returned Closer is closed, or Run ends. Close waits for the
@@ -51,6 +56,8 @@ func (p *proxy) serveDNS(cfg DNSConfig) (io.Closer, error) {
 		stack:      cfg.Stack,
 		upstream:   cfg.Upstream,
 		internal:   cfg.Internal,
+		via:        cfg.Via,
+		shared:     cfg.Shared,
 	}
 	// All queries are from one task, whatever address of its loopback device it uses. So there is room for twice as
 	// many: the limit must not keep a share for others.
@@ -102,13 +109,24 @@ type dnsView struct {
 	stack      string
 	upstream   []netip.AddrPort // instead of the host's
 	internal   bool             // all networks are
+	via        dns.Dialer
+	shared     func() ([]string, bool)
+}
+
+// networks returns the clients' networks, and whether all are internal.
+func (v *dnsView) networks() (ids []string, internal bool) {
+	if v.shared != nil {
+		return v.shared()
+	}
+	return v.networkIDs, v.internal
 }
 
 // Names implements dns.View.
 func (v *dnsView) Names() dns.Names {
 	t := v.proxy.tables()
-	nets := make([]*dns.Network, 0, len(v.networkIDs))
-	for _, id := range v.networkIDs {
+	ids, _ := v.networks()
+	nets := make([]*dns.Network, 0, len(ids))
+	for _, id := range ids {
 		if n := t.networks[id]; n != nil {
 			nets = append(nets, n.dns)
 		}
@@ -129,10 +147,12 @@ func isInside(outer, p netip.Prefix) bool {
 
 // Upstream implements dns.View.
 func (v *dnsView) Upstream() dns.Upstream {
-	switch {
+	switch ids, internal := v.networks(); {
+	case v.via != nil:
+		return dns.Upstream{Servers: v.upstream, Via: v.via}
 	case len(v.upstream) > 0:
-		return v.permitted()
-	case v.internal:
+		return v.permitted(ids, internal)
+	case internal:
 		return dns.Upstream{}
 	}
 	return dns.Upstream{Servers: v.proxy.resolvers.Servers()}
@@ -141,15 +161,15 @@ func (v *dnsView) Upstream() dns.Upstream {
 // permitted returns those of the task's own name servers that it may query: servers in its own networks always, others
 // only if it is not internal. An address in another overlay network means a machine outside, so it cannot be in one
 // list with servers in the task's own.
-func (v *dnsView) permitted() dns.Upstream {
+func (v *dnsView) permitted(networkIDs []string, internal bool) dns.Upstream {
 	t := v.proxy.tables()
 	own := func(s netip.AddrPort) bool {
 		n := t.networkOf(s.Addr())
-		return n != nil && slices.Contains(v.networkIDs, n.ID)
+		return n != nil && slices.Contains(networkIDs, n.ID)
 	}
 	up := dns.Upstream{Overlay: slices.ContainsFunc(v.upstream, own)}
 	for _, s := range v.upstream {
-		if own(s) || !v.internal && (!up.Overlay || t.networkOf(s.Addr()) == nil) {
+		if own(s) || !internal && (!up.Overlay || t.networkOf(s.Addr()) == nil) {
 			up.Servers = append(up.Servers, s)
 		}
 	}
@@ -157,7 +177,10 @@ func (v *dnsView) permitted() dns.Upstream {
 }
 
 // Isolated implements dns.View.
-func (v *dnsView) Isolated() bool { return v.internal && len(v.Upstream().Servers) == 0 }
+func (v *dnsView) Isolated() bool {
+	_, internal := v.networks()
+	return internal && len(v.Upstream().Servers) == 0
+}
 
 // dialUpstream connects to a name server: through the stack if it is in an overlay network, otherwise as the host.
 func (p *proxy) dialUpstream(ctx context.Context, network string, to netip.AddrPort, overlay bool) (net.Conn, error) {

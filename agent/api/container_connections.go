@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -29,6 +30,9 @@ type connection struct {
 	// the network mode that it had.
 	FirstID string `json:"FirstID,omitempty"`
 	Mode    string `json:"Mode,omitempty"`
+	// Swarm is set for a container that has no sandbox to start in, and joins its networks after each start. It is the
+	// ID of their swarm.
+	Swarm string `json:"Swarm,omitempty"`
 }
 
 // connections are those of this node's containers.
@@ -41,6 +45,17 @@ type connections struct {
 	mu  sync.Mutex
 	all map[string]connection // replaced, never changed; nil until the file is read
 }
+
+func (c *connections) lock(ctx context.Context) error {
+	select {
+	case c.changing <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (c *connections) unlock() { <-c.changing }
 
 // connected returns the connections by the engine's IDs. The caller must not change them.
 func (c *connections) connected() map[string]connection {

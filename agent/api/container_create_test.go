@@ -33,7 +33,9 @@ type fakeAttacher struct {
 	detached atomic.Int32
 }
 
-func (f *fakeAttacher) Labels() map[string]string { return map[string]string{"meshswarm.node": "n"} }
+func (f *fakeAttacher) Labels() map[string]string {
+	return map[string]string{"meshswarm.node": "n", state.LabelSwarm: "s"}
+}
 
 func (f *fakeAttacher) Attachable(context.Context) ([]state.AssignedNetwork, error) {
 	return []state.AssignedNetwork{
@@ -49,6 +51,11 @@ func (f *fakeAttacher) Attach(_ context.Context, a state.AttachedContainer) (fun
 	}
 	f.attached = append(f.attached, a)
 	return func() { f.detached.Add(1) }, nil
+}
+
+func (f *fakeAttacher) Disconnect(context.Context, state.AssignedTask, string) error {
+	f.detached.Add(1)
+	return f.refuse
 }
 
 // containerEngine has one container, and records the requests.

@@ -60,6 +60,7 @@ func (s *containerServer) hasExited(ctx context.Context, vars map[string]string,
 		return false
 	}
 	var c runningContainer
-	err := s.engine.container(ctx, vars["version"], r.Spec.NetworkAttachmentSpec.ContainerID, &c)
+	id, _ := state.AttachedTo(&r.Spec)
+	err := s.engine.container(ctx, vars["version"], id, &c)
 	return isMissing(err) || err == nil && !c.State.Running
 }

@@ -3,7 +3,6 @@ package api
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net/http"
 	"net/url"
 	"slices"
@@ -23,8 +22,8 @@ import (
 type runningContainer struct {
 	ID, Name string
 	State    struct {
-		Running   bool
-		StartedAt string
+		Running, Restarting bool
+		StartedAt           string
 	}
 	Config     struct{ Labels map[string]string }
 	HostConfig struct {
@@ -55,19 +54,24 @@ func (s *containerServer) attachedContainer(
 		return c, a, false // the engine reports what is wrong
 	}
 	now, ok := connectionOf(s.connections.connected(), c.ID, c.Config.Labels)
-	if !ok {
+	if !ok || now.Swarm != "" && now.Swarm != s.attachedLabels()[state.LabelSwarm] {
 		return c, a, false
 	}
-	a, id := now.Attached, cmp.Or(now.FirstID, c.ID)
+	return c, now.request(c.ID, c.Name, c.State.StartedAt), true
+}
+
+// request returns what the swarm has to know to connect the container.
+func (c connection) request(engineID, name, started string) state.AttachedContainer {
+	a, id := c.Attached, cmp.Or(c.FirstID, engineID)
 	id = id[:min(hostnameLen, len(id))]
-	a.Container, a.Name, a.Started = c.ID, strings.TrimPrefix(c.Name, "/"), c.State.StartedAt
+	a.Container, a.Name, a.Started, a.Joins = engineID, strings.TrimPrefix(name, "/"), started, c.Swarm != ""
 	a.Hostname = cmp.Or(a.Hostname, id)
 	// As with the engine's networks, the first characters of its ID are a name of the container, too.
 	a.Networks = slices.Clone(a.Networks)
 	for i := range a.Networks {
 		a.Networks[i].Aliases = append(slices.Clip(a.Networks[i].Aliases), id)
 	}
-	return c, a, true
+	return a
 }
 
 // startContainer starts a container. An attached one is connected to the swarm's networks first.
@@ -78,7 +82,15 @@ func (s *containerServer) startContainer(
 	if !ok || c.State.Running {
 		return s.engine.proxy(ctx, w, r, vars)
 	}
-	detach, err := func() {}, errors.New("this node is not part of a swarm")
+	if a.Joins {
+		err := s.engine.command(ctx, vars, http.MethodPost, "/containers/"+c.ID+"/start", r.URL.Query(), nil)
+		if err == nil {
+			_ = s.rejoin(ctx, c.ID) // it may have ended already; otherwise keepJoined tries again, and logs
+			w.WriteHeader(http.StatusNoContent)
+		}
+		return err
+	}
+	detach, err := func() {}, errNoSwarm
 	if m, _ := s.member(); m.Attacher != nil {
 		detach, err = m.Attacher.Attach(ctx, a)
 	}

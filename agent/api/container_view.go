@@ -28,7 +28,8 @@ import (
 
 // shownContainer has what the engine does not know about a container, or should not show.
 type shownContainer struct {
-	// engineNetwork is set for a container in a network of the engine, which knows everything but the mounts.
+	// engineNetwork is set for a container in a network of the engine, which knows everything but the mounts, and
+	// the networks that a user's container has joined.
 	engineNetwork bool
 	networkMode   string
 	networks      map[string]*network.EndpointSettings
@@ -68,7 +69,7 @@ func (v *containerView) container(id string, labels map[string]string, running b
 	var f *shownContainer
 	if c, ok := connectionOf(v.connections, id, labels); ok {
 		f = newShownAttached(&v.assigned, id, c)
-		if v.left(labels[state.LabelSwarm]) { // its sandbox is gone, with all networks and ports
+		if v.left(cmp.Or(c.Swarm, labels[state.LabelSwarm])) { // its sandbox is gone, with all networks and ports
 			f.networks, f.ports = map[string]*network.EndpointSettings{}, nil
 		}
 	} else {
@@ -108,12 +109,13 @@ func newShownContainer(a *state.Assignments, labels map[string]string, running b
 func newShownAttached(a *state.Assignments, id string, now connection) *shownContainer {
 	c, shownID := now.Attached, cmp.Or(now.FirstID, id)
 	f := &shownContainer{
-		attached:    &now,
-		networkMode: now.Mode,
-		networks:    map[string]*network.EndpointSettings{},
-		ports:       c.Ports,
-		labels:      c.PublishAt,
-		sysctls:     c.Sysctls,
+		engineNetwork: now.Swarm != "",
+		attached:      &now,
+		networkMode:   now.Mode,
+		networks:      map[string]*network.EndpointSettings{},
+		ports:         c.Ports,
+		labels:        c.PublishAt,
+		sysctls:       c.Sysctls,
 	}
 	for _, n := range slices.Concat(c.Networks, c.Local) {
 		f.networkMode = cmp.Or(f.networkMode, n.Name)
@@ -124,8 +126,7 @@ func newShownAttached(a *state.Assignments, id string, now connection) *shownCon
 	}
 	f.networkMode = cmp.Or(f.networkMode, network.NetworkNone)
 	for _, t := range a.Tasks {
-		if spec := t.Spec.NetworkAttachmentSpec; spec == nil || spec.ContainerID != id ||
-			state.Terminal(t.Task.Status.State) {
+		if of, _ := state.AttachedTo(&t.Spec); of != id || state.Terminal(t.Task.Status.State) {
 			continue
 		}
 		for _, n := range c.Networks {
@@ -218,6 +219,9 @@ func (c *shownContainer) inspect(o jsonObject) error {
 			}
 		}
 	}
+	if c.engineNetwork && c.attached != nil {
+		return c.addJoined(o)
+	}
 	if !c.engineNetwork {
 		ports := nat.PortMap{}
 		if is.State.Running {
@@ -232,6 +236,20 @@ func (c *shownContainer) inspect(o jsonObject) error {
 		}
 	}
 	return errors.Join(c.inspectHost(o), c.inspectAttached(o))
+}
+
+// addJoined adds the swarm's networks to those that the engine shows.
+func (c *shownContainer) addJoined(o jsonObject) error {
+	var settings struct{ Networks map[string]json.RawMessage }
+	_ = json.Unmarshal(o["NetworkSettings"], &settings) // it may have none
+	all := map[string]any{}
+	for name, e := range settings.Networks {
+		all[name] = e
+	}
+	for name, e := range c.networks {
+		all[name] = e
+	}
+	return o.merge("NetworkSettings", map[string]any{"Networks": all})
 }
 
 // inspectAttached shows the settings of an attached container that its sandbox has got.
@@ -306,6 +324,9 @@ func (c *shownContainer) filterMounts(o jsonObject) error {
 
 // summary completes a container in a list.
 func (c *shownContainer) summary(o jsonObject, running bool, exposed nat.PortSet) error {
+	if c.engineNetwork && c.attached != nil {
+		return c.addJoined(o)
+	}
 	if err := c.filterMounts(o); err != nil || c.engineNetwork {
 		return err
 	}

@@ -354,7 +354,7 @@ const hostnameLen = 12
 
 // Attacher connects containers of `docker run --network` to the swarm's networks.
 type Attacher interface {
-	// Labels returns the labels that such a container must have, so that the node notices its start and its end.
+	// Labels returns the labels that such a container must have: its swarm and its node.
 	Labels() map[string]string
 	// Attachable lists the attachable networks, including those that this node does not carry.
 	Attachable(ctx context.Context) ([]state.AssignedNetwork, error)
@@ -362,4 +362,6 @@ type Attacher interface {
 	// attached one joins when it starts. The connection ends with that sandbox. detach ends it earlier, if the
 	// container does not start.
 	Attach(ctx context.Context, a state.AttachedContainer) (detach func(), err error)
+	// Disconnect takes a network away from the container that a task connects.
+	Disconnect(ctx context.Context, t state.AssignedTask, networkID string) error
 }

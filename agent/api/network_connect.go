@@ -16,19 +16,21 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/network"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/internal/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/validate"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// An attached container gets a new sandbox at each start, so its networks can change while it does not run. Any other
-// container has a network namespace that the engine makes, and no engine can change that. Before its first start it is
-// created again as an attached one, and clients go on knowing it by its first ID (container_connections.go).
+// An attached container gets a new sandbox with all its networks at each start. Any other container has a network
+// namespace that the engine makes, and can join the swarm's networks only once it runs (container_join.go). So if it has
+// never run, it is created again as an attached one, and clients go on knowing it by its first ID
+// (container_connections.go).
 
 // connectTarget has the needed fields of a container whose networks change.
 type connectTarget struct {
 	ID, Name, Image string
-	State           struct{ Status string }
+	State           struct{ Status, StartedAt string }
 	Config          jsonObject
 	HostConfig      jsonObject
 	Mounts          []container.MountPoint
@@ -49,12 +51,10 @@ func (s *containerServer) connectNetwork(
 	if err := peek(r, &req); err != nil {
 		return err
 	}
-	select {
-	case s.connections.changing <- struct{}{}:
-		defer func() { <-s.connections.changing }()
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	if err := s.connections.lock(ctx); err != nil {
+		return err
 	}
+	defer s.connections.unlock()
 	var (
 		t      connectTarget
 		labels map[string]string
@@ -67,10 +67,13 @@ func (s *containerServer) connectNetwork(
 	}
 	_ = json.Unmarshal(t.Config["Labels"], &labels) // it may have none
 	c, attached := connectionOf(s.connections.connected(), t.ID, labels)
+	if c.Swarm != "" && c.Swarm != s.attachedLabels()[state.LabelSwarm] {
+		c, attached = connection{}, false // the node has left that swarm
+	}
 	leaves := strings.HasSuffix(r.URL.Path, "/disconnect")
 	n, ofSwarm, err := s.connectedNetwork(ctx, vars, &c.Attached, leaves)
 	switch {
-	case !attached && !ofSwarm && (err == nil || isMissing(err)):
+	case (!attached || c.Swarm != "") && !ofSwarm && (err == nil || isMissing(err)):
 		return s.engine.proxy(ctx, w, r, vars)
 	case err != nil:
 		return err
@@ -83,12 +86,52 @@ func (s *containerServer) connectNetwork(
 	case labels[state.LabelTask] != "":
 		return apierr.Forbidden("container %s belongs to a service: use `service update --network-add`", t.Name)
 	case !attached:
-		return s.createAttached(context.WithoutCancel(ctx), vars, &t, c.Attached)
-	case t.State.Status != container.StateCreated && t.State.Status != container.StateExited:
-		return apierr.Conflict("container %s is %s, and gets the swarm's networks when it starts: stop it, change its "+
-			"networks, and start it again", t.Name, t.State.Status)
+		var mode container.NetworkMode
+		if _ = json.Unmarshal(t.HostConfig["NetworkMode"], &mode); mode.IsHost() || mode.IsContainer() {
+			return apierr.Invalid("container sharing network namespace with another container or host cannot be " +
+				"connected to any other network")
+		}
+		if s.engine.unused(ctx, vars, &t) {
+			return s.createAttached(context.WithoutCancel(ctx), vars, &t, c.Attached)
+		}
+		c.Swarm = s.attachedLabels()[state.LabelSwarm]
+		_ = json.Unmarshal(t.Config["Hostname"], &c.Attached.Hostname)
+	}
+	ctx = context.WithoutCancel(ctx) // what has changed must be stored
+	if t.State.Status == container.StateRunning || t.State.Status == container.StatePaused {
+		if !ofSwarm {
+			return apierr.Conflict("container %s was started in a network of the swarm, and gets the engine's networks "+
+				"when it starts: stop it, change its networks, and start it again", t.Name)
+		}
+		if err := s.changeRunning(ctx, c.request(t.ID, t.Name, t.State.StartedAt), n, leaves); err != nil {
+			return err
+		}
 	}
 	return s.connections.storeConnection(t.ID, c, s.engine.containerGone(ctx))
+}
+
+// changeRunning connects a container that runs to a network of the swarm, which is the last one of a, or disconnects it.
+func (s *containerServer) changeRunning(
+	ctx context.Context, a state.AttachedContainer, n state.AttachedNetwork, leaves bool,
+) (err error) {
+	m, _ := s.member()
+	switch t, in := s.provider(a.Container, a.Started, n.ID); {
+	case in && !leaves:
+		return apierr.Forbidden("endpoint with name %s already exists in network %s", a.Name, n.Name)
+	case in && m.Attacher != nil:
+		err = m.Attacher.Disconnect(ctx, t, n.ID)
+		ctx, cancel := context.WithTimeout(ctx, exitTimeout)
+		defer cancel()
+		for err == nil && in && ctxtime.Sleep(ctx, restartsPoll) == nil { // the next request must see the change
+			_, in = s.provider(a.Container, a.Started, n.ID)
+		}
+	case !leaves:
+		err = s.join(ctx, a, a.Networks[len(a.Networks)-1])
+	}
+	if err != nil {
+		return apierr.Conflict("container %s: %w", a.Name, err)
+	}
+	return nil
 }
 
 func isMissing(err error) bool {
@@ -162,9 +205,6 @@ func changeNetworks(
 func (s *containerServer) createAttached(
 	ctx context.Context, vars map[string]string, t *connectTarget, added state.AttachedContainer,
 ) error {
-	if err := s.engine.checkUnused(ctx, vars, t); err != nil {
-		return err
-	}
 	body, c, err := s.attachedRequest(ctx, t, added)
 	if err != nil {
 		return err
@@ -192,17 +232,12 @@ func (s *containerServer) createAttached(
 			nil))
 }
 
-// checkUnused rejects a container that has something which a new one would not have: a log, or files.
-func (e *engine) checkUnused(ctx context.Context, vars map[string]string, t *connectTarget) error {
+// unused reports whether a container has nothing that a new one would not have: no log, and no files.
+func (e *engine) unused(ctx context.Context, vars map[string]string, t *connectTarget) bool {
 	var changes []container.FilesystemChange
-	if t.State.Status == container.StateCreated {
-		err := e.doJSON(ctx, vars["version"], http.MethodGet, "/containers/"+t.ID+"/changes", nil, &changes)
-		if err != nil || len(changes) == 0 {
-			return err
-		}
-	}
-	return apierr.Conflict("container %s was created without a network of the swarm, and has been started or got "+
-		"files since: create it again, and connect it first, or give it the network with --network", t.Name)
+	return t.State.Status == container.StateCreated &&
+		e.doJSON(ctx, vars["version"], http.MethodGet, "/containers/"+t.ID+"/changes", nil, &changes) == nil &&
+		len(changes) == 0
 }
 
 // attachedRequest returns the request that creates a container again as an attached one, and its connection.
@@ -221,10 +256,6 @@ func (s *containerServer) attachedRequest(
 	}
 	if err != nil {
 		return nil, c, fmt.Errorf("decode the engine's answer: %w", err)
-	}
-	if m := container.NetworkMode(req.HostConfig.NetworkMode); m.IsHost() || m.IsContainer() {
-		return nil, c, apierr.Invalid("container sharing network namespace with another container or host cannot be " +
-			"connected to any other network")
 	}
 	req.NetworkingConfig.EndpointsConfig = t.NetworkSettings.Networks
 	local := slices.DeleteFunc(slices.Sorted(maps.Keys(t.NetworkSettings.Networks)),

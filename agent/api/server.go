@@ -220,6 +220,10 @@ func (s *Server) Run(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error {
+		s.containers.keepJoined(gctx)
+		return nil
+	})
+	g.Go(func() error {
 		(&peopleServer{Server: s, conns: &peopleConns{}}).run(gctx)
 		return nil
 	})

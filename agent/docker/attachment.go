@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -22,7 +23,7 @@ import (
 // Labels in the ContainerSpec of an attachment.
 const (
 	sandboxLabel = "sandbox"
-	startedLabel = "started"
+	startedLabel = state.LabelStarted
 )
 
 // AttachmentSpec returns the spec of an attachment's task.
@@ -35,6 +36,9 @@ func AttachmentSpec(a state.AttachedContainer) swarm.TaskSpec {
 	if len(a.Local) > 0 {
 		text, _ := json.Marshal(a.Local) // plain data
 		labels[localLabel] = string(text)
+	}
+	if a.Joins {
+		a.Container += "/" + a.Networks[0].ID
 	}
 	return swarm.TaskSpec{
 		Runtime:               swarm.RuntimeNetworkAttachment,
@@ -61,6 +65,7 @@ type attachmentController struct {
 	controller
 	container string // ID
 	started   string // when it was last started before
+	joins     bool   // see attachment_join.go
 }
 
 func (e *Executor) attachment(t state.AssignedTask) (*attachmentController, error) {
@@ -68,7 +73,8 @@ func (e *Executor) attachment(t state.AssignedTask) (*attachmentController, erro
 	if spec == nil || of == nil || of.ContainerID == "" || spec.Labels[sandboxLabel] == "" {
 		return nil, errors.New("the task names no container to connect")
 	}
-	a := &attachmentController{container: of.ContainerID, started: spec.Labels[startedLabel]}
+	a := &attachmentController{started: spec.Labels[startedLabel]}
+	a.container, a.joins = state.AttachedTo(&t.Spec)
 	a.controller = controller{
 		e: e, id: t.Task.ID, task: t, name: t.Task.Name(), sandboxName: spec.Labels[sandboxLabel], isAttachment: true,
 		log: e.log.With("task", t.Task.ID, "container", of.ContainerID),
@@ -84,6 +90,11 @@ func (a *attachmentController) Prepare(ctx context.Context) error {
 	sb, err := a.e.inspect(ctx, a.sandboxName, a.id)
 	if err != nil {
 		return err
+	}
+	if a.joins {
+		if a.joined, err = a.find(ctx); err != nil || a.joined == nil {
+			return cmp.Or(err, errGone)
+		}
 	}
 	if err := a.ensureSandbox(ctx, a.task.Spec.ContainerSpec, sb); err != nil {
 		return err
@@ -128,7 +139,7 @@ func (a *attachmentController) Start(ctx context.Context) error {
 			return err
 		case found == nil:
 			return errGone
-		case found.State.Running, found.State.StartedAt != a.started:
+		case a.joins, found.State.Running, found.State.StartedAt != a.started:
 			a.cacheStatus(statusOf(found))
 			return nil
 		}
@@ -146,6 +157,11 @@ func (a *attachmentController) Start(ctx context.Context) error {
 func (a *attachmentController) Wait(ctx context.Context) error {
 	kicked, stop := a.e.watch(a.container)
 	defer stop()
+	var sandboxKicked <-chan struct{}
+	if a.joins {
+		sandboxKicked, stop = a.e.watch(a.id)
+		defer stop()
+	}
 	for {
 		found, err := a.find(ctx)
 		if err != nil {
@@ -158,6 +174,8 @@ func (a *attachmentController) Wait(ctx context.Context) error {
 		switch {
 		case dead != nil && !errors.Is(dead, errSandboxDied):
 			return dead
+		case a.joins && (dead != nil || found.State.StartedAt != a.started):
+			return dead // the container's next run gets a new task
 		case dead != nil && restartsItself(found.HostConfig):
 			if err := a.restart(ctx, found); err != nil {
 				return err
@@ -175,6 +193,7 @@ func (a *attachmentController) Wait(ctx context.Context) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-kicked:
+		case <-sandboxKicked:
 		}
 	}
 }
@@ -244,6 +263,12 @@ func (a *attachmentController) Shutdown(ctx context.Context) error {
 		}
 	}
 	a.linger(ctx)
+	if a.joins { // it restores resolv.conf, and gets no more queries, before the node stops answering them
+		err := a.e.api.ContainerStop(ctx, a.sandboxName, container.StopOptions{})
+		if err != nil && !cerrdefs.IsNotFound(err) {
+			return wrap("stop sandbox", err)
+		}
+	}
 	return a.removeSandbox(ctx)
 }
 

@@ -70,6 +70,9 @@ func (c *controller) configureLocal(host *container.HostConfig) {
 
 // connectLocal connects a sandbox that has not started to its networks of the engine, with the container's names.
 func (c *controller) connectLocal(ctx context.Context, id string) error {
+	if c.joined != nil {
+		return nil // the container is in them already
+	}
 	for i, n := range LocalNetworks(&c.task.Spec) {
 		e := &network.EndpointSettings{}
 		if n.Name != network.NetworkBridge { // which has no names

@@ -39,7 +39,9 @@ type controller struct {
 	task        state.AssignedTask
 	// isAttachment: the task is an attachment, whose container belongs to a user.
 	isAttachment bool
-	log          *slog.Logger
+	// joined is the container whose network namespace the sandbox joins, from Prepare on; nil for most.
+	joined *container.InspectResponse
+	log    *slog.Logger
 
 	attached bool        // this process has connected the sandbox
 	mounted  bool        // this process has mounted the cluster volumes

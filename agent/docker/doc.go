@@ -24,6 +24,7 @@
 //	volumes.go, cluster_volumes.go          volumes on this node; those of CSI plugins
 //	image_fetch.go                          images: pulled, or from other nodes
 //	attachment.go, ownnetwork.go            containers of `docker run --network`; tasks in the engine's own networks
+//	attachment_join.go                      networks that come and go while such a container, or any other, runs
 //	foreign_containers.go                   what other nodes have created in the engine
 //	logs.go, stats.go                       output and its default limit; resource usage
 package docker

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/events"
+	"github.com/docker/docker/api/types/filters"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
@@ -51,8 +52,8 @@ func (e *Executor) follow(ctx context.Context, connected func()) error {
 	if err != nil {
 		return err
 	}
-	f := e.mine()
-	f.Add("type", string(events.ContainerEventType))
+	// Of all containers: those that a user connects to a network have no labels of this node.
+	f := filters.NewArgs(filters.Arg("type", string(events.ContainerEventType)))
 	// The last two are Podman's names.
 	for _, action := range []string{"die", "health_status", "oom", "destroy", "start", "died", "remove"} {
 		f.Add("event", action)

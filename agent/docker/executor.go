@@ -103,6 +103,8 @@ type Executor struct {
 	info     *Engine                               // nil before the first request, and after the engine was away
 
 	adopted sync.Map // the times of creation of other nodes' volumes that count as this one's, by name
+	// removedDevices has the pairs of task and network of RemoveDevice, which a controller's task still lists.
+	removedDevices sync.Map
 }
 
 var _ task.Executor = (*Executor)(nil)
@@ -200,7 +202,7 @@ func (e *Executor) Describe(ctx context.Context) (swarm.NodeDescription, error) 
 	return d, nil
 }
 
-// Labels are for containers that are not a task's, but have an attachment: it gets the events of containers with them.
+// Labels are for containers that are not a task's, but have an attachment: they say whose it is.
 func Labels(swarmID, nodeID string) map[string]string {
 	return map[string]string{state.LabelSwarm: swarmID, state.LabelNode: nodeID}
 }

@@ -70,6 +70,9 @@ func (c *controller) createSandbox(ctx context.Context, spec *swarm.ContainerSpe
 		return fmt.Errorf("make the sandbox's folder: %w", err)
 	}
 	s := sandbox.Spec{Kind: c.e.cfg.Kind, Devices: devices, BesideEngine: len(LocalNetworks(&c.task.Spec)) > 0}
+	if s.Changes = c.isAttachment; c.joined != nil {
+		c.joinSpec(&s)
+	}
 	if err := s.Write(dir); err != nil {
 		return err
 	}
@@ -121,7 +124,9 @@ func (c *controller) runSandbox(
 		}
 		host.Mounts = append(host.Mounts, m)
 	}
-	if c.isAttachment {
+	if s.Joins {
+		c.configureJoin(s, cfg, host)
+	} else if c.isAttachment {
 		c.configureEtcFiles(spec, cfg, host)
 	}
 	made, err := c.e.api.ContainerCreate(ctx, cfg, host, nil, nil, c.sandboxName)
@@ -266,6 +271,9 @@ func (c *controller) devices() ([]sandbox.DeviceSpec, error) {
 	var own, ingress []sandbox.DeviceSpec
 	defaultDone := false
 	for _, a := range c.task.Task.Networks {
+		if _, removed := c.e.removedDevices.Load([2]string{c.id, a.NetworkID}); removed {
+			continue
+		}
 		n, ok := c.e.cfg.Networks(a.NetworkID)
 		if !ok {
 			return nil, task.Temporary(fmt.Errorf("network %s is not known to this node yet", a.NetworkID))
@@ -282,7 +290,7 @@ func (c *controller) devices() ([]sandbox.DeviceSpec, error) {
 			continue
 		}
 		own = append(own, d)
-		if !n.Internal && !defaultDone {
+		if !n.Internal && (!defaultDone || c.isAttachment) { // a container may leave the first
 			own[len(own)-1].Default, defaultDone = true, true
 		}
 	}

@@ -199,7 +199,7 @@ func checkSysctl(c *ctr, name string, gVisor bool) error {
 	within := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
 	switch {
 	case strings.Contains(name, "/"):
-	case within("net.") && (c.HostConfig.NetworkMode.IsHost() || c.HostConfig.NetworkMode.IsContainer()):
+	case within("net.") && !c.Direct && (c.HostConfig.NetworkMode.IsHost() || c.HostConfig.NetworkMode.IsContainer()):
 		return errdefs.InvalidParameter(fmt.Errorf("the sysctl %s needs a network of the container's own", name))
 	case within("net."):
 		return nil

@@ -35,6 +35,7 @@ var wantAccess = map[string]rpc.Access{
 	"POST /v1/logs/{id}":     rpc.AccessMember,
 	"POST /v1/attachable":    rpc.AccessMember,
 	"POST /v1/attach":        rpc.AccessMember,
+	"POST /v1/disconnect":    rpc.AccessMember,
 	"POST /v1/detach":        rpc.AccessMember,
 	"POST /v1/withdraw":      rpc.AccessMember,
 	"POST /v1/removed":       rpc.AccessMember,

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -60,10 +61,21 @@ func (c Client) Detach(ctx context.Context, taskID string) error {
 	return c.call(ctx, rpc.PathDetach, attachAnswer{taskID}, nil)
 }
 
+type disconnectRequest struct {
+	TaskID    string `json:"TaskID"`
+	NetworkID string `json:"NetworkID"`
+}
+
+// Disconnect takes one network away from the task of a container. Managers of 0.2 do not know the request.
+func (c Client) Disconnect(ctx context.Context, taskID, networkID string) error {
+	return c.call(ctx, rpc.PathDisconnect, disconnectRequest{taskID, networkID}, nil)
+}
+
 func (c *Cluster) attachRoutes(s *rpc.Server) {
 	s.Handle(rpc.PathAttachable, c.onLeader(c.serveAttachable))
 	s.Handle(rpc.PathAttach, c.onLeader(c.serveAttach))
 	s.Handle(rpc.PathDetach, c.onLeader(c.serveDetach))
+	s.Handle(rpc.PathDisconnect, c.onLeader(c.serveDisconnect))
 }
 
 func (c *Cluster) serveAttachable(ctx context.Context, _ string, _ *http.Request) (any, error) {
@@ -92,6 +104,19 @@ func (c *Cluster) serveDetach(ctx context.Context, node string, r *http.Request)
 		return nil, err
 	}
 	return struct{}{}, c.detach(ctx, node, req.TaskID)
+}
+
+func (c *Cluster) serveDisconnect(ctx context.Context, node string, r *http.Request) (any, error) {
+	var req disconnectRequest
+	if err := rpc.ReadJSON(r, &req); err != nil {
+		return nil, err
+	}
+	if c.store.View().Level() < 3 { // to a leader of 0.2, the networks of a task never change
+		return nil, refused("not all nodes have been upgraded")
+	}
+	return struct{}{}, c.changeAttachment(ctx, node, req.TaskID, func(t *state.Task) {
+		t.Networks = slices.DeleteFunc(t.Networks, func(a state.Attachment) bool { return a.NetworkID == req.NetworkID })
+	})
 }
 
 // awaitSubnets waits until new networks have their subnets. It does not wait for older networks that have none.
@@ -166,8 +191,8 @@ func contains(got []state.Attachment, asked state.Attachment) bool {
 	})
 }
 
-// detachPrevious removes the task that the container had when it ran before: it may hold an address that the container
-// requests again.
+// detachPrevious removes the tasks that the container had before: they may hold an address that it requests again. For
+// a task that joins (state.AttachedTo), that is only the one in the same network.
 func (c *Cluster) detachPrevious(ctx context.Context, node string, spec swarm.TaskSpec) error {
 	ctx, cancel := context.WithTimeout(ctx, endPatience)
 	defer cancel()
@@ -176,7 +201,8 @@ func (c *Cluster) detachPrevious(ctx context.Context, node string, spec swarm.Ta
 			r := v.Revision(t.ServiceID, t.SpecVersion)
 			return !t.Single() || state.Terminal(t.Status.State) || r == nil ||
 				r.Spec.NetworkAttachmentSpec == nil || spec.NetworkAttachmentSpec == nil ||
-				r.Spec.NetworkAttachmentSpec.ContainerID != spec.NetworkAttachmentSpec.ContainerID
+				!strings.HasPrefix(r.Spec.NetworkAttachmentSpec.ContainerID+"/",
+					spec.NetworkAttachmentSpec.ContainerID+"/")
 		})
 	}
 	for _, t := range old(c.store.View()) {
@@ -192,16 +218,23 @@ func (c *Cluster) detachPrevious(ctx context.Context, node string, spec swarm.Ta
 
 // detach has a node's task removed. One that is gone is no error.
 func (c *Cluster) detach(ctx context.Context, node, id string) error {
+	return c.changeAttachment(ctx, node, id, func(t *state.Task) {
+		t.DesiredState = swarm.TaskStateRemove
+		if state.Rank(t.Status.State) < state.Rank(swarm.TaskStateAssigned) { // its node never heard of it
+			t.Status.State = swarm.TaskStateShutdown
+		}
+	})
+}
+
+// changeAttachment changes a task that a node has attached, unless it is being removed.
+func (c *Cluster) changeAttachment(ctx context.Context, node, id string, change func(*state.Task)) error {
 	for {
 		t := c.store.View().Task(id)
 		if t == nil || !t.Single() || t.NodeID != node || t.DesiredState == swarm.TaskStateRemove {
 			return nil
 		}
 		next := t.Clone()
-		next.DesiredState = swarm.TaskStateRemove
-		if state.Rank(t.Status.State) < state.Rank(swarm.TaskStateAssigned) { // its node never heard of it
-			next.Status.State = swarm.TaskStateShutdown
-		}
+		change(next)
 		err := c.commit(ctx, state.Op{Action: state.Update, Object: next, Expected: t.Modified})
 		if !errors.Is(err, state.ErrSequence) {
 			return err

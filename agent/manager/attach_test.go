@@ -3,6 +3,7 @@ package manager
 import (
 	"context"
 	"errors"
+	"net/http/httptest"
 	"net/netip"
 	"strings"
 	"testing"
@@ -179,5 +180,39 @@ func TestAttachToNewNetwork(t *testing.T) {
 	m.awaitSubnets(t.Context())
 	if m.store.View().Network("new").IPAM == nil {
 		t.Error("the network has no addresses yet")
+	}
+}
+
+func TestDisconnect(t *testing.T) {
+	m := leading(t)
+	id, err := m.attach(t.Context(), "n1", wish("c1", "shop", "10.0.0.7"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	disconnect := func(node string) (networks int, err error) {
+		body := strings.NewReader(`{"TaskID": "` + id + `", "NetworkID": "shop"}`)
+		_, err = m.serveDisconnect(t.Context(), node, httptest.NewRequest("POST", rpc.PathDisconnect, body))
+		return len(m.store.View().Task(id).Networks), err
+	}
+	if n, err := disconnect("n1"); n != 1 || err == nil {
+		t.Errorf("below level 3: %d networks, %v", n, err)
+	}
+	c := m.store.View().Cluster().Clone()
+	c.Level = 3
+	if err := m.commit(t.Context(), state.Op{Action: state.Update, Object: c, Expected: c.Version.Index}); err != nil {
+		t.Fatal(err)
+	}
+	if n, _ := disconnect("n2"); n != 1 {
+		t.Error("another node took the network away")
+	}
+	if n, err := disconnect("n1"); n != 0 || err != nil {
+		t.Fatalf("%d networks, %v", n, err)
+	}
+	// A task that joins the container gets the address, and leaves the first task alone.
+	if _, err := m.attach(t.Context(), "n1", wish("c1/shop", "shop", "10.0.0.7")); err != nil {
+		t.Error(err)
+	}
+	if task := m.store.View().Task(id); task.DesiredState != swarm.TaskStateRunning {
+		t.Errorf("the first task is %+v", task)
 	}
 }

@@ -17,6 +17,7 @@ func TestGolden(t *testing.T) {
 	attach.Spec = swarm.TaskSpec{Runtime: swarm.RuntimeNetworkAttachment} // raft/state has all of it
 	goldentest.CheckValue(t, "attach-request", goldentest.JSON[AttachRequest](), attach)
 	goldentest.Check(t, "attach-answer", goldentest.JSON[attachAnswer]())
+	goldentest.Check(t, "disconnect-request", goldentest.JSON[disconnectRequest]())
 	goldentest.Check(t, "attachable-answer", goldentest.JSON[[]state.AssignedNetwork]())
 	goldentest.Check(t, "removed-nodes", goldentest.JSON[removedNodes]())
 	goldentest.CheckWords(t, map[string]any{"refused": codeRefused})

@@ -22,6 +22,7 @@ const (
 	PathAttachable  = "/v1/attachable"
 	PathAttach      = "/v1/attach"
 	PathDetach      = "/v1/detach"
+	PathDisconnect  = "/v1/disconnect"
 	PathWithdraw    = "/v1/withdraw"
 	PathRemoved     = "/v1/removed"
 	PathQuorum      = "/v1/quorum"
@@ -69,6 +70,7 @@ var routes = []Route{
 	{"POST", PathAttachable, AccessMember, "the networks for docker run --network, which works on every node"},
 	{"POST", PathAttach, AccessMember, "a task for a container on the caller itself, in such networks"},
 	{"POST", PathDetach, AccessMember, "the end of a task that the caller has attached"},
+	{"POST", PathDisconnect, AccessMember, "takes one network away from such a task"},
 	{"POST", PathWithdraw, AccessMember, "the removal of the caller itself, as long as it has never taken part"},
 	{"POST", PathRemoved, AccessMember, "which nodes were removed: the caller stops containers that they left"},
 	{"POST", PathLeader, AccessManager, "who leads: before a manager continues alone or gives up a damaged store"},

@@ -72,20 +72,7 @@ func Sockets(ctx context.Context, dir string) ([]Socket, error) {
 // ReadTraffic returns the state of the task's connections. Some kernels, and sandboxes of older versions, do not
 // support it.
 func ReadTraffic(ctx context.Context, dir string) (Traffic, error) {
-	c, err := dial(ctx, dir)
-	if err != nil {
-		return Traffic{}, err
-	}
-	defer c.Close()
-	if err := writeRequest(c, wantTraffic); err != nil {
-		return Traffic{}, err
-	}
-	buf := make([]byte, maxReply+1)
-	n, err := c.Read(buf)
-	if err != nil {
-		return Traffic{}, fmt.Errorf("read traffic from the sandbox: %w", err)
-	}
-	r, err := parseReply(buf[:n])
+	r, err := ask(ctx, dir, request{Version: protocolVersion, Want: wantTraffic})
 	if err != nil {
 		return Traffic{}, err
 	}
@@ -93,6 +80,31 @@ func ReadTraffic(ctx context.Context, dir string) (Traffic, error) {
 		return Traffic{}, fmt.Errorf("%w: no traffic in the reply", errProtocol)
 	}
 	return *r.Traffic, nil
+}
+
+// RemoveDevice makes a sandbox with Spec.Changes close its device in a network, if it has one. The device is gone when
+// the node has closed it, too.
+func RemoveDevice(ctx context.Context, dir, networkID string) error {
+	_, err := ask(ctx, dir, request{Version: protocolVersion, Want: wantRemove, Network: networkID})
+	return err
+}
+
+// ask sends a request whose reply is one packet without descriptors.
+func ask(ctx context.Context, dir string, q request) (reply, error) {
+	c, err := dial(ctx, dir)
+	if err != nil {
+		return reply{}, err
+	}
+	defer c.Close()
+	if err := write(c, q); err != nil {
+		return reply{}, err
+	}
+	buf := make([]byte, maxReply+1)
+	n, err := c.Read(buf)
+	if err != nil {
+		return reply{}, fmt.Errorf("read from the sandbox: %w", err)
+	}
+	return parseReply(buf[:n])
 }
 
 // notReady reports whether the error is that of a socket that does not exist, or does not listen, yet.
@@ -123,8 +135,10 @@ func requestHandover(ctx context.Context, dir string) (*Handover, error) {
 		for _, fd := range fds {
 			unix.Close(fd)
 		}
+		return nil, err
 	}
-	return h, err
+	h.dir = dir
+	return h, nil
 }
 
 // dial connects through the folder's descriptor, because the path of a unix socket is limited to 107 bytes.
@@ -208,7 +222,7 @@ func newHandover(data []byte, flags int, fds []int) (*Handover, error) {
 			return nil, fmt.Errorf("%w: descriptor %d is of the wrong type", errProtocol, i)
 		}
 	}
-	h := &Handover{Devices: devices, Warnings: r.Warnings}
+	h := &Handover{Devices: devices, Warnings: r.Warnings, Servers: r.Servers}
 	h.DNSUDP = os.NewFile(uintptr(fds[0]), "dns-udp")
 	h.DNSTCP = os.NewFile(uintptr(fds[1]), "dns-tcp")
 	for i := range h.Devices {

@@ -2,9 +2,9 @@ package sandbox
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -16,12 +16,16 @@ const connectTimeout = 2
 // Connect connects to a port of the task whose sandbox has the shared folder dir. The connection is made inside the
 // task's network namespace, so it also reaches programs that listen on the loopback address only. The caller owns it.
 func Connect(ctx context.Context, dir string, port uint16) (net.Conn, error) {
+	return connect(ctx, dir, request{Version: protocolVersion, Want: wantConnect, Port: port})
+}
+
+func connect(ctx context.Context, dir string, q request) (net.Conn, error) {
 	c, err := dial(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
-	if err := write(c, request{Version: protocolVersion, Want: wantConnect, Port: port}); err != nil {
+	if err := write(c, q); err != nil {
 		return nil, err
 	}
 	buf, oob := make([]byte, maxReply+1), make([]byte, unix.CmsgSpace(4*maxFiles))
@@ -51,35 +55,41 @@ func Connect(ctx context.Context, dir string, port uint16) (net.Conn, error) {
 	return conn, nil
 }
 
-// sendConnection connects to a port on this namespace's loopback address, and sends the socket to the client.
-func sendConnection(fd int, port uint16) {
-	to, err := connectLocal(port)
+// sendConnection makes the requested connection in this namespace, and sends the socket to the client.
+func sendConnection(fd int, q request) {
+	to, err := connectLocal(q)
 	if err != nil {
-		send(fd, reply{Version: protocolVersion, Error: fmt.Sprintf("port %d of the task: %v", port, err)})
+		send(fd, reply{Version: protocolVersion, Error: fmt.Sprintf("port %d of the task: %v", q.Port, err)})
 		return
 	}
 	defer unix.Close(to)
-	data, err := json.Marshal(reply{Version: protocolVersion})
-	if err != nil {
-		return
-	}
-	rights := unix.UnixRights(to)
-	_, _ = ignoreEINTR(func() (int, error) { return unix.SendmsgN(fd, data, rights, nil, unix.MSG_NOSIGNAL) })
+	send(fd, reply{Version: protocolVersion}, to)
 }
 
-func connectLocal(port uint16) (int, error) {
-	fd, err := connectTo(unix.AF_INET, &unix.SockaddrInet4{Port: int(port), Addr: [4]byte{127, 0, 0, 1}})
+func connectLocal(q request) (int, error) {
+	if q.Server.IsValid() {
+		return connectTo(q.Server, q.UDP)
+	}
+	fd, err := connectTo(netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), q.Port), false)
 	if err == nil {
 		return fd, nil
 	}
-	if fd, err6 := connectTo(unix.AF_INET6, &unix.SockaddrInet6{Port: int(port), Addr: [16]byte{15: 1}}); err6 == nil {
+	if fd, err6 := connectTo(netip.AddrPortFrom(netip.IPv6Loopback(), q.Port), false); err6 == nil {
 		return fd, nil
 	}
 	return -1, err
 }
 
-func connectTo(family int, to unix.Sockaddr) (int, error) {
-	fd, err := unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+func connectTo(addr netip.AddrPort, udp bool) (int, error) {
+	var to unix.Sockaddr = &unix.SockaddrInet6{Port: int(addr.Port()), Addr: addr.Addr().As16()}
+	if addr.Addr().Is4() {
+		to = &unix.SockaddrInet4{Port: int(addr.Port()), Addr: addr.Addr().As4()}
+	}
+	kind := unix.SOCK_STREAM
+	if udp {
+		kind = unix.SOCK_DGRAM
+	}
+	fd, err := unix.Socket(family(addr.Addr()), kind|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return -1, err
 	}

@@ -18,6 +18,7 @@
 //
 //	spec.go                                          what the node wants
 //	setup.go, tun.go, veth.go, offload.go, dns.go    the setup
+//	resolv.go                                        the name servers of a container that the sandbox joins
 //	capabilities.go                                  dropping privileges
 //	server.go, sockets.go, traffic.go, connect.go    serving requests
 //	protocol.go, client.go, handover.go              the messages, and the node's side

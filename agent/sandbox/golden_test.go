@@ -61,6 +61,7 @@ func TestGolden(t *testing.T) {
 		"sockets":        wantSockets,
 		"traffic":        wantTraffic,
 		"connect":        wantConnect,
+		"remove":         wantRemove,
 		"/run/meshswarm": MountPoint,
 		"sandbox.sock":   SocketFile,
 		"error":          ErrorFile,

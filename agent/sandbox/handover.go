@@ -1,10 +1,12 @@
 package sandbox
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 )
 
@@ -17,6 +19,15 @@ type Handover struct {
 	DNSUDP, DNSTCP *os.File
 	// Warnings say what does not work in the namespace.
 	Warnings []string
+	// Servers are the name servers that Spec.ResolvConf had. Dial reaches them.
+	Servers []netip.AddrPort
+
+	dir string
+}
+
+// Dial connects to a server from inside the namespace; network is "tcp" or "udp". It also works after Close.
+func (h *Handover) Dial(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
+	return connect(ctx, h.dir, request{Version: protocolVersion, Want: wantConnect, Server: to, UDP: network == "udp"})
 }
 
 // Device is one network interface of the task, from the node's side.

@@ -54,7 +54,7 @@ func build(dir string) error {
 	if err != nil {
 		return err
 	}
-	state := serverState{Listener: listener, Owner: owner, Files: s.files(), Reply: s.reply()}
+	state := serverState{Listener: listener, Owner: owner, Files: s.files(), Reply: s.reply(), ResolvConf: s.resolvConf}
 	// Capabilities belong to threads. The thread that drops them executes the second stage, and all other threads end
 	// then.
 	runtime.LockOSThread()

@@ -25,6 +25,7 @@ const (
 	wantSockets  = "sockets"
 	wantTraffic  = "traffic"
 	wantConnect  = "connect"
+	wantRemove   = "remove"
 )
 
 type request struct {
@@ -32,6 +33,11 @@ type request struct {
 	Want    string `json:"want"`
 	// Port is for a connect request.
 	Port uint16 `json:"port,omitempty"`
+	// Server and UDP are for a connect request, in place of Port.
+	Server netip.AddrPort `json:"server,omitzero"`
+	UDP    bool           `json:"udp,omitempty"`
+	// Network is for a remove request.
+	Network string `json:"network,omitempty"`
 }
 
 type reply struct {
@@ -41,6 +47,8 @@ type reply struct {
 	Warnings []string      `json:"warnings,omitempty"`
 	Sockets  []Socket      `json:"sockets,omitempty"`
 	Traffic  *Traffic      `json:"traffic,omitempty"`
+	// Servers are the name servers that Spec.ResolvConf had.
+	Servers []netip.AddrPort `json:"servers,omitempty"`
 	// More: another reply packet follows.
 	More bool `json:"more,omitempty"`
 }
@@ -97,7 +105,7 @@ func parseReply(data []byte) (reply, error) {
 // devices matches the descriptions of the devices with the number of descriptors in the message: DNS UDP, DNS TCP, then
 // one per device. It does not touch the descriptors.
 func (r reply) devices(files int) ([]Device, error) {
-	spec := Spec{}
+	spec := Spec{Changes: true} // any number of them may be Default
 	out := make([]Device, 0, len(r.Devices))
 	for _, d := range r.Devices {
 		dev := Device{DeviceSpec: d.DeviceSpec, Kind: d.Kind}

@@ -334,3 +334,32 @@ func TestSetupErrorIsReported(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestRemoveDevice(t *testing.T) {
+	kinds(t, func(t *testing.T, kind sandbox.Kind) {
+		s := spec(kind, 5)
+		s.Changes, s.Devices[1].Default = true, true
+		h := start(t, s)
+		h.requestHandover().Close()
+		const outside = "udp 192.0.2.1:9" // only routed, nothing is sent
+		if from := h.do(outside); !strings.HasPrefix(from, "10.0.16.5:") {
+			t.Errorf("the default route leads through %s", from)
+		}
+		if err := sandbox.RemoveDevice(t.Context(), h.dir, "net0"); err != nil {
+			t.Fatal(err)
+		}
+		for end := time.Now().Add(time.Minute); strings.Contains(h.do("devices"), "eth0"); time.Sleep(time.Millisecond) {
+			if time.Now().After(end) {
+				t.Fatal("the device stays")
+			}
+		}
+		if from := h.do(outside); !strings.HasPrefix(from, "10.0.17.5:") {
+			t.Errorf("the default route leads through %s afterwards", from)
+		}
+		left := h.requestHandover()
+		defer left.Close()
+		if len(left.Devices) != 1 || left.Devices[0].NetworkID != "net1" {
+			t.Errorf("the handover has %+v", left.Devices)
+		}
+	})
+}

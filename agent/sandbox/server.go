@@ -9,6 +9,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"time"
 
@@ -29,6 +30,8 @@ type serverState struct {
 	Owner uint32
 	Files []int
 	Reply reply
+	// ResolvConf is the descriptor of Spec.ResolvConf, or 0.
+	ResolvConf int
 }
 
 // listen opens the unix socket. Access is limited by the folder's mode, the socket's owner, and the peer's user ID.
@@ -111,10 +114,6 @@ func serve(mem int) error {
 	if err := checkPrivileges(); err != nil {
 		return fmt.Errorf("sandbox: %w", err)
 	}
-	handover, err := json.Marshal(k.Reply)
-	if err != nil {
-		return fmt.Errorf("sandbox: encode reply: %w", err)
-	}
 	for _, fd := range append([]int{k.Listener}, k.Files...) {
 		unix.CloseOnExec(fd)
 	}
@@ -122,6 +121,7 @@ func serve(mem int) error {
 	signal.Notify(stop, unix.SIGTERM, unix.SIGINT)
 	go func() {
 		<-stop
+		restoreResolvConf(k.ResolvConf)
 		os.Exit(0)
 	}()
 	time.AfterFunc(time.Second/2, func() { debug.SetGCPercent(10) }) // after the task's start
@@ -133,7 +133,7 @@ func serve(mem int) error {
 		fd, _, err := unix.Accept4(k.Listener, unix.SOCK_CLOEXEC)
 		switch {
 		case err == nil:
-			k.answer(fd, handover)
+			k.answer(fd)
 			unix.Close(fd)
 			idle = false
 		case errors.Is(err, unix.EINTR), errors.Is(err, unix.ECONNABORTED):
@@ -167,7 +167,7 @@ func readState(mem int) (serverState, error) {
 }
 
 // answer answers one request. If a client fails, its connection is closed.
-func (k serverState) answer(fd int, handover []byte) {
+func (k *serverState) answer(fd int) {
 	cred, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)
 	if err != nil || (cred.Uid != k.Owner && cred.Uid != 0) {
 		return
@@ -188,8 +188,13 @@ func (k serverState) answer(fd int, handover []byte) {
 	case err != nil:
 		send(fd, reply{Version: protocolVersion, Error: err.Error()})
 	case q.Want == wantHandover:
-		rights := unix.UnixRights(k.Files...)
-		_, _ = ignoreEINTR(func() (int, error) { return unix.SendmsgN(fd, handover, rights, nil, unix.MSG_NOSIGNAL) })
+		send(fd, k.Reply, k.Files...)
+	case q.Want == wantRemove:
+		if i := slices.IndexFunc(k.Reply.Devices, func(d deviceReply) bool { return d.NetworkID == q.Network }); i >= 0 {
+			unix.Close(k.Files[2+i])
+			k.Files, k.Reply.Devices = slices.Delete(k.Files, 2+i, 3+i), slices.Delete(k.Reply.Devices, i, i+1)
+		}
+		send(fd, reply{Version: protocolVersion})
 	case q.Want == wantSockets:
 		sendSockets(fd)
 	case q.Want == wantTraffic:
@@ -200,7 +205,7 @@ func (k serverState) answer(fd int, handover []byte) {
 		}
 		send(fd, reply{Version: protocolVersion, Traffic: &t})
 	case q.Want == wantConnect:
-		sendConnection(fd, q.Port)
+		sendConnection(fd, q)
 	default:
 		send(fd, reply{Version: protocolVersion, Error: fmt.Sprintf("unknown request %q", q.Want)})
 	}
@@ -234,12 +239,16 @@ func sendSockets(fd int) {
 	send(fd, reply{Version: protocolVersion, Sockets: batch})
 }
 
-func send(fd int, r reply) bool {
+func send(fd int, r reply, files ...int) bool {
 	data, err := json.Marshal(r)
 	if err != nil {
 		return false
 	}
-	_, err = ignoreEINTR(func() (int, error) { return unix.SendmsgN(fd, data, nil, nil, unix.MSG_NOSIGNAL) })
+	var rights []byte
+	if len(files) > 0 {
+		rights = unix.UnixRights(files...)
+	}
+	_, err = ignoreEINTR(func() (int, error) { return unix.SendmsgN(fd, data, rights, nil, unix.MSG_NOSIGNAL) })
 	return err == nil
 }
 

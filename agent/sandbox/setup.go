@@ -14,6 +14,7 @@ import (
 const (
 	tableBase    = 100
 	rulePriority = 1000
+	metricBase   = 2000 // above those of the engines' default routes
 )
 
 // device is an interface that was set up. The descriptor is a plain number because it must stay open during exec.
@@ -31,6 +32,9 @@ type setup struct {
 	warnings       []string
 	packets        *packetNamespace
 	noRules        bool
+	changes        bool // Spec.Changes
+	resolvConf     int  // its descriptor, or 0
+	servers        []netip.AddrPort
 }
 
 func (s *setup) run(spec Spec) error {
@@ -43,7 +47,11 @@ func (s *setup) run(spec Spec) error {
 	}
 	defer s.closePackets()
 	kind := spec.Kind
+	s.changes = spec.Changes
 	for i, d := range spec.Devices {
+		for n := 0; spec.Joins && exists(d.Name); n++ {
+			d.Name = fmt.Sprintf("eth%d", n)
+		}
 		dev, err := s.open(d, &kind)
 		if err != nil {
 			return fmt.Errorf("device %s: %w", d.Name, err)
@@ -52,13 +60,26 @@ func (s *setup) run(spec Spec) error {
 		if err := s.configure(dev, tableBase+i); err != nil {
 			return fmt.Errorf("device %s: %w", d.Name, err)
 		}
+		if s.changes {
+			s.closePackets() // a veth pair ends with its namespace, so each has its own
+		}
 	}
 	addr := DNSAddr
 	if spec.BesideEngine {
 		addr = SecondDNSAddr
 	}
 	s.dnsUDP, s.dnsTCP, err = openDNS(addr)
+	if err == nil && spec.ResolvConf != "" {
+		if s.resolvConf, s.servers, err = takeResolvConf(spec.ResolvConf); err != nil {
+			return fmt.Errorf("change the container's resolv.conf: %w", err)
+		}
+	}
 	return err
+}
+
+func exists(device string) bool {
+	_, err := netlink.LinkByName(device)
+	return err == nil
 }
 
 // open creates the device. If the spec has no kind, the first device decides it for all.
@@ -95,6 +116,7 @@ func (s *setup) open(d DeviceSpec, kind *Kind) (device, error) {
 func (s *setup) closePackets() {
 	if s.packets != nil {
 		s.packets.close()
+		s.packets = nil
 	}
 }
 
@@ -120,10 +142,15 @@ func (s *setup) configure(d device, table int) error {
 			return fmt.Errorf("add address %s: %w", a, err)
 		}
 	}
-	index := link.Attrs().Index
+	index, metric := link.Attrs().Index, 0
+	if s.changes { // other sandboxes have devices here, too
+		table, metric = tableBase+maxDevices+index, index
+	}
 	for _, g := range d.Gateways {
 		if d.Default {
-			err := netlink.RouteAdd(routeVia(g, index, defaultPrefix(g)))
+			route := routeVia(g, index, defaultPrefix(g))
+			route.Priority = metricBase * metric
+			err := netlink.RouteAdd(route)
 			if err != nil && !errors.Is(err, unix.EEXIST) { // a network of the engine leads outside
 				return fmt.Errorf("add default route via %s: %w", g, err)
 			}
@@ -201,7 +228,7 @@ func (s *setup) files() []int {
 }
 
 func (s *setup) reply() reply {
-	r := reply{Version: protocolVersion, Warnings: s.warnings}
+	r := reply{Version: protocolVersion, Warnings: s.warnings, Servers: s.servers}
 	for _, d := range s.devices {
 		dr := deviceReply{DeviceSpec: d.DeviceSpec, Kind: d.kind}
 		if d.mac != nil {

@@ -54,6 +54,12 @@ type Spec struct {
 	Devices []DeviceSpec `json:"Devices,omitempty"`
 	// BesideEngine says that the engine has put devices into the namespace, too. Then DNS is at SecondDNSAddr.
 	BesideEngine bool `json:"BesideEngine,omitempty"`
+	// Changes says that devices come and go while the namespace lives. Then several may be Default: the oldest counts.
+	Changes bool `json:"Changes,omitempty"`
+	// Joins says that the namespace is that of a running container. A device whose name is taken there gets another.
+	Joins bool `json:"Joins,omitempty"`
+	// ResolvConf is the path of that container's resolv.conf, if it has to be changed to name SecondDNSAddr.
+	ResolvConf string `json:"ResolvConf,omitempty"`
 }
 
 // DeviceSpec describes one network interface of the task.
@@ -99,7 +105,7 @@ func (s Spec) Validate() error {
 			defaults++
 		}
 	}
-	if defaults > 1 {
+	if defaults > 1 && !s.Changes {
 		return errors.New("more than one default device")
 	}
 	return nil

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -71,6 +73,8 @@ func TestConnect(t *testing.T) {
 			h.docker("start %s", h.create(unique("other"), "--network b --network-alias in-b"))
 			bridges := engine != "" && !lab.UsesBuiltin(t, engine)
 			h.connectLater(bridges)
+			h.connectRunning(bridges)
+			h.changeAttached()
 			if bridges {
 				h.besideLocal()
 			}
@@ -112,7 +116,6 @@ func (h handLab) connectLater(bridges bool) {
 		}
 	}
 
-	h.refused("stop it", "network disconnect a %s", id)
 	h.docker("stop %s", id)
 	h.docker("network disconnect a %s", id)
 	h.refused("is not connected to the network a", "network disconnect a %s", id)
@@ -135,7 +138,100 @@ func (h handLab) connectLater(bridges bool) {
 	}
 	id = h.create(name, "--network none")
 	h.docker("cp %s %s:/", file, id)
-	h.refused("got files", "network connect a %s", id)
+	h.docker("network connect a %s", id)
+	h.docker("start %s", id)
+	h.reaches(id, "in-a")
+	h.docker("cp %s:/file %s", id, file) // it is still the container that has got the file
+}
+
+// devices waits until a container has these devices, besides loopback.
+func (h handLab) devices(id string, want ...string) {
+	h.t.Helper()
+	lab.Eventually(h.t, 30*time.Second, "the container's devices", func() error {
+		text, err := os.ReadFile("/proc/" + h.docker("inspect -f {{.State.Pid}} %s", id) + "/net/dev")
+		got := regexp.MustCompile(`eth\d+`).FindAllString(string(text), -1)
+		if slices.Sort(got); err == nil && !slices.Equal(got, want) {
+			err = fmt.Errorf("%v, want %v", got, want)
+		}
+		return err
+	})
+}
+
+// connectRunning connects a container that runs in a network namespace of the engine.
+func (h handLab) connectRunning(bridges bool) {
+	t, name := h.t, unique("tool")
+	mode, own := "none", []string{}
+	if bridges {
+		mode, own = "bridge", []string{"eth0"}
+	}
+	h.On(t, 1, "service", "create", "--detach", "--name", "web", "--network", "a", images.Probe)
+	id := h.create(name, "--network "+mode)
+	h.docker("start %s", id)
+	resolvConf := func() string {
+		text, err := os.ReadFile(h.docker("inspect -f {{.ResolvConfPath}} %s", id))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	started, servers := h.docker("inspect -f {{.State.StartedAt}} %s", id), resolvConf()
+
+	h.refused("in no subnet", "network connect --ip 192.0.2.1 a %s", id)
+	h.isIn(id, ","+mode)
+	h.docker("network connect --alias wrench a %s", id)
+	h.refused("already exists in network a", "network connect a %s", id)
+	h.docker("network connect b %s", id)
+	h.isIn(id, ",a,b,"+mode)
+	h.reaches(unique("peer"), h.docker("inspect -f {{.NetworkSettings.Networks.a.IPAddress}} %s", id))
+	h.reaches(unique("peer"), name)
+	h.reaches(unique("peer"), "wrench")
+	h.reaches(id, "web")
+	h.docker("network disconnect a %s", id)
+	h.isIn(id, ",b,"+mode)
+	h.reaches(id, "in-b")
+	if now := h.docker("inspect -f {{.State.StartedAt}} %s", id); now != started {
+		t.Errorf("it was started at %s, and again at %s", started, now)
+	}
+
+	h.docker("restart %s", id)
+	h.reaches(unique("other"), name)
+	if bridges {
+		h.OnEngine(t, "restart", id) // as its restart policy would
+		h.reaches(id, "in-b")
+	}
+	h.Control(t, "kill", "node1")
+	h.Control(t, "start", "node1")
+	h.reaches(id, "in-b")
+
+	h.docker("network disconnect b %s", id)
+	h.isIn(id, ","+mode)
+	h.devices(id, own...)
+	if now := resolvConf(); now != servers {
+		t.Errorf("its resolv.conf was\n%s\nand is\n%s", servers, now)
+	}
+}
+
+// changeAttached moves a running container from the network that it was started in to another, and back.
+func (h handLab) changeAttached() {
+	name := unique("moved")
+	id := h.create(name, "--network a")
+	h.docker("start %s", id)
+	addr := h.docker("inspect -f {{.NetworkSettings.Networks.a.IPAddress}} %s", id)
+	h.docker("network connect b %s", id)
+	h.reaches(id, "in-a")
+	h.reaches(id, "in-b")
+	h.docker("network disconnect a %s", id)
+	h.isIn(id, ",b")
+	h.devices(id, "eth1")
+	h.reaches(unique("other"), name)
+	h.docker("network connect --ip %s a %s", addr, id) // the address was given back
+	h.reaches(unique("peer"), addr)
+	h.docker("restart %s", id)
+	h.isIn(id, ",a,b")
+	h.reaches(id, "web")
+	h.docker("network disconnect a %s", id)
+	h.devices(id, "eth0")
+	h.reaches(id, "in-b")
 }
 
 // besideLocal puts containers into a network of the engine and one of the swarm.
@@ -160,7 +256,14 @@ func (h handLab) besideLocal() {
 	h.reaches(unique("peer"), unique("mixed"))
 	_, port, _ := strings.Cut(h.docker("port %s 8080", mixed), ":")
 	lab.AnswerOf(h.t, "http://127.0.0.1:"+port+"/")
-	h.refused("has been started", "network connect a %s", plain)
+	h.docker("network connect a %s", plain)
+	h.docker("network connect b %s", mixed)
+	h.reaches(plain, "in-a")
+	h.reaches(mixed, "in-b")
+	h.docker("network disconnect a %s", mixed)
+	h.reaches(plain, "mixed") // the engine's names stay
+	h.reaches(mixed, "plain")
+	h.refused("stop it", "network disconnect %s %s", local, mixed)
 
 	bridged := h.create(unique("bridged"), "--network b")
 	h.docker("network connect bridge %s", bridged)

@@ -41,6 +41,13 @@ type Upstream struct {
 	// Overlay is true if a server may be a task in an overlay network. The host's own name servers never are, not even
 	// if an overlay subnet overlaps with the host's network.
 	Overlay bool
+	// Via connects to the servers, if they are those of one client's own network. Optional.
+	Via Dialer
+}
+
+// A Dialer connects to a name server; network is "tcp" or "udp". It must be a pointer.
+type Dialer interface {
+	Dial(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error)
 }
 
 // A DialFunc connects to a name server; network is "tcp" or "udp", and overlay is Upstream.Overlay.
@@ -104,6 +111,9 @@ func flightKey(up Upstream, raw []byte) string {
 	if up.Overlay {
 		b.WriteByte('o')
 	}
+	if up.Via != nil {
+		fmt.Fprintf(&b, "%p ", up.Via)
+	}
 	for _, s := range up.Servers {
 		b.WriteString(s.String())
 		b.WriteByte(' ')
@@ -137,7 +147,7 @@ func (f *Forwarder) tryServers(ctx context.Context, up Upstream, raw []byte, q d
 			s := servers[asked]
 			asked, silent = asked+1, time.After(f.timeout/4)
 			queries.Go(func() {
-				answer, err := f.query(ctx, server{s, up.Overlay}, raw, q)
+				answer, err := f.query(ctx, server{s, up.Overlay, up.Via}, raw, q)
 				if err != nil {
 					err = fmt.Errorf("ask name server %s: %w", s, err)
 				}
@@ -168,6 +178,14 @@ func (f *Forwarder) tryServers(ctx context.Context, up Upstream, raw []byte, q d
 type server struct {
 	addr    netip.AddrPort
 	overlay bool
+	via     Dialer
+}
+
+func (f *Forwarder) connect(ctx context.Context, network string, to server) (net.Conn, error) {
+	if to.via != nil {
+		return to.via.Dial(ctx, network, to.addr)
+	}
+	return f.dial(ctx, network, to.addr, to.overlay)
 }
 
 // query queries one server, over TCP if the reply does not fit into a datagram.
@@ -190,7 +208,7 @@ func (f *Forwarder) query(ctx context.Context, to server, raw []byte, q dns.Ques
 func (f *Forwarder) exchange(
 	ctx context.Context, network string, to server, raw []byte, q dns.Question,
 ) ([]byte, error) {
-	c, err := f.dial(ctx, network, to.addr, to.overlay)
+	c, err := f.connect(ctx, network, to)
 	if err != nil {
 		return nil, err
 	}

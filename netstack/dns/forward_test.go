@@ -187,3 +187,39 @@ func TestSlowUpstream(t *testing.T) {
 		}
 	})
 }
+
+// ownServer is a client's own way to its name servers.
+type ownServer struct {
+	err     error
+	release chan struct{}
+}
+
+func (s *ownServer) Dial(context.Context, string, netip.AddrPort) (net.Conn, error) {
+	<-s.release
+	return nil, s.err
+}
+
+// One address is another server in each client's namespace, so their queries are not merged.
+func TestForwardVia(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		f, release := NewForwarder(nil), make(chan struct{})
+		m := new(dns.Msg).SetQuestion("db.", dns.TypeA)
+		raw, err := m.Pack()
+		if err != nil {
+			t.Fatal(err)
+		}
+		var wg sync.WaitGroup
+		for i := range 2 {
+			wg.Go(func() {
+				own := &ownServer{fmt.Errorf("server %d", i), release}
+				up := Upstream{Servers: []netip.AddrPort{netip.MustParseAddrPort("127.0.0.11:53")}, Via: own}
+				if _, err := f.forward(t.Context(), up, raw, m); !errors.Is(err, own.err) {
+					t.Errorf("client %d got %v", i, err)
+				}
+			})
+		}
+		synctest.Wait()
+		close(release)
+		wg.Wait()
+	})
+}

@@ -2,6 +2,7 @@ package state
 
 import (
 	"net/netip"
+	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 )
@@ -13,6 +14,9 @@ type AttachedContainer struct {
 	// Container is its ID in the node's engine, Name its name there, and Started the time of its last start, as the
 	// engine has it. They are set when it starts.
 	Container, Name, Started string `json:"-"`
+	// Joins is set for the task that adds one network to a container that runs. Its sandbox joins the container's
+	// network namespace, and Started is the time of that run.
+	Joins bool `json:"-"`
 	// Sandbox is the name of the container that owns the network namespace.
 	Sandbox  string            `json:"Sandbox"`
 	Networks []AttachedNetwork `json:"Networks"`
@@ -37,4 +41,16 @@ type AttachedNetwork struct {
 	Aliases []string `json:"Aliases,omitempty"`
 	// Addrs are the requested addresses. The leader chooses those of other address families.
 	Addrs []netip.Addr `json:"Addrs,omitempty"`
+}
+
+// LabelStarted has AttachedContainer.Started in the ContainerSpec of an attachment.
+const LabelStarted = "started"
+
+// AttachedTo returns the container that a task connects, or "", and AttachedContainer.Joins. The leader allows one task
+// for each ContainerID, so the ID of a task that joins has a slash and the network's ID at its end.
+func AttachedTo(t *swarm.TaskSpec) (container string, joins bool) {
+	if t.NetworkAttachmentSpec != nil {
+		container, _, joins = strings.Cut(t.NetworkAttachmentSpec.ContainerID, "/")
+	}
+	return container, joins
 }

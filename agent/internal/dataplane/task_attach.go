@@ -31,6 +31,11 @@ type attachment struct {
 	closers []io.Closer
 	// sandbox is its DNS socket, which no other sandbox has.
 	sandbox os.FileInfo
+	// container is the user's container that the task connects, if any. Its tasks share the address of their name
+	// servers, so each answers for the networks of all.
+	container string
+	networks  []string
+	internal  bool // all networks are
 }
 
 func (a *attachment) Close() error {
@@ -84,8 +89,8 @@ func (a *TaskAttacher) flows(ctx context.Context, task string) ([]netstack.FlowK
 func (a *TaskAttacher) connect(
 	att *attachment, t state.AssignedTask, h *sandbox.Handover, flows []netstack.FlowKey,
 ) error {
-	internal := len(docker.LocalNetworks(&t.Spec)) == 0
-	var networks []string
+	att.container, _ = state.AttachedTo(&t.Spec)
+	att.internal = len(docker.LocalNetworks(&t.Spec)) == 0
 	for i := range h.Devices {
 		d := &h.Devices[i]
 		c := linkConfig(t.Task.ID, *d, flows)
@@ -96,17 +101,31 @@ func (a *TaskAttacher) connect(
 		}
 		att.closers = append(att.closers, link)
 		if n, ok := a.plane.Assignments.Network(d.NetworkID); ok && !n.Internal {
-			internal = false
+			att.internal = false
 		}
-		networks = append(networks, d.NetworkID)
+		att.networks = append(att.networks, d.NetworkID)
 	}
-	return a.serveDNS(att, t, h, networks, internal)
+	return a.serveDNS(att, t, h)
+}
+
+// shared returns the networks of all tasks that connect the same container as att, and whether all are internal.
+func (a *TaskAttacher) shared(att *attachment) (networks []string, internal bool) {
+	networks, internal = slices.Clone(att.networks), att.internal
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, o := range a.tasks {
+		if o.container == att.container && o != att {
+			networks, internal = append(networks, o.networks...), internal && o.internal
+		}
+	}
+	if len(networks) > len(att.networks) {
+		slices.Sort(networks) // all servers give the same answer
+	}
+	return networks, internal
 }
 
 // serveDNS answers the task's queries at 127.0.0.11, on the sockets that the sandbox opened there.
-func (a *TaskAttacher) serveDNS(
-	att *attachment, t state.AssignedTask, h *sandbox.Handover, networks []string, internal bool,
-) error {
+func (a *TaskAttacher) serveDNS(att *attachment, t state.AssignedTask, h *sandbox.Handover) error {
 	if h.DNSUDP == nil || h.DNSTCP == nil {
 		return errors.New("the sandbox passed no DNS sockets")
 	}
@@ -123,15 +142,22 @@ func (a *TaskAttacher) serveDNS(
 		udp.Close()
 		return fmt.Errorf("take the DNS listener over: %w", err)
 	}
-	dns, err := a.plane.Stack.ServeDNS(netstack.DNSConfig{
+	cfg := netstack.DNSConfig{
 		TaskID:     t.Task.ID,
-		NetworkIDs: networks,
+		NetworkIDs: att.networks,
 		Stack:      t.ServiceLabels[state.LabelStack],
 		UDP:        udp,
 		TCP:        tcp,
 		Upstream:   upstream,
-		Internal:   internal,
-	})
+		Internal:   att.internal,
+	}
+	if att.container != "" {
+		cfg.Shared = func() ([]string, bool) { return a.shared(att) }
+	}
+	if len(h.Servers) > 0 {
+		cfg.Upstream, cfg.Via = h.Servers, h
+	}
+	dns, err := a.plane.Stack.ServeDNS(cfg)
 	if err != nil {
 		return fmt.Errorf("serve DNS: %w", err)
 	}

@@ -27,8 +27,7 @@ func connectCommand(p *command.Program) *cli.Command {
 	}
 	return &cli.Command{
 		Name: "connect", Usage: "Let a container join a network", ArgsUsage: "NETWORK CONTAINER",
-		Description: "The container and the network are those of this node's engine. A container can join the " +
-			"swarm's networks only while it does not run.",
+		Description: "The container and the network are those of this node's engine.",
 		Flags: []cli.Flag{
 			flags.List(&o.aliases, "alias", "Another name of the container in this network"),
 			flags.List(&o.settings, "driver-opt", "Option of the container's interface (key=value)"),

@@ -1,0 +1,95 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// A container that runs gets each further network from a task of its own (state.AttachedContainer.Joins). That task
+// ends with the container's run, so the node adds what is missing: after a start that it serves, and otherwise at its
+// next look, because the engine also starts containers by itself.
+const (
+	rejoinPoll  = time.Second
+	rejoinPause = 10 * time.Second // after a failure
+)
+
+var errNoSwarm = errors.New("this node is not part of a swarm")
+
+// join adds one of the networks of a to a container that runs.
+func (s *containerServer) join(ctx context.Context, a state.AttachedContainer, n state.AttachedNetwork) error {
+	a.Joins, a.Sandbox, a.Networks = true, attachedSandbox+state.NewID(), []state.AttachedNetwork{n}
+	a.Ports, a.PublishAt = nil, nil
+	m, _ := s.member()
+	if m.Attacher == nil {
+		return errNoSwarm
+	}
+	_, err := m.Attacher.Attach(ctx, a)
+	return err
+}
+
+// provider returns the task that gives a network to the run of a container that began at started; to any run for "".
+func (s *containerServer) provider(id, started, networkID string) (state.AssignedTask, bool) {
+	for _, t := range s.node.Assignments().Tasks {
+		of, joins := state.AttachedTo(&t.Spec)
+		if _, in := control.Attachment(&t.Task, networkID); in && of == id && !state.Terminal(t.Task.Status.State) &&
+			t.Task.DesiredState == swarm.TaskStateRunning &&
+			(!joins || started == "" || t.Spec.ContainerSpec.Labels[state.LabelStarted] == started) {
+			return t, true
+		}
+	}
+	return state.AssignedTask{}, false
+}
+
+// rejoin gives a container that runs those of its networks that it lacks.
+func (s *containerServer) rejoin(ctx context.Context, id string) (err error) {
+	if err := s.connections.lock(ctx); err != nil {
+		return err
+	}
+	defer s.connections.unlock()
+	c, a, ok := s.attachedContainer(ctx, map[string]string{"id": id})
+	if !ok || !c.State.Running || c.State.Restarting {
+		return nil
+	}
+	for _, n := range a.Networks {
+		if _, ok := s.provider(id, a.Started, n.ID); !ok {
+			if failed := s.join(ctx, a, n); failed != nil {
+				err = errors.Join(err, fmt.Errorf("connect container %s to network %s: %w", a.Name, n.Name, failed))
+			}
+		}
+	}
+	return err
+}
+
+// keepJoined calls rejoin for the containers that lack a network, until ctx ends.
+func (s *containerServer) keepJoined(ctx context.Context) {
+	failed := map[string]time.Time{}
+	for ctxtime.Sleep(ctx, rejoinPoll) == nil {
+		for id, c := range s.connections.connected() {
+			lacks := false
+			for _, n := range c.Attached.Networks {
+				_, ok := s.provider(id, "", n.ID)
+				lacks = lacks || !ok
+			}
+			if !lacks || time.Since(failed[id]) < rejoinPause || s.node.Status().State != swarm.LocalNodeStateActive {
+				continue
+			}
+			err := s.rejoin(ctx, id)
+			if err == nil || ctx.Err() != nil {
+				delete(failed, id)
+				continue
+			}
+			if failed[id].IsZero() {
+				s.log.Warn("a container lacks a network", "err", err)
+			}
+			failed[id] = time.Now()
+		}
+	}
+}

@@ -1,0 +1,62 @@
+package docker
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
+
+	"github.com/meshswarm/meshswarm/agent/sandbox"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// A container that runs gets a further network from a task of its own (state.AttachedTo). That task's sandbox joins the
+// container's network namespace, and adds one device. The engine lets it in, so the node needs no privileges.
+
+// joinSpec changes the spec of a sandbox that joins a container.
+func (c *controller) joinSpec(s *sandbox.Spec) {
+	s.Joins = true
+	ownFile := func(m container.MountPoint) bool { return m.Destination == "/etc/resolv.conf" }
+	if _, ok := c.joined.Config.Labels[state.LabelAttached]; !ok && !slices.ContainsFunc(c.joined.Mounts, ownFile) {
+		s.ResolvConf, s.BesideEngine = c.joined.ResolvConfPath, true
+	}
+}
+
+// configureJoin changes the container of such a sandbox.
+func (c *controller) configureJoin(s sandbox.Spec, cfg *container.Config, host *container.HostConfig) {
+	cfg.Hostname, cfg.NetworkDisabled = "", false
+	host.NetworkMode, host.Sysctls = container.NetworkMode("container:"+c.joined.ID), nil
+	if s.HasIPv6() {
+		host.Sysctls = map[string]string{"net.ipv6.conf.default.disable_ipv6": "0"}
+	}
+	if s.ResolvConf != "" { // at the same path, because the built-in engine mounts nothing for a sandbox
+		host.Mounts = append(host.Mounts, mount.Mount{Type: mount.TypeBind, Source: s.ResolvConf, Target: s.ResolvConf})
+	}
+}
+
+// RemoveDevice takes a network away from the sandbox that a container was started in. release gives the addresses back
+// to the swarm. If it fails, nothing changes.
+func (e *Executor) RemoveDevice(
+	ctx context.Context, t state.AssignedTask, networkID string, release func() error,
+) error {
+	id := t.Task.ID
+	err := sandbox.RemoveDevice(ctx, e.dir(id), "") // sandboxes of 0.2 refuse that
+	if err == nil {
+		err = release()
+	}
+	if err != nil {
+		return fmt.Errorf("%w: stop the container, disconnect it, and start it again", err)
+	}
+	e.removedDevices.Store([2]string{id, networkID}, true)
+	if err := sandbox.RemoveDevice(ctx, e.dir(id), networkID); err != nil {
+		return err
+	}
+	h, err := sandbox.RequestHandover(ctx, e.dir(id))
+	if err != nil {
+		return err
+	}
+	e.cfg.Network.Detach(id) // the other devices get their flows back, as after a restart of the node
+	return e.cfg.Network.Attach(ctx, t, h)
+}
