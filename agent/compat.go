@@ -32,15 +32,11 @@ const (
 
 // Functions that have moved to agent/config.
 var (
-	BuiltinAddr      = config.BuiltinAddr
-	ChangesRuntime   = config.ChangesRuntime
 	EngineAddr       = config.EngineAddr
 	EngineClient     = config.EngineClient
 	EngineOf         = config.EngineOf
 	HasLeft          = config.HasLeft
-	KeepFlags        = config.KeepFlags
 	LastProgramFlags = config.LastProgramFlags
-	RuntimeOf        = config.RuntimeOf
 )
 
 // Specs has moved to agent/specs.
