@@ -29,7 +29,7 @@ help:
 	@echo "make dist    bin/dist, a release: binaries, packages, an image, install.sh; KEY=FILE signs it"
 	@echo "make setup   make sure that a Docker engine is reachable (installs and starts one if it may)"
 	@echo "make images  make the example images, without a registry, for the engine or node at DOCKER_HOST"
-	@echo "make lint    gofmt, go vet, staticcheck"
+	@echo "make lint    gofmt, go vet, staticcheck; eslint, tsc and shellcheck for new JavaScript and scripts"
 	@echo "make audit   known vulnerabilities in Go and the dependencies (govulncheck); needs the network"
 	@echo "make bench   the data plane beside its peers, as root; BENCH=-short for one quick round"
 	@echo "make bench-sched  the scheduler and swarmkit's on the same loads; BENCH=\"-long -huge\" for the large ones, too"
@@ -74,6 +74,7 @@ sim:
 
 lint:
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); [ -z "$$unformatted" ] || { echo "gofmt -w $$unformatted"; exit 1; }
+	scripts/lint.sh
 	for m in $(MODULES); do (cd $$m && export CGO_ENABLED=0 && go vet ./... && go run $(STATICCHECK) ./...) || exit; done
 
 # AUDIT='-db URL' names another database.

@@ -5,13 +5,13 @@
 # TestDashboard drives Chromium with Node.js (20 or later) and the npm packages in integration/monitoring/testdata/browser.
 # Prometheus evaluates the alert rules. It, Docker's Python SDK and ansible are clients of a node in TestClients; only
 # the long tests need ansible, and LONG=1 installs it. Podman is the engine of TestPodman.
-# zsh and fish try the completions. The commands of the manual need cron and curl.
+# zsh and fish try the completions. The commands of the manual need cron and curl, and scripts/lint.sh shellcheck.
 set -euo pipefail
 
 missing=()
 for pair in strace:strace crun:crun runc:runc nft:nftables conntrack:conntrack tinyproxy:tinyproxy-bin \
   chromium:chromium npm:npm promtool:prometheus mmdebstrap:mmdebstrap ssh-keygen:openssh-client podman:podman \
-  zsh:zsh fish:fish crontab:cron curl:curl ${LONG:+ansible-playbook:ansible}; do
+  zsh:zsh fish:fish shellcheck:shellcheck crontab:cron curl:curl ${LONG:+ansible-playbook:ansible}; do
   command -v "${pair%%:*}" >/dev/null || missing+=("${pair#*:}")
 done
 /usr/bin/python3 -c 'import docker' 2>/dev/null || missing+=(python3-docker)

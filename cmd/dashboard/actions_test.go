@@ -74,17 +74,21 @@ func TestTerminal(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
+		_ = conn.SetDeadline(time.Now().Add(time.Minute))
 		for i := 0; i < len(dialogue); i += 2 {
 			if dialogue[i] != "" {
 				_ = websocket.Message.Send(conn, dialogue[i])
 			}
-			var got string
-			if err := websocket.Message.Receive(conn, &got); err != nil || !strings.Contains(got, dialogue[i+1]) {
-				t.Fatalf("after %s: %q, want %s: %v", dialogue[i], got, dialogue[i+1], err)
+			for got := ""; !strings.Contains(got, dialogue[i+1]); {
+				if err := websocket.Message.Receive(conn, &got); err != nil {
+					t.Fatalf("after %s: %q, want %s: %v", dialogue[i], got, dialogue[i+1], err)
+				}
 			}
 		}
 	}
-	talk("task=abc&command=sh+-c+'a+b'", "", `abc ["sh" "-c" "a b"]`, `{"Rows":24,"Columns":80}`, "24x80",
+	talk("task=abc&command=sh+-c+'a+b'", "", `abc [\"sh\" \"-c\" \"a b\"]`, `{"Rows":24,"Columns":80}`, "24x80",
+		`{"Rows":70000,"Columns":70000}`, "200x500",
+		`{"Keys":"\u001b[9;7H\u001b[6n"}`, `"X":6,"Y":8`,
 		`{"Keys":"hello\n"}`, "hello", `{"Keys":"\u0004"}`, `{"Done":true}`)
 	talk("task=abc&command=sh+'a", "", "quotes")
 	talk("task=../abc&command=sh", "", "name a task")

@@ -29,7 +29,7 @@ type asset struct {
 func loadAssets() (assets, error) {
 	// The machine's own table of types may lack some, or have others.
 	types := map[string]string{".html": "text/html", ".js": "text/javascript", ".css": "text/css",
-		".svg": "image/svg+xml", ".txt": "text/plain"}
+		".svg": "image/svg+xml"}
 	all := assets{}
 	err := fs.WalkDir(page, "page", func(name string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {

@@ -8,26 +8,24 @@ import (
 	"testing"
 )
 
-// TestPageSize: all files together, with the terminal and the licences, are below 300 KB as the server sends them.
+// TestPageSize: all files together are below 100 KB as the server sends them.
 func TestPageSize(t *testing.T) {
 	v := start(t, newManager(t, "one"))
 	files, err := loadAssets()
 	if err != nil {
 		t.Fatal(err)
 	}
-	var total, terminal int64
+	var total int64
 	for name := range files {
 		r := v.do("GET", name, "", "Accept-Encoding", "gzip")
 		n, err := io.Copy(io.Discard, r.Body)
 		if err != nil || r.StatusCode != 200 || !strings.Contains(r.Header.Get("Content-Type"), "/") {
 			t.Errorf("%s: %s, type %q: %v", name, r.Status, r.Header.Get("Content-Type"), err)
 		}
-		if total += n; strings.Contains(name, "xterm") && path.Ext(name) == ".js" {
-			terminal += n
-		}
+		total += n
 	}
-	t.Logf("%d files, %d bytes, %d of them for the terminal", len(files), total, terminal)
-	if total == 0 || total >= 300_000 {
+	t.Logf("%d files, %d bytes", len(files), total)
+	if total == 0 || total >= 100_000 {
 		t.Errorf("the page has %d bytes", total)
 	}
 }
@@ -41,9 +39,6 @@ func TestPageIsSelfContained(t *testing.T) {
 	reference := regexp.MustCompile(`(?:\bfrom ?|\bimport\(| src=|<link [^>]*href=)['"]([\w./:@-]+)['"]`)
 	found := 0
 	for name, file := range files {
-		if strings.HasPrefix(name, "/lib/xterm") { // imports nothing, and takes the race detector seconds
-			continue
-		}
 		for _, m := range reference.FindAllSubmatch(file.plain, -1) {
 			found++
 			to := string(m[1])

@@ -4,14 +4,15 @@
 //
 //   - server.go has the routes. guard.go checks Host, Origin and the session, and sets the content security policy.
 //     A link has a token that can be spent once, for the key of a session (sessions.go).
-//   - assets.go serves the folder page, which is embedded: plain ES modules, and libraries in page/lib.
+//   - assets.go serves the folder page, which is embedded: plain ES modules, without libraries.
 //   - watcher.go reads the swarm while a page is open, and goes to the next manager when one is lost. read.go is one
 //     reading, and rows.go reduces Docker's objects to what the page shows: no environment, no contents.
 //   - A snapshot is tables of rows in JSON (snapshot.go). stream.go sends each page the rows that differ from the
 //     snapshot that it has. A slow page skips snapshots, so nothing waits for it.
 //   - lookup.go passes on the answers that only one view needs: history, volumes, the scheduler's explanation.
 //   - actions.go turns what the page asks for into a command line, which Config.Commands runs. So do logs.
-//     terminal.go connects a WebSocket to a command in a task.
+//     terminal.go connects a WebSocket to a command in a task. Its terminal is emulated here (terminal_screen.go), and
+//     the page gets the rows that change (terminal_frame.go).
 //
 // The page never names a path of the API, a flag or a file.
 //
@@ -19,5 +20,5 @@
 // request has its own. Snapshots never change, so they are shared without a lock.
 //
 // In the folder page, app.js starts, session.js and store.js keep the connection and the tables, and texts.js has all
-// words. views has a file for each address, parts what they are made of.
+// words. views has a file for each address, parts what they are made of. template.js and ui.js draw them.
 package dashboard

@@ -35,7 +35,7 @@ type terminalInput struct {
 	Rows, Columns uint
 }
 
-// terminal connects a WebSocket to a command. The command's output goes in binary messages, its end in an output.
+// terminal connects a WebSocket to a command. The page gets frames, and an output at the end.
 func (s *Server) terminal(w http.ResponseWriter, r *http.Request) {
 	task := r.URL.Query().Get("task")
 	command, err := shlex.Split(r.URL.Query().Get("command"))
@@ -45,7 +45,7 @@ func (s *Server) terminal(w http.ResponseWriter, r *http.Request) {
 			return nil
 		},
 		Handler: func(conn *websocket.Conn) {
-			conn.MaxPayloadBytes, conn.PayloadType = maxInput, websocket.BinaryFrame
+			conn.MaxPayloadBytes = maxInput
 			ctx, cancel := context.WithCancel(r.Context())
 			var running sync.WaitGroup
 			defer running.Wait()
@@ -68,20 +68,30 @@ func (s *Server) exec(ctx context.Context, cancel func(), running *sync.WaitGrou
 	t Terminal) error {
 	in, typed := io.Pipe()
 	defer in.Close()
-	keys, sizes := make(chan string, maxPendingInput), make(chan terminalInput, 1)
+	out := newScreen(func(f frame) error { return websocket.JSON.Send(conn, f) })
+	defer out.close()
+	keys, answers := make(chan string, maxPendingInput), make(chan string, maxPendingInput)
+	sizes := make(chan terminalInput, 1)
+	running.Go(func() { out.answer(answers) })
 	running.Go(func() {
 		defer cancel()
 		defer close(keys)
 		receive(conn, keys, sizes)
 	})
 	running.Go(func() {
-		for text := range keys {
-			_, _ = io.WriteString(typed, text) // fails when the command has ended
+		for text, more := "", true; more; {
+			select {
+			case text, more = <-keys:
+			case text = <-answers:
+			}
+			if text != "" {
+				_, _ = io.WriteString(typed, text) // fails when the command has ended
+			}
 		}
 	})
 	t.Started = func(resize func(context.Context, uint, uint) error) func() {
 		ctx, stop := context.WithCancel(ctx)
-		running.Go(func() { keepSize(ctx, sizes, resize) })
+		running.Go(func() { keepSize(ctx, sizes, out, resize) })
 		return stop
 	}
 	// Engines let a command run on when its client leaves. Ctrl-C and Ctrl-D end a shell and what it runs.
@@ -96,16 +106,7 @@ func (s *Server) exec(ctx context.Context, cancel func(), running *sync.WaitGrou
 		}
 		<-command.Done()
 	})
-	out := unfailing{conn}
 	return s.cfg.Commands.Exec(command, s.watcher.manager(), t, Streams{in, out, out})
-}
-
-// unfailing drops what a page that has gone cannot get.
-type unfailing struct{ w io.Writer }
-
-func (u unfailing) Write(data []byte) (int, error) {
-	_, _ = u.w.Write(data)
-	return len(data), nil
 }
 
 // receive sorts the page's messages until it has gone. sizes keeps only the latest.
@@ -131,12 +132,15 @@ func receive(conn *websocket.Conn, keys chan<- string, sizes chan terminalInput)
 	}
 }
 
-func keepSize(ctx context.Context, sizes <-chan terminalInput, resize func(context.Context, uint, uint) error) {
+func keepSize(ctx context.Context, sizes <-chan terminalInput, out *screen,
+	resize func(context.Context, uint, uint) error) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case m := <-sizes:
+			m.Rows, m.Columns = min(m.Rows, maxRows), min(max(m.Columns, 2), maxColumns)
+			out.resize(m.Rows, m.Columns)
 			// A command that does not run yet has no terminal to resize.
 			for wait := 10 * time.Millisecond; resize(ctx, m.Rows, m.Columns) != nil && wait < time.Second; wait *= 2 {
 				sleep(ctx, wait, nil)

@@ -95,6 +95,16 @@ func makeTools(ctx context.Context, b *Builder, tarPath string) error {
 	})
 }
 
+// makeTerminal makes an image of programs that use the whole screen.
+func makeTerminal(ctx context.Context, b *Builder, tarPath string) error {
+	return b.makeDebian(ctx, "terminal", tarPath, debian{
+		packages: []string{"busybox", "vim-tiny", "less", "procps", "ncurses-base", "libc-bin"}, shell: true,
+		programs: []string{"/usr/bin/vim.tiny", "/usr/bin/less", "/usr/bin/top"},
+		keep:     []string{"/lib/terminfo/x/xterm-256*", "/usr/lib/locale/C.*"},
+		add:      map[string]string{"/tmp/": ""},
+	})
+}
+
 // makeLoad makes an image of clients that measure servers. iperf3 is also a server.
 func makeLoad(ctx context.Context, b *Builder, tarPath string) error {
 	return b.makeDebian(ctx, "load", tarPath, debian{
@@ -320,7 +330,8 @@ func closure(ctx context.Context, packages []string) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("apt-cache depends %s: %w: %s", strings.Join(packages, " "), err, aptHint)
 	}
-	return parseDepends(string(out)), nil
+	// A package that is asked for by name is never needless.
+	return slices.Compact(slices.Sorted(slices.Values(append(parseDepends(string(out)), packages...)))), nil
 }
 
 // aptHint says what a user can do when apt fails.

@@ -24,6 +24,8 @@ const (
 	// Tools and Postgres are those of examples/voting.
 	Tools    = "meshswarm-example/tools:1"
 	Postgres = "meshswarm-example/postgres:1"
+	// Terminal has vi, less and top, for the dashboard's terminal.
+	Terminal = "meshswarm-example/terminal:1"
 	// Load has clients that measure servers: iperf3, wrk, redis-benchmark and pgbench. It is made only by name.
 	Load = "meshswarm-example/load:1"
 	// Prometheus is that of examples/monitoring. It is made only by name.
@@ -61,6 +63,7 @@ var recipes = []recipe{
 	}},
 	{name: Tools, file: "tools.tar", make: makeTools, changes: []string{`CMD ["sh"]`}},
 	{name: Postgres, file: "postgres.tar", make: makePostgres, changes: []string{`CMD ["postgres"]`, `EXPOSE 5432`}},
+	{name: Terminal, file: "terminal.tar", make: makeTerminal, changes: []string{`CMD ["sh"]`, `ENV LANG=C.UTF-8`}},
 	{name: Load, file: "load.tar", make: makeLoad, rare: true, changes: []string{`CMD ["iperf3","--server"]`}},
 	{name: Prometheus, file: "prometheus.tar", make: makePrometheus, rare: true, changes: []string{
 		`ENTRYPOINT ["/usr/bin/prometheus"]`, `EXPOSE 9090`,

@@ -3,6 +3,7 @@ package monitoring
 import (
 	"context"
 	"encoding/json"
+	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +14,8 @@ import (
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
+
+var picture = flag.String("picture", "", "have TestDashboard write the README's picture to this file, and nothing else")
 
 // TestDashboard has a person use the page in Chromium, with three managers. The steps are in testdata/browser.
 func TestDashboard(t *testing.T) {
@@ -35,6 +38,11 @@ func TestDashboard(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "node", "dashboard.js", string(setup))
+	if *picture != "" {
+		l.On(t, 1, "deploy", "-c", "examples/voting/compose.yaml", "voting")
+		to, _ := filepath.Abs(*picture) // the test has a working directory
+		cmd = exec.CommandContext(ctx, "node", "picture.js", string(setup), to, lab.Addr(1))
+	}
 	cmd.Dir, cmd.WaitDelay = dir, 10*time.Second
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGINT) } // it ends what it has started
 	out, err := cmd.CombinedOutput()

@@ -61,7 +61,7 @@ export function Frame() {
 
 // A mistake in one view leaves the others usable.
 function Guarded({ view, id, tab }) {
-  const [error] = useErrorBoundary((e) => console.error(e));
+  const error = useErrorBoundary();
   return error
     ? html`<${Page} title=${t.frame.broken}><${Empty}>${String(error)}<//><//>`
     : html`<${view} id=${id} tab=${tab} />`;

@@ -109,7 +109,7 @@ export const t = {
   },
   terminal: {
     task: 'Task', command: 'Command', open: 'Open terminal', close: 'Close terminal', reader: 'For a screen reader',
-    none: 'No task of this service runs.',
+    none: 'No task of this service runs.', screen: 'Screen of the terminal', input: 'Keys for the terminal',
     hint: 'Shift+Escape leaves the terminal. Closing it, or leaving this view, sends Ctrl-C and Ctrl-D.',
     ended: 'The command has ended.', lost: 'The terminal is closed.',
   },

@@ -1,5 +1,5 @@
 // Buttons that change the swarm, and the dialog that first says what will happen.
-import { html, useEffect, useLayoutEffect, useRef, useState } from '../ui.js';
+import { html, useEffect, useRef, useState } from '../ui.js';
 import { t } from '../texts.js';
 import { act } from '../session.js';
 import { live, mayChange } from '../model.js';
@@ -49,7 +49,7 @@ function Dialog({ name, of, target, value: first = '', then, close }) {
   const [value, setValue] = useState(String(first));
   const [file, setFile] = useState();
   const [{ busy, error }, setState] = useState({});
-  useLayoutEffect(() => dialog.current.showModal(), []);
+  useEffect(() => dialog.current.showModal(), []);
   const rotates = name.endsWith('.rotate');
 
   async function submit(event) {

@@ -1,5 +1,5 @@
 // The log of all tasks of a service: live, and searchable.
-import { html, useEffect, useLayoutEffect, useRef, useState } from '../ui.js';
+import { html, useEffect, useRef, useState } from '../ui.js';
 import { t } from '../texts.js';
 import { stamp } from '../format.js';
 import { messages, pause } from '../session.js';
@@ -116,10 +116,10 @@ function Lines({ lines, word, tasks, following, follow }) {
     follow(false);
     setDrawn(drawn + drawnAtOnce);
   };
-  useLayoutEffect(() => {
+  useEffect(() => {
     frame.current.scrollTop = frame.current.scrollHeight - (following ? 0 : fromEnd.current);
   }, [drawn]);
-  useLayoutEffect(() => {
+  useEffect(() => {
     if (!following) return;
     setDrawn(drawnAtOnce);
     frame.current.scrollTop = frame.current.scrollHeight;

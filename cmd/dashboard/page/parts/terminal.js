@@ -1,8 +1,9 @@
-// A command in one of a service's tasks. The terminal itself is loaded when the first one is opened.
+// A command in one of a service's tasks.
 import { html, useEffect, useRef, useState } from '../ui.js';
 import { t } from '../texts.js';
 import * as swarm from '../model.js';
 import { Card, Checkbox, Empty } from './basics.js';
+import { attach } from './screen.js';
 
 export function Terminal({ service }) {
   const running = swarm.tasksOf(service.ID).filter(swarm.runs).slice(0, 500);
@@ -11,23 +12,12 @@ export function Terminal({ service }) {
   const [reader, setReader] = useState(false);
   const [session, setSession] = useState();
   const [end, setEnd] = useState();
-  const [screen, button, terminal] = [useRef(), useRef(), useRef()];
+  const [screen, button] = [useRef(), useRef()];
   const task = running.find((one) => one.ID === chosen) ?? running[0];
   const open = session && !end;
 
-  useEffect(() => {
-    if (!session) return undefined;
-    let left = false;
-    import('./xterm.js').then(({ attach }) => {
-      if (left) return;
-      terminal.current = attach(screen.current, session, { ended: setEnd, leave: () => button.current.focus() });
-    }, (error) => setEnd(error.message));
-    return () => {
-      left = true;
-      terminal.current?.dispose();
-      terminal.current = undefined;
-    };
-  }, [session]);
+  const leave = () => button.current.focus();
+  useEffect(() => session && attach(screen.current, session, { ended: setEnd, leave }), [session]);
 
   function submit(event) {
     event.preventDefault();

@@ -1,5 +1,5 @@
 // Who talks to whom: a picture, and the same as a table.
-import { html, useLayoutEffect, useRef, useState } from '../ui.js';
+import { html, useEffect, useRef, useState } from '../ui.js';
 import { t } from '../texts.js';
 import { to } from '../route.js';
 import { byteRate, bytes, rate, roundTrip } from '../format.js';
@@ -38,7 +38,7 @@ export function Traffic({ pairs }) {
 
 function useWidth(element) {
   const [width, setWidth] = useState(0);
-  useLayoutEffect(() => {
+  useEffect(() => {
     const observer = new ResizeObserver(([entry]) => requestAnimationFrame(() => setWidth(entry.contentRect.width)));
     observer.observe(element.current);
     setWidth(element.current.clientWidth);

@@ -4,6 +4,8 @@ import { execFile } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
 import { promisify } from 'node:util';
 import { inspect, open, startBrowser, startDashboard } from './harness.js';
+import { checkRenderer } from './renderer.js';
+import { useTerminal } from './terminal.js';
 
 const setup = JSON.parse(process.argv[2]);
 const run = async (...args) => (await promisify(execFile)(setup.program, ['--host', setup.admin, ...args])).stdout;
@@ -134,7 +136,7 @@ const steps = {
   async 'open a terminal'() {
     await follow('Terminal');
     await press('Open terminal');
-    await see('# ', page.locator('.xterm-rows'));
+    await see('# ', page.locator('.screen'));
     await page.keyboard.type('printf "\\033[38;2;250;200;90m$((6 * 7)) $GREETING\\n"\n');
     await see(`42 hello ${hostile}`);
     await inspect(page, 'terminal');
@@ -275,6 +277,17 @@ const steps = {
     });
     assert.deepEqual(warned, ['c']);
   },
+
+  async 'vi, less and top in a terminal'() {
+    await run('service', 'create', '--detach', '--name', 'desk', '--init', '--no-resolve-image',
+      'meshswarm-example/terminal:1', 'sleep', '999');
+    await visit('Services', 'desk');
+    await follow('Terminal');
+    await useTerminal(page, (...command) => run('exec', 'desk', ...command));
+    await run('service', 'rm', 'desk');
+  },
+
+  'the renderer keeps elements, state and the focus': () => checkRenderer(page),
 
   async 'ten thousand tasks, and why they wait'() {
     await run('service', 'create', '--detach', '--name', 'many', '--replicas', '10000', '--no-resolve-image',
