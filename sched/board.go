@@ -61,9 +61,10 @@ type board struct {
 	wake             *keyheap.Heap[placeKey, time.Time] // places (or, with no place, services) to check later
 	waitingForVolume *keyheap.Heap[string, time.Time]   // until when tasks wait for the node with their data
 	held             map[string]time.Time               // until when nodes get no new tasks
-	changedNodes     map[string]*state.Node             // as they were when their tasks were last checked; nil if unknown
-	global           map[string]struct{}                // services that need a task on each node
-	autoRebalanced   map[string]struct{}                // services with automatic rebalancing
+	// as they were when their tasks were last checked; nil if unknown
+	changedNodes   map[string]*state.Node
+	global         map[string]struct{} // services that need a task on each node
+	autoRebalanced map[string]struct{} // services with automatic rebalancing
 	// When the next address becomes available that a task waits for; zero if none.
 	cooldownEnd time.Time
 	// An address, a port or a subnet may have become free: try all of unallocated.

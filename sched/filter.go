@@ -20,7 +20,8 @@ type filter struct {
 	fits func(j *filterRun, n *nodeInfo) bool
 	// changes is set if the result for a node may change when the node gets a task of the revision.
 	changes bool
-	// preferenceOnly is set if the filter only prefers other nodes. It does not apply to tasks that no other node can run.
+	// preferenceOnly is set if the filter only prefers other nodes. It does not apply to tasks that no other node can
+	// run.
 	preferenceOnly bool
 	// text returns the message for a number of nodes, in Swarm's words, and reasons what these lack (optional). why
 	// returns the message for a single node that does not fit, with its numbers.

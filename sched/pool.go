@@ -9,7 +9,8 @@ import (
 )
 
 // cooldownTime is how long an address stays unused after its release. Clients that still have it from DNS (they may
-// cache answers for 5 s: ttlVIP in netstack/dns), or learn late that its owner has ended, must not reach another task there.
+// cache answers for 5 s: ttlVIP in netstack/dns), or learn late that its owner has ended, must not reach another task
+// there.
 const cooldownTime = 10 * time.Second
 
 // pool has the addresses of a subnet. It allocates the next free one after the last, but none that is in its cooldown.

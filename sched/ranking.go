@@ -24,7 +24,8 @@ type nodeRank struct {
 	id                     string
 	failures, same, active int
 	node                   *nodeInfo
-	volume                 int64 // for scaling down: when the service's volume was created there, so that the oldest data stays
+	// for scaling down: when the service's volume was created there, so that the oldest data stays
+	volume int64
 }
 
 func (x *nodeRank) before(y *nodeRank) bool {

@@ -251,8 +251,8 @@ func (b *board) hasOwnCopy(r *revisionInfo, t *taskInfo, l *state.LostVolume) bo
 		(len(b.ownVolumeNode(r, t)) > 0 || b.ofSibling(r, volumeNode{volume: l.Name, with: l.Service}))
 }
 
-// recordCopies stores which copy each single task writes to (Node.UsedCopies), because the service's tasks are forgotten
-// when it is removed or scaled to 0.
+// recordCopies stores which copy each single task writes to (Node.UsedCopies), because the service's tasks are
+// forgotten when it is removed or scaled to 0.
 func (b *board) recordCopies() {
 	if b.cluster == nil || b.cluster.Level < 3 {
 		return

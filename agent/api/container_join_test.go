@@ -23,12 +23,16 @@ func joiningNode(t *testing.T, dir string, f *fakeAttacher) *client.Client {
 		id := r.PathValue("id")
 		_ = json.NewEncoder(w).Encode(map[string]any{
 			"Id": id, "Name": "/tool", "HostConfig": map[string]any{"NetworkMode": id},
-			"State":           map[string]any{"Status": "running", "Running": true, "StartedAt": "now"},
-			"NetworkSettings": map[string]any{"Networks": map[string]any{id: map[string]any{"IPAddress": "172.17.0.2"}}},
+			"State": map[string]any{"Status": "running", "Running": true, "StartedAt": "now"},
+			"NetworkSettings": map[string]any{
+				"Networks": map[string]any{id: map[string]any{"IPAddress": "172.17.0.2"}},
+			},
 		})
 	})
 	l := &fakeNode{status: control.Status{State: swarm.LocalNodeStateActive, NodeID: testWorker}}
-	_, c := start(t, Config{Node: l, Engine: startEngine(t, mux), Member: memberWith(Member{Attacher: f}), DataDir: dir})
+	_, c := start(t, Config{
+		Node: l, Engine: startEngine(t, mux), Member: memberWith(Member{Attacher: f}), DataDir: dir,
+	})
 	return c
 }
 
@@ -36,14 +40,16 @@ func TestRunningContainerJoins(t *testing.T) {
 	dir, f := t.TempDir(), &fakeAttacher{}
 	c := joiningNode(t, dir, f)
 	wantError(t, c.NetworkConnect(t.Context(), "shop", "host", nil), cerrdefs.IsInvalidArgument, "sharing network")
-	if err := c.NetworkConnect(t.Context(), "shop", "bridge", &network.EndpointSettings{Aliases: []string{"x"}}); err != nil {
+	if err := c.NetworkConnect(t.Context(), "shop", "bridge",
+		&network.EndpointSettings{Aliases: []string{"x"}}); err != nil {
 		t.Fatal(err)
 	}
 	seen, err := c.ContainerInspect(t.Context(), "bridge")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if in := seen.NetworkSettings.Networks; len(in) != 2 || in["shop"] == nil || in["bridge"].IPAddress != "172.17.0.2" {
+	if in := seen.NetworkSettings.Networks; len(in) != 2 || in["shop"] == nil ||
+		in["bridge"].IPAddress != "172.17.0.2" {
 		t.Errorf("it is in %v", in)
 	}
 

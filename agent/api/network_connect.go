@@ -23,8 +23,8 @@ import (
 )
 
 // An attached container gets a new sandbox with all its networks at each start. Any other container has a network
-// namespace that the engine makes, and can join the swarm's networks only once it runs (container_join.go). So if it has
-// never run, it is created again as an attached one, and clients go on knowing it by its first ID
+// namespace that the engine makes, and can join the swarm's networks only once it runs (container_join.go). So if it
+// has never run, it is created again as an attached one, and clients go on knowing it by its first ID
 // (container_connections.go).
 
 // connectTarget has the needed fields of a container whose networks change.
@@ -100,8 +100,8 @@ func (s *containerServer) connectNetwork(
 	ctx = context.WithoutCancel(ctx) // what has changed must be stored
 	if t.State.Status == container.StateRunning || t.State.Status == container.StatePaused {
 		if !ofSwarm {
-			return apierr.Conflict("container %s was started in a network of the swarm, and gets the engine's networks "+
-				"when it starts: stop it, change its networks, and start it again", t.Name)
+			return apierr.Conflict("container %s was started in a network of the swarm, and gets the engine's "+
+				"networks when it starts: stop it, change its networks, and start it again", t.Name)
 		}
 		if err := s.changeRunning(ctx, c.request(t.ID, t.Name, t.State.StartedAt), n, leaves); err != nil {
 			return err
@@ -110,7 +110,8 @@ func (s *containerServer) connectNetwork(
 	return s.connections.storeConnection(t.ID, c, s.engine.containerGone(ctx))
 }
 
-// changeRunning connects a container that runs to a network of the swarm, which is the last one of a, or disconnects it.
+// changeRunning connects a container that runs to a network of the swarm, which is the last one of a, or disconnects
+// it.
 func (s *containerServer) changeRunning(
 	ctx context.Context, a state.AttachedContainer, n state.AttachedNetwork, leaves bool,
 ) (err error) {

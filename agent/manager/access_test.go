@@ -73,10 +73,22 @@ func TestAccess(t *testing.T) {
 		{"unknown worker", node("unknown", secrets.RoleWorker), rpc.AccessAnyone, false},
 		// A manager that was away does not know whom the others have taken in meanwhile (dispatch.Authorizer).
 		{"unknown manager", node("unknown", secrets.RoleManager), rpc.AccessAnyone, true},
-		{"expired worker", secretstest.IdentityAt(t, authority, "worker", secrets.RoleWorker, old, time.Minute), -1, false},
-		{"expired manager", secretstest.IdentityAt(t, authority, "manager", secrets.RoleManager, old, time.Minute), -1, false},
-		{"manager of another swarm", secretstest.Identity(t, secretstest.Authority(t), "manager", secrets.RoleManager), -1, false},
-		{"worker of another swarm", secretstest.Identity(t, secretstest.Authority(t), "worker", secrets.RoleWorker), -1, false},
+		{
+			"expired worker", secretstest.IdentityAt(t, authority, "worker", secrets.RoleWorker, old, time.Minute), -1,
+			false,
+		},
+		{
+			"expired manager", secretstest.IdentityAt(t, authority, "manager", secrets.RoleManager, old, time.Minute),
+			-1, false,
+		},
+		{
+			"manager of another swarm",
+			secretstest.Identity(t, secretstest.Authority(t), "manager", secrets.RoleManager), -1, false,
+		},
+		{
+			"worker of another swarm", secretstest.Identity(t, secretstest.Authority(t), "worker", secrets.RoleWorker),
+			-1, false,
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			for pattern, access := range wantAccess {
@@ -162,18 +174,23 @@ func fillStore(t *testing.T, store *state.Store, authority *secrets.Authority) {
 		t.Fatal(err)
 	}
 	batch := state.Batch{Time: time.Now(), Ops: []state.Op{{Action: state.Create, Object: &state.Cluster{
-		ID: secretstest.SwarmID, RootCert: authority.CertPEM(), RootKey: key, RemovedNodes: map[string]time.Time{"removed": time.Now().Add(time.Hour)},
+		ID: secretstest.SwarmID, RootCert: authority.CertPEM(), RootKey: key,
+		RemovedNodes: map[string]time.Time{"removed": time.Now().Add(time.Hour)},
 	}}}}
-	for id, role := range map[string]swarm.NodeRole{"self": swarm.NodeRoleManager, "manager": swarm.NodeRoleManager, "demoted": swarm.NodeRoleWorker, "worker": swarm.NodeRoleWorker} {
-		batch.Ops = append(batch.Ops, state.Op{Action: state.Create, Object: &state.Node{ID: id, Role: role, Spec: swarm.NodeSpec{Role: role}}})
+	for id, role := range map[string]swarm.NodeRole{
+		"self": swarm.NodeRoleManager, "manager": swarm.NodeRoleManager, "demoted": swarm.NodeRoleWorker,
+		"worker": swarm.NodeRoleWorker,
+	} {
+		batch.Ops = append(batch.Ops,
+			state.Op{Action: state.Create, Object: &state.Node{ID: id, Role: role, Spec: swarm.NodeSpec{Role: role}}})
 	}
 	if _, err := rafttest.NewProposer(store).Propose(t.Context(), batch); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// call sends something that no route can read. Who is let in hears that, or that there is no leader; who is not hears nothing
-// of it. The error is the refusal.
+// call sends something that no route can read. Who is let in hears that, or that there is no leader; who is not hears
+// nothing of it. The error is the refusal.
 func (c callers) call(t *testing.T, addr, pattern string) error {
 	t.Helper()
 	method, path, ok := strings.Cut(pattern, " ")
@@ -182,7 +199,8 @@ func (c callers) call(t *testing.T, addr, pattern string) error {
 	}
 	rt := &http.Transport{TLSClientConfig: c.tls(rpc.ProtoHTTP), ForceAttemptHTTP2: true}
 	defer rt.CloseIdleConnections()
-	req, err := http.NewRequestWithContext(t.Context(), method, "https://"+addr+strings.ReplaceAll(path, "{id}", "x"), strings.NewReader("{"))
+	req, err := http.NewRequestWithContext(t.Context(), method, "https://"+addr+strings.ReplaceAll(path, "{id}", "x"),
+		strings.NewReader("{"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -115,7 +115,8 @@ func (c *Cluster) serveDisconnect(ctx context.Context, node string, r *http.Requ
 		return nil, refused("not all nodes have been upgraded")
 	}
 	return struct{}{}, c.changeAttachment(ctx, node, req.TaskID, func(t *state.Task) {
-		t.Networks = slices.DeleteFunc(t.Networks, func(a state.Attachment) bool { return a.NetworkID == req.NetworkID })
+		t.Networks = slices.DeleteFunc(t.Networks,
+			func(a state.Attachment) bool { return a.NetworkID == req.NetworkID })
 	})
 }
 

@@ -35,13 +35,21 @@ func leading(t *testing.T) *Cluster {
 	store := state.New()
 	m := &Cluster{nodeID: "m1", store: store, raft: soloQuorum{rafttest.NewProposer(store)}}
 	network := func(id string, attachable bool) state.Op {
-		return state.Op{Action: state.Create, Object: &state.Network{ID: id, Spec: swarm.NetworkSpec{Annotations: swarm.Annotations{Name: id}, Attachable: attachable},
-			Reserved: map[string]netip.Addr{"printer": netip.MustParseAddr("10.0.0.9")}}}
+		return state.Op{Action: state.Create,
+			Object: &state.Network{ID: id,
+				Spec:     swarm.NetworkSpec{Annotations: swarm.Annotations{Name: id}, Attachable: attachable},
+				Reserved: map[string]netip.Addr{"printer": netip.MustParseAddr("10.0.0.9")}}}
 	}
 	node := func(id string) state.Op {
-		return state.Op{Action: state.Create, Object: &state.Node{ID: id, Status: swarm.NodeStatus{State: swarm.NodeStateReady}}}
+		return state.Op{
+			Action: state.Create, Object: &state.Node{ID: id, Status: swarm.NodeStatus{State: swarm.NodeStateReady}},
+		}
 	}
-	ops := []state.Op{{Action: state.Create, Object: &state.Cluster{ID: "s", DefaultAddrPool: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, SubnetSize: 28}},
+	ops := []state.Op{{
+		Action: state.Create, Object: &state.Cluster{
+			ID: "s", DefaultAddrPool: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, SubnetSize: 28,
+		},
+	},
 		node("n1"), node("n2"), network("shop", true)}
 	if _, err := m.raft.Propose(t.Context(), state.Batch{Ops: ops, Time: time.Now()}); err != nil {
 		t.Fatal(err)
@@ -62,7 +70,8 @@ func leading(t *testing.T) *Cluster {
 	if err := m.await(t.Context(), func(v state.View) bool { return v.Network("shop").IPAM != nil }); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := m.raft.Propose(t.Context(), state.Batch{Ops: []state.Op{network("back", false)}, Time: time.Now()}); err != nil {
+	if _, err := m.raft.Propose(t.Context(),
+		state.Batch{Ops: []state.Op{network("back", false)}, Time: time.Now()}); err != nil {
 		t.Fatal(err)
 	}
 	return m
@@ -87,7 +96,8 @@ func TestAttach(t *testing.T) {
 		t.Fatal(err)
 	}
 	task := m.store.View().Task(id)
-	if task.Status.State != swarm.TaskStateAssigned || task.NodeID != "n1" || task.Name() != "c1-name" || task.Networks[0].Addresses[0].String() != "10.0.0.7/28" {
+	if task.Status.State != swarm.TaskStateAssigned || task.NodeID != "n1" || task.Name() != "c1-name" ||
+		task.Networks[0].Addresses[0].String() != "10.0.0.7/28" {
 		t.Errorf("the task is %+v", task)
 	}
 	for name, tt := range map[string]struct {
@@ -114,7 +124,8 @@ func TestAttach(t *testing.T) {
 	}
 
 	// The container runs again: its earlier task is removed first, and another node cannot do that.
-	if err := m.detach(t.Context(), "n2", id); err != nil || m.store.View().Task(id).DesiredState != swarm.TaskStateRunning {
+	if err := m.detach(t.Context(), "n2", id); err != nil ||
+		m.store.View().Task(id).DesiredState != swarm.TaskStateRunning {
 		t.Errorf("another node gave the place up: %v", err)
 	}
 	again := make(chan error, 1)
@@ -122,12 +133,16 @@ func TestAttach(t *testing.T) {
 		_, err := m.attach(context.Background(), "n1", wish("c1", "shop", "10.0.0.7"))
 		again <- err
 	}()
-	if err := m.await(t.Context(), func(v state.View) bool { return v.Task(id).DesiredState == swarm.TaskStateRemove }); err != nil {
+	if err := m.await(t.Context(),
+		func(v state.View) bool { return v.Task(id).DesiredState == swarm.TaskStateRemove }); err != nil {
 		t.Fatal(err)
 	}
 	ended := m.store.View().Task(id).Clone()
 	ended.Status.State = swarm.TaskStateShutdown // as its node reports
-	if _, err := m.raft.Propose(t.Context(), state.Batch{Ops: []state.Op{{Action: state.Update, Object: ended, Expected: ended.Modified}}, Time: time.Now()}); err != nil {
+	if _, err := m.raft.Propose(t.Context(),
+		state.Batch{
+			Ops: []state.Op{{Action: state.Update, Object: ended, Expected: ended.Modified}}, Time: time.Now(),
+		}); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-again; err != nil {
@@ -138,15 +153,20 @@ func TestAttach(t *testing.T) {
 // A port that somebody has is refused before the container runs, as an engine does.
 func TestPublisher(t *testing.T) {
 	ports := func(mode swarm.PortConfigPublishMode, published uint32) []swarm.PortConfig {
-		return []swarm.PortConfig{{Protocol: swarm.PortConfigProtocolTCP, TargetPort: 80, PublishedPort: published, PublishMode: mode}}
+		return []swarm.PortConfig{
+			{Protocol: swarm.PortConfigProtocolTCP, TargetPort: 80, PublishedPort: published, PublishMode: mode},
+		}
 	}
 	store := state.New()
 	ops := []state.Op{
-		{Action: state.Create, Object: &state.Service{ID: "s", Spec: swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "web"}},
+		{Action: state.Create, Object: &state.Service{ID: "s",
+			Spec:     swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "web"}},
 			Endpoint: swarm.Endpoint{Ports: ports(swarm.PortConfigPublishModeIngress, 8080)}}},
-		{Action: state.Create, Object: &state.Revision{ServiceID: "c", SpecVersion: 1, Spec: swarm.TaskSpec{Runtime: swarm.RuntimeNetworkAttachment},
+		{Action: state.Create, Object: &state.Revision{ServiceID: "c", SpecVersion: 1,
+			Spec:     swarm.TaskSpec{Runtime: swarm.RuntimeNetworkAttachment},
 			Endpoint: &swarm.EndpointSpec{Ports: ports(swarm.PortConfigPublishModeHost, 8081)}}},
-		{Action: state.Create, Object: &state.Task{ID: "c", ServiceID: "c", ServiceName: "box", SpecVersion: 1, NodeID: "n1",
+		{Action: state.Create, Object: &state.Task{ID: "c", ServiceID: "c", ServiceName: "box", SpecVersion: 1,
+			NodeID:       "n1",
 			DesiredState: swarm.TaskStateRunning, Status: swarm.TaskStatus{State: swarm.TaskStateRunning}}},
 	}
 	if err := store.Apply(1, state.Batch{Ops: ops, Time: time.Now()}); err != nil {
@@ -164,7 +184,8 @@ func TestPublisher(t *testing.T) {
 		{"n2", "new", 8081, ""},
 		{"n1", "new", 8082, ""},
 	} {
-		if got := publisher(store.View(), tt.node, tt.name, ports(swarm.PortConfigPublishModeHost, tt.port)[0]); got != tt.want {
+		if got := publisher(store.View(), tt.node, tt.name,
+			ports(swarm.PortConfigPublishModeHost, tt.port)[0]); got != tt.want {
 			t.Errorf("port %d on %s for %s: %q, want %q", tt.port, tt.node, tt.name, got, tt.want)
 		}
 	}
@@ -173,8 +194,11 @@ func TestPublisher(t *testing.T) {
 // A network that was made a moment ago takes containers: its addresses are waited for.
 func TestAttachToNewNetwork(t *testing.T) {
 	m := leading(t)
-	n := &state.Network{ID: "new", Spec: swarm.NetworkSpec{Annotations: swarm.Annotations{Name: "new"}, Attachable: true}}
-	if _, err := m.raft.Propose(t.Context(), state.Batch{Ops: []state.Op{{Action: state.Create, Object: n}}, Time: time.Now()}); err != nil {
+	n := &state.Network{
+		ID: "new", Spec: swarm.NetworkSpec{Annotations: swarm.Annotations{Name: "new"}, Attachable: true},
+	}
+	if _, err := m.raft.Propose(t.Context(),
+		state.Batch{Ops: []state.Op{{Action: state.Create, Object: n}}, Time: time.Now()}); err != nil {
 		t.Fatal(err)
 	}
 	m.awaitSubnets(t.Context())

@@ -348,7 +348,8 @@ func TestRemoveDevice(t *testing.T) {
 		if err := sandbox.RemoveDevice(t.Context(), h.dir, "net0"); err != nil {
 			t.Fatal(err)
 		}
-		for end := time.Now().Add(time.Minute); strings.Contains(h.do("devices"), "eth0"); time.Sleep(time.Millisecond) {
+		for end := time.Now().Add(time.Minute); strings.Contains(h.do("devices"),
+			"eth0"); time.Sleep(time.Millisecond) {
 			if time.Now().After(end) {
 				t.Fatal("the device stays")
 			}

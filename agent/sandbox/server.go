@@ -190,7 +190,8 @@ func (k *serverState) answer(fd int) {
 	case q.Want == wantHandover:
 		send(fd, k.Reply, k.Files...)
 	case q.Want == wantRemove:
-		if i := slices.IndexFunc(k.Reply.Devices, func(d deviceReply) bool { return d.NetworkID == q.Network }); i >= 0 {
+		if i := slices.IndexFunc(k.Reply.Devices,
+			func(d deviceReply) bool { return d.NetworkID == q.Network }); i >= 0 {
 			unix.Close(k.Files[2+i])
 			k.Files, k.Reply.Devices = slices.Delete(k.Files, 2+i, 3+i), slices.Delete(k.Reply.Devices, i, i+1)
 		}

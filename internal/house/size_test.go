@@ -13,9 +13,6 @@ const (
 	maxLines = 500
 	// maxColumns is the width of a line. A tab counts as four.
 	maxColumns = 120
-	// longLines is how many lines are wider, from before this rule. The number may only fall: lower it to the one that
-	// go test ./internal/house -run LineWidth -v prints.
-	longLines = 289
 	// maxFunction is the length of a function in lines. Tests may be longer, for their tables.
 	maxFunction = 80
 )
@@ -36,17 +33,10 @@ func TestFileLength(t *testing.T) {
 }
 
 func TestLineWidth(t *testing.T) {
-	n := 0
 	for _, s := range sources(t) {
-		n += wideLines(string(s.text))
-	}
-	t.Logf("%d lines have more than %d columns", n, maxColumns)
-	if n > longLines {
-		t.Errorf("%d lines have more than %d columns, %d more than longLines allows: wrap those that you have added",
-			n, maxColumns, n-longLines)
-	}
-	if n < longLines {
-		t.Logf("set longLines in internal/house/size_test.go to %d", n)
+		if n := wideLines(string(s.text)); n > 0 {
+			t.Errorf("%s has %d lines of more than %d columns: wrap them", s.path, n, maxColumns)
+		}
 	}
 }
 
