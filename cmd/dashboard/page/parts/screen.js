@@ -14,6 +14,7 @@ import { encodeKey, encodeMouse, encodePaste } from './keys.js';
 
 const scrollback = 5000;
 const maxAnnounced = 50;
+const pausePerRow = 0.3; // milliseconds until the next painting; a few times what a row costs
 
 /**
  * @template {keyof HTMLElementTagNameMap} K
@@ -58,31 +59,49 @@ export function attach(element, { task, command, reader }, { ended, leave }) {
   view.append(sheet);
   element.replaceChildren(view, ...(reader ? [announced] : []));
 
-  /** @type {HTMLElement[]} the scrollback, and from top on the screen */
+  /** @type {{element?: HTMLElement, changed?: Row}[]} the scrollback, and from top on the screen */
   const rows = [];
   let top = 0;
-  /** @type {Pick<Frame, 'Modes' | 'Alternate'>} */
-  let state = { Modes: {} };
+  /** @type {Frame} */
+  let state = { Rows: {}, Scrolled: 0, Height: 0, X: 0, Y: 0, Cursor: '', Modes: {} };
+  let [painting, pause] = [false, 0];
 
   /** @param {Frame} frame */
-  function show(frame) {
+  function take(frame) {
     state = frame;
     const length = top + frame.Scrolled + frame.Height;
-    while (rows.length < length) rows.push(lines.appendChild(create('div', { className: 'row' })));
-    for (const [i, { Runs = [], Wrapped = false }] of Object.entries(frame.Rows)) {
-      const row = rows[top + Number(i)];
-      const before = row.textContent ?? '';
-      row.replaceChildren(...Runs.map(drawRun));
-      row.classList.toggle('wrapped', Wrapped);
-      if (reader) announce(before, row.textContent ?? '');
-    }
+    while (rows.length < length) rows.push({});
+    for (const [i, row] of Object.entries(frame.Rows)) rows[top + Number(i)].changed = row;
     top += frame.Scrolled;
-    const forgotten = frame.Forget ? top : Math.max(0, top - scrollback);
-    for (const row of [...rows.splice(length), ...rows.splice(0, forgotten)]) row.remove();
-    top -= forgotten;
-    input.className = frame.Cursor;
-    Object.assign(input.style, { left: `${frame.X}ch`, bottom: `${frame.Height - 1 - frame.Y}lh` });
-    view.classList.toggle('alternate', Boolean(frame.Alternate));
+    // In a flood, rows pass without being painted. Otherwise Ctrl-C would wait behind all of them.
+    if (!painting) setTimeout(paint, pause);
+    painting = true;
+    if (frame.Forget || top > 2 * scrollback) forget(frame.Forget ? top : top - scrollback);
+    for (const { element } of rows.splice(top + frame.Height)) element?.remove();
+  }
+
+  /** @param {number} count */
+  function forget(count) {
+    for (const { element } of rows.splice(0, count)) element?.remove();
+    top -= count;
+  }
+
+  function paint() {
+    forget(Math.max(0, top - scrollback));
+    [painting, pause] = [false, 0];
+    for (const row of rows) {
+      const element = (row.element ??= lines.appendChild(create('div', { className: 'row' })));
+      if (!row.changed) continue;
+      const before = element.textContent ?? '';
+      element.replaceChildren(...(row.changed.Runs ?? []).map(drawRun));
+      element.classList.toggle('wrapped', Boolean(row.changed.Wrapped));
+      if (reader) announce(before, element.textContent ?? '');
+      row.changed = undefined;
+      pause += pausePerRow;
+    }
+    input.className = state.Cursor;
+    Object.assign(input.style, { left: `${state.X}ch`, bottom: `${state.Height - 1 - state.Y}lh` });
+    view.classList.toggle('alternate', Boolean(state.Alternate));
   }
 
   /** @type {(before: string, now: string) => void} */
@@ -117,7 +136,7 @@ export function attach(element, { task, command, reader }, { ended, leave }) {
   socket.onmessage = ({ data }) => {
     const message = JSON.parse(data);
     if (message.Done) end = message.Error ?? t.terminal.ended;
-    else show(message);
+    else take(message);
   };
   socket.onclose = () => ended(end);
 

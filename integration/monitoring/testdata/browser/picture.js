@@ -20,9 +20,9 @@ const browser = await startBrowser(setup.chromium);
 try {
   const page = await open(browser, await startDashboard(setup.program, setup.admin).link());
   await page.setViewportSize({ width: 1240, height: 916 });
-  // Six pairs talk, and the problems of the start are over.
-  await page.waitForFunction(() =>
-    document.querySelectorAll('.traffic g.busy').length === 6 && document.querySelector('.fine'));
+  // Six pairs talk, and the problems and the load of the start are over.
+  await page.waitForFunction(() => document.querySelectorAll('.traffic g.busy').length === 6 &&
+    document.querySelector('.fine') && !document.querySelector('.meter :is(.warn, .bad)'));
   await page.screenshot({ path });
 } finally {
   await browser.close();
