@@ -184,7 +184,7 @@ func TestEgressToRangesOfOthers(t *testing.T) {
 		c.abort()
 	}
 	for _, tt := range []struct{ servers, want string }{
-		{"10.2.0.10", "{[10.2.0.10:53] false}"}, {"10.2.0.10 10.1.0.10", "{[10.1.0.10:53] true}"},
+		{"10.2.0.10", "{[10.2.0.10:53] false <nil>}"}, {"10.2.0.10 10.1.0.10", "{[10.1.0.10:53] true <nil>}"},
 	} {
 		v := dnsView{proxy: n.proxy, networkIDs: []string{"net1"}}
 		for _, a := range addrs(strings.Fields(tt.servers)...) {

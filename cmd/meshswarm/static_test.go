@@ -7,6 +7,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/local"
 )
 
 // TestStaticWithCgo builds a small program with static.go, as `go install` would. `make go-install` tries the real one.
@@ -29,7 +31,7 @@ func TestStaticWithCgo(t *testing.T) {
 	if out, err := exec.Command("go", args...).CombinedOutput(); err != nil || len(out) > 0 {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}
-	if err := checkStatic(program); err != nil {
+	if err := local.CheckStatic(program); err != nil {
 		t.Error(err)
 	}
 	const want = "80 <nil>\ntrue <nil>\nroot 0\nroot 0\n<nil> user: unknown userid 1234567\nthreads\n"
