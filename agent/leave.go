@@ -47,11 +47,9 @@ type leaver struct {
 	volumes     interface {
 		UnmountAll(ctx context.Context, connected bool) error
 	}
-	// IsManager reports whether the node is a manager; cluster is the swarm as that manager sees it, nil while none
-	// runs.
-	isManager func() bool
-	cluster   func() *manager.Cluster
-	client    manager.Caller
+	// cluster is the swarm as this node's manager sees it, nil while none runs.
+	cluster func() *manager.Cluster
+	client  manager.Caller
 	// connected reports whether the node has a session with the leader.
 	connected func() bool
 	// disconnect keeps containers of `docker run --network` alive when the swarm's networks go away.

@@ -58,6 +58,9 @@ func (s *containerServer) rejoin(ctx context.Context, id string) (err error) {
 	if !ok || !c.State.Running || c.State.Restarting {
 		return nil
 	}
+	if made := c.Config.Labels[state.LabelSwarm]; made != "" && made != s.attachedLabels()[state.LabelSwarm] {
+		return nil // its networks are those of a swarm that the node has left
+	}
 	for _, n := range a.Networks {
 		if _, ok := s.provider(id, a.Started, n.ID); !ok {
 			if failed := s.join(ctx, a, n); failed != nil {
@@ -70,7 +73,7 @@ func (s *containerServer) rejoin(ctx context.Context, id string) (err error) {
 
 // keepJoined calls rejoin for the containers that lack a network, until ctx ends.
 func (s *containerServer) keepJoined(ctx context.Context) {
-	failed := map[string]time.Time{}
+	failed, gone := map[string]time.Time{}, map[string]bool{}
 	for ctxtime.Sleep(ctx, rejoinPoll) == nil {
 		for id, c := range s.connections.connected() {
 			lacks := false
@@ -79,6 +82,9 @@ func (s *containerServer) keepJoined(ctx context.Context) {
 				lacks = lacks || !ok
 			}
 			if !lacks || time.Since(failed[id]) < rejoinPause || s.node.Status().State != swarm.LocalNodeStateActive {
+				continue
+			}
+			if gone[id] = gone[id] || s.engine.containerGone(ctx)(id); gone[id] {
 				continue
 			}
 			err := s.rejoin(ctx, id)

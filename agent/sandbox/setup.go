@@ -144,7 +144,7 @@ func (s *setup) configure(d device, table int) error {
 	}
 	index, metric := link.Attrs().Index, 0
 	if s.changes { // other sandboxes have devices here, too
-		table, metric = tableBase+maxDevices+index, index
+		table, metric = unix.RT_TABLE_LOCAL+index, index // above the kernel's own tables
 	}
 	for _, g := range d.Gateways {
 		if d.Default {

@@ -135,6 +135,11 @@ func (n *node) testRecords(t *testing.T) {
 		if name == "running" || name == "restarting" || strings.HasPrefix(name, "keeper.") { // these ran
 			whole.State, whole.NetworkSettings, whole.RestartCount = nil, nil, 0
 		}
+		// 0.2 did not name the file.
+		if want := filepath.Join(whole.ID[:12], "etc", "resolv.conf"); !strings.HasSuffix(whole.ResolvConfPath, want) {
+			t.Errorf("%s has the ResolvConfPath %q", name, whole.ResolvConfPath)
+		}
+		whole.ResolvConfPath = ""
 		containers[name] = whole
 	}
 	n.folder.Compare(t, "engine images", images)
