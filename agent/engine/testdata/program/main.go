@@ -12,7 +12,9 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"runtime"
 	"strconv"
+	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -107,6 +109,7 @@ func run(args []string) error {
 		return nil
 	case "start": // as many processes as possible, at most NUMBER
 		n, err := strconv.Atoi(args[1])
+		spareThreads(8)
 		for i := 0; err == nil && i < n; i++ {
 			if err = exec.Command("/program", "fill", "0").Start(); err != nil {
 				fmt.Println(errors.Is(err, syscall.EAGAIN))
@@ -122,4 +125,19 @@ func run(args []string) error {
 		return err
 	}
 	return fmt.Errorf("unknown command %q", args[0])
+}
+
+// spareThreads leaves idle threads to Go's runtime, which crashes if it needs another at the limit of processes.
+func spareThreads(n int) {
+	var locked, done sync.WaitGroup
+	locked.Add(n)
+	for range n {
+		done.Go(func() {
+			runtime.LockOSThread()
+			defer runtime.UnlockOSThread()
+			locked.Done()
+			locked.Wait()
+		})
+	}
+	done.Wait()
 }
