@@ -70,7 +70,7 @@ func (t *timers) received(data bool) {
 	t.postpone()
 }
 
-// postpone begins the interval of the persistent keepalive anew.
+// postpone restarts the interval of the persistent keepalive.
 func (t *timers) postpone() {
 	if interval := t.interval.Load(); interval > 0 {
 		t.persistent.set(time.Duration(interval))
@@ -122,7 +122,7 @@ func (p *Peer) retry() {
 		p.FlushStagedPackets()
 		x.Lock()
 		defer x.Unlock()
-		if !x.pending(time.Now()) { // else a packet has just started anew
+		if !x.pending(time.Now()) { // else a packet has just started another
 			p.dropAttempt()
 		}
 	case wait > 0: // the peer's initiation was answered meanwhile, but its session is not confirmed

@@ -51,7 +51,7 @@ func TestSilence(t *testing.T) {
 	}
 }
 
-// TestRetries (6.4): an initiation is made anew every 5 s and some jitter. After about 90 s the side gives up and drops
+// TestRetries (6.4): a new initiation is made every 5 s and some jitter. After about 90 s the side gives up and drops
 // the packets that wait, until there is another.
 func TestRetries(t *testing.T) {
 	inBothRoles(t, func(t *testing.T, a, b *side) {
@@ -80,7 +80,7 @@ func TestRetries(t *testing.T) {
 	})
 }
 
-// TestRetriesGoOn (6.4): each packet begins the 90 s anew, but causes no initiation of its own.
+// TestRetriesGoOn (6.4): each packet restarts the 90 s, but causes no initiation of its own.
 func TestRetriesGoOn(t *testing.T) {
 	inBothRoles(t, func(t *testing.T, a, b *side) {
 		a.losing(everything)
