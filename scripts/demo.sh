@@ -90,7 +90,13 @@ visits 60
 
 title "A container dies"
 run "$meshswarm" exec web.1 /web crash || [ $? = 137 ] # the container may take the command with it
-wait_replicas 5/6
+# Not for 5/6 replicas: that lasts only a second.
+deadline=$((SECONDS + 60))
+until [[ $("$meshswarm" service ps web --format '{{.CurrentState}}') == *Failed* ]]; do
+  [ $SECONDS -lt $deadline ] || die "no task of web has failed after 60 s: meshswarm service ps web --no-trunc"
+  sleep 0.1
+done
+echo "Its task has failed. 12 visits meanwhile:"
 visits 12
 wait_replicas 6/6
 
