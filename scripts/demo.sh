@@ -33,6 +33,15 @@ visits() {
 
 replicas() { "$meshswarm" service ls --filter name=web --format '{{.Replicas}}'; }
 
+# wait_for WORD ARGUMENT… waits until a command prints the word. A count of missing replicas is too brief to wait for.
+wait_for() {
+  local deadline=$((SECONDS + 60))
+  until [[ $("$meshswarm" "${@:2}") == *"$1"* ]]; do
+    [ $SECONDS -lt $deadline ] || die "meshswarm $2 $3 does not show $1 after 60 s"
+    sleep 0.1
+  done
+}
+
 # wait_replicas WANTED waits until service ls shows this number, and prints how long it took.
 wait_replicas() {
   local start=${EPOCHREALTIME/./} now
@@ -90,19 +99,14 @@ visits 60
 
 title "A container dies"
 run "$meshswarm" exec web.1 /web crash || [ $? = 137 ] # the container may take the command with it
-# Not for 5/6 replicas: that lasts only a second.
-deadline=$((SECONDS + 60))
-until [[ $("$meshswarm" service ps web --format '{{.CurrentState}}') == *Failed* ]]; do
-  [ $SECONDS -lt $deadline ] || die "no task of web has failed after 60 s: meshswarm service ps web --no-trunc"
-  sleep 0.1
-done
+wait_for Failed service ps web --format '{{.CurrentState}}'
 echo "Its task has failed. 12 visits meanwhile:"
 visits 12
 wait_replicas 6/6
 
 title "A node dies"
 run "$meshswarm" lab kill node3 --dir "$lab"
-wait_replicas 4/6
+wait_for Down node ls --format '{{.Status}}'
 echo "12 visits over the other two nodes:"
 visits 12 2
 wait_replicas 6/6
