@@ -16,7 +16,7 @@ import (
 	"github.com/docker/docker/client"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshswarm/meshswarm/cmd/health"
+	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -141,22 +141,20 @@ func (r *reader) lists(ctx context.Context) (snapshot, error) {
 	// The page is useful without these lists: networks need the manager's engine, and a role may lack one.
 	var networks, secrets, configs error
 	// A client keeps two connections open. More requests at once would need new ones each time, with ssh a login.
-	g.Go(func() (err error) { o.tasks, err = m.TaskList(ctx, swarm.TaskListOptions{}); return err })
-	g.Go(func() (err error) {
-		if o.services, err = m.ServiceList(ctx, swarm.ServiceListOptions{Status: true}); err != nil {
-			return err
-		}
+	var all health.Swarm
+	g.Go(func() (err error) { all, err = health.Read(ctx, r.own, &r.stats); return err })
+	g.Go(func() error {
 		o.networks, networks = m.NetworkList(ctx, network.ListOptions{
 			Filters: filters.NewArgs(filters.Arg("scope", "swarm")),
 		})
 		o.secrets, secrets = m.SecretList(ctx, swarm.SecretListOptions{})
 		o.configs, configs = m.ConfigList(ctx, swarm.ConfigListOptions{})
-		o.nodes, err = m.NodeList(ctx, swarm.NodeListOptions{})
-		return err
+		return nil
 	})
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
+	o.nodes, o.services, o.tasks = all.Nodes, all.Services, all.Tasks
 	tables := o.tables(r.oldTasks(ctx, &o))
 	tables["unread"] = table{}
 	for name, err := range map[string]error{"networks": networks, "secrets": secrets, "configs": configs} {
@@ -164,7 +162,7 @@ func (r *reader) lists(ctx context.Context) (snapshot, error) {
 			tables["unread"][name] = encode(err.Error())
 		}
 	}
-	tables["problems"] = table{"": encode(health.Problems(o.nodes, o.services, o.tasks, r.stats, time.Now()))}
+	tables["problems"] = table{"": encode(all.Problems(time.Now()))}
 	return tables, nil
 }
 

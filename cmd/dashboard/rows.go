@@ -8,7 +8,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
-	"github.com/meshswarm/meshswarm/cmd/health"
+	"github.com/meshswarm/meshswarm/internal/health"
 )
 
 // Rows have what the page shows and nothing else. They go only to the page of the same program, so their fields are

@@ -1,5 +1,2 @@
-// Package health finds the problems of a swarm, from the lists of Docker's API and the statistics.
-// `meshswarm status` and the dashboard show the same problems in the same words.
-//
-// The package has no IO and no state. It works with the reduced objects that viewers get.
+// Package health has the names that version 0.2 exported. New code uses internal/health.
 package health

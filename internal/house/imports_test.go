@@ -23,15 +23,15 @@ func room(dir string) string {
 var rooms = parseRooms(`
 cmd:             cmd/internal cmd/internal/doctor cmd/internal/lab cmd/internal/local cmd/compose agent/config
                  agent/access agent/engine agent/parent agent/sandbox internal/ownapi raft/state
-cmd/internal:    cmd/compose cmd/dashboard cmd/health agent/access agent/program agent/specs internal/ownapi raft/state
-                 sched
-cmd/internal/doctor: cmd/internal cmd/internal/local cmd/health agent agent/access agent/config agent/engine
+cmd/internal:    cmd/compose cmd/dashboard internal/health agent/access agent/program agent/specs internal/ownapi
+                 raft/state sched
+cmd/internal/doctor: cmd/internal cmd/internal/local internal/health agent agent/access agent/config agent/engine
                  agent/userns internal/ownapi raft/state
 cmd/internal/lab: cmd/internal cmd/internal/local agent agent/config
 cmd/internal/local: cmd/internal agent agent/config agent/engine agent/parent agent/program internal/ownapi raft/state
 cmd/compose:
-cmd/dashboard:   internal/ownapi cmd/health
-cmd/health:      internal/ownapi raft/state
+cmd/dashboard:   internal/ownapi internal/health
+cmd/health:      internal/health
 agent:           agent/api agent/cfssl agent/csi agent/discovery agent/dispatch agent/docker agent/engine
                  agent/handover agent/image agent/manager agent/parent agent/program agent/rpc agent/sandbox
                  agent/secretdriver agent/stats agent/task mesh mesh/relay netstack raft raft/state sched secrets
@@ -91,6 +91,7 @@ internal/jsonfile:
 internal/keyheap:
 internal/wakeup:
 secrets/durable:
+internal/health: internal/ownapi raft/state
 internal/house:
 internal/ownapi: agent/access raft/state
 internal/runner:

@@ -17,10 +17,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
-	"github.com/meshswarm/meshswarm/cmd/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -212,20 +212,11 @@ func readStatus(ctx context.Context, node *client.Client) (*swarmStatus, error) 
 }
 
 func (s *swarmStatus) readSwarm(ctx context.Context, node *client.Client) error {
-	nodes, err := node.NodeList(ctx, swarm.NodeListOptions{})
+	all, err := health.Read(ctx, ownapi.New(node), nil)
 	if err != nil {
 		return err
 	}
-	services, err := node.ServiceList(ctx, swarm.ServiceListOptions{Status: true})
-	if err != nil {
-		return err
-	}
-	tasks, err := node.TaskList(ctx, swarm.TaskListOptions{})
-	if err != nil {
-		return err
-	}
-	stats, _ := ownapi.New(node).Stats(ctx) // older managers have none
-	s.Problems = append(s.Problems, health.Problems(nodes, services, tasks, stats, time.Now())...)
-	s.Nodes, s.Services = statusNodes(nodes, tasks, stats), statusServices(services, stats)
+	s.Problems = append(s.Problems, all.Problems(time.Now())...)
+	s.Nodes, s.Services = statusNodes(all.Nodes, all.Tasks, all.Stats), statusServices(all.Services, all.Stats)
 	return nil
 }

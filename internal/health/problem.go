@@ -50,11 +50,16 @@ func NoLeader() Problem {
 	}
 }
 
-// Problems returns the swarm's problems, the worst first. The services must have been listed with their status,
-// and tasks must include those that have ended. stats may be empty.
+// Problems returns the problems of a Swarm that has only these parts.
 func Problems(
 	nodes []swarm.Node, services []swarm.Service, tasks []swarm.Task, stats ownapi.Stats, now time.Time,
 ) []Problem {
+	return Swarm{Nodes: nodes, Services: services, Tasks: tasks, Stats: stats}.Problems(now)
+}
+
+// Problems returns the swarm's problems, the worst first.
+func (s Swarm) Problems(now time.Time) []Problem {
+	nodes, services, tasks, stats := s.Nodes, s.Services, s.Tasks, s.Stats
 	found := slices.Concat(managerProblems(nodes), metricsProblems(stats), writerProblems(nodes, services, tasks))
 	names := map[string]int{}
 	for _, n := range nodes {

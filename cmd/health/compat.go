@@ -1,0 +1,23 @@
+package health
+
+import "github.com/meshswarm/meshswarm/internal/health"
+
+// Problem is one thing that needs attention.
+type Problem = health.Problem
+
+// Constants that version 0.2 exported.
+const (
+	Error       = health.Error
+	Warning     = health.Warning
+	Info        = health.Info
+	KindSwarm   = health.KindSwarm
+	KindNode    = health.KindNode
+	KindService = health.KindService
+)
+
+// Functions that version 0.2 exported.
+var (
+	NoLeader = health.NoLeader
+	OneLine  = health.OneLine
+	Problems = health.Problems
+)
