@@ -96,6 +96,7 @@ internal/house:
 internal/ownapi: agent/access raft/state
 internal/runner:
 internal/skiptest:
+internal/snapshot:
 
 # A compromised node for tests, made of the real one's client.
 integration/evil:  agent/dispatch agent/rpc raft/state secrets
@@ -107,7 +108,7 @@ integration/bench: mesh netstack
 // leaves are small rooms that import no other. The value is the folder whose rooms may import them, empty for all.
 var leaves = map[string]string{
 	"agent/ctxtime": "", "agent/internal/usage": "agent", "agent/userns": "agent", "internal/jsonfile": "",
-	"internal/keyheap": "", "internal/wakeup": "", "secrets/durable": "",
+	"internal/keyheap": "", "internal/wakeup": "", "secrets/durable": "", "internal/snapshot": "",
 }
 
 func mayImport(from, to string) bool {
