@@ -19,6 +19,7 @@ func everything() []Object {
 		&cluster, new(goldentest.Filled[Node]()), &network,
 		new(goldentest.Filled[Secret]()), new(goldentest.Filled[Config]()), new(goldentest.Filled[ClusterVolume]()),
 		&service, new(goldentest.Filled[Revision]()), new(goldentest.Filled[Task]()),
+		new(goldentest.Filled[Certificate]()),
 	}
 }
 
@@ -26,42 +27,17 @@ func everything() []Object {
 func TestGolden(t *testing.T) {
 	goldentest.CheckKeys(t, wireBatch{}, snapshotHead{}, snapshotLine{})
 	var all []Kind
-	b := Batch{Time: t0}
 	for _, o := range everything() {
-		goldentest.CheckKeys(t, o)
 		all = append(all, o.Kind())
-		b.Ops = append(b.Ops, Op{Action: Create, Object: o})
-		if o.Kind() == KindRevision {
-			b.Ops = append(b.Ops, Op{Action: Update, Object: o, Expected: 7, SpecChange: true})
-		}
-		only, err := newObjectWithKey(o.Kind(), o.Key())
-		if err != nil {
-			t.Fatal(err)
-		}
-		b.Ops = append(b.Ops, Op{Action: Delete, Object: only, Expected: 8},
-			Op{Action: Verify, Object: only, Expected: 9})
 	}
 	if !slices.Equal(all, kinds) {
 		t.Errorf("everything has the kinds %v, and there are %v", all, kinds)
 	}
-	goldentest.CheckValue(t, "log-entry", goldentest.Codec[Batch]{
-		Encode: func(b Batch) ([]byte, error) { return b.Encode(1) },
-		Decode: func(data []byte) (Batch, error) {
-			b, err := DecodeBatch(data)
-			for _, op := range b.Ops {
-				dropUnknown(op.Object)
-			}
-			return b, err
-		},
-		Text: func(data []byte) ([]byte, error) { return data[1:], nil },
-	}, b)
-	goldentest.CheckValue(t, "snapshot", goldentest.Codec[[]Object]{
-		Encode: snapshotOf, Decode: objectsIn, Text: func(data []byte) ([]byte, error) {
-			lines := bytes.Split(bytes.TrimSpace(data), []byte("\n"))
-			// the last has a checksum
-			return slices.Concat([]byte("["), bytes.Join(lines[:len(lines)-1], []byte(",")), []byte("]")), nil
-		},
-	}, everything())
+	first := slices.Index(all, KindTask) + 1 // the kinds of 0.1 share their files; each later one has its own
+	checkStored(t, "", everything()[:first])
+	for _, o := range everything()[first:] {
+		checkStored(t, "-"+string(o.Kind()), []Object{o})
+	}
 	goldentest.Check(t, "assignments", goldentest.JSON[Assignments]())
 	goldentest.Check(t, "delta", goldentest.JSON[Delta]())
 	goldentest.Check(t, "volume-grant", goldentest.JSON[VolumeGrant]())
@@ -76,6 +52,42 @@ func TestGolden(t *testing.T) {
 		"meshswarm.service":             LabelService,
 		"meshswarm.slot":                LabelSlot,
 	})
+}
+
+// checkStored compares a log entry and a snapshot of objects with the golden files whose names end in suffix.
+func checkStored(t *testing.T, suffix string, objects []Object) {
+	b := Batch{Time: t0}
+	for _, o := range objects {
+		goldentest.CheckKeys(t, o)
+		b.Ops = append(b.Ops, Op{Action: Create, Object: o})
+		if o.Kind() == KindRevision {
+			b.Ops = append(b.Ops, Op{Action: Update, Object: o, Expected: 7, SpecChange: true})
+		}
+		only, err := newObjectWithKey(o.Kind(), o.Key())
+		if err != nil {
+			t.Fatal(err)
+		}
+		b.Ops = append(b.Ops, Op{Action: Delete, Object: only, Expected: 8},
+			Op{Action: Verify, Object: only, Expected: 9})
+	}
+	goldentest.CheckValue(t, "log-entry"+suffix, goldentest.Codec[Batch]{
+		Encode: func(b Batch) ([]byte, error) { return b.Encode(1) },
+		Decode: func(data []byte) (Batch, error) {
+			b, err := DecodeBatch(data)
+			for _, op := range b.Ops {
+				dropUnknown(op.Object)
+			}
+			return b, err
+		},
+		Text: func(data []byte) ([]byte, error) { return data[1:], nil },
+	}, b)
+	goldentest.CheckValue(t, "snapshot"+suffix, goldentest.Codec[[]Object]{
+		Encode: snapshotOf, Decode: objectsIn, Text: func(data []byte) ([]byte, error) {
+			lines := bytes.Split(bytes.TrimSpace(data), []byte("\n"))
+			// the last has a checksum
+			return slices.Concat([]byte("["), bytes.Join(lines[:len(lines)-1], []byte(",")), []byte("]")), nil
+		},
+	}, objects)
 }
 
 func snapshotOf(all []Object) ([]byte, error) {

@@ -86,6 +86,9 @@ type Cluster struct {
 	LostVolumes []LostVolume `json:"LostVolumes,omitempty"`
 	// Access is nil while no person has access.
 	Access *Access `json:"Access,omitempty"`
+	// SiteAuthority and ACMEAccount are nil until a site needs them.
+	SiteAuthority *SiteAuthority `json:"SiteAuthority,omitempty"`
+	ACMEAccount   *ACMEAccount   `json:"ACMEAccount,omitempty"`
 }
 
 // RootRotation is the next CA. It signs all new certificates, and replaces the present CA when no node has a

@@ -15,8 +15,11 @@ import (
 // level: "service Spec.Shield": "agent/internal/validate refuses it". An entry includes the fields below it. A release
 // empties the table.
 var unreleased = map[string]string{
-	"cluster LostVolumes": "agent/internal/control/nodes.go records none before",
-	"node UsedCopies":     "sched/volume_copies.go records none before",
+	"certificate":           "only for sites, which wait",
+	"cluster SiteAuthority": "only for sites, which wait",
+	"cluster ACMEAccount":   "only for sites, which wait",
+	"cluster LostVolumes":   "agent/internal/control/nodes.go records none before",
+	"node UsedCopies":       "sched/volume_copies.go records none before",
 }
 
 // TestReleasedFields: nothing new is stored without a level that keeps the last release out of the swarm.

@@ -4,7 +4,7 @@ import "fmt"
 
 // kinds in the order of snapshots: objects come before those that refer to them.
 var kinds = []Kind{KindCluster, KindNode, KindNetwork, KindSecret, KindConfig, KindVolume, KindService, KindRevision,
-	KindTask}
+	KindTask, KindCertificate}
 
 // newObject returns an empty object of a kind, nil for an unknown one.
 func newObject(k Kind) Object {
@@ -27,6 +27,8 @@ func newObject(k Kind) Object {
 		return &Config{}
 	case KindVolume:
 		return &ClusterVolume{}
+	case KindCertificate:
+		return &Certificate{}
 	}
 	return nil
 }
@@ -60,6 +62,8 @@ func newObjectWithKey(k Kind, key string) (Object, error) {
 		o.ID = key
 	case *ClusterVolume:
 		o.ID = key
+	case *Certificate:
+		o.Host = key
 	}
 	return o, nil
 }

@@ -1,0 +1,174 @@
+package state
+
+import (
+	"cmp"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net/mail"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+)
+
+// KindCertificate is the kind of Certificate.
+const KindCertificate Kind = "certificate"
+
+// Certificate is what the swarm has, and is getting, for the HTTPS of one host name. Only the leader writes it.
+type Certificate struct {
+	Host string `json:"Host"`
+	Header
+	// Chain and PrivateKey are PEM; both are empty before the first certificate. The key is in no answer of the API.
+	Chain      []byte `json:"Chain,omitempty"`
+	PrivateKey []byte `json:"PrivateKey,omitempty"`
+	// Source is where Chain is from: SourceSwarm, SourceSecret, or the URL of an ACME directory.
+	Source   string    `json:"Source,omitempty"`
+	Issuer   string    `json:"Issuer,omitempty"`
+	NotAfter time.Time `json:"NotAfter,omitzero"`
+	// RenewAt is when the next one is due. CheckAt is when the CA is asked again for its renewal window.
+	RenewAt time.Time `json:"RenewAt,omitzero"`
+	CheckAt time.Time `json:"CheckAt,omitzero"`
+	// Challenge is the type of ACME challenge to use first: the last one that has worked, or the next one to try.
+	Challenge string `json:"Challenge,omitempty"`
+	// Order is set while the CA has one open.
+	Order *Order `json:"Order,omitempty"`
+	// Failure is set if the last attempt has failed.
+	Failure *Failure `json:"Failure,omitempty"`
+	// Unused is when the host's last site was removed; zero while it has one.
+	Unused time.Time `json:"Unused,omitzero"`
+}
+
+// Sources of certificates besides ACME.
+const (
+	SourceSwarm  = "swarm"
+	SourceSecret = "secret"
+)
+
+// Order is an ACME order. The next leader continues it.
+type Order struct {
+	Account string `json:"Account"` // URL
+	URL     string `json:"URL"`
+	// Key is the key of the certificate to come, PEM.
+	Key []byte `json:"Key"`
+	// Token and KeyAuthorization are the challenge that all nodes answer. Both are public.
+	Token            string `json:"Token,omitempty"`
+	KeyAuthorization string `json:"KeyAuthorization,omitempty"`
+}
+
+// Failure is why a host has not got its certificate.
+type Failure struct {
+	// Text is for users, and ends with the CA's own words.
+	Text string `json:"Text"`
+	// Refusals and Outages count the attempts in a row that the CA has refused, or not answered.
+	Refusals int `json:"Refusals,omitempty"`
+	Outages  int `json:"Outages,omitempty"`
+	// RetryAt is the time of the next attempt, unless the settings are no longer those of the digest Settings.
+	RetryAt  time.Time `json:"RetryAt,omitzero"`
+	Settings string    `json:"Settings,omitempty"`
+	// NotBefore is the CA's Retry-After: not even a user's request leads to an attempt before it.
+	NotBefore time.Time `json:"NotBefore,omitzero"`
+}
+
+// Kind implements Object.
+func (c *Certificate) Kind() Kind { return KindCertificate }
+
+// Key implements Object.
+func (c *Certificate) Key() string { return c.Host }
+
+// CloneObject implements Object.
+func (c *Certificate) CloneObject() Object { return c.Clone() }
+
+// Clone returns a copy that shares nothing with c.
+func (c *Certificate) Clone() *Certificate { return deepClone(c) }
+
+// Certificate finds the certificate of a host.
+func (v View) Certificate(host string) *Certificate {
+	return get[*Certificate](v, KindCertificate, host)
+}
+
+// Certificates lists all certificates, also those of hosts without a site.
+func (v View) Certificates() []*Certificate { return list[*Certificate](v, KindCertificate, "") }
+
+// SiteAuthority signs the certificates of names that no public CA signs. It has nothing in common with the CAs of
+// nodes and users. Both fields are PEM; Key never leaves the managers' encrypted storage.
+type SiteAuthority struct {
+	Cert []byte `json:"Cert"`
+	Key  []byte `json:"Key"`
+}
+
+// ACMEAccount is the swarm's account with a CA. Key is PEM, and never leaves the managers' encrypted storage.
+type ACMEAccount struct {
+	Directory string `json:"Directory"`
+	Key       []byte `json:"Key"`
+	// URL is empty until the CA has registered the key. Email is the contact that the CA has.
+	URL   string `json:"URL,omitempty"`
+	Email string `json:"Email,omitempty"`
+}
+
+// LabelWebKeys is a label of nodes. With the value "true", a worker gets the keys of all sites.
+const LabelWebKeys = "meshswarm.web.keys"
+
+// HoldsKeys reports whether the node gets the keys of sites. A node cannot set its own labels.
+func (n *Node) HoldsKeys() bool {
+	return n != nil && (n.Spec.Role == swarm.NodeRoleManager || n.Spec.Labels[LabelWebKeys] == "true")
+}
+
+// Labels of the swarm with its ACMESettings.
+const (
+	LabelACMEDirectory = "meshswarm.acme.directory"
+	LabelACMEEmail     = "meshswarm.acme.email"
+	LabelACMERoots     = "meshswarm.acme.ca"
+	LabelACMEBinding   = "meshswarm.acme.eab"
+)
+
+// LetsEncrypt is the directory of a swarm that names none.
+const LetsEncrypt = "https://acme-v02.api.letsencrypt.org/directory"
+
+// ACMESettings say where the certificates of public names come from.
+type ACMESettings struct {
+	Directory, Email string
+	// Roots are the CAs, in PEM, that may sign the directory's own certificate besides those of the system.
+	Roots string
+	// BindingID and BindingSecret are an external account binding: its key ID, and the name of the secret with its key.
+	BindingID, BindingSecret string
+}
+
+// ParseACMESettings reads the labels of the swarm.
+func ParseACMESettings(labels map[string]string) (ACMESettings, error) {
+	s := ACMESettings{
+		Directory: cmp.Or(labels[LabelACMEDirectory], LetsEncrypt),
+		Email:     labels[LabelACMEEmail],
+		Roots:     labels[LabelACMERoots],
+	}
+	if u, err := url.Parse(s.Directory); err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil {
+		return s, errors.New("the ACME directory is a URL with https:// and without a password, such as " + LetsEncrypt)
+	}
+	if a, err := mail.ParseAddress(s.Email); s.Email != "" && (err != nil || a.Address != s.Email) {
+		return s, fmt.Errorf("%q is no email address", Clip(s.Email, 100))
+	}
+	if binding := labels[LabelACMEBinding]; binding != "" {
+		i := strings.LastIndexByte(binding, ':')
+		if i < 1 || i == len(binding)-1 {
+			return s, errors.New("write the account binding as KEY-ID:SECRET, and put its key into that secret")
+		}
+		s.BindingID, s.BindingSecret = binding[:i], binding[i+1:]
+	}
+	if s.Roots != "" && !onlyCertificates([]byte(s.Roots)) {
+		return s, errors.New("the CA of the ACME directory must be certificates in PEM, and no key")
+	}
+	return s, nil
+}
+
+func onlyCertificates(text []byte) bool {
+	block, rest := pem.Decode(text)
+	found := block != nil
+	for ; block != nil; block, rest = pem.Decode(rest) {
+		if _, err := x509.ParseCertificate(block.Bytes); err != nil {
+			return false
+		}
+	}
+	return found
+}
