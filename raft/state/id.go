@@ -43,6 +43,9 @@ func (t *Task) Name() string {
 	if t.Single() {
 		return t.ServiceName
 	}
+	if t.Hook {
+		return t.ServiceName + "." + PreStartName + "." + t.ID
+	}
 	if t.Slot != 0 {
 		return t.ServiceName + "." + strconv.Itoa(t.Slot) + "." + t.ID
 	}

@@ -227,6 +227,10 @@ type Service struct {
 	UpdateStatus  *swarm.UpdateStatus `json:"UpdateStatus,omitempty"`
 	// JobStatus is set for jobs: JobIteration grows with every update, LastExecution is when.
 	JobStatus *swarm.JobStatus `json:"JobStatus,omitempty"`
+	// Runs is the state of a job that runs on a schedule or on request.
+	Runs Runs `json:"Runs,omitzero"`
+	// PreStart is set until the hooks of the present spec have succeeded.
+	PreStart *PreStart `json:"PreStart,omitempty"`
 	// Rebalance is set while replicas move to other nodes for a better spread.
 	Rebalance *Rebalance `json:"Rebalance,omitempty"`
 	// RegistryAuth is the credentials for pulling the service's image: Docker's X-Registry-Auth header, not encrypted.
@@ -237,9 +241,9 @@ type Service struct {
 }
 
 // Before returns the spec for a rollback of the service's next update, with its credentials: the current spec, or, if
-// its update was paused because tasks failed, the one before it.
+// its update was paused because tasks failed, or its hooks have not succeeded, the one before it.
 func (s *Service) Before() (spec *swarm.ServiceSpec, registryAuth string) {
-	if s.PausedVersion == s.SpecVersion && s.PreviousSpec != nil {
+	if (s.PausedVersion == s.SpecVersion || s.PreStart != nil) && s.PreviousSpec != nil {
 		return s.PreviousSpec, s.PreviousRegistryAuth
 	}
 	spec = &swarm.ServiceSpec{}
@@ -287,6 +291,10 @@ type Task struct {
 	NodeID string `json:"NodeID,omitempty"`
 	// Iteration is the job's iteration that the task belongs to; 0 for services that are no jobs.
 	Iteration uint64 `json:"Iteration,omitempty"`
+	// Hook is set for the task of a pre_start hook. Its Slot is that of the replica whose volumes it uses, and its
+	// place is HookPlace. Alone is set if no task that uses the same files may run beside it.
+	Hook  bool `json:"Hook,omitempty"`
+	Alone bool `json:"Alone,omitempty"`
 	// DesiredState only grows (Rank); Status.State only grows.
 	DesiredState swarm.TaskState  `json:"DesiredState"`
 	Status       swarm.TaskStatus `json:"Status"`
@@ -322,7 +330,12 @@ type Place struct {
 }
 
 // Place returns the task's position in its service.
-func (t *Task) Place() Place { return PlaceOf(t.Slot, t.NodeID) }
+func (t *Task) Place() Place {
+	if t.Hook {
+		return HookPlace
+	}
+	return PlaceOf(t.Slot, t.NodeID)
+}
 
 // PlaceOf returns the place of a task with this slot and node.
 func PlaceOf(slot int, nodeID string) Place {

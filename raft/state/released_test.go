@@ -15,6 +15,10 @@ import (
 // level: "service Spec.Shield": "agent/internal/validate refuses it". An entry includes the fields below it. A release
 // empties the table.
 var unreleased = map[string]string{
+	"service Runs":          "agent/internal/validate refuses schedules before",
+	"service PreStart":      "agent/internal/validate refuses hooks before",
+	"task Hook":             "agent/internal/validate refuses hooks before",
+	"task Alone":            "agent/internal/validate refuses hooks before",
 	"certificate":           "only for sites, which wait",
 	"cluster SiteAuthority": "only for sites, which wait",
 	"cluster ACMEAccount":   "only for sites, which wait",

@@ -17,7 +17,7 @@ const GVisor = "gvisor"
 
 // TaskLabels are the labels of a service that become labels of its containers, where they may also be written. They
 // wait for level 3: version 0.2 would ignore them.
-var TaskLabels = []string{LabelRuntime, LabelOwner}
+var TaskLabels = []string{LabelRuntime, LabelOwner, LabelPreStart, LabelPostStart, LabelPreStop}
 
 // TaskSpecOf returns the spec that a service's tasks follow: its template, with its TaskLabels on the container. So a
 // change of these is a new revision.
@@ -45,6 +45,11 @@ var ownerForm = regexp.MustCompile(`^\d+(:\d+)?$`)
 
 // CheckTaskLabels returns an error if one of TaskLabels has a value without a meaning.
 func CheckTaskLabels(labels map[string]string) error {
+	for _, key := range []string{LabelPreStart, LabelPostStart, LabelPreStop} {
+		if _, err := ParseHooks(labels, key); err != nil {
+			return err
+		}
+	}
 	if value, ok := labels[LabelRuntime]; ok && value != GVisor {
 		return fmt.Errorf("%s=%q: must be %q; without the label, tasks have their node's runtime",
 			LabelRuntime, value, GVisor)

@@ -1,0 +1,164 @@
+package state
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/google/shlex"
+)
+
+// Labels with a service's hooks (ParseHooks). They are TaskLabels.
+const (
+	// LabelPreStart has the hooks that run once, each as a task of its own, before a new spec gets its first task.
+	LabelPreStart = "meshswarm.pre_start"
+	// LabelPostStart and LabelPreStop have commands that run in each task, after its start and before its stop signal.
+	LabelPostStart = "meshswarm.post_start"
+	LabelPreStop   = "meshswarm.pre_stop"
+)
+
+// LabelHook is on the tasks of hooks in the API's answers. Its value is PreStartName.
+const LabelHook = "meshswarm.hook"
+
+// Words in the names and messages of hooks.
+const (
+	// PreStartName stands for the slot in the name of a hook's task.
+	PreStartName = "pre_start"
+	// PreStartRuns is the message of an update that waits for a hook. That of a failed one has PreStartFailed.
+	PreStartRuns   = "waiting for pre_start"
+	PreStartFailed = "failure of pre_start"
+	// PreStopFailed begins the error of a task that was stopped although its pre_stop has failed.
+	PreStopFailed = "pre_stop failed"
+)
+
+// maxHooks limits the hooks in one label.
+const maxHooks = 16
+
+// Hook is one hook. What it leaves empty is as in the service. Only those of LabelPreStart have an image or an
+// entrypoint.
+type Hook struct {
+	Command     []string `json:"command,omitempty"`
+	Entrypoint  []string `json:"entrypoint,omitempty"`
+	Image       string   `json:"image,omitempty"`
+	User        string   `json:"user,omitempty"`
+	WorkingDir  string   `json:"working_dir,omitempty"`
+	Environment []string `json:"environment,omitempty"` // NAME=VALUE
+}
+
+// ParseHooks reads one of the labels with hooks: a command line, or a JSON list of Hook. Without the label there are
+// none.
+func ParseHooks(labels map[string]string, key string) (hooks []Hook, err error) {
+	value, ok := labels[key]
+	if !ok {
+		return nil, nil
+	}
+	if strings.HasPrefix(strings.TrimSpace(value), "[") {
+		d := json.NewDecoder(strings.NewReader(value))
+		d.DisallowUnknownFields()
+		if err = d.Decode(&hooks); err == nil && d.More() {
+			err = errors.New("there is text after the list")
+		}
+	} else {
+		hooks = make([]Hook, 1)
+		hooks[0].Command, err = shlex.Split(value)
+	}
+	if err != nil {
+		return nil, fmt.Errorf(`%s: must be a command line, or a list like [{"command":["migrate"]}]: %w`, key, err)
+	}
+	if len(hooks) == 0 || len(hooks) > maxHooks {
+		return nil, fmt.Errorf("%s: must have 1 to %d hooks", key, maxHooks)
+	}
+	for _, h := range hooks {
+		switch own := h.Image != "" || len(h.Entrypoint) > 0; {
+		case own && key != LabelPreStart:
+			return nil, fmt.Errorf("%s: runs in the task, so it cannot have an image or an entrypoint", key)
+		case !own && len(h.Command) == 0:
+			return nil, fmt.Errorf("%s: a hook has no command", key)
+		}
+	}
+	return hooks, nil
+}
+
+// PreStart is the progress of the hooks that have to succeed before tasks get a service's spec.
+type PreStart struct {
+	// Before is the SpecVersion that new tasks get meanwhile. It is 0 for a new service, which gets none.
+	Before uint64 `json:"Before,omitempty"`
+	// Done counts the hooks that have succeeded. Task is the ID of the next one's task, once it has one.
+	Done int    `json:"Done,omitempty"`
+	Task string `json:"Task,omitempty"`
+	// Node is where tasks were stopped for a hook that must be alone with their files.
+	Node   string `json:"Node,omitempty"`
+	Failed bool   `json:"Failed,omitempty"`
+}
+
+// HookPlace is the place of the tasks of hooks. They are none of the service's replicas.
+var HookPlace = Place{Slot: -1}
+
+// IsHook reports whether a task in an answer of the API is that of a hook.
+func IsHook(t *swarm.Task) bool { return t.Labels[LabelHook] != "" }
+
+// PreStartHooks returns the hooks of a service's spec, which has been validated.
+func PreStartHooks(s *swarm.ServiceSpec) []Hook {
+	c := TaskSpecOf(s).ContainerSpec
+	if c == nil {
+		return nil
+	}
+	hooks, _ := ParseHooks(c.Labels, LabelPreStart)
+	return hooks
+}
+
+// HookRevision returns the revision for the task of one of PreStartHooks. The upper half of its version counts the
+// hooks from 1. It has no ports, no health check and no reservations, so that it fits beside the service's tasks.
+func (s *Service) HookRevision(i int) *Revision {
+	h, r := PreStartHooks(&s.Spec)[i], s.Revision().Clone()
+	r.SpecVersion, r.Endpoint = s.SpecVersion+uint64(i+1)<<32, nil
+	c := r.Spec.ContainerSpec
+	c.Args, c.Env = h.Command, slices.Concat(c.Env, h.Environment)
+	if len(h.Entrypoint) > 0 {
+		c.Command = h.Entrypoint
+	}
+	c.Image, c.User, c.Dir = cmp.Or(h.Image, c.Image), cmp.Or(h.User, c.User), cmp.Or(h.WorkingDir, c.Dir)
+	c.Healthcheck = &container.HealthConfig{Test: []string{"NONE"}}
+	maps.DeleteFunc(c.Labels, func(k, _ string) bool {
+		return k == LabelPreStart || k == LabelPostStart || k == LabelPreStop
+	})
+	r.Spec.RestartPolicy = &swarm.RestartPolicy{Condition: swarm.RestartPolicyConditionNone}
+	if r.Spec.Resources != nil {
+		r.Spec.Resources.Reservations = nil
+	}
+	if r.Spec.Placement != nil {
+		r.Spec.Placement.MaxReplicas = 0
+	}
+	return r
+}
+
+// PlanHooks sets PreStart for a service that is created (old is nil), or updated by a user. Hooks run if tasks are to
+// do something else, and not if they are only restarted, moved or counted. An update after a failure tries again,
+// unless it scales the service.
+func (s *Service) PlanHooks(old *Service, rollback bool) {
+	work := func(s *Service) any {
+		t := Ordered(TaskSpecOf(&s.Spec))
+		t.Placement, t.ForceUpdate = nil, 0
+		return []any{t, OrderedPorts(s.Spec.EndpointSpec)}
+	}
+	switch {
+	case len(PreStartHooks(&s.Spec)) == 0:
+		s.PreStart = nil
+	case old == nil:
+		s.PreStart = &PreStart{}
+	case old.PreStart == nil:
+		if !rollback && !SameJSON(work(s), work(old)) {
+			s.PreStart = &PreStart{Before: old.SpecVersion}
+		}
+	case !SameJSON(work(s), work(old)), old.PreStart.Failed && SameJSON(s.Spec.Mode, old.Spec.Mode):
+		s.PreStart = &PreStart{Before: old.PreStart.Before}
+	case !rollback:
+		s.UpdateStatus = old.UpdateStatus
+	}
+}
