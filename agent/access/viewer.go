@@ -71,6 +71,7 @@ const (
 		Tasks{` + usageFields + `}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly}
+		Webhooks{Name Failure:t}
 		Overlaps{Network Ingress Subnet Node Route Hidden}
 		Traffic{From To Sent Received` + tcpFields + `}
 		LoneImages{Image NodeID Error:t}`

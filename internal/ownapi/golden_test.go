@@ -25,4 +25,6 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "stats", goldentest.JSON[Stats]())
 	goldentest.Check(t, "stats-service", goldentest.JSON[ServiceHistory]())
 	goldentest.Check(t, "stats-node", goldentest.JSON[NodeHistory]())
+	goldentest.Check(t, "webhook-spec", goldentest.JSON[WebhookSpec]())
+	goldentest.Check(t, "webhook", goldentest.JSON[Webhook]())
 }

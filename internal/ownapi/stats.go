@@ -26,6 +26,8 @@ type Stats struct {
 	// empty if it was not asked to.
 	MetricsAddr  string `json:"MetricsAddr,omitempty"`
 	MetricsError string `json:"MetricsError,omitempty"`
+	// Webhooks are the receivers of notifications.
+	Webhooks []Webhook `json:"Webhooks,omitempty"`
 	// LoneImages is absent unless images of services lack their second copy.
 	LoneImages []LoneImage `json:"LoneImages,omitempty"`
 }

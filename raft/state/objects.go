@@ -86,6 +86,8 @@ type Cluster struct {
 	LostVolumes []LostVolume `json:"LostVolumes,omitempty"`
 	// Access is nil while no person has access.
 	Access *Access `json:"Access,omitempty"`
+	// Webhooks are the receivers of notifications, at most MaxWebhooks.
+	Webhooks []Webhook `json:"Webhooks,omitempty"`
 	// SiteAuthority and ACMEAccount are nil until a site needs them.
 	SiteAuthority *SiteAuthority `json:"SiteAuthority,omitempty"`
 	ACMEAccount   *ACMEAccount   `json:"ACMEAccount,omitempty"`

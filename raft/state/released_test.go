@@ -23,6 +23,7 @@ var unreleased = map[string]string{
 	"cluster SiteAuthority": "only for sites, which wait",
 	"cluster ACMEAccount":   "only for sites, which wait",
 	"cluster LostVolumes":   "agent/internal/control/nodes.go records none before",
+	"cluster Webhooks":      "agent/internal/control/webhooks.go refuses them",
 	"node UsedCopies":       "sched/volume_copies.go records none before",
 }
 

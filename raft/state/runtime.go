@@ -17,7 +17,7 @@ const GVisor = "gvisor"
 
 // TaskLabels are the labels of a service that become labels of its containers, where they may also be written. They
 // wait for level 3: version 0.2 would ignore them.
-var TaskLabels = []string{LabelRuntime, LabelOwner, LabelPreStart, LabelPostStart, LabelPreStop}
+var TaskLabels = []string{LabelRuntime, LabelOwner, LabelPreStart, LabelPostStart, LabelPreStop, LabelSecretEnv}
 
 // TaskSpecOf returns the spec that a service's tasks follow: its template, with its TaskLabels on the container. So a
 // change of these is a new revision.
