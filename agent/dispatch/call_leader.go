@@ -18,6 +18,14 @@ func callLeader(ctx context.Context, client *rpc.Client, managers []string, path
 	})
 }
 
+// leaderFirst returns the addresses of the managers, after that of the last leader.
+func (c *Client) leaderFirst() []string {
+	if leader, _ := c.leader.Load().(string); leader != "" {
+		return append([]string{leader}, c.cfg.Managers()...)
+	}
+	return c.cfg.Managers()
+}
+
 // withLeader makes a call to the managers in turn, and to the leader whose address one returns, until one succeeds.
 func withLeader(ctx context.Context, managers []string, call func(ctx context.Context, addr string) error) error {
 	err := errors.New("no manager is known")

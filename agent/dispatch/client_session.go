@@ -289,6 +289,8 @@ func join(a, b state.Delta) state.Delta {
 		Services:  joinMap(a.Set.Services, b.Set.Services),
 		Endpoints: joinMap(a.Set.Endpoints, b.Set.Endpoints),
 		Nodes:     joinMap(a.Set.Nodes, b.Set.Nodes),
+
+		VolumeSets: joinMap(a.Set.VolumeSets, b.Set.VolumeSets),
 	}
 	a.Remove = state.Removals{
 		Tasks:     append(a.Remove.Tasks, b.Remove.Tasks...),
@@ -296,6 +298,8 @@ func join(a, b state.Delta) state.Delta {
 		Services:  append(a.Remove.Services, b.Remove.Services...),
 		Endpoints: append(a.Remove.Endpoints, b.Remove.Endpoints...),
 		Nodes:     append(a.Remove.Nodes, b.Remove.Nodes...),
+
+		VolumeSets: append(a.Remove.VolumeSets, b.Remove.VolumeSets...),
 	}
 	return a
 }

@@ -20,7 +20,8 @@ import (
 // maxContent is larger than any secret or config.
 const maxContent = 1 << 20
 
-// ContentRequest requests a secret, a config or a cluster volume for a task that was granted it.
+// ContentRequest requests a secret, a config or a cluster volume for a task that was granted it. With
+// state.KindVolumeSet and no task, it requests the secret that describes the outside store of a set.
 type ContentRequest struct {
 	TaskID string     `json:"TaskID"`
 	Kind   state.Kind `json:"Kind"` // state.KindSecret, state.KindConfig, state.KindVolume
@@ -77,6 +78,9 @@ func (d *Dispatcher) ServeContent(w http.ResponseWriter, r *http.Request) {
 
 // granted returns what a node requests, if one of its own tasks refers to it and is supposed to run.
 func granted(v state.View, node string, req ContentRequest) (Content, error) {
+	if req.Kind == state.KindVolumeSet {
+		return grantedOutside(v, node, req.ID)
+	}
 	t := v.Task(req.TaskID)
 	if t == nil || t.NodeID != node || state.Terminal(t.Status.State) ||
 		state.Rank(t.DesiredState) > state.Rank(swarm.TaskStateComplete) {
@@ -121,12 +125,8 @@ func (c *Client) Content(ctx context.Context, req ContentRequest) (Content, erro
 	if err != nil {
 		return Content{}, err
 	}
-	managers := c.cfg.Managers()
-	if leader, _ := c.leader.Load().(string); leader != "" {
-		managers = append([]string{leader}, managers...)
-	}
 	var data []byte
-	err = withLeader(ctx, managers, func(ctx context.Context, addr string) error {
+	err = withLeader(ctx, c.leaderFirst(), func(ctx context.Context, addr string) error {
 		answer, err := c.cfg.RPC.Send(ctx, addr, rpc.PathContent, bytes.NewReader(body), nil)
 		if err != nil {
 			return err

@@ -171,5 +171,6 @@ func (d *Dispatcher) HasSession(nodeID string) bool {
 func (d *Dispatcher) Register(s *rpc.Server) {
 	s.HandleStream(rpc.PathSession, http.HandlerFunc(d.ServeSession))
 	s.Handle(rpc.PathContent, http.HandlerFunc(d.ServeContent))
+	s.Handle(rpc.PathVolumeSet, http.HandlerFunc(d.serveVolumeSet))
 	s.HandleStream(rpc.PathReverse+"{id}", http.HandlerFunc(d.ServeReverse))
 }

@@ -42,6 +42,7 @@ func (e *updateEncoder) encode(u *assign.Update) error {
 		{"Services", u.Set.Services},
 		{"Endpoints", u.Set.Endpoints},
 		{"Nodes", u.Set.Nodes},
+		{"VolumeSets", u.Set.VolumeSets},
 	} {
 		for _, row := range rows.entries {
 			if err := e.item("Set", rows.name, '{', row); err != nil {
@@ -58,6 +59,7 @@ func (e *updateEncoder) encode(u *assign.Update) error {
 		{"Services", u.Remove.Services},
 		{"Endpoints", u.Remove.Endpoints},
 		{"Nodes", u.Remove.Nodes},
+		{"VolumeSets", u.Remove.VolumeSets},
 	} {
 		for _, k := range rows.keys {
 			key, err := json.Marshal(k)

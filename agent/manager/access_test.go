@@ -31,6 +31,7 @@ var wantAccess = map[string]rpc.Access{
 	"POST /v1/return":        rpc.AccessAnyone,
 	"POST /v1/renew":         rpc.AccessMember,
 	"POST /v1/session":       rpc.AccessMember,
+	"POST /v1/volume-set":    rpc.AccessMember,
 	"POST /v1/content":       rpc.AccessMember,
 	"POST /v1/logs/{id}":     rpc.AccessMember,
 	"POST /v1/attachable":    rpc.AccessMember,

@@ -18,6 +18,7 @@ const (
 	PathRenew       = "/v1/renew"
 	PathSession     = "/v1/session"
 	PathContent     = "/v1/content"
+	PathVolumeSet   = "/v1/volume-set"
 	PathReverse     = "/v1/logs/" // followed by the ID of the reverse stream
 	PathAttachable  = "/v1/attachable"
 	PathAttach      = "/v1/attach"
@@ -64,6 +65,7 @@ var routes = []Route{
 	// dispatch.Dispatcher, on the leader.
 	{"POST", PathSession, AccessMember, "the caller's session: its own assignments and statuses"},
 	{"POST", PathContent, AccessMember, "secrets, configs and cluster volumes of the caller's tasks while they run"},
+	{"POST", PathVolumeSet, AccessMember, "what the caller has done for a volume set in which it has a part"},
 	{"POST", PathReverse + "{id}", AccessMember, "what a manager has requested from this very node"},
 
 	// manager.Cluster, on the leader.

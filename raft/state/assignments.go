@@ -21,6 +21,8 @@ type Assignments struct {
 	Endpoints map[string]Endpoint `json:"Endpoints,omitempty"`
 	// Nodes by ID: all other members of the swarm, and this node itself.
 	Nodes map[string]AssignedNode `json:"Nodes,omitempty"`
+	// VolumeSets by ID: those in which this node has a part (VolumeSet.Nodes).
+	VolumeSets map[string]VolumeSet `json:"VolumeSets,omitempty"`
 }
 
 // AssignedTask is a task with the spec it follows.
@@ -134,4 +136,6 @@ type Removals struct {
 	Services  []string `json:"Services,omitempty"`
 	Endpoints []string `json:"Endpoints,omitempty"`
 	Nodes     []string `json:"Nodes,omitempty"`
+
+	VolumeSets []string `json:"VolumeSets,omitempty"`
 }

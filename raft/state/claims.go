@@ -174,6 +174,8 @@ func claimsOf(o Object) ([]uniqueKey, error) {
 		return nameKey(KindSecret, o.Spec.Name), nil
 	case *Config:
 		return nameKey(KindConfig, o.Spec.Name), nil
+	case *VolumeSet:
+		return volumeSetClaims(o), nil
 	case *ClusterVolume:
 		return nameKey(KindVolume, o.Spec.Name), nil
 	case *Node:

@@ -19,6 +19,7 @@ func everything() []Object {
 		&cluster, new(goldentest.Filled[Node]()), &network,
 		new(goldentest.Filled[Secret]()), new(goldentest.Filled[Config]()), new(goldentest.Filled[ClusterVolume]()),
 		&service, new(goldentest.Filled[Revision]()), new(goldentest.Filled[Task]()),
+		new(goldentest.Filled[VolumeSet]()),
 		new(goldentest.Filled[Certificate]()),
 	}
 }
@@ -40,6 +41,7 @@ func TestGolden(t *testing.T) {
 	}
 	goldentest.Check(t, "assignments", goldentest.JSON[Assignments]())
 	goldentest.Check(t, "delta", goldentest.JSON[Delta]())
+	goldentest.Check(t, "volume-set-report", goldentest.JSON[VolumeSetReport]())
 	goldentest.Check(t, "volume-grant", goldentest.JSON[VolumeGrant]())
 	goldentest.CheckWords(t, map[string]any{
 		"com.docker.stack.namespace":    LabelStack,

@@ -23,6 +23,8 @@ const (
 	KindSecret   Kind = "secret"
 	KindConfig   Kind = "config"
 	KindVolume   Kind = "volume"
+
+	KindVolumeSet Kind = "volumeset"
 )
 
 // Object is anything the store keeps. Objects handed out by a View are shared and must not be changed: Clone first.

@@ -4,7 +4,7 @@ import "fmt"
 
 // kinds in the order of snapshots: objects come before those that refer to them.
 var kinds = []Kind{KindCluster, KindNode, KindNetwork, KindSecret, KindConfig, KindVolume, KindService, KindRevision,
-	KindTask, KindCertificate}
+	KindTask, KindVolumeSet, KindCertificate}
 
 // newObject returns an empty object of a kind, nil for an unknown one.
 func newObject(k Kind) Object {
@@ -27,6 +27,8 @@ func newObject(k Kind) Object {
 		return &Config{}
 	case KindVolume:
 		return &ClusterVolume{}
+	case KindVolumeSet:
+		return &VolumeSet{}
 	case KindCertificate:
 		return &Certificate{}
 	}
@@ -59,6 +61,8 @@ func newObjectWithKey(k Kind, key string) (Object, error) {
 	case *Secret:
 		o.ID = key
 	case *Config:
+		o.ID = key
+	case *VolumeSet:
 		o.ID = key
 	case *ClusterVolume:
 		o.ID = key

@@ -240,6 +240,8 @@ func isNil(o Object) bool {
 		return p == nil
 	case *Config:
 		return p == nil
+	case *VolumeSet:
+		return p == nil
 	case *ClusterVolume:
 		return p == nil
 	}

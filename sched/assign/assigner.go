@@ -79,6 +79,9 @@ func (a *Assigner) start(v state.View) {
 	for _, t := range v.Tasks() {
 		a.setTask(l, t.ID, t)
 	}
+	for _, s := range v.VolumeSets() {
+		a.setVolumeSet(s.ID, s)
+	}
 	clear(a.touched)
 }
 
@@ -110,6 +113,9 @@ func (a *Assigner) Apply(commits []state.Commit) (affected []string) {
 	}
 	for id := range d.tasks {
 		a.setTask(l, id, v.Task(id))
+	}
+	for id := range d.sets {
+		a.setVolumeSet(id, v.VolumeSet(id))
 	}
 	return a.affected()
 }
@@ -179,6 +185,19 @@ func (a *Assigner) setService(v source, id string) {
 		topics = append(topics, a.networkTopic(n))
 	}
 	a.put(serviceRow, id, b, topics...)
+}
+
+// setVolumeSet replaces a set; nil means that it was deleted.
+func (a *Assigner) setVolumeSet(id string, s *state.VolumeSet) {
+	if s == nil {
+		a.remove(volumeSetRow, id)
+		return
+	}
+	var topics []*topic
+	for _, node := range s.Nodes() {
+		topics = append(topics, a.node(node).own)
+	}
+	a.put(volumeSetRow, id, volumeSetBody{s}, topics...)
 }
 
 // setTask replaces a task; nil means that it was deleted.

@@ -9,12 +9,12 @@ import (
 
 // dirty has the keys of objects whose rows may have changed.
 type dirty struct {
-	networks, nodes, services, tasks map[string]struct{}
-	ingress                          bool // an ingress network was created or removed, on which all rows may depend
+	networks, nodes, services, tasks, sets map[string]struct{}
+	ingress                                bool // an ingress network was created or removed, on which all rows may depend
 }
 
 func newDirty() *dirty {
-	return &dirty{map[string]struct{}{}, map[string]struct{}{}, map[string]struct{}{}, map[string]struct{}{}, false}
+	return &dirty{keys{}, keys{}, keys{}, keys{}, keys{}, false}
 }
 
 // note adds the object of a change, and the tasks in v whose rows depend on it.
@@ -24,6 +24,8 @@ func (d *dirty) note(v state.View, c state.Change) {
 	switch o := object.(type) {
 	case *state.Task:
 		d.tasks[o.ID] = struct{}{}
+	case *state.VolumeSet:
+		d.sets[o.ID] = struct{}{}
 	case *state.Network:
 		d.networks[o.ID] = struct{}{}
 		old, _ := c.Old.(*state.Network)

@@ -16,6 +16,7 @@ const (
 	serviceRow
 	endpointRow
 	nodeRow
+	volumeSetRow
 	rowKinds
 )
 
@@ -61,6 +62,11 @@ func newNodeBody(n *state.Node) nodeBody {
 func (b nodeBody) value(func(string) bool) any { return state.AssignedNode(b) }
 func (b nodeBody) same(other body) bool        { return b == other.(nodeBody) }
 
+type volumeSetBody struct{ *state.VolumeSet }
+
+func (b volumeSetBody) value(func(string) bool) any { return b.VolumeSet }
+func (b volumeSetBody) same(other body) bool        { return b.Modified == other.(volumeSetBody).Modified }
+
 // only returns m, or a copy without the networks that the node does not have.
 func only[V any](m map[string]V, knows func(network string) bool) map[string]V {
 	all := true
@@ -94,6 +100,8 @@ func Patch(a state.Assignments, d state.Delta) state.Assignments {
 		Services:  patch(a.Services, d.Set.Services, d.Remove.Services),
 		Endpoints: patch(a.Endpoints, d.Set.Endpoints, d.Remove.Endpoints),
 		Nodes:     patch(a.Nodes, d.Set.Nodes, d.Remove.Nodes),
+
+		VolumeSets: patch(a.VolumeSets, d.Set.VolumeSets, d.Remove.VolumeSets),
 	}
 }
 

@@ -34,7 +34,7 @@ type Update struct {
 }
 
 // Rows are entries of the maps in state.Assignments, each in JSON: "key":value.
-type Rows struct{ Tasks, Networks, Services, Endpoints, Nodes [][]byte }
+type Rows struct{ Tasks, Networks, Services, Endpoints, Nodes, VolumeSets [][]byte }
 
 // Subscribe returns a subscription whose first Update is a full one. It replaces the node's earlier subscription.
 func (a *Assigner) Subscribe(node string) *Subscription {
@@ -133,9 +133,9 @@ func (r *row) isListed(t *topic) bool {
 }
 
 func (r *Rows) of(k rowKind) *[][]byte {
-	return [rowKinds]*[][]byte{&r.Tasks, &r.Networks, &r.Services, &r.Endpoints, &r.Nodes}[k]
+	return [rowKinds]*[][]byte{&r.Tasks, &r.Networks, &r.Services, &r.Endpoints, &r.Nodes, &r.VolumeSets}[k]
 }
 
 func removals(r *state.Removals, k rowKind) *[]string {
-	return [rowKinds]*[]string{&r.Tasks, &r.Networks, &r.Services, &r.Endpoints, &r.Nodes}[k]
+	return [rowKinds]*[]string{&r.Tasks, &r.Networks, &r.Services, &r.Endpoints, &r.Nodes, &r.VolumeSets}[k]
 }

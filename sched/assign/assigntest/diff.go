@@ -45,7 +45,9 @@ func Diff(old, new state.Assignments) (set state.Assignments, rm state.Removals,
 	set.Services, rm.Services = diff(old.Services, new.Services, equal)
 	set.Endpoints, rm.Endpoints = diff(old.Endpoints, new.Endpoints, sameEndpoint)
 	set.Nodes, rm.Nodes = diff(old.Nodes, new.Nodes, func(a, b state.AssignedNode) bool { return a == b })
-	changed = len(set.Tasks)+len(set.Networks)+len(set.Services)+len(set.Endpoints)+len(set.Nodes)+
+	set.VolumeSets, rm.VolumeSets = diff(old.VolumeSets, new.VolumeSets, equal)
+	changed = len(set.VolumeSets)+len(rm.VolumeSets)+
+		len(set.Tasks)+len(set.Networks)+len(set.Services)+len(set.Endpoints)+len(set.Nodes)+
 		len(rm.Tasks)+len(rm.Networks)+len(rm.Services)+len(rm.Endpoints)+len(rm.Nodes) > 0
 	return set, rm, changed
 }

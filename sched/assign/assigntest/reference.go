@@ -181,6 +181,14 @@ func (x *Index) Assign(nodeID string) state.Assignments {
 		Endpoints: map[string]state.Endpoint{},
 		Nodes:     maps.Clone(x.nodes),
 	}
+	for _, s := range x.view.VolumeSets() {
+		if slices.Contains(s.Nodes(), nodeID) {
+			if out.VolumeSets == nil {
+				out.VolumeSets = map[string]state.VolumeSet{}
+			}
+			out.VolumeSets[s.ID] = *s
+		}
+	}
 	if x.ingress != "" {
 		out.Networks[x.ingress] = x.networks[x.ingress]
 	}

@@ -1,0 +1,70 @@
+package dispatch
+
+import (
+	"context"
+	"net/http"
+	"reflect"
+
+	"github.com/meshswarm/meshswarm/agent/rpc"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// ReportVolumeSet gives the leader a node's report. It returns nil when the report is in the store or no longer
+// applies. After an error, the caller repeats it.
+func (c *Client) ReportVolumeSet(ctx context.Context, r state.VolumeSetReport) error {
+	return callLeader(ctx, c.cfg.RPC, c.leaderFirst(), rpc.PathVolumeSet, r, &struct{}{})
+}
+
+// serveVolumeSet is the handler of POST /v1/volume-set.
+func (d *Dispatcher) serveVolumeSet(w http.ResponseWriter, r *http.Request) {
+	var report state.VolumeSetReport
+	_, err := d.current()
+	if err == nil {
+		err = rpc.ReadJSON(r, &report)
+	}
+	if err == nil {
+		peer, _ := rpc.PeerFrom(r.Context())
+		err = d.storeVolumeSet(r.Context(), peer.NodeID, report)
+	}
+	if err != nil {
+		rpc.WriteError(w, err)
+		return
+	}
+	rpc.WriteJSON(w, struct{}{})
+}
+
+func (d *Dispatcher) storeVolumeSet(ctx context.Context, node string, r state.VolumeSetReport) error {
+	for {
+		old, now := d.cfg.Store.View().VolumeSet(r.Set), d.cfg.Clock.Now()
+		if old == nil {
+			return nil
+		}
+		s := old.WithReport(node, r, now.UTC().Round(0))
+		if reflect.DeepEqual(old, s) {
+			return nil
+		}
+		_, err := d.cfg.Proposer.Propose(ctx, state.Batch{
+			Ops: []state.Op{{Action: state.Update, Object: s, Expected: old.Modified}}, Time: now,
+		})
+		if err == nil {
+			return nil
+		}
+		if !retry(err) {
+			return rpc.Unavailable(err)
+		}
+	}
+}
+
+// grantedOutside returns the secret that describes a set's outside store, to its holder and to a node that restores the
+// set from there.
+func grantedOutside(v state.View, node, id string) (Content, error) {
+	s := v.VolumeSet(id)
+	if s == nil || s.Holder != node && (s.Change == nil || s.Change.To != node || s.Change.Source != state.Outside) {
+		return Content{}, rpc.ErrForbidden.With("this node does not hold the volume set %q", state.Clip(id, 64))
+	}
+	secret := v.Secret(s.OutsideSecret)
+	if secret == nil {
+		return Content{}, rpc.ErrNotFound.With("there is no secret %s", s.Policy.Outside)
+	}
+	return Content{Data: secret.Spec.Data}, nil
+}

@@ -1,0 +1,353 @@
+package state
+
+import (
+	"slices"
+	"time"
+)
+
+// VolumeSet is the local volumes that belong together on one node: those of a task, and of the services that share one
+// of them. It exists for volumes with copies, and while volumes move. Its holder has the volumes; its keepers have
+// snapshots. sched/DESIGN.md describes its life. Nodes are named by their IDs.
+type VolumeSet struct {
+	ID string `json:"ID"`
+	Header
+	// Volumes are the names, sorted. Each is in one set only. A set without any only waits for Retired.
+	Volumes []string `json:"Volumes,omitempty"`
+	// Users are the services that mount the volumes, by name.
+	Users []VolumeUser `json:"Users,omitempty"`
+	// Policy is zero while no service asks for copies. The snapshots that exist then stay.
+	Policy CopyPolicy `json:"Policy,omitzero"`
+	// OutsideSecret is the ID of the secret that Policy.Outside names, or "" if there is none.
+	OutsideSecret string `json:"OutsideSecret,omitempty"`
+
+	Holder string `json:"Holder,omitempty"`
+	// Epoch starts at 1, and rises with each change of Holder.
+	Epoch uint64 `json:"Epoch"`
+	// Arriving is set from a change of Holder until the new one has reported. No task starts before.
+	Arriving bool     `json:"Arriving,omitempty"`
+	Keepers  []string `json:"Keepers,omitempty"`
+	// Terms rises with each change of Keepers or of Policy.Failover, which are the terms of the holder's lease.
+	Terms uint64 `json:"Terms,omitempty"`
+	// Obeyed is what holds under all terms that the holder may be following. A failover relies only on this.
+	Obeyed Lease `json:"Obeyed,omitzero"`
+	// Change is the change of holder that is under way. Last is the one that ended last; it has failed if it has Err.
+	Change *HolderChange `json:"Change,omitempty"`
+	Last   *HolderChange `json:"Last,omitempty"`
+	// Former are earlier holders that still have volumes with these names. No task uses those.
+	Former []FormerHolder `json:"Former,omitempty"`
+	// Retired are the nodes that have to delete their snapshots of the set. A node deletes none without being listed.
+	Retired []string `json:"Retired,omitempty"`
+
+	Status HolderStatus `json:"Status,omitzero"`
+	// Copies has the newest snapshot of the holder, of each keeper, and Outside.
+	Copies []VolumeCopy `json:"Copies,omitempty"`
+	// Spared are the IDs of snapshots that a failover or restore has used. Retention keeps them.
+	Spared []string `json:"Spared,omitempty"`
+	Forks  []Fork   `json:"Forks,omitempty"`
+	// Problem is what the leader cannot do for the set, as a sentence for users.
+	Problem string `json:"Problem,omitempty"`
+}
+
+// Outside stands for the directory or bucket of CopyPolicy.Outside where a node's ID is expected.
+const Outside = "outside"
+
+// VolumeUser is a service that mounts volumes of a set.
+type VolumeUser struct {
+	Service string `json:"Service"` // its name
+	Slot    int    `json:"Slot"`
+	// Before is the value of its LabelVolumeBefore.
+	Before string `json:"Before,omitempty"`
+}
+
+// Lease says when a holder stops serving: when neither the leader nor all keepers have answered for Wait. With a Wait
+// of zero, it never does.
+type Lease struct {
+	Wait    time.Duration `json:"Wait,omitempty"`
+	Keepers []string      `json:"Keepers,omitempty"`
+}
+
+// ChangeKind is why a set gets another holder.
+type ChangeKind string
+
+// The kinds of a HolderChange.
+const (
+	ChangeMove     ChangeKind = "move"     // from the holder's volumes, without loss
+	ChangeFailover ChangeKind = "failover" // from a snapshot, because the holder is lost
+)
+
+// ChangePhase is a step of a HolderChange.
+type ChangePhase string
+
+// A move is copying, stopping and finishing. A failover is only restoring. The leader sets the phases, and the
+// nodes report when the work of one is done (ChangeReport).
+const (
+	// PhaseCopying: the volumes are sent while the tasks run. It is done when little is left.
+	PhaseCopying ChangePhase = "copying"
+	// PhaseStopping: the leader stops the tasks, and waits until the holder has reported their end.
+	PhaseStopping ChangePhase = "stopping"
+	// PhaseFinishing: the last pass. It is done when the target has synced everything. From then on the target keeps
+	// the volumes, also over a restart, until its assignments say that it is the holder or that the change is over.
+	PhaseFinishing ChangePhase = "finishing"
+	// PhaseRestoring: nobody renews the holder's lease. The target restores a snapshot, and waits until its own and the
+	// leader's promises have run out. It is done like PhaseFinishing.
+	PhaseRestoring ChangePhase = "restoring"
+)
+
+// HolderChange is one attempt to give a set another holder.
+type HolderChange struct {
+	ID    string      `json:"ID"`
+	Kind  ChangeKind  `json:"Kind"`
+	From  string      `json:"From"`
+	To    string      `json:"To"`
+	Phase ChangePhase `json:"Phase"`
+	// Done is set when the work of Phase is done.
+	Done bool `json:"Done,omitempty"`
+	// ByHand is set if a user has asked for it.
+	ByHand bool `json:"ByHand,omitempty"`
+	// Started is when it began, and Since when its phase began or, in VolumeSet.Last, when it ended.
+	Started time.Time `json:"Started"`
+	Since   time.Time `json:"Since"`
+	// Source is where a failover reads its snapshot: a node, usually To, or Outside.
+	Source string `json:"Source,omitempty"`
+	// Snapshot is the ID of the one to restore, or "" for the newest that is whole and was not taken before NotBefore.
+	// When the restore is done it is the one that was used, and Taken is its time.
+	Snapshot  string    `json:"Snapshot,omitempty"`
+	NotBefore time.Time `json:"NotBefore,omitzero"`
+	Taken     time.Time `json:"Taken,omitzero"`
+	// Bytes have been sent or restored, of about Total (0: unknown).
+	Bytes int64  `json:"Bytes,omitempty"`
+	Total int64  `json:"Total,omitempty"`
+	Err   string `json:"Err,omitempty"`
+}
+
+// FormerHolder is a node that has to give up its volumes of a set.
+type FormerHolder struct {
+	Node    string   `json:"Node"`
+	Volumes []string `json:"Volumes"`
+	// Fork is set if its volumes may have data that the holder lacks: it keeps them under other names. Otherwise they
+	// were moved, and it removes them, but not while the set is Arriving.
+	Fork bool `json:"Fork,omitempty"`
+	// Err is why it has not done so yet.
+	Err string `json:"Err,omitempty"`
+}
+
+// Fork is a volume with what a former holder had when it was replaced.
+type Fork struct {
+	Node   string    `json:"Node"`
+	Volume string    `json:"Volume"`
+	Time   time.Time `json:"Time"`
+}
+
+// HolderStatus is what the holder reports about a set.
+type HolderStatus struct {
+	// Size is the bytes in the volumes at the last snapshot. Pause is how long that paused the writers.
+	Size  int64         `json:"Size,omitempty"`
+	Pause time.Duration `json:"Pause,omitempty"`
+	// Err is why the last snapshot was not taken. OverBudget is set if it was given up because of CopyPolicy.Pause.
+	Err        string `json:"Err,omitempty"`
+	OverBudget bool   `json:"OverBudget,omitempty"`
+	// Fenced is set while the holder has no lease, and keeps the tasks from serving.
+	Fenced bool `json:"Fenced,omitempty"`
+}
+
+// VolumeCopy is the newest snapshot in one place.
+type VolumeCopy struct {
+	Node     string    `json:"Node"` // or Outside
+	Snapshot string    `json:"Snapshot,omitempty"`
+	Taken    time.Time `json:"Taken,omitzero"`
+	// Sent is the number of bytes that were sent for it.
+	Sent int64 `json:"Sent,omitempty"`
+	// Err is why a newer one has not arrived.
+	Err string `json:"Err,omitempty"`
+}
+
+// Kind implements Object.
+func (s *VolumeSet) Kind() Kind { return KindVolumeSet }
+
+// Key implements Object.
+func (s *VolumeSet) Key() string { return s.ID }
+
+// CloneObject implements Object.
+func (s *VolumeSet) CloneObject() Object { return s.Clone() }
+
+// Clone returns a copy that shares nothing with s.
+func (s *VolumeSet) Clone() *VolumeSet { return deepClone(s) }
+
+// Nodes returns the nodes that have the set in their assignments, sorted.
+func (s *VolumeSet) Nodes() []string {
+	ids := slices.Concat([]string{s.Holder}, s.Keepers, s.Retired)
+	if c := s.Change; c != nil {
+		ids = append(ids, c.To, c.Source)
+	}
+	for _, f := range s.Former {
+		ids = append(ids, f.Node)
+	}
+	slices.Sort(ids)
+	return slices.DeleteFunc(slices.Compact(ids), func(id string) bool { return id == "" || id == Outside })
+}
+
+// Copy returns the newest snapshot on a node or Outside. It has only Node if there is none.
+func (s *VolumeSet) Copy(node string) VolumeCopy {
+	if i := slices.IndexFunc(s.Copies, func(c VolumeCopy) bool { return c.Node == node }); i >= 0 {
+		return s.Copies[i]
+	}
+	return VolumeCopy{Node: node}
+}
+
+// FormerOn returns the entry of a former holder, or nil.
+func (s *VolumeSet) FormerOn(node string) *FormerHolder {
+	if i := slices.IndexFunc(s.Former, func(f FormerHolder) bool { return f.Node == node }); i >= 0 {
+		return &s.Former[i]
+	}
+	return nil
+}
+
+// Open reports whether tasks may use the volumes on the holder.
+func (s *VolumeSet) Open() bool {
+	return !s.Arriving && (s.Change == nil || s.Change.Phase == PhaseCopying)
+}
+
+// Renewable reports whether the leader or a keeper may renew the lease of a node that asks as the holder at an epoch.
+func (s *VolumeSet) Renewable(node string, epoch uint64) bool {
+	return s.Holder == node && s.Epoch == epoch && (s.Change == nil || s.Change.Kind != ChangeFailover)
+}
+
+// VolumeSet finds a set by ID.
+func (v View) VolumeSet(id string) *VolumeSet { return get[*VolumeSet](v, KindVolumeSet, id) }
+
+// VolumeSetOf finds the set that has a volume.
+func (v View) VolumeSetOf(volume string) *VolumeSet {
+	return get[*VolumeSet](v, KindVolumeSet, v.owner(volumeKey(volume)))
+}
+
+// VolumeSets lists all sets.
+func (v View) VolumeSets() []*VolumeSet { return list[*VolumeSet](v, KindVolumeSet, "") }
+
+func volumeSetClaims(s *VolumeSet) (keys []uniqueKey) {
+	for _, name := range s.Volumes {
+		keys = append(keys, volumeKey(name))
+	}
+	return keys
+}
+
+// volumeKey is not a nameKey, because the case matters in the names of volumes.
+func volumeKey(name string) uniqueKey {
+	return uniqueKey{class: className, scope: string(KindVolumeSet), name: name}
+}
+
+// VolumeSetReport is what a node tells the leader about a set. It may be repeated. The leader ignores a report of
+// another epoch, and the parts that are not this node's to report.
+type VolumeSetReport struct {
+	Set   string `json:"Set"`
+	Epoch uint64 `json:"Epoch"`
+	// Status is sent by the holder, with the Terms that it obeys from now on, also after a restart. A new holder sends
+	// it as soon as tasks can use the volumes, and never before.
+	Status *HolderStatus `json:"Status,omitempty"`
+	Terms  uint64        `json:"Terms,omitempty"`
+	// Copies are those that the holder has made or tried to make; from a keeper, its own. One without a Snapshot only
+	// sets Err.
+	Copies []VolumeCopy `json:"Copies,omitempty"`
+	// Change is sent by the holder or the target. Only the target can say that the last phase is done.
+	Change *ChangeReport `json:"Change,omitempty"`
+	// GaveUp is sent by a former holder that no longer has the volumes, with the names of its Forks. FormerErr is why it
+	// still has them.
+	GaveUp    bool     `json:"GaveUp,omitempty"`
+	Forks     []string `json:"Forks,omitempty"`
+	FormerErr string   `json:"FormerErr,omitempty"`
+	// Deleted is sent by a retired node that no longer has snapshots.
+	Deleted bool `json:"Deleted,omitempty"`
+}
+
+// ChangeReport is the progress of a HolderChange in a phase; see there for the fields. An Err ends the change.
+type ChangeReport struct {
+	ID       string      `json:"ID"`
+	Phase    ChangePhase `json:"Phase"`
+	Done     bool        `json:"Done,omitempty"`
+	Snapshot string      `json:"Snapshot,omitempty"`
+	Taken    time.Time   `json:"Taken,omitzero"`
+	Bytes    int64       `json:"Bytes,omitempty"`
+	Total    int64       `json:"Total,omitempty"`
+	Err      string      `json:"Err,omitempty"`
+}
+
+// Limits of what a node can put into a VolumeSet.
+const (
+	maxReportText = 512
+	maxForks      = 64
+)
+
+// WithReport returns a copy of the set with what a node may report of it.
+func (s *VolumeSet) WithReport(node string, r VolumeSetReport, now time.Time) *VolumeSet {
+	s = s.Clone()
+	if r.Epoch != s.Epoch {
+		return s
+	}
+	if r.Status != nil && node == s.Holder {
+		s.Status, s.Arriving = *r.Status, false
+		s.Status.Err = Clip(s.Status.Err, maxReportText)
+		if r.Terms == s.Terms {
+			s.Obeyed = Lease{Wait: s.Policy.Failover, Keepers: slices.Clone(s.Keepers)}
+		}
+	}
+	for _, c := range r.Copies {
+		keeps := slices.Contains(s.Keepers, c.Node)
+		if node == s.Holder && (keeps || c.Node == node || c.Node == Outside) || node == c.Node && keeps {
+			s.noteCopy(c, node == s.Holder)
+		}
+	}
+	if r.Change != nil && s.Change != nil {
+		s.Change.note(node, *r.Change)
+	}
+	if f := s.FormerOn(node); f != nil && r.GaveUp {
+		for _, name := range r.Forks[:min(len(r.Forks), len(f.Volumes))] {
+			s.Forks = append(s.Forks[max(0, len(s.Forks)+1-maxForks):], Fork{node, Clip(name, maxReportText), now})
+		}
+		s.Former = slices.DeleteFunc(s.Former, func(f FormerHolder) bool { return f.Node == node })
+	} else if f != nil {
+		f.Err = Clip(r.FormerErr, maxReportText)
+	}
+	if r.Deleted {
+		s.Retired = slices.DeleteFunc(s.Retired, func(id string) bool { return id == node })
+	}
+	return s
+}
+
+// noteCopy records a copy. A keeper's report may have been overtaken by the holder's, so it only adds newer snapshots.
+func (s *VolumeSet) noteCopy(c VolumeCopy, byHolder bool) {
+	next := s.Copy(c.Node)
+	if c.Snapshot != "" && (byHolder || c.Taken.After(next.Taken)) {
+		next.Snapshot, next.Taken, next.Sent = Clip(c.Snapshot, maxReportText), c.Taken.UTC(), c.Sent
+	}
+	if byHolder {
+		next.Err = Clip(c.Err, maxReportText)
+	}
+	if i := slices.IndexFunc(s.Copies, func(o VolumeCopy) bool { return o.Node == c.Node }); i >= 0 {
+		s.Copies[i] = next
+	} else {
+		s.Copies = append(s.Copies, next)
+	}
+}
+
+// note records the progress of a change. The holder has no say in its own failover.
+func (c *HolderChange) note(node string, r ChangeReport) {
+	if r.ID != c.ID || c.Err != "" || node != c.To && (node != c.From || c.Kind != ChangeMove) {
+		return
+	}
+	c.Err = Clip(r.Err, maxReportText)
+	if r.Phase != c.Phase || c.Done {
+		return
+	}
+	if r.Bytes > 0 || r.Total > 0 {
+		c.Bytes, c.Total = r.Bytes, r.Total
+	}
+	switch c.Phase {
+	case PhaseCopying:
+		c.Done = r.Done
+	case PhaseFinishing:
+		c.Done = r.Done && node == c.To
+	case PhaseRestoring:
+		if c.Done = r.Done; c.Done {
+			c.Snapshot, c.Taken = Clip(r.Snapshot, maxReportText), r.Taken.UTC()
+		}
+	}
+}
