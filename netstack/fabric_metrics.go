@@ -26,13 +26,14 @@ const (
 	dropUnreadable                    // the kernel could not pass it to the link
 	dropFlows                         // the flow table is full
 	dropNoFlow                        // a fragment or an ICMP error that belongs to no flow
+	dropFenced                        // the task's links are cut
 	dropReasons
 )
 
 // dropNames are the values of the metric's label. mesh_full is from a released version, and means dropNoMesh.
 var dropNames = [dropReasons]string{
 	"malformed", "source", "no_network", "isolation", "no_route", "not_routable", "internal",
-	"mesh_full", "too_big", "no_buffer", "write", "unreadable", "flows_full", "no_flow",
+	"mesh_full", "too_big", "no_buffer", "write", "unreadable", "flows_full", "no_flow", "fenced",
 }
 
 // fabricMetrics counts packets. While packets are carried only atomics are used.

@@ -23,6 +23,7 @@ type fabricNode struct {
 	tabs    atomic.Pointer[tables]
 	got     chan []byte  // packets to the stack
 	pathMTU atomic.Int64 // to other nodes, 0 for the usual one
+	fenced  atomic.Value // the ID of the task whose links are cut
 }
 
 func (n *fabricNode) inject(pkts []packet.Packet) {
@@ -43,6 +44,7 @@ func newFabricNode(t testing.TB, self string) *fabricNode {
 	n.tabs.Store(compile(&Tables{}))
 	pathMTU := func(netip.Addr) int { return int(n.pathMTU.Load()) }
 	cfg := Config{MTU: DefaultMTU, Logger: slog.New(slog.DiscardHandler), PathMTU: pathMTU}
+	cfg.Fenced = func(task string) bool { return n.fenced.Load() == task }
 	n.fabric = newFabric(cfg, n.tabs.Load, n)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})

@@ -96,6 +96,7 @@ func (l *Link) run(ctx context.Context) {
 	for {
 		err := l.dev.readPacket(&p.Packet)
 		switch {
+		case err == nil && l.fenced():
 		case err == nil:
 			p.queue = l.queue
 			n := len(p.IP)
@@ -146,8 +147,20 @@ func isTemporary(err error) bool {
 	return errors.Is(err, syscall.ENETDOWN) || errors.Is(err, syscall.ENOBUFS) || errors.Is(err, syscall.ENOMEM)
 }
 
+// fenced reports whether the link is cut, and then counts a packet as dropped.
+func (l *Link) fenced() bool {
+	if l.f.cfg.Fenced == nil || !l.f.cfg.Fenced(l.cfg.TaskID) {
+		return false
+	}
+	l.f.drop(dropFenced)
+	return true
+}
+
 // write sends a packet to the task.
 func (l *Link) write(p *packet.Packet) {
+	if l.fenced() {
+		return
+	}
 	l.idle.record(p.IP)
 	l.countReceived(p.IP, len(p.IP))
 	if err := l.dev.write(p); err != nil {
@@ -159,6 +172,9 @@ func (l *Link) write(p *packet.Packet) {
 
 // writeParts sends a merged packet of n bytes to the task.
 func (l *Link) writeParts(hdr packet.VnetHeader, parts [][]byte, n int) {
+	if l.fenced() {
+		return
+	}
 	l.idle.record(parts[0])
 	l.countReceived(parts[0], n)
 	if err := l.dev.writeParts(hdr, parts); err != nil {

@@ -2,6 +2,7 @@ package netstack
 
 import (
 	"net/netip"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -72,5 +73,34 @@ func TestChecksumInsideATunnel(t *testing.T) {
 	a.sendHdr(netstacktest.Header{Flags: unix.VIRTIO_NET_HDR_F_NEEDS_CSUM, CsumStart: start, CsumOffset: 6}, open)
 	if _, got := b.recv(); string(got) != string(want) {
 		t.Errorf("got  %x\nwant %x", got, want)
+	}
+}
+
+// A fenced task neither sends nor receives, from this node or another, and goes on when the fence is lifted.
+func TestFencedTask(t *testing.T) {
+	n, other := newFabricNode(t, node1), newFabricNode(t, node2)
+	join(t, n, other)
+	n.set(vipTables(on(3), on(4), on(10)))
+	other.set(vipTables(on(3), on(4), on(10)))
+	db := n.task("db", "a", TUN, nil, "10.0.16.3")
+	for from, client := range map[string]*testTaskLink{
+		"10.0.16.4:1000":  n.task("near", "a", TUN, nil, "10.0.16.4"),
+		"10.0.16.10:1000": other.task("far", "a", TUN, nil, "10.0.16.10"),
+	} {
+		n.fenced.Store("db")
+		before := n.metrics.drops[dropFenced].Load()
+		client.send(netstacktest.Datagram(from, "10.0.16.3:5432", []byte("lost")))
+		n.wantDrop(dropFenced, before)
+		db.send(netstacktest.Datagram("10.0.16.3:5432", from, []byte("lost")))
+		n.wantDrop(dropFenced, before+1)
+
+		n.fenced.Store("")
+		client.send(netstacktest.Datagram(from, "10.0.16.3:5432", []byte("question")))
+		db.send(netstacktest.Datagram("10.0.16.3:5432", from, []byte("answer")))
+		for want, k := range map[string]*testTaskLink{"question": db, "answer": client} {
+			if _, got := k.recv(); !strings.HasSuffix(string(got), want) {
+				t.Errorf("with %s the first packet is %q, want the %s", from, got, want)
+			}
+		}
 	}
 }

@@ -44,6 +44,9 @@ type Config struct {
 	// Reachable reports whether another node, given its mesh address, answers at present. New flows to VIPs and
 	// published ports prefer such nodes. nil means that all do.
 	Reachable func(node netip.Addr) bool
+	// Fenced reports whether a task's links are cut at this moment. It is called for each packet from or to a task, so
+	// a process that was stopped passes none on what it knew before. nil means that none are.
+	Fenced func(taskID string) bool
 	// Sockets provides the sockets of published ports.
 	Sockets Sockets
 }

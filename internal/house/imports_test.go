@@ -86,6 +86,7 @@ examples:
 integration:
 agent/ctxtime:
 agent/internal/usage:
+agent/internal/lease:
 agent/userns:
 internal/jsonfile:
 internal/keyheap:

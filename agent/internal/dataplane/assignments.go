@@ -22,6 +22,8 @@ import (
 // assignmentsConfig says what applies and keeps assignments.
 type assignmentsConfig struct {
 	nodeID string
+	// fence, which may be nil, gets new assignments before all others.
+	fence func(state.Assignments)
 	// tables, peers and tasks take their part of new assignments; save writes them to disk.
 	tables func(*netstack.Tables)
 	peers  func([]mesh.Peer) error
@@ -99,6 +101,9 @@ func (as *Assignments) apply(a state.Assignments, between func()) {
 func (as *Assignments) applyLocked(a state.Assignments, between func()) {
 	as.applied = true
 	as.Hold(a)
+	if as.fence != nil {
+		as.fence(a)
+	}
 	v := view{Assignments: a, self: as.nodeID}
 	as.tables(v.tables())
 	peers, err := v.peers()

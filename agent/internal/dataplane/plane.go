@@ -35,6 +35,9 @@ type Config struct {
 	// Assigned is called with all new assignments, before the mesh has their peers. Tasks gets their tasks last.
 	Assigned func()
 	Tasks    func(map[string]state.AssignedTask)
+	// Fence gets all new assignments first, before any task of theirs is attached. Fenced is netstack.Config.Fenced.
+	Fence  func(state.Assignments)
+	Fenced func(taskID string) bool
 	// PortsChanged is netstack.Config.PortsChanged. KeysChanged sends the node's public mesh keys to the leader.
 	PortsChanged func(errs map[string]string, elsewhere []string)
 	KeysChanged  func(present, next string)
@@ -70,6 +73,7 @@ func New(c Config) (*Plane, error) {
 	}
 	p.Assignments = newAssignments(assignmentsConfig{
 		nodeID: c.NodeID,
+		fence:  c.Fence,
 		tables: p.Stack.SetTables,
 		peers: func(peers []mesh.Peer) error {
 			c.Assigned()
@@ -104,6 +108,7 @@ func (p *Plane) buildMesh() (err error) {
 		Sockets:      c.Sockets,
 		PublishAddr:  s.Publish,
 		PortsChanged: c.PortsChanged,
+		Fenced:       c.Fenced,
 		Logger:       s.Logger,
 		Registry:     s.Registry,
 		NoOffloads:   slices.Contains(s.NoOffloads, config.OffloadTasks),

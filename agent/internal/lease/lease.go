@@ -1,0 +1,85 @@
+package lease
+
+import (
+	"math"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Time is the time since the machine started, with the time in which it was suspended. It is the same in all of the
+// machine's processes. Zero is never.
+type Time time.Duration
+
+// Forever is later than any other Time.
+const Forever Time = math.MaxInt64
+
+// Now reads the clock.
+func Now() Time {
+	var ts unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
+		panic("read CLOCK_BOOTTIME: " + err.Error()) // every kernel that Go supports has it
+	}
+	return Time(ts.Nano())
+}
+
+// Lease has the promises that a holder has got in one epoch, each as the time at which it asked.
+type Lease struct {
+	Epoch   uint64          `json:"Epoch"`
+	Leader  Time            `json:"Leader,omitempty"`
+	Keepers map[string]Time `json:"Keepers,omitempty"` // by node ID
+}
+
+// Until returns when the lease runs out under these terms; zero if there is none.
+func (l Lease) Until(wait time.Duration, keepers []string) Time {
+	asked := l.Leader
+	if len(keepers) > 0 {
+		all := Forever
+		for _, k := range keepers {
+			all = min(all, l.Keepers[k])
+		}
+		asked = max(asked, all)
+	}
+	if asked == 0 {
+		return 0
+	}
+	return asked + Time(wait-wait/10)
+}
+
+// Promises are those of one leader in one term, or of one keeper in one process. The methods are safe for concurrent
+// use. They call their function under a lock, so no promise slips in between a failover and the look at the last one.
+type Promises struct {
+	now func() Time
+
+	mu    sync.Mutex
+	start Time
+	last  map[string]Time // by the set's ID
+}
+
+// NewPromises returns promises that count as given just now, for all sets: a predecessor may have given them.
+func NewPromises(now func() Time) *Promises {
+	return &Promises{now: now, start: now(), last: map[string]Time{}}
+}
+
+// Give makes a promise, unless refusal returns an error.
+func (p *Promises) Give(set string, refusal func() error) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := refusal(); err != nil {
+		return err
+	}
+	p.last[set] = p.now()
+	return nil
+}
+
+// Left returns how long the last promise still binds. check returns an error unless Give refuses from now on.
+func (p *Promises) Left(set string, check func() (wait time.Duration, err error)) (time.Duration, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	wait, err := check()
+	if err != nil {
+		return 0, err
+	}
+	return max(0, wait-time.Duration(p.now()-max(p.start, p.last[set]))), nil
+}
