@@ -144,7 +144,7 @@ func (d *daemon) handOver(ctx context.Context, m *membership, r release, next *h
 			d.awaitOutcome(drain)
 		}
 	}()
-	left := m.plane.Stack.Drain(drain)
+	left := m.plane.Linger(drain)
 	if left > 0 && errors.Is(drain.Err(), context.DeadlineExceeded) {
 		log.Warn("the replaced agent resets connections that are still open, and ends; `meshswarm upgrade "+
 			"--drain-timeout` gives them more time", "version", d.cfg.Version, "connections", left)

@@ -129,6 +129,11 @@ func (p *publisher) apply(t *tables) {
 			}
 		}
 	}
+	for _, at := range t.Sites {
+		if _, published := state.tasks[taskPort{"tcp", at}]; !published {
+			state.tasks[taskPort{"tcp", at}] = portKey{protocol: "tcp"}
+		}
+	}
 	p.state.Store(state)
 	p.peer.apply(t.Self)
 	p.setPorts(wanted)
@@ -155,7 +160,8 @@ func (p *publisher) setPorts(wanted map[portKey]*portTable) {
 	for key, port := range p.ports {
 		table := wanted[key]
 		switch {
-		case table == nil, len(table.all) == 0, len(table.serving) == 0 && key.protocol == "tcp":
+		case table == nil,
+			table.serve == nil && (len(table.all) == 0 || len(table.serving) == 0 && key.protocol == "tcp"):
 			delete(p.ports, key)
 			port.table.Store(&portTable{}) // for clients whose backend is being dialled
 			port.close()
@@ -164,7 +170,7 @@ func (p *publisher) setPorts(wanted map[portKey]*portTable) {
 		}
 	}
 	for key, table := range wanted {
-		if len(table.serving) == 0 {
+		if len(table.serving) == 0 && table.serve == nil {
 			continue
 		}
 		if p.ports[key] == nil {

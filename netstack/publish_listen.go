@@ -130,6 +130,12 @@ func (p *publishedPort) accept(ln net.Listener) {
 		if tcp, ok := c.(*net.TCPConn); ok {
 			_ = tcp.SetKeepAliveConfig(hostKeepalive)
 		}
+		if serve := p.table.Load().serve; serve != nil {
+			if !p.pub.run.spawn(func() { serve(c) }) {
+				_ = c.Close()
+			}
+			continue
+		}
 		client := duplexOf(c)
 		if !p.pub.run.spawn(func() { p.serve(client) }) {
 			client.abort()

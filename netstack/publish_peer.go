@@ -20,6 +20,21 @@ const (
 	maxPeerConns = 32768
 )
 
+// DialTask connects to a port of a task that is in the Tables.Sites of its node. node is that node's mesh address, zero
+// for this one. The task sees the gateway of its network as the client. An error is a net.Error with Timeout if there
+// was no answer.
+func (n *Netstack) DialTask(ctx context.Context, node netip.Addr, task netip.AddrPort) (net.Conn, error) {
+	r := n.proxy.live.Load()
+	if r == nil {
+		return nil, errors.New("the node's network does not run")
+	}
+	c, err := r.publish.dial(ctx, PortBackend{Node: node}, netip.AddrPortFrom(netip.IPv4Unspecified(), 0), task)
+	if err != nil {
+		return nil, err
+	}
+	return growingConn{c.(*stackConn)}, nil
+}
+
 // dialPeer connects to a task of another node. If that fails, the node is avoided for a while if it did not answer,
 // otherwise the task.
 func (p *publisher) dialPeer(ctx context.Context, node netip.Addr, client, task netip.AddrPort) (duplex, error) {

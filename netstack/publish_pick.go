@@ -2,6 +2,7 @@ package netstack
 
 import (
 	"math/rand/v2"
+	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -20,9 +21,10 @@ type portTable struct {
 	host    bool
 	at      []netip.Addr // Port.At
 	all     []PortBackend
-	serving []PortBackend // those that get new clients
-	since   time.Time     // when they last changed
-	traffic *counters     // of its clients and its service; it may be nil
+	serving []PortBackend  // those that get new clients
+	since   time.Time      // when they last changed
+	traffic *counters      // of its clients and its service; it may be nil
+	serve   func(net.Conn) // Port.Serve
 }
 
 // inherit takes over from the last table since when the port has its backends.
@@ -35,6 +37,7 @@ func (t *portTable) inherit(old *portTable) *portTable {
 
 func newPortTable(port *Port, self netip.Addr) *portTable {
 	t := &portTable{target: port.Target, service: port.Service, host: port.Host, at: port.At, since: time.Now()}
+	t.serve = port.Serve
 	for _, b := range port.Backends {
 		if b.Node == self {
 			b.Node = netip.Addr{}

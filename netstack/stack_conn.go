@@ -76,6 +76,17 @@ func (c *stackConn) Write(b []byte) (int, error) {
 	return n, err
 }
 
+// growingConn is a stackConn for readers that use Read: its window grows as with next.
+type growingConn struct{ *stackConn }
+
+// Read implements net.Conn.
+func (c growingConn) Read(b []byte) (int, error) {
+	n, err := c.stackConn.Read(b)
+	c.ep.ModerateRecvBuf(n)
+	c.countGrowth()
+	return n, err
+}
+
 // Close implements net.Conn.
 func (c *stackConn) Close() error {
 	defer c.releaseBuffers()

@@ -1,6 +1,7 @@
 package netstack
 
 import (
+	"net"
 	"net/netip"
 	"slices"
 	"time"
@@ -17,6 +18,8 @@ type Tables struct {
 	Networks   []Network
 	// Ports are the published ports that this node serves.
 	Ports []Port
+	// Sites are the addresses and ports where tasks of this node serve sites. All nodes may connect there (DialTask).
+	Sites []netip.AddrPort
 	// Services has the service of the addresses of tasks and VIPs, for Traffic.
 	Services map[netip.Addr]string
 }
@@ -72,6 +75,9 @@ type Port struct {
 	At       []netip.Addr
 	Service  string
 	Backends []PortBackend
+	// Serve, if set, gets the clients of a TCP port without Backends. It is called in a goroutine for each, owns the
+	// connection, and must return when Run's context has ended.
+	Serve func(net.Conn)
 }
 
 // PortBackend is a task that serves a published port.

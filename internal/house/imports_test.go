@@ -42,7 +42,8 @@ agent/config:    agent/engine agent/internal/datadir agent/internal/host agent/m
                  agent/sandbox raft/state secrets
 agent/internal/datadir: raft raft/state secrets
 agent/internal/dataplane: agent/config agent/docker agent/handover agent/internal/datadir agent/internal/host
-                 agent/manager agent/sandbox mesh mesh/relay netstack raft/state secrets
+                 agent/internal/web agent/manager agent/sandbox mesh mesh/relay netstack raft/state secrets
+agent/internal/web: internal/ownapi raft/state
 agent/internal/facts: agent/config agent/dispatch agent/internal/host raft/state
 agent/internal/host: raft/state
 agent/internal/orphans: agent/dispatch agent/docker agent/task raft/state

@@ -15,9 +15,9 @@ type Assignments struct {
 	Tasks map[string]AssignedTask `json:"Tasks,omitempty"`
 	// Networks by ID: those with a task on this node, and the ingress network.
 	Networks map[string]AssignedNetwork `json:"Networks,omitempty"`
-	// Services by ID: those in Networks, and all that publish ports.
+	// Services by ID: those in Networks, and all that publish ports or have sites.
 	Services map[string]AssignedService `json:"Services,omitempty"`
-	// Endpoints by task ID: tasks of any node that are in Networks or serve a published port.
+	// Endpoints by task ID: tasks of any node that are in Networks or serve a published port or a site.
 	Endpoints map[string]Endpoint `json:"Endpoints,omitempty"`
 	// Nodes by ID: all other members of the swarm, and this node itself.
 	Nodes map[string]AssignedNode `json:"Nodes,omitempty"`
@@ -70,6 +70,8 @@ type AssignedService struct {
 	Ports []swarm.PortConfig `json:"Ports,omitempty"`
 	// PublishAt has the addresses of ports that listen only at some, by PortName.
 	PublishAt map[string][]netip.Addr `json:"PublishAt,omitempty"`
+	// Web is nil for a service without sites.
+	Web *AssignedWeb `json:"Web,omitempty"`
 }
 
 // Endpoint is what others need to reach a task.
@@ -86,6 +88,8 @@ type Endpoint struct {
 	// Aliases by network ID, only for a task without a service: other tasks have those of their service.
 	Aliases map[string][]string `json:"Aliases,omitempty"`
 	State   EndpointState       `json:"State"`
+	// WebAddr is where the task's node reaches it for its service's sites; zero if there are none.
+	WebAddr netip.Addr `json:"WebAddr,omitzero"`
 }
 
 // EndpointState is whether an endpoint accepts new flows.

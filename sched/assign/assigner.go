@@ -209,6 +209,9 @@ func (a *Assigner) setTask(v source, id string, t *state.Task) {
 		return
 	}
 	var topics []*topic
+	if e.web.IsValid() {
+		topics = append(topics, a.common)
+	}
 	for _, id := range e.networks {
 		// In the ingress network tasks are reached only through published ports, and by their own node.
 		n := v.Network(id)

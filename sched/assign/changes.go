@@ -3,6 +3,7 @@ package assign
 import (
 	"cmp"
 	"maps"
+	"strings"
 
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -48,6 +49,13 @@ func (d *dirty) note(v state.View, c state.Change) {
 			!maps.Equal(old.Spec.Labels, next.Spec.Labels) {
 			tasks = v.TasksByService(o.ID)
 		}
+	case *state.Cluster:
+		old, _ := c.Old.(*state.Cluster)
+		if old == nil || !maps.Equal(old.Spec.Labels, o.Spec.Labels) {
+			d.noteSites(v, "")
+		}
+	case *state.Secret:
+		d.noteSites(v, "auth=")
 	case *state.Revision:
 		for _, t := range v.TasksByService(o.ServiceID) {
 			if t.SpecVersion == o.SpecVersion {
@@ -57,6 +65,16 @@ func (d *dirty) note(v state.View, c state.Change) {
 	}
 	for _, t := range tasks {
 		d.tasks[t.ID] = struct{}{}
+	}
+}
+
+// noteSites adds the services that have sites, with an option if that is not empty. Their rows have the swarm's settings
+// for sites, and the users in secrets.
+func (d *dirty) noteSites(v state.View, option string) {
+	for _, s := range v.Services() {
+		if label := s.Spec.Labels[state.LabelWeb]; label != "" && strings.Contains(label, option) {
+			d.services[s.ID] = struct{}{}
+		}
 	}
 }
 

@@ -17,7 +17,8 @@ type endpointBody struct {
 	networks  []string // the networks in which it has addresses
 	hostname  string
 	state     state.EndpointState
-	published bool // it serves a port that all nodes publish
+	published bool       // it serves a port that all nodes publish, or sites
+	web       netip.Addr // state.Endpoint.WebAddr
 }
 
 // newEndpointBody returns nil for a task that no other node needs.
@@ -43,6 +44,10 @@ func newEndpointBody(v source, t *state.Task) *endpointBody {
 		if len(l.Addresses) > 0 && !slices.Contains(e.networks, l.NetworkID) {
 			e.networks = append(e.networks, l.NetworkID)
 		}
+	}
+	// Any address will do, because the task's own node dials it. So a service gets sites without new tasks.
+	if first := t.Networks[0].Addresses; s != nil && s.Spec.Labels[state.LabelWeb] != "" && len(first) > 0 {
+		e.web, e.published = first[0].Addr(), true
 	}
 	return e
 }
@@ -100,6 +105,7 @@ func (b *endpointBody) value(knows func(string) bool) any {
 		Name:      t.Name(),
 		Hostname:  b.hostname,
 		State:     b.state,
+		WebAddr:   b.web,
 		Addrs:     make(map[string][]netip.Addr, len(b.networks)),
 	}
 	for _, l := range t.Networks {
@@ -125,7 +131,7 @@ func (b *endpointBody) sameButState(other body) bool {
 	o, ok := other.(*endpointBody)
 	return ok && b.hostname == o.hostname && b.published == o.published && b.task.NodeID == o.task.NodeID &&
 		b.task.Slot == o.task.Slot && b.task.ServiceID == o.task.ServiceID &&
-		b.task.ServiceName == o.task.ServiceName &&
+		b.task.ServiceName == o.task.ServiceName && b.web == o.web &&
 		slices.EqualFunc(b.task.Networks, o.task.Networks, func(x, y state.Attachment) bool {
 			return x.NetworkID == y.NetworkID && slices.Equal(x.Addresses, y.Addresses)
 		})
@@ -142,6 +148,7 @@ func (b *endpointBody) share(network string) sharedEndpoint {
 		Name:     sharedName(t),
 		Hostname: b.hostname,
 		State:    b.state,
+		WebAddr:  b.web,
 	}
 	for _, l := range t.Networks {
 		if l.NetworkID == network {

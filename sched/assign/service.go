@@ -3,6 +3,7 @@ package assign
 import (
 	"maps"
 	"net/netip"
+	"reflect"
 	"slices"
 
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -11,7 +12,7 @@ import (
 type serviceBody struct {
 	state.AssignedService
 	networks  []string
-	published bool // has a port that all nodes publish
+	published bool // has a port that all nodes publish, or sites
 }
 
 // newServiceBody returns nil for a service that no node needs. A removed service keeps its names while its tasks stop,
@@ -26,7 +27,8 @@ func newServiceBody(v source, s *state.Service) *serviceBody {
 	if !s.PendingDelete {
 		b.Ports = s.Endpoint.Ports
 	}
-	b.published = len(b.Ports) > 0
+	b.Web = v.AssignedWeb(s)
+	b.published = len(b.Ports) > 0 || b.Web != nil
 	for _, p := range b.Ports {
 		if at := state.PublishedAt(s.Spec.Labels, p); len(at) > 0 {
 			if b.PublishAt == nil {
@@ -76,7 +78,7 @@ func (b *serviceBody) same(other body) bool {
 	return b.ID == o.ID && b.Name == o.Name && b.Stack == o.Stack && b.Removed == o.Removed &&
 		slices.Equal(b.Ports, o.Ports) && maps.EqualFunc(b.PublishAt, o.PublishAt, slices.Equal) &&
 		maps.EqualFunc(b.VIPs, o.VIPs, slices.Equal) && maps.EqualFunc(b.Aliases, o.Aliases, slices.Equal) &&
-		slices.Equal(b.networks, o.networks) && b.published == o.published
+		slices.Equal(b.networks, o.networks) && b.published == o.published && reflect.DeepEqual(b.Web, o.Web)
 }
 
 // share returns the service's entry for one network.
@@ -88,6 +90,7 @@ func (b *serviceBody) share(network string) sharedService {
 		Removed:   b.Removed,
 		Ports:     b.Ports,
 		PublishAt: b.PublishAt,
+		Web:       b.Web,
 		VIPs:      b.VIPs[network],
 		Aliases:   b.Aliases[network],
 	}

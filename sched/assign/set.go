@@ -112,6 +112,7 @@ func (s *Set) applyShare(m share, stale *stale) error {
 	for _, o := range m.Services {
 		v := state.AssignedService{
 			ID: o.ID, Name: o.Name, Stack: o.Stack, Removed: o.Removed, Ports: o.Ports, PublishAt: o.PublishAt,
+			Web: o.Web,
 		}
 		if len(o.VIPs) > 0 {
 			v.VIPs = map[string][]netip.Addr{m.Network: o.VIPs}
@@ -130,7 +131,10 @@ func (s *Set) applyShare(m share, stale *stale) error {
 			Name:      o.Name,
 			Hostname:  o.Hostname,
 			State:     o.State,
-			Addrs:     map[string][]netip.Addr{m.Network: o.Addrs},
+			WebAddr:   o.WebAddr,
+		}
+		if len(o.Addrs) > 0 { // the task of a site need not be in the ingress network
+			e.Addrs = map[string][]netip.Addr{m.Network: o.Addrs}
 		}
 		if o.Service != o.ID {
 			e.Name += o.ID
@@ -272,6 +276,7 @@ type source interface {
 	Revision(serviceID string, spec uint64) *state.Revision
 	Network(id string) *state.Network
 	Level() int
+	AssignedWeb(*state.Service) *state.AssignedWeb
 }
 
 // lookup is a view with a cache, because many tasks refer to few services and nodes.

@@ -41,6 +41,7 @@ type sharedService struct {
 	Stack     string                  `json:"Stack,omitempty"`
 	Removed   bool                    `json:"Removed,omitempty"`
 	PublishAt map[string][]netip.Addr `json:"PublishAt,omitempty"`
+	Web       *state.AssignedWeb      `json:"Web,omitempty"`
 }
 
 // sharedEndpoint is a state.Endpoint in one network.
@@ -55,6 +56,7 @@ type sharedEndpoint struct {
 	Hostname string              `json:"Hostname,omitempty"`
 	Addrs    []netip.Addr        `json:"Addrs"`
 	State    state.EndpointState `json:"State"`
+	WebAddr  netip.Addr          `json:"WebAddr,omitzero"`
 }
 
 const (

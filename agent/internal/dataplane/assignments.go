@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/internal/web"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/netstack"
@@ -30,6 +31,8 @@ type assignmentsConfig struct {
 	tasks  func(map[string]state.AssignedTask)
 	save   func(state.Assignments) error
 	log    *slog.Logger
+	// sites may be nil.
+	sites *web.Server
 }
 
 // Assignments holds what the leader assigned last, and applies it: first the tables of the data plane, then the mesh's
@@ -105,7 +108,12 @@ func (as *Assignments) applyLocked(a state.Assignments, between func()) {
 		as.fence(a)
 	}
 	v := view{Assignments: a, self: as.nodeID}
-	as.tables(v.tables())
+	t := v.tables()
+	if as.sites != nil {
+		as.sites.Assign(a) // before its ports open
+		v.addSites(t, as.sites)
+	}
+	as.tables(t)
 	peers, err := v.peers()
 	if err = errors.Join(err, as.peers(peers)); err != nil {
 		as.log.Error("set the mesh's peers", "err", err)

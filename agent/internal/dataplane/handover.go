@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/netstack"
@@ -40,6 +41,7 @@ func (p *Plane) HandOver(next *handover.Conn) error {
 		return err
 	}
 	h, earlier := p.Stack.HandOver(packets)
+	p.Web.Retire()
 	p.stopMesh()
 	<-p.meshEnded
 	fds = nil
@@ -52,6 +54,20 @@ func (p *Plane) HandOver(next *handover.Conn) error {
 		fds = append(fds, fd)
 	}
 	return next.Send(h, fds...)
+}
+
+// Linger returns after HandOver when the connections have ended that stay in this agent, or ctx has. It returns how
+// many are left.
+func (p *Plane) Linger(ctx context.Context) (left int) {
+	for {
+		// A client of a site has a connection in the stack only during a request.
+		if left = p.Stack.Drain(ctx); left > 0 || p.Web.Connections() == 0 {
+			return left
+		}
+		if ctxtime.Sleep(ctx, maxLook) != nil {
+			return p.Web.Connections()
+		}
+	}
 }
 
 // TakeOver attaches the old agent's tasks, and has it leave its data plane to this one, which must be started at once.

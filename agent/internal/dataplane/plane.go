@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/web"
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/mesh/relay"
 	"github.com/meshswarm/meshswarm/netstack"
@@ -44,6 +45,8 @@ type Config struct {
 	// WaitForIndex and WaitForApplied are those of the session (dispatch.Client).
 	WaitForIndex   func(ctx context.Context, index uint64) error
 	WaitForApplied func(ctx context.Context) error
+	// WebKeys has the certificates of sites. They are still needed after a handover.
+	WebKeys web.Keys
 }
 
 // Plane is a member's netstack, mesh and relay client, and what keeps them in line with its assignments. It ends with
@@ -57,6 +60,7 @@ type Plane struct {
 	Tasks       *TaskAttacher
 	Keys        *MeshKeys
 	Rekeyer     *Rekeyer
+	Web         *web.Server
 
 	cfg Config
 	// These are set by Start.
@@ -71,10 +75,18 @@ func New(c Config) (*Plane, error) {
 	if err := p.buildMesh(); err != nil {
 		return nil, err
 	}
+	p.Web = web.New(web.Config{
+		NodeID:    c.NodeID,
+		Dial:      p.Stack.DialTask,
+		Reachable: p.Mesh.Reachable,
+		Keys:      c.WebKeys,
+		Logger:    s.Logger.With("component", "web"),
+	})
 	p.Assignments = newAssignments(assignmentsConfig{
 		nodeID: c.NodeID,
 		fence:  c.Fence,
 		tables: p.Stack.SetTables,
+		sites:  p.Web,
 		peers: func(peers []mesh.Peer) error {
 			c.Assigned()
 			p.Relays.Refresh()
@@ -155,6 +167,7 @@ func (p *Plane) Start(ctx context.Context, afterMesh bool) {
 	g, ctx := errgroup.WithContext(ctx)
 	var meshCtx context.Context
 	meshCtx, p.stopMesh = context.WithCancel(ctx)
+	g.Go(func() error { return p.Web.Run(ctx) })
 	g.Go(func() error { return p.Relays.Run(meshCtx) })
 	g.Go(func() error {
 		defer close(p.meshEnded)

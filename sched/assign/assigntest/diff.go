@@ -85,6 +85,6 @@ func sameTask(a, b state.AssignedTask) bool {
 // sameEndpoint does without cmp: a swarm has many endpoints.
 func sameEndpoint(a, b state.Endpoint) bool {
 	return a.TaskID == b.TaskID && a.ServiceID == b.ServiceID && a.NodeID == b.NodeID && a.Slot == b.Slot &&
-		a.Name == b.Name && a.Hostname == b.Hostname && a.State == b.State &&
+		a.Name == b.Name && a.Hostname == b.Hostname && a.State == b.State && a.WebAddr == b.WebAddr &&
 		maps.EqualFunc(a.Addrs, b.Addrs, slices.Equal) && maps.EqualFunc(a.Aliases, b.Aliases, slices.Equal)
 }

@@ -23,6 +23,7 @@ type Index struct {
 	nodes     map[string]state.AssignedNode
 	services  []service
 	endpoints map[string][]endpoint // by network
+	web       []endpoint            // those of sites
 }
 
 type service struct {
@@ -59,13 +60,18 @@ func NewIndex(v state.View) *Index {
 	}
 	for _, s := range v.Services() {
 		if !s.PendingDelete || v.Level() >= 2 {
-			x.services = append(x.services, newService(s))
+			row := newService(s)
+			row.Web = v.AssignedWeb(s)
+			x.services = append(x.services, row)
 		}
 	}
 	for _, t := range v.Tasks() {
 		if e, ok := newEndpoint(v, t); ok {
 			for id := range e.Addrs {
 				x.endpoints[id] = append(x.endpoints[id], e)
+			}
+			if e.WebAddr.IsValid() {
+				x.web = append(x.web, e)
 			}
 		}
 	}
@@ -148,6 +154,9 @@ func newEndpoint(v state.View, t *state.Task) (endpoint, bool) {
 			e.Aliases[l.NetworkID] = l.Aliases
 		}
 	}
+	if s != nil && s.Spec.Labels[state.LabelWeb] != "" && len(t.Networks) > 0 && len(t.Networks[0].Addresses) > 0 {
+		e.WebAddr = t.Networks[0].Addresses[0].Addr()
+	}
 	r := v.Revision(t.ServiceID, t.SpecVersion)
 	if r == nil {
 		return e, true
@@ -210,13 +219,18 @@ func (x *Index) Assign(nodeID string) state.Assignments {
 	}
 	// All nodes know the ingress network, but only what has to do with published ports in it.
 	for _, s := range x.services {
-		published := len(s.Ports) > 0
+		published := len(s.Ports) > 0 || s.Web != nil
 		knows := func(id string) bool { return own[id] || published && id == x.ingress }
 		if published || slices.ContainsFunc(slices.Collect(maps.Keys(s.networks)), knows) {
 			row := s.AssignedService
 			row.VIPs, row.Aliases = only(row.VIPs, knows), only(row.Aliases, knows)
 			out.Services[s.ID] = row
 		}
+	}
+	for _, e := range x.web {
+		row, knows := e.Endpoint, func(id string) bool { return own[id] || id == x.ingress }
+		row.Addrs = only(row.Addrs, knows)
+		out.Endpoints[e.TaskID] = row
 	}
 	for id := range out.Networks {
 		for _, e := range x.endpoints[id] {

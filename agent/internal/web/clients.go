@@ -1,0 +1,218 @@
+package web
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/http"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Values of conn.idleSince that are no times.
+const (
+	busy  = 0  // it has a request, or is a stream
+	fresh = -1 // it has had no request yet
+)
+
+// evictionSample is how many connections are looked at for one that a new one can replace.
+const evictionSample = 64
+
+// clients has the connections of all clients, and counts their requests.
+type clients struct {
+	requests atomic.Int64
+
+	mu    sync.Mutex
+	conns map[*conn]struct{}
+	by    map[netip.Prefix]*client
+	ended bool
+}
+
+// client is an IPv4 address, or a /64 of IPv6: what one party easily has.
+type client struct {
+	prefix   netip.Prefix
+	conns    int // guarded by clients.mu
+	requests atomic.Int64
+}
+
+// conn is the connection of a client, below TLS.
+type conn struct {
+	net.Conn
+	all    *clients
+	client *client
+	addr   netip.Addr
+	// from is the values of a header with addr alone. All requests share it.
+	from []string
+	// idleSince is when its last request has ended, in nanoseconds since 1970, or busy, or fresh.
+	idleSince atomic.Int64
+}
+
+// admit counts a connection, or closes it and returns nil. When the node has all that it takes, a new one replaces one
+// without a request, so that clients that send nothing cannot keep others out.
+func (s *Server) admit(nc net.Conn) *conn {
+	from, _ := netip.ParseAddrPort(nc.RemoteAddr().String())
+	c := &conn{Conn: nc, all: &s.clients, addr: from.Addr().Unmap().WithZone("")}
+	c.from = []string{c.addr.String()}
+	c.idleSince.Store(fresh)
+	replaced, ok := s.clients.add(c, s.limits.all, s.clientLimit(s.routes.Load().trusts(c.addr)))
+	if replaced != nil {
+		_ = replaced.Conn.Close()
+	}
+	if !ok {
+		_ = nc.Close()
+		return nil
+	}
+	return c
+}
+
+// clientLimit returns how many connections and requests a client may have. A trusted proxy stands for many.
+func (s *Server) clientLimit(trusted bool) int {
+	if trusted {
+		return s.limits.all
+	}
+	return s.limits.perClient
+}
+
+func (cs *clients) add(c *conn, all, perClient int) (replaced *conn, ok bool) {
+	prefix, _ := c.addr.Prefix(min(c.addr.BitLen(), 64))
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if known := cs.by[prefix]; cs.ended || known != nil && known.conns >= perClient {
+		return nil, false
+	}
+	if len(cs.conns) >= all {
+		if replaced = cs.idleLocked(); replaced == nil {
+			return nil, false
+		}
+		cs.removeLocked(replaced)
+	}
+	if cs.conns == nil {
+		cs.conns, cs.by = map[*conn]struct{}{}, map[netip.Prefix]*client{}
+	}
+	if cs.by[prefix] == nil {
+		cs.by[prefix] = &client{prefix: prefix}
+	}
+	c.client, cs.conns[c] = cs.by[prefix], struct{}{}
+	c.client.conns++
+	return replaced, true
+}
+
+// idleLocked returns a connection without a request: of a sample, the one whose client has most. It may be nil.
+func (cs *clients) idleLocked() (found *conn) {
+	seen := 0
+	for c := range cs.conns {
+		if c.idleSince.Load() != busy && (found == nil || c.client.conns > found.client.conns) {
+			found = c
+		}
+		if seen++; seen == evictionSample {
+			break
+		}
+	}
+	return found
+}
+
+func (cs *clients) removeLocked(c *conn) {
+	if _, ok := cs.conns[c]; !ok {
+		return
+	}
+	delete(cs.conns, c)
+	if c.client.conns--; c.client.conns == 0 {
+		delete(cs.by, c.client.prefix)
+	}
+}
+
+func (cs *clients) count() int {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	return len(cs.conns)
+}
+
+// closeIdle closes the connections whose last request has ended before a time.
+func (cs *clients) closeIdle(before time.Time) {
+	cs.closeIf(func(c *conn) bool {
+		since := c.idleSince.Load()
+		return since > 0 && since < before.UnixNano()
+	})
+}
+
+// end closes all connections, and admits no more.
+func (cs *clients) end() {
+	cs.mu.Lock()
+	cs.ended = true
+	cs.mu.Unlock()
+	cs.closeIf(func(*conn) bool { return true })
+}
+
+func (cs *clients) closeIf(match func(*conn) bool) {
+	var list []*conn
+	cs.mu.Lock()
+	for c := range cs.conns {
+		if match(c) {
+			list = append(list, c)
+		}
+	}
+	cs.mu.Unlock()
+	for _, c := range list {
+		_ = c.Close()
+	}
+}
+
+// begin counts a request, and reports whether it is within the limits. finish must follow in both cases.
+func (c *conn) begin(all, perClient int) bool {
+	ofAll, ofClient := c.all.requests.Add(1), c.client.requests.Add(1)
+	return ofAll <= int64(all) && ofClient <= int64(perClient)
+}
+
+func (c *conn) finish() {
+	c.all.requests.Add(-1)
+	c.client.requests.Add(-1)
+}
+
+// Close implements net.Conn.
+func (c *conn) Close() error {
+	c.all.mu.Lock()
+	c.all.removeLocked(c)
+	c.all.mu.Unlock()
+	return c.Conn.Close()
+}
+
+// CloseWrite is for streams, which end in one direction at a time.
+func (c *conn) CloseWrite() error {
+	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return errors.ErrUnsupported
+}
+
+type connKey struct{}
+
+// below returns the conn of what net/http has accepted.
+func below(nc net.Conn) *conn {
+	for {
+		switch c := nc.(type) {
+		case *conn:
+			return c
+		case *tls.Conn:
+			nc = c.NetConn()
+		default:
+			return nil
+		}
+	}
+}
+
+func withConn(ctx context.Context, nc net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, below(nc))
+}
+
+func noteState(nc net.Conn, state http.ConnState) {
+	switch c := below(nc); {
+	case c == nil:
+	case state == http.StateActive:
+		c.idleSince.Store(busy)
+	case state == http.StateIdle:
+		c.idleSince.Store(time.Now().UnixNano())
+	}
+}

@@ -1,0 +1,45 @@
+package web
+
+import (
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
+
+// counters count the requests of a site.
+type counters struct {
+	errors, nanoseconds atomic.Uint64
+	buckets             [len(ownapi.SiteCounts{}.Buckets)]atomic.Uint64
+}
+
+// add counts a request whose response begins after latency. So a download or a stream does not count as slow.
+func (c *counters) add(status int, latency time.Duration) {
+	bucket := 0
+	for bucket < len(ownapi.LatencyBounds) && latency > ownapi.LatencyBounds[bucket] {
+		bucket++
+	}
+	c.buckets[bucket].Add(1)
+	c.nanoseconds.Add(uint64(latency))
+	if status >= http.StatusInternalServerError {
+		c.errors.Add(1)
+	}
+}
+
+// Counts returns what this Server has answered for each site that has had requests.
+func (s *Server) Counts() (list []ownapi.SiteCounts) {
+	for _, sites := range s.routes.Load().hosts {
+		for _, site := range sites {
+			c := ownapi.SiteCounts{Errors: site.counters.errors.Load(), Latency: site.counters.nanoseconds.Load()}
+			for i := range c.Buckets {
+				c.Buckets[i] = site.counters.buckets[i].Load()
+			}
+			if c.Requests() > 0 {
+				c.Route = site.Route()
+				list = append(list, c)
+			}
+		}
+	}
+	return list
+}

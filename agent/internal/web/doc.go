@@ -1,0 +1,15 @@
+// Package web serves the swarm's sites on a node: it ends TLS, finds the site of each request by host and path, and
+// passes the request to a task of the site's service.
+//
+// The Server opens no port and dials no socket. The data plane gives it the clients of the web ports, and connects it
+// to tasks. Its routes come from the node's assignments (routes.go), so it needs no manager. Keys has the certificates.
+//
+// A request passes clients.go (limits on connections), handler.go (route, redirect, auth.go), exchange.go and
+// forwarded.go (httputil.ReverseProxy), and pool.go (the choice of a task, and retries). Each task has its own idle
+// connections (task.go). A request takes no lock of this package, unless it has a body.
+//
+// In an upgrade the old agent's Server is retired: it gets no new clients, and asks the others to leave with their next
+// response. Streams go on until they end.
+//
+// What runs: Run has net/http's goroutines, and one that looks after connections while there are sites.
+package web

@@ -1,0 +1,117 @@
+package web
+
+import (
+	"cmp"
+	"net/http"
+	"net/http/httputil"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// Values of headers that all requests share.
+var (
+	protoHTTP, portHTTP   = []string{"http"}, []string{"80"}
+	protoHTTPS, portHTTPS = []string{"https"}, []string{"443"}
+)
+
+// rewrite makes the request for a task. ReverseProxy has removed the hop-by-hop headers.
+func (e *exchange) rewrite(p *httputil.ProxyRequest) {
+	out, h := p.Out, p.Out.Header
+	out.URL.Scheme, out.URL.Host, out.URL.User = "http", "task", nil // each task has its own transport
+	out.URL.RawQuery = e.in.URL.RawQuery                             // ReverseProxy drops what Go cannot parse
+	if e.body != nil {
+		out.Body = e.body
+		if e.site.H2C && !e.body.http1 && e.in.ContentLength < 0 {
+			e.body.stall = 0 // a stream of gRPC
+		}
+	}
+	delete(h, "Expect") // the server answers it
+	delete(h, "Proxy")  // CGI would make it HTTP_PROXY
+	if slices.ContainsFunc(h["Upgrade"], func(u string) bool { return strings.Contains(strings.ToLower(u), "h2") }) {
+		delete(h, "Upgrade") // the requests in such a tunnel would pass no route and no password
+		delete(h, "Connection")
+	}
+	e.setForwarded(h)
+	if e.site.Strip {
+		strip(out.URL, e.site.Path)
+		h.Set("X-Forwarded-Prefix", e.site.Path)
+	}
+	if e.site.Auth != "" {
+		delete(h, "Authorization")
+		h.Set("X-Forwarded-User", e.user)
+	}
+}
+
+// strip takes a prefix off a URL's path.
+func strip(u *url.URL, prefix string) {
+	u.Path = cmp.Or(strings.TrimPrefix(u.Path, prefix), "/")
+	u.RawPath = strings.TrimPrefix(u.RawPath, prefix) // it is ignored unless it matches Path
+}
+
+// setForwarded tells the task who the client is, and what it has asked for. Only a trusted proxy has a say in that.
+func (e *exchange) setForwarded(h http.Header) {
+	for name := range h {
+		if aboutClient(name) && (!e.trusted || strings.Contains(name, "_")) {
+			delete(h, name)
+		}
+	}
+	proto, port := protoHTTP, portHTTP
+	if e.secure() {
+		proto, port = protoHTTPS, portHTTPS
+	}
+	if _, named := splitHost(e.in.Host); named != "" {
+		port = []string{named}
+	}
+	h["X-Forwarded-For"], h["X-Real-Ip"] = e.conn.from, e.conn.from
+	h["X-Forwarded-Proto"], h["X-Forwarded-Host"] = proto, []string{e.in.Host}
+	if h["X-Forwarded-Port"] == nil {
+		h["X-Forwarded-Port"] = port
+	}
+	if !e.trusted {
+		return
+	}
+	h.Set("X-Forwarded-For", strings.Join(slices.Concat(e.in.Header["X-Forwarded-For"], e.conn.from), ", "))
+	h.Set("X-Real-Ip", e.clientAddr().String())
+	if host := e.in.Header["X-Forwarded-Host"]; host != nil {
+		h["X-Forwarded-Host"] = host
+	}
+}
+
+// aboutClient reports whether a header is one in which proxies describe the client. Many frameworks take "_" for "-".
+func aboutClient(name string) bool {
+	if name == "" || name[0] != 'X' {
+		return false
+	}
+	if strings.Contains(name, "_") {
+		name = http.CanonicalHeaderKey(strings.ReplaceAll(name, "_", "-"))
+	}
+	return strings.HasPrefix(name, "X-Forwarded-") || name == "X-Real-Ip"
+}
+
+// secure reports whether the client has used HTTPS, here or at a trusted proxy.
+func (e *exchange) secure() bool {
+	if e.trusted {
+		if proto, _, _ := strings.Cut(e.in.Header.Get("X-Forwarded-Proto"), ","); proto != "" {
+			return strings.EqualFold(proto, "https") || strings.EqualFold(proto, "wss")
+		}
+	}
+	return e.in.TLS != nil
+}
+
+// clientAddr returns the last address on the request's path that is no trusted proxy.
+func (e *exchange) clientAddr() netip.Addr {
+	addr := e.conn.addr
+	if !e.trusted {
+		return addr
+	}
+	for _, text := range slices.Backward(strings.Split(strings.Join(e.in.Header["X-Forwarded-For"], ","), ",")) {
+		before, err := netip.ParseAddr(strings.TrimSpace(text))
+		if err != nil || !e.routes.trusts(addr) {
+			break
+		}
+		addr = before.Unmap().WithZone("")
+	}
+	return addr
+}

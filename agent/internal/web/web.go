@@ -1,0 +1,245 @@
+package web
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
+)
+
+// Keys is what a node has of the sites' certificates. Its methods are called concurrently, and must not wait for a CA.
+type Keys interface {
+	// Certificate is tls.Config.GetCertificate. It also answers TLS-ALPN-01, whose protocol the Server offers.
+	Certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error)
+	// Token returns the answer to an HTTP-01 challenge. host is in lower case, without a port.
+	Token(host, token string) (answer string, ok bool)
+	// PassOn is called with each client of the HTTPS port, before anything is read from it. A node without keys passes
+	// the stream to one that has them, and returns true when the stream has ended. The Server then closes the client.
+	PassOn(client net.Conn) bool
+}
+
+// Config connects a Server to its node.
+type Config struct {
+	NodeID string
+	// Dial connects to a task. node is the mesh address of the task's node, zero for this one.
+	Dial func(ctx context.Context, node netip.Addr, task netip.AddrPort) (net.Conn, error)
+	// Reachable reports whether another node, given its mesh address, answers at present.
+	Reachable func(node netip.Addr) bool
+	// Keys may be nil: then every TLS handshake fails.
+	Keys   Keys
+	Logger *slog.Logger
+}
+
+// limits are what clients may take of a node. docs/threat-model.md lists them.
+type limits struct {
+	// header is the time for the TLS handshake, and for the header of a request. idle is the time between requests.
+	// stall is how long a client may send nothing of a body, or take nothing of a response.
+	header, idle, stall time.Duration
+	headerBytes         int
+	// streams are those of one HTTP/2 connection.
+	streams int
+	// all and perClient limit connections, and also requests in progress.
+	all, perClient int
+}
+
+var defaultLimits = limits{
+	header: 10 * time.Second, idle: 2 * time.Minute, stall: time.Minute,
+	headerBytes: 64 << 10, streams: 128, all: 16384, perClient: 4096,
+}
+
+const (
+	// tendEvery is how often the Server looks after its connections.
+	tendEvery = 250 * time.Millisecond
+	// retiredIdle is how long a connection of a retired Server may be idle. A client that was active so recently could
+	// be sending its next request, which would fail.
+	retiredIdle = 2 * time.Second
+	// acmeProtocol is the ALPN protocol of TLS-ALPN-01 (RFC 8737).
+	acmeProtocol = "acme-tls/1"
+)
+
+// Server serves the sites of a node. It is safe for concurrent use.
+type Server struct {
+	cfg      Config
+	limits   limits
+	tls      *tls.Config
+	accepted *queue
+	clients  clients
+	logins   *logins
+	retired  atomic.Bool
+	changed  chan struct{} // capacity 1: there are new routes
+	routes   atomic.Pointer[routes]
+
+	assigning sync.Mutex // one Assign at a time
+}
+
+// New returns a Server without sites.
+func New(cfg Config) *Server {
+	s := &Server{
+		cfg:      cfg,
+		limits:   defaultLimits,
+		tls:      &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1", acmeProtocol}},
+		accepted: &queue{conns: make(chan net.Conn), closed: make(chan struct{})},
+		logins:   newLogins(),
+		changed:  make(chan struct{}, 1),
+	}
+	if cfg.Keys != nil {
+		s.tls.GetCertificate = cfg.Keys.Certificate
+	}
+	s.routes.Store(&routes{})
+	return s
+}
+
+// silent takes what net/http says about single connections: anybody can cause that.
+var silent = log.New(io.Discard, "", 0)
+
+// Run serves until ctx ends, and then closes all connections.
+func (s *Server) Run(ctx context.Context) error {
+	srv := &http.Server{
+		Handler:           http.HandlerFunc(s.serve),
+		ReadHeaderTimeout: s.limits.header,
+		IdleTimeout:       s.limits.idle,
+		MaxHeaderBytes:    s.limits.headerBytes,
+		Protocols:         new(http.Protocols),
+		HTTP2: &http.HTTP2Config{
+			MaxConcurrentStreams: s.limits.streams, MaxReadFrameSize: 64 << 10, WriteByteTimeout: s.limits.stall,
+		},
+		ErrorLog:    silent,
+		BaseContext: func(net.Listener) context.Context { return ctx },
+		ConnContext: withConn,
+		ConnState:   noteState,
+	}
+	srv.Protocols.SetHTTP1(true)
+	srv.Protocols.SetHTTP2(true)
+	srv.Protocols.SetUnencryptedHTTP2(true)
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error {
+		if err := srv.Serve(s.accepted); ctx.Err() == nil {
+			return fmt.Errorf("serve sites: %w", err)
+		}
+		return nil
+	})
+	g.Go(func() error {
+		s.tend(ctx)
+		_ = s.accepted.Close()
+		s.clients.end()
+		for _, t := range s.routes.Load().tasks {
+			t.closePool()
+		}
+		return nil
+	})
+	return g.Wait()
+}
+
+// tend looks after the connections to tasks, and those of a retired Server's clients, until ctx ends.
+func (s *Server) tend(ctx context.Context) {
+	for ctxtime.Sleep(ctx, tendEvery) == nil {
+		now, tasks, retired := time.Now(), s.routes.Load().tasks, s.retired.Load()
+		if retired {
+			s.clients.closeIdle(now.Add(-retiredIdle))
+		}
+		for _, t := range tasks {
+			t.tend(now, retired)
+		}
+		if len(tasks) == 0 && !retired {
+			select {
+			case <-s.changed:
+			case <-ctx.Done():
+			}
+		}
+	}
+}
+
+// AcceptHTTP takes a client of the HTTP port.
+func (s *Server) AcceptHTTP(client net.Conn) {
+	if c := s.admit(client); c != nil {
+		s.accepted.put(c)
+	}
+}
+
+// AcceptHTTPS takes a client of the HTTPS port. If the node passes the stream on, it returns when that has ended.
+func (s *Server) AcceptHTTPS(client net.Conn) {
+	c := s.admit(client)
+	if c == nil {
+		return
+	}
+	c.idleSince.Store(busy)
+	if s.cfg.Keys != nil && s.cfg.Keys.PassOn(c) {
+		_ = c.Close()
+		return
+	}
+	c.idleSince.Store(fresh)
+	s.accepted.put(tls.Server(c, s.tls))
+}
+
+// ServePassed serves the TLS streams that other nodes pass on, until ln is closed. Their RemoteAddr must be the
+// client's. They go on after that.
+func (s *Server) ServePassed(ln net.Listener) error {
+	for {
+		stream, err := ln.Accept()
+		if errors.Is(err, net.ErrClosed) {
+			return nil
+		} else if err != nil {
+			return fmt.Errorf("accept the clients of other nodes: %w", err)
+		}
+		if c := s.admit(stream); c != nil {
+			s.accepted.put(tls.Server(c, s.tls))
+		}
+	}
+}
+
+// Retire has the clients leave, for the agent that has taken over the ports.
+func (s *Server) Retire() {
+	s.retired.Store(true)
+	wakeup.Send(s.changed)
+}
+
+// Connections returns the number of the clients' connections.
+func (s *Server) Connections() int { return s.clients.count() }
+
+// queue is a net.Listener of the connections that are put into it.
+type queue struct {
+	conns  chan net.Conn
+	closed chan struct{}
+	once   sync.Once
+}
+
+func (q *queue) put(c net.Conn) {
+	select {
+	case q.conns <- c:
+	case <-q.closed:
+		_ = c.Close()
+	}
+}
+
+// Accept implements net.Listener.
+func (q *queue) Accept() (net.Conn, error) {
+	select {
+	case c := <-q.conns:
+		return c, nil
+	case <-q.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+// Close implements net.Listener.
+func (q *queue) Close() error {
+	q.once.Do(func() { close(q.closed) })
+	return nil
+}
+
+// Addr implements net.Listener.
+func (q *queue) Addr() net.Addr { return &net.TCPAddr{} }

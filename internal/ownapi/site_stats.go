@@ -1,0 +1,41 @@
+package ownapi
+
+import "time"
+
+// SiteStats describes the requests of a site, on all nodes together.
+type SiteStats struct {
+	// Route is HOST[/PATH].
+	Route     string `json:"Route"`
+	ServiceID string `json:"ServiceID"`
+	// URL is the site's address for a browser.
+	URL string `json:"URL"`
+	// Requests are per second. Errors are those of them with a status of 500 or more.
+	Requests float64 `json:"Requests"`
+	Errors   float64 `json:"Errors"`
+	// Latency is the mean time until a response begins, in seconds; 0 without requests.
+	Latency float64 `json:"Latency"`
+}
+
+// LatencyBounds are the upper bounds of all but the last of SiteCounts.Buckets. They never change.
+var LatencyBounds = [...]time.Duration{
+	5 * time.Millisecond, 25 * time.Millisecond, 100 * time.Millisecond, 250 * time.Millisecond,
+	500 * time.Millisecond, time.Second, 2500 * time.Millisecond, 10 * time.Second,
+}
+
+// SiteCounts are the totals of a site, as a node reports them to the managers.
+type SiteCounts struct {
+	Route string `json:"Route"`
+	// Buckets has the requests by the time until their responses began. Each request is in one of them.
+	Buckets [len(LatencyBounds) + 1]uint64 `json:"Buckets"`
+	// Latency is the sum of these times, in nanoseconds.
+	Latency uint64 `json:"Latency"`
+	Errors  uint64 `json:"Errors,omitempty"`
+}
+
+// Requests returns the number of all requests.
+func (c SiteCounts) Requests() (n uint64) {
+	for _, b := range c.Buckets {
+		n += b
+	}
+	return n
+}
