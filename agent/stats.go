@@ -63,10 +63,11 @@ func (m *membership) traffic() (map[string]stats.Counts, []stats.PairReport) {
 	return tasks, pairs
 }
 
-// describe adds the node's disk, engine and ways to a report.
+// describe adds the node's disk, engine, sites and ways to a report.
 func (m *membership) describe(r *stats.Report) {
 	r.DiskFree = uint64(freeBytes(m.settings.DataDir))
 	r.EngineError, _ = m.facts.Watch.State()
+	r.Sites = m.plane.Web.Counts()
 	ways := m.plane.Paths()
 	for id, n := range m.assignments.Get().Nodes {
 		switch {

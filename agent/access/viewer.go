@@ -72,6 +72,7 @@ const (
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly}
 		Webhooks{Name Failure:t}
+		Sites{Route ServiceID URL Requests Errors Latency} ClosedWebPorts{NodeID Port Error:t Privileged}
 		Overlaps{Network Ingress Subnet Node Route Hidden}
 		Traffic{From To Sent Received` + tcpFields + `}
 		LoneImages{Image NodeID Error:t}`

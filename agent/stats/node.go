@@ -70,6 +70,9 @@ type node struct {
 	idle  bool
 	tasks map[string]*task
 	pairs map[pair]share
+	sites map[string]siteShare // by route
+	// perSecond turns what the report adds into rates; 0 for a first one.
+	perSecond float64
 }
 
 // task is a task in a report.
@@ -104,7 +107,7 @@ func newNode(v state.View, id string, r *Report, last *node, now time.Time) *nod
 		perSecond = 1e9 / float64(r.Clock-last.report.Clock)
 	}
 	n := &node{report: *r, at: now, tasks: make(map[string]*task, len(r.Tasks)), pairs: map[pair]share{}}
-	n.report.Tasks, n.report.Pairs = nil, nil
+	n.report.Tasks, n.report.Pairs, n.report.Sites, n.perSecond = nil, nil, nil, perSecond
 	n.report.Relayed, n.report.Unreached = knownNodes(v, r.Relayed), knownNodes(v, r.Unreached)
 	n.cpu = float64(since(r.CPU, last.report.CPU)) * perSecond / 1e9
 	for _, t := range r.Tasks {
@@ -113,6 +116,7 @@ func newNode(v state.View, id string, r *Report, last *node, now time.Time) *nod
 		}
 	}
 	n.idle = perSecond > 0 && len(n.tasks) == 0
+	n.addSites(r.Sites, last)
 	hosted := map[string]bool{"": true}
 	for _, t := range v.TasksByNode(id) {
 		hosted[t.ServiceID] = true

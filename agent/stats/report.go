@@ -9,6 +9,8 @@ import (
 	"io"
 	"net"
 	"net/http"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // ReportPath is where a node serves its Report to managers.
@@ -18,6 +20,7 @@ const ReportPath = "/stats"
 const (
 	maxReportTasks = 2048
 	maxReportPairs = 4096
+	maxReportSites = 2048
 	maxReportWays  = 100
 	maxEngineError = 256
 	maxReportBytes = 2 << 20
@@ -40,10 +43,11 @@ type Report struct {
 	DiskFree    uint64 `json:"DiskFree"`
 	EngineError string `json:"EngineError,omitempty"`
 	// Relayed are the IDs of nodes that it reaches through a relay, Unreached of those that it does not reach.
-	Relayed   []string     `json:"Relayed,omitempty"`
-	Unreached []string     `json:"Unreached,omitempty"`
-	Tasks     []TaskReport `json:"Tasks,omitempty"`
-	Pairs     []PairReport `json:"Pairs,omitempty"`
+	Relayed   []string            `json:"Relayed,omitempty"`
+	Unreached []string            `json:"Unreached,omitempty"`
+	Tasks     []TaskReport        `json:"Tasks,omitempty"`
+	Pairs     []PairReport        `json:"Pairs,omitempty"`
+	Sites     []ownapi.SiteCounts `json:"Sites,omitempty"`
 }
 
 // Counts are the totals of the data plane, with the meanings of netstack.Counts.
@@ -124,6 +128,7 @@ func readReport(from io.Reader) (*Report, error) {
 // clip leaves out what is beyond the limits.
 func (r *Report) clip() {
 	r.Tasks, r.Pairs = first(r.Tasks, maxReportTasks), first(r.Pairs, maxReportPairs)
+	r.Sites = first(r.Sites, maxReportSites)
 	r.Unreached = first(r.Unreached, maxReportWays)
 	r.Relayed = first(r.Relayed, maxReportWays-len(r.Unreached))
 	r.EngineError = string(bytes.Map(func(c rune) rune {

@@ -33,6 +33,7 @@ type snapshot struct {
 	services map[string]ownapi.ServiceStats
 	restarts map[string]uint64 // of services, since the Collector began
 	pairs    map[pair]*traffic
+	sites    map[string]*site // by route
 	// metrics returns the text for Prometheus, compressed with gzip.
 	metrics func() []byte
 }
@@ -53,6 +54,7 @@ func (s *snapshot) next(now time.Time, v state.View, reports map[string]*node, e
 	}
 	n.metrics = sync.OnceValue(n.renderMetrics)
 	n.addPairs(s)
+	n.addSites(s)
 	usage, clients := map[string]ownapi.Usage{}, map[string]rates{}
 	for _, stored := range v.Nodes() {
 		stats := ownapi.NodeStats{ID: stored.ID}
@@ -172,6 +174,7 @@ func (s *snapshot) stats() ownapi.Stats {
 	for _, id := range slices.Sorted(maps.Keys(s.services)) {
 		out.Services = append(out.Services, s.services[id])
 	}
+	out.Sites, out.ClosedWebPorts = s.siteStats()
 	for _, key := range s.sortedPairs() {
 		if t := s.pairs[key]; s.time.Sub(t.active) <= quietAfter {
 			out.Traffic = append(out.Traffic, ownapi.Traffic{

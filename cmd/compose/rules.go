@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -8,6 +9,8 @@ import (
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
+
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Rules are the managers' validations of single specs, which do not depend on the swarm's state. If they refuse a spec,
@@ -63,6 +66,10 @@ var specParts = []specPart{
 	{"isolation", func(_ *serviceSpec, c *containerSpec) { c.Isolation = "" }},
 	{"deploy.mode", func(s *serviceSpec, _ *containerSpec) { s.Mode = swarm.ServiceMode{} }},
 	{"labels", func(_ *serviceSpec, c *containerSpec) { c.Labels = nil }},
+	{webKey, func(s *serviceSpec, _ *containerSpec) {
+		s.Labels = maps.Clone(s.Labels)
+		delete(s.Labels, state.LabelWeb)
+	}},
 	{"deploy.labels", func(s *serviceSpec, _ *containerSpec) { s.Labels = nil }},
 }
 

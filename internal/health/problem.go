@@ -76,6 +76,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 		found = append(found, serviceProblems(&services[i], byService[services[i].ID], now)...)
 	}
 	found = append(found, volumeProblems(nodes, services, stats.Volumes)...)
+	found = append(found, webPortProblems(nodes, stats.ClosedWebPorts)...)
 	found = append(found, overlapProblems(stats)...)
 	found = append(found, refusalProblems(services, stats.Traffic)...)
 	found = append(found, imageProblems(nodes, stats)...)

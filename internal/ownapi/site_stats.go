@@ -39,3 +39,12 @@ func (c SiteCounts) Requests() (n uint64) {
 	}
 	return n
 }
+
+// ClosedPort is a port for sites that a node cannot open.
+type ClosedPort struct {
+	NodeID string `json:"NodeID"`
+	Port   uint16 `json:"Port"`
+	Error  string `json:"Error"`
+	// Privileged: the node's account may not open so low a port.
+	Privileged bool `json:"Privileged,omitempty"`
+}

@@ -18,6 +18,9 @@ type Stats struct {
 	Services []ServiceStats `json:"Services"`
 	// Traffic has the pairs that have talked within the last minutes, so its rates may be 0.
 	Traffic []Traffic `json:"Traffic"`
+	// Sites has all sites, in the order of their routes. ClosedWebPorts are their ports that nodes cannot open.
+	Sites          []SiteStats  `json:"Sites,omitempty"`
+	ClosedWebPorts []ClosedPort `json:"ClosedWebPorts,omitempty"`
 	// Volumes are those on the nodes' own disks that services mount, as the nodes have last reported them.
 	Volumes []state.ServiceVolume `json:"Volumes,omitempty"`
 	// Overlaps are the subnets of the swarm that nodes also have routes to.

@@ -201,6 +201,28 @@ func (s Site) Secrets() []string {
 	return slices.DeleteFunc([]string{s.Auth, s.Cert, s.Key}, func(name string) bool { return name == "" })
 }
 
+// WithSecrets returns the site with other names for its secrets.
+func (s Site) WithSecrets(rename func(string) string) Site {
+	for _, name := range []*string{&s.Auth, &s.Cert, &s.Key} {
+		if *name != "" {
+			*name = rename(*name)
+		}
+	}
+	return s
+}
+
+// MergeSites adds sites to a list, which it may change. Each replaces the one with its route.
+func MergeSites(list []Site, add ...Site) []Site {
+	for _, s := range add {
+		if i := slices.IndexFunc(list, func(o Site) bool { return o.Host == s.Host && o.Path == s.Path }); i >= 0 {
+			list[i] = s
+		} else {
+			list = append(list, s)
+		}
+	}
+	return list
+}
+
 // ParseSites reads the value of LabelWeb.
 func ParseSites(value string) ([]Site, error) {
 	var out []Site

@@ -34,7 +34,8 @@ func contentInUse(v state.View, o state.Content) error {
 		if !visibleService(s) {
 			continue
 		}
-		if state.Uses(&s.Spec, o.Kind(), o.Key()) || updating(s) && state.Uses(s.PreviousSpec, o.Kind(), o.Key()) {
+		if _, site := siteWith(s, o); site ||
+			state.Uses(&s.Spec, o.Kind(), o.Key()) || updating(s) && state.Uses(s.PreviousSpec, o.Kind(), o.Key()) {
 			names = append(names, s.Spec.Name)
 		}
 	}
@@ -113,6 +114,9 @@ func (r request) rotateContent(k state.Kind) (any, error) {
 			return nil, apierr.Invalid("%s %s is an old version of %s: rotate that", k, name, old.Line().Name)
 		case old.Line().Rotation != nil:
 			return nil, apierr.Conflict("%s %s is being rotated: wait until its services are updated", k, name)
+		}
+		if err := checkRotatedUsers(v, old, data); err != nil {
+			return nil, err
 		}
 		next, err := nextVersion(old, answer.ID, data)
 		if err != nil {

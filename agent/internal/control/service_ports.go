@@ -98,6 +98,11 @@ func unprivileged(port uint32) uint32 { return 8000 + port%1000 }
 // checkPortConflicts rejects ports of other services. A port that is published on all nodes belongs to one service; two
 // services may publish the same port in host mode, on different nodes.
 func checkPortConflicts(v state.View, serviceID string, ports []swarm.PortConfig) error {
+	return cmp.Or(checkPortHolders(v, serviceID, ports), checkNotWebPorts(v, serviceID, ports))
+}
+
+// checkPortHolders is checkPortConflicts without the ports of sites.
+func checkPortHolders(v state.View, serviceID string, ports []swarm.PortConfig) error {
 	want := map[portKey]bool{} // value: ingress
 	for _, p := range ports {
 		if p.PublishedPort != 0 {

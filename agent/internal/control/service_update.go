@@ -53,6 +53,7 @@ func (b *Backend) UpdateService(
 		}
 		order = stopsFirstWarning(v, s, old, opts.Rollback == rollbackPrevious)
 		order = append(order, volumeWarnings(v, s, old)...)
+		order = append(order, siteWarnings(v, s, old)...)
 		return b.serviceUpdate(s, old, opts.Rollback == rollbackPrevious), nil
 	})
 	if err != nil {

@@ -81,7 +81,7 @@ func (b *Backend) CreateService(
 	}
 	out.Warnings = append(out.Warnings, validate.Warnings(&spec)...)
 	id := state.NewID()
-	var volumes []string
+	var notes []string
 	err = b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		s := &state.Service{ID: id, Spec: spec, SpecVersion: 1, RegistryAuth: auth}
 		if state.ModeOf(spec.Mode).Job() {
@@ -90,7 +90,7 @@ func (b *Backend) CreateService(
 		if err := b.checkService(v, s, nil); err != nil {
 			return nil, err
 		}
-		volumes = volumeWarnings(v, s, nil)
+		notes = append(volumeWarnings(v, s, nil), siteWarnings(v, s, nil)...)
 		return []state.Op{
 			{Action: state.Create, Object: s},
 			{Action: state.Create, Object: s.Revision()},
@@ -100,7 +100,7 @@ func (b *Backend) CreateService(
 		return nil, err
 	}
 	out.ID = id
-	out.Warnings = append(out.Warnings, volumes...)
+	out.Warnings = append(out.Warnings, notes...)
 	return &out, nil
 }
 
@@ -126,6 +126,10 @@ func (b *Backend) checkService(v state.View, s, old *state.Service) error {
 	}
 	s.Spec.TaskTemplate.Networks = networks
 	if err := checkPublishAt(v, s, old); err != nil {
+		return err
+	}
+	_, dryRun := b.Node.(trialNode)
+	if err := checkSites(v, s, dryRun); err != nil {
 		return err
 	}
 	ports := newPorts(s, old)

@@ -26,6 +26,10 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 				return apierr.Invalid("invalid label %s=%q: must be a duration of at least %s, such as 10m",
 					k, value, state.MinUpdateTimeout)
 			}
+		case k == state.LabelWeb:
+			if err := validateSites(s); err != nil {
+				return err
+			}
 		case k == state.LabelRebalance:
 			if value != state.RebalanceAuto && value != "off" {
 				return apierr.Invalid(`invalid label %s=%q: must be "auto" or "off"`, k, value)
@@ -43,9 +47,9 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 				return apierr.Invalid("invalid label %s=%q: %w", k, value, err)
 			}
 		default:
-			return apierr.Invalid("unknown label %s: of those that start with %q there are %s, %s, %s, %s, %s and "+
+			return apierr.Invalid("unknown label %s: of those that start with %q there are %s, %s, %s, %s, %s, %s and "+
 				"%sPORT/PROTOCOL", k, state.LabelPrefix, state.LabelOwner, state.LabelRuntime, state.LabelRebalance,
-				state.LabelUpdateTimeout, state.LabelVolumeWait, state.LabelPublish)
+				state.LabelUpdateTimeout, state.LabelVolumeWait, state.LabelWeb, state.LabelPublish)
 		}
 	}
 	return nil

@@ -81,6 +81,9 @@ export const t = {
     refused: (rate) => `${rate} refused`, busiest: (count) => `The ${count} busiest or failing pairs are drawn.`,
     pairs: 'Pairs of services',
   },
+  sites: {
+    title: 'Sites', site: 'Site', service: 'Service', requests: 'Requests', errors: '5xx', latency: 'Latency',
+  },
   ways: {
     title: 'Ways to other nodes', picture: 'Ways between the nodes',
     word: { direct: 'direct', relayed: 'relayed', none: 'no way' },

@@ -49,6 +49,9 @@ func (c *specChange) apply(ctx context.Context) error {
 	}
 	c.applyEndpoint()
 	c.applyLabels()
+	if err := changeSites(c.spec, c.o.web.GetSlice(), c.o.remove.web.GetSlice()); err != nil {
+		return err
+	}
 	c.applyContainer()
 	c.applyContainerLists()
 	c.applyCapabilities()

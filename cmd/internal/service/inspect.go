@@ -260,6 +260,11 @@ Ports:
   TargetPort = {{.TargetPort}}
   PublishMode = {{.PublishMode}}
 {{- end}}{{end}}
+{{- with .Sites}}
+Sites:
+{{- range .}}
+ {{.}}
+{{- end}}{{end}}
 {{- with .Spec.TaskTemplate.ContainerSpec}}{{with .Healthcheck}}
 Healthcheck:
   Interval = {{.Interval}}

@@ -44,6 +44,7 @@ type serviceOptions struct {
 	secrets                    swarmopts.SecretOpt
 	configs                    swarmopts.ConfigOpt
 	publish                    publishOption
+	web                        opts.ListOpts
 	endpointMode               string
 	limitCPU, reserveCPU       opts.NanoCPUs
 	limitMemory, reserveMemory opts.MemBytes
@@ -90,6 +91,7 @@ type removals struct {
 	sysctls, ulimits, networks   opts.ListOpts
 	secrets, configs             opts.ListOpts
 	publish                      publishOption
+	web                          opts.ListOpts
 }
 
 func newServiceOptions() *serviceOptions {
@@ -110,6 +112,7 @@ func newServiceOptions() *serviceOptions {
 		dns:             opts.NewListOpts(opts.ValidateIPAddress),
 		dnsSearch:       opts.NewListOpts(opts.ValidateDNSSearch),
 		dnsOption:       plain(),
+		web:             plain(),
 		sysctls:         plain(),
 		capAdd:          plain(),
 		capDrop:         plain(),
@@ -119,6 +122,7 @@ func newServiceOptions() *serviceOptions {
 			env: plain(), labels: plain(), containerLabels: plain(), groups: plain(), hosts: plain(), mounts: plain(),
 			constraints: plain(), resources: plain(), secrets: plain(), configs: plain(),
 			dns: plain(), dnsSearch: plain(), dnsOption: plain(), sysctls: plain(), ulimits: plain(), networks: plain(),
+			web: plain(),
 		},
 	}
 }
@@ -226,6 +230,7 @@ func (o *serviceOptions) createFlags() []cli.Flag {
 		flags.Var(&o.networks, "network", "Network that the tasks join"),
 		flags.Var(&o.prefs, "placement-pref", "Spread the tasks over the values of a label (spread=LABEL)"),
 		flags.Var(&o.publish, "publish,p", "Port that the nodes open for the service (PUBLISHED:TARGET)"),
+		flags.List(&o.web, "web", "Site that every node serves: "+webUsage),
 		flags.Var(&o.secrets, "secret", "Secret that tasks get as a file"),
 		flags.List(&o.sysctls, "sysctl", "Kernel setting in each task (key=value)"),
 		flags.Var(&o.ulimits, "ulimit", "Resource limit of the tasks' processes (NAME=SOFT[:HARD])"),
@@ -268,6 +273,8 @@ func (o *serviceOptions) updateFlags() []cli.Flag {
 		flags.Var(&rm.prefs, "placement-pref-rm", "Stop spreading over a label (spread=LABEL)"),
 		flags.Var(&o.publish, "publish-add", "Open a port on the nodes (PUBLISHED:TARGET)"),
 		flags.Var(&rm.publish, "publish-rm", "Close the ports that lead to this port of the tasks"),
+		flags.List(&o.web, "web-add", "Add a site, or change it: "+webUsage),
+		flags.List(&rm.web, "web-rm", "Take a site away (HOST[/PATH])"),
 		flags.Bool(&o.rollBack, "rollback", "Undo the last update"),
 		flags.Var(&o.secrets, "secret-add", "Give the tasks a secret"),
 		flags.List(&rm.secrets, "secret-rm", "Take a secret away from the tasks"),

@@ -1,6 +1,8 @@
 package service
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -64,10 +66,7 @@ func createService(c *cli.Context, p *command.Program, o *serviceOptions) error 
 	}
 	p.Warn(made.Warnings)
 	fmt.Fprintln(p.Out, made.ID)
-	if o.detach {
-		return nil
-	}
-	return converge.Wait(c.Context, p, node, made.ID, converge.Options{Quiet: o.quiet})
+	return o.finish(c.Context, p, node, made.ID, spec)
 }
 
 func updateCommand(p *command.Program) *cli.Command {
@@ -120,10 +119,22 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 	}
 	p.Warn(done.Warnings)
 	fmt.Fprintln(p.Out, name)
-	if o.detach {
-		return nil
+	return o.finish(c.Context, p, node, service.ID, service.Spec)
+}
+
+// finish waits for a service that was created or updated, and says where its new sites are.
+func (o *serviceOptions) finish(ctx context.Context, p *command.Program, node *client.Client, id string,
+	spec swarm.ServiceSpec) error {
+	if !o.detach {
+		if err := converge.Wait(ctx, p, node, id, converge.Options{Quiet: o.quiet}); err != nil {
+			return err
+		}
 	}
-	return converge.Wait(c.Context, p, node, service.ID, converge.Options{Quiet: o.quiet})
+	if !o.quiet && o.web.Len() > 0 {
+		spec.Name = cmp.Or(spec.Name, "The service")
+		PrintSites(ctx, p.Err, node, spec)
+	}
+	return nil
 }
 
 func removeCommand(p *command.Program) *cli.Command {

@@ -121,6 +121,9 @@ func (o *serviceOptions) spec(ctx context.Context, finder nameFinder,
 		},
 	}
 	o.publish.addLabels(&spec)
+	if err := changeSites(&spec, o.web.GetSlice(), nil); err != nil {
+		return spec, err
+	}
 	return spec, nil
 }
 

@@ -122,8 +122,11 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 		return err
 	}
 	if o.wait || !o.Detach {
-		return plan.awaitServices(wait)
+		if err := plan.awaitServices(wait); err != nil {
+			return err
+		}
 	}
+	plan.printSites(ctx)
 	return nil
 }
 

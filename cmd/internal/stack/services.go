@@ -29,6 +29,7 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 	for i := range plan.stack.Services {
 		s := &plan.stack.Services[i]
 		plan.useVersions(s.Spec.TaskTemplate.ContainerSpec)
+		plan.useSiteVersions(&s.Spec)
 		have, there := plan.have.services[s.Spec.Name]
 		old := &have.Spec
 		if !there {

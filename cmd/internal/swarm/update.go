@@ -177,9 +177,10 @@ func reportMetrics(ctx context.Context, p *command.Program, node *client.Client,
 func updateCommand(p *command.Program) *cli.Command {
 	var spec swarmSpec
 	var metrics string
+	var web webFlags
 	return &cli.Command{
 		Name: "update", Usage: "Change the swarm's settings",
-		Flags: append(spec.flags(), flags.Bool(&spec.autolock, "autolock",
+		Flags: append(append(spec.flags(), web.flags()...), flags.Bool(&spec.autolock, "autolock",
 			"Make managers ask for the unlock key at each start; =false ends that"),
 			flags.String(&metrics, "metrics", "Have the managers serve the swarm's metrics for Prometheus at PORT or "+
 				`IP:PORT, path /metrics ("off": nowhere)`)),
@@ -195,6 +196,7 @@ func updateCommand(p *command.Program) *cli.Command {
 			if err := spec.change(c, &now.Spec); err != nil {
 				return err
 			}
+			web.change(c, &now.Spec)
 			if c.IsSet("metrics") {
 				setMetrics(&now.Spec, metrics)
 			}

@@ -13,6 +13,7 @@ import { TaskTable, portLinks } from '../parts/lists.js';
 import { Logs } from '../parts/logs.js';
 import { Problems } from '../parts/problems.js';
 import { Replicas } from '../parts/replicas.js';
+import { Sites } from '../parts/sites.js';
 import { Terminal } from '../parts/terminal.js';
 import { Traffic } from '../parts/traffic.js';
 
@@ -54,6 +55,7 @@ function Summary({ service: s }) {
   const names = (table, ids) => ids?.map((id) => store.table(table).get(id)?.Name ?? id);
   return html`
     <${Replicas} service=${s} />
+    <${Sites} of=${(id) => id === s.ID} />
     <${History} answer=${numbers} />
     ${pairs.length > 0 && html`<${Traffic} pairs=${pairs} />`}
     <${Card} title=${t.section.tasks}>

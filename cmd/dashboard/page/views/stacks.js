@@ -9,6 +9,7 @@ import { Action } from '../parts/confirm.js';
 import { ServiceTable, usageColumns } from '../parts/lists.js';
 import { Problems } from '../parts/problems.js';
 import { Table, numberColumn } from '../parts/table.js';
+import { Sites } from '../parts/sites.js';
 import { Traffic } from '../parts/traffic.js';
 import { prepareDeploy } from './deploy.js';
 
@@ -54,6 +55,7 @@ export function Stack({ id }) {
         <${Action} name="stack.remove" of=${stack} then=${() => go('stacks')} />`}>
       <${Problems} problems=${swarm.problems().filter((p) => own.has(p.ID))} linked />
       <${Card} title=${t.section.services}><${ServiceTable} services=${stack.Services} /><//>
+      <${Sites} of=${(id) => own.has(id)} />
       <${Traffic} pairs=${swarm.traffic().filter((pair) => own.has(pair.From) || own.has(pair.To))} />
     <//>`;
 }

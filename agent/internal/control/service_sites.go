@@ -1,0 +1,216 @@
+package control
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const textWebLevel = "a node of the swarm runs an older meshswarm, which serves no sites: upgrade all nodes first " +
+	"(`meshswarm doctor` names them)"
+
+// claimedSites returns the sites of a service, and those that a rollback of its present update would bring back.
+func claimedSites(s *state.Service) []state.Site {
+	sites := s.Sites()
+	if visibleService(s) && updating(s) && s.PreviousSpec != nil {
+		sites = append(sites, state.SitesOf(s.PreviousSpec.Labels)...)
+	}
+	return sites
+}
+
+// checkSites checks the sites of a new or changed service against the rest of the swarm. In a dry run, new secrets have
+// no content.
+func checkSites(v state.View, s *state.Service, dryRun bool) error {
+	sites := s.Sites()
+	if len(sites) == 0 {
+		return nil
+	}
+	if v.Level() < state.WebLevel {
+		return apierr.Invalid("site %s: %s", sites[0].Route(), textWebLevel)
+	}
+	for _, site := range sites {
+		for _, name := range site.Secrets() {
+			if err := checkSiteSecret(v.SecretByName(name), name == site.Auth, dryRun); err != nil {
+				return apierr.Invalid("site %s: secret %s: %w", site.Route(), name, err)
+			}
+		}
+	}
+	if err := checkRoutes(v, s, sites); err != nil {
+		return err
+	}
+	return checkWebPorts(v, s, v.WebSettings().Ports(sites))
+}
+
+func checkSiteSecret(s *state.Secret, auth, dryRun bool) error {
+	switch {
+	case s == nil:
+		return errors.New("it does not exist: create it with `meshswarm secret create`")
+	case s.Spec.Driver != nil || s.Spec.Templating != nil:
+		return errors.New("it has a driver or is a template, so only tasks can use it")
+	case !auth, dryRun && slices.Equal(s.Spec.Data, placeholderContent(nil, nil)):
+		return nil
+	}
+	_, err := state.ParseUsers(s.Spec.Data)
+	return err
+}
+
+// checkRoutes refuses a route that another service has, and two own certificates for one host.
+func checkRoutes(v state.View, s *state.Service, sites []state.Site) error {
+	routes, certs := map[string]bool{}, map[string]state.Site{}
+	sameCert := func(site state.Site, service string) error {
+		if own, ok := certs[site.Host]; ok && site.Cert != "" && (own.Cert != site.Cert || own.Key != site.Key) {
+			return apierr.Invalid("host %s cannot have two certificates, %s of service %s and %s of service %s: name "+
+				"one, at any of its sites", site.Host, own.Cert, s.Spec.Name, site.Cert, service)
+		}
+		return nil
+	}
+	for _, site := range sites {
+		if err := sameCert(site, s.Spec.Name); err != nil {
+			return err
+		}
+		if routes[site.Route()] = true; site.Cert != "" {
+			certs[site.Host] = site
+		}
+	}
+	for _, other := range v.Services() {
+		if other.ID == s.ID {
+			continue
+		}
+		for _, site := range claimedSites(other) {
+			if routes[site.Route()] {
+				return apierr.Conflict("service %s cannot have the site %s, because service %s has it: take it away "+
+					"with `meshswarm service update --web-rm %[2]s %[3]s`", s.Spec.Name, site.Route(), other.Spec.Name)
+			}
+			if err := sameCert(site, other.Spec.Name); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// checkWebPorts refuses web ports that something else has. s is a service that is not stored like that yet, or nil.
+func checkWebPorts(v state.View, s *state.Service, ports []uint16) error {
+	s = cmp.Or(s, &state.Service{})
+	for _, port := range ports {
+		p := swarm.PortConfig{PublishedPort: uint32(port)}
+		err := checkPortHolders(v, s.ID, []swarm.PortConfig{p})
+		if e := s.Spec.EndpointSpec; err == nil && e != nil {
+			err = portConflict(map[portKey]bool{keyOf(p): true}, e.Ports, s)
+		}
+		if err != nil {
+			return apierr.Invalid("sites need port %d on every node, but %w: free it, or give sites others with "+
+				"`meshswarm swarm update --web-http-port PORT --web-https-port PORT`", port, err)
+		}
+	}
+	return nil
+}
+
+// webPorts returns the ports that the sites of all services but one need, each with one of these services.
+func webPorts(v state.View, settings state.WebSettings, except string) map[uint16]*state.Service {
+	ports := map[uint16]*state.Service{}
+	for _, s := range v.Services() {
+		if s.ID != except && len(ports) < 2 {
+			for _, port := range settings.Ports(claimedSites(s)) {
+				ports[port] = s
+			}
+		}
+	}
+	return ports
+}
+
+// checkNotWebPorts refuses published ports that the sites of other services need.
+func checkNotWebPorts(v state.View, serviceID string, ports []swarm.PortConfig) error {
+	settings := v.WebSettings()
+	for _, p := range ports {
+		port := uint16(p.PublishedPort)
+		if state.Protocol(p) != swarm.PortConfigProtocolTCP || port != settings.HTTPPort && port != settings.HTTPSPort {
+			continue
+		}
+		if s := webPorts(v, settings, serviceID)[port]; s != nil {
+			return apierr.Invalid("port '%d' is already in use by the swarm's sites, such as those of service '%s': "+
+				"give the service a site with --web, or publish another port", port, s.Spec.Name)
+		}
+	}
+	return nil
+}
+
+// checkWebSettings checks the new labels of the swarm.
+func checkWebSettings(v state.View, labels map[string]string) error {
+	settings, err := state.ParseWebSettings(labels)
+	switch {
+	case err != nil:
+		return apierr.Invalid("%w", err)
+	case reflect.DeepEqual(settings, v.WebSettings()):
+		return nil
+	case v.Level() < state.WebLevel:
+		return apierr.Invalid("%s", textWebLevel)
+	}
+	for _, port := range []uint16{settings.HTTPPort, settings.HTTPSPort} {
+		if port >= firstAssignedPort && port <= lastAssignedPort {
+			return apierr.Invalid("ports %d to %d are for services: choose another for sites", firstAssignedPort,
+				lastAssignedPort)
+		}
+	}
+	return checkWebPorts(v, nil, slices.Sorted(maps.Keys(webPorts(v, settings, ""))))
+}
+
+// siteWarnings names the nodes that may not open the ports of a service's first sites. The others serve them, and these
+// will as soon as they may.
+func siteWarnings(v state.View, s, old *state.Service) []string {
+	ports := v.WebSettings().Ports(s.Sites())
+	if len(ports) == 0 || len(old.Sites()) > 0 {
+		return nil
+	}
+	var unable []string
+	lowest := slices.Min(ports)
+	for _, n := range v.Nodes() {
+		if n.Answers() && lowest < n.MinPort {
+			unable = append(unable, n.Name())
+		}
+	}
+	if len(unable) == 0 {
+		return nil
+	}
+	slices.Sort(unable)
+	return []string{fmt.Sprintf("sites need port %d, which needs privileges on %s. Run this once there, and the port "+
+		"opens:\n    %s\nOr use others: meshswarm swarm update --web-http-port 8080 --web-https-port 8443",
+		lowest, strings.Join(unable, ", "), state.AllowPorts(uint32(lowest)))}
+}
+
+// siteWith returns a site of a service that uses a secret or config, if there is one.
+func siteWith(s *state.Service, o state.Content) (found state.Site, ok bool) {
+	if o.Kind() != state.KindSecret {
+		return found, false
+	}
+	for _, site := range claimedSites(s) {
+		uses := func(name string) bool { return strings.EqualFold(name, o.Annotations().Name) }
+		if uses(site.Auth) {
+			return site, true
+		} else if slices.ContainsFunc(site.Secrets(), uses) {
+			found, ok = site, true
+		}
+	}
+	return found, ok
+}
+
+// checkRotatedUsers refuses new content of a secret that would lock everybody out of a site.
+func checkRotatedUsers(v state.View, old state.Content, data []byte) error {
+	for _, s := range v.Services() {
+		if site, ok := siteWith(s, old); ok && strings.EqualFold(site.Auth, old.Annotations().Name) {
+			if _, err := state.ParseUsers(data); err != nil {
+				return apierr.Invalid("secret %s has the users of site %s: %w", site.Auth, site.Route(), err)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,129 @@
+package stats
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// siteShare is a node's part of a site's requests: all since its agent began, and those that its last report adds.
+type siteShare struct{ total, grown ownapi.SiteCounts }
+
+// site is the requests of a site, over all nodes.
+type site struct {
+	state.Site
+	service string
+	total   ownapi.SiteCounts // since the Collector has known the site
+	// requests, errors and latency (in seconds) are per second.
+	requests, errors, latency float64
+}
+
+func combine(a, b ownapi.SiteCounts, op func(a, b uint64) uint64) ownapi.SiteCounts {
+	out := ownapi.SiteCounts{Latency: op(a.Latency, b.Latency), Errors: op(a.Errors, b.Errors)}
+	for i := range out.Buckets {
+		out.Buckets[i] = op(a.Buckets[i], b.Buckets[i])
+	}
+	return out
+}
+
+// addSites takes the sites of a report.
+func (n *node) addSites(reported []ownapi.SiteCounts, last *node) {
+	n.sites = make(map[string]siteShare, len(reported))
+	for _, c := range reported {
+		share := siteShare{total: c}
+		if n.perSecond > 0 {
+			share.grown = combine(c, last.sites[c.Route].total, since)
+			n.idle = n.idle && share.grown.Requests() == 0
+		}
+		n.sites[c.Route] = share
+	}
+}
+
+// addSites adds up the nodes' shares of the sites that the store has.
+func (s *snapshot) addSites(last *snapshot) {
+	s.sites = map[string]*site{}
+	for _, stored := range s.view.Services() {
+		for _, one := range stored.Sites() {
+			s.sites[one.Route()] = &site{Site: one, service: stored.ID, total: cmp.Or(last.sites[one.Route()], &site{}).total}
+		}
+	}
+	for id, n := range s.reports {
+		for route, share := range n.sites {
+			t := s.sites[route]
+			if t == nil {
+				continue
+			}
+			t.requests += float64(share.grown.Requests()) * n.perSecond
+			t.errors += float64(share.grown.Errors) * n.perSecond
+			t.latency += seconds(share.grown.Latency) * n.perSecond
+			if last.reports[id] != n {
+				t.total = combine(t.total, share.grown, func(a, b uint64) uint64 { return a + b })
+			}
+		}
+	}
+}
+
+// siteStats returns the sites by their routes, and the ports for them that nodes cannot open.
+func (s *snapshot) siteStats() (sites []ownapi.SiteStats, closed []ownapi.ClosedPort) {
+	if len(s.sites) == 0 {
+		return nil, nil
+	}
+	settings := s.view.WebSettings()
+	var all []state.Site
+	for _, route := range slices.Sorted(maps.Keys(s.sites)) {
+		t := s.sites[route]
+		one := ownapi.SiteStats{
+			Route: route, ServiceID: t.service, URL: settings.URL(t.Site), Requests: t.requests, Errors: t.errors,
+		}
+		if t.requests > 0 {
+			one.Latency = t.latency / t.requests
+		}
+		sites, all = append(sites, one), append(all, t.Site)
+	}
+	ports := settings.Ports(all)
+	for _, n := range s.view.Nodes() {
+		for _, port := range ports {
+			if why := n.PortErrors[fmt.Sprintf("%d/tcp", port)]; why != "" && n.Answers() {
+				why = strings.TrimPrefix(why, fmt.Sprintf("port %d: ", port))
+				closed = append(closed, ownapi.ClosedPort{NodeID: n.ID, Port: port, Error: why, Privileged: port < n.MinPort})
+			}
+		}
+	}
+	return sites, closed
+}
+
+var siteMetrics = []metric[ownapi.SiteCounts]{
+	{"requests_total", "Requests to the site.", func(c ownapi.SiteCounts) float64 { return float64(c.Requests()) }},
+	{"errors_total", "Responses with a status of 500 or more.",
+		func(c ownapi.SiteCounts) float64 { return float64(c.Errors) }},
+}
+
+func (s *snapshot) writeSites(w io.Writer) {
+	var all []series[ownapi.SiteCounts]
+	for _, route := range slices.Sorted(maps.Keys(s.sites)) {
+		name, stack := s.names(s.sites[route].service)
+		all = append(all, series[ownapi.SiteCounts]{
+			labels("site", route, "service", name, "stack", stack), s.sites[route].total,
+		})
+	}
+	write(w, "site", siteMetrics, all)
+	const name = "meshswarm_site_latency_seconds"
+	fmt.Fprintf(w, "# HELP %s Time until the response begins.\n# TYPE %[1]s histogram\n", name)
+	for _, one := range all {
+		var sum uint64
+		for i, n := range one.of.Buckets {
+			bound := "+Inf"
+			if sum += n; i < len(ownapi.LatencyBounds) {
+				bound = fmt.Sprint(ownapi.LatencyBounds[i].Seconds())
+			}
+			fmt.Fprintf(w, "%s_bucket%s,le=%q} %d\n", name, strings.TrimSuffix(one.labels, "}"), bound, sum)
+		}
+		fmt.Fprintf(w, "%s_sum%s %g\n%[1]s_count%[2]s %[4]d\n", name, one.labels, seconds(one.of.Latency), sum)
+	}
+}

@@ -1,0 +1,68 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const webUsage = "HOST[/PATH]:PORT[,http][,strip][,h2c][,log][,auth=SECRET][,cert=SECRET], or HOST,redirect=HOST"
+
+// changeSites removes sites from a service by their routes, and adds others. A new one replaces that of its route.
+func changeSites(spec *swarm.ServiceSpec, add, remove []string) error {
+	if len(add)+len(remove) == 0 {
+		return nil
+	}
+	sites, err := state.ParseSites(spec.Labels[state.LabelWeb])
+	if err != nil {
+		return err
+	}
+	added, err := state.ParseSites(strings.Join(add, " "))
+	if err != nil {
+		return err
+	}
+	for _, text := range remove {
+		route, _, _ := strings.Cut(strings.ReplaceAll(text, ",", ":"), ":") // it may be written as it was added
+		host, path, _ := state.ParseRoute(route)
+		i := slices.IndexFunc(sites, func(s state.Site) bool { return s.Route() == host+path })
+		if i < 0 {
+			return fmt.Errorf("--web-rm: the service has no site %q: `meshswarm web ls` lists them", text)
+		}
+		sites = slices.Delete(sites, i, i+1)
+	}
+	delete(spec.Labels, state.LabelWeb)
+	if sites = state.MergeSites(sites, added...); len(sites) > 0 {
+		if spec.Labels == nil {
+			spec.Labels = map[string]string{}
+		}
+		spec.Labels[state.LabelWeb] = state.FormatSites(sites)
+	}
+	return nil
+}
+
+// PrintSites prints the addresses of the sites of services.
+func PrintSites(ctx context.Context, w io.Writer, node *client.Client, specs ...swarm.ServiceSpec) {
+	if !slices.ContainsFunc(specs, func(s swarm.ServiceSpec) bool { return s.Labels[state.LabelWeb] != "" }) {
+		return
+	}
+	now, err := node.SwarmInspect(ctx)
+	if err != nil {
+		return // the change itself has succeeded
+	}
+	settings, _ := state.ParseWebSettings(now.Spec.Labels)
+	for _, spec := range specs {
+		for _, site := range state.SitesOf(spec.Labels) {
+			fmt.Fprintf(w, "%s is at %s\n", spec.Name, settings.URL(site))
+		}
+	}
+}
+
+// Sites is for the template.
+func (v serviceView) Sites() []state.Site { return state.SitesOf(v.Spec.Labels) }

@@ -1,0 +1,39 @@
+package swarm
+
+import (
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// webFlags are the flags for state.WebSettings.
+type webFlags struct{ httpPort, httpsPort, trustedProxies string }
+
+func (w *webFlags) flags() []cli.Flag {
+	return []cli.Flag{
+		flags.String(&w.httpPort, "web-http-port", "Port at which every node serves sites in HTTP (default 80)"),
+		flags.String(&w.httpsPort, "web-https-port", "Port at which every node serves sites in HTTPS (default 443)"),
+		flags.String(&w.trustedProxies, "web-trusted-proxies",
+			`Addresses and subnets, with commas, whose X-Forwarded-* headers sites believe ("": none)`),
+	}
+}
+
+// change applies the flags that were given. The managers check the values.
+func (w *webFlags) change(c *cli.Context, spec *swarm.Spec) {
+	set := func(flag, label, value string) {
+		switch {
+		case !c.IsSet(flag):
+		case value == "":
+			delete(spec.Labels, label)
+		case spec.Labels == nil:
+			spec.Labels = map[string]string{label: value}
+		default:
+			spec.Labels[label] = value
+		}
+	}
+	set("web-http-port", state.LabelWebHTTPPort, w.httpPort)
+	set("web-https-port", state.LabelWebHTTPSPort, w.httpsPort)
+	set("web-trusted-proxies", state.LabelWebTrustedProxies, w.trustedProxies)
+}

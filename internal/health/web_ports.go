@@ -1,0 +1,33 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// webPortProblems has one problem for each node that cannot open a port for sites.
+func webPortProblems(nodes []swarm.Node, closed []ownapi.ClosedPort) (found []Problem) {
+	for _, n := range nodes {
+		i := slices.IndexFunc(closed, func(c ownapi.ClosedPort) bool { return c.NodeID == n.ID })
+		if i < 0 {
+			continue
+		}
+		c := closed[i]
+		p := Problem{
+			Severity: Warning, Kind: KindNode, ID: n.ID, Name: n.Description.Hostname,
+			Text:    fmt.Sprintf("serves no sites at port %d: %s: free it, or give sites other ports", c.Port, c.Error),
+			Command: "meshswarm swarm update --web-http-port 8080 --web-https-port 8443",
+		}
+		if c.Privileged {
+			p.Text = fmt.Sprintf("serves no sites at port %d, which needs privileges: run this once on it", c.Port)
+			p.Command = state.AllowPorts(uint32(c.Port))
+		}
+		found = append(found, p)
+	}
+	return found
+}
