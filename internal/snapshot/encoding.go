@@ -25,6 +25,7 @@ const (
 	tagEntry = 'E'
 	tagBlock = 'B'
 	tagHole  = 'H'
+	tagHash  = 'R'
 	tagEnd   = 'Z'
 
 	maxRecord = 4 << 20
@@ -183,9 +184,13 @@ func appendText(b []byte, s string) []byte { return append(appendNumbers(b, uint
 
 // AppendEntry appends the encoding of an entry to b. ParseEntry reads it.
 func AppendEntry(b []byte, e *Entry) []byte {
+	var sparse uint64
+	if e.Sparse {
+		sparse = 1
+	}
 	b = appendText(appendText(b, e.Path), e.Link)
 	b = appendNumbers(b, uint64(e.Type), uint64(e.Mode), uint64(e.UID), uint64(e.GID), uint64(e.ModTime.Unix()),
-		uint64(e.ModTime.Nanosecond()), uint64(e.Size), uint64(e.Major), uint64(e.Minor))
+		uint64(e.ModTime.Nanosecond()), uint64(e.Size), uint64(e.Major), uint64(e.Minor), sparse)
 	for _, x := range e.Xattrs {
 		b = appendText(appendText(b, x.Name), x.Value)
 	}
@@ -198,7 +203,7 @@ func ParseEntry(b []byte) (*Entry, error) {
 	e := &Entry{Path: f.text(), Link: f.text(), Type: Type(f.number(math.MaxUint8)), Mode: f.uint32(),
 		UID: f.uint32(), GID: f.uint32(),
 		ModTime: time.Unix(int64(f.number(math.MaxUint64)), int64(f.number(1e9-1))).UTC(),
-		Size:    f.size(), Major: f.uint32(), Minor: f.uint32()}
+		Size:    f.size(), Major: f.uint32(), Minor: f.uint32(), Sparse: f.number(1) == 1}
 	for len(f.rest) > 0 && !f.bad {
 		x := Xattr{f.text(), f.text()}
 		e.Xattrs, f.bad = append(e.Xattrs, x), f.bad || x.Name == ""

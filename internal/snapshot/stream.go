@@ -57,6 +57,8 @@ type Entry struct {
 	ModTime  time.Time
 	// Size is the length of a File, and 0 for the other types.
 	Size int64
+	// Sparse reports that a File may have holes. Without it a tar archive has zeros in their place.
+	Sparse bool
 	// Link is the target of a Symlink. For a HardLink it is the Path of an earlier entry in the same volume.
 	Link         string
 	Major, Minor uint32

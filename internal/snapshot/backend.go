@@ -1,0 +1,184 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/meshswarm/meshswarm/secrets/durable"
+)
+
+// backend stores objects that never change. Names have slashes. An object that is missing gives fs.ErrNotExist.
+type backend interface {
+	// put stores an object whole or not at all, and durably.
+	put(ctx context.Context, name string, data []byte) error
+	// get returns exactly length bytes.
+	get(ctx context.Context, name string, offset, length int64) ([]byte, error)
+	// list returns the sizes of all objects below a prefix that ends in a slash, by their whole names.
+	list(ctx context.Context, prefix string) (map[string]int64, error)
+	// remove succeeds also if the object is missing.
+	remove(ctx context.Context, name string) error
+}
+
+// stallTimeout is how long a store or another node may make no progress.
+var stallTimeout = time.Minute
+
+// ErrStalled is wrapped by errors about a store or node that has stopped answering.
+var ErrStalled = errors.New("no progress")
+
+// watchdog cancels a context unless it is told of progress.
+type watchdog struct {
+	timer  *time.Timer
+	cancel context.CancelCauseFunc
+}
+
+func watch(ctx context.Context) (context.Context, watchdog) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stalled := fmt.Errorf("%w for %v", ErrStalled, stallTimeout)
+	return ctx, watchdog{time.AfterFunc(stallTimeout, func() { cancel(stalled) }), cancel}
+}
+
+func (d watchdog) progress() { d.timer.Reset(stallTimeout) }
+
+func (d watchdog) stop() {
+	d.timer.Stop()
+	d.cancel(nil)
+}
+
+// watched is a reader that calls progress before each read.
+type watched struct {
+	io.Reader
+	progress func()
+}
+
+func (w watched) Read(p []byte) (int, error) {
+	w.progress()
+	return w.Reader.Read(p)
+}
+
+// directory is a backend in the file system.
+type directory struct {
+	root string
+	// mounted is set for a directory of the user's. It is never created, because it may be on a disk that is absent.
+	mounted bool
+}
+
+// call runs f. It gives up on a mounted directory that hangs, as network file systems do.
+func (d directory) call(ctx context.Context, f func() error) error {
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
+	if !d.mounted {
+		return f()
+	}
+	ctx, dog := watch(ctx)
+	defer dog.stop()
+	done := make(chan error, 1)
+	go func() {
+		if _, err := os.Stat(d.root); err != nil {
+			done <- fmt.Errorf("the outside directory must exist: %v", err) // not to be taken for a missing object
+			return
+		}
+		done <- f()
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("%s: %w", d.root, context.Cause(ctx))
+	}
+}
+
+func makeDir(dir string) error {
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := makeDir(filepath.Dir(dir)); err != nil {
+		return err
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return durable.SyncDir(filepath.Dir(dir))
+}
+
+func (d directory) put(ctx context.Context, name string, data []byte) error {
+	return d.call(ctx, func() error {
+		path := filepath.Join(d.root, name)
+		if err := makeDir(filepath.Dir(path)); err != nil {
+			return err
+		}
+		return durable.WriteFile(path, data)
+	})
+}
+
+func (d directory) get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
+	data := make([]byte, length)
+	return data, d.call(ctx, func() error {
+		f, err := os.Open(filepath.Join(d.root, name))
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		if _, err = f.ReadAt(data, offset); err == io.EOF {
+			return damaged("%s is too short", name)
+		}
+		return err
+	})
+}
+
+func (d directory) list(ctx context.Context, prefix string) (map[string]int64, error) {
+	sizes := map[string]int64{}
+	visit := func(name string, e fs.DirEntry, err error) error {
+		var info fs.FileInfo
+		if err == nil && !e.IsDir() {
+			info, err = e.Info()
+		}
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+		case err != nil:
+			return fmt.Errorf("list %s: %w", d.root, err)
+		case e.IsDir():
+		case !strings.HasPrefix(e.Name(), "."):
+			sizes[name] = info.Size()
+		case time.Since(info.ModTime()) > 24*time.Hour:
+			os.Remove(filepath.Join(d.root, name)) // left by a crash during put
+		}
+		return nil
+	}
+	return sizes, d.call(ctx, func() error {
+		return fs.WalkDir(os.DirFS(d.root), strings.TrimSuffix(prefix, "/"), visit)
+	})
+}
+
+func (d directory) remove(ctx context.Context, name string) error {
+	return d.call(ctx, func() error {
+		path := filepath.Join(d.root, name)
+		if err := os.Remove(path); errors.Is(err, fs.ErrNotExist) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		return durable.SyncDir(filepath.Dir(path))
+	})
+}
+
+// scratchFile returns a temporary file, and the function that closes it. Where the system allows that, the file has no
+// name, so that a crash leaves nothing.
+func scratchFile(dir string) (*os.File, func(), error) {
+	f, err := os.CreateTemp(dir, ".scratch-")
+	if err != nil {
+		return nil, nil, err
+	}
+	os.Remove(f.Name())
+	return f, func() {
+		f.Close()
+		os.Remove(f.Name())
+	}, nil
+}

@@ -1,0 +1,103 @@
+package snapshot
+
+import (
+	"crypto/cipher"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"sync"
+
+	"github.com/klauspost/compress/zstd"
+)
+
+// Hash is the SHA-256 of a block.
+type Hash [sha256.Size]byte
+
+// MarshalText returns the hash in hexadecimal.
+func (h Hash) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, h[:]), nil }
+
+// UnmarshalText reads what MarshalText returns.
+func (h *Hash) UnmarshalText(text []byte) error {
+	if len(text) != 2*len(h) {
+		return damaged("a hash has the wrong length")
+	}
+	_, err := hex.Decode(h[:], text)
+	return err
+}
+
+const (
+	// maxFrame bounds a compressed block, and maxDocument a header or the table of a pack.
+	maxFrame    = BlockSize + 1024
+	maxDocument = 1 << 20
+	// batchSize is the number of blocks that are read or requested together.
+	batchSize = 64
+)
+
+// Both functions fail only for invalid options.
+var (
+	compressor = sync.OnceValue(func() *zstd.Encoder {
+		e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(2),
+			zstd.WithWindowSize(BlockSize), zstd.WithZeroFrames(true))
+		return e
+	})
+	decompressor = sync.OnceValue(func() *zstd.Decoder {
+		d, _ := zstd.NewReader(nil, zstd.WithDecoderMaxMemory(maxDocument), zstd.WithDecoderConcurrency(4))
+		return d
+	})
+)
+
+// block is a block whose hash has been verified, in both of its forms.
+type block struct{ data, frame []byte }
+
+// openBlock decompresses and verifies a block. It keeps frame.
+func openBlock(h Hash, frame []byte) (block, error) {
+	data, err := decompressor().DecodeAll(frame, nil)
+	if err != nil || len(data) == 0 || len(data) > BlockSize || sha256.Sum256(data) != h {
+		return block{}, damaged("block %x does not match its hash", h[:8])
+	}
+	return block{data, frame}, nil
+}
+
+// sealer encrypts what goes outside. Its zero value leaves everything as it is.
+type sealer struct{ aead cipher.AEAD }
+
+// seal appends the stored form of frame to dst, bound to the name of the object that will contain it.
+func (s sealer) seal(dst, frame []byte, name string) []byte {
+	if s.aead == nil {
+		return append(dst, frame...)
+	}
+	nonce := make([]byte, s.aead.NonceSize())
+	rand.Read(nonce)
+	return s.aead.Seal(append(dst, nonce...), nonce, frame, []byte(name))
+}
+
+// open returns a new slice, which is empty if stored is not authentic.
+func (s sealer) open(stored []byte, name string) []byte {
+	if s.aead == nil {
+		return append([]byte(nil), stored...)
+	}
+	n := s.aead.NonceSize()
+	if len(stored) < n {
+		return nil
+	}
+	frame, _ := s.aead.Open(nil, stored[:n], stored[n:], []byte(name))
+	return frame
+}
+
+func (s sealer) sealDocument(dst, document []byte, name string) []byte {
+	return s.seal(dst, compressor().EncodeAll(document, nil), name)
+}
+
+func (s sealer) openDocument(stored []byte, name string) ([]byte, error) {
+	document, err := decompressor().DecodeAll(s.open(stored, name), nil)
+	if err != nil || len(document) == 0 {
+		return nil, damaged("%s cannot be read", name)
+	}
+	return document, nil
+}
+
+func randomName(bytes int) string {
+	b := make([]byte, bytes)
+	rand.Read(b)
+	return hex.EncodeToString(b)
+}

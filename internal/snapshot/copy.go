@@ -1,0 +1,129 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// Copy copies a snapshot to dst, and returns the compressed size of the blocks that dst lacked. It verifies all that it
+// takes, and replaces nothing. A copy that is repeated after a failure uses the packs that have arrived. If dst has the
+// snapshot, it gets the blocks that it has lost.
+func Copy(ctx context.Context, dst *Repository, src Source, id string) (sent int64, err error) {
+	h, read, done, err := src.open(ctx, id)
+	if err != nil {
+		return 0, err
+	}
+	defer done()
+	return dst.receive(ctx, h, read, func(newest *Header) error {
+		if dst.outside() && newest.Epoch > h.Epoch {
+			return fmt.Errorf("epoch %d: %w (epoch %d)", h.Epoch, ErrSuperseded, newest.Epoch)
+		}
+		return nil
+	})
+}
+
+// receive stores a snapshot whose blocks come from fetch. admit is asked before the first block and before the header;
+// it gets the newest snapshot of the repository, or h if there is none.
+func (r *Repository) receive(ctx context.Context, h *Header, fetch readFunc, admit func(*Header) error) (int64, error) {
+	if h.Set != r.set {
+		return 0, fmt.Errorf("snapshot %s belongs to another set of volumes", h.ID)
+	}
+	if err := r.writing.enter(ctx); err != nil {
+		return 0, err
+	}
+	defer r.writing.leave()
+	if _, err := r.admits(ctx, h, admit); err != nil {
+		return 0, err
+	}
+	store, err := r.store(ctx, h.Epoch)
+	if err != nil {
+		return 0, err
+	}
+	in := receiver{packer: packer{store: store}, fetch: fetch, local: !r.outside()}
+	var lacking []Hash
+	err = walk(h, func(hashes []Hash) ([]block, error) { return in.manifest(ctx, hashes) }, func(it item) (err error) {
+		if it.entry == nil && !in.has(it.hash) && !slices.Contains(lacking, it.hash) {
+			if lacking = append(lacking, it.hash); len(lacking) == batchSize {
+				_, err = in.take(ctx, lacking)
+				lacking = nil
+			}
+		}
+		return err
+	})
+	if err == nil {
+		_, err = in.take(ctx, lacking)
+	}
+	if err == nil {
+		err = in.flush(ctx)
+	}
+	if err != nil {
+		return in.sent, fmt.Errorf("snapshot %s: %w", h.ID, err)
+	}
+	if exists, err := r.admits(ctx, h, admit); exists || err != nil {
+		return in.sent, err
+	}
+	return in.sent, r.writeHeader(ctx, h)
+}
+
+func (r *Repository) admits(ctx context.Context, h *Header, admit func(*Header) error) (exists bool, err error) {
+	headers, err := r.Snapshots(ctx)
+	if err != nil {
+		return false, err
+	}
+	same, _ := findHeader(headers, h.ID)
+	if same != nil && !slices.Equal(same.Root, h.Root) {
+		return true, fmt.Errorf("there is another snapshot with the ID %s", h.ID)
+	}
+	return same != nil, admit(&append(headers, *h)[0])
+}
+
+// receiver stores the blocks of an incoming snapshot.
+type receiver struct {
+	packer
+	fetch readFunc
+	// local is set if the repository's own blocks are cheaper to read than the source's.
+	local bool
+	sent  int64
+}
+
+// take fetches blocks, and stores those that are lacking.
+func (in *receiver) take(ctx context.Context, hashes []Hash) ([]block, error) {
+	blocks, err := in.fetch(hashes)
+	for i, b := range blocks {
+		if err == nil && !in.has(hashes[i]) {
+			in.sent += int64(len(b.frame))
+			err = in.add(ctx, hashes[i], b.frame)
+		}
+	}
+	return blocks, err
+}
+
+// manifest returns blocks of the manifest, and sees to it that they are stored.
+func (in *receiver) manifest(ctx context.Context, hashes []Hash) ([]block, error) {
+	var own, foreign []Hash
+	for _, h := range hashes {
+		if in.local && in.store.index.has(h) {
+			own = append(own, h)
+		} else {
+			foreign = append(foreign, h)
+		}
+	}
+	read, err := in.store.read(ctx, own)
+	if errors.Is(err, ErrDamaged) {
+		return in.take(ctx, hashes)
+	} else if err != nil {
+		return nil, err
+	}
+	fetched, err := in.take(ctx, foreign)
+	if err != nil {
+		return nil, err
+	}
+	all, blocks := append(own, foreign...), append(read, fetched...)
+	ordered := make([]block, len(hashes))
+	for i, h := range hashes {
+		ordered[i] = blocks[slices.Index(all, h)]
+	}
+	return ordered, nil
+}

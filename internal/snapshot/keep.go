@@ -1,0 +1,71 @@
+package snapshot
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// DefaultKeep is the retention of a service that states none.
+const DefaultKeep = "last=5,hourly=6,daily=7"
+
+// Keep says which snapshots are retained: the Last ones, and the first of each of the latest hours, days, weeks and
+// months (in UTC) that have one. The newest is always retained.
+type Keep struct{ Last, Hourly, Daily, Weekly, Monthly int }
+
+// ParseKeep reads a list such as DefaultKeep, for which the empty text stands. A plain number N means last=N.
+func ParseKeep(text string) (Keep, error) {
+	var k Keep
+	counts := map[string]*int{"last": &k.Last, "hourly": &k.Hourly, "daily": &k.Daily, "weekly": &k.Weekly,
+		"monthly": &k.Monthly}
+	for part := range strings.SplitSeq(cmp.Or(text, DefaultKeep), ",") {
+		name, value, found := strings.Cut(strings.TrimSpace(part), "=")
+		if !found {
+			name, value = "last", name
+		}
+		n, err := strconv.Atoi(value)
+		if counts[name] == nil || *counts[name] != 0 || err != nil || n < 1 || n > 1000 {
+			return Keep{}, fmt.Errorf("%q is not a retention: give last, hourly, daily, weekly or monthly once each, "+
+				"with a number from 1 to 1000, as in %s", text, DefaultKeep)
+		}
+		*counts[name] = n
+	}
+	return k, nil
+}
+
+// retained returns the IDs of the headers that k retains. They are sorted, the newest first.
+func (k Keep) retained(headers []Header, now time.Time) map[string]bool {
+	ids := map[string]bool{}
+	for _, h := range headers[:min(len(headers), max(k.Last, 1))] {
+		ids[h.ID] = true
+	}
+	const day = 24 * time.Hour
+	for _, rule := range []struct {
+		count  int
+		period func(time.Time) int64
+	}{
+		{k.Hourly, func(t time.Time) int64 { return t.Truncate(time.Hour).Unix() }},
+		{k.Daily, func(t time.Time) int64 { return t.Truncate(day).Unix() }},
+		{k.Weekly, func(t time.Time) int64 { return t.Truncate(7 * day).Unix() }}, // the zero time is a Monday
+		{k.Monthly, func(t time.Time) int64 { return int64(t.Year())*12 + int64(t.Month()) }},
+	} {
+		first := map[int64]string{}
+		for _, h := range headers {
+			first[rule.period(h.Time.UTC())] = h.ID
+		}
+		// Periods of the future displace none. As many of them are retained, because this clock may be the wrong one.
+		periods := slices.Sorted(maps.Keys(first))
+		future, _ := slices.BinarySearch(periods, rule.period(now.UTC())+1)
+		for _, period := range periods[max(0, future-rule.count):future] {
+			ids[first[period]] = true
+		}
+		for _, period := range periods[max(future, len(periods)-rule.count):] {
+			ids[first[period]] = true
+		}
+	}
+	return ids
+}

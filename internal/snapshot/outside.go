@@ -1,0 +1,105 @@
+package snapshot
+
+import (
+	"cmp"
+	"context"
+	"crypto/hkdf"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/crypto/chacha20poly1305"
+)
+
+// Outside is a directory or an S3 bucket with the encrypted repositories of any number of sets.
+type Outside struct {
+	backend backend
+	place   string
+	key     []byte
+	sealer  sealer
+}
+
+var outsideSettings = []string{"key", "directory", "endpoint", "bucket", "prefix", "region", "access-key-id",
+	"secret-access-key"}
+
+// ParseOutside reads the file that describes an outside store: lines of NAME=VALUE, as docs/copies.md has them. It does
+// no IO, and its errors repeat nothing of the file.
+func ParseOutside(file []byte) (*Outside, error) {
+	set := map[string]string{}
+	for i, line := range strings.Split(strings.TrimPrefix(string(file), "\ufeff"), "\n") {
+		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+			continue
+		}
+		name, value, _ := strings.Cut(line, "=")
+		name, value = strings.TrimSpace(name), strings.TrimSpace(value)
+		if !slices.Contains(outsideSettings, name) || value == "" {
+			return nil, fmt.Errorf("line %d is not NAME=VALUE with one of the names %s", i+1,
+				strings.Join(outsideSettings, ", "))
+		}
+		if set[name] != "" {
+			return nil, fmt.Errorf("line %d sets %s again", i+1, name)
+		}
+		set[name] = value
+	}
+	key, err := base64.StdEncoding.DecodeString(set["key"])
+	if err != nil || len(key) != 32 {
+		return nil, errors.New("key must be 32 random bytes in base64: make one with `openssl rand -base64 32`")
+	}
+	o := &Outside{key: key}
+	if o.sealer.aead, err = chacha20poly1305.NewX(o.derive("data", chacha20poly1305.KeySize)); err != nil {
+		return nil, err
+	}
+	switch dir := set["directory"]; {
+	case dir == "":
+		b, err := newBucket(set)
+		if err != nil {
+			return nil, err
+		}
+		o.backend, o.place = b, b.url.JoinPath(b.prefix).String()
+	case len(set) > 2:
+		return nil, errors.New("a store with a directory has no other setting than its key")
+	case !path.IsAbs(dir) && !filepath.IsAbs(dir):
+		return nil, errors.New("directory must be an absolute path")
+	default:
+		o.backend, o.place = directory{root: dir, mounted: true}, dir
+	}
+	return o, nil
+}
+
+func (o *Outside) derive(purpose string, length int) []byte {
+	key, _ := hkdf.Key(sha256.New, o.key, nil, "meshswarm snapshots "+purpose, length) // fails only for huge lengths
+	return key
+}
+
+// String returns the directory or the bucket's address, without credentials.
+func (o *Outside) String() string { return o.place }
+
+// Open returns the repository of a set.
+func (o *Outside) Open(set string) *Repository {
+	r := newRepository(o.backend, o.sealer, set)
+	r.setDir = hex.EncodeToString(o.derive("set "+set, 16)) + "/"
+	return r
+}
+
+// Snapshots returns the snapshots of all sets. The sets are in the order of their latest times, and each has its newest
+// snapshot first. unreadable counts those that are damaged or have another key; it is an error if all are.
+func (o *Outside) Snapshots(ctx context.Context) (headers []Header, unreadable int, err error) {
+	headers, names, err := newRepository(o.backend, o.sealer, "").list(ctx)
+	if err == nil && len(headers) == 0 && len(names) > 0 {
+		err = fmt.Errorf("the key fits none of the %d snapshots in %s", len(names), o)
+	}
+	latest := map[string]int64{}
+	for _, h := range headers {
+		latest[h.Set] = max(latest[h.Set], h.Time.UnixMilli())
+	}
+	slices.SortStableFunc(headers, func(a, b Header) int {
+		return cmp.Or(cmp.Compare(latest[b.Set], latest[a.Set]), cmp.Compare(a.Set, b.Set))
+	})
+	return headers, len(names), err
+}

@@ -1,0 +1,269 @@
+package snapshot
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"io/fs"
+	"slices"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	// A pack is written when it has this many bytes or blocks.
+	packSize   = 8 << 20
+	packBlocks = 16 << 10
+	rowSize    = sha256.Size + 4
+	// parallel is the number of requests that one operation has under way.
+	parallel = 8
+)
+
+// row is a line of a pack's table.
+type row struct {
+	hash Hash
+	place
+}
+
+// gate is a lock that is held across IO, and whose waiters can give up.
+type gate chan struct{}
+
+func (g gate) enter(ctx context.Context) error {
+	select {
+	case g <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (g gate) leave() { <-g }
+
+// blockStore is the packs below one prefix of a backend.
+type blockStore struct {
+	backend backend
+	sealer  sealer
+	prefix  string
+
+	refreshing gate
+	index      index
+	// full is set when a pack could not be written. The next Prune then frees what it can.
+	full atomic.Bool
+}
+
+// refresh makes the index agree with the backend. A pack whose table is damaged counts as empty.
+func (s *blockStore) refresh(ctx context.Context) error {
+	if err := s.refreshing.enter(ctx); err != nil {
+		return err
+	}
+	defer s.refreshing.leave()
+	known, _ := s.index.list()
+	sizes, err := s.backend.list(ctx, s.prefix)
+	if err != nil {
+		return err
+	}
+	s.index.drop(slices.DeleteFunc(known, func(p pack) bool {
+		size, listed := sizes[p.name]
+		if listed = listed && size == p.size; listed {
+			delete(sizes, p.name)
+		}
+		return listed
+	}), true)
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallel)
+	for name, size := range sizes {
+		group.Go(func() error {
+			p := pack{name: name, size: size}
+			table, err := s.table(ctx, p)
+			if p.damaged = errors.Is(err, ErrDamaged); err == nil || p.damaged {
+				s.index.add(p, table)
+			} else if !errors.Is(err, fs.ErrNotExist) {
+				return err
+			}
+			return nil
+		})
+	}
+	return group.Wait()
+}
+
+// table reads the table at the end of a pack.
+func (s *blockStore) table(ctx context.Context, p pack) ([]row, error) {
+	broken := damaged("the table of %s cannot be read", p.name)
+	if p.size < 4 || p.size > 2*packSize {
+		return nil, broken
+	}
+	tail, err := s.backend.get(ctx, p.name, p.size-4, 4)
+	if err != nil {
+		return nil, err
+	}
+	length := int64(binary.BigEndian.Uint32(tail))
+	start := p.size - 4 - length
+	if length == 0 || start < 0 {
+		return nil, broken
+	}
+	stored, err := s.backend.get(ctx, p.name, start, length)
+	if err != nil {
+		return nil, err
+	}
+	raw, err := s.sealer.openDocument(stored, p.name)
+	if err != nil || len(raw)%rowSize != 0 {
+		return nil, broken
+	}
+	var table []row
+	var offset uint32
+	for r := range slices.Chunk(raw, rowSize) {
+		length := binary.BigEndian.Uint32(r[sha256.Size:])
+		if length == 0 || length > 2*BlockSize || int64(offset+length) > start {
+			return nil, broken
+		}
+		table = append(table, row{Hash(r), place{p.number, offset, length}})
+		offset += length
+	}
+	return table, nil
+}
+
+// readRows reads blocks of one pack, sorted by offset, with one request. A damaged block is left empty and discarded.
+func (s *blockStore) readRows(ctx context.Context, name string, rows []row) ([]block, error) {
+	start, last := rows[0].offset, rows[len(rows)-1]
+	stored, err := s.backend.get(ctx, name, int64(start), int64(last.offset+last.length-start))
+	if err != nil {
+		return nil, err
+	}
+	blocks := make([]block, len(rows))
+	for i, r := range rows {
+		if blocks[i], err = openBlock(r.hash, s.sealer.open(stored[r.offset-start:][:r.length], name)); err != nil {
+			s.index.discard(r.hash, r.place)
+		}
+	}
+	return blocks, nil
+}
+
+// read returns verified blocks. It tries again if a block is damaged or its pack is gone, because the block may be
+// stored twice, or a sweep may have moved it.
+func (s *blockStore) read(ctx context.Context, hashes []Hash) ([]block, error) {
+	blocks := make([]block, len(hashes))
+	for attempt := 0; ; attempt++ {
+		var rows []row
+		names := map[uint32]string{}
+		positions := map[Hash][]int{}
+		for i, h := range hashes {
+			if blocks[i].data != nil {
+				continue
+			}
+			at, name := s.index.find(h)
+			if name == "" || attempt == 4 {
+				return nil, missingBlock(h)
+			}
+			if positions[h] = append(positions[h], i); len(positions[h]) == 1 {
+				rows, names[at.pack] = append(rows, row{h, at.place}), name
+			}
+		}
+		if len(rows) == 0 {
+			return blocks, nil
+		}
+		var group errgroup.Group
+		group.SetLimit(parallel)
+		for _, run := range runs(rows) {
+			group.Go(func() error {
+				got, err := s.readRows(ctx, names[run[0].pack], run)
+				for i, b := range got {
+					for _, position := range positions[run[i].hash] {
+						blocks[position] = b
+					}
+				}
+				return err
+			})
+		}
+		err := group.Wait()
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrDamaged) {
+			err = s.refresh(ctx)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// missingError is about a block that a repository lacks, or has discarded.
+type missingError struct {
+	error
+	hash Hash
+}
+
+func (e missingError) Unwrap() error { return e.error }
+
+func missingBlock(h Hash) error {
+	return missingError{damaged("block %x is missing or does not match its hash", h[:8]), h}
+}
+
+// runs sorts rows, and groups those that are near each other in one pack.
+func runs(rows []row) (all [][]row) {
+	slices.SortFunc(rows, func(a, b row) int {
+		return cmp.Or(cmp.Compare(a.pack, b.pack), cmp.Compare(a.offset, b.offset))
+	})
+	start := 0
+	for i, r := range rows {
+		if next := i + 1; next == len(rows) || rows[next].pack != r.pack ||
+			rows[next].offset > r.offset+r.length+BlockSize/2 || r.offset-rows[start].offset > 1<<20 {
+			all, start = append(all, rows[start:next]), next
+		}
+	}
+	return all
+}
+
+// packer collects blocks, and writes them as packs.
+type packer struct {
+	store   *blockStore
+	name    string
+	body    []byte
+	table   []row
+	pending map[Hash]bool
+}
+
+func (p *packer) has(h Hash) bool { return p.pending[h] || p.store.index.has(h) }
+
+// addData stores a block, unless it is there.
+func (p *packer) addData(ctx context.Context, data []byte) (Hash, error) {
+	h := Hash(sha256.Sum256(data))
+	if p.has(h) {
+		return h, nil
+	}
+	return h, p.add(ctx, h, compressor().EncodeAll(data, nil))
+}
+
+func (p *packer) add(ctx context.Context, h Hash, frame []byte) error {
+	if p.name == "" {
+		p.name, p.pending = p.store.prefix+randomName(16), map[Hash]bool{}
+	}
+	start := len(p.body)
+	p.body = p.store.sealer.seal(p.body, frame, p.name)
+	p.table = append(p.table, row{h, place{offset: uint32(start), length: uint32(len(p.body) - start)}})
+	p.pending[h] = true
+	if len(p.body) < packSize && len(p.table) < packBlocks {
+		return nil
+	}
+	return p.flush(ctx)
+}
+
+// flush writes what has been collected. After an error the packer is of no further use.
+func (p *packer) flush(ctx context.Context) error {
+	if len(p.table) == 0 {
+		return nil
+	}
+	var raw []byte
+	for _, r := range p.table {
+		raw = binary.BigEndian.AppendUint32(append(raw, r.hash[:]...), r.length)
+	}
+	body := p.store.sealer.sealDocument(p.body, raw, p.name)
+	body = binary.BigEndian.AppendUint32(body, uint32(len(body)-len(p.body)))
+	if err := p.store.backend.put(ctx, p.name, body); err != nil {
+		p.store.full.Store(true)
+		return err
+	}
+	p.store.index.add(pack{name: p.name, size: int64(len(body))}, p.table)
+	*p = packer{store: p.store, body: body[:0], table: p.table[:0]}
+	return nil
+}

@@ -1,0 +1,288 @@
+package snapshot
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"path"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// Each pack is read and verified about once in this time. Providers charge for what is read from a bucket.
+const (
+	scrubPeriod        = 24 * time.Hour
+	scrubPeriodOutside = 30 * 24 * time.Hour
+)
+
+// Retention says what Prune leaves.
+type Retention struct {
+	Keep Keep
+	// Spared has the IDs of snapshots that stay in any case.
+	Spared []string
+	// Epoch is the holder's. Outside, Prune returns ErrSuperseded and removes nothing if there is a later one.
+	Epoch uint64
+	Now   time.Time
+}
+
+// pruneState is what one Prune tells the next.
+type pruneState struct {
+	last, swept time.Time
+	// size and packs are what the last sweep left.
+	size  int64
+	packs int
+	// broken has the snapshots whose manifests the last sweep could not read.
+	broken map[string]bool
+}
+
+// Prune removes the snapshots that are not retained, and verifies a share of the packs that depends on the time since
+// the last call. It sweeps away unused blocks when the repository has grown by a quarter, and otherwise once in a
+// while; a sweep leaves at most a quarter of a pack unused. It may be interrupted at any moment.
+//
+// An error that wraps ErrDamaged names what was found; the next snapshot or copy stores such blocks again.
+func (r *Repository) Prune(ctx context.Context, keep Retention) error {
+	if err := r.writing.enter(ctx); err != nil {
+		return err
+	}
+	defer r.writing.leave()
+	headers, unreadable, err := r.list(ctx)
+	if err != nil {
+		return err
+	}
+	if r.outside() && len(headers) > 0 && headers[0].Epoch > keep.Epoch {
+		return fmt.Errorf("epoch %d: %w (epoch %d)", keep.Epoch, ErrSuperseded, headers[0].Epoch)
+	}
+	if len(unreadable) > 0 {
+		return r.removeUnreadable(ctx, unreadable)
+	}
+	var kept []Header
+	retained := keep.Keep.retained(headers, keep.Now)
+	for _, h := range headers {
+		if retained[h.ID] || slices.Contains(keep.Spared, h.ID) {
+			kept = append(kept, h)
+		} else if err := r.backend.remove(ctx, r.headerName(h.ID)); err != nil {
+			return err
+		}
+	}
+	r.mu.Lock()
+	for h := range r.pinned {
+		kept = append(kept, *h)
+	}
+	r.mu.Unlock()
+	store, err := r.store(ctx, keep.Epoch)
+	if err != nil {
+		return err
+	}
+	period, state := scrubPeriod, &r.pruned
+	if r.outside() {
+		period = scrubPeriodOutside
+	}
+	share := float64(keep.Now.Sub(cmp.Or(state.last, keep.Now))) / float64(period)
+	if state.last = keep.Now; share > 0 {
+		if err := store.scrub(ctx, share); err != nil {
+			return err
+		}
+	}
+	packs, size := store.index.list()
+	if !store.full.Swap(false) && size <= state.size+state.size/4 && len(packs) <= state.packs+64 &&
+		keep.Now.Sub(state.swept) < period/24 && !slices.ContainsFunc(packs, func(p pack) bool { return p.damaged }) {
+		return nil
+	}
+	return r.sweep(ctx, store, kept, keep)
+}
+
+// removeUnreadable removes damaged headers, once a second Prune has found them so: their blocks go with them.
+func (r *Repository) removeUnreadable(ctx context.Context, names []string) error {
+	before := r.pruned.broken
+	r.pruned.broken = map[string]bool{}
+	for _, name := range names {
+		if r.pruned.broken[name] = true; before[name] {
+			if err := r.backend.remove(ctx, name); err != nil {
+				return err
+			}
+		}
+	}
+	return damaged("the header of snapshot %s cannot be read", path.Base(names[0]))
+}
+
+func (r *Repository) sweep(ctx context.Context, store *blockStore, kept []Header, keep Retention) error {
+	if r.outside() {
+		if err := r.removeEpochs(ctx, kept, keep.Epoch); err != nil {
+			return err
+		}
+		kept = slices.DeleteFunc(kept, func(h Header) bool { return h.Epoch != keep.Epoch })
+	}
+	state := &r.pruned
+	before, sure := state.broken, true
+	state.broken = map[string]bool{}
+	store.index.unmark()
+	var found error
+	for _, h := range kept {
+		lacking, err := store.mark(ctx, &h)
+		if errors.Is(err, ErrDamaged) {
+			// What the rest of this manifest names would be removed, so the damage has to be seen twice.
+			state.broken[h.ID], sure = true, sure && before[h.ID]
+		} else if err != nil {
+			return err
+		}
+		found = cmp.Or(found, err, lacking)
+	}
+	if !sure {
+		state.swept = time.Time{}
+		return found
+	}
+	if err := store.compact(ctx); err != nil {
+		return err
+	}
+	packs, size := store.index.list()
+	state.swept, state.size, state.packs = keep.Now, size, len(packs)
+	return found
+}
+
+// removeEpochs removes the packs of earlier epochs that have no snapshot left.
+func (r *Repository) removeEpochs(ctx context.Context, kept []Header, own uint64) error {
+	sizes, err := r.backend.list(ctx, "packs/"+r.setDir)
+	if err != nil {
+		return err
+	}
+	for name := range sizes {
+		epoch, err := strconv.ParseUint(path.Base(path.Dir(name)), 10, 64)
+		if err == nil && epoch < own && !slices.ContainsFunc(kept, func(h Header) bool { return h.Epoch == epoch }) {
+			if err := r.backend.remove(ctx, name); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// mark marks the blocks of a snapshot. lacking is about the first file that lacks a block.
+func (s *blockStore) mark(ctx context.Context, h *Header) (lacking, err error) {
+	var file string
+	err = walk(h, func(hashes []Hash) ([]block, error) {
+		for _, hash := range hashes {
+			s.index.mark(hash)
+		}
+		return s.read(ctx, hashes)
+	}, func(it item) error {
+		if it.entry != nil {
+			file = it.entry.Path
+		} else if !s.index.mark(it.hash) && lacking == nil {
+			lacking = fmt.Errorf("snapshot %s: %q: %w", h.ID, file, missingBlock(it.hash))
+		}
+		return nil
+	})
+	if err != nil {
+		err = fmt.Errorf("snapshot %s: %w", h.ID, err)
+	}
+	return lacking, err
+}
+
+// compact removes the packs without marked blocks, which needs no space. Then it rewrites those that are damaged or
+// partly unused, and the small ones if there are many.
+func (s *blockStore) compact(ctx context.Context) error {
+	live, stored := map[uint32]int64{}, map[uint32]int64{}
+	s.index.each(func(at *slot) {
+		if stored[at.pack] += int64(at.length); at.live {
+			live[at.pack] += int64(at.length)
+		}
+	})
+	var unused, rewrite, small []pack
+	packs, _ := s.index.list()
+	for _, p := range packs {
+		switch n := live[p.number]; {
+		case n == 0:
+			unused = append(unused, p)
+		case p.damaged || n < stored[p.number]*3/4:
+			rewrite = append(rewrite, p)
+		case p.size < packSize/32:
+			small = append(small, p)
+		}
+	}
+	if err := s.remove(ctx, unused); err != nil {
+		return err
+	}
+	if len(small) > 32 {
+		rewrite = append(rewrite, small...)
+	}
+	for group := range slices.Chunk(rewrite, 16) {
+		if err := s.rewrite(ctx, group); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// rewrite stores the marked blocks of packs anew, and removes the packs.
+func (s *blockStore) rewrite(ctx context.Context, packs []pack) error {
+	out := packer{store: s}
+	for _, p := range packs {
+		rows, err := s.table(ctx, p)
+		if errors.Is(err, ErrDamaged) {
+			s.index.drop([]pack{p}, true) // the next refresh finds it empty
+		}
+		if err != nil {
+			return err
+		}
+		// A block whose first slot is unmarked is unused, or has just been rewritten.
+		rows = slices.DeleteFunc(rows, func(r row) bool {
+			at, _ := s.index.find(r.hash)
+			return !at.live || out.pending[r.hash]
+		})
+		for _, run := range runs(rows) {
+			blocks, err := s.readRows(ctx, p.name, run)
+			for i, b := range blocks {
+				if err == nil && b.data != nil {
+					err = out.add(ctx, run[i].hash, b.frame)
+				}
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	if err := out.flush(ctx); err != nil {
+		return err
+	}
+	return s.remove(ctx, packs)
+}
+
+// remove removes packs. If that fails they stay known as empty: the request may still take effect.
+func (s *blockStore) remove(ctx context.Context, packs []pack) error {
+	s.index.drop(packs, false)
+	for _, p := range packs {
+		if err := s.backend.remove(ctx, p.name); err != nil {
+			return err
+		}
+	}
+	s.index.drop(packs, true)
+	return nil
+}
+
+// scrub reads each pack with the given probability, and discards the damaged blocks.
+func (s *blockStore) scrub(ctx context.Context, share float64) error {
+	packs, _ := s.index.list()
+	for _, p := range packs {
+		if rand.Float64() >= share {
+			continue
+		}
+		rows, err := s.table(ctx, p)
+		for _, run := range runs(rows) {
+			if err == nil {
+				_, err = s.readRows(ctx, p.name, run)
+			}
+		}
+		if errors.Is(err, ErrDamaged) || errors.Is(err, fs.ErrNotExist) {
+			s.index.drop([]pack{p}, true)
+			err = s.refresh(ctx)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

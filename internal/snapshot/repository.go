@@ -1,0 +1,246 @@
+package snapshot
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// ErrNotFound is wrapped by errors about a snapshot, or a volume in it, that is not there.
+var ErrNotFound = errors.New("not found")
+
+// ErrSuperseded is wrapped by the error that a former holder gets from a repository with newer snapshots.
+var ErrSuperseded = errors.New("there are newer snapshots, from another holder")
+
+// Volume is a volume in a snapshot.
+type Volume struct {
+	Name   string
+	Labels map[string]string `json:",omitempty"`
+}
+
+// Header describes a snapshot. It is the same in every repository that has the snapshot.
+type Header struct {
+	// The caller of Commit sets these. Time is the instant that the snapshot shows, and Node is the holder's name.
+	Epoch    uint64
+	Time     time.Time
+	Node     string   `json:",omitempty"`
+	Services []string `json:",omitempty"`
+	Volumes  []Volume
+
+	Version int
+	ID      string
+	Set     string
+	// Sequence orders the snapshots of an epoch, also if the holder's clock was set back.
+	Sequence int64
+	// Files counts the entries, Size the bytes of files without holes, and Changed those that the passes have brought.
+	Files, Size, Changed int64
+	// Root has the blocks of the list of the manifest's blocks.
+	Root []Hash
+}
+
+// Has reports whether the snapshot contains a volume.
+func (h *Header) Has(volume string) bool {
+	return slices.ContainsFunc(h.Volumes, func(v Volume) bool { return v.Name == volume })
+}
+
+func newestFirst(a, b Header) int {
+	return cmp.Or(cmp.Compare(b.Epoch, a.Epoch), cmp.Compare(b.Sequence, a.Sequence), cmp.Compare(b.ID, a.ID))
+}
+
+var validID = regexp.MustCompile(`^[0-9a-f]{12}$`)
+
+func parseHeader(raw []byte) (h Header, err error) {
+	err = json.Unmarshal(raw, &h)
+	if h.Version > Version {
+		return h, fmt.Errorf("a snapshot has format %d: %w", h.Version, ErrVersion)
+	}
+	if err != nil || h.Version != Version || !validID.MatchString(h.ID) || len(h.Volumes) == 0 {
+		return h, damaged("the header of a snapshot is malformed")
+	}
+	return h, nil
+}
+
+// Repository has the snapshots of one set of volumes. It is safe for concurrent use: readers never wait for writers,
+// and a Writer, an incoming copy and Prune take turns. Keep one Repository for each place, because it remembers the
+// index and enforces those turns.
+type Repository struct {
+	backend backend
+	sealer  sealer
+	set     string
+	// dir is the directory of a repository on a node, and empty outside. There, setDir is the set's part of the names.
+	dir, setDir string
+
+	writing gate
+	pruned  pruneState // guarded by writing
+
+	mu      sync.Mutex
+	blocks  *blockStore       // the one that was used last
+	headers map[string]Header // by the names of their objects
+	pinned  map[*Header]bool  // being read
+}
+
+// OpenDir returns a node's repository for a set. The directory is created by the first write.
+func OpenDir(dir, set string) *Repository {
+	r := newRepository(directory{root: dir}, sealer{}, set)
+	r.dir = dir
+	return r
+}
+
+func newRepository(b backend, s sealer, set string) *Repository {
+	return &Repository{backend: b, sealer: s, set: set, writing: make(gate, 1), pinned: map[*Header]bool{}}
+}
+
+func (r *Repository) outside() bool { return r.dir == "" }
+
+// store is cachedStore with a fresh index.
+func (r *Repository) store(ctx context.Context, epoch uint64) (*blockStore, error) {
+	s := r.cachedStore(epoch)
+	return s, s.refresh(ctx)
+}
+
+// cachedStore returns the blocks that the snapshots of an epoch use. Outside, each epoch has its own: nothing can stop
+// a former holder there, so it must not be able to remove a block that its successor relies on.
+func (r *Repository) cachedStore(epoch uint64) *blockStore {
+	prefix := "packs/"
+	if r.outside() {
+		prefix += r.setDir + strconv.FormatUint(epoch, 10) + "/"
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.blocks == nil || r.blocks.prefix != prefix {
+		r.blocks = &blockStore{backend: r.backend, sealer: r.sealer, prefix: prefix, refreshing: make(gate, 1)}
+	}
+	return r.blocks
+}
+
+func (r *Repository) headerName(id string) string { return "snapshots/" + r.setDir + id }
+
+// Snapshots returns the headers, the newest first. It leaves out damaged ones, which Prune reports.
+func (r *Repository) Snapshots(ctx context.Context) ([]Header, error) {
+	headers, _, err := r.list(ctx)
+	return headers, err
+}
+
+// list also returns the names of the headers that cannot be read.
+func (r *Repository) list(ctx context.Context) (headers []Header, unreadable []string, err error) {
+	sizes, err := r.backend.list(ctx, r.headerName(""))
+	if err != nil {
+		return nil, nil, err
+	}
+	r.mu.Lock()
+	known := r.headers // never changed, only replaced
+	r.mu.Unlock()
+	names := slices.Sorted(maps.Keys(sizes))
+	all, errs := make([]Header, len(names)), make([]error, len(names))
+	var group errgroup.Group
+	group.SetLimit(parallel)
+	for i, name := range names {
+		if all[i] = known[name]; all[i].ID == "" && validID.MatchString(path.Base(name)) {
+			group.Go(func() error {
+				all[i], errs[i] = r.readHeader(ctx, name, sizes[name])
+				return nil
+			})
+		}
+	}
+	group.Wait()
+	known = map[string]Header{}
+	for i, name := range names {
+		switch err := errs[i]; {
+		case errors.Is(err, ErrDamaged):
+			unreadable = append(unreadable, name)
+		case err != nil && !errors.Is(err, fs.ErrNotExist):
+			return nil, nil, err
+		case err == nil && all[i].ID != "":
+			headers, known[name] = append(headers, all[i]), all[i]
+		}
+	}
+	r.mu.Lock()
+	r.headers = known
+	r.mu.Unlock()
+	slices.SortFunc(headers, newestFirst)
+	return headers, unreadable, nil
+}
+
+func (r *Repository) readHeader(ctx context.Context, name string, size int64) (Header, error) {
+	if size == 0 || size > maxDocument {
+		return Header{}, damaged("%s cannot be read", name)
+	}
+	stored, err := r.backend.get(ctx, name, 0, size)
+	if err != nil {
+		return Header{}, err
+	}
+	raw, err := r.sealer.openDocument(stored, name)
+	if err != nil {
+		return Header{}, err
+	}
+	h, err := parseHeader(raw)
+	if err == nil && h.ID != path.Base(name) {
+		err = damaged("%s has the header of snapshot %s", name, h.ID)
+	}
+	return h, err
+}
+
+// writeHeader makes a snapshot exist. All of its blocks must be stored.
+func (r *Repository) writeHeader(ctx context.Context, h *Header) error {
+	raw, err := json.Marshal(h)
+	if err != nil {
+		return err
+	}
+	if _, err := parseHeader(raw); err != nil || len(raw) > maxDocument/2 {
+		return cmp.Or(err, errors.New("the header of the snapshot is too large"))
+	}
+	return r.backend.put(ctx, r.headerName(h.ID), r.sealer.sealDocument(nil, raw, r.headerName(h.ID)))
+}
+
+func findHeader(headers []Header, id string) (*Header, error) {
+	if i := slices.IndexFunc(headers, func(h Header) bool { return h.ID == id }); i >= 0 {
+		return &headers[i], nil
+	}
+	return nil, fmt.Errorf("snapshot %.20q: %w", id, ErrNotFound)
+}
+
+// Source is where snapshots are read: a *Repository or a *Remote.
+type Source interface {
+	// Snapshots returns the headers, the newest first.
+	Snapshots(ctx context.Context) ([]Header, error)
+	// open returns a snapshot for reading, until done is called.
+	open(ctx context.Context, id string) (h *Header, read readFunc, done func(), err error)
+}
+
+// open pins the snapshot: Prune leaves its blocks, however long the reader takes.
+func (r *Repository) open(ctx context.Context, id string) (*Header, readFunc, func(), error) {
+	headers, err := r.Snapshots(ctx)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	h, err := findHeader(headers, id)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	r.mu.Lock()
+	r.pinned[h] = true
+	r.mu.Unlock()
+	done := func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		delete(r.pinned, h)
+	}
+	s, err := r.store(ctx, h.Epoch)
+	if err != nil {
+		done()
+		return nil, nil, nil, err
+	}
+	return h, func(hashes []Hash) ([]block, error) { return s.read(ctx, hashes) }, done, nil
+}

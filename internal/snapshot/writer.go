@@ -1,0 +1,283 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+)
+
+// Writer makes a snapshot from a parent and any number of passes. It is a Sink. Blocks go into packs at once; the rest
+// of each pass goes to a scratch file, and Commit merges those onto the parent's manifest.
+type Writer struct {
+	repo   *Repository
+	parent *Header
+	// These use the context of NewWriter, which a Sink's methods cannot take.
+	read   readFunc
+	add    func(data []byte) (Hash, error)
+	finish func(*Header) error
+	has    func(Hash) bool
+
+	scratch *os.File
+	release func()
+	out     *itemWriter
+	ends    []int64 // of the passes in scratch
+	at      cursor
+	changed int64
+	err     error
+}
+
+// NewWriter starts a snapshot in a node's repository. The first pass has the changes since the snapshot with the ID
+// parent, or everything if that is empty. Other writers and Prune wait until Close.
+//
+// If NewWriter or Commit return ErrNotFound or ErrDamaged, the parent is of no use: start again without one. That
+// stores only the blocks that are missing, which also repairs older snapshots.
+func (r *Repository) NewWriter(ctx context.Context, parent string) (_ *Writer, err error) {
+	if r.outside() {
+		return nil, errors.New("snapshots get outside by Copy")
+	}
+	if err := r.writing.enter(ctx); err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			r.writing.leave()
+		}
+	}()
+	headers, err := r.Snapshots(ctx)
+	if err != nil {
+		return nil, err
+	}
+	w := &Writer{repo: r}
+	if parent != "" {
+		if w.parent, err = findHeader(headers, parent); err != nil {
+			return nil, err
+		}
+	}
+	store, err := r.store(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+	p := &packer{store: store}
+	w.has = p.has
+	w.read = func(hashes []Hash) ([]block, error) { return store.read(ctx, hashes) }
+	w.add = func(data []byte) (Hash, error) { return p.addData(ctx, data) }
+	w.finish = func(h *Header) error {
+		for _, older := range headers {
+			h.Sequence = max(h.Sequence, older.Sequence+1)
+		}
+		if err := p.flush(ctx); err != nil {
+			return err
+		}
+		return r.writeHeader(ctx, h)
+	}
+	if err := makeDir(r.dir); err != nil {
+		return nil, err
+	}
+	if w.scratch, w.release, err = scratchFile(r.dir); err != nil {
+		return nil, err
+	}
+	w.out = newItemWriter(w.scratch)
+	return w, nil
+}
+
+// note records an item unless there is an error, and remembers the first error.
+func (w *Writer) note(it item, err error) error {
+	if w.err == nil {
+		if w.err = err; err == nil {
+			w.err = w.out.write(it)
+		}
+	}
+	return w.err
+}
+
+// Entry implements Sink.
+func (w *Writer) Entry(e *Entry) error {
+	if ComparePaths(w.at.entry.Path, e.Path) >= 0 {
+		return w.note(item{}, damaged("%.200q is out of order", e.Path))
+	}
+	return w.note(item{entry: e}, w.at.enter(e))
+}
+
+// Block implements Sink.
+func (w *Writer) Block(index int64, data []byte) error {
+	if err := w.at.block(index, len(data)); err != nil {
+		return w.note(item{}, err)
+	}
+	w.changed += int64(len(data))
+	h, err := w.add(data)
+	return w.note(item{index: index, hash: h}, err)
+}
+
+// Hole implements Sink.
+func (w *Writer) Hole(index, count int64) error {
+	return w.note(item{index: index, holes: count}, w.at.span(index, count))
+}
+
+// End implements Sink.
+func (w *Writer) End() error {
+	if w.err == nil {
+		w.err = w.out.end()
+	}
+	if w.err == nil {
+		var end int64
+		end, w.err = w.scratch.Seek(0, io.SeekCurrent)
+		w.ends, w.at = append(w.ends, end), cursor{}
+	}
+	return w.err
+}
+
+// Commit stores the snapshot durably, and returns its complete header. h must list exactly the volumes that the parent
+// and the passes leave.
+func (w *Writer) Commit(h Header) (Header, error) {
+	if w.err == nil && (w.out.begun || len(w.ends) == 0) {
+		w.err = errors.New("the last pass has not ended")
+	}
+	if w.err != nil {
+		return Header{}, w.err
+	}
+	w.err = errors.New("the snapshot has been committed")
+	h.Version, h.ID, h.Set, h.Changed, h.Root = Version, randomName(6), w.repo.set, w.changed, nil
+	h.Time, h.Sequence = h.Time.UTC(), h.Time.UnixMilli()
+	if err := w.writeManifest(&h); err != nil {
+		return Header{}, fmt.Errorf("write the manifest: %w", err)
+	}
+	if err := w.finish(&h); err != nil {
+		return Header{}, err
+	}
+	return h, nil
+}
+
+// Close ends the Writer. Without a Commit, the next sweep of Prune frees what it has stored.
+func (w *Writer) Close() {
+	if w.release != nil {
+		w.release()
+		w.release, w.err = nil, os.ErrClosed
+		w.repo.writing.leave()
+	}
+}
+
+func (w *Writer) writeManifest(h *Header) error {
+	list := &chunker{emit: func(data []byte) error {
+		hash, err := w.add(data)
+		h.Root = append(h.Root, hash)
+		return err
+	}}
+	manifest := &chunker{emit: func(data []byte) error {
+		hash, err := w.add(data)
+		if err == nil {
+			_, err = list.Write(hash[:])
+		}
+		return err
+	}}
+	out, t := newItemWriter(manifest), tree{volumes: h.Volumes}
+	emit := func(it item) error {
+		if err := t.check(it); err != nil {
+			return err
+		}
+		if it.entry == nil && !w.has(it.hash) {
+			return fmt.Errorf("%q: %w", t.at.entry.Path, missingBlock(it.hash))
+		}
+		return out.write(it)
+	}
+	// Each merger feeds that of the next pass, and is finished before it.
+	steps := []func() error{t.end, out.end, manifest.flush, list.flush}
+	for i, end := range slices.Backward(w.ends) {
+		var start int64
+		if i > 0 {
+			start = w.ends[i-1]
+		}
+		m := &merger{changes: newItemReader(io.NewSectionReader(w.scratch, start, end-start)), emit: emit}
+		m.advance()
+		emit, steps = m.take, slices.Insert(steps, 0, m.finish)
+	}
+	if w.parent != nil {
+		if err := walk(w.parent, w.read, emit); err != nil {
+			return err
+		}
+	}
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	h.Files, h.Size = t.files, t.size
+	return nil
+}
+
+// merger takes the items of a manifest, applies one pass to them, and emits the result.
+type merger struct {
+	changes *recordReader
+	emit    func(item) error
+
+	next item // the first change that has not been applied, unless done
+	done bool
+	err  error
+	// old and now are the current file before and after the pass. old is nil if its blocks are dropped.
+	old, now *Entry
+	// gone is the last path whose children are dropped.
+	gone string
+}
+
+func (m *merger) advance() {
+	if m.err == nil {
+		if m.next, m.err = m.changes.item(); m.err == io.EOF {
+			m.done, m.err = true, nil
+		}
+	}
+}
+
+// applyWhile emits changes as long as they satisfy the condition.
+func (m *merger) applyWhile(condition func(item) bool) {
+	for m.err == nil && !m.done && condition(m.next) {
+		if m.next.holes == 0 && (m.next.entry == nil || m.next.entry.Type != Removed) {
+			m.err = m.emit(m.next)
+		}
+		m.advance()
+	}
+}
+
+func (m *merger) take(it item) error {
+	if it.entry == nil {
+		return m.takeBlock(it)
+	}
+	e := it.entry
+	m.applyWhile(func(c item) bool { return c.entry == nil || ComparePaths(c.entry.Path, e.Path) < 0 })
+	m.old, m.now = nil, e
+	if m.err != nil || Below(e.Path, m.gone) {
+		return m.err
+	}
+	if m.done || m.next.entry.Path != e.Path {
+		m.old = e
+		return m.emit(it)
+	}
+	m.now = m.next.entry
+	m.applyWhile(func(c item) bool { return c.entry == m.now })
+	if m.now.Type == e.Type {
+		m.old = e
+	} else {
+		m.gone = e.Path
+	}
+	return m.err
+}
+
+func (m *merger) takeBlock(it item) error {
+	if m.old == nil || it.index >= m.now.Blocks() {
+		return nil
+	}
+	m.applyWhile(func(c item) bool { return c.entry == nil && c.index+max(c.holes, 1) <= it.index })
+	switch {
+	case m.err != nil, !m.done && m.next.entry == nil && m.next.index <= it.index:
+		return m.err
+	case m.old.BlockLen(it.index) != m.now.BlockLen(it.index):
+		return damaged("block %d of %.200q has a new length, but was not sent", it.index, m.now.Path)
+	}
+	return m.emit(it)
+}
+
+func (m *merger) finish() error {
+	m.applyWhile(func(item) bool { return true })
+	return m.err
+}
