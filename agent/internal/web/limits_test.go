@@ -1,0 +1,207 @@
+package web
+
+import (
+	"bufio"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
+)
+
+const (
+	brief = 200 * time.Millisecond
+	get   = "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n"
+)
+
+// untilClosed returns what the Server sends before it closes a connection.
+func untilClosed(t *testing.T, c net.Conn) string {
+	t.Helper()
+	c.SetDeadline(time.Now().Add(patience))
+	text, err := io.ReadAll(c)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatalf("the connection stays open after %q", text)
+	}
+	return string(text)
+}
+
+func status(c net.Conn) int {
+	resp, err := http.ReadResponse(bufio.NewReader(c), nil)
+	if err != nil {
+		return 0
+	}
+	return resp.StatusCode
+}
+
+func TestLargeHeader(t *testing.T) {
+	n := newNode(t)
+	n.sites("s", "a.test:80,http")
+	n.task("s", "t", says("s"))
+	n.want("200 s /", "http://a.test/", "Cookie", strings.Repeat("x", 60<<10))
+	c := n.raw(1, "GET / HTTP/1.1\r\nHost: a.test\r\nCookie: "+strings.Repeat("x", 80<<10)+"\r\n\r\n")
+	if got := status(c); got != http.StatusRequestHeaderFieldsTooLarge {
+		t.Errorf("got %d", got)
+	}
+}
+
+func TestSlowHeader(t *testing.T) {
+	n := newNode(t, func(l *limits) { l.header, l.idle = brief, brief })
+	silent, err := net.Dial("tcp", n.https)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	for _, c := range []net.Conn{silent, n.raw(1, ""), n.raw(1, "GET / HTTP/1.1\r\nHost:"), n.raw(1, get)} {
+		untilClosed(t, c)
+	}
+}
+
+func TestStalledBody(t *testing.T) {
+	n := newNode(t, func(l *limits) { l.stall = brief })
+	n.sites("s", "a.test:80,http")
+	n.task("s", "t", says("s"))
+	for _, host := range []string{"a.test", "unknown.test"} {
+		untilClosed(t, n.raw(1, "POST / HTTP/1.1\r\nHost: "+host+"\r\nContent-Length: 9\r\n\r\nx"))
+	}
+	n.client = n.newClient(true)
+	body, w := io.Pipe()
+	defer w.Close()
+	n.do("POST", "https://a.test/", body)
+	eventually(t, "no request is left", func() bool { return n.clients.requests.Load() == 0 })
+	if c := n.Counts(); len(c) != 1 || c[0].Requests() != 2 || c[0].Errors != 0 {
+		t.Errorf("the client's fault counts as %+v", c)
+	}
+}
+
+// TestStalledReader: a client that takes nothing of a response loses it, also if it only withholds the window of
+// HTTP/2.
+func TestStalledReader(t *testing.T) {
+	n := newNode(t, func(l *limits) { l.stall = brief })
+	n.sites("s", "a.test:80,http")
+	ended := make(chan struct{})
+	n.task("s", "t", func(w http.ResponseWriter, _ *http.Request) {
+		for chunk, err := make([]byte, 64<<10), error(nil); err == nil; {
+			_, err = w.Write(chunk)
+		}
+		ended <- struct{}{}
+	})
+	n.raw(1, get)
+	openStreams(t, n, 1)
+	for range 2 {
+		select {
+		case <-ended:
+		case <-time.After(patience):
+			t.Fatal("the response goes on")
+		}
+	}
+}
+
+// TestPauseIsNoStall: a task may take longer than a client may.
+func TestPauseIsNoStall(t *testing.T) {
+	const stall = time.Second
+	n := newNode(t, func(l *limits) { l.stall = stall })
+	n.sites("s", "a.test:80")
+	n.task("s", "t", func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(w, r.Body)
+		http.NewResponseController(w).Flush()
+		<-time.After(2 * stall)
+		io.WriteString(w, " end")
+	})
+	answers := make(chan string)
+	for _, h2 := range []bool{false, true} {
+		other := &node{client: n.newClient(h2)}
+		go func() { answers <- other.do("POST", "https://a.test/", strings.NewReader("begin")) }()
+	}
+	for range 2 {
+		if got := <-answers; got != "200 begin end" {
+			t.Error(got)
+		}
+	}
+}
+
+// openStreams opens streams of HTTP/2 whatever the Server's settings say.
+func openStreams(t *testing.T, n *node, count int) *http2.Framer {
+	c, err := tls.Dial("tcp", n.https, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.NetConn().Close() })
+	c.SetDeadline(time.Now().Add(patience))
+	io.WriteString(c, http2.ClientPreface)
+	f := http2.NewFramer(c, c)
+	f.WriteSettings()
+	var block strings.Builder
+	for _, h := range [][2]string{{":method", "GET"}, {":scheme", "https"}, {":authority", "a.test"}, {":path", "/"}} {
+		hpack.NewEncoder(&block).WriteField(hpack.HeaderField{Name: h[0], Value: h[1], Sensitive: true})
+	}
+	for i := range uint32(count) {
+		f.WriteHeaders(http2.HeadersFrameParam{
+			StreamID: 2*i + 1, BlockFragment: []byte(block.String()), EndStream: true, EndHeaders: true,
+		})
+	}
+	return f
+}
+
+func hangs(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
+
+func TestStreamLimit(t *testing.T) {
+	n := newNode(t)
+	n.sites("s", "a.test:80")
+	n.task("s", "t", hangs)
+	for f := openStreams(t, n, defaultLimits.streams+1); ; {
+		frame, err := f.ReadFrame()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if reset, ok := frame.(*http2.RSTStreamFrame); ok {
+			if want := uint32(2*defaultLimits.streams + 1); reset.StreamID != want {
+				t.Errorf("stream %d is refused, want %d", reset.StreamID, want)
+			}
+			return
+		}
+	}
+}
+
+func TestRequestLimit(t *testing.T) {
+	n := newNode(t, func(l *limits) { l.perClient = 4 })
+	n.sites("s", "a.test:80,http")
+	n.task("s", "t", hangs)
+	openStreams(t, n, 4)
+	eventually(t, "four requests", func() bool { return n.clients.requests.Load() == 4 })
+	n.want("429 429 Too Many Requests", "http://a.test/")
+	if got := status(n.raw(2, "GET / HTTP/1.1\r\nHost: unknown.test\r\n\r\n")); got != http.StatusNotFound {
+		t.Errorf("another client gets %d", got)
+	}
+}
+
+// TestConnectionLimits: one address gets only its share. Silent connections make room, those with requests stay.
+func TestConnectionLimits(t *testing.T) {
+	n := newNode(t, func(l *limits) { l.all, l.perClient, l.header = 4, 2, time.Hour })
+	n.sites("s", "a.test:80,http")
+	n.task("s", "t", hangs)
+	has := func(conns int, requests int64) {
+		t.Helper()
+		eventually(t, "the connections are counted", func() bool {
+			return n.Connections() == conns && n.clients.requests.Load() == requests
+		})
+	}
+	n.raw(1, get)
+	n.raw(1, get)
+	has(2, 2)
+	untilClosed(t, n.raw(1, ""))
+	n.raw(2, get)
+	silent := n.raw(2, "")
+	has(4, 3)
+	n.raw(3, get)
+	untilClosed(t, silent)
+	has(4, 4)
+	untilClosed(t, n.raw(4, ""))
+	has(4, 4)
+}

@@ -1,0 +1,113 @@
+package web
+
+import (
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// TestBalancing: the requests of one connection go to all serving tasks in turn, each over one connection.
+func TestBalancing(t *testing.T) {
+	n := newNode(t)
+	n.sites("s", "a.test:80")
+	for _, id := range []string{"a", "b", "c", "starts"} {
+		n.task("s", id, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, id+r.RemoteAddr) })
+	}
+	n.set("starts", state.EndpointUp)
+	spread := func(tasks, each int) {
+		t.Helper()
+		got := map[string]int{}
+		for range tasks * each {
+			got[n.do("GET", "https://a.test/", nil)[:5]]++
+		}
+		for answer, count := range got {
+			if len(got) != tasks || count != each {
+				t.Fatalf("%q has %d of %v", answer, count, got)
+			}
+		}
+	}
+	open := func(id string) (count int) {
+		for _, task := range n.routes.Load().tasks {
+			if task.id == id {
+				task.mu.Lock()
+				count = len(task.conns)
+				task.mu.Unlock()
+			}
+		}
+		return count
+	}
+	spread(3, 10)
+	if open("a") == 0 || open("a") > 5 {
+		t.Errorf("ten requests have left %d connections", open("a"))
+	}
+	n.set("a", state.EndpointDraining)
+	spread(2, 10)
+	eventually(t, "the draining task has no connections", func() bool { return open("a") == 0 })
+}
+
+func TestRetries(t *testing.T) {
+	t.Run("a request that no task has got goes to the next, with its body", func(t *testing.T) {
+		n := newNode(t)
+		n.sites("s", "a.test:80")
+		n.task("s", "refuses", nil)
+		n.task("s", "works", says("works"))
+		for range 4 {
+			if got := n.do("POST", "https://a.test/", strings.NewReader("body")); got != "200 works / body" {
+				t.Error(got)
+			}
+		}
+	})
+	for method, want := range map[string]int32{"GET": 1 + maxResends, "POST": 1, "DELETE": 1} {
+		t.Run("tasks that get "+method+" and do not answer", func(t *testing.T) {
+			n := newNode(t)
+			n.sites("s", "a.test:80")
+			var got atomic.Int32
+			for _, id := range strings.Fields("a b c d e") {
+				n.task("s", id, func(http.ResponseWriter, *http.Request) { got.Add(1); panic(http.ErrAbortHandler) })
+			}
+			if answer := n.do(method, "https://a.test/", nil); answer != "502 502 Bad Gateway" || got.Load() != want {
+				t.Errorf("%q after %d tasks, want %d", answer, got.Load(), want)
+			}
+		})
+	}
+	t.Run("a request waits no longer for a task that is gone", func(t *testing.T) {
+		n := newNode(t)
+		n.sites("s", "a.test:80")
+		has, answer := make(chan struct{}), make(chan string)
+		n.task("s", "dead", func(_ http.ResponseWriter, r *http.Request) { close(has); <-r.Context().Done() })
+		go func() { answer <- n.do("GET", "https://a.test/", nil) }()
+		<-has
+		n.task("s", "next", says("next"))
+		n.set("dead", "")
+		if got := <-answer; got != "200 next /" {
+			t.Error(got)
+		}
+	})
+}
+
+// TestRetire: a retired Server answers the next request of each connection, and then has none.
+func TestRetire(t *testing.T) {
+	for _, h2 := range []bool{false, true} {
+		n := newNode(t)
+		n.client = n.newClient(h2)
+		n.sites("s", "a.test:80 plain.test:80,http")
+		n.task("s", "t", says("s"))
+		n.want("200 s /", "http://plain.test/") // it stays idle
+		var clients sync.WaitGroup
+		clients.Go(func() {
+			for range 20 {
+				if got := n.do("POST", "https://a.test/", strings.NewReader("x")); got != "200 s / x" {
+					t.Error(got)
+				}
+			}
+		})
+		n.Retire()
+		clients.Wait()
+		eventually(t, "no connections", func() bool { return n.Connections() == 0 })
+	}
+}

@@ -1,0 +1,237 @@
+package web
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// patience bounds every wait of these tests.
+const patience = 30 * time.Second
+
+// node is a Server with ports on loopback, whose tasks are servers of the test.
+type node struct {
+	*Server
+	t           testing.TB
+	http, https string
+	client      *http.Client
+	cert        tls.Certificate
+
+	mu      sync.Mutex
+	a       state.Assignments
+	tasks   map[netip.Addr]string // where each listens
+	log     bytes.Buffer
+	passing bool
+}
+
+func newNode(t testing.TB, change ...func(*limits)) *node {
+	n := &node{t: t, tasks: map[netip.Addr]string{}}
+	n.a = state.Assignments{Services: map[string]state.AssignedService{}, Endpoints: map[string]state.Endpoint{}}
+	sample := httptest.NewTLSServer(nil)
+	n.cert = sample.TLS.Certificates[0]
+	sample.Close()
+	n.Server = New(Config{
+		NodeID: "self", Dial: n.dial, Keys: n, Logger: slog.New(slog.NewTextHandler(n, nil)),
+		Reachable: func(netip.Addr) bool { return true },
+	})
+	for _, f := range change {
+		f(&n.limits)
+	}
+	n.http, n.https = n.listen(n.AcceptHTTP), n.listen(n.AcceptHTTPS)
+	n.client = n.newClient(false)
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan error)
+	go func() { done <- n.Run(ctx) }()
+	t.Cleanup(func() {
+		cancel()
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	})
+	return n
+}
+
+func (n *node) listen(accept func(net.Conn)) string {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	n.t.Cleanup(func() { ln.Close() })
+	go func() {
+		for c, err := ln.Accept(); err == nil; c, err = ln.Accept() {
+			go accept(c)
+		}
+	}()
+	return ln.Addr().String()
+}
+
+// newClient returns a client that reaches the node under every name, and follows no redirect.
+func (n *node) newClient(h2 bool) *http.Client {
+	secure := &tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true}}
+	if h2 {
+		secure.Config.NextProtos = []string{"h2"}
+	}
+	transport := &http.Transport{
+		ForceAttemptHTTP2: h2, MaxIdleConnsPerHost: 100,
+		DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("tcp", n.http) },
+		DialTLSContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return secure.DialContext(ctx, "tcp", n.https)
+		},
+	}
+	n.t.Cleanup(transport.CloseIdleConnections)
+	return &http.Client{Transport: transport, Timeout: patience,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+}
+
+func (n *node) dial(_ context.Context, _ netip.Addr, task netip.AddrPort) (net.Conn, error) {
+	n.mu.Lock()
+	at := n.tasks[task.Addr()]
+	n.mu.Unlock()
+	if at == "" {
+		return nil, errors.New("connection refused")
+	}
+	return net.Dial("tcp", at)
+}
+
+func (n *node) Certificate(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &n.cert, nil }
+
+func (n *node) Token(host, token string) (string, bool) { return host + " " + token, token == "known" }
+
+func (n *node) PassOn(c net.Conn) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.passing {
+		io.WriteString(c, "passed on")
+	}
+	return n.passing
+}
+
+// Write takes the log.
+func (n *node) Write(b []byte) (int, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.log.Write(b)
+}
+
+// sites gives a service sites.
+func (n *node) sites(service, label string, change ...func(*state.AssignedWeb)) {
+	sites, err := state.ParseSites(label)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	web := &state.AssignedWeb{Sites: sites, Settings: state.WebSettings{HTTPPort: 8080, HTTPSPort: 8443}}
+	for _, f := range change {
+		f(web)
+	}
+	n.a.Services[service] = state.AssignedService{ID: service, Web: web}
+	n.Assign(n.a)
+}
+
+// task adds a serving task. Without a handler it refuses connections.
+func (n *node) task(service, id string, handler http.HandlerFunc) *httptest.Server {
+	s := httptest.NewUnstartedServer(handler)
+	s.Config.Protocols = new(http.Protocols)
+	s.Config.Protocols.SetHTTP1(true)
+	s.Config.Protocols.SetUnencryptedHTTP2(true)
+	s.Start()
+	n.t.Cleanup(func() { s.CloseClientConnections(); s.Close() })
+	n.mu.Lock()
+	addr := netip.AddrFrom4([4]byte{10, 0, 0, byte(1 + len(n.tasks))})
+	if n.tasks[addr] = ""; handler != nil {
+		n.tasks[addr] = s.Listener.Addr().String()
+	}
+	n.mu.Unlock()
+	n.a.Endpoints[id] = state.Endpoint{TaskID: id, ServiceID: service, NodeID: "self", WebAddr: addr}
+	n.set(id, state.EndpointServing)
+	return s
+}
+
+// set changes the state of a task; "" removes it.
+func (n *node) set(id string, to state.EndpointState) {
+	e := n.a.Endpoints[id]
+	e.State = to
+	if n.a.Endpoints[id] = e; to == "" {
+		delete(n.a.Endpoints, id)
+	}
+	n.Assign(n.a)
+}
+
+// do sends a request with headers (name, value, …), and returns "STATUS BODY", or "STATUS LOCATION".
+func (n *node) do(method, url string, body io.Reader, headers ...string) string {
+	req, err := http.NewRequest(method, url, body)
+	if err != nil {
+		return err.Error()
+	}
+	for i := 0; i < len(headers); i += 2 {
+		req.Header[headers[i]] = append(req.Header[headers[i]], headers[i+1])
+	}
+	resp, err := n.client.Do(req)
+	if err != nil {
+		return err.Error()
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		return err.Error()
+	}
+	if to := resp.Header.Get("Location"); to != "" {
+		text = []byte(to)
+	}
+	return fmt.Sprint(resp.StatusCode, " ", strings.TrimSpace(string(text)))
+}
+
+func (n *node) want(want, url string, headers ...string) {
+	n.t.Helper()
+	if got := n.do("GET", url, nil, headers...); got != want {
+		n.t.Errorf("%s %q: got %q, want %q", url, headers, got, want)
+	}
+}
+
+// raw connects to the HTTP port from an address of loopback, and sends a text.
+func (n *node) raw(from byte, text string) net.Conn {
+	n.t.Helper()
+	c, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, from)}}).Dial("tcp", n.http)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	n.t.Cleanup(func() { c.Close() })
+	c.SetDeadline(time.Now().Add(patience))
+	io.WriteString(c, text)
+	return c
+}
+
+func says(name string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		fmt.Fprintf(w, "%s %s %s", name, r.RequestURI, body)
+	}
+}
+
+func eventually(t testing.TB, what string, check func() bool) {
+	t.Helper()
+	tick := time.NewTicker(5 * time.Millisecond)
+	defer tick.Stop()
+	for end := time.Now().Add(patience); !check(); <-tick.C {
+		if time.Now().After(end) {
+			t.Fatalf("never: %s", what)
+		}
+	}
+}
