@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/agent/internal/facts"
 	"github.com/meshswarm/meshswarm/agent/internal/orphans"
+	"github.com/meshswarm/meshswarm/agent/internal/webcert"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/agent/stats"
@@ -60,6 +61,7 @@ type membership struct {
 	client       *rpc.Client
 	renewer      *dispatch.Renewer
 	plane        *dataplane.Plane
+	siteKeys     *webcert.Keyring
 	images       *image.Exchange
 	secondCopies *image.SecondCopies
 	executor     *docker.Executor
@@ -199,6 +201,7 @@ func (m *membership) buildSession() (err error) {
 // setConnected records the address of the session's leader; empty: there is no session. What has ended a session, or
 // allows one again, may have done the same to the connections to relays.
 func (m *membership) setConnected(addr string) {
+	m.siteKeys.SetLeader(addr)
 	if m.connected.Swap(addr != "") != (addr != "") {
 		m.plane.Relays.Check()
 	}

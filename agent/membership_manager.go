@@ -48,6 +48,7 @@ func (m *membership) newManager(r prometheus.Registerer) (manager.Instance, erro
 		NewSwarm:        m.member.newSwarm,
 		Joined:          m.member.setJoined,
 		DialPeer:        m.plane.Stack.DialPeer,
+		DialACME:        m.dialer.proxy.DialContext,
 		ExternalCA:      cfssl.New(m.identity.get, s.Logger),
 		SecretDriver:    secretdriver.New(m.engine, s.Path(datadir.Plugins)).Secret,
 		ClusterVolumes:  m.clusterVolumes,

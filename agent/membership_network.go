@@ -13,13 +13,15 @@ import (
 
 // buildNetwork constructs the data plane, and what finds managers through it.
 func (m *membership) buildNetwork() (err error) {
+	m.siteKeys = newKeyring(m)
 	m.plane, err = dataplane.New(dataplane.Config{
 		Settings:       m.settings,
 		NodeID:         m.member.identity.NodeID(),
 		Seal:           m.seal,
 		Sockets:        m.sockets,
 		Relays:         relay.ClientConfig{Relays: m.relayAddrs, Dial: m.client.DialRelay, Logger: m.settings.Logger},
-		Assigned:       func() { m.orphans.Look() },
+		Assigned:       func() { m.orphans.Look(); m.siteKeys.SetServing(servesHTTPS(m.assignments.Get())) },
+		WebKeys:        m.siteKeys,
 		Tasks:          func(tasks map[string]state.AssignedTask) { m.worker.Assign(tasks) },
 		PortsChanged:   func(errs map[string]string, elsewhere []string) { m.facts.SetPorts(errs, elsewhere) },
 		KeysChanged:    func(present, next string) { m.facts.SetMeshKeys(present, next) },

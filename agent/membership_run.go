@@ -51,6 +51,7 @@ func (m *membership) run(ctx context.Context) (released bool, err error) {
 	run(m.keepSecondCopies)
 	run(m.collectImages)
 	run(m.serveTaskProxy)
+	run(func(ctx context.Context) error { return runKeyring(ctx, m.siteKeys, m.plane) })
 	run(m.executor.Run)
 	run(m.clusterVolumes.Run)
 	run(m.worker.Run)

@@ -9,7 +9,8 @@ import (
 	"sync"
 )
 
-// maxListenConns limits the connections of all other nodes together at a port of ListenPeers.
+// maxListenConns limits the connections of all other nodes together at a port of ListenPeers, unless two of them
+// may have more.
 const maxListenConns = 1024
 
 // ListenPeers returns a listener for connections that other nodes make with DialPeer to a port of this node's mesh
@@ -25,7 +26,7 @@ func (n *Netstack) ListenPeers(port uint16, perNode int) (net.Listener, error) {
 		port:  port,
 		conns: make(chan net.Conn),
 		done:  make(chan struct{}),
-		limit: newConnLimit(perNode, maxListenConns),
+		limit: newConnLimit(perNode, max(2*perNode, maxListenConns)),
 	}
 	if err := n.proxy.addListener(l); err != nil {
 		return nil, err

@@ -65,6 +65,8 @@ const (
 		Rebalance{Requested Tasks} Tasks{ID Slot NodeID Node State DesiredState Crashes Reason:t Next}
 		Nodes{ID Hostname Order Fits Filters{Filter OK Detail:t} Failures ServiceTasks Tasks HeldUntil Volumes}`
 
+	siteFields = `Route Host URL ServiceID Service Port Redirect Source Issuer Expires State Problem:t Retry ClosedOn`
+
 	tcpFields   = ` Connections Refusals Retransmissions RTT `
 	usageFields = ` CPU Memory DiskRead DiskWrite BytesIn BytesOut` + tcpFields
 	nodeStats   = `ID Reporting CPU Cores Memory MemoryTotal DiskFree ClockAhead EngineError:t Ways{*}
@@ -75,6 +77,7 @@ const (
 		Sites{Route ServiceID URL Requests Errors Latency} ClosedWebPorts{NodeID Port Error:t Privileged}
 		Overlaps{Network Ingress Subnet Node Route Hidden}
 		Traffic{From To Sent Received` + tcpFields + `}
+		TroubledSites{` + siteFields + `}
 		LoneImages{Image NodeID Error:t}`
 	historyFields = ` Tasks{ID NodeID Slot` + usageFields + `} History{Times Restarts` + usageFields + `}`
 
@@ -128,6 +131,9 @@ var rules = sync.OnceValue(func() map[string]*Rule {
 		"GET /meshswarm/stats":                 object(statsFields, ""),
 		"GET /meshswarm/stats/services/{id}":   object(`Now{ID Restarts`+usageFields+`}`+historyFields, ""),
 		"GET /meshswarm/stats/nodes/{id}":      object(`Now{`+nodeStats+`}`+historyFields, ""),
+
+		"GET /meshswarm/sites":           object(siteFields, ""),
+		"GET /meshswarm/sites/authority": object("Cert", ""),
 
 		"GET /services/{id}/logs": logs,
 		"GET /tasks/{id}/logs":    logs,

@@ -65,6 +65,8 @@ var accessTable = []accessRow{
 	{"viewer", "GET /meshswarm/volumes", `"Node":"node2"`, false},
 	{"viewer", "GET /meshswarm/machine", `"Hostname":"node1"`, true},
 	{"viewer", "GET /meshswarm/index", "", false},
+	{"viewer", "GET /meshswarm/sites", `"Problem":"the CA refuses ` + access.Hidden, true},
+	{"viewer", "GET /meshswarm/sites/authority", `"Cert":"PEM"`, false},
 	{"viewer", "GET /meshswarm/access/self", `"Role":"viewer"`, false},
 	{"viewer", "GET /meshswarm/services/web/explain", `"Filter":"constraints"`, true},
 	{"viewer", "GET /meshswarm/stats", "", false},
@@ -95,7 +97,7 @@ GET /containers/json  POST /containers/create  GET /containers/c0ffee/json  GET 
 POST /containers/c0ffee/start  POST /containers/c0ffee/restart  GET /distribution/nginx/json
 POST /meshswarm/down  GET /meshswarm/peers  GET /meshswarm/authority  GET /meshswarm/engine  POST /meshswarm/backup
 POST /meshswarm/dry-run  GET /meshswarm/state  POST /meshswarm/services/web/rebalance
-POST /meshswarm/ingress/move
+POST /meshswarm/ingress/move  POST /meshswarm/sites/shop.test/retry
 GET /meshswarm/nodes/self/log  GET /meshswarm/nodes/self/audit  POST /meshswarm/nodes/self/upgrade
 GET /meshswarm/nodes/self/program  PUT /meshswarm/nodes/self/program  DELETE /meshswarm/nodes/self/program
 POST /meshswarm/volumes/create  POST /meshswarm/volumes/prune  DELETE /meshswarm/volumes/data
@@ -187,8 +189,15 @@ func viewerSwarm(t *testing.T, asked *atomic.Int32) (*Server, map[string]person)
 	}))
 	service := fc.store.View().Service(id).Clone()
 	service.PreviousSpec = new(spec(hidden))
+	service.Spec.Labels[state.LabelWeb] = "shop.test:80"
 	service.UpdateStatus = &swarm.UpdateStatus{State: swarm.UpdateStatePaused, Message: hidden}
 	fc.change(t, service)
+	cluster := fc.store.View().Cluster().Clone()
+	cluster.SiteAuthority = &state.SiteAuthority{Cert: []byte("PEM"), Key: []byte(hidden)}
+	fc.change(t, cluster)
+	fc.apply(t, state.Op{Action: state.Create, Object: &state.Certificate{
+		Host: "shop.test", PrivateKey: []byte(hidden), Failure: &state.Failure{Text: "the CA refuses: " + hidden},
+	}})
 	node := fc.store.View().Node(testNode).Clone()
 	node.Spec.Labels, node.Description.Engine.Labels, node.Status.Message = team, team, hidden
 	fc.change(t, node)

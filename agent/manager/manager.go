@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/discovery"
 	"github.com/meshswarm/meshswarm/agent/dispatch"
+	"github.com/meshswarm/meshswarm/agent/internal/webcert"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/mesh/relay"
 	"github.com/meshswarm/meshswarm/raft"
@@ -48,6 +49,8 @@ type Config struct {
 	Joined func() error
 	// DialPeer connects to a node's mesh address.
 	DialPeer func(ctx context.Context, to netip.AddrPort) (net.Conn, error)
+	// DialACME connects to the CA of sites.
+	DialACME func(ctx context.Context, network, addr string) (net.Conn, error)
 	// ExternalCA is called if the managers do not have the CA's key.
 	ExternalCA ExternalCA
 	// SecretDriver reads the values of secrets that a plugin has.
@@ -81,6 +84,7 @@ type Manager struct {
 	dispatcher *dispatch.Dispatcher
 	leader     *sched.Leader
 	announcer  *discovery.Announcer
+	sites      *webcert.Leader
 	cluster    *Cluster
 }
 
@@ -155,6 +159,12 @@ func (m *Manager) buildLeader() (err error) {
 	}); err != nil {
 		return err
 	}
+	m.sites = webcert.NewLeader(webcert.LeaderConfig{
+		Store:   m.store,
+		Propose: m.raft.Propose,
+		Dial:    m.DialACME,
+		Logger:  m.Logger,
+	})
 	m.announcer = &discovery.Announcer{
 		NodeID:     m.NodeID,
 		Store:      m.store,
@@ -180,6 +190,7 @@ func (m *Manager) buildRoutes() error {
 		return err
 	}
 	joiner.Register(m.server)
+	m.server.Handle(rpc.PathSiteKeys, m.sites)
 	m.cluster.routes(m.server, m.Forwarded)
 	return nil
 }
@@ -270,6 +281,7 @@ func (m *Manager) leadTerm(ctx context.Context, _ uint64) error {
 		m.cluster.keepRoles,
 		m.cluster.keepLevel,
 		m.announcer.Run,
+		m.sites.Run,
 		func(ctx context.Context) error {
 			return m.ClusterVolumes.Lead(ctx, m.store, m.raft.Propose, m.cluster.releaseVolume)
 		},

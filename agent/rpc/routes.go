@@ -26,6 +26,7 @@ const (
 	PathDisconnect  = "/v1/disconnect"
 	PathWithdraw    = "/v1/withdraw"
 	PathRemoved     = "/v1/removed"
+	PathSiteKeys    = "/v1/site-keys"
 	PathQuorum      = "/v1/quorum"
 	PathLeader      = "/v1/quorum/leader"
 	PathQuorumLeave = "/v1/quorum/leave"
@@ -77,6 +78,9 @@ var routes = []Route{
 	{"POST", PathRemoved, AccessMember, "which nodes were removed: the caller stops containers that they left"},
 	{"POST", PathLeader, AccessManager, "who leads: before a manager continues alone or gives up a damaged store"},
 	{"POST", PathQuorumLeave, AccessManager, "the caller leaves raft"},
+
+	// webcert.Leader, on the leader.
+	{"POST", PathSiteKeys, AccessMember, "the challenges of sites; their keys only if the store makes it a holder"},
 
 	// manager.Cluster, on every manager. One that has just started must accept the others before it has a list of them.
 	{"POST", PathQuorum, AccessRaft, "the caller joins raft, or has moved to another address"},

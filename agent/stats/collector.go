@@ -181,6 +181,7 @@ func (c *Collector) record(last, s *snapshot) {
 func (c *Collector) Stats() ownapi.Stats {
 	stats, l := c.snapshot().stats(), c.listener.Load()
 	stats.MetricsAddr, stats.MetricsError = l.addr, l.problem
+	stats.TroubledSites = c.troubledSites()
 	return stats
 }
 

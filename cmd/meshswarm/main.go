@@ -30,6 +30,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/swarm"
 	"github.com/meshswarm/meshswarm/cmd/internal/upgrade"
 	"github.com/meshswarm/meshswarm/cmd/internal/volume"
+	"github.com/meshswarm/meshswarm/cmd/internal/web"
 
 	// They run the processes beside and in containers before the other packages are initialized: the shims of the
 	// built-in engine, gVisor's, those that copy files, and the command "sandbox". The node's parent is one, too.
@@ -77,7 +78,7 @@ func commands(runs local.NodeFunc) func(*command.Program) []*cli.Command {
 			stack.DeployCommand(p, "deploy"), status.Command(p), service.PsAllCommand(p), dashboard.Command(p),
 			access.Command(p), service.LogsCommand(p), service.ExecCommand(p), service.ScaleCommand(p),
 			stack.Command(p), service.Command(p), node.Command(p), network.Command(p), volume.Command(p),
-			image.Command(p), image.LoginCommand(p), image.LogoutCommand(p),
+			web.Command(p), image.Command(p), image.LoginCommand(p), image.LogoutCommand(p),
 			secret.Command(p, &secret.Secrets), secret.Command(p, &secret.Configs),
 			lab.Command(p), doctor.Command(p), doctor.SupportBundleCommand(p), p.VersionCommand(parent.Protocol),
 			completion.Command(p), manual.Command(p), local.BootCommand(p), upgrade.Command(p),

@@ -80,12 +80,13 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, overlapProblems(stats)...)
 	found = append(found, refusalProblems(services, stats.Traffic)...)
 	found = append(found, imageProblems(nodes, stats)...)
+	found = append(found, certificateProblems(stats.TroubledSites, now)...)
 	found = append(found, clockProblems(nodes, stats.Nodes)...)
 	for i := range found {
 		p := &found[i]
 		p.Name, p.Text, p.Command = OneLine(p.Name), OneLine(p.Text), OneLine(p.Command)
 	}
-	severities, kinds := []string{Error, Warning, Info}, []string{KindSwarm, KindNode, KindService}
+	severities, kinds := []string{Error, Warning, Info}, []string{KindSwarm, KindNode, KindService, KindSite}
 	slices.SortStableFunc(found, func(a, b Problem) int {
 		return cmp.Or(
 			slices.Index(severities, a.Severity)-slices.Index(severities, b.Severity),

@@ -37,13 +37,14 @@ agent:           agent/api agent/cfssl agent/csi agent/discovery agent/dispatch 
                  agent/secretdriver agent/stats agent/task mesh mesh/relay netstack raft raft/state sched secrets
                  agent/access agent/config agent/internal/datadir agent/internal/dataplane agent/internal/facts
                  agent/internal/host agent/internal/orphans internal/ownapi agent/internal/control
-                 agent/internal/listen agent/internal/validate agent/specs
+                 agent/internal/listen agent/internal/validate agent/internal/webcert agent/specs
 agent/config:    agent/engine agent/internal/datadir agent/internal/host agent/manager agent/parent agent/rpc
                  agent/sandbox raft/state secrets
 agent/internal/datadir: raft raft/state secrets
 agent/internal/dataplane: agent/config agent/docker agent/handover agent/internal/datadir agent/internal/host
                  agent/internal/web agent/manager agent/sandbox mesh mesh/relay netstack raft/state secrets
 agent/internal/web: internal/ownapi raft/state
+agent/internal/webcert: agent/internal/datadir agent/rpc raft/state
 agent/internal/facts: agent/config agent/dispatch agent/internal/host raft/state
 agent/internal/host: raft/state
 agent/internal/orphans: agent/dispatch agent/docker agent/task raft/state
@@ -51,7 +52,8 @@ agent/access:    raft/state
 agent/api:       agent/access agent/handover agent/internal/apierr agent/internal/control agent/internal/listen
                  agent/internal/validate internal/ownapi raft/state sched
 agent/internal/apierr:
-agent/internal/control: agent/access agent/internal/apierr agent/internal/validate internal/ownapi raft/state sched
+agent/internal/control: agent/access agent/internal/apierr agent/internal/webcert
+                 agent/internal/validate internal/ownapi raft/state sched
 agent/internal/listen: agent/handover
 agent/internal/validate: agent/internal/apierr raft/state sched
 agent/cfssl:     raft/state secrets
@@ -66,7 +68,7 @@ agent/image:
 agent/parent:    agent/handover agent/sandbox
 agent/program:
 agent/manager:   agent/internal/control agent/discovery agent/dispatch agent/rpc mesh/relay raft raft/state sched
-                 sched/assign secrets
+                 agent/internal/webcert sched/assign secrets
 agent/rpc:       mesh/relay raft/state secrets
 agent/sandbox:
 agent/secretdriver: raft/state

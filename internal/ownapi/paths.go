@@ -45,6 +45,10 @@ const (
 	PathCreateVolume = "/meshswarm/volumes/create"
 	PathPruneVolumes = "/meshswarm/volumes/prune"
 
+	PathSites         = "/meshswarm/sites"
+	PathSiteAuthority = "/meshswarm/sites/authority"
+	PathRetrySite     = "/meshswarm/sites/{name}/retry"
+
 	PathSelf      = access.PathSelf
 	PathPeople    = access.PathList
 	PathPerson    = access.PathList + "/{name}"

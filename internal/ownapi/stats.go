@@ -33,6 +33,8 @@ type Stats struct {
 	Webhooks []Webhook `json:"Webhooks,omitempty"`
 	// LoneImages is absent unless images of services lack their second copy.
 	LoneImages []LoneImage `json:"LoneImages,omitempty"`
+	// TroubledSites has a site of each host whose certificate is not ready.
+	TroubledSites []Site `json:"TroubledSites,omitempty"`
 }
 
 // LoneImage is an image of a service that only one node has, and no registry.

@@ -28,6 +28,8 @@ type Certificate struct {
 	Source   string    `json:"Source,omitempty"`
 	Issuer   string    `json:"Issuer,omitempty"`
 	NotAfter time.Time `json:"NotAfter,omitzero"`
+	// Secrets has the IDs of the secrets that the leader has read last for the host; "" unless a site names any.
+	Secrets string `json:"Secrets,omitempty"`
 	// RenewAt is when the next one is due. CheckAt is when the CA is asked again for its renewal window.
 	RenewAt time.Time `json:"RenewAt,omitzero"`
 	CheckAt time.Time `json:"CheckAt,omitzero"`
@@ -53,8 +55,7 @@ type Order struct {
 	URL     string `json:"URL"`
 	// Key is the key of the certificate to come, PEM.
 	Key []byte `json:"Key"`
-	// Token and KeyAuthorization are the challenge that all nodes answer. Both are public.
-	Token            string `json:"Token,omitempty"`
+	// KeyAuthorization is the answer to the order's challenge, which all nodes give. It is public.
 	KeyAuthorization string `json:"KeyAuthorization,omitempty"`
 }
 
@@ -65,11 +66,17 @@ type Failure struct {
 	// Refusals and Outages count the attempts in a row that the CA has refused, or not answered.
 	Refusals int `json:"Refusals,omitempty"`
 	Outages  int `json:"Outages,omitempty"`
-	// RetryAt is the time of the next attempt, unless the settings are no longer those of the digest Settings.
+	// RetryAt is the time of the next attempt, zero for none. There is one at once if the settings are no longer those
+	// of the digest Settings.
 	RetryAt  time.Time `json:"RetryAt,omitzero"`
 	Settings string    `json:"Settings,omitempty"`
 	// NotBefore is the CA's Retry-After: not even a user's request leads to an attempt before it.
 	NotBefore time.Time `json:"NotBefore,omitzero"`
+}
+
+// Ordered reports whether Chain is from an ACME server.
+func (c *Certificate) Ordered() bool {
+	return c.Source != "" && c.Source != SourceSwarm && c.Source != SourceSecret
 }
 
 // Kind implements Object.

@@ -8,10 +8,12 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/webcert"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -41,6 +43,12 @@ func checkSites(v state.View, s *state.Service, dryRun bool) error {
 		for _, name := range site.Secrets() {
 			if err := checkSiteSecret(v.SecretByName(name), name == site.Auth, dryRun); err != nil {
 				return apierr.Invalid("site %s: secret %s: %w", site.Route(), name, err)
+			}
+		}
+		// A certificate that has expired must not block the service's updates.
+		if !dryRun && !slices.Contains(v.Service(s.ID).Sites(), site) {
+			if err := webcert.CheckOwn(v, site, time.Now()); err != nil {
+				return apierr.Invalid("site %s: its certificate cannot be used: %w", site.Route(), err)
 			}
 		}
 	}

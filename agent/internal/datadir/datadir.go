@@ -30,6 +30,7 @@ const (
 	HTTPProxy   = "proxy"
 	MeshKey     = "mesh.key"
 	MeshTime    = "mesh.time"
+	SiteKeys    = "site-keys"
 
 	FetchedImages = "fetched-images.json" // agent/image's
 )
@@ -84,7 +85,7 @@ func SaveSealed(dir, name string, s Sealer, v any) error {
 func Forget(dir string) error {
 	var errs []error
 	for _, f := range []string{Certs, Raft, Tasks, Node, Assignments, MeshKey, Sandboxes,
-		FetchedImages, HTTPProxy, MeshTime} {
+		FetchedImages, HTTPProxy, MeshTime, SiteKeys} {
 		errs = append(errs, os.RemoveAll(filepath.Join(dir, f)))
 	}
 	for _, f := range raft.SiblingDirs(filepath.Join(dir, Raft)) {

@@ -171,6 +171,12 @@ func (c *conn) finish() {
 	c.client.requests.Add(-1)
 }
 
+// leaving reports whether the client should reconnect, because the agent that passes its stream on is replaced.
+func (c *conn) leaving() bool {
+	passed, ok := c.Conn.(interface{ Leaving() bool })
+	return ok && passed.Leaving()
+}
+
 // Close implements net.Conn.
 func (c *conn) Close() error {
 	c.all.mu.Lock()

@@ -104,7 +104,8 @@ func (e *exchange) WriteHeader(status int) {
 			h["Content-Type"] = nil // or net/http would guess one
 		}
 		// With HTTP/2 this header becomes GOAWAY. With HTTP/1 the rest of a body would precede the next request.
-		if e.server.retired.Load() || e.in.ProtoMajor == 1 && e.body != nil && !e.body.ended.Load() {
+		if e.server.retired.Load() || e.conn.leaving() ||
+			e.in.ProtoMajor == 1 && e.body != nil && !e.body.ended.Load() {
 			h.Set("Connection", "close")
 		}
 	}

@@ -62,7 +62,9 @@ var namesOf = map[string]string{
 }
 
 // filesOf lists the flags whose values are files or folders, besides those with a name like "env-file".
-var filesOf = []string{"api-certs", "ca-cert", "ca-key", "cidfile", "data-dir", "dir", "host", "output", "socket"}
+var filesOf = []string{
+	"acme-ca", "api-certs", "ca-cert", "ca-key", "cidfile", "data-dir", "dir", "host", "output", "socket",
+}
 
 // flagValues returns the possible values of a flag.
 func flagValues(ctx context.Context, p *command.Program, t *cursor) []candidate {
@@ -129,7 +131,7 @@ func names(ctx context.Context, p *command.Program, kind string) (all []candidat
 	defer func() { _ = node.Close() }()
 	list, ok := map[string]func(context.Context, *client.Client) ([]candidate, error){
 		"SERVICE": serviceNames, "NODE": nodeNames, "NETWORK": networkNames, "VOLUME": volumeNames, "STACK": stackNames,
-		"secret": secretNames, "config": configNames,
+		"secret": secretNames, "config": configNames, "HOST": hostNames,
 	}[kind]
 	if !ok {
 		return nil
@@ -139,6 +141,14 @@ func names(ctx context.Context, p *command.Program, kind string) (all []candidat
 	}
 	slices.SortFunc(all, func(a, b candidate) int { return strings.Compare(a.word, b.word) })
 	return slices.Compact(all)
+}
+
+func hostNames(ctx context.Context, node *client.Client) (all []candidate, err error) {
+	list, err := ownapi.New(node).Sites(ctx)
+	for _, s := range list {
+		all = append(all, candidate{word: s.Host})
+	}
+	return all, err
 }
 
 func serviceNames(ctx context.Context, node *client.Client) (all []candidate, err error) {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -180,7 +181,7 @@ func updateCommand(p *command.Program) *cli.Command {
 	var web webFlags
 	return &cli.Command{
 		Name: "update", Usage: "Change the swarm's settings",
-		Flags: append(append(spec.flags(), web.flags()...), flags.Bool(&spec.autolock, "autolock",
+		Flags: append(slices.Concat(acmeFlags(), spec.flags(), web.flags()), flags.Bool(&spec.autolock, "autolock",
 			"Make managers ask for the unlock key at each start; =false ends that"),
 			flags.String(&metrics, "metrics", "Have the managers serve the swarm's metrics for Prometheus at PORT or "+
 				`IP:PORT, path /metrics ("off": nowhere)`)),
@@ -197,6 +198,9 @@ func updateCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			web.change(c, &now.Spec)
+			if err := setACME(c, &now.Spec); err != nil {
+				return err
+			}
 			if c.IsSet("metrics") {
 				setMetrics(&now.Spec, metrics)
 			}

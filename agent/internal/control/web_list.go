@@ -1,0 +1,115 @@
+package control
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// ListSites returns all sites with their certificates, in the order of their routes. It has nothing of any key.
+func ListSites(v state.View, now time.Time) []ownapi.Site {
+	all, settings := []ownapi.Site{}, v.WebSettings()
+	closed := map[bool][]string{true: closedOn(v, settings.HTTPPort), false: closedOn(v, settings.HTTPSPort)}
+	for _, service := range v.Services() {
+		for _, site := range service.Sites() {
+			out := ownapi.Site{
+				Route: site.Route(), Host: site.Host, URL: settings.URL(site), Port: site.Port, Redirect: site.Redirect,
+				ServiceID: service.ID, Service: service.Spec.Name, State: ownapi.SiteReady, ClosedOn: closed[site.HTTP],
+			}
+			if !site.HTTP {
+				describeCertificate(&out, v.Certificate(site.Host), now)
+			}
+			all = append(all, out)
+		}
+	}
+	slices.SortFunc(all, func(a, b ownapi.Site) int { return strings.Compare(a.Route, b.Route) })
+	return all
+}
+
+func closedOn(v state.View, port uint16) (names []string) {
+	for _, n := range v.Nodes() {
+		if n.Answers() && n.PortErrors[fmt.Sprintf("%d/tcp", port)] != "" {
+			names = append(names, n.Name())
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+func describeCertificate(s *ownapi.Site, c *state.Certificate, now time.Time) {
+	if c == nil {
+		s.State = ownapi.SitePending
+		return
+	}
+	s.Source, s.Issuer, s.Expires = c.Source, c.Issuer, c.NotAfter
+	if c.Ordered() {
+		s.Source = "acme"
+	}
+	valid := now.Before(c.NotAfter)
+	switch {
+	case c.Failure != nil:
+		s.Problem, s.Retry = c.Failure.Text, c.Failure.RetryAt
+	case c.Secrets != "" && now.After(c.RenewAt):
+		s.Problem = "it is from a secret: rotate that"
+	case !valid:
+		s.State = ownapi.SitePending
+		return
+	default:
+		return
+	}
+	if s.State = ownapi.SiteFailed; valid {
+		s.State = ownapi.SiteAtRisk
+	}
+}
+
+func (r request) listSites() (any, error) { return ListSites(r.view, r.Now()), nil }
+
+func (r request) siteAuthority() (any, error) {
+	if c := r.view.Cluster(); c != nil && c.SiteAuthority != nil {
+		return ownapi.SiteAuthority{Cert: string(c.SiteAuthority.Cert)}, nil
+	}
+	return nil, apierr.NotFound("the swarm has no authority for sites yet: it makes one for the first site whose name " +
+		"ends in .internal, .test, .localhost or .home.arpa")
+}
+
+func (r request) retryCertificate() (any, error) {
+	return nil, r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+		c := v.Certificate(strings.ToLower(r.object))
+		switch {
+		case c == nil || !c.Unused.IsZero():
+			return nil, apierr.NotFound("no site with HTTPS has the host name %q: see `meshswarm web ls`", r.object)
+		case c.Failure == nil:
+			return nil, apierr.Conflict("no attempt for %s has failed", c.Host)
+		case c.Failure.RetryAt.IsZero():
+			return nil, apierr.Conflict("another attempt for %s would change nothing: %s", c.Host, c.Failure.Text)
+		case c.Failure.NotBefore.After(r.Now()):
+			return nil, apierr.Conflict("the CA has asked for no attempt before %s",
+				c.Failure.NotBefore.UTC().Format(time.RFC3339))
+		}
+		c = c.Clone()
+		c.Failure.RetryAt = r.Now()
+		return []state.Op{updateOp(c, false)}, nil
+	})
+}
+
+// checkACME refuses changed settings for ACME that cannot work.
+func checkACME(v state.View, labels map[string]string) error {
+	was, _ := state.ParseACMESettings(v.Cluster().Spec.Labels)
+	switch is, err := state.ParseACMESettings(labels); {
+	case is == was && err == nil:
+	case err != nil:
+		return apierr.Invalid("%w", err)
+	case v.Level() < state.WebLevel:
+		return apierr.Unavailable("certificates need meshswarm 0.3 on all nodes: see `meshswarm upgrade`")
+	case is.BindingSecret != was.BindingSecret && is.BindingSecret != "" && v.SecretByName(is.BindingSecret) == nil:
+		// The text may be the key itself, by mistake.
+		return apierr.Invalid("the secret of the account binding does not exist: put the binding's key into one " +
+			"with `meshswarm secret create`, and write KEY-ID:SECRET")
+	}
+	return nil
+}

@@ -1,0 +1,103 @@
+package webcert
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/mholt/acmez/v3/acme"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// refusalPauses follow the refusals in a row; the last one repeats. The first is short, because the other type of
+// challenge comes next. Let's Encrypt allows five failed validations an hour: these leave one for `web retry`.
+var refusalPauses = []time.Duration{2 * time.Second, 5 * time.Minute, 20 * time.Minute, time.Hour, 2 * time.Hour,
+	6 * time.Hour}
+
+const (
+	// outagePause doubles with each attempt that the CA does not answer, up to maxOutagePause.
+	outagePause    = 2 * time.Second
+	maxOutagePause = 30 * time.Minute
+	// maxWords limits what is kept of the CA's answer.
+	maxWords = 500
+)
+
+// refusal is the text of a failure that another attempt soon after would repeat.
+type refusal string
+
+func (r refusal) Error() string { return string(r) }
+
+// refused reports whether the CA's last answer was about the request, and not about the CA's load or health.
+func (a *attempt) refused() bool {
+	return a.transport.status/100 == 4 && a.transport.status != http.StatusTooManyRequests
+}
+
+// fail stores why the attempt has failed, and when the next one is.
+func (a *attempt) fail(ctx context.Context, cause error) error {
+	problem, _ := errors.AsType[acme.Problem](cause)
+	if problem.Type == acme.ProblemTypeAccountDoesNotExist {
+		if err := a.forgetAccount(ctx); err != nil {
+			return err
+		}
+	}
+	a.Logger.Warn("no certificate", "host", a.host, "err", state.Clip(cause.Error(), 2*maxWords))
+	return a.change(ctx, func(c *state.Certificate) { a.record(c, cause, time.Now()) })
+}
+
+func (a *attempt) record(c *state.Certificate, cause error, now time.Time) {
+	f := cmp.Or(c.Failure, &state.Failure{})
+	c.Failure, f.Settings, f.NotBefore = f, a.settings.digest, a.transport.retryAfter
+	problem, isProblem := errors.AsType[acme.Problem](cause)
+	own, isOwn := errors.AsType[refusal](cause)
+	_, validated := problem.Resource.(acme.Authorization)
+	words := cmp.Or(problem.Detail, cause.Error())
+	for _, sub := range problem.Subproblems {
+		words += "; " + sub.Detail
+	}
+	words = state.Clip(words, maxWords)
+	refused := true
+	switch status := a.transport.status; {
+	case isOwn:
+		f.Text, c.Order = string(own), nil
+	case validated:
+		f.Text, c.Order = explain(problem.Type, c.Challenge)+"; the CA says: "+words, nil
+		c.Challenge = challengeTypes[(slices.Index(challengeTypes, c.Challenge)+1)%len(challengeTypes)]
+	case problem.Type == acme.ProblemTypeRateLimited, status == http.StatusTooManyRequests:
+		f.Text = "the CA's rate limit is reached: " + words
+	case a.refused(), isProblem && status/100 == 2: // the second: the order has become invalid
+		f.Text, c.Order = "the CA refuses: "+words, nil
+	default:
+		f.Text, refused = "the CA does not answer: "+words, false
+	}
+	if refused {
+		f.RetryAt = now.Add(refusalPauses[min(f.Refusals, len(refusalPauses)-1)])
+		f.Refusals, f.Outages = f.Refusals+1, 0
+	} else {
+		f.RetryAt = now.Add(min(outagePause<<min(f.Outages, 16), maxOutagePause))
+		f.Outages++
+	}
+	if f.NotBefore.After(f.RetryAt) {
+		f.RetryAt = f.NotBefore
+	}
+}
+
+// explain says what a failed validation means for the user (RFC 8555, 6.7).
+func explain(problemType, challenge string) string {
+	port := "80"
+	if challenge == acme.ChallengeTypeTLSALPN01 {
+		port = "443"
+	}
+	switch problemType {
+	case acme.ProblemTypeDNS:
+		return "the name has no address: point it at a node"
+	case acme.ProblemTypeConnection:
+		return "port " + port + " is closed for the CA, or the name points elsewhere"
+	case acme.ProblemTypeUnauthorized, acme.ProblemTypeIncorrectResponse, acme.ProblemTypeTLS:
+		return "the name points elsewhere: another server answers on port " + port
+	}
+	return "the validation has failed"
+}

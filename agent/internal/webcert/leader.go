@@ -1,0 +1,221 @@
+package webcert
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	// maxOrders is how many hosts the leader talks to the CA about at once.
+	maxOrders = 8
+	// maxOps limits a batch: with the longest chains it stays below state.MaxBatch.
+	maxOps = 24
+	// keepUnused is how long the certificate of an ACME server outlives its last site.
+	keepUnused = 30 * day
+	// maxRest is the longest time between two looks: timers stand still while a machine is suspended.
+	maxRest = 10 * time.Minute
+	// minRest gathers the changes of a busy store for one look.
+	minRest = 20 * time.Millisecond
+	// storePause follows a change that could not be stored.
+	storePause = time.Second
+)
+
+// LeaderConfig is what a Leader needs. All fields must be set.
+type LeaderConfig struct {
+	Store   *state.Store
+	Propose func(context.Context, state.Batch) (index uint64, err error)
+	// Dial connects to the CA.
+	Dial   func(ctx context.Context, network, addr string) (net.Conn, error)
+	Logger *slog.Logger
+}
+
+// A Leader keeps the certificates of all sites while its manager leads. It is the handler of rpc.PathSiteKeys.
+type Leader struct {
+	LeaderConfig
+	feed
+	// registering lets one order at a time create or change the account.
+	registering sync.Mutex
+}
+
+// NewLeader returns a Leader that does nothing until Run.
+func NewLeader(c LeaderConfig) *Leader {
+	return &Leader{LeaderConfig: c, feed: feed{changed: make(chan struct{})}}
+}
+
+// Run is one term of the leader. It returns nil when ctx ends; a CA that fails is no error.
+func (l *Leader) Run(ctx context.Context) error {
+	defer l.publish(nil)
+	wake := make(chan struct{}, 1)
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error {
+		return l.Store.Follow(ctx, func(state.View) { wakeup.Send(wake) }, func(commits []state.Commit) {
+			if slices.ContainsFunc(commits, func(c state.Commit) bool { return slices.ContainsFunc(c.Changes, matters) }) {
+				wakeup.Send(wake)
+			}
+		})
+	})
+	t := &term{Leader: l, busy: map[string]context.CancelFunc{}, done: make(chan string, maxOrders)}
+	for ctxtime.Sleep(ctx, minRest) == nil {
+		select {
+		case <-time.After(time.Until(t.look(ctx))):
+		case <-wake:
+		case <-ctx.Done():
+		case host := <-t.done:
+			t.busy[host]()
+			delete(t.busy, host)
+		}
+	}
+	t.orders.Wait()
+	return g.Wait()
+}
+
+// matters reports whether a change can concern certificates, or who holds them.
+func matters(c state.Change) bool {
+	if old, ok := c.Old.(*state.Node); ok {
+		is, _ := c.New.(*state.Node)
+		return old.HoldsKeys() != is.HoldsKeys()
+	}
+	return slices.ContainsFunc([]state.Object{c.Old, c.New}, func(o state.Object) bool {
+		switch o := o.(type) {
+		case *state.Service:
+			return o.Spec.Labels[state.LabelWeb] != ""
+		case *state.Certificate, *state.Cluster, *state.Secret, *state.Node:
+			return true
+		}
+		return false
+	})
+}
+
+// term belongs to the goroutine of Run.
+type term struct {
+	*Leader
+	settings settings
+	// busy has the hosts about which a goroutine of orders talks to the CA. It sends the host to done when it ends.
+	busy   map[string]context.CancelFunc
+	done   chan string
+	orders sync.WaitGroup
+}
+
+// settings are all that decides whether an order can succeed, apart from the world outside.
+type settings struct {
+	state.ACMESettings
+	bindingKey string
+	digest     string
+}
+
+func settingsOf(v state.View) (s settings) {
+	s.ACMESettings, _ = state.ParseACMESettings(v.Cluster().Spec.Labels) // wrong ones fail at the CA
+	secretID := ""
+	if secret := v.SecretByName(s.BindingSecret); secret != nil {
+		s.bindingKey, secretID = strings.TrimSpace(string(secret.Spec.Data)), secret.ID
+	}
+	ports := v.WebSettings()
+	sum := sha256.Sum256(fmt.Append(nil, s.ACMESettings, secretID, ports.HTTPPort, ports.HTTPSPort))
+	s.digest = fmt.Sprintf("%x", sum[:8])
+	return s
+}
+
+// hostsOf returns the hosts with HTTPS, each with one of its sites: one with its own certificate, if there is any.
+func hostsOf(v state.View) map[string]state.Site {
+	hosts := map[string]state.Site{}
+	if v.Level() < state.WebLevel {
+		return hosts
+	}
+	for _, service := range v.Services() {
+		for _, site := range service.Sites() {
+			if !site.HTTP && hosts[site.Host].Cert == "" {
+				hosts[site.Host] = site
+			}
+		}
+	}
+	return hosts
+}
+
+// look does what is due, and returns when to look again if nothing changes.
+func (t *term) look(ctx context.Context) (next time.Time) {
+	v, now := t.Store.View(), time.Now()
+	hosts := hostsOf(v)
+	t.publish(offerOf(v, hosts))
+	if s := settingsOf(v); s.digest != t.settings.digest {
+		t.settings = s
+		for _, cancel := range t.busy {
+			cancel()
+		}
+	}
+	for _, c := range v.Certificates() {
+		hosts[c.Host] = hosts[c.Host] // without a site it is the zero value
+	}
+	next = now.Add(maxRest)
+	var ops []state.Op
+	for _, host := range slices.Sorted(maps.Keys(hosts)) {
+		if t.busy[host] != nil {
+			continue
+		}
+		s := step{view: v, settings: t.settings, now: now, host: host, site: hosts[host]}.decide()
+		switch {
+		case s.err != nil:
+			t.Logger.Error("make a certificate", "host", host, "err", s.err)
+		case s.op != nil:
+			ops = append(ops, *s.op)
+		case s.ask && len(t.busy) < maxOrders:
+			t.ask(ctx, host)
+		case !s.at.IsZero() && s.at.Before(next):
+			next = s.at
+		}
+		if len(ops) == maxOps || s.op != nil && s.op.Object.Kind() == state.KindCluster {
+			break // the commit leads to the next look
+		}
+	}
+	if len(ops) == 0 {
+		return next
+	}
+	_, err := t.Propose(ctx, state.Batch{Ops: ops, Time: now})
+	if err != nil && ctx.Err() == nil && !errors.Is(err, state.ErrSequence) {
+		t.Logger.Warn("store certificates", "err", err)
+	}
+	return now.Add(storePause)
+}
+
+// ask has a goroutine talk to the CA about a host.
+func (t *term) ask(ctx context.Context, host string) {
+	ctx, t.busy[host] = context.WithCancel(ctx)
+	a := &attempt{Leader: t.Leader, settings: t.settings, host: host}
+	t.orders.Go(func() {
+		if err := a.run(ctx); err != nil && ctx.Err() == nil {
+			t.Logger.Warn("store a certificate", "host", host, "err", err)
+			_ = ctxtime.Sleep(ctx, outagePause) // the store has no time for the next attempt
+		}
+		t.done <- host
+	})
+}
+
+// update stores a change of the object that get returns.
+func update[T state.Object](ctx context.Context, l *Leader, get func(state.View) T, change func(T) error) error {
+	for {
+		old := get(l.Store.View())
+		o := old.CloneObject().(T)
+		if err := change(o); err != nil {
+			return err
+		}
+		op := state.Op{Action: state.Update, Object: o, Expected: old.Head().Modified}
+		_, err := l.Propose(ctx, state.Batch{Ops: []state.Op{op}, Time: time.Now()})
+		if !errors.Is(err, state.ErrSequence) {
+			return err
+		}
+	}
+}

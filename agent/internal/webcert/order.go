@@ -1,0 +1,243 @@
+package webcert
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/mholt/acmez/v3/acme"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	// attemptTimeout ends an attempt. The next one continues its order.
+	attemptTimeout = 5 * time.Minute
+	// orderPause is the time between two looks at an order that the CA works on.
+	orderPause = time.Second
+	// The CA says when to ask again for a renewal window; these are the default and the bounds.
+	usualCheck, minCheck, maxCheck = 6 * time.Hour, time.Hour, day
+)
+
+// attempt is one conversation with the CA about one host. Nobody removes the host's Certificate while it lasts.
+type attempt struct {
+	*Leader
+	settings settings
+	host     string
+
+	transport transport
+	client    *acme.Client
+	account   acme.Account
+}
+
+func (a *attempt) certificate(v state.View) *state.Certificate { return v.Certificate(a.host) }
+
+func (a *attempt) change(ctx context.Context, change func(*state.Certificate)) error {
+	return update(ctx, a.Leader, a.certificate, func(c *state.Certificate) error {
+		change(c)
+		return nil
+	})
+}
+
+// run orders a certificate, or only asks when the present one should be renewed. It stores the outcome, also a failure;
+// an error means that it could not.
+func (a *attempt) run(ctx context.Context) error {
+	a.connect()
+	defer a.transport.CloseIdleConnections()
+	limited, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	if c := a.certificate(a.Store.View()); isFresh(c, a.settings, time.Now()) {
+		var window acme.RenewalInfo // without one, the time of renewal stays
+		if leaf := leafOf(c); leaf != nil {
+			window, _ = a.client.GetRenewalInfo(limited, leaf)
+		}
+		return a.change(ctx, func(c *state.Certificate) { followWindow(c, window, time.Now()) })
+	}
+	err := a.obtain(limited)
+	if err == nil || ctx.Err() != nil {
+		return nil
+	}
+	return a.fail(ctx, err)
+}
+
+// leafOf returns nil if c has no certificate.
+func leafOf(c *state.Certificate) *x509.Certificate {
+	pair, _ := tls.X509KeyPair(c.Chain, c.PrivateKey)
+	return pair.Leaf
+}
+
+// followWindow moves the renewal into the CA's window (RFC 9773), which may be empty.
+func followWindow(c *state.Certificate, info acme.RenewalInfo, now time.Time) {
+	wait := usualCheck
+	if info.RetryAfter != nil {
+		wait = min(max(info.RetryAfter.Sub(now), minCheck), maxCheck)
+	}
+	first := c.CheckAt.IsZero()
+	c.CheckAt = now.Add(wait)
+	w := info.SuggestedWindow
+	inWindow := !c.RenewAt.Before(w.Start) && !c.RenewAt.After(w.End)
+	if !info.HasWindow() || inWindow && !first || !info.SelectedTime.Before(c.NotAfter) {
+		return
+	}
+	c.RenewAt = info.SelectedTime
+	// A CA whose windows are all in the past must not cause one order after the other.
+	if soonest := now.Add(min(minCheck, c.NotAfter.Sub(now)/3)); first && c.RenewAt.Before(soonest) {
+		c.RenewAt = soonest
+	}
+}
+
+// obtain takes the host's order from whatever state the CA has it in to a certificate (RFC 8555, 7.1.6).
+func (a *attempt) obtain(ctx context.Context) error {
+	if err := a.register(ctx); err != nil {
+		return err
+	}
+	stored, err := a.open(ctx)
+	if err != nil {
+		return err
+	}
+	for last := ""; ; {
+		order, err := a.client.GetOrder(ctx, a.account, acme.Order{Location: stored.URL})
+		if err != nil {
+			return err
+		}
+		switch {
+		case order.Status == acme.StatusValid:
+			return a.download(ctx, order.Certificate, stored.Key)
+		case order.Status == acme.StatusInvalid:
+			return a.whyInvalid(ctx, order)
+		case order.Status == last, order.Status == acme.StatusProcessing:
+			err = ctxtime.Sleep(ctx, orderPause)
+		case order.Status == acme.StatusReady:
+			err = a.finalize(ctx, order, stored.Key)
+		default:
+			err = a.authorize(ctx, order)
+		}
+		if last = order.Status; err != nil {
+			return err
+		}
+	}
+}
+
+// open returns the stored order, or places and stores a new one.
+func (a *attempt) open(ctx context.Context) (*state.Order, error) {
+	c := a.certificate(a.Store.View())
+	if c.Order != nil && c.Order.Account == a.account.Location {
+		return c.Order, nil
+	}
+	_, key, err := newKey()
+	if err != nil {
+		return nil, err
+	}
+	directory, err := a.client.GetDirectory(ctx)
+	if err != nil {
+		return nil, err
+	}
+	want := acme.Order{Identifiers: []acme.Identifier{{Type: "dns", Value: a.host}}}
+	if leaf := leafOf(c); leaf != nil && c.Source == a.settings.Directory && directory.RenewalInfo != "" {
+		want.Replaces, _ = acme.ARIUniqueIdentifier(leaf) // such an order counts against no rate limit
+	}
+	order, err := a.client.NewOrder(ctx, a.account, want)
+	if want.Replaces != "" && err != nil && a.refused() { // an earlier order has replaced it, or another account has it
+		want.Replaces = ""
+		order, err = a.client.NewOrder(ctx, a.account, want)
+	}
+	if err != nil {
+		return nil, err
+	}
+	stored := &state.Order{Account: a.account.Location, URL: order.Location, Key: key}
+	return stored, a.change(ctx, func(c *state.Certificate) { c.Order = stored })
+}
+
+// challengeTypes are the supported ones, the default first.
+var challengeTypes = []string{acme.ChallengeTypeHTTP01, acme.ChallengeTypeTLSALPN01}
+
+// authorize proves that the swarm answers for the host.
+func (a *attempt) authorize(ctx context.Context, order acme.Order) error {
+	for _, url := range order.Authorizations {
+		authz, err := a.client.GetAuthorization(ctx, a.account, url)
+		if err == nil && authz.Status == acme.StatusPending {
+			err = a.challenge(ctx, authz.Challenges)
+		}
+		if err == nil {
+			_, err = a.client.PollAuthorization(ctx, a.account, authz)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// challenge has all nodes answer one of the offered challenges, and then has the CA validate it.
+func (a *attempt) challenge(ctx context.Context, offered []acme.Challenge) error {
+	for _, kind := range append([]string{a.certificate(a.Store.View()).Challenge}, challengeTypes...) {
+		i := slices.IndexFunc(offered, func(c acme.Challenge) bool { return c.Type == kind })
+		if i < 0 || kind == "" || len(offered[i].KeyAuthorization) > maxKeyAuthorization {
+			continue
+		}
+		chosen := offered[i]
+		err := a.change(ctx, func(c *state.Certificate) {
+			c.Challenge, c.Order.KeyAuthorization = kind, chosen.KeyAuthorization
+		})
+		if err != nil || chosen.Status != acme.StatusPending { // the leader before has told the CA
+			return err
+		}
+		if err := a.awaitNodes(ctx, a.Store, a.host, chosen.KeyAuthorization); err != nil {
+			return err
+		}
+		_, err = a.client.InitiateChallenge(ctx, a.account, chosen)
+		return err
+	}
+	return refusal("the CA refuses: it offers neither HTTP-01 nor TLS-ALPN-01")
+}
+
+func (a *attempt) whyInvalid(ctx context.Context, order acme.Order) error {
+	err := a.authorize(ctx, order) // an authorization knows more than its order
+	if _, ok := errors.AsType[acme.Problem](err); ok {
+		return err
+	}
+	if order.Error != nil {
+		return *order.Error
+	}
+	return refusal("the CA refuses: the order has expired, or was withdrawn")
+}
+
+func (a *attempt) finalize(ctx context.Context, order acme.Order, keyPEM []byte) error {
+	key, err := parseKey(keyPEM)
+	if err != nil {
+		return err
+	}
+	csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{DNSNames: []string{a.host}}, key)
+	if err != nil {
+		return err
+	}
+	if order, err = a.client.FinalizeOrder(ctx, a.account, order, csr); order.Status == acme.StatusInvalid {
+		return nil // the next look finds the reason
+	}
+	return err
+}
+
+func (a *attempt) download(ctx context.Context, url string, key []byte) error {
+	chains, err := a.client.GetCertificateChain(ctx, a.account, url)
+	if err != nil {
+		return err
+	}
+	err = update(ctx, a.Leader, a.certificate, func(c *state.Certificate) error {
+		now := time.Now()
+		if _, err := install(c, a.settings.Directory, chains[0].ChainPEM, key, now); err != nil {
+			return refusal("the CA's certificate cannot be used: " + err.Error())
+		}
+		followWindow(c, *cmp.Or(chains[0].RenewalInfo, &acme.RenewalInfo{}), now)
+		return nil
+	})
+	if err == nil {
+		a.Logger.Info("got a certificate", "host", a.host)
+	}
+	return err
+}

@@ -1,0 +1,41 @@
+package stats
+
+import (
+	"io"
+	"slices"
+	"time"
+
+	"github.com/meshswarm/meshswarm/agent/internal/control"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+var certificateMetrics = []metric[*state.Certificate]{
+	{"expiry_timestamp_seconds", "When the certificate of a site ends; 0 before the first one.",
+		func(c *state.Certificate) float64 { return float64(max(c.NotAfter.Unix(), 0)) }},
+	{"failing", "1 if the last attempt to get the certificate has failed.",
+		func(c *state.Certificate) float64 { return one(c.Failure != nil) }},
+}
+
+func (s *snapshot) writeCertificates(w io.Writer) {
+	var all []series[*state.Certificate]
+	for _, c := range s.view.Certificates() {
+		if c.Unused.IsZero() {
+			all = append(all, series[*state.Certificate]{labels("host", c.Host), c})
+		}
+	}
+	write(w, "certificate", certificateMetrics, all)
+}
+
+// troubledSites returns a site of each host whose certificate is not as it should be. It reads the present store, so
+// that a problem ends at once.
+func (c *Collector) troubledSites() []ownapi.Site {
+	seen := map[string]bool{}
+	return slices.DeleteFunc(control.ListSites(c.cfg.Store.View(), time.Now()), func(s ownapi.Site) bool {
+		if s.State == ownapi.SiteReady || seen[s.Host] {
+			return true
+		}
+		seen[s.Host] = true
+		return false
+	})
+}

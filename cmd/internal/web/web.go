@@ -1,0 +1,127 @@
+// Package web has the commands that show the sites of a swarm and their certificates.
+package web
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/docker/cli/cli/command/formatter"
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/health"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const siteTable = "table {{.URL}}\t{{.Service}}\t{{.Certificate}}\t{{.Expires}}\t{{.State}}\t{{.Problem}}"
+
+// Command is `web`.
+func Command(p *command.Program) *cli.Command {
+	return &cli.Command{
+		Name: "web", Usage: "Show the sites and their certificates",
+		Subcommands: []*cli.Command{authorityCommand(p), listCommand(p), retryCommand(p)},
+	}
+}
+
+func authorityCommand(p *command.Program) *cli.Command {
+	return &cli.Command{
+		Name: "ca", Usage: "Print the certificate of the swarm's authority for sites",
+		Description: "It signs the names that end in .internal, .test, .localhost and .home.arpa, and is valid for " +
+			"no others. Add it to the clients of such sites.",
+		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
+			authority, err := ownapi.New(node).SiteAuthority(c.Context)
+			fmt.Fprint(p.Out, authority.Cert)
+			return err
+		}),
+	}
+}
+
+func retryCommand(p *command.Program) *cli.Command {
+	return &cli.Command{
+		Name: "retry", Usage: "Ask the CA again now for a certificate that it has refused", ArgsUsage: "HOST",
+		Description: "The leader also does so by itself, after pauses that grow. Let's Encrypt allows five failures " +
+			"for a name in an hour, so first correct what `meshswarm web ls` shows.",
+		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
+			if err := ownapi.New(node).RetryCertificate(c.Context, c.Args().First()); err != nil {
+				return err
+			}
+			fmt.Fprintln(p.Out, "The leader asks the CA again: `meshswarm web ls` shows the outcome.")
+			return nil
+		}),
+	}
+}
+
+func listCommand(p *command.Program) *cli.Command {
+	var list command.ListFlags
+	return &cli.Command{
+		Name: "ls", Aliases: []string{"list"}, Usage: "List the sites",
+		Flags: []cli.Flag{
+			flags.String(&list.Format, "format", command.FormatUsage),
+			flags.Bool(&list.Quiet, "quiet,q", "Print only the routes"),
+		},
+		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
+			all, err := ownapi.New(node).Sites(c.Context)
+			if err != nil {
+				return err
+			}
+			header := &siteRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+				"ID": "ROUTE", "Route": "ROUTE", "URL": "URL", "Service": "SERVICE", "Target": "TARGET",
+				"Certificate": "CERTIFICATE", "Expires": "EXPIRES", "State": "STATE", "Problem": "PROBLEM",
+			}}}
+			return output.Table(list.Formatter(p, siteTable, ""), header, all,
+				func(s ownapi.Site) formatter.SubContext { return &siteRow{s: s} })
+		}),
+	}
+}
+
+// siteRow has the columns of web ls; its methods are the fields of --format.
+type siteRow struct {
+	formatter.HeaderContext
+	s ownapi.Site
+}
+
+// MarshalJSON implements json.Marshaler: an object of all columns.
+func (r *siteRow) MarshalJSON() ([]byte, error) { return formatter.MarshalJSON(r) }
+
+func (r *siteRow) ID() string      { return r.s.Route }
+func (r *siteRow) Route() string   { return r.s.Route }
+func (r *siteRow) URL() string     { return r.s.URL }
+func (r *siteRow) Service() string { return r.s.Service }
+func (r *siteRow) State() string   { return r.s.State }
+
+// Target is the port of the tasks, or the host of a redirect.
+func (r *siteRow) Target() string { return cmp.Or(r.s.Redirect, fmt.Sprint(r.s.Port)) }
+
+func (r *siteRow) Certificate() string {
+	switch r.s.Source {
+	case state.SourceSwarm:
+		return "swarm"
+	case state.SourceSecret:
+		return health.OneLine(r.s.Issuer) + " (secret)"
+	}
+	return health.OneLine(r.s.Issuer)
+}
+
+func (r *siteRow) Expires() string {
+	if r.s.Expires.IsZero() {
+		return ""
+	}
+	return r.s.Expires.Local().Format(time.DateOnly)
+}
+
+func (r *siteRow) Problem() string {
+	var all []string
+	if len(r.s.ClosedOn) > 0 {
+		all = append(all, "its port is closed on "+strings.Join(r.s.ClosedOn, ", "))
+	}
+	if r.s.Problem != "" {
+		all = append(all, r.s.Problem)
+	}
+	return health.OneLine(strings.Join(all, "; "))
+}

@@ -1,0 +1,35 @@
+package health
+
+import (
+	"time"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
+
+// KindSite is the kind of problems with a host's certificate. Their ID and name are the host's name.
+const KindSite = "site"
+
+// certificateProblems has a problem for each host in a list of troubled sites.
+func certificateProblems(sites []ownapi.Site, now time.Time) (found []Problem) {
+	for _, s := range sites {
+		p := Problem{Severity: Error, Kind: KindSite, ID: s.Host, Name: s.Host, Command: "meshswarm web ls"}
+		end := s.Expires.UTC().Format("2006-01-02 15:04 MST")
+		switch {
+		case s.State == ownapi.SitePending:
+			p.Severity, p.Text = Info, "waits for its certificate"
+		case s.Expires.IsZero():
+			p.Text = "has no certificate"
+		case now.After(s.Expires):
+			p.Text = "has a certificate that expired at " + end
+		default:
+			p.Severity, p.Text = Warning, "has a certificate that expires at "+end
+		}
+		p.Text = because(p.Text, s.Problem)
+		if !s.Retry.IsZero() {
+			p.Text += " (next attempt: " + s.Retry.UTC().Format("Jan 2 15:04 MST") + ")"
+			p.Command = "meshswarm web retry " + s.Host
+		}
+		found = append(found, p)
+	}
+	return found
+}

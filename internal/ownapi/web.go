@@ -1,0 +1,63 @@
+package ownapi
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// Site is an element of the response of GET /meshswarm/sites.
+type Site struct {
+	// Route is HOST[/PATH], and URL the address for a browser.
+	Route string `json:"Route"`
+	Host  string `json:"Host"`
+	URL   string `json:"URL"`
+	// Port is where the service's tasks listen; 0 if the site redirects to the host Redirect.
+	ServiceID string `json:"ServiceID"`
+	Service   string `json:"Service"`
+	Port      uint16 `json:"Port,omitempty"`
+	Redirect  string `json:"Redirect,omitempty"`
+	// Source is where the present certificate is from: "acme", "swarm" or "secret". Without one it is absent, as are
+	// Issuer and Expires.
+	Source  string    `json:"Source,omitempty"`
+	Issuer  string    `json:"Issuer,omitempty"`
+	Expires time.Time `json:"Expires,omitzero"`
+	// State is one of the constants below.
+	State string `json:"State"`
+	// Problem says what is wrong with the certificate, and Retry when the CA is asked again.
+	Problem string    `json:"Problem,omitempty"`
+	Retry   time.Time `json:"Retry,omitzero"`
+	// ClosedOn has the names of the nodes that cannot open the site's port.
+	ClosedOn []string `json:"ClosedOn,omitempty"`
+}
+
+// The states of a site.
+const (
+	SiteReady = "ready"
+	// SitePending: the first certificate is on its way.
+	SitePending = "pending"
+	// SiteAtRisk: the certificate is valid, but the next one has failed or is overdue.
+	SiteAtRisk = "at risk"
+	// SiteFailed: there is no valid certificate.
+	SiteFailed = "failed"
+)
+
+// SiteAuthority is the response of GET /meshswarm/sites/authority.
+type SiteAuthority struct {
+	// Cert is PEM.
+	Cert string `json:"Cert"`
+}
+
+// Sites lists the sites of all services, in the order of their routes.
+func (c Client) Sites(ctx context.Context) ([]Site, error) { return Get[[]Site](ctx, c, PathSites) }
+
+// SiteAuthority returns the CA that signs the names which no public CA signs. The status is 404 before the first.
+func (c Client) SiteAuthority(ctx context.Context) (SiteAuthority, error) {
+	return Get[SiteAuthority](ctx, c, PathSiteAuthority)
+}
+
+// RetryCertificate has the leader ask the CA for a host now, and not after the pause that follows a failure. The status
+// is 409 if nothing has failed, or the CA has asked for that pause.
+func (c Client) RetryCertificate(ctx context.Context, host string) error {
+	return c.command(ctx, http.MethodPost, Path(PathRetrySite, host))
+}
