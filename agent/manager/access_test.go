@@ -41,6 +41,7 @@ var wantAccess = map[string]rpc.Access{
 	"POST /v1/withdraw":      rpc.AccessMember,
 	"POST /v1/removed":       rpc.AccessMember,
 	"POST /v1/site-keys":     rpc.AccessMember,
+	"POST /v1/lease":         rpc.AccessMember,
 	"POST /v1/quorum":        rpc.AccessRaft,
 	"POST /v1/quorum/leader": rpc.AccessManager,
 	"POST /v1/quorum/leave":  rpc.AccessManager,

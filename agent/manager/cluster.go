@@ -40,6 +40,7 @@ type Cluster struct {
 	raft   raftNode
 	nodes  nodeClient
 	log    *slog.Logger
+	leases leases
 
 	mu sync.Mutex
 	// moved are the addresses from which managers called, by node ID.
@@ -53,6 +54,7 @@ func (c *Cluster) routes(s *rpc.Server, forwarded http.Handler) {
 	s.Handle(rpc.PathQuorumLeave, http.HandlerFunc(c.serveLeaveRaft))
 	s.Handle(rpc.PathRemoved, c.onLeader(c.serveRemoved))
 	s.Handle(rpc.PathWithdraw, c.onLeader(c.serveWithdraw))
+	s.Handle(rpc.PathLease, c.onLeader(c.serveLease))
 	s.HandleStream(rpc.PathAPI, forwarded)
 	c.attachRoutes(s)
 }

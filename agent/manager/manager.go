@@ -280,6 +280,7 @@ func (m *Manager) leadTerm(ctx context.Context, _ uint64) error {
 		m.dispatcher.Run,
 		m.cluster.keepRoles,
 		m.cluster.keepLevel,
+		m.cluster.leases.lead,
 		m.announcer.Run,
 		m.sites.Run,
 		func(ctx context.Context) error {

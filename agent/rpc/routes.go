@@ -27,6 +27,7 @@ const (
 	PathWithdraw    = "/v1/withdraw"
 	PathRemoved     = "/v1/removed"
 	PathSiteKeys    = "/v1/site-keys"
+	PathLease       = "/v1/lease"
 	PathQuorum      = "/v1/quorum"
 	PathLeader      = "/v1/quorum/leader"
 	PathQuorumLeave = "/v1/quorum/leave"
@@ -76,6 +77,7 @@ var routes = []Route{
 	{"POST", PathDisconnect, AccessMember, "takes one network away from such a task"},
 	{"POST", PathWithdraw, AccessMember, "the removal of the caller itself, as long as it has never taken part"},
 	{"POST", PathRemoved, AccessMember, "which nodes were removed: the caller stops containers that they left"},
+	{"POST", PathLease, AccessMember, "the leases of volume sets that the caller holds, or is to take over"},
 	{"POST", PathLeader, AccessManager, "who leads: before a manager continues alone or gives up a damaged store"},
 	{"POST", PathQuorumLeave, AccessManager, "the caller leaves raft"},
 

@@ -12,7 +12,7 @@
 // restarted keeper count from their own start.
 //
 // Both sides must mean the same keepers and the same wait. The store therefore has, beside the terms that the holder is
-// to obey, those that it obeys for sure (state.VolumeSet's Fence), and a failover goes by these.
+// to obey, those that it obeys for sure (state.VolumeSet's Obeyed), and a failover goes by these.
 //
 // No two clocks are compared. Their rates may differ by a tenth, which the holder gives up of each wait. Its clock
 // counts the time in which the machine is suspended. A virtual machine whose clock stands still while it is paused

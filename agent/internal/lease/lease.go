@@ -62,24 +62,39 @@ func NewPromises(now func() Time) *Promises {
 	return &Promises{now: now, start: now(), last: map[string]Time{}}
 }
 
-// Give makes a promise, unless refusal returns an error.
-func (p *Promises) Give(set string, refusal func() error) error {
+// Give answers a question with promises for the sets that are renewable.
+func (p *Promises) Give(q Question, renewable func(set string, epoch uint64) bool) (a Answer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err := refusal(); err != nil {
-		return err
+	for set, epoch := range q.Epochs {
+		if renewable(set, epoch) {
+			p.last[set] = p.now()
+			a.Promised = append(a.Promised, set)
+		}
 	}
-	p.last[set] = p.now()
-	return nil
+	return a
 }
 
-// Left returns how long the last promise still binds. check returns an error unless Give refuses from now on.
-func (p *Promises) Left(set string, check func() (wait time.Duration, err error)) (time.Duration, error) {
+// Left returns how long the last promise still binds. failover returns the wait, and whether there is a failover, so
+// that Give refuses from now on; Left passes that on.
+func (p *Promises) Left(set string, failover func() (wait time.Duration, ok bool)) (time.Duration, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	wait, err := check()
-	if err != nil {
-		return 0, err
-	}
-	return max(0, wait-time.Duration(p.now()-max(p.start, p.last[set]))), nil
+	wait, ok := failover()
+	return max(0, wait-time.Duration(p.now()-max(p.start, p.last[set]))), ok
+}
+
+// Question is what a node asks the leader or a keeper.
+type Question struct {
+	// Epochs has the sets for which a holder wants promises, by ID.
+	Epochs map[string]uint64 `json:"Epochs,omitempty"`
+	// Set and Change name a failover. Its target asks how long the leader's last promise binds.
+	Set    string `json:"Set,omitempty"`
+	Change string `json:"Change,omitempty"`
+}
+
+// Answer has the IDs of the sets with a new promise, or the time that the target of a failover has to wait.
+type Answer struct {
+	Promised []string      `json:"Promised,omitempty"`
+	Left     time.Duration `json:"Left,omitempty"`
 }

@@ -1,7 +1,6 @@
 package lease
 
 import (
-	"errors"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -57,10 +56,7 @@ type model struct {
 	replaced bool
 }
 
-var (
-	modelKeepers = []string{"a", "b", "c"}
-	errRefused   = errors.New("refused")
-)
+var modelKeepers = []string{"a", "b", "c"}
 
 func (m *model) store() stored { return m.history[len(m.history)-1] }
 
@@ -91,13 +87,8 @@ func (m *model) restart(node string) {
 func (m *model) ask(node string) {
 	asked := m.holderClock()
 	m.send(func() {
-		err := m.promises[node].Give("set", func() error {
-			if m.view(node).change != 0 {
-				return errRefused
-			}
-			return nil
-		})
-		if err != nil {
+		renewable := func(string, uint64) bool { return m.view(node).change == 0 }
+		if m.promises[node].Give(Question{Epochs: map[string]uint64{"set": 1}}, renewable).Promised == nil {
 			return
 		}
 		m.send(func() {
@@ -155,13 +146,10 @@ func (m *model) decide() {
 func (m *model) takeOver(keeper string) {
 	order := m.view(keeper)
 	over := func(node string) bool {
-		left, err := m.promises[node].Left("set", func() (time.Duration, error) {
-			if m.view(node).change != order.change {
-				return 0, errRefused
-			}
-			return order.fenceWait, nil
+		left, ok := m.promises[node].Left("set", func() (time.Duration, bool) {
+			return order.fenceWait, m.view(node).change == order.change
 		})
-		return err == nil && left == 0
+		return ok && left == 0
 	}
 	if order.to == keeper && (over(keeper) || m.omit == "the keeper waits") {
 		m.send(func() {
