@@ -46,6 +46,9 @@ type Assignments struct {
 	applying sync.Mutex
 	applied  bool // there were assignments; guarded by applying
 
+	// saving is held while the assignments are written, so that older ones never replace newer ones.
+	saving sync.Mutex
+
 	mu      sync.Mutex
 	current state.Assignments
 	synced  chan struct{} // closed with the first assignments of a session
@@ -86,6 +89,8 @@ func (as *Assignments) Assign(a state.Assignments, inForce func()) {
 		if maps.EqualFunc(had, a.Tasks, func(_, _ state.AssignedTask) bool { return true }) {
 			return
 		}
+		as.saving.Lock()
+		defer as.saving.Unlock()
 		if err := as.save(a); err != nil {
 			as.log.Warn("keep the assignments on disk", "err", err)
 		}
@@ -190,6 +195,8 @@ func (as *Assignments) Run(ctx context.Context) error {
 
 // SaveNow writes the assignments to disk, if there are any.
 func (as *Assignments) SaveNow() error {
+	as.saving.Lock()
+	defer as.saving.Unlock()
 	a := as.Get()
 	if len(a.Nodes) == 0 {
 		return nil

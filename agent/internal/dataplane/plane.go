@@ -39,6 +39,8 @@ type Config struct {
 	// Fence gets all new assignments first, before any task of theirs is attached. Fenced is netstack.Config.Fenced.
 	Fence  func(state.Assignments)
 	Fenced func(taskID string) bool
+	// Renew keeps tasks from being fenced. It runs as long as this agent carries their packets, also in an upgrade.
+	Renew func(context.Context)
 	// PortsChanged is netstack.Config.PortsChanged. KeysChanged sends the node's public mesh keys to the leader.
 	PortsChanged func(errs map[string]string, elsewhere []string)
 	KeysChanged  func(present, next string)
@@ -169,6 +171,9 @@ func (p *Plane) Start(ctx context.Context, afterMesh bool) {
 	meshCtx, p.stopMesh = context.WithCancel(ctx)
 	g.Go(func() error { return p.Web.Run(ctx) })
 	g.Go(func() error { return p.Relays.Run(meshCtx) })
+	if p.cfg.Renew != nil {
+		g.Go(func() error { p.cfg.Renew(meshCtx); return nil })
+	}
 	g.Go(func() error {
 		defer close(p.meshEnded)
 		return config.MeshPortError(p.Mesh.Run(meshCtx))
