@@ -35,6 +35,7 @@ type board struct {
 	copiedVolumes    set                // names of volumes that several nodes have
 	servicesByVolume map[string]set     // services that use a volume of this name
 	clusterVolumes   *clusterVolumes    // cluster volumes
+	sets             *volumeSets        // volumes with copies, or on the move
 	mesh             *pool              // the nodes' mesh addresses
 	ingress          *networkInfo       // the network of published ports; nil if there is none
 
@@ -120,6 +121,7 @@ func newBoard(v state.View, at time.Time) *board {
 		global:           set{},
 		autoRebalanced:   set{},
 	}
+	b.sets = newVolumeSets(b, v)
 	if c := v.Cluster(); c != nil {
 		b.set(c)
 	}
@@ -167,6 +169,7 @@ func (b *board) take(commits []state.Commit) {
 			}
 		}
 		b.index = c.Index
+		b.sets.take(c)
 	}
 }
 

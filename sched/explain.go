@@ -120,6 +120,7 @@ func Explain(v state.View, serviceID string, now time.Time) (*Explanation, error
 	}
 	b.explainNodes(e, s, r)
 	b.explainSharers(e, s)
+	b.sets.explain(e)
 	b.explainPorts(e, s, v.Nodes())
 	b.explainTasks(e, s, state.Unreached(v.Nodes()))
 	return e, nil

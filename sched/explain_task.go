@@ -80,6 +80,9 @@ func (b *board) unmetReason(s *serviceInfo, t *state.Task) (reason string, next 
 			return "waits for a node: the leader has not looked for one yet", next
 		}
 		i := b.tasks[t.ID]
+		if set, volume := b.sets.of(t, nil); set != nil {
+			return t.Status.Err + b.sets.advice(set, volume), next
+		}
 		if i.rev != nil && b.followsVolumes(i.rev) {
 			if nodes, hold := b.dataNodes(i.rev, i, b.sharers(i.rev)); len(nodes) > 0 || hold != "" {
 				return b.whyWaitsForVolume(s, t)
@@ -91,6 +94,8 @@ func (b *board) unmetReason(s *serviceInfo, t *state.Task) (reason string, next 
 	switch {
 	case b.lost(t):
 		return "its node is down or gone", next
+	case b.sets.displaces(t):
+		return "stops, because its volumes go to another node", next
 	case b.onDrained(t):
 		return "its node is drained: another task takes its place", next
 	case disconnected(n.node):

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // volumesOf returns the volumes on a node that a service mounts or that were created for it: NAME (the SERVICE.SLOT
@@ -50,4 +52,37 @@ func (b *board) runsOn(serviceID string) *nodeInfo {
 		}
 	}
 	return nil
+}
+
+// explain adds where the sets of a service are, and what has happened to them.
+func (x *volumeSets) explain(e *Explanation) {
+	for _, s := range x.view.VolumeSets() {
+		if !slices.ContainsFunc(s.Users, func(u state.VolumeUser) bool { return u.Service == e.Service }) {
+			continue
+		}
+		e.Summary += fmt.Sprintf("; volume %s is on %s", strings.Join(s.Volumes, ", "), x.name(s.Holder))
+		if text := s.CopiesText(x.name, x.b.now); text != "" {
+			e.Summary += ", with copies: " + text
+		}
+		if text := s.FailoverText(); text != "" {
+			e.Summary += "; it " + text
+		}
+		if s.Problem != "" {
+			e.Summary += "; " + s.Problem
+		}
+	}
+}
+
+// advice returns what a user can do for a task that waits for a set.
+func (x *volumeSets) advice(s *state.VolumeSet, volume string) string {
+	holder := x.view.Node(s.Holder)
+	switch {
+	case !s.Open() || holder.Answers() && holder.Volume(volume) == nil:
+		return ""
+	case holder.Answers():
+		return "; `meshswarm volume move " + volume + " --to NODE` moves the volume"
+	case s.Policy.Failover > 0 && s.Problem == "":
+		return "; it starts from a copy when the node has been lost for " + s.Policy.Failover.String()
+	}
+	return "; `meshswarm volume restore " + volume + "` continues from the newest copy"
 }

@@ -43,7 +43,8 @@ func (b *board) replacedFirst(s *serviceInfo, t *state.Task) bool {
 	return s.service != nil && s.service.Mode() == state.ModeReplicated &&
 		updateConfig(s.service).Order == swarm.UpdateOrderStartFirst &&
 		t.Status.State == swarm.TaskStateRunning && !b.lost(t) && b.onDrained(t) &&
-		!disconnected(b.nodes[t.NodeID].node) && s.shouldRestart(t) && !b.stopsFirst(s, t)
+		!disconnected(b.nodes[t.NodeID].node) && s.shouldRestart(t) && !b.stopsFirst(s, t) &&
+		!b.sets.displaces(t)
 }
 
 // inHandOver reports whether a place has two tasks because the older one is being handed over, which is not an update.

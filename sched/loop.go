@@ -30,6 +30,7 @@ const (
 type loop struct {
 	proposer Proposer
 	clock    Clock
+	newID    func() string
 	log      *slog.Logger
 	met      *metrics
 	board    *board
@@ -51,6 +52,7 @@ func newLoop(cfg Config, met *metrics, v state.View) *loop {
 		lastPass: cfg.Clock.Now(),
 		proposer: cfg.Proposer,
 		clock:    cfg.Clock,
+		newID:    cfg.NewID,
 		log:      cfg.Logger,
 		met:      met,
 		board:    b,
@@ -125,6 +127,9 @@ func (m *loop) pass(ctx context.Context, in *commitQueue) error {
 	if by := wentBack(before, m.lastPass); by > leastJump {
 		return clockJump{by}
 	}
+	if err := m.decideSets(ctx, in); err != nil {
+		return err
+	}
 	b.begin(now(m.clock))
 	m.orchestrator.orphan()
 	m.enforcer.run()
@@ -157,6 +162,29 @@ func (m *loop) pass(ctx context.Context, in *commitQueue) error {
 	}
 	if m.refusals++; ok {
 		m.refusals = 0
+	}
+	return m.awaitCommits(ctx, last, in)
+}
+
+// decideSets commits what is due for the volume sets. It runs between passes, so no task is being assigned while a set
+// relies on there being none.
+func (m *loop) decideSets(ctx context.Context, in *commitQueue) error {
+	sets, at := m.board.sets, now(m.clock)
+	if !sets.changed && (sets.plan.Wake.IsZero() || sets.plan.Wake.After(at)) {
+		return nil
+	}
+	planner := VolumePlanner(sets.view, at)
+	planner.NewID = m.newID
+	sets.plan, sets.changed = planner.Plan(), false
+	var last uint64
+	for _, ops := range sets.plan.Batches {
+		index, err := m.proposer.Propose(ctx, state.Batch{Ops: ops, Time: at})
+		if refusal(err) {
+			continue // the commit that was in the way causes the next plan
+		} else if err != nil {
+			return fmt.Errorf("propose a volume set: %w", err)
+		}
+		last = index
 	}
 	return m.awaitCommits(ctx, last, in)
 }

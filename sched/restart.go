@@ -49,7 +49,7 @@ func (o *orchestrator) restart(s *serviceInfo, p state.Place) {
 		}
 		b.together()
 		t = b.setDesired(t, swarm.TaskStateShutdown)
-		if !s.shouldRestart(t) ||
+		if !s.shouldRestart(t) && (ended || !b.sets.displaces(t)) ||
 			slices.ContainsFunc(s.tasksIn(p), func(n *state.Task) bool { return b.replaces(s, n, t) }) {
 			continue // an update has already replaced the task, or has kept its predecessor
 		}
@@ -114,8 +114,11 @@ func (b *board) stopping(s *serviceInfo, p state.Place) bool {
 // containers can do no harm beside their replacements. The others wait for the engine, and so do tasks that no other
 // node can run.
 func (b *board) onDrained(t *state.Task) bool {
+	if b.sets.displaces(t) {
+		return true
+	}
 	n := b.nodes[t.NodeID]
-	if t.NodeID == "" || n == nil || n.node == nil || !drained(n.node) {
+	if t.NodeID == "" || n == nil || n.node == nil || !drained(n.node) || b.sets.retains(t) {
 		return false
 	}
 	if !disconnected(n.node) || n.node.Spec.Availability == swarm.NodeAvailabilityDrain {

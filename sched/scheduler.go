@@ -90,7 +90,8 @@ func groupByRevision(todo []*taskInfo) []*group {
 // place assigns nodes to a group. All nodes are filtered once. Then the best one gets a task, is checked again, and
 // moves to its new rank. For tasks that were created for a node, only that node is checked.
 func (s *scheduler) place(todo *group) {
-	b, r, tasks := s.b, todo.rev, todo.tasks
+	b, r := s.b, todo.rev
+	tasks := s.placeBySets(r, todo.tasks)
 	for len(tasks) > 0 && tasks[0].task.NodeID != "" {
 		if tasks[0].task.waits == forNode { // otherwise it was already placed, with a task that shares its volumes
 			s.placePreassigned(r, tasks[0].task)

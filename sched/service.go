@@ -191,8 +191,10 @@ func (b *board) awake() {
 
 func (b *board) nextWake() (time.Time, bool) {
 	_, first, ok := b.wake.Min()
-	if !b.cooldownEnd.IsZero() && (!ok || b.cooldownEnd.Before(first)) {
-		first, ok = b.cooldownEnd, true
+	for _, at := range []time.Time{b.cooldownEnd, b.sets.plan.Wake} {
+		if !at.IsZero() && (!ok || at.Before(first)) {
+			first, ok = at, true
+		}
 	}
 	if _, at, waits := b.waitingForVolume.Min(); waits && (!ok || at.Before(first)) {
 		first, ok = at, true

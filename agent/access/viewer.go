@@ -41,7 +41,13 @@ const (
 	networkFields = `Name Id Created Scope Driver EnableIPv4 EnableIPv6 Internal Attachable Ingress Labels:l
 		IPAM{Driver Config{Subnet IPRange Gateway}} Peers{Name IP}`
 
-	volumeFields = `Name Driver Scope CreatedAt Labels:l UsedBy NodeID Node Away
+	changeFields = `ID Kind From To Phase Done ByHand Started Since Taken Bytes Total Err:t`
+	setFields    = `ID CreatedAt Volumes Users{Service Slot} Holder Epoch Arriving Keepers Problem:t
+		Policy{Copies Every Pause Failover MaxAge Outside} Status{Size Pause Err:t OverBudget Fenced}
+		Change{` + changeFields + `} Last{` + changeFields + `} Copies{Node Snapshot Taken Sent Err:t}
+		Former{Node Volumes Fork Err:t} Forks{Node Volume Time}`
+
+	volumeFields = `Name Driver Scope CreatedAt Labels:l UsedBy NodeID Node Away Set{` + setFields + `}
 		ClusterVolume{` + metaFields + `Spec{Group Availability AccessMode{Scope Sharing}} Info{CapacityBytes}
 			PublishStatus{NodeID State}}`
 	volumesFields = `Volumes{` + volumeFields + `} Warnings:t`
@@ -72,7 +78,7 @@ const (
 	nodeStats   = `ID Reporting CPU Cores Memory MemoryTotal DiskFree ClockAhead EngineError:t Ways{*}
 		Tasks{` + usageFields + `}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
-		Volumes{Name Service Nodes Single Used Waits ReadOnly}
+		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
 		Webhooks{Name Failure:t}
 		Sites{Route ServiceID URL Requests Errors Latency} ClosedWebPorts{NodeID Port Error:t Privileged}
 		Overlaps{Network Ingress Subnet Node Route Hidden}

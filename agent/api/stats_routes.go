@@ -47,7 +47,7 @@ func (s *Server) getStats(_ context.Context, w http.ResponseWriter, _ *http.Requ
 		return err
 	}
 	out := source.Stats()
-	out.Volumes = state.ServiceVolumes(v)
+	out.Volumes, out.VolumeSets = state.ServiceVolumes(v), v.VolumeSets()
 	out.Overlaps = control.SwarmOverlaps(v)
 	return httputils.WriteJSON(w, http.StatusOK, out)
 }

@@ -75,7 +75,8 @@ agent/secretdriver: raft/state
 agent/specs:     agent/internal/validate sched
 agent/stats:     agent/handover agent/internal/control agent/internal/listen internal/ownapi raft/state
 agent/task:      raft/state
-sched:           raft/state
+sched:           raft/state sched/volumeset
+sched/volumeset: raft/state
 sched/assign:    raft/state
 raft:            raft/state
 raft/state:

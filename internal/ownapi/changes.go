@@ -77,6 +77,8 @@ type SwarmVolume struct {
 	// Away is true if the node does not answer. Then only what it last reported is known: its volumes with data of
 	// services.
 	Away bool `json:"Away,omitempty"`
+	// Set is present for a volume that has copies or is moving, if this node is its holder.
+	Set *state.VolumeSet `json:"Set,omitempty"`
 }
 
 // VolumeList has the volumes of many nodes.

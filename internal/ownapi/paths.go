@@ -42,6 +42,9 @@ const (
 
 	PathVolumes      = "/meshswarm/volumes"
 	PathVolume       = "/meshswarm/volumes/{name}"
+	PathVolumeSet    = PathVolume + "/set"
+	PathMoveVolume   = PathVolume + "/move"
+	PathFailOver     = PathVolume + "/failover"
 	PathCreateVolume = "/meshswarm/volumes/create"
 	PathPruneVolumes = "/meshswarm/volumes/prune"
 

@@ -23,6 +23,8 @@ type Stats struct {
 	ClosedWebPorts []ClosedPort `json:"ClosedWebPorts,omitempty"`
 	// Volumes are those on the nodes' own disks that services mount, as the nodes have last reported them.
 	Volumes []state.ServiceVolume `json:"Volumes,omitempty"`
+	// VolumeSets are the volumes that have copies or are moving.
+	VolumeSets []*state.VolumeSet `json:"VolumeSets,omitempty"`
 	// Overlaps are the subnets of the swarm that nodes also have routes to.
 	Overlaps []Overlap `json:"Overlaps,omitempty"`
 	// MetricsAddr is where this manager should serve the swarm's metrics, and MetricsError why it cannot. Both are

@@ -24,7 +24,7 @@ var unreleased = map[string]string{
 	"cluster ACMEAccount":   "only for sites, which wait",
 	"cluster LostVolumes":   "agent/internal/control/nodes.go records none before",
 	"cluster Webhooks":      "agent/internal/control/webhooks.go refuses them",
-	"volumeset":             "sched/internal/volumeset makes none before",
+	"volumeset":             "sched/volumeset makes none before",
 	"node UsedCopies":       "sched/volume_copies.go records none before",
 }
 

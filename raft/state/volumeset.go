@@ -2,6 +2,7 @@ package state
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -93,7 +94,8 @@ const (
 	PhaseRestoring ChangePhase = "restoring"
 )
 
-// HolderChange is one attempt to give a set another holder.
+// HolderChange is one attempt to give a set another holder. From and To are the same node if that has lost the volumes,
+// and restores them.
 type HolderChange struct {
 	ID    string      `json:"ID"`
 	Kind  ChangeKind  `json:"Kind"`
@@ -114,6 +116,8 @@ type HolderChange struct {
 	Snapshot  string    `json:"Snapshot,omitempty"`
 	NotBefore time.Time `json:"NotBefore,omitzero"`
 	Taken     time.Time `json:"Taken,omitzero"`
+	// Epoch is the highest that the target has seen in Source. A swarm that was restored from a backup may be behind it.
+	Epoch uint64 `json:"Epoch,omitempty"`
 	// Bytes have been sent or restored, of about Total (0: unknown).
 	Bytes int64  `json:"Bytes,omitempty"`
 	Total int64  `json:"Total,omitempty"`
@@ -212,6 +216,42 @@ func (s *VolumeSet) Renewable(node string, epoch uint64) bool {
 	return s.Holder == node && s.Epoch == epoch && (s.Change == nil || s.Change.Kind != ChangeFailover)
 }
 
+// Places returns where the set should have copies: its keepers, and Outside.
+func (s *VolumeSet) Places() []string {
+	if s.Policy.Outside != "" || s.Copy(Outside).Snapshot != "" {
+		return append(slices.Clone(s.Keepers), Outside)
+	}
+	return s.Keepers
+}
+
+// CopiesText lists the copies with their ages, and a change that is under way. name returns the name of a node.
+func (s *VolumeSet) CopiesText(name func(id string) string, now time.Time) string {
+	var list []string
+	for _, id := range s.Places() {
+		c, text := s.Copy(id), "none yet"
+		if c.Snapshot != "" {
+			text = max(now.Sub(c.Taken), 0).Round(time.Second).String() + " old"
+		}
+		if c.Err != "" {
+			text += ", failing"
+		}
+		list = append(list, name(id)+" ("+text+")")
+	}
+	if c := s.Change; c != nil {
+		list = append(list, string(c.Kind)+" to "+name(c.To)+" ("+string(c.Phase)+")")
+	}
+	return strings.Join(list, ", ")
+}
+
+// FailoverText says how old the copy was, if the set's last change was a failover, and is "" otherwise.
+func (s *VolumeSet) FailoverText() string {
+	c := s.Last
+	if c == nil || c.Kind != ChangeFailover || c.Err != "" {
+		return ""
+	}
+	return "continues from a copy that was " + max(c.Started.Sub(c.Taken), 0).Round(time.Second).String() + " old"
+}
+
 // VolumeSet finds a set by ID.
 func (v View) VolumeSet(id string) *VolumeSet { return get[*VolumeSet](v, KindVolumeSet, id) }
 
@@ -265,6 +305,7 @@ type ChangeReport struct {
 	Done     bool        `json:"Done,omitempty"`
 	Snapshot string      `json:"Snapshot,omitempty"`
 	Taken    time.Time   `json:"Taken,omitzero"`
+	Epoch    uint64      `json:"Epoch,omitempty"`
 	Bytes    int64       `json:"Bytes,omitempty"`
 	Total    int64       `json:"Total,omitempty"`
 	Err      string      `json:"Err,omitempty"`
@@ -273,6 +314,7 @@ type ChangeReport struct {
 // Limits of what a node can put into a VolumeSet.
 const (
 	maxReportText = 512
+	maxEpoch      = 1 << 48
 	maxForks      = 64
 )
 
@@ -347,7 +389,7 @@ func (c *HolderChange) note(node string, r ChangeReport) {
 		c.Done = r.Done && node == c.To
 	case PhaseRestoring:
 		if c.Done = r.Done; c.Done {
-			c.Snapshot, c.Taken = Clip(r.Snapshot, maxReportText), r.Taken.UTC()
+			c.Snapshot, c.Taken, c.Epoch = Clip(r.Snapshot, maxReportText), r.Taken.UTC(), min(r.Epoch, maxEpoch)
 		}
 	}
 }

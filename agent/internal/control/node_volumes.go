@@ -167,6 +167,7 @@ func (r request) listSwarmVolumes() (any, error) {
 		return nil, err
 	}
 	out := swarmVolumes(r.Context(), r.cluster, nodes)
+	out.Volumes = withSets(r.view, out.Volumes, !f.Contains("node"))
 	out.Volumes = slices.DeleteFunc(out.Volumes, func(x ownapi.SwarmVolume) bool {
 		return f.Contains("dangling") && (x.Away || (len(x.UsedBy) == 0) != dangling) ||
 			f.Contains("driver") &&
@@ -233,6 +234,11 @@ func (r request) removeSwarmVolume() (any, error) {
 	if cluster, err := FindClusterVolume(r.view, name); len(on) == 0 && err == nil && names == nil {
 		return nil, r.RemoveClusterVolume(cluster.ID, force)
 	}
+	if s := r.view.VolumeSetOf(name); s != nil && s.Change != nil {
+		return nil, apierr.Conflict("a %s of volume %s is under way: wait for its end", s.Change.Kind, name)
+	} else if s != nil && len(on) == 0 && names == nil {
+		return nil, r.giveUpVolume(name, force)
+	}
 	if len(on) == 0 && names == nil && force { // tasks stop waiting for a volume of a removed node
 		if found, err := r.changeLostVolumes(name, func(*state.LostVolume) bool { return false }); found || err != nil {
 			return nil, err
@@ -253,6 +259,8 @@ func (r request) removeSwarmVolume() (any, error) {
 func (r request) removeNodeVolume(x ownapi.SwarmVolume, force bool) error {
 	n, name := r.view.Node(x.NodeID), x.Name
 	switch owner := volumeOwner(r.view, n, name); {
+	case r.view.VolumeSetOf(name) != nil && r.view.VolumeSetOf(name).Arriving:
+		return apierr.Conflict("volume %s is just arriving on another node: try again", name)
 	case x.Away:
 		return apierr.Unavailable("volume %s is on node %s, which does not answer", name, x.Node)
 	case onlyEnded(x.UsedBy) && force: // the node removes the containers of ended tasks, and refuses for others
@@ -270,7 +278,7 @@ func (r request) removeNodeVolume(x ownapi.SwarmVolume, force bool) error {
 		return apierr.Conflict("node %s: %w", x.Node, err)
 	}
 	_, err := r.changeLostVolumes(name, func(l *state.LostVolume) bool { return !l.Is(n) })
-	return err
+	return cmp.Or(err, r.leaveSets(n.ID, name))
 }
 
 func (r request) pruneSwarmVolumes() (any, error) {
@@ -290,7 +298,7 @@ func (r request) pruneSwarmVolumes() (any, error) {
 	out, _ := queryNodes(r.Context(), r.cluster, nodes, func(n *state.Node) state.VolumeRequest {
 		req := state.VolumeRequest{Do: state.VolumesPrune, All: all, Filters: labels}
 		for _, x := range n.Volumes {
-			if all && volumeOwner(r.view, n, x.Name) != "" {
+			if all && (volumeOwner(r.view, n, x.Name) != "" || inSet(r.view, n.ID, x.Name)) {
 				req.Keep = append(req.Keep, x.Name)
 			}
 		}

@@ -17,6 +17,7 @@ import (
 // taskView converts the tasks of one view. It looks up only once what they refer to.
 type taskView struct {
 	state.View
+	sets      []*state.VolumeSet
 	specs     map[string]swarm.TaskSpec // by revision key
 	networks  map[string]swarm.Network
 	ports     map[string][]string // ports that some node cannot serve, by service ID
@@ -31,6 +32,7 @@ type taskView struct {
 func newTaskView(v state.View) *taskView {
 	return &taskView{
 		View:          v,
+		sets:          v.VolumeSets(),
 		specs:         map[string]swarm.TaskSpec{},
 		networks:      map[string]swarm.Network{},
 		ports:         map[string][]string{},
@@ -99,6 +101,9 @@ func (v *taskView) task(t *state.Task) swarm.Task {
 	// start.
 	if t.Crashes > 1 && t.DesiredState == swarm.TaskStateReady && out.Status.Err == "" {
 		out.Status.Err = fmt.Sprintf("crashed %d times in a row: waits before its next start", t.Crashes)
+	}
+	if out.Status.Err == "" {
+		out.Status.Err = failoverNote(v.View, v.sets, t)
 	}
 	if t.Status.State == swarm.TaskStateRunning {
 		out.Status.PortStatus.Ports = v.hostPorts(t)

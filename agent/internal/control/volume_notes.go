@@ -22,8 +22,16 @@ func volumeWarnings(v state.View, s, old *state.Service) []string {
 	return slices.DeleteFunc(notes, func(note string) bool { return slices.Contains(before, note) })
 }
 
-func volumeNotes(v state.View, s *state.Service) (notes []string) {
+func volumeNotes(v state.View, s *state.Service) []string {
+	notes := copyNotes(v, s)
 	for _, name := range state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec) {
+		if set := v.VolumeSetOf(name); set != nil {
+			if !state.RunsOnce(s) {
+				notes = append(notes, fmt.Sprintf("volume %s has copies, so tasks of service %s start only on the node "+
+					"that holds it", name, s.Spec.Name))
+			}
+			continue
+		}
 		var on []string
 		byHand := true
 		for _, n := range v.Nodes() {

@@ -21,6 +21,13 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 	for k, value := range s.Labels {
 		switch {
 		case !strings.HasPrefix(k, state.LabelPrefix), slices.Contains(state.TaskLabels, k):
+		case slices.Contains(state.CopyLabels(), k):
+			if err := validateCopies(s); err != nil {
+				return err
+			}
+		case strings.HasPrefix(k, volumeLabels) && k != state.LabelVolumeWait:
+			return apierr.Invalid("unknown label %s: for volumes there are %s, %s", k, state.LabelVolumeWait,
+				strings.ReplaceAll(strings.Join(state.CopyLabels(), ", "), volumeLabels, "."))
 		case k == state.LabelUpdateTimeout:
 			if d, err := time.ParseDuration(value); err != nil || d < state.MinUpdateTimeout {
 				return apierr.Invalid("invalid label %s=%q: must be a duration of at least %s, such as 10m",

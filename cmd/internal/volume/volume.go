@@ -30,7 +30,8 @@ func Command(p *command.Program) *cli.Command {
 		Name: "volume", Usage: "Manage the volumes of all nodes",
 		Description: "A volume is on one node; a cluster volume follows its tasks. `docker volume` with this node's " +
 			"socket shows the volumes of this node's engine only.",
-		Subcommands: []*cli.Command{createCommand(p), inspectCommand(p), listCommand(p), pruneCommand(p),
+		Subcommands: []*cli.Command{createCommand(p), inspectCommand(p), listCommand(p), moveCommand(p),
+			pruneCommand(p),
 			removeCommand(p), updateCommand(p)},
 	}
 }
@@ -57,6 +58,10 @@ func listCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			table, setting := volumeTable, "volumesFormat"
+			if slices.ContainsFunc(got.Volumes, func(v ownapi.SwarmVolume) bool { return v.Set != nil }) {
+				table += "\t{{.Size}}\t{{.Copies}}"
+			}
+			names := nodeNames(c.Context, node)
 			if cluster {
 				table, setting = clusterTable, ""
 				got.Volumes = slices.DeleteFunc(got.Volumes,
@@ -80,12 +85,14 @@ func listCommand(p *command.Program) *cli.Command {
 				"Labels":       formatter.LabelsHeader,
 				"CreatedAt":    formatter.CreatedAtHeader,
 				"UsedBy":       "USED BY",
+				"Size":         formatter.SizeHeader,
+				"Copies":       "COPIES",
 				"Group":        "GROUP",
 				"Availability": "AVAILABILITY",
 				"Status":       "STATUS",
 			}}}
 			return output.Table(list.Formatter(p, table, setting), header, got.Volumes,
-				func(v ownapi.SwarmVolume) formatter.SubContext { return &volumeRow{v: v} })
+				func(v ownapi.SwarmVolume) formatter.SubContext { return &volumeRow{v: v, names: names} })
 		}),
 	}
 }
@@ -93,7 +100,8 @@ func listCommand(p *command.Program) *cli.Command {
 // volumeRow has the columns of volume ls; its methods are the fields of --format.
 type volumeRow struct {
 	formatter.HeaderContext
-	v ownapi.SwarmVolume
+	v     ownapi.SwarmVolume
+	names func(id string) string
 }
 
 // MarshalJSON implements json.Marshaler: an object of all columns.

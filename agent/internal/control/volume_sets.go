@@ -1,0 +1,180 @@
+package control
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/docker/docker/api/server/httputils"
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/api/types/volume"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched"
+	"github.com/meshswarm/meshswarm/sched/volumeset"
+)
+
+func (r request) inspectVolumeSet() (any, error) {
+	if s := r.view.VolumeSetOf(r.object); s != nil {
+		return s, nil
+	}
+	return nil, apierr.NotFound("volume %s has no copies, and is not moving", r.object)
+}
+
+func (r request) moveVolume() (any, error) {
+	if r.FormValue("to") == "" {
+		return nil, apierr.Invalid("say to which node volume %s should move", r.object)
+	}
+	return r.changeHolder(r.FormValue("to"), func(p *volumeset.Planner, to *state.Node) (state.Op, error) {
+		return p.Move(r.object, to)
+	})
+}
+
+func (r request) failOver() (any, error) {
+	var f ownapi.Failover
+	if err := httputils.ReadJSON(r.Request, &f); err != nil {
+		return nil, err
+	}
+	return r.changeHolder(f.Node, func(p *volumeset.Planner, to *state.Node) (state.Op, error) {
+		return p.FailOver(r.object, to, state.Clip(f.Snapshot, 128), f.Outside)
+	})
+}
+
+// changeHolder stores the change that begin returns, for a node or for none, and returns the set.
+func (r request) changeHolder(node string, begin func(*volumeset.Planner, *state.Node) (state.Op, error)) (any, error) {
+	var op state.Op
+	err := r.transaction(func(_ Cluster, v state.View) (_ []state.Op, err error) {
+		var to *state.Node
+		if node != "" {
+			if to, err = FindNode(v, node); err != nil {
+				return nil, err
+			}
+		}
+		if op, err = begin(sched.VolumePlanner(v, r.Now()), to); errors.Is(err, state.ErrNotFound) {
+			return nil, apierr.NotFound("%w", err)
+		} else if err != nil {
+			return nil, apierr.Conflict("%w", err)
+		}
+		return []state.Op{op}, nil
+	})
+	return op.Object, err
+}
+
+func (r request) cancelMove() (any, error) {
+	return nil, r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+		s := v.VolumeSetOf(r.object).Clone()
+		if s == nil || s.Change == nil {
+			return nil, apierr.Conflict("volume %s is not moving", r.object)
+		}
+		s.Change.Err = cmp.Or(s.Change.Err, "it was cancelled")
+		return []state.Op{updateOp(s, false)}, nil
+	})
+}
+
+// giveUpVolume forgets a volume that no node has any more, with its snapshots.
+func (r request) giveUpVolume(name string, force bool) error {
+	if !force {
+		return apierr.Conflict("no node has volume %s, but it may have snapshots: `meshswarm volume restore %[1]s` "+
+			"brings it back, and --force deletes them", name)
+	}
+	_, err := r.changeLostVolumes(name, func(*state.LostVolume) bool { return false })
+	return cmp.Or(err, r.leaveSets("", name))
+}
+
+// leaveSets takes a volume that was removed from a node, or with "" from all, out of its set or out of the forks. The
+// snapshots go with the last volume of a set.
+func (r request) leaveSets(node, name string) error {
+	return r.transaction(func(_ Cluster, v state.View) (ops []state.Op, _ error) {
+		for _, old := range v.VolumeSets() {
+			s := old.Clone()
+			s.Forks = slices.DeleteFunc(s.Forks, func(f state.Fork) bool { return f.Node == node && f.Volume == name })
+			if i := slices.Index(s.Volumes, name); i >= 0 && s.Change == nil && (node == "" || node == s.Holder) {
+				if s.Volumes = slices.Delete(s.Volumes, i, i+1); len(s.Volumes) == 0 {
+					volumeset.Dissolve(s)
+				}
+			}
+			if !state.SameJSON(old, s) {
+				ops = append(ops, updateOp(s, false))
+			}
+		}
+		return ops, nil
+	})
+}
+
+// inSet reports whether a node's volume belongs to a set or is a fork. Only a user who names it removes such a volume.
+func inSet(v state.View, node, name string) bool {
+	return v.VolumeSetOf(name) != nil || slices.ContainsFunc(v.VolumeSets(), func(s *state.VolumeSet) bool {
+		return slices.ContainsFunc(s.Forks, func(f state.Fork) bool { return f.Node == node && f.Volume == name })
+	})
+}
+
+// withSets gives the volumes on holders their sets. With missing, it adds those that exist only as snapshots.
+func withSets(v state.View, list []ownapi.SwarmVolume, missing bool) []ownapi.SwarmVolume {
+	for _, s := range v.VolumeSets() {
+		for _, name := range s.Volumes {
+			i := slices.IndexFunc(list, func(x ownapi.SwarmVolume) bool { return x.Name == name && x.NodeID == s.Holder })
+			if i >= 0 {
+				list[i].Set = s
+			} else if missing {
+				x := ownapi.SwarmVolume{NodeID: s.Holder, Node: "none", Away: true, Set: s}
+				x.Volume = volume.Volume{Name: name, Driver: "local", Scope: "local"}
+				list = append(list, x)
+			}
+		}
+	}
+	return list
+}
+
+// copyNotes says what the copies of a service do not cover.
+func copyNotes(v state.View, s *state.Service) (notes []string) {
+	policy, _ := state.ParseCopyPolicy(s.Spec.Labels)
+	if !policy.Active() {
+		return nil
+	}
+	c := s.Spec.TaskTemplate.ContainerSpec
+	for _, m := range c.Mounts {
+		what := ""
+		switch {
+		case m.Type == mount.TypeBind:
+			what = "the bind mount"
+		case m.Type == mount.TypeVolume && m.Source == "":
+			what = "the volume without a name"
+		case m.Type == mount.TypeCluster, m.Type == mount.TypeVolume && !slices.Contains(state.LocalVolumes(c), m.Source):
+			what = "the volume " + m.Source
+		default:
+			continue
+		}
+		notes = append(notes, fmt.Sprintf("service %s: %s at %s is not copied or moved: only named volumes on a "+
+			"node's own disk are", s.Spec.Name, what, m.Target))
+	}
+	nodes := v.Nodes()
+	if len(nodes) <= policy.Copies {
+		notes = append(notes, fmt.Sprintf("service %s: the swarm has %d other nodes for its copies, and it asks for %d",
+			s.Spec.Name, len(nodes)-1, policy.Copies))
+	}
+	managers := slices.DeleteFunc(nodes, func(n *state.Node) bool { return n.Role != swarm.NodeRoleManager })
+	if policy.Failover > 0 && len(managers) < 3 {
+		notes = append(notes, fmt.Sprintf("service %s: with fewer than three managers there is no failover when a "+
+			"manager is lost, also if it holds the volumes: promote nodes, or keep the service on workers", s.Spec.Name))
+	}
+	return notes
+}
+
+// failoverNote returns, for a task that was lost with its node, how old the copy was from which its service continues.
+func failoverNote(v state.View, sets []*state.VolumeSet, t *state.Task) string {
+	for _, s := range sets {
+		c := s.Last
+		if c == nil || c.From != t.NodeID || s.FailoverText() == "" || t.RunningAt.IsZero() ||
+			t.CreatedAt.After(c.Started) || state.Terminal(t.Status.State) && t.Status.Timestamp.Before(c.Taken) {
+			continue
+		}
+		if volumeset.Mounts(v, t, s) {
+			return "failover: " + s.FailoverText()
+		}
+	}
+	return ""
+}

@@ -1,0 +1,153 @@
+package volume
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"github.com/docker/go-units"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	// pollEvery is how often a command asks how far a move is.
+	pollEvery = 200 * time.Millisecond
+	// leaderPatience is how long it keeps asking without an answer: a move outlives a change of leader.
+	leaderPatience = time.Minute
+)
+
+func moveCommand(p *command.Program) *cli.Command {
+	var to string
+	var cancel, detach bool
+	return &cli.Command{
+		Name: "move", Usage: "Move a volume to another node, with its tasks", ArgsUsage: "VOLUME",
+		Description: "The volume is copied while its tasks run. Then they stop, the rest is sent, and they start on the " +
+			"other node. Volumes that the same tasks mount move along. The move goes on if this command ends.",
+		Flags: []cli.Flag{
+			flags.Bool(&cancel, "cancel", "End a move that is under way; the volume stays where it was"),
+			flags.Bool(&detach, "detach,d", "Do not wait for the move"),
+			flags.String(&to, "to", "Node to move it to"),
+		},
+		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
+			if err := command.MaxArgs(c, 1); err != nil {
+				return err
+			}
+			name := c.Args().First()
+			if cancel == (to != "") {
+				return errors.New("give either --to NODE or --cancel")
+			}
+			if cancel {
+				return ownapi.New(node).CancelMove(c.Context, name)
+			}
+			set, err := ownapi.New(node).MoveVolume(c.Context, name, to)
+			if err != nil || detach {
+				return err
+			}
+			return follow(c.Context, p, node, name, set)
+		}),
+	}
+}
+
+// failOver lets a lost volume continue from a snapshot, and waits for that.
+func failOver(ctx context.Context, p *command.Program, node *client.Client, name string, f ownapi.Failover) error {
+	set, err := ownapi.New(node).FailOver(ctx, name, f)
+	if err != nil {
+		return err
+	}
+	return follow(ctx, p, node, name, set)
+}
+
+// follow prints the progress of a set's change of holder, until it has ended.
+func follow(ctx context.Context, p *command.Program, node *client.Client, name string, set state.VolumeSet) error {
+	change, volumes, names := set.Change, strings.Join(set.Volumes, ", "), nodeNames(ctx, node)
+	if change == nil {
+		return errors.New("the manager does not say what it has begun")
+	}
+	var shown string
+	for answered := time.Now(); ; {
+		switch last := set.Last; {
+		case set.Change != nil && set.Change.ID == change.ID:
+			if line := progress(set.Change, volumes, names(change.To)); line != shown {
+				shown = line
+				fmt.Fprintln(p.Err, line)
+			}
+		case last == nil || last.ID != change.ID:
+			return fmt.Errorf("the %s has ended, and another has begun: see `meshswarm volume ls`", change.Kind)
+		case last.Err != "":
+			return fmt.Errorf("the %s of %s has failed, and the volume is unchanged: %s", change.Kind, volumes, last.Err)
+		case !set.Arriving:
+			fmt.Fprintln(p.Out, strings.TrimSuffix(
+				fmt.Sprintf("%s is on %s, and %s", volumes, names(set.Holder), set.FailoverText()), ", and "))
+			return nil
+		}
+		if ctxtime.Sleep(ctx, pollEvery) != nil {
+			return fmt.Errorf("the %s goes on: `meshswarm volume move --cancel %s` ends it", change.Kind, name)
+		}
+		switch next, err := ownapi.New(node).VolumeSet(ctx, name); {
+		case err == nil:
+			set, answered = next, time.Now()
+		case errdefs.IsNotFound(err), time.Since(answered) > leaderPatience:
+			return fmt.Errorf("the outcome of the %s is unknown, see `meshswarm volume ls`: %w", change.Kind, err)
+		}
+	}
+}
+
+func progress(c *state.HolderChange, volumes, to string) string {
+	amount := ""
+	if c.Bytes > 0 {
+		amount = ": " + units.BytesSize(float64(c.Bytes))
+	}
+	if c.Bytes > 0 && c.Total >= c.Bytes {
+		amount += " of " + units.BytesSize(float64(c.Total))
+	}
+	switch c.Phase {
+	case state.PhaseStopping:
+		return "stopping the tasks"
+	case state.PhaseFinishing:
+		return "sending the rest"
+	case state.PhaseRestoring:
+		return fmt.Sprintf("restoring %s on %s%s", volumes, to, amount)
+	}
+	return fmt.Sprintf("copying %s to %s%s", volumes, to, amount)
+}
+
+// nodeNames returns a function from IDs to host names. It asks for the nodes when it is first called.
+func nodeNames(ctx context.Context, node *client.Client) func(id string) string {
+	names := sync.OnceValue(func() map[string]string {
+		nodes, _ := node.NodeList(ctx, swarm.NodeListOptions{}) // the IDs do, too
+		names := map[string]string{}
+		for _, n := range nodes {
+			names[n.ID] = n.Description.Hostname
+		}
+		return names
+	})
+	return func(id string) string { return cmp.Or(names()[id], id) }
+}
+
+// Size is that of the volume's whole set, at its last snapshot.
+func (r *volumeRow) Size() string {
+	if r.v.Set == nil || r.v.Set.Status.Size == 0 {
+		return ""
+	}
+	return units.BytesSize(float64(r.v.Set.Status.Size))
+}
+
+func (r *volumeRow) Copies() string {
+	if r.v.Set == nil {
+		return ""
+	}
+	return r.v.Set.CopiesText(r.names, time.Now())
+}

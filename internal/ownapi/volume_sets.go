@@ -1,0 +1,39 @@
+package ownapi
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// VolumeSet returns the set of a volume that has copies, is moving, or has just moved.
+func (c Client) VolumeSet(ctx context.Context, volume string) (state.VolumeSet, error) {
+	return Get[state.VolumeSet](ctx, c, Path(PathVolumeSet, volume))
+}
+
+// MoveVolume begins to move a volume to a node, with the others of its set. The result's Change is the move; it goes on
+// without the caller.
+func (c Client) MoveVolume(ctx context.Context, volume, to string) (state.VolumeSet, error) {
+	return call[state.VolumeSet](ctx, c, http.MethodPost, Path(PathMoveVolume, volume, "to", to), nil)
+}
+
+// CancelMove ends the move or failover of a volume. It stays with its holder.
+func (c Client) CancelMove(ctx context.Context, volume string) error {
+	return c.command(ctx, http.MethodDelete, Path(PathMoveVolume, volume))
+}
+
+// Failover is a user's request to continue from a snapshot. All fields are optional.
+type Failover struct {
+	// Node is the next holder. Without it, the leader chooses one.
+	Node string `json:"Node,omitempty"`
+	// Snapshot is an ID. Without it, the newest is used.
+	Snapshot string `json:"Snapshot,omitempty"`
+	// Outside reads the snapshot from the outside store, even if a node has a copy.
+	Outside bool `json:"Outside,omitempty"`
+}
+
+// FailOver begins to restore a lost volume under its own name, with the others of its set. It returns like MoveVolume.
+func (c Client) FailOver(ctx context.Context, volume string, f Failover) (state.VolumeSet, error) {
+	return call[state.VolumeSet](ctx, c, http.MethodPost, Path(PathFailOver, volume), f)
+}

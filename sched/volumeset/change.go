@@ -1,0 +1,246 @@
+package volumeset
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	// noticed is about how long a node has been silent when it is marked as down.
+	noticed = 2500 * time.Millisecond
+	// retryAfter is the pause after a move or failover that the leader has begun and that has failed.
+	retryAfter = 20 * time.Second
+	// maxSpared limits VolumeSet.Spared.
+	maxSpared = 32
+)
+
+func (p *Planner) begin(s *state.VolumeSet, kind state.ChangeKind, to string) *state.HolderChange {
+	s.Change = &state.HolderChange{
+		ID: p.NewID(), Kind: kind, From: s.Holder, To: to, Phase: state.PhaseCopying, Started: p.Now, Since: p.Now,
+	}
+	if kind == state.ChangeFailover {
+		s.Change.Phase, s.Change.Source = state.PhaseRestoring, to
+	}
+	return s.Change
+}
+
+// advance takes the next step of a change. Until its commit, the old holder has the volumes that count.
+func (p *Planner) advance(s *state.VolumeSet) (others []state.Op) {
+	c := s.Change
+	next := func(phase state.ChangePhase) { c.Phase, c.Done, c.Since = phase, false, p.Now }
+	switch c.Err = cmp.Or(c.Err, p.obstacle(s)); {
+	case c.Err != "":
+		p.end(s)
+	case c.Phase == state.PhaseStopping:
+		if p.plan.Tasks = true; !p.inUse(s) {
+			next(state.PhaseFinishing)
+		}
+	case !c.Done:
+	case c.Phase == state.PhaseCopying:
+		next(state.PhaseStopping)
+	default:
+		if c.Snapshot != "" {
+			Spare(s, c.Snapshot)
+		}
+		p.end(s)
+		s.Epoch = max(s.Epoch, c.Epoch)
+		return p.handOver(s, c.To, c.Kind == state.ChangeFailover)
+	}
+	return nil
+}
+
+func (p *Planner) end(s *state.VolumeSet) {
+	s.Last, s.Change = s.Change, nil
+	s.Last.Since = p.Now
+}
+
+// Spare keeps a snapshot from retention.
+func Spare(s *state.VolumeSet, snapshot string) {
+	if !slices.Contains(s.Spared, snapshot) {
+		s.Spared = append(s.Spared[max(0, len(s.Spared)+1-maxSpared):], snapshot)
+	}
+}
+
+// obstacle returns why a change cannot go on, or "".
+func (p *Planner) obstacle(s *state.VolumeSet) string {
+	c := s.Change
+	from, to := p.View.Node(c.From), p.View.Node(c.To)
+	switch {
+	case to == nil || from == nil && c.Kind == state.ChangeMove:
+		return "one of its nodes was removed"
+	case unavailable(to) != "":
+		return "node " + to.Name() + " " + unavailable(to)
+	case c.Kind == state.ChangeMove && !ready(from):
+		return "node " + from.Name() + " " + unavailable(from)
+	case c.Kind == state.ChangeFailover && !c.ByHand && ready(from):
+		return "node " + from.Name() + " has returned in time"
+	}
+	return ""
+}
+
+// inUse reports whether a task on the holder that mounts one of the volumes has not ended.
+func (p *Planner) inUse(s *state.VolumeSet) bool {
+	return slices.ContainsFunc(p.View.TasksByNode(s.Holder), func(t *state.Task) bool {
+		return !state.Terminal(t.Status.State) && state.Rank(t.Status.State) >= state.Rank(swarm.TaskStateAssigned) &&
+			Mounts(p.View, t, s)
+	})
+}
+
+// Mounts reports whether a task that has a node mounts a volume of a set.
+func Mounts(v state.View, t *state.Task, s *state.VolumeSet) bool {
+	r := v.Revision(t.ServiceID, t.SpecVersion)
+	if r == nil {
+		return false
+	}
+	var labels map[string]string
+	if service := v.Service(t.ServiceID); service != nil {
+		labels = service.Spec.Labels
+	}
+	var d swarm.NodeDescription
+	if n := v.Node(t.NodeID); n != nil {
+		d = n.Description
+	}
+	return slices.ContainsFunc(state.TaskVolumes(t, r.Spec.ContainerSpec, labels, d),
+		func(name string) bool { return slices.Contains(s.Volumes, name) })
+}
+
+// handOver makes another node the holder. The old one has snapshots, so it is a keeper until it is replaced.
+func (p *Planner) handOver(s *state.VolumeSet, to string, fork bool) (others []state.Op) {
+	s.Keepers = slices.DeleteFunc(s.Keepers, func(id string) bool { return id == to })
+	s.Former = slices.DeleteFunc(s.Former, func(f state.FormerHolder) bool { return f.Node == to })
+	s.Retired = slices.DeleteFunc(s.Retired, func(id string) bool { return id == to })
+	if p.View.Node(s.Holder) != nil && s.Holder != to {
+		s.Former = append(s.Former, state.FormerHolder{Node: s.Holder, Volumes: slices.Clone(s.Volumes), Fork: fork})
+		if s.Policy.Active() || hasSnapshots(s) {
+			s.Keepers = append(s.Keepers, s.Holder)
+		}
+	}
+	s.Holder, s.Arriving, s.Status = to, true, state.HolderStatus{Size: s.Status.Size}
+	s.Epoch++
+	s.Terms++
+	// The new holder learns of its role and of these terms at once.
+	s.Obeyed = state.Lease{Wait: s.Policy.Failover, Keepers: slices.Clone(s.Keepers)}
+	if !p.lost(s.Volumes) {
+		return nil
+	}
+	c := p.View.Cluster().Clone()
+	c.LostVolumes = slices.DeleteFunc(c.LostVolumes,
+		func(l state.LostVolume) bool { return slices.Contains(s.Volumes, l.Name) })
+	return []state.Op{{Action: state.Update, Object: c, Expected: c.Modified}}
+}
+
+// react begins what the state of the holder calls for.
+func (p *Planner) react(s *state.VolumeSet) (others []state.Op) {
+	holder := p.View.Node(s.Holder)
+	if holder.Answers() {
+		if ready(holder) && drained(holder) && s.Policy.Active() && !s.Arriving {
+			p.drain(s)
+		}
+		return nil
+	}
+	if c := s.Last; s.Arriving && c != nil && c.Kind == state.ChangeMove && c.Err == "" && s.FormerOn(c.From) != nil {
+		// No task has used the moved volumes, and the old ones are still there.
+		c.Err, c.Since = "node "+p.name(c.To)+" was lost", p.Now
+		return p.handOver(s, c.From, false)
+	}
+	if n := p.rejoined(s); holder == nil && n != nil {
+		for _, c := range s.Copies {
+			if c.Snapshot != "" {
+				Spare(s, c.Snapshot) // the volume may be a new, empty one
+			}
+		}
+		return p.handOver(s, n.ID, false)
+	}
+	wait := max(s.Policy.Failover, s.Obeyed.Wait)
+	if s.Policy.Failover > 0 && (holder == nil || holder.Status.State == swarm.NodeStateDown &&
+		p.due(holder.Down.Add(wait-noticed))) {
+		p.failOver(s)
+	}
+	return nil
+}
+
+// rejoined returns the node that has the volumes of a removed holder again, or that a user has given others.
+func (p *Planner) rejoined(s *state.VolumeSet) *state.Node {
+	for _, l := range p.View.Cluster().LostVolumes {
+		if !slices.Contains(s.Volumes, l.Name) {
+			continue
+		}
+		for _, n := range p.having(l.Name) {
+			if l.Is(n) && s.FormerOn(n.ID) == nil &&
+				!slices.ContainsFunc(s.Volumes, func(name string) bool { return n.Volume(name) == nil }) {
+				return n
+			}
+		}
+	}
+	return nil
+}
+
+// resting reports whether a node was the target of a change that has failed a moment ago.
+func (p *Planner) resting(s *state.VolumeSet, node string) bool {
+	return s.Last != nil && s.Last.Err != "" && s.Last.To == node && !p.due(s.Last.Since.Add(retryAfter))
+}
+
+// drain moves a set off its drained holder, to a keeper if possible, because that has the snapshots.
+func (p *Planner) drain(s *state.VolumeSet) {
+	nodes := p.candidates(s)
+	slices.SortStableFunc(nodes, func(a, b *state.Node) int { return s.Copy(b.ID).Taken.Compare(s.Copy(a.ID).Taken) })
+	var why []string
+	for _, n := range nodes {
+		no := cmp.Or(p.cannotHold(s, n, true), p.cannotKeep(s, n))
+		if p.resting(s, n.ID) {
+			no = "has failed: " + s.Last.Err
+		}
+		if no == "" {
+			p.begin(s, state.ChangeMove, n.ID)
+			return
+		}
+		why = append(why, n.Name()+" "+no)
+	}
+	p.plan.Tasks = true // one that ends may make room
+	problem(s, "it stays on the drained node %s, with its tasks: %s", p.name(s.Holder),
+		reasons(why, "the swarm has no other node"))
+}
+
+// byNewestCopy returns the keepers, the one with the newest copy first.
+func (p *Planner) byNewestCopy(s *state.VolumeSet) []*state.Node {
+	nodes := slices.DeleteFunc(p.candidates(s), func(n *state.Node) bool { return !slices.Contains(s.Keepers, n.ID) })
+	slices.SortStableFunc(nodes, func(a, b *state.Node) int { return s.Copy(b.ID).Taken.Compare(s.Copy(a.ID).Taken) })
+	return nodes
+}
+
+// unfenced reports whether the holder could go on serving while a node takes over, because its lease does not depend on
+// that node.
+func unfenced(s *state.VolumeSet, node string) bool {
+	return s.Obeyed.Wait == 0 || !slices.Contains(s.Obeyed.Keepers, node)
+}
+
+// failOver begins a failover to the keeper with the newest copy, if that is new enough.
+func (p *Planner) failOver(s *state.VolumeSet) {
+	oldest := p.Now.Add(-s.Policy.MaxAge)
+	var why []string
+	for _, n := range p.byNewestCopy(s) {
+		no := p.cannotHold(s, n, true)
+		switch c := s.Copy(n.ID); {
+		case no != "":
+		case c.Snapshot == "":
+			no = "has no copy yet"
+		case c.Taken.Before(oldest):
+			no = "has a copy that is older than " + s.Policy.MaxAge.String() + " (" + state.LabelVolumeMaxAge + ")"
+		case unfenced(s, n.ID):
+			no = "was chosen for failovers after the node was lost"
+		case p.resting(s, n.ID):
+			no = "has failed: " + s.Last.Err
+		default:
+			p.begin(s, state.ChangeFailover, n.ID).NotBefore = oldest
+			return
+		}
+		why = append(why, n.Name()+" "+no)
+	}
+	p.plan.Tasks = true // one that ends may make room
+	problem(s, "there is no failover by itself: %s", reasons(why, "no other node has a copy"))
+}

@@ -1,0 +1,7 @@
+// Package volumeset has the leader's decisions about volume sets (state.VolumeSet): which exist, which nodes keep their
+// copies, and when their holder changes. sched/DESIGN.md describes the rules.
+//
+// A Planner reads one view of the store and returns changes. It does no I/O and remembers nothing, so a new leader
+// continues where the old one stopped. Package sched runs it between its passes, and stops and places the tasks. The
+// nodes move the data and enforce the leases.
+package volumeset

@@ -1,0 +1,147 @@
+package volumeset
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// keeperPatience is how long a keeper may be down before another node gets the copies. It covers a reboot.
+const keeperPatience = 5 * time.Minute
+
+func drained(n *state.Node) bool { return n.Spec.Availability == swarm.NodeAvailabilityDrain }
+
+func ready(n *state.Node) bool {
+	return n != nil && n.Status.State == swarm.NodeStateReady && !n.Leaving
+}
+
+// unavailable returns why a node gets no new work, or "".
+func unavailable(n *state.Node) string {
+	switch a := n.Spec.Availability; {
+	case n.Status.State != swarm.NodeStateReady:
+		return "is " + string(n.Status.State)
+	case n.Leaving:
+		return "is stopping"
+	case a != "" && a != swarm.NodeAvailabilityActive:
+		return "has availability " + string(a)
+	}
+	return ""
+}
+
+// occupied returns why a node cannot take the set's volumes under their names, or "".
+func occupied(s *state.VolumeSet, n *state.Node) string {
+	if s.FormerOn(n.ID) != nil {
+		return "has not yet given up the volumes that it held before"
+	}
+	for _, name := range s.Volumes {
+		if n.Volume(name) != nil {
+			return fmt.Sprintf("has a volume %s, too (`meshswarm volume rm --force --node %s %[1]s`)", name, n.Name())
+		}
+	}
+	return ""
+}
+
+// cannotRun returns why a node could not run the set's services, or "".
+func (p *Planner) cannotRun(s *state.VolumeSet, n *state.Node, room bool) string {
+	if why := p.Filters.Refuses(n, p.services(s), room); why != "" {
+		return "cannot run " + why
+	}
+	return ""
+}
+
+// cannotHold returns why a node cannot become the holder now, or "".
+func (p *Planner) cannotHold(s *state.VolumeSet, n *state.Node, room bool) string {
+	if slices.Contains(s.Retired, n.ID) && n.Answers() {
+		return "is still deleting its snapshots"
+	}
+	return cmp.Or(unavailable(n), occupied(s, n), p.cannotRun(s, n, room))
+}
+
+// cannotKeep returns why a node should have no copies, or "".
+func (p *Planner) cannotKeep(s *state.VolumeSet, n *state.Node) string {
+	if drained(n) || n.Status.State == swarm.NodeStateDown && p.due(n.Down.Add(keeperPatience)) {
+		return unavailable(n)
+	}
+	if s.Policy.Keepers != "" && !p.Filters.Satisfies(n, strings.Split(s.Policy.Keepers, ",")) {
+		return "does not satisfy " + s.Policy.Keepers
+	}
+	return p.cannotRun(s, n, false)
+}
+
+// chooseKeepers adds keepers until enough are suitable. The others retire when those have a copy, never before.
+func (p *Planner) chooseKeepers(s *state.VolumeSet) {
+	if !s.Policy.Active() {
+		return
+	}
+	var good, why []string
+	for _, id := range s.Keepers {
+		// A former holder that was lost is not waited for.
+		if n, f := p.View.Node(id), s.FormerOn(id); n != nil && p.cannotKeep(s, n) == "" && (f == nil || n.Answers()) {
+			good = append(good, id)
+		}
+	}
+	if len(good) < s.Policy.Copies {
+		for _, n := range p.candidates(s) {
+			no := cmp.Or(unavailable(n), p.cannotKeep(s, n))
+			switch {
+			case len(good) == s.Policy.Copies || slices.Contains(good, n.ID):
+			case no != "":
+				why = append(why, n.Name()+" "+no)
+			case !slices.Contains(s.Retired, n.ID):
+				good, s.Keepers = append(good, n.ID), append(s.Keepers, n.ID)
+			}
+		}
+	}
+	if len(good) < s.Policy.Copies {
+		problem(s, "only %d of %d copies have a node: %s", len(good), s.Policy.Copies,
+			reasons(why, "the swarm has no further node"))
+		return
+	}
+	good = slices.DeleteFunc(good, func(id string) bool { return s.Copy(id).Snapshot == "" })
+	if len(good) >= s.Policy.Copies {
+		slices.SortStableFunc(good, func(a, b string) int { return s.Copy(b).Taken.Compare(s.Copy(a).Taken) })
+		s.Keepers = slices.DeleteFunc(s.Keepers, func(id string) bool {
+			retires := !slices.Contains(good[:s.Policy.Copies], id)
+			if retires {
+				s.Retired = append(s.Retired, id)
+			}
+			return retires
+		})
+	}
+	if s.Policy.Failover > 0 && !slices.ContainsFunc(s.Keepers, func(id string) bool {
+		n := p.View.Node(id)
+		return n != nil && (s.FormerOn(id) != nil || occupied(s, n) == "")
+	}) {
+		if n := p.View.Node(s.Keepers[0]); n != nil {
+			problem(s, "a failover would find no node: %s %s", n.Name(), occupied(s, n))
+		}
+	}
+}
+
+// candidates returns the nodes other than the holder, the best first: those that could take over at once, then those
+// with the fewest sets.
+func (p *Planner) candidates(s *state.VolumeSet) []*state.Node {
+	sets := p.View.VolumeSets()
+	load := map[string]int{}
+	for _, o := range sets {
+		for _, id := range o.Nodes() {
+			load[id]++
+		}
+	}
+	nodes := slices.DeleteFunc(p.View.Nodes(), func(n *state.Node) bool { return n.ID == s.Holder })
+	for _, n := range nodes {
+		if p.cannotHold(s, n, true) != "" {
+			load[n.ID] += len(sets) + 1
+		}
+	}
+	slices.SortFunc(nodes, func(a, b *state.Node) int {
+		return cmp.Or(cmp.Compare(load[a.ID], load[b.ID]), strings.Compare(a.Name(), b.Name()), strings.Compare(a.ID, b.ID))
+	})
+	return nodes
+}

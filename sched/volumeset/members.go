@@ -1,0 +1,199 @@
+package volumeset
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// place is a slot of a service, with the local volumes that its task mounts.
+type place struct {
+	service *state.Service
+	slot    int
+	volumes []string
+	node    string // of its newest task that should run, if that has one
+}
+
+// asks reports whether a service asks for copies.
+func asks(s *state.Service) bool {
+	if s.PendingDelete || s.Spec.Labels[state.LabelVolumeCopies]+s.Spec.Labels[state.LabelVolumeOutside] == "" {
+		return false
+	}
+	policy, _ := state.ParseCopyPolicy(s.Spec.Labels)
+	return policy.Active()
+}
+
+// findPlaces indexes the places of all services by their volumes. A slot counts while it has a task or a set.
+func (p *Planner) findPlaces() {
+	p.places = map[string][]*place{}
+	known := map[string][]int{}
+	for _, s := range p.View.VolumeSets() {
+		for _, u := range s.Users {
+			known[u.Service] = append(known[u.Service], u.Slot)
+		}
+	}
+	for _, s := range p.View.Services() {
+		c := s.Spec.TaskTemplate.ContainerSpec
+		if s.PendingDelete || len(state.LocalVolumes(c)) == 0 {
+			continue
+		}
+		newest := map[int]*state.Task{}
+		var slots []int
+		for _, t := range p.View.TasksByService(s.ID) {
+			if state.Rank(t.DesiredState) > state.Rank(swarm.TaskStateComplete) {
+				continue
+			}
+			if o := newest[t.Slot]; o == nil || o.Version.Index < t.Version.Index {
+				newest[t.Slot], slots = t, append(slots, t.Slot)
+			}
+		}
+		slices.Sort(slots)
+		var seen []string
+		for _, slot := range slices.Concat(slots, known[s.Spec.Name], []int{1}) {
+			task := &state.Task{ServiceID: s.ID, ServiceName: s.Spec.Name, Slot: slot}
+			at := &place{service: s, slot: slot, volumes: state.TaskVolumes(task, c, s.Spec.Labels, swarm.NodeDescription{})}
+			key := strings.Join(at.volumes, "/")
+			if slices.Contains(seen, key) {
+				continue
+			}
+			if seen = append(seen, key); newest[slot] != nil {
+				at.node = newest[slot].NodeID
+			}
+			for _, name := range at.volumes {
+				p.places[name] = append(p.places[name], at)
+			}
+		}
+	}
+}
+
+// having returns the nodes that have a volume.
+func (p *Planner) having(name string) []*state.Node {
+	return slices.DeleteFunc(p.View.Nodes(), func(n *state.Node) bool { return n.Volume(name) == nil })
+}
+
+// holderOf returns the node that has all volumes of a place: that of its task, or else the only one.
+func (p *Planner) holderOf(at *place) *state.Node {
+	n := p.View.Node(at.node)
+	if all := p.having(at.volumes[0]); n == nil && len(all) == 1 && !p.lost(at.volumes) {
+		n = all[0]
+	}
+	if n == nil || slices.ContainsFunc(at.volumes, func(name string) bool { return n.Volume(name) == nil }) {
+		return nil
+	}
+	return n
+}
+
+// lost reports whether one of the volumes was on a removed node. What other nodes have may then be older.
+func (p *Planner) lost(volumes []string) bool {
+	return slices.ContainsFunc(p.View.Cluster().LostVolumes,
+		func(l state.LostVolume) bool { return slices.Contains(volumes, l.Name) })
+}
+
+func (p *Planner) newSet(holder *state.Node, volume string, taken map[string]bool) *state.VolumeSet {
+	s := &state.VolumeSet{ID: p.NewID(), Holder: holder.ID, Epoch: 1, Volumes: []string{volume}}
+	taken[volume] = true
+	p.adjustVolumes(s, taken)
+	return s
+}
+
+// users returns the places that mount a volume of the set, by service.
+func (p *Planner) users(s *state.VolumeSet) (all []*place) {
+	for _, name := range s.Volumes {
+		all = append(all, p.places[name]...)
+	}
+	slices.SortFunc(all, func(a, b *place) int {
+		return cmp.Or(strings.Compare(a.service.Spec.Name, b.service.Spec.Name), cmp.Compare(a.slot, b.slot))
+	})
+	return slices.Compact(all)
+}
+
+func (p *Planner) services(s *state.VolumeSet) (all []*state.Service) {
+	for _, at := range p.users(s) {
+		all = append(all, at.service)
+	}
+	return slices.Compact(all)
+}
+
+// adjustVolumes adds the volumes on the holder that the set's users also mount, unless another set has them. taken has
+// those that this plan has given away. A volume leaves a set by itself only while there is nothing to restore it from.
+func (p *Planner) adjustVolumes(s *state.VolumeSet, taken map[string]bool) {
+	holder := p.View.Node(s.Holder)
+	if holder == nil || s.Arriving {
+		return
+	}
+	if s.Epoch == 1 && !hasSnapshots(s) {
+		s.Volumes = slices.DeleteFunc(s.Volumes, func(name string) bool { return holder.Volume(name) == nil })
+	}
+	for i := 0; i < len(s.Volumes); i++ {
+		for _, at := range p.places[s.Volumes[i]] {
+			for _, name := range at.volumes {
+				if !taken[name] && holder.Volume(name) != nil && p.View.VolumeSetOf(name) == nil {
+					s.Volumes, taken[name] = append(s.Volumes, name), true
+				}
+			}
+		}
+	}
+	slices.Sort(s.Volumes)
+}
+
+// adjustPolicy sets the users, and the policy that satisfies all of them. It reports whether they want the snapshots
+// deleted.
+func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
+	s.Users, s.Policy, s.OutsideSecret = nil, state.CopyPolicy{}, ""
+	users := p.users(s)
+	for _, at := range users {
+		labels, name := at.service.Spec.Labels, at.service.Spec.Name
+		s.Users = append(s.Users, state.VolumeUser{Service: name, Slot: at.slot, Before: labels[state.LabelVolumeBefore]})
+		own, _ := state.ParseCopyPolicy(labels)
+		if !own.Active() {
+			released = released || labels[state.LabelVolumeCopies] == "0"
+			continue
+		}
+		if o := s.Policy; differ(o.Outside, own.Outside) || differ(o.Keep, own.Keep) || differ(o.Keepers, own.Keepers) {
+			problem(s, "service %s asks for another outside, keep or keepers than %s, which shares its volumes and "+
+				"comes first: give them the same labels", name, users[0].service.Spec.Name)
+		}
+		s.Policy = merge(s.Policy, own)
+		for _, volume := range at.volumes {
+			if other := p.View.VolumeSetOf(volume); other != nil && other.ID != s.ID {
+				problem(s, "service %s also mounts volume %s, which had copies of its own before: the two are not "+
+					"copied at one instant, and do not move together", name, volume)
+			}
+		}
+	}
+	for _, at := range users {
+		if network := state.OwnNetworkOf(&at.service.Spec.TaskTemplate); Unfenced(network) && s.Policy.Failover > 0 {
+			s.Policy.Failover, s.Policy.MaxAge = 0, 0
+			problem(s, "there is no failover while service %s, which shares the volumes, is in the network %s",
+				at.service.Spec.Name, network)
+		}
+	}
+	if secret := p.View.SecretByName(s.Policy.Outside); secret != nil {
+		s.OutsideSecret = secret.ID
+	} else if s.Policy.Outside != "" {
+		problem(s, "there are no copies outside, because there is no secret %s", s.Policy.Outside)
+	}
+	return released && !s.Policy.Active()
+}
+
+// Unfenced reports whether tasks in one of the engine's own networks can have clients that the node cannot cut off.
+func Unfenced(ownNetwork string) bool { return ownNetwork != "" && ownNetwork != "none" }
+
+func differ(a, b string) bool { return a != "" && b != "" && a != b }
+
+// merge returns the more careful of two policies in each respect.
+func merge(a, b state.CopyPolicy) state.CopyPolicy {
+	if !a.Active() {
+		return b
+	}
+	a.Copies, a.Every, a.Pause = max(a.Copies, b.Copies), min(a.Every, b.Every), min(a.Pause, b.Pause)
+	if b.Failover > a.Failover {
+		a.Failover, a.MaxAge = b.Failover, b.MaxAge
+	}
+	a.Keep, a.Outside, a.Keepers = cmp.Or(a.Keep, b.Keep), cmp.Or(a.Outside, b.Outside), cmp.Or(a.Keepers, b.Keepers)
+	return a
+}

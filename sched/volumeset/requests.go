@@ -1,0 +1,115 @@
+package volumeset
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// Move returns the change that begins to move a volume, with the others of its set. The errors are for users.
+func (p *Planner) Move(volume string, to *state.Node) (state.Op, error) {
+	if p.View.Level() < Level {
+		return state.Op{}, errors.New("a node of the swarm runs an older meshswarm, which cannot move volumes: upgrade " +
+			"all nodes first (`meshswarm doctor` names them)")
+	}
+	p.findPlaces()
+	s := p.View.VolumeSetOf(volume).Clone()
+	op := state.Op{Action: state.Update}
+	if s == nil {
+		on := p.having(volume)
+		if len(on) == 0 {
+			return op, fmt.Errorf("no node has a local volume %s: %w", volume, state.ErrNotFound)
+		}
+		s, op.Action = p.newSet(on[0], volume, map[string]bool{}), state.Create
+		p.adjustPolicy(s)
+		for _, name := range s.Volumes {
+			if on := p.having(name); len(on) > 1 {
+				return op, fmt.Errorf("volume %s is on %d nodes (%s, %s), and only a volume that exists once can move: "+
+					"remove the others with `meshswarm volume rm --force --node NODE %[1]s`", name, len(on),
+					on[0].Name(), on[1].Name())
+			}
+		}
+	}
+	op.Object, op.Expected = s, s.Modified
+	if c := s.Change; c != nil && c.Kind == state.ChangeMove && c.To == to.ID {
+		return op, nil
+	}
+	switch holder := p.View.Node(s.Holder); {
+	case s.Change != nil || s.Arriving:
+		return op, p.busy(s, volume)
+	case s.Holder == to.ID:
+		return op, fmt.Errorf("volume %s is already on node %s", volume, to.Name())
+	case !ready(holder):
+		return op, fmt.Errorf("volume %s is on node %s, which is not ready: wait for it, or continue from a copy with "+
+			"`meshswarm volume restore %[1]s`", volume, p.name(s.Holder))
+	}
+	if why := p.cannotHold(s, to, true); why != "" {
+		return op, fmt.Errorf("node %s %s", to.Name(), why)
+	}
+	p.begin(s, state.ChangeMove, to.ID).ByHand = true
+	return op, nil
+}
+
+func (p *Planner) busy(s *state.VolumeSet, volume string) error {
+	if s.Change == nil {
+		return fmt.Errorf("volume %s is just arriving on node %s: try again", volume, p.name(s.Holder))
+	}
+	return fmt.Errorf("a %s of volume %s to node %s is under way: wait, or end it with `meshswarm volume move "+
+		"--cancel %[2]s`", s.Change.Kind, volume, p.name(s.Change.To))
+}
+
+// FailOver returns the change that lets a set continue from a snapshot, however old, because its holder or its volumes
+// are lost. to may be nil, and snapshot "" for the newest.
+func (p *Planner) FailOver(volume string, to *state.Node, snapshot string, outside bool) (state.Op, error) {
+	s := p.View.VolumeSetOf(volume).Clone()
+	if s == nil {
+		return state.Op{}, fmt.Errorf("volume %s has no copies: %w", volume, state.ErrNotFound)
+	}
+	p.findPlaces()
+	holder := p.View.Node(s.Holder)
+	switch {
+	case s.Change != nil:
+		return state.Op{}, p.busy(s, volume)
+	case ready(holder) && !slices.ContainsFunc(s.Volumes, func(name string) bool { return holder.Volume(name) == nil }):
+		return state.Op{}, fmt.Errorf("volume %s is in use on node %s: restore the snapshot into a new volume with --as "+
+			"NAME", volume, holder.Name())
+	case outside && s.OutsideSecret == "":
+		return state.Op{}, fmt.Errorf("volume %s has no copies outside (%s)", volume, state.LabelVolumeOutside)
+	}
+	keepers := p.byNewestCopy(s)
+	sources := slices.DeleteFunc(slices.Clone(keepers),
+		func(n *state.Node) bool { return !n.Answers() || s.Copy(n.ID).Snapshot == "" })
+	source := state.Outside
+	if len(sources) > 0 && !outside {
+		source = sources[0].ID
+	} else if s.OutsideSecret == "" {
+		return state.Op{}, fmt.Errorf("no node that answers has a copy of volume %s", volume)
+	}
+	targets := []*state.Node{to}
+	if to == nil {
+		if targets = slices.Concat(keepers, p.candidates(s)); ready(holder) {
+			targets = slices.Insert(targets, 0, holder) // it has lost only the volumes
+		}
+	}
+	var why []string
+	for _, n := range targets {
+		no := p.cannotHold(s, n, true)
+		if holder != nil && !holder.Answers() && s.Obeyed.Wait > 0 && unfenced(s, n.ID) {
+			no = cmp.Or(no, "cannot fence "+holder.Name()+", because it keeps no copy: remove that node first")
+		}
+		if no == "" {
+			c := p.begin(s, state.ChangeFailover, n.ID)
+			c.ByHand, c.Source, c.Snapshot = true, source, snapshot
+			return state.Op{Action: state.Update, Object: s, Expected: s.Modified}, nil
+		}
+		if text := n.Name() + " " + no; !slices.Contains(why, text) {
+			why = append(why, text)
+		}
+	}
+	return state.Op{}, fmt.Errorf("no node can take volume %s: %s", strings.Join(s.Volumes, ", "),
+		reasons(why, "the swarm has no other node"))
+}

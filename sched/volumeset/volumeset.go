@@ -1,0 +1,199 @@
+package volumeset
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// Level is the swarm's level from which on sets are stored.
+const Level = 3
+
+// linger is how long the outcome of a move, or the name of a new fork, is kept at least: the command reads it, and
+// nodes report their volumes.
+const linger = time.Minute
+
+// Filters are the scheduler's.
+type Filters interface {
+	// Refuses returns why a node could not run a task of each of the services, or "". It ignores whether the node is
+	// available, and without room also what its other tasks use.
+	Refuses(n *state.Node, services []*state.Service, room bool) string
+	// Satisfies reports whether a node satisfies constraints.
+	Satisfies(n *state.Node, constraints []string) bool
+}
+
+// Planner decides about the sets of one view. It is for one goroutine and one call.
+type Planner struct {
+	View    state.View
+	Now     time.Time
+	NewID   func() string
+	Filters Filters
+
+	places map[string][]*place // by volume
+	plan   Plan
+}
+
+// Plan is what is due.
+type Plan struct {
+	// Batches has the changes of each set, which belong together.
+	Batches [][]state.Op
+	// Wake is when something is due without a change of the store; zero for never.
+	Wake time.Time
+	// Tasks is set if the next plan may depend on a change of a task.
+	Tasks bool
+}
+
+// Plan returns the next step for every set, and the sets to create.
+func (p *Planner) Plan() Plan {
+	sets := p.View.VolumeSets()
+	if p.View.Level() < Level || len(sets) == 0 && !slices.ContainsFunc(p.View.Services(), asks) {
+		return Plan{}
+	}
+	p.findPlaces()
+	taken := map[string]bool{}
+	for _, old := range sets {
+		s := old.Clone()
+		ops := p.step(s, taken)
+		switch {
+		case p.over(s):
+			ops = append(ops, state.Op{Action: state.Delete, Object: old, Expected: old.Modified})
+		case !state.SameJSON(old, s):
+			ops = append(ops, state.Op{Action: state.Update, Object: s, Expected: old.Modified})
+		}
+		if len(ops) > 0 {
+			p.plan.Batches = append(p.plan.Batches, ops)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(p.places)) {
+		for _, at := range p.places[name] {
+			if !asks(at.service) || taken[name] ||
+				slices.ContainsFunc(at.volumes, func(v string) bool { return p.View.VolumeSetOf(v) != nil }) {
+				continue
+			}
+			holder := p.holderOf(at)
+			if holder == nil {
+				p.plan.Tasks = true
+				continue
+			}
+			s := p.newSet(holder, name, taken)
+			p.step(s, taken)
+			p.plan.Batches = append(p.plan.Batches, []state.Op{{Action: state.Create, Object: s}})
+		}
+	}
+	return p.plan
+}
+
+// step brings a set up to date. It returns the changes of other objects that belong to this.
+func (p *Planner) step(s *state.VolumeSet, taken map[string]bool) (others []state.Op) {
+	s.Problem = ""
+	p.forgetGone(s)
+	if s.Change != nil { // the volumes and the terms of the lease stay as they are
+		others = p.advance(s)
+	}
+	if s.Change != nil || len(s.Volumes) == 0 {
+		return others
+	}
+	before := state.Lease{Wait: s.Policy.Failover, Keepers: slices.Clone(s.Keepers)}
+	p.adjustVolumes(s, taken)
+	released := p.adjustPolicy(s)
+	holder := p.View.Node(s.Holder)
+	if len(s.Volumes) == 0 || holder == nil && !s.Arriving && !hasSnapshots(s) ||
+		released && !s.Arriving && len(s.Former) == 0 {
+		Dissolve(s)
+		return others
+	}
+	if holder.Answers() { // otherwise no copy could be made, and the existing ones count all the more
+		p.chooseKeepers(s)
+	}
+	s.Keepers = slices.DeleteFunc(s.Keepers, func(id string) bool { return p.View.Node(id) == nil })
+	if before.Wait != s.Policy.Failover || !slices.Equal(before.Keepers, s.Keepers) {
+		changeTerms(s)
+	}
+	s.Copies = slices.DeleteFunc(s.Copies, func(c state.VolumeCopy) bool {
+		if c.Node == state.Outside {
+			return s.Policy.Active() && s.Policy.Outside == ""
+		}
+		return c.Node != s.Holder && !slices.Contains(s.Keepers, c.Node)
+	})
+	if len(others) == 0 {
+		others = p.react(s)
+	}
+	return others
+}
+
+// changeTerms notes that the lease has other terms. Until the holder confirms them, it may follow the old or the new.
+func changeTerms(s *state.VolumeSet) {
+	s.Terms++
+	o := &s.Obeyed
+	if o.Wait == 0 || s.Policy.Failover == 0 {
+		o.Wait = 0
+	} else {
+		o.Wait = max(o.Wait, s.Policy.Failover)
+	}
+	o.Keepers = slices.DeleteFunc(o.Keepers, func(id string) bool { return !slices.Contains(s.Keepers, id) })
+}
+
+// forgetGone forgets removed nodes and removed forks.
+func (p *Planner) forgetGone(s *state.VolumeSet) {
+	s.Retired = slices.DeleteFunc(s.Retired, func(id string) bool { return p.View.Node(id) == nil })
+	s.Former = slices.DeleteFunc(s.Former, func(f state.FormerHolder) bool { return p.View.Node(f.Node) == nil })
+	s.Forks = slices.DeleteFunc(s.Forks, func(f state.Fork) bool {
+		n := p.View.Node(f.Node)
+		return n == nil || n.Volume(f.Volume) == nil && p.due(f.Time.Add(linger))
+	})
+}
+
+// Dissolve ends a set whose volumes are gone or need no copies. The nodes then delete its snapshots; those outside stay.
+func Dissolve(s *state.VolumeSet) {
+	retired := slices.Concat(s.Retired, s.Keepers, []string{s.Holder})
+	slices.Sort(retired)
+	*s = state.VolumeSet{
+		ID: s.ID, Header: s.Header, Epoch: s.Epoch, Former: s.Former, Forks: s.Forks,
+		Retired: slices.DeleteFunc(slices.Compact(retired), func(id string) bool { return id == "" }),
+	}
+}
+
+// over reports whether nothing is left that a set has to remember.
+func (p *Planner) over(s *state.VolumeSet) bool {
+	return !s.Policy.Active() && s.Change == nil && !s.Arriving && !hasSnapshots(s) &&
+		len(s.Keepers)+len(s.Retired)+len(s.Former)+len(s.Forks) == 0 &&
+		(s.Last == nil || p.due(s.Last.Since.Add(linger)))
+}
+
+func hasSnapshots(s *state.VolumeSet) bool {
+	return slices.ContainsFunc(s.Copies, func(c state.VolumeCopy) bool { return c.Snapshot != "" })
+}
+
+// due reports whether a time has come. If not, the plan wakes then.
+func (p *Planner) due(at time.Time) bool {
+	if at.After(p.Now) && (p.plan.Wake.IsZero() || at.Before(p.plan.Wake)) {
+		p.plan.Wake = at
+	}
+	return !at.After(p.Now)
+}
+
+// problem records what cannot be done. The last one counts: the steps end with the most urgent.
+func problem(s *state.VolumeSet, format string, args ...any) {
+	s.Problem = fmt.Sprintf(format, args...)
+}
+
+// name returns a node's name for users.
+func (p *Planner) name(id string) string {
+	if n := p.View.Node(id); n != nil {
+		return n.Name()
+	}
+	return id
+}
+
+// reasons joins what speaks against several nodes.
+func reasons(list []string, none string) string {
+	if len(list) > 3 {
+		list = append(list[:3:3], fmt.Sprintf("%d more", len(list)-3))
+	}
+	return cmp.Or(strings.Join(list, "; "), none)
+}
