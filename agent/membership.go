@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
+	"github.com/meshswarm/meshswarm/agent/internal/disk"
 	"github.com/meshswarm/meshswarm/agent/internal/facts"
 	"github.com/meshswarm/meshswarm/agent/internal/orphans"
 	"github.com/meshswarm/meshswarm/agent/internal/webcert"
@@ -69,6 +70,7 @@ type membership struct {
 	clusterVolumes *csi.Node
 	worker         *task.Worker
 	orphans        *orphans.Orphans
+	disk           *disk.Disk
 	session        *dispatch.Client
 	announcements  *discovery.Listener
 	gossip         *discovery.Gossip

@@ -11,6 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/internal/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
+	"github.com/meshswarm/meshswarm/agent/internal/disk"
 	"github.com/meshswarm/meshswarm/agent/internal/orphans"
 	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -50,6 +51,7 @@ func (m *membership) buildWorker() (err error) {
 		Images:         m.images,
 		Pulling:        m.images.Fetching,
 		VolumesChanged: func() { m.facts.VolumesChanged() },
+		Incomplete:     func() []string { return m.disk.Incomplete() },
 		Answered:       func(err error) { m.facts.Watch.Answered(err) },
 		Logger:         s.Logger,
 		Registry:       s.Registry,
@@ -57,6 +59,7 @@ func (m *membership) buildWorker() (err error) {
 	if err != nil {
 		return err
 	}
+	m.buildDisk()
 	m.orphans = orphans.New(orphans.Config{
 		Hostname: s.Hostname,
 		Engine:   m.executor,
@@ -89,4 +92,16 @@ func (m *membership) buildWorker() (err error) {
 		Report: func(id string, st swarm.TaskStatus) { m.session.Report(id, st) },
 	})
 	return err
+}
+
+// buildDisk constructs what reads and writes the files of volumes.
+func (m *membership) buildDisk() {
+	m.disk = disk.New(disk.Config{
+		Client:   m.engine,
+		Executor: m.executor,
+		NodeID:   m.member.identity.NodeID(),
+		Dir:      m.settings.Path(datadir.Disk),
+		Changed:  func() { m.facts.VolumesChanged() },
+		Logger:   m.settings.Logger,
+	})
 }

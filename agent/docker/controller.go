@@ -250,7 +250,7 @@ func (c *controller) started(ctx context.Context) (bool, error) {
 		c.cacheStatus(statusOf(found))
 		return true, nil
 	}
-	if h.Status == container.Unhealthy {
+	if failsChecks(found) {
 		return false, c.unhealthy(ctx, found.State)
 	}
 	return false, nil
@@ -272,7 +272,7 @@ func (c *controller) Wait(ctx context.Context) error {
 			return errors.New("the task's container was never started")
 		case !found.State.Running:
 			return c.ended(ctx, found.State)
-		case found.State.Health != nil && found.State.Health.Status == container.Unhealthy:
+		case failsChecks(found):
 			return c.unhealthy(ctx, found.State)
 		}
 		if err := c.attach(ctx); err != nil {
@@ -282,6 +282,7 @@ func (c *controller) Wait(ctx context.Context) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-kicked:
+		case <-recheck(found):
 		}
 	}
 }

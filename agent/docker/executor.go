@@ -81,8 +81,11 @@ type Config struct {
 	Answered func(err error)
 	// VolumesChanged is called when the result of DataVolumes may have changed. It must not block. Optional.
 	VolumesChanged func()
-	Logger         *slog.Logger
-	Registry       prometheus.Registerer
+	// Incomplete returns the names of volumes that are being filled. They are not listed, and tasks wait for them.
+	// Optional.
+	Incomplete func() []string
+	Logger     *slog.Logger
+	Registry   prometheus.Registerer
 }
 
 // Executor runs tasks on one engine.
@@ -129,6 +132,9 @@ func New(cfg Config) (*Executor, error) {
 	}
 	if cfg.Renamed == nil {
 		cfg.Renamed = func() string { return cfg.Hostname }
+	}
+	if cfg.Incomplete == nil {
+		cfg.Incomplete = func() []string { return nil }
 	}
 	if cfg.Answered == nil {
 		cfg.Answered = func(error) {}

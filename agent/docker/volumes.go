@@ -18,6 +18,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
+	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -49,13 +50,27 @@ func (c *controller) createVolumes(ctx context.Context, spec *swarm.ContainerSpe
 		o.Labels[state.LabelService] = c.task.Task.ServiceName
 		o.Labels[state.LabelSlot] = strconv.Itoa(c.task.Task.Slot)
 		c.e.labelVolume(o.Labels)
+		// A copy marks its volume before it creates it, and removes the mark last: so the task looks before and after.
+		if err := c.e.checkComplete(m.Source); err != nil {
+			return err
+		}
 		if _, err := c.e.api.VolumeCreate(ctx, o); err != nil {
 			return wrap("create volume "+m.Source, err)
+		}
+		if err := c.e.checkComplete(m.Source); err != nil {
+			return err
 		}
 		made = true
 	}
 	if made {
 		c.e.volumesChanged()
+	}
+	return nil
+}
+
+func (e *Executor) checkComplete(name string) error {
+	if slices.Contains(e.cfg.Incomplete(), name) {
+		return task.Temporary(fmt.Errorf("waits until volume %s has been filled", name))
 	}
 	return nil
 }
@@ -136,10 +151,15 @@ func (u volumeUser) String() string {
 func (e *Executor) volumes(ctx context.Context) ([]*volume.Volume, map[string][]volumeUser, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+	hidden := e.cfg.Incomplete()
 	list, err := e.api.VolumeList(ctx, volume.ListOptions{})
 	if err != nil {
 		return nil, nil, wrap("list volumes", err)
 	}
+	hidden = append(hidden, e.cfg.Incomplete()...)
+	list.Volumes = slices.DeleteFunc(list.Volumes, func(v *volume.Volume) bool {
+		return slices.Contains(hidden, v.Name)
+	})
 	containers, err := e.api.ContainerList(ctx, container.ListOptions{All: true}) // newest first
 	if err != nil {
 		return nil, nil, wrap("list containers", err)

@@ -65,6 +65,9 @@ func (e *Engine) checkHealth(ctx context.Context, c *ctr) {
 		if ctx.Err() != nil {
 			return
 		}
+		if r.ExitCode != 0 && c.shim().PausedSince(r.Start) {
+			continue
+		}
 		e.noteCheck(c, r, first || time.Since(begun) < h.StartPeriod)
 	}
 }

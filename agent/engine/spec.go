@@ -24,6 +24,10 @@ import (
 
 const defaultPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
+// copierCommand is what a container of the sandbox's image may run instead of a sandbox: the process that reads and
+// writes volumes for the node (agent/internal/disk/copier).
+const copierCommand = "copier"
+
 // shimSpec writes what the container's runtime needs, and returns the shim's part.
 func (e *Engine) shimSpec(c *ctr) (s shim.Spec, err error) {
 	n := c.HostConfig.NetworkMode
@@ -44,6 +48,9 @@ func (e *Engine) shimSpec(c *ctr) (s shim.Spec, err error) {
 		var dir string
 		dir, err = c.sandboxDir()
 		s.Args = []string{"sandbox", dir}
+		if slices.Contains(c.Config.Entrypoint, copierCommand) {
+			s.Args[0] = copierCommand
+		}
 	} else {
 		err = e.writeBundle(c, &s)
 	}
@@ -78,6 +85,9 @@ func (e *Engine) writeBundle(c *ctr, s *shim.Spec) error {
 	who := e.filesOwner(c, files, o.Process.User)
 	if e.ids.Single() {
 		s.UID, s.GID = int(who.UID), int(who.GID)
+		if err := e.volumes.noteOwner(c.Mounts, who); err != nil {
+			return err
+		}
 	} else if err := e.adoptVolumes(c, who); err != nil {
 		return err
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/errdefs"
 	"github.com/docker/docker/volume/service/opts"
@@ -34,6 +34,10 @@ type volumes struct {
 	all map[string]*vol
 }
 
+// OwnerStatus is the key in a volume's Status that has UID:GID of the user whom containers see as the owner of all its
+// files, where the account has a single one.
+const OwnerStatus = "Owner"
+
 // vol is a volume.
 type vol struct {
 	volumeRecord
@@ -53,6 +57,8 @@ type volumeRecord struct {
 	Filling bool `json:"filling,omitempty"`
 	// RealOwners: its files have the owners of a range of user IDs. Else they may all belong to the account.
 	RealOwners bool `json:"real_owners,omitempty"`
+	// Owner is whom the last container that could write has seen as the owner of all files, with a single user.
+	Owner *owner `json:"owner,omitempty"`
 	// Users are the IDs of containers that mount it.
 	Users []string `json:"users,omitempty"`
 }
@@ -213,8 +219,21 @@ func (v *volumes) adopt(name string, give func(dir string, users []string) error
 			return err
 		}
 	}
-	x.RealOwners = true
+	x.RealOwners, x.Owner = true, nil
 	return v.saveLocked(x)
+}
+
+// noteOwner records whom a container sees as the owner of the files in its volumes.
+func (v *volumes) noteOwner(mounts []container.MountPoint, who owner) (err error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, m := range mounts {
+		if x := v.all[m.Name]; x != nil && m.RW && (x.Owner == nil || *x.Owner != who) {
+			x.Owner = &who
+			err = errors.Join(err, v.saveLocked(x))
+		}
+	}
+	return err
 }
 
 // emptyLocked removes the files of a volume that was not filled completely.
@@ -259,10 +278,14 @@ func (v *volumes) removeLocked(x *vol) error {
 }
 
 func (x *vol) api() *volume.Volume {
-	return &volume.Volume{
+	a := &volume.Volume{
 		Name: x.Name, Driver: "local", Mountpoint: x.dir, CreatedAt: x.Created.Format(time.RFC3339), Labels: x.Labels,
 		Options: x.Options, Scope: "local",
 	}
+	if x.Owner != nil {
+		a.Status = map[string]any{OwnerStatus: x.Owner.String()}
+	}
+	return a
 }
 
 // Get implements Docker's volume backend.
@@ -317,13 +340,15 @@ func (v *volumes) Remove(_ context.Context, name string, o ...opts.RemoveOption)
 // usage lists all volumes with their sizes.
 func (v *volumes) usage() []*volume.Volume {
 	v.mu.Lock()
-	all := slices.Collect(maps.Values(v.all))
-	v.mu.Unlock()
 	var out []*volume.Volume
-	for _, x := range all {
+	for _, x := range v.all {
 		a := x.api()
-		a.UsageData = &volume.UsageData{Size: sizeOf(x.dir), RefCount: int64(len(x.Users))}
+		a.UsageData = &volume.UsageData{RefCount: int64(len(x.Users))}
 		out = append(out, a)
+	}
+	v.mu.Unlock()
+	for _, a := range out {
+		a.UsageData.Size = sizeOf(a.Mountpoint)
 	}
 	return out
 }

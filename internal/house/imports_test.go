@@ -38,6 +38,7 @@ agent:           agent/api agent/cfssl agent/csi agent/discovery agent/dispatch 
                  agent/access agent/config agent/internal/datadir agent/internal/dataplane agent/internal/facts
                  agent/internal/host agent/internal/orphans internal/ownapi agent/internal/control
                  agent/internal/listen agent/internal/validate agent/internal/webcert agent/specs
+                 agent/internal/disk
 agent/config:    agent/engine agent/internal/datadir agent/internal/host agent/manager agent/parent agent/rpc
                  agent/sandbox raft/state secrets
 agent/internal/datadir: raft raft/state secrets
@@ -45,6 +46,7 @@ agent/internal/dataplane: agent/config agent/docker agent/handover agent/interna
                  agent/internal/web agent/manager agent/sandbox mesh mesh/relay netstack raft/state secrets
 agent/internal/web: internal/ownapi raft/state
 agent/internal/webcert: agent/internal/datadir agent/rpc raft/state
+agent/internal/disk: agent/docker agent/engine agent/internal/apierr internal/ownapi raft/state
 agent/internal/facts: agent/config agent/dispatch agent/internal/host raft/state
 agent/internal/host: raft/state
 agent/internal/orphans: agent/dispatch agent/docker agent/task raft/state

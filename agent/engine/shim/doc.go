@@ -9,7 +9,7 @@
 // namespaces. Nobody else can enter them: a process without privileges cannot join the namespaces of another.
 //
 //	protocol.go   the files of a container's folder, and the messages
-//	client.go     the engine's side
+//	client.go     the engine's side; paused.go: pauses that the engine has not made
 //	main.go       the container's life: start, wait, exit code; panic.go: why gVisor has failed
 //	prepare.go    what is set up before the start; rootfs.go: root file systems for runtimes in the machine's kernel
 //	process.go    starting processes, under the supervisor if there is one; finding those of a container

@@ -1,0 +1,188 @@
+package copier
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"runtime"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	_ "github.com/meshswarm/meshswarm/agent/userns" // a process in a new user namespace waits for its users first
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+)
+
+// Command is the argument by which this binary becomes a copier. The next one is the directory of the node's socket.
+const Command = "copier"
+
+const (
+	socketFile = "copier.sock"
+	maxMessage = 128 << 10
+	bufferSize = 256 << 10
+)
+
+// Volume is a volume as the copier finds it.
+type Volume struct {
+	// Name is the first element of its paths in a stream.
+	Name string `json:"name"`
+	Dir  string `json:"dir"`
+	// Owner is whom containers have seen as the owner of all files, if they had a single real user.
+	Owner *Owner `json:"owner,omitempty"`
+}
+
+// Owner is a user and a group.
+type Owner struct {
+	UID uint32 `json:"uid"`
+	GID uint32 `json:"gid"`
+}
+
+// Request asks for one pass. A scan comes with the descriptors of its output, the next base and, unless it is the
+// first, the base. Apply comes with that of its input.
+type Request struct {
+	Apply   bool     `json:"apply,omitempty"`
+	Volumes []Volume `json:"volumes"` // sorted by name
+	// Still says that nothing writes. The scan fails if something does. Urgent says that writers wait for it.
+	Still  bool `json:"still,omitempty"`
+	Urgent bool `json:"urgent,omitempty"`
+}
+
+// Result is the answer to a Request.
+type Result struct {
+	Error string `json:"error,omitempty"`
+	// Changed is the path of a file that was written during a scan with Still.
+	Changed string `json:"changed,omitempty"`
+	// Files and Size count all entries and the bytes of their blocks, Sent the bytes of those that have changed.
+	Files int64 `json:"files"`
+	Size  int64 `json:"size"`
+	Sent  int64 `json:"sent"`
+	// Work is the processor time that the scan has taken.
+	Work time.Duration `json:"work"`
+	// Lost describes the metadata that all passes so far could not write. Grave: that is more than the owners of
+	// symbolic links, pipes and sockets.
+	Lost  string `json:"lost,omitempty"`
+	Grave bool   `json:"grave,omitempty"`
+}
+
+// The process begins here, before most other packages are initialized, as in the packages named early.
+func init() {
+	if len(os.Args) != 3 || os.Args[1] != Command {
+		return
+	}
+	if err := serve(os.Args[2]); err != nil {
+		fmt.Fprintln(os.Stderr, "meshswarm copier:", err)
+		os.Exit(1)
+	}
+	os.Exit(0)
+}
+
+// Address returns the address of the socket in an open directory, whose own path may be too long for one.
+func Address(dir *os.File) *net.UnixAddr {
+	return &net.UnixAddr{Net: "unixpacket", Name: fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), socketFile)}
+}
+
+// Send sends a message with descriptors.
+func Send(c *net.UnixConn, message any, files ...*os.File) error {
+	data, err := json.Marshal(message)
+	if err != nil {
+		return err
+	}
+	var fds []int
+	for _, f := range files {
+		fds = append(fds, int(f.Fd()))
+	}
+	var rights []byte
+	if len(fds) > 0 {
+		rights = unix.UnixRights(fds...)
+	}
+	_, _, err = c.WriteMsgUnix(data, rights, nil)
+	return err
+}
+
+// Receive reads what Send has sent.
+func Receive(c *net.UnixConn, message any) (files []*os.File, err error) {
+	data, control := make([]byte, maxMessage), make([]byte, unix.CmsgSpace(3*4))
+	n, m, _, _, err := c.ReadMsgUnix(data, control)
+	if err != nil {
+		return nil, err
+	}
+	if all, _ := unix.ParseSocketControlMessage(control[:m]); len(all) > 0 {
+		fds, _ := unix.ParseUnixRights(&all[0])
+		for _, fd := range fds {
+			files = append(files, os.NewFile(uintptr(fd), "the node's file"))
+		}
+	}
+	return files, json.Unmarshal(data[:n], message)
+}
+
+// serve answers requests until the node hangs up, and returns then also in the middle of a pass.
+func serve(path string) error {
+	dir, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	c, err := net.DialUnix("unixpacket", nil, Address(dir))
+	if err != nil {
+		return err
+	}
+	ids, _ := os.ReadFile("/proc/self/uid_map")
+	fields := strings.Fields(string(ids))
+	single := len(fields) == 3 && fields[2] == "1"
+	target := newApplier(single)
+	for {
+		var r Request
+		files, err := Receive(c, &r)
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		go func() { // the node sends no request before it has the last answer
+			runtime.LockOSThread() // the thread ends with the pass, and its priority with it
+			result, err := r.run(files, target, single)
+			for _, f := range files {
+				_ = f.Close()
+			}
+			if err != nil {
+				result.Error = fmt.Sprintf("%.2000s", err)
+			}
+			_ = Send(c, result) // the loop notices a node that is gone
+		}()
+	}
+}
+
+func (r Request) run(files []*os.File, target *applier, single bool) (Result, error) {
+	if r.Apply {
+		target.volumes = r.Volumes
+		err := snapshot.Decode(bufio.NewReaderSize(files[0], bufferSize), target)
+		return target.result(), err
+	}
+	if !r.Urgent {
+		const ofThread, lowestBestEffort = 1, 2<<13 | 7 // ioprio_set(2)
+		_ = unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), 10)
+		_, _, _ = unix.Syscall(unix.SYS_IOPRIO_SET, ofThread, 0, lowestBestEffort)
+	}
+	var base io.Reader
+	if len(files) > 2 {
+		base = io.NewSectionReader(files[2], 0, 1<<62)
+	}
+	before := threadTime()
+	result, err := scan(r, single, base, files[1], snapshot.NewEncoder(files[0]))
+	result.Work = threadTime() - before
+	return result, err
+}
+
+func threadTime() time.Duration { return time.Duration(clock(unix.CLOCK_THREAD_CPUTIME_ID)) }
+
+// clock returns a clock's nanoseconds.
+func clock(id int32) int64 {
+	var t unix.Timespec
+	_ = unix.ClockGettime(id, &t)
+	return t.Nano()
+}

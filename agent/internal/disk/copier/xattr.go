@@ -1,0 +1,110 @@
+package copier
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+)
+
+// keptXattr has what a node could not give a file: its owner where there is a single real user, the numbers of a device
+// that an empty file stands for, attributes that the kernel has refused. The value is an entry. A scan puts all that
+// back, so it is not lost on the way through such a node.
+const keptXattr = "user.meshswarm"
+
+// ofMachine reports whether an attribute belongs to the machine's security modules or its file system, not to the data.
+func ofMachine(name string) bool {
+	return slices.ContainsFunc([]string{
+		"security.selinux", "security.SMACK", "security.apparmor", "security.ima", "security.evm", "trusted.",
+		"system.nfs4", "btrfs.", "bcachefs",
+	}, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+}
+
+// path names the file for calls that take no directory.
+func (f *file) path() string { return fmt.Sprintf("/proc/self/fd/%d/%s", f.dir, f.name) }
+
+// xattrNames returns the sorted names of the file's attributes. buf has room for the longest list, 64 KiB.
+func (f *file) xattrNames(buf []byte) ([]string, error) {
+	list := func(buf []byte) (int, error) {
+		if f.fd >= 0 {
+			return unix.Flistxattr(f.fd, buf)
+		}
+		return unix.Llistxattr(f.path(), buf)
+	}
+	n, err := list(nil) // most have none, and the kernel would allocate as much as buf has
+	if n > 0 {
+		n, err = list(buf)
+	}
+	if n == 0 || errors.Is(err, unix.ENOTSUP) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	names := slices.DeleteFunc(strings.Split(string(buf[:n-1]), "\x00"), ofMachine)
+	slices.Sort(names)
+	return names, nil
+}
+
+func (f *file) xattrs(buf []byte) (all []snapshot.Xattr, err error) {
+	names, err := f.xattrNames(buf)
+	for _, name := range names {
+		get := func(buf []byte) (int, error) {
+			if f.fd >= 0 {
+				return unix.Fgetxattr(f.fd, name, buf)
+			}
+			return unix.Lgetxattr(f.path(), name, buf)
+		}
+		n, err := get(buf[:256])
+		if errors.Is(err, unix.ERANGE) {
+			n, err = get(buf)
+		}
+		if errors.Is(err, unix.ENODATA) { // removed meanwhile
+			continue
+		} else if err != nil {
+			return nil, fmt.Errorf("attribute %q: %w", name, err)
+		}
+		all = append(all, snapshot.Xattr{Name: name, Value: string(buf[:n])})
+	}
+	return all, err
+}
+
+// setXattr sets an attribute, or removes it if value is nil.
+func (f *file) setXattr(name string, value []byte) error {
+	switch {
+	case f.fd >= 0 && value == nil:
+		return unix.Fremovexattr(f.fd, name)
+	case f.fd >= 0:
+		return unix.Fsetxattr(f.fd, name, value, 0)
+	case value == nil:
+		return unix.Lremovexattr(f.path(), name)
+	}
+	return unix.Lsetxattr(f.path(), name, value, 0)
+}
+
+// rootsAlone reports whether only root can have set a file's attributes. Others must not make up an owner or a device.
+func rootsAlone(uid, mode uint32) bool { return uid == 0 && mode&0o022 == 0 }
+
+// restoreKept takes keptXattr out of an entry, and puts in what it says, if that can be believed.
+func restoreKept(e *snapshot.Entry, believe bool) {
+	i := slices.IndexFunc(e.Xattrs, func(x snapshot.Xattr) bool { return x.Name == keptXattr })
+	if i < 0 {
+		return
+	}
+	kept, err := snapshot.ParseEntry([]byte(e.Xattrs[i].Value))
+	if e.Xattrs = slices.Delete(e.Xattrs, i, i+1); err != nil || !believe {
+		return
+	}
+	e.UID, e.GID = kept.UID, kept.GID
+	if isDevice(kept.Type) && e.Type == snapshot.File && e.Size == 0 {
+		e.Type, e.Mode, e.Major, e.Minor = kept.Type, kept.Mode, kept.Major, kept.Minor
+	}
+	e.Xattrs = append(e.Xattrs, kept.Xattrs...)
+	slices.SortStableFunc(e.Xattrs, func(a, b snapshot.Xattr) int { return strings.Compare(a.Name, b.Name) })
+	e.Xattrs = slices.CompactFunc(e.Xattrs, func(a, b snapshot.Xattr) bool { return a.Name == b.Name })
+}
+
+func isDevice(t snapshot.Type) bool { return t == snapshot.CharDevice || t == snapshot.BlockDevice }
