@@ -6,6 +6,7 @@
 # Prometheus evaluates the alert rules. It, Docker's Python SDK and ansible are clients of a node in TestClients; only
 # the long tests need ansible, and LONG=1 installs it. Podman is the engine of TestPodman.
 # zsh and fish try the completions. The commands of the manual need cron and curl, and scripts/lint.sh shellcheck.
+# rclone is the S3 server for snapshots; Debian 12's is too old for that, so it comes from conda-forge.
 set -euo pipefail
 
 missing=()
@@ -25,6 +26,13 @@ if [ ${#missing[@]} != 0 ] && [ "$(id -u)" = 0 ] && command -v apt-get >/dev/nul
   { apt-get update -o Acquire::Retries=3 -q &&
     apt-get install -o Acquire::Retries=3 -y -q --no-install-recommends "${missing[@]}"; } >/dev/null ||
     echo "tools: could not install ${missing[*]}" >&2
+fi
+
+if ! rclone serve s3 --help 2>/dev/null | grep -e --auth-key >/dev/null; then
+  { [ "$(id -u)" = 0 ] && command -v micromamba &&
+    micromamba create -y -q -p /opt/meshswarm-rclone --override-channels -c conda-forge 'rclone>=1.65' &&
+    ln -sf /opt/meshswarm-rclone/bin/rclone /usr/local/bin/rclone; } >/dev/null ||
+    echo "tools: could not install rclone 1.65 or later" >&2
 fi
 
 browser=$(dirname "$0")/../integration/monitoring/testdata/browser

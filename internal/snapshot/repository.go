@@ -26,28 +26,30 @@ var ErrSuperseded = errors.New("there are newer snapshots, from another holder")
 
 // Volume is a volume in a snapshot.
 type Volume struct {
-	Name   string
-	Labels map[string]string `json:",omitempty"`
+	Name   string            `json:"Name"`
+	Labels map[string]string `json:"Labels,omitempty"`
 }
 
 // Header describes a snapshot. It is the same in every repository that has the snapshot.
 type Header struct {
 	// The caller of Commit sets these. Time is the instant that the snapshot shows, and Node is the holder's name.
-	Epoch    uint64
-	Time     time.Time
-	Node     string   `json:",omitempty"`
-	Services []string `json:",omitempty"`
-	Volumes  []Volume
+	Epoch    uint64    `json:"Epoch"`
+	Time     time.Time `json:"Time"`
+	Node     string    `json:"Node,omitempty"`
+	Services []string  `json:"Services,omitempty"`
+	Volumes  []Volume  `json:"Volumes"`
 
-	Version int
-	ID      string
-	Set     string
+	Version int    `json:"Version"`
+	ID      string `json:"ID"`
+	Set     string `json:"Set"`
 	// Sequence orders the snapshots of an epoch, also if the holder's clock was set back.
-	Sequence int64
+	Sequence int64 `json:"Sequence"`
 	// Files counts the entries, Size the bytes of files without holes, and Changed those that the passes have brought.
-	Files, Size, Changed int64
+	Files   int64 `json:"Files"`
+	Size    int64 `json:"Size"`
+	Changed int64 `json:"Changed"`
 	// Root has the blocks of the list of the manifest's blocks.
-	Root []Hash
+	Root []Hash `json:"Root"`
 }
 
 // Has reports whether the snapshot contains a volume.
