@@ -90,6 +90,7 @@ func (d *daemon) member() (api.Member, bool) {
 		Backup:        m.backup,
 		Stats:         m.stats,
 		Overlaps:      m.overlaps,
+		TestWebhook:   webhookSender(m).Test,
 	}, true
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/agent/internal/disk"
 	"github.com/meshswarm/meshswarm/agent/internal/facts"
+	"github.com/meshswarm/meshswarm/agent/internal/notify"
 	"github.com/meshswarm/meshswarm/agent/internal/orphans"
 	"github.com/meshswarm/meshswarm/agent/internal/webcert"
 	"github.com/meshswarm/meshswarm/agent/manager"
@@ -41,6 +42,8 @@ type process struct {
 	takeover *takeover
 	// forwarded serves the API's requests that other managers pass on, and taskProxy those that come through the mesh.
 	forwarded, taskProxy http.Handler
+	// readSwarm returns what the leader finds problems in.
+	readSwarm notify.Reader
 }
 
 // membership holds the connected parts of a node that is a member of a swarm. Each part is constructed whole, after

@@ -152,6 +152,7 @@ func newDaemon(cfg config.Config) (*daemon, error) {
 		return nil, err
 	}
 	d.forwarded, d.taskProxy = d.api.Handler(), d.api.TaskProxy()
+	d.readSwarm = api.SwarmReader(d.api)
 	return d, nil
 }
 

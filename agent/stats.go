@@ -94,7 +94,7 @@ func (m *membership) collectStats(ctx context.Context) error {
 	}
 }
 
-// collectFor collects until ctx or that manager ends.
+// collectFor collects, and sends notifications, until ctx or that manager ends.
 func (m *membership) collectFor(ctx context.Context, cluster control.Cluster) {
 	c := stats.NewCollector(stats.CollectorConfig{
 		Store: cluster.Store(),
@@ -114,6 +114,7 @@ func (m *membership) collectFor(ctx context.Context, cluster control.Cluster) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	running.Go(func() { c.Run(ctx) })
+	running.Go(func() { newNotifier(m, cluster).Run(ctx) })
 	for ctxtime.Sleep(ctx, roleLook) == nil {
 		if now := m.supervisor.Cluster(); now == nil || now.Store() != cluster.Store() {
 			return

@@ -108,6 +108,8 @@ type Member struct {
 	Stats func() StatsSource
 	// Overlaps returns Machine.Overlaps.
 	Overlaps func() []ownapi.Overlap
+	// TestWebhook sends a webhook a message.
+	TestWebhook func(context.Context, state.View, state.Webhook) error
 }
 
 // Server serves a node's socket.
@@ -179,6 +181,7 @@ func New(cfg Config) (*Server, error) {
 		NewToken:     cfg.NewToken,
 		NewUnlockKey: cfg.NewUnlockKey,
 		Authority:    func() control.Authority { m, _ := cfg.Member(); return m.Authority },
+		TestWebhook:  cfg.testWebhook,
 	}
 	s.leader = &forwarder{node: cfg.Node, backend: s.backend, member: cfg.Member, metrics: m, log: log,
 		wait: leaderWait}

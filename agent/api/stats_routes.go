@@ -48,6 +48,7 @@ func (s *Server) getStats(_ context.Context, w http.ResponseWriter, _ *http.Requ
 	}
 	out := source.Stats()
 	out.Volumes, out.VolumeSets = state.ServiceVolumes(v), v.VolumeSets()
+	out.Webhooks = ownapi.WebhooksOf(v.Webhooks()...)
 	out.Overlaps = control.SwarmOverlaps(v)
 	return httputils.WriteJSON(w, http.StatusOK, out)
 }

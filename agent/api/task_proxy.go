@@ -161,6 +161,11 @@ func (s *Server) proxyTaskEngine(
 	switch rest[0] {
 	case "containers":
 		rest = slices.Concat([]string{"containers", id}, rest[2:])
+		if spec := s.cfg.Node.Assignments().Tasks[task].Spec; rest[2] == "exec" && state.HasSecretVariables(&spec) {
+			if err := execWithSecrets(w, r); err != nil {
+				return err
+			}
+		}
 	case "exec":
 		var e container.ExecInspect
 		path := "/exec/" + url.PathEscape(rest[1]) + "/json"

@@ -102,6 +102,8 @@ GET /meshswarm/nodes/self/log  GET /meshswarm/nodes/self/audit  POST /meshswarm/
 GET /meshswarm/nodes/self/program  PUT /meshswarm/nodes/self/program  DELETE /meshswarm/nodes/self/program
 POST /meshswarm/volumes/create  POST /meshswarm/volumes/prune  DELETE /meshswarm/volumes/data
 POST /meshswarm/secrets/pw/compare  POST /meshswarm/secrets/pw/rotate  POST /meshswarm/configs/conf/rotate
+GET /meshswarm/webhooks  POST /meshswarm/webhooks/create  POST /meshswarm/webhooks/ops/test
+DELETE /meshswarm/webhooks/ops
 GET /meshswarm/access  POST /meshswarm/access/create  DELETE /meshswarm/access/admin
 GET /meshswarm/tasks/task1/engine/v1.41/containers/task/json  GET /meshswarm/tasks/task1/engine/containers/task/json
 GET /meshswarm/tasks/task1/engine/v1.41/exec/e1/../../containers/task/json  POST /meshswarm/tasks/task1/port/80

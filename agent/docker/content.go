@@ -162,6 +162,9 @@ func (c *controller) writeContent(ctx context.Context, spec *swarm.ContainerSpec
 	if err := expandTemplates(p, spec, files); err != nil {
 		return nil, err
 	}
+	if err := checkSecretVariables(spec, files); err != nil {
+		return nil, err
+	}
 	sb, err := c.e.inspect(ctx, c.sandboxName, c.id)
 	if err != nil {
 		return nil, err

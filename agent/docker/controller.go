@@ -149,6 +149,11 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 	}
 	cfg, host := c.containerConfig(spec), c.hostConfig(spec)
 	host.Devices = devices
+	program, err := c.addSecretVariables(ctx, spec, cfg)
+	if err != nil {
+		return err
+	}
+	content = append(content, program...)
 	if r := c.task.Spec.Resources; info.Builtin() && r != nil && r.Reservations != nil {
 		host.MemoryReservation = r.Reservations.MemoryBytes // it spares tasks that use no more than that
 	}

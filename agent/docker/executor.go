@@ -94,7 +94,9 @@ type Executor struct {
 	api   *client.Client
 	log   *slog.Logger
 	image sandboxImage
-	pulls *prometheus.CounterVec
+	// secretEnv is the program that sets secrets as variables.
+	secretEnv secretEnvBinary
+	pulls     *prometheus.CounterVec
 	// disconnects: see Disconnect.
 	disconnects atomic.Bool
 	// noLogLimit: the engine's own configuration does not limit logs.

@@ -142,7 +142,7 @@ func (r *reader) lists(ctx context.Context) (snapshot, error) {
 	var networks, secrets, configs error
 	// A client keeps two connections open. More requests at once would need new ones each time, with ssh a login.
 	var all health.Swarm
-	g.Go(func() (err error) { all, err = health.Read(ctx, r.own, &r.stats); return err })
+	g.Go(func() (err error) { all, err = health.Read(ctx, m, r.own, &r.stats); return err })
 	g.Go(func() error {
 		o.networks, networks = m.NetworkList(ctx, network.ListOptions{
 			Filters: filters.NewArgs(filters.Arg("scope", "swarm")),

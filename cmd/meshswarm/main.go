@@ -22,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/manual"
 	"github.com/meshswarm/meshswarm/cmd/internal/network"
 	"github.com/meshswarm/meshswarm/cmd/internal/node"
+	"github.com/meshswarm/meshswarm/cmd/internal/notify"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/secret"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
@@ -39,6 +40,7 @@ import (
 	_ "github.com/meshswarm/meshswarm/agent/engine/runsc/early"
 	_ "github.com/meshswarm/meshswarm/agent/parent/early"
 	_ "github.com/meshswarm/meshswarm/agent/sandbox/early"
+	_ "github.com/meshswarm/meshswarm/agent/secretenv/early"
 )
 
 func main() {
@@ -79,7 +81,7 @@ func commands(runs local.NodeFunc) func(*command.Program) []*cli.Command {
 			access.Command(p), service.LogsCommand(p), service.ExecCommand(p), service.ScaleCommand(p),
 			stack.Command(p), service.Command(p), node.Command(p), network.Command(p), volume.Command(p),
 			web.Command(p), image.Command(p), image.LoginCommand(p), image.LogoutCommand(p),
-			secret.Command(p, &secret.Secrets), secret.Command(p, &secret.Configs),
+			secret.Command(p, &secret.Secrets), secret.Command(p, &secret.Configs), notify.Command(p),
 			lab.Command(p), doctor.Command(p), doctor.SupportBundleCommand(p), p.VersionCommand(parent.Protocol),
 			completion.Command(p), manual.Command(p), local.BootCommand(p), upgrade.Command(p),
 			local.UninstallCommand(p), completion.CompleteCommand(p), p.DialStdioCommand(),

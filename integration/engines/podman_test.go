@@ -100,14 +100,26 @@ func TestPodman(t *testing.T) {
 	}
 	l.On(t, 1, "secret", "create", "key", key)
 	l.Deploy(t, lab.Unwatched, "--name", "one", "--network", "app", "--constraint", "node.hostname==pod",
-		"--hostname", "own-name", "--secret", "key",
-		"--mount", "type=volume,source=podman-test,target=/data", "--health-cmd", "test -e /data",
-		"--health-interval", "1s",
+		"--hostname", "own-name", "--secret", "key", "--secret-env", "KEY=key",
+		"--mount", "type=volume,source=podman-test,target=/data", "--health-interval", "1s",
+		"--health-cmd", `test -e /data && test "${#KEY}" = 6`,
 		images.Tools, "sh", "-c", `trap "echo bye; exit 0" TERM; while :; do sleep 0.1; done`)
 	out := l.On(t, 1, "service", "exec", "one", "sh",
 		"-c", "cat /run/secrets/key; echo; hostname; echo kept >/data/file")
 	if strings.TrimSpace(out) != "sesame\nown-name" {
 		t.Errorf("in the container: %q", out)
+	}
+	variables := l.On(t, 1, "service", "exec", "one", "sh", "-c", `echo "$KEY"; cat /proc/1/environ`)
+	if !strings.HasPrefix(variables, "sesame\n") || !strings.Contains(variables, "\x00KEY=sesame\x00") {
+		t.Errorf("the secret is not a variable of the exec and the task: %q", variables)
+	}
+	id := do("ps", "-q", "--no-trunc", "--filter", "name=^one")
+	files := filepath.Join(do("info", "--format", "{{.DockerRootDir}}"), "*-containers", id)
+	found, _ := lab.Command("sh", nil, "-c", "grep -rlD skip /dev/secret-env "+files+"; grep -rlD skip sesame "+files+
+		" | sed 's/^/leak: /'")
+	if !strings.Contains(found, "config.json") || strings.Contains(found+do("inspect", id), "sesame") ||
+		strings.Contains(found, "leak") {
+		t.Errorf("the engine has the secret, or its files were not found:\n%s", found)
 	}
 	mounts, err := lab.Command("podman", nil, "unshare", "cat", "/proc/self/mounts")
 	inMemory := regexp.MustCompile(`(?m)^\S+ \S+/volumes/meshswarm-sandbox-\S+ (ramfs|tmpfs) `)

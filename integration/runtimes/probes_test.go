@@ -58,15 +58,21 @@ func TestProbes(t *testing.T) {
 // bindService is the attribute that `setcap cap_net_bind_service=ep` writes.
 const bindService = "\x01\x00\x00\x02" + "\x00\x04\x00\x00" + "\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00"
 
-// probeImages returns an archive with the images of the probes.
-func probeImages(t *testing.T) string {
+// probeProgram returns the binary of the probe.
+func probeProgram(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "probe")
 	if out, err := lab.Command("go", []string{"CGO_ENABLED=0"}, "build", "-trimpath", "-ldflags=-s -w", "-o", path,
 		"./integration/runtimes/probe"); err != nil {
 		t.Fatalf("build the probe: %v\n%s", err, out)
 	}
-	program := contentOf(t, path)
+	return contentOf(t, path)
+}
+
+// probeImages returns an archive with the images of the probes.
+func probeImages(t *testing.T) string {
+	t.Helper()
+	program := probeProgram(t)
 	base := tarOf(t,
 		file{name: "probe", content: program, mode: 0o755},
 		file{name: "setuid", content: program, mode: 0o4755},

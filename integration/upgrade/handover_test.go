@@ -101,6 +101,7 @@ func (h *handover) upgradeUnderLoad(t *testing.T, then func()) {
 	h.On(t, 1, "scale", "web=3")
 	connections := h.keepConnections(t)
 	stopLoad := h.load(t)
+	silent := h.watchNotifications(t)
 	before := h.unchanged(t)
 
 	t.Log(h.On(t, 1, "upgrade", "--timeout", "2m", "--to", h.next)) // the load leaves little time for it
@@ -113,6 +114,7 @@ func (h *handover) upgradeUnderLoad(t *testing.T, then func()) {
 	if r.Failed > 0 {
 		t.Errorf("%d of %d requests failed:\n%s", r.Failed, r.Sent, strings.Join(r.Errors, "\n"))
 	}
+	silent()
 	then()
 	if now := h.unchanged(t); now != before {
 		t.Errorf("before the upgrades:\n%s\nafter them:\n%s", before, now)

@@ -2,6 +2,8 @@ package health
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
 	"slices"
 	"strings"
 	"time"
@@ -39,6 +41,17 @@ type Problem struct {
 	Text string
 	// Command explains the problem.
 	Command string
+}
+
+// Key identifies a problem for as long as it lasts, while its text changes. What a service's or a node's own commands
+// explain is one problem: tasks that fail are missing in one moment, and have been replaced in the next.
+func (p Problem) Key() string {
+	topic := p.Command
+	if p.ID != "" && strings.HasPrefix(topic, "meshswarm "+p.Kind+" ") {
+		topic = ""
+	}
+	sum := sha256.Sum256([]byte(p.Kind + "\n" + cmp.Or(p.ID, p.Name) + "\n" + topic))
+	return hex.EncodeToString(sum[:8])
 }
 
 // NoLeader is the problem of a swarm whose managers cannot list anything.
@@ -81,6 +94,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, refusalProblems(services, stats.Traffic)...)
 	found = append(found, imageProblems(nodes, stats)...)
 	found = append(found, certificateProblems(stats.TroubledSites, now)...)
+	found = append(found, webhookProblems(stats)...)
 	found = append(found, clockProblems(nodes, stats.Nodes)...)
 	for i := range found {
 		p := &found[i]

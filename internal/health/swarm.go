@@ -18,15 +18,22 @@ type Swarm struct {
 	Stats ownapi.Stats
 }
 
+// Lists are the calls of Docker's client that Read makes.
+type Lists interface {
+	NodeList(context.Context, swarm.NodeListOptions) ([]swarm.Node, error)
+	ServiceList(context.Context, swarm.ServiceListOptions) ([]swarm.Service, error)
+	TaskList(context.Context, swarm.TaskListOptions) ([]swarm.Task, error)
+}
+
 // Read asks a manager for a Swarm. A caller that has recent statistics passes them, any other nil.
-func Read(ctx context.Context, manager ownapi.Client, stats *ownapi.Stats) (s Swarm, err error) {
-	if s.Nodes, err = manager.Node.NodeList(ctx, swarm.NodeListOptions{}); err != nil {
+func Read(ctx context.Context, lists Lists, manager ownapi.Client, stats *ownapi.Stats) (s Swarm, err error) {
+	if s.Nodes, err = lists.NodeList(ctx, swarm.NodeListOptions{}); err != nil {
 		return s, err
 	}
-	if s.Services, err = manager.Node.ServiceList(ctx, swarm.ServiceListOptions{Status: true}); err != nil {
+	if s.Services, err = lists.ServiceList(ctx, swarm.ServiceListOptions{Status: true}); err != nil {
 		return s, err
 	}
-	if s.Tasks, err = manager.Node.TaskList(ctx, swarm.TaskListOptions{}); err != nil {
+	if s.Tasks, err = lists.TaskList(ctx, swarm.TaskListOptions{}); err != nil {
 		return s, err
 	}
 	if stats != nil {

@@ -22,7 +22,7 @@ func room(dir string) string {
 // The rooms in agent import each other only as listed, and none imports agent itself. Those of leaves are not repeated.
 var rooms = parseRooms(`
 cmd:             cmd/internal cmd/internal/doctor cmd/internal/lab cmd/internal/local cmd/compose agent/config
-                 agent/access agent/engine agent/parent agent/sandbox internal/ownapi raft/state
+                 agent/access agent/engine agent/parent agent/sandbox internal/ownapi raft/state agent/secretenv
 cmd/internal:    cmd/compose cmd/dashboard internal/health agent/access agent/program agent/specs internal/ownapi
                  raft/state sched
 cmd/internal/doctor: cmd/internal cmd/internal/local internal/health agent agent/access agent/config agent/engine
@@ -38,7 +38,7 @@ agent:           agent/api agent/cfssl agent/csi agent/discovery agent/dispatch 
                  agent/access agent/config agent/internal/datadir agent/internal/dataplane agent/internal/facts
                  agent/internal/host agent/internal/orphans internal/ownapi agent/internal/control
                  agent/internal/listen agent/internal/validate agent/internal/webcert agent/specs
-                 agent/internal/disk
+                 agent/internal/disk agent/internal/notify
 agent/config:    agent/engine agent/internal/datadir agent/internal/host agent/manager agent/parent agent/rpc
                  agent/sandbox raft/state secrets
 agent/internal/datadir: raft raft/state secrets
@@ -49,22 +49,23 @@ agent/internal/webcert: agent/internal/datadir agent/rpc raft/state
 agent/internal/disk: agent/docker agent/engine agent/internal/apierr internal/ownapi raft/state
 agent/internal/facts: agent/config agent/dispatch agent/internal/host raft/state
 agent/internal/host: raft/state
+agent/internal/notify: internal/health internal/ownapi raft/state
 agent/internal/orphans: agent/dispatch agent/docker agent/task raft/state
 agent/access:    raft/state
 agent/api:       agent/access agent/handover agent/internal/apierr agent/internal/control agent/internal/listen
-                 agent/internal/validate internal/ownapi raft/state sched
+                 agent/internal/validate internal/ownapi raft/state sched agent/secretenv internal/health
 agent/internal/apierr:
 agent/internal/control: agent/access agent/internal/apierr agent/internal/webcert
                  agent/internal/validate internal/ownapi raft/state sched
 agent/internal/listen: agent/handover
-agent/internal/validate: agent/internal/apierr raft/state sched
+agent/internal/validate: agent/internal/apierr raft/state sched agent/secretenv
 agent/cfssl:     raft/state secrets
 agent/csi:       agent/task raft/state
 agent/discovery: agent/rpc raft/state
 agent/dispatch:  agent/rpc raft/state sched/assign secrets
 agent/engine:    agent/engine/images agent/sandbox raft/state
 agent/engine/images:
-agent/docker:    agent/image agent/sandbox agent/task raft/state
+agent/docker:    agent/image agent/sandbox agent/task raft/state agent/secretenv
 agent/handover:
 agent/image:
 agent/parent:    agent/handover agent/sandbox
@@ -74,6 +75,7 @@ agent/manager:   agent/internal/control agent/discovery agent/dispatch agent/rpc
 agent/rpc:       mesh/relay raft/state secrets
 agent/sandbox:
 agent/secretdriver: raft/state
+agent/secretenv:
 agent/specs:     agent/internal/validate sched
 agent/stats:     agent/handover agent/internal/control agent/internal/listen internal/ownapi raft/state
 agent/task:      raft/state

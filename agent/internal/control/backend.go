@@ -26,6 +26,8 @@ type Backend struct {
 	HasNetwork func(name string) bool
 	// ResolveImage returns which image a name means, for an API version and the credentials of a registry.
 	ResolveImage func(ctx context.Context, version, name, auth string) (registry.DistributionInspect, error)
+	// TestWebhook sends a webhook a message.
+	TestWebhook func(context.Context, state.View, state.Webhook) error
 	// The rest is described at the server's Config. Only NewSpec and Authority must be set.
 	NewSpec      func() swarm.Spec
 	NewToken     func(rootCertPEM []byte) (string, error)

@@ -34,6 +34,8 @@ const (
 	SiteKeys    = "site-keys"
 
 	FetchedImages = "fetched-images.json" // agent/image's
+	Reported      = "reported.json"       // agent/internal/notify's
+	SecretEnv     = "secret-env"          // agent/docker's
 )
 
 // Sealer encrypts file contents, against readers of the disk (secrets.Sealer).
@@ -86,7 +88,7 @@ func SaveSealed(dir, name string, s Sealer, v any) error {
 func Forget(dir string) error {
 	var errs []error
 	for _, f := range []string{Certs, Raft, Tasks, Node, Assignments, MeshKey, Sandboxes,
-		FetchedImages, HTTPProxy, MeshTime, SiteKeys} {
+		FetchedImages, HTTPProxy, MeshTime, Reported, SecretEnv, SiteKeys} {
 		errs = append(errs, os.RemoveAll(filepath.Join(dir, f)))
 	}
 	for _, f := range raft.SiblingDirs(filepath.Join(dir, Raft)) {

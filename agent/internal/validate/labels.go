@@ -74,7 +74,7 @@ func validateTaskLabels(s *swarm.ServiceSpec) error {
 	if err := state.CheckTaskLabels(all); err != nil {
 		return apierr.Invalid("invalid label %w", err)
 	}
-	return nil
+	return validateSecretEnv(s)
 }
 
 // checkTaskLabels refuses state.TaskLabels while a node or a later leader could ignore them.

@@ -202,7 +202,8 @@ func Service(spec swarm.ServiceSpec) (swarm.ServiceSpec, error) {
 // ServiceInSwarm checks a prepared service against the swarm's secrets, configs and versions. old is nil for a new one.
 func ServiceInSwarm(v state.View, s, old *state.Service) error {
 	return cmp.Or(checkReferences(v, s.Spec.TaskTemplate.ContainerSpec), checkTaskCount(s, old), checkTmpfs(v, s, old),
-		checkUpwardTargets(v, s), checkNewConstraints(s, old), checkTaskLabels(v, s), checkCopies(v, s))
+		checkUpwardTargets(v, s), checkNewConstraints(s, old), checkTaskLabels(v, s), checkCopies(v, s),
+		checkSecretEnv(v, s))
 }
 
 // CheckService returns why every manager would reject a service's spec, whatever else is in the swarm; nil if the spec

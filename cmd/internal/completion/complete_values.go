@@ -39,6 +39,7 @@ var valuesOf = map[string][]string{
 	"constraint": {"node.hostname==", "node.id==", "node.ip==", "node.labels.", "node.platform.arch==",
 		"node.platform.os==", "node.role==manager", "node.role==worker", "engine.labels."},
 	"placement-pref": {"spread=node.labels.", "spread=engine.labels."},
+	"notify type":    {"json", "slack", "discord", "ntfy"},
 	"format":         {"json", "table"},
 	"network filter": {"driver=", "id=", "label=", "name=", "scope=", "type="},
 	"node filter":    {"id=", "label=", "membership=", "name=", "node.label=", "role="},
@@ -102,15 +103,15 @@ func arguments(ctx context.Context, p *command.Program, t *cursor) []candidate {
 	var all []candidate
 	for _, kind := range strings.Split(word, "|") {
 		kind, suffix, more := strings.Cut(kind, "=")
-		if kind == "NAME" && t.command.Name != "create" { // of a secret or a config
+		if kind == "NAME" && t.command.Name != "create" { // of a secret, a config or a webhook
 			kind = t.path[0]
 		}
 		switch {
 		case kind == "FILE":
 			all = append(all, candidate{fileNames, ""})
-		case strings.ToLower(kind) == kind && kind != "secret" && kind != "config" && kind != "-":
+		case strings.ToLower(kind) == kind && kind != "secret" && kind != "config" && kind != "notify" && kind != "-":
 			all = append(all, candidate{word: kind})
-		case t.command.Name != "create" && t.command.Name != "deploy":
+		case !slices.Contains([]string{"create", "add", "deploy"}, t.command.Name):
 			for _, o := range names(ctx, p, kind) {
 				if more && suffix != "" {
 					o.word += "="
@@ -131,7 +132,7 @@ func names(ctx context.Context, p *command.Program, kind string) (all []candidat
 	defer func() { _ = node.Close() }()
 	list, ok := map[string]func(context.Context, *client.Client) ([]candidate, error){
 		"SERVICE": serviceNames, "NODE": nodeNames, "NETWORK": networkNames, "VOLUME": volumeNames, "STACK": stackNames,
-		"secret": secretNames, "config": configNames, "HOST": hostNames,
+		"secret": secretNames, "config": configNames, "notify": webhookNames, "HOST": hostNames,
 	}[kind]
 	if !ok {
 		return nil
@@ -190,6 +191,14 @@ func stackNames(ctx context.Context, node *client.Client) (all []candidate, err 
 		if name := s.Spec.Labels[compose.LabelStack]; name != "" {
 			all = append(all, candidate{word: name})
 		}
+	}
+	return all, err
+}
+
+func webhookNames(ctx context.Context, node *client.Client) (all []candidate, err error) {
+	list, err := ownapi.New(node).Webhooks(ctx)
+	for _, w := range list {
+		all = append(all, candidate{w.Name, w.Type})
 	}
 	return all, err
 }

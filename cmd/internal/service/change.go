@@ -49,6 +49,9 @@ func (c *specChange) apply(ctx context.Context) error {
 	}
 	c.applyEndpoint()
 	c.applyLabels()
+	if err := c.o.applySecretEnv(ctx, c.node, c.spec); err != nil {
+		return err
+	}
 	if err := changeSites(c.spec, c.o.web.GetSlice(), c.o.remove.web.GetSlice()); err != nil {
 		return err
 	}

@@ -42,6 +42,7 @@ type serviceOptions struct {
 	mounts                     opts.MountOpt
 	networks                   opts.NetworkOpt
 	secrets                    swarmopts.SecretOpt
+	secretEnv                  opts.ListOpts
 	configs                    swarmopts.ConfigOpt
 	publish                    publishOption
 	web                        opts.ListOpts
@@ -89,7 +90,7 @@ type removals struct {
 	prefs                        placementPrefs
 	dns, dnsSearch, dnsOption    opts.ListOpts
 	sysctls, ulimits, networks   opts.ListOpts
-	secrets, configs             opts.ListOpts
+	secrets, configs, secretEnv  opts.ListOpts
 	publish                      publishOption
 	web                          opts.ListOpts
 }
@@ -114,13 +115,14 @@ func newServiceOptions() *serviceOptions {
 		dnsOption:       plain(),
 		web:             plain(),
 		sysctls:         plain(),
+		secretEnv:       plain(),
 		capAdd:          plain(),
 		capDrop:         plain(),
 		ulimits:         *opts.NewUlimitOpt(nil),
 		logOpts:         opts.NewListOpts(opts.ValidateEnv),
 		remove: removals{
 			env: plain(), labels: plain(), containerLabels: plain(), groups: plain(), hosts: plain(), mounts: plain(),
-			constraints: plain(), resources: plain(), secrets: plain(), configs: plain(),
+			constraints: plain(), resources: plain(), secrets: plain(), configs: plain(), secretEnv: plain(),
 			dns: plain(), dnsSearch: plain(), dnsOption: plain(), sysctls: plain(), ulimits: plain(), networks: plain(),
 			web: plain(),
 		},
@@ -232,6 +234,7 @@ func (o *serviceOptions) createFlags() []cli.Flag {
 		flags.Var(&o.publish, "publish,p", "Port that the nodes open for the service (PUBLISHED:TARGET)"),
 		flags.List(&o.web, "web", "Site that every node serves: "+webUsage),
 		flags.Var(&o.secrets, "secret", "Secret that tasks get as a file"),
+		flags.List(&o.secretEnv, "secret-env", "Secret that tasks get as a variable, too (VARIABLE=SECRET)"),
 		flags.List(&o.sysctls, "sysctl", "Kernel setting in each task (key=value)"),
 		flags.Var(&o.ulimits, "ulimit", "Resource limit of the tasks' processes (NAME=SOFT[:HARD])"),
 	}
@@ -277,6 +280,8 @@ func (o *serviceOptions) updateFlags() []cli.Flag {
 		flags.List(&rm.web, "web-rm", "Take a site away (HOST[/PATH])"),
 		flags.Bool(&o.rollBack, "rollback", "Undo the last update"),
 		flags.Var(&o.secrets, "secret-add", "Give the tasks a secret"),
+		flags.List(&o.secretEnv, "secret-env-add", "Give the tasks a secret as a variable, too (VARIABLE=SECRET)"),
+		flags.List(&rm.secretEnv, "secret-env-rm", "Drop the variable with this name that has a secret"),
 		flags.List(&rm.secrets, "secret-rm", "Take a secret away from the tasks"),
 		flags.List(&o.sysctls, "sysctl-add", "Set a kernel setting in each task (key=value)"),
 		flags.List(&rm.sysctls, "sysctl-rm", "Drop the kernel setting with this key"),

@@ -124,7 +124,8 @@ func (o *serviceOptions) spec(ctx context.Context, finder nameFinder,
 	if err := changeSites(&spec, o.web.GetSlice(), nil); err != nil {
 		return spec, err
 	}
-	return spec, nil
+	err = o.applySecretEnv(ctx, finder, &spec)
+	return spec, err
 }
 
 // environment has the variables of files and flags. If a name occurs several times, the last value counts, at the last

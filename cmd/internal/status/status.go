@@ -212,7 +212,7 @@ func readStatus(ctx context.Context, node *client.Client) (*swarmStatus, error) 
 }
 
 func (s *swarmStatus) readSwarm(ctx context.Context, node *client.Client) error {
-	all, err := health.Read(ctx, ownapi.New(node), nil)
+	all, err := health.Read(ctx, node, ownapi.New(node), nil)
 	if err != nil {
 		return err
 	}

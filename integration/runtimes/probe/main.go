@@ -23,7 +23,7 @@ var steps = map[string]step{
 	"tty": tty, "stdout": stdout,
 	// process.go
 	"pid": pid, "exec": execute, "orphans": orphans, "signals": signals, "hang": hang, "ended": ended,
-	"limit": limit, "memory": memory, "allocate": allocate, "loopback": loopback,
+	"limit": limit, "memory": memory, "allocate": allocate, "loopback": loopback, "digest": digest, "need": need,
 	// users.go
 	"ids": ids, "become": become, "effective": effective, "capabilities": capabilities, "steady": steady,
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"net"
@@ -144,4 +145,17 @@ func loopback(...string) (string, error) {
 		return "", err
 	}
 	return "connected", c.Close()
+}
+
+// digest:NAME prints the SHA-256 of a variable, which may be a secret.
+func digest(args ...string) (string, error) {
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(os.Getenv(args[0])))), nil
+}
+
+// need:NAME exits with 1 unless the variable is set.
+func need(args ...string) (string, error) {
+	if os.Getenv(args[0]) == "" {
+		os.Exit(1)
+	}
+	return "", nil
 }

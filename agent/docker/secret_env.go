@@ -1,0 +1,146 @@
+package docker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
+
+	"github.com/meshswarm/meshswarm/agent/secretenv"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// secretEnvFile is the copy of the node's binary in the data folder. The engine may not reach the original.
+const secretEnvFile = "secret-env"
+
+// secretEnvBinary writes that copy when the first task needs it, once for each process of the node. Running containers
+// keep the file that it replaces.
+type secretEnvBinary struct {
+	mu      sync.Mutex
+	written bool
+}
+
+func (b *secretEnvBinary) ensure(binary, path string) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if _, err := os.Stat(path); err == nil && b.written {
+		return nil
+	}
+	from, err := os.Open(binary)
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	to, err := os.Create(path + ".tmp")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(to.Name()) // gone after the rename
+	_, err = io.Copy(to, from)
+	if err := errors.Join(err, to.Chmod(0o755), to.Close()); err != nil {
+		return err
+	}
+	err = os.Rename(to.Name(), path)
+	b.written = err == nil
+	return err
+}
+
+// checkSecretVariables refuses secrets that no variable can hold. files are those of contentFiles, with their data.
+func checkSecretVariables(spec *swarm.ContainerSpec, files []*contentFile) error {
+	variables, err := state.SecretVariables(spec)
+	for _, v := range variables {
+		if _, err := secretenv.Value(v.Name, files[slices.Index(spec.Secrets, v.Secret)].data); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+// addSecretVariables has the container's command and health check start through secretenv, if the task has secrets as
+// variables. It returns the mount for that.
+func (c *controller) addSecretVariables(
+	ctx context.Context, spec *swarm.ContainerSpec, cfg *container.Config,
+) ([]mount.Mount, error) {
+	variables, err := state.SecretVariables(spec)
+	if err != nil || len(variables) == 0 {
+		return nil, err
+	}
+	for _, v := range variables {
+		file, err := state.SecretPath(v.Secret)
+		if err != nil {
+			return nil, err
+		}
+		cfg.Env = append(cfg.Env, secretenv.Variable(v.Name, file))
+	}
+	found, err := c.e.api.ImageInspect(ctx, c.image.name)
+	if err != nil {
+		return nil, wrap("read the image's command", err)
+	}
+	var image dockerspec.DockerOCIImageConfig
+	if found.Config != nil {
+		image = *found.Config
+	}
+	command := commandOf(cfg, &image)
+	if len(command) == 0 {
+		return nil, errors.New("neither the service nor its image has a command")
+	}
+	cfg.Entrypoint, cfg.Cmd = secretenv.Command(nil), command
+	cfg.Healthcheck = checkWithVariables(cfg.Healthcheck, &image)
+	path := filepath.Join(c.e.cfg.Dir, secretEnvFile)
+	if err := c.e.secretEnv.ensure(c.e.cfg.Binary, path); err != nil {
+		return nil, fmt.Errorf("copy the program that sets secrets as variables: %w", err)
+	}
+	return []mount.Mount{{Type: mount.TypeBind, Source: path, Target: secretenv.Path, ReadOnly: true}}, nil
+}
+
+// commandOf returns what Docker would run: an entrypoint of the container replaces the image's command, too, and one
+// that is an empty word stands for none.
+func commandOf(cfg *container.Config, image *dockerspec.DockerOCIImageConfig) []string {
+	entrypoint, args := []string(cfg.Entrypoint), []string(cfg.Cmd)
+	if len(entrypoint) == 0 && len(args) == 0 {
+		args = image.Cmd
+	}
+	if entrypoint == nil {
+		entrypoint = image.Entrypoint
+	}
+	if slices.Equal(entrypoint, []string{""}) {
+		entrypoint = nil
+	}
+	return slices.Concat(entrypoint, args)
+}
+
+// checkWithVariables returns a container's health check, or else the image's, as one that has the variables.
+func checkWithVariables(own *container.HealthConfig, image *dockerspec.DockerOCIImageConfig) *container.HealthConfig {
+	var h container.HealthConfig
+	if own != nil {
+		h = *own
+	}
+	if its := image.Healthcheck; its != nil && len(h.Test) == 0 {
+		h.Test = its.Test
+		h.Interval, h.Timeout = cmp.Or(h.Interval, its.Interval), cmp.Or(h.Timeout, its.Timeout)
+		h.StartPeriod, h.Retries = cmp.Or(h.StartPeriod, its.StartPeriod), cmp.Or(h.Retries, its.Retries)
+	}
+	if len(h.Test) < 2 || h.Test[0] != "CMD" && h.Test[0] != "CMD-SHELL" {
+		return own
+	}
+	command := h.Test[1:]
+	if h.Test[0] == "CMD-SHELL" {
+		shell := image.Shell
+		if len(shell) == 0 {
+			shell = []string{"/bin/sh", "-c"}
+		}
+		command = slices.Concat(shell, command)
+	}
+	h.Test = append([]string{"CMD"}, secretenv.Check(command)...)
+	return &h
+}

@@ -1,0 +1,163 @@
+package notify
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/meshswarm/meshswarm/internal/health"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	// maxProblems is how many problems are followed one by one. All further ones count as one, with the key keyMore.
+	maxProblems = 100
+	keyMore     = "more"
+	// Limits of a problem's texts, in bytes.
+	maxName, maxText, maxStoredText = 100, 600, 160
+)
+
+// sighting is a problem that was there in each look since a time.
+type sighting struct {
+	health.Problem
+	key string
+	// since is when it began, and errorSince when it last became an error.
+	since, errorSince time.Time
+}
+
+func (s sighting) stored() state.ReportedProblem {
+	return state.ReportedProblem{
+		Key: s.key, Severity: s.Severity, Kind: s.Kind, Name: s.Name, Text: state.Clip(s.Text, maxStoredText),
+	}
+}
+
+// news is the content of one message.
+type news struct {
+	begun []sighting
+	over  []state.ReportedProblem
+}
+
+// ledger compares the problems with what one webhook has been told. Its maps are by key.
+type ledger struct {
+	grace time.Duration
+	// told has what the receiver has got. tried was in messages that failed: its end is reported, too, so that a
+	// problem is not missed because the receiver was away for as long.
+	told, tried map[string]state.ReportedProblem
+	// present are the problems of the last look, the worst first. absent has since when the known ones are missing.
+	present []sighting
+	absent  map[string]time.Time
+	looked  time.Time
+}
+
+func newLedger(grace time.Duration, told []state.ReportedProblem) *ledger {
+	l := &ledger{grace: grace, told: map[string]state.ReportedProblem{}, tried: map[string]state.ReportedProblem{}}
+	for _, p := range told {
+		l.told[p.Key] = p
+	}
+	return l
+}
+
+// known returns the problems whose end has to be reported.
+func (l *ledger) known() map[string]state.ReportedProblem {
+	all := maps.Clone(l.told)
+	maps.Copy(all, l.tried)
+	return all
+}
+
+// observe takes the result of a look, the worst first. Unless the look is complete, it ends no problem.
+func (l *ledger) observe(now time.Time, problems []health.Problem, complete bool) {
+	before, known, seen := map[string]sighting{}, l.known(), map[string]bool{}
+	for _, s := range l.present {
+		before[s.key] = s
+	}
+	l.present, l.looked = nil, now
+	add := func(key string, p health.Problem) {
+		s := sighting{p, key, cmp.Or(before[key].since, now), before[key].errorSince}
+		s.Name, s.Text = state.Clip(p.Name, maxName), state.Clip(p.Text, maxText)
+		if before[key].Severity != health.Error {
+			s.errorSince = now
+		}
+		l.present = append(l.present, s)
+	}
+	var more []health.Problem
+	free := maxProblems - len(known)
+	for _, p := range problems {
+		key := p.Key()
+		if p.Severity == health.Info || seen[key] {
+			continue
+		}
+		seen[key] = true
+		if _, ok := known[key]; !ok {
+			if free--; free < 0 {
+				more = append(more, p)
+				continue
+			}
+		}
+		add(key, p)
+	}
+	if seen[keyMore] = len(more) > 0; seen[keyMore] {
+		add(keyMore, health.Problem{Severity: more[0].Severity, Kind: health.KindSwarm, Command: "meshswarm status",
+			Text: fmt.Sprintf("has more problems than are reported one by one: %d", len(more))})
+	}
+	absent := map[string]time.Time{}
+	for key := range known {
+		if complete && !seen[key] {
+			absent[key] = cmp.Or(l.absent[key], now)
+		}
+	}
+	l.absent = absent
+}
+
+// due returns what has lasted for the grace time and is not told yet. While more is on its way there, it holds that
+// back for up to half the grace time: one failure often has several effects, which belong in one message.
+func (l *ledger) due() (n news, ok bool) {
+	var oldest time.Duration
+	var coming bool
+	ripe := func(since time.Time) bool {
+		age := l.looked.Sub(since)
+		oldest, coming = max(oldest, age), coming || age < l.grace
+		return age >= l.grace
+	}
+	for _, s := range l.present {
+		was, told := l.told[s.key]
+		worse := told && was.Severity != health.Error && s.Severity == health.Error
+		if !told && ripe(s.since) || worse && ripe(s.errorSince) {
+			n.begun = append(n.begun, s)
+		}
+	}
+	known := l.known()
+	for key, since := range l.absent {
+		if p, ok := known[key]; ok && ripe(since) {
+			n.over = append(n.over, p)
+		}
+	}
+	slices.SortFunc(n.over, byName)
+	return n, oldest >= l.grace && (!coming || oldest-l.grace >= l.grace/2)
+}
+
+// sent records the outcome of a message.
+func (l *ledger) sent(n news, arrived bool) {
+	for _, s := range n.begun {
+		if l.tried[s.key] = s.stored(); arrived {
+			l.told[s.key] = s.stored()
+			delete(l.tried, s.key)
+		}
+	}
+	for _, p := range n.over {
+		if arrived {
+			delete(l.told, p.Key)
+			delete(l.tried, p.Key)
+		}
+	}
+}
+
+// reported returns what is stored of the ledger.
+func (l *ledger) reported() []state.ReportedProblem {
+	return slices.SortedFunc(maps.Values(l.told), byName)
+}
+
+func byName(a, b state.ReportedProblem) int {
+	return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Key, b.Key))
+}

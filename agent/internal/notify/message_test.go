@@ -1,0 +1,60 @@
+package notify
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+	"time"
+	"unicode/utf8"
+
+	"github.com/meshswarm/meshswarm/internal/health"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// FuzzBodies: whatever nodes and tasks report stays text, and fits.
+func FuzzBodies(f *testing.F) {
+	f.Add("is down", uint8(1))
+	f.Add("<!channel> <@U1> @everyone ``` [a](https://example.com) &lt; \"\n", uint8(2))
+	f.Add(strings.Repeat("<ä&", 1000), uint8(200))
+	f.Add("\xff", uint8(255))
+	f.Fuzz(func(t *testing.T, text string, count uint8) {
+		var problems []health.Problem
+		for i := range int(count) + 1 {
+			problems = append(problems, health.Problem{Severity: health.Error, Kind: health.KindNode,
+				ID: strings.Repeat("x", i+1), Name: text, Text: text, Command: text})
+		}
+		l := newLedger(0, nil)
+		l.observe(time.Now(), problems, true)
+		n, _ := l.due()
+		m := newMessage(eventProblems, n, state.New().View(), "node1")
+		var got struct {
+			Text, Content string
+			Mrkdwn        *bool
+			Mentions      struct{ Parse []string } `json:"allowed_mentions"`
+			Begun         []problem
+		}
+		for _, kind := range []string{state.WebhookJSON, state.WebhookSlack, state.WebhookDiscord} {
+			if _, body, err := m.body(kind); err != nil || json.Unmarshal(body, &got) != nil {
+				t.Fatalf("%s: %v: %s", kind, err, body)
+			}
+		}
+		if len(got.Begun) != len(n.begun) {
+			t.Errorf("json has %d problems of %d", len(got.Begun), len(n.begun))
+		}
+		if len(got.Text) > 4000 || strings.ContainsAny(got.Text, "<>") || got.Mrkdwn == nil || *got.Mrkdwn {
+			t.Errorf("slack: %q", got.Text)
+		}
+		inner := strings.TrimSuffix(strings.TrimPrefix(got.Content, "```\n"), "\n```")
+		if len(got.Content) > 2000 || len(inner) != len(got.Content)-8 || strings.Contains(inner, "`") ||
+			got.Mentions.Parse == nil || len(got.Mentions.Parse) > 0 {
+			t.Errorf("discord: %q, mentions %v", got.Content, got.Mentions)
+		}
+		header, body, _ := m.body(state.WebhookNtfy)
+		if len(body) > 4096 || !utf8.Valid(body) || header.Get("Title") != m.Title || header.Get("Priority") != "high" {
+			t.Errorf("ntfy: %v %q", header, body)
+		}
+		if strings.Count(string(body), "\nerror: ")+1 < len(n.begun) && !strings.Contains(string(body), " more: see") {
+			t.Errorf("problems are left out in silence: %q", body)
+		}
+	})
+}

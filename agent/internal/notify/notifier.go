@@ -1,0 +1,280 @@
+package notify
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/meshswarm/meshswarm/internal/health"
+	"github.com/meshswarm/meshswarm/internal/jsonfile"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	tick = time.Second
+	// After a look the leader pauses lookShare times as long as it took, but no longer than maxLookPause.
+	lookShare    = 50
+	maxLookPause = 5 * time.Second
+	// callTimeout limits a look, and a change of the store.
+	callTimeout = 15 * time.Second
+	// The pause after a failure doubles from firstRetry to lastRetry.
+	firstRetry, lastRetry = 2 * time.Second, time.Minute
+	// keepsFailing is after how many failures in a row a webhook is a problem.
+	keepsFailing = 3
+)
+
+// Cluster is the swarm as a manager sees and changes it (control.Cluster).
+type Cluster interface {
+	Store() *state.Store
+	Propose(ctx context.Context, b state.Batch) (index uint64, err error)
+	Leader() (id, addr string)
+	IsLeader() bool
+}
+
+// Reader returns what problems are found in. It is called on the leader.
+type Reader func(context.Context) (health.Swarm, error)
+
+// Notifier sends the notifications of one manager. All fields must be set.
+type Notifier struct {
+	Sender  Sender
+	Cluster Cluster
+	Read    Reader
+	// File keeps the lost majority that this manager has reported.
+	File   string
+	Logger *slog.Logger
+}
+
+// outboxKey identifies a webhook, also among those that had its name before, and what is sent to it: this manager's own
+// problem, or else the leader's messages.
+type outboxKey struct {
+	name    string
+	created int64
+	own     bool
+}
+
+func keyOf(w state.Webhook, own bool) outboxKey { return outboxKey{w.Name, w.Created.UnixNano(), own} }
+
+// outbox sends one kind of messages to one webhook, one at a time.
+type outbox struct {
+	outboxKey
+	webhook state.Webhook
+	ledger  *ledger
+	sending bool
+	// next is the earliest time for a message.
+	next time.Time
+	// failures counts those in a row, and failure is the last one.
+	failures int
+	failure  string
+	// unsaved is set from a message until its outcome is stored.
+	unsaved bool
+}
+
+// outcome is the end of a request.
+type outcome struct {
+	outbox *outbox
+	news   news
+	pause  time.Duration
+	err    error
+}
+
+// loop is the state of Run.
+type loop struct {
+	Notifier
+	outboxes map[outboxKey]*outbox
+	nextLook time.Time
+	blind    bool // the last look has failed
+	requests sync.WaitGroup
+	outcomes chan outcome
+}
+
+// Run sends notifications until ctx ends. Without webhooks it only reads that from the store, once a second.
+func (n Notifier) Run(ctx context.Context) {
+	l := &loop{Notifier: n, outcomes: make(chan outcome)}
+	defer l.requests.Wait()
+	ticker := time.NewTicker(tick)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case o := <-l.outcomes:
+			l.finish(o)
+			l.save(ctx, o.outbox)
+		case <-ticker.C:
+			l.followWebhooks()
+			l.look(ctx)
+			for _, o := range l.outboxes {
+				l.save(ctx, o)
+				l.send(ctx, o)
+			}
+		}
+	}
+}
+
+// followWebhooks opens and closes outboxes as webhooks and the leadership come and go.
+func (l *loop) followWebhooks() {
+	leads := l.Cluster.IsLeader() // first: the view then has all that earlier leaders have stored
+	before := l.outboxes
+	l.outboxes = map[outboxKey]*outbox{}
+	open := func(w state.Webhook, own bool) {
+		key := keyOf(w, own)
+		if l.outboxes[key] = before[key]; before[key] != nil {
+			return
+		}
+		if own {
+			w.Reported = l.readFile()[key.String()]
+		}
+		l.outboxes[key] = &outbox{outboxKey: key, webhook: w, ledger: newLedger(w.Grace, w.Reported)}
+	}
+	for _, w := range l.Cluster.Store().View().Webhooks() {
+		if leads {
+			open(w, false)
+		}
+		if w.Ping == 0 {
+			open(w, true)
+		}
+	}
+}
+
+// look shows each outbox the present problems.
+func (l *loop) look(ctx context.Context) {
+	var own []health.Problem
+	if id, _ := l.Cluster.Leader(); id == "" {
+		own = append(own, health.NoLeader())
+	}
+	var leaders []*outbox
+	start := time.Now()
+	for _, o := range l.outboxes {
+		if o.own {
+			o.ledger.observe(start, own, true)
+		} else if o.webhook.Ping == 0 {
+			leaders = append(leaders, o)
+		}
+	}
+	if len(leaders) == 0 || start.Before(l.nextLook) {
+		return
+	}
+	limited, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	swarm, err := l.Read(limited)
+	if err != nil && !l.blind && ctx.Err() == nil {
+		l.Logger.Warn("cannot look for problems to report", "err", err)
+	}
+	if l.blind = err != nil; l.blind {
+		return
+	}
+	// Each deploy of an image that was built here begins with a single copy.
+	swarm.Stats.LoneImages = slices.DeleteFunc(swarm.Stats.LoneImages, func(i ownapi.LoneImage) bool {
+		return i.Error == ""
+	})
+	problems := swarm.Problems(start)
+	for _, o := range leaders {
+		itself := health.FailingWebhook(o.name, "").Command
+		others := slices.DeleteFunc(slices.Clone(problems), func(p health.Problem) bool { return p.Command == itself })
+		o.ledger.observe(start, others, !swarm.Stats.Time.IsZero()) // a manager that has just started has no metrics
+	}
+	l.nextLook = start.Add(min(lookShare*time.Since(start), maxLookPause))
+}
+
+// send starts a request if one is due.
+func (l *loop) send(ctx context.Context, o *outbox) {
+	if o.sending || time.Now().Before(o.next) {
+		return
+	}
+	event, content := eventPing, news{}
+	if o.webhook.Ping == 0 {
+		var due bool
+		if content, due = o.ledger.due(); !due {
+			return
+		}
+		event = eventProblems
+	}
+	o.sending, o.next = true, time.Now().Add(o.webhook.Ping-tick/2) // the tick that is nearest to the next ping
+	m := newMessage(event, content, l.Cluster.Store().View(), l.Sender.NodeID)
+	l.requests.Go(func() {
+		pause, err := l.Sender.post(ctx, o.webhook, m)
+		if ctx.Err() != nil {
+			return
+		}
+		select {
+		case l.outcomes <- outcome{o, content, pause, err}:
+		case <-ctx.Done():
+		}
+	})
+}
+
+// finish records the outcome of a request.
+func (l *loop) finish(end outcome) {
+	o := end.outbox
+	o.sending = false
+	o.ledger.sent(end.news, end.err == nil)
+	if end.err == nil {
+		if o.failures > 0 {
+			l.Logger.Info("a webhook gets its messages again", "webhook", o.name)
+		}
+		o.failures, o.failure, o.unsaved = 0, "", true
+		return
+	}
+	if end.err.Error() != o.failure {
+		l.Logger.Warn("a message to a webhook has failed, and is tried again", "webhook", o.name, "err", end.err)
+	}
+	pause := min(firstRetry<<min(o.failures, 8), lastRetry)
+	if o.webhook.Ping > 0 {
+		pause = min(pause, o.webhook.Ping)
+	}
+	o.next = time.Now().Add(max(pause, end.pause))
+	o.failures, o.failure = o.failures+1, end.err.Error()
+	o.unsaved = o.unsaved || o.failures >= keepsFailing || end.pause >= lastRetry
+}
+
+// save stores what an outbox has sent, and how it fails. After an error the next tick tries again.
+func (l *loop) save(ctx context.Context, o *outbox) {
+	switch {
+	case !o.unsaved:
+	case o.own:
+		all := map[string][]state.ReportedProblem{}
+		for key, other := range l.outboxes {
+			if key.own {
+				all[key.String()] = other.ledger.reported()
+			}
+		}
+		if err := jsonfile.Write(l.File, all); err != nil {
+			l.Logger.Warn("a restart would forget that a lost majority was reported", "err", err)
+		}
+		o.unsaved = false
+	default:
+		o.unsaved = l.store(ctx, o) != nil
+	}
+}
+
+func (l *loop) store(ctx context.Context, o *outbox) error {
+	old, reported := l.Cluster.Store().View().Cluster(), o.ledger.reported()
+	i := slices.IndexFunc(old.Webhooks, func(w state.Webhook) bool { return keyOf(w, false) == o.outboxKey })
+	if i < 0 || old.Webhooks[i].Failure == o.failure && slices.Equal(old.Webhooks[i].Reported, reported) {
+		return nil
+	}
+	next := old.Clone()
+	next.Webhooks[i].Reported, next.Webhooks[i].Failure = reported, o.failure
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	_, err := l.Cluster.Propose(ctx, state.Batch{
+		Time: time.Now(), Ops: []state.Op{{Action: state.Update, Object: next, Expected: old.Modified}},
+	})
+	return err
+}
+
+// String returns the key in Notifier.File.
+func (k outboxKey) String() string { return fmt.Sprint(k.name, " ", k.created) }
+
+func (l *loop) readFile() (all map[string][]state.ReportedProblem) {
+	if err := jsonfile.Read(l.File, &all); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		l.Logger.Warn("cannot read whether a lost majority was reported", "err", err)
+	}
+	return all
+}

@@ -1,0 +1,190 @@
+package notify
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"log"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"github.com/meshswarm/meshswarm/internal/health"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+var direct = Sender{NodeID: "node1", Proxy: func(*url.URL) (*url.URL, error) { return nil, nil }}
+
+func serve(t *testing.T, h http.HandlerFunc) string {
+	s := httptest.NewServer(h)
+	t.Cleanup(s.Close)
+	return s.URL + "/token"
+}
+
+func TestFailuresHaveNoAddress(t *testing.T) {
+	untrusted := httptest.NewUnstartedServer(nil)
+	untrusted.Config.ErrorLog = log.New(io.Discard, "", 0)
+	untrusted.StartTLS()
+	defer untrusted.Close()
+	elsewhere := serve(t, func(http.ResponseWriter, *http.Request) { t.Error("a redirect was followed") })
+	for want, address := range map[string]string{
+		"404 Not Found": serve(t, func(w http.ResponseWriter, r *http.Request) {
+			for w.WriteHeader(http.StatusNotFound); r.Context().Err() == nil; { // an answer without an end
+				_, _ = io.WriteString(w, r.URL.Path)
+			}
+		}),
+		"redirects are not followed": serve(t, http.RedirectHandler(elsewhere, http.StatusTemporaryRedirect).ServeHTTP),
+		"not trusted":                untrusted.URL + "/token",
+		"does not speak TLS":         strings.Replace(elsewhere, "http:", "https:", 1),
+		"": serve(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Long", strings.Repeat("token", maxHeader))
+		}),
+	} {
+		err := direct.Test(t.Context(), state.New().View(), state.Webhook{URL: address})
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "token") ||
+			strings.Contains(err.Error(), "127.0.0.1") {
+			t.Errorf("%v, want %q and nothing of the address", err, want)
+		}
+	}
+}
+
+func TestStall(t *testing.T) {
+	address := serve(t, func(_ http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		<-r.Context().Done()
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	err := direct.Test(ctx, state.New().View(), state.Webhook{URL: address})
+	if err == nil || !strings.Contains(err.Error(), "does not answer") {
+		t.Error(err)
+	}
+}
+
+func TestRetryAfter(t *testing.T) {
+	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	for value, want := range map[string]time.Duration{
+		"": 0, "soon": 0, "-1": 0, "NaN": 0, "30": 30 * time.Second, "0.5": time.Second / 2, "1e99": time.Hour,
+		"Thu, 01 Jan 2026 00:02:00 GMT": 2 * time.Minute, "Wed, 31 Dec 2025 00:00:00 GMT": 0,
+	} {
+		if got := retryAfter(value, now); got != want {
+			t.Errorf("%q: %s, want %s", value, got, want)
+		}
+	}
+}
+
+// soleManager is a Cluster that leads unless it is lost.
+type soleManager struct {
+	store *state.Store
+	lost  atomic.Bool
+}
+
+func (c *soleManager) Store() *state.Store { return c.store }
+func (c *soleManager) IsLeader() bool      { return !c.lost.Load() }
+
+func (c *soleManager) Leader() (id, addr string) {
+	return map[bool]string{true: "node1"}[c.IsLeader()], ""
+}
+
+func (c *soleManager) Propose(_ context.Context, b state.Batch) (uint64, error) {
+	index := c.store.View().Index() + 1
+	return index, c.store.Apply(index, b)
+}
+
+// newNotifier returns one whose swarm has a webhook, and no problems.
+func newNotifier(t *testing.T, w state.Webhook) (Notifier, *soleManager) {
+	c := &soleManager{store: state.New()}
+	cluster := &state.Cluster{ID: "swarm", Webhooks: []state.Webhook{w}}
+	if _, err := c.Propose(t.Context(), state.Batch{Ops: []state.Op{{Action: state.Create, Object: cluster}}}); err != nil {
+		t.Fatal(err)
+	}
+	return Notifier{
+		Sender: direct, Cluster: c, File: filepath.Join(t.TempDir(), "reported"), Logger: slog.New(slog.DiscardHandler),
+		Read: func(context.Context) (health.Swarm, error) { return health.Swarm{}, nil },
+	}, c
+}
+
+func run(t *testing.T, n Notifier) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { n.Run(ctx) })
+	t.Cleanup(running.Wait)
+	return func() { cancel(); running.Wait() }
+}
+
+func await(t *testing.T, what string, is func() bool) {
+	t.Helper()
+	deadline := time.After(time.Minute)
+	for !is() {
+		select {
+		case <-deadline:
+			t.Fatal("not in time:", what)
+		case <-time.After(20 * time.Millisecond):
+		}
+	}
+}
+
+// TestPing: pings need no look at the swarm, respect Retry-After, and are a problem while they keep failing.
+func TestPing(t *testing.T) {
+	t.Parallel()
+	var requests atomic.Int32
+	var mended atomic.Bool
+	var first atomic.Pointer[time.Time]
+	n, c := newNotifier(t, state.Webhook{Name: "alive", Ping: time.Second,
+		URL: serve(t, func(w http.ResponseWriter, _ *http.Request) {
+			if requests.Add(1) == 1 {
+				first.Store(new(time.Now()))
+				w.Header().Set("Retry-After", "3")
+			} else if time.Since(*first.Load()) < 3*time.Second {
+				t.Error("a request came before the time of Retry-After")
+			}
+			if !mended.Load() {
+				w.WriteHeader(http.StatusTooManyRequests)
+			}
+		})})
+	n.Read = nil
+	run(t, n)
+	failure := func() string { return c.store.View().Webhooks()[0].Failure }
+	await(t, "a failure", func() bool { return failure() == "it answers 429 Too Many Requests" })
+	if requests.Load() < keepsFailing {
+		t.Errorf("a problem after %d requests", requests.Load())
+	}
+	mended.Store(true)
+	await(t, "the end of the failure", func() bool { return failure() == "" })
+}
+
+// TestLostMajorityOutlivesRestart: a manager is often restarted before the majority is back.
+func TestLostMajorityOutlivesRestart(t *testing.T) {
+	t.Parallel()
+	var begun, over atomic.Int32
+	n, c := newNotifier(t, state.Webhook{Name: "ops", Grace: time.Second,
+		URL: serve(t, func(_ http.ResponseWriter, r *http.Request) {
+			var m message
+			if err := json.NewDecoder(r.Body).Decode(&m); err != nil {
+				t.Error(err)
+			}
+			begun.Add(int32(len(m.Begun)))
+			over.Add(int32(len(m.Over)))
+		})})
+	c.lost.Store(true)
+	stop := run(t, n)
+	await(t, "the file", func() bool { return len((&loop{Notifier: n}).readFile()) > 0 })
+	stop()
+	c.lost.Store(false)
+	run(t, n)
+	await(t, "the end", func() bool { return over.Load() == 1 })
+	if begun.Load() != 1 {
+		t.Errorf("it has begun %d times", begun.Load())
+	}
+}

@@ -1,0 +1,110 @@
+package notify
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	postTimeout = 10 * time.Second
+	// maxHeader limits an answer, in bytes. Its body is not read.
+	maxHeader = 64 << 10
+	// maxRetryAfter limits the pause that a receiver can ask for.
+	maxRetryAfter = time.Hour
+)
+
+// Sender posts the messages of one manager. It is safe for concurrent use.
+type Sender struct {
+	NodeID string
+	// Proxy returns the HTTP proxy for an address, nil for none.
+	Proxy func(*url.URL) (*url.URL, error)
+}
+
+// Test posts a message that says it is a test. The error has no part of the address.
+func (s Sender) Test(ctx context.Context, v state.View, w state.Webhook) error {
+	_, err := s.post(ctx, w, newMessage(eventTest, news{}, v, s.NodeID))
+	return err
+}
+
+// post makes one attempt. After a failure, pause is what the receiver has asked for, if anything.
+func (s Sender) post(ctx context.Context, w state.Webhook, m message) (pause time.Duration, err error) {
+	header, body, err := m.body(w.Type)
+	if err != nil {
+		return 0, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, postTimeout)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, w.URL, bytes.NewReader(body))
+	if err != nil {
+		return 0, errors.New("its address is not a URL")
+	}
+	request.Header = header
+	header.Set("User-Agent", "meshswarm")
+	transport := &http.Transport{
+		Proxy:             func(r *http.Request) (*url.URL, error) { return s.Proxy(r.URL) },
+		DisableKeepAlives: true, MaxResponseHeaderBytes: maxHeader,
+	}
+	defer transport.CloseIdleConnections() // it also ends a dial that stalls
+	client := http.Client{
+		Transport:     transport,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	response, err := client.Do(request)
+	if err != nil {
+		return 0, errors.New(withoutAddress(err))
+	}
+	_ = response.Body.Close()
+	status := strings.TrimSpace(fmt.Sprint(response.StatusCode, " ", http.StatusText(response.StatusCode)))
+	switch response.StatusCode / 100 {
+	case 2:
+		return 0, nil
+	case 3:
+		return 0, fmt.Errorf("it answers %s, and redirects are not followed", status)
+	}
+	return retryAfter(response.Header.Get("Retry-After"), time.Now()), fmt.Errorf("it answers %s", status)
+}
+
+// withoutAddress says why a request has failed. The texts of net/http's errors have the URL or its host, and those of
+// a receiver may repeat it.
+func withoutAddress(err error) string {
+	why := "the connection has ended without an answer in HTTP"
+	if errors.Is(err, context.DeadlineExceeded) {
+		why = fmt.Sprintf("it does not answer within %s", postTimeout)
+	} else if _, ok := errors.AsType[*net.DNSError](err); ok {
+		why = "its host name is not found"
+	} else if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		why = "its certificate is not valid for its name, or not trusted on this manager's machine"
+	} else if errors.Is(err, http.ErrSchemeMismatch) {
+		why = "it does not speak TLS: write its address with http://"
+	} else if errno, ok := errors.AsType[syscall.Errno](err); ok {
+		why = errno.Error()
+	}
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "proxyconnect" {
+		return "the proxy of HTTPS_PROXY: " + why
+	}
+	return why
+}
+
+// retryAfter reads the header of that name: seconds or a date (RFC 9110, section 10.2.3).
+func retryAfter(value string, now time.Time) time.Duration {
+	seconds, _ := strconv.ParseFloat(value, 64) // Discord's may have a fraction
+	if at, err := http.ParseTime(value); err == nil {
+		seconds = at.Sub(now).Seconds()
+	}
+	if seconds > 0 {
+		return time.Duration(min(seconds, maxRetryAfter.Seconds()) * float64(time.Second))
+	}
+	return 0
+}

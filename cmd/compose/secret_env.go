@@ -1,0 +1,43 @@
+package compose
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+)
+
+const (
+	// secretEnvKey, in a service's reference to a secret, names a variable that gets the secret, too.
+	secretEnvKey = "x-env"
+	// labelSecretEnv is state.LabelSecretEnv.
+	labelSecretEnv = "meshswarm.secrets.env"
+)
+
+var secretVariable = regexp.MustCompile(`^[[:alpha:]_][[:alnum:]_.]*$`)
+
+// containerLabels returns the labels of a service's containers, with the one for its secrets as variables.
+func (l *load) containerLabels(service string, s *types.ServiceConfig) map[string]string {
+	labels := l.stack.labels(s.Labels)
+	var pairs []string
+	for _, r := range lastOfEach(l, s.Secrets, func(r types.ServiceSecretConfig) string { return r.Source }) {
+		value, there := r.Extensions[secretEnvKey]
+		if name, _ := value.(string); secretVariable.MatchString(name) {
+			pairs = append(pairs, name+"="+cmp.Or(r.Target, r.Source))
+		} else if there {
+			l.errorAt([]string{"services", service, "secrets"}, "service %s: secret %s: %s is the name of one "+
+				"variable, such as DB_PASSWORD", service, r.Source, secretEnvKey)
+		}
+	}
+	if len(pairs) == 0 {
+		return labels
+	}
+	if written := labels[labelSecretEnv]; written != "" {
+		pairs = append(pairs, written)
+	}
+	slices.Sort(pairs)
+	labels[labelSecretEnv] = strings.Join(pairs, ",")
+	return labels
+}
