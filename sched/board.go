@@ -169,7 +169,7 @@ func (b *board) take(commits []state.Commit) {
 			}
 		}
 		b.index = c.Index
-		b.sets.take(c)
+		b.sets.take(commits[len(commits)-1].View, c.Changes)
 	}
 }
 

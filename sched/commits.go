@@ -27,11 +27,12 @@ func (i *commitQueue) fill(ctx context.Context, watch *state.Watch) error {
 		if err != nil {
 			return fmt.Errorf("follow the store: %w", err)
 		}
-		for n := range commits {
-			commits[n].View = state.View{} // otherwise each would keep the old versions of the store's trees in memory
-		}
 		i.mu.Lock()
+		first := max(0, len(i.commits)-1)
 		i.commits = append(i.commits, commits...)
+		for n := first; n < len(i.commits)-1; n++ {
+			i.commits[n].View = state.View{} // otherwise each would keep the old versions of the store's trees in memory
+		}
 		i.mu.Unlock()
 		select {
 		case i.ready <- struct{}{}:
@@ -40,7 +41,7 @@ func (i *commitQueue) fill(ctx context.Context, watch *state.Watch) error {
 	}
 }
 
-// take returns all waiting commits, possibly none.
+// take returns all waiting commits, possibly none. Only the last has its View.
 func (i *commitQueue) take() []state.Commit {
 	i.mu.Lock()
 	defer i.mu.Unlock()

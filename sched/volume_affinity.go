@@ -285,10 +285,10 @@ func newVolumeSets(b *board, v state.View) *volumeSets {
 	return &volumeSets{b: b, view: v, count: len(v.VolumeSets()), changed: true}
 }
 
-// take marks what a commit affects.
-func (x *volumeSets) take(c state.Commit) {
-	x.view = c.View
-	for _, ch := range c.Changes {
+// take marks what the changes of a commit affect. v has them, and perhaps later ones that the board is about to take.
+func (x *volumeSets) take(v state.View, changes []state.Change) {
+	x.view = v
+	for _, ch := range changes {
 		kind := cmp.Or(ch.New, ch.Old).Kind()
 		x.changed = x.changed || kind != state.KindTask || x.plan.Tasks
 		if kind != state.KindVolumeSet {
@@ -297,14 +297,14 @@ func (x *volumeSets) take(c state.Commit) {
 		old, _ := ch.Old.(*state.VolumeSet)
 		next, _ := ch.New.(*state.VolumeSet)
 		if old == nil || next == nil {
-			x.count = len(c.View.VolumeSets())
+			x.count = len(v.VolumeSets())
 		} else if old.Holder == next.Holder && old.Open() == next.Open() && old.Policy == next.Policy &&
 			(old.Change == nil) == (next.Change == nil) && slices.Equal(old.Volumes, next.Volumes) {
 			continue
 		}
 		x.b.capacity = true
 		for _, id := range cmp.Or(old, next).Nodes() {
-			for _, t := range c.View.TasksByNode(id) {
+			for _, t := range v.TasksByNode(id) {
 				x.b.touchPlace(t.ServiceID, t.Place())
 			}
 		}
