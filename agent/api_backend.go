@@ -89,6 +89,7 @@ func (d *daemon) member() (api.Member, bool) {
 		DescribeImage: m.images.Describe,
 		Backup:        m.backup,
 		Stats:         m.stats,
+		VolumeArchive: m.disk.ServeArchive,
 		Overlaps:      m.overlaps,
 		TestWebhook:   webhookSender(m).Test,
 	}, true

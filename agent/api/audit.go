@@ -105,6 +105,8 @@ func describeChange(r *http.Request, path string) (kind, verb, object string) {
 		if r.Method == http.MethodDelete {
 			verb = "program cleanup"
 		}
+	case kind == "node" && last == 2 && (segs[2] == "export" || segs[2] == "import"):
+		kind, verb, object = "volume", segs[2], query.Get("volume")
 	case r.Method == http.MethodDelete && (last == 1 || kind != "node"):
 		verb, object = "remove", strings.Join(segs[1:], "/")
 	case r.Method == http.MethodPut && last == 1:

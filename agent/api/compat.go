@@ -76,5 +76,5 @@ var (
 
 // fixedMember returns the member that the fields of 0.2 describe.
 func (c Config) fixedMember() (Member, bool) {
-	return Member{c.Forward, c.Authority, c.Attacher, c.Dialer, c.DescribeImage, c.Backup, c.Stats, nil, nil}, true
+	return Member{c.Forward, c.Authority, c.Attacher, c.Dialer, c.DescribeImage, c.Backup, c.Stats, nil, nil, nil}, true
 }

@@ -14,6 +14,13 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
+// archiveLevel is that of the first binary that exports and imports volumes.
+const archiveLevel = 3
+
+func isArchive(path string) bool {
+	return path == ownapi.PathNodeExport || path == ownapi.PathNodeImport
+}
+
 // nodeHandler answers a request about this node itself.
 type nodeHandler func(ctx context.Context, w http.ResponseWriter, r *http.Request) error
 
@@ -29,6 +36,13 @@ func (s *Server) nodeHandler(path string) nodeHandler {
 		return s.serveProgram
 	case ownapi.PathNodeUpgrade:
 		return s.serveUpgrade
+	case ownapi.PathNodeExport, ownapi.PathNodeImport:
+		return func(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
+			if m, _ := s.cfg.Member(); m.VolumeArchive != nil {
+				return m.VolumeArchive(ctx, w, r)
+			}
+			return apierr.Unavailable("this node is in no swarm")
+		}
 	}
 	return nil
 }
@@ -55,7 +69,8 @@ func (s *Server) onNode(path, ifDown, ifOld string) httputils.APIFunc {
 			return s.nodeHandler(path)(ctx, w, r)
 		case n.Status.State == swarm.NodeStateDown || m.Dialer == nil:
 			return apierr.Unavailable("node %s is down: %s", n.Name(), ifDown)
-		case state.ProgramOf(n.Description).Version == "":
+		case state.ProgramOf(n.Description).Version == "",
+			state.ProgramOf(n.Description).Level < archiveLevel && isArchive(path):
 			return apierr.NotSupported("the node's program is too old to %s", ifOld)
 		default:
 			return proxyToNode(w, r, m.Dialer, n, strings.TrimPrefix(path, ownapi.PathNode))

@@ -107,6 +107,9 @@ func TestOwnClientRequests(t *testing.T) {
 		"GET /access":                       func() { c.People(ctx) },
 		"DELETE /access/ada":                func() { c.RemovePerson(ctx, "ada") },
 
+		"POST /nodes/n/export?pause=1s&volume=v": func() { c.ExportVolume(ctx, "n", "v", time.Second) },
+		"PUT /nodes/n/import?volume=v tar":       func() { c.ImportVolume(ctx, "n", "v", strings.NewReader("tar")) },
+
 		`POST /volumes/create?node=n {"Name":"v"}`: func() {
 			c.CreateVolume(ctx, "n", volume.CreateOptions{Name: "v"})
 		},

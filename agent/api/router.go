@@ -106,6 +106,8 @@ func (s *Server) allRoutes() []route {
 		onNode(method, ownapi.PathNodeProgram, ifDown, ifOld)
 	}
 	onNode(http.MethodPost, ownapi.PathNodeUpgrade, ifDown, ifOld)
+	onNode(http.MethodPost, ownapi.PathNodeExport, "its volumes cannot be read", "export volumes")
+	onNode(http.MethodPut, ownapi.PathNodeImport, "choose another one with --node", "import volumes")
 	add(http.MethodGet, ownapi.PathSelf, byNode, s.describeCaller)
 	add(http.MethodGet, ownapi.PathAuthority, byNode, s.probeCA)
 	add(http.MethodGet, ownapi.PathEngine, byNode, s.engineAddr)
@@ -207,8 +209,9 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 	case byEither:
 		handler = s.leader.caughtUp(handler)
 	}
-	// A program is not held in memory, and has a limit of its own.
-	if (rt.servedBy != byNode || swarmRoots[segments(rt.path)[0]]) && rt.path != ownapi.PathNodeProgram {
+	// A program is not held in memory, and has a limit of its own. Neither is an archive, which the disk limits.
+	if (rt.servedBy != byNode || swarmRoots[segments(rt.path)[0]]) && rt.path != ownapi.PathNodeProgram &&
+		rt.path != ownapi.PathNodeImport {
 		r.Body = http.MaxBytesReader(rw, r.Body, maxSwarmBody)
 		leave, err := s.acquireBody(r)
 		if err != nil {

@@ -106,6 +106,8 @@ type Member struct {
 	Backup func(v state.View, how []byte, w io.Writer) error
 	// Stats returns what this node's manager has measured, nil while it starts.
 	Stats func() StatsSource
+	// VolumeArchive answers ownapi.PathNodeExport and PathNodeImport.
+	VolumeArchive func(ctx context.Context, w http.ResponseWriter, r *http.Request) error
 	// Overlaps returns Machine.Overlaps.
 	Overlaps func() []ownapi.Overlap
 	// TestWebhook sends a webhook a message.

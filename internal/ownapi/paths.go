@@ -30,6 +30,8 @@ const (
 	PathNodeAudit   = PathNode + "/audit"
 	PathNodeProgram = PathNode + "/program"
 	PathNodeUpgrade = PathNode + "/upgrade"
+	PathNodeExport  = PathNode + "/export"
+	PathNodeImport  = PathNode + "/import"
 	PathTask        = "/meshswarm/tasks/{id}/{path...}"
 
 	PathDryRun        = "/meshswarm/dry-run"

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
@@ -153,6 +154,11 @@ func (p *process) converge(
 func (d *Disk) lastPass(
 	ctx context.Context, p *process, o CaptureOptions, estimate time.Duration, sink snapshot.Sink,
 ) (c Captured, err error) {
+	unlock, err := d.lockPauses(ctx)
+	if err != nil {
+		return c, err
+	}
+	defer unlock()
 	writers, err := d.writers(ctx, o.Volumes, true)
 	if err != nil {
 		return c, err
@@ -183,7 +189,31 @@ func (d *Disk) lastPass(
 	}
 	// The base has this pass now, so the sink needs it in any case.
 	late := d.noOtherWriter(ctx, o.Volumes, writers)
+	unlock()
 	return c, cmp.Or(into(sink)(io.NewSectionReader(spool, 0, math.MaxInt64)), late)
+}
+
+// lockPauses takes d.pausing. unlock may be called again.
+func (d *Disk) lockPauses(ctx context.Context) (unlock func(), err error) {
+	select {
+	case d.pausing <- struct{}{}:
+		return sync.OnceFunc(func() { <-d.pausing }), nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
+// hold records whether Pause keeps containers paused, which the built-in engine does not know.
+func (d *Disk) hold(containers []pause.Container, held bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, c := range containers {
+		if held {
+			d.held[c.ID] = true
+		} else {
+			delete(d.held, c.ID)
+		}
+	}
 }
 
 // written classifies the error of a scan.
@@ -218,7 +248,10 @@ func (d *Disk) writers(ctx context.Context, names []string, healthy bool) (out [
 	}
 	writes := func(m container.MountPoint) bool { return m.RW && slices.Contains(names, m.Name) }
 	for _, c := range list {
-		if !slices.ContainsFunc(c.Mounts, writes) {
+		d.mu.Lock()
+		held := d.held[c.ID]
+		d.mu.Unlock()
+		if held || !slices.ContainsFunc(c.Mounts, writes) {
 			continue
 		}
 		found, err := d.api.ContainerInspect(ctx, c.ID)
@@ -281,6 +314,11 @@ func (d *Disk) pause(
 
 // Pause pauses the containers that can write to volumes, until resume is called or this process ends.
 func (d *Disk) Pause(ctx context.Context, names []string) (resume func(), err error) {
+	unlock, err := d.lockPauses(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
 	writers, err := d.writers(ctx, names, false)
 	if err != nil {
 		return nil, err
@@ -289,7 +327,11 @@ func (d *Disk) Pause(ctx context.Context, names []string) (resume func(), err er
 	if err != nil {
 		return nil, err
 	}
-	return func() { _, _ = end() }, nil // Run tries again, and logs
+	d.hold(writers, true)
+	return sync.OnceFunc(func() {
+		d.hold(writers, false)
+		_, _ = end() // Run tries again, and logs
+	}), nil
 }
 
 // Scan gives sink one pass with everything in volumes that nothing writes to. It fails with ErrWritten if something

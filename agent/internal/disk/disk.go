@@ -68,8 +68,12 @@ type Disk struct {
 	api     *client.Client
 	helpers docker.Helpers
 	wake    chan struct{} // capacity 1: something is left to remove
+	// pausing has capacity 1, and is full from the search for writers until a capture has resumed them, or Pause
+	// has paused them. The end of one pause would end another one of the same container.
+	pausing chan struct{}
 
 	mu       sync.Mutex
+	held     map[string]bool      // the containers that Pause has paused, by ID
 	working  map[string]bool      // the directories in workDir that are in use
 	incoming map[string]*Incoming // by tag, until they are closed
 }
@@ -78,6 +82,7 @@ type Disk struct {
 func New(cfg Config) *Disk {
 	return &Disk{
 		cfg: cfg, api: cfg.Client, helpers: docker.Helpers{Executor: cfg.Executor}, wake: make(chan struct{}, 1),
+		pausing: make(chan struct{}, 1), held: map[string]bool{},
 		working: map[string]bool{}, incoming: map[string]*Incoming{},
 	}
 }

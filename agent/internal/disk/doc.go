@@ -13,4 +13,5 @@
 //	capture.go    passes, the pause and its budget
 //	incoming.go   incomplete volumes
 //	move.go       both ends of a move
+//	archive.go    the routes of `volume export` and `volume import`
 package disk

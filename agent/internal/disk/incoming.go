@@ -107,8 +107,9 @@ type Incoming struct {
 	wait   func() (copier.Result, error)
 	pipe   *os.File
 	out    *snapshot.Encoder
-	skip   bool // the last entry is of another volume
-	whole  bool // the last pass has ended
+	skip   bool     // the last entry is of another volume
+	whole  bool     // the last pass has ended
+	roots  []string // the volumes of which something has come
 	result copier.Result
 }
 
@@ -254,6 +255,9 @@ func (in *Incoming) Entry(e *snapshot.Entry) error {
 	if in.skip {
 		return nil
 	}
+	if !slices.Contains(in.roots, e.Volume()) {
+		in.roots = append(in.roots, e.Volume())
+	}
 	return in.write(func() error { return in.out.Entry(e) })
 }
 
@@ -292,11 +296,18 @@ func (in *Incoming) Note() string {
 	return "this node cannot keep " + in.result.Lost
 }
 
+func (in *Incoming) checkWhole() error {
+	if !in.whole || len(in.roots) != len(in.mark.Volumes) {
+		return fmt.Errorf("not all of %s has arrived", nameVolumes(in.mark.Volumes))
+	}
+	return nil
+}
+
 // Seal records that the volumes are whole. They then outlast Close and a crash, and wait for Commit or Discard. It
 // takes no more passes.
 func (in *Incoming) Seal() error {
-	if !in.whole {
-		return errors.New("the volumes have not been filled to the end")
+	if err := in.checkWhole(); err != nil {
+		return err
 	}
 	sealed := in.mark
 	sealed.Sealed = true
@@ -339,6 +350,10 @@ func (d *Disk) Commit(ctx context.Context, tag string) error {
 	if !m.Sealed {
 		return fmt.Errorf("the copy of %s is not whole", nameVolumes(m.Volumes))
 	}
+	return d.commit(ctx, m)
+}
+
+func (d *Disk) commit(ctx context.Context, m *mark) error {
 	for _, name := range m.Volumes {
 		if ours, err := d.marked(ctx, m, name); err != nil {
 			return err
@@ -346,7 +361,7 @@ func (d *Disk) Commit(ctx context.Context, tag string) error {
 			return fmt.Errorf("%w: the copy of %s has been removed from the container engine", ErrNoVolume, name)
 		}
 	}
-	return d.removeMark(tag)
+	return d.removeMark(m.Tag)
 }
 
 // marked reports whether the engine has the volume that was created for a mark.

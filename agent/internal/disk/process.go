@@ -26,7 +26,7 @@ const (
 	// connectTimeout is how long a copier that runs may take to connect.
 	connectTimeout = 30 * time.Second
 	pipeSize       = 1 << 20
-	// lowSpace is the free space below which a scan keeps its bases in memory, so that a full disk can be left.
+	// lowSpace is the free space below which a disk is nearly full.
 	lowSpace = 256 << 20
 )
 
@@ -150,10 +150,15 @@ func (p *process) result(ctx context.Context) (r copier.Result, err error) {
 	return r, nil
 }
 
-// tempFile returns a file without a name. With orMemory it is in memory if the disk is nearly full.
-func (p *process) tempFile(orMemory bool) (*os.File, error) {
+func nearlyFull(dir string) bool {
 	var fs unix.Statfs_t
-	if orMemory && unix.Statfs(p.dir, &fs) == nil && fs.Bavail*uint64(fs.Bsize) < lowSpace {
+	return unix.Statfs(dir, &fs) == nil && fs.Bavail*uint64(fs.Bsize) < lowSpace
+}
+
+// tempFile returns a file without a name. With orMemory it is in memory if the disk is nearly full, so that
+// volumes can be moved off such a disk.
+func (p *process) tempFile(orMemory bool) (*os.File, error) {
+	if orMemory && nearlyFull(p.dir) {
 		fd, err := unix.MemfdCreate("base", unix.MFD_CLOEXEC)
 		return os.NewFile(uintptr(fd), "base"), err
 	}

@@ -1,0 +1,253 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/volume"
+	"github.com/docker/docker/client"
+	"github.com/docker/go-units"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/secrets/durable"
+)
+
+// How often progress is shown on a terminal, and in a log.
+const (
+	liveProgress  = 250 * time.Millisecond
+	plainProgress = 10 * time.Second
+)
+
+func exportCommand(p *command.Program) *cli.Command {
+	var to, on string
+	var quiet bool
+	pause := ownapi.DefaultExportPause
+	return &cli.Command{
+		Name: "export", Usage: "Write the files of a volume as a tar archive", ArgsUsage: "VOLUME",
+		Description: "The archive has what a loss of power would have left at one instant: running tasks are paused " +
+			"for a moment. If that takes longer than --pause, their files are read while they change, with a warning.",
+		Flags: []cli.Flag{
+			flags.String(&on, "node", "Node to read from, if several have a volume of this name"),
+			flags.String(&to, "output,o", "File to write (default: standard output)"),
+			flags.Duration(&pause, "pause", "Longest pause of the tasks that write to the volume; 0 for none"),
+			flags.Bool(&quiet, "quiet,q", "Show no progress"),
+		},
+		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
+			name := c.Args().First()
+			if on == "" {
+				has, err := soleNode(c.Context, node, name)
+				if err != nil {
+					return err
+				}
+				on = has
+			}
+			var warning string
+			err := writeArchive(p, to, func(w io.Writer) error {
+				m, stop := showProgress(c.Context, p, quiet, name)
+				defer stop()
+				archive, err := ownapi.New(node).ExportVolume(c.Context, on, name, pause)
+				if err != nil {
+					return err
+				}
+				defer archive.Close()
+				warning = archive.Warning
+				m.size.Store(archive.Size)
+				_, err = io.Copy(w, io.TeeReader(archive, m))
+				return err
+			})
+			if err == nil && warning != "" {
+				fmt.Fprintf(p.Err, "WARNING: the archive is not of one instant, so a database in it may be damaged: "+
+					"%s. Allow a longer --pause, or scale the service to 0 first.\n", warning)
+			}
+			return err
+		}),
+	}
+}
+
+// writeArchive writes to standard output, or to a file that appears only when it is whole.
+func writeArchive(p *command.Program, path string, write func(io.Writer) error) error {
+	if path == "" || path == "-" {
+		if output.IsTerminal(p.Out) {
+			return errors.New("an archive is not written to a terminal: name a file with -o, or redirect the output")
+		}
+		return write(output.Unfiltered(p.Out))
+	}
+	if info, err := os.Lstat(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	} else if err == nil && !info.Mode().IsRegular() {
+		return fmt.Errorf("%s is not a regular file: name one, or redirect the output", path)
+	}
+	return durable.Write(path, write)
+}
+
+// named returns the volumes of all nodes that have a name, and the warnings about nodes that do not answer.
+func named(ctx context.Context, node *client.Client, name string) ([]ownapi.SwarmVolume, []string, error) {
+	list, err := ownapi.New(node).Volumes(ctx, filters.NewArgs())
+	return slices.DeleteFunc(list.Volumes, func(v ownapi.SwarmVolume) bool { return v.Name != name }), list.Warnings, err
+}
+
+func nodesOf(volumes []ownapi.SwarmVolume) string {
+	var names []string
+	for _, v := range volumes {
+		names = append(names, v.Node)
+	}
+	return strings.Join(names, ", ")
+}
+
+// soleNode returns the ID of the one node that has a volume.
+func soleNode(ctx context.Context, node *client.Client, name string) (string, error) {
+	found, warnings, err := named(ctx, node, name)
+	switch {
+	case err != nil:
+		return "", err
+	case len(found) == 0 && len(warnings) > 0:
+		return "", fmt.Errorf("no such volume: %s (%s)", name, strings.Join(warnings, "; "))
+	case len(found) == 0:
+		return "", fmt.Errorf("no such volume: %s", name)
+	case len(found) > 1:
+		return "", fmt.Errorf("volume %s is on %d nodes (%s): say which one with --node", name, len(found),
+			nodesOf(found))
+	case found[0].ClusterVolume != nil:
+		return "", fmt.Errorf("%s is a cluster volume: its storage has its own means to save it", name)
+	}
+	return found[0].NodeID, nil
+}
+
+func importCommand(p *command.Program) *cli.Command {
+	var from, on string
+	var quiet bool
+	return &cli.Command{
+		Name: "import", Usage: "Create a volume from a tar archive", ArgsUsage: "VOLUME",
+		Description: "The archive may be compressed with gzip. The volume exists only once it is whole, and one that " +
+			"exists is never overwritten. Tasks that mount it run on its node.",
+		Flags: []cli.Flag{
+			flags.String(&from, "input,i", "File to read (default: standard input)"),
+			flags.String(&on, "node", "Node for the volume (default: the one that receives the command)"),
+			flags.Bool(&quiet, "quiet,q", "Show no progress"),
+		},
+		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
+			in, size := p.In, int64(0)
+			if from != "" && from != "-" {
+				f, err := os.Open(from)
+				if err != nil {
+					return err
+				}
+				defer f.Close()
+				if info, err := f.Stat(); err == nil && info.IsDir() {
+					return fmt.Errorf("%s is a directory: pipe `tar -C %s -c .` into this command", from,
+						output.ShellWord(from))
+				} else if err == nil {
+					size = info.Size()
+				}
+				in = f
+			} else if output.IsTerminal(in) {
+				return errors.New("an archive is not read from a terminal: name a file with -i, or redirect the input")
+			}
+			return importVolume(c.Context, p, node, c.Args().First(), on, func(on string) (ownapi.Imported, error) {
+				m, stop := showProgress(c.Context, p, quiet, c.Args().First())
+				defer stop()
+				m.size.Store(size)
+				return ownapi.New(node).ImportVolume(c.Context, on, c.Args().First(), io.TeeReader(in, m))
+			})
+		}),
+	}
+}
+
+// importVolume calls send with the node for a new volume, unless its name is taken.
+func importVolume(
+	ctx context.Context, p *command.Program, node *client.Client, name, on string,
+	send func(on string) (ownapi.Imported, error),
+) error {
+	others, _, err := named(ctx, node, name)
+	if err != nil {
+		return err
+	}
+	if on == "" {
+		if len(others) > 0 {
+			return fmt.Errorf("volume %s exists already (on %s), and is never overwritten: remove it first, or choose "+
+				"another name", name, output.OrDash(nodesOf(others)))
+		}
+		info, err := node.Info(ctx)
+		if err != nil {
+			return err
+		}
+		on = info.Swarm.NodeID
+	}
+	imported, err := send(on)
+	if err != nil {
+		return err
+	}
+	if imported.Warning != "" {
+		fmt.Fprintln(p.Err, "WARNING: "+imported.Warning)
+	}
+	if len(others) > 0 {
+		fmt.Fprintf(p.Err, "WARNING: tasks may go on using the other volume of this name, on %s\n", nodesOf(others))
+	}
+	// This tells the leader, whose tasks may wait for a volume of this name that was lost with its node.
+	if _, err := ownapi.New(node).CreateVolume(ctx, on, volume.CreateOptions{Name: name}); err != nil {
+		fmt.Fprintf(p.Err, "WARNING: the volume is whole, but the leader has not been told: %v\n", err)
+	}
+	fmt.Fprintln(p.Out, name)
+	return nil
+}
+
+// meter counts the bytes that are written to it, of about size; 0: unknown.
+type meter struct{ done, size atomic.Int64 }
+
+// Write implements io.Writer.
+func (m *meter) Write(b []byte) (int, error) {
+	m.done.Add(int64(len(b)))
+	return len(b), nil
+}
+
+func (m *meter) String() string {
+	done, size := m.done.Load(), m.size.Load()
+	switch {
+	case done == 0:
+		return "preparing"
+	case done < size:
+		return units.HumanSize(float64(done)) + " of " + units.HumanSize(float64(size))
+	}
+	return units.HumanSize(float64(done))
+}
+
+// showProgress shows a meter on standard error until stop is called. A short transfer shows nothing.
+func showProgress(ctx context.Context, p *command.Program, quiet bool, name string) (m *meter, stop func()) {
+	m, display, period := &meter{}, output.NewDisplay(p.Err, quiet), plainProgress
+	if output.IsTerminal(p.Err) {
+		period = liveProgress
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var showing sync.WaitGroup
+	showing.Go(func() {
+		defer display.Close()
+		shown := false
+		for range ctxtime.Ticks(ctx, period) {
+			display.Set(name, m.String())
+			display.Flush()
+			shown = true
+		}
+		if shown {
+			display.Set(name, m.String())
+		}
+	})
+	return m, func() {
+		cancel()
+		showing.Wait()
+	}
+}
