@@ -12,7 +12,7 @@ MODULES := . dist integration/bench sched/swarmkitbench
 # detector. Nothing here needs a debugger's tables.
 export GOFLAGS := $(filter-out -trimpath -gcflags=%,$(shell go env GOFLAGS)) -trimpath -gcflags=all=-dwarf=false
 
-.PHONY: help setup build dist images demo check test test-long lint audit sim upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay clean
+.PHONY: help setup build dist images demo check test test-long lint audit sim upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites clean
 
 help:
 	@echo "make demo    start three nodes, deploy the example, show failures and recovery; needs no container engine"
@@ -36,6 +36,7 @@ help:
 	@echo "make bench-managers  kill the leader of three managers 50 times; the result goes into docs/measurements.md"
 	@echo "make bench-engines  the built-in engine beside Docker, as root; the result goes into docs/measurements.md"
 	@echo "make bench-relay    a path through a manager beside the direct one, as root; the result goes there, too"
+	@echo "make bench-sites    sites beside Traefik and Caddy, as root; the result goes there, too"
 	@echo "make clean   remove bin"
 
 setup:
@@ -127,6 +128,13 @@ bench-relay: build
 	scripts/setup.sh && scripts/tools.sh && go run ./integration/images/load $(patsubst %,meshswarm-example/%:1,load probe)
 	CGO_ENABLED=0 go test ./integration/firewalls -run - -bench Relay -benchtime 1x -timeout 30m -v \
 		-args -results docs/measurements.md
+
+bench-sites: build
+	command -v wrk >/dev/null || apt-get install -y --no-install-recommends wrk
+	[ -d bin/proxies ] || ! command -v micromamba >/dev/null || micromamba create -y -p $(CURDIR)/bin/proxies -c conda-forge traefik caddy
+	go run ./integration/images/load meshswarm-example/probe:1
+	PATH="$(CURDIR)/bin/proxies/bin:$$PATH" CGO_ENABLED=0 go test ./integration/traffic -run - -bench Sites \
+		-benchtime $(ROUNDS)x -timeout 30m -v -args -results docs/measurements.md
 
 clean:
 	rm -rf bin

@@ -50,7 +50,8 @@ func (s *snapshot) addSites(last *snapshot) {
 	s.sites = map[string]*site{}
 	for _, stored := range s.view.Services() {
 		for _, one := range stored.Sites() {
-			s.sites[one.Route()] = &site{Site: one, service: stored.ID, total: cmp.Or(last.sites[one.Route()], &site{}).total}
+			before := cmp.Or(last.sites[one.Route()], &site{})
+			s.sites[one.Route()] = &site{Site: one, service: stored.ID, total: before.total}
 		}
 	}
 	for id, n := range s.reports {
@@ -91,7 +92,9 @@ func (s *snapshot) siteStats() (sites []ownapi.SiteStats, closed []ownapi.Closed
 		for _, port := range ports {
 			if why := n.PortErrors[fmt.Sprintf("%d/tcp", port)]; why != "" && n.Answers() {
 				why = strings.TrimPrefix(why, fmt.Sprintf("port %d: ", port))
-				closed = append(closed, ownapi.ClosedPort{NodeID: n.ID, Port: port, Error: why, Privileged: port < n.MinPort})
+				closed = append(closed, ownapi.ClosedPort{
+					NodeID: n.ID, Port: port, Error: why, Privileged: port < n.MinPort,
+				})
 			}
 		}
 	}

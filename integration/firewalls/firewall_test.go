@@ -39,6 +39,7 @@ const firewallStack = `services:
   probe:
     image: ` + images.Probe + `
     ports: ["8090:8080"]
+    x-web: 10.88.0.1:8080,http
     stop_grace_period: 0s
     deploy: {mode: global, placement: {constraints: ["node.hostname!=node2"]}}
 `
@@ -81,6 +82,19 @@ func TestFirewalls(t *testing.T) {
 	awaitOutput(s, 1, `Way:\s+through node2`, "node", "inspect", "--pretty", "node3")
 	awaitOutput(s, openFollower, `msg="node is ready".* addr=10.88.0.4:`, "node", "logs", "node4")
 	allAnswer("at first")
+	// A node that everybody reaches fronts all others, also one that it reaches only through a relay.
+	awaitWay(s, withoutUDP, openLeader, "node2")
+	fronted := map[string]bool{}
+	lab.Eventually(t, time.Minute, "all tasks answer at the site", func() error {
+		answer, err := s.Fetch("http://" + lab.MachineAddr(openLeader))
+		if host, _, ok := strings.Cut(answer, " 10."); ok && err == nil {
+			fronted[host] = true
+		}
+		if len(fronted) < tasks {
+			return fmt.Errorf("only %v: %q, %v", fronted, answer, err)
+		}
+		return nil
+	})
 
 	firewall(s, withoutUDP, anyTCP, anyUDP)
 	awaitWay(s, withoutUDP, openLeader, "direct")

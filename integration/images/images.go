@@ -21,6 +21,8 @@ const (
 	Redis = "meshswarm-example/redis:1"
 	Web   = "meshswarm-example/web:1"
 	Probe = "meshswarm-example/probe:1"
+	// Site serves WebSockets, events, uploads and gRPC.
+	Site = "meshswarm-example/site:1"
 	// Tools and Postgres are those of examples/voting.
 	Tools    = "meshswarm-example/tools:1"
 	Postgres = "meshswarm-example/postgres:1"
@@ -70,6 +72,7 @@ var recipes = []recipe{
 	}},
 	{name: Applications, file: "applications.tar", make: makeApplications, rare: true, changes: []string{`CMD ["sh"]`}},
 	{name: Probe, file: "probe.tar", make: makeProbe, fresh: true, changes: []string{`CMD ["/probe","serve"]`}},
+	{name: Site, file: "site.tar", make: makeSite, fresh: true, changes: []string{`CMD ["/site"]`}},
 	{name: Web, file: "web.tar", make: makeWeb, fresh: true, changes: []string{
 		`ENTRYPOINT ["/web"]`, `EXPOSE 8080`,
 		`HEALTHCHECK --interval=1s --timeout=30s --retries=5 CMD ["/web","health"]`,

@@ -82,6 +82,10 @@ func makeProbe(ctx context.Context, b *Builder, tarPath string) error {
 	return b.makeStatic(ctx, "probe", "./integration/probe", tarPath)
 }
 
+func makeSite(ctx context.Context, b *Builder, tarPath string) error {
+	return b.makeStatic(ctx, "site", "./integration/images/site", tarPath)
+}
+
 // makeStatic builds a program without cgo, and makes an image that contains only that program, as /name.
 func (b *Builder) makeStatic(ctx context.Context, name, source, tarPath string) error {
 	root := filepath.Join(b.Dir, name)

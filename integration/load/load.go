@@ -12,6 +12,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 )
@@ -26,6 +27,10 @@ type Config struct {
 	KeepAlive bool
 	// Timeout is that of a request; zero means 15 s.
 	Timeout time.Duration
+	// Once gives requests a body that cannot be read again, so that neither the client nor a proxy repeats them.
+	Once bool
+	// Transport is for this load alone, which changes it; nil is a plain one.
+	Transport *http.Transport
 }
 
 // Report has the results of a load.
@@ -62,10 +67,9 @@ const tick = 5 * time.Millisecond
 // Run sends requests until ctx ends, and returns when all responses have arrived.
 func Run(ctx context.Context, c Config) Report {
 	c.Timeout = cmp.Or(c.Timeout, 15*time.Second)
-	g := &generator{cfg: c, client: &http.Client{Timeout: c.Timeout, Transport: &http.Transport{
-		DisableKeepAlives: !c.KeepAlive, MaxIdleConnsPerHost: c.Workers,
-		DialContext: (&net.Dialer{Timeout: c.Timeout}).DialContext,
-	}}}
+	transport := cmp.Or(c.Transport, &http.Transport{DialContext: (&net.Dialer{Timeout: c.Timeout}).DialContext})
+	transport.DisableKeepAlives, transport.MaxIdleConnsPerHost = !c.KeepAlive, c.Workers
+	g := &generator{cfg: c, client: &http.Client{Timeout: c.Timeout, Transport: transport}}
 	defer g.client.CloseIdleConnections()
 	due := make(chan int, c.Workers)
 	var wg sync.WaitGroup
@@ -132,7 +136,14 @@ func (g *generator) request(url string) {
 }
 
 func (g *generator) get(url string) error {
-	resp, err := g.client.Get(url)
+	req, err := http.NewRequest(http.MethodGet, url, nil)
+	if err != nil {
+		return err
+	}
+	if g.cfg.Once {
+		req.Body, req.ContentLength = io.NopCloser(strings.NewReader("x")), 1
+	}
+	resp, err := g.client.Do(req)
 	if err != nil {
 		return err
 	}

@@ -8,18 +8,20 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/integration/load"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // TestUpdateLosesNothing is the promise about updates. Requests over new and persistent connections go through the VIP
-// and the published port of every node while the image changes and the service is scaled. None fails, neither with a
-// server that shuts down gracefully, nor with one that ends at once.
+// and the published port of every node, and as many to the service's site, while the image changes and the service is
+// scaled. None fails, neither with a server that shuts down gracefully, nor with one that ends at once.
 func TestUpdateLosesNothing(t *testing.T) {
 	l := lab.New(t, 3, 1)
 	const next = "meshswarm-test/web:next"
 	l.OnEngine(t, "tag", images.Web, next)
 	defer l.OnEngine(t, "rmi", next)
 	l.On(t, 1, "network", "create", "app")
+	l.UseWebPorts(t)
 	l.Deploy(t, lab.Unwatched, "--name", "client", "--network", "app", images.Probe)
 	for name, signal := range map[string]string{"graceful": "SIGTERM", "at-once": "SIGKILL"} {
 		t.Run(name, func(t *testing.T) {
@@ -27,8 +29,9 @@ func TestUpdateLosesNothing(t *testing.T) {
 				skiptest.Long(t)
 			}
 			l.Deploy(t, lab.Unwatched, "--name", "web", "--replicas", "2", "--network", "app", "--publish", "8301:8080",
-				"--env", "REDIS=",
+				"--env", "REDIS=", "--web", "web.test:8080",
 				"--stop-signal", signal, "--update-delay", "0s", images.Web)
+			stopSite := l.LoadSite(t, lab.Offered(), "web.test", "/name")
 			stop := l.LoadService(t, "web", 8080, 8301)
 			for _, change := range [][]string{
 				{"update", "--image", next, "--update-order", "start-first", "web"},
@@ -41,13 +44,14 @@ func TestUpdateLosesNothing(t *testing.T) {
 				t.Logf("%s: service %s took %v", began.Format("15:04:05.000"), strings.Join(change, " "),
 					time.Since(began).Round(time.Millisecond))
 			}
-			r := stop()
-			t.Log(r)
-			if r.Failed > 0 {
-				t.Errorf("%d of %d requests failed:\n%s", r.Failed, r.Sent, strings.Join(r.Errors, "\n"))
-			}
-			if least := 5 * lab.Offered(); r.Sent < least { // a few could miss all the moments that matter
-				t.Errorf("only %d requests were sent during the changes, want at least %d", r.Sent, least)
+			for _, r := range []load.Report{stop(), stopSite()} {
+				t.Log(r)
+				if r.Failed > 0 {
+					t.Errorf("%d of %d requests failed:\n%s", r.Failed, r.Sent, strings.Join(r.Errors, "\n"))
+				}
+				if least := 5 * lab.Offered(); r.Sent < least { // a few could miss all the moments that matter
+					t.Errorf("only %d requests were sent during the changes, want at least %d", r.Sent, least)
+				}
 			}
 			id := strings.TrimSpace(l.On(t, 1, "service", "inspect", "--format", "{{.ID}}", "web"))
 			l.On(t, 1, "service", "rm", "web")

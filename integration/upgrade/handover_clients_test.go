@@ -87,6 +87,17 @@ func (h *handover) load(t *testing.T) (stop func() load.Report) {
 	}
 }
 
+// loadSite gives the service a site, and offers it requests through all nodes.
+func (h *handover) loadSite(t *testing.T) (stop func() load.Report) {
+	t.Helper()
+	if !h.sites {
+		return func() load.Report { return load.Report{} }
+	}
+	h.UseWebPorts(t)
+	h.On(t, 1, "service", "update", "--web-add", "web.test:8080", "web")
+	return h.LoadSite(t, h.rate, "web.test", "/")
+}
+
 // askSocket sends requests to a node's socket, each over a new connection, until ctx ends.
 func (h *handover) askSocket(ctx context.Context, t *testing.T, i int) {
 	every(ctx, t, 50*time.Millisecond, fmt.Sprint("the socket of node", i), func() error {

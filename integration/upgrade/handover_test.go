@@ -43,6 +43,8 @@ type handover struct {
 	rate int
 	// pause is the time between two steps on a kept connection.
 	pause time.Duration
+	// sites: the first program has them, and one gets as many requests again.
+	sites bool
 }
 
 // TestHandoverFromRelease upgrades a swarm of the latest release to this program, with its own `meshswarm upgrade`.
@@ -66,6 +68,7 @@ func TestHandover(t *testing.T) {
 		}
 	}
 	h := newHandover(t, lab.Binary(t), next)
+	h.sites = true
 	h.upgradeUnderLoad(t, func() {
 		if testing.Short() {
 			return
@@ -99,6 +102,7 @@ func (h *handover) upgradeUnderLoad(t *testing.T, then func()) {
 		return nil
 	})
 	h.On(t, 1, "scale", "web=3")
+	stopSite := h.loadSite(t)
 	connections := h.keepConnections(t)
 	stopLoad := h.load(t)
 	silent := h.watchNotifications(t)
@@ -109,7 +113,7 @@ func (h *handover) upgradeUnderLoad(t *testing.T, then func()) {
 	if !sameBytes(t, h.installed, h.next) {
 		t.Error("the new program is not installed")
 	}
-	r := stopLoad()
+	r := stopLoad().Add(stopSite())
 	t.Log(r)
 	if r.Failed > 0 {
 		t.Errorf("%d of %d requests failed:\n%s", r.Failed, r.Sent, strings.Join(r.Errors, "\n"))

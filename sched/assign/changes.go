@@ -68,8 +68,8 @@ func (d *dirty) note(v state.View, c state.Change) {
 	}
 }
 
-// noteSites adds the services that have sites, with an option if that is not empty. Their rows have the swarm's settings
-// for sites, and the users in secrets.
+// noteSites adds the services that have sites, with an option if that is not empty. Their rows have the swarm's
+// settings for sites, and the users in secrets.
 func (d *dirty) noteSites(v state.View, option string) {
 	for _, s := range v.Services() {
 		if label := s.Spec.Labels[state.LabelWeb]; label != "" && strings.Contains(label, option) {

@@ -24,7 +24,8 @@ func (v view) addSites(t *netstack.Tables, server *web.Server) {
 			if port == s.Web.Settings.HTTPSPort {
 				serve = server.AcceptHTTPS
 			}
-			open, t.Ports = append(open, port), append(t.Ports, netstack.Port{Protocol: "tcp", Port: port, Serve: serve})
+			open = append(open, port)
+			t.Ports = append(t.Ports, netstack.Port{Protocol: "tcp", Port: port, Serve: serve})
 		}
 	}
 	for id := range v.Tasks {

@@ -98,7 +98,7 @@ func (p *pool) roundTrip(r *http.Request, h2c bool, began time.Time) (resp *http
 
 // repeatable reports whether a request changes nothing (RFC 9110, 9.2.1), and can be sent again as it was.
 func repeatable(r *http.Request) bool {
-	return r.Body == nil && (r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions)
+	return r.Body == nil && slices.Contains([]string{http.MethodGet, http.MethodHead, http.MethodOptions}, r.Method)
 }
 
 // consumed reports whether some of a request's body has been read.

@@ -128,7 +128,7 @@ func (l *Lab) On(t testing.TB, i int, args ...string) string {
 }
 
 // Control runs a `lab` subcommand for this lab, which must succeed.
-func (l *Lab) Control(t *testing.T, args ...string) string {
+func (l *Lab) Control(t testing.TB, args ...string) string {
 	t.Helper()
 	return must(t, l.Binary, nil, append([]string{"lab", args[0], "--dir", l.Dir}, args[1:]...)...)
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // Parents returns the process IDs of the nodes.
-func (l *Lab) Parents(t *testing.T) []int {
+func (l *Lab) Parents(t testing.TB) []int {
 	t.Helper()
 	var pids []int
 	for line := range strings.Lines(l.Control(t, "ps")) {
@@ -30,7 +30,7 @@ func (l *Lab) Parents(t *testing.T) []int {
 }
 
 // Agents returns the process IDs of the nodes' agents.
-func (l *Lab) Agents(t *testing.T) (pids []int) {
+func (l *Lab) Agents(t testing.TB) (pids []int) {
 	t.Helper()
 	for _, parent := range l.Parents(t) {
 		pids = append(pids, AgentOf(t, parent))
@@ -39,7 +39,7 @@ func (l *Lab) Agents(t *testing.T) (pids []int) {
 }
 
 // AgentOf returns the ID of the process that does the work of a node.
-func AgentOf(t *testing.T, parent int) int {
+func AgentOf(t testing.TB, parent int) int {
 	t.Helper()
 	all := Children(parent)
 	if len(all) != 1 {

@@ -1,0 +1,94 @@
+package lab
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net"
+	"net/http"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/meshswarm/meshswarm/integration/load"
+)
+
+// The ports of sites after UseWebPorts.
+const (
+	HTTPPort  = "8380"
+	HTTPSPort = "8343"
+)
+
+// UseWebPorts gives sites ports that need no privileges.
+func (l *Lab) UseWebPorts(t testing.TB) {
+	t.Helper()
+	l.On(t, 1, "swarm", "update", "--web-http-port", HTTPPort, "--web-https-port", HTTPSPort)
+}
+
+// SiteCA returns the swarm's authority for sites, in PEM and for a client. A site of a name like *.test must exist.
+func (l *Lab) SiteCA(t testing.TB) (pem string, client *tls.Config) {
+	t.Helper()
+	client = &tls.Config{RootCAs: x509.NewCertPool()}
+	Eventually(t, time.Minute, "the authority for sites", func() (err error) {
+		if pem, err = l.Run("-H", l.Socket(1), "web", "ca"); !client.RootCAs.AppendCertsFromPEM([]byte(pem)) {
+			return fmt.Errorf("%s: %w", pem, ErrOr(err))
+		}
+		return nil
+	})
+	return pem, client
+}
+
+// SiteTransport returns a transport for which every name is that of node i.
+func SiteTransport(i int, secure *tls.Config, http2 bool) *http.Transport {
+	return &http.Transport{
+		TLSClientConfig: secure.Clone(), ForceAttemptHTTP2: http2,
+		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			_, port, _ := net.SplitHostPort(addr)
+			return new(net.Dialer).DialContext(ctx, network, net.JoinHostPort(Addr(i), port))
+		},
+	}
+}
+
+// LoadSite offers a site a rate of requests in HTTPS, through all nodes: in HTTP/1.1 and HTTP/2 over persistent
+// connections, and a few over new ones. Nobody may repeat those of HTTP/1.1, so no retry hides a failure.
+func (l *Lab) LoadSite(t *testing.T, rate int, host, path string) (stop func() load.Report) {
+	t.Helper()
+	_, secure := l.SiteCA(t)
+	urls := []string{"https://" + net.JoinHostPort(host, HTTPSPort) + path}
+	for i := 1; i <= l.Nodes; i++ {
+		client := &http.Client{Transport: SiteTransport(i, secure, false), Timeout: 15 * time.Second}
+		Eventually(t, time.Minute, fmt.Sprint("the site at node", i), func() error {
+			resp, err := client.Get(urls[0])
+			if err == nil && resp.Body.Close() == nil && resp.StatusCode != http.StatusOK {
+				return fmt.Errorf("status %d", resp.StatusCode)
+			}
+			return err
+		})
+		client.CloseIdleConnections()
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	t.Cleanup(wg.Wait)
+	reports, share := make(chan load.Report, 3*l.Nodes), rate/l.Nodes
+	for i := 1; i <= l.Nodes; i++ {
+		for _, c := range []load.Config{
+			{Rate: share/2 + 1, KeepAlive: true, Once: true, Transport: SiteTransport(i, secure, false)},
+			{Rate: share / 2, KeepAlive: true, Transport: SiteTransport(i, secure, true)},
+			{Rate: share/50 + 1, Once: true, Transport: SiteTransport(i, secure, false)},
+		} {
+			c.URLs, c.Workers = urls, 64
+			wg.Go(func() { reports <- load.Run(ctx, c) })
+		}
+	}
+	return func() (all load.Report) {
+		cancel()
+		wg.Wait()
+		close(reports)
+		for r := range reports {
+			all = all.Add(r)
+		}
+		t.Log("the site:", all)
+		return all
+	}
+}
