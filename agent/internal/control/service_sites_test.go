@@ -1,0 +1,101 @@
+package control
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func siteService(name, sites string, ports ...uint32) *state.Service {
+	s := &state.Service{ID: name}
+	s.Spec.Name, s.Spec.Labels = name, map[string]string{state.LabelWeb: sites}
+	s.Spec.EndpointSpec = &swarm.EndpointSpec{}
+	for _, port := range ports {
+		s.Spec.EndpointSpec.Ports = append(s.Spec.EndpointSpec.Ports, swarm.PortConfig{PublishedPort: port})
+	}
+	return s
+}
+
+func siteView(t *testing.T, level int, objects ...state.Object) state.View {
+	t.Helper()
+	secret := func(name, data string) *state.Secret {
+		spec := swarm.SecretSpec{Annotations: swarm.Annotations{Name: name}, Data: []byte(data)}
+		return &state.Secret{ID: name, Spec: spec}
+	}
+	store := state.New()
+	var batch state.Batch
+	for _, o := range append(objects, &state.Cluster{ID: "swarm", Level: level}, secret("plain", "ada:password"),
+		secret("users", "ada:$2y$05$"+strings.Repeat("a", 53))) {
+		batch.Ops = append(batch.Ops, state.Op{Action: state.Create, Object: o.CloneObject()})
+	}
+	if err := store.Apply(1, batch); err != nil {
+		t.Fatal(err)
+	}
+	return store.View()
+}
+
+func wantRefusal(t *testing.T, what string, err error, want string) {
+	t.Helper()
+	if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		t.Errorf("%s: got %v, want %q", what, err, want)
+	}
+}
+
+func TestCheckSites(t *testing.T) {
+	gone, moving := siteService("gone", "gone.test:80"), siteService("moving", "new.test:80")
+	gone.PendingDelete = true
+	moving.PreviousSpec = &siteService("moving", "old.test:80").Spec
+	moving.UpdateStatus = &swarm.UpdateStatus{State: swarm.UpdateStateUpdating}
+	v := siteView(t, 3, siteService("shop", "shop.test:80,cert=plain,auth=users"), gone, moving)
+	for sites, want := range map[string]string{
+		"shop.test:81":               "service next cannot have the site shop.test, because service shop has it",
+		"shop.test/api:80":           "",
+		"gone.test:80":               "",
+		"old.test:80":                "service moving has it",
+		"shop.test/a:80,cert=users":  "two certificates, users of service next and plain of service shop",
+		"a.test:80,auth=users":       "",
+		"a.test:80,auth=plain":       "htpasswd -nB",
+		"a.test:80,cert=users,key=k": "secret k: it does not exist",
+	} {
+		wantRefusal(t, sites, checkSites(v, siteService("next", sites), true), want)
+	}
+	wantRefusal(t, "its own route", checkSites(v, siteService("shop", "shop.test:81"), false), "")
+	wantRefusal(t, "level 2", checkSites(siteView(t, 2), siteService("a", "a.test:80"), false), "upgrade all nodes")
+	wantRefusal(t, "removal", contentInUse(v, v.SecretByName("plain")), "service: shop")
+	wantRefusal(t, "rotation", checkRotatedUsers(v, v.SecretByName("users"), []byte("ada:x")), "users of site shop.test")
+}
+
+// Whichever has a port first keeps it.
+func TestWebPorts(t *testing.T) {
+	v := siteView(t, 3, siteService("proxy", "", 443))
+	wantRefusal(t, "HTTPS", checkSites(v, siteService("a", "a.test:80"), false), "in use by service 'proxy'")
+	wantRefusal(t, "HTTP", checkSites(v, siteService("a", "a.test:80,http"), false), "")
+	wantRefusal(t, "its own port", checkSites(v, siteService("a", "a.test:80,http", 80), false), "by service 'a'")
+
+	v = siteView(t, 3, siteService("shop", "shop.test:80"), siteService("other", "", 8080))
+	wantRefusal(t, "TCP", checkPortConflicts(v, "a", []swarm.PortConfig{{PublishedPort: 443}}), "service 'shop'")
+	wantRefusal(t, "UDP", checkPortConflicts(v, "a", []swarm.PortConfig{{PublishedPort: 443, Protocol: "udp"}}), "")
+	for port, want := range map[string]string{
+		"8081": "", "8080": "service 'other'", "443": "both", "30000": "for services", "http": "no port",
+	} {
+		wantRefusal(t, port, checkWebSettings(v, map[string]string{state.LabelWebHTTPPort: port}), want)
+	}
+	trusted := map[string]string{state.LabelWebTrustedProxies: "10.0.0.0/8, ::1"}
+	wantRefusal(t, "proxies", checkWebSettings(v, trusted), "")
+	wantRefusal(t, "level 2", checkWebSettings(siteView(t, 2), trusted), "upgrade all nodes")
+}
+
+func TestSiteWarnings(t *testing.T) {
+	ready := swarm.NodeStatus{State: swarm.NodeStateReady}
+	v := siteView(t, 3, &state.Node{ID: "root", MinPort: 1, Status: ready},
+		&state.Node{ID: "user", MinPort: 1024, Status: ready})
+	s := siteService("a", "a.test:80")
+	if got := fmt.Sprint(siteWarnings(v, s, nil)); !strings.Contains(got, "privileges on user.") ||
+		!strings.Contains(got, state.AllowPorts(80)) {
+		t.Error(got)
+	}
+}

@@ -1,0 +1,41 @@
+package stats
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func TestSiteStats(t *testing.T) {
+	s := newTestSwarm(t)
+	change(s, s.store.View().Service("web"), func(web *state.Service) { web.Spec.Labels[state.LabelWeb] = "a.test:80" })
+	change(s, s.store.View().Node("b"), func(n *state.Node) {
+		n.MinPort, n.PortErrors = 1024, map[string]string{"80/tcp": "port 80: denied", "81/tcp": "another service's"}
+	})
+	for n := range uint64(3) {
+		s.work(n)
+		for _, r := range s.reports {
+			counts := ownapi.SiteCounts{Route: "a.test", Latency: n * second, Errors: n * 5}
+			counts.Buckets[0], counts.Buckets[2] = n*40, n*10
+			r.Sites = []ownapi.SiteCounts{counts, {Route: "invented.test", Errors: n}}
+		}
+		s.step()
+	}
+	equal(t, "sites", s.Stats().Sites, []ownapi.SiteStats{
+		{Route: "a.test", ServiceID: "web", URL: "https://a.test", Requests: 10, Errors: 1, Latency: 0.02},
+	})
+	equal(t, "ports", s.Stats().ClosedWebPorts,
+		[]ownapi.ClosedPort{{NodeID: "b", Port: 80, Error: "denied", Privileged: true}})
+	const labels = `{site="a.test",service="shop_web",stack="shop"`
+	for _, line := range []string{
+		"requests_total" + labels + "} 200", "errors_total" + labels + "} 20",
+		"latency_seconds_bucket" + labels + `,le="0.025"} 160`, "latency_seconds_bucket" + labels + `,le="+Inf"} 200`,
+		"latency_seconds_sum" + labels + "} 4", "latency_seconds_count" + labels + "} 200",
+	} {
+		if !strings.Contains(s.metrics(), "\nmeshswarm_site_"+line+"\n") {
+			t.Errorf("the metrics lack %s", line)
+		}
+	}
+}

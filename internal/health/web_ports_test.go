@@ -1,0 +1,20 @@
+package health
+
+import (
+	"testing"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// A node that needs privileges for both ports has one problem, with the command that allows both.
+func TestWebPortProblems(t *testing.T) {
+	got := webPortProblems([]swarm.Node{{ID: "a"}, {ID: "b"}}, []ownapi.ClosedPort{
+		{NodeID: "b", Port: 80, Privileged: true}, {NodeID: "b", Port: 443, Privileged: true},
+	})
+	if len(got) != 1 || got[0].ID != "b" || got[0].Command != state.AllowPorts(80) {
+		t.Errorf("got %+v", got)
+	}
+}
