@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -162,7 +163,14 @@ func (w *randomStore) step(r *rapid.T) {
 func (w *randomStore) op() state.Op {
 	v := w.store.View()
 	var next, old state.Object
-	switch w.pick("kind", "task", "task", "task", "task", "service", "node", "network", "revision") {
+	switch w.pick("kind", "task", "task", "task", "task", "service", "node", "network", "revision", "secret") {
+	case "secret":
+		data := w.pick("user", "ada", "bob") + ":$2y$05$" + strings.Repeat("a", 53)
+		spec := swarm.SecretSpec{Annotations: swarm.Annotations{Name: "users"}, Data: []byte(data)}
+		next = &state.Secret{ID: "users", Spec: spec}
+		if s := v.Secret("users"); s != nil {
+			old = s
+		}
 	case "task":
 		next = w.task(v)
 		if t := v.Task(next.Key()); t != nil {
@@ -241,6 +249,9 @@ func (w *randomStore) service() *state.Service {
 	for _, n := range w.networks("attach") {
 		s.Spec.TaskTemplate.Networks = append(s.Spec.TaskTemplate.Networks,
 			swarm.NetworkAttachmentConfig{Target: n, Aliases: []string{"alias"}})
+	}
+	if w.chance("sites", 3) {
+		s.Spec.Labels[state.LabelWeb] = w.pick("site", "a.test:80", "b.test:80,auth=users")
 	}
 	if w.chance("port", 3) {
 		s.Endpoint.Ports = []swarm.PortConfig{{PublishedPort: 8080, TargetPort: 80, PublishMode: "host"}}
