@@ -9,6 +9,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
+	"github.com/meshswarm/meshswarm/agent/internal/lease"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 )
 
@@ -35,6 +36,8 @@ type release struct {
 	Unlock []byte `json:"Unlock,omitempty"`
 	// Tasks are those that are attached to the data plane.
 	Tasks []string `json:"Tasks,omitempty"`
+	// Leases are those of the volume sets that the node holds, by ID: their tasks are not fenced meanwhile.
+	Leases map[string]lease.Lease `json:"Leases,omitempty"`
 	// Health is the old agent's, which the new one has to reach. Level is the one that it has reported.
 	Health       health        `json:"Health"`
 	Level        int           `json:"Level"`
@@ -173,6 +176,9 @@ func (d *daemon) handTo(ctx context.Context, m *membership, r release, next *han
 	defer context.AfterFunc(ctx, func() { _ = next.Close() })()
 	var fds []int
 	r.Sockets, fds = d.sockets.Kept()
+	if m != nil {
+		r.Leases = m.volumes.Fence.Leases()
+	}
 	if err := next.Send(r, fds...); err != nil || m == nil {
 		return err
 	}

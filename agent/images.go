@@ -51,14 +51,18 @@ func imagePeers(a state.Assignments, self string) []image.Peer {
 	return out
 }
 
-// runsImage reports whether a node has a task of an image, by this manager's store; on workers it is always false.
+// runsImage reports whether a node has a task of an image, or may take over its volumes, by this manager's store; on
+// workers it is always false.
 func (m *membership) runsImage(nodeID, name string) bool {
 	c := m.supervisor.Cluster()
 	if c == nil {
 		return false
 	}
 	v := c.Store().View()
-	return slices.ContainsFunc(v.TasksByNode(nodeID), func(t *state.Task) bool {
+	return slices.ContainsFunc(v.VolumeSets(), func(s *state.VolumeSet) bool {
+		return slices.Contains(s.Nodes(), nodeID) &&
+			slices.ContainsFunc(s.Users, func(u state.VolumeUser) bool { return image.Name(u.Image) == image.Name(name) })
+	}) || slices.ContainsFunc(v.TasksByNode(nodeID), func(t *state.Task) bool {
 		r := v.Revision(t.ServiceID, t.SpecVersion)
 		return r != nil && r.Spec.ContainerSpec != nil && image.Name(r.Spec.ContainerSpec.Image) == image.Name(name)
 	})

@@ -23,6 +23,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/facts"
 	"github.com/meshswarm/meshswarm/agent/internal/notify"
 	"github.com/meshswarm/meshswarm/agent/internal/orphans"
+	"github.com/meshswarm/meshswarm/agent/internal/volume"
 	"github.com/meshswarm/meshswarm/agent/internal/webcert"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/rpc"
@@ -74,6 +75,7 @@ type membership struct {
 	worker         *task.Worker
 	orphans        *orphans.Orphans
 	disk           *disk.Disk
+	volumes        *volume.Node
 	session        *dispatch.Client
 	announcements  *discovery.Listener
 	gossip         *discovery.Gossip

@@ -57,6 +57,7 @@ func (m *membership) run(ctx context.Context) (released bool, err error) {
 	run(m.worker.Run)
 	run(m.orphans.Run)
 	run(m.disk.Run)
+	run(m.volumes.Run)
 	run(m.assignments.Run)
 	run(m.facts.Run)
 	run(m.reportUnreached)

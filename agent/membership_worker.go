@@ -60,6 +60,7 @@ func (m *membership) buildWorker() (err error) {
 		return err
 	}
 	m.buildDisk()
+	m.volumes = newVolumes(m)
 	m.orphans = orphans.New(orphans.Config{
 		Hostname: s.Hostname,
 		Engine:   m.executor,
@@ -77,6 +78,9 @@ func (m *membership) buildWorker() (err error) {
 		Logger:   s.Logger,
 		Registry: s.Registry,
 		Permit: func(ctx context.Context, t state.AssignedTask) error {
+			if err := m.volumes.Permit(t); err != nil {
+				return err
+			}
 			if err := m.orphans.Permit(ctx, t); err != nil {
 				return err
 			}

@@ -167,9 +167,14 @@ func Uninstall(ctx context.Context, dataDir string, volumes bool) (kept []string
 			return nil, err
 		}
 	}
+	if volumes { // otherwise they may be the only copy of a volume
+		if err := os.RemoveAll(filepath.Join(dataDir, datadir.Snapshots)); err != nil {
+			return nil, err
+		}
+	}
 	own, err := engine.Remove(filepath.Join(dataDir, datadir.Engine), volumes)
 	for _, name := range []string{filepath.Join(datadir.CSI, "volumes.json"), datadir.CSI, datadir.Plugins,
-		access.AuditFile, access.OldAuditFile} {
+		datadir.Snapshots, access.AuditFile, access.OldAuditFile} {
 		_ = os.Remove(filepath.Join(dataDir, name)) // the sockets of plugins are the user's
 	}
 	return append(kept, own...), err

@@ -54,6 +54,12 @@ func (e *Executor) lookupImage(ctx context.Context, name string) (engineImage, e
 	return engineImage{use, found.ID}, wrap("ask the engine for images", err)
 }
 
+// Prefetch fetches the image of a task that may come to this node, without a login.
+func (e *Executor) Prefetch(ctx context.Context, name string) error {
+	_, err := e.fetchImage(ctx, image.Name(name), "")
+	return err
+}
+
 // fetchImage fetches an image that the engine does not have, or joins the fetch of other tasks.
 func (e *Executor) fetchImage(ctx context.Context, name, auth string) (engineImage, error) {
 	key := wantedImage{name, auth}

@@ -281,7 +281,7 @@ func (e *Executor) RemoveVolume(ctx context.Context, name string, force bool) er
 }
 
 // PruneVolumes removes the volumes of the engine's local driver that no container uses and that match. Named volumes
-// are only removed with all, and those in keep never. It returns the removed volumes, and their size in bytes if the
+// are only removed with all, and forks and those in keep never. It returns the removed volumes, and their size in bytes if the
 // engine reports it.
 func (e *Executor) PruneVolumes(
 	ctx context.Context, all bool, keep []string, matches func(*volume.Volume) bool,
@@ -293,7 +293,7 @@ func (e *Executor) PruneVolumes(
 	sizes := e.volumeSizes(ctx)
 	for _, v := range list {
 		if v.Driver != "local" || len(used[v.Name]) > 0 || e.foreign(v) || !all && !anonymous(v) ||
-			slices.Contains(keep, v.Name) || !matches(v) {
+			slices.Contains(keep, v.Name) || v.Labels[LabelForkOf] != "" || !matches(v) {
 			continue
 		}
 		if rerr := e.api.VolumeRemove(ctx, v.Name, false); rerr != nil {

@@ -38,7 +38,7 @@ agent:           agent/api agent/cfssl agent/csi agent/discovery agent/dispatch 
                  agent/access agent/config agent/internal/datadir agent/internal/dataplane agent/internal/facts
                  agent/internal/host agent/internal/orphans internal/ownapi agent/internal/control
                  agent/internal/listen agent/internal/validate agent/internal/webcert agent/specs
-                 agent/internal/disk agent/internal/notify
+                 agent/internal/disk agent/internal/notify agent/internal/volume
 agent/config:    agent/engine agent/internal/datadir agent/internal/host agent/manager agent/parent agent/rpc
                  agent/sandbox raft/state secrets
 agent/internal/datadir: raft raft/state secrets
@@ -51,6 +51,7 @@ agent/internal/facts: agent/config agent/dispatch agent/internal/host raft/state
 agent/internal/host: raft/state
 agent/internal/notify: internal/health internal/ownapi raft/state
 agent/internal/orphans: agent/dispatch agent/docker agent/task raft/state
+agent/internal/volume: agent/docker agent/internal/disk agent/task raft/state
 agent/access:    raft/state
 agent/api:       agent/access agent/handover agent/internal/apierr agent/internal/control agent/internal/listen
                  agent/internal/validate internal/ownapi raft/state sched agent/secretenv internal/health

@@ -56,6 +56,8 @@ const Outside = "outside"
 type VolumeUser struct {
 	Service string `json:"Service"` // its name
 	Slot    int    `json:"Slot"`
+	// Image is that of its tasks. Keepers and the target of a move fetch it ahead of time.
+	Image string `json:"Image,omitempty"`
 	// Before is the value of its LabelVolumeBefore.
 	Before string `json:"Before,omitempty"`
 }

@@ -147,7 +147,10 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 	users := p.users(s)
 	for _, at := range users {
 		labels, name := at.service.Spec.Labels, at.service.Spec.Name
-		s.Users = append(s.Users, state.VolumeUser{Service: name, Slot: at.slot, Before: labels[state.LabelVolumeBefore]})
+		s.Users = append(s.Users, state.VolumeUser{
+			Service: name, Slot: at.slot, Image: at.service.Spec.TaskTemplate.ContainerSpec.Image,
+			Before: labels[state.LabelVolumeBefore],
+		})
 		own, _ := state.ParseCopyPolicy(labels)
 		if !own.Active() {
 			released = released || labels[state.LabelVolumeCopies] == "0"

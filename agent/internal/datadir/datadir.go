@@ -24,6 +24,7 @@ const (
 	Sandboxes   = "sandboxes" // agent/docker's
 	CSI         = "csi"       // agent/csi's, and the user's: sockets of CSI plugins
 	Engine      = "engine"    // the built-in engine's
+	Snapshots   = "snapshots" // agent/internal/volume's
 	Disk        = "disk"      // agent/internal/disk's
 	Programs    = "programs"  // agent/program's
 	Node        = "node.json"

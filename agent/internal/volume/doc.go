@@ -1,0 +1,20 @@
+// Package volume is a node's part in the volume sets of its assignments: it takes and sends snapshots, keeps those of
+// other nodes, moves and restores volumes, and fences its tasks. The leader decides (sched); package disk reads and
+// writes the volumes; package snapshot has the repositories; package lease has the rules of the fence.
+//
+// A node has no plan of its own. From a set, as it is now, follow the jobs that must run (set.go). A job that is no
+// longer wanted is ended before another begins, and each can begin again after a restart:
+//
+//	holder         takes snapshots on time, and copies them to each keeper and outside (copies.go). This needs no
+//	               leader. Without a lease it pauses the tasks instead (holder.go).
+//	keeper         stores what the holder sends, applies the retention (copies.go), and promises (server.go).
+//	both ends of   send and receive the volumes; the target of a failover restores them, and waits until the old
+//	a change       holder is fenced (change.go). New volumes stay hidden until the store names their node as holder.
+//	former holder  removes volumes that were moved. After a failover it copies them to forks first (holder.go).
+//
+// The Fence (fence.go) stands apart, because the data plane asks it for each packet, and because it goes on in an
+// upgrade until the next agent has the data plane.
+//
+// Concurrency: Node.Run owns the server of the mesh port, and for each set one goroutine that starts and ends its jobs,
+// one that reports to the leader, and one for each job. Fence.Run owns one for each question that is under way.
+package volume

@@ -1,0 +1,253 @@
+package volume
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/lease"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	// A holder asks for promises five times in the shortest wait, but at least every maxAskPause. Without a lease it
+	// asks every minAskPause.
+	minAskPause, maxAskPause = 500 * time.Millisecond, 5 * time.Second
+	askTimeout               = 4 * time.Second
+)
+
+// Ask puts a question to the leader, or to a keeper.
+type Ask func(ctx context.Context, q lease.Question) (lease.Answer, error)
+
+// FenceConfig is what a Fence needs. NewFence calls none of its functions.
+type FenceConfig struct {
+	NodeID string
+	Leader Ask
+	Keeper func(nodeID string) Ask
+	// Attached returns the IDs of the tasks that have links.
+	Attached func() []string
+	// Leases are those of the agent that this one replaces (Fence.Leases).
+	Leases map[string]lease.Lease
+	// Now is the clock; lease.Now.
+	Now func() lease.Time
+}
+
+// Fence keeps the leases of the sets that this node holds, and says which tasks may pass packets. Its methods are safe
+// for concurrent use.
+type Fence struct {
+	cfg  FenceConfig
+	wake chan struct{} // capacity 1: there is a new lease to ask for
+	// until has the time at which a task's links are cut, by its ID. Tasks that no lease concerns are not in it.
+	until atomic.Pointer[map[string]lease.Time]
+
+	mu       sync.Mutex
+	assigned state.Assignments
+	users    map[string][]state.AssignedTask // by the set's ID
+	leases   map[string]*held                // likewise
+}
+
+// held is the lease of one set.
+type held struct {
+	lease.Lease
+	// backed is set once the leader has promised this process something.
+	backed bool
+}
+
+// NewFence returns a Fence without assignments.
+func NewFence(c FenceConfig) *Fence {
+	f := &Fence{cfg: c, wake: make(chan struct{}, 1), leases: map[string]*held{}}
+	for id, l := range c.Leases {
+		f.leases[id] = &held{Lease: l}
+	}
+	f.until.Store(&map[string]lease.Time{})
+	return f
+}
+
+// Fenced reports whether a task's links are cut at this moment. It is fast enough for each packet.
+func (f *Fence) Fenced(taskID string) bool {
+	until, ok := (*f.until.Load())[taskID]
+	return ok && f.cfg.Now() >= until
+}
+
+// Assign takes new assignments. It has to be called before their tasks are attached.
+func (f *Fence) Assign(a state.Assignments) {
+	attached := f.cfg.Attached()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	leases, users := map[string]*held{}, map[string][]state.AssignedTask{}
+	for id, s := range a.VolumeSets {
+		users[id] = tasksOf(&s, a, f.cfg.NodeID)
+		if s.Holder != f.cfg.NodeID || s.Policy.Failover == 0 {
+			continue
+		}
+		if leases[id] = f.leases[id]; leases[id] != nil && leases[id].Epoch == s.Epoch {
+			continue
+		}
+		leases[id] = &held{Lease: lease.Lease{Epoch: s.Epoch}}
+		if len(f.assigned.Nodes) > 0 && s.Obeyed.Wait == 0 {
+			// The failover has just been asked for. None can happen before this node has reported that it obeys, which
+			// it does after a real promise. So the tasks need not be interrupted. Assignments from disk prove nothing.
+			leases[id].Leader = f.cfg.Now()
+		}
+		wakeup.Send(f.wake)
+	}
+	f.assigned, f.users, f.leases = a, users, leases
+	// A task that is to stop gets no new life from the end of its set or its assignment.
+	until := maps.Clone(*f.until.Load())
+	maps.DeleteFunc(until, func(id string, _ lease.Time) bool {
+		t, ok := a.Tasks[id]
+		return ok && !stops(t) || !ok && !slices.Contains(attached, id)
+	})
+	f.publishLocked(until)
+}
+
+// publishLocked puts the ends of the leases into until, and until into effect.
+func (f *Fence) publishLocked(until map[string]lease.Time) {
+	for id, tasks := range f.users {
+		end := f.endLocked(id)
+		for _, t := range tasks {
+			if end < lease.Forever {
+				until[t.Task.ID] = end
+			}
+		}
+	}
+	f.until.Store(&until)
+}
+
+// endLocked returns when this node's tasks have to stop serving from the volumes of a set.
+func (f *Fence) endLocked(id string) lease.Time {
+	s := f.assigned.VolumeSets[id]
+	if former := s.FormerOn(f.cfg.NodeID); former != nil && former.Fork ||
+		s.Holder == f.cfg.NodeID && !s.Renewable(s.Holder, s.Epoch) {
+		return 0
+	}
+	if l := f.leases[id]; l != nil {
+		return l.Until(s.Policy.Failover, s.Keepers)
+	}
+	return lease.Forever
+}
+
+// serves reports whether this node's tasks may serve from the volumes of a set.
+func (f *Fence) serves(id string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.cfg.Now() < f.endLocked(id)
+}
+
+// obeys returns the terms that the holder can report for a set, or zero.
+func (f *Fence) obeys(id string) uint64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if l := f.leases[id]; l != nil && !l.backed {
+		return 0
+	}
+	return f.assigned.VolumeSets[id].Terms
+}
+
+// Leases returns the leases by the IDs of their sets, for the next agent.
+func (f *Fence) Leases() map[string]lease.Lease {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	out := map[string]lease.Lease{}
+	for id, l := range f.leases {
+		out[id] = lease.Lease{Epoch: l.Epoch, Leader: l.Leader, Keepers: maps.Clone(l.Keepers)}
+	}
+	return out
+}
+
+// Run renews the leases until ctx ends. In an upgrade it has to run for as long as the data plane does.
+func (f *Fence) Run(ctx context.Context) {
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	for {
+		questions, pause := f.questions()
+		for keeper, q := range questions {
+			asking.Go(func() { f.ask(ctx, keeper, q) })
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-f.wake:
+		case <-time.After(pause):
+		}
+	}
+}
+
+// questions returns what to ask each keeper, and the leader under "", and the time until the next round.
+func (f *Fence) questions() (map[string]lease.Question, time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	questions, pause := map[string]lease.Question{}, maxAskPause
+	for id, s := range f.assigned.VolumeSets {
+		l := f.leases[id]
+		if l == nil {
+			continue
+		}
+		if pause = min(pause, s.Policy.Failover/5); !l.backed || f.endLocked(id) <= f.cfg.Now()+lease.Time(2*pause) {
+			pause = minAskPause
+		}
+		for _, node := range append([]string{""}, s.Keepers...) {
+			if questions[node].Epochs == nil {
+				questions[node] = lease.Question{Epochs: map[string]uint64{}}
+			}
+			questions[node].Epochs[id] = l.Epoch
+		}
+	}
+	return questions, pause
+}
+
+// ask asks a keeper, or the leader for "". A failure is no event: it is the lease's end that is reported.
+func (f *Fence) ask(ctx context.Context, keeper string, q lease.Question) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	ask := f.cfg.Leader
+	if keeper != "" {
+		ask = f.cfg.Keeper(keeper)
+	}
+	asked := f.cfg.Now()
+	answer, err := ask(ctx, q)
+	if err != nil {
+		return
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, id := range answer.Promised {
+		switch l := f.leases[id]; {
+		case l == nil || l.Epoch != q.Epochs[id]:
+		case keeper == "":
+			l.Leader, l.backed = max(l.Leader, asked), true
+		case l.Keepers == nil:
+			l.Keepers = map[string]lease.Time{keeper: asked}
+		default:
+			l.Keepers[keeper] = max(l.Keepers[keeper], asked)
+		}
+	}
+	f.publishLocked(maps.Clone(*f.until.Load()))
+}
+
+// tasksOf returns the node's tasks that mount a volume of a set.
+func tasksOf(s *state.VolumeSet, a state.Assignments, self string) (tasks []state.AssignedTask) {
+	for _, t := range a.Tasks {
+		if mounts(t, s, a.Nodes[self].Hostname) {
+			tasks = append(tasks, t)
+		}
+	}
+	return tasks
+}
+
+// mounts reports whether a task mounts a volume of a set.
+func mounts(t state.AssignedTask, s *state.VolumeSet, hostname string) bool {
+	names := state.TaskVolumes(&t.Task, t.Spec.ContainerSpec, t.ServiceLabels, swarm.NodeDescription{Hostname: hostname})
+	return slices.ContainsFunc(names, func(name string) bool { return slices.Contains(s.Volumes, name) })
+}
+
+// stops reports whether a task was ordered to stop.
+func stops(t state.AssignedTask) bool {
+	return state.Rank(t.Task.DesiredState) >= state.Rank(swarm.TaskStateShutdown)
+}

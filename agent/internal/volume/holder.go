@@ -1,0 +1,116 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/meshswarm/meshswarm/agent/docker"
+	"github.com/meshswarm/meshswarm/agent/internal/disk"
+	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/secrets/durable"
+)
+
+// pause keeps the writers of a holder without a lease paused, until ctx ends. Their links are cut already. The pause
+// ends what they do without a network, and keeps their health checks from ending them.
+func (s *set) pause(ctx context.Context, v *state.VolumeSet) {
+	retry(ctx, func() error {
+		resume, err := s.n.cfg.Disk.Pause(ctx, v.Volumes)
+		if err == nil {
+			<-ctx.Done()
+			resume()
+		}
+		return err
+	}, func(err error) { s.log.Warn("pause the tasks; they stay cut off", "err", err) })
+}
+
+// giveUp removes a former holder's volumes. If they may have data that the new holder lacks, it makes forks first.
+func (s *set) giveUp(ctx context.Context, v *state.VolumeSet) {
+	former, began := v.FormerOn(s.n.cfg.NodeID), time.Now()
+	retry(ctx, func() error {
+		var forks []string
+		for _, name := range former.Volumes {
+			if err := s.n.cfg.Idle(ctx, name); err != nil { // a task writes as it stops
+				return err
+			}
+			if former.Fork {
+				fork, err := s.fork(ctx, name)
+				if err != nil {
+					return fmt.Errorf("keep volume %s as a fork: %w", name, err)
+				}
+				if fork != "" {
+					forks = append(forks, fork)
+				}
+			}
+			if _, err := s.n.cfg.Disk.Describe(ctx, []string{name}); errors.Is(err, disk.ErrNoVolume) {
+				continue
+			}
+			if err := s.n.cfg.Remove(ctx, name); err != nil {
+				return err
+			}
+		}
+		if err := os.RemoveAll(filepath.Join(s.dir, baseDir)); err != nil {
+			return err
+		}
+		s.log.Info("another node holds the volumes now", "volumes", former.Volumes, "forks", forks)
+		s.tell(v, func(r *state.VolumeSetReport) { r.GaveUp, r.Forks, r.FormerErr = true, forks, "" })
+		return nil
+	}, func(err error) {
+		if time.Since(began) > state.DefaultStopGrace { // not while the tasks are still stopping
+			s.log.Warn("give up volumes that another node holds now", "err", err)
+			s.tell(v, func(r *state.VolumeSetReport) { r.FormerErr = err.Error() })
+		}
+	})
+}
+
+// forkFile has the end of the names of the forks that are being made, so that a restart goes on with the same. It
+// is removed before the node can hold the set again: the forks of a later failover must not count as made.
+const forkFile = "fork"
+
+// fork copies a volume to its fork, unless that was done before. It returns "" if there is neither.
+func (s *set) fork(ctx context.Context, name string) (string, error) {
+	path, d := filepath.Join(s.dir, forkFile), s.n.cfg.Disk
+	suffix, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		suffix = []byte(time.Now().UTC().Format("-fork-20060102-150405"))
+		if err = os.MkdirAll(s.dir, 0o700); err == nil {
+			err = durable.WriteFile(path, suffix)
+		}
+	}
+	if err != nil {
+		return "", err
+	}
+	fork := name + string(suffix)
+	tag := tagOf(s.id, fork)
+	if err := d.Commit(ctx, tag); err != nil {
+		return "", err
+	}
+	_, err = d.Describe(ctx, []string{name})
+	if errors.Is(err, disk.ErrNoVolume) {
+		if _, err = d.Describe(ctx, []string{fork}); errors.Is(err, disk.ErrNoVolume) {
+			return "", nil
+		}
+		return fork, err
+	} else if err != nil {
+		return "", err
+	}
+	if had, err := d.Describe(ctx, []string{fork}); err == nil && had[0].Labels[docker.LabelForkOf] == name {
+		return fork, nil
+	}
+	in, err := d.Create(ctx, tag,
+		[]disk.Volume{{Name: fork, From: name, Labels: map[string]string{docker.LabelForkOf: name}}})
+	if err != nil {
+		return "", err
+	}
+	if err = d.Scan(ctx, []string{name}, in); err == nil {
+		err = in.Seal()
+	}
+	if in.Close(); err != nil {
+		return "", err
+	}
+	return fork, d.Commit(ctx, tag)
+}

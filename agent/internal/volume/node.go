@@ -1,0 +1,193 @@
+package volume
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"strings"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/meshswarm/meshswarm/agent/internal/disk"
+	"github.com/meshswarm/meshswarm/agent/internal/lease"
+	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// Dial connects to a port of another node's mesh address.
+type Dial func(ctx context.Context, to netip.AddrPort) (net.Conn, error)
+
+// Config is what a Node needs. New calls none of its functions.
+type Config struct {
+	NodeID string
+	// Dir has a directory for each set.
+	Dir    string
+	Disk   *disk.Disk
+	Listen func() (net.Listener, error)
+	Dial   Dial
+	// Leader asks the leader about leases, and Report reports to it.
+	Leader Ask
+	Report func(context.Context, state.VolumeSetReport) error
+	// Outside returns the secret that describes the outside store of a set.
+	Outside func(ctx context.Context, setID string) ([]byte, error)
+	// Save writes the assignments to disk: after a restart the node follows these, or newer ones.
+	Save func() error
+	// Exec runs a shell command in a task, if that is running.
+	Exec func(ctx context.Context, taskID, command string) error
+	// Idle returns an error while a container with a volume runs.
+	Idle func(ctx context.Context, name string) error
+	// Remove removes a volume, and the containers of ended tasks that have it.
+	Remove func(ctx context.Context, name string) error
+	// Prefetch fetches an image, unless the node has it.
+	Prefetch func(ctx context.Context, image string) error
+	// Attached and Leases are those of FenceConfig.
+	Attached func() []string
+	Leases   map[string]lease.Lease
+	Logger   *slog.Logger
+}
+
+// Node does what the volume sets in a node's assignments demand.
+type Node struct {
+	// Fence gets its assignments from the Node. The caller runs it.
+	Fence *Fence
+
+	cfg    Config
+	log    *slog.Logger
+	client *http.Client
+	// promises are this keeper's. Run sets them before it starts anything.
+	promises *lease.Promises
+
+	mu       sync.Mutex
+	assigned state.Assignments
+	changed  chan struct{} // closed and replaced when assigned or sets changes
+	sets     map[string]*set
+}
+
+// New returns a Node without assignments.
+func New(c Config) *Node {
+	n := &Node{
+		cfg:     c,
+		log:     c.Logger.With("component", "volume"),
+		client:  newClient(c.Dial),
+		changed: make(chan struct{}),
+		sets:    map[string]*set{},
+	}
+	n.Fence = NewFence(FenceConfig{
+		NodeID:   c.NodeID,
+		Leader:   c.Leader,
+		Keeper:   n.askKeeper,
+		Attached: c.Attached,
+		Leases:   c.Leases,
+		Now:      lease.Now,
+	})
+	return n
+}
+
+// Assign takes new assignments, before their tasks are attached or started. It may be called before Run.
+func (n *Node) Assign(a state.Assignments) {
+	n.Fence.Assign(a)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.assigned = a
+	n.notifyLocked()
+}
+
+func (n *Node) notifyLocked() {
+	close(n.changed)
+	n.changed = make(chan struct{})
+}
+
+// assignments returns the present assignments, and a channel that is closed when they change.
+func (n *Node) assignments() (state.Assignments, <-chan struct{}) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.assigned, n.changed
+}
+
+// Permit returns a temporary error while a task must not start because of its volumes.
+func (n *Node) Permit(t state.AssignedTask) error {
+	a, _ := n.assignments()
+	self := n.cfg.NodeID
+	for id, s := range a.VolumeSets {
+		why := ""
+		switch {
+		case !mounts(t, &s, a.Nodes[self].Hostname):
+		case s.FormerOn(self) != nil:
+			why = "another node holds them now"
+		case s.Holder != self:
+		case !s.Open():
+			why = "they are changing nodes"
+		case !n.Fence.serves(id):
+			why = "neither the leader nor all nodes with their copies answer"
+		}
+		if why != "" {
+			return task.Temporary(fmt.Errorf("waits for the volumes %s: %s", strings.Join(s.Volumes, ", "), why))
+		}
+	}
+	return nil
+}
+
+// Run follows the assignments until ctx ends. Call it once.
+func (n *Node) Run(ctx context.Context) error {
+	n.promises = lease.NewPromises(lease.Now)
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return n.serve(ctx) })
+	for ctx.Err() == nil {
+		a, changed := n.assignments()
+		for _, s := range n.newSets(a) {
+			g.Go(func() error { s.run(ctx); return nil })
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		}
+	}
+	return g.Wait()
+}
+
+// newSets makes and returns the sets that do not run yet: those of the assignments, and those that have left volumes.
+func (n *Node) newSets(a state.Assignments) (made []*set) {
+	if len(a.Nodes) == 0 { // nothing is known yet
+		return nil
+	}
+	var ids []string
+	for _, tag := range n.cfg.Disk.Sealed() {
+		if id, _, ok := parseTag(tag); ok {
+			ids = append(ids, id)
+		}
+	}
+	for id := range a.VolumeSets {
+		ids = append(ids, id)
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, id := range ids {
+		if n.sets[id] == nil {
+			n.sets[id] = newSet(n, id)
+			made = append(made, n.sets[id])
+		}
+	}
+	return made
+}
+
+// forget drops a set that has ended. Run makes it again if it has come back meanwhile.
+func (n *Node) forget(id string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.sets, id)
+	n.notifyLocked()
+}
+
+// addrOf returns where another node serves its sets.
+func (n *Node) addrOf(nodeID string) (netip.AddrPort, error) {
+	a, _ := n.assignments()
+	addr := a.Nodes[nodeID].Mesh.Addr
+	if !addr.IsValid() {
+		return netip.AddrPort{}, fmt.Errorf("node %s is not in the mesh", nodeID)
+	}
+	return netip.AddrPortFrom(addr, Port), nil
+}

@@ -1,0 +1,249 @@
+package volume
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/meshswarm/meshswarm/agent/internal/lease"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	// Port is where a node serves its sets, in the mesh. Conns is how many connections another node may have there.
+	Port  = 4795
+	Conns = 256
+
+	headerTimeout = 10 * time.Second
+	// maxQuestion limits a lease.Question and its answer: that is thousands of sets.
+	maxQuestion = 256 << 10
+)
+
+// serve answers other nodes until ctx ends. The mesh has authenticated their addresses.
+func (n *Node) serve(ctx context.Context) error {
+	ln, err := n.cfg.Listen()
+	if err != nil {
+		return err
+	}
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST /lease", n.serveLease)
+	mux.HandleFunc("/sets/{set}/{action}", n.serveSnapshots)
+	mux.HandleFunc("POST /moves/{set}/{change}", n.serveMove)
+	srv := &http.Server{
+		Handler: mux, ReadHeaderTimeout: headerTimeout, IdleTimeout: 2 * headerTimeout, MaxHeaderBytes: 16 << 10,
+		BaseContext: func(net.Listener) context.Context { return ctx },
+	}
+	defer context.AfterFunc(ctx, func() { _ = srv.Close(); _ = ln.Close() })()
+	if err := srv.Serve(ln); ctx.Err() == nil {
+		return fmt.Errorf("serve volume sets: %w", err)
+	}
+	return nil
+}
+
+// caller returns the node that has sent a request; it has no ID if it is unknown.
+func (n *Node) caller(r *http.Request) state.AssignedNode {
+	a, _ := n.assignments()
+	if from, err := netip.ParseAddrPort(r.RemoteAddr); err == nil {
+		for _, node := range a.Nodes {
+			if node.Mesh.Addr == from.Addr().Unmap() {
+				return node
+			}
+		}
+	}
+	return state.AssignedNode{}
+}
+
+// keepsFor reports whether this node is a keeper of a set for a holder at an epoch, and no failover is under way.
+func (n *Node) keepsFor(id, holder string, epoch uint64) bool {
+	a, _ := n.assignments()
+	s := a.VolumeSets[id]
+	return slices.Contains(s.Keepers, n.cfg.NodeID) && s.Renewable(holder, epoch)
+}
+
+// serveLease is a keeper's end of the leases.
+func (n *Node) serveLease(w http.ResponseWriter, r *http.Request) {
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(headerTimeout))
+	var q lease.Question
+	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxQuestion)).Decode(&q); err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	from := n.caller(r).ID
+	_ = json.NewEncoder(w).Encode(n.promises.Give(q, func(id string, epoch uint64) bool {
+		return n.keepsFor(id, from, epoch)
+	}))
+}
+
+// askKeeper is the holder's end.
+func (n *Node) askKeeper(nodeID string) Ask {
+	return func(ctx context.Context, q lease.Question) (a lease.Answer, err error) {
+		addr, err := n.addrOf(nodeID)
+		if err != nil {
+			return a, err
+		}
+		body, _ := json.Marshal(q) // it has nothing that JSON lacks
+		r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addr.String()+"/lease",
+			bytes.NewReader(body))
+		if err != nil {
+			return a, err
+		}
+		answer, err := n.client.Do(r)
+		if err != nil {
+			return a, err
+		}
+		defer answer.Body.Close()
+		if body, err = io.ReadAll(io.LimitReader(answer.Body, maxQuestion)); err == nil {
+			err = json.Unmarshal(body, &a)
+		}
+		return a, err
+	}
+}
+
+// find returns the set that a request names, and how it is assigned; nil if the node has no part in it.
+func (n *Node) find(r *http.Request) (*set, state.VolumeSet) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	v, ok := n.assigned.VolumeSets[r.PathValue("set")]
+	if !ok {
+		return nil, v
+	}
+	return n.sets[v.ID], v
+}
+
+// serveSnapshots lets the holder of a set add snapshots on its keepers. Managers and the target of a failover may read.
+func (n *Node) serveSnapshots(w http.ResponseWriter, r *http.Request) {
+	s, v := n.find(r)
+	switch from := n.caller(r); {
+	case s == nil || from.ID == "":
+	case r.PathValue("action") == "push":
+		if !n.keepsFor(v.ID, from.ID, v.Epoch) {
+			break
+		}
+		s.repository().Serve(w, r, func(h snapshot.Header) error {
+			if !n.keepsFor(v.ID, from.ID, h.Epoch) {
+				return fmt.Errorf("this node keeps no copies for node %s at epoch %d", from.Hostname, h.Epoch)
+			}
+			return nil
+		})
+		s.noteStored()
+		return
+	case from.ControlAddr != "" || v.Change != nil && v.Change.To == from.ID:
+		s.repository().Serve(w, r, nil)
+		return
+	}
+	http.Error(w, "this node keeps no such snapshots for the caller", http.StatusForbidden)
+}
+
+// serveMove gives the connection of a move's holder to the job that receives the volumes.
+func (n *Node) serveMove(w http.ResponseWriter, r *http.Request) {
+	s, v := n.find(r)
+	c := v.Change
+	if s == nil || c == nil || c.ID != r.PathValue("change") || c.Kind != state.ChangeMove ||
+		c.To != n.cfg.NodeID || c.From != n.caller(r).ID {
+		http.Error(w, "this node is not the target of such a move", http.StatusForbidden)
+		return
+	}
+	if s.receiving.Load() != c.ID {
+		http.Error(w, errPreparing.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	conn, buffered, err := http.NewResponseController(w).Hijack()
+	if err != nil {
+		return
+	}
+	_ = conn.SetDeadline(time.Time{})
+	if _, err := io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\n\r\n"); err == nil {
+		select {
+		case s.conns <- moveConn{bufferedConn{conn, buffered.Reader}, c.ID}:
+			return
+		case <-r.Context().Done():
+		case <-time.After(headerTimeout):
+		}
+	}
+	_ = conn.Close()
+}
+
+// dialTarget returns a connection to the job that receives the volumes of a move.
+func (s *set) dialTarget(ctx context.Context, c *state.HolderChange) (net.Conn, error) {
+	addr, err := s.n.addrOf(c.To)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, headerTimeout)
+	defer cancel()
+	conn, err := s.n.cfg.Dial(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	_, _ = fmt.Fprintf(conn, "POST /moves/%s/%s HTTP/1.1\r\nHost: %s\r\nContent-Length: 0\r\n\r\n", s.id, c.ID, addr)
+	r := bufio.NewReader(conn)
+	answer, err := http.ReadResponse(r, nil)
+	if err == nil && answer.StatusCode == http.StatusSwitchingProtocols {
+		return bufferedConn{conn, r}, nil
+	} else if err == nil && answer.StatusCode == http.StatusServiceUnavailable {
+		err = errPreparing
+	} else if err == nil {
+		text, _ := io.ReadAll(io.LimitReader(answer.Body, 200))
+		err = errors.New(strings.TrimSpace(string(text)))
+	}
+	_ = conn.Close()
+	return nil, err
+}
+
+// bufferedConn is a connection of which some bytes may have been read into a buffer.
+type bufferedConn struct {
+	net.Conn
+	r *bufio.Reader
+}
+
+func (c bufferedConn) Read(p []byte) (int, error) { return c.r.Read(p) }
+
+func newClient(dial Dial) *http.Client {
+	return &http.Client{
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		Transport: &http.Transport{
+			IdleConnTimeout: headerTimeout, MaxResponseHeaderBytes: 16 << 10, DisableCompression: true,
+			DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
+				to, err := netip.ParseAddrPort(addr)
+				if err != nil {
+					return nil, err
+				}
+				ctx, cancel := context.WithTimeout(ctx, headerTimeout)
+				defer cancel()
+				return dial(ctx, to)
+			},
+		},
+	}
+}
+
+// remote returns the repository of a set on another node.
+func (n *Node) remote(nodeID, setID string) (*snapshot.Remote, error) {
+	addr, err := n.addrOf(nodeID)
+	return &snapshot.Remote{Client: n.client, URL: "http://" + addr.String() + "/sets/" + setID}, err
+}
+
+// Source returns the snapshots of a set that this node or another has. Other nodes let only managers read them.
+func (n *Node) Source(nodeID, setID string) (snapshot.Source, error) {
+	if nodeID != n.cfg.NodeID {
+		return n.remote(nodeID, setID)
+	}
+	n.mu.Lock()
+	s := n.sets[setID]
+	n.mu.Unlock()
+	if s == nil {
+		return nil, errors.New("this node keeps no such snapshots")
+	}
+	return s.repository(), nil
+}

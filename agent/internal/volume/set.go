@@ -1,0 +1,302 @@
+package volume
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	// lookEvery is how often a holder looks at its lease. The links do not wait for that.
+	lookEvery = 250 * time.Millisecond
+	// pauseAfter is how long a holder is without a lease before it pauses its tasks. One that has restarted has none.
+	pauseAfter = 2 * time.Second
+	// A step that has failed is repeated after minRetry, and after twice as long each time up to maxRetry.
+	minRetry, maxRetry = time.Second, time.Minute
+)
+
+// set is the node's work for one volume set.
+type set struct {
+	n   *Node
+	id  string
+	dir string
+	log *slog.Logger
+	// conns go to the job that receives a move. receiving has the ID of that move once the job waits for them.
+	conns     chan moveConn
+	receiving atomic.Value
+	dirty     chan struct{} // capacity 1: the report has changed
+
+	mu     sync.Mutex
+	report state.VolumeSetReport
+	repo   *snapshot.Repository // nil until it is needed
+	stored chan struct{}        // closed and replaced when the repository gets a snapshot
+}
+
+func newSet(n *Node, id string) *set {
+	return &set{
+		n:      n,
+		id:     id,
+		dir:    filepath.Join(n.cfg.Dir, id),
+		log:    n.log.With("set", id),
+		conns:  make(chan moveConn),
+		dirty:  make(chan struct{}, 1),
+		stored: make(chan struct{}),
+	}
+}
+
+// view returns the set as it is assigned now, and a channel that is closed when that may have changed. A set that is
+// not assigned has no ID.
+func (s *set) view() (*state.VolumeSet, <-chan struct{}) {
+	a, changed := s.n.assignments()
+	v := a.VolumeSets[s.id]
+	return &v, changed
+}
+
+// job is one kind of work. It gets the set as it was when the job began.
+type job func(ctx context.Context, v *state.VolumeSet)
+
+// jobs returns what has to run. A job's name has all that it must begin again for.
+func (s *set) jobs(v *state.VolumeSet, fenced bool) map[string]job {
+	self, jobs := s.n.cfg.NodeID, map[string]job{}
+	add := func(j job, name ...any) { jobs[fmt.Sprintln(v.Epoch, name)] = j }
+	switch c := v.Change; {
+	case c == nil:
+	case c.Kind == state.ChangeMove && c.From == self:
+		add(s.send, "send", c.ID)
+	case c.Kind == state.ChangeMove && c.To == self:
+		add(s.receive, "receive", c.ID)
+	case c.Kind == state.ChangeFailover && c.To == self:
+		add(s.failOver, "fail over", c.ID)
+	}
+	if f := v.FormerOn(self); f != nil && (f.Fork || !v.Arriving) {
+		add(s.giveUp, "give up", f.Fork, f.Volumes)
+	}
+	if slices.Contains(v.Keepers, self) && v.Policy.Failover > 0 {
+		add(s.prefetch, "prefetch", v.Users)
+	}
+	switch {
+	case v.Holder == self && fenced:
+		if tasks := s.tasks(v); len(tasks) > 0 && !slices.ContainsFunc(tasks, mustStop) {
+			add(s.pause, "pause", v.Volumes)
+		}
+	case v.Holder == self && v.Open() && v.Policy.Active():
+		add(s.takeSnapshots, "snapshots", v.Volumes, v.Users, v.Policy.Every, v.Policy.Pause)
+		for _, keeper := range v.Keepers {
+			add(func(ctx context.Context, v *state.VolumeSet) { s.copyTo(ctx, v, keeper) }, "copy", keeper)
+		}
+		if v.Policy.Outside != "" {
+			add(func(ctx context.Context, v *state.VolumeSet) { s.copyTo(ctx, v, state.Outside) },
+				"outside", v.OutsideSecret)
+		}
+	case slices.Contains(v.Keepers, self) && v.Change == nil:
+		add(s.keep, "keep")
+	case slices.Contains(v.Retired, self) && v.Holder != self && !slices.Contains(v.Keepers, self) && v.Change == nil:
+		add(s.retire, "retire")
+	}
+	return jobs
+}
+
+// mustStop reports whether a task was ordered to stop, and has not done so as far as the leader knows.
+func mustStop(t state.AssignedTask) bool { return stops(t) && !state.Terminal(t.Task.Status.State) }
+
+func (s *set) tasks(v *state.VolumeSet) []state.AssignedTask {
+	a, _ := s.n.assignments()
+	return tasksOf(v, a, s.n.cfg.NodeID)
+}
+
+// run starts and ends the jobs, until ctx ends or the node has nothing to do with the set any more.
+func (s *set) run(ctx context.Context) {
+	running := map[string]func(){}
+	stopReports := start(ctx, s.sendReports)
+	defer func() {
+		for _, stop := range running {
+			stop()
+		}
+		stopReports()
+		s.n.forget(s.id)
+	}()
+	served, failed := time.Now(), ""
+	for ctx.Err() == nil {
+		v, changed := s.view()
+		if s.n.Fence.serves(s.id) {
+			served = time.Now()
+		}
+		fenced := time.Since(served) > pauseAfter
+		wanted := s.jobs(v, fenced)
+		for name, stop := range running {
+			if wanted[name] == nil {
+				stop()
+				delete(running, name)
+			}
+		}
+		var again <-chan time.Time
+		if err := s.settle(ctx, v); err != nil {
+			if err.Error() != failed && ctx.Err() == nil {
+				s.log.Error("the volumes cannot be used", "err", err)
+			}
+			failed, again = err.Error(), time.After(minRetry)
+		} else if v.ID == "" {
+			return
+		} else {
+			s.tellTerms(v, fenced)
+			for name, j := range wanted {
+				if running[name] == nil {
+					running[name] = start(ctx, func(ctx context.Context) { j(ctx, v) })
+				}
+			}
+		}
+		if again == nil && v.Holder == s.n.cfg.NodeID && (v.Policy.Failover > 0 || v.Change != nil) {
+			again = time.After(lookEvery)
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		case <-again:
+		}
+	}
+}
+
+// start runs f in a goroutine. stop ends it, and waits for that.
+func start(ctx context.Context, f func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() { f(ctx) })
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
+// retry calls f until it succeeds or ctx ends. failed gets each error.
+func retry(ctx context.Context, f func() error, failed func(error)) {
+	for pause := minRetry; ; pause = min(2*pause, maxRetry) {
+		err := f()
+		if err == nil || ctx.Err() != nil {
+			return
+		}
+		if failed(err); ctxtime.Sleep(ctx, pause) != nil {
+			return
+		}
+	}
+}
+
+// tagOf is the tag of the volumes that a change brings to this node, while they are hidden. It may go on with a dot and
+// the ID of their snapshot. That of a fork has the fork's name instead of a change's ID.
+func tagOf(setID, change string) string { return "set." + setID + "." + change }
+
+func parseTag(tag string) (setID, change string, ok bool) {
+	parts := strings.Split(tag, ".")
+	if len(parts) < 3 || parts[0] != "set" {
+		return "", "", false
+	}
+	return parts[1], parts[2], true
+}
+
+// settle shows the hidden volumes of changes that have made this node the holder, and removes those of changes that
+// have failed. A new holder then checks that it has all volumes: the old one removes its own on this node's word.
+func (s *set) settle(ctx context.Context, v *state.VolumeSet) (err error) {
+	self, d := s.n.cfg.NodeID, s.n.cfg.Disk
+	for _, tag := range d.Sealed() {
+		switch id, change, _ := parseTag(tag); {
+		case id != s.id || v.Change != nil && v.Change.ID == change:
+		case v.Holder == self && v.Arriving || v.FormerOn(self) != nil:
+			err = errors.Join(err, d.Commit(ctx, tag))
+		default:
+			err = errors.Join(err, d.Discard(ctx, tag))
+		}
+	}
+	if v.FormerOn(self) == nil {
+		if gone := os.Remove(filepath.Join(s.dir, forkFile)); !errors.Is(gone, fs.ErrNotExist) {
+			err = errors.Join(err, gone)
+		}
+	}
+	if err == nil && v.Holder == self && v.Arriving {
+		_, err = d.Describe(ctx, v.Volumes)
+	}
+	return err
+}
+
+// tellTerms reports, on the holder, that it has the volumes, which terms it obeys, and whether it is fenced.
+func (s *set) tellTerms(v *state.VolumeSet, fenced bool) {
+	if v.Holder != s.n.cfg.NodeID {
+		return
+	}
+	terms, was := s.n.Fence.obeys(s.id), false
+	s.tell(v, func(r *state.VolumeSetReport) {
+		if !v.Policy.Active() {
+			r.Status.Err, r.Status.OverBudget = "", false
+		}
+		was, r.Status.Fenced, r.Terms = r.Status.Fenced, fenced, terms
+	})
+	if fenced && !was {
+		s.log.Warn("this node has no lease for its volumes: their tasks are cut off and paused, because another node "+
+			"may replace them", "volumes", v.Volumes)
+	} else if was && !fenced {
+		s.log.Info("this node has a lease for its volumes again: their tasks go on", "volumes", v.Volumes)
+	}
+}
+
+// tell changes the report to the leader. The jobs of one epoch have ended before anything is told of the next. That of
+// a holder always has a Status, so nothing is told before settle has succeeded.
+func (s *set) tell(v *state.VolumeSet, change func(*state.VolumeSetReport)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.report.Epoch != v.Epoch {
+		s.report = state.VolumeSetReport{Set: s.id, Epoch: v.Epoch}
+	}
+	if v.Holder == s.n.cfg.NodeID && s.report.Status == nil { // what was true before a restart stays for now
+		s.report.Status = &state.HolderStatus{Size: v.Status.Size, Pause: v.Status.Pause}
+	}
+	change(&s.report)
+	wakeup.Send(s.dirty)
+}
+
+// sendReports gives the leader the newest report whenever that differs from the last, until ctx ends.
+func (s *set) sendReports(ctx context.Context) {
+	var sent string
+	var saved uint64 // the terms of the assignments on disk
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.dirty:
+		}
+		s.mu.Lock()
+		encoded, _ := json.Marshal(s.report) // it has nothing that JSON lacks
+		s.mu.Unlock()
+		if string(encoded) == sent {
+			continue
+		}
+		var r state.VolumeSetReport
+		_ = json.Unmarshal(encoded, &r)
+		var unsaved error
+		if r.Terms != saved {
+			if unsaved = s.n.cfg.Save(); unsaved != nil {
+				r.Terms = 0 // after a restart this node would obey older ones. The rest counts, also on a full disk.
+			} else {
+				saved = r.Terms
+			}
+		}
+		if err := errors.Join(unsaved, s.n.cfg.Report(ctx, r)); err == nil {
+			sent = string(encoded)
+		} else if ctxtime.Sleep(ctx, lookEvery) == nil {
+			s.log.Debug("report to the leader", "err", err)
+			wakeup.Send(s.dirty)
+		}
+	}
+}

@@ -1,0 +1,46 @@
+package agent
+
+import (
+	"context"
+	"net"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/lease"
+	"github.com/meshswarm/meshswarm/agent/internal/volume"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// newVolumes constructs a membership's part in volume sets: copies, moves and failovers.
+func newVolumes(m *membership) *volume.Node {
+	c := volume.Config{
+		NodeID: m.member.identity.NodeID(),
+		Dir:    m.settings.Path(datadir.Snapshots),
+		Disk:   m.disk,
+		Listen: func() (net.Listener, error) { return m.plane.Stack.ListenPeers(volume.Port, volume.Conns) },
+		Dial:   m.plane.Stack.DialPeer,
+		Leader: func(ctx context.Context, q lease.Question) (lease.Answer, error) { return m.leader().Lease(ctx, q) },
+		Report: func(ctx context.Context, r state.VolumeSetReport) error { return m.session.ReportVolumeSet(ctx, r) },
+		Outside: func(ctx context.Context, set string) ([]byte, error) {
+			data, _, err := m.content(ctx, "", state.KindVolumeSet, set)
+			return data, err
+		},
+		Save: m.assignments.SaveNow,
+		Exec: func(ctx context.Context, task, command string) error {
+			if m.worker.Statuses()[task].State != swarm.TaskStateRunning {
+				return nil
+			}
+			return m.executor.Exec(ctx, task, []string{"sh", "-c", command})
+		},
+		Idle:     m.executor.VolumeIdle,
+		Remove:   func(ctx context.Context, name string) error { return m.executor.RemoveVolume(ctx, name, true) },
+		Prefetch: m.executor.Prefetch,
+		Attached: m.plane.Tasks.Attached,
+		Logger:   m.settings.Logger,
+	}
+	if m.takeover != nil {
+		c.Leases = m.takeover.Leases
+	}
+	return volume.New(c)
+}

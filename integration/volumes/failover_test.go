@@ -1,0 +1,249 @@
+package volumes
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// failoverWait is the shortest that a label may set.
+const failoverWait = 5 * time.Second
+
+// counting is a swarm of a manager and two workers, with a Redis that counts in a volume.
+type counting struct {
+	*lab.Machines
+}
+
+// ask sends Redis a command through the published port of a node, from that node's own machine.
+func (c counting) ask(node int, command string) (n int, err error) {
+	conn, err := c.Dial(context.Background(), node, "tcp", lab.MachineAddr(node)+":6379")
+	if err != nil {
+		return 0, err
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(time.Second))
+	fmt.Fprintf(conn, "%s\r\n", command)
+	_, err = fmt.Fscanf(bufio.NewReader(conn), ":%d", &n)
+	return n, err
+}
+
+// count raises the counter through a node, as soon as that works.
+func (c counting) count(t *testing.T, node int) (n int) {
+	t.Helper()
+	lab.Eventually(t, 2*time.Minute, fmt.Sprint("an answer through node", node), func() (err error) {
+		n, err = c.ask(node, "INCR n")
+		return err
+	})
+	return n
+}
+
+// await waits until the volume's set is as wanted, and returns the numbers of its holder and the other worker.
+func (c counting) await(t *testing.T, what string, ok func(s *state.VolumeSet) bool) (holder, other int) {
+	t.Helper()
+	var s state.VolumeSet
+	lab.Eventually(t, 2*time.Minute, what, func() (err error) {
+		if s, err = ownapi.New(c.Nodes[0].API).VolumeSet(t.Context(), "data"); err == nil && !ok(&s) {
+			err = fmt.Errorf("%+v, change %+v, last %+v", s, s.Change, s.Last)
+		}
+		return err
+	})
+	if c.On(1, "node", "inspect", "--format", "{{.Description.Hostname}}", s.Holder) == "node2" {
+		return 2, 3
+	}
+	return 3, 2
+}
+
+// copied waits until a failover would have all that was written so far.
+func (c counting) copied(t *testing.T) (holder, keeper int) {
+	t.Helper()
+	since := time.Now()
+	return c.await(t, "a new copy", func(s *state.VolumeSet) bool {
+		return len(s.Obeyed.Keepers) == 1 && s.Obeyed.Wait > 0 && len(s.Former) == 0 && s.Change == nil &&
+			s.Copy(s.Keepers[0]).Taken.After(since)
+	})
+}
+
+// lastAnswer counts through a node until stop is called, which returns when the last answered request was sent.
+func (c counting) lastAnswer(t *testing.T, node int) (stop func() (sent time.Time, n int)) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var asking sync.WaitGroup
+	var last time.Time
+	var highest int
+	asking.Go(func() {
+		tick := time.NewTicker(20 * time.Millisecond)
+		defer tick.Stop()
+		for ; ctx.Err() == nil; <-tick.C {
+			sent := time.Now()
+			if n, err := c.ask(node, "INCR n"); err == nil {
+				last, highest = sent, n
+			}
+		}
+	})
+	t.Cleanup(asking.Wait)
+	return func() (time.Time, int) {
+		cancel()
+		asking.Wait()
+		return last, highest
+	}
+}
+
+func (c counting) log(t *testing.T, node int) string {
+	t.Helper()
+	b, err := os.ReadFile(filepath.Join(c.Nodes[node-1].Dir, "d", "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(b)
+}
+
+// TestFailover follows one database through the loss of its manager, a move, a partition, and a stopped agent.
+func TestFailover(t *testing.T) {
+	c := counting{lab.NewMachines(t, 3)}
+	c.Engine = "" // each node needs volumes of its own
+	c.Swarm(1)
+	lab.ImportImage(t, c.Nodes[0].Host, images.Redis)
+	c.On(1, "service", "create", "--name", "db", "--detach", "--publish", "6379:6379", "--no-healthcheck",
+		"--constraint", "node.role==worker", "--mount", "source=data,target=/data",
+		"--label", state.LabelVolumeCopies+"=1", "--label", state.LabelVolumeEvery+"=1s",
+		"--label", state.LabelVolumePause+"=1m", "--label", fmt.Sprint(state.LabelVolumeFailover, "=", failoverWait),
+		images.Redis, "--appendonly", "yes", "--appendfsync", "always")
+	c.count(t, 1)
+	for _, step := range []struct {
+		name string
+		run  func(*testing.T)
+	}{
+		{"the manager is lost", c.loseManager}, {"a move", c.move},
+		{"the holder is cut off", c.cutOff}, {"the holder's agent stands still", c.standStill},
+	} {
+		if !t.Run(step.name, step.run) {
+			return
+		}
+	}
+}
+
+// The keeper's promises keep the database serving, and the copies go on.
+func (c counting) loseManager(t *testing.T) {
+	holder, keeper := c.copied(t)
+	headers := func() []string {
+		found, _ := filepath.Glob(filepath.Join(c.Nodes[keeper-1].Dir, "d", "snapshots", "*", "*", "snapshots", "*"))
+		return found
+	}
+	c.Signal(1, syscall.SIGSTOP)
+	defer c.Signal(1, syscall.SIGCONT)
+	for until := time.Now().Add(failoverWait); time.Now().Before(until); {
+		c.count(t, holder)
+	}
+	before := fmt.Sprint(headers())
+	lab.Eventually(t, time.Minute, "a copy without a manager", func() error {
+		if fmt.Sprint(headers()) == before {
+			return errors.New(before)
+		}
+		return nil
+	})
+	c.count(t, holder)
+}
+
+func (c counting) move(t *testing.T) {
+	from, to := c.copied(t)
+	stop := c.lastAnswer(t, from)
+	t.Log(c.On(1, "volume", "move", "data", "--to", fmt.Sprint("node", to)))
+	c.count(t, 1)
+	_, answered := stop()
+	if n := c.count(t, 1); n <= answered {
+		t.Errorf("the counter is at %d after the move, and was at %d", n, answered)
+	}
+	if holder, _ := c.copied(t); holder != to {
+		t.Errorf("node%d holds the volume, want node%d", holder, to)
+	}
+	if list := c.On(1, "volume", "ls", "--format", "{{.Name}} {{.Node}}"); list != fmt.Sprint("data node", to) {
+		t.Errorf("the volumes are:\n%s", list)
+	}
+}
+
+// Clients on the holder's own machine reach it until its lease ends. What they write meanwhile becomes a fork.
+func (c counting) cutOff(t *testing.T) {
+	written := c.count(t, 1)
+	holder, keeper := c.copied(t)
+	stop := c.lastAnswer(t, holder)
+	c.PlugCable(holder, false)
+	cut := time.Now()
+	c.await(t, "the failover", func(s *state.VolumeSet) bool { return s.FormerOn(s.Keepers[0]) != nil })
+	replaced := time.Now()
+	if n := c.count(t, keeper); n <= written {
+		t.Errorf("the counter is at %d after the failover, and was at %d in the copy", n, written)
+	}
+	t.Logf("serving again after %v", time.Since(cut))
+	last, forked := stop()
+	if !last.After(cut) || last.After(replaced) {
+		t.Errorf("the old holder answered until %v after the cut, and was replaced after %v",
+			last.Sub(cut), replaced.Sub(cut))
+	}
+	lab.Eventually(t, time.Minute, "the pause", func() error {
+		if !strings.Contains(c.log(t, holder), "cut off and paused") {
+			return errors.New("not in the log")
+		}
+		return nil
+	})
+
+	c.PlugCable(holder, true)
+	var fork string
+	c.await(t, "a fork", func(s *state.VolumeSet) bool {
+		if len(s.Forks) == 1 {
+			fork = s.Forks[0].Volume
+		}
+		return fork != ""
+	})
+	c.On(1, "volume", "prune", "--all", "--force")
+	c.On(1, "service", "create", "--name", "fork", "--publish", "6380:6379", "--no-healthcheck",
+		"--mount", "source="+fork+",target=/data", images.Redis, "--appendonly", "yes")
+	lab.Eventually(t, time.Minute, "the counter in the fork", func() error {
+		out, err := lab.Command(c.Binary, nil, "-H", c.Nodes[0].Host, "service", "exec", "fork", "/usr/bin/redis-cli",
+			"INCR", "n")
+		var n int
+		if _, _ = fmt.Sscan(out, &n); err == nil && n > 0 && n <= forked {
+			t.Fatalf("the fork's counter is at %d, and its clients have seen %d", n, forked)
+		} else if n == 0 {
+			return fmt.Errorf("%s %w", out, lab.ErrOr(err))
+		}
+		return nil
+	})
+}
+
+// An agent that continues after it has been replaced passes no packet, not even of a connection that was open.
+func (c counting) standStill(t *testing.T) {
+	holder, keeper := c.copied(t)
+	conn, err := c.Dial(t.Context(), holder, "tcp", lab.MachineAddr(holder)+":6379")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	answers := bufio.NewReader(conn)
+	fmt.Fprint(conn, "PING\r\n")
+	if line, err := answers.ReadString('\n'); err != nil {
+		t.Fatal(line, err)
+	}
+	c.Signal(holder, syscall.SIGSTOP)
+	defer c.Signal(holder, syscall.SIGCONT)
+	c.await(t, "the failover", func(s *state.VolumeSet) bool { return s.FormerOn(s.Keepers[0]) != nil })
+	c.count(t, keeper)
+	fmt.Fprint(conn, "INCR n\r\n")
+	c.Signal(holder, syscall.SIGCONT)
+	c.await(t, "a second fork", func(s *state.VolumeSet) bool { return len(s.Forks) == 2 })
+	_ = conn.SetReadDeadline(time.Now().Add(100 * time.Millisecond))
+	if line, err := answers.ReadString('\n'); err == nil {
+		t.Errorf("the old writer has answered %q", line)
+	}
+}
