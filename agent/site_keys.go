@@ -22,7 +22,9 @@ func newKeyring(m *membership) *webcert.Keyring {
 		Sealer: m.seal,
 		Call:   m.client.Call,
 		Nodes:  func() map[string]state.AssignedNode { return m.assignments.Get().Nodes },
-		Dial:   func(ctx context.Context, to netip.AddrPort) (net.Conn, error) { return m.plane.Stack.DialPeer(ctx, to) },
+		Dial: func(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
+			return m.plane.Stack.DialPeer(ctx, to)
+		},
 		Logger: m.settings.Logger.With("component", "certificates"),
 	})
 }

@@ -31,9 +31,9 @@ down|leaving|drained|paused|without a container engine
 (scheduling constraints not satisfied|unsupported platform|cannot fulfill requested CSI volume mounts) on # nodes?
 host-mode port (needs privileges|already in use) on # nodes?|#[KMGT]i?B of memory|# CPUs?
 the name has no address: point it at a node|port # is closed for the CA, or the name points elsewhere
-the name points elsewhere: another server answers on port #|the validation has failed|no public CA signs this name
+the name points elsewhere, or its port # does not lead to the swarm|the validation has failed
 the CA (refuses|does not answer)|the CA's rate limit is reached|its own certificate cannot be used
-it is from a secret: rotate that
+it is from a secret: rotate that|no public CA signs this name
 shares its identity with another machine
 heartbeat failure|its container engine does not answer|no container can start there
 went down # times within # minutes; the next tasks come in #

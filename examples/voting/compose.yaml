@@ -3,8 +3,12 @@
 #     make images
 #     meshswarm deploy -c examples/voting/compose.yaml voting      # or: docker stack deploy -c … voting
 #
-# Vote on port 5000 of any node, and see the result on port 5001. The images only contain programs from Debian packages.
-# The application is in the scripts beside this file, which the services get as configs.
+# On a node's machine, vote at https://vote.localhost and see https://result.localhost; `meshswarm web ca` prints the CA
+# to trust. With names of your own domain the certificates are Let's Encrypt's (docs/web.md). Ports 5000 and 5001 of any
+# node have the same pages in plain HTTP, also after `docker stack deploy`, which ignores x-web.
+#
+# The images only contain programs from Debian packages. The application is in the scripts beside this file, which the
+# services get as configs.
 version: "3.8"
 
 services:
@@ -14,6 +18,7 @@ services:
     configs:
       - {source: serve, target: /app/serve}
       - {source: vote, target: /www/cgi-bin/index.cgi, mode: 0555}
+    x-web: ["vote.localhost:8080"]
     ports: ["5000:8080"]
     networks: [front]
     deploy: {replicas: 2}
@@ -25,6 +30,7 @@ services:
       - {source: serve, target: /app/serve}
       - {source: result, target: /www/cgi-bin/index.cgi, mode: 0555}
     secrets: [password]
+    x-web: ["result.localhost:8080"]
     ports: ["5001:8080"]
     networks: [back]
 

@@ -118,7 +118,8 @@ func (c *CA) serveNames(t testing.TB) string {
 		t.Fatal(err)
 	}
 	started := make(chan struct{})
-	server := &dns.Server{Listener: ln, Handler: dns.HandlerFunc(c.answer), NotifyStartedFunc: func() { close(started) }}
+	server := &dns.Server{Listener: ln, Handler: dns.HandlerFunc(c.answer)}
+	server.NotifyStartedFunc = func() { close(started) }
 	go func() { _ = server.ActivateAndServe() }()
 	<-started
 	t.Cleanup(func() { _ = server.Shutdown() })

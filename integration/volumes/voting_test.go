@@ -29,6 +29,7 @@ func TestVoting(t *testing.T) {
 		}
 	})
 	l = lab.NewOwn(t, 3, 1, images.Tools, images.Redis, "meshswarm-example/postgres:1")
+	l.UseWebPorts(t)
 	l.On(t, 1, "deploy", "-c", "examples/voting/compose.yaml", stack)
 	vote, result := fmt.Sprintf("http://%s:5000/", lab.Addr(2)), fmt.Sprintf("http://%s:5001/", lab.Addr(3))
 
@@ -61,6 +62,11 @@ func TestVoting(t *testing.T) {
 		return err
 	}
 	lab.Eventually(t, 2*time.Minute, "the result", counted)
+	for host, want := range map[string]string{"vote.localhost": "Cats or dogs?", "result.localhost": "cats: 1"} {
+		if page := l.AwaitHTTPS(t, l.SiteRoots(t, 1), host, 2).Body; !strings.Contains(page, want) {
+			t.Errorf("https://%s is: %s", host, page)
+		}
+	}
 
 	database := "label=com.docker.swarm.service.name=" + stack + "_db"
 	container := strings.TrimSpace(l.Docker(t, 1, "ps", "-q", "--filter", database))

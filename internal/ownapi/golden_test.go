@@ -23,6 +23,7 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "dry-run-response", goldentest.JSON[DryRunResponse]())
 	goldentest.Check(t, "down", goldentest.JSON[DownResponse]())
 	goldentest.Check(t, "stats", goldentest.JSON[Stats]())
+	goldentest.Check(t, "site-authority", goldentest.JSON[SiteAuthority]())
 	goldentest.Check(t, "stats-service", goldentest.JSON[ServiceHistory]())
 	goldentest.Check(t, "stats-node", goldentest.JSON[NodeHistory]())
 	goldentest.Check(t, "webhook-spec", goldentest.JSON[WebhookSpec]())

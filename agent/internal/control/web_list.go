@@ -73,8 +73,8 @@ func (r request) siteAuthority() (any, error) {
 	if c := r.view.Cluster(); c != nil && c.SiteAuthority != nil {
 		return ownapi.SiteAuthority{Cert: string(c.SiteAuthority.Cert)}, nil
 	}
-	return nil, apierr.NotFound("the swarm has no authority for sites yet: it makes one for the first site whose name " +
-		"ends in .internal, .test, .localhost or .home.arpa")
+	return nil, apierr.NotFound("the swarm has no authority for sites yet: it makes one for the first site whose " +
+		"name ends in .internal, .test, .localhost or .home.arpa")
 }
 
 func (r request) retryCertificate() (any, error) {

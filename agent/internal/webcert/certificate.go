@@ -19,7 +19,7 @@ const (
 	ownWarning = 21 * day
 )
 
-// install makes a chain and its key, in PEM, those of c. With an error c is unchanged. The error has nothing of the key.
+// install makes a chain and its key, in PEM, those of c. With an error c is unchanged. No error quotes the key.
 func install(c *state.Certificate, source string, chain, key []byte, now time.Time) (*x509.Certificate, error) {
 	pair, err := tls.X509KeyPair(chain, key)
 	if err != nil {

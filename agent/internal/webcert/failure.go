@@ -97,7 +97,7 @@ func explain(problemType, challenge string) string {
 	case acme.ProblemTypeConnection:
 		return "port " + port + " is closed for the CA, or the name points elsewhere"
 	case acme.ProblemTypeUnauthorized, acme.ProblemTypeIncorrectResponse, acme.ProblemTypeTLS:
-		return "the name points elsewhere: another server answers on port " + port
+		return "the name points elsewhere, or its port " + port + " does not lead to the swarm"
 	}
 	return "the validation has failed"
 }

@@ -74,7 +74,7 @@ func offerOf(v state.View, hosts map[string]state.Site) *offer {
 		}
 	}
 	all := v.Certificates()
-	// Orders that wait for their next attempt come last.
+	// The latest changes first: if there are too many challenges, those of idle orders are left out.
 	slices.SortStableFunc(all, func(a, b *state.Certificate) int { return cmp.Compare(b.Modified, a.Modified) })
 	for _, c := range all {
 		if _, used := hosts[c.Host]; !used {
@@ -179,7 +179,8 @@ func (f *feed) awaitNodes(ctx context.Context, store *state.Store, host, answer 
 		defer f.mu.Unlock()
 		return n.Answers() && f.known[n.ID][host] != answer
 	}
-	for end := time.Now().Add(nodePatience); time.Now().Before(end) && slices.ContainsFunc(store.View().Nodes(), lags); {
+	end := time.Now().Add(nodePatience)
+	for time.Now().Before(end) && slices.ContainsFunc(store.View().Nodes(), lags) {
 		if err := ctxtime.Sleep(ctx, minRest); err != nil {
 			return err
 		}

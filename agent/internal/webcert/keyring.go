@@ -59,10 +59,16 @@ type Keyring struct {
 	interrupt     context.CancelFunc // ends the open request
 }
 
-// ring is the content of a Keyring, and of its file. It never changes.
+// ring is the content of a Keyring. It never changes.
 type ring struct {
-	Public public             `json:"Public"`
-	Pairs  map[string]*loaded `json:"Pairs,omitempty"`
+	Public public
+	Pairs  map[string]*loaded
+}
+
+// keyFile is what a node keeps on disk.
+type keyFile struct {
+	Holders []string        `json:"Holders,omitempty"`
+	Pairs   map[string]pair `json:"Pairs,omitempty"`
 }
 
 // loaded is a pair that is parsed with its first handshake: most sites of a node with many see none.
@@ -76,11 +82,11 @@ func NewKeyring(c KeyringConfig) *Keyring {
 	k := &Keyring{KeyringConfig: c, wake: make(chan struct{}, 1), closed: make(chan struct{}), interrupt: func() {}}
 	k.log = rpc.NewLogLimiter(c.Logger)
 	_, _ = rand.Read(k.process[:]) // it has no errors
-	saved, err := datadir.LoadSealed[ring](c.Dir, datadir.SiteKeys, c.Sealer)
+	saved, err := datadir.LoadSealed[keyFile](c.Dir, datadir.SiteKeys, c.Sealer)
 	if err != nil {
 		c.Logger.Warn("cannot read the keys of sites; the leader sends them again", "err", err)
 	}
-	k.ring.Store(&saved)
+	k.ring.Store(new(ring).with(news{Public: public{Holders: saved.Holders}, Set: saved.Pairs}))
 	return k
 }
 
@@ -146,23 +152,32 @@ func (k *Keyring) poll(ctx context.Context, leader string) error {
 	return nil
 }
 
-// apply puts news into effect, and on disk.
-func (k *Keyring) apply(n news) {
-	old := k.ring.Load()
-	r := &ring{Public: n.Public, Pairs: map[string]*loaded{}}
-	maps.Copy(r.Pairs, old.Pairs)
+// with returns the ring that follows from news.
+func (r *ring) with(n news) *ring {
+	next := &ring{Public: n.Public, Pairs: map[string]*loaded{}}
+	maps.Copy(next.Pairs, r.Pairs)
 	for _, host := range n.Remove {
-		delete(r.Pairs, host)
+		delete(next.Pairs, host)
 	}
 	for host, p := range n.Set {
-		r.Pairs[host] = &loaded{pair: p}
+		next.Pairs[host] = &loaded{pair: p}
 	}
-	k.ring.Store(r)
+	return next
+}
+
+// apply puts news into effect, after it is on disk: what a node has served once, it serves after a crash.
+func (k *Keyring) apply(n news) {
+	old := k.ring.Load()
+	r := old.with(n)
+	defer k.ring.Store(r)
 	if len(n.Set)+len(n.Remove) == 0 && slices.Equal(old.Public.Holders, n.Public.Holders) {
 		return
 	}
-	lasting := ring{Public: public{Holders: n.Public.Holders}, Pairs: r.Pairs}
-	if err := datadir.SaveSealed(k.Dir, datadir.SiteKeys, k.Sealer, lasting); err != nil {
+	file := keyFile{Holders: n.Public.Holders, Pairs: make(map[string]pair, len(r.Pairs))}
+	for host, p := range r.Pairs {
+		file.Pairs[host] = p.pair
+	}
+	if err := datadir.SaveSealed(k.Dir, datadir.SiteKeys, k.Sealer, file); err != nil {
 		k.Logger.Warn("keep the keys of sites on disk", "err", err)
 	}
 }

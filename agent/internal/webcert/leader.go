@@ -64,8 +64,10 @@ func (l *Leader) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		return l.Store.Follow(ctx, func(state.View) { wakeup.Send(wake) }, func(commits []state.Commit) {
-			if slices.ContainsFunc(commits, func(c state.Commit) bool { return slices.ContainsFunc(c.Changes, matters) }) {
-				wakeup.Send(wake)
+			for _, c := range commits {
+				if slices.ContainsFunc(c.Changes, matters) {
+					wakeup.Send(wake)
+				}
 			}
 		})
 	})

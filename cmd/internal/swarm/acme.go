@@ -14,7 +14,7 @@ import (
 var acmeOptions = []struct{ flag, label, usage string }{
 	{"acme-ca", state.LabelACMERoots, "PEM file with the CA that signs the ACME directory's own certificate"},
 	{"acme-directory", state.LabelACMEDirectory, "URL of the ACME directory for sites (default: Let's Encrypt's)"},
-	{"acme-eab", state.LabelACMEBinding, "External account binding: its key ID, and the secret with its key (ID:SECRET)"},
+	{"acme-eab", state.LabelACMEBinding, "External account binding: key ID, and the secret with the key (ID:SECRET)"},
 	{"acme-email", state.LabelACMEEmail, "Contact address of the swarm's ACME account"},
 }
 

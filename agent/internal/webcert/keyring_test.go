@@ -1,0 +1,156 @@
+package webcert
+
+import (
+	"bytes"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func poolOf(a *state.SiteAuthority) *x509.CertPool {
+	pool := x509.NewCertPool()
+	pool.AppendCertsFromPEM(a.Cert)
+	return pool
+}
+
+// TestAuthorityIsLimited: even with its key, nobody makes a certificate that clients accept for anything else.
+func TestAuthorityIsLimited(t *testing.T) {
+	now := time.Now()
+	a, err := newAuthority("swarm", now)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ca, _ := tls.X509KeyPair(a.Cert, a.Key)
+	for name, want := range map[string]bool{
+		"a.internal": true, "a.b.test": true, "localhost": true, "nas.home.arpa": true,
+		"example.org": false, "contest": false, "test.example.org": false, "arpa": false, "192.0.2.1": false,
+		"2001:db8::1": false,
+	} {
+		template := &x509.Certificate{NotBefore: now, NotAfter: now.Add(time.Hour), DNSNames: []string{name}}
+		if ip := net.ParseIP(name); ip != nil {
+			template.DNSNames, template.IPAddresses = nil, []net.IP{ip}
+		}
+		key, _, _ := newKey()
+		der, err := x509.CreateCertificate(rand.Reader, template, ca.Leaf, key.Public(), ca.PrivateKey)
+		if err != nil {
+			t.Fatal(err)
+		}
+		leaf, _ := x509.ParseCertificate(der)
+		o := x509.VerifyOptions{DNSName: name, Roots: poolOf(a), CurrentTime: now}
+		if _, err = leaf.Verify(o); (err == nil) != want || within(name, privateDomains) != want {
+			t.Errorf("%s: %v, want valid: %v", name, err, want)
+		}
+		o.KeyUsages = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageCodeSigning}
+		if _, err = leaf.Verify(o); err == nil {
+			t.Errorf("%s is valid for clients or code", name)
+		}
+	}
+}
+
+// TestOnlyHoldersGetKeys follows a worker that is labelled, restarted without a leader, and loses the label.
+func TestOnlyHoldersGetKeys(t *testing.T) {
+	t.Parallel()
+	s := newSwarm(t)
+	manager, worker := s.addNode("manager", swarm.NodeRoleManager), s.addNode("worker", swarm.NodeRoleWorker)
+	s.deploy("shop.test:80")
+	c := s.await("shop.test", issued)
+	roots := poolOf(s.store.View().Cluster().SiteAuthority)
+	s.verify(manager, c, roots)
+	var answer news
+	claim := inventory{Public: public{Holders: []string{"worker"}}}
+	if err := worker.Call(t.Context(), "leader", "/", claim, &answer); err != nil || len(answer.Set) > 0 {
+		t.Errorf("a worker that claims to be a holder gets %d keys: %v", len(answer.Set), err)
+	}
+
+	setLabel := func(value string) {
+		edit(s, func(v state.View) *state.Node { return v.Node("worker") },
+			func(n *state.Node) { n.Spec.Labels = map[string]string{state.LabelWebKeys: value} })
+	}
+	setLabel("true")
+	s.verify(worker, c, roots)
+	restarted := NewKeyring(worker.KeyringConfig)
+	s.verify(restarted, c, roots)
+	file, err := os.ReadFile(filepath.Join(worker.Dir, datadir.SiteKeys))
+	if err != nil || !restarted.holdsKeys() || bytes.Contains(file, []byte("Pairs")) {
+		t.Errorf("the file is not sealed, or does not make a holder: %v", err)
+	}
+
+	setLabel("false")
+	eventually(t, "the worker forgets the keys", func() bool { return !worker.holdsKeys() })
+	manager.SetServing(false)
+	eventually(t, "the manager forgets the keys", func() bool { return !manager.holdsKeys() })
+	for _, k := range []*Keyring{worker, manager} {
+		if served(k, c.Host) != nil || served(NewKeyring(k.KeyringConfig), c.Host) != nil {
+			t.Errorf("%s still has the key", k.NodeID)
+		}
+	}
+}
+
+// TestManySites: more keys than fit into one answer reach a new holder, and are renewed.
+func TestManySites(t *testing.T) {
+	t.Parallel()
+	s := newSwarm(t)
+	var sites []string
+	for i := range 1000 {
+		sites = append(sites, fmt.Sprintf("site%d.internal:80", i))
+	}
+	s.deploy(strings.Join(sites, " "))
+	first := s.await("site999.internal", issued)
+	k := s.addNode("manager", swarm.NodeRoleManager)
+	eventually(t, "all keys arrive", func() bool { return len(k.ring.Load().Pairs) == len(sites) })
+	s.editCertificate(first.Host, func(c *state.Certificate) { c.RenewAt = time.Now() })
+	second := s.await(first.Host, func(c *state.Certificate) bool { return !bytes.Equal(c.Chain, first.Chain) })
+	s.verify(k, second, poolOf(s.store.View().Cluster().SiteAuthority))
+}
+
+// TestOwnCertificate: the leader follows the secrets, and keeps the last certificate that was of use.
+func TestOwnCertificate(t *testing.T) {
+	t.Parallel()
+	s := newSwarm(t)
+	k := s.addNode("manager", swarm.NodeRoleManager)
+	a, _ := newAuthority("other", time.Now())
+	chain, key, _ := sign(a, "shop.test", time.Now())
+	s.secret("both", key, chain)
+	s.deploy("shop.test/api:80 shop.test:80,cert=both")
+	first := s.await("shop.test", issued)
+	s.verify(k, first, poolOf(a))
+	if bytes.Contains(first.Chain, []byte("KEY")) {
+		t.Error("the key is in the chain")
+	}
+
+	otherChain, otherKey, _ := sign(a, "other.test", time.Now())
+	oldChain, oldKey, _ := sign(a, "shop.test", time.Now().Add(-2*siteLifetime))
+	for want, data := range map[string][][]byte{
+		"it is not for shop.test, but for other.test": {otherChain, otherKey},
+		"private key does not match":                  {chain, otherKey},
+		"it expired on":                               {oldChain, oldKey},
+		"failed to find any PEM data":                 {[]byte("text")},
+	} {
+		s.secret("both", data...)
+		s.verify(k, s.await("shop.test", func(c *state.Certificate) bool {
+			return c.Failure != nil && strings.Contains(c.Failure.Text, want) && bytes.Equal(c.Chain, first.Chain)
+		}), poolOf(a))
+	}
+
+	chain, key, _ = sign(a, "shop.test", time.Now())
+	s.secret("chain", chain)
+	s.secret("key", key)
+	s.deploy("shop.test:80,cert=chain,key=key")
+	s.verify(k, s.await("shop.test", issued), poolOf(a))
+
+	s.deploy("shop.test:80")
+	c := s.await("shop.test", func(c *state.Certificate) bool { return c.Source == state.SourceSwarm })
+	s.verify(k, c, poolOf(s.store.View().Cluster().SiteAuthority))
+}

@@ -1,0 +1,100 @@
+package webcert
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net"
+	"net/netip"
+	"slices"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func listen(t *testing.T) net.Listener {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = ln.Close() })
+	return ln
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// TestPassOn: of three holders one hangs, and one has no keys yet.
+func TestPassOn(t *testing.T) {
+	s, ids := newSwarm(t), []string{"hangs", "late", "holder"}
+	nodes, mesh := map[string]state.AssignedNode{}, map[netip.Addr]net.Listener{}
+	for i, id := range ids {
+		addr := netip.AddrFrom4([4]byte{10, 0, 0, byte(i)})
+		nodes[id], mesh[addr] = state.AssignedNode{Mesh: state.MeshIdentity{Addr: addr}}, listen(t)
+	}
+	keyring := func(id string, holders ...string) *Keyring {
+		c := s.keyringConfig(id)
+		c.Nodes = func() map[string]state.AssignedNode { return nodes }
+		c.Dial = func(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", mesh[to.Addr()].Addr().String())
+		}
+		k := NewKeyring(c)
+		k.apply(news{Public: public{Holders: holders}})
+		return k
+	}
+	defer keyring("late").Passed(mesh[nodes["late"].Mesh.Addr]).Close()
+	holder := keyring("holder", ids...)
+	passed := holder.Passed(mesh[nodes["holder"].Mesh.Addr])
+	defer passed.Close()
+
+	front, worker := listen(t), keyring("worker", ids...)
+	worker.answered.Store(new(nodes["hangs"].Mesh.Addr))
+	client := must(net.Dial("tcp", front.Addr().String()))
+	defer client.Close()
+	accepted := must(front.Accept())
+	if holder.PassOn(accepted) {
+		t.Fatal("a holder passes a stream on")
+	}
+	ended := make(chan bool)
+	go func() { ended <- worker.PassOn(accepted) }()
+	must(io.WriteString(client, "hello"))
+	_ = client.(*net.TCPConn).CloseWrite()
+	stream := must(passed.Accept()).(*passedConn)
+	if got := must(io.ReadAll(stream)); string(got) != "hello" ||
+		stream.RemoteAddr().String() != client.LocalAddr().String() || stream.Leaving() {
+		t.Errorf("%q from %s, leaving: %v", got, stream.RemoteAddr(), stream.Leaving())
+	}
+
+	background(t, keyring("worker", "holder").Announce)
+	eventually(t, "the stream of the replaced agent is leaving", stream.Leaving)
+
+	must(io.WriteString(stream, "bye"))
+	_ = stream.Close()
+	if got := must(io.ReadAll(client)); string(got) != "bye" || !<-ended {
+		t.Errorf("the client has read %q", got)
+	}
+
+	alone := keyring("worker")
+	alone.Close()
+	if alone.PassOn(accepted) {
+		t.Error("a stream is passed on without a holder")
+	}
+}
+
+func FuzzReadHead(f *testing.F) {
+	for _, client := range []string{"192.0.2.1:5000", "[fe80::1%\"zone\"]:443"} {
+		addr := must(netip.MustParseAddrPort(client).MarshalBinary())
+		f.Add(slices.Concat(make([]byte, 8), []byte{byte(len(addr))}, addr))
+	}
+	f.Add(make([]byte, 9))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		if _, client, err := readHead(bytes.NewReader(data)); err == nil &&
+			(!client.IsValid() || client.Addr().Zone() != "") {
+			t.Errorf("accepted %q", client)
+		}
+	})
+}
