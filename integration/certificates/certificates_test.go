@@ -41,7 +41,6 @@ type swarm struct {
 func TestCertificates(t *testing.T) {
 	s := &swarm{Lab: lab.NewOwn(t, 4, 3, images.Site)}
 	s.ca = s.UseCA(t, acmetest.Options{})
-	s.TolerateRestarts(t)
 	s.point(shop, 1, 2, 3, worker)
 	s.deploy(t, shop, "node.role == worker")
 	first := s.await(t, shop, 1, 2, 3, worker)
@@ -190,7 +189,7 @@ func (s *swarm) seen(t *testing.T) {
 	}
 }
 
-// killedLeader: the next leader completes the order, although a node that is dead still counts as up.
+// killedLeader: the next leader completes the order, and does not wait for the dead node.
 func (s *swarm) killedLeader(t *testing.T) {
 	stages := []string{acmetest.PathChallenge, acmetest.PathFinalize, acmetest.PathCertificate, acmetest.PathOrder}
 	for round := range *kills {

@@ -62,10 +62,21 @@ func TestVoting(t *testing.T) {
 		return err
 	}
 	lab.Eventually(t, 2*time.Minute, "the result", counted)
+	_, secure := l.SiteCA(t)
+	browser.Transport = lab.SiteTransport(2, secure, true)
+	defer browser.CloseIdleConnections()
 	for host, want := range map[string]string{"vote.localhost": "Cats or dogs?", "result.localhost": "cats: 1"} {
-		if page := l.AwaitHTTPS(t, l.SiteRoots(t, 1), host, 2).Body; !strings.Contains(page, want) {
-			t.Errorf("https://%s is: %s", host, page)
-		}
+		lab.Eventually(t, time.Minute, "https://"+host, func() error {
+			resp, err := browser.Get("https://" + host + ":" + lab.HTTPSPort)
+			if err != nil {
+				return err
+			}
+			defer resp.Body.Close()
+			if page, _ := io.ReadAll(resp.Body); !strings.Contains(string(page), want) {
+				return fmt.Errorf("the page is: %s", page)
+			}
+			return nil
+		})
 	}
 
 	database := "label=com.docker.swarm.service.name=" + stack + "_db"
