@@ -2,7 +2,6 @@ package stats
 
 import (
 	"io"
-	"slices"
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control"
@@ -29,13 +28,12 @@ func (s *snapshot) writeCertificates(w io.Writer) {
 
 // troubledSites returns a site of each host whose certificate is not as it should be. It reads the present store, so
 // that a problem ends at once.
-func (c *Collector) troubledSites() []ownapi.Site {
+func (c *Collector) troubledSites() (troubled []ownapi.Site) {
 	seen := map[string]bool{}
-	return slices.DeleteFunc(control.ListSites(c.cfg.Store.View(), time.Now()), func(s ownapi.Site) bool {
-		if s.State == ownapi.SiteReady || seen[s.Host] {
-			return true
+	for _, s := range control.ListSites(c.cfg.Store.View(), time.Now()) {
+		if s.State != ownapi.SiteReady && !seen[s.Host] {
+			troubled, seen[s.Host] = append(troubled, s), true
 		}
-		seen[s.Host] = true
-		return false
-	})
+	}
+	return troubled
 }

@@ -169,7 +169,8 @@ func (s *swarm) seen(t *testing.T) {
 	})
 	noKey := func(where string, text []byte) {
 		// The second is the beginning of a key's PEM in JSON.
-		if bytes.Contains(text, []byte("BEGIN PRIVATE KEY")) || bytes.Contains(text, []byte("LS0tLS1CRUdJTiBQUklWQVRF")) {
+		if bytes.Contains(text, []byte("BEGIN PRIVATE KEY")) ||
+			bytes.Contains(text, []byte("LS0tLS1CRUdJTiBQUklWQVRF")) {
 			t.Errorf("%s has a key", where)
 		}
 	}

@@ -20,6 +20,7 @@ func (l *Lab) UseCA(t testing.TB, o acmetest.Options) *acmetest.CA {
 		t.Fatal(err)
 	}
 	l.UseWebPorts(t)
-	l.On(t, 1, "swarm", "update", "--acme-directory", ca.Directory, "--acme-ca", file, "--acme-email", "ops@example.org")
+	l.On(t, 1, "swarm", "update", "--acme-directory", ca.Directory, "--acme-ca", file,
+		"--acme-email", "ops@example.org")
 	return ca
 }

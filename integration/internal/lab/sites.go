@@ -55,6 +55,12 @@ func SiteTransport(i int, secure *tls.Config, http2 bool) *http.Transport {
 func (l *Lab) LoadSite(t *testing.T, rate int, host, path string) (stop func() load.Report) {
 	t.Helper()
 	_, secure := l.SiteCA(t)
+	return l.LoadSiteWith(t, secure, rate, host, path)
+}
+
+// LoadSiteWith is LoadSite for clients that trust another CA than the swarm's.
+func (l *Lab) LoadSiteWith(t *testing.T, secure *tls.Config, rate int, host, path string) (stop func() load.Report) {
+	t.Helper()
 	urls := []string{"https://" + net.JoinHostPort(host, HTTPSPort) + path}
 	for i := 1; i <= l.Nodes; i++ {
 		client := &http.Client{Transport: SiteTransport(i, secure, false), Timeout: 15 * time.Second}
