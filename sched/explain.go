@@ -150,10 +150,12 @@ func (b *board) explainPorts(e *Explanation, s *serviceInfo, nodes []*state.Node
 
 // wantedTasks returns how many tasks a service should have, or complete.
 func (b *board) wantedTasks(s *serviceInfo) int {
-	switch m := s.service.Mode(); m {
-	case state.ModeReplicated:
+	switch m := s.service.Mode(); {
+	case m == state.ModeReplicated:
 		return replicas(s.service)
-	case state.ModeReplicatedJob:
+	case s.service.Idle():
+		return s.counts[finished]
+	case m == state.ModeReplicatedJob:
 		_, total := jobSize(s.service)
 		return total
 	default:

@@ -40,7 +40,13 @@ func (b *board) taskExplanation(t *state.Task, reason string, next time.Time) Ta
 
 // explainMissing adds the places that need a task and have none.
 func (b *board) explainMissing(e *Explanation, s *serviceInfo) {
-	switch m := s.service.Mode(); {
+	switch m, gate := s.service.Mode(), s.service.PreStart; {
+	case s.service.Idle():
+		e.Tasks = append(e.Tasks, TaskExplanation{Reason: "waits for its next run"})
+	case gate != nil && b.tasks[gate.Task] != nil:
+		t := b.tasks[gate.Task]
+		reason := fmt.Sprintf("%s, whose task is %s%s", state.PreStartRuns, t.Status.State, because(t.Status.Err))
+		e.Tasks = append(e.Tasks, TaskExplanation{Reason: reason})
 	case m.PerNode():
 		for _, id := range sorted(b.nodes) {
 			if b.coverage(s, id) == wanted && s.occupancy(state.Place{NodeID: id}) == vacant {

@@ -28,7 +28,7 @@ func (b *board) coverage(s *serviceInfo, node string) coverage {
 		return kept // nothing else can run there either
 	case n.node.Leaving:
 		return unwanted
-	case n.node.Spec.Availability == swarm.NodeAvailabilityPause,
+	case n.node.Spec.Availability == swarm.NodeAvailabilityPause, s.service.Idle(),
 		s.service.Mode() == state.ModeGlobalJob && n.node.Status.State != swarm.NodeStateReady:
 		return kept
 	}

@@ -24,6 +24,8 @@ const (
 	refusedLast  = time.Second
 	// After this number of refusals in a row, the log has a warning.
 	oddRefusals = 8
+	// longestWait limits a timer, which does not notice when the clock is set forward or the machine is suspended.
+	longestWait = 30 * time.Second
 )
 
 // loop makes the leader's decisions in a term. It is used by a single goroutine.
@@ -62,6 +64,7 @@ func newLoop(cfg Config, met *metrics, v state.View) *loop {
 			newID:     cfg.NewID,
 			allocator: a,
 			updater:   &updater{b: b, newID: cfg.NewID, log: cfg.Logger},
+			runs:      &runs{b: b, since: b.now, log: cfg.Logger},
 			log:       cfg.Logger,
 		},
 		allocator: a,
@@ -107,7 +110,7 @@ func (m *loop) timer() (<-chan time.Time, func()) {
 	if !ok {
 		return nil, func() {}
 	}
-	return m.clock.Timer(max(d, 0))
+	return m.clock.Timer(min(max(d, 0), longestWait))
 }
 
 func backoff(n int) time.Duration {

@@ -130,7 +130,7 @@ func (n *nodeInfo) count(t *taskInfo, by int) {
 	if preassigned(t.Task) {
 		return
 	}
-	if live(t.Task) {
+	if live(t.Task) && !t.Hook {
 		n.active += by
 		n.by[t.ServiceID] += by
 		if n.by[t.ServiceID] == 0 {

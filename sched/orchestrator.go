@@ -3,6 +3,7 @@ package sched
 import (
 	"log/slog"
 	"maps"
+	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -15,6 +16,7 @@ type orchestrator struct {
 	newID     func() string
 	allocator *allocator
 	updater   *updater
+	runs      *runs
 	log       *slog.Logger
 }
 
@@ -78,22 +80,29 @@ func (o *orchestrator) reconcile(s *serviceInfo) {
 	if s.revision() == nil {
 		return
 	}
-	m := s.service.Mode()
-	places := o.places(s)
+	if (hooks{o.updater}).step(s) {
+		return // the spec has changed
+	}
+	m, scheduled := s.service.Mode(), state.Scheduled(&s.service.Spec)
+	places := slices.DeleteFunc(o.places(s), func(p state.Place) bool { return p == state.HookPlace })
 	clear(s.recent)
-	if m.Job() {
+	switch {
+	case scheduled:
+		o.runs.retire(s, places)
+	case m.Job():
 		o.retire(s, places)
-	} else if o.updater.watch(s, places) {
+	case o.updater.watch(s, places):
 		return // the spec has changed
 	}
 	for _, p := range places {
 		o.restart(s, p)
 	}
 	o.b.assess(s)
-	switch m {
-	case state.ModeReplicated:
+	switch {
+	case s.service.PreStart != nil && s.service.PreStart.Before == 0: // no spec may run yet
+	case m == state.ModeReplicated:
 		o.scale(s, places)
-	case state.ModeReplicatedJob:
+	case m == state.ModeReplicatedJob:
 		o.complete(s)
 	default:
 		o.reconcileNodes(s, places)
@@ -108,6 +117,8 @@ func (o *orchestrator) reconcile(s *serviceInfo) {
 	o.b.assess(s)
 	if m == state.ModeReplicated {
 		o.level(s)
+	} else if scheduled {
+		o.runs.step(s)
 	}
 }
 
@@ -194,4 +205,23 @@ func newTask(b *board, id string, s *serviceInfo, p state.Place, desired swarm.T
 	}
 	t.CreatedAt = b.now // as the store will set it
 	return t
+}
+
+// single removes a task without a service once it has ended, because it has no successor and needs no history. It
+// reports whether s stands for such a task.
+func (o *orchestrator) single(s *serviceInfo) bool {
+	found := false
+	for _, p := range sortedPlaces(s.places) {
+		for _, t := range s.tasksIn(p) {
+			found = found || t.Single()
+			if t.Single() && state.Terminal(t.Status.State) {
+				o.b.together()
+				o.b.setDesired(t, swarm.TaskStateRemove)
+			}
+		}
+	}
+	if found {
+		clear(s.touched)
+	}
+	return found
 }

@@ -266,7 +266,8 @@ func (o *orchestrator) level(s *serviceInfo) {
 		return
 	}
 	b := o.b
-	if s.rollout != nil || s.service.Rebalance != nil || paused(s.service) || len(s.stale) > 0 {
+	if s.rollout != nil || s.service.Rebalance != nil || paused(s.service) || len(s.stale) > 0 ||
+		s.service.PreStart != nil {
 		s.imbalance.since = time.Time{}
 		return
 	}

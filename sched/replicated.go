@@ -64,6 +64,9 @@ func idle(tasks []*state.Task) int {
 // complete creates the tasks that a replicated job may have now: as many as may run concurrently, until enough have
 // completed. A slot without attempts left is not tried again.
 func (o *orchestrator) complete(s *serviceInfo) {
+	if s.service.Idle() {
+		return
+	}
 	atOnce, total := jobSize(s.service)
 	running, over := s.counts[occupied], s.counts[finished]+s.counts[spent]
 	n := min(atOnce-running, total-over-running)

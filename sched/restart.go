@@ -66,8 +66,15 @@ func (o *orchestrator) restart(s *serviceInfo, p state.Place) {
 
 // versionFor returns the version of the spec with which a place gets a task outside of an update: the current one,
 // unless its update is paused before it ever started there. Then it is the last that ran, whose image can be had. A
-// place where nothing has run takes the newest that has started in another.
+// place where nothing has run takes the newest that has started in another. A spec whose hooks have not succeeded is
+// never taken.
 func (s *serviceInfo) versionFor(p state.Place) uint64 {
+	if gate := s.service.PreStart; gate != nil {
+		if all := s.tasksIn(p); p.Slot > 0 && len(all) > 0 && all[len(all)-1].DesiredState != swarm.TaskStateRemove {
+			return cmp.Or(s.lastStarted(p), gate.Before)
+		}
+		return gate.Before // what has run in a place that was given up may be much older
+	}
 	current := s.service.SpecVersion
 	if s.service.PausedVersion != current || !inState(s.service, swarm.UpdateStatePaused) {
 		return current
@@ -87,7 +94,7 @@ func (s *serviceInfo) lastStarted(p state.Place) uint64 {
 	for _, t := range slices.Backward(s.tasksIn(p)) {
 		started := !t.RunningAt.IsZero() || t.Status.State == swarm.TaskStateFailed ||
 			t.Status.State == swarm.TaskStateComplete
-		if started && s.revisions[t.SpecVersion] != nil {
+		if started && !t.Hook && s.revisions[t.SpecVersion] != nil {
 			return t.SpecVersion
 		}
 	}
@@ -192,7 +199,8 @@ func endedItself(t *state.Task) bool {
 // release starts the tasks of a place that are held at READY when their time has come.
 func (o *orchestrator) release(s *serviceInfo, p state.Place) {
 	for _, t := range s.tasksIn(p) {
-		if t.DesiredState != swarm.TaskStateReady || state.Terminal(t.Status.State) || o.takeOver(s, t) {
+		if t.DesiredState != swarm.TaskStateReady || state.Terminal(t.Status.State) || s.heldByHook(t) ||
+			o.takeOver(s, t) {
 			continue
 		}
 		t = o.b.tasks[t.ID].Task

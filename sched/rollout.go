@@ -30,7 +30,7 @@ type rollout struct {
 // step continues the update of a service; places are those that have changed.
 func (u *updater) step(s *serviceInfo, changed []state.Place) {
 	u.dropRebalance(s)
-	if paused(s.service) {
+	if paused(s.service) || s.service.PreStart != nil {
 		s.rollout = nil
 		for _, p := range changed {
 			u.choose(s, p)
@@ -123,7 +123,7 @@ func (u *updater) resume(s *serviceInfo, r *rollout, c swarm.UpdateConfig) (fail
 		i := slices.IndexFunc(all, func(t *state.Task) bool {
 			return t.SpecVersion == r.version && from != nil && !t.CreatedAt.Before(*from) && check.upToDate(t)
 		})
-		if i < 0 || i == 0 && remembers || i > 0 && check.upToDate(all[i-1]) {
+		if p == state.HookPlace || i < 0 || i == 0 && remembers || i > 0 && check.upToDate(all[i-1]) {
 			continue
 		}
 		if _, counted := s.stale[p]; !counted {

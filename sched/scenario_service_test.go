@@ -35,6 +35,7 @@ func (w *world) create(id string, spec swarm.ServiceSpec) {
 	if c.Mode().Job() {
 		c.JobStatus = &swarm.JobStatus{LastExecution: w.clock.Now()}
 	}
+	c.PlanHooks(nil, false)
 	w.apply(
 		state.Op{Action: state.Create, Object: c},
 		state.Op{Action: state.Create, Object: c.Revision()},
@@ -46,7 +47,8 @@ func (w *world) updateService(is *state.Service, spec swarm.ServiceSpec) {
 	c := is.Clone()
 	c.Spec, c.UpdateStatus = spec, nil
 	c.PreviousSpec, _ = is.Before()
-	if c.Mode().Job() {
+	c.PlanHooks(is, false)
+	if c.Mode().Job() && !state.Scheduled(&spec) {
 		c.JobStatus = &swarm.JobStatus{JobIteration: swarm.Version{Index: c.JobStatus.JobIteration.Index + 1},
 			LastExecution: w.clock.Now()}
 	}
@@ -82,6 +84,7 @@ func (s *scenario) rollback(name string) {
 	c := is.Clone()
 	at, old := s.clock.Now(), is.Spec
 	c.Spec, c.PreviousSpec = *is.PreviousSpec, &old
+	c.PlanHooks(is, true)
 	c.UpdateStatus = &swarm.UpdateStatus{State: swarm.UpdateStateRollbackStarted, StartedAt: &at,
 		Message: "manually requested rollback"}
 	s.storeSpec(is, c)
@@ -157,7 +160,7 @@ func serviceSpec(name string, o map[string][]string) swarm.ServiceSpec {
 		if spec.Labels == nil {
 			spec.Labels = map[string]string{}
 		}
-		spec.Labels[k] = v
+		spec.Labels[k] = strings.ReplaceAll(v, "~", " ")
 	}
 	if n := int64(number(o, "gpus", 0)); n > 0 {
 		spec.TaskTemplate.Resources.Reservations.GenericResources = []swarm.GenericResource{

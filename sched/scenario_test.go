@@ -185,7 +185,7 @@ func (s *scenario) command(f []string) string {
 	case "spread":
 		return s.spread(f[1])
 	default:
-		s.t.Fatalf("unknown command %q", f)
+		return s.runCommand(f)
 	}
 	return ""
 }
@@ -380,7 +380,7 @@ func (s *scenario) tasks(service string) string {
 		if t.Status.Err != "" {
 			message += ": " + t.Status.Err
 		}
-		version := strconv.FormatUint(t.SpecVersion, 10)
+		version := strconv.FormatUint(uint64(uint32(t.SpecVersion)), 10)
 		if t.DesiredState == swarm.TaskStateComplete || t.Iteration > 0 {
 			version += fmt.Sprintf("@%d", t.Iteration)
 		}
@@ -392,6 +392,9 @@ func (s *scenario) tasks(service string) string {
 }
 
 func placeName(p state.Place) string {
+	if p == state.HookPlace {
+		return state.PreStartName
+	}
 	if p.Slot > 0 {
 		return strconv.Itoa(p.Slot)
 	}

@@ -72,6 +72,9 @@ func (s *serviceInfo) occupancy(p state.Place) occupancy {
 
 // currentTasks returns the tasks that represent a place: those that should run, or the last one if it is not replaced.
 func (s *serviceInfo) currentTasks(p state.Place) []*state.Task {
+	if p == state.HookPlace {
+		return nil
+	}
 	tasks := s.tasksIn(p)
 	var out []*state.Task
 	for _, t := range tasks {
@@ -110,6 +113,9 @@ func (s *serviceInfo) iteration() uint64 {
 func (b *board) assess(s *serviceInfo) {
 	m := s.service.Mode()
 	for p := range s.touched {
+		if p == state.HookPlace {
+			continue
+		}
 		mark(&s.recent, p)
 		i := s.places[p]
 		if i == nil {
@@ -289,7 +295,7 @@ func (b *board) setService(id string, s *state.Service) {
 // check.
 func sameOrders(a, b *state.Service) bool {
 	return a.Version == b.Version && a.SpecVersion == b.SpecVersion && a.PendingDelete == b.PendingDelete &&
-		(a.JobStatus == nil) == (b.JobStatus == nil) &&
+		a.Idle() == b.Idle() && equal(a.PreStart, b.PreStart) && (a.JobStatus == nil) == (b.JobStatus == nil) &&
 		(a.JobStatus == nil || a.JobStatus.JobIteration == b.JobStatus.JobIteration) &&
 		(a.Rebalance == nil) == (b.Rebalance == nil) &&
 		(a.Rebalance == nil || slices.Equal(a.Rebalance.Tasks, b.Rebalance.Tasks))

@@ -32,6 +32,9 @@ func (b *board) specCheck(s *serviceInfo) *specCheck {
 // upToDate reports whether a task can stay as it is. If only the placement has changed, it can stay if its node
 // satisfies the new one. A task that a rebalance moves cannot stay.
 func (c *specCheck) upToDate(t *state.Task) bool {
+	if c.s.service.PreStart != nil {
+		return true // nothing is replaced before the hooks have succeeded
+	}
 	if _, moves := c.s.moving[t.ID]; moves {
 		return false
 	}

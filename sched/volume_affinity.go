@@ -99,7 +99,7 @@ func (b *board) volumeNodes(r *revisionInfo, t *taskInfo, sharers []sharer) []vo
 
 // lastVolumeNode returns the node with the volume that a task of the place used last, if that is known.
 func (b *board) lastVolumeNode(r *revisionInfo, t *taskInfo) []volumeNode {
-	for _, p := range slices.Backward(t.place.tasks) {
+	for _, p := range slices.Backward(b.service(t.ServiceID).diskUsers(t.Task)) {
 		if p.ID == t.ID || p.NodeID == "" || !state.TouchedDisk(p) {
 			continue
 		}

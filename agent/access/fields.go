@@ -92,5 +92,5 @@ func (f *fields) field(key string) *fields {
 // problems.
 func visibleLabel(key string) bool {
 	return key == state.LabelStack || key == state.LabelVersionOf || key == state.LabelRuntime ||
-		strings.HasPrefix(key, state.LabelPublish)
+		key == state.LabelSchedule || key == state.LabelHook || strings.HasPrefix(key, state.LabelPublish)
 }

@@ -40,6 +40,9 @@ went down # times within # minutes; the next tasks come in #
 update (in progress|completed)|rollback completed|manually requested rollback
 rebalancing: # tasks? moves?|rebalance completed: # tasks? moved
 (update paused|rollback paused|update rolled back)( due to failure or early termination of task @)?
+(update paused|update rolled back) due to failure of pre_start task @(, which had not finished after #)?
+waiting for pre_start(, whose task is [a-z]+)?|(post_start|pre_stop) failed|running post_start|waits for its next run
+not finished within its time limit of #|its task was stopped, or lost with its node|no node can run it
 another task would (get no node|run on @)|# of # nodes may take a task
 the leader has not (made # of its tasks|looked for one) yet|waits for (an address|a node)
 ended, and is about to be replaced|ended \([a-z]+|and is not restarted|by its restart policy

@@ -71,6 +71,8 @@ const (
 		Rebalance{Requested Tasks} Tasks{ID Slot NodeID Node State DesiredState Crashes Reason:t Next}
 		Nodes{ID Hostname Order Fits Filters{Filter OK Detail:t} Failures ServiceTasks Tasks HeldUntil Volumes}`
 
+	runFields  = `{Iteration Due Started Ended Error:t ExitCode}`
+	runsFields = `*{Schedule Next Skipped Overlap Current` + runFields + ` Last` + runFields + `}`
 	siteFields = `Route Host URL ServiceID Service Port Redirect Source Issuer Expires State Problem:t Retry ClosedOn`
 
 	tcpFields   = ` Connections Refusals Retransmissions RTT `
@@ -132,6 +134,7 @@ var rules = sync.OnceValue(func() map[string]*Rule {
 		"GET " + PathSelf:        object("Name Role Logs Exec", ""),
 
 		"GET /meshswarm/services/{id}/explain": object(explainFields, ""),
+		"GET /meshswarm/runs":                  object(runsFields, ""),
 		"GET /meshswarm/index":                 {},
 		"GET /meshswarm/metrics":               {}, // numbers, with the names of services, tasks, nodes and stacks
 		"GET /meshswarm/stats":                 object(statsFields, ""),

@@ -48,6 +48,9 @@ type controller struct {
 	image    engineImage // zero before Prepare
 	// watched: this process has seen the container run, and the engine has answered ever since.
 	watched bool
+	// postStarted and preStopped: this process has run those hooks. preStopErr is a failure that is not reported yet.
+	postStarted, preStopped bool
+	preStopErr              error
 
 	mu      sync.Mutex
 	fresh   swarm.ContainerStatus
@@ -215,6 +218,9 @@ func (c *controller) Start(ctx context.Context) error {
 		}
 		c.watched = true
 	}
+	if err := c.postStart(ctx, found.ID); err != nil {
+		return err
+	}
 	defer c.runHealthChecks(ctx)()
 	for {
 		done, err := c.started(ctx)
@@ -362,7 +368,11 @@ func (c *controller) Shutdown(ctx context.Context) error {
 		return err
 	}
 	c.linger(ctx)
-	return c.removeSandbox(ctx)
+	err := c.removeSandbox(ctx)
+	if err == nil {
+		err, c.preStopErr = c.preStopErr, nil
+	}
+	return err
 }
 
 // graceOf returns how many seconds a container has to stop. Podman needs the number, and has no default for zero.
@@ -374,14 +384,14 @@ func graceOf(s *swarm.ContainerSpec) int {
 	return int((grace + time.Second - 1) / time.Second)
 }
 
-// stop stops the task's container: stop signal, grace period, kill.
+// stop stops the task's container: pre_stop, stop signal, grace period, kill.
 func (c *controller) stop(ctx context.Context) error {
 	c.takeStatus()
 	found, err := c.inspect(ctx)
 	if err != nil || found == nil || !found.State.Running {
 		return err
 	}
-	seconds := graceOf(c.task.Spec.ContainerSpec)
+	seconds := c.preStop(ctx, found.ID, graceOf(c.task.Spec.ContainerSpec))
 	stopCtx, cancel := context.WithTimeout(ctx, time.Duration(seconds)*time.Second+killMargin)
 	defer cancel()
 	err = c.e.api.ContainerStop(stopCtx, found.ID, container.StopOptions{Timeout: &seconds})

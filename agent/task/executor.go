@@ -39,7 +39,7 @@ type Controller interface {
 	// error if the task was ended because something that it needs is gone. The container does not run any more then.
 	Wait(ctx context.Context) error
 	// Shutdown stops the container (stop signal, grace period, kill) and frees the task's network. It is also called
-	// after a task has ended by itself. The task's output stays readable.
+	// after a task has ended by itself. The task's output stays readable. After ErrPreStop, all that is done.
 	Shutdown(ctx context.Context) error
 	// Remove removes everything, running or not.
 	Remove(ctx context.Context) error
@@ -77,6 +77,9 @@ var (
 	ErrRebooted    = errors.New(state.WhyRebooted)
 	ErrInterrupted = errors.New(state.WhyInterrupted)
 )
+
+// ErrPreStop is wrapped by the error of a Shutdown that has stopped the task although its pre_stop hook failed.
+var ErrPreStop = errors.New(state.PreStopFailed)
 
 // ExitError is the end of a task with an exit code other than 0. The text is Swarm's.
 type ExitError struct {

@@ -152,7 +152,10 @@ func (r *runner) shutdown(ctx context.Context, o order) error {
 	if r.drain(ctx, o); ctx.Err() != nil {
 		return errOrder
 	}
-	if err := ctl.Shutdown(ctx); err != nil {
+	if err := ctl.Shutdown(ctx); errors.Is(err, ErrPreStop) {
+		r.set(ctx, swarm.TaskStateShutdown, "shutdown", err.Error())
+		return nil
+	} else if err != nil {
 		if ctx.Err() != nil {
 			return errOrder
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -16,6 +17,9 @@ var errConflict = errors.New("waits until another task has stopped")
 // stop, and has not stopped yet. Two databases on one set of files destroy it. The managers cannot always prevent that:
 // a node that returns gets the end of the old task and the new one at the same time. Only tasks in the same slot of a
 // service count. The service is compared by name, because it may have been removed and created again.
+//
+// A hook that must be alone waits for all tasks that write to its files and have started, and all such tasks wait for
+// it.
 func (w *Worker) conflicting(t state.AssignedTask) (id string) {
 	files := writables(t)
 	if len(files) == 0 {
@@ -25,8 +29,11 @@ func (w *Worker) conflicting(t state.AssignedTask) (id string) {
 	defer w.mu.Unlock()
 	for id, r := range w.runners {
 		other, stops := r.ordered()
-		if id == t.Task.ID || !stops || terminal(w.statuses[id].State) ||
-			other.Task.ServiceName != t.Task.ServiceName || other.Task.Slot != t.Task.Slot {
+		started := state.Rank(w.statuses[id].State) >= state.Rank(swarm.TaskStateStarting)
+		replaced := stops && other.Task.ServiceName == t.Task.ServiceName && other.Task.Place() == t.Task.Place()
+		// Of two such hooks that have not started, the lower ID comes first.
+		alone := t.Task.Alone && started || other.Task.Alone && (!t.Task.Alone || id < t.Task.ID)
+		if id == t.Task.ID || terminal(w.statuses[id].State) || !replaced && !alone {
 			continue
 		}
 		if slices.ContainsFunc(writables(other), func(d writable) bool { return slices.Contains(files, d) }) {

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // dependencies reads depends_on, and sorts the services so that each comes after its dependencies.
@@ -22,6 +24,10 @@ func (l *load) dependencies() {
 						"not enabled", s.Key, key)
 				}
 				continue
+			}
+			if state.Scheduled(&l.stack.Service(key).Spec) {
+				l.errorAt(at, "service %s depends on job %s, which a deploy does not run: for a step before the "+
+					"service, write pre_start", s.Key, key)
 			}
 			if d.Restart {
 				l.addNote(noEffect, at, "service %s: depends_on.%s.restart has no effect in a swarm: tasks are not "+

@@ -27,7 +27,7 @@ func (s *sourceFiles) follow(doc *yaml.Node, path, dir string) error {
 			}
 		}
 	}
-	services := child(top, "services")
+	services := workloads(doc)
 	if services == nil {
 		return nil
 	}

@@ -40,6 +40,7 @@ var serviceKeys = map[string]keySupport{
 	"logging": {}, "group_add": {}, "restart": {}, "depends_on": {}, "build": {}, "scale": {}, "mem_limit": {},
 	"mem_reservation": {}, "cpus": {}, "pids_limit": {}, "security_opt": {}, "shm_size": {}, "profiles": {},
 	"extends": {}, "platform": {}, "expose": {}, "develop": {}, "attach": {}, "isolation": {}, "pull_policy": {},
+	"pre_start": {}, "post_start": {}, "pre_stop": {},
 	"links": {}, "network_mode": {}, // except for the modes that refusedNetworkMode refuses
 
 	// docker stack deploy accepts and ignores these, too.
@@ -77,14 +78,10 @@ var serviceKeys = map[string]keySupport{
 		"deploy.resources.reservations.generic_resources"},
 	"models":           {refuse: "is not supported in a swarm: run the model as a service"},
 	"oom_kill_disable": {refuse: "is not supported in a swarm"},
-	"post_start":       {refuse: "is not supported in a swarm: do it in the image's entrypoint"},
-	"pre_start": {refuse: "is not supported in a swarm: write a separate service, and depends_on with " +
-		"service_completed_successfully"},
-	"pre_stop":    {refuse: "is not supported in a swarm: do it on the stop signal"},
-	"provider":    {refuse: "is not supported in a swarm"},
-	"runtime":     {refuse: "is not supported in a swarm: set the default runtime of the nodes' engines"},
-	"storage_opt": {refuse: "is not supported in a swarm"},
-	"umask":       {refuse: "is not supported in a swarm"},
+	"provider":         {refuse: "is not supported in a swarm"},
+	"runtime":          {refuse: "is not supported in a swarm: set the default runtime of the nodes' engines"},
+	"storage_opt":      {refuse: "is not supported in a swarm"},
+	"umask":            {refuse: "is not supported in a swarm"},
 	"use_api_socket": {refuse: "is not supported in a swarm: mount the folder of the node's socket, and name it " +
 		"in DOCKER_HOST"},
 	"volumes_from": {refuse: oneHost + ": name the volume in both services"},
@@ -93,7 +90,6 @@ var serviceKeys = map[string]keySupport{
 // topKeys are top-level keys that are not supported.
 var topKeys = map[string]keySupport{
 	"models": {refuse: "is not supported in a swarm: run the model as a service"},
-	"jobs":   {refuse: "is not supported in a swarm: write a service with deploy.mode replicated-job"},
 }
 
 // checkKeys finds keys that are not in the Compose specification, most of them misspelled.
@@ -122,7 +118,7 @@ func (l *load) checkKeys() error {
 // checkPorts parses the short forms of ports, because compose-go does not report the place of an invalid one. It skips
 // those with variables.
 func checkPorts(f *sourceFile, doc *yaml.Node) (wrong []error) {
-	services := child(root(doc), "services")
+	services := workloads(doc)
 	if services == nil || services.Kind != yaml.MappingNode {
 		return nil
 	}

@@ -204,6 +204,11 @@ func (l *load) merge(ctx context.Context) (err error) {
 	if err != nil {
 		return l.explainErrors(err)
 	}
+	if !l.Raw {
+		if jobsToServices(l, model); len(l.problems) > 0 {
+			return l.withUnset(errors.Join(l.problems...))
+		}
+	}
 	if l.Sealed {
 		if err := l.checkSealed(model); err != nil {
 			return err
@@ -252,9 +257,15 @@ func (l *load) prepare(model map[string]any) {
 			}
 		}
 		l.absoluteProfiles(service)
-		for _, key := range []string{"command", "entrypoint"} {
-			if text, ok := service[key].(string); ok {
-				service[key] = words(text)
+		containers := []map[string]any{service}
+		for key := range hookLabels {
+			containers = append(containers, maplist(service[key])...)
+		}
+		for _, c := range containers {
+			for _, key := range []string{"command", "entrypoint"} {
+				if text, ok := c[key].(string); ok {
+					c[key] = words(text)
+				}
 			}
 		}
 	}

@@ -172,7 +172,7 @@ func tmpfs(text string) (mount.Mount, error) {
 // checkTargets finds items of one list with the same path in the container. compose-go silently keeps the last of them,
 // which is right if it comes from a later file that replaces an earlier one.
 func checkTargets(f *sourceFile, doc *yaml.Node) (wrong []error) {
-	services := child(root(doc), "services")
+	services := workloads(doc)
 	if services == nil || services.Kind != yaml.MappingNode {
 		return nil
 	}

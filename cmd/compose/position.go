@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -71,7 +72,7 @@ func scalar(n *yaml.Node) string {
 func (s *sourceFiles) position(path ...string) string {
 	for ; len(path) > 0; path = path[:len(path)-1] {
 		for i := len(s.files) - 1; i >= 0; i-- {
-			if line := s.files[i].line(path); line > 0 {
+			if line := cmp.Or(s.files[i].line(path), s.files[i].line(jobPath(path))); line > 0 {
 				return fmt.Sprintf("%s:%d: ", s.files[i].name, line)
 			}
 		}
@@ -172,7 +173,7 @@ func useIn(n *yaml.Node, use *regexp.Regexp, seen map[*yaml.Node]bool) int {
 func (s *sourceFiles) trailingSlash(service, target string) string {
 	for _, f := range s.files {
 		for _, doc := range f.docs {
-			volumes := child(child(child(root(doc), "services"), service), "volumes")
+			volumes := child(child(workloads(doc), service), "volumes")
 			if volumes == nil {
 				continue
 			}

@@ -65,6 +65,9 @@ var specParts = []specPart{
 	{"ulimits", func(_ *serviceSpec, c *containerSpec) { c.Ulimits = nil }},
 	{"isolation", func(_ *serviceSpec, c *containerSpec) { c.Isolation = "" }},
 	{"deploy.mode", func(s *serviceSpec, _ *containerSpec) { s.Mode = swarm.ServiceMode{} }},
+	{"pre_start", withoutLabel(state.LabelPreStart)},
+	{"post_start", withoutLabel(state.LabelPostStart)},
+	{"pre_stop", withoutLabel(state.LabelPreStop)},
 	{"labels", func(_ *serviceSpec, c *containerSpec) { c.Labels = nil }},
 	{webKey, func(s *serviceSpec, _ *containerSpec) {
 		s.Labels = maps.Clone(s.Labels)

@@ -165,7 +165,7 @@ var decimalMode = regexp.MustCompile(`^[0-7]{3}$`)
 func (l *load) noteDecimalModes(service, section string) {
 	for _, f := range l.sources.files {
 		for _, doc := range f.docs {
-			list := child(child(child(root(doc), "services"), service), section)
+			list := child(child(workloads(doc), service), section)
 			if list == nil || list.Kind != yaml.SequenceNode {
 				continue
 			}

@@ -77,6 +77,7 @@ func (l *load) service(name string, s *types.ServiceConfig) Service {
 		l.errorAt(where, "service %s: %w", name, err)
 	}
 	labels := l.stack.labels(d.Labels)
+	addHooks(l, name, s, labels)
 	out.Spec = swarm.ServiceSpec{
 		Annotations: swarm.Annotations{Name: full, Labels: labels},
 		TaskTemplate: swarm.TaskSpec{

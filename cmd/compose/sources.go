@@ -223,7 +223,7 @@ func (w *measurer) of(n *yaml.Node, depth int) (size, error) {
 // extendsCost is the size of what services inherit from others in the same document. In a chain of n services, each has
 // the content of all before it.
 func extendsCost(doc *yaml.Node, w *measurer) size {
-	services := child(root(doc), "services")
+	services := workloads(doc)
 	if services == nil {
 		return size{}
 	}

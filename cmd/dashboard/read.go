@@ -18,6 +18,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const (
@@ -129,6 +130,7 @@ type objects struct {
 	networks []network.Summary
 	secrets  []swarm.Secret
 	configs  []swarm.Config
+	runs     map[string]state.Runs
 	stats    ownapi.Stats
 }
 
@@ -154,7 +156,7 @@ func (r *reader) lists(ctx context.Context) (snapshot, error) {
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	o.nodes, o.services, o.tasks = all.Nodes, all.Services, all.Tasks
+	o.nodes, o.services, o.tasks, o.runs = all.Nodes, all.Services, all.Tasks, all.Runs
 	tables := o.tables(r.oldTasks(ctx, &o))
 	tables["unread"] = table{}
 	for name, err := range map[string]error{"networks": networks, "secrets": secrets, "configs": configs} {

@@ -8,7 +8,9 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
+
 	"github.com/meshswarm/meshswarm/internal/health"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Rows have what the page shows and nothing else. They go only to the page of the same program, so their fields are
@@ -45,6 +47,15 @@ type serviceRow struct {
 	Ports, Constraints, Volumes         []string
 	Networks, Secrets, Configs, Address []string // IDs, and the virtual IPs
 	Labels                              map[string]string
+	// Runs is set for a job with a schedule.
+	Runs *runsRow `json:",omitempty"`
+}
+
+// runsRow has the times of a job's runs; 0 where there is none.
+type runsRow struct {
+	Schedule            string
+	Current, Last, Next int64
+	Failed              bool
 }
 
 type taskRow struct {
@@ -55,6 +66,8 @@ type taskRow struct {
 	Created, Since    int64
 	// Old is set during an update, on tasks with the spec from before it.
 	Old bool `json:",omitempty"`
+	// Hook is set for the task of a pre_start hook, which is no replica.
+	Hook bool `json:",omitempty"`
 }
 
 type networkRow struct {
@@ -76,12 +89,19 @@ func (o *objects) tables(old map[string]bool) snapshot {
 			row.Data = health.DataOn(n.ID, o.stats.Volumes)
 			return n.ID, row
 		}),
-		"services": tableOf(o.services, func(s *swarm.Service) (string, any) { return s.ID, newServiceRow(s) }),
+		"services": tableOf(o.services, func(s *swarm.Service) (string, any) {
+			row := newServiceRow(s)
+			if r, ok := o.runs[s.ID]; ok {
+				row.Runs = &runsRow{Schedule: r.Schedule, Current: millis(r.Current.Started),
+					Last: millis(r.Last.Ended), Next: millis(r.Next), Failed: r.Last.Error != ""}
+			}
+			return s.ID, row
+		}),
 		"tasks": tableOf(o.tasks, func(t *swarm.Task) (string, any) {
 			return t.ID, taskRow{
 				ID: t.ID, Service: t.ServiceID, Node: t.NodeID, Slot: t.Slot, State: t.Status.State,
 				Desired: t.DesiredState, Error: t.Status.Err, Created: millis(t.CreatedAt),
-				Since: millis(t.Status.Timestamp), Old: old[t.ID],
+				Since: millis(t.Status.Timestamp), Old: old[t.ID] && !state.IsHook(t), Hook: state.IsHook(t),
 			}
 		}),
 		"networks": tableOf(o.networks, func(n *network.Summary) (string, any) {

@@ -86,7 +86,8 @@ func (s Swarm) Problems(now time.Time) []Problem {
 		byService[tasks[i].ServiceID] = append(byService[tasks[i].ServiceID], &tasks[i])
 	}
 	for i := range services {
-		found = append(found, serviceProblems(&services[i], byService[services[i].ID], now)...)
+		id := services[i].ID
+		found = append(found, serviceProblems(&services[i], byService[id], s.Runs[id], now)...)
 	}
 	found = append(found, volumeProblems(nodes, services, stats.Volumes)...)
 	found = append(found, webPortProblems(nodes, stats.ClosedWebPorts)...)

@@ -105,11 +105,21 @@ func reason(t *swarm.Task) string {
 	return strings.TrimPrefix(cmp.Or(t.Status.Err, t.Status.Message), "task: ")
 }
 
-func serviceProblems(s *swarm.Service, tasks []*swarm.Task, now time.Time) []Problem {
+func serviceProblems(s *swarm.Service, tasks []*swarm.Task, runs state.Runs, now time.Time) []Problem {
 	var found []Problem
 	status := cmp.Or(s.ServiceStatus, &swarm.ServiceStatus{})
-	c := count(tasks, status.RunningTasks < status.DesiredTasks, now)
-	for _, p := range []Problem{taskProblem(s, c, now), runningProblem(c), withCause(updateProblem(s, now), s, tasks)} {
+	replicas := slices.DeleteFunc(slices.Clone(tasks), state.IsHook)
+	c := count(replicas, status.RunningTasks < status.DesiredTasks, now)
+	var own Problem
+	switch {
+	case state.Scheduled(&s.Spec):
+		own = runProblem(runs, c, now)
+	case len(replicas) > 0 || len(tasks) == 0: // otherwise the update says why there are none
+		own = taskProblem(s, c, now)
+	}
+	for _, p := range []Problem{
+		own, runningProblem(c), withCause(updateProblem(s, now), s, tasks), preStopProblem(tasks, now),
+	} {
 		if p.Severity != "" {
 			p.Kind, p.ID, p.Name = KindService, s.ID, s.Spec.Name
 			p.Command = "meshswarm " + p.Command + " " + s.Spec.Name
@@ -179,6 +189,9 @@ func updateProblem(s *swarm.Service, now time.Time) Problem {
 	switch u.State {
 	case swarm.UpdateStatePaused:
 		p.Severity, p.Text = Error, because("has stopped in the middle of an update", u.Message)
+		if strings.Contains(u.Message, state.PreStartFailed) {
+			p.Text, p.Command = because("does not get its new spec", u.Message), "service logs --tail 50"
+		}
 	case swarm.UpdateStateRollbackPaused:
 		p.Severity, p.Text = Error, because("has stopped in the middle of a rollback", u.Message)
 	case swarm.UpdateStateRollbackStarted:
@@ -189,7 +202,7 @@ func updateProblem(s *swarm.Service, now time.Time) Problem {
 		}
 	case swarm.UpdateStateUpdating:
 		p.Severity, p.Text = Info, "is being updated"
-		for _, why := range []string{state.WhyStopsFirst, state.WhyInTheWay} {
+		for _, why := range []string{state.WhyStopsFirst, state.WhyInTheWay, state.PreStartRuns} {
 			if strings.HasSuffix(u.Message, why) {
 				p.Text = because(p.Text, why)
 			}

@@ -6,6 +6,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Swarm is all that problems are found in.
@@ -14,6 +15,8 @@ type Swarm struct {
 	// Services have their status, and Tasks include those that have ended.
 	Services []swarm.Service
 	Tasks    []swarm.Task
+	// Runs has the scheduled jobs, by ID.
+	Runs map[string]state.Runs
 	// Stats may be empty.
 	Stats ownapi.Stats
 }
@@ -34,6 +37,9 @@ func Read(ctx context.Context, lists Lists, manager ownapi.Client, stats *ownapi
 		return s, err
 	}
 	if s.Tasks, err = lists.TaskList(ctx, swarm.TaskListOptions{}); err != nil {
+		return s, err
+	}
+	if s.Runs, err = manager.RunsOf(ctx, s.Services); err != nil {
 		return s, err
 	}
 	if stats != nil {

@@ -24,13 +24,14 @@ var rooms = parseRooms(`
 cmd:             cmd/internal cmd/internal/doctor cmd/internal/lab cmd/internal/local cmd/compose agent/config
                  agent/access agent/engine agent/parent agent/sandbox internal/ownapi raft/state agent/secretenv
 cmd/internal:    cmd/compose cmd/dashboard internal/health agent/access agent/program agent/specs internal/ownapi
+                 internal/cron
                  raft/state sched
 cmd/internal/doctor: cmd/internal cmd/internal/local internal/health agent agent/access agent/config agent/engine
                  agent/userns internal/ownapi raft/state
 cmd/internal/lab: cmd/internal cmd/internal/local agent agent/config
 cmd/internal/local: cmd/internal agent agent/config agent/engine agent/parent agent/program internal/ownapi raft/state
-cmd/compose:     raft/state
-cmd/dashboard:   internal/ownapi internal/health
+cmd/compose:     internal/cron raft/state
+cmd/dashboard:   internal/ownapi internal/health raft/state
 cmd/health:      internal/health
 agent:           agent/api agent/cfssl agent/csi agent/discovery agent/dispatch agent/docker agent/engine
                  agent/handover agent/image agent/manager agent/parent agent/program agent/rpc agent/sandbox
@@ -57,9 +58,9 @@ agent/api:       agent/access agent/handover agent/internal/apierr agent/interna
                  agent/internal/validate internal/ownapi raft/state sched agent/secretenv internal/health
 agent/internal/apierr:
 agent/internal/control: agent/access agent/internal/apierr agent/internal/webcert
-                 agent/internal/validate internal/ownapi raft/state sched
+                 agent/internal/validate internal/ownapi raft/state sched internal/cron
 agent/internal/listen: agent/handover
-agent/internal/validate: agent/internal/apierr raft/state sched agent/secretenv
+agent/internal/validate: agent/internal/apierr raft/state sched agent/secretenv internal/cron
 agent/cfssl:     raft/state secrets
 agent/csi:       agent/task raft/state
 agent/discovery: agent/rpc raft/state
@@ -80,7 +81,7 @@ agent/secretenv:
 agent/specs:     agent/internal/validate sched
 agent/stats:     agent/handover agent/internal/control agent/internal/listen internal/ownapi raft/state
 agent/task:      raft/state
-sched:           raft/state sched/volumeset
+sched:           raft/state sched/volumeset internal/cron
 sched/volumeset: raft/state
 sched/assign:    raft/state
 raft:            raft/state
@@ -101,7 +102,8 @@ internal/jsonfile:
 internal/keyheap:
 internal/wakeup:
 secrets/durable:
-internal/health: internal/ownapi raft/state
+internal/cron:   raft/state
+internal/health: internal/ownapi raft/state internal/cron
 internal/house:
 internal/ownapi: agent/access raft/state
 internal/runner:

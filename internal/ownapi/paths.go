@@ -37,6 +37,8 @@ const (
 	PathDryRun        = "/meshswarm/dry-run"
 	PathExplain       = "/meshswarm/services/{id}/explain"
 	PathRebalance     = "/meshswarm/services/{id}/rebalance"
+	PathRun           = "/meshswarm/services/{id}/run"
+	PathRuns          = "/meshswarm/runs"
 	PathMoveIngress   = "/meshswarm/ingress/move"
 	PathCompareSecret = "/meshswarm/secrets/{id}/compare"
 	PathRotateSecret  = "/meshswarm/secrets/{id}/rotate"

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
 	"github.com/meshswarm/meshswarm/agent/access"
@@ -169,6 +170,26 @@ func (c Client) Explain(ctx context.Context, service string) (json.RawMessage, e
 // during an update, even a paused one, or another rebalancing.
 func (c Client) Rebalance(ctx context.Context, service string) (RebalanceResponse, error) {
 	return call[RebalanceResponse](ctx, c, http.MethodPost, Path(PathRebalance, service), nil)
+}
+
+// Runs returns the state of the jobs that run on a schedule or on request, by their IDs.
+func (c Client) Runs(ctx context.Context) (map[string]state.Runs, error) {
+	return Get[map[string]state.Runs](ctx, c, PathRuns)
+}
+
+// RunsOf is Runs, but asks only if one of the services has a schedule. So it works with managers of any version.
+func (c Client) RunsOf(ctx context.Context, services []swarm.Service) (map[string]state.Runs, error) {
+	for i := range services {
+		if state.Scheduled(&services[i].Spec) {
+			return c.Runs(ctx)
+		}
+	}
+	return nil, nil
+}
+
+// Run begins a run of such a job. The status is 400 for another service, and 409 while a run is in progress.
+func (c Client) Run(ctx context.Context, service string) (state.Run, error) {
+	return call[state.Run](ctx, c, http.MethodPost, Path(PathRun, service), nil)
 }
 
 // MoveIngress moves the ingress network to an IPv4 subnet, or to a free one if that is empty. The network has both

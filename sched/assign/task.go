@@ -3,6 +3,7 @@ package assign
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -22,6 +23,9 @@ func newTaskBody(v source, t *state.Task) *taskBody {
 	b := &taskBody{task: t, revision: v.Revision(t.ServiceID, t.SpecVersion)}
 	if s := v.Service(t.ServiceID); s != nil {
 		b.labels, b.auth = s.Spec.Labels, s.RegistryAuth
+		if t.Hook && b.revision != nil && registryOf(&b.revision.Spec) != registryOf(&s.Spec.TaskTemplate) {
+			b.auth = "" // another registry must not get the credentials
+		}
 	}
 	if !state.Terminal(t.Status.State) {
 		for _, l := range t.Networks {
@@ -29,6 +33,15 @@ func newTaskBody(v source, t *state.Task) *taskBody {
 		}
 	}
 	return b
+}
+
+// registryOf returns the host in the name of a spec's image, or "" if it has none.
+func registryOf(spec *swarm.TaskSpec) string {
+	host, _, ok := strings.Cut(spec.ContainerSpec.Image, "/")
+	if !ok || host != "localhost" && !strings.ContainsAny(host, ".:") {
+		return ""
+	}
+	return host
 }
 
 func (b *taskBody) value(func(string) bool) any {

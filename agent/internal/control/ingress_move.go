@@ -151,7 +151,7 @@ func (r request) replaceLeaving(v state.View, n *state.Network, move *ownapi.Ing
 		switch {
 		case node != nil && node.Status.State == swarm.NodeStateDown:
 			note(&move.Staying, fmt.Sprintf("node %s is down: start it, or remove it", node.Name()))
-		case s == nil || s.JobStatus != nil:
+		case s == nil || s.JobStatus != nil || t.Hook:
 			note(&move.Staying, t.Name()+" is not restarted: wait for its end, or stop it")
 		case inUpdateState(s, swarm.UpdateStatePaused, swarm.UpdateStateRollbackPaused):
 			note(&move.Staying, fmt.Sprintf("the last update of service %s is paused (%s): update it again or roll "+

@@ -48,6 +48,8 @@ func (b *Backend) Routes() []router.Route {
 	add(http.MethodDelete, ownapi.PathWebhook, http.StatusNoContent, request.removeWebhook)
 	add(http.MethodGet, ownapi.PathExplain, http.StatusOK, request.explainService)
 	add(http.MethodPost, ownapi.PathRebalance, http.StatusOK, request.rebalance)
+	add(http.MethodGet, ownapi.PathRuns, http.StatusOK, request.listRuns)
+	add(http.MethodPost, ownapi.PathRun, http.StatusOK, request.startRun)
 	add(http.MethodPost, ownapi.PathMoveIngress, http.StatusOK, request.moveIngress)
 	add(http.MethodGet, ownapi.PathVolumes, http.StatusOK, request.listSwarmVolumes)
 	add(http.MethodPost, ownapi.PathCreateVolume, http.StatusCreated, request.createSwarmVolume)

@@ -14,7 +14,7 @@ func finished(v state.View, s *state.Service) bool {
 		if !state.Terminal(t.Status.State) {
 			return false
 		}
-		if old := newest[t.Place()]; old == nil || t.Version.Index > old.Version.Index {
+		if old := newest[t.Place()]; !t.Hook && (old == nil || t.Version.Index > old.Version.Index) {
 			newest[t.Place()] = t
 		}
 	}
@@ -27,7 +27,7 @@ func finished(v state.View, s *state.Service) bool {
 	case m.ReplicatedJob != nil && m.ReplicatedJob.MaxConcurrent != nil:
 		wanted = *m.ReplicatedJob.MaxConcurrent
 	}
-	if wanted == 0 || uint64(len(newest)) < wanted || s.Rebalance != nil {
+	if wanted == 0 || uint64(len(newest)) < wanted || s.Rebalance != nil || state.Scheduled(&s.Spec) {
 		return false // scaled to 0, which is not finished, or still starting
 	}
 	for _, t := range newest {
@@ -49,7 +49,7 @@ func serviceStatus(v state.View, s *state.Service) *swarm.ServiceStatus {
 	st := &swarm.ServiceStatus{}
 	last := map[string]*state.Task{} // of each node
 	for _, t := range v.TasksByService(s.ID) {
-		if s.JobStatus != nil && t.Iteration != s.JobStatus.JobIteration.Index {
+		if t.Hook || s.JobStatus != nil && t.Iteration != s.JobStatus.JobIteration.Index {
 			continue
 		}
 		switch {
@@ -75,6 +75,9 @@ func serviceStatus(v state.View, s *state.Service) *swarm.ServiceStatus {
 				st.DesiredTasks++
 			}
 		}
+	}
+	if s.Idle() {
+		st.DesiredTasks = 0
 	}
 	return st
 }

@@ -118,9 +118,10 @@ func nextSpec(spec swarm.ServiceSpec, old *state.Service, opts swarm.ServiceUpda
 	return spec, nil
 }
 
-// serviceUpdate returns the ops of an update. Only a change of what tasks follow creates a new revision. A job runs
-// again, whatever has changed, and a rebalancing in progress ends. If the spec is unchanged (a paused update is
-// resumed, a stack is deployed again), the previous spec stays as it was, so that a rollback remains possible.
+// serviceUpdate returns the ops of an update. Only a change of what tasks follow creates a new revision. A job without
+// a schedule runs again, whatever has changed, and a rebalancing in progress ends. If the spec is unchanged (a paused
+// update is resumed, a stack is deployed again), the previous spec stays as it was, so that a rollback remains
+// possible.
 func (b *Backend) serviceUpdate(s, old *state.Service, rollback bool) []state.Op {
 	now := b.Now()
 	switch {
@@ -131,8 +132,11 @@ func (b *Backend) serviceUpdate(s, old *state.Service, rollback bool) []state.Op
 		s.PreviousSpec, s.PreviousRegistryAuth = old.Before()
 	}
 	s.UpdateStatus, s.Rebalance = nil, nil
+	s.PlanHooks(old, rollback)
 	switch {
+	case state.Scheduled(&s.Spec): // its next run has the new spec
 	case s.JobStatus != nil:
+		s.Runs = state.Runs{}
 		s.JobStatus = &swarm.JobStatus{
 			JobIteration:  swarm.Version{Index: old.JobStatus.JobIteration.Index + 1},
 			LastExecution: now,

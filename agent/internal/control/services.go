@@ -90,6 +90,7 @@ func (b *Backend) CreateService(
 		if err := b.checkService(v, s, nil); err != nil {
 			return nil, err
 		}
+		s.PlanHooks(nil, false)
 		notes = append(volumeWarnings(v, s, nil), siteWarnings(v, s, nil)...)
 		return []state.Op{
 			{Action: state.Create, Object: s},

@@ -80,6 +80,9 @@ func (v *taskView) task(t *state.Task) swarm.Task {
 			out.Slot--
 		}
 	}
+	if t.Hook {
+		out.Labels[state.LabelHook] = state.PreStartName
+	}
 	if own := state.OwnNetworkOf(&out.Spec); own != "" {
 		out.NetworksAttachments = append(out.NetworksAttachments, swarm.NetworkAttachment{Network: swarm.Network{
 			ID: own,
@@ -200,7 +203,7 @@ func appendPortError(parts []string, p swarm.PortConfig, n *state.Node) []string
 // move to other nodes do not. For a job, the tasks of its present iteration do.
 func (v *taskView) upToDate(s *state.Service, t *state.Task) bool {
 	switch {
-	case s.JobStatus != nil && t.Iteration != s.JobStatus.JobIteration.Index,
+	case t.Hook, s.JobStatus != nil && t.Iteration != s.JobStatus.JobIteration.Index,
 		s.Rebalance != nil && slices.Contains(s.Rebalance.Tasks, t.ID),
 		state.ModeOf(s.Spec.Mode).PerNode() && v.nodeLeft(t):
 		return false

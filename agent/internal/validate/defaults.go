@@ -42,6 +42,9 @@ func normalize(in swarm.ServiceSpec) (swarm.ServiceSpec, error) {
 		c.Secrets, c.Configs = sortedSecrets(c.Secrets), sortedConfigs(c.Configs)
 		s.TaskTemplate.ContainerSpec = &c
 	}
+	if state.Scheduled(&s) && s.TaskTemplate.RestartPolicy == nil { // one try for each time, as with cron
+		s.TaskTemplate.RestartPolicy = &swarm.RestartPolicy{Condition: swarm.RestartPolicyConditionNone}
+	}
 	s.TaskTemplate.Placement = placementDefaults(s.TaskTemplate.Placement)
 	// The deprecated list only counts if the other one is empty, as in Docker.
 	if len(s.TaskTemplate.Networks) == 0 {

@@ -21,6 +21,7 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 	for k, value := range s.Labels {
 		switch {
 		case !strings.HasPrefix(k, state.LabelPrefix), slices.Contains(state.TaskLabels, k):
+		case slices.Contains(scheduleLabels, k):
 		case slices.Contains(state.CopyLabels(), k):
 			if err := validateCopies(s); err != nil {
 				return err

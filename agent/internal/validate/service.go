@@ -43,6 +43,7 @@ func validateService(s *swarm.ServiceSpec) error {
 	}
 	for _, validate := range []func(*swarm.ServiceSpec) error{
 		validateTask, validatePlacement, validateUpdates, validateOwnLabels, validateTaskLabels, validateOwnNetwork,
+		validateSchedule, validateHooks,
 	} {
 		if err := validate(s); err != nil {
 			return err
@@ -203,7 +204,7 @@ func Service(spec swarm.ServiceSpec) (swarm.ServiceSpec, error) {
 func ServiceInSwarm(v state.View, s, old *state.Service) error {
 	return cmp.Or(checkReferences(v, s.Spec.TaskTemplate.ContainerSpec), checkTaskCount(s, old), checkTmpfs(v, s, old),
 		checkUpwardTargets(v, s), checkNewConstraints(s, old), checkTaskLabels(v, s), checkCopies(v, s),
-		checkSecretEnv(v, s))
+		checkSecretEnv(v, s), checkSchedule(v, s))
 }
 
 // CheckService returns why every manager would reject a service's spec, whatever else is in the swarm; nil if the spec

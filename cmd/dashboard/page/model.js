@@ -51,7 +51,8 @@ export const failed = (task) => task.State === 'failed' || task.State === 'rejec
 // A task on a node that is down never reports its end.
 export const current = (task) => !ended(task) && (!ends.has(task.Desired) || node(task.Node)?.State === 'ready');
 export const runs = (task) => task.State === 'running' && current(task);
-export const taskName = (task) => `${service(task.Service)?.Name}.${task.Slot || (node(task.Node)?.Name ?? '')}`;
+export const taskName = (task) =>
+  `${service(task.Service)?.Name}.${task.Hook ? 'pre_start' : task.Slot || (node(task.Node)?.Name ?? '')}`;
 
 export const problems = () => store.one('problems') ?? nothing;
 export const problemsOf = indexed(['problems'], problems, (p) => p.ID);

@@ -101,6 +101,8 @@ export const t = {
     progress: (done, all) => `${done} of ${n(all, 'task')} replaced`, old: 'old', new: 'new',
     morePlaces: (count) => `and ${count.toLocaleString('en')} more`, ended: 'Show ended tasks',
     why: 'Why tasks wait', unfit: 'Nodes that cannot take a task', details: 'Details',
+    schedule: 'Schedule', lastRun: 'Last run', nextRun: 'Next run', next: (time) => `next run ${time}`,
+    run: { never: 'never run', started: 'started', failed: 'failed', complete: 'completed' },
     digest: 'Digest of the image', mode: 'Mode', updated: 'Updated',
     addresses: 'Virtual IPs', constraints: 'Constraints', limit: 'Memory limit', labels: 'Labels', id: 'ID',
     restarts: 'Restarts in the last hour', none: 'No services yet. Deploy a stack, or run meshswarm service create.',

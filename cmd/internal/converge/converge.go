@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/filters"
@@ -44,6 +45,9 @@ func Wait(ctx context.Context, p *command.Program, node *client.Client, service 
 		if (err != nil || done) && ctx.Err() == nil {
 			w.show.Close()
 			PrintWarnings(p, w)
+			if w.Failed != nil && state.IsHook(w.Failed) {
+				return w.WithLog(ctx, err)
+			}
 			return err
 		}
 		if ctxtime.Sleep(ctx, Poll) != nil {
@@ -79,6 +83,8 @@ type Watch struct {
 	convergedAt time.Time
 	// updated is set once an update was in progress, so that its end is also the end of the wait.
 	updated bool
+	// hooked is set while the update waits for a hook.
+	hooked bool
 	// rollbackReason is the swarm's message when it began to roll back.
 	rollbackReason string
 	// warnings are problems of tasks that run anyway, such as a published port that their node cannot open.
@@ -112,6 +118,13 @@ func (w *Watch) Step(ctx context.Context) (done bool, err error) {
 	s.status = w.currentUpdate(s.service.UpdateStatus)
 	if done, err := w.updateStatus(ctx, &s); done || err != nil {
 		return done, err
+	}
+	if state.Scheduled(&s.service.Spec) {
+		w.show.Set("job", "waits for its next run")
+		return true, nil
+	}
+	if w.showHook(&s) {
+		return false, nil
 	}
 	if err := w.readTasks(ctx, &s); err != nil {
 		return false, err
@@ -230,17 +243,20 @@ func (w *Watch) updateStatus(ctx context.Context, s *snapshot) (done bool, err e
 	name, message := s.service.Spec.Name, s.status.Message
 	switch s.status.State {
 	case swarm.UpdateStateUpdating:
-		w.updated = true
+		w.updated = w.updated || message != state.PreStartRuns
 	case swarm.UpdateStateCompleted:
 		w.updated = true
 		return w.lines == nil, nil // all tasks were ready before the first poll
 	case swarm.UpdateStatePaused:
+		if HookFailed(message) {
+			return false, w.hookFailure(ctx, s)
+		}
 		return false, fmt.Errorf("service update paused: %s%s\nThe other tasks stay as they were. See `meshswarm "+
 			"service ps --no-trunc %[3]s`, then continue with another `meshswarm service update`, or go back with "+
 			"`meshswarm service rollback %[3]s`",
 			message, w.lastFailure(ctx, s), name)
 	case swarm.UpdateStateRollbackStarted:
-		w.updated, w.rollbackReason = true, message
+		w.updated, w.hooked, w.rollbackReason = true, false, message
 		w.show.Set("rollback", message)
 	case swarm.UpdateStateRollbackCompleted:
 		w.updated = true
@@ -312,6 +328,7 @@ func (w *Watch) lastFailure(ctx context.Context, s *snapshot) string {
 	var last *swarm.Task
 	for i, t := range tasks {
 		failed := t.Status.State == swarm.TaskStateFailed || t.Status.State == swarm.TaskStateRejected
+		failed = failed || state.IsHook(&t) && strings.Contains(s.status.Message+w.rollbackReason, t.ID) // too slow
 		if failed && !t.CreatedAt.Before(*s.status.StartedAt) && (last == nil || last.CreatedAt.Before(t.CreatedAt)) {
 			last = &tasks[i]
 		}

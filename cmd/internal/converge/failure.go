@@ -1,13 +1,19 @@
 package converge
 
 import (
+	"bytes"
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"github.com/docker/docker/pkg/stdcopy"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -109,4 +115,46 @@ func (w *Watch) failure(s *snapshot, last swarm.Task, times int) error {
 		name, ends, w.taskName(s, last), once, last.Status.State, reason(last)) +
 		fmt.Sprintf("The swarm continues according to the service's restart policy. See `meshswarm service ps "+
 			"--no-trunc %[1]s`, then `meshswarm service update` or `meshswarm service rm %[1]s`.", name))
+}
+
+const (
+	lastLines     = "10"
+	lastLinesWait = 5 * time.Second
+	maxLastLines  = 16 << 10 // bytes
+)
+
+// WithLog adds the last log lines of the failed task to an error.
+func (w *Watch) WithLog(ctx context.Context, err error) error {
+	if err == nil || w.Failed == nil {
+		return err
+	}
+	lines := lastLogLines(ctx, w.node, *w.Failed)
+	if lines == "" {
+		return err
+	}
+	return fmt.Errorf("%w\nIts last lines:\n%s", err, lines)
+}
+
+// lastLogLines returns the last lines that a task wrote, indented. It is empty if they cannot be read, because the
+// caller's error is more important.
+func lastLogLines(ctx context.Context, node *client.Client, t swarm.Task) string {
+	ctx, cancel := context.WithTimeout(ctx, lastLinesWait)
+	defer cancel()
+	body, err := node.TaskLogs(ctx, t.ID, container.LogsOptions{ShowStdout: true, ShowStderr: true, Tail: lastLines})
+	if err != nil {
+		return ""
+	}
+	defer body.Close()
+	var text bytes.Buffer
+	from := io.LimitReader(body, maxLastLines)
+	if command.ValueOf(t.Spec.ContainerSpec).TTY {
+		io.Copy(&text, from)
+	} else {
+		stdcopy.StdCopy(&text, &text, from)
+	}
+	var out strings.Builder
+	for line := range strings.Lines(strings.TrimRight(text.String(), "\n")) {
+		out.WriteString("  | " + strings.TrimRight(line, "\r\n") + "\n")
+	}
+	return strings.TrimRight(out.String(), "\n")
 }

@@ -132,6 +132,9 @@ func NodeName(nodes map[string]swarm.Node, id string) string {
 
 // taskName is a task's name for users: the service with the slot or node.
 func (w *Watch) taskName(s *snapshot, t swarm.Task) string {
+	if state.IsHook(&t) {
+		return s.service.Spec.Name + "." + state.PreStartName
+	}
 	if t.Slot != 0 {
 		return fmt.Sprintf("%s.%d", s.service.Spec.Name, t.Slot)
 	}

@@ -49,6 +49,7 @@ func (c *specChange) apply(ctx context.Context) error {
 	}
 	c.applyEndpoint()
 	c.applyLabels()
+	c.o.applySchedule(c.spec, c.set)
 	if err := c.o.applySecretEnv(ctx, c.node, c.spec); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"sort"
@@ -16,6 +17,8 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const serviceTable = "table {{.ID}}\t{{.Name}}\t{{.Mode}}\t{{.Replicas}}\t{{.Image}}\t{{.Ports}}"
@@ -33,30 +36,41 @@ func listCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return err
 			}
-			return Print(p, &list, services)
+			return Print(c.Context, p, node, &list, services)
 		}),
 	}
 }
 
-// Print prints the table of `service ls`.
-func Print(p *command.Program, list *command.ListFlags, services []swarm.Service) error {
+// Print prints the table of `service ls`. It has columns for runs if a job has a schedule.
+func Print(
+	ctx context.Context, p *command.Program, node *client.Client, list *command.ListFlags, services []swarm.Service,
+) error {
+	runs, err := ownapi.New(node).RunsOf(ctx, services)
+	if err != nil {
+		return err
+	}
+	table := serviceTable
+	if len(runs) > 0 {
+		table += "\t{{.LastRun}}\t{{.NextRun}}"
+	}
 	sort.Slice(services, func(i, j int) bool {
 		return sortorder.NaturalLess(services[i].Spec.Name, services[j].Spec.Name)
 	})
 	header := &Row{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
 		"ID": "ID", "Name": formatter.NameHeader, "Mode": "MODE", "Replicas": "REPLICAS",
-		"Image": formatter.ImageHeader, "Ports": formatter.PortsHeader,
+		"Image": formatter.ImageHeader, "Ports": formatter.PortsHeader, "LastRun": "LAST RUN", "NextRun": "NEXT RUN",
 	}}}
-	return output.Table(list.Formatter(p, serviceTable, "servicesFormat"), header, services,
+	return output.Table(list.Formatter(p, table, "servicesFormat"), header, services,
 		func(s swarm.Service) formatter.SubContext {
-			return &Row{s: s}
+			return &Row{s: s, runs: runs[s.ID]}
 		})
 }
 
 // Row has the columns of service ls; its methods are the fields of --format.
 type Row struct {
 	formatter.HeaderContext
-	s swarm.Service
+	s    swarm.Service
+	runs state.Runs
 }
 
 // NewRow returns the row of a service.
@@ -88,6 +102,9 @@ func (r *Row) Mode() string {
 func (r *Row) Replicas() string {
 	status := command.ValueOf(r.s.ServiceStatus)
 	text := fmt.Sprintf("%d/%d", status.RunningTasks, status.DesiredTasks)
+	if state.Scheduled(&r.s.Spec) && status.DesiredTasks == 0 {
+		return text + " (idle)"
+	}
 	if job := r.s.Spec.Mode.ReplicatedJob; job != nil {
 		return fmt.Sprintf("%s (%d/%d completed)", text, status.CompletedTasks, command.ValueOf(job.TotalCompletions))
 	}

@@ -26,6 +26,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 type logsOptions struct {
@@ -206,6 +207,9 @@ func (n *taskNames) name(ctx context.Context, from logOrigin) (string, error) {
 		return "", err
 	}
 	name := fmt.Sprintf("%s.%d", service, task.Slot)
+	if state.IsHook(&task) {
+		name = service + "." + state.PreStartName
+	}
 	switch {
 	case n.o.noTaskIDs:
 	case n.o.noTrunc:

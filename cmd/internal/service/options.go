@@ -55,6 +55,8 @@ type serviceOptions struct {
 	restart                    restartOptions
 	update, rollback           updateOptions
 	health                     healthOptions
+	schedules                  opts.ListOpts
+	runTimeout                 time.Duration
 	force, rollBack            bool
 	remove                     removals
 }
@@ -103,6 +105,7 @@ func newServiceOptions() *serviceOptions {
 		update:          updateOptions{kind: "update", parallelism: 1},
 		rollback:        updateOptions{kind: "rollback", parallelism: 1},
 		env:             opts.NewListOpts(opts.ValidateEnv),
+		schedules:       plain(),
 		envFile:         plain(),
 		labels:          opts.NewListOpts(opts.ValidateLabel),
 		containerLabels: opts.NewListOpts(opts.ValidateLabel),
@@ -172,6 +175,8 @@ func (o *serviceOptions) commonFlags() []cli.Flag {
 		flags.Var(&o.restart.delay, "restart-delay", "Pause before an ended task is replaced (default 5s)"),
 		flags.Var(&o.restart.maxAttempts, "restart-max-attempts", "How often a task is replaced at most"),
 		flags.Var(&o.restart.window, "restart-window", "Period in which --restart-max-attempts counts"),
+		flags.List(&o.schedules, "schedule", `When a job runs: a cron line ("0 3 * * * timezone=UTC"), or "manual"`),
+		flags.Duration(&o.runTimeout, "schedule-timeout", "How long a run of a scheduled job may take (default 6h)"),
 		flags.Var(&o.stopGrace, "stop-grace-period", "How long a task has to stop before it is killed (default 10s)"),
 		flags.String(&o.stopSignal, "stop-signal", "Signal that asks a task to end"),
 		flags.Bool(&o.tty, "tty,t", "Run with a terminal"),

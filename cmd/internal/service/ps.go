@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const (
@@ -163,7 +164,9 @@ func PrintTasks(
 			return err
 		}
 		rows[i] = taskRow{t: t, trunc: !list.NoTrunc, node: host, name: fmt.Sprintf("%s.%s", service, t.NodeID)}
-		if t.Slot != 0 {
+		if state.IsHook(&t) {
+			rows[i].name = service + "." + state.PreStartName
+		} else if t.Slot != 0 {
 			rows[i].name = fmt.Sprintf("%s.%d", service, t.Slot)
 		}
 	}

@@ -21,8 +21,8 @@ func Command(p *command.Program) *cli.Command {
 		Subcommands: []*cli.Command{
 			createCommand(p), ExecCommand(p), explainCommand(p), inspectCommand(p), LogsCommand(p),
 			listCommand(p), portForwardCommand(p), psCommand(p), rebalanceCommand(p), restartCommand(p),
-			removeCommand(p), rollbackCommand(p), ScaleCommand(p), statsCommand(p), topCommand(p),
-			updateCommand(p),
+			removeCommand(p), rollbackCommand(p), runCommand(p), ScaleCommand(p), statsCommand(p),
+			topCommand(p), updateCommand(p),
 		},
 	}
 }

@@ -121,6 +121,7 @@ func (o *serviceOptions) spec(ctx context.Context, finder nameFinder,
 		},
 	}
 	o.publish.addLabels(&spec)
+	o.applySchedule(&spec, set)
 	if err := changeSites(&spec, o.web.GetSlice(), nil); err != nil {
 		return spec, err
 	}

@@ -13,8 +13,10 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Values of --resolve-image.
@@ -52,6 +54,10 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 		s.Spec.TaskTemplate.ForceUpdate = have.Spec.TaskTemplate.ForceUpdate
 		keepScale(&s.Spec.Mode, have.Spec.Mode)
 		diff := diffSpecs(have.Spec, s.Spec, plan.have.names)
+		if u := have.UpdateStatus; len(diff.fields) == 0 && u != nil && u.State == swarm.UpdateStatePaused &&
+			converge.HookFailed(u.Message) {
+			diff.fields = []string{"its pre_start is tried again"}
+		}
 		if len(diff.fields) == 0 {
 			step := planStep{do: doKeep, kind: "service", name: s.Spec.Name}
 			if s.Build != nil && plan.o.build && plan.o.DryRun {
@@ -61,7 +67,7 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 			continue
 		}
 		why := strings.Join(diff.fields, "; ")
-		if diff.tasks {
+		if diff.tasks && !state.Scheduled(&s.Spec) {
 			why += " (its tasks are replaced)"
 		}
 		plan.add(planStep{

@@ -123,7 +123,7 @@ func servicesCommand(p *command.Program) *cli.Command {
 				fmt.Fprintln(p.Err, "Nothing found in stack:", name)
 				return nil
 			}
-			return service.Print(p, &list, services)
+			return service.Print(c.Context, p, node, &list, services)
 		}),
 	}
 }

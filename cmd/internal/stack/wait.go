@@ -1,31 +1,17 @@
 package stack
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/docker/docker/api/types/container"
-	"github.com/docker/docker/api/types/swarm"
-	"github.com/docker/docker/client"
-	"github.com/docker/docker/pkg/stdcopy"
-
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-)
-
-const (
-	lastLines     = "10"
-	lastLinesWait = 5 * time.Second
-	maxLastLines  = 16 << 10 // bytes
 )
 
 // watch returns the state for waiting for one service. It ignores the status of the update before this deploy.
@@ -62,7 +48,7 @@ func (plan *stackPlan) awaitCondition(ctx context.Context, on, condition, waits 
 	for told := false; ; {
 		met, err := w.ConditionMet(ctx, condition)
 		if met || err != nil {
-			return plan.withLog(ctx, w, err)
+			return w.WithLog(ctx, err)
 		}
 		if !told && !plan.o.Quiet {
 			fmt.Fprintf(plan.p.Out, "Waiting for service %s to %s, on which %s depends\n", on,
@@ -97,7 +83,7 @@ func (plan *stackPlan) awaitServices(ctx context.Context) error {
 			switch {
 			case ctx.Err() != nil:
 			case err != nil:
-				failed = append(failed, plan.withLog(ctx, w, err))
+				failed = append(failed, w.WithLog(ctx, err))
 			case !done:
 				open = append(open, w)
 			default:
@@ -129,40 +115,4 @@ func (plan *stackPlan) awaitServices(ctx context.Context) error {
 		case <-ctx.Done():
 		}
 	}
-}
-
-// withLog adds the last log lines of the failed task to an error.
-func (plan *stackPlan) withLog(ctx context.Context, w *converge.Watch, err error) error {
-	if err == nil || w.Failed == nil {
-		return err
-	}
-	lines := lastLogLines(ctx, plan.node, *w.Failed)
-	if lines == "" {
-		return err
-	}
-	return fmt.Errorf("%w\nIts last lines:\n%s", err, lines)
-}
-
-// lastLogLines returns the last lines that a task wrote, indented. It is empty if they cannot be read, because the
-// caller's error is more important.
-func lastLogLines(ctx context.Context, node *client.Client, t swarm.Task) string {
-	ctx, cancel := context.WithTimeout(ctx, lastLinesWait)
-	defer cancel()
-	body, err := node.TaskLogs(ctx, t.ID, container.LogsOptions{ShowStdout: true, ShowStderr: true, Tail: lastLines})
-	if err != nil {
-		return ""
-	}
-	defer body.Close()
-	var text bytes.Buffer
-	from := io.LimitReader(body, maxLastLines)
-	if command.ValueOf(t.Spec.ContainerSpec).TTY {
-		io.Copy(&text, from)
-	} else {
-		stdcopy.StdCopy(&text, &text, from)
-	}
-	var out strings.Builder
-	for line := range strings.Lines(strings.TrimRight(text.String(), "\n")) {
-		out.WriteString("  | " + strings.TrimRight(line, "\r\n") + "\n")
-	}
-	return strings.TrimRight(out.String(), "\n")
 }

@@ -78,7 +78,19 @@ export function NodeLink({ id }) {
 export const StackLink = ({ name }) => (name ? html`<a href=${to('stacks', name)}>${name}</a>` : '–');
 
 export const replicas = (s) =>
-  (s.Mode.endsWith('job') && !s.Desired ? t.service.completed(s.Completed) : t.service.running(s.Running, s.Desired));
+  (s.Mode.endsWith('job') && !s.Desired ? jobState(s) : t.service.running(s.Running, s.Desired));
+const jobState = (s) => (s.Runs ? lastRun(s.Runs) : t.service.completed(s.Completed));
+
+/**
+ * The state of a scheduled job's newest run.
+ * @param {{Current: number, Last: number, Failed: boolean}} runs
+ * @returns {string}
+ */
+export function lastRun({ Current, Last, Failed }) {
+  const words = t.service.run;
+  if (Current) return `${words.started} ${ago(Current)}`;
+  return Last ? `${Failed ? words.failed : words.complete} ${ago(Last)}` : words.never;
+}
 
 // Says why there are no numbers, if the manager has not given any.
 export const NoStats = ({ answer }) =>

@@ -2,7 +2,7 @@
 import { html, useState } from '../ui.js';
 import { t } from '../texts.js';
 import { to } from '../route.js';
-import { bytes, cores, image } from '../format.js';
+import { bytes, cores, image, moment } from '../format.js';
 import * as swarm from '../model.js';
 import { Ago, Badge, Checkbox, Dot, NodeLink, ServiceLink, replicas } from './basics.js';
 import { Table, numberColumn } from './table.js';
@@ -34,7 +34,8 @@ export const ServiceTable = ({ services }) => html`
     {
       title: t.column.tasks, width: 19, value: (s) => t.tone[swarm.serviceTone(s)],
       show: (s) => html`<${Dot} tone=${swarm.serviceTone(s)} said /> ${replicas(s)}
-        <span class="muted"> ${t.service.update[s.Update?.State]}</span>`,
+        <span class="muted"> ${t.service.update[s.Update?.State]}</span>
+        ${s.Runs?.Next > 0 && html`<div class="muted">${t.service.next(moment(s.Runs.Next))}</div>`}`,
     },
     { title: t.column.image, value: (s) => image(s.Image), minor: true },
     {

@@ -11,7 +11,8 @@ const maxReasons = 10;
 
 export function Replicas({ service }) {
   const update = t.service.update[service.Update?.State];
-  const places = [...swarm.groupBy(swarm.tasksOf(service.ID), (task) => task.Slot || task.Node).values()]
+  const replicas = swarm.tasksOf(service.ID).filter((task) => !task.Hook);
+  const places = [...swarm.groupBy(replicas, (task) => task.Slot || task.Node).values()]
     .map((tasks) => ({
       task: tasks.find(swarm.current) ?? tasks[0],
       before: tasks.find((one) => one.Old && swarm.runs(one)),

@@ -2,11 +2,11 @@
 import { html } from '../ui.js';
 import { t } from '../texts.js';
 import { go, to } from '../route.js';
-import { bytes, image } from '../format.js';
+import { bytes, image, moment } from '../format.js';
 import { useLookup } from '../session.js';
 import { store } from '../store.js';
 import * as swarm from '../model.js';
-import { Ago, Badge, Card, Facts, Page, StackLink, labelList, replicas } from '../parts/basics.js';
+import { Ago, Badge, Card, Facts, Page, StackLink, labelList, lastRun, replicas } from '../parts/basics.js';
 import { History } from '../parts/charts.js';
 import { Action } from '../parts/confirm.js';
 import { TaskTable, portLinks } from '../parts/lists.js';
@@ -65,6 +65,9 @@ function Summary({ service: s }) {
       <${Facts} facts=${[
         [t.service.digest, s.Image.match(/@(sha256:\w{12})/)?.[1]],
         [t.service.mode, s.Mode],
+        [t.service.schedule, s.Runs?.Schedule],
+        [t.service.lastRun, s.Runs && lastRun(s.Runs)],
+        [t.service.nextRun, moment(s.Runs?.Next)],
         [t.service.updated, html`<${Ago} time=${s.Updated} />`],
         [t.service.restarts, swarm.serviceStats(s.ID)?.Restarts],
         [t.column.ports, portLinks(s)],

@@ -1,0 +1,46 @@
+package control
+
+import (
+	"time"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/internal/cron"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// listRuns returns the state of the scheduled jobs.
+func (r request) listRuns() (any, error) {
+	all := map[string]state.Runs{}
+	for _, s := range r.view.Services() {
+		if visibleService(s) && state.Scheduled(&s.Spec) {
+			all[s.ID] = s.Runs
+		}
+	}
+	return all, nil
+}
+
+// startRun begins a run on request. Runs never overlap, whoever starts them.
+func (r request) startRun() (any, error) {
+	var run state.Run
+	err := change(r.Backend, FindService, r.object, func(_ state.View, old *state.Service) ([]state.Op, error) {
+		name := old.Spec.Name
+		switch job, _ := cron.JobOf(old.Spec.Labels); {
+		case !old.Mode().Job():
+			return nil, apierr.Invalid("service %s is no job: `meshswarm service restart` replaces its tasks, and "+
+				"`meshswarm exec` runs a command in one", name)
+		case !state.Scheduled(&old.Spec):
+			return nil, apierr.Invalid("job %s runs whenever it is updated: to run it on request instead, use "+
+				"`meshswarm service update --schedule manual %[1]s`", name)
+		case !job.Manual:
+			return nil, apierr.Invalid("job %s runs only on its schedule: it has manual: false (%s)", name,
+				state.LabelManual)
+		case old.Runs.Current.Exists():
+			return nil, apierr.Conflict("job %s has a run in progress: see `meshswarm service logs --follow %[1]s`", name)
+		}
+		s := old.Clone()
+		s.StartRun(time.Time{}, r.Now())
+		run = s.Runs.Current
+		return []state.Op{updateOp(s, false)}, nil
+	})
+	return run, err
+}

@@ -1,0 +1,182 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"github.com/docker/docker/pkg/stdcopy"
+	"github.com/docker/go-units"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/converge"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/cron"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func runCommand(p *command.Program) *cli.Command {
+	var detach bool
+	return &cli.Command{
+		Name: "run", Usage: "Run a scheduled job now, and print its output", ArgsUsage: "SERVICE",
+		Description: "The exit code is that of the job. Ctrl-C ends the output, not the run.",
+		Flags:       []cli.Flag{flags.Bool(&detach, "detach,d", "Do not wait for the run")},
+		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
+			service, _, err := node.ServiceInspectWithRaw(c.Context, c.Args().First(), swarm.ServiceInspectOptions{})
+			if err != nil {
+				return err
+			}
+			run, err := ownapi.New(node).Run(c.Context, service.ID)
+			if err != nil || detach {
+				return err
+			}
+			f := &runFollower{p: p, node: node, service: service, iteration: run.Iteration, shown: map[string]bool{}}
+			if err = f.follow(c.Context); c.Context.Err() != nil {
+				return fmt.Errorf("the run continues: see `meshswarm service logs --follow %s`", service.Spec.Name)
+			}
+			return err
+		}),
+	}
+}
+
+// runFollower prints the output of one run, task after task.
+type runFollower struct {
+	p         *command.Program
+	node      *client.Client
+	service   swarm.Service
+	iteration uint64
+	shown     map[string]bool // tasks, and reasons for waiting
+}
+
+func (f *runFollower) follow(ctx context.Context) error {
+	name := f.service.Spec.Name
+	for {
+		all, err := ownapi.New(f.node).Runs(ctx)
+		if err != nil {
+			return err
+		}
+		runs, exists := all[f.service.ID]
+		if !exists {
+			return fmt.Errorf("job %s was removed, or has lost its schedule", name)
+		}
+		result, err := f.printTasks(ctx)
+		if err != nil {
+			return err
+		}
+		if runs.Last.Iteration == f.iteration {
+			result = runs.Last // otherwise a later run has ended already, and only the tasks tell
+		}
+		switch {
+		case runs.Last.Iteration < f.iteration:
+		case result.Error == "":
+			return nil
+		default:
+			return &command.StatusError{Code: cmp.Or(result.ExitCode, 1),
+				Err: fmt.Errorf("job %s has failed: %s", name, strings.TrimPrefix(result.Error, "task: "))}
+		}
+		if err := ctxtime.Sleep(ctx, converge.Poll); err != nil {
+			return err
+		}
+	}
+}
+
+// printTasks prints the output of the tasks that have started since the last call, each until its end. It returns the
+// outcome of the newest task.
+func (f *runFollower) printTasks(ctx context.Context) (result state.Run, err error) {
+	tasks, err := f.node.TaskList(ctx,
+		swarm.TaskListOptions{Filters: filters.NewArgs(filters.Arg("service", f.service.ID))})
+	if err != nil {
+		return result, err
+	}
+	slices.SortStableFunc(tasks, func(a, b swarm.Task) int { return a.CreatedAt.Compare(b.CreatedAt) })
+	for _, t := range tasks {
+		if command.ValueOf(t.JobIteration).Index != f.iteration {
+			continue
+		}
+		st, made := t.Status, command.ValueOf(t.Status.ContainerStatus)
+		if result = (state.Run{}); st.State != swarm.TaskStateComplete {
+			result = state.Run{Error: cmp.Or(st.Err, st.Message), ExitCode: made.ExitCode}
+		}
+		switch {
+		case !state.Terminal(st.State) && st.Err != "" && !f.shown[st.Err]:
+			f.shown[st.Err] = true
+			fmt.Fprintln(f.p.Err, "note: the run has to wait:", st.Err)
+		case made.ContainerID != "" && state.Rank(st.State) >= state.Rank(swarm.TaskStateRunning) && !f.shown[t.ID]:
+			f.shown[t.ID] = true
+			if err := f.printLog(ctx, t); err != nil && ctx.Err() == nil {
+				fmt.Fprintf(f.p.Err, "warning: the output of task %s is incomplete: %v\n", t.ID, err)
+			}
+		}
+	}
+	return result, nil
+}
+
+func (f *runFollower) printLog(ctx context.Context, t swarm.Task) error {
+	body, err := f.node.TaskLogs(ctx, t.ID, container.LogsOptions{ShowStdout: true, ShowStderr: true, Follow: true})
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	out := output.Allowing(f.p.Out, output.ColourCodes)
+	if command.ValueOf(t.Spec.ContainerSpec).TTY {
+		_, err = io.Copy(out, body)
+	} else {
+		_, err = stdcopy.StdCopy(out, output.Allowing(f.p.Err, output.ColourCodes), body)
+	}
+	return err
+}
+
+// applySchedule sets the labels for the flags of schedules.
+func (o *serviceOptions) applySchedule(spec *swarm.ServiceSpec, set func(string) bool) {
+	for flag, label := range map[string][2]string{
+		"schedule":         {state.LabelSchedule, strings.Join(o.schedules.GetSlice(), cron.Separator+" ")},
+		"schedule-timeout": {state.LabelRunTimeout, o.runTimeout.String()},
+	} {
+		if !set(flag) {
+			continue
+		}
+		if spec.Labels == nil {
+			spec.Labels = map[string]string{}
+		}
+		spec.Labels[label[0]] = label[1]
+	}
+}
+
+// LastRun is the state of a scheduled job's newest run.
+func (r *Row) LastRun() string {
+	ago := func(t time.Time) string { return strings.ToLower(units.HumanDuration(time.Since(t))) + " ago" }
+	switch runs := r.runs; {
+	case !state.Scheduled(&r.s.Spec):
+		return ""
+	case runs.Current.Exists():
+		return "Started " + ago(runs.Current.Started)
+	case runs.Last.Error != "":
+		return "Failed " + ago(runs.Last.Ended)
+	case runs.Last.Exists():
+		return "Complete " + ago(runs.Last.Ended)
+	}
+	return "Never"
+}
+
+// NextRun is the next time of a job's schedule, in this machine's zone.
+func (r *Row) NextRun() string {
+	switch {
+	case !r.runs.Next.IsZero():
+		return r.runs.Next.Local().Format("2006-01-02 15:04:05 MST")
+	case r.s.Spec.Labels[state.LabelSchedule] == state.ScheduleManual:
+		return "On request"
+	}
+	return ""
+}

@@ -1,0 +1,58 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/cron"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// runProblem is like taskProblem, for a job with a schedule. A failure is a problem until a run succeeds.
+func runProblem(r state.Runs, c tally, now time.Time) Problem {
+	at := func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 MST") }
+	late := func(t time.Time) bool { return !t.IsZero() && now.Sub(t) > cron.Late }
+	const ps = "service ps --no-trunc"
+	switch {
+	case r.Last.Error != "":
+		p := Problem{Severity: Error, Command: ps, Text: fmt.Sprintf("its run of %s has failed: %s",
+			at(r.Last.Started), strings.TrimPrefix(r.Last.Error, "task: "))}
+		if r.Last.ExitCode != 0 {
+			p.Command = "service logs --tail 50"
+		}
+		return p
+	case late(r.Current.Started) && c.waiting != nil:
+		return Problem{Severity: Error, Command: "service explain",
+			Text: because("its run of "+at(r.Current.Started)+" is late", reason(c.waiting))}
+	case c.starting != nil && now.Sub(c.starting.CreatedAt) > slowStart:
+		return Problem{Severity: Warning, Command: ps,
+			Text: fmt.Sprintf("its run of %s is late: its task is %s", at(r.Current.Started), c.starting.Status.State)}
+	case late(r.Next) && r.Current.Exists():
+		return Problem{Severity: Warning, Command: ps,
+			Text: "its run of " + at(r.Next) + " is late: the one before it is still in progress"}
+	case late(r.Next):
+		return Problem{Severity: Error, Command: "service explain",
+			Text: "its run of " + at(r.Next) + " is late: the leader has not begun it"}
+	case !r.Skipped.IsZero() && r.Overlap:
+		return Problem{Severity: Warning, Command: ps,
+			Text: "its run of " + at(r.Skipped) + " was skipped: the one before it was still in progress"}
+	case !r.Skipped.IsZero():
+		return Problem{Severity: Warning, Command: "service run",
+			Text: "its run of " + at(r.Skipped) + " was skipped: the swarm had no leader then"}
+	}
+	return Problem{}
+}
+
+// preStopProblem is like taskProblem, for a task that was stopped recently without a successful pre_stop.
+func preStopProblem(tasks []*swarm.Task, now time.Time) Problem {
+	for _, t := range tasks {
+		if strings.HasPrefix(t.Status.Err, state.PreStopFailed) && now.Sub(t.Status.Timestamp) < recent {
+			return Problem{Severity: Warning, Command: "service ps --no-trunc",
+				Text: "a task was stopped although its " + t.Status.Err}
+		}
+	}
+	return Problem{}
+}

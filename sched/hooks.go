@@ -1,0 +1,202 @@
+package sched
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// volumeReport is how long the next task waits for a node to report the volumes that a hook has created.
+const volumeReport = 30 * time.Second
+
+// hooks is the updater's first step: it runs a service's pre_start hooks one after another. Until they have succeeded
+// (Service.PreStart), all tasks count as up to date, and new ones get the spec from before.
+type hooks struct{ *updater }
+
+// step continues the hooks of a service. It reports whether the service has got another spec.
+func (h hooks) step(s *serviceInfo) bool {
+	if gate := s.service.PreStart; gate != nil && inState(s.service, swarm.UpdateStateRollbackStarted) {
+		if gate.Before != 0 {
+			h.set(s, nil)
+		} else { // no spec of the service has had its hooks
+			h.set(s, &state.PreStart{})
+			h.setStatus(s, swarm.UpdateStateUpdating, state.PreStartRuns, false)
+		}
+	}
+	version := s.service.SpecVersion
+	if gate := s.service.PreStart; gate != nil && !gate.Failed {
+		if !inState(s.service, swarm.UpdateStateUpdating) {
+			h.setStatus(s, swarm.UpdateStateUpdating, state.PreStartRuns, false)
+		}
+		h.advance(s, *gate)
+	}
+	gate := s.service.PreStart
+	for _, t := range s.tasksIn(state.HookPlace) {
+		if live(t) && (gate == nil || gate.Failed || gate.Task != t.ID) {
+			h.b.together()
+			h.b.setDesired(t, swarm.TaskStateShutdown)
+		}
+	}
+	return s.service.SpecVersion != version
+}
+
+// set drafts the progress. With nil, the update proper begins.
+func (h hooks) set(s *serviceInfo, gate *state.PreStart) {
+	c := *s.service
+	if c.PreStart = gate; gate == nil && !inState(&c, swarm.UpdateStateRollbackStarted) {
+		c.UpdateStatus, c.PausedVersion = nil, 0
+	}
+	h.b.together()
+	h.b.put(&c)
+}
+
+// advance makes one move with the current hook. Its commit causes the next one.
+func (h hooks) advance(s *serviceInfo, gate state.PreStart) {
+	b, t := h.b, h.b.tasks[gate.Task]
+	switch {
+	case t != nil && done(t.Task):
+		if end := b.past(endedAt(t.Task)).Add(volumeReport); end.After(b.now) && h.unreported(t) {
+			b.wakeAt(s.id, b.now.Add(handOverLook))
+		} else if gate.Done, gate.Task = gate.Done+1, ""; gate.Done < len(state.PreStartHooks(&s.service.Spec)) {
+			h.set(s, &gate)
+		} else {
+			h.set(s, nil)
+		}
+	case t != nil && endedItself(t.Task):
+		h.fail(s, gate, "task "+t.ID)
+	case t == nil || !live(t.Task) || state.Terminal(t.Status.State) || b.lost(t.Task):
+		h.create(s, gate) // nobody knows how far a lost one has got
+	default:
+		limit := updateTimeout(s.service)
+		end := b.past(t.CreatedAt).Add(limit)
+		if !end.After(b.now) {
+			why := fmt.Sprintf("task %s, which had not finished after %s", t.ID, limit)
+			h.fail(s, gate, why+because(t.Status.Err))
+			return
+		}
+		// The loss of its node, and the end of the tasks that it waits for, do not mark the hook.
+		b.wakeAt(s.id, b.now.Add(min(handOverLook, end.Sub(b.now))))
+		if t.DesiredState == swarm.TaskStateReady && t.Status.State == swarm.TaskStateReady {
+			h.release(s, gate, t)
+		}
+	}
+}
+
+// unreported reports whether a hook has volumes of which the leader does not know yet. The service's first task would
+// get empty ones on another node.
+func (h hooks) unreported(t *taskInfo) bool {
+	return t.rev != nil && h.b.followsVolumes(t.rev) && !h.b.hasVolumeOn(h.b.nodes[t.NodeID], t)
+}
+
+// create makes the task of the current hook, held at READY. It has the volumes of the first replica.
+func (h hooks) create(s *serviceInfo, gate state.PreStart) {
+	slot := 0
+	for p := range s.places {
+		if p.Slot > 0 && (slot == 0 || p.Slot < slot) && len(s.currentTasks(p)) > 0 {
+			slot = p.Slot
+		}
+	}
+	r := s.service.HookRevision(gate.Done)
+	t := newTask(h.b, h.newID(), s, state.Place{Slot: cmp.Or(slot, 1)}, swarm.TaskStateReady)
+	t.Hook, t.SpecVersion, gate.Task = true, r.SpecVersion, t.ID
+	h.set(s, &gate)
+	if s.revisions[r.SpecVersion] == nil {
+		h.b.put(r)
+	}
+	h.b.put(t)
+}
+
+// release starts a hook that is prepared. If it writes to files under gVisor, whose locks hold only inside one task,
+// the service's tasks that use them are stopped first. Their replacements wait until the hooks are over.
+func (h hooks) release(s *serviceInfo, gate state.PreStart, t *taskInfo) {
+	b, n := h.b, h.b.nodes[t.NodeID]
+	if b.stopping(s, state.HookPlace) {
+		return
+	}
+	c := *t.Task
+	c.Alone = len(state.WritableMounts(&t.rev.Spec)) > 0 && state.InGVisor(&t.rev.Spec, &n.node.Description)
+	var beside []*taskInfo
+	for _, id := range sorted(n.tasks) {
+		o := n.tasks[id]
+		if id == t.ID || state.Terminal(o.Status.State) || o.rev == nil || !h.shares(t, o) ||
+			!c.Alone && !state.InGVisor(&o.rev.Spec, &n.node.Description) {
+			continue
+		}
+		c.Alone = true
+		if o.ServiceID != s.id && o.DesiredState == swarm.TaskStateRunning {
+			h.fail(s, gate, fmt.Sprintf("task %s: under gVisor it must not write to a volume beside a task of service "+
+				"%s; scale that to 0 for the update", t.ID, o.ServiceName))
+			return
+		}
+		if o.DesiredState != swarm.TaskStateReady {
+			beside = append(beside, o)
+		}
+	}
+	if c.Alone && gate.Node != n.id {
+		gate.Node = n.id
+		h.set(s, &gate)
+	}
+	if slices.ContainsFunc(beside, func(o *taskInfo) bool { return o.ServiceID != s.id && !o.Hook && live(o.Task) }) {
+		return // a job ends by itself, and the service serves until then
+	}
+	for _, o := range beside {
+		if o.ServiceID == s.id && live(o.Task) {
+			b.together()
+			b.setDesired(o.Task, swarm.TaskStateShutdown)
+			next := newTask(b, h.newID(), s, o.Place(), swarm.TaskStateReady)
+			next.SpecVersion = o.SpecVersion
+			b.put(next)
+		}
+	}
+	if len(beside) == 0 {
+		c.DesiredState = swarm.TaskStateComplete
+		b.together()
+		b.put(&c)
+	}
+}
+
+// shares reports whether a hook writes to a volume or directory that another task of its node mounts.
+func (h hooks) shares(hook, other *taskInfo) bool {
+	n, spec := h.b.nodes[hook.NodeID], other.rev.Spec.ContainerSpec
+	return spec != nil && slices.ContainsFunc(state.WritableMounts(&hook.rev.Spec), func(w mount.Mount) bool {
+		return slices.ContainsFunc(spec.Mounts, func(m mount.Mount) bool {
+			return m.Type == w.Type && h.b.volumeName(m.Source, n, other.Task) == h.b.volumeName(w.Source, n, hook.Task)
+		})
+	})
+}
+
+// fail ends the update before it has replaced a task. Only a rollback is an alternative to a pause: to continue would
+// start what the hook was to prepare for.
+func (h hooks) fail(s *serviceInfo, gate state.PreStart, what string) {
+	gate.Failed, gate.Node = true, ""
+	what = state.PreStartFailed + " " + what
+	if updateConfig(s.service).FailureAction == swarm.UpdateFailureActionRollback && gate.Before != 0 &&
+		s.service.PreviousSpec != nil {
+		h.rollBack(s, "update rolled back due to "+what)
+		return
+	}
+	h.set(s, &gate)
+	h.pause(s, "update paused due to "+what)
+}
+
+// heldByHook reports whether a task that is held at READY has to wait for a hook that needs its files alone.
+func (s *serviceInfo) heldByHook(t *state.Task) bool {
+	gate := s.service.PreStart
+	return gate != nil && gate.Node != "" && (t.NodeID == "" || t.NodeID == gate.Node)
+}
+
+// diskUsers returns the tasks whose volumes a task continues with, the last one at the end: those of its slot, and
+// before them the hooks that ran for that slot.
+func (s *serviceInfo) diskUsers(t *state.Task) []*state.Task {
+	own, ran := s.tasksIn(state.PlaceOf(t.Slot, t.NodeID)), s.tasksIn(state.HookPlace)
+	if len(ran) == 0 {
+		return own
+	}
+	return append(slices.DeleteFunc(slices.Clone(ran), func(o *state.Task) bool { return o.Slot != t.Slot }), own...)
+}

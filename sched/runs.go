@@ -1,0 +1,104 @@
+package sched
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/cron"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// reportsDue is how long after the start of a term the nodes have to report what has ended while there was no leader.
+const reportsDue = 10 * time.Second
+
+// runs begins and ends the runs of jobs that have a schedule. The time that a run is for and its iteration are one
+// change of the service, so a new leader neither repeats nor forgets a time.
+type runs struct {
+	b     *board
+	since time.Time // the start of the term
+	log   *slog.Logger
+}
+
+// step follows the orchestrator's work on a job. A run that it begins gets its tasks in the next pass, when the store
+// has accepted it.
+func (r *runs) step(s *serviceInfo) {
+	b, c := r.b, *s.service
+	job, err := cron.JobOf(c.Spec.Labels)
+	if err != nil { // this manager lacks a zone that another one has; the job is reported as late
+		r.log.Error("the schedule cannot be read", "service", s.id, "err", err)
+		return
+	}
+	if text := c.Spec.Labels[state.LabelSchedule]; c.Runs.Schedule != text { // earlier times are not its times
+		c.Runs.Schedule, c.Runs.Checked, c.Runs.Skipped = text, b.past(c.UpdatedAt), time.Time{}
+	}
+	if c.Runs.Current.Exists() {
+		r.watch(s, &c.Runs, job.Timeout)
+	}
+	sureAt := r.since.Add(reportsDue)
+	var due time.Time
+	if c.Runs, due = job.Advance(c.Runs, b.now, !sureAt.After(b.now)); !due.IsZero() {
+		c.StartRun(due, b.now)
+	}
+	switch next := c.Runs.Next; {
+	case next.After(b.now):
+		b.wakeAt(s.id, next)
+	case sureAt.After(b.now):
+		b.wakeAt(s.id, sureAt)
+	}
+	if !equal(c.Runs, s.service.Runs) {
+		b.together()
+		b.put(&c)
+	}
+}
+
+// watch ends the current run when it has no tasks left, and stops it at its time limit.
+func (r *runs) watch(s *serviceInfo, all *state.Runs, limit time.Duration) {
+	b, run := r.b, &all.Current
+	if s.counts[occupied] > 0 {
+		if end := b.past(run.Started).Add(limit); limit > 0 && end.After(b.now) {
+			b.wakeAt(s.id, end)
+		} else if limit > 0 && run.Error == "" {
+			run.Error = fmt.Sprintf("not finished within its time limit of %s", limit)
+		}
+		return
+	}
+	for _, p := range sortedPlaces(s.places) {
+		if b.stopping(s, p) {
+			b.wakeAt(s.id, b.now.Add(handOverLook)) // its node may be lost meanwhile
+			return
+		}
+	}
+	for _, p := range sortedPlaces(s.places) {
+		if s.occupancy(p) == spent && run.Error == "" {
+			t := s.currentTasks(p)[0]
+			run.Error = cmp.Or(t.Status.Err, "its task was stopped, or lost with its node")
+			if c := t.Status.ContainerStatus; c != nil && endedItself(t) {
+				run.ExitCode = c.ExitCode
+			}
+		}
+	}
+	if run.Error == "" && s.counts[finished] == 0 && s.service.Mode().PerNode() {
+		run.Error = "no node can run it"
+	}
+	run.Ended = b.now
+	all.Last, all.Current = *run, state.Run{}
+	if all.Last.Error != "" {
+		r.log.Warn("run failed", "service", s.id, "err", all.Last.Error)
+	}
+}
+
+// retire stops the tasks that belong to no run in progress. They stay as history, with their logs.
+func (r *runs) retire(s *serviceInfo, places []state.Place) {
+	for _, p := range places {
+		for _, t := range s.tasksIn(p) {
+			if live(t) && (s.service.Idle() || t.Iteration != s.iteration()) {
+				r.b.together()
+				r.b.setDesired(t, swarm.TaskStateShutdown)
+			}
+		}
+	}
+}
