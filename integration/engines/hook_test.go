@@ -1,0 +1,24 @@
+package engines
+
+import (
+	"testing"
+
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+)
+
+// TestHookIsAloneInGVisor: a hook that writes to a task's files runs after the task has ended, which takes it seconds,
+// and before the next one starts. After a failure the old spec runs again.
+func TestHookIsAloneInGVisor(t *testing.T) {
+	n := startSoleBuiltin(t, lab.Binary(t))
+	hook := func(end string) string {
+		return "meshswarm.pre_start=sh -c 'echo hook >>/out/db; sleep 1; echo done >>/out/db; " + end + "'"
+	}
+	n.Do(t, append([]string{"service", "create", "--name", "db", "--label", "meshswarm.runtime=gvisor",
+		"--label", hook("true"), "--update-order", "start-first", "--update-monitor", "100ms"}, n.careful("db")...)...)
+	n.await(t, "db", "hook done gvisor")
+	out, _ := n.Run("service", "update", "--label-add", hook("false"), "db")
+	contains(t, out, "failure of pre_start")
+	n.await(t, "db", "hook done gvisor clean hook done gvisor")
+	n.Do(t, "service", "update", "--label-add", hook("exit 0"), "db")
+	n.await(t, "db", "hook done gvisor clean hook done gvisor clean hook done gvisor")
+}
