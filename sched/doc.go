@@ -9,7 +9,7 @@
 //	allocator     networks get subnets, nodes mesh addresses, services virtual IPs and ports, tasks addresses
 //	enforcer      tasks whose node no longer has what they need are evicted
 //	orchestrator  places (slots, nodes) of services and jobs: create, scale, remove; with the restart supervisor,
-//	              the updater (updates, rollbacks, rebalances) and the automatic rebalance
+//	              the updater (hooks, updates, rollbacks, rebalances), the automatic rebalance and schedules
 //	scheduler     pending tasks get a node, or the reason why there is none
 //	reaper        deletes what is no longer needed: history, removed tasks, services, revisions, networks
 //

@@ -95,6 +95,8 @@ func TestOwnClientRequests(t *testing.T) {
 		"DELETE /nodes/n/program":           func() { c.RemovePrograms(ctx, "n") },
 		`POST /dry-run {"Changes":null}`:    func() { c.DryRun(ctx, ownapi.DryRunRequest{}) },
 		"GET /services/web/explain":         func() { c.Explain(ctx, "web") },
+		"GET /runs":                         func() { c.Runs(ctx) },
+		"POST /services/web/run":            func() { c.Run(ctx, "web") },
 		"POST /services/web/rebalance":      func() { c.Rebalance(ctx, "web") },
 		"POST /ingress/move?subnet=x":       func() { c.MoveIngress(ctx, "x") },
 		"POST /secrets/s/compare content":   func() { c.CompareSecret(ctx, "s", data) },

@@ -64,6 +64,7 @@ var accessTable = []accessRow{
 	{"viewer", "GET /volumes/broken", access.Hidden, true},
 	{"viewer", "GET /meshswarm/volumes", `"Node":"node2"`, false},
 	{"viewer", "GET /meshswarm/machine", `"Hostname":"node1"`, true},
+	{"viewer", "GET /meshswarm/runs", "", false},
 	{"viewer", "GET /meshswarm/index", "", false},
 	{"viewer", "GET /meshswarm/sites", `"Problem":"the CA refuses ` + access.Hidden, true},
 	{"viewer", "GET /meshswarm/sites/authority", `"Cert":"PEM"`, false},
@@ -97,6 +98,7 @@ GET /containers/json  POST /containers/create  GET /containers/c0ffee/json  GET 
 POST /containers/c0ffee/start  POST /containers/c0ffee/restart  GET /distribution/nginx/json
 POST /meshswarm/down  GET /meshswarm/peers  GET /meshswarm/authority  GET /meshswarm/engine  POST /meshswarm/backup
 POST /meshswarm/dry-run  GET /meshswarm/state  POST /meshswarm/services/web/rebalance
+POST /meshswarm/services/web/run
 POST /meshswarm/ingress/move  POST /meshswarm/sites/shop.test/retry
 GET /meshswarm/nodes/self/log  GET /meshswarm/nodes/self/audit  POST /meshswarm/nodes/self/upgrade
 GET /meshswarm/nodes/self/program  PUT /meshswarm/nodes/self/program  DELETE /meshswarm/nodes/self/program
