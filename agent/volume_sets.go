@@ -7,6 +7,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/disk"
 	"github.com/meshswarm/meshswarm/agent/internal/lease"
 	"github.com/meshswarm/meshswarm/agent/internal/volume"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -17,7 +18,7 @@ func newVolumes(m *membership) *volume.Node {
 	c := volume.Config{
 		NodeID: m.member.identity.NodeID(),
 		Dir:    m.settings.Path(datadir.Snapshots),
-		Disk:   m.disk,
+		Disk:   volumeDisk{m.disk},
 		Listen: func() (net.Listener, error) { return m.plane.Stack.ListenPeers(volume.Port, volume.Conns) },
 		Dial:   m.plane.Stack.DialPeer,
 		Leader: func(ctx context.Context, q lease.Question) (lease.Answer, error) { return m.leader().Lease(ctx, q) },
@@ -43,4 +44,12 @@ func newVolumes(m *membership) *volume.Node {
 		c.Leases = m.takeover.Leases
 	}
 	return volume.New(c)
+}
+
+// volumeDisk implements volume.Disk.
+type volumeDisk struct{ *disk.Disk }
+
+// Create implements volume.Disk.
+func (d volumeDisk) Create(ctx context.Context, tag string, volumes []disk.Volume) (volume.Incoming, error) {
+	return d.Disk.Create(ctx, tag, volumes)
 }

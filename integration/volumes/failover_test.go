@@ -112,9 +112,14 @@ func (c counting) log(t *testing.T, node int) string {
 // TestFailover follows one database through the loss of its manager, a move, a partition, and a stopped agent.
 func TestFailover(t *testing.T) {
 	c := counting{lab.NewMachines(t, 3)}
+	archive := filepath.Join(t.TempDir(), "image.tar")
+	out, err := lab.Command("docker", []string{"DOCKER_HOST=" + c.Engine}, "save", "--output", archive, images.Redis)
+	if err != nil {
+		t.Fatal(out, err)
+	}
 	c.Engine = "" // each node needs volumes of its own
 	c.Swarm(1)
-	lab.ImportImage(t, c.Nodes[0].Host, images.Redis)
+	c.On(1, "image", "load", "--input", archive)
 	c.On(1, "service", "create", "--name", "db", "--detach", "--publish", "6379:6379", "--no-healthcheck",
 		"--constraint", "node.role==worker", "--mount", "source=data,target=/data",
 		"--label", state.LabelVolumeCopies+"=1", "--label", state.LabelVolumeEvery+"=1s",

@@ -15,18 +15,40 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/disk"
 	"github.com/meshswarm/meshswarm/agent/internal/lease"
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Dial connects to a port of another node's mesh address.
 type Dial func(ctx context.Context, to netip.AddrPort) (net.Conn, error)
 
+// Disk reads and writes the node's volumes. Package disk describes the methods.
+type Disk interface {
+	Describe(ctx context.Context, names []string) ([]disk.Volume, error)
+	Capture(ctx context.Context, o disk.CaptureOptions, sink snapshot.Sink) (disk.Captured, error)
+	Scan(ctx context.Context, names []string, sink snapshot.Sink) error
+	Pause(ctx context.Context, names []string) (resume func(), err error)
+	Send(ctx context.Context, conn net.Conn, o disk.SendOptions) error
+	Receive(ctx context.Context, conn net.Conn, tag string, names []string) error
+	Create(ctx context.Context, tag string, volumes []disk.Volume) (Incoming, error)
+	Sealed() (tags []string)
+	Commit(ctx context.Context, tag string) error
+	Discard(ctx context.Context, tag string) error
+}
+
+// Incoming fills new volumes (disk.Incoming).
+type Incoming interface {
+	snapshot.Sink
+	Seal() error
+	Close() error
+}
+
 // Config is what a Node needs. New calls none of its functions.
 type Config struct {
 	NodeID string
 	// Dir has a directory for each set.
 	Dir    string
-	Disk   *disk.Disk
+	Disk   Disk
 	Listen func() (net.Listener, error)
 	Dial   Dial
 	// Leader asks the leader about leases, and Report reports to it.
@@ -134,6 +156,7 @@ func (n *Node) Permit(t state.AssignedTask) error {
 // Run follows the assignments until ctx ends. Call it once.
 func (n *Node) Run(ctx context.Context) error {
 	n.promises = lease.NewPromises(lease.Now)
+	defer n.client.CloseIdleConnections()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return n.serve(ctx) })
 	for ctx.Err() == nil {
