@@ -76,5 +76,6 @@ var (
 
 // fixedMember returns the member that the fields of 0.2 describe.
 func (c Config) fixedMember() (Member, bool) {
-	return Member{c.Forward, c.Authority, c.Attacher, c.Dialer, c.DescribeImage, c.Backup, c.Stats, nil, nil, nil}, true
+	return Member{Forward: c.Forward, Authority: c.Authority, Attacher: c.Attacher, Dialer: c.Dialer,
+		DescribeImage: c.DescribeImage, Backup: c.Backup, Stats: c.Stats}, true
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/internal/listen"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -108,6 +109,8 @@ type Member struct {
 	Stats func() StatsSource
 	// VolumeArchive answers ownapi.PathNodeExport and PathNodeImport.
 	VolumeArchive func(ctx context.Context, w http.ResponseWriter, r *http.Request) error
+	// Snapshots returns the repository of a volume set on this node or another.
+	Snapshots func(node, set string) (snapshot.Source, error)
 	// Overlaps returns Machine.Overlaps.
 	Overlaps func() []ownapi.Overlap
 	// TestWebhook sends a webhook a message.

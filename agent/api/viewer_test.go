@@ -104,6 +104,7 @@ GET /meshswarm/nodes/self/log  GET /meshswarm/nodes/self/audit  POST /meshswarm/
 GET /meshswarm/nodes/self/program  PUT /meshswarm/nodes/self/program  DELETE /meshswarm/nodes/self/program
 POST /meshswarm/nodes/self/export  PUT /meshswarm/nodes/self/import
 POST /meshswarm/volumes/create  POST /meshswarm/volumes/prune  DELETE /meshswarm/volumes/data
+GET /meshswarm/snapshots  POST /meshswarm/volumes/data/snapshot  POST /meshswarm/volumes/data/spare
 POST /meshswarm/secrets/pw/compare  POST /meshswarm/secrets/pw/rotate  POST /meshswarm/configs/conf/rotate
 GET /meshswarm/webhooks  POST /meshswarm/webhooks/create  POST /meshswarm/webhooks/ops/test
 DELETE /meshswarm/webhooks/ops

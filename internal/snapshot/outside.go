@@ -28,8 +28,8 @@ type Outside struct {
 var outsideSettings = []string{"key", "directory", "endpoint", "bucket", "prefix", "region", "access-key-id",
 	"secret-access-key"}
 
-// ParseOutside reads the file that describes an outside store: lines of NAME=VALUE, as docs/copies.md has them. It does
-// no IO, and its errors repeat nothing of the file.
+// ParseOutside reads the file that describes an outside store: lines of NAME=VALUE, as docs/snapshots.md has them. It
+// does no IO, and its errors repeat nothing of the file.
 func ParseOutside(file []byte) (*Outside, error) {
 	set := map[string]string{}
 	for i, line := range strings.Split(strings.TrimPrefix(string(file), "\ufeff"), "\n") {

@@ -186,7 +186,7 @@ func (r *Repository) servePush(ctx context.Context, w *wire, flush func() error,
 		return w.receiveBlocks(hashes)
 	}
 	_, err = r.receive(ctx, &h, fetch, func(newest *Header) error {
-		if newestFirst(*newest, h) < 0 {
+		if NewestFirst(*newest, h) < 0 {
 			return fmt.Errorf("snapshot %s: %w (%s)", h.ID, ErrSuperseded, newest.ID)
 		}
 		return accept(h)
@@ -276,7 +276,7 @@ func (m *Remote) Snapshots(ctx context.Context) (headers []Header, err error) {
 		}
 		return errors.New("the list of snapshots is too long")
 	})
-	slices.SortFunc(headers, newestFirst)
+	slices.SortFunc(headers, NewestFirst)
 	return headers, err
 }
 

@@ -9,9 +9,9 @@ import (
 	"io/fs"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -57,18 +57,20 @@ func (h *Header) Has(volume string) bool {
 	return slices.ContainsFunc(h.Volumes, func(v Volume) bool { return v.Name == volume })
 }
 
-func newestFirst(a, b Header) int {
+// NewestFirst orders the snapshots of one set.
+func NewestFirst(a, b Header) int {
 	return cmp.Or(cmp.Compare(b.Epoch, a.Epoch), cmp.Compare(b.Sequence, a.Sequence), cmp.Compare(b.ID, a.ID))
 }
 
-var validID = regexp.MustCompile(`^[0-9a-f]{12}$`)
+// ValidID reports whether a text has the form of a snapshot's ID.
+func ValidID(id string) bool { return len(id) == 12 && strings.Trim(id, "0123456789abcdef") == "" }
 
 func parseHeader(raw []byte) (h Header, err error) {
 	err = json.Unmarshal(raw, &h)
 	if h.Version > Version {
 		return h, fmt.Errorf("a snapshot has format %d: %w", h.Version, ErrVersion)
 	}
-	if err != nil || h.Version != Version || !validID.MatchString(h.ID) || len(h.Volumes) == 0 {
+	if err != nil || h.Version != Version || !ValidID(h.ID) || len(h.Volumes) == 0 {
 		return h, damaged("the header of a snapshot is malformed")
 	}
 	return h, nil
@@ -149,7 +151,7 @@ func (r *Repository) list(ctx context.Context) (headers []Header, unreadable []s
 	var group errgroup.Group
 	group.SetLimit(parallel)
 	for i, name := range names {
-		if all[i] = known[name]; all[i].ID == "" && validID.MatchString(path.Base(name)) {
+		if all[i] = known[name]; all[i].ID == "" && ValidID(path.Base(name)) {
 			group.Go(func() error {
 				all[i], errs[i] = r.readHeader(ctx, name, sizes[name])
 				return nil
@@ -171,7 +173,7 @@ func (r *Repository) list(ctx context.Context) (headers []Header, unreadable []s
 	r.mu.Lock()
 	r.headers = known
 	r.mu.Unlock()
-	slices.SortFunc(headers, newestFirst)
+	slices.SortFunc(headers, NewestFirst)
 	return headers, unreadable, nil
 }
 

@@ -59,6 +59,7 @@ func (b *Backend) Routes() []router.Route {
 	add(http.MethodPost, ownapi.PathMoveVolume, http.StatusAccepted, request.moveVolume)
 	add(http.MethodDelete, ownapi.PathMoveVolume, http.StatusNoContent, request.cancelMove)
 	add(http.MethodPost, ownapi.PathFailOver, http.StatusAccepted, request.failOver)
+	add(http.MethodPost, ownapi.PathSpareSnapshot, http.StatusNoContent, request.spareSnapshot)
 	add(http.MethodPost, ownapi.PathCompareSecret, http.StatusOK, request.compareSecret)
 	add(http.MethodPost, ownapi.PathRotateSecret, http.StatusOK, request.rotateSecret)
 	add(http.MethodPost, ownapi.PathRotateConfig, http.StatusOK, request.rotateConfig)

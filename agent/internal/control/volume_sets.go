@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/apierr"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/sched/volumeset"
@@ -71,6 +72,21 @@ func (r request) cancelMove() (any, error) {
 			return nil, apierr.Conflict("volume %s is not moving", r.object)
 		}
 		s.Change.Err = cmp.Or(s.Change.Err, "it was cancelled")
+		return []state.Op{updateOp(s, false)}, nil
+	})
+}
+
+func (r request) spareSnapshot() (any, error) {
+	id := r.FormValue("id")
+	if !snapshot.ValidID(id) {
+		return nil, apierr.Invalid("%.20q is not the ID of a snapshot", id)
+	}
+	return nil, r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+		s := v.VolumeSetOf(r.object).Clone()
+		if s == nil {
+			return nil, apierr.NotFound("volume %s has no copies", r.object)
+		}
+		volumeset.Spare(s, id)
 		return []state.Op{updateOp(s, false)}, nil
 	})
 }

@@ -36,19 +36,29 @@ const (
 func exportCommand(p *command.Program) *cli.Command {
 	var to, on string
 	var quiet bool
+	var choice snapshotChoice
 	pause := ownapi.DefaultExportPause
 	return &cli.Command{
 		Name: "export", Usage: "Write the files of a volume as a tar archive", ArgsUsage: "VOLUME",
 		Description: "The archive has what a loss of power would have left at one instant: running tasks are paused " +
-			"for a moment. If that takes longer than --pause, their files are read while they change, with a warning.",
+			"for a moment. If that takes longer than --pause, their files are read while they change, with a warning. " +
+			"With --snapshot or --outside it has a snapshot instead; --outside needs no swarm.",
 		Flags: []cli.Flag{
 			flags.String(&on, "node", "Node to read from, if several have a volume of this name"),
 			flags.String(&to, "output,o", "File to write (default: standard output)"),
+			choice.outsideFlag(),
 			flags.Duration(&pause, "pause", "Longest pause of the tasks that write to the volume; 0 for none"),
 			flags.Bool(&quiet, "quiet,q", "Show no progress"),
+			choice.idFlag(),
 		},
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
 			name := c.Args().First()
+			if choice != (snapshotChoice{}) {
+				if on != "" || c.IsSet("pause") {
+					return errors.New("--node and --pause are for the volume itself, not for a snapshot")
+				}
+				return exportSnapshot(c.Context, p, choice, name, to, quiet)
+			}
 			if on == "" {
 				has, err := soleNode(c.Context, node, name)
 				if err != nil {

@@ -33,7 +33,7 @@ func Command(p *command.Program) *cli.Command {
 		Subcommands: []*cli.Command{createCommand(p), exportCommand(p), importCommand(p),
 			inspectCommand(p), listCommand(p), moveCommand(p),
 			pruneCommand(p),
-			removeCommand(p), updateCommand(p)},
+			removeCommand(p), restoreCommand(p), snapshotsCommand(p), updateCommand(p)},
 	}
 }
 

@@ -27,14 +27,18 @@ func (l *Lab) RunDocumented(t *testing.T, i int, heading string, n int) string {
 	for _, line := range strings.Split(blocks[2*n+1], "\n") {
 		args := strings.Fields(strings.ReplaceAll(line, "192.0.2.1", Addr(i)))[1:]
 		for j, a := range args {
-			if strings.HasPrefix(a, "backup.key") || strings.HasPrefix(a, "swarm.backup") {
+			if a == "backup.key" || a == "swarm.backup" || a == "outside.conf" {
 				args[j] = filepath.Join(l.Dir, a)
 			}
 		}
 		switch args[0] {
 		case "up":
+			engine := "--docker-host=" + l.Engine
+			if l.Engine == "" {
+				engine = "--runtime=builtin"
+			}
 			args = append(args, "--data-dir", l.Data(i), "--socket", strings.TrimPrefix(l.Socket(i), "unix://"),
-				"--docker-host", l.Engine, "--listen-addr", Addr(i)) // the lab's nodes share a machine
+				engine, "--listen-addr", Addr(i)) // the lab's nodes share a machine
 		case "restore":
 			args = append(args[:1:1], append([]string{"--data-dir", l.Data(i)}, args[1:]...)...)
 		}

@@ -1,0 +1,143 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/docker/docker/api/server/httputils"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// snapshotsTimeout is how long a node may take to list its snapshots of a set.
+const snapshotsTimeout = 15 * time.Second
+
+// snapshotRoutes reads the nodes' repositories, on any manager and also without a leader.
+type snapshotRoutes struct{ server *Server }
+
+// set finds the set of a volume.
+func (snapshotRoutes) set(v state.View, volume string) (*state.VolumeSet, error) {
+	if set := v.VolumeSetOf(volume); set != nil {
+		return set, nil
+	}
+	return nil, apierr.NotFound("volume %s has no snapshots in this swarm: the label %s of a service makes them, and "+
+		"--outside FILE reads those outside", volume, state.LabelVolumeCopies)
+}
+
+func (s snapshotRoutes) source(n *state.Node, set string) (snapshot.Source, error) {
+	m, _ := s.server.cfg.Member()
+	switch {
+	case m.Snapshots == nil:
+		return nil, apierr.NotSupported("snapshots are not supported here")
+	case !n.Answers():
+		return nil, apierr.Conflict("node %s is down", n.Name())
+	}
+	return m.Snapshots(n.ID, set)
+}
+
+func (s snapshotRoutes) list(ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string) error {
+	_, v, err := s.server.backend.View()
+	if err != nil {
+		return err
+	}
+	sets, volume := v.VolumeSets(), r.FormValue("volume")
+	if volume != "" {
+		set, err := s.set(v, volume)
+		if err != nil {
+			return err
+		}
+		sets = []*state.VolumeSet{set}
+	}
+	ctx, cancel := context.WithTimeout(ctx, snapshotsTimeout)
+	defer cancel()
+	lists := make([]ownapi.SnapshotList, len(sets))
+	var asking sync.WaitGroup
+	for i, set := range sets {
+		asking.Go(func() { lists[i] = s.ofSet(ctx, v, set) })
+	}
+	asking.Wait()
+	all := ownapi.SnapshotList{Snapshots: []ownapi.Snapshot{}}
+	for _, list := range lists {
+		all.Warnings = append(all.Warnings, list.Warnings...)
+		all.Snapshots = append(all.Snapshots, slices.DeleteFunc(list.Snapshots,
+			func(x ownapi.Snapshot) bool { return volume != "" && !x.Has(volume) })...)
+	}
+	slices.Sort(all.Warnings)
+	all.Warnings = slices.Compact(all.Warnings)
+	return httputils.WriteJSON(w, http.StatusOK, all)
+}
+
+// ofSet asks the holder and the keepers of a set at once, and merges their answers.
+func (s snapshotRoutes) ofSet(ctx context.Context, v state.View, set *state.VolumeSet) (list ownapi.SnapshotList) {
+	nodes := slices.DeleteFunc(append([]string{set.Holder}, set.Keepers...),
+		func(id string) bool { return v.Node(id) == nil })
+	headers, errs := make([][]snapshot.Header, len(nodes)), make([]error, len(nodes))
+	var asking sync.WaitGroup
+	for i, id := range nodes {
+		asking.Go(func() {
+			var src snapshot.Source
+			if src, errs[i] = s.source(v.Node(id), set.ID); errs[i] == nil {
+				headers[i], errs[i] = src.Snapshots(ctx)
+			}
+		})
+	}
+	asking.Wait()
+	positions := map[string]int{}
+	for i, id := range nodes {
+		if errs[i] != nil {
+			list.Warnings = append(list.Warnings,
+				fmt.Sprintf("the snapshots on node %s are not listed: %v", v.Node(id).Name(), errs[i]))
+		}
+		for _, h := range headers[i] {
+			if _, seen := positions[h.ID]; !seen {
+				positions[h.ID] = len(list.Snapshots)
+				list.Snapshots = append(list.Snapshots,
+					ownapi.Snapshot{Header: h, Spared: slices.Contains(set.Spared, h.ID)})
+			}
+			x := &list.Snapshots[positions[h.ID]]
+			x.Nodes = append(x.Nodes, id)
+		}
+	}
+	slices.SortFunc(list.Snapshots, func(a, b ownapi.Snapshot) int { return snapshot.NewestFirst(a.Header, b.Header) })
+	return list
+}
+
+func (s snapshotRoutes) read(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
+	_, v, err := s.server.backend.View()
+	if err != nil {
+		return err
+	}
+	volume := vars["name"]
+	set, err := s.set(v, volume)
+	if err != nil {
+		return err
+	}
+	node, err := control.FindNode(v, cmp.Or(r.FormValue("node"), set.Holder))
+	if err != nil {
+		return err
+	}
+	src, err := s.source(node, set.ID)
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", "application/octet-stream")
+	w.Header().Set("Trailer", ownapi.ResultTrailer)
+	w.WriteHeader(http.StatusOK)
+	names := map[string]string{volume: cmp.Or(r.FormValue("as"), volume)}
+	result := ownapi.ResultOK
+	if err := snapshot.Restore(ctx, src, r.FormValue("id"), names, snapshot.NewEncoder(w)); err != nil {
+		result = strconv.QuoteToASCII(fmt.Sprintf("node %s: %.500s", node.Name(), err))
+	}
+	w.Header().Set(ownapi.ResultTrailer, result)
+	return nil
+}

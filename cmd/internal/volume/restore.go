@@ -1,0 +1,136 @@
+package volume
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+)
+
+func restoreCommand(p *command.Program) *cli.Command {
+	var choice snapshotChoice
+	var as, on string
+	var quiet bool
+	return &cli.Command{
+		Name: "restore", Usage: "Restore a volume from a snapshot", ArgsUsage: "VOLUME",
+		Description: "With --as, the snapshot becomes a new volume, and nothing else changes. Without it, a volume that " +
+			"is lost comes back with the others of its service, and the service continues. No volume is overwritten.",
+		Flags: []cli.Flag{
+			flags.String(&as, "as", "Name of a new volume for the snapshot"),
+			flags.String(&on, "node", "Node for the volume"),
+			choice.outsideFlag(),
+			flags.Bool(&quiet, "quiet,q", "Show no progress"),
+			choice.idFlag(),
+		},
+		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
+			ctx, name, swarm := c.Context, c.Args().First(), ownapi.New(node)
+			if c.IsSet("as") && as == "" {
+				return errors.New("--as needs the name of the new volume")
+			}
+			if as == "" && choice.file == "" {
+				return failOver(ctx, p, node, name, ownapi.Failover{Node: on, Snapshot: choice.explicitID()})
+			}
+			from, err := choice.choose(ctx, p, name)
+			if err != nil {
+				return err
+			}
+			set, err := swarm.VolumeSet(ctx, name)
+			if err != nil && ownapi.StatusOf(err) != http.StatusNotFound {
+				return err
+			}
+			ours := err == nil && set.ID == from.Set
+			if as == "" && ours {
+				return failOver(ctx, p, node, name, ownapi.Failover{Node: on, Snapshot: from.ID, Outside: true})
+			} else if as == "" && err == nil {
+				return fmt.Errorf("the snapshot is of another volume than this swarm's %s: restore it with --as NAME", name)
+			}
+			as = cmp.Or(as, name)
+			return importVolume(ctx, p, node, as, on, func(on string) (ownapi.Imported, error) {
+				if ours {
+					if err := swarm.SpareSnapshot(ctx, name, from.ID); err != nil {
+						return ownapi.Imported{}, err
+					}
+				}
+				return swarm.ImportPass(ctx, on, as,
+					func(sink snapshot.Sink) error { return from.send(ctx, p, quiet, as, sink) })
+			})
+		}),
+	}
+}
+
+// exportSnapshot writes a volume in a snapshot as a tar archive.
+func exportSnapshot(ctx context.Context, p *command.Program, choice snapshotChoice, name, to string, quiet bool) error {
+	from, err := choice.choose(ctx, p, name)
+	if err != nil {
+		return err
+	}
+	return writeArchive(p, to, func(w io.Writer) error {
+		tar := snapshot.NewTarWriter(w, "")
+		defer tar.Close()
+		return from.send(ctx, p, quiet, name, tar)
+	})
+}
+
+// send sends the volume to sink under the name as, with progress. If a node fails, the next one that has the snapshot
+// continues.
+func (s *chosen) send(ctx context.Context, p *command.Program, quiet bool, as string, sink snapshot.Sink) (err error) {
+	if !quiet {
+		fmt.Fprintln(p.Err, "reading", s)
+	}
+	m, stop := showProgress(ctx, p, quiet, as)
+	defer stop()
+	if len(s.Volumes) == 1 {
+		m.size.Store(s.Size)
+	}
+	once := &resuming{sink: sink, meter: m}
+	for _, node := range s.Nodes {
+		if err != nil {
+			fmt.Fprintf(p.Err, "WARNING: %v; the next node continues\n", err)
+		}
+		once.seen = 0
+		if err = s.read(ctx, node, as, once); err == nil || once.err != nil || ctx.Err() != nil {
+			break
+		}
+	}
+	return err
+}
+
+// resuming is a Sink for several attempts at one pass. It leaves out what an earlier attempt has delivered.
+type resuming struct {
+	sink            snapshot.Sink
+	meter           *meter
+	seen, delivered int64
+	err             error // of sink
+}
+
+func (r *resuming) deliver(bytes int, call func() error) error {
+	if r.seen++; r.seen > r.delivered {
+		r.delivered, r.err = r.seen, call()
+		r.meter.done.Add(int64(bytes))
+	}
+	return r.err
+}
+
+func (r *resuming) Entry(e *snapshot.Entry) error {
+	return r.deliver(0, func() error { return r.sink.Entry(e) })
+}
+
+func (r *resuming) Block(index int64, data []byte) error {
+	return r.deliver(len(data), func() error { return r.sink.Block(index, data) })
+}
+
+func (r *resuming) Hole(index, count int64) error {
+	return r.deliver(0, func() error { return r.sink.Hole(index, count) })
+}
+
+func (r *resuming) End() error { return r.deliver(0, r.sink.End) }

@@ -1,0 +1,211 @@
+package volume
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/cli/cli/command/formatter"
+	"github.com/docker/go-units"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const snapshotTable = "table {{.ID}}\t{{.Taken}}\t{{.Age}}\t{{.Volumes}}\t{{.Size}}\t{{.Where}}"
+
+// snapshotChoice is the flags that name a snapshot, and where it is read.
+type snapshotChoice struct{ id, file string }
+
+func (c *snapshotChoice) outsideFlag() cli.Flag {
+	return flags.String(&c.file, "outside", "Read snapshots from the directory or bucket that this file describes")
+}
+
+func (c *snapshotChoice) idFlag() cli.Flag {
+	return flags.String(&c.id, "snapshot", `ID of the snapshot, or "newest"`)
+}
+
+// explicitID returns the ID, or "" for the newest snapshot.
+func (c *snapshotChoice) explicitID() string {
+	if c.id == "newest" {
+		return ""
+	}
+	return c.id
+}
+
+// catalog is the snapshots of the swarm's nodes, or of an outside store.
+type catalog struct {
+	snapshots []ownapi.Snapshot
+	swarm     ownapi.Client // without a Node outside
+	outside   *snapshot.Outside
+}
+
+// list returns the snapshots that have a volume, or with "" all. With a file it needs no node.
+func (c *snapshotChoice) list(ctx context.Context, p *command.Program, volume string) (*catalog, error) {
+	if c.file == "" {
+		node, err := p.Client()
+		if err != nil {
+			return nil, err
+		}
+		list, err := ownapi.New(node).Snapshots(ctx, volume)
+		for _, w := range list.Warnings {
+			fmt.Fprintln(p.Err, "WARNING: "+w)
+		}
+		return &catalog{snapshots: list.Snapshots, swarm: ownapi.New(node)}, err
+	}
+	outside, err := readOutside(c.file)
+	if err != nil {
+		return nil, err
+	}
+	headers, unreadable, err := outside.Snapshots(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if unreadable > 0 {
+		fmt.Fprintf(p.Err, "WARNING: %d snapshots in %s are damaged or have another key\n", unreadable, outside)
+	}
+	all := &catalog{outside: outside}
+	for _, h := range headers {
+		if volume == "" || h.Has(volume) {
+			all.snapshots = append(all.snapshots, ownapi.Snapshot{Header: h, Nodes: []string{state.Outside}})
+		}
+	}
+	return all, nil
+}
+
+func readOutside(path string) (*snapshot.Outside, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, 64<<10))
+	if err != nil {
+		return nil, err
+	}
+	outside, err := snapshot.ParseOutside(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return outside, nil
+}
+
+// chosen is one volume in one snapshot.
+type chosen struct {
+	ownapi.Snapshot
+	catalog *catalog
+	volume  string
+}
+
+// choose finds the snapshot that the flags name: the newest if they have no ID.
+func (c *snapshotChoice) choose(ctx context.Context, p *command.Program, volume string) (*chosen, error) {
+	all, err := c.list(ctx, p, volume)
+	if err != nil {
+		return nil, err
+	}
+	if len(all.snapshots) == 0 {
+		return nil, fmt.Errorf("found no snapshot of volume %s", volume)
+	}
+	i := 0
+	if c.explicitID() != "" {
+		if i = slices.IndexFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.ID == c.id }); i < 0 {
+			return nil, fmt.Errorf("volume %s has no snapshot %s: `meshswarm volume snapshots %[1]s` lists them",
+				volume, c.id)
+		}
+	} else if slices.ContainsFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.Set != all.snapshots[0].Set }) {
+		return nil, fmt.Errorf("%s has snapshots of several volumes with the name %s, from other swarms or from before "+
+			"a removal: choose one with --snapshot ID", all.outside, volume)
+	}
+	return &chosen{all.snapshots[i], all, volume}, nil
+}
+
+// String says which snapshot it is, and how old.
+func (s *chosen) String() string {
+	return fmt.Sprintf("snapshot %s of %s (%s old)", s.ID, s.Time.Local().Format(time.DateTime), age(s.Time))
+}
+
+func age(t time.Time) string { return max(time.Since(t), 0).Round(time.Second).String() }
+
+// read sends the volume to sink from one of the snapshot's Nodes, under the name as.
+func (s *chosen) read(ctx context.Context, node, as string, sink snapshot.Sink) error {
+	if o := s.catalog.outside; o != nil {
+		return snapshot.Restore(ctx, o.Open(s.Set), s.ID, map[string]string{s.volume: as}, sink)
+	}
+	return s.catalog.swarm.ReadSnapshot(ctx, s.volume, s.ID, node, as, sink)
+}
+
+func snapshotsCommand(p *command.Program) *cli.Command {
+	var choice snapshotChoice
+	var list command.ListFlags
+	return &cli.Command{
+		Name: "snapshots", Usage: "Show the snapshots of all volumes, or of one", ArgsUsage: "[VOLUME]",
+		Description: "It shows those on the nodes, or with --outside those in a directory or bucket. That needs no swarm.",
+		Flags: []cli.Flag{flags.String(&list.Format, "format", command.FormatUsage),
+			choice.outsideFlag(), flags.Bool(&list.Quiet, "quiet,q", "Print only the IDs")},
+		Action: func(c *cli.Context) error {
+			if err := command.MaxArgs(c, 1); err != nil {
+				return err
+			}
+			all, err := choice.list(c.Context, p, c.Args().First())
+			if err != nil {
+				return err
+			}
+			names := func(id string) string { return id }
+			if all.outside == nil {
+				names = nodeNames(c.Context, all.swarm.Node)
+			}
+			header := &snapshotRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+				"ID": "ID", "Taken": "TAKEN", "Age": "AGE", "Volumes": "VOLUMES", "Services": "SERVICES",
+				"Size": "SIZE", "Files": "FILES", "Holder": "HOLDER", "Where": "WHERE",
+			}}}
+			return output.Table(list.Formatter(p, snapshotTable, ""), header, all.snapshots,
+				func(s ownapi.Snapshot) formatter.SubContext { return &snapshotRow{s: s, names: names} })
+		},
+	}
+}
+
+// snapshotRow has the columns of volume snapshots; its methods are the fields of --format.
+type snapshotRow struct {
+	formatter.HeaderContext
+	s     ownapi.Snapshot
+	names func(id string) string
+}
+
+// MarshalJSON implements json.Marshaler: an object of all columns.
+func (r *snapshotRow) MarshalJSON() ([]byte, error) { return formatter.MarshalJSON(r) }
+
+func (r *snapshotRow) ID() string       { return r.s.ID }
+func (r *snapshotRow) Taken() string    { return r.s.Time.Local().Format(time.DateTime) }
+func (r *snapshotRow) Age() string      { return age(r.s.Time) }
+func (r *snapshotRow) Services() string { return strings.Join(r.s.Services, ",") }
+func (r *snapshotRow) Size() string     { return units.BytesSize(float64(r.s.Size)) }
+func (r *snapshotRow) Files() int64     { return r.s.Files }
+func (r *snapshotRow) Holder() string   { return r.s.Node }
+
+func (r *snapshotRow) Volumes() string {
+	var names []string
+	for _, v := range r.s.Volumes {
+		names = append(names, v.Name)
+	}
+	return strings.Join(names, ",")
+}
+
+func (r *snapshotRow) Where() string {
+	var names []string
+	for _, id := range r.s.Nodes {
+		names = append(names, r.names(id))
+	}
+	if r.s.Spared {
+		return strings.Join(names, ",") + " (spared)"
+	}
+	return strings.Join(names, ",")
+}

@@ -1,0 +1,67 @@
+package ownapi
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+)
+
+// Snapshot is a snapshot with the nodes that have it.
+type Snapshot struct {
+	snapshot.Header
+	// Nodes has their IDs, the holder's first.
+	Nodes []string `json:"Nodes"`
+	// Spared is set if a failover or restore has used the snapshot, so that retention leaves it.
+	Spared bool `json:"Spared,omitempty"`
+}
+
+// SnapshotList has the snapshots of each set, the newest first, and a warning for each node that has not answered.
+type SnapshotList struct {
+	Snapshots []Snapshot `json:"Snapshots"`
+	Warnings  []string   `json:"Warnings,omitempty"`
+}
+
+// Snapshots asks the nodes for the snapshots that have a volume, or with "" for all.
+func (c Client) Snapshots(ctx context.Context, volume string) (SnapshotList, error) {
+	return Get[SnapshotList](ctx, c, Path(PathSnapshots, "", "volume", volume))
+}
+
+// ReadSnapshot sends one volume of a snapshot on a node to sink, as a pass over a volume with the name as.
+func (c Client) ReadSnapshot(ctx context.Context, volume, id, node, as string, sink snapshot.Sink) error {
+	response, err := c.Do(ctx, http.MethodPost, Path(PathSnapshot, volume, "id", id, "node", node, "as", as), nil)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	err = snapshot.Decode(bufio.NewReaderSize(response.Body, snapshot.BlockSize), sink)
+	if err == io.EOF || err == io.ErrUnexpectedEOF {
+		return errors.New(cmp.Or(unquote(response.Trailer.Get(ResultTrailer)), "the manager has broken off"))
+	}
+	return err
+}
+
+// ImportPass is ImportVolume for the pass that send produces, which is over a volume with that name.
+func (c Client) ImportPass(ctx context.Context, node, name string, send func(snapshot.Sink) error) (Imported, error) {
+	r, w := io.Pipe()
+	sent := make(chan error, 1)
+	go func() {
+		sent <- send(snapshot.NewEncoder(w))
+		w.Close() // the node refuses a pass without its end, and removes the volume before it answers
+	}()
+	imported, err := c.ImportVolume(ctx, node, name, r)
+	r.Close()
+	if cause := <-sent; cause != nil && !errors.Is(cause, io.ErrClosedPipe) {
+		return imported, cause
+	}
+	return imported, err
+}
+
+// SpareSnapshot keeps a snapshot of a volume from retention.
+func (c Client) SpareSnapshot(ctx context.Context, volume, id string) error {
+	return c.command(ctx, http.MethodPost, Path(PathSpareSnapshot, volume, "id", id))
+}
