@@ -114,7 +114,7 @@ func BenchmarkSites(b *testing.B) {
 // sitesMemory measures the agent without sites and with 1,000 that have certificates, and have each had a request.
 func sitesMemory(b *testing.B, l *lab.Lab) string {
 	agent := fmt.Sprintf("/proc/%d/status", l.Agents(b)[0])
-	without := lab.ProcKiB(b, agent, "RssAnon")
+	without := lab.ProcKiB(b, agent, "RssAnon:")
 	var sites []string
 	for i := range 1000 {
 		sites = append(sites, fmt.Sprintf("site%d.test:8080", i))
@@ -123,7 +123,7 @@ func sitesMemory(b *testing.B, l *lab.Lab) string {
 	for i := range sites {
 		awaitSite(b, fmt.Sprintf("https://site%d.test:%s/", i, lab.HTTPSPort))
 	}
-	with := lab.ProcKiB(b, agent, "RssAnon")
+	with := lab.ProcKiB(b, agent, "RssAnon:")
 	l.On(b, 1, "service", "update", "--label-rm", "meshswarm.web", "web")
 	return fmt.Sprintf("\nThe agent, a manager, has %.1f MiB of anonymous memory without sites, and %.1f MiB after 1,000 "+
 		"sites have each got a\ncertificate and a request.\n", float64(without)/1024, float64(with)/1024)
