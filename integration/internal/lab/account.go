@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // plainAccount has no name, no groups and no range of user IDs. That of scripts/test-rootless.sh is another one.
@@ -14,10 +16,30 @@ const plainAccount = 23457
 // node has its own copy of the program, which upgrades may replace.
 func NewAccountNode(t testing.TB, l *Lab) *SoleNode {
 	t.Helper()
+	return newAccountNode(t, l, plainAccount)
+}
+
+// rangeAccount has a name, as newuidmap demands. Only its nodes see that it has a range of user IDs.
+const rangeAccount = 65534
+
+// NewRangeNode is like NewAccountNode, for an account with a range of user IDs.
+func NewRangeNode(t testing.TB, l *Lab) *SoleNode {
+	t.Helper()
+	skiptest.Program(t, "newuidmap", "uidmap")
+	n := newAccountNode(t, l, rangeAccount)
+	ids := fmt.Appendf(nil, "%d:900000:65536\n", rangeAccount)
+	if err := os.WriteFile(filepath.Join(n.Dir, "subid"), ids, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	return n
+}
+
+func newAccountNode(t testing.TB, l *Lab, account int) *SoleNode {
+	t.Helper()
 	AsRoot(t, "start a node of another account")
 	own := *l
 	n := NewSoleNode(t, &own)
-	n.Account, n.Binary = plainAccount, filepath.Join(n.Dir, "meshswarm")
+	n.Account, n.Binary = account, filepath.Join(n.Dir, "meshswarm")
 	id := fmt.Sprint(n.Account)
 	must(t, "install", nil, "-o", id, "-g", id, l.Binary, n.Binary)
 	if err := os.Chown(n.Dir, n.Account, n.Account); err != nil {
@@ -48,9 +70,14 @@ func (n *SoleNode) runAsAccount(args ...string) (string, error) {
 		return n.Run(args...)
 	}
 	id := fmt.Sprint(n.Account)
-	return Command("prlimit", nil, append([]string{
-		"--nofile=1024:", "setpriv", "--reuid", id, "--regid", id, "--clear-groups",
+	args = append([]string{
+		"prlimit", "--nofile=1024:", "setpriv", "--reuid", id, "--regid", id, "--clear-groups",
 		"env", "-i", "-C", n.Dir, "HOME=" + n.Dir, "XDG_RUNTIME_DIR=" + n.Dir, "PATH=/usr/local/bin:/usr/bin:/bin",
 		n.Binary,
-	}, args...)...)
+	}, args...)
+	if n.Account == rangeAccount {
+		const script = `mount --bind "$0" /etc/subuid && mount --bind "$0" /etc/subgid && exec "$@"`
+		args = append([]string{"unshare", "--mount", "sh", "-c", script, filepath.Join(n.Dir, "subid")}, args...)
+	}
+	return Command(args[0], nil, args[1:]...)
 }

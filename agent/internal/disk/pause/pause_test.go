@@ -1,0 +1,141 @@
+package pause
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/meshswarm/meshswarm/agent/engine/shim"
+)
+
+const nodeEnv = "TEST_PAUSE_PLAN"
+
+// TestMain also plays a node that pauses containers and then waits.
+func TestMain(m *testing.M) {
+	var plan Plan
+	if json.Unmarshal([]byte(os.Getenv(nodeEnv)), &plan) != nil {
+		m.Run()
+		return
+	}
+	p, err := Start(plan)
+	fmt.Println(err)
+	_, _ = io.Copy(io.Discard, os.Stdin)
+	_, _ = p.End()
+}
+
+// kinds make a plan for one container, and a function that reports whether it is paused.
+var kinds = map[string]func(t *testing.T) (Plan, func() bool){
+	"Docker": func(t *testing.T) (Plan, func() bool) {
+		var paused atomic.Bool
+		engine := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if verb := path.Base(r.URL.Path); strings.Contains(r.URL.Path, "/missing/") {
+				http.NotFound(w, r)
+			} else if strings.HasSuffix(verb, "pause") {
+				paused.Store(verb == "pause")
+			}
+		}))
+		t.Cleanup(engine.Close)
+		addr := "tcp://" + engine.Listener.Addr().String()
+		return Plan{Engine: addr, Containers: []Container{{ID: "c", Name: "db"}}}, paused.Load
+	},
+	"built in": func(t *testing.T) (Plan, func() bool) {
+		dir, process := t.TempDir(), exec.Command("sleep", "600")
+		if err := (shim.Spec{Native: &shim.Native{}}).Write(dir); err != nil {
+			t.Fatal(err)
+		}
+		if err := process.Start(); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _, _ = process.Process.Kill(), process.Wait() })
+		c := Container{ID: "c", Name: "db", Pid: process.Process.Pid, Dir: dir}
+		await(t, "the process sleeps", func() bool { return state(c.Pid) == "S" })
+		return Plan{Engine: "unix://" + dir + "/none", Containers: []Container{c}},
+			func() bool { return state(c.Pid) == "T" }
+	},
+}
+
+func state(pid int) string {
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	return strings.Fields(string(stat))[2]
+}
+
+func await(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for until := time.Now().Add(time.Minute); !done(); time.Sleep(5 * time.Millisecond) {
+		if time.Now().After(until) {
+			t.Fatalf("not true in time: %s", what)
+		}
+	}
+}
+
+func TestEnd(t *testing.T) {
+	for name, kind := range kinds {
+		t.Run(name, func(t *testing.T) {
+			plan, paused := kind(t)
+			p, err := Start(plan)
+			if err != nil || !paused() {
+				t.Fatalf("paused: %v, %v", paused(), err)
+			}
+			if o, err := p.End(); err != nil || !o.Held || o.Took <= 0 || paused() {
+				t.Errorf("%+v, %v, paused: %v", o, err, paused())
+			}
+			plan.Budget = 50 * time.Millisecond
+			if p, err = Start(plan); err != nil {
+				t.Fatal(err)
+			}
+			<-p.Over()
+			if o, err := p.End(); err != nil || o.Held || paused() {
+				t.Errorf("after the budget: %+v, %v, paused: %v", o, err, paused())
+			}
+		})
+	}
+}
+
+func TestNodeIsKilledWithItsGroup(t *testing.T) {
+	for name, kind := range kinds {
+		t.Run(name, func(t *testing.T) {
+			plan, paused := kind(t)
+			text, _ := json.Marshal(plan)
+			node := exec.Command("/proc/self/exe")
+			node.Env = append(os.Environ(), nodeEnv+"="+string(text))
+			node.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+			in, _ := node.StdinPipe()
+			defer in.Close()
+			out, _ := node.StdoutPipe()
+			if err := node.Start(); err != nil {
+				t.Fatal(err)
+			}
+			if line, _ := bufio.NewReader(out).ReadString('\n'); line != "<nil>\n" || !paused() {
+				t.Errorf("the node says %q, paused: %v", line, paused())
+			}
+			_, _ = syscall.Kill(-node.Process.Pid, syscall.SIGKILL), node.Wait()
+			await(t, "the container runs", func() bool { return !paused() })
+			if c := plan.Containers[0]; c.Dir != "" {
+				await(t, "health checks count", func() bool { return !shim.Client{Dir: c.Dir}.PausedSince(time.Now()) })
+			}
+		})
+	}
+}
+
+func TestOneCannotBePaused(t *testing.T) {
+	plan, paused := kinds["Docker"](t)
+	plan.Containers = append(plan.Containers, Container{ID: "missing", Name: "other"})
+	p, err := Start(plan)
+	if err == nil || !strings.Contains(err.Error(), "container other") {
+		t.Errorf("the error is %v", err)
+	}
+	if o, err := p.End(); err != nil || o.Held || paused() {
+		t.Errorf("%+v, %v, paused: %v", o, err, paused())
+	}
+}
