@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/internal/snapshot"
@@ -137,7 +138,9 @@ func change(r *rand.Rand, root string) {
 	case 5, 6:
 		_ = os.Mkdir(path, 0o750)
 	case 7:
-		_ = os.RemoveAll(path)
+		if _, err := os.Lstat(path); err == nil { // or it could open a pipe above the path, and wait
+			_ = os.RemoveAll(path)
+		}
 	case 8:
 		_ = os.Rename(pick(), path)
 	case 9, 10:
@@ -340,7 +343,7 @@ func TestSingleUserKeepsOwners(t *testing.T) {
 	m.from, m.single, m.target.single = m.to, true, true
 	check(t, apply(m.target, want...))
 	_, err := m.scan(Request{}, got)
-	if diff := cmp.Diff(want, got.all); err != nil || diff != "" || m.target.result().Lost != "" {
+	if diff := cmp.Diff(want, got.all, cmpopts.EquateEmpty()); err != nil || diff != "" || m.target.result().Lost != "" {
 		t.Errorf("%v, lost %q\n%s", err, m.target.result().Lost, diff)
 	}
 	check(t, apply(m.target, want[0], snapshot.Entry{Path: "v/pipe", Type: snapshot.FIFO, UID: 5}))
