@@ -2,6 +2,9 @@
 // agent/sandbox/early does for sandboxes.
 package early
 
-import "github.com/meshswarm/meshswarm/agent/engine/internal/native"
+import (
+	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
+	_ "github.com/meshswarm/meshswarm/agent/userns" // a process in a new user namespace waits for its users first
+)
 
 func init() { native.Main() }
