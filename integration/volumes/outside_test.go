@@ -39,8 +39,9 @@ func (d drill) shell(t *testing.T, command string) (out string) {
 }
 
 // copied waits until each keeper and the outside store have all that was written so far.
-func (d drill) copied(t *testing.T, keepers int) (set state.VolumeSet) {
+func (d drill) copied(t *testing.T, keepers int) *state.VolumeSet {
 	t.Helper()
+	var set state.VolumeSet
 	since, manager := time.Now(), ownapi.New(lab.Connect(t, d.Socket(1)))
 	lab.Eventually(t, 2*time.Minute, "new copies", func() (err error) {
 		if set, err = manager.VolumeSet(t.Context(), "db-data"); err != nil {
@@ -53,7 +54,7 @@ func (d drill) copied(t *testing.T, keepers int) (set state.VolumeSet) {
 		}
 		return nil
 	})
-	return set
+	return &set
 }
 
 // exported returns the file with the notes in the archive that `volume export` writes for args.
