@@ -21,6 +21,7 @@
 //	sandbox.go, sandbox_image.go            its sandbox
 //	spec.go                                 from Swarm's spec to the engine's
 //	etc_files.go, content.go                files that tasks get: names; secrets and configs
+//	secret_env.go                           secrets as variables
 //	volumes.go, cluster_volumes.go          volumes on this node; those of CSI plugins
 //	image_fetch.go                          images: pulled, or from other nodes
 //	attachment.go, ownnetwork.go            containers of `docker run --network`; tasks in the engine's own networks

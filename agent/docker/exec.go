@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/pkg/stdcopy"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/secretenv"
 )
 
 // Exec runs a command in a task's container, and waits for its end. If its exit code is not 0, the error has the end of
@@ -18,6 +20,15 @@ func (e *Executor) Exec(ctx context.Context, taskID string, command []string) er
 	id, err := e.Container(ctx, taskID)
 	if err != nil {
 		return err
+	}
+	found, err := e.inspect(ctx, id, taskID)
+	if err != nil {
+		return err
+	}
+	if found != nil && slices.ContainsFunc(found.Mounts, func(m container.MountPoint) bool {
+		return m.Destination == secretenv.Path
+	}) {
+		command = secretenv.Command(command)
 	}
 	exec, err := e.api.ContainerExecCreate(ctx, id,
 		container.ExecOptions{Cmd: command, AttachStdout: true, AttachStderr: true})

@@ -15,6 +15,7 @@ func TestMain(m *testing.M) {
 
 func TestRun(t *testing.T) {
 	show := []string{"sh", "-c", `printf '<%s> %s' "$KEY" "$(env | grep -c _MESHSWARM_SECRET_)"`}
+	longest := strings.Repeat("a", maxVariable-len("KEY=\x00"))
 	overridden, own := Exec(show, []string{"KEY=own"})
 	for name, c := range map[string]struct {
 		content      string
@@ -26,8 +27,8 @@ func TestRun(t *testing.T) {
 		"the image's value": {content: "a", command: Command(show), env: []string{"KEY=old"}, want: "<a> 0"},
 		"a health check":    {content: "a", command: strings.Fields(strings.Join(Check(show), " ")), want: "<a> 0"},
 		"an exec's value":   {content: "a", command: overridden, env: own, want: "<own> 0"},
-		"the longest":       {content: strings.Repeat("a", maxVariable-5), command: Command([]string{"true"})},
-		"too long":          {content: strings.Repeat("a", maxVariable-4), command: Command(show), want: "KiB", code: 126},
+		"the longest":       {content: longest, command: Command([]string{"true"})},
+		"too long":          {content: longest + "a", command: Command(show), want: "KiB", code: 126},
 		"a NUL":             {content: "a\x00", command: Command(show), want: "NUL", code: 126},
 		"no such command":   {content: "a", command: Command([]string{"missing"}), want: "not found", code: 127},
 		"no command":        {content: "a", command: Command(nil), want: "usage", code: 126},

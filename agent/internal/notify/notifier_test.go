@@ -106,7 +106,7 @@ func (c *soleManager) Propose(_ context.Context, b state.Batch) (uint64, error) 
 func newNotifier(t *testing.T, w state.Webhook) (Notifier, *soleManager) {
 	c := &soleManager{store: state.New()}
 	cluster := &state.Cluster{ID: "swarm", Webhooks: []state.Webhook{w}}
-	if _, err := c.Propose(t.Context(), state.Batch{Ops: []state.Op{{Action: state.Create, Object: cluster}}}); err != nil {
+	if err := c.store.Apply(1, state.Batch{Ops: []state.Op{{Action: state.Create, Object: cluster}}}); err != nil {
 		t.Fatal(err)
 	}
 	return Notifier{

@@ -1,0 +1,9 @@
+services:
+  db:
+    image: a
+    secrets:
+      - {source: password, x-env: POSTGRES_PASSWORD}
+      - {source: theirs, target: /etc/key, x-env: KEY}
+secrets:
+  password: {file: sub/password.txt}
+  theirs: {external: true}

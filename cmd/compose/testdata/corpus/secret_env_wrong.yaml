@@ -1,0 +1,7 @@
+services:
+  db:
+    image: a
+    secrets:
+      - {source: theirs, x-env: true}
+secrets:
+  theirs: {external: true}
