@@ -191,6 +191,9 @@ func (c *ctr) stateLocked() *container.State {
 		Running: c.Running, Paused: c.Paused, OOMKilled: c.Exit.OOM, ExitCode: c.Exit.Code, Error: c.Exit.Error,
 		StartedAt: stamp(c.Started), FinishedAt: stamp(c.Exit.Finished), Health: c.health,
 	}
+	if c.Running && c.health == nil && c.hasCheck() { // the checks begin a moment after the start
+		s.Health = &container.Health{Status: container.Starting}
+	}
 	switch {
 	case c.Paused:
 		s.Status = container.StatePaused

@@ -30,10 +30,15 @@ const (
 // and their tasks need not wait longer for requests. A failure does not count.
 const healthFirst = 500 * time.Millisecond
 
+func (c *ctr) hasCheck() bool {
+	h := c.Config.Healthcheck
+	return h != nil && len(h.Test) > 0 && h.Test[0] != "NONE"
+}
+
 // checkHealth runs a container's health checks until ctx ends.
 func (e *Engine) checkHealth(ctx context.Context, c *ctr) {
 	h := c.Config.Healthcheck
-	if h == nil || len(h.Test) == 0 || h.Test[0] == "NONE" {
+	if !c.hasCheck() {
 		return
 	}
 	command := h.Test[1:]

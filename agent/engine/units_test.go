@@ -155,3 +155,13 @@ func TestEtcFiles(t *testing.T) {
 		})
 	}
 }
+
+// A container that runs without a health would count as ready.
+func TestHealthStartsWithTheContainer(t *testing.T) {
+	c := &ctr{record: record{Running: true, Config: &container.Config{
+		Healthcheck: &container.HealthConfig{Test: []string{"CMD", "true"}},
+	}}}
+	if h := c.stateLocked().Health; h == nil || h.Status != container.Starting {
+		t.Errorf("before the first check the health is %v", h)
+	}
+}
