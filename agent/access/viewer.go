@@ -81,7 +81,7 @@ const (
 		Tasks{` + usageFields + `}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
-		Webhooks{Name Failure:t}
+		Webhooks{Name Type Grace Ping Created Problems Failure:t}
 		Sites{Route ServiceID URL Requests Errors Latency} ClosedWebPorts{NodeID Port Error:t Privileged}
 		Overlaps{Network Ingress Subnet Node Route Hidden}
 		Traffic{From To Sent Received` + tcpFields + `}

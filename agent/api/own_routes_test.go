@@ -105,6 +105,9 @@ func TestOwnClientRequests(t *testing.T) {
 		"GET /volumes" + filter:             func() { c.Volumes(ctx, named) },
 		"POST /volumes/prune" + filter:      func() { c.PruneVolumes(ctx, named) },
 		"DELETE /volumes/v?force=1&node=n":  func() { c.RemoveVolume(ctx, "v", "n", true) },
+		"GET /webhooks":                     func() { c.Webhooks(ctx) },
+		"POST /webhooks/ops/test":           func() { c.TestWebhook(ctx, "ops") },
+		"DELETE /webhooks/ops":              func() { c.RemoveWebhook(ctx, "ops") },
 		"GET /access/self":                  func() { c.Self(ctx) },
 		"GET /access":                       func() { c.People(ctx) },
 		"DELETE /access/ada":                func() { c.RemovePerson(ctx, "ada") },
@@ -116,6 +119,9 @@ func TestOwnClientRequests(t *testing.T) {
 		"POST /volumes/v/snapshot?as=w&id=i&node=n": func() { c.ReadSnapshot(ctx, "v", "i", "n", "w", nil) },
 		"POST /volumes/v/spare?id=i":                func() { c.SpareSnapshot(ctx, "v", "i") },
 
+		`POST /webhooks/create {"Name":"ops","URL":"u","Type":""}`: func() {
+			c.CreateWebhook(ctx, ownapi.WebhookSpec{Name: "ops", URL: "u"})
+		},
 		`POST /volumes/create?node=n {"Name":"v"}`: func() {
 			c.CreateVolume(ctx, "n", volume.CreateOptions{Name: "v"})
 		},

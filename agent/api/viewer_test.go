@@ -292,6 +292,7 @@ func TestViewerStats(t *testing.T) {
 	all := goldentest.Filled[ownapi.Stats]()
 	all.MetricsAddr, all.MetricsError, all.Nodes[0].EngineError = "", "", ""
 	all.LoneImages[0].Error = ""
+	all.Webhooks[0].Failure = ""
 	node := goldentest.Filled[ownapi.NodeHistory]()
 	node.Now.EngineError = ""
 	for route, answer := range map[string]any{

@@ -152,7 +152,7 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 	}
 	cfg, host := c.containerConfig(spec), c.hostConfig(spec)
 	host.Devices = devices
-	program, err := c.addSecretVariables(ctx, spec, cfg)
+	program, err := addSecretVariables(ctx, c, spec, cfg)
 	if err != nil {
 		return err
 	}

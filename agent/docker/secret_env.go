@@ -68,8 +68,8 @@ func checkSecretVariables(spec *swarm.ContainerSpec, files []*contentFile) error
 
 // addSecretVariables has the container's command and health check start through secretenv, if the task has secrets as
 // variables. It returns the mount for that.
-func (c *controller) addSecretVariables(
-	ctx context.Context, spec *swarm.ContainerSpec, cfg *container.Config,
+func addSecretVariables(
+	ctx context.Context, c *controller, spec *swarm.ContainerSpec, cfg *container.Config,
 ) ([]mount.Mount, error) {
 	variables, err := state.SecretVariables(spec)
 	if err != nil || len(variables) == 0 {

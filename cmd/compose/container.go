@@ -37,7 +37,7 @@ func (l *load) container(name, image string, s *types.ServiceConfig) *swarm.Cont
 		DNSConfig:       dns(s),
 		Healthcheck:     health,
 		Env:             environment(s.Environment),
-		Labels:          l.containerLabels(name, s),
+		Labels:          containerLabels(l, name, s),
 		Dir:             s.WorkingDir,
 		User:            s.User,
 		Groups:          s.GroupAdd,

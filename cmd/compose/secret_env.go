@@ -19,7 +19,7 @@ const (
 var secretVariable = regexp.MustCompile(`^[[:alpha:]_][[:alnum:]_.]*$`)
 
 // containerLabels returns the labels of a service's containers, with the one for its secrets as variables.
-func (l *load) containerLabels(service string, s *types.ServiceConfig) map[string]string {
+func containerLabels(l *load, service string, s *types.ServiceConfig) map[string]string {
 	labels := l.stack.labels(s.Labels)
 	var pairs []string
 	for _, r := range lastOfEach(l, s.Secrets, func(r types.ServiceSecretConfig) string { return r.Source }) {
