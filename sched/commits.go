@@ -31,7 +31,7 @@ func (i *commitQueue) fill(ctx context.Context, watch *state.Watch) error {
 		first := max(0, len(i.commits)-1)
 		i.commits = append(i.commits, commits...)
 		for n := first; n < len(i.commits)-1; n++ {
-			i.commits[n].View = state.View{} // otherwise each would keep the old versions of the store's trees in memory
+			i.commits[n].View = state.View{} // or each would keep old versions of the store's trees in memory
 		}
 		i.mu.Unlock()
 		select {

@@ -68,7 +68,7 @@ func (x *volumeSets) explain(e *Explanation) {
 			e.Summary += "; it " + text
 		}
 		if s.Problem != "" {
-			e.Summary += "; " + s.Problem
+			e.Summary += "; it " + s.Problem
 		}
 	}
 }

@@ -145,6 +145,8 @@ func (s *scenario) command(f []string) string {
 		s.apply(state.Op{Action: state.Update, Object: n, Expected: n.Modified})
 	case "storage": // storage NAME OPTION=VALUE: a cluster volume
 		s.clusterVolume(f[1], f[2:])
+	case "set":
+		return s.setCommand(f[1:])
 	case "uses":
 		return s.uses()
 	case "volumes":

@@ -381,8 +381,9 @@ func (x *volumeSets) hold(t *state.Task, first *state.VolumeSet, volume string) 
 			return fmt.Sprintf("waits because no node has all its volumes: move %s to %s, which has %s", name,
 				nodeName(holder), volume)
 		case s != nil && holder.volume(name) == nil:
-			return fmt.Sprintf("waits for its volume %s, which node %s does not have: `meshswarm volume restore %[1]s` "+
-				"continues from a copy, and `meshswarm volume rm --force %[1]s` starts empty", name, nodeName(holder))
+			return fmt.Sprintf("waits for its volume %s, which node %s does not have: `meshswarm volume restore "+
+				"%[1]s` continues from a copy, and `meshswarm volume rm --force %[1]s` starts empty",
+				name, nodeName(holder))
 		}
 	}
 	if t.NodeID != "" && t.NodeID != first.Holder {

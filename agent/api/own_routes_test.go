@@ -122,6 +122,11 @@ func TestOwnClientRequests(t *testing.T) {
 		`POST /webhooks/create {"Name":"ops","URL":"u","Type":""}`: func() {
 			c.CreateWebhook(ctx, ownapi.WebhookSpec{Name: "ops", URL: "u"})
 		},
+		"GET /volumes/v/set":          func() { c.VolumeSet(ctx, "v") },
+		"POST /volumes/v/move?to=n":   func() { c.MoveVolume(ctx, "v", "n") },
+		"DELETE /volumes/v/move":      func() { c.CancelMove(ctx, "v") },
+		"POST /volumes/v/failover {}": func() { c.FailOver(ctx, "v", ownapi.Failover{}) },
+
 		`POST /volumes/create?node=n {"Name":"v"}`: func() {
 			c.CreateVolume(ctx, "n", volume.CreateOptions{Name: "v"})
 		},

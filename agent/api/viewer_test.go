@@ -105,6 +105,8 @@ GET /meshswarm/nodes/self/program  PUT /meshswarm/nodes/self/program  DELETE /me
 POST /meshswarm/nodes/self/export  PUT /meshswarm/nodes/self/import
 POST /meshswarm/volumes/create  POST /meshswarm/volumes/prune  DELETE /meshswarm/volumes/data
 GET /meshswarm/snapshots  POST /meshswarm/volumes/data/snapshot  POST /meshswarm/volumes/data/spare
+GET /meshswarm/volumes/data/set  POST /meshswarm/volumes/data/move  DELETE /meshswarm/volumes/data/move
+POST /meshswarm/volumes/data/failover
 POST /meshswarm/secrets/pw/compare  POST /meshswarm/secrets/pw/rotate  POST /meshswarm/configs/conf/rotate
 GET /meshswarm/webhooks  POST /meshswarm/webhooks/create  POST /meshswarm/webhooks/ops/test
 DELETE /meshswarm/webhooks/ops

@@ -49,6 +49,7 @@ func TestGoldenUpdate(t *testing.T) {
 			Tasks: rowsOf(t, want.Set.Tasks), Networks: rowsOf(t, want.Set.Networks),
 			Services:  rowsOf(t, want.Set.Services),
 			Endpoints: rowsOf(t, want.Set.Endpoints), Nodes: rowsOf(t, want.Set.Nodes),
+			VolumeSets: rowsOf(t, want.Set.VolumeSets),
 		},
 	})
 	want.Seq = 1

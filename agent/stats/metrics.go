@@ -125,6 +125,7 @@ func (s *snapshot) renderMetrics() []byte {
 	s.writeNodes(w)
 	s.writeServices(w)
 	s.writeTasks(w)
+	s.writeVolumes(w)
 	s.writeCertificates(w)
 	s.writeSites(w)
 	var pairs []series[Counts]

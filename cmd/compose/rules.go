@@ -73,6 +73,10 @@ var specParts = []specPart{
 		s.Labels = maps.Clone(s.Labels)
 		delete(s.Labels, state.LabelWeb)
 	}},
+	{copiesKey, func(s *serviceSpec, _ *containerSpec) {
+		s.Labels = maps.Clone(s.Labels)
+		maps.DeleteFunc(s.Labels, func(key, _ string) bool { return slices.Contains(state.CopyLabels(), key) })
+	}},
 	{"deploy.labels", func(s *serviceSpec, _ *containerSpec) { s.Labels = nil }},
 }
 

@@ -89,8 +89,9 @@ func (s Swarm) Problems(now time.Time) []Problem {
 		id := services[i].ID
 		found = append(found, serviceProblems(&services[i], byService[id], s.Runs[id], now)...)
 	}
-	found = append(found, volumeProblems(nodes, services, stats.Volumes)...)
+	found = append(found, volumeProblems(nodes, services, stats)...)
 	found = append(found, webPortProblems(nodes, stats.ClosedWebPorts)...)
+	found = append(found, copyProblems(nodes, stats.VolumeSets, now)...)
 	found = append(found, overlapProblems(stats)...)
 	found = append(found, refusalProblems(services, stats.Traffic)...)
 	found = append(found, imageProblems(nodes, stats)...)
@@ -101,7 +102,8 @@ func (s Swarm) Problems(now time.Time) []Problem {
 		p := &found[i]
 		p.Name, p.Text, p.Command = OneLine(p.Name), OneLine(p.Text), OneLine(p.Command)
 	}
-	severities, kinds := []string{Error, Warning, Info}, []string{KindSwarm, KindNode, KindService, KindSite}
+	severities := []string{Error, Warning, Info}
+	kinds := []string{KindSwarm, KindNode, KindVolume, KindService, KindSite}
 	slices.SortStableFunc(found, func(a, b Problem) int {
 		return cmp.Or(
 			slices.Index(severities, a.Severity)-slices.Index(severities, b.Severity),

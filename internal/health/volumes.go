@@ -8,11 +8,13 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // volumeProblems names the volumes of which a service with one task could get another copy than the one it needs.
-func volumeProblems(nodes []swarm.Node, services []swarm.Service, uses []state.ServiceVolume) (out []Problem) {
+func volumeProblems(nodes []swarm.Node, services []swarm.Service, stats ownapi.Stats) (out []Problem) {
+	uses := stats.Volumes
 	names := map[string]string{}
 	for _, n := range nodes {
 		names[n.ID] = cmp.Or(n.Description.Hostname, n.ID)
@@ -21,6 +23,13 @@ func volumeProblems(nodes []swarm.Node, services []swarm.Service, uses []state.S
 		i := slices.IndexFunc(services, func(s swarm.Service) bool { return s.Spec.Name == u.Service })
 		if !u.Single || len(u.Nodes) < 2 || i < 0 {
 			continue
+		}
+		if i := slices.IndexFunc(stats.VolumeSets,
+			func(s *state.VolumeSet) bool { return slices.Contains(s.Volumes, u.Name) }); i >= 0 {
+			if s := stats.VolumeSets[i]; s.Change != nil || len(s.Former) > 0 {
+				continue // the nodes give up the other one themselves
+			}
+			u.Used = stats.VolumeSets[i].Holder
 		}
 		p := Problem{
 			Severity: Info, Kind: KindService, ID: services[i].ID, Name: u.Service,
@@ -59,8 +68,16 @@ func volumeProblems(nodes []swarm.Node, services []swarm.Service, uses []state.S
 }
 
 // DataOn returns a sentence for each volume whose data is on a node and no other: which services use it, and what they
-// do without the node. uses are those of ownapi.Stats.
-func DataOn(nodeID string, uses []state.ServiceVolume) (out []string) {
+// do without the node. uses and sets are those of ownapi.Stats.
+func DataOn(nodeID string, uses []state.ServiceVolume, sets ...*state.VolumeSet) (out []string) {
+	var copied []string
+	for _, s := range sets {
+		if s.Holder == nodeID && s.Policy.Active() {
+			copied = append(copied, s.Volumes...)
+			out = append(out, OneLine(fmt.Sprintf("volume %s has copies: a drain moves it to another node; if this "+
+				"node is removed before, what was written after the last copy is lost", strings.Join(s.Volumes, ", "))))
+		}
+	}
 	type group struct {
 		volume string
 		waits  bool
@@ -68,7 +85,8 @@ func DataOn(nodeID string, uses []state.ServiceVolume) (out []string) {
 	var order []group
 	services := map[group][]string{}
 	for _, u := range uses {
-		if !u.OnlyOn(nodeID) && (u.Single || !u.Waits || !slices.Contains(u.Nodes, nodeID)) {
+		if slices.Contains(copied, u.Name) ||
+			!u.OnlyOn(nodeID) && (u.Single || !u.Waits || !slices.Contains(u.Nodes, nodeID)) {
 			continue
 		}
 		g := group{u.Name, u.Waits && u.OnlyOn(nodeID)}
@@ -80,7 +98,8 @@ func DataOn(nodeID string, uses []state.ServiceVolume) (out []string) {
 	for _, g := range order {
 		then := "tasks that start elsewhere do not have it"
 		if g.waits {
-			then = "tasks wait for it"
+			then = "tasks wait for it; `meshswarm volume move " + g.volume +
+				" --to NODE` moves it while this node is up"
 		}
 		out = append(out, OneLine(fmt.Sprintf("volume %s has data of %s that is only on this node: %s", g.volume,
 			strings.Join(services[g], ", "), then)))

@@ -6,6 +6,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -32,7 +33,7 @@ func TestVolumeProblems(t *testing.T) {
 			"warning has copies of volume pg on n1, n2, each with files of its own" + remove},
 	} {
 		got := ""
-		for _, p := range volumeProblems(nil, services, tt.uses) {
+		for _, p := range volumeProblems(nil, services, ownapi.Stats{Volumes: tt.uses}) {
 			got += p.Severity + " " + p.Text
 		}
 		if got != tt.want {
@@ -52,7 +53,8 @@ func TestDataOn(t *testing.T) {
 	})
 	want := []string{
 		"volume kv has data of kv that is only on this node: tasks that start elsewhere do not have it",
-		"volume pg has data of bk, db that is only on this node: tasks wait for it",
+		"volume pg has data of bk, db that is only on this node: tasks wait for it; " +
+			"`meshswarm volume move pg --to NODE` moves it while this node is up",
 	}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Error(d)

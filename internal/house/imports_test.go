@@ -59,8 +59,10 @@ agent/api:       agent/access agent/handover agent/internal/apierr agent/interna
 agent/internal/apierr:
 agent/internal/control: agent/access agent/internal/apierr agent/internal/webcert
                  agent/internal/validate internal/ownapi raft/state sched internal/cron
+                 sched/volumeset
 agent/internal/listen: agent/handover
 agent/internal/validate: agent/internal/apierr raft/state sched agent/secretenv internal/cron
+                 sched/volumeset
 agent/cfssl:     raft/state secrets
 agent/csi:       agent/task raft/state
 agent/discovery: agent/rpc raft/state

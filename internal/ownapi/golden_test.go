@@ -16,6 +16,7 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "program", goldentest.JSON[Program]())
 	goldentest.Check(t, "volumes", goldentest.JSON[VolumeList]())
 	goldentest.Check(t, "snapshots", goldentest.JSON[SnapshotList]())
+	goldentest.Check(t, "failover", goldentest.JSON[Failover]())
 	goldentest.Check(t, "rebalance", goldentest.JSON[RebalanceResponse]())
 	goldentest.Check(t, "ingress-move", goldentest.JSON[IngressMove]())
 	goldentest.Check(t, "rotate", goldentest.JSON[RotateResponse]())

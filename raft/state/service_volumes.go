@@ -227,7 +227,8 @@ func ParseCopyPolicy(labels map[string]string) (CopyPolicy, error) {
 	if counted {
 		var err error
 		if p.Copies, err = strconv.Atoi(text); err != nil || p.Copies < 0 || p.Copies > maxCopies {
-			return CopyPolicy{}, fmt.Errorf("label %s: %q is not a number from 0 to %d", LabelVolumeCopies, text, maxCopies)
+			return CopyPolicy{}, fmt.Errorf("label %s: %q is not a number from 0 to %d", LabelVolumeCopies, text,
+				maxCopies)
 		}
 	}
 	duration := func(label string, to *time.Duration, least, most time.Duration, example string) (err error) {

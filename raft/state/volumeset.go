@@ -45,7 +45,7 @@ type VolumeSet struct {
 	// Spared are the IDs of snapshots that a failover or restore has used. Retention keeps them.
 	Spared []string `json:"Spared,omitempty"`
 	Forks  []Fork   `json:"Forks,omitempty"`
-	// Problem is what the leader cannot do for the set, as a sentence for users.
+	// Problem is what the leader cannot do for the set, as text that follows the names of its volumes.
 	Problem string `json:"Problem,omitempty"`
 }
 
@@ -118,7 +118,7 @@ type HolderChange struct {
 	Snapshot  string    `json:"Snapshot,omitempty"`
 	NotBefore time.Time `json:"NotBefore,omitzero"`
 	Taken     time.Time `json:"Taken,omitzero"`
-	// Epoch is the highest that the target has seen in Source. A swarm that was restored from a backup may be behind it.
+	// Epoch is the highest that the target has seen in Source. A swarm from a backup may be behind it.
 	Epoch uint64 `json:"Epoch,omitempty"`
 	// Bytes have been sent or restored, of about Total (0: unknown).
 	Bytes int64  `json:"Bytes,omitempty"`
@@ -291,8 +291,8 @@ type VolumeSetReport struct {
 	Copies []VolumeCopy `json:"Copies,omitempty"`
 	// Change is sent by the holder or the target. Only the target can say that the last phase is done.
 	Change *ChangeReport `json:"Change,omitempty"`
-	// GaveUp is sent by a former holder that no longer has the volumes, with the names of its Forks. FormerErr is why it
-	// still has them.
+	// GaveUp is sent by a former holder that no longer has the volumes, with the names of its Forks. FormerErr is why
+	// it still has them.
 	GaveUp    bool     `json:"GaveUp,omitempty"`
 	Forks     []string `json:"Forks,omitempty"`
 	FormerErr string   `json:"FormerErr,omitempty"`

@@ -11,7 +11,8 @@ import (
 // dirty has the keys of objects whose rows may have changed.
 type dirty struct {
 	networks, nodes, services, tasks, sets map[string]struct{}
-	ingress                                bool // an ingress network was created or removed, on which all rows may depend
+	// ingress is set if an ingress network was created or removed, on which all rows may depend.
+	ingress bool
 }
 
 func newDirty() *dirty {

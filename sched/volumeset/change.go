@@ -13,8 +13,10 @@ import (
 const (
 	// noticed is about how long a node has been silent when it is marked as down.
 	noticed = 2500 * time.Millisecond
-	// retryAfter is the pause after a move or failover that the leader has begun and that has failed.
-	retryAfter = 20 * time.Second
+	// The pauses after a change that has failed. The node that was its target waits three times as long, so that others
+	// are tried first.
+	retryDrain    = 20 * time.Second
+	retryFailover = 3 * time.Second
 	// maxSpared limits VolumeSet.Spared.
 	maxSpared = 32
 )
@@ -180,9 +182,16 @@ func (p *Planner) rejoined(s *state.VolumeSet) *state.Node {
 	return nil
 }
 
-// resting reports whether a node was the target of a change that has failed a moment ago.
-func (p *Planner) resting(s *state.VolumeSet, node string) bool {
-	return s.Last != nil && s.Last.Err != "" && s.Last.To == node && !p.due(s.Last.Since.Add(retryAfter))
+// resting returns why a node is not tried yet after a change that has failed, or "".
+func (p *Planner) resting(s *state.VolumeSet, node string, pause time.Duration) string {
+	switch c := s.Last; {
+	case c == nil || c.Err == "":
+	case c.To == node && !p.due(c.Since.Add(3*pause)):
+		return "has failed, and is tried again: " + c.Err
+	case !p.due(c.Since.Add(pause)):
+		return "is tried in a moment"
+	}
+	return ""
 }
 
 // drain moves a set off its drained holder, to a keeper if possible, because that has the snapshots.
@@ -191,10 +200,7 @@ func (p *Planner) drain(s *state.VolumeSet) {
 	slices.SortStableFunc(nodes, func(a, b *state.Node) int { return s.Copy(b.ID).Taken.Compare(s.Copy(a.ID).Taken) })
 	var why []string
 	for _, n := range nodes {
-		no := cmp.Or(p.cannotHold(s, n, true), p.cannotKeep(s, n))
-		if p.resting(s, n.ID) {
-			no = "has failed: " + s.Last.Err
-		}
+		no := cmp.Or(p.cannotHold(s, n, true), p.cannotKeep(s, n), p.resting(s, n.ID, retryDrain))
 		if no == "" {
 			p.begin(s, state.ChangeMove, n.ID)
 			return
@@ -202,7 +208,7 @@ func (p *Planner) drain(s *state.VolumeSet) {
 		why = append(why, n.Name()+" "+no)
 	}
 	p.plan.Tasks = true // one that ends may make room
-	problem(s, "it stays on the drained node %s, with its tasks: %s", p.name(s.Holder),
+	problem(s, "stays on the drained node %s, with its tasks: %s", p.name(s.Holder),
 		reasons(why, "the swarm has no other node"))
 }
 
@@ -233,8 +239,8 @@ func (p *Planner) failOver(s *state.VolumeSet) {
 			no = "has a copy that is older than " + s.Policy.MaxAge.String() + " (" + state.LabelVolumeMaxAge + ")"
 		case unfenced(s, n.ID):
 			no = "was chosen for failovers after the node was lost"
-		case p.resting(s, n.ID):
-			no = "has failed: " + s.Last.Err
+		case p.resting(s, n.ID, retryFailover) != "":
+			no = p.resting(s, n.ID, retryFailover)
 		default:
 			p.begin(s, state.ChangeFailover, n.ID).NotBefore = oldest
 			return
@@ -242,5 +248,5 @@ func (p *Planner) failOver(s *state.VolumeSet) {
 		why = append(why, n.Name()+" "+no)
 	}
 	p.plan.Tasks = true // one that ends may make room
-	problem(s, "there is no failover by itself: %s", reasons(why, "no other node has a copy"))
+	problem(s, "gets no failover by itself: %s", reasons(why, "no other node has a copy"))
 }

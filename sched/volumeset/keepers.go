@@ -99,7 +99,7 @@ func (p *Planner) chooseKeepers(s *state.VolumeSet) {
 		}
 	}
 	if len(good) < s.Policy.Copies {
-		problem(s, "only %d of %d copies have a node: %s", len(good), s.Policy.Copies,
+		problem(s, "has nodes for only %d of %d copies: %s", len(good), s.Policy.Copies,
 			reasons(why, "the swarm has no further node"))
 		return
 	}
@@ -119,7 +119,7 @@ func (p *Planner) chooseKeepers(s *state.VolumeSet) {
 		return n != nil && (s.FormerOn(id) != nil || occupied(s, n) == "")
 	}) {
 		if n := p.View.Node(s.Keepers[0]); n != nil {
-			problem(s, "a failover would find no node: %s %s", n.Name(), occupied(s, n))
+			problem(s, "has no node for a failover: %s %s", n.Name(), occupied(s, n))
 		}
 	}
 }
@@ -141,7 +141,8 @@ func (p *Planner) candidates(s *state.VolumeSet) []*state.Node {
 		}
 	}
 	slices.SortFunc(nodes, func(a, b *state.Node) int {
-		return cmp.Or(cmp.Compare(load[a.ID], load[b.ID]), strings.Compare(a.Name(), b.Name()), strings.Compare(a.ID, b.ID))
+		return cmp.Or(cmp.Compare(load[a.ID], load[b.ID]), strings.Compare(a.Name(), b.Name()),
+			strings.Compare(a.ID, b.ID))
 	})
 	return nodes
 }

@@ -55,7 +55,8 @@ func (p *Planner) findPlaces() {
 		var seen []string
 		for _, slot := range slices.Concat(slots, known[s.Spec.Name], []int{1}) {
 			task := &state.Task{ServiceID: s.ID, ServiceName: s.Spec.Name, Slot: slot}
-			at := &place{service: s, slot: slot, volumes: state.TaskVolumes(task, c, s.Spec.Labels, swarm.NodeDescription{})}
+			at := &place{service: s, slot: slot}
+			at.volumes = state.TaskVolumes(task, c, s.Spec.Labels, swarm.NodeDescription{})
 			key := strings.Join(at.volumes, "/")
 			if slices.Contains(seen, key) {
 				continue
@@ -157,28 +158,28 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 			continue
 		}
 		if o := s.Policy; differ(o.Outside, own.Outside) || differ(o.Keep, own.Keep) || differ(o.Keepers, own.Keepers) {
-			problem(s, "service %s asks for another outside, keep or keepers than %s, which shares its volumes and "+
-				"comes first: give them the same labels", name, users[0].service.Spec.Name)
+			problem(s, "does not get the outside, keep or keepers that service %s asks for, because another of its "+
+				"services asks for others: give them the same labels", name)
 		}
 		s.Policy = merge(s.Policy, own)
 		for _, volume := range at.volumes {
 			if other := p.View.VolumeSetOf(volume); other != nil && other.ID != s.ID {
-				problem(s, "service %s also mounts volume %s, which had copies of its own before: the two are not "+
-					"copied at one instant, and do not move together", name, volume)
+				problem(s, "is neither copied at one instant nor moved with volume %s, which service %s also mounts: "+
+					"each had copies before", volume, name)
 			}
 		}
 	}
 	for _, at := range users {
 		if network := state.OwnNetworkOf(&at.service.Spec.TaskTemplate); Unfenced(network) && s.Policy.Failover > 0 {
 			s.Policy.Failover, s.Policy.MaxAge = 0, 0
-			problem(s, "there is no failover while service %s, which shares the volumes, is in the network %s",
+			problem(s, "has no failover while service %s, which shares the volumes, is in the network %s",
 				at.service.Spec.Name, network)
 		}
 	}
 	if secret := p.View.SecretByName(s.Policy.Outside); secret != nil {
 		s.OutsideSecret = secret.ID
 	} else if s.Policy.Outside != "" {
-		problem(s, "there are no copies outside, because there is no secret %s", s.Policy.Outside)
+		problem(s, "has no copies outside, because there is no secret %s", s.Policy.Outside)
 	}
 	return released && !s.Policy.Active()
 }

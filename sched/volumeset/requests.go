@@ -10,11 +10,17 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
+// notFound is state.ErrNotFound with another text.
+type notFound string
+
+func (e notFound) Error() string { return string(e) }
+func (notFound) Unwrap() error   { return state.ErrNotFound }
+
 // Move returns the change that begins to move a volume, with the others of its set. The errors are for users.
 func (p *Planner) Move(volume string, to *state.Node) (state.Op, error) {
 	if p.View.Level() < Level {
-		return state.Op{}, errors.New("a node of the swarm runs an older meshswarm, which cannot move volumes: upgrade " +
-			"all nodes first (`meshswarm doctor` names them)")
+		return state.Op{}, errors.New("a node of the swarm runs an older meshswarm, which cannot move volumes: " +
+			"upgrade all nodes first (`meshswarm doctor` names them)")
 	}
 	p.findPlaces()
 	s := p.View.VolumeSetOf(volume).Clone()
@@ -22,14 +28,14 @@ func (p *Planner) Move(volume string, to *state.Node) (state.Op, error) {
 	if s == nil {
 		on := p.having(volume)
 		if len(on) == 0 {
-			return op, fmt.Errorf("no node has a local volume %s: %w", volume, state.ErrNotFound)
+			return op, notFound("no node has a local volume " + volume)
 		}
 		s, op.Action = p.newSet(on[0], volume, map[string]bool{}), state.Create
 		p.adjustPolicy(s)
 		for _, name := range s.Volumes {
 			if on := p.having(name); len(on) > 1 {
-				return op, fmt.Errorf("volume %s is on %d nodes (%s, %s), and only a volume that exists once can move: "+
-					"remove the others with `meshswarm volume rm --force --node NODE %[1]s`", name, len(on),
+				return op, fmt.Errorf("volume %s is on %d nodes (%s, %s), and only a volume that exists once can "+
+					"move: remove the others with `meshswarm volume rm --force --node NODE %[1]s`", name, len(on),
 					on[0].Name(), on[1].Name())
 			}
 		}
@@ -67,7 +73,7 @@ func (p *Planner) busy(s *state.VolumeSet, volume string) error {
 func (p *Planner) FailOver(volume string, to *state.Node, snapshot string, outside bool) (state.Op, error) {
 	s := p.View.VolumeSetOf(volume).Clone()
 	if s == nil {
-		return state.Op{}, fmt.Errorf("volume %s has no copies: %w", volume, state.ErrNotFound)
+		return state.Op{}, notFound("volume " + volume + " has no copies")
 	}
 	p.findPlaces()
 	holder := p.View.Node(s.Holder)
@@ -75,8 +81,8 @@ func (p *Planner) FailOver(volume string, to *state.Node, snapshot string, outsi
 	case s.Change != nil:
 		return state.Op{}, p.busy(s, volume)
 	case ready(holder) && !slices.ContainsFunc(s.Volumes, func(name string) bool { return holder.Volume(name) == nil }):
-		return state.Op{}, fmt.Errorf("volume %s is in use on node %s: restore the snapshot into a new volume with --as "+
-			"NAME", volume, holder.Name())
+		return state.Op{}, fmt.Errorf("volume %s is in use on node %s: restore the snapshot into a new volume with "+
+			"--as NAME", volume, holder.Name())
 	case outside && s.OutsideSecret == "":
 		return state.Op{}, fmt.Errorf("volume %s has no copies outside (%s)", volume, state.LabelVolumeOutside)
 	}

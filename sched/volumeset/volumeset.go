@@ -148,7 +148,7 @@ func (p *Planner) forgetGone(s *state.VolumeSet) {
 	})
 }
 
-// Dissolve ends a set whose volumes are gone or need no copies. The nodes then delete its snapshots; those outside stay.
+// Dissolve ends a set whose volumes are gone or need no copies. The nodes delete its snapshots; those outside stay.
 func Dissolve(s *state.VolumeSet) {
 	retired := slices.Concat(s.Retired, s.Keepers, []string{s.Holder})
 	slices.Sort(retired)
@@ -177,7 +177,8 @@ func (p *Planner) due(at time.Time) bool {
 	return !at.After(p.Now)
 }
 
-// problem records what cannot be done. The last one counts: the steps end with the most urgent.
+// problem records what cannot be done, as text that follows the names of the volumes.
+// The last one counts: the steps end with the most urgent.
 func problem(s *state.VolumeSet, format string, args ...any) {
 	s.Problem = fmt.Sprintf(format, args...)
 }

@@ -39,6 +39,12 @@ func contentInUse(v state.View, o state.Content) error {
 			names = append(names, s.Spec.Name)
 		}
 	}
+	for _, s := range v.Services() {
+		if visibleService(s) && v.SecretByName(s.Spec.Labels[state.LabelVolumeOutside]) == o &&
+			!slices.Contains(names, s.Spec.Name) {
+			names = append(names, s.Spec.Name)
+		}
+	}
 	for _, c := range v.ClusterVolumes() {
 		if slices.ContainsFunc(c.Spec.Secrets, func(s volume.Secret) bool { return v.VolumeSecret(s.Secret) == o }) {
 			return apierr.Invalid("%s '%s' is in use by volume %s", o.Kind(), o.Annotations().Name, c.Spec.Name)

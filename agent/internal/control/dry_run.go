@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/volume"
 
 	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/validate"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -114,7 +115,7 @@ func dryRunWith[T any](c ownapi.Change, do func(T) error) error {
 // placeholderContent replaces content that the request leaves out.
 func placeholderContent(data []byte, driver *swarm.Driver) []byte {
 	if len(data) == 0 && driver == nil {
-		return []byte("-")
+		return []byte(validate.Placeholder)
 	}
 	return data
 }

@@ -27,8 +27,8 @@ func volumeNotes(v state.View, s *state.Service) []string {
 	for _, name := range state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec) {
 		if set := v.VolumeSetOf(name); set != nil {
 			if !state.RunsOnce(s) {
-				notes = append(notes, fmt.Sprintf("volume %s has copies, so tasks of service %s start only on the node "+
-					"that holds it", name, s.Spec.Name))
+				notes = append(notes, fmt.Sprintf("volume %s has copies, so tasks of service %s start only on the "+
+					"node that holds it", name, s.Spec.Name))
 			}
 			continue
 		}

@@ -132,7 +132,8 @@ func inSet(v state.View, node, name string) bool {
 func withSets(v state.View, list []ownapi.SwarmVolume, missing bool) []ownapi.SwarmVolume {
 	for _, s := range v.VolumeSets() {
 		for _, name := range s.Volumes {
-			i := slices.IndexFunc(list, func(x ownapi.SwarmVolume) bool { return x.Name == name && x.NodeID == s.Holder })
+			i := slices.IndexFunc(list,
+				func(x ownapi.SwarmVolume) bool { return x.Name == name && x.NodeID == s.Holder })
 			if i >= 0 {
 				list[i].Set = s
 			} else if missing {
@@ -159,7 +160,8 @@ func copyNotes(v state.View, s *state.Service) (notes []string) {
 			what = "the bind mount"
 		case m.Type == mount.TypeVolume && m.Source == "":
 			what = "the volume without a name"
-		case m.Type == mount.TypeCluster, m.Type == mount.TypeVolume && !slices.Contains(state.LocalVolumes(c), m.Source):
+		case m.Type == mount.TypeCluster,
+			m.Type == mount.TypeVolume && !slices.Contains(state.LocalVolumes(c), m.Source):
 			what = "the volume " + m.Source
 		default:
 			continue
@@ -175,7 +177,8 @@ func copyNotes(v state.View, s *state.Service) (notes []string) {
 	managers := slices.DeleteFunc(nodes, func(n *state.Node) bool { return n.Role != swarm.NodeRoleManager })
 	if policy.Failover > 0 && len(managers) < 3 {
 		notes = append(notes, fmt.Sprintf("service %s: with fewer than three managers there is no failover when a "+
-			"manager is lost, also if it holds the volumes: promote nodes, or keep the service on workers", s.Spec.Name))
+			"manager is lost, also if it holds the volumes: promote nodes, or keep the service on workers",
+			s.Spec.Name))
 	}
 	return notes
 }

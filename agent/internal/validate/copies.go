@@ -16,6 +16,9 @@ import (
 // volumeLabels begins the labels about a service's volumes.
 const volumeLabels = state.LabelPrefix + "volumes."
 
+// Placeholder is the content of a secret or config in a dry run whose request leaves it out.
+const Placeholder = "-"
+
 // validateCopies checks the labels that ask for copies, and refuses services whose volumes cannot have any.
 func validateCopies(spec *swarm.ServiceSpec) error {
 	policy, err := state.ParseCopyPolicy(spec.Labels)
@@ -45,8 +48,8 @@ func validateCopies(spec *swarm.ServiceSpec) error {
 		return apierr.Invalid("label %s lets a task start with an empty volume, and one with copies never does: use %s",
 			state.LabelVolumeWait, state.LabelVolumeFailover)
 	case policy.Failover > 0 && volumeset.Unfenced(network):
-		return apierr.Invalid("label %s: in the network %s, a node that is cut off could not keep clients from the old "+
-			"task: use a network of the swarm", state.LabelVolumeFailover, network)
+		return apierr.Invalid("label %s: in the network %s, a node that is cut off could not keep clients from the "+
+			"old task: use a network of the swarm", state.LabelVolumeFailover, network)
 	}
 	names := func(slot int, other string) []string {
 		t := &state.Task{ID: other, NodeID: other, ServiceID: other, ServiceName: spec.Name, Slot: slot}
@@ -81,7 +84,7 @@ func checkCopies(v state.View, s *state.Service) error {
 	if secret == nil {
 		return apierr.Invalid("label %s: there is no secret %s", state.LabelVolumeOutside, policy.Outside)
 	}
-	if _, err := snapshot.ParseOutside(secret.Spec.Data); err != nil {
+	if _, err := snapshot.ParseOutside(secret.Spec.Data); err != nil && string(secret.Spec.Data) != Placeholder {
 		return apierr.Invalid("label %s: secret %s: %w", state.LabelVolumeOutside, policy.Outside, err)
 	}
 	return nil

@@ -134,6 +134,7 @@ export const t = {
     places: (text) => text.replace(/standard input:(\d+)/g, 'line $1'), // the command reads the file from there
   },
   resources: {
+    size: 'Size', copies: 'Copies', outside: 'outside', noCopy: 'none yet', moving: 'moving to',
     ingress: 'ingress', internal: 'internal', attachable: 'attachable', away: 'node away',
     values: 'Values are never shown here.', containers: (count) => n(count, 'container'),
   },

@@ -272,7 +272,7 @@ func dataOn(ctx context.Context, node *client.Client, name string) (warnings []s
 	if err != nil {
 		return nil
 	}
-	for _, text := range health.DataOn(n.ID, stats.Volumes) {
+	for _, text := range health.DataOn(n.ID, stats.Volumes, stats.VolumeSets...) {
 		warnings = append(warnings, "WARNING: "+name+": "+text)
 	}
 	return warnings

@@ -431,6 +431,7 @@ func TestRefusedBefore(t *testing.T) {
 		{"invalid tmpfs option %q: it needs", `    tmpfs: /a:uid`, "it needs a value"},
 		{"invalid tmpfs option %q: it has", `    tmpfs: /a:exec=1`, "it has no value"},
 	}
+	cases = append(cases, copyRefusals...)
 	tested := func(text string) bool {
 		for _, c := range cases {
 			if strings.HasPrefix(text, c.refusal) {

@@ -32,6 +32,9 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 		s := &plan.stack.Services[i]
 		plan.useVersions(s.Spec.TaskTemplate.ContainerSpec)
 		plan.useSiteVersions(&s.Spec)
+		if version := plan.current[stackSecrets.Name+" "+s.Spec.Labels[state.LabelVolumeOutside]]; version != "" {
+			s.Spec.Labels[state.LabelVolumeOutside] = version
+		}
 		have, there := plan.have.services[s.Spec.Name]
 		old := &have.Spec
 		if !there {

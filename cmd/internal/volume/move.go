@@ -34,8 +34,8 @@ func moveCommand(p *command.Program) *cli.Command {
 	var cancel, detach bool
 	return &cli.Command{
 		Name: "move", Usage: "Move a volume to another node, with its tasks", ArgsUsage: "VOLUME",
-		Description: "The volume is copied while its tasks run. Then they stop, the rest is sent, and they start on the " +
-			"other node. Volumes that the same tasks mount move along. The move goes on if this command ends.",
+		Description: "The volume is copied while its tasks run. Then they stop, the rest is sent, and they start on " +
+			"the other node. Volumes that the same tasks mount move along. The move goes on if this command ends.",
 		Flags: []cli.Flag{
 			flags.Bool(&cancel, "cancel", "End a move that is under way; the volume stays where it was"),
 			flags.Bool(&detach, "detach,d", "Do not wait for the move"),
@@ -87,7 +87,8 @@ func follow(ctx context.Context, p *command.Program, node *client.Client, name s
 		case last == nil || last.ID != change.ID:
 			return fmt.Errorf("the %s has ended, and another has begun: see `meshswarm volume ls`", change.Kind)
 		case last.Err != "":
-			return fmt.Errorf("the %s of %s has failed, and the volume is unchanged: %s", change.Kind, volumes, last.Err)
+			return fmt.Errorf("the %s of %s has failed, and the volume is unchanged: %s", change.Kind, volumes,
+				last.Err)
 		case !set.Arriving:
 			fmt.Fprintln(p.Out, strings.TrimSuffix(
 				fmt.Sprintf("%s is on %s, and %s", volumes, names(set.Holder), set.FailoverText()), ", and "))

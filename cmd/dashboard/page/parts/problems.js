@@ -14,7 +14,7 @@ export function Problems({ problems, linked }) {
   const [all, setAll] = useState(false);
   if (!problems.length) return null;
   const name = (p) => (linked && p.ID
-    ? html`<a href=${to(`${p.Kind}s`, p.ID)}>${p.Name}</a>`
+    ? html`<a href=${p.Kind === 'volume' ? to('volumes') : to(`${p.Kind}s`, p.ID)}>${p.Name}</a>`
     : html`<b>${p.Name || t.problems.swarm}</b>`);
   return html`
     <${Card} title=${problems.every((p) => p.Severity === 'info') ? t.problems.notes : t.problems.title}>

@@ -1,6 +1,7 @@
 // What services use: networks, volumes, secrets and configs.
 import { html, useState } from '../ui.js';
 import { t } from '../texts.js';
+import { bytes } from '../format.js';
 import { useLookup } from '../session.js';
 import { store } from '../store.js';
 import * as swarm from '../model.js';
@@ -46,6 +47,29 @@ export const Networks = () => html`
       usersColumn,
     ]} />`;
 
+/** @typedef {{Node: string, Taken?: string, Err?: string}} Copy */
+/** @typedef {{Holder: string, Copies?: Copy[], Status?: {Size?: number}, Change?: {To: string}}} VolumeSet */
+
+/** @param {{set?: VolumeSet}} props */
+function Copies({ set }) {
+  return html`
+    ${(set?.Copies ?? []).filter((c) => c.Node !== set?.Holder).map((c) => html`
+      <span class=${c.Err ? 'error' : ''} title=${c.Err}>
+        ${c.Node === 'outside' ? t.resources.outside : html`<${NodeLink} id=${c.Node} />`}${' '}
+        <small>${c.Taken ? html`<${Ago} time=${Date.parse(c.Taken)} />` : t.resources.noCopy}</small>${' '}
+      </span>`)}
+    ${set?.Change && html`<small>${t.resources.moving}</small> <${NodeLink} id=${set.Change.To} />`}`;
+}
+
+const setColumns = [
+  numberColumn(t.resources.size, (/** @type {{Set?: VolumeSet}} */ v) => v.Set?.Status?.Size, bytes),
+  {
+    title: t.resources.copies, width: 24,
+    value: (/** @type {{Set?: VolumeSet}} */ v) => v.Set?.Copies?.length ?? 0,
+    show: (/** @type {{Set?: VolumeSet}} */ v) => html`<${Copies} set=${v.Set} />`,
+  },
+];
+
 export function Volumes() {
   const [changes, setChanges] = useState(0);
   // The manager asks every node for them.
@@ -64,6 +88,7 @@ export function Volumes() {
           show: (v) => html`<${NodeLink} id=${v.NodeID} /> ${v.Away && html`<small>${t.resources.away}</small>`}`,
         },
         { title: t.column.driver, value: (v) => v.Driver, width: 12, minor: true },
+        ...(rows.some((v) => v.Set) ? setColumns : []),
         {
           ...usersColumn,
           show: (v) => usersColumn.show(v) || (v.UsedBy?.length && t.resources.containers(v.UsedBy.length)),

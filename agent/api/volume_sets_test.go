@@ -1,0 +1,125 @@
+package api
+
+import (
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func (fc *fakeCluster) setLevel(t *testing.T, level int) {
+	cluster := fc.store.View().Cluster().Clone()
+	cluster.Level = level
+	fc.change(t, cluster)
+}
+
+func wantText(t *testing.T, err error, text string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), text) {
+		t.Errorf("%v, want %q", err, text)
+	}
+}
+
+func TestServiceWithCopies(t *testing.T) {
+	fc, c := startManager(t)
+	s := spec("db", withMount(mount.Mount{Type: mount.TypeVolume, Source: "pg", Target: "/v"}))
+	container := s.TaskTemplate.ContainerSpec
+	container.Mounts = append(container.Mounts, mount.Mount{Type: mount.TypeBind, Source: "/etc/db", Target: "/conf"})
+	s.Labels = map[string]string{
+		state.LabelVolumeCopies: "2", state.LabelVolumeFailover: "30s", state.LabelVolumeOutside: "store",
+	}
+	try := func() (swarm.ServiceCreateResponse, error) {
+		return c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{})
+	}
+	fc.setLevel(t, 2)
+	_, err := try()
+	wantText(t, err, "upgrade all nodes first")
+	fc.setLevel(t, 3)
+	_, err = try()
+	wantText(t, err, "there is no secret store")
+	secret := swarm.SecretSpec{Annotations: swarm.Annotations{Name: "store"}, Data: []byte("hunter2")}
+	if _, err := c.SecretCreate(t.Context(), secret); err != nil {
+		t.Fatal(err)
+	}
+	if _, err = try(); err == nil || strings.Contains(err.Error(), "hunter2") {
+		t.Errorf("a secret that describes no store: %v", err)
+	}
+	delete(s.Labels, state.LabelVolumeOutside)
+	made, err := try()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"bind mount at /conf is not copied", "fewer than three managers", "it asks for 2"} {
+		if !strings.Contains(strings.Join(made.Warnings, "\n"), want) {
+			t.Errorf("%q lacks %q", made.Warnings, want)
+		}
+	}
+	stored := fc.store.View().ServiceByName("db").Clone()
+	stored.Spec.Labels[state.LabelVolumeOutside] = "store"
+	fc.change(t, stored)
+	wantText(t, c.SecretRemove(t.Context(), "store"), "in use by the following service: db")
+}
+
+func TestMoveAndRestoreRoutes(t *testing.T) {
+	fc, c := startManager(t)
+	own, ctx := ownapi.New(c), t.Context()
+	n := fc.store.View().Node(testWorker).Clone()
+	n.Volumes = []state.Volume{{Name: "pg"}}
+	fc.change(t, n)
+	fc.setLevel(t, 2)
+	_, err := own.MoveVolume(ctx, "pg", "node1")
+	wantText(t, err, "upgrade all nodes first")
+	fc.setLevel(t, 3)
+	if _, err = own.MoveVolume(ctx, "none", "node1"); ownapi.StatusOf(err) != 404 {
+		t.Errorf("an unknown volume: %v", err)
+	}
+	wantText(t, own.CancelMove(ctx, "pg"), "is not moving")
+	set, err := own.MoveVolume(ctx, "pg", "node1")
+	if err != nil || set.Holder != testWorker || set.Change.To != testNode {
+		t.Fatalf("%+v, %v", set, err)
+	}
+	if again, err := own.MoveVolume(ctx, "pg", "node1"); err != nil || again.Change.ID != set.Change.ID {
+		t.Errorf("the same request again: %+v, %v", again.Change, err)
+	}
+	wantText(t, own.RemoveVolume(ctx, "pg", "", true), "is under way")
+	if err := own.CancelMove(ctx, "pg"); err != nil {
+		t.Fatal(err)
+	}
+	if set, err = own.VolumeSet(ctx, "pg"); err != nil || set.Change.Err == "" {
+		t.Errorf("after the cancellation: %+v, %v", set.Change, err)
+	}
+
+	stored := fc.store.View().VolumeSetOf("pg").Clone()
+	stored.Change, stored.Keepers = nil, []string{testNode}
+	stored.Copies = []state.VolumeCopy{{Node: testNode, Snapshot: "s1", Taken: time.Unix(1000, 0).UTC()}}
+	fc.change(t, stored)
+	_, err = own.FailOver(ctx, "pg", ownapi.Failover{})
+	wantText(t, err, "is in use on node node2")
+	if err := c.NodeRemove(ctx, testWorker, swarm.NodeRemoveOptions{Force: true}); err != nil {
+		t.Fatal(err)
+	}
+	list, _, _ := volumeCall(t, c, "GET", "", url.Values{}, "")
+	if !slices.ContainsFunc(list.Volumes, func(v ownapi.SwarmVolume) bool { return v.Name == "pg" && v.Set != nil }) {
+		t.Errorf("a volume that has only snapshots is not listed: %+v", list)
+	}
+	wantText(t, own.RemoveVolume(ctx, "pg", "", false), "--force deletes them")
+	if set, err = own.FailOver(ctx, "pg", ownapi.Failover{}); err != nil || set.Change.Source != testNode {
+		t.Fatalf("%+v, %v", set.Change, err)
+	}
+	stored = fc.store.View().VolumeSetOf("pg").Clone()
+	stored.Change = nil
+	fc.change(t, stored)
+	if err := own.RemoveVolume(ctx, "pg", "", true); err != nil {
+		t.Fatal(err)
+	}
+	if v := fc.store.View(); v.VolumeSetOf("pg") != nil || !slices.Contains(v.VolumeSet(set.ID).Retired, testNode) {
+		t.Errorf("after volume rm: %+v", v.VolumeSet(set.ID))
+	}
+}

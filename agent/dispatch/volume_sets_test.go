@@ -1,0 +1,46 @@
+package dispatch
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/rpc"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// TestVolumeSets: a node gets the sets in which it has a part. Only the holder reports as such, and gets the secret.
+func TestVolumeSets(t *testing.T) {
+	t.Parallel()
+	f := newSwarm(t)
+	m := f.startManager("m1").lead()
+	holder, keeper := f.startNode("n1", m), f.startNode("n2", m)
+	f.becomes("n1", swarm.NodeStateReady)
+	f.becomes("n2", swarm.NodeStateReady)
+	f.create(&state.Secret{ID: "key", Spec: swarm.SecretSpec{Data: []byte("hunter2")}},
+		&state.VolumeSet{ID: "set", Holder: "n1", Epoch: 1, Keepers: []string{"n2"}, OutsideSecret: "key"})
+	sets := func(n *node) map[string]state.VolumeSet { n.mu.Lock(); defer n.mu.Unlock(); return n.last.VolumeSets }
+	eventually(t, "the set on both nodes", func() bool { return len(sets(holder)) == 1 && len(sets(keeper)) == 1 })
+
+	request := ContentRequest{Kind: state.KindVolumeSet, ID: "set"}
+	if c, err := holder.client.Content(t.Context(), request); err != nil || string(c.Data) != "hunter2" {
+		t.Errorf("the holder: %q, %v", c.Data, err)
+	}
+	if _, err := keeper.client.Content(t.Context(), request); !errors.Is(err, rpc.ErrForbidden) {
+		t.Errorf("the keeper: %v", err)
+	}
+	for size, n := range []*node{holder, keeper} {
+		report := state.VolumeSetReport{Set: "set", Epoch: 1, Status: &state.HolderStatus{Size: int64(size + 1)}}
+		if err := n.client.ReportVolumeSet(t.Context(), report); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if size := f.store.View().VolumeSet("set").Status.Size; size != 1 {
+		t.Errorf("size %d, want the holder's", size)
+	}
+	change(f, f.store.View().VolumeSet("set").Clone(), func(s *state.VolumeSet) { s.Keepers = nil })
+	eventually(t, "the set only on the holder", func() bool {
+		return len(sets(keeper)) == 0 && sets(holder)["set"].Status.Size == 1
+	})
+}

@@ -1,0 +1,69 @@
+package compose
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// copiesKey is the key of a service that asks for copies of its volumes: their number, or a map with copyKeys.
+const copiesKey = "x-copies"
+
+// copyKeys has the label for each key below copiesKey.
+var copyKeys = map[string]string{
+	"count": state.LabelVolumeCopies, "every": state.LabelVolumeEvery, "keep": state.LabelVolumeKeep,
+	"pause": state.LabelVolumePause, "before": state.LabelVolumeBefore, "failover": state.LabelVolumeFailover,
+	"max-age": state.LabelVolumeMaxAge, "outside": state.LabelVolumeOutside, "keepers": state.LabelVolumeKeepers,
+}
+
+// addCopies sets the labels for the copies of a service's volumes.
+func addCopies(l *load, name string, s *types.ServiceConfig, labels map[string]string) {
+	value := s.Extensions[copiesKey]
+	if value == nil {
+		return
+	}
+	fields, ok := value.(map[string]any)
+	if !ok {
+		fields = map[string]any{"count": value}
+	}
+	for _, key := range slices.Sorted(maps.Keys(fields)) {
+		text, err := copyValue(l, key, fields[key])
+		if _, both := labels[copyKeys[key]]; both {
+			err = fmt.Errorf("deploy.labels has %s, too: keep one of them", copyKeys[key])
+		}
+		if err != nil {
+			l.errorAt([]string{"services", name, copiesKey}, "service %s: %s.%s: %w", name, copiesKey, key, err)
+			return
+		}
+		labels[copyKeys[key]] = text
+	}
+	if _, counted := labels[state.LabelVolumeCopies]; !counted && labels[state.LabelVolumeOutside] == "" {
+		labels[state.LabelVolumeCopies] = "1"
+	}
+}
+
+// copyValue returns the value of the label for a key. A secret's key becomes its name in the swarm.
+func copyValue(l *load, key string, value any) (string, error) {
+	if copyKeys[key] == "" {
+		return "", errors.New("unknown key: there are " + strings.Join(slices.Sorted(maps.Keys(copyKeys)), ", "))
+	}
+	switch value.(type) {
+	case nil, []any, map[string]any:
+		return "", errors.New("write a single value")
+	}
+	text := fmt.Sprint(value)
+	if key != "outside" {
+		return text, nil
+	}
+	secret, there := l.project.Secrets[text]
+	if !there {
+		return "", fmt.Errorf("secret %s is not in the files: write it under secrets, at the top level", text)
+	}
+	return l.objectName(text, types.FileObjectConfig(secret)), nil
+}

@@ -1,0 +1,38 @@
+package compose
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestCopies(t *testing.T) {
+	for value, want := range map[string]string{
+		`2`:                            "copies=2",
+		`{}`:                           "copies=1",
+		`{failover: 30s, keep: 3}`:     "copies=1 failover=30s keep=3",
+		`{outside: store, every: 1h}`:  "every=1h outside=shop_store",
+		`{outside: other}`:             "x-copies.outside: secret other is not in the files",
+		`{copies: 2}`:                  "x-copies.copies: unknown key: there are before, count",
+		`{before: [pg_dump, --clean]}`: "x-copies.before: write a single value",
+	} {
+		file := "services:\n  db:\n    image: db\n    x-copies: " + value + "\nsecrets: {store: {environment: STORE}}\n"
+		stack, err := Load(t.Context(), Source{
+			Files: []string{"-"}, Stdin: strings.NewReader(file), Stack: "shop", Env: []string{"STORE=x"},
+		})
+		if err != nil {
+			if !strings.Contains(err.Error(), "standard input:4: service db: "+want) {
+				t.Errorf("%s: %v, want %s", value, err, want)
+			}
+			continue
+		}
+		var got []string
+		for _, key := range []string{"copies", "every", "failover", "keep", "outside"} {
+			if text, ok := stack.Services[0].Spec.Labels["meshswarm.volumes."+key]; ok {
+				got = append(got, key+"="+text)
+			}
+		}
+		if strings.Join(got, " ") != want || len(stack.Secrets) != 1 && strings.Contains(want, "outside") {
+			t.Errorf("%s: %s, want %s; %d secrets", value, got, want, len(stack.Secrets))
+		}
+	}
+}

@@ -1,0 +1,26 @@
+package stack
+
+// withVolume ends a Compose file whose last service mounts a volume.
+const withVolume = "\n    volumes: [\"v:/v\"]\nvolumes: {v: }"
+
+// copyRefusals are the rows about copies of volumes in the table of what managers refuse.
+var copyRefusals = []struct{ refusal, line, says string }{
+	{"invalid %w", `    x-copies: many`, "is not a number"},
+	{"invalid label %s: %w", `    x-copies: {keep: all}`, "is not a retention"},
+	{"unknown label %s: for volumes", `    deploy: {labels: {meshswarm.volumes.copy: "1"}}`, ".copies"},
+	{"the service asks for copies", `    x-copies: 1`, ""},
+	{"a global service cannot have copies", "    x-copies: 1\n    deploy: {mode: global}" + withVolume, ""},
+	{
+		"label %s lets a task start",
+		"    x-copies: 1\n    deploy: {labels: {meshswarm.volumes.wait: 1m}}" + withVolume, "with an empty volume",
+	},
+	{"label %s: in the network", "    x-copies: {failover: 30s}\n    network_mode: host" + withVolume, "network host"},
+	{
+		"volume %s cannot have copies, because its name",
+		"    x-copies: 1\n    volumes: [\"v:/v\"]\nvolumes: {v: {name: \"v-{{.Node.ID}}\"}}", "changes with the task",
+	},
+	{
+		"volume %s cannot have copies, because several", "    x-copies: 1\n    deploy: {replicas: 2}" + withVolume,
+		"shop_v-{{.Task.Slot}}",
+	},
+}

@@ -1,0 +1,160 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// changeNamed is for how long a failover or a failed move is named.
+const changeNamed = 24 * time.Hour
+
+// KindVolume is for the problems of a volume set. Their Name lists its volumes.
+const KindVolume = "volume"
+
+// setCheck collects the problems of a volume set.
+type setCheck struct {
+	*state.VolumeSet
+	nodes []swarm.Node
+	now   time.Time
+	found []Problem
+}
+
+// copyProblems names what keeps volumes from surviving their node, and what has happened to them.
+func copyProblems(nodes []swarm.Node, sets []*state.VolumeSet, now time.Time) (out []Problem) {
+	for _, s := range sets {
+		c := setCheck{VolumeSet: s, nodes: nodes, now: now}
+		if len(s.Volumes) > 0 {
+			c.holder()
+			c.changes()
+		}
+		c.leftovers()
+		out = append(out, c.found...)
+	}
+	return out
+}
+
+func (c *setCheck) add(severity, command, format string, args ...any) {
+	c.found = append(c.found, Problem{
+		Severity: severity, Kind: KindVolume, ID: c.ID, Name: strings.Join(c.Volumes, ", "), Command: command,
+		Text: fmt.Sprintf(format, args...),
+	})
+}
+
+func (c *setCheck) node(id string) swarm.Node {
+	if i := slices.IndexFunc(c.nodes, func(n swarm.Node) bool { return n.ID == id }); i >= 0 {
+		return c.nodes[i]
+	}
+	return swarm.Node{}
+}
+
+func (c *setCheck) name(id string) string {
+	if id == state.Outside {
+		return "the outside store"
+	}
+	return cmp.Or(c.node(id).Description.Hostname, c.node(id).ID, "a removed node")
+}
+
+func (c *setCheck) age(at time.Time) time.Duration { return max(c.now.Sub(at), 0).Round(time.Second) }
+
+func (c *setCheck) holder() {
+	inspect := "meshswarm volume inspect " + c.Volumes[0]
+	if s := c.node(c.Holder).Status.State; s == "" || s == swarm.NodeStateDown {
+		severity, text := Error, "is on "+c.name(c.Holder)+", which is lost"
+		if c.Problem != "" {
+			text += ", and " + c.Problem
+		}
+		if len(c.Users) == 0 || c.Policy.Failover > 0 && c.Problem == "" {
+			severity = Warning
+		}
+		if c.Change == nil {
+			c.add(severity, "meshswarm volume restore "+c.Volumes[0], "%s; copies: %s", text,
+				cmp.Or(c.CopiesText(c.name, c.now), "none"))
+		}
+		return
+	}
+	if c.Problem != "" {
+		c.add(Warning, inspect, "%s", c.Problem)
+	}
+	log := "meshswarm node logs " + c.name(c.Holder)
+	if c.Status.Fenced {
+		c.add(Error, log, "is fenced: %s has no lease, and keeps its tasks from serving", c.name(c.Holder))
+	}
+	switch {
+	case !c.Policy.Active() && len(c.Users) > 0 && len(c.Places()) > 0:
+		c.add(Info, inspect, "gets no new snapshots, and keeps its old ones; the label %s=0 deletes them",
+			state.LabelVolumeCopies)
+	case !c.Policy.Active():
+	case c.Status.OverBudget:
+		c.add(Warning, inspect, "gets no snapshot within its pause of %s (%s): raise %s", c.Policy.Pause, c.Status.Err,
+			state.LabelVolumePause)
+	case c.Status.Err != "":
+		c.add(Warning, log, "has a problem with its snapshots: %s", c.Status.Err)
+	default:
+		c.copies()
+	}
+}
+
+// copies names those that fail or are late. A copy is late after two intervals, and a minute for sending it.
+func (c *setCheck) copies() {
+	command := "meshswarm volume snapshots " + c.Volumes[0]
+	for _, id := range c.Places() {
+		x := c.Copy(id)
+		switch age := c.age(x.Taken); {
+		case x.Err != "":
+			c.add(Warning, command, "cannot be copied to %s: %s", c.name(id), x.Err)
+		case x.Snapshot == "":
+			severity := Info
+			if c.age(c.CreatedAt) > time.Hour && !slices.ContainsFunc(c.Places(),
+				func(id string) bool { return c.Copy(id).Snapshot != "" }) {
+				severity = Warning
+			}
+			c.add(severity, command, "has no copy on %s yet", c.name(id))
+		case c.Policy.Failover > 0 && id != state.Outside && age > c.Policy.MaxAge:
+			c.add(Warning, command, "has a copy on %s that is %s old, too old for a failover (%s=%s)", c.name(id), age,
+				state.LabelVolumeMaxAge, c.Policy.MaxAge)
+		case age > 2*c.Policy.Every+time.Minute:
+			c.add(Warning, command, "has a copy on %s that is late: %s old, and one is due every %s", c.name(id), age,
+				c.Policy.Every)
+		}
+	}
+}
+
+func (c *setCheck) changes() {
+	const command = "meshswarm volume ls"
+	switch last := c.Last; {
+	case c.Change != nil && c.Change.Kind == state.ChangeFailover:
+		c.add(Warning, command, "is being restored from a copy on %s", c.name(c.Change.To))
+	case c.Change != nil:
+		c.add(Info, command, "is moving from %s to %s (%s)", c.name(c.Holder), c.name(c.Change.To), c.Change.Phase)
+	case last == nil || c.age(last.Since) > changeNamed:
+	case last.Err != "":
+		c.add(Info, command, "stayed where it was: its %s to %s ended %s ago, because %s", last.Kind, c.name(last.To),
+			c.age(last.Since), last.Err)
+	case last.Kind == state.ChangeFailover:
+		c.add(Info, command, "has been on %s since a failover %s ago, and %s", c.name(last.To), c.age(last.Since),
+			c.FailoverText())
+	}
+}
+
+// leftovers names what former holders still have.
+func (c *setCheck) leftovers() {
+	for _, f := range c.Former {
+		if f.Err != "" {
+			c.add(Warning, "meshswarm node logs "+c.name(f.Node), "is still on its former holder %s: %s",
+				c.name(f.Node), f.Err)
+			c.found[len(c.found)-1].Name = strings.Join(f.Volumes, ", ")
+		}
+	}
+	for _, f := range c.Forks {
+		c.add(Warning, "meshswarm volume export "+f.Volume, "has what %s had written before a failover: save what you "+
+			"need, then remove it with `meshswarm volume rm %s`", c.name(f.Node), f.Volume)
+		c.found[len(c.found)-1].Name = f.Volume
+	}
+}

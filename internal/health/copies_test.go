@@ -1,0 +1,68 @@
+package health
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func TestCopyProblems(t *testing.T) {
+	var nodes []swarm.Node
+	for id, s := range map[string]swarm.NodeState{"a": "ready", "b": "ready", "c": "down"} {
+		nodes = append(nodes, swarm.Node{
+			ID: id, Description: swarm.NodeDescription{Hostname: "node-" + id}, Status: swarm.NodeStatus{State: s},
+		})
+	}
+	type set = state.VolumeSet
+	for want, change := range map[string]func(*set){
+		"":                                      func(*set) {},
+		"info: data has no copy on node-b yet":  func(s *set) { s.Copies = nil },
+		"warning: data has no copy on node-b":   func(s *set) { s.Copies, s.CreatedAt = nil, now.Add(-2*time.Hour) },
+		"node-b that is late: 4m0s old":         func(s *set) { s.Copies[0].Taken = now.Add(-4 * time.Minute) },
+		"1h0m0s old, too old for a failover":    func(s *set) { s.Copies[0].Taken = now.Add(-time.Hour) },
+		"cannot be copied to node-b: disk full": func(s *set) { s.Copies[0].Err = "disk full" },
+		"no copy on the outside store yet":      func(s *set) { s.Policy.Outside = "s3" },
+		"raise meshswarm.volumes.pause":         func(s *set) { s.Status.Err, s.Status.OverBudget = "needs 3s", true },
+		"with its snapshots: dump failed":       func(s *set) { s.Status.Err = "dump failed" },
+		"error: data is fenced":                 func(s *set) { s.Status.Fenced = true },
+		"warning: data stays":                   func(s *set) { s.Problem = "stays" },
+		"info: data gets no new snapshots":      func(s *set) { s.Policy = state.CopyPolicy{} },
+
+		"warning: data is on node-c, which is lost; copies: node-b (1m0s old)": func(s *set) { s.Holder = "c" },
+
+		"error: data is on a removed node, which is lost": func(s *set) { s.Holder, s.Policy.Failover = "x", 0 },
+		"info: data is moving from node-a to node-b": func(s *set) {
+			s.Change = &state.HolderChange{Kind: state.ChangeMove, To: "b"}
+		},
+		"continues from a copy that was 40s old": func(s *set) {
+			s.Last = &state.HolderChange{
+				Kind: state.ChangeFailover, To: "a", Since: now, Started: now, Taken: now.Add(-40 * time.Second),
+			}
+		},
+		"warning: data-fork has what node-b had written": func(s *set) {
+			s.Volumes, s.Forks = nil, []state.Fork{{Node: "b", Volume: "data-fork"}}
+		},
+		"warning: data is still on its former holder node-b: in use": func(s *set) {
+			s.Former = []state.FormerHolder{{Node: "b", Volumes: s.Volumes, Err: "in use"}}
+		},
+	} {
+		s := &set{
+			Volumes: []string{"data"}, Users: []state.VolumeUser{{Service: "db"}}, Holder: "a", Keepers: []string{"b"},
+			Policy: state.CopyPolicy{Copies: 1, Every: time.Minute, Failover: time.Minute, MaxAge: 15 * time.Minute},
+			Copies: []state.VolumeCopy{{Node: "b", Snapshot: "s", Taken: now.Add(-time.Minute)}},
+		}
+		s.CreatedAt = now
+		change(s)
+		var got []string
+		for _, p := range copyProblems(nodes, []*set{s}, now) {
+			got = append(got, p.Severity+": "+p.Name+" "+p.Text)
+		}
+		if len(got) != min(len(want), 1) || !strings.Contains(strings.Join(got, ""), want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

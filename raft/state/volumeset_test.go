@@ -1,0 +1,144 @@
+package state
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+func copyLabels(text string) map[string]string {
+	labels := map[string]string{}
+	for pair := range strings.FieldsSeq(text) {
+		key, value, _ := strings.Cut(pair, "=")
+		labels["meshswarm.volumes."+key] = value
+	}
+	return labels
+}
+
+func TestParseCopyPolicy(t *testing.T) {
+	const s, m = time.Second, time.Minute
+	for text, want := range map[string]CopyPolicy{
+		"wait=0s":                        {},
+		"copies=0 every=5m failover=30s": {},
+		"copies=2":                       {Copies: 2, Every: m, Pause: 2 * s},
+		"outside=s3 keep=3 pause=1s":     {Every: m, Pause: s, Keep: "3", Outside: "s3"},
+		"copies=1 failover=1m":           {Copies: 1, Every: m, Pause: 2 * s, Failover: m, MaxAge: 16 * m},
+		"copies=1 every=1h failover=1m":  {Copies: 1, Every: 60 * m, Pause: 2 * s, Failover: m, MaxAge: 181 * m},
+	} {
+		if got, err := ParseCopyPolicy(copyLabels(text)); err != nil || got != want {
+			t.Errorf("%s: %+v, %v", text, got, err)
+		}
+	}
+	for text, want := range map[string]string{
+		"copies=-1":                       "from 0 to 8",
+		"copies=":                         "from 0 to 8",
+		"copies=1 every=0s":               "volumes.every",
+		"copies=1 pause=soon":             "volumes.pause",
+		"copies=1 failover=1s":            "from 5s",
+		"failover=30s":                    "no effect without copies",
+		"outside=s3 failover=30s":         "needs a copy on another node",
+		"copies=1 max-age=1h":             "no effect without meshswarm.volumes.failover",
+		"copies=1 failover=1m max-age=2m": "may be 2m0s old",
+	} {
+		if got, err := ParseCopyPolicy(copyLabels(text)); err == nil || !strings.Contains(err.Error(), want) ||
+			got.Active() {
+			t.Errorf("%s: %+v, %v", text, got, err)
+		}
+	}
+}
+
+func FuzzParseCopyPolicy(f *testing.F) {
+	f.Add("copies=1 every=1h failover=1m max-age=3h")
+	f.Add("outside=s3 pause=9999999h")
+	f.Fuzz(func(t *testing.T, text string) {
+		p, _ := ParseCopyPolicy(copyLabels(text))
+		if p.Active() != (p != CopyPolicy{}) || p.Failover > 0 && (p.Copies == 0 || p.MaxAge <= p.Every+p.Failover) {
+			t.Errorf("%+v", p)
+		}
+	})
+}
+
+// TestVolumeSetReports: a node changes only what is its own to report, and only at the set's epoch.
+func TestVolumeSetReports(t *testing.T) {
+	set := func(kind ChangeKind, phase ChangePhase) *VolumeSet {
+		return &VolumeSet{
+			Holder: "holder", Epoch: 2, Arriving: true, Keepers: []string{"keeper", "other"}, Terms: 5,
+			Policy: CopyPolicy{Failover: time.Minute}, Retired: []string{"retired"},
+			Change: &HolderChange{ID: "c", Kind: kind, From: "holder", To: "target", Phase: phase},
+			Former: []FormerHolder{{Node: "former", Volumes: []string{"data"}, Fork: true}},
+		}
+	}
+	all := func(phase ChangePhase) VolumeSetReport {
+		return VolumeSetReport{
+			Epoch: 2, Status: &HolderStatus{Size: 7}, Terms: 5,
+			GaveUp: true, Forks: []string{"a\n", "b"}, Deleted: true,
+			Copies: []VolumeCopy{
+				{Node: "keeper", Snapshot: "s", Taken: t0}, {Node: "stranger", Snapshot: "s", Taken: t0},
+			},
+			Change: &ChangeReport{ID: "c", Phase: phase, Done: true, Snapshot: "s"},
+		}
+	}
+	copied := func(s *VolumeSet) { s.Copies = []VolumeCopy{{Node: "keeper", Snapshot: "s", Taken: t0}} }
+	held := func(s *VolumeSet) {
+		copied(s)
+		s.Arriving, s.Status.Size, s.Obeyed = false, 7, Lease{time.Minute, s.Keepers}
+	}
+	for name, c := range map[string]struct {
+		node   string
+		kind   ChangeKind
+		phase  ChangePhase
+		report func(*VolumeSetReport)
+		want   func(*VolumeSet)
+	}{
+		"a stranger":                      {node: "stranger"},
+		"another keeper":                  {node: "other"},
+		"a keeper":                        {node: "keeper", want: copied},
+		"an earlier epoch":                {node: "holder", report: func(r *VolumeSetReport) { r.Epoch = 1 }},
+		"the holder about the last pass":  {node: "holder", kind: ChangeMove, phase: PhaseFinishing, want: held},
+		"the target about another change": {node: "target", report: func(r *VolumeSetReport) { r.Change.ID = "b" }},
+		"the holder about its failover": {node: "holder", kind: ChangeFailover, phase: PhaseRestoring, want: held,
+			report: func(r *VolumeSetReport) { r.Change.Err = "no" }},
+		"earlier terms": {node: "holder", report: func(r *VolumeSetReport) { r.Terms = 4 },
+			want: func(s *VolumeSet) { held(s); s.Obeyed = Lease{} }},
+		"the target about an earlier phase": {node: "target", kind: ChangeMove, phase: PhaseFinishing,
+			report: func(r *VolumeSetReport) { r.Change.Phase = PhaseCopying }},
+		"the target": {node: "target", kind: ChangeFailover, phase: PhaseRestoring,
+			want: func(s *VolumeSet) { s.Change.Done, s.Change.Snapshot = true, "s" }},
+		"a retired node": {node: "retired", want: func(s *VolumeSet) { s.Retired = []string{} }},
+		"a former holder": {node: "former",
+			want: func(s *VolumeSet) { s.Former, s.Forks = []FormerHolder{}, []Fork{{"former", "a ", t0}} }},
+	} {
+		before, want, r := set(c.kind, c.phase), set(c.kind, c.phase), all(c.phase)
+		if c.report != nil {
+			c.report(&r)
+		}
+		if c.want != nil {
+			c.want(want)
+		}
+		got := before.WithReport(c.node, r, t0)
+		if d := cmp.Diff(want, got) + cmp.Diff(set(c.kind, c.phase), before) +
+			cmp.Diff(got, got.WithReport(c.node, r, t0)); d != "" {
+			t.Errorf("%s:\n%s", name, d)
+		}
+	}
+}
+
+func TestVolumeIsInOneSet(t *testing.T) {
+	s := New()
+	create := func(id string, volumes ...string) error {
+		return s.Apply(s.View().Index()+1,
+			Batch{Ops: []Op{{Action: Create, Object: &VolumeSet{ID: id, Volumes: volumes}}}})
+	}
+	if err := errors.Join(create("a", "data", "logs"), create("b", "Data")); err != nil {
+		t.Fatal(err)
+	}
+	if err := create("c", "logs"); !errors.Is(err, ErrNameConflict) {
+		t.Errorf("a second set for a volume: %v", err)
+	}
+	if v := s.View(); v.VolumeSetOf("logs").ID != "a" || v.VolumeSetOf("Data").ID != "b" || v.VolumeSetOf("x") != nil {
+		t.Error("volumes do not lead to their sets")
+	}
+}

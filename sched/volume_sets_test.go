@@ -1,0 +1,244 @@
+package sched
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// setCommand runs the commands of scenarios that are about volume sets. "nodes" are those that answer.
+func (s *scenario) setCommand(f []string) (printed string) {
+	s.settle()
+	defer s.settle()
+	v := s.store.View()
+	planner := VolumePlanner(v, s.clock.Now())
+	planner.NewID = s.newID
+	var op state.Op
+	var err error
+	switch f[0] {
+	case "show":
+		return s.sets()
+	case "copy": // the holders take snapshots, and send them
+		s.eachSet(s.copySet)
+		return ""
+	case "step": // the nodes do what the sets ask of them now
+		s.eachSet(s.stepSet)
+		return ""
+	case "break": // break VOLUME REASON: the target of its change fails
+		set := v.VolumeSetOf(f[1])
+		s.reportSet(set, set.Change.To, state.VolumeSetReport{
+			Change: &state.ChangeReport{ID: set.Change.ID, Err: strings.Join(f[2:], " ")},
+		})
+		return ""
+	case "move": // move VOLUME NODE
+		op, err = planner.Move(f[1], v.Node(f[2]))
+	case "restore": // restore VOLUME [NODE]
+		op, err = planner.FailOver(f[1], v.Node(strings.Join(f[2:], "")), "", false)
+	default:
+		s.t.Fatalf("unknown command set %q", f)
+	}
+	if err != nil {
+		return err.Error() + "\n"
+	}
+	s.apply(op)
+	return ""
+}
+
+func (w *world) eachSet(do func(*state.VolumeSet)) {
+	for _, set := range w.store.View().VolumeSets() {
+		do(set)
+	}
+}
+
+// reportSet stores a node's report like the dispatcher, if the node answers.
+func (w *world) reportSet(seen *state.VolumeSet, node string, r state.VolumeSetReport) {
+	v := w.store.View()
+	if old := v.VolumeSet(seen.ID); old != nil && v.Node(node).Answers() {
+		r.Epoch = seen.Epoch
+		w.apply(state.Op{Action: state.Update, Object: old.WithReport(node, r, w.clock.Now()), Expected: old.Modified})
+	}
+}
+
+func (w *world) copySet(set *state.VolumeSet) {
+	if !set.Policy.Active() || set.Arriving {
+		return
+	}
+	r := state.VolumeSetReport{Status: &state.HolderStatus{}, Terms: set.Terms}
+	for _, id := range append([]string{set.Holder}, set.Keepers...) {
+		if w.store.View().Node(id).Answers() {
+			r.Copies = append(r.Copies,
+				state.VolumeCopy{Node: id, Snapshot: w.clock.Now().Format("s150405"), Taken: w.clock.Now()})
+		}
+	}
+	w.reportSet(set, set.Holder, r)
+}
+
+func (w *world) stepSet(set *state.VolumeSet) {
+	v := w.store.View()
+	if c := set.Change; c != nil {
+		from := set.Copy(c.Source)
+		w.reportSet(set, c.To, state.VolumeSetReport{Change: &state.ChangeReport{
+			ID: c.ID, Phase: c.Phase, Done: true, Snapshot: from.Snapshot, Taken: from.Taken,
+		}})
+	}
+	if set.Arriving && v.Node(set.Holder).Answers() {
+		for _, name := range set.Volumes {
+			w.makeVolume(set.Holder, state.Volume{Name: name, Created: w.clock.Now()})
+		}
+		w.reportSet(set, set.Holder, state.VolumeSetReport{Status: &state.HolderStatus{}, Terms: set.Terms})
+	}
+	for _, f := range set.Former {
+		n := w.store.View().Node(f.Node)
+		if !n.Answers() || set.Arriving && !f.Fork {
+			continue
+		}
+		r, n := state.VolumeSetReport{GaveUp: true}, n.Clone()
+		n.SetVolumes(slices.DeleteFunc(n.Volumes,
+			func(v state.Volume) bool { return slices.Contains(f.Volumes, v.Name) }))
+		w.apply(state.Op{Action: state.Update, Object: n, Expected: n.Modified})
+		if f.Fork {
+			r.Forks = []string{f.Volumes[0] + "-fork"}
+			w.makeVolume(f.Node, state.Volume{Name: r.Forks[0]})
+		}
+		w.reportSet(set, f.Node, r)
+	}
+	for _, id := range set.Retired {
+		w.reportSet(set, id, state.VolumeSetReport{Deleted: true})
+	}
+}
+
+func (s *scenario) sets() string {
+	var out strings.Builder
+	for _, set := range s.store.View().VolumeSets() {
+		fmt.Fprintf(&out, "%s on %s, epoch %d\n", set.Volumes, or(set.Holder), set.Epoch)
+		line := func(name string, value any) {
+			if text := fmt.Sprint(value); !slices.Contains([]string{"", "[]", "false", "{0s []}"}, text) {
+				fmt.Fprintf(&out, "  %s: %s\n", name, text)
+			}
+		}
+		line("copies", set.CopiesText(func(id string) string { return id }, s.clock.Now()))
+		line("obeyed", set.Obeyed)
+		line("arriving", set.Arriving)
+		if c := set.Last; c != nil {
+			line("last "+string(c.Kind), cmp.Or(c.Err, set.FailoverText(), "done"))
+		}
+		for _, f := range set.Former {
+			line("former", fmt.Sprintf("%s, fork %t", f.Node, f.Fork))
+		}
+		for _, f := range set.Forks {
+			line("fork", f.Volume+" on "+f.Node)
+		}
+		line("retired", set.Retired)
+		line("spared", set.Spared)
+		line("problem", set.Problem)
+	}
+	return cmp.Or(out.String(), "no sets\n")
+}
+
+// TestVolumeSetsProperty: whatever fails when, tasks get only the volumes that count, never in two places, a move loses
+// no write, and the service runs again when all nodes are back.
+func TestVolumeSetsProperty(t *testing.T) {
+	changes := map[state.ChangeKind]int{}
+	for seed := range uint64(40) {
+		s := &scenario{world: newWorld(t), specs: map[string]map[string][]string{}}
+		rng, nodes := rand.New(rand.NewPCG(seed, 34)), []string{"a", "b", "c", "d"}
+		var history []string
+		run := func(line string) {
+			history = append(history, line)
+			before := s.store.View()
+			s.command(strings.Fields(line))
+			s.settle()
+			if why := checkSet(before, s.store.View(), changes); why != "" {
+				t.Fatalf("seed %d: %s\n%s\n%s%s", seed, why, strings.Join(history, "\n"), s.sets(), s.tasks(""))
+			}
+		}
+		run("network ingress ingress")
+		for _, n := range nodes {
+			run("node " + n)
+		}
+		run("service db volume=data order=start-first label=meshswarm.volumes.copies=2 " +
+			"label=meshswarm.volumes.failover=10s")
+		run("work")
+		run("service reader volume=data:ro replicas=2")
+		for range 150 {
+			n := nodes[rng.IntN(len(nodes))]
+			steps := []string{
+				"work", "work", "set step", "set step", "set step", "set step", "set copy", "set copy", "leader",
+				"advance 9s", "advance 21s", "set move data " + n, "set restore data", "node " + n + " state=down",
+				"node " + n + " state=ready", "node " + n + " state=ready availability=active",
+				"node " + n + " state=ready availability=active", "node " + n + " availability=drain",
+				fmt.Sprint("service db image=db:", rng.IntN(3)),
+			}
+			if s.store.View().VolumeSetOf("data").Change != nil {
+				steps = append(steps, "set break data full disk")
+			}
+			run(steps[rng.IntN(len(steps))])
+		}
+		for _, n := range nodes {
+			run("node " + n + " state=ready availability=active")
+		}
+		for range 8 {
+			run("set step")
+			run("work")
+			s.advance(time.Minute)
+		}
+		if task := s.task("db", 1); task.Status.State != swarm.TaskStateRunning {
+			t.Fatalf("seed %d: db does not run\n%s%s", seed, s.sets(), s.tasks(""))
+		}
+		s.close()
+	}
+	if changes[state.ChangeMove] < 20 || changes[state.ChangeFailover] < 20 {
+		t.Errorf("too few changes of holder: %v", changes)
+	}
+}
+
+// checkSet returns what is wrong with the set of the volume data after a step, and counts its changes of holder.
+func checkSet(before, v state.View, changes map[state.ChangeKind]int) string {
+	old, set := before.VolumeSetOf("data"), v.VolumeSetOf("data")
+	if old == nil {
+		return ""
+	}
+	if set == nil {
+		return "the set is gone"
+	}
+	lastPass := set.Change != nil && set.Change.Phase == state.PhaseFinishing
+	for _, t := range v.Tasks() {
+		if t.NodeID == "" || state.Terminal(t.Status.State) {
+			continue
+		}
+		switch {
+		case live(t) && (t.NodeID != set.Holder || !set.Open()):
+			return "task " + t.ID + " may run on " + t.NodeID
+		case lastPass && t.NodeID == set.Holder:
+			return "task " + t.ID + " may write during the last pass"
+		}
+	}
+	if !set.Arriving && v.Node(set.Holder).Volume("data") == nil {
+		return "the holder has no volume"
+	}
+	if old.Holder == set.Holder {
+		return ""
+	}
+	c := set.Last
+	changes[c.Kind]++
+	switch {
+	case set.Epoch <= old.Epoch:
+		return "the epoch has not risen"
+	case c.Kind == state.ChangeFailover && (old.Obeyed.Wait == 0 || !slices.Contains(old.Obeyed.Keepers, c.To)) &&
+		!c.ByHand:
+		return "the old holder is not fenced"
+	case c.Kind == state.ChangeFailover && !set.FormerOn(old.Holder).Fork:
+		return "the old holder would delete its writes"
+	case c.Err != "" && v.Node(set.Holder).Volume("data") == nil:
+		return "a move was taken back to a node without the volume"
+	}
+	return ""
+}
