@@ -60,21 +60,20 @@ func (k kindsOfNodes) volume(t *testing.T) string {
 	return name
 }
 
-// service runs a shell script with a volume at /data, until the returned function is called or the test ends.
+// service runs a shell script with a volume at /data, until remove is called.
 func (k kindsOfNodes) service(t *testing.T, name, volume, script string, flags ...string) (remove func()) {
 	k.Deploy(t, slices.Concat([]string{"--name", name, "--stop-grace-period", "1s", "--mount",
 		"source=" + volume + ",target=/data"}, flags, []string{images.Tools, "sh", "-c", script})...)
-	remove = func() {
+	return func() {
 		_, _ = k.Run("-H", k.Socket(1), "service", "rm", name)
 		lab.Eventually(t, 2*time.Minute, "the end of "+name, func() error {
-			if by := k.On(t, 1, "volume", "ls", "--filter", "name="+volume, "--format", "{{.UsedBy}}"); by != "" {
+			by := k.On(t, 1, "volume", "ls", "--filter", "name="+volume, "--format", "{{.UsedBy}}")
+			if strings.TrimSpace(by) != "" {
 				return fmt.Errorf("the volume is used by %s", by)
 			}
 			return nil
 		})
 	}
-	t.Cleanup(remove)
-	return remove
 }
 
 // export returns the path of a volume's archive, and what the command has said besides progress.
@@ -178,7 +177,7 @@ func TestFilesOfVolumes(t *testing.T) {
 func (k kindsOfNodes) movesKeepEverything(t *testing.T) {
 	name, archive := k.volume(t), oddArchive(t)
 	want := listArchive(t, archive)
-	if said := k.On(t, 1, "volume", "import", "-q", "-i", archive, name); said != name {
+	if said := k.On(t, 1, "volume", "import", "-q", "-i", archive, name); said != name+"\n" {
 		t.Errorf("import says %q", said)
 	}
 	for _, node := range []string{"", "subuids", "single", "node1"} {
@@ -194,7 +193,7 @@ func (k kindsOfNodes) movesKeepEverything(t *testing.T) {
 		}
 		if node == "subuids" || node == "node1" {
 			remove := k.service(t, "look", name, "sleep 1000")
-			const seen = "999:998 700\n70:71 640\n5:6 6755"
+			const seen = "999:998 700\n70:71 640\n5:6 6755\n"
 			if got := k.On(t, 1, "exec", "look", "stat", "-c", "%u:%g %a", "/data/db", "/data/hard",
 				"/data/closed/setuid"); got != seen {
 				t.Errorf("a task on %s sees\n%s", node, got)
@@ -206,8 +205,8 @@ func (k kindsOfNodes) movesKeepEverything(t *testing.T) {
 
 func (k kindsOfNodes) pretendedOwner(t *testing.T) {
 	name := k.volume(t)
-	k.service(t, "owner", name, "echo 1 >/data/made; sleep 1000", "--user", "999:998",
-		"--constraint", "node.hostname==single")
+	defer k.service(t, "owner", name, "echo 1 >/data/made; sleep 1000", "--user", "999:998",
+		"--constraint", "node.hostname==single")()
 	lab.Eventually(t, time.Minute, "the task's file", func() error {
 		_, err := k.Run("-H", k.Socket(1), "exec", "owner", "cat", "/data/made")
 		return err
@@ -268,8 +267,8 @@ while :; do i=$((i+1)); echo $i >t; mv t a; echo $i >t; mv t z; touch m; sleep 0
 
 func (k kindsOfNodes) exportBesideWriter(t *testing.T, node string) {
 	name, service := k.volume(t), "counter-"+node
-	k.service(t, service, name, counter, "--constraint", "node.hostname=="+node, "--health-cmd", "test -e /data/z",
-		"--health-interval", "1s", "--health-start-period", "2m", "--health-retries", "1")
+	defer k.service(t, service, name, counter, "--constraint", "node.hostname=="+node, "--health-cmd", "test -e /data/z",
+		"--health-interval", "1s", "--health-start-period", "2m", "--health-retries", "1")()
 	task, last := k.AnyTask(t, service), 0
 	for range 2 {
 		archive, said := k.export(t, name, "--pause", "1m")

@@ -122,6 +122,9 @@ func nodesOf(volumes []ownapi.SwarmVolume) string {
 // soleNode returns the ID of the one node that has a volume.
 func soleNode(ctx context.Context, node *client.Client, name string) (string, error) {
 	found, warnings, err := named(ctx, node, name)
+	if i := slices.IndexFunc(found, func(v ownapi.SwarmVolume) bool { return v.Set != nil }); i >= 0 {
+		found = found[i : i+1] // the holder
+	}
 	switch {
 	case err != nil:
 		return "", err

@@ -302,6 +302,18 @@ func (a *applier) End() error {
 	return nil
 }
 
+// makeRoom empties the volumes after they have filled the disk. They are of no use then, and an engine needs some room
+// to remove them.
+func (a *applier) makeRoom() {
+	_, _ = a.finishFile(), a.leave("")
+	for _, v := range a.volumes {
+		entries, _ := os.ReadDir(v.Dir)
+		for _, e := range entries {
+			_ = os.RemoveAll(path.Join(v.Dir, e.Name()))
+		}
+	}
+}
+
 // setTime gives the file the modification time that f.stat has.
 func (f *file) setTime() error {
 	return unix.UtimesNanoAt(f.dir, f.name, []unix.Timespec{f.stat.Mtim, f.stat.Mtim}, unix.AT_SYMLINK_NOFOLLOW)

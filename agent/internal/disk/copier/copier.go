@@ -161,6 +161,9 @@ func (r Request) run(files []*os.File, target *applier, single bool) (Result, er
 	if r.Apply {
 		target.volumes = r.Volumes
 		err := snapshot.Decode(bufio.NewReaderSize(files[0], bufferSize), target)
+		if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
+			target.makeRoom()
+		}
 		return target.result(), err
 	}
 	if !r.Urgent {
