@@ -91,7 +91,7 @@ func TestLostSwarm(t *testing.T) {
 	d := drill{Lab: lab.NewOn(t, "", 2, 1)}
 	d.file = filepath.Join(d.Dir, "outside.conf")
 	d.write(t, map[string]string{"outside.conf": conf, "backup.key": "correct horse battery"})
-	lab.ImportImage(t, d.Socket(1), images.Tools)
+	d.LoadArchive(t, lab.EngineHost(t), images.Tools)
 	d.On(t, 1, "service", "create", "--name", "db", "--mount", "source=db-data,target=/data", "--stop-grace-period", "0s",
 		"--label", state.LabelVolumeCopies+"=1", "--label", state.LabelVolumeEvery+"=1s",
 		"--label", state.LabelVolumePause+"=1m", "--label", state.LabelVolumeKeep+"=1000", images.Tools, "sleep", "1d")
@@ -111,7 +111,7 @@ func TestLostSwarm(t *testing.T) {
 	}
 	t.Cleanup(func() { d.On(t, 1, "down") })
 	d.RunDocumented(t, 1, lostSwarm, 2)
-	lab.ImportImage(t, d.Socket(1), images.Tools)
+	d.LoadArchive(t, lab.EngineHost(t), images.Tools)
 	d.NodesAre(t, 1, "node1 Down ", "node2 Down ")
 	t.Log(d.RunDocumented(t, 1, lostSwarm, 3))
 	if got := d.shell(t, "cat /data/notes"); got != "after the backup" {

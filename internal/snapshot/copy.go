@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"syscall"
 )
 
 // Copy copies a snapshot to dst, and returns the compressed size of the blocks that dst lacked. It verifies all that it
@@ -41,7 +42,7 @@ func (r *Repository) receive(ctx context.Context, h *Header, fetch readFunc, adm
 	if err != nil {
 		return 0, err
 	}
-	in := receiver{packer: packer{store: store}, fetch: fetch, local: !r.outside()}
+	in := receiver{packer: packer{store: store, fits: r.fits}, fetch: fetch, local: !r.outside()}
 	var lacking []Hash
 	err = walk(h, func(hashes []Hash) ([]block, error) { return in.manifest(ctx, hashes) }, func(it item) (err error) {
 		if it.entry == nil && !in.has(it.hash) && !slices.Contains(lacking, it.hash) {
@@ -57,6 +58,9 @@ func (r *Repository) receive(ctx context.Context, h *Header, fetch readFunc, adm
 	}
 	if err == nil {
 		err = in.flush(ctx)
+	}
+	if errors.Is(err, syscall.ENOSPC) && in.local {
+		r.dropUnused(ctx, store)
 	}
 	if err != nil {
 		return in.sent, fmt.Errorf("snapshot %s: %w", h.ID, err)

@@ -216,7 +216,9 @@ func runs(rows []row) (all [][]row) {
 
 // packer collects blocks, and writes them as packs.
 type packer struct {
-	store   *blockStore
+	store *blockStore
+	// fits, unless nil, may refuse a pack of a size.
+	fits    func(size int) error
 	name    string
 	body    []byte
 	table   []row
@@ -259,11 +261,18 @@ func (p *packer) flush(ctx context.Context) error {
 	}
 	body := p.store.sealer.sealDocument(p.body, raw, p.name)
 	body = binary.BigEndian.AppendUint32(body, uint32(len(body)-len(p.body)))
-	if err := p.store.backend.put(ctx, p.name, body); err != nil {
+	var err error
+	if p.fits != nil {
+		err = p.fits(len(body))
+	}
+	if err == nil {
+		err = p.store.backend.put(ctx, p.name, body)
+	}
+	if err != nil {
 		p.store.full.Store(true)
 		return err
 	}
 	p.store.index.add(pack{name: p.name, size: int64(len(body))}, p.table)
-	*p = packer{store: p.store, body: body[:0], table: p.table[:0]}
+	*p = packer{store: p.store, fits: p.fits, body: body[:0], table: p.table[:0]}
 	return nil
 }

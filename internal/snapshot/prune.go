@@ -68,11 +68,6 @@ func (r *Repository) Prune(ctx context.Context, keep Retention) error {
 			return err
 		}
 	}
-	r.mu.Lock()
-	for h := range r.pinned {
-		kept = append(kept, *h)
-	}
-	r.mu.Unlock()
 	store, err := r.store(ctx, keep.Epoch)
 	if err != nil {
 		return err
@@ -109,7 +104,20 @@ func (r *Repository) removeUnreadable(ctx context.Context, names []string) error
 	return damaged("the header of snapshot %s cannot be read", path.Base(names[0]))
 }
 
+// dropUnused frees what a copy has stored that did not fit. If that fails, Prune does it, and reports why.
+func (r *Repository) dropUnused(ctx context.Context, store *blockStore) {
+	if headers, unreadable, err := r.list(ctx); err == nil && len(unreadable) == 0 {
+		_ = r.sweep(ctx, store, headers, Retention{})
+	}
+}
+
+// sweep removes the blocks that neither the kept snapshots nor those that are being read use.
 func (r *Repository) sweep(ctx context.Context, store *blockStore, kept []Header, keep Retention) error {
+	r.mu.Lock()
+	for h := range r.pinned {
+		kept = append(kept, *h)
+	}
+	r.mu.Unlock()
 	if r.outside() {
 		if err := r.removeEpochs(ctx, kept, keep.Epoch); err != nil {
 			return err

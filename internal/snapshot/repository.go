@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -85,6 +86,7 @@ type Repository struct {
 	set     string
 	// dir is the directory of a repository on a node, and empty outside. There, setDir is the set's part of the names.
 	dir, setDir string
+	space       func(dir string) (free, total uint64)
 
 	writing gate
 	pruned  pruneState // guarded by writing
@@ -98,12 +100,27 @@ type Repository struct {
 // OpenDir returns a node's repository for a set. The directory is created by the first write.
 func OpenDir(dir, set string) *Repository {
 	r := newRepository(directory{root: dir}, sealer{}, set)
-	r.dir = dir
+	r.dir, r.space = dir, space
 	return r
 }
 
 func newRepository(b backend, s sealer, set string) *Repository {
 	return &Repository{backend: b, sealer: s, set: set, writing: make(gate, 1), pinned: map[*Header]bool{}}
+}
+
+// reserve is what snapshots leave free on a node's disk, for the volumes and for Prune; on a small disk a twentieth.
+const reserve = 256 << 20
+
+// fits returns an error if a new pack would use up the reserve.
+func (r *Repository) fits(size int) error {
+	if r.outside() {
+		return nil
+	}
+	if free, total := r.space(r.dir); total > 0 && free < uint64(size)+min(reserve, total/20) {
+		return fmt.Errorf("%w: snapshots leave the last %d MiB of the node's disk free; free some space, or keep fewer",
+			syscall.ENOSPC, min(reserve, total/20)>>20)
+	}
+	return nil
 }
 
 func (r *Repository) outside() bool { return r.dir == "" }

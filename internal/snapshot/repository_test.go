@@ -248,6 +248,27 @@ func TestEveryWriteMayFail(t *testing.T) {
 	}
 }
 
+// TestReserve: a copy that would fill a node's disk is refused, and what has arrived of it is removed again.
+func TestReserve(t *testing.T) {
+	holder, keeper, seeds := newDir(t), newDir(t), make([]uint64, packSize/BlockSize*3/2)
+	if free, total := keeper.space(keeper.dir); runtime.GOOS == "linux" && (free == 0 || free > total) {
+		t.Errorf("%d of %d bytes are free", free, total)
+	}
+	keeper.space = func(string) (uint64, uint64) {
+		return uint64(reserve + packSize*5/4 - packBytes(t, keeper)), 1 << 40
+	}
+	good := commit(t, holder, database(1), header(1, noon))
+	copyTo(t, keeper, holder, good.ID)
+	for i := range seeds {
+		seeds[i] = uint64(i)
+	}
+	_, err := Copy(t.Context(), keeper, holder, commit(t, holder, database(seeds...), header(1, noon)).ID)
+	if size := packBytes(t, keeper); !errors.Is(err, syscall.ENOSPC) || size > 2*BlockSize {
+		t.Errorf("got %v, and %d bytes are left", err, size)
+	}
+	wantRestored(t, keeper, good.ID, database(1))
+}
+
 func TestSpaceIsBounded(t *testing.T) {
 	r, random, seeds := newDir(t), rand.New(rand.NewPCG(3, 4)), make([]uint64, 16)
 	for range 40 {

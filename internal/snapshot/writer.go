@@ -60,7 +60,7 @@ func (r *Repository) NewWriter(ctx context.Context, parent string) (_ *Writer, e
 	if err != nil {
 		return nil, err
 	}
-	p := &packer{store: store}
+	p := &packer{store: store, fits: r.fits}
 	w.has = p.has
 	w.read = func(hashes []Hash) ([]block, error) { return store.read(ctx, hashes) }
 	w.add = func(data []byte) (Hash, error) { return p.addData(ctx, data) }
