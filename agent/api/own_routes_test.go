@@ -123,9 +123,9 @@ func TestOwnClientRequests(t *testing.T) {
 			c.CreateWebhook(ctx, ownapi.WebhookSpec{Name: "ops", URL: "u"})
 		},
 		"GET /volumes/v/set":          func() { c.VolumeSet(ctx, "v") },
-		"POST /volumes/v/move?to=n":   func() { c.MoveVolume(ctx, "v", "n") },
-		"DELETE /volumes/v/move":      func() { c.CancelMove(ctx, "v") },
-		"POST /volumes/v/failover {}": func() { c.FailOver(ctx, "v", ownapi.Failover{}) },
+		"POST /volumes/v/move?to=n":   func() { c.HolderOf("v").Move(ctx, "n") },
+		"DELETE /volumes/v/move":      func() { c.HolderOf("v").Cancel(ctx) },
+		"POST /volumes/v/failover {}": func() { c.HolderOf("v").FailOver(ctx, ownapi.Failover{}) },
 
 		`POST /volumes/create?node=n {"Name":"v"}`: func() {
 			c.CreateVolume(ctx, "n", volume.CreateOptions{Name: "v"})

@@ -12,15 +12,24 @@ func (c Client) VolumeSet(ctx context.Context, volume string) (state.VolumeSet, 
 	return Get[state.VolumeSet](ctx, c, Path(PathVolumeSet, volume))
 }
 
-// MoveVolume begins to move a volume to a node, with the others of its set. The result's Change is the move; it goes on
-// without the caller.
-func (c Client) MoveVolume(ctx context.Context, volume, to string) (state.VolumeSet, error) {
-	return call[state.VolumeSet](ctx, c, http.MethodPost, Path(PathMoveVolume, volume, "to", to), nil)
+// Holder changes which node holds a volume.
+type Holder struct {
+	client Client
+	volume string
 }
 
-// CancelMove ends the move or failover of a volume. It stays with its holder.
-func (c Client) CancelMove(ctx context.Context, volume string) error {
-	return c.command(ctx, http.MethodDelete, Path(PathMoveVolume, volume))
+// HolderOf returns the calls that give a volume another holder.
+func (c Client) HolderOf(volume string) Holder { return Holder{c, volume} }
+
+// Move begins to move the volume to a node, with the others of its set. The result's Change is the move; it goes on
+// without the caller.
+func (h Holder) Move(ctx context.Context, to string) (state.VolumeSet, error) {
+	return call[state.VolumeSet](ctx, h.client, http.MethodPost, Path(PathMoveVolume, h.volume, "to", to), nil)
+}
+
+// Cancel ends the move or failover of the volume. It stays with its holder.
+func (h Holder) Cancel(ctx context.Context) error {
+	return h.client.command(ctx, http.MethodDelete, Path(PathMoveVolume, h.volume))
 }
 
 // Failover is a user's request to continue from a snapshot. All fields are optional.
@@ -33,7 +42,7 @@ type Failover struct {
 	Outside bool `json:"Outside,omitempty"`
 }
 
-// FailOver begins to restore a lost volume under its own name, with the others of its set. It returns like MoveVolume.
-func (c Client) FailOver(ctx context.Context, volume string, f Failover) (state.VolumeSet, error) {
-	return call[state.VolumeSet](ctx, c, http.MethodPost, Path(PathFailOver, volume), f)
+// FailOver begins to restore a lost volume under its own name, with the others of its set. It returns like Move.
+func (h Holder) FailOver(ctx context.Context, f Failover) (state.VolumeSet, error) {
+	return call[state.VolumeSet](ctx, h.client, http.MethodPost, Path(PathFailOver, h.volume), f)
 }

@@ -1,7 +1,7 @@
 package stack
 
 // withVolume ends a Compose file whose last service mounts a volume.
-const withVolume = "\n    volumes: [\"v:/v\"]\nvolumes: {v: }"
+const withVolume = "\n    volumes: [\"vol:/v\"]\nvolumes: {vol: }"
 
 // copyRefusals are the rows about copies of volumes in the table of what managers refuse.
 var copyRefusals = []struct{ refusal, line, says string }{
@@ -17,10 +17,10 @@ var copyRefusals = []struct{ refusal, line, says string }{
 	{"label %s: in the network", "    x-copies: {failover: 30s}\n    network_mode: host" + withVolume, "network host"},
 	{
 		"volume %s cannot have copies, because its name",
-		"    x-copies: 1\n    volumes: [\"v:/v\"]\nvolumes: {v: {name: \"v-{{.Node.ID}}\"}}", "changes with the task",
+		"    x-copies: 1\n    volumes: [\"vol:/v\"]\nvolumes: {vol: {name: \"v-{{.Node.ID}}\"}}", "changes with the task",
 	},
 	{
 		"volume %s cannot have copies, because several", "    x-copies: 1\n    deploy: {replicas: 2}" + withVolume,
-		"shop_v-{{.Task.Slot}}",
+		"shop_vol-{{.Task.Slot}}",
 	},
 }

@@ -50,9 +50,9 @@ func moveCommand(p *command.Program) *cli.Command {
 				return errors.New("give either --to NODE or --cancel")
 			}
 			if cancel {
-				return ownapi.New(node).CancelMove(c.Context, name)
+				return ownapi.New(node).HolderOf(name).Cancel(c.Context)
 			}
-			set, err := ownapi.New(node).MoveVolume(c.Context, name, to)
+			set, err := ownapi.New(node).HolderOf(name).Move(c.Context, to)
 			if err != nil || detach {
 				return err
 			}
@@ -63,7 +63,7 @@ func moveCommand(p *command.Program) *cli.Command {
 
 // failOver lets a lost volume continue from a snapshot, and waits for that.
 func failOver(ctx context.Context, p *command.Program, node *client.Client, name string, f ownapi.Failover) error {
-	set, err := ownapi.New(node).FailOver(ctx, name, f)
+	set, err := ownapi.New(node).HolderOf(name).FailOver(ctx, f)
 	if err != nil {
 		return err
 	}
