@@ -1,0 +1,44 @@
+package control
+
+import (
+	"testing"
+	"time"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func TestListSites(t *testing.T) {
+	now := time.Now()
+	past, future, failure := now.Add(-time.Hour), now.Add(time.Hour), &state.Failure{Text: "refused"}
+	for name, c := range map[string]struct {
+		stored state.Certificate
+		want   string
+	}{
+		"ordered":        {state.Certificate{}, ownapi.SitePending},
+		"refused":        {state.Certificate{Failure: failure}, ownapi.SiteFailed},
+		"being renewed":  {state.Certificate{NotAfter: future, RenewAt: past}, ownapi.SiteReady},
+		"not renewed":    {state.Certificate{NotAfter: future, Failure: failure}, ownapi.SiteAtRisk},
+		"expired":        {state.Certificate{NotAfter: past, Failure: failure}, ownapi.SiteFailed},
+		"own":            {state.Certificate{Secrets: "id", NotAfter: future, RenewAt: future}, ownapi.SiteReady},
+		"own, ends soon": {state.Certificate{Secrets: "id", NotAfter: future, RenewAt: past}, ownapi.SiteAtRisk},
+		"own, has ended": {state.Certificate{Secrets: "id", NotAfter: past, RenewAt: past}, ownapi.SiteFailed},
+	} {
+		c.stored.Host = "a.test"
+		got := ListSites(siteView(t, 3, siteService("a", "a.test/plain:80,http a.test:80"), &c.stored), now)
+		if len(got) != 2 || got[0].State != c.want || got[1].State != ownapi.SiteReady {
+			t.Errorf("%s: got %+v, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestCheckCertificateSettings(t *testing.T) {
+	v, email := siteView(t, 3), map[string]string{state.LabelACMEEmail: "ops@example.org"}
+	wantRefusal(t, "email", checkACME(v, email), "")
+	wantRefusal(t, "level 2", checkACME(siteView(t, 2), email), "0.3 on all nodes")
+	wantRefusal(t, "level 2, unchanged", checkACME(siteView(t, 2), nil), "")
+	wantRefusal(t, "binding", checkACME(v, map[string]string{state.LabelACMEBinding: "id:plain"}), "")
+	wantRefusal(t, "no secret", checkACME(v, map[string]string{state.LabelACMEBinding: "id:none"}), "does not exist")
+	wantRefusal(t, "no certificate", checkSites(v, siteService("a", "a.test:80,cert=plain"), false),
+		"its certificate cannot be used: secret plain")
+}
