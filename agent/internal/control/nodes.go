@@ -147,6 +147,9 @@ func (b *Backend) UpdateNode(id string, version uint64, spec swarm.NodeSpec) err
 	default:
 		return apierr.Invalid("invalid Availability: %q", spec.Availability)
 	}
+	if value, ok := spec.Labels[state.LabelWebKeys]; ok && value != "true" && value != "false" {
+		return apierr.Invalid(`invalid node label %s=%q: must be "true" or "false"`, state.LabelWebKeys, value)
+	}
 	for k := range spec.Labels {
 		if k == "" || strings.ContainsFunc(k, unicode.IsSpace) || strings.Contains(k, "=") {
 			return apierr.Invalid("invalid node label %q: a label's key must not be empty, nor hold a space or =", k)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
@@ -24,6 +25,8 @@ const (
 	maxOutagePause = 30 * time.Minute
 	// maxWords limits what is kept of the CA's answer.
 	maxWords = 500
+	// These join the parts of a failed validation's text.
+	says, earlier = "; the CA says: ", "; before that: "
 )
 
 // refusal is the text of a failure that another attempt soon after would repeat.
@@ -64,7 +67,11 @@ func (a *attempt) record(c *state.Certificate, cause error, now time.Time) {
 	case isOwn:
 		f.Text, c.Order = string(own), nil
 	case validated:
-		f.Text, c.Order = explain(problem.Type, c.Challenge)+"; the CA says: "+words, nil
+		text := explain(problem.Type, c.Challenge) + says + words
+		if last, _, _ := strings.Cut(f.Text, earlier); strings.Contains(last, says) {
+			text += earlier + last // the other port's answer may tell more
+		}
+		f.Text, c.Order = text, nil
 		c.Challenge = challengeTypes[(slices.Index(challengeTypes, c.Challenge)+1)%len(challengeTypes)]
 	case problem.Type == acme.ProblemTypeRateLimited, status == http.StatusTooManyRequests:
 		f.Text = "the CA's rate limit is reached: " + words

@@ -177,7 +177,8 @@ func TestPauses(t *testing.T) {
 	for now := begin; now.Sub(begin) <= time.Hour; now = c.Failure.RetryAt {
 		a.record(c, cause, now)
 	}
-	const want = "port 443 is closed for the CA, or the name points elsewhere; the CA says: timeout"
+	const closed = " is closed for the CA, or the name points elsewhere; the CA says: timeout"
+	const want = "port 443" + closed + "; before that: port 80" + closed
 	if c.Failure.Refusals != 4 || c.Failure.Text != want {
 		t.Errorf("after an hour: %+v", c.Failure)
 	}

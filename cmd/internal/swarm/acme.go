@@ -39,6 +39,8 @@ func setACME(c *cli.Context, spec *swarm.Spec) error {
 		if o.label == state.LabelACMERoots {
 			if err := readPEM(value, &value); err != nil {
 				return fmt.Errorf("--acme-ca: %w", err)
+			} else if value == "" {
+				return fmt.Errorf("--acme-ca: %s is empty", c.String(o.flag))
 			}
 		}
 		if spec.Labels == nil {

@@ -9,8 +9,7 @@ import (
 	"github.com/meshswarm/meshswarm/integration/acmetest"
 )
 
-// UseCA starts an ACME server that validates at the ports of UseWebPorts, and makes it the swarm's. A test must call it
-// before it gives a site a public name: the default is Let's Encrypt.
+// UseCA starts an ACME server that validates at the ports of UseWebPorts, and has the swarm use both.
 func (l *Lab) UseCA(t testing.TB, o acmetest.Options) *acmetest.CA {
 	t.Helper()
 	o.HTTPPort, _ = strconv.Atoi(HTTPPort)
@@ -19,8 +18,6 @@ func (l *Lab) UseCA(t testing.TB, o acmetest.Options) *acmetest.CA {
 	if err := os.WriteFile(file, ca.ServerPEM, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	l.UseWebPorts(t)
-	l.On(t, 1, "swarm", "update", "--acme-directory", ca.Directory, "--acme-ca", file,
-		"--acme-email", "ops@example.org")
+	l.UseWebPorts(t, "--acme-directory", ca.Directory, "--acme-ca", file, "--acme-email", "ops@example.org")
 	return ca
 }

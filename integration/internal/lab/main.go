@@ -114,7 +114,8 @@ func runHere(m *testing.M) (int, error) {
 		return code, err
 	}
 	return 0, goleak.Find(goleak.IgnoreTopFunction("net/http.(*persistConn).writeLoop"),
-		goleak.IgnoreTopFunction("net/http.(*persistConn).readLoop"))
+		goleak.IgnoreTopFunction("net/http.(*persistConn).readLoop"),
+		goleak.IgnoreTopFunction("github.com/letsencrypt/pebble/v2/va.VAImpl.processTasks")) // nothing ends it
 }
 
 // prepareNetwork makes a new namespace like a machine without a route to the internet, on which all accounts may ping.

@@ -20,10 +20,12 @@ const (
 	HTTPSPort = "8343"
 )
 
-// UseWebPorts gives sites ports that need no privileges.
-func (l *Lab) UseWebPorts(t testing.TB) {
+// UseWebPorts gives sites ports that need no privileges, and a CA on loopback that does not answer, instead of Let's
+// Encrypt. flags are further ones of `swarm update`.
+func (l *Lab) UseWebPorts(t testing.TB, flags ...string) {
 	t.Helper()
-	l.On(t, 1, "swarm", "update", "--web-http-port", HTTPPort, "--web-https-port", HTTPSPort)
+	l.On(t, 1, append([]string{"swarm", "update", "--web-http-port", HTTPPort, "--web-https-port", HTTPSPort,
+		"--acme-directory", "https://127.0.0.1:1/"}, flags...)...)
 }
 
 // SiteCA returns the swarm's authority for sites, in PEM and for a client. A site of a name like *.test must exist.

@@ -13,7 +13,7 @@ const mayRun = (command) =>
 export function Problems({ problems, linked }) {
   const [all, setAll] = useState(false);
   if (!problems.length) return null;
-  const name = (p) => (linked && p.ID
+  const name = (p) => (linked && p.ID && p.Kind !== 'site'
     ? html`<a href=${p.Kind === 'volume' ? to('volumes') : to(`${p.Kind}s`, p.ID)}>${p.Name}</a>`
     : html`<b>${p.Name || t.problems.swarm}</b>`);
   return html`
