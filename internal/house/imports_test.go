@@ -46,7 +46,7 @@ agent/internal/datadir: raft raft/state secrets
 agent/internal/dataplane: agent/config agent/docker agent/handover agent/internal/datadir agent/internal/host
                  agent/internal/web agent/manager agent/sandbox mesh mesh/relay netstack raft/state secrets
 agent/internal/web: internal/ownapi raft/state
-agent/internal/webcert: agent/internal/datadir agent/rpc raft/state
+agent/internal/webcert: agent/internal/datadir agent/rpc raft/state secrets
 agent/internal/disk: agent/docker agent/engine agent/internal/apierr internal/ownapi raft/state
 agent/internal/facts: agent/config agent/dispatch agent/internal/host raft/state
 agent/internal/host: raft/state
