@@ -112,7 +112,9 @@ func (s snapshotRoutes) ofSet(ctx context.Context, v state.View, set *state.Volu
 	return list
 }
 
-func (s snapshotRoutes) read(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
+func (s snapshotRoutes) read(
+	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
+) error {
 	_, v, err := s.server.backend.View()
 	if err != nil {
 		return err

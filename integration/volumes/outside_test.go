@@ -92,8 +92,8 @@ func TestLostSwarm(t *testing.T) {
 	d.file = filepath.Join(d.Dir, "outside.conf")
 	d.write(t, map[string]string{"outside.conf": conf, "backup.key": "correct horse battery"})
 	d.LoadArchive(t, lab.EngineHost(t), images.Tools)
-	d.On(t, 1, "service", "create", "--name", "db", "--mount", "source=db-data,target=/data", "--stop-grace-period", "0s",
-		"--label", state.LabelVolumeCopies+"=1", "--label", state.LabelVolumeEvery+"=1s",
+	d.On(t, 1, "service", "create", "--name", "db", "--mount", "source=db-data,target=/data",
+		"--stop-grace-period", "0s", "--label", state.LabelVolumeCopies+"=1", "--label", state.LabelVolumeEvery+"=1s",
 		"--label", state.LabelVolumePause+"=1m", "--label", state.LabelVolumeKeep+"=1000", images.Tools, "sleep", "1d")
 	d.shell(t, "echo first >/data/notes")
 	d.RunDocumented(t, 1, lostSwarm, 0)
@@ -177,5 +177,6 @@ func (d drill) restore(t *testing.T, first string) {
 	d.refused(t, "exists", "restore", "db-data", "--as", "new")
 	d.refused(t, "exists", "restore", "db-data", "--as", "old", "--node", "node2")
 	d.refused(t, "has no snapshot 0123", "restore", "db-data", "--as", "other", "--snapshot", "0123")
+	d.refused(t, "--as needs a value", "restore", "db-data", "--as", "")
 	d.refused(t, "has no snapshots", "snapshots", "new")
 }

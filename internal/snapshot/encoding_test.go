@@ -11,7 +11,8 @@ import (
 )
 
 func TestComparePaths(t *testing.T) {
-	if walk := []string{"v", "v/a", "v/a/\xff", "v/a\x01", "v/a.b", "v/b", "v-2"}; !slices.IsSortedFunc(walk, ComparePaths) {
+	walk := []string{"v", "v/a", "v/a/\xff", "v/a\x01", "v/a.b", "v/b", "v-2"}
+	if !slices.IsSortedFunc(walk, ComparePaths) {
 		t.Errorf("%q is not in order", walk)
 	}
 }
@@ -36,7 +37,8 @@ func smallPass(t testing.TB) []byte {
 	var b bytes.Buffer
 	out := NewEncoder(&b)
 	check(t, errors.Join(
-		out.Entry(&Entry{Path: "v", Type: Dir, Mode: 0o755, UID: 1, GID: 2, ModTime: noon, Xattrs: []Xattr{{"user.a", "b"}}}),
+		out.Entry(&Entry{Path: "v", Type: Dir, Mode: 0o755, UID: 1, GID: 2, ModTime: noon,
+			Xattrs: []Xattr{{"user.a", "b"}}}),
 		out.Entry(&Entry{Path: "v/f", Type: File, ModTime: noon.Add(5), Size: 2*BlockSize + 2, Sparse: true}),
 		out.Hole(0, 2), out.Block(2, []byte("hi")),
 		out.Entry(&Entry{Path: "v/h", Type: HardLink, Link: "v/f"}),
@@ -64,7 +66,8 @@ func TestCheck(t *testing.T) {
 	for _, e := range []Entry{
 		{Path: "", Type: Dir}, {Path: "/v", Type: Dir}, {Path: "v/../w", Type: Dir}, {Path: "v//a", Type: Dir},
 		{Path: "v/a\x00", Type: Dir}, {Path: "v", Type: Symlink, Link: "/"}, {Path: "v/a", Type: 'q'},
-		{Path: "v/a", Type: Dir, Size: 1}, {Path: "v/a", Type: File, Size: -1}, {Path: "v/a", Type: File, Mode: 0o10000},
+		{Path: "v/a", Type: Dir, Size: 1}, {Path: "v/a", Type: File, Size: -1},
+		{Path: "v/a", Type: File, Mode: 0o10000},
 		{Path: "v/a", Type: Symlink}, {Path: "v/a", Type: HardLink, Link: "w/a"},
 		{Path: "v/a", Type: HardLink, Link: "v/../a"}, {Path: "v/a", Type: Dir, Xattrs: []Xattr{{"a", ""}, {"a", ""}}},
 	} {

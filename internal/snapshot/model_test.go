@@ -246,7 +246,8 @@ func randomPass(t testing.TB, random *rand.Rand, m *model, sink Sink) {
 	}
 	visit = func(dir string, depth int) {
 		for _, name := range []string{"a", "a.", "b"} {
-			e := &Entry{Path: dir + "/" + name, Type: Type("dddffffxl"[random.IntN(9)]), ModTime: noon, UID: random.Uint32()}
+			e := &Entry{Path: dir + "/" + name, Type: Type("dddffffxl"[random.IntN(9)]), ModTime: noon,
+				UID: random.Uint32()}
 			old := m.files[e.Path]
 			if e.Type == Symlink {
 				e.Link = "target"

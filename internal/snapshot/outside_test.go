@@ -57,13 +57,21 @@ func TestS3(t *testing.T) {
 	hash := sha256.Sum256(noise(1, BlockSize))
 	check(t, filepath.WalkDir(objects, func(path string, _ fs.DirEntry, err error) error {
 		data, _ := os.ReadFile(path)
-		for _, secret := range [][]byte{[]byte("private"), []byte("table"), noise(1, 32), hash[:8], {0x28, 0xb5, 0x2f, 0xfd, 4}} {
+		for _, secret := range [][]byte{[]byte("private"), []byte("table"), noise(1, 32), hash[:8],
+			{0x28, 0xb5, 0x2f, 0xfd, 4}} {
 			if bytes.Contains(append(data, path...), secret) {
 				t.Errorf("%s shows %q", path, secret)
 			}
 		}
 		return err
 	}))
+	packs, _ := filepath.Glob(objects + "/swarm/one/packs/*/*/*")
+	for _, name := range packs {
+		spoil(t, name, 100)
+	}
+	if err := Restore(t.Context(), reader.Open("private-set"), h.ID, nil, newModel()); !errors.Is(err, ErrDamaged) {
+		t.Errorf("restoring from changed packs: %v", err)
+	}
 	for want, o := range map[string]*Outside{
 		"fits none of the 1": open(snapshottest.Key, otherKey),
 		"403":                open("very/secret", "wrong"),
@@ -138,7 +146,8 @@ func TestFormerHolderOutside(t *testing.T) {
 
 func TestOutsideDirectoryMustExist(t *testing.T) {
 	holder, dir := newDir(t), filepath.Join(t.TempDir(), "unmounted")
-	_, err := Copy(t.Context(), outsideIn(t, dir).Open("set"), holder, commit(t, holder, database(1), header(1, noon)).ID)
+	h := commit(t, holder, database(1), header(1, noon))
+	_, err := Copy(t.Context(), outsideIn(t, dir).Open("set"), holder, h.ID)
 	if _, created := os.Stat(dir); !strings.Contains(fmt.Sprint(err), "must exist") || created == nil {
 		t.Errorf("got %v, and the directory: %v", err, created)
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -110,13 +111,12 @@ func TestStalls(t *testing.T) {
 	}
 
 	// A sender that falls silent does not hold the keeper.
-	body, out := io.Pipe()
-	defer out.Close()
-	raw, _ := json.Marshal(h)
-	go (&wire{out: out, progress: func() {}}).send(msgHeader, raw)
-	remote := serve(t, keeper)
-	resp, err := remote.Client.Post(remote.URL+"/push", "", body)
+	conn, err := net.Dial("tcp", strings.Split(serve(t, keeper).URL, "/")[2])
 	check(t, err)
-	defer resp.Body.Close()
+	defer conn.Close()
+	raw, _ := json.Marshal(h)
+	fmt.Fprint(conn, "POST /push HTTP/1.1\r\nHost: keeper\r\nConnection: close\r\nContent-Length: 99999\r\n\r\n")
+	(&wire{out: conn, progress: func() {}}).send(msgHeader, raw)
+	io.Copy(io.Discard, conn) // until the keeper hangs up
 	copyTo(t, keeper, holder, h.ID)
 }

@@ -332,7 +332,8 @@ func TestKeep(t *testing.T) {
 	check(t, err)
 	before := k.retained(headers, noon)
 	for hours := -1000; hours < 1000; hours++ {
-		headers = slices.Insert(headers, 0, Header{ID: fmt.Sprint(hours), Time: noon.Add(time.Duration(hours) * time.Hour)})
+		at := noon.Add(time.Duration(hours) * time.Hour)
+		headers = slices.Insert(headers, 0, Header{ID: fmt.Sprint(hours), Time: at})
 	}
 	after := k.retained(headers, noon)
 	for id := range before {

@@ -82,7 +82,7 @@ func (e *s3Error) Is(target error) bool { return target == fs.ErrNotExist && e.C
 // do makes a request, and repeats it after a failure that may pass. A stall is reported at once.
 func (b *bucket) do(ctx context.Context, method string, u *url.URL, byteRange string, body []byte) ([]byte, error) {
 	for attempt := 0; ; attempt++ {
-		answer, err := b.attempt(ctx, method, u, byteRange, body)
+		answer, err := b.try(ctx, method, u, byteRange, body)
 		if err == nil {
 			return answer, nil
 		}
@@ -99,7 +99,7 @@ func (b *bucket) do(ctx context.Context, method string, u *url.URL, byteRange st
 	}
 }
 
-func (b *bucket) attempt(ctx context.Context, method string, u *url.URL, byteRange string, body []byte) ([]byte, error) {
+func (b *bucket) try(ctx context.Context, method string, u *url.URL, byteRange string, body []byte) ([]byte, error) {
 	ctx, dog := watch(ctx)
 	defer dog.stop()
 	req, err := http.NewRequestWithContext(ctx, method, u.String(), nil)

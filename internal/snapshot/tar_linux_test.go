@@ -67,7 +67,8 @@ func TestGNUTar(t *testing.T) {
 		t.Errorf("the sparse file takes %d sectors", stat.Blocks)
 	}
 	pack := []string{"-cS", "--sort=name", "."}
-	wantSame(t, unpack(t, run(nil, append(pack, "-z", "--format=posix", "--xattrs", "--xattrs-include=user.*")...)), want)
+	pax := append(pack, "-z", "--format=posix", "--xattrs", "--xattrs-include=user.*")
+	wantSame(t, unpack(t, run(nil, pax...)), want)
 	for _, f := range want.files {
 		f.ModTime, f.Xattrs = noon, nil
 	}

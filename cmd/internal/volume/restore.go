@@ -3,7 +3,6 @@ package volume
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -23,8 +22,8 @@ func restoreCommand(p *command.Program) *cli.Command {
 	var quiet bool
 	return &cli.Command{
 		Name: "restore", Usage: "Restore a volume from a snapshot", ArgsUsage: "VOLUME",
-		Description: "With --as, the snapshot becomes a new volume, and nothing else changes. Without it, a volume that " +
-			"is lost comes back with the others of its service, and the service continues. No volume is overwritten.",
+		Description: "With --as, the snapshot becomes a new volume, and nothing else changes. Without it, a lost " +
+			"volume comes\nback with the others of its service, and the service continues. No volume is overwritten.",
 		Flags: []cli.Flag{
 			flags.String(&as, "as", "Name of a new volume for the snapshot"),
 			flags.String(&on, "node", "Node for the volume"),
@@ -34,8 +33,8 @@ func restoreCommand(p *command.Program) *cli.Command {
 		},
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
 			ctx, name, swarm := c.Context, c.Args().First(), ownapi.New(node)
-			if c.IsSet("as") && as == "" {
-				return errors.New("--as needs the name of the new volume")
+			if err := notEmpty(c); err != nil {
+				return err
 			}
 			if as == "" && choice.file == "" {
 				return failOver(ctx, p, node, name, ownapi.Failover{Node: on, Snapshot: choice.explicitID()})
@@ -52,7 +51,7 @@ func restoreCommand(p *command.Program) *cli.Command {
 			if as == "" && ours {
 				return failOver(ctx, p, node, name, ownapi.Failover{Node: on, Snapshot: from.ID, Outside: true})
 			} else if as == "" && err == nil {
-				return fmt.Errorf("the snapshot is of another volume than this swarm's %s: restore it with --as NAME", name)
+				return fmt.Errorf("this swarm's %s is another volume than the snapshot's: restore with --as NAME", name)
 			}
 			as = cmp.Or(as, name)
 			return importVolume(ctx, p, node, as, on, func(on string) (ownapi.Imported, error) {

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -32,6 +33,16 @@ func (c *snapshotChoice) outsideFlag() cli.Flag {
 
 func (c *snapshotChoice) idFlag() cli.Flag {
 	return flags.String(&c.id, "snapshot", `ID of the snapshot, or "newest"`)
+}
+
+// notEmpty refuses an empty value, as from an unset variable, for the flags that choose what a command acts on.
+func notEmpty(c *cli.Context) error {
+	for _, name := range []string{"as", "outside", "snapshot"} {
+		if c.IsSet(name) && c.String(name) == "" {
+			return fmt.Errorf("--%s needs a value", name)
+		}
+	}
+	return nil
 }
 
 // explicitID returns the ID, or "" for the newest snapshot.
@@ -115,25 +126,23 @@ func (c *snapshotChoice) choose(ctx context.Context, p *command.Program, volume 
 	if len(all.snapshots) == 0 {
 		return nil, fmt.Errorf("found no snapshot of volume %s", volume)
 	}
-	i := 0
+	i, set := 0, all.snapshots[0].Set
 	if c.explicitID() != "" {
 		if i = slices.IndexFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.ID == c.id }); i < 0 {
 			return nil, fmt.Errorf("volume %s has no snapshot %s: `meshswarm volume snapshots %[1]s` lists them",
 				volume, c.id)
 		}
-	} else if slices.ContainsFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.Set != all.snapshots[0].Set }) {
-		return nil, fmt.Errorf("%s has snapshots of several volumes with the name %s, from other swarms or from before "+
-			"a removal: choose one with --snapshot ID", all.outside, volume)
+	} else if slices.ContainsFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.Set != set }) {
+		return nil, fmt.Errorf("%s has snapshots of several volumes with the name %s, from other swarms or from "+
+			"before a removal: choose one with --snapshot ID", all.outside, volume)
 	}
 	return &chosen{all.snapshots[i], all, volume}, nil
 }
 
 // String says which snapshot it is, and how old.
 func (s *chosen) String() string {
-	return fmt.Sprintf("snapshot %s of %s (%s old)", s.ID, s.Time.Local().Format(time.DateTime), age(s.Time))
+	return fmt.Sprintf("snapshot %s of %s (%s)", s.ID, s.Time.Local().Format(time.DateTime), output.Ago(s.Time))
 }
-
-func age(t time.Time) string { return max(time.Since(t), 0).Round(time.Second).String() }
 
 // read sends the volume to sink from one of the snapshot's Nodes, under the name as.
 func (s *chosen) read(ctx context.Context, node, as string, sink snapshot.Sink) error {
@@ -148,11 +157,11 @@ func snapshotsCommand(p *command.Program) *cli.Command {
 	var list command.ListFlags
 	return &cli.Command{
 		Name: "snapshots", Usage: "Show the snapshots of all volumes, or of one", ArgsUsage: "[VOLUME]",
-		Description: "It shows those on the nodes, or with --outside those in a directory or bucket. That needs no swarm.",
+		Description: "It shows those on the nodes, or those in a directory or bucket; --outside needs no swarm.",
 		Flags: []cli.Flag{flags.String(&list.Format, "format", command.FormatUsage),
 			choice.outsideFlag(), flags.Bool(&list.Quiet, "quiet,q", "Print only the IDs")},
 		Action: func(c *cli.Context) error {
-			if err := command.MaxArgs(c, 1); err != nil {
+			if err := cmp.Or(command.MaxArgs(c, 1), notEmpty(c)); err != nil {
 				return err
 			}
 			all, err := choice.list(c.Context, p, c.Args().First())
@@ -185,7 +194,7 @@ func (r *snapshotRow) MarshalJSON() ([]byte, error) { return formatter.MarshalJS
 
 func (r *snapshotRow) ID() string       { return r.s.ID }
 func (r *snapshotRow) Taken() string    { return r.s.Time.Local().Format(time.DateTime) }
-func (r *snapshotRow) Age() string      { return age(r.s.Time) }
+func (r *snapshotRow) Age() string      { return units.HumanDuration(time.Since(r.s.Time)) }
 func (r *snapshotRow) Services() string { return strings.Join(r.s.Services, ",") }
 func (r *snapshotRow) Size() string     { return units.BytesSize(float64(r.s.Size)) }
 func (r *snapshotRow) Files() int64     { return r.s.Files }

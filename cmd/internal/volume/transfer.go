@@ -41,8 +41,8 @@ func exportCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "export", Usage: "Write the files of a volume as a tar archive", ArgsUsage: "VOLUME",
 		Description: "The archive has what a loss of power would have left at one instant: running tasks are paused " +
-			"for a moment. If that takes longer than --pause, their files are read while they change, with a warning. " +
-			"With --snapshot or --outside it has a snapshot instead; --outside needs no swarm.",
+			"for a moment. If that takes longer than --pause, their files are read while they change, with a " +
+			"warning. With --snapshot or --outside it has a snapshot instead; --outside needs no swarm.",
 		Flags: []cli.Flag{
 			flags.String(&on, "node", "Node to read from, if several have a volume of this name"),
 			flags.String(&to, "output,o", "File to write (default: standard output)"),
@@ -53,6 +53,9 @@ func exportCommand(p *command.Program) *cli.Command {
 		},
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
 			name := c.Args().First()
+			if err := notEmpty(c); err != nil {
+				return err
+			}
 			if choice != (snapshotChoice{}) {
 				if on != "" || c.IsSet("pause") {
 					return errors.New("--node and --pause are for the volume itself, not for a snapshot")

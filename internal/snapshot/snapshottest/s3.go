@@ -2,6 +2,7 @@ package snapshottest
 
 import (
 	"bufio"
+	"bytes"
 	"io"
 	"os"
 	"os/exec"
@@ -20,7 +21,8 @@ const Key = "key=MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"
 // describes an outside store there, and the directory that has the bucket's objects.
 func S3(t testing.TB) (file, objects string) {
 	t.Helper()
-	if help, _ := exec.Command("rclone", "serve", "s3", "--help").Output(); !regexp.MustCompile("--auth-key").Match(help) {
+	help, _ := exec.Command("rclone", "serve", "s3", "--help").Output()
+	if !bytes.Contains(help, []byte("--auth-key")) {
 		skiptest.Lacks(t, "rclone 1.65 or later is not installed (scripts/tools.sh)")
 	}
 	dir := t.TempDir()
