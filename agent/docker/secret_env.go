@@ -3,9 +3,11 @@ package docker
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -82,25 +84,41 @@ func addSecretVariables(
 		}
 		cfg.Env = append(cfg.Env, secretenv.Variable(v.Name, file))
 	}
-	found, err := c.e.api.ImageInspect(ctx, c.image.name)
+	image, err := imageConfig(ctx, c.e, c.image.name)
 	if err != nil {
 		return nil, wrap("read the image's command", err)
 	}
-	var image dockerspec.DockerOCIImageConfig
-	if found.Config != nil {
-		image = *found.Config
-	}
-	command := commandOf(cfg, &image)
+	command := commandOf(cfg, image)
 	if len(command) == 0 {
 		return nil, errors.New("neither the service nor its image has a command")
 	}
 	cfg.Entrypoint, cfg.Cmd = secretenv.Command(nil), command
-	cfg.Healthcheck = checkWithVariables(cfg.Healthcheck, &image)
+	cfg.Healthcheck = checkWithVariables(cfg.Healthcheck, image)
 	path := filepath.Join(c.e.cfg.Dir, secretEnvFile)
 	if err := c.e.secretEnv.ensure(c.e.cfg.Binary, path); err != nil {
 		return nil, fmt.Errorf("copy the program that sets secrets as variables: %w", err)
 	}
 	return []mount.Mount{{Type: mount.TypeBind, Source: path, Target: secretenv.Path, ReadOnly: true}}, nil
+}
+
+// imageConfig returns an image's defaults. Podman has the health check only in the answer of its own API.
+func imageConfig(ctx context.Context, e *Executor, name string) (*dockerspec.DockerOCIImageConfig, error) {
+	found, err := e.api.ImageInspect(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	config := cmp.Or(found.Config, &dockerspec.DockerOCIImageConfig{})
+	if engine, err := e.engine(ctx); err != nil || !engine.Podman || config.Healthcheck != nil {
+		return config, err
+	}
+	_, text, err := getRaw(ctx, e.api, "v4.0.0/libpod/images/"+url.PathEscape(found.ID)+"/json")
+	if err != nil {
+		return nil, err
+	}
+	var own struct{ Healthcheck *container.HealthConfig }
+	err = json.Unmarshal(text, &own)
+	config.Healthcheck = own.Healthcheck
+	return config, err
 }
 
 // commandOf returns what Docker would run: an entrypoint of the container replaces the image's command, too, and one

@@ -109,18 +109,7 @@ func TestPodman(t *testing.T) {
 	if strings.TrimSpace(out) != "sesame\nown-name" {
 		t.Errorf("in the container: %q", out)
 	}
-	variables := l.On(t, 1, "service", "exec", "one", "sh", "-c", `echo "$KEY"; cat /proc/1/environ`)
-	if !strings.HasPrefix(variables, "sesame\n") || !strings.Contains(variables, "\x00KEY=sesame\x00") {
-		t.Errorf("the secret is not a variable of the exec and the task: %q", variables)
-	}
-	id := do("ps", "-q", "--no-trunc", "--filter", "name=^one")
-	files := filepath.Join(do("info", "--format", "{{.DockerRootDir}}"), "*-containers", id)
-	found, _ := lab.Command("sh", nil, "-c", "grep -rlD skip /dev/secret-env "+files+"; grep -rlD skip sesame "+files+
-		" | sed 's/^/leak: /'")
-	if !strings.Contains(found, "config.json") || strings.Contains(found+do("inspect", id), "sesame") ||
-		strings.Contains(found, "leak") {
-		t.Errorf("the engine has the secret, or its files were not found:\n%s", found)
-	}
+	checkSecretVariable(t, l, do)
 	mounts, err := lab.Command("podman", nil, "unshare", "cat", "/proc/self/mounts")
 	inMemory := regexp.MustCompile(`(?m)^\S+ \S+/volumes/meshswarm-sandbox-\S+ (ramfs|tmpfs) `)
 	if err != nil || !inMemory.MatchString(mounts) {
@@ -156,4 +145,28 @@ func TestPodman(t *testing.T) {
 		return nil
 	})
 	do("volume", "rm", "podman-test") // fails if the volume does not exist
+}
+
+// checkSecretVariable checks the variable KEY of the service "one", and that an image's own health check gets one. do
+// runs the docker command with Podman.
+func checkSecretVariable(t *testing.T, l *lab.Lab, do func(...string) string) {
+	variables := l.On(t, 1, "service", "exec", "one", "sh", "-c", `echo "$KEY"; cat /proc/1/environ`)
+	if !strings.HasPrefix(variables, "sesame\n") || !strings.Contains(variables, "\x00KEY=sesame\x00") {
+		t.Errorf("the secret is not a variable of the exec and the task: %q", variables)
+	}
+	id := do("ps", "-q", "--no-trunc", "--filter", "name=^one")
+	files := filepath.Join(do("info", "--format", "{{.DockerRootDir}}"), "*-containers", id)
+	found, _ := lab.Command("sh", nil, "-c", "grep -rlD skip /dev/secret-env "+files+"; grep -rlD skip sesame "+files+
+		" | sed 's/^/leak: /'")
+	if !strings.Contains(found, "config.json") || strings.Contains(found+do("inspect", id), "sesame") ||
+		strings.Contains(found, "leak") {
+		t.Errorf("the engine has the secret, or its files were not found:\n%s", found)
+	}
+	l.Deploy(t, lab.Unwatched, "--name", "checked", "--constraint", "node.hostname==pod", "--secret-env", "KEY=key",
+		"--stop-grace-period", "0s", images.Web)
+	check := do("inspect", "--format", "{{.Config.Healthcheck.Test}}", do("ps", "-q", "--filter", "name=^checked"))
+	if !strings.HasPrefix(check, "[CMD /dev/secret-env ") {
+		t.Errorf("the image's health check is %s", check)
+	}
+	l.On(t, 1, "service", "rm", "checked")
 }
