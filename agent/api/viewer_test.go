@@ -295,6 +295,7 @@ func TestViewerStats(t *testing.T) {
 	all.MetricsAddr, all.MetricsError, all.Nodes[0].EngineError = "", "", ""
 	all.LoneImages[0].Error = ""
 	all.Webhooks[0].Failure = ""
+	all.VolumeSets = nil // TestViewerVolumeSets
 	node := goldentest.Filled[ownapi.NodeHistory]()
 	node.Now.EngineError = ""
 	for route, answer := range map[string]any{

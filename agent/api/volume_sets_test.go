@@ -1,6 +1,8 @@
 package api
 
 import (
+	"encoding/json"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -10,6 +12,8 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/integration/goldentest"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -121,5 +125,30 @@ func TestMoveAndRestoreRoutes(t *testing.T) {
 	}
 	if v := fc.store.View(); v.VolumeSetOf("pg") != nil || !slices.Contains(v.VolumeSet(set.ID).Retired, testNode) {
 		t.Errorf("after volume rm: %+v", v.VolumeSet(set.ID))
+	}
+}
+
+// TestViewerVolumeSets: a viewer gets the holder, the copies and their ages, but not a service's command.
+func TestViewerVolumeSets(t *testing.T) {
+	set := goldentest.Filled[state.VolumeSet]()
+	for route, answer := range map[string]any{
+		"/meshswarm/stats":   ownapi.Stats{VolumeSets: []*state.VolumeSet{&set}},
+		"/meshswarm/volumes": ownapi.VolumeList{Volumes: []ownapi.SwarmVolume{{Set: &set}}},
+	} {
+		r, _ := http.NewRequest(http.MethodGet, "/", http.NoBody)
+		rule, err := access.Admit(access.Rights{Role: access.Viewer}, r, route, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		whole, _ := json.Marshal(answer)
+		got, err := rule.Reduce(whole)
+		for text, seen := range map[string]bool{
+			`"Holder":"Holder"`: true, `"Taken":`: true, `"Size":`: true,
+			set.Users[0].Before: false, set.Status.Err: false,
+		} {
+			if err != nil || strings.Contains(string(got), text) != seen {
+				t.Errorf("%s: %s should be seen: %t; got %s, %v", route, text, seen, got, err)
+			}
+		}
 	}
 }

@@ -72,10 +72,11 @@ func volumeProblems(nodes []swarm.Node, services []swarm.Service, stats ownapi.S
 func DataOn(nodeID string, uses []state.ServiceVolume, sets ...*state.VolumeSet) (out []string) {
 	var copied []string
 	for _, s := range sets {
-		if s.Holder == nodeID && s.Policy.Active() {
+		if s.Holder == nodeID && s.Policy.Active() && len(s.Volumes) > 0 {
 			copied = append(copied, s.Volumes...)
-			out = append(out, OneLine(fmt.Sprintf("volume %s has copies: a drain moves it to another node; if this "+
-				"node is removed before, what was written after the last copy is lost", strings.Join(s.Volumes, ", "))))
+			out = append(out, OneLine(fmt.Sprintf("volume %s has copies: a drain moves it to another node; without this "+
+				"node, `meshswarm volume restore %s` continues from the last copy", strings.Join(s.Volumes, ", "),
+				s.Volumes[0])))
 		}
 	}
 	type group struct {

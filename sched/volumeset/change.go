@@ -39,12 +39,14 @@ func (p *Planner) advance(s *state.VolumeSet) (others []state.Op) {
 	case c.Err != "":
 		p.end(s)
 	case c.Phase == state.PhaseStopping:
-		if p.plan.Tasks = true; !p.inUse(s) {
+		if p.plan.Tasks = true; !p.inUse(s, false) {
 			next(state.PhaseFinishing)
 		}
 	case !c.Done:
 	case c.Phase == state.PhaseCopying:
-		next(state.PhaseStopping)
+		if p.plan.Tasks = true; !p.inUse(s, true) { // a hook is not stopped, so the other tasks would wait for it
+			next(state.PhaseStopping)
+		}
 	default:
 		if c.Snapshot != "" {
 			Spare(s, c.Snapshot)
@@ -85,11 +87,11 @@ func (p *Planner) obstacle(s *state.VolumeSet) string {
 	return ""
 }
 
-// inUse reports whether a task on the holder that mounts one of the volumes has not ended.
-func (p *Planner) inUse(s *state.VolumeSet) bool {
+// inUse reports whether a task, or with hook a hook, on the holder that mounts one of the volumes has not ended.
+func (p *Planner) inUse(s *state.VolumeSet, hook bool) bool {
 	return slices.ContainsFunc(p.View.TasksByNode(s.Holder), func(t *state.Task) bool {
 		return !state.Terminal(t.Status.State) && state.Rank(t.Status.State) >= state.Rank(swarm.TaskStateAssigned) &&
-			Mounts(p.View, t, s)
+			(t.Hook || !hook) && Mounts(p.View, t, s)
 	})
 }
 

@@ -1,0 +1,106 @@
+package volumes
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
+
+const copiedStack = `
+services:
+  db:
+    image: %[1]s
+    entrypoint: [sleep, 1d]
+    stop_grace_period: 100ms
+    volumes: ["db:/data", "/etc/hostname:/host:ro"]
+    deploy: {placement: {constraints: [node.role==worker]}}
+    x-copies: {every: 1s, pause: 1m}
+  cache:
+    image: %[1]s
+    entrypoint: [sleep, 1d]
+    stop_grace_period: 100ms
+    volumes: ["cache:/data"]
+    deploy: {placement: {constraints: [node.role==worker]}}
+volumes: {db: , cache: }
+`
+
+// TestDrainMovesCopies: a drain moves the volume with copies, and names the command for the other. The snapshots
+// outlive the stack, and go with the volume.
+func TestDrainMovesCopies(t *testing.T) {
+	l := lab.NewOn(t, "", 3, 1) // each node needs volumes of its own
+	l.LoadArchive(t, lab.EngineHost(t), images.Tools)
+	file := filepath.Join(t.TempDir(), "compose.yaml")
+	if err := os.WriteFile(file, fmt.Appendf(nil, copiedStack, images.Tools), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	shows := func(want string, args ...string) {
+		t.Helper()
+		lab.Eventually(t, 2*time.Minute, fmt.Sprintf("%q from %s", want, args), func() error {
+			out, err := l.Run(append([]string{"-H", l.Socket(1)}, args...)...)
+			if !strings.Contains(out, want) {
+				return errors.Join(errors.New(out), err)
+			}
+			t.Logf("%s\n%s", args, out)
+			return nil
+		})
+	}
+	l.On(t, 1, "node", "update", "--availability", "pause", "node3")
+	shows("the bind mount at /host is not copied", "deploy", "-c", file, "shop")
+	for _, service := range []string{"shop_db", "shop_cache"} {
+		shows("kept", "service", "exec", service, "sh", "-c", "echo kept > /data/notes; cat /data/notes")
+	}
+	shows("has nodes for only 0 of 1 copies", "status")
+	l.On(t, 1, "node", "update", "--availability", "active", "node3")
+	shows(" old)", "volume", "ls")
+
+	shows("meshswarm volume move shop_cache --to NODE", "node", "update", "--availability", "drain", "node2")
+	shows("shop_cache is on node3", "volume", "move", "shop_cache", "--to", "node3")
+	lab.Eventually(t, 2*time.Minute, "both volumes only on node3", func() error {
+		if on := l.On(t, 1, "volume", "ls", "--format", "{{.Node}}"); on != "node3\nnode3" {
+			return errors.New(on)
+		}
+		return nil
+	})
+	for _, service := range []string{"shop_db", "shop_cache"} {
+		shows("kept", "service", "exec", service, "cat", "/data/notes")
+	}
+	shows("volume shop_db is on node3", "service", "explain", "shop_db")
+	manager := ownapi.New(lab.Connect(t, l.Socket(1)))
+	lab.Eventually(t, time.Minute, "the holder in the metrics", func() error {
+		body, err := manager.Metrics(t.Context())
+		if err != nil {
+			return err
+		}
+		defer body.Close()
+		text, _ := io.ReadAll(body)
+		if !strings.Contains(string(text), `volume_epoch{volume="shop_db",node="node3"} 2`) {
+			return errors.New(string(text))
+		}
+		return nil
+	})
+
+	l.On(t, 1, "stack", "rm", "--detach=false", "shop")
+	if out := l.On(t, 1, "volume", "prune", "--all", "--force"); strings.Contains(out, "shop_db") {
+		t.Errorf("prune has removed a volume with copies:\n%s", out)
+	}
+	shows("shop_db", "volume", "snapshots")
+	l.On(t, 1, "volume", "rm", "shop_db")
+	lab.Eventually(t, 2*time.Minute, "the nodes have deleted the snapshots", func() error {
+		stats, err := manager.Stats(t.Context())
+		for _, s := range stats.VolumeSets {
+			if len(s.Keepers)+len(s.Retired) > 0 {
+				return fmt.Errorf("%+v", s)
+			}
+		}
+		return err
+	})
+}
