@@ -188,8 +188,22 @@ func (m *loop) decideSets(ctx context.Context, in *commitQueue) error {
 			return fmt.Errorf("propose a volume set: %w", err)
 		}
 		last = index
+		m.logChange(ops[len(ops)-1])
 	}
 	return m.awaitCommits(ctx, last, in)
+}
+
+// logChange logs the end of a move or failover, if op has one that the board's view lacks.
+func (m *loop) logChange(op state.Op) {
+	s, old := op.Object.(*state.VolumeSet), m.board.sets.view.VolumeSet(op.Object.Key())
+	if old == nil || old.Change == nil || s.Last == nil || s.Last.ID != old.Change.ID {
+		return
+	}
+	if c := s.Last; c.Err != "" {
+		m.log.Warn(string(c.Kind)+" of volumes has failed", "volumes", s.Volumes, "node", c.To, "err", c.Err)
+	} else {
+		m.log.Info(string(c.Kind)+" of volumes is done", "volumes", s.Volumes, "node", c.To, "epoch", s.Epoch)
+	}
 }
 
 // propose applies batches, and reverts the refused ones on the board. It returns the index of the last accepted batch,

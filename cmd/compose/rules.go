@@ -38,6 +38,11 @@ type (
 // specParts are in the order in which validateService tries them. Labels come last, because templates in other keys may
 // refer to them.
 var specParts = []specPart{
+	// First, because it is refused without the volumes.
+	{copiesKey, func(s *serviceSpec, _ *containerSpec) {
+		s.Labels = maps.Clone(s.Labels)
+		maps.DeleteFunc(s.Labels, func(key, _ string) bool { return slices.Contains(state.CopyLabels(), key) })
+	}},
 	{"deploy.resources", func(s *serviceSpec, _ *containerSpec) { s.TaskTemplate.Resources = nil }},
 	{"deploy.restart_policy", func(s *serviceSpec, _ *containerSpec) { s.TaskTemplate.RestartPolicy = nil }},
 	{"deploy.placement.constraints", withoutPlacement(func(p *swarm.Placement) { p.Constraints = nil })},
@@ -72,10 +77,6 @@ var specParts = []specPart{
 	{webKey, func(s *serviceSpec, _ *containerSpec) {
 		s.Labels = maps.Clone(s.Labels)
 		delete(s.Labels, state.LabelWeb)
-	}},
-	{copiesKey, func(s *serviceSpec, _ *containerSpec) {
-		s.Labels = maps.Clone(s.Labels)
-		maps.DeleteFunc(s.Labels, func(key, _ string) bool { return slices.Contains(state.CopyLabels(), key) })
 	}},
 	{"deploy.labels", func(s *serviceSpec, _ *containerSpec) { s.Labels = nil }},
 }

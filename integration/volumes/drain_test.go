@@ -65,7 +65,7 @@ func TestDrainMovesCopies(t *testing.T) {
 	shows("meshswarm volume move shop_cache --to NODE", "node", "update", "--availability", "drain", "node2")
 	shows("shop_cache is on node3", "volume", "move", "shop_cache", "--to", "node3")
 	lab.Eventually(t, 2*time.Minute, "both volumes only on node3", func() error {
-		if on := l.On(t, 1, "volume", "ls", "--format", "{{.Node}}"); on != "node3\nnode3" {
+		if on := l.On(t, 1, "volume", "ls", "--format", "{{.Node}}"); strings.TrimSpace(on) != "node3\nnode3" {
 			return errors.New(on)
 		}
 		return nil

@@ -74,8 +74,8 @@ func DataOn(nodeID string, uses []state.ServiceVolume, sets ...*state.VolumeSet)
 	for _, s := range sets {
 		if s.Holder == nodeID && s.Policy.Active() && len(s.Volumes) > 0 {
 			copied = append(copied, s.Volumes...)
-			out = append(out, OneLine(fmt.Sprintf("volume %s has copies: a drain moves it to another node; without this "+
-				"node, `meshswarm volume restore %s` continues from the last copy", strings.Join(s.Volumes, ", "),
+			out = append(out, OneLine(fmt.Sprintf("volume %s has copies: a drain moves it to another node; without "+
+				"this node, `meshswarm volume restore %s` continues from the last copy", strings.Join(s.Volumes, ", "),
 				s.Volumes[0])))
 		}
 	}

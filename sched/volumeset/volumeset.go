@@ -40,7 +40,7 @@ type Planner struct {
 
 // Plan is what is due.
 type Plan struct {
-	// Batches has the changes of each set, which belong together.
+	// Batches has the changes of each set, which belong together. That of the set itself is the last.
 	Batches [][]state.Op
 	// Wake is when something is due without a change of the store; zero for never.
 	Wake time.Time

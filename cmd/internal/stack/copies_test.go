@@ -14,10 +14,14 @@ var copyRefusals = []struct{ refusal, line, says string }{
 		"label %s lets a task start",
 		"    x-copies: 1\n    deploy: {labels: {meshswarm.volumes.wait: 1m}}" + withVolume, "with an empty volume",
 	},
-	{"label %s: in the network", "    x-copies: {failover: 30s}\n    network_mode: host" + withVolume, "network host"},
+	{
+		"label %s: in the network", "    x-copies: {failover: 30s}\n    network_mode: host" + withVolume,
+		"network host",
+	},
 	{
 		"volume %s cannot have copies, because its name",
-		"    x-copies: 1\n    volumes: [\"vol:/v\"]\nvolumes: {vol: {name: \"v-{{.Node.ID}}\"}}", "changes with the task",
+		"    x-copies: 1\n    volumes: [\"vol:/v\"]\nvolumes: {vol: {name: \"v-{{.Node.ID}}\"}}",
+		"changes with the task",
 	},
 	{
 		"volume %s cannot have copies, because several", "    x-copies: 1\n    deploy: {replicas: 2}" + withVolume,
