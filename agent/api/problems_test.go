@@ -3,6 +3,7 @@ package api
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -134,6 +135,9 @@ func BenchmarkLook(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
+	var running sync.WaitGroup
+	b.Cleanup(running.Wait)
+	running.Go(func() { s.eventBuffer.Run(b.Context()) }) // requests wait for it
 	for b.ReportAllocs(); b.Loop(); {
 		all, err := SwarmReader(s)(b.Context())
 		if problems := all.Problems(time.Now()); err != nil || len(all.Tasks) != 10000 || len(problems) > 0 {
