@@ -152,3 +152,28 @@ func TestViewerVolumeSets(t *testing.T) {
 		}
 	}
 }
+
+// TestTaskNamesFailover: the task that was lost with its node says how old the copy was.
+func TestTaskNamesFailover(t *testing.T) {
+	fc, c := startManager(t)
+	create(t, c, spec("db", withMount(mount.Mount{Type: mount.TypeVolume, Source: "pg", Target: "/v"})))
+	service, lost := fc.store.View().ServiceByName("db"), time.Now().Add(time.Hour).UTC()
+	task := func(id, node string) state.Op {
+		return state.Op{Action: state.Create, Object: &state.Task{
+			ID: id, ServiceID: service.ID, SpecVersion: 1, Slot: 1, NodeID: node, RunningAt: lost.Add(-time.Minute),
+			DesiredState: swarm.TaskStateShutdown, Status: swarm.TaskStatus{State: swarm.TaskStateRunning},
+		}}
+	}
+	set := &state.VolumeSet{ID: "set", Volumes: []string{"pg"}, Holder: testNode, Last: &state.HolderChange{
+		Kind: state.ChangeFailover, From: testWorker, To: testNode, Started: lost, Taken: lost.Add(-42 * time.Second),
+	}}
+	ops := []state.Op{task("old", testWorker), task("new", testNode), {Action: state.Create, Object: set}}
+	if _, err := fc.Propose(t.Context(), state.Batch{Ops: ops, Time: time.Now()}); err != nil {
+		t.Fatal(err)
+	}
+	for id, want := range map[string]string{"old": "failover: continues from a copy that was 42s old", "new": ""} {
+		if got, _, err := c.TaskInspectWithRaw(t.Context(), id); err != nil || got.Status.Err != want {
+			t.Errorf("task %s: %q, %v", id, got.Status.Err, err)
+		}
+	}
+}
