@@ -1,3 +1,4 @@
+# docker: docker ignores x-env, and its tasks lack the variables
 services:
   db:
     image: a

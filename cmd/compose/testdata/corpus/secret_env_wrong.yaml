@@ -1,3 +1,4 @@
+# docker: docker never reads an x-env
 services:
   db:
     image: a
