@@ -146,6 +146,14 @@ func makePostgres(ctx context.Context, b *Builder, tarPath string) error {
 	})
 }
 
+func makeDatabases(ctx context.Context, b *Builder, tarPath string) error {
+	return b.makeDebian(ctx, "databases", tarPath, debian{
+		packages: []string{"busybox", "postgresql", "sqlite3"}, shell: true, keep: postgresFiles,
+		programs: append([]string{"/usr/lib/postgresql/*/bin/pgbench", "/usr/bin/sqlite3"}, postgresPrograms...),
+		add:      map[string]string{"/data/": "", "/files/": "", "/tmp/": ""},
+	})
+}
+
 func (b *Builder) makeDebian(ctx context.Context, name, tarPath string, d debian) error {
 	work := filepath.Join(b.Dir, name)
 	if err := os.RemoveAll(work); err != nil {

@@ -1,8 +1,8 @@
 // Package images builds the container images of the examples and tests, without an image registry.
 //
-//   - meshswarm-example/nginx:1, redis:1, postgres:1, tools:1 and terminal:1 come from Debian packages: "apt-get
-//     download" and "dpkg-deb -x" (neither needs root), then only the program, its libraries and its configuration
-//     are kept (debian.go). So do load:1, which only benchmarks need, prometheus:1 and applications:1.
+//   - meshswarm-example/nginx:1, redis:1, postgres:1, databases:1, tools:1 and terminal:1 come from Debian packages:
+//     "apt-get download" and "dpkg-deb -x" (neither needs root), then only the program, its libraries and its
+//     configuration are kept (debian.go). So do load:1, which only benchmarks need, prometheus:1 and applications:1.
 //   - meshswarm-example/web:1 is examples/web and meshswarm-example/probe:1 is integration/probe, built as static
 //     programs.
 //

@@ -26,6 +26,8 @@ const (
 	// Tools and Postgres are those of examples/voting.
 	Tools    = "meshswarm-example/tools:1"
 	Postgres = "meshswarm-example/postgres:1"
+	// Databases has PostgreSQL with pgbench, and SQLite, for integration/copies.
+	Databases = "meshswarm-example/databases:1"
 	// Terminal has vi, less and top, for the dashboard's terminal.
 	Terminal = "meshswarm-example/terminal:1"
 	// Load has clients that measure servers: iperf3, wrk, redis-benchmark and pgbench. It is made only by name.
@@ -65,6 +67,7 @@ var recipes = []recipe{
 	}},
 	{name: Tools, file: "tools.tar", make: makeTools, changes: []string{`CMD ["sh"]`}},
 	{name: Postgres, file: "postgres.tar", make: makePostgres, changes: []string{`CMD ["postgres"]`, `EXPOSE 5432`}},
+	{name: Databases, file: "databases.tar", make: makeDatabases, changes: []string{`CMD ["sh"]`}},
 	{name: Terminal, file: "terminal.tar", make: makeTerminal, changes: []string{`CMD ["sh"]`, `ENV LANG=C.UTF-8`}},
 	{name: Load, file: "load.tar", make: makeLoad, rare: true, changes: []string{`CMD ["iperf3","--server"]`}},
 	{name: Prometheus, file: "prometheus.tar", make: makePrometheus, rare: true, changes: []string{

@@ -28,6 +28,7 @@ type machine struct {
 	API       *client.Client
 	Env       []string // of its `meshswarm up`
 	Wrapper   []string // the command that executes it, if any
+	Builtin   bool     // it has the built-in engine, whatever the others have
 }
 
 // Machines are nodes in separate network namespaces, as on separate machines, with addresses on a common switch. They
@@ -114,7 +115,7 @@ func (s *Machines) Address(i int, addr string) {
 func (s *Machines) Up(i int, args ...string) (string, error) {
 	n := s.Nodes[i-1]
 	engine := "--docker-host=" + s.Engine
-	if s.Engine == "" {
+	if s.Engine == "" || n.Builtin {
 		engine = "--runtime=builtin"
 	}
 	all := append([]string{fmt.Sprintf("--net=/run/netns/%s-%d", s.Tag, i)}, n.Wrapper...)

@@ -1,0 +1,235 @@
+package copies
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// pauseSamples is the number of snapshots whose pauses are measured.
+const pauseSamples = 20
+
+// BenchmarkPostgres measures moves, copies and failovers while pgbench runs as fast as it can. Each part is repeated as
+// often as -benchtime says. Docker's node is the first holder.
+func BenchmarkPostgres(b *testing.B) {
+	for _, size := range []struct {
+		name  string
+		scale int
+	}{{"256MiB", 17}, {"1GiB", 68}} {
+		b.Run(size.name, func(b *testing.B) {
+			s := newSwarm(b, size.scale, 0)
+			c := s.startClients()
+			b.Run("move", func(b *testing.B) { s.on(b).measureMoves(b, c) })
+			s.label("copies=1", "every=24h", "pause=10s", "keep=2")
+			s.awaitCopies(time.Time{})
+			b.Run("minute", func(b *testing.B) { s.on(b).measureMinutes(b) })
+			b.Run("pause", func(b *testing.B) { s.on(b).measurePauses(b) })
+			b.Run("failover", func(b *testing.B) { s.on(b).measureFailovers(b, c) })
+		})
+	}
+}
+
+// on returns the swarm for a part of the benchmark.
+func (s swarm) on(b *testing.B) *swarm {
+	s.t = b
+	return &s
+}
+
+// serving returns the last commit, once there is one of now.
+func (s *swarm) serving(c *clients) (last commit) {
+	since := time.Now()
+	lab.Eventually(s.t, patience, "the service answers", func() (err error) {
+		last, err = c.history().elsewhere("", since)
+		return err
+	})
+	return last
+}
+
+func (s *swarm) measureMoves(b *testing.B, c *clients) {
+	var took, away []float64
+	for b.Loop() {
+		from := s.serving(c)
+		to := 1 + int(from.Node[len("node")]-'0')%nodes
+		s.On(to, "volume", "move", s.data, "--to", fmt.Sprint("node", to))
+		s.serving(c)
+		h := c.history()
+		first := slices.IndexFunc(h, func(o commit) bool {
+			return o.Node != from.Node && o.answered.After(from.answered)
+		})
+		took = append(took, h[first].answered.Sub(from.answered).Seconds())
+		away = append(away, h[first].answered.Sub(h[first-1].answered).Seconds())
+		if _, err := h.check(nil); err != nil {
+			b.Fatal(err)
+		}
+	}
+	b.ReportMetric(lab.Median(took), "s/move")
+	b.ReportMetric(lab.Median(away), "s-away")
+	b.ReportMetric(slices.Max(away), "s-away-max")
+}
+
+// measureMinutes compares a minute without a copy with one that has a copy. That copy has the changes of two minutes
+// or more. restic then saves the files of the same two snapshots to a directory, beside the same load.
+func (s *swarm) measureMinutes(b *testing.B) {
+	skiptest.Program(b, "restic", "restic")
+	var shares, ours, restic, sent []float64
+	for b.Loop() {
+		before := s.awaitCopies(time.Time{})
+		quiet := s.transactionsDuring(func() {})
+		received := s.received(before.Keepers[0])
+		shares = append(shares, s.transactionsDuring(func() {
+			start := time.Now()
+			s.label("every=1m")
+			s.awaitCopies(start)
+			ours = append(ours, time.Since(start).Seconds())
+			received = s.received(before.Keepers[0]) - received
+			s.label("every=24h")
+		})/quiet)
+		list, err := ownapi.New(s.Nodes[0].API).Snapshots(b.Context(), s.data)
+		s.must("", err)
+		dir := b.TempDir()
+		older, newer := filepath.Join(dir, "older"), filepath.Join(dir, "newer")
+		s.must("", errors.Join(s.unpackSnapshot(newer, list.Snapshots[0]), s.unpackSnapshot(older, list.Snapshots[1])))
+		changed, err := changedBytes(older, newer)
+		s.must("", err)
+		sent, restic = append(sent, received/changed), append(restic, s.timeRestic(dir, older, newer))
+		b.Logf("%.0f transactions without a copy; %.0f MiB in changed blocks, %.0f MiB received",
+			quiet, changed/(1<<20), received/(1<<20))
+		s.must("", os.RemoveAll(dir))
+	}
+	b.ReportMetric(lab.Median(shares), "of-transactions")
+	b.ReportMetric(lab.Median(sent), "sent/changed")
+	b.ReportMetric(lab.Median(ours), "s/copy")
+	b.ReportMetric(lab.Median(restic), "s/restic")
+}
+
+// transactionsDuring counts PostgreSQL's transactions in the minute that begins with do.
+func (s *swarm) transactionsDuring(do func()) float64 {
+	count := func() (n float64) {
+		out := s.On(1, "service", "exec", "ledger", "psql", "-h", "/tmp", "-U", "postgres",
+			"-Atc", "SELECT txid_current()")
+		_, err := fmt.Sscan(out[strings.LastIndex(out, "\n")+1:], &n)
+		s.must(out, err)
+		return n
+	}
+	first, start := count(), time.Now()
+	do()
+	s.must("", ctxtime.Sleep(s.t.Context(), time.Minute-time.Since(start)))
+	return (count() - first) * time.Minute.Seconds() / time.Since(start).Seconds()
+}
+
+// received returns all bytes that a node's machine has received.
+func (s *swarm) received(nodeID string) float64 {
+	link, err := lab.OpenSocket(s.Machines, s.numbers[nodeID], func() (netlink.Link, error) {
+		return netlink.LinkByName("eth0")
+	})
+	s.must("", err)
+	return float64(link.Attrs().Statistics.RxBytes)
+}
+
+// changedBytes returns the size of the blocks of a directory's files that differ from those of an older one.
+func changedBytes(older, newer string) (changed float64, err error) {
+	was, is := make([]byte, snapshot.BlockSize), make([]byte, snapshot.BlockSize)
+	err = fs.WalkDir(os.DirFS(newer), ".", func(path string, d fs.DirEntry, err error) error {
+		if err != nil || !d.Type().IsRegular() {
+			return err
+		}
+		f, err := os.Open(filepath.Join(newer, path))
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		old, _ := os.Open(filepath.Join(older, path)) // a nil file has no bytes
+		defer old.Close()
+		for {
+			n, _ := io.ReadFull(f, is)
+			if n == 0 {
+				return nil
+			}
+			if m, _ := io.ReadFull(old, was); !bytes.Equal(is[:n], was[:m]) {
+				changed += float64(n)
+			}
+		}
+	})
+	return changed, err
+}
+
+// timeRestic saves older, and returns the seconds that newer then takes. It moves both.
+func (s *swarm) timeRestic(dir, older, newer string) (seconds float64) {
+	env := []string{"RESTIC_PASSWORD=benchmark", "RESTIC_REPOSITORY=" + dir + "/restic", "RESTIC_CACHE_DIR=" + dir}
+	s.must(lab.Command("restic", env, "init"))
+	for _, from := range []string{older, newer} {
+		at := filepath.Join(dir, "files")
+		s.must("", errors.Join(os.RemoveAll(at), os.Rename(from, at)))
+		start := time.Now()
+		s.must(lab.Command("restic", env, "backup", "--ignore-inode", at))
+		seconds = time.Since(start).Seconds()
+	}
+	return seconds
+}
+
+// measurePauses takes snapshots one after another. A pause depends on what changes during a snapshot, not between two.
+func (s *swarm) measurePauses(b *testing.B) {
+	var pauses []float64
+	s.label("every=1s")
+	for b.Loop() {
+		for last := time.Now(); len(pauses) < pauseSamples; {
+			var set state.VolumeSet
+			lab.Eventually(b, patience, "there is a new snapshot", func() (err error) {
+				if set, err = s.set(1); err == nil && !set.Copy(set.Holder).Taken.After(last) {
+					err = fmt.Errorf("%+v", set.Status)
+				}
+				return err
+			})
+			last, pauses = set.Copy(set.Holder).Taken, append(pauses, set.Status.Pause.Seconds())
+		}
+	}
+	s.label("every=24h")
+	b.ReportMetric(lab.Median(pauses), "s-pause")
+	b.ReportMetric(slices.Max(pauses), "s-pause-max")
+}
+
+func (s *swarm) measureFailovers(b *testing.B, c *clients) {
+	var beyond []float64
+	s.label("every=1m", fmt.Sprint("failover=", failoverWait))
+	for b.Loop() {
+		set := s.awaitCopies(time.Time{})
+		lab.Eventually(b, patience, "the holder obeys the lease, and its keeper has a copy", func() (err error) {
+			set, err = s.set(1)
+			if err == nil && (set.Obeyed.Wait == 0 || len(set.Former) > 0) {
+				err = fmt.Errorf("%+v", set)
+			}
+			return err
+		})
+		holder, from := s.numbers[set.Holder], s.serving(c)
+		s.Kill(holder)
+		killed := time.Now()
+		lab.Eventually(b, patience, "another node serves", func() error {
+			first, err := c.history().elsewhere(from.Node, killed)
+			if err == nil {
+				beyond = append(beyond, (first.answered.Sub(killed) - failoverWait).Seconds())
+			}
+			return err
+		})
+		s.Start(holder)
+		s.awaitCheck(holder)
+	}
+	b.ReportMetric(lab.Median(beyond), "s-beyond-wait")
+	b.ReportMetric(slices.Max(beyond), "s-beyond-wait-max")
+}
