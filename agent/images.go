@@ -61,7 +61,9 @@ func (m *membership) runsImage(nodeID, name string) bool {
 	v := c.Store().View()
 	return slices.ContainsFunc(v.VolumeSets(), func(s *state.VolumeSet) bool {
 		return slices.Contains(s.Nodes(), nodeID) &&
-			slices.ContainsFunc(s.Users, func(u state.VolumeUser) bool { return image.Name(u.Image) == image.Name(name) })
+			slices.ContainsFunc(s.Users, func(u state.VolumeUser) bool {
+				return image.Name(u.Image) == image.Name(name)
+			})
 	}) || slices.ContainsFunc(v.TasksByNode(nodeID), func(t *state.Task) bool {
 		r := v.Revision(t.ServiceID, t.SpecVersion)
 		return r != nil && r.Spec.ContainerSpec != nil && image.Name(r.Spec.ContainerSpec.Image) == image.Name(name)

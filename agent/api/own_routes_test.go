@@ -115,6 +115,10 @@ func TestOwnClientRequests(t *testing.T) {
 		"POST /nodes/n/export?pause=1s&volume=v": func() { c.ExportVolume(ctx, "n", "v", time.Second) },
 		"PUT /nodes/n/import?volume=v tar":       func() { c.ImportVolume(ctx, "n", "v", strings.NewReader("tar")) },
 
+		"GET /sites":                  func() { c.Sites(ctx) },
+		"GET /sites/authority":        func() { c.SiteAuthority(ctx) },
+		"POST /sites/shop.test/retry": func() { c.RetryCertificate(ctx, "shop.test") },
+
 		"GET /snapshots?volume=v":                   func() { c.Snapshots(ctx, "v") },
 		"POST /volumes/v/snapshot?as=w&id=i&node=n": func() { c.ReadSnapshot(ctx, "v", "i", "n", "w", nil) },
 		"POST /volumes/v/spare?id=i":                func() { c.SpareSnapshot(ctx, "v", "i") },

@@ -294,7 +294,7 @@ func TestViewerStats(t *testing.T) {
 	all := goldentest.Filled[ownapi.Stats]()
 	all.MetricsAddr, all.MetricsError, all.Nodes[0].EngineError = "", "", ""
 	all.LoneImages[0].Error = ""
-	all.Webhooks[0].Failure = ""
+	all.Webhooks[0].Failure, all.ClosedWebPorts[0].Error, all.TroubledSites[0].Problem = "", "", ""
 	all.VolumeSets = nil // TestViewerVolumeSets
 	node := goldentest.Filled[ownapi.NodeHistory]()
 	node.Now.EngineError = ""

@@ -24,8 +24,7 @@ var rooms = parseRooms(`
 cmd:             cmd/internal cmd/internal/doctor cmd/internal/lab cmd/internal/local cmd/compose agent/config
                  agent/access agent/engine agent/parent agent/sandbox internal/ownapi raft/state agent/secretenv
 cmd/internal:    cmd/compose cmd/dashboard internal/health agent/access agent/program agent/specs internal/ownapi
-                 internal/cron
-                 raft/state sched
+                 internal/cron raft/state sched
 cmd/internal/doctor: cmd/internal cmd/internal/local internal/health agent agent/access agent/config agent/engine
                  agent/userns internal/ownapi raft/state
 cmd/internal/lab: cmd/internal cmd/internal/local agent agent/config
@@ -123,6 +122,7 @@ integration/bench: mesh netstack
 var leaves = map[string]string{
 	"agent/ctxtime": "", "agent/internal/usage": "agent", "agent/userns": "agent", "internal/jsonfile": "",
 	"internal/keyheap": "", "internal/wakeup": "", "secrets/durable": "", "internal/snapshot": "",
+	"agent/internal/lease": "agent",
 }
 
 func mayImport(from, to string) bool {
