@@ -135,9 +135,6 @@ func New(cfg Config) (*Executor, error) {
 	if cfg.Renamed == nil {
 		cfg.Renamed = func() string { return cfg.Hostname }
 	}
-	if cfg.Incomplete == nil {
-		cfg.Incomplete = func() []string { return nil }
-	}
 	if cfg.Answered == nil {
 		cfg.Answered = func(error) {}
 	}

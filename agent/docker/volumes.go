@@ -68,8 +68,16 @@ func (c *controller) createVolumes(ctx context.Context, spec *swarm.ContainerSpe
 	return nil
 }
 
+// incomplete returns the names of the volumes that are being filled.
+func (c *Config) incomplete() []string {
+	if c.Incomplete == nil {
+		return nil
+	}
+	return c.Incomplete()
+}
+
 func (e *Executor) checkComplete(name string) error {
-	if slices.Contains(e.cfg.Incomplete(), name) {
+	if slices.Contains(e.cfg.incomplete(), name) {
 		return task.Temporary(fmt.Errorf("waits until volume %s has been filled", name))
 	}
 	return nil
@@ -151,12 +159,12 @@ func (u volumeUser) String() string {
 func (e *Executor) volumes(ctx context.Context) ([]*volume.Volume, map[string][]volumeUser, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	hidden := e.cfg.Incomplete()
+	hidden := e.cfg.incomplete()
 	list, err := e.api.VolumeList(ctx, volume.ListOptions{})
 	if err != nil {
 		return nil, nil, wrap("list volumes", err)
 	}
-	hidden = append(hidden, e.cfg.Incomplete()...)
+	hidden = append(hidden, e.cfg.incomplete()...)
 	list.Volumes = slices.DeleteFunc(list.Volumes, func(v *volume.Volume) bool {
 		return slices.Contains(hidden, v.Name)
 	})

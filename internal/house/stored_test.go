@@ -23,6 +23,9 @@ var otherJSON = map[string]string{
 	"dashboard":              "between a page and the program that has served it",
 	"doctor.finding":         "output for users, which the scripts of the command line check",
 	"local.readyMessage":     "between two processes of the same program",
+	"copier":                 "between two processes of the same program",
+	"pause.report":           "between two processes of the same program",
+	"pause.Outcome":          "between two processes of the same program",
 }
 
 // TestStoredTypes: the golden files have all types that are stored or sent as JSON, so that a new file or message

@@ -15,6 +15,7 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "machine", goldentest.JSON[Machine]())
 	goldentest.Check(t, "program", goldentest.JSON[Program]())
 	goldentest.Check(t, "volumes", goldentest.JSON[VolumeList]())
+	goldentest.Check(t, "imported", goldentest.JSON[Imported]())
 	goldentest.Check(t, "snapshots", goldentest.JSON[SnapshotList]())
 	goldentest.Check(t, "failover", goldentest.JSON[Failover]())
 	goldentest.Check(t, "rebalance", goldentest.JSON[RebalanceResponse]())

@@ -224,7 +224,8 @@ func (d *Disk) exists(v volume.Volume) error {
 	}
 	if node := v.Labels[state.LabelNode]; node != "" && node != d.cfg.NodeID {
 		return fmt.Errorf("volume %s %w in this node's container engine, where node %s has created it, and is "+
-			"never overwritten: nodes that share an engine have the same volumes", v.Name, ErrExists, v.Labels[state.LabelHost])
+			"never overwritten: nodes that share an engine have the same volumes",
+			v.Name, ErrExists, v.Labels[state.LabelHost])
 	}
 	return fmt.Errorf("volume %s %w, and is never overwritten: remove it first", v.Name, ErrExists)
 }
