@@ -37,7 +37,7 @@ racing() {
 exec 3>&2
 
 # The areas are the packages that start labs. The longest come first, so that none of them is left alone at the end.
-areas=(./integration/{upgrade,runtimes,services,engines,firewalls})
+areas=(./integration/{upgrade,copies,volumes,runtimes,services,engines,firewalls})
 areas+=($(dirname $(grep -l 'lab\.Main' ./integration/*/*_test.go)))
 # Only root can give each of them a network; otherwise they take turns.
 labs=$((UID == 0 ? 4 : 1))

@@ -111,6 +111,10 @@ func startPostgres(scale string) (p *postgres, err error) {
 			return nil, fmt.Errorf("initdb: %w", err)
 		}
 	}
+	// The server is not process 1 here, as it is in the official image: its last ID may now be another process's.
+	if err := os.RemoveAll("/data/pg/postmaster.pid"); err != nil {
+		return nil, err
+	}
 	p = &postgres{server: asPostgres("postgres", "-k", "/tmp", "-c", "listen_addresses=", "-c", "min_wal_size=8MB",
 		"-c", "max_wal_size=64MB", "-c", "log_checkpoints=off", "-c", "checkpoint_warning=0")}
 	if err := p.server.Start(); err != nil {
