@@ -40,10 +40,19 @@ func copyProblems(nodes []swarm.Node, sets []*state.VolumeSet, now time.Time) (o
 	return out
 }
 
-func (c *setCheck) add(severity, command, format string, args ...any) {
+// followsMove reports whether a service mounts volumes that are on their way to another node.
+func followsMove(service string, sets []*state.VolumeSet) bool {
+	return slices.ContainsFunc(sets, func(s *state.VolumeSet) bool {
+		change := cmp.Or(s.Change, s.Last)
+		return !s.Open() && change != nil && change.Kind == state.ChangeMove && change.Err == "" &&
+			slices.ContainsFunc(s.Users, func(u state.VolumeUser) bool { return u.Service == service })
+	})
+}
+
+func (c *setCheck) add(severity, topic, command, format string, args ...any) {
 	c.found = append(c.found, Problem{
 		Severity: severity, Kind: KindVolume, ID: c.ID, Name: strings.Join(c.Volumes, ", "), Command: command,
-		Text: fmt.Sprintf(format, args...),
+		Text: fmt.Sprintf(format, args...), Topic: topic,
 	})
 }
 
@@ -74,28 +83,28 @@ func (c *setCheck) holder() {
 			severity = Warning
 		}
 		if c.Change == nil {
-			c.add(severity, "meshswarm volume restore "+c.Volumes[0], "%s; copies: %s", text,
+			c.add(severity, "holder", "meshswarm volume restore "+c.Volumes[0], "%s; copies: %s", text,
 				cmp.Or(c.CopiesText(c.name, c.now), "none"))
 		}
 		return
 	}
 	if c.Problem != "" {
-		c.add(Warning, inspect, "%s", c.Problem)
+		c.add(Warning, "placement", inspect, "%s", c.Problem)
 	}
 	log := "meshswarm node logs " + c.name(c.Holder)
 	if c.Status.Fenced {
-		c.add(Error, log, "is fenced: %s has no lease, and keeps its tasks from serving", c.name(c.Holder))
+		c.add(Error, "holder", log, "is fenced: %s has no lease, and keeps its tasks from serving", c.name(c.Holder))
 	}
 	switch {
 	case !c.Policy.Active() && len(c.Users) > 0 && len(c.Places()) > 0:
-		c.add(Info, inspect, "gets no new snapshots, and keeps its old ones; the label %s=0 deletes them",
+		c.add(Info, "snapshots", inspect, "gets no new snapshots, and keeps its old ones; the label %s=0 deletes them",
 			state.LabelVolumeCopies)
 	case !c.Policy.Active():
 	case c.Status.OverBudget:
-		c.add(Warning, inspect, "gets no snapshot within its pause of %s (%s): raise %s", c.Policy.Pause, c.Status.Err,
-			state.LabelVolumePause)
+		c.add(Warning, "snapshots", inspect, "gets no snapshot within its pause of %s (%s): raise %s", c.Policy.Pause,
+			c.Status.Err, state.LabelVolumePause)
 	case c.Status.Err != "":
-		c.add(Warning, log, "has a problem with its snapshots: %s", c.Status.Err)
+		c.add(Warning, "snapshots", log, "has a problem with its snapshots: %s", c.Status.Err)
 	default:
 		c.copies()
 	}
@@ -108,20 +117,20 @@ func (c *setCheck) copies() {
 		x := c.Copy(id)
 		switch age := c.age(x.Taken); {
 		case x.Err != "":
-			c.add(Warning, command, "cannot be copied to %s: %s", c.name(id), x.Err)
+			c.add(Warning, id, command, "cannot be copied to %s: %s", c.name(id), x.Err)
 		case x.Snapshot == "":
 			severity := Info
 			if c.age(c.CreatedAt) > time.Hour && !slices.ContainsFunc(c.Places(),
 				func(id string) bool { return c.Copy(id).Snapshot != "" }) {
 				severity = Warning
 			}
-			c.add(severity, command, "has no copy on %s yet", c.name(id))
+			c.add(severity, id, command, "has no copy on %s yet", c.name(id))
 		case c.Policy.Failover > 0 && id != state.Outside && age > c.Policy.MaxAge:
-			c.add(Warning, command, "has a copy on %s that is %s old, too old for a failover (%s=%s)", c.name(id), age,
-				state.LabelVolumeMaxAge, c.Policy.MaxAge)
+			c.add(Warning, id, command, "has a copy on %s that is %s old, too old for a failover (%s=%s)",
+				c.name(id), age, state.LabelVolumeMaxAge, c.Policy.MaxAge)
 		case age > 2*c.Policy.Every+time.Minute:
-			c.add(Warning, command, "has a copy on %s that is late: %s old, and one is due every %s", c.name(id), age,
-				c.Policy.Every)
+			c.add(Warning, id, command, "has a copy on %s that is late: %s old, and one is due every %s",
+				c.name(id), age, c.Policy.Every)
 		}
 	}
 }
@@ -130,16 +139,21 @@ func (c *setCheck) changes() {
 	const command = "meshswarm volume ls"
 	switch last := c.Last; {
 	case c.Change != nil && c.Change.Kind == state.ChangeFailover:
-		c.add(Warning, command, "is being restored from a copy on %s", c.name(c.Change.To))
+		c.add(Warning, "holder", command, "is being restored from a copy on %s", c.name(c.Change.To))
 	case c.Change != nil:
-		c.add(Info, command, "is moving from %s to %s (%s)", c.name(c.Holder), c.name(c.Change.To), c.Change.Phase)
+		c.add(Info, "move", command, "is moving from %s to %s (%s)", c.name(c.Holder), c.name(c.Change.To),
+			c.Change.Phase)
 	case last == nil || c.age(last.Since) > changeNamed:
 	case last.Err != "":
-		c.add(Info, command, "stayed where it was: its %s to %s ended %s ago, because %s", last.Kind, c.name(last.To),
-			c.age(last.Since), last.Err)
+		c.add(Info, "move", command, "stayed where it was: its %s to %s ended %s ago, because %s", last.Kind,
+			c.name(last.To), c.age(last.Since), last.Err)
 	case last.Kind == state.ChangeFailover:
-		c.add(Info, command, "has been on %s since a failover %s ago, and %s", c.name(last.To), c.age(last.Since),
-			c.FailoverText())
+		severity := Info
+		if c.age(last.Since) < recent && !last.ByHand { // writes may be missing, and nobody has watched
+			severity = Warning
+		}
+		c.add(severity, "failover "+last.ID, command, "has been on %s since a failover %s ago, and %s",
+			c.name(last.To), c.age(last.Since), c.FailoverText())
 	}
 }
 
@@ -147,14 +161,14 @@ func (c *setCheck) changes() {
 func (c *setCheck) leftovers() {
 	for _, f := range c.Former {
 		if f.Err != "" {
-			c.add(Warning, "meshswarm node logs "+c.name(f.Node), "is still on its former holder %s: %s",
-				c.name(f.Node), f.Err)
+			c.add(Warning, "former "+f.Node, "meshswarm node logs "+c.name(f.Node),
+				"is still on its former holder %s: %s", c.name(f.Node), f.Err)
 			c.found[len(c.found)-1].Name = strings.Join(f.Volumes, ", ")
 		}
 	}
 	for _, f := range c.Forks {
-		c.add(Warning, "meshswarm volume export "+f.Volume, "has what %s had written before a failover: save what you "+
-			"need, then remove it with `meshswarm volume rm %s`", c.name(f.Node), f.Volume)
+		c.add(Warning, "fork "+f.Volume, "meshswarm volume export "+f.Volume, "has what %s had written before a "+
+			"failover: save what you need, then remove it with `meshswarm volume rm %s`", c.name(f.Node), f.Volume)
 		c.found[len(c.found)-1].Name = f.Volume
 	}
 }

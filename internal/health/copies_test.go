@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -38,6 +39,12 @@ func TestCopyProblems(t *testing.T) {
 		"info: data is moving from node-a to node-b": func(s *set) {
 			s.Change = &state.HolderChange{Kind: state.ChangeMove, To: "b"}
 		},
+		"warning: data has been on node-a since a failover 0s ago": func(s *set) {
+			s.Last = &state.HolderChange{Kind: state.ChangeFailover, To: "a", Since: now}
+		},
+		"info: data has been on node-a since a failover 1h0m0s ago": func(s *set) {
+			s.Last = &state.HolderChange{Kind: state.ChangeFailover, To: "a", Since: now.Add(-time.Hour)}
+		},
 		"continues from a copy that was 40s old": func(s *set) {
 			s.Last = &state.HolderChange{
 				Kind: state.ChangeFailover, To: "a", Since: now, Started: now, Taken: now.Add(-40 * time.Second),
@@ -63,6 +70,39 @@ func TestCopyProblems(t *testing.T) {
 		}
 		if len(got) != min(len(want), 1) || !strings.Contains(strings.Join(got, ""), want) {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+// TestMoveIsNoProblem: a task waits while its predecessor stops and the last changes are sent, which may take longer
+// than the grace time of notifications.
+func TestMoveIsNoProblem(t *testing.T) {
+	move := func(phase state.ChangePhase) *state.HolderChange {
+		return &state.HolderChange{Kind: state.ChangeMove, Phase: phase, Since: now}
+	}
+	for name, c := range map[string]struct {
+		set     state.VolumeSet
+		user    string
+		minutes time.Duration
+		want    string
+	}{
+		"stopping":        {state.VolumeSet{Change: move(state.PhaseStopping)}, "db", 1, Info},
+		"finishing":       {state.VolumeSet{Change: move(state.PhaseFinishing)}, "db", 1, Info},
+		"arriving":        {state.VolumeSet{Last: move(state.PhaseFinishing), Arriving: true}, "db", 1, Info},
+		"stuck":           {state.VolumeSet{Change: move(state.PhaseFinishing)}, "db", 6, Error},
+		"not stopped yet": {state.VolumeSet{Change: move(state.PhaseCopying)}, "db", 1, Error},
+		"arrived":         {state.VolumeSet{Last: move(state.PhaseFinishing)}, "db", 1, Error},
+		"of another":      {state.VolumeSet{Change: move(state.PhaseStopping)}, "web", 1, Error},
+		"a failover":      {state.VolumeSet{Change: &state.HolderChange{Kind: state.ChangeFailover}}, "db", 1, Error},
+	} {
+		c.set.Volumes, c.set.Users, c.set.Holder = []string{"data"}, []state.VolumeUser{{Service: c.user}}, "id1"
+		s := swarm.Service{ID: "s", ServiceStatus: &swarm.ServiceStatus{DesiredTasks: 1}}
+		s.Spec.Name = "db"
+		got := Problems([]swarm.Node{node("a", swarm.NodeStateReady, "")}, []swarm.Service{s},
+			[]swarm.Task{task(1, swarm.TaskStatePending, c.minutes, "waits")},
+			ownapi.Stats{VolumeSets: []*state.VolumeSet{&c.set}}, now)
+		if len(got) == 0 || got[0].Severity != c.want {
+			t.Errorf("%s: the worst is no %s: %q", name, c.want, lines(got))
 		}
 	}
 }

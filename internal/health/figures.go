@@ -53,6 +53,6 @@ func metricsProblems(stats ownapi.Stats) []Problem {
 	}
 	return []Problem{{
 		Severity: Warning, Kind: KindSwarm, Text: because("has no metrics at this manager", stats.MetricsError),
-		Command: "meshswarm node logs self",
+		Command: "meshswarm node logs self", Topic: "metrics",
 	}}
 }

@@ -13,7 +13,7 @@ import (
 // imageProblems reports the images that would be lost with one node.
 func imageProblems(nodes []swarm.Node, stats ownapi.Stats) (found []Problem) {
 	for _, l := range stats.LoneImages {
-		p := nodeWarning(nodes, l.NodeID)
+		p := nodeWarning(nodes, l.NodeID, "image "+l.Image)
 		name, _, _ := strings.Cut(l.Image, "@")
 		p.Text = fmt.Sprintf("has the only copy of image %s, which no registry is known to have (%s): push it to a "+
 			"registry, or save it there and load it on another node", name, cmp.Or(l.Error, "it is being copied"))

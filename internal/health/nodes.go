@@ -24,7 +24,9 @@ func managerProblems(nodes []swarm.Node) []Problem {
 			}
 		}
 	}
-	p := Problem{Severity: Warning, Kind: KindSwarm, Command: "meshswarm node ls --filter role=manager"}
+	p := Problem{
+		Severity: Warning, Kind: KindSwarm, Topic: "managers", Command: "meshswarm node ls --filter role=manager",
+	}
 	switch {
 	case reachable < managers && reachable <= managers/2+1:
 		p.Text = fmt.Sprintf("has %d of %d managers, and cannot be changed if one more fails", reachable, managers)
@@ -73,8 +75,8 @@ func nodeProblems(n swarm.Node, names map[string]int) []Problem {
 }
 
 // nodeWarning returns a warning about a node, without its text.
-func nodeWarning(nodes []swarm.Node, id string) Problem {
-	p := Problem{Severity: Warning, Kind: KindNode, ID: id, Name: id}
+func nodeWarning(nodes []swarm.Node, id, topic string) Problem {
+	p := Problem{Severity: Warning, Kind: KindNode, ID: id, Name: id, Topic: topic}
 	if i := slices.IndexFunc(nodes, func(n swarm.Node) bool { return n.ID == id }); i >= 0 {
 		p.Name = cmp.Or(nodes[i].Description.Hostname, id)
 	}
@@ -87,7 +89,7 @@ func clockProblems(nodes []swarm.Node, stats []ownapi.NodeStats) (found []Proble
 		if n.ClockAhead == 0 {
 			continue
 		}
-		p, side := nodeWarning(nodes, n.ID), "ahead of"
+		p, side := nodeWarning(nodes, n.ID, "clock"), "ahead of"
 		if n.ClockAhead < 0 {
 			side = "behind"
 		}

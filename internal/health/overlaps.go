@@ -12,7 +12,9 @@ func overlapProblems(stats ownapi.Stats) (found []Problem) {
 			severity = Info
 		}
 		text := "has a subnet in use elsewhere: " + o.Text()
-		found = append(found, Problem{Severity: severity, Kind: KindSwarm, Text: text, Command: o.Remedy()})
+		found = append(found, Problem{
+			Severity: severity, Kind: KindSwarm, Text: text, Command: o.Remedy(), Topic: o.Remedy(),
+		})
 	}
 	return found
 }

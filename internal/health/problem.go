@@ -41,23 +41,22 @@ type Problem struct {
 	Text string
 	// Command explains the problem.
 	Command string
+	// Topic tells apart the problems of an object that begin and end independently. Those with one topic are stages of
+	// the same trouble: tasks that fail are missing in one moment, and have been replaced in the next. A problem that
+	// can stay for long needs its own, or notifications would take later ones for it.
+	Topic string `json:"-"`
 }
 
-// Key identifies a problem for as long as it lasts, while its text changes. What a service's or a node's own commands
-// explain is one problem: tasks that fail are missing in one moment, and have been replaced in the next.
+// Key identifies a problem for as long as it lasts, while its severity, text and command change.
 func (p Problem) Key() string {
-	topic := p.Command
-	if p.ID != "" && strings.HasPrefix(topic, "meshswarm "+p.Kind+" ") {
-		topic = ""
-	}
-	sum := sha256.Sum256([]byte(p.Kind + "\n" + cmp.Or(p.ID, p.Name) + "\n" + topic))
+	sum := sha256.Sum256([]byte(p.Kind + "\n" + p.ID + "\n" + p.Topic))
 	return hex.EncodeToString(sum[:8])
 }
 
 // NoLeader is the problem of a swarm whose managers cannot list anything.
 func NoLeader() Problem {
 	return Problem{
-		Severity: Error, Kind: KindSwarm, Command: "meshswarm doctor",
+		Severity: Error, Kind: KindSwarm, Topic: "leader", Command: "meshswarm doctor",
 		Text: "has no leader that this manager reaches: tasks keep running, but nothing is changed or replaced " +
 			"until more than half of the managers are back",
 	}
@@ -87,7 +86,8 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	}
 	for i := range services {
 		id := services[i].ID
-		found = append(found, serviceProblems(&services[i], byService[id], s.Runs[id], now)...)
+		moves := followsMove(services[i].Spec.Name, stats.VolumeSets)
+		found = append(found, serviceProblems(&services[i], byService[id], s.Runs[id], moves, now)...)
 	}
 	found = append(found, volumeProblems(nodes, services, stats)...)
 	found = append(found, webPortProblems(nodes, stats.ClosedWebPorts)...)

@@ -50,7 +50,7 @@ func runProblem(r state.Runs, c tally, now time.Time) Problem {
 func preStopProblem(tasks []*swarm.Task, now time.Time) Problem {
 	for _, t := range tasks {
 		if strings.HasPrefix(t.Status.Err, state.PreStopFailed) && now.Sub(t.Status.Timestamp) < recent {
-			return Problem{Severity: Warning, Command: "service ps --no-trunc",
+			return Problem{Severity: Warning, Command: "service ps --no-trunc", Topic: "pre_stop",
 				Text: "a task was stopped although its " + t.Status.Err}
 		}
 	}

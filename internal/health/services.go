@@ -105,11 +105,15 @@ func reason(t *swarm.Task) string {
 	return strings.TrimPrefix(cmp.Or(t.Status.Err, t.Status.Message), "task: ")
 }
 
-func serviceProblems(s *swarm.Service, tasks []*swarm.Task, runs state.Runs, now time.Time) []Problem {
+// serviceProblems takes whether the service's volumes are being moved, for which its task waits.
+func serviceProblems(s *swarm.Service, tasks []*swarm.Task, runs state.Runs, moves bool, now time.Time) []Problem {
 	var found []Problem
 	status := cmp.Or(s.ServiceStatus, &swarm.ServiceStatus{})
 	replicas := slices.DeleteFunc(slices.Clone(tasks), state.IsHook)
 	c := count(replicas, status.RunningTasks < status.DesiredTasks, now)
+	if moves && c.waiting != nil && now.Sub(c.waiting.CreatedAt) < slowStart {
+		c.starting, c.waiting = c.waiting, nil
+	}
 	var own Problem
 	switch {
 	case state.Scheduled(&s.Spec):
@@ -171,7 +175,7 @@ func runningProblem(c tally) Problem {
 		return Problem{}
 	}
 	return Problem{Severity: Warning, Text: because("runs, but has problems", reason(c.troubled)),
-		Command: "service explain"}
+		Command: "service explain", Topic: "running"}
 }
 
 // explains returns the command that says why a task has failed: its log, if its program has run.
@@ -185,7 +189,7 @@ func explains(t *swarm.Task) string {
 // updateProblem is like taskProblem.
 func updateProblem(s *swarm.Service, now time.Time) Problem {
 	u := cmp.Or(s.UpdateStatus, &swarm.UpdateStatus{})
-	p := Problem{Command: "service ps --no-trunc"}
+	p := Problem{Command: "service ps --no-trunc", Topic: "update"}
 	switch u.State {
 	case swarm.UpdateStatePaused:
 		p.Severity, p.Text = Error, because("has stopped in the middle of an update", u.Message)
@@ -195,7 +199,7 @@ func updateProblem(s *swarm.Service, now time.Time) Problem {
 	case swarm.UpdateStateRollbackPaused:
 		p.Severity, p.Text = Error, because("has stopped in the middle of a rollback", u.Message)
 	case swarm.UpdateStateRollbackStarted:
-		p.Severity, p.Text = Warning, because("is being rolled back", u.Message)
+		p.Severity, p.Text, p.Topic = Warning, because("is being rolled back", u.Message), "" // its tasks have failed
 	case swarm.UpdateStateRollbackCompleted:
 		if u.CompletedAt != nil && now.Sub(*u.CompletedAt) < recent {
 			p.Severity, p.Text = Info, "was rolled back, and runs its previous spec"

@@ -33,7 +33,7 @@ func volumeProblems(nodes []swarm.Node, services []swarm.Service, stats ownapi.S
 		}
 		p := Problem{
 			Severity: Info, Kind: KindService, ID: services[i].ID, Name: u.Service,
-			Command: "meshswarm volume inspect " + u.Name,
+			Command: "meshswarm volume inspect " + u.Name, Topic: "volume " + u.Name,
 		}
 		var others []string
 		for _, id := range u.Nodes {

@@ -19,7 +19,7 @@ func webPortProblems(nodes []swarm.Node, closed []ownapi.ClosedPort) (found []Pr
 		}
 		c := closed[i]
 		p := Problem{
-			Severity: Warning, Kind: KindNode, ID: n.ID, Name: n.Description.Hostname,
+			Severity: Warning, Kind: KindNode, ID: n.ID, Name: n.Description.Hostname, Topic: "web ports",
 			Text:    fmt.Sprintf("serves no sites at port %d: %s: free it, or give sites other ports", c.Port, c.Error),
 			Command: "meshswarm swarm update --web-http-port 8080 --web-https-port 8443",
 		}

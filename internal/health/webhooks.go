@@ -5,7 +5,7 @@ import "github.com/meshswarm/meshswarm/internal/ownapi"
 // FailingWebhook is the problem of a webhook that keeps failing.
 func FailingWebhook(name, why string) Problem {
 	return Problem{
-		Severity: Warning, Kind: KindSwarm, Command: "meshswarm notify test " + name,
+		Severity: Warning, Kind: KindSwarm, Topic: "webhook " + name, Command: "meshswarm notify test " + name,
 		Text: because("cannot send notifications to webhook "+name, why),
 	}
 }

@@ -112,7 +112,7 @@ func writerProblems(nodes []swarm.Node, services []swarm.Service, tasks []swarm.
 		s := services[slices.IndexFunc(services, func(s swarm.Service) bool { return s.Spec.Name == w.Services[0] })]
 		out = append(out, Problem{
 			Severity: Warning, Kind: KindService, ID: s.ID, Name: s.Spec.Name, Text: "may lose data: " + w.String(),
-			Command: "meshswarm service ps " + strings.Join(w.Services, " "),
+			Command: "meshswarm service ps " + strings.Join(w.Services, " "), Topic: "writers of " + w.What,
 		})
 	}
 	return out
