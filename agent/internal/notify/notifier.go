@@ -88,7 +88,6 @@ type loop struct {
 	Notifier
 	outboxes map[outboxKey]*outbox
 	nextLook time.Time
-	blind    bool // the last look has failed
 	requests sync.WaitGroup
 	outcomes chan outcome
 }
@@ -160,26 +159,31 @@ func (l *loop) look(ctx context.Context) {
 	if len(leaders) == 0 || start.Before(l.nextLook) {
 		return
 	}
-	limited, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	swarm, err := l.Read(limited)
-	if err != nil && !l.blind && ctx.Err() == nil {
-		l.Logger.Warn("cannot look for problems to report", "err", err)
+	problems, complete := l.problems(ctx)
+	for _, o := range leaders {
+		itself := health.FailingWebhook(o.name, "").Topic
+		others := slices.DeleteFunc(slices.Clone(problems), func(p health.Problem) bool { return p.Topic == itself })
+		o.ledger.observe(start, others, complete)
 	}
-	if l.blind = err != nil; l.blind {
-		return
+	l.nextLook = start.Add(min(lookShare*time.Since(start), maxLookPause))
+}
+
+// problems returns those of the swarm, and whether they are all. A leader that cannot look has that as its problem.
+func (l *loop) problems(ctx context.Context) (found []health.Problem, complete bool) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	swarm, err := l.Read(ctx)
+	if err != nil {
+		return []health.Problem{{
+			Severity: health.Error, Kind: health.KindSwarm, Topic: "look", Command: "meshswarm status",
+			Text: "has a leader that cannot look for problems: " + health.OneLine(err.Error()),
+		}}, false
 	}
 	// Each deploy of an image that was built here begins with a single copy.
 	swarm.Stats.LoneImages = slices.DeleteFunc(swarm.Stats.LoneImages, func(i ownapi.LoneImage) bool {
 		return i.Error == ""
 	})
-	problems := swarm.Problems(start)
-	for _, o := range leaders {
-		itself := health.FailingWebhook(o.name, "").Command
-		others := slices.DeleteFunc(slices.Clone(problems), func(p health.Problem) bool { return p.Command == itself })
-		o.ledger.observe(start, others, !swarm.Stats.Time.IsZero()) // a manager that has just started has no metrics
-	}
-	l.nextLook = start.Add(min(lookShare*time.Since(start), maxLookPause))
+	return swarm.Problems(time.Now()), !swarm.Stats.Time.IsZero() // a manager that has just started has no metrics
 }
 
 // send starts a request if one is due.

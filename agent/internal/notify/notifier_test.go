@@ -3,6 +3,7 @@ package notify
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"log"
 	"log/slog"
@@ -187,4 +188,17 @@ func TestLostMajorityOutlivesRestart(t *testing.T) {
 	if begun.Load() != 1 {
 		t.Errorf("it has begun %d times", begun.Load())
 	}
+}
+
+// TestFailedLookIsSent: a webhook that hears nothing must be able to rely on that.
+func TestFailedLookIsSent(t *testing.T) {
+	t.Parallel()
+	n, c := newNotifier(t, state.Webhook{Name: "ops", Grace: time.Second,
+		URL: serve(t, func(http.ResponseWriter, *http.Request) {})})
+	n.Read = func(context.Context) (health.Swarm, error) { return health.Swarm{}, errors.New("no luck") }
+	run(t, n)
+	await(t, "the message", func() bool {
+		sent := c.store.View().Webhooks()[0].Reported
+		return len(sent) == 1 && strings.HasSuffix(sent[0].Text, "cannot look for problems: no luck")
+	})
 }
