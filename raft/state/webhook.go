@@ -63,11 +63,11 @@ func (v View) Webhooks() []Webhook {
 	return nil
 }
 
-var webhookName = regexp.MustCompile(`^[[:alnum:]][[:alnum:]_.-]{0,63}$`)
+var webhookName = regexp.MustCompile(`^[[:alnum:]][[:alnum:]_.-]*$`)
 
 // CheckWebhookName returns an error for a wrong name, without repeating it: it may be an address in the wrong place.
 func CheckWebhookName(name string) error {
-	if !webhookName.MatchString(name) {
+	if len(name) > 64 || !webhookName.MatchString(name) {
 		return errors.New("a webhook's name has up to 64 letters, digits and _.-, and begins with a letter or digit")
 	}
 	return nil
