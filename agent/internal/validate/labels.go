@@ -55,8 +55,8 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 				return apierr.Invalid("invalid label %s=%q: %w", k, value, err)
 			}
 		default:
-			return apierr.Invalid("unknown label %s: of those that start with %q there are %s, %s, %s, %s, %s, %s and "+
-				"%sPORT/PROTOCOL", k, state.LabelPrefix, state.LabelOwner, state.LabelRuntime, state.LabelRebalance,
+			return apierr.Invalid("unknown label %s: of those that start with %q there are %s, %s, %s, %s, %s and "+
+				"%sPORT/PROTOCOL", k, state.LabelPrefix, strings.Join(state.TaskLabels, ", "), state.LabelRebalance,
 				state.LabelUpdateTimeout, state.LabelVolumeWait, state.LabelWeb, state.LabelPublish)
 		}
 	}
