@@ -139,5 +139,8 @@ func soleManager(v state.View, id, addr string) (former int, b state.Batch) {
 			SpecChange: next.Spec.Role != n.Spec.Role,
 		})
 	}
+	for _, s := range v.VolumeSets() {
+		b.Ops = append(b.Ops, state.Op{Action: state.Update, Object: s.AfterRecovery(), Expected: s.Modified})
+	}
 	return former, b
 }

@@ -24,6 +24,10 @@ type VolumeSet struct {
 	Holder string `json:"Holder,omitempty"`
 	// Epoch starts at 1, and rises with each change of Holder.
 	Epoch uint64 `json:"Epoch"`
+	// Recovered is set if the store was once put back to an earlier state, by a backup or a forced new cluster. Later
+	// is then the highest epoch of which a node other than Holder has snapshots. See Behind.
+	Recovered bool   `json:"Recovered,omitempty"`
+	Later     uint64 `json:"Later,omitempty"`
 	// Arriving is set from a change of Holder until the new one has reported. No task starts before.
 	Arriving bool     `json:"Arriving,omitempty"`
 	Keepers  []string `json:"Keepers,omitempty"`
@@ -179,6 +183,14 @@ func (s *VolumeSet) CloneObject() Object { return s.Clone() }
 // Clone returns a copy that shares nothing with s.
 func (s *VolumeSet) Clone() *VolumeSet { return deepClone(s) }
 
+// Name names the set in a sentence about one volume: "data", or "data (with logs, wal)".
+func (s *VolumeSet) Name() string {
+	if len(s.Volumes) < 2 {
+		return strings.Join(s.Volumes, "")
+	}
+	return s.Volumes[0] + " (with " + strings.Join(s.Volumes[1:], ", ") + ")"
+}
+
 // Nodes returns the nodes that have the set in their assignments, sorted.
 func (s *VolumeSet) Nodes() []string {
 	ids := slices.Concat([]string{s.Holder}, s.Keepers, s.Retired)
@@ -210,7 +222,25 @@ func (s *VolumeSet) FormerOn(node string) *FormerHolder {
 
 // Open reports whether tasks may use the volumes on the holder.
 func (s *VolumeSet) Open() bool {
-	return !s.Arriving && (s.Change == nil || s.Change.Phase == PhaseCopying)
+	return !s.Arriving && !s.Behind() && (s.Change == nil || s.Change.Phase == PhaseCopying)
+}
+
+// Behind reports whether the set has had a holder that the store has forgotten. What Holder has may then be stale.
+func (s *VolumeSet) Behind() bool { return s.Later > s.Epoch }
+
+// AfterRecovery returns a copy of the set for a store that was put back to an earlier state. Its orders to delete
+// something are taken back, because they may concern newer data by now, and the holder may follow any terms.
+func (s *VolumeSet) AfterRecovery() *VolumeSet {
+	s = s.Clone()
+	s.Recovered, s.Obeyed.Keepers = true, nil
+	for i := range s.Former {
+		s.Former[i].Fork = true
+	}
+	if len(s.Volumes) > 0 {
+		s.Keepers, s.Retired = append(s.Keepers, s.Retired...), nil
+		s.Terms++
+	}
+	return s
 }
 
 // Renewable reports whether the leader or a keeper may renew the lease of a node that asks as the holder at an epoch.
@@ -282,6 +312,8 @@ func volumeKey(name string) uniqueKey {
 type VolumeSetReport struct {
 	Set   string `json:"Set"`
 	Epoch uint64 `json:"Epoch"`
+	// Later is the epoch of the node's newest snapshot, if the set is Recovered and that is above Epoch.
+	Later uint64 `json:"Later,omitempty"`
 	// Status is sent by the holder, with the Terms that it obeys from now on, also after a restart. A new holder sends
 	// it as soon as tasks can use the volumes, and never before.
 	Status *HolderStatus `json:"Status,omitempty"`
@@ -325,6 +357,11 @@ func (s *VolumeSet) WithReport(node string, r VolumeSetReport, now time.Time) *V
 	s = s.Clone()
 	if r.Epoch != s.Epoch {
 		return s
+	}
+	if later := min(r.Later, maxEpoch); s.Recovered && node == s.Holder {
+		s.Epoch = max(s.Epoch, later) // it has taken part in what the store has forgotten
+	} else if s.Recovered && slices.Contains(s.Keepers, node) {
+		s.Later = max(s.Later, later)
 	}
 	if r.Status != nil && node == s.Holder {
 		s.Status, s.Arriving = *r.Status, false

@@ -63,6 +63,13 @@ func (s *set) tellCopy(v *state.VolumeSet, place string, h snapshot.Header, sent
 	})
 }
 
+// tellLater reports that this node has snapshots of an epoch which a recovered store has forgotten.
+func (s *set) tellLater(ctx context.Context, v *state.VolumeSet) {
+	if h, _, _ := s.newest(ctx); h.Epoch > v.Epoch { // the jobs that use the repository report its errors
+		s.tell(v, func(r *state.VolumeSetReport) { r.Later = h.Epoch })
+	}
+}
+
 func errorText(err error) string {
 	if err == nil {
 		return ""

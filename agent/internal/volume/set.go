@@ -86,6 +86,9 @@ func (s *set) jobs(v *state.VolumeSet, fenced bool) map[string]job {
 	if f := v.FormerOn(self); f != nil && (f.Fork || !v.Arriving) {
 		add(s.giveUp, "give up", f.Fork, f.Volumes)
 	}
+	if v.Recovered && (v.Holder == self || slices.Contains(v.Keepers, self)) {
+		add(s.tellLater, "later")
+	}
 	if slices.Contains(v.Keepers, self) && v.Policy.Failover > 0 {
 		add(s.prefetch, "prefetch", v.Users)
 	}
