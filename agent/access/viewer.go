@@ -45,7 +45,7 @@ const (
 	setFields    = `ID CreatedAt Volumes Users{Service Slot} Holder Epoch Arriving Keepers Problem:t
 		Policy{Copies Every Pause Failover MaxAge Outside} Status{Size Pause Err:t OverBudget Fenced}
 		Change{` + changeFields + `} Last{` + changeFields + `} Copies{Node Snapshot Taken Sent Err:t}
-		Former{Node Volumes Fork Err:t} Forks{Node Volume Time}`
+		Former{Node Volumes Fork Err:t} Forks{Node Volume Time} Faults{Node Err:t}`
 
 	volumeFields = `Name Driver Scope CreatedAt Labels:l UsedBy NodeID Node Away Set{` + setFields + `}
 		ClusterVolume{` + metaFields + `Spec{Group Availability AccessMode{Scope Sharing}} Info{CapacityBytes}

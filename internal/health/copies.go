@@ -34,6 +34,7 @@ func copyProblems(nodes []swarm.Node, sets []*state.VolumeSet, now time.Time) (o
 			c.holder()
 			c.changes()
 		}
+		c.faults()
 		c.leftovers()
 		out = append(out, c.found...)
 	}
@@ -154,6 +155,16 @@ func (c *setCheck) changes() {
 		}
 		c.add(severity, "failover "+last.ID, command, "has been on %s since a failover %s ago, and %s",
 			c.name(last.To), c.age(last.Since), c.FailoverText())
+	}
+}
+
+// faults names what the nodes of the set have reported.
+func (c *setCheck) faults() {
+	for _, f := range c.Faults {
+		if slices.Contains(c.Nodes(), f.Node) {
+			c.add(Warning, "meshswarm node logs "+c.name(f.Node), "has a problem on %s: %s", c.name(f.Node), f.Err)
+			c.found[len(c.found)-1].Name = cmp.Or(strings.Join(c.Volumes, ", "), "(removed)")
+		}
 	}
 }
 

@@ -53,6 +53,9 @@ func TestCopyProblems(t *testing.T) {
 		"warning: data-fork has what node-b had written": func(s *set) {
 			s.Volumes, s.Forks = nil, []state.Fork{{Node: "b", Volume: "data-fork"}}
 		},
+		"warning: data has a problem on node-b: damaged": func(s *set) {
+			s.Faults = []state.NodeFault{{Node: "b", Err: "damaged"}, {Node: "c", Err: "it has left the set"}}
+		},
 		"warning: data is still on its former holder node-b: in use": func(s *set) {
 			s.Former = []state.FormerHolder{{Node: "b", Volumes: s.Volumes, Err: "in use"}}
 		},

@@ -51,6 +51,8 @@ type VolumeSet struct {
 	Forks  []Fork   `json:"Forks,omitempty"`
 	// Problem is what the leader cannot do for the set, as text that follows the names of its volumes.
 	Problem string `json:"Problem,omitempty"`
+	// Faults are what its nodes report besides, such as damaged snapshots. A node has at most one.
+	Faults []NodeFault `json:"Faults,omitempty"`
 }
 
 // Outside stands for the directory or bucket of CopyPolicy.Outside where a node's ID is expected.
@@ -146,6 +148,12 @@ type Fork struct {
 	Node   string    `json:"Node"`
 	Volume string    `json:"Volume"`
 	Time   time.Time `json:"Time"`
+}
+
+// NodeFault is what is wrong with a node's part in a set.
+type NodeFault struct {
+	Node string `json:"Node"`
+	Err  string `json:"Err"`
 }
 
 // HolderStatus is what the holder reports about a set.
@@ -330,6 +338,8 @@ type VolumeSetReport struct {
 	FormerErr string   `json:"FormerErr,omitempty"`
 	// Deleted is sent by a retired node that no longer has snapshots.
 	Deleted bool `json:"Deleted,omitempty"`
+	// Fault is the node's entry in VolumeSet.Faults, or "" for none.
+	Fault string `json:"Fault,omitempty"`
 }
 
 // ChangeReport is the progress of a HolderChange in a phase; see there for the fields. An Err ends the change.
@@ -390,7 +400,23 @@ func (s *VolumeSet) WithReport(node string, r VolumeSetReport, now time.Time) *V
 	if r.Deleted {
 		s.Retired = slices.DeleteFunc(s.Retired, func(id string) bool { return id == node })
 	}
+	s.noteFault(NodeFault{node, Clip(r.Fault, maxReportText)})
 	return s
+}
+
+// noteFault replaces a node's fault, and forgets those of nodes that have left the set.
+func (s *VolumeSet) noteFault(f NodeFault) {
+	if i := slices.IndexFunc(s.Faults, func(o NodeFault) bool { return o.Node == f.Node }); i >= 0 {
+		s.Faults[i] = f
+	} else {
+		s.Faults = append(s.Faults, f)
+	}
+	nodes := s.Nodes()
+	s.Faults = slices.DeleteFunc(s.Faults,
+		func(f NodeFault) bool { return f.Err == "" || !slices.Contains(nodes, f.Node) })
+	if len(s.Faults) == 0 {
+		s.Faults = nil
+	}
 }
 
 // noteCopy records a copy. A keeper's report may have been overtaken by the holder's, so it only adds newer snapshots.
