@@ -162,7 +162,8 @@ func (c *setCheck) changes() {
 func (c *setCheck) faults() {
 	for _, f := range c.Faults {
 		if slices.Contains(c.Nodes(), f.Node) {
-			c.add(Warning, "meshswarm node logs "+c.name(f.Node), "has a problem on %s: %s", c.name(f.Node), f.Err)
+			c.add(Warning, "fault "+f.Node, "meshswarm node logs "+c.name(f.Node), "has a problem on %s: %s",
+				c.name(f.Node), f.Err)
 			c.found[len(c.found)-1].Name = cmp.Or(strings.Join(c.Volumes, ", "), "(removed)")
 		}
 	}
