@@ -48,9 +48,7 @@ type controller struct {
 	image    engineImage // zero before Prepare
 	// watched: this process has seen the container run, and the engine has answered ever since.
 	watched bool
-	// postStarted and preStopped: this process has run those hooks. preStopErr is a failure that is not reported yet.
-	postStarted, preStopped bool
-	preStopErr              error
+	hooks   hooks
 
 	mu      sync.Mutex
 	fresh   swarm.ContainerStatus
@@ -218,7 +216,7 @@ func (c *controller) Start(ctx context.Context) error {
 		}
 		c.watched = true
 	}
-	if err := c.postStart(ctx, found.ID); err != nil {
+	if err := c.hooks.postStart(ctx, c, found.ID); err != nil {
 		return err
 	}
 	defer c.runHealthChecks(ctx)()
@@ -370,7 +368,7 @@ func (c *controller) Shutdown(ctx context.Context) error {
 	c.linger(ctx)
 	err := c.removeSandbox(ctx)
 	if err == nil {
-		err, c.preStopErr = c.preStopErr, nil
+		err, c.hooks.preStopErr = c.hooks.preStopErr, nil
 	}
 	return err
 }
@@ -391,7 +389,7 @@ func (c *controller) stop(ctx context.Context) error {
 	if err != nil || found == nil || !found.State.Running {
 		return err
 	}
-	seconds := c.preStop(ctx, found.ID, graceOf(c.task.Spec.ContainerSpec))
+	seconds := c.hooks.preStop(ctx, c, found.ID)
 	stopCtx, cancel := context.WithTimeout(ctx, time.Duration(seconds)*time.Second+killMargin)
 	defer cancel()
 	err = c.e.api.ContainerStop(stopCtx, found.ID, container.StopOptions{Timeout: &seconds})

@@ -30,8 +30,14 @@ func (e *Executor) Exec(ctx context.Context, taskID string, command []string) er
 	}) {
 		command = secretenv.Command(command)
 	}
-	exec, err := e.api.ContainerExecCreate(ctx, id,
-		container.ExecOptions{Cmd: command, AttachStdout: true, AttachStderr: true})
+	return runProcess(ctx, e, id, container.ExecOptions{Cmd: command}, false)
+}
+
+// runProcess runs a process in a container, and waits for its end. The error of one that fails has the end of its
+// standard error, mixed with its standard output if quoteStdout is set.
+func runProcess(ctx context.Context, e *Executor, id string, options container.ExecOptions, quoteStdout bool) error {
+	options.AttachStdout, options.AttachStderr = true, true
+	exec, err := e.api.ContainerExecCreate(ctx, id, options)
 	if err != nil {
 		return wrap("create the process", err)
 	}
@@ -41,8 +47,12 @@ func (e *Executor) Exec(ctx context.Context, taskID string, command []string) er
 	}
 	defer streams.Close()
 	defer context.AfterFunc(ctx, streams.Close)()
-	var stderr tail
-	if _, err := stdcopy.StdCopy(io.Discard, &stderr, streams.Reader); err != nil {
+	var end tail
+	stdout := io.Discard
+	if quoteStdout {
+		stdout = &end
+	}
+	if _, err := stdcopy.StdCopy(stdout, &end, streams.Reader); err != nil {
 		return wrap("read its output", err)
 	}
 	for {
@@ -53,10 +63,11 @@ func (e *Executor) Exec(ctx context.Context, taskID string, command []string) er
 		case st.Running: // it has closed its output
 		case st.ExitCode == 0:
 			return nil
-		case len(stderr) == 0:
+		case len(end) == 0:
 			return fmt.Errorf("exit code %d", st.ExitCode)
 		default:
-			return fmt.Errorf("exit code %d: %s", st.ExitCode, strings.Join(strings.Fields(string(stderr)), " "))
+			words := strings.Fields(strings.ToValidUTF8(string(end), ""))
+			return fmt.Errorf("exit code %d: %s", st.ExitCode, strings.Join(words, " "))
 		}
 		if err := ctxtime.Sleep(ctx, removalPoll); err != nil {
 			return err

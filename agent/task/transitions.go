@@ -133,8 +133,7 @@ func (r *runner) free(ctx context.Context) error {
 func (r *runner) freeNetwork(ctx context.Context) error {
 	ctl, err := r.controller()
 	if err == nil {
-		err = ctl.Shutdown(ctx)
-		if err != nil {
+		if err := ctl.Shutdown(ctx); err != nil && !errors.Is(err, ErrPreStop) { // the task has a graver error
 			return err
 		}
 	}
@@ -195,7 +194,9 @@ func (r *runner) remove(ctx context.Context) error {
 	if !terminal(r.status.State) {
 		if err := ctl.Shutdown(ctx); err != nil {
 			r.log.Warn("stopping a task that is no longer assigned", "err", err)
-			return err
+			if !errors.Is(err, ErrPreStop) {
+				return err
+			}
 		}
 		r.status.State = swarm.TaskStateShutdown
 	}
