@@ -68,6 +68,9 @@ func jobsToServices(l *load, model map[string]any) {
 			keys, _ := own.(map[string]any)
 			maps.Copy(deploy, keys)
 		}
+		if deploy["mode"] == "replicated-job" && deploy["replicas"] == nil {
+			deploy["replicas"] = 1 // as the swarm stores it, so that the next deploy finds no difference
+		}
 		labels := triggerLabels(l, name, job)
 		var own types.Labels
 		if deploy["labels"] != nil && own.DecodeMapstructure(deploy["labels"]) == nil { // else the schema has refused
@@ -121,8 +124,9 @@ func triggerLabels(l *load, name string, job map[string]any) map[string]any {
 		{state.LabelRunTimeout, job[jobTimeout], []string{jobTimeout}},
 	} {
 		if o.value != nil && o.value != true {
-			labels[o.label] = fmt.Sprint(o.value)
-			_, err := cron.JobOf(map[string]string{state.LabelSchedule: state.ScheduleManual, o.label: fmt.Sprint(o.value)})
+			text := fmt.Sprint(o.value)
+			labels[o.label] = text
+			_, err := cron.JobOf(map[string]string{state.LabelSchedule: state.ScheduleManual, o.label: text})
 			check(err, o.at...)
 		}
 	}
@@ -158,9 +162,9 @@ func addHooks(l *load, name string, s *types.ServiceConfig, labels map[string]st
 		for i, hook := range maplist(service[key]) {
 			for _, k := range slices.Sorted(maps.Keys(hook)) {
 				if !slices.Contains(hookKeys, k) && !strings.HasPrefix(k, "x-") && hook[k] != nil && hook[k] != false {
-					l.errorAt([]string{"services", name, key, strconv.Itoa(i), k}, "service %s: %s: %s is not supported "+
-						"in a swarm: a hook runs once, with the service's settings except for %s", name, key, k,
-						strings.Join(hookKeys, ", "))
+					l.errorAt([]string{"services", name, key, strconv.Itoa(i), k}, "service %s: %s: %s is not "+
+						"supported in a swarm: a hook has the service's settings, and may change its command, user, "+
+						"working_dir and environment; pre_start also its image and entrypoint", name, key, k)
 				}
 			}
 		}

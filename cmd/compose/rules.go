@@ -69,10 +69,10 @@ var specParts = []specPart{
 	{"sysctls", func(_ *serviceSpec, c *containerSpec) { c.Sysctls = nil }},
 	{"ulimits", func(_ *serviceSpec, c *containerSpec) { c.Ulimits = nil }},
 	{"isolation", func(_ *serviceSpec, c *containerSpec) { c.Isolation = "" }},
-	{"deploy.mode", func(s *serviceSpec, _ *containerSpec) { s.Mode = swarm.ServiceMode{} }},
 	{"pre_start", withoutLabel(state.LabelPreStart)},
 	{"post_start", withoutLabel(state.LabelPostStart)},
 	{"pre_stop", withoutLabel(state.LabelPreStop)},
+	{"deploy.mode", func(s *serviceSpec, _ *containerSpec) { s.Mode = swarm.ServiceMode{} }},
 	{"labels", func(_ *serviceSpec, c *containerSpec) { c.Labels = nil }},
 	{webKey, func(s *serviceSpec, _ *containerSpec) {
 		s.Labels = maps.Clone(s.Labels)
@@ -113,7 +113,7 @@ func (l *load) validateService(key string, spec swarm.ServiceSpec) {
 	}
 	spec = withIDs(spec)
 	refuse := l.refusalReporter()
-	suspects := slices.Clone(specParts)
+	suspects, service := slices.Clone(specParts), valueAt(l.model["services"], key)
 	for err := l.Rules.Service(spec); err != nil; {
 		i := slices.IndexFunc(suspects, func(p specPart) bool {
 			next := l.Rules.Service(without(spec, p))
@@ -123,7 +123,13 @@ func (l *load) validateService(key string, spec swarm.ServiceSpec) {
 			refuse(err, spec.Name, "services", key)
 			return
 		}
-		refuse(err, spec.Name, slices.Concat([]string{"services", key}, strings.Split(suspects[i].key, "."))...)
+		at := suspects[i].key
+		if (strings.HasPrefix(at, "x-") || hookLabels[at] != "") && valueAt(service, at) == nil {
+			at = "deploy.labels" // the file has the label that this key stands for
+		} else if at == "networks" && valueAt(service, "network_mode") != nil {
+			at = "network_mode"
+		}
+		refuse(err, spec.Name, slices.Concat([]string{"services", key}, strings.Split(at, "."))...)
 		spec = without(spec, suspects[i])
 		suspects = slices.Delete(suspects, i, i+1)
 		err = l.Rules.Service(spec)

@@ -16,7 +16,7 @@ func TestHookIsAloneInGVisor(t *testing.T) {
 	n.Do(t, append([]string{"service", "create", "--name", "db", "--label", "meshswarm.runtime=gvisor",
 		"--label", hook("true"), "--update-order", "start-first", "--update-monitor", "100ms"}, n.careful("db")...)...)
 	n.await(t, "db", "hook done gvisor")
-	out, _ := n.Run("service", "update", "--label-add", hook("false"), "db")
+	out, _ := n.Run("-H", n.Host, "service", "update", "--label-add", hook("false"), "db")
 	contains(t, out, "failure of pre_start")
 	n.await(t, "db", "hook done gvisor clean hook done gvisor")
 	n.Do(t, "service", "update", "--label-add", hook("exit 0"), "db")

@@ -1,6 +1,9 @@
 package validate
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/distribution/reference"
 	"github.com/docker/docker/api/types/swarm"
 
@@ -23,11 +26,11 @@ func validateSchedule(s *swarm.ServiceSpec) error {
 		}
 		return nil
 	}
-	if !state.ModeOf(s.Mode).Job() {
-		return apierr.Invalid("only a job can have a schedule: its mode must be replicated-job or global-job")
-	}
 	if _, err := cron.JobOf(s.Labels); err != nil {
 		return apierr.Invalid("invalid schedule: %w", err)
+	}
+	if !state.ModeOf(s.Mode).Job() {
+		return apierr.Invalid("only a job can have a schedule: its mode must be replicated-job or global-job")
 	}
 	return nil
 }
@@ -43,15 +46,17 @@ func checkSchedule(v state.View, s *state.Service) error {
 
 // validateHooks checks what the pre_start hooks make of a service's container.
 func validateHooks(s *swarm.ServiceSpec) error {
-	for i, h := range state.PreStartHooks(s) {
+	for _, h := range state.PreStartHooks(s) {
 		if state.ModeOf(s.Mode).Job() {
 			return apierr.Invalid("a job cannot have pre_start: put the step before its command")
 		}
 		if _, err := reference.ParseAnyReference(h.Image); h.Image != "" && err != nil {
 			return apierr.Invalid("pre_start: image %q: %w", h.Image, err)
 		}
-		r := (&state.Service{Spec: *s}).HookRevision(i)
-		if err := validateContainer(r.Spec.ContainerSpec, s.Labels); err != nil {
+		own := *state.TaskSpecOf(s).ContainerSpec
+		own.Env = slices.Concat(own.Env, h.Environment)
+		_, clash := state.SecretVariables(&own)
+		if err := cmp.Or(validateContainer(&own, s.Labels), clash); err != nil {
 			return apierr.Invalid("pre_start: %w", err)
 		}
 	}

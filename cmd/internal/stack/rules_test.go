@@ -70,6 +70,9 @@ func refusals(t *testing.T) []string {
 					slices.Contains([]string{"Invalid", "Forbidden", "NotSupported"}, name.Sel.Name) {
 					add(n.Args[0])
 				}
+			case *ast.SelectorExpr: // the type state.Service is not the function Service
+				from, _ := n.X.(*ast.Ident)
+				return from == nil || from.Name != "state"
 			case *ast.Ident:
 				if functions[n.Name] != nil && !slices.Contains(open, n.Name) {
 					open = append(open, n.Name)
@@ -431,7 +434,7 @@ func TestRefusedBefore(t *testing.T) {
 		{"invalid tmpfs option %q: it needs", `    tmpfs: /a:uid`, "it needs a value"},
 		{"invalid tmpfs option %q: it has", `    tmpfs: /a:exec=1`, "it has no value"},
 	}
-	cases = append(cases, copyRefusals...)
+	cases = slices.Concat(cases, copyRefusals, labelRefusals)
 	tested := func(text string) bool {
 		for _, c := range cases {
 			if strings.HasPrefix(text, c.refusal) {

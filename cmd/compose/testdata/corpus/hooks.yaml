@@ -3,7 +3,7 @@ services:
   web:
     image: shop:2
     pre_start:
-      - command: sh -c "./migrate && ./seed"
+      - command: sh -c "./migrate > /dev/null"
         environment: [LEVEL, UNSET, DIRECTION=up]
       - image: busybox
         entrypoint: [chown]

@@ -5,7 +5,7 @@ services:
 jobs:
   dump:
     image: postgres:17
-    command: sh -c "pg_dump -h db > /data/dump.sql && sync"
+    command: sh -c "pg_dump -h db > /data/dump.sql"
     volumes: [data:/data]
     environment: [PGUSER=app]
     triggers:

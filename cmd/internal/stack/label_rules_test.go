@@ -1,0 +1,18 @@
+package stack
+
+// labelRefusals are the rows about schedules, hooks, sites and secrets as variables in the table of what managers
+// refuse.
+var labelRefusals = []struct{ refusal, line, says string }{
+	{"label %s is for jobs", `    deploy: {labels: {meshswarm.schedule.timeout: 1m}}`, "is for jobs with a schedule"},
+	{"only a job can have a schedule", `    deploy: {labels: {meshswarm.schedule: "@daily"}}`, ""},
+	{"invalid schedule", `    deploy: {mode: replicated-job, labels: {meshswarm.schedule: "0 25 * * *"}}`, ""},
+	{"a job cannot have pre_start", "    pre_start: [{command: a}]\n    deploy: {mode: replicated-job}", ""},
+	{"pre_start: image %q", `    pre_start: [{image: busy box}]`, `pre_start: image "busy box"`},
+	{"pre_start: %w", `    pre_start: [{command: a, environment: {A: "{{.Nope}}"}}]`, "invalid template"},
+	{"label %s is empty: write HOST", `    deploy: {labels: {meshswarm.web: ""}}`, "is empty"},
+	{
+		"site %s: the service is in the network",
+		"    network_mode: host\n    deploy: {labels: {meshswarm.web: \"a.example:80\"}}", `the network "host"`,
+	},
+	{"secrets as variables", `    labels: {meshswarm.secrets.env: A=none}`, ""},
+}
