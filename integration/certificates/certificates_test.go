@@ -34,12 +34,13 @@ const (
 // swarm has three managers and a worker, which runs the only task.
 type swarm struct {
 	*lab.Lab
-	ca *acmetest.CA
+	ca      *acmetest.CA
+	webhook *lab.Receiver
 }
 
 func TestCertificates(t *testing.T) {
 	s := &swarm{Lab: lab.NewOwn(t, 4, 3, images.Site)}
-	s.ca = s.UseCA(t, acmetest.Options{})
+	s.ca, s.webhook = s.UseCA(t, acmetest.Options{}), s.Watch(t, time.Second)
 	s.point(shop, 1, 2, 3, worker)
 	s.deploy(t, shop, "node.role == worker")
 	first := s.await(t, shop, 1, 2, 3, worker)
@@ -226,6 +227,7 @@ func (s *swarm) refusals(t *testing.T) {
 		"site elsewhere.example.org has no certificate: the name points elsewhere, or its port 443",
 		"Non-200 status code", "meshswarm web retry "+elsewhere)
 	s.shows(t, "web ls", elsewhere+":8343 shop_app failed the name points elsewhere")
+	s.webhook.Await(t, "ops", "begun site "+elsewhere+" has no certificate: the name points elsewhere")
 
 	s.point(elsewhere, worker)
 	s.On(t, 1, "web", "retry", elsewhere)
@@ -300,6 +302,7 @@ func (s *swarm) renewal(t *testing.T) {
 			return err
 		})
 	}
+	s.webhook.None(t, "ops", "begun site "+host)
 	if r := stop(); r.Failed > 0 || !s.ca.Replaced(first) {
 		t.Errorf("%d of %d requests failed, or the order names no certificate:\n%s", r.Failed, r.Sent,
 			strings.Join(r.Errors, "\n"))

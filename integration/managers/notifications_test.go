@@ -29,9 +29,7 @@ func TestNotifications(t *testing.T) {
 	r.Await(t, "ops", "begun service crash ")
 	r.Await(t, "ops", "begun service hundred runs 0 of 100 tasks")
 	r.Await(t, "ops", "begun swarm cannot send notifications to webhook fails: it answers 500")
-	if lines := r.Lines("ops", "begun service web"); len(lines) > 0 {
-		t.Errorf("a healthy update was reported: %q", lines)
-	}
+	r.None(t, "ops", "begun service web")
 	checkAddressIsHidden(t, l)
 	l.On(t, 1, "notify", "test", "ops")
 	l.On(t, 1, "notify", "rm", "fails")

@@ -47,6 +47,7 @@ func awaitOutput(t *testing.T, l *lab.Lab, want string, args ...string) {
 // TestJobsOfAStack: a deploy runs no job; a run has its output, its exit code, a time limit, and a problem if it fails.
 func TestJobsOfAStack(t *testing.T) {
 	l := lab.Shared(t)
+	webhook := l.Watch(t, time.Second)
 	out, err := deployText(t, l, fmt.Sprintf(`
 jobs:
   report:
@@ -77,6 +78,7 @@ jobs:
 	}
 	hasAll(t, out, "report 3", "job s_report has failed: non-zero exit (3)")
 	awaitOutput(t, l, "has failed: non-zero exit (3)", "status")
+	webhook.Await(t, "ops", "begun service s_report its run of ")
 
 	l.On(t, 1, "service", "update", "--env-add", "CODE=0", "s_report")
 	hasAll(t, l.On(t, 1, "service", "run", "s_report"), "report 0")
@@ -111,7 +113,7 @@ services:
 	}
 	before := replicas()
 
-	stop := lab.StartLoad(t, 8080, "/", 1, 2)
+	stop, webhook := lab.StartLoad(t, 8080, "/", 1, 2), l.Watch(t, time.Second)
 	for range 2 { // the same file tries again
 		out, err := deployText(t, l, file("sleep 1; echo no such column; exit 7"))
 		if err == nil {
@@ -129,6 +131,7 @@ services:
 	}
 	l.AwaitReplicas(t, time.Minute, "s_web", "2/2")
 	awaitOutput(t, l, "does not get its new spec", "status")
+	webhook.Await(t, "ops", "begun service s_web does not get its new spec")
 	l.On(t, 1, "service", "rollback", "s_web")
 	if got := strings.Count(l.On(t, 1, "service", "ps", "s_web"), "s_web.pre_start"); got != 3 || replicas() != before {
 		t.Errorf("%d hooks have run, want 3, or the rollback has replaced tasks", got)

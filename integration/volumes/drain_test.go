@@ -20,7 +20,7 @@ services:
   db:
     image: %[1]s
     entrypoint: [sleep, 1d]
-    stop_grace_period: 100ms
+    stop_grace_period: 5s # longer than the grace time of the webhook
     volumes: ["db:/data", "/etc/hostname:/host:ro"]
     deploy: {placement: {constraints: [node.role==worker]}}
     x-copies: {every: 1s, pause: 1m}
@@ -53,12 +53,14 @@ func TestDrainMovesCopies(t *testing.T) {
 			return nil
 		})
 	}
+	r := l.Watch(t, 3*time.Second)
 	l.On(t, 1, "node", "update", "--availability", "pause", "node3")
 	shows("the bind mount at /host is not copied", "deploy", "-c", file, "shop")
 	for _, service := range []string{"shop_db", "shop_cache"} {
 		shows("kept", "service", "exec", service, "sh", "-c", "echo kept > /data/notes; cat /data/notes")
 	}
 	shows("has nodes for only 0 of 1 copies", "status")
+	r.Await(t, "ops", "begun volume shop_db has nodes for only 0 of 1 copies")
 	l.On(t, 1, "node", "update", "--availability", "active", "node3")
 	shows(" old)", "volume", "ls")
 
@@ -74,6 +76,7 @@ func TestDrainMovesCopies(t *testing.T) {
 		shows("kept", "service", "exec", service, "cat", "/data/notes")
 	}
 	shows("volume shop_db is on node3", "service", "explain", "shop_db")
+	r.None(t, "ops", "begun service shop_db")
 	manager := ownapi.New(lab.Connect(t, l.Socket(1)))
 	lab.Eventually(t, time.Minute, "the holder in the metrics", func() error {
 		body, err := manager.Metrics(t.Context())

@@ -102,3 +102,19 @@ func (r *Receiver) Await(t testing.TB, name, prefix string) {
 		return nil
 	})
 }
+
+// Watch adds a webhook to a swarm, and returns its Receiver. The webhook's name is "ops".
+func (l *Lab) Watch(t testing.TB, grace time.Duration) *Receiver {
+	t.Helper()
+	r := NewReceiver(t)
+	r.Add(t, l, 1, "ops", "--grace", grace.String())
+	return r
+}
+
+// None fails the test if one of Lines has come.
+func (r *Receiver) None(t testing.TB, name, prefix string) {
+	t.Helper()
+	if lines := r.Lines(name, prefix); len(lines) > 0 {
+		t.Errorf("this was reported, and is no problem: %q", lines)
+	}
+}

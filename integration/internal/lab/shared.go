@@ -57,7 +57,9 @@ func (l *Lab) empty(t *testing.T) {
 }
 
 func (l *Lab) tryEmpty(t *testing.T) error {
-	for _, list := range []string{"service ls", "secret ls", "config ls", "network ls --filter driver=overlay"} {
+	for _, list := range []string{
+		"service ls", "secret ls", "config ls", "notify ls", "network ls --filter driver=overlay",
+	} {
 		words := strings.Fields(list)
 		names := strings.Fields(l.On(t, 1, append(words, "--format", "{{.Name}}")...))
 		names = slices.DeleteFunc(names, func(name string) bool { return name == "ingress" })
