@@ -60,7 +60,7 @@ func (x *volumeSets) explain(e *Explanation) {
 		if !slices.ContainsFunc(s.Users, func(u state.VolumeUser) bool { return u.Service == e.Service }) {
 			continue
 		}
-		e.Summary += fmt.Sprintf("; volume %s is on %s", strings.Join(s.Volumes, ", "), x.name(s.Holder))
+		e.Summary += fmt.Sprintf("; volume %s is on %s", s.Name(), x.name(s.Holder))
 		if text := s.CopiesText(x.name, x.b.now); text != "" {
 			e.Summary += ", with copies: " + text
 		}

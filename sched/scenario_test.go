@@ -76,6 +76,7 @@ type scenario struct {
 	*world
 	specs   map[string]map[string][]string // options of services and nodes, by name
 	created []string                       // services
+	backup  state.View                     // of the volume sets
 }
 
 func (s *scenario) command(f []string) string {

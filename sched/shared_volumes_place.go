@@ -14,12 +14,15 @@ type nodeChoice struct {
 	along []*taskInfo
 }
 
-// waitingSharers returns the tasks of sharers that also wait for a node, and have no data of their own.
+// waitingSharers returns the tasks of sharers that also wait for a node, and have no data of their own, not even in a
+// set or on a removed node.
 func (b *board) waitingSharers(sharers []sharer) []*taskInfo {
 	var out []*taskInfo
 	for _, s := range sharers {
 		for _, t := range b.liveTasks(s.rev.ServiceID) {
-			if t.waits == forNode && t.NodeID == "" && t.rev != nil && len(b.ownVolumeNode(t.rev, t)) == 0 {
+			set, _ := b.sets.of(t.Task, nil)
+			if t.waits == forNode && t.NodeID == "" && t.rev != nil && set == nil &&
+				len(b.ownVolumeNode(t.rev, t))+len(b.lostVolumes(t.rev, t)) == 0 {
 				out = append(out, t)
 			}
 		}

@@ -299,7 +299,8 @@ func (x *volumeSets) take(v state.View, changes []state.Change) {
 		if old == nil || next == nil {
 			x.count = len(v.VolumeSets())
 		} else if old.Holder == next.Holder && old.Open() == next.Open() && old.Policy == next.Policy &&
-			(old.Change == nil) == (next.Change == nil) && slices.Equal(old.Volumes, next.Volumes) {
+			old.Behind() == next.Behind() && (old.Change == nil) == (next.Change == nil) &&
+			slices.Equal(old.Volumes, next.Volumes) {
 			continue
 		}
 		x.b.capacity = true
@@ -369,6 +370,9 @@ func (x *volumeSets) hold(t *state.Task, first *state.VolumeSet, volume string) 
 	for _, name := range x.volumes(t) {
 		s := x.view.VolumeSetOf(name)
 		switch elsewhere := x.b.copies(name); {
+		case s != nil && s.Behind() && s.Change == nil:
+			return fmt.Sprintf("waits because its volume %s has changed nodes since the state to which the managers "+
+				"were restored: see `meshswarm status`", name)
 		case s != nil && !s.Open():
 			if s.Change == nil {
 				return fmt.Sprintf("waits for its volume %s to arrive on node %s", name, x.name(s.Holder))
@@ -380,6 +384,10 @@ func (x *volumeSets) hold(t *state.Task, first *state.VolumeSet, volume string) 
 			s == nil && holder.volume(name) == nil && len(elsewhere) > 0 && x.b.single(t.ServiceID):
 			return fmt.Sprintf("waits because no node has all its volumes: move %s to %s, which has %s", name,
 				nodeName(holder), volume)
+		case s != nil && holder.volume(name) == nil && len(elsewhere) > 0 && s.FormerOn(elsewhere[0].id) == nil:
+			return fmt.Sprintf("waits for its volume %s, which node %s does not have: `meshswarm volume restore "+
+				"%[1]s` continues from a copy, and `meshswarm volume create --node %[3]s %[1]s` with the one there",
+				name, nodeName(holder), nodeName(elsewhere[0].nodeInfo))
 		case s != nil && holder.volume(name) == nil:
 			return fmt.Sprintf("waits for its volume %s, which node %s does not have: `meshswarm volume restore "+
 				"%[1]s` continues from a copy, and `meshswarm volume rm --force %[1]s` starts empty",

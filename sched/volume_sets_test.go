@@ -38,6 +38,28 @@ func (s *scenario) setCommand(f []string) (printed string) {
 			Change: &state.ChangeReport{ID: set.Change.ID, Err: strings.Join(f[2:], " ")},
 		})
 		return ""
+	case "backup":
+		s.backup = v
+		return ""
+	case "recover": // the sets are those of the backup, and their keepers report later snapshots
+		for _, old := range s.backup.VolumeSets() {
+			set, was := old.AfterRecovery(), v.VolumeSet(old.ID)
+			s.apply(state.Op{Action: state.Update, Object: set, Expected: was.Modified})
+			for _, id := range set.Keepers {
+				s.reportSet(set, id, state.VolumeSetReport{Later: was.Epoch})
+			}
+		}
+		return ""
+	case "create": // create VOLUME NODE: `volume create`, which leaves one that exists as it is
+		if v.Node(f[2]).Volume(f[1]) == nil {
+			s.makeVolume(f[2], state.Volume{Name: f[1], Created: s.clock.Now()})
+		}
+		s.applyAny(planner.Adopt(f[1], v.Node(f[2])))
+		return ""
+	case "rm": // rm VOLUME NODE: `volume rm`
+		s.command([]string{"rmvolume", f[2], f[1]})
+		s.applyAny(planner.Removed(f[1], f[2]))
+		return ""
 	case "move": // move VOLUME NODE
 		op, err = planner.Move(f[1], v.Node(f[2]))
 	case "restore": // restore VOLUME [NODE]
@@ -50,6 +72,12 @@ func (s *scenario) setCommand(f []string) (printed string) {
 	}
 	s.apply(op)
 	return ""
+}
+
+func (w *world) applyAny(ops []state.Op) {
+	for _, op := range ops {
+		w.apply(op)
+	}
 }
 
 func (w *world) eachSet(do func(*state.VolumeSet)) {
@@ -68,7 +96,7 @@ func (w *world) reportSet(seen *state.VolumeSet, node string, r state.VolumeSetR
 }
 
 func (w *world) copySet(set *state.VolumeSet) {
-	if !set.Policy.Active() || set.Arriving {
+	if !set.Policy.Active() || !set.Open() {
 		return
 	}
 	r := state.VolumeSetReport{Status: &state.HolderStatus{}, Terms: set.Terms}
@@ -100,11 +128,12 @@ func (w *world) stepSet(set *state.VolumeSet) {
 		if !n.Answers() || set.Arriving && !f.Fork {
 			continue
 		}
+		had := n.Volume(f.Volumes[0]) != nil
 		r, n := state.VolumeSetReport{GaveUp: true}, n.Clone()
 		n.SetVolumes(slices.DeleteFunc(n.Volumes,
 			func(v state.Volume) bool { return slices.Contains(f.Volumes, v.Name) }))
 		w.apply(state.Op{Action: state.Update, Object: n, Expected: n.Modified})
-		if f.Fork {
+		if f.Fork && had {
 			r.Forks = []string{f.Volumes[0] + "-fork"}
 			w.makeVolume(f.Node, state.Volume{Name: r.Forks[0]})
 		}
@@ -143,8 +172,8 @@ func (s *scenario) sets() string {
 	return cmp.Or(out.String(), "no sets\n")
 }
 
-// TestVolumeSetsProperty: whatever fails when, tasks get only the volumes that count, never in two places, a move loses
-// no write, and the service runs again when all nodes are back.
+// TestVolumeSetsProperty: whatever fails when, and however the service and its labels come and go, tasks get only the
+// volumes that count, never in two places, a move loses no write, a copy stays, and the service runs again in the end.
 func TestVolumeSetsProperty(t *testing.T) {
 	changes := map[state.ChangeKind]int{}
 	for seed := range uint64(40) {
@@ -164,9 +193,10 @@ func TestVolumeSetsProperty(t *testing.T) {
 		for _, n := range nodes {
 			run("node " + n)
 		}
-		run("service db volume=data order=start-first label=meshswarm.volumes.copies=2 " +
-			"label=meshswarm.volumes.failover=10s")
+		const copied = "label=meshswarm.volumes.copies=2 label=meshswarm.volumes.failover=10s"
+		run("service db volume=data order=start-first " + copied)
 		run("work")
+		run("set copy")
 		run("service reader volume=data:ro replicas=2")
 		for range 150 {
 			n := nodes[rng.IntN(len(nodes))]
@@ -175,7 +205,14 @@ func TestVolumeSetsProperty(t *testing.T) {
 				"advance 9s", "advance 21s", "set move data " + n, "set restore data", "node " + n + " state=down",
 				"node " + n + " state=ready", "node " + n + " state=ready availability=active",
 				"node " + n + " state=ready availability=active", "node " + n + " availability=drain",
-				fmt.Sprint("service db image=db:", rng.IntN(3)),
+			}
+			if db := s.store.View().ServiceByName("db"); db == nil {
+				steps = append(steps, "service db "+copied, "service db "+copied)
+			} else if !db.PendingDelete {
+				steps = append(steps, fmt.Sprint("service db image=db:", rng.IntN(3)), []string{
+					"rm db", "service db label=other=1", "service db label=meshswarm.volumes.copies=1",
+					"service db " + copied, "service db " + copied, "service db " + copied,
+				}[rng.IntN(6)])
 			}
 			if s.store.View().VolumeSetOf("data").Change != nil {
 				steps = append(steps, "set break data full disk")
@@ -185,6 +222,8 @@ func TestVolumeSetsProperty(t *testing.T) {
 		for _, n := range nodes {
 			run("node " + n + " state=ready availability=active")
 		}
+		run("work")
+		run("service db " + copied)
 		for range 8 {
 			run("set step")
 			run("work")
@@ -223,6 +262,10 @@ func checkSet(before, v state.View, changes map[state.ChangeKind]int) string {
 	}
 	if !set.Arriving && v.Node(set.Holder).Volume("data") == nil {
 		return "the holder has no volume"
+	}
+	if !slices.ContainsFunc(set.Keepers, func(id string) bool { return set.Copy(id).Snapshot != "" }) &&
+		slices.ContainsFunc(old.Keepers, func(id string) bool { return old.Copy(id).Snapshot != "" }) {
+		return "the last copy is given up"
 	}
 	if old.Holder == set.Holder {
 		return ""

@@ -39,6 +39,7 @@ func TestServiceWithCopies(t *testing.T) {
 	s.Labels = map[string]string{
 		state.LabelVolumeCopies: "2", state.LabelVolumeFailover: "30s", state.LabelVolumeOutside: "store",
 	}
+	s.TaskTemplate.RestartPolicy = &swarm.RestartPolicy{Condition: swarm.RestartPolicyConditionNone}
 	try := func() (swarm.ServiceCreateResponse, error) {
 		return c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{})
 	}
@@ -60,7 +61,9 @@ func TestServiceWithCopies(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"bind mount at /conf is not copied", "fewer than three managers", "it asks for 2"} {
+	for _, want := range []string{
+		"bind mount at /conf is not copied", "fewer than three managers", "need 3 nodes", "starts no task",
+	} {
 		if !strings.Contains(strings.Join(made.Warnings, "\n"), want) {
 			t.Errorf("%q lacks %q", made.Warnings, want)
 		}
@@ -98,6 +101,12 @@ func TestMoveAndRestoreRoutes(t *testing.T) {
 	}
 	if set, err = own.VolumeSet(ctx, "pg"); err != nil || set.Change.Err == "" {
 		t.Errorf("after the cancellation: %+v, %v", set.Change, err)
+	}
+
+	fc.asked = nil // the volume may have arrived on a node that has not reported it yet
+	volumeCall(t, c, "POST", "/prune", url.Values{"filters": {`{"all":["true"]}`}}, "")
+	if got := strings.Join(fc.asked, "\n"); !strings.Contains(got, "prune "+testNode+"  all=true keep=[pg]") {
+		t.Errorf("prune has asked:\n%s", got)
 	}
 
 	stored := fc.store.View().VolumeSetOf("pg").Clone()

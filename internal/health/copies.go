@@ -15,7 +15,7 @@ import (
 // changeNamed is for how long a failover or a failed move is named.
 const changeNamed = 24 * time.Hour
 
-// KindVolume is for the problems of a volume set. Their Name lists its volumes.
+// KindVolume is for the problems of a volume set. Their Name is the set's.
 const KindVolume = "volume"
 
 // setCheck collects the problems of a volume set.
@@ -52,7 +52,7 @@ func followsMove(service string, sets []*state.VolumeSet) bool {
 
 func (c *setCheck) add(severity, topic, command, format string, args ...any) {
 	c.found = append(c.found, Problem{
-		Severity: severity, Kind: KindVolume, ID: c.ID, Name: strings.Join(c.Volumes, ", "), Command: command,
+		Severity: severity, Kind: KindVolume, ID: c.ID, Name: c.Name(), Command: command,
 		Text: fmt.Sprintf(format, args...), Topic: topic,
 	})
 }
@@ -75,6 +75,10 @@ func (c *setCheck) age(at time.Time) time.Duration { return max(c.now.Sub(at), 0
 
 func (c *setCheck) holder() {
 	inspect := "meshswarm volume inspect " + c.Volumes[0]
+	if c.Behind() && c.Change == nil {
+		c.add(Error, "holder", inspect, "%s", c.Problem)
+		return
+	}
 	if s := c.node(c.Holder).Status.State; s == "" || s == swarm.NodeStateDown {
 		severity, text := Error, "is on "+c.name(c.Holder)+", which is lost"
 		if c.Problem != "" {

@@ -36,6 +36,9 @@ func TestCopyProblems(t *testing.T) {
 		"warning: data is on node-c, which is lost; copies: node-b (1m0s old)": func(s *set) { s.Holder = "c" },
 
 		"error: data is on a removed node, which is lost": func(s *set) { s.Holder, s.Policy.Failover = "x", 0 },
+		"error: data (with wal) has changed nodes": func(s *set) {
+			s.Volumes, s.Later, s.Problem = []string{"data", "wal"}, 2, "has changed nodes"
+		},
 		"info: data is moving from node-a to node-b": func(s *set) {
 			s.Change = &state.HolderChange{Kind: state.ChangeMove, To: "b"}
 		},

@@ -72,12 +72,23 @@ func volumeProblems(nodes []swarm.Node, services []swarm.Service, stats ownapi.S
 func DataOn(nodeID string, uses []state.ServiceVolume, sets ...*state.VolumeSet) (out []string) {
 	var copied []string
 	for _, s := range sets {
-		if s.Holder == nodeID && s.Policy.Active() && len(s.Volumes) > 0 {
-			copied = append(copied, s.Volumes...)
-			out = append(out, OneLine(fmt.Sprintf("volume %s has copies: a drain moves it to another node; without "+
-				"this node, `meshswarm volume restore %s` continues from the last copy", strings.Join(s.Volumes, ", "),
-				s.Volumes[0])))
+		if s.Holder != nodeID || len(s.Volumes) == 0 {
+			continue
 		}
+		has := slices.ContainsFunc(s.Places(), func(id string) bool { return s.Copy(id).Snapshot != "" })
+		restore := "without this node, `meshswarm volume restore " + s.Volumes[0] + "` continues from the last copy"
+		var text string
+		switch {
+		case has && s.Policy.Active():
+			text = "has copies: a drain moves it; " + restore
+		case has:
+			text = "gets no new copies: `meshswarm volume move " + s.Volumes[0] + " --to NODE` moves it; " + restore
+		case s.Policy.Active():
+			text = "has no copy yet, so its data is only on this node: a drain moves it"
+		default:
+			continue
+		}
+		copied, out = append(copied, s.Volumes...), append(out, OneLine("volume "+s.Name()+" "+text))
 	}
 	type group struct {
 		volume string

@@ -1,7 +1,9 @@
 package health
 
 import (
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
@@ -58,5 +60,21 @@ func TestDataOn(t *testing.T) {
 	}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Error(d)
+	}
+}
+
+func TestDataOnWithCopies(t *testing.T) {
+	active, copies := state.CopyPolicy{Every: time.Minute}, []state.VolumeCopy{{Node: "n2", Snapshot: "s"}}
+	uses := []state.ServiceVolume{{Name: "pg", Service: "db", Nodes: []string{"n1"}, Single: true, Waits: true}}
+	for want, s := range map[string]state.VolumeSet{
+		"a drain moves it; without this node, `meshswarm volume restore pg`": {Policy: active, Copies: copies},
+		"NODE` moves it; without this node, `meshswarm volume restore pg`":   {Copies: copies},
+		"has no copy yet":                          {Policy: active},
+		"has data of db that is only on this node": {},
+	} {
+		s.Volumes, s.Holder, s.Keepers = []string{"pg"}, "n1", []string{"n2"}
+		if got := DataOn("n1", uses, &s); len(got) != 1 || !strings.Contains(got[0], want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
 	}
 }

@@ -2,7 +2,9 @@ package volumeset
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -81,6 +83,10 @@ func (p *Planner) obstacle(s *state.VolumeSet) string {
 		return "node " + to.Name() + " " + unavailable(to)
 	case c.Kind == state.ChangeMove && !ready(from):
 		return "node " + from.Name() + " " + unavailable(from)
+	case s.Behind() && (c.Kind == state.ChangeMove || !c.ByHand):
+		return "the managers were restored to an earlier state"
+	case c.Kind == state.ChangeMove && p.outsider(s, from) != "":
+		return "its services have got the volume " + p.outsider(s, from) + " meanwhile, which has to move along"
 	case c.Kind == state.ChangeFailover && !c.ByHand && ready(from):
 		return "node " + from.Name() + " has returned in time"
 	}
@@ -113,19 +119,22 @@ func Mounts(v state.View, t *state.Task, s *state.VolumeSet) bool {
 		func(name string) bool { return slices.Contains(s.Volumes, name) })
 }
 
-// handOver makes another node the holder. The old one has snapshots, so it is a keeper until it is replaced.
+// handOver makes another node the holder. The old one has all snapshots, so it becomes the first keeper.
 func (p *Planner) handOver(s *state.VolumeSet, to string, fork bool) (others []state.Op) {
 	s.Keepers = slices.DeleteFunc(s.Keepers, func(id string) bool { return id == to })
 	s.Former = slices.DeleteFunc(s.Former, func(f state.FormerHolder) bool { return f.Node == to })
 	s.Retired = slices.DeleteFunc(s.Retired, func(id string) bool { return id == to })
+	if fork {
+		keepFormer(s)
+	}
 	if p.View.Node(s.Holder) != nil && s.Holder != to {
 		s.Former = append(s.Former, state.FormerHolder{Node: s.Holder, Volumes: slices.Clone(s.Volumes), Fork: fork})
 		if s.Policy.Active() || hasSnapshots(s) {
-			s.Keepers = append(s.Keepers, s.Holder)
+			s.Keepers = slices.Insert(s.Keepers, 0, s.Holder)
 		}
 	}
 	s.Holder, s.Arriving, s.Status = to, true, state.HolderStatus{Size: s.Status.Size}
-	s.Epoch++
+	s.Epoch = max(s.Epoch, s.Later) + 1
 	s.Terms++
 	// The new holder learns of its role and of these terms at once.
 	s.Obeyed = state.Lease{Wait: s.Policy.Failover, Keepers: slices.Clone(s.Keepers)}
@@ -140,25 +149,27 @@ func (p *Planner) handOver(s *state.VolumeSet, to string, fork bool) (others []s
 
 // react begins what the state of the holder calls for.
 func (p *Planner) react(s *state.VolumeSet) (others []state.Op) {
+	if s.Behind() {
+		problem(s, "%s", p.behind(s))
+		return nil
+	}
 	holder := p.View.Node(s.Holder)
 	if holder.Answers() {
-		if ready(holder) && drained(holder) && s.Policy.Active() && !s.Arriving {
+		if ready(holder) && drained(holder) && s.Policy.Active() && !s.Arriving && hasAll(holder, s.Volumes) {
 			p.drain(s)
 		}
 		return nil
 	}
-	if c := s.Last; s.Arriving && c != nil && c.Kind == state.ChangeMove && c.Err == "" && s.FormerOn(c.From) != nil {
-		// No task has used the moved volumes, and the old ones are still there.
-		c.Err, c.Since = "node "+p.name(c.To)+" was lost", p.Now
-		return p.handOver(s, c.From, false)
+	if c := s.Last; s.Arriving && c != nil && c.Kind == state.ChangeMove && c.Err == "" {
+		// No task has used the moved volumes, and the old ones are still there. If both nodes are lost, the first to
+		// return goes on.
+		if f := s.FormerOn(c.From); f != nil && !f.Fork && p.View.Node(c.From).Answers() {
+			c.Err, c.Since = "node "+p.name(c.To)+" was lost", p.Now
+			return p.handOver(s, c.From, false)
+		}
 	}
 	if n := p.rejoined(s); holder == nil && n != nil {
-		for _, c := range s.Copies {
-			if c.Snapshot != "" {
-				Spare(s, c.Snapshot) // the volume may be a new, empty one
-			}
-		}
-		return p.handOver(s, n.ID, false)
+		return p.adopt(s, n)
 	}
 	wait := max(s.Policy.Failover, s.Obeyed.Wait)
 	if s.Policy.Failover > 0 && (holder == nil || holder.Status.State == swarm.NodeStateDown &&
@@ -168,6 +179,29 @@ func (p *Planner) react(s *state.VolumeSet) (others []state.Op) {
 	return nil
 }
 
+// behind says what a user can do for a set that is Behind, as text that follows its name.
+func (p *Planner) behind(s *state.VolumeSet) string {
+	const text = "has changed nodes since the state to which the managers were restored"
+	if on := p.others(s); len(on) > 0 {
+		return fmt.Sprintf("%s, and is on %s: `meshswarm volume create --node %s %s` continues with that", text,
+			strings.Join(on, ", "), on[0], s.Volumes[0])
+	}
+	return text + ": wait for the node that had it last, or continue from a copy with `meshswarm volume restore " +
+		s.Volumes[0] + "`"
+}
+
+// adopt makes a node the holder with the volumes that it has. Those may be empty or old, so nothing else is lost: the
+// newest snapshots are spared, and the old holder makes forks.
+func (p *Planner) adopt(s *state.VolumeSet, n *state.Node) (others []state.Op) {
+	for _, c := range s.Copies {
+		if c.Snapshot != "" {
+			Spare(s, c.Snapshot)
+		}
+	}
+	s.Last = nil
+	return p.handOver(s, n.ID, true)
+}
+
 // rejoined returns the node that has the volumes of a removed holder again, or that a user has given others.
 func (p *Planner) rejoined(s *state.VolumeSet) *state.Node {
 	for _, l := range p.View.Cluster().LostVolumes {
@@ -175,8 +209,7 @@ func (p *Planner) rejoined(s *state.VolumeSet) *state.Node {
 			continue
 		}
 		for _, n := range p.having(l.Name) {
-			if l.Is(n) && s.FormerOn(n.ID) == nil &&
-				!slices.ContainsFunc(s.Volumes, func(name string) bool { return n.Volume(name) == nil }) {
+			if l.Is(n) && s.FormerOn(n.ID) == nil && hasAll(n, s.Volumes) {
 				return n
 			}
 		}
@@ -198,10 +231,8 @@ func (p *Planner) resting(s *state.VolumeSet, node string, pause time.Duration) 
 
 // drain moves a set off its drained holder, to a keeper if possible, because that has the snapshots.
 func (p *Planner) drain(s *state.VolumeSet) {
-	nodes := p.candidates(s)
-	slices.SortStableFunc(nodes, func(a, b *state.Node) int { return s.Copy(b.ID).Taken.Compare(s.Copy(a.ID).Taken) })
 	var why []string
-	for _, n := range nodes {
+	for _, n := range p.byNewestCopy(s) {
 		no := cmp.Or(p.cannotHold(s, n, true), p.cannotKeep(s, n), p.resting(s, n.ID, retryDrain))
 		if no == "" {
 			p.begin(s, state.ChangeMove, n.ID)
@@ -214,9 +245,14 @@ func (p *Planner) drain(s *state.VolumeSet) {
 		reasons(why, "the swarm has no other node"))
 }
 
-// byNewestCopy returns the keepers, the one with the newest copy first.
+// keepers returns the keepers, the one with the newest copy first.
+func (p *Planner) keepers(s *state.VolumeSet) []*state.Node {
+	return slices.DeleteFunc(p.byNewestCopy(s), func(n *state.Node) bool { return !slices.Contains(s.Keepers, n.ID) })
+}
+
+// byNewestCopy returns the candidates, the one with the newest copy first.
 func (p *Planner) byNewestCopy(s *state.VolumeSet) []*state.Node {
-	nodes := slices.DeleteFunc(p.candidates(s), func(n *state.Node) bool { return !slices.Contains(s.Keepers, n.ID) })
+	nodes := p.candidates(s)
 	slices.SortStableFunc(nodes, func(a, b *state.Node) int { return s.Copy(b.ID).Taken.Compare(s.Copy(a.ID).Taken) })
 	return nodes
 }
@@ -231,7 +267,7 @@ func unfenced(s *state.VolumeSet, node string) bool {
 func (p *Planner) failOver(s *state.VolumeSet) {
 	oldest := p.Now.Add(-s.Policy.MaxAge)
 	var why []string
-	for _, n := range p.byNewestCopy(s) {
+	for _, n := range p.keepers(s) {
 		no := p.cannotHold(s, n, true)
 		switch c := s.Copy(n.ID); {
 		case no != "":
@@ -240,7 +276,7 @@ func (p *Planner) failOver(s *state.VolumeSet) {
 		case c.Taken.Before(oldest):
 			no = "has a copy that is older than " + s.Policy.MaxAge.String() + " (" + state.LabelVolumeMaxAge + ")"
 		case unfenced(s, n.ID):
-			no = "was chosen for failovers after the node was lost"
+			no = "is not known to fence the lost node"
 		case p.resting(s, n.ID, retryFailover) != "":
 			no = p.resting(s, n.ID, retryFailover)
 		default:

@@ -104,8 +104,11 @@ func (p *Planner) chooseKeepers(s *state.VolumeSet) {
 		return
 	}
 	good = slices.DeleteFunc(good, func(id string) bool { return s.Copy(id).Snapshot == "" })
-	if len(good) >= s.Policy.Copies {
-		slices.SortStableFunc(good, func(a, b string) int { return s.Copy(b).Taken.Compare(s.Copy(a).Taken) })
+	if len(good) >= s.Policy.Copies && (s.Policy.Copies > 0 || s.Copy(state.Outside).Snapshot != "") {
+		// Of too many, those stay that work, and have had snapshots for the longest time.
+		failing := slices.DeleteFunc(slices.Clone(good),
+			func(id string) bool { return p.View.Node(id).Answers() && s.Copy(id).Err == "" })
+		good = append(slices.DeleteFunc(good, func(id string) bool { return slices.Contains(failing, id) }), failing...)
 		s.Keepers = slices.DeleteFunc(s.Keepers, func(id string) bool {
 			retires := !slices.Contains(good[:s.Policy.Copies], id)
 			if retires {

@@ -82,10 +82,36 @@ func (p *Planner) holderOf(at *place) *state.Node {
 	if all := p.having(at.volumes[0]); n == nil && len(all) == 1 && !p.lost(at.volumes) {
 		n = all[0]
 	}
-	if n == nil || slices.ContainsFunc(at.volumes, func(name string) bool { return n.Volume(name) == nil }) {
+	if !hasAll(n, at.volumes) {
 		return nil
 	}
 	return n
+}
+
+func hasAll(n *state.Node, volumes []string) bool {
+	return n != nil && !slices.ContainsFunc(volumes, func(name string) bool { return n.Volume(name) == nil })
+}
+
+// others returns the names of the nodes other than the holder that have all of a set's volumes, and are to keep them.
+func (p *Planner) others(s *state.VolumeSet) (names []string) {
+	for _, n := range p.View.Nodes() {
+		if n.ID != s.Holder && s.FormerOn(n.ID) == nil && hasAll(n, s.Volumes) {
+			names = append(names, n.Name())
+		}
+	}
+	return names
+}
+
+// outsider returns a volume on the holder that the set's users mount and that is in no set, or "".
+func (p *Planner) outsider(s *state.VolumeSet, holder *state.Node) string {
+	for _, at := range p.users(s) {
+		for _, name := range at.volumes {
+			if holder.Volume(name) != nil && p.View.VolumeSetOf(name) == nil {
+				return name
+			}
+		}
+	}
+	return ""
 }
 
 // lost reports whether one of the volumes was on a removed node. What other nodes have may then be older.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -47,6 +46,8 @@ func (p *Planner) Move(volume string, to *state.Node) (state.Op, error) {
 	switch holder := p.View.Node(s.Holder); {
 	case s.Change != nil || s.Arriving:
 		return op, p.busy(s, volume)
+	case s.Behind():
+		return op, fmt.Errorf("volume %s %s", volume, p.behind(s))
 	case s.Holder == to.ID:
 		return op, fmt.Errorf("volume %s is already on node %s", volume, to.Name())
 	case !ready(holder):
@@ -80,13 +81,15 @@ func (p *Planner) FailOver(volume string, to *state.Node, snapshot string, outsi
 	switch {
 	case s.Change != nil:
 		return state.Op{}, p.busy(s, volume)
-	case ready(holder) && !slices.ContainsFunc(s.Volumes, func(name string) bool { return holder.Volume(name) == nil }):
+	case s.Behind() && len(p.others(s)) > 0:
+		return state.Op{}, fmt.Errorf("volume %s %s", volume, p.behind(s))
+	case ready(holder) && hasAll(holder, s.Volumes) && !s.Behind():
 		return state.Op{}, fmt.Errorf("volume %s is in use on node %s: restore the snapshot into a new volume with "+
 			"--as NAME", volume, holder.Name())
 	case outside && s.OutsideSecret == "":
 		return state.Op{}, fmt.Errorf("volume %s has no copies outside (%s)", volume, state.LabelVolumeOutside)
 	}
-	keepers := p.byNewestCopy(s)
+	keepers := p.keepers(s)
 	sources := slices.DeleteFunc(slices.Clone(keepers),
 		func(n *state.Node) bool { return !n.Answers() || s.Copy(n.ID).Snapshot == "" })
 	source := state.Outside
@@ -105,7 +108,7 @@ func (p *Planner) FailOver(volume string, to *state.Node, snapshot string, outsi
 	for _, n := range targets {
 		no := p.cannotHold(s, n, true)
 		if holder != nil && !holder.Answers() && s.Obeyed.Wait > 0 && unfenced(s, n.ID) {
-			no = cmp.Or(no, "cannot fence "+holder.Name()+", because it keeps no copy: remove that node first")
+			no = cmp.Or(no, "cannot fence "+holder.Name()+": remove that node first")
 		}
 		if no == "" {
 			c := p.begin(s, state.ChangeFailover, n.ID)
@@ -116,6 +119,44 @@ func (p *Planner) FailOver(volume string, to *state.Node, snapshot string, outsi
 			why = append(why, text)
 		}
 	}
-	return state.Op{}, fmt.Errorf("no node can take volume %s: %s", strings.Join(s.Volumes, ", "),
+	return state.Op{}, fmt.Errorf("no node can take volume %s: %s", s.Name(),
 		reasons(why, "the swarm has no other node"))
+}
+
+// Adopt returns the changes for a volume that a user has created on a node, or named again there. If its set has lost
+// its volumes, and the node has the others, too, the node becomes the holder. Otherwise there are none.
+func (p *Planner) Adopt(volume string, n *state.Node) []state.Op {
+	s := p.View.VolumeSetOf(volume).Clone()
+	if s == nil || s.Change != nil || s.FormerOn(n.ID) != nil {
+		return nil
+	}
+	holder := p.View.Node(s.Holder)
+	lost := holder == nil || s.Behind() || holder.Answers() && !s.Arriving && holder.Volume(volume) == nil
+	rest := slices.DeleteFunc(slices.Clone(s.Volumes), func(name string) bool { return name == volume })
+	if !lost || !hasAll(n, rest) {
+		return nil
+	}
+	others := p.adopt(s, n)
+	return append(others, state.Op{Action: state.Update, Object: s, Expected: s.Modified})
+}
+
+// Removed returns the changes for a volume that a user has removed from a node, or with "" has given up: it leaves the
+// forks, or its set. The snapshots go with a set's last volume, but not while another node has one of that name, with
+// which tasks would then start.
+func (p *Planner) Removed(volume, node string) (ops []state.Op) {
+	elsewhere := node != "" && slices.ContainsFunc(p.having(volume), func(n *state.Node) bool { return n.ID != node })
+	for _, old := range p.View.VolumeSets() {
+		s := old.Clone()
+		s.Forks = slices.DeleteFunc(s.Forks, func(f state.Fork) bool { return f.Node == node && f.Volume == volume })
+		i := slices.Index(s.Volumes, volume)
+		if i >= 0 && s.Change == nil && (node == "" || node == s.Holder && !elsewhere && !s.Behind()) {
+			if s.Volumes = slices.Delete(s.Volumes, i, i+1); len(s.Volumes) == 0 {
+				dissolve(s)
+			}
+		}
+		if !state.SameJSON(old, s) {
+			ops = append(ops, state.Op{Action: state.Update, Object: s, Expected: old.Modified})
+		}
+	}
+	return ops
 }

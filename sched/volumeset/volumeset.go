@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/docker/docker/api/types/swarm"
+
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -92,6 +94,9 @@ func (p *Planner) Plan() Plan {
 func (p *Planner) step(s *state.VolumeSet, taken map[string]bool) (others []state.Op) {
 	s.Problem = ""
 	p.forgetGone(s)
+	if n := p.View.Node(s.Holder); !s.Arriving && (n == nil || n.Status.State == swarm.NodeStateDown) {
+		keepFormer(s)
+	}
 	if s.Change != nil { // the volumes and the terms of the lease stay as they are
 		others = p.advance(s)
 	}
@@ -102,12 +107,14 @@ func (p *Planner) step(s *state.VolumeSet, taken map[string]bool) (others []stat
 	p.adjustVolumes(s, taken)
 	released := p.adjustPolicy(s)
 	holder := p.View.Node(s.Holder)
-	if len(s.Volumes) == 0 || holder == nil && !s.Arriving && !hasSnapshots(s) ||
-		released && !s.Arriving && len(s.Former) == 0 {
-		Dissolve(s)
+	// While the volumes are not whole, no copy can be made, and the existing ones count all the more.
+	whole := holder.Answers() && !s.Behind() && (s.Arriving || hasAll(holder, s.Volumes))
+	if len(s.Volumes) == 0 || holder == nil && !s.Arriving && len(s.Places()) == 0 ||
+		released && whole && !s.Arriving && len(s.Former) == 0 && (hasSnapshots(s) || len(s.Keepers) > 0) {
+		dissolve(s)
 		return others
 	}
-	if holder.Answers() { // otherwise no copy could be made, and the existing ones count all the more
+	if whole {
 		p.chooseKeepers(s)
 	}
 	s.Keepers = slices.DeleteFunc(s.Keepers, func(id string) bool { return p.View.Node(id) == nil })
@@ -148,8 +155,15 @@ func (p *Planner) forgetGone(s *state.VolumeSet) {
 	})
 }
 
-// Dissolve ends a set whose volumes are gone or need no copies. The nodes delete its snapshots; those outside stay.
-func Dissolve(s *state.VolumeSet) {
+// keepFormer has the former holders keep their volumes as forks: the holder is lost, so those may be the best there is.
+func keepFormer(s *state.VolumeSet) {
+	for i := range s.Former {
+		s.Former[i].Fork = true
+	}
+}
+
+// dissolve ends a set whose volumes are gone or need no copies. The nodes delete its snapshots; those outside stay.
+func dissolve(s *state.VolumeSet) {
 	retired := slices.Concat(s.Retired, s.Keepers, []string{s.Holder})
 	slices.Sort(retired)
 	*s = state.VolumeSet{

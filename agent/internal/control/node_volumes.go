@@ -209,7 +209,7 @@ func (r request) createSwarmVolume() (any, error) {
 	if len(got.Volumes) != 1 {
 		return nil, fmt.Errorf("node %s does not say what it created", n.Name())
 	}
-	if err := r.replaceLostVolume(n.ID, got.Volumes[0]); err != nil {
+	if err := cmp.Or(r.adoptVolume(n, got.Volumes[0].Name), r.replaceLostVolume(n.ID, got.Volumes[0])); err != nil {
 		return nil, err
 	}
 	return ownapi.SwarmVolume{EngineVolume: got.Volumes[0], NodeID: n.ID, Node: n.Name()}, nil
@@ -297,8 +297,12 @@ func (r request) pruneSwarmVolumes() (any, error) {
 	labels := map[string][]string{"label": f.Get("label"), "label!": f.Get("label!")}
 	out, _ := queryNodes(r.Context(), r.cluster, nodes, func(n *state.Node) state.VolumeRequest {
 		req := state.VolumeRequest{Do: state.VolumesPrune, All: all, Filters: labels}
+		if !all {
+			return req
+		}
+		req.Keep = setVolumes(r.view, n.ID)
 		for _, x := range n.Volumes {
-			if all && (volumeOwner(r.view, n, x.Name) != "" || inSet(r.view, n.ID, x.Name)) {
+			if volumeOwner(r.view, n, x.Name) != "" && !slices.Contains(req.Keep, x.Name) {
 				req.Keep = append(req.Keep, x.Name)
 			}
 		}

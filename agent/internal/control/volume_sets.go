@@ -101,31 +101,32 @@ func (r request) giveUpVolume(name string, force bool) error {
 	return cmp.Or(err, r.leaveSets("", name))
 }
 
-// leaveSets takes a volume that was removed from a node, or with "" from all, out of its set or out of the forks. The
-// snapshots go with the last volume of a set.
+// leaveSets tells the sets that a volume was removed from a node, or with "" given up.
 func (r request) leaveSets(node, name string) error {
-	return r.transaction(func(_ Cluster, v state.View) (ops []state.Op, _ error) {
-		for _, old := range v.VolumeSets() {
-			s := old.Clone()
-			s.Forks = slices.DeleteFunc(s.Forks, func(f state.Fork) bool { return f.Node == node && f.Volume == name })
-			if i := slices.Index(s.Volumes, name); i >= 0 && s.Change == nil && (node == "" || node == s.Holder) {
-				if s.Volumes = slices.Delete(s.Volumes, i, i+1); len(s.Volumes) == 0 {
-					volumeset.Dissolve(s)
-				}
-			}
-			if !state.SameJSON(old, s) {
-				ops = append(ops, updateOp(s, false))
-			}
-		}
-		return ops, nil
+	return r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+		return sched.VolumePlanner(v, r.Now()).Removed(name, node), nil
 	})
 }
 
-// inSet reports whether a node's volume belongs to a set or is a fork. Only a user who names it removes such a volume.
-func inSet(v state.View, node, name string) bool {
-	return v.VolumeSetOf(name) != nil || slices.ContainsFunc(v.VolumeSets(), func(s *state.VolumeSet) bool {
-		return slices.ContainsFunc(s.Forks, func(f state.Fork) bool { return f.Node == node && f.Volume == name })
+// adoptVolume lets a volume that a user has created, or named again, take the place of one that its set has lost.
+func (r request) adoptVolume(n *state.Node, name string) error {
+	return r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+		return sched.VolumePlanner(v, r.Now()).Adopt(name, n), nil
 	})
+}
+
+// setVolumes returns the volumes of all sets, and the forks on a node. Only a user who names such a volume removes it.
+// One that has just arrived is not among the node's reported volumes yet.
+func setVolumes(v state.View, node string) (names []string) {
+	for _, s := range v.VolumeSets() {
+		names = append(names, s.Volumes...)
+		for _, f := range s.Forks {
+			if f.Node == node {
+				names = append(names, f.Volume)
+			}
+		}
+	}
+	return names
 }
 
 // withSets gives the volumes on holders their sets. With missing, it adds those that exist only as snapshots.
@@ -171,14 +172,19 @@ func copyNotes(v state.View, s *state.Service) (notes []string) {
 	}
 	nodes := v.Nodes()
 	if len(nodes) <= policy.Copies {
-		notes = append(notes, fmt.Sprintf("service %s: the swarm has %d other nodes for its copies, and it asks for %d",
-			s.Spec.Name, len(nodes)-1, policy.Copies))
+		notes = append(notes, fmt.Sprintf("service %s: its copies need %d nodes, and the swarm has %d",
+			s.Spec.Name, policy.Copies+1, len(nodes)))
 	}
 	managers := slices.DeleteFunc(nodes, func(n *state.Node) bool { return n.Role != swarm.NodeRoleManager })
 	if policy.Failover > 0 && len(managers) < 3 {
 		notes = append(notes, fmt.Sprintf("service %s: with fewer than three managers there is no failover when a "+
 			"manager is lost, also if it holds the volumes: promote nodes, or keep the service on workers",
 			s.Spec.Name))
+	}
+	if r := s.Spec.TaskTemplate.RestartPolicy; policy.Failover > 0 && r != nil &&
+		r.Condition == swarm.RestartPolicyConditionNone {
+		notes = append(notes, fmt.Sprintf("service %s: with the restart condition none, a failover restores its "+
+			"volumes, but starts no task", s.Spec.Name))
 	}
 	return notes
 }

@@ -261,7 +261,7 @@ func SameVersion(nodes []swarm.Node) bool {
 // dataOn returns warnings about the data that only a node has. There are none if the manager does not say.
 func dataOn(ctx context.Context, node *client.Client, name string) (warnings []string) {
 	stats, err := ownapi.New(node).Stats(ctx)
-	if err != nil || len(stats.Volumes) == 0 {
+	if err != nil || len(stats.Volumes)+len(stats.VolumeSets) == 0 {
 		return nil
 	}
 	id, err := command.NodeID(ctx, node, name)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -72,7 +73,7 @@ func failOver(ctx context.Context, p *command.Program, node *client.Client, name
 
 // follow prints the progress of a set's change of holder, until it has ended.
 func follow(ctx context.Context, p *command.Program, node *client.Client, name string, set state.VolumeSet) error {
-	change, volumes, names := set.Change, strings.Join(set.Volumes, ", "), nodeNames(ctx, node)
+	change, volumes, names := set.Change, set.Name(), nodeNames(ctx, node)
 	if change == nil {
 		return errors.New("the manager does not say what it has begun")
 	}
@@ -143,7 +144,12 @@ func (r *volumeRow) Size() string {
 	if r.v.Set == nil || r.v.Set.Status.Size == 0 {
 		return ""
 	}
-	return units.BytesSize(float64(r.v.Set.Status.Size))
+	size := units.BytesSize(float64(r.v.Set.Status.Size))
+	others := slices.DeleteFunc(slices.Clone(r.v.Set.Volumes), func(name string) bool { return name == r.v.Name })
+	if len(others) > 0 {
+		size += " with " + strings.Join(others, ", ")
+	}
+	return size
 }
 
 func (r *volumeRow) Copies() string {
