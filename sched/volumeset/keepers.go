@@ -57,9 +57,6 @@ func (p *Planner) cannotRun(s *state.VolumeSet, n *state.Node, room bool) string
 
 // cannotHold returns why a node cannot become the holder now, or "".
 func (p *Planner) cannotHold(s *state.VolumeSet, n *state.Node, room bool) string {
-	if slices.Contains(s.Retired, n.ID) && n.Answers() {
-		return "is still deleting its snapshots"
-	}
 	return cmp.Or(unavailable(n), occupied(s, n), p.cannotRun(s, n, room))
 }
 
