@@ -101,11 +101,11 @@ func (m *membership) buildWorker() (err error) {
 // buildDisk constructs what reads and writes the files of volumes.
 func (m *membership) buildDisk() {
 	m.disk = disk.New(disk.Config{
-		Client:   m.engine,
-		Executor: m.executor,
-		NodeID:   m.member.identity.NodeID(),
-		Dir:      m.settings.Path(datadir.Disk),
-		Changed:  func() { m.facts.VolumesChanged() },
-		Logger:   m.settings.Logger,
+		Client:  m.engine,
+		Helpers: docker.Helpers{Executor: m.executor},
+		NodeID:  m.member.identity.NodeID(),
+		Dir:     m.settings.Path(datadir.Disk),
+		Changed: func() { m.facts.VolumesChanged() },
+		Logger:  m.settings.Logger,
 	})
 }

@@ -2,8 +2,10 @@ package api
 
 import (
 	"context"
+	"io"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/swarm"
@@ -19,6 +21,21 @@ const archiveLevel = 3
 
 func isArchive(path string) bool {
 	return path == ownapi.PathNodeExport || path == ownapi.PathNodeImport
+}
+
+// lingerTime is how long a client may go on uploading after its import has been answered.
+const lingerTime = 10 * time.Second
+
+// linger lets an import be answered while its client still uploads. The caller calls done after the answer. If the
+// connection were closed at once, the client would see a broken pipe instead of the error.
+func linger(w http.ResponseWriter, r *http.Request) (done func()) {
+	w.Header().Set("Connection", "close") // or the server would wait for more of the body before it answers
+	return func() {
+		c := http.NewResponseController(w)
+		if c.Flush() == nil && c.SetReadDeadline(time.Now().Add(lingerTime)) == nil {
+			_, _ = io.Copy(io.Discard, r.Body)
+		}
+	}
 }
 
 // nodeHandler answers a request about this node itself.

@@ -222,6 +222,9 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 		defer leave()
 		s.eventBuffer.Refresh(r.Context())
 	}
+	if rt.path == ownapi.PathNodeImport {
+		defer linger(w, r)()
+	}
 	rw.Header().Set("Docker-Experimental", "false")
 	if err := s.versions.WrapHandler(handler)(r.Context(), rw, r, vars); err != nil {
 		s.writeError(rw, r, version, err)

@@ -111,6 +111,8 @@ func (s *Server) TaskProxy() http.Handler {
 		serve := s.nodeHandler(ownapi.PathNode + r.URL.Path)
 		if serve == nil {
 			serve = s.serveTask
+		} else if ownapi.PathNode+r.URL.Path == ownapi.PathNodeImport {
+			defer linger(w, r)()
 		}
 		if err := serve(r.Context(), rw, r); err != nil {
 			s.writeError(rw, r, "", err)

@@ -194,7 +194,7 @@ func (k kindsOfNodes) movesKeepEverything(t *testing.T) {
 		if node == "subuids" || node == "node1" {
 			remove := k.service(t, "look", name, "sleep 1000")
 			const seen = "999:998 700\n70:71 640\n5:6 6755\n"
-			if got := k.On(t, 1, "exec", "look", "stat", "-c", "%u:%g %a", "/data/db", "/data/hard",
+			if got := k.On(t, 1, "exec", "look", "busybox", "stat", "-c", "%u:%g %a", "/data/db", "/data/hard",
 				"/data/closed/setuid"); got != seen {
 				t.Errorf("a task on %s sees\n%s", node, got)
 			}
@@ -263,12 +263,13 @@ func (k kindsOfNodes) badImports(t *testing.T) {
 
 // counter counts in two files, between which lies a large one that has to be read each time.
 const counter = `cd /data; head -c 30000000 /dev/zero >m; i=0
-while :; do i=$((i+1)); echo $i >t; mv t a; echo $i >t; mv t z; touch m; sleep 0.005; done`
+while :; do i=$((i+1)); echo $i >t; mv t a; echo $i >t; mv t z; busybox touch m; sleep 0.005; done`
 
 func (k kindsOfNodes) exportBesideWriter(t *testing.T, node string) {
 	name, service := k.volume(t), "counter-"+node
-	defer k.service(t, service, name, counter, "--constraint", "node.hostname=="+node, "--health-cmd", "test -e /data/z",
-		"--health-interval", "1s", "--health-start-period", "2m", "--health-retries", "1")()
+	defer k.service(t, service, name, counter, "--constraint", "node.hostname=="+node,
+		"--health-cmd", "test -e /data/z", "--health-interval", "1s", "--health-start-period", "2m",
+		"--health-retries", "1")()
 	task, last := k.AnyTask(t, service), 0
 	for range 2 {
 		archive, said := k.export(t, name, "--pause", "1m")

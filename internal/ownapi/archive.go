@@ -59,7 +59,8 @@ func unquote(text string) string {
 
 // ExportVolume returns a node's volume. Its writers are paused for at most pause; with 0 not at all.
 func (c Client) ExportVolume(ctx context.Context, node, name string, pause time.Duration) (*Export, error) {
-	response, err := c.Do(ctx, http.MethodPost, Path(PathNodeExport, node, "volume", name, "pause", pause.String()), nil)
+	path := Path(PathNodeExport, node, "volume", name, "pause", pause.String())
+	response, err := c.Do(ctx, http.MethodPost, path, nil)
 	if err != nil {
 		return nil, err
 	}

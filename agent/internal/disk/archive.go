@@ -25,13 +25,13 @@ import (
 const passMagic = "MSVS" + string(rune(snapshot.Version))
 
 // validName matches the names that all engines allow for volumes.
-var validName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$`)
+var validName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]+$`)
 
 // ServeArchive answers ownapi.PathNodeExport and PathNodeImport. Its errors have the classes of errdefs.
 func (d *Disk) ServeArchive(ctx context.Context, w http.ResponseWriter, r *http.Request) (err error) {
 	query := r.URL.Query()
 	name := query.Get("volume")
-	if !validName.MatchString(name) || anonymous.MatchString(name) {
+	if !validName.MatchString(name) || len(name) > 255 || anonymous(name) {
 		return apierr.Invalid("%q is not the name of a volume: that has two or more letters, digits and _.-, and "+
 			"begins with a letter or digit", name)
 	}
@@ -89,7 +89,7 @@ func (d *Disk) exportTar(ctx context.Context, w http.ResponseWriter, name string
 	if _, err := d.inspect(ctx, name); err != nil {
 		return err
 	}
-	writers, err := d.writers(ctx, names, false)
+	writers, err := d.writers(ctx, names)
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (d *Disk) exportTar(ctx context.Context, w http.ResponseWriter, name string
 	pass := func(tar snapshot.Sink) error { return d.Scan(ctx, names, tar) }
 	if len(writers) > 0 {
 		repo := snapshot.OpenDir(dir, "export")
-		if h, err := d.snapshot(ctx, repo, dir, name, budget); err == nil {
+		if h, err := d.snapshot(ctx, repo, name, budget); err == nil {
 			w.Header().Set(ownapi.SizeHeader, strconv.FormatInt(h.Size, 10))
 			pass = func(tar snapshot.Sink) error { return snapshot.Restore(ctx, repo, h.ID, nil, tar) }
 		} else {
@@ -122,9 +122,9 @@ func (d *Disk) exportTar(ctx context.Context, w http.ResponseWriter, name string
 	return nil
 }
 
-// snapshot captures a volume into a repository in dir.
+// snapshot captures a volume into a repository.
 func (d *Disk) snapshot(
-	ctx context.Context, repo *snapshot.Repository, dir, name string, budget time.Duration,
+	ctx context.Context, repo *snapshot.Repository, name string, budget time.Duration,
 ) (h snapshot.Header, err error) {
 	if budget == 0 {
 		return h, errors.New("its writers were not to be paused")
@@ -134,24 +134,9 @@ func (d *Disk) snapshot(
 		return h, err
 	}
 	defer w.Close()
-	c, err := d.Capture(ctx, CaptureOptions{Volumes: []string{name}, Budget: budget}, &sparing{Sink: w, dir: dir})
+	c, err := d.Capture(ctx, CaptureOptions{Volumes: []string{name}, Budget: budget}, w)
 	if err != nil {
 		return h, err
 	}
 	return w.Commit(snapshot.Header{Epoch: 1, Time: c.Time, Volumes: []snapshot.Volume{{Name: name}}})
-}
-
-// sparing is a Sink that writes to dir, and fails before it fills the disk, which the volume's writers may need.
-type sparing struct {
-	snapshot.Sink
-	dir    string
-	blocks int
-}
-
-// Block implements snapshot.Sink.
-func (s *sparing) Block(index int64, data []byte) error {
-	if s.blocks++; s.blocks%256 == 1 && nearlyFull(s.dir) {
-		return errors.New("the node's disk has no room for a snapshot")
-	}
-	return s.Sink.Block(index, data)
 }

@@ -11,16 +11,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
-	cerrdefs "github.com/containerd/errdefs"
-	"github.com/docker/docker/api/types/container"
-
-	"github.com/meshswarm/meshswarm/agent/engine/shim"
 	"github.com/meshswarm/meshswarm/agent/internal/disk/copier"
-	"github.com/meshswarm/meshswarm/agent/internal/disk/pause"
-	"github.com/meshswarm/meshswarm/internal/jsonfile"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
@@ -96,7 +89,7 @@ func KeepBase(dir, id string) error {
 // Capture gives sink several passes, after which it has the volumes as a loss of power at one instant would have left
 // them. After an error it has nothing of use.
 func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink) (c Captured, err error) {
-	if _, err := d.writers(ctx, o.Volumes, true); err != nil {
+	if _, err := d.toPause(ctx, o.Volumes); err != nil {
 		return c, err
 	}
 	p, _, err := d.read(ctx, o.Volumes)
@@ -110,11 +103,13 @@ func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink
 		}
 	}
 	for try := 1; ; try++ {
-		last, err := p.converge(ctx, o.Budget, into(sink))
+		last, err := converge(o.Budget, func() (copier.Result, error) {
+			return p.scan(ctx, copier.Request{}, into(sink))
+		})
 		if err != nil {
 			return c, err
 		}
-		if c, err = d.lastPass(ctx, p, o, last.Work, sink); err == nil {
+		if c, err = d.lastPass(ctx, p, o, last, sink); err == nil {
 			break
 		} else if !errors.Is(err, ErrWritten) || try == maxPauses {
 			return c, err
@@ -134,12 +129,10 @@ func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink
 
 // converge makes passes beside the writers until another one would not help. It returns the result of the
 // last, whose processor time is an estimate for the next.
-func (p *process) converge(
-	ctx context.Context, budget time.Duration, read func(io.Reader) error,
-) (copier.Result, error) {
+func converge(budget time.Duration, scan func() (copier.Result, error)) (copier.Result, error) {
 	var before copier.Result
 	for pass := 1; ; pass++ {
-		r, err := p.scan(ctx, copier.Request{}, read)
+		r, err := scan()
 		small := r.Sent < littleLeft && r.Work < budget/20
 		shrinks := pass == 1 || r.Sent >= littleLeft && r.Sent < before.Sent/2 ||
 			r.Work > budget/2 && (pass == 2 || r.Work < before.Work*3/4)
@@ -152,20 +145,20 @@ func (p *process) converge(
 
 // lastPass scans into a spool while the writers are paused, and gives that to sink when they run again.
 func (d *Disk) lastPass(
-	ctx context.Context, p *process, o CaptureOptions, estimate time.Duration, sink snapshot.Sink,
+	ctx context.Context, p *process, o CaptureOptions, last copier.Result, sink snapshot.Sink,
 ) (c Captured, err error) {
 	unlock, err := d.lockPauses(ctx)
 	if err != nil {
 		return c, err
 	}
 	defer unlock()
-	writers, err := d.writers(ctx, o.Volumes, true)
+	writers, err := d.toPause(ctx, o.Volumes)
 	if err != nil {
 		return c, err
 	}
-	if len(writers) > 0 && estimate > o.Budget {
-		return c, fmt.Errorf("%w of %v: reading the files that change takes %v", ErrBudget, o.Budget,
-			estimate.Round(time.Millisecond))
+	if len(writers) > 0 && last.Work > o.Budget {
+		return c, fmt.Errorf("%w of %v: checking %d files and reading those that change takes %v",
+			ErrBudget, o.Budget, last.Files, last.Work.Round(time.Millisecond))
 	}
 	spool, err := p.tempFile(false)
 	if err != nil {
@@ -174,6 +167,9 @@ func (d *Disk) lastPass(
 	defer spool.Close()
 	paused, end, err := d.pause(ctx, writers, o.Budget)
 	if err != nil {
+		if now, unknown := d.toPause(ctx, o.Volumes); unknown == nil && !slices.Equal(now, writers) {
+			err = fmt.Errorf("%w: %w", ErrWritten, err) // one has just ended
+		}
 		return c, err
 	}
 	c.Time = time.Now().UTC()
@@ -188,32 +184,9 @@ func (d *Disk) lastPass(
 		return c, written(r, err)
 	}
 	// The base has this pass now, so the sink needs it in any case.
-	late := d.noOtherWriter(ctx, o.Volumes, writers)
+	late := d.noWriter(ctx, o.Volumes, func(w writer) bool { return w.paused || slices.Contains(writers, w.Container) })
 	unlock()
 	return c, cmp.Or(into(sink)(io.NewSectionReader(spool, 0, math.MaxInt64)), late)
-}
-
-// lockPauses takes d.pausing. unlock may be called again.
-func (d *Disk) lockPauses(ctx context.Context) (unlock func(), err error) {
-	select {
-	case d.pausing <- struct{}{}:
-		return sync.OnceFunc(func() { <-d.pausing }), nil
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
-	}
-}
-
-// hold records whether Pause keeps containers paused, which the built-in engine does not know.
-func (d *Disk) hold(containers []pause.Container, held bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, c := range containers {
-		if held {
-			d.held[c.ID] = true
-		} else {
-			delete(d.held, c.ID)
-		}
-	}
 }
 
 // written classifies the error of a scan.
@@ -222,116 +195,6 @@ func written(r copier.Result, err error) error {
 		return fmt.Errorf("%w: %w", ErrWritten, err)
 	}
 	return err
-}
-
-// noOtherWriter fails if a container that can write to volumes runs, besides those that are known.
-func (d *Disk) noOtherWriter(ctx context.Context, names []string, known []pause.Container) error {
-	now, err := d.writers(ctx, names, false)
-	for _, w := range now {
-		if !slices.Contains(known, w) {
-			return fmt.Errorf("%w: container %s runs with %s", ErrWritten, w.Name, nameVolumes(names))
-		}
-	}
-	return err
-}
-
-// writers lists the containers that run, are not paused, and can write to one of the volumes. With healthy it fails
-// for one that a pause would harm.
-func (d *Disk) writers(ctx context.Context, names []string, healthy bool) (out []pause.Container, err error) {
-	engine, err := d.helpers.Engine(ctx)
-	if err != nil {
-		return nil, err
-	}
-	list, err := d.api.ContainerList(ctx, container.ListOptions{})
-	if err != nil {
-		return nil, fmt.Errorf("list containers: %w", err)
-	}
-	writes := func(m container.MountPoint) bool { return m.RW && slices.Contains(names, m.Name) }
-	for _, c := range list {
-		d.mu.Lock()
-		held := d.held[c.ID]
-		d.mu.Unlock()
-		if held || !slices.ContainsFunc(c.Mounts, writes) {
-			continue
-		}
-		found, err := d.api.ContainerInspect(ctx, c.ID)
-		if cerrdefs.IsNotFound(err) || err == nil && (!found.State.Running || found.State.Paused) {
-			continue
-		} else if err != nil {
-			return nil, fmt.Errorf("inspect container %.12s: %w", c.ID, err)
-		}
-		w := pause.Container{ID: c.ID, Name: strings.TrimPrefix(found.Name, "/"), Pid: found.State.Pid}
-		if engine.Builtin() {
-			w.Dir = strings.TrimSuffix(found.LogPath, "/"+shim.LogFile)
-		}
-		h := found.State.Health
-		if healthy && (w.Pid == 0 || w.Dir == "" && !engine.Podman && h != nil && h.Status == container.Starting) {
-			return nil, fmt.Errorf("container %s %w", w.Name, ErrStarting)
-		}
-		out = append(out, w)
-	}
-	return out, nil
-}
-
-// pause pauses containers until end is called or the budget is spent, which ends the returned context, too.
-func (d *Disk) pause(
-	ctx context.Context, writers []pause.Container, budget time.Duration,
-) (_ context.Context, end func() (pause.Outcome, error), err error) {
-	if len(writers) == 0 {
-		return ctx, func() (pause.Outcome, error) { return pause.Outcome{Held: true}, nil }, nil
-	}
-	plan := pause.Plan{Engine: d.api.DaemonHost(), Containers: writers, Budget: budget}
-	// The plan is for Run, should the guard die together with the node. A full disk does not prevent the pause.
-	dir, done, err := d.work()
-	if err != nil {
-		done = func(bool) {}
-	} else {
-		_ = jsonfile.Write(filepath.Join(dir, planFile), plan)
-	}
-	p, err := pause.Start(plan)
-	if p == nil {
-		done(false)
-		return nil, nil, err
-	}
-	paused, cancel := context.WithCancel(ctx)
-	go func() {
-		<-p.Over()
-		cancel()
-	}()
-	end = func() (pause.Outcome, error) {
-		outcome, err := p.End()
-		if done(err != nil); err != nil {
-			err = fmt.Errorf("resume: %w", err)
-		}
-		return outcome, err
-	}
-	if err != nil {
-		_, resumed := end()
-		return nil, nil, errors.Join(fmt.Errorf("pause: %w", err), resumed)
-	}
-	return paused, end, nil
-}
-
-// Pause pauses the containers that can write to volumes, until resume is called or this process ends.
-func (d *Disk) Pause(ctx context.Context, names []string) (resume func(), err error) {
-	unlock, err := d.lockPauses(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer unlock()
-	writers, err := d.writers(ctx, names, false)
-	if err != nil {
-		return nil, err
-	}
-	_, end, err := d.pause(ctx, writers, 0)
-	if err != nil {
-		return nil, err
-	}
-	d.hold(writers, true)
-	return sync.OnceFunc(func() {
-		d.hold(writers, false)
-		_, _ = end() // Run tries again, and logs
-	}), nil
 }
 
 // Scan gives sink one pass with everything in volumes that nothing writes to. It fails with ErrWritten if something

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -17,6 +16,7 @@ import (
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/client"
 
@@ -44,17 +44,27 @@ const (
 	labelFilled = "meshswarm.filled"
 )
 
-// anonymous matches the names that engines make up for volumes.
-var anonymous = regexp.MustCompile(`^[0-9a-f]{64}$`)
+// anonymous reports whether a name is one that engines make up for volumes.
+func anonymous(name string) bool {
+	return len(name) == 64 && strings.Trim(name, "0123456789abcdef") == ""
+}
 
 // ErrNoVolume is wrapped by the error for a volume that this node does not have.
 var ErrNoVolume = errors.New("no such volume")
 
+// Helpers runs the containers of copiers, and creates the volumes that they fill (docker.Helpers).
+type Helpers interface {
+	Engine(ctx context.Context) (docker.Engine, error)
+	Start(ctx context.Context, command, dir string, mounts []mount.Mount, labels map[string]string) (string, error)
+	Stop(ctx context.Context, id string) error
+	CreateIncomplete(ctx context.Context, name string, labels map[string]string) (volume.Volume, error)
+}
+
 // Config is what a Disk needs.
 type Config struct {
-	Client   *client.Client
-	Executor *docker.Executor
-	NodeID   string
+	Client  *client.Client
+	Helpers Helpers
+	NodeID  string
 	// Dir is an absolute path, for this package alone.
 	Dir string
 	// Changed is called when Incomplete has another result. It must not block.
@@ -66,7 +76,7 @@ type Config struct {
 type Disk struct {
 	cfg     Config
 	api     *client.Client
-	helpers docker.Helpers
+	helpers Helpers
 	wake    chan struct{} // capacity 1: something is left to remove
 	// pausing has capacity 1, and is full from the search for writers until a capture has resumed them, or Pause
 	// has paused them. The end of one pause would end another one of the same container.
@@ -81,7 +91,7 @@ type Disk struct {
 // New returns a Disk.
 func New(cfg Config) *Disk {
 	return &Disk{
-		cfg: cfg, api: cfg.Client, helpers: docker.Helpers{Executor: cfg.Executor}, wake: make(chan struct{}, 1),
+		cfg: cfg, api: cfg.Client, helpers: cfg.Helpers, wake: make(chan struct{}, 1),
 		pausing: make(chan struct{}, 1), held: map[string]bool{},
 		working: map[string]bool{}, incoming: map[string]*Incoming{},
 	}
@@ -118,7 +128,7 @@ func (d *Disk) inspect(ctx context.Context, name string) (volume.Volume, error) 
 		return v, fmt.Errorf("%w: %s", ErrNoVolume, name)
 	case err != nil:
 		return v, fmt.Errorf("inspect volume %s: %w", name, err)
-	case anonymous.MatchString(name): // engines remove it with the last container that has it, such as a copier
+	case anonymous(name): // engines remove it with the last container that has it, such as a copier
 		return v, fmt.Errorf("volume %s has no name of its own: only named volumes are copied", name)
 	case v.Driver != "local" || v.Options["device"] != "" || v.Options["type"] != "":
 		return v, fmt.Errorf("volume %s has a driver or a mount of its own: only volumes on a node's disk are copied",
@@ -204,8 +214,7 @@ func (d *Disk) clear(ctx context.Context, dir string) error {
 	}
 	var plan pause.Plan
 	if jsonfile.Read(filepath.Join(dir, planFile), &plan) == nil {
-		plan.Engine = d.api.DaemonHost()
-		if err := plan.Resume(); err != nil {
+		if err := d.resume(ctx, plan); err != nil {
 			return fmt.Errorf("resume: %w", err)
 		}
 	}

@@ -10,7 +10,8 @@
 //
 //	disk.go       the type, its directory, the clean-up
 //	process.go    a copier's container, and requests to it
-//	capture.go    passes, the pause and its budget
+//	capture.go    passes, and the budget of the pause
+//	writers.go    the containers that write to volumes, and their pauses
 //	incoming.go   incomplete volumes
 //	move.go       both ends of a move
 //	archive.go    the routes of `volume export` and `volume import`

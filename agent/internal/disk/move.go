@@ -13,6 +13,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/klauspost/compress/zstd"
+
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/internal/disk/copier"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
@@ -20,7 +22,8 @@ import (
 
 // A move is one connection. The sender writes a line with the volumes as JSON, and then passes, each after the byte
 // passFollows, and at last the byte complete. The receiver writes a line for each of these when it is on its disk, and
-// one each heartbeat to show that it lives.
+// one each heartbeat to show that it lives. All that the sender writes is one zstd stream: a database changes a page in
+// each of many blocks, and the time to send those is the time that its service is away.
 const (
 	passFollows = 'p'
 	complete    = 'c'
@@ -28,6 +31,7 @@ const (
 	heartbeat = 2 * time.Second
 	silence   = 20 * time.Second
 	maxLine   = 1 << 20
+	window    = 128 << 10 // of zstd
 	// moveEstimate is the processor time that the last pass should not exceed, if more passes help.
 	moveEstimate = time.Second
 )
@@ -60,7 +64,7 @@ type Progress struct {
 // sender is the state of Send.
 type sender struct {
 	SendOptions
-	conn    net.Conn
+	out     *zstd.Encoder
 	answers chan answer
 	now     Progress
 	shown   time.Time
@@ -70,16 +74,18 @@ type sender struct {
 // stopped. It returns nil when the receiver has sealed them. It closes conn, and changes no volume.
 func (d *Disk) Send(ctx context.Context, conn net.Conn, o SendOptions) error {
 	ctx, cancel := context.WithCancelCause(ctx)
-	s := &sender{SendOptions: o, conn: conn, answers: make(chan answer, 1)}
+	s := &sender{SendOptions: o, answers: make(chan answer, 1)}
+	s.out, _ = zstd.NewWriter(conn, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
+		zstd.WithWindowSize(window), zstd.WithEncoderCRC(false)) // the options are valid
 	var listening sync.WaitGroup
 	defer listening.Wait()
 	defer cancel(nil)
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
-	listening.Go(func() { cancel(s.listen(ctx)) })
+	listening.Go(func() { cancel(s.listen(ctx, conn)) })
 
 	volumes, err := d.Describe(ctx, o.Volumes)
 	if err == nil {
-		err = json.NewEncoder(conn).Encode(volumes)
+		err = json.NewEncoder(s.out).Encode(volumes)
 	}
 	if err != nil {
 		return cmp.Or(context.Cause(ctx), err)
@@ -89,66 +95,68 @@ func (d *Disk) Send(ctx context.Context, conn net.Conn, o SendOptions) error {
 	}
 	p, err := d.start(ctx, volumes, false)
 	if err != nil {
-		return err
+		return cmp.Or(context.Cause(ctx), err)
 	}
 	defer p.close()
 	if err := s.whileRunning(ctx, p); err != nil {
-		return cmp.Or(context.Cause(ctx), err)
-	}
-	if err := d.noOtherWriter(ctx, o.Volumes, nil); err != nil {
 		return err
 	}
-	if err := written(p.scan(ctx, copier.Request{Still: true, Urgent: true}, s.pass(ctx))); err != nil {
-		return cmp.Or(context.Cause(ctx), err)
-	}
-	if err := d.noOtherWriter(ctx, o.Volumes, nil); err != nil {
+	// A paused container counts, too: it would go on with the volume that is left behind.
+	if err := d.noWriter(ctx, o.Volumes, nil); err != nil {
 		return err
 	}
-	if _, err := conn.Write([]byte{complete}); err != nil {
-		return cmp.Or(context.Cause(ctx), err)
+	if err := written(s.pass(ctx, p, copier.Request{Still: true, Urgent: true})); err != nil {
+		return err
 	}
+	if err := d.noWriter(ctx, o.Volumes, nil); err != nil {
+		return err
+	}
+	_, _ = s.out.Write([]byte{complete}) // await has its error
 	_, err = s.await(ctx)
 	cancel(nil) // the receiver returns when the connection ends
 	return err
 }
 
-// whileRunning makes passes until Last is closed.
+// whileRunning makes passes until Last is closed. Once the tasks are stopping it makes one at a time, with a rest
+// before each, because the last one has to wait for it.
 func (s *sender) whileRunning(ctx context.Context, p *process) error {
-	for {
-		begun := time.Now()
-		r, err := p.converge(ctx, moveEstimate, s.pass(ctx))
-		if err != nil {
-			return err
-		}
-		s.now.Size, s.now.Ready = r.Size, true
+	pass := func() (copier.Result, error) { return s.pass(ctx, p, copier.Request{}) }
+	_, err := converge(moveEstimate, pass)
+	for rest := heartbeat; err == nil; {
+		s.now.Ready = true
 		s.show()
 		select {
 		case <-s.Last:
 			return nil
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-time.After(min(max(heartbeat, time.Since(begun)), silence)):
+		case <-time.After(rest):
 		}
+		begun := time.Now()
+		_, err = pass()
+		rest = min(max(heartbeat, time.Since(begun)), silence)
 	}
+	return err
 }
 
-// pass returns a reader for process.scan that sends the stream, and waits until the receiver has it.
-func (s *sender) pass(ctx context.Context) func(io.Reader) error {
-	return func(r io.Reader) error {
-		_, err := s.conn.Write([]byte{passFollows})
-		if err == nil {
-			err = into(snapshot.NewEncoder(s))(r)
-		}
-		if err == nil {
-			_, err = s.await(ctx)
-		}
+// pass sends one pass, and waits until the receiver has it.
+func (s *sender) pass(ctx context.Context, p *process, r copier.Request) (copier.Result, error) {
+	_, _ = s.out.Write([]byte{passFollows}) // await has its error
+	result, err := p.scan(ctx, r, func(stream io.Reader) error {
+		_, err := io.CopyBuffer(s, stream, make([]byte, window))
 		return err
+	})
+	if err != nil {
+		return result, cmp.Or(context.Cause(ctx), err)
 	}
+	s.now.Size = result.Size
+	_, err = s.await(ctx)
+	return result, err
 }
 
 // Write sends bytes of a pass.
 func (s *sender) Write(b []byte) (int, error) {
-	n, err := s.conn.Write(b)
+	n, err := s.out.Write(b)
 	if s.now.Sent += int64(n); time.Since(s.shown) >= time.Second {
 		s.show()
 	}
@@ -162,11 +170,11 @@ func (s *sender) show() {
 }
 
 // listen passes on the receiver's answers until it fails or is silent.
-func (s *sender) listen(ctx context.Context) error {
-	lines := bufio.NewScanner(s.conn)
+func (s *sender) listen(ctx context.Context, conn net.Conn) error {
+	lines := bufio.NewScanner(conn)
 	for {
 		var a answer
-		if _ = s.conn.SetReadDeadline(time.Now().Add(silence)); !lines.Scan() {
+		if _ = conn.SetReadDeadline(time.Now().Add(silence)); !lines.Scan() {
 			return fmt.Errorf("the other node does not answer any more: %w", cmp.Or(lines.Err(), io.ErrUnexpectedEOF))
 		}
 		if err := json.Unmarshal(lines.Bytes(), &a); err != nil || a.Error != "" {
@@ -181,7 +189,11 @@ func (s *sender) listen(ctx context.Context) error {
 	}
 }
 
+// await sends what has been written, and returns the answer to it.
 func (s *sender) await(ctx context.Context) (a answer, err error) {
+	if err := s.out.Flush(); err != nil {
+		return a, cmp.Or(context.Cause(ctx), err)
+	}
 	select {
 	case a = <-s.answers:
 	case <-ctx.Done():
@@ -226,7 +238,12 @@ func (d *Disk) Receive(ctx context.Context, conn net.Conn, tag string, names []s
 }
 
 func (d *Disk) receive(ctx context.Context, conn net.Conn, tag string, names []string, say func(answer)) error {
-	r := bufio.NewReaderSize(conn, maxLine)
+	plain, err := zstd.NewReader(conn, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(window))
+	if err != nil {
+		return err
+	}
+	defer plain.Close()
+	r := bufio.NewReaderSize(plain, maxLine)
 	var volumes []Volume
 	line, err := r.ReadSlice('\n')
 	if err == nil {

@@ -111,7 +111,8 @@ func writeArchive(p *command.Program, path string, write func(io.Writer) error) 
 // named returns the volumes of all nodes that have a name, and the warnings about nodes that do not answer.
 func named(ctx context.Context, node *client.Client, name string) ([]ownapi.SwarmVolume, []string, error) {
 	list, err := ownapi.New(node).Volumes(ctx, filters.NewArgs())
-	return slices.DeleteFunc(list.Volumes, func(v ownapi.SwarmVolume) bool { return v.Name != name }), list.Warnings, err
+	found := slices.DeleteFunc(list.Volumes, func(v ownapi.SwarmVolume) bool { return v.Name != name })
+	return found, list.Warnings, err
 }
 
 func nodesOf(volumes []ownapi.SwarmVolume) string {

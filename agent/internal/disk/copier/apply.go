@@ -13,9 +13,15 @@ import (
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
 
-// maxSyncs is how many files of a pass are synced one by one. A larger pass syncs the whole file system, which also
-// waits for what others have written.
-const maxSyncs = 200
+const (
+	// maxSyncs is how many files of a pass are synced one by one. A larger pass syncs the whole file system, which also
+	// waits for what others have written.
+	maxSyncs = 200
+	// reserve is what a copy leaves free for the volumes that are in use; on a small disk a twentieth.
+	reserve = 64 << 20
+	// stride is the number of blocks after which the applier looks at the free space, and has the kernel write.
+	stride = 64
+)
 
 // applier is the Sink that writes new volumes, which nothing else uses. It opens one element of a path at a time and
 // follows no symbolic link, so no entry reaches anything outside its volume.
@@ -28,9 +34,9 @@ type applier struct {
 	file  *file
 	entry snapshot.Entry
 	// links are the paths that were made as hard links. If one becomes a file of its own, it starts empty.
-	links map[string]bool
-	syncs int
-	buf   []byte
+	links         map[string]bool
+	syncs, blocks int
+	buf           []byte
 
 	lost      int
 	firstLost string
@@ -232,6 +238,12 @@ func (a *applier) beginFile(f *file, e *snapshot.Entry) (err error) {
 
 // Block implements snapshot.Sink.
 func (a *applier) Block(index int64, data []byte) error {
+	if a.blocks++; a.blocks%stride == 0 {
+		if err := spare(a.file.fd); err != nil {
+			return fmt.Errorf("write %q: %w", a.entry.Path, err)
+		}
+		_ = unix.SyncFileRange(a.file.fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE) // so little is left for the end
+	}
 	for at := index * snapshot.BlockSize; len(data) > 0; {
 		n, err := unix.Pwrite(a.file.fd, data, at)
 		if errors.Is(err, unix.EINTR) {
@@ -240,6 +252,18 @@ func (a *applier) Block(index int64, data []byte) error {
 			return fmt.Errorf("write %q: %w", a.entry.Path, err)
 		}
 		data, at = data[n:], at+int64(n)
+	}
+	return nil
+}
+
+// spare fails if no more than the reserve is free on the disk of a file.
+func spare(fd int) error {
+	var fs unix.Statfs_t
+	if unix.Fstatfs(fd, &fs) != nil {
+		return nil
+	}
+	if keep := min(reserve, fs.Blocks*uint64(fs.Bsize)/20); fs.Bavail*uint64(fs.Bsize) < keep {
+		return fmt.Errorf("%w: the last %d MiB of the node's disk stay free", unix.ENOSPC, keep>>20)
 	}
 	return nil
 }

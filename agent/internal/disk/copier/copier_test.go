@@ -84,7 +84,8 @@ func tree(t *testing.T, root string) (lines []string) {
 		if first[st.Ino] == "" {
 			first[st.Ino] = name
 		}
-		line := fmt.Sprintf("%q %o %d:%d %d %d =%q", name, st.Mode, st.Uid, st.Gid, st.Rdev, st.Mtim.Nano(), first[st.Ino])
+		line := fmt.Sprintf("%q %o %d:%d %d %d =%q",
+			name, st.Mode, st.Uid, st.Gid, st.Rdev, st.Mtim.Nano(), first[st.Ino])
 		if st.Mode&unix.S_IFMT == unix.S_IFREG {
 			data, err := os.ReadFile(path)
 			check(t, err)
@@ -304,13 +305,14 @@ func TestNothingLeavesTheVolume(t *testing.T) {
 	before := tree(t, outside)
 	toDir := snapshot.Entry{Path: "v/link", Type: snapshot.Symlink, Link: outside}
 	toFile := snapshot.Entry{Path: "v/link", Type: snapshot.Symlink, Link: outside + "/file"}
+	through := snapshot.Entry{Path: "v/h", Type: snapshot.HardLink, Link: "v/link/file"}
 	for name, c := range map[string]struct {
 		link, then snapshot.Entry
 		refused    bool
 	}{
 		"a file below a link":    {toDir, snapshot.Entry{Path: "v/link/file", Type: snapshot.File}, true},
 		"a removal below a link": {toDir, snapshot.Entry{Path: "v/link/file", Type: snapshot.Removed}, true},
-		"a hard link through it": {toDir, snapshot.Entry{Path: "v/h", Type: snapshot.HardLink, Link: "v/link/file"}, true},
+		"a hard link through it": {toDir, through, true},
 		"another volume":         {toDir, snapshot.Entry{Path: "w/file", Type: snapshot.File}, true},
 		"the root's removal":     {toDir, snapshot.Entry{Path: "v", Type: snapshot.Removed}, true},
 		"a directory over it":    {toDir, snapshot.Entry{Path: "v/link", Type: snapshot.Dir, Mode: 0o777}, false},
@@ -343,7 +345,8 @@ func TestSingleUserKeepsOwners(t *testing.T) {
 	m.from, m.single, m.target.single = m.to, true, true
 	check(t, apply(m.target, want...))
 	_, err := m.scan(Request{}, got)
-	if diff := cmp.Diff(want, got.all, cmpopts.EquateEmpty()); err != nil || diff != "" || m.target.result().Lost != "" {
+	diff := cmp.Diff(want, got.all, cmpopts.EquateEmpty())
+	if err != nil || diff != "" || m.target.result().Lost != "" {
 		t.Errorf("%v, lost %q\n%s", err, m.target.result().Lost, diff)
 	}
 	check(t, apply(m.target, want[0], snapshot.Entry{Path: "v/pipe", Type: snapshot.FIFO, UID: 5}))

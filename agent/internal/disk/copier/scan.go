@@ -318,7 +318,10 @@ func (s *scanner) emit(f *file, e *snapshot.Entry) error {
 			s.keep()
 			return nil
 		}
-		r.signature = s.settle(f)
+		var err error
+		if r.signature, err = s.settle(f); err != nil {
+			return fmt.Errorf("write %q to the disk: %w", e.Path, err)
+		}
 	}
 	s.Files, s.Size = s.Files+1, s.Size+r.size
 	s.next.record(r)
@@ -348,16 +351,22 @@ func (s *scanner) emit(f *file, e *snapshot.Entry) error {
 
 // settle returns the signature of a file that is about to be read, or 0 if it may change without a new one. A write
 // through mmap updates the times only if the page was clean, so the pages are written out first.
-func (s *scanner) settle(f *file) uint64 {
+func (s *scanner) settle(f *file) (uint64, error) {
 	const whole = unix.SYNC_FILE_RANGE_WAIT_BEFORE | unix.SYNC_FILE_RANGE_WRITE | unix.SYNC_FILE_RANGE_WAIT_AFTER
 	age := time.Duration(clock(unix.CLOCK_REALTIME) - f.stat.Ctim.Nano())
 	if f.stat.Ctim.Nsec == 0 { // the file system may have whole seconds
 		age -= time.Second
 	}
-	if !s.trusted || s.urgent || age < settleTime || unix.SyncFileRange(f.fd, 0, 0, whole) != nil {
-		return 0
+	if !s.trusted || s.urgent || age < settleTime {
+		return 0, nil
 	}
-	return s.signature(&f.stat)
+	switch err := unix.SyncFileRange(f.fd, 0, 0, whole); err {
+	case nil:
+		return s.signature(&f.stat), nil
+	case unix.EIO, unix.ENOSPC: // the kernel may tell nobody else that data was lost
+		return 0, err
+	}
+	return 0, nil
 }
 
 // blocks reads a file, and sends the blocks that differ from those of base. It calls announce before each.
