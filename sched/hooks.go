@@ -21,14 +21,6 @@ type hooks struct{ *updater }
 
 // step continues the hooks of a service. It reports whether the service has got another spec.
 func (h hooks) step(s *serviceInfo) bool {
-	if gate := s.service.PreStart; gate != nil && inState(s.service, swarm.UpdateStateRollbackStarted) {
-		if gate.Before != 0 {
-			h.set(s, nil)
-		} else { // no spec of the service has had its hooks
-			h.set(s, &state.PreStart{})
-			h.setStatus(s, swarm.UpdateStateUpdating, state.PreStartRuns, false)
-		}
-	}
 	version := s.service.SpecVersion
 	if gate := s.service.PreStart; gate != nil && !gate.Failed {
 		if !inState(s.service, swarm.UpdateStateUpdating) {
@@ -49,7 +41,7 @@ func (h hooks) step(s *serviceInfo) bool {
 // set drafts the progress. With nil, the update proper begins.
 func (h hooks) set(s *serviceInfo, gate *state.PreStart) {
 	c := *s.service
-	if c.PreStart = gate; gate == nil && !inState(&c, swarm.UpdateStateRollbackStarted) {
+	if c.PreStart = gate; gate == nil {
 		c.UpdateStatus, c.PausedVersion = nil, 0
 	}
 	h.b.together()
@@ -70,8 +62,14 @@ func (h hooks) advance(s *serviceInfo, gate state.PreStart) {
 		}
 	case t != nil && endedItself(t.Task):
 		h.fail(s, gate, "task "+t.ID)
-	case t == nil || !live(t.Task) || state.Terminal(t.Status.State) || b.lost(t.Task):
-		h.create(s, gate) // nobody knows how far a lost one has got
+	case t == nil || !live(t.Task) || state.Terminal(t.Status.State) || b.lost(t.Task) || b.sets.displaces(t.Task):
+		// Nobody knows how far a lost one has got, nor which of the hooks a copy of its volumes has seen.
+		if t != nil {
+			if set, _ := b.sets.of(t.Task, nil); set != nil {
+				gate.Done = 0
+			}
+		}
+		h.create(s, gate)
 	default:
 		limit := updateTimeout(s.service)
 		end := b.past(t.CreatedAt).Add(limit)
@@ -176,8 +174,7 @@ func (h hooks) shares(hook, other *taskInfo) bool {
 func (h hooks) fail(s *serviceInfo, gate state.PreStart, what string) {
 	gate.Failed, gate.Node = true, ""
 	what = state.PreStartFailed + " " + what
-	if updateConfig(s.service).FailureAction == swarm.UpdateFailureActionRollback && gate.Before != 0 &&
-		s.service.PreviousSpec != nil {
+	if updateConfig(s.service).FailureAction == swarm.UpdateFailureActionRollback && s.service.PreviousSpec != nil {
 		h.rollBack(s, "update rolled back due to "+what)
 		return
 	}

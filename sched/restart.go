@@ -49,7 +49,8 @@ func (o *orchestrator) restart(s *serviceInfo, p state.Place) {
 		}
 		b.together()
 		t = b.setDesired(t, swarm.TaskStateShutdown)
-		if !s.shouldRestart(t) && (ended || !b.sets.displaces(t)) ||
+		follows := !ended && b.sets.displaces(t) && !state.Scheduled(&s.service.Spec) // a run is not repeated unasked
+		if !s.shouldRestart(t) && !follows ||
 			slices.ContainsFunc(s.tasksIn(p), func(n *state.Task) bool { return b.replaces(s, n, t) }) {
 			continue // an update has already replaced the task, or has kept its predecessor
 		}

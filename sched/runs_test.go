@@ -2,7 +2,6 @@ package sched
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -110,7 +109,7 @@ func TestRunSurvivesRefusals(t *testing.T) {
 		s.advance(time.Hour + time.Minute)
 		s.work()
 		tasks := s.store.View().Tasks()
-		if len(tasks) != 1 || slices.ContainsFunc(tasks, func(t *state.Task) bool { return t.Iteration != 1 || !live(t) }) {
+		if len(tasks) != 1 || tasks[0].Iteration != 1 || !live(tasks[0]) {
 			t.Errorf("batch %d refused:\n%s", refused, s.tasks(""))
 		}
 		s.close()

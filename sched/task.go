@@ -304,7 +304,8 @@ func (b *board) markTask(old, t *state.Task) {
 		return
 	}
 	switch s := b.services[t.ServiceID]; {
-	case t.Hook, t.Status.State == swarm.TaskStateRunning && (s.rollout != nil || hasPredecessor(s.tasksIn(t.Place()), t)),
+	case t.Hook,
+		t.Status.State == swarm.TaskStateRunning && (s.rollout != nil || hasPredecessor(s.tasksIn(t.Place()), t)),
 		t.Status.State == swarm.TaskStateReady && (t.Crashes > freeCrashes || hasPredecessor(s.tasksIn(t.Place()), t)):
 		b.touchPlace(t.ServiceID, t.Place())
 	case t.Status.State == swarm.TaskStateAssigned && rebalancesItself(s.service):

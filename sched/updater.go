@@ -183,7 +183,7 @@ func (u *updater) choose(s *serviceInfo, p state.Place) {
 func (u *updater) rollBack(s *serviceInfo, message string) {
 	u.b.together()
 	c := *s.service
-	c.Spec, c.PreviousSpec, c.Rebalance = *c.PreviousSpec, nil, nil
+	c.Spec, c.PreviousSpec, c.Rebalance, c.PreStart = *c.PreviousSpec, nil, nil, nil
 	c.RegistryAuth, c.PreviousRegistryAuth = c.PreviousRegistryAuth, ""
 	c.SpecVersion++
 	st := swarm.UpdateStatus{StartedAt: &u.b.now}

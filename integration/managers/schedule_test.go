@@ -15,7 +15,10 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-var scheduleKills = flag.Int("schedule-kills", 2, "how often TestScheduleThroughLeaderKills kills the leader")
+var (
+	scheduleKills  = flag.Int("schedule-kills", 2, "how often TestScheduleThroughLeaderKills kills the leader")
+	scheduleWithin = flag.Duration("schedule-within", 0, "how late its runs may begin under a leader, if set")
+)
 
 // TestScheduleThroughLeaderKills kills the leader at different moments around the times of a schedule. Each time has
 // exactly one run, with one task, which completes. The log says how late the runs began while there was a leader.
@@ -83,6 +86,9 @@ func TestScheduleThroughLeaderKills(t *testing.T) {
 		if !slices.ContainsFunc(leaderless, func(s [2]time.Time) bool { return due.After(s[0]) && due.Before(s[1]) }) {
 			late = append(late, own[0].CreatedAt.Sub(due))
 		}
+	}
+	if most := quantile(late, 100); *scheduleWithin > 0 && most > *scheduleWithin {
+		t.Errorf("a run began %s after its time", most)
 	}
 	t.Logf("%d kills, %d times, each with one run; the %d under a leader got their task after %v (median), %v (most)",
 		*scheduleKills, last.Iteration, len(late), quantile(late, 50), quantile(late, 100))

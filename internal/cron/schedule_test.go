@@ -71,9 +71,13 @@ func TestYears(t *testing.T) {
 			t.Fatal(err)
 		}
 		for line, matches := range map[string]func(wall time.Time) bool{
-			"15,45 * * * *":     func(w time.Time) bool { return w.Minute()%30 == 15 },
-			"15,45 1,2 * * *":   func(w time.Time) bool { return w.Minute()%30 == 15 && (w.Hour() == 1 || w.Hour() == 2) },
-			"0,30 0,23 * * 6,0": func(w time.Time) bool { return w.Minute()%30 == 0 && w.Hour()%23 == 0 && w.Weekday()%6 == 0 },
+			"15,45 * * * *": func(w time.Time) bool { return w.Minute()%30 == 15 },
+			"15,45 1,2 * * *": func(w time.Time) bool {
+				return w.Minute()%30 == 15 && (w.Hour() == 1 || w.Hour() == 2)
+			},
+			"0,30 0,23 * * 6,0": func(w time.Time) bool {
+				return w.Minute()%30 == 0 && w.Hour()%23 == 0 && w.Weekday()%6 == 0
+			},
 		} {
 			s, err := Parse(line + " timezone=" + name)
 			if err != nil {

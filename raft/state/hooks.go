@@ -140,7 +140,7 @@ func (s *Service) HookRevision(i int) *Revision {
 
 // PlanHooks sets PreStart for a service that is created (old is nil), or updated by a user. Hooks run if tasks are to
 // do something else, and not if they are only restarted, moved or counted. An update after a failure tries again,
-// unless it scales the service.
+// unless it scales the service. A rollback runs no hook, so none may lead to a spec whose hooks have not succeeded.
 func (s *Service) PlanHooks(old *Service, rollback bool) {
 	work := func(s *Service) any {
 		t := Ordered(TaskSpecOf(&s.Spec))
@@ -148,17 +148,19 @@ func (s *Service) PlanHooks(old *Service, rollback bool) {
 		return []any{t, OrderedPorts(s.Spec.EndpointSpec)}
 	}
 	switch {
-	case len(PreStartHooks(&s.Spec)) == 0:
+	case rollback && old.PreStart != nil:
+		s.PreStart, s.PreviousSpec, s.PreviousRegistryAuth = nil, nil, ""
+	case rollback, len(PreStartHooks(&s.Spec)) == 0:
 		s.PreStart = nil
 	case old == nil:
 		s.PreStart = &PreStart{}
 	case old.PreStart == nil:
-		if !rollback && !SameJSON(work(s), work(old)) {
+		if !SameJSON(work(s), work(old)) {
 			s.PreStart = &PreStart{Before: old.SpecVersion}
 		}
 	case !SameJSON(work(s), work(old)), old.PreStart.Failed && SameJSON(s.Spec.Mode, old.Spec.Mode):
 		s.PreStart = &PreStart{Before: old.PreStart.Before}
-	case !rollback:
+	default:
 		s.UpdateStatus = old.UpdateStatus
 	}
 }

@@ -245,9 +245,9 @@ type Service struct {
 }
 
 // Before returns the spec for a rollback of the service's next update, with its credentials: the current spec, or, if
-// its update was paused because tasks failed, or its hooks have not succeeded, the one before it.
+// its update was paused because tasks failed, or its hooks have not succeeded, the one before it, if any.
 func (s *Service) Before() (spec *swarm.ServiceSpec, registryAuth string) {
-	if (s.PausedVersion == s.SpecVersion || s.PreStart != nil) && s.PreviousSpec != nil {
+	if s.PreStart != nil || s.PausedVersion == s.SpecVersion && s.PreviousSpec != nil {
 		return s.PreviousSpec, s.PreviousRegistryAuth
 	}
 	spec = &swarm.ServiceSpec{}

@@ -19,6 +19,8 @@ const (
 	// are tried first.
 	retryDrain    = 20 * time.Second
 	retryFailover = 3 * time.Second
+	// jobWait is the age up to which a move lets the task of a job finish.
+	jobWait = time.Minute
 	// maxSpared limits VolumeSet.Spared.
 	maxSpared = 32
 )
@@ -46,7 +48,7 @@ func (p *Planner) advance(s *state.VolumeSet) (others []state.Op) {
 		}
 	case !c.Done:
 	case c.Phase == state.PhaseCopying:
-		if p.plan.Tasks = true; !p.inUse(s, true) { // a hook is not stopped, so the other tasks would wait for it
+		if p.plan.Tasks = true; !p.inUse(s, true) {
 			next(state.PhaseStopping)
 		}
 	default:
@@ -93,11 +95,13 @@ func (p *Planner) obstacle(s *state.VolumeSet) string {
 	return ""
 }
 
-// inUse reports whether a task, or with hook a hook, on the holder that mounts one of the volumes has not ended.
-func (p *Planner) inUse(s *state.VolumeSet, hook bool) bool {
+// inUse reports whether a task on the holder that mounts one of the volumes has not ended. With awaited, only those
+// count that a move lets finish while the others still serve: hooks, and jobs for a while.
+func (p *Planner) inUse(s *state.VolumeSet, awaited bool) bool {
 	return slices.ContainsFunc(p.View.TasksByNode(s.Holder), func(t *state.Task) bool {
 		return !state.Terminal(t.Status.State) && state.Rank(t.Status.State) >= state.Rank(swarm.TaskStateAssigned) &&
-			(t.Hook || !hook) && Mounts(p.View, t, s)
+			Mounts(p.View, t, s) &&
+			(!awaited || t.Hook || t.DesiredState == swarm.TaskStateComplete && !p.due(t.CreatedAt.Add(jobWait)))
 	})
 }
 

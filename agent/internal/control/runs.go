@@ -35,7 +35,8 @@ func (r request) startRun() (any, error) {
 			return nil, apierr.Invalid("job %s runs only on its schedule: it has manual: false (%s)", name,
 				state.LabelManual)
 		case old.Runs.Current.Exists():
-			return nil, apierr.Conflict("job %s has a run in progress: see `meshswarm service logs --follow %[1]s`", name)
+			return nil, apierr.Conflict("job %s has a run in progress: see `meshswarm service logs --follow %[1]s`",
+				name)
 		}
 		s := old.Clone()
 		s.StartRun(time.Time{}, r.Now())
