@@ -8,7 +8,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/meshswarm/meshswarm/secrets/durable"
@@ -22,6 +24,8 @@ type backend interface {
 	get(ctx context.Context, name string, offset, length int64) ([]byte, error)
 	// list returns the sizes of all objects below a prefix that ends in a slash, by their whole names.
 	list(ctx context.Context, prefix string) (map[string]int64, error)
+	// clone gives an object a second name, without sending its content.
+	clone(ctx context.Context, from, to string) error
 	// remove succeeds also if the object is missing.
 	remove(ctx context.Context, name string) error
 }
@@ -65,8 +69,9 @@ func (w watched) Read(p []byte) (int, error) {
 // directory is a backend in the file system.
 type directory struct {
 	root string
-	// mounted is set for a directory of the user's. It is never created, because it may be on a disk that is absent.
-	mounted bool
+	// mounted is set for a directory of the user's. That is never created, because it may be on a disk that is absent.
+	// The gate limits the calls under way: each one that hangs keeps a thread.
+	mounted gate
 }
 
 // call runs f. It gives up on a mounted directory that hangs, as network file systems do.
@@ -74,13 +79,17 @@ func (d directory) call(ctx context.Context, f func() error) error {
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
-	if !d.mounted {
+	if d.mounted == nil {
 		return f()
 	}
 	ctx, dog := watch(ctx)
 	defer dog.stop()
+	if err := d.mounted.enter(ctx); err != nil {
+		return fmt.Errorf("%s: %w", d.root, err)
+	}
 	done := make(chan error, 1)
 	go func() {
+		defer d.mounted.leave()
 		if _, err := os.Stat(d.root); err != nil {
 			done <- fmt.Errorf("the outside directory must exist: %v", err) // not to be taken for a missing object
 			return
@@ -118,6 +127,19 @@ func (d directory) put(ctx context.Context, name string, data []byte) error {
 	})
 }
 
+func (d directory) clone(ctx context.Context, from, to string) error {
+	return d.call(ctx, func() error {
+		path := filepath.Join(d.root, to)
+		if err := makeDir(filepath.Dir(path)); err != nil {
+			return err
+		}
+		if err := os.Link(filepath.Join(d.root, from), path); err != nil {
+			return err
+		}
+		return durable.SyncDir(filepath.Dir(path))
+	})
+}
+
 func (d directory) get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
 	data := make([]byte, length)
 	return data, d.call(ctx, func() error {
@@ -133,6 +155,9 @@ func (d directory) get(ctx context.Context, name string, offset, length int64) (
 	})
 }
 
+// temporary matches the files that put leaves in a crash. A user's directory may have other hidden files.
+var temporary = regexp.MustCompile(`^\.([0-9a-f]{12}|[0-9a-f]{32})\.[0-9]+$`)
+
 func (d directory) list(ctx context.Context, prefix string) (map[string]int64, error) {
 	sizes := map[string]int64{}
 	visit := func(name string, e fs.DirEntry, err error) error {
@@ -147,8 +172,8 @@ func (d directory) list(ctx context.Context, prefix string) (map[string]int64, e
 		case e.IsDir():
 		case !strings.HasPrefix(e.Name(), "."):
 			sizes[name] = info.Size()
-		case time.Since(info.ModTime()) > 24*time.Hour:
-			os.Remove(filepath.Join(d.root, name)) // left by a crash during put
+		case temporary.MatchString(e.Name()) && time.Since(info.ModTime()) > 24*time.Hour:
+			os.Remove(filepath.Join(d.root, name))
 		}
 		return nil
 	}
@@ -167,6 +192,18 @@ func (d directory) remove(ctx context.Context, name string) error {
 		}
 		return durable.SyncDir(filepath.Dir(path))
 	})
+}
+
+// ownDisk is a node's backend. What its disk cannot read comes back as zeros, and so counts as damaged and is stored
+// again: bad sectors, and the checksums of btrfs and ZFS, show as EIO.
+type ownDisk struct{ backend }
+
+func (d ownDisk) get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
+	data, err := d.backend.get(ctx, name, offset, length)
+	if errors.Is(err, syscall.EIO) {
+		return data, nil
+	}
+	return data, err
 }
 
 // scratchFile returns a temporary file, and the function that closes it. Where the system allows that, the file has no

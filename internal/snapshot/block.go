@@ -5,6 +5,8 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
+	"slices"
+	"strings"
 	"sync"
 
 	"github.com/klauspost/compress/zstd"
@@ -61,6 +63,19 @@ func openBlock(h Hash, frame []byte) (block, error) {
 // sealer encrypts what goes outside. Its zero value leaves everything as it is.
 type sealer struct{ aead cipher.AEAD }
 
+// blocksOf is the name to which the blocks of a pack are bound. It differs from that of the table, because users choose
+// the content of blocks.
+func blocksOf(pack string) string { return pack + " block" }
+
+// additionalData is the name of an object without a pack's epoch, so that the next epoch can take the pack over.
+func additionalData(name string) []byte {
+	parts := strings.SplitN(name, "/", 4)
+	if len(parts) == 4 {
+		parts = slices.Delete(parts, 2, 3)
+	}
+	return []byte(strings.Join(parts, "/"))
+}
+
 // seal appends the stored form of frame to dst, bound to the name of the object that will contain it.
 func (s sealer) seal(dst, frame []byte, name string) []byte {
 	if s.aead == nil {
@@ -68,7 +83,7 @@ func (s sealer) seal(dst, frame []byte, name string) []byte {
 	}
 	nonce := make([]byte, s.aead.NonceSize())
 	rand.Read(nonce)
-	return s.aead.Seal(append(dst, nonce...), nonce, frame, []byte(name))
+	return s.aead.Seal(append(dst, nonce...), nonce, frame, additionalData(name))
 }
 
 // open returns a new slice, which is empty if stored is not authentic.
@@ -80,7 +95,7 @@ func (s sealer) open(stored []byte, name string) []byte {
 	if len(stored) < n {
 		return nil
 	}
-	frame, _ := s.aead.Open(nil, stored[:n], stored[n:], []byte(name))
+	frame, _ := s.aead.Open(nil, stored[:n], stored[n:], additionalData(name))
 	return frame
 }
 

@@ -4,8 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"path"
 	"slices"
 	"syscall"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // Copy copies a snapshot to dst, and returns the compressed size of the blocks that dst lacked. It verifies all that it
@@ -38,6 +42,11 @@ func (r *Repository) receive(ctx context.Context, h *Header, fetch readFunc, adm
 	if _, err := r.admits(ctx, h, admit); err != nil {
 		return 0, err
 	}
+	if r.outside() {
+		if err := r.inherit(ctx, h, fetch); err != nil {
+			return 0, err
+		}
+	}
 	store, err := r.store(ctx, h.Epoch)
 	if err != nil {
 		return 0, err
@@ -59,8 +68,11 @@ func (r *Repository) receive(ctx context.Context, h *Header, fetch readFunc, adm
 	if err == nil {
 		err = in.flush(ctx)
 	}
-	if errors.Is(err, syscall.ENOSPC) && in.local {
-		r.dropUnused(ctx, store)
+	if err == nil && !in.local {
+		err = store.confirm(ctx)
+	}
+	if errors.Is(err, syscall.ENOSPC) {
+		r.dropUnused(ctx, store, h.Epoch)
 	}
 	if err != nil {
 		return in.sent, fmt.Errorf("snapshot %s: %w", h.ID, err)
@@ -69,6 +81,44 @@ func (r *Repository) receive(ctx context.Context, h *Header, fetch readFunc, adm
 		return in.sent, err
 	}
 	return in.sent, r.writeHeader(ctx, h)
+}
+
+// inherit gives a new epoch outside its own copies of the last epoch's packs that have blocks of h. The store makes
+// them itself. Where it cannot, or the former holder has just removed a pack, the blocks are sent like any others.
+func (r *Repository) inherit(ctx context.Context, h *Header, fetch readFunc) error {
+	headers, err := r.Snapshots(ctx)
+	if err != nil || len(headers) == 0 || headers[0].Epoch >= h.Epoch {
+		return err
+	}
+	old, err := r.store(ctx, headers[0].Epoch)
+	if err != nil {
+		return err
+	}
+	old.index.unmark()
+	if _, err := old.mark(h, fetch); err != nil {
+		return err
+	}
+	prefix := r.packPrefix(h.Epoch)
+	arrived, err := r.backend.list(ctx, prefix)
+	if err != nil {
+		return err
+	}
+	live, _ := old.index.usage()
+	packs, _ := old.index.list()
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallel)
+	for _, p := range packs {
+		if name := prefix + path.Base(p.name); live[p.number] > 0 && !p.damaged && arrived[name] == 0 {
+			group.Go(func() error {
+				if err := r.backend.clone(ctx, p.name, name); !errors.Is(err, fs.ErrNotExist) {
+					return err
+				}
+				return nil
+			})
+		}
+	}
+	_ = group.Wait() // what keeps the copy from working fails again in it
+	return nil
 }
 
 func (r *Repository) admits(ctx context.Context, h *Header, admit func(*Header) error) (exists bool, err error) {

@@ -18,10 +18,11 @@ type slot struct {
 
 // pack is what the index knows of a pack.
 type pack struct {
-	number  uint32
-	name    string
-	size    int64
-	damaged bool
+	number uint32
+	name   string
+	size   int64
+	// damaged: a block was discarded. unread: its table cannot be read. removed: its removal may still take effect.
+	damaged, unread, removed bool
 }
 
 // index finds blocks in packs. It is sorted slices, because a map would need three times the memory.
@@ -74,10 +75,14 @@ func (x *index) drop(packs []pack, forget bool) {
 	defer x.mu.Unlock()
 	gone := map[uint32]bool{}
 	for _, p := range packs {
-		gone[p.number] = true
-		if forget {
+		gone[p.number], p.removed = true, true
+		switch {
+		case x.named[p.name] != p.number: // a refresh has been first
+		case forget:
 			delete(x.packs, p.number)
 			delete(x.named, p.name)
+		default:
+			x.packs[p.number] = p
 		}
 	}
 	for i := range x.shards {
@@ -137,6 +142,17 @@ func (x *index) each(f func(*slot)) {
 			f(&shard[i])
 		}
 	}
+}
+
+// usage returns the bytes of the marked blocks, and of all blocks, by the numbers of their packs.
+func (x *index) usage() (live, stored map[uint32]int64) {
+	live, stored = map[uint32]int64{}, map[uint32]int64{}
+	x.each(func(at *slot) {
+		if stored[at.pack] += int64(at.length); at.live {
+			live[at.pack] += int64(at.length)
+		}
+	})
+	return live, stored
 }
 
 // list returns the packs in the order of their addition, and their total size.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"log"
 	"maps"
 	"math/rand/v2"
 	"net/http"
@@ -195,8 +196,18 @@ func outsideIn(t testing.TB, dir string) *Outside {
 	return o
 }
 
+// failing fails the test with what is written to it.
+type failing struct{ t testing.TB }
+
+func (f failing) Write(text []byte) (int, error) {
+	f.t.Error(string(text))
+	return len(text), nil
+}
+
 func remoteAt(t testing.TB, handler http.HandlerFunc) *Remote {
-	server := httptest.NewServer(handler)
+	server := httptest.NewUnstartedServer(handler)
+	server.Config.ErrorLog = log.New(failing{t}, "", 0) // it logs panics
+	server.Start()
 	t.Cleanup(server.Close)
 	return &Remote{Client: server.Client(), URL: server.URL + "/sets/set"}
 }
@@ -228,6 +239,13 @@ func (b hooked) put(ctx context.Context, name string, data []byte) error {
 		return err
 	}
 	return b.backend.put(ctx, name, data)
+}
+
+func (b hooked) clone(ctx context.Context, from, to string) error {
+	if err := b.before(); err != nil {
+		return err
+	}
+	return b.backend.clone(ctx, from, to)
 }
 
 func (b hooked) remove(ctx context.Context, name string) error {

@@ -67,7 +67,7 @@ func ParseOutside(file []byte) (*Outside, error) {
 	case !path.IsAbs(dir) && !filepath.IsAbs(dir):
 		return nil, errors.New("directory must be an absolute path")
 	default:
-		o.backend, o.place = directory{root: dir, mounted: true}, dir
+		o.backend, o.place = directory{root: dir, mounted: make(gate, 2*parallel)}, dir
 	}
 	return o, nil
 }

@@ -2,13 +2,22 @@ package snapshot
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
+	"log"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -82,6 +91,16 @@ func TestS3(t *testing.T) {
 		}
 	}
 
+	// The server itself gives a new holder the blocks that are there.
+	for epoch, wantSent := range []int64{1, 0} {
+		successor, m := OpenDir(t.TempDir(), "moved"), database(7, 8, 9)
+		moved := commit(t, successor, m, header(uint64(epoch), noon))
+		if sent := copyTo(t, reader.Open("moved"), successor, moved.ID); min(sent, 1) != wantSent {
+			t.Errorf("epoch %d has sent %d bytes", epoch, sent)
+		}
+		wantRestored(t, reader.Open("moved"), moved.ID, m)
+	}
+
 	// A list has at most 1000 objects on a page.
 	dir := filepath.Join(objects, "swarm/one/many")
 	check(t, os.Mkdir(dir, 0o755))
@@ -141,6 +160,212 @@ func TestFormerHolderOutside(t *testing.T) {
 	check(t, r.Prune(t.Context(), Retention{Epoch: 2, Now: noon.Add(scrubPeriodOutside)}))
 	if size := packBytes(t, r); size > 3*BlockSize {
 		t.Errorf("%d bytes are left for two blocks", size)
+	}
+}
+
+// TestSuccessorSendsChanges stops the first copy of a new holder at each of its changes to the store. Then the former
+// holder's packs disappear.
+func TestSuccessorSendsChanges(t *testing.T) {
+	old, successor, m := newDir(t), newDir(t), database(1, 2, 3, 5)
+	before := []Header{commit(t, old, database(1, 2), header(1, noon)), commit(t, old, database(9), header(1, noon)),
+		commit(t, old, database(1, 2, 3, 4), header(1, noon))}
+	h := commit(t, successor, m, header(2, noon))
+	for allowed := range int32(5) { // two clones, a pack and the header
+		dir := t.TempDir()
+		o := outsideIn(t, dir)
+		for _, b := range before {
+			copyTo(t, o.Open("set"), old, b.ID)
+		}
+		var changes atomic.Int32
+		r := o.Open("set")
+		r.backend = hooked{r.backend, func() error {
+			if changes.Add(1) > allowed {
+				return errors.New("crash")
+			}
+			return nil
+		}}
+		sent, err := Copy(t.Context(), r, successor, h.ID)
+		if (err == nil) != (allowed == 4) {
+			t.Fatalf("with %d changes: %v", allowed, err)
+		} else if err != nil {
+			sent = copyTo(t, o.Open("set"), successor, h.ID)
+		}
+		if sent > BlockSize*3/2 {
+			t.Errorf("after %d changes, sent %d bytes for one changed block", allowed, sent)
+		}
+		check(t, os.RemoveAll(filepath.Join(dir, r.packPrefix(1))))
+		wantRestored(t, o.Open("set"), h.ID, m)
+	}
+}
+
+// unlinked is a backend on a file system without hard links.
+type unlinked struct{ backend }
+
+func (unlinked) clone(context.Context, string, string) error { return errors.ErrUnsupported }
+
+func TestSuccessorWithoutClones(t *testing.T) {
+	r, holder := outsideIn(t, t.TempDir()).Open("set"), newDir(t)
+	r.backend = unlinked{r.backend}
+	for epoch := range uint64(2) {
+		h := commit(t, holder, database(1), header(epoch, noon))
+		copyTo(t, r, holder, h.ID)
+		wantRestored(t, r, h.ID, database(1))
+	}
+}
+
+// TestSecondWriterOutside: a holder of the same epoch, as in a copy of the swarm, sweeps while a copy is under way.
+func TestSecondWriterOutside(t *testing.T) {
+	o, holder := outsideIn(t, t.TempDir()), newDir(t)
+	r, other := o.Open("set"), o.Open("set")
+	first := commit(t, holder, database(1), header(1, noon))
+	copyTo(t, r, holder, first.ID)
+	kept := commit(t, holder, database(2), header(1, noon))
+	copyTo(t, r, holder, kept.ID)
+	r = o.Open("set")
+	r.backend = hooked{r.backend, func() error { return other.Prune(t.Context(), Retention{Epoch: 1, Now: noon}) }}
+	h := commit(t, holder, database(1, 3), header(1, noon))
+	if _, err := Copy(t.Context(), r, holder, h.ID); !strings.Contains(fmt.Sprint(err), "has lost") {
+		t.Errorf("got %v, and the snapshots %v", err, ids(t, r))
+	}
+	wantRestored(t, r, kept.ID, database(2))
+	copyTo(t, o.Open("set"), holder, h.ID)
+	wantRestored(t, o.Open("set"), h.ID, database(1, 3))
+}
+
+// TestSwappedObjects: no object is taken for another one, and equal content does not look equal.
+func TestSwappedObjects(t *testing.T) {
+	dir, holder := t.TempDir(), newDir(t)
+	o := outsideIn(t, dir)
+	r := o.Open("set")
+	a, b := commit(t, holder, database(1), header(1, noon)), commit(t, holder, database(2), header(1, noon))
+	copyTo(t, r, holder, a.ID)
+	copyTo(t, r, holder, b.ID)
+	swap := func(a, b string) {
+		check(t, errors.Join(os.Rename(a, dir+"/x"), os.Rename(b, a), os.Rename(dir+"/x", b)))
+	}
+	packs, _ := filepath.Glob(dir + "/packs/*/*/*")
+	swap(packs[0], packs[1])
+	if err := Restore(t.Context(), o.Open("set"), b.ID, nil, newModel()); !errors.Is(err, ErrDamaged) {
+		t.Errorf("swapped packs: %v", err)
+	}
+	swap(packs[0], packs[1])
+	wantRestored(t, o.Open("set"), b.ID, database(2))
+
+	other := o.Open("other")
+	check(t, r.backend.clone(t.Context(), r.headerName(a.ID), other.headerName(a.ID)))
+	swap(filepath.Join(dir, r.headerName(a.ID)), filepath.Join(dir, r.headerName(b.ID)))
+	if got := append(ids(t, o.Open("set")), ids(t, other)...); len(got) > 0 {
+		t.Errorf("headers under other names give the snapshots %v", got)
+	}
+
+	const name = "packs/set/1/name"
+	block := o.sealer.seal(nil, []byte("frame"), blocksOf(name))
+	if bytes.Equal(block[24:], o.sealer.seal(nil, []byte("frame"), blocksOf(name))[24:]) {
+		t.Error("a nonce was used twice")
+	}
+	for _, as := range []string{name, blocksOf("packs/other/1/name"), blocksOf("packs/set/1/other")} {
+		if o.sealer.open(block, as) != nil {
+			t.Errorf("a block of %s opens as %s", name, as)
+		}
+	}
+}
+
+// TestOtherFilesStay: a wrong key removes nothing, and of a user's hidden files only those of a crash go.
+func TestOtherFilesStay(t *testing.T) {
+	dir, holder := t.TempDir(), newDir(t)
+	h := commit(t, holder, database(1), header(1, noon))
+	copyTo(t, outsideIn(t, dir).Open("set"), holder, h.ID)
+	files := map[string]bool{dir + "/snapshots/.profile": true, dir + "/snapshots/." + h.ID + ".123": false}
+	for name := range files {
+		check(t, errors.Join(os.WriteFile(name, nil, 0o600), os.Chtimes(name, time.Unix(1, 0), time.Unix(1, 0))))
+	}
+	wrong, err := ParseOutside([]byte(otherKey + "directory=" + dir))
+	check(t, err)
+	for range 3 {
+		check(t, wrong.Open("set").Prune(t.Context(), Retention{Epoch: 2, Now: noon}))
+	}
+	if _, _, err := wrong.Snapshots(t.Context()); !strings.Contains(fmt.Sprint(err), "the key fits none") {
+		t.Errorf("a wrong key: %v", err)
+	}
+	wantRestored(t, outsideIn(t, dir).Open("set"), h.ID, database(1))
+	for name, stays := range files {
+		if _, err := os.Stat(name); (err == nil) != stays {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// TestS3OverHTTPS has the real server behind a proxy that ends TLS.
+func TestS3OverHTTPS(t *testing.T) {
+	file, _ := snapshottest.S3(t)
+	plain, err := url.Parse(regexp.MustCompile(`http://\S+`).FindString(file))
+	check(t, err)
+	proxy := httputil.NewSingleHostReverseProxy(plain)
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.ProtoMajor != 1 {
+			t.Errorf("the request uses %s", r.Proto)
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	server.Config.ErrorLog = log.New(io.Discard, "", 0)
+	server.TLS = &tls.Config{NextProtos: []string{"h2", "http/1.1"}}
+	server.StartTLS()
+	defer server.Close()
+	o, err := ParseOutside([]byte(strings.Replace(file, plain.String(), server.URL, 1)))
+	check(t, err)
+	if _, _, err := o.Snapshots(t.Context()); !strings.Contains(fmt.Sprint(err), "certificate") {
+		t.Fatalf("an unknown authority: %v", err)
+	}
+
+	before := s3Client.Transport
+	defer func() { s3Client.Transport = before }()
+	trusting := before.(*http.Transport).Clone()
+	trusting.TLSClientConfig = &tls.Config{RootCAs: x509.NewCertPool()}
+	trusting.TLSClientConfig.RootCAs.AddCert(server.Certificate())
+	s3Client.Transport = trusting
+	holder := newDir(t)
+	h := commit(t, holder, database(1, 2), header(1, noon))
+	copyTo(t, o.Open("set"), holder, h.ID)
+	wantRestored(t, o.Open("set"), h.ID, database(1, 2))
+}
+
+// TestS3StallsMidway: the store stops in the middle of an answer, or of an upload.
+func TestS3StallsMidway(t *testing.T) {
+	shortStalls(t)
+	ended := make(chan struct{})
+	o := bucketAt(t, remoteAt(t, func(w http.ResponseWriter, req *http.Request) {
+		if req.Method == http.MethodGet {
+			fmt.Fprint(w, "the first half")
+			http.NewResponseController(w).Flush()
+		}
+		<-ended
+	}))
+	defer close(ended)
+	if _, err := o.backend.get(t.Context(), "a", 0, 100); !errors.Is(err, ErrStalled) {
+		t.Errorf("a download: %v", err)
+	}
+	if err := o.backend.put(t.Context(), "a", make([]byte, packSize)); !errors.Is(err, ErrStalled) {
+		t.Errorf("an upload: %v", err)
+	}
+}
+
+// TestDirectoryHangs: each call gives up, and only so many stay behind.
+func TestDirectoryHangs(t *testing.T) {
+	shortStalls(t)
+	d, ended := directory{root: t.TempDir(), mounted: make(gate, 2)}, make(chan struct{})
+	defer close(ended)
+	var hanging atomic.Int32
+	for range 4 {
+		if err := d.call(t.Context(), func() error {
+			hanging.Add(1)
+			<-ended
+			return nil
+		}); !errors.Is(err, ErrStalled) || !strings.Contains(err.Error(), d.root) {
+			t.Errorf("got %v", err)
+		}
+	}
+	if n := hanging.Load(); n > 2 {
+		t.Errorf("%d calls hang", n)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io/fs"
 	"slices"
 	"sync/atomic"
@@ -54,7 +55,8 @@ type blockStore struct {
 	full atomic.Bool
 }
 
-// refresh makes the index agree with the backend. A pack whose table is damaged counts as empty.
+// refresh makes the index agree with the backend. A pack whose table is damaged counts as empty, until a later refresh
+// can read it.
 func (s *blockStore) refresh(ctx context.Context) error {
 	if err := s.refreshing.enter(ctx); err != nil {
 		return err
@@ -67,7 +69,7 @@ func (s *blockStore) refresh(ctx context.Context) error {
 	}
 	s.index.drop(slices.DeleteFunc(known, func(p pack) bool {
 		size, listed := sizes[p.name]
-		if listed = listed && size == p.size; listed {
+		if listed = listed && size == p.size && !p.unread; listed {
 			delete(sizes, p.name)
 		}
 		return listed
@@ -78,7 +80,7 @@ func (s *blockStore) refresh(ctx context.Context) error {
 		group.Go(func() error {
 			p := pack{name: name, size: size}
 			table, err := s.table(ctx, p)
-			if p.damaged = errors.Is(err, ErrDamaged); err == nil || p.damaged {
+			if p.unread = errors.Is(err, ErrDamaged); err == nil || p.unread {
 				s.index.add(p, table)
 			} else if !errors.Is(err, fs.ErrNotExist) {
 				return err
@@ -87,6 +89,19 @@ func (s *blockStore) refresh(ctx context.Context) error {
 		})
 	}
 	return group.Wait()
+}
+
+// confirm returns an error unless the backend lists each pack of the index, with its size. That notices a store that
+// loses what it has acknowledged, and a second writer.
+func (s *blockStore) confirm(ctx context.Context) error {
+	packs, _ := s.index.list()
+	sizes, err := s.backend.list(ctx, s.prefix)
+	for _, p := range packs {
+		if err == nil && sizes[p.name] != p.size && !p.removed {
+			err = fmt.Errorf("the store has lost %s during the copy", p.name)
+		}
+	}
+	return err
 }
 
 // table reads the table at the end of a pack.
@@ -134,7 +149,8 @@ func (s *blockStore) readRows(ctx context.Context, name string, rows []row) ([]b
 	}
 	blocks := make([]block, len(rows))
 	for i, r := range rows {
-		if blocks[i], err = openBlock(r.hash, s.sealer.open(stored[r.offset-start:][:r.length], name)); err != nil {
+		frame := s.sealer.open(stored[r.offset-start:][:r.length], blocksOf(name))
+		if blocks[i], err = openBlock(r.hash, frame); err != nil {
 			s.index.discard(r.hash, r.place)
 		}
 	}
@@ -241,7 +257,7 @@ func (p *packer) add(ctx context.Context, h Hash, frame []byte) error {
 		p.name, p.pending = p.store.prefix+randomName(16), map[Hash]bool{}
 	}
 	start := len(p.body)
-	p.body = p.store.sealer.seal(p.body, frame, p.name)
+	p.body = p.store.sealer.seal(p.body, frame, blocksOf(p.name))
 	p.table = append(p.table, row{h, place{offset: uint32(start), length: uint32(len(p.body) - start)}})
 	p.pending[h] = true
 	if len(p.body) < packSize && len(p.table) < packBlocks {

@@ -32,18 +32,29 @@ type Retention struct {
 // pruneState is what one Prune tells the next.
 type pruneState struct {
 	last, swept time.Time
-	// size and packs are what the last sweep left.
-	size  int64
-	packs int
+	// size, packs and unread are what the last sweep left.
+	size          int64
+	packs, unread int
 	// broken has the snapshots whose manifests the last sweep could not read.
 	broken map[string]bool
+	// damage is the first that the last sweep has found, and damaged is its snapshot.
+	damage  error
+	damaged string
+}
+
+// mended reports whether the damage that the last sweep has found is gone.
+func (s *pruneState) mended(store *blockStore, kept []Header) bool {
+	missing, ok := errors.AsType[missingError](s.damage)
+	h, _ := findHeader(kept, s.damaged)
+	return s.damage != nil && (h == nil || ok && store.index.has(missing.hash))
 }
 
 // Prune removes the snapshots that are not retained, and verifies a share of the packs that depends on the time since
 // the last call. It sweeps away unused blocks when the repository has grown by a quarter, and otherwise once in a
-// while; a sweep leaves at most a quarter of a pack unused. It may be interrupted at any moment.
+// while. It may be interrupted at any moment.
 //
-// An error that wraps ErrDamaged names what was found; the next snapshot or copy stores such blocks again.
+// An error that wraps ErrDamaged names what was found, for as long as that lasts. The next snapshot or copy
+// stores such blocks again.
 func (r *Repository) Prune(ctx context.Context, keep Retention) error {
 	if err := r.writing.enter(ctx); err != nil {
 		return err
@@ -78,16 +89,41 @@ func (r *Repository) Prune(ctx context.Context, keep Retention) error {
 	}
 	share := float64(keep.Now.Sub(cmp.Or(state.last, keep.Now))) / float64(period)
 	if state.last = keep.Now; share > 0 {
-		if err := store.scrub(ctx, share); err != nil {
+		if err := errors.Join(r.scrubHeaders(ctx, kept, share), store.scrub(ctx, share)); err != nil {
 			return err
 		}
 	}
 	packs, size := store.index.list()
-	if !store.full.Swap(false) && size <= state.size+state.size/4 && len(packs) <= state.packs+64 &&
-		keep.Now.Sub(state.swept) < period/24 && !slices.ContainsFunc(packs, func(p pack) bool { return p.damaged }) {
-		return nil
+	grown := size > state.size+state.size/4 || len(packs) > state.packs+64
+	harmed := unread(packs) > state.unread || slices.ContainsFunc(packs, func(p pack) bool { return p.damaged })
+	if !store.full.Swap(false) && !grown && !harmed && !state.mended(store, kept) &&
+		keep.Now.Sub(state.swept) < period/24 {
+		return state.damage
 	}
 	return r.sweep(ctx, store, kept, keep)
+}
+
+func unread(packs []pack) (n int) {
+	for _, p := range packs {
+		if p.unread {
+			n++
+		}
+	}
+	return n
+}
+
+// scrubHeaders reads each header with the given probability, and writes a damaged one again from memory.
+func (r *Repository) scrubHeaders(ctx context.Context, headers []Header, share float64) error {
+	sizes, err := r.backend.list(ctx, r.headerName(""))
+	for _, h := range headers {
+		name := r.headerName(h.ID)
+		if size, listed := sizes[name]; err == nil && listed && rand.Float64() < share {
+			if _, err = r.readHeader(ctx, name, size); errors.Is(err, ErrDamaged) {
+				err = r.writeHeader(ctx, &h)
+			}
+		}
+	}
+	return err
 }
 
 // removeUnreadable removes damaged headers, once a second Prune has found them so: their blocks go with them.
@@ -105,20 +141,18 @@ func (r *Repository) removeUnreadable(ctx context.Context, names []string) error
 }
 
 // dropUnused frees what a copy has stored that did not fit. If that fails, Prune does it, and reports why.
-func (r *Repository) dropUnused(ctx context.Context, store *blockStore) {
+func (r *Repository) dropUnused(ctx context.Context, store *blockStore, epoch uint64) {
 	if headers, unreadable, err := r.list(ctx); err == nil && len(unreadable) == 0 {
-		_ = r.sweep(ctx, store, headers, Retention{})
+		_ = r.sweep(ctx, store, headers, Retention{Epoch: epoch})
 	}
 }
 
 // sweep removes the blocks that neither the kept snapshots nor those that are being read use.
 func (r *Repository) sweep(ctx context.Context, store *blockStore, kept []Header, keep Retention) error {
-	r.mu.Lock()
-	for h := range r.pinned {
-		kept = append(kept, *h)
-	}
-	r.mu.Unlock()
+	kept = append(kept, r.beingRead(keep.Now)...)
+	waste := 0.25
 	if r.outside() {
+		waste = 0.5 // so rewriting sends no more than has changed
 		if err := r.removeEpochs(ctx, kept, keep.Epoch); err != nil {
 			return err
 		}
@@ -127,27 +161,34 @@ func (r *Repository) sweep(ctx context.Context, store *blockStore, kept []Header
 	state := &r.pruned
 	before, sure := state.broken, true
 	state.broken = map[string]bool{}
+	packs, _ := store.index.list() // one that a reader's refresh adds later has missed the marking
 	store.index.unmark()
 	var found error
 	for _, h := range kept {
-		lacking, err := store.mark(ctx, &h)
+		lacking, err := store.mark(&h, func(hashes []Hash) ([]block, error) { return store.read(ctx, hashes) })
 		if errors.Is(err, ErrDamaged) {
 			// What the rest of this manifest names would be removed, so the damage has to be seen twice.
 			state.broken[h.ID], sure = true, sure && before[h.ID]
 		} else if err != nil {
 			return err
 		}
-		found = cmp.Or(found, err, lacking)
+		if found == nil {
+			found, state.damaged = cmp.Or(err, lacking), h.ID
+		}
 	}
+	state.damage = found
 	if !sure {
 		state.swept = time.Time{}
 		return found
 	}
-	if err := store.compact(ctx); err != nil {
+	if found != nil { // what is lacking may be in these, and the next read may succeed
+		packs = slices.DeleteFunc(packs, func(p pack) bool { return p.unread })
+	}
+	if err := store.compact(ctx, packs, waste); err != nil {
 		return err
 	}
 	packs, size := store.index.list()
-	state.swept, state.size, state.packs = keep.Now, size, len(packs)
+	state.swept, state.size, state.packs, state.unread = keep.Now, size, len(packs), unread(packs)
 	return found
 }
 
@@ -169,13 +210,13 @@ func (r *Repository) removeEpochs(ctx context.Context, kept []Header, own uint64
 }
 
 // mark marks the blocks of a snapshot. lacking is about the first file that lacks a block.
-func (s *blockStore) mark(ctx context.Context, h *Header) (lacking, err error) {
+func (s *blockStore) mark(h *Header, read readFunc) (lacking, err error) {
 	var file string
 	err = walk(h, func(hashes []Hash) ([]block, error) {
 		for _, hash := range hashes {
 			s.index.mark(hash)
 		}
-		return s.read(ctx, hashes)
+		return read(hashes)
 	}, func(it item) error {
 		if it.entry != nil {
 			file = it.entry.Path
@@ -191,21 +232,21 @@ func (s *blockStore) mark(ctx context.Context, h *Header) (lacking, err error) {
 }
 
 // compact removes the packs without marked blocks, which needs no space. Then it rewrites those that are damaged or
-// partly unused, and the small ones if there are many.
-func (s *blockStore) compact(ctx context.Context) error {
-	live, stored := map[uint32]int64{}, map[uint32]int64{}
-	s.index.each(func(at *slot) {
-		if stored[at.pack] += int64(at.length); at.live {
-			live[at.pack] += int64(at.length)
-		}
-	})
-	var unused, rewrite, small []pack
-	packs, _ := s.index.list()
+// have a larger unused share than waste, and the small ones if there are many.
+func (s *blockStore) compact(ctx context.Context, packs []pack, waste float64) error {
+	live, stored := s.index.usage()
+	candidates := map[uint32]bool{}
 	for _, p := range packs {
+		candidates[p.number] = true
+	}
+	var unused, rewrite, small []pack
+	now, _ := s.index.list()
+	for _, p := range now {
 		switch n := live[p.number]; {
+		case !candidates[p.number]:
 		case n == 0:
 			unused = append(unused, p)
-		case p.damaged || n < stored[p.number]*3/4:
+		case p.damaged || float64(n) < float64(stored[p.number])*(1-waste):
 			rewrite = append(rewrite, p)
 		case p.size < packSize/32:
 			small = append(small, p)

@@ -135,7 +135,6 @@ func (w *wire) answer(read readFunc) error {
 // repository is refused: so a sender cannot displace the snapshots that Keep retains for past hours and days.
 func (r *Repository) Serve(rw http.ResponseWriter, req *http.Request, accept func(Header) error) {
 	control := http.NewResponseController(rw)
-	control.EnableFullDuplex() // HTTP/2 needs none
 	w := &wire{in: req.Body, out: rw, progress: func() {
 		control.SetReadDeadline(time.Now().Add(stallTimeout))
 		control.SetWriteDeadline(time.Now().Add(stallTimeout))
@@ -149,8 +148,11 @@ func (r *Repository) Serve(rw http.ResponseWriter, req *http.Request, accept fun
 		}
 		w.finish(err)
 	case action == "blocks":
+		r.noteAsked(req.URL.Query().Get("id"))
 		w.finish(w.answer(func(hashes []Hash) ([]block, error) { return r.readAny(req.Context(), hashes) }))
 	case action == "push" && req.Method == http.MethodPost && accept != nil:
+		control.EnableFullDuplex()             // HTTP/2 needs none
+		rw.Header().Set("Connection", "close") // net/http cannot go on after such a request if its body is not read
 		w.finish(r.servePush(req.Context(), w, control.Flush, accept))
 		control.Flush()
 	default:
@@ -290,7 +292,7 @@ func (m *Remote) open(ctx context.Context, id string) (*Header, readFunc, func()
 		if len(hashes) == 0 {
 			return nil, nil
 		}
-		err = m.call(ctx, "blocks", msgWant, joinHashes(hashes), func(w *wire) (err error) {
+		err = m.call(ctx, "blocks?id="+h.ID, msgWant, joinHashes(hashes), func(w *wire) (err error) {
 			if blocks, err = w.receiveBlocks(hashes); err == nil {
 				io.CopyN(io.Discard, w.in, 16) // the end, so that the connection is used again
 			}

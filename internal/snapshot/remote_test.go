@@ -93,12 +93,16 @@ func TestPushRefused(t *testing.T) {
 	}
 }
 
-func TestStalls(t *testing.T) {
-	holder, keeper := newDir(t), newDir(t)
-	h := commit(t, holder, database(1), header(1, noon))
+func shortStalls(t *testing.T) {
 	before := stallTimeout
 	t.Cleanup(func() { stallTimeout = before })
 	stallTimeout = 50 * time.Millisecond
+}
+
+func TestStalls(t *testing.T) {
+	holder, keeper := newDir(t), newDir(t)
+	h := commit(t, holder, database(1), header(1, noon))
+	shortStalls(t)
 	silent := remoteAt(t, func(_ http.ResponseWriter, req *http.Request) {
 		io.Copy(io.Discard, req.Body)
 		<-req.Context().Done()

@@ -95,17 +95,19 @@ type Repository struct {
 	blocks  *blockStore       // the one that was used last
 	headers map[string]Header // by the names of their objects
 	pinned  map[*Header]bool  // being read
+	asked   map[string]asked  // being read by other nodes, by ID
 }
 
 // OpenDir returns a node's repository for a set. The directory is created by the first write.
 func OpenDir(dir, set string) *Repository {
-	r := newRepository(directory{root: dir}, sealer{}, set)
+	r := newRepository(ownDisk{directory{root: dir}}, sealer{}, set)
 	r.dir, r.space = dir, space
 	return r
 }
 
 func newRepository(b backend, s sealer, set string) *Repository {
-	return &Repository{backend: b, sealer: s, set: set, writing: make(gate, 1), pinned: map[*Header]bool{}}
+	return &Repository{backend: b, sealer: s, set: set, writing: make(gate, 1), pinned: map[*Header]bool{},
+		asked: map[string]asked{}}
 }
 
 // reserve is what snapshots leave free on a node's disk, for the volumes and for Prune; on a small disk a twentieth.
@@ -132,18 +134,21 @@ func (r *Repository) store(ctx context.Context, epoch uint64) (*blockStore, erro
 }
 
 // cachedStore returns the blocks that the snapshots of an epoch use. Outside, each epoch has its own: nothing can stop
-// a former holder there, so it must not be able to remove a block that its successor relies on.
+// a former holder there, so it must not be able to remove a block that its successor relies on. See inherit.
 func (r *Repository) cachedStore(epoch uint64) *blockStore {
-	prefix := "packs/"
-	if r.outside() {
-		prefix += r.setDir + strconv.FormatUint(epoch, 10) + "/"
-	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.blocks == nil || r.blocks.prefix != prefix {
+	if prefix := r.packPrefix(epoch); r.blocks == nil || r.blocks.prefix != prefix {
 		r.blocks = &blockStore{backend: r.backend, sealer: r.sealer, prefix: prefix, refreshing: make(gate, 1)}
 	}
 	return r.blocks
+}
+
+func (r *Repository) packPrefix(epoch uint64) string {
+	if r.outside() {
+		return "packs/" + r.setDir + strconv.FormatUint(epoch, 10) + "/"
+	}
+	return "packs/"
 }
 
 func (r *Repository) headerName(id string) string { return "snapshots/" + r.setDir + id }
@@ -238,6 +243,39 @@ type Source interface {
 	Snapshots(ctx context.Context) ([]Header, error)
 	// open returns a snapshot for reading, until done is called.
 	open(ctx context.Context, id string) (h *Header, read readFunc, done func(), err error)
+}
+
+// asked is a snapshot that another node reads. Prune leaves its blocks for askedTime after the last request.
+type asked struct {
+	header Header
+	last   time.Time
+}
+
+const askedTime = 10 * time.Minute
+
+// noteAsked notes that another node has asked for blocks of a snapshot.
+func (r *Repository) noteAsked(id string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if h := r.headers[r.headerName(id)]; h.ID != "" {
+		r.asked[id] = asked{h, time.Now()}
+	} else if a, ok := r.asked[id]; ok {
+		r.asked[id] = asked{a.header, time.Now()}
+	}
+}
+
+// beingRead returns the snapshots whose blocks have to stay for readers.
+func (r *Repository) beingRead(now time.Time) (headers []Header) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for h := range r.pinned {
+		headers = append(headers, *h)
+	}
+	maps.DeleteFunc(r.asked, func(_ string, a asked) bool { return now.Sub(a.last) > askedTime })
+	for _, a := range r.asked {
+		headers = append(headers, a.header)
+	}
+	return headers
 }
 
 // open pins the snapshot: Prune leaves its blocks, however long the reader takes.

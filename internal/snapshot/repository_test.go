@@ -155,6 +155,9 @@ func TestDamagedBlockIsNamedAndSentAgain(t *testing.T) {
 	if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), `"v/table"`) {
 		t.Fatalf("pruning gave %v", err)
 	}
+	if again := keeper.Prune(t.Context(), Retention{Now: noon.Add(scrubPeriod)}); !errors.Is(again, ErrDamaged) {
+		t.Errorf("the next pruning gave %v", again)
+	}
 	keeper = OpenDir(keeper.dir, "set")
 	if sent := copyTo(t, keeper, holder, h.ID); sent < BlockSize || sent > BlockSize+100 {
 		t.Errorf("sent %d bytes for one block", sent)
@@ -345,29 +348,5 @@ func TestKeep(t *testing.T) {
 		if _, err := ParseKeep(text); err == nil {
 			t.Errorf("%q was accepted", text)
 		}
-	}
-}
-
-// BenchmarkMillionFiles reports what a repository keeps in memory for a million small files.
-func BenchmarkMillionFiles(b *testing.B) {
-	for b.Loop() {
-		r := newDir(b)
-		w, err := r.NewWriter(b.Context(), "")
-		check(b, err)
-		check(b, w.Entry(&Entry{Path: "v", Type: Dir}))
-		for i := range 1_000_000 {
-			name := fmt.Sprintf("v/%08d", i)
-			check(b, errors.Join(w.Entry(&Entry{Path: name, Type: File, Size: 10}), w.Block(0, []byte(name))))
-		}
-		check(b, w.End())
-		_, err = w.Commit(header(1, noon))
-		check(b, err)
-		w.Close()
-		check(b, r.Prune(b.Context(), Retention{Now: noon}))
-		var stats runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&stats)
-		b.ReportMetric(float64(stats.HeapAlloc)/(1<<20), "heap-MiB")
-		runtime.KeepAlive(r)
 	}
 }

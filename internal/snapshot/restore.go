@@ -24,6 +24,12 @@ func Restore(ctx context.Context, src Source, id string, names map[string]string
 	if err = walk(h, read, r.take); err == nil {
 		err = r.flush()
 	}
+	if errors.Is(err, ErrDamaged) { // outside, nothing tells the holder of a reader
+		headers, failed := src.Snapshots(ctx)
+		if _, gone := findHeader(headers, id); failed == nil && gone != nil {
+			return fmt.Errorf("%w: retention has removed it while it was read; choose one that is kept longer", gone)
+		}
+	}
 	if err != nil {
 		return fmt.Errorf("snapshot %s: %w", id, err)
 	}

@@ -5,12 +5,14 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"crypto/tls"
 	"encoding/hex"
 	"encoding/xml"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -21,7 +23,7 @@ import (
 	signer "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 )
 
-// bucket is a backend that uses four requests of S3, with the bucket in the path.
+// bucket is a backend that uses five requests of S3, with the bucket in the path.
 type bucket struct {
 	url            *url.URL
 	prefix, region string
@@ -29,10 +31,12 @@ type bucket struct {
 	signer         *signer.Signer
 }
 
-// s3Client follows no redirect: the signature would not fit, and the data would go where the user did not say.
+// s3Client follows no redirect: the signature would not fit, and the data would go where the user did not say. Its
+// TLSNextProto rules out HTTP/2, which would use a connection again after it has stalled.
 var s3Client = &http.Client{
 	Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, MaxIdleConnsPerHost: parallel,
-		IdleConnTimeout: 15 * time.Second, DisableCompression: true},
+		IdleConnTimeout: 15 * time.Second, DisableCompression: true,
+		TLSNextProto: map[string]func(string, *tls.Conn) http.RoundTripper{}},
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 }
 
@@ -80,14 +84,15 @@ func (e *s3Error) Error() string {
 func (e *s3Error) Is(target error) bool { return target == fs.ErrNotExist && e.Code == "NoSuchKey" }
 
 // do makes a request, and repeats it after a failure that may pass. A stall is reported at once.
-func (b *bucket) do(ctx context.Context, method string, u *url.URL, byteRange string, body []byte) ([]byte, error) {
+func (b *bucket) do(ctx context.Context, method string, u *url.URL, header http.Header, body []byte) ([]byte, error) {
 	for attempt := 0; ; attempt++ {
-		answer, err := b.try(ctx, method, u, byteRange, body)
+		answer, err := b.try(ctx, method, u, header, body)
 		if err == nil {
 			return answer, nil
 		}
 		refusal, refused := errors.AsType[*s3Error](err)
-		if attempt == 3 || errors.Is(err, ErrStalled) ||
+		_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+		if attempt == 3 || untrusted || errors.Is(err, ErrStalled) ||
 			refused && refusal.status < 500 && refusal.status != http.StatusTooManyRequests {
 			return nil, fmt.Errorf("%s %s: %w", method, b.url, err)
 		}
@@ -99,7 +104,7 @@ func (b *bucket) do(ctx context.Context, method string, u *url.URL, byteRange st
 	}
 }
 
-func (b *bucket) try(ctx context.Context, method string, u *url.URL, byteRange string, body []byte) ([]byte, error) {
+func (b *bucket) try(ctx context.Context, method string, u *url.URL, header http.Header, body []byte) ([]byte, error) {
 	ctx, dog := watch(ctx)
 	defer dog.stop()
 	req, err := http.NewRequestWithContext(ctx, method, u.String(), nil)
@@ -109,9 +114,7 @@ func (b *bucket) try(ctx context.Context, method string, u *url.URL, byteRange s
 	if len(body) > 0 {
 		req.Body, req.ContentLength = io.NopCloser(watched{bytes.NewReader(body), dog.progress}), int64(len(body))
 	}
-	if byteRange != "" {
-		req.Header.Set("Range", byteRange)
-	}
+	maps.Copy(req.Header, header)
 	sum := sha256.Sum256(body)
 	hash := hex.EncodeToString(sum[:])
 	req.Header.Set("X-Amz-Content-Sha256", hash)
@@ -136,21 +139,28 @@ func (b *bucket) try(ctx context.Context, method string, u *url.URL, byteRange s
 }
 
 func (b *bucket) put(ctx context.Context, name string, data []byte) error {
-	_, err := b.do(ctx, http.MethodPut, b.url.JoinPath(b.prefix, name), "", data)
+	_, err := b.do(ctx, http.MethodPut, b.url.JoinPath(b.prefix, name), nil, data)
 	return err
 }
 
 func (b *bucket) get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
-	byteRange := fmt.Sprintf("bytes=%d-%d", offset, offset+length-1)
-	data, err := b.do(ctx, http.MethodGet, b.url.JoinPath(b.prefix, name), byteRange, nil)
+	header := http.Header{"Range": {fmt.Sprintf("bytes=%d-%d", offset, offset+length-1)}}
+	data, err := b.do(ctx, http.MethodGet, b.url.JoinPath(b.prefix, name), header, nil)
 	if err == nil && int64(len(data)) != length {
 		err = fmt.Errorf("GET %s: got %d bytes instead of %d", b.url, len(data), length)
 	}
 	return data, err
 }
 
+// clone is CopyObject. That can fail with status 200, which the next list shows.
+func (b *bucket) clone(ctx context.Context, from, to string) error {
+	header := http.Header{"X-Amz-Copy-Source": {b.url.JoinPath(b.prefix, from).Path}}
+	_, err := b.do(ctx, http.MethodPut, b.url.JoinPath(b.prefix, to), header, nil)
+	return err
+}
+
 func (b *bucket) remove(ctx context.Context, name string) error {
-	_, err := b.do(ctx, http.MethodDelete, b.url.JoinPath(b.prefix, name), "", nil)
+	_, err := b.do(ctx, http.MethodDelete, b.url.JoinPath(b.prefix, name), nil, nil)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -163,7 +173,7 @@ func (b *bucket) list(ctx context.Context, prefix string) (map[string]int64, err
 	for range 10000 {
 		u := *b.url
 		u.RawQuery = query.Encode()
-		answer, err := b.do(ctx, http.MethodGet, &u, "", nil)
+		answer, err := b.do(ctx, http.MethodGet, &u, nil, nil)
 		if err != nil {
 			return nil, err
 		}
