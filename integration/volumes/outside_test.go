@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"archive/tar"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -87,15 +88,15 @@ func (d drill) refused(t *testing.T, want string, args ...string) {
 
 // TestLostSwarm runs the drill of docs/recovery.md with a real S3 server, and restores single snapshots before.
 func TestLostSwarm(t *testing.T) {
-	conf, _ := snapshottest.S3(t)
+	conf, objects := snapshottest.S3(t)
 	d := drill{Lab: lab.NewOn(t, "", 2, 1)}
 	d.file = filepath.Join(d.Dir, "outside.conf")
 	d.write(t, map[string]string{"outside.conf": conf, "backup.key": "correct horse battery"})
 	d.LoadArchive(t, lab.EngineHost(t), images.Tools)
-	d.On(t, 1, "service", "create", "--name", "db", "--mount", "source=db-data,target=/data",
+	d.On(t, 1, "service", "create", "--name", "db", "--mount", "source=db-data,target=/data,volume-label=team=shop",
 		"--stop-grace-period", "0s", "--label", state.LabelVolumeCopies+"=1", "--label", state.LabelVolumeEvery+"=1s",
 		"--label", state.LabelVolumePause+"=1m", "--label", state.LabelVolumeKeep+"=1000", images.Tools, "sleep", "1d")
-	d.shell(t, "echo first >/data/notes")
+	d.shell(t, "echo first >/data/notes; head -c 1000000 /dev/urandom >/data/large")
 	d.RunDocumented(t, 1, lostSwarm, 0)
 	first := d.copied(t, 1).Copy(state.Outside).Snapshot
 	if out := d.RunDocumented(t, 1, lostSwarm, 1); !strings.Contains(out, first) {
@@ -106,6 +107,7 @@ func TestLostSwarm(t *testing.T) {
 	t.Run("restore", func(t *testing.T) { d.restore(t, first) })
 
 	d.lose(t)
+	t.Run("into another swarm", d.restoreElsewhere)
 	if got := d.exported(t, "db-data", "--outside", d.file); got != "after the backup" {
 		t.Errorf("without a swarm, the export has %q", got)
 	}
@@ -119,6 +121,9 @@ func TestLostSwarm(t *testing.T) {
 	}
 	d.shell(t, "echo goes on >/data/notes")
 	d.copied(t, 0)
+	if size := sentBytes(objects); size < 1000000 || size >= 2000000 {
+		t.Errorf("both holders have sent %d bytes outside, for one file of 1 MB", size)
+	}
 	if got := d.exported(t, "db-data", "--outside", d.file); got != "goes on" {
 		t.Errorf("the newest snapshot outside has %q", got)
 	}
@@ -164,6 +169,9 @@ func (d drill) restore(t *testing.T, first string) {
 			t.Errorf("%q has %q, want %q", args, got, want)
 		}
 	}
+	if out := d.On(t, 1, "volume", "inspect", "new"); !strings.Contains(out, `"team": "shop"`) {
+		t.Errorf("the new volume lacks the label:\n%s", out)
+	}
 	if got := d.exported(t, "db-data", "--snapshot", first); got != "first" {
 		t.Errorf("the export of a snapshot has %q", got)
 	}
@@ -179,4 +187,29 @@ func (d drill) restore(t *testing.T, first string) {
 	d.refused(t, "has no snapshot 0123", "restore", "db-data", "--as", "other", "--snapshot", "0123")
 	d.refused(t, "--as needs a value", "restore", "db-data", "--as", "")
 	d.refused(t, "has no snapshots", "snapshots", "new")
+}
+
+// restoreElsewhere brings the volume into a swarm that does not know it, on the engine under test.
+func (d drill) restoreElsewhere(t *testing.T) {
+	other, name := drill{Lab: lab.New(t, 1, 1)}, "restored-"+strings.ToLower(rand.Text())
+	other.On(t, 1, "volume", "restore", "db-data", "--outside", d.file, "--as", name)
+	defer other.On(t, 1, "volume", "rm", name)
+	if got := other.exported(t, name); got != "after the backup" {
+		t.Errorf("the volume has %q", got)
+	}
+	if out := other.On(t, 1, "volume", "inspect", name); !strings.Contains(out, `"team": "shop"`) {
+		t.Errorf("the volume lacks the label:\n%s", out)
+	}
+}
+
+// sentBytes adds up the packs in a bucket. Those that the server has copied keep their names, and count once.
+func sentBytes(objects string) (size int64) {
+	packs, _ := filepath.Glob(objects + "/*/*/packs/*/*/*")
+	seen := map[string]bool{}
+	for _, pack := range packs {
+		if info, err := os.Stat(pack); err == nil && !seen[info.Name()] {
+			size, seen[info.Name()] = size+info.Size(), true
+		}
+	}
+	return size
 }

@@ -76,8 +76,12 @@ type Imported struct {
 
 // ImportVolume creates a volume on a node from a tar archive, which may be compressed with gzip. The volume exists only
 // once it is whole.
-func (c Client) ImportVolume(ctx context.Context, node, name string, archive io.Reader) (out Imported, err error) {
-	response, err := c.Do(ctx, http.MethodPut, Path(PathNodeImport, node, "volume", name), archive)
+func (c Client) ImportVolume(ctx context.Context, node, name string, archive io.Reader) (Imported, error) {
+	return c.importAt(ctx, Path(PathNodeImport, node, "volume", name), archive)
+}
+
+func (c Client) importAt(ctx context.Context, path string, archive io.Reader) (out Imported, err error) {
+	response, err := c.Do(ctx, http.MethodPut, path, archive)
 	if err != nil {
 		return out, err
 	}

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
@@ -45,15 +46,18 @@ func (c Client) ReadSnapshot(ctx context.Context, volume, id, node, as string, s
 	return err
 }
 
-// ImportPass is ImportVolume for the pass that send produces, which is over a volume with that name.
-func (c Client) ImportPass(ctx context.Context, node, name string, send func(snapshot.Sink) error) (Imported, error) {
+// ImportPass is ImportVolume for the pass that send produces, which is over a volume with v's name.
+func (c Client) ImportPass(
+	ctx context.Context, node string, v snapshot.Volume, send func(snapshot.Sink) error,
+) (Imported, error) {
+	labels, _ := json.Marshal(v.Labels) // strings cannot fail
 	r, w := io.Pipe()
 	sent := make(chan error, 1)
 	go func() {
 		sent <- send(snapshot.NewEncoder(w))
 		w.Close() // the node refuses a pass without its end, and removes the volume before it answers
 	}()
-	imported, err := c.ImportVolume(ctx, node, name, r)
+	imported, err := c.importAt(ctx, Path(PathNodeImport, node, "volume", v.Name, "labels", string(labels)), r)
 	r.Close()
 	if cause := <-sent; cause != nil && !errors.Is(cause, io.ErrClosedPipe) {
 		return imported, cause

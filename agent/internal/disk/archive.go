@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -36,7 +37,11 @@ func (d *Disk) ServeArchive(ctx context.Context, w http.ResponseWriter, r *http.
 			"begins with a letter or digit", name)
 	}
 	if r.Method == http.MethodPut {
-		err = d.importTar(ctx, w, name, r.Body)
+		v := Volume{Name: name}
+		if json.Unmarshal([]byte(cmp.Or(query.Get("labels"), "{}")), &v.Labels) != nil {
+			return apierr.Invalid("labels must be a JSON object of strings")
+		}
+		err = d.importTar(ctx, w, v, r.Body)
 	} else {
 		budget := ownapi.DefaultExportPause
 		if query.Has("pause") {
@@ -57,9 +62,9 @@ func (d *Disk) ServeArchive(ctx context.Context, w http.ResponseWriter, r *http.
 	return err
 }
 
-func (d *Disk) importTar(ctx context.Context, w http.ResponseWriter, name string, archive io.Reader) error {
+func (d *Disk) importTar(ctx context.Context, w http.ResponseWriter, v Volume, archive io.Reader) error {
 	tag := "import " + rand.Text()
-	in, err := d.Create(ctx, tag, []Volume{{Name: name}})
+	in, err := d.Create(ctx, tag, []Volume{v})
 	if err != nil {
 		return err
 	}
@@ -68,7 +73,7 @@ func (d *Disk) importTar(ctx context.Context, w http.ResponseWriter, name string
 	if head, _ := r.Peek(len(passMagic)); string(head) == passMagic {
 		err = snapshot.Decode(r, in)
 	} else {
-		err = snapshot.ReadTar(r, name, in)
+		err = snapshot.ReadTar(r, v.Name, in)
 	}
 	if err = cmp.Or(err, in.checkWhole()); err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
@@ -54,13 +55,14 @@ func restoreCommand(p *command.Program) *cli.Command {
 				return fmt.Errorf("this swarm's %s is another volume than the snapshot's: restore with --as NAME", name)
 			}
 			as = cmp.Or(as, name)
+			old := from.Volumes[slices.IndexFunc(from.Volumes, func(v snapshot.Volume) bool { return v.Name == name })]
 			return importVolume(ctx, p, node, as, on, func(on string) (ownapi.Imported, error) {
 				if ours {
 					if err := swarm.SpareSnapshot(ctx, name, from.ID); err != nil {
 						return ownapi.Imported{}, err
 					}
 				}
-				return swarm.ImportPass(ctx, on, as,
+				return swarm.ImportPass(ctx, on, snapshot.Volume{Name: as, Labels: old.Labels},
 					func(sink snapshot.Sink) error { return from.send(ctx, p, quiet, as, sink) })
 			})
 		}),
