@@ -49,6 +49,7 @@ func (m *membership) newManager(r prometheus.Registerer) (manager.Instance, erro
 		Joined:          m.member.setJoined,
 		DialPeer:        m.plane.Stack.DialPeer,
 		DialACME:        m.dialer.proxy.DialContext,
+		Loopback:        s.Publish.IsLoopback() && s.Advertised().Addr().IsLoopback(),
 		ExternalCA:      cfssl.New(m.identity.get, s.Logger),
 		SecretDriver:    secretdriver.New(m.engine, s.Path(datadir.Plugins)).Secret,
 		ClusterVolumes:  m.clusterVolumes,

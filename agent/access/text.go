@@ -33,7 +33,8 @@ host-mode port (needs privileges|already in use) on # nodes?|#[KMGT]i?B of memor
 the name has no address: point it at a node|port # is closed for the CA, or the name points elsewhere
 the name points elsewhere, or its port # does not lead to the swarm|the validation has failed
 the CA (refuses|does not answer)|the CA's rate limit is reached|its own certificate cannot be used
-it is from a secret: rotate that|no public CA signs this name
+it is your own|no public CA signs this name|Let's Encrypt cannot reach a swarm on loopback addresses
+no node can open a port for sites|the swarm's authority cannot sign|a node of the swarm runs an older meshswarm
 shares its identity with another machine
 heartbeat failure|its container engine does not answer|no container can start there
 went down # times within # minutes; the next tasks come in #

@@ -51,6 +51,8 @@ type Config struct {
 	DialPeer func(ctx context.Context, to netip.AddrPort) (net.Conn, error)
 	// DialACME connects to the CA of sites.
 	DialACME func(ctx context.Context, network, addr string) (net.Conn, error)
+	// Loopback is webcert.LeaderConfig.Loopback.
+	Loopback bool
 	// ExternalCA is called if the managers do not have the CA's key.
 	ExternalCA ExternalCA
 	// SecretDriver reads the values of secrets that a plugin has.
@@ -160,10 +162,11 @@ func (m *Manager) buildLeader() (err error) {
 		return err
 	}
 	m.sites = webcert.NewLeader(webcert.LeaderConfig{
-		Store:   m.store,
-		Propose: m.raft.Propose,
-		Dial:    m.DialACME,
-		Logger:  m.Logger,
+		Store:    m.store,
+		Propose:  m.raft.Propose,
+		Dial:     m.DialACME,
+		Loopback: m.Loopback,
+		Logger:   m.Logger,
 	})
 	m.announcer = &discovery.Announcer{
 		NodeID:     m.NodeID,

@@ -58,6 +58,7 @@ type CA struct {
 	// Roots verifies the certificates that the CA issues.
 	Roots *x509.CertPool
 
+	pebble    http.Handler
 	store     *db.MemoryStore
 	intercept atomic.Pointer[func(http.ResponseWriter, *http.Request) bool]
 
@@ -90,16 +91,10 @@ func New(t testing.TB, o Options) *CA {
 	signer := ca.New(quiet, c.store, "", "ecdsa", 0, 1, profiles)
 	validator := va.New(quiet, o.HTTPPort, o.TLSPort, true, c.serveNames(t), c.store)
 	front := wfe.New(quiet, c.store, validator, signer, []string{"pebble.test"}, true, o.BindingID != "", 0, 0)
-	pebble := front.Handler()
+	c.pebble = front.Handler()
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if f := c.intercept.Load(); f != nil && (*f)(w, r) {
-			return
-		}
-		pebble.ServeHTTP(w, r)
-		if r.URL.Path == PathNewOrder && w.Header().Get("Location") != "" {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			c.orders++
+		if f := c.intercept.Load(); f == nil || !(*f)(w, r) {
+			c.serve(w, r)
 		}
 	}))
 	server.Config.ErrorLog = quiet
@@ -109,6 +104,15 @@ func New(t testing.TB, o Options) *CA {
 	c.ServerPEM = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
 	c.Roots.AddCert(signer.GetRootCert(0).Cert)
 	return c
+}
+
+func (c *CA) serve(w http.ResponseWriter, r *http.Request) {
+	c.pebble.ServeHTTP(w, r)
+	if r.URL.Path == PathNewOrder && w.Header().Get("Location") != "" {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.orders++
+	}
 }
 
 // serveNames starts the name server, and returns its address.
@@ -162,14 +166,17 @@ func (c *CA) Intercept(f func(http.ResponseWriter, *http.Request) bool) {
 	}
 }
 
-// Stall has the next request whose path begins with prefix hang until its client goes away. The result is closed when
-// that request has arrived.
-func (c *CA) Stall(prefix string) <-chan struct{} {
+// Stall has the next request whose path begins with prefix hang until its client goes away: before the CA acts on it,
+// or if acted is set, after that. The result is closed when the request hangs.
+func (c *CA) Stall(prefix string, acted bool) <-chan struct{} {
 	arrived := make(chan struct{})
 	var taken atomic.Bool
 	c.Intercept(func(_ http.ResponseWriter, r *http.Request) bool {
 		if !strings.HasPrefix(r.URL.Path, prefix) || taken.Swap(true) {
 			return false
+		}
+		if acted {
+			c.serve(httptest.NewRecorder(), r)
 		}
 		_, _ = io.Copy(io.Discard, r.Body) // only then does the server notice the end of the connection
 		close(arrived)

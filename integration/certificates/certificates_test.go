@@ -61,6 +61,7 @@ func TestCertificates(t *testing.T) {
 		run  func(*testing.T)
 	}{
 		{"seen", s.seen}, {"killed leader", s.killedLeader}, {"refusals", s.refusals}, {"no quorum", s.noQuorum},
+		{"restored", s.restored},
 	} {
 		if !t.Run(step.name, step.run) {
 			return
@@ -190,23 +191,34 @@ func (s *swarm) seen(t *testing.T) {
 	}
 }
 
-// killedLeader: the next leader completes the order, and does not wait for the dead node.
+// killDuring kills the leader when the CA has acted on a request of the order for a host, which begin causes. It
+// returns when the other nodes serve the host, with the number of the dead one.
+func (s *swarm) killDuring(t testing.TB, round int, host string, begin func()) (leader int) {
+	stages := []string{acmetest.PathNewOrder, acmetest.PathAuthorization, acmetest.PathChallenge, acmetest.PathFinalize,
+		acmetest.PathCertificate}
+	orders, leader := s.ca.Orders(), s.Leader(t, 1)
+	others := slices.DeleteFunc([]int{1, 2, 3, worker}[:s.Nodes], func(i int) bool { return i == leader })
+	s.point(host, others...)
+	arrived := s.ca.Stall(stages[round%len(stages)], true)
+	begin()
+	select {
+	case <-arrived:
+	case <-time.After(time.Minute):
+		t.Fatal("the order does not get so far")
+	}
+	s.Control(t, "kill", fmt.Sprint("node", leader))
+	s.await(t, host, others...)
+	s.wantOrders(t, orders+1)
+	return leader
+}
+
+// killedLeader: the next leader completes the order.
 func (s *swarm) killedLeader(t *testing.T) {
-	stages := []string{acmetest.PathChallenge, acmetest.PathFinalize, acmetest.PathCertificate, acmetest.PathOrder}
 	for round := range *kills {
-		host, orders, leader := fmt.Sprintf("kill%d.example.org", round), s.ca.Orders(), s.Leader(t, 1)
-		others := slices.DeleteFunc([]int{1, 2, 3, worker}, func(i int) bool { return i == leader })
-		s.point(host, others...)
-		arrived := s.ca.Stall(stages[round%len(stages)])
-		s.On(t, 1, "service", "update", "--detach", "--web-add", host+":8080", "shop_app")
-		select {
-		case <-arrived:
-		case <-time.After(time.Minute):
-			t.Fatal("the order does not get so far")
-		}
-		s.Control(t, "kill", fmt.Sprint("node", leader))
-		s.await(t, host, others...)
-		s.wantOrders(t, orders+1)
+		host := fmt.Sprintf("kill%d.example.org", round)
+		leader := s.killDuring(t, round, host, func() {
+			s.On(t, 1, "service", "update", "--detach", "--web-add", host+":8080", "shop_app")
+		})
 		s.Control(t, "start", fmt.Sprint("node", leader))
 		s.await(t, host, leader)
 	}
@@ -258,22 +270,50 @@ func (s *swarm) noQuorum(t *testing.T) {
 	s.await(t, shop, 2, worker)
 	s.Control(t, "start", "node1", "node3")
 
-	before, err := os.Stat(filepath.Join(s.Data(worker), "site-keys"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	s.awaitKeys(t, worker, false)
 	s.shows(t, "node update --label-add meshswarm.web.keys=true node4", "node4")
-	lab.Eventually(t, time.Minute, "the keys on the worker", func() error {
-		now, err := os.Stat(filepath.Join(s.Data(worker), "site-keys"))
-		if err == nil && now.Size() < before.Size()+1000 {
-			err = fmt.Errorf("its file has %d bytes", now.Size())
+	s.awaitKeys(t, worker, true)
+}
+
+// awaitKeys waits until a node has keys on its disk, or none. The file is sealed; one key and chain have over 1 KiB.
+func (s *swarm) awaitKeys(t *testing.T, node int, want bool) {
+	t.Helper()
+	lab.Eventually(t, time.Minute, fmt.Sprintf("keys on node%d: %v", node, want), func() error {
+		info, err := os.Stat(filepath.Join(s.Data(node), "site-keys"))
+		if err == nil && info.Size() > 1<<10 != want {
+			err = fmt.Errorf("its file has %d bytes", info.Size())
 		}
 		return err
 	})
+}
+
+// restored: a worker with the keys serves without any manager. A manager from a backup has the same certificate
+// without an order, and the nodes that are no holders any more delete their keys.
+func (s *swarm) restored(t *testing.T) {
+	first, orders := s.await(t, shop, worker), s.ca.Orders()
+	key, backup := filepath.Join(s.Dir, "backup.key"), filepath.Join(s.Dir, "swarm.backup")
+	if err := os.WriteFile(key, []byte("correct horse battery\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.On(t, 1, "backup", "--passphrase-file", key, backup)
 	s.Control(t, "kill", "node1", "node2", "node3")
 	s.await(t, shop, worker)
-	s.Control(t, "start", "node1", "node2", "node3")
+
+	if err := os.RemoveAll(s.Data(1)); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := s.Run("restore", "--data-dir", s.Data(1), "--passphrase-file", key, backup); err != nil {
+		t.Fatal(err, out)
+	}
+	s.Control(t, "start", "node1", "node2", "node3") // the last two return as workers
 	s.shows(t, "node update --label-rm meshswarm.web.keys node4", "node4")
+	for i := s.Nodes; i >= 1; i-- {
+		s.awaitKeys(t, i, i == 1)
+	}
+	if !s.await(t, shop, 1, 2, 3, worker).Equal(first) {
+		t.Error("the restored swarm has another certificate")
+	}
+	s.wantOrders(t, orders)
 }
 
 // renewal: no request fails while a certificate is replaced. The CA asks for that as soon as possible, which is after a
@@ -310,19 +350,40 @@ func (s *swarm) renewal(t *testing.T) {
 }
 
 // BenchmarkDeployToHTTPS measures the time from `deploy` of a new stack until three nodes answer with a valid
-// certificate.
+// certificate of one order. With a leader that is killed, at another step of the order each time, the three are those
+// that are left of four.
 func BenchmarkDeployToHTTPS(b *testing.B) {
-	s := &swarm{Lab: lab.New(b, 3, 3)}
-	s.ca = s.UseCA(b, acmetest.Options{})
-	var times []float64
-	for b.Loop() {
-		host, began := fmt.Sprintf("shop%d.example.org", len(times)), time.Now()
-		s.point(host, 1, 2, 3)
-		s.On(b, 1, "deploy", "-c", s.composeFile(b, host, "node.role == manager"), fmt.Sprint("shop", len(times)))
-		s.await(b, host, 1, 2, 3)
-		times = append(times, time.Since(began).Seconds())
-		s.wantOrders(b, len(times))
+	for _, name := range []string{"steady", "killed"} {
+		b.Run(name, func(b *testing.B) {
+			nodes, constraint := 3, "node.role == manager"
+			if name == "killed" {
+				nodes, constraint = 4, "node.role == worker"
+			}
+			s := &swarm{Lab: lab.New(b, nodes, 3)}
+			s.ca = s.UseCA(b, acmetest.Options{})
+			var times []float64
+			for b.Loop() {
+				round, began, dead := len(times), time.Now(), 0
+				host := fmt.Sprintf("shop%d.example.org", round)
+				deploy := func() {
+					began = time.Now()
+					s.On(b, 1, "deploy", "--detach", "-c", s.composeFile(b, host, constraint), fmt.Sprint("shop", round))
+				}
+				if name == "killed" {
+					dead = s.killDuring(b, round, host, deploy)
+				} else {
+					s.point(host, 1, 2, 3)
+					deploy()
+					s.await(b, host, 1, 2, 3)
+				}
+				times = append(times, time.Since(began).Seconds())
+				if s.wantOrders(b, len(times)); dead != 0 {
+					s.Control(b, "start", fmt.Sprint("node", dead))
+					s.await(b, host, dead)
+				}
+			}
+			b.ReportMetric(lab.Median(times), "median-s")
+			b.ReportMetric(slices.Max(times), "max-s")
+		})
 	}
-	b.ReportMetric(lab.Median(times), "median-s")
-	b.ReportMetric(slices.Max(times), "max-s")
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/webcert"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -15,14 +16,17 @@ import (
 func ListSites(v state.View, now time.Time) []ownapi.Site {
 	all, settings := []ownapi.Site{}, v.WebSettings()
 	closed := map[bool][]string{true: closedOn(v, settings.HTTPPort), false: closedOn(v, settings.HTTPSPort)}
+	allClosed := webcert.PortsClosed(v)
 	for _, service := range v.Services() {
 		for _, site := range service.Sites() {
 			out := ownapi.Site{
 				Route: site.Route(), Host: site.Host, URL: settings.URL(site), Port: site.Port, Redirect: site.Redirect,
 				ServiceID: service.ID, Service: service.Spec.Name, State: ownapi.SiteReady, ClosedOn: closed[site.HTTP],
 			}
-			if !site.HTTP {
-				describeCertificate(&out, v.Certificate(site.Host), now)
+			if v.Level() < state.WebLevel { // a manager of 0.2 accepts any label
+				out.State, out.Problem = ownapi.SiteFailed, textWebLevel
+			} else if !site.HTTP {
+				describeCertificate(&out, v.Certificate(site.Host), allClosed, now)
 			}
 			all = append(all, out)
 		}
@@ -41,7 +45,7 @@ func closedOn(v state.View, port uint16) (names []string) {
 	return names
 }
 
-func describeCertificate(s *ownapi.Site, c *state.Certificate, now time.Time) {
+func describeCertificate(s *ownapi.Site, c *state.Certificate, allClosed bool, now time.Time) {
 	if c == nil {
 		s.State = ownapi.SitePending
 		return
@@ -52,10 +56,12 @@ func describeCertificate(s *ownapi.Site, c *state.Certificate, now time.Time) {
 	}
 	valid := now.Before(c.NotAfter)
 	switch {
-	case c.Failure != nil:
+	case c.Failure != nil && (!allClosed || c.Failure.RetryAt.IsZero()):
 		s.Problem, s.Retry = c.Failure.Text, c.Failure.RetryAt
 	case c.Secrets != "" && now.After(c.RenewAt):
-		s.Problem = "it is from a secret: rotate that"
+		s.Problem = "it is your own: replace it with `meshswarm secret rotate`"
+	case allClosed && (c.Failure != nil || now.After(c.RenewAt)):
+		s.Problem = "no node can open a port for sites, and the CA is not asked until one can"
 	case !valid:
 		s.State = ownapi.SitePending
 		return

@@ -1,8 +1,11 @@
 package control
 
 import (
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -28,6 +31,20 @@ func TestListSites(t *testing.T) {
 		got := ListSites(siteView(t, 3, siteService("a", "a.test/plain:80,http a.test:80"), &c.stored), now)
 		if len(got) != 2 || got[0].State != c.want || got[1].State != ownapi.SiteReady {
 			t.Errorf("%s: got %+v, want %s", name, got, c.want)
+		}
+	}
+}
+
+// TestSitesThatWait: for the upgrade of a node, or for a port.
+func TestSitesThatWait(t *testing.T) {
+	service, closed := siteService("a", "shop.example.org:80"), &state.Node{ID: "closed"}
+	closed.Status.State, closed.PortErrors = swarm.NodeStateReady, map[string]string{"80/tcp": "no", "443/tcp": "no"}
+	for want, v := range map[string]state.View{
+		"upgrade all nodes":       siteView(t, 2, service),
+		"no node can open a port": siteView(t, 3, service, closed, &state.Certificate{Host: "shop.example.org"}),
+	} {
+		if got := ListSites(v, time.Now())[0]; got.State != ownapi.SiteFailed || !strings.Contains(got.Problem, want) {
+			t.Errorf("got %+v, want %q", got, want)
 		}
 	}
 }

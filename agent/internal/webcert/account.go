@@ -1,6 +1,7 @@
 package webcert
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -25,10 +26,13 @@ const (
 	maxRetryAfter = 7 * day
 )
 
-// transport carries the requests of one attempt, one at a time. It keeps what acmez does not pass on from a refusal.
+// transport carries the requests of one attempt, one at a time. It keeps the last answer, of which acmez passes on only
+// a part.
 type transport struct {
 	*http.Transport
-	status     int // of the last answer
+	status     int // 0 if the last request got no answer
+	header     http.Header
+	body       []byte
 	retryAfter time.Time
 }
 
@@ -55,25 +59,32 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.URL.Scheme != "https" {
 		return nil, errors.New("ACME needs HTTPS")
 	}
-	if time.Now().Before(t.retryAfter) { // acmez would repeat some requests at once
-		return nil, errHeldBack
+	// acmez repeats some requests at once. During a pause that the CA has asked for, they get the same answer again.
+	if !time.Now().Before(t.retryAfter) {
+		if err := t.send(r); err != nil {
+			return nil, err
+		}
 	}
+	return &http.Response{
+		StatusCode: t.status, Header: t.header, Body: io.NopCloser(bytes.NewReader(t.body)), Request: r,
+	}, nil
+}
+
+func (t *transport) send(r *http.Request) error {
 	t.status = 0
 	resp, err := t.Transport.RoundTrip(r)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if t.status = resp.StatusCode; t.status == http.StatusTooManyRequests || t.status >= 500 {
-		t.retryAfter = parseRetryAfter(resp.Header.Get("Retry-After"), time.Now())
+	defer resp.Body.Close()
+	if t.body, err = io.ReadAll(io.LimitReader(resp.Body, maxResponse)); err != nil {
+		return err
 	}
-	resp.Body = struct {
-		io.Reader
-		io.Closer
-	}{io.LimitReader(resp.Body, maxResponse), resp.Body}
-	return resp, nil
+	if t.status, t.header = resp.StatusCode, resp.Header; t.status == http.StatusTooManyRequests || t.status >= 500 {
+		t.retryAfter = parseRetryAfter(t.header.Get("Retry-After"), time.Now())
+	}
+	return nil
 }
-
-var errHeldBack = errors.New("it has asked for a pause")
 
 // parseRetryAfter reads the header of RFC 9110, 10.2.3. The result is in the past if there is none.
 func parseRetryAfter(value string, now time.Time) time.Time {

@@ -35,10 +35,18 @@ func within(host string, domains []string) bool {
 	return slices.ContainsFunc(domains, func(d string) bool { return host == d || strings.HasSuffix(host, "."+d) })
 }
 
-// newAuthority makes the swarm's authority for sites. Users add it to their browsers, so its constraints leave it no
-// power over public names, IP addresses, code or mail.
-func newAuthority(swarmID string, now time.Time) (*state.SiteAuthority, error) {
+// authorityAt returns an authority that is valid as long as a certificate that it signs now: a, if that is so. Else it
+// makes one, with the key of a unless that is nil, so that clients can trust either. Users add it to their browsers, so
+// its constraints leave it no power over public names, IP addresses, code or mail.
+func authorityAt(a *state.SiteAuthority, swarmID string, now time.Time) (*state.SiteAuthority, error) {
 	key, keyPEM, err := newKey()
+	if a != nil {
+		if ca := leafOf(a.Cert); ca != nil && !now.Before(ca.NotBefore) && now.Add(siteLifetime).Before(ca.NotAfter) {
+			return a, nil
+		}
+		keyPEM = a.Key
+		key, err = parseKey(keyPEM)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -53,6 +61,7 @@ func newAuthority(swarmID string, now time.Time) (*state.SiteAuthority, error) {
 		MaxPathLenZero:              true,
 		PermittedDNSDomainsCritical: true,
 		PermittedDNSDomains:         privateDomains,
+		PermittedEmailAddresses:     []string{"invalid"}, // not every client heeds the key usage of a root
 		ExcludedIPRanges: []*net.IPNet{
 			{IP: net.IPv4zero.To4(), Mask: net.CIDRMask(0, 32)},
 			{IP: net.IPv6zero, Mask: net.CIDRMask(0, 128)},
@@ -111,6 +120,14 @@ func parseKey(text []byte) (crypto.Signer, error) {
 		}
 	}
 	return nil, errors.New("a stored key cannot be read")
+}
+
+// leafOf returns the first certificate of a chain in PEM; nil if there is none.
+func leafOf(chain []byte) (leaf *x509.Certificate) {
+	if block, _ := pem.Decode(chain); block != nil {
+		leaf, _ = x509.ParseCertificate(block.Bytes)
+	}
+	return leaf
 }
 
 func encodeChain(ders ...[]byte) (text []byte) {

@@ -37,6 +37,8 @@ func install(c *state.Certificate, source string, chain, key []byte, now time.Ti
 			state.Clip(cmp.Or(strings.Join(leaf.DNSNames, ", "), "no DNS name"), 200))
 	case now.After(leaf.NotAfter):
 		return nil, fmt.Errorf("it expired on %s", leaf.NotAfter.UTC().Format(time.DateOnly))
+	case source == state.SourceSecret && leaf.NotBefore.After(now.Add(backdate)):
+		return nil, fmt.Errorf("it is not valid before %s", leaf.NotBefore.UTC().Format(time.RFC3339))
 	}
 	left := leaf.NotAfter.Sub(now) / 3
 	if source == state.SourceSecret {

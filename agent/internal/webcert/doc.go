@@ -7,7 +7,8 @@
 //	an ACME server  for all others (order.go, account.go); what follows a failure is in failure.go
 //
 // Each step of an order is stored before the next one, so a new leader continues the same order. Nothing is ever
-// ordered in a handshake. The certificate of an ACME server outlives its site by a month: CAs limit duplicates.
+// ordered in a handshake. The certificate of an ACME server outlives its site by a month: CAs limit duplicates. The
+// pauses after failures are stored, too, and outlive a leader and a site.
 //
 // On every node, a Keyring answers handshakes and challenges. While the swarm has a site with HTTPS, it keeps one
 // request open at the leader (feed.go). The request says what the node has, and the leader answers when that is out of

@@ -3,8 +3,10 @@ package webcert
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -57,12 +59,10 @@ func (a *attempt) record(c *state.Certificate, cause error, now time.Time) {
 	problem, isProblem := errors.AsType[acme.Problem](cause)
 	own, isOwn := errors.AsType[refusal](cause)
 	_, validated := problem.Resource.(acme.Authorization)
-	words := cmp.Or(problem.Detail, cause.Error())
-	for _, sub := range problem.Subproblems {
-		words += "; " + sub.Detail
+	words, refused := wordsOf(cause), true
+	if c.Order != nil && c.Order.URL == "" && a.transport.status != 0 {
+		c.Order = nil // the CA has answered, with no order
 	}
-	words = state.Clip(words, maxWords)
-	refused := true
 	switch status := a.transport.status; {
 	case isOwn:
 		f.Text, c.Order = string(own), nil
@@ -90,6 +90,22 @@ func (a *attempt) record(c *state.Certificate, cause error, now time.Time) {
 	if f.NotBefore.After(f.RetryAt) {
 		f.RetryAt = f.NotBefore
 	}
+}
+
+// wordsOf returns what the CA has said, or why it was not reached.
+func wordsOf(cause error) string {
+	if e, ok := errors.AsType[*url.Error](cause); ok {
+		cause = e.Err
+	}
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](cause); ok {
+		return "its own certificate is not trusted: name its root with `meshswarm swarm update --acme-ca`"
+	}
+	problem, _ := errors.AsType[acme.Problem](cause)
+	words := cmp.Or(problem.Detail, cause.Error())
+	for _, sub := range problem.Subproblems {
+		words += "; " + sub.Detail
+	}
+	return state.Clip(words, maxWords)
 }
 
 // explain says what a failed validation means for the user (RFC 8555, 6.7).

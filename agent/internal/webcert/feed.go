@@ -104,8 +104,13 @@ func (o *offer) newsFor(node string, has inventory) (n news, outdated bool) {
 	}
 	size := 0
 	for host, p := range due {
-		if has.Sums[host] != p.Sum && size < maxNews {
+		switch {
+		case has.Sums[host] == p.Sum:
+		case size < maxNews:
 			n.Set[host], size = p, size+len(host)+len(p.Chain)+len(p.Key)
+		default:
+			// The holders change with the last keys: until then a new one passes streams on.
+			n.Public.Holders = has.Public.Holders
 		}
 	}
 	return n, len(n.Set)+len(n.Remove) > 0 || !o.equal(has.Public)

@@ -9,6 +9,8 @@ import (
 	"maps"
 	"net"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -51,6 +53,8 @@ type Keyring struct {
 	wake, closed chan struct{}
 	// answered is the holder that has taken the last stream.
 	answered atomic.Pointer[netip.Addr]
+	// unsaved: the file is out of date, and is written with the leader's next answer. It belongs to Run.
+	unsaved bool
 
 	mu     sync.Mutex
 	leader string // control address
@@ -170,14 +174,18 @@ func (k *Keyring) apply(n news) {
 	old := k.ring.Load()
 	r := old.with(n)
 	defer k.ring.Store(r)
-	if len(n.Set)+len(n.Remove) == 0 && slices.Equal(old.Public.Holders, n.Public.Holders) {
+	if !k.unsaved && len(n.Set)+len(n.Remove) == 0 && slices.Equal(old.Public.Holders, n.Public.Holders) {
 		return
 	}
 	file := keyFile{Holders: n.Public.Holders, Pairs: make(map[string]pair, len(r.Pairs))}
 	for host, p := range r.Pairs {
 		file.Pairs[host] = p.pair
 	}
-	if err := datadir.SaveSealed(k.Dir, datadir.SiteKeys, k.Sealer, file); err != nil {
+	if len(r.Pairs) == 0 { // a full disk must not keep the keys that the node has lost
+		_ = os.Remove(filepath.Join(k.Dir, datadir.SiteKeys))
+	}
+	err := datadir.SaveSealed(k.Dir, datadir.SiteKeys, k.Sealer, file)
+	if k.unsaved = err != nil; k.unsaved {
 		k.Logger.Warn("keep the keys of sites on disk", "err", err)
 	}
 }

@@ -28,7 +28,7 @@ func poolOf(a *state.SiteAuthority) *x509.CertPool {
 // TestAuthorityIsLimited: even with its key, nobody makes a certificate that clients accept for anything else.
 func TestAuthorityIsLimited(t *testing.T) {
 	now := time.Now()
-	a, err := newAuthority("swarm", now)
+	a, err := authorityAt(nil, "swarm", now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,6 +58,63 @@ func TestAuthorityIsLimited(t *testing.T) {
 		}
 	}
 }
+
+// TestAuthorityOutlastsItsCertificates: near its end, and after a wrong clock, it gets new dates and keeps its key.
+func TestAuthorityOutlastsItsCertificates(t *testing.T) {
+	for name, age := range map[string]time.Duration{
+		"ends soon": authorityLifetime - day, "clock was behind": 50 * 365 * day, "clock was ahead": -365 * day,
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, then := newSwarm(t), time.Now().Add(-age)
+			old, c := must(authorityAt(nil, "swarm", then)), &state.Certificate{Host: "shop.test"}
+			chain, key, _ := sign(old, c.Host, then)
+			must(install(c, state.SourceSwarm, chain, key, then))
+			s.stop()
+			edit(s, state.View.Cluster, func(c *state.Cluster) { c.SiteAuthority = old })
+			s.put(c)
+			s.deploy("shop.test:80")
+			s.lead()
+			leaf := leafOf(s.await(c.Host, func(c *state.Certificate) bool { return !bytes.Equal(c.Chain, chain) }).Chain)
+			for _, at := range []time.Time{time.Now(), leaf.NotAfter} {
+				o := x509.VerifyOptions{Roots: poolOf(s.store.View().Cluster().SiteAuthority), CurrentTime: at}
+				if _, err := leaf.Verify(o); err != nil {
+					t.Error(err)
+				}
+			}
+			if _, err := leaf.Verify(x509.VerifyOptions{Roots: poolOf(old)}); name == "ends soon" && err != nil {
+				t.Errorf("clients with the old certificate: %v", err)
+			}
+		})
+	}
+}
+
+// TestKeysThatCannotBeSaved: they are saved later, and those that a node loses are deleted all the same.
+func TestKeysThatCannotBeSaved(t *testing.T) {
+	c := newSwarm(t).keyringConfig("node")
+	c.Dir = filepath.Join(c.Dir, "later")
+	k, holder := NewKeyring(c), public{Holders: []string{"node"}}
+	k.apply(news{Public: holder, Set: map[string]pair{"shop.test": {}}})
+	if err := os.Mkdir(c.Dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	k.apply(news{Public: holder})
+	if len(NewKeyring(c).ring.Load().Pairs) != 1 {
+		t.Fatal("the key was not saved with the next answer")
+	}
+	k.Sealer = beforeWrite{k.Sealer, func() {
+		if len(NewKeyring(c).ring.Load().Pairs) != 0 {
+			t.Error("the key stays on disk unless a file can be written")
+		}
+	}}
+	k.apply(news{Remove: []string{"shop.test"}})
+}
+
+type beforeWrite struct {
+	datadir.Sealer
+	check func()
+}
+
+func (s beforeWrite) Seal(name, plain []byte) []byte { s.check(); return s.Sealer.Seal(name, plain) }
 
 // TestOnlyHoldersGetKeys follows a worker that is labelled, restarted without a leader, and loses the label.
 func TestOnlyHoldersGetKeys(t *testing.T) {
@@ -109,7 +166,10 @@ func TestManySites(t *testing.T) {
 	s.deploy(strings.Join(sites, " "))
 	first := s.await("site999.internal", issued)
 	k := s.addNode("manager", swarm.NodeRoleManager)
-	eventually(t, "all keys arrive", func() bool { return len(k.ring.Load().Pairs) == len(sites) })
+	eventually(t, "it is a holder", k.holdsKeys)
+	if n := len(k.ring.Load().Pairs); n != len(sites) {
+		t.Errorf("it answers handshakes with %d keys", n)
+	}
 	s.editCertificate(first.Host, func(c *state.Certificate) { c.RenewAt = time.Now() })
 	second := s.await(first.Host, func(c *state.Certificate) bool { return !bytes.Equal(c.Chain, first.Chain) })
 	s.verify(k, second, poolOf(s.store.View().Cluster().SiteAuthority))
@@ -120,7 +180,7 @@ func TestOwnCertificate(t *testing.T) {
 	t.Parallel()
 	s := newSwarm(t)
 	k := s.addNode("manager", swarm.NodeRoleManager)
-	a, _ := newAuthority("other", time.Now())
+	a, _ := authorityAt(nil, "other", time.Now())
 	chain, key, _ := sign(a, "shop.test", time.Now())
 	s.secret("both", key, chain)
 	s.deploy("shop.test/api:80 shop.test:80,cert=both")
@@ -132,9 +192,11 @@ func TestOwnCertificate(t *testing.T) {
 
 	otherChain, otherKey, _ := sign(a, "other.test", time.Now())
 	oldChain, oldKey, _ := sign(a, "shop.test", time.Now().Add(-2*siteLifetime))
+	nextChain, nextKey, _ := sign(a, "shop.test", time.Now().Add(day))
 	for want, data := range map[string][][]byte{
 		"it is not for shop.test, but for other.test": {otherChain, otherKey},
 		"private key does not match":                  {chain, otherKey},
+		"it is not valid before":                      {nextChain, nextKey},
 		"it expired on":                               {oldChain, oldKey},
 		"failed to find any PEM data":                 {[]byte("text")},
 	} {

@@ -27,6 +27,8 @@ const (
 	maxOps = 24
 	// keepUnused is how long the certificate of an ACME server outlives its last site.
 	keepUnused = 30 * day
+	// keepAttempts is how long an open order does, or a failure after its pause: the period of Let's Encrypt's limit.
+	keepAttempts = time.Hour
 	// maxRest is the longest time between two looks: timers stand still while a machine is suspended.
 	maxRest = 10 * time.Minute
 	// minRest gathers the changes of a busy store for one look.
@@ -35,13 +37,15 @@ const (
 	storePause = time.Second
 )
 
-// LeaderConfig is what a Leader needs. All fields must be set.
+// LeaderConfig is what a Leader needs.
 type LeaderConfig struct {
 	Store   *state.Store
 	Propose func(context.Context, state.Batch) (index uint64, err error)
 	// Dial connects to the CA.
-	Dial   func(ctx context.Context, network, addr string) (net.Conn, error)
-	Logger *slog.Logger
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+	// Loopback: the swarm has only loopback addresses, as a lab has. It asks no CA but one that an admin has named.
+	Loopback bool
+	Logger   *slog.Logger
 }
 
 // A Leader keeps the certificates of all sites while its manager leads. It is the handler of rpc.PathSiteKeys.
@@ -90,7 +94,8 @@ func (l *Leader) Run(ctx context.Context) error {
 func matters(c state.Change) bool {
 	if old, ok := c.Old.(*state.Node); ok {
 		is, _ := c.New.(*state.Node)
-		return old.HoldsKeys() != is.HoldsKeys()
+		return is == nil || old.HoldsKeys() != is.HoldsKeys() || old.Answers() != is.Answers() ||
+			!maps.Equal(old.PortErrors, is.PortErrors)
 	}
 	return slices.ContainsFunc([]state.Object{c.Old, c.New}, func(o state.Object) bool {
 		switch o := o.(type) {
@@ -117,18 +122,24 @@ type term struct {
 type settings struct {
 	state.ACMESettings
 	bindingKey string
-	digest     string
+	// private: the CA is the default one, and cannot reach the swarm.
+	private bool
+	// digest stands for all of them. It begins with ca, which stands for the directory.
+	digest, ca string
 }
 
-func settingsOf(v state.View) (s settings) {
-	s.ACMESettings, _ = state.ParseACMESettings(v.Cluster().Spec.Labels) // wrong ones fail at the CA
+func settingsOf(v state.View, loopback bool) (s settings) {
+	labels := v.Cluster().Spec.Labels
+	s.ACMESettings, _ = state.ParseACMESettings(labels) // wrong ones fail at the CA
+	s.private = loopback && labels[state.LabelACMEDirectory] == ""
 	secretID := ""
 	if secret := v.SecretByName(s.BindingSecret); secret != nil {
 		s.bindingKey, secretID = strings.TrimSpace(string(secret.Spec.Data)), secret.ID
 	}
+	sum := func(values ...any) string { return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Appendln(nil, values...))) }
 	ports := v.WebSettings()
-	sum := sha256.Sum256(fmt.Append(nil, s.ACMESettings, secretID, ports.HTTPPort, ports.HTTPSPort))
-	s.digest = fmt.Sprintf("%x", sum[:8])
+	s.ca = sum(s.Directory)
+	s.digest = s.ca + sum(s.ACMESettings, s.private, secretID, ports.HTTPPort, ports.HTTPSPort)
 	return s
 }
 
@@ -153,12 +164,13 @@ func (t *term) look(ctx context.Context) (next time.Time) {
 	v, now := t.Store.View(), time.Now()
 	hosts := hostsOf(v)
 	t.publish(offerOf(v, hosts))
-	if s := settingsOf(v); s.digest != t.settings.digest {
-		t.settings = s
-		for _, cancel := range t.busy {
+	settings, closed := settingsOf(v, t.Loopback), PortsClosed(v)
+	for host, cancel := range t.busy {
+		if site, ok := hosts[host]; !ok || site.Cert != "" || settings.digest != t.settings.digest {
 			cancel()
 		}
 	}
+	t.settings = settings
 	for _, c := range v.Certificates() {
 		hosts[c.Host] = hosts[c.Host] // without a site it is the zero value
 	}
@@ -168,10 +180,8 @@ func (t *term) look(ctx context.Context) (next time.Time) {
 		if t.busy[host] != nil {
 			continue
 		}
-		s := step{view: v, settings: t.settings, now: now, host: host, site: hosts[host]}.decide()
+		s := step{view: v, settings: t.settings, now: now, closed: closed, host: host, site: hosts[host]}.decide()
 		switch {
-		case s.err != nil:
-			t.Logger.Error("make a certificate", "host", host, "err", s.err)
 		case s.op != nil:
 			ops = append(ops, *s.op)
 		case s.ask && len(t.busy) < maxOrders:

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
+	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
@@ -21,6 +23,8 @@ const (
 	attemptTimeout = 5 * time.Minute
 	// orderPause is the time between two looks at an order that the CA works on.
 	orderPause = time.Second
+	// maxPages limits how much of an account's list of orders is read.
+	maxPages = 50
 	// The CA says when to ask again for a renewal window; these are the default and the bounds.
 	usualCheck, minCheck, maxCheck = 6 * time.Hour, time.Hour, day
 )
@@ -54,7 +58,7 @@ func (a *attempt) run(ctx context.Context) error {
 	defer cancel()
 	if c := a.certificate(a.Store.View()); isFresh(c, a.settings, time.Now()) {
 		var window acme.RenewalInfo // without one, the time of renewal stays
-		if leaf := leafOf(c); leaf != nil {
+		if leaf := leafOf(c.Chain); leaf != nil {
 			window, _ = a.client.GetRenewalInfo(limited, leaf)
 		}
 		return a.change(ctx, func(c *state.Certificate) { followWindow(c, window, time.Now()) })
@@ -64,12 +68,6 @@ func (a *attempt) run(ctx context.Context) error {
 		return nil
 	}
 	return a.fail(ctx, err)
-}
-
-// leafOf returns nil if c has no certificate.
-func leafOf(c *state.Certificate) *x509.Certificate {
-	pair, _ := tls.X509KeyPair(c.Chain, c.PrivateKey)
-	return pair.Leaf
 }
 
 // followWindow moves the renewal into the CA's window (RFC 9773), which may be empty.
@@ -124,22 +122,68 @@ func (a *attempt) obtain(ctx context.Context) error {
 	}
 }
 
-// open returns the stored order, or places and stores a new one.
-func (a *attempt) open(ctx context.Context) (*state.Order, error) {
+// open returns the stored order, or places a new one. The intent is stored first: if an attempt ends before it has
+// stored the CA's answer, the next one knows that the order may exist.
+func (a *attempt) open(ctx context.Context) (order state.Order, err error) {
+	store := func(c *state.Certificate) { c.Order = new(order) }
 	c := a.certificate(a.Store.View())
 	if c.Order != nil && c.Order.Account == a.account.Location {
-		return c.Order, nil
+		if order = *c.Order; order.URL != "" {
+			return order, nil
+		}
+		order.URL = a.lostOrder(ctx)
+	} else {
+		order.Account = a.account.Location
+		if _, order.Key, err = newKey(); err == nil {
+			err = a.change(ctx, store)
+		}
 	}
-	_, key, err := newKey()
+	if err == nil && order.URL == "" {
+		order.URL, err = a.place(ctx, c)
+	}
 	if err != nil {
-		return nil, err
+		return order, err
 	}
+	return order, a.change(ctx, store)
+}
+
+// nextPage finds the link to the rest of a list (RFC 8555, 7.1.2.1).
+var nextPage = regexp.MustCompile(`<([^>]+)>;\s*rel="?next`)
+
+// lostOrder returns the URL of an open order for the host among the account's latest, or "". Not every CA lists them:
+// Let's Encrypt does not, but answers a repeated order with the open one.
+func (a *attempt) lostOrder(ctx context.Context) string {
+	account, _ := a.client.GetAccount(ctx, a.account)
+	var urls []string
+	for page, n := account.Orders, 0; page != "" && n < maxPages; n++ {
+		var list struct{ Orders []string }
+		_, err := a.client.GetOrder(ctx, a.account, acme.Order{Location: page}) // acmez has no call for the list
+		if page = ""; err == nil && json.Unmarshal(a.transport.body, &list) == nil {
+			urls = append(urls, list.Orders...)
+			if link := nextPage.FindStringSubmatch(strings.Join(a.transport.header["Link"], ",")); link != nil {
+				page = link[1]
+			}
+		}
+	}
+	for _, url := range slices.Backward(urls[max(0, len(urls)-4*maxOrders):]) {
+		o, _ := a.client.GetOrder(ctx, a.account, acme.Order{Location: url})
+		if (o.Status == acme.StatusPending || o.Status == acme.StatusReady) && slices.Equal(o.Identifiers, a.names()) {
+			return url
+		}
+	}
+	return ""
+}
+
+func (a *attempt) names() []acme.Identifier { return []acme.Identifier{{Type: "dns", Value: a.host}} }
+
+// place orders the certificate that follows c, and returns the order's URL.
+func (a *attempt) place(ctx context.Context, c *state.Certificate) (string, error) {
 	directory, err := a.client.GetDirectory(ctx)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
-	want := acme.Order{Identifiers: []acme.Identifier{{Type: "dns", Value: a.host}}}
-	if leaf := leafOf(c); leaf != nil && c.Source == a.settings.Directory && directory.RenewalInfo != "" {
+	want := acme.Order{Identifiers: a.names()}
+	if leaf := leafOf(c.Chain); leaf != nil && c.Source == a.settings.Directory && directory.RenewalInfo != "" {
 		want.Replaces, _ = acme.ARIUniqueIdentifier(leaf) // such an order counts against no rate limit
 	}
 	order, err := a.client.NewOrder(ctx, a.account, want)
@@ -147,11 +191,7 @@ func (a *attempt) open(ctx context.Context) (*state.Order, error) {
 		want.Replaces = ""
 		order, err = a.client.NewOrder(ctx, a.account, want)
 	}
-	if err != nil {
-		return nil, err
-	}
-	stored := &state.Order{Account: a.account.Location, URL: order.Location, Key: key}
-	return stored, a.change(ctx, func(c *state.Certificate) { c.Order = stored })
+	return order.Location, err
 }
 
 // challengeTypes are the supported ones, the default first.

@@ -42,25 +42,81 @@ func TestOrder(t *testing.T) {
 	eventually(t, "it is pruned", func() bool { return len(s.store.View().Certificates()) == 0 })
 }
 
-// TestNewLeaderContinues ends the term at each request of an order.
+// TestNewLeaderContinues ends the term at each request of an order, before and after the CA has acted on it.
 func TestNewLeaderContinues(t *testing.T) {
 	t.Parallel()
 	for _, at := range []string{
 		acmetest.PathNewAccount, acmetest.PathNewOrder, acmetest.PathOrder, acmetest.PathAuthorization,
 		acmetest.PathChallenge, acmetest.PathFinalize, acmetest.PathCertificate, acmetest.PathRenewalInfo,
 	} {
-		t.Run(strings.Trim(at, "/"), func(t *testing.T) {
-			t.Parallel()
-			s := newSwarmWithCA(t, acmetest.Options{})
-			arrived := s.ca.Stall(at)
-			s.deploy(shop + ":80")
-			<-arrived
-			s.stop()
-			s.lead()
-			s.verify(s.keys, s.await(shop, issued), s.ca.Roots)
-			s.wantOrders(1)
-		})
+		for _, acted := range []bool{false, true} {
+			t.Run(fmt.Sprint(strings.Trim(at, "/"), " ", acted), func(t *testing.T) {
+				t.Parallel()
+				s := newSwarmWithCA(t, acmetest.Options{})
+				arrived := s.ca.Stall(at, acted)
+				s.deploy(shop + ":80")
+				<-arrived
+				s.stop()
+				s.lead()
+				s.verify(s.keys, s.await(shop, issued), s.ca.Roots)
+				s.wantOrders(1)
+			})
+		}
 	}
+}
+
+// TestLostOrderAmongOthers: the order whose answer was lost is on the second page of the CA's list.
+func TestLostOrderAmongOthers(t *testing.T) {
+	t.Parallel()
+	s := newSwarmWithCA(t, acmetest.Options{})
+	sites := ""
+	for _, host := range []string{"a.example.org", "b.example.org", "c.example.org"} {
+		s.ca.Point(host, "127.0.0.1")
+		sites += host + ":80 "
+		s.deploy(sites)
+		s.await(host, issued)
+	}
+	arrived := s.ca.Stall(acmetest.PathNewOrder, true)
+	s.deploy(sites + shop + ":80")
+	<-arrived
+	s.stop()
+	s.lead()
+	s.await(shop, issued)
+	s.wantOrders(4)
+}
+
+// TestRemovedDuringOrder: the attempt ends with its site, and the next site continues the order.
+func TestRemovedDuringOrder(t *testing.T) {
+	t.Parallel()
+	s := newSwarmWithCA(t, acmetest.Options{})
+	arrived := s.ca.Stall(acmetest.PathAuthorization, false)
+	s.deploy(shop + ":80")
+	<-arrived
+	s.deploy("")
+	if c := s.await(shop, func(c *state.Certificate) bool { return !c.Unused.IsZero() }); c.Failure != nil {
+		t.Errorf("the attempt went on: %+v", c.Failure)
+	}
+	s.deploy(shop + ":80")
+	s.await(shop, issued)
+	s.wantOrders(1)
+}
+
+// TestClosedPorts: the order waits until a node can open a port.
+func TestClosedPorts(t *testing.T) {
+	t.Parallel()
+	s := newSwarmWithCA(t, acmetest.Options{})
+	manager := func(v state.View) *state.Node { return v.Node("manager") }
+	edit(s, manager, func(n *state.Node) { n.PortErrors = map[string]string{"80/tcp": "no", "443/tcp": "no"} })
+	s.deploy(shop + ":80")
+	s.await(shop, func(*state.Certificate) bool { return true })
+	v := s.store.View()
+	next := step{view: v, settings: settingsOf(v, false), now: time.Now(), closed: PortsClosed(v), host: shop,
+		site: hostsOf(v)[shop]}
+	if d := next.decide(); d != (decision{}) {
+		t.Errorf("%+v", d)
+	}
+	edit(s, manager, func(n *state.Node) { delete(n.PortErrors, "80/tcp") })
+	s.await(shop, issued)
 }
 
 // TestCAWaitsForNodes: a node that is up delays the validation until it knows the challenge, or is down.
@@ -98,10 +154,10 @@ func TestOtherChallenge(t *testing.T) {
 	s.wantOrders(2)
 
 	s.editCertificate(shop, func(c *state.Certificate) { c.RenewAt = time.Now() })
-	second := s.await(shop, func(c *state.Certificate) bool { return issued(c) && !leafOf(c).Equal(leafOf(first)) })
+	second := s.await(shop, func(c *state.Certificate) bool { return issued(c) && !leafOf(c.Chain).Equal(leafOf(first.Chain)) })
 	s.verify(s.keys, second, s.ca.Roots)
 	s.wantOrders(3)
-	if !s.ca.Replaced(leafOf(first)) {
+	if !s.ca.Replaced(leafOf(first.Chain)) {
 		t.Error("the renewal does not name the certificate that it replaces")
 	}
 }
@@ -121,7 +177,7 @@ func TestRenewalWindow(t *testing.T) {
 		return true
 	})
 	s.editCertificate(shop, func(c *state.Certificate) { c.CheckAt = time.Now() })
-	second := s.await(shop, func(c *state.Certificate) bool { return issued(c) && !leafOf(c).Equal(leafOf(first)) })
+	second := s.await(shop, func(c *state.Certificate) bool { return issued(c) && !leafOf(c.Chain).Equal(leafOf(first.Chain)) })
 	if wait := time.Until(second.RenewAt); wait < minCheck/2 {
 		t.Errorf("the next order follows in %v", wait)
 	}
@@ -196,10 +252,41 @@ func TestRateLimit(t *testing.T) {
 	}
 	s.stop()
 	s.lead()
+	s.deploy("")
+	s.await(shop, func(c *state.Certificate) bool { return !c.Unused.IsZero() })
+	s.label(state.LabelACMEEmail, "ops@example.org")
+	s.deploy(shop + ":80")
+	s.await(shop, func(c *state.Certificate) bool { return c.Unused.IsZero() })
 	s.deploy(shop + ":80 shop.test:80")
 	s.await("shop.test", issued) // the next leader has looked at both
-	if n := asked.Load(); n != 1 {
-		t.Errorf("the CA was asked %d times", n)
+	if now := s.store.View().Certificate(shop).Failure; asked.Load() != 1 || now == nil || *now != *f {
+		t.Errorf("the CA was asked %d times; the failure is %+v", asked.Load(), now)
+	}
+
+	s.label(state.LabelACMEDirectory, s.ca.Directory+"?other")
+	eventually(t, "another CA is asked at once", func() bool { return asked.Load() == 2 })
+}
+
+// TestMaintenance: a CA that is down and says for how long is asked once, and its words are kept.
+func TestMaintenance(t *testing.T) {
+	t.Parallel()
+	s := newSwarmWithCA(t, acmetest.Options{})
+	asked := refuse(s.ca, acmetest.PathNewOrder, http.StatusServiceUnavailable, acme.ProblemTypeServerInternal, "600")
+	s.deploy(shop + ":80")
+	f := s.await(shop, failed).Failure
+	if f.Text != "the CA does not answer: its own words" || time.Until(f.RetryAt) < time.Minute || asked.Load() != 1 {
+		t.Errorf("asked %d times: %+v", asked.Load(), f)
+	}
+}
+
+func TestUntrustedCA(t *testing.T) {
+	t.Parallel()
+	s := newSwarmWithCA(t, acmetest.Options{})
+	s.label(state.LabelACMEDirectory, s.ca.Directory+"?untrusted")
+	s.label(state.LabelACMERoots, "")
+	s.deploy(shop + ":80")
+	if f := s.await(shop, failed).Failure; !strings.Contains(f.Text, "swarm update --acme-ca") {
+		t.Errorf("%+v", f)
 	}
 }
 
@@ -211,7 +298,7 @@ func TestOutage(t *testing.T) {
 	first := s.await(shop, issued)
 	refuse(s.ca, acmetest.PathFinalize, http.StatusServiceUnavailable, acme.ProblemTypeServerInternal, "")
 	s.editCertificate(shop, func(c *state.Certificate) { c.RenewAt = time.Now() })
-	c := s.await(shop, func(c *state.Certificate) bool { return c.Failure != nil })
+	c := s.await(shop, failed)
 	if c.Failure.Text != "the CA does not answer: its own words" || c.Failure.Refusals != 0 {
 		t.Errorf("%+v", c.Failure)
 	}
@@ -243,18 +330,20 @@ func TestLostAccount(t *testing.T) {
 	first := s.await(shop, issued)
 	edit(s, state.View.Cluster, func(c *state.Cluster) { c.ACMEAccount.URL += "0" })
 	s.editCertificate(shop, func(c *state.Certificate) { c.RenewAt = time.Now() })
-	s.await(shop, func(c *state.Certificate) bool { return issued(c) && !leafOf(c).Equal(leafOf(first)) })
+	s.await(shop, func(c *state.Certificate) bool { return issued(c) && !leafOf(c.Chain).Equal(leafOf(first.Chain)) })
 }
 
-// TestExampleNames: the default CA is not asked for names that it cannot sign. newSwarm fails for any connection.
-func TestExampleNames(t *testing.T) {
+// TestDefaultCAIsNotAsked, neither for names that it cannot sign nor by a lab. newSwarm fails for any connection.
+func TestDefaultCAIsNotAsked(t *testing.T) {
 	t.Parallel()
 	s := newSwarm(t)
-	s.deploy(shop + ":80 printer.local:80 intranet:80")
-	for _, host := range []string{shop, "printer.local", "intranet"} {
-		c := s.await(host, func(c *state.Certificate) bool { return c.Failure != nil })
-		if !strings.HasPrefix(c.Failure.Text, "no public CA signs") || !c.Failure.RetryAt.IsZero() {
-			t.Errorf("%s: %+v", host, c.Failure)
+	s.deploy(shop + ":80 printer.local:80 intranet:80 shop.alt:80")
+	for host, want := range map[string]string{
+		shop: "no public CA signs", "printer.local": "no public CA signs", "intranet": "no public CA signs",
+		"shop.alt": "Let's Encrypt cannot reach a swarm on loopback",
+	} {
+		if f := s.await(host, failed).Failure; !strings.HasPrefix(f.Text, want) || !f.RetryAt.IsZero() {
+			t.Errorf("%s: %+v", host, f)
 		}
 	}
 }

@@ -1,6 +1,8 @@
 package webcert
 
 import (
+	"cmp"
+	"fmt"
 	"strings"
 	"time"
 
@@ -12,6 +14,7 @@ type step struct {
 	view     state.View
 	settings settings
 	now      time.Time
+	closed   bool // PortsClosed
 	host     string
 	site     state.Site // the zero value if the host has none any more
 }
@@ -21,7 +24,6 @@ type decision struct {
 	op  *state.Op // store this
 	ask bool      // talk to the CA
 	at  time.Time // decide again then
-	err error
 }
 
 func write(o state.Object) decision {
@@ -50,12 +52,18 @@ func (s step) decide() decision {
 	return s.fromCA(&c)
 }
 
-// retire removes the certificate of a host without a site: at once, unless it has cost an order.
+// retire removes what a host without a site has, when a new site would gain nothing from it: `stack rm` and `deploy`
+// must neither cost an order, nor end a pause.
 func (s step) retire(c *state.Certificate) decision {
+	since := cmp.Or(c.Unused, s.now)
 	switch {
-	case !c.Ordered(), s.now.After(c.NotAfter), !c.Unused.IsZero() && s.now.Sub(c.Unused) > keepUnused:
+	case c.Ordered() && s.now.Before(c.NotAfter) && s.now.Sub(since) < keepUnused:
+	case c.Order != nil && s.now.Sub(since) < keepAttempts:
+	case c.Failure != nil && s.now.Sub(c.Failure.RetryAt) < keepAttempts:
+	default:
 		return decision{op: &state.Op{Action: state.Delete, Object: c, Expected: c.Modified}}
-	case c.Unused.IsZero():
+	}
+	if c.Unused.IsZero() {
 		c.Unused = s.now
 		return write(c)
 	}
@@ -76,24 +84,35 @@ func (s step) fromSecrets(c *state.Certificate) decision {
 }
 
 func (s step) fromSwarm(c *state.Certificate) decision {
-	if c.Source == state.SourceSwarm && c.Secrets == "" && s.now.Before(c.RenewAt) {
+	early := c.NotAfter.Sub(s.now) > siteLifetime+backdate // a clock was ahead when it was signed
+	if c.Source == state.SourceSwarm && c.Secrets == "" && s.now.Before(c.RenewAt) && !early {
 		return decision{at: c.RenewAt}
 	}
 	cluster := *s.view.Cluster()
-	if cluster.SiteAuthority == nil {
-		var err error
-		if cluster.SiteAuthority, err = newAuthority(cluster.ID, s.now); err != nil {
-			return decision{err: err}
-		}
+	authority, err := authorityAt(cluster.SiteAuthority, cluster.ID, s.now)
+	if err == nil && authority != cluster.SiteAuthority {
+		cluster.SiteAuthority = authority
 		return write(&cluster)
 	}
-	chain, key, err := sign(cluster.SiteAuthority, s.host, s.now)
+	var chain, key []byte
+	if err == nil {
+		chain, key, err = sign(authority, s.host, s.now)
+	}
 	if err == nil {
 		_, err = install(c, state.SourceSwarm, chain, key, s.now)
 	}
 	if err != nil {
-		return decision{err: err}
+		return s.giveUp(c, "the swarm's authority cannot sign: "+err.Error())
 	}
+	return write(c)
+}
+
+// giveUp records a failure that no further attempt would change.
+func (s step) giveUp(c *state.Certificate, text string) decision {
+	if c.Failure != nil && c.Failure.Text == text {
+		return decision{}
+	}
+	c.Failure = &state.Failure{Text: text, Settings: s.settings.digest}
 	return write(c)
 }
 
@@ -102,25 +121,50 @@ var unsignable = []string{"example", "example.com", "example.net", "example.org"
 
 func (s step) fromCA(c *state.Certificate) decision {
 	f, fresh := c.Failure, isFresh(c, s.settings, s.now)
+	outdated := f != nil && f.Settings != s.settings.digest
 	switch {
-	case c.Modified == 0, c.Secrets != "", f != nil && (fresh || f.Settings != s.settings.digest):
+	case c.Modified == 0, c.Secrets != "":
 		c.Secrets, c.Failure = "", nil
+		return write(c)
+	case s.settings.Directory == state.LetsEncrypt && (within(s.host, unsignable) || !strings.Contains(s.host, ".")):
+		return s.giveUp(c, "no public CA signs this name: use one in a domain of yours, or one that ends in .internal")
+	case s.settings.private:
+		return s.giveUp(c, "Let's Encrypt cannot reach a swarm on loopback addresses: use a name that ends in "+
+			".localhost, or name a CA with `meshswarm swarm update --acme-directory`")
+	case outdated && s.now.Before(f.NotBefore) && strings.HasPrefix(f.Settings, s.settings.ca):
+		return decision{at: f.NotBefore} // the pause that the CA has asked for outlasts other settings
+	case outdated, f != nil && fresh:
+		c.Failure = nil
 		return write(c)
 	case fresh && c.Order != nil:
 		c.Order = nil
 		return write(c)
-	case f != nil && (f.RetryAt.IsZero() || s.now.Before(f.RetryAt)):
+	case f != nil && s.now.Before(f.RetryAt):
 		return decision{at: f.RetryAt}
-	case s.settings.Directory == state.LetsEncrypt && (within(s.host, unsignable) || !strings.Contains(s.host, ".")):
-		c.Failure = &state.Failure{Settings: s.settings.digest, Text: "no public CA signs this name: use one in a " +
-			"domain of yours, or one that ends in .internal"}
-		return write(c)
-	case !fresh, !s.now.Before(c.CheckAt):
+	case !fresh:
+		return decision{ask: !s.closed}
+	case !s.now.Before(c.CheckAt):
 		return decision{ask: true}
 	case c.CheckAt.Before(c.RenewAt):
 		return decision{at: c.CheckAt}
 	}
 	return decision{at: c.RenewAt}
+}
+
+// PortsClosed reports whether no node that is up can open a port for sites. Then no order is placed: its failures would
+// use up the CA's limit, and be followed by a pause when the ports open.
+func PortsClosed(v state.View) (closed bool) {
+	ports := v.WebSettings()
+	plain, secure := fmt.Sprint(ports.HTTPPort, "/tcp"), fmt.Sprint(ports.HTTPSPort, "/tcp")
+	for _, n := range v.Nodes() {
+		if !n.Answers() {
+			continue
+		}
+		if closed = n.PortErrors[plain] != "" && n.PortErrors[secure] != ""; !closed {
+			break
+		}
+	}
+	return closed
 }
 
 // isFresh reports whether c is from the present CA, and not due for renewal.

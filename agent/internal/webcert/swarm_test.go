@@ -57,7 +57,7 @@ type fakeSwarm struct {
 func newSwarm(t *testing.T) *fakeSwarm {
 	s := &fakeSwarm{T: t, store: state.New()}
 	s.put(&state.Cluster{ID: "swarm", Level: state.WebLevel})
-	s.leader = NewLeader(LeaderConfig{Store: s.store, Propose: s.propose, Logger: quiet,
+	s.leader = NewLeader(LeaderConfig{Store: s.store, Propose: s.propose, Logger: quiet, Loopback: true,
 		Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			if !strings.HasPrefix(addr, "127.0.0.1:") {
 				t.Errorf("the leader connects to %s", addr)
@@ -235,6 +235,8 @@ func (s *fakeSwarm) await(host string, wanted func(*state.Certificate) bool) (c 
 
 func issued(c *state.Certificate) bool { return c.Chain != nil && c.Failure == nil && c.Order == nil }
 
+func failed(c *state.Certificate) bool { return c.Failure != nil }
+
 func refusedTimes(n int) func(*state.Certificate) bool {
 	return func(c *state.Certificate) bool { return c.Failure != nil && c.Failure.Refusals >= n }
 }
@@ -250,12 +252,12 @@ func (s *fakeSwarm) verify(k *Keyring, c *state.Certificate, roots *x509.CertPoo
 	s.Helper()
 	eventually(s.T, "the node serves the certificate", func() bool {
 		cert := served(k, c.Host)
-		return cert != nil && cert.Leaf.Equal(leafOf(c))
+		return cert != nil && cert.Leaf.Equal(leafOf(c.Chain))
 	})
 	between := x509.NewCertPool()
 	between.AppendCertsFromPEM(c.Chain)
 	o := x509.VerifyOptions{DNSName: c.Host, Roots: roots, Intermediates: between}
-	if _, err := leafOf(c).Verify(o); err != nil {
+	if _, err := leafOf(c.Chain).Verify(o); err != nil {
 		s.Error(err)
 	}
 }
