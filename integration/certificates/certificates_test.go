@@ -366,8 +366,9 @@ func BenchmarkDeployToHTTPS(b *testing.B) {
 				round, began, dead := len(times), time.Now(), 0
 				host := fmt.Sprintf("shop%d.example.org", round)
 				deploy := func() {
+					file := s.composeFile(b, host, constraint)
 					began = time.Now()
-					s.On(b, 1, "deploy", "--detach", "-c", s.composeFile(b, host, constraint), fmt.Sprint("shop", round))
+					s.On(b, 1, "deploy", "--detach", "-c", file, fmt.Sprint("shop", round))
 				}
 				if name == "killed" {
 					dead = s.killDuring(b, round, host, deploy)

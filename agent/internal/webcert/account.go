@@ -101,6 +101,9 @@ func parseRetryAfter(value string, now time.Time) time.Time {
 // register sets a.account, and creates it or changes its contact if necessary. The key is stored before the CA sees it,
 // because some bindings can be used only once.
 func (a *attempt) register(ctx context.Context) (err error) {
+	if a.directory, err = a.client.GetDirectory(ctx); err != nil { // first: a mistyped URL must not cost the account
+		return err
+	}
 	a.registering.Lock()
 	defer a.registering.Unlock()
 	stored := a.Store.View().Cluster().ACMEAccount
@@ -139,9 +142,6 @@ func (a *attempt) register(ctx context.Context) (err error) {
 func (a *attempt) newAccount(ctx context.Context, account acme.Account) (acme.Account, error) {
 	account.TermsOfServiceAgreed = true
 	if s := a.settings; s.BindingID != "" {
-		if _, err := a.client.GetDirectory(ctx); err != nil {
-			return account, err
-		}
 		key := strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(s.bindingKey) // CAs print both kinds of base64
 		err := account.SetExternalAccountBinding(ctx, a.client, acme.EAB{KeyID: s.BindingID, MACKey: key})
 		if err != nil || key == "" {

@@ -74,7 +74,7 @@ func TestAuthorityOutlastsItsCertificates(t *testing.T) {
 			s.put(c)
 			s.deploy("shop.test:80")
 			s.lead()
-			leaf := leafOf(s.await(c.Host, func(c *state.Certificate) bool { return !bytes.Equal(c.Chain, chain) }).Chain)
+			leaf := leafOf(s.await(c.Host, replaces(c)).Chain)
 			for _, at := range []time.Time{time.Now(), leaf.NotAfter} {
 				o := x509.VerifyOptions{Roots: poolOf(s.store.View().Cluster().SiteAuthority), CurrentTime: at}
 				if _, err := leaf.Verify(o); err != nil {
@@ -171,7 +171,7 @@ func TestManySites(t *testing.T) {
 		t.Errorf("it answers handshakes with %d keys", n)
 	}
 	s.editCertificate(first.Host, func(c *state.Certificate) { c.RenewAt = time.Now() })
-	second := s.await(first.Host, func(c *state.Certificate) bool { return !bytes.Equal(c.Chain, first.Chain) })
+	second := s.await(first.Host, replaces(first))
 	s.verify(k, second, poolOf(s.store.View().Cluster().SiteAuthority))
 }
 

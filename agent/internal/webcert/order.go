@@ -37,6 +37,7 @@ type attempt struct {
 
 	transport transport
 	client    *acme.Client
+	directory acme.Directory
 	account   acme.Account
 }
 
@@ -178,12 +179,8 @@ func (a *attempt) names() []acme.Identifier { return []acme.Identifier{{Type: "d
 
 // place orders the certificate that follows c, and returns the order's URL.
 func (a *attempt) place(ctx context.Context, c *state.Certificate) (string, error) {
-	directory, err := a.client.GetDirectory(ctx)
-	if err != nil {
-		return "", err
-	}
 	want := acme.Order{Identifiers: a.names()}
-	if leaf := leafOf(c.Chain); leaf != nil && c.Source == a.settings.Directory && directory.RenewalInfo != "" {
+	if leaf := leafOf(c.Chain); leaf != nil && c.Source == a.settings.Directory && a.directory.RenewalInfo != "" {
 		want.Replaces, _ = acme.ARIUniqueIdentifier(leaf) // such an order counts against no rate limit
 	}
 	order, err := a.client.NewOrder(ctx, a.account, want)

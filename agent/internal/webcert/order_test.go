@@ -154,7 +154,7 @@ func TestOtherChallenge(t *testing.T) {
 	s.wantOrders(2)
 
 	s.editCertificate(shop, func(c *state.Certificate) { c.RenewAt = time.Now() })
-	second := s.await(shop, func(c *state.Certificate) bool { return issued(c) && !leafOf(c.Chain).Equal(leafOf(first.Chain)) })
+	second := s.await(shop, replaces(first))
 	s.verify(s.keys, second, s.ca.Roots)
 	s.wantOrders(3)
 	if !s.ca.Replaced(leafOf(first.Chain)) {
@@ -177,7 +177,7 @@ func TestRenewalWindow(t *testing.T) {
 		return true
 	})
 	s.editCertificate(shop, func(c *state.Certificate) { c.CheckAt = time.Now() })
-	second := s.await(shop, func(c *state.Certificate) bool { return issued(c) && !leafOf(c.Chain).Equal(leafOf(first.Chain)) })
+	second := s.await(shop, replaces(first))
 	if wait := time.Until(second.RenewAt); wait < minCheck/2 {
 		t.Errorf("the next order follows in %v", wait)
 	}
@@ -322,6 +322,22 @@ func TestBinding(t *testing.T) {
 	s.verify(s.keys, s.await(shop, issued), s.ca.Roots)
 }
 
+// TestMistypedDirectory costs neither the account nor an order.
+func TestMistypedDirectory(t *testing.T) {
+	t.Parallel()
+	s := newSwarmWithCA(t, acmetest.Options{})
+	s.deploy(shop + ":80")
+	s.await(shop, issued)
+	account := s.store.View().Cluster().ACMEAccount.URL
+	s.label(state.LabelACMEDirectory, s.ca.Directory+"x")
+	s.await(shop, failed)
+	s.label(state.LabelACMEDirectory, s.ca.Directory)
+	s.await(shop, issued)
+	if s.wantOrders(1); s.store.View().Cluster().ACMEAccount.URL != account {
+		t.Error("the account is lost")
+	}
+}
+
 // TestLostAccount: a CA that has forgotten the account gets a new one.
 func TestLostAccount(t *testing.T) {
 	t.Parallel()
@@ -330,7 +346,7 @@ func TestLostAccount(t *testing.T) {
 	first := s.await(shop, issued)
 	edit(s, state.View.Cluster, func(c *state.Cluster) { c.ACMEAccount.URL += "0" })
 	s.editCertificate(shop, func(c *state.Certificate) { c.RenewAt = time.Now() })
-	s.await(shop, func(c *state.Certificate) bool { return issued(c) && !leafOf(c.Chain).Equal(leafOf(first.Chain)) })
+	s.await(shop, replaces(first))
 }
 
 // TestDefaultCAIsNotAsked, neither for names that it cannot sign nor by a lab. newSwarm fails for any connection.

@@ -237,6 +237,10 @@ func (s *fakeSwarm) await(host string, wanted func(*state.Certificate) bool) (c 
 
 func issued(c *state.Certificate) bool { return c.Chain != nil && c.Failure == nil && c.Order == nil }
 
+func replaces(old *state.Certificate) func(*state.Certificate) bool {
+	return func(c *state.Certificate) bool { return issued(c) && !bytes.Equal(c.Chain, old.Chain) }
+}
+
 func failed(c *state.Certificate) bool { return c.Failure != nil }
 
 func refusedTimes(n int) func(*state.Certificate) bool {

@@ -3,7 +3,9 @@ package web
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 	"time"
 
@@ -29,6 +31,16 @@ func Command(p *command.Program) *cli.Command {
 	}
 }
 
+// explain replaces the error of a manager that has no list of sites at all.
+func explain(c *cli.Context, node *client.Client, err error) error {
+	if ownapi.StatusOf(err) == http.StatusNotFound {
+		if _, err := ownapi.New(node).Sites(c.Context); ownapi.StatusOf(err) == http.StatusNotFound {
+			return errors.New("sites need meshswarm 0.3 on all nodes: see `meshswarm upgrade`")
+		}
+	}
+	return err
+}
+
 func authorityCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "ca", Usage: "Print the certificate of the swarm's authority for sites",
@@ -37,7 +49,7 @@ func authorityCommand(p *command.Program) *cli.Command {
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			authority, err := ownapi.New(node).SiteAuthority(c.Context)
 			fmt.Fprint(p.Out, authority.Cert)
-			return err
+			return explain(c, node, err)
 		}),
 	}
 }
@@ -49,7 +61,7 @@ func retryCommand(p *command.Program) *cli.Command {
 			"for a name in an hour, so first correct what `meshswarm web ls` shows.",
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
 			if err := ownapi.New(node).RetryCertificate(c.Context, c.Args().First()); err != nil {
-				return err
+				return explain(c, node, err)
 			}
 			fmt.Fprintln(p.Out, "The leader asks the CA again: `meshswarm web ls` shows the outcome.")
 			return nil
@@ -68,7 +80,7 @@ func listCommand(p *command.Program) *cli.Command {
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			all, err := ownapi.New(node).Sites(c.Context)
 			if err != nil {
-				return err
+				return explain(c, node, err)
 			}
 			header := &siteRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
 				"ID": "ROUTE", "Route": "ROUTE", "URL": "URL", "Service": "SERVICE", "Target": "TARGET",
