@@ -46,12 +46,14 @@ func TestFaults(t *testing.T) {
 	skiptest.Long(t)
 	f := &faults{swarm: newSwarm(t, 1, 20), random: rand.New(rand.NewPCG(*seed, 0)), counters: map[string]uint64{}}
 	f.clients = f.startClients()
-	f.label(fmt.Sprint("copies=", 2-*seed%2), fmt.Sprint("every=", copyEvery), fmt.Sprint("failover=", failoverWait),
-		"keep=1000", "pause=3s")
-	set, losses := f.awaitCopies(time.Now()), 0
+	f.label(fmt.Sprint("copies=", 2-*seed%2), fmt.Sprint("failover=", failoverWait), "keep=1000", "pause=3s")
+	var set state.VolumeSet
+	var losses int
 	for round := range *rounds {
-		[]func(state.VolumeSet){f.duringCopy, f.duringMove, f.duringFailover}[round%3](set)
+		f.label(fmt.Sprint("every=", copyEvery))
+		[]func(state.VolumeSet){f.duringCopy, f.duringMove, f.duringFailover}[round%3](f.awaitCopies(time.Now()))
 		set = f.awaitCopies(time.Now())
+		f.label("every=24h") // on a busy machine, checking a snapshot takes longer than making the next
 		f.awaitCheck(1 + round%nodes)
 		restored := f.checkSnapshots()
 		var err error
@@ -62,7 +64,6 @@ func TestFaults(t *testing.T) {
 			t.Fatalf("a task has found damage:\n%s", out)
 		}
 		f.checkForks(set)
-		set = f.awaitCopies(time.Time{})
 	}
 	t.Logf("%d faults, %d holders, %d commits; %d failovers have lost some; %d snapshots and %d forks have recovered",
 		f.caused, set.Epoch, len(f.clients.history()), losses, len(f.counters), f.forks)

@@ -97,7 +97,12 @@ func (s *swarm) label(labels ...string) {
 	for _, l := range labels {
 		args = append(args, "--label-add", "meshswarm.volumes."+l)
 	}
-	s.On(1, args...)
+	lab.Eventually(s.t, patience, "the labels are set", func() error { // a node may just be returning
+		if out, err := s.try(1, args...); err != nil {
+			return fmt.Errorf("%s: %w", out, err)
+		}
+		return nil
+	})
 }
 
 // set returns the service's volume set, as node i knows it.
