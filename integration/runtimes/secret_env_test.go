@@ -72,7 +72,7 @@ func secretImages(t *testing.T) string {
 			}})
 }
 
-// withoutShell runs the image's own command and health check, as its user, and then rotates the secret.
+// withoutShell runs the image's own command and health check, and hooks, as its user, and then rotates the secret.
 func (n node) withoutShell(t *testing.T, marker string) {
 	check := func(value string) {
 		t.Helper()
@@ -90,6 +90,7 @@ func (n node) withoutShell(t *testing.T, marker string) {
 	dir := t.TempDir()
 	n.Do(t, "secret", "create", "key", put(t, dir, "key", marker+" 'a'\n$b\n"))
 	n.Do(t, "service", "create", "--name", "plain", "--secret-env", "KEY=key", "--read-only", lab.Unwatched,
+		"--label", "meshswarm.pre_start=need:KEY", "--label", "meshswarm.post_start=/probe need:KEY",
 		"--stop-grace-period", "0s", named("variable"))
 	check(marker + " 'a'\n$b")
 	n.Do(t, "secret", "rotate", "key", put(t, dir, "key", marker))
