@@ -103,6 +103,8 @@ func TestPodman(t *testing.T) {
 		"--hostname", "own-name", "--secret", "key", "--secret-env", "KEY=key",
 		"--mount", "type=volume,source=podman-test,target=/data", "--health-interval", "1s",
 		"--health-cmd", `test -e /data && test "${#KEY}" = 6`,
+		"--label", `meshswarm.pre_start=sh -c 'test ${#KEY} = 6'`,
+		"--label", `meshswarm.post_start=sh -c 'test ${#KEY} = 6'`,
 		images.Tools, "sh", "-c", `trap "echo bye; exit 0" TERM; while :; do sleep 0.1; done`)
 	out := l.On(t, 1, "service", "exec", "one", "sh",
 		"-c", "cat /run/secrets/key; echo; hostname; echo kept >/data/file")
