@@ -89,12 +89,13 @@ func (l *peerListener) Addr() net.Addr {
 
 // deliver passes a connection to Accept, or ends it.
 func (l *peerListener) deliver(r *proxyRun, c net.Conn) {
-	node := addrPortOf(c.RemoteAddr()).Addr()
+	remote := c.RemoteAddr()
+	node := addrPortOf(remote).Addr()
 	if !l.proxy.tables().inMesh(node) || !l.limit.Acquire(node) {
 		duplexOf(c).abort()
 		return
 	}
-	gated := &limitedConn{Conn: c, release: sync.OnceFunc(func() { l.limit.Release(node) })}
+	gated := &limitedConn{Conn: c, remote: remote, release: sync.OnceFunc(func() { l.limit.Release(node) })}
 	select {
 	case l.conns <- gated:
 		return
@@ -108,8 +109,12 @@ func (l *peerListener) deliver(r *proxyRun, c net.Conn) {
 // limitedConn releases its place in a connLimit when it is closed.
 type limitedConn struct {
 	net.Conn
+	remote  net.Addr
 	release func()
 }
+
+// RemoteAddr implements net.Conn. gVisor's is nil once the connection has been reset.
+func (c *limitedConn) RemoteAddr() net.Addr { return c.remote }
 
 // Close implements net.Conn.
 func (c *limitedConn) Close() error {
