@@ -70,10 +70,10 @@ func BenchmarkSites(b *testing.B) {
 	memory := sitesMemory(b, l)
 	l.On(b, 1, "service", "update", "--web-add", "localhost:8080,cert=cert", "web")
 	create = append(create, "--mount", "type=bind,target=/peer,source="+dir, "--env", "HOME=/tmp")
-	l.On(b, 1, append(create, "--name", "traefik", "--publish", "8344:443", images.Probe, "/peer/traefik",
+	l.On(b, 1, append(create, "--name", "traefik", "--publish", "8344:443", images.Tools, "/peer/traefik",
 		"--entrypoints.web.address=:443", "--providers.file.filename=/peer/traefik.yaml",
 		"--global.checknewversion=false")...)
-	l.On(b, 1, append(create, "--name", "caddy", "--publish", "8345:443", images.Probe, "/peer/caddy", "run",
+	l.On(b, 1, append(create, "--name", "caddy", "--publish", "8345:443", images.Tools, "/peer/caddy", "run",
 		"--config", "/peer/Caddyfile")...)
 	names := []string{"meshswarm", "Traefik", "Caddy"}
 	var rate, p99 [3][]float64
