@@ -48,9 +48,10 @@ type Site struct {
 	Key  string `json:"Key,omitempty"`
 }
 
+// These check no lengths: each count in an expression costs every process a kilobyte.
 var (
-	hostLabel  = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
-	sitePath   = regexp.MustCompile(`^[A-Za-z0-9/._~@+-]{0,255}$`)
+	hostLabel  = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?$`)
+	sitePath   = regexp.MustCompile(`^[A-Za-z0-9/._~@+-]*$`)
 	secretName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]*$`)
 )
 
@@ -113,7 +114,8 @@ func ParseRoute(text string) (host, prefix string, err error) {
 		return "", "", err
 	}
 	prefix = strings.TrimSuffix("/"+prefix, "/")
-	if !sitePath.MatchString(prefix) || prefix != "" && (path.Clean(prefix) != prefix || prefix == "/") {
+	if len(prefix) > 255 || !sitePath.MatchString(prefix) ||
+		prefix != "" && (path.Clean(prefix) != prefix || prefix == "/") {
 		return "", "", errors.New("the path is a prefix such as /api, of letters, digits and . _ ~ @ + -")
 	}
 	return host, prefix, nil
@@ -125,7 +127,7 @@ func parseHost(text string) (string, error) {
 	}
 	host := strings.ToLower(strings.TrimSuffix(text, "."))
 	if len(host) > 253 || slices.ContainsFunc(strings.Split(host, "."), func(l string) bool {
-		return !hostLabel.MatchString(l)
+		return len(l) > 63 || !hostLabel.MatchString(l)
 	}) {
 		return "", errors.New("a host name has letters, digits, hyphens and dots; write an international one as xn--…")
 	}
@@ -354,7 +356,9 @@ type AssignedWeb struct {
 }
 
 // htpasswdLine is a user with a hash of bcrypt. Its cost is at most 14, about a second.
-var htpasswdLine = regexp.MustCompile(`^([^:]+):(\$2[aby]\$(?:0[4-9]|1[0-4])\$[./A-Za-z0-9]{53})$`)
+var htpasswdLine = regexp.MustCompile(`^([^:]+):(\$2[aby]\$(?:0[4-9]|1[0-4])\$[./A-Za-z0-9]+)$`)
+
+const bcryptLength = 60
 
 // ParseUsers reads the users of basic auth in the format of htpasswd, and returns their hashes by name. It accepts
 // only bcrypt, because every node gets them. The error has nothing of the content.
@@ -366,7 +370,7 @@ func ParseUsers(data []byte) (map[string]string, error) {
 			continue
 		}
 		m := htpasswdLine.FindStringSubmatch(line)
-		if m == nil {
+		if m == nil || len(m[2]) != bcryptLength {
 			return nil, fmt.Errorf("line %d is not USER:HASH: %s", i+1, hint)
 		}
 		users[m[1]] = m[2]
