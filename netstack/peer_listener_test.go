@@ -69,3 +69,31 @@ func TestPeersReachEachOther(t *testing.T) {
 		_ = again.Close()
 	}
 }
+
+// Servers ask for the address at any time, and do not expect nil.
+func TestPeerKeepsItsAddressAfterReset(t *testing.T) {
+	n1, n2 := publishingNode(t, node1, loopback, nil), publishingNode(t, node2, loopback2, nil)
+	l, err := n2.ListenPeers(2379, 16)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	n1.set(vipTables(on(10)))
+	n2.set(vipTables(on(10)))
+	joinDevices(t, n1, n2)
+	var dialled net.Conn
+	eventually(t, "a connection from node to node", func() bool {
+		dialled, err = n1.DialPeer(t.Context(), netip.AddrPortFrom(n2.self, 2379))
+		return err == nil
+	})
+	c, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	duplexOf(dialled).abort()
+	_ = c.SetReadDeadline(time.Now().Add(time.Minute))
+	if _, err := c.Read(make([]byte, 1)); err == nil || addrPortOf(c.RemoteAddr()).Addr() != n1.self {
+		t.Errorf("after %v the connection comes from %v", err, c.RemoteAddr())
+	}
+}
