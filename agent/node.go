@@ -158,6 +158,7 @@ func newDaemon(cfg config.Config) (*daemon, error) {
 
 // serve serves the socket until ctx ends, `meshswarm down`, or something fails that the node cannot do without.
 func (d *daemon) serve(ctx context.Context) (err error) {
+	sandbox.TrimMemory() // what the initialization of all packages has left, also of those that an agent never uses
 	ctx, release := d.downAtShutdown(ctx)
 	defer release()
 	g, ctx := errgroup.WithContext(ctx)
