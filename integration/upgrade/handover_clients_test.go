@@ -87,15 +87,25 @@ func (h *handover) load(t *testing.T) (stop func() load.Report) {
 	}
 }
 
-// loadSite gives the service a site, and offers it requests through all nodes.
+const handoverSite = "web.test"
+
+// loadSite gives the service a site, and offers it requests through all nodes: as many as fit beside those of load.
 func (h *handover) loadSite(t *testing.T) (stop func() load.Report) {
 	t.Helper()
 	if !h.sites {
 		return func() load.Report { return load.Report{} }
 	}
 	h.UseWebPorts(t)
-	h.On(t, 1, "service", "update", "--web-add", "web.test:8080", "web")
-	return h.LoadSite(t, h.rate, "web.test", "/")
+	h.On(t, 1, "service", "update", "--web-add", handoverSite+":8080", "web")
+	return h.LoadSite(t, min(h.rate, 100), handoverSite, "/")
+}
+
+func noneFailed(t *testing.T, r load.Report) {
+	t.Helper()
+	t.Log(r)
+	if r.Failed > 0 {
+		t.Errorf("%d of %d requests failed:\n%s", r.Failed, r.Sent, strings.Join(r.Errors, "\n"))
+	}
 }
 
 // askSocket sends requests to a node's socket, each over a new connection, until ctx ends.

@@ -43,7 +43,7 @@ type handover struct {
 	rate int
 	// pause is the time between two steps on a kept connection.
 	pause time.Duration
-	// sites: the first program has them, and one gets as many requests again.
+	// sites: the first program has them.
 	sites bool
 }
 
@@ -55,7 +55,7 @@ func TestHandoverFromRelease(t *testing.T) {
 }
 
 // TestHandover upgrades a swarm of this program to a later one. Unless -short is set, the connections then also outlive
-// an upgrade of three locked managers, and one that fails and is taken back.
+// an upgrade of three locked managers, in which a site gets the full rate, and one that fails and is taken back.
 func TestHandover(t *testing.T) {
 	next := os.Getenv(envNext)
 	if next == "" {
@@ -76,8 +76,10 @@ func TestHandover(t *testing.T) {
 		h.On(t, 1, "node", "promote", "node2", "node3")
 		h.On(t, 1, "swarm", "update", "--autolock=true")
 		h.awaitManagers(t)
+		stopSite := h.LoadSite(t, h.rate, handoverSite, "/") // the other load has needed the processors until now
 		t.Log(h.On(t, 2, "upgrade", "--to", h.Binary))
 		h.allRun(t, h.version)
+		noneFailed(t, stopSite())
 		h.failOnSecondNode(t)
 	})
 }
@@ -113,11 +115,8 @@ func (h *handover) upgradeUnderLoad(t *testing.T, then func()) {
 	if !sameBytes(t, h.installed, h.next) {
 		t.Error("the new program is not installed")
 	}
-	r := stopLoad().Add(stopSite())
-	t.Log(r)
-	if r.Failed > 0 {
-		t.Errorf("%d of %d requests failed:\n%s", r.Failed, r.Sent, strings.Join(r.Errors, "\n"))
-	}
+	noneFailed(t, stopSite())
+	noneFailed(t, stopLoad())
 	silent()
 	then()
 	if now := h.unchanged(t); now != before {
