@@ -216,6 +216,7 @@ func (k *Keyring) Certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, err
 	if err != nil {
 		return nil, fmt.Errorf("read the certificate of %s: %w", host, err)
 	}
+	cert.Leaf = nil // a server does not need it, and it is larger than all the rest
 	p.parsed.Store(&cert)
 	return &cert, nil
 }

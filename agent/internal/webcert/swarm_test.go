@@ -258,7 +258,7 @@ func (s *fakeSwarm) verify(k *Keyring, c *state.Certificate, roots *x509.CertPoo
 	s.Helper()
 	eventually(s.T, "the node serves the certificate", func() bool {
 		cert := served(k, c.Host)
-		return cert != nil && cert.Leaf.Equal(leafOf(c.Chain))
+		return cert != nil && string(cert.Certificate[0]) == string(leafOf(c.Chain).Raw)
 	})
 	between := x509.NewCertPool()
 	between.AppendCertsFromPEM(c.Chain)
