@@ -37,7 +37,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		e.page(http.StatusNotFound)
 	case r.Method == http.MethodConnect:
 		e.page(http.StatusMethodNotAllowed)
-	case r.URL.Opaque != "" || e.routes.ambiguous(host, r.URL.Path, e.site):
+	case r.URL.Opaque != "" || strings.Trim(port, "0123456789") != "" || e.routes.ambiguous(host, r.URL.Path, e.site):
 		e.page(http.StatusBadRequest)
 	case e.site.Redirect != "" || !e.site.HTTP && !e.secure():
 		e.redirect(port)

@@ -19,7 +19,8 @@ import (
 
 func TestRoutes(t *testing.T) {
 	n := newNode(t)
-	n.sites("shop", "shop.test:80 www.shop.test,redirect=shop.test old.test/a,redirect=else.test,strip plain.test:80,http")
+	n.sites("shop", "shop.test:80 www.shop.test,redirect=shop.test "+
+		"old.test/a,redirect=else.test,strip plain.test:80,http")
 	n.sites("api", "shop.test/api:80 shop.test/api/v2:80,strip only.test/pub:80")
 	n.sites("idle", "idle.test:80")
 	n.task("shop", "s", says("shop"))
@@ -51,6 +52,11 @@ func TestRoutes(t *testing.T) {
 		"http://plain.test/.well-known/acme-challenge/other": "200 shop /.well-known/acme-challenge/other",
 	} {
 		n.want(want, url)
+	}
+	// Tasks and redirects would build links with it.
+	c := n.raw(1, "GET / HTTP/1.1\r\nHost: plain.test:1.else.test\r\n\r\n")
+	if got := status(c); got != http.StatusBadRequest {
+		t.Errorf("a name in place of the port gets %d", got)
 	}
 }
 
@@ -89,8 +95,8 @@ func headers(names ...string) http.HandlerFunc {
 func TestForwardedHeaders(t *testing.T) {
 	n := newNode(t)
 	n.sites("s", "a.test/p:80,strip")
-	n.task("s", "t", headers("X-Forwarded-For", "X-Real-Ip", "X-Forwarded-Proto", "X-Forwarded-Host", "X-Forwarded-Port",
-		"X-Forwarded-Prefix", "X-Forwarded-User", "X_forwarded_for", "Forwarded", "Proxy", "Upgrade"))
+	n.task("s", "t", headers("X-Forwarded-For", "X-Real-Ip", "X-Forwarded-Proto", "X-Forwarded-Host",
+		"X-Forwarded-Port", "X-Forwarded-Prefix", "X-Forwarded-User", "X_forwarded_for", "Forwarded", "Proxy", "Upgrade"))
 	claims := []string{
 		"X-Forwarded-For", "192.0.2.1, 192.0.2.2", "X-Forwarded-For", "10.1.1.1", "X-Real-Ip", "192.0.2.9",
 		"X-Forwarded-Proto", "https", "X-Forwarded-Host", "b.test", "X-Forwarded-Port", "1", "X-Forwarded-User", "root",
@@ -159,7 +165,8 @@ func TestCountsAndLog(t *testing.T) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	log := n.log.String()
-	if strings.Count(log, "\n") != 2 || strings.Contains(log, "hidden") || !strings.Contains(log, `err="no task serves"`) ||
+	if strings.Count(log, "\n") != 2 || strings.Contains(log, "hidden") ||
+		!strings.Contains(log, `err="no task serves"`) ||
 		!strings.Contains(log, "site=a.test addr=127.0.0.1 method=GET path=/x%0Ay status=200") {
 		t.Errorf("the log is\n%s", log)
 	}

@@ -17,6 +17,9 @@ const (
 	// poolAge is how long a task's connections get new requests. Then others replace them: the agent of the task's node
 	// may have been upgraded, and the old one waits for their end.
 	poolAge = 30 * time.Second
+	// idleFor is how long an idle connection of HTTP/1.1 is kept. Node.js, Apache and uvicorn close theirs after 5 s,
+	// and a POST that meets this can only fail.
+	idleFor = 4 * time.Second
 	// avoidFor is how long a task that has failed gets requests only if no other takes them.
 	avoidFor = 5 * time.Second
 	// goneLinger is how long the connection to a task that is gone may be silent. Its last answer may be on its way.
@@ -62,7 +65,7 @@ func (t *task) roundTrip(r *http.Request, h2c bool) (*http.Response, error) {
 	ts := t.idle.Load()
 	if ts == nil {
 		ts = &transports{h1: t.newTransport(), h2c: t.newTransport(), made: time.Now()}
-		ts.h2c.Protocols = new(http.Protocols)
+		ts.h2c.Protocols, ts.h2c.IdleConnTimeout = new(http.Protocols), poolAge
 		ts.h2c.Protocols.SetUnencryptedHTTP2(true)
 		if !t.idle.CompareAndSwap(nil, ts) {
 			return t.roundTrip(r, h2c)
@@ -84,7 +87,7 @@ func (t *task) newTransport() *http.Transport {
 		DialContext:            t.dial,
 		DisableCompression:     true,
 		MaxIdleConnsPerHost:    maxIdle,
-		IdleConnTimeout:        poolAge,
+		IdleConnTimeout:        idleFor,
 		MaxResponseHeaderBytes: maxResponseHeader,
 	}
 }
