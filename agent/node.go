@@ -158,7 +158,6 @@ func newDaemon(cfg config.Config) (*daemon, error) {
 
 // serve serves the socket until ctx ends, `meshswarm down`, or something fails that the node cannot do without.
 func (d *daemon) serve(ctx context.Context) (err error) {
-	sandbox.TrimMemory() // what the initialization of all packages has left, also of those that an agent never uses
 	ctx, release := d.downAtShutdown(ctx)
 	defer release()
 	g, ctx := errgroup.WithContext(ctx)
@@ -281,6 +280,9 @@ func (d *daemon) started(ctx context.Context, i config.Info, err error) {
 	}
 	if i.StartError = d.builtin.startError(); i.StartError != "" {
 		d.cfg.Logger.Error("no container can start here: see `meshswarm doctor`", "err", i.StartError)
+	}
+	if d.takeover == nil { // in an upgrade, clients are waiting
+		sandbox.TrimMemory() // much of what the start has used is never needed again
 	}
 	select {
 	case <-d.api.Listening():
