@@ -17,21 +17,24 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
-var benchFor = flag.Duration("for", 10*time.Second, "BenchmarkSites: how long each proxy is measured in a round")
+var benchFor = flag.Duration("for", 5*time.Second, "BenchmarkSites: how long each proxy is measured in a round")
 
 const sitesMethod = `
-One node with two tasks of a small Go server. The same ECDSA certificate is served by the node itself, and by Traefik and
-Caddy, each as a service in the tasks' network with a published port, as a swarm needs them. wrk keeps 64 connections of
-HTTP/1.1 over TLS busy, on the same cores. The proxies take turns; the figures are medians of %d rounds of %v.
+One node with two tasks of a small Go server. The same ECDSA certificate is served by the node itself, and by Traefik
+and Caddy, each as a service in the tasks' network with a published port, as a swarm needs them. wrk keeps 64
+connections of HTTP/1.1 over TLS busy, on the same cores. The processor time is that of the proxy and of the agent,
+which also carries the packets of Traefik and Caddy. They take turns; the figures are medians of %d rounds of %v.
 ` + "`make bench-sites`" + ` writes this section.
 
-| | requests a second | p99, ms |
-|---|---|---|
+| | requests a second | p99, ms | processor time for a request, µs |
+|---|---|---|---|
 `
 
 // peerFiles are the configurations of Traefik and Caddy. Both balance over the tasks, and keep their connections.
@@ -75,33 +78,32 @@ func BenchmarkSites(b *testing.B) {
 		"--global.checknewversion=false")...)
 	l.On(b, 1, append(create, "--name", "caddy", "--publish", "8345:443", images.Tools, "/peer/caddy", "run",
 		"--config", "/peer/Caddyfile")...)
-	names := []string{"meshswarm", "Traefik", "Caddy"}
-	var rate, p99 [3][]float64
-	for b.Loop() {
-		for i, name := range names {
-			url := fmt.Sprintf("https://localhost:%d/", 8343+i)
-			awaitSite(b, url)
-			out, err := lab.Command("wrk", nil, "--threads", "1", "--connections", "64", "--latency",
-				"--timeout", "20s", "--duration", fmt.Sprint(int(benchFor.Seconds())), url)
-			if err != nil || strings.Contains(out, "Non-2xx") || strings.Contains(out, "Socket errors") {
-				b.Fatalf("%s: %v\n%s", name, err, out)
-			}
-			_, rest, _ := strings.Cut(out, " 99% ")
-			slow, err := time.ParseDuration(strings.Fields(rest)[0])
-			if err != nil {
-				b.Fatal(err)
-			}
-			rate[i] = append(rate[i], lab.Number(b, `Requests/sec: +([0-9.]+)`, out))
-			p99[i] = append(p99[i], slow.Seconds()*1000)
+	proxies := []*proxy{{name: "meshswarm"}, {name: "Traefik"}, {name: "Caddy"}}
+	for i, p := range proxies {
+		p.url, p.pids = fmt.Sprintf("https://localhost:%d/", 8343+i), l.Agents(b)
+		awaitSite(b, p.url)
+		if service := strings.ToLower(p.name); i > 0 {
+			id := l.OnEngine(b, "ps", "--quiet", "--filter", l.SwarmFilter(b),
+				"--filter", "label=com.docker.swarm.service.name="+service)
+			pid := l.OnEngine(b, "inspect", "--format", "{{.State.Pid}}", strings.TrimSpace(id))
+			version, _ := lab.Command(filepath.Join(dir, service), nil, "version")
+			p.pids = append(p.pids, int(lab.Number(b, `(\d+)`, pid)))
+			p.name += " " + strings.Fields(strings.TrimPrefix(strings.TrimPrefix(version, "Version:"), "v"))[0]
 		}
 	}
-	table := fmt.Sprintf(sitesMethod, len(rate[0]), *benchFor)
-	for i, name := range names {
-		if i > 0 {
-			version, _ := lab.Command(filepath.Join(dir, strings.ToLower(name)), nil, "version")
-			name += " " + strings.Fields(strings.TrimPrefix(strings.TrimPrefix(version, "Version:"), "v"))[0]
+	for b.Loop() {
+		for _, p := range proxies {
+			p.measure(b)
 		}
-		table += fmt.Sprintf("| %s | %.0f | %.1f |\n", name, lab.Median(rate[i]), lab.Median(p99[i]))
+	}
+	own := proxies[0]
+	table := fmt.Sprintf(sitesMethod, len(own.rate), *benchFor)
+	for _, p := range proxies {
+		table += fmt.Sprintf("| %s | %.0f | %.1f | %.0f |\n", p.name, lab.Median(p.rate), lab.Median(p.p99),
+			lab.Median(p.cpu))
+		if lab.Median(own.rate) < lab.Median(p.rate) || lab.Median(own.p99) > lab.Median(p.p99) {
+			b.Errorf("%s is faster", p.name)
+		}
 	}
 	fmt.Println(table + memory)
 	if *lab.ResultsFile != "" {
@@ -109,6 +111,43 @@ func BenchmarkSites(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
+}
+
+// proxy is one of the compared proxies, with the results of each round.
+type proxy struct {
+	name, url string
+	// pids are the agent, and the proxy's own process if it has one.
+	pids           []int
+	rate, p99, cpu []float64
+}
+
+func (p *proxy) measure(b *testing.B) {
+	before := p.processorTime(b)
+	out, err := lab.Command("wrk", nil, "--threads", "1", "--connections", "64", "--latency",
+		"--timeout", "20s", "--duration", fmt.Sprint(int(benchFor.Seconds())), p.url)
+	_, rest, ok := strings.Cut(out, " 99% ")
+	if err != nil || !ok || strings.Contains(out, "Non-2xx") || strings.Contains(out, "Socket errors") {
+		b.Fatalf("%s: %v\n%s", p.name, err, out)
+	}
+	slow, err := time.ParseDuration(strings.Fields(rest)[0])
+	if err != nil {
+		b.Fatal(err)
+	}
+	p.rate = append(p.rate, lab.Number(b, `Requests/sec: +([0-9.]+)`, out))
+	p.p99 = append(p.p99, slow.Seconds()*1000)
+	p.cpu = append(p.cpu, (p.processorTime(b)-before)*1e6/lab.Number(b, `(\d+) requests in`, out))
+}
+
+// processorTime returns how many seconds the proxy's processes have computed.
+func (p *proxy) processorTime(b *testing.B) (sum float64) {
+	for _, pid := range p.pids {
+		var t unix.Timespec
+		if err := unix.ClockGettime(int32(^pid<<3|2), &t); err != nil { // as clock_getcpuclockid(3) has it
+			b.Fatal(err)
+		}
+		sum += time.Duration(t.Nano()).Seconds()
+	}
+	return sum
 }
 
 // sitesMemory measures the agent without sites and with 1,000 that have certificates, and have each had a request.
@@ -124,9 +163,12 @@ func sitesMemory(b *testing.B, l *lab.Lab) string {
 		awaitSite(b, fmt.Sprintf("https://site%d.test:%s/", i, lab.HTTPSPort))
 	}
 	with := lab.ProcKiB(b, agent, "RssAnon:")
+	if with-without > 20<<10 {
+		b.Errorf("1,000 sites take %d KiB", with-without)
+	}
 	l.On(b, 1, "service", "update", "--label-rm", "meshswarm.web", "web")
-	return fmt.Sprintf("\nThe agent, a manager, has %.1f MiB of anonymous memory without sites, and %.1f MiB after 1,000 "+
-		"sites have each got a\ncertificate and a request.\n", float64(without)/1024, float64(with)/1024)
+	return fmt.Sprintf("\nThe agent, a manager, has %.1f MiB of anonymous memory without sites, and %.1f MiB after "+
+		"1,000 sites have each got a\ncertificate and a request.\n", float64(without)/1024, float64(with)/1024)
 }
 
 func awaitSite(b *testing.B, url string) {
@@ -155,7 +197,7 @@ func peerDirectory(b *testing.B) string {
 	for _, name := range []string{"traefik", "caddy"} {
 		path, err := exec.LookPath(name)
 		if err != nil {
-			skiptest.Lacks(b, "a static binary of %s on the PATH (`make bench-sites` installs it)", name)
+			skiptest.Lacks(b, "%s on the PATH (`make bench-sites` installs it)", name)
 		}
 		data, err := os.ReadFile(path)
 		write(name, data, err)

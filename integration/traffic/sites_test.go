@@ -243,8 +243,8 @@ func (s *sites) seen(t *testing.T) {
 
 func (s *sites) refusals(t *testing.T) {
 	for args, want := range map[string]string{
-		"service create --name other --web app.test:80 " + images.Site: "service other cannot have the site app.test, " +
-			"because service shop_app has it",
+		"service create --name other --web app.test:80 " + images.Site: "service other cannot have the site " +
+			"app.test, because service shop_app has it",
 		"service create --publish 8343:80 " + images.Site: "in use by the swarm's sites",
 		"secret rm shop_users":                            "in use by the following service: shop_app",
 	} {

@@ -129,7 +129,8 @@ func parseHost(text string) (string, error) {
 	if len(host) > 253 || slices.ContainsFunc(strings.Split(host, "."), func(l string) bool {
 		return len(l) > 63 || !hostLabel.MatchString(l)
 	}) {
-		return "", errors.New("a host name has letters, digits, hyphens and dots; write an international one as xn--…")
+		return "", errors.New("a host name has letters, digits, hyphens and dots; " +
+			"write an international one as xn--…")
 	}
 	return host, nil
 }

@@ -66,7 +66,8 @@ func TestCheckSites(t *testing.T) {
 	wantRefusal(t, "its own route", checkSites(v, siteService("shop", "shop.test:81"), false), "")
 	wantRefusal(t, "level 2", checkSites(siteView(t, 2), siteService("a", "a.test:80"), false), "upgrade all nodes")
 	wantRefusal(t, "removal", contentInUse(v, v.SecretByName("plain")), "service: shop")
-	wantRefusal(t, "rotation", checkRotatedUsers(v, v.SecretByName("users"), []byte("ada:x")), "users of site shop.test")
+	wantRefusal(t, "rotation", checkRotatedUsers(v, v.SecretByName("users"), []byte("ada:x")),
+		"users of site shop.test")
 }
 
 // Whichever has a port first keeps it.

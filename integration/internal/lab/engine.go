@@ -9,13 +9,13 @@ import (
 )
 
 // OnEngine runs the docker command with the engine itself, without a node.
-func (l *Lab) OnEngine(t *testing.T, args ...string) string {
+func (l *Lab) OnEngine(t testing.TB, args ...string) string {
 	t.Helper()
 	return must(t, "docker", dockerAt(l.Engine), args...)
 }
 
 // SwarmFilter returns a filter of `docker ps` for the containers of this lab.
-func (l *Lab) SwarmFilter(t *testing.T) string {
+func (l *Lab) SwarmFilter(t testing.TB) string {
 	t.Helper()
 	return "label=meshswarm.swarm=" + strings.TrimSpace(l.Docker(t, 1, "info", "--format", "{{.Swarm.Cluster.ID}}"))
 }

@@ -134,7 +134,7 @@ func (l *Lab) Control(t testing.TB, args ...string) string {
 }
 
 // Docker runs the unmodified docker command with node i, which must succeed.
-func (l *Lab) Docker(t *testing.T, i int, args ...string) string {
+func (l *Lab) Docker(t testing.TB, i int, args ...string) string {
 	t.Helper()
 	return must(t, "docker", dockerAt(l.Socket(i)), args...)
 }
