@@ -128,8 +128,10 @@ func (s *Server) handle(route Route, h http.Handler) {
 		}
 		release, err := s.callers.acquire(r.Context(), caller)
 		if err != nil {
-			s.metrics.refused.WithLabelValues("rate").Inc()
-			s.logLimiter.Warn(caller, "request refused: too many at once", "addr", r.RemoteAddr)
+			if r.Context().Err() == nil { // else the caller has given up, as it does when another manager has answered
+				s.metrics.refused.WithLabelValues("rate").Inc()
+				s.logLimiter.Warn(caller, "request refused: too many at once", "addr", r.RemoteAddr)
+			}
 			WriteError(w, err)
 			return
 		}
