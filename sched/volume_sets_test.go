@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -28,6 +29,11 @@ func (s *scenario) setCommand(f []string) (printed string) {
 		return s.sets()
 	case "copy": // the holders take snapshots, and send them
 		s.eachSet(s.copySet)
+		return ""
+	case "size": // size VOLUME MIB: its holder reports that
+		set := v.VolumeSetOf(f[1])
+		mib, _ := strconv.ParseInt(f[2], 10, 64)
+		s.reportSet(set, set.Holder, state.VolumeSetReport{Status: &state.HolderStatus{Size: mib << 20}})
 		return ""
 	case "step": // the nodes do what the sets ask of them now
 		s.eachSet(s.stepSet)

@@ -21,6 +21,9 @@ const (
 	retryFailover = 3 * time.Second
 	// jobWait is the age up to which a move lets the task of a job finish.
 	jobWait = time.Minute
+	// restoreRate is the bytes per second that a failover is expected to restore. It begins that much before the end of
+	// its wait.
+	restoreRate = 64 << 20
 	// maxSpared limits VolumeSet.Spared.
 	maxSpared = 32
 )
@@ -47,6 +50,7 @@ func (p *Planner) advance(s *state.VolumeSet) (others []state.Op) {
 			next(state.PhaseFinishing)
 		}
 	case !c.Done:
+	case c.Kind == state.ChangeFailover && !c.ByHand && !p.due(p.waitEnds(s)):
 	case c.Phase == state.PhaseCopying:
 		if p.plan.Tasks = true; !p.inUse(s, true) {
 			next(state.PhaseStopping)
@@ -175,9 +179,9 @@ func (p *Planner) react(s *state.VolumeSet) (others []state.Op) {
 	if n := p.rejoined(s); holder == nil && n != nil {
 		return p.adopt(s, n)
 	}
-	wait := max(s.Policy.Failover, s.Obeyed.Wait)
+	ahead := time.Duration(min(max(s.Status.Size, 0)/restoreRate, 3600)) * time.Second
 	if s.Policy.Failover > 0 && (holder == nil || holder.Status.State == swarm.NodeStateDown &&
-		p.due(holder.Down.Add(wait-noticed))) {
+		p.due(p.waitEnds(s).Add(-ahead))) {
 		p.failOver(s)
 	}
 	return nil
@@ -204,6 +208,14 @@ func (p *Planner) adopt(s *state.VolumeSet, n *state.Node) (others []state.Op) {
 	}
 	s.Last = nil
 	return p.handOver(s, n.ID, true)
+}
+
+// waitEnds returns when a holder that is down will have been lost for the set's wait; zero for one that was removed.
+func (p *Planner) waitEnds(s *state.VolumeSet) time.Time {
+	if holder := p.View.Node(s.Holder); holder != nil {
+		return holder.Down.Add(max(s.Policy.Failover, s.Obeyed.Wait) - noticed)
+	}
+	return time.Time{}
 }
 
 // rejoined returns the node that has the volumes of a removed holder again, or that a user has given others.

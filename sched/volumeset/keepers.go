@@ -125,7 +125,8 @@ func (p *Planner) chooseKeepers(s *state.VolumeSet) {
 }
 
 // candidates returns the nodes other than the holder, the best first: those that could take over at once, then those
-// with the fewest sets.
+// with the fewest sets. With a failover, workers come before managers: the holder needs the promise of its keepers when
+// the managers are lost.
 func (p *Planner) candidates(s *state.VolumeSet) []*state.Node {
 	sets := p.View.VolumeSets()
 	load := map[string]int{}
@@ -137,6 +138,9 @@ func (p *Planner) candidates(s *state.VolumeSet) []*state.Node {
 	nodes := slices.DeleteFunc(p.View.Nodes(), func(n *state.Node) bool { return n.ID == s.Holder })
 	for _, n := range nodes {
 		if p.cannotHold(s, n, true) != "" {
+			load[n.ID] += 2 * (len(sets) + 1)
+		}
+		if s.Policy.Failover > 0 && n.Role == swarm.NodeRoleManager {
 			load[n.ID] += len(sets) + 1
 		}
 	}
