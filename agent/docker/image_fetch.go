@@ -54,8 +54,11 @@ func (e *Executor) lookupImage(ctx context.Context, name string) (engineImage, e
 	return engineImage{use, found.ID}, wrap("ask the engine for images", err)
 }
 
-// Prefetch fetches the image of a task that may come to this node, without a login.
+// Prefetch fetches the image of a task that may come to this node, without a login, and loads that of its sandbox.
 func (e *Executor) Prefetch(ctx context.Context, name string) error {
+	if _, err := e.ensureSandboxImage(ctx); err != nil {
+		return err
+	}
 	_, err := e.fetchImage(ctx, image.Name(name), "")
 	return err
 }

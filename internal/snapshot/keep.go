@@ -69,3 +69,29 @@ func (k Keep) retained(headers []Header, now time.Time) map[string]bool {
 	}
 	return ids
 }
+
+// Wants returns the older snapshots that a repository should fetch from another: those that it lacks and would retain.
+// They displace none of its own but the oldest, so the other side cannot replace its history. All lists have the newest
+// first.
+func (r Retention) Wants(own, offered []Header) (wanted []Header) {
+	if len(own) == 0 {
+		return nil
+	}
+	offered = slices.DeleteFunc(slices.Clone(offered), func(h Header) bool {
+		return NewestFirst(h, own[0]) < 0 || slices.ContainsFunc(own, func(o Header) bool { return o.ID == h.ID })
+	})
+	retainedWith := func(more ...Header) map[string]bool {
+		return r.Keep.retained(slices.SortedFunc(slices.Values(slices.Concat(own, more)), NewestFirst), r.Now)
+	}
+	before, withAll := retainedWith(), retainedWith(offered...)
+	displaces := func(h Header) bool {
+		after := retainedWith(append(slices.Clone(wanted), h)...)
+		return slices.ContainsFunc(own[:len(own)-1], func(o Header) bool { return before[o.ID] && !after[o.ID] })
+	}
+	for _, h := range offered {
+		if slices.Contains(r.Spared, h.ID) || withAll[h.ID] && !displaces(h) {
+			wanted = append(wanted, h)
+		}
+	}
+	return wanted
+}

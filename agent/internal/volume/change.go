@@ -80,15 +80,30 @@ func (s *set) send(ctx context.Context, v *state.VolumeSet) {
 	s.failChange(ctx, v, err)
 }
 
-// prefetch fetches the images of the set's services, so that their tasks need not wait for them. If that fails, a task
-// tries again, with its login.
-func (s *set) prefetch(ctx context.Context, v *state.VolumeSet) {
+// fetchImages fetches the images of the set's services, so that their tasks need not wait for them.
+func (s *set) fetchImages(ctx context.Context, v *state.VolumeSet) (failed error) {
 	for _, u := range v.Users {
 		fetching, cancel := context.WithTimeout(ctx, prefetchTime)
-		if err := s.n.cfg.Prefetch(fetching, u.Image); err != nil && ctx.Err() == nil {
-			s.log.Info("cannot fetch an image ahead of its task", "service", u.Service, "err", err)
-		}
+		failed = cmp.Or(failed, s.n.cfg.Prefetch(fetching, u.Image))
 		cancel()
+	}
+	return failed
+}
+
+// keepImages keeps the images on a keeper that may have to take over: the holder may be the only other node with them.
+func (s *set) keepImages(ctx context.Context, v *state.VolumeSet) {
+	const what = "fetch an image ahead of a failover"
+	defer s.fault(what, nil)
+	for {
+		began := time.Now()
+		retry(ctx, func() error { return s.fetchImages(ctx, v) }, func(err error) {
+			if time.Since(began) > meetTime { // after an update, the holder may not have it yet either
+				s.fault(what, err)
+			}
+		})
+		if s.fault(what, nil); ctxtime.Sleep(ctx, maxRetry) != nil {
+			return
+		}
 	}
 }
 
@@ -103,7 +118,7 @@ func (s *set) receive(ctx context.Context, v *state.VolumeSet) {
 	tag := tagOf(s.id, v.Change.ID)
 	// Without the change on disk, a restarted node would take the volumes for those of one that has failed.
 	err := s.n.cfg.Save()
-	s.prefetch(ctx, v)
+	_ = s.fetchImages(ctx, v) // a task tries again, with its login, and shows the error
 	s.receiving.Store(v.Change.ID)
 	for err == nil && !slices.Contains(s.n.cfg.Disk.Sealed(), tag) {
 		select {

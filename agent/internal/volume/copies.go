@@ -1,11 +1,9 @@
 package volume
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -18,6 +16,12 @@ import (
 
 // In the directory of a set: its snapshots, and what the holder knows of its volumes at the last one.
 const repoDir, baseDir = "repository", "base"
+
+// startTime is left to the tasks on a new holder before its first snapshot, which reads everything.
+const startTime = 15 * time.Second
+
+// The names of the faults that prune finds.
+const checkOwn, checkOutside = "maintain its snapshots", "maintain the snapshots outside"
 
 // repository returns the node's own repository of the set.
 func (s *set) repository() *snapshot.Repository {
@@ -90,10 +94,13 @@ func (s *set) tellFailure(v *state.VolumeSet, err error) {
 
 // takeSnapshots takes the holder's snapshots on time, and applies the retention.
 func (s *set) takeSnapshots(ctx context.Context, v *state.VolumeSet) {
+	defer s.fault(checkOwn, nil)
 	every, wait := v.Policy.Every, time.Duration(0)
 	if h, _, _ := s.newest(ctx); h.Epoch == v.Epoch && hasAll(&h, v.Volumes) {
 		wait = min(every, time.Until(h.Time.Add(every))) // the clock may have been set back
 		s.tellCopy(v, v.Holder, h, 0, nil)
+	} else if v.Epoch > 1 {
+		wait = min(every, startTime)
 	}
 	for failures := 0; ctxtime.Sleep(ctx, wait) == nil; {
 		began := time.Now()
@@ -110,9 +117,7 @@ func (s *set) takeSnapshots(ctx context.Context, v *state.VolumeSet) {
 			s.tellCopy(v, v.Holder, h, 0, nil)
 		}
 		s.tellFailure(v, err)
-		if err := s.prune(ctx, s.repository()); ctx.Err() == nil { // after a failure, too: the disk may be full
-			s.tellCopy(v, v.Holder, snapshot.Header{}, 0, err)
-		}
+		s.prune(ctx, checkOwn, s.repository()) // after a failure, too: the disk may be full
 		// Writers that are paused for each snapshot get time between two, however long those take.
 		wait = max(every-time.Since(began), every/10)
 		if err != nil {
@@ -163,7 +168,7 @@ func (s *set) runBefore(ctx context.Context, v *state.VolumeSet, u state.VolumeU
 		}
 	})()
 	for _, t := range s.tasks(v) {
-		if t.Task.ServiceName == u.Service && t.Task.Slot == u.Slot && !stops(t) {
+		if t.Task.ServiceName == u.Service && t.Task.Slot == u.Slot && !t.Task.Hook && !stops(t) {
 			if err := s.n.cfg.Exec(ctx, t.Task.ID, u.Before); err != nil {
 				return err
 			}
@@ -198,17 +203,15 @@ func (s *set) capture(
 	return h, nil
 }
 
-// prune applies the retention to a repository of the set, while its policy asks for copies.
-func (s *set) prune(ctx context.Context, r *snapshot.Repository) error {
-	v, _ := s.view()
-	keep, err := snapshot.ParseKeep(v.Policy.Keep)
-	if err == nil && v.Policy.Active() {
-		err = r.Prune(ctx, snapshot.Retention{Keep: keep, Spared: v.Spared, Epoch: v.Epoch, Now: time.Now()})
+// prune applies the retention to a repository of the set and checks it, while the policy asks for copies.
+func (s *set) prune(ctx context.Context, what string, r *snapshot.Repository) {
+	keep, err := s.retention()
+	if v, _ := s.view(); err == nil && v.Policy.Active() {
+		err = r.Prune(ctx, keep)
 	}
-	if err != nil {
-		return fmt.Errorf("check the snapshots and remove old ones: %w", err)
+	if ctx.Err() == nil {
+		s.fault(what, err)
 	}
-	return nil
 }
 
 // outside opens the set's repository outside.
@@ -226,6 +229,13 @@ func (s *set) outside(ctx context.Context) (*snapshot.Repository, error) {
 
 // copyTo sends each newest snapshot of the holder to a keeper, or outside. A slow place leaves some out.
 func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
+	// A keeper that is retired and chosen again has lost its copy.
+	defer s.tell(v, func(r *state.VolumeSetReport) {
+		r.Copies = slices.DeleteFunc(r.Copies, func(c state.VolumeCopy) bool { return c.Node == place })
+	})
+	if place == state.Outside {
+		defer s.fault(checkOutside, nil)
+	}
 	var outside *snapshot.Repository // kept, so that the copies go on without a leader
 	send := func(id string) (sent int64, err error) {
 		if place != state.Outside {
@@ -249,15 +259,13 @@ func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
 			if sent, err = send(h.ID); err == nil {
 				done, failures = h.ID, 0
 				if s.tellCopy(v, place, h, sent, nil); outside != nil {
-					if err := s.prune(ctx, outside); ctx.Err() == nil {
-						s.tellCopy(v, place, h, sent, err)
-					}
+					s.prune(ctx, checkOutside, outside)
 				}
 			}
 		}
 		var again <-chan time.Time
 		if err != nil && ctx.Err() == nil {
-			again = time.After(min(minRetry<<min(failures, 10), maxRetry))
+			again = time.After(backoff(failures))
 			if failures++; failures > 1 { // a new keeper may hear of the set later than the holder
 				s.tellCopy(v, place, snapshot.Header{}, 0, err)
 			}
@@ -276,34 +284,16 @@ func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
 // keep is a keeper's job: it reports its newest snapshot, which the holder may not live to do, and applies the
 // retention.
 func (s *set) keep(ctx context.Context, v *state.VolumeSet) {
+	defer s.fault(checkOwn, nil)
 	for ctx.Err() == nil {
-		h, next, err := s.newest(ctx)
+		h, next, _ := s.newest(ctx) // prune meets the same error
 		if h.ID != "" {
 			s.tellCopy(v, s.n.cfg.NodeID, h, 0, nil)
 		}
-		if err := cmp.Or(err, s.prune(ctx, s.repository())); err != nil && ctx.Err() == nil {
-			s.log.Warn("keep the copies of another node's volumes", "volumes", v.Volumes, "err", err)
-		}
+		s.prune(ctx, checkOwn, s.repository())
 		select {
 		case <-ctx.Done():
 		case <-next:
 		}
 	}
-}
-
-// retire deletes the node's snapshots of the set.
-func (s *set) retire(ctx context.Context, v *state.VolumeSet) {
-	retry(ctx, func() error {
-		err := errors.Join(os.RemoveAll(filepath.Join(s.dir, repoDir)), os.RemoveAll(filepath.Join(s.dir, baseDir)))
-		_ = os.Remove(s.dir) // unless a fork is being made
-		s.mu.Lock()
-		s.repo = nil
-		s.mu.Unlock()
-		if err == nil {
-			s.tell(v, func(r *state.VolumeSetReport) { r.Copies, r.Deleted = nil, true })
-			<-ctx.Done() // the node may be chosen again, and retired again, in this epoch
-			s.tell(v, func(r *state.VolumeSetReport) { r.Deleted = false })
-		}
-		return err
-	}, func(err error) { s.log.Warn("delete snapshots that this node need not keep", "err", err) })
 }

@@ -8,9 +8,13 @@
 //	holder         takes snapshots on time, and copies them to each keeper and outside (copies.go). This needs no
 //	               leader. Without a lease it pauses the tasks instead (holder.go).
 //	keeper         stores what the holder sends, applies the retention (copies.go), and promises (server.go).
+//	both           fetch the older snapshots that they lack from the set's other nodes (history.go).
+//	retired node   deletes its snapshots when the others have fetched them (history.go).
 //	both ends of   send and receive the volumes; the target of a failover restores them, and waits until the old
 //	a change       holder is fenced (change.go). New volumes stay hidden until the store names their node as holder.
 //	former holder  removes volumes that were moved. After a failover it copies them to forks first (holder.go).
+//
+// What a job cannot do is in the node's report to the leader, and so in `status` (report.go).
 //
 // The Fence (fence.go) stands apart, because the data plane asks it for each packet, and because it goes on in an
 // upgrade until the next agent has the data plane.

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// A holder asks for promises five times in the shortest wait, but at least every maxAskPause. Without a lease it
-	// asks every minAskPause.
-	minAskPause, maxAskPause = 500 * time.Millisecond, 5 * time.Second
+	// A holder asks for promises five times in the shortest wait, but at least every maxAskPause, so that its lease
+	// outlasts a change to the shortest wait that a label can set. Without a lease it asks every minAskPause.
+	minAskPause, maxAskPause = 500 * time.Millisecond, 3 * time.Second
 	askTimeout               = 4 * time.Second
 )
 
@@ -42,7 +42,7 @@ type FenceConfig struct {
 // for concurrent use.
 type Fence struct {
 	cfg  FenceConfig
-	wake chan struct{} // capacity 1: there is a new lease to ask for
+	wake chan struct{} // capacity 1: there is a new lease to ask for, or one with new terms
 	// until has the time at which a task's links are cut, by its ID. Tasks that no lease concerns are not in it.
 	until atomic.Pointer[map[string]lease.Time]
 
@@ -87,6 +87,9 @@ func (f *Fence) Assign(a state.Assignments) {
 			continue
 		}
 		if leases[id] = f.leases[id]; leases[id] != nil && leases[id].Epoch == s.Epoch {
+			if s.Terms != f.assigned.VolumeSets[id].Terms {
+				wakeup.Send(f.wake)
+			}
 			continue
 		}
 		leases[id] = &held{Lease: lease.Lease{Epoch: s.Epoch}}
@@ -109,25 +112,28 @@ func (f *Fence) Assign(a state.Assignments) {
 
 // publishLocked puts the ends of the leases into until, and until into effect.
 func (f *Fence) publishLocked(until map[string]lease.Time) {
+	ends := map[string]lease.Time{} // a task may mount volumes of several sets
 	for id, tasks := range f.users {
 		end := f.endLocked(id)
 		for _, t := range tasks {
-			if end < lease.Forever {
-				until[t.Task.ID] = end
+			if other, ok := ends[t.Task.ID]; ok && end < other || !ok && end < lease.Forever {
+				ends[t.Task.ID] = end
 			}
 		}
 	}
+	maps.Copy(until, ends)
 	f.until.Store(&until)
 }
 
 // endLocked returns when this node's tasks have to stop serving from the volumes of a set.
 func (f *Fence) endLocked(id string) lease.Time {
-	s := f.assigned.VolumeSets[id]
-	if former := s.FormerOn(f.cfg.NodeID); former != nil && former.Fork ||
-		s.Holder == f.cfg.NodeID && !s.Renewable(s.Holder, s.Epoch) {
+	s, l := f.assigned.VolumeSets[id], f.leases[id]
+	former := s.FormerOn(f.cfg.NodeID)
+	replaced := s.Holder == f.cfg.NodeID && !s.Renewable(s.Holder, s.Epoch)
+	switch {
+	case former != nil && former.Fork, replaced && (l == nil || s.Change.ByHand):
 		return 0
-	}
-	if l := f.leases[id]; l != nil {
+	case l != nil: // also in a failover that the leader has begun: it is dropped when the holder is heard again
 		return l.Until(s.Policy.Failover, s.Keepers)
 	}
 	return lease.Forever

@@ -128,6 +128,12 @@ func TestFenceAndAssignments(t *testing.T) {
 		"a failover by hand": {func(_ *state.Assignments, s *state.VolumeSet) {
 			s.Policy.Failover, s.Change = 0, &state.HolderChange{Kind: state.ChangeFailover}
 		}, true, true},
+		"a failover by hand, with a lease": {func(_ *state.Assignments, s *state.VolumeSet) {
+			s.Change = &state.HolderChange{Kind: state.ChangeFailover, ByHand: true}
+		}, true, true},
+		"a failover that the leader may drop": {func(_ *state.Assignments, s *state.VolumeSet) {
+			s.Change = &state.HolderChange{Kind: state.ChangeFailover}
+		}, false, true},
 		"replaced": {func(_ *state.Assignments, s *state.VolumeSet) {
 			s.Holder, s.Epoch, s.Former = "a", 2, []state.FormerHolder{{Node: "self", Fork: true}}
 		}, true, true},
@@ -149,6 +155,24 @@ func TestFenceAndAssignments(t *testing.T) {
 			f.want(c.later, "after the wait")
 		})
 	}
+}
+
+// A task that mounts volumes of several sets needs the lease of each.
+func TestTaskOfSeveralSets(t *testing.T) {
+	a := holding(nil)
+	db := a.Tasks["db"].Spec.ContainerSpec
+	for i := range 20 { // they are in a map
+		s := a.VolumeSets["s"]
+		s.ID, s.Volumes, s.Policy.Failover = fmt.Sprint("s", i), []string{fmt.Sprint("v", i)}, time.Hour
+		a.VolumeSets[s.ID] = s
+		db.Mounts = append(db.Mounts, mount.Mount{Type: mount.TypeVolume, Source: s.Volumes[0], Target: "/" + s.ID})
+	}
+	f := newFenceTest(t, nil)
+	f.Assign(a)
+	f.after(0)
+	f.want(false, "with all leases")
+	f.now += lease.Time(testWait)
+	f.want(true, "after the shortest wait")
 }
 
 // Asking for a failover does not interrupt a running task, and counts only after the leader has promised.

@@ -1,12 +1,14 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 
@@ -213,4 +215,16 @@ func (n *Node) addrOf(nodeID string) (netip.AddrPort, error) {
 		return netip.AddrPort{}, fmt.Errorf("node %s is not in the mesh", nodeID)
 	}
 	return netip.AddrPortFrom(addr, Port), nil
+}
+
+// up returns those of the nodes that are in the swarm, and not down.
+func (n *Node) up(ids []string) []string {
+	a, _ := n.assignments()
+	gone := func(id string) bool { return a.Nodes[id].ID == "" || a.Nodes[id].Down }
+	return slices.DeleteFunc(slices.Clone(ids), gone)
+}
+
+func (n *Node) name(id string) string {
+	a, _ := n.assignments()
+	return cmp.Or(a.Nodes[id].Hostname, id)
 }

@@ -34,6 +34,7 @@ type fakeDisk struct {
 	captures int
 	fail     error
 	paused   bool
+	missing  error // of Describe
 	sealed   []string
 	settled  []string
 }
@@ -44,11 +45,12 @@ func (d *fakeDisk) with(f func()) {
 	f()
 }
 
-func (d *fakeDisk) Describe(_ context.Context, names []string) (out []disk.Volume, _ error) {
+func (d *fakeDisk) Describe(_ context.Context, names []string) (out []disk.Volume, err error) {
+	d.with(func() { err = d.missing })
 	for _, name := range names {
 		out = append(out, disk.Volume{Name: name})
 	}
-	return out, nil
+	return out, err
 }
 
 func (d *fakeDisk) Capture(_ context.Context, o disk.CaptureOptions, sink snapshot.Sink) (c disk.Captured, err error) {
@@ -117,7 +119,9 @@ type testSwarm struct {
 	// silent is set while the leader and the keepers promise nothing. left is the leader's answer in a failover.
 	silent bool
 	left   time.Duration
-	exec   error
+	// These are the results of Config's functions.
+	exec, save, prefetch error
+	prefetches           int
 }
 
 func newTestSwarm(t *testing.T, change func(*state.VolumeSet)) *testSwarm {
@@ -179,9 +183,12 @@ func (w *testSwarm) add(id string, addr netip.Addr) {
 			w.update(func(s *state.VolumeSet) { *s = *s.WithReport(id, r, time.Now()) })
 			return nil
 		},
-		Save:     func() error { return nil },
-		Exec:     func(context.Context, string, string) (err error) { w.with(func() { err = w.exec }); return err },
-		Prefetch: func(context.Context, string) error { return nil },
+		Save: func() (err error) { w.with(func() { err = w.save }); return err },
+		Exec: func(context.Context, string, string) (err error) { w.with(func() { err = w.exec }); return err },
+		Prefetch: func(context.Context, string) (err error) {
+			w.with(func() { w.prefetches++; err = w.prefetch })
+			return err
+		},
 		Attached: func() []string { return nil },
 	})
 }
@@ -227,22 +234,39 @@ func (w *testSwarm) snapshots(from, of string) ([]snapshot.Header, error) {
 	return src.Snapshots(w.t.Context())
 }
 
+func (w *testSwarm) has(node, id string) bool {
+	headers, _ := w.snapshots(node, node)
+	return slices.ContainsFunc(headers, func(h snapshot.Header) bool { return h.ID == id })
+}
+
+// damage spoils a snapshot on a node. Each has one pack, with its root.
+func (w *testSwarm) damage(node string, h snapshot.Header) {
+	packs, _ := filepath.Glob(filepath.Join(w.nodes[node].cfg.Dir, "s", repoDir, "packs", "*"))
+	for _, path := range packs {
+		if b, _ := os.ReadFile(path); strings.Contains(string(b), string(h.Root[0][:])) {
+			clear(b[:len(b)/4])
+			if err := os.WriteFile(path, b, 0o600); err != nil {
+				w.t.Fatal(err)
+			}
+		}
+	}
+}
+
 func TestCopiesAndRetention(t *testing.T) {
 	w := newTestSwarm(t, func(s *state.VolumeSet) { s.Policy.Keep = "1000" })
 	spared, second := w.copied().Snapshot, w.copied().Snapshot
 	w.update(func(s *state.VolumeSet) { s.Spared, s.Policy.Keep = []string{spared}, "2" })
 	for _, node := range []string{"self", "keeper"} {
-		has := func(id string) bool {
-			headers, _ := w.snapshots("manager", node)
-			return slices.ContainsFunc(headers, func(h snapshot.Header) bool { return h.ID == id })
-		}
-		eventually(t, "the retention on "+node, func() bool { return !has(second) && has(spared) })
+		eventually(t, "the retention on "+node, func() bool { return !w.has(node, second) && w.has(node, spared) })
 	}
 
 	w.update(func(s *state.VolumeSet) { s.Keepers, s.Retired = []string{"other"}, []string{"keeper"} })
 	w.await("the next keeper's copy", func(s *state.VolumeSet) bool {
 		return len(s.Retired) == 0 && s.Copy("other").Snapshot != ""
 	})
+	if !w.has("other", spared) {
+		t.Error("the retired keeper is gone before the next has the spared snapshot")
+	}
 	if left, _ := os.ReadDir(w.nodes["keeper"].cfg.Dir); len(left) > 0 {
 		t.Errorf("the retired keeper still has %v", left)
 	}
@@ -265,14 +289,22 @@ func TestFailuresAreReported(t *testing.T) {
 	w.copied() // the other one is not held up
 }
 
-// Only the holder, at its epoch, adds snapshots and gets promises. Only managers and a failover's target read.
+// Only the holder, at its epoch, adds snapshots and gets promises. Besides it, only keepers, managers and a
+// failover's target read.
 func TestWhoMayDoWhat(t *testing.T) {
 	w := newTestSwarm(t, nil)
 	w.copied()
-	for node, may := range map[string]bool{"manager": true, "self": false, "other": false} {
+	for node, may := range map[string]bool{"manager": true, "self": true, "other": false} {
 		if headers, err := w.snapshots(node, "keeper"); (err == nil && len(headers) > 0) != may {
 			t.Errorf("%s lists %d snapshots: %v", node, len(headers), err)
 		}
+	}
+	w.update(func(s *state.VolumeSet) { s.Policy.Keep = "1000" })
+	id := w.copied().Snapshot
+	w.update(func(s *state.VolumeSet) { s.Retired = []string{"other"} })
+	src, _ := w.nodes["other"].Source("keeper", "s")
+	if _, err := snapshot.Copy(t.Context(), snapshot.OpenDir(t.TempDir(), "s"), src, id); err == nil {
+		t.Error("a retired node reads the data")
 	}
 	tries := func(node string, epoch uint64) (pushes, promised bool) {
 		t.Helper()
@@ -342,18 +374,10 @@ func lostHolder(t *testing.T) (*testSwarm, []snapshot.Header) {
 	w.copied()
 	w.update(func(s *state.VolumeSet) { s.Holder = "absent" })
 	headers, err := w.snapshots("keeper", "keeper")
-	packs, _ := filepath.Glob(filepath.Join(w.nodes["keeper"].cfg.Dir, "s", repoDir, "packs", "*"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, path := range packs { // each snapshot has one; that of the newest has its root
-		if b, _ := os.ReadFile(path); strings.Contains(string(b), string(headers[0].Root[0][:])) {
-			clear(b[:len(b)/4])
-			if err := os.WriteFile(path, b, 0o600); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
+	w.damage("keeper", headers[0])
 	return w, headers
 }
 

@@ -121,7 +121,8 @@ func (n *Node) find(r *http.Request) (*set, state.VolumeSet) {
 	return n.sets[v.ID], v
 }
 
-// serveSnapshots lets the holder of a set add snapshots on its keepers. Managers and the target of a failover may read.
+// serveSnapshots lets the holder of a set add snapshots on its keepers. Both may read, like managers and the target of a
+// failover. A retired node may only list them.
 func (n *Node) serveSnapshots(w http.ResponseWriter, r *http.Request) {
 	s, v := n.find(r)
 	switch from := n.caller(r); {
@@ -138,7 +139,9 @@ func (n *Node) serveSnapshots(w http.ResponseWriter, r *http.Request) {
 		})
 		s.noteStored()
 		return
-	case from.ControlAddr != "" || v.Change != nil && v.Change.To == from.ID:
+	case from.ControlAddr != "", from.ID == v.Holder, slices.Contains(v.Keepers, from.ID),
+		v.Change != nil && v.Change.To == from.ID,
+		slices.Contains(v.Retired, from.ID) && r.PathValue("action") == "snapshots":
 		s.repository().Serve(w, r, nil)
 		return
 	}
@@ -234,7 +237,17 @@ func (n *Node) remote(nodeID, setID string) (*snapshot.Remote, error) {
 	return &snapshot.Remote{Client: n.client, URL: "http://" + addr.String() + "/sets/" + setID}, err
 }
 
-// Source returns the snapshots of a set that this node or another has. Other nodes let only managers read them.
+// list returns the repository of a set on another node, and its snapshots.
+func (n *Node) list(ctx context.Context, nodeID, setID string) (*snapshot.Remote, []snapshot.Header, error) {
+	src, err := n.remote(nodeID, setID)
+	if err != nil {
+		return nil, nil, err
+	}
+	headers, err := src.Snapshots(ctx)
+	return src, headers, err
+}
+
+// Source returns the snapshots of a set that this node or another has. Other nodes let a manager read them.
 func (n *Node) Source(nodeID, setID string) (snapshot.Source, error) {
 	if nodeID != n.cfg.NodeID {
 		return n.remote(nodeID, setID)

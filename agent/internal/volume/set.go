@@ -2,7 +2,6 @@ package volume
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -17,7 +16,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
-	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -43,6 +41,7 @@ type set struct {
 
 	mu     sync.Mutex
 	report state.VolumeSetReport
+	faults map[string]string    // by the work that fails
 	repo   *snapshot.Repository // nil until it is needed
 	stored chan struct{}        // closed and replaced when the repository gets a snapshot
 }
@@ -55,6 +54,7 @@ func newSet(n *Node, id string) *set {
 		log:    n.log.With("set", id),
 		conns:  make(chan moveConn),
 		dirty:  make(chan struct{}, 1),
+		faults: map[string]string{},
 		stored: make(chan struct{}),
 	}
 }
@@ -90,7 +90,14 @@ func (s *set) jobs(v *state.VolumeSet, fenced bool) map[string]job {
 		add(s.tellLater, "later")
 	}
 	if slices.Contains(v.Keepers, self) && v.Policy.Failover > 0 {
-		add(s.prefetch, "prefetch", v.Users)
+		add(s.keepImages, "images", v.Users)
+	}
+	if v.Policy.Active() && v.Change == nil && (v.Holder == self || slices.Contains(v.Keepers, self)) {
+		for _, peer := range s.n.up(slices.Concat([]string{v.Holder}, v.Keepers, v.Retired)) {
+			if peer != self {
+				add(func(ctx context.Context, _ *state.VolumeSet) { s.fetchHistory(ctx, peer) }, "history", peer)
+			}
+		}
 	}
 	switch {
 	case v.Holder == self && fenced:
@@ -109,7 +116,7 @@ func (s *set) jobs(v *state.VolumeSet, fenced bool) map[string]job {
 	case slices.Contains(v.Keepers, self) && v.Change == nil:
 		add(s.keep, "keep")
 	case slices.Contains(v.Retired, self) && v.Holder != self && !slices.Contains(v.Keepers, self) && v.Change == nil:
-		add(s.retire, "retire")
+		add(s.retire, "retire", len(v.Volumes) == 0)
 	}
 	return jobs
 }
@@ -133,7 +140,7 @@ func (s *set) run(ctx context.Context) {
 		stopReports()
 		s.n.forget(s.id)
 	}()
-	served, failed := time.Now(), ""
+	served := time.Now()
 	for ctx.Err() == nil {
 		v, changed := s.view()
 		if s.n.Fence.serves(s.id) {
@@ -148,13 +155,14 @@ func (s *set) run(ctx context.Context) {
 			}
 		}
 		var again <-chan time.Time
-		if err := s.settle(ctx, v); err != nil {
-			if err.Error() != failed && ctx.Err() == nil {
-				s.log.Error("the volumes cannot be used", "err", err)
-			}
-			failed, again = err.Error(), time.After(minRetry)
-		} else if v.ID == "" {
+		err := s.settle(ctx, v)
+		if ctx.Err() != nil || err == nil && v.ID == "" {
 			return
+		}
+		s.fault("finish a change of holder", err)
+		s.tell(v, func(*state.VolumeSetReport) {}) // each epoch gets a report, which ends the faults of the last
+		if err != nil {
+			again = time.After(minRetry)
 		} else {
 			s.tellTerms(v, fenced)
 			for name, j := range wanted {
@@ -185,14 +193,17 @@ func start(ctx context.Context, f func(context.Context)) (stop func()) {
 	}
 }
 
+// backoff returns the pause after a failure that follows so many others.
+func backoff(failures int) time.Duration { return min(minRetry<<min(failures, 10), maxRetry) }
+
 // retry calls f until it succeeds or ctx ends. failed gets each error.
 func retry(ctx context.Context, f func() error, failed func(error)) {
-	for pause := minRetry; ; pause = min(2*pause, maxRetry) {
+	for failures := 0; ; failures++ {
 		err := f()
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		if failed(err); ctxtime.Sleep(ctx, pause) != nil {
+		if failed(err); ctxtime.Sleep(ctx, backoff(failures)) != nil {
 			return
 		}
 	}
@@ -234,13 +245,17 @@ func (s *set) settle(ctx context.Context, v *state.VolumeSet) (err error) {
 	return err
 }
 
-// tellTerms reports, on the holder, that it has the volumes, which terms it obeys, and whether it is fenced.
+// tellTerms reports, on the holder, that it has the volumes, which terms it obeys, and whether it is fenced. It is
+// called after settle has succeeded, and before the jobs of an epoch begin.
 func (s *set) tellTerms(v *state.VolumeSet, fenced bool) {
 	if v.Holder != s.n.cfg.NodeID {
 		return
 	}
 	terms, was := s.n.Fence.obeys(s.id), false
 	s.tell(v, func(r *state.VolumeSetReport) {
+		if r.Status == nil { // what was true before a restart stays for now
+			r.Status = &state.HolderStatus{Size: v.Status.Size, Pause: v.Status.Pause}
+		}
 		if !v.Policy.Active() {
 			r.Status.Err, r.Status.OverBudget = "", false
 		}
@@ -251,55 +266,5 @@ func (s *set) tellTerms(v *state.VolumeSet, fenced bool) {
 			"may replace them", "volumes", v.Volumes)
 	} else if was && !fenced {
 		s.log.Info("this node has a lease for its volumes again: their tasks go on", "volumes", v.Volumes)
-	}
-}
-
-// tell changes the report to the leader. The jobs of one epoch have ended before anything is told of the next. That of
-// a holder always has a Status, so nothing is told before settle has succeeded.
-func (s *set) tell(v *state.VolumeSet, change func(*state.VolumeSetReport)) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.report.Epoch != v.Epoch {
-		s.report = state.VolumeSetReport{Set: s.id, Epoch: v.Epoch}
-	}
-	if v.Holder == s.n.cfg.NodeID && s.report.Status == nil { // what was true before a restart stays for now
-		s.report.Status = &state.HolderStatus{Size: v.Status.Size, Pause: v.Status.Pause}
-	}
-	change(&s.report)
-	wakeup.Send(s.dirty)
-}
-
-// sendReports gives the leader the newest report whenever that differs from the last, until ctx ends.
-func (s *set) sendReports(ctx context.Context) {
-	var sent string
-	var saved uint64 // the terms of the assignments on disk
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-s.dirty:
-		}
-		s.mu.Lock()
-		encoded, _ := json.Marshal(s.report) // it has nothing that JSON lacks
-		s.mu.Unlock()
-		if string(encoded) == sent {
-			continue
-		}
-		var r state.VolumeSetReport
-		_ = json.Unmarshal(encoded, &r)
-		var unsaved error
-		if r.Terms != saved {
-			if unsaved = s.n.cfg.Save(); unsaved != nil {
-				r.Terms = 0 // after a restart this node would obey older ones. The rest counts, also on a full disk.
-			} else {
-				saved = r.Terms
-			}
-		}
-		if err := errors.Join(unsaved, s.n.cfg.Report(ctx, r)); err == nil {
-			sent = string(encoded)
-		} else if ctxtime.Sleep(ctx, lookEvery) == nil {
-			s.log.Debug("report to the leader", "err", err)
-			wakeup.Send(s.dirty)
-		}
 	}
 }

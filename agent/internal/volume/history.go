@@ -1,0 +1,134 @@
+package volume
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// The holder sends only its newest snapshot. The older ones follow the set when its nodes change: the holder and each
+// keeper fetch what they lack, and a retired node keeps its own until they have done so.
+
+// handOnTime is how long a retired node waits for the others before it reports that.
+const handOnTime = 10 * time.Minute
+
+// retention returns that of the set as it is now.
+func (s *set) retention() (snapshot.Retention, error) {
+	v, _ := s.view()
+	keep, err := snapshot.ParseKeep(v.Policy.Keep)
+	return snapshot.Retention{Keep: keep, Spared: v.Spared, Epoch: v.Epoch, Now: time.Now()}, err
+}
+
+// behind reports whether the newest of own is older than the newest of other.
+func behind(own, other []snapshot.Header) bool {
+	return len(other) > 0 && (len(own) == 0 || snapshot.NewestFirst(other[0], own[0]) < 0)
+}
+
+// fetchHistory fetches older snapshots from another node, after each new one.
+func (s *set) fetchHistory(ctx context.Context, peer string) {
+	what := "fetch older snapshots from " + s.n.name(peer)
+	defer s.fault(what, nil)
+	for failures := 0; ctx.Err() == nil; {
+		_, next, _ := s.newest(ctx)
+		var again <-chan time.Time
+		if err := s.fetchOlder(ctx, peer); err == nil {
+			failures = 0
+			s.fault(what, nil)
+		} else if again, failures = time.After(backoff(failures)), failures+1; failures > 2 && ctx.Err() == nil {
+			s.fault(what, err) // not at once: the other node may just have pruned a snapshot, or not know this one yet
+		}
+		select {
+		case <-ctx.Done():
+		case <-next:
+		case <-again:
+		}
+	}
+}
+
+// fetchOlder does nothing while this node is behind: a slow link is for the newest snapshot first.
+func (s *set) fetchOlder(ctx context.Context, peer string) error {
+	src, offered, err := s.n.list(ctx, peer, s.id)
+	own, unread := s.repository().Snapshots(ctx)
+	keep, invalid := s.retention()
+	if err := cmp.Or(err, unread, invalid); err != nil || behind(own, offered) {
+		return err
+	}
+	var failed error
+	for _, h := range keep.Wants(own, offered) {
+		_, err := snapshot.Copy(ctx, s.repository(), src, h.ID)
+		if errors.Is(err, snapshot.ErrDamaged) {
+			failed = cmp.Or(failed, err)
+		} else if err != nil && !errors.Is(err, snapshot.ErrNotFound) {
+			return err
+		}
+	}
+	return failed
+}
+
+// retire deletes the node's snapshots of the set, when they are handed on or the set is dissolved.
+func (s *set) retire(ctx context.Context, v *state.VolumeSet) {
+	const what = "give up its snapshots"
+	defer s.fault(what, nil)
+	began, whole := time.Now(), map[string]bool{}
+	retry(ctx, func() error {
+		if err := s.handedOn(ctx, whole); err != nil {
+			return err
+		}
+		err := errors.Join(os.RemoveAll(filepath.Join(s.dir, repoDir)), os.RemoveAll(filepath.Join(s.dir, baseDir)))
+		_ = os.Remove(s.dir) // unless a fork is being made
+		s.mu.Lock()
+		s.repo = nil
+		s.mu.Unlock()
+		if s.fault(what, err); err == nil {
+			s.tell(v, func(r *state.VolumeSetReport) { r.Copies, r.Deleted = nil, true })
+			<-ctx.Done() // the node may be chosen again, and retired again, in this epoch
+			s.tell(v, func(r *state.VolumeSetReport) { r.Deleted = false })
+		}
+		return err
+	}, func(err error) {
+		if time.Since(began) > handOnTime {
+			s.fault(what, err)
+		}
+	})
+}
+
+// handedOn returns an error while the holder, or a keeper that is up, wants a snapshot of this node. Nobody can fetch a
+// damaged one: whole has those that were checked.
+func (s *set) handedOn(ctx context.Context, whole map[string]bool) error {
+	v, _ := s.view()
+	if v.ID != "" && len(v.Volumes) == 0 {
+		return nil
+	}
+	own, err := s.repository().Snapshots(ctx)
+	keep, invalid := s.retention()
+	if err := cmp.Or(err, invalid); err != nil || len(own) == 0 {
+		return err
+	}
+	for _, node := range slices.Concat([]string{v.Holder}, s.n.up(v.Keepers)) {
+		_, has, err := s.n.list(ctx, node, s.id)
+		if err != nil {
+			return fmt.Errorf("ask %s for its own: %w", s.n.name(node), err)
+		} else if behind(has, own) {
+			return fmt.Errorf("%s has no newer one yet", s.n.name(node))
+		}
+		for _, h := range keep.Wants(has, own) {
+			if _, checked := whole[h.ID]; !checked {
+				err := snapshot.Restore(ctx, s.repository(), h.ID, nil, snapshot.NewEncoder(io.Discard))
+				whole[h.ID] = !errors.Is(err, snapshot.ErrDamaged)
+			}
+			if whole[h.ID] {
+				return fmt.Errorf("%s has not fetched snapshot %s yet", s.n.name(node), h.ID)
+			}
+		}
+	}
+	return nil
+}

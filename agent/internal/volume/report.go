@@ -1,0 +1,79 @@
+package volume
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// tell changes the report to the leader. The jobs of one epoch have ended before anything is told of the next.
+func (s *set) tell(v *state.VolumeSet, change func(*state.VolumeSetReport)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.report.Epoch != v.Epoch {
+		s.report = state.VolumeSetReport{Set: s.id, Epoch: v.Epoch}
+	}
+	change(&s.report)
+	wakeup.Send(s.dirty)
+}
+
+// fault has `status` say that this node cannot do what, until it is called without an error.
+func (s *set) fault(what string, err error) {
+	s.mu.Lock()
+	was := s.faults[what]
+	if delete(s.faults, what); err != nil {
+		s.faults[what] = "it cannot " + what + ": " + err.Error()
+	}
+	now := s.faults[what]
+	s.mu.Unlock()
+	if now == was {
+		return
+	}
+	if wakeup.Send(s.dirty); err != nil {
+		s.log.Warn("this node cannot "+what, "err", err)
+	}
+}
+
+// sendReports gives the leader the newest report whenever that differs from the last, until ctx ends.
+func (s *set) sendReports(ctx context.Context) {
+	var sent string
+	var saved uint64 // the terms of the assignments on disk
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.dirty:
+		}
+		s.mu.Lock()
+		s.report.Fault = strings.Join(slices.Sorted(maps.Values(s.faults)), "; ")
+		encoded, _ := json.Marshal(s.report) // it has nothing that JSON lacks
+		s.mu.Unlock()
+		if string(encoded) == sent {
+			continue
+		}
+		var r state.VolumeSetReport
+		_ = json.Unmarshal(encoded, &r)
+		var unsaved error
+		if r.Terms != saved && r.Terms != 0 {
+			if unsaved = s.n.cfg.Save(); unsaved != nil {
+				r.Terms = 0 // after a restart this node would obey older ones. The rest counts, also on a full disk.
+			} else {
+				saved = r.Terms
+			}
+		}
+		s.fault("store the terms of its lease", unsaved)
+		if err := errors.Join(unsaved, s.n.cfg.Report(ctx, r)); err == nil {
+			sent = string(encoded)
+		} else if sent = ""; ctxtime.Sleep(ctx, lookEvery) == nil { // it may have arrived all the same
+			s.log.Debug("report to the leader", "err", err)
+			wakeup.Send(s.dirty)
+		}
+	}
+}
