@@ -22,9 +22,26 @@ import (
 // failoverWait is the shortest that a label may set.
 const failoverWait = 5 * time.Second
 
+// volumeName returns a new name. The volume and its forks are removed after the nodes that the test starts later.
+func volumeName(t *testing.T) string {
+	name, env := "meshswarm-test-"+state.NewID(), []string{"DOCKER_HOST=" + lab.EngineHost(t)}
+	t.Cleanup(func() {
+		lab.Eventually(t, time.Minute, "the removal of the volumes", func() error {
+			list, err := lab.Command("docker", env, "volume", "ls", "--quiet", "--filter", "name="+name)
+			if names := strings.Fields(list); err == nil && len(names) > 0 {
+				_, err = lab.Command("docker", env, append([]string{"volume", "rm"}, names...)...)
+			}
+			return err
+		})
+	})
+	return name
+}
+
 // counting is a swarm of a manager and two workers, with a Redis that counts in a volume.
 type counting struct {
 	*lab.Machines
+	volume  string
+	engines map[int]string
 }
 
 // ask sends Redis a command through the published port of a node, from that node's own machine.
@@ -55,7 +72,7 @@ func (c counting) await(t *testing.T, what string, ok func(s *state.VolumeSet) b
 	t.Helper()
 	var s state.VolumeSet
 	lab.Eventually(t, 2*time.Minute, what, func() (err error) {
-		if s, err = ownapi.New(c.Nodes[0].API).VolumeSet(t.Context(), "data"); err == nil && !ok(&s) {
+		if s, err = ownapi.New(c.Nodes[0].API).VolumeSet(t.Context(), c.volume); err == nil && !ok(&s) {
 			err = fmt.Errorf("%+v, change %+v, last %+v", s, s.Change, s.Last)
 		}
 		return err
@@ -109,19 +126,28 @@ func (c counting) log(t *testing.T, node int) string {
 	return string(b)
 }
 
-// TestFailover follows one database through the loss of its manager, a move, a partition, and a stopped agent.
+// TestFailover follows one database through the loss of its manager, a move, a partition, a stopped agent, an
+// upgrade and a restart.
 func TestFailover(t *testing.T) {
-	c := counting{lab.NewMachines(t, 3)}
+	c := counting{volume: volumeName(t)}
+	c.Machines = lab.NewMachines(t, 3)
 	archive := filepath.Join(t.TempDir(), "image.tar")
 	out, err := lab.Command("docker", []string{"DOCKER_HOST=" + c.Engine}, "save", "--output", archive, images.Redis)
 	if err != nil {
 		t.Fatal(out, err)
 	}
-	c.Engine = "" // each node needs volumes of its own
-	c.Swarm(1)
+	c.Binary = lab.InstallCopy(t, c.Binary)
+	// Each node needs volumes of its own: node2 has the engine under test, and the others their built-in ones.
+	c.engines, c.Engine = map[int]string{2: c.Engine}, ""
+	c.Start(1, "--advertise-addr", lab.MachineAddr(1))
+	for i := 2; i <= 3; i++ {
+		c.Engine = c.engines[i]
+		c.Join(i, "worker", lab.MachineAddr(1)+":2377", "--advertise-addr", lab.MachineAddr(i),
+			"--metrics-addr", "127.0.0.1:9323")
+	}
 	c.On(1, "image", "load", "--input", archive)
 	c.On(1, "service", "create", "--name", "db", "--detach", "--publish", "6379:6379", "--no-healthcheck",
-		"--constraint", "node.role==worker", "--mount", "source=data,target=/data",
+		"--constraint", "node.role==worker", "--mount", "source="+c.volume+",target=/data", "--stop-grace-period", "1s",
 		"--label", state.LabelVolumeCopies+"=1", "--label", state.LabelVolumeEvery+"=1s",
 		"--label", state.LabelVolumePause+"=1m", "--label", fmt.Sprint(state.LabelVolumeFailover, "=", failoverWait),
 		images.Redis, "--appendonly", "yes", "--appendfsync", "always")
@@ -132,6 +158,7 @@ func TestFailover(t *testing.T) {
 	}{
 		{"the manager is lost", c.loseManager}, {"a move", c.move},
 		{"the holder is cut off", c.cutOff}, {"the holder's agent stands still", c.standStill},
+		{"an upgrade", c.upgrade}, {"a restart without a lease", c.restart},
 	} {
 		if !t.Run(step.name, step.run) {
 			return
@@ -164,7 +191,7 @@ func (c counting) loseManager(t *testing.T) {
 func (c counting) move(t *testing.T) {
 	from, to := c.copied(t)
 	stop := c.lastAnswer(t, from)
-	t.Log(c.On(1, "volume", "move", "data", "--to", fmt.Sprint("node", to)))
+	t.Log(c.On(1, "volume", "move", c.volume, "--to", fmt.Sprint("node", to)))
 	c.count(t, 1)
 	_, answered := stop()
 	if n := c.count(t, 1); n <= answered {
@@ -173,8 +200,9 @@ func (c counting) move(t *testing.T) {
 	if holder, _ := c.copied(t); holder != to {
 		t.Errorf("node%d holds the volume, want node%d", holder, to)
 	}
-	if list := c.On(1, "volume", "ls", "--format", "{{.Name}} {{.Node}}"); list != fmt.Sprint("data node", to) {
-		t.Errorf("the volumes are:\n%s", list)
+	on := c.On(1, "volume", "ls", "--filter", "name="+c.volume, "--format", "{{.Node}}")
+	if on != fmt.Sprint("node", to) {
+		t.Errorf("the volume is on %q", on)
 	}
 }
 
@@ -211,8 +239,8 @@ func (c counting) cutOff(t *testing.T) {
 		}
 		return fork != ""
 	})
-	c.On(1, "volume", "prune", "--all", "--force")
-	c.On(1, "service", "create", "--name", "fork", "--publish", "6380:6379", "--no-healthcheck",
+	c.On(1, "volume", "prune", "--all", "--force", "--filter", "label=meshswarm.fork-of="+c.volume)
+	c.On(1, "service", "create", "--name", "fork", "--detach", "--no-healthcheck",
 		"--mount", "source="+fork+",target=/data", images.Redis, "--appendonly", "yes")
 	lab.Eventually(t, time.Minute, "the counter in the fork", func() error {
 		out, err := lab.Command(c.Binary, nil, "-H", c.Nodes[0].Host, "service", "exec", "fork", "/usr/bin/redis-cli",
@@ -251,4 +279,63 @@ func (c counting) standStill(t *testing.T) {
 	if line, err := answers.ReadString('\n'); err == nil {
 		t.Errorf("the old writer has answered %q", line)
 	}
+}
+
+// The next agent inherits the lease, and drops no packet for the lack of one.
+func (c counting) upgrade(t *testing.T) {
+	c.On(1, "service", "update", "--detach", "--label-add", state.LabelVolumeFailover+"=10m", "db")
+	holder, _ := c.await(t, "the longer wait", func(s *state.VolumeSet) bool { return s.Obeyed.Wait == 10*time.Minute })
+	next := lab.InstallCopy(t, c.Binary)
+	f, err := os.OpenFile(next, os.O_APPEND|os.O_WRONLY, 0)
+	if err == nil {
+		_, err = f.Write([]byte{0}) // another build
+	}
+	if err := errors.Join(err, f.Close()); err != nil {
+		t.Fatal(err)
+	}
+	c.count(t, holder)
+	stop := c.lastAnswer(t, holder)
+	t.Log(c.On(1, "upgrade", "--timeout", "2m", "--to", next, fmt.Sprint("node", holder)))
+	stop()
+	c.count(t, holder)
+	if n := c.dropped(t, holder); n > 0 {
+		t.Errorf("the new agent has fenced %d packets", n)
+	}
+}
+
+// dropped returns how many packets a node's agent has dropped because their task was fenced.
+func (c counting) dropped(t *testing.T, node int) (n int) {
+	t.Helper()
+	metrics, err := c.FetchFrom(node, "http://127.0.0.1:9323/metrics")
+	_, count, _ := strings.Cut(metrics, `reason="fenced"}`)
+	if _, missing := fmt.Sscan(count, &n); missing != nil {
+		t.Fatalf("read the metrics of node%d: %v, %v", node, err, missing)
+	}
+	return n
+}
+
+// A restarted agent has no lease. Its task waits, and goes on when there is one.
+func (c counting) restart(t *testing.T) {
+	holder, _ := c.copied(t)
+	before, pauses := c.count(t, holder), strings.Count(c.log(t, holder), "cut off and paused")
+	c.PlugCable(holder, false)
+	c.Kill(holder)
+	c.Engine = c.engines[holder]
+	var starting sync.WaitGroup
+	defer starting.Wait()
+	starting.Go(func() { _, _ = c.Up(holder) }) // it waits for a manager
+	lab.Eventually(t, 2*time.Minute, "the pause", func() error {
+		if _, err := c.ask(holder, "INCR n"); err == nil {
+			t.Error("the task answers without a lease")
+		}
+		if strings.Count(c.log(t, holder), "cut off and paused") == pauses {
+			return errors.New("not in the log")
+		}
+		return nil
+	})
+	c.PlugCable(holder, true)
+	if n := c.count(t, holder); n <= before {
+		t.Errorf("the counter is at %d, and was at %d", n, before)
+	}
+	c.await(t, "the same holder", func(s *state.VolumeSet) bool { return !s.Status.Fenced && len(s.Forks) == 2 })
 }

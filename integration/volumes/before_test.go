@@ -1,0 +1,54 @@
+package volumes
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// TestCommandBeforeSnapshot: what the command writes is in the snapshot outside, and its failure is in `status`.
+func TestCommandBeforeSnapshot(t *testing.T) {
+	name := volumeName(t)
+	l := lab.New(t, 1, 1)
+	file := fmt.Appendf(nil, "directory=%s\nkey=%s\n", t.TempDir(), strings.Repeat("A", 43)+"=")
+	path := filepath.Join(t.TempDir(), "outside")
+	outside, err := snapshot.ParseOutside(file)
+	if err := errors.Join(err, os.WriteFile(path, file, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	l.On(t, 1, "secret", "create", "outside", path)
+	l.Deploy(t, "--name", "db", "--mount", "source="+name+",target=/data", "--stop-grace-period", "0s",
+		"--label", state.LabelVolumeOutside+"=outside", "--label", state.LabelVolumeEvery+"=1s",
+		"--label", state.LabelVolumePause+"=1m", "--label", state.LabelVolumeBefore+"=echo 'the dump' >/data/dump",
+		images.Tools, "sleep", "3600")
+	lab.Eventually(t, 2*time.Minute, "the dump outside", func() error {
+		headers, _, err := outside.Snapshots(t.Context())
+		if len(headers) == 0 {
+			return lab.ErrOr(err)
+		}
+		var stream bytes.Buffer
+		err = snapshot.Restore(t.Context(), outside.Open(headers[0].Set), headers[0].ID, nil, snapshot.NewEncoder(&stream))
+		if !strings.Contains(stream.String(), "the dump\n") {
+			return lab.ErrOr(err)
+		}
+		return nil
+	})
+
+	l.On(t, 1, "service", "update", "--detach", "--label-add", state.LabelVolumeBefore+"=echo no login >&2; exit 3", "db")
+	lab.Eventually(t, 2*time.Minute, "the command's failure in status", func() error {
+		if out, _ := l.Run("-H", l.Socket(1), "status"); !strings.Contains(out, "exit code 3: no login") {
+			return errors.New(out)
+		}
+		return nil
+	})
+}
