@@ -187,6 +187,7 @@ func (d drill) restore(t *testing.T, first string) {
 	d.refused(t, "has no snapshot 0123", "restore", "db-data", "--as", "other", "--snapshot", "0123")
 	d.refused(t, "--as needs a value", "restore", "db-data", "--as", "")
 	d.refused(t, "has no snapshots", "snapshots", "new")
+	d.refused(t, "has no snapshots", "snapshots", "new", "--outside", d.file)
 }
 
 // restoreElsewhere brings the volume into a swarm that does not know it, on the engine under test.

@@ -90,6 +90,9 @@ func (c *snapshotChoice) list(ctx context.Context, p *command.Program, volume st
 			all.snapshots = append(all.snapshots, ownapi.Snapshot{Header: h, Nodes: []string{state.Outside}})
 		}
 	}
+	if volume != "" && len(all.snapshots) == 0 {
+		return nil, fmt.Errorf("%s has no snapshots of volume %s", outside, volume)
+	}
 	return all, nil
 }
 
