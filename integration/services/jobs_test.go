@@ -77,8 +77,8 @@ jobs:
 		t.Errorf("the run ended with %v, want exit code 3", err)
 	}
 	hasAll(t, out, "report 3", "job s_report has failed: non-zero exit (3)")
-	awaitOutput(t, l, "has failed: non-zero exit (3)", "status")
-	webhook.Await(t, "ops", "begun service s_report its run of ")
+	awaitOutput(t, l, "UTC: non-zero exit (3)", "status")
+	webhook.Await(t, "ops", "begun service s_report has failed in its run of ")
 
 	l.On(t, 1, "service", "update", "--env-add", "CODE=0", "s_report")
 	hasAll(t, l.On(t, 1, "service", "run", "s_report"), "report 0")

@@ -18,7 +18,7 @@ func runProblem(r state.Runs, c tally, now time.Time) Problem {
 	const ps = "service ps --no-trunc"
 	switch {
 	case r.Last.Error != "":
-		p := Problem{Severity: Error, Command: ps, Text: fmt.Sprintf("its run of %s has failed: %s",
+		p := Problem{Severity: Error, Command: ps, Text: fmt.Sprintf("has failed in its run of %s: %s",
 			at(r.Last.Started), strings.TrimPrefix(r.Last.Error, "task: "))}
 		if r.Last.ExitCode != 0 {
 			p.Command = "service logs --tail 50"
@@ -26,22 +26,22 @@ func runProblem(r state.Runs, c tally, now time.Time) Problem {
 		return p
 	case late(r.Current.Started) && c.waiting != nil:
 		return Problem{Severity: Error, Command: "service explain",
-			Text: because("its run of "+at(r.Current.Started)+" is late", reason(c.waiting))}
+			Text: because("is late with its run of "+at(r.Current.Started), reason(c.waiting))}
 	case c.starting != nil && now.Sub(c.starting.CreatedAt) > slowStart:
-		return Problem{Severity: Warning, Command: ps,
-			Text: fmt.Sprintf("its run of %s is late: its task is %s", at(r.Current.Started), c.starting.Status.State)}
+		return Problem{Severity: Warning, Command: ps, Text: fmt.Sprintf("is late with its run of %s: its task is %s",
+			at(r.Current.Started), c.starting.Status.State)}
 	case late(r.Next) && r.Current.Exists():
 		return Problem{Severity: Warning, Command: ps,
-			Text: "its run of " + at(r.Next) + " is late: the one before it is still in progress"}
+			Text: "is late with its run of " + at(r.Next) + ": the one before it is still in progress"}
 	case late(r.Next):
 		return Problem{Severity: Error, Command: "service explain",
-			Text: "its run of " + at(r.Next) + " is late: the leader has not begun it"}
+			Text: "is late with its run of " + at(r.Next) + ": the leader has not begun it"}
 	case !r.Skipped.IsZero() && r.Overlap:
 		return Problem{Severity: Warning, Command: ps,
-			Text: "its run of " + at(r.Skipped) + " was skipped: the one before it was still in progress"}
+			Text: "has skipped its run of " + at(r.Skipped) + ": the one before it was still in progress"}
 	case !r.Skipped.IsZero():
 		return Problem{Severity: Warning, Command: "service run",
-			Text: "its run of " + at(r.Skipped) + " was skipped: the swarm had no leader then"}
+			Text: "has skipped its run of " + at(r.Skipped) + ": the swarm had no leader then"}
 	}
 	return Problem{}
 }
@@ -51,7 +51,7 @@ func preStopProblem(tasks []*swarm.Task, now time.Time) Problem {
 	for _, t := range tasks {
 		if strings.HasPrefix(t.Status.Err, state.PreStopFailed) && now.Sub(t.Status.Timestamp) < recent {
 			return Problem{Severity: Warning, Command: "service ps --no-trunc", Topic: "pre_stop",
-				Text: "a task was stopped although its " + t.Status.Err}
+				Text: "has stopped a task although its " + t.Status.Err}
 		}
 	}
 	return Problem{}

@@ -24,15 +24,15 @@ func TestRunProblems(t *testing.T) {
 		"never run":       {runs: state.Runs{Next: now.Add(time.Hour)}},
 		"a later success": {runs: state.Runs{Last: run(0, "")}, tasks: failed},
 		"just begun":      {runs: state.Runs{Current: run(time.Second, "")}, tasks: pending},
-		"failed long ago": {state.Runs{Last: run(99*time.Hour, "exit 1")}, nil, Error, "has failed: exit 1"},
+		"failed long ago": {state.Runs{Last: run(99*time.Hour, "exit 1")}, nil, Error, "UTC: exit 1"},
 		"failed, runs again": {
 			state.Runs{Last: run(time.Hour, "exit 1"), Current: run(0, "")}, nil, Error, "has failed",
 		},
-		"no node":   {state.Runs{Current: run(time.Hour, "")}, pending, Error, "is late: no suitable node"},
+		"no node":   {state.Runs{Current: run(time.Hour, "")}, pending, Error, "UTC: no suitable node"},
 		"not begun": {state.Runs{Next: now.Add(-time.Hour)}, nil, Error, "the leader has not begun it"},
 		"queued": {state.Runs{Next: now.Add(-time.Hour), Current: run(2*time.Hour, "")}, nil, Warning,
-			"is late: the one before it"},
-		"overlap": {state.Runs{Skipped: now, Overlap: true}, nil, Warning, "was skipped: the one before it"},
+			"the one before it is still in progress"},
+		"overlap": {state.Runs{Skipped: now, Overlap: true}, nil, Warning, "the one before it was still in progress"},
 		"missed":  {state.Runs{Skipped: now}, nil, Warning, "had no leader"},
 	} {
 		s := swarm.Service{ID: "s", ServiceStatus: &swarm.ServiceStatus{DesiredTasks: tc.runs.Current.Iteration}}

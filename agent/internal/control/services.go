@@ -84,7 +84,9 @@ func (b *Backend) CreateService(
 	var notes []string
 	err = b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		s := &state.Service{ID: id, Spec: spec, SpecVersion: 1, RegistryAuth: auth}
-		if state.ModeOf(spec.Mode).Job() {
+		if state.Scheduled(&spec) {
+			s.JobStatus = &swarm.JobStatus{}
+		} else if state.ModeOf(spec.Mode).Job() {
 			s.JobStatus = &swarm.JobStatus{LastExecution: b.Now()}
 		}
 		if err := b.checkService(v, s, nil); err != nil {

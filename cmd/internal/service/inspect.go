@@ -92,7 +92,7 @@ Service Mode:	{{.ModeName}}
 {{- with .JobStatus}}
 JobStatus:
  Iteration:	{{.JobIteration.Index}}
- Last execution: {{ago .LastExecution}}
+ Last execution: {{if .LastExecution.IsZero}}never{{else}}{{ago .LastExecution}}{{end}}
 {{- end}}
 {{- with .UpdateStatus}}{{if .State}}
 UpdateStatus:

@@ -3,7 +3,9 @@ package service
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"slices"
 	"strings"
@@ -123,19 +125,59 @@ func (f *runFollower) printTasks(ctx context.Context) (result state.Run, err err
 	return result, nil
 }
 
+// logTries is how often the output of a task is requested. It breaks off when the leader changes.
+const logTries = 4
+
 func (f *runFollower) printLog(ctx context.Context, t swarm.Task) error {
-	body, err := f.node.TaskLogs(ctx, t.ID, container.LogsOptions{ShowStdout: true, ShowStderr: true, Follow: true})
-	if err != nil {
+	stdout := &resumed{w: output.Allowing(f.p.Out, output.ColourCodes)}
+	stderr := &resumed{w: output.Allowing(f.p.Err, output.ColourCodes)}
+	read := func() error {
+		body, err := f.node.TaskLogs(ctx, t.ID, container.LogsOptions{ShowStdout: true, ShowStderr: true, Follow: true})
+		if err != nil {
+			return err
+		}
+		defer body.Close()
+		if command.ValueOf(t.Spec.ContainerSpec).TTY {
+			_, err = io.Copy(stdout, body)
+		} else {
+			_, err = stdcopy.StdCopy(stdout, stderr, body)
+		}
 		return err
 	}
-	defer body.Close()
-	out := output.Allowing(f.p.Out, output.ColourCodes)
-	if command.ValueOf(t.Spec.ContainerSpec).TTY {
-		_, err = io.Copy(out, body)
-	} else {
-		_, err = stdcopy.StdCopy(out, output.Allowing(f.p.Err, output.ColourCodes), body)
+	err := read()
+	for try := 1; err != nil && try < logTries && ctxtime.Sleep(ctx, time.Second) == nil; try++ {
+		stdout.read, stderr.read = position{}, position{}
+		err = read()
+	}
+	if err == nil && (stdout.read != stdout.printed || stderr.read != stderr.printed) {
+		return errors.New("its log was rotated while it could not be read")
 	}
 	return err
+}
+
+// position is a place in a stream, with the checksum of what came before.
+type position struct {
+	bytes int
+	sum   uint32
+}
+
+func (p *position) advance(b []byte) {
+	p.bytes, p.sum = p.bytes+len(b), crc32.Update(p.sum, crc32.IEEETable, b)
+}
+
+// resumed prints a stream that may be read several times from its beginning, and each byte of it once.
+type resumed struct {
+	w             io.Writer
+	read, printed position
+}
+
+// Write implements io.Writer.
+func (r *resumed) Write(p []byte) (int, error) {
+	fresh := p[min(r.printed.bytes-r.read.bytes, len(p)):]
+	r.read.advance(p)
+	r.printed.advance(fresh)
+	_, err := r.w.Write(fresh)
+	return len(p), err
 }
 
 // applySchedule sets the labels for the flags of schedules.
