@@ -175,7 +175,7 @@ func duplicates(f *sourceFile, n *yaml.Node, seen map[*yaml.Node]bool) (wrong []
 func (l *load) missingExtends() (wrong []error) {
 	for _, f := range l.sources.files {
 		for _, doc := range f.docs {
-			services := workloads(doc)
+			services := child(root(doc), "services")
 			for i := 1; services != nil && i < len(services.Content); i += 2 {
 				name, file := extended(resolved(services.Content[i]))
 				if name == "" || strings.Contains(name+file, "$") {
@@ -185,7 +185,7 @@ func (l *load) missingExtends() (wrong []error) {
 				if file != "" {
 					from = l.sources.file(l.sources.path(file, filepath.Dir(f.path)))
 				}
-				if from != nil && from.line([]string{"services", name})+from.line([]string{"jobs", name}) == 0 {
+				if from != nil && from.line([]string{"services", name}) == 0 {
 					service := services.Content[i-1]
 					wrong = append(wrong, f.errorf(service.Line, "service %s extends %s, which is not in %s",
 						service.Value, name, from.name))

@@ -27,7 +27,7 @@ func (s *sourceFiles) follow(doc *yaml.Node, path, dir string) error {
 			}
 		}
 	}
-	services := workloads(doc)
+	services := child(top, "services")
 	if services == nil {
 		return nil
 	}

@@ -105,6 +105,8 @@ func (l *load) checkKeys() error {
 				if v := child(root(doc), k.Value); len(path) == 0 &&
 					(child(v, "image") != nil || child(v, "build") != nil) {
 					hint = ": write the service under services"
+				} else if len(path) == 2 && path[0] == "jobs" && k.Value == "deploy" {
+					hint = ": in a job, write " + jobDeploy
 				}
 				wrong = append(wrong, fmt.Errorf("%s:%d: %s is not a key of a Compose file%s",
 					f.name, k.Line, strings.Join(append(slices.Clone(path), k.Value), "."), hint))

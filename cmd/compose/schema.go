@@ -78,7 +78,11 @@ func (l *load) invalid(value any, path ...string) []error {
 		value = valueAt(value, part)
 	}
 	what = strings.NewReplacer("a array", "a list", "a integer", "a whole number").Replace(what)
-	return []error{fmt.Errorf("%s%s%s %s%s", l.sources.position(path...), prefix, below, what, typeHint(value, path))}
+	hint := typeHint(value, path)
+	if job, ok := value.(map[string]any); ok && len(path) == 2 && path[0] == "jobs" && job["triggers"] == nil {
+		hint = `: write triggers: {schedule: ["0 3 * * *"]}, or triggers: {manual: true}`
+	}
+	return []error{fmt.Errorf("%s%s%s %s%s", l.sources.position(path...), prefix, below, what, hint)}
 }
 
 func validate(value any, path []string) error {

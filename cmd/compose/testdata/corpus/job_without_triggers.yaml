@@ -1,0 +1,3 @@
+jobs:
+  dump:
+    image: a
