@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httputil"
@@ -94,6 +95,7 @@ func proxyToNode(w http.ResponseWriter, r *http.Request, d Dialer, n *state.Node
 			pr.Out.Host = "node"
 		},
 		Transport: transport, FlushInterval: -1, ModifyResponse: ownHeaders,
+		ErrorLog: slog.NewLogLogger(slog.DiscardHandler, 0), // the client sees a stream that breaks off
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, err error) {
 			failed = apierr.Unavailable("node %s does not answer: %w", n.Description.Hostname, err)
 		},

@@ -82,6 +82,35 @@ func TestMixedSwarm(t *testing.T) {
 	if r := stop(); r.Failed > 0 {
 		t.Errorf("%d of %d requests failed:\n%s", r.Failed, r.Sent, strings.Join(r.Errors, "\n"))
 	}
+	checkVolumeMoves(t, l)
+}
+
+// checkVolumeMoves moves a volume with its writer from engine to engine. Each pauses the writer for an export.
+func checkVolumeMoves(t *testing.T, l *lab.Lab) {
+	name, archive := fmt.Sprint("meshswarm-test-moved-", os.Getpid()), filepath.Join(t.TempDir(), "volume.tar")
+	l.On(t, 1, "volume", "create", "--node", "node1", name)
+	l.Deploy(t, lab.Unwatched, "--name", "writer", "--stop-grace-period", "1s", "--mount", "target=/data,source="+name,
+		images.Tools, "sh", "-c", `cd /data; test -e log || busybox install -o 70 -g 71 -m 640 /dev/null log
+			trap exit TERM; while :; do echo >>log; sleep 0.01; done`)
+	written := 0
+	for _, node := range []string{"node1", "pod", "own"} {
+		if node != "node1" {
+			l.On(t, 1, "volume", "move", name, "--to", node)
+		}
+		l.TaskOn(t, "writer", node)
+		lab.Eventually(t, time.Minute, "more in the volume on "+node, func() error {
+			if said := l.On(t, 1, "volume", "export", "-q", "--pause", "1m", "-o", archive, name); said != "" {
+				t.Fatalf("the export on %s says: %s", node, said)
+			}
+			size := 0
+			out, err := lab.Command("tar", nil, "--numeric-owner", "-tvf", archive, "./log")
+			if _, _ = fmt.Sscanf(out, "-rw-r----- 70/71 %d", &size); size <= written {
+				return fmt.Errorf("after %d bytes: %s, %v", written, out, err)
+			}
+			written = size
+			return nil
+		})
+	}
 }
 
 // makeImage makes an image with the example's program that only one engine has.

@@ -12,7 +12,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -38,23 +37,25 @@ func newKindsOfNodes(t *testing.T) kindsOfNodes {
 	lab.AsRoot(t, "start nodes of other accounts")
 	skiptest.Program(t, "tar", "tar")
 	k := kindsOfNodes{lab.New(t, 1, 1), map[string]*lab.SoleNode{}}
-	token := k.On(t, 1, "join-token", "--quiet", "worker")
-	for i, name := range []string{"subuids", "single", "gvisor"} {
-		create, runtime := lab.NewAccountNode, "native"
-		if name == "subuids" {
-			create = lab.NewRangeNode
-		} else if name == "gvisor" {
-			runtime = name
-		}
-		k.others[name] = create(t, k.Lab)
-		k.others[name].Up(t, "--join", lab.Addr(1)+":2377", "--token", token, "--listen-addr", lab.Addr(i+2),
-			"--publish-addr", lab.Addr(i+2), "--hostname", name, "--runtime", "builtin", "--oci-runtime", runtime)
-	}
+	k.TolerateRestarts(t)
+	k.join(t, "subuids", lab.NewRangeNode, "--runtime", "builtin", "--oci-runtime", "native")
+	k.join(t, "single", lab.NewAccountNode, "--runtime", "builtin", "--oci-runtime", "native")
+	k.join(t, "gvisor", lab.NewAccountNode, "--runtime", "builtin", "--oci-runtime", "gvisor")
 	return k
 }
 
+// join adds a worker.
+func (k kindsOfNodes) join(
+	t testing.TB, name string, create func(testing.TB, *lab.Lab) *lab.SoleNode, flags ...string,
+) {
+	addr := lab.Addr(len(k.others) + 2)
+	k.others[name] = create(t, k.Lab)
+	k.others[name].Up(t, append(flags, "--join", lab.Addr(1)+":2377", "--listen-addr", addr, "--publish-addr", addr,
+		"--hostname", name, "--token", strings.TrimSpace(k.On(t, 1, "join-token", "--quiet", "worker")))...)
+}
+
 // volume returns a new name. The shared engine does not keep a volume that has it.
-func (k kindsOfNodes) volume(t *testing.T) string {
+func (k kindsOfNodes) volume(t testing.TB) string {
 	name := "meshswarm-test-" + state.NewID()
 	t.Cleanup(func() { _, _ = lab.Command("docker", []string{"DOCKER_HOST=" + k.Engine}, "volume", "rm", "-f", name) })
 	return name
@@ -163,15 +164,16 @@ func TestFilesOfVolumes(t *testing.T) {
 	t.Run("moves keep everything", k.movesKeepEverything)
 	t.Run("owner as the container sees it", k.pretendedOwner)
 	t.Run("bad imports", k.badImports)
-	t.Run("exports are of one instant", func(t *testing.T) {
-		for _, node := range []string{"node1", "subuids", "single", "gvisor"} {
+	t.Run("killed during an import", k.killedDuringImport)
+	k.join(t, "docker", lab.NewSoleNode, "--docker-host", k.Engine)
+	t.Run("beside a writer", func(t *testing.T) {
+		for node := range k.others {
 			t.Run(node, func(t *testing.T) {
 				t.Parallel()
-				k.exportBesideWriter(t, node)
+				k.besideWriter(t, node)
 			})
 		}
 	})
-	t.Run("killed during an import", k.killedDuringImport)
 }
 
 func (k kindsOfNodes) movesKeepEverything(t *testing.T) {
@@ -239,6 +241,7 @@ func (k kindsOfNodes) badImports(t *testing.T) {
 	} {
 		k.refused(t, want, "volume", "import", "--node", "single", "-i", archive, name)
 	}
+	k.refused(t, "nowhere", "volume", "import", "--node", "nowhere", "-i", write(0, large), name)
 	k.refused(t, "/etc/subuid", "volume", "import", "--node", "subuids", "-i",
 		write(0, tar.Header{Name: "file", Uid: 70000}), name)
 	k.refused(t, "not the name of a volume", "volume", "import", "-i", write(0), "../up")
@@ -252,6 +255,12 @@ func (k kindsOfNodes) badImports(t *testing.T) {
 	small := filepath.Join(k.others["single"].Dir, "d", "engine", "volumes")
 	noErrors(t, unix.Mount("small", small, "tmpfs", 0, "size=4m,mode=777"))
 	k.refused(t, "no space left", "volume", "import", "--node", "single", "-i", good, name)
+	other := k.volume(t)
+	k.On(t, 1, "volume", "import", "-i", good, other)
+	k.refused(t, "no space left", "volume", "move", other, "--to", "single")
+	if kept, _ := k.export(t, other); len(listArchive(t, kept)) != 2 {
+		t.Errorf("after a move to a full disk the volume has %q", listArchive(t, kept))
+	}
 	left, err := os.ReadDir(small)
 	if noErrors(t, err, unix.Unmount(small, unix.MNT_DETACH)); len(left) > 0 {
 		t.Errorf("on the full disk stay %v", left)
@@ -259,36 +268,6 @@ func (k kindsOfNodes) badImports(t *testing.T) {
 	k.On(t, 1, "volume", "import", "--node", "single", "-i", good, name)
 	k.refused(t, "never overwritten", "volume", "import", "--node", "single", "-i", good, name)
 	k.refused(t, "never overwritten", "volume", "import", "-i", good, name)
-}
-
-// counter counts in two files, between which lies a large one that has to be read each time.
-const counter = `cd /data; head -c 30000000 /dev/zero >m; i=0
-while :; do i=$((i+1)); echo $i >t; mv t a; echo $i >t; mv t z; busybox touch m; sleep 0.005; done`
-
-func (k kindsOfNodes) exportBesideWriter(t *testing.T, node string) {
-	name, service := k.volume(t), "counter-"+node
-	defer k.service(t, service, name, counter, "--constraint", "node.hostname=="+node,
-		"--health-cmd", "test -e /data/z", "--health-interval", "1s", "--health-start-period", "2m",
-		"--health-retries", "1")()
-	task, last := k.AnyTask(t, service), 0
-	for range 2 {
-		archive, said := k.export(t, name, "--pause", "1m")
-		counts := map[string]int{}
-		eachFile(t, archive, func(h *tar.Header, data []byte) {
-			counts[filepath.Base(h.Name)], _ = strconv.Atoi(strings.TrimSpace(string(data[:min(20, len(data))])))
-		})
-		if a, z := counts["a"], counts["z"]; said != "" || a != z && a != z+1 || z <= last {
-			t.Errorf("the counts are %d and %d, after %d: %s", a, z, last, said)
-		}
-		last = counts["z"]
-	}
-	if _, said := k.export(t, name, "--pause", "1ms"); !strings.Contains(said, "not of one instant") ||
-		!strings.Contains(said, "budget") {
-		t.Errorf("without time for a pause the export says %q", said)
-	}
-	if now := k.AnyTask(t, service); now != task {
-		t.Errorf("task %s has been replaced by %s", task, now)
-	}
 }
 
 func (k kindsOfNodes) killedDuringImport(t *testing.T) {

@@ -73,7 +73,7 @@ func (n *SoleNode) Docker(stdin string, args ...string) (string, error) {
 }
 
 // PID returns the ID of the node's process.
-func (n *SoleNode) PID(t *testing.T) int {
+func (n *SoleNode) PID(t testing.TB) int {
 	t.Helper()
 	var owner struct{ PID int }
 	if err := jsonfile.Read(filepath.Join(n.Dir, "d", "lock"), &owner); err != nil {
