@@ -138,7 +138,8 @@ func (b *baseReader) next() {
 	}
 	b.record = record{}
 	if n := b.number(); n > 0 {
-		b.record = record{string(b.bytes(int(n))), b.hash(), b.hash(), b.number(), b.number()}
+		path := string(b.bytes(int(n))) // in one expression, Go may convert it after the next reads
+		b.record = record{path, b.hash(), b.hash(), b.number(), b.number()}
 	}
 	if b.err != nil {
 		b.record = record{}

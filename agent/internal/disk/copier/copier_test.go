@@ -367,6 +367,31 @@ func TestForgedOwnerIsIgnored(t *testing.T) {
 	}
 }
 
+// Records cross the end of the reader's buffer at every offset.
+func TestLongBase(t *testing.T) {
+	for shift := range 50 {
+		var file bytes.Buffer
+		var want []record
+		w := newBaseWriter(&file)
+		for file.Len() < 2*bufferSize {
+			r := record{path: fmt.Sprintf("v/%010d", len(want)), signature: 1, entry: 2}
+			if len(want) == 0 {
+				r.path += strings.Repeat("x", shift)
+			}
+			w.record(r)
+			want = append(want, r)
+		}
+		check(t, w.end())
+		r := newBaseReader(&file)
+		for _, want := range want {
+			if r.record != want {
+				t.Fatalf("read %+v, %v; want %+v", r.record, r.err, want)
+			}
+			r.next()
+		}
+	}
+}
+
 func TestDamagedBase(t *testing.T) {
 	m := newMirror(t, t.TempDir())
 	check(t, os.WriteFile(m.from+"/file", []byte("data"), 0o644))
