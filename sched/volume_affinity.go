@@ -400,6 +400,20 @@ func (x *volumeSets) hold(t *state.Task, first *state.VolumeSet, volume string) 
 	return ""
 }
 
+// apart returns why a single writer does not go to a set's holder, if it has other data under the same name, or "".
+func (x *volumeSets) apart(t *taskInfo, s *state.VolumeSet) string {
+	for _, last := range x.b.lastVolumeNode(t.rev, t) {
+		left := s.FormerOn(last.id) != nil || s.Last != nil && s.Last.From == last.id
+		if last.id != s.Holder && !left && slices.Contains(s.Volumes, last.volume) && t.rev.writes(last.volume) &&
+			x.b.single(t.ServiceID) {
+			return fmt.Sprintf("waits because it has used volume %s on %s, and the one with copies is on %s: give it "+
+				"a volume with another name, or remove its own with `meshswarm volume rm --force --node %[2]s %[1]s`",
+				last.volume, nodeName(last.nodeInfo), x.name(s.Holder))
+		}
+	}
+	return ""
+}
+
 // placeBySets assigns the tasks that mount a volume of a set to its holder, or lets them wait. It returns the others.
 func (s *scheduler) placeBySets(r *revisionInfo, tasks []queued) (others []queued) {
 	b := s.b
@@ -414,7 +428,7 @@ func (s *scheduler) placeBySets(r *revisionInfo, tasks []queued) (others []queue
 		}
 		j := newExplainingRun(r, b.now)
 		j.lenient = true // there is no better node to wait for
-		hold, holder := b.sets.hold(q.task.Task, set, volume), b.nodes[set.Holder]
+		hold, holder := cmp.Or(b.sets.hold(q.task.Task, set, volume), b.sets.apart(q.task, set)), b.nodes[set.Holder]
 		if hold == "" && j.fits(holder) {
 			s.assign(q.task, holder, r)
 			continue

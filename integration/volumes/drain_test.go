@@ -42,17 +42,7 @@ func TestDrainMovesCopies(t *testing.T) {
 	if err := os.WriteFile(file, fmt.Appendf(nil, copiedStack, images.Tools), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	shows := func(want string, args ...string) {
-		t.Helper()
-		lab.Eventually(t, 2*time.Minute, fmt.Sprintf("%q from %s", want, args), func() error {
-			out, err := l.Run(append([]string{"-H", l.Socket(1)}, args...)...)
-			if !strings.Contains(out, want) {
-				return errors.Join(errors.New(out), err)
-			}
-			t.Logf("%s\n%s", args, out)
-			return nil
-		})
-	}
+	shows := showing(t, l)
 	r := l.Watch(t, 3*time.Second)
 	l.On(t, 1, "node", "update", "--availability", "pause", "node3")
 	shows("the bind mount at /host is not copied", "deploy", "-c", file, "shop")
@@ -106,4 +96,17 @@ func TestDrainMovesCopies(t *testing.T) {
 		}
 		return err
 	})
+}
+
+// showing returns a function that repeats a command on node1 until its output has a text.
+func showing(t *testing.T, l *lab.Lab) func(want string, args ...string) {
+	return func(want string, args ...string) {
+		t.Helper()
+		lab.Eventually(t, 2*time.Minute, fmt.Sprintf("%q from %s", want, args), func() error {
+			if out, err := l.Run(append([]string{"-H", l.Socket(1)}, args...)...); !strings.Contains(out, want) {
+				return errors.Join(errors.New(out), err)
+			}
+			return nil
+		})
+	}
 }

@@ -26,8 +26,8 @@ func volumeProblems(nodes []swarm.Node, services []swarm.Service, stats ownapi.S
 		}
 		if i := slices.IndexFunc(stats.VolumeSets,
 			func(s *state.VolumeSet) bool { return slices.Contains(s.Volumes, u.Name) }); i >= 0 {
-			if s := stats.VolumeSets[i]; s.Change != nil || len(s.Former) > 0 {
-				continue // the nodes give up the other one themselves
+			if s := stats.VolumeSets[i]; s.Change != nil || len(s.Former) > 0 || s.Behind() {
+				continue // the nodes give up the other one themselves, or it is the one that counts
 			}
 			u.Used = stats.VolumeSets[i].Holder
 		}

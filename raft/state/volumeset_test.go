@@ -145,3 +145,27 @@ func TestVolumeIsInOneSet(t *testing.T) {
 		t.Error("volumes do not lead to their sets")
 	}
 }
+
+// TestRecoveredVolumeSet: snapshots of a later epoch count only after a recovery, and only from the set's nodes.
+func TestRecoveredVolumeSet(t *testing.T) {
+	s := &VolumeSet{
+		Volumes: []string{"data"}, Holder: "holder", Epoch: 2, Keepers: []string{"keeper"}, Retired: []string{"old"},
+		Former: []FormerHolder{{Node: "keeper"}}, Obeyed: Lease{time.Minute, []string{"keeper"}},
+	}
+	later := VolumeSetReport{Epoch: 2, Later: 4}
+	if got := s.WithReport("keeper", later, t0).WithReport("holder", later, t0); !got.Open() || got.Epoch != 2 {
+		t.Errorf("without a recovery: %+v", got)
+	}
+	s = s.AfterRecovery()
+	if len(s.Retired)+len(s.Obeyed.Keepers) > 0 || !s.Former[0].Fork {
+		t.Errorf("a recovered set deletes, or relies on a lease: %+v", s)
+	}
+	for node, open := range map[string]bool{"stranger": true, "keeper": false, "old": false} {
+		if got := s.WithReport(node, later, t0); got.Open() != open {
+			t.Errorf("after the report of %s: %+v", node, got)
+		}
+	}
+	if got := s.WithReport("keeper", later, t0).WithReport("holder", later, t0); !got.Open() || got.Epoch != 4 {
+		t.Errorf("a holder that has the later snapshots, too: %+v", got)
+	}
+}

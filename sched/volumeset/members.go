@@ -178,6 +178,12 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 			Service: name, Slot: at.slot, Image: at.service.Spec.TaskTemplate.ContainerSpec.Image,
 			Before: labels[state.LabelVolumeBefore],
 		})
+		if n := p.View.Node(at.node); n != nil && n.ID != s.Holder && s.FormerOn(n.ID) == nil && !s.Behind() &&
+			slices.ContainsFunc(at.volumes,
+				func(v string) bool { return slices.Contains(s.Volumes, v) && n.Volume(v) != nil }) {
+			problem(s, "has copies only of its files on %s: service %s has other files under that name on %s, "+
+				"and needs a volume with another name", p.name(s.Holder), name, n.Name())
+		}
 		own, _ := state.ParseCopyPolicy(labels)
 		if !own.Active() {
 			released = released || labels[state.LabelVolumeCopies] == "0"
