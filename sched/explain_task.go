@@ -87,7 +87,7 @@ func (b *board) unmetReason(s *serviceInfo, t *state.Task) (reason string, next 
 		}
 		i := b.tasks[t.ID]
 		if set, volume := b.sets.of(t, nil); set != nil {
-			return t.Status.Err + b.sets.advice(set, volume), next
+			return t.Status.Err + b.sets.advice(t, set, volume), next
 		}
 		if i.rev != nil && b.followsVolumes(i.rev) {
 			if nodes, hold := b.dataNodes(i.rev, i, b.sharers(i.rev)); len(nodes) > 0 || hold != "" {

@@ -74,10 +74,10 @@ func (x *volumeSets) explain(e *Explanation) {
 }
 
 // advice returns what a user can do for a task that waits for a set.
-func (x *volumeSets) advice(s *state.VolumeSet, volume string) string {
+func (x *volumeSets) advice(t *state.Task, s *state.VolumeSet, volume string) string {
 	holder := x.view.Node(s.Holder)
 	switch {
-	case !s.Open() || holder.Answers() && holder.Volume(volume) == nil:
+	case !s.Open() || holder.Answers() && holder.Volume(volume) == nil || x.apart(x.b.tasks[t.ID], s) != "":
 		return ""
 	case holder.Answers():
 		return "; `meshswarm volume move " + volume + " --to NODE` moves the volume"
