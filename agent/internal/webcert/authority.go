@@ -39,14 +39,17 @@ func within(host string, domains []string) bool {
 // makes one, with the key of a unless that is nil, so that clients can trust either. Users add it to their browsers, so
 // its constraints leave it no power over public names, IP addresses, code or mail.
 func authorityAt(a *state.SiteAuthority, swarmID string, now time.Time) (*state.SiteAuthority, error) {
-	key, keyPEM, err := newKey()
-	if a != nil {
-		if ca := leafOf(a.Cert); ca != nil && !now.Before(ca.NotBefore) && now.Add(siteLifetime).Before(ca.NotAfter) {
-			return a, nil
+	if a == nil {
+		_, keyPEM, err := newKey()
+		if err != nil {
+			return nil, err
 		}
-		keyPEM = a.Key
-		key, err = parseKey(keyPEM)
+		a = &state.SiteAuthority{Key: keyPEM}
 	}
+	if ca := leafOf(a.Cert); ca != nil && !now.Before(ca.NotBefore) && now.Add(siteLifetime).Before(ca.NotAfter) {
+		return a, nil
+	}
+	key, err := parseKey(a.Key)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +74,7 @@ func authorityAt(a *state.SiteAuthority, swarmID string, now time.Time) (*state.
 	if err != nil {
 		return nil, fmt.Errorf("make the authority for sites: %w", err)
 	}
-	return &state.SiteAuthority{Cert: encodeChain(der), Key: keyPEM}, nil
+	return &state.SiteAuthority{Cert: encodeChain(der), Key: a.Key}, nil
 }
 
 // sign makes a key and a certificate for a host, in PEM.

@@ -161,10 +161,13 @@ func TestManySites(t *testing.T) {
 	s := newSwarm(t)
 	var sites []string
 	for i := range 1000 {
-		sites = append(sites, fmt.Sprintf("site%d.internal:80", i))
+		sites = append(sites, fmt.Sprintf("site%03d.internal:80", i))
 	}
 	s.deploy(strings.Join(sites, " "))
-	first := s.await("site999.internal", issued)
+	var first *state.Certificate
+	for hundred := range 10 { // each has its own deadline: signing is slow with the race detector
+		first = s.await(fmt.Sprintf("site%d99.internal", hundred), issued)
+	}
 	k := s.addNode("manager", swarm.NodeRoleManager)
 	eventually(t, "it is a holder", k.holdsKeys)
 	if n := len(k.ring.Load().Pairs); n != len(sites) {
