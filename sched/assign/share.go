@@ -2,7 +2,6 @@ package assign
 
 import (
 	"bytes"
-	"compress/flate"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/klauspost/compress/flate"
 
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -139,11 +139,7 @@ func (s share) encode() [][]byte {
 	}
 	var buf bytes.Buffer
 	buf.WriteByte(shareFormat)
-	w := deflaters.Get().(*flate.Writer)
-	defer deflaters.Put(w)
-	w.Reset(&buf)
-	_, err = w.Write(text)
-	if err = errors.Join(err, w.Close()); err != nil {
+	if err := flate.StatelessDeflate(&buf, text, true, nil); err != nil { // a flate.Writer takes more than a megabyte
 		panic(err)
 	}
 	return [][]byte{buf.Bytes()}
@@ -163,16 +159,7 @@ func (s share) halves() (a, b share, ok bool) {
 
 func half[T any](list []T) (a, b []T) { return list[:len(list)/2], list[len(list)/2:] }
 
-var (
-	deflaters = sync.Pool{New: func() any {
-		w, err := flate.NewWriter(nil, flate.BestSpeed)
-		if err != nil {
-			panic(err)
-		}
-		return w
-	}}
-	inflaters = sync.Pool{New: func() any { return flate.NewReader(nil) }}
-)
+var inflaters = sync.Pool{New: func() any { return flate.NewReader(nil) }}
 
 func decodeShare(message []byte) (s share, err error) {
 	if !IsShare(message) {
