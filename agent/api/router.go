@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/docker/docker/api/server/httpstatus"
@@ -33,7 +34,7 @@ const (
 // brace, one or more.
 type route struct {
 	method, path string
-	pattern      *mux.Route
+	pattern      func() *mux.Route // compiled at its first use: all of them take half a megabyte
 	servedBy     servedBy
 	handler      httputils.APIFunc
 }
@@ -55,7 +56,8 @@ var publishing = map[string]bool{"/services/create": true, "/services/{id}/updat
 func (s *Server) allRoutes() []route {
 	var out []route
 	add := func(method, path string, p servedBy, h httputils.APIFunc) {
-		out = append(out, route{method: method, path: path, pattern: pattern(method, path), servedBy: p, handler: h})
+		lazy := sync.OnceValue(func() *mux.Route { return pattern(method, path) })
+		out = append(out, route{method: method, path: path, pattern: lazy, servedBy: p, handler: h})
 	}
 	for _, r := range s.backend.Routes() {
 		p := byLeader
@@ -135,8 +137,9 @@ func pattern(method, path string) *mux.Route {
 func (s *Server) match(method, path string) (*route, map[string]string) {
 	request := &http.Request{Method: method, URL: &url.URL{Path: path}}
 	found := mux.RouteMatch{Vars: map[string]string{}}
-	for i := range s.routes {
-		if s.routes[i].pattern.Match(request, &found) {
+	for i, r := range s.routes {
+		fixed, _, _ := strings.Cut(r.path, "{")
+		if r.method == method && strings.HasPrefix(path, fixed) && r.pattern().Match(request, &found) {
 			return &s.routes[i], found.Vars
 		}
 	}
