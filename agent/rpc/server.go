@@ -150,6 +150,8 @@ func (s *Server) httpServer(ctx context.Context) *http.Server {
 		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 		BaseContext:       func(net.Listener) context.Context { return ctx },
 		HTTP2: &http.HTTP2Config{
+			// A client has a buffer of this size for each stream that it sends.
+			MaxReadFrameSize:     64 << 10,
 			MaxConcurrentStreams: maxStreams,
 			SendPingTimeout:      10 * time.Second,
 			PingTimeout:          5 * time.Second,
