@@ -2,6 +2,7 @@ package sandbox
 
 import (
 	"os"
+	"runtime"
 	"runtime/debug"
 	"strconv"
 	"strings"
@@ -12,12 +13,11 @@ import (
 // TrimMemory returns memory to the system that an idle process does not need: the heap's free pages, and the pages of
 // the executable that only the start used. The page cache has those if they are needed again.
 func TrimMemory() {
+	smaps, _ := os.ReadFile("/proc/self/smaps") // without it the executable's pages stay
+	clean := cleanMappings(string(smaps))
+	runtime.GC() // the buffers in a sync.Pool outlive one collection
 	debug.FreeOSMemory()
-	smaps, err := os.ReadFile("/proc/self/smaps")
-	if err != nil {
-		return
-	}
-	for _, m := range cleanMappings(string(smaps)) {
+	for _, m := range clean {
 		_, _, _ = unix.Syscall(unix.SYS_MADVISE, m.addr, m.length, unix.MADV_DONTNEED)
 	}
 }
