@@ -293,6 +293,9 @@ func (c *controller) Shutdown(ctx context.Context) error {
 			}
 		}
 		b.sandbox = false
+		if spec := c.t.Spec.ContainerSpec; spec != nil && spec.Labels[state.LabelPreStop] == "false" {
+			return task.ErrPreStop
+		}
 		return nil
 	})
 }

@@ -1,0 +1,51 @@
+package api
+
+import (
+	"testing"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func asJob(s *swarm.ServiceSpec) { s.Mode = swarm.ServiceMode{ReplicatedJob: &swarm.ReplicatedJob{}} }
+
+// TestSchedulesAndHooksWaitForLevel: a leader of 0.2 would run a scheduled job at once, and leave out the hooks.
+func TestSchedulesAndHooksWaitForLevel(t *testing.T) {
+	fc, c := startManager(t)
+	setLevel(t, fc, 2)
+	for _, s := range []swarm.ServiceSpec{
+		spec("x", asJob, withLabel(state.LabelSchedule, "@daily")), spec("x", withLabel(state.LabelPreStart, "a")),
+		spec("x", withLabel(state.LabelPostStart, "a")), spec("x", withLabel(state.LabelPreStop, "a")),
+	} {
+		_, err := c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{})
+		wantError(t, err, cerrdefs.IsInvalidArgument, "upgrade all nodes first")
+	}
+}
+
+// TestRunOnRequest: only a job that allows it gets a run, and only one at a time.
+func TestRunOnRequest(t *testing.T) {
+	fc, c := startManager(t)
+	setLevel(t, fc, 3)
+	daily := withLabel(state.LabelSchedule, "@daily")
+	strict := func(s *swarm.ServiceSpec) { s.Labels[state.LabelManual] = "false" }
+	for want, s := range map[string]swarm.ServiceSpec{
+		"is no job":                   spec("web"),
+		"runs whenever it is updated": spec("once", asJob),
+		"runs only on its schedule":   spec("strict", asJob, daily, strict),
+	} {
+		_, err := ownapi.New(c).Run(t.Context(), create(t, c, s))
+		wantText(t, err, want)
+	}
+	id := create(t, c, spec("dump", asJob, daily))
+	if at := inspect(t, c, id).JobStatus.LastExecution; !at.IsZero() {
+		t.Errorf("a new job was last executed at %s", at)
+	}
+	if run, err := ownapi.New(c).Run(t.Context(), id); err != nil || run.Iteration != 1 {
+		t.Errorf("run %+v, %v", run, err)
+	}
+	_, err := ownapi.New(c).Run(t.Context(), id)
+	wantText(t, err, "has a run in progress")
+}
