@@ -191,7 +191,7 @@ func (m *model) step() {
 	}
 }
 
-// explore runs the model, and counts the failovers and those after which the old holder has served.
+// explore runs the model, and counts the failovers up to the first after which the old holder has served.
 func explore(omit string) (failovers, twoWriters int) {
 	for seed := range uint64(3000) {
 		const wait = 15 * time.Second
@@ -212,6 +212,9 @@ func explore(omit string) (failovers, twoWriters int) {
 		}
 		if m.replaced {
 			failovers++
+		}
+		if twoWriters > 0 {
+			break
 		}
 	}
 	return failovers, twoWriters
