@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/integration/images"
@@ -34,7 +35,7 @@ func BenchmarkLargeVolumes(b *testing.B) {
 				_, err := f.Write(block)
 				noErrors(b, err)
 			}
-			noErrors(b, f.Sync(), f.Close())
+			noErrors(b, f.Close())
 		})
 	})
 	b.Run("million-files", func(b *testing.B) {
@@ -57,10 +58,10 @@ func measureCopies(b *testing.B, busy bool, fill func(dir string)) {
 	k.join(b, "keeper", lab.NewSoleNode, "--runtime", "builtin")
 	k.On(b, 1, "volume", "create", "--node", "node1", name)
 	dir := strings.TrimSpace(k.On(b, 1, "volume", "inspect", "--format", "{{.Mountpoint}}", name))
-	if _, err := os.Stat(dir); err != nil { // an empty path would be the root directory
-		b.Fatal(err)
-	}
+	root, err := os.Open(dir)
+	noErrors(b, err)
 	fill(dir)
+	noErrors(b, unix.Syncfs(int(root.Fd())), root.Close())
 
 	api, copier, begun := ownapi.New(lab.Connect(b, k.Socket(1))), 0, time.Now()
 	next := func() (s state.VolumeSet) {
