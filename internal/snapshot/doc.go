@@ -10,7 +10,8 @@
 // Remote.Push transfer the blocks that another repository lacks, Restore turns one into a pass again, and Prune removes
 // what is no longer kept. Outside is an encrypted directory or bucket with the repositories of any number of sets.
 //
-// Memory does not depend on the number of files, except for an index of about 30 bytes for each stored block.
+// Memory does not depend on the number of files, except for an index of about 30 bytes for each stored block. While
+// the indexes are large, the package lowers the garbage collector's percentage for the whole process.
 //
 // The package neither reads nor writes volumes, decides nothing about nodes, and needs no Linux.
 package snapshot

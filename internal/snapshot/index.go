@@ -2,8 +2,10 @@ package snapshot
 
 import (
 	"bytes"
+	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // place is where a block is stored.
@@ -15,6 +17,8 @@ type slot struct {
 	live bool // set by the marking of a sweep
 	place
 }
+
+const slotSize = 28
 
 // pack is what the index knows of a pack.
 type pack struct {
@@ -32,6 +36,7 @@ type index struct {
 	packs  map[uint32]pack
 	named  map[string]uint32
 	last   uint32
+	bytes  *atomic.Int64 // of the shards; it outlives the index
 }
 
 // searchLocked returns the shard of a hash, and the position of its first slot or of the one that it would have.
@@ -49,6 +54,8 @@ func (x *index) add(p pack, table []row) {
 	defer x.mu.Unlock()
 	if x.packs == nil {
 		x.packs, x.named = map[uint32]pack{}, map[string]uint32{}
+		x.bytes = new(atomic.Int64)
+		runtime.AddCleanup(x, func(bytes *atomic.Int64) { countIndex(-bytes.Load()) }, x.bytes)
 	}
 	if x.named[p.name] != 0 {
 		return
@@ -56,14 +63,18 @@ func (x *index) add(p pack, table []row) {
 	x.last++
 	p.number = x.last
 	x.packs[p.number], x.named[p.name] = p, p.number
+	var grown int64
 	for _, r := range table {
 		shard, i, _ := x.searchLocked(r.hash)
 		if n := len(*shard); n == cap(*shard) {
 			*shard = append(make([]slot, 0, n+n/8+1), *shard...)
+			grown += int64(n/8+1) * slotSize
 		}
 		r.pack = p.number
 		*shard = slices.Insert(*shard, i, slot{key: [15]byte(r.hash[2:17]), place: r.place})
 	}
+	x.bytes.Add(grown)
+	countIndex(grown)
 }
 
 // drop removes the blocks of packs. With forget it removes the packs, too; else they stay known, as empty ones.
