@@ -319,6 +319,10 @@ func (s *swarm) restored(t *testing.T) {
 // renewal: no request fails while a certificate is replaced. The CA asks for that as soon as possible, which is after a
 // third of its lifetime.
 func (s *swarm) renewal(t *testing.T) {
+	for _, i := range []int{2, 3} { // three holders, as before the restore
+		s.On(t, 1, "node", "update", "--label-add", "meshswarm.web.keys=true", fmt.Sprint("node", i))
+		s.awaitKeys(t, i, true)
+	}
 	s.ca = s.UseCA(t, acmetest.Options{Lifetime: 45 * time.Second})
 	s.ca.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
 		if !strings.HasPrefix(r.URL.Path, acmetest.PathRenewalInfo) {

@@ -109,21 +109,25 @@ func (k *Keyring) holders() (addrs []netip.Addr) {
 }
 
 // findHolder returns a stream to the first holder that accepts it. It asks them in turn, without waiting long for any,
-// and again until passTimeout: a holder is away for a moment while it is upgraded.
+// and again until passTimeout: a holder is away for a moment while it is upgraded. It does not ask one again that has yet
+// to answer, which would multiply the load of a holder that is slow.
 func (k *Keyring) findHolder(client netip.AddrPort) net.Conn {
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	ctx, cancel := context.WithTimeout(context.Background(), passTimeout)
 	defer cancel()
 	found := make(chan net.Conn)
+	var asked sync.Map // the holders that have yet to answer
 	for queue := []netip.Addr(nil); !k.holdsKeys(); {
 		if len(queue) == 0 {
-			queue = k.holders()
+			queue = slices.DeleteFunc(k.holders(), func(to netip.Addr) bool { _, open := asked.Load(to); return open })
 		}
 		if len(queue) > 0 {
 			to := queue[0]
 			queue = queue[1:]
+			asked.Store(to, nil)
 			asking.Go(func() {
+				defer asked.Delete(to)
 				if c, err := k.offerStream(ctx, to, client); err == nil {
 					select {
 					case found <- c:

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"testing"
 
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -82,6 +83,35 @@ func TestPassOn(t *testing.T) {
 	alone.Close()
 	if alone.PassOn(accepted) {
 		t.Error("a stream is passed on without a holder")
+	}
+}
+
+// TestSlowHolderIsAskedOnce, while one that refuses is asked again and again.
+func TestSlowHolderIsAskedOnce(t *testing.T) {
+	slow, refuses := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")
+	var waiting, refused atomic.Int32
+	c := newSwarm(t).keyringConfig("worker")
+	c.Nodes = func() map[string]state.AssignedNode {
+		return map[string]state.AssignedNode{
+			"slow": {Mesh: state.MeshIdentity{Addr: slow}}, "refuses": {Mesh: state.MeshIdentity{Addr: refuses}},
+		}
+	}
+	c.Dial = func(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
+		if to.Addr() == slow {
+			waiting.Add(1)
+			<-ctx.Done()
+		} else {
+			refused.Add(1)
+		}
+		return nil, net.ErrClosed
+	}
+	k := NewKeyring(c)
+	k.apply(news{Public: public{Holders: []string{"slow", "refuses"}}})
+	stop := background(t, func(context.Context) { k.findHolder(netip.AddrPort{}) })
+	eventually(t, "the third round", func() bool { return refused.Load() >= 3 })
+	k.Close()
+	if stop(); waiting.Load() != 1 {
+		t.Errorf("it was asked %d times", waiting.Load())
 	}
 }
 
