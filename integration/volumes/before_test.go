@@ -37,14 +37,16 @@ func TestCommandBeforeSnapshot(t *testing.T) {
 			return lab.ErrOr(err)
 		}
 		var stream bytes.Buffer
-		err = snapshot.Restore(t.Context(), outside.Open(headers[0].Set), headers[0].ID, nil, snapshot.NewEncoder(&stream))
+		h := headers[0]
+		err = snapshot.Restore(t.Context(), outside.Open(h.Set), h.ID, nil, snapshot.NewEncoder(&stream))
 		if !strings.Contains(stream.String(), "the dump\n") {
 			return lab.ErrOr(err)
 		}
 		return nil
 	})
 
-	l.On(t, 1, "service", "update", "--detach", "--label-add", state.LabelVolumeBefore+"=echo no login >&2; exit 3", "db")
+	l.On(t, 1, "service", "update", "--detach",
+		"--label-add", state.LabelVolumeBefore+"=echo no login >&2; exit 3", "db")
 	lab.Eventually(t, 2*time.Minute, "the command's failure in status", func() error {
 		if out, _ := l.Run("-H", l.Socket(1), "status"); !strings.Contains(out, "exit code 3: no login") {
 			return errors.New(out)

@@ -17,7 +17,9 @@ func TestWants(t *testing.T) {
 		return headers
 	}
 	for name, c := range map[string]struct{ own, offered, spared, want string }{
-		"a new keeper":        {own: "09T12", offered: "09T12 09T06 09T00 08T00 07T00 06T00", want: "09T00 08T00 07T00"},
+		"a new keeper": {
+			own: "09T12", offered: "09T12 09T06 09T00 08T00 07T00 06T00", want: "09T00 08T00 07T00",
+		},
 		"it has them":         {own: "09T12 09T00 08T00 07T00", offered: "09T12 09T00 08T00 07T00"},
 		"a spared one":        {own: "09T00", offered: "03T05 03T04", spared: "03T05", want: "03T05 03T04"},
 		"a gap":               {own: "09T00 07T00", offered: "09T00 08T00", want: "08T00"},

@@ -23,6 +23,9 @@ const (
 	prefetchTime = 10 * time.Minute
 )
 
+// restoreExactly names the fault of a node that has lost attributes of files in a failover. It lasts for inexactTime.
+const restoreExactly, inexactTime = "restore all attributes of the files", 24 * time.Hour
+
 // errPreparing means that the target of a move does not take the volumes yet.
 var errPreparing = errors.New("it is fetching images")
 
@@ -256,6 +259,9 @@ func (s *set) restoreOne(
 		s.tellChange(v, state.ChangeReport{Phase: state.PhaseRestoring, Bytes: bytes, Total: h.Size})
 	}}); err != nil {
 		return err
+	}
+	if note := in.Note(); note != "" { // the service is needed more than these attributes
+		s.fault(restoreExactly, errors.New(note))
 	}
 	return in.Seal()
 }

@@ -2,8 +2,6 @@ package volume
 
 import (
 	"errors"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -57,7 +55,7 @@ func TestKeeperIsChosenAgain(t *testing.T) {
 }
 
 func TestFaults(t *testing.T) {
-	w := newTestSwarm(t, nil)
+	w := newTestSwarm(t, func(s *state.VolumeSet) { s.Policy.Keep = "1000" })
 	w.copied()
 	fault := func(node, text string) {
 		t.Helper()
@@ -71,15 +69,14 @@ func TestFaults(t *testing.T) {
 		w.await("no fault", func(s *state.VolumeSet) bool { return len(s.Faults) == 0 })
 	}
 
-	// A header of a later format is never removed.
-	header := filepath.Join(w.nodes["keeper"].cfg.Dir, "s", repoDir, "snapshots", "0123456789ab")
-	if err := os.WriteFile(header, []byte(`{"Version":99}`), 0o600); err != nil {
+	headers, err := w.snapshots("keeper", "keeper")
+	if err != nil {
 		t.Fatal(err)
 	}
+	w.copied()
+	w.damage("keeper", headers[0])
 	fault("keeper", "cannot maintain its snapshots")
-	if err := os.Remove(header); err != nil {
-		t.Fatal(err)
-	}
+	w.update(func(s *state.VolumeSet) { s.Policy.Keep = "2" })
 	none()
 
 	w.with(func() { w.save = errors.New("disk full") })

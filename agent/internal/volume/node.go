@@ -42,6 +42,7 @@ type Disk interface {
 type Incoming interface {
 	snapshot.Sink
 	Seal() error
+	Note() string
 	Close() error
 }
 

@@ -98,6 +98,7 @@ type fakeIncoming struct {
 func (*fakeIncoming) Entry(*snapshot.Entry) error { return nil }
 func (*fakeIncoming) Block(int64, []byte) error   { return nil }
 func (*fakeIncoming) Hole(int64, int64) error     { return nil }
+func (*fakeIncoming) Note() string                { return "no owners" }
 func (*fakeIncoming) End() error                  { return nil }
 func (*fakeIncoming) Close() error                { return nil }
 
@@ -169,7 +170,8 @@ func (w *testSwarm) add(id string, addr netip.Addr) {
 		NodeID: id, Dir: w.t.TempDir(), Disk: w.disks[id], Logger: slog.New(slog.DiscardHandler),
 		Listen: func() (net.Listener, error) { return ln, nil },
 		Dial: func(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
-			return (&net.Dialer{LocalAddr: &net.TCPAddr{IP: addr.AsSlice()}}).DialContext(ctx, "tcp", w.ports[to.Addr()])
+			dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: addr.AsSlice()}}
+			return dialer.DialContext(ctx, "tcp", w.ports[to.Addr()])
 		},
 		Leader: func(_ context.Context, q lease.Question) (a lease.Answer, _ error) {
 			w.with(func() {
@@ -222,7 +224,8 @@ func (w *testSwarm) await(what string, ok func(s *state.VolumeSet) bool) (s *sta
 func (w *testSwarm) copied() state.VolumeCopy {
 	w.t.Helper()
 	since := time.Now()
-	return w.await("a copy", func(s *state.VolumeSet) bool { return s.Copy("keeper").Taken.After(since) }).Copy("keeper")
+	s := w.await("a copy", func(s *state.VolumeSet) bool { return s.Copy("keeper").Taken.After(since) })
+	return s.Copy("keeper")
 }
 
 // snapshots lists what one node has, as another gets it.
@@ -301,7 +304,11 @@ func TestWhoMayDoWhat(t *testing.T) {
 	}
 	w.update(func(s *state.VolumeSet) { s.Policy.Keep = "1000" })
 	id := w.copied().Snapshot
-	w.update(func(s *state.VolumeSet) { s.Retired = []string{"other"} })
+	// During a change it stays retired.
+	w.update(func(s *state.VolumeSet) { s.Retired, s.Change = []string{"other"}, &state.HolderChange{} })
+	if _, err := w.snapshots("other", "keeper"); err != nil {
+		t.Errorf("a retired node cannot list: %v", err)
+	}
 	src, _ := w.nodes["other"].Source("keeper", "s")
 	if _, err := snapshot.Copy(t.Context(), snapshot.OpenDir(t.TempDir(), "s"), src, id); err == nil {
 		t.Error("a retired node reads the data")
@@ -315,7 +322,9 @@ func TestWhoMayDoWhat(t *testing.T) {
 		}
 		defer writer.Close()
 		_, _ = new(fakeDisk).Capture(t.Context(), disk.CaptureOptions{Volumes: []string{"data-1"}}, writer)
-		h, err := writer.Commit(snapshot.Header{Epoch: epoch, Time: time.Now(), Volumes: []snapshot.Volume{{Name: "data-1"}}})
+		h, err := writer.Commit(snapshot.Header{
+			Epoch: epoch, Time: time.Now(), Volumes: []snapshot.Volume{{Name: "data-1"}},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -324,7 +333,7 @@ func TestWhoMayDoWhat(t *testing.T) {
 		a, _ := w.nodes[node].askKeeper("keeper")(t.Context(), lease.Question{Epochs: map[string]uint64{"s": epoch}})
 		return err == nil, len(a.Promised) > 0
 	}
-	w.update(func(s *state.VolumeSet) { s.Epoch, s.Policy = 2, state.CopyPolicy{} })
+	w.update(func(s *state.VolumeSet) { s.Epoch, s.Policy, s.Change = 2, state.CopyPolicy{}, nil })
 	for _, c := range []struct {
 		node  string
 		epoch uint64
@@ -345,7 +354,8 @@ func TestWhoMayDoWhat(t *testing.T) {
 	}
 	move := &state.HolderChange{ID: "m", Kind: state.ChangeMove, From: "absent", To: "keeper"}
 	w.update(func(s *state.VolumeSet) { s.Change = move })
-	if _, err := newSet(w.nodes["other"], "s").dialTarget(t.Context(), move); err == nil || errors.Is(err, errPreparing) {
+	_, err := newSet(w.nodes["other"], "s").dialTarget(t.Context(), move)
+	if err == nil || errors.Is(err, errPreparing) {
 		t.Errorf("a node that is not the holder sends a move: %v", err)
 	}
 }
@@ -407,6 +417,9 @@ func TestFailoverFromAnOlderSnapshot(t *testing.T) {
 	if c.Snapshot != headers[1].ID {
 		t.Errorf("%+v, want snapshot %s", c, headers[1].ID)
 	}
+	w.await("what the restore has lost", func(s *state.VolumeSet) bool {
+		return strings.Contains(fmt.Sprint(s.Faults), "no owners")
+	})
 }
 
 // Volumes that a restarted node finds hidden are shown, kept or removed as its assignments say.
@@ -415,8 +428,10 @@ func TestHiddenVolumes(t *testing.T) {
 		set  state.VolumeSet
 		want []string
 	}{
-		"the change goes on":   {state.VolumeSet{Holder: "a", Change: &state.HolderChange{ID: "c"}}, nil},
-		"another has begun":    {state.VolumeSet{Holder: "a", Change: &state.HolderChange{ID: "d"}}, []string{"discard"}},
+		"the change goes on": {state.VolumeSet{Holder: "a", Change: &state.HolderChange{ID: "c"}}, nil},
+		"another has begun": {
+			state.VolumeSet{Holder: "a", Change: &state.HolderChange{ID: "d"}}, []string{"discard"},
+		},
 		"it has failed":        {state.VolumeSet{}, []string{"discard"}},
 		"it has succeeded":     {state.VolumeSet{Holder: "self", Arriving: true}, []string{"commit"}},
 		"cancelled, on holder": {state.VolumeSet{Holder: "self"}, []string{"discard"}},

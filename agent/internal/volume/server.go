@@ -21,8 +21,9 @@ import (
 )
 
 const (
-	// Port is where a node serves its sets, in the mesh. Conns is how many connections another node may have there.
-	Port  = 4795
+	// Port is where a node serves its sets, in the mesh.
+	Port = 4795
+	// Conns is how many connections another node may have there.
 	Conns = 256
 
 	headerTimeout = 10 * time.Second
@@ -121,8 +122,8 @@ func (n *Node) find(r *http.Request) (*set, state.VolumeSet) {
 	return n.sets[v.ID], v
 }
 
-// serveSnapshots lets the holder of a set add snapshots on its keepers. Both may read, like managers and the target of a
-// failover. A retired node may only list them.
+// serveSnapshots lets the holder of a set add snapshots on its keepers. Both may read, like managers and the target of
+// a failover. A retired node may only list them.
 func (n *Node) serveSnapshots(w http.ResponseWriter, r *http.Request) {
 	s, v := n.find(r)
 	switch from := n.caller(r); {

@@ -160,6 +160,9 @@ func (s *set) run(ctx context.Context) {
 			return
 		}
 		s.fault("finish a change of holder", err)
+		if v.Change == nil && (v.Holder != s.n.cfg.NodeID || v.Last == nil || time.Since(v.Last.Since) > inexactTime) {
+			s.fault(restoreExactly, nil)
+		}
 		s.tell(v, func(*state.VolumeSetReport) {}) // each epoch gets a report, which ends the faults of the last
 		if err != nil {
 			again = time.After(minRetry)
