@@ -29,6 +29,8 @@ const (
 	announceFirst, announceOften, announceSeldom = time.Second, 250 * time.Millisecond, 30 * time.Second
 	dialTimeout                                  = time.Second
 	announceAtOnce                               = 16
+	// joinTime is how long a new node may take for its first session.
+	joinTime = 10 * time.Second
 )
 
 // Announcer sends the managers' addresses to nodes without a session, while this manager leads.
@@ -49,7 +51,7 @@ func (a *Announcer) Run(ctx context.Context) error {
 	began := time.Now()
 	wait := announceFirst // most nodes find the leader by themselves
 	for ctxtime.Sleep(ctx, wait) == nil {
-		a.round(ctx)
+		a.round(ctx, began)
 		wait = announceOften
 		if time.Since(began) > time.Minute {
 			wait = announceSeldom
@@ -58,8 +60,14 @@ func (a *Announcer) Run(ctx context.Context) error {
 	return nil
 }
 
+// joining reports whether a node has just joined at this manager, which leads since began. It needs no call.
+func joining(n *state.Node, began time.Time) bool {
+	age := time.Since(n.CreatedAt)
+	return n.CreatedAt.After(began) && age >= 0 && age < joinTime
+}
+
 // round calls every node without a session once.
-func (a *Announcer) round(ctx context.Context) {
+func (a *Announcer) round(ctx context.Context, began time.Time) {
 	message, err := json.Marshal(a.Managers())
 	if err != nil {
 		return
@@ -67,7 +75,7 @@ func (a *Announcer) round(ctx context.Context) {
 	var g errgroup.Group
 	g.SetLimit(announceAtOnce)
 	for _, n := range a.Store.View().Nodes() {
-		if n.ID == a.NodeID || a.HasSession(n.ID) || !n.Mesh.Addr.IsValid() || ctx.Err() != nil {
+		if n.ID == a.NodeID || a.HasSession(n.ID) || joining(n, began) || !n.Mesh.Addr.IsValid() || ctx.Err() != nil {
 			continue
 		}
 		g.Go(func() error {

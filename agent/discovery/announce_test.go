@@ -71,7 +71,13 @@ func TestAnnounce(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close()
-	c.round(ctx)
+	began := time.Now()
+	if err := store.Apply(2, state.Batch{Time: began.Add(time.Nanosecond), Ops: []state.Op{
+		node("joining", "100.127.0.4", swarm.NodeStateUnknown),
+	}}); err != nil {
+		t.Fatal(err)
+	}
+	c.round(ctx, began)
 	if got := b.Managers(); !slices.Equal(got, want) {
 		t.Errorf("heard of %v", got)
 	}

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"testing"
+	"time"
 
 	"github.com/meshswarm/meshswarm/integration/goldentest"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -44,7 +45,7 @@ func announced(t *testing.T) goldentest.Codec[[]string] {
 					return near, nil
 				},
 			}
-			c.round(t.Context())
+			c.round(t.Context(), time.Now())
 			return <-said, nil
 		},
 		Decode: func(said []byte) ([]string, error) {
