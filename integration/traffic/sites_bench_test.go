@@ -162,13 +162,23 @@ func sitesMemory(b *testing.B, l *lab.Lab) string {
 	for i := range sites {
 		awaitSite(b, fmt.Sprintf("https://site%d.test:%s/", i, lab.HTTPSPort))
 	}
-	with := lab.ProcKiB(b, agent, "RssAnon:")
-	if with-without > 20<<10 {
-		b.Errorf("1,000 sites take %d KiB", with-without)
-	}
+	text := fmt.Sprintf("\nThe agent, a manager, has %.1f MiB of anonymous memory without sites, and %.1f MiB right "+
+		"after 1,000 sites have each got\na certificate and a request.", float64(without)/1024,
+		float64(lab.ProcKiB(b, agent, "RssAnon:"))/1024)
+	var late bool
+	lab.Eventually(b, 3*time.Minute, "1,000 sites in 20 MiB", func() error {
+		with := lab.ProcKiB(b, agent, "RssAnon:")
+		if with-without > 20<<10 {
+			late = true
+			return fmt.Errorf("they take %d KiB", with-without)
+		}
+		if late {
+			text += fmt.Sprintf(" Once it has returned the garbage of that, it has %.1f MiB.", float64(with)/1024)
+		}
+		return nil
+	})
 	l.On(b, 1, "service", "update", "--label-rm", "meshswarm.web", "web")
-	return fmt.Sprintf("\nThe agent, a manager, has %.1f MiB of anonymous memory without sites, and %.1f MiB after "+
-		"1,000 sites have each got a\ncertificate and a request.\n", float64(without)/1024, float64(with)/1024)
+	return text + "\n"
 }
 
 func awaitSite(b *testing.B, url string) {
