@@ -109,8 +109,8 @@ func (k *Keyring) holders() (addrs []netip.Addr) {
 }
 
 // findHolder returns a stream to the first holder that accepts it. It asks them in turn, without waiting long for any,
-// and again until passTimeout: a holder is away for a moment while it is upgraded. It does not ask one again that has yet
-// to answer, which would multiply the load of a holder that is slow.
+// and again until passTimeout: a holder is away for a moment while it is upgraded. It does not ask one again that has
+// yet to answer, which would multiply the load of a holder that is slow.
 func (k *Keyring) findHolder(client netip.AddrPort) net.Conn {
 	var asking sync.WaitGroup
 	defer asking.Wait()
