@@ -12,10 +12,11 @@ import (
 	"time"
 )
 
-// Values of conn.idleSince that are no times.
+// Values of conn.state.
 const (
-	busy  = 0  // it has a request, or is a stream
-	fresh = -1 // it has had no request yet
+	busy  = iota // it has a request, or is a stream
+	fresh        // it has had no request yet
+	idle
 )
 
 // evictionSample is how many connections are looked at for one that a new one can replace.
@@ -36,6 +37,8 @@ type client struct {
 	prefix   netip.Prefix
 	conns    int // guarded by clients.mu
 	requests atomic.Int64
+	// active is when its last request has ended, in nanoseconds since 1970.
+	active atomic.Int64
 }
 
 // conn is the connection of a client, below TLS.
@@ -45,9 +48,8 @@ type conn struct {
 	client *client
 	addr   netip.Addr
 	// from is the values of a header with addr alone. All requests share it.
-	from []string
-	// idleSince is when its last request has ended, in nanoseconds since 1970, or busy, or fresh.
-	idleSince atomic.Int64
+	from  []string
+	state atomic.Int32
 }
 
 // admit counts a connection, or closes it and returns nil. When the node has all that it takes, a new one replaces one
@@ -56,7 +58,7 @@ func (s *Server) admit(nc net.Conn) *conn {
 	from, _ := netip.ParseAddrPort(nc.RemoteAddr().String())
 	c := &conn{Conn: nc, all: &s.clients, addr: from.Addr().Unmap().WithZone("")}
 	c.from = []string{c.addr.String()}
-	c.idleSince.Store(fresh)
+	c.state.Store(fresh)
 	replaced, ok := s.clients.add(c, s.limits.all, s.clientLimit(s.routes.Load().trusts(c.addr)))
 	if replaced != nil {
 		_ = replaced.Conn.Close()
@@ -104,7 +106,7 @@ func (cs *clients) add(c *conn, all, perClient int) (replaced *conn, ok bool) {
 func (cs *clients) idleLocked() (found *conn) {
 	seen := 0
 	for c := range cs.conns {
-		if c.idleSince.Load() != busy && (found == nil || c.client.conns > found.client.conns) {
+		if c.state.Load() != busy && (found == nil || c.client.conns > found.client.conns) {
 			found = c
 		}
 		if seen++; seen == evictionSample {
@@ -130,12 +132,10 @@ func (cs *clients) count() int {
 	return len(cs.conns)
 }
 
-// closeIdle closes the connections whose last request has ended before a time.
+// closeIdle closes the idle connections of the clients whose last request has ended before a time. A client that is
+// active could be sending its next request over any of them, which would fail.
 func (cs *clients) closeIdle(before time.Time) {
-	cs.closeIf(func(c *conn) bool {
-		since := c.idleSince.Load()
-		return since > 0 && since < before.UnixNano()
-	})
+	cs.closeIf(func(c *conn) bool { return c.state.Load() == idle && c.client.active.Load() < before.UnixNano() })
 }
 
 // end closes all connections, and admits no more.
@@ -169,6 +169,7 @@ func (c *conn) begin(all, perClient int) bool {
 func (c *conn) finish() {
 	c.all.requests.Add(-1)
 	c.client.requests.Add(-1)
+	c.client.active.Store(time.Now().UnixNano())
 }
 
 // leaving reports whether the client should reconnect, because the agent that passes its stream on is replaced.
@@ -217,8 +218,8 @@ func noteState(nc net.Conn, state http.ConnState) {
 	switch c := below(nc); {
 	case c == nil:
 	case state == http.StateActive:
-		c.idleSince.Store(busy)
+		c.state.Store(busy)
 	case state == http.StateIdle:
-		c.idleSince.Store(time.Now().UnixNano())
+		c.state.Store(idle)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -109,5 +110,22 @@ func TestRetire(t *testing.T) {
 		n.Retire()
 		clients.Wait()
 		eventually(t, "no connections", func() bool { return n.Connections() == 0 })
+	}
+}
+
+// TestIdleConnectionsOfActiveClient: a client whose connection was closed takes its next one, which must still be open.
+func TestIdleConnectionsOfActiveClient(t *testing.T) {
+	n := newNode(t)
+	old := n.raw(1, get)
+	status(old)
+	settled := func() bool { return n.clients.requests.Load() == 0 }
+	eventually(t, "the first request has ended", settled)
+	since := time.Now()
+	status(n.raw(1, get))
+	eventually(t, "the second request has ended", settled)
+	n.clients.closeIdle(since)
+	io.WriteString(old, get)
+	if got := status(old); got != http.StatusNotFound {
+		t.Errorf("the older connection gets %d", got)
 	}
 }

@@ -64,9 +64,8 @@ var defaultLimits = limits{
 const (
 	// tendEvery is how often the Server looks after its connections.
 	tendEvery = 250 * time.Millisecond
-	// retiredIdle is how long a connection of a retired Server may be idle. A client that was active so recently could
-	// be sending its next request, which would fail.
-	retiredIdle = 2 * time.Second
+	// retiredIdle is how long a client of a retired Server may be idle.
+	retiredIdle = 3 * time.Second
 	// acmeProtocol is the ALPN protocol of TLS-ALPN-01 (RFC 8737).
 	acmeProtocol = "acme-tls/1"
 )
@@ -176,12 +175,12 @@ func (s *Server) AcceptHTTPS(client net.Conn) {
 	if c == nil {
 		return
 	}
-	c.idleSince.Store(busy)
+	c.state.Store(busy)
 	if s.cfg.Keys != nil && s.cfg.Keys.PassOn(c) {
 		_ = c.Close()
 		return
 	}
-	c.idleSince.Store(fresh)
+	c.state.Store(fresh)
 	s.accepted.put(tls.Server(c, s.tls))
 }
 
