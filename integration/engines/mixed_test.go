@@ -90,7 +90,7 @@ func checkVolumeMoves(t *testing.T, l *lab.Lab) {
 	name, archive := fmt.Sprint("meshswarm-test-moved-", os.Getpid()), filepath.Join(t.TempDir(), "volume.tar")
 	l.On(t, 1, "volume", "create", "--node", "node1", name)
 	l.Deploy(t, lab.Unwatched, "--name", "writer", "--stop-grace-period", "1s", "--mount", "target=/data,source="+name,
-		images.Tools, "sh", "-c", `cd /data; test -e log || busybox install -o 70 -g 71 -m 640 /dev/null log
+		images.Tools, "sh", "-c", `cd /data; test -e log || { umask 027; : >log; busybox chown 70:71 log; }
 			trap exit TERM; while :; do echo >>log; sleep 0.01; done`)
 	written := 0
 	for _, node := range []string{"node1", "pod", "own"} {
