@@ -96,7 +96,8 @@ func TestForwardedHeaders(t *testing.T) {
 	n := newNode(t)
 	n.sites("s", "a.test/p:80,strip")
 	n.task("s", "t", headers("X-Forwarded-For", "X-Real-Ip", "X-Forwarded-Proto", "X-Forwarded-Host",
-		"X-Forwarded-Port", "X-Forwarded-Prefix", "X-Forwarded-User", "X_forwarded_for", "Forwarded", "Proxy", "Upgrade"))
+		"X-Forwarded-Port", "X-Forwarded-Prefix", "X-Forwarded-User", "X_forwarded_for", "Forwarded",
+		"Proxy", "Upgrade"))
 	claims := []string{
 		"X-Forwarded-For", "192.0.2.1, 192.0.2.2", "X-Forwarded-For", "10.1.1.1", "X-Real-Ip", "192.0.2.9",
 		"X-Forwarded-Proto", "https", "X-Forwarded-Host", "b.test", "X-Forwarded-Port", "1", "X-Forwarded-User", "root",
