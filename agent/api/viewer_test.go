@@ -201,6 +201,7 @@ func viewerSwarm(t *testing.T, asked *atomic.Int32) (*Server, map[string]person)
 	service.UpdateStatus = &swarm.UpdateStatus{State: swarm.UpdateStatePaused, Message: hidden}
 	fc.change(t, service)
 	cluster := fc.store.View().Cluster().Clone()
+	cluster.Level = state.WebLevel
 	cluster.SiteAuthority = &state.SiteAuthority{Cert: []byte("PEM"), Key: []byte(hidden)}
 	fc.change(t, cluster)
 	fc.apply(t, state.Op{Action: state.Create, Object: &state.Certificate{

@@ -289,8 +289,8 @@ func (e *Executor) RemoveVolume(ctx context.Context, name string, force bool) er
 }
 
 // PruneVolumes removes the volumes of the engine's local driver that no container uses and that match. Named volumes
-// are only removed with all, and forks and those in keep never. It returns the removed volumes, and their size in bytes if the
-// engine reports it.
+// are only removed with all, and forks and those in keep never. It returns the removed volumes, and their size in
+// bytes if the engine reports it.
 func (e *Executor) PruneVolumes(
 	ctx context.Context, all bool, keep []string, matches func(*volume.Volume) bool,
 ) (removed []state.EngineVolume, reclaimed uint64, _ error) {

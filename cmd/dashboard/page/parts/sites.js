@@ -6,7 +6,9 @@ import * as swarm from '../model.js';
 import { Card, ServiceLink } from './basics.js';
 import { Table, numberColumn } from './table.js';
 
-/** @typedef {{Route: string, ServiceID: string, URL: string, Requests: number, Errors: number, Latency: number}} Site */
+/**
+ * @typedef {{Route: string, ServiceID: string, URL: string, Requests: number, Errors: number, Latency: number}} Site
+ */
 
 const columns = () => [
   {
