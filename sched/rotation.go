@@ -1,6 +1,7 @@
 package sched
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -173,14 +174,18 @@ func (r rotations) revertRotation(v state.View, c state.Content, culprit *state.
 	}
 	for _, s := range v.Services() {
 		if state.Uses(&s.Spec, k, c.Key()) || state.Uses(s.PreviousSpec, k, c.Key()) {
-			ops = append(ops, r.restore(s, k, c.Key(), from, message)...)
+			said := message
+			if s.ID != culprit.ID && culprit.UpdateStatus.State == swarm.UpdateStatePaused {
+				said += " (service " + culprit.Spec.Name + ")"
+			}
+			ops = append(ops, r.restore(v, s, k, c.Key(), from, said)...)
 		}
 	}
 	return ops
 }
 
 // restore makes a service use the previous version again.
-func (r rotations) restore(old *state.Service, k state.Kind, from, to, message string) []state.Op {
+func (r rotations) restore(v state.View, old *state.Service, k state.Kind, from, to, message string) []state.Op {
 	s, now := old.Clone(), r.Clock.Now().UTC().Round(0)
 	if s.PreviousSpec != nil {
 		state.Exchange(s.PreviousSpec, k, from, to)
@@ -190,8 +195,14 @@ func (r rotations) restore(old *state.Service, k state.Kind, from, to, message s
 	}
 	state.Exchange(&s.Spec, k, from, to)
 	s.SpecVersion++
-	if !s.Mode().Job() {
-		s.PreviousSpec, s.Rebalance = nil, nil
+	switch gate := s.PreStart; {
+	case s.Mode().Job():
+	case gate != nil && compare(&revisionInfo{Revision: cmp.Or(v.Revision(s.ID, gate.Before), &state.Revision{})},
+		&revisionInfo{Revision: s.Revision()}) == different:
+		// The hooks are also those of another update, which must not begin without them.
+		s.PreStart, s.UpdateStatus = &state.PreStart{Before: gate.Before}, nil
+	default:
+		s.PreviousSpec, s.Rebalance, s.PreStart = nil, nil, nil
 		s.UpdateStatus = &swarm.UpdateStatus{State: swarm.UpdateStateRollbackStarted, StartedAt: &now, Message: message}
 	}
 	return []state.Op{

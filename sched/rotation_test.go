@@ -115,9 +115,35 @@ func TestRotationTakenBack(t *testing.T) {
 				s.Spec.TaskTemplate.ContainerSpec.Secrets[0])
 		}
 		want := "secret pw taken back due to failure of task x"
+		if id == "a" {
+			want += " (service b)"
+		}
 		u := s.UpdateStatus
 		if id != "job" && (u == nil || u.State != swarm.UpdateStateRollbackStarted || u.Message != want) {
 			t.Errorf("service %s: %+v", id, u)
 		}
+	}
+}
+
+// A rotation that is taken back ends the hooks that it has begun, but not those that another update still needs.
+func TestRotationTakenBackWithHooks(t *testing.T) {
+	l := newRotationTest(t)
+	for id, image := range map[string]string{"a": "older", "b": ""} {
+		before := &state.Service{ID: id, Spec: usesVersion(id, "old"), SpecVersion: 1}
+		before.Spec.TaskTemplate.ContainerSpec.Image = image
+		l.apply(state.Op{Action: state.Create, Object: before.Revision()})
+		l.change(func(v state.View) state.Object { return v.Service(id) }, func(o state.Object) {
+			o.(*state.Service).PreStart = &state.PreStart{Before: 1, Task: "x", Failed: true}
+		})
+	}
+	l.updates("b", swarm.UpdateStatePaused)
+	l.eventually("taking back", func(v state.View) bool { return v.Secret("new") == nil })
+	v := l.store.View()
+	if a := v.Service("a"); a.PreStart == nil || *a.PreStart != (state.PreStart{Before: 1}) || a.UpdateStatus != nil ||
+		a.PreviousSpec == nil {
+		t.Errorf("the service with another update: hooks %+v, update %+v", a.PreStart, a.UpdateStatus)
+	}
+	if b := v.Service("b"); b.PreStart != nil || !inState(b, swarm.UpdateStateRollbackStarted) {
+		t.Errorf("the service that was only rotated: hooks %+v, update %+v", b.PreStart, b.UpdateStatus)
 	}
 }
