@@ -29,6 +29,8 @@ type Options struct {
 	Quiet bool
 	// Rollback is set if the user requested a rollback, so that a completed rollback is a success.
 	Rollback bool
+	// Scale is set if only the number of tasks has changed, which the failed hook of an earlier update does not hinder.
+	Scale bool
 	// Moves are the tasks that a rebalance moves to other nodes. PreviousUpdate is the status of the update before this
 	// one.
 	Moves          []state.Move
@@ -102,6 +104,8 @@ func NewWatch(node *client.Client, service string, show output.Display, since ti
 type snapshot struct {
 	service swarm.Service
 	status  *swarm.UpdateStatus // nil if there is no update, or only an earlier one
+	// earlier is set if tasks get the spec from before an update, whose hook has failed.
+	earlier bool
 	// tasks are those of the service's current spec, and of a job's current iteration.
 	tasks []swarm.Task
 	nodes map[string]swarm.Node
@@ -116,6 +120,9 @@ func (w *Watch) Step(ctx context.Context) (done bool, err error) {
 		return false, err
 	}
 	s.status = w.currentUpdate(s.service.UpdateStatus)
+	if w.Scale && s.updateIs(swarm.UpdateStatePaused) && HookFailed(s.status.Message) && s.service.PreviousSpec != nil {
+		s.status, s.earlier = nil, true
+	}
 	if done, err := w.updateStatus(ctx, &s); done || err != nil {
 		return done, err
 	}
@@ -137,6 +144,9 @@ func (w *Watch) Step(ctx context.Context) (done bool, err error) {
 		return false, w.persistentFailure(&s)
 	}
 	w.updateLines(&s)
+	if s.earlier {
+		w.warnings = append(w.warnings, "all tasks have the previous spec: "+s.service.UpdateStatus.Message)
+	}
 	done = w.stable(&s)
 	w.show.Flush()
 	if done || s.updateIs(swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted) {
@@ -149,7 +159,7 @@ func (w *Watch) Step(ctx context.Context) (done bool, err error) {
 func (w *Watch) readTasks(ctx context.Context, s *snapshot) error {
 	filter := filters.NewArgs(filters.Arg("service", s.service.ID))
 	// a job's tasks have their iteration; _up-to-date would number their slots from 0, as the docker command expects
-	if !isJob(s.service) {
+	if !isJob(s.service) && !s.earlier {
 		filter.Add("_up-to-date", "true")
 	}
 	tasks, err := w.node.TaskList(ctx, swarm.TaskListOptions{Filters: filter})
@@ -157,8 +167,8 @@ func (w *Watch) readTasks(ctx context.Context, s *snapshot) error {
 		return err
 	}
 	for _, t := range tasks {
-		if job := s.service.JobStatus; job == nil || t.JobIteration == nil ||
-			t.JobIteration.Index == job.JobIteration.Index {
+		if job := s.service.JobStatus; !state.IsHook(&t) && (job == nil || t.JobIteration == nil ||
+			t.JobIteration.Index == job.JobIteration.Index) {
 			s.tasks = append(s.tasks, t)
 		}
 	}

@@ -79,7 +79,7 @@ func scaleServices(ctx context.Context, p *command.Program, wanted []scaling, de
 		if detach {
 			break
 		}
-		if err := converge.Wait(ctx, p, node, name, converge.Options{}); err != nil {
+		if err := converge.Wait(ctx, p, node, name, converge.Options{Scale: true}); err != nil {
 			fmt.Fprintf(p.Err, "%s: %s\n", name, p.DescribeError(err))
 			failed = true
 		}
