@@ -31,8 +31,10 @@ func withCause(p Problem, s *swarm.Service, tasks []*swarm.Task) Problem {
 	}
 	for _, t := range tasks {
 		if t.ID != "" && t.Status.Err != "" && strings.Contains(s.UpdateStatus.Message, "task "+t.ID) {
-			p.Text = fmt.Sprintf("%s: %s; correct that, or go back with `meshswarm service rollback %s`", p.Text,
-				reason(t), s.Spec.Name)
+			p.Text = fmt.Sprintf("%s: %s; correct that", p.Text, reason(t))
+			if s.PreviousSpec != nil { // a new service whose hook has failed has none
+				p.Text += fmt.Sprintf(", or go back with `meshswarm service rollback %s`", s.Spec.Name)
+			}
 		}
 	}
 	return p

@@ -21,3 +21,14 @@ func TestLoneImage(t *testing.T) {
 	}
 	t.Error("the image is not reported")
 }
+
+func TestRollbackIsAdvisedOnlyIfPossible(t *testing.T) {
+	tasks := []*swarm.Task{{ID: "t1", Status: swarm.TaskStatus{Err: "no table"}}}
+	for _, previous := range []*swarm.ServiceSpec{nil, {}} {
+		p := withCause(Problem{}, &swarm.Service{PreviousSpec: previous, UpdateStatus: &swarm.UpdateStatus{
+			State: swarm.UpdateStatePaused, Message: "failure of pre_start task t1"}}, tasks)
+		if !strings.Contains(p.Text, "no table") || strings.Contains(p.Text, "rollback") != (previous != nil) {
+			t.Errorf("with a previous spec: %t: %s", previous != nil, p.Text)
+		}
+	}
+}
