@@ -42,6 +42,9 @@ func Parse(text string) (*Schedule, error) {
 		}
 	}
 	if err := s.setLine(fields); err != nil {
+		if i := slices.IndexFunc(fields, func(f string) bool { _, err := Zone(f); return err == nil }); i >= 0 {
+			err = fmt.Errorf("%s is a time zone: write timezone=%[1]s", fields[i])
+		}
 		return nil, fmt.Errorf("cron line %q: %w", strings.Join(fields, " "), err)
 	}
 	return s, nil

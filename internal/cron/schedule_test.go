@@ -52,6 +52,7 @@ func TestWrongLines(t *testing.T) {
 		"@daily timezone=Local":     "is not known",
 		"@daily timezone=":          "is not known",
 		"@daily concurrency=allow":  "is no option",
+		"0 3 * * * Europe/Berlin":   "write timezone=Europe/Berlin",
 		"@daily;":                   "write minute, hour",
 	} {
 		_, err := JobOf(map[string]string{state.LabelSchedule: line})
