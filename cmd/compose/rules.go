@@ -55,7 +55,7 @@ var specParts = []specPart{
 	{"networks", func(s *serviceSpec, _ *containerSpec) { s.TaskTemplate.Networks = nil }},
 	{"tmpfs", withoutMounts(true)},
 	{"volumes", withoutMounts(false)},
-	{"secrets", func(_ *serviceSpec, c *containerSpec) { c.Secrets = nil }},
+	{"secrets", withoutSecrets},
 	{"configs", func(_ *serviceSpec, c *containerSpec) { c.Configs = nil }},
 	{"healthcheck", func(_ *serviceSpec, c *containerSpec) { c.Healthcheck = nil }},
 	{"environment", func(_ *serviceSpec, c *containerSpec) { c.Env = nil }},
@@ -79,6 +79,15 @@ var specParts = []specPart{
 		delete(s.Labels, state.LabelWeb)
 	}},
 	{"deploy.labels", func(s *serviceSpec, _ *containerSpec) { s.Labels = nil }},
+}
+
+// withoutSecrets also removes their variables, which would be an error of their own.
+func withoutSecrets(s *serviceSpec, c *containerSpec) {
+	if len(c.Secrets) > 0 {
+		c.Secrets, c.Labels = nil, maps.Clone(c.Labels)
+		delete(c.Labels, state.LabelSecretEnv)
+		withoutLabel(state.LabelSecretEnv)(s, c)
+	}
 }
 
 func withoutPlacement(clear func(*swarm.Placement)) func(*serviceSpec, *containerSpec) {
