@@ -367,11 +367,14 @@ func ParseUsers(data []byte) (map[string]string, error) {
 	const hint = "write a line for each user with `htpasswd -nB USER` (bcrypt, with a cost up to 14)"
 	users := map[string]string{}
 	for i, line := range strings.Split(string(data), "\n") {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+		// A byte order mark would become part of a name. Files that were joined have one each.
+		if line = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff")); line == "" || line[0] == '#' {
 			continue
 		}
 		m := htpasswdLine.FindStringSubmatch(line)
-		if m == nil || len(m[2]) != bcryptLength {
+		if strings.Contains(line, ":$apr1$") || strings.Contains(line, ":{SHA}") {
+			return nil, fmt.Errorf("line %d has a hash of MD5 or SHA-1: %s", i+1, hint)
+		} else if m == nil || len(m[2]) != bcryptLength {
 			return nil, fmt.Errorf("line %d is not USER:HASH: %s", i+1, hint)
 		}
 		users[m[1]] = m[2]

@@ -62,6 +62,12 @@ func TestParseUsers(t *testing.T) {
 	if users, err := ParseUsers([]byte("# staff\nada:$2y$05" + rest + "\r\n\nbob:$2a$10" + rest)); len(users) != 2 {
 		t.Errorf("got %v, %v", users, err)
 	}
+	if users, err := ParseUsers([]byte("\ufeff# staff\r\n\ufeffada:$2y$05" + rest)); users["ada"] == "" {
+		t.Errorf("with byte order marks: got %q, %v", users, err)
+	}
+	if _, err := ParseUsers([]byte("ada:$apr1$salt$hash")); err == nil || !strings.Contains(err.Error(), "MD5") {
+		t.Errorf("the default of htpasswd: %v", err)
+	}
 	for _, text := range []string{"", "ada:canary", "ada:$apr1$canary", "canary:$2y$31" + rest} {
 		if _, err := ParseUsers([]byte(text)); err == nil || strings.Contains(err.Error(), "canary") {
 			t.Errorf("%q: %v", text, err)
