@@ -1,11 +1,13 @@
 package webcert
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -18,6 +20,9 @@ const (
 	// ownWarning is how long before its end a certificate from a secret should be replaced.
 	ownWarning = 21 * day
 )
+
+// encryptedKey matches both forms of a key with a passphrase in PEM.
+var encryptedKey = regexp.MustCompile(`BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED`)
 
 // install makes a chain and its key, in PEM, those of c. With an error c is unchanged. No error quotes the key.
 func install(c *state.Certificate, source string, chain, key []byte, now time.Time) (*x509.Certificate, error) {
@@ -73,13 +78,23 @@ func installOwn(c *state.Certificate, v state.View, site state.Site, now time.Ti
 		case s.Spec.Driver != nil:
 			return fmt.Errorf("secret %s has a driver, which only tasks can read", name)
 		default:
-			data[i] = s.Spec.Data
+			// A byte order mark would hide the block that follows it.
+			data[i] = bytes.ReplaceAll(s.Spec.Data, []byte("\ufeff"), nil)
 		}
 	}
-	if _, err := install(c, state.SourceSecret, data[0], data[1], now); err != nil {
-		return fmt.Errorf("secret %s: %w", site.Cert, err)
+	_, err := install(c, state.SourceSecret, data[0], data[1], now)
+	switch {
+	case err == nil:
+		return nil
+	case encryptedKey.Match(data[1]):
+		return fmt.Errorf("secret %s: the key has a passphrase: remove it with `openssl pkey`",
+			cmp.Or(site.Key, site.Cert))
+	case site.Key != "":
+		return fmt.Errorf("secrets %s and %s: %w", site.Cert, site.Key, err)
+	case !bytes.Contains(data[1], []byte("PRIVATE KEY-----")) && bytes.Contains(data[0], []byte("CERTIFICATE-----")):
+		return fmt.Errorf("secret %s has no key: name the secret that has it with key=SECRET", site.Cert)
 	}
-	return nil
+	return fmt.Errorf("secret %s: %w", site.Cert, err)
 }
 
 // CheckOwn returns why the secrets of a site are no certificate for it; nil if they are, or if it names none.
