@@ -47,6 +47,27 @@ func refusalProblems(services []swarm.Service, traffic []ownapi.Traffic) (found 
 	return found
 }
 
+// failingSiteProblems finds the services that run, and yet have a site at which every request fails.
+func failingSiteProblems(services []swarm.Service, sites []ownapi.SiteStats) (found []Problem) {
+	failing := map[string]string{}
+	for _, site := range slices.Backward(sites) {
+		if site.Errors > 0 && site.Errors >= site.Requests {
+			failing[site.ServiceID] = site.Route
+		}
+	}
+	for _, s := range services {
+		if route, ok := failing[s.ID]; ok && (s.ServiceStatus == nil || s.ServiceStatus.RunningTasks > 0) {
+			found = append(found, Problem{
+				Severity: Warning, Kind: KindService, ID: s.ID, Name: s.Spec.Name, Topic: "sites",
+				Text: "fails every request for " + route + " with a status of 500 or more: does it listen at the " +
+					"site's port, and not only on localhost?",
+				Command: "meshswarm service logs --tail 50 " + s.Spec.Name,
+			})
+		}
+	}
+	return found
+}
+
 func metricsProblems(stats ownapi.Stats) []Problem {
 	if stats.MetricsError == "" {
 		return nil

@@ -94,6 +94,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, copyProblems(nodes, stats.VolumeSets, now)...)
 	found = append(found, overlapProblems(stats)...)
 	found = append(found, refusalProblems(services, stats.Traffic)...)
+	found = append(found, failingSiteProblems(services, stats.Sites)...)
 	found = append(found, imageProblems(nodes, stats)...)
 	found = append(found, certificateProblems(stats.TroubledSites, now)...)
 	found = append(found, webhookProblems(stats)...)
