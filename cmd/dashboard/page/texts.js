@@ -135,6 +135,7 @@ export const t = {
   },
   resources: {
     size: 'Size', copies: 'Copies', outside: 'outside', noCopy: 'none yet', moving: 'moving to',
+    with: (others) => `with ${others}`,
     ingress: 'ingress', internal: 'internal', attachable: 'attachable', away: 'node away',
     values: 'Values are never shown here.', containers: (count) => n(count, 'container'),
   },

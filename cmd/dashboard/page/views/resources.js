@@ -48,7 +48,10 @@ export const Networks = () => html`
     ]} />`;
 
 /** @typedef {{Node: string, Taken?: string, Err?: string}} Copy */
-/** @typedef {{Holder: string, Copies?: Copy[], Status?: {Size?: number}, Change?: {To: string}}} VolumeSet */
+/**
+ * @typedef {{Volumes: string[], Holder: string, Copies?: Copy[], Status?: {Size?: number}, Change?: {To: string}}}
+ *   VolumeSet
+ */
 
 /** @param {{set?: VolumeSet}} props */
 function Copies({ set }) {
@@ -61,8 +64,19 @@ function Copies({ set }) {
     ${set?.Change && html`<small>${t.resources.moving}</small> <${NodeLink} id=${set.Change.To} />`}`;
 }
 
+/**
+ * Only the size of a whole set is known, so it names the other volumes that it includes.
+ * @param {{Name: string, Set?: VolumeSet}} v
+ */
+function sizeOf({ Name, Set: set }) {
+  if (!set?.Status?.Size) return '';
+  const others = set.Volumes.filter((name) => name !== Name).join(', ');
+  return html`${bytes(set.Status.Size)} ${others && html`<small>${t.resources.with(others)}</small>`}`;
+}
+
 const setColumns = [
-  numberColumn(t.resources.size, (/** @type {{Set?: VolumeSet}} */ v) => v.Set?.Status?.Size, bytes),
+  numberColumn(t.resources.size, (/** @type {{Set?: VolumeSet}} */ v) => v.Set?.Status?.Size, bytes,
+    { show: sizeOf, width: 20 }),
   {
     title: t.resources.copies, width: 24,
     value: (/** @type {{Set?: VolumeSet}} */ v) => v.Set?.Copies?.length ?? 0,

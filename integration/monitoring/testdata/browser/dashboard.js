@@ -163,6 +163,18 @@ const steps = {
     await inspect(page, 'overview, dark');
   },
 
+  async 'the size of a set of volumes'() {
+    const lookup = '**/api/lookup/volumes*';
+    const set = { Volumes: ['files', 'pgdata'], Holder: 'a', Status: { Size: 4 << 20 } };
+    const json = { Value: { Volumes: set.Volumes.map((Name) => ({ Name, NodeID: 'a', Set: set })) } };
+    await page.route(lookup, (route) => route.fulfill({ json }));
+    await visit('Volumes');
+    await see(/MiB with pgdata$/);
+    await see(/MiB with files$/);
+    await page.unroute(lookup);
+    await visit('Overview');
+  },
+
   async 'the other views, on a phone'() {
     const size = page.viewportSize();
     await page.setViewportSize(phone);
