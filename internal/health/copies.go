@@ -80,16 +80,21 @@ func (c *setCheck) holder() {
 		return
 	}
 	if s := c.node(c.Holder).Status.State; s == "" || s == swarm.NodeStateDown {
-		severity, text := Error, "is on "+c.name(c.Holder)+", which is lost"
+		severity, command := Error, "meshswarm volume restore "+c.Volumes[0]
+		text := "is on " + c.name(c.Holder) + ", which is lost"
 		if c.Problem != "" {
 			text += ", and " + c.Problem
 		}
-		if len(c.Users) == 0 || c.Policy.Failover > 0 && c.Problem == "" {
+		text += "; copies: " + cmp.Or(c.CopiesText(c.name, c.now), "none")
+		switch {
+		case len(c.Users) == 0:
 			severity = Warning
+		case c.Policy.Failover > 0 && c.Problem == "": // a restore by hand would only give up the holder sooner
+			severity, command = Warning, "meshswarm volume ls"
+			text += fmt.Sprintf("; a failover is due %s after the loss", c.Policy.Failover)
 		}
 		if c.Change == nil {
-			c.add(severity, "holder", "meshswarm volume restore "+c.Volumes[0], "%s; copies: %s", text,
-				cmp.Or(c.CopiesText(c.name, c.now), "none"))
+			c.add(severity, "holder", command, "%s", text)
 		}
 		return
 	}
@@ -183,7 +188,8 @@ func (c *setCheck) leftovers() {
 		}
 	}
 	for _, f := range c.Forks {
-		c.add(Warning, "fork "+f.Volume, "meshswarm volume export "+f.Volume, "has what %s had written before a "+
+		export := "meshswarm volume export " + f.Volume + " -o " + f.Volume + ".tar"
+		c.add(Warning, "fork "+f.Volume, export, "has what %s had written before a "+
 			"failover: save what you need, then remove it with `meshswarm volume rm %s`", c.name(f.Node), f.Volume)
 		c.found[len(c.found)-1].Name = f.Volume
 	}

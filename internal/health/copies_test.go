@@ -35,6 +35,11 @@ func TestCopyProblems(t *testing.T) {
 
 		"warning: data is on node-c, which is lost; copies: node-b (1m0s old)": func(s *set) { s.Holder = "c" },
 
+		"a failover is due 1m0s after the loss → meshswarm volume ls": func(s *set) { s.Holder = "c" },
+		"(1m0s old) → meshswarm volume restore data": func(s *set) {
+			s.Holder, s.Problem = "c", "gets no failover"
+		},
+
 		"error: data is on a removed node, which is lost": func(s *set) { s.Holder, s.Policy.Failover = "x", 0 },
 		"error: data (with wal) has changed nodes": func(s *set) {
 			s.Volumes, s.Later, s.Problem = []string{"data", "wal"}, 2, "has changed nodes"
@@ -56,6 +61,7 @@ func TestCopyProblems(t *testing.T) {
 		"warning: data-fork has what node-b had written": func(s *set) {
 			s.Volumes, s.Forks = nil, []state.Fork{{Node: "b", Volume: "data-fork"}}
 		},
+		"→ meshswarm volume export f -o f.tar": func(s *set) { s.Forks = []state.Fork{{Node: "b", Volume: "f"}} },
 		"warning: data has a problem on node-b: damaged": func(s *set) {
 			s.Faults = []state.NodeFault{{Node: "b", Err: "damaged"}, {Node: "c", Err: "it has left the set"}}
 		},
@@ -72,7 +78,7 @@ func TestCopyProblems(t *testing.T) {
 		change(s)
 		var got []string
 		for _, p := range copyProblems(nodes, []*set{s}, now) {
-			got = append(got, p.Severity+": "+p.Name+" "+p.Text)
+			got = append(got, p.Severity+": "+p.Name+" "+p.Text+" → "+p.Command)
 		}
 		if len(got) != min(len(want), 1) || !strings.Contains(strings.Join(got, ""), want) {
 			t.Errorf("got %q, want %q", got, want)
