@@ -25,15 +25,6 @@ const snapshotsTimeout = 15 * time.Second
 // snapshotRoutes reads the nodes' repositories, on any manager and also without a leader.
 type snapshotRoutes struct{ server *Server }
 
-// set finds the set of a volume.
-func (snapshotRoutes) set(v state.View, volume string) (*state.VolumeSet, error) {
-	if set := v.VolumeSetOf(volume); set != nil {
-		return set, nil
-	}
-	return nil, apierr.NotFound("volume %s has no snapshots in this swarm: the label %s of a service makes them, and "+
-		"--outside FILE reads those outside", volume, state.LabelVolumeCopies)
-}
-
 func (s snapshotRoutes) source(n *state.Node, set string) (snapshot.Source, error) {
 	m, _ := s.server.cfg.Member()
 	switch {
@@ -50,13 +41,19 @@ func (s snapshotRoutes) list(ctx context.Context, w http.ResponseWriter, r *http
 	if err != nil {
 		return err
 	}
-	sets, volume := v.VolumeSets(), r.FormValue("volume")
-	if volume != "" {
-		set, err := s.set(v, volume)
-		if err != nil {
-			return err
-		}
-		sets = []*state.VolumeSet{set}
+	all, err := s.find(ctx, v, r.FormValue("volume"))
+	if err != nil {
+		return err
+	}
+	return httputils.WriteJSON(w, http.StatusOK, all)
+}
+
+// find returns the snapshots that have a volume, or with "" all. A volume that was removed from its set is still in
+// the older snapshots of that set.
+func (s snapshotRoutes) find(ctx context.Context, v state.View, volume string) (ownapi.SnapshotList, error) {
+	sets, own := v.VolumeSets(), v.VolumeSetOf(volume)
+	if own != nil {
+		sets = []*state.VolumeSet{own}
 	}
 	ctx, cancel := context.WithTimeout(ctx, snapshotsTimeout)
 	defer cancel()
@@ -74,7 +71,11 @@ func (s snapshotRoutes) list(ctx context.Context, w http.ResponseWriter, r *http
 	}
 	slices.Sort(all.Warnings)
 	all.Warnings = slices.Compact(all.Warnings)
-	return httputils.WriteJSON(w, http.StatusOK, all)
+	if volume != "" && own == nil && len(all.Snapshots) == 0 {
+		return all, apierr.NotFound("volume %s has no snapshots in this swarm: the label %s of a service makes "+
+			"them, and --outside FILE reads those outside", volume, state.LabelVolumeCopies)
+	}
+	return all, nil
 }
 
 // ofSet asks the holder and the keepers of a set at once, and merges their answers.
@@ -108,6 +109,10 @@ func (s snapshotRoutes) ofSet(ctx context.Context, v state.View, set *state.Volu
 			x.Nodes = append(x.Nodes, id)
 		}
 	}
+	if len(list.Snapshots) == 0 && set.Copy(state.Outside).Snapshot != "" {
+		list.Warnings = append(list.Warnings,
+			fmt.Sprintf("volume %s has snapshots outside: --outside FILE lists them", set.Name()))
+	}
 	slices.SortFunc(list.Snapshots, func(a, b ownapi.Snapshot) int { return snapshot.NewestFirst(a.Header, b.Header) })
 	return list
 }
@@ -119,10 +124,19 @@ func (s snapshotRoutes) read(
 	if err != nil {
 		return err
 	}
-	volume := vars["name"]
-	set, err := s.set(v, volume)
-	if err != nil {
-		return err
+	volume, id := vars["name"], r.FormValue("id")
+	set := v.VolumeSetOf(volume)
+	if set == nil {
+		all, err := s.find(ctx, v, volume)
+		if err != nil {
+			return err
+		}
+		if i := slices.IndexFunc(all.Snapshots, func(x ownapi.Snapshot) bool { return x.ID == id }); i >= 0 {
+			set = v.VolumeSet(all.Snapshots[i].Set)
+		}
+	}
+	if set == nil {
+		return apierr.NotFound("volume %s has no snapshot %.20q", volume, id)
 	}
 	node, err := control.FindNode(v, cmp.Or(r.FormValue("node"), set.Holder))
 	if err != nil {
@@ -137,7 +151,7 @@ func (s snapshotRoutes) read(
 	w.WriteHeader(http.StatusOK)
 	names := map[string]string{volume: cmp.Or(r.FormValue("as"), volume)}
 	result := ownapi.ResultOK
-	if err := snapshot.Restore(ctx, src, r.FormValue("id"), names, snapshot.NewEncoder(w)); err != nil {
+	if err := snapshot.Restore(ctx, src, id, names, snapshot.NewEncoder(w)); err != nil {
 		result = strconv.QuoteToASCII(fmt.Sprintf("node %s: %.500s", node.Name(), err))
 	}
 	w.Header().Set(ownapi.ResultTrailer, result)

@@ -86,7 +86,11 @@ func TestDrainMovesCopies(t *testing.T) {
 		t.Errorf("prune has removed a volume with copies:\n%s", out)
 	}
 	shows("shop_db", "volume", "snapshots")
-	l.On(t, 1, "volume", "rm", "shop_db")
+	out, err := l.Run("-H", l.Socket(1), "volume", "rm", "shop_db")
+	if err == nil || !strings.Contains(out, "also deletes its snapshots") {
+		t.Fatalf("volume rm without --force: %v\n%s", err, out)
+	}
+	l.On(t, 1, "volume", "rm", "--force", "shop_db")
 	lab.Eventually(t, 2*time.Minute, "the nodes have deleted the snapshots", func() error {
 		stats, err := manager.Stats(t.Context())
 		for _, s := range stats.VolumeSets {

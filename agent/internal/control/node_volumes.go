@@ -269,6 +269,9 @@ func (r request) removeNodeVolume(x ownapi.SwarmVolume, force bool) error {
 			"first", name, x.Node, owner, strings.Join(x.UsedBy, ", "))
 	case len(x.UsedBy) > 0 && owner == "":
 		return apierr.Conflict("volume %s on node %s is in use by %s", name, x.Node, strings.Join(x.UsedBy, ", "))
+	case !force && r.deletesSnapshots(n.ID, name):
+		return apierr.Conflict("removing volume %s also deletes its snapshots on all nodes: to go back to one, use "+
+			"`meshswarm volume restore %[1]s --snapshot ID --as NAME`; --force deletes the volume and them", name)
 	case owner != "":
 		return apierr.Conflict("volume %s on node %s has data of service %s: remove the service first, or remove the "+
 			"volume with --force", name, x.Node, owner)

@@ -101,6 +101,19 @@ func (r request) giveUpVolume(name string, force bool) error {
 	return cmp.Or(err, r.leaveSets("", name))
 }
 
+// deletesSnapshots reports whether removing a volume from a node ends a set of which nodes have snapshots.
+func (r request) deletesSnapshots(node, name string) bool {
+	s := r.view.VolumeSetOf(name)
+	if s == nil || !slices.ContainsFunc(s.Copies,
+		func(c state.VolumeCopy) bool { return c.Snapshot != "" && c.Node != state.Outside }) {
+		return false
+	}
+	return slices.ContainsFunc(sched.VolumePlanner(r.view, r.Now()).Removed(name, node), func(op state.Op) bool {
+		left, ok := op.Object.(*state.VolumeSet)
+		return ok && left.ID == s.ID && len(left.Volumes) == 0
+	})
+}
+
 // leaveSets tells the sets that a volume was removed from a node, or with "" given up.
 func (r request) leaveSets(node, name string) error {
 	return r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {

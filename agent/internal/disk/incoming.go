@@ -227,7 +227,7 @@ func (d *Disk) exists(v volume.Volume) error {
 			"never overwritten: nodes that share an engine have the same volumes",
 			v.Name, ErrExists, v.Labels[state.LabelHost])
 	}
-	return fmt.Errorf("volume %s %w, and is never overwritten: remove it first", v.Name, ErrExists)
+	return fmt.Errorf("volume %s %w, and is never overwritten: choose another name", v.Name, ErrExists)
 }
 
 // write passes a part of a pass to the copier. If that fails, the copier knows why.

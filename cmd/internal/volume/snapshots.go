@@ -136,8 +136,8 @@ func (c *snapshotChoice) choose(ctx context.Context, p *command.Program, volume 
 				volume, c.id)
 		}
 	} else if slices.ContainsFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.Set != set }) {
-		return nil, fmt.Errorf("%s has snapshots of several volumes with the name %s, from other swarms or from "+
-			"before a removal: choose one with --snapshot ID", all.outside, volume)
+		return nil, fmt.Errorf("there are snapshots of several volumes with the name %s, from other swarms or from "+
+			"before a removal: choose one with --snapshot ID", volume)
 	}
 	return &chosen{all.snapshots[i], all, volume}, nil
 }

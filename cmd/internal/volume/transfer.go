@@ -196,8 +196,8 @@ func importVolume(
 	}
 	if on == "" {
 		if len(others) > 0 {
-			return fmt.Errorf("volume %s exists already (on %s), and is never overwritten: remove it first, or choose "+
-				"another name", name, output.OrDash(nodesOf(others)))
+			return fmt.Errorf("volume %s exists already (on %s), and is never overwritten: choose another name",
+				name, output.OrDash(nodesOf(others)))
 		}
 		info, err := node.Info(ctx)
 		if err != nil {

@@ -236,7 +236,7 @@ func removeCommand(p *command.Program) *cli.Command {
 		Description: "A volume stays while a container has it. --force deletes the data of a service that has no " +
 			"task there now, and also the containers of its ended tasks, with their logs.",
 		Flags: []cli.Flag{
-			flags.Bool(&force, "force,f", "Also remove the data of a service that exists"),
+			flags.Bool(&force, "force,f", "Also remove the data of a service that exists, and snapshots"),
 			flags.String(&on, "node", "Node to remove it from, if several have a volume of this name"),
 		},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
