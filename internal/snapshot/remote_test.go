@@ -84,8 +84,10 @@ func TestPushRefused(t *testing.T) {
 	h := commit(t, holder, database(1), header(1, noon))
 	for want, handler := range map[string]http.HandlerFunc{
 		"may not do that": func(w http.ResponseWriter, req *http.Request) { keeper.Serve(w, req, nil) },
-		"not the holder":  func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "not the holder", 403) },
-		"broke":           func(http.ResponseWriter, *http.Request) {},
+		"not the holder": func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, "not the holder", http.StatusForbidden)
+		},
+		"broke": func(http.ResponseWriter, *http.Request) {},
 	} {
 		if _, err := remoteAt(t, handler).Push(t.Context(), holder, h.ID); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %q", err, want)

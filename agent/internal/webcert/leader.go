@@ -172,7 +172,9 @@ func (t *term) look(ctx context.Context) (next time.Time) {
 	}
 	t.settings = settings
 	for _, c := range v.Certificates() {
-		hosts[c.Host] = hosts[c.Host] // without a site it is the zero value
+		if _, ok := hosts[c.Host]; !ok {
+			hosts[c.Host] = state.Site{} // it has no site any more
+		}
 	}
 	next = now.Add(maxRest)
 	var ops []state.Op
