@@ -103,7 +103,7 @@ func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink
 		}
 	}
 	for try := 1; ; try++ {
-		last, err := converge(o.Budget, func() (copier.Result, error) {
+		last, err := converge(o.Budget, o.Parent != "", func() (copier.Result, error) {
 			return p.scan(ctx, copier.Request{}, into(sink))
 		})
 		if err != nil {
@@ -128,12 +128,13 @@ func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink
 }
 
 // converge makes passes beside the writers until another one would not help. It returns the result of the
-// last, whose processor time is an estimate for the next.
-func converge(budget time.Duration, scan func() (copier.Result, error)) (copier.Result, error) {
+// last, whose processor time is an estimate for the next. If the first pass is incremental, it reads only the busy
+// files, as the next one will. Where that fits the budget, a second one would only store their hot blocks once more.
+func converge(budget time.Duration, incremental bool, scan func() (copier.Result, error)) (copier.Result, error) {
 	var before copier.Result
 	for pass := 1; ; pass++ {
 		r, err := scan()
-		small := r.Sent < littleLeft && r.Work < budget/20
+		small := r.Sent < littleLeft && r.Work < budget/20 || incremental && r.Work < budget/2
 		shrinks := pass == 1 || r.Sent >= littleLeft && r.Sent < before.Sent/2 ||
 			r.Work > budget/2 && (pass == 2 || r.Work < before.Work*3/4)
 		if err != nil || small || !shrinks || pass == maxPasses {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/internal/disk/copier"
 	"github.com/meshswarm/meshswarm/agent/internal/disk/pause"
 )
 
@@ -76,4 +77,31 @@ func TestPauseOutlastsOthers(t *testing.T) {
 	}
 	resume()
 	n.awaitCounting()
+}
+
+func TestConverge(t *testing.T) {
+	pass := func(mib int64, work time.Duration) copier.Result {
+		return copier.Result{Sent: mib << 20, Work: work * time.Millisecond}
+	}
+	for name, c := range map[string]struct {
+		incremental bool
+		passes      []copier.Result // all that have to be made
+	}{
+		"a small volume":       {false, []copier.Result{pass(1, 10)}},
+		"changes shrink":       {false, []copier.Result{pass(900, 900), pass(200, 400), pass(10, 300)}},
+		"changes stay":         {false, []copier.Result{pass(900, 900), pass(800, 900)}},
+		"busy files that fit":  {true, []copier.Result{pass(900, 900)}},
+		"many files have come": {true, []copier.Result{pass(900, 3000), pass(1, 10)}},
+	} {
+		made := 0
+		_, err := converge(2*time.Second, c.incremental, func() (copier.Result, error) {
+			if made++; made > len(c.passes) {
+				return copier.Result{}, errors.New("one too many")
+			}
+			return c.passes[made-1], nil
+		})
+		if err != nil || made != len(c.passes) {
+			t.Errorf("%s: %d passes, want %d", name, made, len(c.passes))
+		}
+	}
 }

@@ -121,7 +121,7 @@ func (d *Disk) Send(ctx context.Context, conn net.Conn, o SendOptions) error {
 // before each, because the last one has to wait for it.
 func (s *sender) whileRunning(ctx context.Context, p *process) error {
 	pass := func() (copier.Result, error) { return s.pass(ctx, p, copier.Request{}) }
-	_, err := converge(moveEstimate, pass)
+	_, err := converge(moveEstimate, false, pass)
 	for rest := heartbeat; err == nil; {
 		s.now.Ready = true
 		s.show()
