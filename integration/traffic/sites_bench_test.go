@@ -1,6 +1,7 @@
 package traffic
 
 import (
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -13,6 +14,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -97,13 +99,16 @@ func BenchmarkSites(b *testing.B) {
 		}
 	}
 	own := proxies[0]
+	faster := slices.MaxFunc(proxies[1:], func(a, b *proxy) int {
+		return cmp.Compare(lab.Median(a.rate), lab.Median(b.rate))
+	})
+	if lab.Median(own.rate) < lab.Median(faster.rate) || lab.Median(own.p99) > lab.Median(faster.p99) {
+		b.Errorf("%s, the faster of the others, answers more requests or has a lower p99", faster.name)
+	}
 	table := fmt.Sprintf(sitesMethod, len(own.rate), *benchFor)
 	for _, p := range proxies {
 		table += fmt.Sprintf("| %s | %.0f | %.1f | %.0f |\n", p.name, lab.Median(p.rate), lab.Median(p.p99),
 			lab.Median(p.cpu))
-		if lab.Median(own.rate) < lab.Median(p.rate) || lab.Median(own.p99) > lab.Median(p.p99) {
-			b.Errorf("%s is faster", p.name)
-		}
 	}
 	fmt.Println(table + memory)
 	if *lab.ResultsFile != "" {

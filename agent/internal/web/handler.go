@@ -19,6 +19,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	e.conn = r.Context().Value(connKey{}).(*conn)
 	e.trusted = e.routes.trusts(e.conn.addr)
 	defer e.finish()
+	s.requests.Add(1)
 	e.limitBody()
 	host, port := splitHost(r.Host)
 	e.site = e.routes.find(host, r.URL.Path)

@@ -79,6 +79,7 @@ type Server struct {
 	clients  clients
 	logins   *logins
 	retired  atomic.Bool
+	requests atomic.Uint64 // since tend has last looked
 	changed  chan struct{} // capacity 1: there are new routes
 	routes   atomic.Pointer[routes]
 
@@ -145,15 +146,16 @@ func (s *Server) Run(ctx context.Context) error {
 
 // tend looks after the connections to tasks, and those of a retired Server's clients, until ctx ends.
 func (s *Server) tend(ctx context.Context) {
-	for ctxtime.Sleep(ctx, tendEvery) == nil {
+	for b := new(ballast); ctxtime.Sleep(ctx, tendEvery) == nil; {
 		now, tasks, retired := time.Now(), s.routes.Load().tasks, s.retired.Load()
+		b.tend(now, s.requests.Swap(0))
 		if retired {
 			s.clients.closeIdle(now.Add(-retiredIdle))
 		}
 		for _, t := range tasks {
 			t.tend(now, retired)
 		}
-		if len(tasks) == 0 && !retired {
+		if len(tasks) == 0 && !retired && b.bytes == nil {
 			select {
 			case <-s.changed:
 			case <-ctx.Done():
