@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -172,14 +173,18 @@ func changedBytes(older, newer string) (changed float64, err error) {
 
 // timeRestic saves older, and returns the seconds that newer then takes. It moves both.
 func (s *swarm) timeRestic(dir, older, newer string) (seconds float64) {
-	env := []string{"RESTIC_PASSWORD=benchmark", "RESTIC_REPOSITORY=" + dir + "/restic", "RESTIC_CACHE_DIR=" + dir}
+	env := []string{"RESTIC_PASSWORD=benchmark", "RESTIC_REPOSITORY=" + dir + "/restic",
+		"RESTIC_CACHE_DIR=" + dir + "/cache"}
 	s.must(lab.Command("restic", env, "init"))
 	for _, from := range []string{older, newer} {
 		at := filepath.Join(dir, "files")
 		s.must("", errors.Join(os.RemoveAll(at), os.Rename(from, at)))
 		start := time.Now()
-		s.must(lab.Command("restic", env, "backup", "--ignore-inode", at))
+		out := s.must(lab.Command("restic", env, "backup", "--ignore-inode", at))
 		seconds = time.Since(start).Seconds()
+		if !regexp.MustCompile(`Added to the repo\w*: +[\d.]+ [MG]iB`).MatchString(out) {
+			s.t.Fatalf("restic has saved too little:\n%s", out)
+		}
 	}
 	return seconds
 }
