@@ -48,6 +48,9 @@ func (e *exchange) rewrite(p *httputil.ProxyRequest) {
 func strip(u *url.URL, prefix string) {
 	u.Path = cmp.Or(strings.TrimPrefix(u.Path, prefix), "/")
 	u.RawPath = strings.TrimPrefix(u.RawPath, prefix) // it is ignored unless it matches Path
+	if !strings.HasPrefix(u.RawPath, "/") {
+		u.RawPath = "" // in a redirect, "%2F" at its beginning would continue the host
+	}
 }
 
 // setForwarded tells the task who the client is, and what it has asked for. Only a trusted proxy has a say in that.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -65,6 +66,12 @@ func (p *pool) pick(tasks, tried []*task) (found *task) {
 func (p *pool) roundTrip(r *http.Request, h2c bool, began time.Time) (resp *http.Response, t *task, err error) {
 	var tried []*task
 	err = errNoTask
+	// When a kept connection breaks, the transport repeats a safe request itself. If the task has died of it, the
+	// error is then that of the dial. ReverseProxy gives each request a trace of its own.
+	var written atomic.Bool
+	if trace := httptrace.ContextClientTrace(r.Context()); trace != nil && repeatable(r) {
+		trace.WroteHeaders = func() { written.Store(true) }
+	}
 	for resends, late := 0, false; ; {
 		now := p.serving.Load()
 		next := p.pick(now.tasks, tried)
@@ -82,7 +89,13 @@ func (p *pool) roundTrip(r *http.Request, h2c bool, began time.Time) (resp *http
 		if resp, err = t.roundTrip(r, h2c); err == nil || r.Context().Err() != nil {
 			return resp, t, err
 		}
-		switch _, unsent := errors.AsType[dialError](err); {
+		_, unsent := errors.AsType[dialError](err)
+		if written.Swap(false) && unsent {
+			resends++
+		}
+		switch {
+		case resends > maxResends:
+			return nil, t, err
 		case unsent && !consumed(r) && time.Since(began) < dialPatience:
 			t.failed.Store(time.Now().UnixNano())
 			timeout, ok := errors.AsType[net.Error](err)

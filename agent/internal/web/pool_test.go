@@ -3,6 +3,7 @@ package web
 import (
 	"io"
 	"net/http"
+	"net/netip"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -76,6 +77,34 @@ func TestRetries(t *testing.T) {
 			}
 		})
 	}
+	t.Run("tasks that die of a GET on a kept connection", func(t *testing.T) {
+		n := newNode(t)
+		n.sites("s", "a.test:80")
+		var died atomic.Int32
+		ids := strings.Fields("a b c d e")
+		for i, id := range ids {
+			die := sync.OnceFunc(func() {
+				n.mu.Lock()
+				defer n.mu.Unlock()
+				n.tasks[netip.AddrFrom4([4]byte{10, 0, 0, byte(1 + i)})] = ""
+				died.Add(1)
+			})
+			n.task("s", id, func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/crash" {
+					die()
+					panic(http.ErrAbortHandler)
+				}
+				io.WriteString(w, "alive")
+			})
+		}
+		for range ids {
+			n.want("200 alive", "https://a.test/")
+		}
+		n.want("502 502 Bad Gateway", "https://a.test/crash")
+		if got := died.Load(); got != 1+maxResends {
+			t.Errorf("%d tasks have died", got)
+		}
+	})
 	t.Run("a request waits no longer for a task that is gone", func(t *testing.T) {
 		n := newNode(t)
 		n.sites("s", "a.test:80")

@@ -114,13 +114,16 @@ func (rs *routes) find(host, p string) *site {
 	return nil
 }
 
-// ambiguous reports whether a path belongs to another site once ".." and "//" are resolved, as a task may do. Such a
-// request could get around the password of that site.
+// ambiguous reports whether a task may take a path for that of another site. Such a request could get around the
+// password of that site. Any ".." counts, because servers differ in what the segment before it is: "%2F" and `\` end
+// one for some, and "//" has an empty one.
 func (rs *routes) ambiguous(host, p string, found *site) bool {
 	if found.Path == "" && len(rs.hosts[host]) == 1 {
 		return false
 	}
-	return rs.find(host, path.Clean(strings.ReplaceAll(p, `\`, "/"))) != found
+	p = strings.ReplaceAll(p, `\`, "/")
+	climbs := strings.Contains(p, "/../") || strings.HasSuffix(p, "/..") || strings.Contains(p, "/..;")
+	return climbs || rs.find(host, path.Clean(p)) != found
 }
 
 func (rs *routes) trusts(a netip.Addr) bool {
