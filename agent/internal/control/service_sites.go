@@ -168,8 +168,27 @@ func checkWebSettings(v state.View, labels map[string]string) error {
 			return apierr.Invalid("ports %d to %d are for services: choose another for sites", firstAssignedPort,
 				lastAssignedPort)
 		}
+		if err := checkNotSwarmPort(v, port); err != nil {
+			return err
+		}
 	}
 	return checkWebPorts(v, nil, slices.Sorted(maps.Keys(webPorts(v, settings, ""))))
+}
+
+// checkNotSwarmPort refuses a new port for sites at which managers listen.
+func checkNotSwarmPort(v state.View, port uint16) error {
+	if now := v.WebSettings(); port == now.HTTPPort || port == now.HTTPSPort {
+		return nil
+	}
+	if a := v.Access(); a != nil && uint32(a.Port) == uint32(port) {
+		return apierr.Invalid("port %d is where the managers serve users: choose another for sites", port)
+	}
+	for _, n := range v.Nodes() {
+		if strings.HasSuffix(n.ControlAddr, fmt.Sprintf(":%d", port)) {
+			return apierr.Invalid("port %d is the control port of node %s: choose another for sites", port, n.Name())
+		}
+	}
+	return nil
 }
 
 // siteWarnings names the nodes that may not open the ports of a service's first sites. The others serve them, and these

@@ -77,11 +77,13 @@ func TestWebPorts(t *testing.T) {
 	wantRefusal(t, "HTTP", checkSites(v, siteService("a", "a.test:80,http"), false), "")
 	wantRefusal(t, "its own port", checkSites(v, siteService("a", "a.test:80,http", 80), false), "by service 'a'")
 
-	v = siteView(t, 3, siteService("shop", "shop.test:80"), siteService("other", "", 8080))
+	v = siteView(t, 3, siteService("shop", "shop.test:80"), siteService("other", "", 8080),
+		&state.Node{ID: "boss", ControlAddr: "192.0.2.1:2377"})
 	wantRefusal(t, "TCP", checkPortConflicts(v, "a", []swarm.PortConfig{{PublishedPort: 443}}), "service 'shop'")
 	wantRefusal(t, "UDP", checkPortConflicts(v, "a", []swarm.PortConfig{{PublishedPort: 443, Protocol: "udp"}}), "")
 	for port, want := range map[string]string{
 		"8081": "", "8080": "service 'other'", "443": "both", "30000": "for services", "http": "no port",
+		"2377": "control port of node boss", "377": "",
 	} {
 		wantRefusal(t, port, checkWebSettings(v, map[string]string{state.LabelWebHTTPPort: port}), want)
 	}
