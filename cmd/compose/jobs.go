@@ -31,6 +31,17 @@ func workloads(doc *yaml.Node) *yaml.Node {
 	return &yaml.Node{Kind: services.Kind, Content: slices.Concat(services.Content, jobs.Content)}
 }
 
+// kindOf returns what the files call a workload: "job" or "service".
+func kindOf(name string, files ...*sourceFile) string {
+	has := func(section string) bool {
+		return slices.ContainsFunc(files, func(f *sourceFile) bool { return f.line([]string{section, name}) > 0 })
+	}
+	if has("jobs") && !has("services") {
+		return "job"
+	}
+	return "service"
+}
+
 // jobPath returns where a key of a service is if that service is written as a job.
 func jobPath(path []string) []string {
 	if len(path) < 2 || path[0] != "services" {

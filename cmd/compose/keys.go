@@ -135,8 +135,8 @@ func checkPorts(f *sourceFile, doc *yaml.Node) (wrong []error) {
 				continue
 			}
 			if _, _, err := nat.ParsePortSpecs([]string{text}); err != nil {
-				wrong = append(wrong, fmt.Errorf("%s:%d: service %s: port %q: %w", f.name, port.Line,
-					services.Content[i].Value, text, err))
+				name := services.Content[i].Value
+				wrong = append(wrong, f.errorf(port.Line, "%s %s: port %q: %w", kindOf(name, f), name, text, err))
 			}
 		}
 	}
@@ -283,8 +283,13 @@ func (l *load) reportKey(v keySupport, what string, path ...string) {
 	}
 }
 
-// errorAt adds an error with its place in the files.
+// errorAt adds an error with its place in the files. If it begins with "service NAME" and that is a job, it says so.
 func (l *load) errorAt(path []string, format string, args ...any) {
 	l.problemPaths = append(l.problemPaths, path)
-	l.problems = append(l.problems, fmt.Errorf("%s%w", l.sources.position(path...), fmt.Errorf(format, args...)))
+	err := fmt.Errorf(format, args...)
+	if len(path) > 1 && strings.HasPrefix(err.Error(), "service "+path[1]) &&
+		kindOf(path[1], l.sources.files...) == "job" {
+		err = errors.New("job" + strings.TrimPrefix(err.Error(), "service"))
+	}
+	l.problems = append(l.problems, fmt.Errorf("%s%w", l.sources.position(path...), err))
 }

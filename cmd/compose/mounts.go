@@ -192,8 +192,8 @@ func checkTargets(f *sourceFile, doc *yaml.Node) (wrong []error) {
 						section, target, first.Line)
 				}
 				if err != nil {
-					wrong = append(wrong, fmt.Errorf("%s:%d: service %s: %w", f.name, n.Line,
-						services.Content[i].Value, err))
+					name := services.Content[i].Value
+					wrong = append(wrong, f.errorf(n.Line, "%s %s: %w", kindOf(name, f), name, err))
 				}
 				if target != "" {
 					taken[target] = n
