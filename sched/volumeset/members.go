@@ -76,10 +76,12 @@ func (p *Planner) having(name string) []*state.Node {
 	return slices.DeleteFunc(p.View.Nodes(), func(n *state.Node) bool { return n.Volume(name) == nil })
 }
 
-// holderOf returns the node that has all volumes of a place: that of its task, or else the only one.
+// holderOf returns the node that has all volumes of a place: that of its task, or else the only one, if the
+// service may run there. A worker can report any volume, and a holder gets the secret of the outside store.
 func (p *Planner) holderOf(at *place) *state.Node {
 	n := p.View.Node(at.node)
-	if all := p.having(at.volumes[0]); n == nil && len(all) == 1 && !p.lost(at.volumes) {
+	if all := p.having(at.volumes[0]); n == nil && len(all) == 1 && !p.lost(at.volumes) &&
+		p.Filters.Refuses(all[0], []*state.Service{at.service}, false) == "" {
 		n = all[0]
 	}
 	if !hasAll(n, at.volumes) {
