@@ -35,6 +35,7 @@ type fakeDisk struct {
 	fail     error
 	paused   bool
 	missing  error // of Describe
+	removed  bool  // the engine has lost the sealed volumes
 	sealed   []string
 	settled  []string
 }
@@ -83,7 +84,13 @@ func (d *fakeDisk) settle(how, tag string) error {
 	return nil
 }
 
-func (d *fakeDisk) Commit(_ context.Context, tag string) error  { return d.settle("commit", tag) }
+func (d *fakeDisk) Commit(_ context.Context, tag string) error {
+	if d.removed {
+		return disk.ErrNoVolume
+	}
+	return d.settle("commit", tag)
+}
+
 func (d *fakeDisk) Discard(_ context.Context, tag string) error { return d.settle("discard", tag) }
 
 func (d *fakeDisk) Create(_ context.Context, tag string, _ []disk.Volume) (Incoming, error) {
@@ -442,5 +449,19 @@ func TestHiddenVolumes(t *testing.T) {
 		if err := newSet(n, "s").settle(t.Context(), &c.set); err != nil || !slices.Equal(d.settled, c.want) {
 			t.Errorf("%s: %v (%v), want %v", name, d.settled, err, c.want)
 		}
+	}
+}
+
+// Hidden volumes that were removed from the engine do not hold up a former holder for ever. A new holder keeps their
+// mark, so that no empty volume arrives in their place.
+func TestRemovedHiddenVolumes(t *testing.T) {
+	d := &fakeDisk{sealed: []string{tagOf("s", "c")}, removed: true}
+	s := newSet(New(Config{NodeID: "self", Dir: t.TempDir(), Disk: d, Logger: slog.New(slog.DiscardHandler)}), "s")
+	if err := s.settle(t.Context(), &state.VolumeSet{Holder: "self", Arriving: true}); err == nil || d.settled != nil {
+		t.Errorf("a new holder: %v (%v)", d.settled, err)
+	}
+	err := s.settle(t.Context(), &state.VolumeSet{Former: []state.FormerHolder{{Node: "self"}}})
+	if err != nil || !slices.Equal(d.settled, []string{"discard"}) {
+		t.Errorf("a former holder: %v (%v)", d.settled, err)
 	}
 }

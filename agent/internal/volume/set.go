@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/internal/disk"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -231,8 +232,14 @@ func (s *set) settle(ctx context.Context, v *state.VolumeSet) (err error) {
 	for _, tag := range d.Sealed() {
 		switch id, change, _ := parseTag(tag); {
 		case id != s.id || v.Change != nil && v.Change.ID == change:
-		case v.Holder == self && v.Arriving || v.FormerOn(self) != nil:
+		case v.Holder == self && v.Arriving:
 			err = errors.Join(err, d.Commit(ctx, tag))
+		case v.FormerOn(self) != nil:
+			failed := d.Commit(ctx, tag)
+			if errors.Is(failed, disk.ErrNoVolume) { // it can never be shown, and no task has used what is left of it
+				failed = d.Discard(ctx, tag)
+			}
+			err = errors.Join(err, failed)
 		default:
 			err = errors.Join(err, d.Discard(ctx, tag))
 		}
