@@ -43,8 +43,13 @@ func addCopies(l *load, name string, s *types.ServiceConfig, labels map[string]s
 		}
 		labels[copyKeys[key]] = text
 	}
-	if _, counted := labels[state.LabelVolumeCopies]; !counted && labels[state.LabelVolumeOutside] == "" {
+	switch count, counted := labels[state.LabelVolumeCopies]; {
+	case labels[state.LabelVolumeOutside] != "":
+	case !counted:
 		labels[state.LabelVolumeCopies] = "1"
+	case count == "0" && fields["failover"] != nil: // the swarm would delete the snapshots that a failover needs
+		l.errorAt([]string{"services", name, copiesKey}, "service %s: %s.failover needs a copy on another node: "+
+			"set count to 1, or remove failover", name, copiesKey)
 	}
 }
 

@@ -11,6 +11,8 @@ func TestCopies(t *testing.T) {
 		`{}`:                           "copies=1",
 		`{failover: 30s, keep: 3}`:     "copies=1 failover=30s keep=3",
 		`{outside: store, every: 1h}`:  "every=1h outside=shop_store",
+		`{count: 0}`:                   "copies=0",
+		`{count: 0, failover: 30s}`:    "x-copies.failover needs a copy on another node",
 		`{outside: other}`:             "x-copies.outside: secret other is not in the files",
 		`{copies: 2}`:                  "x-copies.copies: unknown key: there are before, count",
 		`{before: [pg_dump, --clean]}`: "x-copies.before: write a single value",

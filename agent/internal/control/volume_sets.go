@@ -164,7 +164,11 @@ func withSets(v state.View, list []ownapi.SwarmVolume, missing bool) []ownapi.Sw
 func copyNotes(v state.View, s *state.Service) (notes []string) {
 	policy, _ := state.ParseCopyPolicy(s.Spec.Labels)
 	if !policy.Active() {
-		return nil
+		if s.Spec.Labels[state.LabelVolumeFailover] != "" {
+			notes = append(notes, fmt.Sprintf("service %s: with %s=0 it has no copies, and so no failover",
+				s.Spec.Name, state.LabelVolumeCopies))
+		}
+		return notes
 	}
 	c := s.Spec.TaskTemplate.ContainerSpec
 	for _, m := range c.Mounts {
