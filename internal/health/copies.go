@@ -155,16 +155,24 @@ func (c *setCheck) changes() {
 			c.Change.Phase)
 	case last == nil || c.age(last.Since) > changeNamed:
 	case last.Err != "":
-		c.add(Info, "move", command, "stayed where it was: its %s to %s ended %s ago, because %s", last.Kind,
+		c.add(Info, "move", command, "stayed where it was: its %s to %s ended %s ago, because %s", changeName(last),
 			c.name(last.To), c.age(last.Since), last.Err)
 	case last.Kind == state.ChangeFailover:
 		severity := Info
 		if c.age(last.Since) < recent && !last.ByHand { // writes may be missing, and nobody has watched
 			severity = Warning
 		}
-		c.add(severity, "failover "+last.ID, command, "has been on %s since a failover %s ago, and %s",
-			c.name(last.To), c.age(last.Since), c.FailoverText())
+		c.add(severity, "failover "+last.ID, command, "has been on %s since a %s %s ago, and %s",
+			c.name(last.To), changeName(last), c.age(last.Since), c.FailoverText())
 	}
+}
+
+// changeName names a change of holder like the command that has begun it.
+func changeName(c *state.HolderChange) string {
+	if c.Kind == state.ChangeFailover && c.ByHand {
+		return "restore"
+	}
+	return string(c.Kind)
 }
 
 // faults names what the nodes of the set have reported.
@@ -189,8 +197,8 @@ func (c *setCheck) leftovers() {
 	}
 	for _, f := range c.Forks {
 		export := "meshswarm volume export " + f.Volume + " -o " + f.Volume + ".tar"
-		c.add(Warning, "fork "+f.Volume, export, "has what %s had written before a "+
-			"failover: save what you need, then remove it with `meshswarm volume rm %s`", c.name(f.Node), f.Volume)
+		c.add(Warning, "fork "+f.Volume, export, "has what %s had written before it was "+
+			"replaced: save what you need, then remove it with `meshswarm volume rm %s`", c.name(f.Node), f.Volume)
 		c.found[len(c.found)-1].Name = f.Volume
 	}
 }

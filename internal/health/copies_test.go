@@ -53,6 +53,9 @@ func TestCopyProblems(t *testing.T) {
 		"info: data has been on node-a since a failover 1h0m0s ago": func(s *set) {
 			s.Last = &state.HolderChange{Kind: state.ChangeFailover, To: "a", Since: now.Add(-time.Hour)}
 		},
+		"info: data has been on node-a since a restore 0s ago": func(s *set) {
+			s.Last = &state.HolderChange{Kind: state.ChangeFailover, To: "a", Since: now, ByHand: true}
+		},
 		"continues from a copy that was 40s old": func(s *set) {
 			s.Last = &state.HolderChange{
 				Kind: state.ChangeFailover, To: "a", Since: now, Started: now, Taken: now.Add(-40 * time.Second),
