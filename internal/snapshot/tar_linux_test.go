@@ -95,6 +95,7 @@ func TestBadArchives(t *testing.T) {
 		{with(tar.Header{Name: "a", Uid: 1 << 32}), "invalid owner"},
 		{with(tar.Header{Name: strings.Repeat("a", 256)}), "not a path"},
 		{bytes.Repeat([]byte("text\n"), 200), "not a tar archive"},
+		{[]byte("text\n"), "not a tar archive"},
 		{append(bytes.Clone(good), good...), "more data"},
 		{nil, "ends too early"},
 		{good[:512], "ends too early"},

@@ -19,6 +19,8 @@ import (
 // maxTarFile bounds a file in an archive, because archive/tar produces the zeros of every hole.
 const maxTarFile = 1 << 44
 
+const tarHeaderSize = 512
+
 // endless turns the end of a reader into an error. archive/tar takes an archive that ends between two files as whole.
 type endless struct{ io.Reader }
 
@@ -41,13 +43,17 @@ func (r endless) Read(p []byte) (int, error) {
 // refused. The sink must refuse paths that lead through symbolic links.
 func ReadTar(r io.Reader, volume string, sink Sink) error {
 	buffered := bufio.NewReaderSize(r, BlockSize)
-	r = buffered
 	if magic, _ := buffered.Peek(3); string(magic) == "\x1f\x8b\x08" {
-		var err error
-		if r, err = gzip.NewReader(buffered); err != nil {
+		plain, err := gzip.NewReader(buffered)
+		if err != nil {
 			return damaged("the archive: %v", err)
 		}
+		buffered = bufio.NewReader(plain)
 	}
+	if head, err := buffered.Peek(tarHeaderSize); len(head) > 0 && err == io.EOF {
+		return damaged("this is not a tar archive: it is shorter than a header")
+	}
+	r = buffered
 	in, buf := tar.NewReader(endless{r}), make([]byte, BlockSize)
 	if err := sink.Entry(&Entry{Path: volume, Type: Dir, Mode: 0o755, ModTime: time.Now()}); err != nil {
 		return err
