@@ -12,6 +12,8 @@ var volumeMetrics = []metric[*state.VolumeSet]{
 		func(s *state.VolumeSet) float64 { return float64(s.Status.Size) }},
 	{"pause_seconds", "How long the last snapshot paused the writers.",
 		func(s *state.VolumeSet) float64 { return s.Status.Pause.Seconds() }},
+	{"interval_seconds", "The time between two snapshots, 0 if none are taken.",
+		func(s *state.VolumeSet) float64 { return s.Policy.Every.Seconds() }},
 	{"snapshot_failing", "1 while snapshots fail, or are given up over their pause.",
 		func(s *state.VolumeSet) float64 { return one(s.Status.Err != "") }},
 	{"copies_desired", "Copies that other nodes should keep.",

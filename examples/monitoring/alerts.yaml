@@ -67,6 +67,28 @@ groups:
           summary: "Node {{ $labels.node }} has not renewed its certificate."
           command: "meshswarm node logs {{ $labels.node_id }}"
 
+      # A week suits certificates that last a month or more: those are renewed before.
+      - alert: MeshswarmSiteCertificateExpires
+        expr: max without (instance) (meshswarm_certificate_expiry_timestamp_seconds > 0) - time() < 7 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.host }} has not been renewed."
+          command: meshswarm web ls
+
+      # Older than two intervals and a minute, as in `meshswarm status`, or not made at all.
+      - alert: MeshswarmCopyLate
+        expr: >-
+          max without (instance) (
+            time() - meshswarm_volume_copy_timestamp_seconds
+              > ignoring (node, node_id) group_left () 2 * (meshswarm_volume_interval_seconds > 0) + 60
+          )
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The copy of {{ $labels.volume }} on {{ $labels.node }} is late."
+          command: meshswarm status
+
       - alert: MeshswarmTaskRestarted
         expr: max without (instance) (increase(meshswarm_service_restarts_total[10m])) > 0
         labels: {severity: warning}

@@ -28,6 +28,14 @@ tests:
       - {series: 'meshswarm_node_memory_size_bytes{node="good"}', values: 100x20}
       - {series: 'meshswarm_node_disk_free_bytes{node="good"}', values: 9000000000x20}
       - {series: 'meshswarm_node_certificate_expiry_timestamp_seconds{node="good"}', values: 8640000x20}
+      - {series: 'meshswarm_certificate_expiry_timestamp_seconds{host="bad"}', values: 86400x20}
+      - {series: 'meshswarm_certificate_expiry_timestamp_seconds{host="good"}', values: 8640000x20}
+      - {series: 'meshswarm_certificate_expiry_timestamp_seconds{host="new"}', values: 0x20}
+      - {series: 'meshswarm_volume_interval_seconds{volume="v",node="holder"}', values: 60x20}
+      - {series: 'meshswarm_volume_copy_timestamp_seconds{volume="v",node="bad",node_id="1"}', values: 1x20}
+      - {series: 'meshswarm_volume_copy_timestamp_seconds{volume="v",node="good",node_id="2"}', values: 1+60x20}
+      - {series: 'meshswarm_volume_interval_seconds{volume="unused",node="holder"}', values: 0x20}
+      - {series: 'meshswarm_volume_copy_timestamp_seconds{volume="unused",node="good",node_id="2"}', values: 1x20}
       - {series: 'meshswarm_service_restarts_total{service="bad",instance="a"}', values: 0x15 1x4}
       - {series: 'meshswarm_service_restarts_total{service="bad",instance="b"}', values: 3x15 4x4}
       - {series: 'meshswarm_service_replicas_desired{service="bad"}', values: 3x20}
@@ -62,6 +70,8 @@ tests:
           - {labels: '{alertname="MeshswarmNodeMemoryLow",node="bad"}', value: 1}
           - {labels: '{alertname="MeshswarmNodeDiskLow",node="bad"}', value: 1}
           - {labels: '{alertname="MeshswarmCertificateExpires",node="bad"}', value: 1}
+          - {labels: '{alertname="MeshswarmSiteCertificateExpires"}', value: 1}
+          - {labels: '{alertname="MeshswarmCopyLate",node="bad"}', value: 1}
           - {labels: '{alertname="MeshswarmTaskRestarted",service="bad"}', value: 1}
           - {labels: '{alertname="MeshswarmReplicasMissing",service="bad"}', value: 1}
           - {labels: '{alertname="MeshswarmUpdatePaused",service="bad"}', value: 1}
