@@ -332,6 +332,7 @@ func TestServiceSpecs(t *testing.T) {
 		{"strange rebalance", edits{withLabel("meshswarm.rebalance", "always")}, 400, `must be "auto" or "off"`},
 		{"unknown label of ours", edits{withLabel("meshswarm.rebalanced", "auto")}, 400,
 			"unknown label meshswarm.rebalanced"},
+		{"misspelt schedule", edits{withLabel("meshswarm.shedule", "@daily")}, 400, "meshswarm.schedule,"},
 		{"label of others", edits{withLabel("meshswarmish.rebalanced", "auto")}, 201, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

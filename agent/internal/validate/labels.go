@@ -55,9 +55,10 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 				return apierr.Invalid("invalid label %s=%q: %w", k, value, err)
 			}
 		default:
-			return apierr.Invalid("unknown label %s: of those that start with %q there are %s, %s, %s, %s, %s and "+
-				"%sPORT/PROTOCOL", k, state.LabelPrefix, strings.Join(state.TaskLabels, ", "), state.LabelRebalance,
-				state.LabelUpdateTimeout, state.LabelVolumeWait, state.LabelWeb, state.LabelPublish)
+			known := slices.Concat(state.TaskLabels, scheduleLabels,
+				[]string{state.LabelRebalance, state.LabelUpdateTimeout, state.LabelWeb, volumeLabels + "*"})
+			return apierr.Invalid("unknown label %s: of those that start with %q there are %s and %sPORT/PROTOCOL",
+				k, state.LabelPrefix, strings.Join(known, ", "), state.LabelPublish)
 		}
 	}
 	return nil
