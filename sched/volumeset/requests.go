@@ -27,7 +27,7 @@ func (p *Planner) Move(volume string, to *state.Node) (state.Op, error) {
 	if s == nil {
 		on := p.having(volume)
 		if len(on) == 0 {
-			return op, notFound("no node has a local volume " + volume)
+			return op, notFound("no node has a local volume " + volume + ": see `meshswarm volume ls`")
 		}
 		s, op.Action = p.newSet(on[0], volume, map[string]bool{}), state.Create
 		p.adjustPolicy(s)
@@ -74,7 +74,8 @@ func (p *Planner) busy(s *state.VolumeSet, volume string) error {
 func (p *Planner) FailOver(volume string, to *state.Node, snapshot string, outside bool) (state.Op, error) {
 	s := p.View.VolumeSetOf(volume).Clone()
 	if s == nil {
-		return state.Op{}, notFound("volume " + volume + " has no copies")
+		return state.Op{}, notFound("volume " + volume + " has no copies in this swarm: see `meshswarm volume ls`, " +
+			"or name a store with --outside FILE")
 	}
 	p.findPlaces()
 	holder := p.View.Node(s.Holder)
