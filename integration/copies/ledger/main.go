@@ -1,7 +1,6 @@
-// Command ledger is a service that can tell whether its volumes are those of one instant. It runs in the image
-// meshswarm-example/databases:1, and keeps one counter in three stores: a file that it maps into memory and SQLite in
-// WAL mode, both in /files, and PostgreSQL in /data. Between requests pgbench and a loop over the mapped file
-// write, too.
+// Command ledger is a service that checks that its volumes are crash-consistent. It runs in the image
+// meshswarm-example/databases:1, and keeps one counter in three stores: a memory-mapped file and SQLite in WAL mode,
+// both in /files, and PostgreSQL in /data. pgbench and a loop over the mapped file keep writing between requests.
 //
 //	ledger serve SCALE RATE   serves port 8080; pgbench has that scale and rate (0: no limit)
 //	ledger check              recovers the stores, checks them, and prints the counter
