@@ -26,12 +26,13 @@ func keepSecondCopy(t *testing.T, l *lab.Lab) (check func()) {
 				strings.TrimSpace(out) != id {
 				return fmt.Errorf("node2 has %s", out)
 			}
+			// The record is written after the image has got its name.
+			record, _ := os.ReadFile(filepath.Join(l.Data(2), "fetched-images.json"))
+			if !strings.Contains(string(record), id) {
+				return fmt.Errorf("node2 has not recorded that it may remove the copy:\n%s", record)
+			}
 			return nil
 		})
-		record, err := os.ReadFile(filepath.Join(l.Data(2), "fetched-images.json"))
-		if err != nil || !strings.Contains(string(record), id) {
-			t.Errorf("node2 has not recorded that it may remove the copy: %v\n%s", err, record)
-		}
 		l.On(t, 1, "service", "rm", "lone")
 	}
 }
