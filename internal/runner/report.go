@@ -88,7 +88,7 @@ func (s stage) failures(dir string) (lines []string) {
 	for _, r := range failed {
 		below := func(sub result) bool { return sub.Package == r.Package && strings.HasPrefix(sub.Test, r.Test+"/") }
 		if !slices.ContainsFunc(failed, below) {
-			lines = append(lines, fmt.Sprintf("%s (%s)", r.name(), logOf(dir, s.Name)))
+			lines = append(lines, fmt.Sprintf("%s (%s)%s", r.name(), logOf(dir, s.Name), r.Reason))
 		}
 	}
 	switch {

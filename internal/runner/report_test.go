@@ -61,6 +61,7 @@ func TestReport(t *testing.T) {
 			want: []string{"3 passed, 0 failed, 0 skipped"}},
 		{name: "failures", stages: []string{goTest(t, "", "./bad", "./cut", "./broken"), having}, failed: true,
 			want: []string{"the wrong value", "undefined: missing", "  sample/bad TestParent/child (",
+				".log)\n      bad_test.go:3: the wrong value\n",
 				"  sample/cut TestCutOff (", "  sample/broken (", "2 passed, 3 failed, 0 skipped"}},
 		{name: "filters that match nothing", failed: true,
 			stages: []string{goTest(t, "", "./good", "-run=Renamed"),

@@ -39,7 +39,7 @@ type stage struct {
 type result struct {
 	Package, Test, Outcome string
 	Took                   time.Duration
-	// Reason is why a test was skipped.
+	// Reason is why a test was skipped, or how the output of one that has failed begins.
 	Reason string
 }
 
@@ -136,6 +136,7 @@ func (r *recorder) end(x result) {
 		return
 	case x.Outcome == fail:
 		fmt.Fprintf(r.progress, "FAIL  %s\n%s", x.name(), excerpt(output))
+		x.Reason = beginning(output)
 	case x.Outcome == skip:
 		x.Reason = reason(output)
 	}
@@ -173,6 +174,16 @@ func reason(output []string) string {
 		}
 	}
 	return "no reason is given"
+}
+
+// beginning returns the first lines of a test's output. They have its first error, which the nodes' logs then bury.
+func beginning(output []string) (text string) {
+	const most = 8
+	lines := strings.Split(strings.TrimRight(strings.Join(output, ""), "\n"), "\n")
+	for _, line := range lines[:min(len(lines), most)] {
+		text += fmt.Sprintf("\n  %.300s", line)
+	}
+	return text
 }
 
 // excerpt returns the beginning and the end of a long output: the first error, and what was going on.
