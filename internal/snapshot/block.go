@@ -48,12 +48,30 @@ var (
 	})
 )
 
-// block is a block whose hash has been verified, in both of its forms.
+// block is a block as it is stored, and its data if the reader has asked for that.
 type block struct{ data, frame []byte }
 
-// openBlock decompresses and verifies a block. It keeps frame.
-func openBlock(h Hash, frame []byte) (block, error) {
-	data, err := decompressor().DecodeAll(frame, nil)
+// opener makes a block of a frame, which it keeps. There are three, and each does less than the one before.
+type opener func(h Hash, frame []byte) (block, error)
+
+// openBlock decompresses and verifies a block.
+func openBlock(h Hash, frame []byte) (block, error) { return decompress(h, frame, nil) }
+
+var scratchBlocks = sync.Pool{New: func() any { return new([maxFrame]byte) }}
+
+// checkBlock verifies a block, and drops its data.
+func checkBlock(h Hash, frame []byte) (block, error) {
+	scratch := scratchBlocks.Get().(*[maxFrame]byte)
+	defer scratchBlocks.Put(scratch)
+	b, err := decompress(h, frame, scratch[:0])
+	return block{frame: b.frame}, err
+}
+
+// passBlock is for a block that goes to a node which verifies it.
+func passBlock(_ Hash, frame []byte) (block, error) { return block{frame: frame}, nil }
+
+func decompress(h Hash, frame, dst []byte) (block, error) {
+	data, err := decompressor().DecodeAll(frame, dst)
 	if err != nil || len(data) == 0 || len(data) > BlockSize || sha256.Sum256(data) != h {
 		return block{}, damaged("block %x does not match its hash", h[:8])
 	}

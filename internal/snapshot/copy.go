@@ -53,17 +53,18 @@ func (r *Repository) receive(ctx context.Context, h *Header, fetch readFunc, adm
 	}
 	in := receiver{packer: packer{store: store, fits: r.fits}, fetch: fetch, local: !r.outside()}
 	var lacking []Hash
-	err = walk(h, func(hashes []Hash) ([]block, error) { return in.manifest(ctx, hashes) }, func(it item) (err error) {
+	manifest := func(hashes []Hash, _ opener) ([]block, error) { return in.manifest(ctx, hashes) }
+	err = walk(h, manifest, func(it item) (err error) {
 		if it.entry == nil && !in.has(it.hash) && !slices.Contains(lacking, it.hash) {
 			if lacking = append(lacking, it.hash); len(lacking) == batchSize {
-				_, err = in.take(ctx, lacking)
+				_, err = in.take(ctx, lacking, checkBlock)
 				lacking = nil
 			}
 		}
 		return err
 	})
 	if err == nil {
-		_, err = in.take(ctx, lacking)
+		_, err = in.take(ctx, lacking, checkBlock)
 	}
 	if err == nil {
 		err = in.flush(ctx)
@@ -143,8 +144,8 @@ type receiver struct {
 }
 
 // take fetches blocks, and stores those that are lacking.
-func (in *receiver) take(ctx context.Context, hashes []Hash) ([]block, error) {
-	blocks, err := in.fetch(hashes)
+func (in *receiver) take(ctx context.Context, hashes []Hash, open opener) ([]block, error) {
+	blocks, err := in.fetch(hashes, open)
 	for i, b := range blocks {
 		if err == nil && !in.has(hashes[i]) {
 			in.sent += int64(len(b.frame))
@@ -164,13 +165,13 @@ func (in *receiver) manifest(ctx context.Context, hashes []Hash) ([]block, error
 			foreign = append(foreign, h)
 		}
 	}
-	read, err := in.store.read(ctx, own)
+	read, err := in.store.read(ctx, own, openBlock)
 	if errors.Is(err, ErrDamaged) {
-		return in.take(ctx, hashes)
+		return in.take(ctx, hashes, openBlock)
 	} else if err != nil {
 		return nil, err
 	}
-	fetched, err := in.take(ctx, foreign)
+	fetched, err := in.take(ctx, foreign, openBlock)
 	if err != nil {
 		return nil, err
 	}

@@ -110,7 +110,7 @@ func FuzzManifest(f *testing.F) {
 	f.Add(b.Bytes())
 	f.Fuzz(func(t *testing.T, data []byte) {
 		// The zero hash is the list, and a block of the file. The list names the manifest.
-		read := func(hashes []Hash) (blocks []block, _ error) {
+		read := func(hashes []Hash, _ opener) (blocks []block, _ error) {
 			for _, h := range hashes {
 				blocks = append(blocks, block{data: map[Hash][]byte{{}: joinHashes([]Hash{{1}}), {1}: data}[h]})
 			}

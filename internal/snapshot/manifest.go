@@ -144,8 +144,8 @@ func (c *chunker) flush() error {
 	return c.emit(full)
 }
 
-// readFunc returns the verified blocks with up to batchSize hashes.
-type readFunc func([]Hash) ([]block, error)
+// readFunc returns the blocks with up to batchSize hashes.
+type readFunc func([]Hash, opener) ([]block, error)
 
 // chain reads the blocks whose hashes it reads from another reader, as one stream.
 type chain struct {
@@ -166,7 +166,7 @@ func (c *chain) Read(p []byte) (int, error) {
 		case len(raw)%sha256.Size != 0:
 			c.err = damaged("the list of a manifest's blocks is cut off")
 		default:
-			c.blocks, c.err = c.read(splitHashes(raw))
+			c.blocks, c.err = c.read(splitHashes(raw), openBlock)
 		}
 	}
 	if c.err != nil {

@@ -141,7 +141,7 @@ func (s *blockStore) table(ctx context.Context, p pack) ([]row, error) {
 }
 
 // readRows reads blocks of one pack, sorted by offset, with one request. A damaged block is left empty and discarded.
-func (s *blockStore) readRows(ctx context.Context, name string, rows []row) ([]block, error) {
+func (s *blockStore) readRows(ctx context.Context, name string, rows []row, open opener) ([]block, error) {
 	start, last := rows[0].offset, rows[len(rows)-1]
 	stored, err := s.backend.get(ctx, name, int64(start), int64(last.offset+last.length-start))
 	if err != nil {
@@ -150,23 +150,28 @@ func (s *blockStore) readRows(ctx context.Context, name string, rows []row) ([]b
 	blocks := make([]block, len(rows))
 	for i, r := range rows {
 		frame := s.sealer.open(stored[r.offset-start:][:r.length], blocksOf(name))
-		if blocks[i], err = openBlock(r.hash, frame); err != nil {
+		if blocks[i], err = open(r.hash, frame); err != nil {
 			s.index.discard(r.hash, r.place)
 		}
 	}
 	return blocks, nil
 }
 
-// read returns verified blocks. It tries again if a block is damaged or its pack is gone, because the block may be
-// stored twice, or a sweep may have moved it.
-func (s *blockStore) read(ctx context.Context, hashes []Hash) ([]block, error) {
+// reader returns read as a readFunc.
+func (s *blockStore) reader(ctx context.Context) readFunc {
+	return func(hashes []Hash, open opener) ([]block, error) { return s.read(ctx, hashes, open) }
+}
+
+// read returns blocks. It tries again if a block is damaged or its pack is gone, because the block may be stored twice,
+// or a sweep may have moved it.
+func (s *blockStore) read(ctx context.Context, hashes []Hash, open opener) ([]block, error) {
 	blocks := make([]block, len(hashes))
 	for attempt := 0; ; attempt++ {
 		var rows []row
 		names := map[uint32]string{}
 		positions := map[Hash][]int{}
 		for i, h := range hashes {
-			if blocks[i].data != nil {
+			if blocks[i].frame != nil {
 				continue
 			}
 			at, name := s.index.find(h)
@@ -184,7 +189,7 @@ func (s *blockStore) read(ctx context.Context, hashes []Hash) ([]block, error) {
 		group.SetLimit(parallel)
 		for _, run := range runs(rows) {
 			group.Go(func() error {
-				got, err := s.readRows(ctx, names[run[0].pack], run)
+				got, err := s.readRows(ctx, names[run[0].pack], run, open)
 				for i, b := range got {
 					for _, position := range positions[run[i].hash] {
 						blocks[position] = b
@@ -237,6 +242,7 @@ type packer struct {
 	fits    func(size int) error
 	name    string
 	body    []byte
+	frame   []byte // a buffer
 	table   []row
 	pending map[Hash]bool
 }
@@ -249,7 +255,8 @@ func (p *packer) addData(ctx context.Context, data []byte) (Hash, error) {
 	if p.has(h) {
 		return h, nil
 	}
-	return h, p.add(ctx, h, compressor().EncodeAll(data, nil))
+	p.frame = compressor().EncodeAll(data, p.frame[:0])
+	return h, p.add(ctx, h, p.frame)
 }
 
 func (p *packer) add(ctx context.Context, h Hash, frame []byte) error {

@@ -165,7 +165,7 @@ func (r *Repository) sweep(ctx context.Context, store *blockStore, kept []Header
 	store.index.unmark()
 	var found error
 	for _, h := range kept {
-		lacking, err := store.mark(&h, func(hashes []Hash) ([]block, error) { return store.read(ctx, hashes) })
+		lacking, err := store.mark(&h, store.reader(ctx))
 		if errors.Is(err, ErrDamaged) {
 			// What the rest of this manifest names would be removed, so the damage has to be seen twice.
 			state.broken[h.ID], sure = true, sure && before[h.ID]
@@ -212,11 +212,11 @@ func (r *Repository) removeEpochs(ctx context.Context, kept []Header, own uint64
 // mark marks the blocks of a snapshot. lacking is about the first file that lacks a block.
 func (s *blockStore) mark(h *Header, read readFunc) (lacking, err error) {
 	var file string
-	err = walk(h, func(hashes []Hash) ([]block, error) {
+	err = walk(h, func(hashes []Hash, open opener) ([]block, error) {
 		for _, hash := range hashes {
 			s.index.mark(hash)
 		}
-		return read(hashes)
+		return read(hashes, open)
 	}, func(it item) error {
 		if it.entry != nil {
 			file = it.entry.Path
@@ -283,9 +283,9 @@ func (s *blockStore) rewrite(ctx context.Context, packs []pack) error {
 			return !at.live || out.pending[r.hash]
 		})
 		for _, run := range runs(rows) {
-			blocks, err := s.readRows(ctx, p.name, run)
+			blocks, err := s.readRows(ctx, p.name, run, checkBlock)
 			for i, b := range blocks {
-				if err == nil && b.data != nil {
+				if err == nil && b.frame != nil {
 					err = out.add(ctx, run[i].hash, b.frame)
 				}
 			}
@@ -322,7 +322,7 @@ func (s *blockStore) scrub(ctx context.Context, share float64) error {
 		rows, err := s.table(ctx, p)
 		for _, run := range runs(rows) {
 			if err == nil {
-				_, err = s.readRows(ctx, p.name, run)
+				_, err = s.readRows(ctx, p.name, run, checkBlock)
 			}
 		}
 		if errors.Is(err, ErrDamaged) || errors.Is(err, fs.ErrNotExist) {

@@ -18,7 +18,7 @@ func TestRemoteReaderOutlivesPrune(t *testing.T) {
 	h := commit(t, r, database(1, 2, 3), header(1, noon))
 	opened, read, _, err := serve(t, r).open(t.Context(), h.ID)
 	check(t, err)
-	_, err = read(opened.Root)
+	_, err = read(opened.Root, openBlock)
 	check(t, err)
 	commit(t, r, database(4), header(1, noon))
 	check(t, r.Prune(t.Context(), Retention{Now: time.Now()}))

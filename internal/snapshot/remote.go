@@ -97,14 +97,14 @@ func printable(text string) string {
 	}, fmt.Sprintf("%.1000s", strings.TrimSpace(text)))
 }
 
-func (w *wire) receiveBlocks(hashes []Hash) ([]block, error) {
+func (w *wire) receiveBlocks(hashes []Hash, open opener) ([]block, error) {
 	blocks := make([]block, len(hashes))
 	for i, h := range hashes {
 		frame, err := w.receive(msgBlock, maxFrame)
 		if err != nil {
 			return nil, err
 		}
-		if blocks[i], err = openBlock(h, frame); err != nil {
+		if blocks[i], err = open(h, frame); err != nil {
 			return nil, err
 		}
 	}
@@ -112,7 +112,7 @@ func (w *wire) receiveBlocks(hashes []Hash) ([]block, error) {
 }
 
 // answer sends the blocks that the next message asks for.
-func (w *wire) answer(read readFunc) error {
+func (w *wire) answer(read readFunc, open opener) error {
 	raw, err := w.receive(msgWant, batchSize*sha256.Size)
 	if err != nil {
 		return err
@@ -120,7 +120,7 @@ func (w *wire) answer(read readFunc) error {
 	if len(raw)%sha256.Size != 0 {
 		return errors.New("the other node sent a malformed list of hashes")
 	}
-	blocks, err := read(splitHashes(raw))
+	blocks, err := read(splitHashes(raw), open)
 	for _, b := range blocks {
 		if err == nil {
 			err = w.send(msgBlock, b.frame)
@@ -149,7 +149,7 @@ func (r *Repository) Serve(rw http.ResponseWriter, req *http.Request, accept fun
 		w.finish(err)
 	case action == "blocks":
 		r.noteAsked(req.URL.Query().Get("id"))
-		w.finish(w.answer(func(hashes []Hash) ([]block, error) { return r.readAny(req.Context(), hashes) }))
+		w.finish(w.answer(r.anyReader(req.Context()), checkBlock))
 	case action == "push" && req.Method == http.MethodPost && accept != nil:
 		control.EnableFullDuplex()             // HTTP/2 needs none
 		rw.Header().Set("Connection", "close") // net/http cannot go on after such a request if its body is not read
@@ -160,15 +160,17 @@ func (r *Repository) Serve(rw http.ResponseWriter, req *http.Request, accept fun
 	}
 }
 
-// readAny reads blocks of a node's repository, and lists the packs only if the index lacks one.
-func (r *Repository) readAny(ctx context.Context, hashes []Hash) ([]block, error) {
-	s := r.cachedStore(0)
-	if slices.ContainsFunc(hashes, func(h Hash) bool { return !s.index.has(h) }) {
-		if err := s.refresh(ctx); err != nil {
-			return nil, err
+// anyReader reads blocks of a node's repository, and lists the packs only if the index lacks one.
+func (r *Repository) anyReader(ctx context.Context) readFunc {
+	return func(hashes []Hash, open opener) ([]block, error) {
+		s := r.cachedStore(0)
+		if slices.ContainsFunc(hashes, func(h Hash) bool { return !s.index.has(h) }) {
+			if err := s.refresh(ctx); err != nil {
+				return nil, err
+			}
 		}
+		return s.read(ctx, hashes, open)
 	}
-	return s.read(ctx, hashes)
 }
 
 func (r *Repository) servePush(ctx context.Context, w *wire, flush func() error, accept func(Header) error) error {
@@ -181,11 +183,11 @@ func (r *Repository) servePush(ctx context.Context, w *wire, flush func() error,
 		return err
 	}
 	// Even an empty request is sent: it tells the sender of progress.
-	fetch := func(hashes []Hash) ([]block, error) {
+	fetch := func(hashes []Hash, open opener) ([]block, error) {
 		if err := cmp.Or(w.send(msgWant, joinHashes(hashes)), flush()); err != nil {
 			return nil, err
 		}
-		return w.receiveBlocks(hashes)
+		return w.receiveBlocks(hashes, open)
 	}
 	_, err = r.receive(ctx, &h, fetch, func(newest *Header) error {
 		if NewestFirst(*newest, h) < 0 {
@@ -243,6 +245,15 @@ func (m *Remote) call(ctx context.Context, action string, kind byte, first []byt
 
 // Push is Copy to the remote repository. It counts all bytes that it sends. Only the newest snapshot can be pushed.
 func (m *Remote) Push(ctx context.Context, src Source, id string) (sent int64, err error) {
+	// The receiver verifies each block. This side does only once that has failed, to find and discard the damaged ones.
+	if sent, err = m.push(ctx, src, id, passBlock); !errors.Is(err, ErrDamaged) {
+		return sent, err
+	}
+	more, err := m.push(ctx, src, id, checkBlock)
+	return sent + more, err
+}
+
+func (m *Remote) push(ctx context.Context, src Source, id string, open opener) (sent int64, err error) {
 	h, read, done, err := src.open(ctx, id)
 	if err != nil {
 		return 0, err
@@ -254,7 +265,7 @@ func (m *Remote) Push(ctx context.Context, src Source, id string) (sent int64, e
 	}
 	err = m.call(ctx, "push", msgHeader, raw, func(w *wire) (err error) {
 		for err == nil {
-			err = w.answer(read)
+			err = w.answer(read, open)
 		}
 		sent = w.sent
 		return err
@@ -288,12 +299,12 @@ func (m *Remote) open(ctx context.Context, id string) (*Header, readFunc, func()
 		return nil, nil, nil, err
 	}
 	h, err := findHeader(headers, id)
-	return h, func(hashes []Hash) (blocks []block, err error) {
+	return h, func(hashes []Hash, open opener) (blocks []block, err error) {
 		if len(hashes) == 0 {
 			return nil, nil
 		}
 		err = m.call(ctx, "blocks?id="+h.ID, msgWant, joinHashes(hashes), func(w *wire) (err error) {
-			if blocks, err = w.receiveBlocks(hashes); err == nil {
+			if blocks, err = w.receiveBlocks(hashes, open); err == nil {
 				io.CopyN(io.Discard, w.in, 16) // the end, so that the connection is used again
 			}
 			return err

@@ -68,8 +68,8 @@ type lying struct {
 
 func (l *lying) open(ctx context.Context, id string) (*Header, readFunc, func(), error) {
 	_, read, done, err := l.Repository.open(ctx, id)
-	return &l.header, func(hashes []Hash) ([]block, error) {
-		blocks, err := read(hashes)
+	return &l.header, func(hashes []Hash, open opener) ([]block, error) {
+		blocks, err := read(hashes, open)
 		for i := range blocks {
 			if l.frame != nil {
 				blocks[i].frame = l.frame

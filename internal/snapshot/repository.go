@@ -301,5 +301,5 @@ func (r *Repository) open(ctx context.Context, id string) (*Header, readFunc, fu
 		done()
 		return nil, nil, nil, err
 	}
-	return h, func(hashes []Hash) ([]block, error) { return s.read(ctx, hashes) }, done, nil
+	return h, s.reader(ctx), done, nil
 }

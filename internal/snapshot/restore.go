@@ -70,7 +70,7 @@ func (r *restorer) take(it item) error {
 }
 
 func (r *restorer) flush() error {
-	blocks, err := r.read(r.hashes)
+	blocks, err := r.read(r.hashes, openBlock)
 	if missing, ok := errors.AsType[missingError](err); ok {
 		path := r.at.entry.Path
 		for _, it := range r.queue[:max(0, slices.IndexFunc(r.queue, func(it item) bool {

@@ -62,7 +62,7 @@ func (r *Repository) NewWriter(ctx context.Context, parent string) (_ *Writer, e
 	}
 	p := &packer{store: store, fits: r.fits}
 	w.has = p.has
-	w.read = func(hashes []Hash) ([]block, error) { return store.read(ctx, hashes) }
+	w.read = store.reader(ctx)
 	w.add = func(data []byte) (Hash, error) { return p.addData(ctx, data) }
 	w.finish = func(h *Header) error {
 		for _, older := range headers {
