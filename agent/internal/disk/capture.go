@@ -102,21 +102,24 @@ func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink
 			return c, err
 		}
 	}
+	s, err := newSpool(p, sink)
+	if err != nil {
+		return c, err
+	}
+	defer s.close()
 	for try := 1; ; try++ {
-		last, err := converge(o.Budget, o.Parent != "", func() (copier.Result, error) {
-			return p.scan(ctx, copier.Request{}, into(sink))
-		})
+		last, err := converge(o.Budget, o.Parent != "", func() (copier.Result, error) { return s.scanBeside(ctx) })
 		if err != nil {
 			return c, err
 		}
-		if c, err = d.lastPass(ctx, p, o, last, sink); err == nil {
+		if c, err = d.lastPass(ctx, s, o, last); err == nil {
 			break
 		} else if !errors.Is(err, ErrWritten) || try == maxPauses {
 			return c, err
 		}
 	}
-	if o.Dir == "" {
-		return c, nil
+	if err := s.flush(); err != nil || o.Dir == "" {
+		return c, err
 	}
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return c, err
@@ -144,10 +147,8 @@ func converge(budget time.Duration, incremental bool, scan func() (copier.Result
 	}
 }
 
-// lastPass scans into a spool while the writers are paused, and gives that to sink when they run again.
-func (d *Disk) lastPass(
-	ctx context.Context, p *process, o CaptureOptions, last copier.Result, sink snapshot.Sink,
-) (c Captured, err error) {
+// lastPass scans while the writers are paused.
+func (d *Disk) lastPass(ctx context.Context, s *spool, o CaptureOptions, last copier.Result) (c Captured, err error) {
 	unlock, err := d.lockPauses(ctx)
 	if err != nil {
 		return c, err
@@ -161,11 +162,6 @@ func (d *Disk) lastPass(
 		return c, fmt.Errorf("%w of %v: checking %d files and reading those that change takes %v",
 			ErrBudget, o.Budget, last.Files, last.Work.Round(time.Millisecond))
 	}
-	spool, err := p.tempFile(false)
-	if err != nil {
-		return c, err
-	}
-	defer spool.Close()
 	paused, end, err := d.pause(ctx, writers, o.Budget)
 	if err != nil {
 		if now, unknown := d.toPause(ctx, o.Volumes); unknown == nil && !slices.Equal(now, writers) {
@@ -174,7 +170,7 @@ func (d *Disk) lastPass(
 		return c, err
 	}
 	c.Time = time.Now().UTC()
-	r, err := p.scanTo(paused, copier.Request{Still: true, Urgent: len(writers) > 0}, spool, nil)
+	r, err := s.scan(paused, copier.Request{Still: true, Urgent: len(writers) > 0})
 	outcome, resumed := end()
 	switch c.Pause, c.Size, c.Files = outcome.Took, r.Size, r.Files; {
 	case resumed != nil || ctx.Err() != nil:
@@ -184,10 +180,8 @@ func (d *Disk) lastPass(
 	case err != nil:
 		return c, written(r, err)
 	}
-	// The base has this pass now, so the sink needs it in any case.
-	late := d.noWriter(ctx, o.Volumes, func(w writer) bool { return w.paused || slices.Contains(writers, w.Container) })
-	unlock()
-	return c, cmp.Or(into(sink)(io.NewSectionReader(spool, 0, math.MaxInt64)), late)
+	known := func(w writer) bool { return w.paused || slices.Contains(writers, w.Container) }
+	return c, d.noWriter(ctx, o.Volumes, known)
 }
 
 // written classifies the error of a scan.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"os"
 	"path/filepath"
@@ -150,10 +151,16 @@ func (p *process) result(ctx context.Context) (r copier.Result, err error) {
 	return r, nil
 }
 
-func nearlyFull(dir string) bool {
+// freeSpace returns how many bytes a directory's file system has left. If that is unknown, a write will tell.
+func freeSpace(dir string) int64 {
 	var fs unix.Statfs_t
-	return unix.Statfs(dir, &fs) == nil && fs.Bavail*uint64(fs.Bsize) < lowSpace
+	if unix.Statfs(dir, &fs) != nil {
+		return math.MaxInt64
+	}
+	return int64(fs.Bavail) * int64(fs.Bsize)
 }
+
+func nearlyFull(dir string) bool { return freeSpace(dir) < lowSpace }
 
 // tempFile returns a file without a name. With orMemory it is in memory if the disk is nearly full, so that
 // volumes can be moved off such a disk.

@@ -95,11 +95,11 @@ func (d *Disk) noWriter(ctx context.Context, names []string, except func(writer)
 	return err
 }
 
-// lockPauses takes d.pausing. unlock may be called again.
+// lockPauses takes d.pausing.
 func (d *Disk) lockPauses(ctx context.Context) (unlock func(), err error) {
 	select {
 	case d.pausing <- struct{}{}:
-		return sync.OnceFunc(func() { <-d.pausing }), nil
+		return func() { <-d.pausing }, nil
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}

@@ -50,6 +50,8 @@ type Request struct {
 	// Still says that nothing writes. The scan fails if something does. Urgent says that writers wait for it.
 	Still  bool `json:"still,omitempty"`
 	Urgent bool `json:"urgent,omitempty"`
+	// Limit, unless 0, ends a scan that would send more bytes of blocks. Its Result.Sent is then above the limit.
+	Limit int64 `json:"limit,omitempty"`
 }
 
 // Result is the answer to a Request.

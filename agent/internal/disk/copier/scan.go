@@ -1,10 +1,12 @@
 package copier
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"slices"
 	"time"
@@ -47,6 +49,7 @@ type scanner struct {
 	urgent bool
 	single bool  // the process has one real user
 	since  int64 // nothing may change after this time; 0: it may
+	limit  int64 // of Sent
 	block  []byte
 	buf    []byte
 
@@ -60,7 +63,7 @@ type scanner struct {
 func scan(r Request, single bool, base io.Reader, next io.Writer, out snapshot.Sink) (Result, error) {
 	s := &scanner{
 		out: out, base: newBaseReader(base), next: newBaseWriter(next), urgent: r.Urgent, single: single,
-		block: make([]byte, snapshot.BlockSize),
+		limit: cmp.Or(r.Limit, math.MaxInt64), block: make([]byte, snapshot.BlockSize),
 	}
 	if r.Still {
 		s.since = clock(unix.CLOCK_REALTIME)
@@ -398,7 +401,9 @@ func (s *scanner) blocks(f *file, e *snapshot.Entry, base *baseReader, announce 
 			if old, _ := base.take(1); old == hash {
 				continue
 			}
-			s.Sent += int64(len(data))
+			if s.Sent += int64(len(data)); s.Sent > s.limit {
+				return fmt.Errorf("more than %d bytes have changed", s.limit)
+			}
 			if err := announce(); err != nil {
 				return err
 			}
