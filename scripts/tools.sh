@@ -6,13 +6,15 @@
 # Prometheus evaluates the alert rules. It, Docker's Python SDK and ansible are clients of a node in TestClients; only
 # the long tests need ansible, and LONG=1 installs it. Podman is the engine of TestPodman.
 # zsh and fish try the completions. The commands of the manual need cron and curl, and scripts/lint.sh shellcheck.
+# `node add` is tested with sshd, sudo, and tcsh as a login shell.
 # rclone is the S3 server for snapshots; Debian 12's is too old for that, so it comes from conda-forge.
 set -euo pipefail
 
 missing=()
 for pair in strace:strace crun:crun runc:runc nft:nftables conntrack:conntrack tinyproxy:tinyproxy-bin \
   chromium:chromium npm:npm promtool:prometheus mmdebstrap:mmdebstrap ssh-keygen:openssh-client podman:podman \
-  zsh:zsh fish:fish shellcheck:shellcheck crontab:cron curl:curl ${LONG:+ansible-playbook:ansible}; do
+  zsh:zsh fish:fish shellcheck:shellcheck crontab:cron curl:curl sshd:openssh-server sudo:sudo tcsh:tcsh \
+  ${LONG:+ansible-playbook:ansible}; do
   command -v "${pair%%:*}" >/dev/null || missing+=("${pair#*:}")
 done
 /usr/bin/python3 -c 'import docker' 2>/dev/null || missing+=(python3-docker)
@@ -26,6 +28,10 @@ if [ ${#missing[@]} != 0 ] && [ "$(id -u)" = 0 ] && command -v apt-get >/dev/nul
   { apt-get update -o Acquire::Retries=3 -q &&
     apt-get install -o Acquire::Retries=3 -y -q --no-install-recommends "${missing[@]}"; } >/dev/null ||
     echo "tools: could not install ${missing[*]}" >&2
+  if [[ " ${missing[*]} " == *" openssh-server "* ]]; then # nor does the next boot
+    update-rc.d ssh disable || true
+    systemctl disable ssh.service ssh.socket 2>/dev/null || true
+  fi
 fi
 
 if ! rclone serve s3 --help 2>/dev/null | grep -e --auth-key >/dev/null; then

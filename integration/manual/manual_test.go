@@ -41,7 +41,7 @@ var joinToken = regexp.MustCompile(`SWMTKN-1-\S+`)
 
 // reader follows a page.
 type reader struct {
-	machines map[string]*machine
+	machines map[string]*lab.Host
 	token    string // the one that was printed last
 }
 
@@ -52,9 +52,9 @@ func (r *reader) follow(t *testing.T, where string, s step) {
 	case m == nil:
 		t.Fatalf("%s: there is no such machine", where)
 	case s.Power == "on":
-		m.switchOn(t)
+		m.SwitchOn(t)
 	case s.Power == "off":
-		m.switchOff()
+		m.SwitchOff()
 	case reading.MatchString(s.Script):
 		lab.Eventually(t, time.Minute, where, func() error { return r.run(t, m, s) })
 	default:
@@ -64,9 +64,9 @@ func (r *reader) follow(t *testing.T, where string, s step) {
 	}
 }
 
-func (r *reader) run(t *testing.T, m *machine, s step) error {
+func (r *reader) run(t *testing.T, m *lab.Host, s step) error {
 	begin := time.Now()
-	out, err := m.run(strings.ReplaceAll(s.Script, "SWMTKN-1-…", r.token))
+	out, err := m.Run(strings.ReplaceAll(s.Script, "SWMTKN-1-…", r.token))
 	if err != nil {
 		return fmt.Errorf("%w:\n%s\nprinted:\n%s", err, s.Script, out)
 	}

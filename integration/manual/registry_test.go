@@ -60,7 +60,7 @@ func (r registry) add(dir, mediaType string, content []byte) oci.Descriptor {
 	return d
 }
 
-// serveImages serves the stand-ins at the machines' gateway, and returns the address.
+// serveImages serves the stand-ins at the laptop's address, and returns the address.
 func serveImages(t *testing.T, network *lab.Machines) string {
 	t.Helper()
 	r := registry{"/v2/": nil}
@@ -84,7 +84,7 @@ func serveImages(t *testing.T, network *lab.Machines) string {
 			r.add(manifests, oci.MediaTypeImageManifest, r[manifests+tag])
 		}
 	}
-	l, err := lab.OpenSocket(network, 0, func() (net.Listener, error) { return net.Listen("tcp", gateway+":5000") })
+	l, err := lab.OpenSocket(network, 0, func() (net.Listener, error) { return net.Listen("tcp", lab.LaptopAddr+":5000") })
 	if err != nil {
 		t.Fatal(err)
 	}
