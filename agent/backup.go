@@ -19,20 +19,20 @@ import (
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/dispatch"
 	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/internal/backup"
 	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
 // Backup is what anybody may read of a backup.
-type Backup struct {
-	SwarmID string `json:"SwarmID"`
-	// NodeID is the manager that made it.
-	NodeID  string    `json:"NodeID"`
-	Index   uint64    `json:"Index"`
-	Time    time.Time `json:"Time"`
-	Version string    `json:"Version"` // of meshswarm
-}
+type Backup = backup.Header
+
+// BackupKey seals one backup.
+type BackupKey = backup.Key
+
+// NewBackupKey derives the key of one backup from a passphrase.
+func NewBackupKey(passphrase []byte) (BackupKey, error) { return backup.NewKey(passphrase) }
 
 // backup implements api.Member.Backup: it writes the whole store, and nothing else from this node's disk. how is a
 // secrets.ArchiveKey.
@@ -63,18 +63,10 @@ func (m *membership) backup(v state.View, how []byte, w io.Writer) error {
 	return out.Close()
 }
 
-// openBackup reads the header of a backup.
-func openBackup(in io.Reader) (a *secrets.Archive, about Backup, err error) {
-	if a, err = secrets.OpenArchive(in); err == nil && (json.Unmarshal(a.About, &about) != nil || about.SwarmID == "") {
-		err = secrets.ErrArchiveDamaged
-	}
-	return a, about, err
-}
-
 // Restore makes dataDir the only manager of a swarm with the state of a backup: a new node, which the next start runs.
 // It refuses a directory that belongs to a swarm already. Until it has succeeded, the directory belongs to none.
 func Restore(ctx context.Context, dataDir string, in io.Reader, passphrase func() ([]byte, error)) (Backup, error) {
-	archive, about, err := openBackup(in)
+	archive, about, err := backup.Open(in)
 	if err != nil {
 		return about, err
 	}
@@ -172,37 +164,4 @@ func writeRestored(ctx context.Context, dataDir string, store *state.Store) erro
 		return err
 	}
 	return identity.Save(filepath.Join(dataDir, datadir.Certs))
-}
-
-// BackupKey seals one backup, with a passphrase or a key that a person keeps.
-type BackupKey struct{ key secrets.ArchiveKey }
-
-// minPassphrase prevents backups that are easy to open: they hold the swarm's CA key and all secrets.
-const minPassphrase = 8
-
-// NewBackupKey takes some tenths of a second, and so does each guess of an attacker.
-func NewBackupKey(passphrase []byte) (BackupKey, error) {
-	if len(passphrase) < minPassphrase {
-		return BackupKey{}, fmt.Errorf("the passphrase or key has %d characters: take %d or more, for a backup "+
-			"holds all secrets of the swarm", len(passphrase), minPassphrase)
-	}
-	key, err := secrets.NewArchiveKey(passphrase)
-	return BackupKey{key}, err
-}
-
-// Request is the body of POST /meshswarm/backup.
-func (k BackupKey) Request() ([]byte, error) { return json.Marshal(k.key) }
-
-// Check reads a backup to its end and returns its header. Without an error the backup is complete.
-func (k BackupKey) Check(in io.Reader) (Backup, error) {
-	archive, about, err := openBackup(in)
-	if err != nil {
-		return about, err
-	}
-	content, err := archive.OpenWith(k.key.Key)
-	if err != nil {
-		return about, err
-	}
-	_, err = io.Copy(io.Discard, content)
-	return about, err
 }

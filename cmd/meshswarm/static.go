@@ -1,4 +1,4 @@
-//go:build cgo && !race && !asan && !msan
+//go:build linux && !laptop && cgo && !race && !asan && !msan
 
 // Names are resolved by Go, as they are without cgo.
 //

@@ -24,7 +24,7 @@ var rooms = parseRooms(`
 cmd:             cmd/internal cmd/internal/doctor cmd/internal/lab cmd/internal/local cmd/compose agent/config
                  agent/access agent/engine agent/parent agent/sandbox internal/ownapi raft/state agent/secretenv
 cmd/internal:    cmd/compose cmd/dashboard internal/health agent/access agent/program agent/specs internal/ownapi
-                 internal/cron raft/state sched
+                 internal/cron raft/state sched internal/backup
 cmd/internal/doctor: cmd/internal cmd/internal/local internal/health agent agent/access agent/config agent/engine
                  agent/userns internal/ownapi raft/state
 cmd/internal/lab: cmd/internal cmd/internal/local agent agent/config
@@ -38,7 +38,7 @@ agent:           agent/api agent/cfssl agent/csi agent/discovery agent/dispatch 
                  agent/access agent/config agent/internal/datadir agent/internal/dataplane agent/internal/facts
                  agent/internal/host agent/internal/orphans internal/ownapi agent/internal/control
                  agent/internal/listen agent/internal/validate agent/internal/webcert agent/specs
-                 agent/internal/disk agent/internal/notify agent/internal/volume
+                 agent/internal/disk agent/internal/notify agent/internal/volume internal/backup
 agent/config:    agent/engine agent/internal/datadir agent/internal/host agent/manager agent/parent agent/rpc
                  agent/sandbox raft/state secrets
 agent/internal/datadir: raft raft/state secrets
@@ -103,6 +103,7 @@ internal/jsonfile:
 internal/keyheap:
 internal/wakeup:
 secrets/durable:
+internal/backup: secrets
 internal/cron:   raft/state
 internal/health: internal/ownapi raft/state internal/cron
 internal/house:

@@ -90,6 +90,9 @@ func (r *Reader) command(name string) ([]string, error) {
 		return nil, UsageError(r.path, "unknown command %q%s", name, hint)
 	}
 	c := r.commands[i]
+	if c.SkipFlagParsing {
+		return append(append(r.out, name), r.rest...), nil
+	}
 	below := Reader{path: r.path + " " + c.Name, Flags: c.Flags, commands: c.Subcommands, rest: r.rest}
 	out, err := below.read()
 	return append(append(r.out, name), out...), err

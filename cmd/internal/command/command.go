@@ -27,6 +27,8 @@ type Program struct {
 	Commands func(*Program) []*cli.Command
 	// Manager replaces host for the commands that the dashboard runs.
 	Manager *client.Client
+	// Laptop is set in a binary that has no node, and so no default socket.
+	Laptop bool
 }
 
 // StatusError is an error with its own exit code. If err is nil, nothing is printed, because the command has already

@@ -8,9 +8,8 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
-	"syscall"
+	"runtime"
 
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
@@ -70,7 +69,7 @@ func serve(ctx context.Context, p *command.Program, port uint64, open bool) erro
 		return err
 	}
 	browser := ""
-	if open && (os.Getenv("DISPLAY") != "" || os.Getenv("WAYLAND_DISPLAY") != "") {
+	if open && opener(runtime.GOOS, os.Getenv) != nil {
 		if browser, err = os.MkdirTemp("", "meshswarm-dashboard-"); err != nil {
 			return fmt.Errorf("prepare the browser's start: %w: --no-browser only prints the link", err)
 		}
@@ -88,8 +87,7 @@ func serve(ctx context.Context, p *command.Program, port uint64, open bool) erro
 	}
 	fmt.Fprintln(p.Err, "This link opens the dashboard once. Press Enter for a new one, Ctrl-C to end.")
 	offer()
-	// In the background the read fails, instead of stopping the process.
-	signal.Ignore(syscall.SIGTTIN)
+	allowBackground()
 	go func() { // ends with the process: nothing else can interrupt the read of a terminal
 		for lines := bufio.NewScanner(p.In); lines.Scan(); {
 			offer()
@@ -108,6 +106,19 @@ func answeringFirst(ctx context.Context, managers []*client.Client) (_ []*client
 	return nil, err
 }
 
+// opener returns the command that shows a file in the browser of a system, nil if the user sees no screen of it.
+func opener(system string, getenv func(string) string) []string {
+	switch {
+	case system == "windows" && getenv("SSH_CONNECTION") == "":
+		return []string{"rundll32", "url.dll,FileProtocolHandler"}
+	case system == "darwin" && getenv("SSH_CONNECTION") == "":
+		return []string{"open"}
+	case system == "linux" && getenv("DISPLAY")+getenv("WAYLAND_DISPLAY") != "":
+		return []string{"xdg-open"}
+	}
+	return nil
+}
+
 // openBrowser opens a link through a file in dir, which only this account can read. All accounts can read the
 // arguments of a process.
 func openBrowser(dir, link string) error {
@@ -116,8 +127,9 @@ func openBrowser(dir, link string) error {
 	if err := os.WriteFile(path, []byte(page), 0o600); err != nil {
 		return err
 	}
-	cmd := exec.Command("xdg-open", path)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Ctrl-C must not end the browser
+	words := append(opener(runtime.GOOS, os.Getenv), path)
+	cmd := exec.Command(words[0], words[1:]...)
+	cmd.SysProcAttr = detached() // Ctrl-C must not end the browser
 	if err := cmd.Start(); err != nil {
 		return err
 	}

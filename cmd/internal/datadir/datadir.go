@@ -70,7 +70,7 @@ func awaitLock(ctx context.Context, f *os.File) error {
 	ctx, cancel := context.WithTimeout(ctx, exitTimeout)
 	defer cancel()
 	for {
-		err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+		err := tryLock(f, true)
 		if !errors.Is(err, syscall.EWOULDBLOCK) {
 			return err
 		}
@@ -96,7 +96,7 @@ func LastOwner(dir string) (Owner, error) {
 	}
 	defer f.Close()
 	by, err := ownerOf(f)
-	by.Locked = syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB) != nil
+	by.Locked = tryLock(f, false) != nil
 	return by, err
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/node"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -93,7 +94,7 @@ func Command(p *command.Program) *cli.Command {
 				}
 			}
 			if network {
-				return checkNetwork(c.Context, p, format == "json")
+				return node.ShowPaths(c.Context, p, format == "json")
 			}
 			d.fetchMachine(c.Context)
 			if !c.IsSet("data-dir") {

@@ -1,11 +1,13 @@
 package doctor
 
 import (
+	"context"
 	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/cmd/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/node"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -54,4 +56,12 @@ func checkVersions(nodes []swarm.Node) []finding {
 		return oneFinding(check, stateOK, "", "several, which work together (meshswarm node ls shows them)")
 	}
 	return nil
+}
+
+// checkSubnets reports the subnets of the swarm that the node's machine also has routes to.
+func (d *doctor) checkSubnets(context.Context) (found []finding) {
+	for _, o := range d.node.Overlaps {
+		found = append(found, oneFinding("subnets", stateLimited, o.Remedy(), "%s", health.OneLine(o.Text()))...)
+	}
+	return found
 }

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
-	"syscall"
 	"time"
 
 	"github.com/docker/cli/opts"
@@ -147,22 +145,26 @@ func rawTerminal(ctx context.Context, p *command.Program, resize ResizeFunc) (re
 	if out == nil || !term.IsTerminal(out.Fd()) {
 		return func() {}, nil
 	}
+	var told term.Winsize
 	tell := func() error {
 		size, err := term.GetWinsize(out.Fd())
-		if err != nil || size.Height == 0 {
+		if err != nil || size.Height == 0 || *size == told {
 			return nil
 		}
-		return resize(ctx, uint(size.Height), uint(size.Width))
+		if err = resize(ctx, uint(size.Height), uint(size.Width)); err == nil {
+			told = *size
+		}
+		return err
 	}
 	var before *term.State
 	in := output.File(p.In)
 	if in != nil && term.IsTerminal(in.Fd()) {
-		if before, err = term.SetRawTerminal(in.Fd()); err != nil {
+		if before, err = term.MakeRaw(in.Fd()); err != nil {
 			return nil, fmt.Errorf("set the terminal up: %w", err)
 		}
 	}
 	changes := make(chan os.Signal, 1)
-	signal.Notify(changes, syscall.SIGWINCH)
+	stop := output.NotifyResize(changes)
 	ended := make(chan struct{})
 	go func() {
 		// If the command does not run yet, it has no terminal to resize: try again.
@@ -183,7 +185,7 @@ func rawTerminal(ctx context.Context, p *command.Program, resize ResizeFunc) (re
 		}
 	}()
 	return func() {
-		signal.Stop(changes)
+		stop()
 		close(ended)
 		if before != nil {
 			_ = term.RestoreTerminal(in.Fd(), before)

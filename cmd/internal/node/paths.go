@@ -1,4 +1,4 @@
-package doctor
+package node
 
 import (
 	"cmp"
@@ -13,14 +13,12 @@ import (
 	"github.com/fvbommel/sortorder"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/node"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// checkNetwork shows how this node reaches each of the others.
-func checkNetwork(ctx context.Context, p *command.Program, asJSON bool) error {
+// ShowPaths is `doctor network`: it shows how the node reaches each of the others.
+func ShowPaths(ctx context.Context, p *command.Program, asJSON bool) error {
 	node, err := p.Client()
 	if err != nil {
 		return err
@@ -60,7 +58,7 @@ func printWays(p *command.Program, peers []ownapi.PeerProbe) error {
 			mtu = fmt.Sprint(peer.MTU)
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", peer.Hostname, cmp.Or(peer.Direct, peer.Addr, "-"),
-			node.PathTo(peer),
+			PathTo(peer),
 			trip, loss, mtu, output.OrDash(peer.NAT))
 		if hint := wayHint(peer); hint != "" {
 			if nodes[hint] == nil {
@@ -83,7 +81,7 @@ func printWays(p *command.Program, peers []ownapi.PeerProbe) error {
 func wayHint(p ownapi.PeerProbe) string {
 	port := "UDP port " + p.Addr[strings.LastIndex(p.Addr, ":")+1:]
 	behind := func(nat string) bool { return nat != "" && nat != "none" }
-	switch way := node.PathTo(p); {
+	switch way := PathTo(p); {
 	case way == "direct" && p.Lost*10 > p.Pings: // there and back
 		return "the direct path loses much. Under load it is left for a manager"
 	case way == "direct", way == "down":
@@ -109,12 +107,4 @@ func wayHint(p ownapi.PeerProbe) string {
 		return "behind a NAT. For a direct path, open this machine's UDP port (--data-path-port)"
 	}
 	return "for a direct path, let this machine reach " + port + " there"
-}
-
-// checkSubnets reports the subnets of the swarm that the node's machine also has routes to.
-func (d *doctor) checkSubnets(context.Context) (found []finding) {
-	for _, o := range d.node.Overlaps {
-		found = append(found, oneFinding("subnets", stateLimited, o.Remedy(), "%s", health.OneLine(o.Text()))...)
-	}
-	return found
 }

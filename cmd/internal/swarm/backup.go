@@ -1,4 +1,4 @@
-package local
+package swarm
 
 import (
 	"context"
@@ -6,22 +6,21 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"time"
 
 	"github.com/docker/docker/client"
 	"github.com/moby/term"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/backup"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
-const passphraseUsage = "File with the passphrase or key, - for standard input (default: ask on the terminal)"
+// PassphraseUsage is the help of --passphrase-file.
+const PassphraseUsage = "File with the passphrase or key, - for standard input (default: ask on the terminal)"
 
 // BackupCommand is `backup`.
 func BackupCommand(p *command.Program) *cli.Command {
@@ -33,7 +32,7 @@ func BackupCommand(p *command.Program) *cli.Command {
 			"authority of one moment. It has neither the data in volumes nor images: save those separately.\n" +
 			"`meshswarm restore` restores the swarm from it. Any manager can make a backup, even one that has " +
 			"lost the others.",
-		Flags: []cli.Flag{flags.String(&from, "passphrase-file", passphraseUsage)},
+		Flags: []cli.Flag{flags.String(&from, "passphrase-file", PassphraseUsage)},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			if err := command.ExactArgs(c, 1); err != nil {
 				return err
@@ -45,11 +44,11 @@ func BackupCommand(p *command.Program) *cli.Command {
 			if _, err := node.Ping(c.Context); err != nil {
 				return err
 			}
-			secret, err := passphrase(c.Context, p, from, true)
+			secret, err := Passphrase(c.Context, p, from, true)
 			if err != nil {
 				return err
 			}
-			key, err := agent.NewBackupKey(secret)
+			key, err := backup.NewKey(secret)
 			if err != nil {
 				return err
 			}
@@ -80,8 +79,8 @@ func checkReplaceable(path string) error {
 }
 
 // fetchBackup writes the node's response to a temporary file, verifies all of it, and only then renames the file.
-func fetchBackup(ctx context.Context, node *client.Client, key agent.BackupKey,
-	path string) (about agent.Backup, err error) {
+func fetchBackup(ctx context.Context, node *client.Client, key backup.Key,
+	path string) (about backup.Header, err error) {
 	body, err := key.Request()
 	if err != nil {
 		return about, err
@@ -100,64 +99,9 @@ func fetchBackup(ctx context.Context, node *client.Client, key agent.BackupKey,
 	return about, err
 }
 
-// RestoreCommand is `restore`.
-func RestoreCommand(p *command.Program) *cli.Command {
-	var from string
-	dataDir := command.DefaultDataDir()
-	return &cli.Command{
-		Name: "restore", Usage: "Restore a swarm from a backup, with this machine's node as its manager",
-		ArgsUsage: "FILE",
-		Description: "Use it when all managers are lost. Afterwards, `meshswarm up` starts the node, which is new " +
-			"and the only manager. The\n" +
-			"other nodes return automatically if it has the address of a former manager. Changes after the " +
-			"backup are lost.",
-		Flags: []cli.Flag{
-			flags.String(&dataDir, "data-dir", "Directory for what must survive a restart"),
-			flags.String(&from, "passphrase-file", passphraseUsage),
-		},
-		Action: func(c *cli.Context) error {
-			if err := command.ExactArgs(c, 1); err != nil {
-				return err
-			}
-			path := c.Args().First()
-			in, err := os.Open(path)
-			if err != nil {
-				return err
-			}
-			defer in.Close()
-			lock, err := datadir.Lock(c.Context, dataDir, "")
-			if err != nil {
-				return err
-			}
-			defer lock.Close()
-			about, err := agent.Restore(c.Context, dataDir, in,
-				func() ([]byte, error) { return passphrase(c.Context, p, from, false) })
-			if err != nil {
-				return fmt.Errorf("%s: %w", path, err)
-			}
-			printRestored(p, about, dataDir)
-			return nil
-		},
-	}
-}
-
-func printRestored(p *command.Program, about agent.Backup, dataDir string) {
-	up := command.UpLine(dataDir)
-	fmt.Fprintf(p.Out, `This machine holds swarm %s as it was on %s.
-
-Start its manager, at best at the address of a former one, where the other nodes look for it:
-
-    %s --advertise-addr ADDRESS
-
-Then look at `+"`meshswarm node ls`"+`: former managers come back as workers; remove those that are lost (%s was the one
-that made the backup). What was changed after the backup is lost; nodes removed and tokens rotated since then are valid
-again: remove and rotate them again.
-`, about.SwarmID, about.Time.Local().Format(time.RFC1123), up, about.NodeID)
-}
-
-// passphrase reads the backup's passphrase or key: from a file, or from the terminal without an echo. On the terminal
+// Passphrase reads the backup's passphrase or key: from a file, or from the terminal without an echo. On the terminal
 // it asks twice if a typing error would make the backup useless.
-func passphrase(ctx context.Context, p *command.Program, from string, twice bool) ([]byte, error) {
+func Passphrase(ctx context.Context, p *command.Program, from string, twice bool) ([]byte, error) {
 	if from != "" && from != "-" {
 		f, err := os.Open(from)
 		if err != nil {

@@ -1,4 +1,4 @@
-package local
+package swarm
 
 import (
 	"errors"
@@ -39,7 +39,7 @@ func TestLongKey(t *testing.T) {
 		for _, from := range []string{path, "-"} {
 			var said strings.Builder
 			p := &command.Program{In: strings.NewReader(tt.text), Err: &said}
-			key, err := passphrase(t.Context(), p, from, false)
+			key, err := Passphrase(t.Context(), p, from, false)
 			if err != nil || string(key) != tt.key || (said.Len() > 0) != (tt.note != "") ||
 				!strings.Contains(said.String(), tt.note) {
 				t.Errorf("%d bytes from %s: %d count, %q, %v", len(tt.text), from, len(key), &said, err)

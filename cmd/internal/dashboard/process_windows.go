@@ -1,0 +1,9 @@
+package dashboard
+
+import "syscall"
+
+func allowBackground() {}
+
+func detached() *syscall.SysProcAttr {
+	return &syscall.SysProcAttr{CreationFlags: syscall.CREATE_NEW_PROCESS_GROUP}
+}

@@ -1,0 +1,64 @@
+//go:build !linux || laptop
+
+package main
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/node"
+)
+
+const (
+	laptop = true
+	// handover is no node's protocol, so each refuses to change to this binary.
+	handover = 0
+)
+
+type nodeFunc *struct{}
+
+var runNode nodeFunc
+
+// localCommands returns commands that say where those of a node run, and what works here instead.
+func localCommands(p *command.Program, _ nodeFunc) func(name string) *cli.Command {
+	instead := map[string]string{
+		"up":        "`meshswarm node add ssh://user@machine` starts one",
+		"lab":       "run it on a Linux machine or in a virtual one",
+		"leave":     "run it there, or `meshswarm --host ssh://user@machine swarm leave` here",
+		"doctor":    "run it there, or `meshswarm status` and `meshswarm doctor network` here",
+		"uninstall": "run it there, or delete this binary's file to remove it here",
+	}
+	return func(name string) *cli.Command {
+		refusal := fmt.Errorf("`meshswarm %s` is for the Linux machine of a node, and this binary has no node: %s",
+			name, cmp.Or(instead[name], "log in there, and run it"))
+		if name == "doctor" {
+			return doctorCommand(p, refusal)
+		}
+		return &cli.Command{
+			Name: name, Usage: "(Only on the machine of a node)", SkipFlagParsing: true, Hidden: name == "enroll",
+			Action: func(*cli.Context) error { return refusal },
+		}
+	}
+}
+
+// doctorCommand is the form of `doctor` that only talks to a node.
+func doctorCommand(p *command.Program, refusal error) *cli.Command {
+	format := "table"
+	return &cli.Command{
+		Name: "doctor", Usage: "Show how a node reaches each of the others", ArgsUsage: "network",
+		Flags: []cli.Flag{flags.String(&format, "format", `Format the output: "table" or "json"`)},
+		Action: func(c *cli.Context) error {
+			switch {
+			case c.NArg() != 1 || c.Args().First() != "network":
+				return refusal
+			case format != "table" && format != "json":
+				return command.UsageError(c.Command.HelpName, "format %q: write table or json", format)
+			}
+			return node.ShowPaths(c.Context, p, format == "json")
+		},
+	}
+}

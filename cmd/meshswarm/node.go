@@ -1,0 +1,45 @@
+//go:build linux && !laptop
+
+package main
+
+import (
+	"slices"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/agent/parent"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/doctor"
+	"github.com/meshswarm/meshswarm/cmd/internal/lab"
+	"github.com/meshswarm/meshswarm/cmd/internal/local"
+
+	// They run the processes beside and in containers before the other packages are initialized: the shims of the
+	// built-in engine, gVisor's, those that copy files, and the command "sandbox". The node's parent is one, too.
+	_ "github.com/meshswarm/meshswarm/agent/engine/archive/early"
+	_ "github.com/meshswarm/meshswarm/agent/engine/early"
+	_ "github.com/meshswarm/meshswarm/agent/engine/runsc/early"
+	_ "github.com/meshswarm/meshswarm/agent/parent/early"
+	_ "github.com/meshswarm/meshswarm/agent/sandbox/early"
+	_ "github.com/meshswarm/meshswarm/agent/secretenv/early"
+)
+
+const (
+	laptop   = false
+	handover = parent.Protocol
+)
+
+type nodeFunc = local.NodeFunc
+
+var runNode nodeFunc = local.RunNode
+
+// localCommands returns the commands that run or examine a node on this machine, by their names.
+func localCommands(p *command.Program, runs nodeFunc) func(name string) *cli.Command {
+	all := []*cli.Command{
+		local.UpCommand(p, runs), local.DownCommand(p), local.LeaveCommand(p), local.RestoreCommand(p),
+		local.BootCommand(p), local.UninstallCommand(p), lab.Command(p), doctor.Command(p),
+		doctor.SupportBundleCommand(p),
+	}
+	return func(name string) *cli.Command {
+		return all[slices.IndexFunc(all, func(c *cli.Command) bool { return c.Name == name })]
+	}
+}

@@ -1,0 +1,63 @@
+// Package backup is what both ends know of a swarm's backup: its header, and its key. A manager writes the backup
+// (package agent), and the command checks it on any system.
+package backup
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/meshswarm/meshswarm/secrets"
+)
+
+// Header is what anybody may read of a backup.
+type Header struct {
+	SwarmID string `json:"SwarmID"`
+	// NodeID is the manager that made it.
+	NodeID  string    `json:"NodeID"`
+	Index   uint64    `json:"Index"`
+	Time    time.Time `json:"Time"`
+	Version string    `json:"Version"` // of meshswarm
+}
+
+// Open reads the header of a backup.
+func Open(in io.Reader) (a *secrets.Archive, about Header, err error) {
+	if a, err = secrets.OpenArchive(in); err == nil && (json.Unmarshal(a.About, &about) != nil || about.SwarmID == "") {
+		err = secrets.ErrArchiveDamaged
+	}
+	return a, about, err
+}
+
+// Key seals one backup, with a passphrase or a key that a person keeps.
+type Key struct{ key secrets.ArchiveKey }
+
+// minPassphrase prevents backups that are easy to open: they hold the swarm's CA key and all secrets.
+const minPassphrase = 8
+
+// NewKey takes some tenths of a second, and so does each guess of an attacker.
+func NewKey(passphrase []byte) (Key, error) {
+	if len(passphrase) < minPassphrase {
+		return Key{}, fmt.Errorf("the passphrase or key has %d characters: take %d or more, for a backup "+
+			"holds all secrets of the swarm", len(passphrase), minPassphrase)
+	}
+	key, err := secrets.NewArchiveKey(passphrase)
+	return Key{key}, err
+}
+
+// Request is the body of POST /meshswarm/backup.
+func (k Key) Request() ([]byte, error) { return json.Marshal(k.key) }
+
+// Check reads a backup to its end and returns its header. Without an error the backup is complete.
+func (k Key) Check(in io.Reader) (Header, error) {
+	archive, about, err := Open(in)
+	if err != nil {
+		return about, err
+	}
+	content, err := archive.OpenWith(k.key.Key)
+	if err != nil {
+		return about, err
+	}
+	_, err = io.Copy(io.Discard, content)
+	return about, err
+}
