@@ -218,14 +218,16 @@ func (p *Planner) waitEnds(s *state.VolumeSet) time.Time {
 	return time.Time{}
 }
 
-// rejoined returns the node that has the volumes of a removed holder again, or that a user has given others.
+// rejoined returns the node that has the volumes of a removed holder again, or that a user has given others. The
+// former is only the node's word, so the services must be allowed to run there: a holder gets their secrets.
 func (p *Planner) rejoined(s *state.VolumeSet) *state.Node {
 	for _, l := range p.View.Cluster().LostVolumes {
 		if !slices.Contains(s.Volumes, l.Name) {
 			continue
 		}
 		for _, n := range p.having(l.Name) {
-			if l.Is(n) && s.FormerOn(n.ID) == nil && hasAll(n, s.Volumes) {
+			if l.Is(n) && s.FormerOn(n.ID) == nil && hasAll(n, s.Volumes) &&
+				(n.ID == l.Chosen || p.cannotRun(s, n, false) == "") {
 				return n
 			}
 		}
