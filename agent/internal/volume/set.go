@@ -252,6 +252,10 @@ func (s *set) settle(ctx context.Context, v *state.VolumeSet) (err error) {
 	if err == nil && v.Holder == self && v.Arriving {
 		_, err = d.Describe(ctx, v.Volumes)
 	}
+	if v.Holder == self && v.Arriving && len(v.Volumes) > 0 && errors.Is(err, disk.ErrNoVolume) {
+		return fmt.Errorf("%w; stop this node with `meshswarm down`: a move is then undone, and after a failover "+
+			"`meshswarm volume restore %s` continues on another node", err, v.Volumes[0])
+	}
 	return err
 }
 
