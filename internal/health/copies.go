@@ -155,7 +155,7 @@ func (c *setCheck) changes() {
 			c.Change.Phase)
 	case last == nil || c.age(last.Since) > changeNamed:
 	case last.Err != "":
-		c.add(Info, "move", command, "stayed where it was: its %s to %s ended %s ago, because %s", changeName(last),
+		c.add(Info, "move", command, "stayed where it was: its %s to %s ended %s ago, because %s", last.Name(),
 			c.name(last.To), c.age(last.Since), last.Err)
 	case last.Kind == state.ChangeFailover:
 		severity := Info
@@ -163,16 +163,8 @@ func (c *setCheck) changes() {
 			severity = Warning
 		}
 		c.add(severity, "failover "+last.ID, command, "has been on %s since a %s %s ago, and %s",
-			c.name(last.To), changeName(last), c.age(last.Since), c.FailoverText())
+			c.name(last.To), last.Name(), c.age(last.Since), c.FailoverText())
 	}
-}
-
-// changeName names a change of holder like the command that has begun it.
-func changeName(c *state.HolderChange) string {
-	if c.Kind == state.ChangeFailover && c.ByHand {
-		return "restore"
-	}
-	return string(c.Kind)
 }
 
 // faults names what the nodes of the set have reported.

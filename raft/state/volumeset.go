@@ -278,9 +278,17 @@ func (s *VolumeSet) CopiesText(name func(id string) string, now time.Time) strin
 		list = append(list, name(id)+" ("+text+")")
 	}
 	if c := s.Change; c != nil {
-		list = append(list, string(c.Kind)+" to "+name(c.To)+" ("+string(c.Phase)+")")
+		list = append(list, c.Name()+" to "+name(c.To)+" ("+string(c.Phase)+")")
 	}
 	return strings.Join(list, ", ")
+}
+
+// Name names a change like the command that has begun it.
+func (c *HolderChange) Name() string {
+	if c.Kind == ChangeFailover && c.ByHand {
+		return "restore"
+	}
+	return string(c.Kind)
 }
 
 // FailoverText says how old the copy was, if the set's last change was a failover, and is "" otherwise.

@@ -215,7 +215,7 @@ func failoverNote(v state.View, sets []*state.VolumeSet, t *state.Task) string {
 			continue
 		}
 		if volumeset.Mounts(v, t, s) {
-			return "failover: " + s.FailoverText()
+			return c.Name() + ": " + s.FailoverText()
 		}
 	}
 	return ""

@@ -86,9 +86,9 @@ func follow(ctx context.Context, p *command.Program, node *client.Client, name s
 				fmt.Fprintln(p.Err, line)
 			}
 		case last == nil || last.ID != change.ID:
-			return fmt.Errorf("the %s has ended, and another has begun: see `meshswarm volume ls`", change.Kind)
+			return fmt.Errorf("the %s has ended, and another has begun: see `meshswarm volume ls`", change.Name())
 		case last.Err != "":
-			return fmt.Errorf("the %s of %s has failed, and the volume is unchanged: %s", change.Kind, volumes,
+			return fmt.Errorf("the %s of %s has failed, and the volume is unchanged: %s", change.Name(), volumes,
 				last.Err)
 		case !set.Arriving:
 			fmt.Fprintln(p.Out, strings.TrimSuffix(
@@ -96,13 +96,13 @@ func follow(ctx context.Context, p *command.Program, node *client.Client, name s
 			return nil
 		}
 		if ctxtime.Sleep(ctx, pollEvery) != nil {
-			return fmt.Errorf("the %s goes on: `meshswarm volume move --cancel %s` ends it", change.Kind, name)
+			return fmt.Errorf("the %s goes on: `meshswarm volume move --cancel %s` ends it", change.Name(), name)
 		}
 		switch next, err := ownapi.New(node).VolumeSet(ctx, name); {
 		case err == nil:
 			set, answered = next, time.Now()
 		case errdefs.IsNotFound(err), time.Since(answered) > leaderPatience:
-			return fmt.Errorf("the outcome of the %s is unknown, see `meshswarm volume ls`: %w", change.Kind, err)
+			return fmt.Errorf("the outcome of the %s is unknown, see `meshswarm volume ls`: %w", change.Name(), err)
 		}
 	}
 }
