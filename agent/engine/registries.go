@@ -145,6 +145,35 @@ func (r imageRoutes) pull(ctx context.Context, w http.ResponseWriter, req *http.
 	return nil
 }
 
+func (r imageRoutes) push(ctx context.Context, w http.ResponseWriter, req *http.Request, vars map[string]string) error {
+	switch {
+	case req.Form.Get("tag") == "":
+		return refuse("push of all tags", "name one")
+	case req.Form.Get("platform") != "":
+		return refuse("push of one platform", "an image here has only one, so omit --platform")
+	}
+	ref, err := reference.ParseNormalizedNamed(vars["name"])
+	if err != nil {
+		return errdefs.InvalidParameter(err)
+	}
+	tagged, err := reference.WithTag(reference.TrimNamed(ref), req.Form.Get("tag"))
+	if err != nil {
+		return errdefs.InvalidParameter(err)
+	}
+	o, err := r.pullOptions()
+	if err != nil {
+		return err
+	}
+	o.Auth = login(req)
+	progress, end := messages(w)
+	if err = r.images.Push(ctx, tagged, o, progress); err == nil {
+		name := reference.FamiliarString(tagged)
+		r.events.add(events.ImageEventType, events.ActionPush, name, map[string]string{"name": name})
+	}
+	end(err)
+	return nil
+}
+
 // login is the login at the registry that a request contains.
 func login(req *http.Request) registry.AuthConfig {
 	a, err := registry.DecodeAuthConfig(req.Header.Get(registry.AuthHeader))

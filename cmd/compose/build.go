@@ -2,10 +2,19 @@ package compose
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/docker/docker/api/types/container"
+)
+
+// What the value of a named context begins with, unless it is a path or a URL.
+const (
+	ImageContext   = "docker-image://"
+	ServiceContext = "service:"
 )
 
 // Build says how an engine builds a service's image.
@@ -26,8 +35,15 @@ type Build struct {
 	Labels             map[string]string
 	NoCache, Pull      bool
 	ShmSize            int64
+	Memory             int64 // no key of Compose: the limit of `meshswarm build --memory`
+	Ulimits            []*container.Ulimit
+	// Contexts are the additional contexts by name, and Secrets the values of secrets by ID.
+	Contexts map[string]string
+	Secrets  map[string][]byte
 	// Missing lists what the file needs and the engine's API does not support.
 	Missing []string
+	// Problems are why secrets could not be read. They only matter if the image is built.
+	Problems []string
 }
 
 func (l *load) build(name string, s *types.ServiceConfig) *Build {
@@ -52,6 +68,14 @@ func (l *load) build(name string, s *types.ServiceConfig) *Build {
 		NoCache:    b.NoCache,
 		Pull:       b.Pull,
 		ShmSize:    int64(b.ShmSize),
+		Ulimits:    ulimits(b.Ulimits),
+		Contexts:   b.AdditionalContexts,
+		Secrets:    map[string][]byte{},
+	}
+	for _, s := range b.Secrets {
+		if err := l.buildSecret(s, out.Secrets); err != nil {
+			out.Problems = append(out.Problems, fmt.Sprintf("secret %s: %v", s.Source, err))
+		}
 	}
 	if out.Alone {
 		out.Tag = strings.ToLower(l.stack.Name+"-"+name) + ":latest" // as docker compose names it
@@ -61,13 +85,15 @@ func (l *load) build(name string, s *types.ServiceConfig) *Build {
 	}
 	slices.Sort(out.ExtraHosts)
 	for key, given := range map[string]bool{
-		"additional_contexts": len(b.AdditionalContexts) > 0,
-		"cache_to":            len(b.CacheTo) > 0,
-		"entitlements":        len(b.Entitlements) > 0,
-		"platforms":           len(b.Platforms) > 1,
-		"privileged":          b.Privileged,
-		"secrets":             len(b.Secrets) > 0,
-		"ssh":                 len(b.SSH) > 0,
+		"isolation":       b.Isolation != "" && b.Isolation != "default",
+		"no_cache_filter": len(b.NoCacheFilter) > 0,
+		"provenance":      b.Provenance != "" && b.Provenance != "false",
+		"sbom":            b.SBOM != "" && b.SBOM != "false",
+		"cache_to":        len(b.CacheTo) > 0,
+		"entitlements":    len(b.Entitlements) > 0,
+		"platforms":       len(b.Platforms) > 1,
+		"privileged":      b.Privileged,
+		"ssh":             len(b.SSH) > 0,
 	} {
 		if given {
 			out.Missing = append(out.Missing, "build."+key)
@@ -75,4 +101,33 @@ func (l *load) build(name string, s *types.ServiceConfig) *Build {
 	}
 	slices.Sort(out.Missing)
 	return out
+}
+
+// buildSecret adds the value of a build's secret under its ID.
+func (l *load) buildSecret(s types.ServiceSecretConfig, values map[string][]byte) (err error) {
+	o, there := l.project.Secrets[s.Source]
+	switch {
+	case !there:
+		return errors.New("it is not in the files: write it under secrets, at the top level")
+	case o.File == "" && o.Environment == "":
+		return errors.New("a build cannot read the secrets of the swarm: write file or environment")
+	case s.UID != "" || s.GID != "" || s.Mode != nil:
+		return errors.New("write uid, gid and mode into the Dockerfile's RUN --mount")
+	}
+	values[cmp.Or(s.Target, s.Source)], err = l.source(types.FileObjectConfig(o), maxSecret)
+	return err
+}
+
+// onlyForBuilds reports whether builds use a secret, and no service does. The swarm does not get such a secret.
+func (l *load) onlyForBuilds(key string) (only bool) {
+	uses := func(s types.ServiceSecretConfig) bool { return s.Source == key }
+	for _, s := range l.project.Services {
+		// Sites and copies name their secrets in extensions and labels.
+		if slices.ContainsFunc(s.Secrets, uses) || strings.Contains(fmt.Sprint(s.Extensions), key) ||
+			s.Deploy != nil && strings.Contains(fmt.Sprint(s.Deploy.Labels), key) {
+			return false
+		}
+		only = only || s.Build != nil && slices.ContainsFunc(s.Build.Secrets, uses)
+	}
+	return only
 }

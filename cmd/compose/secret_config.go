@@ -26,6 +26,9 @@ const (
 // secretsAndConfigs adds the secrets and configs that the files declare, used or not, as Docker does.
 func (l *load) secretsAndConfigs() {
 	for _, key := range slices.Sorted(maps.Keys(l.project.Secrets)) {
+		if l.onlyForBuilds(key) {
+			continue
+		}
 		o := types.FileObjectConfig(l.project.Secrets[key])
 		out := Secret{Key: key, External: bool(o.External)}
 		out.Spec.Name = l.objectName(key, o)

@@ -74,7 +74,7 @@ func commands(runs nodeFunc) func(*command.Program) []*cli.Command {
 			stack.DeployCommand(p, "deploy"), status.Command(p), service.PsAllCommand(p), dashboard.Command(p),
 			access.Command(p), service.LogsCommand(p), service.ExecCommand(p), service.ScaleCommand(p),
 			stack.Command(p), service.Command(p), node.Command(p), network.Command(p), volume.Command(p),
-			web.Command(p), image.Command(p), image.LoginCommand(p), image.LogoutCommand(p),
+			web.Command(p), image.BuildCommand(p), image.Command(p), image.LoginCommand(p), image.LogoutCommand(p),
 			secret.Command(p, &secret.Secrets), secret.Command(p, &secret.Configs), notify.Command(p),
 			here("lab"), here("doctor"), here("support-bundle"), p.VersionCommand(handover),
 			completion.Command(p), manual.Command(p), here("boot"), upgrade.Command(p),

@@ -38,7 +38,7 @@
 //
 //	store.go      the folder and its index; space.go: what is kept and counted; operation.go: shared work, new files
 //	names.go      names, tags, removal in Docker's way
-//	pull.go       pulling an image
+//	pull.go       pulling an image; push.go: sending one to its registry
 //	source.go     mirrors; registry.go: requests to a registry; transport.go: their TLS, retries and limits
 //	load.go       reading archives of images; save.go: writing them; import.go: archives of files
 //	layer.go      decompressing layers; tree.go: merging them; erofs.go: the root file system's format

@@ -68,6 +68,14 @@ func (t wire) RoundTrip(r *http.Request) (*http.Response, error) {
 		r.URL.Path = t.path + r.URL.Path
 	}
 	for try := 0; ; try++ {
+		if r.GetBody != nil { // also for the first try: the library repeats a request whose token has expired
+			body, err := r.GetBody()
+			if err != nil {
+				return nil, err
+			}
+			r = r.Clone(r.Context())
+			r.Body = body
+		}
 		resp, err := t.RoundTripper.RoundTrip(r)
 		if err != nil {
 			return nil, err
@@ -84,12 +92,6 @@ func (t wire) RoundTrip(r *http.Request) (*http.Response, error) {
 		_ = resp.Body.Close()
 		if err := ctxtime.Sleep(r.Context(), wait); err != nil {
 			return nil, err
-		}
-		if r.GetBody != nil {
-			r = r.Clone(r.Context())
-			if r.Body, err = r.GetBody(); err != nil {
-				return nil, err
-			}
 		}
 	}
 }

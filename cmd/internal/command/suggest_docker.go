@@ -25,6 +25,9 @@ var CommandHints = map[string]string{
 	"start":  "`meshswarm up --detach` for this machine's node, `meshswarm scale SERVICE=1` for a service",
 	"stop":   "`meshswarm down` for this machine's node, `meshswarm scale SERVICE=0` for a service",
 
+	"builder build": "`meshswarm build`",
+	"buildx build":  "`meshswarm build`",
+
 	"compose":         "`meshswarm deploy --compose-file compose.yaml STACK`",
 	"compose build":   "`meshswarm deploy --build STACK`",
 	"compose config":  "`meshswarm stack config`",
@@ -50,8 +53,8 @@ var CommandHints = map[string]string{
 }
 
 // engineCommands are commands of docker for one machine's images and containers.
-var engineCommands = strings.Fields("build builder buildx commit container context cp diff events export history " +
-	"import manifest pause plugin push rename search system trust unpause wait")
+var engineCommands = strings.Fields("builder buildx commit container context cp diff events export history " +
+	"import manifest pause plugin rename search system trust unpause wait")
 
 // CommandHint returns the replacement of an unknown command, "" if there is none. rest are the arguments after it.
 func CommandHint(path, name string, rest []string, top []*cli.Command) string {

@@ -1,4 +1,6 @@
-// Package image has the commands for images and for logins to registries.
+// Package image has the commands for images and for logins to registries, and the client's side of builds, which
+// `deploy --build` uses too: build.go checks and sends a build, build_context.go lists and packs its files,
+// build_session.go gives Docker its secrets and logins, and build_progress.go prints the answer.
 package image
 
 import (
@@ -28,9 +30,10 @@ func Command(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "image", Usage: "Manage the images of a node's container engine",
 		Description: "Nodes copy the images that their tasks need from each other, so one node has to have an image.",
-		Subcommands: []*cli.Command{importCommand(p), inspectCommand(p), listCommand(p), loadCommand(p),
-			pruneCommand(p),
-			pullCommand(p), removeCommand(p), saveCommand(p), tagCommand(p)},
+		Subcommands: []*cli.Command{
+			BuildCommand(p), importCommand(p), inspectCommand(p), listCommand(p), loadCommand(p), pruneCommand(p),
+			pullCommand(p), pushCommand(p), removeCommand(p), saveCommand(p), tagCommand(p),
+		},
 	}
 }
 
@@ -109,6 +112,26 @@ func pullCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			body, err := node.ImagePull(c.Context, name, image.PullOptions{RegistryAuth: auth, Platform: platform})
+			if err != nil {
+				return err
+			}
+			return showProgress(p, body, quiet)
+		}),
+	}
+}
+
+func pushCommand(p *command.Program) *cli.Command {
+	var quiet bool
+	return &cli.Command{
+		Name: "push", Usage: "Send an image from the node to its registry", ArgsUsage: "NAME[:TAG]",
+		Description: "It uses the logins that `login` or `docker login` has saved.",
+		Flags:       []cli.Flag{flags.Bool(&quiet, "quiet,q", "Print no progress")},
+		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
+			auth, err := RegistryAuth(c.Args().First())
+			if err != nil {
+				return err
+			}
+			body, err := node.ImagePush(c.Context, c.Args().First(), image.PushOptions{RegistryAuth: auth})
 			if err != nil {
 				return err
 			}

@@ -25,7 +25,7 @@ import (
 // registryKey returns the key under which the docker command saves the credentials for a registry.
 func registryKey(server string) string {
 	switch host := dockerregistry.ConvertToHostname(server); host {
-	case "", dockerregistry.IndexName, dockerregistry.IndexHostname:
+	case "", dockerregistry.IndexName, dockerregistry.IndexHostname, dockerregistry.DefaultRegistryHost:
 		return dockerHub
 	default:
 		return host

@@ -2,39 +2,35 @@ package stack
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
+	"maps"
+	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/distribution/reference"
-	"github.com/docker/docker/api/types/build"
-	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/client"
-	"github.com/docker/docker/pkg/jsonmessage"
-	"github.com/moby/term"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/cmd/internal/image"
 )
 
 // buildImages builds the images for which the files have a build section, if --build is given. Without it the services
 // use the images that they name.
 func buildImages(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, o *Options) error {
+	if o.build && !o.DryRun {
+		return buildAll(ctx, p, node, stack, o.Quiet)
+	}
 	var named, unnamed []string
 	for i := range stack.Services {
 		s := &stack.Services[i]
 		switch {
 		case s.Build == nil:
-		case o.build && o.DryRun:
+		case o.build:
 			fmt.Fprintf(p.Out, "%-6s  %-7s  %s: for service %s, from %s\n", "build", "image", s.Build.Tag, s.Key,
 				s.Build.Context)
-		case o.build:
-			if err := buildImage(ctx, p, node, s, o.Quiet); err != nil {
-				return fmt.Errorf("%sservice %s: build %s: %w", at(s), s.Key, s.Build.Tag, err)
-			}
 		case s.Build.Alone:
 			unnamed = append(unnamed, s.Key)
 		default:
@@ -64,91 +60,118 @@ func servicesHave(services []string) string {
 	return "services " + strings.Join(services, ", ") + " have"
 }
 
-// buildImage builds an image on the node's engine. The service gets it under a unique name, so that it is updated if
-// the image has changed, and only then.
-func buildImage(ctx context.Context, p *command.Program, node *client.Client, s *compose.Service, quiet bool) error {
-	b := s.Build
-	if len(b.Missing) > 0 {
-		return fmt.Errorf("the engine's API does not support %s: build the image with docker, and deploy "+
-			"without --build", strings.Join(b.Missing, ", "))
+// stackBuild is the build of one service.
+type stackBuild struct {
+	*compose.Service
+	build *image.Build
+	id    string
+}
+
+// buildAll checks all builds, and then runs them in turn.
+func buildAll(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, quiet bool) error {
+	engine, err := node.Info(ctx)
+	if err != nil {
+		return err
 	}
-	fmt.Fprintln(p.Out, "Building image", b.Tag)
-	options := build.ImageBuildOptions{
-		Tags: append([]string{b.Tag}, b.Tags...), Dockerfile: b.Dockerfile, Target: b.Target, NetworkMode: b.Network,
-		Platform:  b.Platform,
-		CacheFrom: b.CacheFrom, ExtraHosts: b.ExtraHosts, BuildArgs: b.Args, Labels: b.Labels, NoCache: b.NoCache,
-		PullParent: b.Pull,
-		ShmSize:    b.ShmSize, Remove: true, ForceRemove: true, Isolation: container.IsolationDefault,
-		Version: build.BuilderBuildKit,
+	services, err := buildOrder(stack)
+	if err != nil {
+		return err
 	}
-	var contents io.ReadCloser
-	if isRemote(b.Context) {
-		options.RemoteContext = b.Context
-	} else {
-		folder, err := newBuildContext(b)
-		if err != nil {
-			return err
+	failed := func(s *compose.Service, err error) error {
+		return fmt.Errorf("%sservice %s: build %s: %w", at(s), s.Key, s.Build.Tag, err)
+	}
+	builds := make([]stackBuild, len(services))
+	for i, s := range services {
+		builds[i].Service = s
+		if builds[i].build, err = image.NewBuild(s.Build, engine); err != nil {
+			return failed(s, err)
 		}
-		options.Dockerfile = folder.dockerfile
-		contents = folder.stream()
-		defer contents.Close()
 	}
-	answer, err := node.ImageBuild(ctx, contents, options)
-	if err != nil {
-		return err
+	for i := range builds {
+		b := &builds[i]
+		if same := slices.IndexFunc(builds[:i], b.sameAs); same >= 0 {
+			b.id = builds[same].id
+		} else {
+			fmt.Fprintln(p.Out, "Building image", b.Build.Tag)
+			b.id, err = b.build.Run(ctx, p, node, quiet)
+		}
+		if err == nil {
+			err = b.use(ctx, node)
+		}
+		if err != nil {
+			return failed(b.Service, err)
+		}
 	}
-	defer answer.Body.Close()
-	id, err := buildProgress(p, answer.Body, quiet)
-	if err != nil {
-		return err
-	}
-	name, err := uniqueTag(b.Tag, id)
-	if err != nil {
-		return err
-	}
-	if err := node.ImageTag(ctx, id, name); err != nil {
-		return err
-	}
-	s.Spec.TaskTemplate.ContainerSpec.Image = name
 	return nil
 }
 
-// buildProgress prints the engine's messages and returns the image's ID.
-func buildProgress(p *command.Program, body io.Reader, quiet bool) (id string, err error) {
-	out := output.Allowing(p.Out, output.ProgressCodes)
-	if quiet {
-		out = io.Discard
-	}
-	fd, terminal := uintptr(0), false
-	if f := output.File(out); f != nil {
-		fd, terminal = f.Fd(), term.IsTerminal(f.Fd())
-	}
-	trace := buildTrace{out: out, begun: map[string]bool{}}
-	err = jsonmessage.DisplayJSONMessagesStream(body, out, fd, terminal, func(m jsonmessage.JSONMessage) {
-		var step []byte
-		if m.ID == "moby.buildkit.trace" && m.Aux != nil && json.Unmarshal(*m.Aux, &step) == nil {
-			trace.show(step)
+// buildOrder returns the services with a build, each after those whose images are its contexts. It replaces those
+// contexts by the images' names.
+func buildOrder(stack *compose.Stack) (order []*compose.Service, err error) {
+	var visit func(s *compose.Service, depth int) error
+	visit = func(s *compose.Service, depth int) error {
+		if s.Build == nil || slices.Contains(order, s) {
+			return nil
 		}
-		var made build.Result
-		if m.Aux != nil && json.Unmarshal(*m.Aux, &made) == nil && made.ID != "" {
-			id = made.ID
+		for _, name := range slices.Sorted(maps.Keys(s.Build.Contexts)) {
+			key, ok := strings.CutPrefix(s.Build.Contexts[name], compose.ServiceContext)
+			if !ok {
+				continue
+			}
+			base := stack.Service(key)
+			if base == nil || base.Build == nil || depth > len(stack.Services) {
+				return fmt.Errorf("%sservice %s: build.additional_contexts: %s is no service that can be built "+
+					"before this one", at(s), s.Key, key)
+			}
+			if err := visit(base, depth+1); err != nil {
+				return err
+			}
+			s.Build.Contexts[name] = compose.ImageContext + base.Build.Tag
 		}
-	})
-	if err == nil && id == "" {
-		err = errors.New("the engine did not report the image's ID")
+		order = append(order, s)
+		return nil
 	}
-	return id, err
+	for i := 0; i < len(stack.Services) && err == nil; i++ {
+		err = visit(&stack.Services[i], 0)
+	}
+	return order, err
+}
+
+// sameAs reports whether two builds differ only in the image's names.
+func (b *stackBuild) sameAs(other stackBuild) bool {
+	o := *other.Build
+	o.Tag, o.Tags, o.Alone = b.Build.Tag, b.Build.Tags, b.Build.Alone
+	return reflect.DeepEqual(&o, b.Build)
+}
+
+// use gives the service its image under a unique name, so that it is updated if the image has changed, and only then.
+// Its tasks go to nodes of the image's architecture.
+func (b *stackBuild) use(ctx context.Context, node *client.Client) error {
+	name, err := uniqueTag(b.Build.Tag, b.id)
+	if err != nil {
+		return err
+	}
+	for _, tag := range append([]string{name, b.Build.Tag}, b.Build.Tags...) {
+		if err := node.ImageTag(ctx, b.id, tag); err != nil {
+			return err
+		}
+	}
+	built, err := node.ImageInspect(ctx, b.id)
+	task := &b.Spec.TaskTemplate
+	task.ContainerSpec.Image = name
+	task.Placement.Platforms = platforms([]ocispec.Platform{{OS: built.Os, Architecture: built.Architecture}})
+	return err
 }
 
 // uniqueTag adds the beginning of an image's ID to its tag: shop/web:1 → shop/web:1-3fa9c1d2e4b5.
-func uniqueTag(image, id string) (string, error) {
-	named, err := reference.ParseNormalizedNamed(image)
+func uniqueTag(name, id string) (string, error) {
+	named, err := reference.ParseNormalizedNamed(name)
 	if err != nil {
 		return "", err
 	}
 	tagged, ok := reference.TagNameOnly(named).(reference.NamedTagged)
 	if !ok {
-		return "", fmt.Errorf("%s has a digest, and cannot be built", image)
+		return "", fmt.Errorf("%s has a digest, and cannot be built", name)
 	}
 	_, hash, _ := strings.Cut(id, ":")
 	unique, err := reference.WithTag(reference.TrimNamed(named), fmt.Sprintf("%.115s-%.12s", tagged.Tag(), hash))
@@ -156,8 +179,4 @@ func uniqueTag(image, id string) (string, error) {
 		return "", err
 	}
 	return reference.FamiliarString(unique), nil
-}
-
-func isRemote(from string) bool {
-	return strings.Contains(from, "://") || strings.HasPrefix(from, "git@") || strings.HasPrefix(from, "github.com/")
 }

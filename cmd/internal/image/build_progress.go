@@ -1,11 +1,59 @@
-package stack
+package image
 
 import (
+	"cmp"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"strings"
 
+	"github.com/charmbracelet/x/ansi"
+	"github.com/docker/docker/api/types/build"
+	"github.com/docker/docker/pkg/jsonmessage"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
 )
+
+// buildProgress prints the engine's messages and returns the image's ID. A terminal also shows how far a pull is.
+func buildProgress(body io.Reader, out io.Writer) (id string, err error) {
+	trace, bar := buildTrace{out: out, begun: map[string]bool{}}, false
+	for in := json.NewDecoder(body); ; {
+		var m jsonmessage.JSONMessage
+		err := in.Decode(&m)
+		if bar {
+			fmt.Fprint(output.Unfiltered(out), "\r\x1b[K")
+		}
+		var step []byte
+		var made build.Result
+		switch bar = false; {
+		case errors.Is(err, io.EOF) && id != "":
+			return id, nil
+		case err != nil:
+			return "", fmt.Errorf("the node has not finished the build: %w", err)
+		case m.Error != nil:
+			return "", errors.New(strings.TrimSpace(plainText(m.Error.Message)))
+		case m.Aux != nil && m.ID == "moby.buildkit.trace" && json.Unmarshal(*m.Aux, &step) == nil:
+			trace.show(step)
+		case m.Aux != nil && json.Unmarshal(*m.Aux, &made) == nil:
+			id = cmp.Or(made.ID, id)
+		case m.Progress != nil && m.Progress.Total > 0:
+			if bar = output.IsTerminal(out); bar {
+				fmt.Fprintf(out, "%s: %s %d%%", m.ID, m.Status, 100*m.Progress.Current/m.Progress.Total)
+			}
+		case m.Status != "":
+			fmt.Fprintln(out, strings.TrimPrefix(m.ID+": "+m.Status, ": "))
+		default:
+			fmt.Fprint(out, plainText(m.Stream))
+		}
+	}
+}
+
+// plainText removes colours and cursor movements from the output of a step. The program's streams escape what is left.
+func plainText(text string) string {
+	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(ansi.Strip(text))
+}
 
 // buildTrace prints the progress of a build. BuildKit sends it as messages of its control API (StatusResponse). This
 // type decodes only the steps and the output of their programs.
@@ -38,7 +86,7 @@ func (b *buildTrace) show(message []byte) {
 		case statusLogs:
 			eachField(part, func(field protowire.Number, value []byte) {
 				if field == logText {
-					_, _ = b.out.Write(value)
+					fmt.Fprint(b.out, plainText(string(value)))
 				}
 			})
 		}

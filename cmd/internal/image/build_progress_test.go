@@ -1,4 +1,4 @@
-package stack
+package image
 
 import (
 	"encoding/base64"
@@ -8,8 +8,6 @@ import (
 	"testing"
 
 	"google.golang.org/protobuf/encoding/protowire"
-
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
 
 // message encodes strings by field number, as BuildKit does.
@@ -36,8 +34,7 @@ func TestBuildProgress(t *testing.T) {
 	}
 	answer.WriteString(`{"id":"moby.image.id","aux":{"ID":"sha256:2"}}` + "\n")
 	var out strings.Builder
-	p := &command.Program{Out: &out}
-	id, err := buildProgress(p, strings.NewReader(answer.String()), false)
+	id, err := buildProgress(strings.NewReader(answer.String()), &out)
 	if want := "RUN make\ncc main.c\nexit code: 2\n"; id != "sha256:2" || err != nil || out.String() != want {
 		t.Errorf("%s, %v, shown:\n%s", id, err, out.String())
 	}

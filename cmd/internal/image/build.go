@@ -1,0 +1,184 @@
+package image
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/containerd/errdefs"
+	"github.com/containerd/platforms"
+	"github.com/distribution/reference"
+	"github.com/docker/cli/cli/config"
+	"github.com/docker/docker/api/types/build"
+	"github.com/docker/docker/api/types/registry"
+	"github.com/docker/docker/api/types/system"
+	"github.com/docker/docker/client"
+	"github.com/docker/go-units"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+)
+
+// builtinID is the ID in the info of the built-in engine.
+const builtinID = "meshswarm"
+
+// Build is a build that has been checked, and whose files are listed.
+type Build struct {
+	spec    *compose.Build
+	context *buildContext
+}
+
+// NewBuild reads the Dockerfile and lists the files of a build. It refuses what the engine would not honour.
+func NewBuild(b *compose.Build, engine system.Info) (*Build, error) {
+	if err := checkBuild(b, engine); err != nil {
+		return nil, err
+	}
+	if isRemote(b.Context) {
+		return &Build{spec: b}, nil
+	}
+	c, err := newBuildContext(b, engine.ID == builtinID)
+	return &Build{spec: b, context: c}, err
+}
+
+func checkBuild(b *compose.Build, engine system.Info) error {
+	if len(b.Missing) > 0 {
+		return fmt.Errorf("not supported: %s; remove that, or build the image with docker and deploy without --build",
+			strings.Join(b.Missing, ", "))
+	}
+	if len(b.Problems) > 0 {
+		return errors.New(strings.Join(b.Problems, "; "))
+	}
+	for _, tag := range buildTags(b) {
+		if named, err := reference.ParseNormalizedNamed(tag); err != nil {
+			return fmt.Errorf("%q is no name for an image: %w", tag, err)
+		} else if _, pinned := named.(reference.Digested); pinned {
+			return fmt.Errorf("%s has a digest, and cannot be built", tag)
+		}
+	}
+	if engine.ID != builtinID {
+		switch {
+		case len(b.Contexts) > 0:
+			return errors.New("build.additional_contexts needs a node with the built-in engine: build the image " +
+				"there or with docker")
+		case b.Memory != 0:
+			return errors.New("--memory needs a node with the built-in engine: Docker's BuildKit ignores it")
+		case b.Inline != "" && isRemote(b.Context):
+			return errors.New("a context at a URL needs its own Dockerfile: clone or unpack it")
+		}
+		return nil
+	}
+	for _, from := range append(slices.Sorted(maps.Values(b.Contexts)), b.Context) {
+		if isRemote(from) && (from == b.Context || !strings.HasPrefix(from, compose.ImageContext)) {
+			return errors.New("the built-in engine fetches no context from a URL: clone or unpack it, and name the " +
+				"directory")
+		}
+	}
+	if !slices.Contains([]string{"", "default", "none"}, b.Network) {
+		return fmt.Errorf("build.network: %s: a build on the built-in engine reaches only the outside; write none, "+
+			"or remove the key", b.Network)
+	}
+	if b.Platform == "" {
+		return nil
+	}
+	want, err := platforms.Parse(b.Platform)
+	if !strings.Contains(b.Platform, "/") {
+		want.OS = "linux" // not that of the machine with the command
+	}
+	has := platforms.Normalize(ocispec.Platform{OS: "linux", Architecture: engine.Architecture})
+	if err == nil && (want.OS != has.OS || want.Architecture != has.Architecture) {
+		err = fmt.Errorf("node %s is %s, and cannot build for %s: name a node of that architecture with --host",
+			engine.Name, platforms.Format(has), b.Platform)
+	}
+	return err
+}
+
+func buildTags(b *compose.Build) []string {
+	if b.Tag == "" {
+		return b.Tags
+	}
+	return append([]string{b.Tag}, b.Tags...)
+}
+
+func isRemote(from string) bool {
+	return strings.Contains(from, "://") || strings.HasPrefix(from, "git@") || strings.HasPrefix(from, "github.com/")
+}
+
+// Run builds the image on the node, and returns its ID. The node ends the build when ctx ends.
+func (b *Build) Run(ctx context.Context, p *command.Program, node *client.Client, quiet bool) (string, error) {
+	s, c, out := b.spec, b.context, p.Out
+	if quiet {
+		out = io.Discard
+	}
+	options := build.ImageBuildOptions{
+		Tags: buildTags(s), Dockerfile: s.Dockerfile, Target: s.Target, NetworkMode: s.Network, Platform: s.Platform,
+		CacheFrom: s.CacheFrom, ExtraHosts: s.ExtraHosts, BuildArgs: s.Args, Labels: s.Labels, NoCache: s.NoCache,
+		PullParent: s.Pull, ShmSize: s.ShmSize, Ulimits: s.Ulimits, AuthConfigs: allLogins(p),
+		Memory: s.Memory, Remove: true, ForceRemove: true, Version: build.BuilderBuildKit,
+	}
+	if c == nil || !c.builtin {
+		id, end, err := openSession(ctx, node, s.Secrets, options.AuthConfigs)
+		if err == nil {
+			options.SessionID = id
+			defer end()
+		} else if len(s.Secrets) > 0 { // Podman has no sessions, and takes the logins from the request
+			return "", fmt.Errorf("the node's engine takes no secrets for builds, which needs Docker or the built-in "+
+				"engine: %w", err)
+		}
+	}
+	if c == nil {
+		options.RemoteContext = s.Context
+		return sendBuild(ctx, node, nil, options, out)
+	}
+	options.Dockerfile = c.dockerfile
+	fmt.Fprintf(out, "Sending the context: %s\n", units.HumanSize(float64(c.size)))
+	r, w := io.Pipe()
+	written := make(chan error, 1)
+	go func() {
+		err := c.write(w)
+		written <- err
+		w.CloseWithError(err)
+	}()
+	id, err := sendBuild(ctx, node, r, options, out)
+	r.Close()
+	if local := <-written; local != nil && !errors.Is(local, io.ErrClosedPipe) {
+		return "", local
+	}
+	if len(c.crlf) > 0 {
+		fmt.Fprintf(p.Err, "note: scripts with Windows line endings (CRLF) fail with \"not found\" on Linux: save "+
+			"them with LF: %s\n", strings.Join(c.crlf, ", "))
+	}
+	return id, cmp.Or(ctx.Err(), err)
+}
+
+func sendBuild(
+	ctx context.Context, node *client.Client, body io.Reader, o build.ImageBuildOptions, out io.Writer,
+) (string, error) {
+	answer, err := node.ImageBuild(ctx, body, o)
+	if errdefs.IsNotImplemented(err) {
+		return "", fmt.Errorf("%w; a node of version 0.2 builds after `meshswarm upgrade`", err)
+	} else if err != nil {
+		return "", err
+	}
+	defer answer.Body.Close()
+	return buildProgress(answer.Body, out)
+}
+
+// allLogins returns what `docker login` has saved. Only the engine knows which registries a Dockerfile needs.
+func allLogins(p *command.Program) map[string]registry.AuthConfig {
+	saved, err := config.LoadDefaultConfigFile(os.Stderr).GetAllCredentials()
+	if err != nil {
+		fmt.Fprintln(p.Err, "note: the build has no logins for registries:", err)
+	}
+	logins := map[string]registry.AuthConfig{}
+	for server, login := range saved {
+		logins[registryKey(server)] = registry.AuthConfig(login)
+	}
+	return logins
+}

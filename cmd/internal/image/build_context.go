@@ -1,0 +1,284 @@
+package image
+
+import (
+	"archive/tar"
+	"bufio"
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/go-units"
+	"github.com/moby/patternmatcher"
+	"github.com/moby/patternmatcher/ignorefile"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+)
+
+// Limits of the built-in engine. Those of the context are for all contexts of a build together.
+const (
+	maxDockerfile   = 1 << 20
+	maxBuildSecret  = 500 << 10
+	maxContextBytes = 2 << 30
+	maxContextFiles = 500_000
+)
+
+// partRecord is the PAX record of entries that are no files of the context. Only the built-in engine knows it.
+const partRecord = "MESHSWARM.part"
+
+// foreignDockerfile is the name under which Docker gets a Dockerfile that is not among the context's files.
+const foreignDockerfile = ".dockerfile.meshswarm"
+
+// buildContext lists what is sent for a build, as one tar archive.
+type buildContext struct {
+	builtin    bool
+	dockerfile string // its name in the request
+	entries    []contextEntry
+	size       int64
+	// crlf names the first few scripts whose first line ends with CRLF. write sets it.
+	crlf []string
+}
+
+// contextEntry is a file, directory or link at path, or else data.
+type contextEntry struct {
+	part, name, path string
+	info             fs.FileInfo
+	data             []byte
+}
+
+// newBuildContext lists the files of a build. Without a directory, the context is empty.
+func newBuildContext(b *compose.Build, builtin bool) (*buildContext, error) {
+	c := &buildContext{builtin: builtin, dockerfile: "Dockerfile"}
+	if info, err := os.Stat(b.Context); b.Context != "" && (err != nil || !info.IsDir()) {
+		return nil, fmt.Errorf("%s is not a directory to build from", b.Context)
+	}
+	dir, err := filepath.Abs(b.Context)
+	text, file := []byte(b.Inline), ""
+	if b.Inline == "" && err == nil {
+		if file = cmp.Or(b.Dockerfile, "Dockerfile"); !filepath.IsAbs(file) {
+			file = filepath.Join(dir, file)
+		}
+		if lower := filepath.Join(dir, "dockerfile"); b.Dockerfile == "" && !exists(file) && exists(lower) {
+			file = lower
+		}
+		text, err = readFile(file, maxDockerfile)
+		inside, _ := filepath.Rel(dir, file)
+		c.dockerfile = cmp.Or(filepath.ToSlash(inside), filepath.Base(file))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the Dockerfile: %w", err)
+	}
+	if builtin {
+		c.dockerfile = path.Base(c.dockerfile)
+		c.entries = append(c.entries, contextEntry{part: "dockerfile", name: c.dockerfile, data: text})
+		for _, id := range slices.Sorted(maps.Keys(b.Secrets)) {
+			c.entries = append(c.entries, contextEntry{part: "secret", name: id, data: b.Secrets[id]})
+		}
+	}
+	if b.Context != "" {
+		if err := c.addDirectory("", dir, file); err != nil {
+			return nil, err
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(b.Contexts)) {
+		if ref, ok := strings.CutPrefix(b.Contexts[name], compose.ImageContext); ok {
+			c.entries = append(c.entries, contextEntry{part: "image:" + name, name: "ref", data: []byte(ref)})
+		} else if err := c.addDirectory("context:"+name, b.Contexts[name], ""); err != nil {
+			return nil, fmt.Errorf("context %s: %w", name, err)
+		}
+	}
+	if builtin {
+		return c, c.checkSize(maxContextBytes, maxContextFiles)
+	}
+	if file == "" || !slices.ContainsFunc(c.entries, func(e contextEntry) bool {
+		return e.name == c.dockerfile && e.info.Mode().IsRegular()
+	}) {
+		c.dockerfile = foreignDockerfile
+		c.entries = append(c.entries, contextEntry{name: c.dockerfile, data: text})
+	}
+	return c, nil
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// ignored reads the Dockerfile's own ignore file, or else the directory's. dockerfile may be empty.
+func ignored(dir, dockerfile string) (*patternmatcher.PatternMatcher, error) {
+	name := dockerfile + ".dockerignore"
+	if dockerfile == "" || !exists(name) {
+		name = filepath.Join(dir, ".dockerignore")
+	}
+	text, err := readFile(name, maxDockerfile)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	patterns, err := ignorefile.ReadAll(bytes.NewReader(text))
+	if bytes.IndexByte(text, 0) >= 0 { // PowerShell writes UTF-16, which would exclude nothing
+		err = errors.New("it is not in UTF-8")
+	}
+	m, invalid := patternmatcher.New(patterns)
+	if err = cmp.Or(err, invalid); err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	return m, nil
+}
+
+// mayInclude reports whether a pattern with "!" could match something in a directory.
+func mayInclude(m *patternmatcher.PatternMatcher, dir string) bool {
+	return slices.ContainsFunc(m.Patterns(), func(p *patternmatcher.Pattern) bool {
+		start := filepath.ToSlash(p.String())
+		wild := strings.IndexAny(start, `*?[\`)
+		return p.Exclusion() &&
+			(strings.HasPrefix(start, dir+"/") || wild >= 0 && strings.HasPrefix(dir+"/", start[:wild]))
+	})
+}
+
+// addDirectory adds what is not ignored. It follows no link below the directory, and skips sockets and devices.
+func (c *buildContext) addDirectory(part, dir, dockerfile string) error {
+	m, err := ignored(dir, dockerfile)
+	if err != nil {
+		return err
+	}
+	var above []contextEntry // ignored directories, which are sent if something in them is
+	// With the separator, dir may be a link itself.
+	return filepath.WalkDir(dir+string(filepath.Separator), func(file string, d fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		name, _ := filepath.Rel(dir, file)
+		e := contextEntry{part: part, name: filepath.ToSlash(name), path: file}
+		skip, err := m.MatchesOrParentMatches(name)
+		switch skip = skip && name != "."; {
+		case err != nil:
+			return fmt.Errorf(".dockerignore: %w", err)
+		case skip && d.IsDir() && !mayInclude(m, e.name):
+			return fs.SkipDir
+		case skip && !d.IsDir(), name == "." && part == "",
+			d.Type()&(fs.ModeSocket|fs.ModeDevice|fs.ModeNamedPipe) != 0,
+			runtime.GOOS == "darwin" && !d.IsDir() && strings.HasPrefix(d.Name(), "._"): // AppleDouble
+			return nil
+		}
+		if e.info, err = d.Info(); err != nil {
+			return err
+		}
+		above = slices.DeleteFunc(above, func(a contextEntry) bool { return !strings.HasPrefix(e.name, a.name+"/") })
+		if above = append(above, e); !skip {
+			c.entries, above = append(c.entries, above...), above[:0]
+			c.size += e.size()
+		}
+		return nil
+	})
+}
+
+func (e contextEntry) size() int64 {
+	if e.info == nil || !e.info.Mode().IsRegular() {
+		return int64(len(e.data))
+	}
+	return e.info.Size()
+}
+
+// checkSize refuses a context that is over a limit, and names its largest parts.
+func (c *buildContext) checkSize(maxBytes int64, maxFiles int) error {
+	total, limit, weigh := c.size, maxBytes, contextEntry.size
+	format := func(n int64) string { return units.BytesSize(float64(n)) }
+	if total <= limit {
+		total, limit, weigh = int64(len(c.entries)), int64(maxFiles), func(contextEntry) int64 { return 1 }
+		format = func(n int64) string { return fmt.Sprint(n, " files") }
+	}
+	if total <= limit {
+		return nil
+	}
+	sums := map[string]int64{}
+	for _, e := range c.entries {
+		top, _, _ := strings.Cut(e.name, "/")
+		sums[top] += weigh(e)
+	}
+	tops := slices.Sorted(maps.Keys(sums))
+	slices.SortStableFunc(tops, func(a, b string) int { return cmp.Compare(sums[b], sums[a]) })
+	tops = tops[:min(3, len(tops))]
+	for i, top := range tops {
+		tops[i] = fmt.Sprintf("%s (%s)", top, format(sums[top]))
+	}
+	return fmt.Errorf("the context has %s, and the limit is %s: write what the build does not need into "+
+		".dockerignore. The largest parts: %s", format(total), format(limit), strings.Join(tops, ", "))
+}
+
+func (c *buildContext) write(w io.Writer) error {
+	buffered := bufio.NewWriterSize(w, 256<<10)
+	t, r := tar.NewWriter(buffered), bufio.NewReaderSize(nil, 64<<10)
+	for _, e := range c.entries {
+		h, err := e.header(runtime.GOOS)
+		if err == nil {
+			err = t.WriteHeader(h)
+		}
+		if err == nil && e.info == nil {
+			_, err = t.Write(e.data)
+		} else if err == nil && h.Size > 0 {
+			err = c.writeFile(t, e, r)
+		}
+		if err != nil {
+			return fmt.Errorf("send %s: %w", e.name, err)
+		}
+	}
+	return cmp.Or(t.Close(), buffered.Flush())
+}
+
+// header has root as the owner and no extended attributes. Windows has no modes, so docker makes everything executable.
+func (e contextEntry) header(goos string) (h *tar.Header, err error) {
+	h = &tar.Header{Name: e.name, Typeflag: tar.TypeReg, Mode: 0o644, Size: e.size()}
+	if e.part != "" {
+		h.PAXRecords = map[string]string{partRecord: e.part}
+	}
+	if e.info == nil {
+		return h, nil
+	}
+	mode := e.info.Mode()
+	h.Mode, h.ModTime = int64(mode.Perm()), e.info.ModTime().Truncate(time.Second)
+	for i, bit := range []fs.FileMode{fs.ModeSticky, fs.ModeSetgid, fs.ModeSetuid} {
+		if mode&bit != 0 {
+			h.Mode |= 0o1000 << i
+		}
+	}
+	if goos == "windows" {
+		h.Mode = h.Mode&0o755 | 0o111
+	}
+	if mode.IsDir() {
+		h.Typeflag, h.Name = tar.TypeDir, e.name+"/"
+	} else if !mode.IsRegular() {
+		h.Linkname, err = os.Readlink(e.path)
+		h.Typeflag, h.Linkname = tar.TypeSymlink, filepath.ToSlash(h.Linkname)
+	}
+	return h, err
+}
+
+// writeFile copies a file through the buffer r.
+func (c *buildContext) writeFile(t *tar.Writer, e contextEntry, r *bufio.Reader) error {
+	f, err := os.Open(e.path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	r.Reset(struct{ io.Reader }{f}) // the file's own WriteTo would allocate a buffer
+	start, _ := r.Peek(int(min(e.size(), 256)))
+	if line, _, _ := bytes.Cut(start, []byte("\n")); bytes.HasPrefix(line, []byte("#!")) &&
+		bytes.HasSuffix(line, []byte("\r")) && len(c.crlf) < 5 {
+		c.crlf = append(c.crlf, e.name)
+	}
+	n, err := r.WriteTo(t)
+	if errors.Is(err, tar.ErrWriteTooLong) || err == nil && n != e.size() {
+		return errors.New("it has changed meanwhile: build again, or write it into .dockerignore")
+	}
+	return err
+}

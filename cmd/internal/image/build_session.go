@@ -1,0 +1,87 @@
+package image
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"io"
+	"net/http"
+
+	"github.com/docker/docker/api/types/registry"
+	"github.com/docker/docker/client"
+	"golang.org/x/net/http2"
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// The gRPC methods of a session.
+const (
+	healthMethod = "/grpc.health.v1.Health/Check"
+	secretMethod = "/moby.buildkit.secrets.v1.Secrets/GetSecret"
+	loginMethod  = "/moby.filesync.v1.Auth/Credentials"
+)
+
+// session answers Docker's BuildKit, which calls its client back for secrets and logins. BuildKit's own package for
+// this would link its tracing; the three messages have only strings.
+type session struct {
+	secrets map[string][]byte
+	logins  map[string]registry.AuthConfig
+}
+
+// openSession serves a session on a connection to the node, until end is called.
+func openSession(
+	ctx context.Context, node *client.Client, secrets map[string][]byte, logins map[string]registry.AuthConfig,
+) (id string, end func(), err error) {
+	id = rand.Text()
+	conn, err := node.DialHijack(ctx, "/session", "h2c", map[string][]string{
+		"X-Docker-Expose-Session-Uuid":        {id},
+		"X-Docker-Expose-Session-Grpc-Method": {healthMethod, secretMethod, loginMethod},
+	})
+	if err != nil {
+		return "", nil, err
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		new(http2.Server).ServeConn(conn, &http2.ServeConnOpts{Handler: session{secrets, logins}})
+	}()
+	return id, func() { conn.Close(); <-done }, nil
+}
+
+// ServeHTTP answers one call. A message follows a byte for its compression, and four for its length.
+func (s session) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	const ok, notFound, unimplemented = "0", "5", "12"
+	request, _ := io.ReadAll(io.LimitReader(r.Body, 64<<10)) // a part of one names nothing
+	name, status := "", ok
+	eachField(request[min(5, len(request)):], func(field protowire.Number, value []byte) {
+		if field == 1 {
+			name = string(value)
+		}
+	})
+	var answer []byte
+	add := func(field protowire.Number, value string) {
+		answer = protowire.AppendString(protowire.AppendTag(answer, field, protowire.BytesType), value)
+	}
+	switch r.URL.Path {
+	case healthMethod:
+		answer = []byte{1 << 3, 1} // status: SERVING
+	case secretMethod:
+		value, found := s.secrets[name]
+		if add(1, string(value)); !found {
+			status = notFound
+		}
+	case loginMethod:
+		if login := s.logins[registryKey(name)]; login.IdentityToken != "" {
+			add(2, login.IdentityToken)
+		} else {
+			add(1, login.Username)
+			add(2, login.Password)
+		}
+	default:
+		status = unimplemented
+	}
+	w.Header().Set("Content-Type", "application/grpc")
+	w.Header().Set(http.TrailerPrefix+"Grpc-Status", status)
+	if status == ok {
+		_, _ = w.Write(append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(answer))), answer...))
+	}
+}
