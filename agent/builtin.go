@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 )
 
 // maxEngineDir is the longest path of the engine's directory: the system allows 107 bytes for the path of a socket, and
@@ -46,6 +47,7 @@ func newBuiltin(dataDir, version, ociRuntime string, log *slog.Logger) (*builtin
 		SandboxRepository: docker.SandboxRepository,
 		Version:           version,
 		Logger:            log,
+		Outside:           dataplane.ServeOutside,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("built-in container engine: %w", err)

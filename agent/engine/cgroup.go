@@ -48,8 +48,8 @@ func findSystemd() systemd {
 // has reports whether containers can be limited by a controller.
 func (s systemd) has(controller string) bool { return slices.Contains(s.controllers, controller) }
 
-// startScope moves a process into a new scope.
-func (s systemd) startScope(ctx context.Context, name, description string, pid int) (err error) {
+// startScope moves a process into a new scope. With low, that has a tenth of the usual share of processors and disks.
+func (s systemd) startScope(ctx context.Context, name, description string, pid int, low bool) (err error) {
 	if pid == 0 { // systemd would take the caller
 		return errors.New("the shim's process ID is not known")
 	}
@@ -75,6 +75,9 @@ func (s systemd) startScope(ctx context.Context, name, description string, pid i
 		{"Delegate", dbus.MakeVariant(true)},
 		{"TasksMax", dbus.MakeVariant(uint64(math.MaxUint64))},
 		{"CollectMode", dbus.MakeVariant("inactive-or-failed")},
+	}
+	if tenth := dbus.MakeVariant(uint64(10)); low {
+		properties = append(properties, property{"CPUWeight", tenth}, property{"IOWeight", tenth})
 	}
 	if node := ownUnit(); node != "" { // at a shutdown the node stops the container, before systemd ends the scope
 		properties = append(properties, property{"Before", dbus.MakeVariant([]string{node})})

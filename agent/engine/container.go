@@ -66,8 +66,10 @@ type ctr struct {
 	// set in the container that mounts them then.
 	files     sync.Mutex
 	standsFor *ctr
-	clients   int // that are attached before the next start
-	health    *container.Health
+	// build is set in the container of a build's step, which the engine neither stores nor lists.
+	build   bool
+	clients int // that are attached before the next start
+	health  *container.Health
 	// changed is closed and replaced after each change.
 	changed chan struct{}
 	// imageInUse releases the image.
@@ -92,9 +94,12 @@ func (e *Engine) load() error {
 		dir := e.path("c", entry.Name())
 		c := &ctr{dir: dir, changed: make(chan struct{})}
 		data, err := os.ReadFile(filepath.Join(dir, "container.json"))
-		// A creation, a removal or a copy did not finish. A loss of power can leave a new file empty.
+		// A creation, a removal, a copy or a build did not finish. A loss of power can leave a new file empty.
 		if errors.Is(err, fs.ErrNotExist) || err == nil && len(data) == 0 {
 			endShim(dir)
+			if c.ID = entry.Name(); len(c.ID) == 12 {
+				e.deleteGVisor(c)
+			}
 			if err := userns.RemoveAll(dir); err != nil {
 				return err
 			}

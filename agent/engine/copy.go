@@ -253,27 +253,13 @@ func (e *Engine) whileStopped(ctx context.Context, c *ctr, do func(holder *ctr) 
 	if _, err := shim.Start(h.dir, namespaces(true), &e.ids); err != nil {
 		return err
 	}
-	started, ended := make(chan struct{}), make(chan shim.Exit, 1)
-	go func() {
-		exit, _ := h.shim().Follow(context.WithoutCancel(ctx), func(pid int) {
-			h.Pid, h.Running = pid, true
-			close(started)
-		})
-		ended <- exit
-	}()
-	select {
-	case <-started:
-	case exit := <-ended:
-		return fmt.Errorf("open the files of the container: %s", exit.Error)
+	stop, err := h.attend()
+	if err != nil {
+		return fmt.Errorf("open the files of the container: %w", err)
 	}
 	err = do(h)
-	stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), startTime)
-	defer cancel()
-	if kerr := h.shim().Signal(stop, 9); kerr != nil && !errors.Is(kerr, shim.ErrGone) {
-		return errors.Join(err, kerr)
-	}
-	<-ended
-	return err
+	_, kerr := stop()
+	return errors.Join(err, kerr)
 }
 
 // written is the archive of what `docker cp` has written into the container while it did not run. It starts with it.

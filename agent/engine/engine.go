@@ -30,6 +30,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/engine/images"
+	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
@@ -46,6 +47,9 @@ type Config struct {
 	SandboxRepository string
 	Version           string
 	Logger            *slog.Logger
+	// Outside connects the sandbox of a build's step to what is outside of the swarm, until ctx ends. Without it, steps
+	// have no network.
+	Outside func(ctx context.Context, h *sandbox.Handover, log *slog.Logger) error
 }
 
 // Engine runs containers.

@@ -55,6 +55,11 @@ func (e *Engine) configureGVisor(c *ctr, files fs.FS, s *shim.Spec, o *specs.Spe
 	if disk := (unix.Statfs_t{}); unix.Statfs(c.dir, &disk) == nil && disk.Blocks > 0 { // for df
 		o.Annotations["dev.gvisor.spec.rootfs.options"] = fmt.Sprint("size=", disk.Blocks*uint64(disk.Bsize))
 	}
+	if c.build { // a file system in gVisor, so with real owners, whose content is on the disk
+		const hint = "dev.gvisor.spec.mount.binds."
+		o.Annotations[hint+"source"] = filepath.Join(c.dir, bindsDir)
+		o.Annotations[hint+"type"], o.Annotations[hint+"share"] = "tmpfs", "container"
+	}
 	if _, err := os.Stat(c.written()); err == nil {
 		o.Annotations["dev.gvisor.tar.rootfs.upper"] = c.written()
 	}

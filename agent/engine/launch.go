@@ -1,8 +1,11 @@
 package engine
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"sync"
 	"syscall"
 
 	"github.com/docker/docker/errdefs"
@@ -45,7 +48,7 @@ func (e *Engine) launch(ctx context.Context, c *ctr) error {
 	if spec.Unit == "" {
 		return nil
 	}
-	if err := findSystemd().startScope(ctx, spec.Unit, "container "+c.Name, pid); err != nil {
+	if err := findSystemd().startScope(ctx, spec.Unit, "container "+c.Name, pid, c.build); err != nil {
 		_ = syscall.Kill(pid, syscall.SIGKILL)
 		return fmt.Errorf("make a control group for the container: %w", err)
 	}
@@ -72,6 +75,35 @@ func (e *Engine) startShim(ctx context.Context, c *ctr, spec shim.Spec) (pid int
 		return pid, nil
 	}
 	return shim.Start(c.dir, namespaces(!c.HostConfig.NetworkMode.IsHost()), &e.ids)
+}
+
+// attend follows a container that the engine does not list, and returns when it runs. stop kills it, and returns how it
+// has ended; it may be called again.
+func (c *ctr) attend() (stop func() (shim.Exit, error), err error) {
+	started, ended := make(chan struct{}), make(chan shim.Exit, 1)
+	go func() {
+		exit, _ := c.shim().Follow(context.Background(), func(pid int) {
+			c.Pid, c.Running = pid, true
+			close(started)
+		})
+		ended <- exit
+	}()
+	select {
+	case <-started:
+	case exit := <-ended:
+		return nil, errors.New(cmp.Or(exit.Error, fmt.Sprint("it has ended with code ", exit.Code)))
+	}
+	return sync.OnceValues(func() (shim.Exit, error) {
+		ctx, cancel := context.WithTimeout(context.Background(), startTime)
+		defer cancel()
+		err := c.shim().Signal(ctx, syscall.SIGKILL) // fails if it is just ending
+		select {
+		case exit := <-ended:
+			return exit, nil
+		case <-ctx.Done():
+			return shim.Exit{}, fmt.Errorf("end the container: %w", cmp.Or(err, ctx.Err()))
+		}
+	}), nil
 }
 
 // namespaces are those of a container that shares none, besides its user namespace.

@@ -34,6 +34,7 @@ func (e *Engine) shimSpec(c *ctr) (s shim.Spec, err error) {
 	s = shim.Spec{
 		ID: c.ID[:12], TTY: c.Config.Tty, Stdin: c.Config.OpenStdin, Console: c.HostConfig.ConsoleSize,
 		StdinStays: !c.Config.StdinOnce, Network: !n.IsHost() && !n.IsContainer(), Sysctls: map[string]string{},
+		Build: c.build,
 	}
 	e.mu.Lock()
 	s.Clients = c.clients

@@ -4,6 +4,9 @@
 // program in the container: the runtime executes it from an open file, and the image needs nothing for it. There,
 // Docker's own package for archives does what it does in Docker. Main is that process; Request is what the engine
 // passes to it.
+//
+// For a step of a build, the process also makes the mounts (step.go), and turns what the step wrote into a layer
+// (layer.go).
 package archive
 
 import (
@@ -46,6 +49,9 @@ type Request struct {
 	Owner *Owner `json:"owner,omitempty"`
 	// KeepType: Write replaces no directory with another kind of file, nor the other way round.
 	KeepType bool `json:"keep_type,omitempty"`
+	// Binds are mounted after Write. Stubs are for Layer.
+	Binds []Bind `json:"binds,omitempty"`
+	Stubs []Stub `json:"stubs,omitempty"`
 }
 
 // Owner is a user and a group.
@@ -62,6 +68,10 @@ const (
 	Hold  = "hold"  // does nothing until it is ended, so that others can run in the container
 	Adopt = "adopt" // gives all files to Owner, unless some have other owners than root
 	Size  = "size"  // writes how many bytes all files have
+
+	Layer        = "layer"        // writes Root, the upper directory of an overlay, as an OCI layer
+	Sweep        = "sweep"        // kills the other processes in gVisor
+	Capabilities = "capabilities" // see Upper.Executables
 )
 
 // Args returns the arguments of the process.
@@ -132,7 +142,20 @@ func (r Request) run(in io.Reader, out io.Writer) error {
 	case Read:
 		return read(name, r.Exclude, out)
 	case Write:
-		return r.write(name, in, o)
+		if err := r.write(name, in, o); err != nil {
+			return err
+		}
+		return mountAll(r.Binds)
+	case Layer:
+		u, err := walkUpper()
+		if err != nil {
+			return err
+		}
+		return u.WriteLayer(out, r.Stubs)
+	case Sweep:
+		return sweep()
+	case Capabilities:
+		return capabilities(in, out)
 	case Size:
 		size, _ := SizeOf("/")
 		return json.NewEncoder(out).Encode(size)

@@ -26,6 +26,34 @@ func (s *shim) kill(how Exit) {
 	_ = syscall.Kill(s.pid, syscall.SIGKILL) // the others end with it; the runtime's own command would take time
 }
 
+// killOn kills the container when gone is closed, or as soon as it has started after that.
+func (s *shim) killOn(gone <-chan struct{}) {
+	<-gone
+	select {
+	case <-s.started:
+		_ = s.signal(unix.SIGKILL)
+	case <-s.ended:
+	}
+}
+
+// buildNice leaves a build a tenth of a processor that a task wants, too.
+const buildNice = 10
+
+// lowerPriority lowers the priority for processors and disks of the shim's threads, and so of all that they start.
+func lowerPriority() {
+	const ofGroup, lowestBestEffort = 2, 2<<13 | 7     // ioprio_set(2)
+	_ = unix.Setpriority(unix.PRIO_PGRP, 0, buildNice) // fails if the node's is lower
+	_, _, _ = unix.Syscall(unix.SYS_IOPRIO_SET, ofGroup, 0, lowestBestEffort)
+}
+
+// lowerSession does the same for the session of a process. Where the kernel groups by sessions, a process' own
+// priority only counts within its session.
+func (s *shim) lowerSession(pid int) {
+	if s.spec.Build && len(s.spec.Runtime) > 0 {
+		_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", pid), []byte(strconv.Itoa(buildNice)), 0)
+	}
+}
+
 // outOfMemory is the end of a container that used too much memory. The reason is only for what its limit does not
 // explain.
 func outOfMemory(reason string) Exit {

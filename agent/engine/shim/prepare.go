@@ -27,6 +27,9 @@ func (s *shim) prepare() error {
 		open.Cur = min(open.Max, 1<<20)
 		_ = unix.Setrlimit(unix.RLIMIT_NOFILE, &open)
 	}
+	if s.spec.Build {
+		lowerPriority()
+	}
 	if s.spec.Network {
 		if err := s.prepareNetwork(); err != nil {
 			return err
@@ -118,7 +121,7 @@ func (s *shim) prepareNative() (err error) {
 		}
 	}
 	root := filepath.Join(s.dir, BundleDir, "rootfs")
-	if err := s.spec.Native.mountRoot(cmp.Or(s.spec.Files, s.dir), root); err != nil {
+	if err := s.spec.Native.mountRoot(cmp.Or(s.spec.Files, s.dir), root, s.spec.Build); err != nil {
 		return err
 	}
 	if len(s.spec.IPC) > 0 {

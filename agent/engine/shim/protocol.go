@@ -55,6 +55,9 @@ type Spec struct {
 	// Supervisor says which system calls the shim answers. Filters are the compiled seccomp filters that it installs.
 	Supervisor supervisor.Config `json:"supervisor,omitzero"`
 	Filters    [][]byte          `json:"filters,omitempty"`
+	// Build: the container is part of a build. It has a low priority, its files need not reach the disk, and it is
+	// killed when the engine stops following it.
+	Build bool `json:"build,omitempty"`
 	// Subpaths are mounted before the start.
 	Subpaths []Subpath `json:"subpaths,omitempty"`
 	// Network: the shim has a new network namespace.

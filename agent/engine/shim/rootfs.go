@@ -36,9 +36,9 @@ const (
 )
 
 // mountRoot mounts a root file system at to: the image's files, and above them what the container with the folder dir
-// has written.
-func (n *Native) mountRoot(dir, to string) error {
-	overlay := n.overlay(dir, to)
+// has written. With volatile, nothing waits for the disk, and the changes cannot be mounted again.
+func (n *Native) mountRoot(dir, to string, volatile bool) error {
+	overlay := n.overlay(dir, to, volatile)
 	if overlay == nil {
 		return nil
 	}
@@ -59,7 +59,7 @@ func (n *Native) mountRoot(dir, to string) error {
 }
 
 // overlay mounts the image's files with the container's changes.
-func (n *Native) overlay(dir, to string) error {
+func (n *Native) overlay(dir, to string, volatile bool) error {
 	changes, work := filepath.Join(dir, changesDir), filepath.Join(dir, workDir)
 	if _, err := os.Stat(filepath.Join(dir, copyDir)); err == nil {
 		return errors.New("it began without one")
@@ -89,6 +89,9 @@ func (n *Native) overlay(dir, to string) error {
 	escape := strings.NewReplacer(`\`, `\\`, `:`, `\:`, `,`, `\,`).Replace
 	options := fmt.Sprintf("userxattr,lowerdir=%s,upperdir=%s,workdir=%s",
 		strings.Join(lower, ":"), escape(changes), escape(work))
+	if volatile {
+		options += ",volatile"
+	}
 	if len(options) >= os.Getpagesize() { // the kernel would cut them
 		return fmt.Errorf("the image has %d layers", len(lower)-1)
 	}

@@ -102,6 +102,9 @@ func hangup(c *net.UnixConn) <-chan struct{} {
 // answerWait reports the start and the end of the container.
 func (s *shim) answerWait(c *net.UnixConn, enc *json.Encoder) {
 	gone := hangup(c)
+	if s.spec.Build {
+		go s.killOn(gone)
+	}
 	select {
 	case <-s.started:
 		if enc.Encode(reply{Started: s.pid}) != nil {

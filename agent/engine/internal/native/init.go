@@ -34,6 +34,7 @@ func ReadOnly(p *specs.Process, all []string) error {
 func runInit(args []string) error {
 	runtime.LockOSThread()
 	for len(args) < 2 {
+		signal.Ignore(unix.SIGCHLD) // then the kernel reaps orphans
 		_ = unix.Pause()
 	}
 	if args[0] == "--" {

@@ -1,0 +1,254 @@
+package archive
+
+import (
+	"archive/tar"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	xattrPrefix    = "SCHILY.xattr."
+	capabilityAttr = "security.capability"
+	whiteoutPrefix = ".wh."
+)
+
+// Upper is what a container has written: the upper layer of an overlay, by absolute paths. Hard links share a file.
+type Upper map[string]*upperFile
+
+type upperFile struct {
+	header tar.Header
+	// opaque: the directory hides the one below it.
+	opaque bool
+	// content is nil for a file that is read by its path.
+	content *io.SectionReader
+}
+
+// Stub is a mount point or a directory above one. The runtime has made or copied it, with this mode and owner.
+type Stub struct {
+	Path  string `json:"path"`
+	Mode  int64  `json:"mode"`
+	Owner Owner  `json:"owner"`
+	// Covered: something was mounted on it, so the container cannot have changed it.
+	Covered bool `json:"covered,omitempty"`
+}
+
+// add adds a file without its extended attributes.
+func (u Upper) add(name string, h *tar.Header) *upperFile {
+	u[name] = &upperFile{header: tar.Header{
+		Typeflag: h.Typeflag, Linkname: h.Linkname, Size: h.Size, Mode: h.Mode & 0o7777, Uid: h.Uid, Gid: h.Gid,
+		ModTime: h.ModTime.Truncate(time.Second), Devmajor: h.Devmajor, Devminor: h.Devminor,
+	}}
+	return u[name]
+}
+
+// setAttribute keeps capabilities and the attributes of users. The others are about this machine or its overlay.
+func (f *upperFile) setAttribute(name, value string) {
+	switch {
+	case name == "user.overlay.opaque" || name == "trusted.overlay.opaque":
+		f.opaque = value == "y"
+		return
+	case name == capabilityAttr:
+		if len(value) == 24 && value[3] == 3 { // version 3 names the root of a user namespace
+			value = value[:3] + "\x02" + value[4:20]
+		}
+	case !strings.HasPrefix(name, "user.") || strings.HasPrefix(name, "user.overlay.") || strings.Contains(name, "="):
+		return
+	}
+	if f.header.PAXRecords == nil {
+		f.header.PAXRecords = map[string]string{}
+	}
+	f.header.PAXRecords[xattrPrefix+name] = value
+}
+
+// ReadUpper lists the archive that gVisor writes of its overlay. The file has to stay open.
+func ReadUpper(f *os.File) (Upper, error) {
+	u := Upper{}
+	for r := tar.NewReader(f); ; {
+		h, err := r.Next()
+		if err == io.EOF {
+			return u, nil
+		} else if err != nil {
+			return nil, err
+		}
+		name := path.Join("/", h.Name)
+		if h.Typeflag == tar.TypeLink {
+			if u[name] = u[path.Join("/", h.Linkname)]; u[name] == nil {
+				return nil, fmt.Errorf("%q is a link to nothing", name)
+			}
+			continue
+		}
+		at, err := f.Seek(0, io.SeekCurrent)
+		if err != nil {
+			return nil, err
+		}
+		file := u.add(name, h)
+		file.content = io.NewSectionReader(f, at, h.Size)
+		for key, value := range h.PAXRecords {
+			if attribute, ok := strings.CutPrefix(key, xattrPrefix); ok {
+				file.setAttribute(attribute, value)
+			}
+		}
+	}
+}
+
+// walkUpper lists the root directory, which is the upper one of the kernel's overlay.
+func walkUpper() (Upper, error) {
+	kinds := map[uint32]byte{
+		unix.S_IFREG: tar.TypeReg, unix.S_IFDIR: tar.TypeDir, unix.S_IFLNK: tar.TypeSymlink,
+		unix.S_IFIFO: tar.TypeFifo, unix.S_IFCHR: tar.TypeChar, unix.S_IFBLK: tar.TypeBlock,
+	}
+	u, links, buf := Upper{}, map[uint64]*upperFile{}, make([]byte, 64<<10)
+	return u, filepath.Walk("/", func(name string, info fs.FileInfo, err error) error {
+		if err != nil || info.Mode().Type() == fs.ModeSocket {
+			return err
+		}
+		st := info.Sys().(*syscall.Stat_t)
+		if first := links[st.Ino]; first != nil {
+			u[name] = first
+			return nil
+		}
+		h := tar.Header{
+			Typeflag: kinds[st.Mode&unix.S_IFMT], Mode: int64(st.Mode), Uid: int(st.Uid), Gid: int(st.Gid),
+			ModTime: info.ModTime(), Devmajor: int64(unix.Major(st.Rdev)), Devminor: int64(unix.Minor(st.Rdev)),
+		}
+		if h.Typeflag == tar.TypeReg {
+			h.Size = st.Size
+		} else if h.Typeflag == tar.TypeSymlink {
+			h.Linkname, err = os.Readlink(name)
+		}
+		f := u.add(name, &h)
+		if st.Nlink > 1 && !info.IsDir() {
+			links[st.Ino] = f
+		}
+		return cmp.Or(err, f.readAttributes(name, buf))
+	})
+}
+
+func (f *upperFile) readAttributes(name string, buf []byte) error {
+	n, err := unix.Llistxattr(name, buf)
+	if err != nil {
+		return fmt.Errorf("list the attributes of %q: %w", name, err)
+	}
+	for _, attribute := range strings.FieldsFunc(string(buf[:n]), func(r rune) bool { return r == 0 }) {
+		if n, err = unix.Lgetxattr(name, attribute, buf); err != nil {
+			return fmt.Errorf("read the attribute %s of %q: %w", attribute, name, err)
+		}
+		f.setAttribute(attribute, string(buf[:n]))
+	}
+	return nil
+}
+
+// Executables returns the input for a Capabilities request: gVisor leaves out attributes that are not UTF-8.
+func (u Upper) Executables() string {
+	var list strings.Builder
+	for name, f := range u {
+		if f.header.Typeflag == tar.TypeReg && f.header.Mode&0o111 != 0 {
+			list.WriteString(name + "\x00")
+		}
+	}
+	return list.String()
+}
+
+// capabilities answers a Capabilities request with an archive of headers.
+func capabilities(in io.Reader, out io.Writer) error {
+	names, err := io.ReadAll(in)
+	w, buf := tar.NewWriter(out), make([]byte, 64)
+	for name := range strings.SplitSeq(string(names), "\x00") {
+		if n, none := unix.Lgetxattr(name, capabilityAttr, buf); none == nil && err == nil {
+			records := map[string]string{xattrPrefix + capabilityAttr: string(buf[:n])}
+			err = w.WriteHeader(&tar.Header{Name: name, PAXRecords: records})
+		}
+	}
+	return errors.Join(err, w.Close())
+}
+
+// SetCapabilities reads the output of a Capabilities request.
+func (u Upper) SetCapabilities(answer io.Reader) error {
+	for r := tar.NewReader(answer); ; {
+		h, err := r.Next()
+		if err == io.EOF {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if f := u[h.Name]; f != nil {
+			f.setAttribute(capabilityAttr, h.PAXRecords[xattrPrefix+capabilityAttr])
+		}
+	}
+}
+
+// WriteLayer writes an OCI layer, sorted by path, without the stubs that are empty and unchanged.
+func (u Upper) WriteLayer(out io.Writer, stubs []Stub) error {
+	children := map[string]int{}
+	delete(u, "/")
+	for name := range u {
+		children[path.Dir(name)]++
+	}
+	slices.SortFunc(stubs, func(a, b Stub) int { return strings.Compare(b.Path, a.Path) }) // children first
+	for _, s := range stubs {
+		if f := u[s.Path]; f != nil && children[s.Path] == 0 &&
+			(s.Covered || f.header.Mode == s.Mode && s.Owner == Owner{f.header.Uid, f.header.Gid}) {
+			delete(u, s.Path)
+			children[path.Dir(s.Path)]--
+		}
+	}
+	w, first := tar.NewWriter(out), map[*upperFile]string{}
+	for _, name := range slices.Sorted(maps.Keys(u)) {
+		f := u[name]
+		if first[f] == "" {
+			first[f] = name
+		}
+		if err := f.write(w, name, first[f]); err != nil {
+			return fmt.Errorf("add %q to the layer: %w", name, err)
+		}
+	}
+	return w.Close()
+}
+
+// write writes the entries for one of a file's names. first is the one that gets the content.
+func (f *upperFile) write(w *tar.Writer, name, first string) error {
+	h := f.header
+	h.Name = name[1:]
+	whiteout := func(dir, base string) error {
+		return w.WriteHeader(&tar.Header{Name: dir + whiteoutPrefix + base, ModTime: time.Unix(0, 0)})
+	}
+	switch {
+	case strings.HasPrefix(path.Base(name), whiteoutPrefix):
+		return errors.New("in an image, a name that begins with .wh. means a deleted file")
+	case h.Typeflag == tar.TypeChar && h.Devmajor == 0 && h.Devminor == 0:
+		return whiteout(path.Split(h.Name))
+	case name != first:
+		h.Typeflag, h.Linkname, h.Size = tar.TypeLink, first[1:], 0
+	case h.Typeflag == tar.TypeDir:
+		h.Name += "/"
+	}
+	switch err := w.WriteHeader(&h); {
+	case err == nil && f.opaque && h.Typeflag == tar.TypeDir:
+		return whiteout(h.Name, whiteoutPrefix+".opq")
+	case err != nil || h.Size == 0:
+		return err
+	case f.content != nil:
+		_, err = io.Copy(w, f.content)
+		return err
+	}
+	content, err := os.Open(name)
+	if err != nil {
+		return err
+	}
+	defer content.Close()
+	_, err = io.Copy(w, content)
+	return err
+}

@@ -1,0 +1,332 @@
+package engine
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/go-units"
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/engine/archive"
+	"github.com/meshswarm/meshswarm/agent/engine/internal/build"
+	"github.com/meshswarm/meshswarm/agent/engine/runsc"
+	"github.com/meshswarm/meshswarm/agent/engine/shim"
+	"github.com/meshswarm/meshswarm/agent/sandbox"
+	"github.com/meshswarm/meshswarm/agent/secretenv"
+	"github.com/meshswarm/meshswarm/agent/userns"
+)
+
+const (
+	// stepHostname is BuildKit's: some packages write it into files.
+	stepHostname = "buildkitsandbox"
+	// stepPids limits the processes and threads of a step.
+	stepPids = 4096
+	// stepReserve is the disk space that a step leaves: the store's reserve, and what it can write between two checks.
+	stepReserve = 128 << 20
+)
+
+// errNoOverlay means that the kernel cannot keep a container's changes apart from its image.
+var errNoOverlay = errors.New("the node's file system has no overlays")
+
+// runner implements build.Runner. A step is an exec in a container whose first process only waits, because gVisor gives
+// out what was written only while the container runs. The engine neither stores nor lists that container.
+type runner struct {
+	e         *Engine
+	noOverlay atomic.Bool
+}
+
+func newRunner(e *Engine) *runner { return &runner{e: e} }
+
+// needsGVisor reports whether the machine's kernel cannot give a layer with the right owners.
+func (r *runner) needsGVisor() bool {
+	return r.e.native == nil || r.e.ids.Single() || r.noOverlay.Load()
+}
+
+// Check implements build.Runner.
+func (r *runner) Check() error {
+	if err := r.e.Obstacle(); err != nil {
+		return fmt.Errorf("RUN needs a container: %w (`meshswarm doctor` says what to do)", err)
+	}
+	if r.e.native == nil || !r.needsGVisor() {
+		return nil
+	}
+	switch err := runsc.Check(); {
+	case err == nil:
+		return nil
+	case r.noOverlay.Load():
+		return fmt.Errorf("RUN needs gVisor, because %w, but %w; or choose another --data-dir", errNoOverlay, err)
+	default:
+		return fmt.Errorf("RUN needs gVisor, because the account has a single user, but %w; or %s", err, realUsers)
+	}
+}
+
+// Run implements build.Runner.
+func (r *runner) Run(ctx context.Context, run build.Run, layer io.Writer) error {
+	err := (&step{e: r.e, Run: run, gVisor: r.needsGVisor()}).run(ctx, layer)
+	if errors.Is(err, errNoOverlay) && !r.noOverlay.Swap(true) {
+		if err = r.Check(); err == nil {
+			return r.Run(ctx, run, layer)
+		}
+	}
+	return err
+}
+
+// step is one RUN.
+type step struct {
+	build.Run
+	e      *Engine
+	gVisor bool
+	c      *ctr
+	// stop kills the container.
+	stop func() (shim.Exit, error)
+
+	binds []archive.Bind
+	stubs []archive.Stub
+	// secretEnv names the files of the secrets that are variables. owner is the command's user.
+	secretEnv []string
+	owner     archive.Owner
+
+	// written is gVisor's archive of the changes, and upper its list.
+	written *os.File
+	upper   archive.Upper
+}
+
+func (s *step) run(ctx context.Context, layer io.Writer) (err error) {
+	if err := s.describe(); err != nil {
+		return err
+	}
+	if err := os.Mkdir(s.c.dir, 0o700); err != nil { // without container.json, it is removed when the engine starts
+		return err
+	}
+	defer func() {
+		_ = s.written.Close()
+		err = errors.Join(err, userns.RemoveAll(s.c.dir))
+	}()
+	if err := s.execute(ctx); err != nil {
+		return err
+	}
+	if s.gVisor {
+		return s.upper.WriteLayer(layer, s.stubs)
+	}
+	r := archive.Request{Do: archive.Layer, Root: shim.Changes(s.c.dir), Stubs: s.stubs}
+	out := &firstError{Writer: layer}
+	err = runArchive(s.e.ids, r, nil, out)
+	return cmp.Or(out.err, err)
+}
+
+// describe makes the container's record, without its mounts.
+func (s *step) describe() error {
+	total, _ := memory()
+	host := &container.HostConfig{
+		NetworkMode: "none", Init: new(true), OomScoreAdj: 1000, ShmSize: cmp.Or(s.ShmSize, 64*units.MiB),
+		ExtraHosts: append([]string{stepHostname + ":127.0.0.1"}, s.ExtraHosts...),
+		DNS:        []string{sandbox.DNSAddr}, Tmpfs: map[string]string{},
+		Resources: container.Resources{
+			Memory: cmp.Or(s.Memory, total/2), PidsLimit: new(int64(stepPids)), Ulimits: s.Ulimits,
+		},
+	}
+	if s.gVisor {
+		host.Runtime = BuiltinRuntime
+	}
+	s.c = &ctr{build: true, record: record{
+		ID: newID(), Name: "build", Image: s.Image.String(), IDs: s.e.ids.Key(), HostConfig: host,
+		Config: &container.Config{Hostname: stepHostname, WorkingDir: s.Dir, User: "0:0"},
+	}}
+	s.c.dir = s.e.path("c", s.c.ID[:12])
+	return cmp.Or(checkHosts(s.ExtraHosts), s.e.checkLimits(host.Resources), s.e.checkRuntime(s.c))
+}
+
+// execute runs the command. When it returns, the container has ended, and its directory has what it wrote.
+func (s *step) execute(ctx context.Context) (err error) {
+	release, err := s.e.useImage(s.c)
+	if err != nil {
+		return err
+	}
+	defer release()
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	running.Go(func() { cancel(s.guard(ctx)) })
+	if err := s.planMounts(ctx); err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	defer func() {
+		s.e.deleteGVisor(s.c)
+		err = errors.Join(err, s.e.endNative(s.c))
+	}()
+	if err = s.e.launch(ctx, s.c); err == nil {
+		s.stop, err = s.c.attend()
+	}
+	if err != nil {
+		return s.e.explain(fmt.Errorf("start the container: %w", err))
+	}
+	defer context.AfterFunc(ctx, func() { _, _ = s.stop() })()
+	if !s.gVisor && shim.Changes(s.c.dir) == "" {
+		err = errNoOverlay
+	} else if !s.NoNetwork && s.e.cfg.Outside != nil {
+		err = s.connect(ctx, func(serve func() error) { running.Go(func() { cancel(serve()) }) })
+	}
+	if err == nil {
+		err = s.work(ctx)
+	}
+	exit, stopped := s.stop()
+	if exit.OOM {
+		err = fmt.Errorf("out of memory: the step may use %s; raise that with `meshswarm build --memory SIZE`",
+			units.BytesSize(float64(s.c.HostConfig.Memory)))
+	} else if err != nil && exit.Error != "" {
+		err = errors.New(exit.Error)
+	}
+	return cmp.Or(context.Cause(ctx), err, stopped)
+}
+
+// guard returns when the machine runs short of disk space or memory, before tasks would notice it.
+func (s *step) guard(ctx context.Context) error {
+	for {
+		var disk unix.Statfs_t
+		if err := unix.Statfs(s.c.dir, &disk); err != nil {
+			return err
+		}
+		free := int64(disk.Bavail) * disk.Bsize
+		total, available := memory()
+		switch {
+		case free < stepReserve:
+			return fmt.Errorf("out of space: the disk of %s has only %s left: free some, or remove images",
+				s.e.cfg.Dir, units.BytesSize(float64(free)))
+		case available < 2*leastMemory(total):
+			return fmt.Errorf("out of memory: the machine has only %s left, and tasks come first",
+				units.BytesSize(float64(available)))
+		}
+		if err := ctxtime.Sleep(ctx, 20*time.Millisecond); err != nil {
+			return err
+		}
+	}
+}
+
+// connect starts a sandbox in the container's network. It passes a function to start that serves it until ctx ends.
+func (s *step) connect(ctx context.Context, start func(serve func() error)) (err error) {
+	box := &ctr{dir: s.e.path("c", newID()[:12])}
+	stop := func() (shim.Exit, error) { return shim.Exit{}, nil }
+	remove := func() error {
+		_, err := stop()
+		return errors.Join(err, os.RemoveAll(box.dir))
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(fmt.Errorf("connect the step to the network: %w", err), remove())
+		}
+	}()
+	device := sandbox.DeviceSpec{ // RFC 7335: these addresses are for the inside of a host
+		Name: "eth0", NetworkID: "build", Default: true, MTU: 1500,
+		Addrs:    []netip.Prefix{netip.MustParsePrefix("192.0.0.6/30")},
+		Gateways: []netip.Addr{netip.MustParseAddr("192.0.0.5")},
+	}
+	if err := cmp.Or(
+		os.Mkdir(box.dir, 0o700),
+		sandbox.Spec{Devices: []sandbox.DeviceSpec{device}}.Write(box.dir),
+		shim.Spec{Args: []string{"sandbox", box.dir}, Build: true}.Write(box.dir),
+	); err != nil {
+		return err
+	}
+	if _, err := s.c.shim().Spawn(context.WithoutCancel(ctx), box.dir); err != nil {
+		return err
+	}
+	kill, err := box.attend()
+	if err != nil {
+		return err
+	}
+	stop = kill
+	patience, cancel := context.WithTimeout(ctx, startTime)
+	defer cancel()
+	h, err := sandbox.RequestHandover(patience, box.dir)
+	if err != nil {
+		return err
+	}
+	start(func() error { return errors.Join(s.e.cfg.Outside(ctx, h, s.e.log), h.Close(), remove()) })
+	return nil
+}
+
+// work makes the mounts, runs the command, and ends the processes that it has left.
+func (s *step) work(ctx context.Context) error {
+	if err := s.mount(ctx); err != nil {
+		return err
+	}
+	spec, err := shim.ReadSpec(s.c.dir)
+	if err != nil {
+		return err
+	}
+	o := container.ExecOptions{User: s.User, WorkingDir: s.Dir, Cmd: s.Args}
+	o.Env = slices.Concat([]string{"HOSTNAME"}, s.Env, s.secretEnv) // without a value, a variable is taken away
+	if len(s.secretEnv) > 0 {
+		o.Cmd = secretenv.Command(o.Cmd)
+	}
+	process, err := s.e.execProcess(&execution{c: s.c, options: o}, spec)
+	if err != nil {
+		return err
+	}
+	streams, err := openStreams(nil, nil, whileThere(s.Output), nil)
+	if err != nil {
+		return err
+	}
+	defer streams.close()
+	defer streams.finish()
+	defer s.stop() // first: a process that is left may write for ever
+	streams.theirs.Stderr = streams.theirs.Stdout
+	switch code, err := s.c.shim().Exec(ctx, process, false, streams.theirs, func(int) { streams.given() }); {
+	case err != nil:
+		return err
+	case code != 0:
+		return fmt.Errorf("exit code %d", code)
+	case s.gVisor:
+		return s.readUpper(ctx)
+	}
+	return nil
+}
+
+// readUpper takes what was written out of gVisor.
+func (s *step) readUpper(ctx context.Context) (err error) {
+	if err := s.e.runProgram(ctx, s.c, archive.Request{Do: archive.Sweep}, nil, nil); err != nil {
+		return fmt.Errorf("end the step's processes: %w", err)
+	}
+	file := filepath.Join(s.c.dir, "upper.tar")
+	if err = writeUpper(ctx, s.c, file); err == nil {
+		s.written, err = os.Open(file)
+	}
+	if err == nil {
+		s.upper, err = archive.ReadUpper(s.written)
+	}
+	if err != nil {
+		return fmt.Errorf("read the changed files: %w", err)
+	}
+	var answer bytes.Buffer
+	if names := s.upper.Executables(); names != "" {
+		err = s.e.runProgram(ctx, s.c, archive.Request{Do: archive.Capabilities}, strings.NewReader(names), &answer)
+	}
+	return cmp.Or(err, s.upper.SetCapabilities(&answer))
+}
+
+// firstError remembers why a writer has failed. A process that writes to it only notices a broken pipe.
+type firstError struct {
+	io.Writer
+	err error
+}
+
+func (w *firstError) Write(b []byte) (n int, err error) {
+	n, err = w.Writer.Write(b)
+	w.err = cmp.Or(w.err, err)
+	return n, err
+}

@@ -1,0 +1,123 @@
+package engine
+
+import (
+	"archive/tar"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/meshswarm/meshswarm/agent/engine/archive"
+	"github.com/meshswarm/meshswarm/agent/engine/internal/build"
+	"github.com/meshswarm/meshswarm/agent/userns"
+)
+
+// cachesDir has a directory for each cache mount, whose time is that of the last use.
+const (
+	cachesDir  = "caches"
+	cacheFiles = "files"
+	cacheSize  = "size" // the bytes of the files, if they have been counted since the last use
+)
+
+// cache returns the directory of a cache mount, and makes it if it is new.
+func (s *step) cache(ctx context.Context, m build.Mount) (string, error) {
+	key := digest.FromString(fmt.Sprintf("%q %d:%d %o %s", m.ID, m.UID, m.GID, m.Mode, s.e.ids.Key()))
+	dir := s.e.path(cachesDir, key.Encoded()[:32])
+	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		fresh := filepath.Join(s.c.dir, "cache")
+		r := archive.Request{Do: archive.Write, Root: fresh}
+		if s.e.ids.Single() {
+			r.Owner = &archive.Owner{}
+		}
+		if err := errors.Join(os.MkdirAll(filepath.Dir(dir), 0o700), os.Mkdir(fresh, 0o700)); err != nil {
+			return "", err
+		}
+		if err := pipeArchive(func(w *tar.Writer) error {
+			if m.Files != nil {
+				if err := writeFiles(ctx, w, m, cacheFiles); err != nil {
+					return err
+				}
+			}
+			return w.WriteHeader(&tar.Header{
+				Typeflag: tar.TypeDir, Name: cacheFiles, Mode: int64(m.Mode), Uid: m.UID, Gid: m.GID, ModTime: time.Now(),
+			})
+		}, func(in io.Reader) error { return runArchive(s.e.ids, r, in, nil) }); err != nil {
+			return "", err
+		}
+		if err := os.Rename(fresh, dir); err != nil {
+			return "", err
+		}
+	}
+	err := errors.Join(os.RemoveAll(filepath.Join(dir, cacheSize)), os.Chtimes(dir, time.Time{}, time.Now()))
+	return filepath.Join(dir, cacheFiles), err
+}
+
+type cacheMount struct {
+	dir  string
+	used time.Time
+	size int64
+}
+
+// caches returns the cache mounts, the last used first. With note, it keeps their sizes: no step may run then.
+func (r *runner) caches(note bool) (all []cacheMount) {
+	entries, _ := os.ReadDir(r.e.path(cachesDir))
+	for _, entry := range entries {
+		info, err := entry.Info()
+		if err != nil {
+			continue
+		}
+		c := cacheMount{dir: r.e.path(cachesDir, entry.Name()), used: info.ModTime()}
+		text, _ := os.ReadFile(filepath.Join(c.dir, cacheSize))
+		if len(text) == 0 {
+			var out bytes.Buffer
+			if err := runArchive(r.e.ids, archive.Request{Do: archive.Size, Root: c.dir}, nil, &out); err != nil {
+				r.e.log.Warn("measure a cache mount", "err", err)
+			} else if text = bytes.TrimSpace(out.Bytes()); note { // else it is counted again
+				_ = os.WriteFile(filepath.Join(c.dir, cacheSize), text, 0o600)
+				_ = os.Chtimes(c.dir, time.Time{}, c.used)
+			}
+		}
+		c.size, _ = strconv.ParseInt(string(text), 10, 64)
+		all = append(all, c)
+	}
+	slices.SortFunc(all, func(a, b cacheMount) int { return b.used.Compare(a.used) })
+	return all
+}
+
+// CachesSize implements build.Runner.
+func (r *runner) CachesSize() (total int64) {
+	for _, c := range r.caches(false) {
+		total += c.size
+	}
+	return total
+}
+
+// PruneCaches implements build.Runner.
+func (r *runner) PruneCaches(limit int64, unusedSince time.Time) (freed int64, err error) {
+	var kept int64
+	for _, c := range r.caches(true) {
+		if limit > 0 && kept+c.size <= limit && !c.used.Before(unusedSince) {
+			kept += c.size
+			continue
+		}
+		// Half a cache must not be used again. The engine removes what is left there when it starts.
+		trash := r.e.path("c", "cache-"+filepath.Base(c.dir))
+		if err := os.Rename(c.dir, trash); err != nil {
+			return freed, err
+		}
+		if err := userns.RemoveAll(trash); err != nil {
+			return freed, err
+		}
+		freed += c.size
+	}
+	return freed, nil
+}

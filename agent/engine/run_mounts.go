@@ -1,0 +1,213 @@
+package engine
+
+import (
+	"archive/tar"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
+	"github.com/erofs/go-erofs"
+
+	"github.com/meshswarm/meshswarm/agent/engine/archive"
+	"github.com/meshswarm/meshswarm/agent/engine/internal/build"
+	"github.com/meshswarm/meshswarm/agent/secretenv"
+)
+
+// The content of a step's mounts is below stagingPath, and is bound to the targets from there. Files and secrets are
+// unpacked inside the container, where owners are real in every runtime, and secrets are gone with it.
+const (
+	stagingPath = "/dev/.build"
+	bindsDir    = "binds" // on the disk, in the container's directory
+	secretsDir  = "secrets"
+)
+
+// staged returns the place of a mount's content, below stagingPath.
+func staged(i int, m build.Mount) string {
+	return path.Join(map[build.MountType]string{build.Bind: bindsDir, build.Secret: secretsDir}[m.Type], fmt.Sprint(i))
+}
+
+// planMounts gives the container the mounts below stagingPath, and notes the binds and their stubs.
+func (s *step) planMounts(ctx context.Context) error {
+	image, done, err := s.e.imageFiles(s.c.Image)
+	if err != nil {
+		return err
+	}
+	defer done()
+	user, _, err := findUser(image, s.User, nil)
+	if err != nil {
+		return err
+	}
+	s.owner = archive.Owner{UID: int(user.UID), GID: int(user.GID)}
+	bind := func(from, to string, rw bool) {
+		s.c.Mounts = append(s.c.Mounts, container.MountPoint{Type: mount.TypeBind, Source: from, Destination: to, RW: rw})
+	}
+	var caches owner // with a single ID, the files of all caches belong to one user
+	for i, m := range s.Mounts {
+		at := path.Join(stagingPath, staged(i, m))
+		switch m.Type {
+		case build.Bind:
+			if dir := filepath.Join(s.c.dir, bindsDir); os.Mkdir(dir, 0o711) == nil {
+				bind(dir, path.Dir(at), true)
+			}
+		case build.Cache:
+			dir, err := s.cache(ctx, m)
+			if err != nil {
+				return fmt.Errorf("prepare the cache for %s: %w", m.Target, err)
+			}
+			bind(dir, at, true)
+			if user.UID != 0 || caches.UID == 0 && m.UID != 0 {
+				caches = cmp.Or(owner{user.UID, user.GID}, owner{uint32(m.UID), uint32(m.GID)})
+			}
+		case build.Secret:
+			s.c.HostConfig.Tmpfs[path.Dir(at)] = "exec,mode=711"
+		case build.Tmpfs:
+			s.c.HostConfig.Tmpfs[at] = fmt.Sprint("exec,mode=1777,size=", cmp.Or(m.Size, s.c.HostConfig.Memory))
+		}
+		if m.Env != "" {
+			if s.secretEnv = append(s.secretEnv, secretenv.Variable(m.Env, at+".env")); len(s.secretEnv) == 1 {
+				bind(s.e.program, secretenv.Path, false)
+			}
+		}
+		if m.Target != "" {
+			to, err := archive.FollowLinks(image, m.Target)
+			if err != nil {
+				return fmt.Errorf("mount %s: %w", m.Target, err)
+			}
+			s.binds = append(s.binds, archive.Bind{From: at, To: to, ReadOnly: m.ReadOnly || m.Type == build.Secret})
+			s.addStubs(image, to)
+		}
+	}
+	for _, name := range []string{"/etc/hosts", "/etc/hostname", "/etc/resolv.conf"} { // they may be links to nothing
+		to, _ := archive.FollowLinks(image, name)
+		s.addStubs(image, to)
+	}
+	s.c.Config.Labels = map[string]string{ownerLabel: caches.String()}
+	slices.SortStableFunc(s.binds, func(a, b archive.Bind) int { return strings.Compare(a.To, b.To) }) // outer ones first
+	return nil
+}
+
+// addStubs notes a mount point and the directories above it.
+func (s *step) addStubs(image fs.FS, target string) {
+	for name := target; len(name) > 1; name = path.Dir(name) {
+		stub := archive.Stub{Path: name, Mode: 0o755, Covered: name == target}
+		if h, err := header(image, name[1:]); err == nil {
+			stub.Mode, stub.Owner = h.Mode, archive.Owner{UID: h.Uid, GID: h.Gid}
+		}
+		s.stubs = append(s.stubs, stub)
+	}
+}
+
+// mount fills the mounts of the running container, and binds them to their targets.
+func (s *step) mount(ctx context.Context) error {
+	if len(s.Mounts) == 0 {
+		return nil
+	}
+	return pipeArchive(func(w *tar.Writer) (err error) {
+		for i, m := range s.Mounts {
+			name := staged(i, m)
+			if m.Type == build.Bind {
+				err = writeFiles(ctx, w, m, name)
+			} else if m.Type == build.Secret {
+				err = writeSecret(w, m.Data, name, int64(m.Mode), archive.Owner{UID: m.UID, GID: m.GID})
+			}
+			if m.Env != "" && err == nil {
+				err = writeSecret(w, m.Data, name+".env", 0o400, s.owner)
+			}
+			if err != nil {
+				return fmt.Errorf("mount %s: %w", m.Target, err)
+			}
+		}
+		return nil
+	}, func(in io.Reader) error {
+		return s.e.runProgram(ctx, s.c, archive.Request{Do: archive.Write, Path: stagingPath, Binds: s.binds}, in, nil)
+	})
+}
+
+// pipeArchive lets read read the archive that write writes.
+func pipeArchive(write func(*tar.Writer) error, read func(io.Reader) error) error {
+	r, w := io.Pipe()
+	failed := make(chan error)
+	go func() {
+		files := tar.NewWriter(w)
+		err := write(files)
+		_, _ = files.Close(), w.Close()
+		failed <- err
+	}()
+	err := read(r)
+	_ = r.Close()
+	if first := <-failed; first != nil && !errors.Is(first, io.ErrClosedPipe) {
+		return first
+	}
+	return err
+}
+
+func writeSecret(w *tar.Writer, data []byte, name string, mode int64, o archive.Owner) error {
+	h := &tar.Header{Name: name, Size: int64(len(data)), Mode: mode, Uid: o.UID, Gid: o.GID, ModTime: time.Now()}
+	if err := w.WriteHeader(h); err != nil {
+		return err
+	}
+	_, err := w.Write(data)
+	return err
+}
+
+// writeFiles writes the source of a mount, a file or a directory, under another name.
+func writeFiles(ctx context.Context, w *tar.Writer, m build.Mount, as string) error {
+	source, err := archive.FollowLinks(m.Files, m.Source)
+	if err != nil {
+		return err
+	}
+	return fs.WalkDir(m.Files, path.Join(".", source), func(name string, _ fs.DirEntry, err error) error {
+		if err := cmp.Or(err, ctx.Err()); err != nil {
+			return err
+		}
+		h, err := header(m.Files, name)
+		if err != nil || h.Typeflag == tar.TypeChar || h.Typeflag == tar.TypeBlock { // containers have their own
+			return err
+		}
+		h.Name = path.Join(as, strings.TrimPrefix(path.Join("/", name), source))
+		if err := w.WriteHeader(h); err != nil || h.Size == 0 {
+			return err
+		}
+		content, err := m.Files.Open(name)
+		if err != nil {
+			return err
+		}
+		defer content.Close()
+		_, err = io.Copy(w, content)
+		return err
+	})
+}
+
+// header describes a file of an image or a context.
+func header(files fs.FS, name string) (*tar.Header, error) {
+	info, err := fs.Lstat(files, name)
+	if err != nil {
+		return nil, err
+	}
+	link, _ := fs.ReadLink(files, name)
+	h, err := tar.FileInfoHeader(info, link)
+	if err != nil {
+		return nil, err
+	}
+	h.Uid, h.Gid = ownerOf(info)
+	h.Format = tar.FormatPAX                   // keeps the time exactly
+	if s, ok := info.Sys().(*erofs.Stat); ok { // its other mode lacks these
+		for i, bit := range []fs.FileMode{fs.ModeSticky, fs.ModeSetgid, fs.ModeSetuid} {
+			if s.Mode&bit != 0 {
+				h.Mode |= 0o1000 << i
+			}
+		}
+	}
+	return h, nil
+}

@@ -1,0 +1,45 @@
+package dataplane
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/netip"
+
+	"github.com/meshswarm/meshswarm/agent/sandbox"
+	"github.com/meshswarm/meshswarm/netstack"
+)
+
+// ServeOutside gives a sandbox with one device a task's egress and the host's name servers, until ctx ends. The sandbox
+// gets a stack of its own, which knows no network, node or name of the swarm. The caller closes the handover.
+func ServeOutside(ctx context.Context, h *sandbox.Handover, log *slog.Logger) error {
+	d := &h.Devices[0]
+	stack, err := netstack.New(netstack.Config{MTU: d.MTU, Logger: log})
+	if err != nil {
+		return err
+	}
+	stack.SetTables(&netstack.Tables{Networks: []netstack.Network{{
+		ID: d.NetworkID, Subnets: []netip.Prefix{d.Addrs[0].Masked()}, Gateways: d.Gateways,
+		Endpoints: []netstack.Endpoint{{Addr: d.Addrs[0].Addr()}},
+	}}})
+	udp, err := net.FilePacketConn(h.DNSUDP)
+	if err != nil {
+		return err
+	}
+	tcp, err := net.FileListener(h.DNSTCP)
+	if err != nil {
+		return errors.Join(err, udp.Close())
+	}
+	dns, err := stack.ServeDNS(netstack.DNSConfig{TaskID: d.NetworkID, UDP: udp, TCP: tcp})
+	if err != nil {
+		return err
+	}
+	defer dns.Close()
+	link := linkConfig(d.NetworkID, *d, nil)
+	d.File = nil // the link's from here on
+	if _, err := stack.Attach(link); err != nil {
+		return err
+	}
+	return stack.Run(ctx)
+}
