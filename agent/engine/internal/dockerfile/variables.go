@@ -1,0 +1,167 @@
+package dockerfile
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/containerd/platforms"
+	"github.com/moby/buildkit/frontend/dockerfile/instructions"
+	"github.com/moby/buildkit/frontend/dockerfile/shell"
+)
+
+// variables have the form NAME=VALUE. They are shared, and never changed in place.
+type variables []string
+
+func (v variables) index(name string) int {
+	return slices.IndexFunc(v, func(pair string) bool {
+		key, _, _ := strings.Cut(pair, "=")
+		return key == name
+	})
+}
+
+// Get returns the value of a variable.
+func (v variables) Get(name string) (string, bool) {
+	i := v.index(name)
+	if i < 0 {
+		return "", false
+	}
+	_, value, _ := strings.Cut(v[i], "=")
+	return value, true
+}
+
+// with returns the variables with one set. One that exists keeps its place.
+func (v variables) with(name, value string) variables {
+	v = slices.Clone(v)
+	if i := v.index(name); i >= 0 {
+		v[i] = name + "=" + value
+		return v
+	}
+	return append(v, name+"="+value)
+}
+
+// maxExpanded is how many bytes all variables of a plan may yield. Forty lines of ENV A=$A$A would fill any memory.
+const maxExpanded = 16 << 20
+
+// counted gives BuildKit's lexer variables until maxExpanded is reached.
+type counted struct {
+	variables
+	bytes *int
+}
+
+// Get implements shell.EnvGetter.
+func (c counted) Get(name string) (string, bool) {
+	value, ok := c.variables.Get(name)
+	if *c.bytes += len(value); *c.bytes > maxExpanded {
+		return "", ok
+	}
+	return value, ok
+}
+
+// Keys implements shell.EnvGetter. The lexer does not call it.
+func (counted) Keys() []string { return nil }
+
+// process expands the variables in a word, and removes its quotes.
+func (p *planner) process(lex *shell.Lex, word string, env variables) (shell.ProcessWordResult, error) {
+	r, err := lex.ProcessWordWithMatches(word, counted{env, &p.expanded})
+	if p.expanded > maxExpanded {
+		err = errors.New("the variables expand to more than 16 MiB")
+	}
+	return r, err
+}
+
+func (p *planner) expand(lex *shell.Lex, word string, env variables) (string, error) {
+	r, err := p.process(lex, word, env)
+	return r.Result, err
+}
+
+// expandCommand expands the variables in an instruction, where Docker does that.
+func (w *stagePlanner) expandCommand(command instructions.Command) error {
+	if c, ok := command.(instructions.SupportsSingleWordExpansion); ok {
+		if err := c.Expand(func(word string) (string, error) { return w.expand(w.lex, word, w.s.env) }); err != nil {
+			return err
+		}
+	}
+	if c, ok := command.(instructions.SupportsSingleWordExpansionRaw); ok { // heredocs keep their quotes
+		lex := shell.NewLex('\\')
+		lex.SkipProcessQuotes = true
+		return c.ExpandRaw(func(text string) (string, error) { return w.expand(lex, text, w.s.env) })
+	}
+	return nil
+}
+
+// declareGlobals sets the variables that FROM sees: the predefined ones, and the ARGs before the first stage.
+func (p *planner) declareGlobals(target string) error {
+	p.global = variables{"TARGETSTAGE=" + target}
+	for _, side := range []string{"BUILD", "TARGET"} {
+		p.global = append(p.global, side+"PLATFORM="+platforms.Format(p.Platform), side+"OS="+p.Platform.OS,
+			side+"OSVERSION=", side+"ARCH="+p.Platform.Architecture, side+"VARIANT="+p.Platform.Variant)
+	}
+	for name, value := range p.Args {
+		if p.global.index(name) >= 0 {
+			p.global = p.global.with(name, value)
+		}
+	}
+	for _, in := range p.args {
+		for _, arg := range in.Command.(*instructions.ArgCommand).Args {
+			value, set, err := p.argument(arg, p.global)
+			if err != nil {
+				return at(in.line, err)
+			}
+			if set {
+				p.global = p.global.with(arg.Key, value)
+			}
+		}
+	}
+	return nil
+}
+
+// argument returns the value of an ARG: the request's, or its default, or that of the global one.
+func (p *planner) argument(arg instructions.KeyValuePairOptional, env variables) (value string, set bool, err error) {
+	if value, set = p.Args[arg.Key]; set {
+		return value, true, nil
+	}
+	if arg.Value != nil {
+		value, err = p.expand(p.lex, *arg.Value, env)
+		return value, true, err
+	}
+	value, set = p.global.Get(arg.Key)
+	return value, set, nil
+}
+
+// declare applies an ARG of a stage, and returns its entry in the history.
+func (w *stagePlanner) declare(c *instructions.ArgCommand) (string, error) {
+	history := "ARG"
+	for _, arg := range c.Args {
+		value, set, err := w.argument(arg, w.s.env)
+		if err != nil {
+			return "", err
+		}
+		if !slices.Contains(w.s.args, arg.Key) {
+			w.s.args = append(w.s.args, arg.Key)
+		}
+		if history += " " + arg.Key; set {
+			w.s.env = w.s.env.with(arg.Key, value)
+			history += "=" + value
+		}
+	}
+	return history, nil
+}
+
+// proxies returns the build arguments that commands get without an ARG, in both spellings.
+func (w *stagePlanner) proxies() []string {
+	var list []string
+	for _, upper := range []string{"HTTP_PROXY", "HTTPS_PROXY", "FTP_PROXY", "NO_PROXY", "ALL_PROXY"} {
+		lower := strings.ToLower(upper)
+		for _, names := range [][2]string{{upper, lower}, {lower, upper}} {
+			value, set := w.Args[names[0]]
+			if !set {
+				value, set = w.Args[names[1]]
+			}
+			if set && w.s.env.index(names[0]) < 0 {
+				list = append(list, names[0]+"="+value)
+			}
+		}
+	}
+	return list
+}
