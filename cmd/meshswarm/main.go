@@ -14,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/access"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/completion"
+	"github.com/meshswarm/meshswarm/cmd/internal/contexts"
 	"github.com/meshswarm/meshswarm/cmd/internal/dashboard"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
 	"github.com/meshswarm/meshswarm/cmd/internal/manual"
@@ -72,6 +73,7 @@ func commands(runs nodeFunc) func(*command.Program) []*cli.Command {
 			here("up"), here("down"), here("leave"),
 			swarm.JoinTokenCommand(p), swarm.Command(p), swarm.BackupCommand(p), here("restore"),
 			stack.DeployCommand(p, "deploy"), status.Command(p), service.PsAllCommand(p), dashboard.Command(p),
+			contexts.Command(p),
 			access.Command(p), service.LogsCommand(p), service.ExecCommand(p), service.ScaleCommand(p),
 			stack.Command(p), service.Command(p), node.Command(p), network.Command(p), volume.Command(p),
 			web.Command(p), image.BuildCommand(p), image.Command(p), image.LoginCommand(p), image.LogoutCommand(p),

@@ -60,7 +60,7 @@ func contextNames(prefix string, managers []access.Manager) (names []string, err
 		if slices.Contains(names, name) {
 			name += fmt.Sprint("-", i+1)
 		}
-		if c, err := command.ReadContext(name); err == nil && len(c.Metadata.Managers) == 0 {
+		if c, err := command.ReadContext(name); err == nil && len(c.Metadata.Managers) == len(command.SSHManagers(c)) {
 			return nil, fmt.Errorf("there is a docker context %q already: choose other names with --name", name)
 		}
 		names = append(names, name)

@@ -23,6 +23,8 @@ type Program struct {
 	// Host is the node's address or an access file, and Context the name of a docker context (host.go).
 	Host, Context string
 	failover      failover
+	machines      machines
+	current       currentSwarm
 	// Commands returns the commands at the top of the tree.
 	Commands func(*Program) []*cli.Command
 	// Manager replaces host for the commands that the dashboard runs.
@@ -79,17 +81,17 @@ func (p *Program) App() *cli.App {
 			},
 			&cli.StringFlag{
 				Name: "context", Aliases: []string{"c"}, Destination: &p.Context,
-				Usage: "Docker context with the node to talk to",
+				Usage: "Context with the node to talk to (default: the current swarm)",
 			},
 		},
 		Commands: p.Commands(p),
 	}
-	setCommandDefaults(app.Name, app.Commands)
+	p.setCommandDefaults(app.Name, app.Commands)
 	return app
 }
 
 // setCommandDefaults sets what all commands have in common.
-func setCommandDefaults(path string, commands []*cli.Command) {
+func (p *Program) setCommandDefaults(path string, commands []*cli.Command) {
 	for _, c := range commands {
 		c.HideHelpCommand = true
 		c.CustomHelpTemplate = commandHelp
@@ -102,7 +104,9 @@ func setCommandDefaults(path string, commands []*cli.Command) {
 		if len(c.Subcommands) > 0 {
 			c.CustomHelpTemplate = groupHelp
 			c.Action = group
-			setCommandDefaults(full, c.Subcommands)
+			p.setCommandDefaults(full, c.Subcommands)
+		} else {
+			c.Before = p.current.classify(full)
 		}
 	}
 }
@@ -121,6 +125,7 @@ func group(c *cli.Context) error {
 
 // Run executes a command line, whose first word is the name of the binary.
 func (p *Program) Run(ctx context.Context, args []string) error {
+	defer p.machines.close()
 	app := p.App()
 	args, err := Arrange(app, args)
 	if err != nil {

@@ -21,12 +21,16 @@ import (
 // dialTimeout limits a TCP connection with its handshake.
 const dialTimeout = 10 * time.Second
 
+type dialFunc func(ctx context.Context) (net.Conn, error)
+
 // endpoint is one node that --host or --context names.
 type endpoint struct {
 	// host is its address in the form that Docker's client expects.
 	host string
+	// login is its ssh address, if it has one.
+	login string
 	// dial returns a connection that is ready for HTTP. If it is nil, Docker's client dials by itself.
-	dial func(ctx context.Context) (net.Conn, error)
+	dial dialFunc
 }
 
 // unreachableError says why a node on another machine cannot be used. It hides its cause, which Docker's client would
@@ -48,7 +52,7 @@ func (p *Program) Client() (*client.Client, error) {
 		return all[0].client()
 	}
 	return endpoint{host: all[0].host, dial: func(ctx context.Context) (net.Conn, error) {
-		return p.failover.dial(ctx, all)
+		return p.failover.dial(ctx, func() (*endpoint, error) { return firstAnswering(ctx, all) })
 	}}.client()
 }
 
@@ -78,11 +82,12 @@ func (p *Program) endpoints() ([]endpoint, error) {
 	var err error
 	switch name, host := p.ContextName(), p.Address(); {
 	case name != "":
-		one, err = contextEndpoint(name)
+		p.announceSwarm(name)
+		one, err = p.contextEndpoint(name)
 	case !strings.Contains(host, "://"):
 		return fileEndpoints(host)
 	default:
-		one, err = hostEndpoint(host)
+		one, err = p.hostEndpoint(host)
 	}
 	return []endpoint{one}, err
 }
@@ -114,9 +119,9 @@ func (p *Program) NamesNode() bool {
 	return p.Host != "" || p.Context != "" || os.Getenv(HostEnv) != ""
 }
 
-func hostEndpoint(host string) (endpoint, error) {
+func (p *Program) hostEndpoint(host string) (endpoint, error) {
 	if strings.HasPrefix(host, "ssh://") {
-		return sshEndpoint(host)
+		return p.sshEndpoint(host, func() []string { return nil })
 	}
 	return endpoint{host: host}, nil
 }

@@ -2,6 +2,7 @@ package command
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -17,20 +18,21 @@ import (
 const ContextEnv = "DOCKER_CONTEXT"
 
 // ContextName returns the docker context to use, "" if there is none. Most contexts name an engine, and are selected
-// for the docker command's sake. So the current one is never used, and that of the environment only if it was made
-// from an access file.
+// for the docker command's sake. So its current one is never used, and that of the environment only if it was made
+// for a swarm. The current swarm comes last.
 func (p *Program) ContextName() string {
-	if p.Context == "default" { // the docker command's word for none
+	if p.Context == NoContext {
 		return ""
 	}
-	name := os.Getenv(ContextEnv)
-	if p.Context != "" || name == "" || p.Host != "" || os.Getenv(HostEnv) != "" {
+	if p.NamesNode() {
 		return p.Context
 	}
-	if c, err := ReadContext(name); err != nil || len(c.Metadata.Managers) == 0 {
-		return ""
+	if name := os.Getenv(ContextEnv); name != "" {
+		if c, err := ReadContext(name); err == nil && len(c.Metadata.Managers) > 0 {
+			return name
+		}
 	}
-	return name
+	return p.CurrentSwarm()
 }
 
 // ContextStore is where the docker command keeps its contexts.
@@ -38,11 +40,13 @@ func ContextStore() *store.ContextStore {
 	return store.New(config.ContextStoreDir(), store.NewConfig(nil))
 }
 
+var errNoContext = errors.New("there is no docker context")
+
 // ReadContext reads a docker context.
 func ReadContext(name string) (c access.Context, err error) {
 	meta, err := ContextStore().GetMetadata(name)
 	if errdefs.IsNotFound(err) {
-		return c, fmt.Errorf("there is no docker context %q: see `docker context ls`", name)
+		return c, fmt.Errorf("%w %q: see `meshswarm context ls`", errNoContext, name)
 	}
 	var text []byte
 	if err == nil {
@@ -58,15 +62,18 @@ func ReadContext(name string) (c access.Context, err error) {
 }
 
 // contextEndpoint returns the node of a docker context.
-func contextEndpoint(name string) (endpoint, error) {
+func (p *Program) contextEndpoint(name string) (endpoint, error) {
 	c, err := ReadContext(name)
 	if err != nil {
 		return endpoint{}, err
 	}
+	if hosts := SSHManagers(c); len(hosts) > 0 {
+		return p.managersEndpoint(name, hosts)
+	}
 	at := c.Endpoints[access.DockerEndpoint]
 	addr, tcp := strings.CutPrefix(at.Host, "tcp://")
 	if !tcp {
-		return hostEndpoint(at.Host)
+		return p.hostEndpoint(at.Host)
 	}
 	var pems [3][]byte
 	for i, file := range []string{"ca.pem", "cert.pem", "key.pem"} {

@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"slices"
@@ -18,6 +19,8 @@ const (
 	headStart = 300 * time.Millisecond
 	// probeTimeout is longer than a manager waits for an election.
 	probeTimeout = 20 * time.Second
+	// nextLoginAfter is how long ssh waits for a machine if there are others.
+	nextLoginAfter = "ConnectTimeout=8"
 )
 
 // failover keeps a command at one of several managers for as long as that one accepts connections: some requests are
@@ -27,7 +30,8 @@ type failover struct {
 	chosen *endpoint
 }
 
-func (f *failover) dial(ctx context.Context, all []endpoint) (net.Conn, error) {
+// dial connects to the manager in use, or else to the one that choose returns.
+func (f *failover) dial(ctx context.Context, choose func() (*endpoint, error)) (net.Conn, error) {
 	f.mu.Lock()
 	e := f.chosen
 	f.mu.Unlock()
@@ -36,7 +40,7 @@ func (f *failover) dial(ctx context.Context, all []endpoint) (net.Conn, error) {
 			return conn, nil
 		}
 	}
-	e, err := firstAnswering(ctx, all)
+	e, err := choose()
 	if err != nil {
 		return nil, err
 	}
@@ -68,8 +72,84 @@ func firstAnswering(ctx context.Context, all []endpoint) (*endpoint, error) {
 		case <-time.After(headStart):
 		}
 	}
+	return nil, noneAnswers(ctx, errs)
+}
+
+// managersEndpoint is the first of a context's ssh addresses at which a manager answers.
+func (p *Program) managersEndpoint(name string, hosts []string) (_ endpoint, err error) {
+	all := make([]endpoint, len(hosts))
+	for i, host := range hosts {
+		all[i], err = p.sshEndpoint(host, func() []string {
+			if len(hosts) == 1 {
+				return hostKeyOptions(host)
+			}
+			return append(hostKeyOptions(host), "-o", nextLoginAfter)
+		})
+		if err != nil || len(hosts) == 1 {
+			return all[i], err
+		}
+	}
+	return endpoint{host: sshHost, dial: func(ctx context.Context) (net.Conn, error) {
+		return p.failover.dial(ctx, func() (*endpoint, error) {
+			i, passed, err := firstManager(ctx, all)
+			if err != nil {
+				return nil, err
+			}
+			if passed != nil {
+				fmt.Fprintf(p.Err, "%v\nnote: using %s instead\n", passed, hosts[i])
+				preferManager(name, hosts[i])
+			}
+			return &all[i], nil
+		})
+	}}, nil
+}
+
+// firstManager logs in at one machine after another, because a login may ask for a password. It returns the first
+// manager, and why those before it are of no use. Without a manager it returns the first node: it may need a repair.
+func firstManager(ctx context.Context, all []endpoint) (_ int, passed, _ error) {
+	var errs []error
+	firstNode := -1
+	for i, e := range all {
+		node, err := e.client()
+		if err != nil {
+			return 0, nil, err
+		}
+		ping, err := node.Ping(ctx)
+		node.Close()
+		if unreachable, ok := errors.AsType[*unreachableError](err); ok {
+			err = unreachable
+		}
+		switch {
+		case err != nil:
+			errs = append(errs, err)
+		case ping.SwarmStatus != nil && ping.SwarmStatus.ControlAvailable:
+			return i, errors.Join(errs...), nil
+		case firstNode < 0:
+			firstNode = i
+			fallthrough
+		default:
+			errs = append(errs, fmt.Errorf("the node at %s is not a manager", e.login))
+		}
+	}
+	if firstNode < 0 {
+		return 0, nil, noneAnswers(ctx, errs)
+	}
+	return firstNode, nil, nil
+}
+
+// preferManager moves an address to the front of a context, so that later commands do not wait for a dead machine.
+func preferManager(name, host string) {
+	c, _ := ReadContext(name)
+	hosts := SSHManagers(c)
+	if i := slices.Index(hosts, host); i > 0 {
+		_ = WriteContext(name, slices.Concat(hosts[i:], hosts[:i])) // the old order works, too
+	}
+}
+
+// noneAnswers is the error with the reasons of all managers.
+func noneAnswers(ctx context.Context, errs []error) error {
 	if ctx.Err() != nil {
-		return nil, ctx.Err()
+		return ctx.Err()
 	}
 	var reasons []string
 	for _, err := range errs {
@@ -77,7 +157,7 @@ func firstAnswering(ctx context.Context, all []endpoint) (*endpoint, error) {
 			reasons = append(reasons, err.Error())
 		}
 	}
-	return nil, &unreachableError{strings.Join(reasons, "\n")}
+	return &unreachableError{strings.Join(reasons, "\n")}
 }
 
 // Probe returns why the manager does not serve the caller, nil if it does.

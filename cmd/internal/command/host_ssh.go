@@ -6,159 +6,238 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
-	"os"
-	"os/exec"
+	"slices"
 	"strings"
-	"syscall"
+	"sync"
 	"time"
 
-	"github.com/docker/cli/cli/connhelper/ssh"
-	"github.com/urfave/cli/v2"
-
-	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/docker/docker/client"
+	"github.com/libp2p/go-yamux/v5"
 )
-
-// Each connection to ssh://user@machine is one ssh process, which runs `meshswarm dial-stdio` on that machine.
 
 const (
-	// stdioGreeting is what dial-stdio writes when it has reached its node. What a login script prints comes before it.
-	stdioGreeting = "\x00meshswarm\n"
-	maxLoginText  = 64 << 10
-	// remoteScript also looks where an account installs the program: a shell without a login often does not.
-	remoteScript = `PATH="$PATH:$HOME/.local/bin:$HOME/go/bin:/usr/local/bin" exec meshswarm "$@"`
-	// notFoundCode is a shell's exit code for a program that it does not find.
-	notFoundCode = 127
+	// remoteScript also looks where an account installs the binary: a shell without a login often does not.
+	remoteScript = `PATH="$HOME/.local/bin:$PATH:$HOME/go/bin:/usr/local/bin" exec meshswarm "$@"`
+	// loginPause is how long the error of a login also answers later connections. Servers ban clients that fail often.
+	loginPause = 2 * time.Second
 )
 
-// sshEndpoint is the node at ssh://[user@]machine[:port][/path/to/socket].
-func sshEndpoint(host string) (endpoint, error) {
-	spec, err := ssh.ParseURL(host)
-	var args []string
-	if err == nil {
-		command := []string{"sh", "-c", remoteScript, "sh"}
-		if strings.Trim(spec.Path, "/") != "" {
-			command = append(command, "--host", "unix://"+spec.Path)
+// machine is the node at ssh://[user@]machine[:port][/path/to/socket]. One login carries all connections to it
+// (host_stdio.go), and the first connection after a break logs in again. With 0.2 over there, each is a login.
+type machine struct {
+	host string
+	// options returns additional arguments for ssh.
+	options func() []string
+	// life ends with the command, and ends all its logins: a client's connection may outlive its request.
+	life  context.Context
+	abort context.CancelFunc
+
+	// turn holds a value while one goroutine logs in, or uses the fields below.
+	turn     chan struct{}
+	login    *Login
+	session  *yamux.Session
+	failure  error
+	failedAt time.Time
+}
+
+// machines are the machines that a command has named. The zero value is ready.
+type machines struct {
+	mu     sync.Mutex
+	byHost map[string]*machine
+}
+
+func (ms *machines) get(host string, options func() []string) *machine {
+	ms.mu.Lock()
+	defer ms.mu.Unlock()
+	if ms.byHost == nil {
+		ms.byHost = map[string]*machine{}
+	}
+	if ms.byHost[host] == nil {
+		m := &machine{host: host, options: options, turn: make(chan struct{}, 1)}
+		m.life, m.abort = context.WithCancel(context.Background())
+		ms.byHost[host] = m
+	}
+	return ms.byHost[host]
+}
+
+// close ends all logins, and waits for their processes.
+func (ms *machines) close() {
+	ms.mu.Lock()
+	all := slices.Collect(maps.Values(ms.byHost))
+	ms.mu.Unlock()
+	for _, m := range all {
+		m.abort()
+		m.turn <- struct{}{}
+		if m.session != nil {
+			m.session.Close()
 		}
-		args, err = spec.Command([]string{"-T", "-o", "ConnectTimeout=30"}, append(command, "dial-stdio")...)
+		<-m.turn
 	}
-	if err != nil {
-		return endpoint{}, fmt.Errorf("%w: write the host as ssh://user@machine[:port][/path/to/socket]", err)
-	}
-	return endpoint{host: "tcp://meshswarm", dial: func(ctx context.Context) (net.Conn, error) {
-		conn, err := dialSSH(ctx, args)
-		if err != nil && ctx.Err() == nil {
-			err = &unreachableError{fmt.Sprintf("reach the node at %s: %v", host, err)}
-		}
-		return conn, err
-	}}, nil
 }
 
-// sshConn is the standard input and output of an ssh process.
-type sshConn struct {
-	*net.UnixConn
-	process *os.Process
+// sshEndpoint is the node at an ssh address.
+func (p *Program) sshEndpoint(host string, options func() []string) (endpoint, error) {
+	_, err := ParseSSH(host)
+	return endpoint{host: sshHost, login: host, dial: p.machines.get(host, options).dial}, err
 }
 
-// Close ends the process, too.
-func (c *sshConn) Close() error {
-	_ = c.process.Kill()
-	return c.UnixConn.Close()
-}
+// sshHost stands for any machine in requests.
+const sshHost = "tcp://meshswarm"
 
-// dialSSH starts ssh, and returns when the other side has reached its node.
-func dialSSH(ctx context.Context, args []string) (net.Conn, error) {
-	// macOS has no SOCK_CLOEXEC. The lock keeps another ssh from inheriting the sockets meanwhile.
-	syscall.ForkLock.RLock()
-	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
-	if err == nil {
-		syscall.CloseOnExec(pair[0])
-		syscall.CloseOnExec(pair[1])
-	}
-	syscall.ForkLock.RUnlock()
+// ClientOver returns a client for the node behind a login whose command ends with `exec meshswarm` and FarEnd. The
+// Program owns the login from now on, and uses it for all connections to that address.
+func (p *Program) ClientOver(ctx context.Context, l *Login) (*client.Client, error) {
+	m := p.machines.get(l.host, func() []string { return hostKeyOptions(l.host) })
+	m.turn <- struct{}{}
+	defer func() { <-m.turn }()
+	shared, err := m.adopt(ctx, l)
 	if err != nil {
 		return nil, err
 	}
-	near, far := os.NewFile(uintptr(pair[0]), "ssh"), os.NewFile(uintptr(pair[1]), "ssh")
-	socket, err := net.FileConn(near)
-	near.Close()
+	if !shared {
+		l.Close()
+	}
+	return endpoint{host: sshHost, dial: m.dial}.client()
+}
+
+func (m *machine) dial(ctx context.Context) (net.Conn, error) {
+	conn, err := m.open(ctx)
+	if errors.Is(err, errBroken) { // the login may have ended unnoticed
+		conn, err = m.open(ctx)
+	}
+	switch {
+	case err == nil:
+		return conn, nil
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	}
+	return nil, &unreachableError{fmt.Sprintf("reach the node at %s: %v", m.host, err)}
+}
+
+var errBroken = errors.New("the connection has broken")
+
+func (m *machine) open(ctx context.Context) (net.Conn, error) {
+	login, session, err := m.current(ctx)
 	if err != nil {
-		far.Close()
 		return nil, err
 	}
-	var said bytes.Buffer
-	cmd := exec.Command("ssh", args...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = far, far, &said
-	cmd.WaitDelay = time.Second // a master for later connections may keep the standard error open
-	err = cmd.Start()
-	far.Close()
-	if err != nil {
-		socket.Close()
-		return nil, err
+	if session == nil {
+		return login, nil
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }()
-	conn := &sshConn{UnixConn: socket.(*net.UnixConn), process: cmd.Process}
-	stop := context.AfterFunc(ctx, func() { conn.Close() })
-	defer stop()
-	if err = awaitGreeting(conn); err == nil {
+	s, err := session.OpenStream(ctx)
+	if err != nil {
+		return nil, errBroken
+	}
+	conn := machineStream{stream{s}, login, session}
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	var answer [1]byte
+	if _, err = io.ReadFull(s, answer[:]); answer[0] == nodeAccepts {
 		return conn, nil
 	}
-	defer conn.Close()
+	conn.Close()
+	if err != nil {
+		return nil, errBroken
+	}
+	return nil, errors.New("it does not answer at its socket any more")
+}
+
+// current returns the shared login, after logging in if there is none. A login without a session is the caller's own.
+func (m *machine) current(ctx context.Context) (*Login, *yamux.Session, error) {
+	select {
+	case m.turn <- struct{}{}:
+		defer func() { <-m.turn }()
+	case <-ctx.Done():
+	}
+	switch {
+	case ctx.Err() != nil || m.life.Err() != nil:
+		return nil, nil, context.Canceled
+	case m.session != nil && !m.session.IsClosed():
+		return m.login, m.session, nil
+	case time.Since(m.failedAt) < loginPause:
+		return nil, nil, m.failure
+	}
+	words := []string{"sh", "-c", remoteScript, "sh"}
+	if spec, _ := ParseSSH(m.host); strings.Trim(spec.Path, "/") != "" {
+		words = append(words, "--host", "unix://"+spec.Path)
+	}
+	l, err := startSSH(m.host, m.options(), append(words, strings.Fields(FarEnd)...))
+	if err == nil {
+		_, err = m.adopt(ctx, l)
+	}
+	if err != nil && ctx.Err() == nil {
+		m.failure, m.failedAt = err, time.Now()
+	}
+	return l, m.session, err
+}
+
+// adopt waits for the far end of a login, and reports whether the login has become the shared one. It closes the login
+// after an error.
+func (m *machine) adopt(ctx context.Context, l *Login) (shared bool, err error) {
+	if m.session != nil {
+		m.session.Close()
+		m.login, m.session = nil, nil
+	}
+	defer context.AfterFunc(ctx, func() { l.Close() })()
+	forget := context.AfterFunc(m.life, func() { l.Close() })
+	go func() { <-l.ended; forget() }()
+	if shared, err = awaitGreeting(l); shared {
+		m.login = l
+		m.session, err = yamux.Client(l, streamsConfig(), nil)
+	}
+	if err == nil {
+		return shared, nil
+	}
+	defer l.Close()
 	if !errors.Is(err, io.EOF) {
-		return nil, errors.Join(ctx.Err(), err)
+		return false, errors.Join(ctx.Err(), err)
 	}
-	var exit *exec.ExitError
-	switch err := <-ended; {
-	case errors.As(err, &exit) && exit.ExitCode() == notFoundCode:
-		return nil, errors.New("meshswarm is not in the PATH of that account")
-	case errors.As(err, &exit) && exit.ExitCode() == UsageCode:
-		return nil, errors.New("the meshswarm of that machine is too old for ssh: upgrade it")
-	case said.Len() == 0:
-		return nil, errors.New("ssh has ended without an answer")
+	switch err = l.Failure(); l.code {
+	case notFoundCode:
+		err = errors.New("meshswarm is not in the PATH of that account")
+	case UsageCode:
+		err = errors.New("the meshswarm of that machine is too old for ssh: upgrade it")
 	}
-	return nil, errors.New(strings.TrimSpace(said.String()))
+	return false, err
 }
 
-// awaitGreeting reads up to the end of the greeting, and no further.
-func awaitGreeting(r io.Reader) error {
+// awaitGreeting reads up to the end of a greeting, and no further. It reports whether streams follow.
+func awaitGreeting(r io.Reader) (bool, error) {
 	var seen []byte
-	for one := make([]byte, 1); !bytes.HasSuffix(seen, []byte(stdioGreeting)); seen = append(seen, one[0]) {
-		if len(seen) > maxLoginText {
-			return errors.New("the account's login scripts do not stop printing")
-		}
+	for one := make([]byte, 1); len(seen) <= maxLoginText; {
 		if _, err := io.ReadFull(r, one); err != nil {
-			return err
+			return false, err
+		}
+		seen = append(seen, one[0])
+		if streams := bytes.HasSuffix(seen, []byte(streamsGreeting)); streams ||
+			bytes.HasSuffix(seen, []byte(oneGreeting)) {
+			return streams, nil
 		}
 	}
-	return nil
+	return false, errors.New("the account's login scripts do not stop printing")
 }
 
-// DialStdioCommand is the far end of a connection over ssh.
-func (p *Program) DialStdioCommand() *cli.Command {
-	return &cli.Command{
-		Name: "dial-stdio", Hidden: true, Usage: "Connect standard input and output to the node",
-		Action: func(c *cli.Context) error {
-			node, err := p.Client()
-			if err != nil {
-				return err
-			}
-			conn, err := node.Dialer()(c.Context)
-			if err != nil {
-				return fmt.Errorf("no meshswarm node answers at %s there: add the path of its socket to the "+
-					"address, and log in as the account that runs it", p.Address())
-			}
-			defer conn.Close()
-			defer context.AfterFunc(c.Context, func() { conn.Close() })()
-			if _, err := io.WriteString(output.Unfiltered(p.Out), stdioGreeting); err != nil {
-				return err
-			}
-			go func() { // ends with the process
-				_, _ = io.Copy(conn, p.In)
-				CloseWrite(conn)
-			}()
-			_, err = io.Copy(output.Unfiltered(p.Out), conn)
-			return err
-		},
+// machineStream is a connection over a shared login. Its errors say what has happened to the login.
+type machineStream struct {
+	stream
+	login   *Login
+	session *yamux.Session
+}
+
+func (s machineStream) Read(b []byte) (int, error) {
+	n, err := s.stream.Read(b)
+	return n, s.explain(err)
+}
+
+func (s machineStream) Write(b []byte) (int, error) {
+	n, err := s.stream.Write(b)
+	return n, s.explain(err)
+}
+
+func (s machineStream) explain(err error) error {
+	if err == nil || err == io.EOF || !s.session.IsClosed() {
+		return err
 	}
+	return &unreachableError{fmt.Sprintf("the connection to %s has broken: %v", s.login.host, s.login.Failure())}
 }

@@ -53,7 +53,7 @@ var CommandHints = map[string]string{
 }
 
 // engineCommands are commands of docker for one machine's images and containers.
-var engineCommands = strings.Fields("builder buildx commit container context cp diff events export history " +
+var engineCommands = strings.Fields("builder buildx commit container cp diff events export history " +
 	"import manifest pause plugin rename search system trust unpause wait")
 
 // CommandHint returns the replacement of an unknown command, "" if there is none. rest are the arguments after it.

@@ -34,7 +34,8 @@ type pageCommands struct {
 
 func newPageCommands(p *command.Program, managers []*client.Client) *pageCommands {
 	c := &pageCommands{
-		host: p.Host, context: p.Context, commands: p.Commands, transports: map[*client.Client]*http.Transport{},
+		host: p.Host, context: p.ContextName(), commands: p.Commands,
+		transports: map[*client.Client]*http.Transport{},
 	}
 	for _, m := range managers {
 		dial := m.Dialer()

@@ -1,0 +1,173 @@
+package command
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/docker/cli/cli/config"
+	"github.com/docker/cli/cli/context/store"
+	"github.com/moby/sys/atomicwriter"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/agent/access"
+)
+
+// NoContext is the docker command's word for no context.
+const NoContext = "default"
+
+// currentSwarm is the context that `context use` has selected, as one command sees it. The zero value is ready.
+type currentSwarm struct {
+	// mu guards name and read. The name is read once, so that a command stays with its swarm.
+	mu   sync.Mutex
+	name string
+	read bool
+	// ignored is set for a command about this machine's node, changes for one that may change a swarm.
+	ignored, changes bool
+	announce         sync.Once
+}
+
+// The commands that never use the current swarm, because they are about one node; and the last words of those that
+// change nothing. Any other command prints the swarm's name.
+const (
+	nodeCommands = ",down,leave,uninstall,boot,restore,lab,enroll,dial-stdio,swarm init,swarm join,swarm leave," +
+		"swarm unlock,"
+	readingCommands = ",ls,ps,inspect,logs,log,status,stats,top,explain,services,config,snapshots,version,doctor," +
+		"save,support-bundle,dashboard,proxy,port-forward,__complete,"
+)
+
+// classify notes what kind of command runs. path is like "meshswarm service ls".
+func (s *currentSwarm) classify(path string) cli.BeforeFunc {
+	return func(*cli.Context) error {
+		words := strings.Fields(path)[1:]
+		s.ignored = strings.Contains(nodeCommands, ","+words[0]+",") ||
+			strings.Contains(nodeCommands, ","+strings.Join(words, " ")+",")
+		s.changes = !strings.Contains(readingCommands, ","+words[len(words)-1]+",")
+		return nil
+	}
+}
+
+// currentFile has the name of the current swarm. It is beside the contexts, and unknown to the docker command.
+func currentFile() string { return filepath.Join(config.ContextStoreDir(), "meshswarm-current") }
+
+// HasNode reports whether this account has the data directory of a node, running or not.
+func HasNode() bool {
+	_, err := os.Stat(filepath.Join(DefaultDataDir(), "lock"))
+	return err == nil
+}
+
+// CurrentSwarm returns the name of the context that applies if nothing else names a node; "" if there is none.
+func (p *Program) CurrentSwarm() string {
+	s := &p.current
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.read && !s.ignored && !HasNode() {
+		text, _ := os.ReadFile(currentFile()) // without it, commands say that no node answers
+		s.name = strings.TrimSpace(string(text))
+	}
+	s.read = true
+	return s.name
+}
+
+// UseContext makes a context the current swarm; NoContext selects none.
+func (p *Program) UseContext(name string) (err error) {
+	if name == NoContext {
+		if err = os.Remove(currentFile()); errors.Is(err, fs.ErrNotExist) {
+			err = nil
+		}
+	} else {
+		err = atomicwriter.WriteFile(currentFile(), []byte(name+"\n"), 0o644)
+	}
+	if err != nil {
+		return fmt.Errorf("save the current swarm: %w", err)
+	}
+	p.current.mu.Lock()
+	defer p.current.mu.Unlock()
+	p.current.name, p.current.read = "", false
+	return nil
+}
+
+// announceSwarm tells the user once which swarm a command changes, if they have not named it themselves.
+func (p *Program) announceSwarm(name string) {
+	if p.current.changes && p.Context == "" && name != os.Getenv(ContextEnv) {
+		p.current.announce.Do(func() { fmt.Fprintln(p.Err, "swarm:", name) })
+	}
+}
+
+// HasSwarm reports whether commands have a node to talk to, whether or not it answers.
+func (p *Program) HasSwarm() bool { return p.NamesNode() || p.ContextName() != "" || HasNode() }
+
+// SSHManagers returns the ssh addresses in a context that meshswarm has made for them; otherwise none.
+func SSHManagers(c access.Context) (hosts []string) {
+	for _, m := range c.Metadata.Managers {
+		if strings.HasPrefix(m.Addr, "ssh://") {
+			hosts = append(hosts, m.Addr)
+		}
+	}
+	return hosts
+}
+
+// WriteContext creates or replaces the context of a swarm whose managers have these ssh addresses.
+func WriteContext(name string, hosts []string) error {
+	meta := access.ContextMetadata{Description: "meshswarm: a swarm over ssh, for `meshswarm --context`"}
+	for _, host := range hosts {
+		spec, err := ParseSSH(host)
+		if err != nil {
+			return err
+		}
+		meta.Managers = append(meta.Managers, access.Manager{Name: spec.Host, Addr: host})
+	}
+	err := store.ValidateContextName(name)
+	if err == nil {
+		err = ContextStore().CreateOrUpdate(store.Metadata{Name: name, Metadata: meta,
+			Endpoints: map[string]any{access.DockerEndpoint: access.ContextEndpoint{Host: hosts[0]}}})
+	}
+	if err != nil {
+		return fmt.Errorf("write context %q: %w", name, err)
+	}
+	return nil
+}
+
+// SaveContext makes the swarm with a manager at an ssh address the current one, and returns its context's name. That is
+// name, with other characters or a number if necessary: the context of another swarm is never replaced.
+func (p *Program) SaveContext(name, host string) (string, error) {
+	name = strings.Map(func(r rune) rune {
+		if store.ValidateContextName("a"+string(r)) != nil {
+			return '-'
+		}
+		return r
+	}, name)
+	if store.ValidateContextName(name) != nil {
+		name = "swarm-" + name
+	}
+	for n, used := 2, name; ; n, used = n+1, fmt.Sprint(name, "-", n) {
+		c, err := ReadContext(used)
+		if errors.Is(err, errNoContext) {
+			err = WriteContext(used, []string{host})
+		} else if err == nil && !slices.Contains(SSHManagers(c), host) {
+			continue
+		}
+		if err != nil {
+			return "", err
+		}
+		return used, p.UseContext(used)
+	}
+}
+
+// RememberManager adds a manager's ssh address to the context in use, if that is one of SaveContext's.
+func (p *Program) RememberManager(host string) error {
+	name := p.ContextName()
+	if name == "" {
+		return nil
+	}
+	c, err := ReadContext(name)
+	if hosts := SSHManagers(c); len(hosts) > 0 && !slices.Contains(hosts, host) {
+		return WriteContext(name, append(hosts, host))
+	}
+	return err
+}

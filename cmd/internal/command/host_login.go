@@ -1,0 +1,204 @@
+package command
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/docker/cli/cli/connhelper/ssh"
+)
+
+const (
+	// notFoundCode is a shell's exit code for a program that it does not find, sshFailedCode that of ssh for its own
+	// errors.
+	notFoundCode  = 127
+	sshFailedCode = 255
+	// maxLoginText limits what is kept of the output of login scripts and ssh, in bytes.
+	maxLoginText = 64 << 10
+)
+
+// Login is a process of the system's ssh. As a net.Conn it is the standard output and input of the remote command,
+// without deadlines.
+type Login struct {
+	pipeEnd
+	host    string
+	in, out *os.File
+	stop    context.CancelFunc
+	// ended is closed when the process has ended. Only then may code and said be read.
+	ended chan struct{}
+	code  int
+	said  lastBytes
+}
+
+// StartSSH runs a command at ssh://[user@]machine[:port]. Each word reaches the command as it is. The user's settings
+// for ssh apply, except those that switch off the check of the host key. The caller closes the Login.
+func StartSSH(host string, words ...string) (*Login, error) {
+	return startSSH(host, hostKeyOptions(host), words)
+}
+
+// ParseSSH checks an address of the form ssh://[user@]machine[:port][/path/to/socket].
+func ParseSSH(host string) (*ssh.Spec, error) {
+	spec, err := ssh.ParseURL(host)
+	// ssh puts both names into the shell commands of ProxyCommand and ProxyJump.
+	if err == nil && (strings.HasPrefix(spec.Host, "-") || strings.HasPrefix(spec.User, "-") ||
+		strings.ContainsFunc(spec.User+spec.Host, func(r rune) bool {
+			return r <= ' ' || strings.ContainsRune("'\"`$;&|<>(){}", r)
+		})) {
+		err = fmt.Errorf("%q does not name a user and a machine", host)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: write the host as ssh://user@machine[:port][/path/to/socket]", err)
+	}
+	return spec, nil
+}
+
+func sshArgs(host string, options, words []string) ([]string, error) {
+	spec, err := ParseSSH(host)
+	if err != nil {
+		return nil, err
+	}
+	// Of two values for an option, ssh uses the first. It notices a dead line after 45 seconds.
+	return spec.Command(slices.Concat(options, []string{
+		"-T", "-o", "ConnectTimeout=30", "-o", "ServerAliveInterval=15", "-o", "ServerAliveCountMax=2",
+	}), words...)
+}
+
+// hostKeyOptions returns the options that override the settings with which ssh would accept a changed host key.
+func hostKeyOptions(host string) (options []string) {
+	args, err := sshArgs(host, []string{"-G"}, []string{"true"})
+	if err != nil {
+		return nil // the login fails for the same reason
+	}
+	settings, err := exec.Command("ssh", args...).Output()
+	if err != nil {
+		return []string{"-o", "StrictHostKeyChecking=ask"}
+	}
+	for line := range strings.Lines(strings.ToLower(string(settings))) {
+		switch strings.TrimSpace(line) {
+		case "stricthostkeychecking false", "stricthostkeychecking no":
+			options = append(options, "-o", "StrictHostKeyChecking=accept-new")
+		case "userknownhostsfile /dev/null", "userknownhostsfile none", "userknownhostsfile nul":
+			options = append(options, "-o", "UserKnownHostsFile=~/.ssh/known_hosts")
+		case "nohostauthenticationforlocalhost yes":
+			options = append(options, "-o", "NoHostAuthenticationForLocalhost=no")
+		}
+	}
+	return options
+}
+
+func startSSH(host string, options, words []string) (*Login, error) {
+	args, err := sshArgs(host, options, words)
+	if err != nil {
+		return nil, err
+	}
+	stdin, in, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	defer stdin.Close()
+	out, stdout, err := os.Pipe()
+	if err != nil {
+		in.Close()
+		return nil, err
+	}
+	defer stdout.Close()
+	ctx, stop := context.WithCancel(context.Background())
+	l := &Login{host: host, in: in, out: out, stop: stop, ended: make(chan struct{})}
+	cmd := exec.CommandContext(ctx, "ssh", args...)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, stdout, &l.said
+	cmd.Cancel = func() error {
+		// At a prompt for a password, ssh has to restore the terminal. Windows has no such signal.
+		if cmd.Process.Signal(syscall.SIGTERM) != nil {
+			return cmd.Process.Kill()
+		}
+		return nil
+	}
+	cmd.WaitDelay = time.Second // a ControlMaster that stays may keep the standard error open
+	if err := cmd.Start(); err != nil {
+		close(l.ended)
+		l.Close()
+		return nil, fmt.Errorf("start ssh: %w: install the client of OpenSSH", err)
+	}
+	go func() {
+		defer close(l.ended)
+		_ = cmd.Wait() // the code says it all
+		l.code = cmd.ProcessState.ExitCode()
+	}()
+	return l, nil
+}
+
+// Failure says in one sentence why the login has ended. Call it after a read has failed.
+func (l *Login) Failure() error {
+	select {
+	case <-l.ended:
+	case <-time.After(2 * time.Second):
+		l.Close()
+	}
+	said := strings.TrimSpace(string(l.said))
+	last := strings.TrimSpace(said[strings.LastIndexByte(said, '\n')+1:])
+	// ssh has one exit code for all its errors. Its text only selects the advice.
+	switch own := l.code == sshFailedCode; {
+	case own && strings.Contains(said, "IDENTIFICATION HAS CHANGED"):
+		spec, _ := ParseSSH(l.host)
+		name := spec.Host
+		if spec.Port != "" && spec.Port != "22" {
+			name = "'[" + name + "]:" + spec.Port + "'"
+		}
+		return fmt.Errorf("the machine's host key has changed: if you know why, remove the old one with "+
+			"`ssh-keygen -R %s`", name)
+	case own && strings.Contains(last, "Host key verification failed"):
+		return errors.New("the machine's host key is not known: log in once with ssh and compare it, or add it to " +
+			"~/.ssh/known_hosts")
+	case own && strings.Contains(last, "Permission denied ("):
+		return fmt.Errorf("the login was refused (%s): check the user's name, and add your key with ssh-copy-id",
+			strings.TrimSuffix(last, "."))
+	case last == "":
+		return errors.New("ssh has ended without an answer")
+	}
+	return errors.New(last)
+}
+
+// Close ends the process, and waits for it.
+func (l *Login) Close() error {
+	l.stop()
+	l.in.Close()
+	<-l.ended
+	l.out.Close()
+	return nil
+}
+
+// CloseWrite ends the standard input of the remote command.
+func (l *Login) CloseWrite() error { return l.in.Close() }
+
+// Read reads the standard output of the remote command.
+func (l *Login) Read(b []byte) (int, error) { return l.out.Read(b) }
+
+// Write writes to the standard input of the remote command.
+func (l *Login) Write(b []byte) (int, error) { return l.in.Write(b) }
+
+// lastBytes keeps the end of what is written to it.
+type lastBytes []byte
+
+func (w *lastBytes) Write(b []byte) (int, error) {
+	if *w = append(*w, b...); len(*w) > 2*maxLoginText {
+		*w = bytes.Clone((*w)[len(*w)-maxLoginText:])
+	}
+	return len(b), nil
+}
+
+// pipeEnd has the methods of a net.Conn that mean nothing for the streams of a process.
+type pipeEnd struct{}
+
+func (pipeEnd) LocalAddr() net.Addr              { return &net.UnixAddr{Net: "ssh"} }
+func (pipeEnd) RemoteAddr() net.Addr             { return &net.UnixAddr{Net: "ssh"} }
+func (pipeEnd) SetDeadline(time.Time) error      { return nil }
+func (pipeEnd) SetReadDeadline(time.Time) error  { return nil }
+func (pipeEnd) SetWriteDeadline(time.Time) error { return nil }

@@ -1,0 +1,139 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"time"
+
+	"github.com/libp2p/go-yamux/v5"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+)
+
+// `meshswarm dial-stdio` is the far end of a login. When it has reached its node it writes a greeting, which separates
+// what login scripts print from what follows. After oneGreeting, its standard streams are one connection to the node.
+// With the argument "streams", which 0.2 ignores, it writes streamsGreeting and then speaks yamux: each stream is a
+// connection, and begins with a byte from the far end that says whether the node has accepted it.
+const (
+	oneGreeting     = "\x00meshswarm\n"
+	streamsGreeting = "\x00meshswarm streams\n"
+	// FarEnd is the arguments of meshswarm at the other end of a login.
+	FarEnd = "dial-stdio streams"
+
+	nodeAccepts, nodeRefuses = '+', '-'
+)
+
+func streamsConfig() *yamux.Config {
+	c := yamux.DefaultConfig()
+	c.LogOutput = io.Discard
+	// A ping may wait behind the megabytes that ssh has buffered for a slow line. ssh notices a dead line sooner; this
+	// ends the far end.
+	c.ConnectionWriteTimeout = 2 * time.Minute
+	c.MaxStreamWindowSize = 4 << 20
+	return c
+}
+
+// DialStdioCommand is the far end of a login.
+func (p *Program) DialStdioCommand() *cli.Command {
+	return &cli.Command{
+		Name: "dial-stdio", Hidden: true, Usage: "Connect standard input and output to the node",
+		Action: func(c *cli.Context) error {
+			node, err := p.Client()
+			if err != nil {
+				return err
+			}
+			conn, err := node.Dialer()(c.Context)
+			if err != nil {
+				return fmt.Errorf("no meshswarm node answers at %s there: add the path of its socket to the "+
+					"address, and log in as the account that runs it", p.Address())
+			}
+			defer conn.Close()
+			out := output.Unfiltered(p.Out)
+			if c.Args().First() == "streams" {
+				conn.Close()
+				return serveStreams(c.Context, p.In, out, node.Dialer())
+			}
+			defer context.AfterFunc(c.Context, func() { conn.Close() })()
+			if _, err := io.WriteString(out, oneGreeting); err != nil {
+				return err
+			}
+			go func() { // ends with the process
+				_, _ = io.Copy(conn, p.In)
+				CloseWrite(conn)
+			}()
+			_, err = io.Copy(out, conn)
+			return err
+		},
+	}
+}
+
+// stdio is the standard streams as a connection. Closing it cannot interrupt a read, so it only reports the end.
+type stdio struct {
+	pipeEnd
+	io.Reader
+	io.Writer
+	closed context.CancelFunc
+}
+
+func (s stdio) Close() error { s.closed(); return nil }
+
+// serveStreams connects each stream to the node, until the login ends. Its goroutines end with the process.
+func serveStreams(ctx context.Context, in io.Reader, out io.Writer, dial dialFunc) error {
+	if _, err := io.WriteString(out, streamsGreeting); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	session, err := yamux.Server(stdio{Reader: in, Writer: out, closed: cancel}, streamsConfig(), nil)
+	if err != nil {
+		return err
+	}
+	go func() {
+		for s, err := session.AcceptStream(); err == nil; s, err = session.AcceptStream() {
+			go serveStream(ctx, stream{s}, dial)
+		}
+	}()
+	<-ctx.Done()
+	return nil
+}
+
+func serveStream(ctx context.Context, s net.Conn, dial dialFunc) {
+	defer s.Close()
+	conn, err := dial(ctx)
+	if err != nil {
+		_, _ = s.Write([]byte{nodeRefuses}) // the other side sees the end either way
+		return
+	}
+	defer conn.Close()
+	if _, err := s.Write([]byte{nodeAccepts}); err == nil {
+		Splice(s, s, conn, conn)
+	}
+}
+
+// stream closes like a TCP connection: the other side reads what was sent, and its writes fail.
+type stream struct{ *yamux.Stream }
+
+func (s stream) Close() error {
+	_ = s.CloseWrite() // fails if the other side has closed
+	return s.Reset()
+}
+
+// Splice copies between two connections until both directions have ended. fromA and fromB read from them, including
+// what is buffered. The end of one direction is passed on, and leaves the other open.
+func Splice(a net.Conn, fromA io.Reader, b net.Conn, fromB io.Reader) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		_, _ = io.Copy(b, fromA)
+		CloseWrite(b)
+	}()
+	if _, err := io.Copy(a, fromB); err != nil { // nobody is left to answer, or to read the answer
+		a.Close()
+		b.Close()
+	}
+	CloseWrite(a)
+	<-done
+}
