@@ -25,6 +25,9 @@
 // Files may belong to other IDs of the account's range, or be closed to their owner. So an account arranges and reads
 // them by starting this program as root of a user namespace.
 //
+// Each step of a build is an image, too, which is not listed and is found by a key: these are the build cache. A step
+// gets its EROFS file only when that is read, by appending to the file of an earlier step.
+//
 // Operations run concurrently. Two that need the same file or folder share the work. Each holds the files
 // that it needs until it ends, and what no image needs then is removed: an operation that fails leaves nothing behind.
 // A mutex guards the list of images. It is not held during downloads, while layers are read, or while large files are
@@ -44,4 +47,5 @@
 //	layer.go      decompressing layers; tree.go: merging them; erofs.go: the root file system's format
 //	shared.go     unpacked layers; stack.go: what each one has; split.go: their archives; owners.go: work as root
 //	files.go      reading an image's files; unpack.go: copying them to a folder
+//	steps.go      the steps of builds; stage.go: their files; append.go: their root file systems
 package images

@@ -118,9 +118,14 @@ func (s *Store) prepare(ctx context.Context, e *entry, m ocispec.Manifest, r lay
 func (s *Store) makeRoot(ctx context.Context, e *entry, m ocispec.Manifest, r layerReady) error {
 	_, err := s.once(ctx, e.root, func(*job) {}, func(*job) error {
 		return s.produce(e.root, func(f *os.File) error {
-			out := newEROFS(f, s.room)
-			t := newTree(out)
-			for i := range m.Layers {
+			t, done := newTree(newEROFS(f, s.room)), 0
+			if r.unpacked == nil { // else the layers are arriving, and somebody watches each
+				var err error
+				if done, err = s.resume(t, e); err != nil {
+					return err
+				}
+			}
+			for i := done; i < len(m.Layers); i++ {
 				if err := s.readLayer(ctx, e, m, i, r, func(r io.Reader) error { return t.apply(ctx, r) }); err != nil {
 					return err
 				}
@@ -132,7 +137,7 @@ func (s *Store) makeRoot(ctx context.Context, e *entry, m ocispec.Manifest, r la
 				s.log.Warn("programs of an image run without their file capabilities, which gVisor does not read",
 					"image", e.ID, "files", t.capable)
 			}
-			return out.finish(t.root, t.files)
+			return t.out.finish(t.root, t.files)
 		})
 	})
 	return err

@@ -51,7 +51,7 @@ func (s *Store) find(name string) (*entry, error) {
 	var found *entry
 	prefix := strings.TrimPrefix(name, "sha256:")
 	for id, e := range s.images {
-		if prefix == "" || !strings.HasPrefix(id.Encoded(), prefix) {
+		if prefix == "" || e.hidden() || !strings.HasPrefix(id.Encoded(), prefix) {
 			continue
 		}
 		if found != nil {

@@ -243,6 +243,11 @@ func (s *Store) fetch(ctx context.Context, repo *repository, d ocispec.Descripto
 
 // commit adds an image whose files are complete, or only its names.
 func (s *Store) commit(e *entry, names []reference.Named) (Image, error) {
+	return s.insert(e, names, func(e *entry) { e.Step = false })
+}
+
+// insert is commit with a change to the entry that the store has afterwards. change is called with s.mu.
+func (s *Store) insert(e *entry, names []reference.Named, change func(*entry)) (Image, error) {
 	for _, dir := range []string{blobsDir, rootsDir} {
 		if err := durable.SyncDir(s.dir + "/" + dir); err != nil {
 			return Image{}, err
@@ -255,6 +260,7 @@ func (s *Store) commit(e *entry, names []reference.Named) (Image, error) {
 		e = had
 	}
 	s.images[e.ID] = e
+	change(e)
 	if err := s.rename(e, names, nil); err != nil {
 		if had == nil {
 			delete(s.images, e.ID)

@@ -120,6 +120,9 @@ func (s *Store) Usage() (each map[digest.Digest]Usage, total int64) {
 	s.mu.Lock()
 	all := s.contents(rootsDir, layersDir)
 	for id, e := range s.images {
+		if e.hidden() {
+			continue
+		}
 		each[id], files[id] = Usage{Containers: int64(len(s.using[id]))}, s.needs(e, all)
 		for _, f := range files[id] {
 			users[f]++

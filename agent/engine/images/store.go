@@ -68,6 +68,7 @@ type entry struct {
 	// The folders of its layers, and of its top layer, without the ending that says whom their files belong to.
 	stems []string
 	top   string
+	cached
 }
 
 // firstLayer is an index of entry.files.
@@ -77,6 +78,7 @@ const firstLayer = 3
 type record struct {
 	Manifest digest.Digest `json:"manifest"`
 	Names    []string      `json:"names,omitempty"`
+	Cache    cached        `json:"cache,omitzero"`
 }
 
 // Open opens the store in dir, and removes what an interrupted operation has left. It fails if another process has it
@@ -156,6 +158,7 @@ func (s *Store) load() error {
 			}
 		}
 		e.describe()
+		e.cached = r.Cache
 		s.images[id] = e
 	}
 	s.mu.Lock()
@@ -203,7 +206,7 @@ func (s *Store) read(manifest digest.Digest) (*entry, error) {
 func (s *Store) writeIndex() error {
 	index := map[digest.Digest]record{}
 	for id, e := range s.images {
-		r := record{Manifest: e.Manifest}
+		r := record{Manifest: e.Manifest, Cache: e.cached}
 		for _, n := range e.names {
 			r.Names = append(r.Names, n.String())
 		}
@@ -289,18 +292,25 @@ func (s *Store) List() []Image {
 	defer s.mu.Unlock()
 	list := make([]Image, 0, len(s.images))
 	for _, e := range s.images {
-		list = append(list, e.Image)
+		if !e.hidden() {
+			list = append(list, e.Image)
+		}
 	}
 	slices.SortFunc(list, func(a, b Image) int { return cmp.Or(b.Created.Compare(a.Created), cmp.Compare(a.ID, b.ID)) })
 	return list
 }
 
 // RootFS returns the path of the image's root file system: one EROFS file, which gVisor mounts read-only and all
-// containers of the image share. It is made when the image arrives; in a store from OpenShared, at the first call.
+// containers of the image share. It is made when the image arrives; for a step, and in a store from OpenShared, at
+// the first call.
 func (s *Store) RootFS(id digest.Digest) (string, error) {
 	if s.sharing != nil {
 		_, _ = s.convert(context.Background(), id) // first, because it removes that file; gVisor can do without it
 	}
+	return s.rootFS(context.Background(), id)
+}
+
+func (s *Store) rootFS(ctx context.Context, id digest.Digest) (string, error) {
 	s.mu.Lock()
 	e := s.images[id]
 	s.mu.Unlock()
@@ -317,7 +327,7 @@ func (s *Store) RootFS(id digest.Digest) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := s.makeRoot(context.Background(), e, m, layerReady{}); err != nil {
+	if err := s.makeRoot(ctx, e, m, layerReady{}); err != nil {
 		return "", err
 	}
 	info, err := os.Stat(e.root)

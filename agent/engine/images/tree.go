@@ -72,6 +72,7 @@ type tree struct {
 	// capabilities are those of programs, and capable the paths of the first few.
 	capabilities map[*inode]string
 	capable      []string
+	nsec         uint32 // the time of folders that no layer describes
 }
 
 func newTree(out *erofsWriter) *tree {
@@ -278,7 +279,7 @@ func (t *tree) folder(name string, create bool) (*inode, error) {
 			if err := t.memory.spend(folderCost + len(part)); err != nil {
 				return nil, err
 			}
-			next = &inode{mode: unix.S_IFDIR | 0o755, children: map[string]child{}, place: -1}
+			next = &inode{mode: unix.S_IFDIR | 0o755, children: map[string]child{}, place: -1, nsec: t.nsec}
 			at.children[strings.Clone(part)] = child{next, t.layer}
 		}
 		if way = append(way, next); len(way) > maxDepth {
@@ -305,9 +306,13 @@ var mountPoints = []string{
 	"dev/pts/", "dev/shm/", "proc/", "sys/", "tmp/", "run/secrets/", "etc/hostname", "etc/hosts", "etc/resolv.conf",
 }
 
+// mountPointTime, in nanoseconds since 1970, marks what addMountPoints has added. No file of a layer gets this time.
+const mountPointTime = 1
+
 // addMountPoints adds the folders and files for mounts that an image lacks, as Docker does for each container. They
 // cannot be made later if the container's root file system is read-only.
 func (t *tree) addMountPoints() error {
+	t.nsec = mountPointTime
 	for _, name := range mountPoints {
 		if strings.HasSuffix(name, "/") {
 			if _, err := t.folder(name, true); err != nil {
@@ -326,6 +331,7 @@ func (t *tree) addMountPoints() error {
 		if err := t.add(empty, strings.NewReader("")); err != nil {
 			return err
 		}
+		dir.children[path.Base(name)].nsec = mountPointTime
 	}
 	return nil
 }

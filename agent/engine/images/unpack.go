@@ -63,7 +63,8 @@ func syncDisk(dir string) error {
 	return unix.Syncfs(int(f.Fd()))
 }
 
-// Unpack copies a folder of an image to the host. root is from RootFS or Folders. The files belong to the given IDs.
+// Unpack copies what is in a folder of an image, or a single file, into a folder of the host. root is from RootFS or
+// Folders. The files belong to the given IDs.
 func Unpack(root, dir, to string, ids userns.IDs) error {
 	if ids.Single() && !isTop(root) {
 		return unpack(root, dir, to)
@@ -89,6 +90,9 @@ func unpack(file, dir, to string) error {
 			return err
 		}
 		target, err := filepath.Rel(dir, name)
+		if target == "." && !d.IsDir() {
+			target = filepath.Base(name)
+		}
 		if err == nil {
 			err = u.add(name, target, d)
 		}

@@ -1,0 +1,160 @@
+package images
+
+import (
+	"archive/tar"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+)
+
+// Files opens the files of an image for a build: with the owners that the image gives them, and without the mount
+// points that the store adds. The result is an fs.ReadLinkFS with a method Attributes, or nil for an empty ID.
+func (s *Store) Files(ctx context.Context, id digest.Digest) (files fs.FS, done func(), err error) {
+	if id == "" {
+		return nil, func() {}, nil
+	}
+	op := s.begin()
+	defer func() {
+		if err != nil {
+			op.end()
+		}
+	}()
+	e := op.existing(id)
+	if e == nil {
+		return nil, nil, noSuchImage(id.String())
+	}
+	m, err := s.manifest(e.Manifest)
+	if err != nil {
+		return nil, nil, err
+	}
+	form := s.rootFS
+	if s.sharing != nil {
+		form = s.convert
+	}
+	root, err := form(ctx, id)
+	if err != nil {
+		return nil, nil, err
+	}
+	all, closeAll, err := OpenFiles(root)
+	if err != nil {
+		return nil, nil, err
+	}
+	st := &stage{FS: all, s: s, e: e, m: m, unread: len(m.Layers), attributes: map[string]map[string]string{}}
+	return st, func() { closeAll(); op.end() }, nil
+}
+
+// stage is the result of Files. One goroutine at a time may use it.
+type stage struct {
+	fs.FS
+	s *Store
+	e *entry
+	m ocispec.Manifest
+	// attributes has the paths in all layers but the lowest unread ones.
+	attributes map[string]map[string]string
+	unread     int
+}
+
+func isMountPoint(info fs.FileInfo) bool { return info.ModTime().Equal(time.Unix(0, mountPointTime)) }
+
+// Lstat implements fs.ReadLinkFS.
+func (st *stage) Lstat(name string) (fs.FileInfo, error) {
+	info, err := fs.Lstat(st.FS, name)
+	if err == nil && isMountPoint(info) {
+		return nil, &fs.PathError{Op: "lstat", Path: name, Err: fs.ErrNotExist}
+	}
+	return info, err
+}
+
+// ReadLink implements fs.ReadLinkFS.
+func (st *stage) ReadLink(name string) (string, error) { return fs.ReadLink(st.FS, name) }
+
+// ReadDir implements fs.ReadDirFS.
+func (st *stage) ReadDir(name string) ([]fs.DirEntry, error) {
+	list, err := fs.ReadDir(st.FS, name)
+	for i, e := range list {
+		info, err := e.Info()
+		if err != nil {
+			return nil, err
+		}
+		if list[i] = nil; !isMountPoint(info) {
+			list[i] = fs.FileInfoToDirEntry(info)
+		}
+	}
+	return slices.DeleteFunc(list, func(e fs.DirEntry) bool { return e == nil }), err
+}
+
+// Attributes returns the extended attributes of a regular file, as the records of an archive. Only the layers' archives
+// have them all, so it reads their headers, from the highest layer down to the one with that file.
+func (st *stage) Attributes(ctx context.Context, name string) (map[string]string, error) {
+	for {
+		if records, ok := st.attributes[name]; ok || st.unread == 0 {
+			return records, nil
+		}
+		st.unread--
+		if err := st.headers(ctx, st.unread, st.note); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// headers calls use with the archive of a layer, in which the contents of files may be wrong.
+func (st *stage) headers(ctx context.Context, layer int, use func(io.Reader) error) error {
+	if folders := st.s.unpacked(st.e); folders != nil {
+		return joined(folders[layer], func(string) (io.ReadCloser, error) { return unread{}, nil }, use)
+	}
+	f, err := os.Open(st.s.blob(st.m.Layers[layer].Digest))
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if st.m.Layers[layer].Digest == st.e.Layers[layer] { // not compressed: contents are skipped
+		return use(f)
+	}
+	plain, err := decompress(contextReader{ctx, f})
+	if err != nil {
+		return err
+	}
+	defer plain.Close()
+	return use(plain)
+}
+
+// note adds the paths of a layer that no higher one has.
+func (st *stage) note(r io.Reader) error {
+	found := map[string]map[string]string{}
+	for in := tar.NewReader(r); ; {
+		h, err := in.Next()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return err
+		}
+		name, _ := inside(h.Name) // the store has accepted it
+		var records map[string]string
+		if h.Typeflag == tar.TypeLink {
+			first, _ := inside(h.Linkname)
+			records = found[first]
+		} else {
+			for key := range h.PAXRecords {
+				if records = h.PAXRecords; !strings.HasPrefix(key, "SCHILY.xattr.") {
+					delete(records, key)
+				}
+			}
+		}
+		found[name] = records
+	}
+	for name, records := range found {
+		if _, ok := st.attributes[name]; !ok {
+			st.attributes[name] = records
+		}
+	}
+	return nil
+}

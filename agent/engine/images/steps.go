@@ -1,0 +1,297 @@
+package images
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/containerd/platforms"
+	"github.com/distribution/reference"
+	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
+	"github.com/opencontainers/go-digest"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+)
+
+const (
+	// maxLayers is the most that Docker loads. The options of an overlay have space for a few more.
+	maxLayers = 125
+	// maxSteps bounds the index, which is in memory and is written for each step.
+	maxSteps = 500
+)
+
+// Step is a step of a build: what makes an image of another one.
+type Step struct {
+	// Key is by what Cached finds the result. It may be empty.
+	Key string
+	// Parent has the lower layers. It is empty for an image from scratch.
+	Parent digest.Digest
+	// Config is the whole configuration. Extend sets its layers, and the platform if it has none.
+	Config dockerspec.DockerOCIImage
+	// Layer writes the new layer as an uncompressed archive. It may be nil. An archive without entries adds no layer.
+	Layer func(io.Writer) error
+}
+
+// cached is what the index has about the result of a step. Version 0.2 sees an image without a name.
+type cached struct {
+	// Step: only builds have asked for the image.
+	Step bool      `json:"step,omitempty"`
+	Keys []string  `json:"keys,omitempty"`
+	Used time.Time `json:"used,omitzero"`
+}
+
+// hidden reports whether an image is only a step. List, Usage and Prune leave those out.
+func (e *entry) hidden() bool { return e.Step && len(e.names) == 0 }
+
+// Extend stores the result of a step. Containers can run from it, but it is not listed before Publish.
+func (s *Store) Extend(ctx context.Context, step Step) (Image, error) {
+	op := s.begin()
+	defer op.end()
+	layers, plain, err := op.lower(ctx, step.Parent)
+	if err != nil {
+		return Image{}, err
+	}
+	config := step.Config
+	if step.Layer != nil {
+		layer, err := op.putLayer(ctx, step.Layer)
+		if err != nil {
+			return Image{}, err
+		}
+		if layer.Size > 0 {
+			if layers, plain = append(layers, layer), append(plain, layer.Digest); len(layers) > maxLayers {
+				return Image{}, invalid("the image would have more than %d layers: join some steps", maxLayers)
+			}
+		} else if n := len(config.History); n > 0 {
+			config.History = slices.Clone(config.History)
+			config.History[n-1].EmptyLayer = true
+		}
+	}
+	if config.OS == "" {
+		config.Platform = platforms.DefaultSpec()
+	}
+	config.RootFS = ocispec.RootFS{Type: "layers", DiffIDs: plain}
+	e, err := op.assemble(ctx, config, layers)
+	if err != nil {
+		return Image{}, err
+	}
+	e.Step = true
+	return s.insert(e, nil, func(e *entry) {
+		if e.Used = time.Now(); step.Key == "" {
+			return
+		}
+		for _, other := range s.images {
+			other.Keys = slices.DeleteFunc(other.Keys, func(key string) bool { return key == step.Key })
+		}
+		e.Keys = append(e.Keys, step.Key)
+	})
+}
+
+// lower holds an image, and returns its layers as they are stored, and their digests without compression.
+func (o *operation) lower(ctx context.Context, id digest.Digest) ([]ocispec.Descriptor, []digest.Digest, error) {
+	if id == "" {
+		return nil, []digest.Digest{}, nil
+	}
+	e := o.existing(id)
+	if e == nil {
+		return nil, nil, noSuchImage(id.String())
+	}
+	m, err := o.s.manifest(e.Manifest)
+	if err != nil {
+		return nil, nil, err
+	}
+	if o.s.sharing != nil {
+		_, err := o.s.convert(ctx, id)
+		return m.Layers, slices.Clone(e.Layers), err
+	}
+	for i := range m.Layers {
+		if o.s.hasLayer(e, m, i) {
+			continue
+		}
+		r, err := o.s.openLayer(e, m, i) // another runtime has unpacked it
+		if err != nil {
+			return nil, nil, err
+		}
+		m.Layers[i], err = o.put(contextReader{ctx, r})
+		if r.Close(); err != nil {
+			return nil, nil, err
+		}
+	}
+	return m.Layers, slices.Clone(e.Layers), nil
+}
+
+// putLayer stores an archive as a blob. The size is 0 if it has no entries.
+func (o *operation) putLayer(ctx context.Context, write func(io.Writer) error) (d ocispec.Descriptor, err error) {
+	r, w := io.Pipe()
+	written := make(chan error, 1)
+	go func() {
+		out := bufio.NewWriterSize(w, 128<<10)
+		err := write(out)
+		if err == nil {
+			err = out.Flush()
+		}
+		w.CloseWithError(err)
+		written <- err
+	}()
+	in := bufio.NewReaderSize(contextReader{ctx, r}, 128<<10)
+	if first, _ := in.Peek(1); len(first) == 0 || first[0] == 0 {
+		_, err = io.Copy(io.Discard, in)
+	} else {
+		d, err = o.put(in)
+	}
+	r.CloseWithError(err)
+	if failed := <-written; err == nil {
+		err = failed
+	}
+	return d, err
+}
+
+// assemble returns the image with a configuration, whose layers the operation holds. An EROFS file is left for RootFS.
+func (o *operation) assemble(
+	ctx context.Context, config dockerspec.DockerOCIImage, layers []ocispec.Descriptor,
+) (*entry, error) {
+	data, err := json.Marshal(config)
+	if err != nil {
+		return nil, err
+	}
+	id, err := o.put(bytes.NewReader(data))
+	if err != nil {
+		return nil, err
+	}
+	manifest, err := o.describe(id, layers)
+	if err != nil {
+		return nil, err
+	}
+	m, err := o.s.manifest(manifest)
+	if err != nil {
+		return nil, err
+	}
+	e, err := o.s.configured(m)
+	if err != nil {
+		return nil, err
+	}
+	if o.holdImage(e); o.s.sharing != nil {
+		if err := o.s.makeLayers(ctx, e, m, layerReady{}); err != nil {
+			return nil, err
+		}
+	}
+	return o.s.read(manifest)
+}
+
+// Cached returns the last result of the step with a key, and counts that as a use.
+func (s *Store) Cached(key string) (Image, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, e := range s.images {
+		if slices.Contains(e.Keys, key) {
+			e.Used = time.Now() // stored with the next change
+			return e.Image, true
+		}
+	}
+	return Image{}, false
+}
+
+// Publish makes an ordinary image of the result of a step, and gives it names, which other images lose.
+func (s *Store) Publish(ctx context.Context, id digest.Digest, names []reference.Named) (Image, error) {
+	op := s.begin()
+	defer op.end()
+	e := op.existing(id)
+	if e == nil {
+		return Image{}, noSuchImage(id.String())
+	}
+	if s.sharing == nil {
+		if _, err := s.rootFS(ctx, id); err != nil {
+			return Image{}, fmt.Errorf("make the image's root file system: %w", err)
+		}
+	}
+	var tagged []reference.Named
+	for _, name := range names {
+		tagged = append(tagged, reference.TagNameOnly(name))
+	}
+	return s.commit(e, tagged)
+}
+
+// stepFiles is a step with the files that it needs and no listed image does.
+type stepFiles struct {
+	id    digest.Digest
+	used  time.Time
+	keyed bool
+	files []string
+}
+
+// steps returns the results of steps, the last used first.
+func (s *Store) steps() (list []stepFiles) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all, listed := s.contents(rootsDir, layersDir), map[string]bool{}
+	for id, e := range s.images {
+		if e.hidden() {
+			list = append(list, stepFiles{id, e.Used, len(e.Keys) > 0, s.needs(e, all)})
+			continue
+		}
+		for _, f := range s.needs(e, all) {
+			listed[f] = true
+		}
+	}
+	for i := range list {
+		list[i].files = slices.DeleteFunc(list[i].files, func(f string) bool { return listed[f] })
+	}
+	slices.SortFunc(list, func(a, b stepFiles) int { return b.used.Compare(a.used) })
+	return list
+}
+
+// beyond returns the sizes of a step's files that are not counted yet, and their sum.
+func (f stepFiles) beyond(counted map[string]int64) (sizes map[string]int64, sum int64) {
+	sizes = map[string]int64{}
+	for _, file := range f.files {
+		if _, ok := counted[file]; !ok {
+			sizes[file] = space(file)
+			sum += sizes[file]
+		}
+	}
+	return sizes, sum
+}
+
+// StepsSize returns how many bytes of the disk the results of steps take, besides what listed images need.
+func (s *Store) StepsSize() (total int64) {
+	counted := map[string]int64{}
+	for _, step := range s.steps() {
+		sizes, sum := step.beyond(counted)
+		maps.Copy(counted, sizes)
+		total += sum
+	}
+	return total
+}
+
+// PruneSteps removes the results of steps that have no key or were last used before a time, and the least recently used
+// ones until StepsSize is within limit. It returns how many bytes the disk has got back. No build may be running.
+func (s *Store) PruneSteps(limit int64, before time.Time) (freed int64, err error) {
+	counted, kept := map[string]int64{}, 0
+	var unwanted []digest.Digest
+	for _, step := range s.steps() {
+		sizes, sum := step.beyond(counted)
+		if !step.keyed || step.used.Before(before) || sum > limit || kept == maxSteps {
+			unwanted = append(unwanted, step.id)
+			continue
+		}
+		maps.Copy(counted, sizes)
+		limit, kept = limit-sum, kept+1
+	}
+	if len(unwanted) == 0 {
+		return 0, nil
+	}
+	s.mu.Lock()
+	had := maps.Clone(s.images)
+	maps.DeleteFunc(s.images, func(id digest.Digest, e *entry) bool {
+		return e.hidden() && len(s.using[id]) == 0 && slices.Contains(unwanted, id)
+	})
+	if err = s.writeIndex(); err != nil {
+		s.images = had
+	}
+	s.sweep()
+	return s.unlock(), err
+}
