@@ -73,7 +73,7 @@ func (l *load) build(name string, s *types.ServiceConfig) *Build {
 		Secrets:    map[string][]byte{},
 	}
 	for _, s := range b.Secrets {
-		if err := l.buildSecret(s, out.Secrets); err != nil {
+		if err := buildSecret(l, s, out.Secrets); err != nil {
 			out.Problems = append(out.Problems, fmt.Sprintf("secret %s: %v", s.Source, err))
 		}
 	}
@@ -104,7 +104,7 @@ func (l *load) build(name string, s *types.ServiceConfig) *Build {
 }
 
 // buildSecret adds the value of a build's secret under its ID.
-func (l *load) buildSecret(s types.ServiceSecretConfig, values map[string][]byte) (err error) {
+func buildSecret(l *load, s types.ServiceSecretConfig, values map[string][]byte) (err error) {
 	o, there := l.project.Secrets[s.Source]
 	switch {
 	case !there:
@@ -119,7 +119,7 @@ func (l *load) buildSecret(s types.ServiceSecretConfig, values map[string][]byte
 }
 
 // onlyForBuilds reports whether builds use a secret, and no service does. The swarm does not get such a secret.
-func (l *load) onlyForBuilds(key string) (only bool) {
+func onlyForBuilds(l *load, key string) (only bool) {
 	uses := func(s types.ServiceSecretConfig) bool { return s.Source == key }
 	for _, s := range l.project.Services {
 		// Sites and copies name their secrets in extensions and labels.

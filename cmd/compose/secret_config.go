@@ -26,7 +26,7 @@ const (
 // secretsAndConfigs adds the secrets and configs that the files declare, used or not, as Docker does.
 func (l *load) secretsAndConfigs() {
 	for _, key := range slices.Sorted(maps.Keys(l.project.Secrets)) {
-		if l.onlyForBuilds(key) {
+		if onlyForBuilds(l, key) {
 			continue
 		}
 		o := types.FileObjectConfig(l.project.Secrets[key])

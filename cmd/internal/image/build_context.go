@@ -51,9 +51,9 @@ type buildContext struct {
 
 // contextEntry is a file, directory or link at path, or else data.
 type contextEntry struct {
-	part, name, path string
-	info             fs.FileInfo
-	data             []byte
+	part, name, path, link string
+	info                   fs.FileInfo
+	data                   []byte
 }
 
 // newBuildContext lists the files of a build. Without a directory, the context is empty.
@@ -173,6 +173,11 @@ func (c *buildContext) addDirectory(part, dir, dockerfile string) error {
 		if e.info, err = d.Info(); err != nil {
 			return err
 		}
+		if d.Type()&(fs.ModeSymlink|fs.ModeIrregular) != 0 { // on Windows, junctions and files of a cloud are irregular
+			if e.link, err = os.Readlink(file); err != nil && d.Type() == fs.ModeSymlink {
+				return err
+			}
+		}
 		above = slices.DeleteFunc(above, func(a contextEntry) bool { return !strings.HasPrefix(e.name, a.name+"/") })
 		if above = append(above, e); !skip {
 			c.entries, above = append(c.entries, above...), above[:0]
@@ -183,7 +188,7 @@ func (c *buildContext) addDirectory(part, dir, dockerfile string) error {
 }
 
 func (e contextEntry) size() int64 {
-	if e.info == nil || !e.info.Mode().IsRegular() {
+	if e.info == nil || e.info.IsDir() || e.link != "" {
 		return int64(len(e.data))
 	}
 	return e.info.Size()
@@ -219,13 +224,10 @@ func (c *buildContext) write(w io.Writer) error {
 	buffered := bufio.NewWriterSize(w, 256<<10)
 	t, r := tar.NewWriter(buffered), bufio.NewReaderSize(nil, 64<<10)
 	for _, e := range c.entries {
-		h, err := e.header(runtime.GOOS)
-		if err == nil {
-			err = t.WriteHeader(h)
-		}
+		err := t.WriteHeader(e.header(runtime.GOOS))
 		if err == nil && e.info == nil {
 			_, err = t.Write(e.data)
-		} else if err == nil && h.Size > 0 {
+		} else if err == nil && e.size() > 0 {
 			err = c.writeFile(t, e, r)
 		}
 		if err != nil {
@@ -236,13 +238,13 @@ func (c *buildContext) write(w io.Writer) error {
 }
 
 // header has root as the owner and no extended attributes. Windows has no modes, so docker makes everything executable.
-func (e contextEntry) header(goos string) (h *tar.Header, err error) {
-	h = &tar.Header{Name: e.name, Typeflag: tar.TypeReg, Mode: 0o644, Size: e.size()}
+func (e contextEntry) header(goos string) *tar.Header {
+	h := &tar.Header{Name: e.name, Typeflag: tar.TypeReg, Mode: 0o644, Size: e.size()}
 	if e.part != "" {
 		h.PAXRecords = map[string]string{partRecord: e.part}
 	}
 	if e.info == nil {
-		return h, nil
+		return h
 	}
 	mode := e.info.Mode()
 	h.Mode, h.ModTime = int64(mode.Perm()), e.info.ModTime().Truncate(time.Second)
@@ -256,11 +258,10 @@ func (e contextEntry) header(goos string) (h *tar.Header, err error) {
 	}
 	if mode.IsDir() {
 		h.Typeflag, h.Name = tar.TypeDir, e.name+"/"
-	} else if !mode.IsRegular() {
-		h.Linkname, err = os.Readlink(e.path)
-		h.Typeflag, h.Linkname = tar.TypeSymlink, filepath.ToSlash(h.Linkname)
+	} else if e.link != "" {
+		h.Typeflag, h.Linkname = tar.TypeSymlink, filepath.ToSlash(e.link)
 	}
-	return h, err
+	return h
 }
 
 // writeFile copies a file through the buffer r.
