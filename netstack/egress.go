@@ -11,6 +11,8 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/transport/icmp"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/udp"
+
+	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
 // Outside connects to addresses outside of the overlay networks.
@@ -129,44 +131,12 @@ func mayLeave(t *tables, src, dst netip.Addr) bool {
 	if _, gateway := t.gateways[src]; gateway {
 		return false
 	}
-	return isRemote(dst, func(a netip.Addr) bool { return t.networkOf(a) == n || t.gateways[a] != nil || a == t.Self })
+	return packet.IsRemote(dst, func(a netip.Addr) bool { return t.networkOf(a) == n || t.gateways[a] != nil || a == t.Self })
 }
-
-// metadataIPv6 is the only well-known address of a cloud's metadata service that is not link-local.
-var metadataIPv6 = netip.MustParseAddr("fd00:ec2::254")
-
-// Ranges for which IsGlobalUnicast is true, but which a connect would take to the host itself ("this network", RFC 1122
-// section 3.2.1.3), or which contain another address: v4-compatible (RFC 4291 section 2.5.5.1), NAT64 (RFC 6052) and
-// 6to4 (RFC 3056). That address must be allowed too.
-var (
-	thisNetwork  = netip.MustParsePrefix("0.0.0.0/8")
-	v4Compatible = netip.MustParsePrefix("::/96")
-	nat64        = netip.MustParsePrefix("64:ff9b::/96")
-	sixToFour    = netip.MustParsePrefix("2002::/16")
-)
 
 // isOutside reports whether a is the address of another machine that no overlay network and not the mesh has.
 func isOutside(t *tables, a netip.Addr) bool {
-	return isRemote(a, func(a netip.Addr) bool { return t.inMesh(a) || t.networkOf(a) != nil })
-}
-
-// isRemote reports whether a is the address of another machine. It is not if it belongs to the host (loopback,
-// unspecified), is link-local, multicast or broadcast, or is taken, in whatever notation.
-func isRemote(a netip.Addr, taken func(netip.Addr) bool) bool {
-	if a.Is4In6() || a.Zone() != "" || !a.IsGlobalUnicast() || a == metadataIPv6 || taken(a) {
-		return false
-	}
-	if a.Is4() {
-		return !thisNetwork.Contains(a)
-	}
-	b := a.As16()
-	switch {
-	case v4Compatible.Contains(a), nat64.Contains(a):
-		return isRemote(netip.AddrFrom4([4]byte(b[12:])), taken)
-	case sixToFour.Contains(a):
-		return isRemote(netip.AddrFrom4([4]byte(b[2:6])), taken)
-	}
-	return true
+	return packet.IsRemote(a, func(a netip.Addr) bool { return t.inMesh(a) || t.networkOf(a) != nil })
 }
 
 // idAddrs returns the source and the destination of the packet that id stands for.

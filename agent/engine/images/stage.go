@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -16,7 +15,7 @@ import (
 )
 
 // Files opens the files of an image for a build: with the owners that the image gives them, and without the mount
-// points that the store adds. The result is an fs.ReadLinkFS with a method Attributes, or nil for an empty ID.
+// points that the store adds. The result is an fs.ReadLinkFS with Inode and Capabilities, or nil for an empty ID.
 func (s *Store) Files(ctx context.Context, id digest.Digest) (files fs.FS, done func(), err error) {
 	if id == "" {
 		return nil, func() {}, nil
@@ -47,7 +46,7 @@ func (s *Store) Files(ctx context.Context, id digest.Digest) (files fs.FS, done 
 	if err != nil {
 		return nil, nil, err
 	}
-	st := &stage{FS: all, s: s, e: e, m: m, unread: len(m.Layers), attributes: map[string]map[string]string{}}
+	st := &stage{FS: all, s: s, e: e, m: m, unread: len(m.Layers), capabilities: map[string]string{}}
 	return st, func() { closeAll(); op.end() }, nil
 }
 
@@ -57,9 +56,9 @@ type stage struct {
 	s *Store
 	e *entry
 	m ocispec.Manifest
-	// attributes has the paths in all layers but the lowest unread ones.
-	attributes map[string]map[string]string
-	unread     int
+	// capabilities has the paths in all layers but the lowest unread ones.
+	capabilities map[string]string
+	unread       int
 }
 
 func isMountPoint(info fs.FileInfo) bool { return info.ModTime().Equal(time.Unix(0, mountPointTime)) }
@@ -91,16 +90,30 @@ func (st *stage) ReadDir(name string) ([]fs.DirEntry, error) {
 	return slices.DeleteFunc(list, func(e fs.DirEntry) bool { return e == nil }), err
 }
 
-// Attributes returns the extended attributes of a regular file, as the records of an archive. Only the layers' archives
-// have them all, so it reads their headers, from the highest layer down to the one with that file.
-func (st *stage) Attributes(ctx context.Context, name string) (map[string]string, error) {
+// Inode returns a value that only the names of one file have in common.
+func (st *stage) Inode(name string) (any, error) {
+	f, err := st.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+	return idOf(f, info.(stored)), nil
+}
+
+// Capabilities returns the attribute with those of a program. EROFS files lack it, so it reads the headers of the
+// layers, from the highest down to the one with that file.
+func (st *stage) Capabilities(ctx context.Context, name string) (string, error) {
 	for {
-		if records, ok := st.attributes[name]; ok || st.unread == 0 {
-			return records, nil
+		if value, ok := st.capabilities[name]; ok || st.unread == 0 {
+			return value, nil
 		}
 		st.unread--
 		if err := st.headers(ctx, st.unread, st.note); err != nil {
-			return nil, err
+			return "", err
 		}
 	}
 }
@@ -128,7 +141,7 @@ func (st *stage) headers(ctx context.Context, layer int, use func(io.Reader) err
 
 // note adds the paths of a layer that no higher one has.
 func (st *stage) note(r io.Reader) error {
-	found := map[string]map[string]string{}
+	found := map[string]string{}
 	for in := tar.NewReader(r); ; {
 		h, err := in.Next()
 		if errors.Is(err, io.EOF) {
@@ -138,22 +151,14 @@ func (st *stage) note(r io.Reader) error {
 			return err
 		}
 		name, _ := inside(h.Name) // the store has accepted it
-		var records map[string]string
-		if h.Typeflag == tar.TypeLink {
-			first, _ := inside(h.Linkname)
-			records = found[first]
-		} else {
-			for key := range h.PAXRecords {
-				if records = h.PAXRecords; !strings.HasPrefix(key, "SCHILY.xattr.") {
-					delete(records, key)
-				}
-			}
+		found[name] = h.PAXRecords[capabilityRecord]
+		if first, _ := inside(h.Linkname); h.Typeflag == tar.TypeLink {
+			found[name] = found[first]
 		}
-		found[name] = records
 	}
-	for name, records := range found {
-		if _, ok := st.attributes[name]; !ok {
-			st.attributes[name] = records
+	for name, value := range found {
+		if _, ok := st.capabilities[name]; !ok {
+			st.capabilities[name] = value
 		}
 	}
 	return nil

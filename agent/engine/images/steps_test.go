@@ -138,7 +138,8 @@ func TestStepsPassRoot(t *testing.T) {
 
 func TestStage(t *testing.T) {
 	inBothForms(t, func(t *testing.T, s *Store) {
-		attribute := map[string]string{"SCHILY.xattr.user.a": "b"}
+		netBindService := "\x01\x00\x00\x02\x00\x04" + strings.Repeat("\x00", 14)
+		attribute := map[string]string{capabilityRecord: netBindService}
 		base := built(t, runtime.GOARCH, []file{
 			{name: "etc/kept", pax: attribute}, hardlink("link", "etc/kept"), {name: "replaced", pax: attribute},
 		})
@@ -150,8 +151,8 @@ func TestStage(t *testing.T) {
 		defer done()
 		var got []string
 		err = fs.WalkDir(files, ".", func(name string, _ fs.DirEntry, err error) error {
-			records, failed := files.(*stage).Attributes(t.Context(), name)
-			got = append(got, fmt.Sprint(name, len(records)))
+			value, failed := files.(*stage).Capabilities(t.Context(), name)
+			got = append(got, fmt.Sprint(name, len(value)/20))
 			return errors.Join(err, failed)
 		})
 		if diff := cmp.Diff([]string{".0", "etc0", "etc/kept1", "link1", "replaced0"}, got); diff != "" || err != nil {

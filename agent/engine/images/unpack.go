@@ -63,8 +63,7 @@ func syncDisk(dir string) error {
 	return unix.Syncfs(int(f.Fd()))
 }
 
-// Unpack copies what is in a folder of an image, or a single file, into a folder of the host. root is from RootFS or
-// Folders. The files belong to the given IDs.
+// Unpack copies a folder of an image to the host. root is from RootFS or Folders. The files belong to the given IDs.
 func Unpack(root, dir, to string, ids userns.IDs) error {
 	if ids.Single() && !isTop(root) {
 		return unpack(root, dir, to)
@@ -90,9 +89,6 @@ func unpack(file, dir, to string) error {
 			return err
 		}
 		target, err := filepath.Rel(dir, name)
-		if target == "." && !d.IsDir() {
-			target = filepath.Base(name)
-		}
 		if err == nil {
 			err = u.add(name, target, d)
 		}
@@ -125,6 +121,13 @@ type unpacking struct {
 type fileID struct {
 	layer *listedLayer
 	inode uint64
+}
+
+func idOf(f fs.File, s stored) fileID {
+	if l, ok := f.(*layeredFile); ok {
+		return fileID{l.in[0], s.Ino()}
+	}
+	return fileID{inode: s.Ino()}
 }
 
 type unpackedFolder struct {
@@ -174,10 +177,7 @@ func (u *unpacking) copy(name, target string, info fs.FileInfo) error {
 	}
 	defer in.Close()
 	if s, ok := info.(stored); ok && s.Nlink() > 1 {
-		id := fileID{inode: s.Ino()}
-		if l, ok := in.(*layeredFile); ok {
-			id.layer = l.in[0]
-		}
+		id := idOf(in, s)
 		if first, ok := u.links[id]; ok {
 			return u.to.Link(first, target)
 		}
