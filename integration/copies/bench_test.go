@@ -24,8 +24,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// pauseSamples is the number of snapshots whose pauses are measured.
-const pauseSamples = 20
+// pauseSamples is the number of snapshots whose pauses are measured: enough for a 99th percentile.
+const pauseSamples = 100
 
 // BenchmarkPostgres measures moves, copies and failovers while pgbench runs as fast as it can. Each part is repeated as
 // often as -benchtime says. Docker's node is the first holder.
@@ -85,39 +85,37 @@ func (s *swarm) measureMoves(b *testing.B, c *clients) {
 	b.ReportMetric(slices.Max(away), "s-away-max")
 }
 
-// measureMinutes compares a minute without a copy with one that has a copy. That copy has the changes of two minutes
-// or more. restic then saves the files of the same two snapshots to a directory, beside the same load.
+// measureMinutes compares each minute that has a copy with the two around it, which have none. So that copy has the
+// changes of two minutes. restic then saves the files of the last two snapshots to a directory, beside the same load.
 func (s *swarm) measureMinutes(b *testing.B) {
 	skiptest.Program(b, "restic", "restic")
-	var shares, ours, restic, sent []float64
+	var shares, ours []float64
+	var received float64
+	keeper, after := s.awaitCopies(time.Time{}).Keepers[0], s.transactionsDuring(func() {})
 	for b.Loop() {
-		before := s.awaitCopies(time.Time{})
-		quiet := s.transactionsDuring(func() {})
-		received := s.received(before.Keepers[0])
-		shares = append(shares, s.transactionsDuring(func() {
-			start := time.Now()
+		before := after
+		during := s.transactionsDuring(func() {
+			start, was := time.Now(), s.received(keeper)
 			s.label("every=1m")
 			s.awaitCopies(start)
-			ours = append(ours, time.Since(start).Seconds())
-			received = s.received(before.Keepers[0]) - received
+			ours, received = append(ours, time.Since(start).Seconds()), s.received(keeper)-was
 			s.label("every=24h")
-		})/quiet)
-		list, err := ownapi.New(s.Nodes[0].API).Snapshots(b.Context(), s.data)
-		s.must("", err)
-		dir := b.TempDir()
-		older, newer := filepath.Join(dir, "older"), filepath.Join(dir, "newer")
-		s.must("", errors.Join(s.unpackSnapshot(newer, list.Snapshots[0]), s.unpackSnapshot(older, list.Snapshots[1])))
-		changed, err := changedBytes(older, newer)
-		s.must("", err)
-		sent, restic = append(sent, received/changed), append(restic, s.timeRestic(dir, older, newer))
-		b.Logf("%.0f transactions without a copy; %.0f MiB in changed blocks, %.0f MiB received",
-			quiet, changed/(1<<20), received/(1<<20))
-		s.must("", os.RemoveAll(dir))
+		})
+		after = s.transactionsDuring(func() {})
+		shares = append(shares, 2*during/(before+after))
+		b.Logf("%.0f transactions with a copy; %.0f before, %.0f after", during, before, after)
 	}
+	list, err := ownapi.New(s.Nodes[0].API).Snapshots(b.Context(), s.data)
+	s.must("", err)
+	dir := b.TempDir()
+	older, newer := filepath.Join(dir, "older"), filepath.Join(dir, "newer")
+	s.must("", errors.Join(s.unpackSnapshot(newer, list.Snapshots[0]), s.unpackSnapshot(older, list.Snapshots[1])))
+	changed, err := changedBytes(older, newer)
+	s.must("", err)
 	b.ReportMetric(lab.Median(shares), "of-transactions")
-	b.ReportMetric(lab.Median(sent), "sent/changed")
+	b.ReportMetric(received/changed, "sent/changed")
 	b.ReportMetric(lab.Median(ours), "s/copy")
-	b.ReportMetric(lab.Median(restic), "s/restic")
+	b.ReportMetric(s.timeRestic(dir, older, newer), "s/restic")
 }
 
 // transactionsDuring counts PostgreSQL's transactions in the minute that begins with do.
