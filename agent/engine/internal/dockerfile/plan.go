@@ -139,9 +139,9 @@ func (p *planner) stage(i int) (*Stage, error) {
 	var err error
 	if _, replaced := p.context(text.Name); replaced {
 		text.body = nil
-		s.Base, err = p.outside(text.Name)
+		s.Base, err = p.outside(text.Name, line)
 	} else {
-		s.Base, err = p.base(i)
+		s.Base, err = p.base(i, line)
 	}
 	if err != nil {
 		return nil, at(line, err)
@@ -165,7 +165,7 @@ func (p *planner) stage(i int) (*Stage, error) {
 }
 
 // base returns what the FROM of a stage names.
-func (p *planner) base(i int) (*Stage, error) {
+func (p *planner) base(i, line int) (*Stage, error) {
 	name, err := p.expand(p.lex, p.stages[i].BaseName, p.global)
 	if err != nil {
 		return nil, err
@@ -185,7 +185,7 @@ func (p *planner) base(i int) (*Stage, error) {
 			return nil, err
 		}
 	}
-	return p.outside(name)
+	return p.outside(name, line)
 }
 
 // context returns the key of the named context that replaces a name. alpine and alpine:latest are the same.
@@ -200,8 +200,9 @@ func (p *planner) context(name string) (key string, found bool) {
 	return key, found
 }
 
-// outside returns a stage for a name that is not one of the Dockerfile's: scratch, a named context, or an image.
-func (p *planner) outside(name string) (*Stage, error) {
+// outside returns a stage for a name that is not one of the Dockerfile's: scratch, a named context, or an image. The
+// line is that of the FROM, if there is one.
+func (p *planner) outside(name string, line int) (*Stage, error) {
 	if s := p.images[name]; s != nil {
 		return s, nil
 	}
@@ -211,7 +212,7 @@ func (p *planner) outside(name string) (*Stage, error) {
 	switch {
 	case named && p.Contexts[key] == "":
 		s.Steps = []Step{{
-			Line: 1, Text: "COPY --from=" + key + " . /", CreatedBy: "COPY / / # buildkit",
+			Line: line, Text: "COPY --from=" + key + " . /", CreatedBy: "COPY / / # buildkit",
 			Copy: &Copy{From: Files{Context: key}, Sources: []string{"/"}, Dest: "/"},
 		}}
 	case named || name != "scratch":
@@ -259,7 +260,7 @@ func (w *stagePlanner) files(from string) (f Files, err error) {
 	case named && w.Contexts[key] == "":
 		return Files{Context: key}, nil
 	case named, i < 0 && !numbered:
-		f.Stage, err = w.outside(from)
+		f.Stage, err = w.outside(from, 0)
 	case i < 0 || i >= w.index:
 		err = fmt.Errorf("the stage %s must come before the stage that uses it", from)
 	default:
