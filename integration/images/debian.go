@@ -26,6 +26,8 @@ type debian struct {
 	linked []string
 	// shell adds busybox, as a shell with some programs.
 	shell bool
+	// commands are more of busybox's programs, for those that programs does not have.
+	commands []string
 	// add are additional files by path; folders end with a slash.
 	add map[string]string
 }
@@ -204,11 +206,16 @@ func (d debian) copy(full, root string) error {
 			if err := copyProgram(full, root, path); err != nil {
 				return fmt.Errorf("%s: %w", path, err)
 			}
-			if strings.Contains(pattern, "*") {
+			if strings.Contains(pattern, "*") && filepath.Dir(path) != "/usr/bin" {
 				if err := link(root, "/usr/bin/"+filepath.Base(path), path); err != nil {
 					return err
 				}
 			}
+		}
+	}
+	for _, name := range d.commands {
+		if err := link(root, "/bin/"+name, "busybox"); err != nil && !errors.Is(err, fs.ErrExist) {
+			return err
 		}
 	}
 	for _, dir := range d.linked {

@@ -36,6 +36,10 @@ const (
 	Prometheus = "meshswarm-example/prometheus:1"
 	// Applications has the programs of the tests in integration/runtimes. It is made only by name.
 	Applications = "meshswarm-example/applications:1"
+	// Shell, Apt and Languages are the base images of integration/builds. They are made only by name.
+	Shell     = "meshswarm-example/shell:1"
+	Apt       = "meshswarm-example/apt:1"
+	Languages = "meshswarm-example/languages:1"
 )
 
 // recipeLabel has the digest of the files that an image was made from.
@@ -74,6 +78,9 @@ var recipes = []recipe{
 		`ENTRYPOINT ["/usr/bin/prometheus"]`, `EXPOSE 9090`,
 	}},
 	{name: Applications, file: "applications.tar", make: makeApplications, rare: true, changes: []string{`CMD ["sh"]`}},
+	{name: Shell, file: "shell.tar", make: makeShell, rare: true, changes: baseChanges},
+	{name: Apt, file: "apt.tar", make: makeApt, rare: true, changes: baseChanges},
+	{name: Languages, file: "languages.tar", make: makeLanguages, rare: true, changes: baseChanges},
 	{name: Probe, file: "probe.tar", make: makeProbe, fresh: true, changes: []string{`CMD ["/probe","serve"]`}},
 	{name: Site, file: "site.tar", make: makeSite, fresh: true, changes: []string{`CMD ["/site"]`}},
 	{name: Web, file: "web.tar", make: makeWeb, fresh: true, changes: []string{

@@ -1,0 +1,25 @@
+// Package builds tests that the built-in engine builds images as Docker does, and that a build harms nobody.
+//
+// TestDockerfiles builds each case in testdata with Docker's BuildKit, with the native runtime and real users, and as
+// an account with a single ID, where RUN is in gVisor. It reads the layers of each image itself, and lists how the
+// image differs from its base: configuration, files, contents, owners, modes, links, extended attributes, and the times
+// that come from the context. Without root it builds only the cases with a listing, as the account that it has.
+//
+// A case is a txtar archive of its context. Its comment may have these lines:
+//
+//	flags: --target test    more flags for the build, which runs in the context; $SERVER is the test's HTTP server
+//	newer: heredocs         why Docker before 23 does not get the case
+//
+// Two of its files are not in the context. setup.sh runs there first, and makes what an archive cannot hold. listing is
+// the result; a case has none if that depends on Debian's binaries, and then Docker's result counts.
+//
+//	go test ./integration/builds -run Dockerfiles/heredoc -args -builders native
+//	go test ./integration/builds -run Dockerfiles -args -builders docker -update   # write the listings
+//
+// The base images are those of integration/images. Python, PHP, make, apt, dpkg and useradd are Debian's. The C
+// compiler tcc stands in for Go's, shell scripts for npm and Composer, and busybox for the usual commands. The packages
+// that apt installs are made by testdata/server.sh. Docker keeps its build cache, as after any build.
+//
+// TestNode has the scenarios: the cache, refusals, failures, secrets, limits and isolation. BenchmarkBuilds measures
+// beside Docker, on a real Debian with real packages.
+package builds
