@@ -90,7 +90,7 @@ other_modules() {
 fuzz() {
   local target failed=0
   for target in secrets:FuzzArchive raft:FuzzEntry sched/assign:FuzzShare agent/sandbox:FuzzParseRights \
-    mesh/device:FuzzMessages internal/snapshot:FuzzManifest; do
+    mesh/device:FuzzMessages internal/snapshot:FuzzManifest agent/engine/internal/dockerfile:FuzzPlan; do
     gotest "./${target%:*}" -run '^$' -fuzz "^${target#*:}\$" -fuzztime 25000x -fuzzminimizetime 100x || failed=1
   done
   return $failed

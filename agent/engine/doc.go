@@ -27,6 +27,7 @@
 //	etc_files.go   /etc/hosts, hostname and resolv.conf
 //	exec.go        docker exec; attach.go: docker attach and run; health.go: health checks
 //	copy.go        docker cp and export, by the process in agent/engine/archive; changes.go: docker diff
+//	builds.go      the routes of builds, which agent/engine/internal/build does
 //	stats.go       docker stats and docker top
 //	mounted.go     secrets and configs, which the node hands to a task's sandbox
 //	fields.go      the fields of requests that are refused; filters.go: filters and options of routes

@@ -30,6 +30,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/engine/images"
+	"github.com/meshswarm/meshswarm/agent/engine/internal/build"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
@@ -67,6 +68,7 @@ type Engine struct {
 	ids     userns.IDs
 	events  *eventLog
 	volumes *volumes
+	builder *build.Builder
 	// allowed is set while the machine is known to allow containers.
 	allowed atomic.Bool
 	// proxy is the HTTP proxy for registries; nil: the one of the environment.
@@ -118,6 +120,9 @@ func New(cfg Config) (*Engine, error) {
 		return nil, err
 	}
 	e.volumes.realOwners = e.hasRange()
+	e.builder = build.New(build.Config{
+		Images: e.images, Runner: newRunner(e), PullOptions: e.pullOptions, Dir: cfg.Dir, Logger: e.log,
+	})
 	if err := e.load(); err != nil {
 		return nil, err
 	}
@@ -169,6 +174,7 @@ func (e *Engine) Run(ctx context.Context) error {
 		return srv.Close()
 	})
 	g.Go(func() error { return e.guardMachine(ctx) })
+	g.Go(func() error { return e.builder.Run(ctx) })
 	return errors.Join(g.Wait(), e.images.Close())
 }
 
@@ -184,8 +190,9 @@ func (e *Engine) handler() http.Handler {
 		containerrouter.NewRouter(e, decoder, true),
 		volumerouter.NewRouter(e.volumes, noCluster{}),
 		imageRoutes{e},
+		buildRoutes{e},
 		networkRoutes{},
-		systemrouter.NewRouter(e, nil, nil, func() map[string]bool { return nil }),
+		systemrouter.NewRouter(e, nil, e.builder, features),
 	} {
 		for _, route := range r.Routes() {
 			h := answer(version.WrapHandler(e.checked(route)))

@@ -24,6 +24,7 @@ var knownFilters = map[string]string{
 	"/containers/json": "ancestor before exited expose health id is-task isolation label name network publish since " +
 		"status volume",
 	"/containers/prune": "label label! until",
+	"/build/prune":      "label label! until unused-for",
 	"/images/json":      "before dangling label reference since until",
 	"/images/prune":     "dangling label label! until",
 	"/volumes":          "dangling driver label name",

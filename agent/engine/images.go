@@ -38,7 +38,6 @@ func (r imageRoutes) Routes() []router.Route {
 		router.NewPostRoute("/images/{name:.*}/push", r.push),
 		router.NewPostRoute("/images/{name:.*}/tag", r.tag),
 		router.NewPostRoute("/images/prune", r.prune),
-		router.NewPostRoute("/build/prune", pruneBuilds),
 		router.NewDeleteRoute("/images/{name:.*}", r.remove),
 	}
 }
@@ -210,7 +209,9 @@ func (networkRoutes) Routes() []router.Route {
 
 // waysOut say what to use in place of what this engine does not have, by parts of paths.
 var waysOut = []struct{ path, instead string }{
-	{"/build", "builds: build the image on a machine with Docker or Podman, and load it here with `docker load`"},
+	{"/session", noBuildKit},
+	{"/grpc", noBuildKit},
+	{"/build/cancel", noBuildKit},
 	{"/images/search", "search: use the registry's web site"},
 	{"/networks/", "networks of its own: use --network host, or a network of the swarm (`docker network create " +
 		"--driver overlay --attachable`, at the node's socket)"},

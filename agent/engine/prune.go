@@ -9,7 +9,6 @@ import (
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/backend"
-	"github.com/docker/docker/api/types/build"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/image"
@@ -77,9 +76,4 @@ func (r imageRoutes) prune(_ context.Context, w http.ResponseWriter, req *http.R
 	}
 	report := image.PruneReport{ImagesDeleted: removed, SpaceReclaimed: uint64(freed)}
 	return httputils.WriteJSON(w, http.StatusOK, report)
-}
-
-// pruneBuilds is the last step of `docker system prune`. There is no cache of builds.
-func pruneBuilds(_ context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
-	return httputils.WriteJSON(w, http.StatusOK, build.CachePruneReport{})
 }

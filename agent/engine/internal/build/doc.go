@@ -1,2 +1,21 @@
-// Package build builds images from Dockerfiles, in the built-in engine.
+// Package build builds images from Dockerfiles, in the built-in engine: what POST /build asks for.
+//
+// A build reads its whole request first, and then waits for its turn: one runs at a time. It plans all steps
+// (agent/engine/internal/dockerfile) and gets the base images, so what cannot work is refused before a step runs. The
+// stages then run one after another. COPY, ADD and WORKDIR write their layer directly (agent/engine/internal/layer),
+// and RUN gets its own from a Runner, which the engine implements.
+//
+// The cache is in the image store: each step that may change files leaves an image that is not listed, under a key. The
+// key is a digest of the layers below, the instruction with its variables expanded, and the content that it reads. It
+// has neither secrets nor proxies. Times in the result are those of its steps, so the same steps give the same image.
+// A build that fails keeps the steps that were complete, and nothing else. The cache is pruned between builds.
+//
+// Secrets stay in memory, and their values are masked in the output of commands.
+//
+//	builder.go  the queue of builds, and the bounds of the cache
+//	request.go  the options of a request, and the parts of its body
+//	job.go      one build: base images, stages, the result
+//	step.go     the key and the layer of a step
+//	runner.go   what RUN needs of a runtime
+//	output.go   progress, and the output of commands
 package build

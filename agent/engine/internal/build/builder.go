@@ -1,0 +1,174 @@
+package build
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"time"
+
+	"github.com/containerd/errdefs"
+	buildtypes "github.com/docker/docker/api/types/build"
+	"github.com/opencontainers/go-digest"
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/engine/images"
+)
+
+const (
+	// maxBuilds is how many builds may run or wait. Each has its context on the disk.
+	maxBuilds = 8
+	// The cache has at most maxCache bytes, and a quarter of what the disk has left. It keeps nothing that has not been
+	// used for maxUnused.
+	maxCache  = 10 << 30
+	maxUnused = 30 * 24 * time.Hour
+	// pruneEvery is how often the cache is pruned without a build.
+	pruneEvery = time.Hour
+)
+
+// Config is what a Builder needs.
+type Config struct {
+	Images *images.Store
+	Runner Runner
+	// PullOptions returns the settings for registries, without a login.
+	PullOptions func() (images.PullOptions, error)
+	// Dir is a directory on the disk of the images, for files without a name.
+	Dir    string
+	Logger *slog.Logger
+}
+
+// Builder builds images, one at a time. Its methods may be called concurrently.
+type Builder struct {
+	cfg Config
+	// admitted has an element for each build that runs or waits. Whoever has put one into turn may change the cache.
+	admitted, turn chan struct{}
+	// contents are digests of files in images, which would take long to read for each build. They need the turn.
+	contents map[string]digest.Digest
+}
+
+// New returns a Builder.
+func New(cfg Config) *Builder {
+	return &Builder{
+		cfg: cfg, admitted: make(chan struct{}, maxBuilds), turn: make(chan struct{}, 1),
+		contents: map[string]digest.Digest{},
+	}
+}
+
+// Run keeps the cache within its bounds until ctx ends. Then it waits for the running build, whose request the caller
+// must end, and lets no other begin.
+func (b *Builder) Run(ctx context.Context) error {
+	tick := time.NewTicker(pruneEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			b.turn <- struct{}{}
+			return nil
+		case <-tick.C:
+			b.turn <- struct{}{}
+			b.bound()
+			<-b.turn
+		}
+	}
+}
+
+// Build answers Docker's POST /build, whose form has been parsed. It returns the errors that it finds before it has
+// begun to answer; later ones are the answer's last message.
+func (b *Builder) Build(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
+	req, err := parseRequest(r)
+	if err != nil {
+		return invalid(err)
+	}
+	select {
+	case b.admitted <- struct{}{}:
+		defer func() { <-b.admitted }()
+	default:
+		return errdefs.ErrUnavailable.WithMessage(fmt.Sprintf("this node has %d builds already: try later", maxBuilds))
+	}
+	defer req.close()
+	if err := req.readBody(ctx, r.Body, b.cfg.Dir); err != nil {
+		return invalid(err)
+	}
+	out := newOutput(w, req)
+	image, err := b.build(ctx, req, out)
+	out.finish(image, err)
+	return nil
+}
+
+func invalid(err error) error { return errdefs.ErrInvalidArgument.WithMessage(err.Error()) }
+
+func (b *Builder) build(ctx context.Context, req *request, out *output) (digest.Digest, error) {
+	if err := b.wait(ctx, func() { out.print("Waiting for another build on this node") }); err != nil {
+		return "", err
+	}
+	defer func() { <-b.turn }()
+	j := &job{Builder: b, request: req, out: out, bases: map[string]images.Image{}, made: map[string]bool{}}
+	defer func() {
+		for _, release := range j.held {
+			release()
+		}
+		if len(j.made) > 0 {
+			b.bound()
+		}
+	}()
+	return j.run(ctx)
+}
+
+// wait takes the turn. It calls waiting first if another has it.
+func (b *Builder) wait(ctx context.Context, waiting func()) error {
+	select {
+	case b.turn <- struct{}{}:
+		return nil
+	default:
+		waiting()
+	}
+	select {
+	case b.turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// bound prunes what is beyond the cache's bounds. The caller has the turn.
+func (b *Builder) bound() {
+	var disk unix.Statfs_t
+	err := unix.Statfs(b.cfg.Dir, &disk)
+	if err == nil {
+		_, err = b.prune(min(maxCache, int64(disk.Bavail)*int64(disk.Bsize)/4), time.Now().Add(-maxUnused))
+	}
+	if err != nil {
+		b.cfg.Logger.Error("prune the build cache", "err", err)
+	}
+}
+
+// Prune removes from the cache what has not been used since a time, which may be zero, and the least recently used of
+// the rest until it has at most limit bytes. It waits for a running build, and returns the bytes that it has freed.
+func (b *Builder) Prune(ctx context.Context, limit int64, unusedSince time.Time) (int64, error) {
+	if err := b.wait(ctx, func() {}); err != nil {
+		return 0, err
+	}
+	defer func() { <-b.turn }()
+	return b.prune(limit, unusedSince)
+}
+
+// prune leaves cache mounts half of the limit at most: steps save more time.
+func (b *Builder) prune(limit int64, unusedSince time.Time) (int64, error) {
+	mounts, mountsErr := b.cfg.Runner.PruneCaches(limit/2, unusedSince)
+	steps, err := b.cfg.Images.PruneSteps(max(0, limit-b.cfg.Runner.CachesSize()), unusedSince)
+	return mounts + steps, errors.Join(mountsErr, err)
+}
+
+// DiskUsage implements the backend of Docker's system router: a record for all steps, and one for all cache mounts.
+func (b *Builder) DiskUsage(context.Context) (records []*buildtypes.CacheRecord, _ error) {
+	for _, r := range []*buildtypes.CacheRecord{
+		{ID: "steps", Type: "regular", Description: "layers of steps", Size: b.cfg.Images.StepsSize()},
+		{ID: "mounts", Type: "exec.cachemount", Description: "cache mounts", Size: b.cfg.Runner.CachesSize()},
+	} {
+		if r.InUse = len(b.turn) > 0; r.Size > 0 {
+			records = append(records, r)
+		}
+	}
+	return records, nil
+}
