@@ -12,12 +12,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/go-units"
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
@@ -157,18 +157,18 @@ func (s *step) execute(ctx context.Context) (err error) {
 		return err
 	}
 	defer release()
-	var running sync.WaitGroup
-	defer running.Wait()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	running.Go(func() { cancel(s.guard(ctx)) })
-	if err := s.planMounts(ctx); err != nil {
-		return cmp.Or(context.Cause(ctx), err)
-	}
+	ctx, cancel := context.WithCancel(ctx)
+	g, ctx := errgroup.WithContext(ctx)
 	defer func() {
+		err = cmp.Or(context.Cause(ctx), err)
+		cancel()
 		s.e.deleteGVisor(s.c)
-		err = errors.Join(err, s.e.endNative(s.c))
+		err = cmp.Or(err, g.Wait(), s.e.endNative(s.c))
 	}()
+	g.Go(func() error { return s.guard(ctx) })
+	if err := s.planMounts(ctx); err != nil {
+		return err
+	}
 	if err = s.e.launch(ctx, s.c); err == nil {
 		s.stop, err = s.c.attend()
 	}
@@ -179,22 +179,24 @@ func (s *step) execute(ctx context.Context) (err error) {
 	if !s.gVisor && shim.Changes(s.c.dir) == "" {
 		err = errNoOverlay
 	} else if !s.NoNetwork && s.e.cfg.Outside != nil {
-		err = s.connect(ctx, func(serve func() error) { running.Go(func() { cancel(serve()) }) })
+		err = s.connect(ctx, g)
 	}
 	if err == nil {
 		err = s.work(ctx)
 	}
 	exit, stopped := s.stop()
 	if exit.OOM {
-		err = fmt.Errorf("out of memory: the step may use %s; raise that with `meshswarm build --memory SIZE`",
+		return fmt.Errorf("out of memory: the step may use %s; raise that with `meshswarm build --memory SIZE`",
 			units.BytesSize(float64(s.c.HostConfig.Memory)))
-	} else if err != nil && exit.Error != "" {
-		err = errors.New(exit.Error)
 	}
-	return cmp.Or(context.Cause(ctx), err, stopped)
+	// Codes from 128 on may be the runtime's.
+	if code, exited := errors.AsType[exitCode](err); err != nil && exit.Error != "" && (!exited || code >= 128) {
+		return fmt.Errorf("%w: %s", err, exit.Error)
+	}
+	return cmp.Or(err, stopped)
 }
 
-// guard returns when the machine runs short of disk space or memory, before tasks would notice it.
+// guard fails when the machine runs short of disk space or memory, before tasks would notice it.
 func (s *step) guard(ctx context.Context) error {
 	for {
 		var disk unix.Statfs_t
@@ -211,14 +213,14 @@ func (s *step) guard(ctx context.Context) error {
 			return fmt.Errorf("out of memory: the machine has only %s left, and tasks come first",
 				units.BytesSize(float64(available)))
 		}
-		if err := ctxtime.Sleep(ctx, 20*time.Millisecond); err != nil {
-			return err
+		if ctxtime.Sleep(ctx, 20*time.Millisecond) != nil {
+			return nil
 		}
 	}
 }
 
-// connect starts a sandbox in the container's network. It passes a function to start that serves it until ctx ends.
-func (s *step) connect(ctx context.Context, start func(serve func() error)) (err error) {
+// connect starts a sandbox in the container's network. A goroutine of g serves it until ctx ends, and removes it.
+func (s *step) connect(ctx context.Context, g *errgroup.Group) (err error) {
 	box := &ctr{dir: s.e.path("c", newID()[:12])}
 	stop := func() (shim.Exit, error) { return shim.Exit{}, nil }
 	remove := func() error {
@@ -256,7 +258,7 @@ func (s *step) connect(ctx context.Context, start func(serve func() error)) (err
 	if err != nil {
 		return err
 	}
-	start(func() error { return errors.Join(s.e.cfg.Outside(ctx, h, s.e.log), h.Close(), remove()) })
+	g.Go(func() error { return errors.Join(s.e.cfg.Outside(ctx, h, s.e.log), h.Close(), remove()) })
 	return nil
 }
 
@@ -290,7 +292,7 @@ func (s *step) work(ctx context.Context) error {
 	case err != nil:
 		return err
 	case code != 0:
-		return fmt.Errorf("exit code %d", code)
+		return exitCode(code)
 	case s.gVisor:
 		return s.readUpper(ctx)
 	}
@@ -318,6 +320,11 @@ func (s *step) readUpper(ctx context.Context) (err error) {
 	}
 	return cmp.Or(err, s.upper.SetCapabilities(&answer))
 }
+
+// exitCode is the error of a command that has failed.
+type exitCode int
+
+func (c exitCode) Error() string { return fmt.Sprint("exit code ", int(c)) }
 
 // firstError remembers why a writer has failed. A process that writes to it only notices a broken pipe.
 type firstError struct {
