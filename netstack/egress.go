@@ -131,7 +131,9 @@ func mayLeave(t *tables, src, dst netip.Addr) bool {
 	if _, gateway := t.gateways[src]; gateway {
 		return false
 	}
-	return packet.IsRemote(dst, func(a netip.Addr) bool { return t.networkOf(a) == n || t.gateways[a] != nil || a == t.Self })
+	return packet.IsRemote(dst, func(a netip.Addr) bool {
+		return t.networkOf(a) == n || t.gateways[a] != nil || a == t.Self
+	})
 }
 
 // isOutside reports whether a is the address of another machine that no overlay network and not the mesh has.

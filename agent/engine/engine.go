@@ -121,7 +121,8 @@ func New(cfg Config) (*Engine, error) {
 	}
 	e.volumes.realOwners = e.hasRange()
 	e.builder = build.New(build.Config{
-		Images: e.images, Runner: newRunner(e), PullOptions: e.pullOptions, Dir: cfg.Dir, Logger: e.log,
+		Images: images.Steps{Store: e.images}, Runner: newRunner(e), PullOptions: e.pullOptions, Dir: cfg.Dir,
+		Logger: e.log,
 	})
 	if err := e.load(); err != nil {
 		return nil, err

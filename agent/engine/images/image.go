@@ -121,7 +121,7 @@ func (s *Store) makeRoot(ctx context.Context, e *entry, m ocispec.Manifest, r la
 			t, done := newTree(newEROFS(f, s.room)), 0
 			if r.unpacked == nil { // else the layers are arriving, and somebody watches each
 				var err error
-				if done, err = s.resume(t, e); err != nil {
+				if done, err = resume(s, t, e); err != nil {
 					return err
 				}
 			}

@@ -58,5 +58,5 @@ func (s *Store) Import(
 	if name != nil {
 		names = append(names, reference.TagNameOnly(name))
 	}
-	return s.commit(e, names)
+	return s.commit(e, names, publish)
 }

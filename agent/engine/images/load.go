@@ -77,7 +77,7 @@ func (s *Store) Load(ctx context.Context, r io.Reader, progress Progress) ([]str
 	}
 	var loaded []string
 	for i, f := range found {
-		image, err := s.commit(entries[i], f.names)
+		image, err := s.commit(entries[i], f.names, publish)
 		if err != nil {
 			return loaded, err
 		}

@@ -78,7 +78,7 @@ func (s *Store) Pull(ctx context.Context, ref reference.Named, o PullOptions, pr
 			progress.status(short(l.Digest), "Already exists")
 		}
 	}
-	image, err := s.commit(e, names)
+	image, err := s.commit(e, names, publish)
 	if err != nil {
 		return Image{}, err
 	}
@@ -241,13 +241,9 @@ func (s *Store) fetch(ctx context.Context, repo *repository, d ocispec.Descripto
 	return err
 }
 
-// commit adds an image whose files are complete, or only its names.
-func (s *Store) commit(e *entry, names []reference.Named) (Image, error) {
-	return s.insert(e, names, func(e *entry) { e.Step = false })
-}
-
-// insert is commit with a change to the entry that the store has afterwards. change is called with s.mu.
-func (s *Store) insert(e *entry, names []reference.Named, change func(*entry)) (Image, error) {
+// commit adds an image whose files are complete, or only its names. It calls change, with s.mu, for the entry that the
+// store has afterwards.
+func (s *Store) commit(e *entry, names []reference.Named, change func(*entry)) (Image, error) {
 	for _, dir := range []string{blobsDir, rootsDir} {
 		if err := durable.SyncDir(s.dir + "/" + dir); err != nil {
 			return Image{}, err

@@ -16,7 +16,7 @@ import (
 
 // Files opens the files of an image for a build: with the owners that the image gives them, and without the mount
 // points that the store adds. The result is an fs.ReadLinkFS with Inode and Capabilities, or nil for an empty ID.
-func (s *Store) Files(ctx context.Context, id digest.Digest) (files fs.FS, done func(), err error) {
+func (s Steps) Files(ctx context.Context, id digest.Digest) (files fs.FS, done func(), err error) {
 	if id == "" {
 		return nil, func() {}, nil
 	}
@@ -46,7 +46,7 @@ func (s *Store) Files(ctx context.Context, id digest.Digest) (files fs.FS, done 
 	if err != nil {
 		return nil, nil, err
 	}
-	st := &stage{FS: all, s: s, e: e, m: m, unread: len(m.Layers), capabilities: map[string]string{}}
+	st := &stage{FS: all, s: s.Store, e: e, m: m, unread: len(m.Layers), capabilities: map[string]string{}}
 	return st, func() { closeAll(); op.end() }, nil
 }
 

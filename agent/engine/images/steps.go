@@ -25,6 +25,9 @@ const (
 	maxSteps = 500
 )
 
+// Steps is a store with what builds need of it.
+type Steps struct{ *Store }
+
 // Step is a step of a build: what makes an image of another one.
 type Step struct {
 	// Key is by what Cached finds the result. It may be empty.
@@ -48,8 +51,11 @@ type cached struct {
 // hidden reports whether an image is only a step. List, Usage and Prune leave those out.
 func (e *entry) hidden() bool { return e.Step && len(e.names) == 0 }
 
+// publish is the change by which commit adds an ordinary image.
+func publish(e *entry) { e.Step = false }
+
 // Extend stores the result of a step. Containers can run from it, but it is not listed before Publish.
-func (s *Store) Extend(ctx context.Context, step Step) (Image, error) {
+func (s Steps) Extend(ctx context.Context, step Step) (Image, error) {
 	op := s.begin()
 	defer op.end()
 	layers, plain, err := op.lower(ctx, step.Parent)
@@ -80,7 +86,7 @@ func (s *Store) Extend(ctx context.Context, step Step) (Image, error) {
 		return Image{}, err
 	}
 	e.Step = true
-	return s.insert(e, nil, func(e *entry) {
+	return s.commit(e, nil, func(e *entry) {
 		if e.Used = time.Now(); step.Key == "" {
 			return
 		}
@@ -183,7 +189,7 @@ func (o *operation) assemble(
 }
 
 // Cached returns the last result of the step with a key, and counts that as a use.
-func (s *Store) Cached(key string) (Image, bool) {
+func (s Steps) Cached(key string) (Image, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, e := range s.images {
@@ -196,7 +202,7 @@ func (s *Store) Cached(key string) (Image, bool) {
 }
 
 // Publish makes an ordinary image of the result of a step, and gives it names, which other images lose.
-func (s *Store) Publish(ctx context.Context, id digest.Digest, names []reference.Named) (Image, error) {
+func (s Steps) Publish(ctx context.Context, id digest.Digest, names []reference.Named) (Image, error) {
 	op := s.begin()
 	defer op.end()
 	e := op.existing(id)
@@ -212,7 +218,7 @@ func (s *Store) Publish(ctx context.Context, id digest.Digest, names []reference
 	for _, name := range names {
 		tagged = append(tagged, reference.TagNameOnly(name))
 	}
-	return s.commit(e, tagged)
+	return s.commit(e, tagged, publish)
 }
 
 // stepFiles is a step with the files that it needs and no listed image does.
@@ -224,7 +230,7 @@ type stepFiles struct {
 }
 
 // steps returns the results of steps, the last used first.
-func (s *Store) steps() (list []stepFiles) {
+func (s Steps) steps() (list []stepFiles) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all, listed := s.contents(rootsDir, layersDir), map[string]bool{}
@@ -257,7 +263,7 @@ func (f stepFiles) beyond(counted map[string]int64) (sizes map[string]int64, sum
 }
 
 // StepsSize returns how many bytes of the disk the results of steps take, besides what listed images need.
-func (s *Store) StepsSize() (total int64) {
+func (s Steps) StepsSize() (total int64) {
 	counted := map[string]int64{}
 	for _, step := range s.steps() {
 		sizes, sum := step.beyond(counted)
@@ -269,7 +275,7 @@ func (s *Store) StepsSize() (total int64) {
 
 // PruneSteps removes the results of steps that have no key or were last used before a time, and the least recently used
 // ones until StepsSize is within limit. It returns how many bytes the disk has got back. No build may be running.
-func (s *Store) PruneSteps(limit int64, before time.Time) (freed int64, err error) {
+func (s Steps) PruneSteps(limit int64, before time.Time) (freed int64, err error) {
 	counted, kept := map[string]int64{}, 0
 	var unwanted []digest.Digest
 	for _, step := range s.steps() {

@@ -27,6 +27,8 @@ func inBothForms(t *testing.T, test func(*testing.T, *Store)) {
 	t.Run("shared", func(t *testing.T) { test(t, openShared(t)) })
 }
 
+func steps(s *Store) Steps { return Steps{s} }
+
 func layerOf(t testing.TB, files ...file) func(io.Writer) error {
 	data := archived(t, files...)
 	return func(w io.Writer) error {
@@ -37,7 +39,7 @@ func layerOf(t testing.TB, files ...file) func(io.Writer) error {
 
 func extended(t testing.TB, s *Store, key string, parent digest.Digest, files ...file) digest.Digest {
 	t.Helper()
-	i, err := s.Extend(t.Context(), Step{Key: key, Parent: parent, Layer: layerOf(t, files...)})
+	i, err := steps(s).Extend(t.Context(), Step{Key: key, Parent: parent, Layer: layerOf(t, files...)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +85,7 @@ func TestStepsFiles(t *testing.T) {
 			}
 			compared++
 		}
-		if _, err := s.Publish(t.Context(), id, []reference.Named{named(t, "app")}); err != nil || compared < 8 {
+		if _, err := steps(s).Publish(t.Context(), id, []reference.Named{named(t, "app")}); err != nil || compared < 8 {
 			t.Fatalf("%d steps: %v", compared, err)
 		}
 		var saved bytes.Buffer
@@ -124,7 +126,7 @@ func TestStepsPassRoot(t *testing.T) {
 	rootOf(t, s, third)
 	release()
 	roots(3)
-	_, done, err := s.Files(t.Context(), third)
+	_, done, err := steps(s).Files(t.Context(), third)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -144,7 +146,7 @@ func TestStage(t *testing.T) {
 			{name: "etc/kept", pax: attribute}, hardlink("link", "etc/kept"), {name: "replaced", pax: attribute},
 		})
 		id := extended(t, s, "", digest.Digest(loaded(t, s, base)), text("replaced", "new"))
-		files, done, err := s.Files(t.Context(), id)
+		files, done, err := steps(s).Files(t.Context(), id)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -178,20 +180,20 @@ func TestStepsCache(t *testing.T) {
 		}
 		s.Close()
 		s = openIn(t, s.dir, s.sharing)
-		if i, _ := s.Cached("new"); i.ID != last {
+		if i, _ := steps(s).Cached("new"); i.ID != last {
 			t.Errorf("the key leads to %q, want %s", i.ID, last)
 		}
-		if freed, err := s.PruneSteps(10*size, time.Time{}); err != nil || freed == 0 || len(s.images) != 2 {
+		if freed, err := steps(s).PruneSteps(10*size, time.Time{}); err != nil || freed == 0 || len(s.images) != 2 {
 			t.Errorf("without the step that has lost its key: %d images, %d bytes, %v", len(s.images), freed, err)
 		}
-		if _, err := s.PruneSteps(size*3/2, time.Time{}); err != nil || s.StepsSize()/size != 1 {
-			t.Errorf("%d bytes are left: %v", s.StepsSize(), err)
+		if _, err := steps(s).PruneSteps(size*3/2, time.Time{}); err != nil || steps(s).StepsSize()/size != 1 {
+			t.Errorf("%d bytes are left: %v", steps(s).StepsSize(), err)
 		}
-		if _, err := s.Publish(t.Context(), old, nil); err != nil || len(s.List()) != 1 || s.StepsSize() != 0 {
-			t.Errorf("published: %v, %d bytes of steps, %v", s.List(), s.StepsSize(), err)
+		if _, err := steps(s).Publish(t.Context(), old, nil); err != nil || len(s.List()) != 1 || steps(s).StepsSize() != 0 {
+			t.Errorf("published: %v, %d bytes of steps, %v", s.List(), steps(s).StepsSize(), err)
 		}
 		extended(t, s, "aged", old, text("c", ""))
-		if _, err := s.PruneSteps(10*size, time.Now().Add(time.Hour)); err != nil || len(s.images) != 1 {
+		if _, err := steps(s).PruneSteps(10*size, time.Now().Add(time.Hour)); err != nil || len(s.images) != 1 {
 			t.Errorf("%d images are left: %v", len(s.images), err)
 		}
 	})
@@ -207,12 +209,12 @@ func TestStepFails(t *testing.T) {
 			func(w io.Writer) error { return errors.Join(whole(w), failure) },
 			func(w io.Writer) error { cancel(failure); return whole(w) },
 		} {
-			if _, err := s.Extend(ctx, Step{Key: "key", Layer: layer}); !errors.Is(err, failure) {
+			if _, err := steps(s).Extend(ctx, Step{Key: "key", Layer: layer}); !errors.Is(err, failure) {
 				t.Errorf("got %v", err)
 			}
 		}
 		s.free = func() (uint64, error) { return 0, nil }
-		if _, err := s.Extend(t.Context(), Step{Layer: whole}); !strings.Contains(errText(err), "has only") {
+		if _, err := steps(s).Extend(t.Context(), Step{Layer: whole}); !strings.Contains(errText(err), "has only") {
 			t.Errorf("on a full disk: %v", err)
 		}
 		if left := s.contents(blobsDir, rootsDir, layersDir, tempDir); len(left)+len(s.images) > 0 {
@@ -224,7 +226,7 @@ func TestStepFails(t *testing.T) {
 func TestStepsLimit(t *testing.T) {
 	s, layers := open(t), make([][]file, maxLayers)
 	id := digest.Digest(loaded(t, s, built(t, runtime.GOARCH, layers...)))
-	_, err := s.Extend(t.Context(), Step{Parent: id, Layer: layerOf(t, text("a", ""))})
+	_, err := steps(s).Extend(t.Context(), Step{Parent: id, Layer: layerOf(t, text("a", ""))})
 	if !strings.Contains(errText(err), "more than 125 layers") {
 		t.Errorf("got %v", err)
 	}
@@ -262,7 +264,7 @@ func BenchmarkStep(b *testing.B) {
 					rootOf(b, s, id)
 				}
 			}
-			_, _ = s.PruneSteps(0, time.Time{})
+			_, _ = steps(s).PruneSteps(0, time.Time{})
 		})
 	}
 }

@@ -29,7 +29,7 @@ const (
 
 // Config is what a Builder needs.
 type Config struct {
-	Images *images.Store
+	Images images.Steps
 	Runner Runner
 	// PullOptions returns the settings for registries, without a login.
 	PullOptions func() (images.PullOptions, error)

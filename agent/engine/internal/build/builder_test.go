@@ -61,7 +61,7 @@ func (n *node) start() {
 		n.Fatal(err)
 	}
 	n.Builder = New(Config{
-		Images: store, Runner: (*fakeRunner)(n), Dir: n.dir, Logger: log,
+		Images: images.Steps{Store: store}, Runner: (*fakeRunner)(n), Dir: n.dir, Logger: log,
 		PullOptions: func() (images.PullOptions, error) { return images.PullOptions{}, nil },
 	})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -270,7 +270,8 @@ func (p *copying) merge(dir place, name string, from *file, archive bool) error 
 		return p.mergeChildren(at, from, archive)
 	case archive:
 	case old.isDir() && !from.isDir():
-		return fmt.Errorf("%.200q is a directory in the image, which a file cannot replace", path.Join(dir.String(), name))
+		return fmt.Errorf("%.200q is a directory in the image, which a file cannot replace",
+			path.Join(dir.String(), name))
 	case !old.isDir() && from.isDir():
 		return fmt.Errorf("%.200q is a file or a link in the image, which a directory cannot replace",
 			path.Join(dir.String(), name))

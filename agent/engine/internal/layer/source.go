@@ -31,7 +31,8 @@ type Source struct {
 
 // Inline returns a heredoc as a source.
 func Inline(name, data string) Source {
-	c := &content{size: int64(len(data)), spool: &spool{data: strings.NewReader(data)}, sum: sha256.Sum256([]byte(data))}
+	c := &content{size: int64(len(data)), sum: sha256.Sum256([]byte(data))}
+	c.spool = &spool{data: strings.NewReader(data)}
 	return single(name, &file{kind: tar.TypeReg, mode: 0o644, time: time.Now().Unix(), content: c})
 }
 
