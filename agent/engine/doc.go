@@ -28,6 +28,7 @@
 //	exec.go        docker exec; attach.go: docker attach and run; health.go: health checks
 //	copy.go        docker cp and export, by the process in agent/engine/archive; changes.go: docker diff
 //	builds.go      the routes of builds, which agent/engine/internal/build does
+//	run.go         RUN of builds; run_mounts.go: its mounts; run_caches.go: the directories of cache mounts
 //	stats.go       docker stats and docker top
 //	mounted.go     secrets and configs, which the node hands to a task's sandbox
 //	fields.go      the fields of requests that are refused; filters.go: filters and options of routes

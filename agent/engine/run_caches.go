@@ -3,6 +3,7 @@ package engine
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,15 +42,13 @@ func (s *step) cache(ctx context.Context, m build.Mount) (string, error) {
 		if err := errors.Join(os.MkdirAll(filepath.Dir(dir), 0o700), os.Mkdir(fresh, 0o700)); err != nil {
 			return "", err
 		}
-		if err := pipeArchive(func(w *tar.Writer) error {
+		if err := pipe(func(out io.Writer) (err error) {
+			w := tar.NewWriter(out)
 			if m.Files != nil {
-				if err := writeFiles(ctx, w, m, cacheFiles); err != nil {
-					return err
-				}
+				err = writeFiles(ctx, w, m, cacheFiles)
 			}
-			return w.WriteHeader(&tar.Header{
-				Typeflag: tar.TypeDir, Name: cacheFiles, Mode: int64(m.Mode), Uid: m.UID, Gid: m.GID, ModTime: time.Now(),
-			})
+			h := &tar.Header{Typeflag: tar.TypeDir, Name: cacheFiles, Mode: int64(m.Mode), Uid: m.UID, Gid: m.GID}
+			return cmp.Or(err, w.WriteHeader(h), w.Close())
 		}, func(in io.Reader) error { return runArchive(s.e.ids, r, in, nil) }); err != nil {
 			return "", err
 		}

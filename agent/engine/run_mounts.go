@@ -21,6 +21,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine/archive"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/build"
+	"github.com/meshswarm/meshswarm/agent/engine/internal/layer"
 	"github.com/meshswarm/meshswarm/agent/secretenv"
 )
 
@@ -101,7 +102,7 @@ func (s *step) planMounts(ctx context.Context) error {
 func (s *step) addStubs(image fs.FS, target string) {
 	for name := target; len(name) > 1; name = path.Dir(name) {
 		stub := archive.Stub{Path: name, Mode: 0o755, Covered: name == target}
-		if h, err := header(image, name[1:]); err == nil {
+		if h := dirHeader(image, name, name); h != nil {
 			stub.Mode, stub.Owner = h.Mode, archive.Owner{UID: h.Uid, GID: h.Gid}
 		}
 		s.stubs = append(s.stubs, stub)
@@ -113,7 +114,8 @@ func (s *step) mount(ctx context.Context) error {
 	if len(s.Mounts) == 0 {
 		return nil
 	}
-	return pipeArchive(func(w *tar.Writer) (err error) {
+	return pipe(func(out io.Writer) (err error) {
+		w := tar.NewWriter(out)
 		for i, m := range s.Mounts {
 			name := staged(i, m)
 			if m.Type == build.Bind {
@@ -128,21 +130,19 @@ func (s *step) mount(ctx context.Context) error {
 				return fmt.Errorf("mount %s: %w", m.Target, err)
 			}
 		}
-		return nil
+		return w.Close()
 	}, func(in io.Reader) error {
 		return s.e.runProgram(ctx, s.c, archive.Request{Do: archive.Write, Path: stagingPath, Binds: s.binds}, in, nil)
 	})
 }
 
-// pipeArchive lets read read the archive that write writes.
-func pipeArchive(write func(*tar.Writer) error, read func(io.Reader) error) error {
+// pipe lets read read what write writes.
+func pipe(write func(io.Writer) error, read func(io.Reader) error) error {
 	r, w := io.Pipe()
-	failed := make(chan error)
+	failed := make(chan error, 1)
 	go func() {
-		files := tar.NewWriter(w)
-		err := write(files)
-		_, _ = files.Close(), w.Close()
-		failed <- err
+		failed <- write(w)
+		_ = w.Close()
 	}()
 	err := read(r)
 	_ = r.Close()
@@ -163,51 +163,49 @@ func writeSecret(w *tar.Writer, data []byte, name string, mode int64, o archive.
 
 // writeFiles writes the source of a mount, a file or a directory, under another name.
 func writeFiles(ctx context.Context, w *tar.Writer, m build.Mount, as string) error {
-	source, err := archive.FollowLinks(m.Files, m.Source)
-	if err != nil {
-		return err
-	}
-	return fs.WalkDir(m.Files, path.Join(".", source), func(name string, _ fs.DirEntry, err error) error {
-		if err := cmp.Or(err, ctx.Err()); err != nil {
-			return err
-		}
-		h, err := header(m.Files, name)
-		if err != nil || h.Typeflag == tar.TypeChar || h.Typeflag == tar.TypeBlock { // containers have their own
-			return err
-		}
-		h.Name = path.Join(as, strings.TrimPrefix(path.Join("/", name), source))
-		if err := w.WriteHeader(h); err != nil || h.Size == 0 {
-			return err
-		}
-		content, err := m.Files.Open(name)
-		if err != nil {
-			return err
-		}
-		defer content.Close()
-		_, err = io.Copy(w, content)
-		return err
-	})
-}
-
-// header describes a file of an image or a context.
-func header(files fs.FS, name string) (*tar.Header, error) {
-	info, err := fs.Lstat(files, name)
-	if err != nil {
-		return nil, err
-	}
-	link, _ := fs.ReadLink(files, name)
-	h, err := tar.FileInfoHeader(info, link)
-	if err != nil {
-		return nil, err
-	}
-	h.Uid, h.Gid = ownerOf(info)
-	h.Format = tar.FormatPAX                   // keeps the time exactly
-	if s, ok := info.Sys().(*erofs.Stat); ok { // its other mode lacks these
-		for i, bit := range []fs.FileMode{fs.ModeSticky, fs.ModeSetgid, fs.ModeSetuid} {
-			if s.Mode&bit != 0 {
-				h.Mode |= 0o1000 << i
+	literal := strings.NewReplacer("[", "[[]", "*", "[*]", "?", "[?]").Replace(m.Source)
+	files := layer.Copy{Sources: []layer.Source{{FS: m.Files, Path: literal}}, Dest: "/" + as}
+	err := pipe(func(out io.Writer) error { return files.Write(ctx, out, nil) }, func(in io.Reader) error {
+		for r := tar.NewReader(in); ; {
+			h, err := r.Next()
+			if err == io.EOF {
+				return nil
+			} else if err == nil {
+				err = w.WriteHeader(h)
+			}
+			if err == nil {
+				_, err = io.Copy(w, r)
+			}
+			if err != nil {
+				return err
 			}
 		}
+	})
+	if h := dirHeader(m.Files, m.Source, as); h != nil && err == nil { // a copy leaves out the directory's owner and mode
+		return w.WriteHeader(h)
 	}
-	return h, nil
+	return err
+}
+
+// dirHeader describes a directory of an image or a context under another name. It is nil if there is none.
+func dirHeader(files fs.FS, name, as string) *tar.Header {
+	if files == nil {
+		return nil
+	}
+	info, err := fs.Stat(files, path.Join(".", name))
+	if err != nil || !info.IsDir() {
+		return nil
+	}
+	mode := info.Mode()
+	if s, ok := info.Sys().(*erofs.Stat); ok {
+		mode = s.Mode // the other one has only the permissions
+	}
+	h := &tar.Header{Typeflag: tar.TypeDir, Name: as, Mode: int64(mode.Perm()), ModTime: info.ModTime()}
+	for i, bit := range []fs.FileMode{fs.ModeSticky, fs.ModeSetgid, fs.ModeSetuid} {
+		if mode&bit != 0 {
+			h.Mode |= 0o1000 << i
+		}
+	}
+	h.Uid, h.Gid = ownerOf(info)
+	return h
 }

@@ -22,6 +22,8 @@ import (
 const (
 	xattrPrefix    = "SCHILY.xattr."
 	capabilityAttr = "security.capability"
+	kernelOpaque   = "user.overlay.opaque"
+	gVisorOpaque   = "trusted.overlay.opaque"
 	whiteoutPrefix = ".wh."
 )
 
@@ -54,23 +56,16 @@ func (u Upper) add(name string, h *tar.Header) *upperFile {
 	return u[name]
 }
 
-// setAttribute keeps capabilities and the attributes of users. The others are about this machine or its overlay.
+// setAttribute notes an extended attribute. As with Docker, a layer only keeps capabilities.
 func (f *upperFile) setAttribute(name, value string) {
-	switch {
-	case name == "user.overlay.opaque" || name == "trusted.overlay.opaque":
+	if name == kernelOpaque || name == gVisorOpaque {
 		f.opaque = value == "y"
-		return
-	case name == capabilityAttr:
+	} else if value != "" {
 		if len(value) == 24 && value[3] == 3 { // version 3 names the root of a user namespace
 			value = value[:3] + "\x02" + value[4:20]
 		}
-	case !strings.HasPrefix(name, "user.") || strings.HasPrefix(name, "user.overlay.") || strings.Contains(name, "="):
-		return
+		f.header.PAXRecords = map[string]string{xattrPrefix + name: value}
 	}
-	if f.header.PAXRecords == nil {
-		f.header.PAXRecords = map[string]string{}
-	}
-	f.header.PAXRecords[xattrPrefix+name] = value
 }
 
 // ReadUpper lists the archive that gVisor writes of its overlay. The file has to stay open.
@@ -96,11 +91,8 @@ func ReadUpper(f *os.File) (Upper, error) {
 		}
 		file := u.add(name, h)
 		file.content = io.NewSectionReader(f, at, h.Size)
-		for key, value := range h.PAXRecords {
-			if attribute, ok := strings.CutPrefix(key, xattrPrefix); ok {
-				file.setAttribute(attribute, value)
-			}
-		}
+		file.setAttribute(capabilityAttr, h.PAXRecords[xattrPrefix+capabilityAttr])
+		file.setAttribute(gVisorOpaque, h.PAXRecords[xattrPrefix+gVisorOpaque])
 	}
 }
 
@@ -110,7 +102,7 @@ func walkUpper() (Upper, error) {
 		unix.S_IFREG: tar.TypeReg, unix.S_IFDIR: tar.TypeDir, unix.S_IFLNK: tar.TypeSymlink,
 		unix.S_IFIFO: tar.TypeFifo, unix.S_IFCHR: tar.TypeChar, unix.S_IFBLK: tar.TypeBlock,
 	}
-	u, links, buf := Upper{}, map[uint64]*upperFile{}, make([]byte, 64<<10)
+	u, links := Upper{}, map[uint64]*upperFile{}
 	return u, filepath.Walk("/", func(name string, info fs.FileInfo, err error) error {
 		if err != nil || info.Mode().Type() == fs.ModeSocket {
 			return err
@@ -133,22 +125,27 @@ func walkUpper() (Upper, error) {
 		if st.Nlink > 1 && !info.IsDir() {
 			links[st.Ino] = f
 		}
-		return cmp.Or(err, f.readAttributes(name, buf))
+		attribute := capabilityAttr
+		if info.IsDir() {
+			attribute = kernelOpaque
+		}
+		value, unread := getAttribute(name, attribute)
+		f.setAttribute(attribute, value)
+		return cmp.Or(err, unread)
 	})
 }
 
-func (f *upperFile) readAttributes(name string, buf []byte) error {
-	n, err := unix.Llistxattr(name, buf)
-	if err != nil {
-		return fmt.Errorf("list the attributes of %q: %w", name, err)
+// getAttribute returns an extended attribute of a file, or "" if it has none.
+func getAttribute(name, attribute string) (string, error) {
+	var value [64]byte
+	switch n, err := unix.Lgetxattr(name, attribute, value[:]); err {
+	case nil:
+		return string(value[:n]), nil
+	case unix.ENODATA, unix.EOPNOTSUPP:
+		return "", nil
+	default:
+		return "", fmt.Errorf("read %s of %q: %w", attribute, name, err)
 	}
-	for _, attribute := range strings.FieldsFunc(string(buf[:n]), func(r rune) bool { return r == 0 }) {
-		if n, err = unix.Lgetxattr(name, attribute, buf); err != nil {
-			return fmt.Errorf("read the attribute %s of %q: %w", attribute, name, err)
-		}
-		f.setAttribute(attribute, string(buf[:n]))
-	}
-	return nil
 }
 
 // Executables returns the input for a Capabilities request: gVisor leaves out attributes that are not UTF-8.
@@ -165,14 +162,14 @@ func (u Upper) Executables() string {
 // capabilities answers a Capabilities request with an archive of headers.
 func capabilities(in io.Reader, out io.Writer) error {
 	names, err := io.ReadAll(in)
-	w, buf := tar.NewWriter(out), make([]byte, 64)
-	for name := range strings.SplitSeq(string(names), "\x00") {
-		if n, none := unix.Lgetxattr(name, capabilityAttr, buf); none == nil && err == nil {
-			records := map[string]string{xattrPrefix + capabilityAttr: string(buf[:n])}
-			err = w.WriteHeader(&tar.Header{Name: name, PAXRecords: records})
+	w := tar.NewWriter(out)
+	for name := range strings.FieldsFuncSeq(string(names), func(r rune) bool { return r == 0 }) {
+		value, unread := getAttribute(name, capabilityAttr)
+		if err = cmp.Or(err, unread); value != "" && err == nil {
+			err = w.WriteHeader(&tar.Header{Name: name, PAXRecords: map[string]string{xattrPrefix + capabilityAttr: value}})
 		}
 	}
-	return errors.Join(err, w.Close())
+	return cmp.Or(err, w.Close())
 }
 
 // SetCapabilities reads the output of a Capabilities request.

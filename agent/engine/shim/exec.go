@@ -50,11 +50,6 @@ func (s *shim) exec(c *net.UnixConn, r request, files []*os.File, started func(p
 	} else if err != nil {
 		return 0, err
 	}
-	if s.spec.State == "" {
-		s.lowerSession(p.pid)
-	} else {
-		s.lowerSession(s.pid) // gVisor's kernel does the work
-	}
 	started(p.pid)
 	if r.Attended {
 		select {

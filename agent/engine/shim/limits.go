@@ -46,11 +46,22 @@ func lowerPriority() {
 	_, _, _ = unix.Syscall(unix.SYS_IOPRIO_SET, ofGroup, 0, lowestBestEffort)
 }
 
-// lowerSession does the same for the session of a process. Where the kernel groups by sessions, a process' own
-// priority only counts within its session.
-func (s *shim) lowerSession(pid int) {
-	if s.spec.Build && len(s.spec.Runtime) > 0 {
-		_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", pid), []byte(strconv.Itoa(buildNice)), 0)
+// lowerSessions does the same for the sessions of a container's processes, until done is closed. Where the kernel
+// groups processes by session, their own priority only counts within it. An account may change ten groups a second.
+func lowerSessions(done <-chan struct{}) {
+	for {
+		select {
+		case <-done:
+			return
+		case <-time.After(250 * time.Millisecond):
+		}
+		for all := children(os.Getpid()); len(all) > 0; all = append(all[1:], children(all[0])...) {
+			path := fmt.Sprintf("/proc/%d/autogroup", all[0])
+			if text, _ := os.ReadFile(path); strings.HasSuffix(string(text), " nice 0\n") &&
+				os.WriteFile(path, []byte(strconv.Itoa(buildNice)), 0) == nil {
+				time.Sleep(110 * time.Millisecond)
+			}
+		}
 	}
 }
 

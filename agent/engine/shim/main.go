@@ -178,6 +178,9 @@ func (s *shim) runContainer() Exit {
 	if s.spec.MemoryLimit > 0 {
 		go s.guardMemory(p.done)
 	}
+	if s.spec.Build && len(s.spec.Runtime) > 0 {
+		go lowerSessions(p.done)
+	}
 	if s.spec.PidsLimit > 0 {
 		go s.limitPids(p.done)
 	}
