@@ -250,6 +250,17 @@ RUN write third
 	}
 }
 
+func TestKeysKeepAllBytes(t *testing.T) {
+	n := newNode(t)
+	for _, step := range []string{"COPY <<'E' /f\n%s\nE", "RUN <<E\nwrite %s\nE"} {
+		n.must("", "Dockerfile=FROM scratch\n"+fmt.Sprintf(step, "\xe4"))
+		r := n.must("", "Dockerfile=FROM scratch\n"+fmt.Sprintf(step, "\xf6"))
+		if strings.Contains(r.output, "cached") {
+			t.Errorf("another letter of Latin-1 came from the cache: %s", r.output)
+		}
+	}
+}
+
 func TestStagesThatBeginAlike(t *testing.T) {
 	n := newNode(t)
 	const file = "Dockerfile=FROM scratch AS a\nRUN write x\nFROM scratch AS b\nRUN write x\nFROM a\nCOPY --from=b x y"
@@ -437,8 +448,8 @@ func TestPullLogins(t *testing.T) {
 	push := func(author string) {
 		config := fmt.Sprintf(`{"author": %q, "rootfs": {"type": "layers"}}`, author)
 		id := digest.FromString(config)
-		open.ServeHTTP(httptest.NewRecorder(),
-			httptest.NewRequest(http.MethodPost, "/v2/base/blobs/uploads/?digest="+id.String(), strings.NewReader(config)))
+		upload := "/v2/base/blobs/uploads/?digest=" + id.String()
+		open.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, upload, strings.NewReader(config)))
 		manifest := httptest.NewRequest(http.MethodPut, "/v2/base/manifests/latest", strings.NewReader(fmt.Sprintf(
 			`{"schemaVersion": 2, "config": {"mediaType": %q, "digest": %q, "size": %d}, "layers": []}`,
 			ocispec.MediaTypeImageConfig, id, len(config))))

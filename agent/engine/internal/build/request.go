@@ -162,7 +162,7 @@ func (r *request) readBody(ctx context.Context, body io.Reader, dir string) (err
 	if r.contexts, err = layer.ReadContexts(ctx, body, dir, r.part); err != nil {
 		return err
 	}
-	if _, err := io.Copy(io.Discard, io.LimitReader(body, 1<<20)); err != nil {
+	if _, err := io.Copy(io.Discard, body); err != nil {
 		return err
 	}
 	for name := range r.contexts {
@@ -207,7 +207,7 @@ func (r *request) part(h *tar.Header, content io.Reader) (context string, taken 
 		image, err = readAll(content, 1<<10, "the name of an image")
 		r.plan.Contexts[name] = string(image)
 	default:
-		err = dockerfile.Unsupported(fmt.Sprintf("%q as a part of a build", h.PAXRecords[partRecord]), "upgrade the node")
+		err = dockerfile.Unsupported(fmt.Sprintf("%q as a part of a build", kind), "upgrade the node")
 	}
 	return "", true, err
 }

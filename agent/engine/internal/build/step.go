@@ -103,17 +103,18 @@ func (in *inputs) close() {
 	in.done = nil
 }
 
-// describe returns all that the layer of a step depends on, beside the layers below it.
+// describe returns all that the layer of a step depends on, beside the layers below it. Texts are in Go's
+// syntax, because JSON would lose the bytes that are not UTF-8.
 func (in *inputs) describe(ctx context.Context, s dockerfile.Step) ([]any, error) {
 	if s.Copy != nil {
 		content, err := in.content(ctx, s.Copy)
 		c := *s.Copy
-		c.From = dockerfile.Files{}
-		return []any{c, content}, err
+		c.From, c.Unpack = dockerfile.Files{}, nil
+		return []any{fmt.Sprintf("%#v", c), s.Copy.Unpack, content}, err
 	}
 	r := *s.Run
 	r.Proxies, r.Mounts, r.NoNetwork = nil, nil, r.NoNetwork || in.limits.NoNetwork
-	what := []any{r}
+	what := []any{fmt.Sprintf("%#v", r)}
 	for _, m := range s.Run.Mounts {
 		what = append(what, m.Mount)
 		if m.Files != nil && MountType(m.Type) == Bind {
@@ -178,7 +179,9 @@ func (in *inputs) open(ctx context.Context, c *dockerfile.Copy) (layer.Copy, err
 	if ok {
 		return opened, nil
 	}
-	opened = layer.Copy{Dest: c.Dest, Chown: c.Chown, Chmod: c.Chmod, Link: c.Link, Parents: c.Parents, Exclude: c.Exclude}
+	opened = layer.Copy{
+		Dest: c.Dest, Chown: c.Chown, Chmod: c.Chmod, Link: c.Link, Parents: c.Parents, Exclude: c.Exclude,
+	}
 	files, err := in.files(ctx, c.From)
 	if err != nil {
 		return opened, err

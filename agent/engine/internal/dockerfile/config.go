@@ -1,6 +1,7 @@
 package dockerfile
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -93,7 +94,7 @@ func (w *stagePlanner) ports(words []string) (ports []string, err error) {
 		}
 		for _, spec := range r.Words {
 			mappings, err := nat.ParsePortSpec(spec)
-			if err != nil {
+			if err = cmp.Or(err, w.charge(len(mappings)*len("65535/tcp"))); err != nil {
 				return nil, err
 			}
 			for _, m := range mappings {

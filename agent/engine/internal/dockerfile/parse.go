@@ -95,7 +95,7 @@ func parse(text []byte, syntax string) (*file, error) {
 // isDockerfile reports whether an image is a version of Docker's own front end, in any registry.
 func isDockerfile(image string) bool {
 	ref, err := reference.ParseNormalizedNamed(image)
-	return err == nil && strings.HasSuffix("/"+strings.TrimSuffix(reference.Path(ref), "-upstream"), "/docker/dockerfile")
+	return err == nil && strings.HasSuffix(strings.TrimSuffix(ref.Name(), "-upstream"), "/docker/dockerfile")
 }
 
 // parseNode parses an instruction, with the flags that BuildKit's parser only knows with build tags.
@@ -126,6 +126,9 @@ func parseNode(node *parser.Node) (any, error) {
 
 // parseTriggers parses what ONBUILD has left in an image, for the FROM in a line.
 func parseTriggers(triggers []string, line int) ([]instruction, error) {
+	if len(triggers) > maxInstructions {
+		return nil, at(line, fmt.Errorf("the base image has more than %d ONBUILD instructions", maxInstructions))
+	}
 	var list []instruction
 	for _, trigger := range triggers {
 		var parsed any

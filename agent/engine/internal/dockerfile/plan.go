@@ -95,7 +95,7 @@ type planner struct {
 	*file
 	lex      *shell.Lex
 	global   variables
-	expanded int // bytes that variables have yielded
+	expanded int // see charge
 	planned  map[int]*Stage
 	images   map[string]*Stage
 	order    []*Stage
@@ -155,7 +155,8 @@ func (p *planner) stage(i int) (*Stage, error) {
 	w := &stagePlanner{planner: p, s: s, index: i}
 	for _, in := range append(triggers, text.body...) {
 		step := Step{Line: in.line, Text: in.text}
-		if err := w.plan(in.Command, &step); err != nil {
+		err := w.plan(in.Command, &step)
+		if err = cmp.Or(err, p.charge(len(step.CreatedBy))); err != nil {
 			return nil, at(in.line, err)
 		}
 		s.Steps = append(s.Steps, step)

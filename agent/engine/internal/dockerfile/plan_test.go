@@ -81,12 +81,16 @@ var plans = []struct {
 	{"a stage with the name of its image", "FROM base AS base\nFROM base", Options{},
 		[]string{"base: base", "base:", "stage-1:"}},
 	{"scopes of arguments",
-		"ARG I=absent G=global\nFROM --platform=$BUILDPLATFORM $I AS a\nRUN [\"1\"]\nARG G U TARGETARCH\nRUN [\"2\"]\n" +
-			"FROM a\nENV G=env\nRUN [\"3\"]", Options{Args: pairs{"I": "base", "X": "undeclared"}},
-		[]string{"base: base", "a:", `3 run ["1"] [PATH=/bin] []`, `5 run ["2"] [PATH=/bin G=global TARGETARCH=amd64] []`,
+		"ARG I=absent G=global\nFROM --platform=$BUILDPLATFORM $I AS a\nRUN [\"1\"]\n" +
+			"ARG G U TARGETARCH\nRUN [\"2\"]\nFROM a\nENV G=env\nRUN [\"3\"]",
+		Options{Args: pairs{"I": "base", "X": "undeclared"}},
+		[]string{"base: base", "a:", `3 run ["1"] [PATH=/bin] []`,
+			`5 run ["2"] [PATH=/bin G=global TARGETARCH=amd64] []`,
 			"stage-1:", `8 run ["3"] [PATH=/bin G=env TARGETARCH=amd64] []`}},
 	{"a default that is not used is not expanded", "FROM base\nARG A=${B:?}\nCOPY $A .", Options{Args: pairs{"A": "a"}},
 		[]string{"base: base", "stage-0:", "3 copy context: [a] /"}},
+	{"substitutions", "FROM base\nARG V=1.2.3\nCOPY ${V//./_} ${V%%.*} ${U:-d} .", Options{},
+		[]string{"base: base", "stage-0:", "3 copy context: [1_2_3 1 d] /"}},
 	{"proxies", "FROM base\nRUN [\"1\"]\nARG no_proxy\nRUN [\"2\"]", Options{Args: pairs{"no_proxy": "n"}},
 		[]string{"base: base", "stage-0:", `2 run ["1"] [PATH=/bin] [NO_PROXY=n no_proxy=n]`,
 			`4 run ["2"] [PATH=/bin no_proxy=n] [NO_PROXY=n]`}},
@@ -109,9 +113,10 @@ var plans = []struct {
 	{"named contexts",
 		"FROM absent AS a\nRUN x\nFROM docker.io/library/files:latest\nCOPY --from=a x y\nCOPY --from=files x y",
 		Options{Contexts: pairs{"a": "app", "files": ""}},
-		[]string{"docker.io/library/files:latest:", "3 copy context:files [/] /", "a: app", "stage-1:", "4 copy a [x] /y",
-			"5 copy context:files [x] /y"}},
-	{"a file from Windows", "\ufeff# syntax=docker/dockerfile:1.7-labs\r\n# escape=`\r\nFROM base\r\nCOPY a\\b `\r\n c\r\n",
+		[]string{"docker.io/library/files:latest:", "3 copy context:files [/] /", "a: app", "stage-1:",
+			"4 copy a [x] /y", "5 copy context:files [x] /y"}},
+	{"a file from Windows",
+		"\ufeff# syntax=docker/dockerfile:1.7-labs\r\n# escape=`\r\nFROM base\r\nCOPY a\\b `\r\n c\r\n",
 		Options{}, []string{"base: base", "stage-0:", `4 copy context: [a\b] /c`}},
 }
 
@@ -169,7 +174,7 @@ var refusals = []struct{ text, want string }{
 	{"", "1: file with no instructions"},
 	{"ARG A", "has no FROM"},
 	{"RUN x\nFROM base", "1: only ARG"},
-	{"# syntax=example/other\nFROM base", "1: the built-in container engine does not support the front end example/other"},
+	{"# syntax=example/other\nFROM base", "does not support the front end example/other"},
 	{"# check=error=true\nFROM base", "1: the built-in container engine does not support build checks"},
 	{"FROM base\nRUM x", "2: unknown instruction: RUM (did you mean RUN?)"},
 	{"FROM base\n\nRUN <<E\nx", "3: unterminated heredoc"},
@@ -192,12 +197,19 @@ var refusals = []struct{ text, want string }{
 	{"FROM base\nSTOPSIGNAL NONE", "2: invalid signal"},
 	{"FROM base\nVOLUME $A", "2: a path of VOLUME is empty"},
 	{"FROM broken", `1: the base image's ONBUILD "FROM base"`},
-	{"FROM base\nENV A=a\n" + strings.Repeat("ENV A=$A$A$A$A$A$A$A$A\n", 40), "the variables expand to more than"},
+}
+
+// tooLarge would fill the memory.
+var tooLarge = []struct{ text, want string }{
+	{"FROM base\nENV A=a\n" + strings.Repeat("ENV A=$A$A$A$A$A$A$A$A\n", 40), "expands to more than"},
+	{"FROM base\nENV A=xxxxxxxx\nENV B=" + strings.Repeat("${A//x/", 20) + "yy" + strings.Repeat("}", 20),
+		"3: the Dockerfile expands"},
+	{"FROM base\nUSER " + strings.Repeat("${A:-", maxReferences+1), "2: a text has more than"},
 	{"FROM base\n" + strings.Repeat("USER a\n", maxInstructions), "more than 2000 instructions"},
 }
 
 func TestRefusals(t *testing.T) {
-	for _, c := range refusals {
+	for _, c := range append(tooLarge, refusals...) {
 		if _, err := plan(c.text, Options{}); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%.80q: got %v, want %q", c.text, err, c.want)
 		}
@@ -212,7 +224,7 @@ func FuzzPlan(f *testing.F) {
 	for _, c := range plans {
 		f.Add(c.text)
 	}
-	for _, c := range refusals[:len(refusals)-2] {
+	for _, c := range refusals {
 		f.Add(c.text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {

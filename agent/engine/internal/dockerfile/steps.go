@@ -134,6 +134,9 @@ func (w *stagePlanner) run(c *instructions.RunCommand, step *Step) error {
 	if r.Args, r.Script = w.script(c.ShellDependantCmdLine); len(r.Args) == 0 {
 		return errors.New("RUN has no command")
 	}
+	if len(c.Files) > 0 {
+		step.Text += fmt.Sprintf(" (%.60s)", oneLine(c.Files[0].Data))
+	}
 	for _, written := range instructions.GetMounts(c) {
 		m, err := w.mount(*written)
 		if err != nil {

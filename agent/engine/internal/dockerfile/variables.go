@@ -1,7 +1,9 @@
 package dockerfile
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -40,34 +42,56 @@ func (v variables) with(name, value string) variables {
 	return append(v, name+"="+value)
 }
 
-// maxExpanded is how many bytes all variables of a plan may yield. Forty lines of ENV A=$A$A would fill any memory.
-const maxExpanded = 16 << 20
+const (
+	// maxExpanded is how many bytes of text a plan may make. Forty lines of ENV A=$A$A would fill any memory.
+	maxExpanded = 16 << 20
+	// maxReferences is how often ${ may be in a word. The lexer recurses for each that is inside another.
+	maxReferences = 10_000
+)
 
-// counted gives BuildKit's lexer variables until maxExpanded is reached.
-type counted struct {
-	variables
-	bytes *int
+// charge counts text that the plan has made, and returns an error when that is too much.
+func (p *planner) charge(bytes int) error {
+	if p.expanded += bytes; p.expanded > maxExpanded {
+		return errors.New("the Dockerfile expands to more than 16 MiB")
+	}
+	return nil
 }
 
+// lookup gives BuildKit's lexer the variables of one word, until its result may be too large.
+type lookup struct {
+	variables
+	word string
+	// The result has at most size × copies bytes: ${A//x/y} may copy its replacement for each byte of A.
+	size, copies int
+}
+
+func (l *lookup) tooLarge() bool { return l.size > maxExpanded/l.copies }
+
 // Get implements shell.EnvGetter.
-func (c counted) Get(name string) (string, bool) {
-	value, ok := c.variables.Get(name)
-	if *c.bytes += len(value); *c.bytes > maxExpanded {
+func (l *lookup) Get(name string) (string, bool) {
+	value, ok := l.variables.Get(name)
+	if l.size += len(value); !l.tooLarge() && strings.Contains(l.word, "${"+name+"//") {
+		l.copies *= len(value) + 1
+	}
+	if l.tooLarge() {
 		return "", ok
 	}
 	return value, ok
 }
 
 // Keys implements shell.EnvGetter. The lexer does not call it.
-func (counted) Keys() []string { return nil }
+func (*lookup) Keys() []string { return nil }
 
 // process expands the variables in a word, and removes its quotes.
-func (p *planner) process(lex *shell.Lex, word string, env variables) (shell.ProcessWordResult, error) {
-	r, err := lex.ProcessWordWithMatches(word, counted{env, &p.expanded})
-	if p.expanded > maxExpanded {
-		err = errors.New("the variables expand to more than 16 MiB")
+func (p *planner) process(lex *shell.Lex, word string, env variables) (r shell.ProcessWordResult, err error) {
+	if strings.Count(word, "${") > maxReferences {
+		return r, fmt.Errorf("a text has more than %d variables", maxReferences)
 	}
-	return r, err
+	l := &lookup{variables: env, word: word, size: len(word), copies: 1}
+	if r, err = lex.ProcessWordWithMatches(word, l); l.tooLarge() {
+		return r, p.charge(maxExpanded + 1)
+	}
+	return r, cmp.Or(err, p.charge(len(r.Result)))
 }
 
 func (p *planner) expand(lex *shell.Lex, word string, env variables) (string, error) {
