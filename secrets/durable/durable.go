@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"syscall"
 )
 
@@ -35,7 +36,10 @@ func Write(path string, content func(io.Writer) error) error {
 		return err
 	}
 	defer os.Remove(f.Name()) // gone after the rename
-	if err := content(f); err != nil {
+	if err = MakePrivate(f); err == nil {
+		err = content(f)
+	}
+	if err != nil {
 		f.Close()
 		return err
 	}
@@ -49,8 +53,11 @@ func Write(path string, content func(io.Writer) error) error {
 }
 
 // SyncDir makes the names in a folder durable: new, renamed and removed files. It does nothing in a folder that the
-// caller may write to but not read, and on file systems that cannot sync folders.
+// caller may write to but not read, on file systems that cannot sync folders, and on Windows.
 func SyncDir(dir string) error {
+	if runtime.GOOS == "windows" {
+		return nil
+	}
 	d, err := os.Open(dir)
 	if errors.Is(err, fs.ErrPermission) {
 		return nil

@@ -24,6 +24,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
 const personTable = "table {{.Name}}\t{{.Role}}\t{{.Logs}}\t{{.Exec}}\t{{.Created}}\t{{.Expires}}"
@@ -127,6 +128,9 @@ func (o *accessOptions) grant(ctx context.Context, node *client.Client) (f *acce
 			_ = os.Remove(o.output)
 		}
 	}()
+	if err := durable.MakePrivate(out); err != nil {
+		return nil, err
+	}
 	g, err := ownapi.New(node).AddPerson(ctx, o.request)
 	if err != nil {
 		return nil, err
