@@ -3,7 +3,6 @@ package state
 import (
 	"fmt"
 	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -116,7 +115,7 @@ func contentPath(folder, target string) (string, error) {
 			return wrong(fmt.Sprintf("a name has at most %d bytes", maxPathPart))
 		}
 	}
-	if !filepath.IsLocal(strings.TrimLeft(p, "/")) {
+	if strings.HasPrefix(path.Clean(strings.TrimLeft(p, "/"))+"/", "../") { // filepath has other rules on Windows
 		return wrong("it leads out of the container")
 	}
 	return path.Clean(p), nil
