@@ -63,7 +63,7 @@ func (l *load) build(name string, s *types.ServiceConfig) *Build {
 		Tags:       b.Tags,
 		CacheFrom:  b.CacheFrom,
 		ExtraHosts: b.ExtraHosts.AsList(":"),
-		Args:       b.Args.Resolve(func(k string) (string, bool) { v, ok := l.env[k]; return v, ok }),
+		Args:       b.Args.Resolve(l.lookup),
 		Labels:     b.Labels,
 		NoCache:    b.NoCache,
 		Pull:       b.Pull,

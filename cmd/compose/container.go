@@ -241,6 +241,12 @@ func (l *load) mounts(name string, s *types.ServiceConfig) []mount.Mount {
 	taken := map[string]bool{}
 	for _, v := range s.Volumes {
 		m, err := l.mount(v)
+		if err == nil {
+			var note string
+			if note, err = l.Machine.CheckMount(m, l.sources.ownDirs(l.dir)...); note != "" {
+				l.noteAt([]string{"services", name, "volumes"}, "service %s: %s", name, note)
+			}
+		}
 		if err != nil {
 			l.errorAt([]string{"services", name, "volumes"}, "service %s: volume %s: %w", name, v.Target, err)
 			continue

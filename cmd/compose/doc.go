@@ -18,7 +18,7 @@
 //   - service.go, container.go, mounts.go, ports.go, volumes.go, network.go and secret_config.go convert the rest.
 //
 // sealed.go refuses all that names a file, for a text that does not come from this machine. merged.go prints
-// the files as one, with the same meaning.
+// the files as one, with the same meaning. machine.go has what differs on macOS and Windows.
 //
 // Specs that the managers would refuse in any state of the swarm are errors of the files, too. The caller passes the
 // managers' rules, and rules.go finds the key that is the cause. Notes are sorted, and a note on several services

@@ -20,9 +20,9 @@ import (
 func (l *load) resolveFiles() {
 	for _, name := range slices.Sorted(maps.Keys(l.project.Services)) {
 		s := l.project.Services[name]
-		s.Environment = s.Environment.Resolve(l.project.Environment.Resolve)
+		s.Environment = s.Environment.Resolve(l.lookup)
 		inService := func(name string) (string, bool) {
-			if value, there := l.project.Environment.Resolve(name); there {
+			if value, there := l.lookup(name); there {
 				return value, true
 			}
 			if value := s.Environment[name]; value != nil {

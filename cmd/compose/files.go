@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -17,20 +18,14 @@ import (
 // no file is named, it does as docker compose: COMPOSE_FILE from the environment or from .env, or else the Compose file
 // in the working directory with its override.
 func (l *load) findFiles() error {
-	l.env = map[string]string{}
-	for _, kv := range l.Env {
-		if k, v, ok := strings.Cut(kv, "="); ok && k != "" && k != "_" { // users never mean a shell's $_
-			l.env[k] = v
-		}
-	}
-	if err := l.namedEnvFiles(); err != nil {
-		return err
-	}
 	wd, err := os.Getwd()
 	if err != nil {
 		return err
 	}
-	l.dir = wd
+	l.dir, l.env = wd, l.Machine.variables(l.Env, wd)
+	if err := l.namedEnvFiles(); err != nil {
+		return err
+	}
 	if len(l.Files) == 0 {
 		if err := l.dotEnv(); err != nil {
 			return err
@@ -91,7 +86,14 @@ func (l *load) envFile(path string) (map[string]string, error) {
 }
 
 func (l *load) lookup(name string) (string, bool) {
-	v, ok := l.env[name]
+	spelled := l.Machine.spelling(l.env, name)
+	if spelled != name {
+		note := fmt.Sprintf("variable %s has the value of %s: only Windows ignores the case", name, spelled)
+		if !slices.Contains(l.notes, note) {
+			l.notes = append(l.notes, note)
+		}
+	}
+	v, ok := l.env[spelled]
 	return v, ok
 }
 

@@ -45,6 +45,8 @@ type Source struct {
 	// Sealed is for a text that does not come from this machine. No .env file is read, and it is an error if the text
 	// names a file (include, extends, env_file, file, …) or a relative folder.
 	Sealed bool
+	// Machine is the one that has the files.
+	Machine Machine
 	// Rules may be nil.
 	Rules Rules
 }
@@ -189,7 +191,7 @@ func (l *load) merge(ctx context.Context) (err error) {
 		o.SkipResolveEnvironment, o.SkipResolveLabels = true, true
 		o.SkipInterpolation = l.Raw
 		l.interpolation = &interpolation.Options{
-			Substitute: l.substitute, LookupValue: l.config.LookupEnv, TypeCastMapping: o.Interpolate.TypeCastMapping,
+			Substitute: l.substitute, LookupValue: l.lookup, TypeCastMapping: o.Interpolate.TypeCastMapping,
 		}
 		o.Interpolate = l.interpolation
 		o.Profiles = l.profiles()

@@ -59,6 +59,14 @@ func child(n *yaml.Node, key string) *yaml.Node {
 	return v
 }
 
+// items returns the items of a list, or the keys and values of a mapping.
+func items(n *yaml.Node) []*yaml.Node {
+	if n == nil {
+		return nil
+	}
+	return n.Content
+}
+
 func scalar(n *yaml.Node) string {
 	if n = resolved(n); n == nil || n.Kind != yaml.ScalarNode {
 		return ""

@@ -36,6 +36,8 @@ func (l *load) secretsAndConfigs() {
 			data, err := l.content(o, maxSecret)
 			if err != nil {
 				l.errorAt([]string{"secrets", key}, "secret %s: %w", key, err)
+			} else if note := l.Machine.NoteText(data); note != "" {
+				l.noteAt([]string{"secrets", key}, "secret %s: %s", key, note)
 			}
 			out.Spec.Labels, out.Spec.Data, out.Spec.Templating = l.stack.labels(o.Labels), data,
 				driver(o.TemplateDriver, nil)
@@ -51,6 +53,8 @@ func (l *load) secretsAndConfigs() {
 			data, err := l.content(o, maxConfig)
 			if err != nil {
 				l.errorAt([]string{"configs", key}, "config %s: %w", key, err)
+			} else if note := l.Machine.NoteText(data); note != "" {
+				l.noteAt([]string{"configs", key}, "config %s: %s", key, note)
 			}
 			out.Spec.Labels, out.Spec.Data, out.Spec.Templating = l.stack.labels(o.Labels), data,
 				driver(o.TemplateDriver, nil)
@@ -126,7 +130,7 @@ func (l *load) source(o types.FileObjectConfig, most int64) ([]byte, error) {
 	case o.File != "":
 		return readLimited(o.File, most)
 	case o.Environment != "":
-		value, there := l.env[o.Environment]
+		value, there := l.lookup(o.Environment)
 		if !there {
 			return nil, fmt.Errorf("variable %s is not set", o.Environment)
 		}

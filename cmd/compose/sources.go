@@ -32,6 +32,7 @@ type sourceFiles struct {
 	lookup func(string) (string, bool)
 	sealed bool     // see Source
 	notes  []string // notes on the variables of included files
+	own    []string // see ownDirs
 	// included has the right values of variables by name and the value that compose-go reads.
 	included map[[2]string]string
 }

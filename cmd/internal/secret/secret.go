@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime"
 	"sort"
 
 	"github.com/docker/cli/cli/command/formatter"
@@ -17,6 +18,7 @@ import (
 	"github.com/fvbommel/sortorder"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
@@ -110,6 +112,9 @@ func readContent(p *command.Program, k *Kind, name string) ([]byte, error) {
 		return nil, fmt.Errorf("read %s: %w", from, err)
 	case len(data) == 0:
 		return nil, fmt.Errorf("%s is empty: a %s needs content", from, k.Name)
+	}
+	if note := (compose.Machine{System: runtime.GOOS}).NoteText(data); note != "" {
+		fmt.Fprintf(p.Err, "note: %s: %s\n", from, note)
 	}
 	return data, nil
 }

@@ -5,15 +5,38 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
+	"path"
+	"runtime"
 	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
+
+// Machine describes the machine on which the command runs.
+func Machine(p *command.Program) compose.Machine {
+	home, _ := os.UserHomeDir()
+	return compose.Machine{System: runtime.GOOS, Home: home, Remote: !strings.HasPrefix(p.Address(), "unix://")}
+}
+
+// checkMounts refuses the mounts of a command line that bind paths of a laptop, or prints a note.
+func checkMounts(p *command.Program, on compose.Machine, mounts []mount.Mount) error {
+	wd, _ := os.Getwd()
+	for _, m := range mounts {
+		note, err := on.CheckMount(m, wd)
+		if err != nil {
+			return fmt.Errorf("mount at %s: %w", m.Target, err)
+		}
+		if note != "" {
+			fmt.Fprintln(p.Err, "note:", note)
+		}
+	}
+	return nil
+}
 
 // LimitFolderCreation has the nodes' engines create the source folder of a bind mount only if it does not exist on this
 // machine. If it exists, the service needs its content: a node without it then rejects the task, which starts on
@@ -58,11 +81,11 @@ func NoteEngineSocket(p *command.Program, spec *swarm.ServiceSpec) {
 	}
 	why := ""
 	for _, m := range command.ValueOf(spec.TaskTemplate.ContainerSpec).Mounts {
-		switch name := filepath.Base(m.Source); {
+		switch name := path.Base(m.Source); {
 		case m.Type != mount.TypeBind:
 		case name == "docker.sock" || name == "podman.sock":
 			why = "the engine's socket, which does not have the swarm's API:"
-		case name == filepath.Base(socket) || name == "meshswarm.sock":
+		case name == path.Base(socket) || name == "meshswarm.sock":
 			why, socket = "a socket that it loses when the node restarts, because the node creates a new one:", m.Source
 		}
 		if why != "" {
@@ -71,7 +94,7 @@ func NoteEngineSocket(p *command.Program, spec *swarm.ServiceSpec) {
 				name = "service " + spec.Name
 			}
 			fmt.Fprintf(p.Err, "note: %s gets %s mount the folder %s instead, and have the program use unix://%s\n",
-				name, why, filepath.Dir(socket), socket)
+				name, why, path.Dir(socket), socket)
 			return
 		}
 	}

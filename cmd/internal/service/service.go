@@ -48,6 +48,9 @@ func createService(c *cli.Context, p *command.Program, o *serviceOptions) error 
 	if err != nil {
 		return err
 	}
+	if err := checkMounts(p, Machine(p), o.mounts.Value()); err != nil {
+		return err
+	}
 	spec, err := o.spec(c.Context, node, c.IsSet)
 	if err != nil {
 		return err
@@ -93,6 +96,9 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 			return err
 		}
 		return rollBack(c.Context, p, node, name, o.detach, o.quiet)
+	}
+	if err := checkMounts(p, Machine(p), o.mounts.Value()); err != nil {
+		return err
 	}
 	service, _, err := node.ServiceInspectWithRaw(c.Context, name, swarm.ServiceInspectOptions{})
 	if err != nil {

@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
@@ -63,7 +61,7 @@ Services are created in the order of depends_on, each when its dependencies meet
 
 // isComposeFile reports whether an argument looks like a file: no stack can have such a name.
 func isComposeFile(arg string) bool {
-	return arg == "-" || strings.Contains(arg, "/") || slices.Contains([]string{".yaml", ".yml", ".json"},
+	return arg == "-" || strings.ContainsAny(arg, `/\`) || slices.Contains([]string{".yaml", ".yml", ".json"},
 		filepath.Ext(arg))
 }
 
@@ -75,9 +73,6 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 	}
 	for _, note := range stack.Notes {
 		fmt.Fprintln(p.Err, "note:", note)
-	}
-	if !o.Sealed {
-		noteLocalMounts(p, stack)
 	}
 	for i := range stack.Services {
 		service.NoteEngineSocket(p, &stack.Services[i].Spec)
@@ -210,27 +205,4 @@ func (plan *stackPlan) print() {
 		}
 	}
 	fmt.Fprintf(plan.p.Out, "\nStack %s: %s. Nothing was changed.\n", plan.stack.Name, strings.Join(sum, ", "))
-}
-
-// noteLocalMounts prints a note for each bind mount of the user's own files, if the swarm is on other machines.
-func noteLocalMounts(p *command.Program, stack *compose.Stack) {
-	if strings.HasPrefix(p.Address(), "unix://") {
-		return
-	}
-	home, _ := os.UserHomeDir()
-	own := []string{home}
-	for _, name := range stack.Files {
-		dir, _ := filepath.Abs(filepath.Dir(name))
-		own = append(own, dir)
-	}
-	for _, s := range stack.Services {
-		for _, m := range command.ValueOf(s.Spec.TaskTemplate.ContainerSpec).Mounts {
-			if m.Type == mount.TypeBind && slices.ContainsFunc(own, func(dir string) bool {
-				return dir != "" && strings.HasPrefix(m.Source+"/", dir+"/")
-			}) {
-				fmt.Fprintf(p.Err, "note: service %s mounts %s, which is not sent to the swarm: its node needs that "+
-					"path, too. Files under `configs:` are sent; data belongs in a volume\n", s.Spec.Name, m.Source)
-			}
-		}
-	}
 }

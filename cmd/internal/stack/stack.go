@@ -202,14 +202,14 @@ func (o *Options) sourceFlags() []cli.Flag {
 
 // Source says where package compose finds the files and variables of a stack.
 func (o *Options) Source(p *command.Program, stack string) compose.Source {
-	env := os.Environ()
+	env, machine := os.Environ(), service.Machine(p)
 	if o.Sealed {
-		env = o.Variables
+		env, machine.Home = o.Variables, ""
 	}
 	return compose.Source{
 		Files: o.Files, Stdin: p.In, Env: env, EnvFiles: o.envFiles, Profiles: o.profiles,
 		Stack: stack, Raw: o.raw, Sealed: o.Sealed,
-		Rules: specs.Rules{},
+		Machine: machine, Rules: specs.Rules{},
 	}
 }
 

@@ -1,0 +1,120 @@
+package compose
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/docker/docker/api/types/mount"
+)
+
+// Machine is the machine on which a command runs. The zero value is a node of the swarm.
+type Machine struct {
+	// System is a value of runtime.GOOS; "" is Linux.
+	System string
+	// Home is the user's home directory.
+	Home string
+	// Remote is set if the swarm is on other machines.
+	Remote bool
+}
+
+// CheckMount looks whether a mount binds a path of this machine: one in the home directory or in dirs, or one that only
+// macOS and Windows have. On those systems that is an error. A node may have the same path as a Linux machine, so
+// there it is a note.
+func (m Machine) CheckMount(of mount.Mount, dirs ...string) (note string, err error) {
+	source := of.Source
+	if of.Type != mount.TypeBind {
+		v := of.VolumeOptions
+		if v == nil || v.DriverConfig == nil || !strings.Contains(v.DriverConfig.Options["o"], "bind") {
+			return "", nil
+		}
+		source = v.DriverConfig.Options["device"]
+	}
+	within := func(dirs ...string) bool {
+		return slices.ContainsFunc(dirs, func(dir string) bool {
+			return dir != "" && strings.HasPrefix(source+"/", dir+"/")
+		})
+	}
+	own := within(m.Home) || within(dirs...)
+	switch linux := cmp.Or(m.System, "linux") == "linux"; {
+	case source == "" || strings.HasPrefix(source, "{{"):
+	case linux && own && m.Remote:
+		return source + " is not sent to the swarm: the task's node needs that path, too. Configs are sent; data " +
+			"belongs in a volume", nil
+	case !linux && (own || source[0] != '/' || within("/Users", "/Volumes", "/c/Users", "/mnt/c/Users")):
+		return "", fmt.Errorf("%s is a path of this machine, which no node has: use a config or a secret for a "+
+			"file, a volume for data, an image for code, or an absolute path of the node", source)
+	}
+	return "", nil
+}
+
+// NoteText returns a note if the content of a secret or a config is text in a form that Windows writes, and that Linux
+// programs often misread. Otherwise it returns "".
+func (m Machine) NoteText(data []byte) string {
+	first, _, _ := bytes.Cut(data, []byte("\n"))
+	switch crlf := bytes.HasSuffix(first, []byte("\r")); {
+	case crlf && bytes.HasPrefix(first, []byte("#!")):
+		return "it is a script with Windows line ends (CRLF), which Linux cannot run: save it with LF"
+	case m.System != "windows":
+	case bytes.HasPrefix(data, bomLittle) || bytes.HasPrefix(data, bomUTF8):
+		return "it begins with a byte order mark, which containers get, too: save it as UTF-8 without one"
+	case crlf && utf8.Valid(data):
+		return "it has Windows line ends (CRLF), which containers get, too: save it with LF unless that is meant"
+	}
+	return ""
+}
+
+// variables returns those of an environment. Windows lacks two that Compose files use for paths. Without them
+// "${PWD}/data" would become the node's /data.
+func (m Machine) variables(env []string, wd string) map[string]string {
+	all := map[string]string{}
+	if m.System == "windows" && m.Home != "" {
+		all["PWD"], all["HOME"] = wd, m.Home
+	}
+	for _, kv := range env {
+		if k, v, ok := strings.Cut(kv, "="); ok && k != "" && k != "_" { // users never mean a shell's $_
+			all[k] = v
+		}
+	}
+	return all
+}
+
+// spelling returns the name under which env has a variable. Windows ignores the case, if no name is exactly the same.
+func (m Machine) spelling(env map[string]string, name string) string {
+	if _, exact := env[name]; !exact && m.System == "windows" {
+		for _, other := range slices.Sorted(maps.Keys(env)) {
+			if strings.EqualFold(other, name) {
+				return other
+			}
+		}
+	}
+	return name
+}
+
+// ownDirs returns the directories of the files, and the paths outside them that their volumes name with "../".
+func (s *sourceFiles) ownDirs(project string) (dirs []string) {
+	if s.sealed || s.own != nil {
+		return s.own
+	}
+	for _, f := range s.files {
+		dir, _ := filepath.Abs(filepath.Dir(f.path))
+		dirs = append(dirs, dir)
+		for _, doc := range f.docs {
+			for _, service := range items(workloads(doc)) {
+				for _, v := range items(child(service, "volumes")) {
+					source, _, _ := strings.Cut(cmp.Or(scalar(v), scalar(child(v, "source"))), ":")
+					if strings.Contains(source, "..") && source[0] != '/' {
+						dirs = append(dirs, s.path(source, dir), s.path(source, project))
+					}
+				}
+			}
+		}
+	}
+	s.own = dirs
+	return dirs
+}
