@@ -46,9 +46,10 @@ build:
 	CGO_ENABLED=0 go build -trimpath -ldflags '-s -w -X main.version=$(VERSION)' -o bin/meshswarm ./cmd/meshswarm
 
 ARCHS ?= amd64 arm64
+LAPTOPS ?= darwin/arm64 darwin/amd64 windows/amd64
 
 dist:
-	cd dist && CGO_ENABLED=0 go run -trimpath . -version $(VERSION) $(if $(KEY),-key $(abspath $(KEY))) $(ARCHS)
+	cd dist && CGO_ENABLED=0 go run -trimpath . -version $(VERSION) -laptops '$(LAPTOPS)' $(if $(KEY),-key $(abspath $(KEY))) $(ARCHS)
 
 images:
 	go run ./integration/images/load
@@ -88,16 +89,16 @@ upgrade: build
 	CGO_ENABLED=0 go test ./integration/upgrade -run TestUpgrade -count 1 -timeout 30m -v -args -whole-upgrade
 
 vm:
-	$(MAKE) dist ARCHS=amd64
+	$(MAKE) dist ARCHS=amd64 LAPTOPS=
 	scripts/vm.sh
 
 vm-lsm:
-	$(MAKE) dist ARCHS=amd64
+	$(MAKE) dist ARCHS=amd64 LAPTOPS=
 	LSM=apparmor scripts/vm.sh scripts/vm-apparmor-test.sh
 	LSM=selinux scripts/vm.sh scripts/vm-selinux-test.sh
 
 vm-arm64:
-	$(MAKE) dist ARCHS=arm64
+	$(MAKE) dist ARCHS=arm64 LAPTOPS=
 	scripts/vm-arm64.sh
 
 .PHONY: go-install

@@ -28,8 +28,12 @@ fetch() { # NAME: copies a file of the release into $work
 			fail "a URL needs curl or wget: install one, or copy the release into a folder"
 		fi
 		;;
-	*) cp -- "$from/$1" "$work/$1" ;;
+	*) cat -- "$from/$1" >"$work/$1" ;; # cp of macOS would copy a browser's quarantine mark
 	esac || fail "cannot get $1 from $from; nothing was installed"
+}
+
+checksum() { # FILE
+	if command -v sha256sum >/dev/null; then sha256sum "$1"; else shasum -a 256 "$1"; fi
 }
 
 check() { # NAME: gets a file, and checks it
@@ -38,13 +42,13 @@ check() { # NAME: gets a file, and checks it
 		command -v ssh-keygen >/dev/null || fail "--key needs ssh-keygen, of OpenSSH 8.1 or later"
 		[ -r "$key" ] && [ ! -d "$key" ] || fail "cannot read the key $key; nothing was installed"
 		fetch SHA256SUMS.sig
-		sed -n 's/^\(ssh\|ecdsa\|sk\)-/meshswarm &/p' <"$key" >"$work/signers"
+		sed -n -E 's/^(ssh|ecdsa|sk)-/meshswarm &/p' <"$key" >"$work/signers"
 		ssh-keygen -Y verify -f "$work/signers" -I meshswarm -n meshswarm -s "$work/SHA256SUMS.sig" \
 			<"$work/SHA256SUMS" >/dev/null 2>&1 || fail "the release is not signed by the public key in $key; nothing was installed"
 	fi
 	want=$(grep "  $1\$" "$work/SHA256SUMS") || fail "the release has no $1"
 	fetch "$1"
-	[ "$(cd "$work" && sha256sum "$1")" = "$want" ] || fail "$1 has a wrong checksum: get the release again; nothing was installed"
+	[ "$(cd "$work" && checksum "$1")" = "$want" ] || fail "$1 has a wrong checksum: get the release again; nothing was installed"
 }
 
 completion() { # SHELL FOLDER NAME
@@ -68,7 +72,10 @@ main() {
 	case $(uname -sm) in
 	"Linux x86_64") program=meshswarm-linux-amd64 ;;
 	"Linux aarch64") program=meshswarm-linux-arm64 ;;
-	*) fail "there is no meshswarm for $(uname -sm), only for Linux on amd64 and arm64" ;;
+	"Darwin x86_64") program=meshswarm-darwin-amd64 ;;
+	"Darwin arm64") program=meshswarm-darwin-arm64 ;;
+	MINGW* | MSYS* | CYGWIN*) fail "on Windows, copy meshswarm-windows-amd64.exe as meshswarm.exe into a folder of your PATH" ;;
+	*) fail "there is no meshswarm for $(uname -sm), only for Linux and macOS on amd64 and arm64, and for Windows" ;;
 	esac
 
 	# Beside the target: /tmp may allow no programs, and only a rename can replace one that runs.
@@ -110,7 +117,11 @@ main() {
 	*) echo "That folder is not in your PATH: export PATH=\"$prefix/bin:\$PATH\"" ;;
 	esac
 	[ -z "$caps" ] || echo "The old file had capabilities, and the new one has none: sudo setcap '${caps##* }' $prefix/bin/meshswarm"
-	if [ -n "$had" ]; then
+	if [ "$(uname -s)" = Darwin ]; then
+		echo "To make a Linux machine a node: meshswarm node add ssh://user@machine"
+		echo "To undo: remove the files that $list names"
+		return
+	elif [ -n "$had" ]; then
 		echo "A node that runs uses the old program until you run: meshswarm upgrade self"
 	else
 		echo "To start a node: meshswarm up --detach"

@@ -34,14 +34,15 @@ type release struct {
 func main() {
 	key := flag.String("key", "", "private SSH key that signs the checksums")
 	version := flag.String("version", "", "version of the release (default: that of the tree)")
+	laptops := flag.String("laptops", "", "other systems that get the command line, such as darwin/arm64")
 	flag.Parse()
-	if err := write(flag.Args(), *version, *key); err != nil {
+	if err := write(flag.Args(), strings.Fields(*laptops), *version, *key); err != nil {
 		fmt.Fprintln(os.Stderr, "dist:", err)
 		os.Exit(1)
 	}
 }
 
-func write(archs []string, version, key string) error {
+func write(archs, laptops []string, version, key string) error {
 	if err := os.Chdir(".."); err != nil {
 		return err
 	}
@@ -57,18 +58,26 @@ func write(archs []string, version, key string) error {
 	if err := errors.Join(os.RemoveAll(out), os.MkdirAll(out, 0o755)); err != nil {
 		return err
 	}
+	var targets []target
 	for _, arch := range archs {
-		fmt.Println("building for", arch)
-		if arch == runtime.GOARCH { // describe has built it
-			_, err = run("cp", own, program(arch))
+		targets = append(targets, target{"linux", arch})
+	}
+	for _, name := range laptops {
+		system, arch, _ := strings.Cut(name, "/")
+		targets = append(targets, target{system, arch})
+	}
+	for _, t := range targets {
+		fmt.Println("building for", t.system, t.arch)
+		if t == here { // describe has built it
+			_, err = run("cp", own, t.program())
 		} else {
-			err = build(r.version, arch, program(arch))
+			err = t.build(r.version, t.program())
 		}
 		if err != nil {
 			return err
 		}
 	}
-	if err := writeNotices(archs); err != nil {
+	if err := writeNotices(targets); err != nil {
 		return err
 	}
 	for _, arch := range archs {
@@ -86,17 +95,34 @@ func write(archs []string, version, key string) error {
 	return nil
 }
 
-func program(arch string) string { return out + "/meshswarm-linux-" + arch }
+// target is a system and an architecture, as Go names them.
+type target struct{ system, arch string }
 
-func build(version, arch, to string) error {
-	_, err := run("env", "CGO_ENABLED=0", "GOOS=linux", "GOARCH="+arch,
-		"go", "build", "-trimpath", "-ldflags", "-s -w -X main.version="+version, "-o", to, "./cmd/meshswarm")
+var here = target{"linux", runtime.GOARCH}
+
+// program is the target's binary. `meshswarm upgrade` takes all files that begin with meshswarm-linux- for nodes'.
+func (t target) program() string {
+	name := out + "/meshswarm-" + t.system + "-" + t.arch
+	if t.system == "windows" {
+		name += ".exe"
+	}
+	return name
+}
+
+func program(arch string) string { return target{"linux", arch}.program() }
+
+func (t target) runGo(args ...string) (string, error) {
+	return run(append([]string{"env", "CGO_ENABLED=0", "GOOS=" + t.system, "GOARCH=" + t.arch, "go"}, args...)...)
+}
+
+func (t target) build(version, to string) error {
+	_, err := t.runGo("build", "-trimpath", "-ldflags", "-s -w -X main.version="+version, "-o", to, "./cmd/meshswarm")
 	return err
 }
 
 // describe asks git and the program itself about the release.
 func describe(work, version string) (r release, err error) {
-	if err := build(version, runtime.GOARCH, own); err != nil {
+	if err := here.build(version, own); err != nil {
 		return r, err
 	}
 	ask := func(command ...string) string {

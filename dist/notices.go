@@ -20,18 +20,18 @@ var (
 )
 
 // writeNotices writes the licences of the project, of Go's standard library, and of each module in the binaries.
-func writeNotices(archs []string) error {
+func writeNotices(targets []target) error {
 	goroot, err := run("go", "env", "GOROOT")
 	if err != nil {
 		return err
 	}
 	modules, packages := map[string]string{"Go's standard library": goroot}, []string{}
-	for _, arch := range archs {
-		info, err := buildinfo.ReadFile(program(arch))
+	for _, t := range targets {
+		info, err := buildinfo.ReadFile(t.program())
 		if err != nil {
 			return err
 		}
-		dirs, err := run("env", "CGO_ENABLED=0", "GOOS=linux", "GOARCH="+arch, "go", "list", "-deps", "-f",
+		dirs, err := t.runGo("list", "-deps", "-f",
 			"{{with .Module}}{{.Path}} {{.Version}}\t{{.Dir}}\t{{$.Dir}}{{end}}", info.Path)
 		if err != nil {
 			return err

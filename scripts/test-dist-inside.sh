@@ -114,6 +114,7 @@ says 'until you run: meshswarm upgrade' user env PATH=/usr/bin:/srv sh -s http:/
 setcap cap_net_bind_service=ep /home/user/.local/bin/meshswarm
 says 'sudo setcap cap_net_bind_service=ep' ! user meshswarm upgrade --to /srv/next
 setcap -r /home/user/.local/bin/meshswarm
+says 'has no node' ! user meshswarm upgrade --to /srv/dist/meshswarm-darwin-arm64
 says 'runs 99.0.0' user meshswarm upgrade --to /srv/next
 says '^hello$' busybox wget -qO- http://127.0.0.1:8080/ # the task has not started again
 image=$(user meshswarm image load -i /srv/dist/meshswarm-image.tar)

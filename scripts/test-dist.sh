@@ -26,10 +26,11 @@ scripts/setup.sh
 mkdir "$root"
 tar -xf "$clean" -C "$root" --exclude './dev/*'
 ssh-keygen -q -t ed25519 -N '' -f "$dir/key"
-make --no-print-directory dist ARCHS="$(go env GOARCH)" KEY="$dir/key"
+# scripts/test-laptop.sh has compiled for these two.
+make --no-print-directory dist ARCHS="$(go env GOARCH)" LAPTOPS='darwin/arm64 windows/amd64' KEY="$dir/key"
 cp -r bin/dist "$dir/key.pub" scripts/test-dist-inside.sh "$root/srv/"
-# The notices name Go and each module in the binary.
-go version -m bin/meshswarm | awk '$1 == "dep" { print $2, $3 }' | cat - <(echo "Go's standard library") |
+# The notices name Go and each module in the binaries.
+go version -m bin/dist/meshswarm-{linux,darwin,windows}-* | awk '$1 == "dep" { print $2, $3 }' | cat - <(echo "Go's standard library") |
   while read -r module; do
     grep -qF "==== $module: " bin/dist/NOTICES.txt || { echo "NOTICES.txt lacks $module" && exit 1; }
   done
