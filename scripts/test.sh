@@ -131,6 +131,7 @@ if [ "$plan" = ci ]; then
   export MESHSWARM_TEST_BINARY=$PWD/bin/meshswarm
   # These labs mostly wait. Meanwhile the rest is compiled, on the processor time that they leave.
   stage lint scripts/idle.sh make --no-print-directory lint &
+  stage laptop scripts/idle.sh scripts/test-laptop.sh -json &
   stage rootless-builtin scripts/test-rootless.sh builtin -json
   stage rootless-docker scripts/test-rootless.sh docker -json
   stage go-install scripts/test-go-install.sh -json

@@ -26,7 +26,8 @@ var runNode nodeFunc
 // localCommands returns commands that say where those of a node run, and what works here instead.
 func localCommands(p *command.Program, _ nodeFunc) func(name string) *cli.Command {
 	instead := map[string]string{
-		"up":        "`meshswarm node add ssh://user@machine` starts one",
+		"up":        "`meshswarm node add ssh://user@machine` starts one, `meshswarm deploy` a stack",
+		"down":      "run it there; `meshswarm stack rm` removes a stack",
 		"lab":       "run it on a Linux machine or in a virtual one",
 		"leave":     "run it there, or `meshswarm --host ssh://user@machine swarm leave` here",
 		"doctor":    "run it there, or `meshswarm status` and `meshswarm doctor network` here",

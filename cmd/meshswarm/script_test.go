@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -31,6 +32,13 @@ func TestScripts(t *testing.T) {
 		// UPDATE_SCRIPTS=1 go test rewrites the files that cmp compares with.
 		UpdateScripts:      os.Getenv("UPDATE_SCRIPTS") != "",
 		RequireUniqueNames: true,
+		// scripts/test-laptop.sh runs the scripts with the binary that has no node.
+		Condition: func(name string) (bool, error) {
+			if name != "laptop" {
+				return false, fmt.Errorf("unknown condition %q", name)
+			}
+			return laptop, nil
+		},
 		Setup: func(env *testscript.Env) error {
 			// Short, because a socket's path must be.
 			dir, err := os.MkdirTemp("", "ms")

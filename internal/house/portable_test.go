@@ -2,8 +2,11 @@ package house
 
 import (
 	"go/build"
+	"os"
+	"os/exec"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -38,6 +41,50 @@ func TestCommandsNeedNoLinux(t *testing.T) {
 		for _, imported := range imports[open[i]] {
 			if dir, ours := strings.CutPrefix(imported, module+"/"); ours && !slices.Contains(open, dir) {
 				open = append(open, dir)
+			}
+		}
+	}
+}
+
+// TestLaptopHasNoNode: the binaries for other systems link nothing of a node, and their files name only what package
+// syscall has there. scripts/test-laptop.sh compiles them, which takes minutes.
+func TestLaptopHasNoNode(t *testing.T) {
+	ofNode := regexp.MustCompile(`^(gvisor\.dev/|github\.com/hashicorp/raft|golang\.zx2c4\.com/|` +
+		regexp.QuoteMeta(module) + `/(agent|raft|mesh|netstack|agent/engine|cmd/internal/local)$)`)
+	for _, system := range []string{"darwin", "windows"} {
+		const format = `{{.ImportPath}}{{range .GoFiles}}{{"\t"}}{{$.Dir}}/{{.}}{{end}}`
+		list := exec.Command("go", "list", "-deps", "-f", format, module+"/cmd/meshswarm")
+		list.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+system, "GOARCH=amd64")
+		out, err := list.CombinedOutput()
+		if err != nil {
+			t.Fatalf("list the packages for %s: %v: %s", system, err, out)
+		}
+		offered := map[string]bool{}
+		for line := range strings.SplitSeq(string(out), "\n") { // each package comes after those that it imports
+			files := strings.Split(line, "\t")
+			name := files[0]
+			if ofNode.MatchString(name) {
+				t.Errorf("the binary for %s links %s", system, name)
+			}
+			if name != "syscall" && !strings.HasPrefix(name, module) {
+				continue
+			}
+			for _, file := range files[1:] {
+				text, err := os.ReadFile(file)
+				if err != nil {
+					t.Fatal(err)
+				}
+				s := parsed(t, file, string(text))
+				if name == "syscall" {
+					exports{names: offered, members: map[string][]string{}, inherits: map[string][]string{}}.
+						addFile(source{"syscall/file.go", s.text, s.tree, s.set})
+					continue
+				}
+				for _, used := range namesIn(s, s.tree) {
+					if strings.HasPrefix(used, "syscall.") && !offered[used] {
+						t.Errorf("%s uses %s, which %s lacks", file, used, system)
+					}
+				}
 			}
 		}
 	}

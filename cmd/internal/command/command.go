@@ -178,6 +178,9 @@ func (p *Program) DescribeError(err error) string {
 	case client.IsErrConnectionFailed(err) && errors.Is(err, fs.ErrPermission):
 		return fmt.Sprintf("no permission to use %s: it belongs to the account that started the node; run the "+
 			"command as that account", p.Address())
+	case client.IsErrConnectionFailed(err) && p.Laptop:
+		return fmt.Sprintf("no meshswarm node answers at %s: name a machine (ssh://user@machine), an access file or "+
+			"a context", p.Address())
 	case client.IsErrConnectionFailed(err):
 		// With sudo, the command looks for root's node. "Start one" would then create a second node beside the
 		// account's.

@@ -73,6 +73,10 @@ func (p *Program) Managers() ([]*client.Client, error) {
 	return clients, nil
 }
 
+// errNoSwarm is for a binary without a node. It does not try the socket of Docker Desktop, whose swarm is another one.
+var errNoSwarm = errors.New("no swarm is selected: make one with `meshswarm node add ssh://user@machine`, or name " +
+	"one with --host ssh://user@machine or `meshswarm context use`")
+
 // endpoints returns the nodes that the command line or the environment names; at least one.
 func (p *Program) endpoints() ([]endpoint, error) {
 	if p.Host != "" && p.Context != "" {
@@ -84,6 +88,8 @@ func (p *Program) endpoints() ([]endpoint, error) {
 	case name != "":
 		p.announceSwarm(name)
 		one, err = p.contextEndpoint(name)
+	case p.Laptop && cmp.Or(p.Host, os.Getenv(HostEnv)) == "":
+		return nil, errNoSwarm
 	case !strings.Contains(host, "://"):
 		return fileEndpoints(host)
 	default:

@@ -2,6 +2,7 @@ package command
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"runtime"
 
@@ -44,7 +45,9 @@ func (p *Program) VersionCommand(handover int) *cli.Command {
 				Handover:  handover,
 			}
 			node, err := p.Client()
-			if err != nil {
+			if errors.Is(err, errNoSwarm) {
+				return p.printVersion(v, format)
+			} else if err != nil {
 				return err
 			}
 			switch server, err := node.ServerVersion(c.Context); {

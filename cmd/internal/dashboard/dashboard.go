@@ -69,7 +69,7 @@ func serve(ctx context.Context, p *command.Program, port uint64, open bool) erro
 		return err
 	}
 	browser := ""
-	if open && opener(runtime.GOOS, os.Getenv) != nil {
+	if _, seen := opener(runtime.GOOS, os.Getenv); open && seen {
 		if browser, err = os.MkdirTemp("", "meshswarm-dashboard-"); err != nil {
 			return fmt.Errorf("prepare the browser's start: %w: --no-browser only prints the link", err)
 		}
@@ -106,17 +106,15 @@ func answeringFirst(ctx context.Context, managers []*client.Client) (_ []*client
 	return nil, err
 }
 
-// opener returns the command that shows a file in the browser of a system, nil if the user sees no screen of it.
-func opener(system string, getenv func(string) string) []string {
-	switch {
-	case system == "windows" && getenv("SSH_CONNECTION") == "":
-		return []string{"rundll32", "url.dll,FileProtocolHandler"}
-	case system == "darwin" && getenv("SSH_CONNECTION") == "":
-		return []string{"open"}
-	case system == "linux" && getenv("DISPLAY")+getenv("WAYLAND_DISPLAY") != "":
-		return []string{"xdg-open"}
+// opener returns the command that shows a file in the browser of a system, and whether the user sees its screen.
+func opener(system string, getenv func(string) string) (words []string, seen bool) {
+	switch system {
+	case "windows":
+		return []string{"rundll32", "url.dll,FileProtocolHandler"}, getenv("SSH_CONNECTION") == ""
+	case "darwin":
+		return []string{"open"}, getenv("SSH_CONNECTION") == ""
 	}
-	return nil
+	return []string{"xdg-open"}, getenv("DISPLAY") != "" || getenv("WAYLAND_DISPLAY") != ""
 }
 
 // openBrowser opens a link through a file in dir, which only this account can read. All accounts can read the
@@ -127,8 +125,8 @@ func openBrowser(dir, link string) error {
 	if err := os.WriteFile(path, []byte(page), 0o600); err != nil {
 		return err
 	}
-	words := append(opener(runtime.GOOS, os.Getenv), path)
-	cmd := exec.Command(words[0], words[1:]...)
+	words, _ := opener(runtime.GOOS, os.Getenv)
+	cmd := exec.Command(words[0], append(words[1:], path)...)
 	cmd.SysProcAttr = detached() // Ctrl-C must not end the browser
 	if err := cmd.Start(); err != nil {
 		return err

@@ -7,8 +7,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/cmd/health"
 	"github.com/meshswarm/meshswarm/cmd/internal/node"
+	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -177,6 +178,9 @@ func manual(e entry, usages map[string]string) string {
 func DefaultDir() string {
 	if command.IsRoot() {
 		return "/usr/local/share/man"
+	}
+	if runtime.GOOS == "darwin" { // DataHome is in ~/Library there
+		return filepath.Join(xdg.Home, ".local", "share", "man")
 	}
 	return filepath.Join(xdg.DataHome, "man")
 }

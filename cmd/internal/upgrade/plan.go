@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -223,7 +224,8 @@ func (u upgrade) warnOfMajority(steps []*upgradeStep) {
 
 // printNewVersion asks the program for this machine, if a node is to get it, and so its sum is accepted.
 func (u upgrade) printNewVersion(ctx context.Context, steps []*upgradeStep, p newProgram) error {
-	if p.path == "" || !slices.ContainsFunc(steps, func(s *upgradeStep) bool { return s.sum == p.sum }) {
+	if runtime.GOOS != "linux" || p.path == "" ||
+		!slices.ContainsFunc(steps, func(s *upgradeStep) bool { return s.sum == p.sum }) {
 		return nil
 	}
 	path, _ := filepath.Abs(p.path)

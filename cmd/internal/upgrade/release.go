@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	nodeprogram "github.com/meshswarm/meshswarm/agent/program"
@@ -78,6 +79,10 @@ func addProgram(programs map[string]newProgram, path, want string) error {
 	settings := map[string]string{}
 	for _, s := range build.Settings {
 		settings[s.Key] = s.Value
+	}
+	if settings["GOOS"] != "linux" || slices.Contains(strings.Split(settings["-tags"], ","), "laptop") {
+		return fmt.Errorf("%s is the command line for a laptop, and has no node: name the file %sARCH of a release, "+
+			"or its folder", path, releaseProgram)
 	}
 	programs[settings["GOARCH"]] = newProgram{path, sum}
 	return nil

@@ -1,0 +1,5 @@
+//go:build laptop
+
+package main
+
+var stubNode nodeFunc
