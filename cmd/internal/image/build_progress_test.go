@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
 )
 
 // message encodes strings by field number, as BuildKit does.
@@ -37,5 +39,21 @@ func TestBuildProgress(t *testing.T) {
 	id, err := buildProgress(strings.NewReader(answer.String()), &out)
 	if want := "RUN make\ncc main.c\nexit code: 2\n"; id != "sha256:2" || err != nil || out.String() != want {
 		t.Errorf("%s, %v, shown:\n%s", id, err, out.String())
+	}
+}
+
+// A step's output cannot command a terminal, or the one that shows a log later.
+func TestBuildOutputIsText(t *testing.T) {
+	const answer = `{"stream":"\u001b[31mred\u001b[0m\r\n1%\r2%\n\u001b]0;title\u0007\u001b[2Aup\b\n"}
+		{"id":"a1","status":"Downloading","progressDetail":{"current":1,"total":2}} {"id":"a1","status":"Pull complete"}
+		{"errorDetail":{"message":"Dockerfile:2: \u001b[8mfailed\n"}}`
+	var out strings.Builder
+	_, err := buildProgress(strings.NewReader(answer), output.ForTerminal(&out))
+	if want := "red\n1%\n2%\nup\\x08\na1: Pull complete\n"; out.String() != want ||
+		fmt.Sprint(err) != "Dockerfile:2: failed" {
+		t.Errorf("%q, %q", out.String(), err)
+	}
+	if _, err := buildProgress(strings.NewReader(`{"stream":"a"}`), &out); err == nil {
+		t.Error("an answer that breaks off is a success")
 	}
 }
