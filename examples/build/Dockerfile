@@ -4,7 +4,7 @@ ARG BASE=busybox:1.37
 FROM $BASE AS page
 ARG GREETING=Hello
 COPY page.html /
-RUN sed "s/GREETING/$GREETING/" /page.html >/index.html
+RUN busybox sed "s/GREETING/$GREETING/" /page.html >/index.html
 
 FROM $BASE
 COPY --from=page --chown=65534:65534 /index.html /www/

@@ -82,10 +82,7 @@ func TestBuildAsAccount(t *testing.T) {
 		create = lab.NewAccountNode
 	}
 	n := startBuildNode(t, create(t, &lab.Lab{Binary: lab.Binary(t)}), "--runtime", "builtin")
-	maker := images.Builder{Dir: "bin/images", Source: ".", Out: t.Output()}
-	if err := maker.Ensure(t.Context(), lab.Connect(t, n.Host), images.Tools); err != nil {
-		t.Fatal(err)
-	}
+	n.must(t, nil, "docker -H "+lab.EngineHost(t)+" save $BASE | m image load")
 	for name, test := range map[string]func(*testing.T, buildNode){
 		"example": testBuildExample, "compose": testBuildKeys, "registry": testPushAndPrivateBase,
 		"users": testWhoMayBuild,
@@ -124,8 +121,9 @@ x-build: &build
     FROM parent AS wanted
     ARG TOKEN_LENGTH
     COPY --from=art logo /
-    RUN --mount=type=secret,id=key test "$$FROM_BASE $$(cat /logo) $$(wc -c </run/secrets/key)" = \
-      "yes png $$TOKEN_LENGTH" && grep 10.0.0.9 /etc/hosts && test $$(ulimit -n) = 99 && df -k /dev/shm | grep 8192
+    RUN --mount=type=secret,id=key test "$$FROM_BASE $$(cat /logo) $$(busybox wc -c </run/secrets/key)" = \
+      "yes png $$TOKEN_LENGTH" && test $$(ulimit -n) = 99
+    RUN grep 10.0.0.9 /etc/hosts && busybox df -k /dev/shm | grep 8192
     FROM wanted
     RUN false
   target: wanted

@@ -5,11 +5,12 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"io"
+	"log"
+	"net"
 	"net/http"
 
 	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/client"
-	"golang.org/x/net/http2"
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
@@ -39,13 +40,33 @@ func openSession(
 	if err != nil {
 		return "", nil, err
 	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		new(http2.Server).ServeConn(conn, &http2.ServeConnOpts{Handler: session{secrets, logins}})
-	}()
-	return id, func() { conn.Close(); <-done }, nil
+	session{secrets, logins}.serve(conn)
+	return id, func() { conn.Close() }, nil
 }
+
+// serve begins to answer HTTP/2 on a connection, until that is closed.
+func (s session) serve(conn net.Conn) {
+	server := http.Server{Handler: s, Protocols: new(http.Protocols), ErrorLog: log.New(io.Discard, "", 0)}
+	server.Protocols.SetUnencryptedHTTP2(true)
+	_ = server.Serve(&oneConn{Conn: conn}) // it returns at the second Accept
+}
+
+// oneConn is a listener with one connection. It hides that connection's TLS, which the server has no part in.
+type oneConn struct {
+	net.Conn
+	taken bool
+}
+
+func (l *oneConn) Accept() (net.Conn, error) {
+	if l.taken {
+		return nil, net.ErrClosed
+	}
+	l.taken = true
+	return struct{ net.Conn }{l.Conn}, nil
+}
+
+func (l *oneConn) Addr() net.Addr { return l.LocalAddr() }
+func (l *oneConn) Close() error   { return nil }
 
 // ServeHTTP answers one call. A message follows a byte for its compression, and four for its length.
 func (s session) ServeHTTP(w http.ResponseWriter, r *http.Request) {
