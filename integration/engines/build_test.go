@@ -123,7 +123,7 @@ x-build: &build
     COPY --from=art logo /
     RUN --mount=type=secret,id=key test "$$FROM_BASE $$(cat /logo) $$(busybox wc -c </run/secrets/key)" = \
       "yes png $$TOKEN_LENGTH" && test $$(ulimit -n) = 99
-    RUN grep 10.0.0.9 /etc/hosts && busybox df -k /dev/shm | grep 8192
+    RUN busybox grep 10.0.0.9 /etc/hosts && busybox df -k /dev/shm | busybox grep 8192
     FROM wanted
     RUN false
   target: wanted
