@@ -2,7 +2,7 @@
 # Like Docker Hub's nginx: a welcome page on port 80, and the access log on standard output.
 set -e
 root=/usr/share/nginx/html
-mkdir -p $root
+busybox mkdir -p $root
 [ -e $root/index.html ] || echo '<title>Welcome to nginx!</title>' >$root/index.html
 cat >/etc/nginx/nginx.conf <<'END'
 user www-data;
