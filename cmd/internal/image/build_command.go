@@ -22,7 +22,7 @@ import (
 // BuildCommand is `build` and `image build`.
 func BuildCommand(p *command.Program) *cli.Command {
 	b := compose.Build{Secrets: map[string][]byte{}}
-	var args, secrets []string
+	var args, labels, secrets []string
 	var quiet bool
 	return &cli.Command{
 		Name: "build", Usage: "Build an image on the node, from a Dockerfile", ArgsUsage: "CONTEXT",
@@ -32,6 +32,7 @@ func BuildCommand(p *command.Program) *cli.Command {
 			flags.List(opts.NewListOptsRef(&args, opts.ValidateEnv), "build-arg",
 				"Value of an ARG: NAME=VALUE, or NAME for the value in the environment"),
 			flags.String(&b.Dockerfile, "file,f", "Dockerfile, - for standard input (default: CONTEXT/Dockerfile)"),
+			flags.List(opts.NewListOptsRef(&labels, opts.ValidateLabel), "label", "Label of the image: KEY=VALUE"),
 			flags.Var((*opts.MemBytes)(&b.Memory), "memory,m",
 				"Memory limit of a RUN on the built-in engine (default: half of the machine's)"),
 			flags.Bool(&b.NoCache, "no-cache", "Run all steps again"),
@@ -44,7 +45,8 @@ func BuildCommand(p *command.Program) *cli.Command {
 			flags.String(&b.Target, "target", "Stage to build (default: the last)"),
 		},
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) (err error) {
-			b.Context, b.Args = c.Args().First(), opts.ConvertKVStringsToMapWithNil(args)
+			b.Context = c.Args().First()
+			b.Args, b.Labels = opts.ConvertKVStringsToMapWithNil(args), opts.ConvertKVStringsToMap(labels)
 			for _, flag := range secrets {
 				if err := readSecret(flag, b.Secrets); err != nil {
 					return command.UsageError(c.Command.HelpName, "--secret: %w", err)

@@ -152,6 +152,7 @@ func (c *buildContext) addDirectory(part, dir, dockerfile string) error {
 		return err
 	}
 	var above []contextEntry // ignored directories, which are sent if something in them is
+	firstNames := map[[2]uint64]string{}
 	// With the separator, dir may be a link itself.
 	return filepath.WalkDir(dir+string(filepath.Separator), func(file string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -177,6 +178,9 @@ func (c *buildContext) addDirectory(part, dir, dockerfile string) error {
 			if e.link, err = os.Readlink(file); err != nil && d.Type() == fs.ModeSymlink {
 				return err
 			}
+		}
+		if id, shared := sharedInode(e.info); shared {
+			e.link, firstNames[id] = firstNames[id], cmp.Or(firstNames[id], e.name)
 		}
 		above = slices.DeleteFunc(above, func(a contextEntry) bool { return !strings.HasPrefix(e.name, a.name+"/") })
 		if above = append(above, e); !skip {
@@ -258,6 +262,8 @@ func (e contextEntry) header(goos string) *tar.Header {
 	}
 	if mode.IsDir() {
 		h.Typeflag, h.Name = tar.TypeDir, e.name+"/"
+	} else if e.link != "" && mode.IsRegular() {
+		h.Typeflag, h.Linkname = tar.TypeLink, e.link
 	} else if e.link != "" {
 		h.Typeflag, h.Linkname = tar.TypeSymlink, filepath.ToSlash(e.link)
 	}

@@ -108,6 +108,22 @@ func TestContext(t *testing.T) {
 	}
 }
 
+func TestHardLinks(t *testing.T) {
+	dir := directory(t, "Dockerfile=", ".dockerignore=.*\na", "a=text")
+	for _, name := range []string{"b", "c", "d"} {
+		if err := os.Link(filepath.Join(dir, "a"), filepath.Join(dir, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c, err := newBuildContext(&compose.Build{Context: dir}, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := strings.Join(sent(t, c), " "); got != "Dockerfile b c>b d>b" || c.size != 4 {
+		t.Errorf("%s, with %d bytes", got, c.size)
+	}
+}
+
 func TestModesAndLineEndings(t *testing.T) {
 	dir := directory(t, "Dockerfile=FROM a\r\n", "dos.sh=#!/bin/sh\r\nls\r\n", "unix.sh=#!/bin/sh\necho \r\n")
 	if err := os.Chmod(filepath.Join(dir, "dos.sh"), 0o666|os.ModeSetuid); err != nil {
