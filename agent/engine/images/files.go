@@ -1,6 +1,7 @@
 package images
 
 import (
+	"encoding/gob"
 	"errors"
 	"io"
 	"io/fs"
@@ -12,6 +13,8 @@ import (
 	"syscall"
 
 	"github.com/erofs/go-erofs"
+
+	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
 // OpenFiles opens the files of an image for reading, with the owners that the image gives them. root is from RootFS or
@@ -86,7 +89,7 @@ func (l layered) child(name string) (in layered, info fs.FileInfo) {
 // find looks a path up. It follows symbolic links within the image, the last one only with follow.
 func (l layered) find(name string, follow bool) (*layeredFile, error) {
 	root := &layeredFile{path: "."}
-	if root.in, root.info = l.child("."); root.info == nil || !fs.ValidPath(name) {
+	if root.in, root.info = l.child("."); root.info == nil || !fs.ValidPath(strings.ToValidUTF8(name, "?")) {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrInvalid}
 	}
 	way, rest := []*layeredFile{root}, strings.Split(name, "/")
@@ -172,6 +175,8 @@ type layeredFile struct {
 	path    string // without symbolic links
 	info    fs.FileInfo
 	content io.ReadCloser
+	// closed reads what is closed to this account. Without one, that starts a process for this file.
+	closed *closedFiles
 }
 
 func (f *layeredFile) Stat() (fs.FileInfo, error) { return f.info, nil }
@@ -183,6 +188,10 @@ func (f *layeredFile) Read(b []byte) (int, error) {
 	if f.content == nil {
 		dir, name := f.in[0].dir, path.Join(treeFiles, f.path)
 		switch file, err := os.OpenInRoot(dir, name); {
+		case errors.Is(err, fs.ErrPermission) && f.closed != nil:
+			if f.content, err = f.closed.open(closedFile{dir, name, f.info.Size()}); err != nil {
+				return 0, err
+			}
 		case errors.Is(err, fs.ErrPermission):
 			f.content = asOwnersReader(readName, dir, name)
 		case err != nil:
@@ -210,4 +219,61 @@ func readContent(dir, name string, w io.Writer) error {
 	defer f.Close()
 	_, err = io.Copy(w, f)
 	return err
+}
+
+// closedFiles reads many files, one after the other, through one process that has the rights of their owners.
+type closedFiles struct {
+	requests *os.File
+	encoder  *gob.Encoder
+	contents *io.PipeReader
+	current  io.LimitedReader
+}
+
+// closedFile is a request for a file of a layer's folder.
+type closedFile struct {
+	Dir, Name string
+	Size      int64
+}
+
+// open returns the content of a file, which can be read until the next call.
+func (c *closedFiles) open(f closedFile) (io.ReadCloser, error) {
+	if c.requests == nil {
+		in, requests, err := os.Pipe()
+		if err != nil {
+			return nil, err
+		}
+		contents, out := io.Pipe()
+		c.requests, c.encoder, c.contents = requests, gob.NewEncoder(requests), contents
+		go func() { out.CloseWithError(errors.Join(asOwners(userns.Available(), in, out, serveName), in.Close())) }()
+	}
+	if _, err := io.Copy(io.Discard, &c.current); err != nil {
+		return nil, err
+	}
+	c.current = io.LimitedReader{R: c.contents, N: f.Size}
+	return io.NopCloser(&c.current), c.encoder.Encode(f)
+}
+
+// close ends the process.
+func (c *closedFiles) close() {
+	if c.requests != nil {
+		_, _ = c.requests.Close(), c.contents.Close()
+	}
+}
+
+// serveClosed writes the contents that closedFiles asks for.
+func serveClosed(in io.Reader, out io.Writer) error {
+	for requests := gob.NewDecoder(in); ; {
+		var r closedFile
+		if err := requests.Decode(&r); err != nil {
+			return err
+		}
+		f, err := os.OpenInRoot(r.Dir, r.Name)
+		if err != nil {
+			return err
+		}
+		_, err = io.CopyN(out, f, r.Size)
+		if err := errors.Join(noEOF(err), f.Close()); err != nil {
+			return err
+		}
+	}
 }

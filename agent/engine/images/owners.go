@@ -26,6 +26,7 @@ const (
 	arrangeName = "meshswarm-arrange" // LAYER; the steps are its input
 	joinName    = "meshswarm-join"    // LAYER
 	readName    = "meshswarm-read"    // LAYER PATH
+	serveName   = "meshswarm-serve"   // the paths are its input
 	measureName = "meshswarm-measure" // FOLDER
 )
 
@@ -53,6 +54,8 @@ func work(args []string, in io.Reader, out io.Writer) (known bool, err error) {
 		return true, join(args[1], out)
 	case is(readName, 2):
 		return true, readContent(args[1], args[2], out)
+	case is(serveName, 0):
+		return true, serveClosed(in, out)
 	case is(measureName, 1):
 		return true, measure(args[1])
 	}

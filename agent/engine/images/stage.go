@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path"
 	"slices"
 	"time"
 
@@ -47,7 +48,7 @@ func (s Steps) Files(ctx context.Context, id digest.Digest) (files fs.FS, done f
 		return nil, nil, err
 	}
 	st := &stage{FS: all, s: s.Store, e: e, m: m, unread: len(m.Layers), capabilities: map[string]string{}}
-	return st, func() { closeAll(); op.end() }, nil
+	return st, func() { st.closed.close(); closeAll(); op.end() }, nil
 }
 
 // stage is the result of Files. One goroutine at a time may use it.
@@ -59,9 +60,30 @@ type stage struct {
 	// capabilities has the paths in all layers but the lowest unread ones.
 	capabilities map[string]string
 	unread       int
+	// dir is the folder of the last file that was opened in shared layers: looking it up is most of the work.
+	dir    *layeredFile
+	closed closedFiles
 }
 
 func isMountPoint(info fs.FileInfo) bool { return info.ModTime().Equal(time.Unix(0, mountPointTime)) }
+
+// Open implements fs.FS. A file can be read until the next one is.
+func (st *stage) Open(name string) (_ fs.File, err error) {
+	all, ok := st.FS.(layered)
+	if !ok {
+		return st.FS.Open(name)
+	}
+	if st.dir == nil || st.dir.path != path.Dir(name) {
+		if st.dir, err = all.find(path.Dir(name), true); err != nil {
+			return nil, err
+		}
+	}
+	f := &layeredFile{path: path.Join(st.dir.path, path.Base(name)), closed: &st.closed}
+	if f.in, f.info = st.dir.in.child(f.path); f.info == nil || !f.info.Mode().IsRegular() {
+		return all.Open(name)
+	}
+	return f, nil
+}
 
 // Lstat implements fs.ReadLinkFS.
 func (st *stage) Lstat(name string) (fs.FileInfo, error) {

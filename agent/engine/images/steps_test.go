@@ -166,6 +166,32 @@ func TestStage(t *testing.T) {
 	})
 }
 
+// TestClosedFiles: one process reads file after file, also when one is not read to its end.
+func TestClosedFiles(t *testing.T) {
+	s := openShared(t)
+	id := extended(t, s, "", "", file{name: "a", data: noise(1 << 20), mode: 0o1000}, text("b", "second"))
+	_, lower := folders(t, s, id)
+	var c closedFiles
+	defer c.close()
+	read := func(name string, size, limit int64) (string, error) {
+		r, err := c.open(closedFile{lower[1], name, size})
+		if err != nil {
+			return "", err
+		}
+		data, err := io.ReadAll(io.LimitReader(r, limit))
+		return string(data), err
+	}
+	if got, err := read("a", 1<<20, 10); len(got) != 10 {
+		t.Fatal(err)
+	}
+	if got, err := read("b", 6, 10); got != "second" {
+		t.Errorf("got %q, %v", got, err)
+	}
+	if _, err := read("b", 7, 10); !strings.Contains(errText(err), "unexpected EOF") {
+		t.Errorf("a file that is too short: %v", err)
+	}
+}
+
 func TestStepsCache(t *testing.T) {
 	inBothForms(t, func(t *testing.T, s *Store) {
 		const size = 1 << 20

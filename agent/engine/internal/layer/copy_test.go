@@ -193,6 +193,8 @@ var copies = map[string]string{
 	"a /bin/":         "usr/; usr/bin/; usr/bin/a =A",
 	"a /escape/x":     "outside/; outside/x =A",
 	"a /dangling":     "etc/; etc/new =A",
+	"a /home/\xe4":    "home/; home/\xe4 =A",
+	"--from /latin /": "\xe4/; \xe4/\xf6 =3",
 	"a /tmp":          "tmp =A", // the store's mount points are not the image's
 	"a /shared/d/":    "shared/ 2775 0:9; shared/d/ 2755 0:9; shared/d/a =A",
 	"a /etc/passwd/":  `error: "/etc/passwd" in the image is not a directory`,
@@ -236,7 +238,8 @@ var copies = map[string]string{
 	"--parents over/./app/e /home": "home/; home/app/ 700 7:8 @5; home/app/e =E",
 	"--parents dir/none /":         `error: "dir/none": file does not exist`,
 	// From an image.
-	"--from /out /":         "one 4750 5:6 +cap =1; other =2; other2 =>other; two 5:6 +cap =>one",
+	"--from /out /": "one 4750 5:6 +cap =1; other 1000 5:6 =2; other2 5:6 =>other; " +
+		"two 5:6 +cap =>one",
 	"--from /to-out/one /x": "x 4750 5:6 +cap =1",
 	"--from /etc /":         `error: "/etc": file does not exist`,
 	// Archives.
@@ -261,7 +264,8 @@ func TestCopy(t *testing.T) {
 				"home/", "home/app/ 700 7:8 @5", "usr/", "usr/bin/", "bin ->usr/bin", "escape ->../../outside",
 				"dangling ->/etc/new", "loop ->loop", "shared/ 2775 0:9"))
 			stage := imageOf(t, shared, archived(t, "out/one 4750 5:6 +cap =1", "out/two =>out/one", "out/gone"),
-				archived(t, "out/other =2", "out/other2 =>out/other", "out/.wh.gone", "to-out ->/out"))
+				archived(t, "out/other 1000 5:6 =2", "out/other2 =>out/other", "out/.wh.gone", "to-out ->/out",
+					"latin/\xe4/", "latin/\xe4/\xf6 =3"))
 			for line, want := range copies {
 				if got := written(t, copyOf(line, context, stage), onto); got != want {
 					t.Errorf("%s:\n got %s\nwant %s", line, got, want)

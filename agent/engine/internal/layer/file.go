@@ -288,12 +288,12 @@ func (c *content) copyTo(ctx context.Context, w io.Writer, buffer []byte) error 
 	return err
 }
 
-// capabilities returns those of a program.
+// capabilities returns the attribute with those of a program.
 func (f *file) capabilities(ctx context.Context) (string, error) {
 	if f.content == nil {
 		return "", nil
 	}
-	if i := f.content.image; i != nil && f.mode&0o111 != 0 {
+	if i := f.content.image; i != nil {
 		if s, ok := i.FS.(stage); ok {
 			return s.Capabilities(ctx, f.content.path)
 		}
