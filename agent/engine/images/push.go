@@ -12,6 +12,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -231,7 +232,12 @@ func (p *pusher) send(
 	ctx context.Context, method, to, kind string, body *io.SectionReader, moved func(int64),
 ) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
+	var reporting sync.Mutex // the transport may still read the body when send has returned
+	defer func() {
+		reporting.Lock()
+		defer reporting.Unlock()
+		cancel(nil)
+	}()
 	quiet := time.AfterFunc(2*silence, func() { cancel(fmt.Errorf("the registry %s does not answer", p.host)) })
 	defer quiet.Stop()
 	req, err := http.NewRequestWithContext(ctx, method, to, nil)
@@ -244,6 +250,8 @@ func (p *pusher) send(
 		req.GetBody = func() (io.ReadCloser, error) {
 			at, reported := int64(0), time.Now()
 			return io.NopCloser(counter{io.NewSectionReader(body, 0, body.Size()), func(n int) {
+				reporting.Lock()
+				defer reporting.Unlock()
 				quiet.Reset(2 * silence)
 				if at += int64(n); time.Since(reported) > watchEvery && ctx.Err() == nil {
 					reported = time.Now()
