@@ -129,7 +129,7 @@ func (e *Engine) ContainerStats(ctx context.Context, name string, o *backend.Con
 // CreateImageFromContainer implements Docker's container backend.
 func (e *Engine) CreateImageFromContainer(context.Context, string, *backend.CreateImageConfig) (string, error) {
 	return "", errdefs.NotImplemented(errors.New("the built-in container engine makes no images of containers: build " +
-		"the image on a machine with Docker or Podman"))
+		"the image from a Dockerfile, with `meshswarm build`"))
 }
 
 // machineRoot has the machine's /proc.
