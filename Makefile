@@ -12,7 +12,7 @@ MODULES := . dist integration/bench sched/swarmkitbench
 # detector. Nothing here needs a debugger's tables.
 export GOFLAGS := $(filter-out -trimpath -gcflags=%,$(shell go env GOFLAGS)) -trimpath -gcflags=all=-dwarf=false
 
-.PHONY: help setup build dist images demo check test test-long lint audit sim upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites clean
+.PHONY: help setup build laptop dist images demo check test test-long lint audit sim upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites clean
 
 help:
 	@echo "make demo    start three nodes, deploy the example, show failures and recovery; needs no container engine"
@@ -44,6 +44,11 @@ setup:
 
 build:
 	CGO_ENABLED=0 go build -trimpath -ldflags '-s -w -X main.version=$(VERSION)' -o bin/meshswarm ./cmd/meshswarm
+
+# The binary of macOS and Windows, which has no node, built for Linux. integration/laptop uses it.
+laptop:
+	CGO_ENABLED=0 go build -tags laptop -trimpath -ldflags '-s -w -X main.version=$(VERSION)' -o bin/meshswarm-laptop \
+		./cmd/meshswarm
 
 ARCHS ?= amd64 arm64
 LAPTOPS ?= darwin/arm64 darwin/amd64 windows/amd64

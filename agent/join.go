@@ -1,12 +1,14 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/cfssl"
@@ -97,6 +99,30 @@ func checkToken(ctx context.Context, s config.Settings, old config.Stored, ident
 	}
 	return fmt.Errorf("this node is in swarm %s, and the token is of another: start it without --join and --token, "+
 		"run `meshswarm leave --force`, which removes its tasks, and then join", identity.SwarmID())
+}
+
+// FindManager returns the first of some addresses at which a manager of a token's swarm answers. It tries all at once.
+func FindManager(ctx context.Context, addrs []string, token string) (addr string, err error) {
+	parsed, err := secrets.ParseToken(token)
+	if err != nil {
+		return "", err
+	}
+	var all sync.WaitGroup
+	ctx, cancel := context.WithTimeout(ctx, 2*askTime)
+	defer cancel()
+	var first sync.Once
+	errs := make([]error, len(addrs))
+	for i, at := range addrs {
+		all.Go(func() {
+			if _, errs[i] = rpc.SwarmOf(ctx, at, parsed); errs[i] == nil {
+				first.Do(func() { addr = at; cancel() })
+			}
+		})
+	}
+	if all.Wait(); addr == "" {
+		return "", cmp.Or(append(errs, errors.New("there is no address"))...)
+	}
+	return addr, nil
 }
 
 func resume(ctx context.Context, s config.Settings, old config.Stored, identity *secrets.Identity) (*member, error) {

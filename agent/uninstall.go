@@ -110,8 +110,8 @@ func (noNetwork) Detach(string) {}
 
 // LastMembership is what a node has last known of its swarm.
 type LastMembership struct {
-	// NodeID is empty if the node was in no swarm.
-	NodeID string
+	// NodeID and SwarmID are empty if the node was in no swarm.
+	NodeID, SwarmID string
 	// Manager is set if the node was a manager, and Locked if nothing more can be read without the unlock key.
 	Manager, Locked bool
 	// Managers and Nodes count those of a manager's swarm, with this one.
@@ -125,6 +125,7 @@ func ReadLastMembership(dataDir string) (m LastMembership) {
 	if err != nil {
 		return m
 	}
+	m.SwarmID = self.SwarmID
 	if m.NodeID, m.Manager = self.NodeID, self.Role == secrets.RoleManager; !m.Manager {
 		return m
 	}

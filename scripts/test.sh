@@ -37,7 +37,7 @@ racing() {
 exec 3>&2
 
 # The areas are the packages that start labs. The longest come first, so that none of them is left alone at the end.
-areas=(./integration/{upgrade,copies,volumes,runtimes,services,engines,firewalls})
+areas=(./integration/{upgrade,copies,volumes,runtimes,services,engines,firewalls,laptop})
 areas+=($(dirname $(grep -l 'lab\.Main' ./integration/*/*_test.go)))
 # Only root can give each of them a network; otherwise they take turns.
 labs=$((UID == 0 ? 4 : 1))
@@ -62,8 +62,8 @@ engine() {
 }
 
 programs() {
-  rm -f bin/meshswarm # no test may get an old one
-  GOGC=400 make --no-print-directory build && GOGC=400 scripts/released.sh || return
+  rm -f bin/meshswarm bin/meshswarm-laptop # no test may get an old one
+  GOGC=400 make --no-print-directory build laptop && GOGC=400 scripts/released.sh || return
   local demo=/tmp/meshswarm-demo-$UID # see scripts/demo.sh
   if [ $UID != 0 ] && [ -O "$demo" ] && [ -e "$demo/lab.json" ]; then
     echo "test: stopping the nodes of \`make demo\`: without root, the tests need their addresses" >&3

@@ -32,6 +32,9 @@ func (s *Server) serveProgram(ctx context.Context, w http.ResponseWriter, r *htt
 		return s.cfg.Upgrader.ReceiveProgram(query.Get("sha256"), r.Body)
 	case r.Method == http.MethodDelete:
 		return s.cfg.Upgrader.RemovePrograms()
+	case httputils.BoolValue(r, "content"):
+		http.ServeFile(w, r, "/proc/self/exe")
+		return nil
 	}
 	p, err := s.cfg.Upgrader.Program(ctx, httputils.BoolValue(r, "inspect"))
 	if err != nil {

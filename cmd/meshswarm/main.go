@@ -80,7 +80,7 @@ func commands(runs nodeFunc) func(*command.Program) []*cli.Command {
 			secret.Command(p, &secret.Secrets), secret.Command(p, &secret.Configs), notify.Command(p),
 			here("lab"), here("doctor"), here("support-bundle"), p.VersionCommand(handover),
 			completion.Command(p), manual.Command(p), here("boot"), upgrade.Command(p),
-			here("uninstall"), completion.CompleteCommand(p), p.DialStdioCommand(),
+			here("uninstall"), completion.CompleteCommand(p), p.DialStdioCommand(), here("enroll"),
 		}
 	}
 }

@@ -37,7 +37,7 @@ func localCommands(p *command.Program, runs nodeFunc) func(name string) *cli.Com
 	all := []*cli.Command{
 		local.UpCommand(p, runs), local.DownCommand(p), local.LeaveCommand(p), local.RestoreCommand(p),
 		local.BootCommand(p), local.UninstallCommand(p), lab.Command(p), doctor.Command(p),
-		doctor.SupportBundleCommand(p),
+		doctor.SupportBundleCommand(p), local.EnrollCommand(p),
 	}
 	return func(name string) *cli.Command {
 		return all[slices.IndexFunc(all, func(c *cli.Command) bool { return c.Name == name })]

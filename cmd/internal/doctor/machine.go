@@ -84,6 +84,9 @@ func namespaceFinding(err error, sysctl func(name string) (int64, bool), program
 // folder. The second name is the one that a new program has during an upgrade.
 func appArmorProfile(program string) string {
 	dir, name := filepath.Split(program)
+	if strings.HasPrefix(name, ".meshswarm.") { // `node add` has not installed it yet
+		name = "meshswarm"
+	}
 	return fmt.Sprintf(`abi <abi/4.0>, profile meshswarm "%s{%s,.meshswarm.*}" flags=(unconfined) { userns, }`,
 		dir, name)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
@@ -30,11 +31,10 @@ const nodeTable = "table {{.ID}} {{if .Self}}*{{else}} {{ end }}" +
 // Command is `node`.
 func Command(p *command.Program) *cli.Command {
 	return &cli.Command{
-		Name: "node", Usage: "Show, change and remove the swarm's nodes",
+		Name: "node", Usage: "Add, show, change and remove the swarm's nodes",
 		Subcommands: []*cli.Command{
-			demoteCommand(p), inspectCommand(p), listCommand(p), logsCommand(p), promoteCommand(p), psCommand(p),
-			removeCommand(p),
-			updateCommand(p),
+			enroll.Command(p), demoteCommand(p), inspectCommand(p), listCommand(p), logsCommand(p), promoteCommand(p),
+			psCommand(p), removeCommand(p), updateCommand(p),
 		},
 	}
 }

@@ -44,7 +44,7 @@ type upgradeStep struct {
 // plan asks the nodes about their programs. programs is nil if each is to change to its installed one. If sums is not
 // empty, no others are accepted.
 func (u upgrade) plan(
-	ctx context.Context, names []string, programs map[string]newProgram, sums []string,
+	ctx context.Context, names []string, programs map[string]Binary, sums []string,
 ) ([]*upgradeStep, error) {
 	steps, err := u.findNodes(ctx, names)
 	if _, absent := os.Stat(strings.Join(names, " ")); err != nil && programs == nil && absent == nil {
@@ -141,7 +141,7 @@ func newUpgradeStep(n swarm.Node, named bool) *upgradeStep {
 }
 
 // choose finds the node's next program, and how it gets there.
-func (s *upgradeStep) choose(programs map[string]newProgram, sums []string) {
+func (s *upgradeStep) choose(programs map[string]Binary, sums []string) {
 	from := s.from
 	s.sum = from.InstalledSHA256
 	if programs != nil {
@@ -150,8 +150,8 @@ func (s *upgradeStep) choose(programs map[string]newProgram, sums []string) {
 			s.obstacle = "--to has no program for its architecture, " + from.Arch
 			return
 		}
-		if s.sum = p.sum; s.sum != from.InstalledSHA256 {
-			s.file = p.path
+		if s.sum = p.Sum; s.sum != from.InstalledSHA256 {
+			s.file = p.Path
 		}
 	}
 	switch {
@@ -223,17 +223,17 @@ func (u upgrade) warnOfMajority(steps []*upgradeStep) {
 }
 
 // printNewVersion asks the program for this machine, if a node is to get it, and so its sum is accepted.
-func (u upgrade) printNewVersion(ctx context.Context, steps []*upgradeStep, p newProgram) error {
-	if runtime.GOOS != "linux" || p.path == "" ||
-		!slices.ContainsFunc(steps, func(s *upgradeStep) bool { return s.sum == p.sum }) {
+func (u upgrade) printNewVersion(ctx context.Context, steps []*upgradeStep, p Binary) error {
+	if runtime.GOOS != "linux" || p.Path == "" ||
+		!slices.ContainsFunc(steps, func(s *upgradeStep) bool { return s.sum == p.Sum }) {
 		return nil
 	}
-	path, _ := filepath.Abs(p.path)
+	path, _ := filepath.Abs(p.Path)
 	switch v, err := nodeprogram.Describe(ctx, path); {
 	case errors.Is(err, fs.ErrPermission): // as after a download
 		fmt.Fprintln(u.Out, "The file is not executable here. Each node tries it before it changes.")
 	case err != nil:
-		return fmt.Errorf("%s: %w\nNo node was changed", p.path, err)
+		return fmt.Errorf("%s: %w\nNo node was changed", p.Path, err)
 	default:
 		fmt.Fprintf(u.Out, "The new program is meshswarm %s.\n", v.Version)
 	}

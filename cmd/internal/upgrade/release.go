@@ -17,16 +17,16 @@ const (
 	releaseProgram = "meshswarm-linux-" // and the architecture
 )
 
-// newProgram is a file that nodes are to run.
-type newProgram struct{ path, sum string }
+// Binary is a file that nodes are to run.
+type Binary struct{ Path, Sum string }
 
-// readPrograms returns the programs in a file or in a release's folder, by their architectures.
-func readPrograms(to string) (map[string]newProgram, error) {
+// ReadBinaries returns those in a file or in a release's folder, by their architectures. flag has named the path.
+func ReadBinaries(flag, to string) (map[string]Binary, error) {
 	info, err := os.Stat(to)
 	if err != nil {
-		return nil, fmt.Errorf("--to: %w: name a meshswarm program, or the folder of a release", err)
+		return nil, fmt.Errorf("%s: %w: name a meshswarm program, or the folder of a release", flag, err)
 	}
-	programs := map[string]newProgram{}
+	programs := map[string]Binary{}
 	if !info.IsDir() {
 		return programs, addProgram(programs, to, "")
 	}
@@ -54,7 +54,7 @@ func readPrograms(to string) (map[string]newProgram, error) {
 }
 
 // addProgram checks a file, against a sum unless that is empty. It does not run it: it may be for another machine.
-func addProgram(programs map[string]newProgram, path, want string) error {
+func addProgram(programs map[string]Binary, path, want string) error {
 	info, err := os.Stat(path)
 	if err != nil {
 		return err
@@ -84,6 +84,6 @@ func addProgram(programs map[string]newProgram, path, want string) error {
 		return fmt.Errorf("%s is the command line for a laptop, and has no node: name the file %sARCH of a release, "+
 			"or its folder", path, releaseProgram)
 	}
-	programs[settings["GOARCH"]] = newProgram{path, sum}
+	programs[settings["GOARCH"]] = Binary{path, sum}
 	return nil
 }

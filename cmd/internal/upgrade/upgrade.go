@@ -60,10 +60,10 @@ func Command(p *command.Program) *cli.Command {
 			if err := times.Check(); err != nil {
 				return err
 			}
-			var programs map[string]newProgram
+			var programs map[string]Binary
 			if c.IsSet("to") {
 				var err error
-				if programs, err = readPrograms(to); err != nil {
+				if programs, err = ReadBinaries("--to", to); err != nil {
 					return err
 				}
 			}

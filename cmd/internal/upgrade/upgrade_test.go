@@ -18,7 +18,7 @@ func TestDamagedRelease(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := readPrograms(dir); err == nil || !strings.Contains(err.Error(), "does not have the checksum") {
+	if _, err := ReadBinaries("--to", dir); err == nil || !strings.Contains(err.Error(), "does not have the checksum") {
 		t.Error(err)
 	}
 }
@@ -31,7 +31,7 @@ func TestDryRunTriesTheProgram(t *testing.T) {
 		}
 		var out strings.Builder
 		u := upgrade{Program: &command.Program{Out: &out}}
-		err := u.printNewVersion(t.Context(), []*upgradeStep{{sum: "new"}}, newProgram{path, "new"})
+		err := u.printNewVersion(t.Context(), []*upgradeStep{{sum: "new"}}, Binary{path, "new"})
 		if fmt.Fprint(&out, err); !strings.Contains(out.String(), want) || (err != nil) != (mode == 0o700) {
 			t.Errorf("%v: %s", mode, &out)
 		}

@@ -1,0 +1,13 @@
+// Package enroll is `node add`: it makes nodes of accounts on other machines, with one ssh login for each. It runs on
+// every system.
+//
+// The login runs sh, which reads a short script from its input (login.go), so the account's own shell does not matter.
+// The script receives the binary (binary.go) under a temporary name, and runs its hidden command `enroll`, in package
+// local. That answers each Request with a Result: it checks the machine, installs itself, and starts and joins the
+// node. At last the same login can carry the API, which is how the first machine's swarm is reached.
+//
+// Each step looks at what is there, so the command can be repeated after a break. A machine that fails gets back the
+// state that it had, unless it has joined.
+//
+// Machines are added one after the other, because ssh and sudo may ask at the terminal.
+package enroll

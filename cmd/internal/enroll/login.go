@@ -1,0 +1,166 @@
+package enroll
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+)
+
+// script is what the machine's sh runs. It is one compound command, so sh has read all of it before it answers. After
+// that the two ends take turns, and no program there reads ahead into what is meant for the next one. The temporary
+// name is one that doctor's AppArmor profile covers.
+const script = `{
+say() { printf '\n` + Mark + `%s\n' "$*"; }
+fail() { say "failed $*"; exit 1; }
+tidy() { rm -f "$new"; [ -z "$made" ] || find "$made" -depth -type d -exec rmdir {} + 2>/dev/null; }
+dir=$HOME/.local/bin sum= made=
+[ "$(id -u)" != 0 ] || dir=/usr/local/bin
+new=$dir/.meshswarm.add$$ PATH=$dir:$PATH:$HOME/go/bin:/usr/local/bin
+program=$(command -v meshswarm) && sum=$(sha256sum <"$program")
+say "$(uname -s) $(uname -m) ${sum%% *}"
+read -r size sum || exit
+trap tidy EXIT
+trap 'exit 1' HUP INT PIPE TERM
+if [ "$size" != 0 ]; then
+	for d in "$dir" "${dir%/*}"; do [ -e "$d" ] || made=$d; done
+	why=$({ mkdir -p "$dir" && rm -f "$dir"/.meshswarm.add* && head -c "$size" >"$new" && chmod 755 "$new"; } 2>&1) ||
+		fail "cannot write the binary to $dir: ${why##*: }"
+	why=$(sha256sum <"$new") || fail "cannot check the binary without sha256sum: install it there"
+	[ "${why%% *}" = "$sum" ] || fail
+	program=$new
+fi
+"$program" enroll "$dir"
+case $? in
+0) tidy ;;
+125) fail "its meshswarm is too old for this command: name a release of 0.3 or later with --release" ;;
+126) fail "cannot run $program: the file system has to allow that (no noexec)" ;;
+*) exit 1 ;;
+esac
+say done
+read -r socket && hash -r && exec meshswarm --host "$socket" ` + command.FarEnd + `
+exit
+}
+`
+
+// maxNoise limits all that a machine prints, with its login scripts.
+const maxNoise = 1 << 20
+
+// errChecksum is the script's failure without words.
+var errChecksum = errors.New("the binary has arrived with a wrong checksum: run the command again")
+
+// login is a machine that runs the script.
+type login struct {
+	*command.Login
+	lines *bufio.Scanner
+	stop  func() bool
+	// arch is as Go names it. installed is the sum of the machine's meshswarm, if it has one.
+	arch, installed string
+}
+
+// logIn returns when the script has described the machine. The login ends with ctx.
+func logIn(ctx context.Context, host string) (*login, error) {
+	ssh, err := command.StartSSH(host, "sh")
+	if err != nil {
+		return nil, err
+	}
+	l := &login{Login: ssh, lines: bufio.NewScanner(io.LimitReader(ssh, maxNoise))}
+	l.lines.Buffer(nil, maxNoise)
+	l.stop = context.AfterFunc(ctx, func() { ssh.Close() })
+	line, err := l.ask(script)
+	if err == nil {
+		err = l.describe(line)
+	}
+	if err != nil {
+		l.close()
+		return nil, err
+	}
+	return l, nil
+}
+
+func (l *login) describe(line string) error {
+	words := append(strings.Fields(line), "", "", "")
+	l.arch, l.installed = map[string]string{"x86_64": "amd64", "aarch64": "arm64"}[words[1]], words[2]
+	if words[0] != "Linux" || l.arch == "" {
+		return fmt.Errorf("it is %s on %s, and a node needs Linux on amd64 or arm64", words[0], words[1])
+	}
+	return nil
+}
+
+func (l *login) close() {
+	l.stop()
+	l.Close()
+}
+
+// ask sends a text, and returns the machine's next line.
+func (l *login) ask(text string) (string, error) {
+	if text != "" {
+		_, _ = io.WriteString(l, text) // if the other end is gone, what it has said tells why
+	}
+	for l.lines.Scan() {
+		line, ours := strings.CutPrefix(l.lines.Text(), Mark)
+		switch why, failed := strings.CutPrefix(line, "failed "); {
+		case !ours:
+		case failed && why == "":
+			return "", errChecksum
+		case failed:
+			return "", errors.New(why)
+		default:
+			return line, nil
+		}
+	}
+	_ = l.CloseWrite()
+	if l.arch == "" {
+		return "", l.Failure()
+	}
+	return "", fmt.Errorf("the login has ended early (%w): the same command goes on from here", l.Failure())
+}
+
+// start has the machine run a binary, which is sent unless it is installed. It returns when that awaits a Request.
+func (l *login) start(ctx context.Context, b binary) error {
+	if b.sum == l.installed {
+		_, err := l.ask("0\n")
+		return err
+	}
+	content, size, err := b.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer content.Close()
+	_, broken := fmt.Fprintln(l, size, b.sum)
+	if broken == nil {
+		_, broken = io.CopyN(l, content, size)
+	}
+	if broken != nil {
+		_ = l.CloseWrite() // the script removes the part that it has
+	}
+	if _, err = l.ask(""); broken != nil && errors.Is(err, errChecksum) {
+		return fmt.Errorf("read the binary of %s: %w", b.from, broken)
+	}
+	return cmp.Or(err, broken)
+}
+
+// request returns the machine's answer. Unless that asks for more, the machine has tidied up by then.
+func (l *login) request(r Request) (result Result, err error) {
+	text, err := json.Marshal(r)
+	if err != nil {
+		return result, err
+	}
+	line, err := l.ask(string(text) + "\n")
+	if err != nil {
+		return result, err
+	}
+	if err := json.Unmarshal([]byte(line), &result); err != nil {
+		return result, fmt.Errorf("read the machine's answer: %w", err)
+	}
+	if !result.AskPassword {
+		_, err = l.ask("")
+	}
+	return result, err
+}

@@ -1,0 +1,133 @@
+package local
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/agent/config"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
+)
+
+// finding is a line of `doctor --format json`.
+type finding struct{ Check, State, Found, Fix string }
+
+// prepareMachine finds what is left for root, and does that if it may. If no node has run here yet, it returns an error
+// for what doctor finds broken. Otherwise that may be only that the node does not run.
+func (e *enrolment) prepareMachine(ctx context.Context, isNew bool) error {
+	found, err := e.doctor(ctx)
+	if err != nil {
+		return err
+	}
+	steps := slices.Concat(rootSteps(found), lingerStep(ctx, newSystemd()), e.firewallStep(ctx))
+	if !e.Sudo {
+		e.ForRoot = steps
+	} else if len(steps) > 0 {
+		if err := e.runRootSteps(ctx, steps); err != nil {
+			return err
+		}
+		if found, err = e.doctor(ctx); err != nil {
+			return err
+		}
+	}
+	for _, f := range found {
+		text := strings.TrimSuffix(fmt.Sprintf("%s: %s: %s", f.Check, f.Found, f.Fix), ": ")
+		switch {
+		case f.State == "broken" && isNew:
+			return errors.New(text)
+		case f.State != "ok" && f.Check == "disk":
+			e.Notes = append(e.Notes, text)
+		}
+	}
+	return nil
+}
+
+// doctor runs in a new process, because an AppArmor profile applies only to those.
+func (e *enrolment) doctor(ctx context.Context) (found []finding, err error) {
+	out, err := e.command(ctx, "doctor", "--format=json", "--data-dir="+e.o.DataDir, "--docker-host="+e.o.DockerHost)
+	if notJSON := json.Unmarshal(out, &found); notJSON != nil { // it also fails for what is broken
+		return nil, fmt.Errorf("run doctor: %w", cmp.Or(err, notJSON))
+	}
+	return found, nil
+}
+
+// rootSteps returns those of doctor's commands that a node needs. The others only make it faster.
+func rootSteps(found []finding) (steps []enroll.RootStep) {
+	noEngine := slices.ContainsFunc(found, func(f finding) bool { return f.Check == "engine" && f.State == "broken" })
+	for _, f := range found {
+		step := enroll.RootStep{For: "ports 80 and 443", Command: f.Fix}
+		if f.Check == "user namespaces" && noEngine {
+			step.For = f.Check
+		} else if f.Check != "published ports" {
+			continue
+		}
+		if strings.Contains(f.Fix, "sudo ") && !slices.Contains(steps, step) {
+			steps = append(steps, step)
+		}
+	}
+	return steps
+}
+
+// lingerStep turns lingering on, or returns the step if only root may.
+func lingerStep(ctx context.Context, s systemd) []enroll.RootStep {
+	if !s.booted || s.lingers(ctx) {
+		return nil
+	}
+	if _, err := runTool(ctx, "", "loginctl", "--no-ask-password", "enable-linger"); err == nil {
+		return nil
+	}
+	return []enroll.RootStep{{
+		For:     "a node that systemd starts, and keeps after a logout",
+		Command: fmt.Sprint("sudo loginctl enable-linger ", os.Getuid()),
+	}}
+}
+
+// firewallStep opens the node's ports, if ufw or firewalld is on. Only root could see whether they are open.
+func (e *enrolment) firewallStep(ctx context.Context) []enroll.RootStep {
+	_, control, _ := net.SplitHostPort(e.o.ListenAddr)
+	mesh := cmp.Or(uint32(e.o.DataPathPort), e.DataPathPort, config.DefaultDataPathPort)
+	ports := []string{cmp.Or(control, command.ControlPort) + "/tcp", fmt.Sprint(mesh, "/udp"), "80/tcp", "443/tcp"}
+	step := enroll.RootStep{For: "its firewall, unless these ports are open"}
+	if ufw, _ := os.ReadFile("/etc/ufw/ufw.conf"); strings.Contains(string(ufw), "\nENABLED=yes") {
+		step.Command = "sudo ufw allow " + strings.Join(ports, " && sudo ufw allow ")
+	} else if _, err := runTool(ctx, "", "systemctl", "is-active", "--quiet", "firewalld"); err == nil {
+		add := " --add-port=" + strings.Join(ports, " --add-port=")
+		step.Command = "sudo firewall-cmd" + add + " && sudo firewall-cmd --permanent" + add
+	} else {
+		return nil
+	}
+	return []enroll.RootStep{step}
+}
+
+// runRootSteps runs each step in a shell of root, where the step's own sudo does nothing. The password goes to sudo's
+// standard input.
+func (e *enrolment) runRootSteps(ctx context.Context, steps []enroll.RootStep) error {
+	sudo := []string{"sudo", "--stdin", "--prompt=", "--", "sh", "-c"}
+	if command.IsRoot() {
+		sudo = []string{"sh", "-c"}
+	} else if e.Password == "" {
+		sudo[1] = "--non-interactive"
+	}
+	run := func(script string) (string, error) {
+		const begin = `PATH=$PATH:/usr/sbin:/sbin; sudo() { "$@"; }; exec </dev/null; `
+		return runTool(ctx, e.Password+"\n", append(sudo, begin+script)...)
+	}
+	if said, err := run("true"); err != nil {
+		e.AskPassword = strings.Contains(said, "password") // it has one exit code for all refusals
+		return fmt.Errorf("--sudo has failed (%s): give its password at a terminal, or leave --sudo out", said)
+	}
+	for _, step := range steps {
+		if said, err := run(step.Command); err != nil {
+			return fmt.Errorf("`%s` has failed: %s", step.Command, said)
+		}
+		e.Notes = append(e.Notes, "has run: "+step.Command)
+	}
+	return nil
+}

@@ -1,0 +1,3 @@
+// Package laptop tests what a user does from a laptop: `node add`, and commands over ssh. The machines have the
+// distribution's sshd, and an empty account without privileges (lab.Hosts). It needs root, and `make build laptop`.
+package laptop
