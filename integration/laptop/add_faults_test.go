@@ -42,7 +42,7 @@ func shim(name, script string) string {
 	return fmt.Sprintf("printf '#!/bin/sh\\n%%s\\n' '%s' >/usr/local/bin/%s; chmod 755 /usr/local/bin/%[2]s;", script, name)
 }
 
-func TestRefusals(t *testing.T) {
+func TestRefusalsOfNodeAdd(t *testing.T) {
 	t.Parallel()
 	s := newHosts(t, 2)
 	laptop, h := s.Laptop, s.Servers[1]

@@ -3,9 +3,10 @@
 //
 // The page is the test:
 //
-//   - A block fenced as sh runs on each machine that the paragraph before it names in bold (**node1**), and every
-//     command has to succeed. Machine N has the address 192.0.2.N. "SWMTKN-1-…" stands for the token that was printed
-//     last; nothing else is replaced.
+//   - A block fenced as sh runs on each machine that the paragraph before it names in bold (**node1**,
+//     **laptop**), and every command has to succeed. Machine N has the address 192.0.2.N, and the account ada. The
+//     laptop and the last machine have a release in ~/dist. "SWMTKN-1-…" stands for the token that was printed last;
+//     nothing else is replaced. Only on a page with --sudo may the account use sudo.
 //   - A block fenced as text is the whole output of the block before it. "…" stands for any text within a line, or by
 //     itself for any lines. The amount of white space, IDs, versions, measured values and who leads may differ.
 //     Commands that only read are repeated until they print it.

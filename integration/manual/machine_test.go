@@ -18,8 +18,8 @@ func newMachines(t *testing.T, n int) map[string]*lab.Host {
 	all := map[string]*lab.Host{"laptop": hosts.Laptop}
 	for _, h := range hosts.Servers {
 		h.Must(t, "mkdir -p .config/docker; echo '"+daemon+"' >.config/docker/daemon.json")
-		hosts.Laptop.Must(t, "tar c dist | ssh "+h.Name+" tar x")
 		all[h.Name] = h
 	}
+	hosts.Laptop.Must(t, "tar c dist | ssh "+hosts.Servers[n-1].Name+" tar x")
 	return all
 }

@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 func TestPages(t *testing.T) {
@@ -16,8 +18,8 @@ func TestPages(t *testing.T) {
 		path     string
 		machines int
 	}{
-		{"README.md", 2},
-		{"docs/getting-started.md", 3},
+		{"README.md", 3},
+		{"docs/getting-started.md", 4},
 	} {
 		t.Run(page.path, func(t *testing.T) {
 			t.Parallel()
@@ -30,6 +32,12 @@ func TestPages(t *testing.T) {
 				t.Fatal(err)
 			}
 			r := reader{machines: newMachines(t, page.machines)}
+			if slices.ContainsFunc(steps, func(s step) bool { return strings.Contains(s.Script, "--sudo") }) {
+				skiptest.Program(t, "sudo", "sudo")
+				for _, m := range r.machines {
+					m.Root(t, "echo 'ada ALL=NOPASSWD: ALL' >/etc/sudoers")
+				}
+			}
 			for _, s := range steps {
 				r.follow(t, fmt.Sprintf("%s:%d, on %s", page.path, s.Line, s.Machine), s)
 			}

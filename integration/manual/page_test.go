@@ -22,7 +22,7 @@ type step struct {
 var (
 	// element finds fenced blocks and the comments for this test.
 	element     = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$|^<!-- test: (.*?) -->$")
-	boldMachine = regexp.MustCompile(`\*\*(node\d)\*\*`)
+	boldMachine = regexp.MustCompile(`\*\*(node\d|laptop)\*\*`)
 	power       = regexp.MustCompile(`^switch (on|off) (node\d)$`)
 )
 
