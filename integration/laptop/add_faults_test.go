@@ -34,12 +34,13 @@ func refusal(t *testing.T, laptop *lab.Host, script, want string) {
 
 // traces lists what `node add` could leave on a machine.
 func traces(t *testing.T, h *lab.Host) string {
-	return h.Must(t, "find . $XDG_RUNTIME_DIR | sort; crontab -l 2>&1 || true; cat /proc/*/comm 2>&1 | grep -c mesh || true")
+	return h.Must(t, "find . $XDG_RUNTIME_DIR | sort; crontab -l || true; grep -s mesh /proc/*/comm || true")
 }
 
 // shim replaces a program for the logins of a host, until its next boot.
 func shim(name, script string) string {
-	return fmt.Sprintf("printf '#!/bin/sh\\n%%s\\n' '%s' >/usr/local/bin/%s; chmod 755 /usr/local/bin/%[2]s;", script, name)
+	return fmt.Sprintf("printf '#!/bin/sh\\n%%s\\n' '%s' >/usr/local/bin/%s; /bin/chmod 755 /usr/local/bin/%[2]s;",
+		script, name)
 }
 
 func TestRefusalsOfNodeAdd(t *testing.T) {
@@ -109,12 +110,14 @@ func TestRefusalsOfNodeAdd(t *testing.T) {
 	t.Run("passwords at a terminal", func(t *testing.T) {
 		skiptest.Program(t, "sudo", "sudo")
 		h.Root(t, "echo ada:sesame | chpasswd -c SHA512; rm /home/ada/.ssh/authorized_keys")
+		h.Root(t, "mkdir -p /etc/ufw; printf '#\\nENABLED=yes\\n' >/etc/ufw/ufw.conf;"+shim("ufw", "echo $2 >>/tmp/ufw"))
 		laptop.Must(t, "rm -f .ssh/config; ssh-keygen -R node2")
 		before := h.Logins()
 		out := converse(t, laptop, add+" --sudo --role manager", "(yes/no", "yes", "password: ", "sesame",
 			"sudo on node2: ", "wrong", "sudo on node2: ", "sesame")
 		wantText(t, out, "has joined as manager node2")
 		wantText(t, h.Must(t, "cat /proc/sys/net/ipv4/ip_unprivileged_port_start"), "80\n")
+		wantText(t, h.Must(t, "cat /tmp/ufw"), "2377/tcp\n4789/udp\n80/tcp\n443/tcp\n")
 		wantLogins(t, before+1, h)
 	})
 }
@@ -166,7 +169,7 @@ func TestBreaks(t *testing.T) {
 	}
 	for _, h := range s.Servers {
 		for _, step := range steps {
-			h.Root(t, "chmod 777 /usr/local/bin; "+strings.Replace(step.shim, "chmod 755", "/bin/chmod 755", 1))
+			h.Root(t, "chmod 777 /usr/local/bin; "+step.shim)
 			cmd := laptop.Command(t.Context(), add)
 			cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
 			if err := cmd.Start(); err != nil {
@@ -202,8 +205,7 @@ func TestBreaks(t *testing.T) {
 	// A machine that the swarm has removed is not reported as added.
 	laptop.Must(t, "meshswarm node rm --force node2")
 	out, err := laptop.Run(add)
-	if err == nil {
-		wantNodes(t, laptop, "node1", "node2")
+	if wantText(t, out, "node2: it was removed from the swarm"); err == nil {
+		t.Error("the command has succeeded")
 	}
-	t.Log(err, out)
 }

@@ -155,6 +155,25 @@ func TestFromLaptop(t *testing.T) {
 	})
 }
 
+// TestUnitTakesOver checks that the node is no process of the login on a machine with systemd. Two scripts stand for
+// systemd's commands.
+func TestUnitTakesOver(t *testing.T) {
+	t.Parallel()
+	s := newHosts(t, 1)
+	h := s.Servers[0]
+	h.Root(t, "mkdir -p /run/systemd/system;"+
+		shim("loginctl", `case $* in *enable-linger) touch ~/lingers ;; *) [ -e ~/lingers ] && echo Linger=yes ;; esac`)+
+		shim("systemctl", `[ $1 = --user ] && cd ~/.config/systemd/user 2>&-; case $2 in
+			reenable) mkdir -p default.target.wants; ln -sf ../$3 default.target.wants ;;
+			start) IN_UNIT=1 setsid sh -c "exec $(sed -n s/^ExecStart=//p $3)" >~/unit.log 2>&1 </dev/null & ;;
+			--quiet) exit 3 ;;
+			esac`))
+	wantText(t, s.Laptop.Must(t, "meshswarm node add --release dist "+h.URL()+" -- --hostname one"), "manager one at")
+	wantText(t, h.Must(t, `.local/bin/meshswarm boot status
+		cat /proc/$(sed 's/[^0-9]*\([0-9]*\).*/\1/' .local/share/meshswarm/lock)/environ`),
+		"starts at boot, by systemd", "IN_UNIT=1")
+}
+
 // BenchmarkNodeAdd measures the time from an empty account to a node that is Ready. The first one gets the release's
 // binary and creates the swarm, the others get the manager's.
 func BenchmarkNodeAdd(b *testing.B) {

@@ -215,9 +215,13 @@ func TestDoctorNamespaces(t *testing.T) {
 		},
 	} {
 		sysctl := func(name string) (int64, bool) { n, ok := c.sysctls[name]; return n, ok }
-		got := namespaceFinding(c.err, sysctl, "/there/meshswarm")[0]
-		if !strings.Contains(got.Fix, c.want) || (got.State == stateOK) != (c.err == nil) {
-			t.Errorf("%s: %+v", name, got)
+		for _, program := range []string{"/there/meshswarm", "/there/.meshswarm.add12"} {
+			got := namespaceFinding(c.err, sysctl, program)[0]
+			// `node add` looks for the check by its name.
+			if !strings.Contains(got.Fix, c.want) || (got.State == stateOK) != (c.err == nil) ||
+				got.Check != "user namespaces" {
+				t.Errorf("%s: %+v", name, got)
+			}
 		}
 	}
 }

@@ -39,7 +39,7 @@ fi
 "$program" enroll "$dir"
 case $? in
 0) tidy ;;
-125) fail "its meshswarm is too old for this command: name a release of 0.3 or later with --release" ;;
+125) fail "its meshswarm is too old for this command: upgrade it, or name a newer one with --release" ;;
 126) fail "cannot run $program: the file system has to allow that (no noexec)" ;;
 *) exit 1 ;;
 esac

@@ -191,7 +191,7 @@ func (e *enrolment) startNode(ctx context.Context, runs bool) error {
 		e.Notes = append(e.Notes, "its node was running, and keeps its flags")
 	}
 	if !runs {
-		if logoutWarning(e.o.Socket) != "" {
+		if e.o.Socket == command.DefaultSocket() && logoutWarning(e.o.Socket) != "" {
 			e.o.Socket = filepath.Join(xdg.StateHome, "meshswarm", "run", "meshswarm", "meshswarm.sock")
 		}
 		_, isNew := os.Stat(e.o.DataDir)

@@ -120,8 +120,10 @@ func (e *enrolment) runRootSteps(ctx context.Context, steps []enroll.RootStep) e
 		return runTool(ctx, e.Password+"\n", append(sudo, begin+script)...)
 	}
 	if said, err := run("true"); err != nil {
-		e.AskPassword = strings.Contains(said, "password") // it has one exit code for all refusals
-		return fmt.Errorf("--sudo has failed (%s): give its password at a terminal, or leave --sudo out", said)
+		// It has one exit code for all refusals. The second word is that of sudo-rs.
+		words := strings.ToLower(said)
+		e.AskPassword = strings.Contains(words, "password") || strings.Contains(words, "authentication")
+		return fmt.Errorf("--sudo has failed (%s): without it, the steps for root are printed", said)
 	}
 	for _, step := range steps {
 		if said, err := run(step.Command); err != nil {
