@@ -110,7 +110,8 @@ func TestRefusalsOfNodeAdd(t *testing.T) {
 	t.Run("passwords at a terminal", func(t *testing.T) {
 		skiptest.Program(t, "sudo", "sudo")
 		h.Root(t, "echo ada:sesame | chpasswd -c SHA512; rm /home/ada/.ssh/authorized_keys")
-		h.Root(t, "mkdir -p /etc/ufw; printf '#\\nENABLED=yes\\n' >/etc/ufw/ufw.conf;"+shim("ufw", "echo $2 >>/tmp/ufw"))
+		h.Root(t, "mkdir -p /etc/ufw; printf '#\\nENABLED=yes\\n' >/etc/ufw/ufw.conf;"+
+			shim("ufw", "echo $2 >>/tmp/ufw"))
 		laptop.Must(t, "rm -f .ssh/config; ssh-keygen -R node2")
 		before := h.Logins()
 		out := converse(t, laptop, add+" --sudo --role manager", "(yes/no", "yes", "password: ", "sesame",

@@ -162,14 +162,14 @@ func TestUnitTakesOver(t *testing.T) {
 	s := newHosts(t, 1)
 	h := s.Servers[0]
 	h.Root(t, "mkdir -p /run/systemd/system;"+
-		shim("loginctl", `case $* in *enable-linger) touch ~/lingers ;; *) [ -e ~/lingers ] && echo Linger=yes ;; esac`)+
+		shim("loginctl", `case $* in *enable-linger) touch ~/on ;; *) [ -e ~/on ] && echo Linger=yes ;; esac`)+
 		shim("systemctl", `[ $1 = --user ] && cd ~/.config/systemd/user 2>&-; case $2 in
 			reenable) mkdir -p default.target.wants; ln -sf ../$3 default.target.wants ;;
 			start) IN_UNIT=1 setsid sh -c "exec $(sed -n s/^ExecStart=//p $3)" >~/unit.log 2>&1 </dev/null & ;;
 			--quiet) exit 3 ;;
 			esac`))
 	wantText(t, s.Laptop.Must(t, "meshswarm node add --release dist "+h.URL()+" -- --hostname one"), "manager one at")
-	wantText(t, h.Must(t, `.local/bin/meshswarm boot status
+	wantText(t, h.Must(t, `PATH=/usr/local/bin:$PATH .local/bin/meshswarm boot status
 		cat /proc/$(sed 's/[^0-9]*\([0-9]*\).*/\1/' .local/share/meshswarm/lock)/environ`),
 		"starts at boot, by systemd", "IN_UNIT=1")
 }

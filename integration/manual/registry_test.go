@@ -84,7 +84,9 @@ func serveImages(t *testing.T, network *lab.Machines) string {
 			r.add(manifests, oci.MediaTypeImageManifest, r[manifests+tag])
 		}
 	}
-	l, err := lab.OpenSocket(network, 0, func() (net.Listener, error) { return net.Listen("tcp", lab.LaptopAddr+":5000") })
+	l, err := lab.OpenSocket(network, 0, func() (net.Listener, error) {
+		return net.Listen("tcp", lab.LaptopAddr+":5000")
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

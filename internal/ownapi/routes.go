@@ -110,15 +110,6 @@ func (c Client) SendProgram(ctx context.Context, node, sum string, binary io.Rea
 	return response.Body.Close()
 }
 
-// ReadProgram returns the binary that a node runs, and its size in bytes. The node must be at level 3.
-func (c Client) ReadProgram(ctx context.Context, node string) (io.ReadCloser, int64, error) {
-	response, err := c.Do(ctx, http.MethodGet, Path(PathNodeProgram, node, "content", "1"), nil)
-	if err != nil {
-		return nil, 0, err
-	}
-	return response.Body, response.ContentLength, nil
-}
-
 // RemovePrograms has a node remove the binaries that it has kept.
 func (c Client) RemovePrograms(ctx context.Context, node string) error {
 	return c.command(ctx, http.MethodDelete, Path(PathNodeProgram, node))

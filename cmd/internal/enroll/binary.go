@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"runtime"
 
@@ -64,7 +65,11 @@ func (a *adding) chooseBinary(ctx context.Context, l *login, version string, man
 			return own, nil
 		case p.Arch == l.arch:
 			return binary{p.SHA256, n.Description.Hostname, func(ctx context.Context) (io.ReadCloser, int64, error) {
-				return api.ReadProgram(ctx, n.ID)
+				r, err := api.Do(ctx, http.MethodGet, ownapi.Path(ownapi.PathNodeProgram, n.ID, "content", "1"), nil)
+				if err != nil {
+					return nil, 0, err
+				}
+				return r.Body, r.ContentLength, nil
 			}}, nil
 		}
 	}

@@ -120,7 +120,8 @@ func (a *adding) invite(ctx context.Context, r *Request) (managers []swarm.Node,
 		managers, r.Managers = append(managers, n), append(r.Managers, status.Addr)
 		// A manager in a cloud advertises its private address, and ssh has used its public one.
 		_, port, _ := net.SplitHostPort(status.Addr)
-		if other := net.JoinHostPort(a.through.name, port); a.through.name != "" && !slices.Contains(r.Managers, other) {
+		other := net.JoinHostPort(a.through.name, port)
+		if a.through.name != "" && !slices.Contains(r.Managers, other) {
 			r.Managers = append(r.Managers, other)
 		}
 	}

@@ -1,0 +1,13 @@
+package enroll
+
+import (
+	"testing"
+
+	"github.com/meshswarm/meshswarm/integration/goldentest"
+)
+
+// The laptop's version need not be the swarm's.
+func TestGolden(t *testing.T) {
+	goldentest.Check(t, "request", goldentest.JSON[Request]())
+	goldentest.Check(t, "result", goldentest.JSON[Result]())
+}
