@@ -19,7 +19,10 @@ import (
 const script = `{
 say() { printf '\n` + Mark + `%s\n' "$*"; }
 fail() { say "failed $*"; exit 1; }
-tidy() { rm -f "$new"; [ -z "$made" ] || find "$made" -depth -type d -exec rmdir {} + 2>/dev/null; }
+tidy() {
+	rm -f "$new"
+	[ -z "$made" ] || [ -e "$dir/meshswarm" ] || find "$made" -depth -type d -exec rmdir {} + 2>/dev/null
+}
 dir=$HOME/.local/bin sum= made=
 [ "$(id -u)" != 0 ] || dir=/usr/local/bin
 new=$dir/.meshswarm.add$$ PATH=$dir:$PATH:$HOME/go/bin:/usr/local/bin
