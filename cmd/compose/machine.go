@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -37,7 +38,7 @@ func (m Machine) CheckMount(of mount.Mount, dirs ...string) (note string, err er
 	}
 	within := func(dirs ...string) bool {
 		return slices.ContainsFunc(dirs, func(dir string) bool {
-			return dir != "" && strings.HasPrefix(source+"/", dir+"/")
+			return dir != "" && strings.HasPrefix(path.Clean(source)+"/", dir+"/")
 		})
 	}
 	own := within(m.Home) || within(dirs...)

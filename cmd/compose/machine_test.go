@@ -50,7 +50,7 @@ func TestBindMountsOfALaptop(t *testing.T) {
 		{windows, `C:\data:/data:ro`, refused},
 		{windows, `c:/data:/data`, refused},
 		{windows, `\\server\share:/data`, refused},
-		{windows, `/c/Users/me:/data`, refused},
+		{windows, `//c/Users/me:/data`, refused},
 		{windows, `${PWD}/data:/data`, refused},
 		{windows, `${HOME}/data:/data`, refused},
 		{windows, "/etc/localtime:/data:ro", ""},

@@ -73,9 +73,11 @@ func (p *Program) Managers() ([]*client.Client, error) {
 	return clients, nil
 }
 
-// errNoSwarm is for a binary without a node. It does not try the socket of Docker Desktop, whose swarm is another one.
-var errNoSwarm = errors.New("no swarm is selected: make one with `meshswarm node add ssh://user@machine`, or name " +
-	"one with --host ssh://user@machine or `meshswarm context use`")
+// dialNoSwarm is the default of a binary without a node. It does not try Docker Desktop, whose swarm is another one.
+func dialNoSwarm(context.Context) (net.Conn, error) {
+	return nil, &unreachableError{"no swarm is selected: make one with `meshswarm node add ssh://user@machine`, or " +
+		"name one with --host ssh://user@machine or `meshswarm context use`"}
+}
 
 // endpoints returns the nodes that the command line or the environment names; at least one.
 func (p *Program) endpoints() ([]endpoint, error) {
@@ -89,7 +91,7 @@ func (p *Program) endpoints() ([]endpoint, error) {
 		p.announceSwarm(name)
 		one, err = p.contextEndpoint(name)
 	case p.Laptop && cmp.Or(p.Host, os.Getenv(HostEnv)) == "":
-		return nil, errNoSwarm
+		one = endpoint{host: "tcp://no-swarm", dial: dialNoSwarm}
 	case !strings.Contains(host, "://"):
 		return fileEndpoints(host)
 	default:

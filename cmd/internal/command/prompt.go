@@ -65,7 +65,7 @@ func (p *Program) ReadSecret(ctx context.Context, question string) (string, erro
 		}
 		fmt.Fprint(p.Err, question)
 		defer fmt.Fprintln(p.Err)
-		if err := term.DisableEcho(f.Fd(), state); err != nil {
+		if err := output.HideInput(f.Fd(), state); err != nil {
 			return "", err
 		}
 		defer term.RestoreTerminal(f.Fd(), state)

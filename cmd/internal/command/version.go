@@ -2,7 +2,6 @@ package command
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"runtime"
 
@@ -45,9 +44,7 @@ func (p *Program) VersionCommand(handover int) *cli.Command {
 				Handover:  handover,
 			}
 			node, err := p.Client()
-			if errors.Is(err, errNoSwarm) {
-				return p.printVersion(v, format)
-			} else if err != nil {
+			if err != nil {
 				return err
 			}
 			switch server, err := node.ServerVersion(c.Context); {

@@ -3,6 +3,9 @@ package output
 import (
 	"os"
 	"time"
+
+	"github.com/moby/term"
+	"golang.org/x/sys/windows"
 )
 
 // NotifyResize signals a channel when the size of the terminal may have changed, until stop is called. Windows has no
@@ -19,4 +22,9 @@ func NotifyResize(changes chan<- os.Signal) (stop func()) {
 		}
 	}()
 	return func() { close(ended) }
+}
+
+// HideInput turns the echo of a terminal off. With term.DisableEcho, Ctrl-C would end the process with exit code 0.
+func HideInput(fd uintptr, _ *term.State) error {
+	return windows.SetConsoleMode(windows.Handle(fd), windows.ENABLE_PROCESSED_INPUT|windows.ENABLE_LINE_INPUT)
 }
