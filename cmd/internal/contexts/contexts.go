@@ -60,6 +60,9 @@ func list(p *command.Program, _ []string) error {
 		return fmt.Errorf("read the contexts: %w", err)
 	}
 	rows := [][]string{{command.NoContext, "this account's node"}}
+	if p.Laptop {
+		rows[0][1] = "no swarm"
+	}
 	for _, meta := range all {
 		c, err := command.ReadContext(meta.Name)
 		if err != nil {
