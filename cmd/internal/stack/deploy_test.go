@@ -1,27 +1,30 @@
 package stack
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/docker/docker/api/types/mount"
-	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
 
 func TestNoteLocalMounts(t *testing.T) {
-	stack := &compose.Stack{Files: []string{"/src/shop/compose.yaml"}, Services: make([]compose.Service, 1)}
-	stack.Services[0].Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Mounts: []mount.Mount{
-		{Type: mount.TypeBind, Source: "/src/shop/Caddyfile"}, {Type: mount.TypeBind, Source: "/src/shopping"},
-		{Type: mount.TypeBind, Source: "/etc/localtime"},
-	}}
+	t.Setenv("HOME", "/home/me")
+	dir := t.TempDir()
+	o := Options{Files: []string{filepath.Join(dir, "compose.yaml")}}
+	text := "services: {web: {image: web, volumes: ['./Caddyfile:/a', '" + dir + "ping:/b', '/etc/localtime:/c']}}"
+	if err := os.WriteFile(o.Files[0], []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	for host, want := range map[string]int{"ssh://node1": 1, "unix:///run/node.sock": 0} {
-		var said strings.Builder
-		p := &command.Program{Host: host, Err: &said}
-		noteLocalMounts(p, stack)
-		if got := said.String(); strings.Count(got, "`configs:`") != want || strings.Count(got, "Caddyfile") != want {
+		stack, err := compose.Load(t.Context(), o.Source(&command.Program{Host: host}, "shop"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := strings.Join(stack.Notes, "\n")
+		if strings.Count(got, "`configs:`") != want || strings.Count(got, "Caddyfile") != want {
 			t.Errorf("%s: %q", host, got)
 		}
 	}
