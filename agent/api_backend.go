@@ -92,6 +92,8 @@ func (d *daemon) member() (api.Member, bool) {
 		VolumeArchive: m.disk.ServeArchive,
 		Snapshots:     m.volumes.Source,
 		Overlaps:      m.overlaps,
+		Resolve:       dataplane.Resolve,
+		DialAddr:      m.plane.Stack.DialOwnTask,
 		TestWebhook:   webhookSender(m).Test,
 	}, true
 }

@@ -35,6 +35,19 @@ func (n *Netstack) DialTask(ctx context.Context, node netip.Addr, task netip.Add
 	return growingConn{c.(*stackConn)}, nil
 }
 
+// DialOwnTask is DialTask for any port of a task of this node. A refusal does not make published ports avoid the task.
+func (n *Netstack) DialOwnTask(ctx context.Context, task netip.AddrPort) (net.Conn, error) {
+	r := n.proxy.live.Load()
+	if r == nil {
+		return nil, errors.New("the node's network does not run")
+	}
+	c, err := r.publish.dialTask(ctx, netip.AddrPortFrom(netip.IPv4Unspecified(), 0), task)
+	if err != nil {
+		return nil, err
+	}
+	return growingConn{c}, nil
+}
+
 // dialPeer connects to a task of another node. If that fails, the node is avoided for a while if it did not answer,
 // otherwise the task.
 func (p *publisher) dialPeer(ctx context.Context, node netip.Addr, client, task netip.AddrPort) (duplex, error) {

@@ -98,6 +98,8 @@ func describeChange(r *http.Request, path string) (kind, verb, object string) {
 	case last == 0:
 	case kind == "task" && last > 2 && segs[2] == "port":
 		verb, object = "port-forward "+segs[last], segs[1]
+	case kind == "task" && last > 2 && segs[2] == "address":
+		verb, object = "proxy "+segs[last], segs[1]
 	case kind == "task" && last > 1:
 		verb, object = segs[last], segs[1]
 	case kind == "node" && last == 2 && segs[2] == "program":

@@ -115,6 +115,8 @@ func TestOwnClientRequests(t *testing.T) {
 		"POST /nodes/n/export?pause=1s&volume=v": func() { c.ExportVolume(ctx, "n", "v", time.Second) },
 		"PUT /nodes/n/import?volume=v tar":       func() { c.ImportVolume(ctx, "n", "v", strings.NewReader("tar")) },
 
+		"GET /networks/n/resolve?name=db": func() { ownapi.Network{Client: c, Name: "n"}.Resolve(ctx, "db") },
+
 		"GET /sites":                  func() { c.Sites(ctx) },
 		"GET /sites/authority":        func() { c.SiteAuthority(ctx) },
 		"POST /sites/shop.test/retry": func() { c.RetryCertificate(ctx, "shop.test") },

@@ -121,6 +121,7 @@ func (s *Server) allRoutes() []route {
 	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodPost} {
 		add(method, ownapi.PathTask, byNode, s.proxyTask)
 	}
+	add(http.MethodGet, ownapi.PathResolve, byNode, s.leader.caughtUp(networkProxy{s}.resolve))
 	add(http.MethodGet, ownapi.PathState, byNode, s.digest)
 	return out
 }

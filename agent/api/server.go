@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"sync"
 	"time"
@@ -111,6 +113,10 @@ type Member struct {
 	VolumeArchive func(ctx context.Context, w http.ResponseWriter, r *http.Request) error
 	// Snapshots returns the repository of a volume set on this node or another.
 	Snapshots func(node, set string) (snapshot.Source, error)
+	// Resolve returns the tasks behind a name or an address in a network, and whether the network knows it.
+	Resolve func(v state.View, networkID, host string) ([]ownapi.Target, bool)
+	// DialAddr connects to an address of one of this node's tasks, from its network's gateway.
+	DialAddr func(context.Context, netip.AddrPort) (net.Conn, error)
 	// Overlaps returns Machine.Overlaps.
 	Overlaps func() []ownapi.Overlap
 	// TestWebhook sends a webhook a message.

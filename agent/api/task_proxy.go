@@ -27,6 +27,7 @@ import (
 //
 //	/meshswarm/tasks/ID/engine/v1.41/containers/task/exec   on a manager's socket; "task" stands for the container
 //	/meshswarm/tasks/ID/port/5432                           upgraded to a raw connection
+//	/meshswarm/tasks/ID/address/10.0.1.3:5432               the same, to the task's address in a network
 //
 // The manager passes a request over the mesh to the task's node. That node serves the same paths (Server.TaskProxy) to
 // managers, which it recognizes by their mesh addresses.
@@ -138,7 +139,9 @@ func (s *Server) serveTask(ctx context.Context, w http.ResponseWriter, r *http.R
 		if err != nil || port == 0 || len(rest) != 1 {
 			return apierr.Invalid("port %q is not a number from 1 to 65535", rest[0])
 		}
-		return s.proxyTaskPort(ctx, w, r, m.Dialer, task, uint16(port))
+		return upgradeTo(ctx, w, r, func() (net.Conn, error) { return m.Dialer.DialTask(ctx, task, uint16(port)) })
+	case "address":
+		return networkProxy{s}.connect(ctx, w, r, task, strings.Join(rest, "/"))
 	}
 	return apierr.NotFound("page not found")
 }
@@ -193,14 +196,12 @@ func (s *Server) proxyTaskEngine(
 	return s.engine.proxy(ctx, w, r, vars)
 }
 
-// proxyTaskPort turns the request's connection into a connection to a port of the task.
-func (s *Server) proxyTaskPort(
-	ctx context.Context, w http.ResponseWriter, r *http.Request, d Dialer, task string, port uint16,
-) error {
+// upgradeTo turns the request's connection into the connection to a task that dial returns.
+func upgradeTo(ctx context.Context, w http.ResponseWriter, r *http.Request, dial func() (net.Conn, error)) error {
 	if r.Header.Get("Upgrade") != "tcp" {
 		return apierr.Invalid("a connection to a port starts with the headers Connection: Upgrade and Upgrade: tcp")
 	}
-	to, err := d.DialTask(ctx, task, port)
+	to, err := dial()
 	if err != nil {
 		return apierr.Unavailable("%w", err)
 	}

@@ -98,7 +98,7 @@ GET /containers/json  POST /containers/create  GET /containers/c0ffee/json  GET 
 POST /containers/c0ffee/start  POST /containers/c0ffee/restart  GET /distribution/nginx/json
 POST /meshswarm/down  GET /meshswarm/peers  GET /meshswarm/authority  GET /meshswarm/engine  POST /meshswarm/backup
 POST /meshswarm/dry-run  GET /meshswarm/state  POST /meshswarm/services/web/rebalance
-POST /meshswarm/services/web/run
+POST /meshswarm/services/web/run  GET /meshswarm/networks/app/resolve
 POST /meshswarm/ingress/move  POST /meshswarm/sites/shop.test/retry
 GET /meshswarm/nodes/self/log  GET /meshswarm/nodes/self/audit  POST /meshswarm/nodes/self/upgrade
 GET /meshswarm/nodes/self/program  PUT /meshswarm/nodes/self/program  DELETE /meshswarm/nodes/self/program

@@ -178,7 +178,9 @@ func TestHostSSH(t *testing.T) {
 	wantOutput(t, "no meshswarm node answers at unix://"+dir+"/none there", "-H", "ssh://machine"+dir+"/none", "ps")
 	wantOutput(t, "reach the node at ssh://away: ssh: connect to host away: No route", "-H", "ssh://away", "ps")
 	wantOutput(t, "too old for ssh", "-H", "ssh://old", "ps")
-	wantOutput(t, "write the host as ssh://user@machine", "-H", "ssh://ada:password@machine", "ps")
+	for _, host := range []string{"ada:password@machine", "-oProxyCommand=x", "-F@machine", "$(x)@machine", "a;b"} {
+		wantOutput(t, "write the host as ssh://user@machine", "-H", "ssh://"+host, "ps")
+	}
 }
 
 // TestAccessAddRefused: bad input asks the node nothing, and a refusal leaves no file.

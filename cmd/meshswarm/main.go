@@ -22,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/node"
 	"github.com/meshswarm/meshswarm/cmd/internal/notify"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/cmd/internal/proxy"
 	"github.com/meshswarm/meshswarm/cmd/internal/secret"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/cmd/internal/stack"
@@ -73,7 +74,7 @@ func commands(runs nodeFunc) func(*command.Program) []*cli.Command {
 			here("up"), here("down"), here("leave"),
 			swarm.JoinTokenCommand(p), swarm.Command(p), swarm.BackupCommand(p), here("restore"),
 			stack.DeployCommand(p, "deploy"), status.Command(p), service.PsAllCommand(p), dashboard.Command(p),
-			contexts.Command(p),
+			contexts.Command(p), proxy.Command(p),
 			access.Command(p), service.LogsCommand(p), service.ExecCommand(p), service.ScaleCommand(p),
 			stack.Command(p), service.Command(p), node.Command(p), network.Command(p), volume.Command(p),
 			web.Command(p), image.BuildCommand(p), image.Command(p), image.LoginCommand(p), image.LogoutCommand(p),

@@ -44,6 +44,7 @@ agent/config:    agent/engine agent/internal/datadir agent/internal/host agent/m
 agent/internal/datadir: raft raft/state secrets
 agent/internal/dataplane: agent/config agent/docker agent/handover agent/internal/datadir agent/internal/host
                  agent/internal/web agent/manager agent/sandbox mesh mesh/relay netstack raft/state secrets
+                 internal/ownapi sched/assign
 agent/internal/web: internal/ownapi raft/state
 agent/internal/webcert: agent/internal/datadir agent/rpc raft/state secrets
 agent/internal/disk: agent/docker agent/engine agent/internal/apierr internal/ownapi raft/state

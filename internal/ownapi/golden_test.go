@@ -24,6 +24,7 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "compare", goldentest.JSON[SecretComparison]())
 	goldentest.Check(t, "dry-run-request", goldentest.JSON[DryRunRequest]())
 	goldentest.Check(t, "dry-run-response", goldentest.JSON[DryRunResponse]())
+	goldentest.Check(t, "targets", goldentest.JSON[[]Target]())
 	goldentest.Check(t, "down", goldentest.JSON[DownResponse]())
 	goldentest.Check(t, "stats", goldentest.JSON[Stats]())
 	goldentest.Check(t, "site-authority", goldentest.JSON[SiteAuthority]())

@@ -34,6 +34,8 @@ const (
 	PathNodeImport  = PathNode + "/import"
 	PathTask        = "/meshswarm/tasks/{id}/{path...}"
 
+	PathResolve = "/meshswarm/networks/{id}/resolve"
+
 	PathDryRun        = "/meshswarm/dry-run"
 	PathExplain       = "/meshswarm/services/{id}/explain"
 	PathRebalance     = "/meshswarm/services/{id}/rebalance"

@@ -131,8 +131,12 @@ func (c Client) taskAddr(task, rest string) string {
 
 // DialTask connects to a port of a task. The caller reads from the reader, which may have the first bytes already.
 func (c Client) DialTask(ctx context.Context, task string, port uint16) (net.Conn, io.Reader, error) {
-	addr := "http://" + c.taskAddr(task, "port/"+strconv.Itoa(int(port)))
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, addr, nil)
+	return upgrade(ctx, c, c.taskAddr(task, "port/"+strconv.Itoa(int(port))))
+}
+
+// upgrade sends a request whose connection then leads to a task.
+func upgrade(ctx context.Context, c Client, addr string) (net.Conn, io.Reader, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addr, nil)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -141,6 +145,7 @@ func (c Client) DialTask(ctx context.Context, task string, port uint16) (net.Con
 	if err != nil {
 		return nil, nil, err
 	}
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	reader := bufio.NewReader(conn)
 	var response *http.Response
 	if err = request.Write(conn); err == nil {

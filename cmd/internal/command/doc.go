@@ -9,6 +9,8 @@
 // urfave/cli stops parsing flags at the first argument, and supports neither "-p8080:80" nor "-dq". args.go rewrites
 // the command line first, so that it is parsed as Docker's is.
 //
+// Over ssh, one login carries all connections of a command, and ends with Program.Run (host_ssh.go).
+//
 // Commands are sequential, except for waiting for signals, requests to several tasks, the doctor's checks, and the
 // lab's nodes.
 package command

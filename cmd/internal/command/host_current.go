@@ -133,7 +133,7 @@ func WriteContext(name string, hosts []string) error {
 	return nil
 }
 
-// SaveContext makes the swarm with a manager at an ssh address the current one, and returns its context's name. That is
+// SaveContext makes a new swarm at an ssh address the current one, and returns its context's name. That is
 // name, with other characters or a number if necessary: the context of another swarm is never replaced.
 func (p *Program) SaveContext(name, host string) (string, error) {
 	name = strings.Map(func(r rune) rune {
@@ -149,7 +149,7 @@ func (p *Program) SaveContext(name, host string) (string, error) {
 		c, err := ReadContext(used)
 		if errors.Is(err, errNoContext) {
 			err = WriteContext(used, []string{host})
-		} else if err == nil && !slices.Contains(SSHManagers(c), host) {
+		} else if err == nil && !slices.Equal(SSHManagers(c), []string{host}) {
 			continue
 		}
 		if err != nil {

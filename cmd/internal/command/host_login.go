@@ -160,7 +160,7 @@ func (l *Login) Failure() error {
 	case own && strings.Contains(last, "Permission denied ("):
 		return fmt.Errorf("the login was refused (%s): check the user's name, and add your key with ssh-copy-id",
 			strings.TrimSuffix(last, "."))
-	case last == "":
+	case last == "" || l.code < 0: // after a signal, the text is that of login scripts
 		return errors.New("ssh has ended without an answer")
 	}
 	return errors.New(last)

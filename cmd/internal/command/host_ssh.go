@@ -31,8 +31,9 @@ type machine struct {
 	// options returns additional arguments for ssh.
 	options func() []string
 	// life ends with the command, and ends all its logins: a client's connection may outlive its request.
-	life  context.Context
-	abort context.CancelFunc
+	life    context.Context
+	abort   context.CancelFunc
+	running sync.WaitGroup
 
 	// turn holds a value while one goroutine logs in, or uses the fields below.
 	turn     chan struct{}
@@ -73,6 +74,7 @@ func (ms *machines) close() {
 		if m.session != nil {
 			m.session.Close()
 		}
+		m.running.Wait()
 		<-m.turn
 	}
 }
@@ -180,8 +182,10 @@ func (m *machine) adopt(ctx context.Context, l *Login) (shared bool, err error) 
 		m.login, m.session = nil, nil
 	}
 	defer context.AfterFunc(ctx, func() { l.Close() })()
-	forget := context.AfterFunc(m.life, func() { l.Close() })
-	go func() { <-l.ended; forget() }()
+	m.running.Go(func() {
+		defer context.AfterFunc(m.life, func() { l.Close() })()
+		<-l.ended
+	})
 	if shared, err = awaitGreeting(l); shared {
 		m.login = l
 		m.session, err = yamux.Client(l, streamsConfig(), nil)

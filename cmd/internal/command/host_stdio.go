@@ -41,11 +41,14 @@ func (p *Program) DialStdioCommand() *cli.Command {
 	return &cli.Command{
 		Name: "dial-stdio", Hidden: true, Usage: "Connect standard input and output to the node",
 		Action: func(c *cli.Context) error {
-			node, err := p.Client()
-			if err != nil {
-				return err
+			dial := func(ctx context.Context) (net.Conn, error) {
+				node, err := p.Client() // each time: a node that starts again may have another socket
+				if err != nil {
+					return nil, err
+				}
+				return node.Dialer()(ctx)
 			}
-			conn, err := node.Dialer()(c.Context)
+			conn, err := dial(c.Context)
 			if err != nil {
 				return fmt.Errorf("no meshswarm node answers at %s there: add the path of its socket to the "+
 					"address, and log in as the account that runs it", p.Address())
@@ -54,7 +57,7 @@ func (p *Program) DialStdioCommand() *cli.Command {
 			out := output.Unfiltered(p.Out)
 			if c.Args().First() == "streams" {
 				conn.Close()
-				return serveStreams(c.Context, p.In, out, node.Dialer())
+				return serveStreams(c.Context, p.In, out, dial)
 			}
 			defer context.AfterFunc(c.Context, func() { conn.Close() })()
 			if _, err := io.WriteString(out, oneGreeting); err != nil {

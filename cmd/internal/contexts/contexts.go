@@ -16,7 +16,8 @@ import (
 
 // Command is `context`.
 func Command(p *command.Program) *cli.Command {
-	action := func(check func(*cli.Context, int) error, n int, do func(*command.Program, []string) error) cli.ActionFunc {
+	type withArgs func(*command.Program, []string) error
+	action := func(check func(*cli.Context, int) error, n int, do withArgs) cli.ActionFunc {
 		return func(c *cli.Context) error {
 			if err := check(c, n); err != nil {
 				return err

@@ -283,6 +283,9 @@ func checkUpIsMeant(c *cli.Context, p *command.Program, o *UpOptions) error {
 	}
 	text := fmt.Sprintf("`up` creates a swarm on this machine, while other commands go to %s: `meshswarm deploy` "+
 		"starts a Compose file there", p.Address())
+	if p.Attended() && !p.NamesNode() && p.ContextName() == p.CurrentSwarm() {
+		return fmt.Errorf("%s. For a swarm here, run `meshswarm context use default` first", text)
+	}
 	if p.Attended() {
 		return fmt.Errorf("%s. For a swarm here, run `up` without --host, --context and %s", text, command.HostEnv)
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"strconv"
 	"strings"
@@ -107,14 +106,6 @@ func forward(
 	}
 	defer to.Close()
 	defer context.AfterFunc(ctx, func() { to.Close(); conn.Close() })()
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		_, _ = io.Copy(to, conn)
-		command.CloseWrite(to)
-	}()
-	_, _ = io.Copy(conn, answers)
-	command.CloseWrite(conn)
-	<-done
+	command.Splice(conn, conn, to, answers)
 	return nil
 }
