@@ -96,6 +96,9 @@ func TestEngine(t *testing.T) {
 			testAttach(t, e)
 			testTerminated(t, e)
 			testFollow(t, e)
+			if account != nil || os.Getuid() != 0 {
+				testBuild(t, e)
+			}
 		})
 	}
 	// This one sets the environment, and has ended before the others go on.

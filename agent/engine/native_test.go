@@ -43,6 +43,9 @@ func testNative(t *testing.T, program string) {
 					testSysctls(t, e)
 					testStoppedFiles(t, e)
 					testTerminated(t, e)
+					if account == nil || path == engine.NativeRuntime { // with a single user, all build in gVisor
+						testBuild(t, e)
+					}
 				})
 			}
 		})

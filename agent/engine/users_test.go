@@ -126,6 +126,7 @@ func TestFromOneUserToRange(t *testing.T) {
 	if err := e.VolumeRemove(t.Context(), "memory", false); err != nil {
 		t.Error(err)
 	}
+	testBuild(t, e)
 	e.restart(t)
 	if got := mkdir("1000", "/data/a/b/c"); got.code != 0 {
 		t.Errorf("in gVisor again: %+v", got)

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -108,6 +109,14 @@ func others(args []string) (bool, error) {
 			_ = unix.Pause()
 		}
 		return true, err
+	case "change":
+		return true, change()
+	case "mounted":
+		return true, mounted()
+	case "chatter":
+		for range time.Tick(100 * time.Millisecond) {
+			fmt.Println("still here")
+		}
 	case "crash":
 		return true, crash()
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/archive"
 	"github.com/meshswarm/meshswarm/agent/engine/runsc"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
+	"github.com/meshswarm/meshswarm/agent/secretenv"
 )
 
 // filled is memory in use.
@@ -32,6 +33,7 @@ func main() {
 	shim.Main()
 	runsc.Main()
 	archive.Main()
+	secretenv.Main()
 	if err := run(os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)

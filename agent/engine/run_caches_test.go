@@ -1,0 +1,41 @@
+package engine
+
+import (
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestPruneCaches(t *testing.T) {
+	now := time.Now()
+	for name, c := range map[string]struct {
+		limit int64
+		since time.Time
+		kept  string
+	}{
+		"enough space":          {limit: 300, kept: "new old older"},
+		"the least recent goes": {limit: 299, kept: "new old"},
+		"unused for too long":   {limit: 300, since: now.Add(-time.Minute), kept: "new"},
+		"all":                   {},
+	} {
+		r := newRunner(&Engine{cfg: Config{Dir: t.TempDir()}, log: slog.Default()})
+		err := os.Mkdir(r.e.path("c"), 0o700)
+		for age, cache := range []string{"new", "old", "older"} {
+			dir, used := r.e.path(cachesDir, cache), now.Add(-time.Duration(age)*time.Hour)
+			err = errors.Join(err, os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, cacheSize), []byte("100"), 0o600),
+				os.Chtimes(dir, used, used))
+		}
+		freed, pruned := r.PruneCaches(c.limit, c.since)
+		var kept []string
+		for _, cache := range r.caches(false) {
+			kept = append(kept, filepath.Base(cache.dir))
+		}
+		if err := errors.Join(err, pruned); err != nil || strings.Join(kept, " ") != c.kept || freed+r.CachesSize() != 300 {
+			t.Errorf("%s: kept %v, not %s; freed %d; %v", name, kept, c.kept, freed, err)
+		}
+	}
+}
