@@ -51,6 +51,9 @@ func (s *shim) exec(c *net.UnixConn, r request, files []*os.File, started func(p
 		return 0, err
 	}
 	started(p.pid)
+	if s.spec.Build && s.spec.Native != nil && !s.spec.Launch && !r.Program {
+		s.awaitStep(p, dir)
+	}
 	if r.Attended {
 		select {
 		case <-p.done:
@@ -64,6 +67,31 @@ func (s *shim) exec(c *net.UnixConn, r request, files []*os.File, started func(p
 		code = 127 // as in Docker; gVisor has written the reason to the process' standard error
 	}
 	return code, nil
+}
+
+// awaitStep kills the processes that the command of a build has left: runc waits for all that have its output open.
+func (s *shim) awaitStep(p *process, dir string) {
+	for {
+		select {
+		case <-p.done:
+			return
+		case <-time.After(50 * time.Millisecond):
+		}
+		if pid := readPid(dir); pid > 1 && unix.Kill(pid, 0) == unix.ESRCH {
+			for _, left := range Processes(s.pid) {
+				if left != s.pid {
+					_ = unix.Kill(left, unix.SIGKILL)
+				}
+			}
+		}
+	}
+}
+
+// readPid returns the process ID that a runtime has written into a directory; 0 if it has not.
+func readPid(dir string) int {
+	data, _ := os.ReadFile(filepath.Join(dir, pidFile))
+	pid, _ := strconv.Atoi(strings.TrimSpace(string(data)))
+	return pid
 }
 
 // execCommand returns what runs the process of a request. A runtime gets its files in dir.
@@ -107,8 +135,7 @@ func (r request) connect(cmd *exec.Cmd, files []*os.File) {
 func (s *shim) killExec(p *process, dir string) {
 	pid := p.pid
 	for !s.spec.Launch { // the runtime says which one it is
-		data, _ := os.ReadFile(filepath.Join(dir, pidFile))
-		if pid, _ = strconv.Atoi(strings.TrimSpace(string(data))); pid > 1 {
+		if pid = readPid(dir); pid > 1 {
 			break
 		}
 		select {
