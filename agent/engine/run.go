@@ -1,12 +1,14 @@
 package engine
 
 import (
+	"archive/tar"
 	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -314,11 +316,40 @@ func (s *step) readUpper(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("read the changed files: %w", err)
 	}
-	var answer bytes.Buffer
-	if names := s.upper.Executables(); names != "" {
-		err = s.e.runProgram(ctx, s.c, archive.Request{Do: archive.Capabilities}, strings.NewReader(names), &answer)
+	return s.findCapabilities(ctx)
+}
+
+// findCapabilities completes those of executables. gVisor's archive lacks some, and gVisor sees none of the image's, so
+// a file would lose them with a change of its mode.
+func (s *step) findCapabilities(ctx context.Context) error {
+	names, answer := s.upper.Executables(), &bytes.Buffer{}
+	if names == "" {
+		return nil
 	}
-	return cmp.Or(err, s.upper.SetCapabilities(&answer))
+	err := s.e.runProgram(ctx, s.c, archive.Request{Do: archive.Capabilities}, strings.NewReader(names), answer)
+	if err := cmp.Or(err, s.upper.SetCapabilities(answer)); err != nil {
+		return fmt.Errorf("read the capabilities of files: %w", err)
+	}
+	image, done, err := s.e.images.Files(ctx, s.Image)
+	if err != nil {
+		return err
+	}
+	defer done()
+	return s.upper.Inherit(func(name string, h tar.Header) (string, error) {
+		old, err := fs.Lstat(image, name[1:])
+		if err != nil || !old.Mode().IsRegular() || old.Size() != h.Size || old.ModTime().Unix() != h.ModTime.Unix() {
+			return "", nil
+		}
+		if uid, gid := ownerOf(old); uid != h.Uid || gid != h.Gid {
+			return "", nil // Linux drops them, too
+		}
+		return image.(capable).Capabilities(ctx, name[1:])
+	})
+}
+
+// capable is what images.Store.Files returns.
+type capable interface {
+	Capabilities(ctx context.Context, name string) (string, error)
 }
 
 // exitCode is the error of a command that has failed.

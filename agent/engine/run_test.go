@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -100,6 +101,12 @@ func testBuild(t *testing.T, e *testEngine) {
 	}
 	if diff := cmp.Diff(want, e.lastLayer(t, "built")); diff != "" {
 		t.Errorf("the layer (-want +got):\n%s", diff)
+	}
+	out, err = e.build(t, "FROM built\nRUN [\"/program\", \"touch\", \"/capable\"]", buildtypes.ImageBuildOptions{
+		Tags: []string{"built"},
+	})
+	if err != nil || !slices.Equal(e.lastLayer(t, "built"), want[1:2]) {
+		t.Errorf("a change of the mode does not keep the capabilities: %v\n%s", err, out)
 	}
 	if _, err := e.BuildCachePrune(t.Context(), buildtypes.CachePruneOptions{All: true}); err != nil {
 		t.Error(err)

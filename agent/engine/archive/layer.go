@@ -152,7 +152,7 @@ func getAttribute(name, attribute string) (string, error) {
 func (u Upper) Executables() string {
 	var list strings.Builder
 	for name, f := range u {
-		if f.header.Typeflag == tar.TypeReg && f.header.Mode&0o111 != 0 {
+		if f.executable() {
 			list.WriteString(name + "\x00")
 		}
 	}
@@ -185,6 +185,24 @@ func (u Upper) SetCapabilities(answer io.Reader) error {
 			f.setAttribute(capabilityAttr, h.PAXRecords[xattrPrefix+capabilityAttr])
 		}
 	}
+}
+
+// Inherit gives each executable without capabilities those that lower returns for it.
+func (u Upper) Inherit(lower func(name string, h tar.Header) (string, error)) error {
+	for name, f := range u {
+		if f.executable() && f.header.PAXRecords == nil {
+			value, err := lower(name, f.header)
+			if err != nil {
+				return err
+			}
+			f.setAttribute(capabilityAttr, value)
+		}
+	}
+	return nil
+}
+
+func (f *upperFile) executable() bool {
+	return f.header.Typeflag == tar.TypeReg && f.header.Mode&0o111 != 0
 }
 
 // WriteLayer writes an OCI layer, sorted by path, without the stubs that are empty and unchanged.
