@@ -24,6 +24,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/engine/archive"
+	"github.com/meshswarm/meshswarm/agent/engine/images"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/build"
 	"github.com/meshswarm/meshswarm/agent/engine/runsc"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
@@ -330,7 +331,7 @@ func (s *step) findCapabilities(ctx context.Context) error {
 	if err := cmp.Or(err, s.upper.SetCapabilities(answer)); err != nil {
 		return fmt.Errorf("read the capabilities of files: %w", err)
 	}
-	image, done, err := s.e.images.Files(ctx, s.Image)
+	image, done, err := images.Steps{Store: s.e.images}.Files(ctx, s.Image)
 	if err != nil {
 		return err
 	}
@@ -347,7 +348,7 @@ func (s *step) findCapabilities(ctx context.Context) error {
 	})
 }
 
-// capable is what images.Store.Files returns.
+// capable is what images.Steps.Files returns.
 type capable interface {
 	Capabilities(ctx context.Context, name string) (string, error)
 }
