@@ -1,0 +1,207 @@
+package laptop
+
+import (
+	"bufio"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
+)
+
+const twoNetworks = `services:
+  web:
+    build: .
+    image: shop:1
+    environment: {REDIS: ""}
+    networks: {back: {aliases: [www]}, other: {}}
+    deploy: {mode: global, update_config: {order: start-first, parallelism: 0, monitor: 1ms}}
+  hidden:
+    image: shop:1
+    networks: [other]
+networks:
+  back: {internal: true}
+  other: {}
+`
+
+// TestRemoteAccess uses one swarm from the laptop and from a CI runner, until its first machine dies.
+func TestRemoteAccess(t *testing.T) {
+	t.Parallel()
+	skiptest.Program(t, "curl", "curl")
+	s := newHosts(t, 4)
+	laptop := s.Laptop
+	laptop.Must(t, "meshswarm node add --release dist --role manager ssh://ada@node{1,2,3}")
+	testRecipes(t, laptop, s.Servers[3])
+	t.Run("contexts", func(t *testing.T) { testContexts(t, laptop, s.Servers[0]) })
+
+	before := s.Servers[0].Logins()
+	session, stop := startProxy(t, laptop)
+	t.Run("proxy", func(t *testing.T) { testProxy(t, laptop) })
+	const others = 6 // the commands of testProxy
+	wantLogins(t, before+1+others, s.Servers[0])
+
+	login := lab.Children(lab.Children(session)[0]) // nsenter has started the proxy, and that has started ssh
+	if len(login) != 1 || syscall.Kill(login[0], syscall.SIGKILL) != nil {
+		t.Fatalf("the proxy's processes: %v", login)
+	}
+	awaitPage(t, laptop, "after a break")
+	wantText(t, stop(), "nobody:80: network shop_back has no such name", "web:1: ")
+	lab.Eventually(t, time.Minute, "the end of all processes of logins", func() error {
+		const find = "grep -ls 'dial-stdi[o]' /proc/*/cmdline || true"
+		left := laptop.Must(t, find) + s.Servers[0].Must(t, find)
+		if left != "" {
+			return fmt.Errorf("left: %s", left)
+		}
+		return nil
+	})
+
+	s.Servers[0].SwitchOff()
+	wantText(t, laptop.Must(t, "meshswarm version"), "reach the node at ssh://ada@node1", "using ssh://ada@node2")
+	if out := laptop.Must(t, "meshswarm version"); strings.Contains(out, "node1") {
+		t.Errorf("the next command still tries the dead machine:\n%s", out)
+	}
+}
+
+// testRecipes runs the blocks of docs/ci.md, on the laptop and on a runner. It leaves the stack shop.
+func testRecipes(t *testing.T, laptop, runner *lab.Host) {
+	page, err := os.ReadFile("docs/ci.md")
+	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
+	if len(blocks) != 5 {
+		t.Fatalf("%d blocks, %v", len(blocks), err)
+	}
+	root, err := (&images.Builder{Dir: "bin/images"}).File(images.Web)
+	if err != nil {
+		skiptest.Lacks(t, "%v", err)
+	}
+	if out, err := lab.Command("tar", nil, "-xf", root, "-C", runner.Home, "web"); err != nil {
+		t.Fatal(err, out)
+	}
+	write(t, runner, "Dockerfile", "FROM scratch\nCOPY web /web\nCMD [\"/web\"]\n")
+	write(t, runner, ".dockerignore", "*\n!web\n")
+	write(t, runner, "compose.yaml", twoNetworks)
+	laptop.Must(t, "tar -c dist -C dist install.sh | ssh node4 tar -x")
+	runner.Must(t, "ssh-keygen -q -t ed25519 -N '' -f release; ssh-keygen -Y sign -f release -n meshswarm dist/SHA*")
+	runner.Must(t, "RELEASE=dist\n"+blocks[0][1])
+	runner.Must(t, "export PATH=$HOME/.local/bin:$PATH")
+	job := func(script string, secrets ...string) (string, error) {
+		for _, name := range secrets {
+			value, _ := os.ReadFile(filepath.Join(laptop.Home, name))
+			script = fmt.Sprintf("%s='%s'\n%s", name, value, script)
+		}
+		return runner.Run(script)
+	}
+	laptop.Must(t, blocks[1][1]+blocks[3][1])
+	if out, err := job(blocks[2][1], "SWARM_ACCESS"); err != nil {
+		t.Fatal(err, out)
+	}
+	wantText(t, laptop.Must(t, "meshswarm access log | grep ' ci '"), "service create", "shop_web")
+	secrets := []string{"SWARM_KEY", "SWARM_KNOWN_HOSTS"}
+	out, err := job(blocks[4][1]+"ssh -n ada@node1 touch shell >/dev/null || true", secrets...)
+	if err != nil {
+		t.Fatal(err, out)
+	}
+	laptop.Must(t, "ssh node1 test ! -e shell")
+}
+
+func testContexts(t *testing.T, laptop, server *lab.Host) {
+	wantText(t, laptop.Must(t, "meshswarm context ls"), "node1 *", "ssh://ada@node1, ssh://ada@node2, ssh://ada@node3")
+	for script, want := range map[string]string{
+		"meshswarm node update --label-add a=b node2 2>&1 >/dev/null":          "swarm: node1\n",
+		"meshswarm -c node1 node update --label-add a=c node2 2>&1 >/dev/null": "",
+		"meshswarm node ls 2>&1 >/dev/null":                                    "",
+		"grep -rs currentContext .docker || true":                              "",
+	} {
+		if got := laptop.Must(t, script); got != want {
+			t.Errorf("%s: %q, want %q", script, got, want)
+		}
+	}
+	// A Linux laptop must not stop a node of the current swarm by mistake.
+	out, _ := laptop.Run("dist/meshswarm-linux-* leave --force")
+	wantText(t, out, "no meshswarm node answers at unix://")
+	// On a node, the laptop's contexts change nothing.
+	laptop.Must(t, "tar -c .docker | ssh node1 tar -x")
+	wantText(t, server.Must(t, ".local/bin/meshswarm version"), " at unix://")
+	out, _ = server.Run(".local/bin/meshswarm context use node1")
+	wantText(t, out, "this account has a node")
+}
+
+// startProxy starts the proxy. stop interrupts it, and returns its errors.
+func startProxy(t *testing.T, laptop *lab.Host) (pid int, stop func() string) {
+	cmd := laptop.Command(t.Context(), "exec meshswarm proxy shop_back")
+	var said strings.Builder
+	cmd.Stderr = &said
+	out, err := cmd.StdoutPipe()
+	if err != nil || cmd.Start() != nil {
+		t.Fatal("no proxy", err)
+	}
+	if line, _ := bufio.NewReader(out).ReadString('\n'); !strings.Contains(line, "127.0.0.1:1080") {
+		t.Fatal(line, cmd.Wait(), said.String())
+	}
+	return cmd.Process.Pid, func() string {
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGINT)
+		_ = cmd.Wait() // nsenter ends by the signal
+		return said.String()
+	}
+}
+
+const viaHTTP, viaSOCKS = "curl -sS -x http://127.0.0.1:1080 ", "curl -sS -x socks5h://127.0.0.1:1080 "
+
+func awaitPage(t *testing.T, laptop *lab.Host, when string) {
+	t.Helper()
+	lab.Eventually(t, time.Minute, "a page "+when, func() error {
+		if out, err := laptop.Run(viaHTTP + "web:8080"); !strings.Contains(out, "hello from") {
+			return fmt.Errorf("%w: %s", lab.ErrOr(err), out)
+		}
+		return nil
+	})
+}
+
+func testProxy(t *testing.T, laptop *lab.Host) {
+	// The other network's virtual IP, and that of this one.
+	ids := laptop.Must(t, "meshswarm network inspect -f '{{.ID}} {{(index .IPAM.Config 0).Gateway}}' shop_back")
+	id, gateway, _ := strings.Cut(strings.TrimSpace(ids), " ")
+	var vip, otherVIP string
+	for line := range strings.Lines(laptop.Must(t, `meshswarm service inspect shop_web \
+		-f '{{range .Endpoint.VirtualIPs}}{{println .NetworkID .Addr}}{{end}}'`)) {
+		if network, addr, ok := strings.Cut(line, " "); network == id {
+			vip, _, _ = strings.Cut(addr, "/")
+		} else if ok {
+			otherVIP, _, _ = strings.Cut(addr, "/")
+		}
+	}
+	for _, curl := range []string{viaHTTP, viaHTTP + "--proxytunnel ", viaSOCKS} {
+		for _, host := range []string{"web", "WWW.", "tasks.shop_web", "web.shop_back", vip} {
+			wantText(t, laptop.Must(t, curl+host+":8080"), "you are "+gateway)
+		}
+	}
+	for _, addr := range []string{"nobody:80", "hidden:8080", otherVIP + ":8080", gateway + ":53", "node1:22",
+		"192.0.2.1:22", "localhost:8080"} {
+		wantText(t, laptop.Must(t, viaHTTP+addr), addr+": network shop_back has no such name or address")
+	}
+	wantText(t, laptop.Must(t, viaHTTP+"web:1"), "web:1: ", "refused")
+	tasks := map[string]bool{}
+	lab.Eventually(t, time.Minute, "answers of the tasks on all nodes", func() error {
+		if tasks[laptop.Must(t, viaSOCKS+"web:8080/name")] = true; len(tasks) < 3 {
+			return fmt.Errorf("only %v", tasks)
+		}
+		return nil
+	})
+	laptop.Must(t, "meshswarm service update -q --env-add NEW=1 shop_web")
+	lab.Eventually(t, time.Minute, "an answer of a new task", func() error {
+		if name, err := laptop.Run(viaHTTP + "-f web:8080/name"); err != nil || tasks[name] {
+			return fmt.Errorf("%w: %s", lab.ErrOr(err), name)
+		}
+		return nil
+	})
+	wantText(t, laptop.Must(t, "meshswarm access log"), "task proxy ", ":8080   shop_web.")
+	out, _ := laptop.Run(`meshswarm access add eve --role viewer --exec; meshswarm -H eve.access proxy shop_back ||
+		meshswarm proxy ingress`)
+	wantText(t, out, "eve is a viewer, and this is for admins", "services have no names in network ingress")
+}
