@@ -26,15 +26,16 @@ func TestPruneCaches(t *testing.T) {
 		err := os.Mkdir(r.e.path("c"), 0o700)
 		for age, cache := range []string{"new", "old", "older"} {
 			dir, used := r.e.path(cachesDir, cache), now.Add(-time.Duration(age)*time.Hour)
-			err = errors.Join(err, os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, cacheSize), []byte("100"), 0o600),
-				os.Chtimes(dir, used, used))
+			err = errors.Join(err, os.MkdirAll(dir, 0o700),
+				os.WriteFile(filepath.Join(dir, cacheSize), []byte("100"), 0o600), os.Chtimes(dir, used, used))
 		}
 		freed, pruned := r.PruneCaches(c.limit, c.since)
 		var kept []string
 		for _, cache := range r.caches(false) {
 			kept = append(kept, filepath.Base(cache.dir))
 		}
-		if err := errors.Join(err, pruned); err != nil || strings.Join(kept, " ") != c.kept || freed+r.CachesSize() != 300 {
+		err = errors.Join(err, pruned)
+		if err != nil || strings.Join(kept, " ") != c.kept || freed+r.CachesSize() != 300 {
 			t.Errorf("%s: kept %v, not %s; freed %d; %v", name, kept, c.kept, freed, err)
 		}
 	}

@@ -51,7 +51,8 @@ func (s *step) planMounts(ctx context.Context) error {
 	}
 	s.owner = archive.Owner{UID: int(user.UID), GID: int(user.GID)}
 	bind := func(from, to string, rw bool) {
-		s.c.Mounts = append(s.c.Mounts, container.MountPoint{Type: mount.TypeBind, Source: from, Destination: to, RW: rw})
+		p := container.MountPoint{Type: mount.TypeBind, Source: from, Destination: to, RW: rw}
+		s.c.Mounts = append(s.c.Mounts, p)
 	}
 	var caches owner // with a single ID, the files of all caches belong to one user
 	for i, m := range s.Mounts {
@@ -94,7 +95,7 @@ func (s *step) planMounts(ctx context.Context) error {
 		s.addStubs(image, to)
 	}
 	s.c.Config.Labels = map[string]string{ownerLabel: caches.String()}
-	slices.SortStableFunc(s.binds, func(a, b archive.Bind) int { return strings.Compare(a.To, b.To) }) // outer ones first
+	slices.SortStableFunc(s.binds, func(a, b archive.Bind) int { return strings.Compare(a.To, b.To) }) // outer first
 	return nil
 }
 
@@ -181,7 +182,7 @@ func writeFiles(ctx context.Context, w *tar.Writer, m build.Mount, as string) er
 			}
 		}
 	})
-	if h := dirHeader(m.Files, m.Source, as); h != nil && err == nil { // a copy leaves out the directory's owner and mode
+	if h := dirHeader(m.Files, m.Source, as); h != nil && err == nil { // a copy lacks its owner and mode
 		return w.WriteHeader(h)
 	}
 	return err

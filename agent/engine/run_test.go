@@ -76,7 +76,8 @@ func testBuild(t *testing.T, e *testEngine) {
 		--mount=type=secret,id=key,target=/run/secrets/key,env=KEY,uid=7 --mount=type=tmpfs,target=/memory \
 		--mount=type=cache,target=/data/new/cache ["/program", "mounted"]` + "\n"
 	dockerfile := "FROM scratch AS first\nCOPY --chown=5 --chmod=4755 Dockerfile /a\n" +
-		"FROM " + testImage + "\nCOPY Dockerfile /gone\nRUN [\"/program\", \"change\"]\n" + mounts + "ENV AGAIN=1\n" + mounts
+		"FROM " + testImage + "\nCOPY Dockerfile /gone\nRUN [\"/program\", \"change\"]\n" +
+		mounts + "ENV AGAIN=1\n" + mounts
 	out, err := e.build(t, dockerfile, buildtypes.ImageBuildOptions{
 		Tags: []string{"built"}, Ulimits: []*container.Ulimit{{Name: "nofile", Soft: 700, Hard: 700}},
 	})
@@ -122,11 +123,13 @@ func TestStepGuards(t *testing.T) {
 	t.Parallel()
 	e := newEngine(t, testProgram(t), nil, engine.NativeRuntime)
 	for name, c := range map[string]struct{ steps, want string }{
-		"all memory":       {`RUN ["/program", "fill", "500"]`, "raise that with `meshswarm build --memory SIZE`"},
-		"a whiteout":       {`RUN ["/program", "mkdir", "/.wh.data"]`, "means a deleted file"},
-		"an unknown user":  {"USER nobody\nRUN [\"/program\", \"exit\", \"0\"]", "unable to find user nobody"},
-		"no such program":  {`RUN ["/missing"]`, "exit code 127"},
-		"a mount on /proc": {"RUN [\"/program\", \"link\", \"/proc\", \"/p\"]\nRUN --mount=target=/p true", "inside /proc"},
+		"all memory":      {`RUN ["/program", "fill", "500"]`, "raise that with `meshswarm build --memory SIZE`"},
+		"a whiteout":      {`RUN ["/program", "mkdir", "/.wh.data"]`, "means a deleted file"},
+		"an unknown user": {"USER nobody\nRUN [\"/program\", \"exit\", \"0\"]", "unable to find user nobody"},
+		"no such program": {`RUN ["/missing"]`, "exit code 127"},
+		"a mount on /proc": {
+			"RUN [\"/program\", \"link\", \"/proc\", \"/p\"]\nRUN --mount=target=/p true", "inside /proc",
+		},
 	} {
 		out, err := e.build(t, "FROM "+testImage+"\n"+c.steps, buildtypes.ImageBuildOptions{Memory: 100 << 20})
 		if err == nil || !strings.Contains(err.Error(), c.want) {

@@ -166,7 +166,8 @@ func capabilities(in io.Reader, out io.Writer) error {
 	for name := range strings.FieldsFuncSeq(string(names), func(r rune) bool { return r == 0 }) {
 		value, unread := getAttribute(name, capabilityAttr)
 		if err = cmp.Or(err, unread); value != "" && err == nil {
-			err = w.WriteHeader(&tar.Header{Name: name, PAXRecords: map[string]string{xattrPrefix + capabilityAttr: value}})
+			records := map[string]string{xattrPrefix + capabilityAttr: value}
+			err = w.WriteHeader(&tar.Header{Name: name, PAXRecords: records})
 		}
 	}
 	return cmp.Or(err, w.Close())
