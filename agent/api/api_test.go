@@ -213,7 +213,7 @@ func (c *fakeCluster) Volumes(_ context.Context, nodeID string, req state.Volume
 			state.EngineVolume{Volume: volume.Volume{Name: "cache", Driver: "nfs"}, UsedBy: []string{"web.1.x"}})
 	}
 	if req.Do == "create" {
-		list = []state.EngineVolume{{Volume: volume.Volume{Name: req.Name}}}
+		list = []state.EngineVolume{{Volume: volume.Volume{Name: req.Name, Driver: req.Driver}}}
 	}
 	return state.VolumeAnswer{Volumes: list, Reclaimed: 5}, nil
 }

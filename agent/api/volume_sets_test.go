@@ -11,6 +11,7 @@ import (
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/api/types/volume"
 
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/integration/goldentest"
@@ -134,6 +135,31 @@ func TestMoveAndRestoreRoutes(t *testing.T) {
 	}
 	if v := fc.store.View(); v.VolumeSetOf("pg") != nil || !slices.Contains(v.VolumeSet(set.ID).Retired, testNode) {
 		t.Errorf("after volume rm: %+v", v.VolumeSet(set.ID))
+	}
+}
+
+// TestMoveAfterCreate: the node reports a new volume a moment after it has answered, and the next request needs that.
+func TestMoveAfterCreate(t *testing.T) {
+	fc, c := startManager(t)
+	fc.setLevel(t, 3)
+	own, moved := ownapi.New(c), make(chan error)
+	go func() {
+		_, err := own.CreateVolume(t.Context(), testWorker, volume.CreateOptions{Name: "pg", Driver: "local"})
+		if err == nil {
+			_, err = own.HolderOf("pg").Move(t.Context(), "node1")
+		}
+		moved <- err
+	}()
+	select {
+	case err := <-moved:
+		t.Fatalf("before the report: %v", err)
+	case <-time.After(200 * time.Millisecond):
+	}
+	n := fc.store.View().Node(testWorker).Clone()
+	n.Volumes = []state.Volume{{Name: "pg"}}
+	fc.change(t, n)
+	if err := <-moved; err != nil {
+		t.Error(err)
 	}
 }
 

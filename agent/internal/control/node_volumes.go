@@ -212,7 +212,24 @@ func (r request) createSwarmVolume() (any, error) {
 	if err := cmp.Or(r.adoptVolume(n, got.Volumes[0].Name), r.replaceLostVolume(n.ID, got.Volumes[0])); err != nil {
 		return nil, err
 	}
+	// Nodes report only the named volumes on their own disks.
+	if v := got.Volumes[0]; o.Name != "" && v.Driver == "local" && v.Options["device"]+v.Options["type"] == "" {
+		awaitReport(r.Context(), r.cluster.Store(), n.ID, v.Name)
+	}
 	return ownapi.SwarmVolume{EngineVolume: got.Volumes[0], NodeID: n.ID, Node: n.Name()}, nil
+}
+
+// awaitReport waits until a node has reported a volume. Before that, a task that mounts it could start with an empty
+// one elsewhere, and a move would not find it. The wait is limited, because a node with very many leaves some out.
+func awaitReport(ctx context.Context, store *state.Store, node, name string) {
+	ctx, cancel := context.WithTimeout(ctx, volumeTimeout)
+	defer cancel()
+	for {
+		v := store.View()
+		if n := v.Node(node); n == nil || n.Volume(name) != nil || store.WaitIndex(ctx, v.Index()+1) != nil {
+			return
+		}
+	}
 }
 
 func (r request) removeSwarmVolume() (any, error) {
