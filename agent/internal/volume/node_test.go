@@ -389,6 +389,15 @@ func lostHolder(t *testing.T) (*testSwarm, []snapshot.Header) {
 	w := newTestSwarm(t, func(s *state.VolumeSet) { s.Policy.Keep = "1000" })
 	w.copied()
 	w.copied()
+	// A snapshot that is on its way would still arrive after the holder is lost.
+	d := w.disks["self"]
+	d.with(func() { d.fail = errors.New("no more snapshots") })
+	w.await("the last snapshot", func(s *state.VolumeSet) bool { return s.Status.Err != "" })
+	eventually(t, "all snapshots on the keeper", func() bool {
+		taken, _ := w.snapshots("self", "self")
+		kept, _ := w.snapshots("keeper", "keeper")
+		return len(taken) > 0 && len(kept) == len(taken)
+	})
 	w.update(func(s *state.VolumeSet) { s.Holder = "absent" })
 	headers, err := w.snapshots("keeper", "keeper")
 	if err != nil {
