@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
@@ -39,10 +40,13 @@ volumes:
 func TestStack(t *testing.T) {
 	volume, engine := fmt.Sprint("meshswarm-test-stack-", os.Getpid()), lab.EngineHost(t)
 	t.Cleanup(func() {
-		out, err := lab.Command("docker", []string{"DOCKER_HOST=" + engine}, "volume", "rm", "--force", volume)
-		if err != nil {
-			t.Errorf("%v: %s", err, out)
-		}
+		lab.Eventually(t, time.Minute, "the removal of the volume", func() error { // containers go after their tasks
+			out, err := lab.Command("docker", []string{"DOCKER_HOST=" + engine}, "volume", "rm", "--force", volume)
+			if err != nil {
+				return fmt.Errorf("%w: %s", err, out)
+			}
+			return nil
+		})
 	})
 	l := lab.Shared(t)
 	dir := t.TempDir()

@@ -86,10 +86,16 @@ func TestDrainMovesCopies(t *testing.T) {
 		t.Errorf("prune has removed a volume with copies:\n%s", out)
 	}
 	shows("shop_db", "volume", "snapshots")
-	out, err := l.Run("-H", l.Socket(1), "volume", "rm", "shop_db")
-	if err == nil || !strings.Contains(out, "also deletes its snapshots") {
-		t.Fatalf("volume rm without --force: %v\n%s", err, out)
-	}
+	lab.Eventually(t, time.Minute, "the refusal of volume rm", func() error { // containers go after their tasks
+		out, err := l.Run("-H", l.Socket(1), "volume", "rm", "shop_db")
+		if err == nil {
+			t.Fatalf("volume rm without --force has succeeded:\n%s", out)
+		}
+		if !strings.Contains(out, "also deletes its snapshots") {
+			return errors.New(out)
+		}
+		return nil
+	})
 	l.On(t, 1, "volume", "rm", "--force", "shop_db")
 	lab.Eventually(t, 2*time.Minute, "the nodes have deleted the snapshots", func() error {
 		stats, err := manager.Stats(t.Context())

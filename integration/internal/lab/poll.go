@@ -18,6 +18,10 @@ func Eventually(t testing.TB, limit time.Duration, what string, check func() err
 	deadline := time.Now().Add(limit)
 	tick := time.NewTicker(250 * time.Millisecond)
 	defer tick.Stop()
+	ended := t.Context().Done()
+	if t.Context().Err() != nil { // in a cleanup, which has to wait like any other caller
+		ended = nil
+	}
 	for {
 		err := check()
 		if err == nil {
@@ -28,7 +32,7 @@ func Eventually(t testing.TB, limit time.Duration, what string, check func() err
 		}
 		select {
 		case <-tick.C:
-		case <-t.Context().Done():
+		case <-ended:
 			t.Fatalf("%s: %v", what, err)
 		}
 	}
