@@ -105,12 +105,19 @@ func TestFromLaptop(t *testing.T) {
 	}
 	add := "meshswarm node add --sudo --release dist " + servers[0].URL() + " " + servers[1].URL() + " " +
 		hideBehind(t, s, servers[2], s.Servers[3]) + " -- --label place=lab"
+	// Both record what other accounts could read.
+	write(t, laptop, "bin/ssh", "#!/bin/sh\necho \"$*\" >>/tmp/seen; exec /usr/bin/ssh \"$@\"\n")
+	servers[1].Root(t, shim("crontab", `cat /proc/*/cmdline >>/tmp/seen 2>&-; exec /usr/bin/crontab "$@"`))
 
 	out := laptop.Must(t, add)
 	t.Log(out)
 	wantText(t, out, "The current swarm is now node1", "has created the swarm as manager node1 at 192.0.2.1",
 		"has joined as worker node2 at 192.0.2.2", "has joined as worker node3", "has run: echo net.ipv4.ip_unpriv")
 	wantLogins(t, 1, servers...)
+	seen := laptop.Must(t, "cat /tmp/seen") + servers[1].Must(t, "cat /tmp/seen")
+	if wantText(t, seen, "-- node2", "enroll", "--no-swarm"); strings.Contains(seen, "SWMTKN") {
+		t.Errorf("a token is among the arguments: %q", seen)
+	}
 	again := laptop.Must(t, add)
 	wantLogins(t, 2, servers...)
 	if strings.Count(again, "was already") != 3 || strings.Contains(again, "sending") {
@@ -120,8 +127,8 @@ func TestFromLaptop(t *testing.T) {
 		// The end of the last session removes the runtime directory.
 		wantText(t, h.Must(t, "rm -rf $XDG_RUNTIME_DIR/*; ls -A .local/bin; .local/bin/meshswarm version; crontab -l"),
 			"\nnode ", "@reboot '/home/ada/.local/bin/meshswarm' 'up'")
-		if left := h.Must(t, "ls -A .local/bin; grep -ls SWMTK[N] /proc/*/cmdline || true"); left != "meshswarm\n" {
-			t.Errorf("%s has files or tokens: %s", h.Name, left)
+		if left := h.Must(t, "ls -A .local/bin"); left != "meshswarm\n" {
+			t.Errorf("%s has these binaries: %s", h.Name, left)
 		}
 	}
 	wantText(t, laptop.Must(t, "meshswarm node inspect -f '{{.Description.Engine.Labels.place}}' node3"), "lab")
@@ -172,6 +179,10 @@ func TestUnitTakesOver(t *testing.T) {
 	wantText(t, h.Must(t, `PATH=/usr/local/bin:$PATH .local/bin/meshswarm boot status
 		cat /proc/$(sed 's/[^0-9]*\([0-9]*\).*/\1/' .local/share/meshswarm/lock)/environ`),
 		"starts at boot, by systemd", "IN_UNIT=1")
+
+	// The laptop still has the swarm of a machine that was emptied.
+	h.Must(t, "PATH=/usr/local/bin:$PATH .local/bin/meshswarm uninstall --force --volumes; ! ls .local/bin/*")
+	refusal(t, s.Laptop, "meshswarm node add --release dist "+h.URL(), "run `meshswarm context use default` first")
 }
 
 // BenchmarkNodeAdd measures the time from an empty account to a node that is Ready. The first one gets the release's

@@ -47,7 +47,7 @@ func (s *currentSwarm) classify(path string) cli.BeforeFunc {
 		words := strings.Fields(path)[1:]
 		s.ignored = strings.Contains(nodeCommands, ","+words[0]+",") ||
 			strings.Contains(nodeCommands, ","+strings.Join(words, " ")+",")
-		s.changes = !strings.Contains(readingCommands, ","+words[len(words)-1]+",")
+		s.changes = !strings.Contains(readingCommands, ","+words[len(words)-1]+",") && path != "meshswarm web ca"
 		return nil
 	}
 }

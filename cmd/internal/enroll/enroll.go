@@ -93,36 +93,45 @@ func (a *adding) parse(args []string, advertise string) (machines []machine, err
 	return machines, nil
 }
 
-// run adds all machines that it can.
+// run adds all machines that it can. It prints the error of each that it cannot.
 func (a *adding) run(ctx context.Context, machines []machine) (failed error) {
 	if spec, err := command.ParseSSH(a.Address()); err == nil {
 		a.through = machine{strings.TrimSuffix(a.Address(), spec.Path), spec.Host}
 	}
-	add := func(m machine) bool {
-		err := a.add(ctx, m)
-		if err != nil && ctx.Err() == nil && !errors.Is(err, errNoManager) {
+	report := func(m machine, err error) {
+		if err != nil && ctx.Err() == nil {
 			fmt.Fprintf(a.Err, "%s: %s\n", m.name, output.Printable(output.OneLine(a.DescribeError(err))))
 			failed = &command.StatusError{Code: 1}
 		}
-		return !errors.Is(err, errNoManager)
 	}
 	// The machine through which the swarm is reached comes first, so that one login serves for both.
 	first, hadSwarm := slices.Index(machines, a.through), a.HasSwarm()
 	if !hadSwarm {
 		first = 0
 	}
-	if first >= 0 && add(machines[first]) {
-		machines = slices.Delete(machines, first, first+1)
+	var err error
+	if first >= 0 {
+		if err = a.add(ctx, machines[first]); !errors.Is(err, errNoManager) {
+			report(machines[first], err)
+			machines = slices.Delete(machines, first, first+1)
+		}
 	}
-	if a.swarm == nil && hadSwarm && len(machines) > 0 {
-		var err error
-		if a.swarm, err = a.Client(); err != nil {
+	if wasLost := errors.Is(err, errNoManager); a.swarm == nil && hadSwarm && len(machines) > 0 {
+		if a.swarm, err = a.Client(); err == nil {
+			_, err = a.swarm.SwarmInspect(ctx)
+		}
+		if err != nil && wasLost && ctx.Err() == nil {
+			return fmt.Errorf("%s is no manager any more, and no other one is known to answer: for a new swarm, run "+
+				"`meshswarm context use default` first", a.through.name)
+		} else if err != nil {
 			return err
 		}
 	}
 	for _, m := range machines {
-		if a.swarm != nil && ctx.Err() == nil {
-			add(m)
+		if a.swarm == nil {
+			report(m, errors.New("not added, because there is no swarm yet"))
+		} else if ctx.Err() == nil {
+			report(m, a.add(ctx, m))
 		}
 	}
 	if ctx.Err() != nil {

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/adrg/xdg"
 	"github.com/docker/docker/api/types/swarm"
@@ -19,12 +20,16 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
+
+// startTimeout is how long a node without a swarm may be pending.
+const startTimeout = 30 * time.Second
 
 // enrolment is what this machine does for one request of `node add`.
 type enrolment struct {
@@ -255,9 +260,14 @@ func (e *enrolment) join(ctx context.Context, manager string) error {
 		return err
 	}
 	defer node.Close()
-	switch info, failed := node.Info(ctx); {
-	case failed != nil:
-		err = failed
+	// The socket answers before the node has looked for its membership.
+	info, err := node.Info(ctx)
+	for end := time.Now().Add(startTimeout); err == nil && info.Swarm.LocalNodeState == swarm.LocalNodeStatePending &&
+		!e.Known && time.Now().Before(end) && ctxtime.Sleep(ctx, 50*time.Millisecond) == nil; {
+		info, err = node.Info(ctx)
+	}
+	switch {
+	case err != nil:
 	case info.Swarm.LocalNodeState == swarm.LocalNodeStateLocked:
 		err = errors.New("it is locked: run `meshswarm swarm unlock` there")
 	case e.Known:
