@@ -23,11 +23,11 @@ var (
 // TestScheduleThroughLeaderKills kills the leader at different moments around the times of a schedule. Each time has
 // exactly one run, with one task, which completes. The log says how late the runs began while there was a leader.
 func TestScheduleThroughLeaderKills(t *testing.T) {
-	const period = 4 * time.Second
+	const period = 6 * time.Second // a run has to be shorter, also beside other labs
 	l := lab.New(t, 4, 3)
 	l.On(t, 1, "swarm", "update", "--task-history-limit", "-1")
 	l.Deploy(t, "--name", "tick", "--mode", "replicated-job", "--constraint", "node.role==worker",
-		"--schedule", "*/4 * * * * * concurrency=queue", images.Tools, "sh", "-c", "true")
+		"--schedule", "*/6 * * * * * concurrency=queue", images.Tools, "sh", "-c", "true")
 	asked := 1 // a manager that lives
 	await := func(what string, enough func(state.Runs) bool) (found state.Runs) {
 		t.Helper()
