@@ -32,7 +32,7 @@ func Command(p *command.Program) *cli.Command {
 			ArgsUsage: "NAME ssh://USER@MACHINE...", Action: action(command.MinArgs, 2, create),
 		}, {
 			Name: "ls", Aliases: []string{"list"}, Usage: "List contexts; * marks the one that commands use",
-			Action: action(command.ExactArgs, 0, list),
+			Action: action(func(c *cli.Context, _ int) error { return command.NoArgs(c) }, 0, list),
 		}, {
 			Name: "rm", Aliases: []string{"remove"}, Usage: "Forget swarms; they keep running", ArgsUsage: "NAME...",
 			Action: action(command.MinArgs, 1, remove),

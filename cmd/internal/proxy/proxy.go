@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	networktypes "github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
@@ -35,7 +36,8 @@ func Command(p *command.Program) *cli.Command {
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
 			n := network{ownapi.Network{Client: ownapi.New(node), Name: c.Args().First()}, p.DescribeError}
 			if _, err := n.Resolve(c.Context, ""); err != nil {
-				if e, ok := errors.AsType[*ownapi.Error](err); ok && e.Message == "page not found" {
+				found, _ := node.NetworkInspect(c.Context, n.Name, networktypes.InspectOptions{})
+				if ownapi.StatusOf(err) == http.StatusNotFound && found.Driver == "overlay" { // so it lacks the route
 					return errors.New("the manager runs an older meshswarm, which has no proxy: upgrade the swarm")
 				}
 				return err
