@@ -162,7 +162,7 @@ func TestRefusals(t *testing.T) {
 	}{
 		{builtin, compose.Build{Context: large}, "The largest parts: data (3GiB), Dockerfile (12B)"},
 		{system.Info{}, compose.Build{Context: large, Platform: "linux/arm64", Network: "host"}, ""},
-		{builtin, compose.Build{Platform: "linux/arm64"}, "node node1 is linux/amd64, and cannot build for linux/arm64"},
+		{builtin, compose.Build{Platform: "linux/arm64"}, "node1 is linux/amd64, and cannot build for linux/arm64"},
 		{builtin, compose.Build{Platform: "amd64", Inline: "FROM a", Network: "none"}, ""},
 		{builtin, compose.Build{Network: "host"}, "build.network: host"},
 		{builtin, compose.Build{Context: "https://example.com/a.git"}, "fetches no context from a URL"},
@@ -193,8 +193,9 @@ func TestSecretFlag(t *testing.T) {
 	t.Chdir(directory(t, "key=file", "TOKEN=file", "large="+strings.Repeat("a", maxBuildSecret+1)))
 	t.Setenv("TOKEN", "variable")
 	for flag, want := range map[string]string{
-		"id=a,src=key": "a=file", "id=a,source=key": "a=file", "id=key": "key=file", "id=TOKEN,type=file": "TOKEN=file",
-		"id=a,env=TOKEN": "a=variable", "id=TOKEN": "TOKEN=variable", "type=env,id=a,src=TOKEN": "a=variable",
+		"id=a,src=key": "a=file", "id=a,source=key": "a=file", "id=key": "key=file",
+		"id=TOKEN,type=file": "TOKEN=file",
+		"id=a,env=TOKEN":     "a=variable", "id=TOKEN": "TOKEN=variable", "type=env,id=a,src=TOKEN": "a=variable",
 		"id=a,env=UNSET": "a: variable UNSET is not set", "id=large": "large has more than 500 KiB",
 		"id=a,value=sesame": "write id=ID", "src=key": "write id=ID", "id=a,type=ssh": "write id=ID",
 	} {
