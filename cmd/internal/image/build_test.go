@@ -65,7 +65,8 @@ func sent(t *testing.T, c *buildContext) (list []string) {
 }
 
 func TestContext(t *testing.T) {
-	outside := directory(t, "Other=FROM b", "Other.dockerignore=b", "logo=png", "draft=", ".dockerignore=draft\nO*\n.d*")
+	outside := directory(t, "Other=FROM b", "Other.dockerignore=b", "logo=png", "draft=",
+		".dockerignore=draft\nO*\n.d*")
 	for _, c := range []struct {
 		name   string
 		engine system.Info
