@@ -215,7 +215,8 @@ func TestStepsCache(t *testing.T) {
 		if _, err := steps(s).PruneSteps(size*3/2, time.Time{}); err != nil || steps(s).StepsSize()/size != 1 {
 			t.Errorf("%d bytes are left: %v", steps(s).StepsSize(), err)
 		}
-		if _, err := steps(s).Publish(t.Context(), old, nil); err != nil || len(s.List()) != 1 || steps(s).StepsSize() != 0 {
+		if _, err := steps(s).Publish(t.Context(), old, nil); err != nil ||
+			len(s.List()) != 1 || steps(s).StepsSize() != 0 {
 			t.Errorf("published: %v, %d bytes of steps, %v", s.List(), steps(s).StepsSize(), err)
 		}
 		extended(t, s, "aged", old, text("c", ""))
