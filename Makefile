@@ -12,7 +12,7 @@ MODULES := . dist integration/bench sched/swarmkitbench
 # detector. Nothing here needs a debugger's tables.
 export GOFLAGS := $(filter-out -trimpath -gcflags=%,$(shell go env GOFLAGS)) -trimpath -gcflags=all=-dwarf=false
 
-.PHONY: help setup build laptop dist images demo check test test-long lint audit sim upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites clean
+.PHONY: help setup build laptop dist images demo check test test-long lint audit sim upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites bench-builds clean
 
 help:
 	@echo "make demo    start three nodes, deploy the example, show failures and recovery; needs no container engine"
@@ -36,6 +36,7 @@ help:
 	@echo "make bench-managers  kill the leader of three managers 50 times; the result goes into docs/measurements.md"
 	@echo "make bench-engines  the built-in engine beside Docker, as root; the result goes into docs/measurements.md"
 	@echo "make bench-relay    a path through a manager beside the direct one, as root; the result goes there, too"
+	@echo "make bench-builds   builds beside \`docker build\`, as root; it prints a table"
 	@echo "make bench-sites    sites beside Traefik and Caddy, as root; the result goes there, too"
 	@echo "make clean   remove bin"
 
@@ -129,6 +130,10 @@ bench-engines: build
 	go run ./integration/images/load $(patsubst %,meshswarm-example/%:1,load nginx postgres probe redis)
 	CGO_ENABLED=0 go test ./integration/engines -run - -bench Engines -benchtime $(ROUNDS)x -timeout 60m -v \
 		-args -results docs/measurements.md
+
+bench-builds: build
+	scripts/setup.sh && scripts/tools.sh && sh integration/builds/testdata/debian.sh bin/images/debian
+	CGO_ENABLED=0 go test ./integration/builds -run - -bench Builds -benchtime 1x -timeout 15m -v -args $(BENCH)
 
 bench-relay: build
 	scripts/setup.sh && scripts/tools.sh && go run ./integration/images/load $(patsubst %,meshswarm-example/%:1,load probe)

@@ -16,7 +16,7 @@ elsewhere='BadInput|Dashboard|Memory|MixedSwarm|Orchestration|Podman|RemovedNode
 elsewhere+='|Access|ExternalCA|Managers|Roles|Trust'
 # scripts/test-dist.sh runs these without privileges and without an engine, with the installed package.
 elsewhere+='|Handover|MainJob'
-areas=(upgrade services clients volumes network engines)
+areas=(upgrade services clients volumes network engines builds)
 short=-short=false
 if [ -z "${LONG:-}" ] && [[ " $* " != *" -run"* ]]; then
   short=-short
@@ -41,7 +41,8 @@ scripts/released.sh >/dev/null
 # The accounts may not be able to read this checkout.
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-cp -r --parents examples docs bin/released "$dir"
+go run ./integration/images/load -make meshswarm-example/shell:1
+cp -r --parents examples docs bin/released bin/images/shell.tar integration/builds/testdata "$dir"
 cp "${MESHSWARM_TEST_BINARY:-bin/meshswarm}" "$dir/bin/meshswarm"
 chmod -R go+rX "$dir"
 

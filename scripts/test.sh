@@ -37,7 +37,7 @@ racing() {
 exec 3>&2
 
 # The areas are the packages that start labs. The longest come first, so that none of them is left alone at the end.
-areas=(./integration/{upgrade,copies,volumes,runtimes,services,engines,firewalls,laptop})
+areas=(./integration/{upgrade,builds,copies,volumes,runtimes,services,engines,firewalls,laptop})
 areas+=($(dirname $(grep -l 'lab\.Main' ./integration/*/*_test.go)))
 # Only root can give each of them a network; otherwise they take turns.
 labs=$((UID == 0 ? 4 : 1))
@@ -55,7 +55,8 @@ engine() {
   scripts/tools.sh
   if scripts/setup.sh; then
     go run ./integration/images/load || return
-    [ -z "${LONG:-}" ] || go run ./integration/images/load -make meshswarm-example/applications:1
+    go run ./integration/images/load -make meshswarm-example/shell:1 || return
+    [ -z "${LONG:-}" ] || go run ./integration/images/load -make meshswarm-example/{applications,apt,languages}:1
   else
     [ "${CI:-}" != true ] # elsewhere the tests that need an engine are skipped, and the report lists them
   fi

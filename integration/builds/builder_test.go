@@ -107,6 +107,11 @@ func newDocker(t testing.TB) *builder {
 func (b *builder) load(t testing.TB, names ...string) {
 	t.Helper()
 	maker := images.Builder{Dir: "bin/images", Source: ".", Out: t.Output()}
+	for _, name := range names {
+		if _, err := maker.File(name); err != nil { // the tests' network has no way to Debian
+			skiptest.Lacks(t, "%v", err)
+		}
+	}
 	if err := maker.Ensure(t.Context(), b.engine, names...); err != nil {
 		t.Fatal(err)
 	}

@@ -21,6 +21,9 @@ var update = flag.Bool("update", false, "write what Docker builds into the cases
 
 const testdata = "integration/builds/testdata"
 
+// shortCases are those of -short.
+var shortCases = []string{"copy-from", "database", "deletions", "heredoc-run", "mount-secret", "node-app"}
+
 // dockerfile is a case; doc.go has its format.
 type dockerfile struct {
 	path    string
@@ -97,7 +100,11 @@ func TestDockerfiles(t *testing.T) {
 	check(t, err)
 	turns := make(chan struct{}, 4) // a node refuses a build if too many wait
 	for _, path := range paths {
-		t.Run(strings.TrimSuffix(filepath.Base(path), ".txtar"), func(t *testing.T) {
+		name := strings.TrimSuffix(filepath.Base(path), ".txtar")
+		t.Run(name, func(t *testing.T) {
+			if !slices.Contains(shortCases, name) {
+				skiptest.Long(t)
+			}
 			archive, err := txtar.ParseFile(path)
 			check(t, err)
 			d := dockerfile{path, archive}

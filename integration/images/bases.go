@@ -11,14 +11,14 @@ var baseChanges = []string{`CMD ["sh"]`, `ENV PATH=/usr/local/sbin:/usr/local/bi
 // base returns a base image with a shell, its usual commands, and what d has.
 func base(d debian, files ...string) debian {
 	d.packages, d.shell = append(d.packages, "busybox"), true
-	d.commands = strings.Fields(`[ awk basename chgrp chmod chown cp cut dd diff dirname du echo env false find grep gzip
-		id kill ln ls mkdir mkfifo mktemp nc printf pwd readlink rmdir sed seq sha256sum sort stat tail tar tee test
-		timeout touch tr true truncate uname wc wget which xargs`)
+	d.commands = strings.Fields(`[ awk basename chgrp chmod chown cp cut dd diff dirname du echo env false find grep
+		gzip id kill ln ls mkdir mkfifo mktemp nc printf pwd readlink rmdir sed seq sha256sum sort stat tail tar tee
+		test timeout touch tr true truncate uname wc wget which xargs`)
 	if d.add == nil {
 		d.add = map[string]string{}
 	}
-	for _, path := range append(files, "/dev/", "/home/", "/opt/", "/proc/", "/root/", "/run/", "/srv/", "/sys/", "/tmp/",
-		"/usr/local/bin/", "/var/cache/", "/var/log/", "/etc/hostname", "/etc/resolv.conf") {
+	for _, path := range append(files, "/dev/", "/home/", "/opt/", "/proc/", "/root/", "/run/", "/srv/", "/sys/",
+		"/tmp/", "/usr/local/bin/", "/var/cache/", "/var/log/", "/etc/hostname", "/etc/resolv.conf") {
 		d.add[path] = ""
 	}
 	return d
@@ -43,7 +43,8 @@ func makeApt(ctx context.Context, b *Builder, tarPath string) error {
 		},
 		keep: []string{"/usr/share/dpkg/*table"},
 		add: map[string]string{
-			"/etc/passwd":        passwd + "_apt:x:42:65534::/nonexistent:/sbin/nologin\n", // apt downloads as this user
+			// apt downloads as its own user.
+			"/etc/passwd":        passwd + "_apt:x:42:65534::/nonexistent:/sbin/nologin\n",
 			"/etc/skel/.profile": "umask 022\n",
 		},
 	}, "/etc/login.defs", "/etc/alternatives/", "/etc/apt/apt.conf.d/", "/etc/apt/preferences.d/",
