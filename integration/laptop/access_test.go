@@ -31,6 +31,13 @@ networks:
   other: {}
 `
 
+// watchDashboard prints the name of a node from the stream that the page would get.
+const watchDashboard = `coproc { exec meshswarm dashboard --no-browser --port 8700; }
+trap "kill $COPROC_PID; wait" EXIT
+read -r link <&${COPROC[0]}
+ask() { curl -fsN -m 60 -H 'Origin: http://127.0.0.1:8700' -H "Authorization: Bearer $1" -X $2 127.0.0.1:8700/api/$3; }
+ask "$(ask "${link#*token=}" POST session | tr -d '"')" GET stream | grep -m1 -o node3 || true`
+
 // TestRemoteAccess uses one swarm from the laptop and from a CI runner, until its first machine dies.
 func TestRemoteAccess(t *testing.T) {
 	t.Parallel()
@@ -42,10 +49,11 @@ func TestRemoteAccess(t *testing.T) {
 	t.Run("contexts", func(t *testing.T) { testContexts(t, laptop, s.Servers[0]) })
 
 	before := s.Servers[0].Logins()
+	wantText(t, laptop.Must(t, watchDashboard), "node3")
 	session, stop := startProxy(t, laptop)
 	t.Run("proxy", func(t *testing.T) { testProxy(t, laptop) })
-	const others = 6 // the commands of testProxy
-	wantLogins(t, before+1+others, s.Servers[0])
+	const commands = 2 + 6 // the dashboard, the proxy, and those of testProxy
+	wantLogins(t, before+commands, s.Servers[0])
 
 	login := lab.Children(lab.Children(session)[0]) // nsenter has started the proxy, and that has started ssh
 	if len(login) != 1 || syscall.Kill(login[0], syscall.SIGKILL) != nil {

@@ -139,7 +139,7 @@ func startSSH(host string, options, words []string) (*Login, error) {
 func (l *Login) Failure() error {
 	select {
 	case <-l.ended:
-	case <-time.After(2 * time.Second):
+	case <-time.After(10 * time.Second):
 		l.Close()
 	}
 	said := strings.TrimSpace(string(l.said))
