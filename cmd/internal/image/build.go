@@ -150,10 +150,7 @@ func (b *Build) Run(ctx context.Context, p *command.Program, node *client.Client
 	if local := <-written; local != nil && !errors.Is(local, io.ErrClosedPipe) {
 		return "", local
 	}
-	if len(c.crlf) > 0 {
-		fmt.Fprintf(p.Err, "note: scripts with Windows line endings (CRLF) fail with \"not found\" on Linux: save "+
-			"them with LF: %s\n", strings.Join(c.crlf, ", "))
-	}
+	c.noteLineEndings(p.Err, err)
 	return id, cmp.Or(ctx.Err(), err)
 }
 

@@ -45,7 +45,7 @@ type buildContext struct {
 	dockerfile string // its name in the request
 	entries    []contextEntry
 	size       int64
-	// crlf names the first few scripts whose first line ends with CRLF. write sets it.
+	// crlf names the first few scripts whose first line ends with CRLF, in the Dockerfile and, after write, in files.
 	crlf []string
 }
 
@@ -75,8 +75,14 @@ func newBuildContext(b *compose.Build, builtin bool) (*buildContext, error) {
 		inside, _ := filepath.Rel(dir, file)
 		c.dockerfile = cmp.Or(filepath.ToSlash(inside), filepath.Base(file))
 	}
+	if err == nil && (bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff"))) {
+		err = fmt.Errorf("%s is in UTF-16: save it in UTF-8", file)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("read the Dockerfile: %w", err)
+	}
+	if hasCRLFHeredoc(text) {
+		c.crlf = []string{"the heredocs of the Dockerfile"}
 	}
 	if builtin {
 		c.dockerfile = path.Base(c.dockerfile)
@@ -107,6 +113,40 @@ func newBuildContext(b *compose.Build, builtin bool) (*buildContext, error) {
 		c.entries = append(c.entries, contextEntry{name: c.dockerfile, data: text})
 	}
 	return c, nil
+}
+
+// hasCRLFHeredoc reports whether a Dockerfile has a heredoc whose lines end with CRLF. BuildKit's parser drops the CR
+// from instructions, but not from heredocs.
+func hasCRLFHeredoc(dockerfile []byte) bool {
+	ends := map[string]bool{}
+	for line := range strings.Lines(string(dockerfile)) {
+		if ends[strings.TrimLeft(line, "\t")] {
+			return true
+		}
+		for word := range strings.FieldsSeq(line) {
+			if name, ok := strings.CutPrefix(word, "<<"); ok && name != "" {
+				end := strings.Trim(name, `-"'`)
+				ends[end+"\r\n"], ends[end] = true, strings.HasSuffix(line, "\r\n") // the last line may have no break
+			}
+		}
+	}
+	return false
+}
+
+// noteLineEndings names the scripts with CRLF, unless the build has failed for another reason than a step's program.
+func (c *buildContext) noteLineEndings(w io.Writer, failure error) {
+	if len(c.crlf) > 0 && (failure == nil || strings.Contains(failure.Error(), "exit code")) {
+		fmt.Fprintf(w, "note: scripts with Windows line endings (CRLF) fail on Linux, often with \"not found\": save "+
+			"them with LF: %s\n", strings.Join(c.crlf, ", "))
+	}
+}
+
+// unreadable adds the remedy to the error for a file that the account may not read, such as a database's directory.
+func unreadable(err error) error {
+	if errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("%w; if the build does not need it, write it into .dockerignore", err)
+	}
+	return err
 }
 
 func exists(path string) bool {
@@ -156,7 +196,7 @@ func (c *buildContext) addDirectory(part, dir, dockerfile string) error {
 	// With the separator, dir may be a link itself.
 	return filepath.WalkDir(dir+string(filepath.Separator), func(file string, d fs.DirEntry, err error) error {
 		if err != nil {
-			return err
+			return unreadable(err)
 		}
 		name, _ := filepath.Rel(dir, file)
 		e := contextEntry{part: part, name: filepath.ToSlash(name), path: file}
@@ -172,7 +212,7 @@ func (c *buildContext) addDirectory(part, dir, dockerfile string) error {
 			return nil
 		}
 		if e.info, err = d.Info(); err != nil {
-			return err
+			return unreadable(err)
 		}
 		if d.Type()&(fs.ModeSymlink|fs.ModeIrregular) != 0 { // on Windows, junctions and files of a cloud are irregular
 			if e.link, err = os.Readlink(file); err != nil && d.Type() == fs.ModeSymlink {
@@ -274,7 +314,7 @@ func (e contextEntry) header(goos string) *tar.Header {
 func (c *buildContext) writeFile(t *tar.Writer, e contextEntry, r *bufio.Reader) error {
 	f, err := os.Open(e.path)
 	if err != nil {
-		return err
+		return unreadable(err)
 	}
 	defer f.Close()
 	r.Reset(struct{ io.Reader }{f}) // the file's own WriteTo would allocate a buffer

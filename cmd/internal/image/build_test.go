@@ -151,6 +151,43 @@ func TestModesAndLineEndings(t *testing.T) {
 	}
 }
 
+func TestNoteOnLineEndings(t *testing.T) {
+	step, typo := errors.New("Dockerfile:2: RUN ./a: exit code 127"), errors.New("Dockerfile:2: unknown instruction")
+	for _, c := range []struct {
+		dockerfile, script string
+		failure            error
+		want               string
+	}{
+		{"FROM a\n", "#!/bin/sh\r\n", nil, "a.sh\n"},
+		{"FROM a\n", "#!/bin/sh\r\n", step, "a.sh\n"},
+		{"FROM a\n", "#!/bin/sh\r\n", typo, ""},
+		{"RUN <<EOF\r\nset -e\r\nEOF\r\n", "", step, "the heredocs of the Dockerfile\n"},
+		{"COPY <<-'END' /a\r\n\tb\r\n\tEND", "", nil, "the heredocs of the Dockerfile\n"},
+		{"RUN <<EOF\nset -e\nEOF", "", nil, ""},
+		{"RUN echo $((1 << 2)) $((1 <<2))\r\n\r\nUSER a\r\n", "", nil, ""},
+	} {
+		b, err := NewBuild(&compose.Build{Context: directory(t, "a.sh="+c.script), Inline: c.dockerfile}, builtin)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var note strings.Builder
+		sent(t, b.context)
+		b.context.noteLineEndings(&note, c.failure)
+		if _, got, _ := strings.Cut(note.String(), "with LF: "); got != c.want {
+			t.Errorf("%+v: %q", c, got)
+		}
+	}
+}
+
+func TestUnreadable(t *testing.T) {
+	for cause, remedy := range map[error]bool{os.ErrPermission: true, os.ErrNotExist: false} {
+		err := unreadable(&os.PathError{Op: "open", Path: "pgdata", Err: cause})
+		if !errors.Is(err, cause) || strings.Contains(err.Error(), ".dockerignore") != remedy {
+			t.Errorf("%v: %v", cause, err)
+		}
+	}
+}
+
 func TestRefusals(t *testing.T) {
 	large := directory(t, "Dockerfile=FROM a", "data/dump=")
 	if err := os.Truncate(filepath.Join(large, "data/dump"), 3<<30); err != nil {
@@ -177,6 +214,7 @@ func TestRefusals(t *testing.T) {
 		{builtin, compose.Build{Context: large + "/none"}, "is not a directory"},
 		{builtin, compose.Build{Context: large + "/data"}, "read the Dockerfile"},
 		{builtin, compose.Build{Context: directory(t, "Dockerfile=", ".dockerignore=\xff\xfea\x00")}, "not in UTF-8"},
+		{builtin, compose.Build{Context: directory(t, "Dockerfile=\xff\xfeF\x00")}, "Dockerfile is in UTF-16"},
 		{builtin, compose.Build{Context: directory(t, "Dockerfile=", ".dockerignore=[")}, ".dockerignore: "},
 	} {
 		_, err := NewBuild(&c.build, c.engine)

@@ -38,11 +38,11 @@ func buildImages(ctx context.Context, p *command.Program, node *client.Client, s
 		}
 	}
 	if len(unnamed) > 0 && o.Sealed {
-		return fmt.Errorf("%s an image that is not built yet: name one that is there (image: …), or run "+
+		return fmt.Errorf("%s a build section and no image: name one that is there (image: …), or run "+
 			"`meshswarm deploy --build`", servicesHave(unnamed))
 	}
 	if len(unnamed) > 0 {
-		return fmt.Errorf("%s an image that is not built yet: deploy with --build, or name an image that is there "+
+		return fmt.Errorf("%s a build section and no image: deploy with --build, or name an image that is there "+
 			"(image: …)", servicesHave(unnamed))
 	}
 	if len(named) > 0 {
