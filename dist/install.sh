@@ -118,12 +118,13 @@ main() {
 	esac
 	[ -z "$caps" ] || echo "The old file had capabilities, and the new one has none: sudo setcap '${caps##* }' $prefix/bin/meshswarm"
 	if [ "$(uname -s)" = Darwin ]; then
-		echo "To make a Linux machine a node: meshswarm node add ssh://user@machine"
+		echo "To make a Linux machine a node: meshswarm node add --release RELEASE ssh://user@machine"
 		echo "To undo: remove the files that $list names"
 		return
 	elif [ -n "$had" ]; then
 		echo "A node that runs uses the old program until you run: meshswarm upgrade self"
 	else
+		echo "To make another machine a node: meshswarm node add ssh://user@machine"
 		echo "To start a node: meshswarm up --detach"
 	fi
 	echo "To undo: meshswarm uninstall"
