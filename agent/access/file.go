@@ -40,6 +40,9 @@ type Context struct {
 type ContextMetadata struct {
 	Description string    `json:"Description,omitempty"`
 	Managers    []Manager `json:"meshswarm.managers,omitempty"`
+	// SwarmID is the swarm of Managers with ssh addresses, if it is known. Unlike a certificate, a login also works
+	// after its machine has gone to another swarm.
+	SwarmID string `json:"meshswarm.swarm,omitempty"`
 }
 
 // ContextEndpoint is the address in a Context, under the key DockerEndpoint.

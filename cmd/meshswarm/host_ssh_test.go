@@ -225,6 +225,49 @@ func TestContextFailover(t *testing.T) {
 	wantOutput(t, `no docker context "shop"`, "context", "use", "shop")
 }
 
+// TestContextKeepsItsSwarm: a machine that has gone to another swarm still accepts the login, and is not used.
+func TestContextKeepsItsSwarm(t *testing.T) {
+	ownContexts(t)
+	listen, _ := sshMachine(t)
+	manager := func(swarm string) string {
+		ln := listen(swarm)
+		go func() {
+			_ = http.Serve(ln, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if w.Header().Set("Swarm", "active/manager"); strings.HasSuffix(r.URL.Path, "/info") {
+					_, _ = io.WriteString(w, `{"Swarm": {"Cluster": {"ID": "`+swarm+`"}}}`)
+					return
+				}
+				oneConfig("of-"+swarm, http.StatusOK).ServeHTTP(w, r)
+			}))
+		}()
+		return "ssh://machine" + ln.Addr().String()
+	}
+	moved, stayed := manager("staging"), manager("shop")
+	remember := func(hosts ...string) {
+		wantOutput(t, "shop\n", append([]string{"context", "create", "shop"}, hosts...)...)
+		if err := (&command.Program{Context: "shop"}).RememberManager(hosts[0], "shop"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	remember(moved, stayed)
+	wantOutput(t, "of-shop", "-c", "shop", "config", "ls")
+	if c, err := command.ReadContext("shop"); err != nil || c.Metadata.SwarmID != "shop" {
+		t.Errorf("the context after a failover: %+v, %v", c, err)
+	}
+	for _, hosts := range [][]string{{moved}, {"ssh://away", moved}} {
+		remember(hosts...)
+		wantOutput(t, moved+" is in another swarm now", "-c", "shop", "config", "ls")
+	}
+	wantOutput(t, "shop\n", "context", "create", "shop", moved)
+	wantOutput(t, "of-staging", "-c", "shop", "config", "ls")
+}
+
+// TestInitTellsWhyNoLogin: the advice to start a node must not replace the error of ssh.
+func TestInitTellsWhyNoLogin(t *testing.T) {
+	sshMachine(t)
+	wantOutput(t, "No route to host", "-H", "ssh://away", "swarm", "init")
+}
+
 // TestSaveContext: a context gets a valid name, and never that of another swarm.
 func TestSaveContext(t *testing.T) {
 	ownContexts(t)

@@ -75,6 +75,7 @@ func TestRefusalsOfNodeAdd(t *testing.T) {
 			want: "it reaches no manager at 192.0.2.1:2377, node1:2377"},
 		{name: "an unknown flag of up", command: add + " -- --lable a=b", want: "unknown flag: --lable"},
 		{name: "a wrong flag of up", command: add + " -- --oci-runtime /no/crun", want: "/no/crun"},
+		{name: "a path of the laptop", command: add + " -- --data-dir /Users/ada", want: "may not be written to"},
 		{name: "a join that fails", command: add + " -- --listen-addr 192.0.2.77", want: "192.0.2.77"},
 		{name: "sudo without a terminal", before: "echo 'ada ALL= ALL' >/etc/sudoers", command: add + " --sudo",
 			want: "a password is required"},
@@ -104,6 +105,10 @@ func TestRefusalsOfNodeAdd(t *testing.T) {
 		if now := h.Must(t, state); now != before {
 			t.Errorf("it had:\n%s\nand has:\n%s", before, now)
 		}
+		// A context that has the machine from before it went there.
+		laptop.Must(t, `cp -r .docker stale; sed -i s/@node1/@node2/g stale/contexts/meta/*/meta.json`)
+		refusal(t, laptop, "DOCKER_CONFIG=$HOME/stale meshswarm network create n", "is in another swarm now")
+		refusal(t, laptop, "DOCKER_CONFIG=$HOME/stale "+add, "it is a node of another swarm")
 		wantNodes(t, laptop, "node1")
 		h.Must(t, ".local/bin/meshswarm leave --force")
 	})

@@ -118,8 +118,9 @@ func TestFromLaptop(t *testing.T) {
 	if wantText(t, seen, "-- node2", "enroll", "--no-swarm"); strings.Contains(seen, "SWMTKN") {
 		t.Errorf("a token is among the arguments: %q", seen)
 	}
-	again := laptop.Must(t, add)
+	again := laptop.Must(t, strings.Replace(add, "--sudo", "--sudo --role manager", 1))
 	wantLogins(t, 2, servers...)
+	wantText(t, again, "swarm: node1\n", "node2: note: it keeps its role")
 	if strings.Count(again, "was already") != 3 || strings.Contains(again, "sending") {
 		t.Errorf("the same command again:\n%s", again)
 	}

@@ -74,7 +74,10 @@ func (p *Program) Managers() ([]*client.Client, error) {
 }
 
 // dialNoSwarm is the default of a binary without a node. It does not try Docker Desktop, whose swarm is another one.
-func dialNoSwarm(context.Context) (net.Conn, error) {
+func (p *Program) dialNoSwarm(context.Context) (net.Conn, error) {
+	if p.current.ignored {
+		return nil, &unreachableError{"this command is about one node: name it with --host ssh://user@machine"}
+	}
 	return nil, &unreachableError{"no swarm is selected: make one with `meshswarm node add ssh://user@machine`, or " +
 		"name one with --host ssh://user@machine or `meshswarm context use`"}
 }
@@ -88,10 +91,10 @@ func (p *Program) endpoints() ([]endpoint, error) {
 	var err error
 	switch name, host := p.ContextName(), p.Address(); {
 	case name != "":
-		p.announceSwarm(name)
+		p.AnnounceSwarm()
 		one, err = p.contextEndpoint(name)
 	case p.Laptop && cmp.Or(p.Host, os.Getenv(HostEnv)) == "":
-		one = endpoint{host: "tcp://no-swarm", dial: dialNoSwarm}
+		one = endpoint{host: "tcp://no-swarm", dial: p.dialNoSwarm}
 	case !strings.Contains(host, "://"):
 		return fileEndpoints(host)
 	default:

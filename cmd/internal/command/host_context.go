@@ -68,7 +68,7 @@ func (p *Program) contextEndpoint(name string) (endpoint, error) {
 		return endpoint{}, err
 	}
 	if hosts := SSHManagers(c); len(hosts) > 0 {
-		return p.managersEndpoint(name, hosts)
+		return p.managersEndpoint(name, c.Metadata.SwarmID, hosts)
 	}
 	at := c.Endpoints[access.DockerEndpoint]
 	addr, tcp := strings.CutPrefix(at.Host, "tcp://")

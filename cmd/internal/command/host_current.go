@@ -92,9 +92,10 @@ func (p *Program) UseContext(name string) (err error) {
 	return nil
 }
 
-// announceSwarm tells the user once which swarm a command changes, if they have not named it themselves.
-func (p *Program) announceSwarm(name string) {
-	if p.current.changes && p.Context == "" && name != os.Getenv(ContextEnv) {
+// AnnounceSwarm tells the user once which swarm a command changes, if they have not named it themselves. Client does
+// that, too.
+func (p *Program) AnnounceSwarm() {
+	if name := p.ContextName(); name != "" && p.current.changes && p.Context == "" && name != os.Getenv(ContextEnv) {
 		p.current.announce.Do(func() { fmt.Fprintln(p.Err, "swarm:", name) })
 	}
 }
@@ -112,9 +113,12 @@ func SSHManagers(c access.Context) (hosts []string) {
 	return hosts
 }
 
-// WriteContext creates or replaces the context of a swarm whose managers have these ssh addresses.
-func WriteContext(name string, hosts []string) error {
-	meta := access.ContextMetadata{Description: "meshswarm: a swarm over ssh, for `meshswarm --context`"}
+// WriteContext creates or replaces the context of a swarm whose managers have these ssh addresses. Without
+// swarmID, it leads to whichever swarm they are in.
+func WriteContext(name, swarmID string, hosts []string) error {
+	meta := access.ContextMetadata{
+		Description: "meshswarm: a swarm over ssh, for `meshswarm --context`", SwarmID: swarmID,
+	}
 	for _, host := range hosts {
 		spec, err := ParseSSH(host)
 		if err != nil {
@@ -147,10 +151,10 @@ func (p *Program) SaveContext(name, host string) (string, error) {
 	}
 	for n, used := 2, name; ; n, used = n+1, fmt.Sprint(name, "-", n) {
 		c, err := ReadContext(used)
-		if errors.Is(err, errNoContext) {
-			err = WriteContext(used, []string{host})
-		} else if err == nil && !slices.Equal(SSHManagers(c), []string{host}) {
+		if err == nil && !slices.Equal(SSHManagers(c), []string{host}) {
 			continue
+		} else if err == nil || errors.Is(err, errNoContext) {
+			err = WriteContext(used, "", []string{host})
 		}
 		if err != nil {
 			return "", err
@@ -159,15 +163,19 @@ func (p *Program) SaveContext(name, host string) (string, error) {
 	}
 }
 
-// RememberManager adds a manager's ssh address to the context in use, if that is one of SaveContext's.
-func (p *Program) RememberManager(host string) error {
+// RememberManager adds a manager's ssh address and its swarm to the context in use, if that is one for ssh.
+func (p *Program) RememberManager(host, swarmID string) error {
 	name := p.ContextName()
 	if name == "" {
 		return nil
 	}
 	c, err := ReadContext(name)
-	if hosts := SSHManagers(c); len(hosts) > 0 && !slices.Contains(hosts, host) {
-		return WriteContext(name, append(hosts, host))
+	hosts := SSHManagers(c)
+	if len(hosts) == 0 {
+		return err
 	}
-	return err
+	if !slices.Contains(hosts, host) {
+		hosts = append(hosts, host)
+	}
+	return WriteContext(name, swarmID, hosts)
 }

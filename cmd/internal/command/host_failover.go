@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/docker/docker/client"
+
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -75,8 +77,8 @@ func firstAnswering(ctx context.Context, all []endpoint) (*endpoint, error) {
 	return nil, noneAnswers(ctx, errs)
 }
 
-// managersEndpoint is the first of a context's ssh addresses at which a manager answers.
-func (p *Program) managersEndpoint(name string, hosts []string) (_ endpoint, err error) {
+// managersEndpoint is the first of a context's ssh addresses at which a manager of its swarm answers.
+func (p *Program) managersEndpoint(name, swarmID string, hosts []string) (_ endpoint, err error) {
 	all := make([]endpoint, len(hosts))
 	for i, host := range hosts {
 		all[i], err = p.sshEndpoint(host, func() []string {
@@ -85,13 +87,13 @@ func (p *Program) managersEndpoint(name string, hosts []string) (_ endpoint, err
 			}
 			return append(hostKeyOptions(host), "-o", nextLoginAfter)
 		})
-		if err != nil || len(hosts) == 1 {
+		if err != nil || len(hosts) == 1 && swarmID == "" {
 			return all[i], err
 		}
 	}
 	return endpoint{host: sshHost, dial: func(ctx context.Context) (net.Conn, error) {
 		return p.failover.dial(ctx, func() (*endpoint, error) {
-			i, passed, err := firstManager(ctx, all)
+			i, passed, err := firstManager(ctx, swarmID, all)
 			if err != nil {
 				return nil, err
 			}
@@ -106,7 +108,8 @@ func (p *Program) managersEndpoint(name string, hosts []string) (_ endpoint, err
 
 // firstManager logs in at one machine after another, because a login may ask for a password. It returns the first
 // manager, and why those before it are of no use. Without a manager it returns the first node: it may need a repair.
-func firstManager(ctx context.Context, all []endpoint) (_ int, passed, _ error) {
+// A manager of another swarm is never used.
+func firstManager(ctx context.Context, swarmID string, all []endpoint) (_ int, passed, _ error) {
 	var errs []error
 	firstNode := -1
 	for i, e := range all {
@@ -115,6 +118,10 @@ func firstManager(ctx context.Context, all []endpoint) (_ int, passed, _ error) 
 			return 0, nil, err
 		}
 		ping, err := node.Ping(ctx)
+		isManager := err == nil && ping.SwarmStatus != nil && ping.SwarmStatus.ControlAvailable
+		if isManager && swarmID != "" {
+			err = e.checkSwarm(ctx, node, swarmID)
+		}
 		node.Close()
 		if unreachable, ok := errors.AsType[*unreachableError](err); ok {
 			err = unreachable
@@ -122,7 +129,7 @@ func firstManager(ctx context.Context, all []endpoint) (_ int, passed, _ error) 
 		switch {
 		case err != nil:
 			errs = append(errs, err)
-		case ping.SwarmStatus != nil && ping.SwarmStatus.ControlAvailable:
+		case isManager:
 			return i, errors.Join(errs...), nil
 		case firstNode < 0:
 			firstNode = i
@@ -137,12 +144,22 @@ func firstManager(ctx context.Context, all []endpoint) (_ int, passed, _ error) 
 	return firstNode, nil, nil
 }
 
+// checkSwarm returns an error unless a manager is one of that swarm. It needs no leader.
+func (e endpoint) checkSwarm(ctx context.Context, node *client.Client, swarmID string) error {
+	info, err := node.Info(ctx)
+	if err == nil && ValueOf(info.Swarm.Cluster).ID != swarmID {
+		return fmt.Errorf("the node at %s is in another swarm now: name this context's managers with `meshswarm "+
+			"context create`", e.login)
+	}
+	return err
+}
+
 // preferManager moves an address to the front of a context, so that later commands do not wait for a dead machine.
 func preferManager(name, host string) {
 	c, _ := ReadContext(name)
 	hosts := SSHManagers(c)
 	if i := slices.Index(hosts, host); i > 0 {
-		_ = WriteContext(name, slices.Concat(hosts[i:], hosts[:i])) // the old order works, too
+		_ = WriteContext(name, c.Metadata.SwarmID, slices.Concat(hosts[i:], hosts[:i])) // the old order works, too
 	}
 }
 

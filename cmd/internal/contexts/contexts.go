@@ -48,7 +48,7 @@ func create(p *command.Program, args []string) error {
 	if c, err := command.ReadContext(name); err == nil && len(command.SSHManagers(c)) == 0 {
 		return fmt.Errorf("there is a context %q of another kind: choose another name", name)
 	}
-	if err := command.WriteContext(name, args[1:]); err != nil {
+	if err := command.WriteContext(name, "", args[1:]); err != nil {
 		return err
 	}
 	fmt.Fprintln(p.Out, name)

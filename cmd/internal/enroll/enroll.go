@@ -109,6 +109,7 @@ func (a *adding) run(ctx context.Context, machines []machine) (failed error) {
 	if !hadSwarm {
 		first = 0
 	}
+	a.AnnounceSwarm()
 	var err error
 	if first >= 0 {
 		if err = a.add(ctx, machines[first]); !errors.Is(err, errNoManager) {

@@ -34,7 +34,8 @@ func (a *adding) add(ctx context.Context, m machine) (err error) {
 	r, isFirst := Request{Up: a.up, Sudo: a.sudo}, a.swarm == nil
 	var managers []swarm.Node
 	if isFirst {
-		r.OnlyManager = a.HasSwarm()
+		c, _ := command.ReadContext(a.ContextName()) // there may be none
+		r.OnlyManager, r.SwarmID = a.HasSwarm(), c.Metadata.SwarmID
 	} else if managers, err = a.invite(ctx, &r); err != nil {
 		return err
 	}
@@ -85,9 +86,17 @@ func (a *adding) add(ctx context.Context, m machine) (err error) {
 	fmt.Fprintf(a.Out, "%s is Ready: it %s %s %s at %s.\n", m.name, how, n.Spec.Role,
 		output.Printable(n.Description.Hostname), output.Printable(n.Status.Addr))
 	if n.ManagerStatus == nil {
+		if a.role == "manager" {
+			fmt.Fprintf(a.Err, "%s: note: it keeps its role: run `meshswarm node promote %s`, and this command again\n",
+				m.name, output.Printable(n.ID))
+		}
 		return nil
 	}
-	return a.RememberManager(host)
+	cluster, err := a.swarm.SwarmInspect(ctx)
+	if err != nil {
+		return err
+	}
+	return a.RememberManager(host, cluster.ID)
 }
 
 // invite writes into a request how to join the swarm, and returns the managers that are reachable.

@@ -41,6 +41,8 @@ func (e *enrolment) prepareMachine(ctx context.Context, isNew bool) error {
 		text := strings.TrimSuffix(fmt.Sprintf("%s: %s: %s", f.Check, f.Found, f.Fix), ": ")
 		switch {
 		case f.State == "broken" && isNew:
+			// The other steps would not help.
+			e.ForRoot = slices.DeleteFunc(e.ForRoot, func(s enroll.RootStep) bool { return s.For != "user namespaces" })
 			return errors.New(text)
 		case f.State != "ok" && f.Check == "disk":
 			e.Notes = append(e.Notes, text)

@@ -170,6 +170,9 @@ func onInactiveNode(p *command.Program, do func(c *cli.Context, node *client.Cli
 			return err
 		}
 		if _, err := node.Ping(c.Context); client.IsErrConnectionFailed(err) && !os.IsPermission(err) {
+			if p.Laptop || !strings.HasPrefix(p.Address(), "unix://") {
+				return err // it says what is wrong with the path to another machine
+			}
 			return fmt.Errorf("no meshswarm node answers at %s: start one with `meshswarm up --no-swarm`, or create "+
 				"or join a swarm at the same time with `meshswarm up`", p.Address())
 		}
