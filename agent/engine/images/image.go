@@ -104,6 +104,8 @@ func (e *entry) describe() {
 type layerReady struct {
 	wait     func(layer int) error
 	unpacked func(layer int, bytes int64, all bool)
+	// step: the last layer is that of a build, and another may follow.
+	step bool
 }
 
 // prepare makes the form of a new image that this store's containers run from. The caller holds the files.

@@ -168,8 +168,9 @@ func (s *Store) convert(ctx context.Context, id digest.Digest) (top string, err 
 func (s *Store) makeLayers(ctx context.Context, e *entry, m ocispec.Manifest, r layerReady) error {
 	top := s.own(e.top)
 	_, err := s.once(ctx, top, func(*job) {}, func(*job) error {
-		b := &stack{s: s, tree: newTree(nil)}
-		for i, stem := range e.stems {
+		b := s.newStack(e)
+		for i := len(b.layers); i < len(e.stems); i++ {
+			stem := e.stems[i]
 			existed, err := s.once(ctx, s.own(stem), func(*job) {}, func(*job) error {
 				return s.produceFolder(s.own(stem), func(dir string) error {
 					return b.write(dir, func(l *splitter) error {
@@ -184,6 +185,9 @@ func (s *Store) makeLayers(ctx context.Context, e *entry, m ocispec.Manifest, r 
 				return err
 			}
 			b.layers = append(b.layers, s.own(stem))
+		}
+		if r.step {
+			s.building.Store(b.clone())
 		}
 		err := s.produceFolder(top, func(dir string) error {
 			if err := b.finish(dir); err != nil {

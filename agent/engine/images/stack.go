@@ -30,6 +30,23 @@ type stack struct {
 	layers []string // the folders so far
 }
 
+// newStack returns a stack for an image: with its lower layers if a build has just had those, else empty.
+func (s *Store) newStack(e *entry) *stack {
+	b := s.building.Swap(nil)
+	if b != nil && len(b.layers) < len(e.stems) &&
+		slices.EqualFunc(b.layers, e.stems[:len(b.layers)], func(dir, stem string) bool { return dir == s.own(stem) }) {
+		return b
+	}
+	return &stack{s: s, tree: newTree(nil)}
+}
+
+// clone returns a stack that finish does not change.
+func (b *stack) clone() *stack {
+	t := *b.tree
+	t.root = t.root.snapshot()
+	return &stack{s: b.s, tree: &t, layers: b.layers}
+}
+
 // step makes one file or folder in a layer's folder.
 type step struct {
 	Path string

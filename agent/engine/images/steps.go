@@ -181,7 +181,7 @@ func (o *operation) assemble(
 		return nil, err
 	}
 	if o.holdImage(e); o.s.sharing != nil {
-		if err := o.s.makeLayers(ctx, e, m, layerReady{}); err != nil {
+		if err := o.s.makeLayers(ctx, e, m, layerReady{step: true}); err != nil {
 			return nil, err
 		}
 	}
@@ -276,6 +276,7 @@ func (s Steps) StepsSize() (total int64) {
 // PruneSteps removes the results of steps that have no key or were last used before a time, and the least recently used
 // ones until StepsSize is within limit. It returns how many bytes the disk has got back. No build may be running.
 func (s Steps) PruneSteps(limit int64, before time.Time) (freed int64, err error) {
+	s.building.Store(nil)
 	counted, kept := map[string]int64{}, 0
 	var unwanted []digest.Digest
 	for _, step := range s.steps() {

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/distribution/reference"
 	"github.com/opencontainers/go-digest"
@@ -57,6 +58,8 @@ type Store struct {
 	trash  []string                   // files that unlock removes
 	// outdated: a container has kept an image's earlier form from being removed.
 	outdated bool
+	// building has the layers of a running build's last step, so that the next need not read their lists again.
+	building atomic.Pointer[stack]
 }
 
 // entry is an image with what the store keeps about it.
