@@ -182,17 +182,14 @@ func (o *operation) compress(ctx context.Context, e *entry, m ocispec.Manifest, 
 		return ocispec.Descriptor{}, err
 	}
 	defer plain.Close()
-	r, w := io.Pipe()
-	defer r.Close()
-	go func() {
+	return o.putLayer(ctx, func(w io.Writer) error {
 		sum, packed := e.Layers[i].Verifier(), gzip.NewWriter(w)
 		_, err := io.Copy(io.MultiWriter(packed, sum), contextReader{ctx, plain})
 		if err == nil && !sum.Verified() {
 			err = errors.New("its content has changed on the disk")
 		}
-		w.CloseWithError(errors.Join(err, packed.Close()))
-	}()
-	return o.put(r)
+		return errors.Join(err, packed.Close())
+	})
 }
 
 // has reports whether the repository has a blob. If it does not answer, the upload reports why.

@@ -3,6 +3,7 @@ package images
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -130,30 +131,32 @@ func (o *operation) lower(ctx context.Context, id digest.Digest) ([]ocispec.Desc
 	return m.Layers, slices.Clone(e.Layers), nil
 }
 
-// putLayer stores an archive as a blob. The size is 0 if it has no entries.
+// putLayer stores an archive as a blob. The size is 0 if it has no entries. write stays in the caller's goroutine:
+// there, a panic ends a request, and not the node.
 func (o *operation) putLayer(ctx context.Context, write func(io.Writer) error) (d ocispec.Descriptor, err error) {
 	r, w := io.Pipe()
-	written := make(chan error, 1)
+	stored := make(chan error, 1)
 	go func() {
-		out := bufio.NewWriterSize(w, 128<<10)
-		err := write(out)
-		if err == nil {
-			err = out.Flush()
+		var err error
+		in := bufio.NewReaderSize(contextReader{ctx, r}, 128<<10)
+		if first, _ := in.Peek(1); len(first) == 0 || first[0] == 0 {
+			_, err = io.Copy(io.Discard, in)
+		} else {
+			d, err = o.put(in)
 		}
-		w.CloseWithError(err)
-		written <- err
+		r.CloseWithError(err)
+		stored <- err
 	}()
-	in := bufio.NewReaderSize(contextReader{ctx, r}, 128<<10)
-	if first, _ := in.Peek(1); len(first) == 0 || first[0] == 0 {
-		_, err = io.Copy(io.Discard, in)
-	} else {
-		d, err = o.put(in)
+	failed := io.ErrUnexpectedEOF
+	defer func() {
+		w.CloseWithError(failed)
+		err = cmp.Or(<-stored, failed)
+	}()
+	out := bufio.NewWriterSize(w, 128<<10)
+	if failed = write(out); failed == nil {
+		failed = out.Flush()
 	}
-	r.CloseWithError(err)
-	if failed := <-written; err == nil {
-		err = failed
-	}
-	return d, err
+	return // d belongs to the goroutine until the deferred function has waited for it
 }
 
 // assemble returns the image with a configuration, whose layers the operation holds. An EROFS file is left for RootFS.

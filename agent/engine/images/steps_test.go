@@ -240,6 +240,10 @@ func TestStepFails(t *testing.T) {
 				t.Errorf("got %v", err)
 			}
 		}
+		func() {
+			defer func() { _ = recover() }() // as the HTTP server does
+			_, _ = steps(s).Extend(t.Context(), Step{Layer: func(w io.Writer) error { panic(whole(w) == nil) }})
+		}()
 		s.free = func() (uint64, error) { return 0, nil }
 		if _, err := steps(s).Extend(t.Context(), Step{Layer: whole}); !strings.Contains(errText(err), "has only") {
 			t.Errorf("on a full disk: %v", err)
@@ -248,6 +252,20 @@ func TestStepFails(t *testing.T) {
 			t.Errorf("left: %v", left)
 		}
 	})
+}
+
+func TestNumberOfSteps(t *testing.T) {
+	s := open(t)
+	first := s.images[extended(t, s, "first", "", text("a", ""))]
+	for i := range maxSteps {
+		later := *first
+		later.Keys, later.Used = []string{fmt.Sprint(i)}, first.Used.Add(time.Second)
+		s.images[digest.FromString(fmt.Sprint(i))] = &later
+	}
+	_, err := steps(s).PruneSteps(1<<40, time.Time{})
+	if _, found := steps(s).Cached("first"); err != nil || found || len(s.images) != maxSteps {
+		t.Errorf("%d steps are left, the oldest too: %v; %v", len(s.images), found, err)
+	}
 }
 
 func TestStepsLimit(t *testing.T) {
