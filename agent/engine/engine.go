@@ -121,7 +121,7 @@ func New(cfg Config) (*Engine, error) {
 	}
 	e.volumes.realOwners = e.hasRange()
 	e.builder = build.New(build.Config{
-		Images: images.Steps{Store: e.images}, Runner: newRunner(e), PullOptions: e.pullOptions, Dir: cfg.Dir,
+		Images: images.Steps{Store: e.images}, Runner: &runner{e: e}, PullOptions: e.pullOptions, Dir: cfg.Dir,
 		Logger: e.log,
 	})
 	if err := e.load(); err != nil {

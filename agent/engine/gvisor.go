@@ -96,7 +96,9 @@ func gVisorMounts(c *ctr, files fs.FS) []specs.Mount {
 		{Destination: "/sys", Type: "sysfs", Source: "sysfs", Options: []string{"nosuid", "noexec", "nodev", "ro"}},
 	}
 	// gVisor puts an empty /tmp into memory unless there is a mount for it, and ignores mounts of unknown types.
-	if tmp, err := fs.Stat(files, "tmp"); err == nil && tmp.Mode().Perm() == 0o777 && !c.HostConfig.ReadonlyRootfs {
+	// What a build writes there belongs into its layer, whatever the mode is.
+	tmp, err := fs.Stat(files, "tmp")
+	if c.build || err == nil && tmp.Mode().Perm() == 0o777 && !c.HostConfig.ReadonlyRootfs {
 		all = append(all, specs.Mount{Destination: "/tmp", Type: "rootfs", Source: "rootfs"})
 	}
 	return all

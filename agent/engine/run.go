@@ -52,8 +52,6 @@ type runner struct {
 	noOverlay atomic.Bool
 }
 
-func newRunner(e *Engine) *runner { return &runner{e: e} }
-
 // needsGVisor reports whether the machine's kernel cannot give a layer with the right owners.
 func (r *runner) needsGVisor() bool {
 	return r.e.native == nil || r.e.ids.Single() || r.noOverlay.Load()
@@ -99,6 +97,8 @@ type step struct {
 
 	binds []archive.Bind
 	stubs []archive.Stub
+	// hidden are directories that only the store has added to the image, the inner ones first.
+	hidden []string
 	// secretEnv names the files of the secrets that are variables. owner is the command's user.
 	secretEnv []string
 	owner     archive.Owner
@@ -126,9 +126,7 @@ func (s *step) run(ctx context.Context, layer io.Writer) (err error) {
 		return s.upper.WriteLayer(layer, s.stubs)
 	}
 	r := archive.Request{Do: archive.Layer, Root: shim.Changes(s.c.dir), Stubs: s.stubs}
-	out := &firstError{Writer: layer}
-	err = runArchive(s.e.ids, r, nil, out)
-	return cmp.Or(out.err, err)
+	return runArchive(s.e.ids, r, nil, layer)
 }
 
 // describe makes the container's record, without its mounts.
@@ -357,15 +355,3 @@ type capable interface {
 type exitCode int
 
 func (c exitCode) Error() string { return fmt.Sprint("exit code ", int(c)) }
-
-// firstError remembers why a writer has failed. A process that writes to it only notices a broken pipe.
-type firstError struct {
-	io.Writer
-	err error
-}
-
-func (w *firstError) Write(b []byte) (n int, err error) {
-	n, err = w.Writer.Write(b)
-	w.err = cmp.Or(w.err, err)
-	return n, err
-}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine/archive"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/build"
+	"github.com/meshswarm/meshswarm/agent/engine/internal/layer"
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
@@ -45,7 +46,7 @@ func (s *step) cache(ctx context.Context, m build.Mount) (string, error) {
 		if err := pipe(func(out io.Writer) (err error) {
 			w := tar.NewWriter(out)
 			if m.Files != nil {
-				err = writeFiles(ctx, w, m, cacheFiles)
+				err = layer.WriteTree(ctx, w, m.Files, m.Source, cacheFiles)
 			}
 			h := &tar.Header{Typeflag: tar.TypeDir, Name: cacheFiles, Mode: int64(m.Mode), Uid: m.UID, Gid: m.GID}
 			return cmp.Or(err, w.WriteHeader(h), w.Close())
@@ -64,6 +65,8 @@ type cacheMount struct {
 	dir  string
 	used time.Time
 	size int64
+	// measured is false if the size is not known.
+	measured bool
 }
 
 // caches returns the cache mounts, the last used first. With note, it keeps their sizes: no step may run then.
@@ -85,7 +88,8 @@ func (r *runner) caches(note bool) (all []cacheMount) {
 				_ = os.Chtimes(c.dir, time.Time{}, c.used)
 			}
 		}
-		c.size, _ = strconv.ParseInt(string(text), 10, 64)
+		c.size, err = strconv.ParseInt(string(text), 10, 64)
+		c.measured = err == nil
 		all = append(all, c)
 	}
 	slices.SortFunc(all, func(a, b cacheMount) int { return b.used.Compare(a.used) })
@@ -104,19 +108,17 @@ func (r *runner) CachesSize() (total int64) {
 func (r *runner) PruneCaches(limit int64, unusedSince time.Time) (freed int64, err error) {
 	var kept int64
 	for _, c := range r.caches(true) {
-		if limit > 0 && kept+c.size <= limit && !c.used.Before(unusedSince) {
+		if c.measured && limit > 0 && kept+c.size <= limit && !c.used.Before(unusedSince) {
 			kept += c.size
 			continue
 		}
 		// Half a cache must not be used again. The engine removes what is left there when it starts.
-		trash := r.e.path("c", "cache-"+filepath.Base(c.dir))
-		if err := os.Rename(c.dir, trash); err != nil {
-			return freed, err
-		}
-		if err := userns.RemoveAll(trash); err != nil {
-			return freed, err
+		trash := r.e.path("c", "cache-"+newID())
+		if failed := cmp.Or(os.Rename(c.dir, trash), userns.RemoveAll(trash)); failed != nil {
+			err = errors.Join(err, failed)
+			continue
 		}
 		freed += c.size
 	}
-	return freed, nil
+	return freed, err
 }

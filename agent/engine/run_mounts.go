@@ -17,9 +17,9 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
-	"github.com/erofs/go-erofs"
 
 	"github.com/meshswarm/meshswarm/agent/engine/archive"
+	"github.com/meshswarm/meshswarm/agent/engine/images"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/build"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/layer"
 	"github.com/meshswarm/meshswarm/agent/secretenv"
@@ -33,14 +33,15 @@ const (
 	secretsDir  = "secrets"
 )
 
-// staged returns the place of a mount's content, below stagingPath.
+// staged returns the place of a mount's content.
 func staged(i int, m build.Mount) string {
-	return path.Join(map[build.MountType]string{build.Bind: bindsDir, build.Secret: secretsDir}[m.Type], fmt.Sprint(i))
+	dir := map[build.MountType]string{build.Bind: bindsDir, build.Secret: secretsDir}[m.Type]
+	return path.Join(stagingPath, dir, fmt.Sprint(i))
 }
 
 // planMounts gives the container the mounts below stagingPath, and notes the binds and their stubs.
 func (s *step) planMounts(ctx context.Context) error {
-	image, done, err := s.e.imageFiles(s.c.Image)
+	image, done, err := images.Steps{Store: s.e.images}.Files(ctx, s.Image)
 	if err != nil {
 		return err
 	}
@@ -56,7 +57,7 @@ func (s *step) planMounts(ctx context.Context) error {
 	}
 	var caches owner // with a single ID, the files of all caches belong to one user
 	for i, m := range s.Mounts {
-		at := path.Join(stagingPath, staged(i, m))
+		at := staged(i, m)
 		switch m.Type {
 		case build.Bind:
 			if dir := filepath.Join(s.c.dir, bindsDir); os.Mkdir(dir, 0o711) == nil {
@@ -94,6 +95,7 @@ func (s *step) planMounts(ctx context.Context) error {
 		to, _ := archive.FollowLinks(image, name)
 		s.addStubs(image, to)
 	}
+	s.hideMountPoints(image)
 	s.c.Config.Labels = map[string]string{ownerLabel: caches.String()}
 	slices.SortStableFunc(s.binds, func(a, b archive.Bind) int { return strings.Compare(a.To, b.To) }) // outer first
 	return nil
@@ -102,25 +104,47 @@ func (s *step) planMounts(ctx context.Context) error {
 // addStubs notes a mount point and the directories above it.
 func (s *step) addStubs(image fs.FS, target string) {
 	for name := target; len(name) > 1; name = path.Dir(name) {
-		stub := archive.Stub{Path: name, Mode: 0o755, Covered: name == target}
-		if h := dirHeader(image, name, name); h != nil {
-			stub.Mode, stub.Owner = h.Mode, archive.Owner{UID: h.Uid, GID: h.Gid}
-		}
+		stub := stubOf(image, name)
+		stub.Covered = name == target
 		s.stubs = append(s.stubs, stub)
+	}
+}
+
+// stubOf describes a directory of the image, or the one that a runtime makes if there is none.
+func stubOf(image fs.FS, name string) archive.Stub {
+	h, err := layer.Header(image, name)
+	if err != nil {
+		return archive.Stub{Path: name, Mode: 0o755, Absent: errors.Is(err, fs.ErrNotExist)}
+	}
+	return archive.Stub{Path: name, Mode: h.Mode, Owner: archive.Owner{UID: h.Uid, GID: h.Gid}}
+}
+
+// hideMountPoints notes the directories that the store has added for tasks, and that Docker's steps do not have. With
+// them, `mkdir -p -m 1777 /tmp` would do nothing, and `chown -R app /run` would add one to the image.
+func (s *step) hideMountPoints(image fs.FS) {
+	for _, point := range []string{"/tmp", "/run/secrets"} {
+		name, _ := archive.FollowLinks(image, point)
+		for ; len(name) > 1; name = path.Dir(name) {
+			stub := stubOf(image, name)
+			if stub.Absent && name != s.Dir {
+				stub.Mode, s.hidden = archive.NoMode, append(s.hidden, name)
+			}
+			s.stubs = append(s.stubs, stub)
+		}
 	}
 }
 
 // mount fills the mounts of the running container, and binds them to their targets.
 func (s *step) mount(ctx context.Context) error {
-	if len(s.Mounts) == 0 {
+	if len(s.Mounts)+len(s.hidden) == 0 {
 		return nil
 	}
 	return pipe(func(out io.Writer) (err error) {
 		w := tar.NewWriter(out)
 		for i, m := range s.Mounts {
-			name := staged(i, m)
+			name := strings.TrimPrefix(staged(i, m), "/dev/")
 			if m.Type == build.Bind {
-				err = writeFiles(ctx, w, m, name)
+				err = layer.WriteTree(ctx, w, m.Files, m.Source, name)
 			} else if m.Type == build.Secret {
 				err = writeSecret(w, m.Data, name, int64(m.Mode), archive.Owner{UID: m.UID, GID: m.GID})
 			}
@@ -133,24 +157,26 @@ func (s *step) mount(ctx context.Context) error {
 		}
 		return w.Close()
 	}, func(in io.Reader) error {
-		return s.e.runProgram(ctx, s.c, archive.Request{Do: archive.Write, Path: stagingPath, Binds: s.binds}, in, nil)
+		r := archive.Request{Do: archive.Write, Path: "/dev", Remove: s.hidden, Binds: s.binds}
+		return s.e.runProgram(ctx, s.c, r, in, nil)
 	})
 }
 
-// pipe lets read read what write writes.
+// pipe lets read read what write writes. write stays in the caller's goroutine: there, a panic ends only a request.
 func pipe(write func(io.Writer) error, read func(io.Reader) error) error {
 	r, w := io.Pipe()
-	failed := make(chan error, 1)
+	defer w.Close()
+	done := make(chan error, 1)
 	go func() {
-		failed <- write(w)
-		_ = w.Close()
+		done <- read(r)
+		_ = r.Close()
 	}()
-	err := read(r)
-	_ = r.Close()
-	if first := <-failed; first != nil && !errors.Is(first, io.ErrClosedPipe) {
-		return first
+	first := write(w)
+	_ = w.Close()
+	if err := <-done; first == nil || errors.Is(first, io.ErrClosedPipe) {
+		return err
 	}
-	return err
+	return first
 }
 
 func writeSecret(w *tar.Writer, data []byte, name string, mode int64, o archive.Owner) error {
@@ -160,53 +186,4 @@ func writeSecret(w *tar.Writer, data []byte, name string, mode int64, o archive.
 	}
 	_, err := w.Write(data)
 	return err
-}
-
-// writeFiles writes the source of a mount, a file or a directory, under another name.
-func writeFiles(ctx context.Context, w *tar.Writer, m build.Mount, as string) error {
-	literal := strings.NewReplacer("[", "[[]", "*", "[*]", "?", "[?]").Replace(m.Source)
-	files := layer.Copy{Sources: []layer.Source{{FS: m.Files, Path: literal}}, Dest: "/" + as}
-	err := pipe(func(out io.Writer) error { return files.Write(ctx, out, nil) }, func(in io.Reader) error {
-		for r := tar.NewReader(in); ; {
-			h, err := r.Next()
-			if err == io.EOF {
-				return nil
-			} else if err == nil {
-				err = w.WriteHeader(h)
-			}
-			if err == nil {
-				_, err = io.Copy(w, r)
-			}
-			if err != nil {
-				return err
-			}
-		}
-	})
-	if h := dirHeader(m.Files, m.Source, as); h != nil && err == nil { // a copy lacks its owner and mode
-		return w.WriteHeader(h)
-	}
-	return err
-}
-
-// dirHeader describes a directory of an image or a context under another name. It is nil if there is none.
-func dirHeader(files fs.FS, name, as string) *tar.Header {
-	if files == nil {
-		return nil
-	}
-	info, err := fs.Stat(files, path.Join(".", name))
-	if err != nil || !info.IsDir() {
-		return nil
-	}
-	mode := info.Mode()
-	if s, ok := info.Sys().(*erofs.Stat); ok {
-		mode = s.Mode // the other one has only the permissions
-	}
-	h := &tar.Header{Typeflag: tar.TypeDir, Name: as, Mode: int64(mode.Perm()), ModTime: info.ModTime()}
-	for i, bit := range []fs.FileMode{fs.ModeSticky, fs.ModeSetgid, fs.ModeSetuid} {
-		if mode&bit != 0 {
-			h.Mode |= 0o1000 << i
-		}
-	}
-	h.Uid, h.Gid = ownerOf(info)
-	return h
 }

@@ -109,6 +109,14 @@ func testBuild(t *testing.T, e *testEngine) {
 	if err != nil || !slices.Equal(e.lastLayer(t, "built"), want[1:2]) {
 		t.Errorf("a change of the mode does not keep the capabilities: %v\n%s", err, out)
 	}
+	const bare = "FROM scratch\nCOPY --from=" + testImage + " /program /\nWORKDIR /run\n" +
+		"RUN [\"/program\", \"points\"]\nRUN [\"/program\", \"exit\", \"0\"]"
+	if out, err = e.build(t, bare, buildtypes.ImageBuildOptions{Tags: []string{"built"}}); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	if diff := cmp.Diff([]string{"tmp/ 755 0:0", "tmp/.wh..wh..opq 0 0:0"}, e.lastLayer(t, "built")); diff != "" {
+		t.Errorf("the layer of a step that makes /tmp (-want +got):\n%s", diff)
+	}
 	if _, err := e.BuildCachePrune(t.Context(), buildtypes.CachePruneOptions{All: true}); err != nil {
 		t.Error(err)
 	}

@@ -49,9 +49,10 @@ type Request struct {
 	Owner *Owner `json:"owner,omitempty"`
 	// KeepType: Write replaces no directory with another kind of file, nor the other way round.
 	KeepType bool `json:"keep_type,omitempty"`
-	// Binds are mounted after Write. Stubs are for Layer.
-	Binds []Bind `json:"binds,omitempty"`
-	Stubs []Stub `json:"stubs,omitempty"`
+	// After Write, the empty directories in Remove are removed, and Binds are mounted. Stubs are for Layer.
+	Remove []string `json:"remove,omitempty"`
+	Binds  []Bind   `json:"binds,omitempty"`
+	Stubs  []Stub   `json:"stubs,omitempty"`
 }
 
 // Owner is a user and a group.
@@ -145,7 +146,7 @@ func (r Request) run(in io.Reader, out io.Writer) error {
 		if err := r.write(name, in, o); err != nil {
 			return err
 		}
-		return mountAll(r.Binds)
+		return mountAll(r.Remove, r.Binds)
 	case Layer:
 		u, err := walkUpper()
 		if err != nil {

@@ -27,6 +27,9 @@ const (
 	whiteoutPrefix = ".wh."
 )
 
+// The list of gVisor's changes is in the node's memory. It may take maxUpper bytes: fileCost and its names for a file.
+const maxUpper, fileCost = 512 << 20, 350
+
 // Upper is what a container has written: the upper layer of an overlay, by absolute paths. Hard links share a file.
 type Upper map[string]*upperFile
 
@@ -45,6 +48,27 @@ type Stub struct {
 	Owner Owner  `json:"owner"`
 	// Covered: something was mounted on it, so the container cannot have changed it.
 	Covered bool `json:"covered,omitempty"`
+	// Absent: the image lacks it, so removing it changes nothing.
+	Absent bool `json:"absent,omitempty"`
+}
+
+// NoMode is the mode of a Stub that was removed before the command: a directory in its place is the command's.
+const NoMode = -1
+
+// unchanged reports whether a file without children is only there because of the stub.
+func (s Stub) unchanged(f *upperFile) bool {
+	switch {
+	case s.Covered:
+		return true
+	case f.isWhiteout():
+		return s.Absent
+	}
+	return f.header.Typeflag == tar.TypeDir && (s.Absent || !f.opaque) &&
+		f.header.Mode == s.Mode && s.Owner == Owner{f.header.Uid, f.header.Gid}
+}
+
+func (f *upperFile) isWhiteout() bool {
+	return f.header.Typeflag == tar.TypeChar && f.header.Devmajor == 0 && f.header.Devminor == 0
 }
 
 // add adds a file without its extended attributes.
@@ -69,7 +93,9 @@ func (f *upperFile) setAttribute(name, value string) {
 }
 
 // ReadUpper lists the archive that gVisor writes of its overlay. The file has to stay open.
-func ReadUpper(f *os.File) (Upper, error) {
+func ReadUpper(f *os.File) (Upper, error) { return readUpper(f, maxUpper) }
+
+func readUpper(f *os.File, memory int) (Upper, error) {
 	u := Upper{}
 	for r := tar.NewReader(f); ; {
 		h, err := r.Next()
@@ -79,6 +105,9 @@ func ReadUpper(f *os.File) (Upper, error) {
 			return nil, err
 		}
 		name := path.Join("/", h.Name)
+		if memory -= fileCost + len(name) + len(h.Linkname); memory < 0 {
+			return nil, fmt.Errorf("the step has changed too many files: more than %d", len(u))
+		}
 		if h.Typeflag == tar.TypeLink {
 			if u[name] = u[path.Join("/", h.Linkname)]; u[name] == nil {
 				return nil, fmt.Errorf("%q is a link to nothing", name)
@@ -215,8 +244,7 @@ func (u Upper) WriteLayer(out io.Writer, stubs []Stub) error {
 	}
 	slices.SortFunc(stubs, func(a, b Stub) int { return strings.Compare(b.Path, a.Path) }) // children first
 	for _, s := range stubs {
-		if f := u[s.Path]; f != nil && children[s.Path] == 0 &&
-			(s.Covered || f.header.Mode == s.Mode && s.Owner == Owner{f.header.Uid, f.header.Gid}) {
+		if f := u[s.Path]; f != nil && children[s.Path] == 0 && s.unchanged(f) {
 			delete(u, s.Path)
 			children[path.Dir(s.Path)]--
 		}
@@ -244,7 +272,7 @@ func (f *upperFile) write(w *tar.Writer, name, first string) error {
 	switch {
 	case strings.HasPrefix(path.Base(name), whiteoutPrefix):
 		return errors.New("in an image, a name that begins with .wh. means a deleted file")
-	case h.Typeflag == tar.TypeChar && h.Devmajor == 0 && h.Devminor == 0:
+	case f.isWhiteout():
 		return whiteout(path.Split(h.Name))
 	case name != first:
 		h.Typeflag, h.Linkname, h.Size = tar.TypeLink, first[1:], 0

@@ -17,8 +17,11 @@ type Bind struct {
 	ReadOnly bool   `json:"read_only,omitempty"`
 }
 
-// mountAll makes the binds in their order. Nothing of the image runs meanwhile.
-func mountAll(binds []Bind) error {
+// mountAll removes empty directories, and makes the binds in their order. Nothing of the image runs meanwhile.
+func mountAll(remove []string, binds []Bind) error {
+	for _, dir := range remove {
+		_ = unix.Rmdir(dir) // one stays if the runtime has a mount in it
+	}
 	unix.Umask(0o022)
 	for _, b := range binds {
 		if err := b.mount(); err != nil {

@@ -45,13 +45,15 @@ type Builder struct {
 	admitted, turn chan struct{}
 	// contents are digests of files in images, which would take long to read for each build. They need the turn.
 	contents map[string]digest.Digest
+	// statfs describes the disk; tests replace it.
+	statfs func(string, *unix.Statfs_t) error
 }
 
 // New returns a Builder.
 func New(cfg Config) *Builder {
 	return &Builder{
 		cfg: cfg, admitted: make(chan struct{}, maxBuilds), turn: make(chan struct{}, 1),
-		contents: map[string]digest.Digest{},
+		contents: map[string]digest.Digest{}, statfs: unix.Statfs,
 	}
 }
 
@@ -134,7 +136,7 @@ func (b *Builder) wait(ctx context.Context, waiting func()) error {
 // bound prunes what is beyond the cache's bounds. The caller has the turn.
 func (b *Builder) bound() {
 	var disk unix.Statfs_t
-	err := unix.Statfs(b.cfg.Dir, &disk)
+	err := b.statfs(b.cfg.Dir, &disk)
 	if err == nil {
 		_, err = b.prune(min(maxCache, int64(disk.Bavail)*int64(disk.Bsize)/4), time.Now().Add(-maxUnused))
 	}

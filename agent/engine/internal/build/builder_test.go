@@ -29,6 +29,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"go.uber.org/goleak"
+	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/engine/images"
 )
@@ -45,6 +46,9 @@ type node struct {
 
 	mu   sync.Mutex
 	runs []Run
+	// mountsLimit and mountsSince are the last arguments of PruneCaches.
+	mountsLimit int64
+	mountsSince time.Time
 }
 
 func newNode(t *testing.T) *node {
@@ -83,9 +87,13 @@ func (n *node) start() {
 
 type fakeRunner node
 
-func (*fakeRunner) Check() error                                { return nil }
-func (*fakeRunner) PruneCaches(int64, time.Time) (int64, error) { return 0, nil }
-func (*fakeRunner) CachesSize() int64                           { return 0 }
+func (*fakeRunner) Check() error      { return nil }
+func (*fakeRunner) CachesSize() int64 { return 0 }
+
+func (f *fakeRunner) PruneCaches(limit int64, since time.Time) (int64, error) {
+	f.mountsLimit, f.mountsSince = limit, since
+	return 0, nil
+}
 
 func (f *fakeRunner) Run(ctx context.Context, r Run, layer io.Writer) error {
 	f.mu.Lock()
@@ -240,6 +248,9 @@ RUN write third
 		{"a label", "", file + "LABEL a=b", false, 0},
 		{"an argument", args(`{"V": "1"}`), "other=1", false, 1},
 		{"a bound file, with the same result", "", "bound=2", false, 1},
+		{"the memory", "memory=1000000000", "other=1", true, 0},
+		{"a host", "extrahosts=mirror:192.0.2.1", "other=1", false, 3},
+		{"a limit", "ulimits=" + url.QueryEscape(`[{"Name": "nofile", "Soft": 9, "Hard": 9}]`), "other=1", false, 3},
 		{"a copied file", "", "tool=2", false, 2},
 		{"no cache", "nocache=1", "other=1", false, 3},
 	} {
@@ -247,6 +258,26 @@ RUN write third
 		if ran := n.ran(); len(ran) != c.commands || (r.id == first.id) != c.sameImage {
 			t.Errorf("%s: ran %q, the same image: %v\n%s", c.name, ran, r.id == first.id, r.output)
 		}
+	}
+}
+
+// TestMountedContent: a step runs again when a mount has other files, also if their path looks like a pattern.
+func TestMountedContent(t *testing.T) {
+	n := newNode(t)
+	for _, mount := range []string{"type=bind", "type=bind,from=files", "type=cache,from=files"} {
+		file := "Dockerfile=FROM scratch AS files\nCOPY . /\nFROM scratch\n" +
+			"RUN --mount=" + mount + ",source=app/[id],target=/m write x"
+		for _, content := range []string{"1", "1", "2"} {
+			n.must("", file, "app/[id]/page="+content)
+		}
+		n.mu.Lock()
+		if len(n.runs) != 2 {
+			t.Errorf("%s: %d commands for two contents", mount, len(n.runs))
+		} else if a, b := n.runs[0].Mounts[0], n.runs[1].Mounts[0]; a.Type == Cache && a.ID == b.ID {
+			t.Errorf("%s: other files begin the same cache", mount)
+		}
+		n.mu.Unlock()
+		n.ran()
 	}
 }
 
@@ -431,6 +462,32 @@ func TestPrune(t *testing.T) {
 	if _, err := n.Prune(t.Context(), maxCache, time.Now()); err != nil || size() != 0 {
 		t.Errorf("%d bytes are left: %v", size(), err)
 	}
+}
+
+// TestBounds: builds prune the cache by themselves, also those that fail.
+func TestBounds(t *testing.T) {
+	n := newNode(t)
+	build := func(free uint64, name string) {
+		n.turn <- struct{}{}
+		n.statfs = func(_ string, disk *unix.Statfs_t) error {
+			disk.Bavail, disk.Bsize = free, 1
+			return nil
+		}
+		<-n.turn
+		n.try("", "Dockerfile=FROM scratch\nRUN write "+name+"\nRUN fail")
+		n.turn <- struct{}{}
+		<-n.turn
+	}
+	for i := range 5 {
+		build(1<<20, fmt.Sprint(i))
+	}
+	if size := n.cfg.Images.StepsSize(); size < 100<<10 || size > 1<<20/4 {
+		t.Errorf("the cache has %d bytes beside 1 MiB of free space", size)
+	}
+	same(t, "the limit of mounts", n.mountsLimit, 1<<20/8)
+	build(1<<50, "large")
+	same(t, "the limit of mounts on a large disk", n.mountsLimit, 5<<30)
+	same(t, "days without use", int(time.Since(n.mountsSince).Hours()/24), 30)
 }
 
 func TestPullLogins(t *testing.T) {

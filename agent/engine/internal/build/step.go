@@ -103,39 +103,41 @@ func (in *inputs) close() {
 	in.done = nil
 }
 
-// describe returns all that the layer of a step depends on, beside the layers below it. Texts are in Go's
-// syntax, because JSON would lose the bytes that are not UTF-8.
+// textOf returns a copy without where it reads. It is in Go's syntax: JSON would lose the bytes that are not UTF-8.
+func textOf(c dockerfile.Copy) string {
+	c.From, c.Unpack = dockerfile.Files{}, nil
+	return fmt.Sprintf("%#v", c)
+}
+
+// describe returns all that the layer of a step depends on, beside the layers below it.
 func (in *inputs) describe(ctx context.Context, s dockerfile.Step) ([]any, error) {
 	if s.Copy != nil {
 		content, err := in.content(ctx, s.Copy)
-		c := *s.Copy
-		c.From, c.Unpack = dockerfile.Files{}, nil
-		return []any{fmt.Sprintf("%#v", c), s.Copy.Unpack, content}, err
+		return []any{textOf(*s.Copy), s.Copy.Unpack, content}, err
 	}
 	r := *s.Run
-	r.Proxies, r.Mounts, r.NoNetwork = nil, nil, r.NoNetwork || in.limits.NoNetwork
-	what := []any{fmt.Sprintf("%#v", r)}
+	r.Proxies, r.Mounts = nil, nil
+	limits := in.limits
+	limits.Memory = 0 // it only decides whether a step succeeds
+	what := []any{fmt.Sprintf("%#v", r), limits}
 	for _, m := range s.Run.Mounts {
-		what = append(what, m.Mount)
-		if m.Files != nil && MountType(m.Type) == Bind {
-			content, err := in.content(ctx, &dockerfile.Copy{From: *m.Files, Sources: []string{m.Source}, Dest: "/"})
-			if err != nil {
-				return nil, err
-			}
-			what = append(what, content)
+		content, err := in.content(ctx, m.Content)
+		if err != nil {
+			return nil, err
 		}
+		what = append(what, m.Mount, content)
 	}
 	return what, nil
 }
 
-// content returns a digest of the sources of a copy.
+// content returns a digest of the sources of a copy, which may be nil.
 func (in *inputs) content(ctx context.Context, c *dockerfile.Copy) (digest.Digest, error) {
-	if c.Checksum != "" || len(c.Sources) == 0 { // the instruction says it all
+	if c == nil || c.Checksum != "" || len(c.Sources) == 0 { // the instruction says it all
 		return "", nil
 	}
 	known := ""
 	if c.From.Stage != nil {
-		known = keyOf(in.built[c.From.Stage].image.Layers, c.Sources, c.Exclude, c.Parents, c.Heredocs)
+		known = keyOf(in.built[c.From.Stage].image.Layers, textOf(*c))
 		if d, ok := in.contents[known]; ok {
 			return d, nil
 		}
@@ -187,7 +189,7 @@ func (in *inputs) open(ctx context.Context, c *dockerfile.Copy) (layer.Copy, err
 		return opened, err
 	}
 	for _, name := range c.Sources {
-		source := layer.Source{FS: files, Path: name, Extract: c.Add}
+		source := layer.Source{FS: files, Path: name, Literal: c.Literal, Extract: c.Add}
 		if isURL, _ := layer.CheckURL(name, c.Checksum); isURL && c.Add {
 			var done func()
 			if source, done, err = layer.Download(ctx, name, c.Checksum, in.cfg.Dir); err != nil {
@@ -236,11 +238,18 @@ func (in *inputs) run(ctx context.Context, parent digest.Digest, r *dockerfile.R
 			Type: MountType(m.Type), Target: m.Target, ReadOnly: m.ReadOnly, ID: m.CacheID, Size: m.SizeLimit,
 			UID: int(*m.UID), GID: int(*m.GID), Mode: uint32(*m.Mode),
 		}
-		if m.Files != nil {
+		if m.Content != nil {
 			mount.Source = m.Source
-			if mount.Files, err = in.files(ctx, *m.Files); err != nil {
+			if mount.Files, err = in.files(ctx, m.Content.From); err != nil {
 				return err
 			}
+		}
+		if mount.Type == Cache { // one that begins with other files is another one
+			content, err := in.content(ctx, m.Content)
+			if err != nil {
+				return err
+			}
+			mount.ID += content.String()
 		}
 		if mount.Type == Secret {
 			var given bool

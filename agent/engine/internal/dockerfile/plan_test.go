@@ -57,7 +57,11 @@ func summary(stages []*Stage) (lines []string) {
 				lines = append(lines, strings.TrimSpace(fmt.Sprintf("%d run %q %v %v %s", step.Line, r.Args, r.Env,
 					r.Proxies, r.Script)))
 				for _, m := range r.Mounts {
-					lines = append(lines, fmt.Sprintf("%s %q %q %o %v", m.Type, m.Target, m.CacheID, *m.Mode, m.Files))
+					var from *Files
+					if m.Content != nil {
+						from = &m.Content.From
+					}
+					lines = append(lines, fmt.Sprintf("%s %q %q %o %v", m.Type, m.Target, m.CacheID, *m.Mode, from))
 				}
 			}
 		}
@@ -238,7 +242,8 @@ func FuzzPlan(f *testing.F) {
 				}
 				if r := step.Run; r != nil {
 					for _, m := range r.Mounts {
-						ok = ok && (m.Files == nil || seen[m.Files.Stage]) && (m.Target == "" || m.Target[0] == '/')
+						ok = ok && (m.Content == nil || seen[m.Content.From.Stage])
+						ok = ok && (m.Target == "" || m.Target[0] == '/')
 					}
 				}
 			}
@@ -247,4 +252,16 @@ func FuzzPlan(f *testing.F) {
 			}
 		}
 	})
+}
+
+// TestVariablesCount: each step may keep a list of all variables before it.
+func TestVariablesCount(t *testing.T) {
+	text := "FROM scratch\nENV"
+	for i := range 2000 {
+		text += fmt.Sprintf(" V%d=1", i)
+	}
+	_, err := Plan([]byte(text+strings.Repeat("\nENV A=1\nRUN x", 900)), Options{})
+	if err == nil || !strings.Contains(err.Error(), "16 MiB") {
+		t.Errorf("got %v", err)
+	}
 }

@@ -21,8 +21,9 @@ type Files struct {
 // Copy is a COPY or an ADD. Without sources it is a WORKDIR, which makes the directory Dest.
 type Copy struct {
 	From Files
-	// Sources are paths in From, which may have wildcards. Those of ADD may be URLs.
+	// Sources are paths in From, which may have wildcards unless they are Literal. Those of ADD may be URLs.
 	Sources  []string
+	Literal  bool
 	Heredocs []instructions.SourceContent
 	// Dest is absolute. It ends in a slash if it must be a directory.
 	Dest                   string
@@ -49,8 +50,8 @@ type Run struct {
 // a GID and a Mode. A secret that is only a variable has no Target.
 type Mount struct {
 	instructions.Mount
-	// Files has the Source of a bind mount, or of a cache that begins with files. Otherwise it is nil.
-	Files *Files
+	// Content selects the Source of a bind mount, or of a cache that begins with files. Otherwise it is nil.
+	Content *Copy
 }
 
 // absolute returns a path of the stage, which may be relative to its working directory.
@@ -153,7 +154,7 @@ func (w *stagePlanner) run(c *instructions.RunCommand, step *Step) error {
 		words = append(words, name+"="+value)
 	}
 	step.Run, step.CreatedBy = r, strings.Join(append(words, r.Args...), " ")+" # buildkit"
-	return nil
+	return w.charge(len(r.Env) * stringSize) // the step keeps the list
 }
 
 // script returns the arguments of a RUN. A heredoc on its own is the shell's command, or a file to run if it begins
@@ -200,7 +201,8 @@ func (w *stagePlanner) mount(written instructions.Mount) (Mount, error) {
 	}
 	if m.Type == instructions.MountTypeBind || m.Type == instructions.MountTypeCache && m.From != "" {
 		from, err := w.files(m.From)
-		m.Files, m.Source = &from, path.Join("/", m.Source)
+		m.Source = path.Join("/", m.Source)
+		m.Content = &Copy{From: from, Sources: []string{m.Source}, Literal: true}
 		return m, err
 	}
 	return m, nil

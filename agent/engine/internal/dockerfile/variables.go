@@ -47,6 +47,8 @@ const (
 	maxExpanded = 16 << 20
 	// maxReferences is how often ${ may be in a word. The lexer recurses for each that is inside another.
 	maxReferences = 10_000
+	// stringSize is what a string takes of a list, in bytes.
+	stringSize = 16
 )
 
 // charge counts text that the plan has made, and returns an error when that is too much.

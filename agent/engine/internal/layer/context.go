@@ -19,12 +19,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Limits for all contexts of a build together, for an archive that ADD unpacks, and for a download.
+// Limits for all contexts of a build together, for all archives that one ADD unpacks, and for a download.
 const (
 	maxContext = 2 << 30  // bytes of content
 	maxAdded   = 16 << 30 // the same for ADD
 	maxEntries = 500_000
-	maxText    = 64 << 20 // bytes of names and of links' targets, which are in memory
+	maxText    = 128 << 20 // bytes of paths and of links' targets, which are in memory
 	maxName    = 255
 	maxPath    = 4095
 )
@@ -87,7 +87,7 @@ func (s *spool) add(r io.Reader) (*content, error) {
 // count accounts for an entry with so many bytes of text.
 func (s *spool) count(text int) error {
 	if s.entries, s.text = s.entries+1, s.text+text; s.entries > maxEntries || s.text > maxText {
-		return fmt.Errorf("the limit is %d files and directories, with %s of names", maxEntries,
+		return fmt.Errorf("the limit is %d files and directories, with %s of paths", maxEntries,
 			units.BytesSize(maxText))
 	}
 	return nil
@@ -110,7 +110,7 @@ func (s *spool) read(ctx context.Context, r io.Reader, add func(*tar.Header, io.
 		if err != nil {
 			return err
 		}
-		if err = s.count(len(path.Base(h.Name)) + len(h.Linkname) + len(h.PAXRecords[capabilityRecord])); err == nil {
+		if err = s.count(len(h.Name) + len(h.Linkname) + len(h.PAXRecords[capabilityRecord])); err == nil {
 			err = add(h, in)
 		}
 		if err != nil {

@@ -69,7 +69,7 @@ func TestLimits(t *testing.T) {
 	for want, almostFull := range map[string]func(*spool){
 		"the limit is 2GiB":         func(s *spool) { s.size = maxContext - 3 },
 		"the limit is 500000 files": func(s *spool) { s.entries = maxEntries - 2 }, // the directory counts
-		"64MiB of names":            func(s *spool) { s.text = maxText - 2 },
+		"128MiB of paths":           func(s *spool) { s.text = maxText - 4 },       // whole paths count
 	} {
 		s, err := newSpool(t.TempDir(), maxContext)
 		if err != nil {

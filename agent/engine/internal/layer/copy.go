@@ -40,7 +40,7 @@ type copying struct {
 	chmod    func(*file) int64 // or nil
 	dirMode  int64             // of missing directories
 	source   int
-	spools   []*spool // of archives
+	archives *spool // has all that are unpacked, so that they share its limits
 }
 
 // Write writes the layer that the copy adds to the files of an image, or to none if onto is nil. Without sources, it
@@ -48,8 +48,8 @@ type copying struct {
 func (c Copy) Write(ctx context.Context, w io.Writer, onto fs.FS) error {
 	p := &copying{root: rootOf(onto), dirMode: 0o755}
 	defer func() {
-		for _, s := range p.spools {
-			_ = s.file.Close()
+		if p.archives != nil {
+			_ = p.archives.file.Close()
 		}
 	}()
 	if err := errors.Join(p.setOwner(c.Chown), p.setMode(c.Chmod)); err != nil {
@@ -72,11 +72,30 @@ func (c Copy) Write(ctx context.Context, w io.Writer, onto fs.FS) error {
 			return err
 		}
 	}
-	out := &writer{Writer: tar.NewWriter(w), first: map[link]string{}, buffer: make([]byte, 128<<10)}
+	out := newWriter(tar.NewWriter(w))
 	if err := out.children(ctx, p.root, ""); err != nil {
 		return err
 	}
 	return out.Close()
+}
+
+// WriteTree adds a file, or a directory with all that is in it, to an archive under another name.
+func WriteTree(ctx context.Context, w *tar.Writer, files fs.FS, name, as string) error {
+	top, err := rootOf(files).find(name)
+	if err != nil {
+		return err
+	}
+	out := newWriter(w)
+	return top.walk(ctx, as, func(name string, f *file) error { return out.file(ctx, f, name) })
+}
+
+// Header describes the file at a path. It follows symbolic links.
+func Header(files fs.FS, name string) (*tar.Header, error) {
+	f, err := rootOf(files).find(name)
+	if err != nil {
+		return nil, err
+	}
+	return f.header(name), nil
 }
 
 // CheckMode returns an error if a value of --chmod is invalid.
@@ -190,12 +209,12 @@ func (p *copying) unpack(ctx context.Context, c *content) (*file, error) {
 	if _ = plain.Close(); err != nil {
 		return nil, nil
 	}
-	s, err := newSpool(c.spool.dir, maxAdded)
-	if err != nil {
-		return nil, err
+	if p.archives == nil {
+		if p.archives, err = newSpool(c.spool.dir, maxAdded); err != nil {
+			return nil, err
+		}
 	}
-	p.spools = append(p.spools, s)
-	root := newDirectory()
+	s, root := p.archives, newDirectory()
 	return root, s.read(ctx, open(), func(h *tar.Header, r io.Reader) error { return s.insert(root, h, r) })
 }
 
@@ -305,6 +324,10 @@ type writer struct {
 	*tar.Writer
 	first  map[link]string
 	buffer []byte
+}
+
+func newWriter(w *tar.Writer) *writer {
+	return &writer{Writer: w, first: map[link]string{}, buffer: make([]byte, 128<<10)}
 }
 
 func (w *writer) children(ctx context.Context, dir *file, prefix string) error {

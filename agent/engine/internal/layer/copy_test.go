@@ -341,6 +341,33 @@ func TestDigest(t *testing.T) {
 	}
 }
 
+func TestArchivesShareLimits(t *testing.T) {
+	c, p := contextOf(t, "a.tar ="+string(archived(t, "a"))), &copying{root: newDirectory()}
+	a := match{"a.tar", c.root.children["a.tar"]}
+	if err := p.add(t.Context(), a, true, "/"); err != nil {
+		t.Fatal(err)
+	}
+	defer p.archives.file.Close()
+	p.archives.entries = maxEntries
+	if err := p.add(t.Context(), a, true, "/"); err == nil {
+		t.Error("the second archive has limits of its own")
+	}
+}
+
+func TestWriteTree(t *testing.T) {
+	files := imageOf(t, false, archived(t, "[d]/ 2750 5:6", "[d]/a =1", "[d]/b =>[d]/a", "d/other", "link ->/[d]"))
+	for name, want := range map[string]string{
+		"/[d]": "x 2750 5:6; x/a =1; x/b =>x/a", "/link/a": "x =1", "/[d]/*": "",
+	} {
+		var b bytes.Buffer
+		w := tar.NewWriter(&b)
+		err := errors.Join(WriteTree(t.Context(), w, files, name, "x"), w.Close())
+		if got := listed(t, b.Bytes()); got != want || (err == nil) != (want != "") {
+			t.Errorf("%s: got %q, %v; want %q", name, got, err, want)
+		}
+	}
+}
+
 func TestCopyCanceled(t *testing.T) {
 	c := copyOf(". /", contextOf(t, "a =A"), nil)
 	ctx, cancel := context.WithCancel(t.Context())

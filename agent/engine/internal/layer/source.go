@@ -21,12 +21,11 @@ import (
 type Source struct {
 	// FS is a Context, or the files of an image. Nil is empty.
 	FS fs.FS
-	// Path may have wildcards, which may match nothing.
-	Path string
+	// Path may have wildcards, which may match nothing. A Literal one has none, and no pattern of the Copy applies.
+	Path    string
+	Literal bool
 	// Extract unpacks the archives among the files of a Context.
 	Extract bool
-
-	single bool // Path is the name of the only file
 }
 
 // Inline returns a heredoc as a source.
@@ -42,7 +41,7 @@ func single(name string, f *file) Source {
 		name = "__unnamed__" // as in BuildKit
 	}
 	root.children[name] = f
-	return Source{FS: &Context{root, f.content.spool}, Path: name, single: true}
+	return Source{FS: &Context{root, f.content.spool}, Path: name, Literal: true}
 }
 
 // match is a file or directory that a source selects, with only what is to be copied in it.
@@ -60,8 +59,9 @@ func isMissing(err error) bool {
 // matches returns what a source selects, in the order in which it is copied.
 func (c Copy) matches(s Source) (list []match, err error) {
 	root, pattern, include := rootOf(s.FS), s.Path, ""
-	if s.single {
-		return []match{{s.Path, root.children[s.Path]}}, nil
+	if s.Literal {
+		f, err := root.find(s.Path)
+		return []match{{path.Base(s.Path), f}}, err
 	}
 	if c.Parents {
 		var found bool

@@ -113,6 +113,8 @@ func others(args []string) (bool, error) {
 		return true, change()
 	case "mounted":
 		return true, mounted()
+	case "points":
+		return true, points()
 	case "chatter":
 		for range time.Tick(100 * time.Millisecond) {
 			fmt.Println("still here")

@@ -38,3 +38,12 @@ func mounted() error {
 	fmt.Printf("user %d, %d bytes in KEY, %d files\n", os.Getuid(), len(os.Getenv("KEY")), open.Max)
 	return err
 }
+
+// points is a step in an image without /tmp and /run/secrets. It makes the first, and must not find the second.
+func points() error {
+	if _, err := os.Lstat("/run/secrets"); err == nil {
+		return errors.New("/run/secrets exists")
+	}
+	unix.Umask(0o022)
+	return os.Mkdir("/tmp", 0o755)
+}
