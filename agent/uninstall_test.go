@@ -16,7 +16,8 @@ func TestReadLastMembership(t *testing.T) {
 	if err := datadir.SaveAssignments(m.settings.DataDir, m.seal, state.Assignments{Nodes: nodes}); err != nil {
 		t.Fatal(err)
 	}
-	want := LastMembership{NodeID: m.identity.get().NodeID(), Manager: true, Managers: 2, Nodes: 3}
+	id := m.identity.get()
+	want := LastMembership{NodeID: id.NodeID(), SwarmID: id.SwarmID(), Manager: true, Managers: 2, Nodes: 3}
 	if got := ReadLastMembership(m.settings.DataDir); got != want {
 		t.Errorf("one of two managers: %+v", got)
 	}
