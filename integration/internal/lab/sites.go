@@ -45,6 +45,9 @@ func (l *Lab) SiteCA(t testing.TB) (pem string, client *tls.Config) {
 func SiteTransport(i int, secure *tls.Config, http2 bool) *http.Transport {
 	return &http.Transport{
 		TLSClientConfig: secure.Clone(), ForceAttemptHTTP2: http2,
+		// A burst leaves spare connections. The node closes one without a request after 10 s, as every server does at
+		// some time, and a request that is sent at that moment fails.
+		IdleConnTimeout: 5 * time.Second,
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			_, port, _ := net.SplitHostPort(addr)
 			return new(net.Dialer).DialContext(ctx, network, net.JoinHostPort(Addr(i), port))
