@@ -56,7 +56,9 @@ func TestNode(t *testing.T) {
 		if kind == docker {
 			continue
 		}
-		t.Run(kind, func(t *testing.T) {
+		// Only root can run all scenarios on an account's node. The report knows a test by its name.
+		name := map[string]string{native: "root", gvisor: "account", own: "account"}[kind]
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			n := startNode(t, newBuilder(t, kind, i+1))
 			t.Run("cache", n.testCache)
