@@ -7,6 +7,8 @@ import (
 	"io"
 	"os"
 
+	"github.com/klauspost/compress/s2"
+
 	"github.com/meshswarm/meshswarm/agent/internal/disk/copier"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
@@ -32,6 +34,7 @@ func (s *spool) close() { _ = s.file.Close() }
 
 // scan adds a pass, or nothing if it fails.
 func (s *spool) scan(ctx context.Context, r copier.Request) (copier.Result, error) {
+	r.Spool = true
 	result, err := s.copier.scanTo(ctx, r, s.file, nil)
 	if err != nil {
 		return result, cmp.Or(s.truncate(s.size), err)
@@ -55,7 +58,7 @@ func (s *spool) scanBeside(ctx context.Context) (copier.Result, error) {
 
 // flush gives all passes to the sink.
 func (s *spool) flush() error {
-	passes := bufio.NewReader(io.NewSectionReader(s.file, 0, s.size)) // blocks bypass a small buffer
+	passes := bufio.NewReader(s2.NewReader(io.NewSectionReader(s.file, 0, s.size)))
 	for {
 		if _, err := passes.Peek(1); err == io.EOF {
 			return s.truncate(0)

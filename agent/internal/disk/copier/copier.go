@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/klauspost/compress/s2"
 	"golang.org/x/sys/unix"
 
 	_ "github.com/meshswarm/meshswarm/agent/userns" // a process in a new user namespace waits for its users first
@@ -50,6 +51,8 @@ type Request struct {
 	// Still says that nothing writes. The scan fails if something does. Urgent says that writers wait for it.
 	Still  bool `json:"still,omitempty"`
 	Urgent bool `json:"urgent,omitempty"`
+	// Spool says that the output is a file. It is compressed with S2, which costs less than the disk would.
+	Spool bool `json:"spool,omitempty"`
 	// Limit, unless 0, ends a scan that would send more bytes of blocks. Its Result.Sent is then above the limit.
 	Limit int64 `json:"limit,omitempty"`
 }
@@ -177,8 +180,14 @@ func (r Request) run(files []*os.File, target *applier, single bool) (Result, er
 	if len(files) > 2 {
 		base = io.NewSectionReader(files[2], 0, 1<<62)
 	}
-	before := threadTime()
-	result, err := scan(r, single, base, files[1], snapshot.NewEncoder(files[0]))
+	before, out := threadTime(), io.WriteCloser(files[0])
+	if r.Spool {
+		out = s2.NewWriter(out, s2.WriterConcurrency(1), s2.WriterBlockSize(bufferSize))
+	}
+	result, err := scan(r, single, base, files[1], snapshot.NewEncoder(out))
+	if r.Spool && err == nil {
+		err = out.Close()
+	}
 	result.Work = threadTime() - before
 	return result, err
 }
