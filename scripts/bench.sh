@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # "make bench" runs this: it installs the programs with which the data plane is compared, builds the benchmark and runs
-# it with the given flags (-short, -only RE, -rounds N, -for D, -out DIR). The results name programs that were not
-# available.
+# it with the given flags (-short, -list, -only RE, -before PATH; -h shows all). The results name programs that were
+# not available.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

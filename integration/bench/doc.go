@@ -8,6 +8,8 @@
 //	setup.go     what is started before the measurements
 //	metrics.go   what is measured, what it is compared with, and the goals
 //	run.go       the order of a run, and the machine's description
+//	lines.go     the measurements on lines
+//	line         delay, loss and a limited rate between two hosts
 //	harness      namespaces, processes, rounds, calibration
 //	loads        the traffic
 //	peers        the ways to compare with

@@ -27,8 +27,13 @@ func machine(ctx context.Context, o options) []report.Fact {
 	}
 	facts = append(facts,
 		report.Fact{Name: "memory", Value: field("/proc/meminfo", "MemTotal")},
-		report.Fact{Name: "load before the run", Value: load1()},
+		report.Fact{Name: "load before the run", Value: firstWord("/proc/loadavg")},
+		report.Fact{Name: "the kernel's congestion control, where a row names none",
+			Value: firstWord("/proc/sys/net/ipv4/tcp_congestion_control")},
 	)
+	if o.before != "" {
+		facts = append(facts, report.Fact{Name: beforeName, Value: o.before})
+	}
 	for _, program := range []string{o.node, filepath.Join(o.programs, "wireguard-go"),
 		filepath.Join(o.programs, "gvproxy"), filepath.Join(o.programs, "coredns")} {
 		if info, err := buildinfo.ReadFile(program); err == nil {
@@ -73,12 +78,8 @@ func field(path, name string) string {
 	return "–"
 }
 
-// load1 returns the load average of the last minute: on a busy machine, the results are unreliable.
-func load1() string {
-	text, err := os.ReadFile("/proc/loadavg")
-	if err != nil {
-		return "–"
-	}
-	first, _, _ := strings.Cut(string(text), " ")
-	return first
+// firstWord returns the first word of a file, or a dash.
+func firstWord(path string) string {
+	text, _ := os.ReadFile(path)
+	return append(strings.Fields(string(text)), "–")[0]
 }

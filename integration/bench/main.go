@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"syscall"
@@ -19,14 +20,30 @@ import (
 
 // options are the flags of a run.
 type options struct {
-	rounds int
-	each   time.Duration
-	short  bool
-	only   *regexp.Regexp
-	// node is the path of the meshswarm under test, programs the folder with the peers that are built and not packaged.
-	node, programs string
+	rounds, lineRounds int
+	each, lineEach     time.Duration
+	// lanes is the number of lines that are measured at the same time.
+	lanes       int
+	short, list bool
+	only        *regexp.Regexp
+	// node is the path of the meshswarm under test, before that of one to compare with, or empty.
+	node, before string
+	// programs is the directory with the peers that are built and not packaged.
+	programs string
 	// out is the folder for the results.
 	out string
+}
+
+// selects reports whether -only matches a row's ID, alone or as SECTION/ID.
+func (o options) selects(section, id string) bool {
+	return o.only.MatchString(id) || o.only.MatchString(section+"/"+id)
+}
+
+func (o options) binaries() []string {
+	if o.before == "" {
+		return []string{o.node}
+	}
+	return []string{o.node, o.before}
 }
 
 func main() {
@@ -61,6 +78,10 @@ func run(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
+	if o.list {
+		list(o)
+		return nil
+	}
 	if os.Getuid() != 0 {
 		return errors.New("it makes network namespaces, which needs root: sudo make bench")
 	}
@@ -72,9 +93,14 @@ func parse(args []string) (options, error) {
 	var only string
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	f.IntVar(&o.rounds, "rounds", 5, "how often each way is measured")
-	f.DurationVar(&o.each, "for", 2*time.Second, "how long each time")
+	f.DurationVar(&o.each, "for", time.Second, "how long each time")
+	f.IntVar(&o.lineRounds, "line-rounds", 3, "like -rounds, for the rows with goals on lines")
+	f.DurationVar(&o.lineEach, "line-for", 4*time.Second, "like -for, on lines")
+	f.IntVar(&o.lanes, "lanes", 6, "how many lines are measured at the same time")
+	f.BoolVar(&o.list, "list", false, "print the names of the rows, and measure nothing")
+	f.StringVar(&o.before, "before", "", "another meshswarm, which is measured in turn as one more way of each row")
 	f.BoolVar(&o.short, "short", false, "one short round, to see that all works: the figures mean little")
-	f.StringVar(&only, "only", "", "measure only metrics whose name matches this regular expression")
+	f.StringVar(&only, "only", "", "measure only the rows whose ID or SECTION/ID matches this regular expression")
 	f.StringVar(&o.node, "node", "bin/meshswarm", "the meshswarm to measure")
 	f.StringVar(&o.programs, "programs", "bin/peers", "folder with gvproxy, gvforwarder, wireguard-go and coredns")
 	f.StringVar(&o.out, "out", "",
@@ -86,7 +112,10 @@ func parse(args []string) (options, error) {
 		return o, fmt.Errorf("unknown argument %q", f.Arg(0))
 	}
 	if o.short {
-		o.rounds, o.each = 1, 300*time.Millisecond
+		o.rounds, o.each, o.lineRounds, o.lineEach = 1, 300*time.Millisecond, 1, time.Second
+	}
+	if min(o.rounds, o.lineRounds, o.lanes) < 1 {
+		return o, errors.New("-rounds, -line-rounds and -lanes must be at least 1")
 	}
 	if o.out == "" {
 		o.out = "integration/bench/results"
@@ -95,6 +124,14 @@ func parse(args []string) (options, error) {
 		}
 	}
 	var err error
+	for _, path := range []*string{&o.node, &o.before, &o.programs} {
+		if *path == "" {
+			continue
+		}
+		if *path, err = filepath.Abs(*path); err != nil {
+			return o, err
+		}
+	}
 	o.only, err = regexp.Compile(only)
 	return o, err
 }

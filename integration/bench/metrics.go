@@ -1,7 +1,8 @@
 package main
 
 import (
-	"slices"
+	"fmt"
+	"time"
 
 	"github.com/meshswarm/meshswarm/integration/bench/harness"
 	"github.com/meshswarm/meshswarm/integration/bench/loads"
@@ -17,39 +18,15 @@ func added(against string, must, aim float64) report.Claim {
 	return report.Claim{Against: against, Relation: report.Added, Must: must, Aim: aim}
 }
 
-// onNode returns the metrics whose packets stay on a host.
-func (b *built) onNode() []harness.Trial {
-	near := ours(b.client.Space, b.near.VIP, loads.Port)
-	dns := ours(b.client.Space, "127.0.0.11", 53)
-	dns.Server = b.swarm.Agents[0]
-	return []harness.Trial{
-		{
-			Load: loads.Spec{Kind: loads.Upload},
-			Ways: []harness.Way{near, b.veth},
-			Rows: []harness.Row{{ID: "vip", Title: "task → VIP → task, same node, 1 stream", Unit: "Gbit/s",
-				Claims: []report.Claim{ratio(peers.VethName, 0.55, 0.9)}}},
-		},
-		{
-			Load: loads.Spec{Kind: loads.Connect, Streams: 8},
-			Ways: []harness.Way{near, b.dnat},
-			Rows: []harness.Row{{ID: "connect", Title: "new connections through a VIP, same node", Unit: "1/s",
-				Claims: []report.Claim{ratio(peers.DNATName, 0.5, 0.9)}}},
-		},
-		{
-			Load: loads.Spec{Kind: loads.Echo},
-			Ways: []harness.Way{near, b.veth},
-			Rows: latency("vip", "1 byte there and back through a VIP, same node", added(peers.VethName, 40, 20),
-				added(peers.VethName, 200, 80)),
-		},
-		{
-			Load: loads.Spec{Kind: loads.DNS, Streams: 16, Name: "near"},
-			Ways: []harness.Way{dns, b.coredns},
-			Rows: []harness.Row{{ID: "dns", Title: "service DNS, questions from inside a task", Unit: "1/s",
-				Claims: []report.Claim{
-					{Against: peers.CoreDNSName, Relation: report.RatioPerCPU, Must: 2, Aim: 10},
-				}}},
-		},
-	}
+// metric is a trial whose ways are only started if it is selected. On is what it runs on.
+type metric[On any] struct {
+	load loads.Spec
+	ways func(On) []harness.Way
+	rows []harness.Row
+}
+
+func row(id, title, unit string, claims ...report.Claim) []harness.Row {
+	return []harness.Row{{ID: id, Title: title, Unit: unit, Claims: claims}}
 }
 
 // latency returns the two rows of an Echo.
@@ -60,66 +37,85 @@ func latency(id, title string, p50, p99 report.Claim) []harness.Row {
 	}
 }
 
+// onNode returns the metrics whose packets stay on a host.
+func onNode() []metric[*wired] {
+	veth := func(w *wired) []harness.Way { return w.ways((*pair).nearVIP, w.veth()) }
+	return []metric[*wired]{
+		{loads.Spec{Kind: loads.Upload}, veth,
+			row("vip", "task → VIP → task, same node, 1 stream", "Gbit/s", ratio(peers.VethName, 0.55, 0.9))},
+		{loads.Spec{Kind: loads.Connect, Streams: 8},
+			func(w *wired) []harness.Way { return w.ways((*pair).nearVIP, w.dnat()) },
+			row("connect", "new connections through a VIP, same node", "1/s", ratio(peers.DNATName, 0.5, 0.9))},
+		{loads.Spec{Kind: loads.Echo}, veth,
+			latency("vip", "1 byte there and back through a VIP, same node", added(peers.VethName, 40, 20),
+				added(peers.VethName, 200, 80))},
+		{loads.Spec{Kind: loads.DNS, Streams: 16, Name: "near"},
+			func(w *wired) []harness.Way { return w.ways((*pair).dns, w.coredns()) },
+			row("dns", "service DNS, questions from inside a task", "1/s",
+				report.Claim{Against: peers.CoreDNSName, Relation: report.RatioPerCPU, Must: 2, Aim: 10})},
+	}
+}
+
 // overWire returns the metrics whose packets cross the wire.
-func (b *built) overWire() []harness.Trial {
-	far := ours(b.client.Space, b.far.VIP, loads.Port)
-	two := []harness.Way{far, b.wireguard, b.vxlan}
-	claims := []report.Claim{ratio(peers.WGName, 0.95, 1.3), ratio(peers.VXLANName, 0.5, 1)}
-	in, out := []harness.Way{ours(b.hosts.Two, peers.AddrOne, portNear)},
-		[]harness.Way{ours(b.client.Space, peers.AddrTwo, loads.Port)}
-	for _, r := range b.rootless {
-		in = append(in, r.In)
-		if r.Out.Client != "" || r.Out.Missing != "" && r.In.Name != peers.KitName {
-			out = append(out, r.Out)
-		}
+func overWire() []metric[*wired] {
+	up, down := loads.Spec{Kind: loads.Upload}, loads.Spec{Kind: loads.Download}
+	mesh := func(w *wired) []harness.Way { return w.ways((*pair).farVIP, w.wireguard(), w.vxlan()) }
+	near := func(w *wired) []harness.Way {
+		return w.ways((*pair).nearPort, w.pasta().In, w.kit().In, w.slirp().In, w.tap().In)
 	}
-	published := []report.Claim{ratio(peers.PastaName, 1, 1.5), ratio(peers.SlirpName, 2, 4),
-		ratio(peers.TapName, 2, 4)}
-	// Node one publishes a task on node two. The client is a process of node one itself, so that packets cross the wire
-	// once, as between tasks.
-	across := ours(b.hosts.One, peers.AddrOne, portFar)
-	path := far
-	path.Name = "meshswarm, task to task"
-	return []harness.Trial{
-		{
-			Load: loads.Spec{Kind: loads.Upload}, Ways: two,
-			Rows: []harness.Row{{ID: "mesh", Title: "task → VIP → task, two nodes, 1 stream", Unit: "Gbit/s",
-				Claims: claims}},
-		},
-		{
-			Load: loads.Spec{Kind: loads.Upload, Streams: 16}, Ways: two,
-			Rows: []harness.Row{{ID: "mesh16", Title: "task → VIP → task, two nodes, 16 streams", Unit: "Gbit/s",
-				Claims: slices.Clone(claims)}},
-		},
-		{
-			Load: loads.Spec{Kind: loads.Upload}, Ways: in,
-			Rows: []harness.Row{{ID: "published-in", Title: "published port → local task, to the task", Unit: "Gbit/s",
-				Claims: published}},
-		},
-		{
-			Load: loads.Spec{Kind: loads.Download}, Ways: in,
-			Rows: []harness.Row{{ID: "published-out", Title: "published port → local task, from the task",
-				Unit: "Gbit/s", Claims: slices.Clone(published)}},
-		},
-		{
-			Load: loads.Spec{Kind: loads.Upload}, Ways: []harness.Way{across, path},
-			Rows: []harness.Row{{ID: "published-far", Title: "published port of node one → task on node two",
-				Unit: "Gbit/s", Claims: []report.Claim{ratio(path.Name, 0.7, 0.95)}}},
-		},
-		{
-			Load: loads.Spec{Kind: loads.Upload}, Ways: out,
-			Rows: []harness.Row{{ID: "egress", Title: "task → outside", Unit: "Gbit/s",
-				Claims: []report.Claim{ratio(peers.PastaName, 1, 1.5), ratio(peers.SlirpName, 2, 4)}}},
-		},
-		{
-			Load: loads.Spec{Kind: loads.Echo}, Ways: []harness.Way{far, b.hosts.Wire(), b.wireguard},
-			Rows: latency("mesh", "1 byte there and back through a VIP, two nodes", added(peers.WireName, 120, 60),
-				added(peers.WireName, 500, 200)),
-		},
-		{
-			Load: loads.Spec{Kind: loads.Datagrams}, Ways: []harness.Way{far, b.vxlan, b.wireguard},
-			Rows: []harness.Row{{ID: "udp", Title: "UDP, 1,200 bytes, less than 0.1 % lost, two nodes", Unit: "Gbit/s",
-				Claims: []report.Claim{ratio(peers.VXLANName, 0.6, 1)}}},
-		},
+	web := func(w *wired) []harness.Way { return w.ways((*pair).nearPort, w.pasta().In, w.kit().In) }
+	far := func(w *wired) []harness.Way { return w.ways((*pair).farPort, named(tasksName, w.pairs[0].farVIP())) }
+	tunnel := []report.Claim{ratio(peers.WGName, 2, 3), ratio(peers.VXLANName, 0.5, 1)}
+	published := []report.Claim{ratio(peers.PastaName, 1, 1.5), ratio(peers.KitName, 0.8, 1),
+		ratio(peers.SlirpName, 2, 4), ratio(peers.TapName, 2, 4)}
+	return []metric[*wired]{
+		{up, mesh, row("mesh", "task → VIP → task, two nodes, 1 stream", "Gbit/s", tunnel...)},
+		{loads.Spec{Kind: loads.Upload, Streams: 16}, mesh,
+			row("mesh16", "task → VIP → task, two nodes, 16 streams", "Gbit/s", tunnel...)},
+		{up, near, row("published-in", "published port → local task, to the task", "Gbit/s", published...)},
+		{down, near, row("published-out", "published port → local task, from the task", "Gbit/s", published...)},
+		{up, far, row("published-far-in", "port of node one → task on node two, to the task", "Gbit/s",
+			ratio(tasksName, 0.7, 0.95))},
+		{down, far, row("published-far-out", "port of node one → task on node two, from the task", "Gbit/s",
+			ratio(tasksName, 0.7, 0.95))},
+		{loads.Spec{Kind: loads.Fresh, Streams: 16}, web,
+			row("http-new", "published port → local task, HTTP requests on new connections", "1/s")},
+		{loads.Spec{Kind: loads.Kept, Streams: 16}, web,
+			row("http-kept", "published port → local task, HTTP requests on 16 kept connections", "1/s")},
+		{up,
+			func(w *wired) []harness.Way {
+				return w.ways((*pair).outside, w.pasta().Out, w.slirp().Out, w.tap().Out)
+			},
+			row("egress", "task → outside", "Gbit/s", ratio(peers.PastaName, 1, 1.5), ratio(peers.SlirpName, 2, 4))},
+		{loads.Spec{Kind: loads.Echo},
+			func(w *wired) []harness.Way { return w.ways((*pair).farVIP, w.pairs[0].hosts.Wire(), w.wireguard()) },
+			latency("mesh", "1 byte there and back through a VIP, two nodes", added(peers.WireName, 120, 60),
+				added(peers.WireName, 500, 200))},
+		{loads.Spec{Kind: loads.Datagrams}, mesh,
+			row("udp", "UDP, 1,200 bytes, less than 0.1 % lost, two nodes", "Gbit/s", ratio(peers.VXLANName, 0.6, 1))},
 	}
+}
+
+// overLine returns the metrics with goals on a route. Most routes have none.
+func overLine(r route) []metric[pairs] {
+	must, ok := map[float64]float64{0: 0.9, 0.1: 0.8}[r.Loss]
+	if !ok || r.RTT != 30*time.Millisecond {
+		return nil
+	}
+	ways := func(all pairs) []harness.Way {
+		return all.ways((*pair).farPort, named(tasksName, all[0].farVIP()), all[0].kernel())
+	}
+	stream := func(kind loads.Kind) metric[pairs] {
+		rows := row(r.id()+"-"+string(kind), fmt.Sprintf("%s: %s", r, kind), "Mbit/s", ratio(tasksName, must, 1))
+		rows[0].Scale = 1000
+		return metric[pairs]{loads.Spec{Kind: kind}, ways, rows}
+	}
+	metrics := []metric[pairs]{stream(loads.Download), stream(loads.Upload)}
+	if r.Loss == 0 {
+		rows := row(r.id()+"-first-byte", fmt.Sprintf("%s: first byte of a new connection", r), "ms",
+			report.Claim{Relation: report.Limit, Must: 75, Aim: 65})
+		rows[0].Less = true
+		metrics = append(metrics, metric[pairs]{loads.Spec{Kind: loads.FirstByte}, ways, rows})
+	}
+	return metrics
 }

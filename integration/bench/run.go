@@ -11,107 +11,188 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/integration/bench/harness"
+	"github.com/meshswarm/meshswarm/integration/bench/line"
+	"github.com/meshswarm/meshswarm/integration/bench/loads"
+	"github.com/meshswarm/meshswarm/integration/bench/peers"
 	"github.com/meshswarm/meshswarm/integration/bench/report"
 	"github.com/meshswarm/meshswarm/integration/bench/subject"
 )
 
+// runner does a run.
+type runner struct {
+	options
+	report report.Report
+}
+
+func (r *runner) say(format string, args ...any) {
+	fmt.Fprintf(os.Stderr, "%4.0fs %s\n", time.Since(r.report.Time).Seconds(), fmt.Sprintf(format, args...))
+}
+
 // bench does a whole run.
-func bench(ctx context.Context, o options) (err error) {
+func bench(ctx context.Context, o options) error {
+	r := &runner{o, report.Report{Time: time.Now(), Machine: machine(ctx, o), Rounds: o.rounds,
+		Seconds: o.each.Seconds()}}
+	if err := subject.LoadImage(ctx); err != nil {
+		return fmt.Errorf("make the tasks' image: %w", err)
+	}
+	if err := r.wires(ctx); err != nil {
+		return err
+	}
+	if err := r.lines(ctx); err != nil {
+		return err
+	}
+	if len(r.report.Sections) == 0 {
+		return fmt.Errorf("no row matches %q: -list shows them", o.only)
+	}
+	r.report.Judge()
+	r.say("done")
+	if err := r.report.WriteTable(os.Stdout, ""); err != nil {
+		return err
+	}
+	return write(&r.report, o.out)
+}
+
+func (r *runner) add(s report.Section) {
+	if len(s.Rows) > 0 {
+		r.report.Sections = append(r.report.Sections, s)
+	}
+}
+
+// selected returns the metrics of a section that -only selects.
+func selected[On any](o options, section string, metrics []metric[On]) []metric[On] {
+	return slices.DeleteFunc(metrics, func(m metric[On]) bool {
+		return !slices.ContainsFunc(m.rows, func(r harness.Row) bool { return o.selects(section, r.ID) })
+	})
+}
+
+// wireSection is a section that is measured on the hosts with a wire.
+type wireSection struct {
+	id, title string
+	offloads  bool
+	metrics   []metric[*wired]
+}
+
+func wireSections(o options) []wireSection {
+	return []wireSection{
+		{"node", "Within a node", false, selected(o, "node", onNode())},
+		{"wire", "Over a wire", false, selected(o, "wire", overWire())},
+		{"veth", "Over a virtual wire, offloads on", true, selected(o, "veth", overWire())},
+	}
+}
+
+// wires measures everything that needs no line.
+func (r *runner) wires(ctx context.Context) (err error) {
+	sections, memory := wireSections(r.options), r.selects("node", "memory")
+	if !memory && !slices.ContainsFunc(sections, func(s wireSection) bool { return len(s.metrics) > 0 }) {
+		return nil
+	}
 	bed, err := harness.NewBed()
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, bed.Close()) }()
-	begin := time.Now()
-	say := func(format string, args ...any) {
-		fmt.Fprintf(os.Stderr, "%4.0fs "+format+"\n", append([]any{time.Since(begin).Seconds()}, args...)...)
-	}
-
-	say("starting two nodes")
-	b, err := build(ctx, bed, o)
+	r.say("starting two nodes")
+	all, err := startPairs(ctx, bed, r.options, line.Shape{})
 	if err != nil {
 		return err
 	}
-	if err := b.tasks(ctx); err != nil {
-		return err
-	}
-	local := report.Section{ID: "node", Title: "Within a node"}
-	if o.only.MatchString("memory") {
-		say("memory")
-		if local.Rows, err = b.memory(ctx, o); err != nil {
+	var rows []report.Row
+	if memory { // before the nodes have worked
+		r.say("node/memory")
+		if rows, err = all.memory(ctx, r.short); err != nil {
 			return fmt.Errorf("memory: %w", err)
 		}
 	}
-	say("starting the peers")
-	if err := b.peers(ctx, o); err != nil {
+	w := withPeers(ctx, all, r.programs)
+	if err := r.calibrate(ctx, bed, w); err != nil {
 		return err
 	}
-	r := report.Report{Time: begin, Machine: machine(ctx, o), Rounds: o.rounds, Seconds: o.each.Seconds()}
-	say("calibrating")
-	if err := b.hosts.Offloads(ctx, false); err != nil {
-		return err
-	}
-	if r.Calibration, err = bed.Calibrate(ctx, min(o.each, time.Second),
-		[]harness.Way{b.hosts.Loopback(), b.veth, b.hosts.Wire()}); err != nil {
-		return err
-	}
-	pace := harness.Pace{Rounds: o.rounds, For: o.each, Log: say}
-	measure := func(s *report.Section, trials []harness.Trial) error {
-		for _, t := range trials {
-			if !slices.ContainsFunc(t.Rows, func(r harness.Row) bool { return o.only.MatchString(r.ID) }) {
-				continue
-			}
-			say("%s: %s", s.Title, t.Rows[0].Title)
-			rows, err := bed.Run(ctx, t, pace)
+	for _, s := range sections {
+		if err := all.offloads(ctx, s.offloads); err != nil {
+			return err
+		}
+		for _, m := range s.metrics {
+			r.say("%s/%s", s.id, m.rows[0].ID)
+			got, err := bed.Run(ctx, harness.Trial{Load: m.load, Ways: m.ways(w), Rows: m.rows},
+				harness.Pace{Rounds: r.rounds, For: r.each, Log: r.say})
 			if err != nil {
 				return err
 			}
-			s.Rows = append(s.Rows, rows...)
+			rows = append(rows, got...)
 		}
-		return nil
+		r.add(report.Section{ID: s.id, Title: s.title, Rows: rows})
+		rows = nil
 	}
-	if err := measure(&local, b.onNode()); err != nil {
+	return nil
+}
+
+// calibrate measures the machine: only briefly, and without connections, if rows are selected.
+func (r *runner) calibrate(ctx context.Context, bed *harness.Bed, w *wired) (err error) {
+	each, over := 50*time.Millisecond, []harness.Way(nil)
+	if h := w.pairs[0].hosts; r.only.String() == "" {
+		r.say("calibrating")
+		each, over = min(r.each, time.Second), []harness.Way{h.Loopback(), w.veth(), h.Wire()}
+	}
+	if err := w.offloads(ctx, false); err != nil {
 		return err
 	}
-	add := func(s report.Section) {
-		if len(s.Rows) > 0 {
-			r.Sections = append(r.Sections, s)
-		}
+	r.report.Calibration, err = bed.Calibrate(ctx, each, over)
+	return err
+}
+
+func (all pairs) offloads(ctx context.Context, on bool) (err error) {
+	for _, p := range all {
+		err = errors.Join(err, p.hosts.Offloads(ctx, on))
 	}
-	add(local)
-	for _, s := range []struct {
-		report.Section
-		offloads bool
-	}{
-		{report.Section{ID: "wire", Title: "Over a wire"}, false},
-		{report.Section{ID: "veth", Title: "Over a virtual wire, offloads on"}, true},
-	} {
-		if err := b.hosts.Offloads(ctx, s.offloads); err != nil {
-			return err
-		}
-		if err := measure(&s.Section, b.overWire()); err != nil {
-			return err
-		}
-		add(s.Section)
-	}
-	r.Judge()
-	say("done")
-	if err := r.WriteTable(os.Stdout, ""); err != nil {
-		return err
-	}
-	return write(&r, o.out)
+	return err
 }
 
 // memory measures with smaller numbers if time is short.
-func (b *built) memory(ctx context.Context, o options) ([]report.Row, error) {
+func (all pairs) memory(ctx context.Context, short bool) (rows []report.Row, err error) {
 	n := subject.Scale{Flows: 16000, Published: 4000, Ports: 1000, Peers: 1000}
-	if o.short {
+	if short {
 		n = subject.Scale{Flows: 4000, Published: 500, Ports: 200, Peers: 500}
 	}
-	return b.swarm.Memory(ctx, subject.MemoryWays{
-		VIP:       ours(b.spare.Space, b.far.VIP, 9000),
-		Published: ours(b.hosts.One, "198.18.0.2", portFar),
-	}, n)
+	for _, p := range all {
+		own, err := p.swarm.Memory(ctx, subject.MemoryWays{
+			VIP:       p.way(p.spare.Space, p.far.VIP, loads.Port),
+			Published: p.way(p.hosts.One, peers.AddrTwo, portFar),
+		}, n)
+		if err != nil {
+			return nil, err
+		}
+		for i := range rows {
+			if rows[i].ID != "memory-peer" { // that is measured in this binary, not in the nodes'
+				rows[i].Series = append(rows[i].Series, report.Series{Name: p.name, Values: own[i].Series[0].Values})
+			}
+		}
+		if rows == nil {
+			rows = own
+		}
+	}
+	return rows, nil
+}
+
+// list prints the names of the rows that -only selects.
+func list(o options) {
+	names := func(section string, rows []harness.Row) {
+		for _, r := range rows {
+			fmt.Printf("%s/%s\n", section, r.ID)
+		}
+	}
+	if o.selects("node", "memory") {
+		fmt.Println("node/memory")
+	}
+	for _, s := range wireSections(o) {
+		for _, m := range s.metrics {
+			names(s.id, m.rows)
+		}
+	}
+	for _, r := range routes() {
+		for _, m := range selected(o, "line", overLine(r)) {
+			names("line", m.rows)
+		}
+	}
 }
 
 // write writes the results to a folder: RESULTS.md, results.json and a picture for each metric.

@@ -4,8 +4,13 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/integration/bench/harness"
+	"github.com/meshswarm/meshswarm/integration/bench/line"
+	"github.com/meshswarm/meshswarm/integration/bench/loads"
 	"github.com/meshswarm/meshswarm/integration/bench/peers"
 	"github.com/meshswarm/meshswarm/integration/bench/subject"
 )
@@ -16,76 +21,139 @@ const (
 	portFar  = 8002
 )
 
-// built has everything that is measured, running.
-type built struct {
+// The names of the ways through a swarm.
+const (
+	oursName   = "meshswarm"
+	beforeName = "meshswarm before"
+	tasksName  = "meshswarm, task to task"
+)
+
+// pair is two hosts with a swarm on them.
+type pair struct {
+	name  string
 	hosts *peers.Hosts
 	swarm *subject.Swarm
 	// client and near are tasks on node one, far and spare on node two. near and far are servers.
 	client, near, far, spare subject.Task
-
-	veth, vxlan, dnat, wireguard, coredns harness.Way
-	rootless                              []peers.Rootless
 }
 
-// build starts only the swarm, because its memory is measured before it has worked.
-func build(ctx context.Context, bed *harness.Bed, o options) (*built, error) {
-	b := &built{}
-	var err error
-	if b.hosts, err = peers.NewHosts(ctx, bed); err != nil {
-		return nil, fmt.Errorf("make two hosts: %w", err)
-	}
-	node, err := filepath.Abs(o.node)
-	if err != nil {
-		return nil, err
-	}
-	b.swarm, err = subject.Start(ctx, b.hosts, node)
-	return b, err
-}
+// pairs are the pair with the binary under test, and then that with the binary of -before, if there is one.
+type pairs []*pair
 
-// tasks creates the services.
-func (b *built) tasks(ctx context.Context) error {
-	for _, t := range []struct {
-		task       *subject.Task
-		name, node string
-		port       uint32
-	}{{&b.client, "client", "one", 0}, {&b.near, "near", "one", portNear}, {&b.far, "far", "two", portFar},
-		{&b.spare, "spare", "two", 0}} {
-		ports := map[uint32]uint32{}
-		if t.port != 0 {
-			ports[t.port] = 9000
+// startPairs starts a swarm of each binary, on hosts of its own. They end when the bed is closed.
+func startPairs(ctx context.Context, bed *harness.Bed, o options, shape line.Shape) (pairs, error) {
+	var all pairs
+	for i, binary := range o.binaries() {
+		own, err := harness.NewBed()
+		if err != nil {
+			return nil, err
 		}
-		var err error
-		if *t.task, err = b.swarm.Run(ctx, t.name, t.node, ports); err != nil {
+		bed.Defer(own.Close)
+		p := &pair{name: []string{oursName, beforeName}[i]}
+		if p.hosts, err = peers.NewHosts(ctx, own, shape); err != nil {
+			return nil, fmt.Errorf("make two hosts: %w", err)
+		}
+		if p.swarm, err = subject.Start(ctx, p.hosts, binary); err != nil {
+			return nil, err
+		}
+		if err := p.tasks(ctx); err != nil {
+			return nil, err
+		}
+		all = append(all, p)
+	}
+	return all, nil
+}
+
+// tasks creates the services. A pair with a line needs only client and far.
+func (p *pair) tasks(ctx context.Context) error {
+	var starting errgroup.Group
+	start := func(t *subject.Task, name, node string, ports map[uint32]uint32) {
+		starting.Go(func() (err error) {
+			*t, err = p.swarm.Run(ctx, name, node, ports)
 			return err
-		}
-		if t.port == 0 {
-			continue
-		}
-		if _, err := b.hosts.Bed.Start(t.task.Space, "serve-"+t.name, b.hosts.Bed.Self, "serve"); err != nil {
+		})
+	}
+	start(&p.client, "client", "one", nil)
+	start(&p.far, "far", "two", map[uint32]uint32{portFar: loads.Port})
+	servers := map[string]*subject.Task{"far": &p.far}
+	if p.hosts.Line == nil {
+		start(&p.near, "near", "one", map[uint32]uint32{portNear: loads.Port})
+		start(&p.spare, "spare", "two", nil)
+		servers["near"] = &p.near
+	}
+	if err := starting.Wait(); err != nil {
+		return err
+	}
+	for name, t := range servers {
+		if _, err := p.hosts.Bed.Start(t.Space, "serve-"+name, p.hosts.Bed.Self, "serve"); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// peers starts everything else.
-func (b *built) peers(ctx context.Context, o options) error {
-	dir, err := filepath.Abs(o.programs)
-	if err != nil {
-		return err
+// ways returns a way of each pair, followed by others.
+func (all pairs) ways(of func(*pair) harness.Way, others ...harness.Way) []harness.Way {
+	var ways []harness.Way
+	for _, p := range all {
+		ways = append(ways, of(p))
 	}
-	h := b.hosts
-	b.veth, b.vxlan, b.dnat = h.Veth(ctx), h.VXLAN(ctx), h.DNAT(ctx)
-	b.wireguard = h.WireGuard(ctx, filepath.Join(dir, "wireguard-go"))
-	b.coredns = h.CoreDNS(ctx, filepath.Join(dir, "coredns"), "near")
-	b.rootless = []peers.Rootless{
-		h.Pasta(ctx), h.Slirp(ctx), h.TapVsock(ctx, filepath.Join(dir, "gvproxy"), filepath.Join(dir, "gvforwarder")),
-		h.Kit(ctx),
-	}
-	return ctx.Err()
+	return append(ways, others...)
 }
 
-// ours returns a way through the swarm. Its name is the same in all metrics.
-func ours(client harness.Space, ip string, port int) harness.Way {
-	return harness.Way{Name: "meshswarm", Client: client, Addr: fmt.Sprintf("%s:%d", ip, port)}
+func (p *pair) way(client harness.Space, ip string, port int) harness.Way {
+	w := harness.Way{Name: p.name, Client: client, Addr: fmt.Sprintf("%s:%d", ip, port)}
+	if p.hosts.Line != nil {
+		w.Drain = p.hosts.Line.Drain
+	}
+	return w
+}
+
+func (p *pair) nearVIP() harness.Way  { return p.way(p.client.Space, p.near.VIP, loads.Port) }
+func (p *pair) farVIP() harness.Way   { return p.way(p.client.Space, p.far.VIP, loads.Port) }
+func (p *pair) nearPort() harness.Way { return p.way(p.hosts.Two, peers.AddrOne, portNear) }
+func (p *pair) outside() harness.Way  { return p.way(p.client.Space, peers.AddrTwo, loads.Port) }
+
+// farPort leads through node one's port to the task on node two. The client is a process of host one itself, so that
+// packets cross between the hosts once, as between tasks.
+func (p *pair) farPort() harness.Way { return p.way(p.hosts.One, peers.AddrOne, portFar) }
+
+// kernel leads from host one to host two, without the swarm.
+func (p *pair) kernel() harness.Way {
+	return named(peers.TCPName, p.way(p.hosts.One, peers.AddrTwo, loads.Port))
+}
+
+func (p *pair) dns() harness.Way {
+	w := p.way(p.client.Space, "127.0.0.11", 53)
+	w.Server = p.swarm.Agents[0]
+	return w
+}
+
+func named(name string, w harness.Way) harness.Way {
+	w.Name = name
+	return w
+}
+
+// wired has the pairs with a wire, and the peers on the first pair's hosts. Each peer starts when it is first needed.
+type wired struct {
+	pairs
+	veth, vxlan, dnat, wireguard, coredns func() harness.Way
+	pasta, slirp, tap, kit                func() peers.Rootless
+}
+
+// withPeers adds the peers. dir has those that are built and not packaged.
+func withPeers(ctx context.Context, all pairs, dir string) *wired {
+	h, in := all[0].hosts, func(name string) string { return filepath.Join(dir, name) }
+	return &wired{
+		pairs:     all,
+		veth:      sync.OnceValue(func() harness.Way { return h.Veth(ctx) }),
+		vxlan:     sync.OnceValue(func() harness.Way { return h.VXLAN(ctx) }),
+		dnat:      sync.OnceValue(func() harness.Way { return h.DNAT(ctx) }),
+		wireguard: sync.OnceValue(func() harness.Way { return h.WireGuard(ctx, in("wireguard-go")) }),
+		coredns:   sync.OnceValue(func() harness.Way { return h.CoreDNS(ctx, in("coredns"), "near") }),
+		pasta:     sync.OnceValue(func() peers.Rootless { return h.Pasta(ctx) }),
+		slirp:     sync.OnceValue(func() peers.Rootless { return h.Slirp(ctx) }),
+		tap:       sync.OnceValue(func() peers.Rootless { return h.TapVsock(ctx, in("gvproxy"), in("gvforwarder")) }),
+		kit:       sync.OnceValue(func() peers.Rootless { return h.Kit(ctx) }),
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/meshswarm/meshswarm/integration/bench/loads"
@@ -16,6 +17,10 @@ type Way struct {
 	// Client is where the client runs. Addr is the server's address for it, ip:port.
 	Client Space
 	Addr   string
+	// Site is the host name, if the way is a web site.
+	Site string
+	// Drain waits until nothing is left of the previous measurement. It may be nil.
+	Drain func(context.Context) error
 	// Server is the process whose processor time counts, for loads that measure only the server (loads.DNS).
 	Server int
 	// Missing is the reason why the way cannot be measured here.
@@ -35,6 +40,8 @@ type Row struct {
 	ID, Title, Unit string
 	// P99 selects that result of the load instead of its value.
 	P99 bool
+	// Scale multiplies the load's values, if it is not 0. Such a row has no values per processor second.
+	Scale float64
 	// Less means that less is better.
 	Less   bool
 	Claims []report.Claim
@@ -50,11 +57,12 @@ type Pace struct {
 
 const tries = 3
 
-// Run measures the ways in turn, forwards and backwards (A B B A …), after one round that is ignored.
+// Run measures the ways in turn, forwards and backwards (A B B A …), after one round that is ignored. A load
+// with its own time to warm up has no such round.
 func (b *Bed) Run(ctx context.Context, t Trial, pace Pace) ([]report.Row, error) {
 	rows := make([]report.Row, len(t.Rows))
 	for i, r := range t.Rows {
-		rows[i] = report.Row{ID: r.ID, Title: r.Title, Unit: r.Unit, Less: r.Less, Claims: r.Claims,
+		rows[i] = report.Row{ID: r.ID, Title: r.Title, Unit: r.Unit, Less: r.Less, Claims: slices.Clone(r.Claims),
 			Series: make([]report.Series, len(t.Ways))}
 		for j, w := range t.Ways {
 			rows[i].Series[j] = report.Series{Name: w.Name, Missing: w.Missing}
@@ -66,7 +74,7 @@ func (b *Bed) Run(ctx context.Context, t Trial, pace Pace) ([]report.Row, error)
 			if round%2 == 1 {
 				i = len(t.Ways) - 1 - i
 			}
-			if rows[0].Series[i].Missing != "" {
+			if rows[0].Series[i].Missing != "" || warm && t.Load.Warm > 0 {
 				continue
 			}
 			t.Load.For = pace.For
@@ -92,6 +100,8 @@ func (b *Bed) Run(ctx context.Context, t Trial, pace Pace) ([]report.Row, error)
 				case warm:
 				case t.Rows[j].P99:
 					s.Values = append(s.Values, got.P99)
+				case t.Rows[j].Scale != 0:
+					s.Values = append(s.Values, got.Value*t.Rows[j].Scale)
 				default:
 					s.Values = append(s.Values, got.Value)
 					if perCPU > 0 {
@@ -107,7 +117,7 @@ func (b *Bed) Run(ctx context.Context, t Trial, pace Pace) ([]report.Row, error)
 // measure runs the client once. The second result is what was done per second of processor time: that of the server's
 // process, if the way has one, and otherwise of the whole machine, because both ends share it.
 func (b *Bed) measure(ctx context.Context, w Way, load loads.Spec) (loads.Result, float64, error) {
-	load.Addr = w.Addr
+	load.Addr, load.Site = w.Addr, w.Site
 	var r loads.Result
 	spec, err := json.Marshal(load)
 	if err != nil {
@@ -116,6 +126,11 @@ func (b *Bed) measure(ctx context.Context, w Way, load loads.Spec) (loads.Result
 	ctx, cancel := context.WithTimeoutCause(ctx, 20*load.For+30*time.Second,
 		fmt.Errorf("%s over %s takes too long", load.Kind, w.Name))
 	defer cancel()
+	if w.Drain != nil {
+		if err := w.Drain(ctx); err != nil {
+			return r, 0, err
+		}
+	}
 	before := 0.0
 	if w.Server != 0 {
 		if before, err = CPU(w.Server); err != nil {

@@ -108,7 +108,7 @@ func offer(ctx context.Context, c *net.UDPConn, rate float64, d time.Duration) (
 	packet := make([]byte, datagramSize)
 	packet[0] = opData
 	binary.LittleEndian.PutUint64(packet[1:], rand.Uint64())
-	cpu, err := busy()
+	cpu, err := Busy()
 	if err != nil {
 		return t, err
 	}
@@ -134,7 +134,7 @@ func offer(ctx context.Context, c *net.UDPConn, rate float64, d time.Duration) (
 			_ = unix.Nanosleep(&unix.Timespec{Nsec: 20_000}, nil)
 		}
 	}
-	end, err := busy()
+	end, err := Busy()
 	if err != nil {
 		return t, err
 	}

@@ -22,7 +22,7 @@ func questions(ctx context.Context, spec Spec) (Result, error) {
 	for range spec.Streams {
 		run.Go(func() error { return ask(ctx, spec, &done) })
 	}
-	r, err := measure(ctx, spec, &done)
+	r, err := measure(ctx, spec, local(&done))
 	stop()
 	if e := run.Wait(); e != nil {
 		return r, e

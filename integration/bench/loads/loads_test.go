@@ -36,8 +36,8 @@ func TestRun(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- s.Run(ctx) }()
-	for _, kind := range []Kind{Upload, Download, Connect, Echo, Datagrams} {
-		patiently(t, Spec{Kind: kind, Addr: fmt.Sprintf("127.0.0.1:%d", s.Port()), Streams: 2},
+	for _, kind := range []Kind{Upload, Download, Connect, Fresh, Kept, FirstByte, Fetch, Echo, Datagrams} {
+		patiently(t, Spec{Kind: kind, Addr: fmt.Sprintf("127.0.0.1:%d", s.Port()), Streams: 2, Size: 3 * block / 2},
 			func(r Result, err error) bool { return err == nil && r.Value > 0 && (kind != Echo || r.P99 >= r.Value) })
 	}
 	if _, err := Run(t.Context(), Spec{Kind: "none"}); err == nil {

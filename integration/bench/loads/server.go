@@ -1,6 +1,8 @@
 package loads
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -8,16 +10,16 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"sync"
 	"syscall"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 )
 
-// The first byte of a connection is its purpose.
+// The first byte of a connection is its purpose. Any other than these begins an HTTP request.
 const (
-	opTake = 't' // the server reads everything
-	opGive = 'g' // the server writes until the end
 	opOne  = '1' // the server writes a byte and waits for the end
 	opEcho = 'e' // the server returns what it receives
 )
@@ -32,6 +34,9 @@ const (
 type Server struct {
 	tcp *net.TCPListener
 	udp *net.UDPConn
+	// counters has the bytes that have arrived of each upload.
+	counters sync.Map
+	begin    time.Time
 }
 
 // Listen opens a server at a port of all addresses; 0 for any free port. Run must follow.
@@ -47,7 +52,7 @@ func Listen(port int) (*Server, error) {
 	if err := roomy(udp); err != nil {
 		return nil, errors.Join(err, tcp.Close(), udp.Close())
 	}
-	return &Server{tcp, udp}, nil
+	return &Server{tcp: tcp, udp: udp, begin: time.Now()}, nil
 }
 
 // Port returns the server's port.
@@ -61,7 +66,7 @@ func (s *Server) Run(ctx context.Context) error {
 	})
 	defer stop()
 	var run errgroup.Group
-	run.Go(func() error { return accept(s.tcp) })
+	run.Go(func() error { return s.accept() })
 	run.Go(func() error { return count(s.udp) })
 	if err := run.Wait(); ctx.Err() == nil {
 		return err
@@ -88,38 +93,26 @@ func roomy(c syscall.Conn) error {
 	return errors.Join(err, os.NewSyscallError("setsockopt", inner))
 }
 
-func accept(l *net.TCPListener) error {
+func (s *Server) accept() error {
 	for {
-		c, err := l.AcceptTCP()
+		c, err := s.tcp.AcceptTCP()
 		if err != nil {
 			return err
 		}
 		go func() {
 			defer c.Close()
-			serve(c)
+			s.serve(c)
 		}()
 	}
 }
 
 // serve handles a connection until it ends. The client reports errors.
-func serve(c *net.TCPConn) {
+func (s *Server) serve(c *net.TCPConn) {
 	op := make([]byte, 1)
 	if _, err := io.ReadFull(c, op); err != nil {
 		return
 	}
 	switch op[0] {
-	case opTake:
-		for b := make([]byte, block); ; {
-			if _, err := c.Read(b); err != nil {
-				return
-			}
-		}
-	case opGive:
-		for b := make([]byte, block); ; {
-			if _, err := c.Write(b); err != nil {
-				return
-			}
-		}
 	case opOne:
 		if _, err := c.Write(op); err == nil {
 			_, _ = c.Read(op)
@@ -135,6 +128,8 @@ func serve(c *net.TCPConn) {
 				return
 			}
 		}
+	default:
+		_ = s.serveHTTP(bufio.NewReader(io.MultiReader(bytes.NewReader(op), c)), c)
 	}
 }
 

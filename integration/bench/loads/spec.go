@@ -3,6 +3,7 @@ package loads
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 )
 
@@ -14,11 +15,18 @@ type Kind string
 
 // The kinds, and the units of their results.
 const (
-	// Upload and Download are TCP streams from and to the client, in Gbit/s.
+	// Upload and Download are TCP streams from and to the client, in Gbit/s, counted where they arrive.
 	Upload   Kind = "upload"
 	Download Kind = "download"
 	// Connect opens connections, and receives a byte on each; per second.
 	Connect Kind = "connect"
+	// Fresh and Kept are HTTP requests for 1 KiB, each on a new connection or on kept ones; per second.
+	Fresh Kind = "fresh"
+	Kept  Kind = "kept"
+	// FirstByte is the median time to connect, send a request and get the first byte of the response; milliseconds.
+	FirstByte Kind = "first-byte"
+	// Fetch is the time to connect and get a response of Size bytes; seconds.
+	Fetch Kind = "fetch"
 	// Echo sends a byte and waits for it, again and again; microseconds, p50 and p99.
 	Echo Kind = "echo"
 	// Datagrams finds the highest rate of UDP datagrams of 1,200 bytes with a loss of less than 0.1 %, in Gbit/s.
@@ -38,6 +46,12 @@ type Spec struct {
 	Streams int
 	// Name is the name that DNS resolves.
 	Name string `json:",omitempty"`
+	// Site is a host name with which the kinds that speak HTTP use HTTPS.
+	Site string `json:",omitempty"`
+	// Size is what Fetch gets, in bytes.
+	Size int64 `json:",omitempty"`
+	// Warm is how long the traffic runs at least before it is counted.
+	Warm time.Duration `json:",omitempty"`
 	// For is the duration of the measurement.
 	For time.Duration
 }
@@ -60,10 +74,22 @@ type Result struct {
 func Run(ctx context.Context, spec Spec) (Result, error) {
 	spec.Streams = max(1, spec.Streams)
 	switch spec.Kind {
-	case Upload, Download:
-		return stream(ctx, spec)
+	case Upload:
+		return upload(ctx, spec)
+	case Download:
+		return download(ctx, spec)
 	case Connect:
-		return connect(ctx, spec)
+		return repeat(ctx, spec, once)
+	case Fresh:
+		return repeat(ctx, spec, fresh)
+	case Kept:
+		var done atomic.Int64
+		return during(ctx, spec, local(&done), func(ctx context.Context) error { return kept(ctx, spec, &done) })
+	case FirstByte:
+		return firstByte(ctx, spec)
+	case Fetch:
+		took, err := timed(ctx, spec, spec.Size)
+		return Result{Value: took.Seconds()}, err
 	case Echo:
 		return echo(ctx, spec)
 	case Datagrams:

@@ -4,12 +4,11 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"slices"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 )
 
 // block is how much a stream reads or writes at a time.
@@ -33,73 +32,85 @@ func open(ctx context.Context, addr string, op byte) (*net.TCPConn, error) {
 	return tcp, nil
 }
 
-// stream transfers bytes over all connections at once.
-func stream(ctx context.Context, spec Spec) (Result, error) {
-	var moved atomic.Int64
-	var conns []*net.TCPConn
-	op, move := byte(opTake), func(c *net.TCPConn, b []byte) (int, error) { return c.Write(b) }
-	if spec.Kind == Download {
-		op, move = opGive, func(c *net.TCPConn, b []byte) (int, error) { return c.Read(b) }
-	}
-	defer func() {
-		for _, c := range conns {
-			_ = c.SetLinger(0) // the data in buffers is not needed
-			c.Close()
-		}
-	}()
-	for range spec.Streams {
-		c, err := open(ctx, spec.Addr, op)
+// pump reads or writes until that fails, and counts the bytes.
+func pump(move func([]byte) (int, error), moved *atomic.Int64) error {
+	for b := make([]byte, block); ; {
+		n, err := move(b)
+		moved.Add(int64(n))
 		if err != nil {
-			return Result{}, fmt.Errorf("%s: %w", spec.Kind, err)
+			return err
 		}
-		conns = append(conns, c)
 	}
-	for _, c := range conns {
-		go func() {
-			b := make([]byte, block)
-			for {
-				n, err := move(c, b)
-				moved.Add(int64(n))
-				if err != nil {
-					return // closed: the measurement is over, or fails because nothing moves
-				}
-			}
-		}()
+}
+
+func download(ctx context.Context, spec Spec) (Result, error) {
+	var got atomic.Int64
+	return gigabits(during(ctx, spec, local(&got), func(ctx context.Context) error {
+		s, err := dial(ctx, spec)
+		if err != nil {
+			return err
+		}
+		defer s.reset()
+		body, err := s.get(fmt.Sprint(pathGive, int64(endless)), "")
+		if err != nil {
+			return err
+		}
+		return pump(body.Read, &got)
+	}))
+}
+
+// upload asks the server what has arrived: buffers on the way take megabytes that a line needs seconds for.
+func upload(ctx context.Context, spec Spec) (Result, error) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	id := rand.Int64()
+	asking, err := dial(ctx, spec)
+	if err != nil {
+		return Result{}, err
 	}
-	r, err := measure(ctx, spec, &moved)
+	arrived := func() (n int64, at time.Duration, err error) {
+		body, err := asking.get(fmt.Sprint(pathTaken, id), "")
+		if err == nil {
+			_, err = fmt.Fscanln(body, &n, &at)
+		}
+		return n, at, err
+	}
+	return gigabits(during(ctx, spec, arrived, func(ctx context.Context) error {
+		s, err := dial(ctx, spec)
+		if err != nil {
+			return err
+		}
+		defer s.reset()
+		err = s.send("POST", fmt.Sprint(pathTake, id), fmt.Sprintf("Content-Length: %d\r\n", int64(endless)))
+		if err != nil {
+			return err
+		}
+		return pump(s.Write, new(atomic.Int64))
+	}))
+}
+
+func gigabits(r Result, err error) (Result, error) {
 	r.Value *= 8 / 1e9
 	r.Count *= 8 / 1e9
 	return r, err
 }
 
-// connect opens connections, one after another in each of the streams.
-func connect(ctx context.Context, spec Spec) (Result, error) {
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
+// repeat counts how often do succeeds, one call after another in each of the streams.
+func repeat(ctx context.Context, spec Spec, do func(context.Context, Spec) error) (Result, error) {
 	var done atomic.Int64
-	run, ctx := errgroup.WithContext(ctx)
-	for range spec.Streams {
-		run.Go(func() error {
-			for ctx.Err() == nil {
-				if err := once(ctx, spec.Addr); err != nil && ctx.Err() == nil {
-					return fmt.Errorf("connection %d: %w", done.Load()+1, err)
-				}
-				done.Add(1)
+	return during(ctx, spec, local(&done), func(ctx context.Context) error {
+		for {
+			if err := do(ctx, spec); err != nil {
+				return fmt.Errorf("connection %d: %w", done.Load()+1, err)
 			}
-			return nil
-		})
-	}
-	r, err := measure(ctx, spec, &done)
-	stop()
-	if e := run.Wait(); e != nil {
-		return r, e
-	}
-	return r, err
+			done.Add(1)
+		}
+	})
 }
 
 // once opens a connection, waits for the server's byte, and resets it, so that nothing remains in this side's table.
-func once(ctx context.Context, addr string) error {
-	c, err := open(ctx, addr, opOne)
+func once(ctx context.Context, spec Spec) error {
+	c, err := open(ctx, spec.Addr, opOne)
 	if err != nil {
 		return err
 	}

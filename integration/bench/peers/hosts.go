@@ -2,9 +2,11 @@ package peers
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/meshswarm/meshswarm/integration/bench/harness"
+	"github.com/meshswarm/meshswarm/integration/bench/line"
 	"github.com/meshswarm/meshswarm/integration/bench/loads"
 )
 
@@ -14,14 +16,16 @@ const (
 	AddrTwo = "198.18.0.2"
 )
 
-// Hosts are two simulated machines with a wire: namespaces, and a veth with an MTU of 1500.
+// Hosts are two simulated machines with a wire or a line: namespaces, and devices with an MTU of 1500.
 type Hosts struct {
 	Bed      *harness.Bed
 	One, Two harness.Space
+	// Line is nil if the hosts have a wire, which is a veth.
+	Line *line.Line
 }
 
-// NewHosts creates the hosts, with the benchmark's server on the second.
-func NewHosts(ctx context.Context, bed *harness.Bed) (*Hosts, error) {
+// NewHosts creates the hosts, with the benchmark's server on the second. The zero shape gives them a wire.
+func NewHosts(ctx context.Context, bed *harness.Bed, shape line.Shape) (*Hosts, error) {
 	h := &Hosts{Bed: bed}
 	var err error
 	if h.One, err = bed.Space(ctx, "one"); err != nil {
@@ -30,7 +34,12 @@ func NewHosts(ctx context.Context, bed *harness.Bed) (*Hosts, error) {
 	if h.Two, err = bed.Space(ctx, "two"); err != nil {
 		return nil, err
 	}
-	if err := h.wire(ctx, "wire", h.One, AddrOne, h.Two, AddrTwo); err != nil {
+	if shape == (line.Shape{}) {
+		err = h.wire(ctx, "wire", h.One, AddrOne, h.Two, AddrTwo)
+	} else {
+		err = h.line(ctx, shape)
+	}
+	if err != nil {
 		return nil, err
 	}
 	// Each host is the other's default gateway. Some programs look for the interface of the default route.
@@ -42,6 +51,33 @@ func NewHosts(ctx context.Context, bed *harness.Bed) (*Hosts, error) {
 	}
 	_, err = h.serve(h.Two, "two")
 	return h, err
+}
+
+// line connects the hosts by a line, which runs until the bed is closed.
+func (h *Hosts) line(ctx context.Context, shape line.Shape) (err error) {
+	if h.Line, err = line.Open(shape, "line", string(h.One), string(h.Two)); err != nil {
+		return err
+	}
+	running, stop := context.WithCancel(context.Background())
+	ended := make(chan error)
+	go func() { ended <- h.Line.Run(running) }()
+	h.Bed.Defer(func() error { stop(); return <-ended })
+	// The devices hold any burst, so that only the line's own queue drops packets.
+	const up = "ip addr add %s/24 dev line; ip link set line txqueuelen 10000 up"
+	return errors.Join(h.Bed.Sh(ctx, h.One, fmt.Sprintf(up, AddrOne)), h.Bed.Sh(ctx, h.Two, fmt.Sprintf(up, AddrTwo)))
+}
+
+// Congestion sets the congestion control of new TCP connections in some namespaces. It is an attribute of their routes,
+// because a namespace's sysctl takes only the algorithms that the machine allows to all users.
+func (h *Hosts) Congestion(ctx context.Context, name string, spaces ...harness.Space) error {
+	for _, s := range spaces {
+		err := h.Bed.Sh(ctx, s, `ip -4 route show table all | grep -v ^broadcast |
+			while read -r route; do ip route change $route congctl `+name+`; done`)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Offloads turns segmentation and coalescing at the ends of the wire on or off. Off is as expensive as a real wire,

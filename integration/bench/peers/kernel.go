@@ -10,6 +10,7 @@ import (
 const (
 	VethName    = "kernel veth"
 	WireName    = "the wire itself"
+	TCPName     = "kernel TCP"
 	VXLANName   = "kernel VXLAN, clear text"
 	DNATName    = "iptables DNAT"
 	LoopName    = "loopback"

@@ -31,7 +31,9 @@ type Figure struct {
 type Section struct {
 	// ID is part of the pictures' file names.
 	ID, Title string
-	Rows      []Row
+	// Note says how the rows were measured.
+	Note string `json:",omitempty"`
+	Rows []Row
 }
 
 // Row is one metric.

@@ -21,8 +21,12 @@ func (r *Report) WriteTable(w io.Writer, pictures string) error {
 		fmt.Fprintf(&b, "| %s | %s %s |\n", f.Name, number(f.Value), f.Unit)
 	}
 	for _, s := range r.Sections {
-		fmt.Fprintf(&b, "\n## %s\n\n| metric | ours | against | theirs | result | per CPU second | must | aim | |\n"+
-			"|---|---|---|---|---|---|---|---|---|\n", s.Title)
+		fmt.Fprintf(&b, "\n## %s\n\n", s.Title)
+		if s.Note != "" {
+			fmt.Fprintf(&b, "%s\n\n", s.Note)
+		}
+		b.WriteString("| metric | ours | against | theirs | result | per CPU second | must | aim | |\n" +
+			"|---|---|---|---|---|---|---|---|---|\n")
 		for _, row := range s.Rows {
 			title := row.Title
 			if pictures != "" {

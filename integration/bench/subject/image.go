@@ -11,8 +11,6 @@ import (
 	"github.com/docker/docker/api/types/image"
 	dockernet "github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/client"
-
-	"github.com/meshswarm/meshswarm/integration/bench/harness"
 )
 
 var networkOptions = dockernet.CreateOptions{Driver: "overlay"}
@@ -22,35 +20,35 @@ func ofService(id string) filters.Args { return filters.NewArgs(filters.Arg("ser
 // imageName is the image of all tasks. It contains the benchmark's program, which waits.
 const imageName = "meshswarm-bench:1"
 
-// loadImage loads the image into the engine of DOCKER_HOST, or the machine's.
-func loadImage(ctx context.Context, bed *harness.Bed) (string, error) {
-	program, err := os.ReadFile(bed.Self)
+// LoadImage loads the tasks' image into the engine of DOCKER_HOST, or the machine's.
+func LoadImage(ctx context.Context) error {
+	program, err := os.ReadFile("/proc/self/exe")
 	if err != nil {
-		return "", err
+		return err
 	}
 	var root bytes.Buffer
 	w := tar.NewWriter(&root)
 	if err := w.WriteHeader(&tar.Header{Name: "bench", Mode: 0o755, Size: int64(len(program))}); err != nil {
-		return "", err
+		return err
 	}
 	if _, err := w.Write(program); err != nil {
-		return "", err
+		return err
 	}
 	if err := w.Close(); err != nil {
-		return "", err
+		return err
 	}
 	engine, err := client.NewClientWithOpts(client.FromEnv, client.WithAPIVersionNegotiation())
 	if err != nil {
-		return "", err
+		return err
 	}
 	defer engine.Close()
 	answer, err := engine.ImageImport(ctx, image.ImportSource{Source: &root, SourceName: "-"}, imageName,
 		image.ImportOptions{Changes: []string{`CMD ["/bench","wait"]`}})
 	if err != nil {
-		return "", err
+		return err
 	}
 	defer answer.Close()
 	// The engine has the image when its response is complete.
 	_, err = io.Copy(io.Discard, answer)
-	return imageName, err
+	return err
 }

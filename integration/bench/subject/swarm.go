@@ -24,7 +24,6 @@ type Swarm struct {
 	// Agents are the IDs of the processes that do the nodes' work.
 	Agents [2]int
 	api    *client.Client
-	image  string
 	two    harness.Space
 }
 
@@ -37,9 +36,6 @@ const network = "bench"
 func Start(ctx context.Context, h *peers.Hosts, program string) (*Swarm, error) {
 	s := &Swarm{bed: h.Bed, two: h.Two}
 	var err error
-	if s.image, err = loadImage(ctx, h.Bed); err != nil {
-		return nil, fmt.Errorf("make the tasks' image: %w", err)
-	}
 	if err := s.up(ctx, 0, h.One, program, "one", peers.AddrOne, ""); err != nil {
 		return nil, err
 	}
@@ -140,7 +136,7 @@ func (s *Swarm) Run(ctx context.Context, name, node string, ports map[uint32]uin
 	spec := swarm.ServiceSpec{
 		Annotations: swarm.Annotations{Name: name},
 		TaskTemplate: swarm.TaskSpec{
-			ContainerSpec: &swarm.ContainerSpec{Image: s.image, StopGracePeriod: &grace},
+			ContainerSpec: &swarm.ContainerSpec{Image: imageName, StopGracePeriod: &grace},
 			Networks:      []swarm.NetworkAttachmentConfig{{Target: network}},
 			Placement:     &swarm.Placement{Constraints: []string{"node.hostname==" + node}},
 		},
