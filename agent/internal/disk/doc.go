@@ -11,7 +11,7 @@
 //	disk.go       the type, its directory, the clean-up
 //	process.go    a copier's container, and requests to it
 //	capture.go    passes, and the budget of the pause
-//	spool.go      the passes that wait until the pause is over
+//	spool.go      the passes that wait until the pause is over; replaced.go: their blocks that need not be stored
 //	writers.go    the containers that write to volumes, and their pauses
 //	incoming.go   incomplete volumes
 //	move.go       both ends of a move

@@ -23,6 +23,8 @@ type spool struct {
 	file   *os.File
 	// size is where the last whole pass ends, and limit the size up to which scanBeside adds passes.
 	size, limit int64
+	// second is where the first pass ends.
+	second int64
 }
 
 func newSpool(p *process, sink snapshot.Sink) (*spool, error) {
@@ -40,6 +42,7 @@ func (s *spool) scan(ctx context.Context, r copier.Request) (copier.Result, erro
 		return result, cmp.Or(s.truncate(s.size), err)
 	}
 	s.size, err = s.file.Seek(0, io.SeekCurrent) // the copier has moved it
+	s.second = cmp.Or(s.second, s.size)
 	return result, err
 }
 
@@ -56,14 +59,27 @@ func (s *spool) scanBeside(ctx context.Context) (copier.Result, error) {
 	return s.copier.scan(ctx, copier.Request{}, into(s.sink))
 }
 
-// flush gives all passes to the sink.
+// flush gives all passes to the sink, without the blocks that a later one replaces.
 func (s *spool) flush() error {
-	passes := bufio.NewReader(s2.NewReader(io.NewSectionReader(s.file, 0, s.size)))
+	later := &lastBlocks{passes: map[blockID]int{}, position: position{pass: 1}}
+	if err := s.decode(s.second, later); err != nil {
+		return err
+	}
+	if err := s.decode(0, &withoutReplaced{Sink: s.sink, later: later}); err != nil {
+		return err
+	}
+	s.second = 0
+	return s.truncate(0)
+}
+
+// decode gives sink the passes from an offset on.
+func (s *spool) decode(from int64, sink snapshot.Sink) error {
+	passes := bufio.NewReader(s2.NewReader(io.NewSectionReader(s.file, from, s.size-from)))
 	for {
 		if _, err := passes.Peek(1); err == io.EOF {
-			return s.truncate(0)
+			return nil
 		}
-		if err := snapshot.Decode(passes, s.sink); err != nil {
+		if err := snapshot.Decode(passes, sink); err != nil {
 			return err
 		}
 	}
