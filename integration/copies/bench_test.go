@@ -6,11 +6,12 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
+	"strconv"
 	"testing"
 	"time"
 
@@ -24,8 +25,12 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// pauseSamples is the number of snapshots whose pauses are measured: enough for a 99th percentile.
-const pauseSamples = 100
+const (
+	// pauseSamples is the number of snapshots whose pauses are measured: enough for a 99th percentile.
+	pauseSamples = 100
+	// afterCopy still counts as part of a copy, once the keeper has it. The nodes apply the retention then.
+	afterCopy = 5 * time.Second
+)
 
 // BenchmarkPostgres measures moves, copies and failovers while pgbench runs as fast as it can. Each part is repeated as
 // often as -benchtime says. Docker's node is the first holder.
@@ -85,26 +90,36 @@ func (s *swarm) measureMoves(b *testing.B, c *clients) {
 	b.ReportMetric(slices.Max(away), "s-away-max")
 }
 
-// measureMinutes compares each minute that has a copy with the two around it, which have none. So that copy has the
-// changes of two minutes. restic then saves the files of the last two snapshots to a directory, beside the same load.
+// measureMinutes lets the service have a copy each minute, and compares the rate of transactions in those minutes with
+// that between the copies. The speed of a shared machine drifts too much to compare whole minutes: one without copies
+// before and one after only show whether something slows the database down between copies, too. restic then saves the
+// files of the last two snapshots to a directory, beside the same load.
 func (s *swarm) measureMinutes(b *testing.B) {
 	skiptest.Program(b, "restic", "restic")
-	var shares, ours []float64
+	var whole, between, shares, ours []float64
 	var received float64
-	keeper, after := s.awaitCopies(time.Time{}).Keepers[0], s.transactionsDuring(func() {})
-	for b.Loop() {
-		before := after
-		during := s.transactionsDuring(func() {
-			start, was := time.Now(), s.received(keeper)
-			s.label("every=1m")
-			s.awaitCopies(start)
-			ours, received = append(ours, time.Since(start).Seconds()), s.received(keeper)-was
-			s.label("every=24h")
-		})
-		after = s.transactionsDuring(func() {})
-		shares = append(shares, 2*during/(before+after))
-		b.Logf("%.0f transactions with a copy; %.0f before, %.0f after", during, before, after)
+	keeper := s.awaitCopies(time.Time{}).Keepers[0]
+	before := s.rateUntil(time.Now().Add(time.Minute))
+	start := time.Now()
+	s.label("every=1m") // a copy is due at once, and the next ones begin a minute apart
+	for ; b.Loop(); start = start.Add(time.Minute) {
+		first, was := s.transactions(), s.received(keeper)
+		s.awaitCopies(start)
+		took := time.Since(start)
+		if received = s.received(keeper) - was; took+afterCopy > 45*time.Second {
+			b.Fatalf("a copy has taken %v, which leaves too little of its minute to compare with", took)
+		}
+		s.must("", ctxtime.Sleep(b.Context(), afterCopy))
+		quiet := s.rateUntil(start.Add(time.Minute))
+		all := (s.transactions() - first) / time.Since(start).Seconds()
+		whole, between, shares = append(whole, all), append(between, quiet), append(shares, all/quiet)
+		ours = append(ours, took.Seconds())
+		b.Logf("copy in %.1f s; %.0f transactions/s in its minute, %.0f after it: %.3f", took.Seconds(), all, quiet,
+			all/quiet)
 	}
+	s.label("every=24h")
+	after := s.rateUntil(time.Now().Add(time.Minute))
+	b.Logf("without copies: %.0f transactions/s before, %.0f after", before, after)
 	list, err := ownapi.New(s.Nodes[0].API).Snapshots(b.Context(), s.data)
 	s.must("", err)
 	dir := b.TempDir()
@@ -112,25 +127,43 @@ func (s *swarm) measureMinutes(b *testing.B) {
 	s.must("", errors.Join(s.unpackSnapshot(newer, list.Snapshots[0]), s.unpackSnapshot(older, list.Snapshots[1])))
 	changed, err := changedBytes(older, newer)
 	s.must("", err)
-	b.ReportMetric(lab.Median(shares), "of-transactions")
+	b.ReportMetric(mean(whole)/mean(between), "of-transactions")
+	b.ReportMetric(standardError(shares), "standard-error")
+	b.ReportMetric(2*mean(between)/(before+after), "between/without")
 	b.ReportMetric(received/changed, "sent/changed")
 	b.ReportMetric(lab.Median(ours), "s/copy")
 	b.ReportMetric(s.timeRestic(dir, older, newer), "s/restic")
 }
 
-// transactionsDuring counts PostgreSQL's transactions in the minute that begins with do.
-func (s *swarm) transactionsDuring(do func()) float64 {
-	count := func() (n float64) {
-		out := s.On(1, "service", "exec", "ledger", "psql", "-h", "/tmp", "-U", "postgres",
-			"-Atc", "SELECT txid_current()")
-		_, err := fmt.Sscan(out[strings.LastIndex(out, "\n")+1:], &n)
-		s.must(out, err)
-		return n
+// transactions returns the number of PostgreSQL's transactions so far.
+func (s *swarm) transactions() float64 {
+	text := s.must(s.FetchFrom(1, fmt.Sprintf("http://127.0.0.1:%d/transactions", port)))
+	n, err := strconv.ParseFloat(text, 64)
+	s.must(text, err)
+	return n
+}
+
+// rateUntil returns the transactions per second from now until end.
+func (s *swarm) rateUntil(end time.Time) float64 {
+	first, start := s.transactions(), time.Now()
+	s.must("", ctxtime.Sleep(s.t.Context(), time.Until(end)))
+	return (s.transactions() - first) / time.Since(start).Seconds()
+}
+
+func mean(of []float64) (m float64) {
+	for _, x := range of {
+		m += x / float64(len(of))
 	}
-	first, start := count(), time.Now()
-	do()
-	s.must("", ctxtime.Sleep(s.t.Context(), time.Minute-time.Since(start)))
-	return (count() - first) * time.Minute.Seconds() / time.Since(start).Seconds()
+	return m
+}
+
+// standardError returns that of the mean; 0 for a single sample.
+func standardError(of []float64) float64 {
+	m, n, squares := mean(of), float64(len(of)), 0.0
+	for _, x := range of {
+		squares += (x - m) * (x - m)
+	}
+	return math.Sqrt(squares / max(1, n-1) / n)
 }
 
 // received returns all bytes that a node's machine has received.

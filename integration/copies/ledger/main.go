@@ -6,6 +6,7 @@
 //	ledger check              recovers the stores, checks them, and prints the counter
 //
 // POST /commit raises the counter, and returns it with the ID of this process. GET /check checks the stores.
+// GET /transactions returns the number of PostgreSQL's transactions so far.
 package main
 
 import (
@@ -86,6 +87,15 @@ func serve(scale, rate string) error {
 		if err := l.check(); err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 		}
+	})
+	http.HandleFunc("GET /transactions", func(w http.ResponseWriter, _ *http.Request) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		count, err := db.ask("SELECT txid_snapshot_xmax(txid_current_snapshot());")
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Fprint(w, count)
 	})
 	go func() { log.Fatal((&http.Server{Addr: ":8080", ReadHeaderTimeout: time.Minute}).ListenAndServe()) }()
 	<-signals
