@@ -8,7 +8,8 @@
 //	setup.go     what is started before the measurements
 //	metrics.go   what is measured, what it is compared with, and the goals
 //	run.go       the order of a run, and the machine's description
-//	lines.go     the measurements on lines
+//	lines.go     the lines, and how several are measured side by side
+//	matrix.go    streams and copies on all lines, direct and relayed
 //	line         delay, loss and a limited rate between two hosts
 //	harness      namespaces, processes, rounds, calibration
 //	loads        the traffic

@@ -56,12 +56,28 @@ func onNode() []metric[*wired] {
 	}
 }
 
+const stallNote = `What a container sends through pasta sometimes stalls until a retransmission timeout. So pasta's
+result in "from the task" and "task → outside" is the median of the periods of 20 ms in which data arrived. All other
+results include their stalls.`
+
+// unstalled leaves a way's stalls out, because a ratio that is won by them shows nothing. See stallNote.
+func unstalled(w harness.Way) harness.Way {
+	w.SkipStalls = true
+	return w
+}
+
 // overWire returns the metrics whose packets cross the wire.
 func overWire() []metric[*wired] {
 	up, down := loads.Spec{Kind: loads.Upload}, loads.Spec{Kind: loads.Download}
 	mesh := func(w *wired) []harness.Way { return w.ways((*pair).farVIP, w.wireguard(), w.vxlan()) }
-	near := func(w *wired) []harness.Way {
+	in := func(w *wired) []harness.Way {
 		return w.ways((*pair).nearPort, w.pasta().In, w.kit().In, w.slirp().In, w.tap().In)
+	}
+	out := func(w *wired) []harness.Way {
+		return w.ways((*pair).nearPort, unstalled(w.pasta().In), w.kit().In, w.slirp().In, w.tap().In)
+	}
+	egress := func(w *wired) []harness.Way {
+		return w.ways((*pair).outside, unstalled(w.pasta().Out), w.slirp().Out, w.tap().Out)
 	}
 	web := func(w *wired) []harness.Way { return w.ways((*pair).nearPort, w.pasta().In, w.kit().In) }
 	far := func(w *wired) []harness.Way { return w.ways((*pair).farPort, named(tasksName, w.pairs[0].farVIP())) }
@@ -72,8 +88,8 @@ func overWire() []metric[*wired] {
 		{up, mesh, row("mesh", "task → VIP → task, two nodes, 1 stream", "Gbit/s", tunnel...)},
 		{loads.Spec{Kind: loads.Upload, Streams: 16}, mesh,
 			row("mesh16", "task → VIP → task, two nodes, 16 streams", "Gbit/s", tunnel...)},
-		{up, near, row("published-in", "published port → local task, to the task", "Gbit/s", published...)},
-		{down, near, row("published-out", "published port → local task, from the task", "Gbit/s", published...)},
+		{up, in, row("published-in", "published port → local task, to the task", "Gbit/s", published...)},
+		{down, out, row("published-out", "published port → local task, from the task", "Gbit/s", published...)},
 		{up, far, row("published-far-in", "port of node one → task on node two, to the task", "Gbit/s",
 			ratio(tasksName, 0.7, 0.95))},
 		{down, far, row("published-far-out", "port of node one → task on node two, from the task", "Gbit/s",
@@ -82,10 +98,7 @@ func overWire() []metric[*wired] {
 			row("http-new", "published port → local task, HTTP requests on new connections", "1/s")},
 		{loads.Spec{Kind: loads.Kept, Streams: 16}, web,
 			row("http-kept", "published port → local task, HTTP requests on 16 kept connections", "1/s")},
-		{up,
-			func(w *wired) []harness.Way {
-				return w.ways((*pair).outside, w.pasta().Out, w.slirp().Out, w.tap().Out)
-			},
+		{up, egress,
 			row("egress", "task → outside", "Gbit/s", ratio(peers.PastaName, 1, 1.5), ratio(peers.SlirpName, 2, 4))},
 		{loads.Spec{Kind: loads.Echo},
 			func(w *wired) []harness.Way { return w.ways((*pair).farVIP, w.pairs[0].hosts.Wire(), w.wireguard()) },

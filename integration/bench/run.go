@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/integration/bench/harness"
-	"github.com/meshswarm/meshswarm/integration/bench/line"
 	"github.com/meshswarm/meshswarm/integration/bench/loads"
 	"github.com/meshswarm/meshswarm/integration/bench/peers"
 	"github.com/meshswarm/meshswarm/integration/bench/report"
@@ -67,16 +66,16 @@ func selected[On any](o options, section string, metrics []metric[On]) []metric[
 
 // wireSection is a section that is measured on the hosts with a wire.
 type wireSection struct {
-	id, title string
-	offloads  bool
-	metrics   []metric[*wired]
+	id, title, note string
+	offloads        bool
+	metrics         []metric[*wired]
 }
 
 func wireSections(o options) []wireSection {
 	return []wireSection{
-		{"node", "Within a node", false, selected(o, "node", onNode())},
-		{"wire", "Over a wire", false, selected(o, "wire", overWire())},
-		{"veth", "Over a virtual wire, offloads on", true, selected(o, "veth", overWire())},
+		{"node", "Within a node", "", false, selected(o, "node", onNode())},
+		{"wire", "Over a wire", stallNote, false, selected(o, "wire", overWire())},
+		{"veth", "Over a virtual wire, offloads on", stallNote, true, selected(o, "veth", overWire())},
 	}
 }
 
@@ -92,7 +91,7 @@ func (r *runner) wires(ctx context.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, bed.Close()) }()
 	r.say("starting two nodes")
-	all, err := startPairs(ctx, bed, r.options, line.Shape{})
+	all, err := startPairs(ctx, bed, r.options, route{}, subject.Docker)
 	if err != nil {
 		return err
 	}
@@ -120,7 +119,7 @@ func (r *runner) wires(ctx context.Context) (err error) {
 			}
 			rows = append(rows, got...)
 		}
-		r.add(report.Section{ID: s.id, Title: s.title, Rows: rows})
+		r.add(report.Section{ID: s.id, Title: s.title, Note: s.note, Rows: rows})
 		rows = nil
 	}
 	return nil
@@ -188,9 +187,9 @@ func list(o options) {
 			names(s.id, m.rows)
 		}
 	}
-	for _, r := range routes() {
-		for _, m := range selected(o, "line", overLine(r)) {
-			names("line", m.rows)
+	for _, j := range jobs(o) {
+		for _, id := range j.ids {
+			fmt.Printf("%s/%s\n", j.section, id)
 		}
 	}
 }

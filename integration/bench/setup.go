@@ -9,7 +9,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/integration/bench/harness"
-	"github.com/meshswarm/meshswarm/integration/bench/line"
 	"github.com/meshswarm/meshswarm/integration/bench/loads"
 	"github.com/meshswarm/meshswarm/integration/bench/peers"
 	"github.com/meshswarm/meshswarm/integration/bench/subject"
@@ -41,7 +40,7 @@ type pair struct {
 type pairs []*pair
 
 // startPairs starts a swarm of each binary, on hosts of its own. They end when the bed is closed.
-func startPairs(ctx context.Context, bed *harness.Bed, o options, shape line.Shape) (pairs, error) {
+func startPairs(ctx context.Context, bed *harness.Bed, o options, on route, engine subject.Engine) (pairs, error) {
 	var all pairs
 	for i, binary := range o.binaries() {
 		own, err := harness.NewBed()
@@ -50,18 +49,30 @@ func startPairs(ctx context.Context, bed *harness.Bed, o options, shape line.Sha
 		}
 		bed.Defer(own.Close)
 		p := &pair{name: []string{oursName, beforeName}[i]}
-		if p.hosts, err = peers.NewHosts(ctx, own, shape); err != nil {
-			return nil, fmt.Errorf("make two hosts: %w", err)
-		}
-		if p.swarm, err = subject.Start(ctx, p.hosts, binary); err != nil {
-			return nil, err
-		}
-		if err := p.tasks(ctx); err != nil {
+		if err := p.start(ctx, own, binary, on, engine); err != nil {
 			return nil, err
 		}
 		all = append(all, p)
 	}
 	return all, nil
+}
+
+func (p *pair) start(ctx context.Context, bed *harness.Bed, binary string, on route, engine subject.Engine) error {
+	var err error
+	if p.hosts, err = peers.NewHosts(ctx, bed, on.Shape); err != nil {
+		return fmt.Errorf("make two hosts: %w", err)
+	}
+	// This comes first, because a node keeps its connection to the relay.
+	if err := p.hosts.Congestion(ctx, on.congestion, p.hosts.One, p.hosts.Two); err != nil {
+		return err
+	}
+	if p.swarm, err = subject.Start(ctx, p.hosts, binary, engine); err != nil || engine != subject.Docker {
+		return err
+	}
+	if err := p.tasks(ctx); err != nil {
+		return err
+	}
+	return p.hosts.Congestion(ctx, on.congestion, p.client.Space, p.far.Space)
 }
 
 // tasks creates the services. A pair with a line needs only client and far.
@@ -117,6 +128,16 @@ func (p *pair) outside() harness.Way  { return p.way(p.client.Space, peers.AddrT
 // farPort leads through node one's port to the task on node two. The client is a process of host one itself, so that
 // packets cross between the hosts once, as between tasks.
 func (p *pair) farPort() harness.Way { return p.way(p.hosts.One, peers.AddrOne, portFar) }
+
+// site is like farPort, through a web site, which it adds.
+func (p *pair) site(ctx context.Context) harness.Way {
+	w := p.way(p.hosts.One, peers.AddrOne, 443)
+	w.Site = "bench.test"
+	if err := p.swarm.AddSite(ctx, p.far, w.Site, loads.Port); err != nil {
+		w.Missing = err.Error()
+	}
+	return w
+}
 
 // kernel leads from host one to host two, without the swarm.
 func (p *pair) kernel() harness.Way {

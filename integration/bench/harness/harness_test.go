@@ -118,3 +118,20 @@ func TestAwaitEnd(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+// TestOwnWarmUp: a load with its own time to warm up has no ignored round, and the line is drained before each one.
+func TestOwnWarmUp(t *testing.T) {
+	order := ""
+	way := Way{
+		Drain: func(context.Context) error { order += "drain "; return nil },
+		Do: func(context.Context, loads.Spec) (loads.Result, error) {
+			order += "measure "
+			return loads.Result{Value: 0.5}, nil
+		},
+	}
+	trial := Trial{Load: loads.Spec{Warm: time.Second}, Ways: []Way{way}, Rows: []Row{{Scale: 1000}}}
+	rows, err := new(Bed).Run(t.Context(), trial, Pace{Rounds: 2, Log: t.Logf})
+	if err != nil || order != "drain measure drain measure " || fmt.Sprint(rows[0].Series[0].Values) != "[500 500]" {
+		t.Errorf("%s: %+v, %v", order, rows, err)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/integration/bench/loads"
 	"github.com/meshswarm/meshswarm/integration/bench/report"
 )
@@ -19,8 +20,12 @@ type Way struct {
 	Addr   string
 	// Site is the host name, if the way is a web site.
 	Site string
+	// SkipStalls is that of loads.Spec, for this way alone.
+	SkipStalls bool
 	// Drain waits until nothing is left of the previous measurement. It may be nil.
 	Drain func(context.Context) error
+	// Do replaces the client, for a way that is not a connection.
+	Do func(context.Context, loads.Spec) (loads.Result, error)
 	// Server is the process whose processor time counts, for loads that measure only the server (loads.DNS).
 	Server int
 	// Missing is the reason why the way cannot be measured here.
@@ -114,10 +119,26 @@ func (b *Bed) Run(ctx context.Context, t Trial, pace Pace) ([]report.Row, error)
 	return rows, nil
 }
 
+// Await returns the way when a byte has passed it, or with the reason why none has in 20 seconds.
+func (b *Bed) Await(ctx context.Context, w Way) Way {
+	probe := w
+	probe.Drain = nil
+	for begin := time.Now(); w.Missing == ""; {
+		_, _, err := b.measure(ctx, probe, loads.Spec{Kind: loads.Fetch, Size: 1})
+		if err == nil {
+			break
+		}
+		if ctxtime.Sleep(ctx, 500*time.Millisecond) != nil || time.Since(begin) > 20*time.Second {
+			w.Missing = err.Error()
+		}
+	}
+	return w
+}
+
 // measure runs the client once. The second result is what was done per second of processor time: that of the server's
 // process, if the way has one, and otherwise of the whole machine, because both ends share it.
 func (b *Bed) measure(ctx context.Context, w Way, load loads.Spec) (loads.Result, float64, error) {
-	load.Addr, load.Site = w.Addr, w.Site
+	load.Addr, load.Site, load.SkipStalls = w.Addr, w.Site, w.SkipStalls
 	var r loads.Result
 	spec, err := json.Marshal(load)
 	if err != nil {
@@ -130,6 +151,10 @@ func (b *Bed) measure(ctx context.Context, w Way, load loads.Spec) (loads.Result
 		if err := w.Drain(ctx); err != nil {
 			return r, 0, err
 		}
+	}
+	if w.Do != nil {
+		r, err = w.Do(ctx, load)
+		return r, 0, err
 	}
 	before := 0.0
 	if w.Server != 0 {

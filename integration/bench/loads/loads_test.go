@@ -129,3 +129,17 @@ func TestBusy(t *testing.T) {
 		}
 	}
 }
+
+// TestMoving: intervals in which nothing moved are left out; two readings alone give the mean.
+func TestMoving(t *testing.T) {
+	var readings []reading
+	for i, done := range []int64{0, 10, 12, 12, 12, 12, 12, 24} {
+		readings = append(readings, reading{done: done, at: time.Duration(i) * time.Second})
+	}
+	if got := moving(readings); got != 10 {
+		t.Errorf("%v per second, want 10", got)
+	}
+	if got := moving([]reading{readings[0], readings[6]}); got != 2 {
+		t.Errorf("%v per second, want 2", got)
+	}
+}

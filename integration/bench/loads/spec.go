@@ -52,6 +52,8 @@ type Spec struct {
 	Size int64 `json:",omitempty"`
 	// Warm is how long the traffic runs at least before it is counted.
 	Warm time.Duration `json:",omitempty"`
+	// SkipStalls makes the result the rate while the traffic moves.
+	SkipStalls bool `json:",omitempty"`
 	// For is the duration of the measurement.
 	For time.Duration
 }
@@ -62,7 +64,7 @@ type Result struct {
 	Value float64
 	// P99 is Echo's other result, in microseconds.
 	P99 float64 `json:",omitempty"`
-	// Count is how much was done while CPU was measured: Value multiplied by the seconds.
+	// Count is how much was done while CPU was measured.
 	Count float64 `json:",omitempty"`
 	// Total is like Count, from the client's start to its end.
 	Total float64 `json:",omitempty"`

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -39,28 +40,51 @@ func during(ctx context.Context, spec Spec, read meter, work func(context.Contex
 
 // measure lets the traffic start, and then counts for spec.For: what the meter gains, and the processor time.
 func measure(ctx context.Context, spec Spec, read meter) (Result, error) {
-	var (
-		done [2]int64
-		at   [2]time.Duration
-		cpu  [2]float64
-	)
-	for i, pause := range []time.Duration{max(50*time.Millisecond, spec.For/5, spec.Warm), spec.For} {
+	steps := 1
+	if spec.SkipStalls {
+		steps = max(1, int(spec.For/slice))
+	}
+	var readings []reading
+	for pause := max(50*time.Millisecond, spec.For/5, spec.Warm); len(readings) <= steps; {
+		var r reading
 		err := ctxtime.Sleep(ctx, pause)
 		if err != nil {
 			return Result{}, err
 		}
-		if done[i], at[i], err = read(); err != nil {
+		if r.done, r.at, err = read(); err != nil {
 			return Result{}, err
 		}
-		if cpu[i], err = Busy(); err != nil {
+		if r.cpu, err = Busy(); err != nil {
 			return Result{}, err
 		}
+		readings, pause = append(readings, r), spec.For/time.Duration(steps)
 	}
-	count := float64(done[1] - done[0])
-	if count == 0 {
+	first, last := readings[0], readings[steps]
+	if last.done == first.done {
 		return Result{}, fmt.Errorf("%s to %s: nothing moved in %v", spec.Kind, spec.Addr, spec.For)
 	}
-	return Result{Value: count / (at[1] - at[0]).Seconds(), Count: count, CPU: cpu[1] - cpu[0]}, nil
+	return Result{Value: moving(readings), Count: float64(last.done - first.done), CPU: last.cpu - first.cpu}, nil
+}
+
+// slice is how often Spec.SkipStalls reads the meter. A retransmission timeout of Linux is ten times as long.
+const slice = 20 * time.Millisecond
+
+type reading struct {
+	done int64
+	at   time.Duration
+	cpu  float64
+}
+
+// moving returns the median rate of the intervals in which something was done. There must be one.
+func moving(readings []reading) float64 {
+	var rates []float64
+	for i, r := range readings[1:] {
+		if before := readings[i]; r.done > before.done {
+			rates = append(rates, float64(r.done-before.done)/(r.at-before.at).Seconds())
+		}
+	}
+	slices.Sort(rates)
+	return rates[len(rates)/2]
 }
 
 // tick is the unit of times in /proc, the same on every Linux that Go supports.

@@ -35,25 +35,29 @@ func NewHosts(ctx context.Context, bed *harness.Bed, shape line.Shape) (*Hosts, 
 		return nil, err
 	}
 	if shape == (line.Shape{}) {
-		err = h.wire(ctx, "wire", h.One, AddrOne, h.Two, AddrTwo)
+		err = h.gateways(ctx)
 	} else {
 		err = h.line(ctx, shape)
 	}
 	if err != nil {
 		return nil, err
 	}
-	// Each host is the other's default gateway. Some programs look for the interface of the default route.
-	if err := bed.Sh(ctx, h.One, "ip route add default via "+AddrTwo); err != nil {
-		return nil, err
-	}
-	if err := bed.Sh(ctx, h.Two, "ip route add default via "+AddrOne); err != nil {
-		return nil, err
-	}
 	_, err = h.serve(h.Two, "two")
 	return h, err
 }
 
-// line connects the hosts by a line, which runs until the bed is closed.
+// gateways connects the hosts by a wire, and makes each the other's default gateway: some programs look for the
+// interface of the default route.
+func (h *Hosts) gateways(ctx context.Context) error {
+	if err := h.wire(ctx, "wire", h.One, AddrOne, h.Two, AddrTwo); err != nil {
+		return err
+	}
+	const route = "ip route add default via "
+	return errors.Join(h.Bed.Sh(ctx, h.One, route+AddrTwo), h.Bed.Sh(ctx, h.Two, route+AddrOne))
+}
+
+// line connects the hosts by a line, which runs until the bed is closed. They have no default route, so a node
+// that asks a registry for an image does not wait for it.
 func (h *Hosts) line(ctx context.Context, shape line.Shape) (err error) {
 	if h.Line, err = line.Open(shape, "line", string(h.One), string(h.Two)); err != nil {
 		return err
@@ -68,8 +72,12 @@ func (h *Hosts) line(ctx context.Context, shape line.Shape) (err error) {
 }
 
 // Congestion sets the congestion control of new TCP connections in some namespaces. It is an attribute of their routes,
-// because a namespace's sysctl takes only the algorithms that the machine allows to all users.
+// because a namespace's sysctl takes only the algorithms that the machine allows to all users. An empty name
+// changes nothing.
 func (h *Hosts) Congestion(ctx context.Context, name string, spaces ...harness.Space) error {
+	if name == "" {
+		return nil
+	}
 	for _, s := range spaces {
 		err := h.Bed.Sh(ctx, s, `ip -4 route show table all | grep -v ^broadcast |
 			while read -r route; do ip route change $route congctl `+name+`; done`)

@@ -33,7 +33,9 @@ type Section struct {
 	ID, Title string
 	// Note says how the rows were measured.
 	Note string `json:",omitempty"`
-	Rows []Row
+	// Matrix means that the table has a column for each way, and no claims.
+	Matrix bool `json:",omitempty"`
+	Rows   []Row
 }
 
 // Row is one metric.

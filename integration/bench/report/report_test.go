@@ -169,3 +169,31 @@ func TestNumber(t *testing.T) {
 		}
 	}
 }
+
+// TestMatrix: each way has a column, also one that only some rows have, and a way that failed is named.
+func TestMatrix(t *testing.T) {
+	r := Report{Sections: []Section{{Title: "Lines", Note: "One round.", Matrix: true, Rows: []Row{
+		{Title: "near", Series: []Series{{Name: "A", Values: []float64{96.5}}, {Name: "C", Missing: "refused"}}},
+		{Title: "far", Series: []Series{{Name: "B", Values: []float64{1, 2, 9}}, {Name: "A", Values: []float64{3}}}},
+	}}}}
+	var b strings.Builder
+	if err := r.WriteTable(&b, ""); err != nil {
+		t.Fatal(err)
+	}
+	const want = `## Lines
+
+One round.
+
+| | A | C | B |
+|---|--:|--:|--:|
+| near | 96.5 | – |  |
+| far | 3 |  | 2 |
+
+Left out:
+
+- C: refused
+`
+	if !strings.HasSuffix(b.String(), want) {
+		t.Errorf("got\n%s\nwant\n%s", &b, want)
+	}
+}

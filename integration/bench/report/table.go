@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strings"
 )
 
@@ -25,6 +26,11 @@ func (r *Report) WriteTable(w io.Writer, pictures string) error {
 		if s.Note != "" {
 			fmt.Fprintf(&b, "%s\n\n", s.Note)
 		}
+		if s.Matrix {
+			matrix(&b, s)
+			missing(&b, s)
+			continue
+		}
 		b.WriteString("| metric | ours | against | theirs | result | per CPU second | must | aim | |\n" +
 			"|---|---|---|---|---|---|---|---|---|\n")
 		for _, row := range s.Rows {
@@ -41,6 +47,26 @@ func (r *Report) WriteTable(w io.Writer, pictures string) error {
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
+}
+
+// matrix writes the medians of a section, with a column for each way.
+func matrix(b *strings.Builder, s Section) {
+	var ways []string
+	for _, row := range s.Rows {
+		for _, way := range row.Series {
+			if !slices.Contains(ways, way.Name) {
+				ways = append(ways, way.Name)
+			}
+		}
+	}
+	fmt.Fprintf(b, "| | %s |\n|---|%s\n", strings.Join(ways, " | "), strings.Repeat("--:|", len(ways)))
+	for _, row := range s.Rows {
+		cells := make([]string, len(ways))
+		for _, way := range row.Series {
+			cells[slices.Index(ways, way.Name)] = strings.TrimSpace(way.text(""))
+		}
+		fmt.Fprintf(b, "| %s | %s |\n", row.Title, strings.Join(cells, " | "))
+	}
 }
 
 // lines returns the cells after the metric's name: one line for each claim, then one for each other way.

@@ -1,8 +1,6 @@
 package subject
 
 import (
-	"archive/tar"
-	"bytes"
 	"context"
 	"io"
 	"os"
@@ -26,15 +24,8 @@ func LoadImage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var root bytes.Buffer
-	w := tar.NewWriter(&root)
-	if err := w.WriteHeader(&tar.Header{Name: "bench", Mode: 0o755, Size: int64(len(program))}); err != nil {
-		return err
-	}
-	if _, err := w.Write(program); err != nil {
-		return err
-	}
-	if err := w.Close(); err != nil {
+	root, err := archive("bench", program)
+	if err != nil {
 		return err
 	}
 	engine, err := client.NewClientWithOpts(client.FromEnv, client.WithAPIVersionNegotiation())
@@ -42,7 +33,7 @@ func LoadImage(ctx context.Context) error {
 		return err
 	}
 	defer engine.Close()
-	answer, err := engine.ImageImport(ctx, image.ImportSource{Source: &root, SourceName: "-"}, imageName,
+	answer, err := engine.ImageImport(ctx, image.ImportSource{Source: root, SourceName: "-"}, imageName,
 		image.ImportOptions{Changes: []string{`CMD ["/bench","wait"]`}})
 	if err != nil {
 		return err

@@ -1,7 +1,6 @@
 package subject
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -19,13 +18,27 @@ import (
 
 // Swarm has two nodes, one on each host: "one", a manager, and "two", a worker.
 type Swarm struct {
-	bed   *harness.Bed
-	nodes [2]*harness.Process
+	bed     *harness.Bed
+	program string
+	engine  Engine
+	nodes   [2]*harness.Process
 	// Agents are the IDs of the processes that do the nodes' work.
 	Agents [2]int
 	api    *client.Client
 	two    harness.Space
+	// moved has the names of volumes on node two, by their sizes.
+	moved map[int64]string
 }
+
+// Engine is where the nodes run containers.
+type Engine string
+
+const (
+	// Docker is the machine's engine, which the nodes share.
+	Docker Engine = "docker"
+	// Builtin gives each node its own images and volumes. It does not have the image that Run needs.
+	Builtin Engine = "builtin"
+)
 
 const startLimit = 60 * time.Second
 
@@ -33,10 +46,10 @@ const startLimit = 60 * time.Second
 const network = "bench"
 
 // Start starts the nodes with program, the path of a meshswarm.
-func Start(ctx context.Context, h *peers.Hosts, program string) (*Swarm, error) {
-	s := &Swarm{bed: h.Bed, two: h.Two}
+func Start(ctx context.Context, h *peers.Hosts, program string, engine Engine) (*Swarm, error) {
+	s := &Swarm{bed: h.Bed, program: program, engine: engine, two: h.Two, moved: map[int64]string{}}
 	var err error
-	if err := s.up(ctx, 0, h.One, program, "one", peers.AddrOne, ""); err != nil {
+	if err := s.up(ctx, 0, h.One, "one", peers.AddrOne, ""); err != nil {
 		return nil, err
 	}
 	if s.api, err = client.NewClientWithOpts(client.WithHost("unix://"+s.socket("one")),
@@ -44,12 +57,11 @@ func Start(ctx context.Context, h *peers.Hosts, program string) (*Swarm, error) 
 		return nil, err
 	}
 	h.Bed.Defer(s.api.Close)
-	token, err := h.Bed.Output(h.Bed.Command(ctx, "", program, "-H", "unix://"+s.socket("one"), "join-token",
-		"-q", "worker"))
+	token, err := s.command(ctx, "one", nil, "join-token", "-q", "worker")
 	if err != nil {
 		return nil, err
 	}
-	if err := s.up(ctx, 1, h.Two, program, "two", peers.AddrTwo, string(token)); err != nil {
+	if err := s.up(ctx, 1, h.Two, "two", peers.AddrTwo, token); err != nil {
 		return nil, err
 	}
 	h.Bed.Defer(s.removeAll)
@@ -85,13 +97,16 @@ func (s *Swarm) removeAll() error {
 func (s *Swarm) socket(node string) string { return filepath.Join(s.bed.Dir, node+".sock") }
 
 // up starts a node, and waits until it is ready. Its tasks end when the bed is closed.
-func (s *Swarm) up(ctx context.Context, i int, in harness.Space, program, name, addr, token string) error {
+func (s *Swarm) up(ctx context.Context, i int, in harness.Space, name, addr, token string) error {
 	args := []string{"up", "--data-dir", filepath.Join(s.bed.Dir, name), "--socket", s.socket(name), "--hostname", name,
 		"--listen-addr", addr}
+	if s.engine != Docker { // 0.1 has no such flag
+		args = append(args, "--runtime", string(s.engine))
+	}
 	if token != "" {
 		args = append(args, "--join", peers.AddrOne, "--token-file", "-")
 	}
-	cmd := s.bed.Command(context.Background(), in, program, args...)
+	cmd := s.bed.Command(context.Background(), in, s.program, args...)
 	cmd.Stdin = strings.NewReader(token)
 	p, err := s.bed.StartWith(cmd, "node-"+name)
 	if err != nil {
@@ -101,13 +116,12 @@ func (s *Swarm) up(ctx context.Context, i int, in harness.Space, program, name, 
 	s.bed.Defer(func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), startLimit)
 		defer cancel()
-		_, err := s.bed.Output(s.bed.Command(ctx, "", program, "-H", "unix://"+s.socket(name), "down"))
+		_, err := s.command(ctx, name, nil, "down")
 		return err
 	})
 	err = p.Await(ctx, startLimit, func() error {
-		out, err := s.bed.Output(s.bed.Command(ctx, "", program, "-H", "unix://"+s.socket("one"), "node", "ls",
-			"--format", "{{.Hostname}} {{.Status}}"))
-		if err == nil && !bytes.Contains(out, []byte(name+" Ready")) {
+		out, err := s.command(ctx, "one", nil, "node", "ls", "--format", "{{.Hostname}} {{.Status}}")
+		if err == nil && !strings.Contains(out, name+" Ready") {
 			err = fmt.Errorf("node ls: %s", out)
 		}
 		return err
