@@ -93,7 +93,7 @@ func parse(args []string) (options, error) {
 	var only string
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	f.IntVar(&o.rounds, "rounds", 5, "how often each way is measured")
-	f.DurationVar(&o.each, "for", time.Second, "how long each time")
+	f.DurationVar(&o.each, "for", 800*time.Millisecond, "how long each time")
 	f.IntVar(&o.lineRounds, "line-rounds", 3, "like -rounds, for the rows with goals on lines")
 	f.DurationVar(&o.lineEach, "line-for", 4*time.Second, "like -for, on lines")
 	f.IntVar(&o.lanes, "lanes", 6, "how many lines are measured at the same time")

@@ -70,7 +70,7 @@ func copies(o options, on route) job {
 // copySize returns the bytes that the slowest sender, Reno, moves in about four seconds: by the formula of Mathis and
 // others (1997), 1.22 segments per round trip, divided by the root of the loss.
 func (r route) copySize() int64 {
-	const segment, seconds, most = 1400, 4, 32e6
+	const segment, seconds, most = 1400, 4, 24e6
 	return int64(min(most, seconds*1.22*segment/r.RTT.Seconds()/math.Sqrt(r.Loss/100)))
 }
 
