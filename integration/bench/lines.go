@@ -28,7 +28,7 @@ type route struct {
 	congestion string
 }
 
-// routes returns all routes. Without -only, -short has only the first.
+// routes returns all routes. A sample has only the first.
 func routes(o options) (all []route) {
 	for _, rtt := range []time.Duration{30 * time.Millisecond, 100 * time.Millisecond} {
 		for _, loss := range []float64{0, 0.1, 1} {
@@ -37,7 +37,7 @@ func routes(o options) (all []route) {
 			}
 		}
 	}
-	if o.short && o.only.String() == "" {
+	if o.sample() {
 		return all[:1]
 	}
 	return all
@@ -50,7 +50,7 @@ func (r route) String() string {
 }
 
 // warm is how long a stream runs before it is counted: slow start is over by then.
-func (r route) warm() time.Duration { return time.Second + 20*r.RTT }
+func (r route) warm(o options) time.Duration { return o.lineWarm + 20*r.RTT }
 
 // job is a series of measurements on hosts of its own.
 type job struct {
@@ -83,7 +83,7 @@ func goals(o options, on route) job {
 	j.run = func(ctx context.Context, r *runner, all pairs) (rows []report.Row, err error) {
 		for _, m := range metrics {
 			r.say("line/%s", m.rows[0].ID)
-			m.load.Warm = on.warm()
+			m.load.Warm = on.warm(o)
 			pace := harness.Pace{Rounds: o.lineRounds, For: o.lineEach, Log: r.say}
 			if m.load.Kind == loads.FirstByte {
 				pace.For /= 4
@@ -119,7 +119,8 @@ func (r *runner) lines(ctx context.Context) error {
 }
 
 func lineSections(o options) []report.Section {
-	counted := fmt.Sprintf("A stream is counted at its receiver for %v, after a second and 20 round trips.", o.lineEach)
+	counted := fmt.Sprintf("A stream is counted at its receiver for %v, after %v and 20 round trips.", o.lineEach,
+		o.lineWarm)
 	return []report.Section{
 		{ID: "line", Title: "Over a line: port of node one → task on node two",
 			Note: fmt.Sprintf(lineNote, lineRate, o.lineRounds) + counted},

@@ -22,6 +22,8 @@ import (
 type options struct {
 	rounds, lineRounds int
 	each, lineEach     time.Duration
+	// lineWarm is added to the round trips for which a stream on a line is not counted.
+	lineWarm time.Duration
 	// lanes is the number of lines that are measured at the same time.
 	lanes       int
 	short, list bool
@@ -38,6 +40,9 @@ type options struct {
 func (o options) selects(section, id string) bool {
 	return o.only.MatchString(id) || o.only.MatchString(section+"/"+id)
 }
+
+// sample reports whether each kind of row is measured only once, on one wire or line: -short without -only.
+func (o options) sample() bool { return o.short && o.only.String() == "" }
 
 func (o options) binaries() []string {
 	if o.before == "" {
@@ -89,7 +94,7 @@ func run(ctx context.Context, args []string) error {
 }
 
 func parse(args []string) (options, error) {
-	var o options
+	o := options{lineWarm: time.Second}
 	var only string
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	f.IntVar(&o.rounds, "rounds", 5, "how often each way is measured")
@@ -112,7 +117,8 @@ func parse(args []string) (options, error) {
 		return o, fmt.Errorf("unknown argument %q", f.Arg(0))
 	}
 	if o.short {
-		o.rounds, o.each, o.lineRounds, o.lineEach = 1, 300*time.Millisecond, 1, time.Second
+		o.rounds, o.each = 1, 300*time.Millisecond
+		o.lineRounds, o.lineEach, o.lineWarm = 1, 500*time.Millisecond, 0
 	}
 	if min(o.rounds, o.lineRounds, o.lanes) < 1 {
 		return o, errors.New("-rounds, -line-rounds and -lanes must be at least 1")

@@ -32,7 +32,7 @@ func streams(o options, on route) job {
 		rows = append(rows, matrixRow{
 			harness.Row{ID: on.id() + "-" + string(kind), Title: fmt.Sprintf("%s: %s", on, kind), Unit: "Mbit/s",
 				Scale: 1000},
-			loads.Spec{Kind: kind, Warm: on.warm()},
+			loads.Spec{Kind: kind, Warm: on.warm(o)},
 		})
 	}
 	return matrix(o, job{route: on, engine: subject.Docker, section: "streams"}, rows, []column{
@@ -63,7 +63,7 @@ func copies(o options, on route) job {
 	}
 	return matrix(o, job{route: on, engine: subject.Builtin, section: "copies"}, []matrixRow{{
 		harness.Row{ID: on.id(), Title: fmt.Sprintf("%s: %.2g MB", on, float64(size)/1e6), Unit: "s", Less: true},
-		loads.Spec{Kind: loads.Fetch, Size: size, Warm: on.warm()},
+		loads.Spec{Kind: loads.Fetch, Size: size, Warm: on.warm(o)},
 	}}, columns)
 }
 

@@ -72,11 +72,15 @@ type wireSection struct {
 }
 
 func wireSections(o options) []wireSection {
-	return []wireSection{
+	all := []wireSection{
 		{"node", "Within a node", "", false, selected(o, "node", onNode())},
 		{"wire", "Over a wire", stallNote, false, selected(o, "wire", overWire())},
 		{"veth", "Over a virtual wire, offloads on", stallNote, true, selected(o, "veth", overWire())},
 	}
+	if o.sample() {
+		return all[:2]
+	}
+	return all
 }
 
 // wires measures everything that needs no line.
