@@ -9,6 +9,7 @@ import (
 	"hash/crc32"
 	"io"
 	"math"
+	"math/bits"
 	"time"
 )
 
@@ -24,6 +25,7 @@ const streamMagic = "MSVS"
 const (
 	tagEntry = 'E'
 	tagBlock = 'B'
+	tagPatch = 'P'
 	tagHole  = 'H'
 	tagHash  = 'R'
 	tagEnd   = 'Z'
@@ -237,6 +239,12 @@ func (c *Encoder) Block(index int64, data []byte) error {
 	return c.out.record(tagBlock, c.body, data)
 }
 
+// Patch implements Patcher.
+func (c *Encoder) Patch(index int64, mask byte, pages []byte) error {
+	c.body = appendNumbers(c.body[:0], uint64(index), uint64(mask))
+	return c.out.record(tagPatch, c.body, pages)
+}
+
 // Hole implements Sink.
 func (c *Encoder) Hole(index, count int64) error {
 	c.body = appendNumbers(c.body[:0], uint64(index), uint64(count))
@@ -285,6 +293,16 @@ func decodeRecord(tag byte, f fields, at *cursor, sink Sink) error {
 			return err
 		}
 		return sink.Block(index, data)
+	case tagPatch:
+		index, mask := f.size(), byte(f.number(math.MaxUint8))
+		pages := f.bytes(bits.OnesCount8(mask) * PageSize)
+		if err := cmp.Or(f.done(), at.block(index, BlockSize)); err != nil {
+			return err
+		}
+		if p, ok := sink.(Patcher); ok {
+			return p.Patch(index, mask, pages)
+		}
+		return damaged("%.200q has only a part of block %d", at.entry.Path, index)
 	case tagHole:
 		index, count := f.size(), f.size()
 		if err := cmp.Or(f.done(), at.span(index, count)); err != nil {

@@ -62,6 +62,30 @@ func TestBrokenPassNeverEnds(t *testing.T) {
 	}
 }
 
+// A patch needs a whole block, the pages of its mask, and a sink that can apply it.
+func TestPatch(t *testing.T) {
+	for name, c := range map[string]struct {
+		index int64
+		pages int
+		sink  Sink
+		want  error
+	}{
+		"valid":         {0, 2, NewEncoder(io.Discard), nil},
+		"a page lacks":  {0, 1, NewEncoder(io.Discard), ErrDamaged},
+		"a page more":   {0, 3, NewEncoder(io.Discard), ErrDamaged},
+		"a short block": {1, 2, NewEncoder(io.Discard), ErrDamaged},
+		"another sink":  {0, 2, &checking{t: t}, ErrDamaged},
+	} {
+		var b bytes.Buffer
+		out := NewEncoder(&b)
+		check(t, errors.Join(out.Entry(&Entry{Path: "v/f", Type: File, Size: 2*BlockSize - 1}),
+			out.Patch(c.index, 0b101, make([]byte, c.pages*PageSize)), out.End()))
+		if err := Decode(bufio.NewReader(&b), c.sink); !errors.Is(err, c.want) {
+			t.Errorf("%s: %v, want %v", name, err, c.want)
+		}
+	}
+}
+
 func TestCheck(t *testing.T) {
 	for _, e := range []Entry{
 		{Path: "", Type: Dir}, {Path: "/v", Type: Dir}, {Path: "v/../w", Type: Dir}, {Path: "v//a", Type: Dir},
@@ -99,6 +123,7 @@ func (c *checking) End() error                       { return nil }
 
 func FuzzDecode(f *testing.F) {
 	f.Add(smallPass(f))
+	f.Add([]byte(streamMagic + "\x01P\x02\x00\x01Z\x00sums"))
 	f.Fuzz(func(t *testing.T, data []byte) { Decode(bufio.NewReader(bytes.NewReader(data)), &checking{t: t}) })
 }
 

@@ -83,6 +83,17 @@ type Sink interface {
 	End() error
 }
 
+// PageSize is the size of the eight pages of a whole block.
+const PageSize = BlockSize / 8
+
+// Patcher is a Sink that has the blocks of the earlier passes at hand, so that it can change parts of them.
+type Patcher interface {
+	Sink
+	// Patch takes the place of Block for a block of BlockSize that the sink has. Bit n of mask stands for page n, and
+	// pages has those of the set bits, in order.
+	Patch(index int64, mask byte, pages []byte) error
+}
+
 // Blocks returns the number of blocks of a File.
 func (e *Entry) Blocks() int64 { return (e.Size + BlockSize - 1) / BlockSize }
 

@@ -270,6 +270,14 @@ func (in *Incoming) Block(index int64, data []byte) error {
 	return in.write(func() error { return in.out.Block(index, data) })
 }
 
+// Patch implements snapshot.Patcher.
+func (in *Incoming) Patch(index int64, mask byte, pages []byte) error {
+	if in.skip {
+		return nil
+	}
+	return in.write(func() error { return in.out.Patch(index, mask, pages) })
+}
+
 // Hole implements snapshot.Sink.
 func (in *Incoming) Hole(index, count int64) error {
 	if in.skip {

@@ -22,8 +22,9 @@ import (
 
 // A move is one connection. The sender writes a line with the volumes as JSON, and then passes, each after the byte
 // passFollows, and at last the byte complete. The receiver writes a line for each of these when it is on its disk, and
-// one each heartbeat to show that it lives. All that the sender writes is one zstd stream: a database changes a page in
-// each of many blocks, and the time to send those is the time that its service is away.
+// one each heartbeat to show that it lives. All that the sender writes is one zstd stream, and later passes have only
+// the changed pages of a block: a database changes a page in each of many blocks, and the time to send those is the
+// time that its service is away.
 const (
 	passFollows = 'p'
 	complete    = 'c'
@@ -142,6 +143,7 @@ func (s *sender) whileRunning(ctx context.Context, p *process) error {
 // pass sends one pass, and waits until the receiver has it.
 func (s *sender) pass(ctx context.Context, p *process, r copier.Request) (copier.Result, error) {
 	_, _ = s.out.Write([]byte{passFollows}) // await has its error
+	r.Patch = true
 	result, err := p.scan(ctx, r, func(stream io.Reader) error {
 		_, err := io.CopyBuffer(s, stream, make([]byte, window))
 		return err

@@ -76,6 +76,24 @@ func TestMove(t *testing.T) {
 	}
 }
 
+func TestMoveSendsChangedPages(t *testing.T) {
+	t.Parallel()
+	content := make([]byte, 1<<20)
+	_, _ = rand.Read(content)
+	from, to := newTestNode(t).with(content), newTestNode(t)
+	used, sent, received := move(from, to, uncut, func() {
+		for at := 0; at < len(content); at += 70_000 {
+			content[at]++
+		}
+		check(t, os.WriteFile(from.path("data/file"), content, 0o644))
+	})
+	check(t, sent, received, to.Commit(t.Context(), "tag"))
+	got, err := os.ReadFile(to.path("data/file"))
+	if check(t, err); !bytes.Equal(got, content) || used > len(content)*5/4 {
+		t.Errorf("%d bytes were sent for %d; the copy is equal: %v", used, len(content), bytes.Equal(got, content))
+	}
+}
+
 func TestMoveIsBrokenOff(t *testing.T) {
 	t.Parallel()
 	content := make([]byte, 200_000)

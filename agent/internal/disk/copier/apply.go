@@ -19,7 +19,7 @@ const (
 	maxSyncs = 200
 	// reserve is what a copy leaves free for the volumes that are in use; on a small disk a twentieth.
 	reserve = 64 << 20
-	// stride is the number of blocks after which the applier looks at the free space, and has the kernel write.
+	// stride is the number of writes after which the applier looks at the free space, and has the kernel write.
 	stride = 64
 )
 
@@ -35,7 +35,7 @@ type applier struct {
 	entry snapshot.Entry
 	// links are the paths that were made as hard links. If one becomes a file of its own, it starts empty.
 	links         map[string]bool
-	syncs, blocks int
+	syncs, writes int
 	buf           []byte
 
 	lost      int
@@ -238,13 +238,31 @@ func (a *applier) beginFile(f *file, e *snapshot.Entry) (err error) {
 
 // Block implements snapshot.Sink.
 func (a *applier) Block(index int64, data []byte) error {
-	if a.blocks++; a.blocks%stride == 0 {
+	return a.write(index*snapshot.BlockSize, data)
+}
+
+// Patch implements snapshot.Patcher.
+func (a *applier) Patch(index int64, mask byte, pages []byte) error {
+	for at := index * snapshot.BlockSize; mask != 0; at, mask = at+snapshot.PageSize, mask>>1 {
+		if mask&1 != 0 {
+			if err := a.write(at, pages[:snapshot.PageSize]); err != nil {
+				return err
+			}
+			pages = pages[snapshot.PageSize:]
+		}
+	}
+	return nil
+}
+
+// write writes data at an offset of the last entry.
+func (a *applier) write(at int64, data []byte) error {
+	if a.writes++; a.writes%stride == 0 {
 		if err := spare(a.file.fd); err != nil {
 			return fmt.Errorf("write %q: %w", a.entry.Path, err)
 		}
 		_ = unix.SyncFileRange(a.file.fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE) // so little is left for the end
 	}
-	for at := index * snapshot.BlockSize; len(data) > 0; {
+	for len(data) > 0 {
 		n, err := unix.Pwrite(a.file.fd, data, at)
 		if errors.Is(err, unix.EINTR) {
 			continue

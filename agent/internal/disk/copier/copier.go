@@ -53,8 +53,13 @@ type Request struct {
 	Urgent bool `json:"urgent,omitempty"`
 	// Spool says that the output is a file. It is compressed with S2, which costs less than the disk would.
 	Spool bool `json:"spool,omitempty"`
+	// Patch says that the receiver is a snapshot.Patcher.
+	Patch bool `json:"patch,omitempty"`
 	// Limit, unless 0, ends a scan that would send more bytes of blocks. Its Result.Sent is then above the limit.
 	Limit int64 `json:"limit,omitempty"`
+
+	// pages is what the process remembers of its earlier scans with Patch.
+	pages pageHashes
 }
 
 // Result is the answer to a Request.
@@ -62,7 +67,7 @@ type Result struct {
 	Error string `json:"error,omitempty"`
 	// Changed is the path of a file that was written during a scan with Still.
 	Changed string `json:"changed,omitempty"`
-	// Files and Size count all entries and the bytes of their blocks, Sent the bytes of those that have changed.
+	// Files and Size count all entries and the bytes of their blocks, Sent the bytes that are in the pass.
 	Files int64 `json:"files"`
 	Size  int64 `json:"size"`
 	Sent  int64 `json:"sent"`
@@ -139,9 +144,9 @@ func serve(path string) error {
 	ids, _ := os.ReadFile("/proc/self/uid_map")
 	fields := strings.Fields(string(ids))
 	single := len(fields) == 3 && fields[2] == "1"
-	target := newApplier(single)
+	target, pages := newApplier(single), pageHashes{}
 	for {
-		var r Request
+		r := Request{pages: pages}
 		files, err := Receive(c, &r)
 		if errors.Is(err, io.EOF) {
 			return nil

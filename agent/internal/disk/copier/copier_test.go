@@ -34,6 +34,7 @@ type mirror struct {
 	single   bool // of from
 	base     *bytes.Buffer
 	target   *applier
+	pages    pageHashes // nil: whole blocks
 }
 
 func newMirror(t testing.TB, from string) *mirror {
@@ -60,7 +61,7 @@ func (m *mirror) scan(r Request, out snapshot.Sink) (Result, error) {
 func (m *mirror) pass(t testing.TB) Result {
 	t.Helper()
 	var stream bytes.Buffer
-	r, err := m.scan(Request{}, snapshot.NewEncoder(&stream))
+	r, err := m.scan(Request{Patch: m.pages != nil, pages: m.pages}, snapshot.NewEncoder(&stream))
 	check(t, err)
 	check(t, snapshot.Decode(bufio.NewReader(&stream), m.target))
 	return r
@@ -166,12 +167,16 @@ func TestRandomChanges(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			r, m := rand.New(rand.NewPCG(uint64(seed), 0)), newMirror(t, t.TempDir())
+			patched := newMirror(t, m.from)
+			patched.pages = pageHashes{}
 			for range 12 {
 				for range r.IntN(15) {
 					change(r, m.from)
 				}
 				m.pass(t)
 				m.compare(t)
+				patched.pass(t)
+				patched.compare(t)
 			}
 			if again := m.pass(t); again.Sent != 0 {
 				t.Errorf("%d bytes were sent without a change", again.Sent)

@@ -51,6 +51,7 @@ type scanner struct {
 	since  int64 // nothing may change after this time; 0: it may
 	limit  int64 // of Sent
 	block  []byte
+	pages  pageHashes // nil unless out is a snapshot.Patcher that may get patches
 	buf    []byte
 
 	volume Volume
@@ -64,6 +65,9 @@ func scan(r Request, single bool, base io.Reader, next io.Writer, out snapshot.S
 	s := &scanner{
 		out: out, base: newBaseReader(base), next: newBaseWriter(next), urgent: r.Urgent, single: single,
 		limit: cmp.Or(r.Limit, math.MaxInt64), block: make([]byte, snapshot.BlockSize),
+	}
+	if r.Patch {
+		s.pages = r.pages
 	}
 	if r.Still {
 		s.since = clock(unix.CLOCK_REALTIME)
@@ -398,16 +402,18 @@ func (s *scanner) blocks(f *file, e *snapshot.Entry, base *baseReader, announce 
 			}
 			hash := hashBlock(data)
 			s.next.run(hash, 1)
-			if old, _ := base.take(1); old == hash {
+			old, _ := base.take(1)
+			if old == hash {
 				continue
 			}
+			mask, data := s.pages.changed(old, hash, data)
 			if s.Sent += int64(len(data)); s.Sent > s.limit {
 				return fmt.Errorf("more than %d bytes have changed", s.limit)
 			}
 			if err := announce(); err != nil {
 				return err
 			}
-			if err := s.out.Block(at, data); err != nil {
+			if err := send(s.out, at, mask, data); err != nil {
 				return err
 			}
 		}

@@ -1,0 +1,50 @@
+package copier
+
+import (
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+)
+
+const (
+	// allPages is the mask of a block that is sent whole.
+	allPages = 0xff
+	// maxPageHashes is enough for 8 GiB of blocks, and takes about 20 MiB.
+	maxPageHashes = 1 << 17
+)
+
+// pageHashes has the hashes of the pages of blocks that were sent, by the hash of the block. It is a cache: a block
+// whose earlier content it lacks is sent whole. A nil one remembers nothing.
+type pageHashes map[uint64][snapshot.BlockSize / snapshot.PageSize]uint64
+
+// changed returns the pages in which a block differs from the one with the hash old. It overwrites data with them.
+func (p pageHashes) changed(old, hash uint64, data []byte) (mask byte, pages []byte) {
+	if p == nil || len(data) < snapshot.BlockSize {
+		return allPages, data
+	}
+	hashes, known := p[old]
+	delete(p, old)
+	for other := range p {
+		if len(p) < maxPageHashes {
+			break
+		}
+		delete(p, other)
+	}
+	pages = data[:0]
+	for i, was := range hashes {
+		page := data[i*snapshot.PageSize:][:snapshot.PageSize]
+		if hashes[i] = xxhash.Sum64(page); !known || hashes[i] != was {
+			mask, pages = mask|1<<i, append(pages, page...)
+		}
+	}
+	p[hash] = hashes
+	return mask, pages
+}
+
+// send gives out the result of changed.
+func send(out snapshot.Sink, index int64, mask byte, pages []byte) error {
+	if mask == allPages {
+		return out.Block(index, pages)
+	}
+	return out.(snapshot.Patcher).Patch(index, mask, pages)
+}
