@@ -22,8 +22,9 @@ const (
 	maxUDP     = 65535
 	// maxSegments is the kernel's limit for the segments of a UDP GSO send (UDP_MAX_SEGMENTS was 64 before Linux 6.9).
 	maxSegments = 64
-	// maxGSO is the payload of the largest datagram over IPv4.
-	maxGSO = maxUDP - 20 - 8
+	// maxGSO is the most payload that stays below 64 KiB with the headers of UDP, IPv6, a VLAN and Ethernet. The kernel
+	// would split more in software, instead of leaving that to the network card.
+	maxGSO = maxUDP - 8 - 40 - 4 - 14
 )
 
 // A socket sends and receives batches of datagrams with sendmmsg and recvmmsg. One goroutine receives; any number send.
