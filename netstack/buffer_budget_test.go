@@ -35,16 +35,14 @@ func TestAllowance(t *testing.T) {
 	}
 }
 
-// Clients that have read fast get large buffers, which fill if they stop reading. There is a limit for all of them
-// together.
+// Clients that have read fast from another node get large buffers, which fill if they stop reading. There is a limit
+// for all of them together.
 func TestFastClientsShareBuffers(t *testing.T) {
 	const clients, limit = 12, 4 << 20
-	w := newTestWorld(t)
-	n := w.node("100.127.0.1", nil)
-	task := w.task(n, "10.1.0.10")
+	w, n, far, _, task := twoNodes(t)
 	task.echoTCP(t, 80)
 	port := freePort(t, "tcp")
-	w.publish("tcp", port, backend(task, n))
+	w.publish("tcp", port, backend(task, far))
 	ip := n.proxy.live.Load().ip
 	all := ip.buffers
 	all.mu.Lock()
@@ -67,8 +65,8 @@ func TestFastClientsShareBuffers(t *testing.T) {
 		}
 	}
 	t.Logf("the buffers grew by %d KiB", grown>>10)
-	if grown > 2*limit { // gVisor may have grown them since the last count
-		t.Errorf("that is far more than %d KiB", limit>>10)
+	if grown == 0 || grown > 2*limit { // gVisor may have grown them since the last count
+		t.Errorf("want some growth, and not far more than %d KiB", limit>>10)
 	}
 	closeAll(conns)
 	eventually(t, "the budget has all memory back", func() bool {

@@ -1,12 +1,15 @@
 package netstack
 
 import (
+	"bufio"
 	"errors"
 	"io"
 	"net"
 	"os"
 	"sync"
+	"syscall"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -14,6 +17,7 @@ import (
 // hostConn is a TCP connection of the host's kernel.
 type hostConn struct {
 	*net.TCPConn
+	raw      syscall.RawConn
 	deadline time.Time // for reading
 
 	mu     sync.Mutex
@@ -60,56 +64,108 @@ func (c *hostConn) wake() {
 	}
 }
 
-// next takes a chunk when the socket is readable, so it holds no memory while it waits.
-func (c *hostConn) next() (*[]byte, int, error) {
-	raw, err := c.SyscallConn()
-	if err != nil {
-		return nil, 0, err
+// transfer is recv(2) or send(2) without waiting. So the call can be raw, like those of links.
+func transfer(call, fd uintptr, b *byte, n int, flags uintptr) (int, error) {
+	for {
+		done, _, errno := syscall.RawSyscall6(call, fd, uintptr(unsafe.Pointer(b)), uintptr(n),
+			flags|unix.MSG_DONTWAIT, 0, 0)
+		switch errno {
+		case 0:
+			return int(done), nil
+		case unix.EINTR:
+		default:
+			return 0, errno
+		}
 	}
+}
+
+// receive reads data that has arrived, and does not wait.
+func (c *hostConn) receive(b []byte, flags uintptr) (n int, err error) {
+	closed := c.raw.Control(func(fd uintptr) {
+		n, err = transfer(unix.SYS_RECVFROM, fd, unsafe.SliceData(b), len(b), flags)
+	})
+	if closed != nil {
+		return 0, closed
+	}
+	return n, err
+}
+
+// available implements duplex.
+func (c *hostConn) available() (n int, err error) {
 	if now := time.Now(); c.deadline.Sub(now) < idleAfter/2 { // not at each read, because it costs a system call
 		c.deadline = now.Add(idleAfter)
 		if err := c.SetReadDeadline(c.deadline); err != nil {
-			return nil, 0, err
+			return 0, err
 		}
 	}
-	var chunk *[]byte
-	var n int
-	var readErr error
-	err = raw.Read(func(fd uintptr) bool {
-		chunk = chunks.Get().(*[]byte)
-		for {
-			n, readErr = unix.Read(int(fd), (*chunk)[:streamRead])
-			if !errors.Is(readErr, unix.EINTR) {
-				break
-			}
-		}
-		if errors.Is(readErr, unix.EAGAIN) {
-			chunks.Put(chunk)
-			chunk = nil
-			return false
-		}
-		return true
+	failed := c.raw.Read(func(fd uintptr) bool {
+		// With both flags TCP copies nothing and consumes nothing (tcp(7)).
+		n, err = transfer(unix.SYS_RECVFROM, fd, &untouched[0], len(untouched), unix.MSG_PEEK|unix.MSG_TRUNC)
+		return err != unix.EAGAIN
 	})
-	if err == nil {
-		err = readErr
+	switch {
+	case errors.Is(failed, os.ErrDeadlineExceeded):
+		return 0, errIdle
+	case failed != nil:
+		return 0, failed
+	case n == 0 && err == nil:
+		return 0, io.EOF
 	}
-	if err == nil && n == 0 {
-		err = io.EOF
+	return n, err
+}
+
+// untouched is a valid buffer for calls that only count. It never needs memory.
+var untouched [streamBatch]byte
+
+// take implements duplex.
+func (c *hostConn) take(src duplex, n int) (done int, err error) {
+	from, ok := src.(*stackConn)
+	if !ok {
+		return copyAvailable(c, src, n)
 	}
-	if err != nil {
-		if chunk != nil {
-			chunks.Put(chunk)
-		}
-		if errors.Is(err, os.ErrDeadlineExceeded) {
-			err = errIdle
-		}
-		return nil, 0, err
+	w := socketWriter{left: n}
+	closed := c.raw.Write(func(fd uintptr) bool {
+		w.fd = fd
+		done, err = from.readTo(&w)
+		return done > 0 || w.err != unix.EAGAIN
+	})
+	switch {
+	case closed != nil:
+		return 0, closed
+	case w.err != nil && w.err != unix.EAGAIN:
+		return 0, w.err
 	}
-	return chunk, n, nil
+	return done, err
+}
+
+// socketWriter sends a number of bytes that come in pieces, as far as a socket has room.
+type socketWriter struct {
+	fd   uintptr
+	left int
+	err  error
+}
+
+// Write implements io.Writer.
+func (w *socketWriter) Write(b []byte) (n int, err error) {
+	if w.left <= 0 {
+		return 0, io.ErrShortWrite
+	}
+	flags := uintptr(unix.MSG_NOSIGNAL)
+	if len(b) < w.left {
+		flags |= unix.MSG_MORE
+	}
+	n, w.err = transfer(unix.SYS_SENDTO, w.fd, unsafe.SliceData(b), len(b), flags)
+	if w.left -= n; n < len(b) {
+		return n, io.ErrShortWrite
+	}
+	return n, nil
 }
 
 // otherConn is a connection of an Outside other than the host's.
-type otherConn struct{ net.Conn }
+type otherConn struct {
+	net.Conn
+	in *bufio.Reader
+}
 
 func (c otherConn) abort() { _ = c.Close() }
 
@@ -120,17 +176,24 @@ func (c otherConn) CloseWrite() error {
 	return c.Close()
 }
 
-func (c otherConn) next() (*[]byte, int, error) {
+func (c otherConn) Read(b []byte) (int, error) { return c.in.Read(b) }
+
+func (c otherConn) available() (int, error) {
+	_, err := c.in.Peek(1)
+	return c.in.Buffered(), err
+}
+
+func (c otherConn) take(src duplex, n int) (int, error) { return copyAvailable(c, src, n) }
+
+// copyAvailable is duplex.take through a buffer.
+func copyAvailable(dst, src duplex, n int) (int, error) {
 	chunk := chunks.Get().(*[]byte)
-	n, err := c.Read((*chunk)[:streamRead])
-	if n > 0 {
-		return chunk, n, nil
+	defer chunks.Put(chunk)
+	n, err := src.Read((*chunk)[:min(n, chunkSize)])
+	if err != nil {
+		return 0, err
 	}
-	chunks.Put(chunk)
-	if err == nil {
-		err = io.ErrNoProgress
-	}
-	return nil, 0, err
+	return dst.Write((*chunk)[:n])
 }
 
 func duplexOf(c net.Conn) duplex {
@@ -138,9 +201,11 @@ func duplexOf(c net.Conn) duplex {
 	case duplex:
 		return c
 	case *net.TCPConn:
-		return &hostConn{TCPConn: c}
+		if raw, err := c.SyscallConn(); err == nil {
+			return &hostConn{TCPConn: c, raw: raw}
+		}
 	}
-	return otherConn{c}
+	return otherConn{c, bufio.NewReaderSize(c, chunkSize)}
 }
 
 // hostKeepalive is the same as setKeepalive for sockets of the host.

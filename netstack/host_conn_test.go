@@ -4,53 +4,60 @@ import (
 	"errors"
 	"io"
 	"net"
+	"syscall"
 	"testing"
-
-	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
-// What is read at once from a connection of the host fits into one packet together with the largest headers, and all
-// data arrive.
-func TestHostConnReads(t *testing.T) {
-	const headers, size = 40 + 60, 1 << 20
+// hostPair returns the two ends of a connection of the host.
+func hostPair(t *testing.T) (*hostConn, *net.TCPConn) {
+	t.Helper()
 	l, err := net.Listen("tcp", loopback+":0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	wrote := make(chan error, 1)
-	go func() {
-		c, err := l.Accept()
-		if err == nil {
-			_, err = c.Write(make([]byte, size))
-			err = errors.Join(err, c.Close())
-		}
-		wrote <- err
-	}()
-	c, err := net.Dial("tcp", l.Addr().String())
+	peer := dialPublished(t, addrPortOf(l.Addr()).Port())
+	c, err := l.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer c.Close()
-	got := 0
-	for d := duplexOf(c); ; {
-		chunk, n, err := d.next()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if errors.Is(err, errIdle) { // on a busy machine
-			continue
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		chunks.Put(chunk)
-		if got += n; n+headers > packet.MaxSize {
-			t.Errorf("%d bytes at once do not fit a packet", n)
-		}
-	}
-	if err := <-wrote; err != nil || got != size {
-		t.Errorf("%d of %d bytes came, %v", got, size, err)
+	t.Cleanup(func() { _ = c.Close() })
+	return duplexOf(c).(*hostConn), peer
+}
+
+// A connection of the host says how much it has without consuming or copying it, and then how it has ended.
+func TestHostConnAvailable(t *testing.T) {
+	for name, tc := range map[string]struct {
+		linger int
+		want   error
+	}{"end": {-1, io.EOF}, "reset": {0, syscall.ECONNRESET}} {
+		t.Run(name, func(t *testing.T) {
+			c, peer := hostPair(t)
+			available := func() (n int, err error) {
+				for n, err = c.available(); errors.Is(err, errIdle); { // on a busy machine
+					n, err = c.available()
+				}
+				return n, err
+			}
+			const sent = "hello"
+			if _, err := io.WriteString(peer, sent); err != nil {
+				t.Fatal(err)
+			}
+			for range 2 {
+				if n, err := available(); n != len(sent) || err != nil || untouched[0] != 0 {
+					t.Fatalf("%d bytes, %v; %q was copied", n, err, untouched[0])
+				}
+			}
+			got := make([]byte, 100)
+			if n, err := c.receive(got, 0); string(got[:n]) != sent {
+				t.Fatalf("%q, %v", got[:n], err)
+			}
+			_ = peer.SetLinger(tc.linger)
+			_ = peer.Close()
+			if n, err := available(); n != 0 || !errors.Is(err, tc.want) {
+				t.Errorf("%d bytes, %v; want %v", n, err, tc.want)
+			}
+		})
 	}
 }
 

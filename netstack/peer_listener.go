@@ -49,6 +49,7 @@ func (n *Netstack) DialPeer(ctx context.Context, to netip.AddrPort) (net.Conn, e
 	if err != nil {
 		return nil, fmt.Errorf("dial node %s: %w", to.Addr(), err)
 	}
+	c.followLine()
 	return c, nil
 }
 
@@ -190,6 +191,7 @@ func (p *peerListeners) accept(l *peerListener, ln *stackListener) {
 		if err != nil {
 			return
 		}
+		c.(*stackConn).followLine()
 		l.deliver(p.run, c)
 	}
 }

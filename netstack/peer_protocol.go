@@ -12,8 +12,8 @@ import (
 // The protocol between nodes for published ports. It uses port 2378 of the mesh addresses, and only works inside the
 // mesh.
 //
-// TCP: the client's node sends one header and waits for one byte. After peerOK the connection carries the client's
-// data.
+// TCP: the client's node sends one header and gets one byte. After peerOK the connection carries the client's data, of
+// which the first may follow the header at once. After any other answer the task has got nothing.
 //
 //	0        version (1)
 //	1        IP protocol (6)

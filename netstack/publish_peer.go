@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"sync"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -18,7 +21,12 @@ const (
 	peerHeaderTimeout = 3 * time.Second
 	// maxPeerConns limits the connections of all nodes together.
 	maxPeerConns = 32768
+	// maxEarlyData is how many of the client's bytes go with the request. They fit into TCP's first window.
+	maxEarlyData = 8 << 10
 )
+
+// noClient is the address of the node's own connections to tasks, which see their gateway in its place.
+var noClient = netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
 
 // DialTask connects to a port of a task that is in the Tables.Sites of its node. node is that node's mesh address, zero
 // for this one. The task sees the gateway of its network as the client. An error is a net.Error with Timeout if there
@@ -28,11 +36,11 @@ func (n *Netstack) DialTask(ctx context.Context, node netip.Addr, task netip.Add
 	if r == nil {
 		return nil, errors.New("the node's network does not run")
 	}
-	c, err := r.publish.dial(ctx, PortBackend{Node: node}, netip.AddrPortFrom(netip.IPv4Unspecified(), 0), task)
+	c, err := r.publish.dial(ctx, PortBackend{Node: node}, caller{addr: noClient}, task)
 	if err != nil {
 		return nil, err
 	}
-	return growingConn{c.(*stackConn)}, nil
+	return c, nil
 }
 
 // DialOwnTask is DialTask for any port of a task of this node. A refusal does not make published ports avoid the task.
@@ -41,22 +49,22 @@ func (n *Netstack) DialOwnTask(ctx context.Context, task netip.AddrPort) (net.Co
 	if r == nil {
 		return nil, errors.New("the node's network does not run")
 	}
-	c, err := r.publish.dialTask(ctx, netip.AddrPortFrom(netip.IPv4Unspecified(), 0), task)
+	c, err := r.publish.dialTask(ctx, noClient, task)
 	if err != nil {
 		return nil, err
 	}
-	return growingConn{c}, nil
+	return c, nil
 }
 
 // dialPeer connects to a task of another node. If that fails, the node is avoided for a while if it did not answer,
 // otherwise the task.
-func (p *publisher) dialPeer(ctx context.Context, node netip.Addr, client, task netip.AddrPort) (duplex, error) {
+func (p *publisher) dialPeer(ctx context.Context, node netip.Addr, client caller, task netip.AddrPort) (duplex, error) {
 	c, err := p.dialNode(ctx, node)
 	if err != nil {
 		p.avoid.add(node)
 		return nil, err
 	}
-	if err := requestTask(c, peerRequest{task: task, client: client}); err != nil {
+	if err := requestTask(ctx, c, client, task); err != nil {
 		if !errors.Is(err, errUnknownTask) {
 			p.avoid.add(task.Addr())
 		}
@@ -77,23 +85,54 @@ func (p *publisher) dialNode(ctx context.Context, node netip.Addr) (*stackConn, 
 	if err != nil {
 		return nil, fmt.Errorf("dial node %s: %w", node, err)
 	}
+	c.followLine()
 	return c, nil
 }
 
 // errUnknownTask means that the node's tables do not have the task, either no longer or not yet.
 var errUnknownTask = errors.New("the node does not run it")
 
-func requestTask(c net.Conn, req peerRequest) error {
-	_ = c.SetDeadline(time.Now().Add(peerAnswerTimeout))
-	if _, err := c.Write(req.append(make([]byte, 0, tcpHeaderSize))); err != nil {
+// errMayHaveData means that a task may have got data of the client. No other task may get it too: it could be an order.
+var errMayHaveData = errors.New("the task may have got the client's first data")
+
+// requestTask asks a node for its task. What the client has sent so far goes along, which saves a round trip. It stays
+// in the client's socket until the task has accepted.
+func requestTask(ctx context.Context, c net.Conn, client caller, task netip.AddrPort) error {
+	chunk := chunks.Get().(*[]byte)
+	request := peerRequest{task: task, client: client.addr}.append((*chunk)[:0])
+	early, deadline := 0, time.Now().Add(peerAnswerTimeout)
+	if client.conn != nil {
+		early, _ = client.conn.receive((*chunk)[len(request):][:maxEarlyData], unix.MSG_PEEK)
+	}
+	if last, ok := ctx.Deadline(); ok && early > 0 {
+		deadline = last // there is no other backend to save time for
+	}
+	_ = c.SetDeadline(deadline)
+	_, err := c.Write(request[:len(request)+early])
+	chunks.Put(chunk)
+	if err != nil {
 		return fmt.Errorf("send request: %w", err)
 	}
 	var answer [1]byte
 	if _, err := c.Read(answer[:]); err != nil {
+		if early > 0 && !errors.Is(err, io.EOF) {
+			err = errors.Join(err, errMayHaveData)
+		}
 		return fmt.Errorf("wait for the answer: %w", err)
 	}
 	_ = c.SetDeadline(time.Time{})
-	switch answer[0] {
+	if answer[0] == peerOK && early > 0 {
+		client.traffic.addData(early, true)
+		if _, err := io.CopyN(io.Discard, client.conn, int64(early)); err != nil {
+			return errors.Join(err, errMayHaveData)
+		}
+	}
+	return peerError(answer[0])
+}
+
+// peerError returns what a node's answer means.
+func peerError(answer byte) error {
+	switch answer {
 	case peerOK:
 		return nil
 	case peerUnknown:
@@ -105,7 +144,7 @@ func requestTask(c net.Conn, req peerRequest) error {
 	case peerBusy:
 		return errors.New("the node has too many attempts under way")
 	}
-	return fmt.Errorf("the node answered %d, which is unknown here", answer[0])
+	return fmt.Errorf("the node answered %d, which is unknown here", answer)
 }
 
 // peerServer serves other nodes at the mesh address: it joins their clients with tasks of this node.
@@ -186,7 +225,8 @@ func (s *peerServer) accept(ln *stackListener) {
 		if err != nil {
 			return
 		}
-		peer := duplexOf(c)
+		peer := c.(*stackConn)
+		peer.followLine()
 		if !s.pub.run.spawn(func() { s.serve(peer) }) {
 			peer.abort()
 		}
@@ -195,14 +235,19 @@ func (s *peerServer) accept(ln *stackListener) {
 
 func (s *peerServer) serve(peer duplex) {
 	node := addrPortOf(peer.RemoteAddr()).Addr()
-	if !s.pub.run.proxy.tables().inMesh(node) || !s.conns.Acquire(node) {
+	if !s.pub.run.proxy.tables().inMesh(node) {
 		peer.abort()
+		return
+	}
+	if !s.conns.Acquire(node) {
+		_, _ = peer.Write([]byte{peerBusy})
+		_ = peer.Close()
 		return
 	}
 	release := func() { s.conns.Release(node) }
 	if !s.halfOpen.Acquire(node) {
 		_, _ = peer.Write([]byte{peerBusy})
-		_ = peer.Close()
+		closeUnread(peer)
 		release()
 		return
 	}
@@ -210,11 +255,20 @@ func (s *peerServer) serve(peer duplex) {
 	s.halfOpen.Release(node)
 	if err != nil {
 		s.pub.run.proxy.log.Debug("client of a peer got no task", "peer", node, "err", err)
-		_ = peer.Close()
+		closeUnread(peer)
 		release()
 		return
 	}
 	s.join(taskPort{"tcp", req.task}, peer, task, release)
+}
+
+// closeUnread closes a connection that has got no task, once the other node has. With unread data Close is a reset, and
+// the answer would not be sent again if it is lost.
+func closeUnread(peer duplex) {
+	_ = peer.CloseWrite()
+	_ = peer.SetDeadline(time.Now().Add(peerAnswerTimeout))
+	_, _ = io.CopyN(io.Discard, peer, tcpHeaderSize+maxEarlyData+1)
+	_ = peer.Close()
 }
 
 // open reads the node's request, dials the task and answers.

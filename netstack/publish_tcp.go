@@ -32,8 +32,17 @@ const (
 	startupTime = 3 * time.Second
 )
 
-// serve joins a client with a backend. It dials the backend before it reads anything from the client. If there is none,
-// it resets the client.
+// A caller is on whose behalf a task is dialled.
+type caller struct {
+	addr netip.AddrPort
+	// conn, which may be nil, can have data that goes to another node together with the request.
+	conn *hostConn
+	// traffic counts that data.
+	traffic *counters
+}
+
+// serve joins a client with a backend. It dials the backend before it consumes anything of the client. If there is
+// none, it resets the client.
 func (p *publishedPort) serve(client duplex) {
 	pub, result := p.pub, p.pub.run.proxy.metrics.published
 	from := addrPortOf(client.RemoteAddr())
@@ -54,7 +63,8 @@ func (p *publishedPort) serve(client duplex) {
 		release()
 		return
 	}
-	task, b, err := p.connect(from)
+	conn, _ := client.(*hostConn)
+	task, b, err := p.connect(caller{from, conn, traffic})
 	pub.halfOpen.Release(from.Addr())
 	if err != nil {
 		pub.run.proxy.log.Debug("no backend for a client of a published port", "port", p.key, "err", err)
@@ -95,11 +105,11 @@ func (p *publisher) join(key backendKey, c *publishedConn, done func()) {
 	})
 }
 
-// connect tries the backends in turn until one accepts. The client does not notice, because nothing has been read from
-// it. If the tables change meanwhile, backends that no longer serve are left out, and new ones are tried. Those that
-// did not answer in time are tried again as long as the client can wait: a busy node is late, and a dead one leaves the
-// tables.
-func (p *publishedPort) connect(client netip.AddrPort) (duplex, PortBackend, error) {
+// connect tries the backends in turn until one accepts. The client does not notice, because its data stays in its
+// socket. If the tables change meanwhile, backends that no longer serve are left out, and new ones are tried. Those
+// that did not answer in time are tried again as long as the client can wait: a busy node is late, and a dead one
+// leaves the tables.
+func (p *publishedPort) connect(client caller) (duplex, PortBackend, error) {
 	ctx, cancel := context.WithTimeout(p.pub.run.ctx, publishDialTimeout)
 	defer cancel()
 	start := time.Now()
@@ -122,6 +132,9 @@ func (p *publishedPort) connect(client netip.AddrPort) (duplex, PortBackend, err
 				return c, b, nil
 			}
 			errs = append(errs, err)
+			if errors.Is(err, errMayHaveData) {
+				return nil, PortBackend{}, errors.Join(errs...)
+			}
 			notYet = notYet || errors.Is(err, errUnknownTask) ||
 				errors.Is(err, errRefused) && start.Sub(table.since) < startupTime
 			late = late || timedOut(err)
@@ -137,8 +150,8 @@ func (p *publishedPort) connect(client netip.AddrPort) (duplex, PortBackend, err
 
 // dialAny connects to a backend. For a client with an IPv6 address it first tries the backend's, where the task sees
 // that address.
-func (p *publisher) dialAny(ctx context.Context, b PortBackend, client netip.AddrPort, target uint16) (duplex, error) {
-	if a := client.Addr(); b.Addr6.IsValid() && a.Is6() && isOutside(p.run.proxy.tables(), a) {
+func (p *publisher) dialAny(ctx context.Context, b PortBackend, client caller, target uint16) (duplex, error) {
+	if a := client.addr.Addr(); b.Addr6.IsValid() && a.Is6() && isOutside(p.run.proxy.tables(), a) {
 		c, err := p.dial(ctx, b, client, netip.AddrPortFrom(b.Addr6, target))
 		if !errors.Is(err, errRefused) {
 			return c, err
@@ -153,11 +166,11 @@ func timedOut(err error) bool {
 	return errors.As(err, &t) && t.Timeout()
 }
 
-func (p *publisher) dial(ctx context.Context, b PortBackend, client, task netip.AddrPort) (duplex, error) {
+func (p *publisher) dial(ctx context.Context, b PortBackend, client caller, task netip.AddrPort) (duplex, error) {
 	if b.Node.IsValid() {
 		return p.dialPeer(ctx, b.Node, client, task)
 	}
-	c, err := p.dialTask(ctx, client, task)
+	c, err := p.dialTask(ctx, client.addr, task)
 	if err != nil {
 		p.avoid.add(task.Addr())
 		return nil, err

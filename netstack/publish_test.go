@@ -156,7 +156,8 @@ func TestPublishClientAddress(t *testing.T) {
 		for _, b := range []PortBackend{{Addr: t1.addr}, backend(t2, n2)} {
 			t.Run(tt.name+" "+placeOf(b), func(t *testing.T) {
 				p := n1.proxy.live.Load().publish
-				c, err := p.dial(t.Context(), b, netip.MustParseAddrPort(tt.client), netip.AddrPortFrom(b.Addr, 80))
+				c, err := p.dial(t.Context(), b, caller{addr: netip.MustParseAddrPort(tt.client)},
+					netip.AddrPortFrom(b.Addr, 80))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -192,7 +193,7 @@ func TestPublishClientAddressIPv6(t *testing.T) {
 		{"does not listen", "[2001:db8::1]:5555", here, "10.1.0.10", "10.1.0.1:"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			c, err := p.dialAny(t.Context(), tt.to, netip.MustParseAddrPort(tt.client), 80)
+			c, err := p.dialAny(t.Context(), tt.to, caller{addr: netip.MustParseAddrPort(tt.client)}, 80)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -453,7 +454,7 @@ func TestPeerServerRefuses(t *testing.T) {
 		s := n1.proxy.live.Load().publish.peer
 		a, b := net.Pipe()
 		defer a.Close()
-		s.serve(otherConn{b}) // a pipe has no mesh address
+		s.serve(duplexOf(b)) // a pipe has no mesh address
 		if _, err := a.Write([]byte{1}); err == nil {
 			t.Error("it was accepted")
 		}

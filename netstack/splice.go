@@ -12,23 +12,26 @@ import (
 // chunkSize is the size of the largest datagram.
 const chunkSize = 64 << 10
 
-// streamRead is the most that is read at once from a connection of the host, in bytes. It fits into one super-packet
-// together with the headers. A full chunk would make a small packet after each large one.
-const streamRead = 63 << 10
+// streamBatch is the most that a splice moves in one step, in bytes. Each step costs system calls and wakes other
+// threads. It fits into four super-packets; a little more would add a small one.
+const streamBatch = 4 * 63 << 10
 
-// chunks are buffers for copying. A connection has one only while data is being copied, so idle connections need none.
+// chunks are buffers for datagrams. A socket has one only while data is being copied, so idle ones need none.
 var chunks = sync.Pool{New: func() any { b := make([]byte, chunkSize); return &b }}
 
-// duplex is one side of a splice.
+// duplex is one side of a splice. Data goes straight between its buffers and those of the other side, of which one is
+// in the stack.
 type duplex interface {
 	net.Conn
 	CloseWrite() error
 	// abort resets the connection: the peer gets a RST instead of the end of the data. It may be called at any time,
 	// and more than once.
 	abort()
-	// next waits for data and returns it in a chunk, which the caller puts back. It returns io.EOF at the end of the
-	// data, and errIdle if there was none for idleAfter and the connection is a sleeper.
-	next() (chunk *[]byte, n int, err error)
+	// available waits for data, and returns how many bytes Read has at once. It returns io.EOF at the end of the data,
+	// and errIdle if there was none for idleAfter and the connection is a sleeper.
+	available() (int, error)
+	// take waits for room, and sends up to n bytes that are available in src. It returns how many.
+	take(src duplex, n int) (int, error)
 }
 
 // idleAfter is how long a direction of a connection may have no data before its goroutine ends. The next data starts a
@@ -62,8 +65,8 @@ type half struct {
 
 // splice copies between a and b in both directions until both have ended. Then it closes both and calls done. It does
 // not wait for that. The end of one direction becomes a half-close, and an error of either side a reset of both. splice
-// calls note after each chunk from b to a (false), and after b's end (true). traffic, which may be nil, counts the
-// data with a as the client.
+// calls note after each piece of data from b to a (false), and after b's end (true). traffic, which may be nil, counts
+// the data with a as the client.
 func (r *proxyRun) splice(a, b duplex, traffic *counters, note func(ended bool), done func()) {
 	s := &spliced{a: a, b: b, poller: &r.poller, traffic: traffic, done: done}
 	s.halves.Store(2)
@@ -73,14 +76,13 @@ func (r *proxyRun) splice(a, b duplex, traffic *counters, note func(ended bool),
 
 func (h *half) run() {
 	for {
-		chunk, n, err := h.src.next()
+		n, err := h.src.available()
 		if errors.Is(err, errIdle) {
 			h.src.(sleeper).sleep(h.poller, h.run)
 			return
 		}
 		if err == nil {
-			_, err = h.dst.Write((*chunk)[:n])
-			chunks.Put(chunk)
+			n, err = h.dst.take(h.src, n)
 		}
 		switch {
 		case err == nil:

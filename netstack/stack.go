@@ -121,7 +121,7 @@ func (ip *ipStack) configureTCP() error {
 }
 
 // setBuffers sets the initial size of connections' buffers, and the largest size of those for receiving, in bytes. For
-// the size of send buffers see stackConn.capSendBuffer.
+// the size of send buffers see stackConn.growSendBuffer.
 func (ip *ipStack) setBuffers(first, most int) error {
 	send := tcpip.TCPSendBufferSizeRangeOption{Min: minTCPBuffer, Default: first, Max: maxTCPBuffer}
 	recv := tcpip.TCPReceiveBufferSizeRangeOption{Min: minTCPBuffer, Default: first, Max: most}

@@ -11,31 +11,39 @@ import (
 
 	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/adapters/gonet"
+	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 	"gvisor.dev/gvisor/pkg/waiter"
+
+	"github.com/meshswarm/meshswarm/netstack/internal/congestion"
 )
 
 // stackConn is a TCP connection of the gVisor stack.
 type stackConn struct {
 	*gonet.TCPConn
-	ep     tcpip.Endpoint
+	ep     *tcp.Endpoint
 	wq     *waiter.Queue
 	budget *bufferBudget
+	sender *congestion.Sender // nil if the peer is a task of this node
 	// first and size are the initial and the current size of its buffers in bytes. size is released once the budget has
 	// them back.
-	first  int64
-	size   atomic.Int64
-	capped atomic.Bool
+	first int64
+	size  atomic.Int64
 }
 
 const released = math.MaxInt64
 
 func newStackConn(budget *bufferBudget, wq *waiter.Queue, ep tcpip.Endpoint) *stackConn {
-	c := &stackConn{TCPConn: gonet.NewTCPConn(wq, ep), ep: ep, wq: wq, budget: budget}
+	c := &stackConn{TCPConn: gonet.NewTCPConn(wq, ep), ep: ep.(*tcp.Endpoint), wq: wq, budget: budget}
+	o := ep.SocketOptions()
+	o.SetSendBufferSize(o.GetSendBufferSize(), true) // ends gVisor's auto-tuning: see growSendBuffer
 	c.first = c.buffers()
 	c.size.Store(c.first)
 	budget.change(1, 0)
 	return c
 }
+
+// followLine prepares a new connection with another node for delay and loss: its window and buffers follow the line.
+func (c *stackConn) followLine() { c.sender = congestion.Attach(c.ep) }
 
 func (c *stackConn) buffers() int64 {
 	o := c.ep.SocketOptions()
@@ -52,14 +60,36 @@ func (c *stackConn) countGrowth() {
 	}
 }
 
-// capSendBuffer stops the send buffer from growing once it has the largest size that the budget allows. gVisor's own
-// limit must not be lowered for that: if it falls below a buffer's size, gVisor no longer wakes writers that wait for
-// room.
-func (c *stackConn) capSendBuffer() {
-	o := c.ep.SocketOptions()
-	if size := o.GetSendBufferSize(); size >= c.budget.most.Load() && c.capped.CompareAndSwap(false, true) {
-		o.SetSendBufferSize(size, true)
+// windowsInBuffer is how many congestion windows a buffer has room for. Only half of it is sure to be used, and each
+// repeated retransmission keeps another window in it.
+const windowsInBuffer = 6
+
+// localSendBuffer is enough towards a task of this node. More would only leave the processor's cache.
+const localSendBuffer = 1 << 20
+
+// growSendBuffer is called by the writer, before it writes n bytes. If the buffer grew while it waits, gVisor would not
+// wake it.
+func (c *stackConn) growSendBuffer(n int) {
+	want := min(int64(n)*windowsInBuffer, localSendBuffer)
+	if c.sender != nil {
+		want = c.sender.Window() * windowsInBuffer
 	}
+	o := c.ep.SocketOptions()
+	if want = min(want, c.budget.most.Load()); want > o.GetSendBufferSize() {
+		c.ep.LockUser() // or an acknowledgement might store the old size again
+		o.SetSendBufferSize(want, false)
+		c.ep.UnlockUser()
+		c.countGrowth()
+	}
+}
+
+// growReceiveBuffer is called after n bytes were read. gVisor makes room for twice what is read in a round trip.
+func (c *stackConn) growReceiveBuffer(n int) {
+	if c.sender != nil {
+		n *= windowsInBuffer / 2
+	}
+	c.ep.ModerateRecvBuf(n)
+	c.countGrowth()
 }
 
 func (c *stackConn) releaseBuffers() {
@@ -70,20 +100,14 @@ func (c *stackConn) releaseBuffers() {
 
 // Write implements net.Conn.
 func (c *stackConn) Write(b []byte) (int, error) {
-	c.capSendBuffer()
-	n, err := c.TCPConn.Write(b)
-	c.countGrowth()
-	return n, err
+	c.growSendBuffer(len(b))
+	return c.TCPConn.Write(b)
 }
 
-// growingConn is a stackConn for readers that use Read: its window grows as with next.
-type growingConn struct{ *stackConn }
-
 // Read implements net.Conn.
-func (c growingConn) Read(b []byte) (int, error) {
-	n, err := c.stackConn.Read(b)
-	c.ep.ModerateRecvBuf(n)
-	c.countGrowth()
+func (c *stackConn) Read(b []byte) (int, error) {
+	n, err := c.TCPConn.Read(b)
+	c.growReceiveBuffer(n)
 	return n, err
 }
 
@@ -98,48 +122,123 @@ func (c *stackConn) abort() {
 	c.releaseBuffers()
 }
 
-func (c *stackConn) next() (*[]byte, int, error) {
-	chunk := chunks.Get().(*[]byte)
-	n, err := c.tryRead(*chunk)
-	if errors.Is(err, errWouldBlock) {
-		chunks.Put(chunk)
-		chunk, n, err = c.waitRead()
-	}
-	if err != nil {
-		if chunk != nil {
-			chunks.Put(chunk)
-		}
-		return nil, 0, err
-	}
-	c.ep.ModerateRecvBuf(n)
-	c.countGrowth()
-	return chunk, n, nil
-}
-
 var errWouldBlock = errors.New("no data yet")
 
-// readEvents are the events after which a read does not block: data, an end or an error.
-const readEvents = waiter.ReadableEvents | waiter.EventRdHUp | waiter.EventHUp | waiter.EventErr
+// The events after which a read or a write does not block: data or room, an end or an error.
+const (
+	readEvents  = waiter.ReadableEvents | waiter.EventRdHUp | waiter.EventHUp | waiter.EventErr
+	writeEvents = waiter.WritableEvents | waiter.EventHUp | waiter.EventErr
+)
 
-func (c *stackConn) waitRead() (*[]byte, int, error) {
-	entry, ready := waiter.NewChannelEntry(readEvents)
-	c.wq.EventRegister(&entry)
-	defer c.wq.EventUnregister(&entry)
-	timer := time.NewTimer(idleAfter)
-	defer timer.Stop()
+// A watch waits for events of a connection.
+type watch struct {
+	entry waiter.Entry
+	ready chan struct{}
+	timer *time.Timer
+}
+
+var watches = sync.Pool{New: func() any { return &watch{ready: make(chan struct{}, 1), timer: time.NewTimer(0)} }}
+
+// await repeats try after each of the events while it returns errWouldBlock. It returns errIdle after idleAfter.
+func (c *stackConn) await(events waiter.EventMask, try func() (int, error)) (int, error) {
+	if n, err := try(); err != errWouldBlock {
+		return n, err
+	}
+	w := watches.Get().(*watch)
+	defer watches.Put(w)
+	w.entry.Init(waiter.ChannelNotifier(w.ready), events)
+	c.wq.EventRegister(&w.entry)
+	defer c.wq.EventUnregister(&w.entry)
+	w.timer.Reset(idleAfter)
+	defer w.timer.Stop()
 	for {
-		chunk := chunks.Get().(*[]byte)
-		n, err := c.tryRead(*chunk)
-		if !errors.Is(err, errWouldBlock) {
-			return chunk, n, err
+		if n, err := try(); err != errWouldBlock {
+			return n, err
 		}
-		chunks.Put(chunk)
 		select {
-		case <-ready:
-		case <-timer.C:
-			return nil, 0, errIdle
+		case <-w.ready:
+		case <-w.timer.C:
+			return 0, errIdle
 		}
 	}
+}
+
+// available implements duplex.
+func (c *stackConn) available() (int, error) {
+	return c.await(readEvents, func() (int, error) {
+		for c.ep.Readiness(readEvents) != 0 {
+			if n, _ := c.ep.GetSockOptInt(tcpip.ReceiveQueueSizeOption); n > 0 {
+				return n, nil
+			}
+			if _, err := c.readTo(new(tcpip.SliceWriter)); err != nil {
+				return 0, err
+			}
+		}
+		return 0, errWouldBlock
+	})
+}
+
+// readTo passes data to w, which must not wait, until that fails.
+func (c *stackConn) readTo(w io.Writer) (int, error) {
+	res, err := c.ep.Read(w, tcpip.ReadOptions{})
+	switch err.(type) {
+	case nil:
+		c.growReceiveBuffer(res.Count)
+		return res.Count, nil
+	case *tcpip.ErrBadBuffer: // w has taken nothing
+		return 0, nil
+	case *tcpip.ErrWouldBlock:
+		return 0, errWouldBlock
+	case *tcpip.ErrClosedForReceive:
+		return 0, io.EOF
+	default:
+		return 0, fmt.Errorf("read from the stack: %s", err)
+	}
+}
+
+// take implements duplex.
+func (c *stackConn) take(src duplex, n int) (int, error) {
+	c.growSendBuffer(n)
+	p := &payload{src: src, size: min(n, streamBatch)}
+	for {
+		n, err := c.await(writeEvents, func() (int, error) {
+			n, err := c.ep.Write(p, tcpip.WriteOptions{})
+			if _, full := err.(*tcpip.ErrWouldBlock); full && p.read == 0 {
+				return 0, errWouldBlock
+			} else if err != nil || int(n) != p.read {
+				return 0, fmt.Errorf("write to the stack: %d of %d bytes: %v", n, p.read, err)
+			}
+			return p.read, nil
+		})
+		if err != errIdle {
+			return n, err
+		}
+	}
+}
+
+// payload lets gVisor read available data of a connection into its own buffer.
+type payload struct {
+	src        duplex
+	size, read int
+}
+
+// Len implements tcpip.Payloader.
+func (p *payload) Len() int { return p.size - p.read }
+
+// Read implements tcpip.Payloader. gVisor repeats it until it has Len bytes or an error other than io.EOF.
+func (p *payload) Read(b []byte) (n int, err error) {
+	if len(b) == 0 {
+		return 0, nil
+	}
+	if host, ok := p.src.(*hostConn); ok {
+		n, err = host.receive(b, 0)
+	} else {
+		n, err = p.src.Read(b)
+	}
+	if p.read += n; n == 0 {
+		return 0, errors.Join(io.ErrNoProgress, err)
+	}
+	return n, nil
 }
 
 // sleep implements sleeper.
@@ -158,21 +257,6 @@ func (c *stackConn) sleep(_ *poller, ready func()) {
 	c.wq.EventRegister(&entry)
 	if c.ep.Readiness(readEvents) != 0 {
 		wake(readEvents)
-	}
-}
-
-func (c *stackConn) tryRead(b []byte) (int, error) {
-	w := tcpip.SliceWriter(b)
-	res, err := c.ep.Read(&w, tcpip.ReadOptions{})
-	switch err.(type) {
-	case nil:
-		return res.Count, nil
-	case *tcpip.ErrWouldBlock:
-		return 0, errWouldBlock
-	case *tcpip.ErrClosedForReceive:
-		return 0, io.EOF
-	default:
-		return 0, fmt.Errorf("read from the stack: %s", err)
 	}
 }
 

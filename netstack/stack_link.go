@@ -105,9 +105,25 @@ func (l *stackLink) deliver(ip []byte) {
 	default:
 		return
 	}
-	pb := stack.NewPacketBuffer(stack.PacketBufferOptions{Payload: buffer.MakeWithView(buffer.NewViewWithData(ip))})
+	pb := stack.NewPacketBuffer(stack.PacketBufferOptions{Payload: copyForStack(ip)})
 	d.DeliverNetworkPacket(proto, pb)
 	pb.DecRef()
+}
+
+// copyForStack copies a packet. The headers of a TCP super-packet get a buffer of their own, because gVisor copies the
+// one with the IP header once more.
+func copyForStack(ip []byte) buffer.Buffer {
+	headers := 0
+	if len(ip) > packet.SmallSize {
+		if _, h, ok := packet.Parse(ip); ok && h.Proto == unix.IPPROTO_TCP && !h.Frag {
+			headers = h.L4 + int(header.TCP(ip[h.L4:]).DataOffset())
+		}
+	}
+	b := buffer.MakeWithView(buffer.NewViewWithData(ip[headers:]))
+	if headers > 0 {
+		_ = b.Prepend(buffer.NewViewWithData(ip[:headers])) // it only fails if the first buffer has room in front
+	}
+	return b
 }
 
 // MTU implements stack.NetworkLinkEndpoint.

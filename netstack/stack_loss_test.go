@@ -68,7 +68,7 @@ func TestStackUnderLoss(t *testing.T) {
 // starts at a seed that is known to show it; about one in 500 and one in 2,000 do.
 func TestStackUnderLossFindsStalls(t *testing.T) {
 	oneProcessor(t)
-	for name, first := range map[string]uint64{"rack": 157, "shrunk": 402} {
+	for name, first := range map[string]uint64{"rack": 998, "shrunk": 402} {
 		t.Run(name, func(t *testing.T) {
 			for seed := first; seed < first+20000; seed++ {
 				err := runUnderLoss(t, seed, stackFlaws[name])
@@ -110,7 +110,7 @@ func runUnderLoss(t *testing.T, seed uint64, flaw func(*ipStack)) error {
 			conn: c, clock: &w.clock, rand: r,
 			total: 1 + r.IntN(len(lossData)),
 			ahead: len(lossData),
-			chunk: oneOf(r, 1000, 16<<10, streamRead),
+			chunk: oneOf(r, 1000, 16<<10, 63<<10),
 			pause: oneOf(r, 0, 0, 20*time.Millisecond, 2*time.Second),
 		}
 	}
@@ -207,13 +207,19 @@ type lossEnd struct {
 	ended         bool // it has read the FIN
 }
 
+// tryRead reads without waiting.
+func (c *stackConn) tryRead(b []byte) (int, error) {
+	w := tcpip.SliceWriter(b)
+	return c.readTo(&w)
+}
+
 // work reads and writes as much as it can without waiting.
 func (e *lossEnd) work() error {
 	if err := e.receive(); err != nil {
 		return err
 	}
 	for limit := min(e.total, e.read+e.ahead); e.written < limit; {
-		e.conn.capSendBuffer()
+		e.conn.growSendBuffer(e.chunk)
 		n, err := e.conn.ep.Write(bytes.NewReader(lossData[e.written:min(e.written+e.chunk, limit)]),
 			tcpip.WriteOptions{})
 		if _, full := err.(*tcpip.ErrWouldBlock); full {
@@ -244,7 +250,6 @@ func (e *lossEnd) receive() error {
 		case !bytes.HasPrefix(lossData[e.read:], (*chunk)[:n]):
 			return fmt.Errorf("wrong bytes after %d", e.read)
 		}
-		e.conn.ep.ModerateRecvBuf(n)
 		e.read += n
 		if e.pause > 0 {
 			e.pausing = true

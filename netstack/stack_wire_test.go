@@ -103,9 +103,8 @@ func (w *stackWire) send(from int, p packet.Packet) {
 // deliver keeps the connection locked, so that the scheduler does not decide how many packets it finds at once.
 func (w *stackWire) deliver(to int, pkts [][]byte) {
 	if c := w.conns[to]; c != nil {
-		ep := c.ep.(*tcp.Endpoint)
-		ep.LockUser()
-		defer ep.UnlockUser()
+		c.ep.LockUser()
+		defer c.ep.UnlockUser()
 	}
 	for _, ip := range pkts {
 		w.stacks[to].link.deliver(ip)
@@ -131,8 +130,17 @@ func (w *stackWire) run(d time.Duration) {
 	}
 }
 
-// connect returns the two ends of a connection from the first stack to the second.
+// connect returns the two ends of a connection from the first stack to the second, as between nodes.
 func (w *stackWire) connect() [2]*stackConn {
+	w.t.Helper()
+	for _, c := range w.connectPlain() {
+		c.followLine()
+	}
+	return w.conns
+}
+
+// connectPlain is connect with gVisor's own congestion control, which is Reno.
+func (w *stackWire) connectPlain() [2]*stackConn {
 	w.t.Helper()
 	l, err := w.stacks[1].listenTCP(w.addrs[1])
 	if err != nil {

@@ -1,0 +1,132 @@
+package congestion
+
+import (
+	"time"
+
+	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
+)
+
+const (
+	// A round trip shows a queue if it is longer than the shortest by a part of that, and at least by minQueue: below
+	// that, the processors' delays hide the line's.
+	queuePart = 8
+	minQueue  = 3 * time.Millisecond
+	// More than one loss in heavyLoss packets is congestion also without a queue: a policer, or a very short buffer.
+	// The share is taken over the last lossSpan packets, or up to twice as many.
+	heavyLoss = 32
+	lossSpan  = 256
+	// With a window below smallWindow each loss counts as congestion, as in Reno: many such connections fill any line.
+	smallWindow = 16
+	minWindow   = 4
+)
+
+// control has the rules for the congestion window. It counts packets.
+//
+// While the line has no queue, the window grows by a step that doubles in each round, up to a quarter of the window.
+// That fills a free line within a few rounds, also if slow start has ended early. With a queue it grows like Reno's, by
+// one, so it does not displace other connections.
+type control struct {
+	window, step int
+	ceiling      int           // the window at the last heavy loss; near it, steps are too small to cause another
+	starting     bool          // no queue and no congestion yet
+	minRTT       time.Duration // 0: unknown
+	flight       int           // the most that was in flight in this round
+	flown        int           // the same in the round before
+
+	acked, lost int // lately
+	// Of this round: the shortest round trip, the most that the line was seen to hold without its queue, a loss.
+	roundRTT  time.Duration
+	roundBDP  int
+	roundLoss bool
+	// reduced means that the losses of this round are from before the last reduction.
+	reduced bool
+}
+
+func newControl() control {
+	return control{window: 2 * tcp.InitialCwnd, starting: true, acked: lossSpan / 2}
+}
+
+// threshold returns up to which window the sender may grow with the next acknowledgements.
+func (c *control) threshold() int {
+	if c.starting {
+		return 2 * c.window
+	}
+	return c.window
+}
+
+// count notes packets that have arrived and that were sent again, and how many were in flight.
+func (c *control) count(acked, lost, flight int) {
+	c.flight = max(c.flight, flight)
+	if c.starting {
+		c.window = max(c.window, min(c.window+acked, 2*c.flight))
+	}
+	c.acked, c.lost = c.acked+acked, c.lost+lost
+	c.roundLoss = c.roundLoss || lost > 0
+}
+
+// sample notes that packets have arrived within a round trip.
+func (c *control) sample(rtt time.Duration, packets int, endsRound bool) {
+	if rtt <= 0 {
+		return
+	}
+	if c.minRTT == 0 || rtt < c.minRTT {
+		c.minRTT = rtt
+	}
+	if c.roundRTT == 0 || rtt < c.roundRTT {
+		c.roundRTT = rtt
+	}
+	c.roundBDP = max(c.roundBDP, int(int64(packets)*int64(min(rtt, c.allowed()))/int64(rtt)))
+	// The end of a burst shows the queue a round earlier than its start, which is in time to avoid an overflow.
+	if c.starting && rtt > c.allowed()+c.minRTT/queuePart && packets >= c.flight/4 && c.flight >= 4*smallWindow {
+		c.starting, c.step = false, c.window/queuePart
+	}
+	if endsRound {
+		c.endRound()
+	}
+}
+
+// allowed returns the longest round trip without a queue.
+func (c *control) allowed() time.Duration { return c.minRTT + max(c.minRTT/queuePart, minQueue) }
+
+func (c *control) endRound() {
+	queue := c.roundRTT > c.allowed()
+	heavy := c.lost*heavyLoss > c.acked || c.window < smallWindow
+	switch {
+	case c.reduced:
+		c.reduced, c.lost = false, 0
+	case c.roundLoss && heavy:
+		c.ceiling = c.used()
+		c.reduce(min(c.roundBDP, c.window*7/10))
+	case c.roundLoss && queue:
+		c.reduce(c.roundBDP)
+	case c.starting || c.flight < c.window*7/8: // a window that is not used says nothing about the line
+	case queue:
+		c.step = 1
+		c.window++
+	default:
+		c.step = min(max(1, 2*c.step), c.window/4+1)
+		if c.window < c.ceiling*3/2 {
+			c.step = min(c.step, c.window/heavyLoss+1)
+		}
+		c.window += c.step
+	}
+	for c.acked > 2*lossSpan {
+		c.acked, c.lost = c.acked/2, c.lost/2
+	}
+	c.flown, c.flight, c.roundRTT, c.roundBDP, c.roundLoss = c.flight, 0, 0, 0, false
+}
+
+// used returns how much of the window was in flight lately.
+func (c *control) used() int { return min(c.window, max(c.flight, c.flown)) }
+
+// reduce lowers the window, at most to half of what was used.
+func (c *control) reduce(to int) {
+	c.window = max(minWindow, c.used()/2, min(to, c.used()))
+	c.starting, c.step, c.reduced = false, 0, true
+}
+
+// timedOut halves the window. The path may be another one afterwards, with a longer round trip.
+func (c *control) timedOut() {
+	c.reduce(0)
+	c.minRTT, c.roundRTT, c.roundBDP = 0, 0, 0
+}

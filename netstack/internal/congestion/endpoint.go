@@ -1,0 +1,148 @@
+package congestion
+
+import (
+	"reflect"
+	"sync/atomic"
+
+	"gvisor.dev/gvisor/pkg/tcpip"
+	"gvisor.dev/gvisor/pkg/tcpip/seqnum"
+	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
+)
+
+// The paths to the unexported fields of an endpoint. The sender's state is only there once it is connected.
+var (
+	probeField  = fieldPath("probe")
+	senderField = fieldPath("snd", "TCPSenderState")
+)
+
+func fieldPath(names ...string) (path []int) {
+	t := reflect.TypeFor[*tcp.Endpoint]()
+	for _, name := range names {
+		f, ok := t.Elem().FieldByName(name)
+		if !ok {
+			panic("gVisor's TCP endpoint has no field " + name)
+		}
+		path, t = append(path, f.Index...), f.Type
+	}
+	return path
+}
+
+// field returns the address of a field, or nil if it is behind a nil pointer.
+func field[T any](ep *tcp.Endpoint, path []int) *T {
+	v, err := reflect.ValueOf(ep).Elem().FieldByIndexErr(path)
+	if err != nil {
+		return nil
+	}
+	return reflect.NewAt(v.Type(), v.Addr().UnsafePointer()).Interface().(*T)
+}
+
+// A Sender is the sending side of a connection under this package's control.
+type Sender struct {
+	state  *tcp.TCPSenderState
+	errors *tcp.SendErrors
+	// timeouts and resent are the endpoint's counters at the last segment.
+	timeouts, resent uint64
+	timedOut         bool // gVisor is sending everything again
+	recovery         recovery
+	cwnd             int // gVisor's window after the last segment
+	sampler          sampler
+	control          control
+	window           atomic.Int64
+}
+
+// Attach takes control of a connected endpoint. A probe that the stack has is still called.
+func Attach(endpoint tcpip.Endpoint) *Sender {
+	ep := endpoint.(*tcp.Endpoint)
+	s := &Sender{errors: &ep.Stats().(*tcp.Stats).SendErrors, control: newControl()}
+	ep.LockUser()
+	defer ep.UnlockUser()
+	if s.state = field[tcp.TCPSenderState](ep, senderField); s.state == nil {
+		return s // it was reset in its handshake
+	}
+	s.sampler.delivered, s.cwnd = s.state.SndUna, s.state.SndCwnd
+	probe := field[tcp.TCPProbeFunc](ep, probeField)
+	next := *probe
+	*probe = func(state *tcp.TCPEndpointState) {
+		s.observe(state)
+		if next != nil {
+			next(state)
+		}
+	}
+	return s
+}
+
+// Window returns how many bytes may be in flight, or 0 before the first acknowledgement. Safe for concurrent use.
+func (s *Sender) Window() int64 { return s.window.Load() }
+
+// observe runs after each received segment.
+func (s *Sender) observe(state *tcp.TCPEndpointState) {
+	snd, sacked := s.state, state.SACK.ReceivedBlocks
+	if n := s.errors.Timeouts.Value(); n != s.timeouts {
+		s.timeouts, s.timedOut, s.recovery = n, true, recovery{}
+		s.sampler.forget()
+		s.control.timedOut()
+	}
+	s.timedOut = s.timedOut && !snd.FastRecovery.Last.LessThan(snd.SndUna)
+	recovered := s.recovery.on
+	s.recovery.update(snd, sacked)
+	a := ack{at: state.SegTime, highest: snd.SndUna, delivered: snd.SndUna, next: snd.SndNxt, resent: s.recovery.resent}
+	for _, b := range sacked {
+		a.highest = b.End
+		a.delivered.UpdateForward(b.Start.Size(b.End))
+	}
+	acked := s.packets(s.sampler.delivered, a.delivered)
+	if a.delivered != s.sampler.delivered {
+		s.measure(a, acked)
+	}
+	if s.recovery.on {
+		s.recovery.steer(snd, sacked, s.packets(a.highest, a.next))
+	} else if !s.timedOut {
+		snd.FastRecovery.Last = snd.SndUna - 2 // or gVisor waits for its timeout if the next byte is lost
+	}
+	s.apply(a, acked, recovered || s.recovery.on)
+}
+
+// packets returns how many full segments are between two bytes, rounded up.
+func (s *Sender) packets(from, to seqnum.Value) int {
+	return (max(0, int(int32(to-from))) + s.state.MaxPayloadSize - 1) / s.state.MaxPayloadSize
+}
+
+// measure tells the control what an acknowledgement shows.
+func (s *Sender) measure(a ack, acked int) {
+	snd := s.state
+	resent := s.errors.Retransmits.Value()
+	flight := min(s.packets(s.sampler.delivered, a.next), max(s.cwnd, snd.SndCwnd))
+	s.control.count(acked, int(resent-s.resent), flight)
+	s.resent = resent
+	start, endsRound, ok := s.sampler.add(a, s.control.minRTT)
+	if !ok {
+		return
+	}
+	s.control.sample(a.at.Sub(start.at), s.packets(start.delivered, a.delivered), endsRound)
+	if s.recovery.on && !start.resent.LessThan(snd.SndUna) {
+		// What was sent after a retransmission has arrived, but not that. gVisor would wait for its timeout.
+		s.recovery.resent = snd.SndUna - 1
+		s.sampler.forgetResent(s.recovery.resent)
+	}
+}
+
+// apply gives gVisor the control's window, in place of what Reno has made of it. gVisor raises its own to that by slow
+// start, as it must after a pause or a timeout.
+func (s *Sender) apply(a ack, acked int, recovering bool) {
+	snd, window := s.state, s.control.window
+	snd.Ssthresh, snd.SndCAAckCount = s.control.threshold(), 0
+	if snd.FastRecovery.Active {
+		// The acknowledgement that ends a recovery makes gVisor count too few packets in flight. It then takes the
+		// threshold for its window, so a low one prevents a burst.
+		snd.Ssthresh = min(window, tcp.InitialCwnd)
+	} else if !s.timedOut {
+		snd.Outstanding = s.packets(a.delivered, a.next) // gVisor would count those that have overtaken a lost one
+	}
+	if recovering {
+		// A hole can fill the peer's window. What was not used meanwhile must not be sent all at once.
+		snd.SndCwnd = min(s.cwnd+acked, snd.Outstanding+max(window/4, minAhead))
+	}
+	s.cwnd = min(snd.SndCwnd, window)
+	snd.SndCwnd = s.cwnd
+	s.window.Store(int64(s.cwnd) * int64(snd.MaxPayloadSize))
+}
