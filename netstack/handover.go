@@ -169,6 +169,17 @@ func (n *Netstack) fromStack(pkts []packet.Packet) {
 	}
 }
 
+// stackToTask implements stackLink.toTask.
+func (n *Netstack) stackToTask(hdr packet.VnetHeader, parts [][]byte, size int) bool {
+	to := n.fabric.link(packet.Dst(parts[0]))
+	if to == nil || n.successor.Load() != nil {
+		return false
+	}
+	n.fabric.metrics.fromStack.Add(uint64(size))
+	to.writeParts(hdr, parts, size)
+	return true
+}
+
 // tuples returns the connections of the stack.
 func (r *proxyRun) tuples() (list []Tuple) {
 	for _, ep := range r.ip.RegisteredEndpoints() {

@@ -83,6 +83,7 @@ func New(cfg Config) (*Netstack, error) {
 	if n.proxy, err = newProxy(cfg, n.tabs.Load); err != nil {
 		return nil, err
 	}
+	n.proxy.toTask = n.stackToTask
 	n.fabric = newFabric(cfg, n.tabs.Load, n.proxy)
 	return n, nil
 }

@@ -44,6 +44,8 @@ type proxy struct {
 	inherited atomic.Pointer[Handover]
 	// inUse is ipStack.inUse.
 	inUse func(Tuple) bool
+	// toTask is stackLink.toTask.
+	toTask func(packet.VnetHeader, [][]byte, int) bool
 
 	applyMu    sync.Mutex // one apply at a time, and none while run begins or ends
 	handedOver bool       // apply does nothing any more
@@ -191,7 +193,7 @@ type proxyRun struct {
 }
 
 func newProxyRun(ctx context.Context, p *proxy, out func([]packet.Packet)) (*proxyRun, error) {
-	ip, err := newIPStack(&stackLink{out: out, mtu: uint32(p.cfg.MTU)})
+	ip, err := newIPStack(&stackLink{out: out, toTask: p.toTask, mtu: uint32(p.cfg.MTU)})
 	if err != nil {
 		return nil, fmt.Errorf("start the IP stack: %w", err)
 	}

@@ -20,6 +20,9 @@ import (
 // segments, so a SYN would leave without a checksum.
 type stackLink struct {
 	out func([]packet.Packet) // borrows the packets
+	// toTask, which may be nil, writes a super-packet of n bytes straight from gVisor's buffers. The first part has its
+	// headers. If it returns false, out gets a copy.
+	toTask func(hdr packet.VnetHeader, parts [][]byte, n int) bool
 
 	mu         sync.RWMutex
 	mtu        uint32
@@ -31,15 +34,30 @@ var (
 	_ stack.GSOEndpoint  = (*stackLink)(nil)
 )
 
-// linkBatch has the packets of one WritePackets.
-var linkBatch = sync.Pool{New: func() any { b := make([]packet.Packet, 0, 16); return &b }}
+// linkBatch has the packets of one WritePackets, and the parts of one of them.
+type linkBatch struct {
+	pkts  [4]packet.Packet
+	parts [4][]byte
+}
+
+var linkBatches = sync.Pool{New: func() any { return new(linkBatch) }}
 
 // WritePackets implements stack.LinkWriter. A packet for which there is no buffer is lost, as in a full queue.
 func (l *stackLink) WritePackets(list stack.PacketBufferList) (int, tcpip.Error) {
-	batch := linkBatch.Get().(*[]packet.Packet)
-	pkts := (*batch)[:0]
+	batch := linkBatches.Get().(*linkBatch)
+	pkts := batch.pkts[:0]
 	for _, pb := range list.AsSlice() {
-		if p, ok := fromPacketBuffer(pb); ok {
+		hdr, parts := vnetHeader(pb), appendParts(batch.parts[:0], pb)
+		if hdr.GSO() != unix.VIRTIO_NET_HDR_GSO_NONE && l.toTask != nil && len(pkts) == 0 &&
+			len(parts) <= packet.MaxParts && len(parts[0]) >= int(hdr.HdrLen) && l.toTask(hdr, parts, pb.Size()) {
+			continue
+		}
+		if p, ok := packet.New(pb.Size()); ok {
+			n := 0
+			for _, b := range parts {
+				n += copy(p.IP[n:], b)
+			}
+			p.Vnet = hdr
 			pkts = append(pkts, p)
 		}
 	}
@@ -47,45 +65,42 @@ func (l *stackLink) WritePackets(list stack.PacketBufferList) (int, tcpip.Error)
 		l.out(pkts)
 		packet.ReleaseAll(pkts)
 	}
-	*batch = pkts[:0]
-	linkBatch.Put(batch)
+	*batch = linkBatch{}
+	linkBatches.Put(batch)
 	return list.Len(), nil
 }
 
-func fromPacketBuffer(pb *stack.PacketBuffer) (packet.Packet, bool) {
-	p, ok := packet.New(pb.Size())
-	if !ok {
-		return packet.Packet{}, false
-	}
+// appendParts appends the bytes of a packet to parts.
+func appendParts(parts [][]byte, pb *stack.PacketBuffer) [][]byte {
 	views, skip := pb.AsViewList()
-	n := 0
 	for v := views.Front(); v != nil; v = v.Next() {
 		b := v.AsSlice()
-		if skip >= len(b) {
-			skip -= len(b)
-			continue
+		if skip < len(b) {
+			parts = append(parts, b[skip:])
 		}
-		n += copy(p.IP[n:], b[skip:])
-		skip = 0
+		skip = max(0, skip-len(b))
 	}
+	return parts
+}
+
+func vnetHeader(pb *stack.PacketBuffer) packet.VnetHeader {
 	gso := pb.GSOOptions
 	if gso.Type == stack.GSONone || !gso.NeedsCsum {
-		return p, true
+		return packet.VnetHeader{}
 	}
 	l3 := len(pb.NetworkHeader().Slice())
-	p.Vnet = packet.VnetHeader{
+	hdr := packet.VnetHeader{
 		Flags: unix.VIRTIO_NET_HDR_F_NEEDS_CSUM, CsumStart: uint16(l3), CsumOffset: gso.CsumOffset,
 	}
-
 	if pb.Data().Size() > int(gso.MSS) {
-		p.Vnet.GSOType = unix.VIRTIO_NET_HDR_GSO_TCPV4
+		hdr.GSOType = unix.VIRTIO_NET_HDR_GSO_TCPV4
 		if gso.Type == stack.GSOTCPv6 {
-			p.Vnet.GSOType = unix.VIRTIO_NET_HDR_GSO_TCPV6
+			hdr.GSOType = unix.VIRTIO_NET_HDR_GSO_TCPV6
 		}
-		p.Vnet.GSOSize = gso.MSS
-		p.Vnet.HdrLen = uint16(l3 + len(pb.TransportHeader().Slice()))
+		hdr.GSOSize = gso.MSS
+		hdr.HdrLen = uint16(l3 + len(pb.TransportHeader().Slice()))
 	}
-	return p, true
+	return hdr
 }
 
 // deliver passes an IP packet to the stack, which copies it.
