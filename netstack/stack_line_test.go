@@ -18,6 +18,8 @@ import (
 type testLine struct {
 	loss  float64
 	queue time.Duration // the longest wait; later packets are dropped
+	// relayed makes a lost packet arrive a round trip later, and those behind it wait, as in a relay's TCP connection.
+	relayed bool
 	// lose may lose more segments of the first stack.
 	lose func(header.TCP) bool
 
@@ -32,7 +34,7 @@ const (
 
 func (l *testLine) lay(w *stackWire) {
 	r := rand.New(rand.NewPCG(1, 2))
-	var free [2]time.Duration
+	var free, held [2]time.Duration
 	w.carry = func(from int, s header.TCP) (time.Duration, bool) {
 		now := w.clock.Elapsed()
 		l.sent += 1 - from
@@ -42,7 +44,10 @@ func (l *testLine) lay(w *stackWire) {
 		}
 		free[from] = max(free[from], now) + time.Duration(len(s)+lineOverhead)*time.Second/lineRate
 		lost := r.Float64() < l.loss || from == 0 && l.lose != nil && l.lose(s)
-		return free[from] - now + lineRTT/2, !lost
+		if lost && l.relayed {
+			held[from], lost = free[from]+lineRTT, false
+		}
+		return max(free[from], held[from]) - now + lineRTT/2, !lost
 	}
 }
 
@@ -97,6 +102,7 @@ func TestLines(t *testing.T) {
 		"0.1 % lost":               {testLine{queue: lineRTT, loss: 0.001}, 0.85, 0.01},
 		"1 % lost":                 {testLine{queue: lineRTT, loss: 0.01}, 0.8, 0.01},
 		"a retransmission is lost": {testLine{queue: lineRTT, lose: loseTwice()}, 0.85, 0.01},
+		"5 % lost, relayed":        {testLine{queue: 10 * lineRTT, loss: 0.05, relayed: true}, 0.8, 0.01},
 		"a queue of 2 ms":          {testLine{queue: 2 * time.Millisecond}, 0.45, 0.05},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -107,7 +113,7 @@ func TestLines(t *testing.T) {
 			w.clock.AfterFunc(time.Second, func() { tc.line.sent, tc.line.dropped = 0, 0 })
 			share, drop := sendFor(w, 2*time.Second, c)[0], float64(tc.line.dropped)/float64(tc.line.sent)
 			t.Logf("%.2f of the line, %.3f dropped by its queue, %d timeouts", share, drop, timeouts(c[0]))
-			if share < tc.share || drop > tc.mostDrop || tc.line.queue == lineRTT && timeouts(c[0]) > 0 {
+			if share < tc.share || drop > tc.mostDrop || tc.line.queue >= lineRTT && timeouts(c[0]) > 0 {
 				t.Errorf("want at least %.2f, at most %.3f, and no timeout with a long queue", tc.share, tc.mostDrop)
 			}
 		})

@@ -18,26 +18,35 @@ const (
 	// With a window below smallWindow each loss counts as congestion, as in Reno: many such connections fill any line.
 	smallWindow = 16
 	minWindow   = 4
+	// With a queue, a window grows by one in each round, and one more for each queueGrowth that it has: about as fast
+	// as CUBIC's.
+	queueGrowth = 128
 )
+
+// round is what a round trip has shown.
+type round struct {
+	rtt  time.Duration // the shortest
+	gap  time.Duration // the longest between two acknowledgements
+	rate float64       // the highest, in packets a second
+	loss bool
+}
 
 // control has the rules for the congestion window. It counts packets.
 //
 // While the line has no queue, the window grows by a step that doubles in each round, up to a quarter of the window.
-// That fills a free line within a few rounds, also if slow start has ended early. With a queue it grows like Reno's, by
-// one, so it does not displace other connections.
+// That fills a free line within a few rounds, also if slow start has ended early. With a queue it grows slowly, so it
+// does not displace other connections.
 type control struct {
 	window, step int
 	ceiling      int           // the window at the last heavy loss; near it, steps are too small to cause another
 	starting     bool          // no queue and no congestion yet
+	congested    bool          // a loss has reduced the window
 	minRTT       time.Duration // 0: unknown
 	flight       int           // the most that was in flight in this round
 	flown        int           // the same in the round before
 
 	acked, lost int // lately
-	// Of this round: the shortest round trip, the most that the line was seen to hold without its queue, a loss.
-	roundRTT  time.Duration
-	roundBDP  int
-	roundLoss bool
+	round       round
 	// reduced means that the losses of this round are from before the last reduction.
 	reduced bool
 }
@@ -54,14 +63,15 @@ func (c *control) threshold() int {
 	return c.window
 }
 
-// count notes packets that have arrived and that were sent again, and how many were in flight.
-func (c *control) count(acked, lost, flight int) {
+// count notes packets that have arrived and that were sent again, how many were in flight, and the time since the last
+// acknowledgement.
+func (c *control) count(acked, lost, flight int, gap time.Duration) {
 	c.flight = max(c.flight, flight)
 	if c.starting {
 		c.window = max(c.window, min(c.window+acked, 2*c.flight))
 	}
 	c.acked, c.lost = c.acked+acked, c.lost+lost
-	c.roundLoss = c.roundLoss || lost > 0
+	c.round.loss, c.round.gap = c.round.loss || lost > 0, max(c.round.gap, gap)
 }
 
 // sample notes that packets have arrived within a round trip.
@@ -72,10 +82,10 @@ func (c *control) sample(rtt time.Duration, packets int, endsRound bool) {
 	if c.minRTT == 0 || rtt < c.minRTT {
 		c.minRTT = rtt
 	}
-	if c.roundRTT == 0 || rtt < c.roundRTT {
-		c.roundRTT = rtt
+	if c.round.rtt == 0 || rtt < c.round.rtt {
+		c.round.rtt = rtt
 	}
-	c.roundBDP = max(c.roundBDP, int(int64(packets)*int64(min(rtt, c.allowed()))/int64(rtt)))
+	c.round.rate = max(c.round.rate, float64(packets)/rtt.Seconds())
 	// The end of a burst shows the queue a round earlier than its start, which is in time to avoid an overflow.
 	if c.starting && rtt > c.allowed()+c.minRTT/queuePart && packets >= c.flight/4 && c.flight >= 4*smallWindow {
 		c.starting, c.step = false, c.window/queuePart
@@ -89,20 +99,26 @@ func (c *control) sample(rtt time.Duration, packets int, endsRound bool) {
 func (c *control) allowed() time.Duration { return c.minRTT + max(c.minRTT/queuePart, minQueue) }
 
 func (c *control) endRound() {
-	queue := c.roundRTT > c.allowed()
+	allowed := c.allowed()
+	if !c.congested {
+		// A relay or a radio link stops and then delivers much at once. The window has to cover that wait. On a
+		// congested line the gaps are the bursts of others.
+		allowed += min(c.round.gap, 2*allowed)
+	}
+	queue, held := c.round.rtt > allowed, int(c.round.rate*allowed.Seconds())
 	heavy := c.lost*heavyLoss > c.acked || c.window < smallWindow
 	switch {
 	case c.reduced:
 		c.reduced, c.lost = false, 0
-	case c.roundLoss && heavy:
+	case c.round.loss && heavy:
 		c.ceiling = c.used()
-		c.reduce(min(c.roundBDP, c.window*7/10))
-	case c.roundLoss && queue:
-		c.reduce(c.roundBDP)
+		c.reduce(min(held, c.window*7/10))
+	case c.round.loss && queue:
+		c.reduce(held)
 	case c.starting || c.flight < c.window*7/8: // a window that is not used says nothing about the line
 	case queue:
-		c.step = 1
-		c.window++
+		c.step = 1 + c.window/queueGrowth
+		c.window += c.step
 	default:
 		c.step = min(max(1, 2*c.step), c.window/4+1)
 		if c.window < c.ceiling*3/2 {
@@ -113,7 +129,7 @@ func (c *control) endRound() {
 	for c.acked > 2*lossSpan {
 		c.acked, c.lost = c.acked/2, c.lost/2
 	}
-	c.flown, c.flight, c.roundRTT, c.roundBDP, c.roundLoss = c.flight, 0, 0, 0, false
+	c.flown, c.flight, c.round = c.flight, 0, round{}
 }
 
 // used returns how much of the window was in flight lately.
@@ -122,11 +138,11 @@ func (c *control) used() int { return min(c.window, max(c.flight, c.flown)) }
 // reduce lowers the window, at most to half of what was used.
 func (c *control) reduce(to int) {
 	c.window = max(minWindow, c.used()/2, min(to, c.used()))
-	c.starting, c.step, c.reduced = false, 0, true
+	c.starting, c.step, c.reduced, c.congested = false, 0, true, true
 }
 
 // timedOut halves the window. The path may be another one afterwards, with a longer round trip.
 func (c *control) timedOut() {
 	c.reduce(0)
-	c.minRTT, c.roundRTT, c.roundBDP = 0, 0, 0
+	c.minRTT, c.round, c.congested = 0, round{}, false
 }

@@ -112,7 +112,7 @@ func (s *Sender) measure(a ack, acked int) {
 	snd := s.state
 	resent := s.errors.Retransmits.Value()
 	flight := min(s.packets(s.sampler.delivered, a.next), max(s.cwnd, snd.SndCwnd))
-	s.control.count(acked, int(resent-s.resent), flight)
+	s.control.count(acked, int(resent-s.resent), flight, a.at.Sub(s.sampler.last))
 	s.resent = resent
 	start, endsRound, ok := s.sampler.add(a, s.control.minRTT)
 	if !ok {

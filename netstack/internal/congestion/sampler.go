@@ -30,14 +30,15 @@ type ack struct {
 // A sample lasts from an acknowledgement to the one for the first byte that was sent after it. If the sender had
 // nothing to send at first, that is more than a round trip, but never less.
 type sampler struct {
-	delivered seqnum.Value
-	marks     []ack // the starts of samples, the oldest first
+	delivered seqnum.Value        // at the last acknowledgement
+	last      tcpip.MonotonicTime // its time
+	marks     []ack               // the starts of samples, the oldest first
 	round     tcpip.MonotonicTime
 }
 
 // add returns the start of the newest sample that ends with a. That ends a round if it has begun after the last one.
 func (s *sampler) add(a ack, minRTT time.Duration) (start ack, endsRound, ok bool) {
-	s.delivered = a.delivered
+	s.delivered, s.last = a.delivered, a.at
 	n := 0
 	for n < len(s.marks) && s.marks[n].next.LessThan(a.highest) {
 		n++
