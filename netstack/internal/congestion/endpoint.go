@@ -4,7 +4,6 @@ import (
 	"reflect"
 	"sync/atomic"
 
-	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/seqnum"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 )
@@ -38,22 +37,21 @@ func field[T any](ep *tcp.Endpoint, path []int) *T {
 
 // A Sender is the sending side of a connection under this package's control.
 type Sender struct {
-	state  *tcp.TCPSenderState
-	errors *tcp.SendErrors
-	// timeouts and resent are the endpoint's counters at the last segment.
-	timeouts, resent uint64
-	timedOut         bool // gVisor is sending everything again
-	recovery         recovery
-	cwnd             int // gVisor's window after the last segment
-	sampler          sampler
-	control          control
-	window           atomic.Int64
+	state *tcp.TCPSenderState
+	stats *tcp.Stats
+	// The endpoint's counters, as they were last seen.
+	timeouts, sent, resent uint64
+	timedOut               bool // gVisor is sending everything again
+	recovery               recovery
+	cwnd                   int // gVisor's window after the last segment
+	sampler                sampler
+	control                control
+	window                 atomic.Int64
 }
 
 // Attach takes control of a connected endpoint. A probe that the stack has is still called.
-func Attach(endpoint tcpip.Endpoint) *Sender {
-	ep := endpoint.(*tcp.Endpoint)
-	s := &Sender{errors: &ep.Stats().(*tcp.Stats).SendErrors, control: newControl()}
+func Attach(ep *tcp.Endpoint) *Sender {
+	s := &Sender{stats: ep.Stats().(*tcp.Stats), control: newControl()}
 	ep.LockUser()
 	defer ep.UnlockUser()
 	if s.state = field[tcp.TCPSenderState](ep, senderField); s.state == nil {
@@ -77,7 +75,7 @@ func (s *Sender) Window() int64 { return s.window.Load() }
 // observe runs after each received segment.
 func (s *Sender) observe(state *tcp.TCPEndpointState) {
 	snd, sacked := s.state, state.SACK.ReceivedBlocks
-	if n := s.errors.Timeouts.Value(); n != s.timeouts {
+	if n := s.stats.SendErrors.Timeouts.Value(); n != s.timeouts {
 		s.timeouts, s.timedOut, s.recovery = n, true, recovery{}
 		s.sampler.forget()
 		s.control.timedOut()
@@ -110,10 +108,11 @@ func (s *Sender) packets(from, to seqnum.Value) int {
 // measure tells the control what an acknowledgement shows.
 func (s *Sender) measure(a ack, acked int) {
 	snd := s.state
-	resent := s.errors.Retransmits.Value()
-	flight := min(s.packets(s.sampler.delivered, a.next), max(s.cwnd, snd.SndCwnd))
+	sent, resent := s.stats.SegmentsSent.Value(), s.stats.SendErrors.Retransmits.Value()
+	flight := max(s.packets(s.sampler.delivered, a.next), int(sent-s.sent)) // small segments fill a window, too
+	flight = min(flight, max(s.cwnd, snd.SndCwnd))
 	s.control.count(acked, int(resent-s.resent), flight, a.at.Sub(s.sampler.last))
-	s.resent = resent
+	s.sent, s.resent = sent, resent
 	start, endsRound, ok := s.sampler.add(a, s.control.minRTT)
 	if !ok {
 		return
