@@ -120,6 +120,24 @@ func TestLines(t *testing.T) {
 	}
 }
 
+// A reader that pauses says nothing about the line: afterwards slow start brings the window back.
+func TestLineAfterPause(t *testing.T) {
+	oneProcessor(t)
+	w := newStackWire(t, wireIPv4)
+	defer w.close()
+	(&testLine{queue: lineRTT}).lay(w)
+	c := w.connect()
+	sendFor(w, 0, c)
+	for timeouts(c[0]) < 8 { // probes of the closed window
+		_, _ = c[0].ep.Write(bytes.NewReader(lossData), tcpip.WriteOptions{})
+		w.run(lineRTT)
+	}
+	sendFor(w, 10*lineRTT-time.Second, c)
+	if got, want := c[0].sender.Window(), int64(lineRate*lineRTT.Seconds()*3/4); got < want {
+		t.Errorf("a window of %d bytes ten round trips after the pause, want %d", got, want)
+	}
+}
+
 // A connection between nodes leaves Reno its share of a line, whichever was there first.
 func TestLineIsShared(t *testing.T) {
 	oneProcessor(t)

@@ -42,6 +42,7 @@ type Sender struct {
 	// The endpoint's counters, as they were last seen.
 	timeouts, sent, resent uint64
 	timedOut               bool // gVisor is sending everything again
+	probing                bool // the peer's window is closed, so a timeout is only a probe
 	recovery               recovery
 	cwnd                   int // gVisor's window after the last segment
 	sampler                sampler
@@ -78,8 +79,11 @@ func (s *Sender) observe(state *tcp.TCPEndpointState) {
 	if n := s.stats.SendErrors.Timeouts.Value(); n != s.timeouts {
 		s.timeouts, s.timedOut, s.recovery = n, true, recovery{}
 		s.sampler.forget()
-		s.control.timedOut()
+		if !s.probing {
+			s.control.timedOut()
+		}
 	}
+	s.probing = snd.SndWnd == 0
 	s.timedOut = s.timedOut && !snd.FastRecovery.Last.LessThan(snd.SndUna)
 	recovered := s.recovery.on
 	s.recovery.update(snd, sacked)
