@@ -9,24 +9,28 @@ import (
 	"github.com/meshswarm/meshswarm/integration/bubbletest"
 )
 
-// Only a minute without work ends with a trim, and the work of a trim does not count.
+// Only an interval without work ends with a trim, the first ones are short, and the work of a trim does not count.
 func TestTrimWhileIdle(t *testing.T) {
+	const s, ms = time.Second, time.Millisecond
+	work := map[time.Duration]time.Duration{ // by the time at which it is done
+		1 * s: 2 * s, 4 * s: 151 * ms, 7 * s: 150 * ms, 10 * s: 50 * s, 70 * s: 3 * s, 130 * s: 3*s + 1,
+	}
 	bubbletest.Test(t, func(t *testing.T) {
-		work := []time.Duration{time.Minute, 0, idleCPU, idleCPU + 1, time.Second} // of each minute
 		began := time.Now()
-		minute := func() int { return int(time.Since(began) / trimInterval) }
-		var trimmed []int
+		var trimmed []time.Duration
 		used := func() (sum time.Duration) {
-			for _, d := range work[:minute()] {
-				sum += d
+			for at, d := range work {
+				if at < time.Since(began) {
+					sum += d
+				}
 			}
 			return sum + time.Duration(len(trimmed))*time.Hour
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(len(work))*trimInterval+time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), 250*s)
 		defer cancel()
-		_ = trimWhileIdle(ctx, used, func() { trimmed = append(trimmed, minute()) })
-		if want := []int{2, 3, 5}; !slices.Equal(trimmed, want) {
-			t.Errorf("trimmed after the minutes %v, want %v", trimmed, want)
+		_ = trimWhileIdle(ctx, used, func() { trimmed = append(trimmed, time.Since(began)) })
+		if want := []time.Duration{9 * s, 129 * s, 249 * s}; !slices.Equal(trimmed, want) {
+			t.Errorf("trimmed after %v, want %v", trimmed, want)
 		}
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
@@ -21,20 +22,28 @@ const (
 func TestMemory(t *testing.T) {
 	// A copy, as users have it: of the file that the linker has just written, the kernel maps up to 6 MiB more.
 	program := lab.InstallCopy(t, lab.Binary(t))
-	// Most of an agent's resident memory is that file, and in some starts up to 5 MiB more of it are mapped. So the
-	// limit is for the best of some starts. That of the agent's own memory is for each.
-	var l *lab.Lab
-	for start := 1; ; start++ {
-		l = lab.NewOf(t, program, lab.EngineHost(t), 3, 1)
-		rss := largestAgent(t, l)
-		if rss <= maxAgentRSS {
-			break
+	l := lab.NewOf(t, program, lab.EngineHost(t), 3, 1)
+	// An agent returns what its start has used once it is idle, and maps again at once what it still needs. So it has
+	// to stay below the limit for a while.
+	agents, above := l.Agents(t), time.Now()
+	lab.Eventually(t, 2*time.Minute, "agents stay below their limit of resident memory", func() error {
+		for i, pid := range agents {
+			if rss, _ := residentKiB(t, pid); rss > maxAgentRSS {
+				above = time.Now()
+				return fmt.Errorf("agent of node%d: %d KiB RSS, limit %d", i+1, rss, maxAgentRSS)
+			}
 		}
-		if start == 5 {
-			t.Errorf("an idle agent is above %d KiB RSS in each of %d starts, last with %d", maxAgentRSS, start, rss)
-			break
+		if below := time.Since(above); below < 8*time.Second {
+			return fmt.Errorf("only for %s", below)
 		}
-		l.Control(t, "down")
+		return nil
+	})
+	for i, pid := range agents {
+		rss, own := residentKiB(t, pid)
+		t.Logf("idle agent of node%d: %.1f MiB RSS, %.1f its own", i+1, float64(rss)/1024, float64(own)/1024)
+		if own > maxAgentOwn {
+			t.Errorf("idle agent of node%d: %d KiB of its own, limit %d", i+1, own, maxAgentOwn)
+		}
 	}
 	for i, pid := range l.Parents(t) {
 		private := lab.ProcKiB(t, fmt.Sprintf("/proc/%d/smaps_rollup", pid), "Private_Clean:", "Private_Dirty:")
@@ -63,17 +72,9 @@ func TestMemory(t *testing.T) {
 	}
 }
 
-// largestAgent returns the most resident memory of an agent in KiB, and checks how much each has of its own.
-func largestAgent(t *testing.T, l *lab.Lab) (most int) {
+// residentKiB returns the resident memory of a process, and how much of that is its own, not a file's.
+func residentKiB(t *testing.T, pid int) (all, own int) {
 	t.Helper()
-	for i, pid := range l.Agents(t) {
-		status := fmt.Sprintf("/proc/%d/status", pid)
-		rss, own := lab.ProcKiB(t, status, "VmRSS:"), lab.ProcKiB(t, status, "RssAnon:")
-		t.Logf("idle agent of node%d: %.1f MiB RSS, %.1f its own", i+1, float64(rss)/1024, float64(own)/1024)
-		if own > maxAgentOwn {
-			t.Errorf("idle agent of node%d: %d KiB of its own, limit %d", i+1, own, maxAgentOwn)
-		}
-		most = max(most, rss)
-	}
-	return most
+	status := fmt.Sprintf("/proc/%d/status", pid)
+	return lab.ProcKiB(t, status, "VmRSS:"), lab.ProcKiB(t, status, "RssAnon:")
 }
