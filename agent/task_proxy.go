@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/docker"
+	"github.com/meshswarm/meshswarm/agent/internal/ctxhttp"
 	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/agent/stats"
@@ -41,10 +42,8 @@ func (m *membership) serveTaskProxy(ctx context.Context) error {
 	srv := &http.Server{
 		Handler:           managersOnly(m.assignments, http.HandlerFunc(proxy)),
 		ReadHeaderTimeout: taskProxyTimeout, IdleTimeout: taskProxyTimeout, MaxHeaderBytes: 16 << 10,
-		BaseContext: func(net.Listener) context.Context { return ctx },
 	}
-	defer context.AfterFunc(ctx, func() { _ = srv.Close(); _ = ln.Close() })()
-	if err := srv.Serve(ln); ctx.Err() == nil {
+	if err := ctxhttp.Serve(ctx, srv, ln); err != nil {
 		return fmt.Errorf("serve the task proxy: %w", err)
 	}
 	return nil

@@ -16,6 +16,8 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/meshswarm/meshswarm/agent/internal/ctxhttp"
 )
 
 // Port is the port at the mesh addresses on which nodes serve images.
@@ -128,26 +130,16 @@ func (x *Exchange) Run(ctx context.Context) error {
 		ReadHeaderTimeout: 5 * time.Second,
 		IdleTimeout:       10 * time.Second,
 		MaxHeaderBytes:    16 << 10,
-		BaseContext:       func(net.Listener) context.Context { return ctx },
 		ErrorLog:          slog.NewLogLogger(x.log.Handler(), slog.LevelDebug),
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error {
-		if err := s.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
-			return err
-		}
-		return nil
-	})
+	g.Go(func() error { return ctxhttp.Serve(ctx, s, ln) })
 	if f := x.cfg.Fetched; f != nil {
 		g.Go(func() error {
 			f.watch(ctx)
 			return nil
 		})
 	}
-	g.Go(func() error {
-		<-ctx.Done()
-		return s.Close()
-	})
 	return g.Wait()
 }
 

@@ -98,6 +98,7 @@ secrets:
 examples:
 integration:
 agent/ctxtime:
+agent/internal/ctxhttp:
 agent/internal/usage:
 agent/internal/lease:
 agent/userns:
@@ -125,7 +126,7 @@ integration/bench: mesh netstack
 var leaves = map[string]string{
 	"agent/ctxtime": "", "agent/internal/usage": "agent", "agent/userns": "agent", "internal/jsonfile": "",
 	"internal/keyheap": "", "internal/wakeup": "", "secrets/durable": "", "internal/snapshot": "",
-	"agent/internal/lease": "agent",
+	"agent/internal/lease": "agent", "agent/internal/ctxhttp": "agent",
 }
 
 func mayImport(from, to string) bool {

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/internal/ctxhttp"
 	"github.com/meshswarm/meshswarm/agent/internal/lease"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -43,10 +44,8 @@ func (n *Node) serve(ctx context.Context) error {
 	mux.HandleFunc("POST /moves/{set}/{change}", n.serveMove)
 	srv := &http.Server{
 		Handler: mux, ReadHeaderTimeout: headerTimeout, IdleTimeout: 2 * headerTimeout, MaxHeaderBytes: 16 << 10,
-		BaseContext: func(net.Listener) context.Context { return ctx },
 	}
-	defer context.AfterFunc(ctx, func() { _ = srv.Close(); _ = ln.Close() })()
-	if err := srv.Serve(ln); ctx.Err() == nil {
+	if err := ctxhttp.Serve(ctx, srv, ln); err != nil {
 		return fmt.Errorf("serve volume sets: %w", err)
 	}
 	return nil
