@@ -2,6 +2,7 @@ package firewalls
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -129,6 +130,8 @@ func loadBalancer(s *lab.Machines, onlyHTTP *atomic.Bool, to ...string) string {
 	ctx := s.T.Context()
 	pass := func(client net.Conn, turn int) {
 		defer client.Close()
+		// The machines' links may be gone before a FIN has crossed them.
+		defer context.AfterFunc(ctx, func() { _ = client.Close() })()
 		hello := make([]byte, 16<<10)
 		n, _ := client.Read(hello)
 		if onlyHTTP.Load() &&
