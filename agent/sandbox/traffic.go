@@ -24,7 +24,8 @@ const streamPause = time.Second
 type Traffic struct {
 	Connections int `json:"connections"`
 	// Waiting counts connections whose client sent the last data, less than five seconds ago, and waits for an answer.
-	// A connection that is younger than that, and has had no data yet, counts, too: its request may be on its way.
+	// So does one on which the task has sent nothing yet: the request may be on its way, or has come in the same tick
+	// of the kernel's clock as the handshake.
 	Waiting int `json:"waiting"`
 	// Answering counts connections on which the task is still sending (less than a second ago), long after the last
 	// data of its client (Silence before that): a long answer, or a stream.
@@ -51,7 +52,6 @@ const (
 	infoLastSent   = 44
 	infoLastRecv   = 52
 	infoLen        = infoLastRecv + 4
-	infoReceived   = 128 // bytes of data
 	infoDataOut    = 156 // segments with data
 	infoLong       = infoDataOut + 4
 	stateFinWait1  = 4
@@ -118,7 +118,7 @@ type diagSocket struct {
 	// lastSent and lastRecv are the milliseconds since the last data, at most since the connection began.
 	lastSent, lastRecv uint32
 	timed              bool // lastSent and lastRecv are known
-	fresh              bool // there was no data yet
+	fresh              bool // the task has sent no data yet
 }
 
 func diagAll(fd int, states uint32, each func(diagSocket)) error {
@@ -208,8 +208,7 @@ func parseDiagSocket(b []byte) (s diagSocket, ok bool) {
 			s.lastRecv = binary.NativeEndian.Uint32(b[4+infoLastRecv:])
 			s.timed = true
 			if info := b[4:size]; len(info) >= infoLong {
-				s.fresh = binary.NativeEndian.Uint64(info[infoReceived:]) == 0 &&
-					binary.NativeEndian.Uint32(info[infoDataOut:]) == 0
+				s.fresh = binary.NativeEndian.Uint32(info[infoDataOut:]) == 0
 			}
 		}
 		b = b[min((size+3)&^3, len(b)):]

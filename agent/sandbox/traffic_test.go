@@ -1,8 +1,11 @@
 package sandbox
 
 import (
+	"net"
 	"net/netip"
 	"testing"
+
+	"golang.org/x/sys/unix"
 )
 
 // The kernel's data about a connection show whether its client is waiting for something.
@@ -42,5 +45,39 @@ func TestTrafficCount(t *testing.T) {
 				t.Errorf("%+v, want %+v", got, tc.want)
 			}
 		})
+	}
+}
+
+// The kernel counts in ticks, and takes the handshake for the last data sent. So the times do not show a request that
+// has come with the handshake.
+func TestRequestWithTheHandshakeWaits(t *testing.T) {
+	const clients = 20
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	for range clients {
+		c, err := net.Dial("tcp", ln.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if _, err := c.Write([]byte("request")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_INET_DIAG)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(fd)
+	var got Traffic
+	err = diagAll(fd, diagStates, func(s diagSocket) {
+		s.remote = netip.MustParseAddrPort("10.0.16.5:40000")
+		got.count(s, s.local.String() == ln.Addr().String())
+	})
+	if err != nil || got.Connections != clients || got.Waiting != clients {
+		t.Errorf("%v, %v; want that all of %d wait", got, err, clients)
 	}
 }
