@@ -51,7 +51,11 @@ func rewrite(fd int, head string, change func(line string) string) error {
 	if err != nil {
 		return err
 	}
-	for line := range strings.Lines(strings.TrimPrefix(string(buf[:n]), ownServer)) {
+	text, taken := strings.CutPrefix(string(buf[:n]), ownServer)
+	if !taken && head == "" {
+		return nil // the container starts again: its engine has written the file anew, or is about to
+	}
+	for line := range strings.Lines(text) {
 		head += change(strings.TrimPrefix(line, replaced))
 	}
 	if _, err := unix.Pwrite(fd, []byte(head), 0); err != nil {

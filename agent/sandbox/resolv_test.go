@@ -1,11 +1,13 @@
 package sandbox
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -35,5 +37,23 @@ func TestLastSandboxRestoresResolvConf(t *testing.T) {
 	}
 	if text, _ := os.ReadFile(path); string(text) != before {
 		t.Errorf("at the end:\n%s", text)
+	}
+}
+
+// When a container starts again, its engine empties the file and writes it anew, while the old sandbox ends.
+func TestRestoreLeavesAFileOfTheEngine(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "resolv.conf")
+	long := time.Now().Add(-time.Hour).Truncate(time.Second)
+	if err := errors.Join(os.WriteFile(path, nil, 0o644), os.Chtimes(path, long, long)); err != nil {
+		t.Fatal(err)
+	}
+	fd, err := unix.Open(path, unix.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(fd)
+	restoreResolvConf(fd)
+	if info, err := os.Stat(path); err != nil || !info.ModTime().Equal(long) {
+		t.Errorf("the file was truncated again, and with it what the engine writes: %v", err)
 	}
 }
