@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -22,10 +23,40 @@ import (
 // processors; that of -short leaves room for other labs.
 func Offered() int {
 	if testing.Short() {
-		return 200
+		return shortLoad
 	}
-	return 1000
+	return fullLoad()
 }
+
+const shortLoad = 200
+
+// fullLoad is 1,000, or less on slow processors: what a machine is offered beyond its power queues until clients give
+// up, which says nothing about the product. A request costs all programs together about as much as ten connections
+// over loopback, and a site may get as many requests again.
+var fullLoad = sync.OnceValue(func() int {
+	const most, batch = 1000, 100
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return most
+	}
+	defer ln.Close()
+	best := time.Hour
+	for range 10 {
+		began := time.Now()
+		for range batch {
+			client, err := net.Dial("tcp", ln.Addr().String())
+			if err != nil {
+				return most
+			}
+			if server, err := ln.Accept(); err == nil {
+				_ = server.Close()
+			}
+			_ = client.Close()
+		}
+		best = min(best, time.Since(began)/batch)
+	}
+	return min(max(int(time.Second/(20*best)), shortLoad), most)
+})
 
 // LoadService loads a service: half of the requests go through its VIP, from a task of the service "client", and half
 // through its published port on all nodes. A fifth of each uses persistent connections, and some responses are slow.
