@@ -91,7 +91,7 @@ func loseTwice() func(header.TCP) bool {
 
 // A connection between nodes fills a line that loses packets, and does not flood one with a short queue. Headers take
 // 8 % of the line. The time is the test's.
-func TestLines(t *testing.T) {
+func TestLineIsFilled(t *testing.T) {
 	oneProcessor(t)
 	for name, tc := range map[string]struct {
 		line     testLine

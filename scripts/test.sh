@@ -25,7 +25,7 @@ trap 'report; exit 130' INT
 # Only `make check` takes results from Go's cache.
 count=-count=1
 [ "$plan" != check ] || count=
-gotest() { go test -json -vet=off -timeout 20m $count "$@"; }
+gotest() { go test -json -vet=off -timeout 40m $count "$@"; }
 racing() {
   if command -v "${CC:-gcc}" >/dev/null || [ "${CI:-}" = true ]; then
     CGO_ENABLED=1 gotest -race "$@"
@@ -43,6 +43,9 @@ areas+=($(dirname $(grep -l 'lab\.Main' ./integration/*/*_test.go)))
 labs=$((UID == 0 ? 4 : 1))
 # These do little at once, and start the program or read files again and again: ten times slower with the race detector.
 commands=(./cmd/meshswarm ./cmd/internal/stack ./cmd/compose ./internal/house)
+# These only compute, in one goroutine or on a test's clock, and took a quarter of an hour with the race detector. It sees
+# the same code in the other tests of their packages.
+computing='^Test(ManyNetworksStayApart|LineIsFilled|LineIsShared|Space)$'
 # Their tests start containers.
 engines=(./agent/engine ./agent/docker)
 # without PACKAGE… prints all other packages that have tests.
@@ -72,9 +75,9 @@ programs() {
   fi
 }
 
-# The race detector leaves out the first test, and a build without cgo the second.
+# The race detector leaves out TestManagersMove, too, and a build without cgo the last test.
 tagged() {
-  gotest ./agent/manager -run '^TestManagersMove$' || return
+  gotest $short -run "$computing|^TestManagersMove\$" ./netstack ./agent/engine/images ./agent/manager || return
   [ "$plan" = test ] || CGO_ENABLED=1 gotest ./cmd/meshswarm -run '^TestStaticWithCgo$'
 }
 
@@ -112,7 +115,8 @@ wait
 unset LONG
 
 # netstack takes longest, so it comes first.
-stage unit racing $short -p 3 -parallel 8 ./netstack $(without "${areas[@]}" "${commands[@]}" ./integration/sim)
+stage unit racing $short -skip "$computing" -p 3 -parallel 8 ./netstack \
+  $(without "${areas[@]}" "${commands[@]}" ./integration/sim)
 stage tagged tagged
 # From here on, many nodes share two cores, and the race detector would delay their heartbeats.
 stage simulation gotest ./integration/sim -args -agents 60 -tasks 1000 & # it mostly waits

@@ -9,5 +9,5 @@
 // changes it after each received segment, on gVisor's goroutine and under the endpoint's lock. Sending, timers and
 // retransmissions stay gVisor's. The tests fail if a new version has renamed a field.
 //
-// The package starts no goroutines. netstack's TestLines runs it in real stacks.
+// The package starts no goroutines. netstack's TestLineIsFilled runs it in real stacks.
 package congestion
