@@ -5,7 +5,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -21,8 +20,7 @@ func TestServeWaitsForHandlers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var ended atomic.Bool
-		began := make(chan struct{})
+		began, served := make(chan struct{}), make(chan error, 1)
 		mux := http.NewServeMux()
 		mux.HandleFunc("/idle", func(http.ResponseWriter, *http.Request) { began <- struct{}{} })
 		mux.HandleFunc("/hijacked", func(w http.ResponseWriter, _ *http.Request) {
@@ -34,12 +32,16 @@ func TestServeWaitsForHandlers(t *testing.T) {
 		mux.HandleFunc("/slow", func(_ http.ResponseWriter, r *http.Request) {
 			began <- struct{}{}
 			<-r.Context().Done()
-			time.Sleep(50 * time.Millisecond)
-			ended.Store(true)
+			select {
+			case err := <-served:
+				t.Errorf("the listener fails: %t; Serve has returned before its handler", listenerFails)
+				served <- err
+			case <-time.After(50 * time.Millisecond):
+			}
+			close(began)
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		served := make(chan error)
 		go func() { served <- Serve(ctx, &http.Server{Handler: mux}, ln) }()
 		for _, path := range []string{"/idle", "/hijacked", "/slow"} {
 			c, err := net.Dial("tcp", ln.Addr().String())
@@ -55,9 +57,9 @@ func TestServeWaitsForHandlers(t *testing.T) {
 		} else {
 			cancel()
 		}
-		if err := <-served; (err != nil) != listenerFails || !ended.Load() {
-			t.Errorf("the listener fails: %t; Serve returned %v, and the handler had ended: %t",
-				listenerFails, err, ended.Load())
+		<-began
+		if err := <-served; (err != nil) != listenerFails {
+			t.Errorf("the listener fails: %t; Serve returned %v", listenerFails, err)
 		}
 	}
 }
