@@ -120,7 +120,11 @@ func missing(b *strings.Builder, s Section) {
 	seen := map[string]bool{}
 	for _, row := range s.Rows {
 		for _, way := range row.Series {
-			line := fmt.Sprintf("- %s: %s\n", way.Name, strings.Join(strings.Fields(way.Missing), " "))
+			why := way.Missing
+			if i := strings.Index(why, "exit status "); i >= 0 { // the command before it has this machine's paths
+				why = why[i:]
+			}
+			line := fmt.Sprintf("- %s: %s\n", way.Name, strings.Join(strings.Fields(why), " "))
 			if way.Missing == "" || seen[line] {
 				continue
 			}
