@@ -53,7 +53,7 @@ func rewrite(fd int, head string, change func(line string) string) error {
 	}
 	text, taken := strings.CutPrefix(string(buf[:n]), ownServer)
 	if !taken && head == "" {
-		return nil // the container starts again: its engine has written the file anew, or is about to
+		return nil // nothing to undo: the container is restarting, and its engine rewrites the file
 	}
 	for line := range strings.Lines(text) {
 		head += change(strings.TrimPrefix(line, replaced))

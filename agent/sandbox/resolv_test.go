@@ -40,7 +40,7 @@ func TestLastSandboxRestoresResolvConf(t *testing.T) {
 	}
 }
 
-// When a container starts again, its engine empties the file and writes it anew, while the old sandbox ends.
+// On a restart, the engine may be rewriting the file just as the old sandbox ends.
 func TestRestoreLeavesAFileOfTheEngine(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "resolv.conf")
 	long := time.Now().Add(-time.Hour).Truncate(time.Second)
