@@ -298,43 +298,29 @@ func TestRenewalWindow(t *testing.T) {
 	id.Store(secretstest.IdentityAt(t, f.authority, "w1", secrets.RoleWorker, time.Now(), validity))
 	clock := newClock()
 	start := clock.Now()
-	renewed := make(chan time.Duration, 1)
-	var r *Renewer
-	var err error
-	r, err = NewRenewer(RenewerConfig{
-		RPC:      f.rpcClient(id.Load()),
+	first := id.Load()
+	r, err := NewRenewer(RenewerConfig{
+		RPC:      f.rpcClient(first),
 		Managers: func() []string { return []string{m.addr} },
 		Identity: id.Load,
 		Clock:    clock,
-		Replace: func(next *secrets.Identity) error {
-			if clock.Now().Before(r.renewAt) {
-				t.Error("renewed too early")
-			}
-			id.Store(next)
-			select {
-			case renewed <- r.renewAt.Sub(start):
-			default:
-			}
-			return nil
-		},
+		Replace:  func(next *secrets.Identity) error { id.Store(next); return nil },
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	f.run("renewals", r.Run)
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
-		select {
-		case after := <-renewed:
-			if after < validity/2-time.Hour || after > validity*8/10 {
-				t.Errorf("renewed after %s of %s", after, validity)
-			}
-			return
-		default:
+	// The clock moves only while the renewer sleeps. Otherwise a slow renewal would outlast the new certificate.
+	const step = 6 * time.Hour
+	for {
+		eventually(t, "the renewer sleeps", clock.awaited)
+		if id.Load() != first || clock.Now().Sub(start) > validity {
+			break
 		}
-		if time.Now().After(deadline) {
-			t.Fatal("not renewed")
-		}
-		clock.advance(6 * time.Hour)
+		clock.advance(step)
+	}
+	if after := clock.Now().Sub(start); after < validity/2-time.Hour || after > validity*8/10+step {
+		t.Errorf("the certificate was kept for %s of %s", after, validity)
 	}
 }
 

@@ -366,11 +366,7 @@ func TestRenewer(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.run("renewer", r.Run)
-	eventually(t, "timer set", func() bool {
-		clk.mu.Lock()
-		defer clk.mu.Unlock()
-		return len(clk.timers) == 1
-	})
+	eventually(t, "timer set", clk.awaited)
 	clk.advance(29 * time.Minute)
 	if current() != first {
 		t.Fatal("renewed in the first half of the validity")

@@ -421,6 +421,13 @@ func (c *clock) step(d time.Duration) {
 	}
 }
 
+// awaited reports whether a timer is running.
+func (c *clock) awaited() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.timers) > 0
+}
+
 func (c *clock) timersSet() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
