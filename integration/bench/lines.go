@@ -107,6 +107,7 @@ func (r *runner) lines(ctx context.Context) error {
 		for batch := range slices.Chunk(own, r.lanes) {
 			rows, busy, err := r.sideBySide(ctx, batch)
 			if err != nil {
+				r.add(s)
 				return err
 			}
 			s.Rows, busiest = append(s.Rows, rows...), max(busiest, busy)

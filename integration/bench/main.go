@@ -24,6 +24,8 @@ type options struct {
 	each, lineEach     time.Duration
 	// lineWarm is added to the round trips for which a stream on a line is not counted.
 	lineWarm time.Duration
+	// settle is how long a node's memory must not fall before it is counted.
+	settle time.Duration
 	// lanes is the number of lines that are measured at the same time.
 	lanes       int
 	short, list bool
@@ -101,6 +103,8 @@ func parse(args []string) (options, error) {
 	f.DurationVar(&o.each, "for", 800*time.Millisecond, "how long each time")
 	f.IntVar(&o.lineRounds, "line-rounds", 3, "like -rounds, for the rows with goals on lines")
 	f.DurationVar(&o.lineEach, "line-for", 4*time.Second, "like -for, on lines")
+	f.DurationVar(&o.settle, "settle", 2*time.Second,
+		"how long memory must not fall before it counts; 70s leaves out what an idle node returns each minute")
 	f.IntVar(&o.lanes, "lanes", 6, "how many lines are measured at the same time")
 	f.BoolVar(&o.list, "list", false, "print the names of the rows, and measure nothing")
 	f.StringVar(&o.before, "before", "", "another meshswarm, which is measured in turn as one more way of each row")

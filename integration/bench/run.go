@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,25 +28,22 @@ func (r *runner) say(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, "%4.0fs %s\n", time.Since(r.report.Time).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// bench does a whole run.
+// bench does a whole run. One that is interrupted or fails still prints the rows that it has, but writes no files.
 func bench(ctx context.Context, o options) error {
 	r := &runner{o, report.Report{Time: time.Now(), Machine: machine(ctx, o), Rounds: o.rounds,
 		Seconds: o.each.Seconds()}}
 	if err := subject.LoadImage(ctx); err != nil {
 		return fmt.Errorf("make the tasks' image: %w", err)
 	}
-	if err := r.wires(ctx); err != nil {
-		return err
-	}
-	if err := r.lines(ctx); err != nil {
-		return err
+	err := r.wires(ctx)
+	if err == nil {
+		err = r.lines(ctx)
 	}
 	if len(r.report.Sections) == 0 {
-		return fmt.Errorf("no row matches %q: -list shows them", o.only)
+		return cmp.Or(err, fmt.Errorf("no row matches %q: -list shows them", o.only))
 	}
 	r.report.Judge()
-	r.say("done")
-	if err := r.report.WriteTable(os.Stdout, ""); err != nil {
+	if err := errors.Join(err, r.report.WriteTable(os.Stdout, "")); err != nil {
 		return err
 	}
 	return write(&r.report, o.out)
@@ -102,7 +100,7 @@ func (r *runner) wires(ctx context.Context) (err error) {
 	var rows []report.Row
 	if memory { // before the nodes have worked
 		r.say("node/memory")
-		if rows, err = all.memory(ctx, r.short); err != nil {
+		if rows, err = all.memory(ctx, r.options); err != nil {
 			return fmt.Errorf("memory: %w", err)
 		}
 	}
@@ -119,6 +117,7 @@ func (r *runner) wires(ctx context.Context) (err error) {
 			got, err := bed.Run(ctx, harness.Trial{Load: m.load, Ways: m.ways(w), Rows: m.rows},
 				harness.Pace{Rounds: r.rounds, For: r.each, Log: r.say})
 			if err != nil {
+				r.add(report.Section{ID: s.id, Title: s.title, Note: s.note, Rows: rows})
 				return err
 			}
 			rows = append(rows, got...)
@@ -151,16 +150,16 @@ func (all pairs) offloads(ctx context.Context, on bool) (err error) {
 }
 
 // memory measures with smaller numbers if time is short.
-func (all pairs) memory(ctx context.Context, short bool) (rows []report.Row, err error) {
+func (all pairs) memory(ctx context.Context, o options) (rows []report.Row, err error) {
 	n := subject.Scale{Flows: 16000, Published: 4000, Ports: 1000, Peers: 1000}
-	if short {
+	if o.short {
 		n = subject.Scale{Flows: 4000, Published: 500, Ports: 200, Peers: 500}
 	}
 	for _, p := range all {
 		own, err := p.swarm.Memory(ctx, subject.MemoryWays{
 			VIP:       p.way(p.spare.Space, p.far.VIP, loads.Port),
 			Published: p.way(p.hosts.One, peers.AddrTwo, portFar),
-		}, n)
+		}, n, o.settle)
 		if err != nil {
 			return nil, err
 		}

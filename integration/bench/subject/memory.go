@@ -26,10 +26,11 @@ type Scale struct{ Flows, Published, Ports, Peers int }
 type MemoryWays struct{ VIP, Published harness.Way }
 
 // Memory measures node two, a worker: its memory when it is idle, and how much more it needs per object of each kind.
-// The node must not have worked yet, because it would use the memory from that again.
-func (s *Swarm) Memory(ctx context.Context, ways MemoryWays, n Scale) ([]report.Row, error) {
+// The node must not have worked yet, because it would use the memory from that again. A figure counts when
+// it has not fallen for the time settle.
+func (s *Swarm) Memory(ctx context.Context, ways MemoryWays, n Scale, settle time.Duration) ([]report.Row, error) {
 	pid := s.Agents[1]
-	idle, err := settled(ctx, pid)
+	idle, err := settled(ctx, pid, settle)
 	if err != nil {
 		return nil, err
 	}
@@ -41,15 +42,15 @@ func (s *Swarm) Memory(ctx context.Context, ways MemoryWays, n Scale) ([]report.
 	if err != nil {
 		return nil, err
 	}
-	flow, err := s.holding(ctx, pid, ways.VIP, n.Flows)
+	flow, err := s.holding(ctx, pid, ways.VIP, n.Flows, settle)
 	if err != nil {
 		return nil, err
 	}
-	published, err := s.holding(ctx, pid, ways.Published, n.Published)
+	published, err := s.holding(ctx, pid, ways.Published, n.Published, settle)
 	if err != nil {
 		return nil, err
 	}
-	port, err := s.publishing(ctx, pid, n.Ports)
+	port, err := s.publishing(ctx, pid, n.Ports, settle)
 	if err != nil {
 		return nil, err
 	}
@@ -72,8 +73,8 @@ func limit(id, title, unit string, value, must, aim float64) report.Row {
 	}
 }
 
-// settled waits until a process returns no more memory, and returns what it has, in KiB.
-func settled(ctx context.Context, pid int) (float64, error) {
+// settled waits until a process has returned no memory for the time settle, and returns what it has, in KiB.
+func settled(ctx context.Context, pid int, settle time.Duration) (float64, error) {
 	lowest, since := 0.0, time.Now()
 	for {
 		now, err := harness.Resident(pid)
@@ -83,7 +84,7 @@ func settled(ctx context.Context, pid int) (float64, error) {
 		if lowest == 0 || now < lowest*0.99 {
 			lowest, since = now, time.Now()
 		}
-		if time.Since(since) > 2*time.Second {
+		if time.Since(since) > settle {
 			return now, nil
 		}
 		if err := ctxtime.Sleep(ctx, 100*time.Millisecond); err != nil {
@@ -93,8 +94,8 @@ func settled(ctx context.Context, pid int) (float64, error) {
 }
 
 // holding returns the additional memory for each of n idle connections, in KiB.
-func (s *Swarm) holding(ctx context.Context, pid int, w harness.Way, n int) (float64, error) {
-	before, err := settled(ctx, pid)
+func (s *Swarm) holding(ctx context.Context, pid int, w harness.Way, n int, settle time.Duration) (float64, error) {
+	before, err := settled(ctx, pid, settle)
 	if err != nil {
 		return 0, err
 	}
@@ -116,7 +117,7 @@ func (s *Swarm) holding(ctx context.Context, pid int, w harness.Way, n int) (flo
 	if err != nil {
 		return 0, err
 	}
-	after, err := settled(ctx, pid)
+	after, err := settled(ctx, pid, settle)
 	if err != nil {
 		return 0, err
 	}
@@ -124,8 +125,8 @@ func (s *Swarm) holding(ctx context.Context, pid int, w harness.Way, n int) (flo
 }
 
 // publishing returns the additional memory for each of n published ports, in KiB.
-func (s *Swarm) publishing(ctx context.Context, pid, n int) (float64, error) {
-	before, err := settled(ctx, pid)
+func (s *Swarm) publishing(ctx context.Context, pid, n int, settle time.Duration) (float64, error) {
+	before, err := settled(ctx, pid, settle)
 	if err != nil {
 		return 0, err
 	}
@@ -142,7 +143,7 @@ func (s *Swarm) publishing(ctx context.Context, pid, n int) (float64, error) {
 	if err := s.nodes[1].Await(ctx, startLimit, func() error { return s.bed.Sh(ctx, s.two, last) }); err != nil {
 		return 0, err
 	}
-	after, err := settled(ctx, pid)
+	after, err := settled(ctx, pid, settle)
 	if err != nil {
 		return 0, err
 	}
