@@ -72,6 +72,9 @@ func newBuildContext(b *compose.Build, builtin bool) (*buildContext, error) {
 			file = lower
 		}
 		text, err = readFile(file, maxDockerfile)
+		if b.Dockerfile == "" && errors.Is(err, fs.ErrNotExist) {
+			return nil, fmt.Errorf("%s has no Dockerfile: name one with --file, or `dockerfile:` in Compose", dir)
+		}
 		inside, _ := filepath.Rel(dir, file)
 		c.dockerfile = cmp.Or(filepath.ToSlash(inside), filepath.Base(file))
 	}

@@ -135,7 +135,7 @@ func soleNode(ctx context.Context, node *client.Client, name string) (string, er
 	case len(found) == 0 && len(warnings) > 0:
 		return "", fmt.Errorf("no such volume: %s (%s)", name, strings.Join(warnings, "; "))
 	case len(found) == 0:
-		return "", fmt.Errorf("no such volume: %s", name)
+		return "", fmt.Errorf("no such volume: %s: see `meshswarm volume ls`", name)
 	case len(found) > 1:
 		return "", fmt.Errorf("volume %s is on %d nodes (%s): say which one with --node", name, len(found),
 			nodesOf(found))
