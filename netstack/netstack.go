@@ -84,6 +84,7 @@ func New(cfg Config) (*Netstack, error) {
 		return nil, err
 	}
 	n.proxy.toTask = n.stackToTask
+	n.proxy.isTask = func(a netip.Addr) bool { return n.fabric.link(a) != nil }
 	n.fabric = newFabric(cfg, n.tabs.Load, n.proxy)
 	return n, nil
 }

@@ -44,8 +44,9 @@ type proxy struct {
 	inherited atomic.Pointer[Handover]
 	// inUse is ipStack.inUse.
 	inUse func(Tuple) bool
-	// toTask is stackLink.toTask.
+	// toTask and isTask are those of stackLink.
 	toTask func(packet.VnetHeader, [][]byte, int) bool
+	isTask func(netip.Addr) bool
 
 	applyMu    sync.Mutex // one apply at a time, and none while run begins or ends
 	handedOver bool       // apply does nothing any more
@@ -193,7 +194,7 @@ type proxyRun struct {
 }
 
 func newProxyRun(ctx context.Context, p *proxy, out func([]packet.Packet)) (*proxyRun, error) {
-	ip, err := newIPStack(&stackLink{out: out, toTask: p.toTask, mtu: uint32(p.cfg.MTU)})
+	ip, err := newIPStack(&stackLink{out: out, toTask: p.toTask, isTask: p.isTask, mtu: uint32(p.cfg.MTU)})
 	if err != nil {
 		return nil, fmt.Errorf("start the IP stack: %w", err)
 	}

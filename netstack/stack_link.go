@@ -1,6 +1,7 @@
 package netstack
 
 import (
+	"net/netip"
 	"sync"
 
 	"golang.org/x/sys/unix"
@@ -9,11 +10,13 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 
+	"github.com/meshswarm/meshswarm/netstack/internal/backlog"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
-// stackLink is the link endpoint of the stack's NIC. The goroutine that has a packet carries it through, both ways,
-// with its virtio-net header. So a connection's 64 KiB segment reaches the task's link in one write.
+// stackLink is the link endpoint of the stack's NIC. Packets pass it with their virtio-net header, so a connection's
+// 64 KiB segment reaches the task's link in one write. The goroutine that has a packet carries it through, both ways,
+// except for backlogs.
 //
 // It claims RX checksum offload, because a packet of a local task may have a partial checksum, and one from another
 // node was authenticated. It does not claim TX checksum offload: gVisor only sets the virtio-net fields for GSO
@@ -23,51 +26,78 @@ type stackLink struct {
 	// toTask, which may be nil, writes a super-packet of n bytes straight from gVisor's buffers. The first part has its
 	// headers. If it returns false, out gets a copy.
 	toTask func(hdr packet.VnetHeader, parts [][]byte, n int) bool
+	// isTask, which may be nil, reports whether an address is that of a task of this node.
+	isTask func(netip.Addr) bool
+	// backlogs have packets for tasks, by their connection's hash. A full super-packet is part of a long stream, so its
+	// sender goes on to read the next while another processor writes it. Later packets must not overtake it.
+	backlogs [8]backlog.Queue
 
 	mu         sync.RWMutex
 	mtu        uint32
 	dispatcher stack.NetworkDispatcher
 }
 
+// fullSuperPacket is the size in bytes above which a super-packet counts as full.
+const fullSuperPacket = 60 << 10
+
 var (
 	_ stack.LinkEndpoint = (*stackLink)(nil)
 	_ stack.GSOEndpoint  = (*stackLink)(nil)
 )
 
-// linkBatch has the packets of one WritePackets, and the parts of one of them.
-type linkBatch struct {
-	pkts  [4]packet.Packet
+// WritePackets implements stack.LinkWriter.
+func (l *stackLink) WritePackets(list stack.PacketBufferList) (int, tcpip.Error) {
+	for _, pb := range list.AsSlice() {
+		b := &l.backlogs[pb.Hash%uint32(len(l.backlogs))]
+		if (pb.Size() > fullSuperPacket || b.Busy()) && l.isTask != nil &&
+			l.isTask(packet.Dst(pb.NetworkHeader().Slice())) {
+			b.Push(pb, l.write)
+		} else {
+			l.write(pb)
+		}
+	}
+	return list.Len(), nil
+}
+
+// Wait implements stack.NetworkLinkEndpoint.
+func (l *stackLink) Wait() {
+	for i := range l.backlogs {
+		l.backlogs[i].Wait()
+	}
+}
+
+// linkWrite has what a write needs, which would otherwise be allocated each time.
+type linkWrite struct {
+	pkts  [1]packet.Packet
 	parts [4][]byte
 }
 
-var linkBatches = sync.Pool{New: func() any { return new(linkBatch) }}
+var linkWrites = sync.Pool{New: func() any { return new(linkWrite) }}
 
-// WritePackets implements stack.LinkWriter. A packet for which there is no buffer is lost, as in a full queue.
-func (l *stackLink) WritePackets(list stack.PacketBufferList) (int, tcpip.Error) {
-	batch := linkBatches.Get().(*linkBatch)
-	pkts := batch.pkts[:0]
-	for _, pb := range list.AsSlice() {
-		hdr, parts := vnetHeader(pb), appendParts(batch.parts[:0], pb)
-		if hdr.GSO() != unix.VIRTIO_NET_HDR_GSO_NONE && l.toTask != nil && len(pkts) == 0 &&
-			len(parts) <= packet.MaxParts && len(parts[0]) >= int(hdr.HdrLen) && l.toTask(hdr, parts, pb.Size()) {
-			continue
-		}
-		if p, ok := packet.New(pb.Size()); ok {
-			n := 0
-			for _, b := range parts {
-				n += copy(p.IP[n:], b)
-			}
-			p.Vnet = hdr
-			pkts = append(pkts, p)
-		}
+// write sends a packet on. One for which there is no buffer is lost, as in a full queue.
+func (l *stackLink) write(pb *stack.PacketBuffer) {
+	w := linkWrites.Get().(*linkWrite)
+	defer func() {
+		*w = linkWrite{}
+		linkWrites.Put(w)
+	}()
+	hdr, parts := vnetHeader(pb), appendParts(w.parts[:0], pb)
+	if hdr.GSO() != unix.VIRTIO_NET_HDR_GSO_NONE && l.toTask != nil && len(parts) <= packet.MaxParts &&
+		len(parts[0]) >= int(hdr.HdrLen) && l.toTask(hdr, parts, pb.Size()) {
+		return
 	}
-	if len(pkts) > 0 {
-		l.out(pkts)
-		packet.ReleaseAll(pkts)
+	p, ok := packet.New(pb.Size())
+	if !ok {
+		return
 	}
-	*batch = linkBatch{}
-	linkBatches.Put(batch)
-	return list.Len(), nil
+	n := 0
+	for _, b := range parts {
+		n += copy(p.IP[n:], b)
+	}
+	p.Vnet = hdr
+	w.pkts[0] = p
+	l.out(w.pkts[:])
+	packet.ReleaseAll(w.pkts[:])
 }
 
 // appendParts appends the bytes of a packet to parts.
@@ -185,7 +215,6 @@ func (l *stackLink) SupportedGSO() stack.SupportedGSO { return stack.HostGSOSupp
 func (l *stackLink) MaxHeaderLength() uint16                 { return 0 }
 func (l *stackLink) LinkAddress() tcpip.LinkAddress          { return "" }
 func (l *stackLink) SetLinkAddress(tcpip.LinkAddress)        {}
-func (l *stackLink) Wait()                                   {}
 func (l *stackLink) ARPHardwareType() header.ARPHardwareType { return header.ARPHardwareNone }
 func (l *stackLink) AddHeader(*stack.PacketBuffer)           {}
 func (l *stackLink) ParseHeader(*stack.PacketBuffer) bool    { return true }

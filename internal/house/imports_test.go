@@ -90,8 +90,9 @@ raft:            raft/state
 raft/state:
 mesh:            mesh/relay
 mesh/relay:
-netstack:        netstack/dns netstack/internal/congestion netstack/packet
+netstack:        netstack/dns netstack/internal/backlog netstack/internal/congestion netstack/packet
 netstack/dns:
+netstack/internal/backlog:
 netstack/internal/congestion:
 netstack/packet:
 secrets:
@@ -193,8 +194,8 @@ var forbidden = []struct {
 	rooms []string
 }{
 	{regexp.MustCompile(`^github\.com/hashicorp/raft(-.*)?(/|$)`), []string{"raft"}},
-	{regexp.MustCompile(`^gvisor\.dev/`), []string{"netstack", "netstack/internal/congestion", "netstack/packet",
-		"agent/engine"}},
+	{regexp.MustCompile(`^gvisor\.dev/`), []string{"netstack", "netstack/internal/backlog",
+		"netstack/internal/congestion", "netstack/packet", "agent/engine"}},
 	{regexp.MustCompile(`^golang\.zx2c4\.com/wireguard/tun$`), []string{"mesh", "netstack"}},
 	{regexp.MustCompile(`^golang\.zx2c4\.com/wireguard(/([^t]|t[^u]).*)?$`), []string{"mesh"}},
 	{regexp.MustCompile(`^github\.com/docker/docker/api/server$`), nil},
