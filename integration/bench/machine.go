@@ -32,7 +32,8 @@ func machine(ctx context.Context, o options) []report.Fact {
 			Value: firstWord("/proc/sys/net/ipv4/tcp_congestion_control")},
 	)
 	if o.before != "" {
-		facts = append(facts, report.Fact{Name: beforeName, Value: o.before})
+		version, _ := exec.CommandContext(ctx, o.before, "--version").Output() // if it does not run, its nodes say so
+		facts = append(facts, report.Fact{Name: beforeName, Value: strings.TrimSpace(string(version))})
 	}
 	for _, program := range []string{o.node, filepath.Join(o.programs, "wireguard-go"),
 		filepath.Join(o.programs, "gvproxy"), filepath.Join(o.programs, "coredns")} {
