@@ -104,7 +104,7 @@ func parse(args []string) (options, error) {
 	f.IntVar(&o.lineRounds, "line-rounds", 3, "like -rounds, for the rows with goals on lines")
 	f.DurationVar(&o.lineEach, "line-for", 4*time.Second, "like -for, on lines")
 	f.DurationVar(&o.settle, "settle", 2*time.Second,
-		"how long memory must not fall before it counts; 70s leaves out what an idle node returns each minute")
+		"how long memory must not fall before it counts; 130s leaves out what an idle node returns each minute")
 	f.IntVar(&o.lanes, "lanes", 6, "how many lines are measured at the same time")
 	f.BoolVar(&o.list, "list", false, "print the names of the rows, and measure nothing")
 	f.StringVar(&o.before, "before", "", "another meshswarm, which is measured in turn as one more way of each row")
