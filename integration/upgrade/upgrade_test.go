@@ -2,6 +2,7 @@ package upgrade
 
 import (
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -153,7 +154,8 @@ func (u *upgrade) stop(t *testing.T, i int) {
 		t.Fatal(err)
 	}
 	pid := file.Nodes[i-1].Process.PID
-	if err := syscall.Kill(pid, syscall.SIGTERM); err != nil {
+	// A program that has refused to start may be gone already.
+	if err := syscall.Kill(pid, syscall.SIGTERM); err != nil && !errors.Is(err, syscall.ESRCH) {
 		t.Fatal(err)
 	}
 	lab.Eventually(t, time.Minute, fmt.Sprintf("the end of node%d", i), func() error {
