@@ -79,17 +79,20 @@ func hang(args ...string) (string, error) {
 	return wait("600")
 }
 
-// ended:FOLDER waits until two processes hang, and says whether one is ended. On a busy machine Docker has left one.
+// ended:FOLDER waits until two processes hang, and says whether they are ended.
 func ended(args ...string) (string, error) {
 	var files []string
 	if !eventually(func() bool { files, _ = filepath.Glob(args[0] + "/*"); return len(files) >= 2 }) {
 		return "", fmt.Errorf("only %d have begun", len(files))
 	}
-	gone := func(file string) bool { return !exists("/proc/" + filepath.Base(file)) }
-	if !eventually(func() bool { files, _ = filepath.Glob(args[0] + "/*"); return slices.ContainsFunc(files, gone) }) {
-		return "they stay", nil
+	runs := func(file string) bool { return exists("/proc/" + filepath.Base(file)) }
+	switch {
+	case eventually(func() bool { return !slices.ContainsFunc(files, runs) }):
+		return "ended", nil
+	case len(slices.DeleteFunc(slices.Clone(files), runs)) > 0:
+		return "ended, but not all", nil
 	}
-	return "ended", nil
+	return "they stay", nil
 }
 
 // limit:core and limit:nofile print the soft and the hard limit. limit:nofile:N says whether the soft one is above N.
