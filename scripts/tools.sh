@@ -14,7 +14,7 @@ missing=()
 for pair in strace:strace crun:crun runc:runc nft:nftables conntrack:conntrack tinyproxy:tinyproxy-bin \
   chromium:chromium npm:npm promtool:prometheus mmdebstrap:mmdebstrap ssh-keygen:openssh-client podman:podman \
   zsh:zsh fish:fish shellcheck:shellcheck crontab:cron curl:curl sshd:openssh-server sudo:sudo tcsh:tcsh \
-  ${LONG:+ansible-playbook:ansible}; do
+  newuidmap:uidmap ${LONG:+ansible-playbook:ansible}; do
   command -v "${pair%%:*}" >/dev/null || missing+=("${pair#*:}")
 done
 /usr/bin/python3 -c 'import docker' 2>/dev/null || missing+=(python3-docker)

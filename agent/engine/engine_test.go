@@ -178,6 +178,9 @@ func (e *testEngine) start(t *testing.T) {
 }
 
 func (e *testEngine) stop(s syscall.Signal) {
+	if e.process == nil || e.process.Process == nil {
+		return // it could not be started
+	}
 	_ = e.process.Process.Signal(s)
 	_ = e.process.Wait()
 }

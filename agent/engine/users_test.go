@@ -29,7 +29,6 @@ func (e *testEngine) restart(t *testing.T, runtime ...string) {
 // withSubIDs returns a command that runs as an account, and finds a range of user IDs for it.
 func withSubIDs(t *testing.T, account *syscall.Credential, args []string) *exec.Cmd {
 	t.Helper()
-	skiptest.Program(t, "newuidmap", "uidmap")
 	file := filepath.Join(t.TempDir(), "subid")
 	if err := os.WriteFile(file, fmt.Appendf(nil, "%d:900000:65536\n", account.Uid), 0o644); err != nil {
 		t.Fatal(err)
@@ -90,6 +89,7 @@ func TestOwnerOfFiles(t *testing.T) {
 
 // When an account gets a range of IDs, users become real, and volumes keep the owner that their files seemed to have.
 func TestFromOneUserToRange(t *testing.T) {
+	skiptest.Program(t, "newuidmap", "uidmap")
 	t.Parallel()
 	e := newEngine(t, testProgram(t), nobody(t)) // gVisor
 	data := container.HostConfig{Binds: []string{"data:/data"}}
