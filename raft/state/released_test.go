@@ -14,19 +14,7 @@ import (
 // unreleased has what this tree stores and the last release does not, each with the place where it waits for the next
 // level: "service Spec.Shield": "agent/internal/validate refuses it". An entry includes the fields below it. A release
 // empties the table.
-var unreleased = map[string]string{
-	"service Runs":          "agent/internal/validate refuses schedules before",
-	"service PreStart":      "agent/internal/validate refuses hooks before",
-	"task Hook":             "agent/internal/validate refuses hooks before",
-	"task Alone":            "agent/internal/validate refuses hooks before",
-	"certificate":           "only for sites, which wait",
-	"cluster SiteAuthority": "only for sites, which wait",
-	"cluster ACMEAccount":   "only for sites, which wait",
-	"cluster LostVolumes":   "agent/internal/control/nodes.go records none before",
-	"cluster Webhooks":      "agent/internal/control/webhooks.go refuses them",
-	"volumeset":             "sched/volumeset makes none before",
-	"node UsedCopies":       "sched/volume_copies.go records none before",
-}
+var unreleased = map[string]string{}
 
 // TestReleasedFields: nothing new is stored without a level that keeps the last release out of the swarm.
 func TestReleasedFields(t *testing.T) {
