@@ -92,7 +92,7 @@ const handoverSite = "web.test"
 // loadSite gives the service a site, and offers it requests through all nodes: as many as fit beside those of load.
 func (h *handover) loadSite(t *testing.T) (stop func() load.Report) {
 	t.Helper()
-	if !h.sites {
+	if h.level < 3 {
 		return func() load.Report { return load.Report{} }
 	}
 	h.UseWebPorts(t)

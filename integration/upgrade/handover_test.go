@@ -18,6 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/integration/releasedtest"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // envNext names a meshswarm of this checkout with the version nextVersion. Without it, the test builds one.
@@ -43,15 +44,19 @@ type handover struct {
 	rate int
 	// pause is the time between two steps on a kept connection.
 	pause time.Duration
-	// sites: the first program has them.
-	sites bool
+	// level is that of the first program. Sites and webhooks need level 3.
+	level int
 }
 
-// TestHandoverFromRelease upgrades a swarm of the latest release to this program, with its own `meshswarm upgrade`.
+// TestHandoverFromRelease upgrades a swarm of each release to this program, with its own `meshswarm upgrade`.
 func TestHandoverFromRelease(t *testing.T) {
-	h := newHandover(t, release(releasedtest.Last()).program(t), lab.Binary(t))
-	h.Binary = h.installed
-	h.upgradeUnderLoad(t, func() {})
+	for _, from := range releasedtest.Releases()[1:] { // 0.1 has no such command
+		t.Run(from.Version, func(t *testing.T) {
+			h := newHandover(t, release(from).program(t), lab.Binary(t))
+			h.Binary, h.level = h.installed, from.Level
+			h.upgradeUnderLoad(t, func() {})
+		})
+	}
 }
 
 // TestHandover upgrades a swarm of this program to a later one. Unless -short is set, the connections then also outlive
@@ -68,7 +73,7 @@ func TestHandover(t *testing.T) {
 		}
 	}
 	h := newHandover(t, lab.Binary(t), next)
-	h.sites = true
+	h.level = state.Level
 	h.upgradeUnderLoad(t, func() {
 		if testing.Short() {
 			return

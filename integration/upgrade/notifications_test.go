@@ -10,7 +10,7 @@ import (
 // watchNotifications adds a webhook, unless the swarm's release has none. silent checks that it has got nothing since,
 // although it does get a problem.
 func (h *handover) watchNotifications(t *testing.T) (silent func()) {
-	if h.next == lab.Binary(t) {
+	if h.level < 3 {
 		return func() {}
 	}
 	r := lab.NewReceiver(t)
