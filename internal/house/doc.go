@@ -7,7 +7,6 @@
 //
 //   - form_test.go: gofmt, comments on packages and exported names, no marks of unfinished work;
 //   - size_test.go: the lengths of files, lines and functions;
-//   - package_size_test.go: the files of a package and the methods of a type;
 //   - imports_test.go: which room may import which, and modules that only some rooms may import;
 //   - tests_test.go: tests do not sleep, skip themselves or make their own bubbles;
 //   - stored_test.go: every type that is stored or sent has a golden file;
