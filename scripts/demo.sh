@@ -2,8 +2,10 @@
 # The demonstration: three nodes on this machine, a web service of six replicas that counts visits in redis, reached
 # through every node. Then a container dies, then a node. The containers run on Docker or Podman if one answers, else in
 # the nodes themselves. Except in CI, the script leaves the nodes running, and prints how to continue.
+# It needs only Go, so examples/counter stands in for redis.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+export CGO_ENABLED=0
 
 lab=/tmp/meshswarm-demo-$(id -u)
 meshswarm=$PWD/bin/meshswarm
@@ -55,10 +57,9 @@ wait_replicas() {
 }
 
 title "Preparing: the program and two images"
-images=(meshswarm-example/{redis,web}:1)
-go run ./integration/images/load -make "${images[@]}" &
+images=(meshswarm-example/{counter,web}:1)
 make --no-print-directory build
-wait $! || die "the images could not be made"
+go run ./integration/images/load -make "${images[@]}"
 if [ -e "$lab" ] && [ ! -O "$lab" ]; then die "$lab belongs to another account"; fi
 if [ -e "$lab/lab.json" ]; then
   echo "removing the previous demonstration"
@@ -83,9 +84,10 @@ title "The first node gets the images; the others copy what they lack"
 DOCKER_HOST=$MESHSWARM_HOST go run ./integration/images/load "${images[@]}"
 
 title "A network, redis, and six replicas of a web service on a published port"
+echo "A small Go program stands in for redis, so that nothing has to be downloaded."
 run "$meshswarm" network create --driver overlay shop
 run "$meshswarm" service create --detach --no-resolve-image --name redis --network shop "${health[@]}" \
-  meshswarm-example/redis:1
+  meshswarm-example/counter:1
 run "$meshswarm" service create --no-resolve-image --name web --replicas 6 --network shop --publish 8080:8080 \
   --update-monitor 100ms --restart-delay 0s "${health[@]}" meshswarm-example/web:1
 run "$meshswarm" service ps web

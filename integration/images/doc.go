@@ -4,12 +4,12 @@
 //     "apt-get download" and "dpkg-deb -x" (neither needs root), then only the program, its libraries and its
 //     configuration are kept (debian.go). So do load:1, which only benchmarks need, prometheus:1, applications:1,
 //     and the base images shell:1, apt:1 and languages:1.
-//   - meshswarm-example/web:1 is examples/web and meshswarm-example/probe:1 is integration/probe, built as static
-//     programs.
+//   - meshswarm-example/web:1, counter:1, probe:1 and site:1 are static Go programs of this repository, and need only
+//     Go. The demo and `make test` use no others.
 //
 // The images are kept as tar files in a build folder, and loaded into an engine through its API ("docker import"). An
 // image that the engine already has, built with the same recipe from the same files, is not loaded again.
 //
-// Tests call Ensure; users and scripts run the command in load. The package needs a Debian-like machine with apt's
-// package lists (run "apt-get update" once), and says so if they are missing. Nothing runs concurrently.
+// Tests call Ensure; users and scripts run the command in load. Debian's images need apt and its package lists (run
+// "apt-get update" once), and the package says so if they are missing. Nothing runs concurrently.
 package images

@@ -21,6 +21,8 @@ const (
 	Redis = "meshswarm-example/redis:1"
 	Web   = "meshswarm-example/web:1"
 	Probe = "meshswarm-example/probe:1"
+	// Counter stands in for redis where images can be made only with Go. It is made only by name.
+	Counter = "meshswarm-example/counter:1"
 	// Site serves WebSockets, events, uploads and gRPC.
 	Site = "meshswarm-example/site:1"
 	// Tools and Postgres are those of examples/voting.
@@ -83,6 +85,10 @@ var recipes = []recipe{
 	{name: Languages, file: "languages.tar", make: makeLanguages, rare: true, changes: baseChanges},
 	{name: Probe, file: "probe.tar", make: makeProbe, fresh: true, changes: []string{`CMD ["/probe","serve"]`}},
 	{name: Site, file: "site.tar", make: makeSite, fresh: true, changes: []string{`CMD ["/site"]`}},
+	{name: Counter, file: "counter.tar", make: makeCounter, fresh: true, rare: true, changes: []string{
+		`ENTRYPOINT ["/counter"]`, `EXPOSE 6379`,
+		`HEALTHCHECK --interval=1s --timeout=30s --retries=5 CMD ["/counter","health"]`,
+	}},
 	{name: Web, file: "web.tar", make: makeWeb, fresh: true, changes: []string{
 		`ENTRYPOINT ["/web"]`, `EXPOSE 8080`,
 		`HEALTHCHECK --interval=1s --timeout=30s --retries=5 CMD ["/web","health"]`,

@@ -78,6 +78,10 @@ func makeWeb(ctx context.Context, b *Builder, tarPath string) error {
 	return b.makeStatic(ctx, "web", "./examples/web", tarPath)
 }
 
+func makeCounter(ctx context.Context, b *Builder, tarPath string) error {
+	return b.makeStatic(ctx, "counter", "./examples/counter", tarPath)
+}
+
 func makeProbe(ctx context.Context, b *Builder, tarPath string) error {
 	return b.makeStatic(ctx, "probe", "./integration/probe", tarPath)
 }
