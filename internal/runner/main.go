@@ -1,7 +1,8 @@
 // Command runner keeps the results of the stages of scripts/test.sh, and reports them all at the end.
 //
 //	runner record FOLDER STAGE   reads the output of a stage; prints a line for each package and each failure
-//	runner report FOLDER         prints the failures, what was skipped, the times; fails if anything has failed
+//	runner report FOLDER         prints the failures and a summary; fails if anything has failed
+//	runner guard COMMAND…        runs a command, and ends the processes that it leaves; also for `go test -exec`
 //
 // A stage prints the events of `go test -json`, or any text, and last the line "stage-exit CODE". With CI=true, a test
 // that was skipped in every stage that had it is a failure.
@@ -12,7 +13,12 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"strings"
+	"time"
 )
+
+// grace is how long a process may take to end, on a busy machine.
+const grace = 20 * time.Second
 
 var errFailed = errors.New("the tests have failed")
 
@@ -24,8 +30,16 @@ func main() {
 		err = record(args[1], args[2], os.Stdin, os.Stdout)
 	case len(args) == 2 && args[0] == "report":
 		err = report(args[1], os.Getenv("CI") == "true", os.Stdout)
+	case len(args) > 1 && args[0] == "guard":
+		var code int
+		if code, err = guard(args[1:], grace, os.Stderr); err == nil {
+			if strings.HasSuffix(args[1], ".test") {
+				fmt.Printf(cpuLine, childrenCPU().Seconds())
+			}
+			os.Exit(code)
+		}
 	default:
-		err = errors.New("usage: runner record FOLDER STAGE, or runner report FOLDER")
+		err = errors.New("usage: runner record FOLDER STAGE, runner report FOLDER, or runner guard COMMAND…")
 	}
 	if err != nil {
 		if !errors.Is(err, errFailed) { // the report has said so

@@ -1,10 +1,12 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"io"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,38 +15,64 @@ import (
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
 )
 
-// slowest is how many of the slowest tests the report lists.
-const slowest = 10
+const (
+	// slowest is how many of the slowest tests the details list.
+	slowest = 30
+	// listed is how many failures or warnings the summary lists, and width how long their lines are.
+	listed, width = 5, 117
+)
 
-// report prints the results of all stages in dir, and returns errFailed if anything has failed. With strict, that
-// includes a test that never ran.
+// report prints how each failure begins, and then a summary of all stages in dir that fits on one screen. The details
+// go into a file. It returns errFailed if anything has failed. With strict, that includes a test that never ran.
 func report(dir string, strict bool, out io.Writer) error {
 	stages, err := load(dir)
 	if err != nil {
 		return err
 	}
-	printTimes(out, stages)
-	passed, skipped := outcomes(stages)
-	var failures, lines []string
+	passed, reasons := outcomes(stages)
+	var failures, warnings, skipped []string
 	for _, s := range stages {
-		failures = append(failures, s.failures(dir)...)
+		failures, warnings = append(failures, s.failures(dir)...), append(warnings, s.Warnings...)
 	}
-	for _, name := range slices.Sorted(maps.Keys(skipped)) {
-		lines = append(lines, name+": "+skipped[name])
-	}
-	if strict {
-		for _, line := range lines {
+	for _, name := range slices.Sorted(maps.Keys(reasons)) {
+		if line := name + ": " + reasons[name]; strict {
 			failures = append(failures, "no stage ran "+line)
+		} else {
+			skipped = append(skipped, line)
 		}
-		lines = nil
 	}
-	printList(out, "Skipped", lines)
-	printList(out, "Failures", failures)
-	fmt.Fprintf(out, "\n%d passed, %d failed, %d skipped\n", passed, len(failures), len(lines))
+	var details bytes.Buffer
+	printList(&details, "Failures", failures)
+	fmt.Fprint(out, details.String())
+	printList(&details, "Warnings", warnings)
+	printList(&details, "Skipped", skipped)
+	printList(&details, "Slowest tests", slowestTests(stages))
+	printList(&details, "Processor time", costliestPackages(stages))
+	path := filepath.Join(dir, "details.txt")
+	if err := os.WriteFile(path, details.Bytes(), 0o644); err != nil {
+		return err
+	}
+
+	printList(out, "Stages", stageTimes(stages))
+	printList(out, "Warnings", shorten(warnings))
+	printList(out, "Failed", shorten(failures))
+	fmt.Fprintf(out, "\n%d passed, %d failed, %d skipped. Details: %s\n", passed, len(failures), len(skipped), path)
 	if len(failures) > 0 {
 		return errFailed
 	}
 	return nil
+}
+
+// shorten returns the beginnings of the first few entries.
+func shorten(entries []string) (lines []string) {
+	for i, entry := range entries {
+		if i == listed-1 && len(entries) > listed {
+			return append(lines, fmt.Sprintf("and %d more", len(entries)-i))
+		}
+		line, _, _ := strings.Cut(entry, "\n")
+		lines = append(lines, fmt.Sprintf("%.*s", width, line))
+	}
+	return lines
 }
 
 // load returns the stages in the order in which they began.
@@ -100,13 +128,18 @@ func (s stage) failures(dir string) (lines []string) {
 	return lines
 }
 
-func printTimes(out io.Writer, stages []stage) {
-	var times, tests []string
-	var all []result
+func stageTimes(stages []stage) (lines []string) {
 	var total time.Duration
 	for _, s := range stages {
 		total = max(total, s.Began.Add(s.Took).Sub(stages[0].Began))
-		times = append(times, fmt.Sprintf("%7v  %s", s.Took.Round(time.Second), s.Name))
+		lines = append(lines, fmt.Sprintf("%7v  %s", s.Took.Round(time.Second), s.Name))
+	}
+	return append(lines, fmt.Sprintf("%7v  in all", total.Round(time.Second)))
+}
+
+func slowestTests(stages []stage) []string {
+	var all []result
+	for _, s := range stages {
 		for _, r := range s.Results {
 			if r.Test != "" && !strings.Contains(r.Test, "/") {
 				r.Test += " (" + s.Name + ")"
@@ -114,12 +147,25 @@ func printTimes(out io.Writer, stages []stage) {
 			}
 		}
 	}
+	return longest(all)
+}
+
+func costliestPackages(stages []stage) []string {
+	var all []result
+	for _, s := range stages {
+		for name, seconds := range s.CPU {
+			all = append(all, result{Package: name + " (" + s.Name + ")", Took: time.Duration(seconds) * time.Second})
+		}
+	}
+	return longest(all)
+}
+
+func longest(all []result) (lines []string) {
 	slices.SortStableFunc(all, func(a, b result) int { return cmp.Compare(b.Took, a.Took) })
 	for _, r := range all[:min(len(all), slowest)] {
-		tests = append(tests, fmt.Sprintf("%7v  %s", r.Took.Round(time.Second), r.name()))
+		lines = append(lines, fmt.Sprintf("%7v  %s", r.Took.Round(time.Second), r.name()))
 	}
-	printList(out, "Slowest tests", tests)
-	printList(out, "Stages", append(times, fmt.Sprintf("%7v  in all", total.Round(time.Second))))
+	return lines
 }
 
 func printList(out io.Writer, title string, lines []string) {

@@ -24,6 +24,15 @@ func TestParent(t *testing.T) { t.Run("child", func(t *testing.T) { t.Error("the
 	"cut/cut_test.go": `package cut
 import ("os"; "testing")
 func TestCutOff(t *testing.T) { os.Exit(3) }`,
+	"many/many_test.go": `package many
+import ("fmt"; "testing")
+func TestMany(t *testing.T) {
+	for i := 0; i < 50; i++ {
+		t.Run("fails", func(t *testing.T) { t.Error("one\ntwo") })
+		t.Run("skips", func(t *testing.T) { t.Skip("why") })
+		t.Run("warns", func(t *testing.T) { fmt.Fprintln(t.Output(), "lab warning: an election") })
+	}
+}`,
 	"broken/broken_test.go": "package broken\nvar _ = missing\n",
 }
 
@@ -67,6 +76,8 @@ func TestReport(t *testing.T) {
 			stages: []string{goTest(t, "", "./good", "-run=Renamed"),
 				goTest(t, "", "./good", "-run=^$", "-fuzz=Renamed")},
 			want: []string{"matches no test of sample/good", "0 passed, 2 failed"}},
+		{name: "more than fits on a screen", stages: []string{goTest(t, "", "./many"), having, having}, failed: true,
+			want: []string{"sample/many TestMany/warns#49: an election", "and 46 more", "50 failed, 50 skipped"}},
 		{name: "a script that fails", stages: []string{"no engine\n\nstage-exit 2\n"}, failed: true,
 			want: []string{"no engine\n", "stage stage0 ended with 2"}},
 		{name: "an interrupted stage", stages: []string{"so far"}, failed: true,
@@ -83,6 +94,14 @@ func TestReport(t *testing.T) {
 			if err := report(dir, c.strict, &out); errors.Is(err, errFailed) != c.failed || err != nil && !c.failed {
 				t.Errorf("the report ends with %v, want a failure: %v", err, c.failed)
 			}
+			if _, summary, _ := strings.Cut(out.String(), "Stages:"); strings.Count(summary, "\n") > 23 {
+				t.Errorf("the summary does not fit on a screen:%s", summary)
+			}
+			details, err := os.ReadFile(filepath.Join(dir, "details.txt"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			out.Write(details)
 			for _, want := range c.want {
 				if !strings.Contains(out.String(), want) {
 					t.Errorf("no %q in:\n%s", want, out.String())

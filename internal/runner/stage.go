@@ -12,10 +12,14 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
 const module = "github.com/meshswarm/meshswarm/"
+
+// stepwise is the package whose subtests get a line each, because it is all of a stage.
+const stepwise = "integration/core"
 
 // The outcomes of a test, as `go test -json` calls them.
 const (
@@ -33,6 +37,10 @@ type stage struct {
 	Ended   bool
 	Code    int
 	Results []result
+	// Warnings are what labs have noticed, whether or not their tests passed.
+	Warnings []string
+	// CPU is the processor time of each package's tests in seconds, without what Docker used for them.
+	CPU map[string]float64
 }
 
 // result is that of a test, or of a package that has failed without one.
@@ -53,6 +61,7 @@ type event struct {
 
 // recorder turns the output of a stage into its results.
 type recorder struct {
+	mu sync.Mutex
 	stage
 	progress, log io.Writer
 	// running has the output of the tests and packages that have begun, and not ended.
@@ -71,17 +80,19 @@ func record(dir, name string, output io.Reader, progress io.Writer) error {
 		return err
 	}
 	defer log.Close()
-	r := &recorder{stage: stage{Name: name, Began: time.Now()}, progress: progress, log: log,
-		running: map[[2]string][]string{}, began: map[[2]string]time.Time{}}
+	r := &recorder{stage: stage{Name: name, Began: time.Now(), CPU: map[string]float64{}}, progress: progress,
+		log: log, running: map[[2]string][]string{}, began: map[[2]string]time.Time{}}
 	if err := r.save(dir); err != nil { // if this process is killed, the report still has the stage
 		return err
 	}
 	fmt.Fprintf(progress, "== %s\n", name)
+	stop := r.showWaiting()
 	for lines := bufio.NewReader(output); !r.Ended && err == nil; {
 		var line string
 		line, err = lines.ReadString('\n')
 		r.read(line)
 	}
+	stop()
 	if errors.Is(err, io.EOF) {
 		err = nil
 	}
@@ -90,6 +101,32 @@ func record(dir, name string, output io.Reader, progress io.Writer) error {
 		fmt.Fprintf(progress, "%sFAIL  stage %s\n", excerpt(r.text), name)
 	}
 	return errors.Join(err, r.save(dir))
+}
+
+// showWaiting says every half minute what the stage is waiting for, until stop is called.
+func (r *recorder) showWaiting() (stop func()) {
+	stopped := make(chan struct{})
+	go func() {
+		for tick := time.Tick(30 * time.Second); ; {
+			select {
+			case <-stopped:
+				return
+			case <-tick:
+				r.mu.Lock()
+				var packages []string
+				for key := range r.running {
+					if key[1] != "" {
+						packages = append(packages, " "+key[0])
+					}
+				}
+				slices.Sort(packages)
+				fmt.Fprintf(r.progress, "...   %s, %v so far%s\n", r.Name, time.Since(r.Began).Round(time.Second),
+					strings.Join(append([]string{""}, slices.Compact(packages)...), ","))
+				r.mu.Unlock()
+			}
+		}
+	}()
+	return func() { stopped <- struct{}{} }
 }
 
 func logOf(dir, stage string) string { return filepath.Join(dir, stage+".log") }
@@ -103,6 +140,8 @@ func (s stage) save(dir string) error {
 }
 
 func (r *recorder) read(line string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if _, err := fmt.Sscanf(line, "stage-exit %d", &r.Code); err == nil {
 		r.Ended = true
 		return
@@ -113,6 +152,13 @@ func (r *recorder) read(line string) {
 	}
 	fmt.Fprint(r.log, e.Output)
 	key := [2]string{strings.TrimPrefix(e.Package, module), e.Test}
+	var seconds float64
+	if _, err := fmt.Sscanf(e.Output, cpuLine, &seconds); err == nil {
+		r.CPU[key[0]] += seconds
+	}
+	if text, ok := strings.CutPrefix(strings.TrimSpace(e.Output), "lab warning: "); ok {
+		r.Warnings = append(r.Warnings, fmt.Sprintf("%s %s: %s", key[0], key[1], text))
+	}
 	switch {
 	case e.Package == "":
 		r.text = append(r.text, e.Output)
@@ -139,6 +185,8 @@ func (r *recorder) end(x result) {
 		x.Reason = beginning(output)
 	case x.Outcome == skip:
 		x.Reason = reason(output)
+	case x.Package == stepwise && strings.Contains(x.Test, "/"):
+		fmt.Fprintf(r.progress, "ok    %s %.1fs\n", x.Test, x.Took.Seconds())
 	}
 	r.Results = append(r.Results, x)
 }
