@@ -21,6 +21,7 @@ import (
 // in the log and the metrics, and its floods do not keep the others from working.
 func TestEvilNode(t *testing.T) {
 	l := lab.New(t, 2, 1, "--metrics")
+	l.DetectFailures(t)
 	l.On(t, 1, "network", "create", "--attachable", "open")
 	for _, name := range []string{"vault", "bait"} {
 		file := filepath.Join(t.TempDir(), name)

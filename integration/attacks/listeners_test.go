@@ -29,6 +29,7 @@ const maxGrowth = 192 << 10
 // little memory, and other clients are served meanwhile.
 func TestListeners(t *testing.T) {
 	l := lab.New(t, 2, 1, "--metrics")
+	l.DetectFailures(t)
 	l.Deploy(t, "--name", "web", "--replicas", "2", "--publish", "8080:8080", images.Probe)
 	file := filepath.Join(t.TempDir(), "ada.access")
 	l.On(t, 1, "access", "add", "--role", "viewer", "--output", file, "ada")

@@ -40,6 +40,7 @@ type swarm struct {
 
 func TestCertificates(t *testing.T) {
 	s := &swarm{Lab: lab.NewOwn(t, 4, 3, images.Site)}
+	s.DetectFailures(t)
 	s.ca, s.webhook = s.UseCA(t, acmetest.Options{}), s.Watch(t, time.Second)
 	s.point(shop, 1, 2, 3, worker)
 	s.deploy(t, shop, "node.role == worker")

@@ -95,6 +95,7 @@ func TestEngineRestart(t *testing.T) {
 	e := newEngine(t)
 	e.load(t, images.Probe)
 	l := lab.NewOn(t, e.host(), 2, 1)
+	l.DetectFailures(t)
 	l.Deploy(t, "--name", "probe", "--replicas", "2", "--restart-delay", "1s", "--publish", "8080:8080", images.Probe)
 
 	e.stop(t)

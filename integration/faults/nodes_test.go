@@ -53,6 +53,7 @@ var _ = add(fault{
 // cloneWorker starts a copy of a worker's data with another address and engine. The original keeps its task.
 func cloneWorker(t *testing.T) string {
 	l := lab.New(t, 2, 1)
+	l.DetectFailures(t)
 	l.Deploy(t, "--name", "pinned", "--constraint", "node.hostname==node2", "--publish", "8172:8080", images.Probe)
 	task := l.TaskOn(t, "pinned", "node2")
 	lab.AnswerOf(t, "http://127.0.0.1:8172/")

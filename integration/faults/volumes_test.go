@@ -27,6 +27,7 @@ var _ = add(fault{
 	name: "a removed node had the only volume", ownLab: true,
 	make: func(t *testing.T) string {
 		l := lab.New(t, 2, 1)
+		l.DetectFailures(t)
 		name := ownVolume(t, l)
 		l.On(t, 1, "volume", "create", "--node", "node2", name)
 		l.On(t, 1, "node", "update", "--availability", "pause", "node1")

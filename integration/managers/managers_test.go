@@ -13,6 +13,7 @@ import (
 // TestManagers: three managers give the same responses, survive the death of their leader, and accept it again.
 func TestManagers(t *testing.T) {
 	l := lab.New(t, 3, 3)
+	l.DetectFailures(t)
 	l.On(t, 2, "service", "create", "--name", "first", "--update-monitor", "1ms", "--replicas", "3",
 		"--publish", "8087:8080", images.Probe)
 	for i := 1; i <= 3; i++ {
@@ -75,6 +76,7 @@ func TestManagers(t *testing.T) {
 // removes everything from the engine.
 func TestDownUp(t *testing.T) {
 	l := lab.New(t, 2, 1)
+	l.DetectFailures(t)
 	l.Deploy(t, "--name", "probe", "--replicas", "2", "--replicas-max-per-node", "1", images.Probe)
 	l.On(t, 2, "down")
 	if left := l.Containers(t, "probe"); len(left) != 1 {

@@ -16,6 +16,7 @@ const rejected = `X={{if eq .Node.Hostname "node1" "node2" "node3"}}{{slice .Nod
 // TestNotifications breaks more and more of a swarm, beside webhooks that fail and stall.
 func TestNotifications(t *testing.T) {
 	r, l := lab.NewReceiver(t), lab.New(t, 3, 3)
+	l.DetectFailures(t)
 	r.Add(t, l, 2, "ops", "--grace", "3s")
 	r.Add(t, l, 3, "alive", "--ping", "1s")
 	r.Add(t, l, 1, "stalls", "--grace", "1s")

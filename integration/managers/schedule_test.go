@@ -25,6 +25,7 @@ var (
 func TestScheduleThroughLeaderKills(t *testing.T) {
 	const period = 6 * time.Second // a run has to be shorter, also beside other labs
 	l := lab.New(t, 4, 3)
+	l.DetectFailures(t)
 	l.On(t, 1, "swarm", "update", "--task-history-limit", "-1")
 	l.Deploy(t, "--name", "tick", "--mode", "replicated-job", "--constraint", "node.role==worker",
 		"--schedule", "*/6 * * * * * concurrency=queue", images.Tools, "sh", "-c", "true")

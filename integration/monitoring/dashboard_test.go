@@ -26,6 +26,7 @@ func TestDashboard(t *testing.T) {
 		skiptest.Lacks(t, "%v (scripts/tools.sh installs it)", err)
 	}
 	l := lab.New(t, 3, 3)
+	l.DetectFailures(t)
 	admin, viewer := filepath.Join(l.Dir, "ann.access"), filepath.Join(l.Dir, "vic.access")
 	l.On(t, 1, "access", "add", "--role", "admin", "--output", admin, "ann")
 	l.On(t, 1, "access", "add", "--role", "viewer", "--output", viewer, "vic")

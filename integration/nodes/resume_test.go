@@ -15,6 +15,7 @@ import (
 // Another swarm uses the same engine, and is not affected.
 func TestResume(t *testing.T) {
 	l := lab.New(t, 1, 1)
+	l.DetectFailures(t)
 	l.Deploy(t, "--name", "neighbour", "--replicas", "2", images.Probe)
 	containers := func() string {
 		return l.OnEngine(t, "ps", "--no-trunc", "--format", "{{.ID}} {{.Names}}",
@@ -103,6 +104,7 @@ func TestResume(t *testing.T) {
 // removed node restarts, it reports what has happened, and can join again after `leave`.
 func TestRemovedNode(t *testing.T) {
 	l := lab.New(t, 1, 1)
+	l.DetectFailures(t)
 	join := func() []string {
 		return []string{"--join", lab.Addr(1) + ":2377",
 			"--token", strings.TrimSpace(l.On(t, 1, "join-token", "-q", "worker"))}

@@ -34,10 +34,10 @@ func main() {
 	}
 	commands := map[string]func(args []string) error{
 		"serve": serve, "get": get, "lookup": lookup, "udp": udp, "tcp": tcp, "ping": ping, "hold": hold, "fail": fail,
-		"healthy": healthy, "load": offer, "talk": talk, "trips": roundTrips,
+		"healthy": healthy, "load": offer, "talk": talk, "trips": roundTrips, "cat": cat,
 	}
 	if len(os.Args) < 2 || commands[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "usage: probe serve|get|lookup|udp|tcp|ping|hold|fail|healthy|load|talk|trips ARG…")
+		fmt.Fprintln(os.Stderr, "usage: probe serve|get|lookup|udp|tcp|ping|hold|fail|healthy|load|talk|trips|cat ARG…")
 		os.Exit(2)
 	}
 	if err := commands[os.Args[1]](os.Args[2:]); err != nil {
@@ -127,6 +127,12 @@ func get(args []string) error {
 	}
 	defer resp.Body.Close()
 	_, err = io.Copy(os.Stdout, resp.Body)
+	return err
+}
+
+func cat(args []string) error {
+	text, err := os.ReadFile(args[0])
+	fmt.Printf("%s", text)
 	return err
 }
 

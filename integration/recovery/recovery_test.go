@@ -28,6 +28,7 @@ func TestDrills(t *testing.T) {
 		}
 	})
 	l := lab.New(t, 4, 3)
+	l.DetectFailures(t)
 	l.On(t, 1, "service", "create", "--name", "first", "--update-monitor", "1ms", "--replicas", "2", images.Probe)
 	if err := os.WriteFile(filepath.Join(l.Dir, "backup.key"), []byte("correct horse battery\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -150,6 +151,7 @@ func checkRefusedRestores(t *testing.T, l *lab.Lab, backup string) {
 // the state.
 func TestStorageFails(t *testing.T) {
 	l := lab.New(t, 3, 3)
+	l.DetectFailures(t)
 	l.On(t, 1, "service", "create", "--name", "each", "--update-monitor", "1ms", "--mode", "global", images.Probe)
 	victim := 1 + l.Leader(t, 1)%3
 	other := 1 + victim%3

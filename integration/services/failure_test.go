@@ -14,6 +14,7 @@ import (
 // only on connections to the dead one, and all tasks are replaced.
 func TestFailures(t *testing.T) {
 	l := lab.New(t, 3, 1)
+	l.DetectFailures(t)
 	l.Deploy(t, "--name", "probe", "--replicas", "6", "--restart-delay", "1s", "--publish", "8080:8080", images.Probe)
 
 	t.Run("container", func(t *testing.T) {

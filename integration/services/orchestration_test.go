@@ -107,6 +107,7 @@ func (c cluster) updateState(t *testing.T, service string) string {
 // TestOrchestration tests services of all modes, with real containers on three nodes.
 func TestOrchestration(t *testing.T) {
 	c := newCluster(t, lab.New(t, 3, 1))
+	c.DetectFailures(t)
 	c.On(t, 1, "node", "update", "--label-add", "zone=a", "node1")
 	c.On(t, 1, "node", "update", "--label-add", "zone=a", "node2")
 	c.On(t, 1, "node", "update", "--label-add", "zone=b", "node3")

@@ -58,6 +58,7 @@ type sites struct {
 func TestSites(t *testing.T) {
 	lab.Installed(t, "curl", "--version")
 	s := &sites{Lab: lab.NewOwn(t, 2, 1, images.Site), dir: t.TempDir()}
+	s.DetectFailures(t)
 	s.UseWebPorts(t)
 	s.write(t, "compose.yaml", siteStack)
 	if out := s.deploy(t, "first"); !strings.Contains(out, "shop_app is at https://app.test:8343/private\n") {

@@ -29,6 +29,7 @@ import (
 // access is removed. Access outlives a manager, and a restore from a backup.
 func TestAccess(t *testing.T) {
 	l := lab.New(t, 3, 3)
+	l.DetectFailures(t)
 	t.Setenv("DOCKER_CONFIG", t.TempDir())
 	t.Setenv("DOCKER_HOST", "")
 	if c, err := net.Dial("tcp", lab.Addr(1)+":2378"); err == nil {

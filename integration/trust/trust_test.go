@@ -17,6 +17,7 @@ import (
 // open, and a node is down. Then it rotates join tokens, and removes a node by force.
 func TestTrust(t *testing.T) {
 	l := lab.New(t, 4, 3)
+	l.DetectFailures(t)
 	l.On(t, 1, "network", "create", "app")
 	l.Deploy(t, "--name", "web", "--network", "app", "--mode", "global", "--constraint", "node.role==manager",
 		"--publish", "8091:8080", images.Probe)

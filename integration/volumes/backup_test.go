@@ -16,6 +16,7 @@ import (
 func TestBackupOlderThanFailover(t *testing.T) {
 	const heading = "All managers are lost"
 	l := lab.NewOn(t, "", 3, 1)
+	l.DetectFailures(t)
 	l.LoadArchive(t, lab.EngineHost(t), images.Tools)
 	if err := os.WriteFile(filepath.Join(l.Dir, "backup.key"), []byte("correct horse battery"), 0o600); err != nil {
 		t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 // also through a restart of the agent, and is deleted when it is removed. The test uses the docker command.
 func TestClusterVolumes(t *testing.T) {
 	l := lab.New(t, 2, 1)
+	l.DetectFailures(t)
 	storage := csitest.New(t.TempDir())
 	if err := os.Chmod(storage.Dir, 0o755); err != nil {
 		t.Fatal(err)

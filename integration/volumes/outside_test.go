@@ -90,6 +90,7 @@ func (d drill) refused(t *testing.T, want string, args ...string) {
 func TestLostSwarm(t *testing.T) {
 	conf, objects := snapshottest.S3(t)
 	d := drill{Lab: lab.NewOn(t, "", 2, 1)}
+	d.DetectFailures(t)
 	d.file = filepath.Join(d.Dir, "outside.conf")
 	d.write(t, map[string]string{"outside.conf": conf, "backup.key": "correct horse battery"})
 	d.LoadArchive(t, lab.EngineHost(t), images.Tools)

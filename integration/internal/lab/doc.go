@@ -8,5 +8,7 @@
 // All packages use the same engine. A test finds its containers by the ID of its swarm (Lab.Containers), and gives its
 // volumes and images names that no other test uses.
 //
+// When a test ends, its lab reports each election and each node that went down, unless the test caused it.
+//
 // The working directory of the tests is the root of the repository.
 package lab

@@ -12,9 +12,10 @@ import (
 type Lab struct {
 	Binary, Dir, Engine string
 	Nodes               int
+	watch               *watch // nil without nodes
 }
 
-// New starts a lab, and removes it at the end of the test.
+// New starts a lab, and removes it at the end of the test. Its leader is patient with silent nodes: see DetectFailures.
 func New(t testing.TB, nodes, managers int, flags ...string) *Lab {
 	t.Helper()
 	return NewOn(t, EngineHost(t), nodes, managers, flags...)
@@ -23,17 +24,23 @@ func New(t testing.TB, nodes, managers int, flags ...string) *Lab {
 // NewOn is like New, with an engine that belongs to the test; without one, each node uses its built-in engine.
 func NewOn(t testing.TB, engine string, nodes, managers int, flags ...string) *Lab {
 	t.Helper()
-	return NewOf(t, Binary(t), engine, nodes, managers, flags...)
+	l := NewOf(t, Binary(t), engine, nodes, managers, flags...)
+	if _, measures := t.(*testing.B); !measures {
+		l.setHeartbeat(t, patientHeartbeat)
+	}
+	return l
 }
 
-// NewOf starts the lab with another program than the one under test, which is used for everything else.
+// NewOf starts the lab with another program than the one under test, which is used for everything else. The swarm
+// has its default settings.
 func NewOf(t testing.TB, program, engine string, nodes, managers int, flags ...string) *Lab {
 	t.Helper()
 	if err := removeShared(); err != nil { // it has the same addresses
 		t.Fatal(err)
 	}
-	l := &Lab{Binary: Binary(t), Engine: engine, Nodes: nodes}
+	l := &Lab{Binary: Binary(t), Engine: engine, Nodes: nodes, watch: new(watch)}
 	t.Cleanup(func() {
+		l.watch.report(t)
 		if t.Failed() {
 			l.dumpLogs(t)
 		}
@@ -50,6 +57,9 @@ func NewOf(t testing.TB, program, engine string, nodes, managers int, flags ...s
 func (l *Lab) up(program string, managers int, flags ...string) (err error) {
 	if l.Dir, err = os.MkdirTemp("", tempPrefix()); err != nil {
 		return err
+	}
+	for i := 1; i <= l.Nodes; i++ {
+		l.watch.add(l.Dir, l.log(i))
 	}
 	args := []string{"lab", "up", "--dir", l.Dir, "--nodes", fmt.Sprint(l.Nodes), "--managers", fmt.Sprint(managers)}
 	if l.Engine == "" {
@@ -95,7 +105,7 @@ func NewOwn(t *testing.T, nodes, managers int, names ...string) *Lab {
 // dumpLogs logs the end of each node's log.
 func (l *Lab) dumpLogs(t testing.TB) {
 	for i := 1; i <= l.Nodes; i++ {
-		b, err := os.ReadFile(filepath.Join(l.Dir, fmt.Sprintf("node%d", i), "log"))
+		b, err := os.ReadFile(l.log(i))
 		if err != nil {
 			t.Logf("log of node%d: %v", i, err)
 			continue
@@ -104,6 +114,8 @@ func (l *Lab) dumpLogs(t testing.TB) {
 		t.Logf("node%d:\n%s", i, b[max(0, len(b)-last):])
 	}
 }
+
+func (l *Lab) log(i int) string { return filepath.Join(l.Dir, fmt.Sprintf("node%d", i), "log") }
 
 // Socket returns the address of node i's API, counted from 1.
 func (l *Lab) Socket(i int) string {
@@ -130,6 +142,9 @@ func (l *Lab) On(t testing.TB, i int, args ...string) string {
 // Control runs a `lab` subcommand for this lab, which must succeed.
 func (l *Lab) Control(t testing.TB, args ...string) string {
 	t.Helper()
+	if args[0] == "down" { // it removes the logs
+		l.watch.report(t)
+	}
 	return must(t, l.Binary, nil, append([]string{"lab", args[0], "--dir", l.Dir}, args[1:]...)...)
 }
 

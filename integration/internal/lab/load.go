@@ -28,13 +28,16 @@ func Offered() int {
 	return fullLoad()
 }
 
-const shortLoad = 200
+const (
+	shortLoad    = 200
+	promisedLoad = 1000 // by the README
+)
 
 // fullLoad is 1,000, or less on slow processors: what a machine is offered beyond its power queues until clients give
 // up, which says nothing about the product. A request costs all programs together about as much as ten connections
 // over loopback, and a site may get as many requests again.
 var fullLoad = sync.OnceValue(func() int {
-	const most, batch = 1000, 100
+	const most, batch = promisedLoad, 100
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return most
@@ -62,6 +65,9 @@ var fullLoad = sync.OnceValue(func() int {
 // through its published port on all nodes. A fifth of each uses persistent connections, and some responses are slow.
 func (l *Lab) LoadService(t *testing.T, service string, target, port int) (stop func() load.Report) {
 	t.Helper()
+	if !testing.Short() && Offered() < promisedLoad {
+		warn(t, fmt.Sprintf("this machine is offered only %d of %d requests a second", Offered(), promisedLoad))
+	}
 	client := l.AnyTask(t, "client")
 	// The same program for both, because it needs less time than this one with the race detector.
 	probe := filepath.Join(t.TempDir(), "probe")

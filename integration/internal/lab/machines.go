@@ -39,6 +39,7 @@ type Machines struct {
 	Engine string // empty: each node has the built-in one
 	Tag    string // the prefix of the namespaces' names
 	Nodes  []*machine
+	watch  watch
 }
 
 // nets numbers the switches, so that tests can have machines at the same time.
@@ -87,8 +88,10 @@ func (s *Machines) add(i int) {
 	n := &machine{Number: i, Dir: dir, Host: "unix://" + filepath.Join(dir, "s")}
 	n.API = Connect(s.T, n.Host)
 	s.Nodes = append(s.Nodes, n)
-	s.Address(i, MachineAddr(i))
+	s.IP("-n", ns, "addr", "add", MachineAddr(i)+"/24", "dev", "eth0")
+	s.watch.add(dir, filepath.Join(dir, "d", "log"))
 	s.T.Cleanup(func() {
+		s.watch.report(s.T)
 		if s.T.Failed() {
 			b, _ := os.ReadFile(filepath.Join(dir, "d", "log"))
 			s.T.Logf("node%d:\n%s", i, b[max(0, len(b)-6<<10):])
@@ -107,6 +110,7 @@ func MachineAddr(i int) string { return fmt.Sprintf("10.88.0.%d", i) }
 func (s *Machines) Address(i int, addr string) {
 	s.T.Helper()
 	ns := fmt.Sprintf("%s-%d", s.Tag, i)
+	s.Disturb()
 	s.IP("-n", ns, "addr", "flush", "dev", "eth0", "scope", "global")
 	s.IP("-n", ns, "addr", "add", addr+"/24", "dev", "eth0")
 }
@@ -175,6 +179,7 @@ func (s *Machines) Kill(i int) {
 
 // PlugCable connects a node's machine to the others, or disconnects it.
 func (s *Machines) PlugCable(i int, plugged bool) {
+	s.Disturb()
 	state := "down"
 	if plugged {
 		state = "up"

@@ -64,7 +64,7 @@ func start(apart bool) (*exec.Cmd, error) {
 // interrupted, so it removes those that are left.
 func supervise() (int, error) {
 	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT)
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT, syscall.SIGHUP)
 	defer signal.Stop(signals)
 	cmd, err := start(true)
 	if errors.Is(err, syscall.EPERM) {

@@ -6,12 +6,29 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/meshswarm/meshswarm/agent/dispatch"
 )
+
+// patientHeartbeat lets a node be silent for half a minute. Labs share the processors, and with the default period a
+// starved node would lose its tasks in a test that is about something else.
+const patientHeartbeat = 10 * time.Second
+
+func (l *Lab) setHeartbeat(t testing.TB, period time.Duration) {
+	t.Helper()
+	l.On(t, 1, "swarm", "update", "--dispatcher-heartbeat", period.String())
+}
+
+// DetectFailures gives the swarm the default heartbeat, for tests in which nodes fail.
+func (l *Lab) DetectFailures(t testing.TB) {
+	t.Helper()
+	l.setHeartbeat(t, dispatch.DefaultPeriod)
+}
 
 // TolerateRestarts configures the swarm so that no node counts as down while it is restarted, however long that takes.
 func (l *Lab) TolerateRestarts(t *testing.T) {
 	t.Helper()
-	l.On(t, 1, "swarm", "update", "--dispatcher-heartbeat", "1m")
+	l.setHeartbeat(t, time.Minute)
 }
 
 // Leader returns the number of the leading node, as node i sees it.

@@ -55,17 +55,20 @@ func AnswerOf(t *testing.T, url string) (body string) {
 }
 
 // alone uses a separate connection for each request.
-var alone = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+var alone = &http.Transport{DisableKeepAlives: true}
 
 // Fetch gets a URL over a separate connection.
-func Fetch(url string, limit time.Duration) (string, error) {
+func Fetch(url string, limit time.Duration) (string, error) { return FetchWith(alone, url, limit) }
+
+// FetchWith gets a URL with a transport.
+func FetchWith(transport http.RoundTripper, url string, limit time.Duration) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return "", err
 	}
-	resp, err := alone.Do(req)
+	resp, err := (&http.Client{Transport: transport}).Do(req)
 	if err != nil {
 		return "", err
 	}

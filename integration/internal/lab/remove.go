@@ -71,6 +71,9 @@ func signalNode(dir string, sig syscall.Signal) bool {
 	if err != nil || !strings.Contains(string(cmd), dir) {
 		return false
 	}
+	if sig != 0 {
+		noteFault(dir, time.Now(), aftermath)
+	}
 	if sig == syscall.SIGSTOP || sig == syscall.SIGCONT { // no process can pass these on
 		for _, agent := range Children(owner.PID) {
 			_ = syscall.Kill(agent, sig)

@@ -18,15 +18,17 @@ var shared *Lab
 func Shared(t *testing.T) *Lab {
 	t.Helper()
 	if shared == nil {
-		l := &Lab{Binary: Binary(t), Engine: EngineHost(t), Nodes: 2}
+		l := &Lab{Binary: Binary(t), Engine: EngineHost(t), Nodes: 2, watch: new(watch)}
 		if err := l.up(l.Binary, 1); err != nil {
 			l.dumpLogs(t)
 			t.Fatal(errors.Join(err, l.remove()))
 		}
 		shared = l
+		l.setHeartbeat(t, patientHeartbeat)
 	}
 	l := shared
 	t.Cleanup(func() {
+		l.watch.report(t)
 		if t.Failed() {
 			l.dumpLogs(t)
 			if err := removeShared(); err != nil {

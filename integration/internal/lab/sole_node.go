@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -29,7 +30,10 @@ func NewSoleNode(t testing.TB, l *Lab) *SoleNode {
 		t.Fatal(err)
 	}
 	n := &SoleNode{Lab: l, Dir: dir, Host: "unix://" + filepath.Join(dir, "s")}
+	w := cmp.Or(l.watch, new(watch))
+	w.add(dir, filepath.Join(dir, "d", "log"))
 	t.Cleanup(func() {
+		w.report(t)
 		if t.Failed() {
 			if b, err := os.ReadFile(filepath.Join(dir, "d", "log")); err == nil {
 				t.Logf("the node's log:\n%s", b)
@@ -68,6 +72,7 @@ func (n *SoleNode) Docker(stdin string, args ...string) (string, error) {
 	cmd := exec.Command("docker", args...)
 	cmd.Env = append(os.Environ(), "DOCKER_HOST="+n.Host)
 	cmd.Stdin = strings.NewReader(stdin)
+	defer noteCommand(append([]string{n.Host}, args...), time.Now())
 	out, err := cmd.CombinedOutput()
 	return strings.TrimSpace(string(out)), err
 }
@@ -89,6 +94,7 @@ func (n *SoleNode) Terminate(t *testing.T) { t.Helper(); n.End(t, syscall.SIGTER
 func (n *SoleNode) End(t *testing.T, sig syscall.Signal) {
 	t.Helper()
 	pid := n.PID(t)
+	n.Disturb()
 	if err := syscall.Kill(pid, sig); err != nil {
 		t.Fatal(err)
 	}
