@@ -1,4 +1,4 @@
-# make demo and make test do everything; the other targets are their parts. See README.md and CONTRIBUTING.md.
+# make demo and make test need only Go and make. See README.md and CONTRIBUTING.md.
 
 # The commit is added here, too, because Go may be set to leave it out of programs.
 RELEASE := $(shell cat cmd/meshswarm/VERSION)
@@ -12,13 +12,14 @@ MODULES := . dist integration/bench sched/swarmkitbench
 # detector. Nothing here needs a debugger's tables.
 export GOFLAGS := $(filter-out -trimpath -gcflags=%,$(shell go env GOFLAGS)) -trimpath -gcflags=all=-dwarf=false
 
-.PHONY: help setup build laptop dist images demo check test test-long lint audit sim upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites bench-builds clean
+.PHONY: help setup build laptop dist images demo check test test-all test-long lint audit sim upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites bench-builds clean
 
 help:
 	@echo "make demo    start three nodes, deploy the example, show failures and recovery; needs no container engine"
 	@echo "make check   the house rules, go vet, and the unit tests that need no engine"
-	@echo "make test    the tests, the integration tests with a Docker engine among them"
-	@echo "make test-long  the same, with the long forms that make test leaves out"
+	@echo "make test    house rules, unit tests, command scripts and a swarm of three nodes; needs only Go and make"
+	@echo "make test-all   all other tests, as root: race detector, Docker, Podman, earlier releases; installs what it needs"
+	@echo "make test-long  the same, with more repetitions and new random cases"
 	@echo "make sim     the whole control loop with 1,000 simulated nodes and 20,000 tasks; SIM='-agents 100 -tasks 2000' for others"
 	@echo "make upgrade a swarm goes from each release to this one, node by node, under changes"
 	@echo "make vm      a node without a container engine under systemd, in a virtual machine"
@@ -27,7 +28,7 @@ help:
 	@echo "make go-install  the main job with a binary from a plain go install, on both engines; as root"
 	@echo "make build   bin/meshswarm, one static binary"
 	@echo "make dist    bin/dist, a release: binaries, packages, an image, install.sh; KEY=FILE signs it"
-	@echo "make setup   make sure that a Docker engine is reachable (installs and starts one if it may)"
+	@echo "make setup   install what make test-all needs, and start Docker; as root"
 	@echo "make images  make the example images, without a registry, for the engine or node at DOCKER_HOST"
 	@echo "make lint    gofmt, go vet, staticcheck; eslint, tsc and shellcheck for new JavaScript and scripts"
 	@echo "make audit   known vulnerabilities in Go and the dependencies (govulncheck); needs the network"
@@ -41,7 +42,7 @@ help:
 	@echo "make clean   remove bin"
 
 setup:
-	@scripts/setup.sh
+	@scripts/tools.sh && scripts/setup.sh
 
 build:
 	CGO_ENABLED=0 go build -trimpath -ldflags '-s -w -X main.version=$(VERSION)' -o bin/meshswarm ./cmd/meshswarm
@@ -66,11 +67,11 @@ demo:
 check:
 	@scripts/test.sh check
 
-# .ci/run sets PLAN=ci.
-PLAN ?= test
-
 test:
-	@scripts/test.sh $(PLAN)
+	@scripts/test.sh test
+
+test-all:
+	@scripts/test.sh all
 
 test-long:
 	@scripts/test.sh long
@@ -141,7 +142,7 @@ bench-relay: build
 		-args -results docs/measurements.md
 
 bench-sites: build
-	command -v wrk >/dev/null || apt-get install -y --no-install-recommends wrk
+	scripts/tools.sh wrk:wrk
 	[ -x bin/proxies/bin/traefik ] || ! command -v micromamba >/dev/null || micromamba create -y -p $(CURDIR)/bin/proxies -c conda-forge traefik caddy
 	go run ./integration/images/load meshswarm-example/probe:1 meshswarm-example/tools:1
 	PATH="$(CURDIR)/bin/proxies/bin:$$PATH" CGO_ENABLED=0 go test ./integration/traffic -run - -bench Sites \

@@ -11,19 +11,8 @@ if [ "$(id -u)" != 0 ]; then say "it creates network namespaces, which needs roo
 scripts/setup.sh
 
 # Programs from Debian's packages.
-missing=()
-for pair in pasta:passt slirp4netns:slirp4netns rootlesskit:rootlesskit newuidmap:uidmap iptables:iptables ip:iproute2 ethtool:ethtool; do
-  command -v "${pair%%:*}" >/dev/null || missing+=("${pair#*:}")
-done
-if [ ${#missing[@]} != 0 ]; then
-  if command -v apt-get >/dev/null; then
-    say "installing ${missing[*]}"
-    { apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "${missing[@]}"; } >&2 ||
-      say "not all could be installed"
-  else
-    say "no ${missing[*]}: install them with this distribution's package manager"
-  fi
-fi
+scripts/tools.sh pasta:passt slirp4netns:slirp4netns rootlesskit:rootlesskit newuidmap:uidmap iptables:iptables \
+  ip:iproute2 ethtool:ethtool || say "not all could be installed"
 
 # Programs from Go modules, with the versions in the benchmark's go.mod. Those that need another version of gVisor than
 # ours use their own go.mod.

@@ -16,20 +16,6 @@ die() { echo "rootless.sh: $*" >&2; exit 1; }
 
 [ "$(id -u)" = 0 ] || die "run it as root (it creates an account); meshswarm itself needs no root"
 
-install_packages() {
-  local missing=()
-  command -v dockerd >/dev/null || missing+=(docker.io)
-  command -v newuidmap >/dev/null || missing+=(uidmap)
-  command -v rootlesskit >/dev/null || missing+=(rootlesskit)
-  command -v slirp4netns >/dev/null || missing+=(slirp4netns)
-  command -v curl >/dev/null || missing+=(curl)
-  [ ${#missing[@]} = 0 ] && return
-  command -v apt-get >/dev/null || die "install ${missing[*]} first"
-  echo "installing ${missing[*]}" >&2
-  apt-get update -o Acquire::Retries=3 -q >&2
-  DEBIAN_FRONTEND=noninteractive apt-get install -o Acquire::Retries=3 -y -q --no-install-recommends "${missing[@]}" >&2
-}
-
 make_user() {
   id "$user" >/dev/null 2>&1 || useradd --create-home --shell /bin/bash "$user"
   # useradd only assigns subordinate IDs if login.defs says so.
@@ -68,7 +54,7 @@ group() {
 }
 
 start() {
-  install_packages
+  "$(dirname "$0")/tools.sh" dockerd:docker.io newuidmap:uidmap rootlesskit:rootlesskit slirp4netns:slirp4netns curl:curl
   make_user
   paths
   if reachable; then echo "DOCKER_HOST=unix://$socket"; return; fi

@@ -1,9 +1,13 @@
 #!/usr/bin/env bash
-# Makes sure that a Docker engine is reachable: that of DOCKER_HOST, or the machine's, or one that this script installs
-# from the distribution's packages and starts. Without the permission for that, it prints what to do.
+# Makes sure that a Docker engine answers: the one at DOCKER_HOST, or the machine's. As root it installs and starts the
+# distribution's engine if there is none, without enabling it at boot.
+#
+#     scripts/setup.sh [answers|stop]    answers only checks; stop ends the engine that this script has started
 set -euo pipefail
 
 log=/var/log/meshswarm-dockerd.log
+# The commands that undo the start.
+undo=/run/meshswarm-dockerd.undo
 
 say() { echo "setup: $*" >&2; }
 die() { say "$*"; exit 1; }
@@ -17,42 +21,39 @@ fi
 
 reachable() {
   if command -v curl >/dev/null && [[ $host == unix://* ]]; then
-    "$@" curl -fsS --max-time 5 --unix-socket "${host#unix://}" http://docker/_ping >/dev/null 2>&1
-  elif command -v docker >/dev/null; then
-    "$@" docker -H "$host" version >/dev/null 2>&1
+    curl -fsS --max-time 5 --unix-socket "${host#unix://}" http://docker/_ping >/dev/null 2>&1
   else
-    return 1
+    docker -H "$host" version >/dev/null 2>&1
   fi
 }
 
+case ${1:-} in
+'') ;;
+answers) reachable; exit ;;
+stop) [ ! -e $undo ] || { sh $undo; rm $undo; }; exit ;;
+*) die "usage: setup.sh [answers|stop]" ;;
+esac
+
 if reachable; then exit 0; fi
-if [ -n "${DOCKER_HOST:-}" ]; then die "no Docker engine answers at DOCKER_HOST=$DOCKER_HOST: start it, or unset DOCKER_HOST"; fi
+[ -z "${DOCKER_HOST:-}" ] || die "no Docker engine answers at DOCKER_HOST=$DOCKER_HOST: start it, or unset DOCKER_HOST"
+[ $UID = 0 ] || die "no Docker engine answers this account at $host: start a rootless engine, or set DOCKER_HOST"
 
-as_root=()
-if [ "$(id -u)" != 0 ]; then
-  sudo -n true 2>/dev/null ||
-    die "no Docker engine answers at $host and this account may not start one: start a rootless engine (dockerd-rootless-setuptool.sh install) or set DOCKER_HOST"
-  as_root=(sudo -n)
+"$(dirname "$0")/tools.sh" dockerd:docker.io iptables:iptables curl:curl
+say "starting Docker; \`scripts/setup.sh stop\` ends it"
+# Docker turns forwarding on, and changes its policy to DROP.
+network="echo $(cat /proc/sys/net/ipv4/ip_forward) >/proc/sys/net/ipv4/ip_forward
+iptables $(iptables -S FORWARD | sed -n 1p)"
+if [ -d /run/systemd/system ]; then
+  stop="systemctl stop docker.socket docker $(systemctl is-active --quiet containerd || echo containerd)"
+  systemctl start docker
+else
+  setsid dockerd >$log 2>&1 </dev/null &
+  runs="grep -qs ^dockerd /proc/$!/cmdline"
+  stop="$runs && kill $!; while $runs; do sleep 0.1; done"
 fi
-
-if ! command -v dockerd >/dev/null; then
-  command -v apt-get >/dev/null || die "no Docker engine is installed: install one with this distribution's package manager"
-  say "installing the distribution's Docker engine"
-  "${as_root[@]}" apt-get update -o Acquire::Retries=3 -q
-  "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -o Acquire::Retries=3 -y -q --no-install-recommends docker.io iptables curl ca-certificates
-fi
-
-if ! reachable "${as_root[@]}"; then
-  if [ -d /run/systemd/system ]; then
-    "${as_root[@]}" systemctl start docker
-  else
-    say "starting dockerd in the background, log $log"
-    "${as_root[@]}" sh -c "setsid dockerd >$log 2>&1 </dev/null & echo \$! >/run/meshswarm-dockerd.pid"
-  fi
-fi
+printf '%s\n' "$stop" "$network" >$undo
 for _ in $(seq 1200); do # over two minutes, for busy machines
   if reachable; then exit 0; fi
   sleep 0.1
 done
-if reachable "${as_root[@]}"; then die "the Docker engine runs, but this account may not use it: sudo usermod -aG docker $(id -un), then log in again"; fi
 die "the Docker engine does not answer at $host: see $log, or journalctl -u docker"

@@ -55,6 +55,9 @@ as() {
 arguments=("$@")
 
 if [ "$kind" = docker ]; then
+  if ! scripts/rootless.sh run true 2>/dev/null; then # only an engine that ran before keeps running
+    trap 'scripts/rootless.sh stop; rm -rf "$dir"' EXIT
+  fi
   engine=$(scripts/rootless.sh start)
   engine=${engine#DOCKER_HOST=}
   DOCKER_HOST=$engine go run ./integration/images/load

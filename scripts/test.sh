@@ -2,45 +2,40 @@
 # Runs the stages of a plan. After a failure it goes on, and it ends with a report (internal/runner). The stages' whole
 # output is in bin/test. CONTRIBUTING.md says what each plan has.
 #
-#     scripts/test.sh check|test|long|ci
+#     scripts/test.sh check|test|all|long
 set -uo pipefail
 cd "$(dirname "$0")/.."
 
 plan=${1:-}
-[[ $plan =~ ^(check|test|long|ci)$ ]] || { sed -n '2,5s/^# \{0,1\}//p' "$0" >&2; exit 2; }
+[[ $plan =~ ^(check|test|all|long)$ ]] || { sed -n '2,5s/^# \{0,1\}//p' "$0" >&2; exit 2; }
 export CGO_ENABLED=0
 # The properties get the same cases in every run, so that a commit passes or fails. `make test-long` draws new ones.
 [ "$plan" = long ] || export RAPID_SEED=${RAPID_SEED:-1}
 logs=bin/test/$plan
-rm -rf "$logs"
-go build -o "$logs/runner" ./internal/runner || exit
+runner=$PWD/$logs/runner
+if [ "${2:-}" != guarded ]; then # the guard ends all processes that are left, however this script ends
+  rm -rf "$logs"
+  go build -o "$runner" ./internal/runner || exit
+  exec "$runner" guard scripts/test.sh "$plan" guarded
+fi
 
 # stage NAME COMMAND… runs a command, which may print the events of `go test -json`.
 stage() {
-  { "${@:2}" </dev/null 2>&1; printf '\nstage-exit %d\n' $?; } | "$logs/runner" record "$logs" "$1"
+  { "${@:2}" </dev/null 2>&1; printf '\nstage-exit %d\n' $?; } | "$runner" record "$logs" "$1"
 }
-report() { "$logs/runner" report "$logs"; }
+report() { "$runner" report "$logs"; }
 trap 'report; exit 130' INT
 
 # Only `make check` takes results from Go's cache.
 count=-count=1
 [ "$plan" != check ] || count=
-gotest() { go test -json -vet=off -timeout 40m $count "$@"; }
-racing() {
-  if command -v "${CC:-gcc}" >/dev/null || [ "${CI:-}" = true ]; then
-    CGO_ENABLED=1 gotest -race "$@"
-  else
-    echo "test: no C compiler, so no race detector (apt-get install gcc libc6-dev)" >&3
-    gotest "$@"
-  fi
-}
+gotest() { go test -json -vet=off -timeout 40m -exec "'$runner' guard" $count "$@"; }
+racing() { CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 gotest -race "$@"; }
 exec 3>&2
 
 # The areas are the packages that start labs. The longest come first, so that none of them is left alone at the end.
 areas=(./integration/{upgrade,builds,copies,volumes,runtimes,services,engines,firewalls,laptop})
 areas+=($(dirname $(grep -l 'lab\.Main' ./integration/*/*_test.go)))
-# Only root can give each of them a network; otherwise they take turns.
-labs=$((UID == 0 ? 4 : 1))
 # These do little at once, and start the program or read files again and again: ten times slower with the race detector.
 commands=(./cmd/meshswarm ./cmd/internal/stack ./cmd/compose ./internal/house)
 # These only compute, in one goroutine or on a test's clock, and took a quarter of an hour with the race detector. It sees
@@ -54,31 +49,29 @@ without() {
     sed "s,^$(go list -m),.," | grep -vxFf <(printf '%s\n' "$@")
 }
 
-engine() {
-  scripts/tools.sh
-  if scripts/setup.sh; then
-    go run ./integration/images/load || return
-    go run ./integration/images/load -make meshswarm-example/shell:1 || return
-    [ -z "${LONG:-}" ] || go run ./integration/images/load -make meshswarm-example/{applications,apt,languages}:1
-  else
-    [ "${CI:-}" != true ] # elsewhere the tests that need an engine are skipped, and the report lists them
-  fi
-}
-
-programs() {
+build() {
   rm -f bin/meshswarm bin/meshswarm-laptop # no test may get an old one
-  GOGC=400 make --no-print-directory build laptop && GOGC=400 scripts/released.sh || return
+  GOGC=400 make --no-print-directory build || return
   local demo=/tmp/meshswarm-demo-$UID # see scripts/demo.sh
-  if [ $UID != 0 ] && [ -O "$demo" ] && [ -e "$demo/lab.json" ]; then
-    echo "test: stopping the nodes of \`make demo\`: without root, the tests need their addresses" >&3
+  if [ -O "$demo" ] && [ -e "$demo/lab.json" ]; then
+    echo "test: removing the nodes of \`make demo\`: the tests need their addresses and the processors" >&3
     bin/meshswarm lab down --force --dir "$demo"
   fi
 }
 
+programs() { build && GOGC=400 make --no-print-directory laptop && GOGC=400 scripts/released.sh; }
+
+images() {
+  go run ./integration/images/load &&
+    go run ./integration/images/load -make meshswarm-example/{shell,applications,apt,languages}:1
+}
+
+units() { gotest -short -p 4 -parallel 8 ./netstack $(without "${areas[@]}" "${engines[@]}" ./integration/sim); }
+
 # The race detector leaves out TestManagersMove, too, and a build without cgo the last test.
 tagged() {
-  gotest $short -run "$computing|^TestManagersMove\$" ./netstack ./agent/engine/images ./agent/manager || return
-  [ "$plan" = test ] || CGO_ENABLED=1 gotest ./cmd/meshswarm -run '^TestStaticWithCgo$'
+  gotest -run "$computing|^TestManagersMove\$" ./netstack ./agent/engine/images ./agent/manager || return
+  CGO_ENABLED=1 gotest ./cmd/meshswarm -run '^TestStaticWithCgo$'
 }
 
 other_modules() {
@@ -100,50 +93,50 @@ fuzz() {
   return $failed
 }
 
-if [ "$plan" = check ]; then
-  stage vet go vet ./...
-  stage unit gotest -short -p 4 -parallel 8 $(without "${areas[@]}" "${engines[@]}" ./integration/sim)
+if [[ $plan = check || $plan = test ]]; then
+  unset CI # a unit test that needs more than Go is skipped, wherever this runs
+  if [ "$plan" = check ]; then stage vet go vet ./...; else stage build build; fi
+  stage unit units
+  [ "$plan" = check ] || stage swarm gotest ./integration/core
   report
   exit
 fi
 
-short=-short
-[ "$plan" = test ] || { short=-short=false && export LONG=1; }
-stage engine engine &
+if [ $UID != 0 ]; then
+  scripts/tools.sh --list
+  echo "test: these tests need root, for their networks, accounts and engines; \`make test\` does not" >&2
+  exit 1
+fi
+scripts/tools.sh || exit
+scripts/setup.sh answers || trap 'scripts/setup.sh stop' EXIT
+scripts/setup.sh || exit
+stage images images &
 stage programs programs
 wait
-unset LONG
 
 # netstack takes longest, so it comes first.
-stage unit racing $short -skip "$computing" -p 3 -parallel 8 ./netstack \
+stage unit racing -skip "$computing" -p 3 -parallel 8 ./netstack \
   $(without "${areas[@]}" "${commands[@]}" ./integration/sim)
 stage tagged tagged
 # From here on, many nodes share two cores, and the race detector would delay their heartbeats.
 stage simulation gotest ./integration/sim -args -agents 60 -tasks 1000 & # it mostly waits
-stage commands gotest $short -parallel 8 "${commands[@]}"
+stage commands gotest -parallel 8 "${commands[@]}"
 wait
-if [ "$plan" = test ]; then
-  stage integration gotest -short -p $labs "${areas[@]}"
-  report
-  exit
-fi
 # The full load of these takes both processors.
-loads='^Test(MainJob|UpdateLosesNothing|Handover|HandoverFromRelease)$'
-stage integration gotest -p $labs -skip "$loads" "${areas[@]}"
-stage load gotest -p 1 -run "$loads" ./integration/{traffic,upgrade}
+loads='^Test(MainJob|UpdateLosesNothing|Handover|HandoverFromRelease|Memory)$'
+stage integration gotest -p 4 -skip "$loads" "${areas[@]}"
+stage load gotest -p 1 -run "$loads" ./integration/{traffic,upgrade,nodes}
 
-if [ "$plan" = ci ]; then
-  export MESHSWARM_TEST_BINARY=$PWD/bin/meshswarm
-  # These labs mostly wait. Meanwhile the rest is compiled, on the processor time that they leave.
-  stage lint scripts/idle.sh make --no-print-directory lint &
-  stage laptop scripts/idle.sh scripts/test-laptop.sh -json &
-  stage rootless-builtin scripts/test-rootless.sh builtin -json
-  stage rootless-docker scripts/test-rootless.sh docker -json
-  stage go-install scripts/test-go-install.sh -json
-  stage demo scripts/demo.sh
-  wait
-  stage modules other_modules
-  stage fuzz fuzz
-  stage dist scripts/test-dist.sh # alone: its load needs both processors
-fi
+export MESHSWARM_TEST_BINARY=$PWD/bin/meshswarm
+# These labs mostly wait. Meanwhile the rest is compiled, on the processor time that they leave.
+stage lint scripts/idle.sh make --no-print-directory lint &
+stage laptop scripts/idle.sh scripts/test-laptop.sh -json &
+stage rootless-builtin scripts/test-rootless.sh builtin -json
+stage rootless-docker scripts/test-rootless.sh docker -json
+stage go-install scripts/test-go-install.sh -json
+stage demo env CI=true scripts/demo.sh
+wait
+stage modules other_modules
+stage fuzz fuzz
+stage dist scripts/test-dist.sh # alone: its load needs both processors
 report

@@ -1,48 +1,101 @@
 #!/usr/bin/env bash
-# Installs the programs that some tests need, as root on a Debian-like machine; without them these tests are skipped.
-# strace makes a node's disk fail, the built-in engine can run containers with crun and runc, the next three are
-# firewalls, NATs and an HTTP proxy between nodes, and the last two make a clean system and sign a release for it.
-# TestDashboard drives Chromium with Node.js (20 or later) and the npm packages in integration/monitoring/testdata/browser.
-# Prometheus evaluates the alert rules. It, Docker's Python SDK and ansible are clients of a node in TestClients; only
-# the long tests need ansible, and LONG=1 installs it. Podman is the engine of TestPodman.
-# zsh and fish try the completions. The commands of the manual need cron and curl, and scripts/lint.sh shellcheck.
-# `node add` is tested with sshd, sudo, and tcsh as a login shell.
-# rclone is the S3 server for snapshots; Debian 12's is too old for that, so it comes from conda-forge.
+# Installs what `make test-all` needs, as root on a Debian-like machine. It first says what that is, starts no service,
+# and enables none at boot. With --list it only says so. `make demo` and `make test` need none of this.
+#
+#     scripts/tools.sh [--list] [PROGRAM:PACKAGE…]    the pairs replace the list below
 set -euo pipefail
+cd "$(dirname "$0")/.."
 
-missing=()
-for pair in strace:strace crun:crun runc:runc nft:nftables conntrack:conntrack tinyproxy:tinyproxy-bin \
-  chromium:chromium npm:npm promtool:prometheus mmdebstrap:mmdebstrap ssh-keygen:openssh-client podman:podman \
-  zsh:zsh fish:fish shellcheck:shellcheck crontab:cron curl:curl sshd:openssh-server sudo:sudo tcsh:tcsh \
-  newuidmap:uidmap ${LONG:+ansible-playbook:ansible}; do
-  command -v "${pair%%:*}" >/dev/null || missing+=("${pair#*:}")
+# A program or file, and its package. A house rule checks that each package that a test asks for is here.
+needs=(
+  gcc:gcc /usr/include/stdio.h:libc6-dev # the race detector
+  git:git                                # earlier releases
+  dockerd:docker.io iptables:iptables podman:podman crun:crun runc:runc
+  newuidmap:uidmap rootlesskit:rootlesskit slirp4netns:slirp4netns useradd:passwd  # accounts without privileges
+  ip:iproute2 nft:nftables conntrack:conntrack tinyproxy:tinyproxy-bin             # networks between nodes
+  strace:strace                                                                    # makes a node's disk fail
+  chromium:chromium node:nodejs npm:npm shellcheck:shellcheck                      # the dashboard, the linters
+  promtool:prometheus ansible-playbook:ansible /usr/lib/python3/dist-packages/docker:python3-docker # clients
+  sshd:openssh-server ssh-keygen:openssh-client sudo:sudo tcsh:tcsh zsh:zsh fish:fish # `node add`, completions
+  crontab:cron curl:curl update-ca-certificates:ca-certificates                    # the manual's commands
+  mmdebstrap:mmdebstrap mount:mount                                                # clean systems
+)
+# The S3 server for snapshots. Debian 12's is too old.
+rclone=github.com/rclone/rclone@v1.68.2
+PATH=$PATH:/usr/sbin
+
+say() { echo "tools: $*" | fold -s -w 120 >&2; }
+
+list=
+[ "${1:-}" != --list ] || { list=1 && shift; }
+packages=() modules=() s3=
+if [ $# != 0 ]; then
+  needs=("$@")
+else
+  [[ $(rclone serve s3 --help 2>/dev/null) == *--auth-key* ]] || s3=/usr/local/bin/rclone
+  for dir in .ci/lint integration/monitoring/testdata/browser; do
+    [ "$dir/node_modules" -nt "$dir/package-lock.json" ] || modules+=("$dir")
+  done
+fi
+for pair in "${needs[@]}"; do
+  [ -e "/${pair%%:*}" ] || command -v "${pair%%:*}" >/dev/null || packages+=("${pair#*:}")
 done
-/usr/bin/python3 -c 'import docker' 2>/dev/null || missing+=(python3-docker)
-if [ ${#missing[@]} != 0 ] && [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
-  export DEBIAN_FRONTEND=noninteractive
-  if [ ! -e /usr/sbin/policy-rc.d ]; then # no package starts its service
-    trap 'rm -f /usr/sbin/policy-rc.d' EXIT
-    printf '#!/bin/sh\nexit 101\n' >/usr/sbin/policy-rc.d
-    chmod +x /usr/sbin/policy-rc.d
-  fi
-  { apt-get update -o Acquire::Retries=3 -q &&
-    apt-get install -o Acquire::Retries=3 -y -q --no-install-recommends "${missing[@]}"; } >/dev/null ||
-    echo "tools: could not install ${missing[*]}" >&2
-  if [[ " ${missing[*]} " == *" openssh-server "* ]]; then # nor does the next boot
-    update-rc.d ssh disable || true
-    systemctl disable ssh.service ssh.socket 2>/dev/null || true
-  fi
+
+[ -z "${packages[*]}" ] || say "to install with apt-get, with what they depend on: ${packages[*]}"
+[ -z "$s3" ] || say "to install, from conda-forge if micromamba is here, otherwise from source: $s3"
+[ -z "${modules[*]}" ] || say "to install with npm, in this checkout: ${modules[*]/%//node_modules}"
+[ -z "$list" ] || exit 0
+if [ -n "${packages[*]}$s3" ] && [ $UID != 0 ]; then
+  say "only root can install these"
+  exit 1
+elif [ -n "${packages[*]}" ] && ! command -v apt-get >/dev/null; then
+  say "this machine has no apt-get: install the same programs with its package manager"
+  exit 1
 fi
 
-if ! rclone serve s3 --help 2>/dev/null | grep -e --auth-key >/dev/null; then
-  { [ "$(id -u)" = 0 ] && command -v micromamba &&
-    micromamba create -y -q -p /opt/meshswarm-rclone --override-channels -c conda-forge 'rclone>=1.65' &&
-    ln -sf /opt/meshswarm-rclone/bin/rclone /usr/local/bin/rclone; } >/dev/null ||
-    echo "tools: could not install rclone 1.65 or later" >&2
+# enabled prints the links by which systemd and SysV init start services.
+enabled() {
+  { find /etc/systemd /etc/rc?.d -type l \( -path '*.wants/*' -o -path '*.requires/*' -o -name 'S[0-9]*' \) || true; } \
+    2>/dev/null | sort
+}
+
+# disable_new undoes what the packages have enabled, even if apt-get has failed halfway.
+disable_new() {
+  local link
+  comm -13 <(echo "$before") <(enabled) | while read -r link; do
+    case $link in
+    /etc/rc*) [ ! -L "$link" ] || update-rc.d "${link##*/S[0-9][0-9]}" disable ;;
+    *) rm -f "$link" ;;
+    esac
+  done
+  [ -z "$policy" ] || rm -f "$policy"
+}
+
+if [ -n "${packages[*]}" ]; then
+  (
+    before=$(enabled) policy=
+    trap disable_new EXIT
+    if [ ! -e /usr/sbin/policy-rc.d ]; then # it forbids packages to start their services
+      policy=/usr/sbin/policy-rc.d
+      printf '#!/bin/sh\nexit 101\n' | install /dev/stdin $policy
+    fi
+    export DEBIAN_FRONTEND=noninteractive
+    apt-get update -o Acquire::Retries=3 -qq
+    install=(apt-get install -o Acquire::Retries=3 -y -q --no-install-recommends --no-remove "${packages[@]}")
+    "${install[@]}" --simulate | sed -n '/^The following NEW/,/ newly installed/p' >&2
+    "${install[@]}" >/dev/null
+  )
 fi
 
-browser=$(dirname "$0")/../integration/monitoring/testdata/browser
-if command -v npm >/dev/null && ! [ "$browser/node_modules" -nt "$browser/package-lock.json" ]; then
-  (cd "$browser" && npm ci --ignore-scripts --no-audit --no-fund >/dev/null) ||
-    echo "tools: could not install the npm packages of TestDashboard" >&2
+if [ -n "$s3" ]; then
+  dir=$(mktemp -d)
+  trap 'rm -rf "$dir"' EXIT
+  if command -v micromamba >/dev/null; then
+    micromamba create -y -q -p "$dir/env" --override-channels -c conda-forge 'rclone>=1.65' >/dev/null
+  else
+    CGO_ENABLED=0 GOBIN=$dir/env/bin go install $rclone
+  fi
+  install "$dir/env/bin/rclone" "$s3"
 fi
+
+for dir in "${modules[@]}"; do (cd "$dir" && npm ci --ignore-scripts --no-audit --no-fund >/dev/null); done
