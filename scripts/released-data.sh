@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Creates integration/testdata/released/COMMIT: data folders as that version leaves them, with what it reads from them
-# itself. The tests of integration/releaseddatatest open them. The nodes run on 127.0.0.60 to 127.0.0.64 for about five
+# itself. The tests of integration/releaseddatatest open them. The nodes run on 127.0.0.60 to 127.0.0.66 for about five
 # minutes, because the first snapshot takes that long.
 #
 #     scripts/released-data.sh COMMIT
@@ -22,27 +22,34 @@ since_0_2() { [ "$commit" != ff8506e ]; }
 if since_0_2; then
   command -v gcc >/dev/null && [ "$(uname -m)" = x86_64 ] || die "the images' program needs gcc on x86-64"
 fi
+# since_0_3 reports whether it has volume snapshots, sites, schedules, webhooks and builds.
+since_0_3() { since_0_2 && [ "$commit" != 6208dae ]; }
+if since_0_3; then
+  hash rclone openssl || die "the bucket needs rclone, and the sites need openssl"
+fi
 
 dir=$(mktemp -d) # a short path: sockets live in it
-nodes=$dir/nodes released=$dir/released
+nodes=$dir/nodes released=$dir/released servers=()
 mkdir "$nodes" "$dir"/{source,storage,docker,out}
 volumes=(released-store released-files) container=released-attached
 probe=meshswarm-example/probe:1 tools=meshswarm-example/tools:1
 
 clean_up() {
-  local names
-  if [ -d "$nodes/builtin" ]; then # only its node can end its containers
-    process builtin >/dev/null || up builtin 127.0.0.64 || true
-    on builtin down >/dev/null || true
-    (wait_for 60 ended builtin) || true # it stops the containers that are no tasks last
-    rm -rf "$nodes/builtin"
-  fi
+  local names entry node
+  for entry in builtin:64 holder:65 keeper:66; do # only its node can end the containers of a built-in engine
+    node=${entry%:*}
+    [ -d "$nodes/$node" ] || continue
+    process "$node" >/dev/null || up "$node" "127.0.0.${entry#*:}" || true
+    on "$node" down >/dev/null || true
+    (wait_for 60 ended "$node") || true # it stops the containers that are no tasks last
+    rm -rf "${nodes:?}/$node"
+  done
   mapfile -t names < <(ls "$nodes")
   (stop "${names[@]}") || true
   [ ${#names[@]} = 0 ] || "$released" purge "${names[@]/#/$nodes/}" || true
   docker rm --force "$container" >/dev/null 2>&1 || true
   docker volume rm "${volumes[@]}" >/dev/null 2>&1 || true
-  [ -z "${plugin:-}" ] || kill "$plugin"
+  [ ${#servers[@]} = 0 ] || kill "${servers[@]}" || true
   rm -rf "$dir"
 }
 trap clean_up EXIT
@@ -85,13 +92,15 @@ stop() {
   for node; do wait_for 60 ended "$node"; done
 }
 service() { m service create --quiet --no-resolve-image --restart-delay 1s "$@"; }
+# archive FOLDER prints a compressed archive.
+archive() { tar -C "$1" --sort name --numeric-owner -c . | gzip -9n; }
 
 git archive "$commit" 2>/dev/null | tar -x -C "$dir/source" 2>/dev/null ||
   die "this checkout has no commit $commit: fetch the history (git fetch --unshallow)"
 meshswarm=$(scripts/released.sh "$commit")
 scripts/setup.sh
 go run ./integration/images/load $probe $tools
-cp -r integration/released/testdata/{released,shop.yaml,"$commit"/agent} "$dir/source"
+cp -r integration/released/testdata/{released,shop.yaml,"$commit"/*} "$dir/source"
 (cd "$dir/source" && CGO_ENABLED=0 go build -o "$released" ./released)
 
 say "starting a manager and a worker"
@@ -103,7 +112,7 @@ on gone leave >/dev/null
 wait_for 30 m node rm gone
 mkdir -p "$nodes"/{manager,worker}/csi
 "$released" plugin "$dir/storage" "$nodes"/{manager,worker}/csi/disk.sock &
-plugin=$!
+servers+=($!)
 
 say "creating one object of each kind"
 {
@@ -169,6 +178,10 @@ if since_0_2; then
   say "starting a node with the built-in engine, and with people"
   . scripts/released-builtin.sh
 fi
+if since_0_3; then
+  say "starting a swarm with volume snapshots, sites, schedules, webhooks and a build cache"
+  . scripts/released-holder.sh
+fi
 
 say "waiting for a snapshot"
 snapshot() { ls "$nodes"/manager/raft/snapshots/*[0-9]/state.bin; }
@@ -202,12 +215,14 @@ stop manager worker
 pack() {
   local socket
   mkdir "$dir/$1"
-  # engine/runsc has copies of the program. engine/run has process IDs, which mean other processes where tests run.
+  # engine/runsc and secret-env are copies of the program. engine/run and the pid files have process IDs, which mean
+  # other processes where tests run.
   tar -C "$nodes/$1" --exclude ./log --exclude ./lock --exclude '*.sock' --exclude ./csi/mounts \
-    --exclude ./engine/runsc --exclude ./engine/run -c . | tar -C "$dir/$1" -xp
+    --exclude ./engine/runsc --exclude ./engine/run --exclude ./secret-env --exclude './engine/c/*/pid' -c . |
+    tar -C "$dir/$1" -xp
   # An archive has no sockets. A file refuses connections, too, like the socket of a shim after a loss of power.
   for socket in $(cd "$nodes/$1" && find . -name shim.sock); do : >"$dir/$1/$socket"; done
-  tar -C "$dir/$1" --sort name --owner 0 --group 0 -c . | gzip -9n >"$dir/out/$1.tar.gz"
+  archive "$dir/$1" >"$dir/out/$1.tar.gz"
   "$released" read "$dir/$1" "$dir/out/$1" "${@:2}"
 }
 pack manager
@@ -216,6 +231,13 @@ pack locked "$key"
 if since_0_2; then
   pack builtin
   cat "$dir/builtin.jsonl" >>"$dir/out/builtin.node.jsonl"
+fi
+if since_0_3; then
+  for node in holder keeper; do
+    pack $node
+    echo '{"Kind":"folder","Object":"'"$nodes/$node"'"}' >>"$dir/out/$node.node.jsonl"
+  done
+  archive "$dir/external" >"$dir/out/external.tgz"
 fi
 mkdir -p "$out"
 rm -f "$out"/*

@@ -1,6 +1,9 @@
 package released
 
 import (
+	"bytes"
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"os"
@@ -15,6 +18,7 @@ import (
 	"github.com/docker/docker/api/types/image"
 	"github.com/docker/docker/api/types/volume"
 
+	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/integration/releaseddatatest"
@@ -27,12 +31,7 @@ func TestMain(m *testing.M) { lab.Main(m) }
 // containers ran. scripts/released-builtin.sh shows what is in it.
 func TestReleasedBuiltin(t *testing.T) {
 	skiptest.Program(t, "docker", "docker-cli")
-	if err := userns.Check(); err != nil {
-		skiptest.Lacks(t, "the built-in engine needs user namespaces: %v", err)
-	}
-	if runtime.GOARCH != "amd64" {
-		skiptest.Lacks(t, "the recorded images are for amd64")
-	}
+	needEngine(t)
 	releaseddatatest.EachNamed(t, "builtin", func(t *testing.T, f *releaseddatatest.Folder) {
 		n := start(t, f)
 		t.Run("records", n.testRecords)
@@ -41,6 +40,16 @@ func TestReleasedBuiltin(t *testing.T) {
 		t.Run("service", n.testService)
 		t.Run("people", n.testPeople)
 	})
+}
+
+func needEngine(t *testing.T) {
+	t.Helper()
+	if err := userns.Check(); err != nil {
+		skiptest.Lacks(t, "the built-in engine needs user namespaces: %v", err)
+	}
+	if runtime.GOARCH != "amd64" {
+		skiptest.Lacks(t, "the recorded images are for amd64")
+	}
 }
 
 // node is this program on a released folder.
@@ -52,6 +61,9 @@ type node struct {
 // start starts the node with the addresses in its folder, which are also those in the access files.
 func start(t *testing.T, f *releaseddatatest.Folder) *node {
 	t.Helper()
+	if f.Incomplete != nil {
+		skiptest.Lacks(t, "the recorded images need a TMPDIR that supports whiteouts: %v", f.Incomplete)
+	}
 	n := &node{folder: f, program: lab.Binary(t), host: "unix://" + filepath.Join(f.Dir, "s")}
 	n.do(t, "up", "--detach", "--data-dir", f.Dir, "--socket", filepath.Join(f.Dir, "s"))
 	t.Cleanup(func() {
@@ -60,6 +72,9 @@ func start(t *testing.T, f *releaseddatatest.Folder) *node {
 		}
 		n.do(t, "down")
 		awaitEnd(t, f.Dir)
+		if err := userns.RemoveAll(f.Dir); err != nil { // files may belong to other IDs of the account
+			t.Error(err)
+		}
 	})
 	return n
 }
@@ -139,7 +154,9 @@ func (n *node) testRecords(t *testing.T) {
 		if want := filepath.Join(whole.ID[:12], "etc", "resolv.conf"); !strings.HasSuffix(whole.ResolvConfPath, want) {
 			t.Errorf("%s has the ResolvConfPath %q", name, whole.ResolvConfPath)
 		}
-		whole.ResolvConfPath = ""
+		if strings.Contains(t.Name(), "/6208dae/") {
+			whole.ResolvConfPath = ""
+		}
 		containers[name] = whole
 	}
 	n.folder.Compare(t, "engine images", images)
@@ -187,8 +204,38 @@ func (n *node) testService(t *testing.T) {
 	n.prints(t, "exec "+task+" /small cat /run/secrets/password", "a secret")
 }
 
+// accessIsValid reports whether today is within the ten years for which the access files were issued.
+func (n *node) accessIsValid(t *testing.T) bool {
+	data, err := os.ReadFile(n.folder.AccessFiles["ada"])
+	if err != nil {
+		t.Fatal(err)
+	}
+	file, err := access.ReadFile(bytes.NewReader(data))
+	if err != nil {
+		t.Fatal(err)
+	}
+	cert := certificate(t, file.Cert)
+	return time.Now().After(cert.NotBefore) && time.Now().Before(cert.NotAfter)
+}
+
+func certificate(t *testing.T, text []byte) *x509.Certificate {
+	t.Helper()
+	block, _ := pem.Decode(text)
+	cert, err := x509.ParseCertificate(block.Bytes)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return cert
+}
+
 // testPeople: each access file allows what it did, and the audit log goes on.
 func (n *node) testPeople(t *testing.T) {
+	if !n.accessIsValid(t) {
+		if out, err := lab.Command(n.program, nil, "--host", n.folder.AccessFiles["ada"], "service", "ls"); err == nil {
+			t.Errorf("an access file works outside its validity period:\n%s", out)
+		}
+		return
+	}
 	for _, c := range []struct {
 		person, command, want string
 		refused               bool

@@ -4,13 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/engine"
-	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/integration/releaseddatatest"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
@@ -20,9 +18,7 @@ import (
 // share their layers.
 func TestReleasedImagesConvert(t *testing.T) {
 	skiptest.Program(t, "docker", "docker-cli")
-	if err := userns.Check(); err != nil || runtime.GOARCH != "amd64" {
-		skiptest.Lacks(t, "the recorded images need amd64, and user namespaces: %v", err)
-	}
+	needEngine(t)
 	releaseddatatest.EachNamed(t, "builtin", func(t *testing.T, f *releaseddatatest.Folder) {
 		n, dir := start(t, f), filepath.Join(f.Dir, "engine")
 		const list = "images --no-trunc --format {{.ID}},{{.Repository}}:{{.Tag}}"

@@ -4,7 +4,7 @@
 // scripts/released-data.sh writes the folders, with what is in testdata here:
 //
 //	released    a program that is built within a release's sources, and prints what that release reads
-//	COMMIT      what that program needs of the release's unexported names
+//	COMMIT      what that program needs of the release's unexported names; since 0.3 also servers for the swarm
 //	small       the program in the built-in engine's images
 //	shop.yaml   a stack
 package released

@@ -2,6 +2,7 @@ package releaseddatatest
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -64,6 +65,23 @@ func CompareSpecs[K ~string, O any](t *testing.T, f *Folder, find func(kind K, p
 	}
 }
 
+// Objects returns the objects of one kind in the swarm's state, as the released version read them.
+func Objects[O any](t *testing.T, f *Folder, kind string) (list []O) {
+	t.Helper()
+	for _, o := range f.state {
+		if o.Kind != kind {
+			continue
+		}
+		var typed O
+		data, err := json.Marshal(o.Object)
+		if err := errors.Join(err, json.Unmarshal(data, &typed)); err != nil {
+			t.Fatal(err)
+		}
+		list = append(list, typed)
+	}
+	return list
+}
+
 // object is an object in the swarm's state.
 type object struct {
 	Kind   string
@@ -106,8 +124,8 @@ func objects(lines []byte) (map[string]object, error) {
 		if o.Object == nil {
 			continue
 		}
-		key := o.Object["ID"]
-		if key == nil { // a revision
+		key := cmp.Or(o.Object["ID"], o.Object["Host"]) // a certificate has only its host
+		if key == nil {                                 // a revision
 			key = fmt.Sprintf("%v.%v", o.Object["ServiceID"], o.Object["SpecVersion"])
 		}
 		name := fmt.Sprintf("%s %v", o.Kind, key)

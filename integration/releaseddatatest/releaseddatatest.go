@@ -4,15 +4,14 @@
 //
 // Each release has the folders manager, worker and locked. Since 0.2 there is also builtin: a manager with the built-in
 // engine and with people. Its containers ran when it was packed, so it is like a machine that has lost power.
+// Since 0.3 there are holder and keeper: a manager and its worker with volume snapshots, sites, a schedule, webhooks
+// and a build cache.
 package releaseddatatest
 
 import (
-	"archive/tar"
 	"bytes"
-	"compress/gzip"
 	"encoding/json"
 	"errors"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -31,10 +30,13 @@ type Folder struct {
 	Manager bool
 	// AccessFiles are the paths of the files that the swarm has given to people, by their names.
 	AccessFiles map[string]string
+	// Incomplete says why a whiteout in an image's layer could not be unpacked. Only containers need those.
+	Incomplete error
 
-	node   map[string]any    // by kind
-	state  map[string]object // by kind and key
-	fields map[string]bool   // fields that have a value in any object
+	release string            // the directory with the release's records
+	node    map[string]any    // by kind
+	state   map[string]object // by kind and key
+	fields  map[string]bool   // fields that have a value in any object
 }
 
 // Identity is the part of a node's identity that tests need to open the other files.
@@ -111,9 +113,7 @@ func open(t *testing.T, path string) *Folder {
 		}
 	})
 	f := &Folder{Dir: dir, AccessFiles: map[string]string{}, node: map[string]any{}, fields: map[string]bool{}}
-	if err := unpack(path, f.Dir); err != nil {
-		t.Fatalf("unpack %s: %v", path, err)
-	}
+	f.release, f.Incomplete = filepath.Dir(path), unpack(t, path, f.Dir)
 	base := strings.TrimSuffix(path, packedSuffix)
 	people, _ := filepath.Glob(base + ".*" + accessSuffix) // the pattern is valid
 	for _, file := range people {
@@ -179,40 +179,4 @@ func relocate(node []byte, dir string) ([]byte, error) {
 		}
 	}
 	return bytes.ReplaceAll(node, was[1], []byte(dir)), err
-}
-
-// unpack writes the files of a packed folder.
-func unpack(path, dir string) error {
-	packed, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer packed.Close()
-	plain, err := gzip.NewReader(packed)
-	if err != nil {
-		return err
-	}
-	for files := tar.NewReader(plain); ; {
-		h, err := files.Next()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		to := filepath.Join(dir, filepath.FromSlash(h.Name))
-		if h.FileInfo().IsDir() {
-			if err := os.MkdirAll(to, h.FileInfo().Mode().Perm()); err != nil {
-				return err
-			}
-			continue
-		}
-		data, err := io.ReadAll(files)
-		if err != nil {
-			return err
-		}
-		if err := os.WriteFile(to, data, h.FileInfo().Mode().Perm()); err != nil {
-			return err
-		}
-	}
 }

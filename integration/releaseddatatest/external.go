@@ -1,0 +1,116 @@
+package releaseddatatest
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+// External is a directory with what the swarm of holder and keeper had outside its nodes:
+//
+//	buckets/      the objects of an S3 server; outside.conf describes the store in it
+//	exports/ID    the release's export of the volume "files", for each snapshot
+//	sites/HOST    the certificate that the release served; sites.pem is the swarm's authority
+//	context/      the context of a build; image-id is its result
+type External string
+
+// BucketAddr is the address of the S3 server in outside.conf.
+const BucketAddr = "127.0.0.65:19000"
+
+// External unpacks the external files of the folder's release, for this test only.
+func (f *Folder) External(t *testing.T) External {
+	t.Helper()
+	dir := t.TempDir()
+	if err := unpack(t, filepath.Join(f.release, "external.tgz"), dir); err != nil {
+		t.Fatal(err)
+	}
+	return External(dir)
+}
+
+// Path returns the path of a file.
+func (e External) Path(name string) string { return filepath.Join(string(e), name) }
+
+// Read returns the content of a file.
+func (e External) Read(t *testing.T, name string) []byte {
+	t.Helper()
+	data, err := os.ReadFile(e.Path(name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return data
+}
+
+// List returns the sorted names in a directory, which must not be empty.
+func (e External) List(t *testing.T, dir string) []string {
+	t.Helper()
+	names, _ := fs.Glob(os.DirFS(e.Path(dir)), "*") // the pattern is valid
+	if len(names) == 0 {
+		t.Fatalf("the release has recorded no %s", dir)
+	}
+	return names
+}
+
+// CompareExport fails the test unless a tar archive has the same files and metadata as the release's export of a
+// snapshot.
+func (e External) CompareExport(t *testing.T, id string, got io.Reader) {
+	t.Helper()
+	want := entries(t, bytes.NewReader(e.Read(t, "exports/"+id)))
+	if diff := cmp.Diff(want, entries(t, got), cmp.Comparer(bytes.Equal)); diff != "" {
+		t.Errorf("snapshot %s (-released +now):\n%s", id, diff)
+	}
+}
+
+// ServeHTTP is a minimal S3 server for the recorded bucket. It does not check signatures.
+func (e External) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	path := e.Path("buckets" + filepath.Clean(r.URL.Path))
+	var err error
+	switch {
+	case r.Method == http.MethodPut:
+		err = put(path, string(e), r.Body)
+	case r.Method != http.MethodGet:
+		http.Error(w, "this server accepts only GET and PUT", http.StatusMethodNotAllowed)
+	case r.URL.Query().Has("list-type"):
+		err = listObjects(w, path, r.URL.Query().Get("prefix"))
+	default:
+		http.ServeFile(w, r, path)
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+	}
+}
+
+// put writes an object to scratch first, so that no list has a part of it.
+func put(path, scratch string, body io.Reader) error {
+	data, err := io.ReadAll(body)
+	if err != nil {
+		return err
+	}
+	scratch = filepath.Join(scratch, filepath.Base(path))
+	if err := os.WriteFile(scratch, data, 0o600); err != nil {
+		return err
+	}
+	return os.Rename(scratch, path)
+}
+
+func listObjects(w io.Writer, bucket, prefix string) error {
+	fmt.Fprint(w, "<ListBucketResult>")
+	defer fmt.Fprint(w, "</ListBucketResult>")
+	return fs.WalkDir(os.DirFS(bucket), ".", func(key string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() || !strings.HasPrefix(key, prefix) {
+			return err
+		}
+		info, err := d.Info()
+		if err == nil {
+			fmt.Fprintf(w, "<Contents><Key>%s</Key><Size>%d</Size></Contents>", key, info.Size())
+		}
+		return err
+	})
+}

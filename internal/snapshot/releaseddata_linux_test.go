@@ -1,0 +1,64 @@
+package snapshot
+
+import (
+	"bytes"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/integration/releaseddatatest"
+)
+
+// Each snapshot that a release has left on a holder or a keeper restores the files that the release exported from it.
+func TestReleasedSnapshotsOnNodes(t *testing.T) {
+	for _, node := range []string{"holder", "keeper"} {
+		releaseddatatest.EachNamed(t, node, func(t *testing.T, f *releaseddatatest.Folder) {
+			sets, err := os.ReadDir(filepath.Join(f.Dir, "snapshots"))
+			if err != nil || len(sets) != 1 {
+				t.Fatalf("the node has the sets %v, %v", sets, err)
+			}
+			set := sets[0].Name()
+			restoreReleased(t, f.External(t), OpenDir(filepath.Join(f.Dir, "snapshots", set, "repository"), set))
+		})
+	}
+}
+
+// The same holds for a bucket, given only the file that describes it.
+func TestReleasedSnapshotsInBucket(t *testing.T) {
+	releaseddatatest.EachNamed(t, "holder", func(t *testing.T, f *releaseddatatest.Folder) {
+		external := f.External(t)
+		server := httptest.NewServer(external)
+		defer server.Close()
+		store, err := ParseOutside(bytes.ReplaceAll(external.Read(t, "outside.conf"),
+			[]byte("http://"+releaseddatatest.BucketAddr), []byte(server.URL)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		headers, unreadable, err := store.Snapshots(t.Context())
+		if err != nil || unreadable > 0 || len(headers) == 0 {
+			t.Fatalf("%d snapshots, %d unreadable, %v", len(headers), unreadable, err)
+		}
+		restoreReleased(t, external, store.Open(headers[0].Set))
+	})
+}
+
+func restoreReleased(t *testing.T, external releaseddatatest.External, r *Repository) {
+	headers, err := r.Snapshots(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, id := range external.List(t, "exports") {
+		if !slices.ContainsFunc(headers, func(h Header) bool { return h.ID == id }) {
+			t.Errorf("snapshot %s is not listed", id)
+		}
+		var archive bytes.Buffer
+		w := NewTarWriter(&archive, t.TempDir())
+		err := Restore(t.Context(), r, id, map[string]string{"files": "files"}, w)
+		if w.Close(); err != nil {
+			t.Fatalf("restore %s: %v", id, err)
+		}
+		external.CompareExport(t, id, &archive)
+	}
+}
