@@ -99,8 +99,7 @@ func Markdown(all []entry) string {
 	cell := strings.NewReplacer("|", `\|`, "\n", " ", "<", `\<`,
 		// Defaults that depend on the account are shown as root's.
 		command.DefaultDataDir(), "/var/lib/meshswarm", command.DefaultLabDir(), "~/.local/state/meshswarm/lab",
-		DefaultDir(),
-		"/usr/local/share/man")
+		command.DefaultSocket(), "/run/meshswarm/meshswarm.sock", DefaultDir(), "/usr/local/share/man")
 	for _, e := range all {
 		fmt.Fprintf(&b, "\n## %s\n\n%s\n\n```\n%s\n```\n", e.Name, cell.Replace(e.Usage)+".", e.synopsis())
 		if len(e.aliases) > 0 {
