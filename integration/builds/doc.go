@@ -17,7 +17,8 @@
 //	go test ./integration/builds -run Dockerfiles/heredoc -args -builders native
 //	go test ./integration/builds -run Dockerfiles -args -builders docker -update   # write the listings
 //
-// The listings agree with BuildKit 0.25.2, and those without `newer` also with Docker 20.10.
+// The listings agree with BuildKit 0.25.2, and those without `newer` also with Docker 20.10. They are Docker's recorded
+// answers, so only `make test-long` has Docker build those cases again.
 //
 // The base images are those of integration/images. Python, PHP, make, apt, dpkg and useradd are Debian's. The C
 // compiler tcc stands in for Go's, shell scripts for npm and Composer, and busybox for the usual commands. The packages

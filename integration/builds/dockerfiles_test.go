@@ -128,6 +128,9 @@ func (d dockerfile) compare(t *testing.T, builders []*builder, bases map[string]
 		if b.old && d.setting("newer") != "" {
 			continue
 		}
+		if b.kind == docker && golden != nil && !*update && !skiptest.Thorough() {
+			continue // the listing is its recorded answer
+		}
 		t.Run(b.kind, func(t *testing.T) {
 			got := d.listing(t, b, dir, bases)
 			if b.kind == docker && golden == nil {

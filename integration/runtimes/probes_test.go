@@ -20,6 +20,8 @@ type probe struct {
 	// want is the result on Docker, and everywhere else unless differs has another.
 	want    string
 	differs map[kind]difference
+	// recorded: Docker is not asked again, because its result depends on its load and on nothing of ours.
+	recorded bool
 }
 
 // difference is a result that a runtime cannot avoid. Of a result that ends with "…", only the start is compared.
@@ -42,6 +44,9 @@ func TestProbes(t *testing.T) {
 	}
 	for _, p := range slices.Concat(sharingProbes, mountProbes, userProbes, processProbes, limitProbes) {
 		for k, n := range nodes {
+			if k == docker && p.recorded {
+				continue
+			}
 			t.Run(p.name+"/"+string(k), func(t *testing.T) {
 				t.Parallel()
 				got := p.run(t, n)

@@ -110,7 +110,7 @@ var processProbes = []probe{
 	{name: "kill after the grace period", want: "listening; exit 137",
 		run: stop("--stop-signal SIGUSR2 {probe} signals:none", "listening", 1)}, // the probe ignores this one
 	{name: "health check that times out", want: "ended", run: run("{hanging} ended:/tmp"),
-		differs: map[kind]difference{"docker": {"ended…", "on a busy machine Docker can leave one running"}}},
+		recorded: true}, // on a busy machine Docker can leave one running
 	{name: "follow a log of one file", want: "30 lines", run: follow("--log-opt max-size=4k")},
 	{name: "follow a log of three files", want: "30 lines", run: follow("--log-opt max-size=4k --log-opt max-file=3")},
 	{name: "terminal", want: "/dev/pts/0", run: run("--tty {probe} tty"),

@@ -9,10 +9,11 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // TestMainJob is the main promise, used as a user would: three nodes, redis, six replicas of a web server behind one
-// published port, and 20,000 requests to all three nodes; with -short a quarter of them.
+// published port, and thousands of requests to all three nodes.
 func TestMainJob(t *testing.T) {
 	l := lab.NewOwn(t, 3, 1, images.Redis, images.Web)
 	l.On(t, 1, "network", "create", "app")
@@ -28,10 +29,7 @@ func TestMainJob(t *testing.T) {
 	}
 
 	const workers = 24
-	requests := 20000
-	if testing.Short() {
-		requests /= 4
-	}
+	requests := skiptest.Rounds(5000, 20000)
 	var mu sync.Mutex
 	var all []lab.Result
 	var wg sync.WaitGroup

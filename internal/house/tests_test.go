@@ -1,7 +1,9 @@
 package house
 
 import (
+	"bytes"
 	"go/ast"
+	"os"
 	"regexp"
 	"slices"
 	"testing"
@@ -92,6 +94,37 @@ func skips(s source) []ast.Node {
 		return true
 	})
 	return found
+}
+
+// TestToolsInstalled: a package that scripts/tools.sh forgets goes unnoticed on each machine that happens to have it.
+func TestToolsInstalled(t *testing.T) {
+	script, err := os.ReadFile(root + "/scripts/tools.sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range notInstalled(sources(t), script) {
+		t.Errorf("a test needs the package %s: add it to scripts/tools.sh", name)
+	}
+	script = bytes.ReplaceAll(script, []byte(":uidmap"), nil)
+	if got := notInstalled(sources(t), script); !slices.Contains(got, "uidmap") {
+		t.Errorf("in a script without uidmap, the rule misses only %q", got)
+	}
+}
+
+// notInstalled returns the packages that tests ask skiptest for, and that the script does not name.
+func notInstalled(all []source, script []byte) (names []string) {
+	// Every Debian with Go has these; docker.io brings the last one.
+	given := []string{"bash", "coreutils", "tar", "util-linux", "golang", "docker-cli"}
+	asks := regexp.MustCompile(`skiptest\.Program\(t, "[^"]+", "([^"]+)"\)`)
+	for _, s := range all {
+		for _, match := range asks.FindAllSubmatch(s.text, -1) {
+			name := string(match[1])
+			if !slices.Contains(given, name) && !regexp.MustCompile(":"+name+`\s`).Match(script) {
+				names = append(names, name)
+			}
+		}
+	}
+	return names
 }
 
 func TestNoSkipFindsSkips(t *testing.T) {

@@ -41,6 +41,6 @@ func Elsewhere(t testing.TB, format string, args ...any) {
 func Long(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("a long test: make test-long runs it")
+		t.Skip("a long test: make test-all runs it")
 	}
 }

@@ -1,0 +1,15 @@
+package skiptest
+
+import "os"
+
+// Thorough reports whether `make test-long` runs the tests. It is for repetitions and long durations: CI has to run
+// every scenario without it.
+func Thorough() bool { return os.Getenv("MESHSWARM_TEST_LONG") != "" }
+
+// Rounds returns how often a test repeats something: many times in `make test-long`, and otherwise a few.
+func Rounds(few, many int) int {
+	if Thorough() {
+		return many
+	}
+	return few
+}
