@@ -88,14 +88,14 @@ if [ -n "${packages[*]}" ]; then
 fi
 
 if [ -n "$s3" ]; then
-  dir=$(mktemp -d)
-  trap 'rm -rf "$dir"' EXIT
+  scratch=$(mktemp -d)
+  trap 'rm -rf "$scratch"' EXIT
   if command -v micromamba >/dev/null; then
-    micromamba create -y -q -p "$dir/env" --override-channels -c conda-forge 'rclone>=1.65' >/dev/null
+    micromamba create -y -q -p "$scratch/env" --override-channels -c conda-forge 'rclone>=1.65' >/dev/null
   else
-    CGO_ENABLED=0 GOBIN=$dir/env/bin go install $rclone
+    CGO_ENABLED=0 GOBIN=$scratch/env/bin go install $rclone
   fi
-  install "$dir/env/bin/rclone" "$s3"
+  install "$scratch/env/bin/rclone" "$s3"
 fi
 
 for dir in "${modules[@]}"; do (cd "$dir" && npm ci --ignore-scripts --no-audit --no-fund >/dev/null); done

@@ -1,0 +1,333 @@
+// The steps of TestDashboard. The argument is JSON with the paths of chromium, program, lab, admin and viewer.
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { readFile } from 'node:fs/promises';
+import { promisify } from 'node:util';
+import { inspect, open, startBrowser, startDashboard } from './harness.js';
+import { checkRenderer } from './renderer.js';
+import { useTerminal } from './terminal.js';
+
+const setup = JSON.parse(process.argv[2]);
+const run = async (...args) => (await promisify(execFile)(setup.program, ['--host', setup.admin, ...args])).stdout;
+const hostile = '<img id=hostile src=x onerror=alert(1)>';
+const image = 'meshswarm-example/tools:1';
+const volume = `dashboard-${process.pid}`;
+const compose = `
+services:
+  web:
+    image: ${image}
+    init: true
+    command: [sh, -c, 'echo "$$GREETING"; echo other $$(busybox seq 200); exec busybox httpd -f -p 8080 -h /www']
+    ports: ['18480:8080']
+    environment: {GREETING: "\${GREETING}"}
+    secrets: [key]
+    deploy:
+      labels: {note: "${hostile}"}
+      update_config: {delay: 1h}
+  client:
+    image: ${image}
+    init: true
+    command: [sh, -c, 'while :; do busybox nc web 81; busybox sleep 0.5; done']
+  broken:
+    image: ${image}
+    command: [sh, -c, 'echo no database >&2; exit 3']
+    deploy: {restart_policy: {delay: 1h}}
+secrets:
+  key: {environment: KEY}
+`;
+
+const browser = await startBrowser(setup.chromium);
+const dashboard = startDashboard(setup.program, setup.admin);
+const link = await dashboard.link();
+let page = await open(browser, link);
+
+const main = () => page.getByRole('main');
+const see = (text, within = main()) => within.getByText(text).first().waitFor();
+const follow = (name) => main().getByRole('link', { name, exact: true }).first().click();
+const press = (name, within = main()) => within.getByRole('button', { name, exact: true }).click();
+const dialog = () => page.getByRole('dialog');
+const phone = { width: 375, height: 740 };
+
+async function visit(section, name) {
+  await page.getByRole('navigation', { name: 'Sections' }).getByRole('link', { name: section }).click();
+  await page.getByRole('heading', { level: 1, name: section }).waitFor();
+  if (!name) return;
+  await follow(name);
+  await page.getByRole('heading', { level: 1, name }).waitFor();
+}
+
+// Confirms the open dialog, once it says what is expected.
+async function confirm(button, says) {
+  await see(says, dialog());
+  await press(button, dialog());
+  await dialog().waitFor({ state: 'detached' });
+}
+
+async function scale(replicas, says) {
+  await press('Scale');
+  await dialog().getByLabel('Replicas').fill(String(replicas));
+  await confirm('Scale', says);
+}
+
+const steps = {
+  async 'the link is spent, and nothing is stored'() {
+    await see('Everything is as it should be');
+    assert.doesNotMatch(page.url(), /token/);
+    assert.deepEqual(await page.context().storageState(), { cookies: [], origins: [] });
+    assert.equal(await page.evaluate(() => sessionStorage.length), 0);
+    const second = await open(browser, link);
+    await see('This page needs a new link', second);
+    await second.close();
+  },
+
+  async 'plan a deploy, and watch it'() {
+    await follow('Deploy a stack');
+    await page.getByLabel('Name of the stack').fill('shop');
+    await page.getByLabel('Compose file').fill(compose.replace('environment: KEY', 'file: /dev/null'));
+    await press('Show the plan');
+    await see('files of this machine are not read');
+    await page.getByLabel('Compose file').fill(compose);
+    await page.getByLabel('Variables').fill(`GREETING=hello ${hostile}\nKEY=first`);
+    await press('Show the plan');
+    await see(/create +service +shop_web/);
+    assert.equal(await run('service', 'ls', '--quiet'), '');
+    await inspect(page, 'plan');
+    await press('Deploy this plan');
+    await see('1/1', page.getByRole('row', { name: /shop_web/ }));
+  },
+
+  async 'see a failing service, its reason and its log'() {
+    await visit('Overview');
+    await see(/shop_broken .*non-zero exit \(3\)/);
+    await follow('shop_broken');
+    await see('restart policy');
+    await inspect(page, 'failing service');
+    await follow('Logs');
+    await see('no database');
+  },
+
+  async 'scale, and search the log of all tasks'() {
+    await visit('Services', 'shop_web');
+    await see(`note=${hostile}`);
+    assert.match(await main().getByRole('link', { name: '18480→8080/tcp' }).getAttribute('href'),
+      /^http:\/\/127\.[\d.]+:18480\/$/);
+    await press('Scale');
+    await inspect(page, 'dialog');
+    await page.keyboard.press('Escape');
+    await dialog().waitFor({ state: 'detached' });
+    await follow('Logs');
+    const lines = page.getByRole('group', { name: 'Lines of the log' });
+    await see(`hello ${hostile}`, lines);
+    await scale(2, '1 more task will start');
+    await see(/^2\/2 (healthy|warning)/); // shop_client knocks at a port where it does not listen
+    await see('shop_web.2', lines);
+    await see('other', lines);
+    await see(/^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d/, lines);
+    assert.ok(await lines.evaluate((log) => log.scrollWidth <= log.clientWidth), 'a long line is not wrapped');
+    const [saved] = await Promise.all([page.waitForEvent('download'), press('Save')]);
+    assert.equal(saved.suggestedFilename(), 'shop_web.log');
+    assert.match(await readFile(await saved.path(), 'utf8'), /^\d{4}-\S+Z shop_web\.\d@node\d \| other 1 2 .* 200$/m);
+    await page.getByLabel('Search the log').fill('ONERROR=alert(');
+    await see('onerror=alert(', lines.locator('mark'));
+    assert.equal(await lines.getByText('other').count(), 0);
+    await inspect(page, 'log');
+  },
+
+  async 'open a terminal'() {
+    await follow('Terminal');
+    await press('Open terminal');
+    await see('# ', page.locator('.screen'));
+    await page.keyboard.type('printf "\\033[38;2;250;200;90m$((6 * 7)) $GREETING\\n"\n');
+    await see(`42 hello ${hostile}`);
+    await inspect(page, 'terminal');
+    await page.keyboard.type('exit\n');
+    await see('has ended');
+  },
+
+  async 'watch an update task by task'() {
+    await follow('Overview');
+    await press('Restart');
+    await confirm('Restart', '1 at a time');
+    await see('1 of 2 tasks replaced');
+    await see('old, running');
+    await see('new, running');
+  },
+
+  async 'see who talks to whom, and the past'() {
+    await page.emulateMedia({ colorScheme: 'dark' });
+    await page.getByRole('img', { name: /^Memory: .* now/ }).waitFor();
+    await inspect(page, 'service, dark');
+    await visit('Overview');
+    await see('refused', page.getByRole('group', { name: 'Picture of the traffic' }));
+    await see(/shop_web refuses connections of shop_client/);
+    await inspect(page, 'overview, dark');
+  },
+
+  async 'the size of a set of volumes'() {
+    const lookup = '**/api/lookup/volumes*';
+    const set = { Volumes: ['files', 'pgdata'], Holder: 'a', Status: { Size: 4 << 20 } };
+    const json = { Value: { Volumes: set.Volumes.map((Name) => ({ Name, NodeID: 'a', Set: set })) } };
+    await page.route(lookup, (route) => route.fulfill({ json }));
+    await visit('Volumes');
+    await see(/MiB with pgdata$/);
+    await see(/MiB with files$/);
+    await page.unroute(lookup);
+    await visit('Overview');
+  },
+
+  async 'the other views, on a phone'() {
+    const size = page.viewportSize();
+    await page.setViewportSize(phone);
+    await inspect(page, 'overview, phone');
+    await page.emulateMedia({ colorScheme: 'light' });
+    for (const [section, text] of Object.entries({
+      Networks: 'shop_default', Secrets: 'shop_key', Volumes: /^[\d,]+ of /, Events: 'replicas 1 → 2',
+    })) {
+      await visit(section);
+      await see(text);
+      await inspect(page, `${section}, phone`);
+    }
+    await run('volume', 'create', '--node', 'node3', volume);
+    await visit('Nodes', 'node3');
+    await see(volume, page.getByRole('table', { name: 'Volumes' }));
+    await run('volume', 'rm', '--node', 'node3', volume);
+    await see(/^\d+\.\d\d of \d+ cores?$/);
+    await press('Pause');
+    await confirm('Pause', 'It gets no new ones');
+    await main().getByRole('button', { name: 'Activate' }).waitFor();
+    assert.equal(await page.evaluate(() => document.activeElement.tagName), 'H1');
+    await inspect(page, 'node, phone');
+    await page.setViewportSize(size);
+  },
+
+  async 'a viewer gets no button, log or terminal, and sees that the access has ended'() {
+    const viewers = startDashboard(setup.program, setup.viewer);
+    const own = page;
+    page = await open(browser, await viewers.link());
+    await visit('Services', 'shop_web');
+    await see('vic, viewer', page);
+    await see('Replicas');
+    const asViewer = (...args) => promisify(execFile)(setup.program, ['--host', setup.viewer, ...args]);
+    assert.match((await asViewer('service', 'inspect', '--pretty', 'shop_web')).stdout, /Secrets:\n Target:\t\S*key/);
+    assert.match((await asViewer('node', 'inspect', '--pretty', 'node2')).stdout, /Hostname:\s+node2/);
+    const checks = JSON.parse((await asViewer('doctor', '--format', 'json').catch((failed) => failed)).stdout);
+    assert.deepEqual(checks.filter((c) => c.State === 'broken' && ['node', 'managers', 'mesh'].includes(c.Check)), []);
+    assert.equal(await main().getByText(/^(Scale|Remove|Logs|Terminal)$/).count(), 0);
+    await run('access', 'rm', 'vic');
+    await see(/refuse this access.*has been removed/, page.getByRole('alert'));
+    assert.deepEqual(page.complaints, []);
+    await page.close();
+    page = own;
+    assert.equal(await viewers.stop(), 0);
+  },
+
+  async 'lose the manager, and go on at another'() {
+    const state = page.getByRole('banner').getByRole('status');
+    const manager = (await state.getByText('Live from').textContent()).match(/node\d/)[0];
+    await promisify(execFile)(setup.program, ['lab', 'kill', '--dir', setup.lab, manager]);
+    await see(new RegExp(`Live from (?!${manager})`), state);
+    await see(`The connection to ${manager} was lost`);
+    await press('Dismiss');
+    await visit('Services', 'shop_client');
+    await press('Remove');
+    await confirm('Remove', 'cannot be undone');
+    await page.getByRole('heading', { level: 1, name: 'Services' }).waitFor();
+    await page.getByRole('row', { name: /shop_client/ }).waitFor({ state: 'detached' });
+  },
+
+  async 'a reload keeps the session, and for another tab Enter gives a new link'() {
+    await visit('Nodes');
+    for (let i = 0; i < 2; i++) {
+      await page.reload();
+      await page.getByRole('row', { name: /node3/ }).waitFor();
+      assert.equal(await page.evaluate(() => sessionStorage.length), 0);
+    }
+    assert.deepEqual(page.complaints, []);
+    const first = page;
+    page = await open(browser, page.url());
+    await first.close();
+    await see('This page needs a new link');
+    await inspect(page, 'locked');
+    dashboard.pressEnter();
+    await page.goto(await dashboard.link());
+    await page.getByRole('heading', { level: 1, name: 'Nodes' }).waitFor();
+  },
+
+  async 'a long log, and one node that is relayed'() {
+    await run('service', 'create', '--detach', '--name', 'talker', '--init', '--no-resolve-image', image,
+      'sh', '-c', 'busybox seq -w 700 | busybox sed s/^/line/; exec busybox sleep 999');
+    await visit('Services', 'talker');
+    await follow('Logs');
+    await see('line700');
+    assert.equal(await main().getByText('line001').count(), 0);
+    await press('Show older lines');
+    await see('line001');
+    await run('service', 'rm', 'talker');
+
+    // The cards are drawn from figures in which c has no direct way.
+    const warned = await page.evaluate(async () => {
+      const [{ store }, { html, render }, { Machine }] =
+        await Promise.all(['/store.js', '/ui.js', '/parts/machines.js'].map((file) => import(file)));
+      const ways = {
+        a: { b: 'direct', c: 'relayed' }, b: { a: 'direct', c: 'relayed' }, c: { a: 'relayed', b: 'relayed' },
+      };
+      const nodes = Object.keys(ways).map((ID) => ({ ID, Name: ID, State: 'ready', Availability: 'active' }));
+      const figures = nodes.map(({ ID }) => ({ ID, Reporting: true, Cores: 1, Ways: ways[ID] }));
+      const tables = {
+        nodes: new Map(nodes.map((n) => [n.ID, n])), stats: new Map([['', { Value: { Nodes: figures } }]]),
+      };
+      const real = { ...store };
+      store.table = (name) => tables[name] ?? new Map();
+      store.one = (name) => tables[name]?.get('');
+      const found = nodes.filter((node) => {
+        const card = document.createElement('div');
+        render(html`<${Machine} node=${node} />`, card);
+        return card.querySelector('.dot.warn');
+      });
+      Object.assign(store, real);
+      return found.map((n) => n.ID);
+    });
+    assert.deepEqual(warned, ['c']);
+  },
+
+  async 'vi, less and top in a terminal'() {
+    await run('service', 'create', '--detach', '--name', 'desk', '--init', '--no-resolve-image',
+      'meshswarm-example/terminal:1', 'sleep', '999');
+    await visit('Services', 'desk');
+    await follow('Terminal');
+    await useTerminal(page, (...command) => run('exec', 'desk', ...command));
+    await run('service', 'rm', 'desk');
+  },
+
+  'the renderer keeps elements, state and the focus': () => checkRenderer(page),
+
+  async 'ten thousand tasks, and why they wait'() {
+    await run('service', 'create', '--detach', '--name', 'many', '--replicas', '10000', '--no-resolve-image',
+      '--constraint', 'node.labels.gpu==yes', '--label', `com.docker.stack.namespace=${hostile}`, image);
+    await visit('Stacks', hostile);
+    await follow('many');
+    await see('Nodes that cannot take a task');
+    await see('10,000 of 10,000');
+    await page.getByRole('group', { name: 'List of tasks' }).evaluate((list) => list.scrollTo(0, list.scrollHeight));
+    await see('many.10000');
+    assert.ok((await page.locator('tr').count()) < 100, 'the list has an element for each task');
+    assert.deepEqual(page.complaints, []);
+  },
+
+  async 'the command ends'() {
+    assert.equal(await dashboard.stop(), 0);
+    await see('no longer answers');
+  },
+};
+
+try {
+  for (const [name, step] of Object.entries(steps)) {
+    console.log(`${process.uptime().toFixed(1)} s: ${name}`);
+    await step();
+  }
+} catch (error) {
+  console.error(error, page.complaints, await page.locator('body').innerText().catch(() => ''));
+  process.exitCode = 1;
+}
+await browser.close();
+process.exit();
