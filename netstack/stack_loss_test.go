@@ -16,11 +16,12 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 	"github.com/meshswarm/meshswarm/netstack/netstacktest"
 )
 
 var (
-	lossSeeds = flag.Int("seeds", 0, "runs of TestStackUnderLoss; 0: 200, with -short 40")
+	lossSeeds = flag.Int("seeds", 0, "runs of TestStackUnderLoss; 0: 40, in make test-long 200")
 	lossFirst = flag.Uint64("seed", 1, "first seed of TestStackUnderLoss")
 	lossFlaw  = flag.String("flaw", "", "rack or shrunk: takes a remedy away, so that tests of loss and windows fail")
 )
@@ -50,10 +51,7 @@ func TestStackUnderLoss(t *testing.T) {
 	oneProcessor(t)
 	flaw := chosenFlaw(t)
 	failed := 0
-	seeds := cmp.Or(*lossSeeds, 200)
-	if *lossSeeds == 0 && testing.Short() {
-		seeds = 40
-	}
+	seeds := cmp.Or(*lossSeeds, skiptest.Rounds(40, 200))
 	for i := range uint64(seeds) {
 		if err := runUnderLoss(t, *lossFirst+i, flaw); err != nil {
 			t.Errorf("seed %d: %v", *lossFirst+i, err)

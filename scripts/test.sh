@@ -10,7 +10,7 @@ plan=${1:-}
 [[ $plan =~ ^(check|test|all|long)$ ]] || { sed -n '2,5s/^# \{0,1\}//p' "$0" >&2; exit 2; }
 export CGO_ENABLED=0
 # The properties get the same cases in every run, so that a commit passes or fails. `make test-long` draws new ones.
-[ "$plan" = long ] || export RAPID_SEED=${RAPID_SEED:-1}
+if [ "$plan" = long ]; then export MESHSWARM_TEST_LONG=1; else export RAPID_SEED=${RAPID_SEED:-1}; fi
 logs=bin/test/$plan
 runner=$PWD/$logs/runner
 if [ "${2:-}" != guarded ]; then # the guard ends all processes that are left, however this script ends
@@ -34,7 +34,7 @@ racing() { CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 gotest -race "$@"; }
 exec 3>&2
 
 # The areas are the packages that start labs. The longest come first, so that none of them is left alone at the end.
-areas=(./integration/{upgrade,builds,copies,volumes,runtimes,services,engines,firewalls,laptop})
+areas=(./integration/{volumes,upgrade,engines,copies,runtimes,services,firewalls,laptop})
 areas+=($(dirname $(grep -l 'lab\.Main' ./integration/*/*_test.go)))
 # These do little at once, and start the program or read files again and again: ten times slower with the race detector.
 commands=(./cmd/meshswarm ./cmd/internal/stack ./cmd/compose ./internal/house)
@@ -68,10 +68,10 @@ images() {
 
 units() { gotest -short -p 4 -parallel 8 ./netstack $(without "${areas[@]}" "${engines[@]}" ./integration/sim); }
 
-# The race detector leaves out TestManagersMove, too, and a build without cgo the last test.
+# `make test` has the tests that only compute, and TestManagersMove, which the race detector leaves out, too. One of
+# them has a longer form. The last test needs cgo.
 tagged() {
-  gotest -run "$computing|^TestManagersMove\$" ./netstack ./agent/engine/images ./agent/manager || return
-  CGO_ENABLED=1 gotest ./cmd/meshswarm -run '^TestStaticWithCgo$'
+  gotest -run '^TestManyNetworksStayApart$' ./netstack && CGO_ENABLED=1 gotest -run '^TestStaticWithCgo$' ./cmd/meshswarm
 }
 
 other_modules() {
@@ -85,10 +85,11 @@ other_modules() {
 # Each target gets a number of new inputs, made from its seeds; that takes some seconds. With a limit of time instead,
 # Go's fuzzer sometimes reports the limit itself as a failure.
 fuzz() {
-  local target failed=0
+  local target failed=0 inputs=5000x
+  [ "$plan" != long ] || inputs=100000x
   for target in secrets:FuzzArchive raft:FuzzEntry sched/assign:FuzzShare agent/sandbox:FuzzParseRights \
     mesh/device:FuzzMessages internal/snapshot:FuzzManifest agent/engine/internal/dockerfile:FuzzPlan; do
-    gotest "./${target%:*}" -run '^$' -fuzz "^${target#*:}\$" -fuzztime 25000x -fuzzminimizetime 100x || failed=1
+    gotest "./${target%:*}" -run '^$' -fuzz "^${target#*:}\$" -fuzztime "$inputs" -fuzzminimizetime 100x || failed=1
   done
   return $failed
 }
@@ -107,6 +108,7 @@ if [ $UID != 0 ]; then
   echo "test: these tests need root, for their networks, accounts and engines; \`make test\` does not" >&2
   exit 1
 fi
+echo "test: this also starts Docker while it runs, and adds the account meshswarm-rootless (scripts/rootless.sh remove)"
 scripts/tools.sh || exit
 scripts/setup.sh answers || trap 'scripts/setup.sh stop' EXIT
 scripts/setup.sh || exit
@@ -115,28 +117,35 @@ stage programs programs
 wait
 
 # netstack takes longest, so it comes first.
-stage unit racing -skip "$computing" -p 3 -parallel 8 ./netstack \
+stage race racing -skip "$computing" -p 3 -parallel 8 ./netstack \
   $(without "${areas[@]}" "${commands[@]}" ./integration/sim)
-stage tagged tagged
 # From here on, many nodes share two cores, and the race detector would delay their heartbeats.
 stage simulation gotest ./integration/sim -args -agents 60 -tasks 1000 & # it mostly waits
 stage commands gotest -parallel 8 "${commands[@]}"
+stage tagged tagged
 wait
-# The full load of these takes both processors.
-loads='^Test(MainJob|UpdateLosesNothing|Handover|HandoverFromRelease|Memory)$'
-stage integration gotest -p 4 -skip "$loads" "${areas[@]}"
-stage load gotest -p 1 -run "$loads" ./integration/{traffic,upgrade,nodes}
+# These need both processors for their load, or measure memory.
+alone='^Test(MainJob|UpdateLosesNothing|Handover|HandoverFromRelease|Memory)$'
+stage alone gotest -p 1 -run "$alone" ./integration/{traffic,upgrade,nodes}
+
+# From here on the rest is compiled, on the processor time that the labs leave.
+{
+  stage lint scripts/idle.sh make --no-print-directory lint
+  stage laptop scripts/idle.sh scripts/test-laptop.sh -json
+} &
+# Builds run at a low priority: beside other labs they starve, and take many times as long.
+stage builds gotest ./integration/builds
+stage integration gotest -p 4 -skip "$alone" $(printf '%s\n' "${areas[@]}" | grep -vx ./integration/builds)
 
 export MESHSWARM_TEST_BINARY=$PWD/bin/meshswarm
-# These labs mostly wait. Meanwhile the rest is compiled, on the processor time that they leave.
-stage lint scripts/idle.sh make --no-print-directory lint &
-stage laptop scripts/idle.sh scripts/test-laptop.sh -json &
-stage rootless-builtin scripts/test-rootless.sh builtin -json
+stage rootless-builtin scripts/test-rootless.sh builtin -json &
 stage rootless-docker scripts/test-rootless.sh docker -json
-stage go-install scripts/test-go-install.sh -json
 stage demo env CI=true scripts/demo.sh
-wait
+wait $!
+stage go-install scripts/test-go-install.sh -json
 stage modules other_modules
 stage fuzz fuzz
+stage apidiff scripts/apidiff.sh
+wait
 stage dist scripts/test-dist.sh # alone: its load needs both processors
 report

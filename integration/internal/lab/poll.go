@@ -12,12 +12,11 @@ import (
 )
 
 // Eventually polls until check returns nil, and otherwise fails the test with the last error. Most checks run a
-// command, which costs as much as starting a task's program, so more frequent ones would delay what they wait for.
+// command, which costs as much as starting a task's program, so frequent ones would delay what they wait for. The
+// pause between two checks grows from a quarter of a second to a second: wait for what lasts, not for a passing state.
 func Eventually(t testing.TB, limit time.Duration, what string, check func() error) {
 	t.Helper()
-	deadline := time.Now().Add(limit)
-	tick := time.NewTicker(250 * time.Millisecond)
-	defer tick.Stop()
+	began := time.Now()
 	ended := t.Context().Done()
 	if t.Context().Err() != nil { // in a cleanup, which has to wait like any other caller
 		ended = nil
@@ -27,15 +26,23 @@ func Eventually(t testing.TB, limit time.Duration, what string, check func() err
 		if err == nil {
 			return
 		}
-		if time.Now().After(deadline) {
+		if time.Since(began) > limit {
 			t.Fatalf("%s: not within %v: %v", what, limit, err)
 		}
 		select {
-		case <-tick.C:
+		case <-time.After(pause(t, time.Since(began))):
 		case <-ended:
 			t.Fatalf("%s: %v", what, err)
 		}
 	}
+}
+
+func pause(t testing.TB, waited time.Duration) time.Duration {
+	const least = 250 * time.Millisecond
+	if _, measures := t.(*testing.B); measures {
+		return least
+	}
+	return min(max(waited/5, least), time.Second)
 }
 
 // ErrOr returns err, or a stand-in for nil, for messages that wrap the error of a command that may have succeeded.
