@@ -154,6 +154,7 @@ func (u *upgrade) stop(t *testing.T, i int) {
 		t.Fatal(err)
 	}
 	pid := file.Nodes[i-1].Process.PID
+	u.Disturb()
 	// A program that has refused to start may be gone already.
 	if err := syscall.Kill(pid, syscall.SIGTERM); err != nil && !errors.Is(err, syscall.ESRCH) {
 		t.Fatal(err)
