@@ -34,6 +34,7 @@ func TestReleasedData(t *testing.T) {
 			}
 		}
 		seal := compareFiles(t, f)
+		f.NeedValidCertificate(t)
 		runReleased(t, f)
 		if !f.Manager {
 			compareFiles(t, f) // it has heard of nothing new

@@ -202,8 +202,9 @@ say "changing things"
   service --name slow --replicas 2 --config pace --update-delay 1h --stop-signal KILL $tools sleep 1d
   echo 'step = 2' | m config rotate --detach pace -
 } >/dev/null
+# The new task must be running. Otherwise the update would time out when a test opens the folder, and be rolled back.
 replaced() {
-  [ "$(m service ps slow --quiet | wc -l)" = 3 ] &&
+  [ "$(m service ps slow --filter desired-state=shutdown --quiet | wc -l)" = 1 ] &&
     [ "$(m service ps slow --filter desired-state=running --format '{{.CurrentState}}' | grep -c ^Running)" = 2 ]
 }
 wait_for 60 replaced

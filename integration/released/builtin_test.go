@@ -61,6 +61,7 @@ type node struct {
 // start starts the node with the addresses in its folder, which are also those in the access files.
 func start(t *testing.T, f *releaseddatatest.Folder) *node {
 	t.Helper()
+	f.NeedValidCertificate(t)
 	if f.Incomplete != nil {
 		skiptest.Lacks(t, "the recorded images need a TMPDIR that supports whiteouts: %v", f.Incomplete)
 	}

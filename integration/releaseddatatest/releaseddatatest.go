@@ -10,7 +10,9 @@ package releaseddatatest
 
 import (
 	"bytes"
+	"crypto/x509"
 	"encoding/json"
+	"encoding/pem"
 	"errors"
 	"io/fs"
 	"os"
@@ -18,6 +20,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // Folder is the data folder of a stopped node.
@@ -81,6 +86,24 @@ const (
 
 // Has reports whether the released version has read this kind of file. An older one may not know it.
 func (f *Folder) Has(kind string) bool { return f.node[kind] != nil }
+
+// NeedValidCertificate skips the rest of a test if the clock is outside the 20 years of the node's certificate and its
+// CA. The node cannot run then, but its files can still be read.
+func (f *Folder) NeedValidCertificate(t *testing.T) {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(f.Dir, "certificates", "swarm-node.crt"))
+	block, _ := pem.Decode(text)
+	if block == nil {
+		t.Fatalf("the node has no certificate: %v", err)
+	}
+	cert, err := x509.ParseCertificate(block.Bytes)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if now := time.Now(); now.Before(cert.NotBefore) || now.After(cert.NotAfter) {
+		skiptest.Lacks(t, "the recorded node needs a clock between %s and %s", cert.NotBefore, cert.NotAfter)
+	}
+}
 
 // find returns the path of the released data, searching upwards from the test's folder.
 func find(t *testing.T) string {
