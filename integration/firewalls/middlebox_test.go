@@ -55,6 +55,7 @@ func firewall(s *lab.Machines, i int, allowed ...string) {
 		}
 		rules += " };"
 	}
+	s.Disturb()
 	configure(s, fmt.Sprint(i), "nft", rules+" }")
 }
 

@@ -120,9 +120,12 @@ func NewHosts(t testing.TB, n int) *Hosts {
 	for _, h := range append([]*Host{s.Laptop}, s.Servers...) {
 		h.Home = filepath.Join(h.disk, "home/ada")
 		must(t, "sh", nil, "-ec", prepareDisk, "sh", disk, h.disk, h.Name, h.Addr, names)
+		path := filepath.Join(h.Home, ".local/share/meshswarm/log")
+		s.watch.add(h.disk, path)
 		t.Cleanup(func() {
+			s.watch.report(t)
 			h.SwitchOff()
-			if log, err := os.ReadFile(filepath.Join(h.Home, ".local/share/meshswarm/log")); t.Failed() && err == nil {
+			if log, err := os.ReadFile(path); t.Failed() && err == nil {
 				t.Logf("the log of %s:\n%s", h.Name, log[max(0, len(log)-4<<10):])
 			}
 		})
@@ -175,6 +178,7 @@ func (h *Host) SwitchOn(t testing.TB) {
 
 // SwitchOff kills all processes of the host at once.
 func (h *Host) SwitchOff() {
+	noteFault(h.disk, time.Now(), aftermath)
 	if h.init != nil {
 		h.power.Close()
 		_ = h.init.Wait() // the caller of SwitchOn has heard of a failure
@@ -191,6 +195,9 @@ func (h *Host) enter(command ...string) []string {
 // Command returns the command for a script in a session of ada, on a host that is on. A variable PATH that the script
 // exports is kept for the next one, as in one terminal.
 func (h *Host) Command(ctx context.Context, script string) *exec.Cmd {
+	if line := " " + script + " "; stopsNodes.MatchString(line) || startsNodes.MatchString(line) {
+		noteFault(h.disk, time.Now(), 2*aftermath) // it has yet to run
+	}
 	const session = `cd; [ ! -s $XDG_RUNTIME_DIR/path ] || PATH=$(cat $XDG_RUNTIME_DIR/path); was=$PATH
 trap '[ "$PATH" = "$was" ] || echo "$PATH" >$XDG_RUNTIME_DIR/path' EXIT
 `

@@ -39,7 +39,7 @@ func noteFault(target string, from time.Time, effects time.Duration) {
 
 var (
 	stopsNodes  = regexp.MustCompile(` (lab kill|lab start|down|leave|uninstall|demote|upgrade|unlock) `)
-	startsNodes = regexp.MustCompile(` (up|init) `)
+	startsNodes = regexp.MustCompile(` (up|init|node add) `)
 	reaction    = regexp.MustCompile(`(?m)^time=(\S+) level=(?:WARN msg="node is down"|INFO msg="became leader").*`)
 )
 
