@@ -1,6 +1,7 @@
 package house
 
 import (
+	"go/ast"
 	"go/build"
 	"os"
 	"os/exec"
@@ -76,8 +77,7 @@ func TestLaptopHasNoNode(t *testing.T) {
 				}
 				s := parsed(t, file, string(text))
 				if name == "syscall" {
-					exports{names: offered, members: map[string][]string{}, inherits: map[string][]string{}}.
-						addFile(source{"syscall/file.go", s.text, s.tree, s.set})
+					addDeclared(offered, s.tree)
 					continue
 				}
 				for _, used := range namesIn(s, s.tree) {
@@ -88,4 +88,25 @@ func TestLaptopHasNoNode(t *testing.T) {
 			}
 		}
 	}
+}
+
+// addDeclared adds the top-level names of a file, like "syscall.Kill".
+func addDeclared(names map[string]bool, f *ast.File) {
+	ast.Inspect(f, func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.FuncDecl:
+			if n.Recv == nil {
+				names[f.Name.Name+"."+n.Name.Name] = true
+			}
+		case *ast.TypeSpec:
+			names[f.Name.Name+"."+n.Name.Name] = true
+		case *ast.ValueSpec:
+			for _, name := range n.Names {
+				names[f.Name.Name+"."+name.Name] = true
+			}
+		default:
+			return true
+		}
+		return false
+	})
 }
