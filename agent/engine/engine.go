@@ -31,6 +31,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine/images"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/build"
+	"github.com/meshswarm/meshswarm/agent/internal/ctxhttp"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
@@ -164,16 +165,7 @@ func (e *Engine) Run(ctx context.Context) error {
 		}
 	}
 	e.mu.Unlock()
-	g.Go(func() error {
-		if err := srv.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
-			return err
-		}
-		return nil
-	})
-	g.Go(func() error {
-		<-ctx.Done()
-		return srv.Close()
-	})
+	g.Go(func() error { return ctxhttp.Serve(ctx, srv, ln) })
 	g.Go(func() error { return e.guardMachine(ctx) })
 	g.Go(func() error { return e.builder.Run(ctx) })
 	return errors.Join(g.Wait(), e.images.Close())

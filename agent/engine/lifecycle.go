@@ -74,18 +74,23 @@ func (e *Engine) awaitStart(ctx context.Context, c *ctr) error {
 	})
 }
 
+// errStopping ends a wait when Run ends, because nothing follows the containers after that.
+var errStopping = errdefs.Unavailable(errors.New("the built-in container engine is stopping"))
+
 // await calls done after each change of the container, until it returns true. done is called with mu held.
 func (e *Engine) await(ctx context.Context, c *ctr, done func() (bool, error)) error {
 	for {
 		e.mu.Lock()
 		over, err := done()
-		changed := c.changed
+		changed, base := c.changed, cmp.Or(e.base, context.Background())
 		e.mu.Unlock()
 		if over || err != nil {
 			return err
 		}
 		select {
 		case <-changed:
+		case <-base.Done():
+			return errStopping
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -225,6 +230,9 @@ func (e *Engine) awaitKilled(ctx context.Context, c *ctr, err error) error {
 		if running == nil {
 			return nil
 		}
+		if errors.Is(running, errStopping) {
+			return running
+		}
 		if ctx.Err() != nil {
 			return errors.Join(err, running)
 		}
@@ -261,7 +269,9 @@ func (e *Engine) ContainerStop(ctx context.Context, name string, o container.Sto
 	if err := e.ContainerKill(c.ID, sig); err != nil && !cerrdefs.IsConflict(err) {
 		e.log.Debug("send the stop signal", "container", c.Name, "err", err)
 	}
-	if e.awaitEnd(wait, c) != nil {
+	if err := e.awaitEnd(wait, c); errors.Is(err, errStopping) {
+		return err // an upgrade neither waits for the grace period nor cuts it short
+	} else if err != nil {
 		if err := e.ContainerKill(c.ID, "KILL"); err != nil && !cerrdefs.IsConflict(err) {
 			return err
 		}

@@ -1,6 +1,11 @@
 package engine
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
 	"slices"
 	"testing"
 	"time"
@@ -163,5 +168,58 @@ func TestHealthStartsWithTheContainer(t *testing.T) {
 	}}}
 	if h := c.stateLocked().Health; h == nil || h.Status != container.Starting {
 		t.Errorf("before the first check the health is %v", h)
+	}
+}
+
+// Run must not close the image store under a handler.
+func TestRunWaitsForHandlers(t *testing.T) {
+	e, err := New(Config{Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	ended := make(chan error, 1)
+	go func() { ended <- e.Run(ctx) }()
+	select {
+	case <-e.Listening():
+	case err := <-ended:
+		t.Fatal(err)
+	}
+	c, err := net.Dial("unix", SocketPath(e.cfg.Dir))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	e.volumes.mu.Lock() // holds up the handler, which has begun when it asks for the body
+	fmt.Fprint(c, "POST /volumes/create HTTP/1.1\r\nHost: e\r\nContent-Type: application/json\r\n"+
+		"Expect: 100-continue\r\nContent-Length: 2\r\n\r\n{}")
+	if _, err := c.Read(make([]byte, 64)); err != nil {
+		t.Fatal(err)
+	}
+	cancel()
+	select {
+	case <-ended:
+		t.Fatal("Run returned before the handler")
+	case <-time.After(200 * time.Millisecond):
+	}
+	e.volumes.mu.Unlock()
+	if err := <-ended; err != nil {
+		t.Error(err)
+	}
+}
+
+// Run waits for handlers, so a stop must not sit out its grace period when the engine ends.
+func TestStopEndsWithTheEngine(t *testing.T) {
+	base, cancel := context.WithCancel(t.Context())
+	cancel()
+	c := &ctr{dir: t.TempDir(), record: record{ID: "c", Running: true, Config: &container.Config{}}}
+	e := &Engine{base: base, containers: map[string]*ctr{"c": c}, log: slog.New(slog.DiscardHandler)}
+	e.events = newEventLog()
+	if err := e.ContainerStop(t.Context(), "c", container.StopOptions{}); !errors.Is(err, errStopping) {
+		t.Errorf("stop: %v", err)
+	}
+	if err := e.ContainerKill("c", "KILL"); !errors.Is(err, errStopping) {
+		t.Errorf("kill: %v", err)
 	}
 }
