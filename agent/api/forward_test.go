@@ -186,8 +186,8 @@ func TestForwardWithoutLeader(t *testing.T) {
 	if time.Since(began) < 500*time.Millisecond {
 		t.Error("it did not wait for an election")
 	}
-	if list, err := c.NetworkList(t.Context(), network.ListOptions{}); err == nil && len(list) == 0 {
-		t.Error("no networks without a leader")
+	if list, err := c.NetworkList(t.Context(), network.ListOptions{}); err != nil || len(list) == 0 {
+		t.Errorf("networks without a leader: %v, %v", list, err)
 	}
 }
 

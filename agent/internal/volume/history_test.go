@@ -38,7 +38,7 @@ func TestHistoryFollowsTheSet(t *testing.T) {
 func TestKeeperIsChosenAgain(t *testing.T) {
 	w := newTestSwarm(t, nil)
 	w.copied()
-	w.update(func(s *state.VolumeSet) { s.Keepers, s.Retired = nil, []string{"keeper"} })
+	w.update(func(s *state.VolumeSet) { s.Keepers, s.Copies, s.Retired = nil, nil, []string{"keeper"} })
 	w.await("the deletion", func(s *state.VolumeSet) bool { return len(s.Retired) == 0 })
 	d := w.disks["self"]
 	d.with(func() { d.fail = errors.New("a new report") })
@@ -52,6 +52,12 @@ func TestKeeperIsChosenAgain(t *testing.T) {
 		defer s.mu.Unlock()
 		return !slices.ContainsFunc(s.report.Copies, func(c state.VolumeCopy) bool { return c.Node == "keeper" })
 	})
+	// The disk still fails, so the holder has to send a snapshot from before the keeper was retired.
+	w.update(func(s *state.VolumeSet) { s.Keepers = []string{"keeper"} })
+	again := w.await("the copy", func(s *state.VolumeSet) bool { return s.Copy("keeper").Snapshot != "" })
+	if id := again.Copy("keeper").Snapshot; !w.has("keeper", id) {
+		t.Errorf("the keeper lacks snapshot %s, which the holder reports there", id)
+	}
 }
 
 func TestFaults(t *testing.T) {
