@@ -85,22 +85,33 @@ func (l *load) build(name string, s *types.ServiceConfig) *Build {
 	}
 	slices.Sort(out.ExtraHosts)
 	for key, given := range map[string]bool{
-		"isolation":       b.Isolation != "" && b.Isolation != "default",
-		"no_cache_filter": len(b.NoCacheFilter) > 0,
-		"provenance":      b.Provenance != "" && b.Provenance != "false",
-		"sbom":            b.SBOM != "" && b.SBOM != "false",
-		"cache_to":        len(b.CacheTo) > 0,
-		"entitlements":    len(b.Entitlements) > 0,
-		"platforms":       len(b.Platforms) > 1,
-		"privileged":      b.Privileged,
-		"ssh":             len(b.SSH) > 0,
+		"cache_to":     len(b.CacheTo) > 0,
+		"entitlements": len(b.Entitlements) > 0,
+		"platforms":    len(b.Platforms) > 1,
+		"privileged":   b.Privileged,
+		"ssh":          len(b.SSH) > 0,
 	} {
 		if given {
 			out.Missing = append(out.Missing, "build."+key)
 		}
 	}
 	slices.Sort(out.Missing)
+	noteIgnoredBuildKeys(l, name, b)
 	return out
+}
+
+// noteIgnoredBuildKeys adds notes on the keys without which the image can still be built.
+func noteIgnoredBuildKeys(l *load, service string, b *types.BuildConfig) {
+	note := func(key string, given bool, why string) {
+		if given {
+			l.noteAt([]string{"services", service, "build", key}, "service %s: build.%s has no effect: %s",
+				service, key, why)
+		}
+	}
+	note("isolation", b.Isolation != "" && b.Isolation != "default", "it is for Windows containers")
+	note("no_cache_filter", len(b.NoCacheFilter) > 0, "use no_cache to build all stages again")
+	note("provenance", b.Provenance != "" && b.Provenance != "false", "images are built without attestations")
+	note("sbom", b.SBOM != "" && b.SBOM != "false", "images are built without attestations")
 }
 
 // buildSecret adds the value of a build's secret under its ID.
