@@ -232,7 +232,7 @@ func (s *scheduler) placeByVolumes(r *revisionInfo, tasks []queued) (others []qu
 			b.waitingForVolume.Lower(q.task.ID, end)
 		}
 		if hold == "" {
-			hold = j.whyVolumeNodesRefuse(volumeNodes)
+			hold = j.whyVolumeNodesRefuse(volumeNodes) + constraintRemedy(r, volumeNodes)
 		}
 		s.refuse(q.task.Task, hold)
 	}
@@ -258,6 +258,19 @@ func (j *filterRun) whyVolumeNodesRefuse(volumeNodes []volumeNode) string {
 		return fmt.Sprintf("%s and has availability %s", text, n.node.Spec.Availability)
 	}
 	return text + ": " + j.reasons()
+}
+
+// constraintRemedy says what to do if a task's constraints exclude all nodes with its data, so that waiting is futile.
+func constraintRemedy(r *revisionInfo, nodes []volumeNode) string {
+	switch n := nodes[0]; {
+	case slices.ContainsFunc(nodes, func(n volumeNode) bool { return r.constraints.match(n.node) }):
+		return ""
+	case n.with == "" && len(nodes) == 1:
+		return "; change the constraints, or move the data with `meshswarm volume move " + n.volume + " --to NODE`"
+	default:
+		return "; change the constraints, or create an empty volume with `meshswarm volume create --node NODE " +
+			n.volume + "`"
+	}
 }
 
 // whyWaitsForVolume explains what a task waits for whose data is on another node, and what a user can do.

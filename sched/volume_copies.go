@@ -29,7 +29,10 @@ func (b *board) single(serviceID string) bool {
 func (b *board) dataNodes(r *revisionInfo, t *taskInfo, sharers []sharer) (nodes []volumeNode, hold string) {
 	nodes = b.volumeNodes(r, t, sharers)
 	single := b.single(r.ServiceID)
-	if single {
+	if single && len(b.ownVolumeNode(r, t)) == 0 &&
+		len(SeparateVolumes(b.sets.view, b.services[r.ServiceID].service)) > 0 {
+		nodes = nil // its constraints place it
+	} else if single {
 		nodes, hold = b.chooseCopy(r, t, sharers, nodes)
 	}
 	for _, l := range b.lostVolumes(r, t) {

@@ -29,9 +29,15 @@ func TestVolumeWarnings(t *testing.T) {
 		readOnly     bool
 		mode         swarm.ServiceMode
 		labels       map[string]string
-		want         string
+		pin, want    string
 	}{
 		{name: "follows", volume: "one"},
+		{name: "apart", volume: "one", pin: "node2", want: "gets a new, empty volume one of its own"},
+		{name: "beside", volume: "one", pin: "node1"},
+		{name: "reads-apart", volume: "one", pin: "node2", readOnly: true},
+		{name: "seed-apart", volume: "seed", pin: "node2"},
+		{name: "kv1", volume: "kv", pin: "node1"},
+		{name: "kv2", volume: "kv", pin: "node2", want: "gets a new, empty volume kv of its own"},
 		{name: "creates", volume: "new"},
 		{name: "reads-later", volume: "new", readOnly: true},
 		{name: "misspelled", volume: "onf", readOnly: true, want: "no node has volume onf"},
@@ -45,6 +51,9 @@ func TestVolumeWarnings(t *testing.T) {
 		s := spec(tt.name,
 			withMount(mount.Mount{Type: mount.TypeVolume, Source: tt.volume, Target: "/v", ReadOnly: tt.readOnly}))
 		s.Mode, s.Labels = tt.mode, tt.labels
+		if tt.pin != "" {
+			s.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.hostname==" + tt.pin}}
+		}
 		made, err := c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{})
 		got := strings.Join(made.Warnings, "\n")
 		if err != nil || !strings.Contains(got, tt.want) || tt.want == "" && got != "" {

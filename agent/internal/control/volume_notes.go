@@ -9,20 +9,21 @@ import (
 	"github.com/docker/docker/api/types/mount"
 
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched"
 )
 
 // volumeWarnings says where tasks of a service may not find the data that its author expects. It leaves out what was
 // true of the old spec, too; old is nil for a new service.
 func volumeWarnings(v state.View, s, old *state.Service) []string {
-	notes := volumeNotes(v, s)
+	notes := volumeNotes(v, s, old == nil)
 	if old == nil || len(notes) == 0 {
 		return notes
 	}
-	before := volumeNotes(v, old)
+	before := volumeNotes(v, old, false)
 	return slices.DeleteFunc(notes, func(note string) bool { return slices.Contains(before, note) })
 }
 
-func volumeNotes(v state.View, s *state.Service) []string {
+func volumeNotes(v state.View, s *state.Service, isNew bool) []string {
 	notes := copyNotes(v, s)
 	for _, name := range state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec) {
 		if set := v.VolumeSetOf(name); set != nil {
@@ -45,6 +46,9 @@ func volumeNotes(v state.View, s *state.Service) []string {
 			where += fmt.Sprintf(" and %d more", len(on)-5)
 		}
 		switch waits, single := state.WaitsForVolumes(s); {
+		case isNew && slices.Contains(sched.SeparateVolumes(v, s), name):
+			notes = append(notes, fmt.Sprintf("service %s gets a new, empty volume %s of its own, because its "+
+				"constraints exclude the other nodes that use this name (`meshswarm volume ls`)", s.Spec.Name, name))
 		case len(on) == 0 && expectsData(v, s, name):
 			notes = append(notes, fmt.Sprintf("no node has volume %s, so service %s gets a new, empty one: check its "+
 				"name with `meshswarm volume ls`", name, s.Spec.Name))
