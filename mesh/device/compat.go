@@ -1,6 +1,11 @@
 package device
 
-import wg "golang.zx2c4.com/wireguard/device"
+import (
+	"errors"
+
+	"golang.zx2c4.com/wireguard/conn"
+	wg "golang.zx2c4.com/wireguard/device"
+)
 
 // Types that version 0.2 exported. New code uses the module's.
 type (
@@ -90,3 +95,33 @@ const (
 	WGLabelCookie                  = wg.WGLabelCookie
 	WGLabelMAC1                    = wg.WGLabelMAC1
 )
+
+// Bind returns the device's bind.
+func (d *Device) Bind() conn.Bind { return d.bind }
+
+// NewPeer adds a peer without addresses. Unlike SetPeer, it fails if the peer exists.
+func (d *Device) NewPeer(key wg.NoisePublicKey, route Route) (*Peer, error) {
+	d.configuring.Lock()
+	defer d.configuring.Unlock()
+	if d.LookupPeer(key) != nil {
+		return nil, errors.New("adding existing peer")
+	}
+	err := d.setPeer(key, PeerConfig{Route: route})
+	return d.LookupPeer(key), err
+}
+
+// RemoveAllPeers calls RemovePeer for each peer.
+func (d *Device) RemoveAllPeers() {
+	for _, p := range d.allPeers() {
+		d.RemovePeer(p.key)
+	}
+}
+
+// SendKeepalivesToPeersWithCurrentKeypair sends a keepalive to each peer that has a session.
+func (d *Device) SendKeepalivesToPeersWithCurrentKeypair() {
+	for _, p := range d.allPeers() {
+		if p.session() != nil {
+			p.SendKeepalive()
+		}
+	}
+}

@@ -36,6 +36,11 @@ type PeerConfig struct {
 func (d *Device) SetPeer(key wg.NoisePublicKey, c PeerConfig) error {
 	d.configuring.Lock()
 	defer d.configuring.Unlock()
+	return d.setPeer(key, c)
+}
+
+// setPeer is SetPeer for a caller that holds configuring.
+func (d *Device) setPeer(key wg.NoisePublicKey, c PeerConfig) error {
 	p := d.LookupPeer(key)
 	switch {
 	case d.isClosed():

@@ -39,15 +39,20 @@ func (d *Device) SetPrivateKey(key wg.NoisePrivateKey) error {
 	d.identity.private, d.identity.public = key, wg.NoisePublicKey(public)
 	d.gate.cookies.Init(d.identity.public)
 	for _, p := range d.allPeers() {
-		p.exchange.Lock()
-		p.dropAttempt()
-		p.exchange.response = nil
-		p.exchange.quietUntil.Store(0)
-		p.sessions.current.Load().retire()
-		p.sessions.next.Load().retire()
-		p.exchange.Unlock()
+		p.ExpireCurrentKeypairs()
 	}
 	return nil
+}
+
+// ExpireCurrentKeypairs ends sending in the peer's sessions, so that the next packet starts a handshake.
+func (p *Peer) ExpireCurrentKeypairs() {
+	p.exchange.Lock()
+	p.dropAttempt()
+	p.exchange.response = nil
+	p.exchange.quietUntil.Store(0)
+	p.sessions.current.Load().retire()
+	p.sessions.next.Load().retire()
+	p.exchange.Unlock()
 }
 
 // handshakeState begins Noise_IKpsk2_25519_ChaChaPoly_BLAKE2s. An initiator names the responder, and the source of its

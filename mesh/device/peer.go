@@ -58,6 +58,11 @@ func (p *Peer) SendBuffers(datagrams [][]byte) error {
 func (p *Peer) stop() {
 	p.removed.Store(true)
 	p.timers.stop()
+	p.ZeroAndFlushAll()
+}
+
+// ZeroAndFlushAll forgets the peer's sessions, its handshake in progress, and its waiting packets.
+func (p *Peer) ZeroAndFlushAll() {
 	p.exchange.Lock()
 	p.dropAttempt()
 	p.dropSessions()
