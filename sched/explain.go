@@ -206,7 +206,7 @@ func (b *board) explainNodes(e *Explanation, s *serviceInfo, r *revisionInfo) {
 		if n.node == nil {
 			continue
 		}
-		rank := n.rank(k, b.now)
+		rank := j.r.rank(n, b.now)
 		x := NodeExplanation{
 			ID: id, Hostname: n.node.Description.Hostname, Order: order[n], Fits: order[n] > 0,
 			Failures:     n.recentFailures(k, b.now),

@@ -1,6 +1,12 @@
 package sched
 
-import "time"
+import (
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
 
 // A node on which maxFailures tasks of a revision have failed within failureWindow is chosen last.
 const (
@@ -17,6 +23,25 @@ func (n *nodeInfo) rank(k revisionKey, at time.Time) nodeRank {
 		}
 	}
 	return nodeRank{id: n.id, node: n, failures: f, same: n.by[k.service], active: n.active}
+}
+
+// rank is the node's rank for a new task. A node that would ignore some of the task's options is chosen last, too.
+func (i *revisionInfo) rank(n *nodeInfo, at time.Time) nodeRank {
+	r := n.rank(revisionKey{i.ServiceID, i.SpecVersion}, at)
+	if i.mayBeIgnored && ignores(&n.node.Description, i.Spec) {
+		r.failures += maxFailures
+	}
+	return r
+}
+
+// gVisorNode has the runtime that supports the fewest options.
+var gVisorNode = swarm.NodeDescription{
+	Engine: swarm.EngineDescription{Plugins: state.Runtime{Name: state.GVisor}.Plugins()},
+}
+
+func ignores(d *swarm.NodeDescription, spec swarm.TaskSpec) bool {
+	_, ignored := state.EffectiveSpec(spec, d)
+	return len(ignored) > 0
 }
 
 // nodeRank orders nodes for one revision: few recent failures, few tasks of the service, few tasks at all, then by ID.

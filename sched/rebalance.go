@@ -74,7 +74,6 @@ type planner struct {
 // spread.
 func (b *board) planRebalance(s *serviceInfo) []state.Move {
 	r := s.revision()
-	k := revisionKey{r.ServiceID, r.SpecVersion}
 	w := &planner{j: newFilterRun(r, b.now), to: map[*nodeInfo]int{}}
 	root := &planBranch{}
 	for _, id := range sorted(b.nodes) {
@@ -84,7 +83,7 @@ func (b *board) planRebalance(s *serviceInfo) []state.Move {
 		}
 		leaf := root.leaf(n.branchOf(r.spread), n.by[s.id])
 		if w.j.passesAll(r.lasting, n) {
-			leaf.nodes = append(leaf.nodes, &planNode{n, s.id, b.movable(s, n), n.rank(k, b.now).failures > 0})
+			leaf.nodes = append(leaf.nodes, &planNode{n, s.id, b.movable(s, n), r.rank(n, b.now).failures > 0})
 		}
 	}
 	for w.level(root) {

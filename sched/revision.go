@@ -30,6 +30,7 @@ type revisionInfo struct {
 	platforms      []swarm.Platform
 	limits         []state.Limit // those that its tasks have
 	gVisor         bool          // its tasks must run there
+	mayBeIgnored   bool          // it has options that some engines ignore
 	maxReplicas    uint64
 	filters        []int  // of the pipeline, those that apply to it
 	changing       []int  // those of them whose result changes when a node gets tasks
@@ -45,6 +46,7 @@ func newRevisionInfo(r *state.Revision) *revisionInfo {
 		i.cpu, i.memory, i.generic = res.NanoCPUs, res.MemoryBytes, genericNeeds(res.GenericResources)
 	}
 	i.limits, i.gVisor = state.LimitsOf(r.Spec.Resources), state.WantsGVisor(&r.Spec)
+	i.mayBeIgnored = ignores(&gVisorNode, r.Spec)
 	if r.Endpoint != nil {
 		for _, p := range r.Endpoint.Ports {
 			switch {

@@ -194,6 +194,9 @@ func serviceSpec(name string, o map[string][]string) swarm.ServiceSpec {
 		spec.TaskTemplate.ContainerSpec.StopGracePeriod = &d
 	}
 	spec.TaskTemplate.ContainerSpec.Hostname = one(o, "hostname", "")
+	for _, name := range o["sysctl"] {
+		spec.TaskTemplate.ContainerSpec.Sysctls = map[string]string{name: "1"}
+	}
 	for _, v := range o["external"] { // a volume that the stack does not create
 		spec.TaskTemplate.ContainerSpec.Mounts = append(spec.TaskTemplate.ContainerSpec.Mounts, mount.Mount{
 			Type: mount.TypeVolume, Source: v, Target: "/" + v, VolumeOptions: &mount.VolumeOptions{},

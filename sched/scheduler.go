@@ -137,7 +137,6 @@ func (s *scheduler) place(todo *group) {
 
 // fill assigns tasks to the best candidates, one after another, and returns those for which there is no node.
 func (s *scheduler) fill(g *spreadTree, j *filterRun, tasks []queued) []queued {
-	k := revisionKey{j.r.ServiceID, j.r.SpecVersion}
 	for len(tasks) > 0 && !g.empty() {
 		n := g.best().node
 		t := tasks[0].task
@@ -145,7 +144,7 @@ func (s *scheduler) fill(g *spreadTree, j *filterRun, tasks []queued) []queued {
 		if !s.assign(t, n, j.r) {
 			continue
 		}
-		g.updateBest(j.fitsStill(n), n.rank(k, s.b.now))
+		g.updateBest(j.fitsStill(n), j.r.rank(n, s.b.now))
 	}
 	return tasks
 }
@@ -172,7 +171,6 @@ func (s *scheduler) classFor(j *filterRun) *class {
 // placeFirst assigns the first tasks to nodes without tasks of the service and without failures. These rank before all
 // others, by their number of tasks. It returns the remaining tasks, and the other nodes as their candidates.
 func (s *scheduler) placeFirst(j *filterRun, c *class, tasks []queued) (*spreadTree, []queued) {
-	k := revisionKey{j.r.ServiceID, j.r.SpecVersion}
 	g := newSpreadTree(nil, placing)
 	for n := range c.walk {
 		if len(tasks) == 0 {
@@ -181,7 +179,7 @@ func (s *scheduler) placeFirst(j *filterRun, c *class, tasks []queued) (*spreadT
 		if !j.fitsStill(n) {
 			continue
 		}
-		r := n.rank(k, s.b.now)
+		r := j.r.rank(n, s.b.now)
 		if r.failures == 0 && r.same == 0 {
 			for len(tasks) > 0 && !s.assign(tasks[0].task, n, j.r) {
 				tasks = tasks[1:]
@@ -193,7 +191,7 @@ func (s *scheduler) placeFirst(j *filterRun, c *class, tasks []queued) (*spreadT
 			if !j.fitsStill(n) {
 				continue
 			}
-			r = n.rank(k, s.b.now)
+			r = j.r.rank(n, s.b.now)
 		}
 		g.root.nodes = append(g.root.nodes, r)
 	}
@@ -215,15 +213,14 @@ func (s *scheduler) placePreassigned(r *revisionInfo, t *taskInfo) {
 
 // candidates returns the nodes that pass the filters, in order.
 func (b *board) candidates(j *filterRun, d direction) *spreadTree {
-	k := revisionKey{j.r.ServiceID, j.r.SpecVersion}
 	g := newSpreadTree(j.r.spread, d)
 	for _, n := range b.nodes {
 		if n.node == nil {
 			continue
 		}
-		leaf := g.leaf(n.node, n.by[k.service])
+		leaf := g.leaf(n.node, n.by[j.r.ServiceID])
 		if j.fits(n) {
-			leaf.nodes = append(leaf.nodes, n.rank(k, b.now))
+			leaf.nodes = append(leaf.nodes, j.r.rank(n, b.now))
 		}
 	}
 	g.build()

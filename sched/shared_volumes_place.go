@@ -60,7 +60,7 @@ func (s *scheduler) mostRoom(j *filterRun, nodes []*nodeInfo, waitingSharers []*
 		if !j.fits(n) {
 			continue
 		}
-		rank := n.rank(revisionKey{j.r.ServiceID, j.r.SpecVersion}, s.b.now)
+		rank := j.r.rank(n, s.b.now)
 		along := s.b.fitBeside(n, j.r, waitingSharers)
 		if best.node == nil || len(along) > len(best.along) || len(along) == len(best.along) && rank.before(&first) {
 			best, first = nodeChoice{n, along}, rank

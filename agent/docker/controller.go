@@ -150,6 +150,10 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 	}
 	cfg, host := c.containerConfig(spec), c.hostConfig(spec)
 	host.Devices = devices
+	if effective, ignored := c.e.effectiveSpec(&c.task, info); len(ignored) > 0 {
+		c.log.Warn("the task runs without options that the built-in engine does not support", "options", ignored)
+		host.LogConfig.Config = cmp.Or(effective.LogDriver, &swarm.Driver{}).Options
+	}
 	program, err := addSecretVariables(ctx, c, spec, cfg)
 	if err != nil {
 		return err
@@ -236,7 +240,9 @@ func (c *controller) Start(ctx context.Context) error {
 func (c *controller) start(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
-	return wrap("start container", c.e.api.ContainerStart(ctx, id, container.StartOptions{}))
+	err := c.e.api.ContainerStart(ctx, id, container.StartOptions{})
+	c.e.noteMissingSysctl(err) // in the network "none"; the next task runs without it
+	return wrap("start container", err)
 }
 
 // started reports whether a container that was started counts as running.

@@ -102,10 +102,11 @@ type Executor struct {
 	// noLogLimit: the engine's own configuration does not limit logs.
 	noLogLimit atomic.Bool
 
-	mu       sync.Mutex
-	watchers map[string]map[chan struct{}]struct{} // by task ID
-	fetches  map[wantedImage]*fetch                // images that are being fetched
-	info     *Engine                               // nil before the first request, and after the engine was away
+	mu        sync.Mutex
+	watchers  map[string]map[chan struct{}]struct{} // by task ID
+	fetches   map[wantedImage]*fetch                // images that are being fetched
+	info      *Engine                               // nil before the first request, and after the engine was away
+	noSysctls []string                              // see noteMissingSysctl
 
 	adopted sync.Map // the times of creation of other nodes' volumes that count as this one's, by name
 	// removedDevices has the pairs of task and network of RemoveDevice, which a controller's task still lists.
@@ -194,15 +195,7 @@ func (e *Executor) Describe(ctx context.Context) (swarm.NodeDescription, error) 
 		d.Engine.Labels[k] = v
 	}
 	d.Resources.GenericResources = info.GenericResources
-	d.Engine.Plugins = e.plugins(ctx, info.Info)
-	if info.Builtin() {
-		name := filepath.Base(info.DefaultRuntime)
-		if name == gVisorRuntime {
-			name = state.GVisor
-		}
-		runtime := state.Runtime{Name: name, Why: e.cfg.RuntimeWhy, CanGVisor: info.hasGVisor()}
-		d.Engine.Plugins = append(d.Engine.Plugins, runtime.Plugins()...)
-	}
+	d.Engine.Plugins = append(e.plugins(ctx, info.Info), e.builtinPlugins(info)...)
 	d.CSIInfo = e.cfg.ClusterVolumes.Describe(ctx)
 	return d, nil
 }

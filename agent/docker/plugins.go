@@ -3,6 +3,9 @@ package docker
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"path/filepath"
+	"regexp"
 	"slices"
 
 	"github.com/docker/docker/api/types/filters"
@@ -53,4 +56,50 @@ func (e *Executor) plugins(ctx context.Context, info system.Info) []swarm.Plugin
 		return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Name, b.Name))
 	})
 	return slices.Compact(out)
+}
+
+// builtinPlugins returns the entries that describe the built-in engine, and none for other engines.
+func (e *Executor) builtinPlugins(info Engine) []swarm.PluginDescription {
+	if !info.Builtin() {
+		return nil
+	}
+	name := filepath.Base(info.DefaultRuntime)
+	if name == gVisorRuntime {
+		name = state.GVisor
+	}
+	out := state.Runtime{Name: name, Why: e.cfg.RuntimeWhy, CanGVisor: info.hasGVisor()}.Plugins()
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, name := range e.noSysctls {
+		out = append(out, state.NoSysctl(name))
+	}
+	return out
+}
+
+// effectiveSpec returns a task's spec, with the swarm's default log driver, as the engine can run it.
+func (e *Executor) effectiveSpec(t *state.AssignedTask, info Engine) (_ swarm.TaskSpec, ignored []string) {
+	spec, d := t.Spec, swarm.NodeDescription{Engine: swarm.EngineDescription{Plugins: e.builtinPlugins(info)}}
+	spec.LogDriver = cmp.Or(spec.LogDriver, t.Task.LogDriver)
+	return state.EffectiveSpec(spec, &d)
+}
+
+// missingSysctl matches an error of the built-in engine. Docker's API carries only its text.
+var missingSysctl = regexp.MustCompile(`set the sysctl (net\.\S{1,100}): no such file`)
+
+// maxNoSysctls bounds the size of the node's description.
+const maxNoSysctls = 64
+
+// noteMissingSysctl returns the sysctl whose absence made a start fail, or "", and records it for the node's
+// description. Only a start can tell: a new network namespace has fewer sysctls than the node's own.
+func (e *Executor) noteMissingSysctl(err error) string {
+	m := missingSysctl.FindStringSubmatch(fmt.Sprint(err))
+	if m == nil {
+		return ""
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if !slices.Contains(e.noSysctls, m[1]) {
+		e.noSysctls = append(e.noSysctls[max(0, len(e.noSysctls)+1-maxNoSysctls):], m[1])
+	}
+	return m[1]
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -141,7 +142,14 @@ func (c *controller) runSandbox(
 		if errors.Is(err, task.ErrTemporary) {
 			return err
 		}
-		return errors.Join(err, c.e.removeContainer(ctx, made.ID))
+		removal, missing := c.e.removeContainer(ctx, made.ID), c.e.noteMissingSysctl(err)
+		if _, asked := spec.Sysctls[missing]; !asked || removal != nil || c.isAttachment {
+			return errors.Join(err, removal)
+		}
+		without := *spec
+		without.Sysctls = maps.Clone(spec.Sysctls)
+		delete(without.Sysctls, missing)
+		return c.runSandbox(ctx, image, &without, s, tun)
 	}
 	return nil
 }

@@ -252,9 +252,18 @@ func securityOptions(p *swarm.Privileges) []string {
 	return out
 }
 
-// expand returns the task's container spec with the placeholders in environment values, host name and mounts expanded.
+// expand returns the task's container spec with the placeholders in environment values, host name and mounts expanded,
+// and without the options that the engine ignores.
 func (c *controller) expand(ctx context.Context) (*swarm.ContainerSpec, error) {
+	info, err := c.e.engine(ctx)
+	if err != nil {
+		return nil, err
+	}
 	spec := *c.task.Spec.ContainerSpec
+	if !c.isAttachment {
+		effective, _ := c.e.effectiveSpec(&c.task, info)
+		spec = *effective.ContainerSpec
+	}
 	p, err := c.placeholders(ctx)
 	if err != nil {
 		return nil, err

@@ -1,15 +1,20 @@
 package docker
 
 import (
+	"encoding/json"
+	"fmt"
 	"log/slog"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/system"
 
+	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -164,5 +169,42 @@ func TestGraceOf(t *testing.T) {
 				t.Errorf("%v: %d s, not %d", g, got, want)
 			}
 		}
+	}
+}
+
+// The built-in engine is not asked for options that 0.2 ignored.
+func TestIgnoredOptions(t *testing.T) {
+	var last container.CreateRequest
+	api := podmanAPI(t, map[string]http.HandlerFunc{
+		"POST containers/create": func(w http.ResponseWriter, r *http.Request) {
+			last = container.CreateRequest{}
+			_ = json.NewDecoder(r.Body).Decode(&last)
+			fmt.Fprint(w, `{"Id":"c"}`)
+		},
+		"POST containers/c/start": func(w http.ResponseWriter, _ *http.Request) {
+			if last.HostConfig.Sysctls["net.gone"] != "" {
+				http.Error(w, "set the sysctl net.gone: no such file or directory", http.StatusBadRequest)
+			}
+		},
+	})
+	e := &Executor{api: api, info: &Engine{Info: system.Info{ID: BuiltinID, DefaultRuntime: gVisorRuntime}}}
+	e.cfg.Renamed, e.cfg.ClusterVolumes = func() string { return "node" }, noClusterVolumes{}
+	c := &controller{e: e, log: slog.New(slog.DiscardHandler)}
+	c.task.Task.LogDriver = &swarm.Driver{Options: map[string]string{"max-size": "1m", "path": "p"}}
+	c.task.Spec.ContainerSpec = &swarm.ContainerSpec{
+		Sysctls: map[string]string{"kernel.shmmax": "1", "net.gone": "1", "net.core.somaxconn": "1"},
+	}
+	err := c.runSandbox(t.Context(), "image", c.task.Spec.ContainerSpec, sandbox.Spec{}, false)
+	if err != nil || last.HostConfig.Sysctls["net.core.somaxconn"] == "" ||
+		!slices.Contains(e.builtinPlugins(*e.info), state.NoSysctl("net.gone")) {
+		t.Fatalf("sandbox: %v, with %v; the node reports %v", err, last.HostConfig.Sysctls, e.noSysctls)
+	}
+	c.task.Spec.Networks = []swarm.NetworkAttachmentConfig{{Target: "host"}}
+	spec, err := c.expand(t.Context())
+	if err == nil {
+		err = c.create(t.Context(), spec)
+	}
+	if h := last.HostConfig; err != nil || fmt.Sprint(h.Sysctls, h.LogConfig.Config) != "map[] map[max-size:1m]" {
+		t.Errorf("container: %v, with %v and %v", err, h.Sysctls, h.LogConfig)
 	}
 }

@@ -73,9 +73,10 @@ func Problems(
 func (s Swarm) Problems(now time.Time) []Problem {
 	nodes, services, tasks, stats := s.Nodes, s.Services, s.Tasks, s.Stats
 	found := slices.Concat(managerProblems(nodes), metricsProblems(stats), writerProblems(nodes, services, tasks))
-	names := map[string]int{}
+	names, described := map[string]int{}, map[string]*swarm.NodeDescription{}
 	for _, n := range nodes {
 		names[n.Description.Hostname]++
+		described[n.ID] = &n.Description
 	}
 	for _, n := range nodes {
 		found = append(found, nodeProblems(n, names)...)
@@ -88,6 +89,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 		id := services[i].ID
 		moves := followsMove(services[i].Spec.Name, stats.VolumeSets)
 		found = append(found, serviceProblems(&services[i], byService[id], s.Runs[id], moves, now)...)
+		found = append(found, optionProblems(&services[i], byService[id], described)...)
 	}
 	found = append(found, volumeProblems(nodes, services, stats)...)
 	found = append(found, webPortProblems(nodes, stats.ClosedWebPorts)...)

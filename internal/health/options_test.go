@@ -1,0 +1,26 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func TestIgnoredOptions(t *testing.T) {
+	for runtime, want := range map[string]int{state.GVisor: 1, "native": 0, "": 0} {
+		n := node("n1", swarm.NodeStateReady, "")
+		n.Description.Engine.Plugins = state.Runtime{Name: runtime}.Plugins()
+		task := swarm.Task{ServiceID: "a", NodeID: n.ID, Status: swarm.TaskStatus{State: swarm.TaskStateRunning}}
+		task.Spec.ContainerSpec = &swarm.ContainerSpec{Sysctls: map[string]string{"kernel.shmmax": "1"}}
+		s := Swarm{Nodes: []swarm.Node{n}, Services: []swarm.Service{{ID: "a"}}, Tasks: []swarm.Task{task, task}}
+		got := fmt.Sprint(s.Problems(time.Now()))
+		if strings.Count(got, "runs without sysctl kernel.shmmax, which the built-in engine of n1") != want {
+			t.Errorf("runtime %q: %s; want %d warnings", runtime, got, want)
+		}
+	}
+}
