@@ -79,3 +79,8 @@ func (c Config) fixedMember() (Member, bool) {
 	return Member{Forward: c.Forward, Authority: c.Authority, Attacher: c.Attacher, Dialer: c.Dialer,
 		DescribeImage: c.DescribeImage, Backup: c.Backup, Stats: c.Stats}, true
 }
+
+func (c Config) overrides() control.Overrides {
+	return control.Overrides{CheckConstraints: c.CheckConstraints, Placeable: c.Placeable, Held: c.Held,
+		Explain: c.Explain, PlanRebalance: c.PlanRebalance}
+}

@@ -91,7 +91,8 @@ type Config struct {
 	DescribeImage func(ctx context.Context, name string) (registry.DistributionInspect, error)
 	Backup        func(v state.View, how []byte, w io.Writer) error
 	Stats         func() StatsSource
-	// The server ignores these fields of 0.2: it calls the functions of these names in package sched.
+	// These fields of 0.2 replace the functions of the same names and signatures in package sched, except that Explain
+	// returns (any, error), and CheckConstraints is an additional check. Values of other types are ignored.
 	CheckConstraints, Placeable, Held, Explain, PlanRebalance any
 }
 
@@ -194,6 +195,7 @@ func New(cfg Config) (*Server, error) {
 		Authority:    func() control.Authority { m, _ := cfg.Member(); return m.Authority },
 		TestWebhook:  cfg.testWebhook,
 	}
+	cfg.overrides().Apply(s.backend)
 	s.leader = &forwarder{node: cfg.Node, backend: s.backend, member: cfg.Member, metrics: m, log: log,
 		wait: leaderWait}
 	s.containers = &containerServer{

@@ -1,14 +1,18 @@
 package api
 
 import (
+	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
 
+	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 func TestExplain(t *testing.T) {
@@ -131,5 +135,36 @@ func TestOwnRoutesElsewhere(t *testing.T) {
 	if code, _, text := raw(t, socketOf(alone), http.MethodGet, "/meshswarm/services/web/explain", ""); code != 503 ||
 		!strings.Contains(text, "does not have a leader") {
 		t.Errorf("without a leader: %d %s", code, text)
+	}
+}
+
+// An option that the built-in engine lacks is refused only if it is new, and no node of the service supports it.
+func TestIgnoredOptions(t *testing.T) {
+	fc, c := startManager(t)
+	toGVisor := func(id string) {
+		n := fc.store.View().Node(id).Clone()
+		n.Description.Engine.Plugins = state.Runtime{Name: state.GVisor}.Plugins()
+		fc.change(t, n)
+	}
+	toGVisor(testNode)
+	s := spec("stored")
+	s.TaskTemplate.ContainerSpec.Sysctls = map[string]string{"kernel.shmmax": "1"}
+	made, err := c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{})
+	if err != nil || !strings.Contains(fmt.Sprint(made.Warnings), "runs without sysctl kernel.shmmax") {
+		t.Fatalf("with Docker on one node: %q, %v", made.Warnings, err)
+	}
+	toGVisor(testWorker)
+	s.Name = "new"
+	_, err = c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{})
+	wantError(t, err, cerrdefs.IsInvalidArgument, "does not support sysctl kernel.shmmax")
+	update := func(sysctl, rollback string) error {
+		s := fc.store.View().ServiceByName("stored").Clone()
+		s.Spec.TaskTemplate.ContainerSpec.Sysctls = map[string]string{sysctl: "2"}
+		_, err := c.ServiceUpdate(t.Context(), s.ID, s.Version, s.Spec, swarm.ServiceUpdateOptions{Rollback: rollback})
+		return err
+	}
+	wantError(t, update("kernel.sem", ""), cerrdefs.IsInvalidArgument, "does not support sysctl kernel.sem")
+	if err := errors.Join(update("kernel.shmmax", ""), update("net.a", ""), update("net.a", "previous")); err != nil {
+		t.Errorf("keep the option, remove it, and roll back: %v", err)
 	}
 }

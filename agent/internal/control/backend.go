@@ -33,6 +33,8 @@ type Backend struct {
 	NewToken     func(rootCertPEM []byte) (string, error)
 	NewUnlockKey func() (string, error)
 	Authority    func() Authority // its result may be nil
+
+	overrides Overrides
 }
 
 var _ swarmrouter.Backend = (*Backend)(nil)

@@ -75,10 +75,12 @@ type nodeView struct {
 	members map[string]state.Member
 	tls     tlsView
 	now     time.Time
+	held    func(*state.Node, time.Time) string
 }
 
 func (b *Backend) nodeView(c Cluster, v state.View) *nodeView {
 	out := &nodeView{View: v, cluster: c, members: map[string]state.Member{}, now: b.Now()}
+	out.held = override(b.overrides.Held, sched.Held)
 	out.leader, _ = c.Leader()
 	for _, m := range c.Members() {
 		out.members[m.ID] = m
@@ -93,7 +95,7 @@ func (v *nodeView) node(n *state.Node) swarm.Node {
 	out.Description.TLSInfo = v.tls.of(n)
 	out.Status.State = cmp.Or(out.Status.State, swarm.NodeStateUnknown)
 	if out.Status.State == swarm.NodeStateReady && out.Status.Message == "" {
-		out.Status.Message = sched.Held(n, v.now)
+		out.Status.Message = v.held(n, v.now)
 	}
 	if m, ok := v.members[n.ID]; ok {
 		out.ManagerStatus = &swarm.ManagerStatus{

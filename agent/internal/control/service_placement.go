@@ -2,6 +2,10 @@ package control
 
 import (
 	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -39,7 +43,7 @@ func (r request) explainService() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return sched.Explain(r.view, svc.ID, r.Now())
+	return r.overrides.explain(r.view, svc.ID, r.Now())
 }
 
 // rebalance requests the fewest moves that spread a service evenly, by the rules of its updates.
@@ -55,7 +59,7 @@ func (r request) rebalance() (any, error) {
 			return nil, err
 		}
 		now := r.Now()
-		plan, err := sched.PlanRebalance(v, old.ID, now)
+		plan, err := override(r.overrides.PlanRebalance, sched.PlanRebalance)(v, old.ID, now)
 		if errors.Is(err, sched.ErrUpdateUnfinished) {
 			return nil, apierr.Conflict("%w", err)
 		}
@@ -72,4 +76,53 @@ func (r request) rebalance() (any, error) {
 		return []state.Op{updateOp(s, false)}, nil
 	})
 	return ownapi.RebalanceResponse{Moves: moves}, err
+}
+
+// ignoredOptions returns the options of a spec that some of the nodes in its placement ignore (state.EffectiveSpec),
+// and those that all of them ignore.
+func ignoredOptions(v state.View, s *swarm.ServiceSpec) (bySome, byAll []string) {
+	if s == nil {
+		return nil, nil
+	}
+	spec, fits, nodes, count := state.TaskSpecOf(s), sched.Placeable(s.TaskTemplate.Placement), 0, map[string]int{}
+	for _, n := range v.Nodes() {
+		if fits(n) {
+			nodes++
+			_, ignored := state.EffectiveSpec(spec, &n.Description)
+			for _, o := range ignored {
+				count[o]++
+			}
+		}
+	}
+	bySome = slices.Sorted(maps.Keys(count))
+	return bySome, slices.DeleteFunc(slices.Clone(bySome), func(o string) bool { return count[o] < nodes })
+}
+
+const optionsRemedy = "remove that from the service, or place the service on nodes with Docker"
+
+// checkOptions rejects options that none of a service's nodes supports. A service that already runs without such an
+// option may keep it, and roll back to it. old is nil for a new service.
+func checkOptions(v state.View, s, old *state.Service) error {
+	_, added := ignoredOptions(v, &s.Spec)
+	if old != nil && len(added) > 0 {
+		had, _ := ignoredOptions(v, &old.Spec)
+		before, _ := ignoredOptions(v, old.PreviousSpec)
+		had = append(had, before...)
+		added = slices.DeleteFunc(added, func(o string) bool { return slices.Contains(had, o) })
+	}
+	if len(added) == 0 {
+		return nil
+	}
+	return apierr.Invalid("the built-in engine on the nodes of service %s does not support %s: %s", s.Spec.Name,
+		strings.Join(added, ", "), optionsRemedy)
+}
+
+// optionWarnings names the ignored options that checkOptions has accepted.
+func optionWarnings(v state.View, s *state.Service) []string {
+	ignored, _ := ignoredOptions(v, &s.Spec)
+	if len(ignored) == 0 {
+		return nil
+	}
+	return warnings(fmt.Sprintf("on the built-in engine, service %s runs without %s: %s", s.Spec.Name,
+		strings.Join(ignored, ", "), optionsRemedy))
 }

@@ -53,7 +53,7 @@ func (b *Backend) UpdateService(
 		}
 		order = stopsFirstWarning(v, s, old, opts.Rollback == rollbackPrevious)
 		order = append(order, volumeWarnings(v, s, old)...)
-		order = append(order, siteWarnings(v, s, old)...)
+		order = slices.Concat(order, siteWarnings(v, s, old), optionWarnings(v, s))
 		return b.serviceUpdate(s, old, opts.Rollback == rollbackPrevious), nil
 	})
 	if err != nil {

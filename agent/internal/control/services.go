@@ -93,7 +93,7 @@ func (b *Backend) CreateService(
 			return nil, err
 		}
 		s.PlanHooks(nil, false)
-		notes = append(volumeWarnings(v, s, nil), siteWarnings(v, s, nil)...)
+		notes = slices.Concat(volumeWarnings(v, s, nil), siteWarnings(v, s, nil), optionWarnings(v, s))
 		return []state.Op{
 			{Action: state.Create, Object: s},
 			{Action: state.Create, Object: s.Revision()},
@@ -120,7 +120,8 @@ func (b *Backend) checkService(v state.View, s, old *state.Service) error {
 	if other := v.ServiceByName(s.Spec.Name); other != nil && other.ID != s.ID {
 		return apierr.Conflict("%s: service %s already exists (%s)", textNameConflict, s.Spec.Name, other.ID)
 	}
-	if err := validate.ServiceInSwarm(v, s, old); err != nil {
+	if err := cmp.Or(validate.ServiceInSwarm(v, s, old), checkOptions(v, s, old),
+		b.overrides.checkConstraints(s.Spec.TaskTemplate.Placement)); err != nil {
 		return err
 	}
 	networks, err := b.resolveNetworks(v, s.Spec.TaskTemplate.Networks)
