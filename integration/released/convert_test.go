@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/integration/releaseddatatest"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
@@ -37,7 +38,8 @@ func TestReleasedImagesConvert(t *testing.T) {
 			lab.Eventually(t, time.Minute, "the conversion", func() error {
 				// Each of two images has a manifest, a configuration and a top layer. They have two layers together.
 				blobs, _ := filepath.Glob(filepath.Join(dir, "images", "blobs", "sha256", "*"))
-				layers, _ := filepath.Glob(filepath.Join(dir, "images", "layers", "*"))
+				// Layers that were recorded with other user IDs stay as long as containers use them.
+				layers, _ := filepath.Glob(filepath.Join(dir, "images", "layers", "*."+userns.Available().Key()))
 				if len(blobs) != 4 || len(layers) != 4 {
 					return fmt.Errorf("the store has %q and %q", blobs, layers)
 				}
