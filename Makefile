@@ -6,7 +6,7 @@ COMMIT := $(shell git describe --always --exclude '*' --abbrev=7 --dirty=.dirty 
 VERSION := $(RELEASE)$(and $(filter %-dev,$(RELEASE)),$(COMMIT),+$(COMMIT))
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.10.0
-MODULES := . dist integration/bench sched/swarmkitbench
+MODULES := . dist integration/bench sched/swarmkitbench internal/house/testdata/apidiff
 
 # The same settings for all that is built here, so that each package is compiled once, and once more for the race
 # detector. Nothing here needs a debugger's tables.
