@@ -16,7 +16,7 @@ elsewhere='BadInput|Dashboard|Memory|MixedSwarm|Orchestration|Podman|RemovedNode
 elsewhere+='|Access|ExternalCA|Managers|Roles|Trust'
 # scripts/test-dist.sh runs these without privileges and without an engine, with the installed package.
 elsewhere+='|Handover|MainJob'
-areas=(upgrade services clients volumes network engines builds)
+areas=(upgrade volumes services engines clients network builds)
 short=-short=false
 if [ -z "${LONG:-}" ] && [[ " $* " != *" -run"* ]]; then
   short=-short

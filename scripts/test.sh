@@ -30,7 +30,10 @@ trap 'report; exit 130' INT
 count=-count=1
 [ "$plan" != check ] || count=
 gotest() { go test -json -vet=off -timeout 40m -exec "'$runner' guard" $count "$@"; }
-racing() { CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 gotest -race "$@"; }
+# `make test` has given each property its 100 cases; races show in fewer.
+cases=20
+[ "$plan" != long ] || cases=100
+racing() { CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 RAPID_CHECKS=$cases gotest -race "$@"; }
 exec 3>&2
 
 # The areas are the packages that start labs. The longest come first, so that none of them is left alone at the end.
@@ -40,7 +43,7 @@ areas+=($(dirname $(grep -l 'lab\.Main' ./integration/*/*_test.go)))
 commands=(./cmd/meshswarm ./cmd/internal/stack ./cmd/compose ./internal/house)
 # These only compute, in one goroutine or on a test's clock, and took a quarter of an hour with the race detector. It sees
 # the same code in the other tests of their packages.
-computing='^Test(ManyNetworksStayApart|LineIsFilled|LineIsShared|Space)$'
+computing='^Test(ManyNetworksStayApart|LineIsFilled|LineIsShared|Space|TooManyFolders)$'
 # Their tests start containers.
 engines=(./agent/engine ./agent/docker)
 # without PACKAGE… prints all other packages that have tests.
@@ -97,6 +100,7 @@ fuzz() {
 if [[ $plan = check || $plan = test ]]; then
   unset CI # a unit test that needs more than Go is skipped, wherever this runs
   if [ "$plan" = check ]; then stage vet go vet ./...; else stage build build; fi
+  [ "$plan" = check ] || export RAPID_CHECKS=500 # with -short, a property gets a fifth of them
   stage unit units
   [ "$plan" = check ] || stage swarm gotest ./integration/core
   report
@@ -125,8 +129,8 @@ stage commands gotest -parallel 8 "${commands[@]}"
 stage tagged tagged
 wait
 # These need both processors for their load, or measure memory.
-alone='^Test(MainJob|UpdateLosesNothing|Handover|HandoverFromRelease|Memory)$'
-stage alone gotest -p 1 -run "$alone" ./integration/{traffic,upgrade,nodes}
+alone='^Test(Core|MainJob|UpdateLosesNothing|Handover|HandoverFromRelease|Memory)$'
+stage alone gotest -p 1 -run "$alone" ./integration/{core,traffic,upgrade,nodes}
 
 # From here on the rest is compiled, on the processor time that the labs leave.
 {
@@ -135,13 +139,12 @@ stage alone gotest -p 1 -run "$alone" ./integration/{traffic,upgrade,nodes}
 } &
 # Builds run at a low priority: beside other labs they starve, and take many times as long.
 stage builds gotest ./integration/builds
-stage integration gotest -p 4 -skip "$alone" $(printf '%s\n' "${areas[@]}" | grep -vx ./integration/builds)
+stage integration gotest -p 4 -skip "$alone" $(printf '%s\n' "${areas[@]}" | grep -vE '/(builds|core)$')
 
 export MESHSWARM_TEST_BINARY=$PWD/bin/meshswarm
-stage rootless-builtin scripts/test-rootless.sh builtin -json &
+stage rootless-builtin scripts/test-rootless.sh builtin -json
 stage rootless-docker scripts/test-rootless.sh docker -json
 stage demo env CI=true scripts/demo.sh
-wait $!
 stage go-install scripts/test-go-install.sh -json
 stage modules other_modules
 stage fuzz fuzz

@@ -4,13 +4,11 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 
 	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/image"
@@ -142,11 +140,9 @@ func (b *Builder) File(name string) (string, error) {
 func (b *Builder) ensure(ctx context.Context, c client.ImageAPIClient, r recipe) error {
 	path := filepath.Join(b.Dir, r.file)
 	if _, err := os.Stat(path); err != nil || r.fresh {
-		lock, err := b.lock()
-		if err != nil {
+		if err := os.MkdirAll(b.Dir, 0o755); err != nil {
 			return err
 		}
-		defer lock.Close()
 		fmt.Fprintf(b.Out, "making %s\n", r.name)
 		if err := r.make(ctx, b, path+".new"); err != nil {
 			return err
@@ -171,21 +167,6 @@ func (b *Builder) ensure(ctx context.Context, c client.ImageAPIClient, r recipe)
 	}
 	fmt.Fprintf(b.Out, "loading %s into the engine\n", r.name)
 	return load(ctx, c, r, path, digest)
-}
-
-// lock makes the build folder, and waits until no other process makes an image in it.
-func (b *Builder) lock() (io.Closer, error) {
-	if err := os.MkdirAll(b.Dir, 0o755); err != nil {
-		return nil, err
-	}
-	dir, err := os.Open(b.Dir)
-	if err != nil {
-		return nil, err
-	}
-	if err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX); err != nil {
-		return nil, errors.Join(err, dir.Close())
-	}
-	return dir, nil
 }
 
 func load(ctx context.Context, c client.ImageAPIClient, r recipe, path, digest string) error {

@@ -1,6 +1,7 @@
 package monitoring
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"flag"
@@ -46,9 +47,25 @@ func TestDashboard(t *testing.T) {
 	}
 	cmd.Dir, cmd.WaitDelay = dir, 10*time.Second
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGINT) } // it ends what it has started
-	out, err := cmd.CombinedOutput()
-	t.Logf("\n%s", out)
+	out := &browserOutput{lab: l}
+	cmd.Stdout, cmd.Stderr = out, out
+	err = cmd.Run()
+	t.Logf("\n%s", out.text)
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// browserOutput collects what the script prints, and tells the lab when the script kills a node.
+type browserOutput struct {
+	lab  *lab.Lab
+	text []byte
+}
+
+func (o *browserOutput) Write(p []byte) (int, error) {
+	if bytes.Contains(p, []byte("killing ")) {
+		o.lab.Disturb()
+	}
+	o.text = append(o.text, p...)
+	return len(p), nil
 }

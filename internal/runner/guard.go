@@ -15,11 +15,11 @@ import (
 )
 
 // guard runs a command, and returns its exit code when all processes that it has started are gone, daemons included.
-// Those that are left get the grace period to end by themselves, and the same again after SIGTERM. A command that
-// succeeds but leaves a process has failed.
+// Those that are left get SIGTERM, and SIGKILL after the grace period. With strict, a command that succeeds has failed
+// nevertheless, unless its processes end by themselves within such a period.
 //
 // This process adopts the orphans and waits for all its children, so it can guard only one command.
-func guard(command []string, grace time.Duration, out io.Writer) (int, error) {
+func guard(command []string, strict bool, grace time.Duration, out io.Writer) (int, error) {
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return 0, fmt.Errorf("become a subreaper: %w", err)
 	}
@@ -46,7 +46,8 @@ func guard(command []string, grace time.Duration, out io.Writer) (int, error) {
 		}
 	}
 	code := <-exit
-	if code == 0 && goneWithin(grace) {
+	strict = strict && code == 0
+	if strict && goneWithin(grace) {
 		return 0, nil
 	}
 	left := signalDescendants(syscall.SIGTERM)
@@ -55,7 +56,7 @@ func guard(command []string, grace time.Duration, out io.Writer) (int, error) {
 			break // the rest belongs to another account
 		}
 	}
-	if code == 0 && len(left) > 0 {
+	if strict && len(left) > 0 {
 		fmt.Fprintf(out, "these processes were left running:\n  %s\n", strings.Join(left, "\n  "))
 		code = 1
 	}

@@ -14,7 +14,7 @@ import (
 
 func TestMain(m *testing.M) {
 	if script := os.Getenv("GUARDED"); script != "" {
-		code, err := guard([]string{"bash", "-c", script}, 50*time.Millisecond, os.Stdout)
+		code, err := guard([]string{"bash", "-c", script}, true, 50*time.Millisecond, os.Stdout)
 		if err != nil {
 			log.Fatal(err)
 		}

@@ -32,8 +32,9 @@ func main() {
 		err = report(args[1], os.Getenv("CI") == "true", os.Stdout)
 	case len(args) > 1 && args[0] == "guard":
 		var code int
-		if code, err = guard(args[1:], grace, os.Stderr); err == nil {
-			if strings.HasSuffix(args[1], ".test") {
+		tests := strings.HasSuffix(args[1], ".test")
+		if code, err = guard(args[1:], tests, grace, os.Stderr); err == nil {
+			if tests {
 				fmt.Printf(cpuLine, childrenCPU().Seconds())
 			}
 			os.Exit(code)

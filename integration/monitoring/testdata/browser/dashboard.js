@@ -224,6 +224,7 @@ const steps = {
   async 'lose the manager, and go on at another'() {
     const state = page.getByRole('banner').getByRole('status');
     const manager = (await state.getByText('Live from').textContent()).match(/node\d/)[0];
+    console.log('killing', manager); // the test tells its lab
     await promisify(execFile)(setup.program, ['lab', 'kill', '--dir', setup.lab, manager]);
     await see(new RegExp(`Live from (?!${manager})`), state);
     await see(`The connection to ${manager} was lost`);
