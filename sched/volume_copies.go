@@ -122,7 +122,7 @@ func (b *board) chooseCopy(
 
 func whyChoose(copies []volumeNode) string {
 	return fmt.Sprintf("waits for you to choose a copy of volume %s, which is on %s: add the constraint "+
-		"node.hostname==NODE, or remove the others with `meshswarm volume rm --force --node NODE %[1]s`",
+		"node.hostname==NODE, or remove unused copies with `meshswarm volume rm --force --node NODE %[1]s`",
 		copies[0].volume, nodeNames(copies))
 }
 

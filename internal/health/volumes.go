@@ -58,7 +58,14 @@ func volumeProblems(nodes []swarm.Node, services []swarm.Service, stats ownapi.S
 			p.Text = fmt.Sprintf("uses volume %s on %s, and there is another copy with files of its own on %s", u.Name,
 				cmp.Or(names[u.Used], u.Used), strings.Join(others, ", "))
 		}
-		if p.Severity == Warning {
+		unused := func(node string) bool {
+			return !slices.ContainsFunc(uses, func(o state.ServiceVolume) bool {
+				return o.Name == u.Name && o.Used == node && !o.ReadOnly
+			})
+		}
+		if p.Severity == Warning && !slices.ContainsFunc(u.Nodes, unused) {
+			p.Text += ": a service writes to each of them, so choose by the constraint node.hostname==NODE"
+		} else if p.Severity == Warning {
 			p.Text += ": remove the one that does not count with `meshswarm volume rm --force --node NODE " +
 				u.Name + "`"
 		}

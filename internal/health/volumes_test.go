@@ -31,6 +31,12 @@ func TestVolumeProblems(t *testing.T) {
 			"warning " + two + remove},
 		{"a writer for each copy", []state.ServiceVolume{db,
 			{Name: "pg", Service: "db2", Nodes: both, Single: true, Used: "n2"}}, "info " + two},
+		{"a reader of two writers' copies", []state.ServiceVolume{
+			{Name: "pg", Service: "db", Nodes: both, Single: true, ReadOnly: true},
+			{Name: "pg", Service: "kv1", Nodes: both, Single: true, Used: "n1"},
+			{Name: "pg", Service: "kv2", Nodes: both, Single: true, Used: "n2"}},
+			"warning has copies of volume pg on n1, n2, each with files of its own: a service writes to each of " +
+				"them, so choose by the constraint node.hostname==NODE"},
 		{"never used", []state.ServiceVolume{{Name: "pg", Service: "db", Nodes: both, Single: true}},
 			"warning has copies of volume pg on n1, n2, each with files of its own" + remove},
 	} {
