@@ -98,6 +98,10 @@ fuzz() {
 }
 
 if [[ $plan = check || $plan = test ]]; then
+  # Interrupted tests leave their files. The path is short, because it will contain sockets.
+  scratch=$(mktemp -d "${TMPDIR:-/tmp}/XXX") && chmod 1777 "$scratch" || exit
+  trap 'chmod -R u+rwX "$scratch"; rm -rf --one-file-system "$scratch"' EXIT
+  [ "$plan" = check ] || export TMPDIR=$scratch # a new value would empty Go's cache of results
   unset CI # a unit test that needs more than Go is skipped, wherever this runs
   if [ "$plan" = check ]; then stage vet go vet ./...; else stage build build; fi
   [ "$plan" = check ] || export RAPID_CHECKS=500 # with -short, a property gets a fifth of them

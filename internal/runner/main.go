@@ -26,8 +26,9 @@ func main() {
 	var err error
 	switch args := os.Args[1:]; {
 	case len(args) == 3 && args[0] == "record":
-		signal.Ignore(os.Interrupt) // the stage ends, and its results so far are kept
-		err = record(args[1], args[2], os.Stdin, os.Stdout)
+		interrupt := make(chan os.Signal, 1)
+		signal.Notify(interrupt, os.Interrupt)
+		err = record(args[1], args[2], untilInterrupt{os.Stdin, interrupt}, os.Stdout)
 	case len(args) == 2 && args[0] == "report":
 		err = report(args[1], os.Getenv("CI") == "true", os.Stdout)
 	case len(args) > 1 && args[0] == "guard":

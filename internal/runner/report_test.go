@@ -111,6 +111,20 @@ func TestReport(t *testing.T) {
 	}
 }
 
+func TestInterruptFailsNoTest(t *testing.T) {
+	dir, interrupt := t.TempDir(), make(chan os.Signal, 1)
+	interrupt <- os.Interrupt
+	cutOff := strings.NewReader(`{"Action":"fail","Package":"a","Test":"TestCutOff"}` + "\nstage-exit 1\n")
+	var out strings.Builder
+	if err := record(dir, "unit", untilInterrupt{cutOff, interrupt}, &out); err != nil {
+		t.Fatal(err)
+	}
+	err := report(dir, false, &out)
+	if got := out.String(); err == nil || strings.Contains(got, "TestCutOff") || !strings.Contains(got, "interrupted") {
+		t.Errorf("the report ends with %v:\n%s", err, got)
+	}
+}
+
 func TestReportWithoutStages(t *testing.T) {
 	if err := report(t.TempDir(), false, io.Discard); err == nil {
 		t.Error("a run in which nothing ran has passed")

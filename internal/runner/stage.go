@@ -103,6 +103,22 @@ func record(dir, name string, output io.Reader, progress io.Writer) error {
 	return errors.Join(err, r.save(dir))
 }
 
+// untilInterrupt is the output of a stage up to Ctrl-C. The tests that end then have not failed, so it discards the
+// rest.
+type untilInterrupt struct {
+	output    io.Reader
+	interrupt <-chan os.Signal
+}
+
+func (u untilInterrupt) Read(p []byte) (int, error) {
+	n, err := u.output.Read(p)
+	if len(u.interrupt) == 0 {
+		return n, err
+	}
+	_, err = io.Copy(io.Discard, u.output)
+	return 0, cmp.Or(err, io.EOF)
+}
+
 // showWaiting says every half minute what the stage is waiting for, until stop is called.
 func (r *recorder) showWaiting() (stop func()) {
 	stopped := make(chan struct{})
@@ -116,12 +132,15 @@ func (r *recorder) showWaiting() (stop func()) {
 				var packages []string
 				for key := range r.running {
 					if key[1] != "" {
-						packages = append(packages, " "+key[0])
+						packages = append(packages, key[0])
 					}
 				}
-				slices.Sort(packages)
+				running := ""
+				if slices.Sort(packages); len(packages) > 0 {
+					running = "; running: " + strings.Join(slices.Compact(packages), ", ")
+				}
 				fmt.Fprintf(r.progress, "...   %s, %v so far%s\n", r.Name, time.Since(r.Began).Round(time.Second),
-					strings.Join(append([]string{""}, slices.Compact(packages)...), ","))
+					running)
 				r.mu.Unlock()
 			}
 		}
