@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
+	"github.com/moby/go-archive"
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
@@ -63,6 +65,11 @@ func TestScripts(t *testing.T) {
 			return nil
 		},
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
+			// untar FILE unpacks a compressed archive, on machines without tar, too.
+			"untar": func(ts *testscript.TestScript, _ bool, args []string) {
+				ts.Check(archive.Untar(strings.NewReader(ts.ReadFile(args[0])), ts.MkAbs("."),
+					&archive.TarOptions{NoLchown: true}))
+			},
 			// requests FILE writes the requests since the last call.
 			"requests": func(ts *testscript.TestScript, neg bool, args []string) {
 				if neg || len(args) != 1 {
