@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httputil"
@@ -29,6 +30,7 @@ func (e *engine) proxy(ctx context.Context, w http.ResponseWriter, r *http.Reque
 	p := &httputil.ReverseProxy{
 		Rewrite: func(pr *httputil.ProxyRequest) {
 			pr.Out.URL.Scheme, pr.Out.URL.Host, pr.Out.Host = "http", client.DummyHost, client.DummyHost
+			endAtLength(pr.Out)
 			pr.Out.URL.Path = withVersion(pr.In.URL.Path, version)
 			if pr.In.URL.RawPath != "" {
 				pr.Out.URL.RawPath = withVersion(pr.In.URL.RawPath, version)
@@ -45,6 +47,18 @@ func (e *engine) proxy(ctx context.Context, w http.ResponseWriter, r *http.Reque
 	}
 	p.ServeHTTP(w, r)
 	return failed
+}
+
+// endAtLength makes the body of a proxied request end without a further read of the client's. The transport reads once
+// more after the last byte. If the response has begun by then, the server has closed the client's body, and the error
+// would make the transport break off the response.
+func endAtLength(out *http.Request) {
+	if out.ContentLength > 0 {
+		out.Body = struct {
+			io.Reader
+			io.Closer
+		}{io.LimitReader(out.Body, out.ContentLength), out.Body}
+	}
 }
 
 // withVersion replaces the version prefix of a path, if it has one.

@@ -94,6 +94,7 @@ func proxyToNode(w http.ResponseWriter, r *http.Request, d Dialer, n *state.Node
 		Rewrite: func(pr *httputil.ProxyRequest) {
 			pr.Out.URL = &url.URL{Scheme: "http", Host: "node", Path: path, RawQuery: pr.In.URL.RawQuery}
 			pr.Out.Host = "node"
+			endAtLength(pr.Out)
 		},
 		Transport: transport, FlushInterval: -1, ModifyResponse: ownHeaders,
 		ErrorLog: slog.NewLogLogger(slog.DiscardHandler, 0), // the client sees a stream that breaks off
