@@ -22,8 +22,8 @@ const (
 	listed, width = 5, 117
 )
 
-// report prints how each failure begins, and then a summary of all stages in dir that fits on one screen. The details
-// go into a file. It returns errFailed if anything has failed. With strict, that includes a test that never ran.
+// report prints an outline of each failure, and then a summary of all stages in dir that fits on one screen. The
+// details go into a file. It returns errFailed if anything has failed. With strict, so has a test that never ran.
 func report(dir string, strict bool, out io.Writer) error {
 	stages, err := load(dir)
 	if err != nil {

@@ -21,6 +21,12 @@ func TestNeeds(t *testing.T) { if os.Getenv("HAVE") == "" { t.Log("looking"); t.
 	"bad/bad_test.go": `package bad
 import "testing"
 func TestParent(t *testing.T) { t.Run("child", func(t *testing.T) { t.Error("the wrong value") }) }`,
+	"noisy/noisy_test.go": `package noisy
+import ("strings"; "testing")
+func TestNoisy(t *testing.T) {
+	long := strings.Repeat("a line\n", 300)
+	t.Log(long); t.Error("the buried error"); t.Log(long)
+}`,
 	"cut/cut_test.go": `package cut
 import ("os"; "testing")
 func TestCutOff(t *testing.T) { os.Exit(3) }`,
@@ -72,6 +78,8 @@ func TestReport(t *testing.T) {
 			want: []string{"the wrong value", "undefined: missing", "  sample/bad TestParent/child (",
 				".log)\n      bad_test.go:3: the wrong value\n",
 				"  sample/cut TestCutOff (", "  sample/broken (", "2 passed, 3 failed, 0 skipped"}},
+		{name: "an error between long messages", stages: []string{goTest(t, "", "./noisy")}, failed: true,
+			want: []string{"\n      noisy_test.go:5: the buried error\n"}},
 		{name: "filters that match nothing", failed: true,
 			stages: []string{goTest(t, "", "./good", "-run=Renamed"),
 				goTest(t, "", "./good", "-run=^$", "-fuzz=Renamed")},

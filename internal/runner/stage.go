@@ -10,6 +10,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -47,7 +48,7 @@ type stage struct {
 type result struct {
 	Package, Test, Outcome string
 	Took                   time.Duration
-	// Reason is why a test was skipped, or how the output of one that has failed begins.
+	// Reason is why a test was skipped, or the outline of the output of one that has failed.
 	Reason string
 }
 
@@ -201,7 +202,7 @@ func (r *recorder) end(x result) {
 		return
 	case x.Outcome == fail:
 		fmt.Fprintf(r.progress, "FAIL  %s\n%s", x.name(), excerpt(output))
-		x.Reason = beginning(output)
+		x.Reason = outline(output)
 	case x.Outcome == skip:
 		x.Reason = reason(output)
 	case x.Package == stepwise && strings.Contains(x.Test, "/"):
@@ -243,11 +244,27 @@ func reason(output []string) string {
 	return "no reason is given"
 }
 
-// beginning returns the first lines of a test's output. They have its first error, which the nodes' logs then bury.
-func beginning(output []string) (text string) {
-	const most = 8
-	lines := strings.Split(strings.TrimRight(strings.Join(output, ""), "\n"), "\n")
-	for _, line := range lines[:min(len(lines), most)] {
+// messageStart matches the line with which package testing begins a message.
+var messageStart = regexp.MustCompile(`^\s+\w+\.go:\d+: `)
+
+// outline returns the first lines of each message of a test. Errors look like other messages, and may come between long
+// ones, such as a command's output and the nodes' logs.
+func outline(output []string) (text string) {
+	const perMessage, first, last = 3, 8, 32
+	var lines []string
+	taken := 0
+	for line := range strings.Lines(strings.Join(output, "")) {
+		if messageStart.MatchString(line) {
+			taken = 0
+		}
+		if taken++; taken <= perMessage && strings.TrimSpace(line) != "" {
+			lines = append(lines, strings.TrimRight(line, "\n"))
+		}
+	}
+	if len(lines) > first+last {
+		lines = slices.Concat(lines[:first], []string{"    …"}, lines[len(lines)-last:])
+	}
+	for _, line := range lines {
 		text += fmt.Sprintf("\n  %.300s", line)
 	}
 	return text
