@@ -117,6 +117,9 @@ type limitedConn struct {
 // RemoteAddr implements net.Conn. gVisor's is nil once the connection has been reset.
 func (c *limitedConn) RemoteAddr() net.Addr { return c.remote }
 
+// CloseWrite ends the sending side.
+func (c *limitedConn) CloseWrite() error { return duplexOf(c.Conn).CloseWrite() }
+
 // Close implements net.Conn.
 func (c *limitedConn) Close() error {
 	defer c.release()

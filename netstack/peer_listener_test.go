@@ -41,7 +41,8 @@ func TestPeersReachEachOther(t *testing.T) {
 				t.Errorf("the connection comes from %s, not from %s", from, n1.self)
 			}
 			_, _ = c.Write([]byte("hello"))
-			_ = c.Close()
+			_ = c.(interface{ CloseWrite() error }).CloseWrite()
+			defer c.Close() // so the dialer reads the end of a connection that is only half closed
 		}
 	}()
 	eventually(t, "a connection from node to node", func() bool {

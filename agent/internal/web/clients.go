@@ -4,9 +4,12 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,6 +24,9 @@ const (
 
 // evictionSample is how many connections are looked at for one that a new one can replace.
 const evictionSample = 64
+
+// lingerTime is how long a closed connection waits for the client's end of it.
+const lingerTime = 30 * time.Second
 
 // clients has the connections of all clients, and counts their requests.
 type clients struct {
@@ -50,6 +56,9 @@ type conn struct {
 	// from is the values of a header with addr alone. All requests share it.
 	from  []string
 	state atomic.Int32
+	// closed is set by Close. reading is held during each read, also those that follow Close.
+	closed  atomic.Bool
+	reading sync.Mutex
 }
 
 // admit counts a connection, or closes it and returns nil. When the node has all that it takes, a new one replaces one
@@ -135,7 +144,11 @@ func (cs *clients) count() int {
 // closeIdle closes the idle connections of the clients whose last request has ended before a time. A client that is
 // active could be sending its next request over any of them, which would fail.
 func (cs *clients) closeIdle(before time.Time) {
-	cs.closeIf(func(c *conn) bool { return c.state.Load() == idle && c.client.active.Load() < before.UnixNano() })
+	for _, c := range cs.list() {
+		if c.state.Load() == idle && c.client.active.Load() < before.UnixNano() {
+			_ = c.Close()
+		}
+	}
 }
 
 // end closes all connections, and admits no more.
@@ -143,21 +156,15 @@ func (cs *clients) end() {
 	cs.mu.Lock()
 	cs.ended = true
 	cs.mu.Unlock()
-	cs.closeIf(func(*conn) bool { return true })
+	for _, c := range cs.list() {
+		c.drop()
+	}
 }
 
-func (cs *clients) closeIf(match func(*conn) bool) {
-	var list []*conn
+func (cs *clients) list() []*conn {
 	cs.mu.Lock()
-	for c := range cs.conns {
-		if match(c) {
-			list = append(list, c)
-		}
-	}
-	cs.mu.Unlock()
-	for _, c := range list {
-		_ = c.Close()
-	}
+	defer cs.mu.Unlock()
+	return slices.Collect(maps.Keys(cs.conns))
 }
 
 // begin counts a request, and reports whether it is within the limits. finish must follow in both cases.
@@ -178,12 +185,48 @@ func (c *conn) leaving() bool {
 	return ok && passed.Leaving()
 }
 
-// Close implements net.Conn.
+// Read implements net.Conn.
+func (c *conn) Read(p []byte) (n int, err error) {
+	c.reading.Lock()
+	defer c.reading.Unlock()
+	if !c.closed.Load() {
+		n, err = c.Conn.Read(p)
+	}
+	if c.closed.Load() {
+		return 0, net.ErrClosed
+	}
+	return n, err
+}
+
+// Close implements net.Conn, as a lingering close (RFC 9112, 9.6): it ends the sending side, and discards what arrives
+// until the client has closed, too. TCP would answer those bytes with a reset, and drop the responses that are still on
+// their way. A client of HTTP/2 sends such bytes whenever it gets data.
 func (c *conn) Close() error {
+	if c.closed.Swap(true) {
+		return nil
+	}
+	if c.CloseWrite() != nil {
+		c.drop()
+		return nil
+	}
+	c.state.Store(idle) // a new connection may replace it
+	limit := time.AfterFunc(lingerTime, c.drop)
+	go func() {
+		defer c.drop()
+		defer limit.Stop()
+		c.reading.Lock()
+		defer c.reading.Unlock()
+		_, _ = io.Copy(io.Discard, c.Conn)
+	}()
+	return nil
+}
+
+// drop closes the connection at once.
+func (c *conn) drop() {
 	c.all.mu.Lock()
 	c.all.removeLocked(c)
 	c.all.mu.Unlock()
-	return c.Conn.Close()
+	_ = c.Conn.Close()
 }
 
 // CloseWrite is for streams, which end in one direction at a time.

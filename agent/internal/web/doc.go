@@ -11,5 +11,6 @@
 // In an upgrade the old agent's Server is retired: it gets no new clients, and asks the others to leave with their next
 // response. Streams go on until they end.
 //
-// What runs: Run has net/http's goroutines, and one that looks after connections while there are sites.
+// What runs: Run has net/http's goroutines, one that looks after connections while there are sites, and one for each
+// closed connection whose client has not closed it yet.
 package web

@@ -2,14 +2,17 @@ package web
 
 import (
 	"io"
+	"net"
 	"net/http"
 	"net/netip"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -140,6 +143,52 @@ func TestRetire(t *testing.T) {
 		clients.Wait()
 		eventually(t, "no connections", func() bool { return n.Connections() == 0 })
 	}
+}
+
+// A slow client may send something after the Server has closed its connection, and before it has read the response.
+func TestResponseOutlivesClose(t *testing.T) {
+	n, body := newNode(t), strings.Repeat("x", 4<<10)
+	n.sites("s", "a.test:80,http")
+	n.task("s", "t", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, body) })
+	closed := make(chan struct{}, 1)
+	addr := n.listen(func(c net.Conn) { n.AcceptHTTP(notingClose{c.(*net.TCPConn), closed}) })
+	slow := net.Dialer{Control: func(_, _ string, raw syscall.RawConn) error { // most of the body stays in the Server
+		return raw.Control(func(fd uintptr) {
+			_ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 1)
+		})
+	}}
+	c, err := slow.Dial("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	n.Retire()
+	io.WriteString(c, get)
+	select {
+	case <-closed:
+	case <-time.After(patience):
+		t.Fatal("the connection stays open")
+	}
+	io.WriteString(c, get)
+	if got := untilClosed(t, c); strings.Count(got, "x") < len(body) || strings.Count(got, "200 OK") != 1 {
+		t.Errorf("the client gets %d bytes, want one response with %d", len(got), len(body))
+	}
+	c.Close()
+	eventually(t, "no connections", func() bool { return n.Connections() == 0 })
+}
+
+// notingClose reports when its sending side ends.
+type notingClose struct {
+	*net.TCPConn
+	closed chan struct{}
+}
+
+func (c notingClose) Close() error      { return c.note(c.TCPConn.Close()) }
+func (c notingClose) CloseWrite() error { return c.note(c.TCPConn.CloseWrite()) }
+
+func (c notingClose) note(err error) error {
+	wakeup.Send(c.closed)
+	return err
 }
 
 // TestIdleConnectionsOfActiveClient: a client whose connection was closed takes its next one, which must still be open.

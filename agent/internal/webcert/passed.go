@@ -104,5 +104,13 @@ type passedConn struct {
 // RemoteAddr implements net.Conn.
 func (c *passedConn) RemoteAddr() net.Addr { return c.client }
 
+// CloseWrite ends the stream towards the client.
+func (c *passedConn) CloseWrite() error {
+	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return errors.ErrUnsupported
+}
+
 // Leaving reports whether the agent that carries the stream has been replaced, and waits for its clients to leave.
 func (c *passedConn) Leaving() bool { return c.replaced() }
