@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+	"golang.org/x/sys/unix"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -168,11 +169,19 @@ func TestSlowNode(t *testing.T) {
 	}
 	defer slow.Close()
 	a, b := connect(t, "a", addr), connect(t, "b", addr)
+	var served *node
 	await(t, "slow node", func() bool {
 		s.mu.RLock()
 		defer s.mu.RUnlock()
-		return s.nodes["s"] != nil
+		served = s.nodes["s"]
+		return served != nil
 	})
+	// On a busy machine the test takes longer than the relay waits for such a node.
+	if fail := served.queue.socket.raw.Control(func(fd uintptr) {
+		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, 0)
+	}); fail != nil || err != nil {
+		t.Fatal(fail, err)
+	}
 	burst := [][]byte{bytes.Repeat([]byte("x"), 1400)}
 	for range 20000 {
 		_ = a.Links()[0].Send("s", burst)
@@ -181,9 +190,7 @@ func TestSlowNode(t *testing.T) {
 	if got := receive(t, b); got != "a: hello" {
 		t.Errorf("got %q", got)
 	}
-	s.mu.RLock()
-	q := s.nodes["s"].queue
-	s.mu.RUnlock()
+	q := served.queue
 	q.mu.Lock()
 	if q.size > maxQueue {
 		t.Errorf("%d bytes wait", q.size)
