@@ -81,7 +81,7 @@ func (k kindsOfNodes) stopInPause(t *testing.T, node, volume string, agent int, 
 		_, err := k.Run("-H", k.Socket(1), "volume", "export", "--node", node, "--pause", "1h", "-o", archive, volume)
 		ended <- err
 	}()
-	for range ctxtime.Ticks(t.Context(), time.Millisecond) {
+	for range ctxtime.Ticks(t.Context(), 5*time.Millisecond) {
 		if len(ended) > 0 {
 			return fmt.Errorf("the export has ended: %v", <-ended)
 		} else if hasGuard(agent) {

@@ -3,11 +3,11 @@ package lab
 import (
 	"fmt"
 	"os"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/prometheus/procfs"
 )
 
 // Parents returns the process IDs of the nodes.
@@ -48,15 +48,20 @@ func AgentOf(t testing.TB, parent int) int {
 	return all[0]
 }
 
-// Children returns the IDs of the children of a process.
+// Children returns the IDs of the children of a process. It does not read all processes: beside other labs that would
+// take longer than some children live.
 func Children(parent int) (pids []int) {
-	all, _ := procfs.AllProcs()
-	for _, p := range all {
-		if stat, err := p.Stat(); err == nil && stat.PPID == parent {
-			pids = append(pids, p.PID)
+	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", parent))
+	for _, list := range lists {
+		text, _ := os.ReadFile(list) // the thread may have ended
+		for field := range strings.FieldsSeq(string(text)) {
+			if pid, err := strconv.Atoi(field); err == nil {
+				pids = append(pids, pid)
+			}
 		}
 	}
-	return pids
+	slices.Sort(pids)
+	return slices.Compact(pids)
 }
 
 // Zombie reports whether a process has ended, but has no parent that waits for it, as in a container without an init.
