@@ -25,7 +25,7 @@ help:
 	@echo "make vm      a node without a container engine under systemd, in a virtual machine"
 	@echo "make vm-lsm  the set-up for AppArmor, firewalld and SELinux, in virtual machines"
 	@echo "make vm-arm64  the arm64 binary with two nodes and a service, on an emulated processor"
-	@echo "make go-install  the main job with a binary from a plain go install, on both engines; as root"
+	@echo "make go-install  tasks and volumes with a binary from a plain go install, on both engines; as root"
 	@echo "make build   bin/meshswarm, one static binary"
 	@echo "make dist    bin/dist, a release: binaries, packages, an image, install.sh; KEY=FILE signs it"
 	@echo "make setup   install what make test-all needs, and start Docker; as root"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs the last commit by its module path with a plain `go install`, cgo on, and runs the main job with that
-# program: on Docker, and as an ordinary account on the built-in engine, with the native runtime and gVisor. As root.
+# Installs the last commit by its module path with a plain `go install`, cgo on, and runs tasks with that program: on
+# Docker, and as an ordinary account on the built-in engine, with the native runtime and gVisor. As root.
 #
 # Arguments are for go test, for example -json.
 set -euo pipefail
@@ -25,6 +25,8 @@ go run ./integration/images/load
 export CI=true MESHSWARM_TEST_BINARY=$dir/meshswarm
 # TestVolumes copies files, for which the built-in engine runs the program inside the container.
 tests=(-short -run '^(TestMainJob|TestVolumes)$' "$@")
-CGO_ENABLED=0 go test -vet=off -trimpath -count 1 "${tests[@]}" ./integration/traffic ./integration/volumes
-AREAS='traffic volumes' scripts/test-rootless.sh builtin -skip= "${tests[@]}"
+# Other stages run the main job on the first two engines.
+areas=(volumes ${MESHSWARM_TEST_LONG:+traffic})
+CGO_ENABLED=0 go test -vet=off -trimpath -count 1 "${tests[@]}" "${areas[@]/#/./integration/}"
+AREAS=${areas[*]} scripts/test-rootless.sh builtin -skip= "${tests[@]}"
 scripts/test-rootless.sh gvisor "${tests[@]}"

@@ -123,6 +123,7 @@ scripts/setup.sh || exit
 stage images images &
 stage programs programs
 wait
+stage debian scripts/test-dist.sh --prepare &
 
 # netstack takes longest, so it comes first.
 stage race racing -skip "$computing" -p 3 -parallel 8 ./netstack \
@@ -134,25 +135,32 @@ stage tagged tagged
 wait
 # These need both processors for their load, or measure memory.
 alone='^Test(Core|MainJob|UpdateLosesNothing|Handover|HandoverFromRelease|Memory)$'
-stage alone gotest -p 1 -run "$alone" ./integration/{core,traffic,upgrade,nodes}
+MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 stage alone gotest -p 1 -run "$alone" ./integration/{core,traffic,upgrade,nodes}
 
-# From here on the rest is compiled, on the processor time that the labs leave.
+# These only compile, on the processor time that the labs leave.
 {
   stage lint scripts/idle.sh make --no-print-directory lint
-  stage laptop scripts/idle.sh scripts/test-laptop.sh -json
+  stage apidiff scripts/idle.sh scripts/apidiff.sh
 } &
 # Builds run at a low priority: beside other labs they starve, and take many times as long.
 stage builds gotest ./integration/builds
-stage integration gotest -p 4 -skip "$alone" $(printf '%s\n' "${areas[@]}" | grep -vE '/(builds|core)$')
+MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 \
+  stage integration gotest -p 4 -skip "$alone" $(printf '%s\n' "${areas[@]}" | grep -vE '/(builds|core)$')
 
+# The other labs leave a third of the processors idle, so each of their stages has company.
 export MESHSWARM_TEST_BINARY=$PWD/bin/meshswarm
+(
+  renice 10 $BASHPID >/dev/null
+  stage laptop scripts/test-laptop.sh -json
+  stage modules other_modules
+  stage fuzz fuzz
+) &
 stage rootless-builtin scripts/test-rootless.sh builtin -json
+wait $!
+stage go-install scripts/test-go-install.sh -json &
 stage rootless-docker scripts/test-rootless.sh docker -json
-stage demo env CI=true scripts/demo.sh
-stage go-install scripts/test-go-install.sh -json
-stage modules other_modules
-stage fuzz fuzz
-stage apidiff scripts/apidiff.sh
 wait
-stage dist scripts/test-dist.sh # alone: its load needs both processors
+# Alone: the demo's nodes detect failures in seconds, and the release's load needs both processors.
+stage demo env CI=true scripts/demo.sh
+stage dist scripts/test-dist.sh
 report

@@ -24,6 +24,9 @@ const testdata = "integration/builds/testdata"
 // shortCases are those of -short.
 var shortCases = []string{"copy-from", "database", "deletions", "heredoc-run", "mount-secret", "node-app"}
 
+// hasAllCases is false for gVisor, which takes four times as long, and gets the other cases in `make test-long`.
+func (b *builder) hasAllCases() bool { return b.kind != gvisor || skiptest.Thorough() }
+
 // dockerfile is a case; doc.go has its format.
 type dockerfile struct {
 	path    string
@@ -88,7 +91,11 @@ func TestDockerfiles(t *testing.T) {
 	for i, kind := range kinds() {
 		b := newBuilder(t, kind, i+1)
 		b.up(t)
-		b.load(t, names...)
+		if b.hasAllCases() {
+			b.load(t, names...)
+		} else {
+			b.load(t, images.Shell)
+		}
 		b.serve(t, http.FileServer(http.Dir(served)))
 		builders = append(builders, b)
 	}
@@ -114,7 +121,9 @@ func TestDockerfiles(t *testing.T) {
 			t.Parallel()
 			turns <- struct{}{}
 			defer func() { <-turns }()
-			d.compare(t, builders, bases)
+			d.compare(t, slices.DeleteFunc(slices.Clone(builders), func(b *builder) bool {
+				return !b.hasAllCases() && !slices.Contains(shortCases, name)
+			}), bases)
 		})
 	}
 }

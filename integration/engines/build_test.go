@@ -77,6 +77,7 @@ func startBuildNode(t *testing.T, n *lab.SoleNode, args ...string) buildNode {
 // TestBuildAsAccount has the commands on the node of an account without Docker, root and a range of user IDs. What
 // Dockerfiles mean is tested in integration/builds.
 func TestBuildAsAccount(t *testing.T) {
+	lab.OnlyOnce(t)
 	create := lab.NewSoleNode
 	if os.Geteuid() == 0 {
 		create = lab.NewAccountNode

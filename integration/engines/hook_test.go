@@ -9,6 +9,7 @@ import (
 // TestHookIsAloneInGVisor: a hook that writes to a task's files runs after the task has ended, which takes it seconds,
 // and before the next one starts. After a failure the old spec runs again.
 func TestHookIsAloneInGVisor(t *testing.T) {
+	lab.OnlyOnce(t)
 	n := startSoleBuiltin(t, lab.Binary(t))
 	hook := func(end string) string {
 		return "meshswarm.pre_start=sh -c 'echo hook >>/out/db; sleep 1; echo done >>/out/db; " + end + "'"

@@ -90,6 +90,7 @@ func programOf02(t *testing.T) string {
 
 // TestConversionWaitsForLevel: a worker goes back to 0.2 as long as another node runs that, and not after it.
 func TestConversionWaitsForLevel(t *testing.T) {
+	lab.OnlyOnce(t)
 	t.Setenv(client.EnvOverrideHost, "")
 	old := programOf02(t)
 	l := lab.NewOf(t, lab.InstallCopy(t, old), "", 2, 1)
@@ -111,6 +112,7 @@ func TestConversionWaitsForLevel(t *testing.T) {
 // TestRuntimeOfReleasedNode: a node of 0.2 keeps gVisor, and its data in start-first updates, until its owner changes
 // the runtime; and cannot do that while it may have to go back.
 func TestRuntimeOfReleasedNode(t *testing.T) {
+	lab.OnlyOnce(t)
 	n := startSoleBuiltin(t, programOf02(t))
 	n.Do(t, append([]string{"service", "create", "--name", "db", "--update-order", "start-first",
 		"--restart-condition", "on-failure", "--update-monitor", "1s"}, n.careful("db")...)...)
@@ -139,6 +141,7 @@ func TestRuntimeOfReleasedNode(t *testing.T) {
 // TestMachineShutsDown: containers stop with the machine and with `down`, and not with the node alone. scripts/vm.sh
 // shows the same with a real systemd.
 func TestMachineShutsDown(t *testing.T) {
+	lab.OnlyOnce(t)
 	tools := t.TempDir()
 	systemIs := func(state string) {
 		if err := os.WriteFile(tools+"/systemctl", []byte("#!/bin/sh\necho "+state+"\n"), 0o755); err != nil {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 
 	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/image"
@@ -106,12 +107,23 @@ type Builder struct {
 }
 
 // Ensure loads the images with these names that the engine of c does not have; without names, those of the examples.
-// Without an engine it only makes their files, for a later call.
+// Without an engine it only makes their files, for a later call. Calls with the same Dir take turns.
 func (b *Builder) Ensure(ctx context.Context, c client.ImageAPIClient, names ...string) error {
 	for _, name := range names {
 		if !slices.ContainsFunc(recipes, func(r recipe) bool { return r.name == name }) {
 			return fmt.Errorf("%s is no example image", name)
 		}
+	}
+	if err := os.MkdirAll(b.Dir, 0o755); err != nil {
+		return err
+	}
+	dir, err := os.Open(b.Dir)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX); err != nil {
+		return fmt.Errorf("lock %s: %w", b.Dir, err)
 	}
 	for _, r := range recipes {
 		if len(names) > 0 && !slices.Contains(names, r.name) || len(names) == 0 && r.rare {
@@ -140,9 +152,6 @@ func (b *Builder) File(name string) (string, error) {
 func (b *Builder) ensure(ctx context.Context, c client.ImageAPIClient, r recipe) error {
 	path := filepath.Join(b.Dir, r.file)
 	if _, err := os.Stat(path); err != nil || r.fresh {
-		if err := os.MkdirAll(b.Dir, 0o755); err != nil {
-			return err
-		}
 		fmt.Fprintf(b.Out, "making %s\n", r.name)
 		if err := r.make(ctx, b, path+".new"); err != nil {
 			return err

@@ -18,6 +18,7 @@ import (
 // TestEngineGoesBack: while a node of 0.2 holds the swarm at level 2, this program converts nothing in the folder of a
 // built-in engine. So 0.2 finds the images, containers and volumes of both versions.
 func TestEngineGoesBack(t *testing.T) {
+	lab.OnlyOnce(t)
 	if err := userns.Check(); err != nil {
 		skiptest.Lacks(t, "the built-in engine needs user namespaces: %v", err)
 	}

@@ -50,8 +50,12 @@ type handover struct {
 
 // TestHandoverFromRelease upgrades a swarm of each release to this program, with its own `meshswarm upgrade`.
 func TestHandoverFromRelease(t *testing.T) {
-	for _, from := range releasedtest.Releases()[1:] { // 0.1 has no such command
+	releases := releasedtest.Releases()[1:] // 0.1 has no such command
+	for i, from := range releases {
 		t.Run(from.Version, func(t *testing.T) {
+			if i < len(releases)-1 { // the last one gets both engines
+				lab.OnlyOnce(t)
+			}
 			h := newHandover(t, release(from).program(t), lab.Binary(t))
 			h.Binary, h.level = h.installed, from.Level
 			h.upgradeUnderLoad(t, func() {})

@@ -14,6 +14,7 @@ import (
 // TestBackupOlderThanFailover: the managers are restored to a state whose holder has been replaced since. The service
 // does not start on that node's stale volume, and nothing is deleted.
 func TestBackupOlderThanFailover(t *testing.T) {
+	lab.OnlyOnce(t)
 	const heading = "All managers are lost"
 	l := lab.NewOn(t, "", 3, 1)
 	l.DetectFailures(t)

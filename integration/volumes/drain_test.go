@@ -36,6 +36,7 @@ volumes: {db: , cache: }
 // TestDrainMovesCopies: a drain moves the volume with copies, and names the command for the other. The snapshots
 // outlive the stack, and go with the volume.
 func TestDrainMovesCopies(t *testing.T) {
+	lab.OnlyOnce(t)
 	l := lab.NewOn(t, "", 3, 1) // each node needs volumes of its own
 	l.LoadArchive(t, lab.EngineHost(t), images.Tools)
 	file := filepath.Join(t.TempDir(), "compose.yaml")

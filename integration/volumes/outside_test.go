@@ -88,6 +88,7 @@ func (d drill) refused(t *testing.T, want string, args ...string) {
 
 // TestLostSwarm runs the drill of docs/recovery.md with a real S3 server, and restores single snapshots before.
 func TestLostSwarm(t *testing.T) {
+	lab.OnlyOnce(t)
 	conf, objects := snapshottest.S3(t)
 	d := drill{Lab: lab.NewOn(t, "", 2, 1)}
 	d.DetectFailures(t)
