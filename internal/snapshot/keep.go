@@ -14,7 +14,7 @@ import (
 const DefaultKeep = "last=5,hourly=6,daily=7"
 
 // Keep says which snapshots are retained: the Last ones, and the first of each of the latest hours, days, weeks and
-// months (in UTC) that have one. The newest is always retained.
+// months (in UTC) that have one. The newest is always retained, and so is the last one of each former holder.
 type Keep struct{ Last, Hourly, Daily, Weekly, Monthly int }
 
 // ParseKeep reads a list such as DefaultKeep, for which the empty text stands. A plain number N means last=N.
@@ -37,11 +37,21 @@ func ParseKeep(text string) (Keep, error) {
 	return k, nil
 }
 
+// formerEpochs limits how many former holders' last snapshots are retained: outside, each takes a whole copy's space.
+const formerEpochs = 8
+
 // retained returns the IDs of the headers that k retains. They are sorted, the newest first.
 func (k Keep) retained(headers []Header, now time.Time) map[string]bool {
 	ids := map[string]bool{}
 	for _, h := range headers[:min(len(headers), max(k.Last, 1))] {
 		ids[h.ID] = true
+	}
+	// A former holder's last snapshot may have writes that its successor never got.
+	for i, former := 1, 0; i < len(headers) && former < formerEpochs; i++ {
+		if headers[i].Epoch != headers[i-1].Epoch {
+			ids[headers[i].ID] = true
+			former++
+		}
 	}
 	const day = 24 * time.Hour
 	for _, rule := range []struct {

@@ -1,6 +1,9 @@
 package snapshot
 
 import (
+	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -35,5 +38,18 @@ func TestWants(t *testing.T) {
 		if strings.Join(got, " ") != c.want {
 			t.Errorf("%s: wants %v, want %s", name, got, c.want)
 		}
+	}
+}
+
+func TestFormerHoldersKeepTheirLastSnapshot(t *testing.T) {
+	var headers []Header
+	for epoch := uint64(10); epoch > 0; epoch-- {
+		for _, n := range "cba" {
+			headers = append(headers, Header{ID: fmt.Sprintf("%d%c", epoch, n), Epoch: epoch})
+		}
+	}
+	got := slices.Sorted(maps.Keys(Keep{Last: 2}.retained(headers, time.Time{})))
+	if want := "10b 10c 2c 3c 4c 5c 6c 7c 8c 9c"; strings.Join(got, " ") != want {
+		t.Errorf("retained %v, want %s", got, want)
 	}
 }

@@ -155,8 +155,9 @@ func TestFormerHolderOutside(t *testing.T) {
 		t.Errorf("the former holder was not refused: %v", err)
 	}
 	r := o.Open("set")
-	check(t, r.Prune(t.Context(), Retention{Epoch: 2, Spared: []string{last.ID}, Now: noon}))
+	check(t, r.Prune(t.Context(), Retention{Epoch: 2, Now: noon}))
 	wantRestored(t, r, last.ID, database(3))
+	check(t, r.backend.remove(t.Context(), r.headerName(last.ID))) // as after many more holders
 	check(t, r.Prune(t.Context(), Retention{Epoch: 2, Now: noon.Add(scrubPeriodOutside)}))
 	if size := packBytes(t, r); size > 3*BlockSize {
 		t.Errorf("%d bytes are left for two blocks", size)
