@@ -124,9 +124,12 @@ func (d *daemon) waitsForNetwork() bool {
 }
 
 // Down implements control.LocalNode.
-func (d *daemon) Down(ctx context.Context) error {
+func (d *daemon) Down(ctx context.Context) error { return d.downWithin(ctx, downMoveTime) }
+
+// downWithin is Down with a limit on the wait for volumes that are moving.
+func (d *daemon) downWithin(ctx context.Context, moveTime time.Duration) error {
 	if m := d.membership(); m != nil {
-		return m.leaver.Down(ctx)
+		return m.leaver.Down(ctx, moveTime)
 	}
 	var err error
 	if d.builtin != nil { // a locked node has tasks, too

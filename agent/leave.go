@@ -47,6 +47,7 @@ type leaver struct {
 	volumes     interface {
 		UnmountAll(ctx context.Context, connected bool) error
 	}
+	sets volumeSets
 	// cluster is the swarm as this node's manager sees it, nil while none runs.
 	cluster func() *manager.Cluster
 	client  manager.Caller
@@ -54,6 +55,8 @@ type leaver struct {
 	connected func() bool
 	// disconnect keeps containers of `docker run --network` alive when the swarm's networks go away.
 	disconnect func()
+	// inEffect waits until all nodes follow the store as it was at an index.
+	inEffect func(ctx context.Context, index uint64) error
 	// announceLeaving tells the leader that this node is about to stop.
 	announceLeaving func()
 	// stopByHand stops the containers that are no tasks, and would have no engine after the node's end; it may be nil.
@@ -87,6 +90,9 @@ func (l *leaver) Leave(ctx context.Context, force bool) error {
 	if stopped != nil && !force {
 		return stopped
 	}
+	if stopped == nil {
+		_ = l.flush(ctx) // the log and the swarm's status have it, and the volumes stay on this machine
+	}
 	ctx, cancel := context.WithTimeout(ctx, clearTime)
 	defer cancel()
 	if stopped == nil {
@@ -112,6 +118,7 @@ const handOverTime = 2 * time.Second
 // handOver tells the leader that the node is about to stop, and waits until the leader has ordered all its tasks to
 // stop: then no node sends them new clients, and replacements start elsewhere.
 func (l *leaver) handOver(ctx context.Context) {
+	l.sets.Stopping()
 	l.announceLeaving()
 	ctx, cancel := context.WithTimeout(ctx, handOverTime)
 	defer cancel()
@@ -130,20 +137,25 @@ func ordered(tasks map[string]state.AssignedTask) bool {
 	return true
 }
 
-// Down stops the node and its tasks; the membership stays on disk.
-func (l *leaver) Down(ctx context.Context) error {
+// Down stops the node and its tasks; the membership stays on disk. Before, it gives volumes that are moving away up to
+// moveTime to arrive.
+func (l *leaver) Down(ctx context.Context, moveTime time.Duration) error {
 	defer l.waitsFor.Store("")
+	l.awaitMoves(ctx, moveTime)
 	var others errgroup.Group
 	if l.stopByHand != nil {
 		others.Go(func() error { return l.stopByHand(ctx) })
 	}
 	l.handOver(ctx)
+	l.releaseHolders(ctx)
 	err := l.stop(ctx)
 	l.waitsFor.Store("the containers that are no tasks to stop")
 	err = errors.Join(err, others.Wait())
 	if err != nil {
 		l.settings.Logger.Warn("the node stops, and tasks of it may go on", "err", err)
 		err = fmt.Errorf("%w: %w", control.ErrStillRunning, err)
+	} else {
+		err = l.flush(ctx)
 	}
 	l.end(errDown)
 	return err

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -41,10 +42,11 @@ func TestDownTellsTheLeaderFirst(t *testing.T) {
 	var end error
 	l := &leaver{
 		assignments: p, worker: worker, ping: func(context.Context) error { return nil }, silence: time.Minute,
+		sets: new(heldSets), cluster: func() *manager.Cluster { return nil },
 		end:             func(cause error) { end = cause },
 		announceLeaving: func() { go tell(swarm.TaskStateShutdown) }, // as the leader does
 	}
-	if err := l.Down(t.Context()); err != nil || end != errDown || worker.was != swarm.TaskStateShutdown {
+	if err := l.Down(t.Context(), time.Minute); err != nil || end != errDown || worker.was != swarm.TaskStateShutdown {
 		t.Errorf("down: %v; the node's end: %v; the task was to be %q when it was stopped", err, end, worker.was)
 	}
 }
@@ -66,7 +68,7 @@ func (noVolumes) UnmountAll(context.Context, bool) error { return nil }
 func TestEndWithoutEngine(t *testing.T) {
 	for name, do := range map[string]func(context.Context, *leaver) error{
 		"down": func(ctx context.Context, l *leaver) error {
-			err := l.Down(ctx)
+			err := l.Down(ctx, time.Minute)
 			if !errors.Is(err, control.ErrStillRunning) {
 				t.Errorf("down says %v", err)
 			}
@@ -80,8 +82,9 @@ func TestEndWithoutEngine(t *testing.T) {
 			log := slog.New(slog.DiscardHandler)
 			l := &leaver{
 				settings: config.Settings{Config: config.Config{Logger: log}}, assignments: new(dataplane.Assignments),
-				worker: stuck{}, volumes: noVolumes{}, announceLeaving: func() {}, disconnect: func() {},
-				cluster: func() *manager.Cluster { return nil }, connected: func() bool { return true },
+				worker: stuck{}, volumes: noVolumes{}, sets: new(heldSets), announceLeaving: func() {},
+				disconnect: func() {},
+				cluster:    func() *manager.Cluster { return nil }, connected: func() bool { return true },
 				silence: 50 * time.Millisecond,
 				end:     func(cause error) { end = cause },
 			}
@@ -102,6 +105,63 @@ func TestEndWithoutEngine(t *testing.T) {
 			if err != nil || end == nil || !said {
 				t.Errorf("%v; the node's end: %v; it said what it waits for: %t", err, end, said)
 			}
+		})
+	}
+}
+
+// heldSets is a node's volume sets and its worker. It notes the steps of the node's end.
+type heldSets struct {
+	arrives time.Time // of a volume that is moving
+	unsent  error
+	steps   []string
+}
+
+func (h *heldSets) Held() ([]state.VolumeSet, []string) {
+	if time.Now().Before(h.arrives) {
+		return nil, []string{"data"}
+	}
+	return nil, nil
+}
+
+func (h *heldSets) Stopping() {
+	_, moving := h.Held()
+	h.steps = append(h.steps, fmt.Sprint("announce", moving))
+}
+
+func (h *heldSets) Stop(context.Context) error  { h.steps = append(h.steps, "stop"); return nil }
+func (h *heldSets) Flush(context.Context) error { h.steps = append(h.steps, "flush"); return h.unsent }
+
+func TestDownWithVolumes(t *testing.T) {
+	for name, c := range map[string]struct {
+		move     time.Duration
+		noLeader bool
+		unsent   error
+		want     string
+	}{
+		"a move is waited for":     {move: 20 * time.Second, want: "announce[] stop flush"},
+		"not beyond the limit":     {move: time.Hour, want: "announce[data] stop flush"},
+		"not without a leader":     {move: 20 * time.Second, noLeader: true, want: "announce[data] stop flush"},
+		"the final snapshot fails": {unsent: errors.New("node3 is down"), want: "announce[] stop flush"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Test(t, func(t *testing.T) {
+				h := &heldSets{arrives: time.Now().Add(c.move), unsent: c.unsent}
+				var end error
+				l := &leaver{
+					settings:    config.Settings{Config: config.Config{Logger: slog.New(slog.DiscardHandler)}},
+					assignments: new(dataplane.Assignments), worker: h, sets: h, announceLeaving: func() {},
+					cluster: func() *manager.Cluster { return nil }, connected: func() bool { return !c.noLeader },
+					ping: func(context.Context) error { return nil }, silence: silentTime,
+					end: func(cause error) { end = cause },
+				}
+				err := l.Down(t.Context(), time.Minute)
+				if got := strings.Join(h.steps, " "); got != c.want || end != errDown {
+					t.Errorf("steps %q, want %q; the node's end: %v", got, c.want, end)
+				}
+				if !errors.Is(err, c.unsent) || errors.Is(err, control.ErrUnsent) != (c.unsent != nil) {
+					t.Errorf("down says %v, want %v", err, c.unsent)
+				}
+			})
 		})
 	}
 }

@@ -230,6 +230,8 @@ func (m *membership) buildBackend(end func(error)) {
 		worker:      m.worker,
 		executor:    m.executor,
 		volumes:     m.clusterVolumes,
+		sets:        m.volumes,
+		inEffect:    m.session.WaitForIndex,
 		client:      m.client,
 		connected:   m.connected.Load,
 		silence:     silentTime,

@@ -25,12 +25,14 @@ import (
 const restartFile = "restart"
 
 // downAtShutdown returns a context that ends after ctx. If the machine is shutting down then, the node first stops the
-// containers of its built-in engine, as `meshswarm down` does: systemd would kill them.
+// containers of its built-in engine, as `meshswarm down` does: systemd would kill them. A node with another engine does
+// so if volumes with copies depend on it.
 func (d *daemon) downAtShutdown(ctx context.Context) (_ context.Context, release func()) {
 	later, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
 		defer end(context.Cause(ctx))
-		if d.builtin == nil || d.cfg.ShuttingDown == nil || errors.Is(context.Cause(ctx), dataplane.ErrHandover) {
+		if d.builtin == nil && !d.membership().guardsVolumes() || d.cfg.ShuttingDown == nil ||
+			errors.Is(context.Cause(ctx), dataplane.ErrHandover) {
 			return
 		}
 		if down, err := d.cfg.ShuttingDown(later); !down {
@@ -40,7 +42,7 @@ func (d *daemon) downAtShutdown(ctx context.Context) (_ context.Context, release
 			return
 		}
 		d.cfg.Logger.Info("the machine shuts down: the node stops its containers")
-		if err := errors.Join(d.noteRestarts(later), d.Down(later)); err != nil {
+		if err := errors.Join(d.noteRestarts(later), d.downWithin(later, shutdownMoveTime)); err != nil {
 			d.cfg.Logger.Warn("stop the containers", "err", err)
 		}
 	})
@@ -49,6 +51,9 @@ func (d *daemon) downAtShutdown(ctx context.Context) (_ context.Context, release
 
 // noteRestarts writes restartFile.
 func (d *daemon) noteRestarts(ctx context.Context) error {
+	if d.builtin == nil {
+		return nil
+	}
 	running, err := d.engine.ContainerList(ctx, container.ListOptions{})
 	var ids []string
 	for _, one := range running {

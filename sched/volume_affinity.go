@@ -255,6 +255,9 @@ func (j *filterRun) whyVolumeNodesRefuse(volumeNodes []volumeNode) string {
 		if s := n.node.Status.State; s != swarm.NodeStateReady {
 			return fmt.Sprintf("%s and is %s", text, s)
 		}
+		if n.node.Leaving {
+			return text + " and is stopping"
+		}
 		return fmt.Sprintf("%s and has availability %s", text, n.node.Spec.Availability)
 	}
 	return text + ": " + j.reasons()

@@ -30,6 +30,9 @@ func (s *scenario) setCommand(f []string) (printed string) {
 	case "copy": // the holders take snapshots, and send them
 		s.eachSet(s.copySet)
 		return ""
+	case "final": // final VOLUME [PLACE…]: its holder has taken a final snapshot, and sent it to these
+		s.finishSet(v.VolumeSetOf(f[1]), f[2:])
+		return ""
 	case "size": // size VOLUME MIB: its holder reports that
 		set := v.VolumeSetOf(f[1])
 		mib, _ := strconv.ParseInt(f[2], 10, 64)
@@ -115,6 +118,15 @@ func (w *world) copySet(set *state.VolumeSet) {
 	w.reportSet(set, set.Holder, r)
 }
 
+func (w *world) finishSet(set *state.VolumeSet, places []string) {
+	status := state.HolderStatus{Stopping: w.store.View().Node(set.Holder).Leaving, Final: "final"}
+	r := state.VolumeSetReport{Status: &status}
+	for _, id := range append(places, set.Holder) {
+		r.Copies = append(r.Copies, state.VolumeCopy{Node: id, Snapshot: status.Final, Taken: w.clock.Now()})
+	}
+	w.reportSet(set, set.Holder, r)
+}
+
 func (w *world) stepSet(set *state.VolumeSet) {
 	v := w.store.View()
 	if c := set.Change; c != nil {
@@ -161,6 +173,9 @@ func (s *scenario) sets() string {
 		}
 		line("copies", set.CopiesText(func(id string) string { return id }, s.clock.Now()))
 		line("obeyed", set.Obeyed)
+		if len(set.Users) == 0 && set.Policy.Active() {
+			line("awaits", "the final snapshot")
+		}
 		line("arriving", set.Arriving)
 		if c := set.Last; c != nil {
 			line("last "+string(c.Kind), cmp.Or(c.Err, set.FailoverText(), "done"))

@@ -48,7 +48,7 @@ func (s *Server) engineAddr(_ context.Context, w http.ResponseWriter, _ *http.Re
 // down stops the node and its tasks; Docker's API has no such request.
 func (s *Server) down(ctx context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
 	switch err := s.cfg.Node.Down(context.WithoutCancel(ctx)); {
-	case errors.Is(err, control.ErrStillRunning):
+	case errors.Is(err, control.ErrStillRunning), errors.Is(err, control.ErrUnsent):
 		return httputils.WriteJSON(w, http.StatusOK, ownapi.DownResponse{Warning: err.Error()})
 	case err != nil:
 		return err

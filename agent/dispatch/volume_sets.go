@@ -7,6 +7,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched/volumeset"
 )
 
 // ReportVolumeSet gives the leader a node's report. It returns nil when the report is in the store or no longer
@@ -35,11 +36,15 @@ func (d *Dispatcher) serveVolumeSet(w http.ResponseWriter, r *http.Request) {
 
 func (d *Dispatcher) storeVolumeSet(ctx context.Context, node string, r state.VolumeSetReport) error {
 	for {
-		old, now := d.cfg.Store.View().VolumeSet(r.Set), d.cfg.Clock.Now()
+		v, now := d.cfg.Store.View(), d.cfg.Clock.Now()
+		old := v.VolumeSet(r.Set)
 		if old == nil {
 			return nil
 		}
 		s := old.WithReport(node, r, now.UTC().Round(0))
+		if v.Level() < volumeset.FinalLevel {
+			s.Status.Stopping, s.Status.Final = false, ""
+		}
 		if reflect.DeepEqual(old, s) {
 			return nil
 		}
@@ -55,11 +60,12 @@ func (d *Dispatcher) storeVolumeSet(ctx context.Context, node string, r state.Vo
 	}
 }
 
-// grantedOutside returns the secret that describes a set's outside store, to its holder and to a node that restores the
-// set from there.
+// grantedOutside returns the secret that describes a set's outside store, to its holder and to the target of its
+// failover, which looks there for the newest snapshot.
 func grantedOutside(v state.View, node, id string) (Content, error) {
 	s := v.VolumeSet(id)
-	if s == nil || s.Holder != node && (s.Change == nil || s.Change.To != node || s.Change.Source != state.Outside) {
+	if s == nil || s.Holder != node &&
+		(s.Change == nil || s.Change.To != node || s.Change.Kind != state.ChangeFailover) {
 		return Content{}, rpc.ErrForbidden.With("this node does not hold the volume set %q", state.Clip(id, 64))
 	}
 	secret := v.Secret(s.OutsideSecret)

@@ -39,7 +39,23 @@ func TestVolumeSets(t *testing.T) {
 	if size := f.store.View().VolumeSet("set").Status.Size; size != 1 {
 		t.Errorf("size %d, want the holder's", size)
 	}
-	change(f, f.store.View().VolumeSet("set").Clone(), func(s *state.VolumeSet) { s.Keepers = nil })
+	stopping := state.VolumeSetReport{Set: "set", Epoch: 1, Status: &state.HolderStatus{Size: 1, Stopping: true}}
+	for _, level := range []int{3, 4} {
+		f.setLevel(level)
+		if err := holder.client.ReportVolumeSet(t.Context(), stopping); err != nil {
+			t.Fatal(err)
+		}
+		if stored := f.store.View().VolumeSet("set").Status.Stopping; stored != (level == 4) {
+			t.Errorf("at level %d, the holder's stop is stored: %t", level, stored)
+		}
+	}
+	change(f, f.store.View().VolumeSet("set").Clone(), func(s *state.VolumeSet) {
+		s.Change = &state.HolderChange{Kind: state.ChangeFailover, To: "n2", Source: "n2"}
+	})
+	if _, err := keeper.client.Content(t.Context(), request); err != nil {
+		t.Errorf("the target of a failover: %v", err)
+	}
+	change(f, f.store.View().VolumeSet("set").Clone(), func(s *state.VolumeSet) { s.Keepers, s.Change = nil, nil })
 	eventually(t, "the set only on the holder", func() bool {
 		return len(sets(keeper)) == 0 && sets(holder)["set"].Status.Size == 1
 	})

@@ -127,7 +127,7 @@ func (c counting) log(t *testing.T, node int) string {
 }
 
 // TestFailover follows one database through the loss of its manager, a move, a partition, a stopped agent, an
-// upgrade and a restart.
+// upgrade, a restart and planned stops.
 func TestFailover(t *testing.T) {
 	c := counting{volume: volumeName(t)}
 	c.Machines = lab.NewMachines(t, 3)
@@ -159,6 +159,8 @@ func TestFailover(t *testing.T) {
 		{"the manager is lost", c.loseManager}, {"a move", c.move},
 		{"the holder is cut off", c.cutOff}, {"the holder's agent stands still", c.standStill},
 		{"an upgrade", c.upgrade}, {"a restart without a lease", c.restart},
+		{"the holder stops in order", c.stopHolder}, {"the only manager stops in order", c.stopManager},
+		{"the service is removed", c.removeService},
 	} {
 		if !t.Run(step.name, step.run) {
 			return

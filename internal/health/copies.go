@@ -126,6 +126,7 @@ func (c *setCheck) copies() {
 	for _, id := range c.Places() {
 		x := c.Copy(id)
 		switch age := c.age(x.Taken); {
+		case c.HasFinal(id) && len(c.Users) == 0: // no further snapshot is due
 		case x.Err != "":
 			c.add(Warning, id, command, "cannot be copied to %s: %s", c.name(id), x.Err)
 		case x.Snapshot == "":
@@ -159,7 +160,7 @@ func (c *setCheck) changes() {
 			c.name(last.To), c.age(last.Since), last.Err)
 	case last.Kind == state.ChangeFailover:
 		severity := Info
-		if c.age(last.Since) < recent && !last.ByHand { // writes may be missing, and nobody has watched
+		if c.age(last.Since) < recent && !last.ByHand && !last.Final { // writes may be missing, and nobody has watched
 			severity = Warning
 		}
 		c.add(severity, "failover "+last.ID, command, "has been on %s since a %s %s ago, and %s",

@@ -66,7 +66,7 @@ agent/internal/validate: agent/internal/apierr raft/state sched agent/secretenv 
 agent/cfssl:     raft/state secrets
 agent/csi:       agent/task raft/state
 agent/discovery: agent/rpc raft/state
-agent/dispatch:  agent/rpc raft/state sched/assign secrets
+agent/dispatch:  agent/rpc raft/state sched/assign sched/volumeset secrets
 agent/engine:    agent/engine/images agent/sandbox raft/state agent/secretenv netstack/packet
 agent/engine/images:
 agent/docker:    agent/image agent/sandbox agent/task raft/state agent/secretenv

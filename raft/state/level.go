@@ -17,12 +17,13 @@ import (
 //	2  0.2: managers preserve fields that they do not know (unknown.go); people; ports at single addresses
 //	3  0.3: volume sets, sites, schedules, hooks, webhooks; labels for a task's runtime and owner; nodes convert the
 //	   folders of their built-in engines
+//	4  0.4: the final snapshots of volume sets
 //
-// What a released level means never changes. What is stored next waits for level 4: a field, a kind of object, an
-// action of a batch. Managers of 0.3 would preserve a new field, but decide as if it were not there. The first such
-// change raises Level, and all until the next release share it; TestReleasedFields fails for one that does not. A new
-// field in a message, or a new meaning of a stored value, waits, too, if 0.3 would do something wrong with it.
-const Level = 3
+// What a released level means never changes. Level 4 is not released yet, and all that 0.3 does not store waits for it:
+// a field, a kind of object, an action of a batch. Managers of 0.3 would preserve a new field, but decide as if it were
+// not there. TestReleasedFields lists these changes. A new field in a message, or a new meaning of a stored value,
+// waits, too, if 0.3 would do something wrong with it.
+const Level = 4
 
 // ErrNewer refuses data of a level above this program's.
 var ErrNewer = errors.New("written by a newer meshswarm")

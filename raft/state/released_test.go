@@ -14,7 +14,12 @@ import (
 // unreleased has what this tree stores and the last release does not, each with the place where it waits for the next
 // level: "service Spec.Shield": "agent/internal/validate refuses it". An entry includes the fields below it. A release
 // empties the table.
-var unreleased = map[string]string{}
+var unreleased = map[string]string{
+	"volumeset Status.Stopping": "agent/dispatch drops it from reports",
+	"volumeset Status.Final":    "agent/dispatch drops it from reports",
+	"volumeset Change.Final":    "it needs Status.Final",
+	"volumeset Last.Final":      "it needs Status.Final",
+}
 
 // TestReleasedFields: nothing new is stored without a level that keeps the last release out of the swarm.
 func TestReleasedFields(t *testing.T) {

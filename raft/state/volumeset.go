@@ -114,6 +114,8 @@ type HolderChange struct {
 	Done bool `json:"Done,omitempty"`
 	// ByHand is set if a user has asked for it.
 	ByHand bool `json:"ByHand,omitempty"`
+	// Final is set if Snapshot is the old holder's final one, so that no write is lost.
+	Final bool `json:"Final,omitempty"`
 	// Started is when it began, and Since when its phase began or, in VolumeSet.Last, when it ended.
 	Started time.Time `json:"Started"`
 	Since   time.Time `json:"Since"`
@@ -166,6 +168,11 @@ type HolderStatus struct {
 	OverBudget bool   `json:"OverBudget,omitempty"`
 	// Fenced is set while the holder has no lease, and keeps the tasks from serving.
 	Fenced bool `json:"Fenced,omitempty"`
+	// Stopping is set from the beginning of the holder's orderly stop until it runs again. An automatic failover then
+	// uses only Final.
+	Stopping bool `json:"Stopping,omitempty"`
+	// Final is the ID of a snapshot that has all writes: no task that writes has run since it was begun.
+	Final string `json:"Final,omitempty"`
 }
 
 // VolumeCopy is the newest snapshot in one place.
@@ -218,6 +225,11 @@ func (s *VolumeSet) Copy(node string) VolumeCopy {
 		return s.Copies[i]
 	}
 	return VolumeCopy{Node: node}
+}
+
+// HasFinal reports whether a node, or Outside, has all writes.
+func (s *VolumeSet) HasFinal(node string) bool {
+	return s.Status.Final != "" && s.Copy(node).Snapshot == s.Status.Final
 }
 
 // FormerOn returns the entry of a former holder, or nil.
@@ -296,6 +308,9 @@ func (s *VolumeSet) FailoverText() string {
 	c := s.Last
 	if c == nil || c.Kind != ChangeFailover || c.Err != "" {
 		return ""
+	}
+	if c.Final {
+		return "continues from a copy that has all writes"
 	}
 	return "continues from a copy that was " + max(c.Started.Sub(c.Taken), 0).Round(time.Second).String() + " old"
 }
@@ -383,7 +398,7 @@ func (s *VolumeSet) WithReport(node string, r VolumeSetReport, now time.Time) *V
 	}
 	if r.Status != nil && node == s.Holder {
 		s.Status, s.Arriving = *r.Status, false
-		s.Status.Err = Clip(s.Status.Err, maxReportText)
+		s.Status.Err, s.Status.Final = Clip(s.Status.Err, maxReportText), Clip(s.Status.Final, maxReportText)
 		if r.Terms == s.Terms {
 			s.Obeyed = Lease{Wait: s.Policy.Failover, Keepers: slices.Clone(s.Keepers)}
 		}

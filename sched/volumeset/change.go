@@ -281,22 +281,44 @@ func unfenced(s *state.VolumeSet, node string) bool {
 	return s.Obeyed.Wait == 0 || !slices.Contains(s.Obeyed.Keepers, node)
 }
 
-// failOver begins a failover to the keeper with the newest copy, if that is new enough.
+// newestFor returns the newest known copy that a keeper could restore. The keeper may find a newer one.
+func (p *Planner) newestFor(s *state.VolumeSet, keeper string) state.VolumeCopy {
+	newest := s.Copy(keeper)
+	if p.View.Level() < FinalLevel {
+		return newest
+	}
+	for _, id := range s.Places() {
+		reachable := id == state.Outside && s.OutsideSecret != "" || p.View.Node(id).Answers()
+		if reachable && !s.HasFinal(newest.Node) && (s.HasFinal(id) || s.Copy(id).Taken.After(newest.Taken)) {
+			newest = s.Copy(id)
+		}
+	}
+	return newest
+}
+
+// failOver begins a failover, if a copy is new enough. After the holder's orderly stop, only its final snapshot is.
 func (p *Planner) failOver(s *state.VolumeSet) {
 	oldest := p.Now.Add(-s.Policy.MaxAge)
 	var why []string
 	for _, n := range p.keepers(s) {
-		no := p.cannotHold(s, n, true)
-		switch c := s.Copy(n.ID); {
+		no, c := p.cannotHold(s, n, true), p.newestFor(s, n.ID)
+		final := s.Status.Stopping && s.HasFinal(c.Node)
+		switch {
 		case no != "":
 		case c.Snapshot == "":
 			no = "has no copy yet"
-		case c.Taken.Before(oldest):
+		case !final && s.Status.Stopping:
+			no = "lacks the last writes, which " + p.name(s.Holder) + " could not send when it was stopped"
+		case !final && c.Taken.Before(oldest):
 			no = "has a copy that is older than " + s.Policy.MaxAge.String() + " (" + state.LabelVolumeMaxAge + ")"
 		case unfenced(s, n.ID):
 			no = "is not known to fence the lost node"
 		case p.resting(s, n.ID, retryFailover) != "":
 			no = p.resting(s, n.ID, retryFailover)
+		case final:
+			change := p.begin(s, state.ChangeFailover, n.ID)
+			change.Snapshot, change.Final = c.Snapshot, true
+			return
 		default:
 			p.begin(s, state.ChangeFailover, n.ID).NotBefore = oldest
 			return

@@ -172,8 +172,16 @@ func (p *Planner) adjustVolumes(s *state.VolumeSet, taken map[string]bool) {
 // adjustPolicy sets the users, and the policy that satisfies all of them. It reports whether they want the snapshots
 // deleted.
 func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
-	s.Users, s.Policy, s.OutsideSecret = nil, state.CopyPolicy{}, ""
 	users := p.users(s)
+	if s.Users = nil; len(users) == 0 && p.awaitsFinal(s) {
+		s.Policy.Failover, s.Policy.MaxAge = 0, 0
+		// If the secret is gone, the holder may still have its content.
+		if secret := p.View.SecretByName(s.Policy.Outside); secret != nil {
+			s.OutsideSecret = secret.ID
+		}
+		return false
+	}
+	s.Policy, s.OutsideSecret = state.CopyPolicy{}, ""
 	for _, at := range users {
 		labels, name := at.service.Spec.Labels, at.service.Spec.Name
 		s.Users = append(s.Users, state.VolumeUser{
@@ -209,6 +217,9 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 			problem(s, "has no failover while service %s, which shares the volumes, is in the network %s",
 				at.service.Spec.Name, network)
 		}
+	}
+	if p.View.Node(s.Holder).Answers() && p.lastManagerStops() {
+		s.Policy.Failover, s.Policy.MaxAge = 0, 0
 	}
 	if secret := p.View.SecretByName(s.Policy.Outside); secret != nil {
 		s.OutsideSecret = secret.ID

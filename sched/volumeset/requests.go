@@ -93,6 +93,9 @@ func (p *Planner) FailOver(volume string, to *state.Node, snapshot string, outsi
 	keepers := p.keepers(s)
 	sources := slices.DeleteFunc(slices.Clone(keepers),
 		func(n *state.Node) bool { return !n.Answers() || s.Copy(n.ID).Snapshot == "" })
+	if len(sources) == 0 && s.OutsideSecret == "" && holder.Answers() {
+		sources = append(sources, holder) // its snapshots are apart from the volumes that it has lost
+	}
 	source := state.Outside
 	if len(sources) > 0 && !outside {
 		source = sources[0].ID

@@ -16,6 +16,10 @@ import (
 // Level is the swarm's level from which on sets are stored.
 const Level = 3
 
+// FinalLevel is the level from which on holders report final snapshots, and the target of a failover searches all
+// places for the newest snapshot.
+const FinalLevel = 4
+
 // linger is how long the outcome of a move, or the name of a new fork, is kept at least: the command reads it, and
 // nodes report their volumes.
 const linger = time.Minute

@@ -61,12 +61,16 @@ type LocalNode interface {
 	// if the node is a manager, the swarm cannot be informed, or the engine does not answer.
 	Leave(ctx context.Context, force bool) error
 	// Down stops the node and its tasks, and keeps its membership. It has a time limit of its own, and may stop the
-	// server before it returns. ErrStillRunning means that the node stops although containers of its tasks still run.
+	// server before it returns. ErrStillRunning means that the node stops although containers of its tasks still run,
+	// and ErrUnsent that it stops although copies of its volumes lack the last writes.
 	Down(ctx context.Context) error
 }
 
 // ErrStillRunning means that containers of the node's tasks could not be stopped.
 var ErrStillRunning = errors.New("containers of this node's tasks may still run")
+
+// ErrUnsent means that the final snapshot of a volume has not reached all its places.
+var ErrUnsent = errors.New("copies lack the last writes")
 
 // Status is the state of a node as it sees itself.
 type Status struct {

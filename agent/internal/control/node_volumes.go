@@ -242,6 +242,7 @@ func (r request) removeSwarmVolume() (any, error) {
 		return nil, err
 	}
 	name, force := r.object, httputils.BoolValue(r.Request, "force")
+	r.view = r.afterFinalSnapshot(name)
 	list := swarmVolumes(r.Context(), r.cluster, nodes)
 	list.Volumes = slices.DeleteFunc(list.Volumes, func(x ownapi.SwarmVolume) bool { return x.Name != name })
 	var on []string

@@ -2,15 +2,18 @@ package control
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/internal/apierr"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
@@ -89,6 +92,24 @@ func (r request) spareSnapshot() (any, error) {
 		volumeset.Spare(s, id)
 		return []state.Op{updateOp(s, false)}, nil
 	})
+}
+
+// finalTime is how long the removal of a volume waits for its final snapshot.
+const finalTime = 30 * time.Second
+
+// afterFinalSnapshot returns a view in which the final snapshot of a volume whose services were just removed has been
+// sent, or has failed. Until then the volume is being read, and the outside store lacks its last writes.
+func (r request) afterFinalSnapshot(name string) state.View {
+	ctx, cancel := context.WithTimeout(r.Context(), finalTime)
+	defer cancel()
+	for v := r.view; ; v = r.cluster.Store().View() {
+		s := v.VolumeSetOf(name)
+		due := func(place string) bool { return !s.HasFinal(place) && s.Copy(place).Err == "" }
+		if s == nil || len(s.Users) > 0 || !s.Policy.Active() || s.Status.Err != "" || !v.Node(s.Holder).Answers() ||
+			!due(s.Holder) && !slices.ContainsFunc(s.Places(), due) || ctxtime.Sleep(ctx, 50*time.Millisecond) != nil {
+			return v
+		}
+	}
 }
 
 // giveUpVolume forgets a volume that no node has any more, with its snapshots.

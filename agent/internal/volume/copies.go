@@ -23,6 +23,21 @@ const startTime = 15 * time.Second
 // The names of the faults that prune finds.
 const checkOwn, checkOutside = "maintain its snapshots", "maintain the snapshots outside"
 
+// coverAll names the fault that covered finds.
+const coverAll = "copy all files"
+
+// covered returns an error if files that seem to be in a volume are not, because a task's image declares a VOLUME at a
+// path inside it. They are then in no snapshot, and a move would delete them with their container.
+func (s *set) covered(ctx context.Context, v *state.VolumeSet) error {
+	hidden, err := s.n.cfg.Disk.Hiding(ctx, v.Volumes)
+	if err != nil || len(hidden) == 0 {
+		return err
+	}
+	h := hidden[0]
+	return fmt.Errorf("the image of container %s declares %s as a VOLUME, so the files there are not in volume %s: "+
+		"save them with `meshswarm service exec`, and mount the volume at %[2]s", h.Container, h.Path, h.Volume)
+}
+
 // repository returns the node's own repository of the set.
 func (s *set) repository() *snapshot.Repository {
 	s.mu.Lock()
@@ -95,6 +110,7 @@ func (s *set) tellFailure(v *state.VolumeSet, err error) {
 // takeSnapshots takes the holder's snapshots on time, and applies the retention.
 func (s *set) takeSnapshots(ctx context.Context, v *state.VolumeSet) {
 	defer s.fault(checkOwn, nil)
+	defer s.fault(coverAll, nil)
 	every, wait := v.Policy.Every, time.Duration(0)
 	if h, _, _ := s.newest(ctx); h.Epoch == v.Epoch && hasAll(&h, v.Volumes) {
 		wait = min(every, time.Until(h.Time.Add(every))) // the clock may have been set back
@@ -102,20 +118,27 @@ func (s *set) takeSnapshots(ctx context.Context, v *state.VolumeSet) {
 	} else if v.Epoch > 1 {
 		wait = min(every, startTime)
 	}
-	for failures := 0; ctxtime.Sleep(ctx, wait) == nil; {
+	for failures := 0; s.awaitTurn(ctx, v, wait) == nil; {
 		began := time.Now()
+		lull, _ := s.lull()
 		h, err := s.takeSnapshot(ctx, v, disk.Base(filepath.Join(s.dir, baseDir)))
-		switch {
-		case ctx.Err() != nil:
+		if ctx.Err() != nil {
 			return
-		case errors.Is(err, disk.ErrStarting):
-			wait = min(every, 2*minRetry)
-			continue
-		case err == nil:
+		}
+		if err == nil {
 			failures = 0
 			s.noteStored()
 			s.tellCopy(v, v.Holder, h, 0, nil)
 		}
+		s.tell(v, func(r *state.VolumeSetReport) {
+			s.taken = taken{outcome{h.ID, err}, v.Epoch, lull}
+			s.noteFinalLocked(v, r.Status)
+		})
+		if errors.Is(err, disk.ErrStarting) {
+			wait = min(every, 2*minRetry)
+			continue
+		}
+		s.fault(coverAll, s.covered(ctx, v))
 		s.tellFailure(v, err)
 		s.prune(ctx, checkOwn, s.repository()) // after a failure, too: the disk may be full
 		// Writers that are paused for each snapshot get time between two, however long those take.
@@ -149,12 +172,12 @@ func (s *set) takeSnapshot(ctx context.Context, v *state.VolumeSet, parent strin
 		}
 	}
 	h.Services = slices.Compact(h.Services)
-	taken, err := s.capture(ctx, v, h, parent)
+	stored, err := s.capture(ctx, v, h, parent)
 	if parent != "" && (errors.Is(err, snapshot.ErrNotFound) || errors.Is(err, snapshot.ErrDamaged)) {
 		s.log.Warn("the last snapshot is of no use for the next: reading all files", "err", err)
 		return s.capture(ctx, v, h, "")
 	}
-	return taken, err
+	return stored, err
 }
 
 // runBefore runs a service's command in its running tasks. A command that fails may have left half a dump, so there is
@@ -232,6 +255,7 @@ func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
 	// A keeper that is retired and chosen again has lost its copy.
 	defer s.tell(v, func(r *state.VolumeSetReport) {
 		r.Copies = slices.DeleteFunc(r.Copies, func(c state.VolumeCopy) bool { return c.Node == place })
+		delete(s.sent, place)
 	})
 	if place == state.Outside {
 		defer s.fault(checkOutside, nil)
@@ -258,9 +282,15 @@ func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
 			var sent int64
 			if sent, err = send(h.ID); err == nil {
 				done, failures = h.ID, 0
-				if s.tellCopy(v, place, h, sent, nil); outside != nil {
-					s.prune(ctx, checkOutside, outside)
-				}
+				s.tellCopy(v, place, h, sent, nil)
+			}
+			if ctx.Err() == nil {
+				s.mu.Lock()
+				s.sent[place] = outcome{h.ID, err}
+				s.mu.Unlock()
+			}
+			if err == nil && outside != nil {
+				s.prune(ctx, checkOutside, outside)
 			}
 		}
 		var again <-chan time.Time

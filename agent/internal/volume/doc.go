@@ -6,12 +6,14 @@
 // longer wanted is ended before another begins, and each can begin again after a restart:
 //
 //	holder         takes snapshots on time, and copies them to each keeper and outside (copies.go). This needs no
-//	               leader. Without a lease it pauses the tasks instead (holder.go).
+//	               leader. When the writers have ended it takes a final one (final.go). Without a lease it pauses the
+//	               tasks instead (holder.go).
 //	keeper         stores what the holder sends, applies the retention (copies.go), and promises (server.go).
 //	both           fetch the older snapshots that they lack from the set's other nodes (history.go).
 //	retired node   deletes its snapshots when the others have fetched them (history.go).
-//	both ends of   send and receive the volumes; the target of a failover restores them, and waits until the old
-//	a change       holder is fenced (change.go). New volumes stay hidden until the store names their node as holder.
+//	both ends of   send and receive the volumes (change.go). The target of a failover restores the newest snapshot
+//	a change       anywhere, and waits until the old holder is fenced (failover.go). New volumes stay hidden until the
+//	               store names their node as holder.
 //	former holder  removes volumes that were moved. After a failover it copies them to forks first (holder.go).
 //
 // What a job cannot do is in the node's report to the leader, and so in `status` (report.go).

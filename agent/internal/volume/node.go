@@ -29,6 +29,7 @@ type Disk interface {
 	Describe(ctx context.Context, names []string) ([]disk.Volume, error)
 	Capture(ctx context.Context, o disk.CaptureOptions, sink snapshot.Sink) (disk.Captured, error)
 	Scan(ctx context.Context, names []string, sink snapshot.Sink) error
+	Hiding(ctx context.Context, names []string) ([]disk.Hidden, error)
 	Pause(ctx context.Context, names []string) (resume func(), err error)
 	Send(ctx context.Context, conn net.Conn, o disk.SendOptions) error
 	Receive(ctx context.Context, conn net.Conn, tag string, names []string) error
@@ -88,8 +89,9 @@ type Node struct {
 
 	mu       sync.Mutex
 	assigned state.Assignments
-	changed  chan struct{} // closed and replaced when assigned or sets changes
+	changed  chan struct{} // closed and replaced when one of these fields changes
 	sets     map[string]*set
+	lulls    lulls
 }
 
 // New returns a Node without assignments.
@@ -118,6 +120,7 @@ func (n *Node) Assign(a state.Assignments) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.assigned = a
+	n.lulls.assign(a, n.cfg.NodeID)
 	n.notifyLocked()
 }
 

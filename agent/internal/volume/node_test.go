@@ -36,6 +36,7 @@ type fakeDisk struct {
 	paused   bool
 	missing  error // of Describe
 	removed  bool  // the engine has lost the sealed volumes
+	hidden   []disk.Hidden
 	sealed   []string
 	settled  []string
 }
@@ -64,6 +65,11 @@ func (d *fakeDisk) Capture(_ context.Context, o disk.CaptureOptions, sink snapsh
 		sink.Entry(&snapshot.Entry{Path: o.Volumes[0], Type: snapshot.Dir}),
 		sink.Entry(&snapshot.Entry{Path: o.Volumes[0] + "/file", Type: snapshot.File, Size: int64(len(data))}),
 		sink.Block(0, data), sink.End())
+}
+
+func (d *fakeDisk) Hiding(context.Context, []string) (hidden []disk.Hidden, _ error) {
+	d.with(func() { hidden = d.hidden })
+	return hidden, nil
 }
 
 func (d *fakeDisk) Pause(context.Context, []string) (func(), error) {
@@ -130,6 +136,7 @@ type testSwarm struct {
 	// These are the results of Config's functions.
 	exec, save, prefetch error
 	prefetches           int
+	outside              string
 }
 
 func newTestSwarm(t *testing.T, change func(*state.VolumeSet)) *testSwarm {
@@ -197,6 +204,10 @@ func (w *testSwarm) add(id string, addr netip.Addr) {
 		Prefetch: func(context.Context, string) (err error) {
 			w.with(func() { w.prefetches++; err = w.prefetch })
 			return err
+		},
+		Outside: func(context.Context, string) (file []byte, _ error) {
+			w.with(func() { file = []byte(w.outside) })
+			return file, nil
 		},
 		Attached: func() []string { return nil },
 	})
@@ -382,60 +393,6 @@ func TestPauseWithoutALease(t *testing.T) {
 	if err := n.Permit(db); err != nil {
 		t.Error(err)
 	}
-}
-
-// lostHolder returns a swarm whose keeper has the snapshots, newest first, of which the newest is damaged.
-func lostHolder(t *testing.T) (*testSwarm, []snapshot.Header) {
-	w := newTestSwarm(t, func(s *state.VolumeSet) { s.Policy.Keep = "1000" })
-	w.copied()
-	w.copied()
-	// A snapshot that is on its way would still arrive after the holder is lost.
-	d := w.disks["self"]
-	d.with(func() { d.fail = errors.New("no more snapshots") })
-	w.await("the last snapshot", func(s *state.VolumeSet) bool { return s.Status.Err != "" })
-	eventually(t, "all snapshots on the keeper", func() bool {
-		taken, _ := w.snapshots("self", "self")
-		kept, _ := w.snapshots("keeper", "keeper")
-		return len(taken) > 0 && len(kept) == len(taken)
-	})
-	w.update(func(s *state.VolumeSet) { s.Holder = "absent" })
-	headers, err := w.snapshots("keeper", "keeper")
-	if err != nil {
-		t.Fatal(err)
-	}
-	w.damage("keeper", headers[0])
-	return w, headers
-}
-
-func TestFailoverFromAnOlderSnapshot(t *testing.T) {
-	w, headers := lostHolder(t)
-	failOver := func(id string, notBefore time.Time) {
-		w.update(func(s *state.VolumeSet) {
-			s.Change = &state.HolderChange{ID: id, Kind: state.ChangeFailover, Phase: state.PhaseRestoring,
-				From: "absent", To: "keeper", NotBefore: notBefore}
-		})
-	}
-	failOver("too old", headers[0].Time)
-	c := w.await("the refusal", func(s *state.VolumeSet) bool { return s.Change.Err != "" || s.Change.Done }).Change
-	if !strings.Contains(c.Err, "damaged") || !strings.Contains(c.Err, state.LabelVolumeMaxAge) {
-		t.Fatalf("beyond the limit: %+v", c)
-	}
-
-	w.with(func() { w.left = 10 * time.Millisecond })
-	failOver("new enough", headers[1].Time)
-	eventually(t, "the restore", func() bool { return len(w.disks["keeper"].Sealed()) == 1 })
-	w.with(func() {
-		if w.left = 0; w.set.Change.Done {
-			t.Error("done before the leader's promise has run out")
-		}
-	})
-	c = w.await("the failover", func(s *state.VolumeSet) bool { return s.Change.Err != "" || s.Change.Done }).Change
-	if c.Snapshot != headers[1].ID {
-		t.Errorf("%+v, want snapshot %s", c, headers[1].ID)
-	}
-	w.await("what the restore has lost", func(s *state.VolumeSet) bool {
-		return strings.Contains(fmt.Sprint(s.Faults), "no owners")
-	})
 }
 
 // Volumes that a restarted node finds hidden are shown, kept or removed as its assignments say.

@@ -21,7 +21,15 @@ func (s *set) tell(v *state.VolumeSet, change func(*state.VolumeSetReport)) {
 		s.report = state.VolumeSetReport{Set: s.id, Epoch: v.Epoch}
 	}
 	change(&s.report)
+	s.unreported = true
 	wakeup.Send(s.dirty)
+}
+
+// reported reports whether the leader has all that was told.
+func (s *set) reported() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !s.unreported
 }
 
 // fault has `status` say that this node cannot do what, until it is called without an error.
@@ -54,6 +62,7 @@ func (s *set) sendReports(ctx context.Context) {
 		s.mu.Lock()
 		s.report.Fault = strings.Join(slices.Sorted(maps.Values(s.faults)), "; ")
 		encoded, _ := json.Marshal(s.report) // it has nothing that JSON lacks
+		s.unreported = string(encoded) != sent
 		s.mu.Unlock()
 		if string(encoded) == sent {
 			continue
@@ -71,6 +80,7 @@ func (s *set) sendReports(ctx context.Context) {
 		s.fault("store the terms of its lease", unsaved)
 		if err := errors.Join(unsaved, s.n.cfg.Report(ctx, r)); err == nil {
 			sent = string(encoded)
+			wakeup.Send(s.dirty) // to see whether it is still the newest
 		} else if sent = ""; ctxtime.Sleep(ctx, lookEvery) == nil { // it may have arrived all the same
 			s.log.Debug("report to the leader", "err", err)
 			wakeup.Send(s.dirty)

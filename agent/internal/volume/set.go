@@ -45,6 +45,10 @@ type set struct {
 	faults map[string]string    // by the work that fails
 	repo   *snapshot.Repository // nil until it is needed
 	stored chan struct{}        // closed and replaced when the repository gets a snapshot
+	taken  taken
+	sent   map[string]outcome // by place
+	// unreported is set from a change of the report until the leader has it.
+	unreported bool
 }
 
 func newSet(n *Node, id string) *set {
@@ -57,6 +61,7 @@ func newSet(n *Node, id string) *set {
 		dirty:  make(chan struct{}, 1),
 		faults: map[string]string{},
 		stored: make(chan struct{}),
+		sent:   map[string]outcome{},
 	}
 }
 
@@ -273,6 +278,7 @@ func (s *set) tellTerms(v *state.VolumeSet, fenced bool) {
 		if !v.Policy.Active() {
 			r.Status.Err, r.Status.OverBudget = "", false
 		}
+		s.noteFinalLocked(v, r.Status)
 		was, r.Status.Fenced, r.Terms = r.Status.Fenced, fenced, terms
 	})
 	if fenced && !was {

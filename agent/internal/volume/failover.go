@@ -1,0 +1,218 @@
+package volume
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/internal/disk"
+	"github.com/meshswarm/meshswarm/agent/internal/lease"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// searchTime is how long a failover waits for a place to list its snapshots.
+var searchTime = 20 * time.Second
+
+// restoreExactly names the fault of a node that has lost attributes of files in a failover. It lasts for inexactTime.
+const restoreExactly, inexactTime = "restore all attributes of the files", 24 * time.Hour
+
+// failOver restores the volumes on the target of a failover, and reports that when the old holder is fenced.
+func (s *set) failOver(ctx context.Context, v *state.VolumeSet) {
+	// With the change on disk, this node promises nothing after a restart either.
+	if err := s.n.cfg.Save(); err != nil || v.Change.Done {
+		s.failChange(ctx, v, err)
+		return
+	}
+	offers, unlisted := s.search(ctx, v)
+	h, err := s.restore(ctx, v, offers)
+	if err != nil && unlisted != nil {
+		err = fmt.Errorf("%w; %w", err, unlisted)
+	} else if err == nil {
+		err = s.awaitFence(ctx, v)
+	}
+	if s.failChange(ctx, v, err); err == nil {
+		s.log.Info("restored the volumes for a failover", "volumes", v.Volumes, "snapshot", h.ID, "taken", h.Time)
+		s.tellChange(v, state.ChangeReport{
+			Phase: state.PhaseRestoring, Done: true, Snapshot: h.ID, Taken: h.Time, Epoch: offers[0].Epoch,
+		})
+	}
+}
+
+// offer is a snapshot in one place: a node, or state.Outside.
+type offer struct {
+	snapshot.Header
+	place  string
+	source snapshot.Source
+}
+
+// search returns the snapshots of all places that answer, the newest first, and of equal ones this node's. The leader
+// may not know the newest: a holder that is cut off from the swarm can still reach the store. unlisted is about the
+// first place that has not answered.
+func (s *set) search(ctx context.Context, v *state.VolumeSet) (offers []offer, unlisted error) {
+	places := []string{s.n.cfg.NodeID}
+	others := s.n.up(append([]string{v.Holder}, v.Keepers...))
+	if v.OutsideSecret != "" {
+		others = append(others, state.Outside)
+	}
+	for _, place := range others {
+		if !slices.Contains(places, place) {
+			places = append(places, place)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, searchTime)
+	defer cancel()
+	found, errs := make([][]offer, len(places)), make([]error, len(places))
+	var asking sync.WaitGroup
+	for i, place := range places {
+		asking.Go(func() {
+			if found[i], errs[i] = s.offersOf(ctx, v.Change, place); errs[i] != nil {
+				s.log.Warn("a failover goes without the snapshots of a place", "peer", place, "err", errs[i])
+				errs[i] = fmt.Errorf("list the snapshots of %s: %w", s.n.name(place), errs[i])
+			}
+		})
+	}
+	asking.Wait()
+	offers = slices.Concat(found...)
+	if !v.Recovered && v.Change.Snapshot == "" { // a later epoch is then that of a swarm made from this one's backup
+		offers = slices.DeleteFunc(offers, func(o offer) bool { return o.Epoch > v.Epoch })
+	}
+	slices.SortStableFunc(offers, func(a, b offer) int { return snapshot.NewestFirst(a.Header, b.Header) })
+	return offers, cmp.Or(errs...)
+}
+
+func (s *set) offersOf(ctx context.Context, c *state.HolderChange, place string) (offers []offer, err error) {
+	var src snapshot.Source
+	if place == state.Outside {
+		src, err = s.outside(ctx)
+	} else {
+		src, err = s.n.Source(place, s.id)
+	}
+	if err != nil {
+		return nil, err
+	}
+	headers, err := src.Snapshots(ctx)
+	// Another node may hear of the failover later than this one.
+	for tries := 3; err != nil && place == c.Source && tries > 0 && ctxtime.Sleep(ctx, minRetry) == nil; tries-- {
+		headers, err = src.Snapshots(ctx)
+	}
+	for _, h := range headers {
+		offers = append(offers, offer{h, place, src})
+	}
+	return offers, err
+}
+
+// awaitFence returns nil when the last promises of this node and of the leader have run out.
+func (s *set) awaitFence(ctx context.Context, v *state.VolumeSet) error {
+	for {
+		own, ordered := s.n.promises.Left(s.id, func() (time.Duration, bool) {
+			now, _ := s.view()
+			return v.Obeyed.Wait, now.Change != nil && now.Change.ID == v.Change.ID
+		})
+		asking, cancel := context.WithTimeout(ctx, askTimeout)
+		leader, err := s.n.cfg.Leader(asking, lease.Question{Set: s.id, Change: v.Change.ID})
+		cancel()
+		left := max(own, leader.Left)
+		if err != nil || !ordered {
+			left = lookEvery
+		} else if left == 0 {
+			return nil
+		}
+		if err := ctxtime.Sleep(ctx, left); err != nil {
+			return err
+		}
+	}
+}
+
+// restore leaves the set's volumes sealed, from the newest snapshot that the failover may use and that is whole. An
+// automatic failover goes on without a place that fails meanwhile.
+func (s *set) restore(ctx context.Context, v *state.VolumeSet, offers []offer) (snapshot.Header, error) {
+	c, self := v.Change, s.n.cfg.NodeID
+	tag := func(o offer) string { return tagOf(s.id, c.ID) + "." + o.ID }
+	sealed := s.n.cfg.Disk.Sealed()
+	if i := slices.IndexFunc(offers, func(o offer) bool { return slices.Contains(sealed, tag(o)) }); i >= 0 {
+		return offers[i].Header, nil // before a restart; the leader may have heard of it
+	}
+	keeps := slices.ContainsFunc(offers, func(o offer) bool { return o.place == self })
+	var failed error
+	var lost []string
+	for _, o := range offers {
+		switch {
+		case c.Snapshot != "" && o.ID != c.Snapshot, slices.Contains(lost, o.place):
+		case o.Time.Before(c.NotBefore):
+			old := fmt.Errorf("snapshot %s of %s is older than %s allows",
+				o.ID, o.Time.UTC().Format(time.RFC3339), state.LabelVolumeMaxAge)
+			if failed != nil {
+				old = fmt.Errorf("%w; %w", failed, old)
+			}
+			return o.Header, old
+		case !hasAll(&o.Header, v.Volumes):
+			failed = cmp.Or(failed, fmt.Errorf("snapshot %s lacks one of the volumes %s: restore those that it has "+
+				"with `meshswarm volume restore NAME --as NEW`", o.ID, strings.Join(v.Volumes, ", ")))
+		default:
+			if keeps && o.place != self { // most blocks are here already
+				if _, err := snapshot.Copy(ctx, s.repository(), o.source, o.ID); err == nil {
+					o.source = s.repository()
+				}
+			}
+			err := s.restoreOne(ctx, v, o.source, o.Header, tag(o))
+			if !errors.Is(err, snapshot.ErrDamaged) {
+				if err == nil || o.place == self || c.ByHand || ctx.Err() != nil {
+					return o.Header, err
+				}
+				lost = append(lost, o.place)
+			}
+			s.log.Warn("a snapshot cannot be restored", "volumes", v.Volumes, "peer", o.place, "err", err)
+			failed = cmp.Or(failed, err)
+		}
+	}
+	return snapshot.Header{}, cmp.Or(failed, errors.New("there is no such snapshot"))
+}
+
+func (s *set) restoreOne(
+	ctx context.Context, v *state.VolumeSet, src snapshot.Source, h snapshot.Header, tag string,
+) error {
+	var volumes []disk.Volume
+	names := map[string]string{}
+	for _, x := range h.Volumes {
+		if slices.Contains(v.Volumes, x.Name) {
+			volumes, names[x.Name] = append(volumes, disk.Volume{Name: x.Name, Labels: x.Labels}), x.Name
+		}
+	}
+	in, err := s.n.cfg.Disk.Create(ctx, tag, volumes)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	if err := snapshot.Restore(ctx, src, h.ID, names, &counter{Sink: in, tell: func(bytes int64) {
+		s.tellChange(v, state.ChangeReport{Phase: state.PhaseRestoring, Bytes: bytes, Total: h.Size})
+	}}); err != nil {
+		return err
+	}
+	if note := in.Note(); note != "" { // the service is needed more than these attributes
+		s.fault(restoreExactly, errors.New(note))
+	}
+	return in.Seal()
+}
+
+// counter tells once a second how many bytes have passed.
+type counter struct {
+	snapshot.Sink
+	tell  func(bytes int64)
+	bytes int64
+	told  time.Time
+}
+
+func (c *counter) Block(index int64, data []byte) error {
+	if c.bytes += int64(len(data)); time.Since(c.told) >= time.Second {
+		c.told = time.Now()
+		c.tell(c.bytes)
+	}
+	return c.Sink.Block(index, data)
+}

@@ -1,0 +1,106 @@
+package volume
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/disk"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// daily returns a swarm whose keeper has the first snapshot, and in which no other is due.
+func daily(t *testing.T) (w *testSwarm, first string) {
+	w = newTestSwarm(t, func(s *state.VolumeSet) {
+		s.Policy.Every, s.Users = 24*time.Hour, []state.VolumeUser{{Service: "db"}}
+	})
+	s := w.await("the first copy", func(s *state.VolumeSet) bool { return s.Copy("keeper").Snapshot != "" })
+	return w, s.Copy("keeper").Snapshot
+}
+
+// changeWriter changes the task that writes to the set.
+func (w *testSwarm) changeWriter(change func(*state.AssignedTask)) {
+	w.update(func(*state.VolumeSet) {
+		db := holding(nil).Tasks["db"]
+		change(&db)
+		w.assigned.Tasks = maps.Clone(w.assigned.Tasks)
+		w.assigned.Tasks["db"] = db
+	})
+}
+
+func TestFinalSnapshotAfterTheLastWriter(t *testing.T) {
+	w, before := daily(t)
+	for name, end := range map[string]func(*state.AssignedTask){
+		"it has ended": func(t *state.AssignedTask) { t.Task.Status.State = swarm.TaskStateShutdown },
+		"it only reads": func(t *state.AssignedTask) {
+			t.Spec.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: "data-1", ReadOnly: true}}
+		},
+	} {
+		w.changeWriter(end)
+		s := w.await(name, func(s *state.VolumeSet) bool { return s.HasFinal("keeper") })
+		if s.Status.Final == before || s.Status.Stopping || !w.has("keeper", s.Status.Final) {
+			t.Errorf("%s: %+v, after snapshot %s", name, s.Status, before)
+		}
+		before = s.Status.Final
+		// A task that was told to stop still writes.
+		w.changeWriter(func(t *state.AssignedTask) { t.Task.DesiredState = swarm.TaskStateShutdown })
+		w.await("no final snapshot", func(s *state.VolumeSet) bool { return s.Status.Final == "" })
+	}
+}
+
+func TestFlush(t *testing.T) {
+	for name, c := range map[string]struct {
+		capture error
+		keeper  string
+		want    string
+	}{
+		"all is sent":           {},
+		"the snapshot fails":    {capture: errors.New("disk full"), want: "volume data-1: disk full"},
+		"a keeper is down":      {keeper: "gone", want: "volume data-1: gone is down"},
+		"a keeper refuses them": {keeper: "deaf", want: "volume data-1: copy to deaf: "},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, first := daily(t)
+			n, d := w.nodes["self"], w.disks["self"]
+			w.update(func(s *state.VolumeSet) {
+				w.assigned.Nodes = maps.Clone(w.assigned.Nodes)
+				if w.assigned.Nodes["deaf"] = (state.AssignedNode{ID: "deaf"}); c.keeper != "" {
+					s.Keepers = append(s.Keepers, c.keeper)
+				}
+			})
+			n.Stopping()
+			w.await("the notice", func(s *state.VolumeSet) bool { return s.Status.Stopping && s.Status.Final == "" })
+			d.with(func() { d.fail = c.capture })
+			err := n.Flush(t.Context())
+			if (err == nil) != (c.want == "") || !strings.HasPrefix(errorText(err), c.want) {
+				t.Errorf("%v, want %q", err, c.want)
+			}
+			headers, _ := w.snapshots("keeper", "keeper")
+			if sent := headers[0].ID != first; sent != (c.capture == nil) {
+				t.Errorf("the keeper has a later snapshot: %t", sent)
+			}
+			w.await("the outcome", func(s *state.VolumeSet) bool {
+				return s.Status.Stopping && s.HasFinal("keeper") == (c.capture == nil)
+			})
+		})
+	}
+}
+
+// Files in an image's VOLUME below a volume's mount are in no snapshot, and a move would delete them.
+func TestFilesOutsideOfTheVolume(t *testing.T) {
+	w := newTestSwarm(t, nil)
+	d := w.disks["self"]
+	d.with(func() { d.hidden = []disk.Hidden{{Container: "db", Path: "/db/data", Volume: "data-1"}} })
+	const remedy = "mount the volume at /db/data"
+	w.await("the warning", func(s *state.VolumeSet) bool { return strings.Contains(fmt.Sprint(s.Faults), remedy) })
+	w.update(func(s *state.VolumeSet) {
+		s.Change = &state.HolderChange{ID: "m", Kind: state.ChangeMove, From: "self", To: "absent"}
+	})
+	w.await("the refusal", func(s *state.VolumeSet) bool { return strings.Contains(s.Change.Err, remedy) })
+}

@@ -1,0 +1,101 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	// A move may take downMoveTime when a user stops the node, but only shutdownMoveTime when the machine shuts down:
+	// systemd may kill the node after two minutes.
+	downMoveTime, shutdownMoveTime = 24 * time.Hour, 30 * time.Second
+	// flushTime bounds the final snapshots and their copies.
+	flushTime = 10 * time.Minute
+	// releaseTime is how long the only manager waits for holders to learn that they need no lease.
+	releaseTime = 5 * time.Second
+)
+
+// volumeSets is the part of volume.Node that the node's end needs.
+type volumeSets interface {
+	Held() (copied []state.VolumeSet, moving []string)
+	Stopping()
+	Flush(ctx context.Context) error
+}
+
+// guardsVolumes reports whether the node holds volumes with copies, or is the only manager of a swarm with a failover.
+// m may be nil.
+func (m *membership) guardsVolumes() bool {
+	if m == nil {
+		return false
+	}
+	c := m.supervisor.Cluster()
+	copied, moving := m.volumes.Held()
+	failsOver := func(s *state.VolumeSet) bool { return s.Policy.Failover > 0 }
+	return len(copied)+len(moving) > 0 ||
+		c != nil && len(c.Members()) == 1 && slices.ContainsFunc(c.Store().View().VolumeSets(), failsOver)
+}
+
+// awaitMoves waits while volumes are moving away from this node, as after a drain. Without a leader they never arrive.
+func (l *leaver) awaitMoves(ctx context.Context, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for heard := time.Now(); time.Since(heard) < l.silence; {
+		_, moving := l.sets.Held()
+		if len(moving) == 0 {
+			return
+		}
+		if l.connected() {
+			heard = time.Now()
+		}
+		l.waitsFor.Store(fmt.Sprintf("volume %s to move; `meshswarm volume move --cancel %s` ends that",
+			strings.Join(moving, ", "), moving[0]))
+		if ctxtime.Sleep(ctx, pollEvery) != nil {
+			return
+		}
+	}
+}
+
+// releaseHolders waits, on the only manager, until the leader has suspended all failovers and the holders know it.
+// They would otherwise cut their tasks off while this node is away.
+func (l *leaver) releaseHolders(ctx context.Context) {
+	c := l.cluster()
+	if c == nil || len(c.Members()) != 1 || len(c.Store().View().VolumeSets()) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, releaseTime)
+	defer cancel()
+	for {
+		v := c.Store().View()
+		if !slices.ContainsFunc(v.VolumeSets(), func(s *state.VolumeSet) bool {
+			return s.Policy.Failover > 0 && s.Change == nil && v.Node(s.Holder).Answers()
+		}) {
+			_ = l.inEffect(ctx, v.Index()) // a holder that has not heard of it stays fenced, which is safe
+			return
+		}
+		if ctxtime.Sleep(ctx, pollEvery) != nil {
+			return
+		}
+	}
+}
+
+// flush sends the final snapshots of the volumes with copies, after the tasks have stopped.
+func (l *leaver) flush(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, flushTime)
+	defer cancel()
+	if copied, _ := l.sets.Held(); len(copied) > 0 {
+		l.waitsFor.Store("the final snapshots of its volumes to be copied")
+	}
+	err := l.sets.Flush(ctx)
+	if err == nil {
+		return nil
+	}
+	l.settings.Logger.Warn("the node stops, and copies lack its last writes", "err", err)
+	return fmt.Errorf("%w: %w. The volumes on this node are whole: start it again to use them", control.ErrUnsent, err)
+}

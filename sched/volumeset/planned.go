@@ -1,0 +1,27 @@
+package volumeset
+
+import (
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// awaitsFinal reports whether a set whose services are gone keeps its policy, because a place lacks their last writes.
+func (p *Planner) awaitsFinal(s *state.VolumeSet) bool {
+	if p.View.Level() < FinalLevel || !s.Policy.Active() || !s.Arriving && !hasAll(p.View.Node(s.Holder), s.Volumes) {
+		return false
+	}
+	p.plan.Tasks = true
+	return p.inUse(s, false) || !s.HasFinal(s.Holder) ||
+		slices.ContainsFunc(s.Places(), func(id string) bool { return !s.HasFinal(id) })
+}
+
+// lastManagerStops reports whether the swarm's only manager is stopping in order. No failover can happen without it, so
+// the holders are released from their leases. That is an ordinary change of terms: when the manager is back, a failover
+// is possible only after the holder has confirmed its lease again.
+func (p *Planner) lastManagerStops() bool {
+	managers := slices.DeleteFunc(p.View.Nodes(), func(n *state.Node) bool { return n.Role != swarm.NodeRoleManager })
+	return len(managers) == 1 && managers[0].Leaving && managers[0].Status.State == swarm.NodeStateReady
+}
