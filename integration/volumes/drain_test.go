@@ -55,7 +55,14 @@ func TestDrainMovesCopies(t *testing.T) {
 	l.On(t, 1, "node", "update", "--availability", "active", "node3")
 	shows(" old)", "volume", "ls")
 
-	shows("meshswarm volume move shop_cache --to NODE", "node", "update", "--availability", "drain", "node2")
+	out := l.On(t, 1, "node", "update", "--availability", "drain", "--wait", "node2")
+	if !strings.Contains(out, "meshswarm volume move shop_cache --to NODE") {
+		t.Errorf("the drain does not name the volume that stays:\n%s", out)
+	}
+	manager := ownapi.New(lab.Connect(t, l.Socket(1)))
+	if set, err := manager.VolumeSet(t.Context(), "shop_db"); err != nil || set.Epoch != 2 || set.Arriving {
+		t.Errorf("after the drain: %+v, %v", set, err)
+	}
 	shows("shop_cache is on node3", "volume", "move", "shop_cache", "--to", "node3")
 	lab.Eventually(t, 2*time.Minute, "both volumes only on node3", func() error {
 		if on := l.On(t, 1, "volume", "ls", "--format", "{{.Node}}"); strings.TrimSpace(on) != "node3\nnode3" {
@@ -68,7 +75,6 @@ func TestDrainMovesCopies(t *testing.T) {
 	}
 	shows("volume shop_db is on node3", "service", "explain", "shop_db")
 	r.None(t, "ops", "begun service shop_db")
-	manager := ownapi.New(lab.Connect(t, l.Socket(1)))
 	lab.Eventually(t, time.Minute, "the holder in the metrics", func() error {
 		body, err := manager.Metrics(t.Context())
 		if err != nil {

@@ -17,6 +17,7 @@ import (
 
 func updateCommand(p *command.Program) *cli.Command {
 	var role, availability string
+	var wait bool
 	add, remove := opts.NewListOpts(opts.ValidateLabel), opts.NewListOpts(nil)
 	return &cli.Command{
 		Name: "update", Usage: "Change a node's role, availability or labels", ArgsUsage: "NODE",
@@ -26,6 +27,8 @@ func updateCommand(p *command.Program) *cli.Command {
 			flags.List(&add, "label-add", "Set a label (key=value)"),
 			flags.List(&remove, "label-rm", "Drop the label with this key"),
 			flags.String(&role, "role", `New role: "worker" or "manager"`),
+			flags.Bool(&wait, "wait",
+				"With a drain, wait until the node's tasks have ended and its volumes have moved"),
 		},
 		Action: func(c *cli.Context) error {
 			if err := command.ExactArgs(c, 1); err != nil {
@@ -36,6 +39,9 @@ func updateCommand(p *command.Program) *cli.Command {
 			}
 			if err := oneOf(c, "role", role, "worker", "manager"); err != nil {
 				return err
+			}
+			if wait && availability != string(swarm.NodeAvailabilityDrain) {
+				return command.UsageError(c.Command.HelpName, "--wait needs --availability drain")
 			}
 			node, err := p.Client()
 			if err != nil {
@@ -56,6 +62,11 @@ func updateCommand(p *command.Program) *cli.Command {
 			}
 			if availability == string(swarm.NodeAvailabilityDrain) {
 				p.Warn(dataOn(c.Context, node, name))
+			}
+			if wait {
+				if err := awaitDrain(c.Context, p, node, name); err != nil {
+					return err
+				}
 			}
 			fmt.Fprintln(p.Out, name)
 			return nil
