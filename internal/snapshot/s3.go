@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/md5"
 	"crypto/sha256"
 	"crypto/tls"
+	"encoding/base64"
 	"encoding/hex"
 	"encoding/xml"
 	"errors"
@@ -15,8 +17,10 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"path"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -29,6 +33,7 @@ type bucket struct {
 	prefix, region string
 	credentials    aws.Credentials
 	signer         *signer.Signer
+	answered       atomic.Bool // set by the first response
 }
 
 // s3Client follows no redirect: the signature would not fit, and the data would go where the user did not say. Its
@@ -40,8 +45,10 @@ var s3Client = &http.Client{
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 }
 
-// retryDelay is the wait before the second attempt of a request. It doubles for each further one.
+// retryDelay is the wait before the second attempt of a request. It doubles for each further one, up to a limit.
 var retryDelay = 500 * time.Millisecond
+
+const maxRetryDelay = 15 * time.Second
 
 var plainPath = regexp.MustCompile(`^[\w-][\w.-]*(/[\w-][\w.-]*)*$`)
 
@@ -71,10 +78,11 @@ func newBucket(set map[string]string) (*bucket, error) {
 		signer:      signer.NewSigner(func(o *signer.SignerOptions) { o.DisableURIPathEscaping = true })}, nil
 }
 
-// s3Error is a refusal of the server.
+// s3Error is a refusal of the server. A redirect has the right Endpoint, and maybe the region.
 type s3Error struct {
-	status        int
-	Code, Message string
+	status                  int
+	Code, Message, Endpoint string
+	region                  string
 }
 
 func (e *s3Error) Error() string {
@@ -83,25 +91,61 @@ func (e *s3Error) Error() string {
 
 func (e *s3Error) Is(target error) bool { return target == fs.ErrNotExist && e.Code == "NoSuchKey" }
 
-// do makes a request, and repeats it after a failure that may pass. A stall is reported at once.
+// mayPass reports whether a request that has failed may succeed when it is repeated.
+func mayPass(err error) bool {
+	if e, refused := errors.AsType[*s3Error](err); refused {
+		return e.status >= 500 || e.status == http.StatusTooManyRequests || e.status == http.StatusRequestTimeout ||
+			e.Code == "RequestTimeout"
+	}
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	return !untrusted
+}
+
+// do makes a request, and repeats it after a failure that may pass. WithPatience says for how long.
 func (b *bucket) do(ctx context.Context, method string, u *url.URL, header http.Header, body []byte) ([]byte, error) {
-	for attempt := 0; ; attempt++ {
+	patient, _ := ctx.Value(patienceKey{}).(*patience)
+	for attempt, began := 0, time.Now(); ; attempt++ {
 		answer, err := b.try(ctx, method, u, header, body)
 		if err == nil {
 			return answer, nil
 		}
-		refusal, refused := errors.AsType[*s3Error](err)
-		_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
-		if attempt == 3 || untrusted || errors.Is(err, ErrStalled) ||
-			refused && refusal.status < 500 && refusal.status != http.StatusTooManyRequests {
-			return nil, fmt.Errorf("%s %s: %w", method, b.url, err)
+		err = fmt.Errorf("%s %s: %w%s", method, b.url, err, b.remedy(err, u))
+		switch {
+		case ctx.Err() != nil, !mayPass(err):
+			return nil, err
+		case patient != nil && b.answered.Load() && time.Since(began) < patienceTime:
+			patient.note(err)
+		case attempt >= 3, errors.Is(err, ErrStalled):
+			return nil, err
 		}
 		select {
-		case <-time.After(retryDelay << attempt):
+		case <-time.After(min(retryDelay<<min(attempt, 16), maxRetryDelay)):
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
 	}
+}
+
+// remedy returns the end of an error's text if the answer to a request for u points to a wrong endpoint.
+func (b *bucket) remedy(err error, u *url.URL) (text string) {
+	e, refused := errors.AsType[*s3Error](err)
+	name := path.Base(b.url.Path) + "."
+	endpoint := func(host string) string {
+		return "write endpoint=" + b.url.Scheme + "://" + printable(strings.TrimPrefix(host, name))
+	}
+	switch {
+	case !refused:
+	case e.Endpoint != "":
+		if text = "; in the store's file, " + endpoint(e.Endpoint); e.region != "" {
+			text += " and region=" + printable(e.region)
+		}
+	case e.region != "" && e.status/100 == 3:
+		text = "; in the store's file, write region=" + printable(e.region) + " and the endpoint of that region"
+	case u.Path == b.url.Path && strings.HasPrefix(u.Host, name) && (e.Code == "NoSuchKey" || e.Code == "AccessDenied"):
+		// Such a host takes a listing for a request of an object. But a server may also be named like its bucket.
+		text = "; if the endpoint includes the bucket's name, " + endpoint(u.Host)
+	}
+	return text
 }
 
 func (b *bucket) try(ctx context.Context, method string, u *url.URL, header http.Header, body []byte) ([]byte, error) {
@@ -113,6 +157,8 @@ func (b *bucket) try(ctx context.Context, method string, u *url.URL, header http
 	}
 	if len(body) > 0 {
 		req.Body, req.ContentLength = io.NopCloser(watched{bytes.NewReader(body), dog.progress}), int64(len(body))
+		sum := md5.Sum(body) // a bucket with Object Lock demands it
+		req.Header.Set("Content-MD5", base64.StdEncoding.EncodeToString(sum[:]))
 	}
 	maps.Copy(req.Header, header)
 	sum := sha256.Sum256(body)
@@ -126,12 +172,13 @@ func (b *bucket) try(ctx context.Context, method string, u *url.URL, header http
 		return nil, cmp.Or(context.Cause(ctx), errors.Unwrap(err), err)
 	}
 	defer resp.Body.Close()
+	b.answered.Store(true)
 	answer, err := io.ReadAll(io.LimitReader(watched{resp.Body, dog.progress}, 2*packSize))
 	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
 	if resp.StatusCode/100 != 2 {
-		refusal := &s3Error{status: resp.StatusCode}
+		refusal := &s3Error{status: resp.StatusCode, region: resp.Header.Get("X-Amz-Bucket-Region")}
 		xml.Unmarshal(answer, refusal) // without it the status has to do
 		return nil, refusal
 	}

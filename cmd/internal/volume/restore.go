@@ -40,6 +40,7 @@ func restoreCommand(p *command.Program) *cli.Command {
 			if as == "" && choice.file == "" {
 				return failOver(ctx, p, node, name, ownapi.Failover{Node: on, Snapshot: choice.explicitID()})
 			}
+			ctx = patient(ctx, p)
 			from, err := choice.choose(ctx, p, name)
 			if err != nil {
 				return err
@@ -69,8 +70,14 @@ func restoreCommand(p *command.Program) *cli.Command {
 	}
 }
 
+// patient returns a context in which a bucket may fail for minutes. The user is told meanwhile.
+func patient(ctx context.Context, p *command.Program) context.Context {
+	return snapshot.WithPatience(ctx, func(err error) { fmt.Fprintf(p.Err, "WARNING: %v\n", err) })
+}
+
 // exportSnapshot writes a volume in a snapshot as a tar archive.
 func exportSnapshot(ctx context.Context, p *command.Program, choice snapshotChoice, name, to string, quiet bool) error {
+	ctx = patient(ctx, p)
 	from, err := choice.choose(ctx, p, name)
 	if err != nil {
 		return err
