@@ -42,10 +42,11 @@ type restorer struct {
 	sink  Sink
 	names map[string]string
 
-	skip   bool
-	queue  []item
-	hashes []Hash
-	at     cursor
+	// skip is set in a volume that is not wanted, and bare in a file whose blocks the sink does not need.
+	skip, bare bool
+	queue      []item
+	hashes     []Hash
+	at         cursor
 }
 
 func (r *restorer) take(it item) error {
@@ -57,7 +58,10 @@ func (r *restorer) take(it item) error {
 			e.Link = name + e.Link[len(old):]
 		}
 	}
-	if r.skip {
+	if it.entry != nil && !r.skip {
+		r.bare = !Needs(r.sink, it.entry.Path)
+	}
+	if r.skip || r.bare && it.entry == nil {
 		return nil
 	}
 	if r.queue = append(r.queue, it); it.entry == nil {

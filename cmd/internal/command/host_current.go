@@ -38,7 +38,7 @@ const (
 	nodeCommands = ",down,leave,uninstall,boot,restore,lab,enroll,dial-stdio,swarm init,swarm join,swarm leave," +
 		"swarm unlock,"
 	readingCommands = ",ls,ps,inspect,logs,log,status,stats,top,explain,services,config,snapshots,version,doctor," +
-		"save,support-bundle,dashboard,proxy,port-forward,__complete,"
+		"files,save,support-bundle,dashboard,proxy,port-forward,__complete,"
 )
 
 // classify notes what kind of command runs. path is like "meshswarm service ls".

@@ -75,8 +75,16 @@ func patient(ctx context.Context, p *command.Program) context.Context {
 	return snapshot.WithPatience(ctx, func(err error) { fmt.Fprintf(p.Err, "WARNING: %v\n", err) })
 }
 
-// exportSnapshot writes a volume in a snapshot as a tar archive.
-func exportSnapshot(ctx context.Context, p *command.Program, choice snapshotChoice, name, to string, quiet bool) error {
+// exportSnapshot writes a volume in a snapshot as a tar archive: all of it, or only some paths.
+func exportSnapshot(
+	ctx context.Context, p *command.Program, choice snapshotChoice, name string, only []string, to string, quiet bool,
+) (err error) {
+	paths := make([]string, len(only))
+	for i, given := range only {
+		if paths[i], err = pathIn(name, given); err != nil {
+			return err
+		}
+	}
 	ctx = patient(ctx, p)
 	from, err := choice.choose(ctx, p, name)
 	if err != nil {
@@ -85,7 +93,11 @@ func exportSnapshot(ctx context.Context, p *command.Program, choice snapshotChoi
 	return writeArchive(p, to, func(w io.Writer) error {
 		tar := snapshot.NewTarWriter(w, "")
 		defer tar.Close()
-		return from.send(ctx, p, quiet, name, tar)
+		send := func(sink snapshot.Sink) error { return from.send(ctx, p, quiet, name, sink) }
+		if len(paths) == 0 {
+			return send(tar)
+		}
+		return snapshot.Extract(paths, send, tar)
 	})
 }
 
@@ -97,7 +109,7 @@ func (s *chosen) send(ctx context.Context, p *command.Program, quiet bool, as st
 	}
 	m, stop := showProgress(ctx, p, quiet, as)
 	defer stop()
-	if len(s.Volumes) == 1 {
+	if _, partial := sink.(snapshot.Selective); len(s.Volumes) == 1 && !partial {
 		m.size.Store(s.Size)
 	}
 	once := &resuming{sink: sink, meter: m}
@@ -140,5 +152,7 @@ func (r *resuming) Block(index int64, data []byte) error {
 func (r *resuming) Hole(index, count int64) error {
 	return r.deliver(0, func() error { return r.sink.Hole(index, count) })
 }
+
+func (r *resuming) Needs(path string) bool { return snapshot.Needs(r.sink, path) }
 
 func (r *resuming) End() error { return r.deliver(0, r.sink.End) }

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/docker/cli/opts"
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/client"
@@ -37,7 +38,7 @@ func exportCommand(p *command.Program) *cli.Command {
 	var to, on string
 	var quiet bool
 	var choice snapshotChoice
-	pause := ownapi.DefaultExportPause
+	pause, paths := ownapi.DefaultExportPause, opts.NewListOpts(nil)
 	return &cli.Command{
 		Name: "export", Usage: "Write the files of a volume as a tar archive", ArgsUsage: "VOLUME",
 		Description: "The archive has what a loss of power would have left at one instant: running tasks are paused " +
@@ -47,6 +48,7 @@ func exportCommand(p *command.Program) *cli.Command {
 			flags.String(&on, "node", "Node to read from, if several have a volume of this name"),
 			flags.String(&to, "output,o", "File to write (default: standard output)"),
 			choice.outsideFlag(),
+			flags.List(&paths, "path", "Export only this file or directory of a snapshot, from the volume's root"),
 			flags.Duration(&pause, "pause", "Longest pause of the tasks that write to the volume; 0 for none"),
 			flags.Bool(&quiet, "quiet,q", "Show no progress"),
 			choice.idFlag(),
@@ -60,7 +62,9 @@ func exportCommand(p *command.Program) *cli.Command {
 				if on != "" || c.IsSet("pause") {
 					return errors.New("--node and --pause are for the volume itself, not for a snapshot")
 				}
-				return exportSnapshot(c.Context, p, choice, name, to, quiet)
+				return exportSnapshot(c.Context, p, choice, name, paths.GetSlice(), to, quiet)
+			} else if paths.Len() > 0 {
+				return errors.New("--path is for a snapshot: add --snapshot newest")
 			}
 			if on == "" {
 				has, err := soleNode(c.Context, node, name)
