@@ -72,6 +72,8 @@ type directory struct {
 	// mounted is set for a directory of the user's. That is never created, because it may be on a disk that is absent.
 	// The gate limits the calls under way: each one that hangs keeps a thread.
 	mounted gate
+	// foreign is set for a directory that another process maintains: list does not clean up there.
+	foreign bool
 }
 
 // call runs f. It gives up on a mounted directory that hangs, as network file systems do.
@@ -172,7 +174,7 @@ func (d directory) list(ctx context.Context, prefix string) (map[string]int64, e
 		case e.IsDir():
 		case !strings.HasPrefix(e.Name(), "."):
 			sizes[name] = info.Size()
-		case temporary.MatchString(e.Name()) && time.Since(info.ModTime()) > 24*time.Hour:
+		case !d.foreign && temporary.MatchString(e.Name()) && time.Since(info.ModTime()) > 24*time.Hour:
 			os.Remove(filepath.Join(d.root, name))
 		}
 		return nil

@@ -7,9 +7,9 @@
 // A Repository keeps the snapshots of one set of volumes. A snapshot is a Header, which names the blocks of a manifest,
 // which names the blocks of the files. Blocks are known by their SHA-256 and stored in packs. Nothing is ever changed
 // in place, and the header is written last: a snapshot that is listed is complete. A Writer makes snapshots, Copy and
-// Remote.Push transfer the blocks that another repository lacks, Restore turns one into a pass again, Extract takes some
-// paths from that, and Prune removes what is no longer kept. Outside is an encrypted directory or bucket with the
-// repositories of any number of sets.
+// Remote.Push transfer the blocks that another repository lacks, Restore turns one into a pass again, Extract takes
+// some paths from that, and Prune removes what is no longer kept. Outside is an encrypted directory or bucket with the
+// repositories of any number of sets, and DataDir reads those of a node from another process.
 //
 // Memory does not depend on the number of files, except for an index of about 30 bytes for each stored block. While
 // the indexes are large, the package lowers the garbage collector's percentage for the whole process.

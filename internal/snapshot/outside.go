@@ -94,6 +94,12 @@ func (o *Outside) Snapshots(ctx context.Context) (headers []Header, unreadable i
 	if err == nil && len(headers) == 0 && len(names) > 0 {
 		err = fmt.Errorf("the key fits none of the %d snapshots in %s", len(names), o)
 	}
+	sortSets(headers)
+	return headers, len(names), err
+}
+
+// sortSets groups snapshots by their sets, in the order of the sets' latest times.
+func sortSets(headers []Header) {
 	latest := map[string]int64{}
 	for _, h := range headers {
 		latest[h.Set] = max(latest[h.Set], h.Time.UnixMilli())
@@ -101,5 +107,4 @@ func (o *Outside) Snapshots(ctx context.Context) (headers []Header, unreadable i
 	slices.SortStableFunc(headers, func(a, b Header) int {
 		return cmp.Or(cmp.Compare(latest[b.Set], latest[a.Set]), cmp.Compare(a.Set, b.Set))
 	})
-	return headers, len(names), err
 }

@@ -3,8 +3,6 @@ package snapshot
 import (
 	"bytes"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"slices"
 	"testing"
 
@@ -15,12 +13,11 @@ import (
 func TestReleasedSnapshotsOnNodes(t *testing.T) {
 	for _, node := range []string{"holder", "keeper"} {
 		releaseddatatest.EachNamed(t, node, func(t *testing.T, f *releaseddatatest.Folder) {
-			sets, err := os.ReadDir(filepath.Join(f.Dir, "snapshots"))
-			if err != nil || len(sets) != 1 {
-				t.Fatalf("the node has the sets %v, %v", sets, err)
+			headers, unreadable, err := DataDir(f.Dir).Snapshots(t.Context())
+			if err != nil || unreadable > 0 {
+				t.Fatalf("%d snapshots, %d unreadable, %v", len(headers), unreadable, err)
 			}
-			set := sets[0].Name()
-			restoreReleased(t, f.External(t), OpenDir(filepath.Join(f.Dir, "snapshots", set, "repository"), set))
+			restoreReleased(t, f.External(t), DataDir(f.Dir).Open(headers[0].Set))
 		})
 	}
 }

@@ -26,6 +26,7 @@ func filesCommand(p *command.Program) *cli.Command {
 		Name: "files", Usage: "Show the files in a snapshot of a volume", ArgsUsage: "VOLUME [PATH]",
 		Description: "Without --snapshot it shows the newest. PATH is a file or directory, from the volume's root.",
 		Flags: []cli.Flag{
+			choice.dataDirFlag(),
 			flags.String(&list.Format, "format", command.FormatUsage),
 			choice.outsideFlag(),
 			flags.Bool(&list.Quiet, "quiet,q", "Print only the paths"),

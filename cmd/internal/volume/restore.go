@@ -27,6 +27,7 @@ func restoreCommand(p *command.Program) *cli.Command {
 			"volume comes\nback with the others of its service, and the service continues. No volume is overwritten.",
 		Flags: []cli.Flag{
 			flags.String(&as, "as", "Name of a new volume for the snapshot"),
+			choice.dataDirFlag(),
 			flags.String(&on, "node", "Node for the volume"),
 			choice.outsideFlag(),
 			flags.Bool(&quiet, "quiet,q", "Show no progress"),
@@ -37,8 +38,9 @@ func restoreCommand(p *command.Program) *cli.Command {
 			if err := notEmpty(c); err != nil {
 				return err
 			}
-			if as == "" && choice.file == "" {
-				return failOver(ctx, p, node, name, ownapi.Failover{Node: on, Snapshot: choice.explicitID()})
+			if as == "" && choice.file == "" && choice.dataDir == "" {
+				f := ownapi.Failover{Node: on, Snapshot: choice.explicitID()}
+				return suggestDataDir(ctx, node, failOver(ctx, p, node, name, f))
 			}
 			ctx = patient(ctx, p)
 			from, err := choice.choose(ctx, p, name)
@@ -47,10 +49,13 @@ func restoreCommand(p *command.Program) *cli.Command {
 			}
 			set, err := swarm.VolumeSet(ctx, name)
 			if err != nil && ownapi.StatusOf(err) != http.StatusNotFound {
-				return err
+				return suggestDataDir(ctx, node, err)
 			}
 			ours := err == nil && set.ID == from.Set
-			if as == "" && ours {
+			if as == "" && ours && choice.dataDir != "" {
+				return fmt.Errorf("this swarm knows volume %s: leave out --data-dir to continue from the copies on "+
+					"its nodes, or restore with --as NAME", name)
+			} else if as == "" && ours {
 				return failOver(ctx, p, node, name, ownapi.Failover{Node: on, Snapshot: from.ID, Outside: true})
 			} else if as == "" && err == nil {
 				return fmt.Errorf("this swarm's %s is another volume than the snapshot's: restore with --as NAME", name)

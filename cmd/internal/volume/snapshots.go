@@ -3,14 +3,17 @@ package volume
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/docker/cli/cli/command/formatter"
+	"github.com/docker/docker/client"
 	"github.com/docker/go-units"
 	"github.com/urfave/cli/v2"
 
@@ -25,10 +28,14 @@ import (
 const snapshotTable = "table {{.ID}}\t{{.Taken}}\t{{.Age}}\t{{.Volumes}}\t{{.Size}}\t{{.Where}}"
 
 // snapshotChoice is the flags that name a snapshot, and where it is read.
-type snapshotChoice struct{ id, file string }
+type snapshotChoice struct{ id, file, dataDir string }
 
 func (c *snapshotChoice) outsideFlag() cli.Flag {
 	return flags.String(&c.file, "outside", "Read snapshots from the directory or bucket that this file describes")
+}
+
+func (c *snapshotChoice) dataDirFlag() cli.Flag {
+	return flags.String(&c.dataDir, "data-dir", "Read snapshots from this data directory of a node, running or not")
 }
 
 func (c *snapshotChoice) idFlag() cli.Flag {
@@ -37,7 +44,7 @@ func (c *snapshotChoice) idFlag() cli.Flag {
 
 // notEmpty refuses an empty value, as from an unset variable, for the flags that choose what a command acts on.
 func notEmpty(c *cli.Context) error {
-	for _, name := range []string{"as", "outside", "snapshot"} {
+	for _, name := range []string{"as", "data-dir", "outside", "snapshot"} {
 		if c.IsSet(name) && c.String(name) == "" {
 			return fmt.Errorf("--%s needs a value", name)
 		}
@@ -53,16 +60,28 @@ func (c *snapshotChoice) explicitID() string {
 	return c.id
 }
 
-// catalog is the snapshots of the swarm's nodes, or of an outside store.
-type catalog struct {
-	snapshots []ownapi.Snapshot
-	swarm     ownapi.Client // without a Node outside
-	outside   *snapshot.Outside
+// store has snapshots that the command reads by itself: an outside store, or a node's data directory.
+type store interface {
+	fmt.Stringer
+	Snapshots(ctx context.Context) (headers []snapshot.Header, unreadable int, err error)
+	Open(set string) *snapshot.Repository
 }
 
-// list returns the snapshots that have a volume, or with "" all. With a file it needs no node.
+// catalog is the snapshots of the swarm's nodes, or of a store.
+type catalog struct {
+	snapshots []ownapi.Snapshot
+	swarm     ownapi.Client // without a Node if there is a store
+	store     store
+}
+
+// list returns the snapshots that have a volume, or with "" all. With a file or a data directory it needs no node.
 func (c *snapshotChoice) list(ctx context.Context, p *command.Program, volume string) (*catalog, error) {
-	if c.file == "" {
+	switch {
+	case c.file != "" && c.dataDir != "":
+		return nil, errors.New("--outside and --data-dir both say where the snapshots are: use one of them")
+	case c.dataDir != "":
+		return listStore(ctx, p, snapshot.DataDir(c.dataDir), c.dataDir, volume)
+	case c.file == "":
 		node, err := p.Client()
 		if err != nil {
 			return nil, err
@@ -71,27 +90,45 @@ func (c *snapshotChoice) list(ctx context.Context, p *command.Program, volume st
 		for _, w := range list.Warnings {
 			fmt.Fprintln(p.Err, "WARNING: "+w)
 		}
-		return &catalog{snapshots: list.Snapshots, swarm: ownapi.New(node)}, err
+		return &catalog{snapshots: list.Snapshots, swarm: ownapi.New(node)}, suggestDataDir(ctx, node, err)
 	}
 	outside, err := readOutside(c.file)
 	if err != nil {
 		return nil, err
 	}
-	headers, unreadable, err := outside.Snapshots(ctx)
+	return listStore(ctx, p, outside, state.Outside, volume)
+}
+
+// suggestDataDir adds the way without a manager to the refusal of a node that is none.
+func suggestDataDir(ctx context.Context, node *client.Client, err error) error {
+	if ownapi.StatusOf(err) != http.StatusServiceUnavailable {
+		return err
+	}
+	if info, failed := node.Info(ctx); failed != nil || info.Swarm.ControlAvailable {
+		return err
+	}
+	return fmt.Errorf("%w\nWithout a manager, `meshswarm volume snapshots --data-dir DIR` lists the snapshots in a "+
+		"node's data directory (by default /var/lib/meshswarm or ~/.local/share/meshswarm). `volume export` reads "+
+		"them with the same flag, and `volume restore` brings them into a new swarm", err)
+}
+
+// listStore is list for a store. place stands for it in the snapshots' Nodes.
+func listStore(ctx context.Context, p *command.Program, from store, place, volume string) (*catalog, error) {
+	headers, unreadable, err := from.Snapshots(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if unreadable > 0 {
-		fmt.Fprintf(p.Err, "WARNING: %d snapshots in %s are damaged or have another key\n", unreadable, outside)
+		fmt.Fprintf(p.Err, "WARNING: %d snapshots in %s are damaged or have another key\n", unreadable, from)
 	}
-	all := &catalog{outside: outside}
+	all := &catalog{store: from}
 	for _, h := range headers {
 		if volume == "" || h.Has(volume) {
-			all.snapshots = append(all.snapshots, ownapi.Snapshot{Header: h, Nodes: []string{state.Outside}})
+			all.snapshots = append(all.snapshots, ownapi.Snapshot{Header: h, Nodes: []string{place}})
 		}
 	}
 	if volume != "" && len(all.snapshots) == 0 {
-		return nil, fmt.Errorf("%s has no snapshots of volume %s", outside, volume)
+		return nil, fmt.Errorf("%s has no snapshots of volume %s", from, volume)
 	}
 	return all, nil
 }
@@ -149,7 +186,7 @@ func (s *chosen) String() string {
 
 // read sends the volume to sink from one of the snapshot's Nodes, under the name as.
 func (s *chosen) read(ctx context.Context, node, as string, sink snapshot.Sink) error {
-	if o := s.catalog.outside; o != nil {
+	if o := s.catalog.store; o != nil {
 		return snapshot.Restore(ctx, o.Open(s.Set), s.ID, map[string]string{s.volume: as}, sink)
 	}
 	return s.catalog.swarm.ReadSnapshot(ctx, s.volume, s.ID, node, as, sink)
@@ -160,8 +197,9 @@ func snapshotsCommand(p *command.Program) *cli.Command {
 	var list command.ListFlags
 	return &cli.Command{
 		Name: "snapshots", Usage: "Show the snapshots of all volumes, or of one", ArgsUsage: "[VOLUME]",
-		Description: "It shows those on the nodes, or those in a directory or bucket; --outside needs no swarm.",
-		Flags: []cli.Flag{flags.String(&list.Format, "format", command.FormatUsage),
+		Description: "It shows those on the nodes, or those in a directory or bucket. --outside and --data-dir need " +
+			"no swarm.",
+		Flags: []cli.Flag{choice.dataDirFlag(), flags.String(&list.Format, "format", command.FormatUsage),
 			choice.outsideFlag(), flags.Bool(&list.Quiet, "quiet,q", "Print only the IDs")},
 		Action: func(c *cli.Context) error {
 			if err := cmp.Or(command.MaxArgs(c, 1), notEmpty(c)); err != nil {
@@ -172,7 +210,7 @@ func snapshotsCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			names := func(id string) string { return id }
-			if all.outside == nil {
+			if all.store == nil {
 				names = nodeNames(c.Context, all.swarm.Node)
 			}
 			header := &snapshotRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{

@@ -43,8 +43,9 @@ func exportCommand(p *command.Program) *cli.Command {
 		Name: "export", Usage: "Write the files of a volume as a tar archive", ArgsUsage: "VOLUME",
 		Description: "The archive has what a loss of power would have left at one instant: running tasks are paused " +
 			"for a moment. If that takes longer than --pause, their files are read while they change, with a " +
-			"warning. With --snapshot or --outside it has a snapshot instead; --outside needs no swarm.",
+			"warning. With --snapshot, --outside or --data-dir it has a snapshot instead; the last two need no swarm.",
 		Flags: []cli.Flag{
+			choice.dataDirFlag(),
 			flags.String(&on, "node", "Node to read from, if several have a volume of this name"),
 			flags.String(&to, "output,o", "File to write (default: standard output)"),
 			choice.outsideFlag(),
@@ -69,7 +70,7 @@ func exportCommand(p *command.Program) *cli.Command {
 			if on == "" {
 				has, err := soleNode(c.Context, node, name)
 				if err != nil {
-					return err
+					return suggestDataDir(c.Context, node, err)
 				}
 				on = has
 			}
