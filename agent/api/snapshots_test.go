@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/internal/snapshot/snapshottest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -51,6 +52,23 @@ func TestSnapshotsOfRemovedVolume(t *testing.T) {
 	if list, err := own.Snapshots(ctx, "lost"); err != nil ||
 		!strings.Contains(strings.Join(list.Warnings, ""), "--outside FILE lists them") {
 		t.Errorf("with snapshots only outside: %+v, %v", list, err)
+	}
+}
+
+func TestCompareStore(t *testing.T) {
+	const file = snapshottest.Key + "directory=/production"
+	_, c := startManager(t)
+	store, err := snapshot.ParseOutside([]byte(file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, content := range map[string]string{"same": "# a note\n" + file, "other": file + "-copy", "none": "x"} {
+		if _, err := c.SecretCreate(t.Context(), secretSpec(name, content)); err != nil {
+			t.Fatal(err)
+		}
+		if same, err := ownapi.New(c).CompareStore(t.Context(), name, store); err != nil || same != (name == "same") {
+			t.Errorf("secret %s: %v, %v", name, same, err)
+		}
 	}
 }
 

@@ -65,6 +65,23 @@ func (c Client) ImportPass(
 	return imported, err
 }
 
+// ErrCannotCompare is the error of CompareStore from a manager that does not know fingerprints.
+var ErrCannotCompare = errors.New("the manager runs an older meshswarm, which cannot compare outside stores")
+
+// CompareStore reports whether a secret describes an outside store, with the same key and credentials. It sends only
+// the store's fingerprint.
+func (c Client) CompareStore(ctx context.Context, secret string, store *snapshot.Outside) (bool, error) {
+	path := Path(PathCompareSecret, secret, "store", store.Fingerprint())
+	answer, err := call[SecretComparison](ctx, c, http.MethodPost, path, nil)
+	switch {
+	case StatusOf(err) == http.StatusConflict:
+		return false, nil
+	case err == nil && !answer.Same:
+		return false, ErrCannotCompare
+	}
+	return answer.Same, err
+}
+
 // SpareSnapshot keeps a snapshot of a volume from retention.
 func (c Client) SpareSnapshot(ctx context.Context, volume, id string) error {
 	return c.command(ctx, http.MethodPost, Path(PathSpareSnapshot, volume, "id", id))

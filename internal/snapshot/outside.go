@@ -80,6 +80,18 @@ func (o *Outside) derive(purpose string, length int) []byte {
 // String returns the directory or the bucket's address, without credentials.
 func (o *Outside) String() string { return o.place }
 
+// Fingerprint is equal for files with the same key, place, region and credentials, however they are written. It is
+// derived from the key, so that it reveals none of them.
+func (o *Outside) Fingerprint() string {
+	settings := []string{o.place}
+	if b, ok := o.backend.(*bucket); ok {
+		settings = append(settings, b.region, b.credentials.AccessKeyID, b.credentials.SecretAccessKey)
+	} else {
+		settings[0] = path.Clean(o.place)
+	}
+	return hex.EncodeToString(o.derive("fingerprint "+strings.Join(settings, "\n"), sha256.Size))
+}
+
 // Open returns the repository of a set.
 func (o *Outside) Open(set string) *Repository {
 	r := newRepository(o.backend, o.sealer, set)

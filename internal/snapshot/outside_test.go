@@ -402,6 +402,29 @@ func TestParseOutside(t *testing.T) {
 	}
 }
 
+func TestFingerprint(t *testing.T) {
+	const s3 = snapshottest.Key + "endpoint=https://a\nbucket=b\nprefix=p\naccess-key-id=i\nsecret-access-key=s\n"
+	const dir = snapshottest.Key + "directory=/a"
+	of := func(file string) string {
+		o, err := ParseOutside([]byte(file))
+		check(t, err)
+		return o.Fingerprint()
+	}
+	for _, c := range []struct {
+		file, old, replacement string
+		same                   bool
+	}{
+		{s3, "prefix=p", "# a note\nregion=us-east-1\nprefix = /p/", true},
+		{s3, "//a", "//x", false}, {s3, "=b", "=x", false}, {s3, "=p", "=x", false}, {s3, "=i", "=x", false},
+		{s3, "=s", "=x", false}, {s3, "=p", "=p\nregion=x", false}, {s3, snapshottest.Key, otherKey, false},
+		{dir, "/a", "/a/", true}, {dir, "/a", "/x", false},
+	} {
+		if same := of(c.file) == of(strings.Replace(c.file, c.old, c.replacement, 1)); same != c.same {
+			t.Errorf("with %q in place of %q, the same fingerprint: %v", c.replacement, c.old, same)
+		}
+	}
+}
+
 func FuzzParseOutside(f *testing.F) {
 	f.Add(snapshottest.Key + "endpoint=http://a\nbucket=b\naccess-key-id=a\nsecret-access-key=s")
 	f.Add(DefaultKeep)

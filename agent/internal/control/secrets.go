@@ -10,6 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/validate"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -109,11 +110,19 @@ func (b *Backend) RemoveSecret(id string) error {
 }
 
 // compareSecret reports whether a secret has the content that the client sends, so that a deploy can be planned without
-// changes. It reveals no more than UpdateSecret does.
+// changes. It reveals no more than UpdateSecret does. With the fingerprint of an outside store, it compares that
+// instead. A difference is then a conflict, so that clients can tell it from the answer of an older manager.
 func (r request) compareSecret() (any, error) {
 	secret, err := findSecret(r.view, r.object)
 	if err != nil {
 		return nil, err
+	}
+	if theirs := r.URL.Query().Get("store"); theirs != "" {
+		own, err := snapshot.ParseOutside(secret.Spec.Data)
+		if err != nil || subtle.ConstantTimeCompare([]byte(theirs), []byte(own.Fingerprint())) != 1 {
+			return nil, apierr.Conflict("secret %s describes another store, key or credentials", secret.Spec.Name)
+		}
+		return ownapi.SecretComparison{Same: true}, nil
 	}
 	data, err := io.ReadAll(r.Body)
 	if err != nil {

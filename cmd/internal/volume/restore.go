@@ -3,6 +3,7 @@ package volume
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,8 +14,10 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 func restoreCommand(p *command.Program) *cli.Command {
@@ -56,6 +59,10 @@ func restoreCommand(p *command.Program) *cli.Command {
 				return fmt.Errorf("this swarm knows volume %s: leave out --data-dir to continue from the copies on "+
 					"its nodes, or restore with --as NAME", name)
 			} else if as == "" && ours {
+				outside := from.catalog.store.(*snapshot.Outside)
+				if err := checkSameStore(ctx, swarm, &set, outside, choice.file); err != nil {
+					return err
+				}
 				return failOver(ctx, p, node, name, ownapi.Failover{Node: on, Snapshot: from.ID, Outside: true})
 			} else if as == "" && err == nil {
 				return fmt.Errorf("this swarm's %s is another volume than the snapshot's: restore with --as NAME", name)
@@ -73,6 +80,27 @@ func restoreCommand(p *command.Program) *cli.Command {
 			})
 		}),
 	}
+}
+
+// checkSameStore refuses a file that differs from the set's secret: the next holder reads from the secret's store, and
+// then writes to it.
+func checkSameStore(
+	ctx context.Context, swarm ownapi.Client, set *state.VolumeSet, o *snapshot.Outside, file string,
+) error {
+	if set.OutsideSecret == "" {
+		return fmt.Errorf("volume %s has no copies outside (%s): restore with --as NAME", set.Name(),
+			state.LabelVolumeOutside)
+	}
+	switch same, err := swarm.CompareStore(ctx, set.OutsideSecret, o); {
+	case errors.Is(err, ownapi.ErrCannotCompare):
+		return fmt.Errorf("%w: upgrade it, leave out --outside to use the store in secret %s, or restore with --as "+
+			"NAME", err, set.Policy.Outside)
+	case err != nil || same:
+		return err
+	}
+	return fmt.Errorf("secret %s describes another store, key or credentials than %s, and the node would read and "+
+		"write there: run `meshswarm secret rotate %[1]s %[3]s` first, or restore with --as NAME",
+		set.Policy.Outside, file, output.ShellWord(file))
 }
 
 // patient returns a context in which a bucket may fail for minutes. The user is told meanwhile.
