@@ -44,6 +44,8 @@ type record struct {
 	// Running: the last start has not ended, as far as the engine knows.
 	Running bool `json:"running"`
 	Paused  bool `json:"paused,omitempty"`
+	// StoppedBefore are the processes that were stopped when the pause began, and stay so after it.
+	StoppedBefore []int `json:"stopped_before,omitempty"`
 	// Stopped: the last end was wanted.
 	Stopped  bool `json:"stopped,omitempty"`
 	Restarts int  `json:"restarts,omitempty"`
@@ -66,6 +68,8 @@ type ctr struct {
 	// set in the container that mounts them then.
 	files     sync.Mutex
 	standsFor *ctr
+	// pausing is held while the container is being paused or resumed.
+	pausing sync.Mutex
 	// build is set in the container of a build's step, which the engine neither stores nor lists.
 	build   bool
 	clients int // that are attached before the next start

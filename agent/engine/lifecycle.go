@@ -361,28 +361,43 @@ func (e *Engine) ContainerPause(name string) error   { return e.setPaused(name, 
 func (e *Engine) ContainerUnpause(name string) error { return e.setPaused(name, false) }
 
 func (e *Engine) setPaused(name string, paused bool) error {
+	c, err := e.find(name)
+	if err != nil {
+		return err
+	}
+	c.pausing.Lock()
+	defer c.pausing.Unlock()
 	e.mu.Lock()
-	c, err := e.findLocked(name)
-	if err == nil && (!c.Running || c.Paused == paused || c.Direct) {
+	if !c.Running || c.Paused == paused || c.Direct {
 		err = errdefs.Conflict(fmt.Errorf("container %s is %s", c.Name, c.stateLocked().Status))
 	}
+	stopped := c.StoppedBefore
 	e.mu.Unlock()
 	if err != nil {
 		return err
 	}
-	do, sig, action := "pause", syscall.SIGSTOP, events.ActionPause
+	do, action := "pause", events.ActionPause
 	if !paused {
-		do, sig, action = "resume", syscall.SIGCONT, events.ActionUnPause
+		do, action = "resume", events.ActionUnPause
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), startTime)
 	defer cancel()
-	if first := e.nativePid(c); first != 0 {
-		signalAll(first, sig)
-	} else if _, err := c.shim().Runtime(ctx, []string{do}); err != nil {
-		return err
+	switch first := e.nativePid(c); {
+	case first == 0:
+		if _, err := c.shim().Runtime(ctx, []string{do}); err != nil {
+			return err
+		}
+	case paused:
+		if stopped, err = shim.StopProcesses(ctx, first); err != nil {
+			shim.ContinueProcesses(first, stopped)
+			return fmt.Errorf("pause container %s: %w", name, err)
+		}
+	default:
+		shim.ContinueProcesses(first, stopped)
+		stopped = nil
 	}
 	e.mu.Lock()
-	c.Paused = paused
+	c.Paused, c.StoppedBefore = paused && c.Running, stopped
 	e.changeLocked(c)
 	e.mu.Unlock()
 	e.emit(c, action, nil)

@@ -219,17 +219,3 @@ func (e *Engine) endNative(c *ctr) error {
 	}
 	return os.RemoveAll(e.path("run", s.ID))
 }
-
-// signalAll sends a signal to all processes of a container in the machine's kernel. With SIGSTOP and SIGCONT that
-// pauses it without a control group.
-func signalAll(first int, sig syscall.Signal) {
-	for sent, more := map[int]bool{}, true; more; { // until no process has been started meanwhile
-		more = false
-		for _, pid := range shim.Processes(first) {
-			if !sent[pid] {
-				sent[pid], more = true, true
-				_ = syscall.Kill(pid, sig)
-			}
-		}
-	}
-}

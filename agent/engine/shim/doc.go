@@ -13,6 +13,7 @@
 //	main.go       the container's life: start, wait, exit code; panic.go: why gVisor has failed
 //	prepare.go    what is set up before the start; rootfs.go: root file systems for runtimes in the machine's kernel
 //	process.go    starting processes, under the supervisor if there is one; finding those of a container
+//	stop.go       pausing them with signals
 //	server.go     requests; exec.go: other processes in the container
 //	limits.go     what a container may use; memory.go: how much memory it uses
 //	streams.go    the container's input and output

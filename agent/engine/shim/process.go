@@ -194,7 +194,7 @@ func shimOf(pid int) int {
 }
 
 // Processes returns the processes of a container in the machine's kernel, given its first one. Those of `docker exec`
-// descend from the shim, too.
+// descend from the shim, too. A parent comes before its children.
 func Processes(first int) []int {
 	all := []int{first}
 	if shim := shimOf(first); shim != 0 && inContainer(first) {

@@ -43,6 +43,8 @@ type Container struct {
 // report is what the guard writes when the containers are paused, and again when they run.
 type report struct {
 	Error string `json:"error,omitempty"`
+	// Stopped are the processes that were stopped before the pause.
+	Stopped []int `json:"stopped,omitempty"`
 	Outcome
 }
 
@@ -76,8 +78,15 @@ func guard() {
 		close(released)
 	}()
 	out, begun := json.NewEncoder(os.Stdout), time.Now()
-	var r report
-	if err := p.each((*target).pause); err != nil {
+	budget := context.Background()
+	if p.Budget > 0 {
+		var cancel context.CancelFunc
+		budget, cancel = context.WithTimeout(budget, p.Budget/2)
+		defer cancel()
+	}
+	stopped, err := p.pause(budget)
+	r, complete := report{Stopped: stopped}, err == nil && budget.Err() == nil
+	if err != nil {
 		r.Error = err.Error()
 	}
 	_ = out.Encode(r)
@@ -85,7 +94,7 @@ func guard() {
 	if p.Budget > 0 {
 		spent = time.After(p.Budget - 2*time.Since(begun)) // resuming takes as long as pausing
 	}
-	if r.Error == "" {
+	if complete {
 		select {
 		case <-released:
 			r.Held = true
@@ -94,7 +103,7 @@ func guard() {
 		}
 	}
 	r.Error = ""
-	if err := p.Resume(); err != nil {
+	if err := p.resume(stopped); err != nil {
 		r.Error = err.Error()
 	}
 	r.Took = time.Since(begun)
@@ -110,7 +119,8 @@ type Pause struct {
 	err     error
 }
 
-// Start returns when the containers are paused. The caller calls End also after an error, unless Pause is nil.
+// Start returns when the containers are paused, or the budget is spent. The caller calls End also after an error,
+// unless Pause is nil.
 func Start(plan Plan) (*Pause, error) {
 	data, err := json.Marshal(plan)
 	if err != nil {
@@ -141,7 +151,7 @@ func Start(plan Plan) (*Pause, error) {
 		defer close(p.over)
 		var last report
 		if answers.Decode(&last) != nil { // it was killed
-			p.err = plan.Resume()
+			p.err = plan.resume(first.Stopped)
 		} else if p.outcome = last.Outcome; last.Error != "" {
 			p.err = errors.New(last.Error)
 		}

@@ -3,6 +3,7 @@ package pause
 import (
 	"bufio"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 const nodeEnv = "TEST_PAUSE_PLAN"
@@ -137,5 +139,42 @@ func TestOneCannotBePaused(t *testing.T) {
 	}
 	if o, err := p.End(); err != nil || o.Held || paused() {
 		t.Errorf("%+v, %v, paused: %v", o, err, paused())
+	}
+}
+
+// A shell with job control ends its `fg` when it sees the job stop. Its other job has been stopped by somebody else.
+func TestJobControl(t *testing.T) {
+	skiptest.Program(t, "bash", "bash")
+	dir, shell := t.TempDir(), exec.Command("bash", "-c", "set -m; sleep 600 & sleep 600 & fg %2")
+	if err := errors.Join(shim.Spec{Native: &shim.Native{}}.Write(dir), shell.Start()); err != nil {
+		t.Fatal(err)
+	}
+	var all []int
+	t.Cleanup(func() {
+		for _, pid := range all {
+			_ = syscall.Kill(pid, syscall.SIGKILL)
+		}
+		_ = shell.Wait()
+	})
+	await(t, "the jobs sleep", func() bool {
+		all = shim.Processes(shell.Process.Pid)
+		return len(all) == 3 && state(all[0])+state(all[1])+state(all[2]) == "SSS"
+	})
+	_ = syscall.Kill(all[1], syscall.SIGSTOP)
+	await(t, "the first job stops", func() bool { return state(all[1]) == "T" })
+	plan := Plan{Engine: "unix://" + dir + "/none", Containers: []Container{{Name: "db", Pid: all[0], Dir: dir}}}
+	for i := range 20 {
+		p, err := Start(plan)
+		if err != nil {
+			t.Fatal(err)
+		}
+		during := state(all[0]) + state(all[1]) + state(all[2])
+		if _, err := p.End(); err != nil || during != "TTT" {
+			t.Fatalf("pause %d: states %s, %v", i, during, err)
+		}
+		await(t, "the shell waits, or has ended", func() bool { return strings.Contains("SZ", state(all[0])) })
+		if after := state(all[0]) + state(all[1]); after != "ST" {
+			t.Fatalf("after pause %d, the shell and the stopped job have the states %s", i, after)
+		}
 	}
 }

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -19,12 +17,8 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 )
 
-const (
-	// callTimeout bounds one step. A request that is given up early could still pause a container later.
-	callTimeout = time.Minute
-	// stopTimeout is how long processes may take to stop for a signal.
-	stopTimeout = 5 * time.Second
-)
+// callTimeout bounds one step. A request that is given up early could still pause a container later.
+const callTimeout = time.Minute
 
 // target is a container with its engine.
 type target struct {
@@ -33,7 +27,29 @@ type target struct {
 }
 
 // Resume lets the plan's containers run, whether they are paused or not. Those that have ended are no error.
-func (p Plan) Resume() error { return p.each((*target).resume) }
+func (p Plan) Resume() error { return p.resume(nil) }
+
+// resume is Resume for a caller that knows which processes were stopped before the pause. Those stay stopped.
+func (p Plan) resume(stopped []int) error {
+	return p.each(func(t *target, ctx context.Context) error { return t.resume(ctx, stopped) })
+}
+
+// pause pauses the plan's containers, and returns the processes that were stopped already. It stops no more processes
+// when budget has ended, which is no error.
+func (p Plan) pause(budget context.Context) (stopped []int, err error) {
+	var mu sync.Mutex
+	stop := func(first int) error {
+		already, err := shim.StopProcesses(budget, first)
+		mu.Lock()
+		defer mu.Unlock()
+		if stopped = append(stopped, already...); errors.Is(err, context.DeadlineExceeded) {
+			return nil
+		}
+		return err
+	}
+	err = p.each(func(t *target, ctx context.Context) error { return t.pause(ctx, stop) })
+	return stopped, err
+}
 
 // each does something with all containers at once.
 func (p Plan) each(do func(*target, context.Context) error) error {
@@ -57,7 +73,7 @@ func (p Plan) each(do func(*target, context.Context) error) error {
 	return errors.Join(errs...)
 }
 
-func (t *target) pause(ctx context.Context) error {
+func (t *target) pause(ctx context.Context, stopProcesses func(first int) error) error {
 	if t.Dir != "" {
 		s := shim.Client{Dir: t.Dir}
 		s.NotePause(true)
@@ -75,12 +91,12 @@ func (t *target) pause(ctx context.Context) error {
 	return err
 }
 
-func (t *target) resume(ctx context.Context) error {
+func (t *target) resume(ctx context.Context, stopped []int) error {
 	if t.Dir != "" {
 		s := shim.Client{Dir: t.Dir}
 		defer s.NotePause(false)
 		if t.inKernel() {
-			continueProcesses(t.Pid)
+			shim.ContinueProcesses(t.Pid, stopped)
 			return nil
 		}
 		_, err := s.Runtime(ctx, []string{"resume"})
@@ -102,7 +118,7 @@ func (t *target) resume(ctx context.Context) error {
 	case unknown != nil, found.State.Paused:
 		return err
 	case found.State.Pid == t.Pid && t.reachable():
-		continueProcesses(t.Pid)
+		shim.ContinueProcesses(t.Pid, stopped)
 	}
 	return nil
 }
@@ -120,50 +136,4 @@ func (t *target) reachable() bool {
 	_, ids, _ := strings.Cut(string(status), "\nNSpid:")
 	ids, _, _ = strings.Cut(ids, "\n")
 	return t.Pid > 1 && strings.HasSuffix(ids, "\t1") && syscall.Kill(t.Pid, 0) == nil
-}
-
-// stopProcesses stops a container's processes, parents first so that none sees its child stop, and returns when no
-// thread can run any more. One that waits for the disk stops before it leaves the kernel.
-func stopProcesses(first int) error {
-	if first <= 1 {
-		return errors.New("it is just starting")
-	}
-	signalled := map[int]bool{}
-	for until, calm := time.Now().Add(stopTimeout), 0; calm < 2; { // a tracer may be about to let a thread go on
-		calm++
-		for _, pid := range shim.Processes(first) {
-			if !signalled[pid] {
-				if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil && !errors.Is(err, syscall.ESRCH) {
-					return fmt.Errorf("stop process %d: %w", pid, err)
-				}
-				signalled[pid], calm = true, 0
-			} else if runs(pid) {
-				calm = 0
-			}
-		}
-		if time.Now().After(until) {
-			return errors.New("its processes do not stop")
-		}
-		time.Sleep(time.Millisecond)
-	}
-	return nil
-}
-
-// runs reports whether a thread of a process runs, or sleeps until something wakes it.
-func runs(pid int) bool {
-	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
-	return slices.ContainsFunc(threads, func(file string) bool {
-		stat, _ := os.ReadFile(file)
-		state := stat[bytes.LastIndexByte(stat, ')')+1:]
-		return bytes.HasPrefix(state, []byte(" R")) || bytes.HasPrefix(state, []byte(" S"))
-	})
-}
-
-func continueProcesses(first int) {
-	if first <= 1 {
-		return
-	}
-	for _, pid := range slices.Backward(shim.Processes(first)) {
-		_ = syscall.Kill(pid, syscall.SIGCONT)
-	}
 }
