@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -61,6 +62,7 @@ type record struct {
 type ctr struct {
 	record
 	dir     string
+	stored  storedJSON
 	removed bool
 	// removing: it does not start any more.
 	removing bool
@@ -88,6 +90,9 @@ func newID() string {
 	return hex.EncodeToString(b)
 }
 
+// containerFile, in a container's folder, has its record.
+const containerFile = "container.json"
+
 // load reads the containers of earlier runs.
 func (e *Engine) load() error {
 	entries, err := os.ReadDir(e.path("c"))
@@ -95,25 +100,13 @@ func (e *Engine) load() error {
 		return err
 	}
 	for _, entry := range entries {
-		dir := e.path("c", entry.Name())
-		c := &ctr{dir: dir, changed: make(chan struct{})}
-		data, err := os.ReadFile(filepath.Join(dir, "container.json"))
-		// A creation, a removal, a copy or a build did not finish. A loss of power can leave a new file empty.
-		if errors.Is(err, fs.ErrNotExist) || err == nil && len(data) == 0 {
-			endShim(dir)
-			if c.ID = entry.Name(); len(c.ID) == 12 {
-				e.deleteGVisor(c)
-			}
-			if err := userns.RemoveAll(dir); err != nil {
-				return err
+		c := &ctr{dir: e.path("c", entry.Name()), changed: make(chan struct{})}
+		if err := c.read(); err != nil {
+			c.record = record{ID: entry.Name()}
+			if err := e.discard(c, err); err != nil {
+				e.log.Error("clean up "+c.dir, "err", err)
 			}
 			continue
-		}
-		if err == nil {
-			err = json.Unmarshal(data, &c.record)
-		}
-		if err != nil {
-			return fmt.Errorf("read container %s: %w", entry.Name(), err)
 		}
 		c.removeLeftovers()
 		if c.imageInUse, err = e.useImage(c); err != nil {
@@ -123,6 +116,56 @@ func (e *Engine) load() error {
 		e.containers[c.ID] = c
 	}
 	return nil
+}
+
+// read reads the container's record. The error is fs.ErrNotExist if it has never been stored.
+func (c *ctr) read() (err error) {
+	if c.stored, err = os.ReadFile(filepath.Join(c.dir, containerFile)); err != nil {
+		return err
+	}
+	// A loss of power can leave the file empty. That only matters if the container has files of its own.
+	if changes := shim.Changes(c.dir); len(c.stored) == 0 && changes != "" && !exists(changes) && !exists(c.written()) {
+		return fs.ErrNotExist
+	}
+	if err := json.Unmarshal(c.stored, &c.record); err != nil {
+		return err
+	}
+	if c.Config == nil || c.HostConfig == nil || len(c.ID) < 12 || c.ID[:12] != filepath.Base(c.dir) {
+		return errors.New("it does not describe this container")
+	}
+	return nil
+}
+
+// discard ends a container whose record could not be read, for this reason: its task is replaced, and must not have two
+// writers. The folder stays while it has a damaged record. Without any record, it is from a creation, a removal, a copy
+// or a build that did not finish.
+func (e *Engine) discard(c *ctr, reason error) error {
+	endShim(c.dir)
+	err := e.endNative(c)
+	if len(c.ID) == 12 {
+		e.deleteGVisor(c)
+	}
+	switch path := filepath.Join(c.dir, containerFile); {
+	case !errors.Is(reason, fs.ErrNotExist):
+		e.log.Error("read "+path, "err", reason)
+		return errors.Join(err, jsonfile.SetAside(path))
+	case exists(path + jsonfile.Damaged):
+		return err
+	}
+	return errors.Join(err, userns.RemoveAll(c.dir))
+}
+
+// volumeUsers returns the IDs of the containers that mount each volume. Nothing runs yet.
+func (e *Engine) volumeUsers() map[string][]string {
+	users := map[string][]string{}
+	for id, c := range e.containers {
+		for _, m := range c.Mounts {
+			if m.Name != "" && !slices.Contains(users[m.Name], id) {
+				users[m.Name] = append(users[m.Name], id)
+			}
+		}
+	}
+	return users
 }
 
 // endShim ends what runs in the folder of a container that is not stored.
@@ -137,7 +180,7 @@ func endShim(dir string) {
 
 // removeLeftovers removes files that an engine was writing when it was killed. Others belong to the shim.
 func (c *ctr) removeLeftovers() {
-	for _, pattern := range []string{"container.json.tmp", "written.tar.tmp", "changes-*.tar"} {
+	for _, pattern := range []string{containerFile + ".tmp", "written.tar.tmp", "changes-*.tar"} {
 		left, _ := filepath.Glob(filepath.Join(c.dir, pattern))
 		for _, path := range left {
 			_ = os.Remove(path)
@@ -147,7 +190,22 @@ func (c *ctr) removeLeftovers() {
 
 // save stores a container; mu is held, or nobody else knows the container.
 func (c *ctr) save() error {
-	return jsonfile.Write(filepath.Join(c.dir, "container.json"), c.record)
+	return c.stored.update(filepath.Join(c.dir, containerFile), c.record, jsonfile.Write)
+}
+
+// storedJSON is the content of a record's file; nil if that is not known.
+type storedJSON []byte
+
+// update writes a record, unless the file has it already.
+func (s *storedJSON) update(path string, record any, write func(path string, v any) error) error {
+	data, err := json.Marshal(record)
+	if err != nil || bytes.Equal(data, *s) {
+		return err
+	}
+	if *s, err = data, write(path, json.RawMessage(data)); err != nil {
+		*s = nil
+	}
+	return err
 }
 
 // changeLocked stores a change and wakes up those that wait for one.

@@ -31,6 +31,7 @@
 //	run.go         RUN of builds; run_mounts.go: its mounts; run_caches.go: the directories of cache mounts
 //	stats.go       docker stats and docker top
 //	mounted.go     secrets and configs, which the node hands to a task's sandbox
+//	damaged.go     how damaged records are reported; volume_records.go: storing volumes, and recovering them
 //	fields.go      the fields of requests that are refused; filters.go: filters and options of routes
 //	log_files.go   reading a log from its end, and across rotations
 //	logs.go, volumes.go, images.go, import.go, system.go, events.go: what their names say

@@ -70,6 +70,7 @@ type Engine struct {
 	events  *eventLog
 	volumes *volumes
 	builder *build.Builder
+	damage  []damage
 	// allowed is set while the machine is known to allow containers.
 	allowed atomic.Bool
 	// proxy is the HTTP proxy for registries; nil: the one of the environment.
@@ -103,7 +104,7 @@ func New(cfg Config) (*Engine, error) {
 		execs:      map[string]*execution{},
 	}
 	var err error
-	if e.format, err = readFormat(cfg.Dir); err != nil {
+	if e.format, err = readFormat(cfg.Dir, e.log); err != nil {
 		return nil, err
 	}
 	for _, dir := range []string{e.path("c"), e.path("run")} {
@@ -117,10 +118,6 @@ func New(cfg Config) (*Engine, error) {
 	if err := e.openImages(); err != nil {
 		return nil, err
 	}
-	if e.volumes, err = openVolumes(e.path(volumesDir)); err != nil {
-		return nil, err
-	}
-	e.volumes.realOwners = e.hasRange()
 	e.builder = build.New(build.Config{
 		Images: images.Steps{Store: e.images}, Runner: &runner{e: e}, PullOptions: e.pullOptions, Dir: cfg.Dir,
 		Logger: e.log,
@@ -128,6 +125,10 @@ func New(cfg Config) (*Engine, error) {
 	if err := e.load(); err != nil {
 		return nil, err
 	}
+	if e.volumes, err = openVolumes(e.path(volumesDir), e.hasRange(), e.volumeUsers(), e.log); err != nil {
+		return nil, err
+	}
+	e.findDamage()
 	return e, e.removeOldRuntimes()
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 
@@ -39,16 +40,24 @@ func AllowConversion(dir string) error {
 }
 
 // readFormat returns the format of an engine's folder; nil: that of version 0.2.
-func readFormat(dir string) (*format, error) {
+func readFormat(dir string, log *slog.Logger) (*format, error) {
 	if !Convertible(dir) {
 		return nil, nil
 	}
 	if err := errors.Join(os.MkdirAll(dir, 0o700), AllowConversion(dir)); err != nil {
 		return nil, err
 	}
-	f := &format{}
-	if err := jsonfile.Read(filepath.Join(dir, formatFile), f); err != nil {
-		return nil, fmt.Errorf("read %s: %w", filepath.Join(dir, formatFile), err)
+	f, path := &format{}, filepath.Join(dir, formatFile)
+	damaged := jsonfile.Read(path, f)
+	if damaged == nil {
+		return f, nil
+	}
+	log.Error("read "+path, "err", damaged)
+	// The file is copied, and not renamed: a folder without it is one of version 0.2.
+	old, _ := os.ReadFile(path)
+	f.Range = hasRealOwners(filepath.Join(dir, volumesDir))
+	if err := errors.Join(os.WriteFile(path+jsonfile.Damaged, old, 0o600), f.write(dir)); err != nil {
+		return nil, fmt.Errorf("replace the damaged file %s: %w", path, err)
 	}
 	return f, nil
 }

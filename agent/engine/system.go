@@ -51,6 +51,7 @@ func (e *Engine) SystemInfo(context.Context) (*system.Info, error) {
 		PidsLimit:      true,
 		Images:         len(e.images.List()),
 	}
+	i.Labels, i.Warnings = e.reportDamage()
 	if e.native != nil {
 		i.Runtimes[e.runtimeName()] = system.RuntimeWithStatus{}
 	}

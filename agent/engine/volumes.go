@@ -19,7 +19,7 @@ import (
 	"github.com/docker/docker/volume/service/opts"
 
 	"github.com/meshswarm/meshswarm/agent/userns"
-	"github.com/meshswarm/meshswarm/internal/jsonfile"
+	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
 // volumes are the volumes of Docker's driver "local": folders on the disk, or in memory.
@@ -41,7 +41,8 @@ const OwnerStatus = "Owner"
 // vol is a volume.
 type vol struct {
 	volumeRecord
-	dir string // with its files
+	dir    string // with its files
+	stored storedJSON
 }
 
 // volumeRecord is what is stored of a volume.
@@ -63,36 +64,6 @@ type volumeRecord struct {
 	Users []string `json:"users,omitempty"`
 }
 
-func openVolumes(dir string) (*volumes, error) {
-	v := &volumes{dir: dir, memory: memoryDir(dir), all: map[string]*vol{}}
-	if err := os.MkdirAll(dir, 0o711); err != nil {
-		return nil, err
-	}
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return nil, err
-	}
-	for _, e := range entries {
-		found := &vol{}
-		err := jsonfile.Read(filepath.Join(dir, e.Name(), "volume.json"), &found.volumeRecord)
-		if errors.Is(err, fs.ErrNotExist) { // a creation that did not finish
-			_, _ = os.Remove(filepath.Join(dir, e.Name(), "_data")), os.Remove(filepath.Join(dir, e.Name()))
-			continue
-		}
-		if err != nil {
-			return nil, fmt.Errorf("read volume %s: %w", e.Name(), err)
-		}
-		found.dir = v.dataDir(found.volumeRecord)
-		if found.Filling {
-			if err := v.emptyLocked(found); err != nil {
-				return nil, fmt.Errorf("remove half a copy from volume %s: %w", found.Name, err)
-			}
-		}
-		v.all[found.Name] = found
-	}
-	return v, nil
-}
-
 // memoryDir returns a folder in memory that belongs to an engine with this folder.
 func memoryDir(dir string) string {
 	name := "meshswarm-" + strings.Trim(strings.ReplaceAll(dir, "/", "-"), "-")
@@ -108,10 +79,6 @@ func (v *volumes) dataDir(r volumeRecord) string {
 		return filepath.Join(v.memory, r.Name)
 	}
 	return filepath.Join(v.dir, r.Name, "_data")
-}
-
-func (v *volumes) saveLocked(x *vol) error {
-	return jsonfile.Write(filepath.Join(v.dir, x.Name, "volume.json"), x.volumeRecord)
 }
 
 // createLocked returns the volume of this name, and makes it if there is none.
@@ -141,6 +108,11 @@ func (v *volumes) createLocked(r volumeRecord, driver string) (*vol, error) {
 	}
 	if err := v.saveLocked(x); err != nil {
 		return nil, err
+	}
+	if !inMemory(r) {
+		if err := durable.SyncDir(v.dir); err != nil {
+			return nil, err
+		}
 	}
 	v.all[r.Name] = x
 	return x, nil
@@ -179,6 +151,9 @@ func (v *volumes) use(
 	if err := v.makeDir(x); err != nil { // in memory, it is gone after the machine's restart
 		return nil, err
 	}
+	if err := v.endFillingLocked(x); err != nil {
+		return nil, err
+	}
 	if !slices.Contains(x.Users, container) {
 		x.Users = append(x.Users, container)
 	}
@@ -197,9 +172,13 @@ func (v *volumes) fill(x *vol, copy func(to string) error) error {
 	}
 	x.Filling = true
 	if err := v.saveLocked(x); err != nil {
+		x.Filling = false
 		return err
 	}
 	if err := copy(x.dir); err != nil {
+		return errors.Join(err, v.emptyLocked(x))
+	}
+	if err := syncFiles(x.dir); err != nil { // after a loss of power, they would be empty, and count as complete
 		return errors.Join(err, v.emptyLocked(x))
 	}
 	x.Filled, x.Filling = true, false
@@ -234,6 +213,18 @@ func (v *volumes) noteOwner(mounts []container.MountPoint, who owner) (err error
 		}
 	}
 	return err
+}
+
+// endFillingLocked removes half a copy of an image's files. It keeps the files of a volume that has a container, which
+// may have written them: version 0.3 did not wait for the disk when it cleared Filling.
+func (v *volumes) endFillingLocked(x *vol) error {
+	if x.Filling && len(x.Users) == 0 {
+		if err := v.emptyLocked(x); err != nil {
+			return fmt.Errorf("remove half a copy from volume %s: %w", x.Name, err)
+		}
+	}
+	x.Filling = false
+	return nil
 }
 
 // emptyLocked removes the files of a volume that was not filled completely.

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
@@ -10,7 +11,7 @@ import (
 // TestInterruptedVolumes: after a crash, a volume has no half copy of an image's files, and no half volume is left.
 func TestInterruptedVolumes(t *testing.T) {
 	dir := t.TempDir()
-	v, err := openVolumes(dir)
+	v, err := openVolumes(dir, false, nil, slog.Default())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +33,7 @@ func TestInterruptedVolumes(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(dir, "unfinished", "_data"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	again, err := openVolumes(dir)
+	again, err := openVolumes(dir, false, nil, slog.Default())
 	if err != nil {
 		t.Fatal(err)
 	}

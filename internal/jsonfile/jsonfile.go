@@ -3,6 +3,8 @@ package jsonfile
 
 import (
 	"encoding/json"
+	"errors"
+	"io/fs"
 	"os"
 )
 
@@ -26,4 +28,26 @@ func Write(path string, v any) error {
 		return err
 	}
 	return os.Rename(path+".tmp", path)
+}
+
+const (
+	// Damaged ends the name of a file that SetAside has kept.
+	Damaged = ".damaged"
+	// DamagedLabel begins the keys of the engine labels with which a node reports such files. A value is a sentence
+	// about the node, without its subject.
+	DamagedLabel = "meshswarm.damaged."
+)
+
+// SetAside renames a file that cannot be used to path+Damaged, so that a new one can take its place. For a missing file
+// it leaves an empty one under that name.
+func SetAside(path string) error {
+	err := os.Rename(path, path+Damaged)
+	if !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	f, err := os.OpenFile(path+Damaged, os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	return f.Close()
 }

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/internal/jsonfile"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
@@ -136,15 +137,17 @@ func (s *Store) load() error {
 	if err := os.MkdirAll(temp, 0o700); err != nil {
 		return err
 	}
-	data, err := os.ReadFile(filepath.Join(s.dir, indexFile))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	index := map[digest.Digest]record{}
-	if len(data) > 0 {
-		if err := json.Unmarshal(data, &index); err != nil {
-			return fmt.Errorf("read %s: %w", indexFile, err)
+	index, path := map[digest.Digest]record{}, filepath.Join(s.dir, indexFile)
+	err := jsonfile.Read(path, &index)
+	// An index that was set aside has no successor if the last start was interrupted.
+	_, aside := os.Lstat(path + jsonfile.Damaged)
+	damaged := err != nil && (!errors.Is(err, fs.ErrNotExist) || aside == nil)
+	if damaged {
+		s.log.Error("read "+path, "err", err)
+		if err := jsonfile.SetAside(path); err != nil {
+			return err
 		}
+		index = s.recoverIndex()
 	}
 	for id, r := range index {
 		e, err := s.read(r.Manifest)
@@ -166,8 +169,25 @@ func (s *Store) load() error {
 	}
 	s.mu.Lock()
 	defer s.unlock()
+	if damaged {
+		if err := s.writeIndex(); err != nil { // the next start recovers it again
+			s.log.Error("replace "+path, "err", err)
+		}
+	}
 	s.sweep()
 	return nil
+}
+
+// recoverIndex finds the images by their manifests, without names. Those that were built here cannot be pulled again.
+func (s *Store) recoverIndex() map[digest.Digest]record {
+	index := map[digest.Digest]record{}
+	for stem := range s.contents(blobsDir) {
+		manifest := digest.NewDigestFromEncoded(digest.SHA256, filepath.Base(stem))
+		if e, err := s.read(manifest); err == nil { // most blobs are no manifests
+			index[e.ID] = record{Manifest: manifest}
+		}
+	}
+	return index
 }
 
 // read reads an image's manifest and configuration, and finds its files, which must all be there.

@@ -230,3 +230,26 @@ func TestReopen(t *testing.T) {
 	}
 	checkFiles(t, s)
 }
+
+func TestDamagedIndex(t *testing.T) {
+	for _, content := range []string{"", `{"sha256:`} {
+		s := open(t)
+		id, index := loaded(t, s, built(t, runtime.GOARCH, one), "shop:1"), filepath.Join(s.dir, indexFile)
+		if err := os.WriteFile(index, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		_ = s.lock.Close()
+		for range 2 { // the second time with the new index
+			again, err := Open(s.dir, slog.New(slog.DiscardHandler))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := again.Get(id); err != nil || len(again.List()) != 1 {
+				t.Errorf("%q: %d images, %v", content, len(again.List()), err)
+			}
+			if err := os.Remove(index + ".damaged"); again.Close() != nil || err != nil && !os.IsNotExist(err) {
+				t.Fatal(err)
+			}
+		}
+	}
+}

@@ -1,0 +1,137 @@
+package engine
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/jsonfile"
+	"github.com/meshswarm/meshswarm/secrets/durable"
+)
+
+// volumeFile, in a volume's folder, has its record.
+const volumeFile = "volume.json"
+
+// openVolumes reads the volumes in a folder. users has the containers of each, by its name. No single volume makes it
+// fail.
+func openVolumes(dir string, realOwners bool, users map[string][]string, log *slog.Logger) (*volumes, error) {
+	v := &volumes{dir: dir, memory: memoryDir(dir), realOwners: realOwners, all: map[string]*vol{}}
+	if err := os.MkdirAll(dir, 0o711); err != nil {
+		return nil, err
+	}
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range entries {
+		if !validName.MatchString(e.Name()) || e.Type().IsRegular() { // lost+found, for example
+			continue
+		}
+		if err := v.load(e.Name(), users[e.Name()], log); err != nil {
+			log.Error("open the volume in "+filepath.Join(dir, e.Name()), "err", err)
+		}
+	}
+	return v, nil
+}
+
+// load adds the volume of a folder, if that has one, even after an error.
+func (v *volumes) load(name string, users []string, log *slog.Logger) (err error) {
+	x, path := &vol{}, filepath.Join(v.dir, name, volumeFile)
+	removeTemporary(filepath.Dir(path))
+	if x.stored, err = os.ReadFile(path); err == nil {
+		err = json.Unmarshal(x.stored, &x.volumeRecord)
+	}
+	if err == nil && x.Name != name {
+		err = errors.New("it does not describe this volume")
+	}
+	if errors.Is(err, fs.ErrNotExist) && len(users) == 0 {
+		_ = syscall.Rmdir(v.dataDir(volumeRecord{Name: name})) // if it is empty, a creation did not finish
+	}
+	if err != nil {
+		if !errors.Is(err, fs.ErrNotExist) {
+			log.Error("read "+path, "err", err)
+		}
+		if x = v.recover(name); x == nil {
+			_, _ = os.Remove(path), syscall.Rmdir(filepath.Dir(path))
+			return nil
+		}
+		err = jsonfile.SetAside(path)
+	}
+	// The containers decide: the record may name some that are lost, or lack some.
+	if slices.Sort(users); !slices.Equal(slices.Sorted(slices.Values(x.Users)), users) {
+		x.Users = users
+	}
+	x.dir, v.all[name] = v.dataDir(x.volumeRecord), x
+	if err != nil {
+		return err
+	}
+	return errors.Join(v.endFillingLocked(x), v.saveLocked(x))
+}
+
+// recover describes a volume without a record by its files; nil if it has none. The volume is not anonymous, so no
+// container's removal takes it along, and its files keep their owners.
+func (v *volumes) recover(name string) *vol {
+	for _, options := range []map[string]string{nil, {"type": "tmpfs"}} {
+		r := volumeRecord{Name: name, Options: options, RealOwners: v.realOwners}
+		if dir := v.dataDir(r); exists(dir) {
+			// Placement compares the ages of volumes with one name, so this one must not look new.
+			var s unix.Statx_t
+			if unix.Statx(unix.AT_FDCWD, dir, 0, unix.STATX_BTIME, &s) == nil && s.Mask&unix.STATX_BTIME != 0 {
+				r.Created = time.Unix(s.Btime.Sec, int64(s.Btime.Nsec)).UTC()
+			}
+			return &vol{volumeRecord: r}
+		}
+	}
+	return nil
+}
+
+// saveLocked stores a volume's record, if it has changed. It waits for the disk, unless the files are in memory.
+func (v *volumes) saveLocked(x *vol) error {
+	write := durable.WriteJSON
+	if inMemory(x.volumeRecord) {
+		write = jsonfile.Write
+	}
+	return x.stored.update(filepath.Join(v.dir, x.Name, volumeFile), x.volumeRecord, write)
+}
+
+// removeTemporary removes the records that an engine was writing when it was killed.
+func removeTemporary(dir string) {
+	entries, _ := os.ReadDir(dir)
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), "."+volumeFile+".") || e.Name() == volumeFile+".tmp" {
+			_ = os.Remove(filepath.Join(dir, e.Name()))
+		}
+	}
+}
+
+// hasRealOwners reports whether the files of any volume in a folder belong to a range of user IDs.
+func hasRealOwners(dir string) bool {
+	entries, _ := os.ReadDir(dir)
+	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		var r volumeRecord
+		return jsonfile.Read(filepath.Join(dir, e.Name(), volumeFile), &r) == nil && r.RealOwners
+	})
+}
+
+// syncFiles writes the files in a volume's data folder to the disk, if it has any. The account may not be allowed to
+// open them, or that folder.
+func syncFiles(dir string) error {
+	if entries, err := os.ReadDir(dir); err == nil && len(entries) == 0 {
+		return nil
+	}
+	above, err := os.Open(filepath.Dir(dir))
+	if err != nil {
+		return err
+	}
+	defer above.Close()
+	return unix.Syncfs(int(above.Fd()))
+}

@@ -1,0 +1,26 @@
+package health
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/jsonfile"
+)
+
+// damageProblems reports the damaged records that the built-in engines of nodes have set aside.
+func damageProblems(nodes []swarm.Node) (found []Problem) {
+	for i, n := range nodes {
+		labels := n.Description.Engine.Labels
+		for _, key := range slices.Sorted(maps.Keys(labels)) {
+			if strings.HasPrefix(key, jsonfile.DamagedLabel) {
+				p := nodeWarning(nodes[i:], n.ID, key)
+				p.Text, p.Command = labels[key], "meshswarm node logs "+n.ID
+				found = append(found, p)
+			}
+		}
+	}
+	return found
+}
