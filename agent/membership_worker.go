@@ -77,15 +77,7 @@ func (m *membership) buildWorker() (err error) {
 		Sealer:   m.seal,
 		Logger:   s.Logger,
 		Registry: s.Registry,
-		Permit: func(ctx context.Context, t state.AssignedTask) error {
-			if err := m.volumes.Permit(t); err != nil {
-				return err
-			}
-			if err := m.orphans.Permit(ctx, t); err != nil {
-				return err
-			}
-			return dataplane.HostPorts{Free: m.plane.Stack.PortFree, Holder: m.executor.Publisher}.Permit(ctx, t)
-		},
+		Permit:   m.permit,
 		Sever: func(id string) bool {
 			_, givenUp := m.facts.Watch.State()
 			if givenUp {
@@ -96,6 +88,20 @@ func (m *membership) buildWorker() (err error) {
 		Report: func(id string, st swarm.TaskStatus) { m.session.Report(id, st) },
 	})
 	return err
+}
+
+// permit is task.Config.Permit.
+func (m *membership) permit(ctx context.Context, t state.AssignedTask) error {
+	if err := m.volumes.Permit(t); err != nil {
+		return err
+	}
+	if err := m.orphans.Permit(ctx, t); err != nil {
+		return err
+	}
+	if err := m.executor.Permit(ctx, t); err != nil {
+		return err
+	}
+	return dataplane.HostPorts{Free: m.plane.Stack.PortFree, Holder: m.executor.Publisher}.Permit(ctx, t)
 }
 
 // buildDisk constructs what reads and writes the files of volumes.

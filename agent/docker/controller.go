@@ -80,6 +80,10 @@ func (c *controller) Prepare(ctx context.Context) error {
 			return err
 		}
 	}
+	// A task that waits here leaves its predecessor running, and does not claim the volume.
+	if err := c.e.checkWriters(ctx, spec); err != nil {
+		return err
+	}
 	if err := c.ensureSandbox(ctx, spec, sb); err != nil {
 		return err
 	}

@@ -23,6 +23,7 @@
 //	etc_files.go, content.go                files that tasks get: names; secrets and configs
 //	secret_env.go                           secrets as variables
 //	volumes.go, cluster_volumes.go          volumes on this node; those of CSI plugins
+//	volume_writers.go                       containers of Compose and Swarm that write to a task's volumes
 //	image_fetch.go                          images: pulled, or from other nodes
 //	attachment.go, ownnetwork.go            containers of `docker run --network`; tasks in the engine's own networks
 //	attachment_join.go                      networks that come and go while such a container, or any other, runs
