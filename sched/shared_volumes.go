@@ -14,6 +14,17 @@ import (
 // with one replica that belong to a stack and have no placement of their own. Each stays with its data. One without
 // data goes to the node with the data of the others.
 
+// LabelLinkedVolumes is a label of a service in a stack. It lists, with commas, the volumes that the service does not
+// mount, but has to run beside, because other services link them to its own. Those services may not exist yet. The
+// label lacks state.LabelPrefix, because managers of 0.3 refuse what they do not know there; they ignore this label.
+const LabelLinkedVolumes = "meshswarm-stack.linked-volumes"
+
+// linkedVolumes returns the volumes in a service's LabelLinkedVolumes.
+func (b *board) linkedVolumes(r *revisionInfo) []string {
+	label := b.services[r.ServiceID].service.Spec.Labels[LabelLinkedVolumes]
+	return strings.FieldsFunc(label, func(c rune) bool { return c == ',' || c == ' ' })
+}
+
 // sharer is a service that shares data with another one.
 type sharer struct {
 	rev *revisionInfo
@@ -50,7 +61,7 @@ func (b *board) sharers(r *revisionInfo) []sharer {
 	makers := map[string]string{}
 	for i := 0; i < len(found); i++ {
 		at := found[i].rev
-		for _, name := range at.volumes {
+		for _, name := range slices.Concat(at.volumes, b.linkedVolumes(at)) {
 			maker, known := makers[name]
 			if !known {
 				maker = b.makerOf(name)

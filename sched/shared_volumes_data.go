@@ -27,6 +27,16 @@ func (b *board) sharedVolumeNode(r *revisionInfo, sharers []sharer) []volumeNode
 	return nil
 }
 
+// linkedVolumeNode returns the node with a linked volume, for a task whose sharers do not exist yet.
+func (b *board) linkedVolumeNode(r *revisionInfo) []volumeNode {
+	for _, name := range b.linkedVolumes(r) {
+		if all := b.copies(name); len(all) == 1 && b.sharing(r.ServiceID) != nil {
+			return all
+		}
+	}
+	return nil
+}
+
 // sharerNode returns the node where a sharer runs, or that it waits for.
 func (b *board) sharerNode(s sharer) (volumeNode, bool) {
 	for _, t := range b.liveTasks(s.rev.ServiceID) {

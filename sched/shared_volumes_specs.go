@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -24,15 +25,11 @@ type SharedVolume struct {
 // SharedVolumes returns, by name, the volumes that several services of a stack will share. Services whose volumes may
 // be empty (state.LabelVolumeWait with 0s) do not count.
 func SharedVolumes(specs []swarm.ServiceSpec) []SharedVolume {
-	b := newBoard(state.New().View(), time.Time{})
+	b, revisions := boardOfSpecs(specs)
 	users := map[string][]*revisionInfo{}
-	for i, spec := range specs {
-		id := fmt.Sprint(i)
-		b.set(&state.Service{ID: id, Spec: spec})
-		b.set(&state.Revision{ServiceID: id, Spec: state.TaskSpecOf(&spec), Endpoint: spec.EndpointSpec})
-		r := b.services[id].revision()
+	for _, r := range revisions {
 		for _, name := range r.volumes {
-			if _, one := b.servicesByVolume[name][id]; one && b.followsVolumes(r) {
+			if _, one := b.servicesByVolume[name][r.ServiceID]; one && b.followsVolumes(r) {
 				users[name] = append(users[name], r)
 			}
 		}
@@ -44,6 +41,40 @@ func SharedVolumes(specs []swarm.ServiceSpec) []SharedVolume {
 		}
 	}
 	return out
+}
+
+// LinkedVolumes returns the value of LabelLinkedVolumes for each service of a stack: the shared volumes of the services
+// that run on its node, but have no volume in common with it. For most services that is "".
+func LinkedVolumes(specs []swarm.ServiceSpec) []string {
+	b, revisions := boardOfSpecs(specs)
+	labels := make([]string, len(specs))
+	for i, r := range revisions {
+		linked := set{}
+		for _, s := range b.sharers(r) {
+			if slices.Contains(r.volumes, s.volume) {
+				continue
+			}
+			for _, name := range s.rev.volumes {
+				if len(b.servicesByVolume[name]) > 1 {
+					linked[name] = struct{}{}
+				}
+			}
+		}
+		labels[i] = strings.Join(sorted(linked), ",")
+	}
+	return labels
+}
+
+// boardOfSpecs returns a board with a service for each spec, and their revisions in the same order.
+func boardOfSpecs(specs []swarm.ServiceSpec) (b *board, revisions []*revisionInfo) {
+	b = newBoard(state.New().View(), time.Time{})
+	for i, spec := range specs {
+		id := fmt.Sprint(i)
+		b.set(&state.Service{ID: id, Spec: spec})
+		b.set(&state.Revision{ServiceID: id, Spec: state.TaskSpecOf(&spec), Endpoint: spec.EndpointSpec})
+		revisions = append(revisions, b.services[id].revision())
+	}
+	return b, revisions
 }
 
 // sharedBy returns which users of a volume run together.

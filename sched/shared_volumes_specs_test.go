@@ -45,3 +45,30 @@ func TestSharedVolumes(t *testing.T) {
 		})
 	}
 }
+
+func TestLinkedVolumes(t *testing.T) {
+	for _, tt := range []struct {
+		name     string
+		services [][]string
+		want     []string
+	}{
+		{"one volume", [][]string{{"volume=x", "volume=own"}, {"volume=x:ro"}, {"volume=z"}}, []string{"", "", ""}},
+		{"a backup of two", [][]string{{"volume=x"}, {"volume=y", "volume=own"}, {"volume=x:ro", "volume=y:ro"}},
+			[]string{"y", "x", ""}},
+		{"a chain", [][]string{{"volume=x"}, {"volume=z"}, {"volume=x", "volume=y"}, {"volume=y", "volume=z"}},
+			[]string{"y,z", "x,y", "z", "x"}},
+		{"replicas link nothing", [][]string{{"volume=x"}, {"volume=y"}, {"volume=x", "volume=y", "replicas=2"}},
+			[]string{"", "", ""}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			var specs []swarm.ServiceSpec
+			for _, args := range tt.services {
+				s := &scenario{specs: map[string]map[string][]string{}}
+				specs = append(specs, serviceSpec("s", s.options("s", append(args, "label="+state.LabelStack+"=s"))))
+			}
+			if d := cmp.Diff(tt.want, LinkedVolumes(specs)); d != "" {
+				t.Errorf("(-want +got):\n%s", d)
+			}
+		})
+	}
+}

@@ -33,7 +33,9 @@ func (b *board) dataNodes(r *revisionInfo, t *taskInfo, sharers []sharer) (nodes
 		len(SeparateVolumes(b.sets.view, b.services[r.ServiceID].service)) > 0 {
 		nodes = nil // its constraints place it
 	} else if single {
-		nodes, hold = b.chooseCopy(r, t, sharers, nodes)
+		if nodes, hold = b.chooseCopy(r, t, sharers, nodes); len(nodes) == 0 && hold == "" {
+			nodes = b.linkedVolumeNode(r)
+		}
 	}
 	for _, l := range b.lostVolumes(r, t) {
 		switch back := b.replacements(r, l); {
@@ -51,18 +53,46 @@ func (b *board) dataNodes(r *revisionInfo, t *taskInfo, sharers []sharer) (nodes
 		return nodes, hold
 	}
 	for _, name := range r.volumes {
-		all, first := b.copies(name), nodes[0]
-		if len(all) == 0 || r.declares(name) {
-			continue // a stack's services that ran apart stay so
+		all, first := b.wantedCopies(r, name, sharers), nodes[0]
+		if len(all) == 0 {
+			continue
 		}
-		nodes = slices.DeleteFunc(nodes, func(n volumeNode) bool { return n.nodeInfo.volume(name) == nil })
+		nodes = slices.DeleteFunc(nodes, func(n volumeNode) bool {
+			return n.nodeInfo.volume(name) == nil && !onNode(all, n.nodeInfo)
+		})
 		if len(nodes) == 0 {
 			return nil, fmt.Sprintf("waits because no node has all its volumes: %s is on %s, and %s on %s; bring "+
-				"them to one node (`meshswarm volume create --node NODE VOLUME` creates an empty one)", first.volume,
-				nodeName(first.nodeInfo), name, nodeNames(all))
+				"them to one node with `meshswarm volume move %[3]s --to %[2]s` (`meshswarm volume create --node "+
+				"NODE VOLUME` creates an empty one)", first.volume, nodeName(first.nodeInfo), name, nodeNames(all))
 		}
 	}
 	return nodes, ""
+}
+
+// wantedCopies returns the copies of a volume in whose place a single task must not get an empty one, including those
+// that sharers are about to create. A writer of its stack's volume does not want the copies of services that the stack
+// keeps away from it, or that have a volume on each of their nodes.
+func (b *board) wantedCopies(r *revisionInfo, name string, sharers []sharer) []volumeNode {
+	all := slices.DeleteFunc(b.copies(name), func(c volumeNode) bool {
+		id := b.user(name, c.with)
+		return b.keptApart(r, c) || r.writes(name) && b.ofSibling(r, c) && id != "" && !b.single(id)
+	})
+	for _, s := range sharers {
+		if _, mounts := b.servicesByVolume[name][s.rev.ServiceID]; !mounts {
+			continue
+		}
+		for _, t := range b.liveTasks(s.rev.ServiceID) {
+			if n := b.nodes[t.NodeID]; n != nil && n.node != nil && t.rev != nil &&
+				slices.Contains(t.rev.volumes, name) && !onNode(all, n) {
+				all = append(all, volumeNode{n, name, t.ServiceName})
+			}
+		}
+	}
+	return all
+}
+
+func onNode(copies []volumeNode, n *nodeInfo) bool {
+	return slices.ContainsFunc(copies, func(c volumeNode) bool { return c.nodeInfo == n })
 }
 
 // replacements returns the copies that may stand for a lost volume; of several, those that the constraints allow. One
@@ -98,6 +128,10 @@ func (b *board) chooseCopy(
 		return found, ""
 	}
 	own := len(b.ownVolumeNode(r, t)) > 0
+	if !own && len(found) > 0 && !slices.Contains(r.volumes, found[0].volume) &&
+		slices.ContainsFunc(r.volumes, func(name string) bool { return len(b.nodesByVolume[name]) > 0 }) {
+		found, sharers = nil, nil // its own volumes count more than one that it does not mount
+	}
 	if !own && slices.ContainsFunc(sharers, b.decided) {
 		return found, ""
 	}
@@ -163,8 +197,7 @@ func (b *board) copiesInUse(r *revisionInfo, name string, writers bool) []volume
 			if last := b.lastVolumeNode(t.rev, t); t.NodeID == "" && len(last) > 0 {
 				n = last[0].nodeInfo
 			}
-			if n != nil && n.node != nil &&
-				!slices.ContainsFunc(by[writes], func(c volumeNode) bool { return c.nodeInfo == n }) {
+			if n != nil && n.node != nil && !onNode(by[writes], n) {
 				by[writes] = append(by[writes], volumeNode{n, name, t.ServiceName})
 			}
 		}

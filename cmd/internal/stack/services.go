@@ -28,6 +28,7 @@ const (
 
 // planServices compares each service with the existing one. A service comes after its dependencies.
 func (plan *stackPlan) planServices(ctx context.Context) error {
+	plan.linkVolumes()
 	for i := range plan.stack.Services {
 		s := &plan.stack.Services[i]
 		plan.useVersions(s.Spec.TaskTemplate.ContainerSpec)

@@ -16,14 +16,32 @@ import (
 	"github.com/meshswarm/meshswarm/sched"
 )
 
-// sharedVolumes prints notes on services that share a volume: which ones the swarm keeps on one node because of it, and
-// which ones it does not. A volume is on the disk of one node, so a service on another node gets an empty one.
-func (plan *stackPlan) sharedVolumes(ctx context.Context) error {
+func (plan *stackPlan) specs() []swarm.ServiceSpec {
 	specs := make([]swarm.ServiceSpec, len(plan.stack.Services))
 	for i, s := range plan.stack.Services {
 		specs[i] = s.Spec
 	}
-	for _, v := range sched.SharedVolumes(specs) {
+	return specs
+}
+
+// linkVolumes labels the services that have to run on one node because of a third one, which may be created after they
+// have started. An existing service has its node, and is not updated to add or change the label: a job would run again.
+func (plan *stackPlan) linkVolumes() {
+	for i, linked := range sched.LinkedVolumes(plan.specs()) {
+		spec := &plan.stack.Services[i].Spec
+		if have, there := plan.have.services[spec.Name]; there && linked != "" {
+			linked = have.Spec.Labels[sched.LabelLinkedVolumes]
+		}
+		if linked != "" && spec.Labels[sched.LabelLinkedVolumes] == "" {
+			spec.Labels[sched.LabelLinkedVolumes] = linked
+		}
+	}
+}
+
+// sharedVolumes prints notes on services that share a volume: which ones the swarm keeps on one node because of it, and
+// which ones it does not. A volume is on the disk of one node, so a service on another node gets an empty one.
+func (plan *stackPlan) sharedVolumes(ctx context.Context) error {
+	for _, v := range sched.SharedVolumes(plan.specs()) {
 		if len(v.Apart) > 0 {
 			fmt.Fprintf(plan.p.Err, "note: services %s mount volume %s, which each node has for itself: on different "+
 				"nodes they do not see each other's files; give them a constraint that only one node meets\n",
