@@ -127,6 +127,12 @@ func (b *board) chooseCopy(
 	if len(b.lastVolumeNode(r, t)) > 0 {
 		return found, ""
 	}
+	for _, name := range r.volumes {
+		allowed := slices.DeleteFunc(b.copies(name), func(c volumeNode) bool { return !r.constraints.match(c.node) })
+		if mayBeStale(allowed) && len(b.copiesInUse(r, name, false)) == 0 {
+			return nil, whyChoose(allowed)
+		}
+	}
 	own := len(b.ownVolumeNode(r, t)) > 0
 	if !own && len(found) > 0 && !slices.Contains(r.volumes, found[0].volume) &&
 		slices.ContainsFunc(r.volumes, func(name string) bool { return len(b.nodesByVolume[name]) > 0 }) {
@@ -152,6 +158,14 @@ func (b *board) chooseCopy(
 		}
 	}
 	return found, ""
+}
+
+// mayBeStale reports whether one of several copies was made outside the swarm, so that nobody knows which is current:
+// Docker's swarm leaves one on each node that a task has visited. Nodes that share an engine all report the same
+// volume, with one time of creation.
+func mayBeStale(copies []volumeNode) bool {
+	return slices.ContainsFunc(copies, func(c volumeNode) bool { return c.get().Slot == state.Unclaimed }) &&
+		slices.ContainsFunc(copies, func(c volumeNode) bool { return !c.get().Created.Equal(copies[0].get().Created) })
 }
 
 func whyChoose(copies []volumeNode) string {
