@@ -44,8 +44,7 @@ func addCopies(l *load, name string, s *types.ServiceConfig, labels map[string]s
 		labels[copyKeys[key]] = text
 	}
 	switch count, counted := labels[state.LabelVolumeCopies]; {
-	case labels[state.LabelVolumeOutside] != "":
-	case !counted:
+	case !counted && (labels[state.LabelVolumeOutside] == "" || labels[state.LabelVolumeFailover] != ""):
 		labels[state.LabelVolumeCopies] = "1"
 	case count == "0" && fields["failover"] != nil: // the swarm would delete the snapshots that a failover needs
 		l.errorAt([]string{"services", name, copiesKey}, "service %s: %s.failover needs a copy on another node: "+

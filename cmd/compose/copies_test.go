@@ -7,15 +7,16 @@ import (
 
 func TestCopies(t *testing.T) {
 	for value, want := range map[string]string{
-		`2`:                            "copies=2",
-		`{}`:                           "copies=1",
-		`{failover: 30s, keep: 3}`:     "copies=1 failover=30s keep=3",
-		`{outside: store, every: 1h}`:  "every=1h outside=shop_store",
-		`{count: 0}`:                   "copies=0",
-		`{count: 0, failover: 30s}`:    "x-copies.failover needs a copy on another node",
-		`{outside: other}`:             "x-copies.outside: secret other is not in the files",
-		`{copies: 2}`:                  "x-copies.copies: unknown key: there are before, count",
-		`{before: [pg_dump, --clean]}`: "x-copies.before: write a single value",
+		`2`:                              "copies=2",
+		`{}`:                             "copies=1",
+		`{failover: 30s, keep: 3}`:       "copies=1 failover=30s keep=3",
+		`{outside: store, every: 1h}`:    "every=1h outside=shop_store",
+		`{outside: store, failover: 9s}`: "copies=1 failover=9s outside=shop_store",
+		`{count: 0}`:                     "copies=0",
+		`{count: 0, failover: 30s}`:      "x-copies.failover needs a copy on another node",
+		`{outside: other}`:               "x-copies.outside: secret other is not in the files",
+		`{copies: 2}`:                    "x-copies.copies: unknown key: there are before, count",
+		`{before: [pg_dump, --clean]}`:   "x-copies.before: write a single value",
 	} {
 		file := "services:\n  db:\n    image: db\n    x-copies: " + value + "\nsecrets: {store: {environment: STORE}}\n"
 		stack, err := Load(t.Context(), Source{

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/mount"
 
+	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
 )
@@ -16,11 +18,47 @@ import (
 // true of the old spec, too; old is nil for a new service.
 func volumeWarnings(v state.View, s, old *state.Service) []string {
 	notes := volumeNotes(v, s, old == nil)
-	if old == nil || len(notes) == 0 {
+	if old == nil {
 		return notes
 	}
-	before := volumeNotes(v, old, false)
-	return slices.DeleteFunc(notes, func(note string) bool { return slices.Contains(before, note) })
+	if len(notes) > 0 {
+		before := volumeNotes(v, old, false)
+		notes = slices.DeleteFunc(notes, func(note string) bool { return slices.Contains(before, note) })
+	}
+	return append(notes, copyLosses(s, old)...)
+}
+
+// copyLosses says which protection of a service's volumes an update ends. A deploy does that to labels that were added
+// by hand.
+func copyLosses(s, old *state.Service) (notes []string) {
+	was, _ := state.ParseCopyPolicy(old.Spec.Labels)
+	now, _ := state.ParseCopyPolicy(s.Spec.Labels)
+	lost := func(what, label, key string) {
+		notes = append(notes, fmt.Sprintf("service %s: %s; if you did not mean that, set the label %s=%s again, or "+
+			"x-copies.%s in its Compose file", s.Spec.Name, what, label, old.Spec.Labels[label], key))
+	}
+	if was.Copies > 0 && now.Copies == 0 {
+		lost("its volumes are no longer copied to other nodes", state.LabelVolumeCopies, "count")
+	} else if was.Failover > 0 && now.Failover == 0 {
+		lost("it no longer fails over by itself", state.LabelVolumeFailover, "failover")
+	}
+	if was.Outside != "" && now.Outside == "" {
+		lost("its snapshots no longer go to the outside store", state.LabelVolumeOutside, "outside")
+	}
+	if was.Active() && now.Active() && keepsLess(now.Keep, was.Keep) {
+		notes = append(notes, fmt.Sprintf("service %s: its retention changes from %s to %s, so older snapshots are "+
+			"deleted, on the nodes and outside", s.Spec.Name, cmp.Or(was.Keep, snapshot.DefaultKeep),
+			cmp.Or(now.Keep, snapshot.DefaultKeep)))
+	}
+	return notes
+}
+
+// keepsLess reports whether a retention deletes snapshots that an older one has kept. Both are valid.
+func keepsLess(now, was string) bool {
+	a, _ := snapshot.ParseKeep(now)
+	b, _ := snapshot.ParseKeep(was)
+	return max(a.Last, 1) < b.Last || a.Hourly < b.Hourly || a.Daily < b.Daily || a.Weekly < b.Weekly ||
+		a.Monthly < b.Monthly
 }
 
 func volumeNotes(v state.View, s *state.Service, isNew bool) []string {
