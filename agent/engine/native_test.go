@@ -28,7 +28,11 @@ func testNative(t *testing.T, program string) {
 			if name != engine.NativeRuntime {
 				path = skiptest.Program(t, name, name)
 			}
-			for name, account := range accounts() {
+			all := accounts()
+			if len(all) > 1 && !skiptest.Thorough() { // the two programs get one account each
+				delete(all, map[string]string{"crun": "own account", "runc": "without privileges"}[name])
+			}
+			for name, account := range all {
 				t.Run(name, func(t *testing.T) {
 					t.Parallel()
 					e := newEngine(t, program, account, path)
