@@ -257,10 +257,13 @@ func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
 		r.Copies = slices.DeleteFunc(r.Copies, func(c state.VolumeCopy) bool { return c.Node == place })
 		delete(s.sent, place)
 	})
+	// This is kept, so that the copies go on without a leader. It is opened before the first snapshot, which may be the
+	// final one of a stack whose secret has been removed with it.
+	var outside *snapshot.Repository
 	if place == state.Outside {
 		defer s.fault(checkOutside, nil)
+		outside, _ = s.outside(ctx) // send tries again, and reports the error
 	}
-	var outside *snapshot.Repository // kept, so that the copies go on without a leader
 	send := func(id string) (sent int64, err error) {
 		if place != state.Outside {
 			keeper, err := s.n.remote(place, s.id)

@@ -104,3 +104,22 @@ func TestFilesOutsideOfTheVolume(t *testing.T) {
 	})
 	w.await("the refusal", func(s *state.VolumeSet) bool { return strings.Contains(s.Change.Err, remedy) })
 }
+
+// stack rm removes the secret with the service, maybe before a new holder has taken any snapshot.
+func TestFinalSnapshotOutlivesTheSecret(t *testing.T) {
+	w := newTestSwarm(t, func(s *state.VolumeSet) {
+		s.Epoch, s.Policy.Every, s.Users = 2, 24*time.Hour, []state.VolumeUser{{Service: "db"}}
+	})
+	w.with(func() { w.outside = testKey + "directory=" + t.TempDir() })
+	w.update(func(s *state.VolumeSet) { s.Policy.Outside, s.OutsideSecret = "store", "id" })
+	w.await("the question for the secret", func(s *state.VolumeSet) (asked bool) {
+		if s.Copy("self").Snapshot != "" {
+			t.Fatal("a snapshot was taken before that")
+		}
+		w.with(func() { asked = w.asked })
+		return asked
+	})
+	w.with(func() { w.outside = "" })
+	w.changeWriter(func(t *state.AssignedTask) { t.Task.Status.State = swarm.TaskStateShutdown })
+	w.await("the final snapshot outside", func(s *state.VolumeSet) bool { return s.HasFinal(state.Outside) })
+}

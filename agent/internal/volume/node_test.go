@@ -137,6 +137,7 @@ type testSwarm struct {
 	exec, save, prefetch error
 	prefetches           int
 	outside              string
+	asked                bool // for outside
 }
 
 func newTestSwarm(t *testing.T, change func(*state.VolumeSet)) *testSwarm {
@@ -206,7 +207,7 @@ func (w *testSwarm) add(id string, addr netip.Addr) {
 			return err
 		},
 		Outside: func(context.Context, string) (file []byte, _ error) {
-			w.with(func() { file = []byte(w.outside) })
+			w.with(func() { file, w.asked = []byte(w.outside), true })
 			return file, nil
 		},
 		Attached: func() []string { return nil },
