@@ -67,7 +67,12 @@ if [ -e "$lab/lab.json" ]; then
 fi
 
 title "Three nodes on this machine, each with its own address"
-run "$meshswarm" lab up --dir "$lab"
+if ! run "$meshswarm" lab up --dir "$lab"; then
+  [ -n "${DOCKER_HOST:-}" ] || exit 1
+  echo "The nodes did not start with DOCKER_HOST=$DOCKER_HOST. They can run the containers themselves:"
+  [ ! -e "$lab/lab.json" ] || "$meshswarm" lab down --force --dir "$lab"
+  run "$meshswarm" lab up --runtime builtin --dir "$lab"
+fi
 run "$meshswarm" node ls
 # The images have a health check every second, which takes much of a small machine. The built-in engine runs the first one
 # early, whatever the interval is; Docker waits for an interval.
