@@ -80,7 +80,7 @@ func (s *set) search(ctx context.Context, v *state.VolumeSet) (offers []offer, u
 	}
 	asking.Wait()
 	offers = slices.Concat(found...)
-	if !v.Recovered && v.Change.Snapshot == "" { // a later epoch is then that of a swarm made from this one's backup
+	if !v.Recovered && v.Change.Snapshot == "" { // later epochs then come from a swarm restored from our backup
 		offers = slices.DeleteFunc(offers, func(o offer) bool { return o.Epoch > v.Epoch })
 	}
 	slices.SortStableFunc(offers, func(a, b offer) int { return snapshot.NewestFirst(a.Header, b.Header) })

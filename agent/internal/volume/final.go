@@ -85,7 +85,7 @@ func (s *set) lull() (_ lull, stopping bool) {
 	return s.n.lulls.bySet[s.id], s.n.lulls.stopping
 }
 
-// outcome is that of the last attempt to take or send a snapshot.
+// outcome is the result of the last attempt to take or send a snapshot.
 type outcome struct {
 	snapshot string
 	err      error
