@@ -186,6 +186,7 @@ func (m *membership) buildSession() (err error) {
 		Level:       m.takeover.level,
 		Engine:      m.executor,
 		StartError:  m.builtin.startError,
+		HasSets:     func() bool { return m.volumes.HasSets() },
 		MeshKey:     present,
 		NextMeshKey: next,
 		Trusts:      func() []string { return m.identity.get().Trusts() },

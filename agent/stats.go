@@ -14,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/agent/internal/backups"
 	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/stats"
 	"github.com/meshswarm/meshswarm/netstack"
@@ -94,7 +95,7 @@ func (m *membership) collectStats(ctx context.Context) error {
 	}
 }
 
-// collectFor collects, and sends notifications, until ctx or that manager ends.
+// collectFor collects, sends notifications and keeps backups, until ctx or that manager ends.
 func (m *membership) collectFor(ctx context.Context, cluster control.Cluster) {
 	c := stats.NewCollector(stats.CollectorConfig{
 		Store: cluster.Store(),
@@ -115,6 +116,8 @@ func (m *membership) collectFor(ctx context.Context, cluster control.Cluster) {
 	defer stop()
 	running.Go(func() { c.Run(ctx) })
 	running.Go(func() { newNotifier(m, cluster).Run(ctx) })
+	keeper := backups.Keeper{Cluster: cluster, Write: m.backup, Logger: m.settings.Logger.With("component", "backups")}
+	running.Go(func() { keeper.Run(ctx) })
 	for ctxtime.Sleep(ctx, roleLook) == nil {
 		if now := m.supervisor.Cluster(); now == nil || now.Store() != cluster.Store() {
 			return

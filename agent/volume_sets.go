@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"net"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -34,6 +35,14 @@ func newVolumes(m *membership) *volume.Node {
 			}
 			return m.executor.Exec(ctx, task, []string{"sh", "-c", command})
 		},
+		RunningSince: func(task string) (since time.Time) {
+			if status := m.worker.Statuses()[task]; status.State == swarm.TaskStateRunning {
+				since = status.Timestamp
+			}
+			return since
+		},
+		Rename:   m.executor.RenameVolume,
+		Free:     func() int64 { return m.facts.Disk().Volumes },
 		Idle:     m.executor.VolumeIdle,
 		Remove:   func(ctx context.Context, name string) error { return m.executor.RemoveVolume(ctx, name, true) },
 		Prefetch: m.executor.Prefetch,

@@ -60,8 +60,9 @@ type board struct {
 	orphanAt       map[string]time.Time  // when the tasks of nodes that are down are given up
 
 	wake             *keyheap.Heap[placeKey, time.Time] // places (or, with no place, services) to check later
-	waitingForVolume *keyheap.Heap[string, time.Time]   // until when tasks wait for the node with their data
-	held             map[string]time.Time               // until when nodes get no new tasks
+	nodesWithPaths   set
+	waitingForVolume *keyheap.Heap[string, time.Time] // until when tasks wait for the node with their data
+	held             map[string]time.Time             // until when nodes get no new tasks
 	// as they were when their tasks were last checked; nil if unknown
 	changedNodes   map[string]*state.Node
 	global         map[string]struct{} // services that need a task on each node
@@ -93,6 +94,7 @@ func newBoard(v state.View, at time.Time) *board {
 		index:            v.Index(),
 		news:             true,
 		wake:             keyheap.New[placeKey](time.Time.Before),
+		nodesWithPaths:   set{},
 		waitingForVolume: keyheap.New[string](time.Time.Before),
 		nodes:            map[string]*nodeInfo{},
 		networks:         map[string]*networkInfo{},

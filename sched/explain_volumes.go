@@ -79,6 +79,8 @@ func (x *volumeSets) advice(t *state.Task, s *state.VolumeSet, volume string) st
 	switch {
 	case !s.Open() || holder.Answers() && holder.Volume(volume) == nil || x.apart(x.b.tasks[t.ID], s) != "":
 		return ""
+	case holder.Answers() && holder.Leaving:
+		return ""
 	case holder.Answers():
 		return "; `meshswarm volume move " + volume + " --to NODE` moves the volume"
 	case s.Policy.Failover > 0 && s.Problem == "":

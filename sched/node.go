@@ -53,6 +53,7 @@ func (b *board) setNode(id string, n *state.Node) {
 	i.node = n
 	b.nodeChanged(id, old, i)
 	b.keepVolumes(id, old, n)
+	b.keepPaths(id, n)
 	i.hold = time.Time{}
 	delete(b.held, id)
 	if n != nil {

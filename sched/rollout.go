@@ -265,9 +265,15 @@ func (u *updater) change(s *serviceInfo, r *rollout, p state.Place, c swarm.Upda
 	u.b.together()
 	tasks := s.currentTasks(p)
 	startFirst := c.Order == swarm.UpdateOrderStartFirst
-	if startFirst && slices.ContainsFunc(s.tasksIn(p), func(t *state.Task) bool { return u.b.stopsFirst(s, t) }) {
-		startFirst = false
-		u.note(s, stopsFirstNote)
+	for _, old := range s.tasksIn(p) {
+		if !startFirst || !u.b.stopsFirst(s, old) {
+			continue
+		}
+		if startFirst = false; u.b.keepsUnnamed(u.b.nodes[old.NodeID], old) {
+			u.note(s, keptNote)
+		} else {
+			u.note(s, stopsFirstNote)
+		}
 	}
 	t := newestUpToDate(tasks, u.b.specCheck(s))
 	if t == nil || !live(t) || state.Terminal(t.Status.State) ||
@@ -292,11 +298,12 @@ func (u *updater) change(s *serviceInfo, r *rollout, p state.Place, c swarm.Upda
 	}
 }
 
-// stopsFirst is state.StopsFirst for a task that may run, or still be stopping, and its service's present spec.
+// stopsFirst is state.StopsFirst for a task that may run, or still be stopping, and its service's present spec. It
+// also holds for a task with a kept volume.
 func (b *board) stopsFirst(s *serviceInfo, t *state.Task) bool {
 	old, next, n := s.revisions[t.SpecVersion], s.revision(), b.nodes[t.NodeID]
 	return old != nil && next != nil && n != nil && n.node != nil && !state.Terminal(t.Status.State) && !b.lost(t) &&
-		state.StopsFirst(&old.Spec, &next.Spec, &n.node.Description)
+		(state.StopsFirst(&old.Spec, &next.Spec, &n.node.Description) || b.keepsUnnamed(n, t))
 }
 
 func (u *updater) stopOthers(tasks []*state.Task, but string) {

@@ -215,6 +215,13 @@ func serviceSpec(name string, o map[string][]string) swarm.ServiceSpec {
 		}
 		spec.TaskTemplate.ContainerSpec.Mounts = append(spec.TaskTemplate.ContainerSpec.Mounts, m)
 	}
+	for _, v := range o["bind"] { // PATH[:ro], which nodes may create
+		source, readOnly := strings.CutSuffix(v, ":ro")
+		spec.TaskTemplate.ContainerSpec.Mounts = append(spec.TaskTemplate.ContainerSpec.Mounts, mount.Mount{
+			Type: mount.TypeBind, Source: source, Target: source, ReadOnly: readOnly,
+			BindOptions: &mount.BindOptions{CreateMountpoint: true},
+		})
+	}
 	for _, v := range o["mount"] { // a cluster volume: NAME[:ro] or group:NAME[:ro]
 		source, readOnly := strings.CutSuffix(v, ":ro")
 		spec.TaskTemplate.ContainerSpec.Mounts = append(spec.TaskTemplate.ContainerSpec.Mounts, mount.Mount{

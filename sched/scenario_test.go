@@ -140,6 +140,14 @@ func (s *scenario) command(f []string) string {
 		if len(f) == 3 {
 			s.replaceLostVolume(f[1], f[2])
 		}
+	case "path": // path NODE KIND PATH SERVICE [unused]: the node reports it for slot 1
+		n := s.store.View().Node(f[1]).Clone()
+		n.Paths = slices.DeleteFunc(n.Paths, func(p state.DataPath) bool { return p.Path == f[3] })
+		n.Paths = append(n.Paths, state.DataPath{
+			Kind: state.PathKind(f[2]), Path: f[3], Service: f[4], Slot: 1, Created: s.clock.Now().Unix(),
+			Unused: len(f) > 5,
+		})
+		s.apply(state.Op{Action: state.Update, Object: n, Expected: n.Modified})
 	case "rmvolume": // rmvolume NODE NAME
 		n := s.store.View().Node(f[1]).Clone()
 		n.SetVolumes(slices.DeleteFunc(n.Volumes, func(v state.Volume) bool { return v.Name == f[2] }))
@@ -309,6 +317,8 @@ func (s *scenario) node(id string, args []string) {
 		n.PortErrors = map[string]string{p: "port taken by nginx"}
 	}
 	n.PortsElsewhere = o["elsewhere"]
+	free := int64(number(o, "free", 0)) << 20
+	n.Disk = state.Disk{Volumes: free, Snapshots: free, Err: one(o, "disk", "")}
 	n.Leaving = number(o, "leaving", 0) > 0
 	for _, p := range o["host"] {
 		n.HostPrefixes = append(n.HostPrefixes, netip.MustParsePrefix(p))

@@ -91,14 +91,14 @@ func groupByRevision(todo []*taskInfo) []*group {
 // moves to its new rank. For tasks that were created for a node, only that node is checked.
 func (s *scheduler) place(todo *group) {
 	b, r := s.b, todo.rev
-	tasks := s.placeBySets(r, todo.tasks)
+	tasks := s.placeBySets(r, s.awaitSnapshots(r, todo.tasks))
 	for len(tasks) > 0 && tasks[0].task.NodeID != "" {
 		if tasks[0].task.waits == forNode { // otherwise it was already placed, with a task that shares its volumes
 			s.placePreassigned(r, tasks[0].task)
 		}
 		tasks = tasks[1:]
 	}
-	if len(tasks) > 0 && b.followsVolumes(r) {
+	if tasks = s.placeByPaths(r, tasks); len(tasks) > 0 && b.followsVolumes(r) {
 		tasks = s.placeByVolumes(r, tasks)
 	}
 	if len(tasks) == 0 {

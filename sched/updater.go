@@ -256,11 +256,12 @@ func (u *updater) setStatus(s *serviceInfo, to swarm.UpdateState, message string
 }
 
 // stopsFirstNote ends the status of an update that has stopped a task first, although its order is start-first.
-const stopsFirstNote = "; " + state.WhyStopsFirst
+// So does keptNote.
+const stopsFirstNote, keptNote = "; " + state.WhyStopsFirst, "; " + state.WhyKeptStopsFirst
 
 // noteOf returns the note at the end of a status, or "".
 func noteOf(message string) string {
-	for _, note := range []string{stopsFirstNote, inTheWayNote} {
+	for _, note := range []string{stopsFirstNote, keptNote, inTheWayNote} {
 		if strings.HasSuffix(message, note) {
 			return note
 		}
@@ -272,7 +273,7 @@ func noteOf(message string) string {
 func (u *updater) note(s *serviceInfo, note string) {
 	if is := s.service.UpdateStatus; is != nil && noteOf(is.Message) != note && noteOf(is.Message) != inTheWayNote {
 		c, st := *s.service, *is
-		st.Message = strings.TrimSuffix(st.Message, stopsFirstNote) + note
+		st.Message = strings.TrimSuffix(st.Message, noteOf(st.Message)) + note
 		c.UpdateStatus = &st
 		u.b.put(&c)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched/volumeset"
 )
 
 // setCommand runs the commands of scenarios that are about volume sets. "nodes" are those that answer.
@@ -37,6 +38,13 @@ func (s *scenario) setCommand(f []string) (printed string) {
 		set := v.VolumeSetOf(f[1])
 		mib, _ := strconv.ParseInt(f[2], 10, 64)
 		s.reportSet(set, set.Holder, state.VolumeSetReport{Status: &state.HolderStatus{Size: mib << 20}})
+		return ""
+	case "answer": // answer VOLUME [ERROR…]: its holder has taken the requested snapshots, or failed
+		s.answerSet(v.VolumeSetOf(f[1]), strings.Join(f[2:], " "))
+		return ""
+	case "fail": // fail VOLUME NODE: the copies to that keeper fail
+		set := v.VolumeSetOf(f[1])
+		s.reportSet(set, set.Holder, state.VolumeSetReport{Copies: []state.VolumeCopy{{Node: f[2], Err: "broken"}}})
 		return ""
 	case "step": // the nodes do what the sets ask of them now
 		s.eachSet(s.stepSet)
@@ -71,8 +79,13 @@ func (s *scenario) setCommand(f []string) (printed string) {
 		return ""
 	case "move": // move VOLUME NODE
 		op, err = planner.Move(f[1], v.Node(f[2]))
-	case "restore": // restore VOLUME [NODE]
-		op, err = planner.FailOver(f[1], v.Node(strings.Join(f[2:], "")), "", false)
+	case "restore", "force": // restore VOLUME [NODE]
+		to := v.Node(strings.Join(f[2:], ""))
+		op, err = planner.FailOver(f[1], volumeset.Failover{To: to, Force: f[0] == "force"})
+	case "back": // back VOLUME SNAPSHOT: in place
+		op, err = planner.Restore(f[1], f[2])
+	case "snapshot": // snapshot VOLUME
+		op, err = planner.Snapshot(f[1])
 	default:
 		s.t.Fatalf("unknown command set %q", f)
 	}
@@ -108,12 +121,24 @@ func (w *world) copySet(set *state.VolumeSet) {
 	if !set.Policy.Active() || !set.Open() {
 		return
 	}
-	r := state.VolumeSetReport{Status: &state.HolderStatus{}, Terms: set.Terms}
+	r := state.VolumeSetReport{Status: &state.HolderStatus{Size: set.Status.Size}, Terms: set.Terms}
 	for _, id := range append([]string{set.Holder}, set.Keepers...) {
 		if w.store.View().Node(id).Answers() {
 			r.Copies = append(r.Copies,
 				state.VolumeCopy{Node: id, Snapshot: w.clock.Now().Format("s150405"), Taken: w.clock.Now()})
 		}
+	}
+	w.reportSet(set, set.Holder, r)
+}
+
+func (w *world) answerSet(set *state.VolumeSet, err string) {
+	var r state.VolumeSetReport
+	for _, q := range set.Requests {
+		a := state.SnapshotAnswer{ID: q.ID, Err: err}
+		if err == "" {
+			a.Snapshot, a.Taken = w.clock.Now().Format("r150405"), w.clock.Now()
+		}
+		r.Answers = append(r.Answers, a)
 	}
 	w.reportSet(set, set.Holder, r)
 }
@@ -186,6 +211,9 @@ func (s *scenario) sets() string {
 		for _, f := range set.Forks {
 			line("fork", f.Volume+" on "+f.Node)
 		}
+		for _, q := range set.Requests {
+			line("request "+q.Reason, cmp.Or(q.Err, q.Snapshot, "pending"))
+		}
 		line("retired", set.Retired)
 		line("spared", set.Spared)
 		line("problem", set.Problem)
@@ -226,6 +254,7 @@ func TestVolumeSetsProperty(t *testing.T) {
 				"advance 9s", "advance 21s", "set move data " + n, "set restore data", "node " + n + " state=down",
 				"node " + n + " state=ready", "node " + n + " state=ready availability=active",
 				"node " + n + " state=ready availability=active", "node " + n + " availability=drain",
+				"set answer data",
 			}
 			if db := s.store.View().ServiceByName("db"); db == nil {
 				steps = append(steps, "service db "+copied, "service db "+copied)

@@ -43,8 +43,9 @@ const (
 
 	changeFields = `ID Kind From To Phase Done ByHand Started Since Taken Bytes Total Err:t`
 	setFields    = `ID CreatedAt Volumes Users{Service Slot} Holder Epoch Arriving Keepers Problem:t
-		Policy{Copies Every Pause Failover MaxAge Outside} Status{Size Pause Err:t OverBudget Fenced}
-		Change{` + changeFields + `} Last{` + changeFields + `} Copies{Node Snapshot Taken Sent Err:t}
+		Policy{Copies Every Pause Failover MaxAge Outside OutsideEvery}
+		Status{Size Stored Pause Err:t OverBudget Fenced Final} Requests{Service Since Snapshot Err:t}
+		Change{` + changeFields + `} Last{` + changeFields + `} Copies{Node Snapshot SameAs Taken Sent Err:t}
 		Former{Node Volumes Fork Err:t} Forks{Node Volume Time} Faults{Node Err:t}`
 
 	volumeFields = `Name Driver Scope CreatedAt Labels:l UsedBy NodeID Node Away Set{` + setFields + `}
@@ -81,6 +82,7 @@ const (
 		Tasks{` + usageFields + `}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
+		Backups{Last Err:t}
 		Webhooks{Name Type Grace Ping Created Problems Failure:t}
 		Sites{Route ServiceID URL Requests Errors Latency} ClosedWebPorts{NodeID Port Error:t Privileged}
 		Overlaps{Network Ingress Subnet Node Route Hidden}

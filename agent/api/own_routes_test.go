@@ -123,6 +123,11 @@ func TestOwnClientRequests(t *testing.T) {
 
 		"GET /snapshots?volume=v":                   func() { c.Snapshots(ctx, "v") },
 		"POST /volumes/v/snapshot?as=w&id=i&node=n": func() { c.ReadSnapshot(ctx, "v", "i", "n", "w", nil) },
+		"POST /volumes/v/restore?id=i":              func() { c.HolderOf("v").Restore(ctx, "i") },
+		"POST /volumes/v/snapshots":                 func() { c.HolderOf("v").Snapshot(ctx) },
+		"DELETE /volumes/v/snapshots?id=i":          func() { c.HolderOf("v").RemoveSnapshot(ctx, "i") },
+		`POST /backups {"Store":"","Key":null}`:     func() { c.KeepBackups(ctx, ownapi.BackupSetting{}) },
+		"DELETE /backups":                           func() { c.StopBackups(ctx) },
 		"POST /volumes/v/spare?id=i":                func() { c.SpareSnapshot(ctx, "v", "i") },
 
 		`POST /webhooks/create {"Name":"ops","URL":"u","Type":""}`: func() {

@@ -100,6 +100,9 @@ func (s snapshotRoutes) ofSet(ctx context.Context, v state.View, set *state.Volu
 				fmt.Sprintf("the snapshots on node %s are not listed: %v", v.Node(id).Name(), errs[i]))
 		}
 		for _, h := range headers[i] {
+			if slices.Contains(set.Dropped, h.ID) && h.ID != headers[i][0].ID { // it is being deleted
+				continue
+			}
 			if _, seen := positions[h.ID]; !seen {
 				positions[h.ID] = len(list.Snapshots)
 				list.Snapshots = append(list.Snapshots,

@@ -48,6 +48,15 @@ func (s *Server) getStats(_ context.Context, w http.ResponseWriter, _ *http.Requ
 	}
 	out := source.Stats()
 	out.Volumes, out.VolumeSets = state.ServiceVolumes(v), v.VolumeSets()
+	out.Paths, out.FailingDisks = state.ServicePaths(v), map[string]string{}
+	for _, n := range v.Nodes() {
+		if n.Disk.Err != "" {
+			out.FailingDisks[n.ID] = n.Disk.Err
+		}
+	}
+	if c := v.Cluster(); c != nil && c.Backups != nil {
+		out.Backups = &c.Backups.BackupStatus
+	}
 	out.Webhooks = ownapi.WebhooksOf(v.Webhooks()...)
 	out.Overlaps = control.SwarmOverlaps(v)
 	return httputils.WriteJSON(w, http.StatusOK, out)

@@ -106,7 +106,8 @@ POST /meshswarm/nodes/self/export  PUT /meshswarm/nodes/self/import
 POST /meshswarm/volumes/create  POST /meshswarm/volumes/prune  DELETE /meshswarm/volumes/data
 GET /meshswarm/snapshots  POST /meshswarm/volumes/data/snapshot  POST /meshswarm/volumes/data/spare
 GET /meshswarm/volumes/data/set  POST /meshswarm/volumes/data/move  DELETE /meshswarm/volumes/data/move
-POST /meshswarm/volumes/data/failover
+POST /meshswarm/volumes/data/failover  POST /meshswarm/volumes/data/restore  POST /meshswarm/volumes/data/snapshots
+DELETE /meshswarm/volumes/data/snapshots  POST /meshswarm/backups  DELETE /meshswarm/backups
 POST /meshswarm/secrets/pw/compare  POST /meshswarm/secrets/pw/rotate  POST /meshswarm/configs/conf/rotate
 GET /meshswarm/webhooks  POST /meshswarm/webhooks/create  POST /meshswarm/webhooks/ops/test
 DELETE /meshswarm/webhooks/ops
@@ -294,7 +295,8 @@ func TestAccessTable(t *testing.T) {
 func TestViewerStats(t *testing.T) {
 	all := goldentest.Filled[ownapi.Stats]()
 	all.MetricsAddr, all.MetricsError, all.Nodes[0].EngineError = "", "", ""
-	all.LoneImages[0].Error = ""
+	all.LoneImages[0].Error, all.Backups.Err = "", ""
+	all.Paths, all.FailingDisks = nil, nil // paths of the nodes are for admins
 	all.Webhooks[0].Failure, all.ClosedWebPorts[0].Error, all.TroubledSites[0].Problem = "", "", ""
 	all.VolumeSets = nil // TestViewerVolumeSets
 	node := goldentest.Filled[ownapi.NodeHistory]()

@@ -74,6 +74,9 @@ func (f *Facts) check() error {
 	for _, v := range f.Volumes {
 		texts = append(texts, v.Name, v.Service)
 	}
+	for _, p := range f.Paths {
+		texts = append(texts, string(p.Kind), p.Path, p.Volume, p.Service)
+	}
 	for _, text := range texts {
 		if len(text) > maxText || strings.ContainsFunc(text, unicode.IsControl) {
 			return fmt.Errorf("a text is longer than %d bytes or holds control characters", maxText)
@@ -89,6 +92,7 @@ func (f *Facts) check() error {
 		{len(f.PortsElsewhere), maxLists},
 		{len(f.Unreached), state.MaxUnreached},
 		{len(f.Volumes), state.MaxVolumes},
+		{len(f.Paths), state.MaxVolumes},
 		{len(f.Trusts), maxTrusts},
 	} {
 		if l.n > l.limit {
@@ -110,6 +114,7 @@ func (f *Facts) check() error {
 		f.PortErrors[k] = state.Clip(v, maxText)
 	}
 	f.EngineError, f.StartError = state.Clip(f.EngineError, maxText), state.Clip(f.StartError, maxText)
+	f.Disk.Err = state.Clip(f.Disk.Err, maxText)
 	return nil
 }
 
@@ -135,14 +140,17 @@ func (s *session) register(ctx context.Context) error {
 		s.mu.Lock()
 		facts, version, note := s.facts, s.factsVersion, s.copyNote
 		s.mu.Unlock()
-		if s.storedAs == old.Modified && s.storedVersion == version {
+		if s.storedAs == old.Modified && s.storedVersion == version && s.storedLevel == view.Level() {
 			return nil
+		}
+		if view.Level() < state.PathsLevel {
+			facts.Paths, facts.Disk = nil, state.Disk{}
 		}
 		n := s.describe(old, facts)
 		if n.Status.Message == "" {
 			n.Status.Message = note
 		}
-		var ops []state.Op
+		ops := endDrill(view.Cluster(), old)
 		if other := nodeChangingKey(view, n); n.Mesh.NextKey != "" && other != nil {
 			if s.term.keyChangeOverdue(other) {
 				ops = append(ops, state.Op{
@@ -154,8 +162,8 @@ func (s *session) register(ctx context.Context) error {
 				n.Mesh.NextKey = "" // the node will try again
 			}
 		}
-		if reflect.DeepEqual(old, n) {
-			s.storedAs, s.storedVersion = old.Modified, version
+		if len(ops) == 0 && reflect.DeepEqual(old, n) {
+			s.storedAs, s.storedVersion, s.storedLevel = old.Modified, version, view.Level()
 			return nil
 		}
 		if (n.Mesh.PublicKey != old.Mesh.PublicKey || n.Mesh.NextKey != old.Mesh.NextKey) && keyTaken(view, n) {
@@ -181,6 +189,17 @@ func (s *session) register(ctx context.Context) error {
 		}
 		return nil
 	}
+}
+
+// endDrill returns the change that lets a restored swarm write to its outside stores, if n is a node of the backup. A
+// drill has none of those.
+func endDrill(c *state.Cluster, n *state.Node) []state.Op {
+	if at, restored := c.Restored(); !restored || !n.CreatedAt.Before(at) {
+		return nil
+	}
+	next := c.Clone()
+	delete(next.Spec.Labels, state.LabelRestored)
+	return []state.Op{{Action: state.Update, Object: next, Expected: c.Modified, SpecChange: true}}
 }
 
 // keyTaken reports whether another node has n's mesh key. A node that is down keeps its key: otherwise another one
@@ -268,6 +287,9 @@ func (s *session) describe(old *state.Node, f Facts) *state.Node {
 	}
 	if f.Volumes != nil {
 		n.SetVolumes(f.Volumes)
+	}
+	if n.Disk = f.Disk; f.Volumes != nil && !slices.Equal(n.Paths, f.Paths) {
+		n.Paths = f.Paths
 	}
 	if s.peer.Expiry.After(n.CertExpiry) {
 		n.CertExpiry = s.peer.Expiry

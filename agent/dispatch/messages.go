@@ -34,6 +34,9 @@ type Facts struct {
 	// Volumes are the volumes with data of services, by name. nil: the node could not list them, and the store keeps
 	// what it has.
 	Volumes []state.Volume `json:"Volumes"`
+	// Paths is state.Node.Paths; it counts if Volumes does.
+	Paths []state.DataPath `json:"Paths,omitempty"`
+	Disk  state.Disk       `json:"Disk,omitzero"`
 	// Trusts are the CAs that the node trusts (secrets.Identity.Trusts).
 	Trusts []string `json:"Trusts,omitempty"`
 	// Leaving: the node is about to stop together with its tasks, or has given up its engine.

@@ -42,6 +42,7 @@ type session struct {
 	sentLevel     int      // the swarm's level that was sent last
 	storedAs      uint64   // Modified of the node when the store last had its facts ...
 	storedVersion uint64   // ... and the version of those facts
+	storedLevel   int      // of the swarm then: a higher one stores more facts
 
 	waitingFor []uint64 // indexes, for lowWater
 

@@ -4,8 +4,10 @@ import (
 	"context"
 	"net/http"
 	"reflect"
+	"time"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/volumeset"
 )
@@ -43,7 +45,10 @@ func (d *Dispatcher) storeVolumeSet(ctx context.Context, node string, r state.Vo
 		}
 		s := old.WithReport(node, r, now.UTC().Round(0))
 		if v.Level() < volumeset.FinalLevel {
-			s.Status.Stopping, s.Status.Final = false, ""
+			s.Status.Stopping, s.Status.Final, s.Status.Stored = false, "", 0
+			for i := range s.Copies {
+				s.Copies[i].SameAs, s.Copies[i].Failing = "", time.Time{}
+			}
 		}
 		if reflect.DeepEqual(old, s) {
 			return nil
@@ -71,6 +76,9 @@ func grantedOutside(v state.View, node, id string) (Content, error) {
 	secret := v.Secret(s.OutsideSecret)
 	if secret == nil {
 		return Content{}, rpc.ErrNotFound.With("there is no secret %s", s.Policy.Outside)
+	}
+	if _, restored := v.Cluster().Restored(); restored {
+		return Content{Data: snapshot.ReadOnly(secret.Spec.Data)}, nil
 	}
 	return Content{Data: secret.Spec.Data}, nil
 }

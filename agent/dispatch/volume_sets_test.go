@@ -3,10 +3,12 @@ package dispatch
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -59,4 +61,34 @@ func TestVolumeSets(t *testing.T) {
 	eventually(t, "the set only on the holder", func() bool {
 		return len(sets(keeper)) == 0 && sets(holder)["set"].Status.Size == 1
 	})
+}
+
+// A restored swarm may be a drill: its holders only read outside, until a node of the backup returns.
+func TestRestoredSwarmOnlyReads(t *testing.T) {
+	t.Parallel()
+	f := newSwarm(t)
+	m := f.startManager("m1").lead()
+	holder := f.startNode("n1", m)
+	f.becomes("n1", swarm.NodeStateReady)
+	f.create(&state.Secret{ID: "key", Spec: swarm.SecretSpec{Data: []byte("store")}},
+		&state.VolumeSet{ID: "set", Holder: "n1", Epoch: 1, OutsideSecret: "key"})
+	restoredAt := func(at time.Time) {
+		change(f, f.store.View().Cluster().Clone(), func(c *state.Cluster) {
+			c.Spec.Labels = map[string]string{state.LabelRestored: at.Format(time.RFC3339Nano)}
+		})
+		holder.client.Refresh()
+	}
+	granted := func() string {
+		c, _ := holder.client.Content(t.Context(), ContentRequest{Kind: state.KindVolumeSet, ID: "set"})
+		return string(c.Data)
+	}
+	joined := f.store.View().Node("n1").CreatedAt
+	restoredAt(joined)
+	if ops := endDrill(f.store.View().Cluster(), f.store.View().Node("n1")); len(ops) > 0 ||
+		granted() != string(snapshot.ReadOnly([]byte("store"))) {
+		t.Errorf("a node that has joined since the restore gets %q, and causes %v", granted(), ops)
+	}
+	restoredAt(joined.Add(time.Second))
+	change(f, f.store.View().Node("n1").Clone(), func(n *state.Node) { n.Status.State = swarm.NodeStateUnknown })
+	eventually(t, "the store for writing", func() bool { return granted() == "store" })
 }

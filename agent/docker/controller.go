@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -149,8 +150,11 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
-	if err := c.createVolumes(ctx, spec); err != nil {
+	if spec, err = c.prepareData(ctx, spec); err != nil {
 		return err
+	}
+	if len(state.Binds(spec)) > 0 {
+		defer c.e.volumesChanged() // the engine may create their directories
 	}
 	cfg, host := c.containerConfig(spec), c.hostConfig(spec)
 	host.Devices = devices
@@ -219,6 +223,9 @@ func (c *controller) Start(ctx context.Context) error {
 		if err := c.remountClusterVolumes(ctx); err != nil {
 			return err
 		}
+		if err := c.e.awaitKept(ctx, found.Mounts); err != nil {
+			return err
+		}
 		if err := c.start(ctx, found.ID); err != nil {
 			return err
 		}
@@ -231,6 +238,9 @@ func (c *controller) Start(ctx context.Context) error {
 	for {
 		done, err := c.started(ctx)
 		if done || err != nil {
+			if slices.ContainsFunc(found.Mounts, unnamed) {
+				c.e.volumesChanged()
+			}
 			return err
 		}
 		select {

@@ -108,6 +108,10 @@ type Executor struct {
 	info      *Engine                               // nil before the first request, and after the engine was away
 	noSysctls []string                              // see noteMissingSysctl
 
+	directories directories
+	// filledPaths has the paths, after their images' IDs, and the kept volumes that are known to have files.
+	filledPaths sync.Map
+
 	adopted sync.Map // the times of creation of other nodes' volumes that count as this one's, by name
 	// removedDevices has the pairs of task and network of RemoveDevice, which a controller's task still lists.
 	removedDevices sync.Map
@@ -142,9 +146,10 @@ func New(cfg Config) (*Executor, error) {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	e := &Executor{
 		cfg: cfg, api: cfg.Client, log: cfg.Logger.With("component", "docker"),
-		image:    sandboxImage{path: cfg.Binary},
-		watchers: map[string]map[chan struct{}]struct{}{},
-		fetches:  map[wantedImage]*fetch{},
+		image:       sandboxImage{path: cfg.Binary},
+		directories: directories{file: filepath.Join(cfg.Dir, directoriesFile), log: cfg.Logger},
+		watchers:    map[string]map[chan struct{}]struct{}{},
+		fetches:     map[wantedImage]*fetch{},
 		pulls: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "meshswarm_docker_pulls_total", Help: "Images pulled, by result.",
 		}, []string{"result"}),

@@ -33,6 +33,18 @@ func anonymous(v *volume.Volume) bool {
 	return marked || randomName.MatchString(v.Name)
 }
 
+// prepareData makes the places ready where the task writes, and returns the spec with its kept volumes.
+func (c *controller) prepareData(ctx context.Context, spec *swarm.ContainerSpec) (*swarm.ContainerSpec, error) {
+	with := *spec // the sandbox is being attached meanwhile
+	if err := c.e.directories.note(&c.task.Task, spec); err != nil {
+		return nil, fmt.Errorf("record the directories of its bind mounts: %w", err)
+	}
+	if err := c.keepUnnamed(ctx, &with); err != nil {
+		return nil, err
+	}
+	return &with, c.createVolumes(ctx, &with)
+}
+
 // createVolumes creates the task's named volumes, if they do not exist, with labels for their owner.
 func (c *controller) createVolumes(ctx context.Context, spec *swarm.ContainerSpec) error {
 	made := false
@@ -262,8 +274,21 @@ func (e *Executor) CreateVolume(ctx context.Context, o volume.CreateOptions) (st
 }
 
 // RemoveVolume removes a volume. If containers use it, the error names them. With force, it first removes the
-// containers if all are those of tasks that have ended.
+// containers if all are those of tasks that have ended. Their unnamed volumes stay: they may have data that was in no
+// copy of this one.
 func (e *Executor) RemoveVolume(ctx context.Context, name string, force bool) error {
+	if err := e.freeVolume(ctx, name, force); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	err := e.api.VolumeRemove(ctx, name, force)
+	e.volumesChanged()
+	return wrap("remove volume "+name, err)
+}
+
+// freeVolume returns nil if the volume is this node's, and no container uses it any more.
+func (e *Executor) freeVolume(ctx context.Context, name string, force bool) error {
 	all, used, err := e.volumes(ctx)
 	if err != nil {
 		return err
@@ -278,14 +303,12 @@ func (e *Executor) RemoveVolume(ctx context.Context, name string, force bool) er
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	for _, u := range used[name] {
-		err := e.api.ContainerRemove(ctx, u.container, container.RemoveOptions{RemoveVolumes: true})
+		err := e.api.ContainerRemove(ctx, u.container, container.RemoveOptions{})
 		if err != nil && !cerrdefs.IsNotFound(err) {
 			return wrap("remove container "+u.container, err)
 		}
 	}
-	err = e.api.VolumeRemove(ctx, name, force)
-	e.volumesChanged()
-	return wrap("remove volume "+name, err)
+	return nil
 }
 
 // PruneVolumes removes the volumes of the engine's local driver that no container uses and that match. Named volumes

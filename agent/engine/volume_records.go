@@ -3,6 +3,7 @@ package engine
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -12,6 +13,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/docker/docker/api/types/volume"
+	"github.com/docker/docker/errdefs"
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
@@ -134,4 +137,28 @@ func syncFiles(dir string) error {
 	}
 	defer above.Close()
 	return unix.Syncfs(int(above.Fd()))
+}
+
+// RenameOption is the option of a new volume that makes it of another one, which no container may have.
+const RenameOption = "meshswarm.rename-from"
+
+// renameLocked gives a volume another name and other labels. After a crash between its two steps, load recovers the
+// volume under the new name.
+func (v *volumes) renameLocked(from, to string, labels map[string]string) (*volume.Volume, error) {
+	x := v.all[from]
+	switch {
+	case x == nil:
+		return nil, errdefs.NotFound(fmt.Errorf("get %s: no such volume", from))
+	case !validName.MatchString(to) || inMemory(x.volumeRecord):
+		return nil, errdefs.InvalidParameter(fmt.Errorf("volume %s cannot be renamed to %q", from, to))
+	case v.all[to] != nil || len(x.Users) > 0:
+		return nil, errdefs.Conflict(fmt.Errorf("rename %s: it is in use, or %s exists", from, to))
+	}
+	if err := os.Rename(filepath.Join(v.dir, from), filepath.Join(v.dir, to)); err != nil {
+		return nil, err
+	}
+	delete(v.all, from)
+	x.Name, x.Labels, x.Anonymous = to, labels, false
+	x.dir, v.all[to] = v.dataDir(x.volumeRecord), x
+	return x.api(), errors.Join(durable.SyncDir(v.dir), v.saveLocked(x))
 }

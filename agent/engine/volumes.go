@@ -301,6 +301,9 @@ func (v *volumes) Create(_ context.Context, name, driver string, o ...opts.Creat
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	if from := c.Options[RenameOption]; from != "" {
+		return v.renameLocked(from, name, c.Labels)
+	}
 	x, err := v.createLocked(r, driver)
 	if err != nil {
 		return nil, err

@@ -251,11 +251,6 @@ func (l *load) mounts(name string, s *types.ServiceConfig) []mount.Mount {
 			l.errorAt([]string{"services", name, "volumes"}, "service %s: volume %s: %w", name, v.Target, err)
 			continue
 		}
-		if m.Type == mount.TypeVolume && m.Source == "" && !m.ReadOnly {
-			l.noteAt([]string{"services", name, "volumes"}, "service %s: %s is a volume without a name, so every "+
-				"update and restart drops its data; to keep it, write `NAME:%[2]s`, and add NAME to the top-level "+
-				"volumes", name, v.Target)
-		}
 		taken[v.Target] = true
 		m.Target += l.sources.trailingSlash(name, v.Target)
 		out = append(out, m)

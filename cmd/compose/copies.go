@@ -20,6 +20,7 @@ var copyKeys = map[string]string{
 	"count": state.LabelVolumeCopies, "every": state.LabelVolumeEvery, "keep": state.LabelVolumeKeep,
 	"pause": state.LabelVolumePause, "before": state.LabelVolumeBefore, "failover": state.LabelVolumeFailover,
 	"max-age": state.LabelVolumeMaxAge, "outside": state.LabelVolumeOutside, "keepers": state.LabelVolumeKeepers,
+	"outside-every": state.LabelVolumeOutsideEvery, "outside-keep": state.LabelVolumeOutsideKeep,
 }
 
 // addCopies sets the labels for the copies of a service's volumes.

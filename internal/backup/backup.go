@@ -48,6 +48,12 @@ func NewKey(passphrase []byte) (Key, error) {
 // Request is the body of POST /meshswarm/backup.
 func (k Key) Request() ([]byte, error) { return json.Marshal(k.key) }
 
+// ValidRequest reports whether a text is a result of Key.Request.
+func ValidRequest(text []byte) bool {
+	var key secrets.ArchiveKey
+	return json.Unmarshal(text, &key) == nil && len(key.Key) == secrets.SealKeySize
+}
+
 // Check reads a backup to its end and returns its header. Without an error the backup is complete.
 func (k Key) Check(in io.Reader) (Header, error) {
 	archive, about, err := Open(in)

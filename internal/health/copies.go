@@ -33,6 +33,7 @@ func copyProblems(nodes []swarm.Node, sets []*state.VolumeSet, now time.Time) (o
 		if len(s.Volumes) > 0 {
 			c.holder()
 			c.changes()
+			c.requests()
 		}
 		c.faults()
 		c.leftovers()
@@ -45,7 +46,7 @@ func copyProblems(nodes []swarm.Node, sets []*state.VolumeSet, now time.Time) (o
 func followsMove(service string, sets []*state.VolumeSet) bool {
 	return slices.ContainsFunc(sets, func(s *state.VolumeSet) bool {
 		change := cmp.Or(s.Change, s.Last)
-		return !s.Open() && change != nil && change.Kind == state.ChangeMove && change.Err == "" &&
+		return !s.Open() && change != nil && change.Kind != state.ChangeFailover && change.Err == "" &&
 			slices.ContainsFunc(s.Users, func(u state.VolumeUser) bool { return u.Service == service })
 	})
 }
@@ -120,11 +121,14 @@ func (c *setCheck) holder() {
 	}
 }
 
-// copies names those that fail or are late. A copy is late after two intervals, and a minute for sending it.
+// copies names those that fail or are late. A copy is late after a further interval, and a minute for sending it.
 func (c *setCheck) copies() {
 	command := "meshswarm volume snapshots " + c.Volumes[0]
 	for _, id := range c.Places() {
-		x := c.Copy(id)
+		x, every := c.Copy(id), c.Policy.Every
+		if id == state.Outside {
+			every = max(every, c.Policy.OutsideEvery)
+		}
 		switch age := c.age(x.Taken); {
 		case c.HasFinal(id) && len(c.Users) == 0: // no further snapshot is due
 		case x.Err != "":
@@ -139,9 +143,9 @@ func (c *setCheck) copies() {
 		case c.Policy.Failover > 0 && id != state.Outside && age > c.Policy.MaxAge:
 			c.add(Warning, id, command, "has a copy on %s that is %s old, too old for a failover (%s=%s)",
 				c.name(id), age, state.LabelVolumeMaxAge, c.Policy.MaxAge)
-		case age > 2*c.Policy.Every+time.Minute:
+		case age > every+c.Policy.Every+time.Minute:
 			c.add(Warning, id, command, "has a copy on %s that is late: %s old, and one is due every %s",
-				c.name(id), age, c.Policy.Every)
+				c.name(id), age, every)
 		}
 	}
 }
@@ -151,10 +155,15 @@ func (c *setCheck) changes() {
 	switch last := c.Last; {
 	case c.Change != nil && c.Change.Kind == state.ChangeFailover:
 		c.add(Warning, "holder", command, "is being restored from a copy on %s", c.name(c.Change.To))
+	case c.Change != nil && c.Change.Kind == state.ChangeRestore:
+		c.add(Info, "move", command, "is going back to snapshot %s (%s)", c.Change.Snapshot, c.Change.Phase)
 	case c.Change != nil:
 		c.add(Info, "move", command, "is moving from %s to %s (%s)", c.name(c.Holder), c.name(c.Change.To),
 			c.Change.Phase)
 	case last == nil || c.age(last.Since) > changeNamed:
+	case last.Err != "" && last.Kind == state.ChangeRestore:
+		c.add(Info, "move", command, "did not go back to snapshot %s %s ago: %s", last.Snapshot, c.age(last.Since),
+			last.Err)
 	case last.Err != "":
 		c.add(Info, "move", command, "stayed where it was: its %s to %s ended %s ago, because %s", last.Name(),
 			c.name(last.To), c.age(last.Since), last.Err)
@@ -165,6 +174,16 @@ func (c *setCheck) changes() {
 		}
 		c.add(severity, "failover "+last.ID, command, "has been on %s since a %s %s ago, and %s",
 			c.name(last.To), last.Name(), c.age(last.Since), c.FailoverText())
+	}
+}
+
+// requests names the changes of services that went ahead without their snapshot.
+func (c *setCheck) requests() {
+	for _, q := range c.Requests {
+		if q.Service != "" && q.Err != "" {
+			c.add(Warning, "request "+q.Service, "meshswarm volume snapshots "+c.Volumes[0],
+				"got no snapshot before service %s was changed %s ago: %s", q.Service, c.age(q.Since), q.Err)
+		}
 	}
 }
 

@@ -206,7 +206,9 @@ func updateProblem(s *swarm.Service, now time.Time) Problem {
 		}
 	case swarm.UpdateStateUpdating:
 		p.Severity, p.Text = Info, "is being updated"
-		for _, why := range []string{state.WhyStopsFirst, state.WhyInTheWay, state.PreStartRuns} {
+		for _, why := range []string{
+			state.WhyStopsFirst, state.WhyKeptStopsFirst, state.WhyInTheWay, state.PreStartRuns,
+		} {
 			if strings.HasSuffix(u.Message, why) {
 				p.Text = because(p.Text, why)
 			}

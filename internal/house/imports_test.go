@@ -38,9 +38,10 @@ agent:           agent/api agent/cfssl agent/csi agent/discovery agent/dispatch 
                  agent/access agent/config agent/internal/datadir agent/internal/dataplane agent/internal/facts
                  agent/internal/host agent/internal/orphans internal/ownapi agent/internal/control
                  agent/internal/listen agent/internal/validate agent/internal/webcert agent/specs
-                 agent/internal/disk agent/internal/notify agent/internal/volume internal/backup
+                 agent/internal/disk agent/internal/notify agent/internal/volume internal/backup agent/internal/backups
 agent/config:    agent/engine agent/internal/datadir agent/internal/host agent/manager agent/parent agent/rpc
                  agent/sandbox raft/state secrets
+agent/internal/backups: raft/state
 agent/internal/datadir: raft raft/state secrets
 agent/internal/dataplane: agent/config agent/docker agent/handover agent/internal/datadir agent/internal/host
                  agent/internal/web agent/manager agent/sandbox mesh mesh/relay netstack raft/state secrets
@@ -57,7 +58,7 @@ agent/access:    raft/state
 agent/api:       agent/access agent/handover agent/internal/apierr agent/internal/control agent/internal/listen
                  agent/internal/validate internal/ownapi raft/state sched agent/secretenv internal/health
 agent/internal/apierr:
-agent/internal/control: agent/access agent/internal/apierr agent/internal/webcert
+agent/internal/control: agent/access agent/internal/apierr agent/internal/webcert internal/backup
                  agent/internal/validate internal/ownapi raft/state sched internal/cron
                  sched/volumeset
 agent/internal/listen: agent/handover

@@ -57,6 +57,10 @@ const (
 	PathCreateVolume  = "/meshswarm/volumes/create"
 	PathPruneVolumes  = "/meshswarm/volumes/prune"
 
+	PathVolumeSnapshots = PathVolume + "/snapshots"
+	PathRestoreVolume   = PathVolume + "/restore"
+	PathBackups         = "/meshswarm/backups"
+
 	PathSites         = "/meshswarm/sites"
 	PathSiteAuthority = "/meshswarm/sites/authority"
 	PathRetrySite     = "/meshswarm/sites/{name}/retry"

@@ -25,6 +25,12 @@ type Stats struct {
 	Volumes []state.ServiceVolume `json:"Volumes,omitempty"`
 	// VolumeSets are the volumes that have copies or are moving.
 	VolumeSets []*state.VolumeSet `json:"VolumeSets,omitempty"`
+	// Paths are where services have files on nodes, apart from named volumes.
+	Paths []state.NodePath `json:"Paths,omitempty"`
+	// FailingDisks has the errors of the nodes that cannot write beside their volumes, by the nodes' IDs.
+	FailingDisks map[string]string `json:"FailingDisks,omitempty"`
+	// Backups is absent unless the leader keeps backups of the swarm in an outside store.
+	Backups *state.BackupStatus `json:"Backups,omitempty"`
 	// Overlaps are the subnets of the swarm that nodes also have routes to.
 	Overlaps []Overlap `json:"Overlaps,omitempty"`
 	// MetricsAddr is where this manager should serve the swarm's metrics, and MetricsError why it cannot. Both are

@@ -40,9 +40,26 @@ type Failover struct {
 	Snapshot string `json:"Snapshot,omitempty"`
 	// Outside reads the snapshot from the outside store, even if a node has a copy.
 	Outside bool `json:"Outside,omitempty"`
+	// Force also replaces a holder that is ready. It is fenced first, and keeps its volumes as forks.
+	Force bool `json:"Force,omitempty"`
 }
 
 // FailOver begins to restore a lost volume under its own name, with the others of its set. It returns like Move.
 func (h Holder) FailOver(ctx context.Context, f Failover) (state.VolumeSet, error) {
 	return call[state.VolumeSet](ctx, h.client, http.MethodPost, Path(PathFailOver, h.volume), f)
+}
+
+// Restore begins to take the volume back to a snapshot, with the others of its set. It returns like Move.
+func (h Holder) Restore(ctx context.Context, id string) (state.VolumeSet, error) {
+	return call[state.VolumeSet](ctx, h.client, http.MethodPost, Path(PathRestoreVolume, h.volume, "id", id), nil)
+}
+
+// Snapshot asks for a snapshot that is kept until it is removed. The request is the last of the result's Requests.
+func (h Holder) Snapshot(ctx context.Context) (state.VolumeSet, error) {
+	return call[state.VolumeSet](ctx, h.client, http.MethodPost, Path(PathVolumeSnapshots, h.volume), nil)
+}
+
+// RemoveSnapshot has all places delete a snapshot.
+func (h Holder) RemoveSnapshot(ctx context.Context, id string) error {
+	return h.client.command(ctx, http.MethodDelete, Path(PathVolumeSnapshots, h.volume, "id", id))
 }

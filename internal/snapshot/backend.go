@@ -208,6 +208,17 @@ func (d ownDisk) get(ctx context.Context, name string, offset, length int64) ([]
 	return data, err
 }
 
+// ErrReadOnly is the error of each change in a store that ReadOnly describes.
+var ErrReadOnly = errors.New("this swarm was restored from a backup, and only reads its outside stores: unless this " +
+	"is a drill, run `meshswarm swarm take-over`")
+
+// readOnly is a backend that refuses changes.
+type readOnly struct{ backend }
+
+func (readOnly) put(context.Context, string, []byte) error   { return ErrReadOnly }
+func (readOnly) clone(context.Context, string, string) error { return ErrReadOnly }
+func (readOnly) remove(context.Context, string) error        { return ErrReadOnly }
+
 // scratchFile returns a temporary file, and the function that closes it. Where the system allows that, the file has no
 // name, so that a crash leaves nothing.
 func scratchFile(dir string) (*os.File, func(), error) {

@@ -39,11 +39,12 @@ func (r *Repository) receive(ctx context.Context, h *Header, fetch readFunc, adm
 		return 0, err
 	}
 	defer r.writing.leave()
-	if _, err := r.admits(ctx, h, admit); err != nil {
+	newest, _, err := r.admits(ctx, h, admit)
+	if err != nil {
 		return 0, err
 	}
-	if r.outside() {
-		if err := r.inherit(ctx, h, fetch); err != nil {
+	if r.outside() && newest.Epoch < h.Epoch {
+		if err := r.inherit(ctx, newest.Epoch, h, fetch); err != nil {
 			return 0, err
 		}
 	}
@@ -78,7 +79,7 @@ func (r *Repository) receive(ctx context.Context, h *Header, fetch readFunc, adm
 	if err != nil {
 		return in.sent, fmt.Errorf("snapshot %s: %w", h.ID, err)
 	}
-	if exists, err := r.admits(ctx, h, admit); exists || err != nil {
+	if _, exists, err := r.admits(ctx, h, admit); exists || err != nil {
 		return in.sent, err
 	}
 	return in.sent, r.writeHeader(ctx, h)
@@ -86,12 +87,8 @@ func (r *Repository) receive(ctx context.Context, h *Header, fetch readFunc, adm
 
 // inherit gives a new epoch outside its own copies of the last epoch's packs that have blocks of h. The store makes
 // them itself. Where it cannot, or the former holder has just removed a pack, the blocks are sent like any others.
-func (r *Repository) inherit(ctx context.Context, h *Header, fetch readFunc) error {
-	headers, err := r.Snapshots(ctx)
-	if err != nil || len(headers) == 0 || headers[0].Epoch >= h.Epoch {
-		return err
-	}
-	old, err := r.store(ctx, headers[0].Epoch)
+func (r *Repository) inherit(ctx context.Context, last uint64, h *Header, fetch readFunc) error {
+	old, err := r.store(ctx, last)
 	if err != nil {
 		return err
 	}
@@ -122,16 +119,19 @@ func (r *Repository) inherit(ctx context.Context, h *Header, fetch readFunc) err
 	return nil
 }
 
-func (r *Repository) admits(ctx context.Context, h *Header, admit func(*Header) error) (exists bool, err error) {
+func (r *Repository) admits(
+	ctx context.Context, h *Header, admit func(*Header) error,
+) (newest *Header, exists bool, err error) {
 	headers, err := r.Snapshots(ctx)
 	if err != nil {
-		return false, err
+		return nil, false, err
 	}
 	same, _ := findHeader(headers, h.ID)
 	if same != nil && !slices.Equal(same.Root, h.Root) {
-		return true, fmt.Errorf("there is another snapshot with the ID %s", h.ID)
+		return nil, true, fmt.Errorf("there is another snapshot with the ID %s", h.ID)
 	}
-	return same != nil, admit(&append(headers, *h)[0])
+	newest = &append(headers, *h)[0]
+	return newest, same != nil, admit(newest)
 }
 
 // receiver stores the blocks of an incoming snapshot.

@@ -14,7 +14,8 @@ import (
 const DefaultKeep = "last=5,hourly=6,daily=7"
 
 // Keep says which snapshots are retained: the Last ones, and the first of each of the latest hours, days, weeks and
-// months (in UTC) that have one. The newest is always retained, and so is the last one of each former holder.
+// months (in UTC) that have one. The newest is always retained, and so are the last one of each former holder and those
+// that were taken out of turn.
 type Keep struct{ Last, Hourly, Daily, Weekly, Monthly int }
 
 // ParseKeep reads a list such as DefaultKeep, for which the empty text stands. A plain number N means last=N.
@@ -40,6 +41,9 @@ func ParseKeep(text string) (Keep, error) {
 // formerEpochs limits how many former holders' last snapshots are retained: outside, each takes a whole copy's space.
 const formerEpochs = 8
 
+// withReason limits how many snapshots are retained for their Reason, besides those that are Kept.
+const withReason = 5
+
 // retained returns the IDs of the headers that k retains. They are sorted, the newest first.
 func (k Keep) retained(headers []Header, now time.Time) map[string]bool {
 	ids := map[string]bool{}
@@ -51,6 +55,15 @@ func (k Keep) retained(headers []Header, now time.Time) map[string]bool {
 		if headers[i].Epoch != headers[i-1].Epoch {
 			ids[headers[i].ID] = true
 			former++
+		}
+	}
+	automatic := 0
+	for _, h := range headers {
+		if h.Reason != "" && !h.Kept {
+			automatic++
+		}
+		if h.Kept || h.Reason != "" && automatic <= withReason {
+			ids[h.ID] = true
 		}
 	}
 	const day = 24 * time.Hour
@@ -88,7 +101,8 @@ func (r Retention) Wants(own, offered []Header) (wanted []Header) {
 		return nil
 	}
 	offered = slices.DeleteFunc(slices.Clone(offered), func(h Header) bool {
-		return NewestFirst(h, own[0]) < 0 || slices.ContainsFunc(own, func(o Header) bool { return o.ID == h.ID })
+		return NewestFirst(h, own[0]) < 0 || slices.Contains(r.Dropped, h.ID) ||
+			slices.ContainsFunc(own, func(o Header) bool { return o.ID == h.ID })
 	})
 	retainedWith := func(more ...Header) map[string]bool {
 		return r.Keep.retained(slices.SortedFunc(slices.Values(slices.Concat(own, more)), NewestFirst), r.Now)

@@ -53,3 +53,34 @@ func TestFormerHoldersKeepTheirLastSnapshot(t *testing.T) {
 		t.Errorf("retained %v, want %s", got, want)
 	}
 }
+
+func TestSnapshotsOutOfTurn(t *testing.T) {
+	r := newDir(t)
+	take := func(reason string, kept bool) string {
+		h := header(1, noon)
+		h.Reason, h.Kept = reason, kept
+		return commit(t, r, database(1), h).ID
+	}
+	kept, oldest := take("on request", true), take("before an update", false)
+	var want []string
+	for range withReason {
+		take("", false)
+		want = append(want, take("before an update", false))
+	}
+	newest := take("", false)
+	want = append(want, newest)
+	slices.Reverse(want)
+	check(t, r.Prune(t.Context(), Retention{Keep: Keep{Last: 1}, Now: noon}))
+	if got := ids(t, r); !slices.Equal(got, append(want, kept)) {
+		t.Errorf("%v stay, want %v and %s, but not %s", got, want, kept, oldest)
+	}
+	dropped := Retention{Keep: Keep{Last: 1}, Now: noon, Dropped: []string{kept, newest}, Spared: []string{kept}}
+	all, _ := r.Snapshots(t.Context())
+	check(t, r.Prune(t.Context(), dropped))
+	if got := ids(t, r); !slices.Equal(got, want) {
+		t.Errorf("%v stay after the removal of %s and of the newest, want %v", got, kept, want)
+	}
+	if wanted := dropped.Wants(all[:len(all)-1], all); len(wanted) > 0 {
+		t.Errorf("a removed snapshot is fetched again: %v", wanted)
+	}
+}

@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/hkdf"
@@ -9,6 +10,8 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
+	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -28,9 +31,43 @@ type Outside struct {
 var outsideSettings = []string{"key", "directory", "endpoint", "bucket", "prefix", "region", "access-key-id",
 	"secret-access-key"}
 
+// readOnlyLine ends a file that ReadOnly has returned. Older programs refuse such a file, so they do not write either.
+const readOnlyLine = "\nread-only"
+
+// ReadOnly returns a file for the same store as file, in which each change fails with ErrReadOnly.
+func ReadOnly(file []byte) []byte { return append(slices.Clip(file), readOnlyLine...) }
+
+// ReadOutside is ParseOutside for the file at a path, whose content it also returns.
+func ReadOutside(path string) (_ *Outside, file []byte, _ error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer f.Close()
+	if file, err = io.ReadAll(io.LimitReader(f, 64<<10)); err != nil {
+		return nil, nil, err
+	}
+	o, err := ParseOutside(file)
+	if err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return o, file, nil
+}
+
 // ParseOutside reads the file that describes an outside store: lines of NAME=VALUE, as docs/snapshots.md has them. It
 // does no IO, and its errors repeat nothing of the file.
 func ParseOutside(file []byte) (*Outside, error) {
+	if rest, ok := bytes.CutSuffix(file, []byte(readOnlyLine)); ok {
+		o, err := ParseOutside(rest)
+		if err == nil {
+			if d, ok := o.backend.(directory); ok {
+				d.foreign = true
+				o.backend = d
+			}
+			o.backend = readOnly{o.backend}
+		}
+		return o, err
+	}
 	set := map[string]string{}
 	for i, line := range strings.Split(strings.TrimPrefix(string(file), "\ufeff"), "\n") {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {

@@ -19,11 +19,16 @@ const (
 	scrubPeriodOutside = 30 * 24 * time.Hour
 )
 
+// idlePacks is how many packs a Prune verifies at most if nothing has changed.
+const idlePacks = 4
+
 // Retention says what Prune leaves.
 type Retention struct {
 	Keep Keep
-	// Spared has the IDs of snapshots that stay in any case.
-	Spared []string
+	// Spared has the IDs of snapshots that stay. Dropped has those that go in any case, unless one is the newest.
+	Spared, Dropped []string
+	// Idle is set if the files are those of the last Prune. It then makes few requests, however large they are.
+	Idle bool
 	// Epoch is the holder's. Outside, Prune returns ErrSuperseded and removes nothing if there is a later one.
 	Epoch uint64
 	Now   time.Time
@@ -70,14 +75,9 @@ func (r *Repository) Prune(ctx context.Context, keep Retention) error {
 	if len(unreadable) > 0 {
 		return r.removeUnreadable(ctx, unreadable)
 	}
-	var kept []Header
-	retained := keep.Keep.retained(headers, keep.Now)
-	for _, h := range headers {
-		if retained[h.ID] || slices.Contains(keep.Spared, h.ID) {
-			kept = append(kept, h)
-		} else if err := r.backend.remove(ctx, r.headerName(h.ID)); err != nil {
-			return err
-		}
+	kept, dropped, err := r.removeHeaders(ctx, headers, keep)
+	if err != nil {
+		return err
 	}
 	store, err := r.store(ctx, keep.Epoch)
 	if err != nil {
@@ -89,18 +89,34 @@ func (r *Repository) Prune(ctx context.Context, keep Retention) error {
 	}
 	share := float64(keep.Now.Sub(cmp.Or(state.last, keep.Now))) / float64(period)
 	if state.last = keep.Now; share > 0 {
-		if err := errors.Join(r.scrubHeaders(ctx, kept, share), store.scrub(ctx, share)); err != nil {
+		if err := errors.Join(r.scrubHeaders(ctx, kept, share), store.scrub(ctx, share, keep.Idle)); err != nil {
 			return err
 		}
 	}
 	packs, size := store.index.list()
 	grown := size > state.size+state.size/4 || len(packs) > state.packs+64
 	harmed := unread(packs) > state.unread || slices.ContainsFunc(packs, func(p pack) bool { return p.damaged })
-	if !store.full.Swap(false) && !grown && !harmed && !state.mended(store, kept) &&
-		keep.Now.Sub(state.swept) < period/24 {
+	if !store.full.Swap(false) && !dropped && !grown && !harmed && !state.mended(store, kept) &&
+		(keep.Idle || keep.Now.Sub(state.swept) < period/24) {
 		return state.damage
 	}
 	return r.sweep(ctx, store, kept, keep)
+}
+
+// removeHeaders returns the headers that stay, and whether one of the others was dropped.
+func (r *Repository) removeHeaders(
+	ctx context.Context, headers []Header, keep Retention,
+) (kept []Header, dropped bool, _ error) {
+	drops := func(h Header) bool { return h.ID != headers[0].ID && slices.Contains(keep.Dropped, h.ID) }
+	retained := keep.Keep.retained(slices.DeleteFunc(slices.Clone(headers), drops), keep.Now)
+	for _, h := range headers {
+		if retained[h.ID] || slices.Contains(keep.Spared, h.ID) && !drops(h) {
+			kept = append(kept, h)
+		} else if err := r.backend.remove(ctx, r.headerName(h.ID)); err != nil {
+			return nil, false, err
+		}
+	}
+	return kept, slices.ContainsFunc(headers, drops), nil
 }
 
 func unread(packs []pack) (n int) {
@@ -114,10 +130,14 @@ func unread(packs []pack) (n int) {
 
 // scrubHeaders reads each header with the given probability, and writes a damaged one again from memory.
 func (r *Repository) scrubHeaders(ctx context.Context, headers []Header, share float64) error {
+	headers = slices.DeleteFunc(slices.Clone(headers), func(Header) bool { return rand.Float64() >= share })
+	if len(headers) == 0 {
+		return nil
+	}
 	sizes, err := r.backend.list(ctx, r.headerName(""))
 	for _, h := range headers {
 		name := r.headerName(h.ID)
-		if size, listed := sizes[name]; err == nil && listed && rand.Float64() < share {
+		if size, listed := sizes[name]; err == nil && listed {
 			if _, err = r.readHeader(ctx, name, size); errors.Is(err, ErrDamaged) {
 				err = r.writeHeader(ctx, &h)
 			}
@@ -313,12 +333,14 @@ func (s *blockStore) remove(ctx context.Context, packs []pack) error {
 }
 
 // scrub reads each pack with the given probability, and discards the damaged blocks.
-func (s *blockStore) scrub(ctx context.Context, share float64) error {
+func (s *blockStore) scrub(ctx context.Context, share float64, idle bool) error {
 	packs, _ := s.index.list()
+	packs = slices.DeleteFunc(packs, func(pack) bool { return rand.Float64() >= share })
+	if idle && len(packs) > idlePacks {
+		rand.Shuffle(len(packs), func(i, j int) { packs[i], packs[j] = packs[j], packs[i] })
+		packs = packs[:idlePacks]
+	}
 	for _, p := range packs {
-		if rand.Float64() >= share {
-			continue
-		}
 		rows, err := s.table(ctx, p)
 		for _, run := range runs(rows) {
 			if err == nil {

@@ -9,11 +9,11 @@ import (
 	"io/fs"
 	"maps"
 	"path"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -39,6 +39,9 @@ type Header struct {
 	Node     string    `json:"Node,omitempty"`
 	Services []string  `json:"Services,omitempty"`
 	Volumes  []Volume  `json:"Volumes"`
+	// Reason says why a snapshot was taken out of turn. Retention keeps the latest of those, and each that is Kept.
+	Reason string `json:"Reason,omitempty"`
+	Kept   bool   `json:"Kept,omitempty"`
 
 	Version int    `json:"Version"`
 	ID      string `json:"ID"`
@@ -56,6 +59,11 @@ type Header struct {
 // Has reports whether the snapshot contains a volume.
 func (h *Header) Has(volume string) bool {
 	return slices.ContainsFunc(h.Volumes, func(v Volume) bool { return v.Name == volume })
+}
+
+// SameFiles reports whether two snapshots have the same volumes and files.
+func (h *Header) SameFiles(other *Header) bool {
+	return slices.Equal(h.Root, other.Root) && reflect.DeepEqual(h.Volumes, other.Volumes)
 }
 
 // NewestFirst orders the snapshots of one set.
@@ -108,21 +116,6 @@ func OpenDir(dir, set string) *Repository {
 func newRepository(b backend, s sealer, set string) *Repository {
 	return &Repository{backend: b, sealer: s, set: set, writing: make(gate, 1), pinned: map[*Header]bool{},
 		asked: map[string]asked{}}
-}
-
-// reserve is what snapshots leave free on a node's disk, for the volumes and for Prune; on a small disk a twentieth.
-const reserve = 256 << 20
-
-// fits returns an error if a new pack would use up the reserve.
-func (r *Repository) fits(size int) error {
-	if r.outside() {
-		return nil
-	}
-	if free, total := r.space(r.dir); total > 0 && free < uint64(size)+min(reserve, total/20) {
-		return fmt.Errorf("%w: snapshots leave the last %d MiB of the node's disk free; free some space, or keep fewer",
-			syscall.ENOSPC, min(reserve, total/20)>>20)
-	}
-	return nil
 }
 
 func (r *Repository) outside() bool { return r.dir == "" }

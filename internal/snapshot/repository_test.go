@@ -253,12 +253,12 @@ func TestEveryWriteMayFail(t *testing.T) {
 
 // TestReserve: a copy that would fill a node's disk is refused, and what has arrived of it is removed again.
 func TestReserve(t *testing.T) {
-	holder, keeper, seeds := newDir(t), newDir(t), make([]uint64, packSize/BlockSize*3/2)
+	holder, keeper, seeds := newDir(t), newDir(t), make([]uint64, packSize/BlockSize*5/2)
 	if free, total := keeper.space(keeper.dir); runtime.GOOS == "linux" && (free == 0 || free > total) {
 		t.Errorf("%d of %d bytes are free", free, total)
 	}
 	keeper.space = func(string) (uint64, uint64) {
-		return uint64(reserve + packSize*5/4 - packBytes(t, keeper)), 1 << 40
+		return uint64(maxReserve + packSize*5/4 - packBytes(t, keeper)), 1 << 40
 	}
 	good := commit(t, holder, database(1), header(1, noon))
 	copyTo(t, keeper, holder, good.ID)
@@ -270,6 +270,12 @@ func TestReserve(t *testing.T) {
 		t.Errorf("got %v, and %d bytes are left", err, size)
 	}
 	wantRestored(t, keeper, good.ID, database(1))
+
+	keeper.space = func(string) (uint64, uint64) { return minReserve + packSize, 1 << 40 }
+	copyTo(t, keeper, holder, commit(t, holder, database(2), header(1, noon)).ID) // a small change still fits
+	if !keeper.Tight() {
+		t.Error("the disk does not count as nearly full")
+	}
 }
 
 func TestSpaceIsBounded(t *testing.T) {

@@ -78,6 +78,7 @@ func (n *Node) Clone() *Node {
 	c.PortsElsewhere = slices.Clone(n.PortsElsewhere)
 	c.Downs = slices.Clone(n.Downs)
 	c.Volumes = slices.Clone(n.Volumes)
+	c.Paths = slices.Clone(n.Paths)
 	c.UsedCopies = slices.Clone(n.UsedCopies)
 	c.Trusts = slices.Clone(n.Trusts)
 	return &c

@@ -65,7 +65,8 @@ type UsedCopy struct {
 
 // LostVolume is the data of a task on a node that was removed. The task waits until the volume is back.
 type LostVolume struct {
-	// Volume has the Service and Slot of the task that waits, whichever the volume was created for.
+	// Volume has the Service and Slot of the task that waits, whichever the volume was created for. For a
+	// PathDirectory, its Name is the path.
 	Volume
 	// Node is the node's hostname.
 	Node    string    `json:"Node"`

@@ -93,6 +93,8 @@ type Cluster struct {
 	// SiteAuthority and ACMEAccount are nil until a site needs them.
 	SiteAuthority *SiteAuthority `json:"SiteAuthority,omitempty"`
 	ACMEAccount   *ACMEAccount   `json:"ACMEAccount,omitempty"`
+	// Backups is nil unless the leader keeps backups in an outside store.
+	Backups *Backups `json:"Backups,omitempty"`
 }
 
 // RootRotation is the next CA. It signs all new certificates, and replaces the present CA when no node has a
@@ -169,6 +171,9 @@ type Node struct {
 	Volumes []Volume `json:"Volumes,omitempty"`
 	// UsedCopies has those of Volumes that a service used last among several with the name. The leader writes it.
 	UsedCopies []UsedCopy `json:"UsedCopies,omitempty"`
+	// Paths are the other places where tasks have data on the node, at most MaxVolumes.
+	Paths []DataPath `json:"Paths,omitempty"`
+	Disk  Disk       `json:"Disk,omitzero"`
 }
 
 // Name returns the node's hostname, or its ID if it has not reported one.

@@ -19,6 +19,18 @@ var unreleased = map[string]string{
 	"volumeset Status.Final":    "agent/dispatch drops it from reports",
 	"volumeset Change.Final":    "it needs Status.Final",
 	"volumeset Last.Final":      "it needs Status.Final",
+
+	"volumeset Status.Stored":       "agent/dispatch drops it from reports",
+	"volumeset Copies.SameAs":       "agent/dispatch drops it from reports",
+	"volumeset Copies.Failing":      "agent/dispatch drops it from reports",
+	"volumeset Requests":            "sched/volumeset makes none",
+	"volumeset Seen":                "sched/volumeset does not set it",
+	"volumeset Dropped":             "sched/volumeset refuses it",
+	"volumeset Policy.OutsideEvery": "agent/internal/validate refuses its label",
+	"volumeset Policy.OutsideKeep":  "agent/internal/validate refuses its label",
+	"node Paths":                    "agent/dispatch drops it from facts",
+	"node Disk":                     "agent/dispatch drops it from facts",
+	"cluster Backups":               "agent/internal/control refuses it",
 }
 
 // TestReleasedFields: nothing new is stored without a level that keeps the last release out of the swarm.

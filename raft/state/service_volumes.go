@@ -2,10 +2,7 @@ package state
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -117,6 +114,12 @@ func LostWith(v View, nodeID string, now time.Time) []LostVolume {
 			func(l LostVolume) bool { return l.Name == x.Name && l.Service == x.Service })
 		lost = append(lost, LostVolume{Volume: x, Node: n.Name(), Removed: now})
 	}
+	for _, s := range v.Services() {
+		for _, p := range DirectoriesOf(s, n) {
+			x := Volume{Name: p.Path, Service: s.Spec.Name, Slot: p.Slot}
+			lost = append(lost, LostVolume{Volume: x, Node: n.Name(), Removed: now})
+		}
+	}
 	return lost[max(0, len(lost)-MaxVolumes):]
 }
 
@@ -170,114 +173,6 @@ func RunsOnce(s *Service) bool {
 		return count(cmp.Or(m.ReplicatedJob.TotalCompletions, m.ReplicatedJob.MaxConcurrent)) <= 1
 	}
 	return false
-}
-
-// Labels of a service that ask for copies of its volumes. CopyPolicy has their meanings.
-const (
-	LabelVolumeCopies   = "meshswarm.volumes.copies"
-	LabelVolumeEvery    = "meshswarm.volumes.every"
-	LabelVolumeKeep     = "meshswarm.volumes.keep"
-	LabelVolumePause    = "meshswarm.volumes.pause"
-	LabelVolumeFailover = "meshswarm.volumes.failover"
-	LabelVolumeMaxAge   = "meshswarm.volumes.max-age"
-	LabelVolumeOutside  = "meshswarm.volumes.outside"
-	LabelVolumeKeepers  = "meshswarm.volumes.keepers"
-	// LabelVolumeBefore is a shell command that runs in the service's task before each snapshot.
-	LabelVolumeBefore = "meshswarm.volumes.before"
-)
-
-// CopyLabels returns the labels that ParseCopyPolicy reads.
-func CopyLabels() []string {
-	return []string{LabelVolumeCopies, LabelVolumeEvery, LabelVolumeKeep, LabelVolumePause, LabelVolumeFailover,
-		LabelVolumeMaxAge, LabelVolumeOutside, LabelVolumeKeepers, LabelVolumeBefore}
-}
-
-// maxCopies limits CopyPolicy.Copies.
-const maxCopies = 8
-
-// CopyPolicy is what the labels of a service say about copies of its volumes, with the defaults filled in.
-type CopyPolicy struct {
-	// Copies is the number of other nodes that keep snapshots.
-	Copies int `json:"Copies,omitempty"`
-	// Every is the time between two snapshots. Zero means that none are taken.
-	Every time.Duration `json:"Every,omitempty"`
-	// Keep is the retention, as package snapshot reads it; "" is its default.
-	Keep string `json:"Keep,omitempty"`
-	// Pause is the longest time for which a snapshot pauses the writers.
-	Pause time.Duration `json:"Pause,omitempty"`
-	// Failover is how long the holder may be lost before the service starts from a copy. Zero means never.
-	Failover time.Duration `json:"Failover,omitempty"`
-	// MaxAge is the age of the oldest copy that a failover uses by itself.
-	MaxAge time.Duration `json:"MaxAge,omitempty"`
-	// Outside is the name of the secret that describes a directory or bucket for the snapshots.
-	Outside string `json:"Outside,omitempty"`
-	// Keepers has constraints, separated by commas, that nodes must satisfy to get copies.
-	Keepers string `json:"Keepers,omitempty"`
-}
-
-// Active reports whether snapshots are taken.
-func (p CopyPolicy) Active() bool { return p.Every > 0 }
-
-// ParseCopyPolicy reads the labels of a service. The policy is zero if they ask for no copies. It does not check the
-// syntax of Keep and Keepers.
-func ParseCopyPolicy(labels map[string]string) (CopyPolicy, error) {
-	p := CopyPolicy{Every: time.Minute, Pause: 2 * time.Second, Keep: labels[LabelVolumeKeep],
-		Outside: labels[LabelVolumeOutside], Keepers: labels[LabelVolumeKeepers]}
-	text, counted := labels[LabelVolumeCopies]
-	if counted {
-		var err error
-		if p.Copies, err = strconv.Atoi(text); err != nil || p.Copies < 0 || p.Copies > maxCopies {
-			return CopyPolicy{}, fmt.Errorf("label %s: %q is not a number from 0 to %d", LabelVolumeCopies, text,
-				maxCopies)
-		}
-	}
-	duration := func(label string, to *time.Duration, least, most time.Duration, example string) (err error) {
-		text, ok := labels[label]
-		if !ok {
-			return nil
-		}
-		if *to, err = time.ParseDuration(text); err != nil || *to < least || *to > most {
-			return fmt.Errorf("label %s: %q is not a time from %s to %s, such as %s", label, text, least, most, example)
-		}
-		return nil
-	}
-	const year = 365 * 24 * time.Hour
-	if err := cmp.Or(
-		duration(LabelVolumeEvery, &p.Every, time.Second, year, "1m"),
-		duration(LabelVolumePause, &p.Pause, time.Millisecond, 10*time.Minute, "2s"),
-		duration(LabelVolumeFailover, &p.Failover, 5*time.Second, year, "30s"),
-		duration(LabelVolumeMaxAge, &p.MaxAge, time.Second, year, "15m"),
-	); err != nil {
-		return CopyPolicy{}, err
-	}
-	if p.Copies == 0 && p.Outside == "" {
-		i := slices.IndexFunc(CopyLabels(), func(l string) bool { _, ok := labels[l]; return ok })
-		if counted || i < 0 {
-			return CopyPolicy{}, nil
-		}
-		return CopyPolicy{}, fmt.Errorf("label %s has no effect without copies: add %s=1, or %s=SECRET",
-			CopyLabels()[i], LabelVolumeCopies, LabelVolumeOutside)
-	}
-	if p.Failover > 0 {
-		p.MaxAge = cmp.Or(p.MaxAge, p.Failover+max(3*p.Every, 15*time.Minute))
-	}
-	if err := p.checkFailover(); err != nil {
-		return CopyPolicy{}, err
-	}
-	return p, nil
-}
-
-func (p CopyPolicy) checkFailover() error {
-	switch {
-	case p.Failover == 0 && p.MaxAge > 0:
-		return errors.New("label " + LabelVolumeMaxAge + " has no effect without " + LabelVolumeFailover)
-	case p.Failover > 0 && p.Copies == 0:
-		return fmt.Errorf("label %s needs a copy on another node: add %s=1", LabelVolumeFailover, LabelVolumeCopies)
-	case p.Failover > 0 && p.MaxAge <= p.Every+p.Failover:
-		return fmt.Errorf("label %s: with a copy every %s and a failover after %s, the copy may be %s old by then: "+
-			"set more than that", LabelVolumeMaxAge, p.Every, p.Failover, p.Every+p.Failover)
-	}
-	return nil
 }
 
 // TaskVolumes returns the names of the local volumes that a task mounts on a node, with its templates filled in.

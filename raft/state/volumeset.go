@@ -48,7 +48,13 @@ type VolumeSet struct {
 	Copies []VolumeCopy `json:"Copies,omitempty"`
 	// Spared are the IDs of snapshots that a failover or restore has used. Retention keeps them.
 	Spared []string `json:"Spared,omitempty"`
-	Forks  []Fork   `json:"Forks,omitempty"`
+	// Dropped are the IDs of snapshots that a user has removed. Each place deletes them, unless one is its newest.
+	Dropped []string `json:"Dropped,omitempty"`
+	// Requests are the snapshots that the holder has to take out of turn, and for a while those that it has taken.
+	Requests []SnapshotRequest `json:"Requests,omitempty"`
+	// Seen has the services' images and hooks for which no further snapshot is requested. Package volumeset names them.
+	Seen  map[string]string `json:"Seen,omitempty"`
+	Forks []Fork            `json:"Forks,omitempty"`
 	// Problem is what the leader cannot do for the set, as text that follows the names of its volumes.
 	Problem string `json:"Problem,omitempty"`
 	// Faults are what its nodes report besides, such as damaged snapshots. A node has at most one.
@@ -68,6 +74,30 @@ type VolumeUser struct {
 	Before string `json:"Before,omitempty"`
 }
 
+// SnapshotRequest asks the holder for a snapshot that retention keeps for longer.
+type SnapshotRequest struct {
+	SnapshotAnswer
+	// Service is the name of the service whose change waits for the snapshot. Without one, a user has asked for it.
+	Service string `json:"Service,omitempty"`
+	// Reason is stored in the snapshot, for users.
+	Reason string    `json:"Reason"`
+	Since  time.Time `json:"Since"`
+}
+
+// MaxSnapshotRequests limits VolumeSet.Requests.
+const MaxSnapshotRequests = 32
+
+// SnapshotAnswer is the outcome of a SnapshotRequest: a snapshot with its time, or an error.
+type SnapshotAnswer struct {
+	ID       string    `json:"ID"` // of the request
+	Snapshot string    `json:"Snapshot,omitempty"`
+	Taken    time.Time `json:"Taken,omitzero"`
+	Err      string    `json:"Err,omitempty"`
+}
+
+// Pending reports whether there is no outcome yet.
+func (a SnapshotAnswer) Pending() bool { return a.Snapshot == "" && a.Err == "" }
+
 // Lease says when a holder stops serving: when neither the leader nor all keepers have answered for Wait. With a Wait
 // of zero, it never does.
 type Lease struct {
@@ -82,13 +112,15 @@ type ChangeKind string
 const (
 	ChangeMove     ChangeKind = "move"     // from the holder's volumes, without loss
 	ChangeFailover ChangeKind = "failover" // from a snapshot, because the holder is lost
+	ChangeRestore  ChangeKind = "restore"  // back to a snapshot, on the same holder, which first saves its volumes
 )
 
 // ChangePhase is a step of a HolderChange.
 type ChangePhase string
 
-// A move is copying, stopping and finishing. A failover is only restoring. The leader sets the phases, and the
-// nodes report when the work of one is done (ChangeReport).
+// A move is copying, stopping and finishing. So is a restore in place, which fetches its snapshot in the first phase
+// and replaces the volumes in the last. A failover is only restoring. The leader sets the phases, and the nodes report
+// when the work of one is done (ChangeReport).
 const (
 	// PhaseCopying: the volumes are sent while the tasks run. It is done when little is left.
 	PhaseCopying ChangePhase = "copying"
@@ -163,6 +195,8 @@ type HolderStatus struct {
 	// Size is the bytes in the volumes at the last snapshot. Pause is how long that paused the writers.
 	Size  int64         `json:"Size,omitempty"`
 	Pause time.Duration `json:"Pause,omitempty"`
+	// Stored is the bytes that the snapshots take on the holder.
+	Stored int64 `json:"Stored,omitempty"`
 	// Err is why the last snapshot was not taken. OverBudget is set if it was given up because of CopyPolicy.Pause.
 	Err        string `json:"Err,omitempty"`
 	OverBudget bool   `json:"OverBudget,omitempty"`
@@ -180,10 +214,13 @@ type VolumeCopy struct {
 	Node     string    `json:"Node"` // or Outside
 	Snapshot string    `json:"Snapshot,omitempty"`
 	Taken    time.Time `json:"Taken,omitzero"`
+	// SameAs is the ID of a later snapshot that was not sent, because it has the same files. Taken is then its time.
+	SameAs string `json:"SameAs,omitempty"`
 	// Sent is the number of bytes that were sent for it.
 	Sent int64 `json:"Sent,omitempty"`
-	// Err is why a newer one has not arrived.
-	Err string `json:"Err,omitempty"`
+	// Err is why a newer one has not arrived, and Failing is since when.
+	Err     string    `json:"Err,omitempty"`
+	Failing time.Time `json:"Failing,omitzero"`
 }
 
 // Kind implements Object.
@@ -229,7 +266,8 @@ func (s *VolumeSet) Copy(node string) VolumeCopy {
 
 // HasFinal reports whether a node, or Outside, has all writes.
 func (s *VolumeSet) HasFinal(node string) bool {
-	return s.Status.Final != "" && s.Copy(node).Snapshot == s.Status.Final
+	c := s.Copy(node)
+	return s.Status.Final != "" && (c.Snapshot == s.Status.Final || c.SameAs == s.Status.Final)
 }
 
 // FormerOn returns the entry of a former holder, or nil.
@@ -252,7 +290,7 @@ func (s *VolumeSet) Behind() bool { return s.Later > s.Epoch }
 // something are taken back, because they may concern newer data by now, and the holder may follow any terms.
 func (s *VolumeSet) AfterRecovery() *VolumeSet {
 	s = s.Clone()
-	s.Recovered, s.Obeyed.Keepers = true, nil
+	s.Recovered, s.Obeyed.Keepers, s.Requests = true, nil, nil
 	for i := range s.Former {
 		s.Former[i].Fork = true
 	}
@@ -336,148 +374,4 @@ func volumeSetClaims(s *VolumeSet) (keys []uniqueKey) {
 // volumeKey is not a nameKey, because the case matters in the names of volumes.
 func volumeKey(name string) uniqueKey {
 	return uniqueKey{class: className, scope: string(KindVolumeSet), name: name}
-}
-
-// VolumeSetReport is what a node tells the leader about a set. It may be repeated. The leader ignores a report of
-// another epoch, and the parts that are not this node's to report.
-type VolumeSetReport struct {
-	Set   string `json:"Set"`
-	Epoch uint64 `json:"Epoch"`
-	// Later is the epoch of the node's newest snapshot, if the set is Recovered and that is above Epoch.
-	Later uint64 `json:"Later,omitempty"`
-	// Status is sent by the holder, with the Terms that it obeys from now on, also after a restart. A new holder sends
-	// it as soon as tasks can use the volumes, and never before.
-	Status *HolderStatus `json:"Status,omitempty"`
-	Terms  uint64        `json:"Terms,omitempty"`
-	// Copies are those that the holder has made or tried to make; from a keeper, its own. One without a Snapshot only
-	// sets Err.
-	Copies []VolumeCopy `json:"Copies,omitempty"`
-	// Change is sent by the holder or the target. Only the target can say that the last phase is done.
-	Change *ChangeReport `json:"Change,omitempty"`
-	// GaveUp is sent by a former holder that no longer has the volumes, with the names of its Forks. FormerErr is why
-	// it still has them.
-	GaveUp    bool     `json:"GaveUp,omitempty"`
-	Forks     []string `json:"Forks,omitempty"`
-	FormerErr string   `json:"FormerErr,omitempty"`
-	// Deleted is sent by a retired node that no longer has snapshots.
-	Deleted bool `json:"Deleted,omitempty"`
-	// Fault is the node's entry in VolumeSet.Faults, or "" for none.
-	Fault string `json:"Fault,omitempty"`
-}
-
-// ChangeReport is the progress of a HolderChange in a phase; see there for the fields. An Err ends the change.
-type ChangeReport struct {
-	ID       string      `json:"ID"`
-	Phase    ChangePhase `json:"Phase"`
-	Done     bool        `json:"Done,omitempty"`
-	Snapshot string      `json:"Snapshot,omitempty"`
-	Taken    time.Time   `json:"Taken,omitzero"`
-	Epoch    uint64      `json:"Epoch,omitempty"`
-	Bytes    int64       `json:"Bytes,omitempty"`
-	Total    int64       `json:"Total,omitempty"`
-	Err      string      `json:"Err,omitempty"`
-}
-
-// Limits of what a node can put into a VolumeSet.
-const (
-	maxReportText = 512
-	maxEpoch      = 1 << 48
-	maxForks      = 64
-)
-
-// WithReport returns a copy of the set with what a node may report of it.
-func (s *VolumeSet) WithReport(node string, r VolumeSetReport, now time.Time) *VolumeSet {
-	s = s.Clone()
-	if r.Epoch != s.Epoch {
-		return s
-	}
-	if later := min(r.Later, maxEpoch); s.Recovered && node == s.Holder {
-		s.Epoch = max(s.Epoch, later) // it has taken part in what the store has forgotten
-	} else if s.Recovered && slices.Contains(s.Keepers, node) {
-		s.Later = max(s.Later, later)
-	}
-	if r.Status != nil && node == s.Holder {
-		s.Status, s.Arriving = *r.Status, false
-		s.Status.Err, s.Status.Final = Clip(s.Status.Err, maxReportText), Clip(s.Status.Final, maxReportText)
-		if r.Terms == s.Terms {
-			s.Obeyed = Lease{Wait: s.Policy.Failover, Keepers: slices.Clone(s.Keepers)}
-		}
-	}
-	for _, c := range r.Copies {
-		keeps := slices.Contains(s.Keepers, c.Node)
-		if node == s.Holder && (keeps || c.Node == node || c.Node == Outside) || node == c.Node && keeps {
-			s.noteCopy(c, node == s.Holder)
-		}
-	}
-	if r.Change != nil && s.Change != nil {
-		s.Change.note(node, *r.Change)
-	}
-	if f := s.FormerOn(node); f != nil && r.GaveUp {
-		for _, name := range r.Forks[:min(len(r.Forks), len(f.Volumes))] {
-			s.Forks = append(s.Forks[max(0, len(s.Forks)+1-maxForks):], Fork{node, Clip(name, maxReportText), now})
-		}
-		s.Former = slices.DeleteFunc(s.Former, func(f FormerHolder) bool { return f.Node == node })
-	} else if f != nil {
-		f.Err = Clip(r.FormerErr, maxReportText)
-	}
-	if r.Deleted {
-		s.Retired = slices.DeleteFunc(s.Retired, func(id string) bool { return id == node })
-	}
-	s.noteFault(NodeFault{node, Clip(r.Fault, maxReportText)})
-	return s
-}
-
-// noteFault replaces a node's fault, and forgets those of nodes that have left the set.
-func (s *VolumeSet) noteFault(f NodeFault) {
-	if i := slices.IndexFunc(s.Faults, func(o NodeFault) bool { return o.Node == f.Node }); i >= 0 {
-		s.Faults[i] = f
-	} else {
-		s.Faults = append(s.Faults, f)
-	}
-	nodes := s.Nodes()
-	s.Faults = slices.DeleteFunc(s.Faults,
-		func(f NodeFault) bool { return f.Err == "" || !slices.Contains(nodes, f.Node) })
-	if len(s.Faults) == 0 {
-		s.Faults = nil
-	}
-}
-
-// noteCopy records a copy. A keeper's report may have been overtaken by the holder's, so it only adds newer snapshots.
-func (s *VolumeSet) noteCopy(c VolumeCopy, byHolder bool) {
-	next := s.Copy(c.Node)
-	if c.Snapshot != "" && (byHolder || c.Taken.After(next.Taken)) {
-		next.Snapshot, next.Taken, next.Sent = Clip(c.Snapshot, maxReportText), c.Taken.UTC(), c.Sent
-	}
-	if byHolder {
-		next.Err = Clip(c.Err, maxReportText)
-	}
-	if i := slices.IndexFunc(s.Copies, func(o VolumeCopy) bool { return o.Node == c.Node }); i >= 0 {
-		s.Copies[i] = next
-	} else {
-		s.Copies = append(s.Copies, next)
-	}
-}
-
-// note records the progress of a change. The holder has no say in its own failover.
-func (c *HolderChange) note(node string, r ChangeReport) {
-	if r.ID != c.ID || c.Err != "" || node != c.To && (node != c.From || c.Kind != ChangeMove) {
-		return
-	}
-	c.Err = Clip(r.Err, maxReportText)
-	if r.Phase != c.Phase || c.Done {
-		return
-	}
-	if r.Bytes > 0 || r.Total > 0 {
-		c.Bytes, c.Total = r.Bytes, r.Total
-	}
-	switch c.Phase {
-	case PhaseCopying:
-		c.Done = r.Done
-	case PhaseFinishing:
-		c.Done = r.Done && node == c.To
-	case PhaseRestoring:
-		if c.Done = r.Done; c.Done {
-			c.Snapshot, c.Taken, c.Epoch = Clip(r.Snapshot, maxReportText), r.Taken.UTC(), min(r.Epoch, maxEpoch)
-		}
-	}
 }

@@ -51,6 +51,8 @@ func (p *Planner) advance(s *state.VolumeSet) (others []state.Op) {
 		}
 	case !c.Done:
 	case c.Kind == state.ChangeFailover && !c.ByHand && !p.due(p.waitEnds(s)):
+	case c.Kind == state.ChangeFailover && p.stillServes(s):
+		p.plan.Tasks = true
 	case c.Phase == state.PhaseCopying:
 		if p.plan.Tasks = true; !p.inUse(s, true) {
 			next(state.PhaseStopping)
@@ -64,6 +66,12 @@ func (p *Planner) advance(s *state.VolumeSet) (others []state.Op) {
 		return p.handOver(s, c.To, c.Kind == state.ChangeFailover)
 	}
 	return nil
+}
+
+// stillServes reports whether a holder that answers, and that no lease stops, has neither fenced nor ended its tasks.
+func (p *Planner) stillServes(s *state.VolumeSet) bool {
+	return unfenced(s, s.Change.To) && s.Holder != s.Change.To && p.View.Node(s.Holder).Answers() &&
+		!s.Status.Fenced && p.inUse(s, false)
 }
 
 func (p *Planner) end(s *state.VolumeSet) {
@@ -85,6 +93,8 @@ func (p *Planner) obstacle(s *state.VolumeSet) string {
 	switch {
 	case to == nil || from == nil && c.Kind == state.ChangeMove:
 		return "one of its nodes was removed"
+	case c.Kind == state.ChangeRestore && c.Phase == state.PhaseFinishing:
+		// The old volumes may be gone, so the node goes on when it is back.
 	case unavailable(to) != "":
 		return "node " + to.Name() + " " + unavailable(to)
 	case c.Kind == state.ChangeMove && !ready(from):
@@ -93,7 +103,7 @@ func (p *Planner) obstacle(s *state.VolumeSet) string {
 		return "the managers were restored to an earlier state"
 	case c.Kind == state.ChangeMove && p.outsider(s, from) != "":
 		return "its services have got the volume " + p.outsider(s, from) + " meanwhile, which has to move along"
-	case c.Kind == state.ChangeFailover && !c.ByHand && ready(from):
+	case c.Kind == state.ChangeFailover && !c.ByHand && ready(from) && from.Disk.Err == "":
 		return "node " + from.Name() + " has returned in time"
 	}
 	return ""
@@ -162,6 +172,10 @@ func (p *Planner) react(s *state.VolumeSet) (others []state.Op) {
 		return nil
 	}
 	holder := p.View.Node(s.Holder)
+	if holder.Answers() && holder.Disk.Err != "" && s.Policy.Failover > 0 && !s.Arriving {
+		p.failOver(s) // its lease is no longer renewed then, and the target waits for the end of that
+		return nil
+	}
 	if holder.Answers() {
 		if ready(holder) && drained(holder) && s.Policy.Active() && !s.Arriving && hasAll(holder, s.Volumes) {
 			p.drain(s)
@@ -249,6 +263,10 @@ func (p *Planner) resting(s *state.VolumeSet, node string, pause time.Duration) 
 
 // drain moves a set off its drained holder, to a keeper if possible, because that has the snapshots.
 func (p *Planner) drain(s *state.VolumeSet) {
+	if why := p.leftBehind(s); why != "" {
+		problem(s, "stays on the drained node %s, with its tasks: %s", p.name(s.Holder), why)
+		return
+	}
 	var why []string
 	for _, n := range p.byNewestCopy(s) {
 		no := cmp.Or(p.cannotHold(s, n, true), p.cannotKeep(s, n), p.resting(s, n.ID, retryDrain))
@@ -263,16 +281,16 @@ func (p *Planner) drain(s *state.VolumeSet) {
 		reasons(why, "the swarm has no other node"))
 }
 
-// keepers returns the keepers, the one with the newest copy first.
+// keepers returns the keepers: those with room for the volumes first, and of those the one with the newest copy.
 func (p *Planner) keepers(s *state.VolumeSet) []*state.Node {
 	return slices.DeleteFunc(p.byNewestCopy(s), func(n *state.Node) bool { return !slices.Contains(s.Keepers, n.ID) })
 }
 
-// byNewestCopy returns the candidates, the one with the newest copy first.
+// byNewestCopy returns the candidates in the order of keepers.
 func (p *Planner) byNewestCopy(s *state.VolumeSet) []*state.Node {
 	nodes := p.candidates(s)
 	slices.SortStableFunc(nodes, func(a, b *state.Node) int { return s.Copy(b.ID).Taken.Compare(s.Copy(a.ID).Taken) })
-	return nodes
+	return lastOf(nodes, func(n *state.Node) bool { return cramped(s, n) != "" })
 }
 
 // unfenced reports whether the holder could go on serving while a node takes over, because its lease does not depend on
@@ -313,6 +331,8 @@ func (p *Planner) failOver(s *state.VolumeSet) {
 			no = "has a copy that is older than " + s.Policy.MaxAge.String() + " (" + state.LabelVolumeMaxAge + ")"
 		case unfenced(s, n.ID):
 			no = "is not known to fence the lost node"
+		case s.Last != nil && s.Last.Err != "" && s.Last.Kind == state.ChangeFailover && cramped(s, n) != "":
+			no = cramped(s, n) // another attempt would only fill its disk again
 		case p.resting(s, n.ID, retryFailover) != "":
 			no = p.resting(s, n.ID, retryFailover)
 		case final:

@@ -8,12 +8,17 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/go-units"
 
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// keeperPatience is how long a keeper may be down before another node gets the copies. It covers a reboot.
+// keeperPatience is how long a keeper may be down, or its copies may fail, before another node gets the copies. It
+// covers a reboot.
 const keeperPatience = 5 * time.Minute
+
+// headroom is the space that a node should have left after it has restored a set.
+const headroom = 256 << 20
 
 func drained(n *state.Node) bool { return n.Spec.Availability == swarm.NodeAvailabilityDrain }
 
@@ -30,8 +35,40 @@ func unavailable(n *state.Node) string {
 		return "is stopping"
 	case a != "" && a != swarm.NodeAvailabilityActive:
 		return "has availability " + string(a)
+	case n.Disk.Err != "":
+		return "has a failing disk"
 	}
 	return ""
+}
+
+// cramped returns why a node lacks the space for a set's snapshots and for restoring them, or "". A node that has no
+// copy yet is asked for more, so that it is not cramped as soon as it has one.
+func cramped(s *state.VolumeSet, n *state.Node) string {
+	free, need := n.Disk.Volumes, s.Status.Size+headroom
+	if s.Copy(n.ID).Snapshot == "" {
+		stored := max(s.Status.Stored, s.Status.Size)
+		if n.Disk.Snapshots == free {
+			need += stored
+		} else if n.Disk.Snapshots > 0 && n.Disk.Snapshots < stored+headroom {
+			free, need = n.Disk.Snapshots, stored+headroom
+		}
+	}
+	if free == 0 || free >= need || s.FormerOn(n.ID) != nil {
+		return ""
+	}
+	return fmt.Sprintf("has %s free, and needs %s", units.BytesSize(float64(free)), units.BytesSize(float64(need)))
+}
+
+// weak reports whether a keeper should be replaced if a better node is found.
+func (p *Planner) weak(s *state.VolumeSet, id string) bool {
+	failing := s.Copy(id).Failing
+	return cramped(s, p.View.Node(id)) != "" || !failing.IsZero() && p.due(failing.Add(keeperPatience))
+}
+
+// lastOf moves the elements that satisfy f to the end, and keeps the order otherwise.
+func lastOf[T any](list []T, f func(T) bool) []T {
+	rest := slices.DeleteFunc(slices.Clone(list), func(x T) bool { return !f(x) })
+	return append(slices.DeleteFunc(list, f), rest...)
 }
 
 // occupied returns why a node cannot take the set's volumes under their names, or "".
@@ -62,7 +99,7 @@ func (p *Planner) cannotHold(s *state.VolumeSet, n *state.Node, room bool) strin
 
 // cannotKeep returns why a node should have no copies, or "".
 func (p *Planner) cannotKeep(s *state.VolumeSet, n *state.Node) string {
-	if drained(n) || n.Status.State == swarm.NodeStateDown && p.due(n.Down.Add(keeperPatience)) {
+	if drained(n) || n.Disk.Err != "" || n.Status.State == swarm.NodeStateDown && p.due(n.Down.Add(keeperPatience)) {
 		return unavailable(n)
 	}
 	if s.Policy.Keepers != "" && !p.Filters.Satisfies(n, strings.Split(s.Policy.Keepers, ",")) {
@@ -76,43 +113,28 @@ func (p *Planner) chooseKeepers(s *state.VolumeSet) {
 	if !s.Policy.Active() {
 		return
 	}
-	var good, why []string
+	var good []string
 	for _, id := range s.Keepers {
 		// A former holder that was lost is not waited for.
 		if n, f := p.View.Node(id), s.FormerOn(id); n != nil && p.cannotKeep(s, n) == "" && (f == nil || n.Answers()) {
 			good = append(good, id)
 		}
 	}
-	if len(good) < s.Policy.Copies {
-		for _, n := range p.candidates(s) {
-			no := cmp.Or(unavailable(n), p.cannotKeep(s, n))
-			switch {
-			case len(good) == s.Policy.Copies || slices.Contains(good, n.ID):
-			case no != "":
-				why = append(why, n.Name()+" "+no)
-			case !slices.Contains(s.Retired, n.ID):
-				good, s.Keepers = append(good, n.ID), append(s.Keepers, n.ID)
-			}
-		}
-	}
+	good, why := p.addKeepers(s, good)
 	if len(good) < s.Policy.Copies {
 		problem(s, "has nodes for only %d of %d copies: %s", len(good), s.Policy.Copies,
 			reasons(why, "the swarm has no further node"))
 		return
 	}
-	good = slices.DeleteFunc(good, func(id string) bool { return s.Copy(id).Snapshot == "" })
-	if len(good) >= s.Policy.Copies && (s.Policy.Copies > 0 || s.Copy(state.Outside).Snapshot != "") {
-		// Of too many, those stay that work, and have had snapshots for the longest time.
-		failing := slices.DeleteFunc(slices.Clone(good),
-			func(id string) bool { return p.View.Node(id).Answers() && s.Copy(id).Err == "" })
-		good = append(slices.DeleteFunc(good, func(id string) bool { return slices.Contains(failing, id) }), failing...)
-		s.Keepers = slices.DeleteFunc(s.Keepers, func(id string) bool {
-			retires := !slices.Contains(good[:s.Policy.Copies], id)
-			if retires {
-				s.Retired = append(s.Retired, id)
-			}
-			return retires
-		})
+	p.retireKeepers(s, good)
+	var short []string
+	for _, id := range good {
+		if n := p.View.Node(id); cramped(s, n) != "" {
+			short = append(short, n.Name()+" "+cramped(s, n))
+		}
+	}
+	if len(short) > 0 && len(short) == len(good) {
+		problem(s, "fits on none of its keepers: %s; free some space there, or add a node", reasons(short, ""))
 	}
 	if s.Policy.Failover > 0 && !slices.ContainsFunc(s.Keepers, func(id string) bool {
 		n := p.View.Node(id)
@@ -122,6 +144,51 @@ func (p *Planner) chooseKeepers(s *state.VolumeSet) {
 			problem(s, "has no node for a failover: %s %s", n.Name(), occupied(s, n))
 		}
 	}
+}
+
+// addKeepers adds the nodes that good lacks, and one with room for each that is weak. It also returns why nodes were
+// passed over. The additions are limited, because copies that fail everywhere may be the holder's fault.
+func (p *Planner) addKeepers(s *state.VolumeSet, good []string) (_, why []string) {
+	strong := len(slices.DeleteFunc(slices.Clone(good), func(id string) bool { return p.weak(s, id) }))
+	if strong >= s.Policy.Copies {
+		return good, nil
+	}
+	for _, n := range lastOf(p.candidates(s), func(n *state.Node) bool { return cramped(s, n) != "" }) {
+		no, roomy := cmp.Or(unavailable(n), p.cannotKeep(s, n)), cramped(s, n) == ""
+		replaces := roomy && strong < s.Policy.Copies && len(good) <= 2*s.Policy.Copies
+		switch {
+		case len(good) >= s.Policy.Copies && !replaces || slices.Contains(good, n.ID):
+		case no != "":
+			why = append(why, n.Name()+" "+no)
+		case !slices.Contains(s.Retired, n.ID):
+			if good, s.Keepers = append(good, n.ID), append(s.Keepers, n.ID); roomy {
+				strong++
+			}
+		}
+	}
+	return good, why
+}
+
+// retireKeepers retires those that are not needed. Of too many, those stay that work, and have had snapshots for the
+// longest time. A weak one stays, and so does its replacement, until that has a copy.
+func (p *Planner) retireKeepers(s *state.VolumeSet, good []string) {
+	weak := func(id string) bool { return p.weak(s, id) }
+	with := slices.DeleteFunc(slices.Clone(good), func(id string) bool { return s.Copy(id).Snapshot == "" })
+	if len(with) < s.Policy.Copies || s.Policy.Copies == 0 && s.Copy(state.Outside).Snapshot == "" {
+		return
+	}
+	with = lastOf(with, func(id string) bool { return !p.View.Node(id).Answers() || s.Copy(id).Err != "" })
+	stay := lastOf(with, weak)[:s.Policy.Copies]
+	if slices.ContainsFunc(stay, weak) {
+		stay = good
+	}
+	s.Keepers = slices.DeleteFunc(s.Keepers, func(id string) bool {
+		retires := !slices.Contains(stay, id)
+		if retires {
+			s.Retired = append(s.Retired, id)
+		}
+		return retires
+	})
 }
 
 // candidates returns the nodes other than the holder, the best first: those that could take over at once, then those

@@ -199,7 +199,8 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 			released = released || labels[state.LabelVolumeCopies] == "0"
 			continue
 		}
-		if o := s.Policy; differ(o.Outside, own.Outside) || differ(o.Keep, own.Keep) || differ(o.Keepers, own.Keepers) {
+		if o := s.Policy; differ(o.Outside, own.Outside) || differ(o.Keep, own.Keep) ||
+			differ(o.Keepers, own.Keepers) || differ(o.OutsideKeep, own.OutsideKeep) {
 			problem(s, "does not get the outside, keep or keepers that service %s asks for, because another of its "+
 				"services asks for others: give them the same labels", name)
 		}
@@ -243,6 +244,10 @@ func merge(a, b state.CopyPolicy) state.CopyPolicy {
 	if b.Failover > a.Failover {
 		a.Failover, a.MaxAge = b.Failover, b.MaxAge
 	}
+	if a.Outside == "" || b.Outside != "" && b.OutsideEvery < a.OutsideEvery {
+		a.OutsideEvery = b.OutsideEvery
+	}
+	a.OutsideKeep = cmp.Or(a.OutsideKeep, b.OutsideKeep)
 	a.Keep, a.Outside, a.Keepers = cmp.Or(a.Keep, b.Keep), cmp.Or(a.Outside, b.Outside), cmp.Or(a.Keepers, b.Keepers)
 	return a
 }

@@ -54,11 +54,26 @@ func (p *Planner) Move(volume string, to *state.Node) (state.Op, error) {
 		return op, fmt.Errorf("volume %s is on node %s, which is not ready: wait for it, or continue from a copy with "+
 			"`meshswarm volume restore %[1]s`", volume, p.name(s.Holder))
 	}
+	if why := p.leftBehind(s); why != "" {
+		return op, fmt.Errorf("volume %s cannot move: %s", volume, why)
+	}
 	if why := p.cannotHold(s, to, true); why != "" {
 		return op, fmt.Errorf("node %s %s", to.Name(), why)
 	}
 	p.begin(s, state.ChangeMove, to.ID).ByHand = true
 	return op, nil
+}
+
+// leftBehind returns why a move would separate a service from data that is in no volume, or "".
+func (p *Planner) leftBehind(s *state.VolumeSet) string {
+	for _, service := range p.services(s) {
+		if dirs := state.DirectoriesOf(service, p.View.Node(s.Holder)); len(dirs) > 0 {
+			return fmt.Sprintf("service %s also has files in the directory %s, which would stay behind: make that a "+
+				"volume, or set the label %s=true to move without it", service.Spec.Name, dirs[0].Path,
+				state.LabelSharedBinds)
+		}
+	}
+	return ""
 }
 
 func (p *Planner) busy(s *state.VolumeSet, volume string) error {
@@ -69,9 +84,18 @@ func (p *Planner) busy(s *state.VolumeSet, volume string) error {
 		"--cancel %[2]s`", s.Change.Kind, volume, p.name(s.Change.To))
 }
 
+// Failover is a user's request to continue from a snapshot.
+type Failover struct {
+	// To is the next holder, or nil. Snapshot is "" for the newest.
+	To       *state.Node
+	Snapshot string
+	// Outside prefers the outside store. Force replaces a holder that is ready, and has the volumes.
+	Outside, Force bool
+}
+
 // FailOver returns the change that lets a set continue from a snapshot, however old, because its holder or its volumes
-// are lost. to may be nil, and snapshot "" for the newest.
-func (p *Planner) FailOver(volume string, to *state.Node, snapshot string, outside bool) (state.Op, error) {
+// are lost.
+func (p *Planner) FailOver(volume string, f Failover) (state.Op, error) {
 	s := p.View.VolumeSetOf(volume).Clone()
 	if s == nil {
 		return state.Op{}, notFound("volume " + volume + " has no copies in this swarm: see `meshswarm volume ls`, " +
@@ -84,10 +108,13 @@ func (p *Planner) FailOver(volume string, to *state.Node, snapshot string, outsi
 		return state.Op{}, p.busy(s, volume)
 	case s.Behind() && len(p.others(s)) > 0:
 		return state.Op{}, fmt.Errorf("volume %s %s", volume, p.behind(s))
-	case ready(holder) && hasAll(holder, s.Volumes) && !s.Behind():
-		return state.Op{}, fmt.Errorf("volume %s is in use on node %s: restore the snapshot into a new volume with "+
-			"--as NAME", volume, holder.Name())
-	case outside && s.OutsideSecret == "":
+	case f.Force && p.View.Level() < FinalLevel:
+		return state.Op{}, errOldNode
+	case ready(holder) && hasAll(holder, s.Volumes) && !s.Behind() && holder.Disk.Err == "" && !f.Force:
+		return state.Op{}, fmt.Errorf("volume %s is in use on node %s: take it back to a snapshot with --in-place, "+
+			"restore into a new volume with --as NAME, or give up that node's files with --force", volume,
+			holder.Name())
+	case f.Outside && s.OutsideSecret == "":
 		return state.Op{}, fmt.Errorf("volume %s has no copies outside (%s)", volume, state.LabelVolumeOutside)
 	}
 	keepers := p.keepers(s)
@@ -97,14 +124,14 @@ func (p *Planner) FailOver(volume string, to *state.Node, snapshot string, outsi
 		sources = append(sources, holder) // its snapshots are apart from the volumes that it has lost
 	}
 	source := state.Outside
-	if len(sources) > 0 && !outside {
+	if len(sources) > 0 && !f.Outside {
 		source = sources[0].ID
 	} else if s.OutsideSecret == "" {
 		return state.Op{}, fmt.Errorf("no node that answers has a copy of volume %s", volume)
 	}
-	targets := []*state.Node{to}
-	if to == nil {
-		if targets = slices.Concat(keepers, p.candidates(s)); ready(holder) {
+	targets := []*state.Node{f.To}
+	if f.To == nil {
+		if targets = slices.Concat(keepers, p.candidates(s)); ready(holder) && !hasAll(holder, s.Volumes) {
 			targets = slices.Insert(targets, 0, holder) // it has lost only the volumes
 		}
 	}
@@ -116,7 +143,7 @@ func (p *Planner) FailOver(volume string, to *state.Node, snapshot string, outsi
 		}
 		if no == "" {
 			c := p.begin(s, state.ChangeFailover, n.ID)
-			c.ByHand, c.Source, c.Snapshot = true, source, snapshot
+			c.ByHand, c.Source, c.Snapshot = true, source, f.Snapshot
 			return state.Op{Action: state.Update, Object: s, Expected: s.Modified}, nil
 		}
 		if text := n.Name() + " " + no; !slices.Contains(why, text) {

@@ -16,8 +16,8 @@ import (
 // Level is the swarm's level from which on sets are stored.
 const Level = 3
 
-// FinalLevel is the level from which on holders report final snapshots, and the target of a failover searches all
-// places for the newest snapshot.
+// FinalLevel is the level from which on holders report final snapshots, take snapshots on request and restore in
+// place, and the target of a failover searches all places for the newest snapshot.
 const FinalLevel = 4
 
 // linger is how long the outcome of a move, or the name of a new fork, is kept at least: the command reads it, and
@@ -65,6 +65,7 @@ func (p *Planner) Plan() Plan {
 	for _, old := range sets {
 		s := old.Clone()
 		ops := p.step(s, taken)
+		p.guard(s)
 		switch {
 		case p.over(s):
 			ops = append(ops, state.Op{Action: state.Delete, Object: old, Expected: old.Modified})
@@ -88,6 +89,7 @@ func (p *Planner) Plan() Plan {
 			}
 			s := p.newSet(holder, name, taken)
 			p.step(s, taken)
+			p.guard(s)
 			p.plan.Batches = append(p.plan.Batches, []state.Op{{Action: state.Create, Object: s}})
 		}
 	}

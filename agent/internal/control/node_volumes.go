@@ -133,7 +133,8 @@ func volumeOwner(v state.View, n *state.Node, name string) string {
 	if i < 0 {
 		return ""
 	}
-	if s := v.ServiceByName(n.Volumes[i].Service); s != nil && mountsVolume(s, name, true) {
+	if s := v.ServiceByName(n.Volumes[i].Service); s != nil &&
+		(mountsVolume(s, name, true) || state.IsKept(name) && !s.PendingDelete) {
 		return s.Spec.Name
 	}
 	for _, s := range v.Services() {

@@ -45,10 +45,17 @@ func copyLosses(s, old *state.Service) (notes []string) {
 	if was.Outside != "" && now.Outside == "" {
 		lost("its snapshots no longer go to the outside store", state.LabelVolumeOutside, "outside")
 	}
-	if was.Active() && now.Active() && keepsLess(now.Keep, was.Keep) {
-		notes = append(notes, fmt.Sprintf("service %s: its retention changes from %s to %s, so older snapshots are "+
-			"deleted, on the nodes and outside", s.Spec.Name, cmp.Or(was.Keep, snapshot.DefaultKeep),
-			cmp.Or(now.Keep, snapshot.DefaultKeep)))
+	shortened := func(from, to, where string) {
+		if now.Active() && was.Active() && keepsLess(to, from) {
+			notes = append(notes, fmt.Sprintf("service %s: its retention changes from %s to %s, so older snapshots "+
+				"are deleted, %s", s.Spec.Name, cmp.Or(from, snapshot.DefaultKeep), cmp.Or(to, snapshot.DefaultKeep),
+				where))
+		}
+	}
+	if was.OutsideKeep+now.OutsideKeep == "" {
+		shortened(was.Keep, now.Keep, "on the nodes and outside")
+	} else if shortened(was.Keep, now.Keep, "on the nodes"); was.Outside != "" && now.Outside != "" {
+		shortened(cmp.Or(was.OutsideKeep, was.Keep), cmp.Or(now.OutsideKeep, now.Keep), "in the outside store")
 	}
 	return notes
 }

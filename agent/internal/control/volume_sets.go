@@ -44,7 +44,28 @@ func (r request) failOver() (any, error) {
 		return nil, err
 	}
 	return r.changeHolder(f.Node, func(p *volumeset.Planner, to *state.Node) (state.Op, error) {
-		return p.FailOver(r.object, to, state.Clip(f.Snapshot, 128), f.Outside)
+		return p.FailOver(r.object,
+			volumeset.Failover{To: to, Snapshot: state.Clip(f.Snapshot, 128), Outside: f.Outside, Force: f.Force})
+	})
+}
+
+func (r request) takeSnapshot() (any, error) {
+	return r.changeHolder("", func(p *volumeset.Planner, _ *state.Node) (state.Op, error) {
+		return p.Snapshot(r.object)
+	})
+}
+
+func (r request) removeSnapshot() (any, error) { return r.withSnapshot((*volumeset.Planner).Drop) }
+
+func (r request) restoreInPlace() (any, error) { return r.withSnapshot((*volumeset.Planner).Restore) }
+
+func (r request) withSnapshot(f func(p *volumeset.Planner, volume, id string) (state.Op, error)) (any, error) {
+	id := r.FormValue("id")
+	if !snapshot.ValidID(id) {
+		return nil, apierr.Invalid("%.20q is not the ID of a snapshot", id)
+	}
+	return r.changeHolder("", func(p *volumeset.Planner, _ *state.Node) (state.Op, error) {
+		return f(p, r.object, id)
 	})
 }
 
@@ -73,6 +94,10 @@ func (r request) cancelMove() (any, error) {
 		s := v.VolumeSetOf(r.object).Clone()
 		if s == nil || s.Change == nil {
 			return nil, apierr.Conflict("volume %s is not moving", r.object)
+		}
+		if s.Change.Kind == state.ChangeRestore && s.Change.Phase == state.PhaseFinishing {
+			return nil, apierr.Conflict("the files of volume %s are being replaced: wait for that, and then "+
+				"restore the snapshot that was taken before", r.object)
 		}
 		s.Change.Err = cmp.Or(s.Change.Err, "it was cancelled")
 		return []state.Op{updateOp(s, false)}, nil

@@ -10,13 +10,15 @@ import (
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
+
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Hidden is a path inside a volume's mount that is in an anonymous volume instead.
 type Hidden struct{ Container, Path, Volume string }
 
 // Hiding returns the paths inside volumes that the images of their running writers declare as a VOLUME. It leaves out
-// the anonymous volumes that users have asked for, as is common for node_modules.
+// the anonymous volumes that users have asked for, as is common for node_modules, unless they are kept for their data.
 func (d *Disk) Hiding(ctx context.Context, names []string) (out []Hidden, err error) {
 	list, err := d.api.ContainerList(ctx, container.ListOptions{})
 	if err != nil {
@@ -47,8 +49,9 @@ func hiddenPaths(mounted []container.MountPoint, asked []mount.Mount, names []st
 		}
 		for _, inner := range mounted {
 			at := path.Clean(inner.Destination)
-			if anonymous(inner.Name) && strings.HasPrefix(at, path.Clean(outer.Destination)+"/") &&
-				!slices.ContainsFunc(asked, func(m mount.Mount) bool { return path.Clean(m.Target) == at }) {
+			wanted := slices.ContainsFunc(asked, func(m mount.Mount) bool { return path.Clean(m.Target) == at })
+			if (anonymous(inner.Name) && !wanted || state.IsKept(inner.Name)) &&
+				strings.HasPrefix(at, path.Clean(outer.Destination)+"/") {
 				out = append(out, Hidden{Path: at, Volume: outer.Name})
 			}
 		}

@@ -36,6 +36,8 @@ const (
 type describer interface {
 	Describe(ctx context.Context) (swarm.NodeDescription, error)
 	DataVolumes(ctx context.Context) ([]state.Volume, error)
+	DataPaths(ctx context.Context) ([]state.DataPath, error)
+	VolumesDir() string
 }
 
 // Config says where the facts come from.
@@ -50,6 +52,8 @@ type Config struct {
 	MeshKey, NextMeshKey string
 	// Trusts returns the root CAs that this node trusts.
 	Trusts func() []string
+	// HasSets reports whether the node takes part in a volume set.
+	HasSets func() bool
 	// Changed is called when there are new facts.
 	Changed func()
 }
@@ -181,6 +185,7 @@ func (f *Facts) Run(ctx context.Context) error {
 	defer tick.Stop()
 	glance := time.NewTicker(glanceEvery)
 	defer glance.Stop()
+	go f.watchDisk(ctx) // not awaited: a call on a broken disk may never return
 	for first := true; ; first = false {
 		seen := f.look(ctx)
 		if first {
@@ -227,14 +232,19 @@ func (f *Facts) VolumesChanged() {
 // lookForVolumes reports whether the list of volumes has changed. If they cannot be listed, the last list stays.
 func (f *Facts) lookForVolumes(ctx context.Context) bool {
 	volumes, err := f.Engine.DataVolumes(ctx)
+	var paths []state.DataPath
+	if err == nil {
+		paths, err = f.Engine.DataPaths(ctx)
+	}
 	if err != nil {
 		f.Settings.Logger.Warn("list this node's volumes", "err", err)
 		return false
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	same := f.current.Volumes != nil && slices.EqualFunc(f.current.Volumes, volumes, state.Volume.Equal)
-	f.current.Volumes = volumes
+	same := f.current.Volumes != nil && slices.EqualFunc(f.current.Volumes, volumes, state.Volume.Equal) &&
+		slices.Equal(f.current.Paths, paths)
+	f.current.Volumes, f.current.Paths = volumes, paths
 	return !same
 }
 

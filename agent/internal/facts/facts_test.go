@@ -21,6 +21,10 @@ func (d describes) Describe(context.Context) (swarm.NodeDescription, error) { re
 
 func (d describes) DataVolumes(context.Context) ([]state.Volume, error) { return nil, nil }
 
+func (d describes) DataPaths(context.Context) ([]state.DataPath, error) { return nil, nil }
+
+func (d describes) VolumesDir() string { return "" }
+
 // The first facts of a session are those of the first look: the leader moves the tasks of a node that has lost what
 // they need.
 func TestFirstFacts(t *testing.T) {
@@ -140,6 +144,7 @@ func device(kind, name string) swarm.GenericResource {
 // newFacts is New for a node that is not on trial, and whose containers can start unless c says otherwise.
 func newFacts(c Config) *Facts {
 	c.Level = func() int { return state.Level }
+	c.HasSets = func() bool { return false }
 	if c.StartError == nil {
 		c.StartError = func() string { return "" }
 	}

@@ -28,8 +28,10 @@ func validateCopies(spec *swarm.ServiceSpec) error {
 	if !policy.Active() {
 		return nil
 	}
-	if _, err := snapshot.ParseKeep(policy.Keep); err != nil {
-		return apierr.Invalid("invalid label %s: %w", state.LabelVolumeKeep, err)
+	for _, label := range []string{state.LabelVolumeKeep, state.LabelVolumeOutsideKeep} {
+		if _, err := snapshot.ParseKeep(spec.Labels[label]); err != nil {
+			return apierr.Invalid("invalid label %s: %w", label, err)
+		}
 	}
 	if policy.Keepers != "" {
 		if err := sched.CheckConstraints(strings.Split(policy.Keepers, ",")); err != nil {
@@ -72,6 +74,12 @@ func validateCopies(spec *swarm.ServiceSpec) error {
 
 // checkCopies refuses copies that the swarm cannot make.
 func checkCopies(v state.View, s *state.Service) error {
+	for _, key := range []string{state.LabelVolumeOutsideEvery, state.LabelVolumeOutsideKeep, state.LabelSharedBinds} {
+		if _, ok := s.Spec.Labels[key]; ok && v.Level() < volumeset.FinalLevel {
+			return apierr.Invalid("label %s: a node of the swarm runs an older meshswarm, which would ignore it: "+
+				"upgrade all nodes first (`meshswarm doctor` names them)", key)
+		}
+	}
 	policy, _ := state.ParseCopyPolicy(s.Spec.Labels)
 	switch _, counted := s.Spec.Labels[state.LabelVolumeCopies]; {
 	case (counted || policy.Active()) && v.Level() < volumeset.Level:

@@ -26,9 +26,14 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 			if err := validateCopies(s); err != nil {
 				return err
 			}
+		case k == state.LabelSharedBinds:
+			if value != "true" {
+				return apierr.Invalid(`invalid label %s=%q: must be "true", or be left out`, k, value)
+			}
 		case strings.HasPrefix(k, volumeLabels) && k != state.LabelVolumeWait:
+			others := append(state.CopyLabels(), state.LabelSharedBinds)
 			return apierr.Invalid("unknown label %s: for volumes there are %s, %s", k, state.LabelVolumeWait,
-				strings.ReplaceAll(strings.Join(state.CopyLabels(), ", "), volumeLabels, "."))
+				strings.ReplaceAll(strings.Join(others, ", "), volumeLabels, "."))
 		case k == state.LabelUpdateTimeout:
 			if d, err := time.ParseDuration(value); err != nil || d < state.MinUpdateTimeout {
 				return apierr.Invalid("invalid label %s=%q: must be a duration of at least %s, such as 10m",

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
@@ -69,17 +70,21 @@ func (s *set) newest(ctx context.Context) (h snapshot.Header, next <-chan struct
 }
 
 // tellCopy reports the newest snapshot in a place, or, without an ID, only why there is no newer one.
-func (s *set) tellCopy(v *state.VolumeSet, place string, h snapshot.Header, sent int64, err error) {
+func (s *set) tellCopy(v *state.VolumeSet, c state.VolumeCopy) {
 	s.tell(v, func(r *state.VolumeSetReport) {
-		i := slices.IndexFunc(r.Copies, func(c state.VolumeCopy) bool { return c.Node == place })
-		if i < 0 {
-			i, r.Copies = len(r.Copies), append(r.Copies, state.VolumeCopy{Node: place})
+		switch i := slices.IndexFunc(r.Copies, func(o state.VolumeCopy) bool { return o.Node == c.Node }); {
+		case i < 0:
+			r.Copies = append(r.Copies, c)
+		case c.Snapshot == "":
+			r.Copies[i].Err = c.Err
+		default:
+			r.Copies[i] = c
 		}
-		if h.ID != "" {
-			r.Copies[i] = state.VolumeCopy{Node: place, Snapshot: h.ID, Taken: h.Time, Sent: sent}
-		}
-		r.Copies[i].Err = errorText(err)
 	})
+}
+
+func copyOf(place string, h snapshot.Header) state.VolumeCopy {
+	return state.VolumeCopy{Node: place, Snapshot: h.ID, Taken: h.Time}
 }
 
 // tellLater reports that this node has snapshots of an epoch which a recovered store has forgotten.
@@ -107,44 +112,97 @@ func (s *set) tellFailure(v *state.VolumeSet, err error) {
 	}
 }
 
-// takeSnapshots takes the holder's snapshots on time, and applies the retention.
+// takeSnapshots takes the holder's snapshots on time and on request, and applies the retention.
 func (s *set) takeSnapshots(ctx context.Context, v *state.VolumeSet) {
 	defer s.fault(checkOwn, nil)
 	defer s.fault(coverAll, nil)
 	every, wait := v.Policy.Every, time.Duration(0)
 	if h, _, _ := s.newest(ctx); h.Epoch == v.Epoch && hasAll(&h, v.Volumes) {
 		wait = min(every, time.Until(h.Time.Add(every))) // the clock may have been set back
-		s.tellCopy(v, v.Holder, h, 0, nil)
+		s.tellCopy(v, copyOf(v.Holder, h))
 	} else if v.Epoch > 1 {
 		wait = min(every, startTime)
+	} else {
+		s.awaitWriters(ctx, v)
 	}
 	for failures := 0; s.awaitTurn(ctx, v, wait) == nil; {
 		began := time.Now()
-		lull, _ := s.lull()
-		h, err := s.takeSnapshot(ctx, v, disk.Base(filepath.Join(s.dir, baseDir)))
+		err := s.takeNext(ctx, v)
 		if ctx.Err() != nil {
 			return
 		}
-		if err == nil {
-			failures = 0
-			s.noteStored()
-			s.tellCopy(v, v.Holder, h, 0, nil)
-		}
-		s.tell(v, func(r *state.VolumeSetReport) {
-			s.taken = taken{outcome{h.ID, err}, v.Epoch, lull}
-			s.noteFinalLocked(v, r.Status)
-		})
 		if errors.Is(err, disk.ErrStarting) {
-			wait = min(every, 2*minRetry)
+			wait, _ = 0, ctxtime.Sleep(ctx, min(every, minRetry))
 			continue
 		}
 		s.fault(coverAll, s.covered(ctx, v))
 		s.tellFailure(v, err)
-		s.prune(ctx, checkOwn, s.repository()) // after a failure, too: the disk may be full
+		if errors.Is(err, syscall.ENOSPC) || s.repository().Tight() {
+			s.shed(ctx, v)
+		}
+		s.prune(ctx) // after a failure, too: the disk may be full
 		// Writers that are paused for each snapshot get time between two, however long those take.
 		wait = max(every-time.Since(began), every/10)
-		if err != nil {
-			wait, failures = min(wait, maxRetry<<min(failures, 10)), failures+1
+		if failures++; err == nil {
+			failures = 0
+		} else {
+			wait = min(wait, maxRetry<<min(failures-1, 10))
+		}
+	}
+}
+
+// takeNext takes a snapshot, for the first open request if there is one, and reports the outcome.
+func (s *set) takeNext(ctx context.Context, v *state.VolumeSet) error {
+	lull, _ := s.lull()
+	request := s.request()
+	h, err := s.takeSnapshot(ctx, v, func(h *snapshot.Header) {
+		if request.ID != "" && request.ID == s.request().ID { // else the change that waited for it has begun
+			h.Reason, h.Kept = request.Reason, request.Service == ""
+		}
+	})
+	if ctx.Err() != nil {
+		return err
+	}
+	s.tell(v, func(r *state.VolumeSetReport) {
+		s.taken = taken{outcome{h.ID, err}, v.Epoch, lull}
+		s.noteFinalLocked(v, r.Status)
+		if request.ID != "" && !errors.Is(err, disk.ErrStarting) {
+			answer := state.SnapshotAnswer{ID: request.ID, Snapshot: h.ID, Taken: h.Time, Err: errorText(err)}
+			r.Answers = append(r.Answers[max(0, len(r.Answers)+1-state.MaxSnapshotRequests):], answer)
+		}
+	})
+	if err == nil {
+		s.noteStored()
+		s.tellCopy(v, copyOf(v.Holder, h))
+	}
+	return err
+}
+
+// request returns the first request that this node has not answered. It has no ID if there is none.
+func (s *set) request() state.SnapshotRequest {
+	v, _ := s.view()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, q := range v.Requests {
+		answered := slices.ContainsFunc(s.report.Answers, func(a state.SnapshotAnswer) bool { return a.ID == q.ID })
+		if q.Pending() && !answered {
+			return q
+		}
+	}
+	return state.SnapshotRequest{}
+}
+
+// awaitWriters delays a set's first snapshot until its tasks have been healthy for a moment, but by one interval at
+// most. That snapshot is kept for its whole day, and should not show half of a database's initialisation.
+func (s *set) awaitWriters(ctx context.Context, v *state.VolumeSet) {
+	starting := func(t state.AssignedTask) bool {
+		since := s.n.cfg.RunningSince(t.Task.ID)
+		return !stops(t) && !state.Terminal(t.Task.Status.State) && (since.IsZero() || time.Since(since) < startTime)
+	}
+	for began := time.Now(); time.Since(began) < v.Policy.Every && slices.ContainsFunc(s.tasks(v), starting); {
+		if now, _ := s.lull(); now != writing || s.request().ID != "" ||
+			ctxtime.Sleep(ctx, min(lookEvery, v.Policy.Every)) != nil {
+			return
 		}
 	}
 }
@@ -153,8 +211,11 @@ func hasAll(h *snapshot.Header, volumes []string) bool {
 	return !slices.ContainsFunc(volumes, func(name string) bool { return !h.Has(name) })
 }
 
-// takeSnapshot runs the services' commands, and takes one snapshot.
-func (s *set) takeSnapshot(ctx context.Context, v *state.VolumeSet, parent string) (h snapshot.Header, err error) {
+// takeSnapshot runs the services' commands, and takes one snapshot. mark may add to its header when all is read.
+func (s *set) takeSnapshot(
+	ctx context.Context, v *state.VolumeSet, mark func(*snapshot.Header),
+) (h snapshot.Header, err error) {
+	parent := disk.Base(filepath.Join(s.dir, baseDir))
 	a, _ := s.n.assignments()
 	h = snapshot.Header{Epoch: v.Epoch, Node: a.Nodes[v.Holder].Hostname}
 	volumes, err := s.n.cfg.Disk.Describe(ctx, v.Volumes)
@@ -172,10 +233,10 @@ func (s *set) takeSnapshot(ctx context.Context, v *state.VolumeSet, parent strin
 		}
 	}
 	h.Services = slices.Compact(h.Services)
-	stored, err := s.capture(ctx, v, h, parent)
+	stored, err := s.capture(ctx, v, h, parent, mark)
 	if parent != "" && (errors.Is(err, snapshot.ErrNotFound) || errors.Is(err, snapshot.ErrDamaged)) {
 		s.log.Warn("the last snapshot is of no use for the next: reading all files", "err", err)
-		return s.capture(ctx, v, h, "")
+		return s.capture(ctx, v, h, "", mark)
 	}
 	return stored, err
 }
@@ -202,7 +263,7 @@ func (s *set) runBefore(ctx context.Context, v *state.VolumeSet, u state.VolumeU
 
 // capture stores the changes since parent as the snapshot h.
 func (s *set) capture(
-	ctx context.Context, v *state.VolumeSet, h snapshot.Header, parent string,
+	ctx context.Context, v *state.VolumeSet, h snapshot.Header, parent string, mark func(*snapshot.Header),
 ) (snapshot.Header, error) {
 	w, err := s.repository().NewWriter(ctx, parent)
 	if err != nil {
@@ -216,6 +277,7 @@ func (s *set) capture(
 		return h, err
 	}
 	h.Time = got.Time
+	mark(&h)
 	if h, err = w.Commit(h); err != nil {
 		return h, err
 	}
@@ -224,17 +286,6 @@ func (s *set) capture(
 		s.log.Warn("the next snapshot has to read more", "err", err)
 	}
 	return h, nil
-}
-
-// prune applies the retention to a repository of the set and checks it, while the policy asks for copies.
-func (s *set) prune(ctx context.Context, what string, r *snapshot.Repository) {
-	keep, err := s.retention()
-	if v, _ := s.view(); err == nil && v.Policy.Active() {
-		err = r.Prune(ctx, keep)
-	}
-	if ctx.Err() == nil {
-		s.fault(what, err)
-	}
 }
 
 // outside opens the set's repository outside.
@@ -250,70 +301,6 @@ func (s *set) outside(ctx context.Context) (*snapshot.Repository, error) {
 	return o.Open(s.id), nil
 }
 
-// copyTo sends each newest snapshot of the holder to a keeper, or outside. A slow place leaves some out.
-func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
-	// A keeper that is retired and chosen again has lost its copy.
-	defer s.tell(v, func(r *state.VolumeSetReport) {
-		r.Copies = slices.DeleteFunc(r.Copies, func(c state.VolumeCopy) bool { return c.Node == place })
-		delete(s.sent, place)
-	})
-	// This is kept, so that the copies go on without a leader. It is opened before the first snapshot, which may be the
-	// final one of a stack whose secret has been removed with it.
-	var outside *snapshot.Repository
-	if place == state.Outside {
-		defer s.fault(checkOutside, nil)
-		outside, _ = s.outside(ctx) // send tries again, and reports the error
-	}
-	send := func(id string) (sent int64, err error) {
-		if place != state.Outside {
-			keeper, err := s.n.remote(place, s.id)
-			if err != nil {
-				return 0, err
-			}
-			return keeper.Push(ctx, s.repository(), id)
-		}
-		if outside == nil {
-			if outside, err = s.outside(ctx); err != nil {
-				return 0, err
-			}
-		}
-		return snapshot.Copy(ctx, outside, s.repository(), id)
-	}
-	for done, failures := "", 0; ctx.Err() == nil; {
-		h, next, err := s.newest(ctx)
-		if err == nil && h.Epoch == v.Epoch && h.ID != done {
-			var sent int64
-			if sent, err = send(h.ID); err == nil {
-				done, failures = h.ID, 0
-				s.tellCopy(v, place, h, sent, nil)
-			}
-			if ctx.Err() == nil {
-				s.mu.Lock()
-				s.sent[place] = outcome{h.ID, err}
-				s.mu.Unlock()
-			}
-			if err == nil && outside != nil {
-				s.prune(ctx, checkOutside, outside)
-			}
-		}
-		var again <-chan time.Time
-		if err != nil && ctx.Err() == nil {
-			again = time.After(backoff(failures))
-			if failures++; failures > 1 { // a new keeper may hear of the set later than the holder
-				s.tellCopy(v, place, snapshot.Header{}, 0, err)
-			}
-			if failures == 2 {
-				s.log.Warn("copy a snapshot", "volumes", v.Volumes, "peer", place, "err", err)
-			}
-		}
-		select {
-		case <-ctx.Done():
-		case <-next:
-		case <-again:
-		}
-	}
-}
-
 // keep is a keeper's job: it reports its newest snapshot, which the holder may not live to do, and applies the
 // retention.
 func (s *set) keep(ctx context.Context, v *state.VolumeSet) {
@@ -321,9 +308,11 @@ func (s *set) keep(ctx context.Context, v *state.VolumeSet) {
 	for ctx.Err() == nil {
 		h, next, _ := s.newest(ctx) // prune meets the same error
 		if h.ID != "" {
-			s.tellCopy(v, s.n.cfg.NodeID, h, 0, nil)
+			s.tellCopy(v, copyOf(s.n.cfg.NodeID, h))
 		}
-		s.prune(ctx, checkOwn, s.repository())
+		if now, _ := s.view(); now.Policy.Active() {
+			s.prune(ctx)
+		}
 		select {
 		case <-ctx.Done():
 		case <-next:

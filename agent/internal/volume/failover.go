@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -80,6 +79,11 @@ func (s *set) search(ctx context.Context, v *state.VolumeSet) (offers []offer, u
 	}
 	asking.Wait()
 	offers = slices.Concat(found...)
+	for i, o := range offers {
+		if c := v.Copy(o.place); c.Snapshot == o.ID && c.SameAs != "" { // it shows that later instant, too
+			offers[i].Time, offers[i].Sequence = c.Taken, max(o.Sequence, c.Taken.UnixMilli())
+		}
+	}
 	if !v.Recovered && v.Change.Snapshot == "" { // later epochs then come from a swarm restored from our backup
 		offers = slices.DeleteFunc(offers, func(o offer) bool { return o.Epoch > v.Epoch })
 	}
@@ -153,8 +157,7 @@ func (s *set) restore(ctx context.Context, v *state.VolumeSet, offers []offer) (
 			}
 			return o.Header, old
 		case !hasAll(&o.Header, v.Volumes):
-			failed = cmp.Or(failed, fmt.Errorf("snapshot %s lacks one of the volumes %s: restore those that it has "+
-				"with `meshswarm volume restore NAME --as NEW`", o.ID, strings.Join(v.Volumes, ", ")))
+			failed = cmp.Or(failed, lacksVolume(o.ID, v))
 		default:
 			if keeps && o.place != self { // most blocks are here already
 				if _, err := snapshot.Copy(ctx, s.repository(), o.source, o.ID); err == nil {

@@ -119,8 +119,8 @@ func (s *set) noteFinalLocked(v *state.VolumeSet, status *state.HolderStatus) {
 	status.Final = final.snapshot
 }
 
-// awaitTurn returns nil when the next snapshot is due: after wait, or as soon as the writers have ended. No more follow
-// the final snapshot of a node that stops, or of services that are gone, so that all places get the same one.
+// awaitTurn returns nil when the next snapshot is due: after wait, on request, or as soon as the writers have ended. No
+// more follow the final snapshot of a node that stops, or of services that are gone, so that all places get the same.
 func (s *set) awaitTurn(ctx context.Context, v *state.VolumeSet, wait time.Duration) error {
 	onTime, settled := time.After(wait), time.After(startTime)
 	for {
@@ -129,6 +129,8 @@ func (s *set) awaitTurn(ctx context.Context, v *state.VolumeSet, wait time.Durat
 		final, tried := s.final(v)
 		var unwritten <-chan time.Time
 		switch {
+		case now != nodeStopped && s.request().ID != "":
+			return nil
 		case now == noWriterYet && !tried && len(v.Users) > 0:
 			unwritten = settled // tasks are probably about to start
 		case now != writing && !tried:

@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -21,11 +23,77 @@ import (
 // handOnTime is how long a retired node waits for the others before it reports that.
 const handOnTime = 10 * time.Minute
 
-// retention returns that of the set as it is now.
+// maxShedded limits how many snapshots a holder remembers not to fetch again.
+const maxShedded = 1024
+
+func retention(v *state.VolumeSet, text string) (snapshot.Retention, error) {
+	keep, err := snapshot.ParseKeep(text)
+	return snapshot.Retention{Keep: keep, Spared: v.Spared, Dropped: v.Dropped, Epoch: v.Epoch, Now: time.Now()}, err
+}
+
+// retention returns that of this node as it is now. While no service asks for copies, no snapshot expires.
 func (s *set) retention() (snapshot.Retention, error) {
 	v, _ := s.view()
-	keep, err := snapshot.ParseKeep(v.Policy.Keep)
-	return snapshot.Retention{Keep: keep, Spared: v.Spared, Epoch: v.Epoch, Now: time.Now()}, err
+	keep, err := retention(v, v.Policy.Keep)
+	if !v.Policy.Active() {
+		keep.Keep.Last = math.MaxInt
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	keep.Dropped = slices.Concat(keep.Dropped, s.shedded)
+	return keep, err
+}
+
+// prune applies the retention to the node's repository, and checks it.
+func (s *set) prune(ctx context.Context) {
+	keep, err := s.retention()
+	if err == nil {
+		err = s.repository().Prune(ctx, keep)
+	}
+	if ctx.Err() != nil {
+		return
+	}
+	s.fault(checkOwn, err)
+	v, _ := s.view()
+	stored := s.repository().Stored()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r := s.report; r.Status != nil && r.Epoch == v.Epoch {
+		r.Status.Stored = stored
+		wakeup.Send(s.dirty)
+	}
+}
+
+// shed has the next prune give up the holder's older snapshots that a keeper or the outside store has, because the
+// volumes and new snapshots need the space.
+func (s *set) shed(ctx context.Context, v *state.VolumeSet) {
+	own, _ := s.repository().Snapshots(ctx) // prune meets the same error
+	if len(own) < 2 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, searchTime)
+	defer cancel()
+	now, _ := s.view()
+	places, older := s.n.up(now.Keepers), own[1:]
+	if len(places) == 0 && now.Policy.Outside != "" && !own[0].SameFiles(&own[len(own)-1]) { // listings cost money
+		places = []string{state.Outside}
+	}
+	var ids []string
+	for _, place := range places {
+		has, _ := (&sender{set: s, v: v, place: place}).list(ctx) // copyTo reports a place that fails
+		for _, h := range has {
+			if slices.ContainsFunc(older, func(o snapshot.Header) bool { return o.ID == h.ID }) {
+				ids = append(ids, h.ID)
+			}
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.shedded) == 0 && len(ids) > 0 {
+		s.log.Warn("the disk is nearly full: this node gives up the older snapshots that other places have",
+			"volumes", v.Volumes)
+	}
+	s.shedded = append(s.shedded[max(0, len(s.shedded)-maxShedded):], ids...)
 }
 
 // behind reports whether the newest of own is older than the newest of other.
@@ -54,7 +122,7 @@ func (s *set) fetchHistory(ctx context.Context, peer string) {
 	}
 }
 
-// fetchOlder does nothing while this node is behind: a slow link is for the newest snapshot first.
+// fetchOlder does nothing while this node is behind or short of space: link and disk are for the newest snapshot first.
 func (s *set) fetchOlder(ctx context.Context, peer string) error {
 	src, offered, err := s.n.list(ctx, peer, s.id)
 	own, unread := s.repository().Snapshots(ctx)
@@ -64,6 +132,9 @@ func (s *set) fetchOlder(ctx context.Context, peer string) error {
 	}
 	var failed error
 	for _, h := range keep.Wants(own, offered) {
+		if s.repository().Tight() {
+			break
+		}
 		_, err := snapshot.Copy(ctx, s.repository(), src, h.ID)
 		if errors.Is(err, snapshot.ErrDamaged) {
 			failed = cmp.Or(failed, err)
@@ -86,7 +157,7 @@ func (s *set) retire(ctx context.Context, v *state.VolumeSet) {
 		err := errors.Join(os.RemoveAll(filepath.Join(s.dir, repoDir)), os.RemoveAll(filepath.Join(s.dir, baseDir)))
 		_ = os.Remove(s.dir) // unless a fork is being made
 		s.mu.Lock()
-		s.repo = nil
+		s.repo, s.shedded = nil, nil
 		s.mu.Unlock()
 		if s.fault(what, err); err == nil {
 			s.tell(v, func(r *state.VolumeSetReport) { r.Copies, r.Deleted = nil, true })
@@ -101,15 +172,15 @@ func (s *set) retire(ctx context.Context, v *state.VolumeSet) {
 	})
 }
 
-// handedOn returns an error while the holder, or a keeper that is up, wants a snapshot of this node. Nobody can fetch a
-// damaged one: whole has those that were checked.
+// handedOn returns an error while a keeper that is up, or without one the holder, wants a snapshot of this node. Nobody
+// can fetch a damaged one: whole has those that were checked.
 func (s *set) handedOn(ctx context.Context, whole map[string]bool) error {
 	v, _ := s.view()
 	if v.ID != "" && len(v.Volumes) == 0 {
 		return nil
 	}
 	own, err := s.repository().Snapshots(ctx)
-	keep, invalid := s.retention()
+	keep, invalid := retention(v, v.Policy.Keep)
 	if err := cmp.Or(err, invalid); err != nil || len(own) == 0 {
 		return err
 	}
@@ -119,6 +190,8 @@ func (s *set) handedOn(ctx context.Context, whole map[string]bool) error {
 			return fmt.Errorf("ask %s for its own: %w", s.n.name(node), err)
 		} else if behind(has, own) {
 			return fmt.Errorf("%s has no newer one yet", s.n.name(node))
+		} else if node == v.Holder && len(s.n.up(v.Keepers)) > 0 {
+			continue // it fetches them from the keepers, if it has the space
 		}
 		for _, h := range keep.Wants(has, own) {
 			if _, checked := whole[h.ID]; !checked {

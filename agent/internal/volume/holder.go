@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/docker/go-units"
+
 	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/internal/disk"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -38,7 +40,7 @@ func (s *set) giveUp(ctx context.Context, v *state.VolumeSet) {
 				return err
 			}
 			if former.Fork {
-				fork, err := s.fork(ctx, name)
+				fork, err := s.fork(ctx, name, v.Status.Size)
 				if err != nil {
 					return fmt.Errorf("keep volume %s as a fork: %w", name, err)
 				}
@@ -71,8 +73,9 @@ func (s *set) giveUp(ctx context.Context, v *state.VolumeSet) {
 // is removed before the node can hold the set again: the forks of a later failover must not count as made.
 const forkFile = "fork"
 
-// fork copies a volume to its fork, unless that was done before. It returns "" if there is neither.
-func (s *set) fork(ctx context.Context, name string) (string, error) {
+// fork renames or copies a volume to its fork, unless that was done before. It returns "" if there is neither. size is
+// about that of all the set's volumes.
+func (s *set) fork(ctx context.Context, name string, size int64) (string, error) {
 	path, d := filepath.Join(s.dir, forkFile), s.n.cfg.Disk
 	suffix, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -101,8 +104,16 @@ func (s *set) fork(ctx context.Context, name string) (string, error) {
 	if had, err := d.Describe(ctx, []string{fork}); err == nil && had[0].Labels[docker.LabelForkOf] == name {
 		return fork, nil
 	}
-	in, err := d.Create(ctx, tag,
-		[]disk.Volume{{Name: fork, From: name, Labels: map[string]string{docker.LabelForkOf: name}}})
+	labels := map[string]string{docker.LabelForkOf: name}
+	if err := s.n.cfg.Rename(ctx, name, fork, labels); !errors.Is(err, errors.ErrUnsupported) {
+		return fork, err
+	}
+	if free := s.n.cfg.Free(); free > 0 && free < size {
+		return "", fmt.Errorf("the copy needs %s, and %s are free: free some space, or save the volume with "+
+			"`meshswarm volume export --node` and remove it", units.BytesSize(float64(size)),
+			units.BytesSize(float64(free)))
+	}
+	in, err := d.Create(ctx, tag, []disk.Volume{{Name: fork, From: name, Labels: labels}})
 	if err != nil {
 		return "", err
 	}

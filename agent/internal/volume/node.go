@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -64,10 +65,17 @@ type Config struct {
 	Save func() error
 	// Exec runs a shell command in a task, if that is running.
 	Exec func(ctx context.Context, taskID, command string) error
+	// RunningSince returns when a task became healthy; zero if it is not.
+	RunningSince func(taskID string) time.Time
 	// Idle returns an error while a container with a volume runs.
 	Idle func(ctx context.Context, name string) error
 	// Remove removes a volume, and the containers of ended tasks that have it.
 	Remove func(ctx context.Context, name string) error
+	// Rename gives a volume another name and further labels, and removes the containers of ended tasks that have it.
+	// It returns errors.ErrUnsupported if the engine cannot do that.
+	Rename func(ctx context.Context, from, to string, labels map[string]string) error
+	// Free returns the free bytes for volumes; zero if that is unknown.
+	Free func() int64
 	// Prefetch fetches an image, unless the node has it.
 	Prefetch func(ctx context.Context, image string) error
 	// Attached and Leases are those of FenceConfig.
@@ -134,6 +142,12 @@ func (n *Node) assignments() (state.Assignments, <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.assigned, n.changed
+}
+
+// HasSets reports whether the node takes part in a set.
+func (n *Node) HasSets() bool {
+	a, _ := n.assignments()
+	return len(a.VolumeSets) > 0
 }
 
 // Permit returns a temporary error while a task must not start because of its volumes.

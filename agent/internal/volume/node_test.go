@@ -32,6 +32,7 @@ type fakeDisk struct {
 
 	mu       sync.Mutex
 	captures int
+	still    bool // the file stays as it is
 	fail     error
 	paused   bool
 	missing  error // of Describe
@@ -57,7 +58,12 @@ func (d *fakeDisk) Describe(_ context.Context, names []string) (out []disk.Volum
 
 func (d *fakeDisk) Capture(_ context.Context, o disk.CaptureOptions, sink snapshot.Sink) (c disk.Captured, err error) {
 	var data []byte
-	d.with(func() { d.captures++; data, err = fmt.Appendf(nil, "capture %d", d.captures), d.fail })
+	d.with(func() {
+		if !d.still {
+			d.captures++
+		}
+		data, err = fmt.Appendf(nil, "capture %d", d.captures), d.fail
+	})
 	if err != nil {
 		return c, err
 	}
@@ -138,6 +144,7 @@ type testSwarm struct {
 	prefetches           int
 	outside              string
 	asked                bool // for outside
+	starting             int  // how often the tasks are still found not to be healthy
 }
 
 func newTestSwarm(t *testing.T, change func(*state.VolumeSet)) *testSwarm {
@@ -210,6 +217,15 @@ func (w *testSwarm) add(id string, addr netip.Addr) {
 			w.with(func() { file, w.asked = []byte(w.outside), true })
 			return file, nil
 		},
+		RunningSince: func(string) (since time.Time) {
+			w.with(func() {
+				if w.starting--; w.starting < 0 {
+					since = time.Unix(1, 0)
+				}
+			})
+			return since
+		},
+		Remove:   func(context.Context, string) error { return w.disks[id].settle("remove", "") },
 		Attached: func() []string { return nil },
 	})
 }

@@ -47,6 +47,8 @@ type set struct {
 	stored chan struct{}        // closed and replaced when the repository gets a snapshot
 	taken  taken
 	sent   map[string]outcome // by place
+	// shedded are the snapshots that this node has given up for their space.
+	shedded []string
 	// unreported is set from a change of the report until the leader has it.
 	unreported bool
 }
@@ -88,6 +90,13 @@ func (s *set) jobs(v *state.VolumeSet, fenced bool) map[string]job {
 		add(s.receive, "receive", c.ID)
 	case c.Kind == state.ChangeFailover && c.To == self:
 		add(s.failOver, "fail over", c.ID)
+	case c.Kind == state.ChangeRestore && c.To == self && c.Phase == state.PhaseCopying:
+		add(s.prepareRestore, "prepare restore", c.ID)
+	case c.Kind == state.ChangeRestore && c.To == self && c.Phase == state.PhaseFinishing:
+		add(s.restoreInPlace, "restore", c.ID)
+	}
+	if len(v.Dropped) > 0 && v.Change == nil && (v.Holder == self || slices.Contains(v.Keepers, self)) {
+		add(func(ctx context.Context, _ *state.VolumeSet) { s.prune(ctx) }, "drop", v.Dropped)
 	}
 	if f := v.FormerOn(self); f != nil && (f.Fork || !v.Arriving) {
 		add(s.giveUp, "give up", f.Fork, f.Volumes)
@@ -117,7 +126,7 @@ func (s *set) jobs(v *state.VolumeSet, fenced bool) map[string]job {
 		}
 		if v.Policy.Outside != "" {
 			add(func(ctx context.Context, v *state.VolumeSet) { s.copyTo(ctx, v, state.Outside) },
-				"outside", v.OutsideSecret)
+				"outside", v.OutsideSecret, v.Policy.OutsideEvery, v.Dropped)
 		}
 	case slices.Contains(v.Keepers, self) && v.Change == nil:
 		add(s.keep, "keep")
@@ -273,7 +282,7 @@ func (s *set) tellTerms(v *state.VolumeSet, fenced bool) {
 	terms, was := s.n.Fence.obeys(s.id), false
 	s.tell(v, func(r *state.VolumeSetReport) {
 		if r.Status == nil { // what was true before a restart stays for now
-			r.Status = &state.HolderStatus{Size: v.Status.Size, Pause: v.Status.Pause}
+			r.Status = &state.HolderStatus{Size: v.Status.Size, Pause: v.Status.Pause, Stored: v.Status.Stored}
 		}
 		if !v.Policy.Active() {
 			r.Status.Err, r.Status.OverBudget = "", false

@@ -1,8 +1,13 @@
 package local
 
 import (
+	"bytes"
+	"cmp"
+	"errors"
 	"fmt"
+	"io"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -12,11 +17,12 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/swarm"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
 
 // RestoreCommand is `restore`.
 func RestoreCommand(p *command.Program) *cli.Command {
-	var from string
+	var from, outside, id string
 	dataDir := command.DefaultDataDir()
 	return &cli.Command{
 		Name: "restore", Usage: "Restore a swarm from a backup, with this machine's node as its manager",
@@ -24,18 +30,16 @@ func RestoreCommand(p *command.Program) *cli.Command {
 		Description: "Use it when all managers are lost. Afterwards, `meshswarm up` starts the node, which is new " +
 			"and the only manager. The\n" +
 			"other nodes return automatically if it has the address of a former manager. Changes after the " +
-			"backup are lost.",
+			"backup are lost.\nWith --outside instead of FILE, it takes the newest backup in that store.",
 		Flags: []cli.Flag{
+			flags.String(&id, "backup", `With --outside: the ID of another backup than the newest, or "list"`),
 			flags.String(&dataDir, "data-dir", "Directory for what must survive a restart"),
+			flags.String(&outside, "outside", "Read the backup from the directory or bucket that this file describes"),
 			flags.String(&from, "passphrase-file", swarm.PassphraseUsage),
 		},
 		Action: func(c *cli.Context) error {
-			if err := command.ExactArgs(c, 1); err != nil {
-				return err
-			}
-			path := c.Args().First()
-			in, err := os.Open(path)
-			if err != nil {
+			in, path, err := openBackup(c, p, outside, id)
+			if in == nil {
 				return err
 			}
 			defer in.Close()
@@ -55,6 +59,51 @@ func RestoreCommand(p *command.Program) *cli.Command {
 	}
 }
 
+// openBackup returns the backup that the command names, and its name. After a listing it returns neither, and no error.
+func openBackup(c *cli.Context, p *command.Program, outside, id string) (_ io.ReadCloser, name string, _ error) {
+	if !c.IsSet("outside") {
+		if c.IsSet("backup") {
+			return nil, "", errors.New("--backup needs --outside")
+		}
+		if err := command.ExactArgs(c, 1); err != nil {
+			return nil, "", err
+		}
+		f, err := os.Open(c.Args().First())
+		if err != nil {
+			return nil, "", err
+		}
+		return f, f.Name(), nil
+	}
+	store, _, err := snapshot.ReadOutside(outside)
+	if err := cmp.Or(command.ExactArgs(c, 0), err); err != nil {
+		return nil, "", err
+	}
+	all, err := store.Backups(c.Context)
+	if err != nil {
+		return nil, "", err
+	}
+	if len(all) == 0 {
+		return nil, "", fmt.Errorf("%s has no backups: `meshswarm backup --outside` makes them", store)
+	}
+	i := slices.IndexFunc(all, func(b snapshot.Backup) bool { return b.ID == id || id == "" })
+	switch {
+	case id == "list":
+		for _, b := range all {
+			fmt.Fprintf(p.Out, "%s  %s  swarm %.8s\n", b.ID, b.Time.Local().Format(time.DateTime), b.Swarm)
+		}
+		return nil, "", nil
+	case i < 0:
+		return nil, "", fmt.Errorf("%s has no backup %s: --backup list shows them", store, id)
+	case id == "" && slices.ContainsFunc(all, func(b snapshot.Backup) bool { return b.Swarm != all[0].Swarm }):
+		return nil, "", fmt.Errorf("%s has backups of several swarms: choose one from --backup list", store)
+	}
+	data, err := store.ReadBackup(c.Context, all[i])
+	if err != nil {
+		return nil, "", err
+	}
+	return io.NopCloser(bytes.NewReader(data)), "backup " + all[i].ID, nil
+}
+
 func printRestored(p *command.Program, about agent.Backup, dataDir string) {
 	up := command.UpLine(dataDir)
 	fmt.Fprintf(p.Out, `This machine holds swarm %s as it was on %s.
@@ -66,5 +115,8 @@ Start its manager, at best at the address of a former one, where the other nodes
 Then look at `+"`meshswarm node ls`"+`: former managers come back as workers; remove those that are lost (%s was the one
 that made the backup). What was changed after the backup is lost; nodes removed and tokens rotated since then are valid
 again: remove and rotate them again.
+
+The swarm only reads its outside stores until one of its former nodes returns, or you run
+`+"`meshswarm swarm take-over`"+`. In a drill, do not run that.
 `, about.SwarmID, about.Time.Local().Format(time.RFC1123), up, about.NodeID)
 }

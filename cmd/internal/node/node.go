@@ -261,7 +261,7 @@ func SameVersion(nodes []swarm.Node) bool {
 // dataOn returns warnings about the data that only a node has. There are none if the manager does not say.
 func dataOn(ctx context.Context, node *client.Client, name string) (warnings []string) {
 	stats, err := ownapi.New(node).Stats(ctx)
-	if err != nil || len(stats.Volumes)+len(stats.VolumeSets) == 0 {
+	if err != nil || len(stats.Volumes)+len(stats.VolumeSets)+len(stats.Paths) == 0 {
 		return nil
 	}
 	id, err := command.NodeID(ctx, node, name)
@@ -272,7 +272,8 @@ func dataOn(ctx context.Context, node *client.Client, name string) (warnings []s
 	if err != nil {
 		return nil
 	}
-	for _, text := range health.DataOn(n.ID, stats.Volumes, stats.VolumeSets...) {
+	data := health.DataOn(n.ID, stats.Volumes, stats.VolumeSets...)
+	for _, text := range append(data, health.PathsOn(n.ID, stats.Paths)...) {
 		warnings = append(warnings, "WARNING: "+name+": "+text)
 	}
 	return warnings

@@ -94,6 +94,9 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 	if err := plan.externalVolumes(ctx); err != nil {
 		return err
 	}
+	for i := range plan.stack.Services {
+		plan.noteUnnamed(ctx, &plan.stack.Services[i])
+	}
 	if err := plan.sharedVolumes(ctx); err != nil {
 		return err
 	}

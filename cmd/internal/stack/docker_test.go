@@ -23,6 +23,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // TestAsDocker: the unmodified docker command and meshswarm deploy create the same services from all files of the
@@ -60,6 +61,10 @@ func TestAsDocker(t *testing.T) {
 					t.Errorf("docker takes it, and meshswarm does not: %v\n%s", err, said.Bytes())
 				}
 				return
+			}
+			for _, s := range ours.services { // with docker, a service keeps no unnamed volume
+				labels, _ := s.(map[string]any)["Labels"].(map[string]any)
+				delete(labels, state.LabelKeepUnnamed)
 			}
 			diff := cmp.Diff(theirs.services, ours.services) + cmp.Diff(theirs.networks, ours.networks)
 			switch {

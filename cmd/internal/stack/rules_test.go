@@ -283,6 +283,10 @@ func TestRefusedBefore(t *testing.T) {
 			`    deploy: {labels: {meshswarm.update.timeout: soon}}`, "must be a duration of at least",
 		},
 		{
+			`invalid label %s=%q: must be "true"`, `    deploy: {labels: {meshswarm.volumes.shared-binds: "1"}}`,
+			`must be "true"`,
+		},
+		{
 			`invalid label %s=%q: must be "auto"`, `    deploy: {labels: {meshswarm.rebalance: maybe}}`,
 			`must be "auto" or "off"`,
 		},

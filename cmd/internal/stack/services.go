@@ -44,6 +44,7 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 		if err := plan.chooseImage(ctx, s, old); err != nil {
 			return err
 		}
+		keepUnnamed(&s.Spec, old)
 		if !there {
 			plan.add(planStep{
 				do: doCreate, kind: "service", name: s.Spec.Name, why: imageNote(s), change: changeTo(&s.Spec),

@@ -1,12 +1,14 @@
 package swarm
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 
+	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/moby/term"
 	"github.com/urfave/cli/v2"
@@ -16,6 +18,8 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/backup"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
@@ -24,31 +28,45 @@ const PassphraseUsage = "File with the passphrase or key, - for standard input (
 
 // BackupCommand is `backup`.
 func BackupCommand(p *command.Program) *cli.Command {
-	var from string
+	var from, outside string
+	var stop bool
 	return &cli.Command{
 		Name: "backup", Usage: "Write the swarm's state, without volumes and images, to an encrypted file",
 		ArgsUsage: "FILE",
 		Description: "The file has the services, networks, secrets, configs, nodes, join tokens and the certificate " +
 			"authority of one moment. It has neither the data in volumes nor images: save those separately.\n" +
 			"`meshswarm restore` restores the swarm from it. Any manager can make a backup, even one that has " +
-			"lost the others.",
-		Flags: []cli.Flag{flags.String(&from, "passphrase-file", PassphraseUsage)},
-		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
-			if err := command.ExactArgs(c, 1); err != nil {
+			"lost the others.\nWith --outside instead of FILE, the leader keeps backups in a bucket or directory, " +
+			"after each change.",
+		Flags: []cli.Flag{
+			flags.String(&outside, "outside", "Keep backups in the directory or bucket that this file describes"),
+			flags.String(&from, "passphrase-file", PassphraseUsage),
+			flags.Bool(&stop, "stop", "Make no further backups in the outside store"),
+		},
+		Action: func(c *cli.Context) error {
+			files := 1
+			if stop || c.IsSet("outside") {
+				files = 0
+			}
+			if err := command.ExactArgs(c, files); err != nil {
 				return err
+			}
+			node, err := p.Client()
+			switch {
+			case err != nil:
+				return err
+			case stop && c.NumFlags() > 1:
+				return errors.New("--stop goes with no other flag")
+			case stop:
+				return ownapi.New(node).StopBackups(c.Context)
+			case files == 0:
+				return keepBackups(c.Context, p, node, outside, from)
 			}
 			path := c.Args().First()
 			if err := checkReplaceable(path); err != nil {
 				return err
 			}
-			if _, err := node.Ping(c.Context); err != nil {
-				return err
-			}
-			secret, err := Passphrase(c.Context, p, from, true)
-			if err != nil {
-				return err
-			}
-			key, err := backup.NewKey(secret)
+			key, err := newKey(c.Context, p, node, from, nil)
 			if err != nil {
 				return err
 			}
@@ -58,6 +76,71 @@ func BackupCommand(p *command.Program) *cli.Command {
 			}
 			fmt.Fprintf(p.Out, "The backup of swarm %s at index %d is in %s.\nIt can only be opened with the "+
 				"passphrase or key: keep both, in different places.\n", about.SwarmID, about.Index, path)
+			return nil
+		},
+	}
+}
+
+// newKey asks for the passphrase, once the node has answered. store is the file of an outside store, or nil.
+func newKey(
+	ctx context.Context, p *command.Program, node *client.Client, from string, store []byte,
+) (backup.Key, error) {
+	if _, err := node.Ping(ctx); err != nil {
+		return backup.Key{}, err
+	}
+	secret, err := Passphrase(ctx, p, from, true)
+	if err != nil {
+		return backup.Key{}, err
+	}
+	key, err := backup.NewKey(secret)
+	if err == nil && bytes.Contains(store, secret) {
+		err = errors.New("the store's file has this key, too, and workers get that file: use another key for backups")
+	}
+	return key, err
+}
+
+func keepBackups(ctx context.Context, p *command.Program, node *client.Client, path, from string) error {
+	store, file, err := snapshot.ReadOutside(path)
+	if err != nil {
+		return err
+	}
+	key, err := newKey(ctx, p, node, from, file)
+	if err != nil {
+		return err
+	}
+	how, err := key.Request()
+	if err != nil {
+		return err
+	}
+	status, err := ownapi.New(node).KeepBackups(ctx, ownapi.BackupSetting{Store: string(file), Key: how})
+	if err != nil {
+		return err
+	}
+	if status.Err != "" {
+		return fmt.Errorf("the first backup has failed, and the leader keeps trying: %s", status.Err)
+	}
+	fmt.Fprintf(p.Out, "The first backup is in %s, and the leader adds one after each change.\nA recovery needs %s "+
+		"and the passphrase or key: keep both, but not on the swarm's machines.\n", store, path)
+	return nil
+}
+
+func takeOverCommand(p *command.Program) *cli.Command {
+	return &cli.Command{
+		Name: "take-over", Usage: "Let a swarm that was restored from a backup write to its outside stores",
+		Description: "A restored swarm only reads its outside stores, so that a drill cannot harm them. Run this " +
+			"when the swarm that made\nthe backup is lost for good: it could add no snapshots afterwards.",
+		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
+			now, err := node.SwarmInspect(c.Context)
+			if err != nil {
+				return err
+			}
+			if _, restored := now.Spec.Labels[state.LabelRestored]; restored {
+				delete(now.Spec.Labels, state.LabelRestored)
+				if err := node.SwarmUpdate(c.Context, now.Version, now.Spec, swarm.UpdateFlags{}); err != nil {
+					return err
+				}
+			}
+			fmt.Fprintln(p.Out, "The swarm writes to its outside stores.")
 			return nil
 		}),
 	}

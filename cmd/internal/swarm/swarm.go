@@ -22,7 +22,7 @@ func Command(p *command.Program) *cli.Command {
 	token.Usage = "Print or replace the tokens with which nodes join"
 	return &cli.Command{Name: "swarm", Usage: "Create, join, change and leave a swarm", Subcommands: []*cli.Command{
 		initCommand(p), joinCommand(p), token, leaveCommand(p), unlockCommand(p), unlockKeyCommand(p),
-		updateCommand(p), caCommand(p),
+		updateCommand(p), caCommand(p), takeOverCommand(p),
 	}}
 }
 

@@ -10,13 +10,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/docker/go-units"
 	"github.com/urfave/cli/v2"
 
-	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -78,33 +76,36 @@ func follow(ctx context.Context, p *command.Program, node *client.Client, name s
 		return errors.New("the manager does not say what it has begun")
 	}
 	var shown string
-	for answered := time.Now(); ; {
+	err := watchSet(ctx, node, name, change.Name(), set, func(set *state.VolumeSet) (done bool, _ error) {
 		switch last := set.Last; {
 		case set.Change != nil && set.Change.ID == change.ID:
 			if line := progress(set.Change, volumes, names(change.To)); line != shown {
 				shown = line
 				fmt.Fprintln(p.Err, line)
 			}
+			return false, nil
 		case last == nil || last.ID != change.ID:
-			return fmt.Errorf("the %s has ended, and another has begun: see `meshswarm volume ls`", change.Name())
+			return true, fmt.Errorf("the %s has ended, and another has begun: see `meshswarm volume ls`", change.Name())
+		case last.Err != "" && last.Kind == state.ChangeRestore && last.Phase == state.PhaseFinishing:
+			return true, fmt.Errorf("the restore of %s has failed: %s", volumes, last.Err)
 		case last.Err != "":
-			return fmt.Errorf("the %s of %s has failed, and the volume is unchanged: %s", change.Name(), volumes,
+			return true, fmt.Errorf("the %s of %s has failed, and the volume is unchanged: %s", change.Name(), volumes,
 				last.Err)
-		case !set.Arriving:
+		case set.Arriving:
+			return false, nil
+		case last.Kind == state.ChangeRestore:
+			fmt.Fprintf(p.Out, "%s is back at snapshot %s; the files from before are in a kept snapshot\n", volumes,
+				last.Snapshot)
+		default:
 			fmt.Fprintln(p.Out, strings.TrimSuffix(
 				fmt.Sprintf("%s is on %s, and %s", volumes, names(set.Holder), set.FailoverText()), ", and "))
-			return nil
 		}
-		if ctxtime.Sleep(ctx, pollEvery) != nil {
-			return fmt.Errorf("the %s goes on: `meshswarm volume move --cancel %s` ends it", change.Name(), name)
-		}
-		switch next, err := ownapi.New(node).VolumeSet(ctx, name); {
-		case err == nil:
-			set, answered = next, time.Now()
-		case errdefs.IsNotFound(err), time.Since(answered) > leaderPatience:
-			return fmt.Errorf("the outcome of the %s is unknown, see `meshswarm volume ls`: %w", change.Name(), err)
-		}
+		return true, nil
+	})
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("the %s goes on: `meshswarm volume move --cancel %s` ends it", change.Name(), name)
 	}
+	return err
 }
 
 func progress(c *state.HolderChange, volumes, to string) string {
@@ -115,12 +116,16 @@ func progress(c *state.HolderChange, volumes, to string) string {
 	if c.Bytes > 0 && c.Total >= c.Bytes {
 		amount += " of " + units.BytesSize(float64(c.Total))
 	}
-	switch c.Phase {
-	case state.PhaseStopping:
+	switch inPlace := c.Kind == state.ChangeRestore; {
+	case c.Phase == state.PhaseStopping:
 		return "stopping the tasks"
-	case state.PhaseFinishing:
+	case inPlace && c.Phase == state.PhaseCopying:
+		return "checking snapshot " + c.Snapshot
+	case inPlace:
+		return "saving the present files, and restoring " + volumes
+	case c.Phase == state.PhaseFinishing:
 		return "sending the rest"
-	case state.PhaseRestoring:
+	case c.Phase == state.PhaseRestoring:
 		return fmt.Sprintf("restoring %s on %s%s", volumes, to, amount)
 	}
 	return fmt.Sprintf("copying %s to %s%s", volumes, to, amount)
@@ -150,6 +155,14 @@ func (r *volumeRow) Size() string {
 		size += " with " + strings.Join(others, ", ")
 	}
 	return size
+}
+
+// Snapshots is the space that the snapshots of the volume's set take on its holder.
+func (r *volumeRow) Snapshots() string {
+	if r.v.Set == nil || r.v.Set.Status.Stored == 0 {
+		return ""
+	}
+	return units.BytesSize(float64(r.v.Set.Status.Stored))
 }
 
 func (r *volumeRow) Copies() string {

@@ -23,14 +23,17 @@ import (
 func restoreCommand(p *command.Program) *cli.Command {
 	var choice snapshotChoice
 	var as, on string
-	var quiet bool
+	var quiet, inPlace, force bool
 	return &cli.Command{
 		Name: "restore", Usage: "Restore a volume from a snapshot", ArgsUsage: "VOLUME",
-		Description: "With --as, the snapshot becomes a new volume, and nothing else changes. Without it, a lost " +
-			"volume comes\nback with the others of its service, and the service continues. No volume is overwritten.",
+		Description: "With --as, the snapshot becomes a new volume, and nothing else changes. With --in-place, the " +
+			"volume and the\nothers of its service go back to the snapshot; their present files are saved first. " +
+			"Without either, a lost\nvolume comes back with the others of its service, and the service continues.",
 		Flags: []cli.Flag{
 			flags.String(&as, "as", "Name of a new volume for the snapshot"),
 			choice.dataDirFlag(),
+			flags.Bool(&force, "force", "Continue on another node, although the volume's node is ready"),
+			flags.Bool(&inPlace, "in-place", "Stop the volume's tasks, and take it back to the snapshot"),
 			flags.String(&on, "node", "Node for the volume"),
 			choice.outsideFlag(),
 			flags.Bool(&quiet, "quiet,q", "Show no progress"),
@@ -41,8 +44,15 @@ func restoreCommand(p *command.Program) *cli.Command {
 			if err := notEmpty(c); err != nil {
 				return err
 			}
-			if as == "" && choice.file == "" && choice.dataDir == "" {
-				f := ownapi.Failover{Node: on, Snapshot: choice.explicitID()}
+			switch {
+			case inPlace && (force || as+on+choice.file+choice.dataDir != ""):
+				return errors.New("--in-place goes with --snapshot only: the volume's node finds it, also outside")
+			case inPlace:
+				return restoreInPlace(ctx, p, node, name, choice)
+			case force && as+choice.dataDir != "":
+				return errors.New("--force replaces the volume's node: it does not go with --as or --data-dir")
+			case as == "" && choice.file == "" && choice.dataDir == "":
+				f := ownapi.Failover{Node: on, Snapshot: choice.explicitID(), Force: force}
 				return suggestDataDir(ctx, node, failOver(ctx, p, node, name, f))
 			}
 			ctx = patient(ctx, p)
@@ -63,7 +73,8 @@ func restoreCommand(p *command.Program) *cli.Command {
 				if err := checkSameStore(ctx, swarm, &set, outside, choice.file); err != nil {
 					return err
 				}
-				return failOver(ctx, p, node, name, ownapi.Failover{Node: on, Snapshot: from.ID, Outside: true})
+				f := ownapi.Failover{Node: on, Snapshot: from.ID, Outside: true, Force: force}
+				return failOver(ctx, p, node, name, f)
 			} else if as == "" && err == nil {
 				return fmt.Errorf("this swarm's %s is another volume than the snapshot's: restore with --as NAME", name)
 			}
@@ -80,6 +91,24 @@ func restoreCommand(p *command.Program) *cli.Command {
 			})
 		}),
 	}
+}
+
+func restoreInPlace(ctx context.Context, p *command.Program, node *client.Client, name string, c snapshotChoice) error {
+	if c.id == "" {
+		return fmt.Errorf("--in-place needs --snapshot ID: `meshswarm volume snapshots %s` lists them", name)
+	}
+	if !snapshot.ValidID(c.id) {
+		from, err := c.choose(ctx, p, name)
+		if err != nil {
+			return err
+		}
+		c.id = from.ID
+	}
+	set, err := ownapi.New(node).HolderOf(name).Restore(ctx, c.id)
+	if err != nil {
+		return err
+	}
+	return follow(ctx, p, node, name, set)
 }
 
 // checkSameStore refuses a file that differs from the set's secret: the next holder reads from the secret's store, and

@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -44,7 +42,7 @@ func (c *snapshotChoice) idFlag() cli.Flag {
 
 // notEmpty refuses an empty value, as from an unset variable, for the flags that choose what a command acts on.
 func notEmpty(c *cli.Context) error {
-	for _, name := range []string{"as", "data-dir", "outside", "snapshot"} {
+	for _, name := range []string{"as", "data-dir", "outside", "remove", "snapshot"} {
 		if c.IsSet(name) && c.String(name) == "" {
 			return fmt.Errorf("--%s needs a value", name)
 		}
@@ -92,7 +90,7 @@ func (c *snapshotChoice) list(ctx context.Context, p *command.Program, volume st
 		}
 		return &catalog{snapshots: list.Snapshots, swarm: ownapi.New(node)}, suggestDataDir(ctx, node, err)
 	}
-	outside, err := readOutside(c.file)
+	outside, _, err := snapshot.ReadOutside(c.file)
 	if err != nil {
 		return nil, err
 	}
@@ -133,23 +131,6 @@ func listStore(ctx context.Context, p *command.Program, from store, place, volum
 	return all, nil
 }
 
-func readOutside(path string) (*snapshot.Outside, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, 64<<10))
-	if err != nil {
-		return nil, err
-	}
-	outside, err := snapshot.ParseOutside(text)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	return outside, nil
-}
-
 // chosen is one volume in one snapshot.
 type chosen struct {
 	ownapi.Snapshot
@@ -169,8 +150,7 @@ func (c *snapshotChoice) choose(ctx context.Context, p *command.Program, volume 
 	i, set := 0, all.snapshots[0].Set
 	if c.explicitID() != "" {
 		if i = slices.IndexFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.ID == c.id }); i < 0 {
-			return nil, fmt.Errorf("volume %s has no snapshot %s: `meshswarm volume snapshots %[1]s` lists them",
-				volume, c.id)
+			return nil, noSnapshot(volume, c.id)
 		}
 	} else if slices.ContainsFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.Set != set }) {
 		return nil, fmt.Errorf("there are snapshots of several volumes with the name %s, from other swarms or from "+
@@ -215,9 +195,13 @@ func snapshotsCommand(p *command.Program) *cli.Command {
 			}
 			header := &snapshotRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
 				"ID": "ID", "Taken": "TAKEN", "Age": "AGE", "Volumes": "VOLUMES", "Services": "SERVICES",
-				"Size": "SIZE", "Files": "FILES", "Holder": "HOLDER", "Where": "WHERE",
+				"Size": "SIZE", "Files": "FILES", "Holder": "HOLDER", "Where": "WHERE", "Reason": "REASON",
 			}}}
-			return output.Table(list.Formatter(p, snapshotTable, ""), header, all.snapshots,
+			table := snapshotTable
+			if slices.ContainsFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.Reason != "" }) {
+				table += "\t{{.Reason}}"
+			}
+			return output.Table(list.Formatter(p, table, ""), header, all.snapshots,
 				func(s ownapi.Snapshot) formatter.SubContext { return &snapshotRow{s: s, names: names} })
 		},
 	}
@@ -240,6 +224,13 @@ func (r *snapshotRow) Services() string { return strings.Join(r.s.Services, ",")
 func (r *snapshotRow) Size() string     { return units.BytesSize(float64(r.s.Size)) }
 func (r *snapshotRow) Files() int64     { return r.s.Files }
 func (r *snapshotRow) Holder() string   { return r.s.Node }
+
+func (r *snapshotRow) Reason() string {
+	if r.s.Kept {
+		return output.OneLine(r.s.Reason) + " (kept)"
+	}
+	return output.OneLine(r.s.Reason)
+}
 
 func (r *snapshotRow) Volumes() string {
 	var names []string

@@ -33,7 +33,7 @@ func Command(p *command.Program) *cli.Command {
 		Subcommands: []*cli.Command{createCommand(p), exportCommand(p), filesCommand(p), importCommand(p),
 			inspectCommand(p), listCommand(p), moveCommand(p),
 			pruneCommand(p),
-			removeCommand(p), restoreCommand(p), snapshotsCommand(p), updateCommand(p)},
+			removeCommand(p), restoreCommand(p), snapshotCommand(p), snapshotsCommand(p), updateCommand(p)},
 	}
 }
 
@@ -62,6 +62,10 @@ func listCommand(p *command.Program) *cli.Command {
 			if slices.ContainsFunc(got.Volumes, func(v ownapi.SwarmVolume) bool { return v.Set != nil }) {
 				table += "\t{{.Size}}\t{{.Copies}}"
 			}
+			stores := func(v ownapi.SwarmVolume) bool { return v.Set != nil && v.Set.Status.Stored > 0 }
+			if slices.ContainsFunc(got.Volumes, stores) {
+				table += "\t{{.Snapshots}}"
+			}
 			names := nodeNames(c.Context, node)
 			if cluster {
 				table, setting = clusterTable, ""
@@ -88,6 +92,7 @@ func listCommand(p *command.Program) *cli.Command {
 				"UsedBy":       "USED BY",
 				"Size":         formatter.SizeHeader,
 				"Copies":       "COPIES",
+				"Snapshots":    "SNAPSHOTS",
 				"Group":        "GROUP",
 				"Availability": "AVAILABILITY",
 				"Status":       "STATUS",

@@ -1,0 +1,112 @@
+package docker
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/jsonfile"
+	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/secrets/durable"
+)
+
+// directoriesFile, in the data directory, outlives the node's membership, as the directories do.
+const directoriesFile = "directories.json"
+
+// directories remembers which directories of this machine were created for the bind mounts of tasks.
+type directories struct {
+	file string
+	log  *slog.Logger
+
+	mu sync.Mutex
+}
+
+// load returns the records. A damaged file is set aside: the directories then count as the user's.
+func (d *directories) load() (all []state.DataPath, _ error) {
+	err := jsonfile.Read(d.file, &all)
+	if _, unreadable := errors.AsType[*fs.PathError](err); err == nil || errors.Is(err, fs.ErrNotExist) {
+		return all, nil
+	} else if unreadable {
+		return nil, err
+	}
+	d.log.Error("the record of the directories that were created for tasks is damaged: they no longer tie their "+
+		"services to this node", "file", d.file, "err", err)
+	return nil, jsonfile.SetAside(d.file)
+}
+
+// note records the directories that the engine is about to create for a task, with their missing parents, and that the
+// task writes to recorded ones. A path that this account cannot look at counts as created.
+func (d *directories) note(t *state.Task, spec *swarm.ContainerSpec) error {
+	binds := state.Binds(spec)
+	if len(binds) == 0 || t.Slot == 0 { // the tasks of global services never move
+		return nil
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	old, err := d.load()
+	if err != nil {
+		return err
+	}
+	all := slices.Clone(old)
+	find := func(dir string) int {
+		return slices.IndexFunc(all, func(p state.DataPath) bool { return p.Path == dir })
+	}
+	for _, m := range binds {
+		creates := m.BindOptions != nil && m.BindOptions.CreateMountpoint && !onNetwork(m.Source)
+		for dir := m.Source; creates && dir != filepath.Dir(dir) && !visible(dir); dir = filepath.Dir(dir) {
+			if find(dir) < 0 {
+				all = append(all,
+					state.DataPath{Kind: state.PathDirectory, Path: dir, Created: time.Now().Unix(), Unused: true})
+			}
+		}
+		if i := find(m.Source); i >= 0 && all[i].Unused && !m.ReadOnly {
+			all[i].Service, all[i].Slot, all[i].Unused = t.ServiceName, t.Slot, false
+		}
+	}
+	if slices.Equal(old, all) {
+		return nil
+	}
+	return durable.WriteJSON(d.file, all[max(0, len(all)-state.MaxVolumes):])
+}
+
+// withData returns the recorded directories that exist, and that tasks write to.
+func (d *directories) withData() ([]state.DataPath, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	all, err := d.load()
+	var out []state.DataPath
+	for _, p := range all {
+		if _, err := os.Lstat(p.Path); !p.Unused && !errors.Is(err, fs.ErrNotExist) {
+			out = append(out, p)
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read which directories were created for tasks: %w", err)
+	}
+	return out, nil
+}
+
+func visible(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
+// onNetwork reports whether a path, which need not exist, is on a file system that several machines usually share.
+func onNetwork(path string) bool {
+	var s unix.Statfs_t
+	for unix.Statfs(path, &s) != nil && path != filepath.Dir(path) {
+		path = filepath.Dir(path)
+	}
+	return slices.Contains([]uint32{
+		unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.CEPH_SUPER_MAGIC,
+	}, uint32(s.Type))
+}

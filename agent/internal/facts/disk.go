@@ -1,0 +1,102 @@
+package facts
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/dispatch"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	// diskEvery is how often a node looks at its disk, and lasting how many looks in a row make a failure.
+	diskEvery = 5 * time.Second
+	lasting   = 3
+)
+
+// Disk returns what the node reports about its disk.
+func (f *Facts) Disk() state.Disk {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.current.Disk
+}
+
+func (f *Facts) watchDisk(ctx context.Context) {
+	select {
+	case <-ctx.Done():
+		return
+	case <-f.looked:
+	}
+	for probe := (diskProbe{}); ; {
+		was, dir := f.Disk(), f.Engine.VolumesDir()
+		now := freeSpace(dir, f.Settings.DataDir)
+		if near(now.Volumes, was.Volumes) && near(now.Snapshots, was.Snapshots) { // each change is a commit
+			now = was
+		}
+		now.Err = probe.note(dir, tryWrite(dir, f.HasSets()))
+		if now.Err != "" && was.Err == "" {
+			f.Settings.Logger.Error("the disk with this node's volumes fails", "err", now.Err)
+		}
+		if now != was {
+			f.update(func(c *dispatch.Facts) { c.Disk = now })
+		}
+		if ctxtime.Sleep(ctx, diskEvery) != nil {
+			return
+		}
+	}
+}
+
+func near(a, b int64) bool { return max(a, b)-min(a, b) <= min(a, b)/10 }
+
+func freeSpace(volumes, snapshots string) (d state.Disk) {
+	var v, s unix.Statfs_t
+	if unix.Statfs(volumes, &v) == nil {
+		d.Volumes = max(1, int64(v.Bavail)*v.Bsize)
+	}
+	if unix.Statfs(snapshots, &s) == nil {
+		if d.Snapshots = max(1, int64(s.Bavail)*s.Bsize); d.Volumes > 0 && s.Fsid == v.Fsid && s.Blocks == v.Blocks {
+			d.Snapshots = d.Volumes
+		}
+	}
+	return d
+}
+
+// tryWrite makes a file without a name in a directory, and with sync sends a byte to the disk. A file system that is
+// read-only says so even to an account that may not write there.
+func tryWrite(dir string, sync bool) error {
+	fd, err := unix.Open(dir, unix.O_TMPFILE|unix.O_WRONLY|unix.O_CLOEXEC, 0o600)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd)
+	if !sync {
+		return nil
+	}
+	if _, err := unix.Write(fd, []byte{0}); err != nil {
+		return err
+	}
+	return unix.Fdatasync(fd)
+}
+
+// diskProbe decides from the results of tryWrite whether a disk fails. A full one does not.
+type diskProbe struct {
+	// worked is set once the directory was not read-only. Before, only this process's view of it may be.
+	worked   bool
+	failures int
+}
+
+// note takes a result, and returns state.Disk.Err.
+func (p *diskProbe) note(dir string, err error) string {
+	readOnly := errors.Is(err, unix.EROFS)
+	if p.worked = p.worked || !readOnly && dir != ""; !errors.Is(err, unix.EIO) && !(readOnly && p.worked) {
+		p.failures = 0
+	} else if p.failures++; p.failures >= lasting {
+		return fmt.Sprintf("write in %s: %v", dir, err)
+	}
+	return ""
+}

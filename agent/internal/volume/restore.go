@@ -1,0 +1,104 @@
+package volume
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/agent/internal/disk"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// A restore in place replaces the holder's volumes. They are removed only when the holder's own repository has both the
+// snapshot to restore, verified, and one of the volumes as the last writer has left them.
+
+// prepareRestore fetches and verifies the snapshot while the tasks still run.
+func (s *set) prepareRestore(ctx context.Context, v *state.VolumeSet) {
+	err := s.covered(ctx, v)
+	if err == nil {
+		err = s.fetchWhole(ctx, v)
+	}
+	if s.failChange(ctx, v, err); err == nil {
+		s.tellChange(v, state.ChangeReport{Phase: state.PhaseCopying, Done: true})
+	}
+}
+
+func (s *set) fetchWhole(ctx context.Context, v *state.VolumeSet) error {
+	id := v.Change.Snapshot
+	s.mu.Lock()
+	s.shedded = slices.DeleteFunc(s.shedded, func(o string) bool { return o == id })
+	s.mu.Unlock()
+	offers, unlisted := s.search(ctx, v)
+	var failed error
+	for _, o := range offers {
+		if o.ID != id {
+			continue
+		}
+		if !hasAll(&o.Header, v.Volumes) {
+			return lacksVolume(o.ID, v)
+		}
+		var err error
+		if o.place != s.n.cfg.NodeID {
+			_, err = snapshot.Copy(ctx, s.repository(), o.source, id)
+		}
+		if err == nil {
+			if err = snapshot.Restore(ctx, s.repository(), id, nil, snapshot.NewEncoder(io.Discard)); err == nil {
+				return nil
+			}
+		}
+		failed = cmp.Or(failed, err)
+	}
+	return cmp.Or(failed, unlisted, errors.New("there is no such snapshot"))
+}
+
+func lacksVolume(id string, v *state.VolumeSet) error {
+	return fmt.Errorf("snapshot %s lacks one of the volumes %s: restore those that it has with `meshswarm volume "+
+		"restore NAME --as NEW`", id, strings.Join(v.Volumes, ", "))
+}
+
+// restoreInPlace replaces the volumes, which no task uses any more.
+func (s *set) restoreInPlace(ctx context.Context, v *state.VolumeSet) {
+	err := s.n.cfg.Save() // a restarted node must not take the new volumes for those of a change that has failed
+	if err == nil {
+		err = s.replace(ctx, v)
+	}
+	if s.failChange(ctx, v, err); err == nil {
+		s.tellChange(v, state.ChangeReport{Phase: state.PhaseFinishing, Done: true})
+	}
+}
+
+func (s *set) replace(ctx context.Context, v *state.VolumeSet) error {
+	d, reason := s.n.cfg.Disk, "before the restore of "+v.Change.Snapshot
+	saved, err := s.takeSnapshot(ctx, v, func(h *snapshot.Header) { h.Reason, h.Kept = reason, true })
+	if newest, _, _ := s.newest(ctx); errors.Is(err, disk.ErrNoVolume) && newest.Reason == reason {
+		saved, err = newest, nil // this node has restarted since
+	}
+	if err != nil {
+		return fmt.Errorf("save the present files: %w", err)
+	}
+	offers, err := s.offersOf(ctx, v.Change, s.n.cfg.NodeID)
+	if err != nil || !slices.ContainsFunc(offers, func(o offer) bool { return o.ID == v.Change.Snapshot }) {
+		return cmp.Or(err, errors.New("the snapshot was removed meanwhile"))
+	}
+	err = os.RemoveAll(filepath.Join(s.dir, baseDir))
+	for _, name := range v.Volumes {
+		if _, gone := d.Describe(ctx, []string{name}); err == nil && !errors.Is(gone, disk.ErrNoVolume) {
+			err = s.n.cfg.Remove(ctx, name)
+		}
+	}
+	if err == nil {
+		_, err = s.restore(ctx, v, offers)
+	}
+	if err != nil {
+		return fmt.Errorf("%w; snapshot %s has the files from before, and `meshswarm volume restore %s` brings them "+
+			"back if they are gone", err, saved.ID, v.Volumes[0])
+	}
+	return nil
+}

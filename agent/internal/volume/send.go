@@ -1,0 +1,188 @@
+package volume
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// idleEvery is how often an unchanged volume is sent outside all the same, which shows that the store still has it.
+const idleEvery = 24 * time.Hour
+
+// sender gives the holder's snapshots to one place: a keeper, or state.Outside.
+type sender struct {
+	*set
+	v     *state.VolumeSet
+	place string
+	// store is kept, so that the copies go on without a leader.
+	store *snapshot.Repository
+	// last is the newest snapshot that this sender has sent, at the time at.
+	last snapshot.Header
+	at   time.Time
+}
+
+// copyTo sends each newest snapshot of the holder to a keeper, or outside. A slow place leaves some out.
+func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
+	// A keeper that is retired and chosen again has lost its copy.
+	defer s.tell(v, func(r *state.VolumeSetReport) {
+		r.Copies = slices.DeleteFunc(r.Copies, func(c state.VolumeCopy) bool { return c.Node == place })
+		delete(s.sent, place)
+	})
+	to := &sender{set: s, v: v, place: place}
+	if place == state.Outside {
+		defer s.fault(checkOutside, nil)
+		// The first snapshot may be the final one of a stack whose secret has been removed with it.
+		to.store, _ = s.outside(ctx) // send tries again, and reports the error
+	}
+	for done, failures := "", 0; ctx.Err() == nil; {
+		var again <-chan time.Time
+		h, next, err := s.newest(ctx)
+		if err == nil && h.Epoch == v.Epoch && h.ID != done {
+			var wait time.Duration
+			if wait, err = to.deliver(ctx, h); wait > 0 {
+				again = time.After(wait)
+			} else if err == nil {
+				done, failures = h.ID, 0
+			}
+		}
+		if err != nil && ctx.Err() == nil {
+			again = time.After(backoff(failures))
+			if failures++; failures > 1 { // a new keeper may hear of the set later than the holder
+				s.tellCopy(v, state.VolumeCopy{Node: place, Err: err.Error()})
+			}
+			if failures == 2 {
+				s.log.Warn("copy a snapshot", "volumes", v.Volumes, "peer", place, "err", err)
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-next:
+		case <-again:
+		}
+	}
+}
+
+// deliver brings the place up to date with h and reports that, or returns how long the place is not due.
+func (to *sender) deliver(ctx context.Context, h snapshot.Header) (wait time.Duration, err error) {
+	report, unchanged := copyOf(to.place, h), to.store != nil && h.SameFiles(&to.last)
+	list, err := to.marked(ctx, h)
+	if final, _ := to.final(to.v); err == nil && len(list) == 0 && to.store != nil {
+		if unchanged && time.Since(to.at) < idleEvery {
+			report.Snapshot, report.SameAs = to.last.ID, h.ID
+			to.settled(report, h.ID, nil)
+			return 0, nil
+		}
+		if wait := time.Until(to.at.Add(to.v.Policy.OutsideEvery)); wait > 0 && final.snapshot != h.ID {
+			return wait, nil
+		}
+	}
+	began := time.Now()
+	for _, m := range list {
+		if err == nil && m.ID != h.ID {
+			// A snapshot that was damaged or pruned meanwhile must not hold up the newer ones.
+			_, err = to.send(ctx, m.ID)
+			if errors.Is(err, snapshot.ErrDamaged) || errors.Is(err, snapshot.ErrNotFound) {
+				err = nil
+			}
+		}
+	}
+	if err == nil {
+		report.Sent, err = to.send(ctx, h.ID)
+	}
+	if errors.Is(err, snapshot.ErrReadOnly) {
+		to.store = nil // the leader may allow more next time
+	}
+	if ctx.Err() != nil {
+		return 0, context.Cause(ctx)
+	}
+	if to.settled(report, h.ID, err); err == nil {
+		to.last, to.at = h, began
+		to.pruneStore(ctx, unchanged)
+	}
+	return 0, err
+}
+
+// settled records the outcome for the holder's snapshot id.
+func (to *sender) settled(report state.VolumeCopy, id string, err error) {
+	if err == nil {
+		to.tellCopy(to.v, report)
+	}
+	to.mu.Lock()
+	defer to.mu.Unlock()
+	to.sent[to.place] = outcome{id, err}
+}
+
+// marked returns the snapshots up to h that were taken out of turn since the place's newest, the oldest first. They
+// are never left out. Keepers take only this epoch's, and fetch the others themselves.
+func (to *sender) marked(ctx context.Context, h snapshot.Header) ([]snapshot.Header, error) {
+	list, err := to.repository().Snapshots(ctx)
+	list = slices.DeleteFunc(list, func(m snapshot.Header) bool {
+		return m.Reason == "" || snapshot.NewestFirst(m, h) < 0 || slices.Contains(to.v.Dropped, m.ID) ||
+			to.place != state.Outside && m.Epoch != h.Epoch
+	})
+	if err != nil || len(list) == 0 {
+		return nil, err
+	}
+	has := []snapshot.Header{to.last}
+	if to.last.ID == "" {
+		if has, err = to.list(ctx); err != nil {
+			return nil, err
+		}
+	}
+	slices.Reverse(list)
+	return slices.DeleteFunc(list, func(m snapshot.Header) bool {
+		return len(has) == 0 && m.Epoch != h.Epoch || len(has) > 0 && snapshot.NewestFirst(m, has[0]) >= 0
+	}), nil
+}
+
+func (to *sender) open(ctx context.Context) (err error) {
+	if to.store == nil {
+		to.store, err = to.outside(ctx)
+	}
+	return err
+}
+
+func (to *sender) list(ctx context.Context) ([]snapshot.Header, error) {
+	if to.place != state.Outside {
+		_, has, err := to.n.list(ctx, to.place, to.id)
+		return has, err
+	}
+	if err := to.open(ctx); err != nil {
+		return nil, err
+	}
+	return to.store.Snapshots(ctx)
+}
+
+func (to *sender) send(ctx context.Context, id string) (sent int64, err error) {
+	if to.place != state.Outside {
+		keeper, err := to.n.remote(to.place, to.id)
+		if err != nil {
+			return 0, err
+		}
+		return keeper.Push(ctx, to.repository(), id)
+	}
+	if err := to.open(ctx); err != nil {
+		return 0, err
+	}
+	return snapshot.Copy(ctx, to.store, to.repository(), id)
+}
+
+// pruneStore applies the outside store's retention, and checks it.
+func (to *sender) pruneStore(ctx context.Context, idle bool) {
+	v, _ := to.view()
+	if to.store == nil || !v.Policy.Active() {
+		return
+	}
+	keep, err := retention(v, cmp.Or(v.Policy.OutsideKeep, v.Policy.Keep))
+	if keep.Idle = idle; err == nil {
+		err = to.store.Prune(ctx, keep)
+	}
+	if ctx.Err() == nil {
+		to.fault(checkOutside, err)
+	}
+}

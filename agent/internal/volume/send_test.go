@@ -1,0 +1,164 @@
+package volume
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// withStore gives the set an outside store, and returns a function that lists the IDs there.
+func (w *testSwarm) withStore(change func(*state.CopyPolicy)) (list func() []string) {
+	file := testKey + "directory=" + w.t.TempDir()
+	w.with(func() { w.outside = file })
+	w.update(func(s *state.VolumeSet) {
+		s.Policy.Outside, s.OutsideSecret = "store", "id"
+		change(&s.Policy)
+	})
+	return func() (ids []string) {
+		o, _ := snapshot.ParseOutside([]byte(file))
+		headers, err := o.Open("s").Snapshots(w.t.Context())
+		if err != nil {
+			w.t.Error(err)
+		}
+		for _, h := range headers {
+			ids = append(ids, h.ID)
+		}
+		return ids
+	}
+}
+
+func (w *testSwarm) copiedOutside() state.VolumeCopy {
+	w.t.Helper()
+	since := time.Now()
+	s := w.await("a copy outside", func(s *state.VolumeSet) bool { return s.Copy(state.Outside).Taken.After(since) })
+	return s.Copy(state.Outside)
+}
+
+// request asks for a snapshot, and returns the answer.
+func (w *testSwarm) request() state.SnapshotAnswer {
+	w.t.Helper()
+	w.update(func(s *state.VolumeSet) {
+		s.Requests = []state.SnapshotRequest{{SnapshotAnswer: state.SnapshotAnswer{ID: state.NewID()}, Reason: "asked"}}
+	})
+	return w.await("the answer", func(s *state.VolumeSet) bool { return !s.Requests[0].Pending() }).
+		Requests[0].SnapshotAnswer
+}
+
+func (w *testSwarm) endWriter() {
+	w.changeWriter(func(t *state.AssignedTask) { t.Task.Status.State = swarm.TaskStateShutdown })
+}
+
+func TestUnchangedVolumeIsNotSentOutside(t *testing.T) {
+	w := newTestSwarm(t, func(s *state.VolumeSet) { s.Users = []state.VolumeUser{{Service: "db"}} })
+	d := w.disks["self"]
+	d.with(func() { d.still = true })
+	w.copied()
+	list := w.withStore(func(p *state.CopyPolicy) { p.OutsideKeep = "1000" })
+	first := w.copiedOutside().Snapshot
+	w.endWriter()
+	w.await("all writes outside", func(s *state.VolumeSet) bool { return s.HasFinal(state.Outside) })
+	if c := w.copiedOutside(); c.Snapshot != first || c.SameAs == "" || len(list()) != 1 {
+		t.Errorf("the store has %v, and counts as %+v", list(), c)
+	}
+	d.with(func() { d.still = false })
+	eventually(t, "its own retention", func() bool { return len(list()) > 4 })
+}
+
+func TestOutsideHasItsOwnInterval(t *testing.T) {
+	w := newTestSwarm(t, nil)
+	list := w.withStore(func(p *state.CopyPolicy) { p.OutsideEvery, p.OutsideKeep = time.Hour, "1000" })
+	w.await("the first copy", func(s *state.VolumeSet) bool { return s.Copy(state.Outside).Snapshot != "" })
+	w.copied()
+	if w.copied(); len(list()) != 1 {
+		t.Errorf("within one interval, the store got %v", list())
+	}
+	asked := w.request().Snapshot
+	eventually(t, "the requested snapshot outside", func() bool { return slices.Contains(list(), asked) })
+	w.endWriter()
+	w.await("the final snapshot outside", func(s *state.VolumeSet) bool { return s.HasFinal(state.Outside) })
+}
+
+func TestRequestedSnapshotIsKept(t *testing.T) {
+	w := newTestSwarm(t, nil)
+	list := w.withStore(func(*state.CopyPolicy) {})
+	w.copiedOutside()
+	asked, later := w.request().Snapshot, w.copied().Snapshot
+	everywhere := func(id string) string {
+		return fmt.Sprint(w.has("self", id), w.has("keeper", id), slices.Contains(list(), id))
+	}
+	eventually(t, "the retention", func() bool {
+		return everywhere(later) == "false false false" && everywhere(asked) == "true true true"
+	})
+	w.update(func(s *state.VolumeSet) { s.Dropped = []string{asked} })
+	eventually(t, "its removal", func() bool { return everywhere(asked) == "false false false" })
+
+	d := w.disks["self"]
+	d.with(func() { d.fail = syscall.EIO })
+	if a := w.request(); a.Snapshot != "" || !strings.Contains(a.Err, "input/output") {
+		t.Errorf("without a snapshot, the answer is %+v", a)
+	}
+}
+
+func TestFirstSnapshotWaitsForTheTasks(t *testing.T) {
+	w := newTestSwarm(t, func(s *state.VolumeSet) { s.Policy = state.CopyPolicy{} })
+	w.with(func() { w.starting = 3 })
+	began := time.Now()
+	w.update(func(s *state.VolumeSet) { s.Policy = state.CopyPolicy{Copies: 1, Every: time.Hour} })
+	s := w.await("the first copy", func(s *state.VolumeSet) bool { return s.Copy("keeper").Snapshot != "" })
+	if s.Copy("keeper").Taken.Before(began.Add(2 * lookEvery)) {
+		t.Error("it was taken while the task was starting")
+	}
+}
+
+func TestFullHolderGivesUpWhatOthersHave(t *testing.T) {
+	w := newTestSwarm(t, func(s *state.VolumeSet) { s.Policy.Keep = "1000" })
+	old := w.copied().Snapshot
+	w.copied()
+	d := w.disks["self"]
+	d.with(func() { d.fail = syscall.ENOSPC })
+	eventually(t, "room on the holder", func() bool { return !w.has("self", old) })
+	d.with(func() { d.fail = nil })
+	w.copied()
+	if w.copied(); w.has("self", old) || !w.has("keeper", old) {
+		t.Errorf("the holder has it again: %t; the keeper has it: %t", w.has("self", old), w.has("keeper", old))
+	}
+}
+
+func TestRestoreInPlace(t *testing.T) {
+	w := newTestSwarm(t, func(s *state.VolumeSet) { s.Policy.Keep = "1000" })
+	d, old := w.disks["self"], w.copied().Snapshot
+	phase := func(change, id string, p state.ChangePhase) *state.HolderChange {
+		w.update(func(s *state.VolumeSet) {
+			s.Change = &state.HolderChange{
+				ID: change, Kind: state.ChangeRestore, From: "self", To: "self", Phase: p, Snapshot: id,
+			}
+		})
+		return w.await(change, func(s *state.VolumeSet) bool { return s.Change.Done || s.Change.Err != "" }).Change
+	}
+	steps := func() (done string) { d.with(func() { done = fmt.Sprint(d.settled, len(d.sealed)) }); return done }
+	if c := phase("unknown", "0123456789ab", state.PhaseCopying); c.Err != "there is no such snapshot" {
+		t.Errorf("an unknown snapshot: %+v", c)
+	}
+	d.with(func() { d.fail = syscall.EIO })
+	if c := phase("unsaved", old, state.PhaseFinishing); c.Err == "" || steps() != "[] 0" {
+		t.Errorf("although the present files cannot be saved: %+v, %s", c, steps())
+	}
+	d.with(func() { d.fail = nil })
+	for _, p := range []state.ChangePhase{state.PhaseCopying, state.PhaseFinishing} {
+		if c := phase("good", old, p); c.Err != "" {
+			t.Fatalf("%+v", c)
+		}
+	}
+	headers, _ := w.snapshots("self", "self")
+	if h := headers[0]; !h.Kept || h.Reason != "before the restore of "+old || steps() != "[remove] 1" {
+		t.Errorf("the newest snapshot is %+v, and the disk has done %s", h, steps())
+	}
+}

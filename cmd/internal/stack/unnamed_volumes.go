@@ -1,0 +1,52 @@
+package stack
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// keepUnnamed labels a new service that keeps its unnamed volumes, as it does with Compose. An existing one stays as it
+// is; old is its spec, or nil.
+func keepUnnamed(spec, old *swarm.ServiceSpec) {
+	s := &state.Service{Spec: *spec}
+	_, given := spec.Labels[state.LabelKeepUnnamed]
+	switch {
+	case given:
+	case old != nil:
+		if value, had := old.Labels[state.LabelKeepUnnamed]; had {
+			spec.Labels[state.LabelKeepUnnamed] = value
+		}
+	case s.Mode() == state.ModeReplicated && state.RunsOnce(s) &&
+		command.ValueOf(spec.UpdateConfig).Order != swarm.UpdateOrderStartFirst:
+		spec.Labels[state.LabelKeepUnnamed] = "true"
+	}
+}
+
+// noteUnnamed says what becomes of a service's unnamed volumes: those of the files, and those of its image if the
+// manager's engine has that.
+func (plan *stackPlan) noteUnnamed(ctx context.Context, s *compose.Service) {
+	c := s.Spec.TaskTemplate.ContainerSpec
+	var declared map[string]struct{}
+	if image, err := plan.node.ImageInspect(ctx, c.Image); err == nil && image.Config != nil {
+		declared = image.Config.Volumes
+	}
+	paths := state.UnnamedPaths(c.Mounts, declared)
+	if len(paths) == 0 || (&state.Service{Spec: s.Spec}).Mode().Job() {
+		return
+	}
+	what := "every update and restart drops the files there"
+	if s.Spec.Labels[state.LabelKeepUnnamed] == "true" {
+		what = "unless the image has files there, they are kept on one node, but are not copied or moved"
+	}
+	fmt.Fprintln(plan.p.Err, output.OneLine(fmt.Sprintf("note: %sservice %s has a volume without a name at %s: %s; "+
+		"for data that matters, write `NAME:%s`, and add NAME to the top-level volumes", at(s), s.Spec.Name,
+		strings.Join(paths, " and "), what, paths[0])))
+}

@@ -1,0 +1,135 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/containerd/errdefs"
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// placePatience is how long a place may fail before `volume snapshot` stops waiting for it.
+const placePatience = 10 * time.Second
+
+func snapshotCommand(p *command.Program) *cli.Command {
+	var remove string
+	return &cli.Command{
+		Name: "snapshot", Usage: "Take a snapshot of a volume now, and keep it", ArgsUsage: "VOLUME",
+		Description: "The volume needs copies. The command prints the snapshot's ID, and waits until all keepers and " +
+			"the outside store\nhave it. Retention leaves it until you remove it.",
+		Flags: []cli.Flag{flags.String(&remove, "remove", "Remove the snapshot with this ID from all places instead")},
+		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
+			if err := notEmpty(c); err != nil {
+				return err
+			}
+			if remove != "" {
+				return removeSnapshot(c.Context, p, node, c.Args().First(), remove)
+			}
+			return takeSnapshot(c.Context, p, node, c.Args().First())
+		}),
+	}
+}
+
+func takeSnapshot(ctx context.Context, p *command.Program, node *client.Client, name string) error {
+	set, err := ownapi.New(node).HolderOf(name).Snapshot(ctx)
+	if err != nil {
+		return err
+	}
+	if len(set.Requests) == 0 {
+		return errors.New("the manager does not say what it has begun")
+	}
+	request, names := set.Requests[len(set.Requests)-1], nodeNames(ctx, node)
+	var failing time.Time
+	return watchSet(ctx, node, name, "snapshot", set, func(set *state.VolumeSet) (done bool, _ error) {
+		i := slices.IndexFunc(set.Requests, func(q state.SnapshotRequest) bool { return q.ID == request.ID })
+		switch {
+		case !request.Pending():
+		case i < 0:
+			return true, errors.New("the request is gone: see `meshswarm volume snapshots`")
+		case set.Requests[i].Err != "":
+			return true, fmt.Errorf("volume %s has got no snapshot: %s", name, set.Requests[i].Err)
+		case set.Requests[i].Pending():
+			return false, nil
+		default:
+			request = set.Requests[i]
+			fmt.Fprintln(p.Out, request.Snapshot)
+		}
+		lacking, errs := 0, []string{}
+		for _, place := range set.Places() {
+			if c := set.Copy(place); c.Taken.Before(request.Taken) {
+				if lacking++; c.Err != "" {
+					errs = append(errs, names(place)+": "+c.Err)
+				}
+			}
+		}
+		if len(errs) < lacking || failing.IsZero() {
+			failing = time.Now()
+		}
+		if lacking > 0 && time.Since(failing) > placePatience {
+			return true, fmt.Errorf("the snapshot is kept, but has not reached all places yet; its node keeps "+
+				"trying (%s)", strings.Join(errs, "; "))
+		}
+		return lacking == 0, nil
+	})
+}
+
+// watchSet calls look with a set and its later states, until that is done. what is the work that goes on meanwhile.
+func watchSet(
+	ctx context.Context, node *client.Client, name, what string, set state.VolumeSet,
+	look func(*state.VolumeSet) (done bool, _ error),
+) error {
+	for answered := time.Now(); ; {
+		if done, err := look(&set); done {
+			return err
+		}
+		if ctxtime.Sleep(ctx, pollEvery) != nil {
+			return fmt.Errorf("the %s goes on: `meshswarm volume ls` shows it", what)
+		}
+		switch next, err := ownapi.New(node).VolumeSet(ctx, name); {
+		case err == nil:
+			set, answered = next, time.Now()
+		case errdefs.IsNotFound(err), time.Since(answered) > leaderPatience:
+			return fmt.Errorf("the outcome of the %s is unknown, see `meshswarm volume ls`: %w", what, err)
+		}
+	}
+}
+
+// removeSnapshot removes a snapshot of the nodes, or one that only the outside store may have.
+func removeSnapshot(ctx context.Context, p *command.Program, node *client.Client, name, id string) error {
+	swarm := ownapi.New(node)
+	list, err := swarm.Snapshots(ctx, name)
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(list.Snapshots, func(s ownapi.Snapshot) bool { return s.ID == id })
+	if i < 0 {
+		if set, err := swarm.VolumeSet(ctx, name); err != nil || set.Policy.Outside == "" || !snapshot.ValidID(id) {
+			return noSnapshot(name, id)
+		}
+		fmt.Fprintf(p.Err, "note: no node has snapshot %s; the outside store deletes it if it has it\n", id)
+	}
+	if err := swarm.HolderOf(name).RemoveSnapshot(ctx, id); err != nil {
+		return err
+	}
+	if i == 0 {
+		fmt.Fprintln(p.Err, "note: it is the newest snapshot, so it stays until there is a newer one")
+	}
+	fmt.Fprintln(p.Out, id)
+	return nil
+}
+
+func noSnapshot(volume, id string) error {
+	return fmt.Errorf("volume %s has no snapshot %s: `meshswarm volume snapshots %[1]s` lists them", volume, id)
+}

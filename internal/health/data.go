@@ -1,0 +1,139 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// pathProblems names the files of services that are not in named volumes, and are left behind, dropped or not copied.
+func pathProblems(
+	nodes []swarm.Node, services []swarm.Service, tasks map[string][]*swarm.Task, paths []state.NodePath,
+) (out []Problem) {
+	names := map[string]string{}
+	for _, n := range nodes {
+		names[n.ID] = cmp.Or(n.Description.Hostname, n.ID)
+	}
+	for _, s := range services {
+		add := func(severity, topic, format string, args ...any) {
+			p := Problem{
+				Severity: severity, Kind: KindService, ID: s.ID, Name: s.Spec.Name, Topic: topic,
+				Command: "meshswarm service ps " + s.Spec.Name, Text: fmt.Sprintf(format, args...),
+			}
+			if !slices.ContainsFunc(out, func(o Problem) bool { return o.ID == p.ID && o.Topic == p.Topic }) {
+				out = append(out, p)
+			}
+		}
+		policy, _ := state.ParseCopyPolicy(s.Spec.Labels)
+		for _, p := range paths {
+			if p.Service != s.Spec.Name {
+				continue
+			}
+			switch on := runsElsewhere(&s, tasks[s.ID], p); {
+			case p.Kind == state.PathDropped:
+				add(Info, "path "+p.Path, "loses the files in %s with each task: if they matter, mount a named "+
+					"volume there", p.Path)
+			case on != "" && p.Kind == state.PathKept:
+				add(Warning, "volume "+p.Volume, "runs on %s without its earlier files in %s: they are on %s, in "+
+					"volume %s. Save them with `meshswarm volume export`, or remove them with `meshswarm volume rm "+
+					"--force %[4]s`", names[on], p.Path, names[p.NodeID], p.Volume)
+			case on != "":
+				add(Warning, "path "+p.Path+p.NodeID, "runs on %s without the files in %s on %s: copy what you need, "+
+					"and remove the directory there", names[on], p.Path, names[p.NodeID])
+			case policy.Active():
+				add(Info, "path "+p.Path, "has files in %s that are not in its copies: mount a named volume instead",
+					p.Path)
+			}
+		}
+	}
+	return out
+}
+
+// runsElsewhere returns the node of the task that a path belongs to, if it runs and no such task is on the path's node.
+func runsElsewhere(s *swarm.Service, tasks []*swarm.Task, p state.NodePath) (node string) {
+	single := state.RunsOnce(&state.Service{Spec: s.Spec})
+	for _, t := range tasks {
+		switch {
+		case state.Rank(t.DesiredState) > state.Rank(swarm.TaskStateRunning):
+		case t.NodeID == p.NodeID:
+			return ""
+		case t.Status.State == swarm.TaskStateRunning && (single || t.Slot == p.Slot) &&
+			(p.Kind != state.PathDirectory || !pinned(s)):
+			node = t.NodeID
+		}
+	}
+	return node
+}
+
+// pinned reports whether a service names its node. The same path on other nodes then belongs to other services.
+func pinned(s *swarm.Service) bool {
+	placement := s.Spec.TaskTemplate.Placement
+	return placement != nil && slices.ContainsFunc(placement.Constraints, func(c string) bool {
+		return strings.Contains(c, "==") && !strings.Contains(c, "node.role") && !strings.Contains(c, "node.platform")
+	})
+}
+
+// PathsOn returns a sentence for each directory or kept volume with files on a node: what its service does without it.
+func PathsOn(nodeID string, paths []state.NodePath) (out []string) {
+	for _, p := range paths {
+		switch {
+		case p.NodeID != nodeID:
+		case p.Kind == state.PathDirectory:
+			out = append(out, OneLine(fmt.Sprintf("directory %s has data of %s that is only on this node: tasks wait "+
+				"for it", p.Path, p.Service)))
+		case p.Kind == state.PathKept:
+			out = append(out, OneLine(fmt.Sprintf("volume %s has the files of %s in %s: a task that starts elsewhere "+
+				"does not have them", p.Volume, p.Service, p.Path)))
+		}
+	}
+	return out
+}
+
+// diskProblems names the nodes whose disk fails, and how their volumes with copies go on.
+func diskProblems(nodes []swarm.Node, stats ownapi.Stats) (out []Problem) {
+	for _, n := range nodes {
+		err := stats.FailingDisks[n.ID]
+		if err == "" || n.Status.State == swarm.NodeStateDown {
+			continue
+		}
+		name := cmp.Or(n.Description.Hostname, n.ID)
+		text := "has a failing disk (" + err + "): repair or replace it"
+		for _, s := range stats.VolumeSets {
+			if s.Holder == n.ID && len(s.Volumes) > 0 && s.Change == nil {
+				text += "; `meshswarm volume restore " + s.Volumes[0] + "` continues from a copy"
+			}
+		}
+		out = append(out, Problem{
+			Severity: Error, Kind: KindNode, ID: n.ID, Name: name, Topic: "disk", Text: text,
+			Command: "meshswarm node logs " + name,
+		})
+	}
+	return out
+}
+
+// backupProblems names backups that fail, and suggests them where copies would outlive the only manager.
+func backupProblems(nodes []swarm.Node, stats ownapi.Stats, now time.Time) []Problem {
+	p := Problem{Kind: KindSwarm, Topic: "backups", Command: "meshswarm backup --help"}
+	managers := slices.DeleteFunc(slices.Clone(nodes), func(n swarm.Node) bool { return n.ManagerStatus == nil })
+	switch b := stats.Backups; {
+	case b == nil && len(managers) == 1 &&
+		slices.ContainsFunc(stats.VolumeSets, func(s *state.VolumeSet) bool { return s.Policy.Active() }):
+		p.Severity, p.Text = Info, "has copies of volumes, but its services and secrets are on one manager only: "+
+			"`meshswarm backup --outside FILE` keeps backups of them in a bucket"
+	case b == nil || b.Err == "":
+		return nil
+	case b.Last.IsZero():
+		p.Severity, p.Text = Warning, "has no backup in the outside store: "+b.Err
+	default:
+		p.Severity, p.Text = Warning, fmt.Sprintf("gets no new backup in the outside store, and the last is %s old: %s",
+			max(now.Sub(b.Last), 0).Round(time.Second), b.Err)
+	}
+	return []Problem{p}
+}

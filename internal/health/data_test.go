@@ -1,0 +1,76 @@
+package health
+
+import (
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func TestPathProblems(t *testing.T) {
+	nodes := []swarm.Node{{ID: "n"}, {ID: "old"}}
+	running := task(1, swarm.TaskStateRunning, 5, "")
+	for name, c := range map[string]struct {
+		kind        state.PathKind
+		node, label string
+		want        []string
+	}{
+		"a directory in use":   {state.PathDirectory, "n", "", nil},
+		"a kept volume in use": {state.PathKept, "n", "", nil},
+		"a directory left behind": {state.PathDirectory, "old", "", []string{"warning service db runs on n without " +
+			"the files in /data on old: copy what you need, and remove the directory there | meshswarm service ps db"}},
+		"a kept volume left behind": {state.PathKept, "old", "", []string{"warning service db runs on n without its " +
+			"earlier files in /data: they are on old, in volume v. Save them with `meshswarm volume export`, or " +
+			"remove them with `meshswarm volume rm --force v` | meshswarm service ps db"}},
+		"not in the copies": {state.PathDirectory, "n", state.LabelVolumeCopies, []string{"info service db has files " +
+			"in /data that are not in its copies: mount a named volume instead | meshswarm service ps db"}},
+		"not kept": {state.PathDropped, "n", "", []string{"info service db loses the files in /data with each task: " +
+			"if they matter, mount a named volume there | meshswarm service ps db"}},
+	} {
+		s := swarm.Service{ID: "s"}
+		s.Spec.Name, s.Spec.Labels = "db", map[string]string{c.label: "1"}
+		path := state.DataPath{Kind: c.kind, Path: "/data", Volume: "v", Service: "db", Slot: 1}
+		got := pathProblems(nodes, []swarm.Service{s}, map[string][]*swarm.Task{"s": {&running}},
+			[]state.NodePath{{DataPath: path, NodeID: c.node}})
+		if diff := cmp.Diff(c.want, lines(got)); diff != "" {
+			t.Errorf("%s:\n%s", name, diff)
+		}
+	}
+}
+
+func TestFailingDisk(t *testing.T) {
+	stats := ownapi.Stats{
+		FailingDisks: map[string]string{"id1": "EIO"},
+		VolumeSets:   []*state.VolumeSet{{Holder: "id1", Volumes: []string{"data"}}},
+	}
+	want := []string{"error node a has a failing disk (EIO): repair or replace it; `meshswarm volume restore data` " +
+		"continues from a copy | meshswarm node logs a"}
+	got := diskProblems([]swarm.Node{node("a", swarm.NodeStateReady, "")}, stats)
+	if diff := cmp.Diff(want, lines(got)); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestBackupProblems(t *testing.T) {
+	copies := []*state.VolumeSet{{Policy: state.CopyPolicy{Every: time.Minute}}}
+	one := manager("a", swarm.ReachabilityReachable)
+	for name, c := range map[string]struct {
+		nodes []swarm.Node
+		stats ownapi.Stats
+		want  string
+	}{
+		"no copies":      {[]swarm.Node{one}, ownapi.Stats{}, ""},
+		"one manager":    {[]swarm.Node{one}, ownapi.Stats{VolumeSets: copies}, Info},
+		"three managers": {[]swarm.Node{one, one, one}, ownapi.Stats{VolumeSets: copies}, ""},
+		"backups":        {[]swarm.Node{one}, ownapi.Stats{VolumeSets: copies, Backups: &state.BackupStatus{}}, ""},
+		"they fail":      {[]swarm.Node{one}, ownapi.Stats{Backups: &state.BackupStatus{Err: "403"}}, Warning},
+	} {
+		if got := append(backupProblems(c.nodes, c.stats, now), Problem{})[0]; got.Severity != c.want {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}

@@ -1,0 +1,92 @@
+package snapshot
+
+import (
+	"context"
+	"encoding/hex"
+	"fmt"
+	"path"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// An outside store also keeps backups of swarms. They are encrypted already, with a key that the store's file lacks.
+
+// keepBackups is their retention: a mistake may be noticed only after further backups.
+var keepBackups = Keep{Last: 5, Daily: 7}
+
+// maxBackup limits the size of a backup, which is sent and read in one request.
+const maxBackup = 1 << 30
+
+// Backup is a backup of a swarm in an outside store.
+type Backup struct {
+	// ID is the millisecond of Time, as a decimal number.
+	ID   string
+	Time time.Time
+	// Swarm is equal for the backups of one swarm.
+	Swarm string
+	size  int64
+}
+
+func (b Backup) name() string { return "backups/" + b.Swarm + "/" + b.ID }
+
+// Backups returns the backups of all swarms, the newest first.
+func (o *Outside) Backups(ctx context.Context) ([]Backup, error) { return o.backups(ctx, "backups/") }
+
+func (o *Outside) backups(ctx context.Context, prefix string) (all []Backup, _ error) {
+	sizes, err := o.backend.list(ctx, prefix)
+	for name, size := range sizes {
+		b := Backup{ID: path.Base(name), Swarm: path.Base(path.Dir(name)), size: size}
+		if ms, err := strconv.ParseInt(b.ID, 10, 64); err == nil && b.name() == name && size <= maxBackup {
+			b.Time = time.UnixMilli(ms).UTC()
+			all = append(all, b)
+		}
+	}
+	slices.SortFunc(all, func(a, b Backup) int { return b.Time.Compare(a.Time) })
+	return all, err
+}
+
+// ReadBackup returns the content of a backup.
+func (o *Outside) ReadBackup(ctx context.Context, b Backup) ([]byte, error) {
+	stored, err := o.backend.get(ctx, b.name(), 0, b.size)
+	if err != nil {
+		return nil, err
+	}
+	data := o.sealer.open(stored, b.name())
+	if len(data) == 0 {
+		return nil, fmt.Errorf("backup %s is damaged, or belongs to a store file with another key", b.ID)
+	}
+	return data, nil
+}
+
+// PutBackup stores a backup of a swarm as its newest, and removes those that are no longer kept.
+func (o *Outside) PutBackup(ctx context.Context, swarmID string, now time.Time, data []byte) error {
+	if len(data) > maxBackup-1024 {
+		return fmt.Errorf("the backup is larger than %d MiB", maxBackup>>20)
+	}
+	b := Backup{Swarm: hex.EncodeToString(o.derive("swarm "+swarmID, 16)), Time: now}
+	older, err := o.backups(ctx, "backups/"+b.Swarm+"/")
+	if err != nil {
+		return err
+	}
+	if len(older) > 0 && b.Time.UnixMilli() <= older[0].Time.UnixMilli() { // another leader's clock was ahead
+		b.Time = older[0].Time.Add(time.Millisecond)
+	}
+	b.ID = strconv.FormatInt(b.Time.UnixMilli(), 10)
+	if err := o.backend.put(ctx, b.name(), o.sealer.seal(nil, data, b.name())); err != nil {
+		return err
+	}
+	headers := []Header{{ID: b.ID, Time: b.Time}}
+	for _, x := range older {
+		headers = append(headers, Header{ID: x.ID, Time: x.Time})
+	}
+	retained := keepBackups.retained(headers, now)
+	for _, x := range older {
+		if !retained[x.ID] {
+			if err := o.backend.remove(ctx, x.name()); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

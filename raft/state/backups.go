@@ -1,0 +1,33 @@
+package state
+
+import "time"
+
+// Backups says where the leader keeps backups of the swarm. It never leaves the managers.
+type Backups struct {
+	// Store is the file that describes the outside store, and Key the secrets.ArchiveKey, as JSON.
+	Store []byte `json:"Store"`
+	Key   []byte `json:"Key"`
+	BackupStatus
+}
+
+// BackupStatus is the part of Backups that users may see.
+type BackupStatus struct {
+	// Last is the time of the newest backup, and Err is why there is no newer one.
+	Last time.Time `json:"Last,omitzero"`
+	Err  string    `json:"Err,omitempty"`
+}
+
+// LabelRestored is a label of a swarm that was restored from a backup, with the time of that. It may be a drill, beside
+// the swarm that made the backup, so it changes nothing in outside stores. The label is removed by a user, or when a
+// node of the backup returns. It is no field, because the backup may be of an older level.
+const LabelRestored = "meshswarm.restored"
+
+// Restored returns the time in LabelRestored, and whether the swarm has that label.
+func (c *Cluster) Restored() (time.Time, bool) {
+	if c == nil {
+		return time.Time{}, false
+	}
+	text, ok := c.Spec.Labels[LabelRestored]
+	at, _ := time.Parse(time.RFC3339Nano, text)
+	return at, ok
+}

@@ -1,0 +1,153 @@
+package state
+
+import (
+	"path"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+)
+
+// Labels of services about data that is not in named volumes.
+const (
+	// LabelSharedBinds, whose only value is "true", says that the service's bind mounts have the same files on all
+	// nodes, or none that matter. They then tie it to no node.
+	LabelSharedBinds = "meshswarm.volumes.shared-binds"
+	// LabelKeepUnnamed, with "true", has each slot keep its unnamed volumes on its node, if the image has no files
+	// there. It lacks LabelPrefix, because managers of 0.3 refuse what they do not know there.
+	LabelKeepUnnamed = "meshswarm-stack.keep-unnamed"
+)
+
+// PathsLevel is the level from which on nodes' Paths and Disk are stored.
+const PathsLevel = 4
+
+// UnnamedWait is how long a task waits for the node with its unnamed volume, without LabelVolumeWait.
+const UnnamedWait = time.Minute
+
+// WhyKeptStopsFirst tells users why a start-first update has stopped a task with a PathKept first.
+const WhyKeptStopsFirst = "tasks that keep an unnamed volume stop first, so that it never has two writers"
+
+// PathKind says where the files of a DataPath are.
+type PathKind string
+
+// The kinds of a DataPath.
+const (
+	PathDirectory PathKind = "directory" // of the node, which the swarm has created for a bind mount
+	PathKept      PathKind = "kept"      // an unnamed volume that the slot's next task on this node gets, too
+	PathDropped   PathKind = "dropped"   // an unnamed volume that ends with its task
+)
+
+// DataPath is a place on a node where tasks have data, other than a named volume.
+type DataPath struct {
+	Kind PathKind `json:"Kind"`
+	// Path is a directory's own, and else the one in the container.
+	Path string `json:"Path"`
+	// Volume is the name of a kept volume.
+	Volume string `json:"Volume,omitempty"`
+	// Service and Slot are those of its first writer, as in Volume.
+	Service string `json:"Service,omitempty"`
+	Slot    int    `json:"Slot,omitempty"`
+	// Created is in seconds since 1970, by the node's clock.
+	Created int64 `json:"Created,omitempty"`
+	// Unused is set for a kept volume without files, and for a directory that no task has mounted for writing.
+	Unused bool `json:"Unused,omitempty"`
+}
+
+var keptName = regexp.MustCompile(`\.[0-9]+\.unnamed-[0-9a-z]{8}$`)
+
+// IsKept reports whether a volume's name is that of a PathKept: SERVICE.SLOT.unnamed-RANDOM.
+func IsKept(volume string) bool { return keptName.MatchString(volume) }
+
+// UnnamedPaths returns where a container with these mounts, of an image with these VOLUMEs, can write to unnamed
+// volumes.
+func UnnamedPaths(mounts []mount.Mount, declared map[string]struct{}) (paths []string) {
+	for at := range declared {
+		if path.IsAbs(at) &&
+			!slices.ContainsFunc(mounts, func(m mount.Mount) bool { return path.Clean(m.Target) == path.Clean(at) }) {
+			paths = append(paths, path.Clean(at))
+		}
+	}
+	for _, m := range mounts {
+		if m.Type == mount.TypeVolume && m.Source == "" && !m.ReadOnly && m.VolumeOptions == nil {
+			paths = append(paths, path.Clean(m.Target))
+		}
+	}
+	slices.Sort(paths)
+	return slices.Compact(paths)
+}
+
+// Binds returns the bind mounts of a spec, with clean sources.
+func Binds(c *swarm.ContainerSpec) (binds []mount.Mount) {
+	if c == nil {
+		return nil
+	}
+	for _, m := range c.Mounts {
+		if m.Type == mount.TypeBind {
+			m.Source = path.Clean(m.Source)
+			binds = append(binds, m)
+		}
+	}
+	return binds
+}
+
+// TiedByDirectories reports whether a service stays with the directories that the swarm has created for it.
+func TiedByDirectories(s *Service) bool {
+	waits, _ := WaitsForVolumes(s)
+	return waits && s.Spec.Labels[LabelSharedBinds] == ""
+}
+
+// DirectoriesOf returns the directories with data on a node that tie a service to it.
+func DirectoriesOf(s *Service, n *Node) (found []DataPath) {
+	if n == nil || len(n.Paths) == 0 || s.PendingDelete || !TiedByDirectories(s) {
+		return nil
+	}
+	binds := Binds(s.Spec.TaskTemplate.ContainerSpec)
+	for _, p := range n.Paths {
+		task := &Task{ServiceID: s.ID, ServiceName: s.Spec.Name, NodeID: n.ID, Slot: p.Slot}
+		names := NewPlaceholders(task, s.Spec.Labels, n.Description.Hostname, n.Description.Platform)
+		if p.Kind == PathDirectory && !p.Unused && slices.ContainsFunc(binds, func(m mount.Mount) bool {
+			source, _ := names.Expand(m.Source) // a task with a broken template is rejected
+			return source == p.Path
+		}) {
+			found = append(found, p)
+		}
+	}
+	return found
+}
+
+// NodePath is a DataPath with the ID of its node.
+type NodePath struct {
+	DataPath
+	NodeID string `json:"NodeID"`
+}
+
+// ServicePaths returns the nodes' paths with files, each once for every service that it matters to. Service is that
+// service's name; Slot stays that of the first writer.
+func ServicePaths(v View) (all []NodePath) {
+	services := v.Services()
+	for _, n := range v.Nodes() {
+		for _, p := range n.Paths {
+			if s := v.ServiceByName(p.Service); p.Kind != PathDirectory && !p.Unused && s != nil && !s.PendingDelete {
+				all = append(all, NodePath{p, n.ID})
+			}
+		}
+		for _, s := range services {
+			for _, p := range DirectoriesOf(s, n) {
+				p.Service = s.Spec.Name
+				all = append(all, NodePath{p, n.ID})
+			}
+		}
+	}
+	return all
+}
+
+// Disk is what a node reports about the file systems with its volumes and its snapshots.
+type Disk struct {
+	// Volumes and Snapshots are about the free bytes for each; zero if unknown. They are equal on one file system.
+	Volumes   int64 `json:"Volumes,omitempty"`
+	Snapshots int64 `json:"Snapshots,omitempty"`
+	// Err is set while writing beside the volumes fails with EIO or EROFS.
+	Err string `json:"Err,omitempty"`
+}

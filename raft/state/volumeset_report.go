@@ -1,0 +1,164 @@
+package state
+
+import (
+	"slices"
+	"time"
+)
+
+// VolumeSetReport is what a node tells the leader about a set. It may be repeated. The leader ignores a report of
+// another epoch, and the parts that are not this node's to report.
+type VolumeSetReport struct {
+	Set   string `json:"Set"`
+	Epoch uint64 `json:"Epoch"`
+	// Later is the epoch of the node's newest snapshot, if the set is Recovered and that is above Epoch.
+	Later uint64 `json:"Later,omitempty"`
+	// Status is sent by the holder, with the Terms that it obeys from now on, also after a restart. A new holder sends
+	// it as soon as tasks can use the volumes, and never before.
+	Status *HolderStatus `json:"Status,omitempty"`
+	Terms  uint64        `json:"Terms,omitempty"`
+	// Copies are those that the holder has made or tried to make; from a keeper, its own. One without a Snapshot only
+	// sets Err.
+	Copies []VolumeCopy `json:"Copies,omitempty"`
+	// Answers are the holder's, to VolumeSet.Requests.
+	Answers []SnapshotAnswer `json:"Answers,omitempty"`
+	// Change is sent by the holder or the target. Only the target can say that the last phase is done.
+	Change *ChangeReport `json:"Change,omitempty"`
+	// GaveUp is sent by a former holder that no longer has the volumes, with the names of its Forks. FormerErr is why
+	// it still has them.
+	GaveUp    bool     `json:"GaveUp,omitempty"`
+	Forks     []string `json:"Forks,omitempty"`
+	FormerErr string   `json:"FormerErr,omitempty"`
+	// Deleted is sent by a retired node that no longer has snapshots.
+	Deleted bool `json:"Deleted,omitempty"`
+	// Fault is the node's entry in VolumeSet.Faults, or "" for none.
+	Fault string `json:"Fault,omitempty"`
+}
+
+// ChangeReport is the progress of a HolderChange in a phase; see there for the fields. An Err ends the change.
+type ChangeReport struct {
+	ID       string      `json:"ID"`
+	Phase    ChangePhase `json:"Phase"`
+	Done     bool        `json:"Done,omitempty"`
+	Snapshot string      `json:"Snapshot,omitempty"`
+	Taken    time.Time   `json:"Taken,omitzero"`
+	Epoch    uint64      `json:"Epoch,omitempty"`
+	Bytes    int64       `json:"Bytes,omitempty"`
+	Total    int64       `json:"Total,omitempty"`
+	Err      string      `json:"Err,omitempty"`
+}
+
+// Limits of what a node can put into a VolumeSet.
+const (
+	maxReportText = 512
+	maxEpoch      = 1 << 48
+	maxForks      = 64
+)
+
+// WithReport returns a copy of the set with what a node may report of it.
+func (s *VolumeSet) WithReport(node string, r VolumeSetReport, now time.Time) *VolumeSet {
+	s = s.Clone()
+	if r.Epoch != s.Epoch {
+		return s
+	}
+	if later := min(r.Later, maxEpoch); s.Recovered && node == s.Holder {
+		s.Epoch = max(s.Epoch, later) // it has taken part in what the store has forgotten
+	} else if s.Recovered && slices.Contains(s.Keepers, node) {
+		s.Later = max(s.Later, later)
+	}
+	if r.Status != nil && node == s.Holder {
+		s.Status, s.Arriving = *r.Status, false
+		s.Status.Err, s.Status.Final = Clip(s.Status.Err, maxReportText), Clip(s.Status.Final, maxReportText)
+		if r.Terms == s.Terms {
+			s.Obeyed = Lease{Wait: s.Policy.Failover, Keepers: slices.Clone(s.Keepers)}
+		}
+	}
+	for _, c := range r.Copies {
+		keeps := slices.Contains(s.Keepers, c.Node)
+		if node == s.Holder && (keeps || c.Node == node || c.Node == Outside) || node == c.Node && keeps {
+			s.noteCopy(c, node == s.Holder, now)
+		}
+	}
+	for _, a := range r.Answers {
+		i := slices.IndexFunc(s.Requests, func(q SnapshotRequest) bool { return q.ID == a.ID && q.Pending() })
+		if i >= 0 && node == s.Holder {
+			a.Snapshot, a.Taken, a.Err = Clip(a.Snapshot, maxReportText), a.Taken.UTC(), Clip(a.Err, maxReportText)
+			s.Requests[i].SnapshotAnswer = a
+		}
+	}
+	if r.Change != nil && s.Change != nil {
+		s.Change.note(node, *r.Change)
+	}
+	if f := s.FormerOn(node); f != nil && r.GaveUp {
+		for _, name := range r.Forks[:min(len(r.Forks), len(f.Volumes))] {
+			s.Forks = append(s.Forks[max(0, len(s.Forks)+1-maxForks):], Fork{node, Clip(name, maxReportText), now})
+		}
+		s.Former = slices.DeleteFunc(s.Former, func(f FormerHolder) bool { return f.Node == node })
+	} else if f != nil {
+		f.Err = Clip(r.FormerErr, maxReportText)
+	}
+	if r.Deleted {
+		s.Retired = slices.DeleteFunc(s.Retired, func(id string) bool { return id == node })
+	}
+	s.noteFault(NodeFault{node, Clip(r.Fault, maxReportText)})
+	return s
+}
+
+// noteFault replaces a node's fault, and forgets those of nodes that have left the set.
+func (s *VolumeSet) noteFault(f NodeFault) {
+	if i := slices.IndexFunc(s.Faults, func(o NodeFault) bool { return o.Node == f.Node }); i >= 0 {
+		s.Faults[i] = f
+	} else {
+		s.Faults = append(s.Faults, f)
+	}
+	nodes := s.Nodes()
+	s.Faults = slices.DeleteFunc(s.Faults,
+		func(f NodeFault) bool { return f.Err == "" || !slices.Contains(nodes, f.Node) })
+	if len(s.Faults) == 0 {
+		s.Faults = nil
+	}
+}
+
+// noteCopy records a copy. A keeper's report may have been overtaken by the holder's, so it only adds newer snapshots.
+func (s *VolumeSet) noteCopy(c VolumeCopy, byHolder bool, now time.Time) {
+	next := s.Copy(c.Node)
+	if c.Snapshot != "" && (byHolder || c.Taken.After(next.Taken)) {
+		next.Snapshot, next.Taken, next.Sent = Clip(c.Snapshot, maxReportText), c.Taken.UTC(), c.Sent
+		next.SameAs = Clip(c.SameAs, maxReportText)
+	}
+	if byHolder {
+		if next.Err = Clip(c.Err, maxReportText); next.Err == "" {
+			next.Failing = time.Time{}
+		} else if next.Failing.IsZero() {
+			next.Failing = now
+		}
+	}
+	if i := slices.IndexFunc(s.Copies, func(o VolumeCopy) bool { return o.Node == c.Node }); i >= 0 {
+		s.Copies[i] = next
+	} else {
+		s.Copies = append(s.Copies, next)
+	}
+}
+
+// note records the progress of a change. The holder has no say in its own failover.
+func (c *HolderChange) note(node string, r ChangeReport) {
+	if r.ID != c.ID || c.Err != "" || node != c.To && (node != c.From || c.Kind != ChangeMove) {
+		return
+	}
+	c.Err = Clip(r.Err, maxReportText)
+	if r.Phase != c.Phase || c.Done {
+		return
+	}
+	if r.Bytes > 0 || r.Total > 0 {
+		c.Bytes, c.Total = r.Bytes, r.Total
+	}
+	switch c.Phase {
+	case PhaseCopying:
+		c.Done = r.Done
+	case PhaseFinishing:
+		c.Done = r.Done && node == c.To
+	case PhaseRestoring:
+		if c.Done = r.Done; c.Done {
+			c.Snapshot, c.Taken, c.Epoch = Clip(r.Snapshot, maxReportText), r.Taken.UTC(), min(r.Epoch, maxEpoch)
+		}
+	}
+}
