@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/docker/docker/api"
@@ -205,7 +206,8 @@ func answer(h httputils.APIFunc) http.HandlerFunc {
 		if vars == nil {
 			vars = map[string]string{}
 		}
-		if err := h(r.Context(), w, r, vars); err != nil {
+		err := h(r.Context(), w, r, vars)
+		if gone := errors.Is(err, syscall.EPIPE) && r.Context().Err() != nil; err != nil && !gone {
 			_ = httputils.WriteJSON(w, httpstatus.FromError(err), &types.ErrorResponse{Message: err.Error()})
 		}
 	}

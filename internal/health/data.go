@@ -130,7 +130,7 @@ func backupProblems(nodes []swarm.Node, stats ownapi.Stats, now time.Time) []Pro
 	case b == nil || b.Err == "":
 		return nil
 	case b.Last.IsZero():
-		p.Severity, p.Text = Warning, "has no backup in the outside store: "+b.Err
+		p.Severity, p.Text = Warning, "gets no new backup in the outside store: "+b.Err
 	default:
 		p.Severity, p.Text = Warning, fmt.Sprintf("gets no new backup in the outside store, and the last is %s old: %s",
 			max(now.Sub(b.Last), 0).Round(time.Second), b.Err)

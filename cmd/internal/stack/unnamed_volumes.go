@@ -35,7 +35,8 @@ func keepUnnamed(spec, old *swarm.ServiceSpec) {
 func (plan *stackPlan) noteUnnamed(ctx context.Context, s *compose.Service) {
 	c := s.Spec.TaskTemplate.ContainerSpec
 	var declared map[string]struct{}
-	if image, err := plan.node.ImageInspect(ctx, c.Image); err == nil && image.Config != nil {
+	tag, _, _ := strings.Cut(c.Image, "@") // an engine finds a digest only if it has pulled that
+	if image, err := plan.node.ImageInspect(ctx, tag); err == nil && image.Config != nil {
 		declared = image.Config.Volumes
 	}
 	paths := state.UnnamedPaths(c.Mounts, declared)

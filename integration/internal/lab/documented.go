@@ -3,55 +3,76 @@ package lab
 import (
 	"fmt"
 	"os"
-	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 )
 
-// RunDocumented runs the commands of block n (from 0) under a heading of docs/recovery.md, with node i's data directory
-// and socket.
-func (l *Lab) RunDocumented(t *testing.T, i int, heading string, n int) string {
+// codeBlock matches a heading, a block between fences, or an indented one.
+var codeBlock = regexp.MustCompile("(?m)^#+ (.*)\n|^```.*\n((?s:.*?))```\n|((?:^    .*\n)+)")
+
+// Documented returns the code blocks of a page in docs, by their headings.
+func Documented(t *testing.T, page string) map[string][]string {
 	t.Helper()
-	text, err := os.ReadFile("docs/recovery.md")
+	text, err := os.ReadFile("docs/" + page + ".md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, ok := strings.Cut(string(text), "\n## "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	blocks := strings.Split(section, "\n```\n")
-	if !ok || len(blocks) <= 2*n+1 {
+	blocks, heading := map[string][]string{}, ""
+	for _, m := range codeBlock.FindAllStringSubmatch(string(text), -1) {
+		if m[1] != "" {
+			heading = m[1]
+		} else {
+			indented := strings.ReplaceAll("\n"+m[3], "\n    ", "\n")[1:]
+			blocks[heading] = append(blocks[heading], m[2]+indented)
+		}
+	}
+	return blocks
+}
+
+// RunDocumented runs the commands of block n (from 0) under a heading of docs/recovery.md, like RunCommands.
+func (l *Lab) RunDocumented(t *testing.T, i int, heading string, n int) string {
+	t.Helper()
+	blocks := Documented(t, "recovery")[heading]
+	if len(blocks) <= n {
 		t.Fatalf("docs/recovery.md has no block %d under %q", n, heading)
 	}
+	return l.RunCommands(t, i, blocks[n])
+}
+
+// onNode makes the word meshswarm in a shell mean the lab's program, with a node's directory and addresses.
+const onNode = `meshswarm() {
+	case $1 in
+	up) "$PROGRAM" "$@" --data-dir "$DATA" --socket "${MESHSWARM_HOST#unix://}" --listen-addr "$ADDR" "$ENGINE" ;;
+	restore) shift; "$PROGRAM" restore --data-dir "$DATA" "$@" ;;
+	*) "$PROGRAM" "$@" ;;
+	esac
+}
+cd "$DIR" && `
+
+// RunCommands runs lines of the manual in a shell, in the lab's directory and as on the machine of node i. It returns
+// their output. A line that fails is repeated: after the loss of managers, the swarm may refuse commands for a moment.
+func (l *Lab) RunCommands(t *testing.T, i int, lines string) string {
+	t.Helper()
+	engine := "--docker-host=" + l.Engine
+	if l.Engine == "" {
+		engine = "--runtime=builtin"
+	}
+	env := []string{"PROGRAM=" + l.Binary, "DIR=" + l.Dir, "DATA=" + l.Data(i), "ADDR=" + Addr(i), "ENGINE=" + engine,
+		"MESHSWARM_HOST=" + l.Socket(i)}
+	lines = strings.NewReplacer("\\\n", "", "192.0.2.1", Addr(i), "/var/lib/meshswarm", l.Data(i)).Replace(lines)
 	var all strings.Builder
-	for _, line := range strings.Split(blocks[2*n+1], "\n") {
-		args := strings.Fields(strings.ReplaceAll(line, "192.0.2.1", Addr(i)))[1:]
-		for j, a := range args {
-			if a == "backup.key" || a == "swarm.backup" || a == "outside.conf" {
-				args[j] = filepath.Join(l.Dir, a)
-			}
-		}
-		switch args[0] {
-		case "up":
-			engine := "--docker-host=" + l.Engine
-			if l.Engine == "" {
-				engine = "--runtime=builtin"
-			}
-			args = append(args, "--data-dir", l.Data(i), "--socket", strings.TrimPrefix(l.Socket(i), "unix://"),
-				engine, "--listen-addr", Addr(i)) // the lab's nodes share a machine
-		case "restore":
-			args = append(args[:1:1], append([]string{"--data-dir", l.Data(i)}, args[1:]...)...)
-		}
-		var out string
-		// After the loss of managers, the swarm may refuse commands for a moment.
+	for line := range strings.Lines(lines) {
 		Eventually(t, time.Minute, line, func() error {
-			out, err = Command(l.Binary, []string{"MESHSWARM_HOST=" + l.Socket(i)}, args...)
-			if err != nil {
+			began := time.Now()
+			out, err := Command("bash", env, "-o", "pipefail", "-c", onNode+line)
+			if noteCommand(append(strings.Fields(line), l.Dir), began); err != nil {
 				return fmt.Errorf("%s %w", out, err)
 			}
+			all.WriteString(out)
 			return nil
 		})
-		all.WriteString(out)
 	}
 	return all.String()
 }

@@ -1,0 +1,119 @@
+package volumes
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+)
+
+// These are the last steps of TestManual.
+
+const lostSwarm = "The whole swarm is lost"
+
+// wantExported fails the test unless the archive that `volume export` writes on a node has a note as its last.
+func (m *manual) wantExported(t *testing.T, node int, want, args string) {
+	t.Helper()
+	got := m.RunCommands(t, node, "meshswarm volume export --quiet "+args+" | tar xO ./invoices/1042.pdf")
+	if strings.TrimSpace(got) != want {
+		t.Errorf("%s has %q, want %q", args, got, want)
+	}
+}
+
+func (m *manual) checkRestores(t *testing.T) {
+	m.wantExported(t, 1, "moved", "shop_pgdata-monday --node node2")
+	m.wantExported(t, 1, "moved", "shop_pgdata --snapshot "+m.first)
+	m.wantExported(t, 1, "first", "pgdata2")
+	if out := m.On(t, 1, "volume", "inspect", "shop_pgdata-monday"); !strings.Contains(out, `namespace": "shop"`) {
+		t.Errorf("the new volume lacks the label:\n%s", out)
+	}
+	list := m.On(t, 1, "volume", "snapshots", "shop_pgdata", "--format", "{{.ID}} {{.Where}}")
+	if _, line, _ := strings.Cut(list, m.first); !strings.HasPrefix(line, " node3,node2 (spared)") {
+		t.Errorf("%s should be spared, and on both nodes:\n%s", m.first, list)
+	}
+	for args, want := range map[string]string{
+		"restore shop_pgdata":                                    "is in use",
+		"restore shop_pgdata --outside outside.conf":             "is in use",
+		"restore shop_pgdata --as pgdata2 --node node2":          "exists",
+		"restore shop_pgdata --as other --snapshot 0123":         "has no snapshot 0123",
+		"restore shop_pgdata --as ''":                            "--as needs a value",
+		"restore shop_pgdata --in-place":                         "needs --snapshot",
+		"restore shop_pgdata --in-place --snapshot 0123456789ab": "the volume is unchanged: there is no such snapshot",
+		"snapshot pgdata2":                                       "has no copies",
+		"snapshots pgdata2":                                      "has no snapshots",
+		"snapshots pgdata2 --outside outside.conf":               "has no snapshots",
+	} {
+		if out := m.RunCommands(t, 1, "! meshswarm volume "+args); !strings.Contains(out, want) {
+			t.Errorf("volume %s: want a failure with %q:\n%s", args, want, out)
+		}
+	}
+}
+
+func (m *manual) workerIsLeft(t *testing.T) {
+	const heading, keeper = "Only a worker is left", 3
+	m.Control(t, "kill", "node1", "node2")
+	m.RunCommands(t, keeper, m.block(t, heading, 0)+m.block(t, heading, 1))
+	m.wantExported(t, keeper, "last", "shop_pgdata")
+	m.RunCommands(t, keeper, m.block(t, "Check the data", 0))
+	m.wantExported(t, keeper, "last", "drill-data")
+	m.On(t, keeper, "down")
+}
+
+// The drill is the recovery without its last command.
+func (m *manual) swarmIsLost(t *testing.T) {
+	const drill = "Rehearse the loss of the whole swarm"
+	m.lose(t)
+	before := m.stored()
+	start, restore := m.block(t, drill, 0), m.block(t, drill, 1)
+	last, same := strings.CutPrefix(m.block(t, lostSwarm, 2), restore)
+	if !same || !strings.HasPrefix(start, m.block(t, lostSwarm, 1)) {
+		t.Fatal("the drill has other commands than the recovery")
+	}
+	m.RunCommands(t, 1, start)
+	m.NodesAre(t, 1, "node1 Down ", "node2 Down ", "node3 Down ")
+	m.RunCommands(t, 1, restore)
+	m.wantNotes(t, "shop_db", "first moved restored last")
+	shows := showing(t, m.Lab)
+	shows("cannot be copied to the outside store", "status")
+	shows("gets no new backup in the outside store", "status")
+	if after := m.stored(); after != before {
+		t.Errorf("the drill has changed the store from\n%s\nto\n%s", before, after)
+	}
+
+	m.RunCommands(t, 1, last)
+	m.note(t, "shop_db", "recovered")
+	m.RunCommands(t, 1, "meshswarm volume snapshot shop_pgdata")
+	m.wantExported(t, 1, "recovered", "shop_pgdata --outside outside.conf")
+	m.wantExported(t, 1, "moved", "shop_pgdata --outside outside.conf --snapshot "+m.first)
+	if out := m.RunCommands(t, 1, "meshswarm restore --outside outside.conf --backup list"); out == "" {
+		t.Error("no backups are listed")
+	}
+}
+
+// lose removes the lab with all its data, and keeps only the user's three files.
+func (m *manual) lose(t *testing.T) {
+	t.Helper()
+	kept := t.TempDir()
+	m.RunCommands(t, 1, "mv outside.conf backup.key images.tar "+kept)
+	m.Control(t, "down")
+	if err := errors.Join(os.RemoveAll(m.Dir), os.MkdirAll(filepath.Dir(m.Data(1)), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := lab.Command("sh", nil, "-c", `mv "$0"/* "$1"`, kept, m.Dir); err != nil {
+		t.Fatal(out, err)
+	}
+}
+
+// stored lists the objects in the bucket.
+func (m *manual) stored() (list string) {
+	_ = filepath.WalkDir(m.objects, func(path string, _ fs.DirEntry, err error) error {
+		list += fmt.Sprintln(strings.TrimPrefix(path, m.objects), err)
+		return nil
+	})
+	return list
+}

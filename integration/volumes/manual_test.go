@@ -1,0 +1,271 @@
+package volumes
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/snapshot/snapshottest"
+)
+
+const (
+	pgdata = "/var/lib/postgresql/data"
+	// exampleID stands for a snapshot in the manual.
+	exampleID = "4c0e0300ea30"
+)
+
+// postgres17 has the layout of the official image: a VOLUME, and an entry point that begins as root, needs a password,
+// and creates the database in an empty directory.
+const postgres17 = `FROM ` + images.Postgres + `
+ENV PGDATA=` + pgdata + ` PGHOST=/tmp PGUSER=postgres
+VOLUME ` + pgdata + `
+STOPSIGNAL SIGINT
+ENTRYPOINT ["sh", "-ec", "[ \"$0\" = postgres ] || exec \"$0\" \"$@\"; : ${POSTGRES_PASSWORD:?}; \
+  busybox chown -R postgres: $PGDATA; busybox chmod 700 $PGDATA; \
+  as='busybox start-stop-daemon -S -c postgres -p /none -x'; \
+  [ -s $PGDATA/PG_VERSION ] || $as initdb -- --no-sync --no-locale; exec $as postgres -- -k /tmp"]
+CMD ["postgres"]
+`
+
+// elsewhere has the code blocks of the four pages that TestManual does not run, and why.
+var elsewhere = map[string]string{
+	"Services that share a volume":        "the scenarios of package sched have these cases",
+	"Volumes of Compose and Docker Swarm": "a message",
+	"Cluster volumes (CSI)":               "TestClusterVolumes",
+	"In Compose files":                    "TestClusterVolumes",
+	"A command before each snapshot":      "TestCommandBeforeSnapshot",
+	"What a bucket costs":                 "a command of AWS",
+	"A manager is lost":                   "integration/recovery",
+	"The majority is lost":                "integration/recovery",
+	"All managers are lost":               "integration/recovery",
+}
+
+// manual is a reader of the pages on volumes, copies, snapshots and recovery, with a manager and two workers.
+type manual struct {
+	*lab.Lab
+	// unread has the code blocks by their headings; "" for those that have been used.
+	unread map[string][]string
+	// objects is the directory of the S3 server, and first the ID of the first snapshot there.
+	objects, first string
+}
+
+// TestManual runs the commands of those pages as they are written, with PostgreSQL and a real S3 server.
+func TestManual(t *testing.T) {
+	lab.OnlyOnce(t)
+	conf, objects := snapshottest.S3(t)
+	m := &manual{Lab: lab.NewOn(t, "", 3, 1), unread: map[string][]string{}, objects: objects}
+	for _, page := range []string{"volumes", "copies", "snapshots", "recovery"} {
+		for heading, blocks := range lab.Documented(t, page) {
+			m.unread[heading] = append(m.unread[heading], blocks...)
+		}
+	}
+	m.block(t, "Outside", 0) // conf has these lines
+	m.write(t, map[string]string{
+		"outside.conf": conf, "backup.key": "correct horse battery", "image/Dockerfile": postgres17,
+	})
+	m.LoadArchive(t, lab.EngineHost(t), images.Postgres)
+	m.RunCommands(t, 1, "meshswarm build -t postgres:17 image\nmeshswarm image save -o images.tar postgres:17")
+	t.Cleanup(func() { // those that the pages have started
+		for _, i := range []int{1, 3} {
+			_, _ = m.Run("-H", m.Socket(i), "down")
+		}
+	})
+	for _, step := range []struct {
+		name string
+		run  func(*testing.T)
+	}{
+		{"volumes", m.volumes}, {"directories and unnamed volumes", m.otherPlaces}, {"copies", m.copies},
+		{"snapshots", m.snapshots}, {"only a worker is left", m.workerIsLeft}, {"the swarm is lost", m.swarmIsLost},
+	} {
+		if !t.Run(step.name, step.run) {
+			return
+		}
+	}
+	for heading, blocks := range m.unread {
+		if left := strings.Join(blocks, ""); left != "" && elsewhere[heading] == "" {
+			t.Errorf("no test runs this under %q:\n%s", heading, left)
+		}
+	}
+}
+
+func (m *manual) block(t *testing.T, heading string, n int) string {
+	t.Helper()
+	if len(m.unread[heading]) <= n || m.unread[heading][n] == "" {
+		t.Fatalf("there is no unused block %d under %q", n, heading)
+	}
+	text := m.unread[heading][n]
+	m.unread[heading][n] = ""
+	return text
+}
+
+// run runs a block on the manager. replace has pairs of the manual's examples and what stands for them here.
+func (m *manual) run(t *testing.T, heading string, n int, replace ...string) string {
+	t.Helper()
+	return m.RunCommands(t, 1, strings.NewReplacer(replace...).Replace(m.block(t, heading, n)))
+}
+
+func (m *manual) write(t *testing.T, files map[string]string) {
+	t.Helper()
+	for name, text := range files {
+		path := filepath.Join(m.Dir, name)
+		_ = os.MkdirAll(filepath.Dir(path), 0o700)
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func (m *manual) deploy(t *testing.T, stack, file string) string {
+	t.Helper()
+	m.write(t, map[string]string{"compose.yaml": file})
+	return m.RunCommands(t, 1, "meshswarm deploy "+stack)
+}
+
+// exec runs a command in the task of a service, as soon as that works.
+func (m *manual) exec(t *testing.T, service string, command ...string) (out string) {
+	t.Helper()
+	lab.Eventually(t, 3*time.Minute, fmt.Sprint(command), func() (err error) {
+		args := slices.Concat([]string{"-H", m.Socket(1), "service", "exec", service}, command)
+		if out, err = m.Run(args...); err != nil {
+			return fmt.Errorf("%s %w", out, err)
+		}
+		return nil
+	})
+	return strings.TrimSpace(out)
+}
+
+// note commits a row, and also writes its text to a file that archives show.
+func (m *manual) note(t *testing.T, service, text string) {
+	t.Helper()
+	m.exec(t, service, "psql", "-c", "create table if not exists notes (n serial, note text unique)",
+		"-c", "insert into notes (note) values ('"+text+"') on conflict do nothing")
+	m.exec(t, service, "sh", "-c", "cd $PGDATA; busybox mkdir -p invoices; echo "+text+" >invoices/1042.pdf")
+}
+
+func (m *manual) wantNotes(t *testing.T, service, want string) {
+	t.Helper()
+	if got := m.exec(t, service, "psql", "-Atc", "select string_agg(note, ' ' order by n) from notes"); got != want {
+		t.Errorf("%s has the notes %q, want %q", service, got, want)
+	}
+}
+
+// only lets new tasks start on these nodes.
+func (m *manual) only(t *testing.T, nodes ...int) {
+	t.Helper()
+	for i := 1; i <= m.Nodes; i++ {
+		availability := "pause"
+		if slices.Contains(nodes, i) {
+			availability = "active"
+		}
+		m.On(t, 1, "node", "update", "--availability", availability, fmt.Sprint("node", i))
+	}
+}
+
+func (m *manual) volumes(t *testing.T) {
+	shows := showing(t, m.Lab)
+	m.only(t, 1)
+	m.run(t, "Volumes", 0)
+	m.note(t, "db", "kept")
+	m.run(t, "The volumes of all nodes", 0, "volume prune", "volume prune --force")
+	m.run(t, "Outside", 2)
+	m.only(t, 1, 2, 3)
+	out := m.run(t, "Pinned services with the same volume name", 0, "IMAGE", "--detach postgres:17 sleep 1d")
+	if !strings.Contains(out, "kv2 gets a new, empty volume kv") {
+		t.Errorf("no warning:\n%s", out)
+	}
+	m.On(t, 1, "service", "rm", "db", "kv1", "kv2")
+	shows("kept", "volume", "export", "--outside", filepath.Join(m.Dir, "outside.conf"), "--path", "invoices", "pgdata")
+	m.RunCommands(t, 1, "meshswarm volume rm --force pgdata")
+}
+
+// unnamed is added to the manual's file. The image has files in /usr, and none in its VOLUME.
+const unnamed = `
+  bare:
+    image: postgres:17
+    environment: {POSTGRES_PASSWORD: %s}
+    volumes: [/usr/share/postgresql]
+    deploy: {labels: {meshswarm.volumes.wait: 2s}}
+`
+
+func (m *manual) otherPlaces(t *testing.T) {
+	shows, file := showing(t, m.Lab), m.block(t, "Directories", 0)+unnamed
+	m.only(t, 1)
+	if out := m.deploy(t, "old", fmt.Sprintf(file, "first")); !strings.Contains(out, "without a name at /usr/share/"+
+		"postgresql and "+pgdata+": unless the image has files there, they are kept on one node") {
+		t.Errorf("deploy does not name the paths:\n%s", out)
+	}
+	m.note(t, "old_db", "directory")
+	m.note(t, "old_bare", "unnamed")
+	m.only(t, 1, 2) // which is emptier
+	m.deploy(t, "old", fmt.Sprintf(file, "second"))
+	m.exec(t, "old_bare", "sh", "-c", "[ $POSTGRES_PASSWORD = second ]")
+	m.wantNotes(t, "old_bare", "unnamed")
+	shows("old_bare loses the files in /usr/share/postgresql with each task", "status")
+
+	out := m.On(t, 1, "node", "update", "--availability", "drain", "node1")
+	if !strings.Contains(out, "/pgdata has data of old_db that is only on this node") {
+		t.Errorf("the drain does not name the directory:\n%s", out)
+	}
+	m.PsShows(t, "old_db", "waits for node node1, which has its files in "+m.Dir+"/pgdata")
+	shows("old_bare runs on node2 without its earlier files in "+pgdata+": they are on node1", "status")
+	m.only(t, 1, 2, 3)
+	m.wantNotes(t, "old_db", "directory")
+	m.exec(t, "old_db", "busybox", "chown", "-R", "0:0", pgdata) // so that this account can remove it
+	m.On(t, 1, "stack", "rm", "old")
+}
+
+func (m *manual) copies(t *testing.T) {
+	m.only(t, 1)
+	m.deploy(t, "shop", m.block(t, "Copies of volumes", 0))
+	m.note(t, "shop_db", "first")
+	m.only(t, 1, 2, 3)
+	m.run(t, "Export and import", 0)
+	m.run(t, "Move a volume", 0)
+	m.run(t, "Copies on other nodes", 0)
+	m.note(t, "shop_db", "moved")
+	m.only(t, 2, 3)
+	m.run(t, "Planned stops", 0)
+	m.wantNotes(t, "shop_db", "first moved")
+	m.only(t, 2, 3)
+}
+
+func (m *manual) snapshots(t *testing.T) {
+	m.On(t, 1, "node", "update", "--availability", "drain", "node1") // node2 is the keeper
+	m.deploy(t, "shop", m.block(t, "Outside", 1))
+	const heading = "Snapshots on request, and before changes"
+	m.first = strings.TrimSpace(m.run(t, heading, 0))
+	m.run(t, "Restore", 0, exampleID, m.first)
+	m.run(t, "Restore single files", 0, exampleID, m.first, "shop_uploads", "shop_pgdata")
+	if text, err := os.ReadFile(filepath.Join(m.Dir, "invoices/1042.pdf")); string(text) != "moved\n" {
+		t.Errorf("the single file has %q (%v)", text, err)
+	}
+	m.note(t, "shop_db", "mistake")
+	m.run(t, "Go back after a mistake", 0, exampleID, m.first)
+	m.wantNotes(t, "shop_db", "first moved")
+	m.note(t, "shop_db", "restored")
+	second := strings.TrimSpace(m.RunCommands(t, 1, "meshswarm volume snapshot shop_pgdata"))
+	if out := m.run(t, "Outside", 3); !strings.Contains(out, "before the restore of "+m.first+" (kept)") {
+		t.Errorf("the files from before the restore are not outside:\n%s", out)
+	}
+	m.checkRestores(t)
+
+	m.DetectFailures(t)
+	m.Control(t, "kill", "node3")
+	m.run(t, "Failover", 0)
+	m.wantNotes(t, "shop_db", "first moved restored")
+	m.Control(t, "start", "node3")
+	shows := showing(t, m.Lab)
+	shows("shop_pgdata-fork-", "status")
+	shows("`meshswarm backup --outside FILE` keeps backups", "status")
+	m.run(t, lostSwarm, 0)
+	m.note(t, "shop_db", "last")
+	m.RunCommands(t, 1, "meshswarm volume snapshot shop_pgdata")
+	m.run(t, heading, 1, exampleID, second)
+	m.RunCommands(t, 1, "! meshswarm volume snapshots -q --outside outside.conf | grep "+second)
+}
