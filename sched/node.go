@@ -100,13 +100,21 @@ func drained(n *state.Node) bool {
 	return n.Spec.Availability == swarm.NodeAvailabilityDrain || n.Leaving
 }
 
-// lost reports whether the state of a task can no longer be known, because its node is down or removed.
+// lost reports whether the state of a task can no longer be known, because its node is down or removed. A former holder
+// whose disk fails cannot finish stopping its tasks either; they are fenced.
 func (b *board) lost(t *state.Task) bool {
 	if t.NodeID == "" {
 		return false
 	}
 	n := b.nodes[t.NodeID]
-	return n == nil || n.node == nil || down(n.node)
+	if n == nil || n.node == nil || down(n.node) {
+		return true
+	}
+	if n.node.Disk.Err == "" || live(t) {
+		return false
+	}
+	left, _ := b.sets.of(t, func(s *state.VolumeSet) bool { return s.FormerOn(t.NodeID) != nil })
+	return left != nil
 }
 
 func (n *nodeInfo) add(t *taskInfo) {
