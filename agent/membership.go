@@ -209,7 +209,9 @@ func (m *membership) buildSession() (err error) {
 // setConnected records the address of the session's leader; empty: there is no session. What has ended a session, or
 // allows one again, may have done the same to the connections to relays.
 func (m *membership) setConnected(addr string) {
-	m.siteKeys.SetLeader(addr)
+	if m.siteKeys.SetLeader(addr); addr != "" {
+		m.worker.ReportAll()
+	}
 	if m.connected.Swap(addr != "") != (addr != "") {
 		m.plane.Relays.Check()
 	}

@@ -25,7 +25,7 @@ import (
 type Config struct {
 	Executor Executor
 	// Report receives each change of a task's status: a higher state, or the same state with another message. It is
-	// called from many goroutines and must not block. Optional.
+	// called from many goroutines, must not block, and must not call the Worker. Optional.
 	Report func(taskID string, st swarm.TaskStatus)
 	// Dir is the folder for the record of statuses. Optional: without it there is no record.
 	Dir string
@@ -119,7 +119,19 @@ func (w *Worker) Assign(tasks map[string]state.AssignedTask) {
 	wakeup.Send(w.wake)
 }
 
-// Statuses returns the last status of each task, which a new session reports.
+// ReportAll reports the status of each task again. A new session needs that: its leader may have been restored from a
+// backup, and would take a task that has ended since for running.
+func (w *Worker) ReportAll() {
+	w.mu.Lock()
+	defer w.mu.Unlock() // so that no later status is overtaken
+	for id := range w.runners {
+		if st := w.statuses[id]; state.Rank(st.State) > state.Rank(swarm.TaskStateAssigned) {
+			w.cfg.Report(id, st)
+		}
+	}
+}
+
+// Statuses returns the last status of each task.
 func (w *Worker) Statuses() map[string]swarm.TaskStatus {
 	w.mu.Lock()
 	defer w.mu.Unlock()

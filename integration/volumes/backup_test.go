@@ -12,7 +12,7 @@ import (
 )
 
 // TestBackupOlderThanFailover: the managers are restored to a state whose holder has been replaced since. The service
-// does not start on that node's stale volume, and nothing is deleted.
+// does not start on that node's stale volume, and nothing is deleted. A task that has ended since is replaced.
 func TestBackupOlderThanFailover(t *testing.T) {
 	lab.OnlyOnce(t)
 	const heading = "All managers are lost"
@@ -31,7 +31,10 @@ func TestBackupOlderThanFailover(t *testing.T) {
 		"--label", state.LabelVolumeEvery+"=1s", "--label", state.LabelVolumePause+"=1m", images.Tools, "sleep", "1d")
 	l.On(t, 1, "node", "update", "--availability", "active", "node3")
 	shows(" old)", "volume", "ls")
+	l.On(t, 1, "service", "create", "--name", "web", "--constraint", "node.hostname==node3", "--update-monitor", "1ms",
+		"--stop-grace-period", "0s", "--restart-delay", "0s", images.Tools, "sleep", "1d")
 	l.RunDocumented(t, 1, heading, 0)
+	l.On(t, 1, "service", "update", "--force", "web") // the backup has the old task as running
 
 	l.Control(t, "kill", "node2")
 	shows("data is on node3, and continues from a copy", "volume", "restore", "data")
@@ -48,6 +51,7 @@ func TestBackupOlderThanFailover(t *testing.T) {
 	if out, _ := l.Run("-H", l.Socket(1), "status"); strings.Contains(out, "volume rm") {
 		t.Errorf("status advises to remove a volume:\n%s", out)
 	}
+	shows("alive", "service", "exec", "web", "sh", "-c", "echo alive")
 	l.Control(t, "start", "node2")
 	l.NodesAre(t, 1, "node2 Ready ", "node3 Ready ")
 	l.PsShows(t, "db", "has changed nodes since")
