@@ -41,7 +41,7 @@ func (b *board) pathOn(n *nodeInfo, r *revisionInfo, t *state.Task) (best state.
 			slices.ContainsFunc(r.binds, func(m mount.Mount) bool { return b.volumeName(m.Source, n, t) == p.Path }):
 			return p, true
 		case p.Kind == state.PathKept && p.Service == t.ServiceName && p.Slot == t.Slot && !t.Hook &&
-			s.Spec.Labels[state.LabelKeepUnnamed] != "" && (!found || best.Unused):
+			state.KeepsUnnamed(s.Spec.Labels) && (!found || best.Unused):
 			best, found = p, true
 		}
 	}
@@ -56,10 +56,10 @@ func (b *board) tieOf(r *revisionInfo, t *state.Task) (own tie) {
 		if last.ID == t.ID || !state.TouchedDisk(last) {
 			continue
 		}
-		if p, found := b.pathOn(n, r, t); found {
+		if p, found := b.pathOn(n, r, t); found && (!last.Hook || p.Kind == state.PathDirectory) {
 			return tie{node: n, path: p, loose: p.Unused}
 		}
-		if n != nil && n.node != nil && rev != nil && !r.addsBinds(rev) {
+		if n != nil && n.node != nil && rev != nil && !last.Hook && !r.addsBinds(rev) {
 			return tie{} // what it has used there is the user's
 		}
 		break
@@ -148,7 +148,7 @@ func pathWait(s *state.Service, p state.DataPath) (time.Duration, bool) {
 func (s *scheduler) placeByPaths(r *revisionInfo, tasks []queued) (others []queued) {
 	b, service := s.b, s.b.service(r.ServiceID).service
 	if service == nil || b.cluster == nil || b.cluster.Level < state.PathsLevel ||
-		len(r.binds) == 0 && (len(b.nodesWithPaths) == 0 || service.Spec.Labels[state.LabelKeepUnnamed] == "") {
+		len(r.binds) == 0 && (len(b.nodesWithPaths) == 0 || !state.KeepsUnnamed(service.Spec.Labels)) {
 		return tasks
 	}
 	if wait, limited := state.VolumeWait(service); limited && wait == 0 {
@@ -208,7 +208,7 @@ func (b *board) besideVolumes(r *revisionInfo, t *taskInfo, at tie) tie {
 func (b *board) keepsUnnamed(n *nodeInfo, t *state.Task) bool {
 	return slices.ContainsFunc(n.node.Paths, func(p state.DataPath) bool {
 		return p.Kind == state.PathKept && p.Service == t.ServiceName && p.Slot == t.Slot
-	}) && b.service(t.ServiceID).service.Spec.Labels[state.LabelKeepUnnamed] != ""
+	}) && state.KeepsUnnamed(b.service(t.ServiceID).service.Spec.Labels)
 }
 
 // hasPathOn reports whether a task has a directory or kept volume on the node where it runs.

@@ -214,6 +214,7 @@ func (s *scenario) sets() string {
 		for _, q := range set.Requests {
 			line("request "+q.Reason, cmp.Or(q.Err, q.Snapshot, "pending"))
 		}
+		line("no longer outside", !set.OutsideEnded.IsZero())
 		line("retired", set.Retired)
 		line("spared", set.Spared)
 		line("problem", set.Problem)

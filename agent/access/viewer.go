@@ -42,7 +42,7 @@ const (
 		IPAM{Driver Config{Subnet IPRange Gateway}} Peers{Name IP}`
 
 	changeFields = `ID Kind From To Phase Done ByHand Started Since Taken Bytes Total Err:t`
-	setFields    = `ID CreatedAt Volumes Users{Service Slot} Holder Epoch Arriving Keepers Problem:t
+	setFields    = `ID CreatedAt Volumes Users{Service Slot} Holder Epoch Arriving Keepers Problem:t OutsideEnded
 		Policy{Copies Every Pause Failover MaxAge Outside OutsideEvery}
 		Status{Size Stored Pause Err:t OverBudget Fenced Final} Requests{Service Since Snapshot Err:t}
 		Change{` + changeFields + `} Last{` + changeFields + `} Copies{Node Snapshot SameAs Taken Sent Err:t}

@@ -47,7 +47,7 @@ func (d *Dispatcher) storeVolumeSet(ctx context.Context, node string, r state.Vo
 		if v.Level() < volumeset.FinalLevel {
 			s.Status.Stopping, s.Status.Final, s.Status.Stored = false, "", 0
 			for i := range s.Copies {
-				s.Copies[i].SameAs, s.Copies[i].Failing = "", time.Time{}
+				s.Copies[i].SameAs, s.Copies[i].Stored, s.Copies[i].Failing = "", 0, time.Time{}
 			}
 		}
 		if reflect.DeepEqual(old, s) {

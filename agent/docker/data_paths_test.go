@@ -28,6 +28,9 @@ func TestCreatedDirectories(t *testing.T) {
 		{"/data", false, "[/data/pg /data]"},
 	} {
 		e, at := n.life(t), tasktest.NewTask("print", "/proc/mounts")
+		if step.readOnly {
+			at.Task.Slot = 0 // a global service creates it
+		}
 		at.Spec.ContainerSpec.Mounts = []mount.Mount{{
 			Type: mount.TypeBind, Source: dir + step.source, Target: "/in", ReadOnly: step.readOnly,
 			BindOptions: &mount.BindOptions{CreateMountpoint: true},

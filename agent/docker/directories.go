@@ -47,7 +47,7 @@ func (d *directories) load() (all []state.DataPath, _ error) {
 // task writes to recorded ones. A path that this account cannot look at counts as created.
 func (d *directories) note(t *state.Task, spec *swarm.ContainerSpec) error {
 	binds := state.Binds(spec)
-	if len(binds) == 0 || t.Slot == 0 { // the tasks of global services never move
+	if len(binds) == 0 {
 		return nil
 	}
 	d.mu.Lock()
@@ -68,7 +68,7 @@ func (d *directories) note(t *state.Task, spec *swarm.ContainerSpec) error {
 					state.DataPath{Kind: state.PathDirectory, Path: dir, Created: time.Now().Unix(), Unused: true})
 			}
 		}
-		if i := find(m.Source); i >= 0 && all[i].Unused && !m.ReadOnly {
+		if i := find(m.Source); i >= 0 && all[i].Unused && !m.ReadOnly && t.Slot > 0 { // global tasks never move
 			all[i].Service, all[i].Slot, all[i].Unused = t.ServiceName, t.Slot, false
 		}
 	}

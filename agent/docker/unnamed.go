@@ -40,7 +40,7 @@ const maxPathText = 512
 // keepUnnamed replaces the unnamed volumes in spec that the task's slot keeps, and creates those that it lacks.
 func (c *controller) keepUnnamed(ctx context.Context, spec *swarm.ContainerSpec) error {
 	t := &c.task.Task
-	if c.task.ServiceLabels[state.LabelKeepUnnamed] != "true" || t.Hook || t.Slot == 0 {
+	if !state.KeepsUnnamed(c.task.ServiceLabels) || t.Hook || t.Slot == 0 {
 		return nil
 	}
 	image, err := c.e.api.ImageInspect(ctx, c.image.name)

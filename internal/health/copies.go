@@ -124,6 +124,11 @@ func (c *setCheck) holder() {
 // copies names those that fail or are late. A copy is late after a further interval, and a minute for sending it.
 func (c *setCheck) copies() {
 	command := "meshswarm volume snapshots " + c.Volumes[0]
+	if ago := c.age(c.OutsideEnded); ago < changeNamed {
+		c.add(Warning, state.Outside, command, "has got no snapshots in the outside store for %s, because its service "+
+			"no longer has the label %s: unless you meant that, set it again, or x-copies.outside", ago,
+			state.LabelVolumeOutside)
+	}
 	for _, id := range c.Places() {
 		x, every := c.Copy(id), c.Policy.Every
 		if id == state.Outside {

@@ -40,6 +40,12 @@ func TestCopyProblems(t *testing.T) {
 			s.Holder, s.Problem = "c", "gets no failover"
 		},
 
+		"no snapshots in the outside store for 1m0s": func(s *set) { s.OutsideEnded = now.Add(-time.Minute) },
+		"got no snapshot before service app was changed 0s ago: full": func(s *set) {
+			s.Requests = []state.SnapshotRequest{{Service: "app", Since: now}, {Service: "db", Since: now}}
+			s.Requests[0].Err = "full"
+		},
+
 		"error: data is on a removed node, which is lost": func(s *set) { s.Holder, s.Policy.Failover = "x", 0 },
 		"error: data (with wal) has changed nodes": func(s *set) {
 			s.Volumes, s.Later, s.Problem = []string{"data", "wal"}, 2, "has changed nodes"

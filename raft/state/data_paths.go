@@ -20,6 +20,9 @@ const (
 	LabelKeepUnnamed = "meshswarm-stack.keep-unnamed"
 )
 
+// KeepsUnnamed reports whether the labels of a service switch LabelKeepUnnamed on.
+func KeepsUnnamed(labels map[string]string) bool { return labels[LabelKeepUnnamed] == "true" }
+
 // PathsLevel is the level from which on nodes' Paths and Disk are stored.
 const PathsLevel = 4
 

@@ -22,9 +22,11 @@ var unreleased = map[string]string{
 
 	"volumeset Status.Stored":       "agent/dispatch drops it from reports",
 	"volumeset Copies.SameAs":       "agent/dispatch drops it from reports",
+	"volumeset Copies.Stored":       "agent/dispatch drops it from reports",
 	"volumeset Copies.Failing":      "agent/dispatch drops it from reports",
 	"volumeset Requests":            "sched/volumeset makes none",
 	"volumeset Seen":                "sched/volumeset does not set it",
+	"volumeset OutsideEnded":        "sched/volumeset does not set it",
 	"volumeset Dropped":             "sched/volumeset refuses it",
 	"volumeset Policy.OutsideEvery": "agent/internal/validate refuses its label",
 	"volumeset Policy.OutsideKeep":  "agent/internal/validate refuses its label",

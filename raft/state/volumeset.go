@@ -20,6 +20,8 @@ type VolumeSet struct {
 	Policy CopyPolicy `json:"Policy,omitzero"`
 	// OutsideSecret is the ID of the secret that Policy.Outside names, or "" if there is none.
 	OutsideSecret string `json:"OutsideSecret,omitempty"`
+	// OutsideEnded is when the services stopped asking for a store that had copies, unless they ask for one again.
+	OutsideEnded time.Time `json:"OutsideEnded,omitzero"`
 
 	Holder string `json:"Holder,omitempty"`
 	// Epoch starts at 1, and rises with each change of Holder.
@@ -218,6 +220,8 @@ type VolumeCopy struct {
 	SameAs string `json:"SameAs,omitempty"`
 	// Sent is the number of bytes that were sent for it.
 	Sent int64 `json:"Sent,omitempty"`
+	// Stored is the bytes that all snapshots take on a keeper.
+	Stored int64 `json:"Stored,omitempty"`
 	// Err is why a newer one has not arrived, and Failing is since when.
 	Err     string    `json:"Err,omitempty"`
 	Failing time.Time `json:"Failing,omitzero"`
@@ -291,6 +295,9 @@ func (s *VolumeSet) Behind() bool { return s.Later > s.Epoch }
 func (s *VolumeSet) AfterRecovery() *VolumeSet {
 	s = s.Clone()
 	s.Recovered, s.Obeyed.Keepers, s.Requests = true, nil, nil
+	if s.Change != nil && s.Change.Kind == ChangeRestore {
+		s.Change = nil
+	}
 	for i := range s.Former {
 		s.Former[i].Fork = true
 	}

@@ -125,12 +125,12 @@ func (s *VolumeSet) noteCopy(c VolumeCopy, byHolder bool, now time.Time) {
 		next.Snapshot, next.Taken, next.Sent = Clip(c.Snapshot, maxReportText), c.Taken.UTC(), c.Sent
 		next.SameAs = Clip(c.SameAs, maxReportText)
 	}
-	if byHolder {
-		if next.Err = Clip(c.Err, maxReportText); next.Err == "" {
-			next.Failing = time.Time{}
-		} else if next.Failing.IsZero() {
-			next.Failing = now
-		}
+	if !byHolder {
+		next.Stored = max(c.Stored, 0)
+	} else if next.Err = Clip(c.Err, maxReportText); next.Err == "" {
+		next.Failing = time.Time{}
+	} else if next.Failing.IsZero() {
+		next.Failing = now
 	}
 	if i := slices.IndexFunc(s.Copies, func(o VolumeCopy) bool { return o.Node == c.Node }); i >= 0 {
 		s.Copies[i] = next

@@ -44,7 +44,9 @@ func (p *Planner) advance(s *state.VolumeSet) (others []state.Op) {
 	next := func(phase state.ChangePhase) { c.Phase, c.Done, c.Since = phase, false, p.Now }
 	switch c.Err = cmp.Or(c.Err, p.obstacle(s)); {
 	case c.Err != "":
-		p.end(s)
+		if p.end(s); replacing(c) && p.View.Node(c.To) != nil {
+			return p.handOver(s, c.To, false) // no task starts until the holder has found all volumes
+		}
 	case c.Phase == state.PhaseStopping:
 		if p.plan.Tasks = true; !p.inUse(s, false) {
 			next(state.PhaseFinishing)
@@ -66,6 +68,11 @@ func (p *Planner) advance(s *state.VolumeSet) (others []state.Op) {
 		return p.handOver(s, c.To, c.Kind == state.ChangeFailover)
 	}
 	return nil
+}
+
+// replacing reports whether a change is a restore in place that may have removed volumes.
+func replacing(c *state.HolderChange) bool {
+	return c.Kind == state.ChangeRestore && c.Phase == state.PhaseFinishing
 }
 
 // stillServes reports whether a holder that answers, and that no lease stops, has neither fenced nor ended its tasks.
@@ -93,8 +100,9 @@ func (p *Planner) obstacle(s *state.VolumeSet) string {
 	switch {
 	case to == nil || from == nil && c.Kind == state.ChangeMove:
 		return "one of its nodes was removed"
-	case c.Kind == state.ChangeRestore && c.Phase == state.PhaseFinishing:
-		// The old volumes may be gone, so the node goes on when it is back.
+	case replacing(c) && (to.Status.State != swarm.NodeStateDown ||
+		!p.due(to.Down.Add(cmp.Or(s.Policy.Failover, keeperPatience)))):
+		// The old volumes may be gone, so the node goes on if it is back soon.
 	case unavailable(to) != "":
 		return "node " + to.Name() + " " + unavailable(to)
 	case c.Kind == state.ChangeMove && !ready(from):

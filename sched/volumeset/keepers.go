@@ -47,6 +47,9 @@ func cramped(s *state.VolumeSet, n *state.Node) string {
 	free, need := n.Disk.Volumes, s.Status.Size+headroom
 	if s.Copy(n.ID).Snapshot == "" {
 		stored := max(s.Status.Stored, s.Status.Size)
+		for _, c := range s.Copies { // the holder may have given up older snapshots
+			stored = max(stored, c.Stored)
+		}
 		if n.Disk.Snapshots == free {
 			need += stored
 		} else if n.Disk.Snapshots > 0 && n.Disk.Snapshots < stored+headroom {

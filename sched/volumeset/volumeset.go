@@ -127,6 +127,11 @@ func (p *Planner) step(s *state.VolumeSet, taken map[string]bool) (others []stat
 	if before.Wait != s.Policy.Failover || !slices.Equal(before.Keepers, s.Keepers) {
 		changeTerms(s)
 	}
+	if s.Policy.Outside != "" {
+		s.OutsideEnded = time.Time{}
+	} else if s.Policy.Active() && s.Copy(state.Outside).Snapshot != "" && p.View.Level() >= FinalLevel {
+		s.OutsideEnded = p.Now
+	}
 	s.Copies = slices.DeleteFunc(s.Copies, func(c state.VolumeCopy) bool {
 		if c.Node == state.Outside {
 			return s.Policy.Active() && s.Policy.Outside == ""

@@ -308,7 +308,9 @@ func (s *set) keep(ctx context.Context, v *state.VolumeSet) {
 	for ctx.Err() == nil {
 		h, next, _ := s.newest(ctx) // prune meets the same error
 		if h.ID != "" {
-			s.tellCopy(v, copyOf(s.n.cfg.NodeID, h))
+			own := copyOf(s.n.cfg.NodeID, h)
+			own.Stored = s.repository().Stored()
+			s.tellCopy(v, own)
 		}
 		if now, _ := s.view(); now.Policy.Active() {
 			s.prune(ctx)

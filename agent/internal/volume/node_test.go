@@ -225,6 +225,7 @@ func (w *testSwarm) add(id string, addr netip.Addr) {
 			})
 			return since
 		},
+		Idle:     func(context.Context, string) error { return nil },
 		Remove:   func(context.Context, string) error { return w.disks[id].settle("remove", "") },
 		Attached: func() []string { return nil },
 	})

@@ -87,6 +87,11 @@ func (s *set) replace(ctx context.Context, v *state.VolumeSet) error {
 	if err != nil || !slices.ContainsFunc(offers, func(o offer) bool { return o.ID == v.Change.Snapshot }) {
 		return cmp.Or(err, errors.New("the snapshot was removed meanwhile"))
 	}
+	for _, name := range v.Volumes {
+		if err := s.n.cfg.Idle(ctx, name); err != nil {
+			return err
+		}
+	}
 	err = os.RemoveAll(filepath.Join(s.dir, baseDir))
 	for _, name := range v.Volumes {
 		if _, gone := d.Describe(ctx, []string{name}); err == nil && !errors.Is(gone, disk.ErrNoVolume) {

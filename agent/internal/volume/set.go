@@ -267,6 +267,10 @@ func (s *set) settle(ctx context.Context, v *state.VolumeSet) (err error) {
 		_, err = d.Describe(ctx, v.Volumes)
 	}
 	if v.Holder == self && v.Arriving && len(v.Volumes) > 0 && errors.Is(err, disk.ErrNoVolume) {
+		if v.Last != nil && v.Last.Kind == state.ChangeRestore {
+			return fmt.Errorf("%w; `meshswarm volume restore %s` brings back the files from before the restore", err,
+				v.Volumes[0])
+		}
 		return fmt.Errorf("%w; stop this node with `meshswarm down`: a move is then undone, and after a failover "+
 			"`meshswarm volume restore %s` continues on another node", err, v.Volumes[0])
 	}

@@ -44,7 +44,7 @@ func (plan *stackPlan) noteUnnamed(ctx context.Context, s *compose.Service) {
 		return
 	}
 	what := "every update and restart drops the files there"
-	if s.Spec.Labels[state.LabelKeepUnnamed] == "true" {
+	if state.KeepsUnnamed(s.Spec.Labels) {
 		what = "unless the image has files there, they are kept on one node, but are not copied or moved"
 	}
 	fmt.Fprintln(plan.p.Err, output.OneLine(fmt.Sprintf("note: %sservice %s has a volume without a name at %s: %s; "+
