@@ -40,8 +40,7 @@ func (b *board) pathOn(n *nodeInfo, r *revisionInfo, t *state.Task) (best state.
 		case p.Kind == state.PathDirectory && state.TiedByDirectories(s) &&
 			slices.ContainsFunc(r.binds, func(m mount.Mount) bool { return b.volumeName(m.Source, n, t) == p.Path }):
 			return p, true
-		case p.Kind == state.PathKept && p.Service == t.ServiceName && p.Slot == t.Slot && !t.Hook &&
-			state.KeepsUnnamed(s.Spec.Labels) && (!found || best.Unused):
+		case p.KeptFor(&s.Spec) && p.Slot == t.Slot && !t.Hook && (!found || best.Unused):
 			best, found = p, true
 		}
 	}
@@ -206,9 +205,8 @@ func (b *board) besideVolumes(r *revisionInfo, t *taskInfo, at tie) tie {
 
 // keepsUnnamed reports whether a task has a kept volume, to which its successor must not write beside it.
 func (b *board) keepsUnnamed(n *nodeInfo, t *state.Task) bool {
-	return slices.ContainsFunc(n.node.Paths, func(p state.DataPath) bool {
-		return p.Kind == state.PathKept && p.Service == t.ServiceName && p.Slot == t.Slot
-	}) && state.KeepsUnnamed(b.service(t.ServiceID).service.Spec.Labels)
+	spec := &b.service(t.ServiceID).service.Spec
+	return slices.ContainsFunc(n.node.Paths, func(p state.DataPath) bool { return p.KeptFor(spec) && p.Slot == t.Slot })
 }
 
 // hasPathOn reports whether a task has a directory or kept volume on the node where it runs.

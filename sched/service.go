@@ -257,8 +257,10 @@ func (b *board) setService(id string, s *state.Service) {
 	}
 	single := b.single(id)
 	i.service = s
-	if old != nil && s != nil && old.Spec.Labels[state.LabelVolumeWait] != s.Spec.Labels[state.LabelVolumeWait] {
-		b.capacity = true // tasks that wait for their data may no longer have to
+	for _, label := range []string{state.LabelVolumeWait, state.LabelSharedBinds, state.LabelKeepUnnamed} {
+		if old != nil && s != nil && old.Spec.Labels[label] != s.Spec.Labels[label] {
+			b.capacity = true // tasks that wait for their data may no longer have to
+		}
 	}
 	if single && !b.single(id) || shared && b.sharing(id) == nil {
 		b.capacity = true // and neither may those that share it

@@ -40,10 +40,18 @@ func pathProblems(
 			case p.Kind == state.PathDropped:
 				add(Info, "path "+p.Path, "loses the files in %s with each task: if they matter, mount a named "+
 					"volume there", p.Path)
+			case p.LeftBy(&s.Spec):
+				add(Warning, "volume "+p.Volume, "no longer has its files in %s, which are in volume %s on %s: %s, or "+
+					"remove them with `meshswarm volume rm --force %[2]s`", p.Path, p.Volume, names[p.NodeID],
+					p.KeptRemedy())
+			case on != "" && p.Kind == state.PathKept && hasOlder(paths, on, p):
+				add(Warning, "volume "+p.Volume, "runs on %s with the files that it had there before, and lacks what "+
+					"it has written to %s on %s: that is in volume %s. Compare both with `meshswarm volume export` "+
+					"before you remove one", names[on], p.Path, names[p.NodeID], p.Volume)
 			case on != "" && p.Kind == state.PathKept:
 				add(Warning, "volume "+p.Volume, "runs on %s without its earlier files in %s: they are on %s, in "+
-					"volume %s. Save them with `meshswarm volume export`, or remove them with `meshswarm volume rm "+
-					"--force %[4]s`", names[on], p.Path, names[p.NodeID], p.Volume)
+					"volume %s. Save them with `meshswarm volume export`, and then remove that volume", names[on],
+					p.Path, names[p.NodeID], p.Volume)
 			case on != "":
 				add(Warning, "path "+p.Path+p.NodeID, "runs on %s without the files in %s on %s: copy what you need, "+
 					"and remove the directory there", names[on], p.Path, names[p.NodeID])
@@ -58,18 +66,27 @@ func pathProblems(
 
 // runsElsewhere returns the node of the task that a path belongs to, if it runs and no such task is on the path's node.
 func runsElsewhere(s *swarm.Service, tasks []*swarm.Task, p state.NodePath) (node string) {
-	single := state.RunsOnce(&state.Service{Spec: s.Spec})
+	shared := p.Kind == state.PathDirectory && state.RunsOnce(&state.Service{Spec: s.Spec}) // by all its slots
 	for _, t := range tasks {
 		switch {
 		case state.Rank(t.DesiredState) > state.Rank(swarm.TaskStateRunning):
+		case p.Kind == state.PathKept && t.Slot != p.Slot:
 		case t.NodeID == p.NodeID:
 			return ""
-		case t.Status.State == swarm.TaskStateRunning && (single || t.Slot == p.Slot) &&
+		case t.Status.State == swarm.TaskStateRunning && (shared || t.Slot == p.Slot) &&
 			(p.Kind != state.PathDirectory || !pinned(s)):
 			node = t.NodeID
 		}
 	}
 	return node
+}
+
+// hasOlder reports whether a node has a kept volume for the slot and path of p that was created before p.
+func hasOlder(paths []state.NodePath, node string, p state.NodePath) bool {
+	return slices.ContainsFunc(paths, func(o state.NodePath) bool {
+		return o.NodeID == node && o.Kind == p.Kind && o.Service == p.Service && o.Slot == p.Slot && o.Path == p.Path &&
+			o.Created < p.Created
+	})
 }
 
 // pinned reports whether a service names its node. The same path on other nodes then belongs to other services.

@@ -1,9 +1,11 @@
 package health
 
 import (
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
@@ -24,20 +26,48 @@ func TestPathProblems(t *testing.T) {
 		"a directory left behind": {state.PathDirectory, "old", "", []string{"warning service db runs on n without " +
 			"the files in /data on old: copy what you need, and remove the directory there | meshswarm service ps db"}},
 		"a kept volume left behind": {state.PathKept, "old", "", []string{"warning service db runs on n without its " +
-			"earlier files in /data: they are on old, in volume v. Save them with `meshswarm volume export`, or " +
-			"remove them with `meshswarm volume rm --force v` | meshswarm service ps db"}},
+			"earlier files in /data: they are on old, in volume v. Save them with `meshswarm volume export`, and " +
+			"then remove that volume | meshswarm service ps db"}},
 		"not in the copies": {state.PathDirectory, "n", state.LabelVolumeCopies, []string{"info service db has files " +
 			"in /data that are not in its copies: mount a named volume instead | meshswarm service ps db"}},
 		"not kept": {state.PathDropped, "n", "", []string{"info service db loses the files in /data with each task: " +
 			"if they matter, mount a named volume there | meshswarm service ps db"}},
 	} {
 		s := swarm.Service{ID: "s"}
-		s.Spec.Name, s.Spec.Labels = "db", map[string]string{c.label: "1"}
+		s.Spec.Name, s.Spec.Labels = "db", map[string]string{c.label: "1", state.LabelKeepUnnamed: "true"}
+		s.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{}
 		path := state.DataPath{Kind: c.kind, Path: "/data", Volume: "v", Service: "db", Slot: 1}
 		got := pathProblems(nodes, []swarm.Service{s}, map[string][]*swarm.Task{"s": {&running}},
 			[]state.NodePath{{DataPath: path, NodeID: c.node}})
 		if diff := cmp.Diff(c.want, lines(got)); diff != "" {
 			t.Errorf("%s:\n%s", name, diff)
+		}
+	}
+}
+
+func TestKeptVolumeProblems(t *testing.T) {
+	running := task(1, swarm.TaskStateRunning, 5, "")
+	kept := func(node string, slot int, created int64) state.NodePath {
+		return state.NodePath{NodeID: node, DataPath: state.DataPath{
+			Kind: state.PathKept, Path: "/data", Volume: node, Service: "db", Slot: slot, Created: created,
+		}}
+	}
+	for want, c := range map[string]struct {
+		source string
+		paths  []state.NodePath
+	}{
+		"": {"", []state.NodePath{kept("n", 1, 1), kept("old", 2, 2)}},
+		"with the files that it had there before": {"", []state.NodePath{kept("n", 1, 1), kept("old", 1, 2)}},
+		"a volume there that has `name: n`":       {"named", []state.NodePath{kept("n", 1, 1)}},
+	} {
+		s := swarm.Service{ID: "s"}
+		s.Spec.Name, s.Spec.Labels = "db", map[string]string{state.LabelKeepUnnamed: "true"}
+		s.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{
+			Mounts: []mount.Mount{{Type: mount.TypeVolume, Source: c.source, Target: "/data"}},
+		}
+		got := lines(pathProblems(nil, []swarm.Service{s}, map[string][]*swarm.Task{"s": {&running}}, c.paths))
+		if len(got) != min(len(want), 1) || !strings.Contains(strings.Join(got, ""), want) {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

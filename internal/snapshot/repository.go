@@ -118,6 +118,12 @@ func newRepository(b backend, s sealer, set string) *Repository {
 		asked: map[string]asked{}}
 }
 
+// ReadOnly reports whether each change fails with ErrReadOnly.
+func (r *Repository) ReadOnly() bool {
+	_, is := r.backend.(readOnly)
+	return is
+}
+
 func (r *Repository) outside() bool { return r.dir == "" }
 
 // store is cachedStore with a fresh index.

@@ -12,8 +12,8 @@ import (
 
 // Labels of services about data that is not in named volumes.
 const (
-	// LabelSharedBinds, whose only value is "true", says that the service's bind mounts have the same files on all
-	// nodes, or none that matter. They then tie it to no node.
+	// LabelSharedBinds, with "true", says that the service's bind mounts have the same files on all nodes, or
+	// none that matter. They then tie it to no node.
 	LabelSharedBinds = "meshswarm.volumes.shared-binds"
 	// LabelKeepUnnamed, with "true", has each slot keep its unnamed volumes on its node, if the image has no files
 	// there. It lacks LabelPrefix, because managers of 0.3 refuse what they do not know there.
@@ -58,6 +58,26 @@ type DataPath struct {
 	Unused bool `json:"Unused,omitempty"`
 }
 
+// KeptFor reports whether p is a kept volume that the tasks of a spec get. They do not if it has another mount there.
+func (p DataPath) KeptFor(spec *swarm.ServiceSpec) bool {
+	c := spec.TaskTemplate.ContainerSpec
+	return p.Kind == PathKept && p.Service == spec.Name && KeepsUnnamed(spec.Labels) && c != nil &&
+		!slices.ContainsFunc(c.Mounts, func(m mount.Mount) bool {
+			return path.Clean(m.Target) == p.Path && (m.Type != mount.TypeVolume || m.Source != "")
+		})
+}
+
+// LeftBy reports whether p is a kept volume with files of a service that its spec no longer mounts, not even by name.
+func (p DataPath) LeftBy(spec *swarm.ServiceSpec) bool {
+	return p.Kind == PathKept && p.Service == spec.Name && !p.Unused && !p.KeptFor(spec) &&
+		!slices.Contains(LocalVolumes(spec.TaskTemplate.ContainerSpec), p.Volume)
+}
+
+// KeptRemedy tells users how a service goes on with a volume that it has left.
+func (p DataPath) KeptRemedy() string {
+	return "to go on with them, mount a volume there that has `name: " + p.Volume + "` in the top-level volumes"
+}
+
 var keptName = regexp.MustCompile(`\.[0-9]+\.unnamed-[0-9a-z]{8}$`)
 
 // IsKept reports whether a volume's name is that of a PathKept: SERVICE.SLOT.unnamed-RANDOM.
@@ -98,7 +118,7 @@ func Binds(c *swarm.ContainerSpec) (binds []mount.Mount) {
 // TiedByDirectories reports whether a service stays with the directories that the swarm has created for it.
 func TiedByDirectories(s *Service) bool {
 	waits, _ := WaitsForVolumes(s)
-	return waits && s.Spec.Labels[LabelSharedBinds] == ""
+	return waits && s.Spec.Labels[LabelSharedBinds] != "true"
 }
 
 // DirectoriesOf returns the directories with data on a node that tie a service to it.
@@ -132,7 +152,8 @@ func ServicePaths(v View) (all []NodePath) {
 	services := v.Services()
 	for _, n := range v.Nodes() {
 		for _, p := range n.Paths {
-			if s := v.ServiceByName(p.Service); p.Kind != PathDirectory && !p.Unused && s != nil && !s.PendingDelete {
+			if s := v.ServiceByName(p.Service); s != nil && !s.PendingDelete &&
+				(p.Kind == PathDropped || !p.Unused && p.KeptFor(&s.Spec) || p.LeftBy(&s.Spec)) {
 				all = append(all, NodePath{p, n.ID})
 			}
 		}

@@ -112,8 +112,8 @@ func (p *Planner) FailOver(volume string, f Failover) (state.Op, error) {
 		return state.Op{}, errOldNode
 	case ready(holder) && hasAll(holder, s.Volumes) && !s.Behind() && holder.Disk.Err == "" && !f.Force:
 		return state.Op{}, fmt.Errorf("volume %s is in use on node %s: take it back to a snapshot with --in-place, "+
-			"restore into a new volume with --as NAME, or give up that node's files with --force", volume,
-			holder.Name())
+			"restore into a new volume with --as NAME, or continue elsewhere with --force, which leaves the last "+
+			"writes in a fork. If that node is lost, wait until it is shown as Down", volume, holder.Name())
 	case f.Outside && s.OutsideSecret == "":
 		return state.Op{}, fmt.Errorf("volume %s has no copies outside (%s)", volume, state.LabelVolumeOutside)
 	}

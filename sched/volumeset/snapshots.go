@@ -140,8 +140,9 @@ func (p *Planner) request(s *state.VolumeSet, service, reason string) bool {
 func (p *Planner) change(volume string, f func(*state.VolumeSet) error) (state.Op, error) {
 	s := p.View.VolumeSetOf(volume).Clone()
 	if s == nil {
-		return state.Op{}, notFound("volume " + volume + " has no copies: the label " + state.LabelVolumeCopies +
-			" of its service, or x-copies, switches them on; `meshswarm volume export` saves any volume")
+		return state.Op{}, notFound("the swarm has no copies of a volume " + volume + ": the label " +
+			state.LabelVolumeCopies + " of its service, or x-copies, switches them on; `meshswarm volume export` " +
+			"saves any volume")
 	}
 	if p.View.Level() < FinalLevel {
 		return state.Op{}, errOldNode

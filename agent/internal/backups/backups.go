@@ -38,8 +38,9 @@ type Keeper struct {
 	Write  func(v state.View, key []byte, w io.Writer) error
 	Logger *slog.Logger
 
-	next  time.Time // of the next look
-	saved [sha256.Size]byte
+	next     time.Time // of the next look
+	restored bool      // the swarm was at the last look
+	saved    [sha256.Size]byte
 }
 
 // Run returns when ctx ends.
@@ -55,10 +56,11 @@ func (k *Keeper) step(ctx context.Context, now time.Time) {
 		return
 	}
 	b := v.Cluster().Backups
-	if now.Before(k.next) && b.BackupStatus != (state.BackupStatus{}) {
+	_, restored := v.Cluster().Restored()
+	if now.Before(k.next) && b.BackupStatus != (state.BackupStatus{}) && restored == k.restored {
 		return
 	}
-	k.next = now.Add(lookEvery)
+	k.next, k.restored = now.Add(lookEvery), restored
 	sum := fingerprint(v)
 	if sum == k.saved && b.Err == "" && now.Sub(b.Last).Abs() < idleEvery {
 		return

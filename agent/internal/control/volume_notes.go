@@ -25,6 +25,14 @@ func volumeWarnings(v state.View, s, old *state.Service) []string {
 		before := volumeNotes(v, old, false)
 		notes = slices.DeleteFunc(notes, func(note string) bool { return slices.Contains(before, note) })
 	}
+	for _, n := range v.Nodes() {
+		for _, p := range n.Paths {
+			if p.KeptFor(&old.Spec) && p.LeftBy(&s.Spec) {
+				notes = append(notes, fmt.Sprintf("service %s no longer gets its files in %s, which stay in "+
+					"volume %s on %s: %s", s.Spec.Name, p.Path, p.Volume, n.Name(), p.KeptRemedy()))
+			}
+		}
+	}
 	return append(notes, copyLosses(s, old)...)
 }
 

@@ -20,15 +20,15 @@ const runtimeLevel = 3
 func validateOwnLabels(s *swarm.ServiceSpec) error {
 	for k, value := range s.Labels {
 		switch {
+		case k == state.LabelKeepUnnamed || k == state.LabelSharedBinds:
+			if value != "true" && value != "false" {
+				return apierr.Invalid(`invalid label %s=%q: must be "true" or "false"`, k, value)
+			}
 		case !strings.HasPrefix(k, state.LabelPrefix), slices.Contains(state.TaskLabels, k):
 		case slices.Contains(scheduleLabels, k):
 		case slices.Contains(state.CopyLabels(), k):
 			if err := validateCopies(s); err != nil {
 				return err
-			}
-		case k == state.LabelSharedBinds:
-			if value != "true" {
-				return apierr.Invalid(`invalid label %s=%q: must be "true", or be left out`, k, value)
 			}
 		case strings.HasPrefix(k, volumeLabels) && k != state.LabelVolumeWait:
 			others := append(state.CopyLabels(), state.LabelSharedBinds)

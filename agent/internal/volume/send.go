@@ -37,7 +37,7 @@ func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
 	if place == state.Outside {
 		defer s.fault(checkOutside, nil)
 		// The first snapshot may be the final one of a stack whose secret has been removed with it.
-		to.store, _ = s.outside(ctx) // send tries again, and reports the error
+		_ = to.open(ctx) // send tries again, and reports the error
 	}
 	for done, failures := "", 0; ctx.Err() == nil; {
 		var again <-chan time.Time
@@ -51,7 +51,11 @@ func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
 			}
 		}
 		if err != nil && ctx.Err() == nil {
-			again = time.After(backoff(failures))
+			if again = time.After(backoff(failures)); errors.Is(err, snapshot.ErrReadOnly) {
+				again = time.After(backoff(min(failures, 1)))
+			} else if place != state.Outside && len(s.n.up([]string{place})) == 0 {
+				err = errors.New("that node is down")
+			}
 			if failures++; failures > 1 { // a new keeper may hear of the set later than the holder
 				s.tellCopy(v, state.VolumeCopy{Node: place, Err: err.Error()})
 			}
@@ -93,9 +97,6 @@ func (to *sender) deliver(ctx context.Context, h snapshot.Header) (wait time.Dur
 	}
 	if err == nil {
 		report.Sent, err = to.send(ctx, h.ID)
-	}
-	if errors.Is(err, snapshot.ErrReadOnly) {
-		to.store = nil // the leader may allow more next time
 	}
 	if ctx.Err() != nil {
 		return 0, context.Cause(ctx)
@@ -140,10 +141,16 @@ func (to *sender) marked(ctx context.Context, h snapshot.Header) ([]snapshot.Hea
 	}), nil
 }
 
-func (to *sender) open(ctx context.Context) (err error) {
-	if to.store == nil {
-		to.store, err = to.outside(ctx)
+// open opens the store. One that may only be read is asked for again each time, and gets no request.
+func (to *sender) open(ctx context.Context) error {
+	if to.store != nil {
+		return nil
 	}
+	store, err := to.outside(ctx)
+	if err == nil && store.ReadOnly() {
+		return snapshot.ErrReadOnly
+	}
+	to.store = store
 	return err
 }
 

@@ -58,7 +58,10 @@ func BackupCommand(p *command.Program) *cli.Command {
 			case stop && c.NumFlags() > 1:
 				return errors.New("--stop goes with no other flag")
 			case stop:
-				return ownapi.New(node).StopBackups(c.Context)
+				if err = ownapi.New(node).StopBackups(c.Context); err == nil {
+					fmt.Fprintln(p.Out, "The leader makes no backups in an outside store. Those that exist stay.")
+				}
+				return err
 			case files == 0:
 				return keepBackups(c.Context, p, node, outside, from)
 			}

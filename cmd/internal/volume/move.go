@@ -94,15 +94,14 @@ func follow(ctx context.Context, p *command.Program, node *client.Client, name s
 		case set.Arriving:
 			return false, nil
 		case last.Kind == state.ChangeRestore:
-			fmt.Fprintf(p.Out, "%s is back at snapshot %s; the files from before are in a kept snapshot\n", volumes,
-				last.Snapshot)
+			fmt.Fprintf(p.Out, "%s is back at snapshot %s\n", volumes, last.Snapshot)
 		default:
 			fmt.Fprintln(p.Out, strings.TrimSuffix(
 				fmt.Sprintf("%s is on %s, and %s", volumes, names(set.Holder), set.FailoverText()), ", and "))
 		}
 		return true, nil
 	})
-	if err != nil && ctx.Err() != nil {
+	if err != nil && ctx.Err() != nil && change.Kind != state.ChangeRestore {
 		return fmt.Errorf("the %s goes on: `meshswarm volume move --cancel %s` ends it", change.Name(), name)
 	}
 	return err

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
@@ -108,7 +109,18 @@ func restoreInPlace(ctx context.Context, p *command.Program, node *client.Client
 	if err != nil {
 		return err
 	}
-	return follow(ctx, p, node, name, set)
+	if err := follow(ctx, p, node, name, set); err != nil {
+		return err
+	}
+	list, _ := ownapi.New(node).Snapshots(ctx, name) // `volume snapshots` shows it, too
+	saved := func(s ownapi.Snapshot) bool {
+		return s.Kept && s.Epoch == set.Epoch && strings.HasSuffix(s.Reason, c.id)
+	}
+	if i := slices.IndexFunc(list.Snapshots, saved); i >= 0 {
+		fmt.Fprintf(p.Out, "To undo that: meshswarm volume restore %s --in-place --snapshot %s\n", name,
+			list.Snapshots[i].ID)
+	}
+	return nil
 }
 
 // checkSameStore refuses a file that differs from the set's secret: the next holder reads from the secret's store, and
