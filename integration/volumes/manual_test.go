@@ -216,6 +216,10 @@ func (m *manual) otherPlaces(t *testing.T) {
 	shows("old_bare runs on node2 without its earlier files in "+pgdata+": they are on node1", "status")
 	m.only(t, 1, 2, 3)
 	m.wantNotes(t, "old_db", "directory")
+	out = m.On(t, 1, "service", "update", "--detach", "--replicas=0", "--mount-add", "src=new,dst="+pgdata, "old_bare")
+	if !strings.Contains(out, "no longer gets its files in "+pgdata+", which stay in volume old_bare.1.unnamed-") {
+		t.Errorf("no warning for a new volume at the path:\n%s", out)
+	}
 	m.exec(t, "old_db", "busybox", "chown", "-R", "0:0", pgdata) // so that this account can remove it
 	m.On(t, 1, "stack", "rm", "old")
 }
