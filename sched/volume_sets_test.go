@@ -13,7 +13,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/raft/state"
-	"github.com/meshswarm/meshswarm/sched/volumeset"
 )
 
 // setCommand runs the commands of scenarios that are about volume sets. "nodes" are those that answer.
@@ -79,9 +78,10 @@ func (s *scenario) setCommand(f []string) (printed string) {
 		return ""
 	case "move": // move VOLUME NODE
 		op, err = planner.Move(f[1], v.Node(f[2]))
-	case "restore", "force": // restore VOLUME [NODE]
-		to := v.Node(strings.Join(f[2:], ""))
-		op, err = planner.FailOver(f[1], volumeset.Failover{To: to, Force: f[0] == "force"})
+	case "restore": // restore VOLUME [NODE]
+		op, err = planner.FailOver(f[1], v.Node(strings.Join(f[2:], "")), "", false)
+	case "force": // force VOLUME
+		op, err = planner.ForceFailOver(f[1], nil, "", false)
 	case "back": // back VOLUME SNAPSHOT: in place
 		op, err = planner.Restore(f[1], f[2])
 	case "snapshot": // snapshot VOLUME

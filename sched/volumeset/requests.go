@@ -84,18 +84,29 @@ func (p *Planner) busy(s *state.VolumeSet, volume string) error {
 		"--cancel %[2]s`", s.Change.Kind, volume, p.name(s.Change.To))
 }
 
-// Failover is a user's request to continue from a snapshot.
-type Failover struct {
-	// To is the next holder, or nil. Snapshot is "" for the newest.
-	To       *state.Node
-	Snapshot string
-	// Outside prefers the outside store. Force replaces a holder that is ready, and has the volumes.
-	Outside, Force bool
+// FailOver returns the change that lets a set continue from a snapshot, however old, because its holder or its volumes
+// are lost. to may be nil, and snapshot "" for the newest.
+func (p *Planner) FailOver(volume string, to *state.Node, snapshot string, outside bool) (state.Op, error) {
+	if s := p.View.VolumeSetOf(volume); s != nil && s.Change == nil && !s.Behind() {
+		if holder := p.View.Node(s.Holder); ready(holder) && hasAll(holder, s.Volumes) && holder.Disk.Err == "" {
+			return state.Op{}, fmt.Errorf("volume %s is in use on node %s: take it back to a snapshot with "+
+				"--in-place, restore into a new volume with --as NAME, or continue elsewhere with --force, which "+
+				"leaves the last writes in a fork. If that node is lost, wait until it is shown as Down", volume,
+				holder.Name())
+		}
+	}
+	return p.replaceHolder(volume, to, snapshot, outside)
 }
 
-// FailOver returns the change that lets a set continue from a snapshot, however old, because its holder or its volumes
-// are lost.
-func (p *Planner) FailOver(volume string, f Failover) (state.Op, error) {
+// ForceFailOver is FailOver for a holder that may be ready, and have the volumes.
+func (p *Planner) ForceFailOver(volume string, to *state.Node, snapshot string, outside bool) (state.Op, error) {
+	if p.View.Level() < FinalLevel {
+		return state.Op{}, errOldNode
+	}
+	return p.replaceHolder(volume, to, snapshot, outside)
+}
+
+func (p *Planner) replaceHolder(volume string, to *state.Node, snapshot string, outside bool) (state.Op, error) {
 	s := p.View.VolumeSetOf(volume).Clone()
 	if s == nil {
 		return state.Op{}, notFound("volume " + volume + " has no copies in this swarm: see `meshswarm volume ls`, " +
@@ -108,13 +119,7 @@ func (p *Planner) FailOver(volume string, f Failover) (state.Op, error) {
 		return state.Op{}, p.busy(s, volume)
 	case s.Behind() && len(p.others(s)) > 0:
 		return state.Op{}, fmt.Errorf("volume %s %s", volume, p.behind(s))
-	case f.Force && p.View.Level() < FinalLevel:
-		return state.Op{}, errOldNode
-	case ready(holder) && hasAll(holder, s.Volumes) && !s.Behind() && holder.Disk.Err == "" && !f.Force:
-		return state.Op{}, fmt.Errorf("volume %s is in use on node %s: take it back to a snapshot with --in-place, "+
-			"restore into a new volume with --as NAME, or continue elsewhere with --force, which leaves the last "+
-			"writes in a fork. If that node is lost, wait until it is shown as Down", volume, holder.Name())
-	case f.Outside && s.OutsideSecret == "":
+	case outside && s.OutsideSecret == "":
 		return state.Op{}, fmt.Errorf("volume %s has no copies outside (%s)", volume, state.LabelVolumeOutside)
 	}
 	keepers := p.keepers(s)
@@ -124,13 +129,13 @@ func (p *Planner) FailOver(volume string, f Failover) (state.Op, error) {
 		sources = append(sources, holder) // its snapshots are apart from the volumes that it has lost
 	}
 	source := state.Outside
-	if len(sources) > 0 && !f.Outside {
+	if len(sources) > 0 && !outside {
 		source = sources[0].ID
 	} else if s.OutsideSecret == "" {
 		return state.Op{}, fmt.Errorf("no node that answers has a copy of volume %s", volume)
 	}
-	targets := []*state.Node{f.To}
-	if f.To == nil {
+	targets := []*state.Node{to}
+	if to == nil {
 		if targets = slices.Concat(keepers, p.candidates(s)); ready(holder) && !hasAll(holder, s.Volumes) {
 			targets = slices.Insert(targets, 0, holder) // it has lost only the volumes
 		}
@@ -143,7 +148,7 @@ func (p *Planner) FailOver(volume string, f Failover) (state.Op, error) {
 		}
 		if no == "" {
 			c := p.begin(s, state.ChangeFailover, n.ID)
-			c.ByHand, c.Source, c.Snapshot = true, source, f.Snapshot
+			c.ByHand, c.Source, c.Snapshot = true, source, snapshot
 			return state.Op{Action: state.Update, Object: s, Expected: s.Modified}, nil
 		}
 		if text := n.Name() + " " + no; !slices.Contains(why, text) {

@@ -44,8 +44,11 @@ func (r request) failOver() (any, error) {
 		return nil, err
 	}
 	return r.changeHolder(f.Node, func(p *volumeset.Planner, to *state.Node) (state.Op, error) {
-		return p.FailOver(r.object,
-			volumeset.Failover{To: to, Snapshot: state.Clip(f.Snapshot, 128), Outside: f.Outside, Force: f.Force})
+		begin := p.FailOver
+		if f.Force {
+			begin = p.ForceFailOver
+		}
+		return begin(r.object, to, state.Clip(f.Snapshot, 128), f.Outside)
 	})
 }
 
