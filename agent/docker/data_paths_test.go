@@ -10,15 +10,19 @@ import (
 
 	"github.com/docker/docker/api/types/mount"
 
+	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/agent/task/tasktest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
+// ownHost keeps a node's volumes from those of other tests on the engine.
+func ownHost(c *docker.Config) { c.Hostname = state.NewID() }
+
 // Only the directories that were created for tasks are reported, once a task writes to them, and while they exist.
 func TestCreatedDirectories(t *testing.T) {
 	t.Parallel()
-	n, dir := newNode(t, engine(t), nil), t.TempDir()
+	n, dir := newNode(t, engine(t), ownHost), t.TempDir()
 	for _, step := range []struct {
 		source   string
 		readOnly bool
@@ -56,7 +60,7 @@ func TestCreatedDirectories(t *testing.T) {
 // A slot's next task gets its unnamed volume, but does not start beside the last one.
 func TestKeptVolumeHasOneWriter(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, engine(t), nil)
+	n := newNode(t, engine(t), ownHost)
 	var kept string
 	t.Cleanup(func() { _ = n.api.VolumeRemove(context.Background(), kept, true) })
 	e, ctx, service := n.life(t), t.Context(), "test-"+state.NewID()
