@@ -80,7 +80,7 @@ func (p DataPath) KeptRemedy() string {
 
 var keptName = regexp.MustCompile(`\.[0-9]+\.unnamed-[0-9a-z]{8}$`)
 
-// IsKept reports whether a volume's name is that of a PathKept: SERVICE.SLOT.unnamed-RANDOM.
+// IsKept reports whether a volume is named like a PathKept: SERVICE.SLOT.unnamed-RANDOM.
 func IsKept(volume string) bool { return keptName.MatchString(volume) }
 
 // UnnamedPaths returns where a container with these mounts, of an image with these VOLUMEs, can write to unnamed
@@ -147,7 +147,7 @@ type NodePath struct {
 }
 
 // ServicePaths returns the nodes' paths with files, each once for every service that it matters to. Service is that
-// service's name; Slot stays that of the first writer.
+// service's name; Slot is still the first writer's.
 func ServicePaths(v View) (all []NodePath) {
 	services := v.Services()
 	for _, n := range v.Nodes() {

@@ -31,7 +31,7 @@ func retention(v *state.VolumeSet, text string) (snapshot.Retention, error) {
 	return snapshot.Retention{Keep: keep, Spared: v.Spared, Dropped: v.Dropped, Epoch: v.Epoch, Now: time.Now()}, err
 }
 
-// retention returns that of this node as it is now. While no service asks for copies, no snapshot expires.
+// retention returns this node's current retention. While no service asks for copies, no snapshot expires.
 func (s *set) retention() (snapshot.Retention, error) {
 	v, _ := s.view()
 	keep, err := retention(v, v.Policy.Keep)

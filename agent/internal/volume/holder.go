@@ -74,7 +74,7 @@ func (s *set) giveUp(ctx context.Context, v *state.VolumeSet) {
 const forkFile = "fork"
 
 // fork renames or copies a volume to its fork, unless that was done before. It returns "" if there is neither. size is
-// about that of all the set's volumes.
+// the approximate size of the whole set.
 func (s *set) fork(ctx context.Context, name string, size int64) (string, error) {
 	path, d := filepath.Join(s.dir, forkFile), s.n.cfg.Disk
 	suffix, err := os.ReadFile(path)
