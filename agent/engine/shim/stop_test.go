@@ -78,9 +78,9 @@ func TestStopAndContinue(t *testing.T) {
 				jobs = children(shell)
 				return len(jobs) == 3 && procValue(shell, "status", "State:") == "S (sleeping)"
 			})
-			t.Cleanup(func() { // they outlive a shell that has seen a stop
-				for _, pid := range jobs {
-					_ = syscall.Kill(pid, syscall.SIGKILL)
+			t.Cleanup(func() { // they outlive a shell that has seen a stop, and a subshell outlives its job
+				for _, group := range jobs {
+					_ = syscall.Kill(-group, syscall.SIGKILL)
 				}
 			})
 			_ = syscall.Kill(jobs[0], syscall.SIGSTOP)
