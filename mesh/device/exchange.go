@@ -46,6 +46,9 @@ type exchange struct {
 	latest     tai64n.Timestamp
 	acceptedAt time.Time
 
+	repeatedAt time.Time        // when our response was last sent again
+	deferred   tai64n.Timestamp // of the last initiation that was refused in favour of ours
+
 	deferredSince time.Time // since when the peer's initiations are refused in favour of ours
 	completedAt   time.Time // when the response to ours came
 	// expectedUntil is until when the peer's initiation is expected: ours would be useless.
@@ -109,7 +112,10 @@ func (p *Peer) accept(timestamp tai64n.Timestamp, from conn.Endpoint, now time.T
 	d, x := p.device, &p.exchange
 	switch {
 	case timestamp == x.latest && x.response != nil && p.sessions.next.Load() != nil:
-		_ = p.sendHandshake(x.response) // the peer does not have it yet
+		if now.Sub(x.repeatedAt) > wg.HandshakeInitationRate { // the peer does not have it yet, or this is a replay
+			x.repeatedAt = now
+			_ = p.sendHandshake(x.response)
+		}
 		return false
 	case !timestamp.After(x.latest):
 		d.log.Verbosef("%v: drop a replayed initiation of %v", p, timestamp)
@@ -129,7 +135,10 @@ func (p *Peer) accept(timestamp tai64n.Timestamp, from conn.Endpoint, now time.T
 		if x.deferredSince.IsZero() {
 			x.deferredSince = now
 		}
-		p.route.Heard(from, 0) // ours will arrive there, wherever it went before
+		if timestamp.After(x.deferred) { // a copy may be anybody's
+			x.deferred = timestamp
+			p.route.Heard(from, 0) // ours will arrive there, wherever it went before
+		}
 		if now.Sub(x.deferredSince) < maxDeferral && p.sendHandshake(x.attempt.message) == nil {
 			return false
 		}

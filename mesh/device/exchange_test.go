@@ -167,6 +167,31 @@ func TestInitiationOneWay(t *testing.T) {
 	})
 }
 
+// TestReplayedInitiation: copies of an initiation do not move the path, and get few answers.
+func TestReplayedInitiation(t *testing.T) {
+	for name, crossed := range map[string]bool{"answered": false, "crossed": true} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Test(t, func(t *testing.T) {
+				x := newExchangeTest(t, 0, func(from int, _ string) bool { return from == 0 })
+				if crossed {
+					x.initiate(t, 0)
+				}
+				x.initiate(t, 1)
+				synctest.Wait()
+				for range 10 {
+					_ = x.dev[0].respond(x.peer[1].exchange.attempt.message, meshtest.Endpoint(outerAddr(2)))
+				}
+				if to := *x.peer[0].route.(*roaming).to.Load(); to != meshtest.Endpoint(outerAddr(1)) {
+					t.Errorf("the path leads to %v", to)
+				}
+				if sent := x.messages(0); !crossed && len(sent) != 2 {
+					t.Errorf("sent %q", sent)
+				}
+			})
+		})
+	}
+}
+
 // TestStandby: the first initiation of a standby peer is reported and has no effect. Once the peer is a normal one, its
 // next copy makes a session, and no initiation to it crosses that.
 func TestStandby(t *testing.T) {
