@@ -60,6 +60,37 @@ func TestFailuresHaveNoAddress(t *testing.T) {
 	}
 }
 
+func TestRefusals(t *testing.T) {
+	for _, c := range []struct {
+		webhook    state.Webhook
+		status     int
+		body, want string
+		pause      time.Duration
+	}{
+		{state.Webhook{Type: state.WebhookDiscord}, 404, `{"message":"token","code":10015}`, "deleted", time.Hour},
+		{state.Webhook{Type: state.WebhookDiscord}, 400, `{"code": 220001}`, "thread_id", 0},
+		{state.Webhook{Type: state.WebhookSlack}, 410, "channel_is_archived\n", "is archived", time.Hour},
+		{state.Webhook{Type: state.WebhookSlack}, 403, "token", "403 Forbidden", 0},
+		{state.Webhook{Type: state.WebhookNtfy}, 429, `{"code":42908,"http":429}`, "quota", 0},
+		{state.Webhook{Type: state.WebhookNtfy}, 400, `{"code":"token"}`, "400 Bad Request", 0},
+		{state.Webhook{Ping: time.Minute}, 404, "", "404 Not Found", 0},
+	} {
+		c.webhook.URL = serve(t, func(w http.ResponseWriter, r *http.Request) {
+			query := r.URL.Query()
+			if query.Get("thread_id") != "7" || query.Has("wait") != (c.webhook.Type == state.WebhookDiscord) {
+				t.Errorf("%s gets the query %s", c.webhook.Type, r.URL.RawQuery)
+			}
+			w.WriteHeader(c.status)
+			_, _ = io.WriteString(w, c.body)
+		}) + "?thread_id=7"
+		pause, err := direct.post(t.Context(), c.webhook, message{})
+		if err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "token") ||
+			pause != c.pause {
+			t.Errorf("%s: %v, and a pause of %s", c.body, err, pause)
+		}
+	}
+}
+
 func TestStall(t *testing.T) {
 	address := serve(t, func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)

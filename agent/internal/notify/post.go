@@ -2,10 +2,13 @@ package notify
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -19,8 +22,8 @@ import (
 
 const (
 	postTimeout = 10 * time.Second
-	// maxHeader limits an answer, in bytes. Its body is not read.
-	maxHeader = 64 << 10
+	// maxHeader and maxBody limit what is read of an answer, in bytes.
+	maxHeader, maxBody = 64 << 10, 4 << 10
 	// maxRetryAfter limits the pause that a receiver can ask for.
 	maxRetryAfter = time.Hour
 )
@@ -50,6 +53,10 @@ func (s Sender) post(ctx context.Context, w state.Webhook, m message) (pause tim
 	if err != nil {
 		return 0, errors.New("its address is not a URL")
 	}
+	if query := request.URL.Query(); w.Type == state.WebhookDiscord { // or it does not say that it drops a message
+		query.Set("wait", "true")
+		request.URL.RawQuery = query.Encode()
+	}
 	request.Header = header
 	header.Set("User-Agent", "meshswarm")
 	transport := &http.Transport{
@@ -65,7 +72,7 @@ func (s Sender) post(ctx context.Context, w state.Webhook, m message) (pause tim
 	if err != nil {
 		return 0, errors.New(withoutAddress(err))
 	}
-	_ = response.Body.Close()
+	defer response.Body.Close()
 	status := strings.TrimSpace(fmt.Sprint(response.StatusCode, " ", http.StatusText(response.StatusCode)))
 	switch response.StatusCode / 100 {
 	case 2:
@@ -73,7 +80,48 @@ func (s Sender) post(ctx context.Context, w state.Webhook, m message) (pause tim
 	case 3:
 		return 0, fmt.Errorf("it answers %s, and redirects are not followed", status)
 	}
-	return retryAfter(response.Header.Get("Retry-After"), time.Now()), fmt.Errorf("it answers %s", status)
+	pause = retryAfter(response.Header.Get("Retry-After"), time.Now())
+	why := refusal(w.Type, response.Body)
+	// Discord blocks clients that go on calling a deleted webhook. A ping's receiver may be a proxy that is restarting.
+	if gone := response.StatusCode == http.StatusNotFound || response.StatusCode == http.StatusGone; gone &&
+		w.Ping == 0 {
+		pause = maxRetryAfter
+		why = cmp.Or(why, "check its address, and add it again") + "; the next attempt is in an hour"
+	}
+	if why != "" {
+		status += ": " + why
+	}
+	return pause, fmt.Errorf("it answers %s", status)
+}
+
+// refusals explain the codes of receivers. No other text of an answer is shown, because it may repeat the address.
+var refusals = map[string]map[string]string{
+	state.WebhookSlack: {
+		"channel_is_archived": "its channel is archived",
+		"channel_not_found":   "its channel does not exist",
+		"action_prohibited":   "an administrator of the workspace does not allow its messages",
+		"no_service":          "it was disabled or removed",
+		"invalid_token":       "it was revoked",
+	},
+	state.WebhookDiscord: {
+		"10015":  "it was deleted",
+		"10003":  "its channel or thread does not exist",
+		"220001": "its channel is a forum, so add ?thread_id=ID of a post to its address",
+	},
+	state.WebhookNtfy: {"42908": "the server's quota of messages for today is used up"},
+}
+
+// refusal returns why a receiver has refused a message, or "". Slack answers with a word, the others with JSON.
+func refusal(kind string, body io.Reader) string {
+	if refusals[kind] == nil {
+		return ""
+	}
+	text, _ := io.ReadAll(io.LimitReader(body, maxBody))
+	var answer struct{ Code json.Number }
+	if json.Unmarshal(text, &answer) != nil {
+		return refusals[kind][string(bytes.TrimSpace(text))]
+	}
+	return refusals[kind][answer.Code.String()]
 }
 
 // withoutAddress says why a request has failed. The texts of net/http's errors have the URL or its host, and those of
