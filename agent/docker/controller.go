@@ -208,7 +208,8 @@ func (c *controller) Start(ctx context.Context) error {
 	if found == nil {
 		return errGone
 	}
-	if found.State.Status == container.StateCreated {
+	// Without a process, the built-in engine is still busy with an earlier request, which may yet fail.
+	if st := found.State; st.Status == container.StateCreated || st.Status == container.StateRunning && st.Pid == 0 {
 		if c.image.id != "" && found.Image != c.image.id {
 			return fmt.Errorf("the name %s was given to another image while the container was made", c.image.name)
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/docker/docker/api/types/events"
@@ -19,6 +20,9 @@ const reconnectDelay = time.Second
 // Run follows the engine's events until ctx ends. Without it, controllers do not notice the end of containers. If the
 // engine is away, Run waits for it.
 func (e *Executor) Run(ctx context.Context) error {
+	var reconciler sync.WaitGroup
+	defer reconciler.Wait()
+	reconciler.Go(func() { e.reconcile(ctx, reconcileEvery) })
 	connected := true // so that the first failure is logged
 	for ctx.Err() == nil {
 		err := e.follow(ctx, func() {

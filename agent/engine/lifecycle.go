@@ -37,9 +37,13 @@ func (e *Engine) ContainerStart(ctx context.Context, name, checkpoint, _ string)
 	if err == nil && c.removing {
 		err = errdefs.Conflict(fmt.Errorf("container %s is marked for removal and cannot be started", c.ID))
 	}
-	if err != nil || c.Running {
+	if err != nil {
 		e.mu.Unlock()
 		return err
+	}
+	if c.Running { // or an earlier request is still starting it
+		e.mu.Unlock()
+		return e.explain(e.awaitStart(ctx, c))
 	}
 	c.Running, c.Stopped, c.Pid, c.Exit, c.IDs = true, false, 0, shim.Exit{}, e.ids.Key()
 	e.changeLocked(c)
@@ -51,7 +55,8 @@ func (e *Engine) ContainerStart(ctx context.Context, name, checkpoint, _ string)
 		c.Exit = shim.Exit{Code: 127, Error: err.Error(), Finished: time.Now().UTC()}
 		e.changeLocked(c)
 		e.mu.Unlock()
-		if c.HostConfig.AutoRemove { // `docker run --rm` waits for it
+		e.emit(c, events.ActionDie, map[string]string{"exitCode": "127"}) // it was listed as running
+		if c.HostConfig.AutoRemove {                                      // `docker run --rm` waits for it
 			err = errors.Join(err, e.ContainerRm(c.ID, &backend.ContainerRmConfig{RemoveVolume: true}))
 		}
 		return e.explain(err)

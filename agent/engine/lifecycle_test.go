@@ -1,19 +1,23 @@
 package engine
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/filters"
 
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
+	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
@@ -63,5 +67,31 @@ func TestPauseWithJobControl(t *testing.T) {
 			t.Fatal(err)
 		}
 		awaitStates("STS")
+	}
+}
+
+// A client that repeats a slow start learns of its failure, and so does one that follows the events.
+func TestRepeatedStart(t *testing.T) {
+	c := &ctr{dir: filepath.Join(os.DevNull, "c"), changed: make(chan struct{})}
+	c.record = record{ID: "c", Config: &container.Config{}, HostConfig: &container.HostConfig{}}
+	e := &Engine{log: slog.New(slog.DiscardHandler), events: newEventLog(), containers: map[string]*ctr{"c": c}}
+	e.ids = userns.Own()
+	c.files.Lock()
+	first, changed := make(chan error), c.changed
+	go func() { first <- e.ContainerStart(t.Context(), "c", "", "") }()
+	<-changed
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := e.ContainerStart(ended, "c", "", ""); !errors.Is(err, context.Canceled) {
+		t.Errorf("while the first request lasts, the second returns %v", err)
+	}
+	c.files.Unlock()
+	if err := <-first; err == nil {
+		t.Fatal("the container has started")
+	}
+	past, later := e.SubscribeToEvents(time.Unix(1, 0), time.Time{}, filters.NewArgs(filters.Arg("event", "die")))
+	defer e.UnsubscribeFromEvents(later)
+	if len(past) != 1 {
+		t.Errorf("the events are %v", past)
 	}
 }
