@@ -51,6 +51,8 @@ func (systemClock) Timer(at time.Time) (<-chan time.Time, func()) {
 
 // Config is the configuration of a Dispatcher.
 type Config struct {
+	// NodeID is this manager's. Its own session says nothing about its network.
+	NodeID   string
 	Store    *state.Store
 	Proposer Proposer
 	// Leader returns the control address of the leader, "" if there is none. Nodes get it while this manager does not
@@ -113,9 +115,6 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 	d.mu.Unlock()
 	g.Go(func() error { return t.observe(ctx) })
 	g.Go(func() error { return t.watchDeadlines(ctx) })
-	if d.cfg.Clock == (systemClock{}) {
-		g.Go(func() error { watchDelay(ctx, t.extendDeadlines); return nil })
-	}
 	g.Go(func() error { return t.collect(ctx) })
 	g.Go(func() error { return t.rotate(ctx) })
 	g.Go(func() error {

@@ -59,11 +59,11 @@
 // The end of a connection means nothing: a node is down when it has been silent for 2.5 s, and may come back before
 // that. A silent node whose machine still acknowledges TCP segments has 10 s: it is short of processor time rather than
 // dead, its tasks run, and starting them elsewhere at once would make the shortage worse. A new leader grants all nodes
-// six periods. A leader that was late itself (no processor, a stall, a quarter of many nodes silent at once) gives its
-// nodes that time, and also the time in which it stores that a node is ready. A node that was late does not blame the
-// leader.
+// six periods. A node that was late does not blame the leader.
 //
-// A leader whose machine has lost its address marks no node as down, for 30 s at most: the nodes cannot reach it.
+// Time in which the leader could not listen counts against no node (deafness.go). It adds the time in which it did not
+// run to all deadlines. While it lacks its address, or all of several other nodes are silent without having closed
+// their connections, it marks none as down, for 30 s at most; for 5 s if a quarter of many nodes are silent.
 //
 // # Copies
 //

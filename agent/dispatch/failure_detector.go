@@ -3,12 +3,10 @@ package dispatch
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -51,7 +49,7 @@ func (t *term) extendDeadline(s *session) {
 	if t.sessions[s.node] == s {
 		now := t.cfg.Clock.Now()
 		t.deadlines[s.node] = now.Add(t.timeout())
-		t.lastContact[s.node] = contact{now, s.remote}
+		t.lastContact[s.node] = contact{at: now, remote: s.remote}
 	}
 }
 
@@ -84,8 +82,11 @@ func (t *term) crashed(node string) bool {
 }
 
 // watchDeadlines marks nodes as down after their deadline. Deadlines only move away, and new ones are never closer than
-// the timeout, so it wakes up only when one may have passed, or when the timeout has changed.
+// the timeout, so it need not be told of them unless the timeout has changed.
 func (t *term) watchDeadlines(ctx context.Context) error {
+	if t.cfg.Clock == (systemClock{}) {
+		t.hearing.checked = time.Now()
+	}
 	for {
 		fired, stop := t.cfg.Clock.Timer(t.nextDeadline())
 		select {
@@ -110,6 +111,9 @@ func (t *term) nextDeadline() time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	next := t.cfg.Clock.Now().Add(t.timeout())
+	if checked := t.hearing.checked; !checked.IsZero() {
+		next = checked.Add(tick)
+	}
 	for _, at := range t.deadlines {
 		if at.Before(next) {
 			next = at
@@ -138,13 +142,10 @@ func (t *term) removeSilent() []string {
 	lost := t.cfg.AddrLost != nil && t.cfg.AddrLost()
 	t.mu.Lock()
 	now := t.cfg.Clock.Now()
-	t.extendIfMoved(lost, now)
+	t.excuseSilence(now, lost)
 	for id, at := range t.deadlines {
 		if now.Before(at) || t.extendBusy(id, now) {
 			continue
-		}
-		if len(nodes) == 0 && t.extendIfLate(now) {
-			break
 		}
 		nodes = append(nodes, id)
 		delete(t.deadlines, id)
@@ -198,28 +199,6 @@ func (t *term) markDown(ctx context.Context, nodes []string) error {
 	}
 }
 
-// A leader that gets no processor time, or has too much to do, reads heartbeats late. It must not conclude that nodes
-// are silent.
-
-const (
-	// tick is how often a leader checks whether it is late itself; a delay below usualDelay does not count.
-	tick       = 100 * time.Millisecond
-	usualDelay = 10 * time.Millisecond
-	// manyNodes: with this many nodes, a leader concludes that it is late itself if a quarter of them seem to be late.
-	manyNodes = 16
-	// maxExtensions limits how often in a row it gives its nodes more time for that: so many nodes may really be lost.
-	maxExtensions = 2
-)
-
-// watchDelay calls late with the delay whenever this process was woken up too late, until ctx ends.
-func watchDelay(ctx context.Context, late func(time.Duration)) {
-	for start := time.Now(); ctxtime.Sleep(ctx, tick) == nil; start = time.Now() {
-		if d := time.Since(start) - tick; d > usualDelay {
-			late(d)
-		}
-	}
-}
-
 // setHeartbeat records the heartbeat period of the swarm's spec (swarm update --dispatcher-heartbeat). A shorter one
 // also counts for nodes that are silent already.
 func (t *term) setHeartbeat(c *state.Cluster) {
@@ -249,15 +228,6 @@ func (t *term) timeout() time.Duration {
 	return max(t.cfg.Timeout, time.Duration(timeout)*time.Microsecond)
 }
 
-// extendDeadlines gives all nodes more time.
-func (t *term) extendDeadlines(d time.Duration) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for id, at := range t.deadlines {
-		t.deadlines[id] = at.Add(d)
-	}
-}
-
 // maxHeartbeat limits the period of the spec: after a typing error, nodes would never be down.
 const maxHeartbeat = time.Hour
 
@@ -275,53 +245,4 @@ func (t *term) extendBusy(id string, now time.Time) bool {
 	}
 	t.deadlines[id] = now.Add(t.cfg.Period)
 	return true
-}
-
-// extendIfLate gives all nodes a new deadline if a quarter of many nodes have been silent for two periods: then the
-// leader has probably not read their messages. It reports whether it did. It is called when a deadline has
-// passed, and needs mu.
-func (t *term) extendIfLate(now time.Time) bool {
-	if len(t.deadlines) < manyNodes {
-		return false
-	}
-	left := make([]time.Duration, 0, len(t.deadlines))
-	for _, at := range t.deadlines {
-		left = append(left, at.Sub(now))
-	}
-	slices.Sort(left)
-	if left[len(left)/4] > t.timeout()-2*t.cfg.Period {
-		t.extensions = 0
-		return false
-	}
-	if t.extensions == maxExtensions {
-		return false
-	}
-	t.extensions++
-	for id := range t.deadlines {
-		t.deadlines[id] = now.Add(t.timeout())
-	}
-	return true
-}
-
-// maxAddrLost is how long a leader without its address waits for a new one, before silent nodes count as down.
-const maxAddrLost = 30 * time.Second
-
-// extendIfMoved gives all nodes more time while this machine lacks its address: their silence says nothing about them
-// then. It needs mu.
-func (t *term) extendIfMoved(lost bool, now time.Time) {
-	switch {
-	case !lost:
-		t.addrLostAt = time.Time{}
-		return
-	case t.addrLostAt.IsZero():
-		t.addrLostAt = now
-	case now.Sub(t.addrLostAt) >= maxAddrLost:
-		return
-	}
-	least := now.Add(gracePeriods * t.cfg.Period)
-	for id, at := range t.deadlines {
-		if at.Before(least) {
-			t.deadlines[id] = least
-		}
-	}
 }

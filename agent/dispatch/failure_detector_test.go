@@ -2,7 +2,6 @@ package dispatch
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,60 +14,6 @@ import (
 	"github.com/meshswarm/meshswarm/secrets"
 	"github.com/meshswarm/meshswarm/secrets/secretstest"
 )
-
-// termWith returns a term with n nodes. The deadline of silent ones has passed; the others have just sent something.
-func termWith(t *testing.T, n, silent int) (*term, time.Time) {
-	t.Helper()
-	clk := newClock()
-	d := &Dispatcher{cfg: Config{Clock: clk, Period: DefaultPeriod, Timeout: DefaultTimeout}}
-	m := newTerm(d)
-	now := clk.Now()
-	for i := range n {
-		at := now.Add(DefaultTimeout)
-		if i < silent {
-			at = now
-		}
-		m.deadlines[fmt.Sprint("n", i)] = at
-	}
-	return m, now
-}
-
-// If a quarter of many nodes seem to be silent, the leader concludes that it is late itself, but only a few times in a
-// row.
-func TestLeaderDoubtsItself(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct{ nodes, silent, down int }{
-		{1, 1, 1}, {3, 2, 2}, {100, 10, 10}, {100, 24, 24}, {100, 30, 0},
-	} {
-		m, _ := termWith(t, c.nodes, c.silent)
-		if got := len(m.removeSilent()); got != c.down {
-			t.Errorf("%d of %d nodes are silent: %d count as down, want %d", c.silent, c.nodes, got, c.down)
-		}
-	}
-	m, _ := termWith(t, 100, 100)
-	for range maxExtensions {
-		if n := len(m.removeSilent()); n != 0 {
-			t.Errorf("%d down at once", n)
-		}
-		m.cfg.Clock.(*clock).step(DefaultTimeout)
-	}
-	if n := len(m.removeSilent()); n != 100 {
-		t.Errorf("%d down in the end", n)
-	}
-}
-
-func TestLateLeaderGivesTime(t *testing.T) {
-	t.Parallel()
-	m, _ := termWith(t, 4, 4)
-	m.extendDeadlines(time.Second)
-	if n := len(m.removeSilent()); n != 0 {
-		t.Errorf("%d down while the leader was late", n)
-	}
-	m.cfg.Clock.(*clock).step(time.Second)
-	if n := len(m.removeSilent()); n != 4 {
-		t.Errorf("%d down after that time", n)
-	}
-}
 
 // A round lasts until all sessions have computed their updates, or none has for a while.
 func TestRound(t *testing.T) {
@@ -204,19 +149,4 @@ func TestHeartbeatPeriodOfSpec(t *testing.T) {
 	})
 	clk.step(MaxSilence)
 	f.becomes("n2", swarm.NodeStateDown)
-}
-
-func TestLeaderWithoutItsAddress(t *testing.T) {
-	t.Parallel()
-	m, _ := termWith(t, 2, 2)
-	m.cfg.AddrLost = func() bool { return true }
-	for range 2 {
-		if down := m.removeSilent(); len(down) != 0 {
-			t.Errorf("down: %v", down)
-		}
-		m.cfg.Clock.(*clock).step(maxAddrLost / 2)
-	}
-	if down := m.removeSilent(); len(down) != 2 {
-		t.Errorf("down in the end: %v", down)
-	}
 }

@@ -31,8 +31,7 @@ type term struct {
 	stopped      map[string]struct{}        // nodes whose process shut down cleanly and is not back
 	heartbeat    atomic.Int64               // the period in the swarm's spec
 	newHeartbeat chan struct{}              // capacity 1: that period has changed
-	addrLostAt   time.Time                  // see extendIfMoved
-	extensions   int                        // of extendIfLate, in a row
+	hearing      hearing                    // only watchDeadlines uses it
 	reverse      map[string]*pendingReverse // by ID
 	reverseCount map[string]int             // reverse streams that are pending or open, by node ID
 	arrivals     *nodeLimiter               // of new sessions
@@ -52,6 +51,7 @@ type term struct {
 type contact struct {
 	at     time.Time // zero while the node is being registered: its messages are not read yet
 	remote string    // host:port; the connection may outlive the session
+	closed bool      // the session has ended too soon after that for a timeout, so the network was working
 }
 
 func newTerm(d *Dispatcher) *term {
@@ -137,6 +137,9 @@ func (t *term) removeSession(s *session) {
 	}
 	if t.sessions[s.node] == s {
 		delete(t.sessions, s.node)
+		last := t.lastContact[s.node]
+		last.closed = last.at.IsZero() || t.cfg.Clock.Now().Sub(last.at) < 2*t.cfg.Period
+		t.lastContact[s.node] = last
 	}
 	t.lowWater.removeSession(s)
 	t.round.done(s.node)

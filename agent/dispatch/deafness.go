@@ -1,0 +1,78 @@
+package dispatch
+
+import "time"
+
+// Time in which the leader cannot listen counts against no node. It cannot listen while it does not run, while its
+// machine lacks its address, and probably while too many nodes are silent at once.
+
+const (
+	// tick is how often a leader checks whether it runs; a delay below usualDelay does not count.
+	tick       = 100 * time.Millisecond
+	usualDelay = 10 * time.Millisecond
+	// maxDeafness limits how long a leader that runs takes silence for its own fault: the nodes may really be lost.
+	maxDeafness = 30 * time.Second
+	// manyNodes: with this many nodes, a silent quarter suggests that the leader is behind with their messages.
+	manyNodes = 16
+)
+
+// hearing is what a leader knows about its own ability to listen.
+type hearing struct {
+	// checked is when it last ran. It is zero with a clock that jumps, as those of tests do.
+	checked time.Time
+	// doubted is since when it has a reason to doubt that it hears its nodes.
+	doubted time.Time
+}
+
+// excuseSilence moves the deadlines past the time in which the leader could not listen. It is called with the time
+// against which they are checked next, so no pause can come between the two. It needs mu.
+func (t *term) excuseSilence(now time.Time, addrLost bool) {
+	h := &t.hearing
+	var late time.Duration
+	var least time.Time
+	if !h.checked.IsZero() {
+		late, h.checked = now.Sub(h.checked)-tick, now
+	}
+	if late <= usualDelay {
+		late = 0
+	} else if late > t.cfg.Timeout-t.cfg.Period { // the nodes may have given up their sessions
+		least = now.Add(gracePeriods * t.cfg.Period)
+	}
+	patience := t.doubt(now, addrLost)
+	if patience == 0 {
+		h.doubted = time.Time{}
+	} else {
+		if h.doubted.IsZero() {
+			h.doubted = now
+		}
+		// After a long time without a session, a node may take several seconds for its next attempt.
+		if end := now.Add(min(maxBusyTimeouts*t.cfg.Timeout, h.doubted.Add(patience).Sub(now))); end.After(least) {
+			least = end
+		}
+	}
+	for id, at := range t.deadlines {
+		if at = at.Add(late); at.Before(least) {
+			at = least
+		}
+		t.deadlines[id] = at
+	}
+}
+
+// doubt returns for how long the leader may blame itself for the present silence, or 0. Nodes whose connections were
+// closed are no reason, and neither is a single one: that cannot be told from a node that has died.
+func (t *term) doubt(now time.Time, addrLost bool) time.Duration {
+	var others, silent int
+	for id := range t.deadlines {
+		if last, known := t.lastContact[id]; known && !last.closed && id != t.cfg.NodeID {
+			if others++; !last.at.IsZero() && now.Sub(last.at) >= 2*t.cfg.Period {
+				silent++
+			}
+		}
+	}
+	switch {
+	case addrLost, silent > 1 && silent == others:
+		return maxDeafness
+	case others >= manyNodes && 4*silent > others:
+		return 2 * t.cfg.Timeout
+	}
+	return 0
+}

@@ -1,0 +1,117 @@
+package dispatch
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+)
+
+// termWith returns the term of the leader "self" with n other nodes. The deadline of silent ones has passed; the others
+// have just sent something.
+func termWith(n, silent int) (*term, *clock) {
+	clk := newClock()
+	m := newTerm(&Dispatcher{cfg: Config{NodeID: "self", Clock: clk, Period: DefaultPeriod, Timeout: DefaultTimeout}})
+	for i := range n {
+		at := clk.Now()
+		if i < silent {
+			at = at.Add(-DefaultTimeout)
+		}
+		m.hear(fmt.Sprint("n", i), at)
+	}
+	m.hear("self", clk.Now())
+	return m, clk
+}
+
+func (t *term) hear(node string, at time.Time) {
+	t.deadlines[node], t.lastContact[node] = at.Add(DefaultTimeout), contact{at: at}
+}
+
+// untilDown lets the leader run and hear some nodes. It returns when others count as down, and how many.
+func untilDown(m *term, clk *clock, heard ...string) (after time.Duration, down int) {
+	for start := clk.Now(); clk.Now().Sub(start) < time.Minute; clk.step(tick) {
+		if down := len(m.removeSilent()); down > 0 {
+			return clk.Now().Sub(start), down
+		}
+		for _, id := range append(heard, "self") {
+			m.hear(id, clk.Now())
+		}
+	}
+	return time.Minute, 0
+}
+
+func TestLeaderDoubtsItself(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		nodes, silent, closed int
+		addrLost              bool
+		want                  time.Duration
+	}{
+		"the only other node":            {nodes: 1, silent: 1},
+		"two of three":                   {nodes: 3, silent: 2},
+		"all others":                     {nodes: 2, silent: 2, want: maxDeafness},
+		"all others, and one has closed": {nodes: 2, silent: 2, closed: 1},
+		"a quarter of many":              {nodes: 100, silent: 25},
+		"more than that":                 {nodes: 100, silent: 26, want: 2 * DefaultTimeout},
+		"without its address":            {nodes: 1, silent: 1, addrLost: true, want: maxDeafness},
+	} {
+		m, clk := termWith(c.nodes, c.silent)
+		m.cfg.AddrLost = func() bool { return c.addrLost }
+		var heard []string
+		for i := range c.nodes {
+			if id := fmt.Sprint("n", i); i >= c.silent {
+				heard = append(heard, id)
+			} else if i < c.closed {
+				m.lastContact[id] = contact{at: m.lastContact[id].at, closed: true}
+			}
+		}
+		if after, down := untilDown(m, clk, heard...); after != c.want || down != c.silent {
+			t.Errorf("%s: %d down after %s, want %d after %s", name, down, after, c.silent, c.want)
+		}
+	}
+}
+
+// When the leader's network is back, one node is always the first to reach it.
+func TestOthersMayReconnectLater(t *testing.T) {
+	t.Parallel()
+	m, clk := termWith(2, 2)
+	m.removeSilent()
+	if after, down := untilDown(m, clk, "n0"); after != MaxSilence || down != 1 {
+		t.Errorf("%d down after %s", down, after)
+	}
+}
+
+// The first thing that a leader does after a pause is to check the deadlines.
+func TestPauseOfLeader(t *testing.T) {
+	t.Parallel()
+	for pause, want := range map[time.Duration]time.Duration{
+		0:               DefaultTimeout - tick,
+		time.Second:     DefaultTimeout - tick,
+		5 * time.Second: gracePeriods * DefaultPeriod,
+		time.Hour:       gracePeriods * DefaultPeriod,
+	} {
+		m, clk := termWith(1, 0)
+		m.hearing.checked = clk.Now()
+		clk.step(tick + pause)
+		if after, down := untilDown(m, clk); after != want || down != 1 {
+			t.Errorf("pause of %s: %d down %s later, want 1 after %s", pause, down, after, want)
+		}
+	}
+}
+
+// Nodes that are killed close their connections, which shows that the leader's network works.
+func TestClosedSessionsAreNoDoubt(t *testing.T) {
+	t.Parallel()
+	f := newSwarm(t)
+	clk := newClock()
+	m := f.startManager("m1", func(c *Config) { c.Clock = clk }).lead()
+	for _, id := range []string{"n1", "n2"} {
+		f.addNode(id, swarm.NodeRoleWorker)
+		m.raw(id).Close()
+		eventually(t, "the end of the session", func() bool { return !m.dispatcher.HasSession(id) })
+	}
+	clk.step(DefaultTimeout)
+	f.becomes("n1", swarm.NodeStateDown)
+	f.becomes("n2", swarm.NodeStateDown)
+}
