@@ -67,6 +67,7 @@ func (m *membership) traffic() (map[string]stats.Counts, []stats.PairReport) {
 // describe adds the node's disk, engine, sites and ways to a report.
 func (m *membership) describe(r *stats.Report) {
 	r.DiskFree = uint64(freeBytes(m.settings.DataDir))
+	r.Disks = m.facts.Disks()
 	r.EngineError, _ = m.facts.Watch.State()
 	r.Sites = m.plane.Web.Counts()
 	ways := m.plane.Paths()

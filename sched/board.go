@@ -20,6 +20,7 @@ type board struct {
 	jump      time.Duration
 	corrected map[int64]time.Time
 
+	since time.Time // the start of the term
 	now   time.Time // of the current pass
 	index uint64    // of the newest commit on the board
 	news  bool      // commits were added since the start of the last pass
@@ -61,6 +62,7 @@ type board struct {
 
 	wake             *keyheap.Heap[placeKey, time.Time] // places (or, with no place, services) to check later
 	nodesWithPaths   set
+	badDisks         set                              // nodes that get only tasks for which there is no other
 	waitingForVolume *keyheap.Heap[string, time.Time] // until when tasks wait for the node with their data
 	held             map[string]time.Time             // until when nodes get no new tasks
 	// as they were when their tasks were last checked; nil if unknown
@@ -90,11 +92,13 @@ type (
 func newBoard(v state.View, at time.Time) *board {
 	tasks := v.Tasks()
 	b := &board{
+		since:            at,
 		now:              at,
 		index:            v.Index(),
 		news:             true,
 		wake:             keyheap.New[placeKey](time.Time.Before),
 		nodesWithPaths:   set{},
+		badDisks:         set{},
 		waitingForVolume: keyheap.New[string](time.Time.Before),
 		nodes:            map[string]*nodeInfo{},
 		networks:         map[string]*networkInfo{},

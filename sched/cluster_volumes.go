@@ -313,7 +313,7 @@ func (e *enforcer) volumes() {
 	d := e.b.clusterVolumes
 	for _, id := range sorted(d.draining) {
 		for _, task := range sorted(d.volumes[id].uses) {
-			if t := e.b.tasks[task]; t != nil && live(t.Task) && !e.b.lost(t.Task) {
+			if t := e.b.tasks[task]; t != nil && (live(t.Task) || t.Unreachable) && !e.b.lost(t.Task) {
 				e.evict(t.Task, drainedMessage, drainedErr)
 			}
 		}

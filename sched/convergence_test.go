@@ -124,6 +124,9 @@ func checkService(r *rapid.T, v state.View, s *state.Service) {
 		if done(t) && t.Iteration == s.JobStatus.JobIteration.Index {
 			completed[t.Place()] = true
 		}
+		if n := v.Node(t.NodeID); t.Unreachable && (n == nil || n.Status.State == swarm.NodeStateReady) {
+			r.Fatalf("task %s of %s is neither adopted nor stopped", t.ID, s.ID)
+		}
 		if !live(t) {
 			continue
 		}
@@ -135,7 +138,7 @@ func checkService(r *rapid.T, v state.View, s *state.Service) {
 		if m.PerNode() != (t.Slot == 0) {
 			r.Fatalf("task %s of %s has slot %d", t.ID, s.ID, t.Slot)
 		}
-		if n := v.Node(t.NodeID); m.PerNode() && (n == nil || down(n) || drained(n)) {
+		if n := v.Node(t.NodeID); m.PerNode() && (n == nil || down(n) && !m.Job() || drained(n)) {
 			r.Fatalf("task %s of %s is on a node that must not have one: %+v\n%+v", t.ID, s.ID, n, t)
 		}
 		if m.Job() && (t.Iteration != s.JobStatus.JobIteration.Index || completed[t.Place()]) {

@@ -125,7 +125,7 @@ func (b *board) setDesired(t *state.Task, s swarm.TaskState) *state.Task {
 		return t
 	}
 	c := *t
-	c.DesiredState = s
+	c.DesiredState, c.Unreachable = s, false
 	if state.Rank(s) >= state.Rank(swarm.TaskStateShutdown) &&
 		state.Rank(t.Status.State) < state.Rank(swarm.TaskStateAssigned) {
 		c.Status = swarm.TaskStatus{Timestamp: b.now, State: swarm.TaskStateShutdown,

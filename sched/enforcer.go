@@ -46,7 +46,7 @@ func (e *enforcer) run() {
 func (e *enforcer) node(i *nodeInfo, was *state.Node) {
 	var tasks []*taskInfo
 	for _, t := range i.tasks {
-		if live(t.Task) && !state.Terminal(t.Status.State) && !preassigned(t.Task) && t.rev != nil {
+		if (live(t.Task) || t.Unreachable) && !state.Terminal(t.Status.State) && !preassigned(t.Task) && t.rev != nil {
 			tasks = append(tasks, t)
 		}
 	}
@@ -134,15 +134,11 @@ func (s genericStock) holds(t *state.Task, r *revisionInfo) bool {
 func (b *board) nodeChanged(id string, old *state.Node, i *nodeInfo) {
 	n := i.node
 	known := old != nil && n != nil
-	moved := !known || down(old) != down(n) || old.Spec.Availability != n.Spec.Availability || old.Leaving != n.Leaving
-	offers := !known || !sameOffer(old, n)
-	if !moved && !offers && old.Status.State == n.Status.State {
+	if known && old.Status.State == n.Status.State && old.Spec.Availability == n.Spec.Availability &&
+		old.Leaving == n.Leaving && sameOffer(old, n) {
 		return
 	}
 	b.touchNode(id)
-	if !moved && !offers {
-		return
-	}
 	for _, t := range i.tasks {
 		b.touchPlace(t.ServiceID, t.Place())
 	}

@@ -114,7 +114,7 @@ func Explain(v state.View, serviceID string, now time.Time) (*Explanation, error
 	}
 	for p := range s.places {
 		if slices.ContainsFunc(s.currentTasks(p),
-			func(t *state.Task) bool { return live(t) && t.Status.State == swarm.TaskStateRunning }) {
+			func(t *state.Task) bool { return live(t) && !b.lost(t) && t.Status.State == swarm.TaskStateRunning }) {
 			e.Running++
 		}
 	}

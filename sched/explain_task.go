@@ -46,6 +46,9 @@ func (b *board) explainMissing(e *Explanation, s *serviceInfo) {
 	case gate != nil && b.tasks[gate.Task] != nil:
 		t := b.tasks[gate.Task]
 		reason := fmt.Sprintf("%s, whose task is %s%s", state.PreStartRuns, t.Status.State, because(t.Status.Err))
+		if b.silent(t.Task) {
+			reason = state.PreStartRuns + " on a node that is down: " + state.WhyHookWaits
+		}
 		e.Tasks = append(e.Tasks, TaskExplanation{Reason: reason})
 	case m.PerNode():
 		for _, id := range sorted(b.nodes) {
@@ -75,6 +78,8 @@ func (b *board) explainMissing(e *Explanation, s *serviceInfo) {
 // it does.
 func (b *board) unmetReason(s *serviceInfo, t *state.Task) (reason string, next time.Time) {
 	switch at := state.Rank(t.Status.State); {
+	case t.Unreachable:
+		return "its node is down: it goes on if the node returns, and the restart policy starts no other", next
 	case !live(t):
 		return s.whyOver(t), next
 	case state.Terminal(t.Status.State):
@@ -98,6 +103,8 @@ func (b *board) unmetReason(s *serviceInfo, t *state.Task) (reason string, next 
 	}
 	n := b.nodes[t.NodeID]
 	switch {
+	case t.DesiredState == swarm.TaskStateComplete && b.silent(t):
+		return "its node is down: the job waits for it", next
 	case b.lost(t):
 		return "its node is down or gone", next
 	case b.sets.displaces(t):

@@ -31,7 +31,7 @@ type filter struct {
 }
 
 // filters is the number of filters.
-const filters = 12
+const filters = 13
 
 // pipeline has the filters in the order in which they are applied. A node counts as refused by the first one that it
 // fails.
@@ -112,6 +112,11 @@ var pipeline = [filters]filter{
 		name: "cluster volumes", asks: func(r *revisionInfo) bool { return len(r.mounts) > 0 }, changes: true,
 		fits: func(j *filterRun, n *nodeInfo) bool { return volumesFit(n, j.r) },
 		text: on("cannot fulfill requested CSI volume mounts"), reasons: volumeReasons, why: whyNoVolume,
+	},
+	{
+		name: "disk", preferenceOnly: true, fits: func(_ *filterRun, n *nodeInfo) bool { return !badDisk(n.node) },
+		text: on("disk full or failing"),
+		why:  func(*filterRun, *nodeInfo) string { return "its disk is full or fails" },
 	},
 }
 
@@ -242,6 +247,13 @@ func whyNotReady(_ *filterRun, n *nodeInfo) string {
 		return "is about to stop"
 	}
 	return fmt.Sprintf("its availability is %s", n.node.Spec.Availability)
+}
+
+// leastDisk is the free space below which a task would hardly start, in bytes.
+const leastDisk = 16 << 20
+
+func badDisk(n *state.Node) bool {
+	return n.Disk.Err != "" || n.Disk.Volumes > 0 && n.Disk.Volumes < leastDisk
 }
 
 // resourcesFit reports whether the unreserved resources of a node are enough for another task.

@@ -47,7 +47,7 @@ func (o *orchestrator) reconcileNodes(s *serviceInfo, places []state.Place) {
 		switch b.coverage(s, p.NodeID) {
 		case unwanted:
 			for _, t := range s.tasksIn(p) {
-				if live(t) {
+				if live(t) && !b.awaitsNode(s, t) {
 					b.together()
 					b.setDesired(t, swarm.TaskStateShutdown)
 				}

@@ -22,20 +22,38 @@ type hooks struct{ *updater }
 // step continues the hooks of a service. It reports whether the service has got another spec.
 func (h hooks) step(s *serviceInfo) bool {
 	version := s.service.SpecVersion
+	mayRun := func(t *state.Task) bool { return h.mayRun(s, t) }
 	if gate := s.service.PreStart; gate != nil && !gate.Failed {
 		if !inState(s.service, swarm.UpdateStateUpdating) {
 			h.setStatus(s, swarm.UpdateStateUpdating, state.PreStartRuns, false)
 		}
-		h.advance(s, *gate)
+		if !slices.ContainsFunc(s.tasksIn(state.HookPlace), mayRun) {
+			h.advance(s, *gate)
+		}
 	}
 	gate := s.service.PreStart
 	for _, t := range s.tasksIn(state.HookPlace) {
-		if live(t) && (gate == nil || gate.Failed || gate.Task != t.ID) {
+		if live(t) && (gate == nil || gate.Failed || gate.Task != t.ID) && !mayRun(t) {
 			h.b.together()
 			h.b.setDesired(t, swarm.TaskStateShutdown)
 		}
 	}
 	return s.service.SpecVersion != version
+}
+
+// mayRun reports whether a hook may still be running on a node that is down. That node ends it at its timeout, and no
+// other hook of the service starts until then.
+func (h hooks) mayRun(s *serviceInfo, t *state.Task) bool {
+	b := h.b
+	if t.DesiredState != swarm.TaskStateComplete || !b.silent(t) {
+		return false
+	}
+	wait := updateTimeout(s.service) + s.revisions[t.SpecVersion].stopTimeout()
+	end := b.informed(b.past(b.nodes[t.NodeID].node.Down).Add(wait))
+	if end.After(b.now) {
+		b.wakeAt(s.id, end)
+	}
+	return end.After(b.now)
 }
 
 // set drafts the progress. With nil, the update proper begins.
@@ -71,8 +89,14 @@ func (h hooks) advance(s *serviceInfo, gate state.PreStart) {
 		}
 		h.create(s, gate)
 	default:
-		limit := updateTimeout(s.service)
-		end := b.past(t.CreatedAt).Add(limit)
+		// The node enforces the timeout, too. So time in which the leader could not hear of the hook need not count.
+		limit, from := updateTimeout(s.service), later(b.past(t.CreatedAt), b.since)
+		if n := b.nodes[t.NodeID]; n != nil && len(n.node.Downs) > 0 {
+			if fell := b.past(slices.MaxFunc(n.node.Downs, time.Time.Compare)); fell.After(from) {
+				from = fell.Add(t.rev.stopTimeout()) // as in mayRun
+			}
+		}
+		end := from.Add(limit)
 		if !end.After(b.now) {
 			why := fmt.Sprintf("task %s, which had not finished after %s", t.ID, limit)
 			h.fail(s, gate, why+because(t.Status.Err))
@@ -175,7 +199,7 @@ func (h hooks) fail(s *serviceInfo, gate state.PreStart, what string) {
 	gate.Failed, gate.Node = true, ""
 	what = state.PreStartFailed + " " + what
 	if updateConfig(s.service).FailureAction == swarm.UpdateFailureActionRollback && s.service.PreviousSpec != nil {
-		h.rollBack(s, "update rolled back due to "+what)
+		h.rollBack(s, state.RolledBack+what)
 		return
 	}
 	h.set(s, &gate)

@@ -64,7 +64,7 @@ func newLoop(cfg Config, met *metrics, v state.View) *loop {
 			newID:     cfg.NewID,
 			allocator: a,
 			updater:   &updater{b: b, newID: cfg.NewID, log: cfg.Logger},
-			runs:      &runs{b: b, since: b.now, log: cfg.Logger},
+			runs:      &runs{b: b, log: cfg.Logger},
 			log:       cfg.Logger,
 		},
 		allocator: a,

@@ -56,7 +56,11 @@ func (b *board) setNode(id string, n *state.Node) {
 	b.keepPaths(id, n)
 	i.hold = time.Time{}
 	delete(b.held, id)
+	delete(b.badDisks, id)
 	if n != nil {
+		if badDisk(n) {
+			b.badDisks[id] = struct{}{}
+		}
 		i.generic.offer(n.Description.Resources.GenericResources)
 		if i.hold = holdEnd(n.Downs); i.hold.After(b.now.Add(maxHold)) {
 			i.hold = time.Time{} // the clock has gone back since

@@ -45,21 +45,25 @@ func (o *orchestrator) orphan() {
 	clear(b.removedNodes)
 	for _, id := range sorted(b.orphanAt) {
 		if !b.orphanAt[id].After(b.now) {
-			o.orphanTasks(id, "Task belonged to a node that has been down for too long", false)
 			delete(b.orphanAt, id)
+			o.orphanTasks(id, "Task belonged to a node that has been down for too long", false)
 		}
 	}
 }
 
-// orphanTasks gives up a node's tasks. Tasks without a service are included only if singles is true, because nothing
-// could replace them, and the node may return.
-func (o *orchestrator) orphanTasks(node, message string, singles bool) {
+// orphanTasks gives up a node's tasks. Unless the node was removed, it may return, so tasks that nothing has replaced
+// are spared, and checked again later. That does not hold for tasks with cluster volumes, which others wait for.
+func (o *orchestrator) orphanTasks(node, message string, removed bool) {
 	n := o.b.nodes[node]
 	if n == nil {
 		return
 	}
 	for _, id := range sorted(n.tasks) {
-		if t := n.tasks[id]; !state.Terminal(t.Status.State) && (singles || !t.Single()) {
+		switch t := n.tasks[id]; {
+		case state.Terminal(t.Status.State), !removed && t.Single():
+		case !removed && (live(t.Task) || t.Unreachable) && len(t.Volumes) == 0:
+			o.b.orphanAt[node] = o.b.now.Add(orphanAfter)
+		default:
 			o.b.together()
 			o.b.setStatus(t.Task, swarm.TaskStateOrphaned, message, "")
 			o.b.dirty[t.ServiceID] = struct{}{}
@@ -79,6 +83,9 @@ func (o *orchestrator) reconcile(s *serviceInfo) {
 	o.allocator.service(s)
 	if s.revision() == nil {
 		return
+	}
+	for _, p := range o.places(s) { // first, because the scheduler would put a replacement beside its task
+		o.revisit(s, p)
 	}
 	if (hooks{o.updater}).step(s) {
 		return // the spec has changed
@@ -164,7 +171,7 @@ func (o *orchestrator) unchanged(s *serviceInfo, i *placeInfo) bool {
 		return false
 	}
 	t := i.tasks[0]
-	return t.DesiredState == swarm.TaskStateRunning && !state.Terminal(t.Status.State) &&
+	return t.DesiredState == swarm.TaskStateRunning && !t.Unreachable && !state.Terminal(t.Status.State) &&
 		(t.NodeID == "" || !o.b.lost(t) && !o.b.onDrained(t)) && o.b.specCheck(s).upToDate(t)
 }
 

@@ -44,12 +44,13 @@ func (o *orchestrator) restart(s *serviceInfo, p state.Place) {
 				continue
 			}
 		}
-		if !ended && o.handOver(s, p, t) {
+		if !ended && (o.handOver(s, p, t) || b.awaitsNode(s, t)) {
 			continue
 		}
 		b.together()
-		t = b.setDesired(t, swarm.TaskStateShutdown)
-		follows := !ended && b.sets.displaces(t) && !state.Scheduled(&s.service.Spec) // a run is not repeated unasked
+		t = b.abandon(t)
+		// A run is not repeated unasked.
+		follows := !ended && !lost && b.sets.displaces(t) && !state.Scheduled(&s.service.Spec)
 		if !s.shouldRestart(t) && !follows ||
 			slices.ContainsFunc(s.tasksIn(p), func(n *state.Task) bool { return b.replaces(s, n, t) }) {
 			continue // an update has already replaced the task, or has kept its predecessor

@@ -167,7 +167,7 @@ func (u *updater) advance(s *serviceInfo, r *rollout, p state.Place, c swarm.Upd
 	if t == nil || !live(t.Task) && !endedItself(t.Task) {
 		// The task was lost with its node, removed by scaling, or refused by the store. Its replacement counts instead.
 		if n := newestUpToDate(s.currentTasks(p), u.b.specCheck(s)); n != nil && live(n) {
-			r.work[p] = n.ID
+			r.work[p], r.watched[n.ID] = n.ID, struct{}{}
 			u.b.wakePlace(s.id, p, u.deadline(s, n))
 		} else {
 			delete(r.work, p)

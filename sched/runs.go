@@ -12,15 +12,11 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// reportsDue is how long after the start of a term the nodes have to report what has ended while there was no leader.
-const reportsDue = 10 * time.Second
-
 // runs begins and ends the runs of jobs that have a schedule. The time that a run is for and its iteration are one
 // change of the service, so a new leader neither repeats nor forgets a time.
 type runs struct {
-	b     *board
-	since time.Time // the start of the term
-	log   *slog.Logger
+	b   *board
+	log *slog.Logger
 }
 
 // step follows the orchestrator's work on a job. A run that it begins gets its tasks in the next pass, when the store
@@ -38,7 +34,7 @@ func (r *runs) step(s *serviceInfo) {
 	if c.Runs.Current.Exists() {
 		r.watch(s, &c.Runs, job.Timeout)
 	}
-	sureAt := r.since.Add(reportsDue)
+	sureAt := b.since.Add(reportsDue)
 	var due time.Time
 	if c.Runs, due = job.Advance(c.Runs, b.now, !sureAt.After(b.now)); !due.IsZero() {
 		c.StartRun(due, b.now)
@@ -59,7 +55,7 @@ func (r *runs) step(s *serviceInfo) {
 func (r *runs) watch(s *serviceInfo, all *state.Runs, limit time.Duration) {
 	b, run := r.b, &all.Current
 	if s.counts[occupied] > 0 {
-		if end := b.past(run.Started).Add(limit); limit > 0 && end.After(b.now) {
+		if end := b.informed(b.past(run.Started).Add(limit)); limit > 0 && end.After(b.now) {
 			b.wakeAt(s.id, end)
 		} else if limit > 0 && run.Error == "" {
 			run.Error = fmt.Sprintf("not finished within its time limit of %s", limit)
@@ -95,7 +91,7 @@ func (r *runs) watch(s *serviceInfo, all *state.Runs, limit time.Duration) {
 func (r *runs) retire(s *serviceInfo, places []state.Place) {
 	for _, p := range places {
 		for _, t := range s.tasksIn(p) {
-			if live(t) && (s.service.Idle() || t.Iteration != s.iteration()) {
+			if (live(t) || t.Unreachable) && (s.service.Idle() || t.Iteration != s.iteration()) {
 				r.b.together()
 				r.b.setDesired(t, swarm.TaskStateShutdown)
 			}

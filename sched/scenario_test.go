@@ -90,6 +90,13 @@ func (s *scenario) command(f []string) string {
 	switch f[0] {
 	case "node":
 		s.node(f[1], f[2:])
+	case "reboot": // reboot NODE: it is ready again, and its tasks have ended with the machine
+		for _, t := range s.store.View().TasksByNode(f[1]) {
+			if !preassigned(t) {
+				s.report(t.ID, swarm.TaskStateShutdown, "rebooted")
+			}
+		}
+		s.node(f[1], []string{"state=ready"})
 	case "rmnode":
 		s.removeNode(f[1])
 	case "network":
@@ -168,6 +175,10 @@ func (s *scenario) command(f []string) string {
 			s.t.Fatal(err)
 		}
 		s.cluster(func(spec *swarm.Spec) { spec.Orchestration.TaskHistoryRetentionLimit = &n })
+	case "level":
+		c := s.store.View().Cluster().Clone()
+		c.Level, _ = strconv.Atoi(f[1])
+		s.apply(state.Op{Action: state.Update, Object: c, Expected: c.Modified})
 	case "logs": // logs SERVICE.SLOT: the task's default log driver
 		name, place, _ := strings.Cut(f[1], ".")
 		return s.taskAt(name, place).LogDriver.Name + "\n"
@@ -397,8 +408,12 @@ func (s *scenario) tasks(service string) string {
 		if t.DesiredState == swarm.TaskStateComplete || t.Iteration > 0 {
 			version += fmt.Sprintf("@%d", t.Iteration)
 		}
+		desired := t.DesiredState
+		if t.Unreachable {
+			desired = "kept"
+		}
 		rows = append(rows, fmt.Sprintf("%s.%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s", t.ServiceName, placeName(t.Place()), t.ID,
-			version, or(t.NodeID), t.DesiredState,
+			version, or(t.NodeID), desired,
 			t.Status.State, or(strings.Join(addrs, ",")), message))
 	}
 	return table(rows...)

@@ -121,7 +121,7 @@ func (s *scheduler) place(todo *group) {
 		g = b.candidates(j, placing)
 	}
 	tasks = s.fill(g, j, tasks)
-	if len(tasks) > 0 && len(b.held) > 0 {
+	if len(tasks) > 0 && len(b.held)+len(b.badDisks) > 0 {
 		j = newFilterRun(r, b.now)
 		j.lenient = true
 		tasks = s.fill(b.candidates(j, placing), j, tasks)

@@ -82,6 +82,9 @@ func (s *serviceInfo) currentTasks(p state.Place) []*state.Task {
 			out = append(out, t)
 		}
 	}
+	for len(out) == 0 && len(tasks) > 0 && tasks[len(tasks)-1].DesiredState == swarm.TaskStateRemove {
+		tasks = tasks[:len(tasks)-1] // such as the replacement of a task that was adopted
+	}
 	if len(out) == 0 && len(tasks) > 0 && s.lasting(tasks[len(tasks)-1]) {
 		return tasks[len(tasks)-1:]
 	}
@@ -90,7 +93,8 @@ func (s *serviceInfo) currentTasks(p state.Place) []*state.Task {
 
 // lasting reports whether a place's last task represents it although it has ended.
 func (s *serviceInfo) lasting(t *state.Task) bool {
-	return t.Iteration == s.iteration() && (done(t) || t.DesiredState == swarm.TaskStateShutdown && !s.shouldRestart(t))
+	return t.Iteration == s.iteration() &&
+		(done(t) || (t.DesiredState == swarm.TaskStateShutdown || t.Unreachable) && !s.shouldRestart(t))
 }
 
 // goal returns the desired state of the service's tasks when nothing delays them.

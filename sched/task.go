@@ -164,7 +164,7 @@ func (b *board) exchange(i *taskInfo, t *state.Task) {
 	tasks[slices.Index(tasks, old)] = t
 	p.tasks = tasks
 	if old.NodeID == t.NodeID && old.DesiredState == t.DesiredState && old.Status.State == t.Status.State &&
-		len(old.GenericResources) == 0 && len(t.GenericResources) == 0 {
+		old.Unreachable == t.Unreachable && len(old.GenericResources) == 0 && len(t.GenericResources) == 0 {
 		if i.Task = t; t.NodeID != "" && state.Terminal(t.Status.State) {
 			b.node(t.NodeID).note(t)
 		}
@@ -295,7 +295,7 @@ func (b *board) markTask(old, t *state.Task) {
 		return
 	}
 	ended, was := state.Terminal(t.Status.State), state.Terminal(old.Status.State)
-	if old.DesiredState != t.DesiredState || ended != was {
+	if old.DesiredState != t.DesiredState || ended != was || old.Unreachable != t.Unreachable {
 		b.touchPlace(t.ServiceID, t.Place())
 		b.historyGrown[placeKey{t.ServiceID, t.Place()}] = struct{}{}
 		b.capacity = true
@@ -315,7 +315,8 @@ func (b *board) markTask(old, t *state.Task) {
 
 // hasPredecessor reports whether another task of the place should still run, which t may replace.
 func hasPredecessor(tasks []*state.Task, t *state.Task) bool {
-	return len(tasks) > 1 && slices.ContainsFunc(tasks, func(o *state.Task) bool { return o.ID != t.ID && live(o) })
+	return len(tasks) > 1 &&
+		slices.ContainsFunc(tasks, func(o *state.Task) bool { return o.ID != t.ID && (live(o) || o.Unreachable) })
 }
 
 // preassigned reports whether a task was created for a node that the scheduler still has to confirm. Until then it uses
@@ -324,10 +325,10 @@ func preassigned(t *state.Task) bool {
 	return t.NodeID != "" && state.Rank(t.Status.State) < state.Rank(swarm.TaskStateAssigned)
 }
 
-// live reports whether a task should run: its desired state is not a final one, and it is not a job's task that has
-// completed.
+// live reports whether a task should run: its desired state is not a final one, it has not lost its place with its
+// node, and it is not a job's task that has completed.
 func live(t *state.Task) bool {
-	return state.Rank(t.DesiredState) <= state.Rank(swarm.TaskStateComplete) && !done(t)
+	return state.Rank(t.DesiredState) <= state.Rank(swarm.TaskStateComplete) && !t.Unreachable && !done(t)
 }
 
 // done reports whether a job's task has completed, which is final.

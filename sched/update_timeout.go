@@ -30,7 +30,7 @@ func (u *updater) deadline(s *serviceInfo, t *state.Task) time.Time {
 			from = from.Add(c.Healthcheck.StartPeriod)
 		}
 	}
-	return from.Add(updateTimeout(s.service))
+	return u.b.informed(from.Add(updateTimeout(s.service)))
 }
 
 // resumed reports whether the service's update was paused because tasks failed, and should continue.

@@ -12,9 +12,6 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// defaultTimeout applies to services without state.LabelUpdateTimeout.
-const defaultTimeout = 10 * time.Minute
-
 // updater replaces the tasks of a service that do not follow its spec or have to move, a few places at a time.
 type updater struct {
 	b     *board
@@ -42,13 +39,7 @@ func updateConfig(s *state.Service) swarm.UpdateConfig {
 }
 
 // updateTimeout returns how long a new task of an update may take until it runs.
-func updateTimeout(s *state.Service) time.Duration {
-	d, err := time.ParseDuration(s.Spec.Labels[state.LabelUpdateTimeout])
-	if err == nil && d >= state.MinUpdateTimeout {
-		return d
-	}
-	return defaultTimeout
-}
+func updateTimeout(s *state.Service) time.Duration { return state.UpdateTimeout(s.Spec.Labels) }
 
 // inState reports whether the service's update is in one of these states.
 func inState(s *state.Service, states ...swarm.UpdateState) bool {
@@ -79,7 +70,9 @@ func (u *updater) watch(s *serviceInfo, places []state.Place) bool {
 				continue
 			}
 			switch {
-			case !live(t): // removed by scaling, or lost with its node
+			case t.Unreachable && !state.Terminal(t.Status.State): // it may be adopted
+				continue
+			case !live(t) && !t.Unreachable: // removed by scaling, or lost with its node
 			case state.Terminal(t.Status.State):
 				if s.failedEarly(t, c) && u.failure(s, r, c, "failure or early termination of task "+t.ID) {
 					return s.rollout == nil && inState(s.service, swarm.UpdateStateRollbackStarted)
@@ -137,7 +130,7 @@ func (u *updater) checkFailures(s *serviceInfo, r *rollout, c swarm.UpdateConfig
 			u.pause(s, "rollback paused due to "+what)
 			return true
 		case s.service.PreviousSpec != nil:
-			u.rollBack(s, "update rolled back due to "+what)
+			u.rollBack(s, state.RolledBack+what)
 			return true
 		}
 		u.log.Warn("no previous spec to roll back to", "service", s.id)
@@ -219,7 +212,11 @@ func (u *updater) finish(s *serviceInfo, r *rollout, c swarm.UpdateConfig) {
 	s.rollout = nil
 	switch {
 	case inState(s.service, swarm.UpdateStateRollbackStarted):
-		u.setStatus(s, swarm.UpdateStateRollbackCompleted, "rollback completed", true)
+		message, was := "rollback completed", s.service.UpdateStatus.Message
+		if strings.HasPrefix(was, state.RolledBack) {
+			message += "; " + strings.TrimSuffix(was, noteOf(was))
+		}
+		u.setStatus(s, swarm.UpdateStateRollbackCompleted, message, true)
 	case r.moves:
 		u.setStatus(s, swarm.UpdateStateCompleted, fmt.Sprintf("rebalance completed: %s moved", tasks(r.total)), true)
 	default:

@@ -87,9 +87,16 @@ func (x *volumeSets) displaces(t *state.Task) bool {
 		return false
 	}
 	s, _ := x.of(t, func(s *state.VolumeSet) bool {
-		return s.Holder == t.NodeID && !s.Open() || s.FormerOn(t.NodeID) != nil
+		return s.Holder == t.NodeID && !s.Open() && !x.endsOnReturn(s) || s.FormerOn(t.NodeID) != nil
 	})
 	return s != nil
+}
+
+// endsOnReturn reports whether a set is in a failover that is called off if its holder returns. The holder's tasks are
+// fenced meanwhile, and need not stop.
+func (x *volumeSets) endsOnReturn(s *state.VolumeSet) bool {
+	c, holder := s.Change, x.view.Node(s.Holder)
+	return c != nil && c.Kind == state.ChangeFailover && !c.ByHand && holder != nil && holder.Disk.Err == ""
 }
 
 // retains reports whether a task stays on its drained node until its volumes have been copied to another.

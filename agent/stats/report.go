@@ -23,6 +23,7 @@ const (
 	maxReportSites = 2048
 	maxReportWays  = 100
 	maxEngineError = 256
+	maxReportDisks = 2
 	maxReportBytes = 2 << 20
 	// maxReportValues bounds the memory of a decoded report: a value of two bytes could become a whole struct.
 	maxReportValues = 1 << 16
@@ -42,6 +43,8 @@ type Report struct {
 	MemoryTotal uint64 `json:"MemoryTotal"`
 	DiskFree    uint64 `json:"DiskFree"`
 	EngineError string `json:"EngineError,omitempty"`
+	// Disks is empty from a node of 0.3 or earlier.
+	Disks []ownapi.Disk `json:"Disks,omitempty"`
 	// Relayed are the IDs of nodes that it reaches through a relay, Unreached of those that it does not reach.
 	Relayed   []string            `json:"Relayed,omitempty"`
 	Unreached []string            `json:"Unreached,omitempty"`
@@ -131,12 +134,20 @@ func (r *Report) clip() {
 	r.Sites = first(r.Sites, maxReportSites)
 	r.Unreached = first(r.Unreached, maxReportWays)
 	r.Relayed = first(r.Relayed, maxReportWays-len(r.Unreached))
-	r.EngineError = string(bytes.Map(func(c rune) rune {
+	r.EngineError, r.Disks = line(r.EngineError), first(r.Disks, maxReportDisks)
+	for i := range r.Disks {
+		r.Disks[i].Path = line(r.Disks[i].Path)
+	}
+}
+
+// line shortens a text, and replaces its control characters.
+func line(text string) string {
+	return string(bytes.Map(func(c rune) rune {
 		if c < ' ' || c >= 0x7f && c < 0xa0 {
 			return ' '
 		}
 		return c
-	}, first([]byte(r.EngineError), maxEngineError)))
+	}, first([]byte(text), maxEngineError)))
 }
 
 func first[T any](list []T, n int) []T { return list[:min(n, len(list))] }

@@ -3,6 +3,7 @@ package task
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -40,6 +41,7 @@ type runner struct {
 	unfreed bool // the task ended, and its network may not be freed yet
 	drained bool // the drain is over
 	removed bool
+	hookEnd time.Time // when a hook's time is over; zero until it may start
 
 	mu     sync.Mutex
 	order  order
@@ -127,15 +129,37 @@ func (r *runner) step(ctx context.Context, f func(context.Context) error) error 
 		cancel(errOrder)
 	}
 	r.cancel = cancel
+	t := r.order.task
 	r.mu.Unlock()
+	defer r.limitHook(t, cancel)()
 	err := f(context.WithValue(ctx, progressKey{}, r.setMessage))
 	r.mu.Lock()
 	r.cancel = nil
 	r.mu.Unlock()
-	if errors.Is(context.Cause(ctx), errOrder) && err != nil {
-		return errOrder
+	if cause := context.Cause(ctx); err != nil && (errors.Is(cause, errOrder) || errors.Is(cause, errOverdue)) {
+		return cause
 	}
 	return err
+}
+
+// lastLook is how long a step of a hook may take after its time is over: it may have finished while the node restarted.
+const lastLook = 2 * time.Second
+
+var errOverdue = errors.New("not finished")
+
+// limitHook ends a step of a hook at the hook's timeout. The leader relies on that if it does not hear from this node,
+// and starts no second run until then.
+func (r *runner) limitHook(t state.AssignedTask, cancel context.CancelCauseFunc) (stop func() bool) {
+	if !t.Task.Hook || t.Task.DesiredState != swarm.TaskStateComplete {
+		return func() bool { return false }
+	}
+	limit := state.UpdateTimeout(t.ServiceLabels)
+	if r.hookEnd.IsZero() {
+		r.hookEnd = r.status.Timestamp.Add(limit) // it has begun to start then, perhaps under an earlier process
+	}
+	return time.AfterFunc(max(time.Until(r.hookEnd), lastLook), func() {
+		cancel(fmt.Errorf("%w after %s", errOverdue, limit))
+	}).Stop
 }
 
 // controller creates the controller on first use.

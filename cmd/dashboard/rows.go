@@ -98,8 +98,12 @@ func (o *objects) tables(old map[string]bool) snapshot {
 			return s.ID, row
 		}),
 		"tasks": tableOf(o.tasks, func(t *swarm.Task) (string, any) {
+			shown := t.Status.State
+			if t.Status.Message == state.UnreachableMessage {
+				shown = state.UnreachableMessage
+			}
 			return t.ID, taskRow{
-				ID: t.ID, Service: t.ServiceID, Node: t.NodeID, Slot: t.Slot, State: t.Status.State,
+				ID: t.ID, Service: t.ServiceID, Node: t.NodeID, Slot: t.Slot, State: shown,
 				Desired: t.DesiredState, Error: t.Status.Err, Created: millis(t.CreatedAt),
 				Since: millis(t.Status.Timestamp), Old: old[t.ID] && !state.IsHook(t), Hook: state.IsHook(t),
 			}

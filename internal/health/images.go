@@ -23,16 +23,18 @@ func imageProblems(nodes []swarm.Node, stats ownapi.Stats) (found []Problem) {
 	return found
 }
 
-// withCause adds to the problem of a paused update why its task has failed, and the way back. The old tasks may still
-// run, so that nothing else names the cause for long.
+// withCause adds to the problem of an update that was paused or rolled back why its task has failed, and what to do.
+// The old tasks may still run, so that nothing else names the cause for long.
 func withCause(p Problem, s *swarm.Service, tasks []*swarm.Task) Problem {
-	if s.UpdateStatus == nil || s.UpdateStatus.State != swarm.UpdateStatePaused {
+	if s.UpdateStatus == nil || s.UpdateStatus.State != swarm.UpdateStatePaused && p.Topic != "rollback" {
 		return p
 	}
 	for _, t := range tasks {
 		if t.ID != "" && t.Status.Err != "" && strings.Contains(s.UpdateStatus.Message, "task "+t.ID) {
 			p.Text = fmt.Sprintf("%s: %s; correct that", p.Text, reason(t))
-			if s.PreviousSpec != nil { // a new service whose hook has failed has none
+			if p.Topic == "rollback" {
+				p.Text, p.Command = p.Text+", and deploy again", explains(t)
+			} else if s.PreviousSpec != nil { // a new service whose hook has failed has none
 				p.Text += fmt.Sprintf(", or go back with `meshswarm service rollback %s`", s.Spec.Name)
 			}
 		}

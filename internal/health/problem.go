@@ -96,6 +96,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, copyProblems(nodes, stats.VolumeSets, now)...)
 	found = append(found, pathProblems(nodes, services, byService, stats.Paths)...)
 	found = append(found, diskProblems(nodes, stats)...)
+	found = append(found, shortageProblems(nodes, stats)...)
 	found = append(found, backupProblems(nodes, stats, now)...)
 	found = append(found, overlapProblems(stats)...)
 	found = append(found, refusalProblems(services, stats.Traffic)...)

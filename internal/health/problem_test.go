@@ -87,6 +87,8 @@ func task(slot int, state swarm.TaskState, minutes time.Duration, err string) sw
 func TestServices(t *testing.T) {
 	const running, failed = swarm.TaskStateRunning, swarm.TaskStateFailed
 	const ps, logs = " | meshswarm service ps --no-trunc web", " | meshswarm service logs --tail 50 web"
+	away := task(1, swarm.TaskStateAssigned, 30, "unreachable: node a is down")
+	away.Status.Message = "unreachable"
 	for name, tc := range map[string]struct {
 		desired uint64
 		tasks   []swarm.Task
@@ -115,6 +117,9 @@ func TestServices(t *testing.T) {
 			"", "info service web runs 1 of 2 tasks: the others are starting" + ps},
 		"slow": {1, []swarm.Task{task(1, swarm.TaskStatePreparing, 6, "")}, "",
 			"warning service web runs 0 of 1 tasks: one has been preparing for more than 5 minutes" + ps},
+		"unreachable": {1, []swarm.Task{away}, "",
+			"error service web runs 0 of 1 tasks: one is unreachable: node a is down" + ps},
+		"away":    {0, []swarm.Task{away}, "", ""},
 		"no task": {1, nil, "", "warning service web runs 0 of 1 tasks | meshswarm service explain web"},
 		"update paused": {1, []swarm.Task{task(1, running, 1, "")}, swarm.UpdateStatePaused,
 			"error service web has stopped in the middle of an update: why" + ps},

@@ -16,6 +16,8 @@ import (
 const (
 	// recent is how long a task's failure is worth a warning after the task has been replaced.
 	recent = 10 * time.Minute
+	// rolledBack is how long an automatic rollback is worth a warning, unless the service is updated again.
+	rolledBack = time.Hour
 	// slowStart is how long a task may take to start before that is worth a warning.
 	slowStart = 5 * time.Minute
 	// longRun is after how long a task counts as a server, whose end is a problem whatever its exit code is.
@@ -33,6 +35,8 @@ type tally struct {
 	// ended has not failed, but should run and has no successor. interrupted was stopped with its machine or engine,
 	// recently. troubled runs, and has an error: for example, a node does not serve its port.
 	ended, interrupted, troubled *swarm.Task
+	// unreachable should run on a node that is down.
+	unreachable *swarm.Task
 }
 
 // byAge orders tasks, the oldest first. The index comes first, because clocks may go back.
@@ -46,9 +50,11 @@ func count(tasks []*swarm.Task, missing bool, now time.Time) (c tally) {
 	for _, t := range slices.Backward(tasks) {
 		p := state.PlaceOf(t.Slot, t.NodeID)
 		last, fresh := !seen[p], now.Sub(t.Status.Timestamp) < recent
-		seen[p] = true
+		seen[p] = !last || t.DesiredState != swarm.TaskStateRemove
 		switch st := t.Status; {
 		case t.DesiredState == swarm.TaskStateRemove:
+		case st.Message == state.UnreachableMessage:
+			c.unreachable = t
 		case st.State == swarm.TaskStateRunning:
 			if worked[p] = true; st.Err != "" && t.DesiredState == swarm.TaskStateRunning {
 				c.troubled = t
@@ -144,6 +150,8 @@ func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 		return Problem{Severity: Error, Text: because(runs, reason(c.waiting)), Command: "service explain"}
 	case missing && c.unreplaced != nil:
 		return Problem{Severity: Error, Text: because(runs, reason(c.unreplaced)), Command: explains(c.unreplaced)}
+	case missing && c.unreachable != nil && c.starting == nil:
+		return Problem{Severity: Error, Text: runs + ": one is " + reason(c.unreachable), Command: ps}
 	case c.ended != nil && (missing || s.Spec.Mode.Global != nil):
 		return Problem{Severity: Error, Command: "service update --force", Text: runs + ": " +
 			cmp.Or(c.ended.Status.Err, "one has ended with exit code 0") + ", and the restart policy starts no other"}
@@ -201,8 +209,13 @@ func updateProblem(s *swarm.Service, now time.Time) Problem {
 	case swarm.UpdateStateRollbackStarted:
 		p.Severity, p.Text, p.Topic = Warning, because("is being rolled back", u.Message), "" // its tasks have failed
 	case swarm.UpdateStateRollbackCompleted:
-		if u.CompletedAt != nil && now.Sub(*u.CompletedAt) < recent {
-			p.Severity, p.Text = Info, "was rolled back, and runs its previous spec"
+		const text = "was rolled back, and runs its previous spec"
+		switch _, cause, failed := strings.Cut(u.Message, state.RolledBack); {
+		case u.CompletedAt == nil:
+		case failed && now.Sub(*u.CompletedAt) < rolledBack:
+			p.Severity, p.Text, p.Topic = Warning, text+", due to "+cause, "rollback"
+		case now.Sub(*u.CompletedAt) < recent:
+			p.Severity, p.Text = Info, text
 		}
 	case swarm.UpdateStateUpdating:
 		p.Severity, p.Text = Info, "is being updated"

@@ -49,7 +49,7 @@ agent/internal/dataplane: agent/config agent/docker agent/handover agent/interna
 agent/internal/web: internal/ownapi raft/state
 agent/internal/webcert: agent/internal/datadir agent/rpc raft/state secrets
 agent/internal/disk: agent/docker agent/engine agent/internal/apierr internal/ownapi raft/state
-agent/internal/facts: agent/config agent/dispatch agent/internal/host raft/state
+agent/internal/facts: agent/config agent/dispatch agent/internal/host internal/ownapi raft/state
 agent/internal/host: raft/state
 agent/internal/notify: internal/health internal/ownapi raft/state
 agent/internal/orphans: agent/dispatch agent/docker agent/task raft/state

@@ -99,6 +99,8 @@ type NodeStats struct {
 	Memory      uint64 `json:"Memory"`
 	MemoryTotal uint64 `json:"MemoryTotal"`
 	DiskFree    uint64 `json:"DiskFree"`
+	// Disks are the file system with the node's data, and the one with its engine's if that is another.
+	Disks []Disk `json:"Disks,omitempty"`
 	// EngineError says why the container engine does not answer; it is empty while it does.
 	EngineError string `json:"EngineError,omitempty"`
 	// ClockAhead is by how many seconds the node's clock is ahead of this manager's, or behind it if negative. It is
@@ -109,6 +111,19 @@ type NodeStats struct {
 	// Ways has the way to each other node, by its ID. In a swarm of more than 100 nodes it has only ways that are not
 	// direct, at most 100.
 	Ways map[string]string `json:"Ways"`
+}
+
+// Disk describes a file system.
+type Disk struct {
+	// Path is a directory on it.
+	Path string `json:"Path"`
+	// Free and Size are bytes, without those that only root may use.
+	Free uint64 `json:"Free"`
+	Size uint64 `json:"Size"`
+	// Inodes is 0 if their number has no limit.
+	FreeInodes uint64 `json:"FreeInodes"`
+	Inodes     uint64 `json:"Inodes"`
+	ReadOnly   bool   `json:"ReadOnly,omitempty"`
 }
 
 // ServiceStats describes a service: the sum of its tasks, and the connections of its clients.

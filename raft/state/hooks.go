@@ -33,9 +33,14 @@ const (
 	// PreStartRuns is the message of an update that waits for a hook. That of a failed one has PreStartFailed.
 	PreStartRuns   = "waiting for pre_start"
 	PreStartFailed = "failure of pre_start"
+	// WhyHookWaits explains why a hook whose node is down does not run elsewhere.
+	WhyHookWaits = "it may still be running there, so it runs again only after its timeout, or when the node is removed"
 	// PreStopFailed begins the error of a task that was stopped although its pre_stop has failed.
 	PreStopFailed = "pre_stop failed"
 )
+
+// RolledBack comes before the cause in the message of an update that the leader has rolled back by itself.
+const RolledBack = "update rolled back due to "
 
 // maxHooks limits the hooks in one label.
 const maxHooks = 16

@@ -22,6 +22,8 @@ const (
 	LabelUpdateTimeout = "meshswarm.update.timeout"
 	// MinUpdateTimeout is the shortest LabelUpdateTimeout.
 	MinUpdateTimeout = time.Second
+	// defaultUpdateTimeout applies to services without LabelUpdateTimeout.
+	defaultUpdateTimeout = 10 * time.Minute
 	// LabelRebalance determines when the service is rebalanced: automatically when its spread has been uneven for a
 	// while (RebalanceAuto), or only on request ("off", the default).
 	LabelRebalance = "meshswarm.rebalance"
@@ -84,4 +86,12 @@ func MetricsAddr(value string, host netip.Addr) (netip.AddrPort, error) {
 		return addr, nil
 	}
 	return netip.AddrPort{}, fmt.Errorf("%q is no address for the metrics: write a port, or IP:PORT", value)
+}
+
+// UpdateTimeout returns how long a new task of an update may take until it runs, and a hook until it has finished.
+func UpdateTimeout(labels map[string]string) time.Duration {
+	if d, err := time.ParseDuration(labels[LabelUpdateTimeout]); err == nil && d >= MinUpdateTimeout {
+		return d
+	}
+	return defaultUpdateTimeout
 }

@@ -327,7 +327,17 @@ type Task struct {
 	// Evicted is set when the leader ended the task because its node no longer meets the service's requirements: this
 	// does not count as a restart attempt.
 	Evicted bool `json:"Evicted,omitempty"`
+	// Unreachable is set while the task has lost its place because its node went down, and has not been told to stop:
+	// it gets the place back if the node returns before a replacement runs. It needs UnreachableLevel.
+	Unreachable bool `json:"Unreachable,omitempty"`
 }
+
+// UnreachableLevel is the level from which the tasks of a node that is down are kept.
+const UnreachableLevel = 4
+
+// UnreachableMessage is the message with which the API lists a task that should run on a node that is down. Its state
+// is "assigned" then, which is all that is known: Docker's clients accept no other words.
+const UnreachableMessage = "unreachable"
 
 // MaxDowns limits Node.Downs.
 const MaxDowns = 8

@@ -32,6 +32,7 @@ var unreleased = map[string]string{
 	"volumeset Policy.OutsideKeep":  "agent/internal/validate refuses its label",
 	"node Paths":                    "agent/dispatch drops it from facts",
 	"node Disk":                     "agent/dispatch drops it from facts",
+	"task Unreachable":              "sched does not set it",
 	"cluster Backups":               "agent/internal/control refuses it",
 }
 

@@ -55,7 +55,7 @@ func serviceStatus(v state.View, s *state.Service) *swarm.ServiceStatus {
 		switch {
 		case t.Status.State == swarm.TaskStateComplete:
 			st.CompletedTasks++
-		case t.Status.State == swarm.TaskStateRunning && shouldRun(t):
+		case t.Status.State == swarm.TaskStateRunning && shouldRun(t) && !unreachable(v, t):
 			st.RunningTasks++
 		}
 		if l := last[t.NodeID]; l == nil || l.Version.Index < t.Version.Index ||
@@ -83,7 +83,7 @@ func serviceStatus(v state.View, s *state.Service) *swarm.ServiceStatus {
 }
 
 func shouldRun(t *state.Task) bool {
-	return state.Rank(t.DesiredState) <= state.Rank(swarm.TaskStateComplete)
+	return state.Rank(t.DesiredState) <= state.Rank(swarm.TaskStateComplete) && !t.Unreachable
 }
 
 // shouldHaveRun reports whether a node's last task of a service should run, or has permanently failed where one should

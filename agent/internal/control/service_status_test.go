@@ -67,3 +67,32 @@ func viewOf(t *testing.T, objects ...state.Object) state.View {
 	}
 	return store.View()
 }
+
+// No client may take a task on a node that is down for one that runs.
+func TestUnreachableTasks(t *testing.T) {
+	for name, c := range map[string]struct {
+		mode swarm.ServiceMode
+		task state.Task
+		want string // replicas, and the task
+	}{
+		"kept": {swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: new(uint64(1))}},
+			state.Task{Slot: 1, DesiredState: swarm.TaskStateRunning, Unreachable: true}, "0/1 assigned unreachable"},
+		"global": {swarm.ServiceMode{Global: &swarm.GlobalService{}},
+			state.Task{DesiredState: swarm.TaskStateRunning, Unreachable: true}, "0/0 assigned unreachable"},
+		"a job that waits": {swarm.ServiceMode{GlobalJob: &swarm.GlobalJob{}},
+			state.Task{DesiredState: swarm.TaskStateComplete}, "0/1 assigned unreachable"},
+		"replaced": {swarm.ServiceMode{Global: &swarm.GlobalService{}},
+			state.Task{DesiredState: swarm.TaskStateShutdown}, "0/0 running started"},
+	} {
+		s, n, task := &state.Service{ID: "s"}, &state.Node{ID: "n"}, &c.task
+		s.Spec.Mode, n.Status.State = c.mode, swarm.NodeStateDown
+		task.ID, task.ServiceID, task.NodeID = "t", "s", "n"
+		task.Status = swarm.TaskStatus{State: swarm.TaskStateRunning, Message: "started"}
+		v := viewOf(t, s, n, task)
+		count, st := serviceStatus(v, s), newTaskView(v).task(v.Task("t")).Status
+		got := fmt.Sprintf("%d/%d %s %s", count.RunningTasks, count.DesiredTasks, st.State, st.Message)
+		if got != c.want || (st.Err != "") != (st.Message == state.UnreachableMessage) {
+			t.Errorf("%s: %s (%s), want %s", name, got, st.Err, c.want)
+		}
+	}
+}

@@ -100,6 +100,9 @@ func (v *taskView) task(t *state.Task) swarm.Task {
 		}
 		out.NetworksAttachments = append(out.NetworksAttachments, na)
 	}
+	if unreachable(v.View, t) {
+		return v.asUnreachable(t, out)
+	}
 	// Docker's lists do not show the message. Without an error, users could not see why a task that is ready does not
 	// start.
 	if t.Crashes > 1 && t.DesiredState == swarm.TaskStateReady && out.Status.Err == "" {
@@ -122,6 +125,28 @@ func (v *taskView) task(t *state.Task) swarm.Task {
 		if out.Status.Err == "" && len(t.Networks) > 0 {
 			out.Status.Err = v.unreached[t.NodeID]
 		}
+	}
+	return out
+}
+
+// unreachable reports whether a task has not been told to stop, and its node cannot say whether it runs.
+func unreachable(v state.View, t *state.Task) bool {
+	n := v.Node(t.NodeID)
+	return n != nil && (t.Unreachable || shouldRun(t) && n.Status.State == swarm.NodeStateDown) &&
+		state.Rank(t.Status.State) >= state.Rank(swarm.TaskStateAssigned) && !state.Terminal(t.Status.State)
+}
+
+// asUnreachable does not list such a task as running, so that no client counts it or sends it requests.
+func (v *taskView) asUnreachable(t *state.Task, out swarm.Task) swarm.Task {
+	n, st := v.Node(t.NodeID), &out.Status
+	why := "it goes on if the node returns before another task has taken over"
+	if t.Hook {
+		why = state.WhyHookWaits
+	}
+	st.State, st.Message = swarm.TaskStateAssigned, state.UnreachableMessage
+	st.Err = fmt.Sprintf("%s: node %s is %s; %s", st.Message, n.Name(), n.Status.State, why)
+	if !n.Down.IsZero() {
+		st.Timestamp = n.Down
 	}
 	return out
 }
@@ -223,6 +248,6 @@ func (v *taskView) upToDate(s *state.Service, t *state.Task) bool {
 // Docker's progress display would wait forever for that node to run it again.
 func (v *taskView) nodeLeft(t *state.Task) bool {
 	n := v.Node(t.NodeID)
-	return state.Rank(t.DesiredState) > state.Rank(swarm.TaskStateComplete) &&
+	return !shouldRun(t) &&
 		(n == nil || n.Status.State == swarm.NodeStateDown || n.Spec.Availability == swarm.NodeAvailabilityDrain)
 }

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/dispatch"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -24,6 +26,30 @@ func (f *Facts) Disk() state.Disk {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.current.Disk
+}
+
+// Disks measures the file system with the node's data, and the one with its engine's if that is another.
+func (f *Facts) Disks() []ownapi.Disk {
+	return describeDisks(f.Settings.DataDir, f.Engine.VolumesDir())
+}
+
+// describeDisks describes the file systems that have these directories, each once, as far as they can be read.
+func describeDisks(dirs ...string) (disks []ownapi.Disk) {
+	var seen []unix.Statfs_t
+	for _, dir := range dirs {
+		var s unix.Statfs_t
+		if unix.Statfs(dir, &s) != nil || s.Blocks == 0 ||
+			slices.ContainsFunc(seen, func(o unix.Statfs_t) bool { return o.Fsid == s.Fsid && o.Blocks == s.Blocks }) {
+			continue
+		}
+		seen = append(seen, s)
+		size := uint64(s.Bsize)
+		disks = append(disks, ownapi.Disk{
+			Path: dir, Free: s.Bavail * size, Size: (s.Blocks - s.Bfree + s.Bavail) * size,
+			FreeInodes: s.Ffree, Inodes: s.Files, ReadOnly: errors.Is(unix.Access(dir, unix.W_OK), unix.EROFS),
+		})
+	}
+	return disks
 }
 
 func (f *Facts) watchDisk(ctx context.Context) {

@@ -46,3 +46,12 @@ func TestLookAtTheDisk(t *testing.T) {
 		t.Errorf("an unknown engine: %+v", d)
 	}
 }
+
+func TestDisks(t *testing.T) {
+	dir := t.TempDir()
+	disks := describeDisks("", "/proc", dir, dir+"/.", dir+"/missing")
+	if len(disks) != 1 || disks[0].Path != dir || disks[0].Free == 0 || disks[0].Free > disks[0].Size ||
+		disks[0].ReadOnly {
+		t.Errorf("%+v", disks)
+	}
+}

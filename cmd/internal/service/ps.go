@@ -237,6 +237,9 @@ func (r *taskRow) DesiredState() string { return formatter.PrettyPrint(r.t.Desir
 
 func (r *taskRow) CurrentState() string {
 	age := strings.ToLower(units.HumanDuration(time.Since(r.t.Status.Timestamp)))
+	if r.t.Status.Message == state.UnreachableMessage {
+		return "Unreachable for " + age
+	}
 	text := fmt.Sprintf("%s %s ago", formatter.PrettyPrint(r.t.Status.State), age)
 	if doing := converge.Preparation(r.t); doing != "" {
 		text += " (" + doing + ")"

@@ -1,9 +1,11 @@
 package status
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"sort"
 	"strings"
 	"text/tabwriter"
@@ -36,6 +38,7 @@ type statusNode struct {
 	Tasks                                                      int
 	Load                                                       *statusLoad
 	Capacity                                                   statusLoad
+	Disks                                                      []ownapi.Disk
 }
 
 // statusService is a service in the output of status. Load is nil if it is not known.
@@ -63,6 +66,7 @@ func statusNodes(nodes []swarm.Node, tasks []swarm.Task, stats ownapi.Stats) []s
 			Capacity: statusLoad{float64(has.NanoCPUs) / 1e9, uint64(has.MemoryBytes)}}
 		if m := measured[n.ID]; m.Reporting {
 			s.Load, s.Capacity = &statusLoad{m.CPU, m.Memory}, statusLoad{float64(m.Cores), m.MemoryTotal}
+			s.Disks = m.Disks
 		}
 		out = append(out, s)
 	}
@@ -122,7 +126,7 @@ func printStatus(w io.Writer, s *swarmStatus) error {
 		return nil
 	}
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
-	fmt.Fprintln(table, "\nHOSTNAME\tSTATUS\tAVAILABILITY\tMANAGER STATUS\tTASKS\tCPUS\tMEMORY\tVERSION")
+	fmt.Fprintln(table, "\nHOSTNAME\tSTATUS\tAVAILABILITY\tMANAGER STATUS\tTASKS\tCPUS\tMEMORY\tVERSION\tDISK")
 	for _, n := range s.Nodes {
 		cpu, memory := "-", "-"
 		if n.Load != nil {
@@ -133,7 +137,7 @@ func printStatus(w io.Writer, s *swarmStatus) error {
 			n.Hostname += " *"
 		}
 		printCells(table, n.Hostname, n.Status, n.Availability, n.ManagerStatus, fmt.Sprint(n.Tasks), cpu, memory,
-			n.Version)
+			n.Version, fullest(n.Disks))
 	}
 	if len(s.Services) == 0 {
 		fmt.Fprintln(table, "\nNo services yet: see `meshswarm service create` and `meshswarm deploy`.")
@@ -148,6 +152,15 @@ func printStatus(w io.Writer, s *swarmStatus) error {
 		printCells(table, formatter.TruncateID(v.ID), v.Name, v.Mode, v.Replicas, cpu, memory, v.Image, v.Ports)
 	}
 	return table.Flush()
+}
+
+// fullest returns what is used of the disk that has the least room.
+func fullest(disks []ownapi.Disk) string {
+	if len(disks) == 0 {
+		return "-"
+	}
+	d := slices.MinFunc(disks, func(a, b ownapi.Disk) int { return cmp.Compare(a.Free, b.Free) })
+	return shortSize(d.Size-min(d.Free, d.Size)) + "/" + shortSize(d.Size)
 }
 
 // printCells leaves out control characters, because nodes choose some of the texts.

@@ -17,7 +17,15 @@ export const Load = ({ stats }) => html`
   <${Meter} label=${t.stats.cpu} part=${stats.CPU / stats.Cores}
     text=${t.stats.of(cores(stats.CPU), t.stats.cores(stats.Cores))} />
   <${Meter} label=${t.stats.memory} part=${stats.Memory / stats.MemoryTotal}
-    text=${t.stats.of(bytes(stats.Memory), bytes(stats.MemoryTotal))} />`;
+    text=${t.stats.of(bytes(stats.Memory), bytes(stats.MemoryTotal))} />
+  ${stats.Disks && html`<${DiskMeter} disk=${fullest(stats)} />`}`;
+
+// The disk of a node that has the least room.
+export const fullest = (stats) => stats?.Disks?.reduce((a, b) => (b.Free < a.Free ? b : a));
+export const usedShare = (disk) => disk && 1 - disk.Free / disk.Size;
+const DiskMeter = ({ disk }) => html`
+  <${Meter} label=${t.stats.disk} part=${usedShare(disk)}
+    text=${t.stats.of(bytes(disk.Size - disk.Free), bytes(disk.Size))} />`;
 
 // The ways that a node reports, with the nodes at their ends.
 export const waysOf = (id) => Object.entries(swarm.nodeStats(id)?.Ways ?? {})

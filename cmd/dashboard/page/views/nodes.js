@@ -9,7 +9,7 @@ import { Badge, Card, Facts, NodeLink, Page, labelList } from '../parts/basics.j
 import { History } from '../parts/charts.js';
 import { Action } from '../parts/confirm.js';
 import { TaskTable } from '../parts/lists.js';
-import { Load, NodeBadge, nodeRole, nodeState, wayTone, waysOf } from '../parts/machines.js';
+import { Load, NodeBadge, fullest, nodeRole, nodeState, usedShare, wayTone, waysOf } from '../parts/machines.js';
 import { Problems } from '../parts/problems.js';
 import { Table, numberColumn } from '../parts/table.js';
 import { NodeVolumes } from './resources.js';
@@ -32,6 +32,7 @@ export const Nodes = () => html`
         numberColumn(t.column.tasks, taskCount, count),
         numberColumn(t.column.cpu, (n) => swarm.nodeStats(n.ID)?.CPU, cores),
         numberColumn(t.column.memory, memoryShare, percent),
+        numberColumn(t.stats.disk, (n) => usedShare(fullest(swarm.nodeStats(n.ID))), percent),
       ]} />
     <//>
   <//>`;

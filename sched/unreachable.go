@@ -1,0 +1,124 @@
+package sched
+
+import (
+	"slices"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// A node that is down may only be silent. So its tasks are replaced, but not told to stop (state.Task.Unreachable)
+// until a replacement runs. If the node returns before that, they are adopted. This needs no rule about which tasks can
+// run elsewhere: the replacements of the others find no node.
+
+const (
+	// jobPatience is how long a job's task waits for its node before it counts as lost.
+	jobPatience = time.Minute
+	// reportsDue is how long after the start of a term the nodes have to report what happened without a leader.
+	reportsDue = 10 * time.Second
+)
+
+// informed returns a deadline, or the later time at which this leader has the reports that may be missing.
+func (b *board) informed(deadline time.Time) time.Time {
+	return later(deadline, b.since.Add(reportsDue))
+}
+
+// silent reports whether a task may still run on a node that is down, and could go on if that returns.
+func (b *board) silent(t *state.Task) bool {
+	n := b.nodes[t.NodeID]
+	return n != nil && n.node != nil && down(n.node) && !state.Terminal(t.Status.State) && !preassigned(t) &&
+		!b.sets.displaces(t)
+}
+
+// abandon takes a task out of its place. One that may be running on a silent node is not told to stop yet.
+func (b *board) abandon(t *state.Task) *state.Task {
+	if !b.silent(t) || t.DesiredState == swarm.TaskStateReady || b.onDrained(t) ||
+		b.cluster.Level < state.UnreachableLevel {
+		return b.setDesired(t, swarm.TaskStateShutdown)
+	}
+	c := *t
+	c.Unreachable = true
+	b.put(&c)
+	return &c
+}
+
+// awaitsNode reports whether a job's task keeps its place although its node is down. One that would not be tried again
+// keeps it for good if no other node could do the job's later runs.
+func (b *board) awaitsNode(s *serviceInfo, t *state.Task) bool {
+	if t.DesiredState != swarm.TaskStateComplete || !b.silent(t) || b.onDrained(t) {
+		return false
+	}
+	if end := b.informed(b.past(b.nodes[t.NodeID].node.Down).Add(jobPatience)); end.After(b.now) {
+		b.wakePlace(s.id, t.Place(), end)
+		return true
+	}
+	return t.Slot > 0 && !s.shouldRestart(t) && b.confined(s, b.tasks[t.ID])
+}
+
+// confined reports whether a task's data or constraints exclude all other nodes.
+func (b *board) confined(s *serviceInfo, t *taskInfo) bool {
+	if _, limited := state.VolumeWait(s.service); !limited && b.hasData(t) {
+		return true
+	}
+	for id, n := range b.nodes {
+		if id != t.NodeID && n.node != nil && s.revision().placeable(n.node) {
+			return false
+		}
+	}
+	return true
+}
+
+// hasData reports whether a task has files on its node that its successors would follow.
+func (b *board) hasData(t *taskInfo) bool {
+	n := b.nodes[t.NodeID]
+	if !b.hasPathOn(n, t) {
+		return b.hasVolumeOn(n, t)
+	}
+	p, _ := b.pathOn(n, t.rev, t.Task)
+	return !p.Unused || b.hasVolumeOn(n, t)
+}
+
+// revisit decides about the unreachable tasks of a place: each is told to stop, is adopted, or goes on waiting.
+func (o *orchestrator) revisit(s *serviceInfo, p state.Place) {
+	b := o.b
+	for _, t := range s.tasksIn(p) {
+		if !t.Unreachable || !b.tasks[t.ID].Unreachable {
+			continue
+		}
+		b.together()
+		switch n := b.nodes[t.NodeID].node; {
+		case n == nil || b.onDrained(t) || b.superseded(s, t):
+			b.setDesired(t, swarm.TaskStateShutdown)
+		case n.Status.State == swarm.NodeStateReady:
+			o.adopt(s, t)
+		}
+	}
+}
+
+// superseded reports whether another task has taken the place of an unreachable one for good. If that has data, it is
+// enough that its replacement has got a node: the place's data is where its last task was.
+func (b *board) superseded(s *serviceInfo, t *state.Task) bool {
+	ended := state.Terminal(t.Status.State) && !done(t)
+	return ended && b.lost(t) || slices.ContainsFunc(s.tasksIn(t.Place()), func(n *state.Task) bool {
+		if byAge(n, t) <= 0 {
+			return b.replaces(s, n, t)
+		}
+		return !n.RunningAt.IsZero() || n.Status.State == swarm.TaskStateRunning || done(n) || ended && live(n) ||
+			n.NodeID != "" && n.NodeID != t.NodeID && b.hasData(b.tasks[t.ID])
+	})
+}
+
+// adopt gives a task its place back, and withdraws its replacements.
+func (o *orchestrator) adopt(s *serviceInfo, t *state.Task) {
+	for _, n := range s.tasksIn(t.Place()) {
+		if byAge(n, t) > 0 && !(n.Unreachable && n.NodeID == t.NodeID) {
+			o.b.setDesired(n, swarm.TaskStateRemove)
+		}
+	}
+	c := *t
+	c.Unreachable = false
+	o.b.put(&c)
+	o.log.Info("task is adopted: its node is back", "node", t.NodeID, "service", t.ServiceID, "task", t.ID)
+}
