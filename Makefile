@@ -12,7 +12,7 @@ MODULES := . dist integration/bench sched/swarmkitbench internal/house/testdata/
 # detector. Nothing here needs a debugger's tables.
 export GOFLAGS := $(filter-out -trimpath -gcflags=%,$(shell go env GOFLAGS)) -trimpath -gcflags=all=-dwarf=false
 
-.PHONY: help setup build laptop dist images demo check test test-all test-long lint audit sim upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites bench-builds clean
+.PHONY: help setup build laptop dist images demo check test test-all test-long lint audit sim chaos upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites bench-builds clean
 
 help:
 	@echo "make demo    start three nodes, deploy the example, show failures and recovery; needs no container engine"
@@ -21,6 +21,7 @@ help:
 	@echo "make test-all   all other tests, as root: race detector, Docker, Podman, earlier releases; installs what it needs"
 	@echo "make test-long  the same, with more repetitions and new random cases"
 	@echo "make sim     the whole control loop with 1,000 simulated nodes and 20,000 tasks; SIM='-agents 100 -tasks 2000' for others"
+	@echo "make chaos   two swarms under load, with 100 random faults each (45 minutes, as root); FAULTS=N SEED=N for others"
 	@echo "make upgrade a swarm goes from each release to this one, node by node, under changes"
 	@echo "make vm      a node without a container engine under systemd, in a virtual machine"
 	@echo "make vm-lsm  the set-up for AppArmor, firewalld and SELinux, in virtual machines"
@@ -80,6 +81,13 @@ SIM ?= -agents 1000 -tasks 20000
 
 sim:
 	GOGC=200 go test ./integration/sim -run TestControlLoop -count 1 -timeout 60m -v -args -slack 1 -downlink 100 -patience 10m -report RESULTS.md $(SIM)
+
+FAULTS ?= 100
+SEED ?= 1
+
+chaos: build
+	scripts/setup.sh && go run ./integration/images/load
+	CGO_ENABLED=0 go test ./integration/chaos -count 1 -timeout 0 -v -args -faults $(FAULTS) -seed $(SEED)
 
 lint:
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); [ -z "$$unformatted" ] || { echo "gofmt -w $$unformatted"; exit 1; }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -27,6 +28,7 @@ type machine struct {
 	Dir, Host string
 	API       *client.Client
 	Env       []string // of its `meshswarm up`
+	Flags     []string // of its `meshswarm up`
 	Wrapper   []string // the command that executes it, if any
 	Builtin   bool     // it has the built-in engine, whatever the others have
 }
@@ -103,6 +105,18 @@ func (s *Machines) add(i int) {
 	})
 }
 
+// OwnDisk gives a node that has not started yet a file system of its own, with a size in bytes.
+func (s *Machines) OwnDisk(i, size int) {
+	s.T.Helper()
+	dir := filepath.Join(s.Nodes[i-1].Dir, "d")
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		s.T.Fatal(err)
+	}
+	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprint("mode=700,size=", size)); err != nil {
+		skiptest.Lacks(s.T, "no file system can be mounted here: %v", err)
+	}
+}
+
 // MachineAddr returns the address of machine i; 254 is the machine beside the nodes.
 func MachineAddr(i int) string { return fmt.Sprintf("10.88.0.%d", i) }
 
@@ -126,7 +140,7 @@ func (s *Machines) Up(i int, args ...string) (string, error) {
 	all = append(all, s.Binary, "up", "--detach", engine,
 		"--data-dir", filepath.Join(n.Dir, "d"), "--socket", filepath.Join(n.Dir, "s"),
 		"--hostname", fmt.Sprint("node", i))
-	return Command("nsenter", n.Env, append(all, args...)...)
+	return Command("nsenter", n.Env, slices.Concat(all, n.Flags, args)...)
 }
 
 // Start starts a node that has to come up.

@@ -46,7 +46,9 @@ func removeNode(dir string) error {
 	if err := killNode(dir); err != nil {
 		return err
 	}
-	return errors.Join(agent.Purge(context.Background(), filepath.Join(dir, "d"), ""), os.RemoveAll(dir))
+	err := agent.Purge(context.Background(), filepath.Join(dir, "d"), "")
+	_ = unix.Unmount(filepath.Join(dir, "d"), unix.MNT_DETACH) // if it had OwnDisk
+	return errors.Join(err, os.RemoveAll(dir))
 }
 
 func killNode(dir string) error {
