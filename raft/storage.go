@@ -90,7 +90,7 @@ func openDisk(dir string, sealer Sealer, faults func(disk) disk, logger *logger)
 	if err := d.files.keep(keptSnapshots); err != nil {
 		return nil, errors.Join(d.failStop.fail(snapshots, "open the snapshots", err), d.close())
 	}
-	raw := disk{logs: d.db, stable: d.db, snapshots: d.files}
+	raw := disk{logs: &reservingLog{LogStore: d.db, path: path}, stable: d.db, snapshots: d.files}
 	if faults != nil {
 		raw = faults(raw)
 	}

@@ -124,7 +124,8 @@ func checkService(r *rapid.T, v state.View, s *state.Service) {
 		if done(t) && t.Iteration == s.JobStatus.JobIteration.Index {
 			completed[t.Place()] = true
 		}
-		if n := v.Node(t.NodeID); t.Unreachable && (n == nil || n.Status.State == swarm.NodeStateReady) {
+		if n := v.Node(t.NodeID); t.Unreachable &&
+			(n == nil || !down(n) && successor(v.TasksByService(s.ID), t) == nil) {
 			r.Fatalf("task %s of %s is neither adopted nor stopped", t.ID, s.ID)
 		}
 		if !live(t) {

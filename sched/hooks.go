@@ -48,7 +48,7 @@ func (h hooks) mayRun(s *serviceInfo, t *state.Task) bool {
 	if t.DesiredState != swarm.TaskStateComplete || !b.silent(t) {
 		return false
 	}
-	wait := updateTimeout(s.service) + s.revisions[t.SpecVersion].stopTimeout()
+	wait := cmp.Or(t.Timeout, updateTimeout(s.service)) + s.revisions[t.SpecVersion].stopTimeout()
 	end := b.informed(b.past(b.nodes[t.NodeID].node.Down).Add(wait))
 	if end.After(b.now) {
 		b.wakeAt(s.id, end)
@@ -90,7 +90,7 @@ func (h hooks) advance(s *serviceInfo, gate state.PreStart) {
 		h.create(s, gate)
 	default:
 		// The node enforces the timeout, too. So time in which the leader could not hear of the hook need not count.
-		limit, from := updateTimeout(s.service), later(b.past(t.CreatedAt), b.since)
+		limit, from := cmp.Or(t.Timeout, updateTimeout(s.service)), later(b.past(t.CreatedAt), b.since)
 		if n := b.nodes[t.NodeID]; n != nil && len(n.node.Downs) > 0 {
 			if fell := b.past(slices.MaxFunc(n.node.Downs, time.Time.Compare)); fell.After(from) {
 				from = fell.Add(t.rev.stopTimeout()) // as in mayRun
@@ -127,6 +127,9 @@ func (h hooks) create(s *serviceInfo, gate state.PreStart) {
 	r := s.service.HookRevision(gate.Done)
 	t := newTask(h.b, h.newID(), s, state.Place{Slot: cmp.Or(slot, 1)}, swarm.TaskStateReady)
 	t.Hook, t.SpecVersion, gate.Task = true, r.SpecVersion, t.ID
+	if h.b.keepsUnreachable() {
+		t.Timeout = updateTimeout(s.service)
+	}
 	h.set(s, &gate)
 	if s.revisions[r.SpecVersion] == nil {
 		h.b.put(r)

@@ -65,6 +65,7 @@ func (r *reaper) trim(k placeKey) {
 	if s == nil {
 		return
 	}
+	r.dropWithdrawn(s.tasksIn(k.place))
 	tasks := s.tasksIn(k.place)
 	keep := b.history(s)
 	if keep < 0 || len(tasks) <= keep {
@@ -86,6 +87,20 @@ func (r *reaper) trim(k placeKey) {
 			b.together()
 			b.drop(t)
 			excess--
+		}
+	}
+}
+
+// dropWithdrawn deletes the replacements of an adopted task when they have ended, so that it is the last of its place
+// again. Scaling down removes the older tasks, too, and leaves them as history.
+func (r *reaper) dropWithdrawn(tasks []*state.Task) {
+	adopted := false
+	for _, t := range tasks {
+		if t.DesiredState != swarm.TaskStateRemove {
+			adopted = true
+		} else if adopted && state.Terminal(t.Status.State) {
+			r.b.together()
+			r.b.drop(t)
 		}
 	}
 }

@@ -119,7 +119,8 @@ func (u *updater) resume(s *serviceInfo, r *rollout, c swarm.UpdateConfig) (fail
 	keep := u.b.history(s)
 	remembers := keep < 0 || keep > 1
 	for _, p := range sortedPlaces(s.places) {
-		all := s.tasksIn(p)
+		all := slices.DeleteFunc(slices.Clone(s.tasksIn(p)),
+			func(t *state.Task) bool { return t.DesiredState == swarm.TaskStateRemove })
 		i := slices.IndexFunc(all, func(t *state.Task) bool {
 			return t.SpecVersion == r.version && from != nil && !t.CreatedAt.Before(*from) && check.upToDate(t)
 		})

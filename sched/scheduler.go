@@ -265,6 +265,9 @@ func (s *scheduler) assign(t *taskInfo, n *nodeInfo, r *revisionInfo) bool {
 	}
 	fresh := addrsReleased(t.Task)
 	s.b.change(t, &c)
+	if slices.ContainsFunc(t.place.tasks, func(o *state.Task) bool { return o.Unreachable }) {
+		s.b.wakePlace(c.ServiceID, c.Place(), s.b.now) // that one may be superseded now
+	}
 	if fresh {
 		for _, l := range c.Networks {
 			s.b.advance(l)

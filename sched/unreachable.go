@@ -16,6 +16,8 @@ import (
 const (
 	// jobPatience is how long a job's task waits for its node before it counts as lost.
 	jobPatience = time.Minute
+	// firstReports is how long a node that has returned takes to report the tasks that have ended.
+	firstReports = 2 * time.Second
 	// reportsDue is how long after the start of a term the nodes have to report what happened without a leader.
 	reportsDue = 10 * time.Second
 )
@@ -32,14 +34,17 @@ func (b *board) silent(t *state.Task) bool {
 		!b.sets.displaces(t)
 }
 
+func (b *board) keepsUnreachable() bool {
+	return b.cluster != nil && b.cluster.Level >= state.UnreachableLevel
+}
+
 // abandon takes a task out of its place. One that may be running on a silent node is not told to stop yet.
 func (b *board) abandon(t *state.Task) *state.Task {
-	if !b.silent(t) || t.DesiredState == swarm.TaskStateReady || b.onDrained(t) ||
-		b.cluster.Level < state.UnreachableLevel {
+	if !b.silent(t) || t.DesiredState == swarm.TaskStateReady || b.onDrained(t) || !b.keepsUnreachable() {
 		return b.setDesired(t, swarm.TaskStateShutdown)
 	}
 	c := *t
-	c.Unreachable = true
+	c.Unreachable, b.tasks[t.ID].back = true, time.Time{}
 	b.put(&c)
 	return &c
 }
@@ -91,10 +96,32 @@ func (o *orchestrator) revisit(s *serviceInfo, p state.Place) {
 		switch n := b.nodes[t.NodeID].node; {
 		case n == nil || b.onDrained(t) || b.superseded(s, t):
 			b.setDesired(t, swarm.TaskStateShutdown)
-		case n.Status.State == swarm.NodeStateReady:
+		case down(n):
+			b.tasks[t.ID].back = time.Time{}
+		case !b.unconfirmed(s, b.tasks[t.ID]):
 			o.adopt(s, t)
 		}
 	}
+}
+
+// unconfirmed reports whether it is too early to withdraw a replacement that is starting elsewhere: the task's node is
+// back, but may be about to report that it has rebooted. The task has its traffic meanwhile.
+func (b *board) unconfirmed(s *serviceInfo, t *taskInfo) bool {
+	next := successor(s.tasksIn(t.Place()), t.Task)
+	if next == nil || next.NodeID == "" || next.NodeID == t.NodeID || state.Terminal(t.Status.State) {
+		return false
+	}
+	if disconnected(b.nodes[t.NodeID].node) {
+		return true
+	}
+	if t.back.IsZero() {
+		t.back = b.now
+	}
+	end := t.back.Add(firstReports)
+	if end.After(b.now) {
+		b.wakePlace(s.id, t.Place(), end)
+	}
+	return end.After(b.now)
 }
 
 // superseded reports whether another task has taken the place of an unreachable one for good. If that has data, it is
@@ -102,7 +129,7 @@ func (o *orchestrator) revisit(s *serviceInfo, p state.Place) {
 func (b *board) superseded(s *serviceInfo, t *state.Task) bool {
 	ended := state.Terminal(t.Status.State) && !done(t)
 	return ended && b.lost(t) || slices.ContainsFunc(s.tasksIn(t.Place()), func(n *state.Task) bool {
-		if byAge(n, t) <= 0 {
+		if byAge(n, t) <= 0 || n.DesiredState == swarm.TaskStateRemove {
 			return b.replaces(s, n, t)
 		}
 		return !n.RunningAt.IsZero() || n.Status.State == swarm.TaskStateRunning || done(n) || ended && live(n) ||
@@ -118,7 +145,7 @@ func (o *orchestrator) adopt(s *serviceInfo, t *state.Task) {
 		}
 	}
 	c := *t
-	c.Unreachable = false
+	c.Unreachable, c.AppliedAt = false, o.b.now // its absence does not count towards the timeout of an update
 	o.b.put(&c)
 	o.log.Info("task is adopted: its node is back", "node", t.NodeID, "service", t.ServiceID, "task", t.ID)
 }

@@ -91,8 +91,11 @@ func (u *updater) watch(s *serviceInfo, places []state.Place) bool {
 
 // failedEarly reports whether a task of an update that has ended counts as a failure of the update: it never ran, or
 // not for long. A task that has succeeded does not count if the restart policy does not restart it, because then the
-// service does its work once.
+// service does its work once. Neither does one that was stopped with its machine.
 func (s *serviceInfo) failedEarly(t *state.Task, c swarm.UpdateConfig) bool {
+	if state.Interrupted(t.Status) {
+		return false
+	}
 	r := s.revisions[t.SpecVersion]
 	if t.Status.State == swarm.TaskStateComplete && r != nil && r.Spec.RestartPolicy != nil {
 		switch r.Spec.RestartPolicy.Condition {

@@ -171,6 +171,9 @@ func (w *world) report(id string, s swarm.TaskState, message string) bool {
 	if s == swarm.TaskStateFailed || s == swarm.TaskStateRejected {
 		c.Status.Message, c.Status.Err = string(s), message
 	}
+	if message == "rebooted" {
+		c.Status.Err = state.WhyRebooted
+	}
 	c.AppliedAt = w.clock.Now()
 	if s == swarm.TaskStateRunning && c.RunningAt.IsZero() {
 		c.RunningAt = w.clock.Now()

@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -153,7 +154,7 @@ func (r *runner) limitHook(t state.AssignedTask, cancel context.CancelCauseFunc)
 	if !t.Task.Hook || t.Task.DesiredState != swarm.TaskStateComplete {
 		return func() bool { return false }
 	}
-	limit := state.UpdateTimeout(t.ServiceLabels)
+	limit := cmp.Or(t.Task.Timeout, state.UpdateTimeout(t.ServiceLabels))
 	if r.hookEnd.IsZero() {
 		r.hookEnd = r.status.Timestamp.Add(limit) // it has begun to start then, perhaps under an earlier process
 	}

@@ -37,7 +37,7 @@ func plan(managers int) []round {
 	if *count == 0 {
 		return map[int][]round{
 			1: {{stall, "leader", 6 * time.Second, false}, {cut, "leader", 5 * time.Second, false},
-				{cut, "hook", 5 * time.Second, true}, {full, "2", time.Second, false}},
+				{cut, "hook", 5 * time.Second, true}, {full, "leader", time.Second, false}},
 			3: {{freeze, "db", 5 * time.Second, false}, {starve, "leader", 5 * time.Second, false},
 				{kill, "db", 4 * time.Second, false}, {reboot, "db", time.Second, false}},
 		}[managers]

@@ -281,7 +281,7 @@ func (a *audit) checkSlot(k placeKey) {
 
 // meant reports whether a task should run.
 func meant(t *state.Task) bool {
-	return state.Rank(t.DesiredState) <= state.Rank(swarm.TaskStateRunning)
+	return state.Rank(t.DesiredState) <= state.Rank(swarm.TaskStateRunning) && !t.Unreachable
 }
 
 // running counts the tasks of a service that run and should, with a spec version, or with any for 0.

@@ -304,6 +304,8 @@ type Task struct {
 	// place is HookPlace. Alone is set if no task that uses the same files may run beside it.
 	Hook  bool `json:"Hook,omitempty"`
 	Alone bool `json:"Alone,omitempty"`
+	// Timeout is how long a hook may take, whatever its service says later. It needs UnreachableLevel.
+	Timeout time.Duration `json:"Timeout,omitempty"`
 	// DesiredState only grows (Rank); Status.State only grows.
 	DesiredState swarm.TaskState  `json:"DesiredState"`
 	Status       swarm.TaskStatus `json:"Status"`

@@ -33,6 +33,7 @@ var unreleased = map[string]string{
 	"node Paths":                    "agent/dispatch drops it from facts",
 	"node Disk":                     "agent/dispatch drops it from facts",
 	"task Unreachable":              "sched does not set it",
+	"task Timeout":                  "sched does not set it",
 	"cluster Backups":               "agent/internal/control refuses it",
 }
 

@@ -67,7 +67,7 @@ func endpointState(t *state.Task, s *state.Service) (state.EndpointState, bool) 
 	switch {
 	case rank < state.Rank(swarm.TaskStateAssigned) || state.Terminal(t.Status.State):
 		return "", false
-	case t.Status.State != swarm.TaskStateRunning, t.Hook, t.Unreachable:
+	case t.Status.State != swarm.TaskStateRunning, t.Hook:
 		return state.EndpointUp, true
 	// Tasks of jobs receive connections until they complete.
 	case state.Rank(t.DesiredState) > state.Rank(swarm.TaskStateComplete),

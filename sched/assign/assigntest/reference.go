@@ -141,7 +141,7 @@ func newEndpoint(v state.View, t *state.Task) (endpoint, bool) {
 	}}
 	removed := !t.Single() && (s == nil || s.PendingDelete)
 	switch {
-	case t.Status.State != swarm.TaskStateRunning, t.Unreachable:
+	case t.Status.State != swarm.TaskStateRunning:
 		e.State = state.EndpointUp
 	case removed || state.Rank(t.DesiredState) > state.Rank(swarm.TaskStateComplete):
 		e.State = state.EndpointDraining
