@@ -2,6 +2,7 @@ package sched
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -40,15 +41,16 @@ func (b *board) taskExplanation(t *state.Task, reason string, next time.Time) Ta
 
 // explainMissing adds the places that need a task and have none.
 func (b *board) explainMissing(e *Explanation, s *serviceInfo) {
+	lostHook := func(t *state.Task) bool { return t.DesiredState == swarm.TaskStateComplete && b.silent(t) }
 	switch m, gate := s.service.Mode(), s.service.PreStart; {
+	case gate != nil && slices.ContainsFunc(s.tasksIn(state.HookPlace), lostHook):
+		reason := state.PreStartRuns + " on a node that is down: " + state.WhyHookWaits
+		e.Tasks = append(e.Tasks, TaskExplanation{Reason: reason})
 	case s.service.Idle():
 		e.Tasks = append(e.Tasks, TaskExplanation{Reason: "waits for its next run"})
 	case gate != nil && b.tasks[gate.Task] != nil:
 		t := b.tasks[gate.Task]
 		reason := fmt.Sprintf("%s, whose task is %s%s", state.PreStartRuns, t.Status.State, because(t.Status.Err))
-		if b.silent(t.Task) {
-			reason = state.PreStartRuns + " on a node that is down: " + state.WhyHookWaits
-		}
 		e.Tasks = append(e.Tasks, TaskExplanation{Reason: reason})
 	case m.PerNode():
 		for _, id := range sorted(b.nodes) {

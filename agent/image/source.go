@@ -126,7 +126,8 @@ func (x *Exchange) load(ctx context.Context, src *source, id string) (own string
 		resp.Body.Close()
 	}
 	r.CloseWithError(errStopped)
-	if failed := <-packed; failed != nil && !errors.Is(failed, errStopped) {
+	// The client closes r if the engine answers early.
+	if failed := <-packed; failed != nil && !errors.Is(failed, errStopped) && !errors.Is(failed, io.ErrClosedPipe) {
 		return "", failed // the source's fault, whatever the engine reports
 	}
 	if err != nil {

@@ -103,9 +103,12 @@ func (s *shop) lose(i, percent int, lasts time.Duration) {
 	nft("delete table inet loss")
 }
 
-// fill keeps a machine's disk full, at least until status says so.
+// fill keeps a machine's disk full, at least until status says so. Its remedy has to work.
 func (s *shop) fill(i int, lasts time.Duration) {
 	s.Disturb()
+	old := filepath.Join(s.t.TempDir(), "old.tar")
+	s.must(lab.Command("tar", nil, "-cf", old, "go.mod"))
+	s.On(i, "image", "import", old, "old")
 	path := filepath.Join(s.Nodes[i-1].Dir, "d", "ballast")
 	f, err := os.Create(path)
 	s.must("", err)
@@ -130,6 +133,9 @@ func (s *shop) fill(i int, lasts time.Duration) {
 		return err
 	})
 	s.pass(time.Until(end))
+	if out := s.On(i, "image", "prune", "--all", "--force"); !strings.Contains(out, "old:latest") {
+		s.t.Errorf("the image was not deleted: %s", out)
+	}
 }
 
 func (s *shop) switchOff(i int, lasts time.Duration) {

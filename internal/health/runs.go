@@ -46,6 +46,18 @@ func runProblem(r state.Runs, c tally, now time.Time) Problem {
 	return Problem{}
 }
 
+// lostHookProblem is like taskProblem, for an update that waits for a hook on a node that is down.
+func lostHookProblem(s *swarm.Service, tasks []*swarm.Task) Problem {
+	for _, t := range tasks {
+		if state.IsHook(t) && t.Status.Message == state.UnreachableMessage && s.UpdateStatus != nil &&
+			s.UpdateStatus.Message == state.PreStartRuns {
+			return Problem{Severity: Warning, Command: "service ps --no-trunc", Topic: "hook",
+				Text: "is not updated, because its " + state.PreStartName + " is " + t.Status.Err}
+		}
+	}
+	return Problem{}
+}
+
 // preStopProblem is like taskProblem, for a task that was stopped recently without a successful pre_stop.
 func preStopProblem(tasks []*swarm.Task, now time.Time) Problem {
 	for _, t := range tasks {

@@ -56,3 +56,13 @@ func TestHookIsNoProblem(t *testing.T) {
 		t.Errorf("problems: %+v", got)
 	}
 }
+
+func TestLostHook(t *testing.T) {
+	s := &swarm.Service{UpdateStatus: &swarm.UpdateStatus{Message: state.PreStartRuns}}
+	hook := &swarm.Task{Status: swarm.TaskStatus{Message: state.UnreachableMessage, Err: "unreachable: node a is down"}}
+	hook.Labels = map[string]string{state.LabelHook: state.PreStartName}
+	want := "is not updated, because its pre_start is unreachable: node a is down"
+	if p := lostHookProblem(s, []*swarm.Task{hook}); p.Severity != Warning || p.Text != want {
+		t.Errorf("%+v", p)
+	}
+}

@@ -129,6 +129,7 @@ func serviceProblems(s *swarm.Service, tasks []*swarm.Task, runs state.Runs, mov
 	}
 	for _, p := range []Problem{
 		own, runningProblem(c), withCause(updateProblem(s, now), s, tasks), preStopProblem(tasks, now),
+		lostHookProblem(s, tasks),
 	} {
 		if p.Severity != "" {
 			p.Kind, p.ID, p.Name = KindService, s.ID, s.Spec.Name

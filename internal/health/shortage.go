@@ -37,9 +37,7 @@ func shortage(limits []limit, free, total uint64) string {
 	return ""
 }
 
-func size(bytes uint64) string {
-	return units.CustomSize("%.3g %s", float64(bytes), 1000, []string{"B", "kB", "MB", "GB", "TB", "PB"})
-}
+func size(bytes uint64) string { return units.BytesSize(float64(bytes)) }
 
 // shortageProblems finds the nodes that are running out of disk space, inodes or memory, or cannot write.
 func shortageProblems(nodes []swarm.Node, stats ownapi.Stats) (found []Problem) {

@@ -34,7 +34,7 @@ const (
 	PreStartRuns   = "waiting for pre_start"
 	PreStartFailed = "failure of pre_start"
 	// WhyHookWaits explains why a hook whose node is down does not run elsewhere.
-	WhyHookWaits = "it may still be running there, so it runs again only after its timeout, or when the node is removed"
+	WhyHookWaits = "it may still be running there, so it runs again only after its timeout, or `meshswarm node rm`"
 	// PreStopFailed begins the error of a task that was stopped although its pre_stop has failed.
 	PreStopFailed = "pre_stop failed"
 )

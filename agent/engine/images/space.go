@@ -92,8 +92,8 @@ func (s *Store) sweep() {
 // unlock releases s.mu, and then removes what sweep has given up: that takes seconds for large files. It returns how
 // many bytes the disk has got back.
 func (s *Store) unlock() (freed int64) {
-	trash := s.trash
-	s.trash = nil
+	trash, stale := s.trash, s.indexStale
+	s.trash, s.indexStale = nil, false
 	s.mu.Unlock()
 	for _, f := range trash {
 		size := space(f)
@@ -102,6 +102,13 @@ func (s *Store) unlock() (freed int64) {
 			continue
 		}
 		freed += size
+	}
+	if stale {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if err := s.writeIndex(); err != nil {
+			s.log.Error("remove an image from the index", "err", err)
+		}
 	}
 	return freed
 }

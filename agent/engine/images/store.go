@@ -57,6 +57,8 @@ type Store struct {
 	held   map[string]int             // files that operations need, by path
 	jobs   map[string]*job            // files that are being made, by path
 	trash  []string                   // files that unlock removes
+	// indexStale: the index has an image that was dropped, and unlock writes it when the files are gone.
+	indexStale bool
 	// outdated: a container has kept an image's earlier form from being removed.
 	outdated bool
 	// building has the layers of a running build's last step, so that the next need not read their lists again.

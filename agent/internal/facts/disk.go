@@ -82,14 +82,25 @@ func near(a, b int64) bool { return max(a, b)-min(a, b) <= min(a, b)/10 }
 func freeSpace(volumes, snapshots string) (d state.Disk) {
 	var v, s unix.Statfs_t
 	if unix.Statfs(volumes, &v) == nil {
-		d.Volumes = max(1, int64(v.Bavail)*v.Bsize)
+		d.Volumes = room(&v)
 	}
 	if unix.Statfs(snapshots, &s) == nil {
-		if d.Snapshots = max(1, int64(s.Bavail)*s.Bsize); d.Volumes > 0 && s.Fsid == v.Fsid && s.Blocks == v.Blocks {
+		if d.Snapshots = room(&s); d.Volumes > 0 && s.Fsid == v.Fsid && s.Blocks == v.Blocks {
 			d.Snapshots = d.Volumes
 		}
 	}
 	return d
+}
+
+// leastInodes is about what a task needs to start.
+const leastInodes = 100
+
+// room returns the free bytes of a file system, which are of no use without inodes. It is not 0, which means unknown.
+func room(s *unix.Statfs_t) int64 {
+	if s.Files > 0 && s.Ffree < leastInodes {
+		return 1
+	}
+	return max(1, int64(s.Bavail)*s.Bsize)
 }
 
 // tryWrite makes a file without a name in a directory, and with sync sends a byte to the disk. A file system that is

@@ -55,3 +55,13 @@ func TestDisks(t *testing.T) {
 		t.Errorf("%+v", disks)
 	}
 }
+
+func TestRoom(t *testing.T) {
+	for want, s := range map[int64]unix.Statfs_t{
+		4096: {Bavail: 8, Bsize: 512}, 1: {Bavail: 8, Bsize: 512, Files: 1000, Ffree: 3},
+	} {
+		if got := room(&s); got != want {
+			t.Errorf("%+v: %d, want %d", s, got, want)
+		}
+	}
+}

@@ -130,7 +130,7 @@ func (w *Watch) Step(ctx context.Context) (done bool, err error) {
 		w.show.Set("job", "waits for its next run")
 		return true, nil
 	}
-	if w.showHook(&s) {
+	if w.showHook(ctx, &s) {
 		return false, nil
 	}
 	if err := w.readTasks(ctx, &s); err != nil {

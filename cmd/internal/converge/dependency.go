@@ -21,7 +21,7 @@ func (w *Watch) ConditionMet(ctx context.Context, condition string) (bool, error
 	if _, err := w.updateStatus(ctx, &s); err != nil {
 		return false, err
 	}
-	if w.showHook(&s) {
+	if w.showHook(ctx, &s) {
 		return false, nil
 	}
 	if err := w.readTasks(ctx, &s); err != nil {

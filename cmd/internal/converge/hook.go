@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/swarm"
+
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -12,17 +15,30 @@ import (
 func HookFailed(message string) bool { return strings.Contains(message, state.PreStartFailed) }
 
 // showHook has a line for pre_start, while the update waits for it and afterwards. It reports whether it does wait.
-func (w *Watch) showHook(s *snapshot) bool {
+func (w *Watch) showHook(ctx context.Context, s *snapshot) bool {
 	waits := s.status != nil && s.status.Message == state.PreStartRuns
 	switch {
 	case waits:
-		w.show.Set(state.PreStartName, "running")
+		w.show.Set(state.PreStartName, w.hookState(ctx, s))
 		w.show.Flush()
 	case w.hooked:
 		w.show.Set(state.PreStartName, "complete")
 	}
 	w.hooked = waits
 	return waits
+}
+
+// hookState says why an update waits for its hook.
+func (w *Watch) hookState(ctx context.Context, s *snapshot) string {
+	tasks, _ := w.node.TaskList(ctx, swarm.TaskListOptions{ // it only adds a detail
+		Filters: filters.NewArgs(filters.Arg("service", s.service.ID)),
+	})
+	for _, t := range tasks {
+		if state.IsHook(&t) && t.Status.Message == state.UnreachableMessage {
+			return t.Status.Err
+		}
+	}
+	return "running"
 }
 
 // hookFailure is the error for an update that a hook has paused.
