@@ -37,7 +37,7 @@ racing() { CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 RAPID_CHECKS=$cases gotest -ra
 exec 3>&2
 
 # The areas are the packages that start labs. The longest come first, so that none of them is left alone at the end.
-areas=(./integration/{volumes,upgrade,engines,copies,runtimes,services,firewalls,laptop})
+areas=(./integration/{volumes,upgrade,engines,copies,runtimes,chaos,services,firewalls,laptop})
 areas+=($(dirname $(grep -l 'lab\.Main' ./integration/*/*_test.go)))
 # These do little at once, and start the program or read files again and again: ten times slower with the race detector.
 commands=(./cmd/meshswarm ./cmd/internal/stack ./cmd/compose ./internal/house)
