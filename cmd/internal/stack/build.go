@@ -102,6 +102,40 @@ func buildAll(ctx context.Context, p *command.Program, node *client.Client, stac
 			return failed(b.Service, err)
 		}
 	}
+	shareBuilds(stack)
+	return nil
+}
+
+// shareBuilds gives the images that were built to the other services that name them.
+func shareBuilds(stack *compose.Stack) {
+	for i := range stack.Services {
+		s := &stack.Services[i]
+		if from := builderOf(stack, s); from != nil {
+			task, built := &s.Spec.TaskTemplate, from.Spec.TaskTemplate
+			task.ContainerSpec.Image, task.Placement.Platforms = built.ContainerSpec.Image, built.Placement.Platforms
+		}
+	}
+}
+
+// builderOf returns the service that builds the image of s, which may be s itself, or nil. Of several it is the last,
+// whose build keeps the name.
+func builderOf(stack *compose.Stack, s *compose.Service) *compose.Service {
+	if s.Build != nil {
+		return s
+	}
+	full := func(name string) string {
+		if named, err := reference.ParseDockerRef(name); err == nil {
+			return named.String()
+		}
+		return name
+	}
+	image := full(s.Spec.Labels[compose.LabelImage])
+	for i, o := range slices.Backward(stack.Services) {
+		if o.Build != nil && slices.ContainsFunc(append([]string{o.Build.Tag}, o.Build.Tags...),
+			func(tag string) bool { return full(tag) == image }) {
+			return &stack.Services[i]
+		}
+	}
 	return nil
 }
 

@@ -3,7 +3,6 @@ package stack
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sort"
 	"strings"
 
@@ -65,7 +64,7 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 		}
 		if len(diff.fields) == 0 {
 			step := planStep{do: doKeep, kind: "service", name: s.Spec.Name}
-			if s.Build != nil && plan.o.build && plan.o.DryRun {
+			if plan.o.build && plan.o.DryRun && builderOf(plan.stack, s) != nil {
 				step.why = "updated if the build gives another image"
 			}
 			plan.add(step)
@@ -140,7 +139,8 @@ func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have
 		c.Image = reference.FamiliarString(reference.TagNameOnly(named))
 	}
 	same := have != nil && have.Labels[compose.LabelImage] == image && have.TaskTemplate.ContainerSpec != nil
-	if !pinned && (plan.o.Resolve == ResolveAlways || plan.o.Resolve == resolveChanged && !same) {
+	built := plan.o.build && builderOf(plan.stack, s) != nil // --dry-run: it would be
+	if !pinned && !built && (plan.o.Resolve == ResolveAlways || plan.o.Resolve == resolveChanged && !same) {
 		found, err := plan.askRegistry(ctx, image)
 		if err != nil {
 			return err
@@ -170,11 +170,6 @@ func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have
 func (plan *stackPlan) askRegistry(ctx context.Context, image string) (*registry.DistributionInspect, error) {
 	if found, asked := plan.registry[image]; asked {
 		return found, nil
-	}
-	if plan.o.build && slices.ContainsFunc(plan.stack.Services, func(s compose.Service) bool {
-		return s.Build != nil && s.Build.Tag == image
-	}) {
-		return nil, nil // --dry-run: it would be built
 	}
 	auth, err := plan.auth(image)
 	if err != nil {
