@@ -106,7 +106,7 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 	if err := plan.checkByManagers(ctx); err != nil {
 		return err
 	}
-	if o.DryRun {
+	if plan.warnOfLostSites(); o.DryRun {
 		plan.print()
 		return nil
 	}

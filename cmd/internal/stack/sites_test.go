@@ -1,0 +1,29 @@
+package stack
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func TestSiteLosses(t *testing.T) {
+	sites := func(label string) []state.Site { return state.SitesOf(map[string]string{state.LabelWeb: label}) }
+	const shop, admin = "a.test:80 ", "a.test/admin:80,auth=users "
+	for _, c := range []struct{ before, after, want string }{
+		{shop + admin, shop + admin, ""},
+		{shop, "a.test:8080,log", ""},
+		{admin, "a.test/admin:80,auth=others", ""},
+		{shop, "b.test:80", "the site a.test; to keep it, list a.test:80 under x-web"},
+		{shop + admin, shop, "the password of a.test/admin, which is then open to all"},
+		{admin, "a.test/admin:80", "the password of a.test/admin,"},
+		{admin, "a.test/adm:80", "the site a.test/admin;"},
+		{admin, "a.test:80,auth=users", "the site a.test/admin;"},
+		{admin, "a.test:80,auth=users a.test/admin:80", "the password of"},
+	} {
+		got := siteLosses(sites(c.before), sites(c.after))
+		if len(got) != min(len(c.want), 1) || !strings.Contains(strings.Join(got, ""), c.want) {
+			t.Errorf("%s to %s: %q, want %q", c.before, c.after, got, c.want)
+		}
+	}
+}
