@@ -19,9 +19,9 @@ const (
 	// busyClients is how long to wait for clients that keep sending requests over old connections: after that it is
 	// enough that no request is in progress. Only the server can make them leave, once it has its stop signal.
 	busyClients = time.Second
-	// maxWait bounds the wait for clients. A stream never ends by itself: only the program can end it, and the grace
-	// period after the signal is its time for that. maxWaitAlone is the bound while no other task of the service
-	// serves, because new clients are refused meanwhile.
+	// maxWait bounds the wait for clients that never pause. An answer that is still flowing then has the task's grace
+	// period. maxWaitAlone is the bound for all while no other task of the service serves, because new clients are
+	// refused meanwhile.
 	maxWait      = 5 * time.Second
 	maxWaitAlone = 2 * time.Second
 	// nameTime is how long clients may keep the address of a task that they found by name (ttlTask in netstack/dns).
@@ -74,13 +74,30 @@ func (d drainer) drain(ctx context.Context, t state.AssignedTask) error {
 	if d.served(t.Task.ServiceID) {
 		limit = maxWait
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, errSteadyClients)
+	soon, cancel := context.WithTimeoutCause(ctx, limit, errSteadyClients)
 	defer cancel()
-	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return d.awaitIdle(ctx, addrs, false, true) })
-	g.Go(func() error { return d.answered(ctx, t.Task.ID, addrs) })
-	if err := g.Wait(); err != nil && !errors.Is(context.Cause(ctx), errSteadyClients) {
+	g, soon := errgroup.WithContext(soon)
+	g.Go(func() error { return d.awaitIdle(soon, addrs, false, true) })
+	g.Go(func() error { return d.answered(soon, t.Task.ID, addrs) })
+	err := g.Wait()
+	if errors.Is(context.Cause(soon), errSteadyClients) {
+		err = d.delivered(ctx, t.Task)
+	}
+	if err != nil {
 		return fmt.Errorf("wait until the task's clients have their answers: %w", err)
+	}
+	return nil
+}
+
+// delivered waits until no answer flows any more, as long as another task serves the new clients.
+func (d drainer) delivered(ctx context.Context, task state.Task) error {
+	for d.served(task.ServiceID) {
+		if t, err := d.traffic(ctx, task.ID); err != nil || t.Answering+t.Unsent == 0 {
+			return nil // where the kernel cannot report that, a stream cannot be told from clients that never pause
+		}
+		if err := ctxtime.Sleep(ctx, maxLook); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -126,6 +126,27 @@ func TestDrainOfBusyClients(t *testing.T) {
 	})
 }
 
+// While another task serves, an answer that flows has all the time that the caller allows.
+func TestDrainOfLongAnswer(t *testing.T) {
+	for lasts, want := range map[time.Duration]error{20 * time.Second: nil, time.Hour: context.DeadlineExceeded} {
+		bubbletest.Test(t, func(t *testing.T) {
+			d, begin := (&drained{}).drainer(), time.Now()
+			d.traffic = func(context.Context, string) (sandbox.Traffic, error) {
+				if time.Since(begin) < lasts {
+					return sandbox.Traffic{Connections: 1, Answering: 1}, nil
+				}
+				return sandbox.Traffic{Silent: -1}, nil
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			err := d.drain(ctx, drainedTask())
+			if !errors.Is(err, want) || time.Since(begin) != min(lasts, time.Minute) {
+				t.Errorf("an answer of %s: %v after %s", lasts, err, time.Since(begin))
+			}
+		})
+	}
+}
+
 // Clients that find tasks by name have their addresses for a while.
 func TestDrainByName(t *testing.T) {
 	bubbletest.Test(t, func(t *testing.T) {
