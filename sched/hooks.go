@@ -127,7 +127,7 @@ func (h hooks) create(s *serviceInfo, gate state.PreStart) {
 	r := s.service.HookRevision(gate.Done)
 	t := newTask(h.b, h.newID(), s, state.Place{Slot: cmp.Or(slot, 1)}, swarm.TaskStateReady)
 	t.Hook, t.SpecVersion, gate.Task = true, r.SpecVersion, t.ID
-	if h.b.keepsUnreachable() {
+	if h.b.reached(state.UnreachableLevel) {
 		t.Timeout = updateTimeout(s.service)
 	}
 	h.set(s, &gate)
@@ -202,7 +202,7 @@ func (h hooks) fail(s *serviceInfo, gate state.PreStart, what string) {
 	gate.Failed, gate.Node = true, ""
 	what = state.PreStartFailed + " " + what
 	if updateConfig(s.service).FailureAction == swarm.UpdateFailureActionRollback && s.service.PreviousSpec != nil {
-		h.rollBack(s, state.RolledBack+what)
+		h.rollBack(s, rolledBack+what)
 		return
 	}
 	h.set(s, &gate)

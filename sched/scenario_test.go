@@ -448,7 +448,7 @@ func (s *scenario) services() string {
 		}
 		status := "-"
 		if u := v.UpdateStatus; u != nil {
-			status = string(u.State) + ": " + u.Message
+			status = string(u.State) + ": " + u.Message + because(v.RollbackCause)
 		}
 		rows = append(rows, fmt.Sprintf("%s\t%d\t%s\t%s\t%s", v.Spec.Name, v.SpecVersion, or(strings.Join(vips, ",")),
 			or(strings.Join(ports, ",")), status))

@@ -34,13 +34,12 @@ func (b *board) silent(t *state.Task) bool {
 		!b.sets.displaces(t)
 }
 
-func (b *board) keepsUnreachable() bool {
-	return b.cluster != nil && b.cluster.Level >= state.UnreachableLevel
-}
+// reached reports whether the swarm has a level.
+func (b *board) reached(level int) bool { return b.cluster != nil && b.cluster.Level >= level }
 
 // abandon takes a task out of its place. One that may be running on a silent node is not told to stop yet.
 func (b *board) abandon(t *state.Task) *state.Task {
-	if !b.silent(t) || t.DesiredState == swarm.TaskStateReady || b.onDrained(t) || !b.keepsUnreachable() {
+	if !b.silent(t) || t.DesiredState == swarm.TaskStateReady || b.onDrained(t) || !b.reached(state.UnreachableLevel) {
 		return b.setDesired(t, swarm.TaskStateShutdown)
 	}
 	c := *t

@@ -133,7 +133,7 @@ func (u *updater) checkFailures(s *serviceInfo, r *rollout, c swarm.UpdateConfig
 			u.pause(s, "rollback paused due to "+what)
 			return true
 		case s.service.PreviousSpec != nil:
-			u.rollBack(s, state.RolledBack+what)
+			u.rollBack(s, rolledBack+what)
 			return true
 		}
 		u.log.Warn("no previous spec to roll back to", "service", s.id)
@@ -175,6 +175,9 @@ func (u *updater) choose(s *serviceInfo, p state.Place) {
 	u.stopOthers(tasks, tasks[i].ID)
 }
 
+// rolledBack comes before the cause in the message of an update that is rolled back automatically.
+const rolledBack = "update rolled back due to "
+
 // rollBack restores the spec from before the update. The updater then replaces the tasks again.
 func (u *updater) rollBack(s *serviceInfo, message string) {
 	u.b.together()
@@ -215,11 +218,7 @@ func (u *updater) finish(s *serviceInfo, r *rollout, c swarm.UpdateConfig) {
 	s.rollout = nil
 	switch {
 	case inState(s.service, swarm.UpdateStateRollbackStarted):
-		message, was := "rollback completed", s.service.UpdateStatus.Message
-		if strings.HasPrefix(was, state.RolledBack) {
-			message += "; " + strings.TrimSuffix(was, noteOf(was))
-		}
-		u.setStatus(s, swarm.UpdateStateRollbackCompleted, message, true)
+		u.setStatus(s, swarm.UpdateStateRollbackCompleted, "rollback completed", true)
 	case r.moves:
 		u.setStatus(s, swarm.UpdateStateCompleted, fmt.Sprintf("rebalance completed: %s moved", tasks(r.total)), true)
 	default:
@@ -241,7 +240,11 @@ func (u *updater) setStatus(s *serviceInfo, to swarm.UpdateState, message string
 	if to == swarm.UpdateStateCompleted || to == swarm.UpdateStateRollbackCompleted {
 		st.CompletedAt = &now
 	}
-	c.UpdateStatus = &st
+	c.UpdateStatus, c.RollbackCause = &st, ""
+	if is := s.service.UpdateStatus; to == swarm.UpdateStateRollbackCompleted && u.b.reached(state.UnreachableLevel) &&
+		strings.HasPrefix(is.Message, rolledBack) {
+		c.RollbackCause = strings.TrimSuffix(is.Message[len(rolledBack):], noteOf(is.Message))
+	}
 	switch moves := c.Rebalance != nil; {
 	case moves || !end:
 	case to == swarm.UpdateStatePaused:

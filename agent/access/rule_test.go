@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 func TestReduce(t *testing.T) {
@@ -37,6 +39,8 @@ func TestText(t *testing.T) {
 	for _, message := range []string{
 		"", "task: non-zero exit (3)", "node2 is at it: preparing", "service web not found",
 		"update paused due to failure or early termination of task q1w2",
+		state.UnreachableMessage, "unreachable: node node2 is down; " + state.WhyHookWaits,
+		"failure of pre_start task q1w2, which had not finished after 10m0s",
 		"no suitable node (insufficient resources on 3 nodes: 8GiB of memory)",
 		"ended (failed: task: non-zero exit (1)) and is not restarted: the 3 attempts are used up",
 	} {

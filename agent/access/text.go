@@ -35,7 +35,12 @@ the name points elsewhere, or its port # does not lead to the swarm|the validati
 the CA (refuses|does not answer)|the CA's rate limit is reached|its own certificate cannot be used
 it is your own|no public CA signs this name|Let's Encrypt cannot reach a swarm on loopback addresses
 no node can open a port for sites|the swarm's authority cannot sign|a node of the swarm runs an older meshswarm
-shares its identity with another machine
+shares its identity with another machine|disk full or failing on # nodes?|its disk is full or fails
+unreachable|node @ is disconnected|it goes on if the node returns before another task has taken over
+it may still be running there, so it runs again only after its timeout, or .meshswarm node rm.|not finished after #
+waiting for pre_start on a node that is down|its node is down: the job waits for it
+its node is down: it goes on if the node returns, and the restart policy starts no other
+failure (or early termination of|of pre_start) task @|(task @, )?which (was not running|had not finished) after #
 heartbeat failure|its container engine does not answer|no container can start there
 went down # times within # minutes; the next tasks come in #
 update (in progress|completed)|rollback completed|manually requested rollback

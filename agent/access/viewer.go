@@ -82,7 +82,7 @@ const (
 		Disks{Path Free Size FreeInodes Inodes ReadOnly} Tasks{` + usageFields + `}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
-		Backups{Last Err:t}
+		Backups{Last Err:t} Rollbacks{*:t} FailingDisks{*:t}
 		Webhooks{Name Type Grace Ping Created Problems Failure:t}
 		Sites{Route ServiceID URL Requests Errors Latency} ClosedWebPorts{NodeID Port Error:t Privileged}
 		Overlaps{Network Ingress Subnet Node Route Hidden}

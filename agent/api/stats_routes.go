@@ -54,6 +54,12 @@ func (s *Server) getStats(_ context.Context, w http.ResponseWriter, _ *http.Requ
 			out.FailingDisks[n.ID] = n.Disk.Err
 		}
 	}
+	out.Rollbacks = map[string]string{}
+	for _, service := range v.Services() {
+		if service.RollbackCause != "" && service.UpdateStatus != nil {
+			out.Rollbacks[service.ID] = service.RollbackCause
+		}
+	}
 	if c := v.Cluster(); c != nil && c.Backups != nil {
 		out.Backups = &c.Backups.BackupStatus
 	}

@@ -69,6 +69,7 @@ var varying = []struct {
 	{regexp.MustCompile(`(?m)^ | $`), ""},
 	{regexp.MustCompile(`\b([a-z0-9]{25}|[a-z0-9]{12})\b`), "ID"},
 	{regexp.MustCompile(` \d+\.\d+\.\d+(-dev\S*)?(\s)`), " VERSION$2"},
+	{regexp.MustCompile(`(?m)VERSION (-|[\d.]+[MG]iB/[\d.]+[MG]iB)$`), "VERSION DISK"},
 	{regexp.MustCompile(`- -|[\d.]+(/\d+)? [\d.]+[KMG]iB(/[\d.]+[KMG]iB)?`), "CPUS MEMORY"},
 	{regexp.MustCompile(`\b(Leader|Reachable)\b`), "MANAGER"},
 }

@@ -252,6 +252,11 @@ func (c cluster) testRollback(t *testing.T) {
 		}
 		return nil
 	})
+	const cause = `{{range .Problems}}{{if eq .Name "roll"}}{{.Severity}} {{.Text}};{{end}}{{end}}`
+	if out := c.On(t, 1, "status", "--format", cause); !strings.Contains(out, "warning was rolled back") ||
+		!strings.Contains(out, "non-zero exit (7); correct that") {
+		t.Errorf("status after the rollback: %s", out)
+	}
 	if now := args(); now != was {
 		t.Errorf("arguments after the rollback: %s, before: %s", now, was)
 	}

@@ -30,7 +30,7 @@ func withCause(p Problem, s *swarm.Service, tasks []*swarm.Task) Problem {
 		return p
 	}
 	for _, t := range tasks {
-		if t.ID != "" && t.Status.Err != "" && strings.Contains(s.UpdateStatus.Message, "task "+t.ID) {
+		if t.ID != "" && t.Status.Err != "" && strings.Contains(s.UpdateStatus.Message+p.Text, "task "+t.ID) {
 			p.Text = fmt.Sprintf("%s: %s; correct that", p.Text, reason(t))
 			if p.Topic == "rollback" {
 				p.Text, p.Command = p.Text+", and deploy again", explains(t)

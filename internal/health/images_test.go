@@ -36,18 +36,18 @@ func TestRollbackIsAdvisedOnlyIfPossible(t *testing.T) {
 func TestRollbackHasItsCause(t *testing.T) {
 	const start = "was rolled back, and runs its previous spec"
 	tasks := []*swarm.Task{{ID: "t1", Status: swarm.TaskStatus{Err: "no table"}}}
-	for message, want := range map[string]string{
-		"rollback completed": "info " + start,
-		"rollback completed; update rolled back due to failure of pre_start task t1": "warning " + start +
+	for cause, want := range map[string]string{
+		"": "info " + start,
+		"failure of pre_start task t1": "warning " + start +
 			", due to failure of pre_start task t1: no table; correct that, and deploy again",
 	} {
 		s := &swarm.Service{UpdateStatus: &swarm.UpdateStatus{
-			State: swarm.UpdateStateRollbackCompleted, Message: message, CompletedAt: &now}}
-		if p := withCause(updateProblem(s, now), s, tasks); p.Severity+" "+p.Text != want {
-			t.Errorf("%s: %+v", message, p)
+			State: swarm.UpdateStateRollbackCompleted, CompletedAt: &now}}
+		if p := withCause(updateProblem(s, cause, now), s, tasks); p.Severity+" "+p.Text != want {
+			t.Errorf("%s: %+v", cause, p)
 		}
-		if p := updateProblem(s, now.Add(rolledBack)); p.Severity != "" {
-			t.Errorf("%s, an hour later: %+v", message, p)
+		if p := updateProblem(s, cause, now.Add(rolledBack)); p.Severity != "" {
+			t.Errorf("%s, an hour later: %+v", cause, p)
 		}
 	}
 }

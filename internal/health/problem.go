@@ -87,8 +87,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	}
 	for i := range services {
 		id := services[i].ID
-		moves := followsMove(services[i].Spec.Name, stats.VolumeSets)
-		found = append(found, serviceProblems(&services[i], byService[id], s.Runs[id], moves, now)...)
+		found = append(found, serviceProblems(&s, &services[i], byService[id], now)...)
 		found = append(found, optionProblems(&services[i], byService[id], described)...)
 	}
 	found = append(found, volumeProblems(nodes, services, stats)...)

@@ -111,9 +111,10 @@ func reason(t *swarm.Task) string {
 	return strings.TrimPrefix(cmp.Or(t.Status.Err, t.Status.Message), "task: ")
 }
 
-// serviceProblems takes whether the service's volumes are being moved, for which its task waits.
-func serviceProblems(s *swarm.Service, tasks []*swarm.Task, runs state.Runs, moves bool, now time.Time) []Problem {
+// serviceProblems returns those of one of the swarm's services, which has these tasks.
+func serviceProblems(all *Swarm, s *swarm.Service, tasks []*swarm.Task, now time.Time) []Problem {
 	var found []Problem
+	moves := followsMove(s.Spec.Name, all.Stats.VolumeSets) // its task waits for that
 	status := cmp.Or(s.ServiceStatus, &swarm.ServiceStatus{})
 	replicas := slices.DeleteFunc(slices.Clone(tasks), state.IsHook)
 	c := count(replicas, status.RunningTasks < status.DesiredTasks, now)
@@ -123,13 +124,13 @@ func serviceProblems(s *swarm.Service, tasks []*swarm.Task, runs state.Runs, mov
 	var own Problem
 	switch {
 	case state.Scheduled(&s.Spec):
-		own = runProblem(runs, c, now)
+		own = runProblem(all.Runs[s.ID], c, now)
 	case len(replicas) > 0 || len(tasks) == 0: // otherwise the update says why there are none
 		own = taskProblem(s, c, now)
 	}
 	for _, p := range []Problem{
-		own, runningProblem(c), withCause(updateProblem(s, now), s, tasks), preStopProblem(tasks, now),
-		lostHookProblem(s, tasks),
+		own, runningProblem(c), withCause(updateProblem(s, all.Stats.Rollbacks[s.ID], now), s, tasks),
+		preStopProblem(tasks, now), lostHookProblem(s, tasks),
 	} {
 		if p.Severity != "" {
 			p.Kind, p.ID, p.Name = KindService, s.ID, s.Spec.Name
@@ -196,7 +197,7 @@ func explains(t *swarm.Task) string {
 }
 
 // updateProblem is like taskProblem.
-func updateProblem(s *swarm.Service, now time.Time) Problem {
+func updateProblem(s *swarm.Service, rollbackCause string, now time.Time) Problem {
 	u := cmp.Or(s.UpdateStatus, &swarm.UpdateStatus{})
 	p := Problem{Command: "service ps --no-trunc", Topic: "update"}
 	switch u.State {
@@ -211,10 +212,10 @@ func updateProblem(s *swarm.Service, now time.Time) Problem {
 		p.Severity, p.Text, p.Topic = Warning, because("is being rolled back", u.Message), "" // its tasks have failed
 	case swarm.UpdateStateRollbackCompleted:
 		const text = "was rolled back, and runs its previous spec"
-		switch _, cause, failed := strings.Cut(u.Message, state.RolledBack); {
+		switch {
 		case u.CompletedAt == nil:
-		case failed && now.Sub(*u.CompletedAt) < rolledBack:
-			p.Severity, p.Text, p.Topic = Warning, text+", due to "+cause, "rollback"
+		case rollbackCause != "" && now.Sub(*u.CompletedAt) < rolledBack:
+			p.Severity, p.Text, p.Topic = Warning, text+", due to "+rollbackCause, "rollback"
 		case now.Sub(*u.CompletedAt) < recent:
 			p.Severity, p.Text = Info, text
 		}

@@ -27,6 +27,8 @@ type Stats struct {
 	VolumeSets []*state.VolumeSet `json:"VolumeSets,omitempty"`
 	// Paths are where services have files on nodes, apart from named volumes.
 	Paths []state.NodePath `json:"Paths,omitempty"`
+	// Rollbacks has the causes of the automatic rollbacks after which a service has not been updated, by its ID.
+	Rollbacks map[string]string `json:"Rollbacks,omitempty"`
 	// FailingDisks has the errors of the nodes that cannot write beside their volumes, by the nodes' IDs.
 	FailingDisks map[string]string `json:"FailingDisks,omitempty"`
 	// Backups is absent unless the leader keeps backups of the swarm in an outside store.

@@ -39,9 +39,6 @@ const (
 	PreStopFailed = "pre_stop failed"
 )
 
-// RolledBack comes before the cause in the message of an update that the leader has rolled back by itself.
-const RolledBack = "update rolled back due to "
-
 // maxHooks limits the hooks in one label.
 const maxHooks = 16
 

@@ -226,6 +226,9 @@ type Service struct {
 	// PausedVersion is the SpecVersion whose update was paused because tasks failed, until that update is resumed and
 	// completed.
 	PausedVersion uint64 `json:"PausedVersion,omitempty"`
+	// RollbackCause is why a rollback that has completed was begun; it is empty for one by hand. UpdateStatus has
+	// Swarm's message then, which says no more. It needs UnreachableLevel.
+	RollbackCause string `json:"RollbackCause,omitempty"`
 	// SpecVersion numbers the versions of what the tasks follow: it grows by one whenever TaskSpecOf(Spec) or
 	// Spec.EndpointSpec changes. The Revision with this number holds the task spec.
 	SpecVersion uint64         `json:"SpecVersion"`

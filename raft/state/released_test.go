@@ -34,6 +34,7 @@ var unreleased = map[string]string{
 	"node Disk":                     "agent/dispatch drops it from facts",
 	"task Unreachable":              "sched does not set it",
 	"task Timeout":                  "sched does not set it",
+	"service RollbackCause":         "sched does not set it",
 	"cluster Backups":               "agent/internal/control refuses it",
 }
 
