@@ -30,7 +30,10 @@ func (s *shop) checkTasks(r round, victim string, before, after calm) {
 			return o.ID == t.ID && state.Terminal(o.Status.State)
 		})
 		began := state.Rank(t.DesiredState) >= state.Rank(swarm.TaskStateShutdown) && t.Status.ContainerStatus != nil
-		if name := nameOf(after.Swarm, t); (name == "dump" || state.IsHook(&t)) && !known && began && !excused(t) {
+		// The engine is in the node's process, so a container that it is starting just then fails.
+		unlucky := r.name == kill.name && t.NodeID == victim && t.Status.Err != ""
+		name := nameOf(after.Swarm, t)
+		if (name == "dump" || state.IsHook(&t)) && !known && began && !excused(t) && !unlucky {
 			s.t.Errorf("task %s of %s was cut short: %s %s", t.ID, name, t.Status.State, t.Status.Err)
 		}
 	}
@@ -99,8 +102,11 @@ var leeway = map[string]float64{"go_goroutines": 100, "process_open_fds": 60, "g
 func (s *shop) mostUsed() map[string]float64 {
 	most := map[string]float64{}
 	for i := 1; i <= nodes; i++ {
-		text, err := s.FetchFrom(i, "http://"+metrics+"/metrics")
-		s.must(text, err)
+		var text string
+		lab.Eventually(s.t, patience, "the node has metrics", func() (err error) {
+			text, err = s.FetchFrom(i, "http://"+metrics+"/metrics")
+			return err
+		})
 		for name := range leeway {
 			found := regexp.MustCompile(`(?m)^` + name + ` (\S+)$`).FindStringSubmatch(text)
 			if found == nil {
