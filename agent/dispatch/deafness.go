@@ -3,7 +3,7 @@ package dispatch
 import "time"
 
 // Time in which the leader cannot listen counts against no node. It cannot listen while it does not run, while its
-// machine lacks its address, and probably while too many nodes are silent at once.
+// machine lacks its address, and probably while too many nodes are silent or lose packets at once.
 
 const (
 	// tick is how often a leader checks whether it runs; a delay below usualDelay does not count.
@@ -21,6 +21,33 @@ type hearing struct {
 	checked time.Time
 	// doubted is since when it has a reason to doubt that it hears its nodes.
 	doubted time.Time
+	// losses is by node ID. It is kept only while there are few nodes.
+	losses map[string]loss
+}
+
+// loss describes the retransmissions to a node.
+type loss struct {
+	remote string
+	count  uint32
+	// last are the times of the last two, the later one first.
+	last [2]time.Time
+}
+
+// lossy reports whether packets to a node have been lost repeatedly in the last seconds.
+func (t *term) lossy(id, remote string, now time.Time) bool {
+	if t.cfg.Retransmitted == nil || len(t.deadlines) > manyNodes {
+		return false
+	}
+	l, count := t.hearing.losses[id], t.cfg.Retransmitted(id, remote)
+	if l.remote != remote {
+		l.remote, l.count = remote, 0
+	}
+	for range min(2, count-min(count, l.count)) {
+		l.last = [2]time.Time{now, l.last[0]}
+	}
+	l.count = count
+	t.hearing.losses[id] = l
+	return now.Sub(l.last[1]) < 2*t.cfg.Timeout
 }
 
 // excuseSilence moves the deadlines past the time in which the leader could not listen. It is called with the time
@@ -60,16 +87,24 @@ func (t *term) excuseSilence(now time.Time, addrLost bool) {
 // doubt returns for how long the leader may blame itself for the present silence, or 0. Nodes whose connections were
 // closed are no reason, and neither is a single one: that cannot be told from a node that has died.
 func (t *term) doubt(now time.Time, addrLost bool) time.Duration {
-	var others, silent int
+	var others, silent, heard int // the last without losses
 	for id := range t.deadlines {
-		if last, known := t.lastContact[id]; known && !last.closed && id != t.cfg.NodeID {
-			if others++; !last.at.IsZero() && now.Sub(last.at) >= 2*t.cfg.Period {
-				silent++
-			}
+		last, known := t.lastContact[id]
+		if !known || id == t.cfg.NodeID {
+			continue
+		}
+		lossy := t.lossy(id, last.remote, now)
+		if last.closed && !lossy {
+			continue
+		}
+		if others++; !last.at.IsZero() && now.Sub(last.at) >= 2*t.cfg.Period {
+			silent++
+		} else if !lossy {
+			heard++
 		}
 	}
 	switch {
-	case addrLost, silent > 1 && silent == others:
+	case addrLost, others > 1 && silent > 0 && heard == 0:
 		return maxDeafness
 	case others >= manyNodes && 4*silent > others:
 		return 2 * t.cfg.Timeout

@@ -46,18 +46,26 @@ func TestLeaderDoubtsItself(t *testing.T) {
 	for name, c := range map[string]struct {
 		nodes, silent, closed int
 		addrLost              bool
+		lossEvery             time.Duration // to the nodes that are heard
 		want                  time.Duration
 	}{
-		"the only other node":            {nodes: 1, silent: 1},
-		"two of three":                   {nodes: 3, silent: 2},
-		"all others":                     {nodes: 2, silent: 2, want: maxDeafness},
-		"all others, and one has closed": {nodes: 2, silent: 2, closed: 1},
-		"a quarter of many":              {nodes: 100, silent: 25},
-		"more than that":                 {nodes: 100, silent: 26, want: 2 * DefaultTimeout},
-		"without its address":            {nodes: 1, silent: 1, addrLost: true, want: maxDeafness},
+		"the only other node":             {nodes: 1, silent: 1},
+		"two of three":                    {nodes: 3, silent: 2},
+		"all others":                      {nodes: 2, silent: 2, want: maxDeafness},
+		"all others, and one has closed":  {nodes: 2, silent: 2, closed: 1},
+		"one, and the other loses much":   {nodes: 2, silent: 1, lossEvery: time.Second, want: maxDeafness},
+		"one, and the other loses little": {nodes: 2, silent: 1, lossEvery: time.Minute},
+		"a quarter of many":               {nodes: 100, silent: 25},
+		"more than that":                  {nodes: 100, silent: 26, want: 2 * DefaultTimeout},
+		"without its address":             {nodes: 1, silent: 1, addrLost: true, want: maxDeafness},
 	} {
 		m, clk := termWith(c.nodes, c.silent)
 		m.cfg.AddrLost = func() bool { return c.addrLost }
+		if begin := clk.Now(); c.lossEvery > 0 {
+			m.cfg.Retransmitted = func(string, string) uint32 {
+				return uint32((clk.Now().Sub(begin) + time.Minute) / c.lossEvery)
+			}
+		}
 		var heard []string
 		for i := range c.nodes {
 			if id := fmt.Sprint("n", i); i >= c.silent {

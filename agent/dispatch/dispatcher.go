@@ -61,6 +61,8 @@ type Config struct {
 	// Acknowledges reports whether a node's machine acknowledges what is sent over its connection from addr, even if
 	// the node itself is silent (rpc.Server.Acknowledges). nil: unknown.
 	Acknowledges func(nodeID, addr string, within time.Duration) bool
+	// Retransmitted counts the segments that were sent again over such a connection. nil: unknown.
+	Retransmitted func(nodeID, addr string) uint32
 	// AddrLost reports whether this machine no longer has the address at which nodes call it. nil: it has.
 	AddrLost func() bool
 	// SecretDriver returns the values of secrets that have a driver. nil: there are none.

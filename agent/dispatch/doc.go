@@ -62,8 +62,8 @@
 // six periods. A node that was late does not blame the leader.
 //
 // Time in which the leader could not listen counts against no node (deafness.go). It adds the time in which it did not
-// run to all deadlines. While it lacks its address, or all of several other nodes are silent without having closed
-// their connections, it marks none as down, for 30 s at most; for 5 s if a quarter of many nodes are silent.
+// run to all deadlines. While it lacks its address, or all of several other nodes lose packets or are silent without
+// having closed their connections, it marks none as down, for 30 s at most; for 5 s if a quarter of many are silent.
 //
 // # Copies
 //

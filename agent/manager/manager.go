@@ -140,15 +140,16 @@ func (m *Manager) buildRaft() (err error) {
 // buildLeader constructs what runs while this manager leads, and the view of the swarm for all others.
 func (m *Manager) buildLeader() (err error) {
 	m.dispatcher, err = dispatch.New(dispatch.Config{
-		NodeID:       m.NodeID,
-		Store:        m.store,
-		Proposer:     m.raft,
-		Leader:       func() string { _, addr := m.raft.Leader(); return addr },
-		Acknowledges: m.server.Acknowledges,
-		AddrLost:     m.AddrLost,
-		SecretDriver: m.SecretDriver,
-		Logger:       m.Logger,
-		Registry:     m.Registry,
+		NodeID:        m.NodeID,
+		Store:         m.store,
+		Proposer:      m.raft,
+		Leader:        func() string { _, addr := m.raft.Leader(); return addr },
+		Acknowledges:  m.server.Acknowledges,
+		Retransmitted: m.server.Retransmitted,
+		AddrLost:      m.AddrLost,
+		SecretDriver:  m.SecretDriver,
+		Logger:        m.Logger,
+		Registry:      m.Registry,
 	})
 	if err != nil {
 		return err
