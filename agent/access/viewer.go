@@ -79,10 +79,10 @@ const (
 	tcpFields   = ` Connections Refusals Retransmissions RTT `
 	usageFields = ` CPU Memory DiskRead DiskWrite BytesIn BytesOut` + tcpFields
 	nodeStats   = `ID Reporting CPU Cores Memory MemoryTotal DiskFree ClockAhead EngineError:t Ways{*}
-		Disks{Path Free Size FreeInodes Inodes ReadOnly} Tasks{` + usageFields + `}`
+		Disks{Path:t Free Size FreeInodes Inodes ReadOnly} Tasks{` + usageFields + `}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
-		Backups{Last Err:t} Rollbacks{*:t} FailingDisks{*:t}
+		Backups{Last Err:t} Rollbacks{*:t}
 		Webhooks{Name Type Grace Ping Created Problems Failure:t}
 		Sites{Route ServiceID URL Requests Errors Latency} ClosedWebPorts{NodeID Port Error:t Privileged}
 		Overlaps{Network Ingress Subnet Node Route Hidden}

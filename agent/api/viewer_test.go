@@ -297,10 +297,11 @@ func TestViewerStats(t *testing.T) {
 	all.MetricsAddr, all.MetricsError, all.Nodes[0].EngineError = "", "", ""
 	all.LoneImages[0].Error, all.Backups.Err = "", ""
 	all.Paths, all.FailingDisks = nil, nil // paths of the nodes are for admins
+	all.Nodes[0].Disks[0].Path, all.Rollbacks = "", map[string]string{"id": ""}
 	all.Webhooks[0].Failure, all.ClosedWebPorts[0].Error, all.TroubledSites[0].Problem = "", "", ""
 	all.VolumeSets = nil // TestViewerVolumeSets
 	node := goldentest.Filled[ownapi.NodeHistory]()
-	node.Now.EngineError = ""
+	node.Now.EngineError, node.Now.Disks[0].Path = "", ""
 	for route, answer := range map[string]any{
 		"/meshswarm/stats": all, "/meshswarm/stats/nodes/{id}": node,
 		"/meshswarm/stats/services/{id}": goldentest.Filled[ownapi.ServiceHistory](),
