@@ -9,7 +9,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// A node ends a hook at its timeout without an order, also if it has restarted meanwhile. Jobs have no such limit.
+// A node stops a hook at its timeout by itself, even after a restart. Jobs have no such limit.
 func TestHookTimeout(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
