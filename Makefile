@@ -21,7 +21,7 @@ help:
 	@echo "make test-all   all other tests, as root: race detector, Docker, Podman, earlier releases; installs what it needs"
 	@echo "make test-long  the same, with more repetitions and new random cases"
 	@echo "make sim     the whole control loop with 1,000 simulated nodes and 20,000 tasks; SIM='-agents 100 -tasks 2000' for others"
-	@echo "make chaos   two swarms under load, with 100 random faults each (45 minutes, as root); FAULTS=N SEED=N for others"
+	@echo "make chaos   two swarms under load, with 100 random faults each (as root); FAULTS=N SEED=N for others"
 	@echo "make upgrade a swarm goes from each release to this one, node by node, under changes"
 	@echo "make vm      a node without a container engine under systemd, in a virtual machine"
 	@echo "make vm-lsm  the set-up for AppArmor, firewalld and SELinux, in virtual machines"
