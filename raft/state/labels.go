@@ -69,6 +69,10 @@ const (
 // OptionMTU is the driver option that sets a network's MTU (Docker's name).
 const OptionMTU = "com.docker.network.driver.mtu"
 
+// LabelSwarmName is a label of the swarm with its name in notifications. The name in its spec is always "default", as
+// in Docker.
+const LabelSwarmName = "meshswarm.name"
+
 // LabelMetrics is a label of the swarm that has all managers serve the swarm's metrics: at a port of the address where
 // their control port listens, or at IP:PORT. Managers of 0.1 keep it, and serve nothing.
 const LabelMetrics = "meshswarm.metrics"

@@ -49,8 +49,10 @@ type problem struct {
 // newMessage returns a message of the manager with an ID.
 func newMessage(event string, n news, v state.View, nodeID string) message {
 	m := message{Event: event, Time: time.Now().UTC(), Manager: nodeID, Begun: []problem{}, Over: []problem{}}
+	var name string
 	if c := v.Cluster(); c != nil {
-		m.Swarm, m.SwarmID = state.Clip(health.OneLine(c.Spec.Name), maxName), c.ID
+		name = state.Clip(health.OneLine(c.Spec.Labels[state.LabelSwarmName]), maxName)
+		m.Swarm, m.SwarmID = cmp.Or(name, c.Spec.Name), c.ID
 	}
 	if node := v.Node(nodeID); node != nil {
 		m.Manager = state.Clip(health.OneLine(node.Name()), maxName)
@@ -70,7 +72,7 @@ func newMessage(event string, n news, v state.View, nodeID string) message {
 	if len(m.Over) > 0 {
 		parts = append(parts, count(len(m.Over), "problem is over", "problems are over"))
 	}
-	m.Title = fmt.Sprintf("Swarm %s (manager %s): %s", cmp.Or(m.Swarm, "default"), m.Manager,
+	m.Title = fmt.Sprintf("%s (manager %s): %s", strings.TrimSpace("Swarm "+name), m.Manager,
 		cmp.Or(strings.Join(parts, ", "), event))
 	return m
 }

@@ -11,6 +11,23 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
+func TestSwarmName(t *testing.T) {
+	for label, want := range map[string][2]string{
+		"":         {"default", "Swarm (manager node1): test"},
+		"shop":     {"shop", "Swarm shop (manager node1): test"},
+		"a\r\nb\a": {"a b", "Swarm a b (manager node1): test"},
+	} {
+		store, c := state.New(), &state.Cluster{ID: "swarm"}
+		c.Spec.Name, c.Spec.Labels = "default", map[string]string{state.LabelSwarmName: label}
+		if err := store.Apply(1, state.Batch{Ops: []state.Op{{Action: state.Create, Object: c}}}); err != nil {
+			t.Fatal(err)
+		}
+		if m := newMessage(eventTest, news{}, store.View(), "node1"); [2]string{m.Swarm, m.Title} != want {
+			t.Errorf("%q: %q with the title %q, want %q", label, m.Swarm, m.Title, want)
+		}
+	}
+}
+
 // FuzzBodies: whatever nodes and tasks report stays text, and fits.
 func FuzzBodies(f *testing.F) {
 	f.Add("is down", uint8(1))

@@ -30,7 +30,7 @@ type swarmSpec struct {
 	maxSnapshots, snapshotInterval uint64
 	externalCA                     opts.ListOpts
 	autolock                       bool
-	logDriver                      string
+	name, logDriver                string
 	logOpts                        opts.ListOpts
 }
 
@@ -44,6 +44,7 @@ func (s *swarmSpec) flags() []cli.Flag {
 			`Log driver of new tasks whose service names none ("": that of the node's engine)`),
 		flags.List(&s.logOpts, "log-opt", "Options of that log driver"),
 		flags.Uint(&s.maxSnapshots, "max-snapshots", "How many older snapshots of the state managers keep"),
+		flags.String(&s.name, "name", `Name of the swarm in notifications ("": none)`),
 		flags.Uint(&s.snapshotInterval, "snapshot-interval",
 			"After how many changes managers write a snapshot (default 10000)"),
 		flags.Int(&s.history, "task-history-limit", "How many tasks of each slot are remembered (default 5)"),
@@ -75,6 +76,9 @@ func (s *swarmSpec) change(c *cli.Context, spec *swarm.Spec) error {
 	}
 	if c.IsSet("max-snapshots") {
 		spec.Raft.KeepOldSnapshots = &s.maxSnapshots
+	}
+	if c.IsSet("name") {
+		setLabel(spec, state.LabelSwarmName, strings.TrimSpace(s.name))
 	}
 	if c.IsSet("snapshot-interval") {
 		spec.Raft.SnapshotInterval = s.snapshotInterval
@@ -142,14 +146,22 @@ func parseExternalCA(text string) (*swarm.ExternalCA, error) {
 
 // setMetrics applies --metrics. The node checks the address.
 func setMetrics(spec *swarm.Spec, addr string) {
-	delete(spec.Labels, state.LabelMetrics)
-	if addr == "off" || addr == "" {
+	if addr == "off" {
+		addr = ""
+	}
+	setLabel(spec, state.LabelMetrics, addr)
+}
+
+// setLabel sets a label of the swarm. An empty value removes it.
+func setLabel(spec *swarm.Spec, key, value string) {
+	delete(spec.Labels, key)
+	if value == "" {
 		return
 	}
 	if spec.Labels == nil {
 		spec.Labels = map[string]string{}
 	}
-	spec.Labels[state.LabelMetrics] = addr
+	spec.Labels[key] = value
 }
 
 // reportMetrics waits a moment for the manager to open the metrics address, and says how that has gone.
