@@ -70,7 +70,7 @@ func newMessage(event string, n news, v state.View, nodeID string) message {
 		parts = append(parts, count(len(m.Begun), "new problem", "new problems"))
 	}
 	if len(m.Over) > 0 {
-		parts = append(parts, count(len(m.Over), "problem is over", "problems are over"))
+		parts = append(parts, count(len(m.Over), "problem resolved", "problems resolved"))
 	}
 	m.Title = fmt.Sprintf("%s (manager %s): %s", strings.TrimSpace("Swarm "+name), m.Manager,
 		cmp.Or(strings.Join(parts, ", "), event))
@@ -98,7 +98,7 @@ func (m message) text(limit int, escape func(string) string) string {
 		lines = append(lines, line)
 	}
 	for _, p := range m.Over {
-		lines = append(lines, fmt.Sprintf("over: %s %s", subject(p), p.Text))
+		lines = append(lines, fmt.Sprintf("resolved: %s %s", subject(p), noLonger(p.Text)))
 	}
 	const rest = "\n… and %d more: see meshswarm status"
 	text := escape(m.Title)
@@ -110,6 +110,17 @@ func (m message) text(limit int, escape func(string) string) string {
 		text = next
 	}
 	return text
+}
+
+// noLonger words the end of a problem. It claims no recovery, because removing the object ends its problems, too.
+// Only a plain state is negated: any other text is quoted.
+func noLonger(text string) string {
+	withoutReason, _, _ := strings.Cut(text, ": ")
+	if rest, ok := strings.CutPrefix(withoutReason, "is "); ok && !strings.ContainsAny(rest, ",;") &&
+		!strings.HasPrefix(rest, "not ") && !strings.HasPrefix(rest, "still ") {
+		return "is no longer " + rest
+	}
+	return `no longer has the problem "` + text + `"`
 }
 
 // body returns the request for a type of webhook. Nodes and tasks choose parts of the text, so no receiver may read

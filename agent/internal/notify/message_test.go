@@ -28,6 +28,24 @@ func TestSwarmName(t *testing.T) {
 	}
 }
 
+func TestResolved(t *testing.T) {
+	m := newMessage(eventProblems, news{over: []state.ReportedProblem{
+		{Kind: health.KindNode, Name: "node2", Text: "is down: heartbeat failure"},
+		{Kind: health.KindService, Name: "web", Text: "runs 0 of 1 tasks: no suitable node"},
+		{Kind: health.KindService, Name: "db", Text: "is not updated"},
+	}}, state.New().View(), "node1")
+	const want = `Swarm (manager node1): 3 problems resolved
+resolved: node node2 is no longer down
+resolved: service web no longer has the problem "runs 0 of 1 tasks: no suitable node"
+resolved: service db no longer has the problem "is not updated"`
+	if got := m.text(maxSlack, func(line string) string { return line }); got != want {
+		t.Errorf("got:\n%s\nwant:\n%s", got, want)
+	}
+	if m.Over[0].Text != "is down: heartbeat failure" {
+		t.Errorf("the JSON body has %q, not the problem's text", m.Over[0].Text)
+	}
+}
+
 // FuzzBodies: whatever nodes and tasks report stays text, and fits.
 func FuzzBodies(f *testing.F) {
 	f.Add("is down", uint8(1))
