@@ -1,6 +1,8 @@
 package api
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -72,6 +74,31 @@ func TestWebhooks(t *testing.T) {
 	want := theirs.Problems(time.Now())
 	if diff := cmp.Diff(want, ours.Problems(time.Now())); err1 != nil || err2 != nil || diff != "" || len(want) != 2 {
 		t.Errorf("%v, %v: the problems are %v\n%s", err1, err2, want, diff)
+	}
+}
+
+func TestWebhookTestIsRecorded(t *testing.T) {
+	fc, outcomes := newFakeCluster(t), make(chan error, 1)
+	_, c := start(t, Config{Node: managerNode(fc), Member: memberWith(Member{
+		TestWebhook: func(context.Context, state.View, state.Webhook) error { return <-outcomes },
+	})})
+	raiseLevel(t, fc)
+	own := ownapi.New(c)
+	spec := ownapi.WebhookSpec{Name: "ops", URL: "https://example.com/token", Type: state.WebhookJSON}
+	if _, err := own.CreateWebhook(t.Context(), spec); err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct {
+		outcome error
+		want    string
+	}{{errors.New("it answers 500"), "it answers 500"}, {nil, ""}} {
+		outcomes <- step.outcome
+		if err := own.TestWebhook(t.Context(), "ops"); (err == nil) != (step.outcome == nil) {
+			t.Errorf("the test returns %v, want %v", err, step.outcome)
+		}
+		if all, err := own.Webhooks(t.Context()); err != nil || all[0].Failure != step.want {
+			t.Errorf("%+v, %v: want the failure %q", all, err, step.want)
+		}
 	}
 }
 

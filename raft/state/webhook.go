@@ -42,7 +42,7 @@ type Webhook struct {
 	Created time.Time     `json:"Created"`
 	// Reported are the problems whose beginning the receiver has got from a leader, and not yet their end.
 	Reported []ReportedProblem `json:"Reported,omitempty"`
-	// Failure is why the leader's messages keep failing; empty after one has arrived.
+	// Failure is why the leader's messages keep failing, or why a test has failed; empty after one has arrived.
 	Failure string `json:"Failure,omitempty"`
 }
 

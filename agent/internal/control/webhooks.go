@@ -61,21 +61,29 @@ func (r request) removeWebhook() (any, error) {
 	})
 }
 
-// testWebhook sends a message. If that arrives, the webhook is no longer a problem.
+// testWebhook sends a message, and stores the outcome: the webhook is a problem unless the message has arrived.
 func (r request) testWebhook() (any, error) {
 	i, err := findWebhook(r.view, r.object)
 	if err != nil {
 		return nil, err
 	}
-	if err := r.TestWebhook(r.Context(), r.view, r.view.Webhooks()[i]); err != nil {
-		return nil, apierr.Conflict("webhook %s has not got the message: %w", r.object, err)
+	tested, failure := r.view.Webhooks()[i], ""
+	if err := r.TestWebhook(r.Context(), r.view, tested); err != nil {
+		failure = err.Error()
 	}
-	return nil, change(r.Backend, findWebhook, r.object, func(v state.View, i int) ([]state.Op, error) {
-		if v.Webhooks()[i].Failure == "" {
+	if err := r.Context().Err(); err != nil { // the client has left, which says nothing about the receiver
+		return nil, err
+	}
+	err = change(r.Backend, findWebhook, r.object, func(v state.View, i int) ([]state.Op, error) {
+		if w := v.Webhooks()[i]; w.Failure == failure || !w.Created.Equal(tested.Created) {
 			return nil, nil
 		}
 		c := v.Cluster().Clone()
-		c.Webhooks[i].Failure = ""
+		c.Webhooks[i].Failure = failure
 		return []state.Op{updateOp(c, false)}, nil
 	})
+	if failure != "" {
+		return nil, apierr.Conflict("webhook %s has not got the message: %s", r.object, failure)
+	}
+	return nil, err
 }
