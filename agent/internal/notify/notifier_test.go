@@ -91,6 +91,42 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
+func TestPingFallsBackToGet(t *testing.T) {
+	ping := state.Webhook{Type: state.WebhookJSON, Ping: time.Minute}
+	for name, c := range map[string]struct {
+		webhook        state.Webhook
+		post, get      int
+		methods, wrong string
+	}{
+		"POST works":     {ping, 200, 200, "POST", ""},
+		"Uptime Kuma 1":  {ping, 404, 200, "POST GET", ""},
+		"only GET":       {ping, 405, 200, "POST GET", ""},
+		"GET fails, too": {ping, 405, 403, "POST GET", "403"},
+		"only POST":      {ping, 404, 405, "POST GET", "404"},
+		"a failure":      {ping, 500, 200, "POST", "500"},
+		"problems":       {state.Webhook{Type: state.WebhookJSON}, 405, 200, "POST", "405"},
+		"a chat":         {state.Webhook{Type: state.WebhookDiscord, Ping: time.Minute}, 404, 200, "POST", "404"},
+	} {
+		seen := make(chan string, 2)
+		c.webhook.URL = serve(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Query().Get("status") != "up" || (r.ContentLength == 0) != (r.Method == "GET") {
+				t.Errorf("%s: %s %s with %d bytes", name, r.Method, r.URL, r.ContentLength)
+			}
+			seen <- r.Method
+			w.WriteHeader(map[string]int{"POST": c.post, "GET": c.get}[r.Method])
+		}) + "?status=up"
+		err := direct.Test(t.Context(), state.New().View(), c.webhook)
+		methods := <-seen
+		if len(seen) > 0 {
+			methods += " " + <-seen
+		}
+		if methods != c.methods || (err == nil) != (c.wrong == "") ||
+			err != nil && !strings.Contains(err.Error(), c.wrong) {
+			t.Errorf("%s: %s, %v; want %s, %q", name, methods, err, c.methods, c.wrong)
+		}
+	}
+}
+
 func TestStall(t *testing.T) {
 	address := serve(t, func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)

@@ -69,6 +69,9 @@ func (s Sender) post(ctx context.Context, w state.Webhook, m message) (pause tim
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	response, err := client.Do(request)
+	if err == nil && w.Ping > 0 && w.Type == state.WebhookJSON {
+		response, err = getInstead(&client, request, response)
+	}
 	if err != nil {
 		return 0, errors.New(withoutAddress(err))
 	}
@@ -92,6 +95,26 @@ func (s Sender) post(ctx context.Context, w state.Webhook, m message) (pause tim
 		status += ": " + why
 	}
 	return pause, fmt.Errorf("it answers %s", status)
+}
+
+// getInstead repeats a ping as a GET if the receiver may know no POST: Uptime Kuma before version 2 answers it with
+// 404. It returns the response that counts, and closes the other.
+func getInstead(client *http.Client, post *http.Request, first *http.Response) (*http.Response, error) {
+	switch first.StatusCode {
+	case http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented:
+	default:
+		return first, nil
+	}
+	get := post.Clone(post.Context())
+	get.Method, get.Body, get.GetBody, get.ContentLength = http.MethodGet, nil, nil, 0
+	get.Header.Del("Content-Type")
+	second, err := client.Do(get)
+	if err == nil && second.StatusCode == http.StatusMethodNotAllowed { // so it was right to use POST
+		second.Body.Close()
+		return first, nil
+	}
+	first.Body.Close()
+	return second, err
 }
 
 // refusals explain the codes of receivers. No other text of an answer is shown, because it may repeat the address.
