@@ -115,7 +115,7 @@ func (b *board) unmetReason(s *serviceInfo, t *state.Task) (reason string, next 
 		return "its node is drained: another task takes its place", next
 	case disconnected(n.node):
 		return b.whyNoEngine(n, t), next
-	case t.DesiredState == swarm.TaskStateReady:
+	case t.DesiredState == swarm.TaskStateReady && !s.unprepared(t):
 		return b.whyHeldBack(s, t)
 	case t.Status.State != swarm.TaskStateRunning:
 		return fmt.Sprintf("%s is at it: %s%s", nodeName(n), t.Status.Message, because(t.Status.Err)), next

@@ -76,8 +76,12 @@ func (o *orchestrator) complete(s *serviceInfo) {
 		if s.occupancy(p) != vacant {
 			continue
 		}
+		desired := s.goal()
+		if s.holdsRuns() {
+			desired = swarm.TaskStateReady // until release
+		}
 		o.b.together()
-		o.b.put(o.newTask(s, p, s.goal(), 0))
+		o.b.put(o.newTask(s, p, desired, 0))
 		n--
 	}
 }

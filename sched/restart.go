@@ -47,11 +47,12 @@ func (o *orchestrator) restart(s *serviceInfo, p state.Place) {
 		if !ended && (o.handOver(s, p, t) || b.awaitsNode(s, t)) {
 			continue
 		}
+		unstarted := s.holdsRuns() && t.DesiredState == swarm.TaskStateReady && !endedItself(t)
 		b.together()
 		t = b.abandon(t)
 		// A run is not repeated unasked.
 		follows := !ended && !lost && b.sets.displaces(t) && !state.Scheduled(&s.service.Spec)
-		if !s.shouldRestart(t) && !follows ||
+		if !s.shouldRestart(t) && !follows && !unstarted ||
 			slices.ContainsFunc(s.tasksIn(p), func(n *state.Task) bool { return b.replaces(s, n, t) }) {
 			continue // an update has already replaced the task, or has kept its predecessor
 		}
@@ -59,7 +60,7 @@ func (o *orchestrator) restart(s *serviceInfo, p state.Place) {
 			continue // the node gets no new tasks
 		}
 		desired := swarm.TaskStateReady // until release
-		if lost && !b.stopping(s, p) && !b.oldStopsFirst(s, p) {
+		if lost && !b.stopping(s, p) && !b.oldStopsFirst(s, p) && !s.holdsRuns() {
 			desired = s.goal()
 		}
 		b.put(o.newTask(s, p, desired, s.crashesAfter(t)))
@@ -202,7 +203,7 @@ func endedItself(t *state.Task) bool {
 func (o *orchestrator) release(s *serviceInfo, p state.Place) {
 	for _, t := range s.tasksIn(p) {
 		if t.DesiredState != swarm.TaskStateReady || state.Terminal(t.Status.State) || s.heldByHook(t) ||
-			o.takeOver(s, t) {
+			s.unprepared(t) || o.takeOver(s, t) {
 			continue
 		}
 		t = o.b.tasks[t.ID].Task

@@ -19,6 +19,18 @@ type runs struct {
 	log *slog.Logger
 }
 
+// holdsRuns reports whether the service's tasks are held at READY until their node has prepared them. A task that is
+// lost before its release has certainly not started, so another can take its place without repeating the run. Once it
+// is released, the leader cannot know. The tasks of a global job have no other node to go to.
+func (s *serviceInfo) holdsRuns() bool {
+	return state.Scheduled(&s.service.Spec) && s.service.Mode() == state.ModeReplicatedJob
+}
+
+// unprepared reports whether a held task of a run still waits for its node's report.
+func (s *serviceInfo) unprepared(t *state.Task) bool {
+	return s.holdsRuns() && state.Rank(t.Status.State) < state.Rank(swarm.TaskStateReady)
+}
+
 // step follows the orchestrator's work on a job. A run that it begins gets its tasks in the next pass, when the store
 // has accepted it.
 func (r *runs) step(s *serviceInfo) {

@@ -307,6 +307,7 @@ func (b *board) markTask(old, t *state.Task) {
 	}
 	switch s := b.services[t.ServiceID]; {
 	case t.Hook,
+		t.Status.State == swarm.TaskStateReady && t.DesiredState == swarm.TaskStateReady && t.Iteration > 0,
 		t.Status.State == swarm.TaskStateRunning && (s.rollout != nil || hasPredecessor(s.tasksIn(t.Place()), t)),
 		t.Status.State == swarm.TaskStateReady && (t.Crashes > freeCrashes || hasPredecessor(s.tasksIn(t.Place()), t)):
 		b.touchPlace(t.ServiceID, t.Place())
