@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // imageProblems reports the images that would be lost with one node.
@@ -32,8 +33,11 @@ func withCause(p Problem, s *swarm.Service, tasks []*swarm.Task) Problem {
 	for _, t := range tasks {
 		if t.ID != "" && t.Status.Err != "" && strings.Contains(s.UpdateStatus.Message+p.Text, "task "+t.ID) {
 			p.Text = fmt.Sprintf("%s: %s; correct that", p.Text, reason(t))
+			if p.Topic == "rollback" || !state.IsHook(t) {
+				p.Command = explains(t)
+			}
 			if p.Topic == "rollback" {
-				p.Text, p.Command = p.Text+", and deploy again", explains(t)
+				p.Text += ", and deploy again"
 			} else if s.PreviousSpec != nil { // a new service whose hook has failed has none
 				p.Text += fmt.Sprintf(", or go back with `meshswarm service rollback %s`", s.Spec.Name)
 			}

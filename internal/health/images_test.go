@@ -33,6 +33,16 @@ func TestRollbackIsAdvisedOnlyIfPossible(t *testing.T) {
 	}
 }
 
+func TestCrashInAnUpdateNamesTheLog(t *testing.T) {
+	s := &swarm.Service{UpdateStatus: &swarm.UpdateStatus{
+		State: swarm.UpdateStatePaused, Message: "update paused due to failure or early termination of task t1"}}
+	crashed := &swarm.Task{ID: "t1", Status: swarm.TaskStatus{State: swarm.TaskStateFailed,
+		Err: "task: non-zero exit (3)", ContainerStatus: &swarm.ContainerStatus{ExitCode: 3}}}
+	if p := withCause(updateProblem(s, "", now), s, []*swarm.Task{crashed}); p.Command != "service logs --tail 50" {
+		t.Errorf("%+v", p)
+	}
+}
+
 func TestRollbackHasItsCause(t *testing.T) {
 	const start = "was rolled back, and runs its previous spec"
 	tasks := []*swarm.Task{{ID: "t1", Status: swarm.TaskStatus{Err: "no table"}}}
