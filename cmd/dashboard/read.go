@@ -172,8 +172,7 @@ func (r *reader) lists(ctx context.Context) (snapshot, error) {
 func (r *reader) oldTasks(ctx context.Context, o *objects) map[string]bool {
 	asked, current := map[string]bool{}, map[string]bool{}
 	for _, s := range o.services {
-		if u := s.UpdateStatus; u == nil || u.State == swarm.UpdateStateCompleted ||
-			u.State == swarm.UpdateStateRollbackCompleted || len(asked) == maxUpdates {
+		if !health.Unfinished(&s) || len(asked) == maxUpdates {
 			continue
 		}
 		tasks, err := r.manager.TaskList(ctx, swarm.TaskListOptions{

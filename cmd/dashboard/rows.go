@@ -33,6 +33,8 @@ type nodeRow struct {
 type serviceRow struct {
 	ID, Name, Stack, Mode, Image string
 	Running, Desired, Completed  uint64
+	// RunningImages is shown instead of Image while tasks run other images.
+	RunningImages string `json:",omitempty"`
 	// Replicas is what scale changes; nil if the service cannot be scaled.
 	Replicas *uint64
 	Updated  int64
@@ -91,6 +93,7 @@ func (o *objects) tables(old map[string]bool) snapshot {
 		}),
 		"services": tableOf(o.services, func(s *swarm.Service) (string, any) {
 			row := newServiceRow(s)
+			row.RunningImages = health.RunningImages(s, o.tasks)
 			if r, ok := o.runs[s.ID]; ok {
 				row.Runs = &runsRow{Schedule: r.Schedule, Current: millis(r.Current.Started),
 					Last: millis(r.Last.Ended), Next: millis(r.Next), Failed: r.Last.Error != ""}

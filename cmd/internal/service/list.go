@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -8,8 +9,10 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/containerd/errdefs"
 	"github.com/distribution/reference"
 	"github.com/docker/cli/cli/command/formatter"
+	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/fvbommel/sortorder"
@@ -17,6 +20,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -60,10 +64,34 @@ func Print(
 		"ID": "ID", "Name": formatter.NameHeader, "Mode": "MODE", "Replicas": "REPLICAS",
 		"Image": formatter.ImageHeader, "Ports": formatter.PortsHeader, "LastRun": "LAST RUN", "NextRun": "NEXT RUN",
 	}}}
-	return output.Table(list.Formatter(p, table, "servicesFormat"), header, services,
-		func(s swarm.Service) formatter.SubContext {
-			return &Row{s: s, runs: runs[s.ID]}
-		})
+	format := list.Formatter(p, table, "servicesFormat")
+	var tasks []swarm.Task
+	if list.Format == "" && string(format.Format) == table { // programs get the spec's image
+		if tasks, err = tasksInUpdates(ctx, node, services); err != nil {
+			return err
+		}
+	}
+	return output.Table(format, header, services, func(s swarm.Service) formatter.SubContext {
+		return &Row{s: s, runs: runs[s.ID], running: health.RunningImages(&s, tasks)}
+	})
+}
+
+// tasksInUpdates returns the tasks that should run of those services whose update is unfinished.
+func tasksInUpdates(ctx context.Context, node *client.Client, services []swarm.Service) ([]swarm.Task, error) {
+	filter := filters.NewArgs(filters.Arg("desired-state", string(swarm.TaskStateRunning)))
+	for i := range services {
+		if health.Unfinished(&services[i]) {
+			filter.Add("service", services[i].ID)
+		}
+	}
+	if !filter.Contains("service") {
+		return nil, nil
+	}
+	tasks, err := node.TaskList(ctx, swarm.TaskListOptions{Filters: filter})
+	if errdefs.IsNotFound(err) { // a service was removed meanwhile
+		return nil, nil
+	}
+	return tasks, err
 }
 
 // Row has the columns of service ls; its methods are the fields of --format.
@@ -71,6 +99,8 @@ type Row struct {
 	formatter.HeaderContext
 	s    swarm.Service
 	runs state.Runs
+	// running replaces the image of the spec, if it is set.
+	running string
 }
 
 // NewRow returns the row of a service.
@@ -121,7 +151,7 @@ func (r *Row) Replicas() string {
 
 // Image is the image without its digest.
 func (r *Row) Image() string {
-	return shortImage(command.ValueOf(r.s.Spec.TaskTemplate.ContainerSpec).Image)
+	return cmp.Or(r.running, shortImage(command.ValueOf(r.s.Spec.TaskTemplate.ContainerSpec).Image))
 }
 
 // shortImage is an image's name as people write it, without its digest.

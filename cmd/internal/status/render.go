@@ -46,6 +46,9 @@ type statusService struct {
 	ID, Name, Mode, Replicas, Image, Ports string
 	Running, Desired                       uint64
 	Load                                   *statusLoad
+
+	// images is what people see instead of Image while tasks run other images.
+	images string
 }
 
 func statusNodes(nodes []swarm.Node, tasks []swarm.Task, stats ownapi.Stats) []statusNode {
@@ -74,7 +77,7 @@ func statusNodes(nodes []swarm.Node, tasks []swarm.Task, stats ownapi.Stats) []s
 	return out
 }
 
-func statusServices(services []swarm.Service, stats ownapi.Stats) []statusService {
+func statusServices(services []swarm.Service, tasks []swarm.Task, stats ownapi.Stats) []statusService {
 	measured := map[string]*statusLoad{}
 	for _, s := range stats.Services {
 		if s.Memory > 0 {
@@ -86,7 +89,7 @@ func statusServices(services []swarm.Service, stats ownapi.Stats) []statusServic
 		r, count := service.NewRow(s), command.ValueOf(s.ServiceStatus)
 		out = append(out, statusService{ID: s.ID, Name: r.Name(), Mode: r.Mode(), Replicas: r.Replicas(),
 			Image: r.Image(), Ports: r.Ports(), Running: count.RunningTasks, Desired: count.DesiredTasks,
-			Load: measured[s.ID]})
+			Load: measured[s.ID], images: health.RunningImages(&s, tasks)})
 	}
 	sortNaturally(out, func(s statusService) string { return s.Name })
 	return out
@@ -149,7 +152,8 @@ func printStatus(w io.Writer, s *swarmStatus) error {
 		if v.Load != nil {
 			cpu, memory = fmt.Sprintf("%.2f", v.Load.CPU), shortSize(v.Load.Memory)
 		}
-		printCells(table, formatter.TruncateID(v.ID), v.Name, v.Mode, v.Replicas, cpu, memory, v.Image, v.Ports)
+		printCells(table, formatter.TruncateID(v.ID), v.Name, v.Mode, v.Replicas, cpu, memory,
+			cmp.Or(v.images, v.Image), v.Ports)
 	}
 	return table.Flush()
 }

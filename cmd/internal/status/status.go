@@ -217,6 +217,7 @@ func (s *swarmStatus) readSwarm(ctx context.Context, node *client.Client) error 
 		return err
 	}
 	s.Problems = append(s.Problems, all.Problems(time.Now())...)
-	s.Nodes, s.Services = statusNodes(all.Nodes, all.Tasks, all.Stats), statusServices(all.Services, all.Stats)
+	s.Nodes = statusNodes(all.Nodes, all.Tasks, all.Stats)
+	s.Services = statusServices(all.Services, all.Tasks, all.Stats)
 	return nil
 }

@@ -37,7 +37,7 @@ export const ServiceTable = ({ services }) => html`
         <span class="muted"> ${t.service.update[s.Update?.State]}</span>
         ${s.Runs?.Next > 0 && html`<div class="muted">${t.service.next(moment(s.Runs.Next))}</div>`}`,
     },
-    { title: t.column.image, value: (s) => image(s.Image), minor: true },
+    { title: t.column.image, value: (s) => s.RunningImages ?? image(s.Image), minor: true },
     {
       title: t.column.ports, value: (s) => s.Ports?.join(', '), width: 14, minor: true,
       show: (s) => portLinks(s)?.map((link, i) => html`${i > 0 && ', '}${link}`),

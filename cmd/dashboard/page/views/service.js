@@ -25,10 +25,10 @@ export function Service({ id, tab }) {
   const [active, view] = tabs.find(([name]) => name === tab) ?? tabs[0];
   const tone = swarm.serviceTone(s);
   return html`
-    <${Page} title=${s.Name} note=${image(s.Image)} actions=${html`<${Actions} service=${s} />`}
+    <${Page} title=${s.Name} note=${s.RunningImages ?? image(s.Image)} actions=${html`<${Actions} service=${s} />`}
       above=${html`<a href=${to('services')}>${t.section.services}</a>
         ${s.Stack && html` / <${StackLink} name=${s.Stack} />`}`}
-      badge=${html`<${Badge} tone=${tone}>${replicas(s)} ${t.tone[tone]}<//>`}>
+      badge=${html`<${Badge} tone=${tone}>${summary(s, tone)}<//>`}>
       <${Problems} problems=${swarm.problemsOf(id)} />
       ${tabs.length > 1 && html`
         <nav class="tabs" aria-label=${t.service.tabs}>
@@ -39,6 +39,14 @@ export function Service({ id, tab }) {
         </nav>`}
       <${view} service=${s} />
     <//>`;
+}
+
+// The words of the badge. A service whose update has stopped is not failing while all its replicas run.
+function summary(s, tone) {
+  if (s.Update?.State?.endsWith('paused') && s.Running >= s.Desired) {
+    return t.service.stuck(replicas(s), t.service.update[s.Update.State]);
+  }
+  return `${replicas(s)} ${t.tone[tone]}`;
 }
 
 const Actions = ({ service: s }) => html`
