@@ -43,6 +43,7 @@ func (a *action) args() ([]string, error) {
 		"service.rollback":  "service rollback --detach -- {target}",
 		"service.restart":   "service restart --detach -- {target}",
 		"service.rebalance": "service rebalance --detach -- {target}",
+		"service.run":       "service run --detach -- {target}",
 		"service.remove":    "service rm -- {target}",
 		"node.drain":        "node update --availability=drain -- {target}",
 		"node.pause":        "node update --availability=pause -- {target}",

@@ -14,6 +14,7 @@ func TestActions(t *testing.T) {
 	v := start(t, newManager(t, "one"))
 	for body, want := range map[string]string{
 		`{"Do":"service.scale","Target":"a","Value":"3"}`: `["service" "scale" "--detach" "--" "a=3"] .`,
+		`{"Do":"service.run","Target":"a"}`:               `["service" "run" "--detach" "--" "a"] .`,
 		`{"Do":"service.update","Target":"--help","Value":"x --env-add {target}"}`: `["service" "update" "--detach" ` +
 			`"--image=x --env-add {target}" "--" "--help"] .`,
 		`{"Do":"secret.rotate","Target":"a","Value":"/etc/passwd","Content":"bmV3"}`: `["secret" "rotate" ` +

@@ -7,6 +7,7 @@
 //   - assets.go serves the folder page, which is embedded: plain ES modules, without libraries.
 //   - watcher.go reads the swarm while a page is open, and goes to the next manager when one is lost. read.go is one
 //     reading, and rows.go reduces Docker's objects to what the page shows: no environment, no contents.
+//     runs.go does so for the runs of jobs.
 //   - A snapshot is tables of rows in JSON (snapshot.go). stream.go sends each page the rows that differ from the
 //     snapshot that it has. A slow page skips snapshots, so nothing waits for it.
 //   - lookup.go passes on the answers that only one view needs: history, volumes, the scheduler's explanation.

@@ -53,13 +53,6 @@ type serviceRow struct {
 	Runs *runsRow `json:",omitempty"`
 }
 
-// runsRow has the times of a job's runs; 0 where there is none.
-type runsRow struct {
-	Schedule            string
-	Current, Last, Next int64
-	Failed              bool
-}
-
 type taskRow struct {
 	ID, Service, Node string
 	Slot              int
@@ -95,8 +88,7 @@ func (o *objects) tables(old map[string]bool) snapshot {
 			row := newServiceRow(s)
 			row.RunningImages = health.RunningImages(s, o.tasks)
 			if r, ok := o.runs[s.ID]; ok {
-				row.Runs = &runsRow{Schedule: r.Schedule, Current: millis(r.Current.Started),
-					Last: millis(r.Last.Ended), Next: millis(r.Next), Failed: r.Last.Error != ""}
+				row.Runs = newRunsRow(s, r, o.tasks)
 			}
 			return s.ID, row
 		}),

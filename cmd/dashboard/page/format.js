@@ -29,6 +29,13 @@ export function ago(ms) {
   return t.time.ago(`${Math.floor(s / size)} ${unit}`);
 }
 
+export const duration = known((ms) => {
+  const s = Math.round(ms / 1000);
+  if (s < 60) return `${ms < 10_000 ? (ms / 1000).toFixed(1) : s} s`;
+  if (s < 3600) return `${Math.floor(s / 60)} min ${s % 60} s`;
+  return `${Math.floor(s / 3600)} h ${Math.floor(s / 60) % 60} min`;
+});
+
 const clockFormat = new Intl.DateTimeFormat(undefined, { timeStyle: 'medium', hourCycle: 'h23' });
 export const clock = known((ms) => clockFormat.format(ms));
 // In local time: 2026-01-31 23:59:59.

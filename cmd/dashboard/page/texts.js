@@ -48,7 +48,7 @@ export const t = {
     role: 'Role', address: 'Address', driver: 'Driver', subnet: 'Subnets', usedBy: 'Used by', created: 'Created',
     actions: 'Actions', kind: 'Kind', from: 'From', to: 'To', sent: 'Sent', received: 'Received',
     connections: 'New connections', refused: 'Refused', retransmitted: 'Sent again', roundTrip: 'Round trip',
-    way: 'Way', reason: 'Reason',
+    way: 'Way', reason: 'Reason', started: 'Started', duration: 'Duration',
   },
   table: {
     filter: (what) => `Filter ${what.toLowerCase()}`, none: 'None.', noMatch: 'Nothing matches the filter.',
@@ -103,7 +103,8 @@ export const t = {
     morePlaces: (count) => `and ${count.toLocaleString('en')} more`, ended: 'Show ended tasks',
     why: 'Why tasks wait', unfit: 'Nodes that cannot take a task', details: 'Details',
     schedule: 'Schedule', lastRun: 'Last run', nextRun: 'Next run', next: (time) => `next run ${time}`,
-    run: { never: 'never run', started: 'started', failed: 'failed', complete: 'completed' },
+    when: 'When', onRequest: 'only on request', runs: 'Runs',
+    run: { never: 'never run', started: 'started', running: 'running', failed: 'failed', complete: 'completed' },
     digest: 'Digest of the image', mode: 'Mode', updated: 'Updated',
     addresses: 'Virtual IPs', constraints: 'Constraints', limit: 'Memory limit', labels: 'Labels', id: 'ID',
     restarts: 'Restarts in the last hour', none: 'No services yet. Deploy a stack, or run meshswarm service create.',
@@ -174,6 +175,12 @@ export const t = {
     },
     'service.restart': {
       button: 'Restart', title: (s) => `Restart ${s.Name}`, says: (s) => `All its tasks are replaced, ${pace(s)}.`,
+    },
+    'service.run': {
+      button: 'Run now', title: (s) => `Run ${s.Name}`,
+      says: (s) => (s.Runs.Current
+        ? 'A run is in progress, and another cannot start until it has ended.'
+        : 'The job runs once. Its schedule stays as it is.'),
     },
     'service.rebalance': {
       button: 'Rebalance', title: (s) => `Rebalance ${s.Name}`,

@@ -7,7 +7,7 @@ import { live, mayChange } from '../model.js';
 const maxFile = 4 << 20;
 const dangerous = (name) => name.endsWith('.remove');
 // These go on after the command has returned.
-const lasting = (name) => /\.(scale|update|rollback|restart|rebalance|rotate|drain)$/.test(name);
+const lasting = (name) => /\.(scale|update|rollback|restart|rebalance|run|rotate|drain)$/.test(name);
 let ask = () => {};
 export let announce = () => {};
 

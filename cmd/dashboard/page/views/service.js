@@ -2,17 +2,18 @@
 import { html } from '../ui.js';
 import { t } from '../texts.js';
 import { go, to } from '../route.js';
-import { bytes, image, moment } from '../format.js';
+import { bytes, image } from '../format.js';
 import { useLookup } from '../session.js';
 import { store } from '../store.js';
 import * as swarm from '../model.js';
-import { Ago, Badge, Card, Facts, Page, StackLink, labelList, lastRun, replicas } from '../parts/basics.js';
+import { Ago, Badge, Card, Facts, Page, StackLink, idleJob, labelList, replicas } from '../parts/basics.js';
 import { History } from '../parts/charts.js';
 import { Action } from '../parts/confirm.js';
 import { TaskTable, portLinks } from '../parts/lists.js';
 import { Logs } from '../parts/logs.js';
 import { Problems } from '../parts/problems.js';
 import { Replicas } from '../parts/replicas.js';
+import { Runs } from '../parts/runs.js';
 import { Sites } from '../parts/sites.js';
 import { Terminal } from '../parts/terminal.js';
 import { Traffic } from '../parts/traffic.js';
@@ -43,6 +44,7 @@ export function Service({ id, tab }) {
 
 // The words of the badge. A service whose update has stopped is not failing while all its replicas run.
 function summary(s, tone) {
+  if (idleJob(s)) return replicas(s);
   if (s.Update?.State?.endsWith('paused') && s.Running >= s.Desired) {
     return t.service.stuck(replicas(s), t.service.update[s.Update.State]);
   }
@@ -50,6 +52,7 @@ function summary(s, tone) {
 }
 
 const Actions = ({ service: s }) => html`
+  ${s.Runs?.Manual && html`<${Action} name="service.run" of=${s} />`}
   ${s.Replicas !== null && html`<${Action} name="service.scale" of=${s} value=${s.Replicas} />`}
   <${Action} name="service.update" of=${s} value=${image(s.Image)} />
   <${Action} name="service.restart" of=${s} />
@@ -61,21 +64,21 @@ function Summary({ service: s }) {
   const numbers = useLookup('service', s.ID);
   const pairs = swarm.traffic().filter((pair) => pair.From === s.ID || pair.To === s.ID);
   const names = (table, ids) => ids?.map((id) => store.table(table).get(id)?.Name ?? id);
+  const history = html`<${History} answer=${numbers} />`; // a scheduled job's charts are mostly empty
   return html`
-    <${Replicas} service=${s} />
+    ${s.Runs && html`<${Runs} runs=${s.Runs} />`}
+    ${(!s.Runs || s.Desired > 0) && html`<${Replicas} service=${s} />`}
     <${Sites} of=${(id) => id === s.ID} />
-    <${History} answer=${numbers} />
+    ${!s.Runs && history}
     ${pairs.length > 0 && html`<${Traffic} pairs=${pairs} />`}
     <${Card} title=${t.section.tasks}>
       <${TaskTable} tasks=${swarm.tasksOf(s.ID)} usage=${numbers.Value?.Tasks} withEnded />
     <//>
+    ${s.Runs && history}
     <${Card} title=${t.service.details}>
       <${Facts} facts=${[
         [t.service.digest, s.Image.match(/@(sha256:\w{12})/)?.[1]],
         [t.service.mode, s.Mode],
-        [t.service.schedule, s.Runs?.Schedule],
-        [t.service.lastRun, s.Runs && lastRun(s.Runs)],
-        [t.service.nextRun, moment(s.Runs?.Next)],
         [t.service.updated, html`<${Ago} time=${s.Updated} />`],
         [t.service.restarts, swarm.serviceStats(s.ID)?.Restarts],
         [t.column.ports, portLinks(s)],

@@ -175,6 +175,24 @@ const steps = {
     await visit('Overview');
   },
 
+  async 'run a scheduled job'() {
+    const create = (name, ...flags) => run('service', 'create', '--detach', '--name', name, '--no-resolve-image',
+      '--mode', 'replicated-job', '--schedule', '0 3 29 2 *', ...flags, image, 'busybox', 'sleep', '1');
+    await create('dump');
+    await create('strict', '--label', 'meshswarm.schedule.manual=false');
+    await visit('Services', 'strict');
+    await see('0 3 29 2 *');
+    assert.equal(await main().getByRole('button', { name: 'Run now' }).count(), 0);
+    await visit('Services', 'dump');
+    await press('Run now');
+    await confirm('Run now', 'runs once');
+    await see(/^completed (just now|\d+ s ago)$/, page.locator('.title'));
+    await see(/^[\d.]+ s$/, page.getByRole('table', { name: 'Runs' }));
+    await inspect(page, 'job');
+    await run('service', 'rm', 'dump', 'strict');
+    await visit('Overview');
+  },
+
   async 'the other views, on a phone'() {
     const size = page.viewportSize();
     await page.setViewportSize(phone);
