@@ -48,7 +48,7 @@ export const t = {
     role: 'Role', address: 'Address', driver: 'Driver', subnet: 'Subnets', usedBy: 'Used by', created: 'Created',
     actions: 'Actions', kind: 'Kind', from: 'From', to: 'To', sent: 'Sent', received: 'Received',
     connections: 'New connections', refused: 'Refused', retransmitted: 'Sent again', roundTrip: 'Round trip',
-    way: 'Way', reason: 'Reason', started: 'Started', duration: 'Duration',
+    way: 'Path', reason: 'Reason', started: 'Started', duration: 'Duration',
   },
   table: {
     filter: (what) => `Filter ${what.toLowerCase()}`, none: 'None.', noMatch: 'Nothing matches the filter.',
@@ -85,9 +85,9 @@ export const t = {
     title: 'Sites', site: 'Site', service: 'Service', requests: 'Requests', errors: '5xx', latency: 'Latency',
   },
   ways: {
-    title: 'Ways to other nodes', picture: 'Ways between the nodes',
-    word: { direct: 'direct', relayed: 'relayed', none: 'no way' },
-    relayed: (names) => `Through a manager to ${list(names)}`, none: (names) => `No way to ${list(names)}`,
+    title: 'Paths to other nodes', picture: 'Paths between the nodes',
+    word: { direct: 'direct', relayed: 'relayed', none: 'unreachable' },
+    relayed: (names) => `Through a manager to ${list(names)}`, none: (names) => `Cannot reach ${list(names)}`,
     quiet: 'The node reports none.',
   },
   service: {
