@@ -51,10 +51,12 @@ func TestLookup(t *testing.T) {
 	m := newManager(t, "one")
 	m.set("/meshswarm/services/abc/explain", map[string]int{"Wanted": 2})
 	m.set("/meshswarm/volumes", 403)
+	m.set("/meshswarm/webhooks", []map[string]string{{"Name": "ops"}})
 	v := start(t, m)
 	for path, want := range map[string]string{
 		"explain?id=abc": `{"Value":{"Wanted":2}}`,
 		"service?id=abc": `{"Error":"404 Not Found","Missing":true}`,
+		"webhooks":       `{"Value":[{"Name":"ops"}]}`,
 		"volumes":        `{"Error":"403 Forbidden"}`,
 	} {
 		if got, _ := io.ReadAll(v.do("GET", "/api/lookup/"+path, "").Body); string(got) != want+"\n" {

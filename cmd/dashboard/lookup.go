@@ -47,10 +47,11 @@ func ask(ctx context.Context, c ownapi.Client, path string) answer {
 // lookup answers with what a manager says about one thing. A manager's refusal is an answer, too.
 func (s *Server) lookup(w http.ResponseWriter, r *http.Request) {
 	path := map[string]string{
-		"explain": ownapi.PathExplain,
-		"service": ownapi.PathServiceStats,
-		"node":    ownapi.PathNodeStats,
-		"volumes": ownapi.PathVolumes,
+		"explain":  ownapi.PathExplain,
+		"service":  ownapi.PathServiceStats,
+		"node":     ownapi.PathNodeStats,
+		"volumes":  ownapi.PathVolumes,
+		"webhooks": ownapi.PathWebhooks,
 	}[r.PathValue("what")]
 	id := r.URL.Query().Get("id")
 	if path == "" || strings.Contains(path, "{id}") && !isID(id) {

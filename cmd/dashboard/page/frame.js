@@ -15,9 +15,11 @@ import { Stack, Stacks } from './views/stacks.js';
 import { Deploy } from './views/deploy.js';
 import { Node, Nodes } from './views/nodes.js';
 import { Configs, Networks, Secrets, Volumes } from './views/resources.js';
+import { Webhooks } from './views/webhooks.js';
 import { Events } from './views/events.js';
 
-// For each first part of an address: the view of all, that of one, and what the navigation counts.
+// For each first part of an address: the view of all, that of one, what the navigation counts, and whether it
+// is only for admins.
 const sections = new Map([
   ['', { all: Overview }],
   ['stacks', { all: Stacks, one: Stack, rows: swarm.stacks }],
@@ -28,6 +30,7 @@ const sections = new Map([
   ['volumes', { all: Volumes }],
   ['secrets', { all: Secrets }],
   ['configs', { all: Configs }],
+  ['webhooks', { all: Webhooks, admin: true }],
   ['events', { all: Events }],
   ['deploy', { all: Deploy, under: 'stacks' }],
 ]);
@@ -79,7 +82,7 @@ const Locked = () => html`
 
 const Navigation = ({ active }) => html`
   <nav aria-label=${t.frame.navigation}>
-    ${[...sections].filter(([, s]) => !s.under).map(([name, { rows }]) => html`
+    ${[...sections].filter(([, s]) => !s.under && (!s.admin || swarm.mayChange())).map(([name, { rows }]) => html`
       <a href=${to(name)} aria-current=${name === active ? 'page' : undefined}>
         <${Icon} name=${name || 'overview'} />${t.section[name || 'overview']}
         ${rows && html`<span class="count">${count(rows().length)}</span>`}

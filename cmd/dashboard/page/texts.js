@@ -13,7 +13,7 @@ const pace = (s) =>
 export const t = {
   section: {
     overview: 'Overview', stacks: 'Stacks', services: 'Services', tasks: 'Tasks', nodes: 'Nodes', networks: 'Networks',
-    volumes: 'Volumes', secrets: 'Secrets', configs: 'Configs', events: 'Events',
+    volumes: 'Volumes', secrets: 'Secrets', configs: 'Configs', webhooks: 'Webhooks', events: 'Events',
   },
   frame: {
     skip: 'Skip to the content', navigation: 'Sections', nowhere: 'There is no such page',
@@ -48,7 +48,7 @@ export const t = {
     role: 'Role', address: 'Address', driver: 'Driver', subnet: 'Subnets', usedBy: 'Used by', created: 'Created',
     actions: 'Actions', kind: 'Kind', from: 'From', to: 'To', sent: 'Sent', received: 'Received',
     connections: 'New connections', refused: 'Refused', retransmitted: 'Sent again', roundTrip: 'Round trip',
-    way: 'Path', reason: 'Reason', started: 'Started', duration: 'Duration',
+    way: 'Path', reason: 'Reason', started: 'Started', duration: 'Duration', type: 'Type', sends: 'Sends',
   },
   table: {
     filter: (what) => `Filter ${what.toLowerCase()}`, none: 'None.', noMatch: 'Nothing matches the filter.',
@@ -140,6 +140,12 @@ export const t = {
     with: (others) => `with ${others}`,
     ingress: 'ingress', internal: 'internal', attachable: 'attachable', away: 'node away',
     values: 'Values are never shown here.', containers: (count) => n(count, 'container'),
+  },
+  webhooks: {
+    note: 'Where the swarm sends its problems. Addresses are never shown.',
+    none: 'No webhooks yet. Add one with meshswarm notify add.',
+    ping: (time) => `a ping every ${time}`, problems: (time) => `problems after ${time}`,
+    ok: (reported) => (reported ? `ok, ${reported} reported` : 'ok'), failing: (why) => `failing: ${why}`,
   },
   events: {
     note: 'What the managers remember, and the failures of tasks that the swarm still lists.',

@@ -193,6 +193,25 @@ const steps = {
     await visit('Overview');
   },
 
+  async 'the webhooks'() {
+    await visit('Webhooks');
+    await see('No webhooks yet');
+    await visit('Overview');
+    const lookup = '**/api/lookup/webhooks*';
+    const Created = new Date().toISOString();
+    await page.route(lookup, (route) => route.fulfill({ json: { Value: [
+      { Name: 'ops', Type: 'slack', Grace: 3e9, Created, Problems: 2 },
+      { Name: 'alive', Type: 'json', Ping: 60e9, Created, Failure: 'it answers 404 Not Found' },
+    ] } }));
+    await visit('Webhooks');
+    for (const text of [/^problems after 3 s$/, 'ok, 2 reported', /^a ping every 1 min$/, 'failing: it answers 404']) {
+      await see(text);
+    }
+    await inspect(page, 'webhooks');
+    await page.unroute(lookup);
+    await visit('Overview');
+  },
+
   async 'the other views, on a phone'() {
     const size = page.viewportSize();
     await page.setViewportSize(phone);
@@ -231,6 +250,7 @@ const steps = {
     const checks = JSON.parse((await asViewer('doctor', '--format', 'json').catch((failed) => failed)).stdout);
     assert.deepEqual(checks.filter((c) => c.State === 'broken' && ['node', 'managers', 'mesh'].includes(c.Check)), []);
     assert.equal(await main().getByText(/^(Scale|Remove|Logs|Terminal)$/).count(), 0);
+    assert.equal(await page.getByRole('link', { name: 'Webhooks' }).count(), 0);
     await run('access', 'rm', 'vic');
     await see(/refuse this access.*has been removed/, page.getByRole('alert'));
     assert.deepEqual(page.complaints, []);
