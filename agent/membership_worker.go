@@ -71,13 +71,15 @@ func (m *membership) buildWorker() (err error) {
 		Log: s.Logger,
 	})
 	m.worker, err = task.NewWorker(task.Config{
-		Executor: m.executor,
-		Drain:    m.plane.Drain,
-		Dir:      s.Path(datadir.Tasks),
-		Sealer:   m.seal,
-		Logger:   s.Logger,
-		Registry: s.Registry,
-		Permit:   m.permit,
+		Executor:   m.executor,
+		Drain:      m.plane.Drain,
+		Dir:        s.Path(datadir.Tasks),
+		Sealer:     m.seal,
+		Logger:     s.Logger,
+		Registry:   s.Registry,
+		Permit:     m.permit,
+		Listeners:  m.plane.Listeners,
+		HasVolumes: m.executor.HasVolumes,
 		Sever: func(id string) bool {
 			_, givenUp := m.facts.Watch.State()
 			if givenUp {

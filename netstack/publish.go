@@ -62,6 +62,7 @@ type backendKey struct {
 type publishState struct {
 	clients map[backendKey]struct{}
 	tasks   map[taskPort]portKey // the places where tasks of this node serve, each with a port that it serves
+	sites   map[netip.Addr]bool  // the addresses in Tables.Sites
 }
 
 // taskPort is the address and port where a task of this node serves a published port.
@@ -124,12 +125,14 @@ func (p *publisher) apply(t *tables) {
 			state.clients[backendKey{key, b.Addr}] = struct{}{}
 			for _, a := range []netip.Addr{b.Addr, b.Addr6} {
 				if !b.Node.IsValid() && a.IsValid() {
-					state.tasks[taskPort{port.Protocol, netip.AddrPortFrom(a, port.Target)}] = key
+					state.tasks[taskPort{port.Protocol, netip.AddrPortFrom(a, b.Target)}] = key
 				}
 			}
 		}
 	}
+	state.sites = make(map[netip.Addr]bool)
 	for _, at := range t.Sites {
+		state.sites[at.Addr()] = true
 		if _, published := state.tasks[taskPort{"tcp", at}]; !published {
 			state.tasks[taskPort{"tcp", at}] = portKey{protocol: "tcp"}
 		}
@@ -139,7 +142,10 @@ func (p *publisher) apply(t *tables) {
 	p.setPorts(wanted)
 	p.flows.retain(state.hasBackend)
 	p.udp.retain(state.hasBackend)
-	p.peer.retain(state.hasTask)
+	// A site that gets another port lets its requests end at the old one.
+	p.peer.retain(func(t taskPort) bool {
+		return state.hasTask(t) || t.protocol == "tcp" && state.sites[t.addr.Addr()]
+	})
 }
 
 func (s *publishState) hasBackend(f backendKey) bool {

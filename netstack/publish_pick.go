@@ -1,6 +1,7 @@
 package netstack
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -16,7 +17,6 @@ const avoidFor = 5 * time.Second
 
 // portTable has the backends of a published port. It is immutable. A backend on this node has no Node.
 type portTable struct {
-	target  uint16
 	service string
 	host    bool
 	at      []netip.Addr // Port.At
@@ -36,9 +36,10 @@ func (t *portTable) inherit(old *portTable) *portTable {
 }
 
 func newPortTable(port *Port, self netip.Addr) *portTable {
-	t := &portTable{target: port.Target, service: port.Service, host: port.Host, at: port.At, since: time.Now()}
+	t := &portTable{service: port.Service, host: port.Host, at: port.At, since: time.Now()}
 	t.serve = port.Serve
 	for _, b := range port.Backends {
+		b.Target = cmp.Or(b.Target, port.Target)
 		if b.Node == self {
 			b.Node = netip.Addr{}
 		}

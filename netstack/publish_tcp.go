@@ -126,7 +126,7 @@ func (p *publishedPort) connect(client caller) (duplex, PortBackend, error) {
 				continue
 			}
 			began := time.Now()
-			c, err := p.pub.dialAny(ctx, b, client, now.target)
+			c, err := p.pub.dialAny(ctx, b, client, b.Target)
 			if err == nil {
 				now.traffic.addHandshake(time.Since(began))
 				return c, b, nil

@@ -166,7 +166,7 @@ func (p *publishedPort) beginUDP(s *udpSocket, c udpClient) *udpFlow {
 	pub, table := p.pub, p.table.Load()
 	result := pub.run.proxy.metrics.published
 	for _, b := range p.pick.order(table.serving, &pub.avoid) {
-		f := &udpFlow{client: c, socket: s, backend: b, task: netip.AddrPortFrom(b.Addr, table.target)}
+		f := &udpFlow{client: c, socket: s, backend: b, task: netip.AddrPortFrom(b.Addr, b.Target)}
 		if !b.Node.IsValid() {
 			conn, err := pub.openTaskUDP(c.client, f.task)
 			if err != nil {

@@ -90,6 +90,8 @@ type PortBackend struct {
 	// Node is the mesh address of its node; zero is this node.
 	Node     netip.Addr
 	Draining bool
+	// Target replaces Port.Target for this task, unless it is zero.
+	Target uint16
 }
 
 // tables is the compiled form of Tables. It is immutable; an atomic pointer to it is read for each packet.

@@ -41,7 +41,9 @@ func (b *board) taskExplanation(t *state.Task, reason string, next time.Time) Ta
 
 // explainMissing adds the places that need a task and have none.
 func (b *board) explainMissing(e *Explanation, s *serviceInfo) {
-	lostHook := func(t *state.Task) bool { return t.DesiredState == swarm.TaskStateComplete && b.silent(t) }
+	lostHook := func(t *state.Task) bool {
+		return !t.OneOff && t.DesiredState == swarm.TaskStateComplete && b.silent(t)
+	}
 	switch m, gate := s.service.Mode(), s.service.PreStart; {
 	case gate != nil && slices.ContainsFunc(s.tasksIn(state.HookPlace), lostHook):
 		reason := state.PreStartRuns + " on a node that is down: " + state.WhyHookWaits

@@ -33,7 +33,11 @@ func (h hooks) step(s *serviceInfo) bool {
 	}
 	gate := s.service.PreStart
 	for _, t := range s.tasksIn(state.HookPlace) {
-		if live(t) && (gate == nil || gate.Failed || gate.Task != t.ID) && !mayRun(t) {
+		if t.OneOff {
+			if live(t) {
+				h.oneOff(s, h.b.tasks[t.ID])
+			}
+		} else if live(t) && (gate == nil || gate.Failed || gate.Task != t.ID) && !mayRun(t) {
 			h.b.together()
 			h.b.setDesired(t, swarm.TaskStateShutdown)
 		}
@@ -45,7 +49,7 @@ func (h hooks) step(s *serviceInfo) bool {
 // other hook of the service starts until then.
 func (h hooks) mayRun(s *serviceInfo, t *state.Task) bool {
 	b := h.b
-	if t.DesiredState != swarm.TaskStateComplete || !b.silent(t) {
+	if t.OneOff || t.DesiredState != swarm.TaskStateComplete || !b.silent(t) {
 		return false
 	}
 	wait := cmp.Or(t.Timeout, updateTimeout(s.service)) + s.revisions[t.SpecVersion].stopTimeout()
@@ -69,14 +73,28 @@ func (h hooks) set(s *serviceInfo, gate *state.PreStart) {
 // advance makes one move with the current hook. Its commit causes the next one.
 func (h hooks) advance(s *serviceInfo, gate state.PreStart) {
 	b, t := h.b, h.b.tasks[gate.Task]
+	all := len(state.PreStartHooks(&s.service.Spec))
 	switch {
+	case t == nil && gate.Blocked != "":
+		h.fail(s, gate, "of service "+gate.Blocked)
+	case gate.Done >= all && h.awaitsStack(s):
+		b.wakeAt(s.id, b.now.Add(handOverLook))
+	case gate.Done >= all:
+		h.set(s, nil)
 	case t != nil && done(t.Task):
 		if end := b.past(endedAt(t.Task)).Add(volumeReport); end.After(b.now) && h.unreported(t) {
 			b.wakeAt(s.id, b.now.Add(handOverLook))
-		} else if gate.Done, gate.Task = gate.Done+1, ""; gate.Done < len(state.PreStartHooks(&s.service.Spec)) {
+		} else if gate.Done, gate.Task = gate.Done+1, ""; gate.Done < all || gate.Blocked != "" ||
+			h.awaitsStack(s) {
 			h.set(s, &gate)
 		} else {
 			h.set(s, nil)
+		}
+	case t != nil && endedItself(t.Task) && h.tooEarly(s, gate, t.Task):
+		if at := b.past(endedAt(t.Task)).Add(state.DefaultRestartDelay); at.After(b.now) {
+			b.wakeAt(s.id, at)
+		} else {
+			h.create(s, gate)
 		}
 	case t != nil && endedItself(t.Task):
 		h.fail(s, gate, "task "+t.ID)
@@ -137,38 +155,49 @@ func (h hooks) create(s *serviceInfo, gate state.PreStart) {
 	h.b.put(t)
 }
 
-// release starts a hook that is prepared. If it writes to files under gVisor, whose locks hold only inside one task,
-// the service's tasks that use them are stopped first. Their replacements wait until the hooks are over.
+// neighbours reports whether a hook must be alone with the files that it writes to, as under gVisor, whose locks hold
+// only inside one task. It returns the tasks of its node that then have to end before it starts.
+func (h hooks) neighbours(t *taskInfo) (alone bool, beside []*taskInfo) {
+	n := h.b.nodes[t.NodeID]
+	alone = len(state.WritableMounts(&t.rev.Spec)) > 0 && state.InGVisor(&t.rev.Spec, &n.node.Description)
+	for _, id := range sorted(n.tasks) {
+		o := n.tasks[id]
+		if id == t.ID || state.Terminal(o.Status.State) || o.rev == nil || !h.shares(t, o) ||
+			!alone && !state.InGVisor(&o.rev.Spec, &n.node.Description) {
+			continue
+		}
+		if alone = true; o.DesiredState != swarm.TaskStateReady {
+			beside = append(beside, o)
+		}
+	}
+	return alone, beside
+}
+
+// release starts a hook that is prepared. If it must be alone, the service's tasks that use its files are stopped
+// first. Their replacements wait until the hooks are over.
 func (h hooks) release(s *serviceInfo, gate state.PreStart, t *taskInfo) {
 	b, n := h.b, h.b.nodes[t.NodeID]
 	if b.stopping(s, state.HookPlace) {
 		return
 	}
 	c := *t.Task
-	c.Alone = len(state.WritableMounts(&t.rev.Spec)) > 0 && state.InGVisor(&t.rev.Spec, &n.node.Description)
 	var beside []*taskInfo
-	for _, id := range sorted(n.tasks) {
-		o := n.tasks[id]
-		if id == t.ID || state.Terminal(o.Status.State) || o.rev == nil || !h.shares(t, o) ||
-			!c.Alone && !state.InGVisor(&o.rev.Spec, &n.node.Description) {
-			continue
-		}
-		c.Alone = true
+	c.Alone, beside = h.neighbours(t)
+	for _, o := range beside {
 		if o.ServiceID != s.id && o.DesiredState == swarm.TaskStateRunning {
 			h.fail(s, gate, fmt.Sprintf("task %s: under gVisor it must not write to a volume beside a task of service "+
 				"%s; scale that to 0 for the update", t.ID, o.ServiceName))
 			return
-		}
-		if o.DesiredState != swarm.TaskStateReady {
-			beside = append(beside, o)
 		}
 	}
 	if c.Alone && gate.Node != n.id {
 		gate.Node = n.id
 		h.set(s, &gate)
 	}
-	if slices.ContainsFunc(beside, func(o *taskInfo) bool { return o.ServiceID != s.id && !o.Hook && live(o.Task) }) {
-		return // a job ends by itself, and the service serves until then
+	if slices.ContainsFunc(beside, func(o *taskInfo) bool {
+		return (o.OneOff || o.ServiceID != s.id && !o.Hook) && live(o.Task)
+	}) {
+		return // a job or a one-off command ends by itself, and the service serves until then
 	}
 	for _, o := range beside {
 		if o.ServiceID == s.id && live(o.Task) {
@@ -199,9 +228,14 @@ func (h hooks) shares(hook, other *taskInfo) bool {
 // fail ends the update before it has replaced a task. Only a rollback is an alternative to a pause: to continue would
 // start what the hook was to prepare for.
 func (h hooks) fail(s *serviceInfo, gate state.PreStart, what string) {
+	if gate.Blocked == "" {
+		h.failStack(s)
+	}
 	gate.Failed, gate.Node = true, ""
 	what = state.PreStartFailed + " " + what
-	if updateConfig(s.service).FailureAction == swarm.UpdateFailureActionRollback && s.service.PreviousSpec != nil {
+	// Paused, an update that another service's hook has blocked would go on with the next restart.
+	if (updateConfig(s.service).FailureAction == swarm.UpdateFailureActionRollback || gate.Blocked != "") &&
+		s.service.PreviousSpec != nil {
 		h.rollBack(s, rolledBack+what)
 		return
 	}

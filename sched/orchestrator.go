@@ -207,7 +207,7 @@ func newTask(b *board, id string, s *serviceInfo, p state.Place, desired swarm.T
 	t := &state.Task{
 		ID: id, ServiceID: s.id, ServiceName: s.service.Spec.Name, SpecVersion: s.service.SpecVersion, Slot: p.Slot,
 		NodeID:    p.NodeID,
-		Iteration: s.iteration(), DesiredState: desired,
+		Iteration: s.iteration(), DesiredState: desired, Readiness: b.readiness(s, p),
 		Status: swarm.TaskStatus{Timestamp: b.now, State: swarm.TaskStateNew, Message: "created"},
 	}
 	t.CreatedAt = b.now // as the store will set it

@@ -81,7 +81,9 @@ func (r *reaper) trim(k placeKey) {
 			switch {
 			case excess == 0 || counts && s.attempts(tasks[i:]) <= keep:
 				return
-			case live(t) || !state.Terminal(t.Status.State) || s.attempted(t) != counts:
+			case live(t) || !state.Terminal(t.Status.State) || s.attempted(t) != counts,
+				t.OneOff && b.endOf(t).Add(oneOffResult).After(b.now),
+				s.service != nil && s.service.PreStart != nil && s.service.PreStart.Task == t.ID:
 				continue
 			}
 			b.together()

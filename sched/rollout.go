@@ -287,6 +287,7 @@ func (u *updater) change(s *serviceInfo, r *rollout, p state.Place, c swarm.Upda
 		u.b.put(t)
 	}
 	running := t.Status.State == swarm.TaskStateRunning
+	startFirst = startFirst || autoOrder(s.service) && t.DesiredState == swarm.TaskStateRunning // see takeOver
 	if !running && (startFirst || t.DesiredState == swarm.TaskStateReady && u.b.preparesFirst()) {
 		u.stopIdle(tasks, t.ID)
 	} else {

@@ -206,6 +206,8 @@ func (s *scenario) command(f []string) string {
 			*v.Spec.Mode.Replicated.Replicas, before)
 	case "spread":
 		return s.spread(f[1])
+	case "observe", "readiness", "hook", "oneoff", "attach":
+		return s.deployCommand(f)
 	default:
 		return s.runCommand(f)
 	}
@@ -412,7 +414,11 @@ func (s *scenario) tasks(service string) string {
 		if t.Unreachable {
 			desired = "kept"
 		}
-		rows = append(rows, fmt.Sprintf("%s.%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s", t.ServiceName, placeName(t.Place()), t.ID,
+		place := placeName(t.Place())
+		if t.Hook {
+			place = t.HookName()
+		}
+		rows = append(rows, fmt.Sprintf("%s.%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s", t.ServiceName, place, t.ID,
 			version, or(t.NodeID), desired,
 			t.Status.State, or(strings.Join(addrs, ",")), message))
 	}

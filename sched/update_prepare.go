@@ -10,7 +10,8 @@ import (
 )
 
 // A stop-first update prepares the new task before it stops the old one: the new task is held at READY, and the old
-// one runs until the new one's node reports that it has the image and the container.
+// one runs until the new one's node reports that it has the image and the container. The automatic order begins
+// in the same way, because only then is it known whether the image has volumes.
 
 // preparesFirst reports whether the swarm's level allows that. A leader of 0.2 would start the held task at once,
 // beside the old one.
@@ -67,6 +68,8 @@ func (o *orchestrator) takeOver(s *serviceInfo, t *state.Task) (waits bool) {
 			b.wakePlace(s.id, t.Place(), b.now.Add(handOverLook))
 			return true
 		}
+	} else if b.startsBeside(s, outgoing(tasks, t), t) {
+		return false
 	}
 	b.together()
 	c := *t

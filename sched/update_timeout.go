@@ -3,6 +3,7 @@ package sched
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -66,7 +67,11 @@ func (u *updater) giveUp(s *serviceInfo, r *rollout, p state.Place, t *state.Tas
 	delete(r.work, p)
 	delete(r.watched, t.ID)
 	u.leave(s, r, p, t)
-	if !u.failure(s, r, c, fmt.Sprintf("task %s, which was not running after %s", t.ID, updateTimeout(s.service))) {
+	what := fmt.Sprintf("task %s, which was not running after %s", t.ID, updateTimeout(s.service))
+	if strings.HasPrefix(t.Status.Message, state.NotListening) {
+		what += ": it " + t.Status.Message
+	}
+	if !u.failure(s, r, c, what) {
 		u.delayNext(s, r, c)
 	}
 }

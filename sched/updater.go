@@ -185,6 +185,13 @@ func (u *updater) rollBack(s *serviceInfo, message string) {
 	c.Spec, c.PreviousSpec, c.Rebalance, c.PreStart = *c.PreviousSpec, nil, nil, nil
 	c.RegistryAuth, c.PreviousRegistryAuth = c.PreviousRegistryAuth, ""
 	c.SpecVersion++
+	if u.b.reached(state.DeployLevel) {
+		var revisions []*state.Revision
+		for _, r := range s.revisions {
+			revisions = append(revisions, r.Revision)
+		}
+		c.KeepPorts(s.service, revisions)
+	}
 	st := swarm.UpdateStatus{StartedAt: &u.b.now}
 	if c.UpdateStatus != nil {
 		st = *c.UpdateStatus

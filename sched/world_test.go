@@ -167,7 +167,7 @@ func (w *world) report(id string, s swarm.TaskState, message string) bool {
 		w.useVolumes(t)
 	}
 	c := t.Clone()
-	c.Status = swarm.TaskStatus{Timestamp: w.clock.Now(), State: s, Message: message}
+	c.Status = swarm.TaskStatus{Timestamp: w.clock.Now(), State: s, Message: message, PortStatus: t.Status.PortStatus}
 	if s == swarm.TaskStateFailed || s == swarm.TaskStateRejected {
 		c.Status.Message, c.Status.Err = string(s), message
 	}

@@ -41,6 +41,9 @@ it may still be running there, so it runs again only after its timeout, or .mesh
 waiting for pre_start on a node that is down|its node is down: the job waits for it
 its node is down: it goes on if the node returns, and the restart policy starts no other
 failure (or early termination of|of pre_start) task @|(task @, )?which (was not running|had not finished) after #
+(update paused|update rolled back) due to failure of pre_start of service @|it would write to a volume that is in use
+(it |a task )?does not listen on port #|nor on any other|which its new site needs
+although the one before it did: its published port refuses clients
 heartbeat failure|its container engine does not answer|no container can start there
 went down # times within # minutes; the next tasks come in #
 update (in progress|completed)|rollback completed|manually requested rollback

@@ -76,13 +76,16 @@ const (
 	runsFields = `*{Schedule Next Skipped Overlap Current` + runFields + ` Last` + runFields + `}`
 	siteFields = `Route Host URL ServiceID Service Port Redirect Source Issuer Expires State Problem:t Retry ClosedOn`
 
+	deployFields = `Stack Number CreatedAt Restores Found Applied Outcome
+		Services{Once Spec{Name TaskTemplate{` + taskSpecFields + `}}}`
+
 	tcpFields   = ` Connections Refusals Retransmissions RTT `
 	usageFields = ` CPU Memory DiskRead DiskWrite BytesIn BytesOut` + tcpFields
 	nodeStats   = `ID Reporting CPU Cores Memory MemoryTotal DiskFree ClockAhead EngineError:t Ways{*}
 		Disks{Path:t Free Size FreeInodes Inodes ReadOnly} Tasks{` + usageFields + `}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
-		Backups{Last Err:t} Rollbacks{*:t}
+		Backups{Last Err:t} Rollbacks{*:t} LeftBehind{*}
 		Webhooks{Name Type Grace Ping Created Problems Failure:t}
 		Sites{Route ServiceID URL Requests Errors Latency} ClosedWebPorts{NodeID Port Error:t Privileged}
 		Overlaps{Network Ingress Subnet Node Route Hidden}
@@ -142,6 +145,8 @@ var rules = sync.OnceValue(func() map[string]*Rule {
 		"GET /meshswarm/stats":                 object(statsFields, ""),
 		"GET /meshswarm/stats/services/{id}":   object(`Now{ID Restarts`+usageFields+`}`+historyFields, ""),
 		"GET /meshswarm/stats/nodes/{id}":      object(`Now{`+nodeStats+`}`+historyFields, ""),
+
+		"GET /meshswarm/stacks/{name}/history": object(deployFields, ""),
 
 		"GET /meshswarm/sites":           object(siteFields, ""),
 		"GET /meshswarm/sites/authority": object("Cert", ""),

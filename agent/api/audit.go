@@ -34,10 +34,12 @@ func (s *Server) serveAudit(_ context.Context, w http.ResponseWriter, r *http.Re
 }
 
 // audited returns the writer for a client's request, and what to call after the answer. A request that may change
-// something is recorded at the node that the client has called, whichever manager carries it out.
+// something, or copies files from a task, is recorded at the node that the client has called, whichever manager carries
+// it out.
 func (s *Server) audited(w http.ResponseWriter, r *http.Request, path string) (http.ResponseWriter, func()) {
 	upgrades := r.Header.Get("Upgrade") != ""
-	if s.audit.Dir == "" || (r.Method == http.MethodGet || r.Method == http.MethodHead) && !upgrades {
+	reads := r.Method == http.MethodHead || r.Method == http.MethodGet && !strings.HasSuffix(path, "/task/archive")
+	if s.audit.Dir == "" || reads && !upgrades {
 		return w, func() {}
 	}
 	kind, verb, object := describeChange(r, path)
@@ -80,7 +82,7 @@ func (s *Server) audited(w http.ResponseWriter, r *http.Request, path string) (h
 // changesNothing are the actions that only read, or belong to one that is recorded.
 var changesNothing = []string{
 	"dry-run", "auth", "session", "secret compare", "container wait", "container resize", "exec resize", "exec start",
-	"task resize", "task start",
+	"task resize", "task start", "task attach", "command start", "stack outcome",
 }
 
 // createdObject matches the ID or name in the answer to a request that creates something.

@@ -117,6 +117,16 @@ func TestOwnClientRequests(t *testing.T) {
 
 		"GET /networks/n/resolve?name=db": func() { ownapi.Network{Client: c, Name: "n"}.Resolve(ctx, "db") },
 
+		"GET /stacks/s/history":                   func() { c.Deploys(ctx, "s") },
+		"DELETE /stacks/s/history":                func() { c.RemoveDeploys(ctx, "s") },
+		`POST /stacks/s/deploy {"Services":null}`: func() { c.CreateDeploy(ctx, "s", ownapi.DeploySpec{}) },
+		`POST /stacks/s/outcome {"Number":0}`:     func() { c.EndDeploy(ctx, "s", ownapi.DeployEnd{}) },
+		"POST /services/web/command {}":           func() { c.CreateOneOff(ctx, "web", ownapi.OneOffSpec{}) },
+		"POST /commands/t/start":                  func() { c.StartOneOff(ctx, "t") },
+		"POST /commands/t/stop":                   func() { c.StopOneOff(ctx, "t") },
+
+		`POST /services/web/restore {"Do":"","Kind":""}`: func() { c.RestoreService(ctx, "web", ownapi.Change{}, "") },
+
 		"GET /sites":                  func() { c.Sites(ctx) },
 		"GET /sites/authority":        func() { c.SiteAuthority(ctx) },
 		"POST /sites/shop.test/retry": func() { c.RetryCertificate(ctx, "shop.test") },

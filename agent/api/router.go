@@ -118,7 +118,7 @@ func (s *Server) allRoutes() []route {
 	add(http.MethodPost, ownapi.PathSnapshot, byNode, snapshotRoutes{s}.read)
 	add(http.MethodGet, ownapi.PathIndex, byLeader, s.leader.index)
 	add(http.MethodPost, ownapi.PathDryRun, byEither, s.dryRun)
-	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodPost} {
+	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut} {
 		add(method, ownapi.PathTask, byNode, s.proxyTask)
 	}
 	add(http.MethodGet, ownapi.PathResolve, byNode, s.leader.caughtUp(networkProxy{s}.resolve))
@@ -212,12 +212,15 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 		if publishing[rt.path] {
 			handler = s.containers.afterExits(handler)
 		}
+		if rt.path == ownapi.PathDeploy && !isForwarded(r.Context()) {
+			r.URL.RawQuery = url.Values{ownapi.ParamUser: {callerOf(r).Name}}.Encode()
+		}
 	case byEither:
 		handler = s.leader.caughtUp(handler)
 	}
 	// A program is not held in memory, and has a limit of its own. Neither is an archive, which the disk limits.
-	if (rt.servedBy != byNode || swarmRoots[segments(rt.path)[0]]) && rt.path != ownapi.PathNodeProgram &&
-		rt.path != ownapi.PathNodeImport {
+	archive := rt.path == ownapi.PathNodeImport || rt.path == ownapi.PathTask && r.Method == http.MethodPut
+	if (rt.servedBy != byNode || swarmRoots[segments(rt.path)[0]]) && rt.path != ownapi.PathNodeProgram && !archive {
 		r.Body = http.MaxBytesReader(rw, r.Body, maxSwarmBody)
 		leave, err := s.acquireBody(r)
 		if err != nil {
@@ -226,7 +229,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 		defer leave()
 		s.eventBuffer.Refresh(r.Context())
 	}
-	if rt.path == ownapi.PathNodeImport {
+	if archive {
 		defer linger(w, r)()
 	}
 	rw.Header().Set("Docker-Experimental", "false")

@@ -50,6 +50,8 @@ type Dialer interface {
 var proxiedRequests = []string{
 	"GET _ping", "HEAD _ping", "GET containers/task/json", "GET containers/task/top", "GET containers/task/stats",
 	"POST containers/task/exec", "POST exec/*/start", "POST exec/*/resize", "GET exec/*/json",
+	"POST containers/task/attach", "POST containers/task/resize",
+	"HEAD containers/task/archive", "GET containers/task/archive", "PUT containers/task/archive",
 }
 
 // proxyTask serves a client of a manager: it finds the task, and passes the request to the task's node.
@@ -66,7 +68,8 @@ func (s *Server) proxyTask(ctx context.Context, w http.ResponseWriter, r *http.R
 	if err != nil {
 		return err
 	}
-	if t.Status.State != swarm.TaskStateRunning && t.Status.State != swarm.TaskStateStarting {
+	if t.Status.State != swarm.TaskStateRunning && t.Status.State != swarm.TaskStateStarting &&
+		(!t.OneOff || t.Status.State != swarm.TaskStateReady) {
 		return apierr.Conflict("task %s does not run: it is %s", t.ID, t.Status.State)
 	}
 	path := "/tasks/" + t.ID + "/" + vars["path"]
@@ -115,7 +118,8 @@ func (s *Server) TaskProxy() http.Handler {
 		serve := s.nodeHandler(ownapi.PathNode + r.URL.Path)
 		if serve == nil {
 			serve = s.serveTask
-		} else if ownapi.PathNode+r.URL.Path == ownapi.PathNodeImport {
+		}
+		if r.Method == http.MethodPut && ownapi.PathNode+r.URL.Path != ownapi.PathNodeProgram { // an archive
 			defer linger(w, r)()
 		}
 		if err := serve(r.Context(), rw, r); err != nil {

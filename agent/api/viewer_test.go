@@ -65,6 +65,7 @@ var accessTable = []accessRow{
 	{"viewer", "GET /meshswarm/volumes", `"Node":"node2"`, false},
 	{"viewer", "GET /meshswarm/machine", `"Hostname":"node1"`, true},
 	{"viewer", "GET /meshswarm/runs", "", false},
+	{"viewer", "GET /meshswarm/stacks/shop/history", `"Outcome":"failed"`, true},
 	{"viewer", "GET /meshswarm/index", "", false},
 	{"viewer", "GET /meshswarm/sites", `"Problem":"the CA refuses ` + access.Hidden, true},
 	{"viewer", "GET /meshswarm/sites/authority", `"Cert":"PEM"`, false},
@@ -99,6 +100,10 @@ POST /containers/c0ffee/start  POST /containers/c0ffee/restart  GET /distributio
 POST /meshswarm/down  GET /meshswarm/peers  GET /meshswarm/authority  GET /meshswarm/engine  POST /meshswarm/backup
 POST /meshswarm/dry-run  GET /meshswarm/state  POST /meshswarm/services/web/rebalance
 POST /meshswarm/services/web/run  GET /meshswarm/networks/app/resolve
+POST /meshswarm/services/web/command  POST /meshswarm/commands/t/start  POST /meshswarm/commands/t/stop
+DELETE /meshswarm/stacks/shop/history  POST /meshswarm/stacks/shop/deploy  POST /meshswarm/stacks/shop/outcome
+POST /meshswarm/services/web/restore  PUT /meshswarm/tasks/t/engine/containers/task/archive
+GET /meshswarm/tasks/t/engine/containers/task/archive  POST /meshswarm/tasks/t/engine/containers/task/attach
 POST /meshswarm/ingress/move  POST /meshswarm/sites/shop.test/retry
 GET /meshswarm/nodes/self/log  GET /meshswarm/nodes/self/audit  POST /meshswarm/nodes/self/upgrade
 GET /meshswarm/nodes/self/program  PUT /meshswarm/nodes/self/program  DELETE /meshswarm/nodes/self/program
@@ -202,12 +207,14 @@ func viewerSwarm(t *testing.T, asked *atomic.Int32) (*Server, map[string]person)
 	service.UpdateStatus = &swarm.UpdateStatus{State: swarm.UpdateStatePaused, Message: hidden}
 	fc.change(t, service)
 	cluster := fc.store.View().Cluster().Clone()
-	cluster.Level = state.WebLevel
+	cluster.Level = state.DeployLevel
 	cluster.SiteAuthority = &state.SiteAuthority{Cert: []byte("PEM"), Key: []byte(hidden)}
 	fc.change(t, cluster)
 	fc.apply(t, state.Op{Action: state.Create, Object: &state.Certificate{
 		Host: "shop.test", PrivateKey: []byte(hidden), Failure: &state.Failure{Text: "the CA refuses: " + hidden},
 	}})
+	fc.apply(t, state.Op{Action: state.Create, Object: &state.Deploy{Stack: "shop", Number: 1, User: hidden,
+		Services: []state.DeployedService{{Spec: service.Spec}}, Outcome: state.DeployFailed, Error: hidden}})
 	node := fc.store.View().Node(testNode).Clone()
 	node.Spec.Labels, node.Description.Engine.Labels, node.Status.Message = team, team, hidden
 	fc.change(t, node)

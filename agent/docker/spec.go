@@ -122,6 +122,7 @@ func (c *controller) containerConfig(s *swarm.ContainerSpec) *container.Config {
 		WorkingDir:  s.Dir,
 		Tty:         s.TTY,
 		OpenStdin:   s.OpenStdin,
+		StdinOnce:   c.task.Task.OneOff, // its input ends with its client's
 		StopSignal:  s.StopSignal,
 		Healthcheck: s.Healthcheck,
 		Entrypoint:  s.Command,

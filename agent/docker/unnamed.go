@@ -242,3 +242,18 @@ func hasEntries(dir string) (bool, error) {
 func unnamed(m container.MountPoint) bool {
 	return m.RW && (state.IsKept(m.Name) || randomName.MatchString(m.Name))
 }
+
+// HasVolumes is task.Config.HasVolumes.
+func (e *Executor) HasVolumes(ctx context.Context, taskID string) (bool, error) {
+	id, err := e.Container(ctx, taskID)
+	if err != nil {
+		return false, err
+	}
+	found, err := e.inspect(ctx, id, taskID)
+	if err != nil || found == nil {
+		return false, cmp.Or(err, errGone)
+	}
+	return slices.ContainsFunc(found.Mounts, func(m container.MountPoint) bool {
+		return m.RW && m.Type == mount.TypeVolume
+	}), nil
+}

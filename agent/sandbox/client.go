@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -80,6 +81,12 @@ func ReadTraffic(ctx context.Context, dir string) (Traffic, error) {
 		return Traffic{}, fmt.Errorf("%w: no traffic in the reply", errProtocol)
 	}
 	return *r.Traffic, nil
+}
+
+// Listeners returns where the task listens for TCP, from its socket table. A sandbox of 0.3 refuses that.
+func Listeners(ctx context.Context, dir string) ([]netip.AddrPort, error) {
+	r, err := ask(ctx, dir, request{Version: protocolVersion, Want: wantListeners})
+	return r.Listeners, err
 }
 
 // RemoveDevice makes a sandbox with Spec.Changes close its device in a network, if it has one. The device is gone when

@@ -16,16 +16,18 @@ const (
 	maxReply        = 1 << 16
 	maxSockets      = 1 << 16
 	socketsPerReply = 256
+	maxListeners    = 1024
 	maxWarnings     = 16
 	maxFiles        = 2 + maxDevices
 )
 
 const (
-	wantHandover = "handover"
-	wantSockets  = "sockets"
-	wantTraffic  = "traffic"
-	wantConnect  = "connect"
-	wantRemove   = "remove"
+	wantHandover  = "handover"
+	wantSockets   = "sockets"
+	wantListeners = "listeners"
+	wantTraffic   = "traffic"
+	wantConnect   = "connect"
+	wantRemove    = "remove"
 )
 
 type request struct {
@@ -41,12 +43,13 @@ type request struct {
 }
 
 type reply struct {
-	Version  int           `json:"version"`
-	Error    string        `json:"error,omitempty"`
-	Devices  []deviceReply `json:"devices,omitempty"`
-	Warnings []string      `json:"warnings,omitempty"`
-	Sockets  []Socket      `json:"sockets,omitempty"`
-	Traffic  *Traffic      `json:"traffic,omitempty"`
+	Version   int              `json:"version"`
+	Error     string           `json:"error,omitempty"`
+	Devices   []deviceReply    `json:"devices,omitempty"`
+	Warnings  []string         `json:"warnings,omitempty"`
+	Sockets   []Socket         `json:"sockets,omitempty"`
+	Traffic   *Traffic         `json:"traffic,omitempty"`
+	Listeners []netip.AddrPort `json:"listeners,omitempty"`
 	// Servers are the name servers that Spec.ResolvConf had.
 	Servers []netip.AddrPort `json:"servers,omitempty"`
 	// More: another reply packet follows.

@@ -91,6 +91,9 @@ func controlMessage(kind int32, data []byte) []byte {
 func FuzzParseSocket(f *testing.F) {
 	f.Add("   1: 0100007F:0035 0200000A:1F90 01 00000000:00000000 00:00000000 00000000     0        0 1 1")
 	f.Fuzz(func(t *testing.T, line string) {
+		if at, ok := parseListener(line); ok && !at.IsValid() {
+			t.Errorf("%q has a listener without an address", line)
+		}
 		if s, ok := parseSocket(line); ok && (!s.Local.IsValid() || !s.Remote.IsValid()) {
 			t.Errorf("accepted %v", s)
 		}

@@ -198,6 +198,8 @@ func (k *serverState) answer(fd int) {
 		send(fd, reply{Version: protocolVersion})
 	case q.Want == wantSockets:
 		sendSockets(fd)
+	case q.Want == wantListeners:
+		send(fd, reply{Version: protocolVersion, Listeners: listeners()})
 	case q.Want == wantTraffic:
 		t, err := traffic()
 		if err != nil {

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"net/netip"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -20,6 +21,35 @@ func socketTables() []string {
 		return nil
 	}
 	return []string{dir + "tcp", dir + "tcp6"}
+}
+
+// listeners returns where the task listens for TCP, at most maxListeners addresses. gVisor has them only in its files.
+func listeners() (all []netip.AddrPort) {
+	add := func(at netip.AddrPort) {
+		if at.String() != DNSAddr+":53" && len(all) < maxListeners && !slices.Contains(all, at) {
+			all = append(all, at)
+		}
+	}
+	if diagAll(1<<stateListen, func(s diagSocket) { add(s.local) }) == nil {
+		return all
+	}
+	for _, name := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
+		table, _ := os.ReadFile(name) // there may be no IPv6
+		for line := range strings.Lines(string(table)) {
+			if at, ok := parseListener(line); ok {
+				add(at)
+			}
+		}
+	}
+	return all
+}
+
+// parseListener is parseSocket for a socket that listens.
+func parseListener(line string) (netip.AddrPort, bool) {
+	if fields := strings.Fields(line); len(fields) >= 4 && fields[3] == "0A" {
+		return parseProcAddr(fields[1])
+	}
+	return netip.AddrPort{}, false
 }
 
 // parseSocket parses a line of /proc/net/tcp or tcp6 (Documentation/networking/proc_net_tcp.rst). ok is true for

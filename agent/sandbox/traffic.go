@@ -25,7 +25,8 @@ type Traffic struct {
 	Connections int `json:"connections"`
 	// Waiting counts connections whose client sent the last data, less than five seconds ago, and waits for an answer.
 	// So does one on which the task has sent nothing yet: the request may be on its way, or has come in the same tick
-	// of the kernel's clock as the handshake.
+	// of the kernel's clock as the handshake. And so does a silent one on which both sides last sent in the same tick:
+	// a request may have followed an answer at once.
 	Waiting int `json:"waiting"`
 	// Answering counts connections on which the task is still sending (less than a second ago), long after the last
 	// data of its client (Silence before that): a long answer, or a stream.
@@ -51,7 +52,8 @@ const (
 	diagInfo       = 2 // INET_DIAG_INFO
 	infoLastSent   = 44
 	infoLastRecv   = 52
-	infoLen        = infoLastRecv + 4
+	infoLastAck    = 56
+	infoLen        = infoLastAck + 4
 	infoDataOut    = 156 // segments with data
 	infoLong       = infoDataOut + 4
 	stateFinWait1  = 4
@@ -67,19 +69,10 @@ const diagStates = 1<<1 | 1<<4 | 1<<5 | 1<<8 | 1<<9 | 1<<11
 // traffic reads the state of the namespace's TCP sockets from the kernel.
 func traffic() (Traffic, error) {
 	t := Traffic{Silent: -1}
-	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_INET_DIAG)
-	if err != nil {
-		return t, fmt.Errorf("open socket diagnosis: %w", err)
-	}
-	defer unix.Close(fd)
-	timeout := unix.Timeval{Sec: diagTimeout}
-	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &timeout); err != nil {
-		return t, err
-	}
 	served := map[uint16]bool{}
-	err = diagAll(fd, 1<<stateListen, func(s diagSocket) { served[s.local.Port()] = true })
+	err := diagAll(1<<stateListen, func(s diagSocket) { served[s.local.Port()] = true })
 	if err == nil {
-		err = diagAll(fd, diagStates, func(s diagSocket) { t.count(s, served[s.local.Port()]) })
+		err = diagAll(diagStates, func(s diagSocket) { t.count(s, served[s.local.Port()]) })
 	}
 	return t, err
 }
@@ -99,7 +92,9 @@ func (t *Traffic) count(s diagSocket, incoming bool) {
 	if s.unsent > 0 {
 		t.Unsent++
 	}
-	if (s.lastRecv < s.lastSent || s.fresh) && s.lastRecv < uint32(answerTime.Milliseconds()) {
+	// An acknowledgement that came after the client's last data shows that the task has answered.
+	unordered := s.lastRecv == s.lastSent && s.lastAck >= s.lastRecv && s.lastRecv >= uint32(Silence.Milliseconds())
+	if (s.lastRecv < s.lastSent || s.fresh || unordered) && s.lastRecv < uint32(answerTime.Milliseconds()) {
 		t.Waiting++
 	}
 	if s.lastSent < uint32(streamPause.Milliseconds()) && s.lastRecv >= s.lastSent+uint32(Silence.Milliseconds()) {
@@ -117,11 +112,22 @@ type diagSocket struct {
 	unsent        uint32 // bytes that are not acknowledged
 	// lastSent and lastRecv are the milliseconds since the last data, at most since the connection began.
 	lastSent, lastRecv uint32
-	timed              bool // lastSent and lastRecv are known
-	fresh              bool // the task has sent no data yet
+	lastAck            uint32 // the same for the client's last segment, with or without data
+	timed              bool   // lastSent and lastRecv are known
+	fresh              bool   // the task has sent no data yet
 }
 
-func diagAll(fd int, states uint32, each func(diagSocket)) error {
+// diagAll lists the namespace's TCP sockets in some states.
+func diagAll(states uint32, each func(diagSocket)) error {
+	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_INET_DIAG)
+	if err != nil {
+		return fmt.Errorf("open socket diagnosis: %w", err)
+	}
+	defer unix.Close(fd)
+	timeout := unix.Timeval{Sec: diagTimeout}
+	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &timeout); err != nil {
+		return err
+	}
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
 		if err := diag(fd, family, states, each); err != nil {
 			return fmt.Errorf("list sockets: %w", err)
@@ -206,6 +212,7 @@ func parseDiagSocket(b []byte) (s diagSocket, ok bool) {
 		if binary.NativeEndian.Uint16(b[2:]) == diagInfo && size >= 4+infoLen {
 			s.lastSent = binary.NativeEndian.Uint32(b[4+infoLastSent:])
 			s.lastRecv = binary.NativeEndian.Uint32(b[4+infoLastRecv:])
+			s.lastAck = binary.NativeEndian.Uint32(b[4+infoLastAck:])
 			s.timed = true
 			if info := b[4:size]; len(info) >= infoLong {
 				s.fresh = binary.NativeEndian.Uint32(info[infoDataOut:]) == 0

@@ -3,9 +3,8 @@ package sandbox
 import (
 	"net"
 	"net/netip"
+	"slices"
 	"testing"
-
-	"golang.org/x/sys/unix"
 )
 
 // The kernel's data about a connection show whether its client is waiting for something.
@@ -32,6 +31,15 @@ func TestTrafficCount(t *testing.T) {
 		},
 		"a slow answer has ended": {
 			diagSocket{lastSent: 1100, lastRecv: 2400}, Traffic{Connections: 1, Silent: 1100},
+		},
+		"a request in the same tick as the answer before it": {
+			diagSocket{lastSent: 300, lastRecv: 300, lastAck: 300}, Traffic{Connections: 1, Waiting: 1, Silent: 300},
+		},
+		"an answer in the same tick as its request": {
+			diagSocket{lastSent: 300, lastRecv: 300, lastAck: 260}, Traffic{Connections: 1, Silent: 300},
+		},
+		"a client that never pauses": {
+			diagSocket{lastSent: 4, lastRecv: 4, lastAck: 4}, Traffic{Connections: 1, Silent: 4},
 		},
 		"there was no data yet": {
 			diagSocket{lastSent: 5, lastRecv: 5, fresh: true}, Traffic{Connections: 1, Waiting: 1, Silent: 5},
@@ -67,17 +75,34 @@ func TestRequestWithTheHandshakeWaits(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_INET_DIAG)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer unix.Close(fd)
 	var got Traffic
-	err = diagAll(fd, diagStates, func(s diagSocket) {
+	err = diagAll(diagStates, func(s diagSocket) {
 		s.remote = netip.MustParseAddrPort("10.0.16.5:40000")
 		got.count(s, s.local.String() == ln.Addr().String())
 	})
 	if err != nil || got.Connections != clients || got.Waiting != clients {
 		t.Errorf("%v, %v; want that all of %d wait", got, err, clients)
+	}
+}
+
+func TestListeners(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	if at := netip.MustParseAddrPort(ln.Addr().String()); !slices.Contains(listeners(), at) {
+		t.Errorf("%v is missing in %v", at, listeners())
+	}
+	for line, want := range map[string]string{
+		"0: 00000000:1F90 00000000:0000 0A 00000000:00000000":                                   "0.0.0.0:8080",
+		"0: 00000000000000000000000000000000:0050 00000000000000000000000000000000:0000 0A 0:0": "[::]:80",
+		"1: 00000000:1F90 00000000:0000 01 00000000:00000000":                                   "",
+		"sl  local_address rem_address   st":                                                    "",
+		"0: 0:1 0:0 0A":                                                                         "",
+	} {
+		if at, ok := parseListener(line); ok != (want != "") || ok && at.String() != want {
+			t.Errorf("%q: %v, %v; want %q", line, at, ok, want)
+		}
 	}
 }

@@ -48,12 +48,10 @@ func (n *node) addSites(reported []ownapi.SiteCounts, last *node) {
 // addSites adds up the nodes' shares of the sites that the store has.
 func (s *snapshot) addSites(last *snapshot) {
 	s.sites = map[string]*site{}
-	for _, stored := range s.view.Services() {
-		for _, one := range stored.Sites() {
-			before := cmp.Or(last.sites[one.Route()], &site{})
-			s.sites[one.Route()] = &site{Site: one, service: stored.ID, total: before.total}
-		}
-	}
+	s.view.ServedSites(func(stored *state.Service, one state.Site) {
+		before := cmp.Or(last.sites[one.Route()], &site{})
+		s.sites[one.Route()] = &site{Site: one, service: stored.ID, total: before.total}
+	})
 	for id, n := range s.reports {
 		for route, share := range n.sites {
 			t := s.sites[route]

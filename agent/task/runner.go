@@ -37,12 +37,13 @@ type runner struct {
 	wake chan struct{} // capacity 1: there is a new order
 
 	// Only the goroutine of run uses these:
-	status  swarm.TaskStatus
-	ctl     Controller
-	unfreed bool // the task ended, and its network may not be freed yet
-	drained bool // the drain is over
-	removed bool
-	hookEnd time.Time // when a hook's time is over; zero until it may start
+	status   swarm.TaskStatus
+	ctl      Controller
+	unfreed  bool // the task ended, and its network may not be freed yet
+	drained  bool // the drain is over
+	removed  bool
+	examined bool      // the status says whether the task has volumes
+	hookEnd  time.Time // when a hook's time is over; zero until it may start
 
 	mu     sync.Mutex
 	order  order
@@ -137,7 +138,8 @@ func (r *runner) step(ctx context.Context, f func(context.Context) error) error 
 	r.mu.Lock()
 	r.cancel = nil
 	r.mu.Unlock()
-	if cause := context.Cause(ctx); err != nil && (errors.Is(cause, errOrder) || errors.Is(cause, errOverdue)) {
+	if cause := context.Cause(ctx); err != nil && !errors.Is(err, errFinished) &&
+		(errors.Is(cause, errOrder) || errors.Is(cause, errOverdue)) {
 		return cause
 	}
 	return err
@@ -184,6 +186,9 @@ func (r *runner) set(ctx context.Context, to swarm.TaskState, message, errText s
 		Message:         message,
 		Err:             errText,
 		ContainerStatus: r.status.ContainerStatus,
+	}
+	if !terminal(to) {
+		st.PortStatus = r.status.PortStatus
 	}
 	if r.ctl != nil && state.Rank(to) > state.Rank(swarm.TaskStateReady) {
 		if cs, err := r.ctl.Status(ctx); err == nil && cs != nil {

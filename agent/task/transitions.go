@@ -38,7 +38,7 @@ func (r *runner) advance(ctx context.Context, o order) error {
 		r.set(ctx, swarm.TaskStatePreparing, "preparing", "")
 		return nil
 	case swarm.TaskStatePreparing:
-		return r.try(ctx, ctl.Prepare, swarm.TaskStateReady, "prepared")
+		return r.try(ctx, r.prepare, swarm.TaskStateReady, "prepared")
 	case swarm.TaskStateReady:
 		if state.Rank(o.task.Task.DesiredState) <= state.Rank(swarm.TaskStateReady) {
 			return errIdle
@@ -55,12 +55,20 @@ func (r *runner) advance(ctx context.Context, o order) error {
 		r.set(ctx, swarm.TaskStateStarting, "starting", "")
 		return nil
 	case swarm.TaskStateStarting:
-		return r.try(ctx, ctl.Start, swarm.TaskStateRunning, "started")
+		return r.try(ctx, r.start, swarm.TaskStateRunning, "started")
 	case swarm.TaskStateRunning:
 		return r.watch(ctx, ctl)
 	}
 	r.set(ctx, swarm.TaskStateAccepted, "accepted", "")
 	return nil
+}
+
+func (r *runner) prepare(ctx context.Context) error {
+	err := r.ctl.Prepare(ctx)
+	if err == nil {
+		r.lookForVolumes(ctx)
+	}
+	return err
 }
 
 // try calls f, which may fail. If it succeeds, the task has reached a state.
@@ -80,15 +88,14 @@ func (r *runner) watch(ctx context.Context, ctl Controller) error {
 		}
 		r.setError("")
 	}
-	if err := r.step(ctx, ctl.Wait); err != nil {
-		return r.fail(ctx, err)
-	}
-	return r.end(ctx, swarm.TaskStateComplete, "finished", "")
+	return r.fail(ctx, r.step(ctx, r.wait))
 }
 
 // fail handles the error of a step: the step is repeated later, or the task ends.
 func (r *runner) fail(ctx context.Context, err error) error {
 	switch {
+	case errors.Is(err, errFinished):
+		return r.end(ctx, swarm.TaskStateComplete, "finished", "")
 	case errors.Is(err, errOrder) || ctx.Err() != nil:
 		return errOrder
 	case errors.Is(err, ErrTemporary), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -40,6 +41,11 @@ type Config struct {
 	Drain func(ctx context.Context, t state.AssignedTask) error
 	// Permit is called before a task is started. Its error rejects the task. Optional.
 	Permit func(ctx context.Context, t state.AssignedTask) error
+	// Listeners returns where a task with networks listens for TCP. Optional: without it, a task's state.Readiness
+	// has no effect.
+	Listeners func(ctx context.Context, taskID string) ([]netip.AddrPort, error)
+	// HasVolumes reports whether the container of a prepared task can write to a volume. Optional.
+	HasVolumes func(ctx context.Context, taskID string) (bool, error)
 	// Sever cuts a task off from its networks if the node has given up its engine, and reports whether it has. A task
 	// that was ordered to stop then counts as stopped, if its container can do no more harm. The container may still
 	// run: it is stopped when the engine is back. Optional: without it, the engine is never given up.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -50,6 +51,8 @@ type node struct {
 	sever  func(string) bool
 	stop   func()
 
+	listeners func(context.Context, string) ([]netip.AddrPort, error)
+
 	mu      sync.Mutex
 	reports map[string][]swarm.TaskStatus
 }
@@ -79,6 +82,8 @@ func (n *node) start() {
 		Drain:    n.drain,
 		Permit:   n.permit,
 		Sever:    n.sever,
+
+		Listeners: n.listeners,
 	})
 	if err != nil {
 		n.t.Fatal(err)

@@ -97,6 +97,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, diskProblems(nodes, stats)...)
 	found = append(found, shortageProblems(nodes, stats)...)
 	found = append(found, backupProblems(nodes, stats, now)...)
+	found = append(found, deployProblems(stats)...)
 	found = append(found, overlapProblems(stats)...)
 	found = append(found, refusalProblems(services, stats.Traffic)...)
 	found = append(found, failingSiteProblems(services, stats.Sites)...)

@@ -49,7 +49,8 @@ func runProblem(r state.Runs, c tally, now time.Time) Problem {
 // lostHookProblem is like taskProblem, for an update that waits for a hook on a node that is down.
 func lostHookProblem(s *swarm.Service, tasks []*swarm.Task) Problem {
 	for _, t := range tasks {
-		if state.IsHook(t) && t.Status.Message == state.UnreachableMessage && s.UpdateStatus != nil &&
+		if t.Labels[state.LabelHook] == state.PreStartName && t.Status.Message == state.UnreachableMessage &&
+			s.UpdateStatus != nil &&
 			s.UpdateStatus.Message == state.PreStartRuns {
 			return Problem{Severity: Warning, Command: "service ps --no-trunc", Topic: "hook",
 				Text: "is not updated, because its " + state.PreStartName + " is " + t.Status.Err}

@@ -32,5 +32,9 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "stats-service", goldentest.JSON[ServiceHistory]())
 	goldentest.Check(t, "stats-node", goldentest.JSON[NodeHistory]())
 	goldentest.Check(t, "webhook-spec", goldentest.JSON[WebhookSpec]())
+	goldentest.Check(t, "deploy-spec", goldentest.JSON[DeploySpec]())
+	goldentest.Check(t, "deploy-end", goldentest.JSON[DeployEnd]())
+	goldentest.Check(t, "one-off-spec", goldentest.JSON[OneOffSpec]())
+	goldentest.Check(t, "one-off", goldentest.JSON[OneOff]())
 	goldentest.Check(t, "webhook", goldentest.JSON[Webhook]())
 }

@@ -29,6 +29,8 @@ type Stats struct {
 	Paths []state.NodePath `json:"Paths,omitempty"`
 	// Rollbacks has the causes of the automatic rollbacks after which a service has not been updated, by its ID.
 	Rollbacks map[string]string `json:"Rollbacks,omitempty"`
+	// LeftBehind has the services that a deploy which was interrupted has not given their images, by stack.
+	LeftBehind map[string][]string `json:"LeftBehind,omitempty"`
 	// FailingDisks has the errors of the nodes that cannot write beside their volumes, by the nodes' IDs.
 	FailingDisks map[string]string `json:"FailingDisks,omitempty"`
 	// Backups is absent unless the leader keeps backups of the swarm in an outside store.

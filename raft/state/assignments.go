@@ -34,7 +34,8 @@ type AssignedTask struct {
 	// ServiceLabels are for templates, and contain the addresses where host-mode ports listen (PublishedAt).
 	ServiceLabels map[string]string `json:"ServiceLabels,omitempty"`
 	// RegistryAuth is Service.RegistryAuth.
-	RegistryAuth string `json:"RegistryAuth,omitempty"`
+	RegistryAuth string      `json:"RegistryAuth,omitempty"`
+	FormerPorts  FormerPorts `json:"FormerPorts,omitempty"`
 }
 
 // AssignedNetwork is what a node needs to know about a network.
@@ -89,7 +90,8 @@ type Endpoint struct {
 	Aliases map[string][]string `json:"Aliases,omitempty"`
 	State   EndpointState       `json:"State"`
 	// WebAddr is where the task's node reaches it for its service's sites; zero if there are none.
-	WebAddr netip.Addr `json:"WebAddr,omitzero"`
+	WebAddr     netip.Addr  `json:"WebAddr,omitzero"`
+	FormerPorts FormerPorts `json:"FormerPorts,omitempty"`
 }
 
 // EndpointState is whether an endpoint accepts new flows.

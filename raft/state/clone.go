@@ -98,7 +98,7 @@ func (t *Task) Clone() *Task {
 	}
 	c.GenericResources = slices.Clone(t.GenericResources)
 	c.HostPorts = slices.Clone(t.HostPorts)
-	c.LogDriver = deepClone(t.LogDriver)
+	c.LogDriver, c.Readiness = deepClone(t.LogDriver), deepClone(t.Readiness)
 	c.Volumes = slices.Clone(t.Volumes)
 	return &c
 }

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
@@ -23,13 +24,16 @@ const (
 	LabelPreStop   = "meshswarm.pre_stop"
 )
 
-// LabelHook is on the tasks of hooks in the API's answers. Its value is PreStartName.
+// LabelHook is on the tasks of hooks in the API's answers. Its value is Task.HookName.
 const LabelHook = "meshswarm.hook"
 
 // Words in the names and messages of hooks.
 const (
 	// PreStartName stands for the slot in the name of a hook's task.
 	PreStartName = "pre_start"
+	// OneOffName does so for a one-off command. VolumeInUse begins the error of one that is refused.
+	OneOffName  = "run"
+	VolumeInUse = "it would write to a volume that is in use"
 	// PreStartRuns is the message of an update that waits for a hook. That of a failed one has PreStartFailed.
 	PreStartRuns   = "waiting for pre_start"
 	PreStartFailed = "failure of pre_start"
@@ -41,6 +45,9 @@ const (
 
 // maxHooks limits the hooks in one label.
 const maxHooks = 16
+
+// hookVersions is the lowest version of a hook's revision.
+const hookVersions = 1 << 32
 
 // Hook is one hook. What it leaves empty is as in the service. Only those of LabelPreStart have an image or an
 // entrypoint.
@@ -97,6 +104,19 @@ type PreStart struct {
 	// Node is where tasks were stopped for a hook that must be alone with their files.
 	Node   string `json:"Node,omitempty"`
 	Failed bool   `json:"Failed,omitempty"`
+	// Blocked names another service of the stack whose hooks have failed meanwhile. It needs DeployLevel.
+	Blocked string `json:"Blocked,omitempty"`
+}
+
+// DefaultOneOffTimeout is how long a one-off command may run.
+const DefaultOneOffTimeout = 6 * time.Hour
+
+// HookName returns what stands for the slot in the name of a hook's task.
+func (t *Task) HookName() string {
+	if t.OneOff {
+		return OneOffName
+	}
+	return PreStartName
 }
 
 // HookPlace is the place of the tasks of hooks. They are none of the service's replicas.
@@ -118,8 +138,22 @@ func PreStartHooks(s *swarm.ServiceSpec) []Hook {
 // HookRevision returns the revision for the task of one of PreStartHooks. The upper half of its version counts the
 // hooks from 1. It has no ports, no health check and no reservations, so that it fits beside the service's tasks.
 func (s *Service) HookRevision(i int) *Revision {
-	h, r := PreStartHooks(&s.Spec)[i], s.Revision().Clone()
-	r.SpecVersion, r.Endpoint = s.SpecVersion+uint64(i+1)<<32, nil
+	return s.hookRevision(PreStartHooks(&s.Spec)[i], i)
+}
+
+// OneOffRevision is HookRevision for a one-off command, with a version that no revision in v has.
+func (s *Service) OneOffRevision(v View, h Hook) *Revision {
+	i := maxHooks
+	for v.Revision(s.ID, s.SpecVersion+uint64(i+1)*hookVersions) != nil {
+		i++
+	}
+	h.Image = "" // another image must not get the service's secrets and registry login by this route
+	return s.hookRevision(h, i)
+}
+
+func (s *Service) hookRevision(h Hook, i int) *Revision {
+	r := s.Revision().Clone()
+	r.SpecVersion, r.Endpoint = s.SpecVersion+uint64(i+1)*hookVersions, nil
 	c := r.Spec.ContainerSpec
 	c.Args, c.Env = h.Command, slices.Concat(c.Env, h.Environment)
 	if len(h.Entrypoint) > 0 {

@@ -44,7 +44,7 @@ func (t *Task) Name() string {
 		return t.ServiceName
 	}
 	if t.Hook {
-		return t.ServiceName + "." + PreStartName + "." + t.ID
+		return t.ServiceName + "." + t.HookName() + "." + t.ID
 	}
 	if t.Slot != 0 {
 		return t.ServiceName + "." + strconv.Itoa(t.Slot) + "." + t.ID

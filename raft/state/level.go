@@ -18,7 +18,7 @@ import (
 //	3  0.3: volume sets, sites, schedules, hooks, webhooks; labels for a task's runtime and owner; nodes convert the
 //	   folders of their built-in engines
 //	4  0.4: final and requested snapshots, restores in place, the outside store's own interval and retention, backups
-//	   there; the nodes' disks and data paths
+//	   there; the nodes' disks and data paths; the readiness of tasks, one-off commands, the history of stacks
 //
 // What a released level means never changes. Level 4 is not released yet, and all that 0.3 does not store waits for it:
 // a field, a kind of object, an action of a batch. Managers of 0.3 would preserve a new field, but decide as if it were

@@ -243,6 +243,8 @@ type Service struct {
 	Runs Runs `json:"Runs,omitzero"`
 	// PreStart is set until the hooks of the present spec have succeeded.
 	PreStart *PreStart `json:"PreStart,omitempty"`
+	// FormerPorts has, by SpecVersion, the ports of tasks that an update has yet to replace. It needs DeployLevel.
+	FormerPorts map[uint64]FormerPorts `json:"FormerPorts,omitempty"`
 	// Rebalance is set while replicas move to other nodes for a better spread.
 	Rebalance *Rebalance `json:"Rebalance,omitempty"`
 	// RegistryAuth is the credentials for pulling the service's image: Docker's X-Registry-Auth header, not encrypted.
@@ -307,8 +309,14 @@ type Task struct {
 	// place is HookPlace. Alone is set if no task that uses the same files may run beside it.
 	Hook  bool `json:"Hook,omitempty"`
 	Alone bool `json:"Alone,omitempty"`
+	// OneOff is set, with Hook, for a command that a user runs once. Attached is set when that may start. Both need
+	// DeployLevel.
+	OneOff   bool `json:"OneOff,omitempty"`
+	Attached bool `json:"Attached,omitempty"`
 	// Timeout is how long a hook may take, whatever its service says later. It needs UnreachableLevel.
 	Timeout time.Duration `json:"Timeout,omitempty"`
+	// Readiness is nil for a task that runs as soon as it has started, and is healthy. It needs DeployLevel.
+	Readiness *Readiness `json:"Readiness,omitempty"`
 	// DesiredState only grows (Rank); Status.State only grows.
 	DesiredState swarm.TaskState  `json:"DesiredState"`
 	Status       swarm.TaskStatus `json:"Status"`

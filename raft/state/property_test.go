@@ -51,6 +51,8 @@ func drawObject(t *rapid.T) Object {
 		v := &ClusterVolume{ID: id, Spec: VolumeSpec{Annotations: swarm.Annotations{Name: name}, Driver: addr}}
 		v.SetOn(VolumePlace{PublishStatus: volume.PublishStatus{NodeID: name, State: volume.StatePublished}})
 		return v
+	case KindDeploy:
+		return &Deploy{Stack: id, Number: 1, Secrets: map[string]string{name: addr}}
 	case KindCertificate:
 		return &Certificate{Host: id, Order: &Order{Key: []byte(addr)}}
 	default:

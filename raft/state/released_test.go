@@ -35,6 +35,12 @@ var unreleased = map[string]string{
 	"task Unreachable":              "sched does not set it",
 	"task Timeout":                  "sched does not set it",
 	"service RollbackCause":         "sched does not set it",
+	"task Readiness":                "sched does not set it",
+	"service FormerPorts":           "sched and agent/internal/control do not set it",
+	"task OneOff":                   "agent/internal/control refuses it",
+	"task Attached":                 "it needs OneOff",
+	"service PreStart.Blocked":      "sched does not set it",
+	"deploy":                        "agent/internal/control refuses it",
 	"cluster Backups":               "agent/internal/control refuses it",
 }
 

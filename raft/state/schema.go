@@ -4,7 +4,7 @@ import "fmt"
 
 // kinds in the order of snapshots: objects come before those that refer to them.
 var kinds = []Kind{KindCluster, KindNode, KindNetwork, KindSecret, KindConfig, KindVolume, KindService, KindRevision,
-	KindTask, KindVolumeSet, KindCertificate}
+	KindTask, KindVolumeSet, KindCertificate, KindDeploy}
 
 // newObject returns an empty object of a kind, nil for an unknown one.
 func newObject(k Kind) Object {
@@ -31,6 +31,8 @@ func newObject(k Kind) Object {
 		return &VolumeSet{}
 	case KindCertificate:
 		return &Certificate{}
+	case KindDeploy:
+		return &Deploy{}
 	}
 	return nil
 }
@@ -68,6 +70,10 @@ func newObjectWithKey(k Kind, key string) (Object, error) {
 		o.ID = key
 	case *Certificate:
 		o.Host = key
+	case *Deploy:
+		if err := o.setKey(key); err != nil {
+			return nil, err
+		}
 	}
 	return o, nil
 }

@@ -17,6 +17,9 @@ import (
 func newer(tree any, path string, keys map[string]bool) {
 	switch tree := tree.(type) {
 	case map[string]any:
+		if path == ".FormerPorts" { // maps, with numbers for keys
+			return
+		}
 		for _, key := range slices.Sorted(maps.Keys(tree)) {
 			newer(tree[key], path+"."+key, keys)
 		}

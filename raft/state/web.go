@@ -38,6 +38,9 @@ type Site struct {
 	H2C bool `json:"H2C,omitempty"`
 	// Log: the node that answers writes each request into its log.
 	Log bool `json:"Log,omitempty"`
+	// Standby: other services may have the route, too. One without Standby serves it, or else the one with the lowest
+	// ID. It needs DeployLevel.
+	Standby bool `json:"Standby,omitempty"`
 	// Redirect is the host to which all requests are redirected.
 	Redirect string `json:"Redirect,omitempty"`
 	// Auth is the name of the secret with the users of basic auth (ParseUsers).
@@ -66,6 +69,7 @@ func (s *Site) options() []siteOption {
 	return []siteOption{
 		{"http", &s.HTTP, nil}, {"strip", &s.Strip, nil}, {"h2c", &s.H2C, nil}, {"log", &s.Log, nil},
 		{"redirect", nil, &s.Redirect}, {"auth", nil, &s.Auth}, {"cert", nil, &s.Cert}, {"key", nil, &s.Key},
+		{"standby", &s.Standby, nil},
 	}
 }
 
@@ -154,8 +158,8 @@ func (s *Site) setOption(field string) error {
 		}
 		return nil
 	}
-	return fmt.Errorf("unknown option %q: there are http, strip, h2c, log, redirect=HOST, auth=SECRET, cert=SECRET "+
-		"and key=SECRET", Clip(name, 64))
+	return fmt.Errorf("unknown option %q: there are http, strip, h2c, log, standby, redirect=HOST, auth=SECRET, "+
+		"cert=SECRET and key=SECRET", Clip(name, 64))
 }
 
 // check refuses options that contradict each other, or would have no effect.
@@ -180,7 +184,7 @@ func (s Site) check() error {
 	return nil
 }
 
-// Route returns HOST[/PATH], which only one site of a swarm has.
+// Route returns HOST[/PATH], which only one site of a swarm has, apart from those on standby.
 func (s Site) Route() string { return s.Host + s.Path }
 
 // String returns the site as ParseSite reads it.
@@ -404,4 +408,19 @@ func (v View) AssignedWeb(s *Service) *AssignedWeb {
 		}
 	}
 	return w
+}
+
+// ServedSites calls each for the sites of all services, except those on standby whose route another service has.
+func (v View) ServedSites(each func(*Service, Site)) {
+	served := map[string]bool{}
+	for _, standby := range []bool{false, true} {
+		for _, s := range v.Services() {
+			for _, site := range s.Sites() {
+				if site.Standby == standby && !served[site.Route()] {
+					served[site.Route()] = true
+					each(s, site)
+				}
+			}
+		}
+	}
 }

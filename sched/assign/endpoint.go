@@ -1,6 +1,7 @@
 package assign
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -19,6 +20,7 @@ type endpointBody struct {
 	state     state.EndpointState
 	published bool       // it serves a port that all nodes publish, or sites
 	web       netip.Addr // state.Endpoint.WebAddr
+	former    state.FormerPorts
 }
 
 // newEndpointBody returns nil for a task that no other node needs.
@@ -36,6 +38,9 @@ func newEndpointBody(v source, t *state.Task) *endpointBody {
 		return nil
 	}
 	e := &endpointBody{task: t, state: st}
+	if s != nil {
+		e.former = s.FormerPorts[t.SpecVersion]
+	}
 	if r := v.Revision(t.ServiceID, t.SpecVersion); r != nil {
 		e.hostname = hostname(t, n, s, r.Spec.ContainerSpec)
 		e.published = publishes(r.Endpoint)
@@ -107,6 +112,8 @@ func (b *endpointBody) value(knows func(string) bool) any {
 		State:     b.state,
 		WebAddr:   b.web,
 		Addrs:     make(map[string][]netip.Addr, len(b.networks)),
+
+		FormerPorts: b.former,
 	}
 	for _, l := range t.Networks {
 		for _, p := range l.Addresses {
@@ -131,7 +138,7 @@ func (b *endpointBody) sameButState(other body) bool {
 	o, ok := other.(*endpointBody)
 	return ok && b.hostname == o.hostname && b.published == o.published && b.task.NodeID == o.task.NodeID &&
 		b.task.Slot == o.task.Slot && b.task.ServiceID == o.task.ServiceID &&
-		b.task.ServiceName == o.task.ServiceName && b.web == o.web &&
+		b.task.ServiceName == o.task.ServiceName && b.web == o.web && maps.Equal(b.former, o.former) &&
 		slices.EqualFunc(b.task.Networks, o.task.Networks, func(x, y state.Attachment) bool {
 			return x.NetworkID == y.NetworkID && slices.Equal(x.Addresses, y.Addresses)
 		})
@@ -149,6 +156,7 @@ func (b *endpointBody) share(network string) sharedEndpoint {
 		Hostname: b.hostname,
 		State:    b.state,
 		WebAddr:  b.web,
+		Former:   b.former,
 	}
 	for _, l := range t.Networks {
 		if l.NetworkID == network {

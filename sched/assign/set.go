@@ -132,6 +132,8 @@ func (s *Set) applyShare(m share, stale *stale) error {
 			Hostname:  o.Hostname,
 			State:     o.State,
 			WebAddr:   o.WebAddr,
+
+			FormerPorts: o.Former,
 		}
 		if len(o.Addrs) > 0 { // the task of a site need not be in the ingress network
 			e.Addrs = map[string][]netip.Addr{m.Network: o.Addrs}

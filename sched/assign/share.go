@@ -57,6 +57,7 @@ type sharedEndpoint struct {
 	Addrs    []netip.Addr        `json:"Addrs"`
 	State    state.EndpointState `json:"State"`
 	WebAddr  netip.Addr          `json:"WebAddr,omitzero"`
+	Former   state.FormerPorts   `json:"FormerPorts,omitempty"`
 }
 
 const (

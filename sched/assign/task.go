@@ -15,6 +15,7 @@ type taskBody struct {
 	revision *state.Revision // nil: none
 	labels   map[string]string
 	auth     string
+	former   state.FormerPorts
 	// networks are those that the node needs for this task.
 	networks []string
 }
@@ -22,7 +23,7 @@ type taskBody struct {
 func newTaskBody(v source, t *state.Task) *taskBody {
 	b := &taskBody{task: t, revision: v.Revision(t.ServiceID, t.SpecVersion)}
 	if s := v.Service(t.ServiceID); s != nil {
-		b.labels, b.auth = s.Spec.Labels, s.RegistryAuth
+		b.labels, b.auth, b.former = s.Spec.Labels, s.RegistryAuth, s.FormerPorts[t.SpecVersion]
 		if t.Hook && b.revision != nil && registryOf(&b.revision.Spec) != registryOf(&s.Spec.TaskTemplate) {
 			b.auth = "" // another registry must not get the credentials
 		}
@@ -45,7 +46,7 @@ func registryOf(spec *swarm.TaskSpec) string {
 }
 
 func (b *taskBody) value(func(string) bool) any {
-	a := state.AssignedTask{Task: *b.task, ServiceLabels: b.labels, RegistryAuth: b.auth}
+	a := state.AssignedTask{Task: *b.task, ServiceLabels: b.labels, RegistryAuth: b.auth, FormerPorts: b.former}
 	if b.revision != nil {
 		a.Spec, a.EndpointSpec = b.revision.Spec, b.task.Published(b.revision.Endpoint)
 	}
@@ -57,7 +58,7 @@ func (b *taskBody) value(func(string) bool) any {
 func (b *taskBody) same(other body) bool {
 	o := other.(*taskBody)
 	if b.revision != o.revision || !maps.Equal(b.labels, o.labels) || b.auth != o.auth ||
-		!slices.Equal(b.networks, o.networks) {
+		!slices.Equal(b.networks, o.networks) || !maps.Equal(b.former, o.former) {
 		return false
 	}
 	return b.task.Modified == o.task.Modified || isEcho(b.task, o.task)

@@ -118,12 +118,13 @@ func (p *Planner) obstacle(s *state.VolumeSet) string {
 }
 
 // inUse reports whether a task on the holder that mounts one of the volumes has not ended. With awaited, only those
-// count that a move lets finish while the others still serve: hooks, and jobs for a while.
+// count that a move lets finish while the others still serve: hooks, and for a while jobs and one-off commands.
 func (p *Planner) inUse(s *state.VolumeSet, awaited bool) bool {
 	return slices.ContainsFunc(p.View.TasksByNode(s.Holder), func(t *state.Task) bool {
 		return !state.Terminal(t.Status.State) && state.Rank(t.Status.State) >= state.Rank(swarm.TaskStateAssigned) &&
 			Mounts(p.View, t, s) &&
-			(!awaited || t.Hook || t.DesiredState == swarm.TaskStateComplete && !p.due(t.CreatedAt.Add(jobWait)))
+			(!awaited || t.Hook && !t.OneOff ||
+				t.DesiredState == swarm.TaskStateComplete && !p.due(t.CreatedAt.Add(jobWait)))
 	})
 }
 

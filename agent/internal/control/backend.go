@@ -35,6 +35,8 @@ type Backend struct {
 	Authority    func() Authority // its result may be nil
 
 	overrides Overrides
+	// restoring is set in the copy that serves a stack's rollback, which runs no hooks.
+	restoring bool
 }
 
 var _ swarmrouter.Backend = (*Backend)(nil)
@@ -137,4 +139,8 @@ func NoLeader(c Cluster) error {
 // updateOp returns the op that updates an object, which was read from a view and then changed.
 func updateOp(o state.Object, specChange bool) state.Op {
 	return state.Op{Action: state.Update, Object: o, Expected: o.Head().Modified, SpecChange: specChange}
+}
+
+func deleteOp(o state.Object) state.Op {
+	return state.Op{Action: state.Delete, Object: o, Expected: o.Head().Modified}
 }

@@ -27,7 +27,7 @@ func (r request) startRun() (any, error) {
 		switch job, _ := cron.JobOf(old.Spec.Labels); {
 		case !old.Mode().Job():
 			return nil, apierr.Invalid("service %s is no job: `meshswarm service restart` replaces its tasks, and "+
-				"`meshswarm exec` runs a command in one", name)
+				"`meshswarm run %[1]s COMMAND` runs a command beside them", name)
 		case !state.Scheduled(&old.Spec):
 			return nil, apierr.Invalid("job %s runs whenever it is updated: to run it on request instead, use "+
 				"`meshswarm service update --schedule manual %[1]s`", name)

@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/validate"
 	"github.com/meshswarm/meshswarm/agent/internal/webcert"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -29,6 +30,18 @@ func claimedSites(s *state.Service) []state.Site {
 	return sites
 }
 
+// handsOver reports whether an update only takes a route from standby, or puts it there. That is no version to which
+// a rollback should return.
+func handsOver(next, old swarm.ServiceSpec) bool {
+	for _, s := range []*swarm.ServiceSpec{&next, &old} {
+		s.Labels = maps.Clone(s.Labels)
+		if sites := s.Labels[state.LabelWeb]; sites != "" {
+			s.Labels[state.LabelWeb] = strings.ReplaceAll(sites, ",standby", "")
+		}
+	}
+	return state.SameJSON(next, old)
+}
+
 // checkSites checks the sites of a new or changed service against the rest of the swarm. In a dry run, new secrets have
 // no content.
 func checkSites(v state.View, s *state.Service, dryRun bool) error {
@@ -40,6 +53,9 @@ func checkSites(v state.View, s *state.Service, dryRun bool) error {
 		return apierr.Invalid("site %s: %s", sites[0].Route(), textWebLevel)
 	}
 	for _, site := range sites {
+		if site.Standby && v.Level() < state.DeployLevel {
+			return apierr.Invalid("site %s: the option standby %s", site.Route(), validate.NeedsUpgrade)
+		}
 		for _, name := range site.Secrets() {
 			if err := checkSiteSecret(v.SecretByName(name), name == site.Auth, dryRun); err != nil {
 				return apierr.Invalid("site %s: secret %s: %w", site.Route(), name, err)
@@ -71,9 +87,10 @@ func checkSiteSecret(s *state.Secret, auth, dryRun bool) error {
 	return err
 }
 
-// checkRoutes refuses a route that another service has, and two own certificates for one host.
+// checkRoutes refuses a route that another service has, unless one of them is on standby, and two own certificates
+// for one host.
 func checkRoutes(v state.View, s *state.Service, sites []state.Site) error {
-	routes, certs := map[string]bool{}, map[string]state.Site{}
+	routes, certs := map[string]state.Site{}, map[string]state.Site{}
 	sameCert := func(site state.Site, service string) error {
 		if own, ok := certs[site.Host]; ok && site.Cert != "" && (own.Cert != site.Cert || own.Key != site.Key) {
 			return apierr.Invalid("host %s cannot have two certificates, %s of service %s and %s of service %s: name "+
@@ -85,7 +102,7 @@ func checkRoutes(v state.View, s *state.Service, sites []state.Site) error {
 		if err := sameCert(site, s.Spec.Name); err != nil {
 			return err
 		}
-		if routes[site.Route()] = true; site.Cert != "" {
+		if routes[site.Route()] = site; site.Cert != "" {
 			certs[site.Host] = site
 		}
 	}
@@ -94,7 +111,7 @@ func checkRoutes(v state.View, s *state.Service, sites []state.Site) error {
 			continue
 		}
 		for _, site := range claimedSites(other) {
-			if routes[site.Route()] {
+			if own, ok := routes[site.Route()]; ok && !own.Standby && !site.Standby {
 				return apierr.Conflict("service %s cannot have the site %s, because service %s has it: take it away "+
 					"with `meshswarm service update --web-rm %[2]s %[3]s`", s.Spec.Name, site.Route(), other.Spec.Name)
 			}

@@ -53,6 +53,7 @@ func TestCheckSites(t *testing.T) {
 	v := siteView(t, 3, siteService("shop", "shop.test:80,cert=plain,auth=users"), gone, moving)
 	for sites, want := range map[string]string{
 		"shop.test:81":               "service next cannot have the site shop.test, because service shop has it",
+		"shop.test:81,standby":       "the option standby needs meshswarm 0.4 on all nodes",
 		"shop.test/api:80":           "",
 		"gone.test:80":               "",
 		"old.test:80":                "service moving has it",

@@ -2,6 +2,7 @@ package control
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -54,13 +55,30 @@ func (b *Backend) UpdateService(
 		order = stopsFirstWarning(v, s, old, opts.Rollback == rollbackPrevious)
 		order = append(order, volumeWarnings(v, s, old)...)
 		order = slices.Concat(order, siteWarnings(v, s, old), optionWarnings(v, s))
-		return b.serviceUpdate(s, old, opts.Rollback == rollbackPrevious), nil
+		if v.Level() >= state.DeployLevel {
+			s.KeepPorts(old, revisionsOf(v, old))
+		}
+		return append(b.serviceUpdate(s, old, opts.Rollback == rollbackPrevious), keepFailure(v, old, b.Now())...), nil
 	})
 	if err != nil {
 		return nil, err
 	}
 	out.Warnings = append(out.Warnings, order...)
 	return &out, nil
+}
+
+// revisionsOf returns the revisions that tasks of a service have, or may get.
+func revisionsOf(v state.View, s *state.Service) []*state.Revision {
+	revisions := map[uint64]*state.Revision{s.SpecVersion: v.Revision(s.ID, s.SpecVersion)}
+	if s.PreStart != nil {
+		revisions[s.PreStart.Before] = v.Revision(s.ID, s.PreStart.Before)
+	}
+	for _, t := range v.TasksByService(s.ID) {
+		if revisions[t.SpecVersion] == nil {
+			revisions[t.SpecVersion] = v.Revision(s.ID, t.SpecVersion)
+		}
+	}
+	return slices.Collect(maps.Values(revisions))
 }
 
 func checkUpdateOptions(opts swarm.ServiceUpdateOptions) error {
@@ -128,11 +146,11 @@ func (b *Backend) serviceUpdate(s, old *state.Service, rollback bool) []state.Op
 	case rollback:
 		prev := old.Spec
 		s.PreviousSpec, s.PreviousRegistryAuth = &prev, old.RegistryAuth
-	case !state.SameJSON(s.Spec, old.Spec):
+	case !state.SameJSON(s.Spec, old.Spec) && (old.PreviousSpec == nil || !handsOver(s.Spec, old.Spec)):
 		s.PreviousSpec, s.PreviousRegistryAuth = old.Before()
 	}
 	s.UpdateStatus, s.Rebalance = nil, nil
-	s.PlanHooks(old, rollback)
+	b.planHooks(s, old, rollback)
 	switch {
 	case state.Scheduled(&s.Spec): // its next run has the new spec
 	case s.JobStatus != nil:

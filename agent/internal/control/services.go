@@ -92,7 +92,7 @@ func (b *Backend) CreateService(
 		if err := b.checkService(v, s, nil); err != nil {
 			return nil, err
 		}
-		s.PlanHooks(nil, false)
+		b.planHooks(s, nil, false)
 		notes = slices.Concat(volumeWarnings(v, s, nil), siteWarnings(v, s, nil), optionWarnings(v, s))
 		return []state.Op{
 			{Action: state.Create, Object: s},

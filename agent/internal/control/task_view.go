@@ -74,6 +74,7 @@ func (v *taskView) task(t *state.Task) swarm.Task {
 		ServiceID:   t.ServiceID, Slot: t.Slot, NodeID: t.NodeID,
 		Status: t.Status, DesiredState: t.DesiredState, GenericResources: t.GenericResources, Volumes: attachments(t),
 	}
+	out.Status.PortStatus.Ports = nil // see state.Observed
 	if s := v.Service(t.ServiceID); s != nil && s.JobStatus != nil {
 		out.JobIteration = &swarm.Version{Index: t.Iteration}
 		if v.jobSlotsFromZero && t.Slot > 0 {
@@ -81,7 +82,7 @@ func (v *taskView) task(t *state.Task) swarm.Task {
 		}
 	}
 	if t.Hook {
-		out.Labels[state.LabelHook] = state.PreStartName
+		out.Labels[state.LabelHook] = t.HookName()
 	}
 	if own := state.OwnNetworkOf(&out.Spec); own != "" {
 		out.NetworksAttachments = append(out.NetworksAttachments, swarm.NetworkAttachment{Network: swarm.Network{
@@ -116,9 +117,7 @@ func (v *taskView) task(t *state.Task) swarm.Task {
 		v.publishAt(&out)
 	}
 	if t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning {
-		if e := v.portErrors(t); e != "" && out.Status.Err == "" {
-			out.Status.Err = e
-		}
+		out.Status.Err = cmp.Or(out.Status.Err, v.portErrors(t), v.notListening(t))
 		if v.unreached == nil {
 			v.unreached = state.Unreached(v.Nodes())
 		}
@@ -127,6 +126,31 @@ func (v *taskView) task(t *state.Task) swarm.Task {
 		}
 	}
 	return out
+}
+
+// notListening is the warning for a running task that does not listen on the port of a site that it has just got, or on
+// a published one for which the update has waited in vain.
+func (v *taskView) notListening(t *state.Task) string {
+	listens := state.ObservedOf(t.Status).Listens
+	if s := v.Service(t.ServiceID); s != nil && s.PreviousSpec != nil && v.Level() >= state.DeployLevel &&
+		s.Spec.Labels[state.LabelWeb] != s.PreviousSpec.Labels[state.LabelWeb] && v.upToDate(s, t) {
+		before := state.SitesOf(s.PreviousSpec.Labels)
+		for _, site := range s.Sites() {
+			if site.Port != 0 && !slices.Contains(listens, site.Port) && !slices.ContainsFunc(before,
+				func(o state.Site) bool { return o.Route() == site.Route() && o.Port == site.Port }) {
+				return fmt.Sprint("a task ", state.NotListening, site.Port, state.SiteNeedsPort)
+			}
+		}
+	}
+	if t.Readiness != nil {
+		for _, port := range t.Readiness.Published {
+			if !slices.Contains(listens, port) {
+				return fmt.Sprintf("a task %s%d, although the one before it did: its published port refuses clients",
+					state.NotListening, port)
+			}
+		}
+	}
+	return ""
 }
 
 // unreachable reports whether a task has not been told to stop, and its node cannot say whether it runs.
@@ -140,7 +164,9 @@ func unreachable(v state.View, t *state.Task) bool {
 func (v *taskView) asUnreachable(t *state.Task, out swarm.Task) swarm.Task {
 	n, st := v.Node(t.NodeID), &out.Status
 	why := "it goes on if the node returns before another task has taken over"
-	if t.Hook {
+	if t.OneOff {
+		why = "it may still be running there"
+	} else if t.Hook {
 		why = state.WhyHookWaits
 	}
 	st.State, st.Message = swarm.TaskStateAssigned, state.UnreachableMessage

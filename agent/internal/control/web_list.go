@@ -17,20 +17,18 @@ func ListSites(v state.View, now time.Time) []ownapi.Site {
 	all, settings := []ownapi.Site{}, v.WebSettings()
 	closed := map[bool][]string{true: closedOn(v, settings.HTTPPort), false: closedOn(v, settings.HTTPSPort)}
 	allClosed := webcert.PortsClosed(v)
-	for _, service := range v.Services() {
-		for _, site := range service.Sites() {
-			out := ownapi.Site{
-				Route: site.Route(), Host: site.Host, URL: settings.URL(site), Port: site.Port, Redirect: site.Redirect,
-				ServiceID: service.ID, Service: service.Spec.Name, State: ownapi.SiteReady, ClosedOn: closed[site.HTTP],
-			}
-			if v.Level() < state.WebLevel { // a manager of 0.2 accepts any label
-				out.State, out.Problem = ownapi.SiteFailed, textWebLevel
-			} else if !site.HTTP {
-				describeCertificate(&out, v.Certificate(site.Host), allClosed, now)
-			}
-			all = append(all, out)
+	v.ServedSites(func(service *state.Service, site state.Site) {
+		out := ownapi.Site{
+			Route: site.Route(), Host: site.Host, URL: settings.URL(site), Port: site.Port, Redirect: site.Redirect,
+			ServiceID: service.ID, Service: service.Spec.Name, State: ownapi.SiteReady, ClosedOn: closed[site.HTTP],
 		}
-	}
+		if v.Level() < state.WebLevel { // a manager of 0.2 accepts any label
+			out.State, out.Problem = ownapi.SiteFailed, textWebLevel
+		} else if !site.HTTP {
+			describeCertificate(&out, v.Certificate(site.Host), allClosed, now)
+		}
+		all = append(all, out)
+	})
 	slices.SortFunc(all, func(a, b ownapi.Site) int { return strings.Compare(a.Route, b.Route) })
 	return all
 }

@@ -1,10 +1,12 @@
 package dataplane
 
 import (
+	"context"
 	"net/netip"
 	"slices"
 
 	"github.com/meshswarm/meshswarm/agent/internal/web"
+	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/netstack"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -34,10 +36,13 @@ func (v view) addSites(t *netstack.Tables, server *web.Server) {
 		if !e.WebAddr.IsValid() || e.State == state.EndpointUp {
 			continue
 		}
-		for _, site := range state.SitesOf(v.Tasks[id].ServiceLabels) {
-			if at := netip.AddrPortFrom(e.WebAddr, site.Port); site.Port != 0 && !slices.Contains(t.Sites, at) {
-				t.Sites = append(t.Sites, at)
-			}
+		for _, port := range e.FormerPorts.Sites(v.Tasks[id].ServiceLabels) {
+			t.Sites = append(t.Sites, netip.AddrPortFrom(e.WebAddr, port))
 		}
 	}
+}
+
+// Listeners is task.Config.Listeners.
+func (p *Plane) Listeners(ctx context.Context, task string) ([]netip.AddrPort, error) {
+	return sandbox.Listeners(ctx, p.sandboxDir(task))
 }

@@ -301,6 +301,9 @@ func (v view) port(p swarm.PortConfig, service string, at []netip.Addr, tasks ..
 	}
 	for _, e := range tasks {
 		if b, ok := v.portBackend(e); ok {
+			if !port.Host {
+				b.Target = e.FormerPorts.Target(p)
+			}
 			port.Backends = append(port.Backends, b)
 		}
 	}

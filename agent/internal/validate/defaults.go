@@ -52,8 +52,7 @@ func normalize(in swarm.ServiceSpec) (swarm.ServiceSpec, error) {
 	}
 	s.Networks = nil //lint:ignore SA1019 see above
 	s.EndpointSpec = endpointDefaults(s.EndpointSpec, state.OwnNetworkOf(&s.TaskTemplate) == network.NetworkHost)
-	s.UpdateConfig = state.ShownUpdateConfig(s.UpdateConfig)
-	s.RollbackConfig = state.ShownUpdateConfig(s.RollbackConfig)
+	state.FillUpdateConfigs(&s, state.ShownUpdateConfig)
 	return s, validateService(&s)
 }
 
@@ -90,8 +89,7 @@ func WithDefaults(s swarm.ServiceSpec) swarm.ServiceSpec {
 	t.RestartPolicy = restartDefaults(t.RestartPolicy)
 	t.Placement = cmp.Or(t.Placement, &swarm.Placement{})
 	if !state.ModeOf(s.Mode).Job() {
-		s.UpdateConfig = updateDefaults(s.UpdateConfig)
-		s.RollbackConfig = updateDefaults(s.RollbackConfig)
+		state.FillUpdateConfigs(&s, updateDefaults)
 	}
 	if s.EndpointSpec == nil {
 		s.EndpointSpec = &swarm.EndpointSpec{Mode: swarm.ResolutionModeVIP}

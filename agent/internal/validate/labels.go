@@ -39,6 +39,10 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 				return apierr.Invalid("invalid label %s=%q: must be a duration of at least %s, such as 10m",
 					k, value, state.MinUpdateTimeout)
 			}
+		case k == state.LabelUpdateOrder:
+			if value != state.OrderAuto {
+				return apierr.Invalid(`invalid label %s=%q: must be "auto"; --update-order sets the others`, k, value)
+			}
 		case k == state.LabelWeb:
 			if err := validateSites(s); err != nil {
 				return err
@@ -61,7 +65,8 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 			}
 		default:
 			known := slices.Concat(state.TaskLabels, scheduleLabels,
-				[]string{state.LabelRebalance, state.LabelUpdateTimeout, state.LabelWeb, volumeLabels + "*"})
+				[]string{state.LabelRebalance, state.LabelUpdateOrder, state.LabelUpdateTimeout, state.LabelWeb,
+					volumeLabels + "*"})
 			return apierr.Invalid("unknown label %s: of those that start with %q there are %s and %sPORT/PROTOCOL",
 				k, state.LabelPrefix, strings.Join(known, ", "), state.LabelPublish)
 		}
@@ -84,8 +89,14 @@ func validateTaskLabels(s *swarm.ServiceSpec) error {
 	return validateSecretEnv(s)
 }
 
-// checkTaskLabels refuses state.TaskLabels while a node or a later leader could ignore them.
+// NeedsUpgrade ends the refusal of something that waits for state.DeployLevel.
+const NeedsUpgrade = "needs meshswarm 0.4 on all nodes: upgrade them first (`meshswarm doctor` names them)"
+
+// checkTaskLabels refuses labels while a node or a later leader could ignore them.
 func checkTaskLabels(v state.View, s *state.Service) error {
+	if s.Spec.Labels[state.LabelUpdateOrder] != "" && v.Level() < state.DeployLevel {
+		return apierr.Invalid("label %s %s", state.LabelUpdateOrder, NeedsUpgrade)
+	}
 	for _, key := range state.TaskLabels {
 		if _, ok := state.TaskSpecOf(&s.Spec).ContainerSpec.Labels[key]; ok && v.Level() < runtimeLevel {
 			return apierr.Invalid("label %s: a node of the swarm runs an older meshswarm, which would ignore it: "+

@@ -22,13 +22,19 @@ const (
 	retryPause  = 25 * time.Millisecond
 	// maxResends is how many more tasks get a request that one has not answered. It may be what has crashed that one.
 	maxResends = 2
+	// When the last task of a site is told to stop, requests wait for its successor: at most maxHeld of them, until
+	// holdTime has passed, or until the service has had no task at all for holdGap.
+	holdTime = time.Minute
+	holdGap  = 3 * time.Second
+	maxHeld  = 1024
 )
 
 var errNoTask = errors.New("no task serves")
 
-// pool balances requests over the tasks that serve one port of a service.
+// pool balances the requests of a route over the tasks that serve it.
 type pool struct {
 	next    atomic.Uint32
+	held    atomic.Int32
 	serving atomic.Pointer[serving]
 }
 
@@ -36,13 +42,50 @@ type pool struct {
 type serving struct {
 	tasks []*task
 	since time.Time
+	// replacing is set if there are none because the last ones were told to stop. Requests then wait until holdEnd.
+	replacing, others bool
+	holdEnd           time.Time
+	outdated          chan struct{} // closed when the pool has other tasks
 }
 
-func (p *pool) set(tasks []*task) {
+// set replaces the tasks that serve. others is set if the service has some that start or stop.
+func (p *pool) set(tasks []*task, others bool) {
 	slices.SortFunc(tasks, func(a, b *task) int { return strings.Compare(a.id, b.id) })
-	if last := p.serving.Load(); last == nil || !slices.Equal(last.tasks, tasks) {
-		p.serving.Store(&serving{tasks, time.Now()})
+	last := p.serving.Load()
+	same := last != nil && slices.Equal(last.tasks, tasks)
+	if same && (!last.replacing || last.others == others) {
+		return
 	}
+	next := &serving{tasks: tasks, since: time.Now(), others: others, outdated: make(chan struct{})}
+	if same {
+		next.since, next.replacing = last.since, true
+	} else if last != nil && len(tasks) == 0 {
+		next.replacing = slices.ContainsFunc(last.tasks, func(t *task) bool { return t.draining.Load() })
+	}
+	if next.replacing {
+		next.holdEnd = next.since.Add(holdTime)
+		if !others && time.Until(next.holdEnd) > holdGap {
+			next.holdEnd = time.Now().Add(holdGap)
+		}
+	}
+	if p.serving.Store(next); last != nil {
+		close(last.outdated)
+	}
+}
+
+// hold delays a request that finds no task, and reports whether it should look again.
+func (p *pool) hold(r *http.Request, now *serving, began time.Time) bool {
+	defer p.held.Add(-1)
+	if p.held.Add(1) > maxHeld || !now.replacing {
+		return false
+	}
+	select {
+	case <-now.outdated:
+		return true
+	case <-time.After(min(time.Until(now.holdEnd), holdTime-time.Since(began))):
+	case <-r.Context().Done():
+	}
+	return false
 }
 
 // pick returns the next task in turn that has not been tried; one that is avoided only if there is no other.
@@ -72,12 +115,16 @@ func (p *pool) roundTrip(r *http.Request, h2c bool, began time.Time) (resp *http
 	if trace := httptrace.ContextClientTrace(r.Context()); trace != nil && repeatable(r) {
 		trace.WroteHeaders = func() { written.Store(true) }
 	}
-	for resends, late := 0, false; ; {
+	for resends, late, dialling := 0, false, began; ; {
 		now := p.serving.Load()
 		next := p.pick(now.tasks, tried)
 		if next == nil {
 			if len(now.tasks) == 0 {
-				return nil, t, errNoTask
+				if !p.hold(r, now, began) {
+					return nil, t, errNoTask
+				}
+				dialling = time.Now()
+				continue
 			}
 			if !late && time.Since(now.since) > startupTime || ctxtime.Sleep(r.Context(), retryPause) != nil {
 				return nil, t, err
@@ -96,7 +143,7 @@ func (p *pool) roundTrip(r *http.Request, h2c bool, began time.Time) (resp *http
 		switch {
 		case resends > maxResends:
 			return nil, t, err
-		case unsent && !consumed(r) && time.Since(began) < dialPatience:
+		case unsent && !consumed(r) && time.Since(dialling) < dialPatience:
 			t.failed.Store(time.Now().UnixNano())
 			timeout, ok := errors.AsType[net.Error](err)
 			late = late || ok && timeout.Timeout() // a busy node is late, and a dead one leaves the assignments

@@ -17,21 +17,16 @@ type routes struct {
 	settings state.WebSettings
 	// hosts has the sites of each host, the longest path first.
 	hosts map[string][]*site
-	pools map[poolKey]*pool
 	tasks map[taskKey]*task
 }
 
 // site is a state.Site with what serves it.
 type site struct {
 	*state.Site
-	pool     *pool             // nil for a redirect
+	service  string
+	pool     *pool
 	users    map[string]string // hashes by name
 	counters *counters
-}
-
-type poolKey struct {
-	service string
-	port    uint16
 }
 
 // Assign follows new assignments. When it returns, no new request goes to a task that does not serve in them.
@@ -39,40 +34,48 @@ func (s *Server) Assign(a state.Assignments) {
 	s.assigning.Lock()
 	defer s.assigning.Unlock()
 	last := s.routes.Load()
-	next := &routes{hosts: map[string][]*site{}, pools: map[poolKey]*pool{}, tasks: map[taskKey]*task{}}
+	next := &routes{hosts: map[string][]*site{}, tasks: map[taskKey]*task{}}
 	for id, service := range a.Services {
 		if service.Web != nil {
 			next.addSites(id, service.Web, last)
 		}
 	}
-	for _, sites := range next.hosts {
-		slices.SortFunc(sites, func(a, b *site) int { return cmp.Compare(len(b.Path), len(a.Path)) })
-	}
 	endpoints := map[string][]state.Endpoint{}
 	for _, e := range a.Endpoints {
-		if e.WebAddr.IsValid() && e.State != state.EndpointUp {
+		if e.WebAddr.IsValid() && (e.NodeID == s.cfg.NodeID || a.Nodes[e.NodeID].Mesh.Addr.IsValid()) {
 			endpoints[e.ServiceID] = append(endpoints[e.ServiceID], e)
 		}
 	}
-	for key, p := range next.pools {
-		var serving []*task
-		for _, e := range endpoints[key.service] {
-			k := taskKey{id: e.TaskID, addr: netip.AddrPortFrom(e.WebAddr, key.port)}
-			if e.NodeID != s.cfg.NodeID {
-				if k.node = a.Nodes[e.NodeID].Mesh.Addr; !k.node.IsValid() {
+	for _, sites := range next.hosts {
+		slices.SortFunc(sites, func(a, b *site) int { return cmp.Compare(len(b.Path), len(a.Path)) })
+		for _, site := range sites {
+			var serving []*task
+			for _, e := range endpoints[site.service] {
+				if e.State == state.EndpointUp || site.Port == 0 {
 					continue
 				}
+				k := taskKey{id: e.TaskID, addr: netip.AddrPortFrom(e.WebAddr, e.FormerPorts.Site(*site.Site))}
+				if e.NodeID != s.cfg.NodeID {
+					k.node = a.Nodes[e.NodeID].Mesh.Addr
+				}
+				t := cmp.Or(next.tasks[k], last.tasks[k])
+				if t == nil {
+					t = &task{taskKey: k, cfg: &s.cfg}
+				}
+				next.tasks[k] = t
+				if t.draining.Store(e.State == state.EndpointDraining); e.State == state.EndpointServing {
+					serving = append(serving, t)
+				}
 			}
-			t := last.tasks[k]
-			if t == nil {
-				t = &task{taskKey: k, cfg: &s.cfg}
-			}
-			next.tasks[k] = t
-			if t.draining.Store(e.State == state.EndpointDraining); e.State == state.EndpointServing {
-				serving = append(serving, t)
-			}
+			site.pool.set(serving, len(endpoints[site.service]) > len(serving))
 		}
-		p.set(serving)
+	}
+	for k, t := range last.tasks {
+		// One that has lost its route still answers the requests that it has.
+		if e := a.Endpoints[k.id]; next.tasks[k] == nil && e.WebAddr == k.addr.Addr() && e.State != state.EndpointUp {
+			t.draining.Store(true)
+			next.tasks[k] = t
+		}
 	}
 	s.routes.Store(next)
 	for k, t := range last.tasks {
@@ -88,19 +91,18 @@ func (s *Server) Assign(a state.Assignments) {
 func (rs *routes) addSites(service string, web *state.AssignedWeb, last *routes) {
 	rs.settings = web.Settings
 	for i := range web.Sites {
-		s := &site{Site: &web.Sites[i], users: web.Users[web.Sites[i].Auth]}
+		s := &site{Site: &web.Sites[i], service: service, users: web.Users[web.Sites[i].Auth]}
 		if old := last.find(s.Host, s.Path); old != nil && old.Path == s.Path {
-			s.counters = old.counters
+			s.counters, s.pool = old.counters, old.pool
 		} else {
-			s.counters = new(counters)
+			s.counters, s.pool = new(counters), new(pool)
 		}
-		if key := (poolKey{service, s.Port}); s.Redirect == "" {
-			if s.pool = cmp.Or(rs.pools[key], last.pools[key]); s.pool == nil {
-				s.pool = new(pool)
-			}
-			rs.pools[key] = s.pool
+		sites := rs.hosts[s.Host]
+		if i := slices.IndexFunc(sites, func(o *site) bool { return o.Path == s.Path }); i < 0 {
+			rs.hosts[s.Host] = append(sites, s)
+		} else if sites[i].Standby && (!s.Standby || service < sites[i].service) {
+			sites[i] = s
 		}
-		rs.hosts[s.Host] = append(rs.hosts[s.Host], s)
 	}
 }
 

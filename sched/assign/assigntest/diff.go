@@ -77,7 +77,8 @@ func equal[V any](a, b V) bool { return cmp.Equal(a, b, Equate) }
 func sameTask(a, b state.AssignedTask) bool {
 	if a.Task.Modified != 0 && a.Task.Modified == b.Task.Modified && a.Spec.ContainerSpec != nil &&
 		a.Spec.ContainerSpec == b.Spec.ContainerSpec && a.EndpointSpec == b.EndpointSpec {
-		return a.RegistryAuth == b.RegistryAuth && maps.Equal(a.ServiceLabels, b.ServiceLabels)
+		return a.RegistryAuth == b.RegistryAuth && maps.Equal(a.ServiceLabels, b.ServiceLabels) &&
+			maps.Equal(a.FormerPorts, b.FormerPorts)
 	}
 	return equal(withoutReport(a), withoutReport(b))
 }
@@ -86,5 +87,6 @@ func sameTask(a, b state.AssignedTask) bool {
 func sameEndpoint(a, b state.Endpoint) bool {
 	return a.TaskID == b.TaskID && a.ServiceID == b.ServiceID && a.NodeID == b.NodeID && a.Slot == b.Slot &&
 		a.Name == b.Name && a.Hostname == b.Hostname && a.State == b.State && a.WebAddr == b.WebAddr &&
+		maps.Equal(a.FormerPorts, b.FormerPorts) &&
 		maps.EqualFunc(a.Addrs, b.Addrs, slices.Equal) && maps.EqualFunc(a.Aliases, b.Aliases, slices.Equal)
 }

@@ -157,6 +157,9 @@ func newEndpoint(v state.View, t *state.Task) (endpoint, bool) {
 	if s != nil && s.Spec.Labels[state.LabelWeb] != "" && len(t.Networks) > 0 && len(t.Networks[0].Addresses) > 0 {
 		e.WebAddr = t.Networks[0].Addresses[0].Addr()
 	}
+	if s != nil {
+		e.FormerPorts = s.FormerPorts[t.SpecVersion]
+	}
 	r := v.Revision(t.ServiceID, t.SpecVersion)
 	if r == nil {
 		return e, true
@@ -254,7 +257,7 @@ func (x *Index) Assign(nodeID string) state.Assignments {
 func (x *Index) task(t *state.Task) state.AssignedTask {
 	a := state.AssignedTask{Task: *t}
 	if s := x.view.Service(t.ServiceID); s != nil {
-		a.ServiceLabels, a.RegistryAuth = s.Spec.Labels, s.RegistryAuth
+		a.ServiceLabels, a.RegistryAuth, a.FormerPorts = s.Spec.Labels, s.RegistryAuth, s.FormerPorts[t.SpecVersion]
 	}
 	if r := x.view.Revision(t.ServiceID, t.SpecVersion); r != nil {
 		a.Spec, a.EndpointSpec = r.Spec, t.Published(r.Endpoint)

@@ -1,0 +1,281 @@
+package control
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/docker/docker/api/server/httputils"
+	"github.com/docker/docker/api/types/registry"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/validate"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	// orphanedHistory is how long the history of a stack without services is kept at least, after its last deploy.
+	orphanedHistory = 7 * 24 * time.Hour
+	// updateLag is how long after a deploy has been applied an update may begin that still belongs to it.
+	updateLag = time.Minute
+	// quietDeploy is how long an unfinished deploy may change nothing before it counts as interrupted.
+	quietDeploy = 2 * time.Minute
+	// crashCycle is the longest time from one crash of a task in a loop to the next.
+	crashCycle     = 6 * time.Minute
+	maxDeployError = 1 << 10
+	maxStackName   = 255
+)
+
+// listDeploys returns the history of a stack, each entry with an outcome.
+func (r request) listDeploys() (any, error) {
+	if r.view.Level() < state.DeployLevel {
+		return nil, apierr.NotSupported("the history of stacks %s", validate.NeedsUpgrade)
+	}
+	all := []*state.Deploy{}
+	for _, d := range r.view.Deploys(r.object) {
+		judged := *d
+		judged.Outcome, judged.Error = outcomeOf(r.view, d, r.Now())
+		all = append(all, &judged)
+	}
+	return all, nil
+}
+
+// outcomeOf returns the stored outcome of a deploy, or else what has become of its services so far.
+func outcomeOf(v state.View, d *state.Deploy, now time.Time) (state.Outcome, string) {
+	if d.Outcome != "" {
+		return d.Outcome, d.Error
+	} else if d.Applied.IsZero() {
+		return state.DeployUnfinished, ""
+	}
+	outcome := state.DeploySucceeded
+	for _, deployed := range d.Services {
+		s := v.ServiceByName(deployed.Spec.Name)
+		if s == nil || !visibleService(s) {
+			continue
+		}
+		u := s.UpdateStatus
+		ours := u != nil && u.StartedAt != nil && !u.StartedAt.Before(d.CreatedAt) &&
+			u.StartedAt.Before(d.Applied.Add(updateLag))
+		switch {
+		case ours && u.State == swarm.UpdateStateUpdating:
+			outcome = state.DeployInProgress
+		case ours && u.State != swarm.UpdateStateCompleted:
+			return state.DeployFailed, fmt.Sprintf("service %s: %s", s.Spec.Name, cmp.Or(s.RollbackCause, u.Message))
+		case s.CreatedAt.Before(d.CreatedAt):
+		default:
+			for _, t := range v.TasksByService(s.ID) {
+				// A crash loop that began later is not the deploy's fault.
+				if shouldRun(t) && t.Crashes > 1 && now.Sub(d.Applied) < time.Duration(t.Crashes)*crashCycle &&
+					(t.RunningAt.IsZero() || now.Sub(t.RunningAt) < state.DefaultMonitor) {
+					return state.DeployFailed, fmt.Sprintf("service %s: its tasks keep failing", s.Spec.Name)
+				}
+				if shouldRun(t) && state.Rank(t.Status.State) < state.Rank(swarm.TaskStateRunning) {
+					outcome = state.DeployInProgress
+				}
+			}
+		}
+	}
+	return outcome, ""
+}
+
+// LeftBehind returns, by stack, the services that lack their images of a deploy which does not seem to go on.
+func LeftBehind(v state.View, now time.Time) map[string][]string {
+	seen, left := map[string]bool{}, map[string][]string{}
+	for _, d := range slices.Backward(v.Deploys("")) {
+		newest := !seen[d.Stack]
+		if seen[d.Stack] = true; !newest || d.Outcome != "" || !d.Applied.IsZero() {
+			continue
+		}
+		active, exists := now.Sub(d.CreatedAt) < quietDeploy, false
+		var names []string
+		for _, deployed := range d.Services {
+			s := v.ServiceByName(deployed.Spec.Name)
+			if s == nil || s.Spec.TaskTemplate.ContainerSpec.Image != deployed.Spec.TaskTemplate.ContainerSpec.Image {
+				names = append(names, deployed.Spec.Name)
+			}
+			if s != nil {
+				exists, active = true, active || updating(s) || now.Sub(s.UpdatedAt) < quietDeploy
+			}
+		}
+		if exists && !active && len(names) > 0 {
+			left[d.Stack] = names
+		}
+	}
+	return left
+}
+
+// keepFailure stores the outcome of a stack's last deploy if that has failed, before an update of one of its services
+// erases the evidence.
+func keepFailure(v state.View, s *state.Service, now time.Time) []state.Op {
+	stack := s.Spec.Labels[state.LabelStack]
+	if stack == "" {
+		return nil
+	}
+	history := v.Deploys(stack)
+	if len(history) == 0 || history[len(history)-1].Outcome != "" {
+		return nil
+	}
+	last := *history[len(history)-1]
+	if last.Outcome, last.Error = outcomeOf(v, &last, now); last.Outcome != state.DeployFailed {
+		return nil
+	}
+	return []state.Op{updateOp(last.Clone(), false)}
+}
+
+// createDeploy adds an entry to the history of a stack, and deletes those that are too old.
+func (r request) createDeploy() (any, error) {
+	var spec ownapi.DeploySpec
+	if err := httputils.ReadJSON(r.Request, &spec); err != nil {
+		return nil, err
+	}
+	if len(r.object) > maxStackName {
+		return nil, apierr.Invalid("the name of a stack has at most %d bytes", maxStackName)
+	}
+	for _, s := range spec.Services {
+		if err := checkDeployed(&s.Spec, r.object); err != nil {
+			return nil, err
+		}
+	}
+	var made ownapi.DeployEnd
+	err := r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+		if v.Level() < state.DeployLevel {
+			return nil, apierr.NotSupported("the history of stacks %s", validate.NeedsUpgrade)
+		}
+		d := &state.Deploy{Stack: r.object, Number: 1, User: r.URL.Query().Get(ownapi.ParamUser),
+			Restores: spec.Restores, Services: spec.Services}
+		if spec.Found {
+			d.User, d.Found, d.Applied, d.Outcome = "", true, r.Now(), state.DeploySucceeded
+		}
+		noteSecrets(v, d)
+		ops, history := orphanedDeploys(v, d.Stack, r.Now()), v.Deploys(d.Stack)
+		if len(history) > 0 {
+			last := history[len(history)-1].Clone()
+			if last.Outcome, last.Error = outcomeOf(v, last, r.Now()); last.Outcome == state.DeployInProgress {
+				last.Outcome = state.DeploySuperseded
+			}
+			d.Number, history[len(history)-1], ops = last.Number+1, last, append(ops, updateOp(last, false))
+		}
+		if len(history) >= state.MaxDeploys {
+			oldest := history[0]
+			if !slices.ContainsFunc(history[1:], func(o *state.Deploy) bool { return o.Outcome == oldest.Outcome }) &&
+				oldest.Outcome == state.DeploySucceeded {
+				oldest = history[1] // a series of failures must not push out the way back
+			}
+			ops = append(ops, deleteOp(oldest))
+		}
+		made.Number = d.Number
+		return append(ops, state.Op{Action: state.Create, Object: d}), nil
+	})
+	return made, err
+}
+
+// checkDeployed refuses a spec that the readers of a history could not handle. A rollback validates the rest.
+func checkDeployed(s *swarm.ServiceSpec, stack string) error {
+	c := s.TaskTemplate.ContainerSpec
+	if c == nil || s.Labels[state.LabelStack] != stack || slices.Contains(c.Secrets, nil) ||
+		slices.Contains(c.Configs, nil) {
+		return apierr.Invalid("service %s is not a service of stack %s", state.Clip(s.Name, 64), stack)
+	}
+	return nil
+}
+
+// noteSecrets adds the IDs of a deploy's secrets that exist by now.
+func noteSecrets(v state.View, d *state.Deploy) {
+	for _, s := range d.Services {
+		for _, name := range state.SecretNames(&s.Spec) {
+			if secret := v.SecretByName(name); secret != nil && d.Secrets[name] == "" {
+				if d.Secrets == nil {
+					d.Secrets = map[string]string{}
+				}
+				d.Secrets[name] = secret.ID
+			}
+		}
+	}
+}
+
+// orphanedDeploys deletes the history of one stack that was removed long ago, by a client that knows no history.
+func orphanedDeploys(v state.View, except string, now time.Time) (ops []state.Op) {
+	alive := map[string]bool{except: true}
+	for _, s := range v.Services() {
+		alive[s.Spec.Labels[state.LabelStack]] = true
+	}
+	for _, d := range slices.Backward(v.Deploys("")) {
+		if !alive[d.Stack] && now.Sub(d.CreatedAt) > orphanedHistory {
+			for _, old := range v.Deploys(d.Stack) {
+				ops = append(ops, deleteOp(old))
+			}
+			break
+		}
+		alive[d.Stack] = true
+	}
+	return ops
+}
+
+// endDeploy records how far a deploy has got.
+func (r request) endDeploy() (any, error) {
+	var end ownapi.DeployEnd
+	if err := httputils.ReadJSON(r.Request, &end); err != nil {
+		return nil, err
+	}
+	return nil, r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+		history := v.Deploys(r.object)
+		i := slices.IndexFunc(history, func(d *state.Deploy) bool { return d.Number == end.Number })
+		if i < 0 {
+			return nil, apierr.NotFound("stack %s has no deploy %d", r.object, end.Number)
+		}
+		d := history[i].Clone()
+		if noteSecrets(v, d); end.Applied && d.Applied.IsZero() {
+			d.Applied = r.Now()
+		}
+		if end.Error != "" {
+			d.Outcome, d.Error = state.DeployFailed, state.Clip(end.Error, maxDeployError)
+		} else if end.Succeeded {
+			d.Outcome, d.Error = state.DeploySucceeded, ""
+		}
+		return []state.Op{updateOp(d, false)}, nil
+	})
+}
+
+// removeDeploys deletes the history of a stack.
+func (r request) removeDeploys() (any, error) {
+	return nil, r.transaction(func(_ Cluster, v state.View) (ops []state.Op, _ error) {
+		for _, d := range v.Deploys(r.object) {
+			ops = append(ops, deleteOp(d))
+		}
+		return ops, nil
+	})
+}
+
+// restoreService creates or updates a service without running its hooks.
+func (r request) restoreService() (any, error) {
+	var c ownapi.Change
+	var spec swarm.ServiceSpec
+	if err := httputils.ReadJSON(r.Request, &c); err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(c.Spec, &spec); err != nil {
+		return nil, apierr.Invalid("the service's spec: %w", err)
+	}
+	b, auth := *r.Backend, r.Header.Get(registry.AuthHeader)
+	if b.restoring = true; c.ID == "" {
+		return b.CreateService(spec, auth, false)
+	}
+	return b.UpdateService(c.ID, c.Version, spec, swarm.ServiceUpdateOptions{EncodedRegistryAuth: auth}, false)
+}
+
+// planHooks is state.Service.PlanHooks. The status says at once that a hook is due, so that no client takes the time
+// until the leader's next pass for its end.
+func (b *Backend) planHooks(s, old *state.Service, rollback bool) {
+	switch s.PlanHooks(old, rollback); {
+	case b.restoring:
+		s.PreStart, s.UpdateStatus = nil, nil
+	case s.PreStart != nil && s.UpdateStatus == nil:
+		s.UpdateStatus = &swarm.UpdateStatus{
+			State: swarm.UpdateStateUpdating, StartedAt: new(b.Now()), Message: state.PreStartRuns,
+		}
+	}
+}

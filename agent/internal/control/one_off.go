@@ -1,0 +1,86 @@
+package control
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/docker/docker/api/server/httputils"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/validate"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// maxOneOffs limits the one-off commands of a service that have not ended.
+const maxOneOffs = 16
+
+// createOneOff makes the task of a one-off command. It is held at READY, so that its client can attach first.
+func (r request) createOneOff() (any, error) {
+	var spec ownapi.OneOffSpec
+	if err := httputils.ReadJSON(r.Request, &spec); err != nil {
+		return nil, err
+	}
+	if len(spec.Command)+len(spec.Entrypoint) == 0 || spec.Timeout < 0 || spec.Timeout > 1000*time.Hour {
+		return nil, apierr.Invalid("a one-off command needs a command line, and a time limit of at most 1000h")
+	}
+	id := state.NewID()
+	err := change(r.Backend, FindService, r.object, func(v state.View, s *state.Service) ([]state.Op, error) {
+		if v.Level() < state.DeployLevel {
+			return nil, apierr.NotSupported("a one-off command %s", validate.NeedsUpgrade)
+		}
+		slot, open := 0, 0
+		for _, t := range v.TasksByService(s.ID) {
+			if t.OneOff && !state.Terminal(t.Status.State) {
+				open++
+			} else if !t.Hook && t.Slot > 0 && shouldRun(t) && (slot == 0 || t.Slot < slot) {
+				slot = t.Slot
+			}
+		}
+		if open >= maxOneOffs {
+			return nil, apierr.Conflict("service %s has %d one-off commands in progress, which is the limit: see "+
+				"`meshswarm service ps %[1]s`", s.Spec.Name, open)
+		}
+		rev := s.OneOffRevision(v, spec.Hook)
+		rev.Spec.ContainerSpec.TTY, rev.Spec.ContainerSpec.OpenStdin = spec.TTY, true
+		whole := swarm.ServiceSpec{Annotations: swarm.Annotations{Name: s.Spec.Name}, TaskTemplate: rev.Spec}
+		if _, err := validate.Service(whole); err != nil {
+			return nil, err
+		}
+		t := &state.Task{
+			ID: id, ServiceID: s.ID, ServiceName: s.Spec.Name, SpecVersion: rev.SpecVersion, Slot: cmp.Or(slot, 1),
+			Hook: true, OneOff: true, Timeout: cmp.Or(spec.Timeout, state.DefaultOneOffTimeout),
+			DesiredState: swarm.TaskStateReady,
+			Status:       swarm.TaskStatus{Timestamp: r.Now(), State: swarm.TaskStateNew, Message: "created"},
+		}
+		return []state.Op{{Action: state.Create, Object: rev}, {Action: state.Create, Object: t}}, nil
+	})
+	return ownapi.OneOff{TaskID: id}, err
+}
+
+func (r request) startOneOff() (any, error) {
+	return nil, r.changeOneOff(func(t *state.Task) { t.Attached = true })
+}
+
+func (r request) stopOneOff() (any, error) {
+	return nil, r.changeOneOff(func(t *state.Task) {
+		if t.DesiredState = swarm.TaskStateShutdown; state.Rank(t.Status.State) < state.Rank(swarm.TaskStateAssigned) {
+			t.Status.State, t.Status.Message = swarm.TaskStateShutdown, "shutdown before it was assigned"
+		}
+	})
+}
+
+// changeOneOff changes the task of a one-off command, unless that has been told to stop.
+func (r request) changeOneOff(edit func(*state.Task)) error {
+	return change(r.Backend, FindTask, r.object, func(_ state.View, old *state.Task) ([]state.Op, error) {
+		if !old.OneOff {
+			return nil, apierr.Invalid("task %s is not a one-off command", old.ID)
+		} else if !shouldRun(old) {
+			return nil, nil
+		}
+		t := old.Clone()
+		edit(t)
+		return []state.Op{updateOp(t, false)}, nil
+	})
+}

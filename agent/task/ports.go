@@ -1,0 +1,192 @@
+package task
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	// publishedWait bounds the wait for published ports, which a new version may have given up on purpose.
+	publishedWait = time.Minute
+	// A task's sockets are read again after a tenth of the time for which it has been watched, within these bounds.
+	minLook, maxReadyLook, maxLook = 20 * time.Millisecond, 500 * time.Millisecond, time.Minute
+	// quietWait is how long a task may wait for its ports without a message.
+	quietWait = time.Second
+	// maxMessages limits the messages about a task's ports, because the leader takes each for progress.
+	maxMessages = 10
+	// maxNamed limits the addresses in such a message.
+	maxNamed = 8
+)
+
+// errFinished is the end of a task with exit code 0 while it is watched.
+var errFinished = errors.New("the task has finished")
+
+// start starts a task, and waits until it listens on the ports of its state.Readiness.
+func (r *runner) start(ctx context.Context) error {
+	want := r.task().Task.Readiness
+	if err := r.ctl.Start(ctx); err != nil || want == nil || r.w.cfg.Listeners == nil {
+		return err
+	}
+	began, messages := time.Now(), 0
+	return r.watchWhile(ctx, func() (time.Duration, bool) {
+		t, waited := r.task(), time.Since(began)
+		if len(t.Task.Networks) == 0 {
+			return 0, false
+		}
+		all, err := r.w.cfg.Listeners(ctx, r.id)
+		missing := without(t.FormerPorts.Sites(t.ServiceLabels), want.Except)
+		if waited < min(publishedWait, state.UpdateTimeout(t.ServiceLabels)/2) {
+			missing = append(missing, want.Published...)
+		}
+		if missing = without(missing, reachable(all)); len(missing) == 0 {
+			r.status.PortStatus = r.observed(t, reachable(all)).PortStatus()
+			return 0, false
+		}
+		if text := notListening(missing[0], all, err); waited > quietWait && text != r.status.Message &&
+			messages < maxMessages && ctx.Err() == nil {
+			messages++
+			r.setMessage(text)
+		}
+		return min(max(waited/10, minLook), maxReadyLook), true
+	})
+}
+
+// wait is Controller.Wait. Meanwhile it reports on which of its ports the task listens, for its successor's Readiness.
+func (r *runner) wait(ctx context.Context) error {
+	began := time.Now()
+	return r.watchWhile(ctx, func() (time.Duration, bool) {
+		t, was := r.task(), r.status.PortStatus
+		r.lookForVolumes(ctx)
+		ports := servedPorts(t)
+		missing := func() bool { return len(without(ports, state.ObservedOf(r.status).Listens)) > 0 }
+		if r.w.cfg.Listeners != nil && missing() {
+			listens := ports // a sandbox of 0.3 cannot tell, and a needless wait is bounded
+			if all, err := r.w.cfg.Listeners(ctx, r.id); err == nil || ctx.Err() != nil {
+				listens = reachable(all)
+			}
+			r.status.PortStatus = r.observed(t, listens).PortStatus()
+		}
+		if !slices.Equal(was.Ports, r.status.PortStatus.Ports) {
+			r.w.publish(r.id, r.status)
+		}
+		if r.w.cfg.Listeners == nil || !missing() {
+			return 0, true
+		}
+		return min(max(time.Since(began)/10, 5*minLook), maxLook), true
+	})
+}
+
+// watchWhile calls look until it returns false, or the task has ended. It calls it again after each new order, and
+// after the pause that it has returned, unless that is 0.
+func (r *runner) watchWhile(ctx context.Context, look func() (pause time.Duration, again bool)) error {
+	pause, again := look()
+	if !again {
+		return nil
+	}
+	waiting, cancel := context.WithCancel(ctx)
+	defer cancel()
+	ended := make(chan error, 1)
+	go func() { ended <- r.ctl.Wait(waiting) }()
+	for ; again; pause, again = look() {
+		var due <-chan time.Time
+		if pause > 0 {
+			due = time.After(pause)
+		}
+		select {
+		case err := <-ended:
+			if err == nil {
+				return errFinished
+			}
+			return err
+		case <-due:
+		case <-r.wake:
+		}
+	}
+	cancel()
+	<-ended // the next Wait finds the same
+	return nil
+}
+
+// lookForVolumes notes in the status if a task has no volumes, where the order of its updates depends on that.
+func (r *runner) lookForVolumes(ctx context.Context) {
+	if r.w.cfg.HasVolumes == nil || r.examined || r.task().ServiceLabels[state.LabelUpdateOrder] != state.OrderAuto {
+		return
+	}
+	has, err := r.w.cfg.HasVolumes(ctx, r.id)
+	if err != nil {
+		r.log.Debug("looking for a task's volumes", "err", err) // its update stops first
+		return
+	}
+	o := state.ObservedOf(r.status)
+	r.examined, o.NoVolumes = true, !has
+	r.status.PortStatus = o.PortStatus()
+}
+
+// observed adds those of the task's ports that are in listens to what its status has.
+func (r *runner) observed(t state.AssignedTask, listens []uint16) state.Observed {
+	o := state.ObservedOf(r.status)
+	known := slices.Concat(o.Listens, listens)
+	o.Listens = slices.DeleteFunc(servedPorts(t), func(p uint16) bool { return !slices.Contains(known, p) })
+	return o
+}
+
+// servedPorts returns the TCP ports at which a task gets the clients of sites and published ports, sorted.
+func servedPorts(t state.AssignedTask) []uint16 {
+	if len(t.Task.Networks) == 0 || t.Task.DesiredState != swarm.TaskStateRunning {
+		return nil
+	}
+	ports := t.FormerPorts.Sites(t.ServiceLabels)
+	for _, p := range state.PublishedTCP(t.EndpointSpec) {
+		ports = append(ports, uint16(p.TargetPort))
+	}
+	slices.Sort(ports)
+	return slices.Compact(ports)
+}
+
+// reachable returns the ports of the listeners that clients outside of the task can connect to.
+func reachable(all []netip.AddrPort) (ports []uint16) {
+	for _, at := range all {
+		if !at.Addr().IsLoopback() {
+			ports = append(ports, at.Port())
+		}
+	}
+	return ports
+}
+
+func without(ports, others []uint16) []uint16 {
+	return slices.DeleteFunc(slices.Clone(ports), func(p uint16) bool { return slices.Contains(others, p) })
+}
+
+// notListening is the message of a task that lacks a port, and has these listeners, or this error in their place.
+func notListening(port uint16, all []netip.AddrPort, err error) string {
+	text := state.NotListening + strconv.Itoa(int(port))
+	var names []string
+	for _, at := range all {
+		name := strconv.Itoa(int(at.Port()))
+		if at.Addr().IsLoopback() {
+			name = at.String()
+		}
+		if at.Port() == port { // on loopback
+			return fmt.Sprintf("%s, except at %s: make it listen at 0.0.0.0", text, at.Addr())
+		}
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	switch names = slices.Compact(names); {
+	case err != nil:
+		return fmt.Sprintf("%s, as far as is known: %v", text, err)
+	case len(names) == 0:
+		return text + ", nor on any other"
+	}
+	return text + ", but on " + strings.Join(names[:min(len(names), maxNamed)], ", ")
+}

@@ -1,0 +1,105 @@
+package task_test
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// listening returns a node, and a function that sets where its tasks listen.
+func listening(t *testing.T) (*node, func(addrs ...string)) {
+	var all atomic.Pointer[[]netip.AddrPort]
+	listen := func(addrs ...string) {
+		var list []netip.AddrPort
+		for _, a := range addrs {
+			list = append(list, netip.MustParseAddrPort(a))
+		}
+		all.Store(&list)
+	}
+	listen()
+	n := newNode(t)
+	n.listeners = func(context.Context, string) ([]netip.AddrPort, error) { return *all.Load(), nil }
+	n.start()
+	return n, listen
+}
+
+func withSite(sites string, r *state.Readiness) state.AssignedTask {
+	at := networked("run")
+	at.ServiceLabels, at.Task.Readiness = map[string]string{state.LabelWeb: sites}, r
+	return at
+}
+
+func (n *node) awaitListens(id string, want ...uint16) {
+	n.t.Helper()
+	n.poll(func() string {
+		if st := n.w.Statuses()[id]; st.State != swarm.TaskStateRunning ||
+			!slices.Equal(state.ObservedOf(st).Listens, want) {
+			return "it is " + string(st.State) + ", or has not reported its ports"
+		}
+		return ""
+	})
+}
+
+func TestReadiness(t *testing.T) {
+	t.Run("it waits for the ports of sites, and says what it sees", func(t *testing.T) {
+		t.Parallel()
+		n, listen := listening(t)
+		at := withSite("a.test:80 b.test:81 dead.test:82", &state.Readiness{Except: []uint16{82}})
+		n.assign(at)
+		n.wait(at.Task.ID, "starting does not listen on port 80, nor on any other")
+		listen("0.0.0.0:8080", "[::]:8080", "127.0.0.1:9")
+		n.wait(at.Task.ID, "starting does not listen on port 80, but on 127.0.0.1:9, 8080")
+		listen("0.0.0.0:80", "127.0.0.1:81")
+		n.wait(at.Task.ID, "starting does not listen on port 81, except at 127.0.0.1: make it listen at 0.0.0.0")
+		listen("0.0.0.0:80", "10.0.1.2:81")
+		n.awaitListens(at.Task.ID, 80, 81)
+	})
+	t.Run("a corrected site ends the wait", func(t *testing.T) {
+		t.Parallel()
+		n, listen := listening(t)
+		listen("0.0.0.0:8080")
+		at := withSite("a.test:80", &state.Readiness{})
+		n.assign(at)
+		n.wait(at.Task.ID, "starting does not listen on port 80, but on 8080")
+		at.ServiceLabels = map[string]string{state.LabelWeb: "a.test:8080"}
+		n.assign(at)
+		n.awaitListens(at.Task.ID, 8080)
+	})
+	t.Run("the wait for a published port is bounded", func(t *testing.T) {
+		t.Parallel()
+		n, listen := listening(t)
+		at := withSite("", &state.Readiness{Published: []uint16{80}})
+		at.ServiceLabels[state.LabelUpdateTimeout] = "1s"
+		at.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{PublishedPort: 8080, TargetPort: 80}}}
+		n.assign(at)
+		n.awaitListens(at.Task.ID)
+		listen("0.0.0.0:80", "0.0.0.0:81")
+		n.awaitListens(at.Task.ID, 80)
+	})
+	t.Run("a task that ends meanwhile has never run", func(t *testing.T) {
+		t.Parallel()
+		n, _ := listening(t)
+		at := withSite("a.test:80", &state.Readiness{})
+		n.assign(at)
+		n.wait(at.Task.ID, "starting does not listen on port 80, nor on any other")
+		n.engine.Exit(at.Task.ID, 0)
+		n.wait(at.Task.ID, "complete finished")
+		if all := strings.Join(n.reported(at.Task.ID), "\n"); strings.Contains(all, "running") {
+			t.Error(all)
+		}
+	})
+	t.Run("other tasks do not wait", func(t *testing.T) {
+		t.Parallel()
+		n, _ := listening(t)
+		at := withSite("a.test:80", nil)
+		n.assign(at)
+		n.awaitListens(at.Task.ID)
+	})
+}

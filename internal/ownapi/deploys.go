@@ -1,0 +1,111 @@
+package ownapi
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/docker/docker/api/types/registry"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// The paths of a stack's history, and of one-off commands.
+const (
+	PathDeploys        = "/meshswarm/stacks/{name}/history"
+	PathDeploy         = "/meshswarm/stacks/{name}/deploy"
+	PathEndDeploy      = "/meshswarm/stacks/{name}/outcome"
+	PathRestoreService = "/meshswarm/services/{id}/restore"
+
+	PathCreateOneOff = "/meshswarm/services/{id}/command"
+	PathStartOneOff  = "/meshswarm/commands/{id}/start"
+	PathStopOneOff   = "/meshswarm/commands/{id}/stop"
+)
+
+// ParamUser names the caller of PathDeploy. The manager that gets the request sets it.
+const ParamUser = "user"
+
+// DeploySpec is a new entry of a stack's history. The fields are those of state.Deploy.
+type DeploySpec struct {
+	Services []state.DeployedService `json:"Services"`
+	Restores int                     `json:"Restores,omitempty"`
+	Found    bool                    `json:"Found,omitempty"`
+}
+
+// DeployEnd says how far a deploy has got. Without Succeeded or Error, the managers judge by its services.
+type DeployEnd struct {
+	Number    int    `json:"Number"`
+	Applied   bool   `json:"Applied,omitempty"`
+	Succeeded bool   `json:"Succeeded,omitempty"`
+	Error     string `json:"Error,omitempty"`
+}
+
+// Deploys returns the history of a stack, the oldest entry first. See NoHistory for its errors.
+func (c Client) Deploys(ctx context.Context, stack string) ([]state.Deploy, error) {
+	return Get[[]state.Deploy](ctx, c, Path(PathDeploys, stack))
+}
+
+// NoHistory reports whether an error of Deploys means that a node runs a version without histories.
+func NoHistory(err error) bool {
+	return StatusOf(err) == http.StatusNotFound || StatusOf(err) == http.StatusNotImplemented
+}
+
+// CreateDeploy adds an entry to the history of a stack, and returns its number. It changes no service.
+func (c Client) CreateDeploy(ctx context.Context, stack string, s DeploySpec) (int, error) {
+	made, err := call[DeployEnd](ctx, c, http.MethodPost, Path(PathDeploy, stack), s)
+	return made.Number, err
+}
+
+// EndDeploy records the progress of a deploy.
+func (c Client) EndDeploy(ctx context.Context, stack string, end DeployEnd) error {
+	_, err := call[none](ctx, c, http.MethodPost, Path(PathEndDeploy, stack), end)
+	return err
+}
+
+// RemoveDeploys deletes the history of a stack.
+func (c Client) RemoveDeploys(ctx context.Context, stack string) error {
+	return c.command(ctx, http.MethodDelete, Path(PathDeploys, stack))
+}
+
+// RestoreService makes the change that creates or updates a service, without running the service's hooks. auth is as
+// in Docker's API, and may be empty. It returns the warnings.
+func (c Client) RestoreService(ctx context.Context, name string, change Change, auth string) ([]string, error) {
+	send := c.Send
+	if send == nil {
+		send = c.sendOnce
+	}
+	c.Send = func(r *http.Request) (*http.Response, error) {
+		r.Header.Set(registry.AuthHeader, auth)
+		return send(r)
+	}
+	answer, err := call[struct{ Warnings []string }](ctx, c, http.MethodPost, Path(PathRestoreService, name), change)
+	return answer.Warnings, err
+}
+
+// OneOffSpec is a command that runs once, like a hook of its service.
+type OneOffSpec struct {
+	state.Hook
+	TTY bool `json:"tty,omitempty"`
+	// Timeout is in nanoseconds; 0 is state.DefaultOneOffTimeout.
+	Timeout time.Duration `json:"timeout,omitempty"`
+}
+
+// OneOff answers CreateOneOff.
+type OneOff struct {
+	TaskID string `json:"TaskID"`
+}
+
+// CreateOneOff prepares a task for a command. When that is ready, attach to it at TaskEngine, and call StartOneOff.
+func (c Client) CreateOneOff(ctx context.Context, service string, s OneOffSpec) (OneOff, error) {
+	return call[OneOff](ctx, c, http.MethodPost, Path(PathCreateOneOff, service), s)
+}
+
+// StartOneOff lets the task of a command start.
+func (c Client) StartOneOff(ctx context.Context, task string) error {
+	return c.command(ctx, http.MethodPost, Path(PathStartOneOff, task))
+}
+
+// StopOneOff stops the task of a command, if it has not ended.
+func (c Client) StopOneOff(ctx context.Context, task string) error {
+	return c.command(ctx, http.MethodPost, Path(PathStopOneOff, task))
+}

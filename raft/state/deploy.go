@@ -1,0 +1,106 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+)
+
+// KindDeploy is the kind of Deploy. It needs DeployLevel.
+const KindDeploy Kind = "deploy"
+
+// MaxDeploys is how many deploys of a stack are kept.
+const MaxDeploys = 10
+
+// Outcome is how a deploy has ended, or how far it is.
+type Outcome string
+
+// The outcomes of a deploy.
+const (
+	// DeployUnfinished: its command is still at work, or was interrupted.
+	DeployUnfinished Outcome = "unfinished"
+	DeployInProgress Outcome = "in progress"
+	// DeploySuperseded: the next deploy began while it was in progress.
+	DeploySuperseded Outcome = "superseded"
+	DeploySucceeded  Outcome = "succeeded"
+	DeployFailed     Outcome = "failed"
+)
+
+// Deploy is an entry in the history of a stack: its services, as one deploy wanted them. It keeps no image, secret or
+// config from being removed. CreatedAt is when it began.
+type Deploy struct {
+	Stack string `json:"Stack"`
+	// Number counts the stack's deploys from 1.
+	Number int `json:"Number"`
+	Header
+	User string `json:"User,omitempty"`
+	// Restores is the Number of the deploy that a rollback returns to. Found is set for what ran before the first
+	// deploy that was recorded.
+	Restores int  `json:"Restores,omitempty"`
+	Found    bool `json:"Found,omitempty"`
+	// Services are in the order in which they are deployed.
+	Services []DeployedService `json:"Services,omitempty"`
+	// Secrets has the IDs that the names of its secrets stood for. A rotation gives a name another one.
+	Secrets map[string]string `json:"Secrets,omitempty"`
+	// Applied is when all services had got their specs, after their hooks had succeeded.
+	Applied time.Time `json:"Applied,omitzero"`
+	// Outcome is stored only when it is final. Error is the cause of DeployFailed.
+	Outcome Outcome `json:"Outcome,omitempty"`
+	Error   string  `json:"Error,omitempty"`
+}
+
+// DeployedService is a service of a Deploy.
+type DeployedService struct {
+	// Spec refers to networks, secrets and configs by name. It has no number of replicas if the files set none.
+	Spec swarm.ServiceSpec `json:"Spec"`
+	// Once is set for a service that does its work whenever it is deployed, and ends, such as a migration.
+	Once bool `json:"Once,omitempty"`
+}
+
+// Kind implements Object.
+func (d *Deploy) Kind() Kind { return KindDeploy }
+
+// Key implements Object. It sorts a stack's deploys by number.
+func (d *Deploy) Key() string { return fmt.Sprintf("%s/%010d", d.Stack, d.Number) }
+
+func (d *Deploy) setKey(key string) (err error) {
+	at := strings.LastIndexByte(key, '/')
+	if d.Number, err = strconv.Atoi(key[at+1:]); err != nil || at < 0 {
+		return fmt.Errorf("%w: deploy key %q", ErrInvalid, key)
+	}
+	d.Stack = key[:at]
+	return nil
+}
+
+// CloneObject implements Object.
+func (d *Deploy) CloneObject() Object { return d.Clone() }
+
+// Clone returns a copy that shares nothing with d.
+func (d *Deploy) Clone() *Deploy { return deepClone(d) }
+
+// Deploys lists the deploys of a stack, the oldest first, or with "" those of all stacks.
+func (v View) Deploys(stack string) []*Deploy {
+	return slices.DeleteFunc(list[*Deploy](v, KindDeploy, stack), func(d *Deploy) bool {
+		return stack != "" && d.Stack != stack
+	})
+}
+
+// SecretNames returns the names of the secrets that a service's tasks, sites and outside store use.
+func SecretNames(s *swarm.ServiceSpec) (names []string) {
+	if c := s.TaskTemplate.ContainerSpec; c != nil {
+		for _, r := range c.Secrets {
+			names = append(names, r.SecretName)
+		}
+	}
+	for _, site := range SitesOf(s.Labels) {
+		names = append(names, site.Secrets()...)
+	}
+	if name := s.Labels[LabelVolumeOutside]; name != "" {
+		names = append(names, name)
+	}
+	return names
+}

@@ -1,0 +1,154 @@
+package state
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+)
+
+// DeployLevel is the level from which tasks have a Readiness and former ports, services an automatic order and sites on
+// standby, and stacks a history.
+const DeployLevel = 4
+
+// Readiness delays a task that replaces another one: it counts as running only when it listens on its sites' ports.
+type Readiness struct {
+	// Except are ports of sites that the task need not listen on, because its predecessor did not.
+	Except []uint16 `json:"Except,omitempty"`
+	// Published are targets of published TCP ports on which its predecessor listened. The wait for these is bounded.
+	Published []uint16 `json:"Published,omitempty"`
+}
+
+// NotListening begins the message of a task that waits for its Readiness. SiteNeedsPort ends the warning about a task
+// that ran before its service got a site, and does not listen for that.
+const (
+	NotListening  = "does not listen on port "
+	SiteNeedsPort = ", which its new site needs"
+)
+
+// Observed is what a node has found out about a task, for the leader's decisions. It travels and is stored in the
+// PortStatus of the task's status, which the API never passes on.
+type Observed struct {
+	// Listens has the ports of its sites and the targets of its published TCP ports on which a running task listens.
+	Listens []uint16
+	// NoVolumes is set if the task's container has no writable volume, not even its image's. Only the tasks of
+	// services with OrderAuto are examined.
+	NoVolumes bool
+}
+
+// noVolumes names the entry of a PortStatus that stands for Observed.NoVolumes.
+const noVolumes = "no-volumes"
+
+// PortStatus encodes o.
+func (o Observed) PortStatus() (st swarm.PortStatus) {
+	if o.NoVolumes {
+		st.Ports = append(st.Ports, swarm.PortConfig{Name: noVolumes})
+	}
+	for _, port := range o.Listens {
+		st.Ports = append(st.Ports, swarm.PortConfig{TargetPort: uint32(port)})
+	}
+	return st
+}
+
+// ObservedOf decodes what PortStatus has returned.
+func ObservedOf(st swarm.TaskStatus) (o Observed) {
+	for _, p := range st.PortStatus.Ports {
+		if p.Name == noVolumes {
+			o.NoVolumes = true
+		} else {
+			o.Listens = append(o.Listens, uint16(p.TargetPort))
+		}
+	}
+	return o
+}
+
+// FormerPorts has the ports at which a task gets traffic, where they differ from those of its service's present spec.
+// The keys are the routes of sites, and published ports such as ":8080/tcp".
+type FormerPorts map[string]uint16
+
+// Site returns the port at which the task serves a site.
+func (f FormerPorts) Site(s Site) uint16 { return cmp.Or(f[s.Route()], s.Port) }
+
+// Sites returns the ports at which the task serves the sites in its service's labels, sorted.
+func (f FormerPorts) Sites(labels map[string]string) (ports []uint16) {
+	for _, s := range SitesOf(labels) {
+		if s.Port != 0 {
+			ports = append(ports, f.Site(s))
+		}
+	}
+	slices.Sort(ports)
+	return slices.Compact(ports)
+}
+
+// Target returns the port at which the task serves a published port, or 0 if that is the port's own target.
+func (f FormerPorts) Target(p swarm.PortConfig) uint16 { return f[":"+PortName(p)] }
+
+// KeepPorts sets FormerPorts for a service that has got another spec. Of the revisions that may still have tasks, those
+// that the update replaces keep their ports. The others follow the new spec at once.
+func (s *Service) KeepPorts(old *Service, revisions []*Revision) {
+	s.FormerPorts = nil
+	next, before := s.Revision(), map[string]Site{}
+	for _, site := range SitesOf(old.Spec.Labels) {
+		before[site.Route()] = site
+	}
+	for _, r := range revisions {
+		if r == nil || r.SpecVersion >= hookVersions || SameJSON(r.work(), next.work()) {
+			continue
+		}
+		ports := formerTargets(r.Endpoint, next.Endpoint)
+		for _, site := range SitesOf(s.Spec.Labels) {
+			was := cmp.Or(old.FormerPorts[r.SpecVersion][site.Route()], before[site.Route()].Port)
+			if was != 0 && site.Port != 0 && was != site.Port {
+				ports[site.Route()] = was
+			}
+		}
+		if len(ports) > 0 {
+			kept := map[uint64]FormerPorts{r.SpecVersion: ports}
+			maps.Copy(kept, s.FormerPorts)
+			s.FormerPorts = kept
+		}
+	}
+}
+
+// work returns what the tasks of a revision do, wherever they run.
+func (r *Revision) work() any {
+	t := Ordered(r.Spec)
+	t.Placement = nil
+	return []any{t, OrderedPorts(r.Endpoint)}
+}
+
+func formerTargets(old, next *swarm.EndpointSpec) FormerPorts {
+	ports := FormerPorts{}
+	for _, p := range portsOf(next) {
+		if was, ok := SamePublished(old, p); ok && Ingress(p) && was.TargetPort != p.TargetPort {
+			ports[":"+PortName(p)] = uint16(was.TargetPort)
+		}
+	}
+	return ports
+}
+
+// SamePublished returns the port of a spec that clients know as p: it has the same number, or lacks one, too, and has
+// the same target.
+func SamePublished(e *swarm.EndpointSpec, p swarm.PortConfig) (swarm.PortConfig, bool) {
+	for _, o := range portsOf(e) {
+		if PortName(o) == PortName(p) && (p.PublishedPort != 0 || o.TargetPort == p.TargetPort) {
+			return o, true
+		}
+	}
+	return swarm.PortConfig{}, false
+}
+
+// PublishedTCP returns the published TCP ports of a spec, which may be nil.
+func PublishedTCP(e *swarm.EndpointSpec) []swarm.PortConfig {
+	return slices.DeleteFunc(slices.Clone(portsOf(e)), func(p swarm.PortConfig) bool {
+		return Protocol(p) != swarm.PortConfigProtocolTCP
+	})
+}
+
+func portsOf(e *swarm.EndpointSpec) []swarm.PortConfig {
+	if e == nil {
+		return nil
+	}
+	return e.Ports
+}

@@ -1,0 +1,88 @@
+package sched
+
+import (
+	"iter"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// What the other services of a stack mean for the hooks of one.
+
+// warmUp is how long a service may take to serve after its task has started, such as a database that creates its files.
+const warmUp = 90 * time.Second
+
+// siblings yields the other services of a service's stack.
+func (b *board) siblings(s *serviceInfo) iter.Seq[*serviceInfo] {
+	return func(yield func(*serviceInfo) bool) {
+		stack := s.service.Spec.Labels[state.LabelStack]
+		if stack == "" {
+			return
+		}
+		for _, id := range sorted(b.services) {
+			o := b.services[id]
+			if o != s && o.service != nil && !o.service.PendingDelete &&
+				o.service.Spec.Labels[state.LabelStack] == stack && !yield(o) {
+				return
+			}
+		}
+	}
+}
+
+// tooEarly reports whether the failed hook of a new service gets another try, because what it needs may be starting.
+func (h hooks) tooEarly(s *serviceInfo, gate state.PreStart, t *state.Task) bool {
+	b, began := h.b, s.service.UpdateStatus.StartedAt
+	if gate.Before != 0 || t.Status.State != swarm.TaskStateFailed || began == nil ||
+		!b.past(*began).Add(updateTimeout(s.service)).After(b.now) {
+		return false
+	}
+	for o := range b.siblings(s) {
+		for _, p := range o.places {
+			for _, other := range p.tasks {
+				if other.DesiredState == swarm.TaskStateRunning && other.Crashes == 0 && other.NodeID != "" &&
+					!preassigned(other) && !state.Terminal(other.Status.State) &&
+					(other.RunningAt.IsZero() || other.RunningAt.Add(warmUp).After(t.CreatedAt)) {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
+// migrating reports whether the hooks of an update are in progress. Those of a new service do not count: they may
+// need the stack's other services.
+func migrating(s *state.Service) bool {
+	return s.PreStart != nil && s.PreStart.Before != 0 && !s.PreStart.Failed
+}
+
+// awaitsStack reports whether an update whose hooks have succeeded has to wait for those of another service in its
+// stack, so that no task gets a new version before all migrations are done.
+func (h hooks) awaitsStack(s *serviceInfo) bool {
+	if !migrating(s.service) || !h.b.reached(state.DeployLevel) {
+		return false
+	}
+	for o := range h.b.siblings(s) {
+		if migrating(o.service) && o.service.PreStart.Done < len(state.PreStartHooks(&o.service.Spec)) {
+			return true
+		}
+	}
+	return false
+}
+
+// failStack has the updates rolled back that wait for the hooks of s, or will. A hook that runs is not interrupted.
+func (h hooks) failStack(s *serviceInfo) {
+	if !migrating(s.service) || !h.b.reached(state.DeployLevel) {
+		return
+	}
+	for o := range h.b.siblings(s) {
+		if migrating(o.service) && o.service.PreStart.Blocked == "" {
+			gate := *o.service.PreStart
+			gate.Blocked = s.service.Spec.Name
+			h.set(o, &gate)
+			h.b.wakeAt(o.id, h.b.now)
+		}
+	}
+}

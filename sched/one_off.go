@@ -1,0 +1,45 @@
+package sched
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// oneOffResult is how long the task of a one-off command outlasts the history's limit, for its client to read.
+const oneOffResult = time.Minute
+
+// oneOff makes one move with the task of a one-off command, which the API has created like that of a hook. It is
+// started when its client has attached, and is never replaced.
+func (h hooks) oneOff(s *serviceInfo, t *taskInfo) {
+	b := h.b
+	end := b.past(t.CreatedAt).Add(updateTimeout(s.service)) // for a client that never comes
+	if t.DesiredState == swarm.TaskStateComplete {
+		end = end.Add(t.Timeout) // its node stops it earlier
+	}
+	b.together()
+	if state.Terminal(t.Status.State) || b.sets.displaces(t.Task) || !end.After(b.now) {
+		b.setDesired(t.Task, swarm.TaskStateShutdown)
+		return
+	}
+	b.wakeAt(s.id, b.now.Add(handOverLook))
+	if !t.Attached || t.DesiredState != swarm.TaskStateReady || t.Status.State != swarm.TaskStateReady {
+		return
+	}
+	alone, beside := h.neighbours(t)
+	for _, o := range beside {
+		if !live(o.Task) {
+			continue // the node waits for its end
+		}
+		why := fmt.Sprintf("%s: task %s uses it, and under gVisor file locks do not hold between tasks; run the "+
+			"command there with `meshswarm exec %s COMMAND`", state.VolumeInUse, o.Name(), o.ID)
+		b.setDesired(b.setStatus(t.Task, swarm.TaskStateRejected, "rejected", why), swarm.TaskStateShutdown)
+		return
+	}
+	c := *t.Task
+	c.Alone, c.DesiredState = alone, swarm.TaskStateComplete
+	b.put(&c)
+}

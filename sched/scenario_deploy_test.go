@@ -1,0 +1,56 @@
+package sched
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// deployCommand has the commands of scenarios for readiness, hooks and one-off commands.
+func (s *scenario) deployCommand(f []string) (printed string) {
+	v := s.store.View()
+	service := v.ServiceByName(f[1])
+	change := func(t *state.Task, edit func(*state.Task)) {
+		c := t.Clone()
+		edit(c)
+		s.apply(state.Op{Action: state.Update, Object: c, Expected: t.Modified})
+	}
+	switch f[0] {
+	case "observe": // observe SERVICE|TASK stateless PORT…: what nodes report of tasks that have said nothing yet
+		o := state.Observed{NoVolumes: true}
+		for _, text := range f[3:] {
+			port, _ := strconv.Atoi(text)
+			o.Listens = append(o.Listens, uint16(port))
+		}
+		for _, t := range v.Tasks() {
+			if (t.ServiceName == f[1] || t.ID == f[1]) && live(t) && len(t.Status.PortStatus.Ports) == 0 {
+				change(t, func(t *state.Task) { t.Status.PortStatus = o.PortStatus() })
+			}
+		}
+	case "readiness": // readiness SERVICE: that of each task which is about to start
+		for _, t := range slices.SortedFunc(slices.Values(v.TasksByService(service.ID)), byAge) {
+			if live(t) && t.RunningAt.IsZero() {
+				printed += fmt.Sprintf("%s %+v\n", t.Name(), t.Readiness)
+			}
+		}
+	case "hook": // hook SERVICE STATE MESSAGE: its node reports of the present hook
+		s.report(service.PreStart.Task, swarm.TaskState(f[2]), strings.Join(f[3:], " "))
+	case "oneoff": // oneoff SERVICE ID, as the API creates it
+		r := service.OneOffRevision(v, state.Hook{Command: []string{"sh"}})
+		s.apply(state.Op{Action: state.Create, Object: r}, state.Op{Action: state.Create, Object: &state.Task{
+			ID: f[2], ServiceID: service.ID, ServiceName: f[1], SpecVersion: r.SpecVersion, Slot: 1, Hook: true,
+			OneOff: true, Timeout: time.Hour, DesiredState: swarm.TaskStateReady,
+			Status: swarm.TaskStatus{State: swarm.TaskStateNew},
+		}})
+	case "attach": // attach ID
+		change(v.Task(f[1]), func(t *state.Task) { t.Attached = true })
+	}
+	s.settle()
+	return printed
+}
