@@ -51,6 +51,8 @@ func (a *action) args() ([]string, error) {
 		"node.promote":      "node promote -- {target}",
 		"node.demote":       "node demote -- {target}",
 		"node.remove":       "node rm -- {target}",
+		"stack.rollback":    "stack rollback --detach --force -- {target} {value}",
+		"stack.undo-plan":   "stack rollback --dry-run -- {target} {value}",
 		"stack.remove":      "stack rm -- {target}",
 		"network.remove":    "network rm -- {target}",
 		"volume.remove":     "volume rm --node={value} -- {target}",

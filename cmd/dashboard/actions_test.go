@@ -13,8 +13,9 @@ import (
 func TestActions(t *testing.T) {
 	v := start(t, newManager(t, "one"))
 	for body, want := range map[string]string{
-		`{"Do":"service.scale","Target":"a","Value":"3"}`: `["service" "scale" "--detach" "--" "a=3"] .`,
-		`{"Do":"service.run","Target":"a"}`:               `["service" "run" "--detach" "--" "a"] .`,
+		`{"Do":"service.scale","Target":"a","Value":"3"}`:  `["service" "scale" "--detach" "--" "a=3"] .`,
+		`{"Do":"service.run","Target":"a"}`:                `["service" "run" "--detach" "--" "a"] .`,
+		`{"Do":"stack.rollback","Target":"a","Value":"2"}`: `["stack" "rollback" "--detach" "--force" "--" "a" "2"] .`,
 		`{"Do":"service.update","Target":"--help","Value":"x --env-add {target}"}`: `["service" "update" "--detach" ` +
 			`"--image=x --env-add {target}" "--" "--help"] .`,
 		`{"Do":"secret.rotate","Target":"a","Value":"/etc/passwd","Content":"bmV3"}`: `["secret" "rotate" ` +

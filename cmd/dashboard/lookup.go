@@ -1,10 +1,12 @@
 package dashboard
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"net/http"
 	"strings"
 
@@ -46,6 +48,10 @@ func ask(ctx context.Context, c ownapi.Client, path string) answer {
 
 // lookup answers with what a manager says about one thing. A manager's refusal is an answer, too.
 func (s *Server) lookup(w http.ResponseWriter, r *http.Request) {
+	if r.PathValue("what") == "deploys" {
+		_ = newSender(w).send(s.deploys(r.Context(), r.URL.Query().Get("id")))
+		return
+	}
 	path := map[string]string{
 		"explain":  ownapi.PathExplain,
 		"service":  ownapi.PathServiceStats,
@@ -59,6 +65,17 @@ func (s *Server) lookup(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	_ = newSender(w).send(ask(r.Context(), ownClient(s.cfg.Commands, s.watcher.manager()), ownapi.Path(path, id)))
+}
+
+// deploys returns the rows of `stack history`. The manager's own answer has the values of variables, which the page
+// must not get.
+func (s *Server) deploys(ctx context.Context, stack string) answer {
+	var rows bytes.Buffer
+	args := []string{"stack", "history", "--format=json", "--", stack}
+	if err := s.cfg.Commands.Run(ctx, s.watcher.manager(), args, Streams{http.NoBody, &rows, io.Discard}); err != nil {
+		return answer{Error: err.Error()}
+	}
+	return answer{Value: json.RawMessage("[" + strings.ReplaceAll(strings.TrimSpace(rows.String()), "\n", ",") + "]")}
 }
 
 // isID reports whether a text can be the ID of an object, and so is safe in a path.

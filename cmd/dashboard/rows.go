@@ -61,8 +61,8 @@ type taskRow struct {
 	Created, Since    int64
 	// Old is set during an update, on tasks with the spec from before it.
 	Old bool `json:",omitempty"`
-	// Hook is set for the task of a pre_start hook, which is no replica.
-	Hook bool `json:",omitempty"`
+	// Hook is "pre_start" for the task of a hook and "run" for that of a one-off command. Neither is a replica.
+	Hook string `json:",omitempty"`
 }
 
 type networkRow struct {
@@ -100,7 +100,7 @@ func (o *objects) tables(old map[string]bool) snapshot {
 			return t.ID, taskRow{
 				ID: t.ID, Service: t.ServiceID, Node: t.NodeID, Slot: t.Slot, State: shown,
 				Desired: t.DesiredState, Error: t.Status.Err, Created: millis(t.CreatedAt),
-				Since: millis(t.Status.Timestamp), Old: old[t.ID] && !state.IsHook(t), Hook: state.IsHook(t),
+				Since: millis(t.Status.Timestamp), Old: old[t.ID] && !state.IsHook(t), Hook: t.Labels[state.LabelHook],
 			}
 		}),
 		"networks": tableOf(o.networks, func(n *network.Summary) (string, any) {
@@ -146,6 +146,9 @@ func newServiceRow(s *swarm.Service) serviceRow {
 	}
 	if u := s.Spec.UpdateConfig; u != nil {
 		row.Parallelism, row.Order = u.Parallelism, u.Order
+	}
+	if state.AutoOrder(&s.Spec, false) {
+		row.Order = state.OrderAuto
 	}
 	switch mode := s.Spec.Mode; {
 	case mode.Global != nil:

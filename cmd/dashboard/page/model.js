@@ -52,7 +52,7 @@ export const failed = (task) => task.State === 'failed' || task.State === 'rejec
 export const current = (task) => !ended(task) && (!ends.has(task.Desired) || node(task.Node)?.State === 'ready');
 export const runs = (task) => task.State === 'running' && current(task);
 export const taskName = (task) =>
-  `${service(task.Service)?.Name}.${task.Hook ? 'pre_start' : task.Slot || (node(task.Node)?.Name ?? '')}`;
+  `${service(task.Service)?.Name}.${task.Hook || task.Slot || (node(task.Node)?.Name ?? '')}`;
 
 export const problems = () => store.one('problems') ?? nothing;
 export const problemsOf = indexed(['problems'], problems, (p) => p.ID);

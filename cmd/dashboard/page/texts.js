@@ -6,9 +6,10 @@ const list = (names) =>
 const data = (node) => (node.Data ?? []).map((text) => ` The ${text}.`).join('');
 const pace = (s) =>
   `${s.Parallelism ? `${s.Parallelism} at a time` : 'all at once'}, ` +
-  (s.Order === 'start-first'
-    ? 'each new one starting before the old one stops'
-    : 'each stopping before its replacement starts');
+  ({
+    'start-first': 'each new one starting before the old one stops',
+    auto: 'each new one starting before the old one stops, unless they have volumes',
+  }[s.Order] ?? 'each stopping before its replacement starts');
 
 export const t = {
   section: {
@@ -125,6 +126,7 @@ export const t = {
     reachability: 'As a manager', state: { drain: 'drained', pause: 'paused' },
   },
   stacks: { none: 'No stacks yet.', deploy: 'Deploy a stack', again: 'Deploy again' },
+  deploys: { title: 'Deploys', number: 'Deploy', user: 'User', outcome: 'Outcome', images: 'Images', notes: 'Notes' },
   deploy: {
     name: 'Name of the stack', nameHint: 'Optional if the file has a name.',
     file: 'Compose file', choose: 'Or choose a file',
@@ -197,10 +199,14 @@ export const t = {
       says: (s) => `The service is deleted, and ${n(s.Running, 'running task')} will stop. ` +
         `Its volumes stay. This cannot be undone.`,
     },
+    'stack.rollback': {
+      button: 'Roll back', title: (d) => `Roll ${d.Name} back to deploy ${d.Number}`, plan: 'stack.undo-plan',
+      says: () => 'No hooks run, and the data in volumes stays as it is.',
+    },
     'stack.remove': {
       button: 'Remove', title: (s) => `Remove the stack ${s.Name}`,
       says: (s) => `This deletes ${list(s.Services.map((one) => one.Name))}, ` +
-        `and the stack's networks, secrets and configs. Its volumes stay. This cannot be undone.`,
+        `and the stack's networks, secrets, configs and history. Its volumes stay. This cannot be undone.`,
     },
     'node.drain': {
       button: 'Drain', title: (node) => `Drain ${node.Name}`,

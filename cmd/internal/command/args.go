@@ -10,7 +10,7 @@ import (
 
 // StopsAtArgument lists the commands that do not parse anything after their first argument, because it belongs to the
 // container.
-var StopsAtArgument = []string{"meshswarm service create", "meshswarm service exec", "meshswarm exec"}
+var StopsAtArgument = []string{"meshswarm service create", "meshswarm service exec", "meshswarm exec", "meshswarm run"}
 
 // Arrange rewrites a command line into the one form that urfave/cli parses reliably: at each level all flags first and
 // by their long names ("--publish=8080:80"), then "--" and the arguments. It accepts what the docker command's parser

@@ -12,18 +12,18 @@ import (
 
 // CommandHints has the replacements of commands, by their path without the program's name.
 var CommandHints = map[string]string{
-	"attach": "`meshswarm logs --follow SERVICE`, or `meshswarm exec -it SERVICE sh`",
-	"create": "`meshswarm service create IMAGE`",
-	"images": "`meshswarm image ls`",
-	"init":   "`meshswarm up --detach`, which starts this machine's node and creates a swarm",
-	"join":   "`meshswarm up --detach --join HOST --token TOKEN`",
-	"kill":   "`meshswarm scale SERVICE=0`",
-	"port":   "`meshswarm service ls`, which shows published ports",
-	"rm":     "`meshswarm service rm SERVICE` or `meshswarm stack rm STACK`",
-	"rmi":    "`meshswarm image rm IMAGE`",
-	"run":    "`meshswarm service create IMAGE`",
-	"start":  "`meshswarm up --detach` for this machine's node, `meshswarm scale SERVICE=1` for a service",
-	"stop":   "`meshswarm down` for this machine's node, `meshswarm scale SERVICE=0` for a service",
+	"attach":   "`meshswarm logs --follow SERVICE`, or `meshswarm exec -it SERVICE sh`",
+	"create":   "`meshswarm service create IMAGE`",
+	"images":   "`meshswarm image ls`",
+	"init":     "`meshswarm up --detach`, which starts this machine's node and creates a swarm",
+	"join":     "`meshswarm up --detach --join HOST --token TOKEN`",
+	"kill":     "`meshswarm scale SERVICE=0`",
+	"port":     "`meshswarm service ls`, which shows published ports",
+	"rollback": "`meshswarm stack rollback STACK` or `meshswarm service rollback SERVICE`",
+	"rm":       "`meshswarm service rm SERVICE` or `meshswarm stack rm STACK`",
+	"rmi":      "`meshswarm image rm IMAGE`",
+	"start":    "`meshswarm up --detach` for this machine's node, `meshswarm scale SERVICE=1` for a service",
+	"stop":     "`meshswarm down` for this machine's node, `meshswarm scale SERVICE=0` for a service",
 
 	"builder build": "`meshswarm build`",
 	"buildx build":  "`meshswarm build`",
@@ -31,6 +31,7 @@ var CommandHints = map[string]string{
 	"compose":         "`meshswarm deploy --compose-file compose.yaml STACK`",
 	"compose build":   "`meshswarm deploy --build STACK`",
 	"compose config":  "`meshswarm stack config`",
+	"compose cp":      "`meshswarm cp STACK_SERVICE:PATH PATH`",
 	"compose down":    "`meshswarm stack rm STACK`",
 	"compose exec":    "`meshswarm exec STACK_SERVICE COMMAND`",
 	"compose logs":    "`meshswarm logs STACK`",
@@ -38,6 +39,7 @@ var CommandHints = map[string]string{
 	"compose ps":      "`meshswarm stack ps STACK`",
 	"compose restart": "`meshswarm service restart STACK_SERVICE`",
 	"compose rm":      "`meshswarm stack rm STACK`",
+	"compose run":     "`meshswarm run STACK_SERVICE COMMAND`",
 	"compose scale":   "`meshswarm scale STACK_SERVICE=NUMBER`",
 	"compose stop":    "`meshswarm stack rm STACK`",
 
@@ -53,7 +55,7 @@ var CommandHints = map[string]string{
 }
 
 // engineCommands are commands of docker for one machine's images and containers.
-var engineCommands = strings.Fields("builder buildx commit container cp diff events export history " +
+var engineCommands = strings.Fields("builder buildx commit container diff events export history " +
 	"import manifest pause plugin rename search system trust unpause wait")
 
 // CommandHint returns the replacement of an unknown command, "" if there is none. rest are the arguments after it.

@@ -31,6 +31,8 @@ type Options struct {
 	Rollback bool
 	// Scale is set if only the number of tasks has changed, which the failed hook of an earlier update does not hinder.
 	Scale bool
+	// Sites makes it an error if tasks that stay do not come to listen on the port of a new or changed site.
+	Sites bool
 	// Moves are the tasks that a rebalance moves to other nodes. PreviousUpdate is the status of the update before this
 	// one.
 	Moves          []state.Move
@@ -85,6 +87,8 @@ type Watch struct {
 	convergedAt time.Time
 	// updated is set once an update was in progress, so that its end is also the end of the wait.
 	updated bool
+	// retried is the last failure of a hook that is tried again: its task's ID, and the text for it.
+	retried [2]string
 	// hooked is set while the update waits for a hook.
 	hooked bool
 	// rollbackReason is the swarm's message when it began to roll back.
@@ -149,6 +153,9 @@ func (w *Watch) Step(ctx context.Context) (done bool, err error) {
 	}
 	done = w.stable(&s)
 	w.show.Flush()
+	if done && w.Sites {
+		return w.sitesServed()
+	}
 	if done || s.updateIs(swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted) {
 		return done, nil // during an update the swarm decides what counts as a failure
 	}
@@ -271,6 +278,7 @@ func (w *Watch) updateStatus(ctx context.Context, s *snapshot) (done bool, err e
 	case swarm.UpdateStateRollbackCompleted:
 		w.updated = true
 		if !w.Rollback {
+			w.askRollbackReason(ctx, s)
 			return false, fmt.Errorf("service %[1]s: %[2]s%[3]s\nThe service runs as before the update. See "+
 				"`meshswarm service ps --no-trunc %[1]s`",
 				name, cmp.Or(w.rollbackReason, message), w.lastFailure(ctx, s))
@@ -339,6 +347,7 @@ func (w *Watch) lastFailure(ctx context.Context, s *snapshot) string {
 	for i, t := range tasks {
 		failed := t.Status.State == swarm.TaskStateFailed || t.Status.State == swarm.TaskStateRejected
 		failed = failed || state.IsHook(&t) && strings.Contains(s.status.Message+w.rollbackReason, t.ID) // too slow
+		failed = failed && t.Labels[state.LabelHook] != state.OneOffName
 		if failed && !t.CreatedAt.Before(*s.status.StartedAt) && (last == nil || last.CreatedAt.Before(t.CreatedAt)) {
 			last = &tasks[i]
 		}

@@ -10,14 +10,25 @@ import (
 	"strings"
 	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/docker/docker/pkg/stdcopy"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
+
+// patience is how long a command that has more to do waits for managers that do not answer.
+const patience = time.Minute
+
+// Hiccup reports whether a request that only reads is worth repeating, as during an election. heard is when the
+// managers have last answered.
+func Hiccup(err error, heard time.Time) bool {
+	return (errdefs.IsUnavailable(err) || client.IsErrConnectionFailed(err)) && time.Since(heard) < patience
+}
 
 // maxAttempts is how often a slot may fail in a row before the command stops waiting and returns an error. The swarm
 // continues to try.
@@ -92,6 +103,28 @@ func attempts(service swarm.Service, last swarm.Task) int {
 		return min(limit, 2)
 	}
 	return limit
+}
+
+// listenWait is how long a task that runs already may take to listen on the port of a site that it gets.
+const listenWait = 30 * time.Second
+
+// sitesServed is the result of Step for a service that has converged, with Options.Sites.
+func (w *Watch) sitesServed() (done bool, err error) {
+	i := slices.IndexFunc(w.warnings, func(text string) bool { return strings.HasSuffix(text, state.SiteNeedsPort) })
+	if i >= 0 && time.Since(w.convergedAt) > listenWait {
+		return false, fmt.Errorf("service %s: %s", w.Service, w.warnings[i])
+	}
+	return i < 0, nil
+}
+
+// askRollbackReason asks for the cause of a rollback that has ended between two polls. Swarm's message lacks it.
+func (w *Watch) askRollbackReason(ctx context.Context, s *snapshot) {
+	if w.rollbackReason != "" {
+		return
+	}
+	if stats, err := ownapi.New(w.node).Stats(ctx); err == nil && stats.Rollbacks[s.service.ID] != "" {
+		w.rollbackReason = "update rolled back due to " + stats.Rollbacks[s.service.ID]
+	}
 }
 
 // reason is why a task ended.

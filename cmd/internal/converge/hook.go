@@ -1,6 +1,7 @@
 package converge
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -8,6 +9,8 @@ import (
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -33,10 +36,27 @@ func (w *Watch) hookState(ctx context.Context, s *snapshot) string {
 	tasks, _ := w.node.TaskList(ctx, swarm.TaskListOptions{ // it only adds a detail
 		Filters: filters.NewArgs(filters.Arg("service", s.service.ID)),
 	})
+	var last swarm.Task
 	for _, t := range tasks {
-		if state.IsHook(&t) && t.Status.Message == state.UnreachableMessage {
+		if t.Labels[state.LabelHook] != state.PreStartName {
+			continue
+		} else if t.Status.Message == state.UnreachableMessage {
 			return t.Status.Err
+		} else if t.CreatedAt.After(last.CreatedAt) {
+			last = t
 		}
+	}
+	switch {
+	case last.CreatedAt.Before(command.ValueOf(s.status.StartedAt)):
+	case last.Status.State == swarm.TaskStateFailed:
+		if w.retried[0] != last.ID {
+			lines := strings.Split(lastLogLines(ctx, w.node, last), "  | ")
+			cause := cmp.Or(lines[len(lines)-1], strings.TrimPrefix(reason(last), "task: "))
+			w.retried = [2]string{last.ID, "tried again while its stack starts: " + output.Ellipsis(cause, 200)}
+		}
+		return w.retried[1]
+	case last.Status.State == swarm.TaskStatePending && last.Status.Err != "":
+		return last.Status.Err
 	}
 	return "running"
 }
@@ -46,4 +66,24 @@ func (w *Watch) hookFailure(ctx context.Context, s *snapshot) error {
 	return fmt.Errorf("service %[1]s: %[2]s%[3]s\nNo task has got the new spec. See `meshswarm service logs %[1]s`; "+
 		"the next deploy or `meshswarm service update` tries again", s.service.Spec.Name, s.status.Message,
 		w.lastFailure(ctx, s))
+}
+
+// HooksPassed polls once whether no hook holds the service's spec back. It is an error if one has failed.
+func (w *Watch) HooksPassed(ctx context.Context) (passed bool, err error) {
+	var s snapshot
+	if s.service, _, err = w.node.ServiceInspectWithRaw(ctx, w.Service, swarm.ServiceInspectOptions{}); err != nil {
+		return false, err
+	}
+	if s.status = s.service.UpdateStatus; !HookPending(s.status) {
+		s.status = w.currentUpdate(s.status)
+	}
+	if _, err := w.updateStatus(ctx, &s); err != nil {
+		return false, err
+	}
+	return !w.showHook(ctx, &s) && !s.updateIs(swarm.UpdateStateRollbackStarted), nil // its end is an error
+}
+
+// HookPending reports whether an update waits for a hook, or was paused by one.
+func HookPending(u *swarm.UpdateStatus) bool {
+	return u != nil && (u.Message == state.PreStartRuns || u.State == swarm.UpdateStatePaused && HookFailed(u.Message))
 }

@@ -133,7 +133,7 @@ func NodeName(nodes map[string]swarm.Node, id string) string {
 // taskName is a task's name for users: the service with the slot or node.
 func (w *Watch) taskName(s *snapshot, t swarm.Task) string {
 	if state.IsHook(&t) {
-		return s.service.Spec.Name + "." + state.PreStartName
+		return s.service.Spec.Name + "." + t.Labels[state.LabelHook]
 	}
 	if t.Slot != 0 {
 		return fmt.Sprintf("%s.%d", s.service.Spec.Name, t.Slot)
@@ -199,9 +199,12 @@ func (w *Watch) sortedSlots(s *snapshot, tasks map[state.Place]swarm.Task) []sta
 // prepared is the worker's message for a task that is ready. It has no further information.
 const prepared = "prepared"
 
-// Preparation is the progress of copying a task's image to its node; empty if the worker's message says no more than
-// the state.
+// Preparation is the progress of copying a task's image to its node, or the port that it waits for; empty if the
+// worker's message says no more than the state.
 func Preparation(t swarm.Task) string {
+	if t.Status.State == swarm.TaskStateStarting && strings.HasPrefix(t.Status.Message, state.NotListening) {
+		return t.Status.Message
+	}
 	if t.Status.State != swarm.TaskStatePreparing || t.Status.Err != "" ||
 		t.Status.Message == string(swarm.TaskStatePreparing) {
 		return ""

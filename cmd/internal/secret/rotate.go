@@ -3,9 +3,11 @@ package secret
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
@@ -43,9 +45,45 @@ func rotateCommand(p *command.Program, k *Kind) *cli.Command {
 			if err != nil {
 				return err
 			}
-			return rotate(c.Context, p, node, k, c.Args().First(), data, detach, quiet)
+			name := versionInUse(c.Context, node, k, c.Args().First())
+			if name != c.Args().First() {
+				fmt.Fprintf(p.Err, "note: the stack's services use %s %s as %s, which is rotated\n", k.Name,
+					c.Args().First(), name)
+			}
+			return rotate(c.Context, p, node, k, name, data, detach, quiet)
 		},
 	}
+}
+
+// versionInUse returns the name of the version that a deploy has given to the services in place of a secret or config.
+// If there is none, or the lists cannot be read, it returns the name itself.
+func versionInUse(ctx context.Context, node *client.Client, k *Kind, name string) string {
+	versions, _ := k.List(ctx, node, filters.NewArgs(filters.Arg("label", state.LabelVersionOf+"="+name)))
+	if len(versions) == 0 {
+		return name
+	}
+	services, _ := node.ServiceList(ctx, swarm.ServiceListOptions{})
+	var used []string
+	for _, s := range services {
+		used = append(used, k.NamesIn(&s.Spec)...)
+	}
+	for _, v := range versions {
+		if slices.Contains(used, v.Spec.Name) && !slices.Contains(used, name) {
+			return v.Spec.Name
+		}
+	}
+	return name
+}
+
+// NamesIn returns the names of the objects of this kind that a service uses.
+func (k *Kind) NamesIn(s *swarm.ServiceSpec) (names []string) {
+	if k.Name == Secrets.Name {
+		return state.SecretNames(s)
+	}
+	for _, r := range command.ValueOf(s.TaskTemplate.ContainerSpec).Configs {
+		names = append(names, r.ConfigName)
+	}
+	return names
 }
 
 func rotate(ctx context.Context, p *command.Program, node *client.Client, k *Kind, name string, data []byte, detach,

@@ -12,6 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // specChange applies the flags of service update to a service's spec. Without a flag, a field stays as it is. The rules
@@ -181,6 +182,9 @@ func (c *specChange) applyUpdate(u *updateOptions, config **swarm.UpdateConfig) 
 	}
 	if *config == nil {
 		*config = defaultUpdateConfig()
+		if c.spec.Labels[state.LabelUpdateOrder] == state.OrderAuto {
+			(*config).Order = ""
+		}
 	}
 	u.apply(*config, c.set)
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/docker/cli/opts"
+	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/client"
 	"github.com/docker/docker/pkg/stdcopy"
@@ -85,12 +86,21 @@ func Exec(ctx context.Context, p *command.Program, engine *client.Client, o *Exe
 		return err
 	}
 	defer stream.Close()
+	if err := relay(ctx, p, stream, o, func(ctx context.Context, height, width uint) error {
+		return engine.ContainerExecResize(ctx, made.ID, container.ResizeOptions{Height: height, Width: width})
+	}); err != nil {
+		return err
+	}
+	return execStatus(ctx, engine, made.ID)
+}
+
+// relay connects the program's streams to those of a command, until the command's output ends.
+func relay(ctx context.Context, p *command.Program, stream types.HijackedResponse, o *ExecOptions,
+	resize ResizeFunc) (err error) {
 	stop := context.AfterFunc(ctx, stream.Close)
 	defer stop()
 	if o.Tty {
-		restore, err := o.Terminal(ctx, func(ctx context.Context, height, width uint) error {
-			return engine.ContainerExecResize(ctx, made.ID, container.ResizeOptions{Height: height, Width: width})
-		})
+		restore, err := o.Terminal(ctx, resize)
 		if err != nil {
 			return err
 		}
@@ -113,7 +123,7 @@ func Exec(ctx context.Context, p *command.Program, engine *client.Client, o *Exe
 	if err != nil {
 		return fmt.Errorf("read the command's output: %w", err)
 	}
-	return execStatus(ctx, engine, made.ID)
+	return nil
 }
 
 // execStatus waits for the exit code: an engine may close the output a moment before it has that.

@@ -127,7 +127,7 @@ UpdateConfig:
  Monitoring Period: {{.Monitor}}
 {{- end}}
  Max failure ratio: {{.MaxFailureRatio}}
- Update order:      {{.Order}}
+ Update order:      {{or .Order "auto"}}
 {{- end}}
 {{- with .Spec.RollbackConfig}}
 RollbackConfig:
@@ -140,7 +140,7 @@ RollbackConfig:
  Monitoring Period: {{.Monitor}}
 {{- end}}
  Max failure ratio: {{.MaxFailureRatio}}
- Rollback order:    {{.Order}}
+ Rollback order:    {{or .Order "auto"}}
 {{- end}}
 {{- with .Spec.TaskTemplate.RestartPolicy}}
 RestartPolicy:

@@ -208,7 +208,7 @@ func (n *taskNames) name(ctx context.Context, from logOrigin) (string, error) {
 	}
 	name := fmt.Sprintf("%s.%d", service, task.Slot)
 	if state.IsHook(&task) {
-		name = service + "." + state.PreStartName
+		name = service + "." + task.Labels[state.LabelHook]
 	}
 	switch {
 	case n.o.noTaskIDs:

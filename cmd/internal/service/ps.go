@@ -165,7 +165,7 @@ func PrintTasks(
 		}
 		rows[i] = taskRow{t: t, trunc: !list.NoTrunc, node: host, name: fmt.Sprintf("%s.%s", service, t.NodeID)}
 		if state.IsHook(&t) {
-			rows[i].name = service + "." + state.PreStartName
+			rows[i].name = service + "." + t.Labels[state.LabelHook]
 		} else if t.Slot != 0 {
 			rows[i].name = fmt.Sprintf("%s.%d", service, t.Slot)
 		}

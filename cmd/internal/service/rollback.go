@@ -13,6 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 func rollbackCommand(p *command.Program) *cli.Command {
@@ -44,12 +45,29 @@ func rollBack(ctx context.Context, p *command.Program, node *client.Client, name
 	if err != nil {
 		return err
 	}
-	p.Warn(done.Warnings)
+	p.Warn(append(done.Warnings, onlyRestart(service)...))
 	fmt.Fprintln(p.Out, name)
 	if detach {
 		return nil
 	}
 	return converge.Wait(ctx, p, node, service.ID, converge.Options{Quiet: quiet, Rollback: true})
+}
+
+// onlyRestart warns if a service's last update was a restart, so that its rollback changes nothing.
+func onlyRestart(s swarm.Service) []string {
+	if s.PreviousSpec == nil || s.PreviousSpec.TaskTemplate.ForceUpdate == s.Spec.TaskTemplate.ForceUpdate {
+		return nil
+	}
+	before := *s.PreviousSpec
+	if before.TaskTemplate.ForceUpdate = s.Spec.TaskTemplate.ForceUpdate; !state.SameJSON(before, s.Spec) {
+		return nil
+	}
+	remedy := "`meshswarm service update --image IMAGE " + s.Spec.Name + "` sets another"
+	if stack := s.Spec.Labels[state.LabelStack]; stack != "" {
+		remedy = "`meshswarm stack rollback " + stack + "` undoes the last deploy"
+	}
+	return []string{fmt.Sprintf("warning: the last update of %s was a restart, so it keeps its image: %s",
+		s.Spec.Name, remedy)}
 }
 
 // rollbackAlone refuses --rollback together with flags that change the spec.

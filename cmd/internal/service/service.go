@@ -12,6 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Command is `service`.
@@ -56,6 +57,15 @@ func createService(c *cli.Context, p *command.Program, o *serviceOptions) error 
 		return err
 	}
 	NoteEngineSocket(p, &spec)
+	if !c.IsSet("update-order") && spec.Labels[state.LabelWeb] != "" && SupportsDeploys(c.Context, node) {
+		if spec.UpdateConfig != nil {
+			spec.UpdateConfig.Order = ""
+		}
+		if spec.RollbackConfig != nil && !c.IsSet("rollback-order") {
+			spec.RollbackConfig.Order = ""
+		}
+		DefaultOrder(&spec)
+	}
 	var create swarm.ServiceCreateOptions
 	create.QueryRegistry = !o.noResolveImage
 	if o.registryAuth {

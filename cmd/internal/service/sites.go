@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -13,7 +14,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-const webUsage = "HOST[/PATH]:PORT[,http][,strip][,h2c][,log][,auth=SECRET][,cert=SECRET], or HOST,redirect=HOST"
+const webUsage = "HOST[/PATH]:PORT[,http][,strip][,h2c][,log][,standby][,auth=SECRET][,cert=SECRET], or " +
+	"HOST,redirect=HOST"
 
 // changeSites removes sites from a service by their routes, and adds others. A new one replaces that of its route.
 func changeSites(spec *swarm.ServiceSpec, add, remove []string) error {
@@ -45,6 +47,23 @@ func changeSites(spec *swarm.ServiceSpec, add, remove []string) error {
 		spec.Labels[state.LabelWeb] = state.FormatSites(sites)
 	}
 	return nil
+}
+
+// SupportsDeploys reports whether all nodes run a program of state.DeployLevel. Where that is not known, the request
+// that follows will have the error.
+func SupportsDeploys(ctx context.Context, node *client.Client) bool {
+	nodes, err := node.NodeList(ctx, swarm.NodeListOptions{})
+	return err == nil && !slices.ContainsFunc(nodes, func(n swarm.Node) bool {
+		return state.ProgramOf(n.Description).Level < state.DeployLevel
+	})
+}
+
+// DefaultOrder gives a new service the automatic order, if it has a site that reaches its tasks, and no order.
+func DefaultOrder(spec *swarm.ServiceSpec) {
+	if len(state.FormerPorts{}.Sites(spec.Labels)) > 0 && !state.ModeOf(spec.Mode).Job() &&
+		(spec.UpdateConfig == nil || spec.UpdateConfig.Order == "") {
+		spec.Labels[state.LabelUpdateOrder] = cmp.Or(spec.Labels[state.LabelUpdateOrder], state.OrderAuto)
+	}
 }
 
 // PrintSites prints the addresses of the sites of services.

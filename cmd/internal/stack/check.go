@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
@@ -74,6 +75,13 @@ func (plan *stackPlan) refusalErrors(steps []planStep, refused []ownapi.Refusal)
 			place = at(s)
 		}
 		errs = append(errs, fmt.Errorf("%s%s %s: %s", place, step.kind, step.name, r.Message))
+	}
+	for _, old := range plan.have.sortedServices() {
+		if name := old.Spec.Name; plan.restores == nil && plan.service(name) == nil && !plan.removes(name) &&
+			slices.ContainsFunc(refused, func(r ownapi.Refusal) bool { return strings.Contains(r.Message, name) }) {
+			errs = append(errs, fmt.Errorf("service %s is no longer in the files: with --prune, the deploy removes "+
+				"it, and moves its sites without downtime", name))
+		}
 	}
 	if len(errs) > 0 {
 		errs = append(errs, errors.New("nothing was changed"))

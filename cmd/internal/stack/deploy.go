@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // DeployCommand is `meshswarm deploy` and `meshswarm stack deploy`.
@@ -24,7 +25,8 @@ func DeployCommand(p *command.Program, name string, aliases ...string) *cli.Comm
 		Name: name, Aliases: aliases, Usage: "Create or change a stack, from Compose files", ArgsUsage: "[STACK]",
 		Description: `STACK is optional if the Compose file has a name (name: …).
 Without --compose-file it reads the files in COMPOSE_FILE, or the Compose file here and its override.
-Services are created in the order of depends_on, each when its dependencies meet their conditions.`,
+Services are created in the order of depends_on, each when its dependencies meet their conditions.
+Services with pre_start come first, and the others only when those hooks have succeeded.`,
 		Flags: append(o.sourceFlags(),
 			flags.Bool(&o.build, "build", "First build the images of services with a build section"),
 			flags.Bool(&o.Detach, "detach,d", "Do not wait until the tasks run"),
@@ -106,26 +108,35 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 	if err := plan.checkByManagers(ctx); err != nil {
 		return err
 	}
-	if plan.warnOfLostSites(); o.DryRun {
-		plan.print()
+	for _, loss := range plan.losses() {
+		p.Warn([]string{"warning: this deploy removes " + loss.what + "; to keep it, " + loss.remedy})
+	}
+	if o.DryRun {
+		plan.printSteps()
+		plan.printSummary()
 		return nil
 	}
+	return plan.carryOut(ctx)
+}
+
+// carryOut applies the plan, waits for the tasks if the options say so, and keeps the history.
+func (plan *stackPlan) carryOut(ctx context.Context) error {
 	wait := ctx
-	if o.waitTimeout > 0 {
+	if limit := plan.o.waitTimeout; limit > 0 {
 		var cancel context.CancelFunc
-		wait, cancel = context.WithTimeoutCause(ctx, o.waitTimeout, &waitTimeoutError{o.waitTimeout})
+		wait, cancel = context.WithTimeoutCause(ctx, limit, &waitTimeoutError{limit})
 		defer cancel()
 	}
-	if err := plan.apply(ctx, wait); err != nil {
-		return err
+	plan.record(ctx)
+	err := plan.apply(ctx, wait)
+	if plan.recordEnd(ctx, ownapi.DeployEnd{Applied: err == nil}, err); err == nil && (plan.o.wait || !plan.o.Detach) {
+		err = plan.awaitServices(wait)
+		plan.recordEnd(ctx, ownapi.DeployEnd{Succeeded: true}, err)
 	}
-	if o.wait || !o.Detach {
-		if err := plan.awaitServices(wait); err != nil {
-			return err
-		}
+	if err == nil {
+		plan.printSites(ctx)
 	}
-	plan.printSites(ctx)
-	return nil
+	return err
 }
 
 // NeedsManager returns an error unless the node is a manager.
@@ -140,32 +151,34 @@ func NeedsManager(ctx context.Context, node *client.Client) error {
 	return nil
 }
 
-var doing = map[string]string{doCreate: "Creating", doUpdate: "Updating", doRemove: "Removing"}
+var doing = map[string]string{doCreate: "Creating", doUpdate: "Updating", doRemove: "Removing", doMove: "Moving"}
 
 // apply carries out the plan. It waits for dependencies until wait ends. If a step fails, the earlier ones remain, and
 // the next deploy continues from there.
 func (plan *stackPlan) apply(ctx, wait context.Context) error {
 	done := 0
 	for i, step := range plan.steps {
-		if step.run == nil {
-			if step.why != "" {
-				fmt.Fprintf(plan.p.Err, "note: %s %s: %s\n", step.kind, step.name, step.why)
-			}
-			continue
+		if step.do == doKeep && step.why != "" {
+			fmt.Fprintf(plan.p.Err, "note: %s %s: %s\n", step.kind, step.name, step.why)
 		}
 		if err := plan.applyStep(ctx, wait, step); err != nil {
 			return plan.incomplete(err, done, plan.steps[i:])
 		}
-		done++
+		if step.run != nil {
+			done++
+		}
 	}
 	return nil
 }
 
 func (plan *stackPlan) applyStep(ctx, wait context.Context, step planStep) error {
-	if step.kind == "service" && step.do != doRemove {
-		if err := plan.awaitDependencies(wait, step.name); err != nil {
+	if step.await != nil {
+		if err := step.await(wait); err != nil {
 			return err
 		}
+	}
+	if step.run == nil {
+		return nil
 	}
 	fmt.Fprintln(plan.p.Out, doing[step.do], step.kind, step.name)
 	if err := step.run(ctx); err != nil {
@@ -182,7 +195,7 @@ func (plan *stackPlan) incomplete(err error, done int, left []planStep) error {
 			names = append(names, s.do+" "+s.kind+" "+s.name)
 		}
 	}
-	if done == 0 && len(names) == 1 {
+	if len(names) == 0 || done == 0 && len(names) == 1 {
 		return err
 	}
 	return &command.IncompleteError{Err: err, Remaining: fmt.Sprintf("stack %s is partly deployed, and the same "+
@@ -190,19 +203,30 @@ func (plan *stackPlan) incomplete(err error, done int, left []planStep) error {
 		plan.stack.Name, strings.Join(names, ", "))}
 }
 
-// print shows the plan: one line per object, and a summary.
-func (plan *stackPlan) print() {
-	count := map[string]int{}
-	for _, s := range plan.steps {
-		count[s.do]++
+// printSteps shows the plan: one line per object, and one where it waits for hooks.
+func (plan *stackPlan) printSteps() {
+	changes := func(s planStep) bool { return s.run != nil }
+	for i, s := range plan.steps {
 		line := fmt.Sprintf("%-6s  %-7s  %s", s.do, s.kind, s.name)
 		if s.why != "" {
 			line += ": " + s.why
 		}
-		fmt.Fprintln(plan.p.Out, line)
+		if s.do != "" {
+			fmt.Fprintln(plan.p.Out, line)
+		} else if slices.ContainsFunc(plan.steps[:i], changes) && slices.ContainsFunc(plan.steps[i:], changes) {
+			fmt.Fprintln(plan.p.Out, "then, if the pre_start hooks succeed:")
+		}
+	}
+}
+
+// printSummary ends a dry run.
+func (plan *stackPlan) printSummary() {
+	count := map[string]int{}
+	for _, s := range plan.steps {
+		count[s.do]++
 	}
 	var sum []string
-	for _, do := range []string{doCreate, doUpdate, doRemove, doKeep} {
+	for _, do := range []string{doCreate, doUpdate, doMove, doRemove, doKeep} {
 		if count[do] > 0 {
 			sum = append(sum, fmt.Sprintf("%d to %s", count[do], do))
 		}

@@ -50,8 +50,7 @@ func specTree(s swarm.ServiceSpec, names map[string]string) map[string]any {
 	if s.Mode.Replicated != nil && s.Mode.Replicated.Replicas == nil {
 		s.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(uint64(1))}
 	}
-	s.UpdateConfig = state.ShownUpdateConfig(s.UpdateConfig)
-	s.RollbackConfig = state.ShownUpdateConfig(s.RollbackConfig)
+	state.FillUpdateConfigs(&s, state.ShownUpdateConfig)
 	endpoint := command.ValueOf(s.EndpointSpec)
 	endpoint.Mode = cmp.Or(endpoint.Mode, swarm.ResolutionModeVIP)
 	endpoint.Ports = slices.Clone(endpoint.Ports)
@@ -151,7 +150,7 @@ func describeChange(path string, old, now any) string {
 	}
 	a, ok1 := short(old)
 	b, ok2 := short(now)
-	if !ok1 || !ok2 || strings.Contains(path, "Labels") {
+	if !ok1 || !ok2 || strings.Contains(path, "Labels") && path != "Labels."+state.LabelWeb {
 		return path
 	}
 	return fmt.Sprintf("%s %s → %s", path, a, b)

@@ -28,6 +28,7 @@ const (
 	doCreate = "create"
 	doUpdate = "update"
 	doRemove = "remove"
+	doMove   = "move"
 	doKeep   = "keep"
 )
 
@@ -35,7 +36,8 @@ const (
 type planStep struct {
 	do, kind, name string
 	why            string // what changes, or the reason
-	run            func(context.Context) error
+	// await, if set, returns when the step may be made. A step may consist of that alone.
+	await, run func(context.Context) error
 	// change is the request that run makes, so that the managers can validate it before; nil if they do not have to.
 	change func() (ownapi.Change, error)
 }
@@ -49,6 +51,10 @@ type stackPlan struct {
 	have  *stackState
 
 	steps []planStep
+	// removed are the services that the plan removes, and whyRemoved the reason.
+	removed    []swarm.Service
+	whyRemoved string
+	stackHistory
 	// current has the version of each secret and config that services get: its key is "secret NAME" or "config NAME"
 	// with the name in the files, the value is the version's name. ids has the versions' IDs by "secret VERSION",
 	// including those of versions that a step has just created.
@@ -58,27 +64,26 @@ type stackPlan struct {
 	local    []string
 }
 
+func newPlan(p *command.Program, node *client.Client, stack *compose.Stack, o *Options) *stackPlan {
+	return &stackPlan{
+		p: p, node: node, o: o, stack: stack,
+		current: map[string]string{}, ids: map[string]string{}, registry: map[string]*registry.DistributionInspect{},
+	}
+}
+
 func planStack(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack,
-	o *Options) (*stackPlan, error) {
-	have, err := readStack(ctx, node, stack.Name)
-	if err != nil {
+	o *Options) (_ *stackPlan, err error) {
+	plan := newPlan(p, node, stack, o)
+	if plan.have, err = readStack(ctx, node, stack.Name); err != nil {
 		return nil, err
 	}
-	plan := &stackPlan{
-		p:        p,
-		node:     node,
-		o:        o,
-		stack:    stack,
-		have:     have,
-		current:  map[string]string{},
-		ids:      map[string]string{},
-		registry: map[string]*registry.DistributionInspect{},
+	for _, s := range plan.have.sortedServices() {
+		if o.Prune && plan.service(s.Spec.Name) == nil {
+			plan.removed, plan.whyRemoved = append(plan.removed, s), "it is not in the files"
+		}
 	}
-	if o.Prune {
-		plan.pruneServices()
-	}
-	for _, step := range []func(context.Context) error{plan.planNetworks, plan.planContents, plan.planVolumes,
-		plan.planServices} {
+	for _, step := range []func(context.Context) error{plan.readHistory, plan.planNetworks, plan.planContents,
+		plan.planVolumes, plan.planServices} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
@@ -108,17 +113,16 @@ func (plan *stackPlan) noteMissing(image string, err error) {
 
 func (plan *stackPlan) add(s planStep) { plan.steps = append(plan.steps, s) }
 
-func (plan *stackPlan) pruneServices() {
-	for _, s := range plan.have.sortedServices() {
-		if slices.ContainsFunc(plan.stack.Services,
-			func(w compose.Service) bool { return w.Spec.Name == s.Spec.Name }) {
-			continue
-		}
-		plan.add(planStep{
-			do: doRemove, kind: "service", name: s.Spec.Name, why: "it is not in the files", change: changeOf(s, nil),
-			run: func(ctx context.Context) error { return plan.node.ServiceRemove(ctx, s.ID) },
-		})
+// service returns the service with a name in the files, or nil.
+func (plan *stackPlan) service(name string) *compose.Service {
+	if i := slices.IndexFunc(plan.stack.Services, func(s compose.Service) bool { return s.Spec.Name == name }); i >= 0 {
+		return &plan.stack.Services[i]
 	}
+	return nil
+}
+
+func (plan *stackPlan) removes(service string) bool {
+	return slices.ContainsFunc(plan.removed, func(s swarm.Service) bool { return s.Spec.Name == service })
 }
 
 // planNetworks checks external networks and creates missing ones. Existing networks are not changed, as with Docker.
@@ -237,7 +241,7 @@ func (plan *stackPlan) planContent(ctx context.Context, k *stackContent, externa
 		if plan.o.DryRun && k == &stackSecrets {
 			suffix = "new" // the deploy will generate one
 		}
-		step.name = fmt.Sprintf("%.53s-%s", want.Name, suffix) // names may have 64 characters
+		step.name = versionPrefix(want.Name) + suffix
 		step.why = "the content of " + want.Name + " has changed"
 		want.Labels = withLabel(want.Labels, state.LabelVersionOf, want.Name)
 		want.Name = step.name
@@ -276,7 +280,18 @@ func (k *stackContent) suffix(want swarm.SecretSpec) string {
 	if k == &stackSecrets {
 		rand.Read(hash[:])
 	}
-	return hex.EncodeToString(hash[:5])
+	return hex.EncodeToString(hash[:suffixLength/2])
+}
+
+const suffixLength = 10
+
+// versionPrefix begins the names of the later versions of a secret or config. Names may have 64 characters.
+func versionPrefix(base string) string { return fmt.Sprintf("%.53s-", base) }
+
+// isVersionOf reports whether a name is that of a version of base, even if that version is gone.
+func isVersionOf(name, base string) bool {
+	suffix, later := strings.CutPrefix(name, versionPrefix(base))
+	return name == base || later && len(suffix) == suffixLength
 }
 
 func withLabel(labels map[string]string, key, value string) map[string]string {
@@ -298,14 +313,12 @@ func sameLabels(a, b map[string]string) bool {
 	return len(a) == len(b)
 }
 
-// removeLeftovers removes versions that no service uses, and that none would use after a rollback. With --prune it also
-// removes secrets and configs that are no longer in the files.
+// removeLeftovers removes versions that no service uses, and that none would use after a rollback of a service or the
+// stack. With --prune it also removes secrets and configs that are no longer in the files.
 func (plan *stackPlan) removeLeftovers() {
 	used := plan.have.used(func(service string) string {
-		if i := slices.IndexFunc(plan.steps, func(s planStep) bool {
-			return s.kind == "service" && s.name == service
-		}); i >= 0 {
-			return plan.steps[i].do
+		if step := plan.stepOf(service); step != nil {
+			return step.do
 		}
 		return doKeep
 	})
@@ -318,7 +331,11 @@ func (plan *stackPlan) removeLeftovers() {
 			}
 			switch {
 			case c.Spec.Labels[compose.LabelStack] != plan.stack.Name, used[c.ID], declared && current == c.Spec.Name,
-				!declared && !plan.o.Prune:
+				!declared && !plan.o.Prune, declared && plan.inHistory(k, c.Spec.Name):
+				continue
+			case plan.inHistory(k, c.Spec.Name):
+				plan.add(planStep{do: doKeep, kind: k.Name, name: c.Spec.Name, why: fmt.Sprintf("it stays while a "+
+					"rollback of the stack could need it; `meshswarm %s rm %s` removes it now", k.Name, c.Spec.Name)})
 				continue
 			}
 			plan.add(planStep{

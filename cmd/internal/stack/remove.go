@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // networkWait is how long the removal of a network waits for tasks to leave it. That is longer than tasks take to stop
@@ -80,8 +81,15 @@ func removeStack(ctx context.Context, p *command.Program, node *client.Client, n
 			remove("network", n.Name, func() error { return removeFreeNetwork(ctx, node, have, n) })
 		}
 	}
+	history, err := ownapi.New(node).Deploys(ctx, name)
+	if len(history) > 0 {
+		found, err = true, ownapi.New(node).RemoveDeploys(ctx, name)
+	}
+	if err != nil && !ownapi.NoHistory(err) {
+		failed = append(failed, fmt.Errorf("remove the history: %w", err))
+	}
 	switch {
-	case !found:
+	case !found && len(failed) == 0:
 		fmt.Fprintln(p.Err, "Nothing found in stack:", name)
 		return nil
 	case len(failed) > 0 || detach:

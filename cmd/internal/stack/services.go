@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -25,7 +26,7 @@ const (
 	resolveNever   = "never"
 )
 
-// planServices compares each service with the existing one. A service comes after its dependencies.
+// planServices completes the specs of the files by what the swarm has, and adds the steps for them.
 func (plan *stackPlan) planServices(ctx context.Context) error {
 	plan.linkVolumes()
 	for i := range plan.stack.Services {
@@ -44,41 +45,59 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 			return err
 		}
 		keepUnnamed(&s.Spec, old)
-		if !there {
-			plan.add(planStep{
-				do: doCreate, kind: "service", name: s.Spec.Name, why: imageNote(s), change: changeTo(&s.Spec),
-				run: func(ctx context.Context) error { return plan.createService(ctx, s) },
-			})
-			continue
+		if order := have.Spec.Labels[state.LabelUpdateOrder]; order != "" {
+			s.Spec.Labels[state.LabelUpdateOrder] = order
+		} else if !there && plan.recorded {
+			service.DefaultOrder(&s.Spec)
 		}
-		if a, b := modeName(have.Spec.Mode), modeName(s.Spec.Mode); a != b {
-			return fmt.Errorf("%sservice %s is %s, and the file says %s: %w; remove it first with `meshswarm "+
-				"service rm %s`", at(s), s.Spec.Name, a, b, errModeChange, s.Spec.Name)
-		}
-		s.Spec.TaskTemplate.ForceUpdate = have.Spec.TaskTemplate.ForceUpdate
-		keepScale(&s.Spec.Mode, have.Spec.Mode)
-		diff := diffSpecs(have.Spec, s.Spec, plan.have.names)
-		if u := have.UpdateStatus; len(diff.fields) == 0 && u != nil && u.State == swarm.UpdateStatePaused &&
-			converge.HookFailed(u.Message) {
-			diff.fields = []string{"its pre_start is tried again"}
-		}
-		if len(diff.fields) == 0 {
-			step := planStep{do: doKeep, kind: "service", name: s.Spec.Name}
-			if plan.o.build && plan.o.DryRun && builderOf(plan.stack, s) != nil {
-				step.why = "updated if the build gives another image"
-			}
-			plan.add(step)
-			continue
-		}
-		why := strings.Join(diff.fields, "; ")
-		if diff.tasks && !state.Scheduled(&s.Spec) {
-			why += " (its tasks are replaced)"
-		}
-		plan.add(planStep{
-			do: doUpdate, kind: "service", name: s.Spec.Name, why: why, change: changeOf(have, &s.Spec),
-			run: func(ctx context.Context) error { return plan.updateService(ctx, s, have.ID) },
-		})
 	}
+	return plan.orderServices(ctx)
+}
+
+// planService compares a service with the existing one.
+func (plan *stackPlan) planService(ctx context.Context, s *compose.Service) error {
+	have, there := plan.have.services[s.Spec.Name]
+	step := planStep{
+		do: doCreate, kind: "service", name: s.Spec.Name, why: imageNote(s), change: changeTo(&s.Spec),
+		await: func(ctx context.Context) error { return plan.awaitDependencies(ctx, s) },
+		run:   func(ctx context.Context) error { return plan.sendService(ctx, s, have.ID) },
+	}
+	if !there {
+		if order, _ := plan.describeOrder(ctx, &s.Spec, nil); order != "" {
+			step.why += " (its updates are " + order + ")"
+		}
+		plan.add(step)
+		return nil
+	}
+	if a, b := modeName(have.Spec.Mode), modeName(s.Spec.Mode); a != b {
+		return fmt.Errorf("%sservice %s is %s, and the file says %s: %w; remove it first with `meshswarm "+
+			"service rm %s`", at(s), s.Spec.Name, a, b, errModeChange, s.Spec.Name)
+	}
+	s.Spec.TaskTemplate.ForceUpdate = have.Spec.TaskTemplate.ForceUpdate
+	keepScale(&s.Spec.Mode, have.Spec.Mode)
+	diff := diffSpecs(have.Spec, s.Spec, plan.have.names)
+	if u := have.UpdateStatus; len(diff.fields) == 0 && u != nil && u.State == swarm.UpdateStatePaused &&
+		converge.HookFailed(u.Message) && plan.restores == nil {
+		diff.fields = []string{"its pre_start is tried again"}
+	}
+	if len(diff.fields) == 0 {
+		step = planStep{do: doKeep, kind: "service", name: s.Spec.Name}
+		if plan.o.build && plan.o.DryRun && builderOf(plan.stack, s) != nil {
+			step.why = "updated if the build gives another image"
+		}
+		plan.add(step)
+		return nil
+	}
+	step.do, step.why, step.change = doUpdate, strings.Join(diff.fields, "; "), changeOf(have, &s.Spec)
+	if diff.tasks && !state.Scheduled(&s.Spec) {
+		order, stopsFirst := plan.describeOrder(ctx, &s.Spec, &have.Spec)
+		step.why += " (" + strings.TrimSuffix("its tasks are replaced "+order, " ") + ")"
+		if stopsFirst && !plan.o.DryRun && plan.restores == nil {
+			fmt.Fprintf(plan.p.Err, "note: the update of service %s is %s; while no task serves, requests to its "+
+				"sites wait for up to a minute\n", s.Spec.Name, order)
+		}
+	}
+	plan.add(step)
 	return nil
 }
 
@@ -206,30 +225,32 @@ func (plan *stackPlan) auth(ref string) (string, error) {
 	return image.RegistryAuth(ref)
 }
 
-func (plan *stackPlan) createService(ctx context.Context, s *compose.Service) error {
+// sendService creates a service, or updates the one with an ID.
+func (plan *stackPlan) sendService(ctx context.Context, s *compose.Service, id string) error {
 	plan.fillIDs(s.Spec.TaskTemplate.ContainerSpec)
 	auth, err := plan.auth(s.Spec.TaskTemplate.ContainerSpec.Image)
-	if err != nil {
-		return err
+	var have swarm.Service
+	if err == nil && id != "" { // the dependencies may have taken minutes, so read the version again
+		have, _, err = plan.node.ServiceInspectWithRaw(ctx, id, swarm.ServiceInspectOptions{})
 	}
-	made, err := plan.node.ServiceCreate(ctx, s.Spec, swarm.ServiceCreateOptions{EncodedRegistryAuth: auth})
-	plan.p.Warn(made.Warnings)
-	return err
-}
-
-func (plan *stackPlan) updateService(ctx context.Context, s *compose.Service, id string) error {
-	plan.fillIDs(s.Spec.TaskTemplate.ContainerSpec)
-	auth, err := plan.auth(s.Spec.TaskTemplate.ContainerSpec.Image)
-	if err != nil {
-		return err
+	var warnings []string
+	switch {
+	case err != nil:
+	case plan.restores != nil:
+		var change ownapi.Change
+		if change, err = changeOf(have, &s.Spec)(); err == nil {
+			warnings, err = ownapi.New(plan.node).RestoreService(ctx, s.Spec.Name, change, auth)
+		}
+	case id == "":
+		var made swarm.ServiceCreateResponse
+		made, err = plan.node.ServiceCreate(ctx, s.Spec, swarm.ServiceCreateOptions{EncodedRegistryAuth: auth})
+		warnings = made.Warnings
+	default:
+		var done swarm.ServiceUpdateResponse
+		done, err = plan.node.ServiceUpdate(ctx, id, have.Version, s.Spec,
+			swarm.ServiceUpdateOptions{EncodedRegistryAuth: auth})
+		warnings = done.Warnings
 	}
-	// Read the version again: the dependencies may have taken minutes.
-	have, _, err := plan.node.ServiceInspectWithRaw(ctx, id, swarm.ServiceInspectOptions{})
-	if err != nil {
-		return err
-	}
-	done, err := plan.node.ServiceUpdate(ctx, id, have.Version, s.Spec,
-		swarm.ServiceUpdateOptions{EncodedRegistryAuth: auth})
-	plan.p.Warn(done.Warnings)
+	plan.p.Warn(warnings)
 	return err
 }

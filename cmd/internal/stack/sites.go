@@ -9,7 +9,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -27,23 +26,39 @@ func (plan *stackPlan) useSiteVersions(spec *swarm.ServiceSpec) {
 	}
 }
 
-// warnOfLostSites says which sites and passwords the deploy removes, such as those that were added by hand.
-func (plan *stackPlan) warnOfLostSites() {
+// loss is something that a deploy takes away, such as a site that was added by hand.
+type loss struct {
+	what, remedy string
+	protection   bool // of a site
+}
+
+// losses returns the sites, passwords and copies that the plan removes.
+func (plan *stackPlan) losses() []loss {
 	var before, after []state.Site
-	for _, s := range plan.stack.Services {
+	var copies []loss
+	for _, s := range plan.wanted {
 		after = append(after, state.SitesOf(s.Spec.Labels)...)
 	}
 	for _, s := range plan.have.sortedServices() {
-		named := func(w compose.Service) bool { return w.Spec.Name == s.Spec.Name }
-		sites := state.SitesOf(s.Spec.Labels)
-		if before = append(before, sites...); !plan.o.Prune && !slices.ContainsFunc(plan.stack.Services, named) {
-			after = append(after, sites...)
+		before = append(before, state.SitesOf(s.Spec.Labels)...)
+		// The managers warn of an update that ends copies, but only when it is made.
+		if hasCopies(&s.Spec) && (plan.o.DryRun || plan.removes(s.Spec.Name)) &&
+			!slices.ContainsFunc(plan.wanted, func(w state.DeployedService) bool {
+				return hasCopies(&w.Spec) && (w.Spec.Name == s.Spec.Name || sharesData(&w.Spec, &s.Spec))
+			}) {
+			copies = append(copies, loss{what: "the copying of the volumes of service " + s.Spec.Name,
+				remedy: "give the service x-copies"})
 		}
 	}
-	plan.p.Warn(siteLosses(before, after))
+	return append(siteLosses(before, after), copies...)
 }
 
-func siteLosses(before, after []state.Site) (losses []string) {
+func hasCopies(s *swarm.ServiceSpec) bool {
+	policy, err := state.ParseCopyPolicy(s.Labels)
+	return err == nil && policy.Active()
+}
+
+func siteLosses(before, after []state.Site) (losses []loss) {
 	for _, was := range before {
 		var now *state.Site // what gets its requests
 		for i, s := range after {
@@ -52,16 +67,20 @@ func siteLosses(before, after []state.Site) (losses []string) {
 				now = &after[i]
 			}
 		}
-		var what string
+		l := loss{remedy: fmt.Sprintf("list %s under x-web", was), protection: true}
 		switch {
+		case was.Standby:
+			continue
 		case now != nil && was.Auth != "" && now.Auth == "" && now.Redirect == "":
-			what = "the password of " + was.Route() + ", which is then open to all"
+			l.what = "the password of " + was.Route() + ", which is then open to all"
 		case now == nil || now.Path != was.Path:
-			what = "the site " + was.Route()
+			l.what, l.protection = "the site "+was.Route(), false
+		case !was.HTTP && now.HTTP:
+			l.what = "HTTPS from " + was.Route()
 		default:
 			continue
 		}
-		losses = append(losses, fmt.Sprintf("this deploy removes %s; to keep it, list %s under x-web", what, was))
+		losses = append(losses, l)
 	}
 	return losses
 }
@@ -69,7 +88,7 @@ func siteLosses(before, after []state.Site) (losses []string) {
 // printSites prints the addresses of the stack's sites.
 func (plan *stackPlan) printSites(ctx context.Context) {
 	var specs []swarm.ServiceSpec
-	for _, s := range plan.stack.Services {
+	for _, s := range plan.wanted[:len(plan.stack.Services)] {
 		specs = append(specs, s.Spec)
 	}
 	service.PrintSites(ctx, plan.p.Out, plan.node, specs...)

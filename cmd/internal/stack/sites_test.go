@@ -14,6 +14,7 @@ func TestSiteLosses(t *testing.T) {
 		{shop + admin, shop + admin, ""},
 		{shop, "a.test:8080,log", ""},
 		{admin, "a.test/admin:80,auth=others", ""},
+		{shop, "a.test:80,http", "HTTPS from a.test;"},
 		{shop, "b.test:80", "the site a.test; to keep it, list a.test:80 under x-web"},
 		{shop + admin, shop, "the password of a.test/admin, which is then open to all"},
 		{admin, "a.test/admin:80", "the password of a.test/admin,"},
@@ -21,7 +22,10 @@ func TestSiteLosses(t *testing.T) {
 		{admin, "a.test:80,auth=users", "the site a.test/admin;"},
 		{admin, "a.test:80,auth=users a.test/admin:80", "the password of"},
 	} {
-		got := siteLosses(sites(c.before), sites(c.after))
+		var got []string
+		for _, l := range siteLosses(sites(c.before), sites(c.after)) {
+			got = append(got, l.what+"; to keep it, "+l.remedy)
+		}
 		if len(got) != min(len(c.want), 1) || !strings.Contains(strings.Join(got, ""), c.want) {
 			t.Errorf("%s to %s: %q, want %q", c.before, c.after, got, c.want)
 		}

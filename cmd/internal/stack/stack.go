@@ -1,5 +1,7 @@
 // Package stack has the commands for stacks. Package compose reads the Compose files. plan.go and services.go compare
-// them with the swarm, deploy.go carries out or prints the plan, and wait.go waits for dependencies and for the end.
+// them with the swarm, order.go and handover.go arrange the steps, deploy.go carries out or prints the plan, and
+// wait.go waits for dependencies, hooks and the end. history.go records a deploy, and rollback.go makes a plan of an
+// earlier one.
 package stack
 
 import (
@@ -32,8 +34,8 @@ func Command(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "stack", Usage: "Manage stacks: services, networks, secrets and configs from Compose files",
 		Subcommands: []*cli.Command{
-			configCommand(p), DeployCommand(p, "deploy", "up"), listCommand(p), psCommand(p), removeCommand(p),
-			servicesCommand(p),
+			configCommand(p), DeployCommand(p, "deploy", "up"), historyCommand(p), listCommand(p), psCommand(p),
+			removeCommand(p), rollbackCommand(p), servicesCommand(p),
 		},
 	}
 }

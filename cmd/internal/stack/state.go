@@ -80,16 +80,9 @@ func (s *stackState) used(step func(service string) string) map[string]bool {
 		for _, r := range spec.TaskTemplate.ContainerSpec.Configs {
 			out[r.ConfigID] = true
 		}
-		if name := spec.Labels[state.LabelVolumeOutside]; name != "" {
+		for _, name := range state.SecretNames(spec) {
 			if have, err := named(s.secrets, name); err == nil {
 				out[have.ID] = true
-			}
-		}
-		for _, site := range state.SitesOf(spec.Labels) {
-			for _, name := range site.Secrets() {
-				if have, err := named(s.secrets, name); err == nil {
-					out[have.ID] = true
-				}
 			}
 		}
 	}

@@ -30,16 +30,21 @@ func keepUnnamed(spec, old *swarm.ServiceSpec) {
 	}
 }
 
-// noteUnnamed says what becomes of a service's unnamed volumes: those of the files, and those of its image if the
-// manager's engine has that.
-func (plan *stackPlan) noteUnnamed(ctx context.Context, s *compose.Service) {
-	c := s.Spec.TaskTemplate.ContainerSpec
+// unnamedPaths returns where a container has unnamed volumes: those of the files, and those of its image if the
+// manager's engine has that, which known reports.
+func (plan *stackPlan) unnamedPaths(ctx context.Context, c *swarm.ContainerSpec) (paths []string, known bool) {
 	var declared map[string]struct{}
 	tag, _, _ := strings.Cut(c.Image, "@") // an engine finds a digest only if it has pulled that
-	if image, err := plan.node.ImageInspect(ctx, tag); err == nil && image.Config != nil {
+	image, err := plan.node.ImageInspect(ctx, tag)
+	if err == nil && image.Config != nil {
 		declared = image.Config.Volumes
 	}
-	paths := state.UnnamedPaths(c.Mounts, declared)
+	return state.UnnamedPaths(c.Mounts, declared), err == nil
+}
+
+// noteUnnamed says what becomes of a service's unnamed volumes.
+func (plan *stackPlan) noteUnnamed(ctx context.Context, s *compose.Service) {
+	paths, _ := plan.unnamedPaths(ctx, s.Spec.TaskTemplate.ContainerSpec)
 	if len(paths) == 0 || (&state.Service{Spec: s.Spec}).Mode().Job() {
 		return
 	}

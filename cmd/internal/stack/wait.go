@@ -1,6 +1,7 @@
 package stack
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,24 +9,32 @@ import (
 	"strings"
 	"time"
 
+	"github.com/docker/docker/api/types/swarm"
+
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // watch returns the state for waiting for one service. It ignores the status of the update before this deploy.
 func (plan *stackPlan) watch(name string, show output.Display) *converge.Watch {
-	o := converge.Options{PreviousUpdate: plan.have.services[name].UpdateStatus}
+	o := converge.Options{PreviousUpdate: plan.have.services[name].UpdateStatus, Sites: true}
 	return converge.NewWatch(plan.node, name, show, plan.have.at, o)
 }
 
 // awaitDependencies returns when the dependencies of a service have met their conditions.
-func (plan *stackPlan) awaitDependencies(ctx context.Context, name string) error {
-	i := slices.IndexFunc(plan.stack.Services, func(s compose.Service) bool { return s.Spec.Name == name })
-	for _, d := range plan.stack.Services[i].After {
+func (plan *stackPlan) awaitDependencies(ctx context.Context, s *compose.Service) error {
+	name := s.Spec.Name
+	for _, d := range s.After {
 		on := plan.stack.Service(d.Service).Spec.Name
-		err := plan.awaitCondition(ctx, on, d.Condition, name)
+		w := plan.watch(on, output.Silent{})
+		what := fmt.Sprintf("service %s to %s, on which %s depends", on, conditionWords[d.Condition], name)
+		err := plan.poll(ctx, w, what, func(ctx context.Context) (bool, error) {
+			return w.ConditionMet(ctx, d.Condition)
+		})
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return fmt.Errorf("%w: service %s waits for %s to %s (see `meshswarm service ps %[3]s`)",
@@ -43,21 +52,54 @@ func (plan *stackPlan) awaitDependencies(ctx context.Context, name string) error
 var conditionWords = map[string]string{compose.Started: "start", compose.Healthy: "be healthy",
 	compose.Completed: "complete"}
 
-func (plan *stackPlan) awaitCondition(ctx context.Context, on, condition, waits string) error {
-	w := plan.watch(on, output.Silent{})
-	for told := false; ; {
-		met, err := w.ConditionMet(ctx, condition)
-		if met || err != nil {
+// poll calls met until it reports true, or an error. If it has to wait, it says for what.
+func (plan *stackPlan) poll(ctx context.Context, w *converge.Watch, what string,
+	met func(context.Context) (bool, error)) error {
+	for told, heard := false, time.Now(); ; told = true {
+		switch done, err := met(ctx); {
+		case converge.Hiccup(err, heard), ctx.Err() != nil:
+		case done || err != nil:
 			return w.WithLog(ctx, err)
+		default:
+			heard = time.Now()
 		}
 		if !told && !plan.o.Quiet {
-			fmt.Fprintf(plan.p.Out, "Waiting for service %s to %s, on which %s depends\n", on,
-				conditionWords[condition], waits)
-			told = true
+			fmt.Fprintln(plan.p.Out, "Waiting for", what)
 		}
 		if ctxtime.Sleep(ctx, converge.Poll) != nil {
-			return ctx.Err()
+			return fmt.Errorf("%w: the deploy waits for %s (see `meshswarm service ps %s`)", context.Cause(ctx), what,
+				w.Service)
 		}
+	}
+}
+
+// awaitHooks returns when the hooks of services have succeeded.
+func (plan *stackPlan) awaitHooks(ctx context.Context, services []string) error {
+	var failure error
+	for _, name := range services {
+		w := plan.watch(name, &hookNotes{plan: plan, service: name})
+		err := plan.poll(ctx, w, "the pre_start hooks of service "+name, w.HooksPassed)
+		if err != nil && (w.Failed != nil || ctx.Err() != nil) {
+			return err
+		}
+		failure = cmp.Or(failure, err) // its cause may be the hook of a later service
+	}
+	return failure
+}
+
+// hookNotes prints why a hook takes longer than its run, each reason once.
+type hookNotes struct {
+	output.Silent
+	plan    *stackPlan
+	service string
+	told    []string
+}
+
+// Set implements output.Display.
+func (n *hookNotes) Set(name, text string) {
+	if name == state.PreStartName && text != "running" && text != "complete" && !slices.Contains(n.told, text) {
+		n.told = append(n.told, text)
+		fmt.Fprintf(n.plan.p.Err, "note: %s.%s: %s\n", n.service, name, output.OneLine(text))
 	}
 }
 
@@ -102,6 +144,9 @@ func (plan *stackPlan) awaitServices(ctx context.Context) error {
 			}
 			fmt.Fprintf(plan.p.Out, "Operation continuing in background.\nUse `meshswarm stack ps %s` to check "+
 				"progress.\n", plan.stack.Name)
+			if plan.o.wait || plan.restores != nil { // a script must not take that for success
+				return &command.StatusError{Code: 1, Err: ctx.Err()}
+			}
 			return nil
 		}
 		waits = open
@@ -113,6 +158,22 @@ func (plan *stackPlan) awaitServices(ctx context.Context) error {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
+		}
+	}
+}
+
+// awaitTasksOf returns when the tasks of a removed service have ended, except those of nodes that are down.
+func (plan *stackPlan) awaitTasksOf(ctx context.Context, s swarm.Service) error {
+	for {
+		tasks, err := plan.node.TaskList(ctx, swarm.TaskListOptions{Filters: ofStack(plan.stack.Name)})
+		if err != nil || !slices.ContainsFunc(tasks, func(t swarm.Task) bool {
+			return t.ServiceID == s.ID && !converge.Ended(t.Status.State) &&
+				t.Status.Message != state.UnreachableMessage
+		}) {
+			return err
+		}
+		if err := ctxtime.Sleep(ctx, converge.Poll); err != nil {
+			return err
 		}
 	}
 }

@@ -50,6 +50,13 @@ function Dialog({ name, of, target, value: first = '', then, close }) {
   const [file, setFile] = useState();
   const [{ busy, error }, setState] = useState({});
   useEffect(() => dialog.current.showModal(), []);
+  // An action with a plan can be confirmed only when that has been shown.
+  const [plan, setPlan] = useState();
+  useEffect(() => {
+    if (!texts.plan) return;
+    act({ Do: texts.plan, Target: target, Value: value }, () => {}, t.confirm.lost)
+      .then(setPlan, (e) => setState({ error: e.message }));
+  }, []);
   const rotates = name.endsWith('.rotate');
 
   async function submit(event) {
@@ -60,7 +67,7 @@ function Dialog({ name, of, target, value: first = '', then, close }) {
     try {
       const printed = await act({ Do: name, Target: target, ...given }, () => {}, t.confirm.lost);
       // Commands print what they were given. The rest is news: warnings, or which tasks move.
-      const news = printed.split('\n').filter((line) => line.includes(' ') && !line.includes(target));
+      const news = printed.split('\n').filter((line) => line.includes(' ') && !line.includes(target) && !plan);
       announce(t.confirm[lasting(name) ? 'begun' : 'done'](texts.title(of)), news.slice(0, 8).join('\n'));
       if (dialog.current) {
         dialog.current.close();
@@ -79,7 +86,8 @@ function Dialog({ name, of, target, value: first = '', then, close }) {
   };
   const number = name === 'service.scale' && { type: 'number', min: 0, step: 1 };
   return html`
-    <dialog ref=${dialog} onClose=${close} aria-labelledby="question" aria-describedby="consequence">
+    <dialog ref=${dialog} class=${texts.plan ? 'wide' : ''} onClose=${close}
+      aria-labelledby="question" aria-describedby="consequence">
       <form onSubmit=${submit}>
         <h2 id="question">${texts.title(of)}</h2>
         ${texts.field && html`
@@ -94,13 +102,23 @@ function Dialog({ name, of, target, value: first = '', then, close }) {
             ${t.confirm.file}<input type="file" onChange=${(e) => setFile(e.target.files[0])} />
           </label>`}
         <p id="consequence" aria-live="polite">${texts.says(of, value)}</p>
+        ${texts.plan && !error && html`
+          <div class="plan" aria-live="polite">${plan ? planLines(plan) : t.deploy.busy}</div>`}
         ${error && html`<p class="error" role="alert">${error}</p>`}
         <div class="buttons end">
           <button type="button" onClick=${() => dialog.current.close()}>${t.confirm.cancel}</button>
-          <button class="primary ${dangerous(name) ? 'danger' : ''}" disabled=${busy}>
+          <button class="primary ${dangerous(name) ? 'danger' : ''}" disabled=${busy || (texts.plan && !plan)}>
             ${busy ? t.confirm.busy : texts.button}
           </button>
         </div>
       </form>
     </dialog>`;
 }
+
+const lineTones = new Map([
+  ['create', 'good'], ['update', 'busy'], ['move', 'busy'], ['remove', 'bad'], ['note:', 'warn'], ['warning:', 'bad'],
+]);
+
+// The lines that a dry run has printed.
+export const planLines = (text) => text.split('\n').map((line) => html`
+  <div class=${lineTones.get(line.split(' ')[0])}>${line.replace(/(sha256:\w{12})\w{52}/g, '$1…')}</div>`);

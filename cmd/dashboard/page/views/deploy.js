@@ -5,7 +5,7 @@ import { go, route } from '../route.js';
 import { act, pause } from '../session.js';
 import * as swarm from '../model.js';
 import { Card, Checkbox, Empty, Page } from '../parts/basics.js';
-import { announce } from '../parts/confirm.js';
+import { announce, planLines } from '../parts/confirm.js';
 
 const maxFile = 4 << 20;
 const blank = { name: '', file: '', variables: '', prune: false };
@@ -84,8 +84,7 @@ export function Deploy() {
         <//>
         <${Card} title=${t.deploy.plan}>
           <div class="plan" ref=${result} tabindex="-1" role="group" aria-label=${t.deploy.output}>
-            ${(busy || error || ready) && printed?.split('\n').map(t.deploy.places).map((line) => html`
-              <div class=${lineTone(line)}>${line.replace(/(sha256:\w{12})\w{52}/g, '$1…')}</div>`)}
+            ${(busy || error || ready) && printed && planLines(t.deploy.places(printed))}
             ${error && html`<p class="error">${t.deploy.places(error)}</p>`}
           </div>
           ${!error && !ready && html`<${Empty}>${busy ? t.deploy.busy : t.deploy.before}<//>`}
@@ -97,6 +96,3 @@ export function Deploy() {
       </div>
     <//>`;
 }
-
-const lineTones = new Map([['create', 'good'], ['update', 'busy'], ['remove', 'bad'], ['note:', 'warn']]);
-const lineTone = (line) => lineTones.get(line.split(' ')[0]);

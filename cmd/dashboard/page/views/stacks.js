@@ -6,6 +6,7 @@ import { count } from '../format.js';
 import * as swarm from '../model.js';
 import { Badge, Card, Dot, Page, StackLink } from '../parts/basics.js';
 import { Action } from '../parts/confirm.js';
+import { Deploys } from '../parts/deploys.js';
 import { ServiceTable, usageColumns } from '../parts/lists.js';
 import { Problems } from '../parts/problems.js';
 import { Table, numberColumn } from '../parts/table.js';
@@ -56,6 +57,7 @@ export function Stack({ id }) {
       <${Problems} problems=${swarm.problems().filter((p) => own.has(p.ID))} linked />
       <${Card} title=${t.section.services}><${ServiceTable} services=${stack.Services} /><//>
       <${Sites} of=${(id) => own.has(id)} />
+      <${Deploys} stack=${stack} />
       <${Traffic} pairs=${swarm.traffic().filter((pair) => own.has(pair.From) || own.has(pair.To))} />
     <//>`;
 }

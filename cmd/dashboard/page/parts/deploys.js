@@ -1,0 +1,55 @@
+// The history of a stack, as in `meshswarm stack history`.
+import { html } from '../ui.js';
+import { t } from '../texts.js';
+import { useLookup } from '../session.js';
+import { Card, Dot } from './basics.js';
+import { Action } from './confirm.js';
+import { Table } from './table.js';
+
+/** @typedef {{Number: string, Time: string, User: string, Outcome: string, Images: string, Notes: string}} Deploy */
+/** @typedef {{Name: string, Services: {ID: string, Updated: number, Update?: {State: string}}[]}} Stack */
+
+const hour = 3600e3;
+/** @type {Record<string, string>} */
+const tones = { succeeded: 'good', failed: 'bad', unfinished: 'warn', 'in progress': 'busy' };
+const cut = (/** @type {string} */ text) => html`<span title=${text}>${text}</span>`;
+
+/**
+ * @param {Stack} stack
+ * @param {Deploy} [newest]
+ */
+const columns = (stack, newest) => [
+  { title: t.deploys.number, value: (/** @type {Deploy} */ d) => d.Number, width: 8 },
+  { title: t.column.started, value: (/** @type {Deploy} */ d) => d.Time, width: 20, minor: true },
+  { title: t.deploys.user, value: (/** @type {Deploy} */ d) => d.User, width: 9, minor: true },
+  {
+    title: t.deploys.outcome, value: (/** @type {Deploy} */ d) => d.Outcome, width: 13,
+    show: (/** @type {Deploy} */ d) => html`<${Dot} tone=${tones[d.Outcome] ?? 'idle'} /> ${d.Outcome}`,
+  },
+  {
+    title: t.deploys.images, value: (/** @type {Deploy} */ d) => d.Images,
+    show: (/** @type {Deploy} */ d) => cut(d.Images),
+  },
+  {
+    title: t.deploys.notes, value: (/** @type {Deploy} */ d) => d.Notes, minor: true,
+    show: (/** @type {Deploy} */ d) => cut(d.Notes),
+  },
+  {
+    title: t.column.actions, width: 12,
+    show: (/** @type {Deploy} */ d) => d.Number !== newest?.Number && html`
+      <${Action} name="stack.rollback" of=${{ ...d, Name: stack.Name }} target=${stack.Name} value=${d.Number} />`,
+  },
+];
+
+/** @param {{stack: Stack}} props */
+export function Deploys({ stack }) {
+  // Each answer may cost requests to registries, so it is read again only when a service has changed.
+  const again = stack.Services.map((s) => `${s.ID} ${s.Updated} ${s.Update?.State}`).join();
+  /** @type {{Value?: Deploy[], Error?: string}} */
+  const { Value, Error: error } = useLookup('deploys', encodeURIComponent(stack.Name), { every: hour, again });
+  return html`
+    <${Card} title=${t.deploys.title}>
+      <${Table} name=${t.deploys.title} rows=${(Value ?? []).map((d) => ({ ...d, ID: d.Number }))} filter=${false}
+        empty=${error ?? t.table.loading} columns=${columns(stack, Value?.[0])} />
+    <//>`;
+}

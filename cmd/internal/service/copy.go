@@ -1,0 +1,173 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+
+	"github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/client"
+	"github.com/moby/go-archive"
+	"github.com/sirupsen/logrus"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+)
+
+// CopyCommand is `meshswarm cp`.
+func CopyCommand(p *command.Program) *cli.Command {
+	var c copier
+	return &cli.Command{
+		Name: "cp", Usage: "Copy files to or from a task, on any node", ArgsUsage: "SOURCE DESTINATION",
+		Description: "One of them is SERVICE[.SLOT]:PATH or TASK:PATH; without a slot it is the first task.\n" +
+			"The other is a path on this machine, or - for a tar archive. The rules are those of `docker cp`.",
+		Flags: []cli.Flag{
+			flags.Bool(&c.owners, "archive,a", "Give the copies in a task to the task's user"),
+			flags.Bool(&c.follow, "follow-link,L", "Copy what SOURCE points to, if it is a symbolic link"),
+		},
+		Action: p.OnNodeExactly(2, func(cc *cli.Context, node *client.Client) error {
+			fromTask, from := splitTaskPath(cc.Args().Get(0))
+			toTask, to := splitTaskPath(cc.Args().Get(1))
+			if (fromTask == "") == (toTask == "") || from == "" || to == "" {
+				return command.UsageError(cc.Command.HelpName,
+					"name one path in a task and one on this machine, as in `meshswarm cp web:/etc/hosts .`")
+			}
+			tasks, err := runningTasks(cc.Context, node, fromTask+toTask)
+			if err != nil {
+				return err
+			}
+			if len(tasks) > 1 {
+				fmt.Fprintf(p.Err, "note: of %d tasks, this is %s only\n", len(tasks), tasks[0].name)
+			}
+			if c.engine, err = TaskEngine(p, tasks[0].id); err != nil {
+				return err
+			}
+			if c.p, c.task = p, tasks[0].name; toTask != "" {
+				return c.upload(cc.Context, from, to)
+			}
+			return c.download(cc.Context, from, to)
+		}),
+	}
+}
+
+// splitTaskPath splits NAME:PATH. A path of this machine, such as ./a:b or C:\a, has no name.
+func splitTaskPath(arg string) (name, at string) {
+	name, at, found := strings.Cut(arg, ":")
+	if !found || filepath.VolumeName(arg) != "" || strings.HasPrefix(name, ".") || strings.ContainsAny(name, `/\`) {
+		return "", arg
+	}
+	return name, at
+}
+
+// copier copies files between this machine and one task.
+type copier struct {
+	p              *command.Program
+	engine         *client.Client
+	task           string
+	owners, follow bool
+}
+
+// stat describes a path in the task. With follow, it describes what a symbolic link there points to.
+func (c *copier) stat(ctx context.Context, at string, follow bool) (archive.CopyInfo, error) {
+	st, err := c.engine.ContainerStatPath(ctx, taskContainer, at)
+	if err == nil && follow && st.Mode&os.ModeSymlink != 0 {
+		if !path.IsAbs(st.LinkTarget) {
+			st.LinkTarget = path.Join(path.Dir(path.Clean(at)), st.LinkTarget)
+		}
+		return c.stat(ctx, st.LinkTarget, false)
+	}
+	if errdefs.IsNotFound(err) {
+		err = fmt.Errorf("%s has no %s: %w", c.task, at, os.ErrNotExist)
+	} else if errdefs.IsPermissionDenied(err) { // the answer to HEAD has no message
+		err = errors.New("copying files needs the role admin")
+	}
+	return archive.CopyInfo{Path: at, Exists: err == nil, IsDir: st.Mode.IsDir()}, err
+}
+
+func (c *copier) download(ctx context.Context, from, to string) error {
+	source, err := c.stat(ctx, from, c.follow)
+	if err != nil {
+		return err
+	}
+	if to == "-" && output.IsTerminal(c.p.Out) {
+		return errors.New("a tar archive is not for a terminal: redirect the output, or name a path")
+	}
+	content, _, err := c.engine.CopyFromContainer(ctx, taskContainer, source.Path)
+	if err != nil {
+		return err
+	}
+	defer content.Close()
+	if to == "-" {
+		_, err = io.Copy(output.Unfiltered(c.p.Out), content)
+		return err
+	}
+	if source.Path != from { // the copy is named like the link
+		source.RebaseName = path.Base(from)
+		content = archive.RebaseArchiveEntries(content, path.Base(source.Path), source.RebaseName)
+		defer content.Close()
+	}
+	if err := archive.CopyTo(content, source, to); err != nil {
+		return fmt.Errorf("write %s: %w", to, err)
+	}
+	return nil
+}
+
+func (c *copier) upload(ctx context.Context, from, to string) error {
+	target, err := c.stat(ctx, to, true)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	dir, content := target.Path, c.p.In
+	if from == "-" && !target.IsDir {
+		return fmt.Errorf("%s has no directory %s to unpack the archive in", c.task, to)
+	} else if from != "-" {
+		source, err := archive.CopyInfoSourcePath(from, c.follow)
+		if err != nil {
+			return err
+		}
+		if err := readable(source.Path); err != nil {
+			return err
+		}
+		logrus.SetOutput(io.Discard) // it would repeat the node's refusal for each file
+		files, err := archive.TarResource(source)
+		if err != nil {
+			return err
+		}
+		defer files.Close()
+		var renamed io.ReadCloser
+		if dir, renamed, err = archive.PrepareArchiveCopy(files, source, target); err != nil {
+			return fmt.Errorf("copy %s to %s: %w", from, to, err)
+		}
+		defer renamed.Close()
+		content = renamed
+	}
+	err = c.engine.CopyToContainer(ctx, taskContainer, dir, content,
+		container.CopyToContainerOptions{CopyUIDGID: c.owners})
+	if errdefs.IsNotFound(err) {
+		return fmt.Errorf("%s has no directory %s", c.task, dir)
+	}
+	return err
+}
+
+// readable returns the error for a file that cannot be read. Package archive would only log it, and leave the file out.
+func readable(root string) error {
+	return filepath.WalkDir(root, func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || !entry.Type().IsRegular() {
+			return err
+		}
+		f, err := os.Open(name)
+		if err != nil {
+			return err
+		}
+		return f.Close()
+	})
+}

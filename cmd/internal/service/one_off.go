@@ -1,0 +1,205 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os/signal"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/containerd/errdefs"
+	"github.com/docker/cli/opts"
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"github.com/google/shlex"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/agent/ctxtime"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/converge"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	// resultWait is how long the managers may take to learn of a command's end after its output has ended.
+	resultWait = 30 * time.Second
+	// exitInterrupted is a shell's exit code after Ctrl-C.
+	exitInterrupted = 130
+)
+
+// RunCommand is `meshswarm run`.
+func RunCommand(p *command.Program) *cli.Command {
+	o := ExecOptions{Interactive: true, Env: opts.NewListOpts(opts.ValidateEnv)}
+	o.Terminal = func(ctx context.Context, resize ResizeFunc) (func(), error) { return rawTerminal(ctx, p, resize) }
+	spec := ownapi.OneOffSpec{Timeout: state.DefaultOneOffTimeout}
+	var entrypoint string
+	var noTTY, removes bool
+	return &cli.Command{
+		Name: "run", Usage: "Run a command once, in a new task of a service", ArgsUsage: "SERVICE COMMAND [ARG...]",
+		Description: "It has the service's image, variables, secrets, networks and volumes, but gets no traffic.\n" +
+			"It has a terminal if this command has one. The exit code is that of the command.",
+		Flags: []cli.Flag{
+			flags.String(&entrypoint, "entrypoint", "Program to run instead of the entrypoint"),
+			flags.List(&o.Env, "env,e", "Environment variable (NAME=VALUE)"),
+			flags.Bool(&o.Interactive, "interactive,i", "Pass the standard input on"),
+			flags.Bool(&noTTY, "no-tty,T", "Run without a terminal"),
+			flags.Bool(&removes, "rm", "Accepted as in Compose; ended tasks are always cleaned up"),
+			flags.Duration(&spec.Timeout, "timeout", "How long the command may run"),
+			flags.Bool(&o.Tty, "tty,t", "Run with a terminal, even if this command has none"),
+			flags.String(&spec.User, "user,u", "User to run as (USER[:GROUP], names or numbers)"),
+			flags.String(&spec.WorkingDir, "workdir,w", "Directory in which the command starts"),
+		},
+		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) (err error) {
+			if spec.Command = c.Args().Tail(); len(spec.Command) > 0 && spec.Command[0] == "--" {
+				spec.Command = spec.Command[1:]
+			}
+			if spec.Entrypoint, err = shlex.Split(entrypoint); err != nil {
+				return fmt.Errorf("--entrypoint: %w", err)
+			}
+			s, _, err := node.ServiceInspectWithRaw(c.Context, c.Args().First(), swarm.ServiceInspectOptions{})
+			if errdefs.IsNotFound(err) {
+				return suggestService(c.Context, node, c.Args().First(), fmt.Errorf("no such service: %s; to run an "+
+					"image, use `meshswarm service create IMAGE`", c.Args().First()))
+			} else if err != nil {
+				return err
+			}
+			if len(spec.Command)+len(spec.Entrypoint) == 0 {
+				return command.UsageError(c.Command.HelpName, "name the command to run, as in `meshswarm run %s sh`; "+
+					"`meshswarm service run` starts a job's own", s.Spec.Name)
+			}
+			o.Tty = !noTTY && (o.Tty || output.IsTerminal(p.In) && output.IsTerminal(p.Out))
+			spec.TTY, spec.Environment = o.Tty, o.Env.GetSlice()
+			return runOneOff(c.Context, p, node, s, spec, &o)
+		}),
+	}
+}
+
+// oneOff is the task of a command.
+type oneOff struct {
+	p    *command.Program
+	node *client.Client
+	id   string
+}
+
+// runOneOff runs a command in a task of its own. Ctrl-C, and closing the terminal, stop that task.
+func runOneOff(ctx context.Context, p *command.Program, node *client.Client, s swarm.Service, spec ownapi.OneOffSpec,
+	o *ExecOptions) error {
+	ctx, cancel := signal.NotifyContext(ctx, syscall.SIGHUP)
+	defer cancel()
+	made, err := ownapi.New(node).CreateOneOff(ctx, s.ID, spec)
+	if ownapi.StatusOf(err) == http.StatusNotFound { // the service has just been found
+		return errors.New("the manager runs an older meshswarm, which has no one-off commands: use `meshswarm exec`")
+	} else if err != nil {
+		return err
+	}
+	if u := s.UpdateStatus; u != nil && u.State == swarm.UpdateStatePaused {
+		fmt.Fprintf(p.Err, "note: the update of %s is paused; the command gets its new image, %s\n", s.Spec.Name,
+			s.Spec.TaskTemplate.ContainerSpec.Image)
+	}
+	t := oneOff{p, node, made.TaskID}
+	started, err := t.run(ctx, o)
+	if ctx.Err() == nil && started {
+		return err
+	}
+	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), resultWait)
+	defer cancel()
+	failed := ownapi.New(node).StopOneOff(stopping, t.id)
+	if failed == nil && started {
+		fmt.Fprintln(p.Err, "Stopping the command")
+		_, failed = t.await(stopping, swarm.TaskStateComplete)
+	}
+	switch {
+	case failed != nil && started:
+		return fmt.Errorf("the command may still be running, as task %s: %w", t.id, failed)
+	case ctx.Err() != nil:
+		return &command.StatusError{Code: exitInterrupted}
+	}
+	return err
+}
+
+// run attaches to the task when that is ready, starts it, and returns its result.
+func (t oneOff) run(ctx context.Context, o *ExecOptions) (started bool, _ error) {
+	if task, err := t.await(ctx, swarm.TaskStateReady); err != nil || state.Terminal(task.Status.State) {
+		return false, cmp.Or(err, resultOf(task))
+	}
+	engine, err := TaskEngine(t.p, t.id)
+	if err != nil {
+		return false, err
+	}
+	stream, err := engine.ContainerAttach(ctx, taskContainer,
+		container.AttachOptions{Stream: true, Stdin: true, Stdout: true, Stderr: true})
+	if err != nil {
+		return false, err
+	}
+	defer stream.Close()
+	if !o.Interactive && !o.Tty {
+		_ = stream.CloseWrite()
+	}
+	if err := ownapi.New(t.node).StartOneOff(ctx, t.id); err != nil {
+		return false, err
+	}
+	task, err := t.await(ctx, swarm.TaskStateRunning)
+	if err != nil || !hasRun(task) {
+		return err != nil, cmp.Or(err, resultOf(task))
+	}
+	broken := relay(ctx, t.p, stream, o, func(ctx context.Context, height, width uint) error {
+		return engine.ContainerResize(ctx, taskContainer, container.ResizeOptions{Height: height, Width: width})
+	})
+	ending, cancel := context.WithTimeout(ctx, resultWait)
+	defer cancel()
+	if task, err = t.await(ending, swarm.TaskStateComplete); err != nil {
+		return true, fmt.Errorf("the connection to the command has ended, and it may still be running: see "+
+			"`meshswarm service logs --follow %s`", t.id)
+	}
+	return true, cmp.Or(resultOf(task), broken)
+}
+
+// await returns the task when it has reached a state, and says why if that has to wait.
+func (t oneOff) await(ctx context.Context, goal swarm.TaskState) (swarm.Task, error) {
+	for began, told := time.Now(), ""; ; {
+		task, _, err := t.node.TaskInspectWithRaw(ctx, t.id)
+		if err != nil && !converge.Hiccup(err, began) || state.Rank(task.Status.State) >= state.Rank(goal) {
+			return task, err
+		}
+		if why := cmp.Or(task.Status.Err, converge.Preparation(task)); why != "" && why != told &&
+			time.Since(began) > time.Second {
+			told = why
+			fmt.Fprintln(t.p.Err, "note: the command has to wait:", output.OneLine(why))
+		}
+		if err := ctxtime.Sleep(ctx, converge.Poll/2); err != nil {
+			return task, err
+		}
+	}
+}
+
+// hasRun reports whether a task's program has started, so that its output will have an end.
+func hasRun(t swarm.Task) bool {
+	return t.Status.State == swarm.TaskStateRunning || t.Status.State == swarm.TaskStateComplete ||
+		strings.HasPrefix(t.Status.Err, exitError)
+}
+
+// exitError begins Swarm's error for a task that has ended with another exit code than 0.
+const exitError = "task: non-zero exit"
+
+// resultOf returns nil for a task that has completed. Otherwise the error has the task's exit code, or 1.
+func resultOf(t swarm.Task) error {
+	code := command.ValueOf(t.Status.ContainerStatus).ExitCode
+	switch {
+	case t.Status.State == swarm.TaskStateComplete:
+		return nil
+	case t.Status.Err == fmt.Sprintf("%s (%d)", exitError, code):
+		return &command.StatusError{Code: code}
+	case t.Status.State == swarm.TaskStateShutdown && t.Status.Err == "":
+		t.Status.Err = "its service was removed, its volume has moved, or it could not start in time"
+	}
+	return &command.StatusError{Code: max(code, 1),
+		Err: fmt.Errorf("the command has not completed: %s", strings.TrimPrefix(t.Status.Err, "task: "))}
+}

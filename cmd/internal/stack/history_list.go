@@ -1,0 +1,217 @@
+package stack
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/containerd/errdefs"
+	"github.com/docker/cli/cli/command/formatter"
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	historyTable = "table {{.Number}}\t{{.Time}}\t{{.User}}\t{{.Outcome}}\t{{.Images}}\t{{.Notes}}"
+	// imageTimeout limits the search for all images of a history. It is longer than a manager waits for a registry
+	// before it answers with its own image.
+	imageTimeout = 15 * time.Second
+	imagesWidth  = 60
+)
+
+func historyCommand(p *command.Program) *cli.Command {
+	var list command.ListFlags
+	var whole bool
+	return &cli.Command{
+		Name: "history", Usage: "Show a stack's last ten deploys", ArgsUsage: "STACK",
+		Flags: []cli.Flag{
+			flags.String(&list.Format, "format", command.FormatUsage),
+			flags.Bool(&whole, "no-trunc", "Show all images"),
+		},
+		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
+			name, err := stackName(c)
+			if err != nil {
+				return err
+			}
+			history, have, err := readDeploys(c.Context, node, name)
+			if err != nil {
+				return err
+			}
+			gone := goneImages(c.Context, node, have, history...)
+			var rows []deployRow
+			for i, d := range slices.Backward(history) {
+				row := deployRow{d: d, images: imagesOf(d), whole: whole || list.Format != ""}
+				if i > 0 { // those that it has changed come first
+					changed := without(row.images, imagesOf(history[i-1]))
+					row.images = append(changed, without(row.images, changed)...)
+				}
+				row.gone = append(have.goneContents(d), gone(d)...)
+				rows = append(rows, row)
+			}
+			return output.Table(list.Formatter(p, historyTable, ""), &deployRow{HeaderContext: formatter.HeaderContext{
+				Header: formatter.SubHeaderContext{"Number": "DEPLOY", "Time": "TIME", "User": "USER",
+					"Outcome": "OUTCOME", "Images": "IMAGES", "Notes": "NOTES"},
+			}}, rows, func(r deployRow) formatter.SubContext { return &r })
+		}),
+	}
+}
+
+// readDeploys returns the history of a stack, which is not empty, and the stack's state.
+func readDeploys(ctx context.Context, node *client.Client, name string) ([]state.Deploy, *stackState, error) {
+	history, err := ownapi.New(node).Deploys(ctx, name)
+	if ownapi.NoHistory(err) {
+		return nil, nil, errors.New("the history of stacks needs meshswarm 0.4 on all nodes; until they are " +
+			"upgraded, `meshswarm service rollback` undoes a service's last update")
+	} else if err != nil {
+		return nil, nil, err
+	}
+	have, err := readStack(ctx, node, name)
+	switch {
+	case err != nil, len(history) > 0:
+	case len(have.services) == 0:
+		err = fmt.Errorf("nothing found in stack: %s", name)
+	default:
+		err = fmt.Errorf("stack %s has no history: that begins with its next `meshswarm deploy`", name)
+	}
+	return history, have, err
+}
+
+func imagesOf(d state.Deploy) (images []string) {
+	for _, s := range d.Services {
+		if image := s.Spec.TaskTemplate.ContainerSpec.Image; !slices.Contains(images, image) {
+			images = append(images, image)
+		}
+	}
+	return images
+}
+
+func without(all, others []string) []string {
+	return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return slices.Contains(others, s) })
+}
+
+// shortImage shortens the digest in an image's name.
+func shortImage(image string) string {
+	if name, digest, pinned := strings.Cut(image, "@sha256:"); pinned {
+		return fmt.Sprintf("%s@%.7s", name, digest)
+	}
+	return image
+}
+
+// goneImages looks for the images of deploys, and returns a function that names those of one deploy which neither the
+// managers nor a registry have. An image that a service has now, or that needs a login, counts as available.
+func goneImages(ctx context.Context, node *client.Client, have *stackState,
+	deploys ...state.Deploy) func(state.Deploy) []string {
+	ctx, cancel := context.WithTimeout(ctx, imageTimeout)
+	defer cancel()
+	var gone sync.Map
+	var g errgroup.Group
+	g.SetLimit(8)
+	asked := map[string]bool{}
+	for _, s := range have.all {
+		asked[command.ValueOf(s.Spec.TaskTemplate.ContainerSpec).Image] = true
+	}
+	for _, d := range deploys {
+		for _, image := range slices.DeleteFunc(imagesOf(d), func(image string) bool { return asked[image] }) {
+			asked[image] = true
+			g.Go(func() error {
+				if _, err := node.ImageInspect(ctx, image); !errdefs.IsNotFound(err) {
+					return nil // it is there, or a viewer asks
+				}
+				_, err := node.DistributionInspect(ctx, image, "")
+				private := (errdefs.IsUnauthorized(err) || errdefs.IsPermissionDenied(err)) &&
+					strings.Contains(image, "/") && strings.Contains(image, "@")
+				if err != nil && !private && ctx.Err() == nil {
+					gone.Store(image, true)
+				}
+				return nil
+			})
+		}
+	}
+	_ = g.Wait() // they return no errors
+	return func(d state.Deploy) (names []string) {
+		for _, image := range imagesOf(d) {
+			if _, is := gone.Load(image); is {
+				names = append(names, "image "+shortImage(image))
+			}
+		}
+		return names
+	}
+}
+
+// goneContents names the secrets and configs of a deploy that have been removed.
+func (s *stackState) goneContents(d state.Deploy) (gone []string) {
+	for _, k := range stackContents {
+		for _, service := range d.Services {
+			for _, name := range k.NamesIn(&service.Spec) {
+				if _, err := named(*k.listIn(s), name); err != nil && !slices.Contains(gone, k.Name+" "+name) {
+					gone = append(gone, k.Name+" "+name)
+				}
+			}
+		}
+	}
+	return gone
+}
+
+// deployRow has the columns of stack history; its methods are the fields of --format.
+type deployRow struct {
+	formatter.HeaderContext
+	d            state.Deploy
+	images, gone []string
+	whole        bool
+}
+
+// MarshalJSON implements json.Marshaler: an object of all columns.
+func (r *deployRow) MarshalJSON() ([]byte, error) { return formatter.MarshalJSON(r) }
+
+// Number is the argument for stack rollback.
+func (r *deployRow) Number() string { return strconv.Itoa(r.d.Number) }
+
+// Time is when the deploy began, in this machine's zone.
+func (r *deployRow) Time() string { return r.d.CreatedAt.Local().Format("2006-01-02 15:04:05 MST") }
+
+// User is who the managers took the caller for.
+func (r *deployRow) User() string { return output.OneLine(r.d.User) }
+
+// Outcome is a state.Outcome.
+func (r *deployRow) Outcome() string { return string(r.d.Outcome) }
+
+// Images are those of all services.
+func (r *deployRow) Images() string {
+	var names []string
+	for i, image := range r.images {
+		if !r.whole && i > 0 && len(strings.Join(names, ", ")+shortImage(image)) > imagesWidth {
+			return fmt.Sprintf("%s and %d more", output.OneLine(strings.Join(names, ", ")), len(r.images)-i)
+		}
+		names = append(names, shortImage(image))
+	}
+	return output.OneLine(strings.Join(names, ", "))
+}
+
+// Notes say what kind of entry it is, what it lacks for a rollback, and why it has failed.
+func (r *deployRow) Notes() string {
+	var notes []string
+	if r.d.Found {
+		notes = append(notes, "what ran before the first recorded deploy")
+	} else if r.d.Restores != 0 {
+		notes = append(notes, fmt.Sprintf("rollback to %d", r.d.Restores))
+	}
+	for _, what := range r.gone {
+		notes = append(notes, what+" is gone")
+	}
+	if r.d.Error != "" {
+		notes = append(notes, r.d.Error)
+	}
+	return output.OneLine(strings.Join(notes, "; "))
+}

@@ -1,0 +1,317 @@
+package stack
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// snapshotTimeout limits the search for the snapshots that a rollback names.
+const snapshotTimeout = 10 * time.Second
+
+func rollbackCommand(p *command.Program) *cli.Command {
+	var o Options
+	var force bool
+	return &cli.Command{
+		Name: "rollback", Usage: "Return a stack to an earlier deploy", ArgsUsage: "STACK [DEPLOY]",
+		Description: "Without a number from `stack history` it takes the last good deploy before the present one.\n" +
+			"It runs no hooks, and leaves volumes and their mounts as they are.",
+		Flags: []cli.Flag{
+			flags.Bool(&o.Detach, "detach,d", "Do not wait until the tasks run"),
+			flags.Bool(&o.DryRun, "dry-run", "Show what would be created, changed and removed, and change nothing"),
+			flags.Bool(&force, "force,f", "Do not ask if a site loses its protection, or an image seems to be gone"),
+			flags.Bool(&o.Quiet, "quiet,q", "Print no progress"),
+			flags.Bool(&o.auth, "with-registry-auth", "Give the nodes your logins for the images' registries"),
+		},
+		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
+			if err := command.MaxArgs(c, 2); err != nil {
+				return err
+			}
+			name, err := checkStackName(c.Args().First())
+			if err != nil {
+				return err
+			}
+			plan := newPlan(p, node, &compose.Stack{Name: name}, &o)
+			if plan.history, plan.have, err = readDeploys(c.Context, node, name); err != nil {
+				return err
+			}
+			if plan.restores, err = chooseDeploy(plan.history, c.Args().Get(1)); err != nil {
+				return fmt.Errorf("%w: see `meshswarm stack history %s`", err, name)
+			}
+			return plan.rollBack(c.Context, force)
+		}),
+	}
+}
+
+// chooseDeploy returns the deploy with a number. Without one, it returns the last good one before the present one, and
+// after a rollback that before the restored one, so that a bad deploy never comes back by default.
+func chooseDeploy(history []state.Deploy, number string) (*state.Deploy, error) {
+	good := func(d state.Deploy) bool { return d.Outcome != state.DeployFailed && !d.Applied.IsZero() }
+	if number != "" {
+		i := slices.IndexFunc(history, func(d state.Deploy) bool { return strconv.Itoa(d.Number) == number })
+		if i < 0 {
+			return nil, fmt.Errorf("there is no deploy %q", number)
+		}
+		if d := history[i]; d.Applied.IsZero() && d.Restores == 0 && hasHooks(d) {
+			return nil, fmt.Errorf("deploy %d did not get to its end, so its hooks may not have run, and a rollback "+
+				"runs none", d.Number)
+		}
+		return &history[i], nil
+	}
+	last := history[len(history)-1]
+	before := last.Number
+	for _, d := range slices.Backward(history) {
+		if d.Number == before && d.Restores != 0 {
+			before = d.Restores
+		}
+	}
+	if last.Restores != 0 && last.Applied.IsZero() {
+		return chooseDeploy(history, strconv.Itoa(last.Restores)) // it was interrupted
+	}
+	for i, d := range slices.Backward(history) {
+		undone := slices.ContainsFunc(history[i+1:], func(o state.Deploy) bool {
+			return o.Restores != 0 && o.Restores < d.Number
+		})
+		if d.Number < before && good(d) && !undone {
+			return &history[i], nil
+		}
+	}
+	return nil, errors.New("there is no earlier deploy that has succeeded")
+}
+
+func hasHooks(d state.Deploy) bool {
+	return slices.ContainsFunc(d.Services, func(s state.DeployedService) bool {
+		return len(state.PreStartHooks(&s.Spec)) > 0
+	})
+}
+
+// rollBack prints the plan that restores a deploy, and carries it out.
+func (plan *stackPlan) rollBack(ctx context.Context, force bool) error {
+	d := plan.restores
+	plan.recorded, plan.whyRemoved = true, fmt.Sprintf("deploy %d did not have it", d.Number)
+	fmt.Fprintf(plan.p.Out, "Rollback of stack %s to deploy %d, of %s:\n", d.Stack, d.Number,
+		(&deployRow{d: *d}).Time())
+	tasks, err := plan.node.TaskList(ctx, swarm.TaskListOptions{Filters: ofStack(d.Stack)})
+	if err != nil {
+		return err
+	}
+	plan.restoreServices(tasks)
+	if err := plan.orderServices(ctx); err != nil {
+		return err
+	}
+	restored := state.Deploy{Services: plan.wanted}
+	if gone := plan.have.goneContents(restored); len(gone) > 0 {
+		return fmt.Errorf("deploy %d needs what has been removed: %s. Create that again with the same name, or choose "+
+			"another deploy; nothing was changed", d.Number, strings.Join(gone, ", "))
+	}
+	if err := plan.checkByManagers(ctx); err != nil {
+		return err
+	}
+	plan.printSteps()
+	plan.noteSnapshots(ctx)
+	var risks []string
+	for _, loss := range plan.losses() {
+		if risk := "warning: this rollback removes " + loss.what; loss.protection {
+			risks = append(risks, risk)
+		} else {
+			plan.p.Warn([]string{risk})
+		}
+	}
+	for _, image := range goneImages(ctx, plan.node, plan.have, restored)(restored) {
+		risks = append(risks, "warning: "+image+" is gone: no manager has it, and no registry offers it")
+	}
+	if plan.p.Warn(risks); plan.o.DryRun {
+		plan.printSummary()
+		return nil
+	}
+	if len(risks) > 0 && !force {
+		if yes, err := plan.p.Confirm("Nothing has been changed yet."); !yes {
+			return cmp.Or(err, errors.New("nothing was changed"))
+		}
+	}
+	return plan.carryOut(ctx)
+}
+
+// restoreServices fills the plan's stack with the services of the deploy that it restores. tasks are the stack's.
+func (plan *stackPlan) restoreServices(tasks []swarm.Task) {
+	note := func(format string, args ...any) { fmt.Fprintf(plan.p.Err, "note: "+format+"\n", args...) }
+	for _, old := range plan.restores.Services {
+		now, there := plan.have.services[old.Spec.Name]
+		spec := cloneSpec(old.Spec)
+		switch {
+		case old.Once && !there:
+			continue
+		case old.Once, there && hasCompleted(now, tasks):
+			spec = cloneSpec(now.Spec)
+			if spec.TaskTemplate.ContainerSpec.Image != old.Spec.TaskTemplate.ContainerSpec.Image {
+				note("service %s stays as it is, because it would run again", spec.Name)
+			}
+		default:
+			if there {
+				for _, m := range keepData(&spec, &now.Spec) {
+					note("service %s keeps its present volumes, so it does not get %s at %s back; to mount that "+
+						"again, deploy a file that does", spec.Name, cmp.Or(m.Source, "a volume"), m.Target)
+				}
+			}
+			for _, name := range plan.keepRotated(&spec) {
+				note("service %s keeps secret %s, which has been rotated", spec.Name, name)
+			}
+		}
+		plan.stack.Services = append(plan.stack.Services, compose.Service{Key: spec.Name, Spec: spec})
+	}
+	for _, s := range plan.have.sortedServices() {
+		has := func(d state.DeployedService) bool { return d.Spec.Name == s.Spec.Name }
+		if plan.service(s.Spec.Name) != nil || !slices.ContainsFunc(plan.history, func(d state.Deploy) bool {
+			return d.Number > plan.restores.Number && slices.ContainsFunc(d.Services, has)
+		}) {
+			continue // no deploy has added it
+		}
+		if hasCopies(&s.Spec) && !slices.ContainsFunc(plan.stack.Services,
+			func(o compose.Service) bool { return sharesData(&o.Spec, &s.Spec) }) {
+			note("service %s stays, so that its volumes keep their copies; `meshswarm service rm %[1]s` removes it",
+				s.Spec.Name)
+		} else {
+			plan.removed = append(plan.removed, s)
+		}
+	}
+	for _, k := range stackContents {
+		for _, c := range *k.listIn(plan.have) {
+			plan.ids[k.Name+" "+c.Spec.Name] = c.ID
+		}
+	}
+	for _, s := range plan.stack.Services {
+		plan.fillIDs(s.Spec.TaskTemplate.ContainerSpec)
+	}
+}
+
+// hasCompleted reports whether a service does its work and ends, as a migration with `restart: "no"` does.
+func hasCompleted(s swarm.Service, tasks []swarm.Task) (completed bool) {
+	p := s.Spec.TaskTemplate.RestartPolicy
+	if p == nil || cmp.Or(p.Condition, "any") == swarm.RestartPolicyConditionAny {
+		return false
+	}
+	for _, t := range tasks {
+		if t.ServiceID == s.ID && !state.IsHook(&t) {
+			if t.Status.State == swarm.TaskStateShutdown && t.Status.ContainerStatus != nil {
+				return false // it had to be stopped
+			}
+			completed = completed || t.Status.State == swarm.TaskStateComplete
+		}
+	}
+	return completed
+}
+
+// keepData gives a spec the mounts with data, and the labels about them, that the service has now. It returns those of
+// the spec's own mounts that it thereby loses.
+func keepData(spec, now *swarm.ServiceSpec) (lost []mount.Mount) {
+	aboutData := func(key, _ string) bool {
+		return strings.HasPrefix(key, state.LabelPrefix+"volumes.") || key == state.LabelKeepUnnamed
+	}
+	maps.DeleteFunc(spec.Labels, aboutData)
+	for key, value := range now.Labels {
+		if aboutData(key, value) {
+			spec.Labels[key] = value
+		}
+	}
+	noData := func(m mount.Mount) bool { return m.Type == mount.TypeTmpfs || m.Type == mount.TypeBind && m.ReadOnly }
+	c := spec.TaskTemplate.ContainerSpec
+	kept := slices.DeleteFunc(slices.Clone(now.TaskTemplate.ContainerSpec.Mounts), noData)
+	all := slices.Clone(kept)
+	for _, m := range c.Mounts {
+		i := slices.IndexFunc(kept, func(o mount.Mount) bool { return o.Target == m.Target })
+		if noData(m) && i < 0 {
+			all = append(all, m)
+		} else if i < 0 || kept[i].Source != m.Source {
+			lost = append(lost, m)
+		}
+	}
+	c.Mounts = all
+	return lost
+}
+
+// keepRotated gives a spec the present versions of the secrets that have been rotated since the restored deploy,
+// because the earlier content may have leaked. It returns their names.
+func (plan *stackPlan) keepRotated(spec *swarm.ServiceSpec) (kept []string) {
+	rotated := func(s swarm.Secret) bool {
+		return slices.ContainsFunc(plan.history, func(d state.Deploy) bool {
+			id := d.Secrets[s.Spec.Name]
+			return d.Number >= plan.restores.Number && id != "" && id != s.ID
+		})
+	}
+	inUse := func(s swarm.Secret) bool {
+		return slices.ContainsFunc(plan.have.sortedServices(), func(o swarm.Service) bool {
+			return slices.Contains(state.SecretNames(&o.Spec), s.Spec.Name)
+		})
+	}
+	rename := func(name string) string {
+		for _, s := range plan.have.secrets {
+			if isVersionOf(name, baseName(s)) && rotated(s) {
+				all := versions(plan.have.secrets, baseName(s))
+				if i := slices.IndexFunc(all, inUse); i >= 0 {
+					s = all[i]
+				}
+				kept = append(kept, s.Spec.Name)
+				return s.Spec.Name
+			}
+		}
+		return name
+	}
+	for _, r := range spec.TaskTemplate.ContainerSpec.Secrets {
+		r.SecretName = rename(r.SecretName)
+	}
+	sites := state.SitesOf(spec.Labels)
+	for i := range sites {
+		sites[i] = sites[i].WithSecrets(rename)
+	}
+	setSites(spec, sites)
+	slices.Sort(kept)
+	return slices.Compact(kept)
+}
+
+// noteSnapshots says that the migrations since the restored deploy stay, and names the first snapshot from before them.
+func (plan *stackPlan) noteSnapshots(ctx context.Context) {
+	later := plan.history[slices.IndexFunc(plan.history,
+		func(d state.Deploy) bool { return d.Number == plan.restores.Number })+1:]
+	if len(later) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
+	defer cancel()
+	list, err := ownapi.New(plan.node).Snapshots(ctx, "")
+	first := map[string]ownapi.Snapshot{}
+	for _, s := range list.Snapshots { // the newest first
+		if strings.HasPrefix(s.Reason, "before ") && s.Time.After(later[0].CreatedAt) && len(s.Volumes) > 0 &&
+			slices.ContainsFunc(s.Services, func(name string) bool { return plan.have.services[name].ID != "" }) {
+			first[s.Volumes[0].Name] = s
+		}
+	}
+	for _, volume := range slices.Sorted(maps.Keys(first)) {
+		fmt.Fprintf(plan.p.Err, "note: volume %s keeps its data. Snapshot %s was taken %s; to return to it, and lose "+
+			"what was written since: meshswarm volume restore --in-place --snapshot %[2]s %[1]s\n", volume,
+			first[volume].ID, first[volume].Reason)
+	}
+	if len(first) == 0 && slices.ContainsFunc(later, hasHooks) {
+		why := "only volumes with copies get a snapshot before them"
+		if err != nil || len(list.Warnings) > 0 {
+			why = "`meshswarm volume snapshots` lists the snapshots from before them"
+		}
+		fmt.Fprintf(plan.p.Err, "note: what pre_start hooks have done since is not undone; %s\n", why)
+	}
+}
