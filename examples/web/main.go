@@ -6,7 +6,8 @@
 //	GET /slow?for=5s  sends a byte every 100 ms for that long
 //
 // It listens on $PORT (8080), and connects to redis at $REDIS (redis:6379; empty: no counter). On the same UDP port it
-// echoes datagrams with its name in front. After SIGTERM it completes running requests.
+// echoes datagrams with its name in front. After SIGTERM it completes running requests. With $START_DELAY, such as 3s,
+// it waits that long before it listens, as most applications do.
 //
 // In its container, "/web health" is the health check, and "/web crash" ends the server with an error.
 package main
@@ -59,6 +60,15 @@ func serve() error {
 	signal.Notify(crash, syscall.SIGABRT)
 	go func() { log.Fatal("crashed: ", <-crash) }()
 
+	delay, err := time.ParseDuration(env("START_DELAY", "0s"))
+	if err != nil {
+		return err
+	}
+	select {
+	case <-time.After(delay):
+	case <-ctx.Done():
+		return nil
+	}
 	port := env("PORT", "8080")
 	packets, err := net.ListenPacket("udp", ":"+port)
 	if err != nil {

@@ -29,7 +29,8 @@ func (s *shop) checkTasks(r round, victim string, before, after calm) {
 		known := slices.ContainsFunc(before.Tasks, func(o swarm.Task) bool {
 			return o.ID == t.ID && state.Terminal(o.Status.State)
 		})
-		began := state.Rank(t.DesiredState) >= state.Rank(swarm.TaskStateShutdown) && t.Status.ContainerStatus != nil
+		began := state.Rank(t.DesiredState) >= state.Rank(swarm.TaskStateShutdown) && t.Status.ContainerStatus != nil &&
+			(t.Status.State != swarm.TaskStateShutdown || t.Status.ContainerStatus.ExitCode != 0) // not only prepared
 		// The engine is in the node's process, so a container that it is starting just then fails.
 		unlucky := r.name == kill.name && t.NodeID == victim && t.Status.Err != ""
 		name := nameOf(after.Swarm, t)

@@ -88,11 +88,16 @@ func (s *shop) try(args ...string) (string, error) {
 		append([]string{"-H", s.Nodes[0].Host}, args...)...)
 }
 
-// deploy begins to roll out a new version of the service web.
+// deploy begins to roll out a new version of the service web. Unless that is the first, it returns while its hook runs.
 func (s *shop) deploy() {
 	s.t.Helper()
-	s.version++
-	s.must(s.try("deploy", "--detach", "-c", "integration/chaos/testdata/compose.yaml", "shop"))
+	args := []string{"deploy", "-c", "integration/chaos/testdata/compose.yaml", "shop"}
+	if s.version++; s.version > 1 {
+		args = append(args, "--wait-timeout", "100ms")
+	}
+	if out, err := s.try(args...); !strings.Contains(out, "the deploy waits for the pre_start hooks") {
+		s.must(out, err)
+	}
 }
 
 // order sends orders to the site through a node, from a machine beside the nodes, until the test ends.

@@ -105,8 +105,8 @@ func TestStack(t *testing.T) {
 	}
 	write("motd", "good night")
 	deploy("--wait")
-	if out := l.Docker(t, 1, "config", "ls", "--format", "{{.Name}}"); strings.Count(out, "shop_motd") != 2 {
-		t.Errorf("want the version in use and the previous one:\n%s", out)
+	if out := l.Docker(t, 1, "config", "ls", "--format", "{{.Name}}"); strings.Count(out, "shop_motd") != 3 {
+		t.Errorf("want the versions of all deploys in the history:\n%s", out)
 	}
 
 	// The error for a failing service contains its last output.

@@ -193,6 +193,22 @@ const steps = {
     await visit('Overview');
   },
 
+  async 'the history of a stack'() {
+    await visit('Stacks', 'shop');
+    await see(/succeeded|failed|in progress/, page.getByRole('row', { name: /^1 / }));
+    const lookup = '**/api/lookup/deploys*';
+    const Value = ['2', '1'].map((Number) => ({ Number, Time: '', User: 'ada', Outcome: 'succeeded', Images: hostile }));
+    await page.route(lookup, (route) => route.fulfill({ json: { Value } }));
+    await visit('Overview');
+    await visit('Stacks', 'shop');
+    await press('Roll back');
+    await see('Rollback of stack shop to deploy 1', dialog());
+    await inspect(page, 'plan of a rollback');
+    await page.keyboard.press('Escape');
+    await page.unroute(lookup);
+    await visit('Overview');
+  },
+
   async 'the webhooks'() {
     await visit('Webhooks');
     await see('No webhooks yet');

@@ -1,0 +1,74 @@
+package deploys
+
+import (
+	"errors"
+	"os/exec"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/integration/load"
+)
+
+func TestMain(m *testing.M) { lab.Main(m) }
+
+// TestDeploys runs all scenarios side by side in one swarm, because they mostly wait.
+func TestDeploys(t *testing.T) {
+	l := lab.NewOn(t, "", 3, 1)
+	l.LoadArchive(t, lab.EngineHost(t), images.Web, images.Postgres)
+	l.UseWebPorts(t)
+	var all sync.WaitGroup
+	defer all.Wait()
+	for _, c := range updates {
+		all.Go(func() { t.Run("update/"+c.name, func(t *testing.T) { c.run(t, l) }) })
+	}
+	for name, test := range map[string]func(*testing.T, *lab.Lab){
+		"never listens": testNeverListens, "routes move": testRoutesMove, "hooks and history": testHooksAndHistory,
+		"README": testREADME,
+	} {
+		all.Go(func() { t.Run(name, func(t *testing.T) { test(t, l) }) })
+	}
+}
+
+// try runs a command with the manager, and returns its output and exit code.
+func try(t *testing.T, l *lab.Lab, stdin string, args ...string) (string, int) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), l.Binary, append([]string{"-H", l.Socket(1)}, args...)...)
+	cmd.Stdin = strings.NewReader(stdin)
+	out, err := cmd.CombinedOutput()
+	if _, exited := errors.AsType[*exec.ExitError](err); err != nil && !exited {
+		t.Fatal(err)
+	}
+	return string(out), cmd.ProcessState.ExitCode()
+}
+
+// expect runs a command, which has to end with a code, and to print texts in this order.
+func expect(t *testing.T, l *lab.Lab, stdin, line string, code int, texts ...string) string {
+	t.Helper()
+	out, got := try(t, l, stdin, strings.Fields(line)...)
+	if got != code {
+		t.Fatalf("%s: exit code %d, want %d:\n%s", line, got, code, out)
+	}
+	rest := out
+	for _, text := range texts {
+		var found bool
+		if _, rest, found = strings.Cut(rest, text); !found {
+			t.Fatalf("%s: %q is missing, or out of order:\n%s", line, text, out)
+		}
+	}
+	return out
+}
+
+// underLoad makes changes while a site gets quick and slow requests through all nodes. None may fail.
+func underLoad(t *testing.T, l *lab.Lab, host string, change func()) {
+	t.Helper()
+	stops := []func() load.Report{l.LoadSite(t, 6, host, "/name"), l.LoadSite(t, 0, host, "/slow?for=1s")}
+	change()
+	for _, stop := range stops {
+		if r := stop(); r.Failed > 0 || r.Sent == 0 {
+			t.Errorf("%d of %d requests failed:\n%s", r.Failed, r.Sent, strings.Join(r.Errors, "\n"))
+		}
+	}
+}
