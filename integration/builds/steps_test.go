@@ -67,7 +67,7 @@ func (n node) testCache(t *testing.T) {
 // testRefusals: what cannot work is refused with its name and line, although a step that works comes first.
 func (n node) testRefusals(t *testing.T) {
 	for line, name := range map[string]string{
-		"RUN --mount=type=ssh true":                "ssh",
+		"RUN --mount=type=ssh,required true":       "ssh",
 		"RUN --security=insecure true":             "security",
 		"RUN --network=host true":                  "host",
 		"RUN --mount=type=secret,id=k,required ls": "secret",

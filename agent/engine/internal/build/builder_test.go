@@ -217,6 +217,12 @@ func same[T any](t testing.TB, what string, got, want T) {
 
 func args(text string) string { return "&buildargs=" + url.QueryEscape(text) }
 
+func TestNoteOnChecks(t *testing.T) {
+	r := newNode(t).must("", "Dockerfile=# check=error=true\nFROM scratch\nCOPY kept /", "kept=1")
+	first, _, _ := strings.Cut(r.output, "\n")
+	same(t, "the first line", first, "Note: check=error=true has no effect: build checks are not run")
+}
+
 func TestResult(t *testing.T) {
 	n := newNode(t)
 	r := n.must("t=a&t=b:1&dockerfile=sub/file&cachefrom=[%22x%22]"+args(`{"SOURCE_DATE_EPOCH": "86400"}`),

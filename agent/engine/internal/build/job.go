@@ -41,7 +41,7 @@ type state struct {
 
 // run builds the target, and returns its image.
 func (j *job) run(ctx context.Context) (digest.Digest, error) {
-	for _, note := range j.notes {
+	for _, note := range append(j.notes, dockerfile.Notes(j.text)...) {
 		j.out.print("Note: " + note)
 	}
 	j.plan.Image = func(name string) (dockerspec.DockerOCIImage, error) {

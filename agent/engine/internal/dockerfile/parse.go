@@ -56,9 +56,6 @@ func parse(text []byte, syntax string) (*file, error) {
 	if syntax = cmp.Or(syntax, directive); syntax != "" && !isDockerfile(syntax) {
 		return nil, at(1, Unsupported("the front end "+syntax, "use docker/dockerfile:1"))
 	}
-	if check, _, _, _ := parser.ParseDirective("check", text); strings.Contains(check, "error=true") {
-		return nil, at(1, Unsupported("build checks", "remove error=true from the directive check"))
-	}
 	tree, err := parser.Parse(bytes.NewReader(text))
 	if where, ok := errors.AsType[*parser.LocationError](err); ok {
 		return nil, at(max(1, where.Locations[0][0].Start.Line), err)
@@ -90,6 +87,14 @@ func parse(text []byte, syntax string) (*file, error) {
 		return nil, errors.New("the Dockerfile has no FROM")
 	}
 	return f, nil
+}
+
+// Notes returns what a Dockerfile asks for in vain, although that does not change the image.
+func Notes(text []byte) []string {
+	if check, _, _, _ := parser.ParseDirective("check", text); strings.Contains(check, "error=true") {
+		return []string{"check=error=true has no effect: build checks are not run"}
+	}
+	return nil
 }
 
 // isDockerfile reports whether an image is a version of Docker's own front end, in any registry.

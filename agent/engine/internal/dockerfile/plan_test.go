@@ -71,12 +71,33 @@ func summary(stages []*Stage) (lines []string) {
 
 type pairs = map[string]string
 
+const rails = `# syntax=docker/dockerfile:1
+# check=error=true
+ARG RUBY=base
+FROM $RUBY AS runtime
+WORKDIR /rails
+ENV BUNDLE_PATH="/bundle"
+
+FROM runtime AS build
+COPY Gemfile Gemfile.lock ./
+RUN bundle install
+COPY . .
+
+FROM runtime
+COPY --chown=rails:rails --from=build "${BUNDLE_PATH}" "${BUNDLE_PATH}"
+COPY --chown=rails:rails --from=build /rails /rails
+USER 1000:1000
+ENTRYPOINT ["/rails/bin/docker-entrypoint"]
+EXPOSE 80
+CMD ["./bin/rails", "server"]
+`
+
 var plans = []struct {
 	name, text string
 	options    Options
 	want       []string
 }{
-	{"only what the target needs", "FROM absent\nRUN --mount=type=ssh x\nFROM base AS a\nFROM a AS B\nFROM absent",
+	{"only what the target needs", "FROM absent\nRUN --network=host x\nFROM base AS a\nFROM a AS B\nFROM absent",
 		Options{Target: "b"}, []string{"base: base", "a:", "b:"}},
 	{"sources by name, number and image",
 		"FROM base AS a\nFROM scratch\nCOPY --from=A x .\nCOPY --from=0 x y\nCOPY --from=app x y/.", Options{},
@@ -111,6 +132,14 @@ var plans = []struct {
 		[]string{"app: app", "stage-0:", `2 run ["x"] [PATH=/bin A=image] []`, `bind "/srv" "" 755 context:`,
 			`cache "/image" "/image" 755 <nil>`, `secret "/run/secrets/s" "s" 400 <nil>`, `secret "" "e" 400 <nil>`,
 			`secret "/srv/k" "k" 400 <nil>`}},
+	{"an optional ssh agent",
+		"FROM base\nRUN --mount=type=ssh --mount=type=ssh,id=a,required=false --mount=type=tmpfs,target=/t [\"x\"]",
+		Options{}, []string{"base: base", "stage-0:", `2 run ["x"] [PATH=/bin] []`, `tmpfs "/t" "" 755 <nil>`}},
+	{"the shape of Rails", rails, Options{}, []string{
+		"base: base", "runtime:", "5 copy context: [] /rails",
+		"build:", "9 copy context: [Gemfile Gemfile.lock] /rails/",
+		`10 run ["/bin/sh" "-c" "bundle install"] [PATH=/bin BUNDLE_PATH=/bundle] []`, "11 copy context: [.] /rails/",
+		"stage-2:", "14 copy build [/bundle] /bundle rails:rails", "15 copy build [/rails] /rails rails:rails"}},
 	{"triggers", "FROM base AS first\nFROM triggers AS a\nONBUILD COPY $T .\nFROM a AS b\nFROM b", Options{},
 		[]string{"triggers: triggers", "base: base", "first:", "a:", "2 copy first [a] /b", "b:",
 			"4 copy context: [1] /", "stage-3:"}},
@@ -135,6 +164,16 @@ func TestPlan(t *testing.T) {
 				t.Error(diff)
 			}
 		})
+	}
+}
+
+func TestNotes(t *testing.T) {
+	for text, want := range map[string]int{
+		rails: 1, "# check=skip=all;error=true\nFROM base": 1, "# check=skip=all\nFROM base": 0, "FROM base": 0,
+	} {
+		if got := Notes([]byte(text)); len(got) != want {
+			t.Errorf("%.60q: %q", text, got)
+		}
 	}
 }
 
@@ -179,12 +218,12 @@ var refusals = []struct{ text, want string }{
 	{"ARG A", "has no FROM"},
 	{"RUN x\nFROM base", "1: only ARG"},
 	{"# syntax=example/other\nFROM base", "does not support the front end example/other"},
-	{"# check=error=true\nFROM base", "1: the built-in container engine does not support build checks"},
 	{"FROM base\nRUM x", "2: unknown instruction: RUM (did you mean RUN?)"},
 	{"FROM base\n\nRUN <<E\nx", "3: unterminated heredoc"},
 	{"FROM base\nCOPY --parents x", "2: COPY requires"},
 	{"FROM base\nRUN []", "2: RUN has no command"},
-	{"FROM base\nRUN --mount=type=ssh x", "2: the built-in container engine does not support RUN --mount=type=ssh"},
+	{"FROM base\nRUN --mount=type=ssh,required x", "2: the built-in container engine does not support RUN --mount"},
+	{"FROM base\nARG R=true\nRUN --mount=type=ssh,required=$R x", "does not support RUN --mount=type=ssh,required"},
 	{"FROM base\nRUN --network=host x", "2: the built-in container engine does not support RUN --network=host"},
 	{"FROM base\nRUN --security=insecure x", "2: the built-in container engine does not support RUN --security"},
 	{"FROM base\nRUN --device=a/b=c x", "2: the built-in container engine does not support RUN --device"},

@@ -139,6 +139,9 @@ func (w *stagePlanner) run(c *instructions.RunCommand, step *Step) error {
 		step.Text += fmt.Sprintf(" (%.60s)", oneLine(c.Files[0].Data))
 	}
 	for _, written := range instructions.GetMounts(c) {
+		if written.Type == instructions.MountTypeSSH && !written.Required {
+			continue // as in BuildKit, when the client offers no agent
+		}
 		m, err := w.mount(*written)
 		if err != nil {
 			return err
@@ -184,7 +187,7 @@ func (w *stagePlanner) mount(written instructions.Mount) (Mount, error) {
 	m, mode := Mount{Mount: written}, uint64(0o755)
 	switch m.Type {
 	case instructions.MountTypeSSH:
-		return m, Unsupported("RUN --mount=type=ssh", "pass a key with --mount=type=secret")
+		return m, Unsupported("RUN --mount=type=ssh,required", "pass a key with --mount=type=secret")
 	case instructions.MountTypeSecret:
 		m.CacheID, mode = cmp.Or(m.CacheID, m.Source, path.Base(m.Target)), 0o400
 		if m.Target == "" && m.Env == nil {
