@@ -197,24 +197,25 @@ func (c *buildContext) addDirectory(part, dir, dockerfile string) error {
 	var above []contextEntry // ignored directories, which are sent if something in them is
 	firstNames := map[[2]uint64]string{}
 	// With the separator, dir may be a link itself.
-	return filepath.WalkDir(dir+string(filepath.Separator), func(file string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return unreadable(err)
-		}
+	return filepath.WalkDir(dir+string(filepath.Separator), func(file string, d fs.DirEntry, failed error) error {
 		name, _ := filepath.Rel(dir, file)
 		e := contextEntry{part: part, name: filepath.ToSlash(name), path: file}
 		skip, err := m.MatchesOrParentMatches(name)
 		switch skip = skip && name != "."; {
 		case err != nil:
 			return fmt.Errorf(".dockerignore: %w", err)
-		case skip && d.IsDir() && !mayInclude(m, e.name):
+		case skip && d.IsDir() && (!mayInclude(m, e.name) || errors.Is(failed, fs.ErrPermission)):
 			return fs.SkipDir
+		case failed != nil:
+			return unreadable(failed)
 		case skip && !d.IsDir(), name == "." && part == "",
 			d.Type()&(fs.ModeSocket|fs.ModeDevice|fs.ModeNamedPipe) != 0,
 			runtime.GOOS == "darwin" && !d.IsDir() && strings.HasPrefix(d.Name(), "._"): // AppleDouble
 			return nil
 		}
-		if e.info, err = d.Info(); err != nil {
+		if e.info, err = d.Info(); skip && errors.Is(err, fs.ErrPermission) {
+			return fs.SkipDir
+		} else if err != nil {
 			return unreadable(err)
 		}
 		if d.Type()&(fs.ModeSymlink|fs.ModeIrregular) != 0 { // on Windows, junctions and files of a cloud are irregular
