@@ -29,61 +29,64 @@ import (
 // builtinID is the ID in the info of the built-in engine.
 const builtinID = "meshswarm"
 
-// Build is a build that has been checked, and whose files are listed.
+// Build is a build that has been checked, and whose local files are listed.
 type Build struct {
 	spec    *compose.Build
 	context *buildContext
+	clones  bool // Run has to clone a context first
 }
 
-// NewBuild reads the Dockerfile and lists the files of a build. It refuses what the engine would not honour.
+// NewBuild reads the Dockerfile and lists the files of a build. It refuses what the engine would not honour, with all
+// problems joined by errors.Join. It contacts no Git server.
 func NewBuild(b *compose.Build, engine system.Info) (*Build, error) {
-	if err := checkBuild(b, engine); err != nil {
+	made, problems := &Build{spec: b}, checkBuild(b, engine)
+	if engine.ID == builtinID {
+		for _, from := range append(slices.Sorted(maps.Values(b.Contexts)), b.Context) {
+			if isRemote(from) && (from == b.Context || !strings.HasPrefix(from, compose.ImageContext)) {
+				_, err := newGitContext(from)
+				made.clones, problems = true, append(problems, err)
+			}
+		}
+	}
+	var err error
+	if !isRemote(b.Context) {
+		made.context, err = newBuildContext(b, engine.ID == builtinID)
+	}
+	if err := errors.Join(append(problems, err)...); err != nil {
 		return nil, err
 	}
-	if isRemote(b.Context) {
-		return &Build{spec: b}, nil
-	}
-	c, err := newBuildContext(b, engine.ID == builtinID)
-	return &Build{spec: b, context: c}, err
+	return made, nil
 }
 
-func checkBuild(b *compose.Build, engine system.Info) error {
-	if len(b.Missing) > 0 {
-		return fmt.Errorf("not supported: %s; remove that, or build the image with docker and deploy without --build",
-			strings.Join(b.Missing, ", "))
-	}
-	if len(b.Problems) > 0 {
-		return errors.New(strings.Join(b.Problems, "; "))
-	}
-	for _, tag := range buildTags(b) {
-		if named, err := reference.ParseNormalizedNamed(tag); err != nil {
-			return fmt.Errorf("%q is no name for an image: %w", tag, err)
-		} else if _, pinned := named.(reference.Digested); pinned {
-			return fmt.Errorf("%s has a digest, and cannot be built", tag)
+// checkBuild returns the problems of a build's options. Some of the errors may be nil.
+func checkBuild(b *compose.Build, engine system.Info) (problems []error) {
+	refuse := func(given bool, format string, args ...any) {
+		if given {
+			problems = append(problems, fmt.Errorf(format, args...))
 		}
+	}
+	refuse(len(b.Missing) > 0, "not supported: %s; remove that, or build the image with docker and deploy without "+
+		"--build", strings.Join(b.Missing, ", "))
+	refuse(len(b.Problems) > 0, "%s", strings.Join(b.Problems, "; "))
+	for _, tag := range buildTags(b) {
+		named, err := reference.ParseNormalizedNamed(tag)
+		_, pinned := named.(reference.Digested)
+		refuse(err != nil, "%q is no name for an image: %w", tag, err)
+		refuse(pinned, "%s has a digest, and cannot be built: remove the digest", tag)
 	}
 	if engine.ID != builtinID {
-		switch {
-		case len(b.Contexts) > 0:
-			return errors.New("build.additional_contexts needs a node with the built-in engine: build the image " +
-				"there or with docker")
-		case b.Memory != 0:
-			return errors.New("--memory needs a node with the built-in engine: Docker's BuildKit ignores it")
-		case b.Inline != "" && isRemote(b.Context):
-			return errors.New("a context at a URL needs its own Dockerfile: clone or unpack it")
-		}
-		return nil
+		refuse(len(b.Contexts) > 0, "build.additional_contexts needs a node with the built-in engine: build the image "+
+			"there or with docker")
+		refuse(b.Memory != 0, "--memory needs a node with the built-in engine: Docker's BuildKit ignores it")
+		refuse(b.Inline != "" && isRemote(b.Context), "a context at a URL needs its own Dockerfile: clone or unpack it")
+		return problems
 	}
-	for _, from := range append(slices.Sorted(maps.Values(b.Contexts)), b.Context) {
-		if isRemote(from) && (from == b.Context || !strings.HasPrefix(from, compose.ImageContext)) {
-			return errors.New("the built-in engine fetches no context from a URL: clone or unpack it, and name the " +
-				"directory")
-		}
-	}
-	if !slices.Contains([]string{"", "default", "none"}, b.Network) {
-		return fmt.Errorf("build.network: %s: a build on the built-in engine reaches only the outside; write none, "+
-			"or remove the key", b.Network)
-	}
+	refuse(!slices.Contains([]string{"", "default", "none"}, b.Network), "build.network: %s: a build on the built-in "+
+		"engine reaches only the outside; write none, or remove the key", b.Network)
+	return append(problems, checkPlatform(b, engine))
+}
+
+func checkPlatform(b *compose.Build, engine system.Info) error {
 	if b.Platform == "" {
 		return nil
 	}
@@ -115,6 +118,16 @@ func (b *Build) Run(ctx context.Context, p *command.Program, node *client.Client
 	s, c, out := b.spec, b.context, p.Out
 	if quiet {
 		out = io.Discard
+	}
+	if b.clones {
+		dir, err := os.MkdirTemp("", "meshswarm-build-")
+		if err != nil {
+			return "", err
+		}
+		defer os.RemoveAll(dir)
+		if c, err = cloneContexts(ctx, *s, dir, out); err != nil {
+			return "", err
+		}
 	}
 	options := build.ImageBuildOptions{
 		Tags: buildTags(s), Dockerfile: s.Dockerfile, Target: s.Target, NetworkMode: s.Network, Platform: s.Platform,

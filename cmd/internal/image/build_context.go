@@ -102,6 +102,8 @@ func newBuildContext(b *compose.Build, builtin bool) (*buildContext, error) {
 	for _, name := range slices.Sorted(maps.Keys(b.Contexts)) {
 		if ref, ok := strings.CutPrefix(b.Contexts[name], compose.ImageContext); ok {
 			c.entries = append(c.entries, contextEntry{part: "image:" + name, name: "ref", data: []byte(ref)})
+		} else if isRemote(b.Contexts[name]) {
+			continue // Build.Run lists it once it is cloned
 		} else if err := c.addDirectory("context:"+name, b.Contexts[name], ""); err != nil {
 			return nil, fmt.Errorf("context %s: %w", name, err)
 		}
