@@ -2,6 +2,7 @@ package stack
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"reflect"
@@ -17,33 +18,71 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
 )
 
+// checkBuilds returns all problems of the services' build sections, each with its place in the files. It builds and
+// changes nothing, and contacts no Git server.
+func checkBuilds(ctx context.Context, _ *command.Program, node *client.Client, stack *compose.Stack, o *Options) error {
+	if !o.build {
+		return checkImagesNamed(stack, o.Sealed)
+	}
+	engine, err := node.Info(ctx)
+	if err != nil {
+		return err
+	}
+	services, err := buildOrder(stack)
+	problems := []error{err}
+	for _, s := range services {
+		_, err := image.NewBuild(resolveContexts(stack, s), engine)
+		if joined, ok := err.(interface{ Unwrap() []error }); ok {
+			for _, err := range joined.Unwrap() {
+				problems = append(problems, buildError(s, err))
+			}
+		} else if err != nil {
+			problems = append(problems, buildError(s, err))
+		}
+	}
+	return errors.Join(problems...)
+}
+
+// checkImagesNamed refuses the services that have no image unless it is built.
+func checkImagesNamed(stack *compose.Stack, sealed bool) error {
+	remedy := "deploy with --build, or name an image that is there (image: …)"
+	if sealed {
+		remedy = "name one that is there (image: …), or run `meshswarm deploy --build`"
+	}
+	var problems []error
+	for _, s := range stack.Services {
+		if s.Build != nil && s.Build.Alone {
+			problems = append(problems, fmt.Errorf("%sservice %s has a build section and no image: %s", at(&s), s.Key,
+				remedy))
+		}
+	}
+	return errors.Join(problems...)
+}
+
+func buildError(s *compose.Service, err error) error {
+	return fmt.Errorf("%sservice %s: build %s: %w", at(s), s.Key, s.Build.Tag, err)
+}
+
 // buildImages builds the images for which the files have a build section, if --build is given. Without it the services
 // use the images that they name.
 func buildImages(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, o *Options) error {
+	if err := checkBuilds(ctx, p, node, stack, o); err != nil {
+		return err
+	}
 	if o.build && !o.DryRun {
 		return buildAll(ctx, p, node, stack, o.Quiet)
 	}
-	var named, unnamed []string
+	var named []string
 	for i := range stack.Services {
 		s := &stack.Services[i]
 		switch {
 		case s.Build == nil:
 		case o.build:
 			fmt.Fprintf(p.Out, "%-6s  %-7s  %s: for service %s, from %s\n", "build", "image", s.Build.Tag, s.Key,
-				s.Build.Context)
-		case s.Build.Alone:
-			unnamed = append(unnamed, s.Key)
+				image.WithoutLogins(s.Build.Context))
 		default:
 			named = append(named, s.Key)
 		}
-	}
-	if len(unnamed) > 0 && o.Sealed {
-		return fmt.Errorf("%s a build section and no image: name one that is there (image: …), or run "+
-			"`meshswarm deploy --build`", servicesHave(unnamed))
-	}
-	if len(unnamed) > 0 {
-		return fmt.Errorf("%s a build section and no image: deploy with --build, or name an image that is there "+
-			"(image: …)", servicesHave(unnamed))
 	}
 	if len(named) > 0 {
 		fmt.Fprintf(p.Err, "note: %s an image to build, and it is used as it is: --build builds it first\n",
@@ -63,11 +102,10 @@ func servicesHave(services []string) string {
 // stackBuild is the build of one service.
 type stackBuild struct {
 	*compose.Service
-	build *image.Build
-	id    string
+	id string
 }
 
-// buildAll checks all builds, and then runs them in turn.
+// buildAll runs the builds in turn.
 func buildAll(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, quiet bool) error {
 	engine, err := node.Info(ctx)
 	if err != nil {
@@ -77,29 +115,24 @@ func buildAll(ctx context.Context, p *command.Program, node *client.Client, stac
 	if err != nil {
 		return err
 	}
-	failed := func(s *compose.Service, err error) error {
-		return fmt.Errorf("%sservice %s: build %s: %w", at(s), s.Key, s.Build.Tag, err)
-	}
 	builds := make([]stackBuild, len(services))
 	for i, s := range services {
-		builds[i].Service = s
-		if builds[i].build, err = image.NewBuild(s.Build, engine); err != nil {
-			return failed(s, err)
-		}
-	}
-	for i := range builds {
 		b := &builds[i]
+		b.Service = s
 		if same := slices.IndexFunc(builds[:i], b.sameAs); same >= 0 {
 			b.id = builds[same].id
 		} else {
 			fmt.Fprintln(p.Out, "Building image", b.Build.Tag)
-			b.id, err = b.build.Run(ctx, p, node, quiet)
+			var build *image.Build
+			if build, err = image.NewBuild(resolveContexts(stack, s), engine); err == nil {
+				b.id, err = build.Run(ctx, p, node, quiet)
+			}
 		}
 		if err == nil {
 			err = b.use(ctx, node)
 		}
 		if err != nil {
-			return failed(b.Service, err)
+			return buildError(s, err)
 		}
 	}
 	shareBuilds(stack)
@@ -139,36 +172,45 @@ func builderOf(stack *compose.Stack, s *compose.Service) *compose.Service {
 	return nil
 }
 
-// buildOrder returns the services with a build, each after those whose images are its contexts. It replaces those
-// contexts by the images' names.
+// buildOrder returns all services with a build, each after those whose images are its contexts. The error names each
+// context for which that is impossible.
 func buildOrder(stack *compose.Stack) (order []*compose.Service, err error) {
-	var visit func(s *compose.Service, depth int) error
-	visit = func(s *compose.Service, depth int) error {
-		if s.Build == nil || slices.Contains(order, s) {
-			return nil
+	begun := map[*compose.Service]bool{}
+	var visit func(s *compose.Service)
+	visit = func(s *compose.Service) {
+		if s == nil || s.Build == nil || begun[s] {
+			return
 		}
-		for _, name := range slices.Sorted(maps.Keys(s.Build.Contexts)) {
-			key, ok := strings.CutPrefix(s.Build.Contexts[name], compose.ServiceContext)
-			if !ok {
-				continue
+		begun[s] = true
+		for _, from := range slices.Sorted(maps.Values(s.Build.Contexts)) {
+			if key, ok := strings.CutPrefix(from, compose.ServiceContext); ok {
+				if visit(stack.Service(key)); !slices.Contains(order, stack.Service(key)) {
+					err = errors.Join(err, fmt.Errorf("%sservice %s: build.additional_contexts: %s is no service that "+
+						"can be built before this one: name another, or write docker-image://NAME", at(s), s.Key, key))
+				}
 			}
-			base := stack.Service(key)
-			if base == nil || base.Build == nil || depth > len(stack.Services) {
-				return fmt.Errorf("%sservice %s: build.additional_contexts: %s is no service that can be built "+
-					"before this one", at(s), s.Key, key)
-			}
-			if err := visit(base, depth+1); err != nil {
-				return err
-			}
-			s.Build.Contexts[name] = compose.ImageContext + base.Build.Tag
 		}
 		order = append(order, s)
-		return nil
 	}
-	for i := 0; i < len(stack.Services) && err == nil; i++ {
-		err = visit(&stack.Services[i], 0)
+	for i := range stack.Services {
+		visit(&stack.Services[i])
 	}
 	return order, err
+}
+
+// resolveContexts returns a copy of a service's build, in which contexts name images instead of services. It leaves out
+// the services without a build, which buildOrder reports.
+func resolveContexts(stack *compose.Stack, s *compose.Service) *compose.Build {
+	b := *s.Build
+	b.Contexts = map[string]string{}
+	for name, from := range s.Build.Contexts {
+		if key, ok := strings.CutPrefix(from, compose.ServiceContext); !ok {
+			b.Contexts[name] = from
+		} else if base := stack.Service(key); base != nil && base.Build != nil {
+			b.Contexts[name] = compose.ImageContext + base.Build.Tag
+		}
+	}
+	return &b
 }
 
 // sameAs reports whether two builds differ only in the image's names.

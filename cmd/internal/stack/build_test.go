@@ -25,7 +25,7 @@ func TestBuildOrder(t *testing.T) {
 		order, err := buildOrder(&stack)
 		got := fmt.Sprintln(err)
 		for _, s := range order {
-			got += s.Key + " " + s.Build.Contexts["base"] + ", "
+			got += s.Key + " " + resolveContexts(&stack, s).Contexts["base"] + ", "
 		}
 		if !strings.Contains(got, want) {
 			t.Errorf("%v: %s", bases, got)
