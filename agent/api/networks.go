@@ -56,8 +56,9 @@ func (s *Server) listNetworks(
 		s.log.Debug("engine's networks", "err", err)
 	}
 	for _, raw := range local {
-		var n struct{ ID string }
-		if json.Unmarshal(raw, &n) == nil && !known[n.ID] {
+		// An engine in Docker's swarm also lists that swarm's networks, which clients would take for this swarm's.
+		var n struct{ ID, Scope string }
+		if json.Unmarshal(raw, &n) == nil && !known[n.ID] && n.Scope != validate.ScopeSwarm {
 			out = append(out, raw)
 		}
 	}

@@ -29,7 +29,10 @@ func networkEngine(t *testing.T) *client.Client {
 		}
 	}
 	mux.HandleFunc("GET /v1.41/networks",
-		answer([]network.Inspect{{Name: "bridge", ID: "b1", Scope: "local"}, {Name: "mine", ID: "m1", Scope: "local"}}))
+		answer([]network.Inspect{
+			{Name: "bridge", ID: "b1", Scope: "local"}, {Name: "mine", ID: "m1", Scope: "local"},
+			{Name: "of-dockers-swarm", ID: "d1", Scope: "swarm"}, // never listed
+		}))
 	mux.HandleFunc("GET /v1.41/networks/mine", answer(network.Inspect{Name: "mine", ID: "m1", Scope: "local"}))
 	mux.HandleFunc("POST /v1.41/networks/create", answer(network.CreateResponse{ID: "local1"}))
 	mux.HandleFunc("POST /v1.41/networks/prune", answer(network.PruneReport{NetworksDeleted: []string{"mine"}}))
