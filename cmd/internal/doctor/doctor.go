@@ -115,7 +115,7 @@ func (d *doctor) runChecks(ctx context.Context) []finding {
 		checkProgram, d.checkEngine, d.checkRuntime, d.checkDevice, d.checkRootless, checkNamespaces, d.checkCgroups,
 		d.checkPorts, checkBuffers, d.checkFiles, checkClock, d.checkDisk, checkMTU, d.checkUnit, d.checkNode,
 	}
-	checks = append(checks, d.checkSubnets)
+	checks = append(checks, d.checkSubnets, d.checkNeighbours)
 	found := make([][]finding, len(checks))
 	var all sync.WaitGroup
 	for i, check := range checks {

@@ -17,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/local"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -191,7 +192,7 @@ func TestDoctorPorts(t *testing.T) {
 	}
 	defer l.Close()
 	port := l.Addr().(*net.TCPAddr).Port
-	found := checkPortsFree(strconv.Itoa(port), 0)
+	found := checkPortsFree(strconv.Itoa(port), 0, local.Neighbours{})
 	if len(found) != 1 || !strings.Contains(found[0].Fix, "--listen-addr") {
 		t.Errorf("%+v", found)
 	}
@@ -223,5 +224,33 @@ func TestDoctorNamespaces(t *testing.T) {
 				t.Errorf("%s: %+v", name, got)
 			}
 		}
+	}
+}
+
+// Docker's swarm is named as the owner of its port, and neither it nor Compose counts as a problem.
+func TestDoctorNeighbours(t *testing.T) {
+	mux := http.NewServeMux()
+	engine := httptest.NewServer(mux)
+	defer engine.Close()
+	addr := engine.Listener.Addr().String() // it stands for the swarm's control port, too
+	mux.HandleFunc("/_ping", func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Api-Version", "1.51") })
+	mux.HandleFunc("/v1.51/info", func(w http.ResponseWriter, _ *http.Request) {
+		w.Write([]byte(`{"Swarm":{"LocalNodeState":"active","NodeID":"a","RemoteManagers":[{"NodeID":"a","Addr":"` +
+			addr + `"}]}}`))
+	})
+	mux.HandleFunc("/v1.51/containers/json", func(w http.ResponseWriter, _ *http.Request) {
+		w.Write([]byte(`[{"Labels":{"com.docker.compose.project":"crm","com.docker.compose.container-number":"1"}}]`))
+	})
+	d := doctor{p: &command.Program{Host: "unix://" + t.TempDir() + "/s"}, engine: "tcp://" + addr}
+	found := d.checkNeighbours(t.Context())
+	if len(found) != 2 || found[0].State != stateOK || found[1].State != stateOK ||
+		!strings.Contains(found[0].Found, "docker swarm leave") || !strings.Contains(found[1].Found, "crm") {
+		t.Errorf("%+v", found)
+	}
+	_, port, _ := net.SplitHostPort(addr)
+	found = checkPortsFree(port, 0, d.findNeighbours(t.Context()))
+	if len(found) != 1 || !strings.HasPrefix(found[0].Found, "Docker's swarm has TCP") ||
+		found[0].Fix != local.SideBySide {
+		t.Errorf("%+v", found)
 	}
 }

@@ -173,7 +173,7 @@ func (d *doctor) checkNode(ctx context.Context) []finding {
 					"its node does not run")
 			}
 			return append(oneFinding(check, stateOK, "", "none runs at %s", d.p.Address()),
-				checkPortsFree(command.ControlPort, config.DefaultDataPathPort)...)
+				checkPortsFree(command.ControlPort, config.DefaultDataPathPort, d.findNeighbours(ctx))...)
 		}
 		return oneFinding(check, stateBroken, "", "%v", err)
 	}

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -11,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
@@ -140,19 +142,40 @@ func subIDs(path string, who *user.User) (has bool, free int) {
 
 // checkPortsFree checks whether other programs use the ports that a node listens on: TCP for the swarm, UDP for the
 // mesh.
-func checkPortsFree(control string, mesh uint16) (out []finding) {
-	const check = "ports"
+func checkPortsFree(control string, mesh uint16, others local.Neighbours) (out []finding) {
+	taken := func(network, port, flag string, err error) {
+		who, fix := "another program", "start the node with "+flag
+		if others.SwarmHas(network, port) {
+			who, fix = "Docker's swarm", local.SideBySide
+		}
+		out = append(out, oneFinding("ports", stateLimited, fix, "%s has %s %s: %v", who, strings.ToUpper(network),
+			port, err)...)
+	}
 	if l, err := net.Listen("tcp", ":"+control); err != nil {
-		out = append(out, finding{check, stateLimited, fmt.Sprintf("another program has TCP %s: %v", control, err),
-			"start the node with --listen-addr 0.0.0.0:PORT"})
+		taken("tcp", control, "--listen-addr 0.0.0.0:PORT", err)
 	} else {
 		l.Close()
 	}
 	if l, err := net.ListenPacket("udp", fmt.Sprintf(":%d", mesh)); err != nil {
-		out = append(out, finding{check, stateLimited, fmt.Sprintf("another program has UDP %d: %v", mesh, err),
-			"start the node with --data-path-port PORT"})
+		taken("udp", fmt.Sprint(mesh), "--data-path-port PORT", err)
 	} else {
 		l.Close()
+	}
+	return out
+}
+
+func (d *doctor) findNeighbours(ctx context.Context) local.Neighbours {
+	return local.FindNeighbours(ctx, cmp.Or(d.namedEngine(ctx), config.EngineAddr(d.p.Address(), "")))
+}
+
+// checkNeighbours names what Docker Swarm and Compose run on the engine. Neither is a problem.
+func (d *doctor) checkNeighbours(ctx context.Context) (out []finding) {
+	n := d.findNeighbours(ctx)
+	if note := n.SwarmNote(); note != "" {
+		out = append(out, finding{Check: "Docker Swarm", State: stateOK, Found: note})
+	}
+	if note := n.ComposeNote(); note != "" {
+		out = append(out, finding{Check: "Compose", State: stateOK, Found: note})
 	}
 	return out
 }

@@ -52,6 +52,7 @@ func greet(ctx context.Context, p *command.Program, info NodeInfo, tokens bool) 
 		fmt.Fprintf(p.Err, "Node %s runs, but %s\n", info.NodeID, NoLeader)
 		return
 	}
+	defer greetNeighbours(ctx, p, info)
 	socket := "unix://" + info.Socket
 	flag := ""
 	if info.Socket != command.DefaultSocket() {

@@ -30,7 +30,7 @@ func runAgent(ctx context.Context, p *command.Program, o *UpOptions, node NodeFu
 	go o.Parent.Listen(stop)
 	report := newReport(o.readyFD)
 	defer report.close()
-	err := runUp(ctx, p, o, node, report)
+	err := blameDockerSwarm(ctx, o, runUp(ctx, p, o, node, report))
 	if err != nil && ctx.Err() == nil {
 		why := errors.New(p.DescribeError(err))
 		report.failed(why)
