@@ -90,6 +90,7 @@ func (d *daemon) member() (api.Member, bool) {
 		Backup:        m.backup,
 		Stats:         m.stats,
 		VolumeArchive: m.disk.ServeArchive,
+		Check:         m.executor.Check,
 		Snapshots:     m.volumes.Source,
 		Overlaps:      m.overlaps,
 		Resolve:       dataplane.Resolve,

@@ -52,6 +52,7 @@ type taskDNS struct {
 func (p *proxy) serveDNS(cfg DNSConfig) (io.Closer, error) {
 	view := &dnsView{
 		proxy:      p,
+		task:       cfg.TaskID,
 		networkIDs: cfg.NetworkIDs,
 		stack:      cfg.Stack,
 		upstream:   cfg.Upstream,
@@ -105,6 +106,7 @@ func (p *proxy) startDNS(
 // dnsView is what the clients of one DNS server may see. It implements dns.View with the current tables.
 type dnsView struct {
 	proxy      *proxy
+	task       string
 	networkIDs []string
 	stack      string
 	upstream   []netip.AddrPort // instead of the host's
@@ -131,7 +133,7 @@ func (v *dnsView) Names() dns.Names {
 			nets = append(nets, n.dns)
 		}
 	}
-	return dns.NewNames(nets, v.stack)
+	return dns.NewNames(nets, v.stack).For(v.task)
 }
 
 // Overlay implements dns.View.

@@ -187,6 +187,11 @@ func (p *publisher) dialTask(ctx context.Context, client, task netip.AddrPort) (
 		return nil, fmt.Errorf("dial task %s: its network has no gateway", task)
 	}
 	c, err := p.run.ip.dialTCP(ctx, src, task)
+	if t := p.run.proxy.tables(); errors.Is(err, errRefused) && t.Fallbacks[task.Addr()].IsValid() {
+		// The task would answer the client's own address through another network.
+		other := netip.AddrPortFrom(t.Fallbacks[task.Addr()], task.Port())
+		c, err = p.run.ip.dialTCP(ctx, sourceFor(t, noClient, other.Addr()), other)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("dial task %s: %w", task, err)
 	}

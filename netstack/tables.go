@@ -20,6 +20,8 @@ type Tables struct {
 	Ports []Port
 	// Sites are the addresses and ports where tasks of this node serve sites. All nodes may connect there (DialTask).
 	Sites []netip.AddrPort
+	// Fallbacks has second addresses of tasks of this node, for the TCP clients that they refuse at the first.
+	Fallbacks map[netip.Addr]netip.Addr
 	// Services has the service of the addresses of tasks and VIPs, for Traffic.
 	Services map[netip.Addr]string
 }
@@ -37,6 +39,8 @@ type Network struct {
 	VIPs      []VIP
 	// Names maps names in lower case, without the dot at the end, to their owners. tasks.<service> is among them.
 	Names map[string][]Name
+	// Own has, by task, the addresses that names have for that task alone.
+	Own map[string]map[string][]netip.Addr
 	// PTR has the names of addresses.
 	PTR map[netip.Addr]string
 }
@@ -158,7 +162,8 @@ func (c *tables) newNetwork(n *Network) *network {
 	}
 	return &network{
 		Network: n,
-		dns:     &dns.Network{ID: n.ID, Name: n.Name, Internal: n.Internal, Names: n.Names, PTR: n.PTR, IsVIP: isVIP},
+		dns: &dns.Network{ID: n.ID, Name: n.Name, Internal: n.Internal, Names: n.Names, Own: n.Own, PTR: n.PTR,
+			IsVIP: isVIP},
 	}
 }
 

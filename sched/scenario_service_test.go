@@ -215,6 +215,12 @@ func serviceSpec(name string, o map[string][]string) swarm.ServiceSpec {
 		}
 		spec.TaskTemplate.ContainerSpec.Mounts = append(spec.TaskTemplate.ContainerSpec.Mounts, m)
 	}
+	for _, v := range o["dir"] { // the volume of a project's directory
+		labels := map[string]string{state.LabelStack: spec.Labels[state.LabelStack], state.LabelProjectPath: "./" + v}
+		spec.TaskTemplate.ContainerSpec.Mounts = append(spec.TaskTemplate.ContainerSpec.Mounts, mount.Mount{
+			Type: mount.TypeVolume, Source: v, Target: "/" + v, VolumeOptions: &mount.VolumeOptions{Labels: labels},
+		})
+	}
 	for _, v := range o["bind"] { // PATH[:ro], which nodes may create
 		source, readOnly := strings.CutSuffix(v, ":ro")
 		spec.TaskTemplate.ContainerSpec.Mounts = append(spec.TaskTemplate.ContainerSpec.Mounts, mount.Mount{

@@ -11,8 +11,8 @@ import (
 )
 
 // Services that share a volume run on one node, because the volume is on that node's disk. That applies to services
-// with one replica that belong to a stack and have no placement of their own. Each stays with its data. One without
-// data goes to the node with the data of the others.
+// with one replica, or a project's volume, that belong to a stack and have no placement of their own. Each stays with
+// its data. One without data goes to the node with the data of the others.
 
 // LabelLinkedVolumes is a label of a service in a stack. It lists, with commas, the volumes that the service does not
 // mount, but has to run beside, because other services link them to its own. Those services may not exist yet. The
@@ -35,12 +35,12 @@ type sharer struct {
 // sharing returns the revision that determines how a service shares its volumes, or nil if it does not.
 func (b *board) sharing(serviceID string) *revisionInfo {
 	s := b.services[serviceID]
-	if s == nil || s.service == nil || s.service.PendingDelete || s.service.Spec.Labels[state.LabelStack] == "" ||
-		!state.RunsOnce(s.service) {
+	if s == nil || s.service == nil || s.service.PendingDelete || s.service.Spec.Labels[state.LabelStack] == "" {
 		return nil
 	}
 	r := s.revision()
-	if r == nil || !b.followsVolumes(r) {
+	if r == nil || !b.followsVolumes(r) ||
+		!state.RunsOnce(s.service) && (len(r.projectVolumes) == 0 || global(s.service)) {
 		return nil
 	}
 	if p := r.Spec.Placement; p != nil && len(p.Constraints)+len(p.Preferences) > 0 {

@@ -93,7 +93,7 @@ func (s *scheduler) placeWithSharers(r *revisionInfo, sharers []sharer) nodeChoi
 			}
 		}
 	}
-	if waitingSharers := s.b.waitingSharers(sharers); len(waitingSharers) > 0 {
+	if waitingSharers := s.b.waitingSharers(sharers); len(waitingSharers)+len(r.projectVolumes) > 0 {
 		return s.mostRoom(j, s.classes.nodes, waitingSharers)
 	}
 	return nodeChoice{}

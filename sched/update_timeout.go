@@ -3,7 +3,6 @@ package sched
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -68,7 +67,7 @@ func (u *updater) giveUp(s *serviceInfo, r *rollout, p state.Place, t *state.Tas
 	delete(r.watched, t.ID)
 	u.leave(s, r, p, t)
 	what := fmt.Sprintf("task %s, which was not running after %s", t.ID, updateTimeout(s.service))
-	if strings.HasPrefix(t.Status.Message, state.NotListening) {
+	if state.DelaysStart(t.Status.Message) {
 		what += ": it " + t.Status.Message
 	}
 	if !u.failure(s, r, c, what) {

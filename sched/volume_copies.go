@@ -37,6 +37,11 @@ func (b *board) dataNodes(r *revisionInfo, t *taskInfo, sharers []sharer) (nodes
 			nodes = b.linkedVolumeNode(r)
 		}
 	}
+	if len(nodes) == 0 && hold == "" && len(r.projectVolumes) > 0 {
+		if nodes = b.projectNode(r); len(nodes) == 0 {
+			nodes = b.linkedVolumeNode(r)
+		}
+	}
 	for _, l := range b.lostVolumes(r, t) {
 		switch back := b.replacements(r, l); {
 		case len(back) == 0:
@@ -49,7 +54,7 @@ func (b *board) dataNodes(r *revisionInfo, t *taskInfo, sharers []sharer) (nodes
 			return nil, whyChoose(back)
 		}
 	}
-	if !single || len(nodes) == 0 {
+	if !single && len(r.projectVolumes) == 0 || len(nodes) == 0 {
 		return nodes, hold
 	}
 	for _, name := range r.volumes {

@@ -82,7 +82,7 @@ func (s *Server) audited(w http.ResponseWriter, r *http.Request, path string) (h
 // changesNothing are the actions that only read, or belong to one that is recorded.
 var changesNothing = []string{
 	"dry-run", "auth", "session", "secret compare", "container wait", "container resize", "exec resize", "exec start",
-	"task resize", "task start", "task attach", "command start", "stack outcome",
+	"task resize", "task start", "task attach", "command start", "stack outcome", "node check",
 }
 
 // createdObject matches the ID or name in the answer to a request that creates something.

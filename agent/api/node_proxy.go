@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"encoding/json"
 	"io"
 	"net/http"
 	"strings"
@@ -53,6 +54,8 @@ func (s *Server) nodeHandler(path string) nodeHandler {
 		return s.serveProgram
 	case ownapi.PathNodeUpgrade:
 		return s.serveUpgrade
+	case ownapi.PathNodeCheck:
+		return s.serveCheck
 	case ownapi.PathNodeExport, ownapi.PathNodeImport:
 		return func(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 			if m, _ := s.cfg.Member(); m.VolumeArchive != nil {
@@ -62,6 +65,24 @@ func (s *Server) nodeHandler(path string) nodeHandler {
 		}
 	}
 	return nil
+}
+
+// serveCheck answers ownapi.PathNodeCheck.
+func (s *Server) serveCheck(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
+	var check state.NodeCheck
+	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, ownapi.MaxCheck)).Decode(&check); err != nil {
+		return apierr.Invalid("the check: %w", err)
+	}
+	m, _ := s.cfg.Member()
+	if m.Check == nil {
+		return apierr.Unavailable("this node is in no swarm")
+	}
+	found, err := m.Check(ctx, check)
+	if err != nil {
+		return err
+	}
+	found.Socket = s.cfg.Socket
+	return httputils.WriteJSON(w, http.StatusOK, found)
 }
 
 // onNode has the node {id} answer a path. "self" needs no manager and no swarm. ifDown is advice for a node that is
@@ -87,7 +108,8 @@ func (s *Server) onNode(path, ifDown, ifOld string) httputils.APIFunc {
 		case n.Status.State == swarm.NodeStateDown || m.Dialer == nil:
 			return apierr.Unavailable("node %s is down: %s", n.Name(), ifDown)
 		case state.ProgramOf(n.Description).Version == "",
-			state.ProgramOf(n.Description).Level < archiveLevel && isArchive(path):
+			state.ProgramOf(n.Description).Level < archiveLevel && isArchive(path),
+			state.ProgramOf(n.Description).Level < state.ProjectLevel && path == ownapi.PathNodeCheck:
 			return apierr.NotSupported("the node's program is too old to %s", ifOld)
 		default:
 			return proxyToNode(w, r, m.Dialer, n, strings.TrimPrefix(path, ownapi.PathNode))

@@ -112,6 +112,8 @@ type Member struct {
 	Stats func() StatsSource
 	// VolumeArchive answers ownapi.PathNodeExport and PathNodeImport.
 	VolumeArchive func(ctx context.Context, w http.ResponseWriter, r *http.Request) error
+	// Check answers ownapi.PathNodeCheck.
+	Check func(context.Context, state.NodeCheck) (state.NodeFindings, error)
 	// Snapshots returns the repository of a volume set on this node or another.
 	Snapshots func(node, set string) (snapshot.Source, error)
 	// Resolve returns the tasks behind a name or an address in a network, and whether the network knows it.

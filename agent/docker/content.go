@@ -53,6 +53,8 @@ type contentFile struct {
 	mode       int64
 	data       []byte
 	isTemplate bool
+	isArchive  bool           // see state.ArchiveMode
+	entries    []archiveEntry // of an archive, from unpackArchives on
 }
 
 func (f *contentFile) String() string { return string(f.kind) + " " + f.name }
@@ -73,7 +75,8 @@ func contentFiles(s *swarm.ContainerSpec) ([]*contentFile, error) {
 	}
 	for _, r := range s.Secrets {
 		p, err := state.SecretPath(r)
-		f := &contentFile{kind: state.KindSecret, id: r.SecretID, name: r.SecretName, path: p}
+		f := &contentFile{kind: state.KindSecret, id: r.SecretID, name: r.SecretName, path: p,
+			isArchive: state.IsArchive(r)}
 		if err := add(f, r.File, err); err != nil {
 			return nil, err
 		}
@@ -163,6 +166,9 @@ func (c *controller) writeContent(ctx context.Context, spec *swarm.ContainerSpec
 		return nil, err
 	}
 	if err := checkSecretVariables(spec, files); err != nil {
+		return nil, err
+	}
+	if err := unpackArchives(files, spec.Mounts); err != nil {
 		return nil, err
 	}
 	sb, err := c.e.inspect(ctx, c.sandboxName, c.id)
@@ -258,19 +264,7 @@ func (c *controller) upload(ctx context.Context, sandbox string, files []*conten
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
 	for n, f := range files {
-		err := w.WriteHeader(&tar.Header{
-			Typeflag: tar.TypeReg,
-			Name:     strconv.Itoa(n),
-			Size:     int64(len(f.data)),
-			Mode:     f.mode,
-			Uid:      f.uid,
-			Gid:      f.gid,
-			ModTime:  time.Now(),
-		})
-		if err == nil {
-			_, err = w.Write(f.data)
-		}
-		if err != nil {
+		if err := f.pack(w, strconv.Itoa(n)); err != nil {
 			return fmt.Errorf("pack %s: %w", f, err)
 		}
 	}
@@ -281,4 +275,25 @@ func (c *controller) upload(ctx context.Context, sandbox string, files []*conten
 	defer cancel()
 	err := c.e.api.CopyToContainer(ctx, sandbox, contentMount, &archive, container.CopyToContainerOptions{})
 	return wrap("hand secrets and configs to the engine", err)
+}
+
+// pack writes a file, or the entries of an archive, under a name.
+func (f *contentFile) pack(w *tar.Writer, name string) error {
+	entries := f.entries
+	if !f.isArchive {
+		entries = []archiveEntry{{name: ".", data: f.data}}
+	}
+	for _, e := range entries {
+		h := e.header(name)
+		if h.Uid, h.Gid, h.ModTime = f.uid, f.gid, time.Now(); !f.isArchive {
+			h.Mode = f.mode
+		}
+		if err := w.WriteHeader(h); err != nil {
+			return err
+		}
+		if _, err := w.Write(e.data); err != nil {
+			return err
+		}
+	}
+	return nil
 }

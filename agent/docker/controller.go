@@ -50,6 +50,9 @@ type controller struct {
 	// watched: this process has seen the container run, and the engine has answered ever since.
 	watched bool
 	hooks   hooks
+	// slow is set once the task has failed its health checks while it starts. patience ends the wait for it.
+	slow     bool
+	patience <-chan time.Time
 
 	mu      sync.Mutex
 	fresh   swarm.ContainerStatus
@@ -237,6 +240,7 @@ func (c *controller) Start(ctx context.Context) error {
 	}
 	defer c.runHealthChecks(ctx)()
 	for {
+		c.patience = nil
 		done, err := c.started(ctx)
 		if done || err != nil {
 			if slices.ContainsFunc(found.Mounts, unnamed) {
@@ -248,6 +252,7 @@ func (c *controller) Start(ctx context.Context) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-kicked:
+		case <-c.patience:
 		}
 	}
 }
@@ -281,7 +286,7 @@ func (c *controller) started(ctx context.Context) (bool, error) {
 		return true, nil
 	}
 	if failsChecks(found) {
-		return false, c.unhealthy(ctx, found.State)
+		return false, c.unhealthyAtStart(ctx, found)
 	}
 	return false, nil
 }
@@ -303,7 +308,7 @@ func (c *controller) Wait(ctx context.Context) error {
 		case !found.State.Running:
 			return c.ended(ctx, found.State)
 		case failsChecks(found):
-			return c.unhealthy(ctx, found.State)
+			return c.unhealthy(ctx, unhealthyError(found.State))
 		}
 		if err := c.attach(ctx); err != nil {
 			return err
@@ -346,22 +351,6 @@ func (c *controller) inspectBoth(ctx context.Context) (*container.InspectRespons
 		return nil, err
 	}
 	return nil, cmp.Or(c.interrupted(ctx, found.State), dead)
-}
-
-// unhealthy stops a container that has become unhealthy.
-func (c *controller) unhealthy(ctx context.Context, last *container.State) error {
-	if err := c.stop(ctx); err != nil {
-		return err
-	}
-	found, err := c.inspect(ctx)
-	if err != nil {
-		return err
-	}
-	st := &container.State{}
-	if found != nil {
-		st = found.State
-	}
-	return exitError(st, unhealthyError(last))
 }
 
 // exitError returns nil for exit code 0 without a cause.

@@ -111,6 +111,8 @@ type Executor struct {
 	directories directories
 	// filledPaths has the paths, after their images' IDs, and the kept volumes that are known to have files.
 	filledPaths sync.Map
+	// preparing is held while the directories of project volumes are created.
+	preparing sync.Mutex
 
 	adopted sync.Map // the times of creation of other nodes' volumes that count as this one's, by name
 	// removedDevices has the pairs of task and network of RemoveDevice, which a controller's task still lists.

@@ -128,6 +128,9 @@ func (c *controller) containerConfig(s *swarm.ContainerSpec) *container.Config {
 		Entrypoint:  s.Command,
 		Cmd:         s.Args,
 	}
+	if len(s.Args) == 0 && slices.Equal(s.Command, []string{""}) {
+		cfg.Entrypoint = []string{} // with [""] an engine would drop the image's command, too
+	}
 	if s.StopGracePeriod != nil {
 		cfg.StopTimeout = new(graceOf(s))
 	}

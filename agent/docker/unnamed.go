@@ -51,7 +51,7 @@ func (c *controller) keepUnnamed(ctx context.Context, spec *swarm.ContainerSpec)
 	if image.Config != nil {
 		declared = image.Config.Volumes
 	}
-	paths := state.UnnamedPaths(spec.Mounts, declared)
+	paths := state.UnnamedPaths(spec, declared)
 	if len(paths) == 0 {
 		return nil
 	}

@@ -42,7 +42,10 @@ func (c *controller) prepareData(ctx context.Context, spec *swarm.ContainerSpec)
 	if err := c.keepUnnamed(ctx, &with); err != nil {
 		return nil, err
 	}
-	return &with, c.createVolumes(ctx, &with)
+	if err := c.createVolumes(ctx, &with); err != nil {
+		return nil, err
+	}
+	return &with, c.prepareProjectVolumes(ctx, &with)
 }
 
 // createVolumes creates the task's named volumes, if they do not exist, with labels for their owner.

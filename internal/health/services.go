@@ -35,6 +35,8 @@ type tally struct {
 	// ended has not failed, but should run and has no successor. interrupted was stopped with its machine or engine,
 	// recently. troubled runs, and has an error: for example, a node does not serve its port.
 	ended, interrupted, troubled *swarm.Task
+	// repeats counts the short tasks that have succeeded lately, and were restarted for want of a restart policy.
+	repeats int
 	// unreachable should run on a node that is down.
 	unreachable *swarm.Task
 }
@@ -62,6 +64,9 @@ func count(tasks []*swarm.Task, missing bool, now time.Time) (c tally) {
 		case st.State == swarm.TaskStateComplete:
 			if worked[p] = true; last && t.DesiredState == swarm.TaskStateShutdown && lasting(t) {
 				c.ended = t
+			} else if fresh && !last && t.Spec.RestartPolicy == nil && t.JobIteration == nil &&
+				st.Timestamp.Sub(t.CreatedAt) < longRun {
+				c.repeats++
 			}
 		case state.Interrupted(st):
 			if worked[p] = true; last && missing {
@@ -157,6 +162,11 @@ func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 	case c.ended != nil && (missing || s.Spec.Mode.Global != nil):
 		return Problem{Severity: Error, Command: "service update --force", Text: runs + ": " +
 			cmp.Or(c.ended.Status.Err, "one has ended with exit code 0") + ", and the restart policy starts no other"}
+	case missing && c.repeats > 1:
+		return Problem{Severity: Warning, Command: ps,
+			Text: "ends with exit code 0 and is started again each time; " + state.OneShotRemedy}
+	case missing && c.starting != nil && strings.HasPrefix(c.starting.Status.Message, state.NotHealthyYet):
+		return Problem{Severity: Warning, Command: ps, Text: runs + ": one " + c.starting.Status.Message}
 	case missing && c.starting != nil && now.Sub(c.starting.CreatedAt) > slowStart:
 		return Problem{Severity: Warning, Command: ps,
 			Text: fmt.Sprintf("%s: one has been %s for more than %.0f minutes", runs, c.starting.Status.State,

@@ -24,6 +24,10 @@ func TestPresentReason(t *testing.T) {
 	typo.Spec.ContainerSpec = &swarm.ContainerSpec{Image: "typo"}
 	early, late := task(1, swarm.TaskStateFailed, 20, "exit 1"), task(1, running, 30, "")
 	early.Version.Index, late.Version.Index = 1, 2
+	again := ended("complete", 2, "", "")
+	again.Spec.RestartPolicy = nil
+	slow := task(1, "starting", 0, "")
+	slow.Status.Message = state.NotHealthyYet + ": no curl"
 	const stays = ", and the restart policy starts no other | meshswarm service update --force web"
 	for name, tc := range map[string]struct {
 		running, desired uint64
@@ -31,6 +35,10 @@ func TestPresentReason(t *testing.T) {
 		want             string
 	}{
 		"a command has done its work": {0, 1, []swarm.Task{ended("complete", 2, "", "on-failure")}, ""},
+		"a command runs again and again": {0, 1, []swarm.Task{again, again, task(1, "ready", 0, "")},
+			"warning service web ends with exit code 0 and is started again each time; to run it only once"},
+		"a check that does not pass": {0, 1, []swarm.Task{slow},
+			"warning service web runs 0 of 1 tasks: one is not healthy yet: no curl"},
 		"a server has ended": {0, 1, []swarm.Task{ended("complete", 600, "", "on-failure")},
 			"error service web runs 0 of 1 tasks: one has ended with exit code 0" + stays},
 		"no attempt is left": {0, 1, []swarm.Task{ended("complete", 2, "", "any")},

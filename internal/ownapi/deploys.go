@@ -28,6 +28,7 @@ const ParamUser = "user"
 // DeploySpec is a new entry of a stack's history. The fields are those of state.Deploy.
 type DeploySpec struct {
 	Services []state.DeployedService `json:"Services"`
+	Origin   string                  `json:"Origin,omitempty"`
 	Restores int                     `json:"Restores,omitempty"`
 	Found    bool                    `json:"Found,omitempty"`
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/integration/goldentest"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Command lines and managers of released versions understand a node's responses.
@@ -36,5 +37,7 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "deploy-end", goldentest.JSON[DeployEnd]())
 	goldentest.Check(t, "one-off-spec", goldentest.JSON[OneOffSpec]())
 	goldentest.Check(t, "one-off", goldentest.JSON[OneOff]())
+	goldentest.Check(t, "node-check", goldentest.JSON[state.NodeCheck]())
+	goldentest.Check(t, "node-findings", goldentest.JSON[state.NodeFindings]())
 	goldentest.Check(t, "webhook", goldentest.JSON[Webhook]())
 }

@@ -32,6 +32,7 @@ const (
 	PathNodeUpgrade = PathNode + "/upgrade"
 	PathNodeExport  = PathNode + "/export"
 	PathNodeImport  = PathNode + "/import"
+	PathNodeCheck   = PathNode + "/check"
 	PathTask        = "/meshswarm/tasks/{id}/{path...}"
 
 	PathResolve = "/meshswarm/networks/{id}/resolve"

@@ -16,6 +16,8 @@ type Network struct {
 	Internal bool
 	// Names maps lower-case names, without a dot at the end, to their owners.
 	Names map[string][]Name
+	// Own has, by task, the addresses that names have for that task alone.
+	Own map[string]map[string][]netip.Addr
 	// PTR has the names of addresses.
 	PTR map[netip.Addr]string
 	// IsVIP reports whether an address is the virtual IP of a service.
@@ -33,6 +35,13 @@ type Name struct {
 type Names struct {
 	networks []*Network // the most private first
 	stack    string     // the task's stack, or ""
+	task     string     // its ID, or ""
+}
+
+// For returns the names as the task with an ID sees them.
+func (v Names) For(task string) Names {
+	v.task = task
+	return v
 }
 
 // NewNames returns the names of all the networks, for a task of a stack. A name that several networks have always means
@@ -40,7 +49,7 @@ type Names struct {
 // others by name. NewNames takes over and sorts nets.
 func NewNames(nets []*Network, stack string) Names {
 	if len(nets) < 2 {
-		return Names{nets, stack}
+		return Names{networks: nets, stack: stack}
 	}
 	prefix := stack + "_"
 	own := func(n *Network) int {
@@ -55,7 +64,7 @@ func NewNames(nets []*Network, stack string) Names {
 	slices.SortFunc(nets, func(a, b *Network) int {
 		return cmp.Or(cmp.Compare(own(a), own(b)), cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 	})
-	return Names{nets, stack}
+	return Names{networks: nets, stack: stack}
 }
 
 // lookup returns the addresses of a name, and whether all are VIPs. NAME.NETWORK is NAME in that network only.
@@ -66,7 +75,7 @@ func (v Names) lookup(name string) (addrs []netip.Addr, vip, ok bool) {
 	}
 	for _, n := range v.networks {
 		if host, ok := strings.CutSuffix(name, "."+strings.ToLower(n.Name)); ok {
-			one := Names{[]*Network{n}, v.stack}
+			one := Names{[]*Network{n}, v.stack, v.task}
 			if owners := one.owners(host); owners != nil {
 				addrs, vip = one.addrs(host, owners)
 				return addrs, vip, true
@@ -109,6 +118,9 @@ func (v Names) owners(name string) (owners []string) {
 // duplicates. So a task that is in several networks counts once.
 func (v Names) addrs(name string, owners []string) (addrs []netip.Addr, vip bool) {
 	for _, n := range v.networks {
+		if own := n.Own[v.task][name]; len(own) > 0 {
+			return slices.Clone(own), false
+		}
 		vip = true
 		for _, o := range n.Names[name] {
 			if !slices.Contains(owners, o.Owner) {

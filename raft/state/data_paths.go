@@ -83,16 +83,15 @@ var keptName = regexp.MustCompile(`\.[0-9]+\.unnamed-[0-9a-z]{8}$`)
 // IsKept reports whether a volume is named like a PathKept: SERVICE.SLOT.unnamed-RANDOM.
 func IsKept(volume string) bool { return keptName.MatchString(volume) }
 
-// UnnamedPaths returns where a container with these mounts, of an image with these VOLUMEs, can write to unnamed
-// volumes.
-func UnnamedPaths(mounts []mount.Mount, declared map[string]struct{}) (paths []string) {
+// UnnamedPaths returns where a container of an image with these VOLUMEs can write to unnamed volumes.
+func UnnamedPaths(c *swarm.ContainerSpec, declared map[string]struct{}) (paths []string) {
 	for at := range declared {
-		if path.IsAbs(at) &&
-			!slices.ContainsFunc(mounts, func(m mount.Mount) bool { return path.Clean(m.Target) == path.Clean(at) }) {
-			paths = append(paths, path.Clean(at))
+		if at = path.Clean(at); path.IsAbs(at) && !HasArchiveAt(c, at) &&
+			!slices.ContainsFunc(c.Mounts, func(m mount.Mount) bool { return path.Clean(m.Target) == at }) {
+			paths = append(paths, at)
 		}
 	}
-	for _, m := range mounts {
+	for _, m := range c.Mounts {
 		if m.Type == mount.TypeVolume && m.Source == "" && !m.ReadOnly && m.VolumeOptions == nil {
 			paths = append(paths, path.Clean(m.Target))
 		}

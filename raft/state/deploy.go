@@ -38,6 +38,8 @@ type Deploy struct {
 	Number int `json:"Number"`
 	Header
 	User string `json:"User,omitempty"`
+	// Origin is a hash of the machine and directory that the files came from.
+	Origin string `json:"Origin,omitempty"`
 	// Restores is the Number of the deploy that a rollback returns to. Found is set for what ran before the first
 	// deploy that was recorded.
 	Restores int  `json:"Restores,omitempty"`

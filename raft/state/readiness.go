@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 )
@@ -26,6 +27,11 @@ const (
 	NotListening  = "does not listen on port "
 	SiteNeedsPort = ", which its new site needs"
 )
+
+// DelaysStart reports whether the message of a task that is starting says what it waits for.
+func DelaysStart(message string) bool {
+	return strings.HasPrefix(message, NotListening) || strings.HasPrefix(message, NotHealthyYet)
+}
 
 // Observed is what a node has found out about a task, for the leader's decisions. It travels and is stored in the
 // PortStatus of the task's status, which the API never passes on.

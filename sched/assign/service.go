@@ -51,6 +51,9 @@ func newServiceBody(v source, s *state.Service) *serviceBody {
 		if len(a.Aliases) == 0 && len(s.Endpoint.VirtualIPs) == 0 {
 			a.Aliases = []string{s.Spec.Name} // nothing else tells a node that the network has the name
 		}
+		if s.Spec.Labels[state.LabelAliases] != "" {
+			a.Aliases = slices.Concat(a.Aliases, state.StackAliases(&s.Spec, v.Network(a.Target)))
+		}
 		if len(a.Aliases) > 0 {
 			if b.Aliases == nil {
 				b.Aliases = map[string][]string{}

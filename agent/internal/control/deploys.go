@@ -146,7 +146,7 @@ func (r request) createDeploy() (any, error) {
 			return nil, apierr.NotSupported("the history of stacks %s", validate.NeedsUpgrade)
 		}
 		d := &state.Deploy{Stack: r.object, Number: 1, User: r.URL.Query().Get(ownapi.ParamUser),
-			Restores: spec.Restores, Services: spec.Services}
+			Origin: state.Clip(spec.Origin, 64), Restores: spec.Restores, Services: spec.Services}
 		if spec.Found {
 			d.User, d.Found, d.Applied, d.Outcome = "", true, r.Now(), state.DeploySucceeded
 		}

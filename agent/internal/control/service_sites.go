@@ -247,8 +247,12 @@ func siteWith(s *state.Service, o state.Content) (found state.Site, ok bool) {
 	return found, ok
 }
 
-// checkRotatedUsers refuses new content of a secret that would lock everybody out of a site.
+// checkRotatedUsers refuses new content of a secret that would lock everybody out of a site, or that is a project's.
 func checkRotatedUsers(v state.View, old state.Content, data []byte) error {
+	if a := old.Annotations(); a.Labels[state.LabelProjectPath] != "" {
+		return apierr.Invalid("secret %s has the files of %s: change them there, and run `meshswarm deploy`", a.Name,
+			a.Labels[state.LabelProjectPath])
+	}
 	for _, s := range v.Services() {
 		if site, ok := siteWith(s, old); ok && strings.EqualFold(site.Auth, old.Annotations().Name) {
 			if _, err := state.ParseUsers(data); err != nil {

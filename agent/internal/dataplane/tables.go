@@ -65,6 +65,7 @@ func (v view) tables() *netstack.Tables {
 		t.Ports = append(t.Ports, v.ingressPorts(v.Services[id], tasks[id])...)
 	}
 	t.Ports = append(t.Ports, v.hostPorts()...)
+	v.addHabits(t, tasks)
 	return t
 }
 

@@ -2,6 +2,9 @@ package dataplane
 
 import (
 	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
 	"testing"
 
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -59,6 +62,39 @@ func TestTablesMeshSubnet(t *testing.T) {
 		v.Nodes["n1"] = state.AssignedNode{ID: "n1", Mesh: state.MeshIdentity{Addr: addr(own)}}
 		if got := v.tables().MeshSubnet.String(); got != want {
 			t.Errorf("a node at %s has the mesh %s, want %s", own, got, want)
+		}
+	}
+}
+
+func TestTablesHabits(t *testing.T) {
+	for _, tt := range []struct {
+		what, habits string
+		state        state.EndpointState
+		alone, once  bool
+		own          bool
+	}{
+		{what: "as in Swarm", state: state.EndpointUp},
+		{what: "a task that starts", habits: "names", state: state.EndpointUp, own: true},
+		{what: "one of several that serve", habits: "names", state: state.EndpointServing},
+		{what: "the only one", habits: "names", state: state.EndpointServing, alone: true, own: true},
+		{what: "a one-off command", habits: "names", state: state.EndpointUp, once: true},
+	} {
+		v := sample(t)
+		e := state.Endpoint{TaskID: "new", ServiceID: "web", NodeID: v.self, State: tt.state,
+			Addrs: map[string][]netip.Addr{"app": {addr("10.0.16.99")}, "in": {addr("10.0.0.99")}}}
+		maps.DeleteFunc(v.Endpoints, func(string, state.Endpoint) bool { return tt.alone })
+		v.Endpoints[e.TaskID] = e
+		v.Tasks = map[string]state.AssignedTask{e.TaskID: {
+			Task: state.Task{OneOff: tt.once,
+				Networks: []state.Attachment{{NetworkID: "in"}, {NetworkID: "app"}}},
+			ServiceLabels: map[string]string{state.LabelHabits: tt.habits},
+		}}
+		if got := appOf(t, v).Own[e.TaskID]["www"]; slices.Equal(got, e.Addrs["app"]) != tt.own {
+			t.Errorf("%s: its service's alias is %v for it", tt.what, got)
+		}
+		got := v.tables().Fallbacks[addr("10.0.0.99")]
+		if (got == addr("10.0.16.99")) != (tt.habits != "" && !tt.once) {
+			t.Errorf("%s: published ports fall back to %v", tt.what, got)
 		}
 	}
 }

@@ -24,7 +24,9 @@ var contentName = regexp.MustCompile(`^[a-zA-Z0-9]+(?:[a-zA-Z0-9-_.]*[a-zA-Z0-9]
 
 // Secret checks a new secret.
 func Secret(s swarm.SecretSpec) error {
-	if s.Driver == nil {
+	if s.Driver == nil && s.Labels[state.LabelProjectPath] != "" {
+		return validateContent("secret", s.Name, s.Data, state.MaxArchive, s.Templating)
+	} else if s.Driver == nil {
 		return validateContent("secret", s.Name, s.Data, state.MaxSecret, s.Templating)
 	}
 	switch {
@@ -96,7 +98,7 @@ func validateReferences(c *swarm.ContainerSpec) error {
 			return apierr.Invalid("malformed file secret reference, invalid target file name provided")
 		}
 		path, err := state.SecretPath(r)
-		if err := files.add("secret", r.SecretName, path, r.File.UID, r.File.GID, err); err != nil {
+		if err := files.add("secret", r.SecretName, path, r.File, err); err != nil {
 			return err
 		}
 	}
@@ -113,27 +115,32 @@ func validateReferences(c *swarm.ContainerSpec) error {
 			return apierr.Invalid("malformed file config reference, invalid target file name provided")
 		}
 		path, err := state.ConfigPath(r)
-		if err := files.add("config", r.ConfigName, path, r.File.UID, r.File.GID, err); err != nil {
+		if err := files.add("config", r.ConfigName, path, (*swarm.SecretReferenceFileTarget)(r.File), err); err != nil {
 			return err
 		}
 	}
 	for _, m := range c.Mounts {
-		if who, taken := files[m.Target]; taken {
-			return apierr.Invalid("%s has the same target as a mount: %q", who, m.Target)
+		if f, taken := files[m.Target]; taken {
+			return apierr.Invalid("%s has the same target as a mount: %q", f.who, m.Target)
 		}
 	}
 	return nil
 }
 
 // fileTargets are the paths inside a container that are taken, with what is mounted there.
-type fileTargets map[string]string
+type fileTargets map[string]fileTarget
 
-func (f fileTargets) add(kind, name, path, uid, gid string, err error) error {
-	who := kind + " " + name
+type fileTarget struct {
+	who     string
+	archive bool // it may be a directory
+}
+
+func (f fileTargets) add(kind, name, path string, at *swarm.SecretReferenceFileTarget, err error) error {
+	who, archive := kind+" "+name, kind == "secret" && at.Mode == state.ArchiveMode
 	if err != nil {
 		return apierr.Invalid("%s: %w", who, err)
 	}
-	for _, id := range []string{uid, gid} {
+	for _, id := range []string{at.UID, at.GID} {
 		if _, err := strconv.ParseUint(id, 10, 32); id != "" && err != nil || id == strconv.Itoa(math.MaxUint32) {
 			return apierr.Invalid("%s: invalid uid or gid %q: it must be a number", who, id)
 		}
@@ -142,13 +149,13 @@ func (f fileTargets) add(kind, name, path, uid, gid string, err error) error {
 		switch {
 		case other == path:
 			return apierr.Invalid("%s references '%s' and '%s' have a conflicting target: '%s'",
-				kind, strings.TrimPrefix(owner, kind+" "), name, path)
-		case strings.HasPrefix(other, path+"/"), strings.HasPrefix(path, other+"/"):
+				kind, strings.TrimPrefix(owner.who, kind+" "), name, path)
+		case strings.HasPrefix(other, path+"/") && !archive, strings.HasPrefix(path, other+"/") && !owner.archive:
 			return apierr.Invalid("the targets %s of %s and %s of %s cannot be both: a file has nothing in it",
-				other, owner, path, who)
+				other, owner.who, path, who)
 		}
 	}
-	f[path] = who
+	f[path] = fileTarget{who, archive}
 	return nil
 }
 

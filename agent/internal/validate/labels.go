@@ -24,6 +24,13 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 			if value != "true" && value != "false" {
 				return apierr.Invalid(`invalid label %s=%q: must be "true" or "false"`, k, value)
 			}
+		case k == state.LabelHabits:
+			if slices.ContainsFunc(state.Habits(s.Labels), func(h state.Habit) bool {
+				return h != state.HabitNames && h != state.HabitSlowStart
+			}) {
+				return apierr.Invalid("invalid label %s=%q: must be empty, or list %s and %s, with a comma", k, value,
+					state.HabitNames, state.HabitSlowStart)
+			}
 		case !strings.HasPrefix(k, state.LabelPrefix), slices.Contains(state.TaskLabels, k):
 		case slices.Contains(scheduleLabels, k):
 		case slices.Contains(state.CopyLabels(), k):
@@ -96,6 +103,10 @@ const NeedsUpgrade = "needs meshswarm 0.4 on all nodes: upgrade them first (`mes
 func checkTaskLabels(v state.View, s *state.Service) error {
 	if s.Spec.Labels[state.LabelUpdateOrder] != "" && v.Level() < state.DeployLevel {
 		return apierr.Invalid("label %s %s", state.LabelUpdateOrder, NeedsUpgrade)
+	}
+	if slices.ContainsFunc(s.Spec.TaskTemplate.ContainerSpec.Secrets, state.IsArchive) &&
+		v.Level() < state.ProjectLevel {
+		return apierr.Invalid("sending the files of a project %s", NeedsUpgrade)
 	}
 	for _, key := range state.TaskLabels {
 		if _, ok := state.TaskSpecOf(&s.Spec).ContainerSpec.Labels[key]; ok && v.Level() < runtimeLevel {

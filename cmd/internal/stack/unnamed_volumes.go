@@ -39,7 +39,7 @@ func (plan *stackPlan) unnamedPaths(ctx context.Context, c *swarm.ContainerSpec)
 	if err == nil && image.Config != nil {
 		declared = image.Config.Volumes
 	}
-	return state.UnnamedPaths(c.Mounts, declared), err == nil
+	return state.UnnamedPaths(c, declared), err == nil
 }
 
 // noteUnnamed says what becomes of a service's unnamed volumes.

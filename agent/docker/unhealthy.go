@@ -1,0 +1,48 @@
+package docker
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/container"
+
+	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// unhealthy stops a container that has become unhealthy.
+func (c *controller) unhealthy(ctx context.Context, cause error) error {
+	if err := c.stop(ctx); err != nil {
+		return err
+	}
+	found, err := c.inspect(ctx)
+	if err != nil {
+		return err
+	}
+	st := &container.State{}
+	if found != nil {
+		st = found.State
+	}
+	return exitError(st, cause)
+}
+
+// unhealthyAtStart stops a container that has failed its checks before it has passed one, unless it has more time.
+func (c *controller) unhealthyAtStart(ctx context.Context, found *container.InspectResponse) error {
+	cause, check := unhealthyError(found.State), found.Config.Healthcheck
+	if !state.HabitSlowStart.In(c.task.ServiceLabels) || check != nil && check.StartPeriod > 0 {
+		return c.unhealthy(ctx, fmt.Errorf("%w; correct the check, or for a slow start raise its start_period", cause))
+	}
+	limit := state.UpdateTimeout(c.task.ServiceLabels)
+	left := time.Until(timeOf(found.State.StartedAt).Add(limit))
+	if left <= 0 {
+		return c.unhealthy(ctx, fmt.Errorf("%w; %s%s", cause, state.NeverHealthy, limit))
+	}
+	if c.patience = time.After(left); !c.slow {
+		c.slow = true
+		task.Progress(ctx, fmt.Sprintf("%s%s; it has %s to pass, or the check's start_period", state.NotHealthyYet,
+			strings.TrimPrefix(cause.Error(), errUnhealthy.Error()), limit))
+	}
+	return nil
+}

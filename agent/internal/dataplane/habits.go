@@ -1,0 +1,63 @@
+package dataplane
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/netstack"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// addHabits adds what state.HabitNames means for this node's tasks. tasks has those of each service that have flows.
+func (v view) addHabits(t *netstack.Tables, tasks map[string][]state.Endpoint) {
+	for id, own := range v.Tasks {
+		e, ok := v.Endpoints[id]
+		if !ok || own.Task.Hook || own.Task.OneOff || !state.HabitNames.In(own.ServiceLabels) {
+			continue
+		}
+		v.addFallback(t, &own.Task, e)
+		// Replicas that call their own service spread their requests, once they serve.
+		if e.State == state.EndpointUp || !slices.ContainsFunc(tasks[e.ServiceID], func(o state.Endpoint) bool {
+			return o.TaskID != id && o.State == state.EndpointServing
+		}) {
+			v.addOwnNames(t, e)
+		}
+	}
+}
+
+// addOwnNames makes the names of a task's service mean the task, for itself.
+func (v view) addOwnNames(t *netstack.Tables, e state.Endpoint) {
+	s := v.Services[e.ServiceID]
+	for i := range t.Networks {
+		n := &t.Networks[i]
+		if n.Ingress || len(e.Addrs[n.ID]) == 0 {
+			continue
+		}
+		names := map[string][]netip.Addr{}
+		for _, name := range append([]string{s.Name}, s.Aliases[n.ID]...) {
+			if name = strings.ToLower(name); len(n.Names[name]) == 1 { // services may share an alias
+				names[name] = e.Addrs[n.ID]
+			}
+		}
+		if n.Own == nil {
+			n.Own = map[string]map[string][]netip.Addr{}
+		}
+		n.Own[e.TaskID] = names
+	}
+}
+
+// addFallback lets published ports try the address of a task's host name, which is that in its first own network.
+func (v view) addFallback(t *netstack.Tables, task *state.Task, e state.Endpoint) {
+	first := slices.IndexFunc(task.Networks, func(a state.Attachment) bool { return !v.Networks[a.NetworkID].Ingress })
+	b, ok := v.portBackend(e)
+	if !ok || first < 0 {
+		return
+	}
+	if addrs := e.Addrs[task.Networks[first].NetworkID]; len(addrs) > 0 && addrs[0] != b.Addr {
+		if t.Fallbacks == nil {
+			t.Fallbacks = map[netip.Addr]netip.Addr{}
+		}
+		t.Fallbacks[b.Addr] = addrs[0]
+	}
+}

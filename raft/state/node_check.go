@@ -1,0 +1,51 @@
+package state
+
+import "github.com/docker/docker/api/types/swarm"
+
+// NodeCheck asks a node what it has, and what it could not start. That changes nothing.
+type NodeCheck struct {
+	Paths []string         `json:"Paths,omitempty"`
+	Tasks []swarm.TaskSpec `json:"Tasks,omitempty"`
+}
+
+// NodeFindings answers a NodeCheck.
+type NodeFindings struct {
+	Paths map[string]PathInfo `json:"Paths,omitempty"`
+	// Tasks has the obstacles of each task, apart from its bind mounts.
+	Tasks [][]Obstacle `json:"Tasks,omitempty"`
+	// Directories are those that the node has created for tasks, which have written to them.
+	Directories []DataPath `json:"Directories,omitempty"`
+	// Socket is the path of the node's socket.
+	Socket string `json:"Socket"`
+}
+
+// PathInfo is what a node's engine finds at a path.
+type PathInfo struct {
+	Exists bool `json:"Exists,omitempty"`
+	// Empty is set for a directory that is known to have no entries.
+	Empty bool `json:"Empty,omitempty"`
+	// Creatable is set for a missing path at which the engine may create a directory.
+	Creatable bool `json:"Creatable,omitempty"`
+}
+
+// Obstacle is an option of a task that a node cannot give it.
+type Obstacle struct {
+	Kind ObstacleKind `json:"Kind"`
+	// Name is that of the limit, driver or volume.
+	Name string `json:"Name,omitempty"`
+	// Most is the highest value of a ulimit that the node allows.
+	Most uint64 `json:"Most,omitempty"`
+}
+
+// ObstacleKind is the kind of option.
+type ObstacleKind string
+
+// The kinds of obstacles.
+const (
+	LacksLimit         ObstacleKind = "limit"
+	LacksUlimit        ObstacleKind = "ulimit"
+	LacksLogDriver     ObstacleKind = "log driver"
+	LacksVolumeDriver  ObstacleKind = "volume driver"
+	LacksVolumeOptions ObstacleKind = "volume options"
+	LacksBridge        ObstacleKind = "bridge"
+)

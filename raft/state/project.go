@@ -1,0 +1,101 @@
+package state
+
+import (
+	"io/fs"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+)
+
+// What `meshswarm deploy` adds to specs, so that a Compose project behaves as it does with Compose. The labels lack
+// LabelPrefix, because managers of 0.3 refuse what they do not know there; they ignore these.
+
+// ProjectLevel is the level from which nodes unpack archives, and prepare the volumes of a project's directories.
+const ProjectLevel = 4
+
+const (
+	// LabelProjectPath is on a secret or volume that stands for a path in a Compose file, such as ./data.
+	LabelProjectPath = "meshswarm-stack.path"
+	// LabelAliases lists, with commas, further names of a service in the networks of its stack. Unlike the aliases in
+	// its spec, they change without new tasks.
+	LabelAliases = "meshswarm-stack.aliases"
+	// LabelHabits lists a service's Habits, with commas.
+	LabelHabits = "meshswarm-stack.habits"
+)
+
+// Habit is a behaviour of Compose that Swarm does not have.
+type Habit string
+
+const (
+	// HabitNames: a task reaches itself by its service's names, and published ports reach it at its host name.
+	HabitNames Habit = "names"
+	// HabitSlowStart: unless its health check has a start period, a task has the UpdateTimeout to become healthy.
+	HabitSlowStart Habit = "slow-start"
+)
+
+// NotHealthyYet begins the message of a task that uses the time of HabitSlowStart, and NeverHealthy is part of its
+// error when that is over.
+const (
+	NotHealthyYet = "is not healthy yet"
+	NeverHealthy  = "it was not healthy once in "
+)
+
+// OneShotRemedy is the advice for a service whose tasks succeed, and are started again and again.
+const OneShotRemedy = "to run it only once, write `restart: on-failure`, or use --restart-condition on-failure"
+
+func commaList(text string) []string {
+	return strings.FieldsFunc(text, func(c rune) bool { return c == ',' || c == ' ' })
+}
+
+// Habits returns the habits in a service's labels.
+func Habits(labels map[string]string) (all []Habit) {
+	for _, name := range commaList(labels[LabelHabits]) {
+		all = append(all, Habit(name))
+	}
+	return all
+}
+
+// In reports whether a service with these labels has the habit.
+func (h Habit) In(labels map[string]string) bool { return slices.Contains(Habits(labels), h) }
+
+// StackAliases returns the names that LabelAliases gives a service in a network, which may be nil.
+func StackAliases(s *swarm.ServiceSpec, n *Network) []string {
+	if n == nil || n.Spec.Labels[LabelStack] != s.Labels[LabelStack] {
+		return nil
+	}
+	return commaList(s.Labels[LabelAliases])
+}
+
+// ArchiveMode, as the mode of a reference to a secret, says that the secret is a tar archive, which the task gets
+// unpacked and read-only. Its entry "." is the file or directory at the reference's target.
+const ArchiveMode = fs.ModeDir | 0o555
+
+// MaxArchive is the limit of a secret with LabelProjectPath in bytes, exclusive, and MaxArchiveEntries that of its
+// files and directories.
+const (
+	MaxArchive        = MaxConfig
+	MaxArchiveEntries = 500
+)
+
+// IsArchive reports whether a reference has ArchiveMode.
+func IsArchive(r *swarm.SecretReference) bool {
+	return r != nil && r.File != nil && r.File.Mode == ArchiveMode
+}
+
+// HasArchiveAt reports whether a container has an archive at a target.
+func HasArchiveAt(c *swarm.ContainerSpec, target string) bool {
+	return slices.ContainsFunc(c.Secrets, func(r *swarm.SecretReference) bool {
+		return IsArchive(r) && r.File.Name == path.Clean(target)
+	})
+}
+
+// ProjectPath returns the directory that a mount's volume stands for, or "".
+func ProjectPath(m mount.Mount) string {
+	if m.Type != mount.TypeVolume || m.VolumeOptions == nil {
+		return ""
+	}
+	return m.VolumeOptions.Labels[LabelProjectPath]
+}
