@@ -36,7 +36,7 @@ func (l *load) container(name, image string, s *types.ServiceConfig) *swarm.Cont
 		Hosts:           l.hostLines(name, s.ExtraHosts),
 		DNSConfig:       dns(s),
 		Healthcheck:     health,
-		Env:             environment(s.Environment),
+		Env:             literalBraces(environment(s.Environment)),
 		Labels:          containerLabels(l, name, s),
 		Dir:             s.WorkingDir,
 		User:            s.User,
@@ -239,20 +239,21 @@ func selinux(p *swarm.Privileges, value string) error {
 func (l *load) mounts(name string, s *types.ServiceConfig) []mount.Mount {
 	out := make([]mount.Mount, 0, len(s.Volumes))
 	taken := map[string]bool{}
+	if s.Extensions[mountKey] != nil {
+		l.errorAt([]string{"services", name, mountKey}, "service %s: %s belongs into a mount: write `- {type: bind, "+
+			"source: PATH, target: PATH, %[2]s: volume}` under volumes", name, mountKey)
+	}
 	for _, v := range s.Volumes {
 		m, err := l.mount(v)
+		m.Target += l.sources.trailingSlash(name, v.Target)
 		if err == nil {
-			var note string
-			if note, err = l.Machine.CheckMount(m, l.sources.ownDirs(l.dir)...); note != "" {
-				l.noteAt([]string{"services", name, "volumes"}, "service %s: %s", name, note)
-			}
+			err = l.addBind(name, v, m)
 		}
 		if err != nil {
 			l.errorAt([]string{"services", name, "volumes"}, "service %s: volume %s: %w", name, v.Target, err)
 			continue
 		}
 		taken[v.Target] = true
-		m.Target += l.sources.trailingSlash(name, v.Target)
 		out = append(out, m)
 	}
 	for _, text := range s.Tmpfs {

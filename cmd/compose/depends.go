@@ -39,15 +39,6 @@ func (l *load) dependencies() {
 			}
 		}
 	}
-	for _, s := range l.stack.Services {
-		p := l.project.Services[s.Key]
-		for _, link := range p.Links {
-			if to, alias, ok := strings.Cut(link, ":"); ok && to != alias {
-				l.noteAt([]string{"services", s.Key, "links"}, "service %s: the name %s has no effect in a swarm: "+
-					"write it under networks as an alias of %s", s.Key, alias, to)
-			}
-		}
-	}
 	l.sortServices()
 }
 

@@ -157,6 +157,9 @@ func addHooks(l *load, name string, s *types.ServiceConfig, labels map[string]st
 	all := map[string][]state.Hook{}
 	add := func(key string, h state.Hook, env types.MappingWithEquals) {
 		h.Environment = environment(env.Resolve(l.project.Environment.Resolve).RemoveEmpty())
+		if key == "pre_start" { // the others run in the service's container, without templates
+			h.Environment = literalBraces(h.Environment)
+		}
 		all[key] = append(all[key], h)
 	}
 	for _, h := range s.PreStart {

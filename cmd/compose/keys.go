@@ -40,13 +40,12 @@ var serviceKeys = map[string]keySupport{
 	"logging": {}, "group_add": {}, "restart": {}, "depends_on": {}, "build": {}, "scale": {}, "mem_limit": {},
 	"mem_reservation": {}, "cpus": {}, "pids_limit": {}, "security_opt": {}, "shm_size": {}, "profiles": {},
 	"extends": {}, "platform": {}, "expose": {}, "develop": {}, "attach": {}, "isolation": {}, "pull_policy": {},
-	"pre_start": {}, "post_start": {}, "pre_stop": {},
+	"pre_start": {}, "post_start": {}, "pre_stop": {}, "container_name": {},
 	"links": {}, "network_mode": {}, // except for the modes that refusedNetworkMode refuses
 
 	// docker stack deploy accepts and ignores these, too.
 	"cgroup":         {note: asDocker},
 	"cgroup_parent":  {note: asDocker},
-	"container_name": {note: asDocker + ": a service may have many containers; others find it by the service's name"},
 	"devices":        {warn: asDocker + ": the containers run without them"},
 	"domainname":     {note: asDocker + ": write the whole name in hostname"},
 	"external_links": {warn: asDocker + ": attach the service to the other's network"},

@@ -49,6 +49,10 @@ type Source struct {
 	Machine Machine
 	// Rules may be nil.
 	Rules Rules
+	// NameFromDir names a stack that has no other name after the directory of its files.
+	NameFromDir bool
+	// Adapt, which may be nil, may change the services and secrets before they are validated.
+	Adapt func(*Project)
 }
 
 // Load reads the files and translates them. An error lists all mistakes that it found, with file and line where
@@ -58,9 +62,15 @@ func Load(ctx context.Context, from Source) (*Stack, error) {
 	if err != nil {
 		return nil, err
 	}
-	if l.Stack == "" {
-		return nil,
-			errors.New("the stack has no name: give one on the command line, or write `name: …` at the top of the file")
+	if l.namedByDir = l.Stack == ""; l.namedByDir {
+		l.Stack = strings.Trim(loader.NormalizeProjectName(filepath.Base(l.dir)), "-_")
+		const text = "the stack has no name: give one on the command line%s, or write `name: …` at the top of " +
+			"the file"
+		if CheckName(l.Stack) != nil || l.Sealed || l.Files[0] == stdin {
+			return nil, fmt.Errorf(text, "")
+		} else if !l.NameFromDir {
+			return nil, fmt.Errorf(text, " (`meshswarm deploy "+l.Stack+"` for that of its directory)")
+		}
 	}
 	if err := l.merge(ctx); err != nil {
 		return nil, err
@@ -73,6 +83,8 @@ type load struct {
 	Source
 	dir string // what relative paths start from
 	env map[string]string
+	// namedByDir is set if the stack has the name of dir.
+	namedByDir bool
 	// dotEnvRead is the .env file that has been read.
 	dotEnvRead string
 	// notes are notes on values, such as ambiguous ones in env files.
@@ -89,6 +101,7 @@ type load struct {
 	placeNotes []note
 	// hosts are the extra_hosts of services that have them as a list, in its order.
 	hosts map[string][]string
+	binds []Bind
 	// interpolation has the options for compose-go's interpolation.
 	interpolation *interpolation.Options
 

@@ -188,7 +188,7 @@ func (l *load) shortVolume(v map[string]any, makes bool) any {
 	if bind, _ := v["bind"].(map[string]any); !open && (!makes || len(bind) > 1 || strings.Contains(source, ":")) {
 		return v
 	}
-	if v["consistency"] != nil {
+	if v["consistency"] != nil || v[mountKey] != nil {
 		return v
 	}
 	text := fmt.Sprintf("%s:%v", source, v["target"])

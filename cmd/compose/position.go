@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -193,4 +194,20 @@ func (s *sourceFiles) trailingSlash(service, target string) string {
 		}
 	}
 	return ""
+}
+
+// mountAt returns the position of a service's mount at a target, and its source as it is written.
+func (s *sourceFiles) mountAt(service, target string) (at, source string) {
+	for _, f := range slices.Backward(s.files) {
+		for _, doc := range f.docs {
+			for _, v := range items(child(child(workloads(doc), service), "volumes")) {
+				text := scalar(v) + ":"
+				if strings.Contains(text, ":"+target+":") || strings.Contains(text, ":"+target+"/:") ||
+					strings.TrimSuffix(scalar(child(v, "target")), "/") == target {
+					return fmt.Sprintf("%s:%d: ", f.name, v.Line), cmp.Or(scalar(child(v, "source")), text)
+				}
+			}
+		}
+	}
+	return s.position("services", service, "volumes"), ""
 }

@@ -29,9 +29,11 @@ func (l *load) translate() (*Stack, error) {
 	l.validateObjects()
 	for _, name := range slices.Sorted(maps.Keys(l.project.Services)) {
 		s := l.project.Services[name]
-		out := l.service(name, &s)
-		l.validateService(name, out.Spec)
-		l.stack.Services = append(l.stack.Services, out)
+		l.stack.Services = append(l.stack.Services, l.service(name, &s))
+	}
+	l.adapt()
+	for _, s := range l.stack.Services {
+		l.validateService(s.Key, s.Spec)
 	}
 	l.sharedPorts()
 	l.dependencies()
@@ -44,13 +46,17 @@ func (l *load) translate() (*Stack, error) {
 
 func (l *load) service(name string, s *types.ServiceConfig) Service {
 	at := func(keys ...string) []string { return append([]string{"services", name}, keys...) }
-	full := l.stack.scope(name)
+	full := strings.ReplaceAll(l.stack.scope(name), ".", "-") // its key remains a name in its networks
+	if i := slices.IndexFunc(l.stack.Services, func(o Service) bool { return o.Spec.Name == full }); i >= 0 {
+		l.errorAt(at(), "service %s: it would be called %s, like %s: rename one", name, full, l.stack.Services[i].Key)
+	}
 	if !swarmName.MatchString(full) || len(full) > maxServiceName {
 		l.errorAt(at(), "service %s: %q is not a valid name for a service: it may have %d letters, digits, - and _, "+
 			"and must begin and end with a letter or digit", name, full, maxServiceName)
 	}
 	d := cmp.Or(s.Deploy, &types.DeployConfig{})
-	out := Service{Key: name, Build: l.build(name, s), At: strings.TrimSuffix(l.sources.position(at()...), ": ")}
+	out := Service{Key: name, Build: l.build(name, s), At: strings.TrimSuffix(l.sources.position(at()...), ": "),
+		Aliases: l.aliases(name, s), Corrections: l.corrections(s)}
 	image := s.Image
 	if image == "" && out.Build != nil {
 		image = out.Build.Tag

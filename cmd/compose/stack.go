@@ -43,6 +43,9 @@ type Service struct {
 	Build *Build
 	// At is the file and line of the service.
 	At string
+	// Aliases are its container_name, and the names that links give it.
+	Aliases     []string
+	Corrections Corrections
 }
 
 // Conditions of a Dependency.

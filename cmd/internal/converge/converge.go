@@ -74,6 +74,8 @@ func PrintWarnings(p *command.Program, w *Watch) {
 
 // Watch is the state of waiting for one service.
 type Watch struct {
+	// Starting is when ConditionMet has first seen a task that starts.
+	Starting time.Time
 	Options
 	node    *client.Client
 	Service string

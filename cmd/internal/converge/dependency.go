@@ -2,15 +2,15 @@ package converge
 
 import (
 	"context"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 )
 
-// ConditionMet polls once whether a service meets the condition of a dependency. Started and healthy are the same in a
-// swarm: a task counts as running when its health check, if there is one, has succeeded. One such task is enough, as it
-// is for the service's clients.
+// ConditionMet polls once whether a service meets the condition of a dependency. For started and healthy that takes
+// one running task, which has passed its health check if there is one. Starting tells of those that have not yet.
 func (w *Watch) ConditionMet(ctx context.Context, condition string) (bool, error) {
 	var s snapshot
 	var err error
@@ -37,6 +37,9 @@ func (w *Watch) ConditionMet(ctx context.Context, condition string) (bool, error
 		for _, t := range currentTasks(&s) {
 			if t.Status.State == swarm.TaskStateComplete {
 				complete++
+			}
+			if t.Status.State == swarm.TaskStateStarting && w.Starting.IsZero() {
+				w.Starting = time.Now()
 			}
 		}
 	}

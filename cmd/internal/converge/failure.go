@@ -97,7 +97,7 @@ func attempts(service swarm.Service, last swarm.Task) int {
 		limit = min(limit, int(n)+1)
 	}
 	switch {
-	case policy.Condition == swarm.RestartPolicyConditionNone:
+	case policy.Condition == swarm.RestartPolicyConditionNone, strings.Contains(last.Status.Err, state.NeverHealthy):
 		return 1
 	case last.Status.State == swarm.TaskStateRejected:
 		return min(limit, 2)
@@ -144,8 +144,12 @@ func (w *Watch) failure(s *snapshot, last swarm.Task, times int) error {
 	if isJob(s.service) {
 		ends = "complete"
 	}
+	why := reason(last)
+	if last.Status.State == swarm.TaskStateComplete && !isJob(s.service) {
+		why += "; " + state.OneShotRemedy
+	}
 	return errors.New(fmt.Sprintf("service %s does not %s: task %s ended %s (%s): %s\n",
-		name, ends, w.taskName(s, last), once, last.Status.State, reason(last)) +
+		name, ends, w.taskName(s, last), once, last.Status.State, why) +
 		fmt.Sprintf("The swarm continues according to the service's restart policy. See `meshswarm service ps "+
 			"--no-trunc %[1]s`, then `meshswarm service update` or `meshswarm service rm %[1]s`.", name))
 }

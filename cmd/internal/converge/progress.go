@@ -202,7 +202,7 @@ const prepared = "prepared"
 // Preparation is the progress of copying a task's image to its node, or the port that it waits for; empty if the
 // worker's message says no more than the state.
 func Preparation(t swarm.Task) string {
-	if t.Status.State == swarm.TaskStateStarting && strings.HasPrefix(t.Status.Message, state.NotListening) {
+	if t.Status.State == swarm.TaskStateStarting && state.DelaysStart(t.Status.Message) {
 		return t.Status.Message
 	}
 	if t.Status.State != swarm.TaskStatePreparing || t.Status.Err != "" ||

@@ -1,6 +1,8 @@
 package service
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,9 +14,12 @@ import (
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Machine describes the machine on which the command runs.
@@ -74,10 +79,10 @@ func AddsFolderCreation(have, want swarm.ServiceSpec) bool {
 // NoteEngineSocket prints a note if a service mounts the engine's socket, as the stack files of Traefik, Portainer and
 // Swarmpit do. The engine behind it is in no swarm; the swarm's API is on the node's own socket. That socket has to be
 // mounted with its folder, because a socket that is mounted directly is lost when the node restarts.
-func NoteEngineSocket(p *command.Program, spec *swarm.ServiceSpec) {
+func NoteEngineSocket(ctx context.Context, p *command.Program, node *client.Client, spec *swarm.ServiceSpec) {
 	socket, unix := strings.CutPrefix(p.Address(), "unix://")
 	if !unix {
-		socket = "/run/meshswarm/meshswarm.sock"
+		socket = "/run/meshswarm/meshswarm.sock" // that of root, for a node of 0.3
 	}
 	why := ""
 	for _, m := range command.ValueOf(spec.TaskTemplate.ContainerSpec).Mounts {
@@ -85,6 +90,10 @@ func NoteEngineSocket(p *command.Program, spec *swarm.ServiceSpec) {
 		case m.Type != mount.TypeBind:
 		case name == "docker.sock" || name == "podman.sock":
 			why = "the engine's socket, which does not have the swarm's API:"
+			if !unix {
+				found, _ := ownapi.New(node).CheckNode(ctx, "self", state.NodeCheck{})
+				socket = cmp.Or(found.Socket, socket)
+			}
 		case name == path.Base(socket) || name == "meshswarm.sock":
 			why, socket = "a socket that it loses when the node restarts, because the node creates a new one:", m.Source
 		}

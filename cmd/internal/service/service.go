@@ -56,7 +56,7 @@ func createService(c *cli.Context, p *command.Program, o *serviceOptions) error 
 	if err != nil {
 		return err
 	}
-	NoteEngineSocket(p, &spec)
+	NoteEngineSocket(c.Context, p, node, &spec)
 	if !c.IsSet("update-order") && spec.Labels[state.LabelWeb] != "" && SupportsDeploys(c.Context, node) {
 		if spec.UpdateConfig != nil {
 			spec.UpdateConfig.Order = ""
@@ -119,7 +119,7 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 		return err
 	}
 	if c.IsSet("mount-add") {
-		NoteEngineSocket(p, &service.Spec)
+		NoteEngineSocket(c.Context, p, node, &service.Spec)
 	}
 	update := swarm.ServiceUpdateOptions{RegistryAuthFrom: swarm.RegistryAuthFromSpec}
 	update.QueryRegistry = c.IsSet("image") && !o.noResolveImage

@@ -20,7 +20,7 @@ import (
 
 // checkBuilds returns all problems of the services' build sections, each with its place in the files. It builds and
 // changes nothing, and contacts no Git server.
-func checkBuilds(ctx context.Context, _ *command.Program, node *client.Client, stack *compose.Stack, o *Options) error {
+func checkBuilds(ctx context.Context, node *client.Client, stack *compose.Stack, o *Options) error {
 	if !o.build {
 		return checkImagesNamed(stack, o.Sealed)
 	}
@@ -66,9 +66,6 @@ func buildError(s *compose.Service, err error) error {
 // buildImages builds the images for which the files have a build section, if --build is given. Without it the services
 // use the images that they name.
 func buildImages(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, o *Options) error {
-	if err := checkBuilds(ctx, p, node, stack, o); err != nil {
-		return err
-	}
 	if o.build && !o.DryRun {
 		return buildAll(ctx, p, node, stack, o.Quiet)
 	}

@@ -74,6 +74,10 @@ func (plan *stackPlan) refusalErrors(steps []planStep, refused []ownapi.Refusal)
 			}
 			place = at(s)
 		}
+		if step.kind == "network" && strings.HasSuffix(r.Message, "already exists") {
+			r.Message += " in the node's engine; if Compose runs this project there, stop that with `docker compose " +
+				"down`, without --volumes"
+		}
 		errs = append(errs, fmt.Errorf("%s%s %s: %s", place, step.kind, step.name, r.Message))
 	}
 	for _, old := range plan.have.sortedServices() {

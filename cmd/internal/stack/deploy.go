@@ -1,9 +1,11 @@
 package stack
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,7 +16,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -23,7 +24,7 @@ func DeployCommand(p *command.Program, name string, aliases ...string) *cli.Comm
 	o := Options{Detach: true, Resolve: ResolveAlways}
 	return &cli.Command{
 		Name: name, Aliases: aliases, Usage: "Create or change a stack, from Compose files", ArgsUsage: "[STACK]",
-		Description: `STACK is optional if the Compose file has a name (name: …).
+		Description: `Without STACK it takes the file's name (name: …), or on a terminal that of its directory.
 Without --compose-file it reads the files in COMPOSE_FILE, or the Compose file here and its override.
 Services are created in the order of depends_on, each when its dependencies meet their conditions.
 Services with pre_start come first, and the others only when those hooks have succeeded.`,
@@ -69,19 +70,15 @@ func isComposeFile(arg string) bool {
 
 // Deploy makes the stack with a name what its Compose files say.
 func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Options, name string) error {
-	stack, err := compose.Load(ctx, o.Source(p, name))
-	if err != nil {
-		return err
-	}
-	for _, note := range stack.Notes {
-		fmt.Fprintln(p.Err, "note:", note)
-	}
-	for i := range stack.Services {
-		service.NoteEngineSocket(p, &stack.Services[i].Spec)
-		service.LimitFolderCreation(&stack.Services[i].Spec)
+	stack, obstacles := loadProject(ctx, p, node, o, name)
+	if stack == nil {
+		return obstacles
 	}
 	if err := NeedsManager(ctx, node); err != nil {
 		return err
+	}
+	if obstacles = errors.Join(obstacles, checkBuilds(ctx, node, stack, o)); obstacles != nil {
+		return withRefusals(ctx, node, stack, *o, obstacles)
 	}
 	if err := buildImages(ctx, p, node, stack, o); err != nil {
 		return err
@@ -117,6 +114,17 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 		return nil
 	}
 	return plan.carryOut(ctx)
+}
+
+// withRefusals adds to a stack's errors what the managers would refuse, so that one run reports all.
+func withRefusals(ctx context.Context, node *client.Client, stack *compose.Stack, o Options, found error) error {
+	silent := &command.Program{Out: io.Discard, Err: io.Discard}
+	o.DryRun, o.Resolve = true, resolveNever
+	plan, err := planStack(ctx, silent, node, stack, &o)
+	if err == nil {
+		err = plan.checkByManagers(ctx)
+	}
+	return errors.Join(found, cmp.Or(err, errors.New("nothing was changed")))
 }
 
 // carryOut applies the plan, waits for the tasks if the options say so, and keeps the history.

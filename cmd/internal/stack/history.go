@@ -93,7 +93,7 @@ func (plan *stackPlan) record(ctx context.Context) {
 		return
 	}
 	var err error
-	api, entry := ownapi.New(plan.node), ownapi.DeploySpec{Services: plan.wanted}
+	api, entry := ownapi.New(plan.node), ownapi.DeploySpec{Services: plan.wanted, Origin: plan.o.origin}
 	if last < 0 && changes && len(plan.have.services) > 0 {
 		_, err = api.CreateDeploy(ctx, plan.stack.Name, plan.found())
 	}

@@ -3,12 +3,13 @@ package stack
 // labelRefusals are the rows about schedules, hooks, sites and secrets as variables in the table of what managers
 // refuse.
 var labelRefusals = []struct{ refusal, line, says string }{
+	{"invalid label %s=%q: must be empty", `    deploy: {labels: {meshswarm-stack.habits: all}}`, "must be empty"},
 	{"label %s is for jobs", `    deploy: {labels: {meshswarm.schedule.timeout: 1m}}`, "is for jobs with a schedule"},
 	{"only a job can have a schedule", `    deploy: {labels: {meshswarm.schedule: "@daily"}}`, ""},
 	{"invalid schedule", `    deploy: {mode: replicated-job, labels: {meshswarm.schedule: "0 25 * * *"}}`, ""},
 	{"a job cannot have pre_start", "    pre_start: [{command: a}]\n    deploy: {mode: replicated-job}", ""},
 	{"pre_start: image %q", `    pre_start: [{image: busy box}]`, `pre_start: image "busy box"`},
-	{"pre_start: %w", `    pre_start: [{command: a, environment: {A: "{{.Nope}}"}}]`, "invalid template"},
+	{"pre_start: %w", `    pre_start: [{command: a, environment: {A: "{{.Task.Nope}}"}}]`, "invalid template"},
 	{"label %s is empty: write HOST", `    deploy: {labels: {meshswarm.web: ""}}`, "is empty"},
 	{
 		"site %s: the service is in the network",

@@ -3,7 +3,9 @@ package stack
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/distribution/reference"
 	"github.com/docker/docker/api/types/mount"
@@ -201,15 +203,28 @@ func (plan *stackPlan) neverRan(s *compose.Service) bool {
 }
 
 // supports reports whether a service could be one that hooks need, such as a database: neither it nor its dependencies
-// run the application's code, which may expect what the hooks do.
+// run the application's code, which may expect what the hooks do, unless the hooks' settings name them.
 func (plan *stackPlan) supports(s *compose.Service, migrating []*compose.Service) bool {
-	if s.Build != nil || state.ModeOf(s.Spec.Mode).Job() ||
-		slices.ContainsFunc(migrating, func(h *compose.Service) bool { return repository(h) == repository(s) }) {
+	code := s.Build != nil ||
+		slices.ContainsFunc(migrating, func(h *compose.Service) bool { return repository(h) == repository(s) })
+	if hooked(s) || state.ModeOf(s.Spec.Mode).Job() ||
+		code && !slices.ContainsFunc(migrating, func(h *compose.Service) bool { return mentions(h, s) }) {
 		return false
 	}
 	return !slices.ContainsFunc(s.After, func(d compose.Dependency) bool {
 		return !plan.supports(plan.stack.Service(d.Service), migrating)
 	})
+}
+
+// hostName matches what could be the name of a service.
+var hostName = regexp.MustCompile(`[\w.-]+`)
+
+// mentions reports whether the variables or hooks of a service have a name of another one, as in PGHOST=db.
+func mentions(s, other *compose.Service) bool {
+	names := append([]string{other.Key, other.Spec.Name}, other.Aliases...)
+	texts := append([]string{s.Spec.Labels[state.LabelPreStart]}, s.Spec.TaskTemplate.ContainerSpec.Env...)
+	return slices.ContainsFunc(hostName.FindAllString(strings.Join(texts, " "), -1),
+		func(word string) bool { return slices.Contains(names, word) })
 }
 
 // repository returns the name of a service's image, without tag and digest.

@@ -61,6 +61,9 @@ func TestOrderOfServices(t *testing.T) {
 			"a: {image: 'app:1'}, web: {image: 'app:2', " + hook + "}, z: {image: db}, " +
 				"proxy: {image: proxy, depends_on: [web]}",
 			"create z, create web | create a, create proxy"},
+		{"also with the same image, if its settings name it", "",
+			"web: {image: pg, environment: {URL: 'pg://u@db:5432/x'}, " + hook + "}, db: {image: pg}, z: {image: pg}",
+			"create db, create web | create z"},
 		{"later ones change only its dependencies before it",
 			"a: {image: a}, db: {image: db}, web: {image: app}, old: {image: old}",
 			"a: {image: a2}, db: {image: db2}, new: {image: new}, web: {image: app2, depends_on: [db], " + hook + "}",

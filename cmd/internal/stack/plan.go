@@ -160,10 +160,14 @@ func (plan *stackPlan) externalNetwork(ctx context.Context, name string) error {
 	case err != nil:
 		return err
 	case n.Scope != "swarm":
-		return fmt.Errorf("network %q is declared as external, but it is not in the right scope: %q instead "+
-			"of \"swarm\"", name, n.Scope)
+		return fmt.Errorf("network %q is declared as external, but it is not in the right scope: %q instead of "+
+			"\"swarm\". Stop the containers in it (`docker compose down`), then run `docker network rm %[1]s` on the "+
+			"node, and `meshswarm network create %[1]s`", name, n.Scope)
+	case n.ID == name:
+		return nil
 	}
-	return nil
+	return fmt.Errorf("network %q is declared as external, but it belongs to Docker's swarm: create one for this "+
+		"swarm with `meshswarm network create %[1]s`", name)
 }
 
 // networkDrift says how an existing network differs from the files. It cannot be changed while services use it.
@@ -329,6 +333,7 @@ func (plan *stackPlan) removeLeftovers() {
 			if !declared {
 				why = "it is not in the files"
 			}
+			declared = declared || c.Spec.Labels[state.LabelProjectPath] != "" // the files never declare those
 			switch {
 			case c.Spec.Labels[compose.LabelStack] != plan.stack.Name, used[c.ID], declared && current == c.Spec.Name,
 				!declared && !plan.o.Prune, declared && plan.inHistory(k, c.Spec.Name):

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -236,13 +237,21 @@ func keepData(spec, now *swarm.ServiceSpec) (lost []mount.Mount) {
 	all := slices.Clone(kept)
 	for _, m := range c.Mounts {
 		i := slices.IndexFunc(kept, func(o mount.Mount) bool { return o.Target == m.Target })
-		if noData(m) && i < 0 {
+		if i < 0 && (noData(m) || state.HasArchiveAt(now.TaskTemplate.ContainerSpec, m.Target)) {
 			all = append(all, m)
 		} else if i < 0 || kept[i].Source != m.Source {
 			lost = append(lost, m)
 		}
 	}
 	c.Mounts = all
+	c.Secrets = slices.DeleteFunc(c.Secrets, func(r *swarm.SecretReference) bool {
+		covered := state.IsArchive(r) &&
+			slices.ContainsFunc(kept, func(m mount.Mount) bool { return path.Clean(m.Target) == r.File.Name })
+		if covered {
+			lost = append(lost, mount.Mount{Source: "the files of secret " + r.SecretName, Target: r.File.Name})
+		}
+		return covered
+	})
 	return lost
 }
 

@@ -381,7 +381,7 @@ func TestRefusedBefore(t *testing.T) {
 		{"ContainerSpec: stop-grace-period", `    stop_grace_period: -1s`, "stop-grace-period cannot be negative"},
 		{"ContainerSpec: name server", `    dns: [resolver]`, `name server "resolver"`},
 		{
-			"ContainerSpec: invalid %w", `    environment: {A: "{{.Nope}}"}`,
+			"ContainerSpec: invalid %w", `    environment: {A: "{{.Task.Nope}}"}`,
 			"invalid template in environment variable A",
 		},
 		{"ContainerSpec: unknown capability", "    cap_add: [NET_ADMINN]", `unknown capability "CAP_NET_ADMINN"`},

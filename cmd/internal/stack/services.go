@@ -50,6 +50,7 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 		} else if !there && plan.recorded {
 			service.DefaultOrder(&s.Spec)
 		}
+		plan.addHabits(s, old)
 	}
 	return plan.orderServices(ctx)
 }

@@ -192,6 +192,8 @@ type Options struct {
 	waitTimeout                      time.Duration
 	build, DryRun                    bool
 	Resolve                          string
+	// origin is state.Deploy.Origin, once the files are read.
+	origin string
 }
 
 func (o *Options) sourceFlags() []cli.Flag {

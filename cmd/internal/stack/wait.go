@@ -33,7 +33,8 @@ func (plan *stackPlan) awaitDependencies(ctx context.Context, s *compose.Service
 		w := plan.watch(on, output.Silent{})
 		what := fmt.Sprintf("service %s to %s, on which %s depends", on, conditionWords[d.Condition], name)
 		err := plan.poll(ctx, w, what, func(ctx context.Context) (bool, error) {
-			return w.ConditionMet(ctx, d.Condition)
+			met, err := w.ConditionMet(ctx, d.Condition)
+			return met || err == nil && d.Condition == compose.Started && plan.startSuffices(s, w.Starting), err
 		})
 		switch {
 		case err != nil && ctx.Err() != nil:
@@ -47,6 +48,20 @@ func (plan *stackPlan) awaitDependencies(ctx context.Context, s *compose.Service
 		}
 	}
 	return nil
+}
+
+// healthWait is how long a service that gets only one try waits for the health of one that only has to start.
+const healthWait = time.Minute
+
+// startSuffices reports whether a service may go ahead although its dependency, which has been starting since a time,
+// is not healthy yet. The dependency's check may need the service, unless that runs already.
+func (plan *stackPlan) startSuffices(s *compose.Service, since time.Time) bool {
+	if _, there := plan.have.services[s.Spec.Name]; there || since.IsZero() {
+		return false
+	}
+	oneTry := command.ValueOf(s.Spec.TaskTemplate.RestartPolicy).Condition == swarm.RestartPolicyConditionNone ||
+		len(state.PreStartHooks(&s.Spec)) > 0
+	return !oneTry || time.Since(since) > healthWait
 }
 
 var conditionWords = map[string]string{compose.Started: "start", compose.Healthy: "be healthy",

@@ -1,3 +1,4 @@
+# docker: it ignores an empty entrypoint
 # A string is split as a shell does, lists are taken as they are.
 services:
   string:

@@ -1,0 +1,164 @@
+package project
+
+import (
+	"context"
+	"net/http"
+	"path"
+	"slices"
+	"time"
+
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched"
+)
+
+const (
+	// askTimeout is how long a node may take to answer, and askedAtOnce how many are asked together.
+	askTimeout  = 20 * time.Second
+	askedAtOnce = 32
+)
+
+// Swarm is what the swarm has of a project.
+type Swarm struct {
+	// Old is set while the swarm is below state.ProjectLevel. Then its nodes are not asked.
+	Old bool
+	// Deployed are the stack's services, by name.
+	Deployed map[string]swarm.ServiceSpec
+	// Volumes has the names of all volumes, each with its state.LabelProjectPath.
+	Volumes map[string]string
+	Nodes   []Node
+}
+
+// Node is a node with its answer. That has two tasks for each service of the project: the new and the deployed one.
+type Node struct {
+	swarm.Node
+	state.NodeFindings
+	// Silent is why there is no answer.
+	Silent error
+}
+
+func (n *Node) name() string { return n.Description.Hostname }
+
+// admits reports whether a service's placement allows the node.
+func (n *Node) admits(s *swarm.ServiceSpec) bool {
+	return sched.Placeable(s.TaskTemplate.Placement)(
+		&state.Node{ID: n.ID, Spec: n.Spec, Role: n.Spec.Role, Description: n.Description, Status: n.Status})
+}
+
+// checked returns those parts of a task that nodes may have to refuse, and whether it has any.
+func checked(t swarm.TaskSpec) (_ swarm.TaskSpec, some bool) {
+	c := command.ValueOf(t.ContainerSpec)
+	out := swarm.TaskSpec{Resources: t.Resources, LogDriver: t.LogDriver, Networks: t.Networks,
+		ContainerSpec: &swarm.ContainerSpec{Ulimits: c.Ulimits}}
+	for _, m := range c.Mounts {
+		if command.ValueOf(m.VolumeOptions).DriverConfig != nil {
+			out.ContainerSpec.Mounts = append(out.ContainerSpec.Mounts, m)
+		}
+	}
+	return out, len(state.LimitsOf(t.Resources))+len(c.Ulimits)+len(out.ContainerSpec.Mounts) > 0 ||
+		command.ValueOf(t.LogDriver).Name != "" || state.OwnNetworkOf(&t) != ""
+}
+
+// Depends reports whether anything in a project depends on what the nodes have.
+func Depends(p *compose.Project) bool {
+	return len(p.Binds) > 0 || slices.ContainsFunc(p.Services, func(s compose.Service) bool {
+		_, some := checked(s.Spec.TaskTemplate)
+		return some
+	})
+}
+
+// Ask reads the swarm's state from a manager, and asks all nodes.
+func Ask(ctx context.Context, manager *client.Client, p *compose.Project) (*Swarm, error) {
+	api, s := ownapi.New(manager), &Swarm{Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}}
+	if _, err := api.Deploys(ctx, p.Name); err != nil {
+		if s.Old = ownapi.NoHistory(err); !s.Old {
+			return nil, err
+		}
+		return s, nil
+	}
+	services, err := manager.ServiceList(ctx,
+		swarm.ServiceListOptions{Filters: filters.NewArgs(filters.Arg("label", compose.LabelStack+"="+p.Name))})
+	if err != nil {
+		return nil, err
+	}
+	for _, one := range services {
+		s.Deployed[one.Spec.Name] = one.Spec
+	}
+	if len(p.Binds) > 0 {
+		list, err := api.Volumes(ctx, filters.Args{})
+		if err != nil {
+			return nil, err
+		}
+		for _, v := range list.Volumes {
+			s.Volumes[v.Name] = max(s.Volumes[v.Name], v.Labels[state.LabelProjectPath])
+		}
+	}
+	nodes, err := manager.NodeList(ctx, swarm.NodeListOptions{})
+	if err != nil {
+		return nil, err
+	}
+	check := s.question(p)
+	s.Nodes = make([]Node, len(nodes))
+	var all errgroup.Group
+	all.SetLimit(askedAtOnce)
+	for i, n := range nodes {
+		all.Go(func() error {
+			ctx, cancel := context.WithTimeout(ctx, askTimeout)
+			defer cancel()
+			found, err := api.CheckNode(ctx, n.ID, check)
+			if s.Nodes[i] = (Node{n, found, err}); ownapi.StatusOf(err) == http.StatusForbidden {
+				return err
+			}
+			return nil
+		})
+	}
+	if err := all.Wait(); err != nil {
+		return nil, err
+	}
+	return s, ctx.Err()
+}
+
+func (s *Swarm) question(p *compose.Project) (check state.NodeCheck) {
+	for _, one := range p.Services {
+		wanted, _ := checked(one.Spec.TaskTemplate)
+		deployed, _ := checked(s.Deployed[one.Spec.Name].TaskTemplate)
+		check.Tasks = append(check.Tasks, wanted, deployed)
+	}
+	for _, b := range p.Binds {
+		check.Paths = append(check.Paths, b.Source)
+		if m := s.deployedMount(p.Service(b.Service), b.Target); m.Type == mount.TypeBind {
+			check.Paths = append(check.Paths, m.Source)
+		}
+	}
+	slices.Sort(check.Paths)
+	check.Paths = slices.Compact(check.Paths)
+	return check
+}
+
+// deployedMount returns what the deployed service mounts at a target; it is zero if there is nothing.
+func (s *Swarm) deployedMount(service *compose.Service, target string) mount.Mount {
+	for _, m := range command.ValueOf(s.Deployed[service.Spec.Name].TaskTemplate.ContainerSpec).Mounts {
+		if path.Clean(m.Target) == path.Clean(target) {
+			return m
+		}
+	}
+	return mount.Mount{}
+}
+
+// holder returns a node that has a path, or nil. With filled, an empty directory does not count.
+func (s *Swarm) holder(source string, filled bool) *Node {
+	for i, n := range s.Nodes {
+		if has := n.Paths[source]; has.Exists && !(filled && has.Empty) {
+			return &s.Nodes[i]
+		}
+	}
+	return nil
+}

@@ -1,0 +1,143 @@
+package project
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/mount"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// noPath is the kind of obstacle of a bind mount. Its name is the target.
+const noPath state.ObstacleKind = "path"
+
+// reportObstacles reports the services that none of their nodes could start. That is an error if waiting cannot help,
+// and the service is not deployed with the same fault already.
+func (a *adapter) reportObstacles() {
+	for i := range a.Services {
+		s := &a.Services[i]
+		service.LimitFolderCreation(&s.Spec)
+		var nodes []Node
+		var found [][]state.Obstacle
+		sure := true
+		for _, n := range a.swarm.Nodes {
+			if n.admits(&s.Spec) && len(n.Tasks) == 2*len(a.Services) {
+				nodes, found = append(nodes, n), append(found, slices.Concat(n.Tasks[2*i], missingPaths(s, &n)))
+			} else if n.admits(&s.Spec) {
+				sure = false
+			}
+		}
+		if slices.ContainsFunc(found, func(all []state.Obstacle) bool { return len(all) == 0 }) {
+			continue
+		}
+		var told []state.Obstacle
+		for j, n := range nodes {
+			for _, o := range found[j] {
+				if has(told, o) {
+					continue
+				}
+				told = append(told, o)
+				who := "no node"
+				everywhere := !slices.ContainsFunc(found, func(all []state.Obstacle) bool { return !has(all, o) })
+				if !everywhere {
+					who = "no node that suits it otherwise"
+				} else if !sure {
+					who = "no node that answers"
+				}
+				text, lasting := a.describe(s, o, who, &n)
+				if lasting && everywhere && sure && !has(n.Tasks[2*i+1], o) {
+					a.errs = append(a.errs, errors.New(text))
+				} else {
+					a.Notes = append(a.Notes, "warning: "+text)
+				}
+			}
+		}
+	}
+}
+
+func has(all []state.Obstacle, o state.Obstacle) bool {
+	return slices.ContainsFunc(all, func(x state.Obstacle) bool { return x.Kind == o.Kind && x.Name == o.Name })
+}
+
+// missingPaths returns the bind mounts of a service whose sources a node neither has nor would create.
+func missingPaths(s *compose.Service, n *Node) (all []state.Obstacle) {
+	for _, m := range s.Spec.TaskTemplate.ContainerSpec.Mounts {
+		found, asked := n.Paths[m.Source]
+		creates := m.BindOptions != nil && m.BindOptions.CreateMountpoint && found.Creatable
+		if m.Type == mount.TypeBind && asked && !found.Exists && !creates && !strings.Contains(m.Target, "{{") {
+			all = append(all, state.Obstacle{Kind: noPath, Name: m.Target})
+		}
+	}
+	return all
+}
+
+// limitKeys are the keys that set each kind of limit.
+var limitKeys = map[state.Limit][]string{
+	state.LimitCPU:    {"cpus", "deploy.resources.limits.cpus"},
+	state.LimitMemory: {"mem_limit", "deploy.resources.limits.memory"},
+	state.LimitPids:   {"pids_limit", "deploy.resources.limits.pids"},
+}
+
+// describe returns an obstacle's place, cause and remedy, and whether it is meant to stay. n is a node that has it.
+func (a *adapter) describe(s *compose.Service, o state.Obstacle, who string, n *Node) (text string, lasting bool) {
+	var keys []string
+	switch o.Kind {
+	case noPath:
+		return a.describePath(s, o.Name, who, n)
+	case state.LacksLimit:
+		keys = limitKeys[state.Limit(o.Name)]
+		text = fmt.Sprintf("can enforce the %s limit: remove it (`meshswarm doctor` on node %s says what that lacks)",
+			o.Name, n.name())
+	case state.LacksUlimit:
+		keys = []string{"ulimits." + o.Name, "ulimits"}
+		text = fmt.Sprintf("allows so high a ulimit: write `%s: %d`, or raise that of the node's account", o.Name,
+			o.Most)
+	case state.LacksLogDriver:
+		keys, text = []string{"logging.driver", "logging"}, fmt.Sprintf("has the log driver %s: write `driver: "+
+			"json-file` without options, or remove logging; `meshswarm logs` then shows the output", o.Name)
+	case state.LacksVolumeDriver:
+		keys, text = []string{"volumes"}, fmt.Sprintf("has the volume driver %s yet: install it, or remove driver "+
+			"from the volume", o.Name)
+	case state.LacksVolumeOptions:
+		keys, text = []string{"volumes"}, fmt.Sprintf("can mount the file system of volume %s: remove its "+
+			"driver_opts, or mount it on the nodes and write that path in place of the volume's name", o.Name)
+	case state.LacksBridge:
+		keys, text = []string{"network_mode"}, "has bridge networks: remove network_mode"
+	default:
+		text = fmt.Sprintf("supports its %s %s", o.Kind, o.Name)
+	}
+	return fmt.Sprintf("%sservice %s: %s %s", a.At(s.Key, keys...), s.Key, who, text), o.Kind != state.LacksVolumeDriver
+}
+
+func (a *adapter) describePath(s *compose.Service, target, who string, n *Node) (text string, lasting bool) {
+	i := slices.IndexFunc(a.Binds, func(b compose.Bind) bool { return b.Service == s.Key && b.Target == target })
+	b := a.Binds[i]
+	deployed := a.swarm.deployedMount(s, target)
+	source := b.Source
+	a.replaceMount(b, func(m *mount.Mount) { source = m.Source })
+	remedy := "create it on a node"
+	switch name := path.Base(source); {
+	case name == "docker.sock" || name == "podman.sock":
+		lasting = deployed.Source != source
+		remedy = fmt.Sprintf("for the swarm's API, write `- %s:/run/meshswarm`, and set DOCKER_HOST to "+
+			"unix:///run/meshswarm/%s; in place of a proxy that reads labels, give the services x-web",
+			path.Dir(n.Socket), path.Base(n.Socket))
+	case strings.HasSuffix(name, ".sock"), strings.HasPrefix(source, "/dev/"):
+	case isFile(b.Source) || b.ReadOnly && isDir(b.Source):
+		remedy += ", or send that of this machine with " + line(b, compose.MountSend)
+	case !b.ReadOnly:
+		remedy += ", or keep the data in a volume with " + line(b, compose.MountVolume)
+	}
+	waits := ", and its tasks are rejected until one has"
+	if lasting || s.Spec.Mode.Replicated != nil && *cmp.Or(s.Spec.Mode.Replicated.Replicas, new(uint64(1))) == 0 {
+		waits = ""
+	}
+	return fmt.Sprintf("%sservice %s: %s has %s%s: %s", b.At, s.Key, who, source, waits, remedy), lasting
+}

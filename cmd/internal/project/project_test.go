@@ -1,0 +1,313 @@
+package project
+
+import (
+	"archive/tar"
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/specs"
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// deploy is one deploy of the stack s to a swarm with two nodes.
+type deploy struct {
+	// files are in the checkout: NAME, NAME=CONTENT, NAME* (executable), NAME/ or NAME->TARGET.
+	files    string
+	services string
+	declares string // a named volume
+	// has are paths of node1, with a / at the end if they are empty directories. $DIR is the checkout.
+	has          string
+	volumes      string // that the swarm has without a label
+	onNode, down bool
+	old          bool
+	system       string
+	lacks        []state.Obstacle // on all nodes, for all new tasks
+	lacked       bool             // and for the deployed ones
+}
+
+func checkout(t *testing.T, files string) string {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), "shop")
+	for _, f := range append(strings.Fields(files), "./") {
+		name, content, _ := strings.Cut(f, "=")
+		name, link, _ := strings.Cut(name, "->")
+		name, executable := strings.CutSuffix(name, "*")
+		file, mode := filepath.Join(dir, name), map[bool]os.FileMode{true: 0o700, false: 0o600}[executable]
+		err := os.MkdirAll(filepath.Dir(dir+"/"+name), 0o755)
+		content = strings.NewReplacer("_", " ", `\0`, "\x00", `\n`, "\n",
+			"LARGE", strings.Repeat("x", 1<<20)).Replace(content)
+		if link != "" {
+			err = errors.Join(err, os.Symlink(link, file))
+		} else if !strings.HasSuffix(name, "/") {
+			err = errors.Join(err, os.WriteFile(file, []byte(content), mode))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}
+
+func (d deploy) swarm(p *compose.Project, deployed *compose.Stack) *Swarm {
+	s := &Swarm{Old: d.old, Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}}
+	for _, one := range cmp.Or(deployed, &compose.Stack{}).Services {
+		s.Deployed[one.Spec.Name] = one.Spec
+	}
+	for name := range strings.FieldsSeq(d.volumes) {
+		s.Volumes[name] = ""
+	}
+	for i := 1; i <= 2 && !d.old; i++ {
+		var n Node
+		n.Paths, n.Socket = map[string]state.PathInfo{}, "/run/user/7/m/m.sock"
+		n.Description.Hostname = fmt.Sprint("node", i)
+		for _, path := range s.question(p).Paths {
+			n.Paths[path] = state.PathInfo{Creatable: strings.HasPrefix(path, p.Dir)}
+		}
+		for path := range strings.FieldsSeq(strings.ReplaceAll(d.has, "$DIR", p.Dir)) {
+			if path, empty := strings.CutSuffix(path, "/"); i == 1 {
+				n.Paths[path] = state.PathInfo{Exists: true, Empty: empty}
+			}
+		}
+		for range p.Services {
+			n.Tasks = append(n.Tasks, d.lacks, map[bool][]state.Obstacle{true: d.lacks}[d.lacked])
+		}
+		if d.down && i == 2 {
+			n.NodeFindings, n.Silent = state.NodeFindings{}, errors.New("it is down")
+		}
+		s.Nodes = append(s.Nodes, n)
+	}
+	return s
+}
+
+// run returns the stack, and a text with its mounts, the notes and the errors.
+func (d deploy) run(t *testing.T, deployed *compose.Stack) (*compose.Stack, string) {
+	t.Helper()
+	dir := checkout(t, d.files)
+	text := "services:\n  " + strings.ReplaceAll(d.services, "; ", "\n  ") + "\nvolumes: {" +
+		cmp.Or(d.declares, "named") + ": }\n"
+	if err := os.WriteFile(filepath.Join(dir, "c.yml"), []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var report Report
+	var refused error
+	stack, err := compose.Load(t.Context(), compose.Source{
+		Files: []string{filepath.Join(dir, "c.yml")}, Stack: "s", Rules: specs.Rules{},
+		Machine: compose.Machine{Remote: !d.onNode, System: d.system, Home: filepath.Dir(dir)},
+		Adapt:   func(p *compose.Project) { report, refused = Adapt(p, d.swarm(p, deployed)) },
+	})
+	lines := report.Notes
+	if err = errors.Join(err, refused); err != nil {
+		lines = append(lines, "error: "+err.Error())
+	} else {
+		lines = append(lines, describe(t, stack)...)
+	}
+	return stack, strings.NewReplacer(dir+"/c.yml", "c.yml", dir, "$DIR").Replace(strings.Join(lines, "\n"))
+}
+
+func describe(t *testing.T, stack *compose.Stack) (lines []string) {
+	t.Helper()
+	for _, s := range stack.Services {
+		line, c := s.Key+":", s.Spec.TaskTemplate.ContainerSpec
+		for _, m := range c.Mounts {
+			source := m.Source
+			if m.Type == mount.TypeVolume && m.VolumeOptions.Subpath != "" {
+				source += "/" + m.VolumeOptions.Subpath
+			}
+			line += " " + source + "@" + m.Target + map[bool]string{true: ":ro"}[m.ReadOnly]
+		}
+		for _, r := range c.Secrets {
+			for _, secret := range stack.Secrets {
+				if secret.Spec.Name == r.SecretName && state.IsArchive(r) {
+					line += " [" + entries(t, secret.Spec.Data) + "]@" + r.File.Name
+				}
+			}
+		}
+		lines = append(lines, line+";")
+	}
+	return lines
+}
+
+func entries(t *testing.T, data []byte) string {
+	t.Helper()
+	var names []string
+	for r := tar.NewReader(bytes.NewReader(data)); ; {
+		h, err := r.Next()
+		if err == io.EOF {
+			return strings.Join(names, " ")
+		} else if err != nil {
+			t.Fatal(err)
+		}
+		if h.Typeflag == tar.TypeDir {
+			h.Name += "/"
+		} else if h.Mode == 0o755 {
+			h.Name += "*"
+		}
+		names = append(names, h.Name)
+	}
+}
+
+func a(volumes string) string { return "a: {image: i, volumes: [" + volumes + "]}" }
+func b(volumes string) string { return "; b: {image: i, volumes: [" + volumes + "]}" }
+
+func long(source, as string) string {
+	return "{type: bind, source: " + source + ", target: /d, x-mount: " + as + "}"
+}
+
+// adaptations have the earlier deploy, if there is one, the present one, and parts of what that gives.
+var adaptations = map[string]struct {
+	before, now deploy
+	want        []string
+}{
+	"files are sent": {now: deploy{files: "n.conf=x init/1.sh*=x init/empty init/sub/ init/.git/HEAD init/l->../n.conf",
+		services: a("'./n.conf:/n.conf', './init:/init:ro'")},
+		want: []string{"a: [./ 1.sh* empty l sub/]@/init [.]@/n.conf;"}},
+	"directories without files are volumes": {now: deploy{files: "up/.gitkeep",
+		services: a("'./data/pg:/pg', './up:/up', '../x:/x'") + b("'./up:/in:ro'")},
+		want: []string{"a: s_data-pg@/pg s_up@/up s_up-x@/x;", "b: s_up@/in:ro;"}},
+	"a path below a volume": {now: deploy{files: "data/app.yml=x",
+		services: a("'./data:/d', './data/app.yml:/app.yml'") + b("'./data/up:/u:ro'")},
+		want: []string{"a: s_data@/d [.]@/app.yml;", "b: s_data/up@/u:ro;"}},
+	"its parent comes later": {before: deploy{services: a("'./data/pg:/pg'")},
+		now:  deploy{files: "data/pg/PG_VERSION=1", services: a("'./data/pg:/pg'") + b("'./data:/all:ro'")},
+		want: []string{"a: s_data-pg@/pg;", "b: s_data@/all:ro s_data-pg@/all/pg:ro;", "are not sent"}},
+	"its parent goes": {before: deploy{services: a("'./data:/d'") + b("'./data/up:/u'")},
+		now: deploy{services: a("") + b("'./data/up:/u'")}, want: []string{"b: s_data/up@/u;"}},
+	"a volume in what is sent": {now: deploy{files: "conf/a=x", services: a("'./conf:/c:ro'") + b("'./conf/certs:/k'")},
+		want: []string{"a: s_conf-certs@/c/certs:ro [./ a]@/c;"}},
+	"names that are taken": {now: deploy{services: a("'./named:/d', 'named:/n', './x-y:/1', './x/y:/2'")},
+		want: []string{"a: s_named-454bb9a4@/d s_named@/n s_x-y@/1 s_x-y-"}},
+	"code stays in the image": {now: deploy{files: "Dockerfile=COPY_._.",
+		services: "a: {build: ., image: i, volumes: ['.:/app', './up:/app/up']}" + b("'./src:/app/src'")},
+		want: []string{"a: s_up@/app/up;", "b:;"}},
+	"but not at another path": {now: deploy{files: `Dockerfile=WORKDIR_/a\nCOPY_._. src/x`,
+		services: "a: {build: ., volumes: ['./src:/a/src', './src:/code']}"}, want: []string{"a: [./ x]@/code;"}},
+	"links and data": {now: deploy{files: "a/l->nope b/l->. pg/PG_VERSION=1",
+		services: a("'./a:/a', './b:/b', './pg:/pg'")},
+		want: []string{"a/l is a link that leads nowhere", "b/l is a link that leads in a circle", "PG_VERSION is a"}},
+	"what was sent becomes a volume": {before: deploy{files: "c/a=x", services: a("'./c:/d'")},
+		now: deploy{files: "c/a=x", services: a(long("./c", "volume"))}, want: []string{"error:", "volume import s_c"}},
+	"a volume is left behind": {before: deploy{services: a("'./x:/x'")}, now: deploy{services: a("'./y:/y'")},
+		want: []string{"warning: c.yml:2: ./y gets a new, empty volume, and no service mounts s_x"}},
+	"unless the image lacks it": {now: deploy{files: "Dockerfile=FROM_x .env=A",
+		services: "a: {build: ., volumes: ['.:/app']}"}, want: []string{"a: [./ Dockerfile c.yml]@/app;"}},
+
+	"a node has the path": {now: deploy{has: "$DIR/data/", services: a("'./data:/d', './data/x:/x'")},
+		want: []string{"a: $DIR/data@/d $DIR/data/x@/x;"}},
+	"a service binds it, from another checkout": {before: deploy{has: "$DIR/data", services: a("'./data:/d'")},
+		now: deploy{services: a("'./data:/d'") + b("'./data:/e'")}, want: []string{"/shop/data@/d;", "/shop/data@/e;"}},
+	"also below it": {before: deploy{has: "$DIR/data", services: a("'./data:/d'")},
+		now: deploy{services: a("'./data:/d'") + b("'./data/up:/u'")}, want: []string{"001/shop/data/up@/u;"}},
+	"but not for another service": {before: deploy{has: "$DIR/data", services: a("'./data:/d'")},
+		now: deploy{services: a("") + b("'./data:/d'")}, want: []string{"error:", "this path of another checkout"}},
+	"a volume gets its name": {before: deploy{services: a("'./own:/d'")},
+		now: deploy{services: a("'./own:/d'") + b("'own:/x'"), declares: "own"}, want: []string{"error:", "s_own"}},
+	"files in a volume": {before: deploy{services: a("'./data:/d'")},
+		now: deploy{files: "data/init/1.sql=x",
+			services: a("'./data:/d', './data/init:/i:ro', './data/a.conf:/a:ro'")},
+		want: []string{"./data/a.conf: neither", "./data/init: it has files here"}},
+	"private files": {now: deploy{files: ".env=x .git/config=x pub/e->../.env ../.ssh/key=x",
+		services: a("'./.git:/g:ro', './pub:/p:ro', '../.ssh:/k:ro'")},
+		want: []string{"no node has", "$DIR/.git would send", "$DIR/pub/e would send"}},
+	"x-mount with another path": {before: deploy{services: a(long("/a", "volume"))},
+		now: deploy{services: a(long("/b", "volume"))}, want: []string{"error:", "`meshswarm volume create s_b`"}},
+	"a node is down": {now: deploy{down: true, services: a("'./data:/d'")},
+		want: []string{"error: c.yml:2: service a: ./data: node node2 does not answer", "x-mount: volume"}},
+	"which does not matter later": {before: deploy{files: "c=x", services: a("'./data:/d', './c:/c'")},
+		now:  deploy{down: true, files: "c=y", services: a("'./data:/d', './c:/c'")},
+		want: []string{"a: s_data@/d [.]@/c;"}},
+	"nor on macOS": {now: deploy{down: true, system: "darwin", services: a("'./data:/d'")},
+		want: []string{"a: s_data@/d;"}},
+	"on a node": {now: deploy{onNode: true, volumes: "s_data", services: a("'./data:/d'")},
+		want: []string{"a: $DIR/data@/d;"}},
+	"on a node, after a laptop": {before: deploy{files: "c=x", services: a("'./data:/d', './c:/c'")},
+		now:  deploy{onNode: true, files: "c=x", has: "$DIR/c", services: a("'./data:/d', './c:/c'")},
+		want: []string{"a: s_data@/d [.]@/c;"}},
+	"an older swarm": {now: deploy{old: true, services: a("'./data:/d'")},
+		want: []string{"needs meshswarm 0.4", "a: $DIR/data@/d;"}},
+	"an imported volume": {now: deploy{files: "data/db=LARGE", volumes: "s_data", services: a("'./data:/d'")},
+		want: []string{"a: s_data@/d;"}},
+
+	"x-mount": {now: deploy{onNode: true, files: "c=x",
+		services: a(long("/srv/db", "volume")) + b(long("./c", "send"))},
+		want: []string{"a: s_srv-db@/d;", "b: [.]@/d;"}},
+	"x-mount: node": {now: deploy{system: "darwin", has: "$DIR/data", services: a(long("./data", "node"))},
+		want: []string{"a: $DIR/data@/d;"}},
+	"x-mount over data": {now: deploy{has: "/srv/db", services: a(long("/srv/db", "volume"))},
+		want: []string{"node node1 has files at /srv/db", "`tar -C /srv/db -c . | meshswarm volume import s_srv-db`"}},
+	"wrong x-mount": {now: deploy{services: a(long("./x", "copy")) + "; b: {image: i, x-mount: send}"},
+		want: []string{"x-mount: copy: write send, volume or node",
+			"c.yml:3: service b: x-mount belongs into a mount"}},
+
+	"all refusals in one run": {now: deploy{
+		files: `big/f=LARGE db/app.db=SQLite_format_3\0 out/l->/etc/passwd`,
+		services: a("'./big:/1', './db:/2', './out:/3', './app.conf:/app.conf', './certs:/5:ro'") +
+			b("'/var/run/docker.sock:/s'")},
+		want: []string{"./app.conf: neither this machine nor a node has it", "./big: it has more than the 1000 KiB",
+			"./certs: neither",
+			"./db: app.db is a program's data", "volume import s_db", "leads out of the project",
+			"c.yml:3: service b: no node has /var/run/docker.sock", "`- /run/user/7/m:/run/meshswarm`"}},
+	"what was sent is missing": {before: deploy{files: "c/a=x", services: a("'./c:/c'")},
+		now: deploy{services: a("'./c:/c'")}, want: []string{"error:", "deploy from a checkout that has it"}},
+	"a volume is replaced": {before: deploy{services: a("'./data:/d'")}, now: deploy{services: a("'./data2:/d'")},
+		want: []string{"error:", "has its data at /d in volume s_data, from ./data"}},
+	"a path that someone may create": {now: deploy{services: a("'/srv/x:/d'")},
+		want: []string{"warning: c.yml:2: service a: no node has /srv/x",
+			"`- {type: bind, source: /srv/x, target: /d, x-mount: volume}`", "a: /srv/x@/d;"}},
+	"options": {now: deploy{services: "a:;   image: i;   cpus: 1;   ulimits: {memlock: -1}", lacks: []state.Obstacle{
+		{Kind: state.LacksLimit, Name: string(state.LimitCPU)}, {Kind: state.LacksUlimit, Name: "memlock", Most: 64}}},
+		want: []string{"error: c.yml:4: service a: no node can enforce", "c.yml:5: service a:", "`memlock: 64`"}},
+	"options that a node may have": {now: deploy{down: true, services: a(""),
+		lacks: []state.Obstacle{{Kind: state.LacksBridge}}}, want: []string{"warning:", "no node that answers", "a:;"}},
+	"options that are deployed": {now: deploy{lacked: true, services: a(""),
+		lacks: []state.Obstacle{{Kind: state.LacksBridge}}}, want: []string{"warning:", "a:;"}},
+}
+
+func TestAdapt(t *testing.T) {
+	for name, c := range adaptations {
+		t.Run(name, func(t *testing.T) {
+			var deployed *compose.Stack
+			if c.before.services != "" {
+				deployed, _ = c.before.run(t, nil)
+			}
+			stack, got := c.now.run(t, deployed)
+			for _, want := range c.want {
+				if !strings.Contains(got, want) {
+					t.Errorf("%q is missing:\n%s", want, got)
+				}
+			}
+			if strings.Contains(got, "error:") || strings.Contains(got, "$DIR") || strings.Contains(got, "/shop/") {
+				return
+			}
+			if again, _ := c.now.run(t, stack); fmt.Sprint(describe(t, again)) != fmt.Sprint(describe(t, stack)) {
+				t.Errorf("the next deploy, from another checkout, has %v:\n%s", describe(t, again), got)
+			}
+		})
+	}
+}
+
+// A change of these bytes would replace the tasks of all services with files at their next deploy.
+func TestArchiveIsTheSameEverywhere(t *testing.T) {
+	dir := checkout(t, "a=text sub/run*=#!/bin/sh .DS_Store=x")
+	if err := os.Chtimes(filepath.Join(dir, "a"), time.Time{}, time.Unix(1e9, 0)); err != nil {
+		t.Fatal(err)
+	}
+	for _, system := range []string{runtime.GOOS, "windows"} {
+		packed := archive{machine: compose.Machine{System: system}, roots: []string{dir}}
+		if err := packed.pack(dir); err != nil || hash(packed.data.String()) != "7f785601" {
+			t.Errorf("on %s: %s, %v", system, hash(packed.data.String()), err)
+		}
+	}
+}

@@ -1,0 +1,79 @@
+package stack
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func TestHabitsReplaceNoTasks(t *testing.T) {
+	const plain, habits = "a: {image: i, entrypoint: [], container_name: bb", ", deploy: {labels: {" + state.LabelHabits
+	for _, c := range []struct{ what, running, files, want string }{
+		{"a new service", "", plain + "}", `"bb" "names,slow-start" [""]`},
+		{"with a rollback", "", plain + ", deploy: {update_config: {failure_action: rollback}}}", `"bb" "names" [""]`},
+		{"without habits", "", plain + habits + ": ''}}}", `"bb" "" [""]`},
+		{"one of 0.3", plain + "}", plain + "}", `"bb" "" []`},
+		{"whose tasks are replaced anyway", plain + "}", plain + ", user: x}", `"bb" "" [""]`},
+		{"one that has them", "a: {image: i, entrypoint: ['']" + habits + ": names}}}", plain + "}",
+			`"bb" "names,slow-start" [""]`},
+	} {
+		plan := planOver(t, loadServices(t, c.files), c.running)
+		var old *swarm.ServiceSpec
+		if have, there := plan.have.services["s_a"]; there {
+			old = &have.Spec
+		}
+		s := &plan.stack.Services[0]
+		plan.addHabits(s, old)
+		if got := fmt.Sprintf("%q %q %q", s.Spec.Labels[state.LabelAliases], s.Spec.Labels[state.LabelHabits],
+			s.Spec.TaskTemplate.ContainerSpec.Command); got != c.want {
+			t.Errorf("%s: %s, want %s", c.what, got, c.want)
+		}
+	}
+}
+
+func TestStartSuffices(t *testing.T) {
+	now := time.Now()
+	for _, c := range []struct {
+		running, files string
+		since          time.Time
+		want           bool
+	}{
+		{"", "a: {image: i}", time.Time{}, false},
+		{"", "a: {image: i}", now, true},
+		{"a: {image: i}", "a: {image: i}", now, false},
+		{"", "a: {image: i, restart: 'no'}", now, false},
+		{"", "a: {image: i, restart: 'no'}", now.Add(-2 * healthWait), true},
+	} {
+		plan := planOver(t, loadServices(t, c.files), c.running)
+		if got := plan.startSuffices(&plan.stack.Services[0], c.since); got != c.want {
+			t.Errorf("%+v: %v", c, got)
+		}
+	}
+}
+
+func TestRollbackOverAChangeOfKind(t *testing.T) {
+	spec := func(sent bool) *swarm.ServiceSpec {
+		c := &swarm.ContainerSpec{Mounts: []mount.Mount{{Type: mount.TypeVolume, Source: "v", Target: "/d/"}}}
+		if sent {
+			c = &swarm.ContainerSpec{Secrets: []*swarm.SecretReference{
+				{File: &swarm.SecretReferenceFileTarget{Name: "/d", Mode: state.ArchiveMode}}}}
+		}
+		return &swarm.ServiceSpec{TaskTemplate: swarm.TaskSpec{ContainerSpec: c}}
+	}
+	for _, wasSent := range []bool{false, true} {
+		old := spec(wasSent)
+		lost := keepData(old, spec(!wasSent))
+		if c := old.TaskTemplate.ContainerSpec; len(c.Mounts) != 1 || len(c.Secrets) > 0 || (lost != nil) != wasSent {
+			t.Errorf("sent before: %v; it gets %v and %v, and loses %v", wasSent, c.Mounts, c.Secrets, lost)
+		}
+	}
+	image := map[string]struct{}{"/d": {}}
+	if paths := state.UnnamedPaths(spec(true).TaskTemplate.ContainerSpec, image); paths != nil {
+		t.Errorf("sent files are covered by the unnamed volumes %v", paths)
+	}
+}
