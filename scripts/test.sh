@@ -92,7 +92,8 @@ fuzz() {
   local target failed=0 inputs=5000x
   [ "$plan" != long ] || inputs=100000x
   for target in secrets:FuzzArchive raft:FuzzEntry sched/assign:FuzzShare agent/sandbox:FuzzParseRights \
-    mesh/device:FuzzMessages internal/snapshot:FuzzManifest agent/engine/internal/dockerfile:FuzzPlan; do
+    mesh/device:FuzzMessages internal/snapshot:FuzzManifest agent/engine/internal/dockerfile:FuzzPlan \
+    agent/docker:FuzzUnpack; do
     gotest "./${target%:*}" -run '^$' -fuzz "^${target#*:}\$" -fuzztime "$inputs" -fuzzminimizetime 100x || failed=1
   done
   return $failed
@@ -145,8 +146,9 @@ MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 stage alone gotest -p 1 -run "$alone" ./integr
 } &
 # Builds run at a low priority: beside other labs they starve, and take many times as long.
 stage builds gotest ./integration/builds
+stage projects gotest ./integration/projects
 MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 \
-  stage integration gotest -p 4 -skip "$alone" $(printf '%s\n' "${areas[@]}" | grep -vE '/(builds|core)$')
+  stage integration gotest -p 4 -skip "$alone" $(printf '%s\n' "${areas[@]}" | grep -vE '/(builds|projects|core)$')
 
 # The other labs leave a third of the processors idle, so each of their stages has company.
 export MESHSWARM_TEST_BINARY=$PWD/bin/meshswarm

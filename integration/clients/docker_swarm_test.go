@@ -25,7 +25,8 @@ import (
 
 // dockerSwarm starts a Docker engine of the test's own, and makes it a swarm. It has its own network, its own /run and
 // its own processes, so it shares nothing with the machine's engine, and all that it starts ends with it.
-func dockerSwarm(t *testing.T) *client.Client {
+// pid is the engine's process.
+func dockerSwarm(t *testing.T) (_ *client.Client, pid int) {
 	lab.AsRoot(t, "start a Docker engine")
 	program, err := exec.LookPath("dockerd")
 	if err != nil {
@@ -71,7 +72,7 @@ func dockerSwarm(t *testing.T) *client.Client {
 		t.Fatal(err)
 	}
 	started = true
-	return c
+	return c, cmd.Process.Pid
 }
 
 // rawAPI sends JSON as it is written. It speaks the oldest version of the API that the tests' engines all have.
@@ -183,7 +184,8 @@ func (a rawAPI) flatten(out map[string]string, path string, v any) {
 
 // Tools such as Terraform compare what they have sent with what they read, and were written for Docker's answers.
 func TestSpecsComeBackAsFromDocker(t *testing.T) {
-	theirs := rawAPI{dockerSwarm(t), map[string]string{}}
+	engine, pid := dockerSwarm(t)
+	theirs := rawAPI{engine, map[string]string{}}
 	l := lab.New(t, 1, 1)
 	ours := rawAPI{lab.Connect(t, l.Socket(1)), map[string]string{}}
 	t.Run("an image with its ID", func(t *testing.T) { checkPinnedImage(t, ours.Client) })
@@ -200,6 +202,8 @@ func TestSpecsComeBackAsFromDocker(t *testing.T) {
 			}
 		}
 	}
+	// It is last, because it ends Docker's swarm.
+	t.Run("moving in", func(t *testing.T) { checkMoving(t, l, engine.DaemonHost(), pid) })
 }
 
 // checkPinnedImage follows the advice of docs/tools.md for an image that no registry knows.
