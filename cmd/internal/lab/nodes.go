@@ -26,7 +26,8 @@ import (
 const (
 	labStartTimeout = 60 * time.Second
 	labReadyTimeout = 60 * time.Second
-	labStopTimeout  = 60 * time.Second
+	// labStopTimeout outlasts the minute for which a node sends a final snapshot to one that has stopped meanwhile.
+	labStopTimeout = 3 * time.Minute
 )
 
 // start starts a node and waits until it is ready. from says how it joins; it is nil for the first node and for nodes
