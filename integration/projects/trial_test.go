@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// sideBySide is how many projects start or update at once. They mostly wait.
-	sideBySide = 10
+	// sideBySide is how many projects start or update at once. They mostly wait, but a node queues only 8 builds.
+	sideBySide = 7
 	// patience is how long a project may take to start, and then to pass the checks of a phase.
 	patience = 2 * time.Minute
 	// settling is how long results have to stay the same to be recorded. The projects' workers poll more often.
