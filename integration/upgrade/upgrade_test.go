@@ -75,6 +75,7 @@ func upgradeFrom(t *testing.T, from release) {
 		t.Fatalf("want four tasks, not:\n%s", kept)
 	}
 
+	deployAgain := u.deployFormer(t)
 	u.restart(t, 2, u.Binary)
 	u.change(t, 1) // old, under an old leader
 	u.change(t, 2) // new, under an old leader
@@ -108,6 +109,7 @@ func upgradeFrom(t *testing.T, from release) {
 	}
 	u.change(t, 3)
 
+	deployAgain()
 	if now := containers(); now != kept {
 		t.Errorf("tasks were replaced:\n%s\nbefore:\n%s", now, kept)
 	}
