@@ -136,8 +136,8 @@ stage commands gotest -parallel 8 "${commands[@]}"
 stage tagged tagged
 wait
 # These need both processors for their load, or measure memory.
-alone='^Test(Core|MainJob|UpdateLosesNothing|Handover|HandoverFromRelease|Memory)$'
-MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 stage alone gotest -p 1 -run "$alone" ./integration/{core,traffic,upgrade,nodes}
+alone='^Test(Core|Deploys|MainJob|UpdateLosesNothing|Handover|HandoverFromRelease|Memory)$'
+MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 stage alone gotest -p 1 -run "$alone" ./integration/{core,deploys,traffic,upgrade,nodes}
 
 # These only compile, on the processor time that the labs leave.
 {
@@ -148,7 +148,7 @@ MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 stage alone gotest -p 1 -run "$alone" ./integr
 stage builds gotest ./integration/builds
 stage projects gotest ./integration/projects
 MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 \
-  stage integration gotest -p 4 -skip "$alone" $(printf '%s\n' "${areas[@]}" | grep -vE '/(builds|projects|core)$')
+  stage integration gotest -p 4 -skip "$alone" $(printf '%s\n' "${areas[@]}" | grep -vE '/(builds|projects|core|deploys)$')
 
 # The other labs leave a third of the processors idle, so each of their stages has company.
 export MESHSWARM_TEST_BINARY=$PWD/bin/meshswarm
