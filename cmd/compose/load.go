@@ -69,7 +69,7 @@ func Load(ctx context.Context, from Source) (*Stack, error) {
 		if CheckName(l.Stack) != nil || l.Sealed || l.Files[0] == stdin {
 			return nil, fmt.Errorf(text, "")
 		} else if !l.NameFromDir {
-			return nil, fmt.Errorf(text, " (`meshswarm deploy "+l.Stack+"` for that of its directory)")
+			return nil, fmt.Errorf(text, " (`meshswarm deploy "+l.Stack+"` names it after its directory)")
 		}
 	}
 	if err := l.merge(ctx); err != nil {

@@ -61,7 +61,7 @@ type taskRow struct {
 	Created, Since    int64
 	// Old is set during an update, on tasks with the spec from before it.
 	Old bool `json:",omitempty"`
-	// Hook is "pre_start" for the task of a hook and "run" for that of a one-off command. Neither is a replica.
+	// Hook is "pre_start" for a hook's task and "run" for a one-off command. Neither is a replica.
 	Hook string `json:",omitempty"`
 }
 

@@ -72,7 +72,7 @@ func (a *adapter) findPlaces() {
 	slices.SortStableFunc(a.places, func(x, y *place) int { return cmp.Compare(x.Path+"/", y.Path+"/") })
 }
 
-// isCode reports whether a mount only serves development: it covers the code in the image with that of the laptop.
+// isCode reports whether a mount only serves development: it hides the image's code behind the laptop's.
 func (a *adapter) isCode(b compose.Bind) bool {
 	s := a.Service(b.Service)
 	if b.As != "" || !b.InProject() || !a.Machine.Remote || a.swarm.Old || a.swarm.holder(b.Source, false) != nil ||

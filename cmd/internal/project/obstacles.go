@@ -97,7 +97,7 @@ func (a *adapter) describe(s *compose.Service, o state.Obstacle, who string, n *
 			o.Name, n.name())
 	case state.LacksUlimit:
 		keys = []string{"ulimits." + o.Name, "ulimits"}
-		text = fmt.Sprintf("allows so high a ulimit: write `%s: %d`, or raise that of the node's account", o.Name,
+		text = fmt.Sprintf("allows a ulimit this high: write `%s: %d`, or raise the limit on the nodes", o.Name,
 			o.Most)
 	case state.LacksLogDriver:
 		keys, text = []string{"logging.driver", "logging"}, fmt.Sprintf("has the log driver %s: write `driver: "+
@@ -131,7 +131,7 @@ func (a *adapter) describePath(s *compose.Service, target, who string, n *Node) 
 			path.Dir(n.Socket), path.Base(n.Socket))
 	case strings.HasSuffix(name, ".sock"), strings.HasPrefix(source, "/dev/"):
 	case isFile(b.Source) || b.ReadOnly && isDir(b.Source):
-		remedy += ", or send that of this machine with " + line(b, compose.MountSend)
+		remedy += ", or send your local copy with " + line(b, compose.MountSend)
 	case !b.ReadOnly:
 		remedy += ", or keep the data in a volume with " + line(b, compose.MountVolume)
 	}

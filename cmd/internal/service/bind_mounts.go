@@ -82,7 +82,7 @@ func AddsFolderCreation(have, want swarm.ServiceSpec) bool {
 func NoteEngineSocket(ctx context.Context, p *command.Program, node *client.Client, spec *swarm.ServiceSpec) {
 	socket, unix := strings.CutPrefix(p.Address(), "unix://")
 	if !unix {
-		socket = "/run/meshswarm/meshswarm.sock" // that of root, for a node of 0.3
+		socket = "/run/meshswarm/meshswarm.sock" // root's socket; a node of 0.3 cannot be asked
 	}
 	why := ""
 	for _, m := range command.ValueOf(spec.TaskTemplate.ContainerSpec).Mounts {

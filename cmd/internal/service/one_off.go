@@ -45,7 +45,7 @@ func RunCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "run", Usage: "Run a command once, in a new task of a service", ArgsUsage: "SERVICE COMMAND [ARG...]",
 		Description: "It has the service's image, variables, secrets, networks and volumes, but gets no traffic.\n" +
-			"It has a terminal if this command has one. The exit code is that of the command.",
+			"It has a terminal if this command has one. It exits with the command's exit code.",
 		Flags: []cli.Flag{
 			flags.String(&entrypoint, "entrypoint", "Program to run instead of the entrypoint"),
 			flags.List(&o.Env, "env,e", "Environment variable (NAME=VALUE)"),

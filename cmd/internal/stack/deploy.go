@@ -24,7 +24,7 @@ func DeployCommand(p *command.Program, name string, aliases ...string) *cli.Comm
 	o := Options{Detach: true, Resolve: ResolveAlways}
 	return &cli.Command{
 		Name: name, Aliases: aliases, Usage: "Create or change a stack, from Compose files", ArgsUsage: "[STACK]",
-		Description: `Without STACK it takes the file's name (name: …), or on a terminal that of its directory.
+		Description: `STACK defaults to the name in the Compose file (name: …), or on a terminal to the directory's.
 Without --compose-file it reads the files in COMPOSE_FILE, or the Compose file here and its override.
 Services are created in the order of depends_on, each when its dependencies meet their conditions.
 Services with pre_start come first, and the others only when those hooks have succeeded.`,

@@ -292,7 +292,7 @@ const suffixLength = 10
 // versionPrefix begins the names of the later versions of a secret or config. Names may have 64 characters.
 func versionPrefix(base string) string { return fmt.Sprintf("%.53s-", base) }
 
-// isVersionOf reports whether a name is that of a version of base, even if that version is gone.
+// isVersionOf reports whether a name belongs to a version of base, even if that version is gone.
 func isVersionOf(name, base string) bool {
 	suffix, later := strings.CutPrefix(name, versionPrefix(base))
 	return name == base || later && len(suffix) == suffixLength
