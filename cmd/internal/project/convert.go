@@ -273,7 +273,7 @@ func (a *adapter) checkPacked(p *place, packed *archive, err error) error {
 		return errors.New("the deployed services have its files, and it is missing here: deploy from a checkout that " +
 			"has it, or remove the mount")
 	case errors.Is(err, fs.ErrNotExist) && packed.entries == 0:
-		return errors.New("it is missing on this machine")
+		return errors.New("it is missing on this machine: create it, or correct the source")
 	case errors.Is(err, errLink):
 		return fmt.Errorf("%w: remove it, or put a copy in its place", err)
 	case !isDir(p.Source):
