@@ -18,6 +18,7 @@
 //	container.go   what is known of a container, and its state
 //	create.go      container create: defaults; mounts.go: what is mounted; format.go: what version 0.2 must still read
 //	runtime.go     which runtime runs a container, and why a machine allows none
+//	plain.go       the runtimes that need no namespaces
 //	lifecycle.go   start, stop, kill, wait; remove.go: docker rm
 //	launch.go      the start of a container's shim, in its namespaces
 //	limits.go      limits of memory, processors and processes; the guard of the machine's memory
