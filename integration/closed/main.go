@@ -1,0 +1,23 @@
+// Command closed runs a command as on a machine that restricts its accounts (package integration/internal/closed):
+//
+//	go run ./integration/closed [-refuse namespaces,ptrace,landlock] COMMAND [ARG...]
+package main
+
+import (
+	"flag"
+	"fmt"
+	"os"
+
+	"github.com/meshswarm/meshswarm/integration/internal/closed"
+)
+
+func main() {
+	refuse := flag.String("refuse", closed.Namespaces,
+		"what the command cannot use, joined by commas: namespaces (with mounts and chroot), ptrace, landlock")
+	if flag.Parse(); flag.NArg() == 0 {
+		fmt.Fprintln(os.Stderr, "usage: closed [-refuse WHAT] COMMAND [ARG...]")
+		os.Exit(2)
+	}
+	fmt.Fprintln(os.Stderr, "closed:", closed.Exec(*refuse, flag.Args()))
+	os.Exit(1)
+}
