@@ -16,7 +16,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/dataplane"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
-	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -127,12 +126,8 @@ func checkEngine(ctx context.Context, engine *client.Client) error {
 		}
 		// The text only: the command line takes the client's own errors for those of a meshswarm node that does not
 		// answer.
-		without := "or use --runtime builtin, which needs none"
-		if err := userns.Check(); err != nil {
-			without = "the built-in one cannot run here: " + err.Error()
-		}
-		return fmt.Errorf("no container engine answers at %s: %v: start one, or name another with --docker-host; %s; "+
-			"`meshswarm doctor` says how", engine.DaemonHost(), err, without)
+		return fmt.Errorf("no container engine answers at %s: %v: start one, or name another with --docker-host; "+
+			"or use --runtime builtin, which needs none; `meshswarm doctor` says how", engine.DaemonHost(), err)
 	}
 	return nil
 }

@@ -228,7 +228,8 @@ func (d *daemon) checkRestart(ctx context.Context) error {
 	if err == nil && kept.APIAddr != "" {
 		err = listen.TCP{Certs: kept.APICerts}.Check()
 	}
-	if err == nil && d.builtin != nil && kept.OCIRuntime != "" && kept.OCIRuntime != config.RuntimeBuiltin {
+	if err == nil && d.builtin != nil && kept.OCIRuntime != "" && kept.OCIRuntime != config.RuntimeBuiltin &&
+		!engine.IsPlain(kept.OCIRuntime) {
 		_, err = engine.FindNative(kept.OCIRuntime)
 	}
 	if err == nil {

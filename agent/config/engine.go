@@ -13,7 +13,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/internal/datadir"
-	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
 // EngineClient constructs the client of the node's container engine. Without an address it uses EngineAddr.
@@ -115,7 +114,7 @@ func (c *Config) chooseEngine(now Flags) (err error) {
 		last = ""
 	}
 	c.LastEngine = EngineAddr("unix://"+c.Socket, last)
-	if c.LastEngine == "" && c.Runtime != RuntimeDocker && !hasRun(c.DataDir) && userns.Check() == nil {
+	if c.LastEngine == "" && c.Runtime != RuntimeDocker && !hasRun(c.DataDir) {
 		c.LastEngine = RuntimeBuiltin
 	}
 	return nil

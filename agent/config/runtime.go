@@ -56,6 +56,8 @@ func CheckRuntime(runtime string) error {
 		return engine.CheckMachine(true)
 	case engine.NativeRuntime:
 		return engine.CheckNative()
+	case engine.LandlockRuntime, engine.UnconfinedRuntime:
+		return engine.CheckPlain(runtime)
 	}
 	_, err := engine.FindNative(runtime)
 	return err
@@ -124,6 +126,8 @@ func defaultRuntime(check func(string) error) RuntimeChoice {
 	c := RuntimeChoice{Why: strings.ToValidUTF8(why[:min(len(why), maxWhy)], "")}
 	if check(RuntimeBuiltin) == nil {
 		c.Runtime = RuntimeBuiltin
+	} else if check(engine.LandlockRuntime) == nil {
+		c.Runtime = engine.LandlockRuntime
 	}
 	return c
 }

@@ -38,7 +38,13 @@ func TestChooseRuntime(t *testing.T) {
 			{"", "", "gvisor, native was impossible: no native, false"},
 		}},
 		"nothing runs at first": {starts: []start{
-			{"", "native builtin", "gvisor, native was impossible"}, {"", "", "native, the default, true"},
+			{"", "native builtin gvisor-landlock", "gvisor, native was impossible"},
+			{"", "", "native, the default, true"},
+		}},
+		"new without namespaces": {starts: []start{
+			{"", "native builtin", "gvisor-landlock, native was impossible: no native, false"},
+			{"", "", "gvisor-landlock, native was impossible: no native, false"},
+			{"native", "", "native, chosen with --oci-runtime, true"},
 		}},
 		"gVisor stays without node.json": {starts: []start{
 			{"builtin", "", "gvisor, chosen with --oci-runtime, false"}, {"", "", "gvisor, chosen"},

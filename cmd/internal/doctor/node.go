@@ -67,7 +67,8 @@ func (d *doctor) checkEngine(ctx context.Context) []finding {
 	addr, info, err := d.findEngine(ctx)
 	switch {
 	case err != nil && d.canUseBuiltin(ctx):
-		if err := engine.CheckMachine(true); err != nil && engine.CheckNative() != nil {
+		if err := engine.CheckMachine(true); err != nil && engine.CheckNative() != nil &&
+			engine.CheckPlain(engine.LandlockRuntime) != nil {
 			return d.noStartFinding(err.Error())
 		}
 		return oneFinding(check, stateOK, "", "none answers at %s: a node runs its containers on the built-in engine",
@@ -92,7 +93,7 @@ func (d *doctor) checkEngine(ctx context.Context) []finding {
 
 // canUseBuiltin reports whether a node that finds no engine would run its containers on the built-in one.
 func (d *doctor) canUseBuiltin(ctx context.Context) bool {
-	return d.namedEngine(ctx) == "" && config.EngineAddr(d.p.Address(), "") == "" && userns.Check() == nil
+	return d.namedEngine(ctx) == "" && config.EngineAddr(d.p.Address(), "") == ""
 }
 
 func describeEngine(addr string, info agent.Engine) string {

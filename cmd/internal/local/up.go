@@ -134,9 +134,10 @@ func (o *UpOptions) flags() []cli.Flag {
 				`datagrams at once), "tasks" (large packets); "none" enables all`),
 		flags.Bool(&o.NoSwarm, "no-swarm", "Start without a swarm, if the node is not a member of one yet"),
 		flags.String(&o.OCIRuntime, "oci-runtime",
-			`Runtime of the built-in engine: "native", "gvisor" (also called "builtin"), or PATH of crun or runc; `+
-				`with --detach it also changes that of a running node (default: the last one; at first native, `+
-				`if it can run)`),
+			`Runtime of the built-in engine: "native", "gvisor" (also called "builtin"), "gvisor-landlock" (needs no `+
+				`namespaces), "gvisor-unconfined" (nor Landlock), or PATH of crun or runc; with --detach it also `+
+				`changes that of a running node (default: the last one; for a new node native, else gvisor, `+
+				`else gvisor-landlock)`),
 		flags.String(&o.PublishAddr, "publish-addr", "Address that published ports listen on (default: all)"),
 		FlagRuntime(&o.Runtime),
 		flags.String(&o.Socket, "socket", "Unix socket to listen on for clients"),

@@ -91,6 +91,8 @@ func RuntimeWords(name string) string {
 func DescribeRuntime(runtime string) (name, limits string, err error) {
 	if runtime == config.RuntimeBuiltin {
 		return "", "", nil
+	} else if engine.IsPlain(runtime) {
+		return runtime, "", nil
 	}
 	n, err := engine.FindNative(runtime)
 	if err != nil {
