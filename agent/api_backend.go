@@ -183,6 +183,7 @@ func (m *membership) status() api.Status {
 		NoLeader:    !m.connected.Load(),
 		PortErrors:  m.facts.Ports(),
 	}
+	st.Drained = m.assignments.Get().Nodes[st.NodeID].Drained
 	st.WaitsFor, _ = m.leaver.waitsFor.Load().(string)
 	if st.NoLeader {
 		st.ProxyError = m.dialer.proxyError()

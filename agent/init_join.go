@@ -67,7 +67,7 @@ func (d *daemon) Init(ctx context.Context, req swarm.InitRequest) (string, error
 		cfg.DefaultAddrPool = req.DefaultAddrPool
 	}
 	cfg.SubnetSize = cmp.Or(int(req.SubnetSize), cfg.SubnetSize)
-	cfg.Availability, cfg.Spec = req.Availability, &req.Spec
+	cfg.Availability, cfg.Spec = cmp.Or(req.Availability, cfg.Availability), &req.Spec
 	return d.initOrJoin(ctx, cfg)
 }
 
@@ -79,7 +79,8 @@ func (d *daemon) Join(ctx context.Context, req swarm.JoinRequest) error {
 	if _, _, err := net.SplitHostPort(manager); err != nil {
 		manager = net.JoinHostPort(strings.Trim(manager, "[]"), strconv.Itoa(config.DefaultControlPort))
 	}
-	cfg.Join, cfg.Token, cfg.Availability = manager, strings.TrimSpace(req.JoinToken), req.Availability
+	cfg.Join, cfg.Token = manager, strings.TrimSpace(req.JoinToken)
+	cfg.Availability = cmp.Or(req.Availability, cfg.Availability)
 	if _, err := d.initOrJoin(ctx, cfg); err != nil {
 		return err
 	}

@@ -194,6 +194,7 @@ func (m *membership) reportReady(problem string, alone bool) {
 		Created:       m.member.created,
 		Overlaps:      overlaps,
 		Resumed:       m.member.resumed,
+		Drained:       m.status().Drained,
 	})
 }
 

@@ -278,7 +278,10 @@ func (d *daemon) started(ctx context.Context, i config.Info, err error) {
 	} else if d.cfg.OCIRuntime == config.RuntimeBuiltin {
 		i.RuntimeLimits = "They do not run in gVisor: --oci-runtime is for the built-in engine (--runtime builtin)"
 	}
-	if i.StartError = d.builtin.startError(); i.StartError != "" {
+	if i.NodeID == "" { // it will be when it becomes a member
+		i.Drained = !d.wasMember && d.cfg.Availability == swarm.NodeAvailabilityDrain
+	}
+	if i.StartError = d.builtin.startError(); i.StartError != "" && !i.Drained {
 		d.cfg.Logger.Error("no container can start here: see `meshswarm doctor`", "err", i.StartError)
 	}
 	if d.takeover == nil { // in an upgrade, clients are waiting

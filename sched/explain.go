@@ -139,7 +139,7 @@ func (b *board) explainPorts(e *Explanation, s *serviceInfo, nodes []*state.Node
 		key := state.PortName(p)
 		for _, id := range sorted(b.nodes) {
 			n := b.nodes[id]
-			if n.node == nil || n.node.PortErrors[key] == "" || n.node.Status.State != swarm.NodeStateReady {
+			if !n.node.Answers() || n.node.PortErrors[key] == "" {
 				continue
 			}
 			why := strings.TrimPrefix(n.node.PortErrors[key], fmt.Sprintf("port %d: ", p.PublishedPort))

@@ -237,7 +237,7 @@ func ready(n *nodeInfo, _ *revisionInfo) bool {
 }
 
 func whyNotReady(_ *filterRun, n *nodeInfo) string {
-	if s := n.node.Status; s.State != swarm.NodeStateReady {
+	if s := n.node.Status; s.State != swarm.NodeStateReady && !state.WithoutTasks(n.node.Spec, s) {
 		if s.Message != "" {
 			return fmt.Sprintf("is %s: %s", s.State, s.Message)
 		}

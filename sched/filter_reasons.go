@@ -59,6 +59,8 @@ var availabilityReasons = &filterReasons{
 	},
 	lacks: func(_ *filterRun, n *nodeInfo) uint64 {
 		switch s := n.node; {
+		case state.WithoutTasks(s.Spec, s.Status):
+			return 1 << 2
 		case disconnected(s):
 			return 1 << 4
 		case s.Status.State != swarm.NodeStateReady:

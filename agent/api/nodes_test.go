@@ -377,3 +377,22 @@ func TestNodeUpdateRefused(t *testing.T) {
 		t.Errorf("after a good update: %+v, %v", n.Spec, err)
 	}
 }
+
+// A node that can start no container is ready while it is drained, and the scheduler never takes it for that.
+func TestNodeWithoutTasks(t *testing.T) {
+	fc, c := startManager(t)
+	stored := fc.store.View().Node(testWorker).Clone()
+	stored.Status = swarm.NodeStatus{State: swarm.NodeStateDisconnected, Message: state.NoStart + ": noexec"}
+	fc.change(t, stored)
+	for availability, want := range map[swarm.NodeAvailability]swarm.NodeState{
+		swarm.NodeAvailabilityDrain: swarm.NodeStateReady, swarm.NodeAvailabilityActive: swarm.NodeStateDisconnected,
+	} {
+		stored = fc.store.View().Node(testWorker).Clone()
+		stored.Spec.Availability = availability
+		fc.change(t, stored)
+		n, _, err := c.NodeInspectWithRaw(t.Context(), testWorker)
+		if err != nil || n.Status.State != want || n.Status.Message != stored.Status.Message {
+			t.Errorf("%s: %+v, %v", availability, n.Status, err)
+		}
+	}
+}

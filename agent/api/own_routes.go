@@ -30,6 +30,7 @@ func (s *Server) describeMachine(_ context.Context, w http.ResponseWriter, _ *ht
 		NoLeader:   st.NoLeader,
 		ProxyError: st.ProxyError,
 		Hostname:   st.Hostname,
+		Drained:    st.Drained,
 		PortErrors: st.PortErrors,
 	}
 	if member, _ := s.cfg.Member(); member.Overlaps != nil {

@@ -179,6 +179,8 @@ type Info struct {
 	Overlaps string
 	// StartError is why the machine lets the built-in engine start no container; empty if it does.
 	StartError string
+	// Drained: the node is not meant to run tasks.
+	Drained bool
 }
 
 // Settings is a Config with its defaults filled and its addresses parsed.

@@ -261,7 +261,7 @@ func (s *session) describe(old *state.Node, f Facts) *state.Node {
 		n.Status.State, n.Status.Message = swarm.NodeStateDisconnected,
 			"its container engine does not answer: "+f.EngineError
 	} else if f.StartError != "" && !f.Leaving {
-		n.Status.State, n.Status.Message = swarm.NodeStateDisconnected, "no container can start there: "+f.StartError
+		n.Status.State, n.Status.Message = swarm.NodeStateDisconnected, state.NoStart+": "+f.StartError
 	}
 	if n.Status.Addr == "" {
 		n.Status.Addr = s.addr

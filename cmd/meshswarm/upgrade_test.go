@@ -28,9 +28,12 @@ type upgradeSwarm struct {
 	nodes    map[string]*swarm.Node
 	programs map[string]*ownapi.Program
 	failing  string // the node that keeps its program
+	breaks   string // the node that can start no container with another program
 	noLeader bool
 	changes  []string // NODE:SUM
 }
+
+var noStart = swarm.NodeStatus{State: swarm.NodeStateDisconnected, Message: state.NoStart + ": forbidden"}
 
 func newUpgradeSwarm() *upgradeSwarm {
 	s := &upgradeSwarm{nodes: map[string]*swarm.Node{}, programs: map[string]*ownapi.Program{}}
@@ -73,6 +76,12 @@ func (s *upgradeSwarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.programs[path[2]].Failure = "no disk"
 	default:
 		s.programs[path[2]].SHA256 = r.FormValue("sha256")
+		if path[2] == s.breaks {
+			s.nodes[s.breaks].Status = noStart
+			if r.FormValue("sha256") == "old" {
+				s.nodes[s.breaks].Status = swarm.NodeStatus{State: swarm.NodeStateReady}
+			}
+		}
 		s.changes = append(s.changes, fmt.Sprintf("%s:%.3s", path[2], r.FormValue("sha256")))
 	}
 	_ = json.NewEncoder(w).Encode(answer)
@@ -113,6 +122,18 @@ func TestUpgradeCommand(t *testing.T) {
 		"a node fails": {
 			args: "--to DIR", prepare: func(s *upgradeSwarm) { s.failing = "w10" },
 			changes: "z-manager:NEW w2:NEW w2:old z-manager:old", says: "w10: no disk", fails: true,
+		},
+		"a node without containers": {
+			args: "--to DIR", prepare: func(s *upgradeSwarm) { s.nodes["a-leader"].Status = noStart },
+			changes: "z-manager:NEW w2:NEW w10:NEW a-leader:NEW", says: "a-leader can start no container now",
+		},
+		"a node loses its containers": {
+			args: "--to DIR --timeout 3s", prepare: func(s *upgradeSwarm) { s.breaks = "w2" },
+			changes: "z-manager:NEW w2:NEW w2:old z-manager:old", says: "there: forbidden; drain the node", fails: true,
+		},
+		"a drained node loses its containers": {
+			args: "--to DIR w2", changes: "w2:NEW",
+			prepare: func(s *upgradeSwarm) { s.breaks, s.nodes["w2"].Spec.Availability = "w2", "drain" },
 		},
 		"down, and done before": {
 			args: "--to DIR", changes: "z-manager:NEW a-leader:NEW", says: "upgrade it when it is back",

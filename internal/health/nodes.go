@@ -49,9 +49,16 @@ func nodeProblems(n swarm.Node, names map[string]int) []Problem {
 		word = n.ID
 	}
 	p.Command = "meshswarm node inspect --pretty " + word
+	if state.WithoutTasks(n.Spec, n.Status) { // a manager of 0.3 calls it disconnected
+		n.Status = swarm.NodeStatus{State: swarm.NodeStateReady}
+	}
 	switch message := n.Status.Message; {
 	case n.Status.State == swarm.NodeStateDown:
 		p.Severity, p.Text = Error, because("is down", message)
+	case state.CannotStart(n.Status):
+		p.Severity, p.Text = Error, because("cannot run tasks", message)+"; fix that, or keep it as a node without "+
+			"tasks: `meshswarm node update --availability drain "+word+"`"
+		p.Command = "meshswarm doctor " + word
 	case n.Status.State == swarm.NodeStateDisconnected:
 		p.Severity, p.Text = Error, because("cannot run tasks", message)
 		p.Command = "meshswarm node logs " + word

@@ -19,6 +19,8 @@ type Machine struct {
 	Hostname string `json:"Hostname,omitempty"`
 	// StartError is why the machine lets the node's built-in engine start no container.
 	StartError string `json:"StartError,omitempty"`
+	// Drained is true if the node is not meant to run tasks.
+	Drained bool `json:"Drained,omitempty"`
 	// Overlaps are the subnets that the node knows, and that its machine also has routes to.
 	Overlaps []Overlap `json:"Overlaps,omitempty"`
 	// PortErrors has the published ports that the node cannot serve ("8080/tcp"), with the reasons.

@@ -116,6 +116,8 @@ type AssignedNode struct {
 	// ControlAddr is set for managers: where sessions may go.
 	ControlAddr string `json:"ControlAddr,omitempty"`
 	Down        bool   `json:"Down,omitempty"`
+	// Drained tells a node that nobody expects it to start containers.
+	Drained bool `json:"Drained,omitempty"`
 }
 
 // Delta is a change of Assignments. Full replaces everything; otherwise Seq must be the last one plus one, and after a

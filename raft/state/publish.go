@@ -99,7 +99,7 @@ func ParsePublishAt(value string) ([]netip.Addr, error) {
 func NowherePublished(nodes []*Node, labels map[string]string, p swarm.PortConfig) string {
 	some := false
 	for _, n := range nodes {
-		if n.Status.State != swarm.NodeStateReady {
+		if !n.Answers() {
 			continue
 		}
 		if !slices.Contains(n.PortsElsewhere, PortName(p)) {

@@ -57,6 +57,7 @@ func TestNowherePublished(t *testing.T) {
 		want   string
 	}{
 		{"one has it", []*Node{lacks, has}, labels, ""},
+		{"one without containers has it", []*Node{lacks, node(swarm.NodeStateDisconnected)}, labels, ""},
 		{"none has it", []*Node{lacks, lacks, down}, labels, want},
 		{"all are down", []*Node{down}, labels, ""},
 		{"the label has gone", []*Node{lacks}, nil, ""},

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"maps"
 
+	"github.com/docker/docker/api/types/swarm"
+
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -56,6 +58,7 @@ type nodeBody state.AssignedNode
 func newNodeBody(n *state.Node) nodeBody {
 	return nodeBody{
 		ID: n.ID, Hostname: n.Description.Hostname, Mesh: n.Mesh, ControlAddr: n.ControlAddr, Down: down(n),
+		Drained: n.Spec.Availability == swarm.NodeAvailabilityDrain,
 	}
 }
 

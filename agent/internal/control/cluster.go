@@ -86,6 +86,8 @@ type Status struct {
 	ListenAddr netip.Addr
 	// Manager reports whether the node's certificate has the role of a manager.
 	Manager bool
+	// Drained reports whether the node has the availability drain, as far as it has heard.
+	Drained bool
 	// WaitsFor says what a node that is stopping or leaving waits for.
 	WaitsFor string
 	// Rejoining is true while a process that has just started rejoins its swarm.

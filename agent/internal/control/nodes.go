@@ -97,6 +97,9 @@ func (v *nodeView) node(n *state.Node) swarm.Node {
 	if out.Status.State == swarm.NodeStateReady && out.Status.Message == "" {
 		out.Status.Message = v.held(n, v.now)
 	}
+	if state.WithoutTasks(n.Spec, n.Status) {
+		out.Status.State = swarm.NodeStateReady
+	}
 	if m, ok := v.members[n.ID]; ok {
 		out.ManagerStatus = &swarm.ManagerStatus{
 			Leader:       m.ID == v.leader,

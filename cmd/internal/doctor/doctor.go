@@ -111,11 +111,13 @@ func Command(p *command.Program) *cli.Command {
 
 // runChecks runs all checks at once, and returns their findings in the order of the list.
 func (d *doctor) runChecks(ctx context.Context) []finding {
-	checks := []func(context.Context) []finding{
-		checkProgram, d.checkEngine, d.checkRuntime, d.checkDevice, d.checkRootless, checkNamespaces, d.checkCgroups,
-		d.checkPorts, checkBuffers, d.checkFiles, checkClock, d.checkDisk, checkMTU, d.checkUnit, d.checkNode,
+	checks := []func(context.Context) []finding{checkProgram, d.checkTasks}
+	if d.node.StartError == "" || !d.node.Drained { // what only containers need
+		checks = append(checks, d.checkEngine, d.checkRuntime, d.checkDevice, d.checkRootless, checkNamespaces,
+			d.checkCgroups)
 	}
-	checks = append(checks, d.checkSubnets, d.checkNeighbours)
+	checks = append(checks, d.checkPorts, checkBuffers, d.checkFiles, checkClock, d.checkDisk, checkMTU, d.checkUnit,
+		d.checkNode, d.checkSubnets, d.checkNeighbours)
 	found := make([][]finding, len(checks))
 	var all sync.WaitGroup
 	for i, check := range checks {

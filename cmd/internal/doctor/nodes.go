@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -17,12 +18,16 @@ import (
 func checkNodes(nodes []swarm.Node) (found []finding) {
 	for _, n := range nodes {
 		problem, fix := n.Status.Message, ""
-		switch n.Status.State {
-		case swarm.NodeStateDisconnected:
+		switch {
+		case state.WithoutTasks(n.Spec, n.Status):
+			continue
+		case state.CannotStart(n.Status):
+			fix = "meshswarm doctor " + n.Description.Hostname + " says how to fix that; or keep it as a node " +
+				"without tasks: meshswarm node update --availability drain " + n.Description.Hostname
+		case n.Status.State == swarm.NodeStateDisconnected:
 			fix = "start the engine there; tasks with volumes wait for it, or for meshswarm node rm --force " +
 				n.Description.Hostname
-		case swarm.NodeStateReady:
-		default:
+		case n.Status.State != swarm.NodeStateReady:
 			continue
 		}
 		if problem != "" {
@@ -31,6 +36,20 @@ func checkNodes(nodes []swarm.Node) (found []finding) {
 		}
 	}
 	return found
+}
+
+// checkTasks has a finding if the node can start no container. That is no fault if it is drained.
+func (d *doctor) checkTasks(context.Context) []finding {
+	const check = "tasks"
+	switch {
+	case d.node.StartError == "":
+		return nil
+	case d.node.Drained:
+		return oneFinding(check, stateOK, "", "none, because the node is drained; no container could start: %s",
+			d.node.StartError)
+	}
+	return oneFinding(check, stateLimited, "fix the engine (below), or keep it as a manager or entry node without "+
+		"tasks: meshswarm node update --availability drain "+cmp.Or(d.node.Hostname, "NODE"), "the node gets none")
 }
 
 // checkVersions finds nodes with an older program. They keep new features off for the whole swarm.

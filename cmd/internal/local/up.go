@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/docker/cli/opts"
+	"github.com/docker/docker/api/types/swarm"
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/agent"
@@ -74,6 +75,7 @@ func UpCommand(p *command.Program, node NodeFunc) *cli.Command {
 				return err
 			}
 			if o.detach {
+				noteAvailability(p, o)
 				return upDetached(c.Context, p, o)
 			}
 			var err error
@@ -81,6 +83,7 @@ func UpCommand(p *command.Program, node NodeFunc) *cli.Command {
 				return err
 			}
 			if o.Parent == nil {
+				noteAvailability(p, o)
 				return becomeParent(c.Context, p, o)
 			}
 			return runAgent(c.Context, p, o, node)
@@ -101,6 +104,7 @@ func (o *UpOptions) flags() []cli.Flag {
 			"Also serve the API at IP:PORT, to clients with certificates (default: off)"),
 		flags.String(&o.APICerts, "api-certs",
 			"Directory with the clients' CA (ca.pem), and the server's cert.pem and key.pem"),
+		FlagAvailability(&o.Availability),
 		flags.String(&o.DataDir, "data-dir", "Directory for what must survive a restart"),
 		flags.String(&o.DataPathAddr, "data-path-addr",
 			"Address or interface for the mesh (default: the advertised one, and any other that is nearer)"),
@@ -163,6 +167,13 @@ func FlagRuntime(to *string) cli.Flag {
 	return flags.WithDefault(config.RuntimeAuto, flags.String(to, "runtime",
 		`Where containers run: "docker" (or Podman), "builtin" (in this binary), or "auto": on an engine that `+
 			`answers, else built in`))
+}
+
+// FlagAvailability declares --availability.
+func FlagAvailability(to *swarm.NodeAvailability) cli.Flag {
+	return flags.WithDefault(string(swarm.NodeAvailabilityActive), flags.String((*string)(to), "availability",
+		`Availability of a new node: "active", "pause", or "drain" for a manager or entry node without tasks, which `+
+			`need not be able to run containers`))
 }
 
 // args are the arguments that start a node with these options in another process. The token is not among them: it goes
@@ -232,6 +243,11 @@ func (o *UpOptions) normalize(stdin io.Reader) error {
 	if o.dataPathPort > 65535 {
 		return errDataPathPort
 	}
+	switch o.Availability {
+	case "", swarm.NodeAvailabilityActive, swarm.NodeAvailabilityPause, swarm.NodeAvailabilityDrain:
+	default:
+		return fmt.Errorf("--availability %s: write active, pause or drain", o.Availability)
+	}
 	if _, err := parseLevel(o.LogLevel); err != nil {
 		return err
 	}
@@ -292,4 +308,16 @@ func checkUpIsMeant(c *cli.Context, p *command.Program, o *UpOptions) error {
 	}
 	fmt.Fprintln(p.Err, "note:", text)
 	return nil
+}
+
+// noteAvailability says that --availability does not change a member. That is no error, because a service manager
+// repeats the flags of the first start.
+func noteAvailability(p *command.Program, o *UpOptions) {
+	if o.Availability == "" {
+		return
+	}
+	if id := agent.ReadLastMembership(o.DataDir).NodeID; id != "" {
+		fmt.Fprintf(p.Err, "note: this node is in a swarm already, and keeps its availability. To change it, run "+
+			"`meshswarm node update --availability %s %s` on a manager\n", o.Availability, id)
+	}
 }

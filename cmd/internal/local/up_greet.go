@@ -24,10 +24,14 @@ const NoLeader = "no leader of its swarm answers: its tasks keep running, and no
 // engineUsed is a line that says where the node's containers run; empty if that is not known.
 func engineUsed(info NodeInfo) string {
 	text := "\nIts containers run on the engine at " + info.Engine
-	switch info.Engine {
-	case "":
+	switch {
+	case info.Engine == "":
 		return ""
-	case config.RuntimeBuiltin:
+	case info.Drained && info.StartError != "":
+		return "\nIt is drained, and runs no tasks. No container could start here: " + info.StartError + "."
+	case info.StartError != "": // startWarning says so
+		return ""
+	case info.Engine == config.RuntimeBuiltin:
 		text = fmt.Sprintf("\nIts containers run on the built-in engine, with %s (%s)", RuntimeWords(info.OCIRuntime),
 			info.RuntimeWhy)
 	}
@@ -37,13 +41,23 @@ func engineUsed(info NodeInfo) string {
 	return text + "."
 }
 
+// startWarning returns both remedies for a node that is meant to run tasks and cannot; otherwise "".
+func startWarning(info NodeInfo) string {
+	if info.StartError == "" || info.Drained {
+		return ""
+	}
+	drain := "start it with `meshswarm up --availability drain`"
+	if info.NodeID != "" {
+		drain = "run `meshswarm node update --availability drain " + info.NodeID + "` on a manager"
+	}
+	return fmt.Sprintf("WARNING: no container can start here, so the node gets no tasks: %s.\n`meshswarm doctor` "+
+		"says what to do. To use it as a manager or entry node without tasks, %s.\n\n", info.StartError, drain)
+}
+
 // greet prints what the user needs next, with or without the join tokens.
 func greet(ctx context.Context, p *command.Program, info NodeInfo, tokens bool) {
 	defer fmt.Fprint(p.Err, info.Overlaps)
-	if info.StartError != "" { // last, where it is seen
-		defer fmt.Fprintf(p.Err, "WARNING: no container can start here, so the node gets no tasks: %s.\n"+
-			"`meshswarm doctor` says what to do.\n\n", info.StartError)
-	}
+	defer fmt.Fprint(p.Err, startWarning(info)) // last, where it is seen
 	if info.Problem != "" {
 		fmt.Fprintf(p.Err, "Node %s runs, but %s\n", info.NodeID, info.Problem)
 		return

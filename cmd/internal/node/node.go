@@ -224,11 +224,18 @@ func removeCommand(p *command.Program) *cli.Command {
 }
 
 // Problem is why a node gets no tasks, or not at the moment; "" if it gets them.
-func (r *Row) Problem() string { return r.n.Status.Message }
+func (r *Row) Problem() string { return problem(r.n) }
+
+func problem(n swarm.Node) string {
+	if state.WithoutTasks(n.Spec, n.Status) {
+		return ""
+	}
+	return n.Status.Message
+}
 
 // anyProblem reports whether node ls needs the column for problems.
 func anyProblem(nodes []swarm.Node) bool {
-	return slices.ContainsFunc(nodes, func(n swarm.Node) bool { return n.Status.Message != "" })
+	return slices.ContainsFunc(nodes, func(n swarm.Node) bool { return problem(n) != "" })
 }
 
 // nodeVersion is the version of meshswarm that a node runs, for people. newest is the highest level among the nodes.

@@ -35,6 +35,8 @@ type upgradeStep struct {
 	id, name, role string
 	from           ownapi.Program
 	down           bool
+	// noStart: the node can start no container, and drained: it is not meant to. Then the new program need not either.
+	noStart, drained bool
 	// sum is that of the node's next program. file is where it is here; empty if the node has it installed.
 	sum, file string
 	// skip is why the node is left out, and obstacle why nothing can be done until a person has helped.
@@ -129,6 +131,7 @@ func newUpgradeStep(n swarm.Node, named bool) *upgradeStep {
 		s.role = "manager"
 	}
 	s.from.Version = state.ProgramOf(n.Description).Version
+	s.noStart, s.drained = state.CannotStart(n.Status), n.Spec.Availability == swarm.NodeAvailabilityDrain
 	switch s.down = n.Status.State == swarm.NodeStateDown; {
 	case s.down && named:
 		s.obstacle = "it is down"
@@ -194,6 +197,11 @@ func (u upgrade) printPlan(steps []*upgradeStep) error {
 	}
 	if len(obstacles) == 0 {
 		u.warnOfMajority(steps)
+		for _, s := range steps {
+			if s.noStart && !s.drained && s.skip == "" {
+				fmt.Fprintf(u.Err, "%s can start no container now, so it counts as healthy without that.\n", s.name)
+			}
+		}
 		return nil
 	}
 	others := ""

@@ -20,6 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const (
@@ -103,6 +104,9 @@ func (u upgrade) run(ctx context.Context, steps []*upgradeStep) error {
 		}
 		if err != nil {
 			fmt.Fprintf(u.Err, "%s: %s\n", s.name, output.Printable(err.Error()))
+			if now.SHA256 == s.sum && !now.Upgrading { // it has kept the new program, but the swarm finds fault with it
+				i++
+			}
 			return u.goBack(ctx, steps[:i], s)
 		}
 		fmt.Fprintf(u.Out, "%s runs %s, and is healthy (%.1f s)\n", s.name, output.Printable(now.Version),
@@ -251,11 +255,17 @@ func (u upgrade) change(ctx context.Context, s *upgradeStep, sum string) (now ow
 		case <-ctx.Done():
 			return now, fmt.Errorf("the outcome of its upgrade is not known: %w", err)
 		case <-late:
+			if errors.Is(err, errNoStart) {
+				return now, err
+			}
 			fmt.Fprintf(u.Err, "Still waiting for %s: %s\n", s.name, output.Printable(err.Error()))
 		case <-tick.C:
 		}
 	}
 }
+
+// errNoStart: a node that could start containers cannot with its new program.
+var errNoStart = errors.New("drain the node first, if it needs no tasks")
 
 // checkMember returns an error while the swarm does not have a node back. Only then may the next manager go.
 func (u upgrade) checkMember(ctx context.Context, s *upgradeStep) error {
@@ -268,7 +278,9 @@ func (u upgrade) checkMember(ctx context.Context, s *upgradeStep) error {
 	switch {
 	case err != nil:
 		return err
-	case n.Status.State != swarm.NodeStateReady:
+	case state.CannotStart(n.Status) && !s.noStart && !s.drained:
+		return fmt.Errorf("%s; %w", n.Status.Message, errNoStart)
+	case n.Status.State != swarm.NodeStateReady && !state.CannotStart(n.Status):
 		return fmt.Errorf("the node is %s", n.Status.State)
 	case n.ManagerStatus != nil && n.ManagerStatus.Reachability != swarm.ReachabilityReachable:
 		return fmt.Errorf("the manager is %s", n.ManagerStatus.Reachability)

@@ -56,6 +56,7 @@ func NewIndex(v state.View) *Index {
 	for _, n := range v.Nodes() {
 		x.nodes[n.ID] = state.AssignedNode{
 			ID: n.ID, Hostname: n.Description.Hostname, Mesh: n.Mesh, ControlAddr: n.ControlAddr, Down: down(n),
+			Drained: n.Spec.Availability == swarm.NodeAvailabilityDrain,
 		}
 	}
 	for _, s := range v.Services() {
