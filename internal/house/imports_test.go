@@ -103,6 +103,7 @@ agent/ctxtime:
 agent/internal/ctxhttp:
 agent/internal/usage:
 agent/internal/lease:
+agent/internal/owners:
 agent/userns:
 internal/jsonfile:
 internal/keyheap:
@@ -128,7 +129,7 @@ integration/bench: mesh netstack
 var leaves = map[string]string{
 	"agent/ctxtime": "", "agent/internal/usage": "agent", "agent/userns": "agent", "internal/jsonfile": "",
 	"internal/keyheap": "", "internal/wakeup": "", "secrets/durable": "", "internal/snapshot": "",
-	"agent/internal/lease": "agent", "agent/internal/ctxhttp": "agent",
+	"agent/internal/lease": "agent", "agent/internal/ctxhttp": "agent", "agent/internal/owners": "agent",
 }
 
 func mayImport(from, to string) bool {

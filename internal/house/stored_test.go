@@ -25,6 +25,7 @@ var otherJSON = map[string]string{
 	"health.Problem":         "output for users, which the scripts of the command line check",
 	"local.readyMessage":     "between two processes of the same program",
 	"copier":                 "between two processes of the same program",
+	"gofer":                  "between two processes of the same program",
 	"pause.report":           "between two processes of the same program",
 	"pause.Outcome":          "between two processes of the same program",
 }

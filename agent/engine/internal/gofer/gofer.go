@@ -1,0 +1,145 @@
+package gofer
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"gvisor.dev/gvisor/pkg/abi/linux"
+	"gvisor.dev/gvisor/pkg/lisafs"
+	"gvisor.dev/gvisor/pkg/log"
+	"gvisor.dev/gvisor/pkg/seccomp"
+	"gvisor.dev/gvisor/pkg/unet"
+	"gvisor.dev/gvisor/runsc/config"
+	"gvisor.dev/gvisor/runsc/fsgofer"
+	"gvisor.dev/gvisor/runsc/fsgofer/filter"
+
+	"github.com/meshswarm/meshswarm/agent/internal/owners"
+)
+
+// Mount is what the sentry gets over one connection.
+type Mount struct {
+	// Source is an O_PATH descriptor of the directory, file or socket.
+	Source int `json:"source"`
+	// Conn is a SOCK_STREAM socket to the sentry.
+	Conn     int  `json:"conn"`
+	ReadOnly bool `json:"read_only,omitempty"`
+	// Volume: the owner is recorded even if it is that of Config, which may be another for the volume's next task.
+	// Other mounts are the user's own directories, and get as few attributes as possible.
+	Volume bool `json:"volume,omitempty"`
+}
+
+// Config is what a process serves.
+type Config struct {
+	// UID and GID own those of the account's files that have no record. The files of other accounts are nobody's.
+	UID uint32 `json:"uid"`
+	GID uint32 `json:"gid"`
+	// Real: the process may chown. Owners and modes are the machine's, and nothing is recorded.
+	Real bool `json:"real,omitempty"`
+	// Sockets: the process may connect to Unix sockets and bind them. Otherwise the sentry keeps those that it binds to
+	// itself.
+	Sockets bool    `json:"sockets,omitempty"`
+	Mounts  []Mount `json:"mounts"`
+}
+
+// server is what the mounts of a process share.
+type server struct {
+	Config
+	account owners.Owner // the process' own IDs
+
+	// changing is held while a record or a real mode is read and written back.
+	changing sync.Mutex
+	// given has a given for the inode of each link, pipe and socket that the task has made or given away.
+	given sync.Map
+}
+
+func newServer(c Config) *server {
+	return &server{Config: c, account: owners.Owner{UID: uint32(unix.Geteuid()), GID: uint32(unix.Getegid())}}
+}
+
+// Serve returns when the sentry has closed all connections. It takes over the process: it changes the umask and the
+// working directory, and installs a seccomp filter that allows little else.
+func Serve(c Config) error { return serve(c, installFilter) }
+
+func serve(c Config, confine func(sockets bool) error) error {
+	unix.Umask(0) // the sentry applies the task's
+	if err := unix.Chdir("/proc/self/fd"); err != nil {
+		return fmt.Errorf("enter /proc/self/fd: %w", err)
+	}
+	s, files := newServer(c), lisafs.NewServer()
+	var all []*lisafs.Connection
+	for i, m := range c.Mounts {
+		socket, err := unet.NewSocket(m.Conn)
+		if err != nil {
+			return fmt.Errorf("serve mount %d: %w", i, err)
+		}
+		conn, err := files.CreateConnection(socket, fmt.Sprint("/", i), fsgofer.ConnectionOpts(m.ReadOnly), s.mount(m))
+		if err != nil {
+			return fmt.Errorf("serve mount %d: %w", i, err)
+		}
+		all = append(all, conn)
+	}
+	if err := confine(c.Sockets); err != nil {
+		return fmt.Errorf("install the file server's seccomp filter: %w", err)
+	}
+	for _, conn := range all {
+		files.StartConnection(conn)
+	}
+	files.Wait()
+	return nil
+}
+
+func installFilter(sockets bool) error {
+	time.AfterFunc(time.Hour, func() {}).Stop() // Go makes its epoll with the first timer, which the filter forbids
+	defer log.SetTarget(log.Log().Emitter)
+	log.SetLevel(log.Warning)
+	log.SetTarget(&log.MultiEmitter{}) // gVisor warns about each filter that it has not compiled in advance
+	return filter.Install(filter.Options{
+		UDSOpenEnabled:   sockets,
+		UDSCreateEnabled: sockets,
+		CgoEnabled:       config.CgoEnabled,
+		ExtraRules:       []seccomp.SyscallRules{extraRules()},
+	})
+}
+
+// extraRules are the calls that gVisor's own server does without. They follow the links in /proc/self/fd.
+func extraRules() seccomp.SyscallRules {
+	return seccomp.MakeSyscallRules(map[uintptr]seccomp.SyscallRule{
+		unix.SYS_GETXATTR:    seccomp.MatchAll{},
+		unix.SYS_SETXATTR:    seccomp.MatchAll{},
+		unix.SYS_LISTXATTR:   seccomp.MatchAll{},
+		unix.SYS_REMOVEXATTR: seccomp.MatchAll{},
+		unix.SYS_LINKAT: seccomp.PerArg{
+			seccomp.AnyValue{}, seccomp.AnyValue{}, seccomp.NonNegativeFD{}, seccomp.AnyValue{},
+			seccomp.EqualTo(unix.AT_SYMLINK_FOLLOW),
+		},
+	})
+}
+
+// mount is a lisafs.ConnectionImpl. It supports the messages that gVisor's own does.
+type mount struct {
+	lisafs.ConnectionImpl
+	*server
+	config Mount
+}
+
+func (s *server) mount(m Mount) *mount { return &mount{fsgofer.NewConnectionImpl(nil), s, m} }
+
+// Mount implements lisafs.ConnectionImpl.
+func (m *mount) Mount(c *lisafs.Connection, node *lisafs.Node) (*lisafs.ControlFD, lisafs.Statx, int, error) {
+	fd, err := unix.Dup(m.config.Source)
+	if err != nil {
+		return nil, lisafs.Statx{}, -1, err
+	}
+	f, st, err := m.newFile(fd, nil)
+	if err != nil {
+		return nil, st, -1, err
+	}
+	node.IncRef()
+	f.Init(c, node, linux.FileMode(st.Mode), f)
+	return f.FD(), st, -1, nil
+}
+
+// defaultOwner owns the account's files that have no record.
+func (s *server) defaultOwner() owners.Owner { return owners.Owner{UID: s.UID, GID: s.GID} }

@@ -1,0 +1,141 @@
+// Package owners keeps the owner and the mode of a file in an extended attribute, for accounts that have a single user.
+//
+// Such an account cannot give a file away, and must not let a task make a set-user-ID program of its own. Without
+// capabilities it cannot even read its own file of mode 0000. So the file belongs to the account and stays readable to
+// it, and the attribute has a Record of what tasks see. gVisor's file server, the copier of volumes and the adoption of
+// volumes all use it.
+//
+// The real mode is the task's wherever it can be, since other programs on the machine see only that. A recorded mode
+// counts only while the real one is what it was then, so a chmod on the machine takes effect.
+//
+// Only regular files and directories can have the attribute. Links, pipes and sockets belong to the recorded owner of
+// their directory.
+//
+// The functions follow a link at the end of a path: callers pass a descriptor's name in /proc/self/fd.
+package owners
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// Attribute is the name of the extended attribute.
+const Attribute = "user.meshswarm"
+
+// maxValue is the kernel's limit for a value, and for a list of names.
+const maxValue = 64 << 10
+
+// ErrNotKept means that the file or its file system takes no attribute.
+var ErrNotKept = errors.New("the file cannot keep an owner")
+
+// Path returns the path of an open file, which may be an O_PATH descriptor.
+func Path(fd int) string { return fmt.Sprint("/proc/self/fd/", fd) }
+
+// CanKeep reports whether a file with this st_mode is of a type that has attributes.
+func CanKeep(actual uint32) bool { return isDir(actual) || actual&unix.S_IFMT == unix.S_IFREG }
+
+func isDir(actual uint32) bool { return actual&unix.S_IFMT == unix.S_IFDIR }
+
+// Read returns the record of a file whose st_mode is actual. If it has none, the result has only its real mode. The
+// error is EACCES if there is a record that only Unlock makes readable.
+func Read(path string, actual uint32) (r Record, found bool, err error) {
+	value := make([]byte, 128)
+	n, err := unix.Getxattr(path, Attribute, value)
+	if errors.Is(err, unix.ERANGE) {
+		value = make([]byte, maxValue)
+		n, err = unix.Getxattr(path, Attribute, value)
+	}
+	if errors.Is(err, unix.ENODATA) || refused(err) || errors.Is(err, unix.EACCES) && !listed(path) {
+		err = nil
+	}
+	r, found = Parse(value[:max(n, 0)], actual)
+	return r, found, err
+}
+
+// listed reports whether a file has the attribute. That takes no permission.
+func listed(path string) bool {
+	names := make([]byte, maxValue)
+	n, _ := unix.Listxattr(path, names)
+	return slices.Contains(strings.Split(string(names[:max(n, 0)]), "\x00"), Attribute)
+}
+
+func refused(err error) bool { return errors.Is(err, unix.ENOTSUP) || errors.Is(err, unix.EPERM) }
+
+// harmless returns a mode without the bits that would run a program as the account.
+func harmless(mode, actual uint32) uint32 {
+	if isDir(actual) {
+		return mode & 0o3777
+	}
+	return mode & 0o1777
+}
+
+// forOwner returns the bits that let the owner of a file read it (0o400) or also write it (0o600).
+func forOwner(bits, actual uint32) uint32 {
+	if isDir(actual) {
+		return bits | 0o100
+	}
+	return bits
+}
+
+// Write gives a record to one of the account's files, whose st_mode is actual, and sets the real mode. If implied is
+// the record's owner and the real mode says the rest, the file is left without the attribute. With ErrNotKept the file
+// has only got the mode, without the bits that set a user or a group.
+func Write(path string, actual uint32, r Record, implied *Owner) error {
+	now, mode := actual&0o7777, harmless(r.Mode, actual)|forOwner(0o400, actual)
+	change := func() error { return unix.Setxattr(path, Attribute, r.Encode(mode), 0) }
+	if implied != nil && *implied == r.Owner && mode == r.Mode && r.Device == 0 && len(r.Xattrs) == 0 {
+		change = func() error {
+			if _, found, err := Read(path, actual); !found && err == nil {
+				return nil
+			}
+			return unix.Removexattr(path, Attribute)
+		}
+	}
+	err := error(unix.EPERM)
+	if CanKeep(actual) {
+		err = change()
+	}
+	if errors.Is(err, unix.EACCES) && unix.Chmod(path, now|0o200) == nil {
+		now |= 0o200
+		err = change()
+	}
+	if refused(err) {
+		mode, err = harmless(r.Mode, actual), ErrNotKept
+	} else if err != nil {
+		mode = actual & 0o7777
+	}
+	if mode != now {
+		if err := unix.Chmod(path, mode); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+// Unlock lets the account read and write one of its files, whatever the mode is. If the file may be given a record,
+// that keeps the mode, and the file stays unlocked; owner is for a file that had none. Otherwise, and if owner is nil,
+// the mode is wrong until the caller calls relock. Unlock does nothing to the files of others.
+func Unlock(path string, owner *Owner) (relock func()) {
+	var st unix.Stat_t
+	if unix.Stat(path, &st) != nil || st.Mode&unix.S_IFMT == unix.S_IFLNK {
+		return func() {}
+	}
+	was := st.Mode & 0o7777
+	open := was | forOwner(0o600, st.Mode)
+	if open == was || unix.Chmod(path, open) != nil {
+		return func() {}
+	}
+	if r, found, err := Read(path, st.Mode); owner != nil && err == nil {
+		if !found {
+			r.Owner = *owner
+		}
+		if unix.Setxattr(path, Attribute, r.Encode(open), 0) == nil {
+			return func() {}
+		}
+	}
+	return func() { _ = unix.Chmod(path, was) } // it has just been allowed
+}
