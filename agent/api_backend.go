@@ -275,6 +275,7 @@ func (d *daemon) newAPI() (*api.Server, error) {
 		Usage:        d.usage(),
 		DataDir:      d.cfg.DataDir,
 		StartError:   d.builtin.startError,
+		Doctor:       d.doctor(),
 		LogFile:      d.cfg.LogFile,
 		Version:      d.cfg.Version,
 		Logger:       d.cfg.Logger,

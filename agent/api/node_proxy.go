@@ -20,6 +20,9 @@ import (
 // archiveLevel is that of the first binary that exports and imports volumes.
 const archiveLevel = 3
 
+// doctorLevel is that of the first binary that checks its machine on request.
+const doctorLevel = 4
+
 func isArchive(path string) bool {
 	return path == ownapi.PathNodeExport || path == ownapi.PathNodeImport
 }
@@ -56,6 +59,8 @@ func (s *Server) nodeHandler(path string) nodeHandler {
 		return s.serveUpgrade
 	case ownapi.PathNodeCheck:
 		return s.serveCheck
+	case ownapi.PathNodeDoctor:
+		return s.serveDoctor
 	case ownapi.PathNodeExport, ownapi.PathNodeImport:
 		return func(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 			if m, _ := s.cfg.Member(); m.VolumeArchive != nil {
@@ -85,6 +90,18 @@ func (s *Server) serveCheck(ctx context.Context, w http.ResponseWriter, r *http.
 	return httputils.WriteJSON(w, http.StatusOK, found)
 }
 
+// serveDoctor answers ownapi.PathNodeDoctor.
+func (s *Server) serveDoctor(ctx context.Context, w http.ResponseWriter, _ *http.Request) error {
+	if s.cfg.Doctor == nil {
+		return apierr.Unavailable("this node was not started by `meshswarm up`, and cannot check its machine")
+	}
+	found, err := s.cfg.Doctor(ctx)
+	if err != nil {
+		return err
+	}
+	return httputils.WriteJSON(w, http.StatusOK, found)
+}
+
 // onNode has the node {id} answer a path. "self" needs no manager and no swarm. ifDown is advice for a node that is
 // down, and ifOld says what the program of 0.1 cannot do.
 func (s *Server) onNode(path, ifDown, ifOld string) httputils.APIFunc {
@@ -109,7 +126,8 @@ func (s *Server) onNode(path, ifDown, ifOld string) httputils.APIFunc {
 			return apierr.Unavailable("node %s is down: %s", n.Name(), ifDown)
 		case state.ProgramOf(n.Description).Version == "",
 			state.ProgramOf(n.Description).Level < archiveLevel && isArchive(path),
-			state.ProgramOf(n.Description).Level < state.ProjectLevel && path == ownapi.PathNodeCheck:
+			state.ProgramOf(n.Description).Level < state.ProjectLevel && path == ownapi.PathNodeCheck,
+			state.ProgramOf(n.Description).Level < doctorLevel && path == ownapi.PathNodeDoctor:
 			return apierr.NotSupported("the node's program is too old to %s", ifOld)
 		default:
 			return proxyToNode(w, r, m.Dialer, n, strings.TrimPrefix(path, ownapi.PathNode))

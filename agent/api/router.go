@@ -111,6 +111,7 @@ func (s *Server) allRoutes() []route {
 	onNode(http.MethodPost, ownapi.PathNodeExport, "its volumes cannot be read", "export volumes")
 	onNode(http.MethodPut, ownapi.PathNodeImport, "choose another one with --node", "import volumes")
 	onNode(http.MethodPost, ownapi.PathNodeCheck, "it cannot say what it has", "check a stack")
+	onNode(http.MethodGet, ownapi.PathNodeDoctor, "it cannot check its machine", "check its machine for another node")
 	add(http.MethodGet, ownapi.PathSelf, byNode, s.describeCaller)
 	add(http.MethodGet, ownapi.PathAuthority, byNode, s.probeCA)
 	add(http.MethodGet, ownapi.PathEngine, byNode, s.engineAddr)

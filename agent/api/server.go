@@ -73,6 +73,8 @@ type Config struct {
 	DataDir string
 	// StartError returns Machine.StartError; it may be nil.
 	StartError func() string
+	// Doctor runs the checks of `meshswarm doctor` on this machine. If it is nil, this is not supported.
+	Doctor func(context.Context) ([]ownapi.Finding, error)
 	// LogFile is the node's log.
 	LogFile string
 	// Version is meshswarm's own.

@@ -8,9 +8,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/cmd/internal/checkup"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	"github.com/meshswarm/meshswarm/cmd/internal/node"
 )
 
 const (
@@ -30,36 +29,17 @@ func localCommands(p *command.Program, _ nodeFunc) func(name string) *cli.Comman
 		"down":      "run it there; `meshswarm stack rm` removes a stack",
 		"lab":       "run it on a Linux machine or in a virtual one",
 		"leave":     "run it there, or `meshswarm --host ssh://user@machine swarm leave` here",
-		"doctor":    "run it there, or `meshswarm status` and `meshswarm doctor network` here",
 		"uninstall": "run it there, or delete this binary's file to remove it here",
 	}
 	return func(name string) *cli.Command {
+		if name == "doctor" {
+			return checkup.Command(p, nil)
+		}
 		refusal := fmt.Errorf("`meshswarm %s` is for the Linux machine of a node, and this binary has no node: %s",
 			name, cmp.Or(instead[name], "log in there, and run it"))
-		if name == "doctor" {
-			return doctorCommand(p, refusal)
-		}
 		return &cli.Command{
 			Name: name, Usage: "(Only on the machine of a node)", SkipFlagParsing: true, Hidden: name == "enroll",
 			Action: func(*cli.Context) error { return refusal },
 		}
-	}
-}
-
-// doctorCommand is the form of `doctor` that only talks to a node.
-func doctorCommand(p *command.Program, refusal error) *cli.Command {
-	format := "table"
-	return &cli.Command{
-		Name: "doctor", Usage: "Show how a node reaches each of the others", ArgsUsage: "network",
-		Flags: []cli.Flag{flags.String(&format, "format", `Format the output: "table" or "json"`)},
-		Action: func(c *cli.Context) error {
-			switch {
-			case c.NArg() != 1 || c.Args().First() != "network":
-				return refusal
-			case format != "table" && format != "json":
-				return command.UsageError(c.Command.HelpName, "format %q: write table or json", format)
-			}
-			return node.ShowPaths(c.Context, p, format == "json")
-		},
 	}
 }

@@ -133,6 +133,9 @@ func TestFromLaptop(t *testing.T) {
 		}
 	}
 	wantText(t, laptop.Must(t, "meshswarm node inspect -f '{{.Description.Engine.Labels.place}}' node3"), "lab")
+	// The node behind the NAT has opened its low ports, unlike the laptop.
+	checked, _ := laptop.Run("meshswarm doctor node3 | tr -s ' '")
+	wantText(t, checked, "node3 ok published ports all\n", "node3 ok node worker ")
 
 	root, err := (&images.Builder{Dir: "bin/images"}).File(images.Web)
 	if err != nil {

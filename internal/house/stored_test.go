@@ -21,7 +21,7 @@ var otherJSON = map[string]string{
 	"images.manifestOrIndex": "the format of images",
 	"engine.runtimeStats":    "the output of OCI runtimes",
 	"dashboard":              "between a page and the program that has served it",
-	"doctor.finding":         "output for users, which the scripts of the command line check",
+	"checkup.Line":           "output for users, which the scripts of the command line check",
 	"health.Problem":         "output for users, which the scripts of the command line check",
 	"local.readyMessage":     "between two processes of the same program",
 	"copier":                 "between two processes of the same program",

@@ -33,6 +33,7 @@ const (
 	PathNodeExport  = PathNode + "/export"
 	PathNodeImport  = PathNode + "/import"
 	PathNodeCheck   = PathNode + "/check"
+	PathNodeDoctor  = PathNode + "/doctor"
 	PathTask        = "/meshswarm/tasks/{id}/{path...}"
 
 	PathResolve = "/meshswarm/networks/{id}/resolve"

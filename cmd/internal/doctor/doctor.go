@@ -1,42 +1,28 @@
 // Package doctor checks this machine and its node, and writes support bundles. The checks run concurrently. It needs
-// Linux.
+// Linux; package checkup has the command line, and asks other machines.
 package doctor
 
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"strings"
 	"sync"
-	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/cmd/internal/checkup"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	"github.com/meshswarm/meshswarm/cmd/internal/node"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // finding is the result of one of the doctor's checks.
-type finding struct {
-	Check string
-	// State is "ok", "limited" (it works, with restrictions) or "broken".
-	State string
-	// Found is what the check found, and what that means for the node.
-	Found string
-	// Fix is a command, or a few words, that remove the restriction.
-	Fix string `json:",omitempty"`
-}
+type finding ownapi.Finding
 
-const (
-	stateOK      = "ok"
-	stateLimited = "limited"
-	stateBroken  = "broken"
-)
+const stateOK, stateLimited, stateBroken = ownapi.FindingOK, ownapi.FindingLimited, ownapi.FindingBroken
 
 // doctorTimeout limits a check, because a faulty machine may not answer. It is longer than the 10 s after which a
 // manager reports that it has no leader.
@@ -47,6 +33,9 @@ type doctor struct {
 	p       *command.Program
 	dataDir string
 	engine  string // the value of --docker-host
+	// namesDir: --data-dir was given. socket is that of its node, unless the user has named one.
+	namesDir bool
+	socket   string
 	// node is the answer of the running node; empty if none answers.
 	node ownapi.Machine
 }
@@ -55,7 +44,7 @@ type doctor struct {
 // default folder.
 func (d *doctor) fetchMachine(ctx context.Context) {
 	node, err := d.p.Client()
-	if err != nil || strings.HasPrefix(node.DaemonHost(), "tcp://") { // a node of another machine
+	if err != nil {
 		return
 	}
 	defer node.Close()
@@ -66,53 +55,53 @@ func (d *doctor) fetchMachine(ctx context.Context) {
 
 // Command is `doctor`.
 func Command(p *command.Program) *cli.Command {
-	d := doctor{p: p, dataDir: command.DefaultDataDir()}
-	var format string
-	return &cli.Command{
-		Name: "doctor", Usage: "Check what this machine offers a node, and how to fix what is missing",
-		ArgsUsage: "[network]",
-		Description: "It works without a node, and with a faulty one. The exit code is 1 if something is broken, not " +
-			"if it is only limited. With \"network\" it shows how this node reaches each of the others: directly, or " +
-			"through a manager if no UDP passes between the two machines.",
-		Flags: []cli.Flag{
-			flags.String(&d.dataDir, "data-dir", "Directory of the node's data"),
-			flags.String(&d.engine, "docker-host", "Docker engine that runs the tasks (default: the node's)"),
-			flags.String(&format, "format", `Format the output: "table" or "json"`),
-		},
-		Action: func(c *cli.Context) error {
-			network := c.NArg() == 1 && c.Args().First() == "network"
-			if err := command.NoArgs(c); err != nil && !network {
-				return err
-			}
-			if format != "" && format != "table" && format != "json" {
-				return command.UsageError(c.Command.HelpName, "format %q: write table or json", format)
-			}
-			socket := ""
-			if c.IsSet("data-dir") && !p.NamesNode() {
-				if last, err := datadir.LastOwner(d.dataDir); err == nil && last.Socket != "" {
-					socket, p.Host = last.Socket, "unix://"+last.Socket
-				}
-			}
-			if network {
-				return node.ShowPaths(c.Context, p, format == "json")
-			}
-			d.fetchMachine(c.Context)
-			if !c.IsSet("data-dir") {
-				d.dataDir = cmp.Or(d.node.DataDir, d.dataDir)
-			}
-			found := d.runChecks(c.Context)
-			for i := range found {
-				found[i].Fix = command.ForNode(found[i].Fix, d.dataDir, socket)
-			}
-			return printFindings(p, found, format == "json")
-		},
+	return checkup.Command(p, &doctor{p: p, dataDir: command.DefaultDataDir()})
+}
+
+// Flags implements checkup.Machine.
+func (d *doctor) Flags() []cli.Flag {
+	return []cli.Flag{
+		flags.String(&d.dataDir, "data-dir", "Directory of the node's data"),
+		flags.String(&d.engine, "docker-host", "Docker engine that runs the tasks (default: the node's)"),
 	}
+}
+
+// Select implements checkup.Machine. Its flags name this machine, even if other commands go elsewhere.
+func (d *doctor) Select(c *cli.Context) bool {
+	p := d.p
+	d.namesDir = c.IsSet("data-dir")
+	if !strings.HasPrefix(p.Address(), "unix://") {
+		if !d.namesDir && !c.IsSet("docker-host") || c.NArg() > 0 && p.NamesNode() {
+			return false
+		}
+		fmt.Fprintf(p.Err, "note: with --data-dir or --docker-host this machine is checked, and not %s\n", p.Address())
+		p.Host, p.Context = "unix://"+command.AccountSocket(), ""
+	} else if p.NamesNode() {
+		return true
+	}
+	if last, err := datadir.LastOwner(d.dataDir); d.namesDir && err == nil && last.Socket != "" {
+		d.socket, p.Host = last.Socket, "unix://"+last.Socket
+	}
+	return true
+}
+
+// Check implements checkup.Machine.
+func (d *doctor) Check(ctx context.Context) (lines []checkup.Line) {
+	d.fetchMachine(ctx)
+	if !d.namesDir {
+		d.dataDir = cmp.Or(d.node.DataDir, d.dataDir)
+	}
+	for _, f := range d.runChecks(ctx) {
+		f.Fix = command.ForNode(f.Fix, d.dataDir, d.socket)
+		lines = append(lines, checkup.Line{Finding: ownapi.Finding(f)})
+	}
+	return lines
 }
 
 // runChecks runs all checks at once, and returns their findings in the order of the list.
 func (d *doctor) runChecks(ctx context.Context) []finding {
 	checks := []func(context.Context) []finding{checkProgram, d.checkTasks}
-	if d.node.StartError == "" || !d.node.Drained { // what only containers need
+	if d.node.StartError == "" || !d.node.Drained || d.engine != "" { // what only containers need
 		checks = append(checks, d.checkEngine, d.checkRuntime, d.checkDevice, d.checkRootless, checkNamespaces,
 			d.checkCgroups)
 	}
@@ -133,37 +122,6 @@ func (d *doctor) runChecks(ctx context.Context) []finding {
 		out = append(out, f...)
 	}
 	return out
-}
-
-func printFindings(p *command.Program, all []finding, asJSON bool) error {
-	broken := 0
-	for _, f := range all {
-		if f.State == stateBroken {
-			broken++
-		}
-	}
-	if asJSON {
-		e := json.NewEncoder(p.Out)
-		e.SetIndent("", "    ")
-		if err := e.Encode(all); err != nil {
-			return err
-		}
-	} else {
-		w := tabwriter.NewWriter(p.Out, 0, 0, 2, ' ', 0)
-		for _, f := range all {
-			fmt.Fprintf(w, "%s\t%s\t%s\n", f.State, f.Check, strings.ReplaceAll(f.Found, "\n", " "))
-			if f.Fix != "" {
-				fmt.Fprintf(w, "\t\t-> %s\n", f.Fix)
-			}
-		}
-		if err := w.Flush(); err != nil {
-			return err
-		}
-	}
-	if broken > 0 {
-		return &command.StatusError{Code: 1}
-	}
-	return nil
 }
 
 func oneFinding(check, state, fix, format string, args ...any) []finding {

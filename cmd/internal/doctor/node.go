@@ -20,6 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/cmd/internal/checkup"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -251,30 +252,11 @@ func checkQuorum(ctx context.Context, node *client.Client) []finding {
 	if err != nil {
 		return oneFinding(check, stateBroken, command.LostMajority, "%v", err)
 	}
-	return slices.Concat(checkManagers(nodes), checkVersions(nodes), checkNodes(nodes))
-}
-
-func checkManagers(nodes []swarm.Node) []finding {
-	const check = "managers"
-	all, reachable := 0, 0
-	for _, n := range nodes {
-		if n.ManagerStatus != nil {
-			all++
-			if n.ManagerStatus.Reachability == swarm.ReachabilityReachable {
-				reachable++
-			}
-		}
+	var found []finding
+	for _, f := range checkup.CheckSwarm(nodes) {
+		found = append(found, finding(f))
 	}
-	spare := reachable - (all/2 + 1)
-	switch {
-	case reachable < all:
-		return oneFinding(check, stateLimited, "meshswarm node ls shows which",
-			"%d of %d are reachable: %d more may be lost", reachable, all, max(spare, 0))
-	case spare < 1 && len(nodes) >= 3:
-		return oneFinding(check, stateLimited, "meshswarm node promote NODE, until there are three",
-			"%d, so none may be lost", all)
-	}
-	return oneFinding(check, stateOK, "", "%d, of which %d may be lost", all, spare)
+	return found
 }
 
 func (d *doctor) checkPeers(ctx context.Context, node *client.Client) []finding {

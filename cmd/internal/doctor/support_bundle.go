@@ -16,6 +16,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/cmd/internal/checkup"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
@@ -41,11 +42,8 @@ func SupportBundleCommand(p *command.Program) *cli.Command {
 			"keys, and no values of\n" +
 			"environment variables, arguments, options and labels. Look into it before you send it: it does have " +
 			"names and addresses.",
-		Flags: []cli.Flag{
-			flags.String(&d.dataDir, "data-dir", "Directory of the node's data"),
-			flags.String(&d.engine, "docker-host", "Docker engine that runs the tasks (default: the node's)"),
-			flags.String(&output, "output,o", "File to write (default: meshswarm-support-TIME.tar.gz here)"),
-		},
+		Flags: append(d.Flags(),
+			flags.String(&output, "output,o", "File to write (default: meshswarm-support-TIME.tar.gz here)")),
 		Action: func(c *cli.Context) error {
 			if err := command.NoArgs(c); err != nil {
 				return err
@@ -57,7 +55,7 @@ func SupportBundleCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return fmt.Errorf("write the bundle: %w", err)
 			}
-			err = d.bundle(c.Context, f)
+			err = d.bundle(c.Context, f, d.Select(c))
 			if cerr := f.Close(); err == nil {
 				err = cerr
 			}
@@ -71,8 +69,9 @@ func SupportBundleCommand(p *command.Program) *cli.Command {
 	}
 }
 
-// bundle writes everything that is available. For the rest it writes the error instead.
-func (d *doctor) bundle(ctx context.Context, w io.Writer) error {
+// bundle writes everything that is available. For the rest it writes the error instead. here: the node is on this
+// machine.
+func (d *doctor) bundle(ctx context.Context, w io.Writer, here bool) error {
 	packed := gzip.NewWriter(w)
 	archive := tar.NewWriter(packed)
 	add := func(name string, data []byte) error {
@@ -87,7 +86,15 @@ func (d *doctor) bundle(ctx context.Context, w io.Writer) error {
 		}
 		return err
 	}
-	report, err := json.MarshalIndent(d.runChecks(ctx), "", "  ")
+	var found any
+	if here {
+		found = d.Check(ctx)
+	} else if lines, err := checkup.CheckNodes(ctx, d.p, nil); err != nil {
+		found = err.Error()
+	} else {
+		found = lines
+	}
+	report, err := json.MarshalIndent(found, "", "  ")
 	if err == nil {
 		err = add("doctor.json", report)
 	}
@@ -104,10 +111,11 @@ func (d *doctor) bundle(ctx context.Context, w io.Writer) error {
 			return err
 		}
 	}
-	// the log of up --detach
-	if err := add("node.log", redactTokens([]byte(local.Tail(filepath.Join(d.dataDir, "log"), 0,
-		maxBundledLog)))); err != nil {
-		return err
+	if here { // the log of up --detach
+		log := local.Tail(filepath.Join(d.dataDir, "log"), 0, maxBundledLog)
+		if err := add("node.log", redactTokens([]byte(log))); err != nil {
+			return err
+		}
 	}
 	if err := archive.Close(); err != nil {
 		return err

@@ -1,0 +1,147 @@
+package checkup
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/node"
+	"github.com/meshswarm/meshswarm/internal/health"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
+
+// Line is a finding and what it is about.
+type Line struct {
+	// Node is the name of a node, or wholeSwarm. It is empty if only this machine was checked.
+	Node string `json:",omitempty"`
+	ownapi.Finding
+}
+
+// wholeSwarm stands in the place of a node's name. No host name has parentheses.
+const wholeSwarm = "(swarm)"
+
+// Machine is the machine that the command runs on, in a binary that can be a node.
+type Machine interface {
+	// Flags are the options that describe it.
+	Flags() []cli.Flag
+	// Select reports whether the command is about this machine, and if so, has the command talk to its node.
+	Select(c *cli.Context) bool
+	// Check returns the findings about it and its node.
+	Check(ctx context.Context) []Line
+}
+
+// Command is `doctor`. here is nil in a binary without a node.
+func Command(p *command.Program, here Machine) *cli.Command {
+	var format string
+	var ofMachine []cli.Flag
+	if here != nil {
+		ofMachine = here.Flags()
+	}
+	return &cli.Command{
+		Name: "doctor", Usage: "Check what a machine offers a node, and how to fix what is missing",
+		ArgsUsage: "[network|NODE...]",
+		Description: "Without names it checks this machine, even if it has no node or a faulty one; or all nodes, if " +
+			"commands go to a swarm on other machines. The exit code is 1 if something is broken, not if it is only " +
+			"limited. With \"network\" it shows how this node reaches each of the others: directly, or through a " +
+			"manager if no UDP passes between the two machines.",
+		Flags: append(ofMachine, flags.String(&format, "format", `Format the output: "table" or "json"`)),
+		Action: func(c *cli.Context) error {
+			names, asJSON := c.Args().Slice(), format == "json"
+			if format != "" && format != "table" && !asJSON {
+				return command.UsageError(c.Command.HelpName, "format %q: write table or json", format)
+			}
+			network := slices.Equal(names, []string{"network"})
+			for _, f := range ofMachine {
+				if name := f.Names()[0]; c.IsSet(name) && len(names) > 0 && !network {
+					return command.UsageError(c.Command.HelpName, "--%s is about this machine: leave it out to "+
+						"check a node by its name", name)
+				}
+			}
+			local := here != nil && here.Select(c)
+			switch {
+			case network:
+				return node.ShowPaths(c.Context, p, asJSON)
+			case local && len(names) == 0:
+				return report(p.Out, here.Check(c.Context), asJSON)
+			}
+			lines, err := CheckNodes(c.Context, p, names)
+			if err != nil {
+				return err
+			}
+			return report(p.Out, lines, asJSON)
+		},
+	}
+}
+
+// report prints the lines. It returns an error without a text if something is broken.
+func report(w io.Writer, lines []Line, asJSON bool) (err error) {
+	if asJSON {
+		e := json.NewEncoder(w)
+		e.SetIndent("", "    ")
+		err = e.Encode(lines)
+	} else {
+		err = printTable(w, lines)
+	}
+	if err == nil && slices.ContainsFunc(lines, func(l Line) bool { return l.State == ownapi.FindingBroken }) {
+		return &command.StatusError{Code: 1}
+	}
+	return err
+}
+
+// printTable prints all lines of one machine. Of several it leaves out the checks that have passed, except the one that
+// describes the node: they would bury the others.
+func printTable(w io.Writer, lines []Line) error {
+	machines := map[string]bool{}
+	for _, l := range lines {
+		machines[l.Node] = true
+	}
+	delete(machines, wholeSwarm)
+	var shortened, fixes bool
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	for _, l := range lines {
+		if len(machines) > 1 && l.Node != wholeSwarm && l.State == ownapi.FindingOK && l.Check != checkNode {
+			shortened = true
+			continue
+		}
+		about := ""
+		if l.Node != "" {
+			about = l.Node + "\t"
+		}
+		fmt.Fprintf(table, "%s%s\t%s\t%s\n", about, l.State, l.Check, strings.ReplaceAll(l.Found, "\n", " "))
+		if l.Fix != "" {
+			fmt.Fprintf(table, "%s\t\t-> %s\n", about, l.Fix)
+			fixes = fixes || about != "" && l.Node != wholeSwarm
+		}
+	}
+	if shortened || fixes {
+		fmt.Fprintln(table)
+	}
+	if fixes {
+		fmt.Fprintln(table, "Apply a fix on the machine that its line names; `meshswarm node` commands need a manager.")
+	}
+	if shortened {
+		fmt.Fprintln(table, "`meshswarm doctor NODE` also shows the checks that have passed.")
+	}
+	return table.Flush()
+}
+
+// lineOf returns a finding about a node as plain text, whatever the node has sent.
+func lineOf(node string, f ownapi.Finding) Line {
+	if f.State != ownapi.FindingOK && f.State != ownapi.FindingLimited {
+		f.State = ownapi.FindingBroken
+	}
+	f.Check, f.Found, f.Fix = health.OneLine(f.Check), health.OneLine(f.Found), health.OneLine(f.Fix)
+	return Line{health.OneLine(node), f}
+}
+
+func finding(check, state, fix, format string, args ...any) []ownapi.Finding {
+	return []ownapi.Finding{{Check: check, State: state, Found: fmt.Sprintf(format, args...), Fix: fix}}
+}

@@ -1,0 +1,163 @@
+package checkup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"sort"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"github.com/fvbommel/sortorder"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
+
+const (
+	// askTimeout limits a request. A node's checks take at most half of it.
+	askTimeout = time.Minute
+	// atOnce is how many nodes are asked at the same time.
+	atOnce = 16
+	// self is the node that the command talks to. It answers without a leader, and without a swarm.
+	self = "self"
+	// checkNode is the check that says whether a node runs, and as what.
+	checkNode = "node"
+)
+
+// target is a node to ask.
+type target struct{ id, name string }
+
+// CheckNodes has the named nodes check their machines. Without names it asks all nodes, and checks the swarm, too. A
+// node that cannot be asked is a finding; the error is that of the node which the command talks to, or of a name.
+func CheckNodes(ctx context.Context, p *command.Program, names []string) (lines []Line, err error) {
+	node, err := p.Client()
+	if err != nil {
+		return nil, err
+	}
+	defer node.Close()
+	own, err := ownapi.New(node).Machine(ctx)
+	if err != nil && ownapi.StatusOf(err) != http.StatusNotFound { // 0.1 lacks the route
+		return nil, err
+	}
+	first := target{self, cmp.Or(own.Hostname, self)}
+	var targets []target
+	for _, name := range names {
+		t := target{name, name}
+		if name == self {
+			t = first
+		}
+		if !slices.Contains(targets, t) {
+			targets = append(targets, t)
+		}
+	}
+	if len(names) == 0 {
+		var found []ownapi.Finding
+		targets, found = listNodes(ctx, node, first)
+		for _, f := range found {
+			lines = append(lines, lineOf(wholeSwarm, f))
+		}
+	}
+	answers := make([][]ownapi.Finding, len(targets))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(atOnce)
+	for i, t := range targets {
+		g.Go(func() (err error) {
+			answers[i], err = ask(ctx, node, t)
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	for i, t := range targets {
+		for _, f := range answers[i] {
+			if len(names) > 0 || !slices.Contains(swarmChecks, f.Check) { // each manager repeats those
+				lines = append(lines, lineOf(t.name, f))
+			}
+		}
+	}
+	return lines, nil
+}
+
+// listNodes returns the nodes that can be asked through first, and the findings about the swarm.
+func listNodes(ctx context.Context, node *client.Client, first target) (all []target, found []ownapi.Finding) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	if !command.IsManager(ctx, node) {
+		return []target{first}, finding(checkOthers, ownapi.FindingLimited, "name a manager with --host",
+			"only %s is checked, because it is not a manager", first.name)
+	}
+	nodes, err := node.NodeList(ctx, swarm.NodeListOptions{})
+	if err == nil {
+		for _, n := range nodes {
+			all = append(all, target{n.ID, cmp.Or(n.Description.Hostname, n.ID)})
+		}
+		found = CheckSwarm(nodes)
+	} else {
+		// The list takes a leader. The mesh does not, and the manager remembers who is in it.
+		found = finding(checkManagers, ownapi.FindingBroken, "start the other managers; if they are lost for good, "+
+			"run on "+first.name+": meshswarm swarm init --force-new-cluster", "%s", reason(err))
+		peers, err := ownapi.New(node).Peers(ctx, ownapi.ProbeOptions{})
+		if err != nil {
+			found = append(found, finding(checkOthers, ownapi.FindingLimited, "", "only %s is checked: %s", first.name,
+				reason(err))...)
+		}
+		all = append(all, first)
+		for _, peer := range peers {
+			all = append(all, target{peer.ID, cmp.Or(peer.Hostname, peer.ID)})
+		}
+	}
+	uses := map[string]int{wholeSwarm: 1}
+	for _, t := range all {
+		uses[t.name]++
+	}
+	for i, t := range all {
+		if uses[t.name] > 1 {
+			all[i].name = fmt.Sprintf("%s (%.12s)", t.name, t.id)
+		}
+	}
+	sort.SliceStable(all, func(i, j int) bool { return sortorder.NaturalLess(all[i].name, all[j].name) })
+	return all, found
+}
+
+// ask returns a node's findings, or one that says why there are none.
+func ask(ctx context.Context, node *client.Client, t target) ([]ownapi.Finding, error) {
+	asked, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	found, err := ownapi.New(node).Doctor(asked, t.id)
+	status := ownapi.StatusOf(err)
+	if status == http.StatusNotFound && t.id != self {
+		// Either the node or the route is unknown. This route is older, and needs no leader either.
+		if _, err := ownapi.New(node).Program(asked, t.id, false); ownapi.StatusOf(err) == http.StatusNotFound {
+			return nil, err
+		}
+	}
+	const there = "run meshswarm doctor on its machine"
+	switch {
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	case status == http.StatusBadRequest: // the name fits several nodes
+		return nil, err
+	case status == http.StatusNotFound, status == http.StatusNotImplemented:
+		return finding(checkNode, ownapi.FindingLimited, there+", or upgrade the swarm", "not checked: that takes "+
+			"meshswarm 0.4 on this node, and on the manager that answers"), nil
+	case status == http.StatusForbidden:
+		return finding(checkNode, ownapi.FindingLimited, "", "not checked: only an admin may check a machine"), nil
+	case err != nil:
+		return finding(checkNode, ownapi.FindingBroken, there, "not checked: %s", reason(err)), nil
+	case len(found) == 0:
+		return finding(checkNode, ownapi.FindingBroken, there, "not checked: its answer is empty"), nil
+	}
+	return found, nil
+}
+
+// reason is the text of an error, for the middle of a line.
+func reason(err error) string {
+	return strings.TrimPrefix(err.Error(), "Error response from daemon: ")
+}
