@@ -24,6 +24,9 @@ const (
 	// Packet is an AF_PACKET SOCK_RAW socket with PACKET_VNET_HDR, bound to one end of a veth pair. Its frames also
 	// have an Ethernet header.
 	Packet
+	// SocketPair is a SOCK_SEQPACKET socket whose other end the task's own kernel has. Its frames are those of a TUN.
+	// What the task does not read in time is dropped.
+	SocketPair
 )
 
 // LinkConfig describes the link of one task to one network.

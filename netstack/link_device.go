@@ -52,7 +52,7 @@ func openDevice(cfg *LinkConfig, idle func()) (*device, error) {
 	}
 	d := &device{kind: cfg.Kind, idle: idle}
 	switch cfg.Kind {
-	case TUN:
+	case TUN, SocketPair:
 	case Packet:
 		if len(cfg.MAC) != len(d.to) {
 			cfg.File.Close()
@@ -209,7 +209,7 @@ func (d *device) headerLen() int {
 
 // header writes the frame header of a packet to b, and returns its length.
 func (d *device) header(b []byte, hdr packet.VnetHeader, v6 bool) int {
-	if d.kind == TUN {
+	if d.kind != Packet {
 		hdr.Encode(b)
 		return packet.VnetLen
 	}
@@ -240,7 +240,7 @@ func (d *device) write(p *packet.Packet) error {
 	w := d.writers.Get().(*deviceWrite)
 	defer d.writers.Put(w)
 	w.iov[0] = iovec(frame)
-	return w.run(d.raw, 1)
+	return w.run(d, 1)
 }
 
 // writeParts writes a packet in several parts. The first one has the IP and transport headers.
@@ -255,7 +255,7 @@ func (d *device) writeParts(hdr packet.VnetHeader, parts [][]byte) error {
 	for i, b := range parts {
 		w.iov[i+1] = iovec(b)
 	}
-	return w.run(d.raw, len(parts)+1)
+	return w.run(d, len(parts)+1)
 }
 
 func iovec(b []byte) unix.Iovec {
@@ -294,12 +294,13 @@ func (w *deviceWrite) writev(fd uintptr) {
 }
 
 // run writes without a lock, so several goroutines may be in the kernel at once. It only waits if the device is full,
-// which only happens to sockets.
-func (w *deviceWrite) run(raw syscall.RawConn, n int) error {
+// which only happens to sockets. It does not wait for a SocketPair: that stays full while its task is stopped, and
+// the writer has packets for other tasks, too.
+func (w *deviceWrite) run(d *device, n int) error {
 	w.n = n
-	err := raw.Control(w.attempt)
-	if err == nil && w.err == unix.EAGAIN {
-		err = raw.Write(w.retry)
+	err := d.raw.Control(w.attempt)
+	if err == nil && w.err == unix.EAGAIN && d.kind != SocketPair {
+		err = d.raw.Write(w.retry)
 	}
 	clear(w.iov[:n])
 	if err != nil {

@@ -154,7 +154,7 @@ func (p *proxy) inject(pkts []packet.Packet) {
 	}
 	for i := range pkts {
 		if pkts[i].Vnet.GSO() != unix.VIRTIO_NET_HDR_GSO_UDP_L4 {
-			r.ip.link.deliver(pkts[i].IP)
+			r.ip.link.Deliver(pkts[i].IP)
 			continue
 		}
 		// The stack would take a super-packet of datagrams for one large datagram.
@@ -171,7 +171,7 @@ func (r *proxyRun) injectSplit(p packet.Packet) {
 	defer chunks.Put(chunk)
 	for s.More() {
 		n := s.Next(*chunk)
-		r.ip.link.deliver((*chunk)[:n])
+		r.ip.link.Deliver((*chunk)[:n])
 	}
 }
 
@@ -194,7 +194,9 @@ type proxyRun struct {
 }
 
 func newProxyRun(ctx context.Context, p *proxy, out func([]packet.Packet)) (*proxyRun, error) {
-	ip, err := newIPStack(&stackLink{out: out, toTask: p.toTask, isTask: p.isTask, mtu: uint32(p.cfg.MTU)})
+	link := &stackLink{out: out, toTask: p.toTask, isTask: p.isTask}
+	link.SetMTU(uint32(p.cfg.MTU))
+	ip, err := newIPStack(link)
 	if err != nil {
 		return nil, fmt.Errorf("start the IP stack: %w", err)
 	}

@@ -158,11 +158,12 @@ func (n *testNode) route(pkts []packet.Packet) {
 func (w *testWorld) task(n *testNode, addr string) *testTask {
 	w.t.Helper()
 	t := &testTask{addr: netip.MustParseAddr(addr), in: make(chan []byte, 4096)}
-	link := &stackLink{mtu: DefaultMTU, out: func(pkts []packet.Packet) {
+	link := &stackLink{out: func(pkts []packet.Packet) {
 		for i := range pkts {
 			send(n.in, copyOf(&pkts[i]))
 		}
 	}}
+	link.SetMTU(DefaultMTU)
 	ip, err := newIPStack(link)
 	if err != nil {
 		w.t.Fatal(err)
@@ -174,7 +175,7 @@ func (w *testWorld) task(n *testNode, addr string) *testTask {
 	}
 	w.tasks[t.addr] = t
 	w.t.Cleanup(ip.close)
-	w.pump(t.in, link.deliver)
+	w.pump(t.in, link.Deliver)
 	return t
 }
 

@@ -5,11 +5,10 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
-	"gvisor.dev/gvisor/pkg/buffer"
 	"gvisor.dev/gvisor/pkg/tcpip"
-	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 
+	"github.com/meshswarm/meshswarm/internal/vnet"
 	"github.com/meshswarm/meshswarm/netstack/internal/backlog"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
@@ -17,11 +16,8 @@ import (
 // stackLink is the link endpoint of the stack's NIC. Packets pass it with their virtio-net header, so a connection's
 // 64 KiB segment reaches the task's link in one write. The goroutine that has a packet carries it through, both ways,
 // except for backlogs.
-//
-// It claims RX checksum offload, because a packet of a local task may have a partial checksum, and one from another
-// node was authenticated. It does not claim TX checksum offload: gVisor only sets the virtio-net fields for GSO
-// segments, so a SYN would leave without a checksum.
 type stackLink struct {
+	vnet.Endpoint
 	out func([]packet.Packet) // borrows the packets
 	// toTask, which may be nil, writes a super-packet of n bytes straight from gVisor's buffers. The first part has its
 	// headers. If it returns false, out gets a copy.
@@ -31,10 +27,6 @@ type stackLink struct {
 	// backlogs have packets for tasks, by their connection's hash. A full super-packet is part of a long stream, so its
 	// sender goes on to read the next while another processor writes it. Later packets must not overtake it.
 	backlogs [8]backlog.Queue
-
-	mu         sync.RWMutex
-	mtu        uint32
-	dispatcher stack.NetworkDispatcher
 }
 
 // fullSuperPacket is the size in bytes above which a super-packet counts as full.
@@ -81,7 +73,7 @@ func (l *stackLink) write(pb *stack.PacketBuffer) {
 		*w = linkWrite{}
 		linkWrites.Put(w)
 	}()
-	hdr, parts := vnetHeader(pb), appendParts(w.parts[:0], pb)
+	hdr, parts := vnet.Header(pb), vnet.AppendParts(w.parts[:0], pb)
 	if hdr.GSO() != unix.VIRTIO_NET_HDR_GSO_NONE && l.toTask != nil && len(parts) <= packet.MaxParts &&
 		len(parts[0]) >= int(hdr.HdrLen) && l.toTask(hdr, parts, pb.Size()) {
 		return
@@ -99,124 +91,3 @@ func (l *stackLink) write(pb *stack.PacketBuffer) {
 	l.out(w.pkts[:])
 	packet.ReleaseAll(w.pkts[:])
 }
-
-// appendParts appends the bytes of a packet to parts.
-func appendParts(parts [][]byte, pb *stack.PacketBuffer) [][]byte {
-	views, skip := pb.AsViewList()
-	for v := views.Front(); v != nil; v = v.Next() {
-		b := v.AsSlice()
-		if skip < len(b) {
-			parts = append(parts, b[skip:])
-		}
-		skip = max(0, skip-len(b))
-	}
-	return parts
-}
-
-func vnetHeader(pb *stack.PacketBuffer) packet.VnetHeader {
-	gso := pb.GSOOptions
-	if gso.Type == stack.GSONone || !gso.NeedsCsum {
-		return packet.VnetHeader{}
-	}
-	l3 := len(pb.NetworkHeader().Slice())
-	hdr := packet.VnetHeader{
-		Flags: unix.VIRTIO_NET_HDR_F_NEEDS_CSUM, CsumStart: uint16(l3), CsumOffset: gso.CsumOffset,
-	}
-	if pb.Data().Size() > int(gso.MSS) {
-		hdr.GSOType = unix.VIRTIO_NET_HDR_GSO_TCPV4
-		if gso.Type == stack.GSOTCPv6 {
-			hdr.GSOType = unix.VIRTIO_NET_HDR_GSO_TCPV6
-		}
-		hdr.GSOSize = gso.MSS
-		hdr.HdrLen = uint16(l3 + len(pb.TransportHeader().Slice()))
-	}
-	return hdr
-}
-
-// deliver passes an IP packet to the stack, which copies it.
-func (l *stackLink) deliver(ip []byte) {
-	l.mu.RLock()
-	d := l.dispatcher
-	l.mu.RUnlock()
-	if d == nil || len(ip) == 0 {
-		return
-	}
-	var proto tcpip.NetworkProtocolNumber
-	switch ip[0] >> 4 {
-	case 4:
-		proto = header.IPv4ProtocolNumber
-	case 6:
-		proto = header.IPv6ProtocolNumber
-	default:
-		return
-	}
-	pb := stack.NewPacketBuffer(stack.PacketBufferOptions{Payload: copyForStack(ip)})
-	d.DeliverNetworkPacket(proto, pb)
-	pb.DecRef()
-}
-
-// copyForStack copies a packet. The headers of a TCP super-packet get a buffer of their own, because gVisor copies the
-// one with the IP header once more.
-func copyForStack(ip []byte) buffer.Buffer {
-	headers := 0
-	if len(ip) > packet.SmallSize {
-		if _, h, ok := packet.Parse(ip); ok && h.Proto == unix.IPPROTO_TCP && !h.Frag {
-			headers = h.L4 + int(header.TCP(ip[h.L4:]).DataOffset())
-		}
-	}
-	b := buffer.MakeWithView(buffer.NewViewWithData(ip[headers:]))
-	if headers > 0 {
-		_ = b.Prepend(buffer.NewViewWithData(ip[:headers])) // it only fails if the first buffer has room in front
-	}
-	return b
-}
-
-// MTU implements stack.NetworkLinkEndpoint.
-func (l *stackLink) MTU() uint32 {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return l.mtu
-}
-
-// SetMTU implements stack.NetworkLinkEndpoint.
-func (l *stackLink) SetMTU(mtu uint32) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.mtu = mtu
-}
-
-// Attach implements stack.NetworkLinkEndpoint.
-func (l *stackLink) Attach(d stack.NetworkDispatcher) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.dispatcher = d
-}
-
-// IsAttached implements stack.NetworkLinkEndpoint.
-func (l *stackLink) IsAttached() bool {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return l.dispatcher != nil
-}
-
-// Capabilities implements stack.NetworkLinkEndpoint.
-func (l *stackLink) Capabilities() stack.LinkEndpointCapabilities {
-	return stack.CapabilityRXChecksumOffload
-}
-
-// GSOMaxSize implements stack.GSOEndpoint.
-func (l *stackLink) GSOMaxSize() uint32 { return packet.MaxSize }
-
-// SupportedGSO implements stack.GSOEndpoint.
-func (l *stackLink) SupportedGSO() stack.SupportedGSO { return stack.HostGSOSupported }
-
-// The rest of stack.LinkEndpoint has nothing to do: there is no link layer.
-
-func (l *stackLink) MaxHeaderLength() uint16                 { return 0 }
-func (l *stackLink) LinkAddress() tcpip.LinkAddress          { return "" }
-func (l *stackLink) SetLinkAddress(tcpip.LinkAddress)        {}
-func (l *stackLink) ARPHardwareType() header.ARPHardwareType { return header.ARPHardwareNone }
-func (l *stackLink) AddHeader(*stack.PacketBuffer)           {}
-func (l *stackLink) ParseHeader(*stack.PacketBuffer) bool    { return true }
-func (l *stackLink) Close()                                  {}
-func (l *stackLink) SetOnCloseAction(func())                 {}

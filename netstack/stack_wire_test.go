@@ -45,11 +45,13 @@ func newStackWire(t *testing.T, addrs [2]netip.AddrPort) *stackWire {
 	w := &stackWire{t: t, addrs: addrs}
 	w.carry = func(int, header.TCP) (time.Duration, bool) { return time.Millisecond, true }
 	for i := range w.stacks {
-		ip, err := newIPStackOn(&w.clock, &stackLink{mtu: DefaultMTU, out: func(pkts []packet.Packet) {
+		link := &stackLink{out: func(pkts []packet.Packet) {
 			for _, p := range pkts {
 				w.send(i, p)
 			}
-		}})
+		}}
+		link.SetMTU(DefaultMTU)
+		ip, err := newIPStackOn(&w.clock, link)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -107,7 +109,7 @@ func (w *stackWire) deliver(to int, pkts [][]byte) {
 		defer c.ep.UnlockUser()
 	}
 	for _, ip := range pkts {
-		w.stacks[to].link.deliver(ip)
+		w.stacks[to].link.Deliver(ip)
 	}
 }
 

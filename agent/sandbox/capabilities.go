@@ -8,11 +8,12 @@ import (
 )
 
 // dropPrivileges drops all capabilities of the calling thread, and of the programs that it executes: the bounding,
-// ambient, effective, permitted and inheritable sets. It also sets no_new_privs.
-func dropPrivileges() error {
+// ambient, effective, permitted and inheritable sets. It also sets no_new_privs. Only a thread with capabilities
+// can change its bounding set; with bounded, it must be one.
+func dropPrivileges(bounded bool) error {
 	for c := uintptr(0); c < 64; c++ {
 		err := unix.Prctl(unix.PR_CAPBSET_DROP, c, 0, 0, 0)
-		if errors.Is(err, unix.EINVAL) {
+		if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EPERM) && !bounded {
 			break // this kernel has no more capabilities
 		}
 		if err != nil {

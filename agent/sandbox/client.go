@@ -24,9 +24,14 @@ var ErrSetup = errors.New("sandbox setup")
 // up, it waits, until ctx ends. It may be called again at any time, also by another process, and returns new duplicates
 // each time.
 func RequestHandover(ctx context.Context, dir string) (*Handover, error) {
+	return whenReady(ctx, dir, requestHandover)
+}
+
+// whenReady repeats a request while the sandbox is setting up.
+func whenReady[T any](ctx context.Context, dir string, request func(context.Context, string) (*T, error)) (*T, error) {
 	wait := time.Millisecond
 	for {
-		h, err := requestHandover(ctx, dir)
+		h, err := request(ctx, dir)
 		if err == nil || !notReady(err) {
 			return h, err
 		}
@@ -125,7 +130,12 @@ func requestHandover(ctx context.Context, dir string) (*Handover, error) {
 		return nil, err
 	}
 	defer c.Close()
-	if err := writeRequest(c, wantHandover); err != nil {
+	return receiveFiles(c, dir, wantHandover)
+}
+
+// receiveFiles asks for one end of all devices.
+func receiveFiles(c *net.UnixConn, dir, want string) (*Handover, error) {
+	if err := writeRequest(c, want); err != nil {
 		return nil, err
 	}
 	buf, oob := make([]byte, maxReply+1), make([]byte, unix.CmsgSpace(4*maxFiles))

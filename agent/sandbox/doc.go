@@ -13,12 +13,16 @@
 // The sandbox reads no packets, answers no DNS queries, and knows no container engine. It serves one request at a time,
 // and nothing runs while it is idle.
 //
+// Where a machine allows no namespaces, the sandbox keeps socket pairs instead (PairsArg). Their other ends go to the
+// task's own kernel, which also answers the requests about its sockets.
+//
 // Main has two stages of the same binary. The first sets up. The second ("keep") is a new image of the process,
 // executed without any privilege, so that neither memory nor threads of the setup remain.
 //
 //	spec.go                                          what the node wants
 //	setup.go, tun.go, veth.go, offload.go, dns.go    the setup
 //	resolv.go                                        the name servers of a container that the sandbox joins
+//	pairs.go, pairs_dns.go                           socket pairs in place of a namespace; pairs_task.go: their other end
 //	capabilities.go                                  dropping privileges
 //	server.go, sockets.go, traffic.go, connect.go    serving requests
 //	protocol.go, client.go, handover.go              the messages, and the node's side

@@ -15,7 +15,7 @@ import (
 type Handover struct {
 	Devices []Device
 	// DNSUDP and DNSTCP are the sockets at 127.0.0.11:53 inside the namespace: a bound UDP socket, a listening TCP
-	// socket.
+	// socket. In a sandbox of pairs they are pairs to the task's kernel. DNS uses either.
 	DNSUDP, DNSTCP *os.File
 	// Warnings say what does not work in the namespace.
 	Warnings []string
@@ -34,7 +34,7 @@ func (h *Handover) Dial(ctx context.Context, network string, to netip.AddrPort) 
 type Device struct {
 	DeviceSpec
 	Kind Kind
-	// File is the TUN (KindTUN) or the packet socket (KindPacket).
+	// File is the TUN (KindTUN) or a socket.
 	File *os.File
 	// MAC is the task's own hardware address (KindPacket only).
 	MAC net.HardwareAddr

@@ -21,6 +21,10 @@ func Main(args []string) error {
 		}
 		return serve(fd)
 	}
+	pairs := len(args) > 0 && args[0] == PairsArg
+	if pairs {
+		args = args[1:]
+	}
 	if len(args) > 1 {
 		return fmt.Errorf("sandbox: takes at most one argument, the shared folder")
 	}
@@ -28,7 +32,7 @@ func Main(args []string) error {
 	if len(args) == 1 {
 		dir = args[0]
 	}
-	err := build(dir)
+	err := build(dir, pairs)
 	if werr := os.WriteFile(filepath.Join(dir, ErrorFile), []byte(err.Error()), 0o644); werr != nil {
 		fmt.Fprintln(os.Stderr, "sandbox:", werr)
 	}
@@ -36,7 +40,7 @@ func Main(args []string) error {
 }
 
 // build is the first stage: it sets everything up and executes the second stage. It returns only after an error.
-func build(dir string) error {
+func build(dir string, pairs bool) error {
 	for _, name := range []string{ErrorFile, SocketFile} {
 		if err := os.Remove(filepath.Join(dir, name)); err != nil && !os.IsNotExist(err) {
 			return err
@@ -46,15 +50,18 @@ func build(dir string) error {
 	if err != nil {
 		return err
 	}
-	s := &setup{}
-	if err := s.run(spec); err != nil {
-		return err
+	var state serverState
+	if s := (&setup{}); pairs {
+		err = state.makePairs(spec)
+	} else if err = s.run(spec); err == nil {
+		state = serverState{Files: s.files(), Reply: s.reply(), ResolvConf: s.resolvConf}
 	}
-	listener, owner, err := listen(dir)
+	if err == nil {
+		state.Listener, state.Owner, err = listen(dir)
+	}
 	if err != nil {
 		return err
 	}
-	state := serverState{Listener: listener, Owner: owner, Files: s.files(), Reply: s.reply(), ResolvConf: s.resolvConf}
 	// Capabilities belong to threads. The thread that drops them executes the second stage, and all other threads end
 	// then.
 	runtime.LockOSThread()

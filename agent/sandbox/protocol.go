@@ -28,6 +28,7 @@ const (
 	wantTraffic   = "traffic"
 	wantConnect   = "connect"
 	wantRemove    = "remove"
+	wantEnds      = "ends"
 )
 
 type request struct {
@@ -113,7 +114,7 @@ func (r reply) devices(files int) ([]Device, error) {
 	for _, d := range r.Devices {
 		dev := Device{DeviceSpec: d.DeviceSpec, Kind: d.Kind}
 		switch d.Kind {
-		case KindTUN:
+		case KindTUN, KindPair:
 		case KindPacket:
 			mac, err := net.ParseMAC(d.MAC)
 			if err != nil || len(mac) != 6 {

@@ -1,10 +1,10 @@
 package sandbox
 
 import (
-	"bufio"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -32,6 +32,10 @@ type serverState struct {
 	Reply reply
 	// ResolvConf is the descriptor of Spec.ResolvConf, or 0.
 	ResolvConf int
+	// Ends are the task's ends of Files, if those are socket pairs. task is the connection to the kernel that has taken
+	// them, or 0.
+	Ends []int
+	task int
 }
 
 // listen opens the unix socket. Access is limited by the folder's mode, the socket's owner, and the peer's user ID.
@@ -87,14 +91,14 @@ func (k serverState) exec() error {
 	if _, err := unix.Pwrite(mem, data, 0); err != nil {
 		return fmt.Errorf("write memory file: %w", err)
 	}
-	for _, fd := range append([]int{k.Listener}, k.Files...) {
+	for _, fd := range slices.Concat([]int{k.Listener}, k.Files, k.Ends) {
 		if _, err := unix.FcntlInt(uintptr(fd), unix.F_SETFD, 0); err != nil {
 			return fmt.Errorf("keep descriptor %d: %w", fd, err)
 		}
 	}
 	// With huge pages, a heap of some hundred KiB would use megabytes.
 	_ = unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0)
-	if err := dropPrivileges(); err != nil {
+	if err := dropPrivileges(k.Ends == nil); err != nil {
 		return err
 	}
 	argv := []string{"meshswarm", "sandbox", keepArg, strconv.Itoa(mem)}
@@ -114,7 +118,7 @@ func serve(mem int) error {
 	if err := checkPrivileges(); err != nil {
 		return fmt.Errorf("sandbox: %w", err)
 	}
-	for _, fd := range append([]int{k.Listener}, k.Files...) {
+	for _, fd := range slices.Concat([]int{k.Listener}, k.Files, k.Ends) {
 		unix.CloseOnExec(fd)
 	}
 	stop := make(chan os.Signal, 1)
@@ -126,7 +130,7 @@ func serve(mem int) error {
 	}()
 	time.AfterFunc(time.Second/2, func() { debug.SetGCPercent(10) }) // after the task's start
 	for idle := false; ; {
-		if !idle && !k.clientComes() {
+		if !idle && !await(k.Listener, unix.POLLIN, trimAfter) { // so that no client waits for the trimming
 			TrimMemory()
 			idle = true
 		}
@@ -141,15 +145,6 @@ func serve(mem int) error {
 			return fmt.Errorf("sandbox: accept: %w", err)
 		}
 	}
-}
-
-// clientComes waits a moment for the next client. If there is none, memory is trimmed, so that no client waits for
-// that.
-func (k serverState) clientComes() bool {
-	n, err := ignoreEINTR(func() (int, error) {
-		return unix.Poll([]unix.PollFd{{Fd: int32(k.Listener), Events: unix.POLLIN}}, trimAfter)
-	})
-	return err == nil && n > 0
 }
 
 func readState(mem int) (serverState, error) {
@@ -187,17 +182,23 @@ func (k *serverState) answer(fd int) {
 	switch {
 	case err != nil:
 		send(fd, reply{Version: protocolVersion, Error: err.Error()})
+	case k.Ends != nil && q.Want != wantHandover && q.Want != wantRemove:
+		k.askTask(fd, q)
 	case q.Want == wantHandover:
 		send(fd, k.Reply, k.Files...)
 	case q.Want == wantRemove:
 		if i := slices.IndexFunc(k.Reply.Devices,
 			func(d deviceReply) bool { return d.NetworkID == q.Network }); i >= 0 {
 			unix.Close(k.Files[2+i])
+			if k.Ends != nil {
+				unix.Close(k.Ends[2+i])
+				k.Ends = slices.Delete(k.Ends, 2+i, 3+i)
+			}
 			k.Files, k.Reply.Devices = slices.Delete(k.Files, 2+i, 3+i), slices.Delete(k.Reply.Devices, i, i+1)
 		}
 		send(fd, reply{Version: protocolVersion})
 	case q.Want == wantSockets:
-		sendSockets(fd)
+		sendSockets(fd, kernelSockets)
 	case q.Want == wantListeners:
 		send(fd, reply{Version: protocolVersion, Listeners: listeners()})
 	case q.Want == wantTraffic:
@@ -214,36 +215,27 @@ func (k *serverState) answer(fd int) {
 	}
 }
 
-// sendSockets sends the namespace's TCP connections, in packets of limited size.
-func sendSockets(fd int) {
+// sendSockets sends TCP connections, in packets of limited size.
+func sendSockets(fd int, all iter.Seq[Socket]) {
 	var batch []Socket
 	total := 0
-	for _, name := range socketTables() {
-		f, err := os.Open(name)
-		if err != nil {
-			continue // no IPv6 in this kernel
+	for s := range all {
+		if total++; total > maxSockets {
+			break
 		}
-		for lines := bufio.NewScanner(f); lines.Scan() && total < maxSockets; {
-			s, ok := parseSocket(lines.Text())
-			if !ok {
-				continue
+		if batch = append(batch, s); len(batch) == socketsPerReply {
+			if !send(fd, reply{Version: protocolVersion, Sockets: batch, More: true}) {
+				return
 			}
-			batch, total = append(batch, s), total+1
-			if len(batch) == socketsPerReply {
-				if !send(fd, reply{Version: protocolVersion, Sockets: batch, More: true}) {
-					f.Close()
-					return
-				}
-				batch = batch[:0]
-			}
+			batch = batch[:0]
 		}
-		f.Close()
 	}
 	send(fd, reply{Version: protocolVersion, Sockets: batch})
 }
 
-func send(fd int, r reply, files ...int) bool {
-	data, err := json.Marshal(r)
+// send sends a message with descriptors. It uses only calls that gVisor's filter allows the sentry.
+func send(fd int, message any, files ...int) bool {
+	data, err := json.Marshal(message)
 	if err != nil {
 		return false
 	}
@@ -251,8 +243,20 @@ func send(fd int, r reply, files ...int) bool {
 	if len(files) > 0 {
 		rights = unix.UnixRights(files...)
 	}
-	_, err = ignoreEINTR(func() (int, error) { return unix.SendmsgN(fd, data, rights, nil, unix.MSG_NOSIGNAL) })
-	return err == nil
+	for {
+		_, err = unix.SendmsgN(fd, data, rights, nil, unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL)
+		if !errors.Is(err, unix.EAGAIN) || !await(fd, unix.POLLOUT, clientTimeout*1000) {
+			return err == nil
+		}
+	}
+}
+
+// await reports whether a descriptor has had an event within some milliseconds; -1 is no limit.
+func await(fd int, event int16, limit int) bool {
+	n, err := ignoreEINTR(func() (int, error) {
+		return unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: event}}, limit)
+	})
+	return err == nil && n > 0
 }
 
 func ignoreEINTR(f func() (int, error)) (int, error) {

@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"bufio"
 	"encoding/binary"
 	"encoding/hex"
 	"net/netip"
@@ -23,13 +24,33 @@ func socketTables() []string {
 	return []string{dir + "tcp", dir + "tcp6"}
 }
 
-// listeners returns where the task listens for TCP, at most maxListeners addresses. gVisor has them only in its files.
-func listeners() (all []netip.AddrPort) {
-	add := func(at netip.AddrPort) {
-		if at.String() != DNSAddr+":53" && len(all) < maxListeners && !slices.Contains(all, at) {
-			all = append(all, at)
+// kernelSockets yields the namespace's TCP connections.
+func kernelSockets(yield func(Socket) bool) {
+	for _, name := range socketTables() {
+		f, err := os.Open(name)
+		if err != nil {
+			continue // no IPv6 in this kernel
+		}
+		defer f.Close()
+		for lines := bufio.NewScanner(f); lines.Scan(); {
+			if s, ok := parseSocket(lines.Text()); ok && !yield(s) {
+				return
+			}
 		}
 	}
+}
+
+// addListener adds an address of the task's own, up to maxListeners.
+func addListener(all []netip.AddrPort, at netip.AddrPort) []netip.AddrPort {
+	if at.String() != DNSAddr+":53" && len(all) < maxListeners && !slices.Contains(all, at) {
+		return append(all, at)
+	}
+	return all
+}
+
+// listeners returns where the task listens for TCP, at most maxListeners addresses. gVisor has them only in its files.
+func listeners() (all []netip.AddrPort) {
+	add := func(at netip.AddrPort) { all = addListener(all, at) }
 	if diagAll(1<<stateListen, func(s diagSocket) { add(s.local) }) == nil {
 		return all
 	}

@@ -21,6 +21,9 @@ const (
 	// Ethernet frame. Frames to the task have Device.MAC as destination. The task's own frames have it as source and
 	// destination.
 	KindPacket Kind = "packet"
+	// KindPair is a SOCK_SEQPACKET socket whose other end the task's own kernel has, with the frames of a TUN. The
+	// engine chooses it (PairsArg), not the Spec.
+	KindPair Kind = "pair"
 )
 
 // Names of the files in the folder that the node and the sandbox share.

@@ -2,9 +2,7 @@ package dataplane
 
 import (
 	"context"
-	"errors"
 	"log/slog"
-	"net"
 	"net/netip"
 
 	"github.com/meshswarm/meshswarm/agent/sandbox"
@@ -23,13 +21,9 @@ func ServeOutside(ctx context.Context, h *sandbox.Handover, log *slog.Logger) er
 		ID: d.NetworkID, Subnets: []netip.Prefix{d.Addrs[0].Masked()}, Gateways: d.Gateways,
 		Endpoints: []netstack.Endpoint{{Addr: d.Addrs[0].Addr()}},
 	}}})
-	udp, err := net.FilePacketConn(h.DNSUDP)
+	udp, tcp, err := h.DNS()
 	if err != nil {
 		return err
-	}
-	tcp, err := net.FileListener(h.DNSTCP)
-	if err != nil {
-		return errors.Join(err, udp.Close())
 	}
 	dns, err := stack.ServeDNS(netstack.DNSConfig{TaskID: d.NetworkID, UDP: udp, TCP: tcp})
 	if err != nil {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net"
 	"net/netip"
 	"os"
 	"slices"
@@ -133,14 +132,9 @@ func (a *TaskAttacher) serveDNS(att *attachment, t state.AssignedTask, h *sandbo
 	if err != nil {
 		return err
 	}
-	udp, err := net.FilePacketConn(h.DNSUDP) // a duplicate
+	udp, tcp, err := h.DNS()
 	if err != nil {
-		return fmt.Errorf("take the DNS socket over: %w", err)
-	}
-	tcp, err := net.FileListener(h.DNSTCP)
-	if err != nil {
-		udp.Close()
-		return fmt.Errorf("take the DNS listener over: %w", err)
+		return err
 	}
 	cfg := netstack.DNSConfig{
 		TaskID:     t.Task.ID,
@@ -192,8 +186,11 @@ func linkConfig(task string, d sandbox.Device, flows []netstack.FlowKey) netstac
 		MTU:       d.MTU,
 		Kind:      netstack.TUN,
 	}
-	if d.Kind == sandbox.KindPacket {
+	switch d.Kind {
+	case sandbox.KindPacket:
 		c.Kind = netstack.Packet
+	case sandbox.KindPair:
+		c.Kind = netstack.SocketPair
 	}
 	for _, p := range d.Addrs {
 		c.Addrs = append(c.Addrs, p.Addr())

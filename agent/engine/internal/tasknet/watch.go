@@ -1,0 +1,124 @@
+package tasknet
+
+import (
+	"maps"
+	"net/netip"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"gvisor.dev/gvisor/pkg/tcpip/header"
+	"gvisor.dev/gvisor/pkg/tcpip/seqnum"
+	"gvisor.dev/gvisor/pkg/tcpip/stack"
+	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
+
+	"github.com/meshswarm/meshswarm/agent/sandbox"
+	"github.com/meshswarm/meshswarm/netstack/packet"
+)
+
+// watch notes from the packets of incoming connections what Linux has in tcp_info, and gVisor has not. The node needs
+// it to know when a task that is to stop has answered all its requests.
+type watch struct {
+	// open returns the connections that exist.
+	open func() map[sandbox.Socket]*tcp.Endpoint
+
+	mu  sync.Mutex
+	all map[sandbox.Socket]*activity
+	// sweepAt is the size of all at which connections that have ended are forgotten.
+	sweepAt int
+}
+
+// activity is what has happened on a connection. The times count from start.
+type activity struct {
+	sent, received, heard time.Duration
+	answered              bool
+	// next follows the last byte that was sent, and acked the last one that has arrived.
+	next, acked seqnum.Value
+}
+
+var start = time.Now()
+
+const leastSweep = 1024
+
+// sent is called for each TCP packet of the task. Its SYN-ACK begins a connection.
+func (w *watch) sent(pb *stack.PacketBuffer) {
+	t, ip := header.TCP(pb.TransportHeader().Slice()), pb.NetworkHeader().Slice()
+	if len(t) < header.TCPMinimumSize { // from a raw socket
+		return
+	}
+	const accepting = header.TCPFlagSyn | header.TCPFlagAck
+	size, begins := pb.Data().Size(), t.Flags().Contains(accepting)
+	if size == 0 && !begins {
+		return
+	}
+	at := sandbox.Socket{
+		Local:  netip.AddrPortFrom(packet.Src(ip), t.SourcePort()),
+		Remote: netip.AddrPortFrom(packet.Dst(ip), t.DestinationPort()),
+	}
+	now, next := time.Since(start), seqnum.Value(t.SequenceNumber()).Add(seqnum.Size(size))
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if begins {
+		w.beginLocked(at, &activity{sent: now, received: now, heard: now, next: next + 1, acked: next + 1})
+	} else if a := w.all[at]; a != nil && a.next.LessThan(next) {
+		a.sent, a.answered, a.next = now, true, next
+	}
+}
+
+func (w *watch) beginLocked(at sandbox.Socket, a *activity) {
+	if w.all == nil {
+		w.all, w.sweepAt = map[sandbox.Socket]*activity{}, leastSweep
+	}
+	if w.all[at] = a; len(w.all) == w.sweepAt {
+		go w.sweep() // the caller has its endpoint locked
+	}
+}
+
+// sweep forgets the connections that have ended.
+func (w *watch) sweep() {
+	began := time.Since(start)
+	open := w.open()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	maps.DeleteFunc(w.all, func(at sandbox.Socket, a *activity) bool {
+		// With SYN cookies, a connection has no endpoint during its handshake.
+		return a.heard < began-time.Second && (open[at] == nil || open[at].EndpointState() == tcp.StateTimeWait)
+	})
+	w.sweepAt = 2*len(w.all) + leastSweep
+}
+
+// received is called for each packet to the task.
+func (w *watch) received(ip []byte) {
+	ip, h, ok := packet.Parse(ip)
+	if !ok || h.Proto != unix.IPPROTO_TCP || h.Frag {
+		return
+	}
+	t, now := header.TCP(ip[h.L4:]), time.Since(start)
+	at := sandbox.Socket{
+		Local: netip.AddrPortFrom(packet.Dst(ip), h.DstPort), Remote: netip.AddrPortFrom(packet.Src(ip), h.SrcPort),
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	a := w.all[at]
+	if a == nil || !t.Flags().Contains(header.TCPFlagAck) {
+		return
+	}
+	if a.heard = now; len(t) > int(t.DataOffset()) {
+		a.received = now
+	}
+	if acked := seqnum.Value(t.AckNumber()); a.acked.LessThan(acked) {
+		a.acked = acked
+	}
+}
+
+// describe completes a socket, and reports whether it is watched.
+func (w *watch) describe(s *sandbox.TCPSocket) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	a, now := w.all[s.Socket], time.Since(start)
+	if s.Watched = a != nil; s.Watched {
+		s.Unsent, s.Fresh = a.acked.LessThan(a.next), !a.answered
+		s.LastSent, s.LastReceived, s.LastAck = now-a.sent, now-a.received, now-a.heard
+	}
+	return s.Watched
+}

@@ -1,0 +1,148 @@
+// Package vnet connects a TCP/IP stack of gVisor to a link whose packets have a virtio-net header: the node's own stack
+// (netstack), and that of a task on a machine without namespaces (agent/engine/internal/tasknet).
+package vnet
+
+import (
+	"sync"
+
+	"golang.org/x/sys/unix"
+	"gvisor.dev/gvisor/pkg/buffer"
+	"gvisor.dev/gvisor/pkg/tcpip"
+	"gvisor.dev/gvisor/pkg/tcpip/header"
+	"gvisor.dev/gvisor/pkg/tcpip/stack"
+
+	"github.com/meshswarm/meshswarm/netstack/packet"
+)
+
+// Endpoint is a stack.LinkEndpoint for IP packets and super-packets, except for WritePackets and Wait.
+//
+// It claims RX checksum offload, because a packet of a local task may have a partial checksum, and one from another
+// node was authenticated. It does not claim TX checksum offload: gVisor only sets the virtio-net fields for GSO
+// segments, so a SYN would leave without a checksum.
+type Endpoint struct {
+	mu         sync.RWMutex
+	mtu        uint32
+	dispatcher stack.NetworkDispatcher
+}
+
+// AppendParts appends the bytes of a packet to parts.
+func AppendParts(parts [][]byte, pb *stack.PacketBuffer) [][]byte {
+	views, skip := pb.AsViewList()
+	for v := views.Front(); v != nil; v = v.Next() {
+		b := v.AsSlice()
+		if skip < len(b) {
+			parts = append(parts, b[skip:])
+		}
+		skip = max(0, skip-len(b))
+	}
+	return parts
+}
+
+// Header returns the virtio-net header of a packet that the stack sends.
+func Header(pb *stack.PacketBuffer) packet.VnetHeader {
+	gso := pb.GSOOptions
+	if gso.Type == stack.GSONone || !gso.NeedsCsum {
+		return packet.VnetHeader{}
+	}
+	l3 := len(pb.NetworkHeader().Slice())
+	hdr := packet.VnetHeader{
+		Flags: unix.VIRTIO_NET_HDR_F_NEEDS_CSUM, CsumStart: uint16(l3), CsumOffset: gso.CsumOffset,
+	}
+	if pb.Data().Size() > int(gso.MSS) {
+		hdr.GSOType = unix.VIRTIO_NET_HDR_GSO_TCPV4
+		if gso.Type == stack.GSOTCPv6 {
+			hdr.GSOType = unix.VIRTIO_NET_HDR_GSO_TCPV6
+		}
+		hdr.GSOSize = gso.MSS
+		hdr.HdrLen = uint16(l3 + len(pb.TransportHeader().Slice()))
+	}
+	return hdr
+}
+
+// Deliver passes an IP packet to the stack, which copies it.
+func (l *Endpoint) Deliver(ip []byte) {
+	l.mu.RLock()
+	d := l.dispatcher
+	l.mu.RUnlock()
+	if d == nil || len(ip) == 0 {
+		return
+	}
+	var proto tcpip.NetworkProtocolNumber
+	switch ip[0] >> 4 {
+	case 4:
+		proto = header.IPv4ProtocolNumber
+	case 6:
+		proto = header.IPv6ProtocolNumber
+	default:
+		return
+	}
+	pb := stack.NewPacketBuffer(stack.PacketBufferOptions{Payload: copyForStack(ip)})
+	d.DeliverNetworkPacket(proto, pb)
+	pb.DecRef()
+}
+
+// copyForStack copies a packet. The headers of a TCP super-packet get a buffer of their own, because gVisor copies the
+// one with the IP header once more.
+func copyForStack(ip []byte) buffer.Buffer {
+	headers := 0
+	if len(ip) > packet.SmallSize {
+		if _, h, ok := packet.Parse(ip); ok && h.Proto == unix.IPPROTO_TCP && !h.Frag {
+			headers = h.L4 + int(header.TCP(ip[h.L4:]).DataOffset())
+		}
+	}
+	b := buffer.MakeWithView(buffer.NewViewWithData(ip[headers:]))
+	if headers > 0 {
+		_ = b.Prepend(buffer.NewViewWithData(ip[:headers])) // it only fails if the first buffer has room in front
+	}
+	return b
+}
+
+// MTU implements stack.NetworkLinkEndpoint.
+func (l *Endpoint) MTU() uint32 {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.mtu
+}
+
+// SetMTU implements stack.NetworkLinkEndpoint.
+func (l *Endpoint) SetMTU(mtu uint32) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mtu = mtu
+}
+
+// Attach implements stack.NetworkLinkEndpoint.
+func (l *Endpoint) Attach(d stack.NetworkDispatcher) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.dispatcher = d
+}
+
+// IsAttached implements stack.NetworkLinkEndpoint.
+func (l *Endpoint) IsAttached() bool {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.dispatcher != nil
+}
+
+// Capabilities implements stack.NetworkLinkEndpoint.
+func (l *Endpoint) Capabilities() stack.LinkEndpointCapabilities {
+	return stack.CapabilityRXChecksumOffload
+}
+
+// GSOMaxSize implements stack.GSOEndpoint.
+func (l *Endpoint) GSOMaxSize() uint32 { return packet.MaxSize }
+
+// SupportedGSO implements stack.GSOEndpoint.
+func (l *Endpoint) SupportedGSO() stack.SupportedGSO { return stack.HostGSOSupported }
+
+// The rest of stack.LinkEndpoint has nothing to do: there is no link layer.
+
+func (l *Endpoint) MaxHeaderLength() uint16                 { return 0 }
+func (l *Endpoint) LinkAddress() tcpip.LinkAddress          { return "" }
+func (l *Endpoint) SetLinkAddress(tcpip.LinkAddress)        {}
+func (l *Endpoint) ARPHardwareType() header.ARPHardwareType { return header.ARPHardwareNone }
+func (l *Endpoint) AddHeader(*stack.PacketBuffer)           {}
+func (l *Endpoint) ParseHeader(*stack.PacketBuffer) bool    { return true }
+func (l *Endpoint) Close()                                  {}
+func (l *Endpoint) SetOnCloseAction(func())                 {}
