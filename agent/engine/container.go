@@ -61,6 +61,8 @@ type record struct {
 // ctr is a container. Engine.mu guards it, except for what never changes: ID, Config, Mounts.
 type ctr struct {
 	record
+	// sandbox is the folder of a build's sandbox, where the container needs that at its start.
+	sandbox string
 	dir     string
 	stored  storedJSON
 	removed bool

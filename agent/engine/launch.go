@@ -56,7 +56,7 @@ func (e *Engine) launch(ctx context.Context, c *ctr) error {
 }
 
 func (e *Engine) startShim(ctx context.Context, c *ctr, spec shim.Spec) (pid int, err error) {
-	if n := c.HostConfig.NetworkMode; n.IsContainer() {
+	if n := c.HostConfig.NetworkMode; n.IsContainer() && spec.Plain == nil {
 		other, err := e.find(n.ConnectedContainer())
 		if err != nil {
 			return 0, err

@@ -1,8 +1,14 @@
 package engine
 
 import (
+	"fmt"
+	"slices"
+	"strconv"
+
 	"github.com/meshswarm/meshswarm/agent/engine/internal/confine"
 	"github.com/meshswarm/meshswarm/agent/engine/runsc"
+	"github.com/meshswarm/meshswarm/agent/engine/shim"
+	"github.com/meshswarm/meshswarm/agent/sandbox"
 )
 
 // Runtimes for machines that allow no namespaces. gVisor's kernel is a plain process of the account there.
@@ -26,3 +32,85 @@ func CheckPlain(runtime string) error {
 	}
 	return confine.Check()
 }
+
+// plain reports whether the engine's containers have no namespaces.
+func (e *Engine) plain() bool { return IsPlain(e.cfg.Runtime) }
+
+// useNamespaces is the remedy for all that containers without namespaces lack.
+const useNamespaces = "use a node with another runtime; `meshswarm doctor` says how this one can get one"
+
+// checkPlain refuses a container that needs namespaces.
+func (e *Engine) checkPlain(c *ctr) error {
+	if c.HostConfig.Runtime == BuiltinRuntime {
+		return refuse("gVisor with namespaces (--runtime "+BuiltinRuntime+") on a node with "+e.cfg.Runtime+
+			", which isolates less", useNamespaces)
+	}
+	if !c.HostConfig.NetworkMode.IsContainer() {
+		return nil
+	}
+	if c.Direct {
+		return refuse("`network connect` of running containers with "+e.cfg.Runtime,
+			"stop the container, connect it, and start it again")
+	}
+	if other, err := e.find(c.HostConfig.NetworkMode.ConnectedContainer()); err == nil && !other.Direct {
+		return refuse("network shared by containers (--network container:NAME) with "+e.cfg.Runtime,
+			"give both an attachable network of the swarm, or "+useNamespaces)
+	}
+	return nil
+}
+
+// withoutNamespaces changes what a shim does, if it can have none.
+func (e *Engine) withoutNamespaces(c *ctr, s *shim.Spec) error {
+	if err := e.checkPlain(c); err != nil { // it may be from before a change of the runtime
+		return err
+	}
+	for name, value := range s.Sysctls {
+		if _, asked := c.HostConfig.Sysctls[name]; asked && !holdsInGVisor(name, value) {
+			// The node knows these words, and runs a service without the sysctl (agent/docker).
+			return fmt.Errorf("set the sysctl %s: no such file in gVisor's own network, which %s has", name,
+				e.cfg.Runtime)
+		}
+	}
+	s.Network, s.Sysctls = false, nil
+	s.Plain = &shim.Plain{Unconfined: e.cfg.Runtime == UnconfinedRuntime, Sandbox: c.sandbox}
+	if c.Direct {
+		if s.Args[0] != copierCommand {
+			s.Args = slices.Insert(s.Args, 1, sandbox.PairsArg)
+		}
+		return nil
+	}
+	box, err := e.networkOwner(c)
+	if err != nil {
+		return err
+	}
+	// These replace earlier flags. With neither files nor a network of the machine, the sentry's filter allows it no
+	// call that opens a file or a socket.
+	if s.Runtime = append(s.Runtime, "--directfs=false"); box.HostConfig.NetworkMode.IsHost() {
+		s.Runtime = append(s.Runtime, "--net-raw=false")
+		return nil
+	}
+	if s.Runtime = append(s.Runtime, "--network=sandbox", "--net-raw"); box.Direct {
+		s.Plain.Sandbox, err = box.sandboxDir()
+	}
+	return err
+}
+
+// holdsInGVisor reports whether gVisor's own network is as a sysctl asks. None can be changed there.
+func holdsInGVisor(name, value string) bool {
+	switch name {
+	case "net.ipv4.ip_unprivileged_port_start":
+		return value == "0"
+	case "net.ipv4.ping_group_range": // all groups may
+		return true
+	case "net.ipv6.conf.all.disable_ipv6", "net.ipv6.conf.default.disable_ipv6": // only IPv6 networks give addresses
+		return true
+	case "net.core.somaxconn":
+		n, err := strconv.Atoi(value)
+		return err == nil && n <= 1024
+	}
+	return false
+}
+
+// plainLimits is what containers without namespaces cannot do, for Engine.Runtime.
+const plainLimits = "Tasks are slower than with the native runtime, and services that ask for gVisor's isolation " +
+	"need another node (docs/rootless.md#without-namespaces)"

@@ -140,7 +140,7 @@ func (s *step) describe() error {
 			Memory: cmp.Or(s.Memory, total/2), PidsLimit: new(int64(stepPids)), Ulimits: s.Ulimits,
 		},
 	}
-	if s.gVisor {
+	if s.gVisor && !s.e.plain() {
 		host.Runtime = BuiltinRuntime
 	}
 	s.c = &ctr{build: true, record: record{
@@ -170,6 +170,12 @@ func (s *step) execute(ctx context.Context) (err error) {
 	if err := s.planMounts(ctx); err != nil {
 		return err
 	}
+	online := !s.NoNetwork && s.e.cfg.Outside != nil
+	if online && s.e.plain() { // its kernel gets the network when it starts
+		if err := s.connect(ctx, g); err != nil {
+			return err
+		}
+	}
 	if err = s.e.launch(ctx, s.c); err == nil {
 		s.stop, err = s.c.attend()
 	}
@@ -179,7 +185,7 @@ func (s *step) execute(ctx context.Context) (err error) {
 	defer context.AfterFunc(ctx, func() { _, _ = s.stop() })()
 	if !s.gVisor && shim.Changes(s.c.dir) == "" {
 		err = errNoOverlay
-	} else if !s.NoNetwork && s.e.cfg.Outside != nil {
+	} else if online && !s.e.plain() {
 		err = s.connect(ctx, g)
 	}
 	if err == nil {
@@ -238,14 +244,23 @@ func (s *step) connect(ctx context.Context, g *errgroup.Group) (err error) {
 		Addrs:    []netip.Prefix{netip.MustParsePrefix("192.0.0.6/30")},
 		Gateways: []netip.Addr{netip.MustParseAddr("192.0.0.5")},
 	}
+	spec := shim.Spec{Args: []string{"sandbox", box.dir}, Build: true}
+	if s.e.plain() {
+		spec.Args, spec.Plain, s.c.sandbox = slices.Insert(spec.Args, 1, sandbox.PairsArg), &shim.Plain{}, box.dir
+	}
 	if err := cmp.Or(
 		os.Mkdir(box.dir, 0o700),
 		sandbox.Spec{Devices: []sandbox.DeviceSpec{device}}.Write(box.dir),
-		shim.Spec{Args: []string{"sandbox", box.dir}, Build: true}.Write(box.dir),
+		spec.Write(box.dir),
 	); err != nil {
 		return err
 	}
-	if _, err := s.c.shim().Spawn(context.WithoutCancel(ctx), box.dir); err != nil {
+	if spec.Plain != nil {
+		_, err = shim.Start(box.dir, nil, nil)
+	} else {
+		_, err = s.c.shim().Spawn(context.WithoutCancel(ctx), box.dir)
+	}
+	if err != nil {
 		return err
 	}
 	kill, err := box.attend()

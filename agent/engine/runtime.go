@@ -72,10 +72,12 @@ func (n *Native) Limits() string {
 // realUsers is the remedy for all that a single user lacks.
 const realUsers = "give the account a range of user IDs (newuidmap, /etc/subuid and /etc/subgid; see docs/rootless.md)"
 
-// Runtime returns the name of the runtime in the machine's kernel that containers run with, and what they cannot do
-// with it. Both are empty for gVisor.
+// Runtime returns the name of the runtime that containers run with, and what they cannot do with it.
+// Both are empty for gVisor with namespaces.
 func (e *Engine) Runtime() (name, limits string) {
-	if e.native == nil {
+	if e.plain() {
+		return e.cfg.Runtime, plainLimits
+	} else if e.native == nil {
 		return "", ""
 	}
 	return e.native.Name, e.native.Limits()
@@ -107,14 +109,16 @@ func (e *Engine) findRuntime() (err error) {
 			"start the node as before, and change the runtime when the swarm has level 3")
 	}
 	e.ids = userns.Own()
-	if e.cfg.Runtime != "" {
+	if e.plain() {
+		e.ids = userns.None()
+	} else if e.cfg.Runtime != "" {
 		if e.native, err = FindNative(e.cfg.Runtime); err != nil {
 			return err
 		}
 		e.ids = e.native.ids
 	}
 	switch {
-	case e.format == nil || os.Getuid() == 0:
+	case e.format == nil || os.Getuid() == 0 || e.plain():
 	case e.format.Range:
 		e.ids = userns.Available()
 	case !e.ids.Single():
@@ -150,7 +154,7 @@ func (e *Engine) runtimeOf(c *ctr) *Native {
 // runtimeName is the engine's own runtime, as `docker info` and `docker run --runtime` name it.
 func (e *Engine) runtimeName() string {
 	if e.native == nil {
-		return BuiltinRuntime
+		return cmp.Or(e.cfg.Runtime, BuiltinRuntime)
 	}
 	return cmp.Or(e.native.Path, e.native.Name)
 }
@@ -161,6 +165,11 @@ func (e *Engine) checkRuntime(c *ctr) error {
 	if name := c.HostConfig.Runtime; name != "" && name != BuiltinRuntime && name != e.runtimeName() {
 		return refuse(fmt.Sprintf("runtime %q on this node", name),
 			"leave out --runtime, or ask for gVisor with --runtime "+BuiltinRuntime)
+	}
+	if e.plain() {
+		if err := e.checkPlain(c); err != nil {
+			return err
+		}
 	}
 	if _, _, err := labelledOwner(c.Config.Labels); err != nil {
 		return errdefs.InvalidParameter(err)

@@ -66,6 +66,9 @@ func (e *Engine) shimSpec(c *ctr) (s shim.Spec, err error) {
 			s.Sysctls[k] = v
 		}
 	}
+	if err == nil && e.plain() {
+		err = e.withoutNamespaces(c, &s)
+	}
 	return s, err
 }
 

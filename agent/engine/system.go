@@ -52,10 +52,10 @@ func (e *Engine) SystemInfo(context.Context) (*system.Info, error) {
 		Images:         len(e.images.List()),
 	}
 	i.Labels, i.Warnings = e.reportDamage()
-	if e.native != nil {
+	if e.cfg.Runtime != "" {
 		i.Runtimes[e.runtimeName()] = system.RuntimeWithStatus{}
 	}
-	if runsc.Check() == nil {
+	if !e.plain() && runsc.Check() == nil {
 		i.Runtimes[BuiltinRuntime] = system.RuntimeWithStatus{}
 	}
 	e.mu.Lock()

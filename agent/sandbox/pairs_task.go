@@ -140,6 +140,12 @@ func trafficOf(all []TCPSocket) *Traffic {
 			state: c.State, local: c.Local, remote: c.Remote, timed: c.Watched, fresh: c.Fresh,
 			lastSent: ms(c.LastSent), lastRecv: ms(c.LastReceived), lastAck: ms(c.LastAck),
 		}
+		// Linux's clock leaves the order open within a tick. This one does not.
+		if s.lastSent == s.lastRecv && c.LastSent < c.LastReceived {
+			s.lastRecv++
+		} else if s.lastSent == s.lastRecv && c.LastSent > c.LastReceived {
+			s.lastSent++
+		}
 		if c.Unsent {
 			s.unsent = 1
 		}

@@ -23,7 +23,19 @@ type IDs struct {
 	UIDs, GIDs []syscall.SysProcIDMap
 	// helpers: only newuidmap and newgidmap can assign them.
 	helpers bool
+	// none: there is no namespace, and processes are the account itself.
+	none bool
 }
+
+// None returns the users of an account that has no user namespaces: those of Own, as the machine knows them.
+func None() IDs {
+	ids := Own()
+	ids.none = true
+	return ids
+}
+
+// InNamespace reports whether Start makes a user namespace.
+func (i IDs) InNamespace() bool { return !i.none }
 
 // Own returns the users that this account can have by itself: all if it is root, else root only.
 func Own() IDs {
@@ -101,6 +113,9 @@ func As(attr *syscall.SysProcAttr, uid, gid int) {
 
 // Start starts this program as root of a new user namespace with these IDs. Cmd's other namespaces belong to it.
 func (i IDs) Start(cmd *exec.Cmd) error {
+	if i.none {
+		return cmd.Start()
+	}
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
 	}

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 )
 
@@ -19,6 +20,9 @@ func RemoveAll(dir string) error {
 	if !errors.Is(err, fs.ErrPermission) || os.Getuid() == 0 {
 		return err
 	}
+	if openFolders(dir); os.RemoveAll(dir) == nil { // that needs no namespace
+		return nil
+	}
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Args = []string{removeName, dir}
 	var text strings.Builder
@@ -30,6 +34,31 @@ func RemoveAll(dir string) error {
 		return fmt.Errorf("remove %s: %s", dir, strings.TrimSpace(text.String()))
 	}
 	return nil
+}
+
+// openFolders gives the account all rights to its own folders below dir. It follows no link out of it.
+func openFolders(dir string) {
+	root, err := os.OpenRoot(filepath.Dir(dir))
+	if err != nil {
+		return
+	}
+	defer root.Close()
+	var open func(parent *os.Root, name string)
+	open = func(parent *os.Root, name string) {
+		if info, err := parent.Lstat(name); err != nil || !info.IsDir() || parent.Chmod(name, 0o700) != nil {
+			return
+		}
+		folder, err := parent.OpenRoot(name)
+		if err != nil {
+			return
+		}
+		defer folder.Close()
+		entries, _ := fs.ReadDir(folder.FS(), ".")
+		for _, e := range entries {
+			open(folder, e.Name())
+		}
+	}
+	open(root, filepath.Base(dir))
 }
 
 // remove is the process in the namespace, which has all rights on files of its users.

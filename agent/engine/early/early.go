@@ -3,6 +3,7 @@
 package early
 
 import (
+	_ "github.com/meshswarm/meshswarm/agent/engine/internal/confine/early"
 	_ "github.com/meshswarm/meshswarm/agent/engine/internal/native/early" // its processes start sooner
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 )

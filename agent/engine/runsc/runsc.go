@@ -67,7 +67,7 @@ func Capabilities() []string {
 func commands() map[util.SubCommand]string {
 	return map[util.SubCommand]string{
 		new(cmd.Delete): "", new(cmd.Events): "", new(cmd.Exec): "", new(cmd.Kill): "", new(cmd.PS): "",
-		new(cmd.Pause): "", new(cmd.Resume): "", new(cmd.Run): "", new(cmd.State): "",
+		new(cmd.Pause): "", new(cmd.Resume): "", run{new(cmd.Run)}: "", new(cmd.State): "",
 		new(cmd.Tar): "", new(cmd.Wait): "", new(cmd.WriteControl): "",
 		gofer{new(cmd.Gofer)}: "", new(sentrycmd.Umount): "",
 	}

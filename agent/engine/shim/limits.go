@@ -23,6 +23,10 @@ func (s *shim) kill(how Exit) {
 		return
 	}
 	s.killed.CompareAndSwap(nil, &how)
+	if s.spec.Plain != nil && s.spec.Plain.Sandbox != "" {
+		_ = s.container.Load().signal(EndSignal)
+		return
+	}
 	_ = syscall.Kill(s.pid, syscall.SIGKILL) // the others end with it; the runtime's own command would take time
 }
 

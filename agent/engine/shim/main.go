@@ -23,6 +23,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/agent/engine/internal/confine"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/supervisor"
 	"github.com/meshswarm/meshswarm/agent/userns"
@@ -35,6 +36,7 @@ const Command = "shim"
 // Main runs a shim, or a process of the native runtime, if this process was started as one,
 // and does not return then.
 func Main() {
+	confine.Main()
 	native.Main()
 	if len(os.Args) != 3 || os.Args[1] != Command {
 		return
@@ -235,7 +237,7 @@ func (s *shim) command() (*exec.Cmd, *native.Config, error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: unix.SIGKILL}
 	if s.spec.State != "" {
 		cmd.Env = append(os.Environ(), "GOGC=off") // gVisor's processes turn it on when they have started
-		if s.spec.UID != os.Getuid() {
+		if s.spec.UID != os.Getuid() && s.spec.Plain == nil {
 			userns.As(cmd.SysProcAttr, s.spec.UID, s.spec.GID) // gVisor makes its own namespaces from there
 		}
 	}

@@ -39,6 +39,9 @@ func (s *shim) prepare() error {
 		return err
 	}
 	for _, p := range s.spec.Subpaths {
+		if s.spec.Plain != nil { // its runtime opens them
+			break
+		}
 		if err := p.mount(); err != nil {
 			return fmt.Errorf("mount the subpath %s of a volume: %w", p.Path, err)
 		}
@@ -167,26 +170,38 @@ func (s *shim) mount(name, kind string, flags uintptr, options string) error {
 	return nil
 }
 
-func (p Subpath) mount() error {
+// Open opens the subpath with O_PATH. A link that leads out of the volume is an error.
+func (p Subpath) Open() (*os.File, error) {
 	root, err := os.OpenRoot(p.Volume)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer root.Close()
-	info, err := root.Stat(p.Path)
-	if err != nil {
-		return err
+	if _, err := root.Stat(p.Path); err != nil {
+		return nil, err
 	}
 	volume, err := root.Open(".")
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer volume.Close()
-	from, err := native.Root(volume.Fd()).Open(p.Path, unix.O_PATH)
+	fd, err := native.Root(volume.Fd()).Open(p.Path, unix.O_PATH)
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), p.Path), nil
+}
+
+func (p Subpath) mount() error {
+	from, err := p.Open()
 	if err != nil {
 		return err
 	}
-	defer unix.Close(from)
+	defer from.Close()
+	info, err := from.Stat()
+	if err != nil {
+		return err
+	}
 	_ = os.Remove(p.To) // of the last start
 	if info.IsDir() {
 		err = os.Mkdir(p.To, 0o700)
@@ -196,7 +211,7 @@ func (p Subpath) mount() error {
 	if err != nil {
 		return err
 	}
-	return unix.Mount(fmt.Sprintf("/proc/self/fd/%d", from), p.To, "", unix.MS_BIND|unix.MS_REC, "")
+	return unix.Mount(fmt.Sprintf("/proc/self/fd/%d", from.Fd()), p.To, "", unix.MS_BIND|unix.MS_REC, "")
 }
 
 // Changes returns the folder with what a container in the machine's kernel has written, in the form of an overlay's

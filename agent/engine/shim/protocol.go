@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -50,6 +51,8 @@ type Spec struct {
 	// changes that has, if it is another one.
 	Native *Native `json:"native,omitempty"`
 	Files  string  `json:"files,omitempty"`
+	// Plain is set where the shim and its container have no namespaces.
+	Plain *Plain `json:"plain,omitempty"`
 	// Launch: the runtime is the native one, and Runtime has only the path of this program.
 	Launch bool `json:"launch,omitempty"`
 	// Supervisor says which system calls the shim answers. Filters are the compiled seccomp filters that it installs.
@@ -100,6 +103,18 @@ type Spec struct {
 	LogSize  int64 `json:"log_size,omitempty"`
 	LogFiles int   `json:"log_files,omitempty"`
 }
+
+// Plain describes a container without namespaces (agent/engine/runsc).
+type Plain struct {
+	// Sandbox is the folder of the sandbox that has its networks; empty: it has the machine's, or only loopback.
+	Sandbox string `json:"sandbox,omitempty"`
+	// Unconfined: its processes run without Landlock.
+	Unconfined bool `json:"unconfined,omitempty"`
+}
+
+// EndSignal makes the runtime of such a container kill it. Its TCP/IP stack is in the sentry, so SIGKILL for that would
+// end its connections without telling the peers.
+const EndSignal = syscall.SIGUSR1
 
 // Subpath is a file or folder in a volume. Containers can replace it with a link, so it is not mounted by its path.
 type Subpath struct {

@@ -234,7 +234,7 @@ func (s *shim) attach(r request, files []*os.File) error {
 
 // Start starts the shim of a container's folder in new namespaces that belong to a user namespace with the given IDs,
 // or in those of this process if ids is nil. With pretended users, it gets a user namespace where the account is the
-// owner of the container's files. It returns the shim's process ID.
+// owner of the container's files. A Spec with Plain gets no namespace. It returns the shim's process ID.
 func Start(dir string, attr *syscall.SysProcAttr, ids *userns.IDs) (pid int, err error) {
 	log, err := os.OpenFile(filepath.Join(dir, RuntimeLog), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -255,7 +255,9 @@ func Start(dir string, attr *syscall.SysProcAttr, ids *userns.IDs) (pid int, err
 	if err != nil {
 		return 0, err
 	}
-	if spec.Supervisor.Users && (ids != nil || spec.UID != os.Getuid() || spec.GID != os.Getgid()) {
+	if spec.Plain != nil {
+		attr.Cloneflags = 0
+	} else if spec.Supervisor.Users && (ids != nil || spec.UID != os.Getuid() || spec.GID != os.Getgid()) {
 		userns.As(attr, spec.UID, spec.GID)
 	} else if ids != nil {
 		start = func() error { return ids.Start(cmd) }

@@ -17,15 +17,23 @@ import (
 	"gvisor.dev/gvisor/runsc/flag"
 )
 
-// name is argv[0] when gVisor executes this program as the sentry.
-const name = "runsc-sandbox"
+// Names by which this program is executed (argv[0]).
+const (
+	// Name is the sentry's.
+	Name = "runsc-sandbox"
+	// GoferName is that of the gofer of a container without namespaces. Its argument is a gofer.Config, as JSON.
+	GoferName = "runsc-plain-gofer"
+)
 
 // MemoryFile, in a bundle, has the number of bytes that the container sees as the machine's memory.
 const MemoryFile = "memory"
 
 // Main runs the sentry if this process was started as one, and does not return then.
 func Main() {
-	if filepath.Base(os.Args[0]) != name {
+	if len(os.Args) == 2 && os.Args[0] == GoferName {
+		servePlain(os.Args[1])
+	}
+	if filepath.Base(os.Args[0]) != Name {
 		return
 	}
 	PostponeGC()
@@ -33,7 +41,7 @@ func Main() {
 		loadFilters(filepath.Dir(program))
 	}
 	seccheck.Initialize() // now, while the gofer is still starting: gVisor would wait for that first
-	cli.Run(nil, map[util.SubCommand]string{boot{new(sentrycmd.Boot)}: ""}, nil)
+	cli.Run(nil, map[util.SubCommand]string{boot{new(sentrycmd.Boot)}: "", plainBoot{}: ""}, nil)
 }
 
 type boot struct{ *sentrycmd.Boot }

@@ -1,0 +1,286 @@
+package runsc
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/google/subcommands"
+	"github.com/opencontainers/runtime-spec/specs-go"
+	"golang.org/x/sys/unix"
+	"gvisor.dev/gvisor/pkg/control/client"
+	"gvisor.dev/gvisor/pkg/control/server"
+	"gvisor.dev/gvisor/runsc/boot"
+	"gvisor.dev/gvisor/runsc/cmd"
+	"gvisor.dev/gvisor/runsc/cmd/util"
+	"gvisor.dev/gvisor/runsc/config"
+	"gvisor.dev/gvisor/runsc/container"
+	"gvisor.dev/gvisor/runsc/flag"
+	gsandbox "gvisor.dev/gvisor/runsc/sandbox"
+	"gvisor.dev/gvisor/runsc/specutils"
+
+	"github.com/meshswarm/meshswarm/agent/engine/internal/confine"
+	"github.com/meshswarm/meshswarm/agent/engine/internal/tasknet"
+	"github.com/meshswarm/meshswarm/agent/engine/runsc/sentry"
+	"github.com/meshswarm/meshswarm/agent/engine/shim"
+	"github.com/meshswarm/meshswarm/agent/sandbox"
+)
+
+const (
+	// sandboxTime is how long the task's sandbox may take to give out its socket pairs.
+	sandboxTime = 30 * time.Second
+	// endTime is how long a container may take to close its connections after shim.EndSignal.
+	endTime = 2 * time.Second
+)
+
+// run is gVisor's command, unless the container is to have no namespaces: gVisor's always makes some.
+type run struct{ *cmd.Run }
+
+// Execute implements subcommands.Command.
+func (r run) Execute(ctx context.Context, f *flag.FlagSet, args ...any) subcommands.ExitStatus {
+	bundle := f.Lookup("bundle").Value.String()
+	s, err := shim.ReadSpec(filepath.Dir(bundle))
+	if err != nil {
+		return util.Errorf("running container: %v", err)
+	} else if s.Plain == nil {
+		return r.Run.Execute(ctx, f, args...)
+	}
+	p := &plain{shim: s, conf: args[0].(*config.Config), boot: sentry.Plain{ID: s.ID, Bundle: bundle}}
+	_, p.spec, err = r.FetchSpec(p.conf, f)
+	if err == nil {
+		*args[1].(*unix.WaitStatus), err = p.run(ctx, f.Lookup("pid-file").Value.String())
+	}
+	if err != nil {
+		return util.Errorf("running container: %v", err) // as gVisor says it, for the shim
+	}
+	return subcommands.ExitSuccess
+}
+
+// plain runs a container without namespaces. It opens all that the sentry and the gofer need, starts both under
+// Landlock, and writes gVisor's state file. So gVisor's other commands work as they are.
+type plain struct {
+	shim shim.Spec
+	spec *specs.Spec
+	conf *config.Config
+
+	sentry, gofer child
+	boot          sentry.Plain
+	hints         *boot.PodMountHints
+	// control is the path of the sentry's socket.
+	control string
+}
+
+// child is the sentry or the gofer.
+type child struct {
+	exec.Cmd
+	rules *confine.Rules
+}
+
+// give adds a file to the child's, and returns its number there. start closes it.
+func (c *child) give(f *os.File) int {
+	c.ExtraFiles = append(c.ExtraFiles, f)
+	return 2 + len(c.ExtraFiles)
+}
+
+// confine begins the child's rules. Go and gVisor read in /proc and /sys when they start.
+func (c *child) confine(program string, network bool) (err error) {
+	if c.rules, err = confine.New(network); err != nil {
+		return err
+	}
+	return errors.Join(
+		c.rules.AllowPaths(confine.Execute, filepath.Dir(program)), c.rules.AllowPaths(confine.Read, "/proc", "/sys"),
+	)
+}
+
+// start starts the child with args, and last as JSON. It keeps the capabilities in the mask keep.
+func (c *child) start(log *os.File, keep uint32, args []string, last any) error {
+	text, err := json.Marshal(last)
+	if err != nil {
+		return err
+	}
+	c.Args, c.Env, c.Dir, c.Stderr = append(args, string(text)), []string{"GOGC=off"}, "/", log
+	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: unix.SIGKILL}
+	err = c.rules.Start(&c.Cmd, keep)
+	for _, f := range c.ExtraFiles {
+		_ = f.Close()
+	}
+	return err
+}
+
+// stop kills the child, if it runs.
+func (c *child) stop() {
+	if c.Process != nil {
+		_, _ = c.Process.Kill(), c.Wait()
+	}
+}
+
+// run returns when the container has ended.
+func (p *plain) run(ctx context.Context, pidFile string) (unix.WaitStatus, error) {
+	end := make(chan os.Signal, 1)
+	signal.Notify(end, shim.EndSignal)
+	p.control = filepath.Join(p.conf.RootDir, "runsc-"+p.shim.ID+".sock")
+	// No PID namespace ends with the sentry, and the machine's first process may not reap what that leaves.
+	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
+		return 0, err
+	}
+	defer reapAll()
+	defer os.Remove(p.control)
+	defer p.gofer.stop()
+	defer p.sentry.stop()
+	if err := p.start(ctx); err != nil {
+		return 0, err
+	}
+	if err := os.WriteFile(pidFile, []byte(strconv.Itoa(p.sentry.Process.Pid)), 0o600); err != nil {
+		return 0, err
+	}
+	if err := p.call(boot.ContMgrRootContainerStart, &p.shim.ID); err != nil {
+		return 0, err
+	}
+	c, err := p.saveState()
+	if err != nil {
+		return 0, fmt.Errorf("store the container's state: %w", err)
+	}
+	defer c.Saver.Destroy()
+	go func() {
+		<-end
+		time.AfterFunc(endTime, func() { _ = p.sentry.Process.Kill() })
+		_ = c.SignalContainer(unix.SIGKILL, false) // else the timer ends it
+	}()
+	time.AfterFunc(time.Second, sandbox.TrimMemory)
+	_ = p.sentry.Wait() // its status is the container's
+	return unix.WaitStatus(p.sentry.ProcessState.Sys().(syscall.WaitStatus)), nil
+}
+
+// reapAll waits for the processes in which the sentry has run the container's code. They are killed when it ends.
+func reapAll() {
+	for until := time.Now().Add(endTime); time.Now().Before(until); {
+		if pid, err := unix.Wait4(-1, nil, unix.WALL|unix.WNOHANG, nil); errors.Is(err, unix.ECHILD) {
+			return
+		} else if pid <= 0 {
+			time.Sleep(time.Millisecond)
+		}
+	}
+}
+
+// start returns when the sentry is ready to start the container's program.
+func (p *plain) start(ctx context.Context) error {
+	program, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	p.gofer.Path, p.sentry.Path = program, filepath.Join(filepath.Dir(program), helpers, sentryName)
+	if !p.shim.Plain.Unconfined {
+		host := p.conf.Network == config.NetworkHost
+		if err := errors.Join(p.sentry.confine(program, host), p.gofer.confine(program, false)); err != nil {
+			return err
+		}
+	}
+	log, err := os.OpenFile(p.conf.PanicLog, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	if err := p.startGofer(log); err != nil {
+		return err
+	}
+	if err := errors.Join(p.openSentryFiles(), p.takeNetwork(ctx)); err != nil {
+		return err
+	}
+	ready, theirs, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	defer ready.Close()
+	p.boot.Ready, p.boot.Memory = p.sentry.give(theirs), sentry.MemoryOf(p.boot.Bundle)
+	args := append(append([]string{sentry.Name}, p.conf.ToFlags()...), sentry.PlainCommand)
+	if err := p.sentry.start(log, 0, args, p.boot); err != nil {
+		return err
+	}
+	if _, err := ready.Read(make([]byte, 1)); err != nil {
+		return errors.New("gVisor's kernel has ended at its start") // the shim adds what it has logged
+	}
+	return nil
+}
+
+// openSentryFiles gives the sentry its configuration, its control socket, and the container's input and output.
+func (p *plain) openSentryFiles() error {
+	spec, err := specutils.OpenSpec(p.boot.Bundle)
+	if err != nil {
+		return err
+	}
+	p.boot.Spec = p.sentry.give(spec)
+	_ = os.Remove(p.control) // of a container that was killed
+	control, err := server.CreateSocket(p.control)
+	if err != nil {
+		return err
+	}
+	p.boot.Control = p.sentry.give(os.NewFile(uintptr(control), "control"))
+	for fd := range 3 {
+		own, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 3)
+		if err != nil {
+			return err
+		}
+		p.boot.Stdio = append(p.boot.Stdio, p.sentry.give(os.NewFile(uintptr(own), "stdio")))
+	}
+	return nil
+}
+
+// takeNetwork gives the sentry the task's ends of its sandbox, if it has one.
+func (p *plain) takeNetwork(ctx context.Context) error {
+	if p.shim.Plain.Sandbox == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, sandboxTime)
+	defer cancel()
+	ends, err := sandbox.TakeEnds(ctx, p.shim.Plain.Sandbox)
+	if err != nil {
+		return fmt.Errorf("join the task's networks: %w", err)
+	}
+	give := p.sentry.give
+	n := tasknet.Config{DNSUDP: give(ends.DNSUDP), DNSTCP: give(ends.DNSTCP), Requests: give(ends.Requests)}
+	for _, d := range ends.Devices {
+		n.Devices = append(n.Devices, tasknet.Device{DeviceSpec: d.DeviceSpec, FD: give(d.File)})
+	}
+	p.boot.Network = n
+	return nil
+}
+
+// call calls a method of the sentry that has no result.
+func (p *plain) call(method string, arg any) error {
+	conn, err := client.ConnectTo(p.control)
+	if err != nil {
+		return fmt.Errorf("connect to gVisor's kernel: %w", err)
+	}
+	defer conn.Close()
+	return conn.Call(method, arg, nil)
+}
+
+// saveState writes the file by which gVisor's commands, and the shim, know that the container runs.
+func (p *plain) saveState() (*container.Container, error) {
+	id := p.shim.ID
+	c := &container.Container{
+		ID: id, Spec: p.spec, BundleDir: p.boot.Bundle, CreatedAt: time.Now(), Status: container.Running,
+		GoferMountConfs: p.boot.Mounts,
+		Saver:           container.StateFile{RootDir: p.conf.RootDir, ID: container.FullID{SandboxID: id, ContainerID: id}},
+		Sandbox: &gsandbox.Sandbox{
+			ID: id, UID: os.Getuid(), GID: os.Getgid(), ControlSocketPath: p.control, MountHints: p.hints,
+		},
+	}
+	c.Sandbox.Pid.Store(p.sentry.Process.Pid)
+	if p.gofer.Process != nil {
+		c.GoferPid.Store(p.gofer.Process.Pid)
+	}
+	if err := c.Saver.LockForNew(); err != nil {
+		return nil, err
+	}
+	defer c.Saver.UnlockOrDie()
+	return c, c.Saver.SaveLocked(c)
+}
