@@ -17,6 +17,7 @@ import (
 	"github.com/docker/docker/errdefs"
 
 	"github.com/meshswarm/meshswarm/agent/engine/archive"
+	"github.com/meshswarm/meshswarm/agent/engine/internal/confine"
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
@@ -72,6 +73,7 @@ func firstOwner(r io.Reader) (found *owner) {
 
 // runArchive does what r says in a folder of the machine, as root of the containers' users.
 func runArchive(ids userns.IDs, r archive.Request, in io.Reader, out io.Writer) error {
+	r.Beneath = !ids.InNamespace()
 	args, err := r.Args()
 	if err != nil {
 		return err
@@ -80,7 +82,12 @@ func runArchive(ids userns.IDs, r archive.Request, in io.Reader, out io.Writer) 
 	cmd.Args[0] = Name
 	var failure bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, out, &failure
-	if err := ids.Start(cmd); err != nil {
+	if r.Beneath {
+		err = startBeneath(cmd, r.Root)
+	} else {
+		err = ids.Start(cmd)
+	}
+	if err != nil {
 		return err
 	}
 	if err := cmd.Wait(); err != nil {
@@ -91,4 +98,18 @@ func runArchive(ids userns.IDs, r archive.Request, in io.Reader, out io.Writer) 
 		return fmt.Errorf("%w: %s", err, strings.TrimSpace(failure.String()))
 	}
 	return nil
+}
+
+// startBeneath starts this program so that it reaches only one directory, where the machine has Landlock.
+func startBeneath(cmd *exec.Cmd, dir string) error {
+	rules, err := confine.New(false)
+	if errors.Is(err, confine.ErrNoLandlock) { // the node has UnconfinedRuntime
+		return cmd.Start()
+	} else if err != nil {
+		return err
+	}
+	if err := errors.Join(rules.AllowProgram(cmd.Path), rules.AllowPaths(confine.Write, dir)); err != nil {
+		return err
+	}
+	return rules.Start(cmd, confine.Owners)
 }

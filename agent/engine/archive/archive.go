@@ -11,6 +11,7 @@ package archive
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -43,6 +44,9 @@ type Request struct {
 	// Namespace is the file of a mount namespace, whose root is used instead: the process that Root belongs to may have
 	// changed its own. Version 0.2 knows only Root.
 	Namespace string `json:"namespace,omitempty"`
+	// Beneath: the process has no right to change its root, and only works beneath Root. That is for Stat, Read and
+	// Write, in a directory that no container can change meanwhile.
+	Beneath bool `json:"beneath,omitempty"`
 	// Exclude are patterns of files below Path that Read leaves out.
 	Exclude []string `json:"exclude,omitempty"`
 	// Owner gets the files that Write makes; nil: their owners are those in the archive.
@@ -129,13 +133,20 @@ func (r Request) run(in io.Reader, out io.Writer) error {
 		defer done()
 		o = withProc
 	}
-	if r.Root != "" {
+	name := path.Join("/", r.Path)
+	if r.Beneath {
+		within, err := FollowLinks(os.DirFS(r.Root), name)
+		if err != nil || r.Do != Stat && r.Do != Read && r.Do != Write {
+			return cmp.Or(err, fmt.Errorf("the request %q needs a user namespace", r.Do))
+		}
+		name, o.NoLchown = path.Join(r.Root, within), os.Getuid() != 0
+	} else if r.Root != "" {
 		if err := r.enter(); err != nil {
 			return fmt.Errorf("enter the container: %w", err)
 		}
 	}
 	// As in Docker, /dir/. and /dir/ mean something else than /dir where that is a link.
-	name := archive.PreserveTrailingDotOrSeparator(path.Join("/", r.Path), r.Path)
+	name = archive.PreserveTrailingDotOrSeparator(name, r.Path)
 	switch r.Do {
 	case Stat:
 		_, err := stat(name, out)

@@ -90,14 +90,12 @@ func (c *child) give(f *os.File) int {
 	return 2 + len(c.ExtraFiles)
 }
 
-// confine begins the child's rules. Go and gVisor read in /proc and /sys when they start.
-func (c *child) confine(program string, network bool) (err error) {
+// confine begins the child's rules. The sentry's filters are beside its program.
+func (c *child) confine(network bool) (err error) {
 	if c.rules, err = confine.New(network); err != nil {
 		return err
 	}
-	return errors.Join(
-		c.rules.AllowPaths(confine.Execute, filepath.Dir(program)), c.rules.AllowPaths(confine.Read, "/proc", "/sys"),
-	)
+	return errors.Join(c.rules.AllowProgram(c.Path), c.rules.AllowPaths(confine.Read, filepath.Dir(c.Path)))
 }
 
 // start starts the child with args, and last as JSON. It keeps the capabilities in the mask keep.
@@ -179,7 +177,7 @@ func (p *plain) start(ctx context.Context) error {
 	p.gofer.Path, p.sentry.Path = program, filepath.Join(filepath.Dir(program), helpers, sentryName)
 	if !p.shim.Plain.Unconfined {
 		host := p.conf.Network == config.NetworkHost
-		if err := errors.Join(p.sentry.confine(program, host), p.gofer.confine(program, false)); err != nil {
+		if err := errors.Join(p.sentry.confine(host), p.gofer.confine(false)); err != nil {
 			return err
 		}
 	}

@@ -18,9 +18,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 )
 
-// ownersCapabilities are those that the gofer of root keeps, to give files their real owners.
-const ownersCapabilities = 1<<unix.CAP_CHOWN | 1<<unix.CAP_DAC_OVERRIDE | 1<<unix.CAP_FOWNER | 1<<unix.CAP_FSETID
-
 // startGofer gives the sentry the container's file systems, and starts the gofer for those of the machine.
 func (p *plain) startGofer(log *os.File) (err error) {
 	if err := p.openRoot(); err != nil {
@@ -47,7 +44,7 @@ func (p *plain) startGofer(log *os.File) (err error) {
 	if len(served.Mounts) == 0 {
 		return nil
 	}
-	return p.gofer.start(log, ownersCapabilities, []string{sentry.GoferName}, served)
+	return p.gofer.start(log, confine.Owners, []string{sentry.GoferName}, served)
 }
 
 // openRoot opens the image, and what the container writes above it.

@@ -15,6 +15,7 @@ import (
 	"os/exec"
 	"runtime"
 	"strconv"
+	"strings"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -128,6 +129,22 @@ func (r *Rules) AllowPaths(a Access, paths ...string) error {
 	}
 	return nil
 }
+
+// AllowProgram allows what a copy of this program needs to start. Go and gVisor read in /proc and /sys, and a build with
+// cgo may have shared libraries.
+func (r *Rules) AllowProgram(path string) error {
+	code := []string{path}
+	maps, _ := os.ReadFile("/proc/self/maps")
+	for line := range strings.Lines(string(maps)) {
+		if i := strings.IndexByte(line, '/'); i >= 0 && strings.Contains(line[i:], ".so") {
+			code = append(code, strings.TrimSpace(line[i:]), "/etc/ld.so.cache")
+		}
+	}
+	return errors.Join(r.AllowPaths(Execute, code...), r.AllowPaths(Read, "/proc", "/sys"))
+}
+
+// Owners are the capabilities with which root works on the files of all users, as a mask for Start.
+const Owners = 1<<unix.CAP_CHOWN | 1<<unix.CAP_DAC_OVERRIDE | 1<<unix.CAP_FOWNER | 1<<unix.CAP_FSETID
 
 // Start starts a command under the rules, which must allow its program, and closes them. The process keeps only those
 // of its capabilities that are in the mask keep, and cannot gain others.
