@@ -3,6 +3,7 @@
 #
 #   scripts/test-rootless.sh builtin [ARG…]   without a container engine: the nodes run the containers
 #   scripts/test-rootless.sh gvisor [ARG…]    the same with gVisor, for the main job and volumes
+#   scripts/test-rootless.sh closed [ARG…]    the same under a seccomp filter that refuses namespaces and mounts
 #   scripts/test-rootless.sh docker [ARG…]    the main job with a rootless Docker; swarms that also have other engines
 #
 # Arguments are for go test, for example -run NAME. MESHSWARM_TEST_BINARY replaces bin/meshswarm.
@@ -26,13 +27,14 @@ else
   areas+=(commands managers monitoring nodes traffic trust)
 fi
 
-kind=${1:-} runtime=
+kind=${1:-} runtime= refuse=
 shift || true
 case $kind in
 builtin) tests=(-skip "^Test($elsewhere)\$") ;;
 gvisor) areas=(traffic volumes) tests=(-run '^Test(MainJob|Volumes)$') runtime=builtin ;;
+closed) areas=(traffic) tests=(-run TestMainJob) refuse=namespaces ;;
 docker) areas=(engines traffic) tests=(-run 'TestMainJob|TestPodman|TestMixedSwarm') ;;
-*) sed -n '2,9s/^# \{0,1\}//p' "$0" >&2; exit 2 ;;
+*) sed -n '2,10s/^# \{0,1\}//p' "$0" >&2; exit 2 ;;
 esac
 [ -z "${AREAS:-}" ] || areas=($AREAS)
 
@@ -44,6 +46,7 @@ trap 'rm -rf "$dir"' EXIT
 go run ./integration/images/load -make meshswarm-example/shell:1
 cp -r --parents examples docs bin/released bin/images/shell.tar integration/builds/testdata "$dir"
 cp "${MESHSWARM_TEST_BINARY:-bin/meshswarm}" "$dir/bin/meshswarm"
+[ -z "$refuse" ] || CGO_ENABLED=0 go build -o "$dir/bin/closed" ./integration/closed
 chmod -R go+rX "$dir"
 
 # as UID:GID ENGINE COMMAND… runs the tests through a command that sets their environment.
@@ -71,7 +74,8 @@ uid=23456
 install -d -m 700 -o $uid -g $uid "$dir/home"
 environment=(env -i HOME="$dir/home" XDG_RUNTIME_DIR="$dir/home" PATH=/usr/local/bin:/usr/bin:/bin)
 meshswarm() {
-  (cd "$dir" && setpriv --reuid $uid --regid $uid --clear-groups --no-new-privs "${environment[@]}" bin/meshswarm "$@")
+  (cd "$dir" && setpriv --reuid $uid --regid $uid --clear-groups --no-new-privs "${environment[@]}" \
+    ${refuse:+bin/closed} bin/meshswarm "$@")
 }
 # The engine of a node without a swarm has the images for all tests. Most labs share it; others have one in each node.
 node=unix://$dir/home/socket
@@ -80,4 +84,5 @@ meshswarm up --detach --no-swarm --runtime builtin ${runtime:+--oci-runtime $run
 trap 'meshswarm -H "$node" down --force || true; rm -rf "$dir"' EXIT
 engine=unix://$dir/home/node/engine/engine.sock
 DOCKER_HOST=$engine go run ./integration/images/load
-as $uid:$uid "$engine" setpriv --no-new-privs "${environment[@]}" ${runtime:+MESHSWARM_TEST_RUNTIME=$runtime}
+as $uid:$uid "$engine" setpriv --no-new-privs "${environment[@]}" ${runtime:+MESHSWARM_TEST_RUNTIME=$runtime} \
+  ${refuse:+MESHSWARM_TEST_REFUSE=$refuse}

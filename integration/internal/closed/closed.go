@@ -46,24 +46,34 @@ func Args(refuse string, argv ...string) []string {
 
 // Exec replaces this process with argv under a filter. It only returns with an error.
 func Exec(refuse string, argv []string) error {
-	code, err := filter(refuse)
-	if err != nil {
-		return err
-	}
 	path, err := exec.LookPath(argv[0])
 	if err != nil {
 		return err
 	}
-	runtime.LockOSThread() // the filter is this thread's
+	if err := Install(refuse); err != nil {
+		return err
+	}
+	return unix.Exec(path, argv, os.Environ())
+}
+
+// Install puts all threads of this process under a filter.
+func Install(refuse string) error {
+	code, err := filter(refuse)
+	if err != nil {
+		return err
+	}
+	runtime.LockOSThread() // no_new_privs is this thread's at first
+	defer runtime.UnlockOSThread()
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return fmt.Errorf("set no_new_privs: %w", err)
 	}
 	program := unix.SockFprog{Len: uint16(len(code)), Filter: &code[0]}
-	_, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, 0, uintptr(unsafe.Pointer(&program)))
+	_, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, unix.SECCOMP_FILTER_FLAG_TSYNC,
+		uintptr(unsafe.Pointer(&program)))
 	if errno != 0 {
 		return fmt.Errorf("install the filter: %w", errno)
 	}
-	return unix.Exec(path, argv, os.Environ())
+	return nil
 }
 
 // filter does not look at the architecture of a call: it imitates a policy, and is none.

@@ -80,7 +80,7 @@ func UsesGVisor(t testing.TB, engine string) bool {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return info.DefaultRuntime == "runsc"
+	return info.DefaultRuntime == "runsc" || strings.HasPrefix(info.DefaultRuntime, "gvisor-")
 }
 
 // Installed checks that a command works, which the test needs.

@@ -17,12 +17,15 @@ import (
 	"github.com/vishvananda/netlink"
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/integration/internal/closed"
 )
 
 // Environment variables that scripts set for Main.
 const (
 	envRoot    = "MESHSWARM_TEST_ROOT"    // the folder with docs and examples; default this checkout
 	envAccount = "MESHSWARM_TEST_ACCOUNT" // UID:GID that the tests change to, if root starts them
+	envRefuse  = "MESHSWARM_TEST_REFUSE"  // what the tests and their nodes cannot use (package closed)
 )
 
 // Environment variables of the process that Main starts.
@@ -98,6 +101,11 @@ func runHere(m *testing.M) (int, error) {
 	}
 	if err := errors.Join(os.Chdir(root()), becomeAccount()); err != nil {
 		return 0, err
+	}
+	if refuse := os.Getenv(envRefuse); refuse != "" {
+		if err := closed.Install(refuse); err != nil {
+			return 0, err
+		}
 	}
 	turn, err := awaitTurn()
 	if err != nil {
