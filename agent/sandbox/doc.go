@@ -22,7 +22,7 @@
 //	spec.go                                          what the node wants
 //	setup.go, tun.go, veth.go, offload.go, dns.go    the setup
 //	resolv.go                                        the name servers of a container that the sandbox joins
-//	pairs.go, pairs_dns.go                           socket pairs in place of a namespace; pairs_task.go: their other end
+//	pairs.go, pairs_dns.go, pairs_task.go            socket pairs in place of a namespace, and their other end
 //	capabilities.go                                  dropping privileges
 //	server.go, sockets.go, traffic.go, connect.go    serving requests
 //	protocol.go, client.go, handover.go              the messages, and the node's side

@@ -68,7 +68,7 @@ agent/cfssl:     raft/state secrets
 agent/csi:       agent/task raft/state
 agent/discovery: agent/rpc raft/state
 agent/dispatch:  agent/rpc raft/state sched/assign sched/volumeset secrets
-agent/engine:    agent/engine/images agent/sandbox raft/state agent/secretenv netstack/packet
+agent/engine:    agent/engine/images agent/sandbox raft/state agent/secretenv netstack/packet internal/vnet
 agent/engine/images:
 agent/docker:    agent/image agent/sandbox agent/task raft/state agent/secretenv
 agent/handover:
@@ -91,7 +91,7 @@ raft:            raft/state
 raft/state:
 mesh:            mesh/relay
 mesh/relay:
-netstack:        netstack/dns netstack/internal/backlog netstack/internal/congestion netstack/packet
+netstack:        netstack/dns netstack/internal/backlog netstack/internal/congestion netstack/packet internal/vnet
 netstack/dns:
 netstack/internal/backlog:
 netstack/internal/congestion:
@@ -108,6 +108,7 @@ agent/userns:
 internal/jsonfile:
 internal/keyheap:
 internal/wakeup:
+internal/vnet:   netstack/packet
 secrets/durable:
 internal/backup: secrets
 internal/cron:   raft/state
@@ -197,7 +198,7 @@ var forbidden = []struct {
 }{
 	{regexp.MustCompile(`^github\.com/hashicorp/raft(-.*)?(/|$)`), []string{"raft"}},
 	{regexp.MustCompile(`^gvisor\.dev/`), []string{"netstack", "netstack/internal/backlog",
-		"netstack/internal/congestion", "netstack/packet", "agent/engine"}},
+		"netstack/internal/congestion", "netstack/packet", "internal/vnet", "agent/engine"}},
 	{regexp.MustCompile(`^golang\.zx2c4\.com/wireguard/tun$`), []string{"mesh", "netstack"}},
 	{regexp.MustCompile(`^golang\.zx2c4\.com/wireguard(/([^t]|t[^u]).*)?$`), []string{"mesh"}},
 	{regexp.MustCompile(`^github\.com/docker/docker/api/server$`), nil},

@@ -20,6 +20,7 @@ import (
 // node was authenticated. It does not claim TX checksum offload: gVisor only sets the virtio-net fields for GSO
 // segments, so a SYN would leave without a checksum.
 type Endpoint struct {
+	noLinkLayer
 	mu         sync.RWMutex
 	mtu        uint32
 	dispatcher stack.NetworkDispatcher
@@ -136,13 +137,14 @@ func (l *Endpoint) GSOMaxSize() uint32 { return packet.MaxSize }
 // SupportedGSO implements stack.GSOEndpoint.
 func (l *Endpoint) SupportedGSO() stack.SupportedGSO { return stack.HostGSOSupported }
 
-// The rest of stack.LinkEndpoint has nothing to do: there is no link layer.
+// noLinkLayer is the rest of stack.LinkEndpoint, which has nothing to do.
+type noLinkLayer struct{}
 
-func (l *Endpoint) MaxHeaderLength() uint16                 { return 0 }
-func (l *Endpoint) LinkAddress() tcpip.LinkAddress          { return "" }
-func (l *Endpoint) SetLinkAddress(tcpip.LinkAddress)        {}
-func (l *Endpoint) ARPHardwareType() header.ARPHardwareType { return header.ARPHardwareNone }
-func (l *Endpoint) AddHeader(*stack.PacketBuffer)           {}
-func (l *Endpoint) ParseHeader(*stack.PacketBuffer) bool    { return true }
-func (l *Endpoint) Close()                                  {}
-func (l *Endpoint) SetOnCloseAction(func())                 {}
+func (noLinkLayer) MaxHeaderLength() uint16                 { return 0 }
+func (noLinkLayer) LinkAddress() tcpip.LinkAddress          { return "" }
+func (noLinkLayer) SetLinkAddress(tcpip.LinkAddress)        {}
+func (noLinkLayer) ARPHardwareType() header.ARPHardwareType { return header.ARPHardwareNone }
+func (noLinkLayer) AddHeader(*stack.PacketBuffer)           {}
+func (noLinkLayer) ParseHeader(*stack.PacketBuffer) bool    { return true }
+func (noLinkLayer) Close()                                  {}
+func (noLinkLayer) SetOnCloseAction(func())                 {}

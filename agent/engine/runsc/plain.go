@@ -264,10 +264,11 @@ func (p *plain) call(method string, arg any) error {
 // saveState writes the file by which gVisor's commands, and the shim, know that the container runs.
 func (p *plain) saveState() (*container.Container, error) {
 	id := p.shim.ID
+	full := container.FullID{SandboxID: id, ContainerID: id}
 	c := &container.Container{
 		ID: id, Spec: p.spec, BundleDir: p.boot.Bundle, CreatedAt: time.Now(), Status: container.Running,
 		GoferMountConfs: p.boot.Mounts,
-		Saver:           container.StateFile{RootDir: p.conf.RootDir, ID: container.FullID{SandboxID: id, ContainerID: id}},
+		Saver:           container.StateFile{RootDir: p.conf.RootDir, ID: full},
 		Sandbox: &gsandbox.Sandbox{
 			ID: id, UID: os.Getuid(), GID: os.Getgid(), ControlSocketPath: p.control, MountHints: p.hints,
 		},

@@ -130,8 +130,8 @@ func (r *Rules) AllowPaths(a Access, paths ...string) error {
 	return nil
 }
 
-// AllowProgram allows what a copy of this program needs to start. Go and gVisor read in /proc and /sys, and a build with
-// cgo may have shared libraries.
+// AllowProgram allows what a copy of this program needs to start. Go and gVisor read in /proc and /sys, and a build
+// with cgo may have shared libraries.
 func (r *Rules) AllowProgram(path string) error {
 	code := []string{path}
 	maps, _ := os.ReadFile("/proc/self/maps")

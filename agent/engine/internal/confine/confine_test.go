@@ -41,7 +41,8 @@ func try(what, arg string) (err error) {
 	case "signal":
 		err = unix.Kill(pid, 0)
 	case "capabilities":
-		if status, _ := os.ReadFile("/proc/self/status"); strings.Contains(string(status), "CapPrm:\t0000000000000000") {
+		status, _ := os.ReadFile("/proc/self/status")
+		if strings.Contains(string(status), "CapPrm:\t0000000000000000") {
 			err = unix.EPERM
 		}
 	}

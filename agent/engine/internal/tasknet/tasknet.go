@@ -95,7 +95,8 @@ func Attach(s *stack.Stack, c Config) (*Network, error) {
 
 // addDevice adds an interface with its addresses, and returns its routes.
 func (n *Network) addDevice(id tcpip.NICID, e stack.LinkEndpoint, d sandbox.DeviceSpec) ([]tcpip.Route, error) {
-	if err := n.stack.CreateNICWithOptions(id, e, stack.NICOptions{Name: d.Name, DeliverLinkPackets: true}); err != nil {
+	options := stack.NICOptions{Name: d.Name, DeliverLinkPackets: true}
+	if err := n.stack.CreateNICWithOptions(id, e, options); err != nil {
 		return nil, fmt.Errorf("add the device %s: %s", d.Name, err)
 	}
 	var routes []tcpip.Route

@@ -44,7 +44,8 @@ var (
 
 func device(v4, v6 netip.Addr) sandbox.DeviceSpec {
 	return sandbox.DeviceSpec{
-		Name: "eth0", NetworkID: "n", MTU: 1400, Addrs: []netip.Prefix{netip.PrefixFrom(v4, 24), netip.PrefixFrom(v6, 64)},
+		Name: "eth0", NetworkID: "n", MTU: 1400,
+		Addrs: []netip.Prefix{netip.PrefixFrom(v4, 24), netip.PrefixFrom(v6, 64)},
 	}
 }
 
