@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/docker/docker/api/types/mount"
@@ -184,13 +185,25 @@ func (n *Node) Flush(ctx context.Context) error {
 	n.mu.Unlock()
 	var lacks []string
 	copied, _ := n.Held()
+	var keepers []string
+	for _, v := range copied {
+		keepers = append(keepers, v.Keepers...)
+	}
+	watch := &keeperWatch{missed: map[string]int{}}
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(keepers))) {
+		watching.Go(func() { watch.run(ctx, n, id) })
+	}
 	for _, v := range copied {
 		n.mu.Lock()
 		s := n.sets[v.ID]
 		n.mu.Unlock()
 		why := "its work has not begun"
 		if s != nil {
-			why = s.flush(ctx)
+			why = s.flush(ctx, watch)
 		}
 		if why != "" {
 			lacks = append(lacks, "volume "+v.Name()+": "+why)
@@ -203,10 +216,10 @@ func (n *Node) Flush(ctx context.Context) error {
 }
 
 // flush waits until each place has the final snapshot or has failed to get it, and returns why one lacks it, or "".
-func (s *set) flush(ctx context.Context) string {
+func (s *set) flush(ctx context.Context, watch *keeperWatch) string {
 	v, _ := s.view()
-	why, pending := s.unsent(v)
-	for able := time.Now(); pending; why, pending = s.unsent(v) {
+	why, pending := s.unsent(v, watch)
+	for able := time.Now(); pending; why, pending = s.unsent(v, watch) {
 		if v.Open() && s.n.Fence.serves(s.id) {
 			able = time.Now()
 		} else if time.Since(able) > flushPatience {
@@ -227,7 +240,7 @@ func (s *set) flush(ctx context.Context) string {
 }
 
 // unsent returns why places lack the final snapshot, or "". pending is set while an attempt is due or under way.
-func (s *set) unsent(v *state.VolumeSet) (why string, pending bool) {
+func (s *set) unsent(v *state.VolumeSet, watch *keeperWatch) (why string, pending bool) {
 	if v.Holder != s.n.cfg.NodeID || !v.Policy.Active() {
 		return "", false
 	}
@@ -246,6 +259,8 @@ func (s *set) unsent(v *state.VolumeSet) (why string, pending bool) {
 			lacks = append(lacks, s.n.name(place)+" is down")
 		case sent.snapshot == final.snapshot:
 			lacks = append(lacks, fmt.Sprintf("copy to %s: %v", s.n.name(place), sent.err))
+		case watch.silent(place):
+			lacks = append(lacks, s.n.name(place)+" does not answer")
 		default:
 			pending = true
 		}

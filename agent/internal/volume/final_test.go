@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -89,6 +91,42 @@ func TestFlush(t *testing.T) {
 				return s.Status.Stopping && s.HasFinal("keeper") == (c.capture == nil)
 			})
 		})
+	}
+}
+
+// A transfer to a keeper that has stopped hangs, and no leader reports it as down. One that only hangs is waited for.
+func TestFlushToAKeeperThatStops(t *testing.T) {
+	defer func(was time.Duration) { probeEvery = was }(probeEvery)
+	probeEvery = 20 * time.Millisecond
+	w, _ := daily(t)
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	w.update(func(s *state.VolumeSet) {
+		addr := netip.MustParseAddr("127.0.0.9")
+		w.ports[addr], w.assigned.Nodes = ln.Addr().String(), maps.Clone(w.assigned.Nodes)
+		w.assigned.Nodes["mute"] = state.AssignedNode{ID: "mute", Mesh: state.MeshIdentity{Addr: addr}}
+		s.Keepers = append(s.Keepers, "mute")
+	})
+	accept := func() {
+		_ = ln.(*net.TCPListener).SetDeadline(time.Now().Add(30 * time.Second))
+		conn, err := ln.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { conn.Close() })
+	}
+	accept() // the transfer
+	flushed := make(chan error, 1)
+	go func() { flushed <- w.nodes["self"].Flush(t.Context()) }()
+	for range 2 * silentProbes {
+		accept()
+	}
+	ln.Close()
+	if err := <-flushed; errorText(err) != "volume data-1: mute does not answer" {
+		t.Error(err)
 	}
 }
 

@@ -193,7 +193,9 @@ func (w *testSwarm) add(id string, addr netip.Addr) {
 		Listen: func() (net.Listener, error) { return ln, nil },
 		Dial: func(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
 			dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: addr.AsSlice()}}
-			return dialer.DialContext(ctx, "tcp", w.ports[to.Addr()])
+			var port string
+			w.with(func() { port = w.ports[to.Addr()] })
+			return dialer.DialContext(ctx, "tcp", port)
 		},
 		Leader: func(_ context.Context, q lease.Question) (a lease.Answer, _ error) {
 			w.with(func() {

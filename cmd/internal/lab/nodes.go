@@ -26,7 +26,7 @@ import (
 const (
 	labStartTimeout = 60 * time.Second
 	labReadyTimeout = 60 * time.Second
-	// labStopTimeout outlasts the minute for which a node sends a final snapshot to one that has stopped meanwhile.
+	// labStopTimeout leaves time for a node's final snapshots, also if their keepers stop meanwhile.
 	labStopTimeout = 3 * time.Minute
 )
 
