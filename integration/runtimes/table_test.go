@@ -17,12 +17,15 @@ const (
 )
 
 var sharingProbes = []probe{
-	{name: "flock in a volume", run: contend("VOLUME", "flock"), want: "busy",
-		differs: map[kind]difference{gvisor: {"locked", ownKernel}}},
-	{name: "flock in a bind mount", run: contend("FOLDER", "flock"), want: "busy",
-		differs: map[kind]difference{gvisor: {"locked", ownKernel}}},
-	{name: "fcntl in a volume", run: contend("VOLUME", "fcntl"), want: "busy",
-		differs: map[kind]difference{gvisor: {"locked", ownKernel}}},
+	{name: "locks in a volume", run: contend, want: "busy; busy; busy; locked; busy; write lock 0+1 of pid 0; busy; " +
+		"interrupted; written; locked; written; locked; locked; locked"},
+	{name: "locks in a bind mount", run: contendWithMachine,
+		want: "busy; write lock 5+0 of pid 0; locked; locked; held; exit 137"},
+	{name: "locks in one container", want: "locked; locked; locked; busy; write lock 0+1 of the parent; busy; " +
+		"locked; locked; locked; locked; busy; busy; locked",
+		run: run("-v VOLUME:/data {probe} fcntl:/data/a fcntl:/data/a flock:/data/a child:fcntl:/data/a " +
+			"child:holder:/data/a ofd:/data/a read:/data/a child:fcntl:/data/a child:fcntl:/data/a " +
+			"fcntl:/data/b:shared ofd:/data/b:shared fcntl:/data/b flock:/data/a close flock:/data/a")},
 	{name: "shared mapping", run: shareMapping, want: "1; written / mapped; 2"},
 	{name: "inotify", run: changeFromOutside, want: "watching; theirs mine",
 		differs: map[kind]difference{gvisor: {"watching; mine", ownKernel}}},
@@ -144,15 +147,6 @@ var limitProbes = []probe{
 	{name: "core files", want: "-1:-1", run: run("--ulimit core=-1 {probe} limit:core")},
 	{name: "open files", want: "1234:2345", run: run("--ulimit nofile=1234:2345 {probe} limit:nofile")},
 	{name: "open files by default", want: "above 1024", run: run("{probe} limit:nofile:1024")},
-}
-
-// contend lets a container try a lock that another one holds.
-func contend(source, lock string) func(*testing.T, node) string {
-	return func(t *testing.T, n node) string {
-		line := n.fill(t, "-v "+source+":/data {probe} "+lock+":/data/lock")
-		n.start(t, line+" wait:600").until(t, "locked")
-		return n.start(t, line).result()
-	}
 }
 
 // shareMapping lets two containers read what the other has written to a mapping, as SQLite does in WAL mode.

@@ -71,31 +71,6 @@ func fill(args ...string) (string, error) {
 // keepOpen opens or makes a file, until the process ends.
 func keepOpen(path string) (int, error) { return unix.Open(path, unix.O_RDWR|unix.O_CREAT, 0o666) }
 
-// flock:PATH takes a lock if it is free, and keeps it.
-func flock(args ...string) (string, error) {
-	fd, err := keepOpen(args[0])
-	if err != nil {
-		return "", err
-	}
-	return locked(unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB))
-}
-
-// fcntl:PATH does the same with a lock of POSIX.
-func fcntl(args ...string) (string, error) {
-	fd, err := keepOpen(args[0])
-	if err != nil {
-		return "", err
-	}
-	return locked(unix.FcntlFlock(uintptr(fd), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}))
-}
-
-func locked(err error) (string, error) {
-	if errors.Is(err, unix.EAGAIN) {
-		return "busy", nil
-	}
-	return "locked", err
-}
-
 // mapped is the memory of mapFile.
 var mapped []byte
 

@@ -19,8 +19,9 @@ var steps = map[string]step{
 	"say": say, "await": await, "wait": wait, "lines": lines,
 	// files.go
 	"read": read, "write": write, "mkdir": mkdir, "owner": owner, "chown": chown, "cwd": cwd, "size": size,
-	"fill": fill, "flock": flock, "fcntl": fcntl, "map": mapFile, "peek": peek, "poke": poke, "watch": watch,
-	"tty": tty, "stdout": stdout,
+	"fill": fill, "map": mapFile, "peek": peek, "poke": poke, "watch": watch, "tty": tty, "stdout": stdout,
+	// locks.go
+	"flock": flock, "fcntl": fcntl, "ofd": ofd, "holder": holder, "close": closeLocked, "child": child,
 	// process.go
 	"pid": pid, "exec": execute, "orphans": orphans, "signals": signals, "hang": hang, "ended": ended,
 	"limit": limit, "memory": memory, "allocate": allocate, "loopback": loopback, "digest": digest, "need": need,

@@ -15,6 +15,8 @@ import (
 	"gvisor.dev/gvisor/runsc/cmd/sentry/sentrycmd"
 	"gvisor.dev/gvisor/runsc/cmd/util"
 	"gvisor.dev/gvisor/runsc/flag"
+
+	"github.com/meshswarm/meshswarm/agent/engine/internal/locks"
 )
 
 // Names by which this program is executed (argv[0]).
@@ -40,6 +42,7 @@ func Main() {
 	if program, err := os.Executable(); err == nil {
 		loadFilters(filepath.Dir(program))
 	}
+	locks.Share()
 	seccheck.Initialize() // now, while the gofer is still starting: gVisor would wait for that first
 	cli.Run(nil, map[util.SubCommand]string{boot{new(sentrycmd.Boot)}: "", plainBoot{}: ""}, nil)
 }

@@ -1,0 +1,54 @@
+package runtimes
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+)
+
+// contend lets a container try the locks that another one holds, and then wait for them. The holder gives up its POSIX
+// lock by closing another descriptor of the file, and the others by closing theirs. It does not end.
+func contend(t *testing.T, n node) string {
+	line := n.fill(t, "--workdir /data -v VOLUME:/data {probe} ")
+	n.start(t, line+"flock:a fcntl:b ofd:c flock:d:shared flock:. child:fcntl:e say:held await:first read:b "+
+		"await:second close wait:600").until(t, "held")
+	return n.start(t, line+"flock:a fcntl:b fcntl:c flock:d:shared flock:.:shared holder:b ofd:b:shared "+
+		"fcntl:b:interrupt write:first fcntl:b:wait write:second flock:a:wait ofd:c:wait fcntl:e").result()
+}
+
+// contendWithMachine lets a container and this process try each other's locks, also after the container was killed.
+func contendWithMachine(t *testing.T, n node) string {
+	dir := n.Folder(t)
+	open := func(name string) uintptr {
+		f, err := os.OpenFile(filepath.Join(dir, name), os.O_RDWR|os.O_CREATE, 0)
+		if err == nil {
+			t.Cleanup(func() { _ = f.Close() })
+			err = f.Chmod(0o666)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return f.Fd()
+	}
+	try := func(fd uintptr, start int64) (flock, fcntl error) {
+		return unix.Flock(int(fd), unix.LOCK_EX|unix.LOCK_NB),
+			unix.FcntlFlock(fd, unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK, Start: start})
+	}
+	if err := errors.Join(try(open("ours"), 5)); err != nil {
+		t.Fatal(err)
+	}
+	theirs := open("theirs")
+	c := n.start(t, "--workdir /data -v "+dir+":/data {probe} flock:ours holder:ours flock:theirs fcntl:theirs "+
+		"say:held flock:ours:wait").until(t, "held")
+	if flock, fcntl := try(theirs, 0); !errors.Is(flock, unix.EAGAIN) || !errors.Is(fcntl, unix.EAGAIN) {
+		t.Errorf("the machine's process gets %v and %v for the container's locks, want EAGAIN", flock, fcntl)
+	}
+	n.docker(t, "kill", c.container)
+	lab.Eventually(t, patience, "the end of the container's locks", func() error { return errors.Join(try(theirs, 0)) })
+	return c.result()
+}
