@@ -155,15 +155,15 @@ func (h hooks) create(s *serviceInfo, gate state.PreStart) {
 	h.b.put(t)
 }
 
-// neighbours reports whether a hook must be alone with the files that it writes to, as under gVisor, whose locks hold
-// only inside one task. It returns the tasks of its node that then have to end before it starts.
+// neighbours reports whether a hook must be alone with the files that it writes to, because it or another task has
+// state.PrivateLocks. It returns the tasks of its node that then have to end before it starts.
 func (h hooks) neighbours(t *taskInfo) (alone bool, beside []*taskInfo) {
 	n := h.b.nodes[t.NodeID]
-	alone = len(state.WritableMounts(&t.rev.Spec)) > 0 && state.InGVisor(&t.rev.Spec, &n.node.Description)
+	alone = len(state.WritableMounts(&t.rev.Spec)) > 0 && state.PrivateLocks(t.ID, &t.rev.Spec, &n.node.Description)
 	for _, id := range sorted(n.tasks) {
 		o := n.tasks[id]
 		if id == t.ID || state.Terminal(o.Status.State) || o.rev == nil || !h.shares(t, o) ||
-			!alone && !state.InGVisor(&o.rev.Spec, &n.node.Description) {
+			!alone && !state.PrivateLocks(id, &o.rev.Spec, &n.node.Description) {
 			continue
 		}
 		if alone = true; o.DesiredState != swarm.TaskStateReady {
@@ -185,8 +185,8 @@ func (h hooks) release(s *serviceInfo, gate state.PreStart, t *taskInfo) {
 	c.Alone, beside = h.neighbours(t)
 	for _, o := range beside {
 		if o.ServiceID != s.id && o.DesiredState == swarm.TaskStateRunning {
-			h.fail(s, gate, fmt.Sprintf("task %s: under gVisor it must not write to a volume beside a task of service "+
-				"%s; scale that to 0 for the update", t.ID, o.ServiceName))
+			h.fail(s, gate, fmt.Sprintf("task %s: under the gVisor of 0.3 and earlier it must not write to a volume "+
+				"beside a task of service %s; scale that to 0 for the update", t.ID, o.ServiceName))
 			return
 		}
 	}

@@ -34,8 +34,9 @@ func (h hooks) oneOff(s *serviceInfo, t *taskInfo) {
 		if !live(o.Task) {
 			continue // the node waits for its end
 		}
-		why := fmt.Sprintf("%s: task %s uses it, and under gVisor file locks do not hold between tasks; run the "+
-			"command there with `meshswarm exec %s COMMAND`", state.VolumeInUse, o.Name(), o.ID)
+		why := fmt.Sprintf("%s: task %s uses it, and under the gVisor of 0.3 and earlier file locks do not hold "+
+			"between tasks; run the command there with `meshswarm exec %s COMMAND`",
+			state.VolumeInUse, o.Name(), o.ID)
 		b.setDesired(b.setStatus(t.Task, swarm.TaskStateRejected, "rejected", why), swarm.TaskStateShutdown)
 		return
 	}

@@ -300,12 +300,12 @@ func (u *updater) change(s *serviceInfo, r *rollout, p state.Place, c swarm.Upda
 	}
 }
 
-// stopsFirst is state.StopsFirst for a task that may run, or still be stopping, and its service's present spec. It
+// stopsFirst is state.TaskStopsFirst for a task that may run, or still be stopping, and its service's present spec. It
 // also holds for a task with a kept volume.
 func (b *board) stopsFirst(s *serviceInfo, t *state.Task) bool {
 	old, next, n := s.revisions[t.SpecVersion], s.revision(), b.nodes[t.NodeID]
 	return old != nil && next != nil && n != nil && n.node != nil && !state.Terminal(t.Status.State) && !b.lost(t) &&
-		(state.StopsFirst(&old.Spec, &next.Spec, &n.node.Description) || b.keepsUnnamed(n, t))
+		(state.TaskStopsFirst(t.ID, &old.Spec, &next.Spec, &n.node.Description) || b.keepsUnnamed(n, t))
 }
 
 func (u *updater) stopOthers(tasks []*state.Task, but string) {

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
@@ -68,6 +69,7 @@ func (e *Executor) builtinPlugins(info Engine) []swarm.PluginDescription {
 		name = state.GVisor
 	}
 	out := state.Runtime{Name: name, Why: e.cfg.RuntimeWhy, CanGVisor: info.hasGVisor()}.Plugins()
+	out = append(out, state.SharedLocks(strings.Fields(info.Runtimes[gVisorRuntime].Status[state.OldLocksStatus]))...)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, name := range e.noSysctls {

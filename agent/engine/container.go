@@ -52,6 +52,8 @@ type record struct {
 	Restarts int  `json:"restarts,omitempty"`
 	// IDs names the users of the last start (userns.IDs.Key); empty for version 0.2.
 	IDs string `json:"ids,omitempty"`
+	// SharedLocks: its file locks hold on the machine, also in gVisor. It is unset after a start by 0.3 or earlier.
+	SharedLocks bool `json:"shared_locks,omitempty"`
 	// Became is the pretended user with whom this container has failed, or the last one of its service.
 	Became *became `json:"became,omitempty"`
 	// Secrets is the owner that the node has given to the files in a sandbox's volume, if that is not root.

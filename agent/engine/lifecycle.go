@@ -46,6 +46,7 @@ func (e *Engine) ContainerStart(ctx context.Context, name, checkpoint, _ string)
 		return e.explain(e.awaitStart(ctx, c))
 	}
 	c.Running, c.Stopped, c.Pid, c.Exit, c.IDs = true, false, 0, shim.Exit{}, e.ids.Key()
+	c.SharedLocks = true
 	e.changeLocked(c)
 	e.mu.Unlock()
 	err = e.launch(ctx, c)

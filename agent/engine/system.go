@@ -22,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/runsc"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Name is what `docker info` shows as the engine's version, so that users see which one it is.
@@ -56,7 +57,7 @@ func (e *Engine) SystemInfo(context.Context) (*system.Info, error) {
 		i.Runtimes[e.runtimeName()] = system.RuntimeWithStatus{}
 	}
 	if !e.plain() && runsc.Check() == nil {
-		i.Runtimes[BuiltinRuntime] = system.RuntimeWithStatus{}
+		i.Runtimes[BuiltinRuntime] = system.RuntimeWithStatus{Status: e.oldLocks()}
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -72,6 +73,23 @@ func (e *Engine) SystemInfo(context.Context) (*system.Info, error) {
 		}
 	}
 	return i, nil
+}
+
+// oldLocks returns the status that names the tasks whose gVisor is too old to share its file locks, or nil.
+func (e *Engine) oldLocks() map[string]string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	var tasks []string
+	for _, c := range e.containers {
+		if id := c.Config.Labels[state.LabelTask]; id != "" && c.Running && !c.SharedLocks && !c.Direct &&
+			e.runtimeOf(c) == nil {
+			tasks = append(tasks, id)
+		}
+	}
+	if len(tasks) == 0 {
+		return nil
+	}
+	return map[string]string{state.OldLocksStatus: strings.Join(tasks, " ")}
 }
 
 // version is the engine's as users see it, with the runtime that they have chosen.

@@ -127,6 +127,12 @@ func TestRuntimeOfReleasedNode(t *testing.T) {
 	contains(t, n.Up(t), "with gVisor (kept from version 0.2)")
 	contains(t, n.Do(t, "service", "update", "--force", "db"), "in gVisor stop first")
 	n.await(t, "db", "gvisor clean gvisor")
+	lab.Eventually(t, time.Minute, "a command beside the new task, whose locks hold", func() error {
+		if out, err := n.Run("-H", n.Host, "service", "run", "db", "true"); err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	})
 	contains(t, n.Do(t, "node", "inspect", "--pretty", "self"), "gvisor (kept from version 0.2)")
 	out, _ = n.Run("doctor", "--data-dir", data)
 	contains(t, out, "--detach --oci-runtime native")
@@ -171,7 +177,9 @@ func TestMachineShutsDown(t *testing.T) {
 	for file, kernel := range kernels {
 		n.await(t, file, kernel)
 	}
-	contains(t, n.Do(t, "status"), "tasks of boxed, plain can write to directory "+n.out)
+	if out := n.Do(t, "status"); strings.Contains(out, "can write to") {
+		t.Errorf("status warns of tasks whose locks hold:\n%s", out)
+	}
 
 	n.Terminate(t)
 	n.Up(t)

@@ -240,8 +240,8 @@ session required pam_limits.so
 session required pam_unix.so
 `
 
-// applicationImages returns an archive with an image for each script in testdata.
-func applicationImages(t *testing.T) string {
+// applicationImages returns an archive with an image for each script in testdata, or only for those with the names.
+func applicationImages(t *testing.T, only ...string) string {
 	t.Helper()
 	path, err := (&images.Builder{Dir: "bin/images"}).File(images.Applications)
 	if err != nil {
@@ -272,6 +272,9 @@ func applicationImages(t *testing.T) string {
 		{name: "puid", user: "nobody", id: 65534, volume: "config"},
 		{name: "sqlite", user: "worker", id: 1000, volume: "data"},
 	} {
+		if len(only) > 0 && !slices.Contains(only, app.name) {
+			continue
+		}
 		own := []file{
 			{name: "app", content: contentOf(t, "integration/runtimes/testdata/"+app.name+".sh"), mode: 0o755},
 			{name: "etc/passwd", mode: 0o644,

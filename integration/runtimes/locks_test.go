@@ -2,14 +2,57 @@ package runtimes
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
+
+// TestSharedDatabases: in gVisor, two SQLite writers lose nothing, and a second MariaDB leaves the first one's files
+// alone.
+func TestSharedDatabases(t *testing.T) {
+	skiptest.Long(t)
+	lab.AsRoot(t, "start a node of another account")
+	n := startNode(t, gvisor, 1, applicationImages(t, "sqlite", "mariadb"))
+	for _, mode := range []string{"delete", "wal"} {
+		t.Run("SQLite in mode "+mode, func(t *testing.T) {
+			t.Parallel()
+			line := n.fill(t, "--user worker --entrypoint /app -v VOLUME:/data {sqlite} ")
+			created := n.start(t, line+"create "+mode).result()
+			a, b := n.start(t, line+"write a b"), n.start(t, line+"write b a")
+			got := created + a.result() + b.result() + "; " + n.start(t, line+"check").result()
+			if want := mode + "; " + mode + "; 600; ok"; got != want {
+				t.Errorf("the mode, the rows and the integrity of the file: %q, want %q", got, want)
+			}
+		})
+	}
+	t.Run("MariaDB", func(t *testing.T) {
+		t.Parallel()
+		line := n.fill(t, "-v VOLUME:/data {mariadb}")
+		awaitLog := func(c *command, text string) {
+			lab.Eventually(t, patience, text, func() error {
+				if out, err := n.Docker("", "logs", c.container); !strings.Contains(out, text) {
+					return fmt.Errorf("%s %w", out, lab.ErrOr(err))
+				}
+				return nil
+			})
+		}
+		first := n.start(t, line)
+		awaitLog(first, "ready for connections")
+		n.docker(t, "exec", first.container, "/app", "add", "1")
+		awaitLog(n.start(t, line), "Can't lock aria control file") // it gives up half a minute later
+		n.docker(t, "exec", first.container, "/app", "add", "2")
+		if got := n.docker(t, "exec", first.container, "/app", "list"); got != "1\n2" {
+			t.Errorf("the first server has the rows %q", got)
+		}
+	})
+}
 
 // contend lets a container try the locks that another one holds, and then wait for them. The holder gives up its POSIX
 // lock by closing another descriptor of the file, and the others by closing theirs. It does not end.

@@ -14,7 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Writers are tasks of one node that can write to the same files, at least one of them in gVisor.
+// Writers are tasks of one node that can write to the same files, at least one with state.PrivateLocks.
 type Writers struct {
 	// What is "volume NAME" or "folder PATH".
 	What string
@@ -25,15 +25,15 @@ type Writers struct {
 // String says what the danger is, and what to do.
 func (w Writers) String() string {
 	return fmt.Sprintf("tasks of %s can write to %s at the same time on %s, and file locks do not hold between tasks "+
-		"in gVisor, which corrupts databases: use the native runtime (`meshswarm up --detach --oci-runtime native` "+
-		"there, and no label %s), mount it read-only in all but one, or run one replica per node",
-		strings.Join(w.Services, ", "), w.What, strings.Join(w.Nodes, ", "), state.LabelRuntime)
+		"in the gVisor of 0.3 and earlier, which corrupts databases: upgrade the node, and then replace the tasks "+
+		"(`meshswarm service update --force SERVICE`)",
+		strings.Join(w.Services, ", "), w.What, strings.Join(w.Nodes, ", "))
 }
 
 // write is a place that a task can write to. where is a kind and a path.
 type write struct {
 	where, task, service string
-	gVisor               bool
+	privateLocks         bool
 }
 
 // SharedWriters finds the Writers among the tasks that run.
@@ -83,7 +83,7 @@ func writesOf(t *swarm.Task, s *swarm.ServiceSpec, d *swarm.NodeDescription) (ou
 		} else if m.VolumeOptions != nil {
 			where = path.Join(where, m.VolumeOptions.Subpath)
 		}
-		out = append(out, write{where, t.ID, s.Name, state.InGVisor(&t.Spec, d)})
+		out = append(out, write{where, t.ID, s.Name, state.PrivateLocks(t.ID, &t.Spec, d)})
 	}
 	return out
 }
@@ -95,7 +95,7 @@ func clashes(writes []write) map[string][]string {
 	for _, outer := range writes {
 		prefix := strings.TrimSuffix(outer.where, "/") + "/"
 		for _, inner := range writes {
-			if outer.task != inner.task && (outer.gVisor || inner.gVisor) &&
+			if outer.task != inner.task && (outer.privateLocks || inner.privateLocks) &&
 				(inner.where == outer.where || strings.HasPrefix(inner.where, prefix)) {
 				names := append(out[inner.where], outer.service, inner.service)
 				slices.Sort(names)

@@ -14,9 +14,12 @@ import (
 
 func TestSharedWriters(t *testing.T) {
 	var nodes []swarm.Node
-	for _, name := range []string{"gvisor", "native"} {
+	for _, name := range []string{"gvisor", "native", "gvisor-landlock", "gvisor-upgraded"} {
 		n := node(name, swarm.NodeStateReady, "")
 		n.ID, n.Description.Engine.Plugins = name, state.Runtime{Name: name, CanGVisor: true}.Plugins()
+		if except, ok := map[string][]string{"gvisor-landlock": nil, "gvisor-upgraded": {"1"}}[name]; ok {
+			n.Description.Engine.Plugins = append(n.Description.Engine.Plugins, state.SharedLocks(except)...)
+		}
 		nodes = append(nodes, n)
 	}
 	services := []swarm.Service{{ID: "a"}, {ID: "b"}}
@@ -34,6 +37,8 @@ func TestSharedWriters(t *testing.T) {
 		"a subpath":         {[2]string{"a gvisor v", "b gvisor v x"}, "volume v/x at"},
 		"one by its label":  {[2]string{"a native v label", "b native v"}, "on native"},
 		"native":            {[2]string{"a native v", "b native v"}, ""},
+		"shared locks":      {[2]string{"a gvisor-landlock v", "b gvisor-landlock v"}, ""},
+		"one task of 0.3":   {[2]string{"a gvisor-upgraded v", "b gvisor-upgraded v"}, "on gvisor-upgraded"},
 		"two nodes":         {[2]string{"a gvisor v", "b native v"}, ""},
 		"one reads":         {[2]string{"a gvisor v", "b gvisor v ro"}, ""},
 		"one has ended":     {[2]string{"a gvisor v", "a gvisor v ended"}, ""},

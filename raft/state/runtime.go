@@ -75,11 +75,14 @@ const (
 	pluginRuntime    = "MeshswarmRuntime"
 	pluginRuntimeWhy = "MeshswarmRuntimeWhy"
 	pluginCanRun     = "MeshswarmCanRun"
+	pluginLocks      = "MeshswarmLocks"
+	pluginOldLocks   = "MeshswarmOldLocks"
 )
 
 // Runtime is how a node's built-in engine runs containers. It is empty for other engines.
 type Runtime struct {
-	// Name is GVisor, "native", "crun" or "runc". Why says, for people, how the node came to it.
+	// Name is GVisor, "gvisor-landlock", "gvisor-unconfined", "native", "crun" or "runc". Why says, for people, how the
+	// node came to it.
 	Name, Why string
 	// CanGVisor is set if tasks that ask for gVisor can run there.
 	CanGVisor bool
@@ -99,9 +102,9 @@ func (r Runtime) Plugins() (out []swarm.PluginDescription) {
 	return out
 }
 
-// IsRuntimePlugin reports whether an entry is one of Runtime.Plugins.
+// IsRuntimePlugin reports whether an entry is one of Runtime.Plugins or SharedLocks.
 func IsRuntimePlugin(p swarm.PluginDescription) bool {
-	return p.Type == pluginRuntime || p.Type == pluginRuntimeWhy || p.Type == pluginCanRun
+	return slices.Contains([]string{pluginRuntime, pluginRuntimeWhy, pluginCanRun, pluginLocks, pluginOldLocks}, p.Type)
 }
 
 // engineOf02 matches the version of a built-in engine of 0.2, which tells its runtime only there.
@@ -134,7 +137,37 @@ func RuntimeOf(d *swarm.NodeDescription) (r Runtime) {
 
 // InGVisor reports whether a task of a revision's spec runs in gVisor on a node.
 func InGVisor(spec *swarm.TaskSpec, d *swarm.NodeDescription) bool {
-	return WantsGVisor(spec) || RuntimeOf(d).Name == GVisor
+	return WantsGVisor(spec) || strings.HasPrefix(RuntimeOf(d).Name, GVisor)
+}
+
+// OldLocksStatus is a key in the status of gVisor in the built-in engine's description. Its value has the IDs of the
+// tasks for SharedLocks, separated by spaces.
+const OldLocksStatus = "tasks-with-old-locks"
+
+// maxOldLocks bounds the size of a node's description.
+const maxOldLocks = 256
+
+// SharedLocks returns the entries for a node's list of plugins which say that file locks hold between its tasks in
+// gVisor. The exceptions are the tasks that still run in the gVisor of 0.3 or earlier. If those are too many to list,
+// the node makes no such promise.
+func SharedLocks(except []string) []swarm.PluginDescription {
+	if len(except) > maxOldLocks {
+		return nil
+	}
+	out := []swarm.PluginDescription{{Type: pluginLocks, Name: GVisor}}
+	for _, id := range slices.Sorted(slices.Values(except)) {
+		out = append(out, swarm.PluginDescription{Type: pluginOldLocks, Name: id})
+	}
+	return out
+}
+
+// PrivateLocks reports whether the file locks of a task on a node hold only inside that task, as in the gVisor of 0.3
+// and earlier. The ID is empty for a task that does not exist yet.
+func PrivateLocks(id string, spec *swarm.TaskSpec, d *swarm.NodeDescription) bool {
+	has := func(kind, name string) bool {
+		return slices.Contains(d.Engine.Plugins, swarm.PluginDescription{Type: kind, Name: name})
+	}
+	return InGVisor(spec, d) && (!has(pluginLocks, GVisor) || has(pluginOldLocks, id))
 }
 
 // socketPath matches sockets, and the default folders of nodes' sockets, which have no data.
@@ -153,17 +186,22 @@ func WritableMounts(spec *swarm.TaskSpec) (out []mount.Mount) {
 	return out
 }
 
-// StopsFirst reports whether a task of the spec old, on a node, must have stopped before its replacement of the spec
-// next starts, whatever the update's order: one of them writes to a mount in gVisor, whose file locks hold only inside
-// one task.
+// TaskStopsFirst reports whether a task of the spec old, on a node, must have stopped before its replacement of the
+// spec next starts, whatever the update's order: one of them writes to a mount, and has PrivateLocks.
+func TaskStopsFirst(id string, old, next *swarm.TaskSpec, d *swarm.NodeDescription) bool {
+	return len(WritableMounts(old)) > 0 && PrivateLocks(id, old, d) ||
+		len(WritableMounts(next)) > 0 && PrivateLocks("", next, d)
+}
+
+// StopsFirst is TaskStopsFirst for a task that the node's present version has started.
 func StopsFirst(old, next *swarm.TaskSpec, d *swarm.NodeDescription) bool {
-	return len(WritableMounts(old)) > 0 && InGVisor(old, d) || len(WritableMounts(next)) > 0 && InGVisor(next, d)
+	return TaskStopsFirst("", old, next, d)
 }
 
 // WhyInTheWay tells users why a start-first update has stopped a task first.
 const WhyInTheWay = "a task stops first where it holds the host-mode port or the resources that the new one needs"
 
-// WhyStopsFirst tells users about StopsFirst.
+// WhyStopsFirst tells users about TaskStopsFirst. Managers of 0.3 look for these words in the status of updates.
 const WhyStopsFirst = "tasks that write to a volume or folder in gVisor stop first, because its file locks do not " +
 	"hold between tasks"
 

@@ -187,7 +187,7 @@ func stopsFirstWarning(v state.View, s, old *state.Service, rollback bool) []str
 	stops := slices.ContainsFunc(v.TasksByService(old.ID), func(t *state.Task) bool {
 		r, n := v.Revision(t.ServiceID, t.SpecVersion), v.Node(t.NodeID)
 		return r != nil && n != nil && !state.Terminal(t.Status.State) &&
-			state.StopsFirst(&r.Spec, &next, &n.Description) &&
+			state.TaskStopsFirst(t.ID, &r.Spec, &next, &n.Description) &&
 			!(state.SameJSON(state.Ordered(r.Spec), state.Ordered(next)) &&
 				state.SameJSON(r.Endpoint, s.Spec.EndpointSpec))
 	})
@@ -195,5 +195,5 @@ func stopsFirstWarning(v state.View, s, old *state.Service, rollback bool) []str
 		return nil
 	}
 	return warnings("service " + s.Spec.Name + " asks for start-first, but " + state.WhyStopsFirst +
-		"; with the native runtime they start first")
+		"; that ends with the tasks that version 0.3 or earlier has started")
 }

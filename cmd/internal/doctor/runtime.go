@@ -35,8 +35,7 @@ func (d *doctor) checkRuntime(ctx context.Context) []finding {
 	case err != nil:
 		return oneFinding(check, stateBroken, "meshswarm up --detach --oci-runtime PATH", "%v", err)
 	case kept && engine.CheckNative() == nil:
-		return oneFinding(check, stateLimited, useNative, "gVisor (%s): slower than the native runtime, and file "+
-			"locks do not hold between tasks", why)
+		return oneFinding(check, stateLimited, useNative, "gVisor (%s): slower than the native runtime", why)
 	}
 	found := oneFinding(check, stateOK, "", "%s (%s)", local.RuntimeWords(name), why)
 	if limits != "" {

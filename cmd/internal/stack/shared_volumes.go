@@ -62,8 +62,9 @@ func (plan *stackPlan) sharedVolumes(ctx context.Context) error {
 	return nil
 }
 
-// sharedWriters prints notes on tasks that may come to write to the same files with one of them in gVisor. It imagines
-// the tasks of the stack on every node that could get them, beside those of other services that run now.
+// sharedWriters prints notes on tasks that may come to write to the same files while one of them has
+// state.PrivateLocks. It imagines the tasks of the stack on every node that could get them, beside those of other
+// services that run now.
 func (plan *stackPlan) sharedWriters(ctx context.Context) error {
 	var services []swarm.Service
 	inStack := map[string]bool{}

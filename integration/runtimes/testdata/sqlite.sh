@@ -17,6 +17,7 @@ write) # write NAME OTHER: 300 transactions, of which the second waits until the
   } | sql
   ;;
 meet) touch "/data/$2" && until [ -e "/data/$3" ]; do sleep 0.01; done ;;
+create) sql "pragma journal_mode = $2; create table writes (writer, n, primary key (writer, n))" ;;
 check) sql "pragma journal_mode; select count(*) from writes; pragma integrity_check" ;;
 serve)
   until sql "pragma journal_mode = wal; create table if not exists t (n);
