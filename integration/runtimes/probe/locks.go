@@ -18,8 +18,8 @@ import (
 // lockFiles are the descriptors that lock has opened.
 var lockFiles []int
 
-// lock opens a file or directory again, and locks it if nobody is in the way. Words after the path change that: "shared"
-// takes a read lock, "wait" waits for the lock, and "interrupt" waits until a signal comes.
+// lock opens a file or directory again, and locks it if nobody is in the way. Words after the path change that:
+// "shared" takes a read lock, "wait" waits for the lock, and "interrupt" waits until a signal comes.
 func lock(args []string, take func(fd int, shared, wait bool) error) (string, error) {
 	has := func(word string) bool { return slices.Contains(args[1:], word) }
 	fd, err := keepOpen(args[0])
@@ -46,9 +46,10 @@ func lock(args []string, take func(fd int, shared, wait bool) error) (string, er
 func interrupt() (stop func()) {
 	const restart = 0x10000000 // SA_RESTART
 	var action struct{ handler, flags, restorer, mask uint64 }
-	_, _, _ = unix.RawSyscall6(unix.SYS_RT_SIGACTION, uintptr(unix.SIGUSR2), 0, uintptr(unsafe.Pointer(&action)), 8, 0, 0)
+	const call, signal = unix.SYS_RT_SIGACTION, uintptr(unix.SIGUSR2)
+	_, _, _ = unix.RawSyscall6(call, signal, 0, uintptr(unsafe.Pointer(&action)), 8, 0, 0)
 	action.flags &^= restart
-	_, _, _ = unix.RawSyscall6(unix.SYS_RT_SIGACTION, uintptr(unix.SIGUSR2), uintptr(unsafe.Pointer(&action)), 0, 8, 0, 0)
+	_, _, _ = unix.RawSyscall6(call, signal, uintptr(unsafe.Pointer(&action)), 0, 8, 0, 0)
 	runtime.LockOSThread()
 	var stopped atomic.Bool
 	go func(thread int) {
@@ -77,7 +78,8 @@ func ofd(args ...string) (string, error)   { return lockByte(args, unix.F_OFD_SE
 func lockByte(args []string, try, block int) (string, error) {
 	return lock(args, func(fd int, shared, wait bool) error {
 		kind := map[bool]int16{true: unix.F_RDLCK, false: unix.F_WRLCK}[shared]
-		return unix.FcntlFlock(uintptr(fd), map[bool]int{true: block, false: try}[wait], &unix.Flock_t{Type: kind, Len: 1})
+		command := map[bool]int{true: block, false: try}[wait]
+		return unix.FcntlFlock(uintptr(fd), command, &unix.Flock_t{Type: kind, Len: 1})
 	})
 }
 

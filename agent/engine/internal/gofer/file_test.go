@@ -89,7 +89,7 @@ func TestClosedModes(t *testing.T) {
 		id, fd, err := k.at("closed").OpenAt(ctx, unix.O_RDONLY)
 		check(err)
 		open := k.NewFD(id)
-		equal(t, "the directory's descriptor", fd, -1)
+		check(errors.Join(unix.Flock(fd, unix.LOCK_SH), unix.Close(fd)))
 		equal(t, "entries", len(must(open.Getdents64(ctx, -4096))), 2)
 		check(open.Sync(ctx))
 		if readOnly {

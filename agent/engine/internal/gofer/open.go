@@ -26,8 +26,8 @@ func (f *file) reopen(flags int) (fd int, err error) {
 	return fd, err
 }
 
-// Open implements lisafs.ControlFDImpl. The sentry gets a descriptor of a regular file or a pipe, and reads, writes,
-// maps and syncs it by itself.
+// Open implements lisafs.ControlFDImpl. The sentry gets a descriptor, and reads, writes, maps, syncs and locks the file
+// by itself. That of a directory does not lead it to "..", because its seccomp filter lets it open nothing.
 func (f *file) Open(flags uint32) (*lisafs.OpenFD, int, error) {
 	switch f.FileType() {
 	case unix.S_IFREG, unix.S_IFDIR:
@@ -40,12 +40,10 @@ func (f *file) Open(flags uint32) (*lisafs.OpenFD, int, error) {
 	if err != nil {
 		return nil, -1, err
 	}
-	donated := -1
-	if !f.IsDir() { // with a directory, the sentry could open its ".."
-		if donated, err = unix.Dup(fd); err != nil {
-			_ = unix.Close(fd)
-			return nil, -1, err
-		}
+	donated, err := unix.Dup(fd)
+	if err != nil {
+		_ = unix.Close(fd)
+		return nil, -1, err
 	}
 	return f.opened(fd, flags), donated, nil
 }

@@ -73,8 +73,8 @@ func (t *table) call(fd int, s span, block bool) (err error) {
 	return err
 }
 
-// A wait is a thread in a blocking call for a lock on the machine. It uses a copy of the table's descriptor, so that the
-// container's own locks are not in its way, and the table keeps what the call was granted.
+// A wait is a thread in a blocking call for a lock on the machine. It uses a copy of the table's descriptor, so that
+// the container's own locks are not in its way, and the table keeps what the call was granted.
 type wait struct {
 	span
 	// spare is a file that nobody else can lock.
