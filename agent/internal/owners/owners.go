@@ -81,6 +81,10 @@ func forOwner(bits, actual uint32) uint32 {
 	return bits
 }
 
+// Unlocked returns a real mode for a task's: one with which the account can read and write the file, and that runs no
+// program as the account.
+func Unlocked(mode, actual uint32) uint32 { return harmless(mode, actual) | forOwner(0o600, actual) }
+
 // Write gives a record to one of the account's files, whose st_mode is actual, and sets the real mode. If implied is
 // the record's owner and the real mode says the rest, the file is left without the attribute. With ErrNotKept the file
 // has only got the mode, without the bits that set a user or a group.

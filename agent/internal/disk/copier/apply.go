@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/agent/internal/owners"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
 
@@ -26,8 +27,8 @@ const (
 // applier is the Sink that writes new volumes, which nothing else uses. It opens one element of a path at a time and
 // follows no symbolic link, so no entry reaches anything outside its volume.
 type applier struct {
+	rights
 	volumes []Volume
-	single  bool // the process has one real user
 
 	dirs []*openDir // from a volume's root down to the last entry
 	// file is the last entry while it takes blocks.
@@ -50,8 +51,8 @@ type openDir struct {
 	owner *Owner // nil unless this pass has its entry
 }
 
-func newApplier(single bool) *applier {
-	return &applier{single: single, links: map[string]bool{}, buf: make([]byte, snapshot.BlockSize)}
+func newApplier(may rights) *applier {
+	return &applier{rights: may, links: map[string]bool{}, buf: make([]byte, snapshot.BlockSize)}
 }
 
 func (a *applier) result() Result {
@@ -367,11 +368,16 @@ func (a *applier) setMetadata(f *file, e *snapshot.Entry) (err error) {
 	if f.stat.Mtim, err = unix.TimeToTimespec(e.ModTime); err != nil {
 		return err
 	}
-	kept := snapshot.Entry{Path: "v/f", Type: snapshot.File, UID: e.UID, GID: e.GID}
+	kept := owners.Record{Owner: owners.Owner{UID: e.UID, GID: e.GID}, Mode: e.Mode}
 	uid, gid, mode := e.UID, e.GID, e.Mode
 	standIn := isDevice(e.Type) && f.fd >= 0
-	if standIn {
-		kept.Type, kept.Mode, kept.Major, kept.Minor, uid, gid, mode = e.Type, e.Mode, e.Major, e.Minor, 0, 0, 0o600
+	switch {
+	case standIn:
+		kept.Device, kept.Major, kept.Minor, uid, gid, mode = byte(e.Type), e.Major, e.Minor, 0, 0, 0o600
+	case a.bare && e.Type == snapshot.Dir: // later entries and passes write to it
+		mode = owners.Unlocked(mode, unix.S_IFDIR)
+	case a.bare && e.Type == snapshot.File:
+		mode = owners.Unlocked(mode, unix.S_IFREG)
 	}
 	if !a.single {
 		err := unix.Fchownat(f.dir, f.name, int(uid), int(gid), unix.AT_SYMLINK_NOFOLLOW)
@@ -392,7 +398,7 @@ func (a *applier) setMetadata(f *file, e *snapshot.Entry) (err error) {
 	}
 	err = unix.EPERM // only files and directories can have the attribute
 	if f.fd >= 0 && (a.single || rootsAlone(uid, mode)) {
-		err = f.setXattr(keptXattr, snapshot.AppendEntry(nil, &kept))
+		err = f.setXattr(owners.Attribute, kept.Encode(mode))
 	}
 	switch parent := a.dirs[len(a.dirs)-1].owner; {
 	case err == nil:
@@ -400,6 +406,8 @@ func (a *applier) setMetadata(f *file, e *snapshot.Entry) (err error) {
 		a.lose(true, "the device %.200q", e.Path)
 	case kept.Xattrs != nil:
 		a.lose(true, "the attribute %.200q of %.200q", kept.Xattrs[0].Name, e.Path)
+	case mode != e.Mode:
+		a.lose(true, "the mode %04o of %.200q", e.Mode, e.Path)
 	case f.fd >= 0 && e.UID|e.GID != 0, f.fd < 0 && parent != nil && *parent != Owner{e.UID, e.GID}:
 		a.lose(f.fd >= 0, "the owner %d:%d of %.200q", e.UID, e.GID, e.Path)
 	}
@@ -407,19 +415,23 @@ func (a *applier) setMetadata(f *file, e *snapshot.Entry) (err error) {
 }
 
 // setXattrs replaces a file's attributes, and returns those that the kernel has refused.
-func (a *applier) setXattrs(f *file, all []snapshot.Xattr) (refused []snapshot.Xattr, err error) {
+func (a *applier) setXattrs(f *file, all []snapshot.Xattr) (refused []owners.Xattr, err error) {
 	old, err := f.xattrNames(a.buf) // also those that a new file has inherited
 	for _, name := range old {
 		err = errors.Join(err, f.setXattr(name, nil))
 	}
 	for _, x := range all {
-		if x.Name == keptXattr || ofMachine(x.Name) {
+		if x.Name == owners.Attribute || ofMachine(x.Name) {
+			continue
+		}
+		if a.bare && !strings.HasPrefix(x.Name, "user.") { // an ACL would set the mode, and name the machine's users
+			refused = append(refused, owners.Xattr(x))
 			continue
 		}
 		switch failed := f.setXattr(x.Name, append([]byte{}, x.Value...)); failed {
 		case nil:
 		case unix.EPERM, unix.EINVAL, unix.ENOTSUP, unix.E2BIG, unix.ERANGE:
-			refused = append(refused, x)
+			refused = append(refused, owners.Xattr(x))
 		default:
 			return nil, fmt.Errorf("attribute %q: %w", x.Name, failed)
 		}

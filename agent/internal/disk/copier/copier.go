@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"runtime"
-	"strings"
 	"time"
 
 	"github.com/klauspost/compress/s2"
@@ -141,10 +140,8 @@ func serve(path string) error {
 	if err != nil {
 		return err
 	}
-	ids, _ := os.ReadFile("/proc/self/uid_map")
-	fields := strings.Fields(string(ids))
-	single := len(fields) == 3 && fields[2] == "1"
-	target, pages := newApplier(single), pageHashes{}
+	may := findRights()
+	target, pages := newApplier(may), pageHashes{}
 	for {
 		r := Request{pages: pages}
 		files, err := Receive(c, &r)
@@ -155,7 +152,7 @@ func serve(path string) error {
 		}
 		go func() { // the node sends no request before it has the last answer
 			runtime.LockOSThread() // the thread ends with the pass, and its priority with it
-			result, err := r.run(files, target, single)
+			result, err := r.run(files, target, may)
 			for _, f := range files {
 				_ = f.Close()
 			}
@@ -167,7 +164,7 @@ func serve(path string) error {
 	}
 }
 
-func (r Request) run(files []*os.File, target *applier, single bool) (Result, error) {
+func (r Request) run(files []*os.File, target *applier, may rights) (Result, error) {
 	if r.Apply {
 		target.volumes = r.Volumes
 		err := snapshot.Decode(bufio.NewReaderSize(files[0], bufferSize), target)
@@ -189,7 +186,7 @@ func (r Request) run(files []*os.File, target *applier, single bool) (Result, er
 	if r.Spool {
 		out = s2.NewWriter(out, s2.WriterConcurrency(1), s2.WriterBlockSize(bufferSize))
 	}
-	result, err := scan(r, single, base, files[1], snapshot.NewEncoder(out))
+	result, err := scan(r, may, base, files[1], snapshot.NewEncoder(out))
 	if r.Spool && err == nil {
 		err = out.Close()
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/agent/internal/owners"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
 
@@ -31,14 +32,14 @@ const block = snapshot.BlockSize
 type mirror struct {
 	from, to string
 	owner    *Owner
-	single   bool // of from
+	may      rights // of from
 	base     *bytes.Buffer
 	target   *applier
 	pages    pageHashes // nil: whole blocks
 }
 
 func newMirror(t testing.TB, from string) *mirror {
-	m := &mirror{from: from, to: t.TempDir(), target: newApplier(false)}
+	m := &mirror{from: from, to: t.TempDir(), target: newApplier(rights{})}
 	m.target.volumes = []Volume{{Name: "v", Dir: m.to}}
 	return m
 }
@@ -50,7 +51,7 @@ func (m *mirror) scan(r Request, out snapshot.Sink) (Result, error) {
 	}
 	next := &bytes.Buffer{}
 	r.Volumes = []Volume{{Name: "v", Dir: m.from, Owner: m.owner}}
-	result, err := scan(r, m.single, base, next, out)
+	result, err := scan(r, m.may, base, next, out)
 	if err == nil {
 		m.base = next
 	}
@@ -93,7 +94,7 @@ func tree(t *testing.T, root string) (lines []string) {
 			line += fmt.Sprintf(" %d %x", len(data), sha256.Sum256(data))
 		}
 		link, _ := os.Readlink(path)
-		for _, attr := range []string{"user.a", "user.b", keptXattr} {
+		for _, attr := range []string{"user.a", "user.b", owners.Attribute} {
 			value := make([]byte, 1000)
 			if n, err := unix.Lgetxattr(path, attr, value); err == nil {
 				line += fmt.Sprintf(" %s=%q", attr, value[:n])
@@ -347,7 +348,7 @@ func TestSingleUserKeepsOwners(t *testing.T) {
 		want[i].ModTime = at
 	}
 	m, got := newMirror(t, ""), &entries{}
-	m.from, m.single, m.target.single = m.to, true, true
+	m.from, m.may.single, m.target.single = m.to, true, true
 	check(t, apply(m.target, want...))
 	_, err := m.scan(Request{}, got)
 	diff := cmp.Diff(want, got.all, cmpopts.EquateEmpty())
@@ -363,9 +364,9 @@ func TestSingleUserKeepsOwners(t *testing.T) {
 // Whoever can write to a file can set its attributes.
 func TestForgedOwnerIsIgnored(t *testing.T) {
 	m, got := newMirror(t, t.TempDir()), &entries{}
-	forged := snapshot.AppendEntry(nil, &snapshot.Entry{Path: "v/f", Type: snapshot.BlockDevice, UID: 4242, Major: 8})
+	forged := owners.Record{Owner: owners.Owner{UID: 4242}, Device: 'b', Major: 8}.Encode(0o666)
 	path := m.from + "/file"
-	check(t, os.WriteFile(path, nil, 0o600), os.Chmod(path, 0o666), unix.Setxattr(path, keptXattr, forged, 0))
+	check(t, os.WriteFile(path, nil, 0o600), os.Chmod(path, 0o666), unix.Setxattr(path, owners.Attribute, forged, 0))
 	_, err := m.scan(Request{}, got)
 	if check(t, err); got.all[1].Type != snapshot.File || got.all[1].UID == 4242 || len(got.all[1].Xattrs) > 0 {
 		t.Errorf("the entry is %+v", got.all[1])

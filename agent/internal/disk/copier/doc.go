@@ -3,7 +3,7 @@
 // A node cannot open those files itself: they belong to the engine, or to users of a user namespace. So this binary
 // runs in a container of its own as "meshswarm copier", as the root of that container, and sees owners as tasks do. It
 // connects to a socket of the node, takes one Request at a time with the descriptors that it needs, and ends when the
-// connection does. It has no network.
+// connection does. It has no network. On a machine without namespaces it is an ordinary process of the node's account.
 //
 // A scan compares the volumes with a base, which describes what the receiver has, and writes the changes and the next
 // base. A file is read unless its signature (inode, size, times) proves that it has not changed; DESIGN.md of the
@@ -13,5 +13,6 @@
 //	scan.go     a pass over the volumes; base.go: the file that it compares with
 //	pages.go    the changed pages of a block, for moves
 //	apply.go    writing passes into new volumes
-//	xattr.go    extended attributes, and the one that keeps what a node cannot represent
+//	xattr.go    extended attributes, and the one that keeps what a node cannot represent (package owners)
+//	rights.go   what the process may do with files
 package copier

@@ -43,11 +43,11 @@ type linked struct {
 // scanner makes one pass.
 type scanner struct {
 	Result
+	rights
 	out    snapshot.Sink
 	base   *baseReader
 	next   *baseWriter
 	urgent bool
-	single bool  // the process has one real user
 	since  int64 // nothing may change after this time; 0: it may
 	limit  int64 // of Sent
 	block  []byte
@@ -58,13 +58,15 @@ type scanner struct {
 	// trusted: the volume's file system updates a file's times with each change.
 	trusted bool
 	links   map[inode]*linked
+	// unlocked has the time of the last change of files whose mode the pass has changed itself.
+	unlocked map[inode]int64
 }
 
 // scan writes the changes since base to out, and the base after them to next.
-func scan(r Request, single bool, base io.Reader, next io.Writer, out snapshot.Sink) (Result, error) {
+func scan(r Request, may rights, base io.Reader, next io.Writer, out snapshot.Sink) (Result, error) {
 	s := &scanner{
-		out: out, base: newBaseReader(base), next: newBaseWriter(next), urgent: r.Urgent, single: single,
-		limit: cmp.Or(r.Limit, math.MaxInt64), block: make([]byte, snapshot.BlockSize),
+		out: out, base: newBaseReader(base), next: newBaseWriter(next), urgent: r.Urgent, rights: may,
+		limit: cmp.Or(r.Limit, math.MaxInt64), block: make([]byte, snapshot.BlockSize), unlocked: map[inode]int64{},
 	}
 	if r.Patch {
 		s.pages = r.pages
@@ -120,6 +122,9 @@ type file struct {
 	name string
 	fd   int
 	stat unix.Stat_t
+	// relock is set if the scanner has unlocked the file, whose mode was lockedMode.
+	relock     func()
+	lockedMode uint32
 }
 
 func (f *file) is(kind uint32) bool { return f.stat.Mode&unix.S_IFMT == kind }
@@ -148,6 +153,9 @@ func (f *file) open() error {
 func (f *file) close() {
 	if f.fd >= 0 {
 		_ = unix.Close(f.fd)
+	}
+	if f.relock != nil {
+		f.relock()
 	}
 }
 
@@ -223,7 +231,7 @@ func (s *scanner) checkStill(f *file, path string) error {
 	err := unix.Fstatat(f.dir, f.name, &now, unix.AT_SYMLINK_NOFOLLOW)
 	// A time in the future is from before the clock was set back.
 	if at := now.Ctim.Nano(); err != nil || now.Ino != f.stat.Ino || at != f.stat.Ctim.Nano() ||
-		at > s.since && at <= clock(unix.CLOCK_REALTIME) {
+		at > s.since && at <= clock(unix.CLOCK_REALTIME) && at != s.unlocked[inode{uint64(now.Dev), now.Ino}] {
 		return s.spoiled(path)
 	}
 	return nil
@@ -271,7 +279,11 @@ func (s *scanner) describe(f *file, path string, parent Owner) (*snapshot.Entry,
 		e.Mode, e.UID, e.GID = first.mode, first.owner.UID, first.owner.GID
 		return e, nil
 	}
-	var err error
+	owner, _ := s.unrecorded(st, parent)
+	err := s.unlock(f, path, owner)
+	if err != nil {
+		return nil, err
+	}
 	switch e.Type {
 	case snapshot.File:
 		err = f.open()
@@ -290,16 +302,15 @@ func (s *scanner) describe(f *file, path string, parent Owner) (*snapshot.Entry,
 	if err != nil {
 		return nil, err
 	}
-	e.Mode, e.UID, e.GID, e.ModTime = st.Mode&0o7777, st.Uid, st.Gid, time.Unix(st.Mtim.Unix())
-	if st.Uid == 0 && s.volume.Owner != nil {
-		e.UID, e.GID = s.volume.Owner.UID, s.volume.Owner.GID
-	} else if s.single {
-		e.UID, e.GID = parent.UID, parent.GID
-	}
+	owner, kept := s.unrecorded(st, parent) // it may have changed before the file was open
+	e.Mode, e.UID, e.GID, e.ModTime = st.Mode&0o7777, owner.UID, owner.GID, time.Unix(st.Mtim.Unix())
 	if e.Xattrs, err = f.xattrs(s.block); err != nil {
 		return nil, err
 	}
-	restoreKept(e, s.single || s.volume.Owner != nil && st.Uid == 0 || rootsAlone(st.Uid, st.Mode))
+	restoreKept(e, kept || rootsAlone(st.Uid, st.Mode))
+	if f.relock != nil && !isDevice(e.Type) && e.Mode == st.Mode&0o7777 { // the mode could not be recorded
+		e.Mode = f.lockedMode
+	}
 	return e, e.Check()
 }
 

@@ -8,13 +8,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/agent/internal/owners"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
-
-// keptXattr has what a node could not give a file: its owner where there is a single real user, the numbers of a device
-// that an empty file stands for, attributes that the kernel has refused. The value is an entry. A scan puts all that
-// back, so it is not lost on the way through such a node.
-const keptXattr = "user.meshswarm"
 
 // ofMachine reports whether an attribute belongs to the machine's security modules or its file system, not to the data.
 func ofMachine(name string) bool {
@@ -88,23 +84,32 @@ func (f *file) setXattr(name string, value []byte) error {
 // rootsAlone reports whether only root can have set a file's attributes. Others must not make up an owner or a device.
 func rootsAlone(uid, mode uint32) bool { return uid == 0 && mode&0o022 == 0 }
 
-// restoreKept takes keptXattr out of an entry, and puts in what it says, if that can be believed.
+// restoreKept takes owners.Attribute out of an entry, and puts in what it says, if that can be believed. So what a node
+// could not give a file is not lost on the way through that node.
 func restoreKept(e *snapshot.Entry, believe bool) {
-	i := slices.IndexFunc(e.Xattrs, func(x snapshot.Xattr) bool { return x.Name == keptXattr })
+	i := slices.IndexFunc(e.Xattrs, func(x snapshot.Xattr) bool { return x.Name == owners.Attribute })
 	if i < 0 {
 		return
 	}
-	kept, err := snapshot.ParseEntry([]byte(e.Xattrs[i].Value))
-	if e.Xattrs = slices.Delete(e.Xattrs, i, i+1); err != nil || !believe {
+	kept, ok := owners.Parse([]byte(e.Xattrs[i].Value), e.Mode)
+	if e.Xattrs = slices.Delete(e.Xattrs, i, i+1); !ok || !believe {
 		return
 	}
-	e.UID, e.GID = kept.UID, kept.GID
-	if isDevice(kept.Type) && e.Type == snapshot.File && e.Size == 0 {
-		e.Type, e.Mode, e.Major, e.Minor = kept.Type, kept.Mode, kept.Major, kept.Minor
+	was := *e
+	e.UID, e.GID, e.Xattrs = kept.UID, kept.GID, slices.Clone(e.Xattrs)
+	if kept.Device == 0 {
+		e.Mode = kept.Mode
+	} else if e.Type == snapshot.File && e.Size == 0 {
+		e.Type, e.Mode, e.Major, e.Minor = snapshot.Type(kept.Device), kept.Mode, kept.Major, kept.Minor
 	}
-	e.Xattrs = append(e.Xattrs, kept.Xattrs...)
+	for _, x := range kept.Xattrs {
+		e.Xattrs = append(e.Xattrs, snapshot.Xattr(x))
+	}
 	slices.SortStableFunc(e.Xattrs, func(a, b snapshot.Xattr) int { return strings.Compare(a.Name, b.Name) })
 	e.Xattrs = slices.CompactFunc(e.Xattrs, func(a, b snapshot.Xattr) bool { return a.Name == b.Name })
+	if e.Check() != nil {
+		*e = was
+	}
 }
 
 func isDevice(t snapshot.Type) bool { return t == snapshot.CharDevice || t == snapshot.BlockDevice }
