@@ -12,7 +12,7 @@
 // No privileges are needed. A container with a network of its own gets a user and a network namespace. Others join them
 // through that container's shim: the sandbox of a task (agent/sandbox) is such a container, and runs directly instead
 // of in the runtime. An account without a range of user IDs is a single user there, the owner of all files; the other
-// users are pretended (agent/engine/internal/supervisor).
+// users are pretended (agent/engine/internal/supervisor), or in gVisor recorded (agent/engine/internal/gofer).
 //
 //	engine.go      the engine, its socket and its routes; Docker's own routers parse the requests
 //	container.go   what is known of a container, and its state

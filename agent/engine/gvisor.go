@@ -13,24 +13,28 @@ import (
 	"strings"
 	"time"
 
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/errdefs"
 	"github.com/opencontainers/go-digest"
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/engine/archive"
+	"github.com/meshswarm/meshswarm/agent/engine/internal/gofer"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 	"github.com/meshswarm/meshswarm/agent/engine/runsc"
 	"github.com/meshswarm/meshswarm/agent/engine/runsc/sentry"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 )
 
-// gVisor returns gVisor's command line. host-uds is for sockets in mounts: those of the machine, like the node's own,
-// and those that containers share.
+// gVisor returns gVisor's command line. host-uds and host-fifo are for sockets and pipes in mounts: those of the
+// machine, like the node's own socket, and those that containers share. With net-raw a container may open raw sockets,
+// if it has the capability.
 func (e *Engine) gVisor() []string {
 	return []string{
 		e.program, "--root", e.path("run"), "--rootless", "--ignore-cgroups", "--network=host", "--host-uds=all",
-		"--allow-rootfs-tar-annotation", "--allow-suid",
+		"--host-fifo=open", "--net-raw", "--allow-rootfs-tar-annotation", "--allow-suid",
 	}
 }
 
@@ -63,14 +67,8 @@ func (e *Engine) configureGVisor(c *ctr, files fs.FS, s *shim.Spec, o *specs.Spe
 	if _, err := os.Stat(c.written()); err == nil {
 		o.Annotations["dev.gvisor.tar.rootfs.upper"] = c.written()
 	}
-	if uid, gid := uint32(s.UID), uint32(s.GID); uid != 0 {
-		o.Linux.Namespaces = append(o.Linux.Namespaces, specs.LinuxNamespace{Type: specs.UserNamespace})
-		o.Linux.UIDMappings = []specs.LinuxIDMapping{{ContainerID: uid, HostID: uid, Size: 1}}
-		o.Linux.GIDMappings = []specs.LinuxIDMapping{{ContainerID: gid, HostID: gid, Size: 1}}
-	} else {
-		// The container may open raw sockets, if it has the capability. gVisor's own processes need it for that, and
-		// as another user than root they have none.
-		s.Runtime = append(s.Runtime, "--net-raw")
+	if e.ids.Single() {
+		recordOwners(c, s, o)
 	}
 	o.Mounts = append(gVisorMounts(c, files), o.Mounts...)
 	if err := errors.Join(limitGVisor(c, s, o), filterGVisor(c, s, o), resolveMounts(files, o.Mounts)); err != nil {
@@ -84,6 +82,21 @@ func (e *Engine) configureGVisor(c *ctr, files fs.FS, s *shim.Spec, o *specs.Spe
 	}
 	e.mountInit(o)
 	return native.ReadOnly(o.Process, runsc.Capabilities())
+}
+
+// recordOwners gives a container's mounts to the file server that keeps owners in attributes. That shows the files
+// without one as those of s.UID, so gVisor itself can stay root of the account's user namespace.
+func recordOwners(c *ctr, s *shim.Spec, o *specs.Spec) {
+	var volumes []string
+	for _, m := range o.Mounts {
+		if slices.ContainsFunc(c.Mounts, func(p container.MountPoint) bool {
+			return p.Destination == m.Destination && p.Type == mount.TypeVolume
+		}) {
+			volumes = append(volumes, m.Source)
+		}
+	}
+	gofer.Annotate(o, uint32(s.UID), uint32(s.GID), volumes)
+	s.Runtime, s.UID, s.GID = append(s.Runtime, "--directfs=false"), 0, 0
 }
 
 // gVisorMounts are the file systems of every container in gVisor.

@@ -8,13 +8,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/errdefs"
+	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/engine/archive"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/confine"
@@ -42,33 +45,55 @@ func (e *Engine) mountedFiles(c *ctr, r archive.Request, in io.Reader, out io.Wr
 		return runArchive(e.ids, r, in, out)
 	}
 	r.Owner = &archive.Owner{}
-	// The owner that is lost here may be the one whom all files of the task should belong to.
 	files, copied := io.Pipe()
-	found := make(chan *owner)
-	go func() { found <- firstOwner(files) }()
+	found := make(chan []*tar.Header)
+	go func() { found <- headers(files) }()
 	err = runArchive(e.ids, r, io.TeeReader(in, copied), out)
 	_ = copied.Close()
-	who := <-found
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	c.Secrets = cmp.Or(c.Secrets, who)
-	e.changeLocked(c)
-	return err
+	written := <-found
+	if err != nil {
+		return err
+	}
+	return e.recordSecrets(c, r, written)
 }
 
-// firstOwner reads an archive to its end, and returns the first owner in it that is not root.
-func firstOwner(r io.Reader) (found *owner) {
-	for files := tar.NewReader(r); found == nil; {
+// recordSecrets records the owners of the files that a request has written with a single user, for gVisor. The first
+// that is not root may be the one whom all other files of the task should belong to.
+func (e *Engine) recordSecrets(c *ctr, r archive.Request, written []*tar.Header) error {
+	root, err := os.OpenFile(r.Root, unix.O_PATH, 0)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	var first *owner
+	for _, h := range written {
+		if err := recordOwner(root, path.Join(r.Path, path.Join("/", h.Name)), h.Uid, h.Gid); err != nil {
+			return err
+		}
+		if first == nil && h.Uid != 0 {
+			first = &owner{uint32(h.Uid), uint32(h.Gid)}
+		}
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	c.Secrets = cmp.Or(c.Secrets, first)
+	e.changeLocked(c)
+	return nil
+}
+
+// headers reads an archive to its end, and returns those of its files and directories.
+func headers(r io.Reader) (all []*tar.Header) {
+	for files := tar.NewReader(r); ; {
 		h, err := files.Next()
 		if err != nil {
 			break
 		}
-		if h.Uid != 0 {
-			found = &owner{uint32(h.Uid), uint32(h.Gid)}
+		if h.Typeflag == tar.TypeReg || h.Typeflag == tar.TypeDir {
+			all = append(all, h)
 		}
 	}
 	_, _ = io.Copy(io.Discard, r)
-	return found
+	return all
 }
 
 // runArchive does what r says in a folder of the machine, as root of the containers' users.

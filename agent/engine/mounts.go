@@ -128,7 +128,7 @@ func (e *Engine) mountVolume(
 	if o.NoCopy || c.Direct {
 		return nil
 	}
-	return e.volumes.fill(v, func(to string) error { return e.copyOut(image, p.Destination, to) })
+	return e.volumes.fill(v, func(to string) error { return e.copyOut(c, image, p.Destination, to) })
 }
 
 // removeAnonymous removes the volumes that only this container has had, and that no user has named.

@@ -89,7 +89,7 @@ func (e *Engine) withoutNamespaces(c *ctr, s *shim.Spec) error {
 		s.Runtime = append(s.Runtime, "--net-raw=false")
 		return nil
 	}
-	if s.Runtime = append(s.Runtime, "--network=sandbox", "--net-raw"); box.Direct {
+	if s.Runtime = append(s.Runtime, "--network=sandbox"); box.Direct {
 		s.Plain.Sandbox, err = box.sandboxDir()
 	}
 	return err

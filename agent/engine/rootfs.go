@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/opencontainers/go-digest"
+	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/engine/images"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
@@ -77,9 +78,9 @@ func (e *Engine) imageFolders(id string) (*shim.Native, error) {
 	return &shim.Native{Tree: tree, Unpack: images.UnpackCommand(root)}, err
 }
 
-// copyOut copies a folder of an image to the host, for a new volume. A missing one is no error. Without privileges, all
-// files belong to the node's account.
-func (e *Engine) copyOut(image images.Image, from, to string) error {
+// copyOut copies a folder of an image to the host, for a new volume. A missing one is no error. With a single user, all
+// files belong to the node's account. For gVisor their owners are recorded then, unless a label names one for all.
+func (e *Engine) copyOut(c *ctr, image images.Image, from, to string) error {
 	root, err := e.imageRoot(image.ID)
 	if err != nil {
 		return err
@@ -93,7 +94,26 @@ func (e *Engine) copyOut(image images.Image, from, to string) error {
 	if _, err := fs.Stat(files, dir); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return images.Unpack(root, dir, to, e.ids)
+	_, labelled, _ := labelledOwner(c.Config.Labels)
+	if err := images.Unpack(root, dir, to, e.ids); err != nil || !e.ids.Single() || e.runtimeOf(c) != nil || labelled {
+		return err
+	}
+	volume, err := os.OpenFile(to, unix.O_PATH, 0)
+	if err != nil {
+		return err
+	}
+	defer volume.Close()
+	return fs.WalkDir(files, dir, func(name string, d fs.DirEntry, err error) error {
+		if err != nil || !d.IsDir() && !d.Type().IsRegular() {
+			return err
+		}
+		info, err := d.Info()
+		if err != nil {
+			return err
+		}
+		uid, gid := ownerOf(info)
+		return recordOwner(volume, "/"+strings.TrimPrefix(name, dir), uid, gid)
+	})
 }
 
 // ownerOf returns the owner of a file in an image.

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -11,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/errdefs"
 	"github.com/moby/sys/user"
@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/archive"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
+	"github.com/meshswarm/meshswarm/agent/internal/owners"
 )
 
 // findUser looks up USER[:GROUP] in the files of an image or a container.
@@ -109,9 +110,10 @@ type became struct {
 	Image string `json:"image"`
 }
 
-// filesOwner returns the user whom a container's files belong to if the account has only one. That should be the user
-// who works with them: many images begin as root and go on as another, and PostgreSQL, git and sshd refuse the files of
-// others. image has the image's files, and first is the user of the first process.
+// filesOwner returns the user whom a container's files belong to if the account has only one; in gVisor, those that
+// have no recorded owner. That should be the user who works with them: many images begin as root and go on as another,
+// and PostgreSQL, git and sshd refuse the files of others. image has the image's files, and first is the user of the
+// first process.
 func (e *Engine) filesOwner(c *ctr, image fs.FS, first specs.User) owner {
 	if o, given, _ := labelledOwner(c.Config.Labels); given {
 		return o
@@ -165,13 +167,9 @@ func (e *Engine) lastBecameLocked(c *ctr) (found *became) {
 // blameUsers says what a container that has failed may have lacked because the account has a single user, and remembers
 // the user for the next one. Engine.mu is held.
 func (c *ctr) blameUsers(exit shim.Exit) string {
-	writesFiles := func(m container.MountPoint) bool { return m.RW && m.Type != mount.TypeTmpfs }
 	s, err := shim.ReadSpec(c.dir)
 	switch files, user := (owner{uint32(s.UID), uint32(s.GID)}), (owner{exit.UID, exit.GID}); {
 	case err != nil:
-	case s.State != "" && s.UID == 0 && slices.ContainsFunc(c.Mounts, writesFiles):
-		return fmt.Sprintf("in gVisor the files of its volumes and mounts stay root's. If it needs them as another "+
-			"user, set the label %s=UID:GID, or %s", ownerLabel, useNative)
 	case exit.Setuid != "":
 		return fmt.Sprintf("it ran %q, a set-user-ID program, which may need real users: %s", exit.Setuid, realUsers)
 	case user.UID != 0 && user.UID != files.UID:
@@ -189,29 +187,57 @@ func (c *ctr) blameUsers(exit shim.Exit) string {
 // hasRange reports whether the account's containers have gone on from one user to a range, or may have.
 func (e *Engine) hasRange() bool { return e.format != nil && e.format.Range && !e.ids.Single() }
 
-// adoptVolumes gives the files of volumes to the user whom they seemed to belong to while the account had only one.
+// adoptVolumes gives the files of volumes to the users whom they seemed to belong to while the account had only one.
+// Those without a record go to the container's owner, unless that is root or it only reads.
 func (e *Engine) adoptVolumes(c *ctr, to owner) error {
 	for _, m := range c.Mounts {
-		if m.Type != mount.TypeVolume || !m.RW || to.UID == 0 || !e.hasRange() {
+		if m.Type != mount.TypeVolume || !e.hasRange() {
 			continue
 		}
-		err := e.volumes.adopt(m.Name, func(dir string, users []string) error {
-			e.mu.Lock()
-			busy := slices.IndexFunc(users, func(id string) bool {
-				other := e.containers[id]
-				return other != nil && other.Running && other.IDs != e.ids.Key()
-			})
-			e.mu.Unlock()
-			if busy >= 0 {
-				return errdefs.Conflict(fmt.Errorf("container %.12s still uses it with a single user: stop that first",
-					users[busy]))
-			}
-			who := &archive.Owner{UID: int(to.UID), GID: int(to.GID)}
-			return runArchive(e.ids, archive.Request{Do: archive.Adopt, Root: dir, Owner: who}, nil, nil)
-		})
-		if err != nil {
-			return fmt.Errorf("give volume %s to user %s: %w", m.Name, to, err)
+		writer := &to
+		if !m.RW || to.UID == 0 {
+			writer = nil
 		}
+		if err := e.volumes.adopt(m.Name, writer, e.adopt); err != nil && (writer != nil || !errdefs.IsConflict(err)) {
+			return fmt.Errorf("give the files of volume %s to their owners: %w", m.Name, err)
+		}
+	}
+	return nil
+}
+
+// adopt gives real owners to the files in the folder of a volume that has these containers.
+func (e *Engine) adopt(dir string, users []string, to owner) error {
+	e.mu.Lock()
+	busy := slices.IndexFunc(users, func(id string) bool {
+		other := e.containers[id]
+		return other != nil && other.Running && other.IDs != e.ids.Key()
+	})
+	e.mu.Unlock()
+	if busy >= 0 {
+		return errdefs.Conflict(fmt.Errorf("container %.12s still uses it with a single user: stop that first",
+			users[busy]))
+	}
+	who := &archive.Owner{UID: int(to.UID), GID: int(to.GID)}
+	return runArchive(e.ids, archive.Request{Do: archive.Adopt, Root: dir, Owner: who}, nil, nil)
+}
+
+// recordOwner records the owner of a new file of the account, with the mode that it has. name is in the folder root.
+func recordOwner(root *os.File, name string, uid, gid int) error {
+	fd, err := native.Root(root.Fd()).Open(name, unix.O_PATH|unix.O_NOFOLLOW)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd)
+	var st unix.Stat_t
+	if err := unix.Fstat(fd, &st); err != nil || !owners.CanKeep(st.Mode) {
+		return err
+	}
+	r, _, err := owners.Read(owners.Path(fd), st.Mode) // it may have had another name before
+	if r.Owner = (owners.Owner{UID: uint32(uid), GID: uint32(gid)}); err == nil {
+		err = owners.Write(owners.Path(fd), st.Mode, r, nil)
+	}
+	if err != nil && !errors.Is(err, owners.ErrNotKept) {
+		return fmt.Errorf("record the owner of %s: %w", name, err)
 	}
 	return nil
 }

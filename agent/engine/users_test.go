@@ -100,8 +100,7 @@ func TestFromOneUserToRange(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 	other := container.HostConfig{Binds: []string{"other:/v"}}
-	if got := e.once(t, container.Config{Cmd: []string{"become", "7", "/v"}}, other); !strings.Contains(got.failure,
-		"set the label meshswarm.owner") {
+	if got := e.once(t, container.Config{Cmd: []string{"become", "7", "/v"}}, other); got.code != 0 {
 		t.Errorf("a container that needs a volume as another user: %+v", got)
 	}
 	e.subIDs = true
@@ -113,6 +112,11 @@ func TestFromOneUserToRange(t *testing.T) {
 	}
 	if got := mkdir("1001", "/data/a/c"); !strings.Contains(got.output, "permission denied") {
 		t.Errorf("another user: %+v", got)
+	}
+	for _, user := range []string{"0", "7"} { // the first one must not leave the volume to root
+		if got := e.once(t, container.Config{Cmd: []string{"mkdir", "/v/" + user}, User: user}, other); got.code != 0 {
+			t.Errorf("user %s in a volume that was given to 7: %+v", user, got)
+		}
 	}
 	// The account itself cannot look into the volume any more.
 	id := e.run(t, "write", "/data/file", "12345")

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"github.com/docker/docker/errdefs"
 	"github.com/docker/docker/volume/service/opts"
 
+	"github.com/meshswarm/meshswarm/agent/internal/owners"
 	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
@@ -34,8 +36,8 @@ type volumes struct {
 	all map[string]*vol
 }
 
-// OwnerStatus is the key in a volume's Status that has UID:GID of the user whom containers see as the owner of all its
-// files, where the account has a single one.
+// OwnerStatus is the key in a volume's Status that has UID:GID of the user whom containers see as the owner of its
+// files, where the account has a single one. In gVisor these are the files without a record (package owners).
 const OwnerStatus = "Owner"
 
 // vol is a volume.
@@ -185,20 +187,28 @@ func (v *volumes) fill(x *vol, copy func(to string) error) error {
 	return v.saveLocked(x)
 }
 
-// adopt calls give for a volume that may have no real owners yet, with its folder and its containers.
-func (v *volumes) adopt(name string, give func(dir string, users []string) error) error {
+// adopt calls give for a volume that may have no real owners yet, with its folder, its containers, and the owner of the
+// files without a record: writer, or if that is nil, whom they were last seen to have. Files that stay root's may go to
+// a later writer.
+func (v *volumes) adopt(name string, writer *owner, give func(dir string, users []string, to owner) error) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	x := v.all[name]
 	if x == nil || x.RealOwners {
 		return nil
 	}
+	if writer == nil && x.Owner == nil { // no container has written it with a single user, but the copier may have
+		if _, found, err := owners.Read(x.dir, 0); !found && err == nil {
+			return nil
+		}
+	}
+	to := *cmp.Or(writer, x.Owner, &owner{})
 	if info, err := os.Stat(x.dir); err == nil && int(info.Sys().(*syscall.Stat_t).Uid) == os.Getuid() {
-		if err := give(x.dir, x.Users); err != nil {
+		if err := give(x.dir, x.Users, to); err != nil {
 			return err
 		}
 	}
-	x.RealOwners, x.Owner = true, nil
+	x.RealOwners, x.Owner = to.UID != 0, nil
 	return v.saveLocked(x)
 }
 

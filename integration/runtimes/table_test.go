@@ -67,8 +67,14 @@ var userProbes = []probe{
 		run: service("--secret src=SECRET,target=a,uid=101,gid=101,mode=0400 {probe} " +
 			"become:101 owner:/run/secrets/a read:/run/secrets/a")},
 	{name: "chown and change the user", want: "written",
-		run:     run("-v VOLUME:/data {probe} mkdir:/data/a chown:/data/a:1000 become:1000 write:/data/a/b"),
-		differs: map[kind]difference{gvisor: {"write: permission denied", oneOwner + ", and nothing names that user"}}},
+		run: run("-v VOLUME:/data {probe} mkdir:/data/a chown:/data/a:1000 become:1000 write:/data/a/b")},
+	{name: "two owners in a volume, for the next container", want: "7:7 700; 0:0 700; write: permission denied",
+		run:     ownersStay,
+		differs: map[kind]difference{pretended: {"8:8 700; 8:8 700; written", oneOwner}}},
+	{name: "owners of two secrets", want: "101:101 400; 102:103 440; read: permission denied",
+		run: service("--user 101:101 --secret src=SECRET,target=a,uid=101,gid=101,mode=0400 " +
+			"--config src=CONFIG,target=/b,uid=102,gid=103,mode=0440 {probe} owner:/run/secrets/a owner:/b read:/b"),
+		differs: map[kind]difference{pretended: {"101:101 400; 101:101 440; content", oneOwner}}},
 	{name: "two owners", want: "7:7 700; 8:8 700",
 		run:     run("{probe} mkdir:/a mkdir:/b chown:/a:7 chown:/b:8 owner:/a owner:/b"),
 		differs: map[kind]difference{pretended: {"0:0 700; 0:0 700", oneOwner}}},
@@ -154,6 +160,13 @@ func shareMapping(t *testing.T, n node) string {
 	line := n.fill(t, "-v VOLUME:/data {probe} map:/data/file ")
 	first := n.start(t, line+"poke:1 say:mapped await:/data/done peek").until(t, "mapped")
 	return n.start(t, line+"peek poke:2 write:/data/done").result() + " / " + first.result()
+}
+
+// ownersStay lets a container of another user look at what root has made and given away.
+func ownersStay(t *testing.T, n node) string {
+	line := n.fill(t, "-v VOLUME:/data {probe} ")
+	return n.start(t, line+"mkdir:/data/a mkdir:/data/b chown:/data/a:7").result() +
+		n.start(t, "--user 8:8 "+line+"owner:/data/a owner:/data/b write:/data/a/c").result()
 }
 
 func changeFromOutside(t *testing.T, n node) string {

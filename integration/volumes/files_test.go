@@ -182,7 +182,7 @@ func (k kindsOfNodes) movesKeepEverything(t *testing.T) {
 	if said := k.On(t, 1, "volume", "import", "-q", "-i", archive, name); said != name+"\n" {
 		t.Errorf("import says %q", said)
 	}
-	for _, node := range []string{"", "subuids", "single", "node1"} {
+	for _, node := range []string{"", "subuids", "single", "gvisor", "node1"} {
 		if node != "" {
 			k.On(t, 1, "volume", "move", name, "--to", node)
 		}
@@ -193,7 +193,7 @@ func (k kindsOfNodes) movesKeepEverything(t *testing.T) {
 		if info, err := os.Stat(exported); err != nil || info.Size() > 1<<20 {
 			t.Errorf("after the move to %q the holes are filled: %v", node, err)
 		}
-		if node == "subuids" || node == "node1" {
+		if node != "" && node != "single" {
 			remove := k.service(t, "look", name, "sleep 1000")
 			const seen = "999:998 700\n70:71 640\n5:6 6755\n"
 			if got := k.On(t, 1, "exec", "look", "busybox", "stat", "-c", "%u:%g %a", "/data/db", "/data/hard",

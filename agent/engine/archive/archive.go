@@ -71,7 +71,7 @@ const (
 	Read  = "read"  // writes the same, and after the line's end an archive
 	Write = "write" // extracts the archive that it reads from standard input, below Path
 	Hold  = "hold"  // does nothing until it is ended, so that others can run in the container
-	Adopt = "adopt" // gives all files to Owner, unless some have other owners than root
+	Adopt = "adopt" // gives files their recorded owners, and the others to Owner
 	Size  = "size"  // writes how many bytes all files have
 
 	Layer        = "layer"        // writes Root, the upper directory of an overlay, as an OCI layer
@@ -272,36 +272,6 @@ func SizeOf(dir string) (size int64, whole bool) {
 		return nil
 	})
 	return size, whole
-}
-
-// adopt changes the root folder last, so that it can go on after an interruption.
-func adopt(to Owner) error {
-	others := errors.New("files have real owners")
-	walk := func(do func(name string, st *syscall.Stat_t) error) error {
-		return filepath.Walk("/", func(name string, info fs.FileInfo, err error) error {
-			if err != nil || name == "/" {
-				return err
-			}
-			return do(name, info.Sys().(*syscall.Stat_t))
-		})
-	}
-	err := walk(func(_ string, st *syscall.Stat_t) error {
-		if st.Uid != 0 && int(st.Uid) != to.UID {
-			return others
-		}
-		return nil
-	})
-	if err == nil {
-		err = walk(func(name string, _ *syscall.Stat_t) error { return os.Lchown(name, to.UID, to.GID) })
-	}
-	if err == nil {
-		unix.Sync()
-		err = os.Lchown("/", to.UID, to.GID)
-	}
-	if errors.Is(err, others) {
-		return nil
-	}
-	return err
 }
 
 // maxLinks bounds the symbolic links in a path.

@@ -13,7 +13,7 @@ import (
 	"gvisor.dev/gvisor/runsc/specutils"
 
 	"github.com/meshswarm/meshswarm/agent/engine/internal/confine"
-	files "github.com/meshswarm/meshswarm/agent/engine/internal/gofer"
+	"github.com/meshswarm/meshswarm/agent/engine/internal/gofer"
 	"github.com/meshswarm/meshswarm/agent/engine/runsc/sentry"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 )
@@ -26,7 +26,7 @@ func (p *plain) startGofer(log *os.File) (err error) {
 	if p.hints, err = boot.NewPodMountHints(p.spec); err != nil {
 		return err
 	}
-	served := files.Config{UID: uint32(p.shim.UID), GID: uint32(p.shim.GID), Real: os.Getuid() == 0}
+	served := gofer.ConfigOf(p.spec)
 	for _, m := range p.spec.Mounts {
 		if !specutils.HasMountConfig(m) {
 			continue
@@ -82,12 +82,14 @@ func (p *plain) addStore() error {
 }
 
 // addMount lets the gofer reach a mount's source, and connects it with the sentry.
-func (p *plain) addMount(served *files.Config, m specs.Mount) error {
+func (p *plain) addMount(served *gofer.Config, m specs.Mount) error {
 	source, err := p.openSource(m.Source)
 	if err != nil {
 		return err
 	}
-	mount := files.Mount{Source: p.gofer.give(source), ReadOnly: specutils.IsReadonlyMount(m.Options)}
+	mount := gofer.Mount{
+		Source: p.gofer.give(source), ReadOnly: specutils.IsReadonlyMount(m.Options), Volume: gofer.IsVolume(p.spec, m),
+	}
 	access := confine.Write
 	if mount.ReadOnly {
 		access = confine.Read

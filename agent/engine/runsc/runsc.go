@@ -6,21 +6,20 @@
 package runsc
 
 import (
-	"context"
 	"os"
 	"os/signal"
 	"path/filepath"
 	"slices"
 	"syscall"
 
-	"github.com/google/subcommands"
 	"gvisor.dev/gvisor/runsc/cli"
 	"gvisor.dev/gvisor/runsc/cmd"
 	"gvisor.dev/gvisor/runsc/cmd/sentry/sentrycmd"
 	"gvisor.dev/gvisor/runsc/cmd/util"
-	"gvisor.dev/gvisor/runsc/flag"
+	"gvisor.dev/gvisor/runsc/fsgofer/extension"
 	"gvisor.dev/gvisor/runsc/specutils"
 
+	"github.com/meshswarm/meshswarm/agent/engine/internal/gofer"
 	"github.com/meshswarm/meshswarm/agent/engine/runsc/sentry"
 )
 
@@ -42,20 +41,13 @@ func Main() {
 		// At a shutdown every process gets it. These have to serve the container until its shim has stopped it.
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM)
 		sentry.PostponeGC()
+		extension.Register(&gofer.Extension{})
 		cli.Run(nil, commands(), nil)
 	}
-	// In a user namespace of its own, a part of gVisor has /proc unmounted by another process.
+	// In a binary with cgo, gVisor executes its parts again, and has /proc unmounted by another process.
 	if len(os.Args) > 1 && os.Args[0] == specutils.ExePath && os.Args[1] == new(sentrycmd.Umount).Name() {
 		cli.Run(nil, commands(), nil)
 	}
-}
-
-type gofer struct{ *cmd.Gofer }
-
-// Execute implements subcommands.Command.
-func (g gofer) Execute(ctx context.Context, f *flag.FlagSet, args ...any) subcommands.ExitStatus {
-	sentry.RunAsMapped(f)
-	return g.Gofer.Execute(ctx, f, args...)
 }
 
 // Capabilities returns the names of all capabilities. Docker's list has those that this process has.
@@ -69,6 +61,6 @@ func commands() map[util.SubCommand]string {
 		new(cmd.Delete): "", new(cmd.Events): "", new(cmd.Exec): "", new(cmd.Kill): "", new(cmd.PS): "",
 		new(cmd.Pause): "", new(cmd.Resume): "", run{new(cmd.Run)}: "", new(cmd.State): "",
 		new(cmd.Tar): "", new(cmd.Wait): "", new(cmd.WriteControl): "",
-		gofer{new(cmd.Gofer)}: "", new(sentrycmd.Umount): "",
+		new(cmd.Gofer): "", new(sentrycmd.Umount): "",
 	}
 }

@@ -26,7 +26,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/internal/confine"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/supervisor"
-	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
 )
 
@@ -237,9 +236,6 @@ func (s *shim) command() (*exec.Cmd, *native.Config, error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: unix.SIGKILL}
 	if s.spec.State != "" {
 		cmd.Env = append(os.Environ(), "GOGC=off") // gVisor's processes turn it on when they have started
-		if s.spec.UID != os.Getuid() && s.spec.Plain == nil {
-			userns.As(cmd.SysProcAttr, s.spec.UID, s.spec.GID) // gVisor makes its own namespaces from there
-		}
 	}
 	if s.spec.Native == nil {
 		return cmd, nil, nil

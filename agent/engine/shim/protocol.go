@@ -72,7 +72,7 @@ type Spec struct {
 	// State is gVisor's file about the container. Other runtimes need none: the ID of the first process shows that it
 	// runs.
 	State string `json:"state,omitempty"`
-	// UID and GID are the user and group that the runtime's account has in the container; zero: root.
+	// UID and GID are the user and group that the runtime's account has in the container; zero: root. gVisor's is root.
 	UID int `json:"uid,omitempty"`
 	GID int `json:"gid,omitempty"`
 	// Program is not used any more: a container that runs this program has it mounted.

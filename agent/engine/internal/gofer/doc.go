@@ -16,6 +16,7 @@
 // lisafs calls the methods from many goroutines.
 //
 //	gofer.go      the process, its filter and its mounts
+//	extension.go  the same server in gVisor's own gofer process
 //	file.go       finding and describing files
 //	change.go     owners, modes, sizes, times and attributes
 //	directory.go  making, renaming and removing files

@@ -46,12 +46,12 @@ func filterOptions() (all []filter.Options, err error) {
 		return nil, err
 	}
 	for _, info := range systrap.PrecompiledSeccompInfo() {
-		for _, raw := range []bool{false, true} {
+		for _, direct := range []bool{false, true} { // --directfs
 			all = append(all, filter.Options{
 				Platform:              info,
 				HostNetwork:           true,
-				HostNetworkRawSockets: raw,
-				HostFilesystem:        true,
+				HostNetworkRawSockets: true,
+				HostFilesystem:        direct,
 				CgoEnabled:            config.CgoEnabled,
 			})
 		}

@@ -51,7 +51,6 @@ type boot struct{ *sentrycmd.Boot }
 
 // Execute implements subcommands.Command.
 func (b boot) Execute(ctx context.Context, f *flag.FlagSet, args ...any) subcommands.ExitStatus {
-	RunAsMapped(f)
 	// gVisor itself takes the limit only from a control group that it has made.
 	if limit, err := os.ReadFile(filepath.Join(f.Lookup("bundle").Value.String(), MemoryFile)); err == nil {
 		_ = f.Set("total-memory", string(limit))

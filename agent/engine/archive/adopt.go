@@ -1,0 +1,113 @@
+package archive
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/internal/owners"
+)
+
+// adoptee is a file in a volume.
+type adoptee struct {
+	name string
+	*syscall.Stat_t
+	// record is that of its directory if it cannot have one.
+	record   owners.Record
+	recorded bool
+}
+
+// walkVolume calls do for all files, and for the root folder last.
+func walkVolume(do func(adoptee) error) error {
+	var root, dir adoptee
+	read := func(f *adoptee, mode uint32) (err error) {
+		f.record, f.recorded, err = owners.Read(f.name, mode)
+		return err
+	}
+	err := filepath.Walk("/", func(name string, info fs.FileInfo, err error) error {
+		if err != nil {
+			return err
+		}
+		f := adoptee{name: name, Stat_t: info.Sys().(*syscall.Stat_t)}
+		if owners.CanKeep(f.Mode) {
+			err = read(&f, f.Mode)
+			// A record counts for the files of the account, and for those that an interrupted adoption has changed.
+			f.recorded = f.recorded && (f.Uid == 0 || f.Uid == f.record.UID)
+		} else {
+			if dir.name != filepath.Dir(name) {
+				dir.name = filepath.Dir(name)
+				err = read(&dir, 0)
+			}
+			f.record, f.recorded = dir.record, dir.recorded && f.Uid == 0
+		}
+		if name == "/" || err != nil {
+			root = f
+			return err
+		}
+		return do(f)
+	})
+	if err != nil {
+		return err
+	}
+	return do(root)
+}
+
+// adopt gives real owners to the files of a volume that was used with a single user. Those with a record get its owner
+// and its mode. The others go to one user, unless some of them have real owners already. The root folder changes last,
+// and records are removed after that, so that an adoption can go on after an interruption.
+func adopt(to Owner) error {
+	others := false
+	err := walkVolume(func(f adoptee) error {
+		others = others || owners.CanKeep(f.Mode) && !f.recorded && f.Uid != 0 && int(f.Uid) != to.UID
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	err = walkVolume(func(f adoptee) error {
+		if f.name == "/" {
+			unix.Sync()
+		}
+		switch {
+		case f.recorded && f.record.Device != 0: // only as root's does it stand for a device
+			return nil
+		case f.recorded:
+			return f.applyRecord()
+		case others || to.UID == 0:
+			return nil
+		}
+		return f.chown(to.UID, to.GID)
+	})
+	if err != nil {
+		return err
+	}
+	return walkVolume(func(f adoptee) error {
+		if !f.recorded || !owners.CanKeep(f.Mode) || f.record.Device != 0 || len(f.record.Xattrs) > 0 {
+			return nil
+		}
+		return unix.Lremovexattr(f.name, owners.Attribute)
+	})
+}
+
+func (f adoptee) chown(uid, gid int) error {
+	err := unix.Lchown(f.name, uid, gid)
+	if errors.Is(err, unix.EINVAL) {
+		return fmt.Errorf("the owner %d:%d of %q is outside the account's range of IDs: enlarge it in /etc/subuid and "+
+			"/etc/subgid", uid, gid, f.name)
+	}
+	return err
+}
+
+func (f adoptee) applyRecord() error {
+	if err := f.chown(int(f.record.UID), int(f.record.GID)); err != nil || !owners.CanKeep(f.Mode) {
+		return err
+	}
+	if f.Mode&unix.S_IFMT == unix.S_IFREG && f.Mode&0o022 != 0 { // whoever can write it may have made up the record
+		f.record.Mode &^= unix.S_ISUID | unix.S_ISGID
+	}
+	return unix.Chmod(f.name, f.record.Mode)
+}
