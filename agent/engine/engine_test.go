@@ -108,7 +108,9 @@ func TestEngine(t *testing.T) {
 
 func newEngine(t *testing.T, program string, account *syscall.Credential, runtime ...string) *testEngine {
 	t.Helper()
-	needUserNamespaces(t, account)
+	if len(runtime) == 0 || !engine.IsPlain(runtime[0]) {
+		needUserNamespaces(t, account)
+	}
 	dir, err := os.MkdirTemp(filepath.Dir(program), "")
 	if err != nil {
 		t.Fatal(err)

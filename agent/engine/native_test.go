@@ -254,7 +254,7 @@ type outcome struct {
 // once runs a container to its end. It is removed with the test.
 func (e *testEngine) once(t *testing.T, cfg container.Config, host container.HostConfig) outcome {
 	t.Helper()
-	cfg.Image, host.NetworkMode = cmp.Or(cfg.Image, testImage), "none"
+	cfg.Image, host.NetworkMode = cmp.Or(cfg.Image, testImage), cmp.Or(host.NetworkMode, "none")
 	c, err := e.ContainerCreate(t.Context(), &cfg, &host, nil, nil, "")
 	if err == nil {
 		t.Cleanup(func() { _ = e.ContainerRemove(context.Background(), c.ID, container.RemoveOptions{Force: true}) })

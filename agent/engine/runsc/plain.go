@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"syscall"
 	"time"
@@ -122,6 +123,7 @@ func (c *child) stop() {
 
 // run returns when the container has ended.
 func (p *plain) run(ctx context.Context, pidFile string) (unix.WaitStatus, error) {
+	runtime.LockOSThread() // the children end with the thread that has started them
 	end := make(chan os.Signal, 1)
 	signal.Notify(end, shim.EndSignal)
 	p.control = filepath.Join(p.conf.RootDir, "runsc-"+p.shim.ID+".sock")
