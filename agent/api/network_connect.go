@@ -94,6 +94,9 @@ func (s *containerServer) connectNetwork(
 		if s.engine.unused(ctx, vars, &t) {
 			return s.createAttached(context.WithoutCancel(ctx), vars, &t, c.Attached)
 		}
+		if err := s.engine.checkJoin(ctx, t.Name); err != nil && !leaves {
+			return err
+		}
 		c.Swarm = s.attachedLabels()[state.LabelSwarm]
 		_ = json.Unmarshal(t.Config["Hostname"], &c.Attached.Hostname)
 	}
@@ -131,6 +134,19 @@ func (s *containerServer) changeRunning(
 	}
 	if err != nil {
 		return apierr.Conflict("container %s: %w", a.Name, err)
+	}
+	return nil
+}
+
+// checkJoin refuses a container that would have to join a network after its start, if it has no namespace for that.
+func (e *engine) checkJoin(ctx context.Context, name string) error {
+	var info struct{ DefaultRuntime string }
+	if err := e.query(ctx, "", http.MethodGet, "/info", nil, &info); err != nil {
+		return err
+	}
+	if strings.HasPrefix(info.DefaultRuntime, state.GVisor+"-") {
+		return apierr.Conflict("container %s was created outside of the swarm's networks, and with the runtime %s it "+
+			"cannot join one now: create it again with --network", name, info.DefaultRuntime)
 	}
 	return nil
 }
