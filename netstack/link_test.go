@@ -2,6 +2,7 @@ package netstack
 
 import (
 	"net/netip"
+	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 
 	"github.com/meshswarm/meshswarm/netstack/netstacktest"
+	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
 // If the kernel cannot pass on a frame, only that frame is lost. If a device fails for good, that is counted.
@@ -102,5 +104,25 @@ func TestFencedTask(t *testing.T) {
 				t.Errorf("with %s the first packet is %q, want the %s", from, got, want)
 			}
 		}
+	}
+}
+
+// A task whose kernel is stopped loses packets, and holds up nobody who sends to it.
+func TestFullPairDrops(t *testing.T) {
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(pair[1])
+	d, err := openDevice(&LinkConfig{Kind: SocketPair, File: os.NewFile(uintptr(pair[0]), "pair")}, func() {})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.close()
+	for err == nil {
+		err = d.writeParts(packet.VnetHeader{}, [][]byte{netstacktest.Ping("10.0.16.3", "10.0.16.2")})
+	}
+	if err != unix.EAGAIN {
+		t.Errorf("a write to a full pair: %v", err)
 	}
 }

@@ -25,6 +25,8 @@ var steps = map[string]step{
 	// process.go
 	"pid": pid, "exec": execute, "orphans": orphans, "signals": signals, "hang": hang, "ended": ended,
 	"limit": limit, "memory": memory, "allocate": allocate, "loopback": loopback, "digest": digest, "need": need,
+	// network.go
+	"listen": listen, "accept": accept, "receive": receive,
 	// users.go
 	"ids": ids, "become": become, "effective": effective, "capabilities": capabilities, "steady": steady,
 }
