@@ -313,8 +313,10 @@ func missingLimits(r *revisionInfo, n *nodeInfo) (out []string) {
 }
 
 func whyNoGVisor(_ *filterRun, n *nodeInfo) string {
-	if state.RuntimeOf(&n.node.Description).Name == "" {
+	if r := state.RuntimeOf(&n.node.Description); r.Name == "" {
 		return "only the built-in engine has gVisor"
+	} else if r.WithoutNamespaces() {
+		return "its gVisor has no namespaces (" + r.Name + "), and isolates less: `meshswarm doctor` says what to do"
 	}
 	return "its built-in engine cannot run gVisor: `meshswarm doctor` there says why"
 }

@@ -144,7 +144,7 @@ func (e *engine) checkJoin(ctx context.Context, name string) error {
 	if err := e.query(ctx, "", http.MethodGet, "/info", nil, &info); err != nil {
 		return err
 	}
-	if strings.HasPrefix(info.DefaultRuntime, state.GVisor+"-") {
+	if (state.Runtime{Name: info.DefaultRuntime}).WithoutNamespaces() {
 		return apierr.Conflict("container %s was created outside of the swarm's networks, and with the runtime %s it "+
 			"cannot join one now: create it again with --network", name, info.DefaultRuntime)
 	}

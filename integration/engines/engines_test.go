@@ -21,10 +21,10 @@ import (
 
 // enginesMethod is the text above the table of BenchmarkEngines, for a number of rounds.
 const enginesMethod = `
-A swarm has a node for each column, and clients on another node, which reach the tasks through their VIPs. The nodes run
-as root, so users are real. Only the node with pretended users belongs to an account without privileges and without a
-range of user IDs. Each of %d rounds measures all, one after the other; the table has the medians of the figures, and in
-brackets those of the rounds' ratios to Docker. ` + "`make bench-engines` writes it.\n\n"
+A swarm has a node for each column, and clients on another node, which reach the tasks through their VIPs. The nodes for
+Docker, native and gVisor run as root, so users are real. The others belong to an account without privileges and without
+a range of user IDs. Each of %d rounds measures all, one after the other; the table has the medians of the figures, and
+in brackets those of the rounds' ratios to Docker. ` + "`make bench-engines` writes it.\n\n"
 
 var onlyFigures = flag.String("figures", "", "measure only what matches this regular expression (BenchmarkEngines)")
 
@@ -70,6 +70,8 @@ func engineNodes(b *testing.B, l *lab.Lab) []engineNode {
 		{"native", "native", lab.NewSoleNode},
 		{"native, pretended users", "native", lab.NewAccountNode},
 		{"gVisor", "builtin", lab.NewSoleNode},
+		{"gVisor, recorded owners", "builtin", lab.NewAccountNode},
+		{"gVisor without namespaces", "gvisor-landlock", lab.NewAccountNode},
 	} {
 		own, name, addr := kind.create(b, l), fmt.Sprint("node", i+3), lab.Addr(i+3)
 		own.Up(b, "--join", lab.Addr(1)+":2377", "--token", token, "--listen-addr", addr, "--publish-addr", addr,

@@ -25,6 +25,7 @@ const (
 	native    kind = "native"    // as root, so with real users
 	pretended kind = "pretended" // the native runtime, as an account without a range of user IDs
 	gvisor    kind = "gvisor"    // as such an account
+	plain     kind = "plain"     // gVisor without namespaces, as such an account
 )
 
 // patience is the time for a step that takes a second on an idle machine.
@@ -48,6 +49,8 @@ func startNode(t *testing.T, k kind, number int, archive string) node {
 		create = lab.NewSoleNode
 	case gvisor:
 		flags = []string{"--runtime", "builtin", "--oci-runtime", "builtin"}
+	case plain:
+		flags = []string{"--runtime", "builtin", "--oci-runtime", "gvisor-landlock"}
 	}
 	n := node{create(t, l), k}
 	n.Up(t, append(flags, "--listen-addr", lab.Addr(number), "--publish-addr", lab.Addr(number))...)

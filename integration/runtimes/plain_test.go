@@ -1,18 +1,22 @@
 package runtimes
 
 import (
+	"errors"
 	"strings"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
 
 // plainProbes are about what the machine's kernel does by itself for the other runtimes, and about what is refused
 // without namespaces.
 var plainProbes = []probe{
-	{name: "last bytes of a program", run: pair("{probe} listen accept:20"), want: "20971520 bytes / listening"},
-	{name: "peer of a program that runs out of memory", want: "0 bytes / listening; exit 137",
+	{name: "last bytes of a program", only: plain,
+		run: pair("{probe} listen accept:20"), want: "20971520 bytes / listening"},
+	{name: "peer of a program that runs out of memory", only: plain, want: "0 bytes / listening; exit 137",
 		run: pair("--memory 128m {probe} listen accept:0 allocate:320")},
-	{name: "network connect", run: connectRunning, want: "refused; refused"},
-	{name: "service that asks for gVisor", run: askForGVisor, want: "refused"},
+	{name: "network connect", only: plain, run: connectRunning, want: "refused; refused"},
+	{name: "service that asks for gVisor", only: plain, run: askForGVisor, want: "Pending"},
 }
 
 // network returns the name of a new attachable network.
@@ -60,7 +64,15 @@ func connectRunning(t *testing.T, n node) string {
 }
 
 func askForGVisor(t *testing.T, n node) string {
-	out, err := n.Run("-H", n.Host, "service", "create", "--detach", "--label", "meshswarm.runtime=gvisor",
-		named("probe"))
-	return refusal("gVisor", out, err)
+	name := newName()
+	n.Do(t, "service", "create", "--detach", "--name", name, "--label", "meshswarm.runtime=gvisor", named("probe"))
+	var task string
+	lab.Eventually(t, patience, "the scheduler's reason", func() error {
+		task = n.Do(t, "service", "ps", "--no-trunc", "--format", "{{.CurrentState}} {{.Error}}", name)
+		if !strings.Contains(task, "gVisor") {
+			return errors.New(task)
+		}
+		return nil
+	})
+	return strings.Fields(task)[0]
 }

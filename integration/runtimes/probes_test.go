@@ -17,11 +17,14 @@ import (
 type probe struct {
 	name string
 	run  func(t *testing.T, n node) string
-	// want is the result on Docker, and everywhere else unless differs has another.
+	// want is the result on Docker, and everywhere else unless differs has another. gVisor's differences are those
+	// of plain, too.
 	want    string
 	differs map[kind]difference
 	// recorded: Docker is not asked again, because its result depends on its load and on nothing of ours.
 	recorded bool
+	// only is the runtime that the probe is for; empty: all.
+	only kind
 }
 
 // difference is a result that a runtime cannot avoid. Of a result that ends with "…", only the start is compared.
@@ -32,7 +35,7 @@ func (d difference) is(got string) bool {
 	return got == d.result || open && strings.HasPrefix(got, start)
 }
 
-var kinds = flag.String("kinds", "docker,native,pretended,gvisor", "the runtimes of TestProbes")
+var kinds = flag.String("kinds", "docker,native,pretended,gvisor,plain", "the runtimes of TestProbes")
 
 // TestProbes runs each probe on each runtime. A difference that has gone fails, too, so that the table stays true.
 func TestProbes(t *testing.T) {
@@ -42,15 +45,19 @@ func TestProbes(t *testing.T) {
 	for i, k := range strings.Split(*kinds, ",") {
 		nodes[kind(k)] = startNode(t, kind(k), i+1, archive)
 	}
-	for _, p := range slices.Concat(sharingProbes, mountProbes, userProbes, processProbes, limitProbes) {
+	for _, p := range slices.Concat(sharingProbes, mountProbes, userProbes, processProbes, limitProbes, plainProbes) {
 		for k, n := range nodes {
-			if k == docker && p.recorded {
+			if k == docker && p.recorded || p.only != "" && k != p.only {
 				continue
 			}
 			t.Run(p.name+"/"+string(k), func(t *testing.T) {
 				t.Parallel()
 				got := p.run(t, n)
-				if d, differs := p.differs[k]; differs && !d.is(got) {
+				d, differs := p.differs[k]
+				if k == plain {
+					d, differs = p.differs[gvisor]
+				}
+				if differs && !d.is(got) {
 					t.Errorf("got  %q\nwant %q, because %s\nDocker has %q", got, d.result, d.reason, p.want)
 				} else if !differs && got != p.want {
 					t.Errorf("got  %q\nwant %q", got, p.want)

@@ -88,6 +88,10 @@ type Runtime struct {
 	CanGVisor bool
 }
 
+// WithoutNamespaces reports whether the runtime is gVisor on a machine that allows no namespaces. That isolates less
+// than GVisor.
+func (r Runtime) WithoutNamespaces() bool { return strings.HasPrefix(r.Name, GVisor+"-") }
+
 // Plugins returns the entries for a node's list of plugins.
 func (r Runtime) Plugins() (out []swarm.PluginDescription) {
 	if r.Name != "" {

@@ -3,6 +3,8 @@
 // gVisor consists of several processes, which it executes by themselves: the command line, the sentry (the kernel that
 // a container's programs see), and the gofer (access to the host's files). Install makes a folder with a link to this
 // program for each of them, and Main runs the part that the process was started as.
+//
+// On machines without namespaces, the command run is this package's own (plain.go, plain_mounts.go).
 package runsc
 
 import (

@@ -44,7 +44,9 @@ func nodeRuntime(d swarm.NodeDescription) string {
 	if r.Why != "" {
 		text += " (" + r.Why + ")"
 	}
-	if r.Name != "" && !r.CanGVisor {
+	if r.WithoutNamespaces() {
+		text += "; isolates less than gVisor with namespaces"
+	} else if r.Name != "" && !r.CanGVisor {
 		text += "; cannot run gVisor"
 	}
 	return text

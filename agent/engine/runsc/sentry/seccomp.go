@@ -55,6 +55,7 @@ func filterOptions() (all []filter.Options, err error) {
 				CgoEnabled:            config.CgoEnabled,
 			})
 		}
+		all = append(all, filter.Options{Platform: info, CgoEnabled: config.CgoEnabled}) // without namespaces
 	}
 	return all, nil
 }
