@@ -12,6 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/api"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/internal/backups"
@@ -67,6 +68,7 @@ func (m *membership) traffic() (map[string]stats.Counts, []stats.PairReport) {
 // describe adds the node's disk, engine, sites and ways to a report.
 func (m *membership) describe(r *stats.Report) {
 	r.DiskFree = uint64(freeBytes(m.settings.DataDir))
+	r.NoBoot = config.NoBoot(m.settings.DataDir)
 	r.Disks = m.facts.Disks()
 	r.EngineError, _ = m.facts.Watch.State()
 	r.Sites = m.plane.Web.Counts()

@@ -22,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/disk"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
@@ -163,6 +164,9 @@ func Uninstall(ctx context.Context, dataDir string, volumes bool) (kept []string
 	if err := removeBuiltinContainers(ctx, dataDir); err != nil {
 		return nil, err
 	}
+	if err := disk.Remove(filepath.Join(dataDir, datadir.Disk), volumes); err != nil {
+		return nil, err
+	}
 	if self, err := os.Executable(); err == nil {
 		if err := newPrograms(dataDir, self).Clear(); err != nil {
 			return nil, err
@@ -175,7 +179,7 @@ func Uninstall(ctx context.Context, dataDir string, volumes bool) (kept []string
 	}
 	own, err := engine.Remove(filepath.Join(dataDir, datadir.Engine), volumes)
 	for _, name := range []string{filepath.Join(datadir.CSI, "volumes.json"), datadir.CSI, datadir.Plugins,
-		datadir.Snapshots, access.AuditFile, access.OldAuditFile} {
+		datadir.Snapshots, datadir.NoBoot, access.AuditFile, access.OldAuditFile} {
 		_ = os.Remove(filepath.Join(dataDir, name)) // the sockets of plugins are the user's
 	}
 	return append(kept, own...), err

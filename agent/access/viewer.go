@@ -81,7 +81,7 @@ const (
 
 	tcpFields   = ` Connections Refusals Retransmissions RTT `
 	usageFields = ` CPU Memory DiskRead DiskWrite BytesIn BytesOut` + tcpFields
-	nodeStats   = `ID Reporting CPU Cores Memory MemoryTotal DiskFree ClockAhead EngineError:t Ways{*}
+	nodeStats   = `ID Reporting CPU Cores Memory MemoryTotal DiskFree ClockAhead NoBoot EngineError:t Ways{*}
 		Disks{Path:t Free Size FreeInodes Inodes ReadOnly} Tasks{` + usageFields + `}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}

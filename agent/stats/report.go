@@ -43,6 +43,8 @@ type Report struct {
 	MemoryTotal uint64 `json:"MemoryTotal"`
 	DiskFree    uint64 `json:"DiskFree"`
 	EngineError string `json:"EngineError,omitempty"`
+	// NoBoot is as in ownapi.NodeStats.
+	NoBoot bool `json:"NoBoot,omitempty"`
 	// Disks is empty from a node of 0.3 or earlier.
 	Disks []ownapi.Disk `json:"Disks,omitempty"`
 	// Relayed are the IDs of nodes that it reaches through a relay, Unreached of those that it does not reach.

@@ -126,7 +126,7 @@ func (n *node) stats(id string, lastRTT float64) ownapi.NodeStats {
 	r := &n.report
 	stats := ownapi.NodeStats{
 		ID: id, Reporting: true, CPU: n.cpu, Cores: int(r.Cores), Memory: r.Memory, MemoryTotal: r.MemoryTotal,
-		DiskFree: r.DiskFree, Disks: r.Disks, EngineError: r.EngineError,
+		DiskFree: r.DiskFree, Disks: r.Disks, EngineError: r.EngineError, NoBoot: r.NoBoot,
 	}
 	if ahead := float64(r.Time) - float64(n.at.Unix()); r.Time != 0 && math.Abs(ahead) >= clockTolerance {
 		stats.ClockAhead = ahead

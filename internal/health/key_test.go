@@ -25,7 +25,7 @@ func TestNoProblemHidesAnother(t *testing.T) {
 		},
 		Stats: ownapi.Stats{
 			MetricsError:   "in use",
-			Nodes:          []ownapi.NodeStats{{ID: "id1", ClockAhead: 600}},
+			Nodes:          []ownapi.NodeStats{{ID: "id1", ClockAhead: 600, NoBoot: true}},
 			ClosedWebPorts: []ownapi.ClosedPort{{NodeID: "id1"}},
 			LoneImages:     []ownapi.LoneImage{{NodeID: "id1", Image: "a"}, {NodeID: "id1", Image: "b"}},
 			Webhooks:       []ownapi.Webhook{{Name: "a", Failure: "404"}, {Name: "b", Failure: "404"}},
@@ -47,7 +47,7 @@ func TestNoProblemHidesAnother(t *testing.T) {
 		}
 		byKey[p.Key()] = p
 	}
-	if len(found) != 23 {
+	if len(found) != 24 {
 		t.Errorf("%d problems: %q", len(found), lines(found))
 	}
 }

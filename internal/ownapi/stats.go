@@ -110,6 +110,8 @@ type NodeStats struct {
 	// ClockAhead is by how many seconds the node's clock is ahead of this manager's, or behind it if negative. It is
 	// absent while they differ by less than two minutes.
 	ClockAhead float64 `json:"ClockAhead,omitempty"`
+	// NoBoot is set if `node add` has found nothing on the machine that can start the node at boot.
+	NoBoot bool `json:"NoBoot,omitempty"`
 	// Tasks is the sum of the node's tasks.
 	Tasks Usage `json:"Tasks"`
 	// Ways has the way to each other node, by its ID. In a swarm of more than 100 nodes it has only ways that are not

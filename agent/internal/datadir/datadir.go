@@ -33,6 +33,7 @@ const (
 	MeshKey     = "mesh.key"
 	MeshTime    = "mesh.time"
 	SiteKeys    = "site-keys"
+	NoBoot      = "no-boot" // agent/config's
 
 	FetchedImages = "fetched-images.json" // agent/image's
 	Reported      = "reported.json"       // agent/internal/notify's

@@ -97,6 +97,15 @@ func New(cfg Config) *Disk {
 	}
 }
 
+// Remove removes the directory of a Disk that does not run. The marks of incomplete volumes stay, unless the volumes
+// are removed, too.
+func Remove(dir string, volumes bool) error {
+	if marks, _ := os.ReadDir(filepath.Join(dir, marksDir)); len(marks) > 0 && !volumes {
+		dir = filepath.Join(dir, workDir)
+	}
+	return os.RemoveAll(dir)
+}
+
 // Volume describes a volume without its files.
 type Volume struct {
 	Name   string            `json:"name"`

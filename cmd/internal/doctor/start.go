@@ -180,8 +180,13 @@ func (d *doctor) checkNeighbours(ctx context.Context) (out []finding) {
 	return out
 }
 
-// checkUnit finds an outdated unit of a node with the built-in engine.
+// checkUnit finds a node that `node add` could not have started at boot, and an outdated unit of a node with the
+// built-in engine.
 func (d *doctor) checkUnit(ctx context.Context) []finding {
+	if config.NoBoot(d.dataDir) {
+		return oneFinding("start at boot", stateLimited, "meshswarm boot on --data-dir "+output.ShellWord(d.dataDir),
+			"the node will not start after a reboot: the account needs lingering or cron")
+	}
 	path, outdated := local.OutdatedUnit(d.dataDir)
 	if !outdated || !d.usesBuiltin(ctx) {
 		return nil
