@@ -29,7 +29,7 @@ func localCommands(p *command.Program, _ nodeFunc) func(name string) *cli.Comman
 		"down":      "run it there; `meshswarm stack rm` removes a stack",
 		"lab":       "run it on a Linux machine or in a virtual one",
 		"leave":     "run it there, or `meshswarm --host ssh://user@machine swarm leave` here",
-		"uninstall": "run it there, or delete this binary's file to remove it here",
+		"uninstall": "`meshswarm node rm ssh://user@machine` removes one; to remove this binary, delete its file",
 	}
 	return func(name string) *cli.Command {
 		if name == "doctor" {

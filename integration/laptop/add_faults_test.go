@@ -72,7 +72,7 @@ func TestRefusalsOfNodeAdd(t *testing.T) {
 			want: "it is FreeBSD on riscv"},
 		{name: "a damaged binary", before: shim("head", `/usr/bin/head "$@"; echo more`), want: "wrong checksum"},
 		{name: "no path to a manager", before: "ip route add prohibit 192.0.2.1", after: "ip route del 192.0.2.1",
-			want: "it reaches no manager at 192.0.2.1:2377, node1:2377"},
+			want: "it reaches no manager at 192.0.2.1:2377 ("},
 		{name: "an unknown flag of up", command: add + " -- --lable a=b", want: "unknown flag: --lable"},
 		{name: "a wrong flag of up", command: add + " -- --oci-runtime /no/crun", want: "/no/crun"},
 		{name: "a path of the laptop", command: add + " -- --data-dir /Users/ada", want: "may not be written to"},

@@ -164,6 +164,21 @@ func TestFromLaptop(t *testing.T) {
 		}
 		return nil
 	})
+
+	// Other flags restart a node and not its tasks, and those with which it cannot start change nothing.
+	const containers = "meshswarm node ps -q --filter desired-state=running node2"
+	was, change := laptop.Must(t, containers), "meshswarm node add "+servers[1].URL()+" -- "
+	refusal(t, laptop, change+"--api-addr 0.0.0.0:2376 --api-certs /none", "it runs with its old flags")
+	wantText(t, laptop.Must(t, change+"--label place=rack"), "has restarted with other flags")
+	awaitText(t, laptop, "meshswarm node inspect -f '{{.Description.Engine.Labels.place}}' node2", "rack")
+	if now := laptop.Must(t, containers); now != was {
+		t.Errorf("the node had the tasks %s and has %s", was, now)
+	}
+
+	refusal(t, laptop, "meshswarm node rm "+servers[0].URL(), "it is the only manager")
+	laptop.Must(t, "meshswarm node rm "+servers[1].URL())
+	wantNodes(t, laptop, "node1", "node3")
+	servers[1].Must(t, "[ ! -e .local/share/meshswarm ] && ! grep -sx web /proc/*/comm")
 }
 
 // TestUnitTakesOver checks that the node is no process of the login on a machine with systemd. Two scripts stand for
@@ -173,13 +188,24 @@ func TestUnitTakesOver(t *testing.T) {
 	s := newHosts(t, 1)
 	h := s.Servers[0]
 	h.Root(t, "mkdir -p /run/systemd/system;"+
-		shim("loginctl", `case $* in *enable-linger) touch ~/on ;; *) [ -e ~/on ] && echo Linger=yes ;; esac`)+
+		shim("loginctl", `case $* in
+			*enable-linger) [ -e ~/allowed ] && touch ~/on ;;
+			show-session) echo KillUserProcesses=yes ;;
+			*) [ -e ~/on ] && echo Linger=yes ;;
+			esac`)+
 		shim("systemctl", `[ $1 = --user ] && cd ~/.config/systemd/user 2>&-; case $2 in
 			reenable) mkdir -p default.target.wants; ln -sf ../$3 default.target.wants ;;
 			start) IN_UNIT=1 setsid sh -c "exec $(sed -n s/^ExecStart=//p $3)" >~/unit.log 2>&1 </dev/null & ;;
 			--quiet) exit 3 ;;
 			esac`))
-	wantText(t, s.Laptop.Must(t, "meshswarm node add --release dist "+h.URL()+" -- --hostname one"), "manager one at")
+	add := "meshswarm node add --release dist " + h.URL() + " -- --hostname "
+	out, err := s.Laptop.Run(add + "one")
+	if wantText(t, out, "would kill its node at the logout", "sudo loginctl enable-linger"); err == nil {
+		t.Error("a node that ends at the logout was added")
+	}
+	h.Must(t, "[ ! -e .local/share/meshswarm ]; touch allowed")
+	wantText(t, s.Laptop.Must(t, add+"one"), "is Ready: it has created the swarm as manager one at")
+	wantText(t, s.Laptop.Must(t, add+"two"), "has restarted with other flags as manager two at")
 	wantText(t, h.Must(t, `PATH=/usr/local/bin:$PATH .local/bin/meshswarm boot status
 		cat /proc/$(sed 's/[^0-9]*\([0-9]*\).*/\1/' .local/share/meshswarm/lock)/environ`),
 		"starts at boot, by systemd", "IN_UNIT=1")

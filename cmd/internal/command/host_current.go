@@ -179,3 +179,34 @@ func (p *Program) RememberManager(host, swarmID string) error {
 	}
 	return WriteContext(name, swarmID, hosts)
 }
+
+// SSHHosts returns the ssh addresses by which commands reach the swarm; none if they go another way.
+func (p *Program) SSHHosts() []string {
+	c, _ := ReadContext(p.ContextName()) // there may be none
+	if hosts := SSHManagers(c); len(hosts) > 0 || !strings.HasPrefix(p.Address(), "ssh://") {
+		return hosts
+	}
+	return []string{p.Address()}
+}
+
+// ForgetMachine takes an ssh account that has no node any more out of the context in use, and forgets its key. A
+// context without any manager is removed.
+func (p *Program) ForgetMachine(account string) error {
+	name := p.ContextName()
+	c, _ := ReadContext(name) // there may be none
+	all := SSHManagers(c)
+	hosts := slices.DeleteFunc(slices.Clone(all), func(host string) bool { return SSHAccount(host) == account })
+	var err error
+	switch {
+	case len(hosts) == len(all):
+	case len(hosts) > 0:
+		err = WriteContext(name, c.Metadata.SwarmID, hosts)
+	case p.CurrentSwarm() == name:
+		err = p.UseContext(NoContext)
+		fallthrough
+	default:
+		err = errors.Join(err, ContextStore().Remove(name))
+		fmt.Fprintf(p.Err, "The context %s is removed, because it has no manager left.\n", name)
+	}
+	return errors.Join(err, RememberKey(account, ""))
+}

@@ -144,6 +144,36 @@ func firstManager(ctx context.Context, swarmID string, all []endpoint) (_ int, p
 	return firstNode, nil, nil
 }
 
+// OtherManager returns a client for a manager of a swarm that is not the node with an ID, at an ssh account.
+func (p *Program) OtherManager(ctx context.Context, account, swarmID, nodeID string) (*client.Client, error) {
+	all, err := p.endpoints()
+	if err != nil {
+		return nil, err
+	}
+	if hosts := p.SSHHosts(); len(hosts) > 0 {
+		all = nil
+		for _, host := range hosts {
+			e, err := p.sshEndpoint(host, func() []string { return append(hostKeyOptions(host), "-o", nextLoginAfter) })
+			if err == nil && SSHAccount(host) != account {
+				all = append(all, e)
+			}
+		}
+	}
+	for _, e := range all {
+		node, err := e.client()
+		if err != nil {
+			return nil, err
+		}
+		info, err := node.Info(ctx)
+		if s := info.Swarm; err == nil && s.ControlAvailable && s.NodeID != nodeID && ValueOf(s.Cluster).ID == swarmID {
+			return node, nil
+		}
+		node.Close()
+	}
+	return nil, errors.New("commands reach the swarm only through this manager: name another with --host, or add " +
+		"one to the context with `meshswarm node add ssh://user@manager`")
+}
+
 // checkSwarm returns an error unless a manager is one of that swarm. It needs no leader.
 func (e endpoint) checkSwarm(ctx context.Context, node *client.Client, swarmID string) error {
 	info, err := node.Info(ctx)

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -39,9 +41,58 @@ type Login struct {
 }
 
 // StartSSH runs a command at ssh://[user@]machine[:port]. Each word reaches the command as it is. The user's settings
-// for ssh apply, except those that switch off the check of the host key. The caller closes the Login.
-func StartSSH(host string, words ...string) (*Login, error) {
-	return startSSH(host, hostKeyOptions(host), words)
+// for ssh apply, except those that switch off the check of the host key. key is the path of a private key to try
+// first, or "". The caller closes the Login.
+func StartSSH(host, key string, words ...string) (*Login, error) {
+	return startSSH(host, append(keyOption(key), hostKeyOptions(host)...), words)
+}
+
+func keyOption(path string) []string {
+	if path == "" {
+		return nil
+	}
+	return []string{"-i", path}
+}
+
+// ResolveSSH returns the address that ssh connects to for a host, by the user's settings. It is invalid if this machine
+// cannot look the name up, which a jump host may.
+func ResolveSSH(ctx context.Context, host string) netip.AddrPort {
+	settings, _ := sshSettings(host) // the login has failed for the same reason
+	name, port := "", uint64(0)
+	for line := range strings.Lines(settings) {
+		switch key, value, _ := strings.Cut(strings.TrimSpace(line), " "); key {
+		case "hostname":
+			name = value
+		case "port":
+			port, _ = strconv.ParseUint(value, 10, 16)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, AskTimeout)
+	defer cancel()
+	addrs, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", name)
+	if len(addrs) == 0 {
+		return netip.AddrPort{}
+	}
+	i := max(0, slices.IndexFunc(addrs, func(a netip.Addr) bool { return a.Unmap().Is4() })) // as nodes prefer it
+	return netip.AddrPortFrom(addrs[i].Unmap(), uint16(port))
+}
+
+// sharedSpace is the private range of carriers and VPNs (RFC 6598).
+var sharedSpace = netip.MustParsePrefix("100.64.0.0/10")
+
+// IsPublic reports whether an address is one of the internet.
+func IsPublic(ip netip.Addr) bool {
+	return ip.IsGlobalUnicast() && !ip.IsPrivate() && !sharedSpace.Contains(ip)
+}
+
+// sshSettings returns the settings that ssh would use for a host, in lower case.
+func sshSettings(host string) (string, error) {
+	args, err := sshArgs(host, []string{"-G"}, []string{"true"})
+	if err != nil {
+		return "", err
+	}
+	settings, err := exec.Command("ssh", args...).Output()
+	return strings.ToLower(string(settings)), err
 }
 
 // ParseSSH checks an address of the form ssh://[user@]machine[:port][/path/to/socket].
@@ -66,22 +117,19 @@ func sshArgs(host string, options, words []string) ([]string, error) {
 		return nil, err
 	}
 	// Of two values for an option, ssh uses the first. It notices a dead line after 45 seconds.
-	return spec.Command(slices.Concat(options, []string{
-		"-T", "-o", "ConnectTimeout=30", "-o", "ServerAliveInterval=15", "-o", "ServerAliveCountMax=2",
+	return spec.Command(slices.Concat(options, keyOption(readKeys()[SSHAccount(host)]), []string{
+		"-T", "-o", "RemoteCommand=none",
+		"-o", "ConnectTimeout=30", "-o", "ServerAliveInterval=15", "-o", "ServerAliveCountMax=2",
 	}), words...)
 }
 
 // hostKeyOptions returns the options that override the settings with which ssh would accept a changed host key.
 func hostKeyOptions(host string) (options []string) {
-	args, err := sshArgs(host, []string{"-G"}, []string{"true"})
-	if err != nil {
-		return nil // the login fails for the same reason
-	}
-	settings, err := exec.Command("ssh", args...).Output()
+	settings, err := sshSettings(host)
 	if err != nil {
 		return []string{"-o", "StrictHostKeyChecking=ask"}
 	}
-	for line := range strings.Lines(strings.ToLower(string(settings))) {
+	for line := range strings.Lines(settings) {
 		switch strings.TrimSpace(line) {
 		case "stricthostkeychecking false", "stricthostkeychecking no":
 			options = append(options, "-o", "StrictHostKeyChecking=accept-new")
@@ -158,7 +206,8 @@ func (l *Login) Failure() error {
 		return errors.New("the machine's host key is not known: log in once with ssh and compare it, or add it to " +
 			"~/.ssh/known_hosts")
 	case own && strings.Contains(last, "Permission denied ("):
-		return fmt.Errorf("the login was refused (%s): check the user's name, and add your key with ssh-copy-id",
+		return fmt.Errorf("the login was refused (%s): check the user's name, and add your key with ssh-copy-id, "+
+			"or name it with `node add -i`",
 			strings.TrimSuffix(last, "."))
 	case last == "" || l.code < 0: // after a signal, the text is that of login scripts
 		return errors.New("ssh has ended without an answer")

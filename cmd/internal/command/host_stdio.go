@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -10,6 +11,7 @@ import (
 	"github.com/libp2p/go-yamux/v5"
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 )
 
@@ -49,7 +51,10 @@ func (p *Program) DialStdioCommand() *cli.Command {
 				return node.Dialer()(ctx)
 			}
 			conn, err := dial(c.Context)
-			if err != nil {
+			if last, none := datadir.LastOwner(DefaultDataDir()); err != nil && none == nil && !last.Locked &&
+				(!p.NamesNode() || p.Address() == "unix://"+last.Socket) {
+				return errors.New("the node is not running: run `meshswarm node add` with this address again")
+			} else if err != nil {
 				return fmt.Errorf("no meshswarm node answers at %s there: add the path of its socket to the "+
 					"address, and log in as the account that runs it", p.Address())
 			}

@@ -9,5 +9,10 @@
 // Each step looks at what is there, so the command can be repeated after a break. A machine that fails gets back the
 // state that it had, unless it has joined.
 //
+// Before a new machine joins, it reports where it reaches a manager. That and the address that ssh uses decide which
+// address and name its node gets, and whether it replaces a former node (place.go). No other service is asked.
+//
+// `node rm` uses the same script to uninstall a machine (installation.go).
+//
 // Machines are added one after the other, because ssh and sudo may ask at the terminal.
 package enroll

@@ -22,32 +22,51 @@ import (
 // adding is one run of `node add`.
 type adding struct {
 	*command.Program
-	role    string
-	sudo    bool
-	up      []string
-	release map[string]upgrade.Binary
+	role string
+	sudo bool
+	key  string
+	// availability is empty unless the user has named one.
+	availability string
+	up           []string
+	release      map[string]upgrade.Binary
 	// swarm is a manager; nil until there is one.
 	swarm *client.Client
 	// through is that manager's machine, if it is reached by ssh.
 	through machine
+	// warnings are printed last, where they are seen.
+	warnings []string
 }
 
 // machine is an argument of the command. name is the host in url.
 type machine struct{ url, name string }
 
+// machineAt returns the machine of a node's address; none unless that is one for ssh.
+func machineAt(host string) machine {
+	spec, err := command.ParseSSH(host)
+	if err != nil {
+		return machine{}
+	}
+	return machine{command.SSHAccount(host), spec.Host}
+}
+
 // Command is `node add`.
 func Command(p *command.Program) *cli.Command {
 	a := adding{Program: p, role: "worker"}
-	var advertise, release string
+	var advertise, runtime, release string
 	return &cli.Command{
 		Name: "add", Usage: "Make nodes of other machines, over ssh",
 		ArgsUsage: "ssh://USER@HOST[:PORT]... [-- FLAGS OF UP]",
 		Description: "It sends the binary, checks the machine, joins, and turns the start at boot on. Without a " +
 			"swarm, the first machine\ncreates one, which becomes the current context. After a break, run the same " +
-			"command again.",
+			"command again.\nA node that runs with other flags is restarted, and its tasks keep running. `meshswarm " +
+			"node rm ssh://USER@HOST`\nis the opposite.",
 		Flags: []cli.Flag{
-			flags.String(&advertise, "advertise-addr",
-				"Address or interface at which other nodes reach the machine (default: of its default route)"),
+			flags.String(&advertise, "advertise-addr", "Address or interface at which other nodes reach the machine "+
+				"(default: of its default route, or across networks the one that ssh uses)"),
+			flags.String(&a.availability, "availability",
+				`Whether the new nodes run tasks: "active", "pause" or "drain", which needs no container runtime`),
+			KeyFlag(&a.key),
+			flags.String(&runtime, "oci-runtime", "Runtime of the built-in engine, with the values of meshswarm up"),
 			flags.String(&release, "release",
 				"Directory of a release, or a binary, to send (default: a manager's binary, or this one on Linux)"),
 			flags.String(&a.role, "role", `Role of the new nodes: "worker" or "manager"`),
@@ -57,6 +76,12 @@ func Command(p *command.Program) *cli.Command {
 			machines, err := a.parse(c.Args().Slice(), advertise)
 			if err != nil {
 				return command.UsageError(c.Command.HelpName, "%w", err)
+			}
+			if a.availability != "" {
+				a.up = append(a.up, "--availability="+a.availability)
+			}
+			if runtime != "" {
+				a.up = append(a.up, "--oci-runtime="+runtime)
 			}
 			if release != "" {
 				if a.release, err = upgrade.ReadBinaries("--release", release); err != nil {
@@ -68,14 +93,31 @@ func Command(p *command.Program) *cli.Command {
 	}
 }
 
+// KeyFlag declares the flag for ssh's private key.
+func KeyFlag(to *string) cli.Flag {
+	return flags.String(to, "identity,i", "File with the private key for ssh; later commands use it, too")
+}
+
+// ParseMachine returns the ssh address that an argument stands for, and its host. The scheme may be left out.
+func ParseMachine(arg string) (url, host string, err error) {
+	if url = strings.TrimRight(arg, "/"); !strings.Contains(arg, "://") {
+		url = "ssh://" + url
+	}
+	spec, err := command.ParseSSH(url)
+	if err != nil || spec.Path != "" {
+		return "", "", fmt.Errorf("%q is not a machine: write ssh://user@host[:port]", arg)
+	}
+	return url, spec.Host, nil
+}
+
 // parse returns the machines, and keeps the flags for them.
 func (a *adding) parse(args []string, advertise string) (machines []machine, err error) {
 	for ; len(args) > 0 && !strings.HasPrefix(args[0], "-"); args = args[1:] {
-		spec, err := command.ParseSSH(args[0])
-		if err != nil || strings.Trim(spec.Path, "/") != "" {
-			return nil, fmt.Errorf("%q is not a machine: write ssh://user@host[:port]", args[0])
+		url, host, err := ParseMachine(args[0])
+		if err != nil {
+			return nil, err
 		}
-		machines = append(machines, machine{strings.TrimRight(args[0], "/"), spec.Host})
+		machines = append(machines, machine{url, host})
 	}
 	if a.up = args; advertise != "" {
 		a.up = append([]string{"--advertise-addr=" + advertise}, args...)
@@ -95,9 +137,8 @@ func (a *adding) parse(args []string, advertise string) (machines []machine, err
 
 // run adds all machines that it can. It prints the error of each that it cannot.
 func (a *adding) run(ctx context.Context, machines []machine) (failed error) {
-	if spec, err := command.ParseSSH(a.Address()); err == nil {
-		a.through = machine{strings.TrimSuffix(a.Address(), spec.Path), spec.Host}
-	}
+	defer func() { a.Warn(a.warnings) }()
+	a.through = machineAt(a.Address())
 	report := func(m machine, err error) {
 		if err != nil && ctx.Err() == nil {
 			fmt.Fprintf(a.Err, "%s: %s\n", m.name, output.Printable(output.OneLine(a.DescribeError(err))))

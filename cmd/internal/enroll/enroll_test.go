@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"runtime"
 	"strings"
 	"testing"
@@ -22,7 +23,8 @@ func TestParse(t *testing.T) {
 	for _, c := range []struct{ args, advertise, role, wantUp, wantErr string }{
 		{args: "ssh://a@one ssh://two:22/ --label a=b", advertise: "eth1", wantUp: "--advertise-addr=eth1 --label a=b"},
 		{args: "--label a=b", wantErr: "at least 1 machine"},
-		{args: "ada@one", wantErr: "is not a machine"},
+		{args: "ada@one two:22"},
+		{args: "tcp://one", wantErr: "is not a machine"},
 		{args: "ssh://one/run/socket", wantErr: "is not a machine"},
 		{args: "ssh://-oProxyCommand=x", wantErr: "is not a machine"},
 		{args: "ssh://one", role: "leader", wantErr: "unknown role"},
@@ -77,11 +79,18 @@ func addingTo(t *testing.T, token string, nodes ...swarm.Node) *adding {
 func TestInvite(t *testing.T) {
 	a := addingTo(t, "token", node("a", "0.4", 3, manager("10.0.0.1:2377", false)), node("b", "0.3", 3, nil),
 		node("c", "0.3", 3, manager("10.0.0.3:2377", true)), node("d", "0.3", 3, &swarm.ManagerStatus{Addr: "down"}))
-	a.through.name = "2001:db8::1"
+	// This ssh knows the host by another address.
+	dir := t.TempDir()
+	if err := os.WriteFile(dir+"/ssh", []byte("#!/bin/sh\necho hostname 2001:db8::1\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir)
+	a.Host = "ssh://ada@cloud"
 	var got Request
 	_, err := a.invite(t.Context(), &got)
 	want := Request{
-		Token: "token", Version: "0.3", Managers: []string{"10.0.0.1:2377", "[2001:db8::1]:2377", "10.0.0.3:2377"},
+		Token: "token", Version: "0.3", Managers: []string{"10.0.0.1:2377", "10.0.0.3:2377", "[2001:db8::1]:2377"},
+		Fallbacks: []string{"[2001:db8::1]:2377"},
 	}
 	if diff := cmp.Diff(want, got); err != nil || diff != "" {
 		t.Error(err, diff)
@@ -116,11 +125,11 @@ func TestChooseBinary(t *testing.T) {
 			node("manager", "0.3", 3, manager("", false)), node("newer", "0.4", 3, manager("", false)))
 		a.Laptop, a.release = c.laptop, map[string]upgrade.Binary{"both": {}}
 		var r Request
-		managers, err := a.invite(t.Context(), &r)
+		in, err := a.invite(t.Context(), &r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		b, err := a.chooseBinary(t.Context(), &login{arch: c.arch, installed: c.installed}, r.Version, managers)
+		b, err := a.chooseBinary(t.Context(), &login{arch: c.arch, installed: c.installed}, r.Version, in.managers)
 		if err != nil {
 			b.from = "?"
 		}

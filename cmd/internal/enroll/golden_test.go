@@ -9,5 +9,6 @@ import (
 // The laptop's version need not be the swarm's.
 func TestGolden(t *testing.T) {
 	goldentest.Check(t, "request", goldentest.JSON[Request]())
+	goldentest.Check(t, "removal", goldentest.JSON[Removal]())
 	goldentest.Check(t, "result", goldentest.JSON[Result]())
 }

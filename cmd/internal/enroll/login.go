@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
@@ -39,10 +41,10 @@ if [ "$size" != 0 ]; then
 	[ "${why%% *}" = "$sum" ] || fail
 	program=$new
 fi
-"$program" enroll "$dir"
+"$program" enroll $how "$dir"
 case $? in
 0) tidy ;;
-125) fail "its meshswarm is too old for this command: upgrade it, or name a newer one with --release" ;;
+125) fail "its meshswarm is too old for this command: upgrade it$newer" ;;
 126) fail "cannot run $program: the file system has to allow that (no noexec)" ;;
 *) exit 1 ;;
 esac
@@ -51,6 +53,13 @@ read -r socket && hash -r && exec meshswarm --host "$socket" ` + command.FarEnd 
 exit
 }
 `
+
+// addScript and removeScript are the script for `node add` and `node rm`. A binary that cannot remove a node refuses
+// the flag.
+var (
+	addScript    = "how= newer=', or name a newer one with --release'; " + script
+	removeScript = "how=--remove newer=; " + script
+)
 
 // maxNoise limits all that a machine prints, with its login scripts.
 const maxNoise = 1 << 20
@@ -67,9 +76,19 @@ type login struct {
 	arch, installed string
 }
 
-// logIn returns when the script has described the machine. The login ends with ctx.
-func logIn(ctx context.Context, host string) (*login, error) {
-	ssh, err := command.StartSSH(host, "sh")
+// logIn returns when the script has described the machine. The login ends with ctx. If a private key is named and the
+// login succeeds, later ones use that key, too.
+func logIn(ctx context.Context, host, key, script string) (*login, error) {
+	if key != "" {
+		var err error
+		if key, err = filepath.Abs(key); err == nil {
+			_, err = os.Stat(key)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("--identity: %w", err)
+		}
+	}
+	ssh, err := command.StartSSH(host, key, "sh")
 	if err != nil {
 		return nil, err
 	}
@@ -79,6 +98,9 @@ func logIn(ctx context.Context, host string) (*login, error) {
 	line, err := l.ask(script)
 	if err == nil {
 		err = l.describe(line)
+	}
+	if err == nil && key != "" {
+		err = command.RememberKey(host, key)
 	}
 	if err != nil {
 		l.close()
@@ -149,8 +171,8 @@ func (l *login) start(ctx context.Context, b binary) error {
 	return cmp.Or(err, broken)
 }
 
-// request returns the machine's answer. Unless that asks for more, the machine has tidied up by then.
-func (l *login) request(r Request) (result Result, err error) {
+// request returns the machine's answer to a Request or a Removal. If that is final, the machine has tidied up by then.
+func (l *login) request(r any) (result Result, err error) {
 	text, err := json.Marshal(r)
 	if err != nil {
 		return result, err
@@ -162,7 +184,7 @@ func (l *login) request(r Request) (result Result, err error) {
 	if err := json.Unmarshal([]byte(line), &result); err != nil {
 		return result, fmt.Errorf("read the machine's answer: %w", err)
 	}
-	if !result.AskPassword {
+	if result.Final() {
 		_, err = l.ask("")
 	}
 	return result, err

@@ -22,6 +22,7 @@ const (
 	level = 3
 	// readyTimeout is how long a node that has joined may take to become Ready.
 	readyTimeout = time.Minute
+	pollEvery    = 100 * time.Millisecond
 	// passwordTries is how often the user is asked for sudo's password, as by sudo itself.
 	passwordTries = 3
 )
@@ -31,15 +32,15 @@ var errNoManager = errors.New("it is no manager")
 
 // add makes a machine a node. While there is no client for the swarm, the machine's login becomes that.
 func (a *adding) add(ctx context.Context, m machine) (err error) {
-	r, isFirst := Request{Up: a.up, Sudo: a.sudo}, a.swarm == nil
-	var managers []swarm.Node
+	r, isFirst := Request{Up: a.up, Sudo: a.sudo, WantSurvey: true}, a.swarm == nil
+	var in invitation
 	if isFirst {
 		c, _ := command.ReadContext(a.ContextName()) // there may be none
 		r.OnlyManager, r.SwarmID = a.HasSwarm(), c.Metadata.SwarmID
-	} else if managers, err = a.invite(ctx, &r); err != nil {
+	} else if in, err = a.invite(ctx, &r); err != nil {
 		return err
 	}
-	l, err := logIn(ctx, m.url)
+	l, err := logIn(ctx, m.url, a.key, addScript)
 	if err != nil {
 		return err
 	}
@@ -52,7 +53,7 @@ func (a *adding) add(ctx context.Context, m machine) (err error) {
 	if r.OnlyManager && l.installed == "" {
 		return errNoManager
 	} else if !r.OnlyManager {
-		if b, err = a.chooseBinary(ctx, l, r.Version, managers); err != nil {
+		if b, err = a.chooseBinary(ctx, l, r.Version, in.managers); err != nil {
 			return err
 		}
 	}
@@ -63,6 +64,12 @@ func (a *adding) add(ctx context.Context, m machine) (err error) {
 		return err
 	}
 	result, err := a.request(ctx, l, m, r)
+	if err == nil && result.Survey != nil && !isFirst {
+		if err = a.place(ctx, m, in, *result.Survey, &r); err == nil {
+			r.WantSurvey = false
+			result, err = a.request(ctx, l, m, r)
+		}
+	}
 	defer a.printAdvice(m, result)
 	if err != nil {
 		return err
@@ -77,19 +84,8 @@ func (a *adding) add(ctx context.Context, m machine) (err error) {
 	if err != nil {
 		return err
 	}
-	how := "has joined as"
-	if result.Known {
-		how = "was already"
-	} else if isFirst {
-		how = "has created the swarm as"
-	}
-	fmt.Fprintf(a.Out, "%s is Ready: it %s %s %s at %s.\n", m.name, how, n.Spec.Role,
-		output.Printable(n.Description.Hostname), output.Printable(n.Status.Addr))
+	a.printOutcome(m, n, result, isFirst)
 	if n.ManagerStatus == nil {
-		if a.role == "manager" {
-			fmt.Fprintf(a.Err, "%s: note: it keeps its role: run `meshswarm node promote %s`, and this command again\n",
-				m.name, output.Printable(n.ID))
-		}
 		return nil
 	}
 	cluster, err := a.swarm.SwarmInspect(ctx)
@@ -99,45 +95,85 @@ func (a *adding) add(ctx context.Context, m machine) (err error) {
 	return a.RememberManager(host, cluster.ID)
 }
 
-// invite writes into a request how to join the swarm, and returns the managers that are reachable.
-func (a *adding) invite(ctx context.Context, r *Request) (managers []swarm.Node, err error) {
+// printOutcome says what a machine has become.
+func (a *adding) printOutcome(m machine, n swarm.Node, result Result, isFirst bool) {
+	is, how := "is Ready", "has joined as"
+	if isDrained(n) {
+		is = "is up without tasks"
+	}
+	if result.NoBoot != "" {
+		is += " until its next reboot"
+		a.warnings = append(a.warnings, fmt.Sprintf("WARNING: %s will not start its node after a reboot: %s.", m.name,
+			output.Printable(output.OneLine(result.NoBoot))))
+	}
+	switch {
+	case result.Known && result.Restarted:
+		how = "has restarted with other flags as"
+	case result.Known:
+		how = "was already"
+	case isFirst:
+		how = "has created the swarm as"
+	}
+	fmt.Fprintf(a.Out, "%s %s: it %s %s %s at %s.\n", m.name, is, how, n.Spec.Role,
+		output.Printable(n.Description.Hostname), output.Printable(n.Status.Addr))
+	if n.ManagerStatus == nil && a.role == "manager" {
+		a.note(m, "it keeps its role: run `meshswarm node promote %s`, and this command again", n.ID)
+	}
+	if !isDrained(n) && a.availability == string(swarm.NodeAvailabilityDrain) {
+		a.note(m, "it keeps its tasks: run `meshswarm node update --availability drain %s`", n.ID)
+	}
+}
+
+// invite writes into a request how to join the swarm.
+func (a *adding) invite(ctx context.Context, r *Request) (in invitation, err error) {
 	cluster, err := a.swarm.SwarmInspect(ctx)
 	if err != nil {
-		return nil, err
+		return in, err
 	}
-	nodes, err := a.swarm.NodeList(ctx, swarm.NodeListOptions{})
-	if err != nil {
-		return nil, err
+	if in.nodes, err = a.swarm.NodeList(ctx, swarm.NodeListOptions{}); err != nil {
+		return in, err
 	}
 	r.SwarmID, r.DataPathPort, r.Token = cluster.ID, cluster.DataPathPort, cluster.JoinTokens.Worker
 	if a.role == "manager" {
 		r.Token = cluster.JoinTokens.Manager
 	}
 	if r.Token == "" {
-		return nil, errors.New("only an admin of the swarm may add nodes")
+		return in, errors.New("only an admin of the swarm may add nodes")
 	}
-	for _, n := range nodes {
+	for _, n := range in.nodes {
 		status, program := command.ValueOf(n.ManagerStatus), state.ProgramOf(n.Description)
 		if status.Reachability != swarm.ReachabilityReachable {
 			continue
 		}
 		if status.Leader && program.Level < level {
-			return nil, errors.New("the swarm's version is too old for `node add`: run `meshswarm upgrade` first")
+			return in, errors.New("the swarm's version is too old for `node add`: run `meshswarm upgrade` first")
 		} else if status.Leader {
 			r.Version = program.Version
 		}
-		managers, r.Managers = append(managers, n), append(r.Managers, status.Addr)
-		// A manager in a cloud advertises its private address, and ssh has used its public one.
-		_, port, _ := net.SplitHostPort(status.Addr)
-		other := net.JoinHostPort(a.through.name, port)
-		if a.through.name != "" && !slices.Contains(r.Managers, other) {
-			r.Managers = append(r.Managers, other)
-		}
+		in.managers, r.Managers = append(in.managers, n), append(r.Managers, status.Addr)
 	}
 	if r.Version == "" {
-		return nil, errors.New("the swarm has no leader: `meshswarm status` says why")
+		return in, errors.New("the swarm has no leader: `meshswarm status` says why")
 	}
-	return managers, nil
+	// A manager in a cloud advertises its private address, and ssh uses its public one.
+	in.overSSH = map[string]machine{}
+	for _, host := range a.SSHHosts() {
+		m := machineAt(host)
+		name := m.name
+		if at := command.ResolveSSH(ctx, host); at.Addr().IsLoopback() { // a tunnel
+			continue
+		} else if at.IsValid() {
+			name = at.Addr().String()
+		}
+		for _, n := range in.managers {
+			_, port, _ := net.SplitHostPort(n.ManagerStatus.Addr)
+			addr := net.JoinHostPort(name, port)
+			if in.overSSH[addr] = m; !slices.Contains(r.Managers, addr) {
+				r.Managers, r.Fallbacks = append(r.Managers, addr), append(r.Fallbacks, addr)
+			}
+		}
+	}
+	return in, nil
 }
 
 // request has the machine carry a request out, and asks the user for sudo's password if that is needed.
@@ -149,7 +185,7 @@ func (a *adding) request(ctx context.Context, l *login, m machine, r Request) (R
 			return result, err
 		case result.Error != "" && (!result.AskPassword || !a.Attended() || try == passwordTries):
 			return result, errors.New(result.Error)
-		case !result.AskPassword && result.NodeID == "":
+		case result.Final() && result.NodeID == "":
 			return result, errNoManager
 		case !result.AskPassword:
 			return result, nil
@@ -170,7 +206,6 @@ func (a *adding) useSwarm(ctx context.Context, l *login, m machine, socket strin
 	if a.swarm, err = a.ClientOver(ctx, l.Login); err != nil || a.HasSwarm() {
 		return err
 	}
-	a.through = m
 	name, err := a.SaveContext(m.name, m.url+socket)
 	if err == nil {
 		fmt.Fprintf(a.Out, "The current swarm is now %s (`meshswarm context ls`).\n", name)
@@ -178,7 +213,10 @@ func (a *adding) useSwarm(ctx context.Context, l *login, m machine, socket strin
 	return err
 }
 
-// awaitReady returns when the swarm has the node, and if it is a manager, counts on it.
+func isDrained(n swarm.Node) bool { return n.Spec.Availability == swarm.NodeAvailabilityDrain }
+
+// awaitReady returns when the swarm has the node, and if it is a manager, counts on it. A drained node need not be able
+// to run tasks.
 func (a *adding) awaitReady(ctx context.Context, result Result) (swarm.Node, error) {
 	for end := time.Now().Add(readyTimeout); ; {
 		n, _, err := a.swarm.NodeInspectWithRaw(ctx, result.NodeID)
@@ -186,25 +224,32 @@ func (a *adding) awaitReady(ctx context.Context, result Result) (swarm.Node, err
 		case errdefs.IsNotFound(err) && result.Known:
 			return n, errors.New("it was removed from the swarm: run `meshswarm leave --force` there, and add it again")
 		case err != nil:
-		case n.Status.State != swarm.NodeStateReady:
+		case n.Status.State != swarm.NodeStateReady && !(isDrained(n) && n.Status.State == swarm.NodeStateDisconnected):
 			err = fmt.Errorf("it is %s: `meshswarm doctor` there says why", n.Status.State)
 		case n.Spec.Role == swarm.NodeRoleManager &&
 			command.ValueOf(n.ManagerStatus).Reachability != swarm.ReachabilityReachable:
-			err = fmt.Errorf("the other managers do not reach it: open its control port, or run `meshswarm node "+
-				"demote %s`", n.ID)
+			err = fmt.Errorf("the other managers do not reach it at %s: open its control port there, run this command "+
+				"with another --advertise-addr, or run `meshswarm node demote %s`", n.Status.Addr, n.ID)
 		default:
 			return n, nil
 		}
-		if time.Now().After(end) || ctxtime.Sleep(ctx, 100*time.Millisecond) != nil {
+		if time.Now().After(end) || ctxtime.Sleep(ctx, pollEvery) != nil {
 			return n, fmt.Errorf("it has joined, but is not Ready: %s", a.DescribeError(err))
 		}
 	}
 }
 
+func (a *adding) note(m machine, format string, args ...any) {
+	fmt.Fprintf(a.Err, "%s: note: %s\n", m.name, output.Printable(output.OneLine(fmt.Sprintf(format, args...))))
+}
+
 // printAdvice prints what the machine has left to the user.
 func (a *adding) printAdvice(m machine, result Result) {
+	for _, line := range result.Runtime {
+		fmt.Fprintf(a.Err, "%s: %s\n", m.name, output.Printable(line))
+	}
 	for _, note := range result.Notes {
-		fmt.Fprintf(a.Err, "%s: note: %s\n", m.name, output.Printable(output.OneLine(note)))
+		a.note(m, "%s", note)
 	}
 	for _, step := range result.ForRoot {
 		fmt.Fprintf(a.Err, "%s: for %s, add --sudo, or run there:\n    %s\n", m.name, output.Printable(step.For),

@@ -1,5 +1,7 @@
 package enroll
 
+import "net/netip"
+
 // Mark begins the lines that the machine writes for this command. All others are from the account's login scripts.
 const Mark = "meshswarm-enroll: "
 
@@ -14,6 +16,13 @@ type Request struct {
 	Managers     []string `json:"Managers,omitempty"`
 	Version      string   `json:"Version,omitempty"`
 	DataPathPort uint32   `json:"DataPathPort,omitempty"`
+	// Fallbacks are those of Managers that no manager advertises. They count only if none of the others answers.
+	Fallbacks []string `json:"Fallbacks,omitempty"`
+	// WantSurvey has a machine that would join change nothing, and answer with a Survey. Those of 0.3 join at once.
+	WantSurvey bool `json:"WantSurvey,omitempty"`
+	// Addr and Hostname are for the node to advertise, unless its flags have others.
+	Addr     string `json:"Addr,omitempty"`
+	Hostname string `json:"Hostname,omitempty"`
 	// OnlyManager leaves the machine alone unless it is a manager already.
 	OnlyManager bool `json:"OnlyManager,omitempty"`
 	// Sudo allows the steps that need root. Password is for sudo.
@@ -21,11 +30,41 @@ type Request struct {
 	Password string `json:"Password,omitempty"`
 }
 
-// Result is the answer to a Request.
+// Removal is a line of JSON from `node rm`. Without Uninstall it only asks for the IDs of the node and its swarm.
+type Removal struct {
+	DataDir   string `json:"DataDir,omitempty"`
+	Uninstall bool   `json:"Uninstall,omitempty"`
+	Volumes   bool   `json:"Volumes,omitempty"`
+}
+
+// Survey describes the node that a machine would get.
+type Survey struct {
+	// Manager is the address at which a manager has answered.
+	Manager string `json:"Manager"`
+	// Addr and Hostname are what the node would advertise. They are fixed if flags have set them.
+	Addr      netip.AddrPort `json:"Addr,omitzero"`
+	FixedAddr bool           `json:"FixedAddr,omitempty"`
+	Hostname  string         `json:"Hostname"`
+	FixedName bool           `json:"FixedName,omitempty"`
+	// SSHPort is the machine's own port at which the login has arrived.
+	SSHPort uint16 `json:"SSHPort,omitempty"`
+}
+
+// Result is the answer to a Request or a Removal.
 type Result struct {
 	// Error says why the machine is no node. With AskPassword nothing was done, and another Request may follow.
 	Error       string `json:"Error,omitempty"`
 	AskPassword bool   `json:"AskPassword,omitempty"`
+	// More is set if nothing was done, and the machine waits for the next request.
+	More   bool    `json:"More,omitempty"`
+	Survey *Survey `json:"Survey,omitempty"`
+	// MemberOf is the ID of the node's swarm, in the answer to a Removal.
+	MemberOf string `json:"MemberOf,omitempty"`
+	// Restarted is set if the node ran with other flags.
+	Restarted bool `json:"Restarted,omitempty"`
+	// NoBoot says why the node will not start at boot, and what to do. Runtime is what `up` has said about containers.
+	NoBoot  string   `json:"NoBoot,omitempty"`
+	Runtime []string `json:"Runtime,omitempty"`
 	// NodeID is empty if the machine was left alone. Known is set if it was a member before.
 	NodeID string `json:"NodeID,omitempty"`
 	Known  bool   `json:"Known,omitempty"`
@@ -35,6 +74,9 @@ type Result struct {
 	Notes   []string   `json:"Notes,omitempty"`
 	ForRoot []RootStep `json:"ForRoot,omitempty"`
 }
+
+// Final reports whether the machine takes no further request.
+func (r Result) Final() bool { return !r.AskPassword && !r.More }
 
 // RootStep is a shell command with sudo, and what it allows.
 type RootStep struct {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -74,7 +75,12 @@ func BootCommand(p *command.Program) *cli.Command {
 			},
 			{
 				Name: "off", Usage: "Do not start the node at boot any more; it keeps running",
-				Action: thenStatus(func(ctx context.Context) error { return bootOff(ctx, starters()) }),
+				Description: "It also ends the warning of `status` about a node that `node add` could not have " +
+					"started at boot.",
+				Flags: []cli.Flag{flags.String(&dataDir, "data-dir", "Data directory of the node")},
+				Action: thenStatus(func(ctx context.Context) error {
+					return errors.Join(bootOff(ctx, starters()), config.MarkNoBoot(dataDir, false))
+				}),
 			},
 			{
 				Name: "status", Usage: "Show whether and how the node starts at boot",
@@ -106,7 +112,7 @@ func bootOn(ctx context.Context, all []starter, dataDir string) error {
 	for i, s := range all {
 		switch err := s.on(ctx, []string{self, "up", "--no-swarm", "--data-dir", dataDir}); {
 		case err == nil:
-			return errors.Join(bootOff(ctx, all[:i]), bootOff(ctx, all[i+1:]))
+			return errors.Join(bootOff(ctx, all[:i]), bootOff(ctx, all[i+1:]), config.MarkNoBoot(dataDir, false))
 		case !errors.Is(err, errNoStarter):
 			return err
 		default:

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -20,16 +21,25 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// startTimeout is how long a node without a swarm may be pending.
-const startTimeout = 30 * time.Second
+const (
+	// startTimeout is how long a node without a swarm may be pending.
+	startTimeout = 30 * time.Second
+	// headStart is how much later than at a fallback a manager may answer at its own address.
+	headStart = 3 * time.Second
+)
+
+// orNoTasks ends the error for a machine that can run no task.
+const orNoTasks = "; for a node without tasks, add --availability drain"
 
 // enrolment is what this machine does for one request of `node add`.
 type enrolment struct {
@@ -44,40 +54,66 @@ type enrolment struct {
 	undo []func() error
 }
 
-// EnrollCommand is the far end of `node add`. Its argument is the directory for the binary.
+// EnrollCommand is the far end of `node add`, and with --remove of `node rm`. Its argument is the directory for the
+// binary.
 func EnrollCommand(p *command.Program) *cli.Command {
+	var remove bool
 	return &cli.Command{
 		Name: "enroll", Hidden: true, Usage: "Make this machine a node, as standard input says", ArgsUsage: "DIRECTORY",
+		Flags: []cli.Flag{flags.Bool(&remove, "remove", "Remove the node instead")},
 		Action: func(c *cli.Context) error {
 			if err := command.ExactArgs(c, 1); err != nil {
 				return err
 			}
-			in, out := json.NewDecoder(p.In), output.Unfiltered(p.Out)
-			fmt.Fprintf(out, "\n%sready\n", enroll.Mark)
-			for {
-				e := enrolment{binDir: c.Args().First(), quiet: &command.Program{Out: io.Discard, Err: io.Discard}}
-				if err := in.Decode(&e.Request); err != nil {
-					return fmt.Errorf("read the request: %w", err)
-				}
-				if err := e.run(c.Context); err != nil {
-					e.Error = err.Error()
-				}
-				answer, _ := json.Marshal(e.Result) // it has only strings and truth values
-				if _, err := fmt.Fprintf(out, "%s%s\n", enroll.Mark, answer); err != nil || !e.AskPassword {
-					return err
-				}
+			if remove {
+				return serveRequests(c.Context, p, answerRemoval)
 			}
+			return serveRequests(c.Context, p, func(ctx context.Context, r enroll.Request) (enroll.Result, error) {
+				quiet := &command.Program{Out: io.Discard, Err: io.Discard}
+				e := enrolment{Request: r, binDir: c.Args().First(), quiet: quiet}
+				err := e.run(ctx)
+				return e.Result, err
+			})
 		},
 	}
 }
 
+// serveRequests answers the requests on standard input, up to a final result.
+func serveRequests[R any](
+	ctx context.Context, p *command.Program, answer func(context.Context, R) (enroll.Result, error),
+) error {
+	in, out := json.NewDecoder(p.In), output.Unfiltered(p.Out)
+	fmt.Fprintf(out, "\n%sready\n", enroll.Mark)
+	for {
+		var request R
+		if err := in.Decode(&request); err != nil {
+			return fmt.Errorf("read the request: %w", err)
+		}
+		result, err := answer(ctx, request)
+		if err != nil {
+			result.Error = err.Error()
+		}
+		text, _ := json.Marshal(result) // all its fields can be encoded
+		if _, err := fmt.Fprintf(out, "%s%s\n", enroll.Mark, text); err != nil || result.Final() {
+			return err
+		}
+	}
+}
+
+// lockHome waits for an earlier run, which goes on after its login has broken. Some network file systems have no such
+// locks.
+func lockHome() (unlock func()) {
+	home, err := os.Open(xdg.Home)
+	if err != nil {
+		return func() {}
+	}
+	_ = unix.Flock(int(home.Fd()), unix.LOCK_EX)
+	return func() { home.Close() }
+}
+
 // run changes nothing until all checks have passed.
 func (e *enrolment) run(ctx context.Context) (err error) {
-	// An earlier run goes on after its login has broken. Some network file systems have no such locks.
-	if home, err := os.Open(xdg.Home); err == nil {
-		defer home.Close()
-		_ = unix.Flock(int(home.Fd()), unix.LOCK_EX)
-	}
+	defer lockHome()()
 	if err := e.parseUp(); err != nil {
 		first, _, _ := strings.Cut(err.Error(), "\n") // without the advice to ask for help there
 		return errors.New(first)
@@ -97,11 +133,15 @@ func (e *enrolment) run(ctx context.Context) (err error) {
 		return fmt.Errorf("the binary for it is of version %s, and the swarm runs %s: name that with --release",
 			command.Version, e.Version)
 	default:
-		if manager, err = agent.FindManager(ctx, e.Managers, e.Token); err != nil {
+		if manager, err = e.findManager(ctx); err != nil {
 			return fmt.Errorf("it reaches no manager at %s (%v): open that port, or give a manager an address that "+
 				"it reaches with --advertise-addr", strings.Join(e.Managers, ", "), err)
+		} else if e.WantSurvey {
+			e.Survey, e.More = e.survey(manager), true
+			return nil
 		}
 	}
+	e.useDefaults()
 	// A node that is there keeps its binary: replacing that is the job of `upgrade`.
 	if e.program, err = exec.LookPath("meshswarm"); err != nil || !e.Known && !runs {
 		if e.program, err = os.Executable(); err != nil {
@@ -117,13 +157,81 @@ func (e *enrolment) run(ctx context.Context) (err error) {
 	if err = e.startNode(ctx, runs); err == nil {
 		err = e.join(ctx, manager)
 	}
+	if err != nil {
+		e.Runtime = nil
+	} else if e.NoBoot != "" {
+		return config.MarkNoBoot(e.o.DataDir, true)
+	}
 	if err != nil && agent.ReadLastMembership(e.o.DataDir).NodeID == "" {
-		e.ForRoot = nil // none of them would have helped
+		e.ForRoot = slices.DeleteFunc(e.ForRoot, // the others would not have helped
+			func(s enroll.RootStep) bool { return s.For != forLinger || !errors.Is(err, errLogout) })
 		for _, undo := range slices.Backward(e.undo) {
 			err = errors.Join(err, undo())
 		}
 	}
 	return err
+}
+
+// findManager returns an address at which a manager answers. It prefers those that the managers advertise.
+func (e *enrolment) findManager(ctx context.Context) (string, error) {
+	advertised := slices.DeleteFunc(slices.Clone(e.Managers),
+		func(addr string) bool { return slices.Contains(e.Fallbacks, addr) })
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	fallback := make(chan string, 1)
+	go func() {
+		addr, err := agent.FindManager(ctx, e.Fallbacks, e.Token)
+		if fallback <- addr; err == nil && ctxtime.Sleep(ctx, headStart) == nil {
+			cancel()
+		}
+	}()
+	addr, err := agent.FindManager(ctx, advertised, e.Token)
+	if err != nil {
+		if other := <-fallback; other != "" {
+			return other, nil
+		}
+	}
+	return addr, err
+}
+
+// chosen returns the flags that set the node's address and name, now or at its last start.
+func (e *enrolment) chosen() config.Flags {
+	last, _ := config.Load(e.o.DataDir) // there may be none
+	return config.Flags{
+		AdvertiseAddr: cmp.Or(e.o.AdvertiseAddr, last.AdvertiseAddr),
+		ListenAddr:    cmp.Or(e.o.ListenAddr, last.ListenAddr),
+		Hostname:      cmp.Or(e.o.Hostname, last.Hostname),
+	}
+}
+
+// survey describes the node that this machine would get, and its way to the swarm.
+func (e *enrolment) survey(manager string) *enroll.Survey {
+	f := e.chosen()
+	// The node's start reports what is wrong with the flags.
+	s, _ := config.NewSettings(config.Config{DataDir: e.o.DataDir, Socket: e.o.Socket, Flags: f})
+	found := &enroll.Survey{
+		Manager:   manager,
+		Addr:      s.Advertise,
+		FixedAddr: f.AdvertiseAddr != "" || !s.Listen.Addr().IsUnspecified(),
+		Hostname:  s.Hostname,
+		FixedName: f.Hostname != "",
+	}
+	if words := strings.Fields(os.Getenv("SSH_CONNECTION")); len(words) == 4 { // the client's end, then the server's
+		port, _ := strconv.ParseUint(words[3], 10, 16)
+		found.SSHPort = uint16(port)
+	}
+	return found
+}
+
+// useDefaults adds the request's address and name to the flags, unless the user has chosen others.
+func (e *enrolment) useDefaults() {
+	s := e.survey("")
+	if e.Addr != "" && !s.FixedAddr {
+		e.o.AdvertiseAddr, e.Up = e.Addr, append(e.Up, "--advertise-addr="+e.Addr)
+	}
+	if e.Hostname != "" && !s.FixedName {
+		e.o.Hostname, e.Up = e.Hostname, append(e.Up, "--hostname="+e.Hostname)
+	}
 }
 
 // parseUp reads the flags for `up`.
@@ -186,73 +294,6 @@ func (e *enrolment) install() error {
 	return err
 }
 
-// startNode has the node run, now and after each boot. A new one starts without a swarm: it may have to start again,
-// in its unit, and a manager of a locked swarm would then need the key.
-func (e *enrolment) startNode(ctx context.Context, runs bool) error {
-	if err := e.install(); err != nil {
-		return fmt.Errorf("install the binary: %w", err)
-	}
-	if runs && len(e.Up) > 0 {
-		e.Notes = append(e.Notes, "its node was running, and keeps its flags")
-	}
-	if !runs {
-		if e.o.Socket == command.DefaultSocket() && logoutWarning(e.o.Socket) != "" {
-			e.o.Socket = filepath.Join(xdg.StateHome, "meshswarm", "run", "meshswarm", "meshswarm.sock")
-		}
-		_, isNew := os.Stat(e.o.DataDir)
-		e.undo = append(e.undo, func() error { return e.stopNode(context.WithoutCancel(ctx), isNew != nil) })
-		args := append([]string{"up", "--detach", "--no-swarm"}, e.Up...)
-		if _, err := e.command(ctx, append(args, "--socket", e.o.Socket)...); err != nil {
-			return err
-		}
-	}
-	if bootStatus(ctx) == "" {
-		e.undo = append(e.undo, func() error { return bootOff(context.WithoutCancel(ctx), starters()) })
-	}
-	if _, err := e.command(ctx, "boot", "on", "--data-dir", e.o.DataDir); err != nil {
-		e.Notes = append(e.Notes, "`meshswarm boot on` has failed: "+err.Error())
-		return nil
-	}
-	if e.Known && runs {
-		return nil
-	}
-	return e.moveToUnit(ctx, newSystemd())
-}
-
-// moveToUnit has systemd run the node instead of this login, whose processes it may kill at the logout.
-func (e *enrolment) moveToUnit(ctx context.Context, s systemd) error {
-	last, err := datadir.LastOwner(e.o.DataDir)
-	if err != nil || s.status(ctx) == "" || !s.lingers(ctx) || s.runs(ctx, last.PID) {
-		return err
-	}
-	node, err := command.DialHost("unix://" + e.o.Socket)
-	if err != nil {
-		return err
-	}
-	defer node.Close()
-	if err := cmp.Or(unix.Kill(last.PID, unix.SIGTERM), awaitExit(ctx, node)); err != nil {
-		return err
-	}
-	if _, err := s.control(ctx, "start", unitName); err != nil {
-		return err
-	}
-	return awaitUnit(ctx, e.quiet, s, e.o)
-}
-
-// stopNode stops a node that has not joined, and removes it if it is new.
-func (e *enrolment) stopNode(ctx context.Context, isNew bool) error {
-	last, err := datadir.LastOwner(e.o.DataDir)
-	switch {
-	case isNew && err != nil: // only its log is there
-		return os.RemoveAll(e.o.DataDir)
-	case isNew:
-		return removeNode(ctx, e.quiet, e.o.DataDir, last, true)
-	case last.Runs(ctx):
-		return unix.Kill(last.PID, unix.SIGTERM)
-	}
-	return nil
-}
-
 // join makes the running node a member, at a manager or else of a new swarm.
 func (e *enrolment) join(ctx context.Context, manager string) error {
 	node, err := command.DialHost("unix://" + e.o.Socket)
@@ -266,21 +307,27 @@ func (e *enrolment) join(ctx context.Context, manager string) error {
 		!e.Known && time.Now().Before(end) && ctxtime.Sleep(ctx, 50*time.Millisecond) == nil; {
 		info, err = node.Info(ctx)
 	}
+	machine, _ := ownapi.New(node).Machine(ctx) // an error shows in info, too
+	cannotStart := machine.StartError != "" && !machine.Drained && e.o.Availability != swarm.NodeAvailabilityDrain
 	switch {
 	case err != nil:
 	case info.Swarm.LocalNodeState == swarm.LocalNodeStateLocked:
 		err = errors.New("it is locked: run `meshswarm swarm unlock` there")
 	case e.Known:
+	case cannotStart:
+		err = errors.New("it can run no task: " + machine.StartError + orNoTasks)
 	case manager != "":
-		err = node.SwarmJoin(ctx, swarm.JoinRequest{RemoteAddrs: []string{manager}, JoinToken: e.Token})
+		err = node.SwarmJoin(ctx,
+			swarm.JoinRequest{RemoteAddrs: []string{manager}, JoinToken: e.Token, Availability: e.o.Availability})
 	default:
-		_, err = node.SwarmInit(ctx,
-			swarm.InitRequest{DefaultAddrPool: e.o.DefaultAddrPool, SubnetSize: uint32(e.o.SubnetSize)})
+		_, err = node.SwarmInit(ctx, swarm.InitRequest{
+			DefaultAddrPool: e.o.DefaultAddrPool, SubnetSize: uint32(e.o.SubnetSize), Availability: e.o.Availability,
+		})
 	}
 	if err != nil {
 		return errors.New(strings.TrimPrefix(err.Error(), "Error response from daemon: "))
 	}
-	if machine, _ := ownapi.New(node).Machine(ctx); machine.StartError != "" {
+	if cannotStart {
 		e.Notes = append(e.Notes, "no container can start there, so it gets no tasks: "+machine.StartError)
 	}
 	if command.AccountSocket() != e.o.Socket {

@@ -11,9 +11,17 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/docker/docker/api/types/swarm"
+
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
+)
+
+// What the steps for root are for.
+const (
+	forNative = "containers at native speed"
+	forLinger = "a node that systemd starts, and keeps after a logout"
 )
 
 // finding is a line of `doctor --format json`.
@@ -26,7 +34,8 @@ func (e *enrolment) prepareMachine(ctx context.Context, isNew bool) error {
 	if err != nil {
 		return err
 	}
-	steps := slices.Concat(rootSteps(found), lingerStep(ctx, newSystemd()), e.firewallStep(ctx))
+	noTasks := e.o.Availability == swarm.NodeAvailabilityDrain
+	steps := slices.Concat(rootSteps(found, noTasks), lingerStep(ctx, newSystemd()), e.firewallStep(ctx))
 	if !e.Sudo {
 		e.ForRoot = steps
 	} else if len(steps) > 0 {
@@ -39,10 +48,15 @@ func (e *enrolment) prepareMachine(ctx context.Context, isNew bool) error {
 	}
 	for _, f := range found {
 		text := strings.TrimSuffix(fmt.Sprintf("%s: %s: %s", f.Check, f.Found, f.Fix), ": ")
+		forTasks := f.Check == "engine" || f.Check == "runtime"
 		switch {
+		case forTasks && (noTasks || e.o.OCIRuntime != "" || e.o.Runtime != ""): // doctor does not know these flags
 		case f.State == "broken" && isNew:
 			// The other steps would not help.
-			e.ForRoot = slices.DeleteFunc(e.ForRoot, func(s enroll.RootStep) bool { return s.For != "user namespaces" })
+			e.ForRoot = slices.DeleteFunc(e.ForRoot, func(s enroll.RootStep) bool { return s.For != forNative })
+			if forTasks {
+				text = "it can run no task: " + text + orNoTasks
+			}
 			return errors.New(text)
 		case f.State != "ok" && f.Check == "disk":
 			e.Notes = append(e.Notes, text)
@@ -60,13 +74,16 @@ func (e *enrolment) doctor(ctx context.Context) (found []finding, err error) {
 	return found, nil
 }
 
-// rootSteps returns those of doctor's commands that a node needs. The others only make it faster.
-func rootSteps(found []finding) (steps []enroll.RootStep) {
-	noEngine := slices.ContainsFunc(found, func(f finding) bool { return f.Check == "engine" && f.State == "broken" })
+// rootSteps returns those of doctor's commands that matter to a node: for its sites, and for user namespaces if it
+// runs tasks without another engine.
+func rootSteps(found []finding, noTasks bool) (steps []enroll.RootStep) {
+	builtin := slices.ContainsFunc(found, func(f finding) bool {
+		return f.Check == "runtime" || f.Check == "engine" && f.State == "broken"
+	})
 	for _, f := range found {
 		step := enroll.RootStep{For: "ports 80 and 443", Command: f.Fix}
-		if f.Check == "user namespaces" && noEngine {
-			step.For = f.Check
+		if f.Check == "user namespaces" && builtin && !noTasks {
+			step.For = forNative
 		} else if f.Check != "published ports" {
 			continue
 		}
@@ -86,7 +103,7 @@ func lingerStep(ctx context.Context, s systemd) []enroll.RootStep {
 		return nil
 	}
 	return []enroll.RootStep{{
-		For:     "a node that systemd starts, and keeps after a logout",
+		For:     forLinger,
 		Command: fmt.Sprint("sudo loginctl enable-linger ", os.Getuid()),
 	}}
 }

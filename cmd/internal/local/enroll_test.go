@@ -15,12 +15,42 @@ func TestRootSteps(t *testing.T) {
 	others := []finding{
 		profile, port, port, {"UDP buffers", "limited", "", "sudo more"}, {"published ports", "limited", "", "free it"},
 	}
-	want := []enroll.RootStep{{For: profile.Check, Command: profile.Fix}, {For: "ports 80 and 443", Command: port.Fix}}
-	for engine, want := range map[string][]enroll.RootStep{"broken": want, "ok": want[1:]} {
-		if diff := cmp.Diff(want, rootSteps(append(others, finding{Check: "engine", State: engine}))); diff != "" {
-			t.Errorf("with an engine that is %s:\n%s", engine, diff)
+	want := []enroll.RootStep{{For: forNative, Command: profile.Fix}, {For: "ports 80 and 443", Command: port.Fix}}
+	for _, c := range []struct {
+		finding
+		noTasks bool
+		want    []enroll.RootStep
+	}{
+		{finding{Check: "engine", State: "broken"}, false, want},
+		{finding{Check: "runtime", State: "limited"}, false, want},
+		{finding{Check: "runtime", State: "limited"}, true, want[1:]},
+		{finding{Check: "engine", State: "ok"}, false, want[1:]},
+	} {
+		if diff := cmp.Diff(c.want, rootSteps(append(others, c.finding), c.noTasks)); diff != "" {
+			t.Errorf("with %v, without tasks %v:\n%s", c.finding, c.noTasks, diff)
 		}
 	}
+}
+
+// FuzzKills also checks logind's rules: an exclusion wins over the list of accounts, and that over the switch.
+func FuzzKills(f *testing.F) {
+	for settings, want := range map[string]bool{
+		"":                                  false,
+		"KillUserProcesses=no\n":            false,
+		"NAutoVTs=6\nKillUserProcesses=yes": true,
+		"KillUserProcesses=no\nKillOnlyUsers=bob ada\n": true,
+		"KillUserProcesses=yes\nKillOnlyUsers=bob\n":    false,
+		"KillOnlyUsers=ada\nKillExcludeUsers=ada\n":     false,
+	} {
+		if f.Add(settings); kills(settings, "ada") != want {
+			f.Errorf("%q: want %v", settings, want)
+		}
+	}
+	f.Fuzz(func(t *testing.T, settings string) {
+		if kills(settings+"\nKillExcludeUsers=ada", "ada") {
+			t.Error("an excluded account is killed")
+		}
+	})
 }
 
 func TestEnrollRefusesFlags(t *testing.T) {

@@ -25,22 +25,33 @@ import (
 // installedList is where dist/install.sh lists the files that it has installed, from the folder above the program's.
 const installedList = "share/meshswarm.files"
 
+// removal says how a node is uninstalled.
+type removal struct {
+	force, volumes bool
+	// delisted is set if the node's swarm has removed it, or ends with it.
+	delisted bool
+}
+
 // UninstallCommand is `uninstall`.
 func UninstallCommand(p *command.Program) *cli.Command {
 	dataDir := command.DefaultDataDir()
-	var force, volumes bool
+	var how removal
 	return &cli.Command{
 		Name: "uninstall", Usage: "Remove this machine's node, what it has made, and the binary",
 		Description: "It says what it will remove, and asks. Volumes stay unless you add --volumes. A binary that " +
 			"install.sh has not\ninstalled stays, too, and the command that removes it is named.",
 		Flags: []cli.Flag{
 			flags.String(&dataDir, "data-dir", "Data directory of the node"),
-			flags.Bool(&force, "force,f", "Do not ask"),
-			flags.Bool(&volumes, "volumes", "Also remove the volumes of the node's tasks, with their data"),
+			flags.Bool(&how.force, "force,f", "Do not ask"),
+			flags.Bool(&how.volumes, "volumes", "Also remove the volumes of the node's tasks, with their data"),
 		},
 		Action: func(c *cli.Context) error {
 			if err := command.NoArgs(c); err != nil {
 				return err
+			}
+			if strings.HasPrefix(p.Address(), "ssh://") {
+				return fmt.Errorf("this command is for its own machine: for another, run `meshswarm node rm %s`",
+					command.SSHAccount(p.Address()))
 			}
 			dir, err := filepath.Abs(dataDir)
 			if err != nil {
@@ -59,13 +70,13 @@ func UninstallCommand(p *command.Program) *cli.Command {
 				return fmt.Errorf("the node at %s is not the one of %s: name its folder with --data-dir",
 					p.Address(), dir)
 			}
-			return uninstall(c.Context, p, dir, last, force, volumes)
+			return uninstall(c.Context, p, dir, last, how)
 		},
 	}
 }
 
 // uninstall removes the node of a folder, if that had an owner, and the program.
-func uninstall(ctx context.Context, p *command.Program, dir string, last datadir.Owner, force, volumes bool) error {
+func uninstall(ctx context.Context, p *command.Program, dir string, last datadir.Owner, how removal) error {
 	self, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("find own program: %w", err)
@@ -79,12 +90,12 @@ func uninstall(ctx context.Context, p *command.Program, dir string, last datadir
 	if other != "" {
 		files = nil
 	}
-	if last.Socket != "" {
+	if last.Socket != "" && !how.delisted {
 		member := agent.ReadLastMembership(dir)
 		if err := checkNotNeeded(ctx, dir, last, member); err != nil {
 			return err
 		}
-		plan = nodePlan(dir, member, volumes)
+		plan = nodePlan(dir, member, how.volumes)
 	}
 	if boot != "" {
 		plan = append(plan, "the start at boot")
@@ -92,7 +103,7 @@ func uninstall(ctx context.Context, p *command.Program, dir string, last datadir
 	if len(files) > 0 {
 		plan = append(plan, self+", with its manual pages and completions")
 	}
-	if len(plan) > 0 && !force {
+	if len(plan) > 0 && !how.force {
 		if yes, err := p.Confirm("This removes:\n  - " + strings.Join(plan, "\n  - ")); !yes {
 			return err
 		}
@@ -104,7 +115,7 @@ func uninstall(ctx context.Context, p *command.Program, dir string, last datadir
 	}
 	if last.Socket == "" {
 		fmt.Fprintf(p.Out, "There is no node in %s. One in another folder is removed only with --data-dir.\n", dir)
-	} else if err := removeNode(ctx, p, dir, last, volumes); err != nil {
+	} else if err := removeNode(ctx, p, dir, last, how); err != nil {
 		return err
 	}
 	if other != "" {
@@ -156,7 +167,7 @@ func nodePlan(dir string, member agent.LastMembership, volumes bool) []string {
 	return plan
 }
 
-func removeNode(ctx context.Context, p *command.Program, dir string, last datadir.Owner, volumes bool) error {
+func removeNode(ctx context.Context, p *command.Program, dir string, last datadir.Owner, how removal) error {
 	if last.Runs(ctx) {
 		node, err := command.DialHost("unix://" + last.Socket)
 		if err != nil {
@@ -176,7 +187,7 @@ func removeNode(ctx context.Context, p *command.Program, dir string, last datadi
 	}
 	defer lock.Close()
 	member := agent.ReadLastMembership(dir)
-	kept, err := agent.Uninstall(ctx, dir, volumes)
+	kept, err := agent.Uninstall(ctx, dir, how.volumes)
 	if err != nil {
 		return fmt.Errorf("remove the node: %s: run the command again when that is mended", err) // not a node's error
 	}
@@ -192,7 +203,7 @@ func removeNode(ctx context.Context, p *command.Program, dir string, last datadi
 		up = filepath.Dir(up)
 	}
 	fmt.Fprintln(p.Out, "The node is removed.")
-	if member.NodeID != "" && !member.Manager {
+	if member.NodeID != "" && !member.Manager && !how.delisted {
 		fmt.Fprintf(p.Out, "To take it off its swarm's list, run on a manager: meshswarm node rm --force %s\n",
 			member.NodeID)
 	}

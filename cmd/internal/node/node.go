@@ -17,7 +17,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
-	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/internal/health"
@@ -86,8 +85,12 @@ func printNodes(
 		"Version":       "MESHSWARM",
 		"Problem":       "PROBLEM",
 		"Way":           "WAY",
+		"Addr":          "ADDRESS",
 	}}}
 	table, setting, newest := nodeTable, "nodesFormat", NewestLevel(nodes)
+	if len(slices.CompactFunc(slices.Clone(nodes), sameName)) < len(nodes) {
+		table, setting = table+"\t{{.Addr}}", ""
+	}
 	if !SameVersion(nodes) {
 		table, setting = table+"\t{{.Version}}", ""
 	}
@@ -98,6 +101,8 @@ func printNodes(
 		return &Row{n: n, self: self, newest: newest, way: ways[n.ID]}
 	})
 }
+
+func sameName(a, b swarm.Node) bool { return a.Description.Hostname == b.Description.Hostname }
 
 // Row has the columns of node ls; its methods are the fields of --format.
 type Row struct {
@@ -133,6 +138,9 @@ func (r *Row) Hostname() string      { return r.n.Description.Hostname }
 func (r *Row) Status() string        { return formatter.PrettyPrint(r.n.Status.State) }
 func (r *Row) Availability() string  { return formatter.PrettyPrint(r.n.Spec.Availability) }
 func (r *Row) EngineVersion() string { return r.n.Description.Engine.EngineVersion }
+
+// Addr is the address that the node advertises.
+func (r *Row) Addr() string { return r.n.Status.Addr }
 
 // Way is how the node that answers reaches this one.
 func (r *Row) Way() string { return r.way }
@@ -202,25 +210,6 @@ func nodeTasks(ctx context.Context, node *client.Client, list *command.ListFlags
 	filter := list.Filter.Value().Clone()
 	filter.Add("node", found.ID)
 	return node.TaskList(ctx, swarm.TaskListOptions{Filters: filter})
-}
-
-func removeCommand(p *command.Program) *cli.Command {
-	var force bool
-	return &cli.Command{
-		Name: "rm", Aliases: []string{"remove"}, Usage: "End the membership of nodes",
-		ArgsUsage: "NODE [NODE...]",
-		Flags:     []cli.Flag{flags.Bool(&force, "force,f", "Also if the node is not down")},
-		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
-			return p.ForEachName(c.Args().Slice(), func(name string) error {
-				warnings := dataOn(c.Context, node, name)
-				if err := node.NodeRemove(c.Context, name, swarm.NodeRemoveOptions{Force: force}); err != nil {
-					return err
-				}
-				p.Warn(warnings)
-				return nil
-			})
-		}),
-	}
 }
 
 // Problem is why a node gets no tasks, or not at the moment; "" if it gets them.

@@ -3,6 +3,7 @@ package swarm
 import (
 	"context"
 	"fmt"
+	"net/netip"
 
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
@@ -63,5 +64,12 @@ func joinToken(ctx context.Context, p *command.Program, node *client.Client, rol
 		return nil
 	}
 	join.Print(p.Out, role)
+	own, _ := netip.ParseAddrPort(join.Addr)
+	if hosts := p.SSHHosts(); len(hosts) > 0 && !command.IsPublic(own.Addr()) {
+		if outside := command.ResolveSSH(ctx, hosts[0]).Addr(); command.IsPublic(outside) {
+			fmt.Fprintf(p.Err, "note: %s is a private address. For machines in other networks, first run `meshswarm "+
+				"node add --advertise-addr %s %s`\n", own.Addr(), outside, command.SSHAccount(hosts[0]))
+		}
+	}
 	return nil
 }

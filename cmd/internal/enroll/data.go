@@ -1,0 +1,72 @@
+package enroll
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+
+	"github.com/docker/docker/api/types/filters"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// OnlyCopies names the volumes and directories that would be lost with a node, even after a drain.
+func OnlyCopies(ctx context.Context, manager ownapi.Client, nodeID string) ([]string, error) {
+	stats, err := manager.Stats(ctx)
+	var list ownapi.VolumeList
+	if err == nil {
+		list, err = manager.Volumes(ctx, filters.NewArgs())
+	}
+	if err != nil {
+		return nil, fmt.Errorf("find the data on node %s: %w", nodeID, err)
+	}
+	return onlyCopies(nodeID, list.Volumes, stats), nil
+}
+
+// anonymous matches the names that engines make up for volumes that end with their container.
+var anonymous = regexp.MustCompile(`^[0-9a-f]{64}$`)
+
+func onlyCopies(nodeID string, volumes []ownapi.SwarmVolume, stats ownapi.Stats) (data []string) {
+	for _, v := range volumes {
+		onDisk := v.Away || v.Driver == "local" && v.Options["device"] == "" && v.Options["type"] == ""
+		if v.NodeID == nodeID && onDisk && !anonymous.MatchString(v.Name) && !dispensable(v, stats) {
+			data = append(data, "volume "+v.Name)
+		}
+	}
+	for _, s := range stats.VolumeSets {
+		held := slices.ContainsFunc(volumes, func(v ownapi.SwarmVolume) bool {
+			return v.NodeID == s.Holder && !v.Away && slices.Contains(s.Volumes, v.Name)
+		})
+		others := slices.ContainsFunc(s.Places(), func(id string) bool {
+			return id != nodeID && s.Copy(id).Snapshot != ""
+		})
+		if len(s.Volumes) > 0 && s.Holder != nodeID && s.Copy(nodeID).Snapshot != "" && !held && !others {
+			data = append(data, "volume "+s.Name())
+		}
+	}
+	for _, p := range stats.Paths {
+		if p.NodeID == nodeID && p.Kind == state.PathDirectory {
+			data = append(data, "directory "+p.Path)
+		}
+	}
+	slices.Sort(data)
+	return slices.Compact(data)
+}
+
+// dispensable reports whether a volume can go with its node: a drain moves it, it has moved, or it has no files.
+func dispensable(v ownapi.SwarmVolume, stats ownapi.Stats) bool {
+	for _, s := range stats.VolumeSets {
+		switch former := s.FormerOn(v.NodeID); {
+		case !slices.Contains(s.Volumes, v.Name):
+		case s.Holder == v.NodeID:
+			return !v.Away && (s.Policy.Active() || s.Change != nil)
+		case former != nil:
+			return !former.Fork || v.Away // after a failover, the swarm has given up a lost node's data already
+		}
+	}
+	return state.IsKept(v.Name) && !slices.ContainsFunc(stats.Paths, func(p state.NodePath) bool {
+		return p.NodeID == v.NodeID && p.Volume == v.Name
+	})
+}

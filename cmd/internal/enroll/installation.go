@@ -1,0 +1,61 @@
+package enroll
+
+import (
+	"cmp"
+	"context"
+	"errors"
+)
+
+// Installation is what `node add` has left on a machine, for the time of one login.
+type Installation struct {
+	// NodeID and SwarmID are empty if the machine has no node, or one that is in no swarm.
+	NodeID, SwarmID string
+
+	login   *login
+	dataDir string
+}
+
+// Visit logs in at an ssh address, with a private key if that is not "". Without dataDir it finds the node that starts
+// at boot, or else the default one. The caller closes the Installation.
+func Visit(ctx context.Context, url, key, dataDir string) (*Installation, error) {
+	l, err := logIn(ctx, url, key, removeScript)
+	if err != nil {
+		return nil, err
+	}
+	in := &Installation{login: l, dataDir: dataDir}
+	if l.installed == "" {
+		return in, nil
+	}
+	var result Result
+	if err = l.start(ctx, binary{sum: l.installed}); err == nil {
+		result, err = in.request(Removal{})
+	}
+	if err != nil {
+		l.close()
+		return nil, err
+	}
+	in.NodeID, in.SwarmID = result.NodeID, result.MemberOf
+	return in, nil
+}
+
+// Uninstall removes the node, which its swarm must no longer count on, and the binary. It returns the machine's words
+// about what was removed and what stays.
+func (in *Installation) Uninstall(volumes bool) ([]string, error) {
+	if in.login.installed == "" {
+		return []string{"meshswarm is not installed there."}, nil
+	}
+	result, err := in.request(Removal{Uninstall: true, Volumes: volumes})
+	return result.Notes, err
+}
+
+func (in *Installation) request(r Removal) (Result, error) {
+	r.DataDir = in.dataDir
+	result, err := in.login.request(r)
+	if result.Error != "" {
+		err = cmp.Or(err, errors.New(result.Error))
+	}
+	return result, err
+}
+
+// Close ends the login.
+func (in *Installation) Close() { in.login.close() }

@@ -1,0 +1,199 @@
+package local
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/user"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/adrg/xdg"
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
+)
+
+// errLogout refuses a node that would end with the login that has started it.
+var errLogout = errors.New("systemd would kill its node at the logout (KillUserProcesses): allow the account to " +
+	"linger, and run this command again")
+
+// startNode has the node run with its flags, now and after each boot. A new one starts without a swarm: it may have to
+// start again, in its unit, and a manager of a locked swarm would then need the key.
+func (e *enrolment) startNode(ctx context.Context, runs bool) (err error) {
+	if err := e.install(); err != nil {
+		return fmt.Errorf("install the binary: %w", err)
+	}
+	s := newSystemd()
+	if runs {
+		err = e.applyFlags(ctx, s)
+	} else {
+		if e.o.Socket == command.DefaultSocket() && logoutWarning(e.o.Socket) != "" {
+			e.o.Socket = filepath.Join(xdg.StateHome, "meshswarm", "run", "meshswarm", "meshswarm.sock")
+		}
+		_, isNew := os.Stat(e.o.DataDir)
+		e.undo = append(e.undo, func() error { return e.stopNode(context.WithoutCancel(ctx), isNew != nil) })
+		err = e.up(ctx, e.Up)
+	}
+	if err != nil {
+		return err
+	}
+	if bootStatus(ctx) == "" {
+		e.undo = append(e.undo, func() error { return bootOff(context.WithoutCancel(ctx), starters()) })
+	}
+	if _, err := e.command(ctx, "boot", "on", "--data-dir", e.o.DataDir); err != nil {
+		e.NoBoot = whyNoBoot(ctx, s, err)
+	}
+	if e.Known && runs && !e.Restarted {
+		return nil
+	}
+	inUnit, err := e.moveToUnit(ctx, s)
+	if err == nil && !inUnit && !runs && s.killsAtLogout(ctx) {
+		return errLogout
+	}
+	return err
+}
+
+// up starts the node, and passes on what `up` says about its runtime.
+func (e *enrolment) up(ctx context.Context, flags []string) error {
+	out, err := e.command(ctx,
+		slices.Concat([]string{"up", "--detach", "--no-swarm"}, flags, []string{"--socket", e.o.Socket})...)
+	if err == nil {
+		greeting, _, _ := strings.Cut(string(out), "\n\n")
+		e.Runtime = strings.FieldsFunc(greeting, func(c rune) bool { return c == '\n' })
+		e.Runtime = e.Runtime[min(1, len(e.Runtime)):] // the first line is about the membership
+	}
+	return err
+}
+
+// applyFlags restarts a running node if the request has other flags than its last start. The tasks keep running. If
+// the node does not start with the new flags, it gets the old ones back.
+func (e *enrolment) applyFlags(ctx context.Context, s systemd) error {
+	if len(e.Up) == 0 {
+		return nil
+	}
+	cfg := e.o.Config
+	cfg.Program = e.o.programFlags()
+	old, whole, _, err := cfg.Complete()
+	if err != nil {
+		return err
+	}
+	next := old
+	next.Remember(whole)
+	if reflect.DeepEqual(next.Flags, old.Flags) && next.Program.LogLevel == old.Program.LogLevel {
+		return nil
+	}
+	last, err := datadir.LastOwner(e.o.DataDir)
+	switch {
+	case err != nil:
+		return err
+	case agent.ReadLastMembership(e.o.DataDir).Locked:
+		return errors.New("other flags need a restart, which would lock this manager: restart it there, or turn " +
+			"--autolock off meanwhile")
+	case s.killsAtLogout(ctx) && !s.lingers(ctx):
+		return errLogout
+	}
+	ctx = context.WithoutCancel(ctx) // the node must not stay down
+	if err := e.terminate(ctx, last.PID); err != nil {
+		return err
+	}
+	if err = e.up(ctx, e.Up); err == nil {
+		e.Restarted = true
+		return nil
+	}
+	again := e.up(ctx, []string{"--data-dir", e.o.DataDir})
+	if again == nil {
+		_, again = e.moveToUnit(ctx, s)
+	}
+	if again != nil {
+		return fmt.Errorf("%w; with its old flags it does not start either: %w", err, again)
+	}
+	return fmt.Errorf("%w; it runs with its old flags", err)
+}
+
+// terminate ends the node's processes, and leaves its tasks running.
+func (e *enrolment) terminate(ctx context.Context, pid int) error {
+	node, err := command.DialHost("unix://" + e.o.Socket)
+	if err != nil {
+		return err
+	}
+	defer node.Close()
+	return cmp.Or(unix.Kill(pid, unix.SIGTERM), awaitExit(ctx, node))
+}
+
+// moveToUnit has systemd run the node instead of this login, whose processes it may kill at the logout. It reports
+// whether the node is in its unit.
+func (e *enrolment) moveToUnit(ctx context.Context, s systemd) (bool, error) {
+	last, err := datadir.LastOwner(e.o.DataDir)
+	if err != nil || s.status(ctx) == "" || !s.lingers(ctx) {
+		return false, err
+	}
+	if s.runs(ctx, last.PID) {
+		return true, nil
+	}
+	if err := e.terminate(ctx, last.PID); err != nil {
+		return false, err
+	}
+	if _, err := s.control(ctx, "start", unitName); err != nil {
+		return false, err
+	}
+	return true, awaitUnit(ctx, e.quiet, s, e.o)
+}
+
+// whyNoBoot gives the cause and the remedy for an error of `boot on`, which lists all that it has tried.
+func whyNoBoot(ctx context.Context, s systemd, err error) string {
+	switch _, _, noCron := (cron{}).read(ctx); {
+	case noCron != nil && !s.booted:
+		return "the machine has no systemd, and the account cannot use cron: install cron, and run this command again"
+	case noCron != nil && !s.lingers(ctx):
+		return fmt.Sprintf("the account may use neither lingering nor cron: run this command again with --sudo, or "+
+			"after root has run `loginctl enable-linger %d`", os.Getuid())
+	}
+	return err.Error()
+}
+
+// killsAtLogout reports whether systemd kills the processes of this account's logins when those end.
+func (s systemd) killsAtLogout(ctx context.Context) bool {
+	me, err := user.Current()
+	if !s.booted || err != nil {
+		return false
+	}
+	settings, err := runTool(ctx, "", "loginctl", "show-session") // without a session, those of logind itself
+	return err == nil && kills(settings, me.Username)
+}
+
+// kills applies the settings of logind to an account, as logind.conf(5) describes.
+func kills(settings, account string) bool {
+	values := map[string][]string{}
+	for line := range strings.Lines(settings) {
+		key, value, _ := strings.Cut(line, "=")
+		values[key] = strings.Fields(value)
+	}
+	switch spared, only := values["KillExcludeUsers"], values["KillOnlyUsers"]; {
+	case slices.Contains(spared, account), len(spared) == 0 && account == "root":
+		return false
+	case len(only) > 0:
+		return slices.Contains(only, account)
+	}
+	return slices.Contains(values["KillUserProcesses"], "yes")
+}
+
+// stopNode stops a node that has not joined, and removes it if it is new.
+func (e *enrolment) stopNode(ctx context.Context, isNew bool) error {
+	last, err := datadir.LastOwner(e.o.DataDir)
+	switch {
+	case isNew && err != nil: // only its log is there
+		return os.RemoveAll(e.o.DataDir)
+	case isNew:
+		return removeNode(ctx, e.quiet, e.o.DataDir, last, removal{volumes: true})
+	case last.Runs(ctx):
+		return unix.Kill(last.PID, unix.SIGTERM)
+	}
+	return nil
+}
