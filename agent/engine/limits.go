@@ -100,10 +100,12 @@ func (e *Engine) guardMachine(ctx context.Context) error {
 func (e *Engine) freeMemory(ctx context.Context, available, least int64) {
 	var largest *ctr
 	var most int64
+	short := usage.OwnMemory(machineRoot)
 	for _, c := range e.runningContainers() {
 		u := shim.Usage{Pid: c.pid}
 		used, err := u.Read(0)
-		if over := used - c.HostConfig.MemoryReservation; err == nil && over > most {
+		over := used - c.HostConfig.MemoryReservation
+		if err == nil && over > most && short.Counts(machineRoot, c.pid) {
 			largest, most = c.ctr, over
 		}
 	}
@@ -163,8 +165,9 @@ func (e *Engine) runningContainers() (out []running) {
 	return out
 }
 
-// memory returns the machine's memory, and how much of it programs can still get, swap space included, in bytes.
+// memory returns the machine's memory, or the share of the node's control group, and how much of it programs can still
+// get, swap space included, in bytes.
 func memory() (total, available int64) {
-	all, free, swap := usage.ReadMemory(machineRoot)
-	return int64(all), int64(free + swap)
+	m := usage.OwnMemory(machineRoot)
+	return int64(m.Total), int64(m.Available + m.Swap)
 }

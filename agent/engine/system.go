@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/archive"
 	"github.com/meshswarm/meshswarm/agent/engine/runsc"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
+	"github.com/meshswarm/meshswarm/agent/internal/usage"
 	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -32,6 +33,7 @@ const Name = "meshswarm"
 func (e *Engine) SystemInfo(context.Context) (*system.Info, error) {
 	host, _ := os.Hostname()
 	total, _ := memory()
+	cores, _, _ := usage.OwnCPU(machineRoot, runtime.NumCPU())
 	manager, driver := findSystemd(), "none"
 	if manager.has("cpu") {
 		driver = "systemd"
@@ -39,7 +41,7 @@ func (e *Engine) SystemInfo(context.Context) (*system.Info, error) {
 	i := &system.Info{
 		ID: Name, Name: host, ServerVersion: e.version(), Driver: e.native.driver(), DockerRootDir: e.cfg.Dir,
 		OSType: "linux", Architecture: machine(), KernelVersion: kernel(), OperatingSystem: osName(),
-		NCPU: runtime.NumCPU(), MemTotal: total, SystemTime: time.Now().Format(time.RFC3339Nano),
+		NCPU: cores, MemTotal: total, SystemTime: time.Now().Format(time.RFC3339Nano),
 		LoggingDriver: "json-file", CgroupDriver: driver, CgroupVersion: "2", DefaultRuntime: e.runtimeName(),
 		Runtimes:        map[string]system.RuntimeWithStatus{},
 		SecurityOptions: []string{"name=rootless"},

@@ -15,10 +15,18 @@ const maxProcesses = 4096
 // since returns by how much a total has grown; 0 if it has begun again.
 func since(now, before uint64) uint64 { return now - min(now, before) }
 
-// readMachine sets the metrics of the whole machine.
-func readMachine(root fs.FS, r *Report) {
+// readMachine sets the metrics of the whole machine. Containers of the built-in engine have only what the node's own
+// control group leaves of it.
+func readMachine(root fs.FS, builtin bool, r *Report) {
 	cpu := usage.ReadCPU(root)
 	total, available, _ := usage.ReadMemory(root)
+	if builtin {
+		own := usage.OwnMemory(root)
+		total, available = own.Total, own.Available
+		if cores, busy, ok := usage.OwnCPU(root, cpu.Cores); ok {
+			cpu.Cores, cpu.Busy = cores, busy
+		}
+	}
 	r.Cores, r.CPU, r.MemoryTotal, r.Memory = uint16(cpu.Cores), cpu.Busy, total, since(total, available)
 }
 

@@ -70,7 +70,7 @@ func (s *Sampler) Report() *Report {
 
 func (s *Sampler) measure(now time.Time, last *Report) *Report {
 	r := &Report{Clock: uint64(now.Sub(s.began)), Time: now.Unix()}
-	readMachine(s.cfg.Root, r)
+	readMachine(s.cfg.Root, s.cfg.Builtin, r)
 	s.cfg.Describe(r)
 	counts, pairs := s.cfg.Traffic()
 	for _, p := range pairs {

@@ -102,9 +102,30 @@ func TestSampler(t *testing.T) {
 	}
 }
 
+// The limits of a node's own control group do not bound the containers of Docker.
+func TestNodeInContainer(t *testing.T) {
+	files := mapFS(map[string]string{
+		"proc/stat":                    "cpu  100 0 0 0 0 0 0 0 0 0\ncpu0 1\ncpu1 1\n",
+		"proc/meminfo":                 "MemTotal: 8 kB\nMemAvailable: 3 kB\n",
+		"proc/self/cgroup":             "0::/\n",
+		"sys/fs/cgroup/memory.max":     "2048\n",
+		"sys/fs/cgroup/memory.current": "100\n",
+		"sys/fs/cgroup/cpu.max":        "1000 1000\n",
+		"sys/fs/cgroup/cpu.stat":       "usage_usec 5\n",
+	})
+	for builtin, want := range map[bool]*Report{
+		true:  {CPU: 5000, Cores: 1, Memory: 100, MemoryTotal: 2048},
+		false: {CPU: second, Cores: 2, Memory: 5 << 10, MemoryTotal: 8 << 10},
+	} {
+		got := &Report{}
+		readMachine(files, builtin, got)
+		equal(t, "report", got, want)
+	}
+}
+
 func TestThisMachine(t *testing.T) {
 	var r Report
-	if readMachine(os.DirFS("/"), &r); r.Cores == 0 || r.Memory == 0 || r.Memory > r.MemoryTotal {
+	if readMachine(os.DirFS("/"), true, &r); r.Cores == 0 || r.Memory == 0 || r.Memory > r.MemoryTotal {
 		t.Errorf("%+v", r)
 	}
 	eventually(t, "this process has worked", func() bool { return readProcesses(os.DirFS("/"), os.Getpid()).CPU > 0 })

@@ -6,11 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path"
 	"strings"
 
 	"github.com/docker/go-units"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/internal/usage"
 )
 
 // Limits for a root file system: the sum of its files' sizes, and the way to one of them.
@@ -32,9 +35,7 @@ const (
 
 // newBudget returns a sixteenth of the machine's memory, within bounds: enough for 300,000 to 1,200,000 files.
 func newBudget() budget {
-	var machine unix.Sysinfo_t
-	_ = unix.Sysinfo(&machine)
-	return budget(min(max(machine.Totalram*uint64(machine.Unit)/16, 64<<20), 256<<20))
+	return budget(min(max(usage.OwnMemory(os.DirFS("/")).Total/16, 64<<20), 256<<20))
 }
 
 // spend accounts for a file that takes so many bytes besides fileCost.

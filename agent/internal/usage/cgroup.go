@@ -9,16 +9,20 @@ import (
 	"github.com/docker/docker/api/types/container"
 )
 
+const cgroupRoot = "sys/fs/cgroup"
+
 // Cgroup has the directories of a control group, by controller. Version 2 has one directory, for the controller "".
 type Cgroup map[string]string
 
 // CgroupOf returns the control group of a process. It is empty if the process has ended.
-func CgroupOf(root fs.FS, pid int) Cgroup {
+func CgroupOf(root fs.FS, pid int) Cgroup { return cgroupOf(root, strconv.Itoa(pid)) }
+
+func cgroupOf(root fs.FS, pid string) Cgroup {
 	g := Cgroup{}
-	for line := range strings.Lines(Text(root, "proc", strconv.Itoa(pid), "cgroup")) {
+	for line := range strings.Lines(Text(root, "proc", pid, "cgroup")) {
 		if f := strings.SplitN(strings.TrimSpace(line), ":", 3); len(f) == 3 {
 			for controller := range strings.SplitSeq(f[1], ",") {
-				g[controller] = path.Join("sys/fs/cgroup", controller, f[2])
+				g[controller] = path.Join(cgroupRoot, controller, f[2])
 			}
 		}
 	}
