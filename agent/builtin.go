@@ -26,6 +26,7 @@ const maxEngineDir = 107 - 25
 type builtin struct {
 	engine  *engine.Engine
 	runtime config.RuntimeChoice
+	dataDir string
 	// end ends it; its containers go on. ended receives the reason for the end.
 	end   context.CancelFunc
 	ended chan error
@@ -52,14 +53,14 @@ func newBuiltin(dataDir, version, ociRuntime string, log *slog.Logger) (*builtin
 	if err != nil {
 		return nil, fmt.Errorf("built-in container engine: %w", err)
 	}
-	return &builtin{engine: e, ended: make(chan error, 1)}, nil
+	return &builtin{engine: e, dataDir: dataDir, ended: make(chan error, 1)}, nil
 }
 
 // startError returns why the machine lets the engine start no container; "" if it does, or if b is nil.
 func (b *builtin) startError() string {
 	if b != nil {
 		if err := b.engine.Obstacle(); err != nil {
-			return err.Error()
+			return b.runtime.Explain(err, config.RuntimeCheck(b.dataDir)).String()
 		}
 	}
 	return ""
@@ -158,9 +159,14 @@ func IsBuiltin(e Engine) bool { return e.Builtin() }
 // openBuiltin opens the built-in engine with the runtime of this start.
 func (d *daemon) openBuiltin(old config.Stored) error {
 	dataDir, next := d.cfg.DataDir, d.cfg.Parent != nil && d.cfg.Parent.Next
-	c, changes, err := old.ChooseRuntime(dataDir, d.cfg.OCIRuntime, config.CheckRuntime)
+	c, changes, err := old.ChooseRuntime(dataDir, d.cfg.OCIRuntime, config.RuntimeCheck(dataDir))
 	if err != nil {
 		return err
+	}
+	// A node that could run nothing chooses again, but not in an upgrade: the old program may have to take over again,
+	// and would not know this runtime.
+	if next && changes && engine.IsPlain(c.Runtime) {
+		c.Runtime, changes = "", false
 	}
 	if changes { // the leader, and the owner, take the node's runtime for that of all its containers
 		d.cfg.Logger.Info("the runtime changes: containers stop, and tasks are replaced", "runtime", c.Name())

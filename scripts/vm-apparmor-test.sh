@@ -1,8 +1,9 @@
 #!/bin/bash
 # Runs in the virtual machine of scripts/vm.sh with AppArmor: the commands of docs/rootless.md for Ubuntu's restriction
-# and for firewalld. Each is shown to be needed before it is run.
+# and for firewalld. A node serves under the restriction, and switches to the native runtime with the profile.
 . /srv/vm-lib.sh
 other() { nsenter --net=/run/netns/other "$@"; }
+first() { user meshswarm up -d --runtime builtin --hostname first --advertise-addr 10.99.0.1 >/tmp/greeting; }
 second() { # the account's second node, beyond the firewall
 	local login=(nsenter --net=/run/netns/other "${login[@]}")
 	user meshswarm up --detach --runtime builtin --data-dir /home/user/second --socket /home/user/second/socket \
@@ -37,23 +38,40 @@ user() { # setpriv needs capabilities, so the profile comes after it
 		env -i PATH="$PATH" HOME=/home/user XDG_RUNTIME_DIR=/run/user/1000 aa-exec -p account -- env "$@"
 }
 
-check "without its profile the program has no user namespaces" output '^limited +user namespaces' user meshswarm doctor
-check "a node says so" output 'no container can' user meshswarm up -d --runtime builtin --listen-addr 127.0.0.1
-check "and its swarm, too" output 'Disconnected.*user namespaces' user meshswarm node ls
-check "the doctor finds that engine broken" refused '^broken +engine' user meshswarm doctor
-check "the node goes" user meshswarm uninstall --force
-check "the profile is loaded" documented apparmor_parser
-check "and then it has them" output '^ok +user namespaces' user meshswarm doctor
-check "a node" user meshswarm up --detach --runtime builtin --oci-runtime builtin --hostname first \
-	--advertise-addr 10.99.0.1
-check "with patience for an emulated processor" user meshswarm swarm update --dispatcher-heartbeat 1m
-check "an image" user meshswarm image import /tmp/box.tar box
-web() {
-	user meshswarm service create --detach --name "$1" --publish "$2:80" --constraint node.hostname==first box \
-		/bin/busybox sh -c 'echo hello >/index.html; exec /bin/busybox httpd -f'
+web() { # NAME, PORT: serves the file in its volume, which only its first task writes
+	# shellcheck disable=SC2016 # the task's shell expands it
+	user meshswarm service create --detach --name "$1" --publish "$2:80" --constraint node.hostname==first \
+		--mount "source=$1,target=/www" box /bin/busybox sh -c \
+		'cd /www; [ -e index.html ] || { echo "hello from $(/bin/busybox hostname)" >index.html &&
+			/bin/busybox chown 7:8 index.html; }
+		/bin/busybox stat -c %u:%g index.html >owner; /bin/busybox hostname >task; exec /bin/busybox httpd -f'
 }
+page() { curl -fsS -m 10 "http://127.0.0.1:8080/$1"; }
+replaced() { local task && task=$(page task) && [[ $written != *"$task" ]]; }
+
+check "without its profile the program has no user namespaces" output '^limited +user namespaces' user meshswarm doctor
+check "a node starts without them" first
+check "with the runtime for that" output 'with gvisor-landlock' cat /tmp/greeting
+check "and prints the command for native speed" output 'sudo apparmor_parser' cat /tmp/greeting
+check "with patience for an emulated processor" user meshswarm swarm update --dispatcher-heartbeat 1m
+check "the doctor finds nothing broken" user meshswarm doctor
+check "an image" user meshswarm image import /tmp/box.tar box
 web web 8080
-check "a service answers" output hello curl -sS -m 10 http://127.0.0.1:8080/
+check "a service answers under the restriction" output hello page index.html
+check "and its file has an owner" output '^7:8$' page owner
+written=$(page index.html)
+
+check "the profile is loaded" documented apparmor_parser
+check "and then the program has user namespaces" output '^ok +user namespaces' user meshswarm doctor
+check "the doctor suggests the switch" output 'up --detach --oci-runtime native' user meshswarm doctor
+check "the node switches" output 'with the native runtime' user meshswarm up --detach --oci-runtime native
+check "another task answers" replaced
+check "with the same volume" output "^$written\$" page index.html
+check "and the same owner" output '^7:8$' page owner
+check "a service that asks for gVisor" user meshswarm service create --detach --name boxed --publish 8082:80 \
+	--label meshswarm.runtime=gvisor --constraint node.hostname==first box \
+	/bin/busybox sh -c 'echo hello >/index.html; exec /bin/busybox httpd -f'
+check "answers, too" output hello curl -sS -m 10 http://127.0.0.1:8082/
 
 token=$(user meshswarm join-token -q worker)
 check "firewalld runs" firewall-cmd --state

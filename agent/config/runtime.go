@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/meshswarm/meshswarm/agent/engine"
@@ -49,18 +50,29 @@ func (c RuntimeChoice) Name() string {
 	return filepath.Base(c.Runtime)
 }
 
-// CheckRuntime returns why this machine cannot run a runtime, which is a value of Flags.OCIRuntime.
-func CheckRuntime(runtime string) error {
-	switch runtime {
-	case RuntimeBuiltin:
-		return engine.CheckMachine(true)
-	case engine.NativeRuntime:
-		return engine.CheckNative()
-	case engine.LandlockRuntime, engine.UnconfinedRuntime:
-		return engine.CheckPlain(runtime)
+// Chosen reports whether the node's owner has asked for the runtime.
+func (c RuntimeChoice) Chosen() bool { return c.Why == whyChosen }
+
+// CheckRuntime returns why this machine cannot run a runtime, which is a value of Flags.OCIRuntime, for a new node.
+func CheckRuntime(runtime string) error { return RuntimeCheck("")(runtime) }
+
+// RuntimeCheck returns CheckRuntime for the node of a data directory, which keeps its kind of users.
+func RuntimeCheck(dataDir string) func(runtime string) error {
+	dir := ""
+	if dataDir != "" {
+		dir = filepath.Join(dataDir, datadir.Engine)
 	}
-	_, err := engine.FindNative(runtime)
-	return err
+	return func(runtime string) error {
+		switch {
+		case runtime == RuntimeBuiltin:
+			runtime = ""
+		case !engine.RunsFromDir(runtime):
+			if _, err := engine.FindNative(runtime); err != nil {
+				return err
+			}
+		}
+		return engine.Check(dir, runtime)
+	}
 }
 
 // lastRuntime returns the runtime that a node had at its last start; the zero value if it had no built-in engine.
@@ -82,11 +94,12 @@ func (st Stored) lastRuntime(dataDir string) (c RuntimeChoice, err error) {
 	if err != nil {
 		return c, fmt.Errorf("read %s: %w: remove it, and start the node with --oci-runtime", path, err)
 	}
+	c.Why = state.Clip(c.Why, 2*maxWhy) // version 0.3 has stored line breaks, which managers refuse
 	return c, nil
 }
 
 // ChooseRuntime returns the runtime of a start with this --oci-runtime, and whether containers may have another. It
-// changes nothing. check is CheckRuntime.
+// changes nothing. check is from RuntimeCheck.
 func (st Stored) ChooseRuntime(
 	dataDir, flag string, check func(string) error,
 ) (c RuntimeChoice, changes bool, err error) {
@@ -116,20 +129,32 @@ func (st Stored) ChooseRuntime(
 	return c, changes, nil
 }
 
+// defaults are the runtimes that a new engine tries, in this order.
+var defaults = []string{engine.NativeRuntime, RuntimeBuiltin, engine.LandlockRuntime}
+
+// firstRuntime returns the first of the defaults that can run, or "", and the different reasons against those before.
+func firstRuntime(check func(string) error) (runtime, against string) {
+	var reasons []string
+	for _, r := range defaults {
+		err := check(r)
+		if err == nil {
+			runtime = r
+			break
+		}
+		if !slices.Contains(reasons, err.Error()) {
+			reasons = append(reasons, err.Error())
+		}
+	}
+	return runtime, strings.Join(reasons, "; ")
+}
+
 // defaultRuntime chooses the runtime of a new engine.
 func defaultRuntime(check func(string) error) RuntimeChoice {
-	err := check(engine.NativeRuntime)
-	if err == nil {
-		return RuntimeChoice{engine.NativeRuntime, whyDefault}
+	runtime, against := firstRuntime(check)
+	if runtime == engine.NativeRuntime {
+		return RuntimeChoice{runtime, whyDefault}
 	}
-	why := whyNoNative + err.Error()
-	c := RuntimeChoice{Why: strings.ToValidUTF8(why[:min(len(why), maxWhy)], "")}
-	if check(RuntimeBuiltin) == nil {
-		c.Runtime = RuntimeBuiltin
-	} else if check(engine.LandlockRuntime) == nil {
-		c.Runtime = engine.LandlockRuntime
-	}
-	return c
+	return RuntimeChoice{runtime, state.Clip(whyNoNative+against, maxWhy)}
 }
 
 // KeepRuntime stores a choice that is not the last one.
@@ -151,9 +176,15 @@ func (st Stored) KeepRuntime(dataDir string, c RuntimeChoice) error {
 // RuntimeOf returns the runtime that the built-in engine of a data directory has, or would get at its first start, as a
 // value of Flags.OCIRuntime, and why. kept is set if that is only because the node comes from version 0.2.
 func RuntimeOf(dataDir string) (runtime, why string, kept bool, err error) {
-	st, _ := Load(dataDir) // a new node has none
-	c, _, err := st.ChooseRuntime(dataDir, "", CheckRuntime)
+	c, err := ChoiceOf(dataDir)
 	return cmp.Or(c.Runtime, RuntimeBuiltin), c.Why, c.Why == whyKept, err
+}
+
+// ChoiceOf is RuntimeOf with the whole choice.
+func ChoiceOf(dataDir string) (RuntimeChoice, error) {
+	st, _ := Load(dataDir) // a new node has none
+	c, _, err := st.ChooseRuntime(dataDir, "", RuntimeCheck(dataDir))
+	return c, err
 }
 
 // ChangesRuntime reports whether a start with this configuration gives the built-in engine of a node another runtime.
@@ -163,6 +194,6 @@ func ChangesRuntime(cfg Config) (bool, error) {
 	if err != nil || !whole.UsesBuiltin() {
 		return false, err
 	}
-	_, changes, err := old.ChooseRuntime(cfg.DataDir, whole.OCIRuntime, CheckRuntime)
+	_, changes, err := old.ChooseRuntime(cfg.DataDir, whole.OCIRuntime, RuntimeCheck(cfg.DataDir))
 	return changes, err
 }

@@ -2,12 +2,27 @@ package engine
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 	"github.com/meshswarm/meshswarm/agent/engine/runsc"
 	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/internal/jsonfile"
+)
+
+// Obstacles that no other runtime would avoid.
+var (
+	// ErrNoExec is wrapped by the error of CheckDir.
+	ErrNoExec = errors.New("programs cannot be executed in the data directory")
+	// ErrRealUsers is wrapped by the error of Check for an engine that has had a range of user IDs and lacks it now.
+	ErrRealUsers = errors.New("this node's files belong to a range of user IDs, so it keeps real users")
 )
 
 // Obstacle returns why this machine does not let the engine start containers, or nil. Once it has found none, it only
@@ -16,34 +31,126 @@ func (e *Engine) Obstacle() error {
 	if e.allowed.Load() {
 		return nil
 	}
-	var err error
-	switch {
-	case e.cfg.Runtime == NativeRuntime:
-		err = CheckNative()
-	case IsPlain(e.cfg.Runtime):
-		err = CheckPlain(e.cfg.Runtime)
-	default:
-		err = CheckMachine(e.native == nil)
+	ids, noUsers := usersOf(e.cfg.Dir, e.cfg.Runtime)
+	if noUsers == nil && e.ids.Single() && !ids.Single() && hasRealOwners(e.path(volumesDir)) {
+		noUsers = fmt.Errorf("%w, and the account had none at the node's start: start the node again", ErrRealUsers)
+	}
+	err := e.checkProgram()
+	if err == nil {
+		err = check(e.cfg.Runtime, e.ids, noUsers)
 	}
 	e.allowed.Store(err == nil)
 	return err
 }
 
+// RunsFromDir reports whether a value of Config.Runtime is a part of this program, which the engine executes from its
+// folder. crun and runc are not.
+func RunsFromDir(runtime string) bool {
+	return runtime == "" || runtime == NativeRuntime || IsPlain(runtime)
+}
+
+// checkProgram executes the copy of this program that containers are started with.
+func (e *Engine) checkProgram() error {
+	if !RunsFromDir(e.cfg.Runtime) {
+		return nil
+	}
+	err := userns.Idle(e.program).Run()
+	// A child that was forked while the copy was written has it open until its own exec.
+	for tries := 0; errors.Is(err, unix.ETXTBSY) && tries < 100; tries++ {
+		time.Sleep(10 * time.Millisecond)
+		err = userns.Idle(e.program).Run()
+	}
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, os.ErrPermission):
+		return cmp.Or(CheckDir(e.cfg.Dir), fmt.Errorf("%w (%v): choose a --data-dir where the machine's rules, such "+
+			"as SELinux or fapolicyd, allow that", ErrNoExec, err))
+	}
+	return fmt.Errorf("%w (%v): if %s is damaged, remove it and start the node again", ErrNoExec, err,
+		filepath.Dir(e.program))
+}
+
+// CheckDir returns an error if a folder, which need not exist yet, is on a file system that executes no programs.
+func CheckDir(dir string) error {
+	dir, _ = filepath.Abs(dir)
+	var here, above unix.Statfs_t
+	for unix.Statfs(dir, &here) != nil && dir != filepath.Dir(dir) {
+		dir = filepath.Dir(dir)
+	}
+	if here.Flags&unix.ST_NOEXEC == 0 {
+		return nil
+	}
+	if target, err := filepath.EvalSymlinks(dir); err == nil {
+		dir = target
+	}
+	for dir != "/" && unix.Statfs(filepath.Dir(dir), &above) == nil && above.Fsid == here.Fsid &&
+		above.Flags == here.Flags { // up to the mount point
+		dir = filepath.Dir(dir)
+	}
+	return fmt.Errorf("%w, because %s is mounted with noexec: choose a --data-dir on another file system", ErrNoExec,
+		dir)
+}
+
+// usersOf returns the users that containers have in the engine of a folder ("" for a new one), and why they cannot
+// have them now.
+//
+// An engine that has had a range keeps it: with a single user it could read neither its volumes nor its images. It
+// goes back to one only if the range was taken from the account, and no volume needs it.
+func usersOf(dir, runtime string) (userns.IDs, error) {
+	if os.Getuid() == 0 {
+		return userns.Own(), nil
+	}
+	var f format
+	owned := false
+	if dir != "" {
+		_ = jsonfile.Read(filepath.Join(dir, formatFile), &f) // readFormat repairs it
+		owned = hasRealOwners(filepath.Join(dir, volumesDir))
+	}
+	if IsPlain(runtime) && owned {
+		return userns.Own(), fmt.Errorf("%w, which %s cannot have: allow user namespaces, or move the node's volumes "+
+			"to another node or remove them", ErrRealUsers, runtime)
+	}
+	if IsPlain(runtime) || runtime == "" && !owned && !f.Range {
+		return userns.Own(), nil
+	}
+	switch ids, err := userns.Range(); {
+	case err == nil:
+		return ids, nil
+	case owned || f.Range && !errors.Is(err, userns.ErrNoRange):
+		return ids, fmt.Errorf("%w, but %w", ErrRealUsers, err)
+	}
+	return userns.Own(), nil
+}
+
+// Check returns why this process could not start containers with a value of Config.Runtime, for the engine of a folder;
+// "" is a new one. It changes nothing, and leaves out CheckDir.
+func Check(dir, runtime string) error {
+	ids, err := usersOf(dir, runtime)
+	return check(runtime, ids, err)
+}
+
 // CheckMachine returns why this process could not start containers, with gVisor or with crun or runc.
 func CheckMachine(gVisor bool) error {
-	if err := userns.Check(); err != nil || !gVisor {
-		return err
+	if gVisor {
+		return Check("", "")
 	}
-	return runsc.Check()
+	return Check("", "crun")
 }
 
 // CheckNative returns why this process could not start containers with the native runtime.
-func CheckNative() error {
-	if err := userns.Check(); err != nil {
+func CheckNative() error { return Check("", NativeRuntime) }
+
+// check tries what a runtime needs of the machine. noUsers is the error of usersOf.
+func check(runtime string, ids userns.IDs, noUsers error) error {
+	if IsPlain(runtime) {
+		return cmp.Or(noUsers, CheckPlain(runtime))
+	}
+	if err := cmp.Or(userns.Check(), noUsers); err != nil {
 		return err
 	}
-	ids := userns.Available()
-	cmd := native.CheckCommand(ids.Single())
+	tries := map[string]string{"": native.TrySandbox, NativeRuntime: native.TryLauncher}
+	cmd := native.CheckCommand(cmp.Or(tries[runtime], native.TryProc))
 	var text strings.Builder
 	cmd.Stderr = &text
 	err := ids.Start(cmd)
@@ -51,8 +158,16 @@ func CheckNative() error {
 		err = cmd.Wait()
 	}
 	if err != nil {
-		return fmt.Errorf("the native runtime cannot run here: %s",
-			cmp.Or(strings.TrimSpace(text.String()), err.Error()))
+		return errors.New(cmp.Or(strings.TrimSpace(text.String()), "make namespaces: "+err.Error()))
+	}
+	if runtime != "" && !ids.Single() {
+		return nil
+	}
+	noPtrace := runsc.CheckPtrace(true) // runsc.Check remembers the answer
+	if runtime == "" {
+		return runsc.Check()
+	} else if noPtrace != nil {
+		return fmt.Errorf("users cannot be pretended, because %w: %s", noPtrace, realUsers)
 	}
 	return nil
 }

@@ -27,10 +27,17 @@ func IsPlain(runtime string) bool { return runtime == LandlockRuntime || runtime
 
 // CheckPlain returns why this process could not start containers with a runtime that needs no namespaces.
 func CheckPlain(runtime string) error {
-	if err := runsc.Check(); err != nil || runtime == UnconfinedRuntime {
+	if err := runsc.Check(); err != nil {
 		return err
 	}
-	return confine.Check()
+	if err := runsc.CheckPtrace(false); err != nil {
+		return fmt.Errorf("gVisor cannot run: %w", err)
+	}
+	if err := confine.Check(); err != nil && runtime != UnconfinedRuntime {
+		return fmt.Errorf("%w: `--oci-runtime %s` does without, but then a task that breaks out of gVisor has the "+
+			"whole account", err, UnconfinedRuntime)
+	}
+	return nil
 }
 
 // plain reports whether the engine's containers have no namespaces.
@@ -111,6 +118,12 @@ func holdsInGVisor(name, value string) bool {
 	return false
 }
 
-// plainLimits is what containers without namespaces cannot do, for Engine.Runtime.
-const plainLimits = "Tasks are slower than with the native runtime, and services that ask for gVisor's isolation " +
-	"need another node (docs/rootless.md#without-namespaces)"
+// PlainLimits says what a runtime that needs no namespaces costs, in sentences without the last full stop.
+func PlainLimits(runtime string) string {
+	wall := "only Landlock and seccomp confine a task that breaks out of gVisor"
+	if runtime == UnconfinedRuntime {
+		wall = "a task that breaks out of gVisor has the whole account"
+	}
+	return "It is slower than the native runtime, and " + wall + ". Services that ask for gVisor's isolation do " +
+		"not run here (docs/rootless.md#without-namespaces)"
+}

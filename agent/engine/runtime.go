@@ -65,8 +65,11 @@ func (n *Native) Limits() string {
 	if !n.ids.Single() {
 		return ""
 	}
-	return "Users are pretended, and those inside one task are not separated from each other. For real ones, " +
-		realUsers
+	const pretended = "Users are pretended, and those inside one task are not separated from each other. "
+	if _, err := userns.Range(); err != nil && !errors.Is(err, userns.ErrNoRange) {
+		return pretended + "The account has a range of user IDs for real ones, but " + err.Error()
+	}
+	return pretended + "For real ones, " + realUsers
 }
 
 // realUsers is the remedy for all that a single user lacks.
@@ -76,7 +79,7 @@ const realUsers = "give the account a range of user IDs (newuidmap, /etc/subuid 
 // Both are empty for gVisor with namespaces.
 func (e *Engine) Runtime() (name, limits string) {
 	if e.plain() {
-		return e.cfg.Runtime, plainLimits
+		return e.cfg.Runtime, PlainLimits(e.cfg.Runtime)
 	} else if e.native == nil {
 		return "", ""
 	}
@@ -108,20 +111,16 @@ func (e *Engine) findRuntime() (err error) {
 		return errors.New("the native runtime converts the node's images, and version 0.2 could not read them again: " +
 			"start the node as before, and change the runtime when the swarm has level 3")
 	}
-	e.ids = userns.Own()
+	e.ids, _ = usersOf(e.cfg.Dir, e.cfg.Runtime) // Obstacle reports it
 	if e.plain() {
 		e.ids = userns.None()
 	} else if e.cfg.Runtime != "" {
 		if e.native, err = FindNative(e.cfg.Runtime); err != nil {
 			return err
 		}
-		e.ids = e.native.ids
+		e.native.ids = e.ids
 	}
-	switch {
-	case e.format == nil || os.Getuid() == 0 || e.plain():
-	case e.format.Range:
-		e.ids = userns.Available()
-	case !e.ids.Single():
+	if e.format != nil && !e.format.Range && os.Getuid() != 0 && !e.ids.Single() {
 		e.format.Range = true
 		if err := e.format.write(e.cfg.Dir); err != nil {
 			return err

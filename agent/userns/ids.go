@@ -1,6 +1,7 @@
 package userns
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	osuser "os/user"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/moby/sys/user"
@@ -49,23 +51,45 @@ func Own() IDs {
 	}
 }
 
-// Available returns the users that this account can have at most: with newuidmap and lines in /etc/subuid and
-// /etc/subgid also its range of users.
-func Available() IDs {
+// ErrNoRange is wrapped by the error of Range if the account is not set up for a range.
+var ErrNoRange = errors.New("the account has no range of user IDs")
+
+// proven is the Key of the last range that newuidmap and newgidmap have assigned.
+var proven atomic.Value
+
+// Range returns all users that this account is entitled to: with lines in /etc/subuid and /etc/subgid also its range.
+// The error is why it cannot have them now, which only a try of newuidmap and newgidmap finds out.
+func Range() (IDs, error) {
 	own := Own()
 	if !own.Single() {
-		return own
+		return own, nil
 	}
 	more := IDs{UIDs: subordinate(own.UIDs, "/etc/subuid"), GIDs: subordinate(own.GIDs, "/etc/subgid"), helpers: true}
+	if len(more.UIDs) == 1 || len(more.GIDs) == 1 {
+		return own, fmt.Errorf("%w in /etc/subuid and /etc/subgid", ErrNoRange)
+	}
 	for _, helper := range []string{"newuidmap", "newgidmap"} {
 		if _, err := exec.LookPath(helper); err != nil {
-			return own
+			return more, fmt.Errorf("%w, because %s is not installed", ErrNoRange, helper)
 		}
 	}
-	if len(more.UIDs) == 1 || len(more.GIDs) == 1 {
-		return own
+	if proven.Load() != more.Key() {
+		cmd := Idle("/proc/self/exe")
+		if err := more.Start(cmd); err != nil {
+			return more, err
+		}
+		_ = cmd.Wait() // it has had its users
+		proven.Store(more.Key())
 	}
-	return more
+	return more, nil
+}
+
+// Available returns the users that this account can have now: its Range, or else its Own.
+func Available() IDs {
+	if ids, err := Range(); err == nil {
+		return ids
+	}
+	return Own()
 }
 
 // subordinate returns a mapping with the ranges that a file has for this account.
@@ -139,9 +163,9 @@ func (i IDs) Start(cmd *exec.Cmd) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	err = errors.Join(
-		assign("newuidmap", cmd.Process.Pid, i.UIDs), assign("newgidmap", cmd.Process.Pid, i.GIDs),
-	)
+	if err = assign("newuidmap", cmd.Process.Pid, i.UIDs); err == nil {
+		err = assign("newgidmap", cmd.Process.Pid, i.GIDs)
+	}
 	if err == nil {
 		_, err = done.Write([]byte{1})
 	}
@@ -165,10 +189,16 @@ func assign(helper string, pid int, ids []syscall.SysProcIDMap) error {
 	for _, m := range ids {
 		args = append(args, strconv.Itoa(m.ContainerID), strconv.Itoa(m.HostID), strconv.Itoa(m.Size))
 	}
-	if out, err := exec.Command(helper, args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w: %s", helper, err, strings.TrimSpace(string(out)))
+	out, err := exec.Command(helper, args...).CombinedOutput()
+	if err == nil {
+		return nil
 	}
-	return nil
+	said := cmp.Or(strings.Join(strings.Fields(strings.TrimPrefix(string(out), helper+":")), " "), err.Error())
+	if set, _ := unix.PrctlRetInt(unix.PR_GET_NO_NEW_PRIVS, 0, 0, 0, 0); set == 1 {
+		return fmt.Errorf("%s fails (%s), because the node may not gain privileges: start it without "+
+			"NoNewPrivileges in its unit, or no-new-privileges in its container", helper, said)
+	}
+	return fmt.Errorf("%s fails (%s): it must be set-user-ID root, and the account needs a name", helper, said)
 }
 
 // await is for a process that Start has started without users. When it has them, it executes the program again: only

@@ -18,16 +18,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// childName is argv[0] of the process in the new namespaces.
-const childName = "meshswarm-userns"
+// Values of argv[0]: of the process in the new namespaces, and of one that does nothing.
+const (
+	childName = "meshswarm-userns"
+	idleName  = "meshswarm-idle"
+)
 
-// ErrNoRights means that a user namespace can be made, but that it gives no rights.
-var ErrNoRights = errors.New("user namespaces can be made, but give no rights")
+// Errors of Check.
+var (
+	// ErrNoRights means that a user namespace can be made, but that it gives no rights.
+	ErrNoRights = errors.New("user namespaces can be made, but give no rights")
+	// ErrRefused is the answer of a seccomp filter, of a security module, or of Debian's switch for accounts.
+	ErrRefused = errors.New("this account may not use user namespaces")
+)
 
 func init() {
 	await()
 	if len(os.Args) == 2 && os.Args[0] == removeName {
 		remove(os.Args[1])
+	}
+	if len(os.Args) == 1 && os.Args[0] == idleName {
+		os.Exit(0)
 	}
 	if len(os.Args) != 1 || os.Args[0] != childName {
 		return
@@ -37,6 +48,11 @@ func init() {
 		os.Exit(1)
 	}
 	os.Exit(0)
+}
+
+// Idle returns a command that ends at once, for trying whether and how a copy of this program can be started.
+func Idle(program string) *exec.Cmd {
+	return &exec.Cmd{Path: program, Args: []string{idleName}}
 }
 
 // Check returns nil if this account can make a user namespace with a network of its own, and configure that network.
@@ -67,7 +83,7 @@ func explain(err error) error {
 	case errno == unix.ENOSPC:
 		return errors.New("user or network namespaces are switched off, or used up")
 	case errno == unix.EPERM, errno == unix.EACCES:
-		return errors.New("this account may not use user namespaces")
+		return ErrRefused
 	}
 	return fmt.Errorf("make a user namespace: %w", err)
 }

@@ -29,6 +29,7 @@ cmd/internal/doctor: cmd/internal cmd/internal/local internal/health agent agent
                  agent/userns internal/ownapi raft/state
 cmd/internal/lab: cmd/internal cmd/internal/local agent agent/config
 cmd/internal/local: cmd/internal agent agent/config agent/engine agent/parent agent/program internal/ownapi raft/state
+                 agent/userns
 cmd/compose:     internal/cron raft/state
 cmd/dashboard:   internal/ownapi internal/health raft/state
 cmd/health:      internal/health

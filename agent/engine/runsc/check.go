@@ -4,14 +4,24 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync/atomic"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 	"gvisor.dev/gvisor/pkg/hostarch"
+
+	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
 // ErrNoExecMem is the result of CheckExecMem where gVisor cannot run.
 var ErrNoExecMem = errors.New("gVisor has to make memory executable, which SELinux (execmem) or systemd " +
 	"(MemoryDenyWriteExecute) forbids here")
+
+// ErrNoPtrace is the result of CheckPtrace where gVisor cannot run.
+var ErrNoPtrace = errors.New("ptrace is forbidden here (by kernel.yama.ptrace_scope, a seccomp filter or SELinux)")
+
+// traced is set while the last try of ptrace has succeeded.
+var traced atomic.Bool
 
 // Check returns why gVisor cannot run on this machine, or nil.
 func Check() error {
@@ -22,7 +32,50 @@ func Check() error {
 	if _, err := unix.Openat2(-1, "", &unix.OpenHow{}); errors.Is(err, unix.ENOSYS) {
 		return errors.New("gVisor needs Linux 5.6 or later")
 	}
-	return CheckExecMem()
+	if err := CheckExecMem(); err != nil || traced.Load() {
+		return err
+	}
+	if err := CheckPtrace(true); err != nil {
+		return fmt.Errorf("gVisor cannot run: %w", err)
+	}
+	return nil
+}
+
+// CheckPtrace traces a child, as the sentry does to start each process, and the supervisor of pretended users. With
+// inNamespace it is enough if that works in a user namespace, as it still does with kernel.yama.ptrace_scope=2.
+func CheckPtrace(inNamespace bool) error {
+	scope, _ := os.ReadFile("/proc/sys/kernel/yama/ptrace_scope")
+	if !inNamespace && string(scope) == "2\n" { // root could trace, but its sentry has no capabilities
+		return ErrNoPtrace
+	}
+	err := trace(&syscall.SysProcAttr{Ptrace: true})
+	if err != nil && inNamespace {
+		attr := &syscall.SysProcAttr{Ptrace: true}
+		if userns.As(attr, 0, 0); trace(attr) == nil {
+			err = nil
+		}
+	}
+	if errors.Is(err, os.ErrPermission) || errors.Is(err, unix.ENOSYS) {
+		traced.Store(false)
+		return ErrNoPtrace
+	}
+	traced.Store(err == nil)
+	return nil // a lack of memory or processes passes
+}
+
+func trace(attr *syscall.SysProcAttr) error {
+	idle := userns.Idle(self)
+	pid, err := syscall.ForkExec(idle.Path, idle.Args, &syscall.ProcAttr{Sys: attr})
+	if err != nil {
+		return err
+	}
+	_ = unix.Kill(pid, unix.SIGKILL)
+	for { // a tracer also hears of its child's stop
+		var status unix.WaitStatus
+		if _, err := unix.Wait4(pid, &status, 0, nil); err != unix.EINTR && (err != nil || !status.Stopped()) {
+			return nil
+		}
+	}
 }
 
 // CheckExecMem does what the sentry does with the code that it writes at its start.

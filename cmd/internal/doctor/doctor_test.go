@@ -15,7 +15,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshswarm/meshswarm/agent"
-	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -195,35 +194,6 @@ func TestDoctorPorts(t *testing.T) {
 	found := checkPortsFree(strconv.Itoa(port), 0, local.Neighbours{})
 	if len(found) != 1 || !strings.Contains(found[0].Fix, "--listen-addr") {
 		t.Errorf("%+v", found)
-	}
-}
-
-// Whatever keeps an account from using user namespaces, the doctor prints the command that allows them.
-func TestDoctorNamespaces(t *testing.T) {
-	for name, c := range map[string]struct {
-		err     error
-		sysctls map[string]int64
-		want    string
-	}{
-		"available": {nil, map[string]int64{"kernel/apparmor_restrict_unprivileged_userns": 1}, ""},
-		"switched off": {
-			os.ErrPermission, map[string]int64{"user/max_user_namespaces": 0}, "user.max_user_namespaces=15000",
-		},
-		"Debian": {os.ErrPermission, map[string]int64{"kernel/unprivileged_userns_clone": 0}, "userns_clone=1"},
-		"Ubuntu 24.04": {
-			userns.ErrNoRights, map[string]int64{"kernel/apparmor_restrict_unprivileged_userns": 1},
-			`profile meshswarm "/there/{meshswarm,.meshswarm.*}" flags=(unconfined) { userns, }`,
-		},
-	} {
-		sysctl := func(name string) (int64, bool) { n, ok := c.sysctls[name]; return n, ok }
-		for _, program := range []string{"/there/meshswarm", "/there/.meshswarm.add12"} {
-			got := namespaceFinding(c.err, sysctl, program)[0]
-			// `node add` looks for the check by its name.
-			if !strings.Contains(got.Fix, c.want) || (got.State == stateOK) != (c.err == nil) ||
-				got.Check != "user namespaces" {
-				t.Errorf("%s: %+v", name, got)
-			}
-		}
 	}
 }
 

@@ -18,7 +18,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent"
-	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -49,46 +48,29 @@ func checkProgram(context.Context) []finding {
 	return nil
 }
 
-func checkNamespaces(context.Context) []finding {
-	program, err := os.Executable()
-	if err != nil {
-		program = "/usr/local/bin/meshswarm"
-	}
-	return namespaceFinding(userns.Check(), kernelNumber, program)
+// inContainer reports whether this process runs in a container, where the kernel's settings cannot be changed.
+func inContainer() bool {
+	_, docker := os.Stat("/.dockerenv")
+	_, podman := os.Stat("/run/.containerenv")
+	return docker == nil || podman == nil || os.Getenv("KUBERNETES_SERVICE_HOST") != ""
 }
 
-// namespaceFinding explains the error of a try to use user namespaces. sysctl reads the kernel's numbers, and program
-// is the path of the program that needs the namespaces.
-func namespaceFinding(err error, sysctl func(name string) (int64, bool), program string) []finding {
-	const check, closed = "user namespaces", "neither the built-in engine nor a rootless one can run here"
-	if err == nil {
+// onHost returns a command that changes the kernel's settings, and says where it has to run.
+func onHost(fix string) string {
+	if inContainer() {
+		return "on the container's host: " + fix
+	}
+	return fix
+}
+
+func checkNamespaces(context.Context) []finding {
+	const check = "user namespaces" // `node add` looks for this name, and runs the fix
+	closed := local.FindClosure()
+	if closed == nil {
 		return oneFinding(check, stateOK, "", "available")
 	}
-	if n, ok := sysctl("user/max_user_namespaces"); ok && n == 0 {
-		return oneFinding(check, stateLimited, "sudo sysctl user.max_user_namespaces=15000", "switched off: %s", closed)
-	}
-	if n, ok := sysctl("kernel/unprivileged_userns_clone"); ok && n == 0 {
-		return oneFinding(check, stateLimited, "sudo sysctl kernel.unprivileged_userns_clone=1",
-			"closed to accounts by kernel.unprivileged_userns_clone: %s", closed)
-	}
-	if n, ok := sysctl("kernel/apparmor_restrict_unprivileged_userns"); ok && n == 1 {
-		return oneFinding(check, stateLimited, "echo '"+appArmorProfile(program)+"' | sudo tee "+
-			"/etc/apparmor.d/meshswarm && sudo apparmor_parser -r /etc/apparmor.d/meshswarm",
-			"AppArmor gives accounts no rights in them (%v): the built-in engine needs a profile for %s", err, program)
-	}
-	return oneFinding(check, stateLimited, "", "%v: %s", err, closed)
-}
-
-// appArmorProfile is a profile that lets a program use user namespaces, and restricts nothing. What the program
-// executes keeps the profile, unless it has one of its own: so it also holds for the copies in the built-in engine's
-// folder. The second name is the one that a new program has during an upgrade.
-func appArmorProfile(program string) string {
-	dir, name := filepath.Split(program)
-	if strings.HasPrefix(name, ".meshswarm.") { // `node add` has not installed it yet
-		name = "meshswarm"
-	}
-	return fmt.Sprintf(`abi <abi/4.0>, profile meshswarm "%s{%s,.meshswarm.*}" flags=(unconfined) { userns, }`,
-		dir, name)
+	return oneFinding(check, stateLimited, closed.Command, "%s. The native runtime and rootless engines need them",
+		closed.Cause)
 }
 
 // checkCgroups says what the machine's control groups mean for limits on the node's engine.
@@ -98,6 +80,9 @@ func (d *doctor) checkCgroups(ctx context.Context) []finding {
 	builtin := agent.IsBuiltin(info) || d.usesBuiltin(ctx)
 	if err == nil { // the engine knows best
 		lacks = !info.CPUCfsQuota || !info.MemoryLimit || !info.PidsLimit
+	}
+	if inContainer() { // it has no systemd that could delegate them
+		fix = ""
 	}
 	return cgroupFinding(found, fix, lacks, builtin)
 }
@@ -173,7 +158,7 @@ func checkBuffers(context.Context) []finding {
 		return oneFinding(check, stateOK, "", "large enough for the mesh")
 	}
 	return oneFinding(check, stateLimited,
-		fmt.Sprintf("sudo sysctl net.core.rmem_max=%d net.core.wmem_max=%d", want, want),
+		onHost(fmt.Sprintf("sudo sysctl net.core.rmem_max=%d net.core.wmem_max=%d", want, want)),
 		"%s: fast connections between nodes lose packets when the machine is busy", units.BytesSize(float64(n)))
 }
 
@@ -202,7 +187,7 @@ func checkClock(context.Context) []finding {
 		return oneFinding(check, stateOK, "", "set by the machine's owner (%v)", err)
 	}
 	if state == 5 || t.Status&unix.STA_UNSYNC != 0 { // TIME_ERROR
-		return oneFinding(check, stateLimited, "sudo timedatectl set-ntp true",
+		return oneFinding(check, stateLimited, onHost("sudo timedatectl set-ntp true"),
 			"not synchronised: nodes refuse each other's certificates when their clocks are hours apart")
 	}
 	return oneFinding(check, stateOK, "", "synchronised")

@@ -19,7 +19,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/engine"
-	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/cmd/internal/checkup"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
@@ -66,26 +65,18 @@ func rootlessEngine(info agent.Engine) bool {
 func (d *doctor) checkEngine(ctx context.Context) []finding {
 	const check = "engine"
 	addr, info, err := d.findEngine(ctx)
-	switch {
+	switch noStart := d.checkStart(ctx, err == nil); {
+	case noStart != nil:
+		return noStart
 	case err != nil && d.canUseBuiltin(ctx):
-		if err := engine.CheckMachine(true); err != nil && engine.CheckNative() != nil &&
-			engine.CheckPlain(engine.LandlockRuntime) != nil {
-			return d.noStartFinding(err.Error())
-		}
 		return oneFinding(check, stateOK, "", "none answers at %s: a node runs its containers on the built-in engine",
 			addr)
-	case d.node.StartError != "" && d.engine == "": // the node may have other limits than this process
-		return d.noStartFinding(d.node.StartError)
 	case errors.Is(err, os.ErrPermission):
 		return oneFinding(check, stateBroken, "start a rootless engine (below), or sudo usermod -aG docker $USER and "+
 			"log in again: that makes this account as powerful as root",
 			"%s is closed to this account", addr)
 	case err != nil:
-		fix := "start it, install one, or name it with --docker-host"
-		if userns.Check() != nil {
-			fix += "; or allow user namespaces (below), and the built-in engine can run"
-		}
-		return oneFinding(check, stateBroken, fix,
+		return oneFinding(check, stateBroken, "start it, install one, or name it with --docker-host",
 			"none answers at %s: %v", addr, err)
 	}
 	return append(oneFinding(check, stateOK, "", "%s", describeEngine(addr, info)),
@@ -143,20 +134,23 @@ func engineLimits(info agent.Engine, hybrid bool) (out []finding) {
 // checkDevice says which network device tasks get. The engine's account is the one that opens it.
 func (d *doctor) checkDevice(ctx context.Context) []finding {
 	const check, path = "task device", "/dev/net/tun"
-	_, info, err := d.findEngine(ctx)
-	if err == nil && !rootlessEngine(info) {
-		if _, err := os.Stat(path); err == nil {
-			return oneFinding(check, stateOK, "", "TUN")
+	if d.usesBuiltin(ctx) {
+		if c, err := config.ChoiceOf(d.dataDir); err == nil && (c.Runtime == "" || engine.IsPlain(c.Runtime)) {
+			return nil // its tasks have no device of the kernel
 		}
-		return oneFinding(check, stateLimited, "sudo modprobe tun", "veth with packet sockets, because there is no "+
-			"%s: somewhat slower", path)
 	}
-	f, err := os.OpenFile(path, os.O_RDWR, 0)
-	if err != nil {
+	if _, err := os.Stat(path); err != nil {
+		fix := "sudo modprobe tun"
+		if inContainer() {
+			fix = "start the container with --device " + path
+		}
+		return oneFinding(check, stateLimited, fix, "veth with packet sockets, because there is no %s: somewhat "+
+			"slower", path)
+	}
+	if _, info, err := d.findEngine(ctx); (err != nil || rootlessEngine(info)) && !canOpen(path) {
 		return oneFinding(check, stateLimited, "sudo chmod 0666 "+path, "veth with packet sockets, because %s is "+
 			"closed to this account: somewhat slower", path)
 	}
-	_ = f.Close()
 	return oneFinding(check, stateOK, "", "TUN")
 }
 

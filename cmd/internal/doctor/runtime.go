@@ -1,19 +1,19 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"os"
+	"strings"
 
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/engine/runsc"
-	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
-
-const useNative = "meshswarm up --detach --oci-runtime native"
 
 // usesBuiltin reports whether the node has the built-in engine, or would get it.
 func (d *doctor) usesBuiltin(ctx context.Context) bool {
@@ -26,26 +26,44 @@ func (d *doctor) checkRuntime(ctx context.Context) []finding {
 	if !d.usesBuiltin(ctx) {
 		return nil
 	}
-	runtime, why, kept, err := config.RuntimeOf(d.dataDir)
+	c, err := config.ChoiceOf(d.dataDir)
 	if err != nil {
 		return oneFinding(check, stateBroken, "", "%v", err)
 	}
-	name, limits, err := local.DescribeRuntime(runtime)
-	switch {
-	case err != nil:
+	name, limits, err := local.DescribeRuntime(cmp.Or(c.Runtime, config.RuntimeBuiltin))
+	if err != nil {
 		return oneFinding(check, stateBroken, "meshswarm up --detach --oci-runtime PATH", "%v", err)
-	case kept && engine.CheckNative() == nil:
-		return oneFinding(check, stateLimited, useNative, "gVisor (%s): slower than the native runtime", why)
 	}
-	found := oneFinding(check, stateOK, "", "%s (%s)", local.RuntimeWords(name), why)
+	if _, _, err := d.findEngine(ctx); d.checkStart(ctx, err == nil) != nil {
+		return nil // checkEngine says why nothing runs
+	}
+	can := config.RuntimeCheck(d.dataDir)
+	words := fmt.Sprintf("%s (%s)", local.RuntimeWords(name), c.Why)
+	if plain := engine.IsPlain(name); plain || name == "" && !c.Chosen() {
+		return slowFinding(words, cmp.Or(limits, "It is slower than the native runtime"),
+			can(engine.NativeRuntime), local.FindClosure())
+	}
+	found := oneFinding(check, stateOK, "", "%s", words)
 	if limits != "" {
 		found = append(found, oneFinding(check, stateLimited, "", "%s", limits)...)
 	}
-	if err := engine.CheckMachine(true); err != nil && name != "" {
-		found = append(found, oneFinding(check, stateLimited, execMemFix(err), "gVisor cannot run here, so services "+
-			"with the label %s need another node: %v", state.LabelRuntime, err)...)
+	if err := can(config.RuntimeBuiltin); err != nil && name != "" {
+		found = append(found, oneFinding(check, stateLimited, execMemFix(err), "services with the label %s need "+
+			"another node: %v", state.LabelRuntime, err)...)
 	}
 	return found
+}
+
+// slowFinding describes a runtime that a node has for want of the native one. native is the error of that one's check.
+func slowFinding(words, limits string, native error, closed *local.Closure) []finding {
+	fix := ""
+	switch {
+	case native == nil:
+		fix, limits = local.UseNative, limits+". The native runtime can run here now, and a switch keeps the volumes"
+	case closed != nil:
+		fix = "for native speed, allow user namespaces (below), and then: " + local.UseNative
+	}
+	return oneFinding("runtime", stateLimited, fix, "%s. %s", words, limits)
 }
 
 // execMemFix returns the command that lets gVisor run, if SELinux is what keeps it from that.
@@ -62,23 +80,37 @@ func execMemFix(err error) string {
 	return ""
 }
 
-// noStartFinding says what to do if the built-in engine can start no container.
-func (d *doctor) noStartFinding(why string) []finding {
-	fix := "lift that limit where the node is started, such as its unit, and start it again"
-	runtime, _, _, _ := config.RuntimeOf(d.dataDir)
-	native, gVisor := engine.CheckNative(), engine.CheckMachine(true)
-	switch {
-	case userns.Check() != nil:
-		fix = "allow user namespaces (below), and start the node again"
-	case runtime == engine.NativeRuntime && native != nil && gVisor == nil:
-		fix = "meshswarm up --detach --oci-runtime gvisor"
-	case runtime != config.RuntimeBuiltin || gVisor == nil:
-	case execMemFix(gVisor) != "":
-		fix = execMemFix(gVisor)
-	case native == nil:
-		fix = useNative
-	default:
-		fix = "install crun for meshswarm up --detach --oci-runtime crun, or Podman for --runtime docker"
+// checkStart has a finding if the built-in engine can start no container. If it runs, it knows best: the node may have
+// other limits than this process.
+func (d *doctor) checkStart(ctx context.Context, runs bool) []finding {
+	why := d.node.StartError
+	if d.engine != "" || why == "" && (runs || !d.usesBuiltin(ctx)) {
+		return nil
 	}
-	return oneFinding("engine", stateBroken, fix, "the built-in one can start no container: %s", why)
+	o, err := config.FindObstacle(d.dataDir)
+	if why = cmp.Or(why, o.Cause); why == "" {
+		return nil
+	}
+	return oneFinding("engine", stateBroken, startFix(o, err, local.FindClosure()),
+		"the built-in one can start no container: %s", why)
+}
+
+// startFix returns the remedy for the result of config.FindObstacle, unless the cause itself has all that is known.
+func startFix(o config.Obstacle, err error, closed *local.Closure) string {
+	var ways []string
+	switch {
+	case err == nil:
+		return "this process has no such limit: lift it where the node is started, such as its unit, and start the " +
+			"node again"
+	case errors.Is(err, engine.ErrNoExec):
+		return "choose another directory with --data-dir"
+	case execMemFix(err) != "":
+		return execMemFix(err)
+	case closed != nil && closed.Command != "":
+		ways = append(ways, "allow user namespaces (below), and start the node again")
+	}
+	if o.Other != "" {
+		ways = append(ways, "meshswarm up --detach --oci-runtime "+o.Other)
+	}
+	return strings.Join(ways, "; or ")
 }

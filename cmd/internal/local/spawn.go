@@ -66,7 +66,7 @@ func upDetached(ctx context.Context, p *command.Program, o *UpOptions) error {
 	if err != nil {
 		return err
 	}
-	greet(ctx, p, node.Info, node.Info.Created || interactive(p))
+	greet(ctx, p, node.Info, o.DataDir, node.Info.Created || interactive(p))
 	fmt.Fprintf(p.Out, "The node runs in the background as process %d and logs to %s.\n", node.PID,
 		filepath.Join(o.DataDir, logName))
 	if !node.Info.Resumed && o.DataDir == command.DefaultDataDir() {

@@ -55,7 +55,7 @@ func startWarning(info NodeInfo) string {
 }
 
 // greet prints what the user needs next, with or without the join tokens.
-func greet(ctx context.Context, p *command.Program, info NodeInfo, tokens bool) {
+func greet(ctx context.Context, p *command.Program, info NodeInfo, dataDir string, tokens bool) {
 	defer fmt.Fprint(p.Err, info.Overlaps)
 	defer fmt.Fprint(p.Err, startWarning(info)) // last, where it is seen
 	if info.Problem != "" {
@@ -67,6 +67,7 @@ func greet(ctx context.Context, p *command.Program, info NodeInfo, tokens bool) 
 		return
 	}
 	defer greetNeighbours(ctx, p, info)
+	defer greetNative(p, info, dataDir)
 	socket := "unix://" + info.Socket
 	flag := ""
 	if info.Socket != command.DefaultSocket() {

@@ -58,7 +58,7 @@ func runUp(ctx context.Context, p *command.Program, o *UpOptions, node NodeFunc,
 		case info := <-ready:
 			report.ready(info)
 			if !report.isAwaited() && !o.Parent.Next {
-				greet(ctx, p, info, interactive(p))
+				greet(ctx, p, info, o.DataDir, interactive(p))
 			}
 		case <-ended:
 		}

@@ -83,6 +83,8 @@ func RuntimeWords(name string) string {
 		return "gVisor"
 	case engine.NativeRuntime:
 		return "the native runtime"
+	case engine.LandlockRuntime, engine.UnconfinedRuntime:
+		return name + ", which is gVisor without namespaces"
 	}
 	return name
 }
@@ -92,11 +94,37 @@ func DescribeRuntime(runtime string) (name, limits string, err error) {
 	if runtime == config.RuntimeBuiltin {
 		return "", "", nil
 	} else if engine.IsPlain(runtime) {
-		return runtime, "", nil
+		return runtime, engine.PlainLimits(runtime), nil
 	}
 	n, err := engine.FindNative(runtime)
 	if err != nil {
 		return "", "", err
 	}
 	return n.Name, n.Limits(), nil
+}
+
+// UseNative is the command that switches a node to the native runtime.
+const UseNative = "meshswarm up --detach --oci-runtime native"
+
+// greetNative tells the owner of a node without namespaces the way to the native runtime.
+func greetNative(p *command.Program, info NodeInfo, dataDir string) {
+	if engine.IsPlain(info.OCIRuntime) && info.StartError == "" {
+		fmt.Fprint(p.Out, nativeAdvice(dataDir, config.RuntimeCheck(dataDir)(engine.NativeRuntime), FindClosure()))
+	}
+}
+
+// nativeAdvice takes the error of the native runtime's check. It is empty if namespaces are not what that lacks.
+func nativeAdvice(dataDir string, native error, closed *Closure) string {
+	change := "    " + command.ForNode(UseNative, dataDir, "") + "\n\n"
+	switch {
+	case native == nil:
+		return "The native runtime can run here. To switch to it, which keeps the volumes:\n\n" + change
+	case closed == nil:
+		return ""
+	case closed.Command == "":
+		return "For native speed, have user namespaces allowed (" + closed.Cause + "). Then switch, which keeps the " +
+			"volumes:\n\n" + change
+	}
+	return "For native speed, allow user namespaces once as root (" + closed.Cause + "). Then switch, which keeps " +
+		"the volumes:\n\n    " + closed.Command + "\n" + change
 }

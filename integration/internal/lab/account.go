@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/meshswarm/meshswarm/internal/skiptest"
@@ -64,8 +65,8 @@ func (n *SoleNode) Folder(t testing.TB) string {
 	return dir
 }
 
-// runAsAccount runs the command line as in a login shell of the node's account, with the usual limit of open files.
-func (n *SoleNode) runAsAccount(args ...string) (string, error) {
+// RunAsAccount runs the command line as in a login shell of the node's account, with the usual limit of open files.
+func (n *SoleNode) RunAsAccount(args ...string) (string, error) {
 	if n.Account == 0 {
 		return n.Run(args...)
 	}
@@ -75,6 +76,7 @@ func (n *SoleNode) runAsAccount(args ...string) (string, error) {
 		"env", "-i", "-C", n.Dir, "HOME=" + n.Dir, "XDG_RUNTIME_DIR=" + n.Dir, "PATH=/usr/local/bin:/usr/bin:/bin",
 		n.Binary,
 	}, args...)
+	args = slices.Concat(n.Under, args)
 	if n.Account == rangeAccount {
 		const script = `mount --bind "$0" /etc/subuid && mount --bind "$0" /etc/subgid && exec "$@"`
 		args = append([]string{"unshare", "--mount", "sh", "-c", script, filepath.Join(n.Dir, "subid")}, args...)

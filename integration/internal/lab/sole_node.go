@@ -20,6 +20,8 @@ type SoleNode struct {
 	Dir, Host string
 	// Account is the user and group ID of the node, if that is not the tests' own.
 	Account int
+	// Under is a command that runs the account's commands, and so its node, with restrictions. Root starts it.
+	Under []string
 }
 
 // NewSoleNode prepares a node, which leaves its swarm at the end of the test.
@@ -54,7 +56,7 @@ func (n *SoleNode) Up(t testing.TB, args ...string) string {
 	t.Helper()
 	args = append([]string{"up", "--detach", "--data-dir", filepath.Join(n.Dir, "d"),
 		"--socket", filepath.Join(n.Dir, "s")}, args...)
-	out, err := n.runAsAccount(args...)
+	out, err := n.RunAsAccount(args...)
 	if err != nil {
 		t.Fatalf("%s: %v\n%s", strings.Join(args, " "), err, out)
 	}

@@ -44,7 +44,7 @@ func Main() {
 	case InitPath:
 		err = runInit(os.Args[1:])
 	case checkName:
-		err = check(len(os.Args) > 1)
+		err = check(os.Args[len(os.Args)-1])
 	default:
 		return
 	}

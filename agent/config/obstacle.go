@@ -1,0 +1,62 @@
+package config
+
+import (
+	"cmp"
+	"errors"
+	"path/filepath"
+
+	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/agent/internal/datadir"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// Obstacle is why a built-in engine can start no container.
+type Obstacle struct {
+	// Cause is one line. It has the remedy, unless that is to lift the limit which it names.
+	Cause string
+	// Other is a value of --oci-runtime that can run instead; empty if there is none.
+	Other string
+}
+
+// String is the text for a node's facts.
+func (o Obstacle) String() string {
+	if o.Other == "" {
+		return o.Cause
+	}
+	return o.Cause + "; lift that limit, or start the node again with --oci-runtime " + o.Other
+}
+
+// Explain completes the error of an engine with this runtime. check is from RuntimeCheck.
+func (c RuntimeChoice) Explain(err error, check func(string) error) Obstacle {
+	const maxCause = 430 // with the remedy it fits into a node's facts
+	o := Obstacle{Cause: err.Error()}
+	if !errors.Is(err, engine.ErrNoExec) && !errors.Is(err, engine.ErrRealUsers) {
+		switch other, against := firstRuntime(check); {
+		case other == "" && c.Runtime == "": // the engine itself has only tried gVisor
+			o.Cause = against
+		case other == RuntimeBuiltin && c.Name() != state.GVisor:
+			o.Other = state.GVisor
+		case other != RuntimeBuiltin && other != c.Runtime:
+			o.Other = other
+		}
+	}
+	o.Cause = state.Clip(o.Cause, maxCause)
+	return o
+}
+
+// FindObstacle returns what would keep a node that this process starts from starting containers, and the error behind
+// it; nil if nothing would. It changes nothing, so the node may be running.
+func FindObstacle(dataDir string) (Obstacle, error) {
+	check := RuntimeCheck(dataDir)
+	c, err := ChoiceOf(dataDir)
+	if err != nil {
+		return Obstacle{Cause: err.Error()}, err
+	}
+	if c.Runtime == RuntimeBuiltin || engine.RunsFromDir(c.Runtime) {
+		err = engine.CheckDir(filepath.Join(dataDir, datadir.Engine))
+	}
+	if err = cmp.Or(err, check(cmp.Or(c.Runtime, RuntimeBuiltin))); err == nil {
+		return Obstacle{}, nil
+	}
+	return c.Explain(err, check), err
+}

@@ -1,0 +1,94 @@
+package local
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/agent/userns"
+)
+
+// Closure is what keeps an account from using user namespaces.
+type Closure struct {
+	// Cause names the setting, and Command is what root runs once to change it for good; empty if there is none.
+	Cause, Command string
+}
+
+// FindClosure returns nil if this process can use user namespaces.
+func FindClosure() *Closure {
+	program, err := os.Executable()
+	if err != nil {
+		program = "/usr/local/bin/meshswarm"
+	}
+	return explainClosure(userns.Check(), os.DirFS("/"), program)
+}
+
+// explainClosure explains the error of userns.Check. root is the machine's "/", and program needs the namespaces.
+func explainClosure(err error, root fs.FS, program string) *Closure {
+	if err == nil {
+		return nil
+	}
+	read := func(name string) string { text, _ := fs.ReadFile(root, name); return strings.TrimSpace(string(text)) }
+	// A filter answers before the kernel looks at its settings, which in a container are the host's.
+	if errors.Is(err, userns.ErrRefused) && strings.Contains(read("proc/self/status"), "Seccomp:\t2") {
+		return &Closure{Cause: "refused by a seccomp filter, such as a container's default profile or a unit's " +
+			"RestrictNamespaces, which only its owner can change"}
+	}
+	var off, on []string
+	for _, s := range [][2]string{
+		{"user.max_user_namespaces", "15000"}, {"user.max_net_namespaces", "15000"},
+		{"kernel.unprivileged_userns_clone", "1"},
+	} {
+		if read("proc/sys/"+strings.Replace(s[0], ".", "/", 1)) == "0" {
+			off, on = append(off, s[0]), append(on, s[0]+"="+s[1])
+		}
+	}
+	if len(off) > 0 {
+		// Files are applied in the order of their names, and hardening tools also write some that begin with letters.
+		const file = "/etc/sysctl.d/zz-meshswarm-userns.conf"
+		cause := "switched off by " + strings.Join(off, " and ") + ", a part of this machine's hardening that the " +
+			"command undoes for all accounts"
+		if files := settingFiles(root, off); len(files) > 0 {
+			cause += "; also remove the setting from " + strings.Join(files, " and ") + ", which may override it"
+		}
+		return &Closure{cause, fmt.Sprintf(`printf '%%s\n' %s | sudo tee -a %s && sudo sysctl -p %[2]s`,
+			strings.Join(on, " "), file)}
+	}
+	if read("proc/sys/kernel/apparmor_restrict_unprivileged_userns") == "1" ||
+		errors.Is(err, userns.ErrNoRights) && read("sys/module/apparmor/parameters/enabled") == "Y" {
+		return &Closure{
+			"AppArmor gives accounts no rights in them, unless " + program + " has a profile",
+			"echo '" + appArmorProfile(program) + "' | sudo tee /etc/apparmor.d/meshswarm && " +
+				"sudo apparmor_parser -r /etc/apparmor.d/meshswarm",
+		}
+	}
+	return &Closure{Cause: err.Error()}
+}
+
+// settingFiles returns the administrator's files that set one of some sysctls to 0.
+func settingFiles(root fs.FS, names []string) (found []string) {
+	sets := regexp.MustCompile(`(?m)^\s*-?(` + strings.Join(names, "|") + `)\s*=\s*0\s*$`) // a dot may be a slash
+	files, _ := fs.Glob(root, "etc/sysctl.d/*.conf")
+	for _, file := range append(files, "etc/sysctl.conf") {
+		if text, _ := fs.ReadFile(root, file); sets.Match(text) {
+			found = append(found, "/"+file)
+		}
+	}
+	return found
+}
+
+// appArmorProfile is a profile that lets a program use user namespaces, and restricts nothing. What the program
+// executes keeps the profile, unless it has one of its own: so it also holds for the copies in the built-in engine's
+// folder. The second name is the one that a new program has during an upgrade.
+func appArmorProfile(program string) string {
+	dir, name := filepath.Split(program)
+	if strings.HasPrefix(name, ".meshswarm.") { // `node add` has not installed it yet
+		name = "meshswarm"
+	}
+	return fmt.Sprintf(`abi <abi/4.0>, profile meshswarm "%s{%s,.meshswarm.*}" flags=(unconfined) { userns, }`,
+		dir, name)
+}
