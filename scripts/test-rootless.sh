@@ -3,7 +3,7 @@
 #
 #   scripts/test-rootless.sh builtin [ARG…]   without a container engine: the nodes run the containers
 #   scripts/test-rootless.sh gvisor [ARG…]    the same with gVisor, for the main job and volumes
-#   scripts/test-rootless.sh closed [ARG…]    the same under a seccomp filter that refuses namespaces and mounts
+#   scripts/test-rootless.sh closed [ARG…]    the main job, networks and volumes under a filter that refuses namespaces
 #   scripts/test-rootless.sh docker [ARG…]    the main job with a rootless Docker; swarms that also have other engines
 #
 # Arguments are for go test, for example -run NAME. MESHSWARM_TEST_BINARY replaces bin/meshswarm.
@@ -32,7 +32,7 @@ shift || true
 case $kind in
 builtin) tests=(-skip "^Test($elsewhere)\$") ;;
 gvisor) areas=(traffic volumes) tests=(-run '^Test(MainJob|Volumes)$') runtime=builtin ;;
-closed) areas=(traffic) tests=(-run TestMainJob) refuse=namespaces ;;
+closed) areas=(traffic network volumes) tests=(-p 1 -run '^Test(MainJob|Network|Volumes)$') refuse=namespaces ;;
 docker) areas=(engines traffic) tests=(-run 'TestMainJob|TestPodman|TestMixedSwarm') ;;
 *) sed -n '2,10s/^# \{0,1\}//p' "$0" >&2; exit 2 ;;
 esac

@@ -163,7 +163,8 @@ wait $!
 stage go-install scripts/test-go-install.sh -json &
 stage rootless-docker scripts/test-rootless.sh docker -json
 wait
-# Alone: the demo's nodes detect failures in seconds, and the release's load needs both processors.
+# Alone: the demo's nodes detect failures in seconds, and the load of the main job needs both processors.
+stage closed scripts/test-rootless.sh closed -json
 stage demo env CI=true scripts/demo.sh
 stage dist scripts/test-dist.sh
 report
