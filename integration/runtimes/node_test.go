@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/integration/internal/closed"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
 
@@ -50,9 +51,12 @@ func startNode(t *testing.T, k kind, number int, archive string) node {
 	case gvisor:
 		flags = []string{"--runtime", "builtin", "--oci-runtime", "builtin"}
 	case plain:
-		flags = []string{"--runtime", "builtin", "--oci-runtime", "gvisor-landlock"}
+		flags = []string{"--runtime", "builtin"}
 	}
 	n := node{create(t, l), k}
+	if k == plain {
+		n.Under = closed.Args(closed.Namespaces)
+	}
 	n.Up(t, append(flags, "--listen-addr", lab.Addr(number), "--publish-addr", lab.Addr(number))...)
 	n.Do(t, "swarm", "update", "--dispatcher-heartbeat", "1m") // no task is replaced because the machine is busy
 	loaded := n.docker(t, "load", "--quiet", "--input", archive)
