@@ -20,7 +20,6 @@ type restricted struct {
 
 func newRestricted(t *testing.T, create func(testing.TB, *lab.Lab) *lab.SoleNode) restricted {
 	t.Helper()
-	lab.OnlyOnce(t)
 	return restricted{create(t, &lab.Lab{Binary: lab.Binary(t)}), t}
 }
 
