@@ -78,12 +78,17 @@ func contains(t *testing.T, text, want string) {
 // programOf02 returns the path of version 0.2.
 func programOf02(t *testing.T) string {
 	t.Helper()
-	path, err := filepath.Abs("bin/released/6208dae/meshswarm")
+	return releasedProgram(t, "6208dae")
+}
+
+func releasedProgram(t *testing.T, commit string) string {
+	t.Helper()
+	path, err := filepath.Abs("bin/released/" + commit + "/meshswarm")
 	if err == nil {
 		_, err = os.Stat(path)
 	}
 	if err != nil {
-		skiptest.Lacks(t, "no program of 0.2 (scripts/released.sh builds it): %v", err)
+		skiptest.Lacks(t, "no program of %s (scripts/released.sh builds it): %v", commit, err)
 	}
 	return path
 }
@@ -128,7 +133,7 @@ func TestRuntimeOfReleasedNode(t *testing.T) {
 	contains(t, n.Do(t, "service", "update", "--force", "db"), "in gVisor stop first")
 	n.await(t, "db", "gvisor clean gvisor")
 	lab.Eventually(t, time.Minute, "a command beside the new task, whose locks hold", func() error {
-		if out, err := n.Run("-H", n.Host, "service", "run", "db", "true"); err != nil {
+		if out, err := n.Run("-H", n.Host, "run", "-T", "db", "true"); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
 		return nil
