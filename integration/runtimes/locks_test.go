@@ -95,3 +95,10 @@ func contendWithMachine(t *testing.T, n node) string {
 	lab.Eventually(t, patience, "the end of the container's locks", func() error { return errors.Join(try(theirs, 0)) })
 	return c.result()
 }
+
+// appendAtOnce lets two containers write to one log.
+func appendAtOnce(t *testing.T, n node) string {
+	line := n.fill(t, "--workdir /data -v VOLUME:/data {probe} ")
+	n.start(t, line+"write:a await:b append:log:15000 write:done")
+	return n.start(t, line+"write:b await:a append:log:15000 await:done count:log").result()
+}

@@ -26,6 +26,7 @@ var sharingProbes = []probe{
 		run: run("-v VOLUME:/data {probe} fcntl:/data/a fcntl:/data/a flock:/data/a child:fcntl:/data/a " +
 			"child:holder:/data/a ofd:/data/a read:/data/a child:fcntl:/data/a child:fcntl:/data/a " +
 			"fcntl:/data/b:shared ofd:/data/b:shared fcntl:/data/b flock:/data/a close flock:/data/a")},
+	{name: "two appenders", run: appendAtOnce, want: "written; 30000"},
 	{name: "shared mapping", run: shareMapping, want: "1; written / mapped; 2"},
 	{name: "inotify", run: changeFromOutside, want: "watching; theirs mine",
 		differs: map[kind]difference{gvisor: {"watching; mine", ownKernel}}},

@@ -113,3 +113,20 @@ func child(args ...string) (string, error) {
 	out, err := exec.Command("/probe", strings.Join(args, ":")).Output()
 	return strings.TrimSpace(string(out)), err
 }
+
+// append:PATH:N adds N empty lines to a file with O_APPEND, by write and writev in turn.
+func appendLines(args ...string) (string, error) {
+	fd, err := unix.Open(args[0], unix.O_WRONLY|unix.O_CREAT|unix.O_APPEND, 0o666)
+	for i := 0; i < number(args[1]) && err == nil; i += 3 {
+		if _, err = unix.Write(fd, []byte("\n")); err == nil {
+			_, err = unix.Writev(fd, [][]byte{{'\n'}, {'\n'}})
+		}
+	}
+	return "", err
+}
+
+// count:PATH prints the number of lines in a file.
+func count(args ...string) (string, error) {
+	text, err := os.ReadFile(args[0])
+	return fmt.Sprint(strings.Count(string(text), "\n")), err
+}

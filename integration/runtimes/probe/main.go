@@ -22,6 +22,7 @@ var steps = map[string]step{
 	"fill": fill, "map": mapFile, "peek": peek, "poke": poke, "watch": watch, "tty": tty, "stdout": stdout,
 	// locks.go
 	"flock": flock, "fcntl": fcntl, "ofd": ofd, "holder": holder, "close": closeLocked, "child": child,
+	"append": appendLines, "count": count,
 	// process.go
 	"pid": pid, "exec": execute, "orphans": orphans, "signals": signals, "hang": hang, "ended": ended,
 	"limit": limit, "memory": memory, "allocate": allocate, "loopback": loopback, "digest": digest, "need": need,

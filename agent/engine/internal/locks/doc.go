@@ -14,5 +14,8 @@
 // A call that waits for a lock of the same container sleeps in gVisor's queue. One that waits for another holder has a
 // thread that makes the same blocking call on the machine. All state of a table is guarded by gVisor's mutex for it.
 //
+// Programs that share a log rely on another lock, which Linux holds during a write with O_APPEND. So the machine makes
+// these writes, too (append.go).
+//
 // Deadlocks are not detected, and execve releases POSIX locks: gVisor does both differently from Linux.
 package locks

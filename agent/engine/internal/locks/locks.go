@@ -10,7 +10,7 @@ import (
 	"gvisor.dev/gvisor/pkg/sentry/vfs"
 )
 
-// Share replaces flock and fcntl in gVisor's table of system calls. Call it once, before the sentry boots.
+// Share replaces flock, fcntl, write and writev in gVisor's table of system calls. Call it once, before the sentry boots.
 func Share() {
 	for _, calls := range kernel.SyscallTables() {
 		replace(calls, unix.SYS_FLOCK, flock, func(operation int32) bool {
@@ -20,6 +20,8 @@ func Share() {
 			return command >= linux.F_GETLK && command <= linux.F_SETLKW ||
 				command >= linux.F_OFD_GETLK && command <= linux.F_OFD_SETLKW
 		})
+		replaceWrite(calls, unix.SYS_WRITE)
+		replaceWrite(calls, unix.SYS_WRITEV)
 		calls.Init()
 	}
 }
