@@ -133,7 +133,7 @@ func TestRuntimeOfReleasedNode(t *testing.T) {
 	contains(t, n.Do(t, "service", "update", "--force", "db"), "in gVisor stop first")
 	n.await(t, "db", "gvisor clean gvisor")
 	lab.Eventually(t, time.Minute, "a command beside the new task, whose locks hold", func() error {
-		if out, err := n.Run("-H", n.Host, "run", "-T", "db", "true"); err != nil {
+		if out, err := n.Run("-H", n.Host, "run", "-T", "db", "sh", "-c", ":"); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
 		return nil
