@@ -19,18 +19,21 @@ import (
 func TestSharedDatabases(t *testing.T) {
 	skiptest.Long(t)
 	lab.AsRoot(t, "start a node of another account")
-	n := startNode(t, gvisor, 1, applicationImages(t, "sqlite", "mariadb"))
-	for _, mode := range []string{"delete", "wal"} {
-		t.Run("SQLite in mode "+mode, func(t *testing.T) {
-			t.Parallel()
-			line := n.fill(t, "--user worker --entrypoint /app -v VOLUME:/data {sqlite} ")
-			created := n.start(t, line+"create "+mode).result()
-			a, b := n.start(t, line+"write a b"), n.start(t, line+"write b a")
-			got := created + a.result() + b.result() + "; " + n.start(t, line+"check").result()
-			if want := mode + "; " + mode + "; 600; ok"; got != want {
-				t.Errorf("the mode, the rows and the integrity of the file: %q, want %q", got, want)
-			}
-		})
+	archive := applicationImages(t, "sqlite", "mariadb")
+	n := startNode(t, gvisor, 1, archive)
+	for name, n := range map[string]node{"our gofer": n, "directfs": startNode(t, native, 2, archive)} {
+		for _, mode := range []string{"delete", "wal"} {
+			t.Run("SQLite/"+name+"/"+mode, func(t *testing.T) {
+				t.Parallel()
+				line := n.fill(t, "--runtime runsc --entrypoint /app -v VOLUME:/data {sqlite} ")
+				created := n.start(t, line+"create "+mode).result()
+				a, b := n.start(t, line+"write a b"), n.start(t, line+"write b a")
+				got := created + a.result() + b.result() + "; " + n.start(t, line+"check").result()
+				if want := mode + "; " + mode + "; 600; ok"; got != want {
+					t.Errorf("the mode, the rows and the integrity of the file: %q, want %q", got, want)
+				}
+			})
+		}
 	}
 	t.Run("MariaDB", func(t *testing.T) {
 		t.Parallel()

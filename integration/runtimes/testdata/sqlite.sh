@@ -2,7 +2,7 @@
 # Changes its user with runuser. Two services run this with one volume.
 set -e
 if [ "$(id -u)" = 0 ]; then
-  [ "$1" != serve ] || chown worker: /data
+  case $1 in serve | create) chown worker: /data ;; esac
   exec /sbin/runuser -u worker -- "$0" "$@"
 fi
 sql() { sqlite3 -bail -cmd '.timeout 120000' /data/db "$@"; }
