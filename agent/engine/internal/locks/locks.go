@@ -10,7 +10,8 @@ import (
 	"gvisor.dev/gvisor/pkg/sentry/vfs"
 )
 
-// Share replaces flock, fcntl, write and writev in gVisor's table of system calls. Call it once, before the sentry boots.
+// Share replaces flock, fcntl, write and writev in gVisor's table of system calls. Call it once, before the sentry
+// boots.
 func Share() {
 	for _, calls := range kernel.SyscallTables() {
 		replace(calls, unix.SYS_FLOCK, flock, func(operation int32) bool {
