@@ -44,8 +44,8 @@ type Request struct {
 	// Namespace is the file of a mount namespace, whose root is used instead: the process that Root belongs to may have
 	// changed its own. Version 0.2 knows only Root.
 	Namespace string `json:"namespace,omitempty"`
-	// Beneath: the process has no right to change its root, and only works beneath Root. That is for Stat, Read and
-	// Write, in a directory that no container can change meanwhile.
+	// Beneath: the process has no right to change its root, and only works beneath Root. That is for Stat, Read,
+	// Write and Size, in a directory that no container can change meanwhile.
 	Beneath bool `json:"beneath,omitempty"`
 	// Exclude are patterns of files below Path that Read leaves out.
 	Exclude []string `json:"exclude,omitempty"`
@@ -136,7 +136,7 @@ func (r Request) run(in io.Reader, out io.Writer) error {
 	name := path.Join("/", r.Path)
 	if r.Beneath {
 		within, err := FollowLinks(os.DirFS(r.Root), name)
-		if err != nil || r.Do != Stat && r.Do != Read && r.Do != Write {
+		if err != nil || r.Do != Stat && r.Do != Read && r.Do != Write && r.Do != Size {
 			return cmp.Or(err, fmt.Errorf("the request %q needs a user namespace", r.Do))
 		}
 		name, o.NoLchown = path.Join(r.Root, within), os.Getuid() != 0
@@ -169,7 +169,7 @@ func (r Request) run(in io.Reader, out io.Writer) error {
 	case Capabilities:
 		return capabilities(in, out)
 	case Size:
-		size, _ := SizeOf("/")
+		size, _ := SizeOf(name)
 		return json.NewEncoder(out).Encode(size)
 	case Adopt:
 		return adopt(*r.Owner)

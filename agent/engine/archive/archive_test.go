@@ -1,7 +1,10 @@
 package archive
 
 import (
+	"errors"
 	"io/fs"
+	"os"
+	"strings"
 	"testing"
 	"testing/fstest"
 )
@@ -22,5 +25,19 @@ func TestFollowLinks(t *testing.T) {
 	}
 	if got, err := FollowLinks(root, "/loop/x"); err == nil {
 		t.Errorf("a loop leads to %s", got)
+	}
+}
+
+// The cache mounts of builds are measured like this, and one of unknown size is removed.
+func TestSizeBeneath(t *testing.T) {
+	root := t.TempDir()
+	err := errors.Join(os.Mkdir(root+"/d", 0o700), os.WriteFile(root+"/d/f", []byte("12345"), 0o600),
+		os.Symlink("/proc/self/exe", root+"/link"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var out strings.Builder
+	if err := (Request{Do: Size, Root: root, Beneath: true}).run(nil, &out); err != nil || out.String() != "5\n" {
+		t.Errorf("the size is %q, want 5: %v", out.String(), err)
 	}
 }
