@@ -203,12 +203,16 @@ func (v *volumes) adopt(name string, writer *owner, give func(dir string, users 
 		}
 	}
 	to := *cmp.Or(writer, x.Owner, &owner{})
-	if info, err := os.Stat(x.dir); err == nil && int(info.Sys().(*syscall.Stat_t).Uid) == os.Getuid() {
+	givenAway := func() bool {
+		info, err := os.Stat(x.dir)
+		return err == nil && int(info.Sys().(*syscall.Stat_t).Uid) != os.Getuid()
+	}
+	if exists(x.dir) && !givenAway() {
 		if err := give(x.dir, x.Users, to); err != nil {
 			return err
 		}
 	}
-	x.RealOwners, x.Owner = to.UID != 0, nil
+	x.RealOwners, x.Owner = to.UID != 0 || givenAway(), nil
 	return v.saveLocked(x)
 }
 

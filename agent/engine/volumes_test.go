@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // TestInterruptedVolumes: after a crash, a volume has no half copy of an image's files, and no half volume is left.
@@ -45,5 +47,28 @@ func TestInterruptedVolumes(t *testing.T) {
 	}
 	if err := again.fill(again.all["data"], half); err != nil || !again.all["data"].Filled {
 		t.Errorf("the next container does not fill the volume: %v", err)
+	}
+}
+
+// A volume whose folder has gone to a recorded owner needs the range of IDs, even if its container runs as root.
+func TestAdoptionForRoot(t *testing.T) {
+	if os.Getuid() != 0 {
+		skiptest.Lacks(t, "root, to give files away")
+	}
+	for recorded, want := range map[int]bool{0: false, 999: true} {
+		dir := t.TempDir()
+		v, err := openVolumes(dir, false, nil, slog.Default())
+		if err != nil {
+			t.Fatal(err)
+		}
+		x, err := v.use(t.Context(), "data", "", nil, nil, "container", false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		x.Owner = &owner{}
+		err = v.adopt("data", nil, func(dir string, _ []string, _ owner) error { return os.Chown(dir, recorded, 0) })
+		if got := hasRealOwners(dir); err != nil || got != want {
+			t.Errorf("the folder of user %d: real owners %t, want %t: %v", recorded, got, want, err)
+		}
 	}
 }
