@@ -97,9 +97,9 @@ func TestCloudMachines(t *testing.T) {
 	third.SwitchOn(t)
 	refusal(t, laptop, "meshswarm -H ssh://ada@node3 ps", "the node is not running: run `meshswarm node add`")
 	third.Root(t, rename+"; rm -r /home/ada/.local")
-	restrict(t, third, closed.Landlock)
+	restrict(t, third, closed.Namespaces)
 	awaitText(t, laptop, "meshswarm node ls --format '{{.Hostname}} {{.Status}}'", "node3 Down")
-	wantText(t, laptop.Must(t, add+"ada@node3"), "it replaces node node3",
+	wantText(t, laptop.Must(t, add+"ada@node3"), "it replaces node node3", "gvisor-landlock",
 		"node3 is Ready until its next reboot: it has joined as manager node3 at 192.0.2.3")
 	wantNodes(t, laptop, "node2", "node3", "ubuntu")
 	third.Must(t, ".local/bin/meshswarm boot on")
