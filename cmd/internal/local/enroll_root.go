@@ -39,6 +39,11 @@ func (e *enrolment) prepareMachine(ctx context.Context, isNew bool) error {
 	if !e.Sudo {
 		e.ForRoot = steps
 	} else if len(steps) > 0 {
+		for _, f := range found { // it says what the step changes about the machine's hardening
+			if slices.Contains(steps, enroll.RootStep{For: forNative, Command: f.Fix}) {
+				e.Notes = append(e.Notes, f.Check+": "+f.Found)
+			}
+		}
 		if err := e.runRootSteps(ctx, steps); err != nil {
 			return err
 		}
