@@ -108,7 +108,7 @@ func TestCloudMachines(t *testing.T) {
 	testRemoval(t, s)
 }
 
-// testRemoval removes all three managers. The first leads, has a volume, and loses its power halfway.
+// testRemoval removes all three managers. The first leads, has a volume, and its removal breaks off halfway.
 func testRemoval(t *testing.T, s *lab.Hosts) {
 	laptop, first := s.Laptop, s.Servers[0]
 	const remove = "meshswarm node rm ssh://ada@node1"
@@ -118,21 +118,15 @@ func testRemoval(t *testing.T, s *lab.Hosts) {
 		"manager active")
 	laptop.Must(t, "meshswarm volume move data --to node2")
 
-	// The first call is for the node's directory, and the second for the removal.
-	first.Root(t, shim("crontab", `[ -e ~/asked ] && touch ~/held && sleep 600; touch ~/asked; /usr/bin/crontab "$@"`))
-	cmd := laptop.Command(t.Context(), remove)
-	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	awaitText(t, first, "ls", "held")
-	first.SwitchOff()
-	if err := cmd.Wait(); err == nil {
+	// The first call finds the node's directory. The second comes when the swarm has removed the node.
+	first.Root(t, shim("crontab", `[ ! -e ~/asked ] || kill -9 $PPID; touch ~/asked; exec /usr/bin/crontab "$@"`))
+	out, err := laptop.Run(remove)
+	if wantText(t, out, "the same command goes on from here"); err == nil {
 		t.Error("the command has succeeded")
 	}
-	first.SwitchOn(t)
-	wantText(t, laptop.Must(t, remove), "node1: The node is removed.", "/meshswarm is removed.")
 	wantNodes(t, laptop, "node2", "node3")
+	first.Root(t, "rm /usr/local/bin/crontab")
+	wantText(t, laptop.Must(t, remove), "node1: The node is removed.", "/meshswarm is removed.")
 	if left := first.Must(t, "find .local ! -type d; ls .local/share; crontab -l 2>&- || true"); left != "" {
 		t.Errorf("the machine still has:\n%s", left)
 	}
