@@ -109,6 +109,20 @@ func TestClosedModes(t *testing.T) {
 	}
 }
 
+func TestFileSystemWithoutAttributes(t *testing.T) {
+	dir := t.TempDir()
+	if err := unix.Mount("ramfs", dir, "ramfs", 0, ""); err != nil {
+		skiptest.Lacks(t, "the right to mount: %v", err)
+	}
+	t.Cleanup(func() { check(unix.Unmount(dir, unix.MNT_DETACH)) })
+	k := start(t, dir, Config{UID: 7, GID: 7}, Mount{Volume: true}, true)
+	must(k.root.MkdirAt(ctx, "d", 0, 9, 9))
+	k.create("d/f", 0o4100, 9)
+	check(errors.Join(chown(k.at("d/f"), 8), setStat(k.at("d/f"), linux.Statx{Mask: unix.STATX_SIZE})))
+	equal(t, "directory", k.shown("d"), "7:7 0")
+	equal(t, "file", k.shown("d/f"), "7:7 100")
+}
+
 func TestXattrs(t *testing.T) {
 	k := start(t, tempDir(t), Config{}, Mount{}, true)
 	k.create("f", 0o400, 9)
