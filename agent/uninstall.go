@@ -117,13 +117,21 @@ type LastMembership struct {
 	Manager, Locked bool
 	// Managers and Nodes count those of a manager's swarm, with this one.
 	Managers, Nodes int
+	// Err is set if the node may be in a swarm, but its certificate is damaged or lost.
+	Err error
 }
 
 // ReadLastMembership reads it from a data directory. What cannot be read is zero.
 func ReadLastMembership(dataDir string) (m LastMembership) {
 	dir := filepath.Join(dataDir, datadir.Certs)
 	self, err := secrets.LoadPeer(dir)
-	if err != nil {
+	if errors.Is(err, fs.ErrNotExist) {
+		_, noRaft := os.Stat(filepath.Join(dataDir, datadir.Raft))
+		if _, none := os.Stat(filepath.Join(dataDir, datadir.Assignments)); none != nil && noRaft != nil {
+			return m
+		}
+	}
+	if m.Err = err; err != nil {
 		return m
 	}
 	m.SwarmID = self.SwarmID

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 )
 
 // Installation is what `node add` has left on a machine, for the time of one login.
@@ -16,11 +17,12 @@ type Installation struct {
 }
 
 // Visit logs in at an ssh address, with a private key if that is not "". Without dataDir it finds the node that starts
-// at boot, or else the default one. The caller closes the Installation.
-func Visit(ctx context.Context, url, key, dataDir string) (*Installation, error) {
+// at boot, or else the default one; force is that of Removal. The caller closes the Installation.
+func Visit(ctx context.Context, url, key, dataDir string, force bool) (*Installation, error) {
 	l, err := logIn(ctx, url, key, removeScript)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w. If the machine is gone, run `meshswarm node rm --force NODE` with its node's name",
+			err)
 	}
 	in := &Installation{login: l, dataDir: dataDir}
 	if l.installed == "" {
@@ -28,7 +30,7 @@ func Visit(ctx context.Context, url, key, dataDir string) (*Installation, error)
 	}
 	var result Result
 	if err = l.start(ctx, binary{sum: l.installed}); err == nil {
-		result, err = in.request(Removal{})
+		result, err = in.request(Removal{Force: force})
 	}
 	if err != nil {
 		l.close()

@@ -35,6 +35,8 @@ type Removal struct {
 	DataDir   string `json:"DataDir,omitempty"`
 	Uninstall bool   `json:"Uninstall,omitempty"`
 	Volumes   bool   `json:"Volumes,omitempty"`
+	// Force accepts a machine on which no node is found.
+	Force bool `json:"Force,omitempty"`
 }
 
 // Survey describes the node that a machine would get.

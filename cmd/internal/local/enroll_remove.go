@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
 )
 
 // bootDataDir finds the data directory in the result of bootStatus.
@@ -35,6 +37,13 @@ func answerRemoval(ctx context.Context, r enroll.Removal) (result enroll.Result,
 	}
 	if !r.Uninstall {
 		member := agent.ReadLastMembership(dir)
+		if member.NodeID == "" {
+			self, _ := os.Executable() // without it, only the socket shows another node
+			other := cmp.Or(nodeAt(ctx, command.AccountSocket(), dir), otherNode(self, dir, last))
+			if err := checkNoMember(r, dir, last, member, other); err != nil {
+				return result, err
+			}
+		}
 		return enroll.Result{NodeID: member.NodeID, MemberOf: member.SwarmID, More: true}, nil
 	}
 	var said strings.Builder
@@ -42,4 +51,35 @@ func answerRemoval(ctx context.Context, r enroll.Removal) (result enroll.Result,
 	err = uninstall(context.WithoutCancel(ctx), &command.Program{Out: &said, Err: &said}, dir, last,
 		removal{force: true, volumes: r.Volumes, delisted: true})
 	return enroll.Result{Notes: strings.FieldsFunc(said.String(), func(c rune) bool { return c == '\n' })}, err
+}
+
+// nodeAt describes the node that answers at a socket, unless it is the one of dir; "" if there is none.
+func nodeAt(ctx context.Context, socket, dir string) string {
+	node, err := command.DialHost("unix://" + socket)
+	if err != nil {
+		return ""
+	}
+	defer node.Close()
+	if its := dataDirOf(ctx, node); its != "" && its != dir {
+		return "the node of " + its
+	}
+	return ""
+}
+
+// checkNoMember refuses a machine on which no membership was found in dir, but which may be in a swarm nevertheless.
+// other describes another node on it.
+func checkNoMember(r enroll.Removal, dir string, last datadir.Owner, member agent.LastMembership, other string) error {
+	switch {
+	case member.Err != nil:
+		return fmt.Errorf("its membership cannot be read, so the swarm may need it: %w. To give it up, run `meshswarm "+
+			"node rm --force NODE` with its node's name; then delete %s there, and run `meshswarm uninstall "+
+			"--data-dir %s` there", member.Err, filepath.Join(dir, "certificates"), output.ShellWord(dir))
+	case other != "" && (r.DataDir == "" || last.Socket == ""):
+		return fmt.Errorf("%s holds no member of a swarm, but the machine has %s: name the data directory of the node "+
+			"to remove with --data-dir", dir, other)
+	case last.Socket == "" && !r.Force:
+		return fmt.Errorf("there is no node in %s: name its data directory with --data-dir, or if the machine has no "+
+			"node, add --force to remove only the binary", dir)
+	}
+	return nil
 }

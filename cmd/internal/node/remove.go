@@ -84,9 +84,9 @@ func (r *removing) removeMachine(ctx context.Context, arg string) error {
 	if err != nil {
 		return err
 	}
-	there, err := enroll.Visit(ctx, url, r.key, r.dataDir)
+	there, err := enroll.Visit(ctx, url, r.key, r.dataDir, r.force)
 	if err != nil {
-		return fmt.Errorf("%w. If the machine is gone, run `meshswarm node rm --force NODE` with its node's name", err)
+		return err
 	}
 	defer there.Close()
 	if there.NodeID != "" {
