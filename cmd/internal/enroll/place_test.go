@@ -2,13 +2,19 @@ package enroll
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
+	"io"
 	"net/netip"
+	"os"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -145,6 +151,35 @@ func TestOnlyCopies(t *testing.T) {
 	} {
 		if got := strings.Join(onlyCopies("n", c.volumes, c.stats), ", "); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+// The node that a reinstalled machine had is removed only if no data goes with it.
+func TestReplace(t *testing.T) {
+	for holder, want := range map[string]string{"old": "has the only copy of volume data", "other": "<nil>"} {
+		dir := t.TempDir()
+		volumes := `{"Volumes":[{"Name":"data","NodeID":"` + holder + `","Away":true}]}`
+		if err := errors.Join(os.MkdirAll(dir+"/GET/meshswarm", 0o700), os.MkdirAll(dir+"/DELETE/nodes", 0o700),
+			os.WriteFile(dir+"/DELETE/nodes/old.json", nil, 0o600),
+			os.WriteFile(dir+"/GET"+ownapi.PathStats+".json", []byte("{}"), 0o600),
+			os.WriteFile(dir+"/GET"+ownapi.PathVolumes+".json", []byte(volumes), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		server, err := nodetest.Start(dir+"/s", dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer server.Stop()
+		a := adding{Program: &command.Program{Out: io.Discard, Err: io.Discard}}
+		if a.swarm, err = command.DialHost("unix://" + dir + "/s"); err != nil {
+			t.Fatal(err)
+		}
+		defer a.swarm.Close()
+		err = a.replace(t.Context(), machine{name: "web"}, swarm.Node{ID: "old"})
+		removed := strings.Contains(string(server.Take()), "DELETE")
+		if !strings.Contains(fmt.Sprint(err), want) || removed != (err == nil) {
+			t.Errorf("a volume on %s: removed %t, %v", holder, removed, err)
 		}
 	}
 }

@@ -5,6 +5,9 @@ import (
 	"testing"
 
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
 
 func TestCheckDispensable(t *testing.T) {
@@ -27,6 +30,17 @@ func TestCheckDispensable(t *testing.T) {
 		err := checkDispensable(nodes, nodes[0], c.force)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+func TestFlagsNeedMachine(t *testing.T) {
+	for _, flag := range []string{"--volumes", "--data-dir=/srv", "--identity=key"} {
+		p := &command.Program{Host: "unix://" + t.TempDir() + "/s"}
+		app := cli.App{Commands: []*cli.Command{removeCommand(p)}, ExitErrHandler: func(*cli.Context, error) {}}
+		err := app.Run([]string{"node", "rm", flag, "web"})
+		if err == nil || !strings.Contains(err.Error(), "need a machine") {
+			t.Errorf("%s: %v", flag, err)
 		}
 	}
 }
