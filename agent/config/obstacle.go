@@ -30,7 +30,8 @@ func (o Obstacle) String() string {
 func (c RuntimeChoice) Explain(err error, check func(string) error) Obstacle {
 	const maxCause = 430 // with the remedy it fits into a node's facts
 	o := Obstacle{Cause: err.Error()}
-	if !errors.Is(err, engine.ErrNoExec) && !errors.Is(err, engine.ErrRealUsers) {
+	if !errors.Is(err, engine.ErrNoExec) && !errors.Is(err, engine.ErrRealUsers) &&
+		!errors.Is(err, engine.ErrNoProcess) {
 		switch other, against := firstRuntime(check); {
 		case other == "" && c.Runtime == "": // the engine itself has only tried gVisor
 			o.Cause = against

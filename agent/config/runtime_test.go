@@ -145,6 +145,7 @@ func TestExplain(t *testing.T) {
 		},
 		"one can run now": {"", "native builtin", closed, Obstacle{"closed", "gvisor-landlock"}},
 		"noexec":          {"builtin", "", engine.ErrNoExec, Obstacle{engine.ErrNoExec.Error(), ""}},
+		"no process":      {"builtin", "", engine.ErrNoProcess, Obstacle{engine.ErrNoProcess.Error(), ""}},
 		"newuidmap":       {"native", "native builtin", engine.ErrRealUsers, Obstacle{engine.ErrRealUsers.Error(), ""}},
 	} {
 		if got := (RuntimeChoice{Runtime: c.runtime}).Explain(c.err, without(c.cannot)); got != c.want {

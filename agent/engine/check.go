@@ -21,6 +21,8 @@ import (
 var (
 	// ErrNoExec is wrapped by the error of CheckDir.
 	ErrNoExec = errors.New("programs cannot be executed in the data directory")
+	// ErrNoProcess is wrapped by the error of Engine.Obstacle while the machine has no room for another process.
+	ErrNoProcess = errors.New("no process can be started at the moment")
 	// ErrRealUsers is wrapped by the error of Check for an engine that has had a range of user IDs and lacks it now.
 	ErrRealUsers = errors.New("this node's files belong to a range of user IDs, so it keeps real users")
 )
@@ -54,15 +56,27 @@ func (e *Engine) checkProgram() error {
 	if !RunsFromDir(e.cfg.Runtime) {
 		return nil
 	}
-	err := userns.Idle(e.program).Run()
+	said, err := userns.Idle(e.program).CombinedOutput()
 	// A child that was forked while the copy was written has it open until its own exec.
 	for tries := 0; errors.Is(err, unix.ETXTBSY) && tries < 100; tries++ {
 		time.Sleep(10 * time.Millisecond)
-		err = userns.Idle(e.program).Run()
+		said, err = userns.Idle(e.program).CombinedOutput()
 	}
+	return e.programError(err, string(said))
+}
+
+// programError gives the cause and the remedy for the result of checkProgram's process, which has said something.
+func (e *Engine) programError(err error, said string) error {
 	switch {
 	case err == nil:
 		return nil
+	case errors.Is(err, unix.EAGAIN), strings.Contains(said, "failed to create new OS thread"):
+		return fmt.Errorf("%w (%v): end some processes, or raise their limit (ulimit -u, or TasksMax of systemd)",
+			ErrNoProcess, err)
+	case errors.Is(err, unix.ENOMEM):
+		return fmt.Errorf("%w (%v): free some memory", ErrNoProcess, err)
+	case errors.Is(err, unix.EMFILE), errors.Is(err, unix.ENFILE):
+		return fmt.Errorf("%w (%v): raise the limit on open files (ulimit -n, or fs.file-max)", ErrNoProcess, err)
 	case errors.Is(err, os.ErrPermission):
 		return cmp.Or(CheckDir(e.cfg.Dir), fmt.Errorf("%w (%v): choose a --data-dir where the machine's rules, such "+
 			"as SELinux or fapolicyd, allow that", ErrNoExec, err))
