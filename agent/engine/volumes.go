@@ -212,8 +212,22 @@ func (v *volumes) adopt(name string, writer *owner, give func(dir string, users 
 			return err
 		}
 	}
-	x.RealOwners, x.Owner = to.UID != 0 || givenAway(), nil
+	x.RealOwners, x.Owner = to.UID != 0 || hasOthersFiles(x.dir), nil
 	return v.saveLocked(x)
+}
+
+// hasOthersFiles reports whether a folder has anything that is not the account's, or that the account cannot look into.
+func hasOthersFiles(dir string) (found bool) {
+	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		if found = err != nil || int(info.Sys().(*syscall.Stat_t).Uid) != os.Getuid(); found {
+			return filepath.SkipAll
+		}
+		return nil
+	})
+	return found
 }
 
 // noteOwner records whom a container sees as the owner of the files in its volumes.

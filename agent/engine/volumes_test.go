@@ -50,12 +50,12 @@ func TestInterruptedVolumes(t *testing.T) {
 	}
 }
 
-// A volume whose folder has gone to a recorded owner needs the range of IDs, even if its container runs as root.
+// A volume of which anything has gone to a recorded owner needs the range of IDs, even if its container runs as root.
 func TestAdoptionForRoot(t *testing.T) {
 	if os.Getuid() != 0 {
 		skiptest.Lacks(t, "root, to give files away")
 	}
-	for recorded, want := range map[int]bool{0: false, 999: true} {
+	for given, want := range map[string]bool{"": false, ".": true, "a/b": true} {
 		dir := t.TempDir()
 		v, err := openVolumes(dir, false, nil, slog.Default())
 		if err != nil {
@@ -66,9 +66,14 @@ func TestAdoptionForRoot(t *testing.T) {
 			t.Fatal(err)
 		}
 		x.Owner = &owner{}
-		err = v.adopt("data", nil, func(dir string, _ []string, _ owner) error { return os.Chown(dir, recorded, 0) })
+		err = v.adopt("data", nil, func(dir string, _ []string, _ owner) error {
+			if err := os.MkdirAll(filepath.Join(dir, "a/b"), 0o700); err != nil || given == "" {
+				return err
+			}
+			return os.Chown(filepath.Join(dir, given), 999, 0)
+		})
 		if got := hasRealOwners(dir); err != nil || got != want {
-			t.Errorf("the folder of user %d: real owners %t, want %t: %v", recorded, got, want, err)
+			t.Errorf("%q is given away: real owners %t, want %t: %v", given, got, want, err)
 		}
 	}
 }
