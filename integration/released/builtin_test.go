@@ -237,6 +237,13 @@ func (n *node) testPeople(t *testing.T) {
 		}
 		return
 	}
+	// A manager opens the port for people up to a second after it is ready.
+	lab.Eventually(t, time.Minute, "the port for people", func() error {
+		if out, err := lab.Command(n.program, nil, "--host", n.folder.AccessFiles["ada"], "service", "ls"); err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	})
 	for _, c := range []struct {
 		person, command, want string
 		refused               bool
