@@ -3,6 +3,8 @@ package local
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 )
 
@@ -55,4 +57,22 @@ func (c cron) status(ctx context.Context) string {
 			strings.TrimSuffix(own, " "+bootMark)
 	}
 	return ""
+}
+
+// cronMayRun is false if the processes in proc show that nothing reads crontabs. The command works nevertheless.
+func cronMayRun(ctx context.Context, s systemd, proc string) bool {
+	if _, err := os.ReadFile(proc + "/1/comm"); err != nil { // those of other accounts are hidden
+		return true
+	}
+	names, _ := filepath.Glob(proc + "/[0-9]*/comm")
+	for _, path := range names {
+		if name, _ := os.ReadFile(path); strings.HasSuffix(strings.TrimRight(string(name), "d\n"), "cron") {
+			return true
+		}
+	}
+	if !s.booted {
+		return false
+	}
+	_, err := runTool(ctx, "", "systemctl", "--quiet", "is-active", "cron.target") // systemd-cron has no daemon
+	return err == nil
 }

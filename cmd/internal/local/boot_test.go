@@ -41,3 +41,23 @@ func TestBootRefusals(t *testing.T) {
 		})
 	}
 }
+
+func TestCronMayRun(t *testing.T) {
+	for _, c := range []struct {
+		processes map[string]string
+		want      bool
+	}{
+		{map[string]string{"1": "init", "7": "cron"}, true},
+		{map[string]string{"1": "init", "7": "crond"}, true},
+		{map[string]string{"1": "init", "7": "crontab", "8": "sshd"}, false},
+		{map[string]string{"7": "sh"}, true}, // hidepid
+	} {
+		proc := t.TempDir()
+		for pid, name := range c.processes {
+			writeFile(t, filepath.Join(proc, pid, "comm"), name+"\n")
+		}
+		if got := cronMayRun(t.Context(), systemd{}, proc); got != c.want {
+			t.Errorf("%v: %t", c.processes, got)
+		}
+	}
+}

@@ -49,6 +49,8 @@ func (e *enrolment) startNode(ctx context.Context, runs bool) (err error) {
 	}
 	if _, err := e.command(ctx, "boot", "on", "--data-dir", e.o.DataDir); err != nil {
 		e.NoBoot = whyNoBoot(ctx, s, err)
+	} else if !cronMayRun(ctx, s, "/proc") && (cron{}).status(ctx) != "" {
+		e.NoBoot = "only cron would start it, and no cron daemon runs: enable that, and run this command again"
 	}
 	if e.Known && runs && !e.Restarted {
 		return nil

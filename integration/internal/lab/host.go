@@ -72,7 +72,8 @@ cd $1 && sha256sum $3 >SHA256SUMS
 `
 
 // bootHost is a host's first process. The arguments are its disk and its name. By ignoring SIGCHLD it leaves no
-// zombies. The kernel is shared, so `sysctl --system` must find none of this machine's settings.
+// zombies. The kernel is shared, so `sysctl --system` must find none of this machine's settings. It has the name of
+// cron's daemon, for which SwitchOn stands in.
 const bootHost = `
 mount -t proc proc /proc
 mount -t tmpfs -o mode=755 run /run
@@ -91,8 +92,9 @@ install -d -m 700 -o ada /run/user/` + hostAccount + `
 echo $2 >/proc/sys/kernel/hostname
 [ $2 = laptop ] || prlimit --nofile=1024: /usr/sbin/sshd -E /var/log/sshd
 until [ $2 = laptop ] || ss -Hltn sport 22 | grep -q .; do sleep 0.01; done
+ln -s "$(command -v cat)" /run/cron
 echo booted
-exec env --ignore-signal=CHLD cat
+exec env --ignore-signal=CHLD /run/cron
 `
 
 // NewHosts returns n running servers and a laptop. It needs root.
