@@ -23,11 +23,13 @@ ip address add 10.99.0.1/24 dev here && ip link set here up
 other sh -c 'ip address add 10.99.0.2/24 dev there && ip link set there up && ip link set lo up'
 
 # Ubuntu's kernel puts a process without a profile into one without capabilities when it makes a user namespace. Others
-# cannot, so here the account's commands begin in such a profile. sudo and what has a profile of its own leave it.
+# cannot, so here the account's commands begin in such a profile, with only the capability to make the namespaces. sudo
+# and what has a profile of its own leave it.
 apparmor_parser -r <<'END'
 abi <abi/4.0>,
 profile account flags=(attach_disconnected) {
 	network, signal, ptrace, unix, dbus, mount, umount, pivot_root, mqueue, io_uring, userns,
+	capability sys_admin,
 	/{,**} rwlkm,
 	/** pix,
 	/usr/bin/sudo ux,
