@@ -84,6 +84,13 @@ func (e *Engine) withoutNamespaces(c *ctr, s *shim.Spec) error {
 		if s.Args[0] != copierCommand {
 			s.Args = slices.Insert(s.Args, 1, sandbox.PairsArg)
 		}
+		for _, m := range c.Mounts {
+			if m.RW {
+				s.Plain.Write = append(s.Plain.Write, m.Source)
+			} else {
+				s.Plain.Read = append(s.Plain.Read, m.Source)
+			}
+		}
 		return nil
 	}
 	box, err := e.networkOwner(c)

@@ -246,7 +246,8 @@ func (s *step) connect(ctx context.Context, g *errgroup.Group) (err error) {
 	}
 	spec := shim.Spec{Args: []string{"sandbox", box.dir}, Build: true}
 	if s.e.plain() {
-		spec.Args, spec.Plain, s.c.sandbox = slices.Insert(spec.Args, 1, sandbox.PairsArg), &shim.Plain{}, box.dir
+		spec.Args, s.c.sandbox = slices.Insert(spec.Args, 1, sandbox.PairsArg), box.dir
+		spec.Plain = &shim.Plain{Write: []string{box.dir}, Unconfined: s.e.cfg.Runtime == UnconfinedRuntime}
 	}
 	if err := cmp.Or(
 		os.Mkdir(box.dir, 0o700),

@@ -237,7 +237,9 @@ func (s *shim) command() (*exec.Cmd, *native.Config, error) {
 	if s.spec.State != "" {
 		cmd.Env = append(os.Environ(), "GOGC=off") // gVisor's processes turn it on when they have started
 	}
-	if s.spec.Native == nil {
+	if s.spec.Plain != nil && len(s.spec.Runtime) == 0 {
+		return cmd, nil, s.spec.Plain.confine(cmd)
+	} else if s.spec.Native == nil {
 		return cmd, nil, nil
 	}
 	bundle, err := ReadBundle(s.dir)

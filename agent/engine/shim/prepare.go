@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/agent/engine/internal/confine"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/supervisor"
 	"github.com/meshswarm/meshswarm/agent/userns"
@@ -59,6 +60,20 @@ func (s *shim) prepare() error {
 		return nil
 	}
 	return s.prepareNative()
+}
+
+// confine puts a sandbox, or the copier of volumes, under Landlock. Root's keeps what it takes to restore any file.
+func (p *Plain) confine(cmd *exec.Cmd) error {
+	if p.Unconfined {
+		return nil
+	}
+	rules, err := confine.New(false)
+	if err != nil {
+		return err
+	}
+	defer rules.Wrap(cmd, confine.Owners|1<<unix.CAP_MKNOD|1<<unix.CAP_SETFCAP)
+	return errors.Join(rules.AllowProgram(cmd.Path), rules.AllowPaths(confine.Read, p.Read...),
+		rules.AllowPaths(confine.Write|confine.MakeDevices, p.Write...))
 }
 
 // setSysctls changes the namespaces of the calling thread.

@@ -108,6 +108,9 @@ type Spec struct {
 type Plain struct {
 	// Sandbox is the folder of the sandbox that has its networks; empty: it has the machine's, or only loopback.
 	Sandbox string `json:"sandbox,omitempty"`
+	// Read and Write are the folders that a program may reach which runs directly.
+	Read  []string `json:"read,omitempty"`
+	Write []string `json:"write,omitempty"`
 	// Unconfined: its processes run without Landlock.
 	Unconfined bool `json:"unconfined,omitempty"`
 }

@@ -53,8 +53,9 @@ const (
 	// Execute includes Read.
 	Execute = Read | unix.LANDLOCK_ACCESS_FS_EXECUTE
 	// Write includes Read. It makes no devices.
-	Write = (unix.LANDLOCK_ACCESS_FS_TRUNCATE<<1 - 1 | Read) &^ (unix.LANDLOCK_ACCESS_FS_EXECUTE |
-		unix.LANDLOCK_ACCESS_FS_MAKE_CHAR | unix.LANDLOCK_ACCESS_FS_MAKE_BLOCK)
+	Write = (unix.LANDLOCK_ACCESS_FS_TRUNCATE<<1 - 1 | Read) &^ (unix.LANDLOCK_ACCESS_FS_EXECUTE | MakeDevices)
+	// MakeDevices takes a capability besides.
+	MakeDevices Access = unix.LANDLOCK_ACCESS_FS_MAKE_CHAR | unix.LANDLOCK_ACCESS_FS_MAKE_BLOCK
 
 	resolveUnix = unix.LANDLOCK_ACCESS_FS_RESOLVE_UNIX
 	ofFiles     = unix.LANDLOCK_ACCESS_FS_EXECUTE | unix.LANDLOCK_ACCESS_FS_WRITE_FILE | resolveUnix |
@@ -152,14 +153,20 @@ const Owners = 1<<unix.CAP_CHOWN | 1<<unix.CAP_DAC_OVERRIDE | 1<<unix.CAP_FOWNER
 // A new process confines one of its threads, and executes the command with it. So all threads of the command share one
 // domain of Landlock, and no thread of the caller is in it, where it could be traced.
 func (r *Rules) Start(cmd *exec.Cmd, keep uint32) error {
+	if r.Wrap(cmd, keep); r != nil {
+		defer r.set.Close()
+	}
+	return cmd.Start()
+}
+
+// Wrap is like Start, for a command that the caller starts. The rules stay open.
+func (r *Rules) Wrap(cmd *exec.Cmd, keep uint32) {
 	set := -1
 	if r != nil {
-		defer r.set.Close()
 		set, cmd.ExtraFiles = 3+len(cmd.ExtraFiles), append(cmd.ExtraFiles, r.set)
 	}
 	cmd.Args = append([]string{name, strconv.Itoa(set), fmt.Sprint(keep), cmd.Path}, cmd.Args...)
 	cmd.Path = "/proc/self/exe"
-	return cmd.Start()
 }
 
 // Main executes a command if Start has started this process, and does not return then.
