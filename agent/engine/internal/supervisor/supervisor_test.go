@@ -22,6 +22,9 @@ import (
 // supervise runs a program of programs_test.go as a pretended root, and returns its output.
 func supervise(t *testing.T, cfg Config, name string) (output string, s *Supervisor) {
 	t.Helper()
+	if _, err := unix.ProcessVMReadv(os.Getpid(), nil, nil, 0); err == unix.EPERM {
+		skiptest.Lacks(t, "a seccomp filter refuses process_vm_readv, as Docker's does")
+	}
 	s, err := New(cfg, func() int64 { return 1 << 20 })
 	if err != nil {
 		t.Fatal(err)
