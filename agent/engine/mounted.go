@@ -67,7 +67,7 @@ func (e *Engine) recordSecrets(c *ctr, r archive.Request, written []*tar.Header)
 	defer root.Close()
 	var first *owner
 	for _, h := range written {
-		if err := recordOwner(root, path.Join(r.Path, path.Join("/", h.Name)), h.Uid, h.Gid); err != nil {
+		if err := e.recordOwner(root, path.Join(r.Path, path.Join("/", h.Name)), h.Uid, h.Gid); err != nil {
 			return err
 		}
 		if first == nil && h.Uid != 0 {

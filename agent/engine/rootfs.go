@@ -112,7 +112,7 @@ func (e *Engine) copyOut(c *ctr, image images.Image, from, to string) error {
 			return err
 		}
 		uid, gid := ownerOf(info)
-		return recordOwner(volume, "/"+strings.TrimPrefix(name, dir), uid, gid)
+		return e.recordOwner(volume, "/"+strings.TrimPrefix(name, dir), uid, gid)
 	})
 }
 

@@ -222,7 +222,13 @@ func (e *Engine) adopt(dir string, users []string, to owner) error {
 }
 
 // recordOwner records the owner of a new file of the account, with the mode that it has. name is in the folder root.
-func recordOwner(root *os.File, name string, uid, gid int) error {
+//
+// In the gVisor of 0.3, root's secrets and root's files in a new volume seemed to be the task's own. Services may
+// rely on that, so these get a record only in the runtimes without namespaces, which 0.3 did not have.
+func (e *Engine) recordOwner(root *os.File, name string, uid, gid int) error {
+	if uid == 0 && !e.plain() {
+		return nil
+	}
 	fd, err := native.Root(root.Fd()).Open(name, unix.O_PATH|unix.O_NOFOLLOW)
 	if err != nil {
 		return err

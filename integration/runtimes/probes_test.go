@@ -18,7 +18,7 @@ type probe struct {
 	name string
 	run  func(t *testing.T, n node) string
 	// want is the result on Docker, and everywhere else unless differs has another. gVisor's differences are those
-	// of plain, too.
+	// of plain, too, unless that has an empty one.
 	want    string
 	differs map[kind]difference
 	// recorded: Docker is not asked again, because its result depends on its load and on nothing of ours.
@@ -54,10 +54,10 @@ func TestProbes(t *testing.T) {
 				t.Parallel()
 				got := p.run(t, n)
 				d, differs := p.differs[k]
-				if k == plain {
-					d, differs = p.differs[gvisor]
+				if k == plain && !differs {
+					d = p.differs[gvisor]
 				}
-				if differs && !d.is(got) {
+				if differs = d.reason != ""; differs && !d.is(got) {
 					t.Errorf("got  %q\nwant %q, because %s\nDocker has %q", got, d.result, d.reason, p.want)
 				} else if !differs && got != p.want {
 					t.Errorf("got  %q\nwant %q", got, p.want)

@@ -76,6 +76,12 @@ var userProbes = []probe{
 		run: service("--user 101:101 --secret src=SECRET,target=a,uid=101,gid=101,mode=0400 " +
 			"--config src=CONFIG,target=/b,uid=102,gid=103,mode=0440 {probe} owner:/run/secrets/a owner:/b read:/b"),
 		differs: map[kind]difference{pretended: {"101:101 400; 101:101 440; content", oneOwner}}},
+	{name: "root's secret and volume for another user", want: "read: permission denied; write: permission denied",
+		run: service("--user 101 --secret src=SECRET,target=a,mode=0400 --mount src=VOLUME,dst=/data {probe} " +
+			"read:/run/secrets/a write:/data/a"),
+		differs: map[kind]difference{
+			pretended: {"content; written", oneOwner}, gvisor: {"content; written", asBefore}, plain: {},
+		}},
 	{name: "two owners", want: "7:7 700; 8:8 700",
 		run:     run("{probe} mkdir:/a mkdir:/b chown:/a:7 chown:/b:8 owner:/a owner:/b"),
 		differs: map[kind]difference{pretended: {"0:0 700; 0:0 700", oneOwner}}},
