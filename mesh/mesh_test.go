@@ -159,6 +159,7 @@ func TestMeshOverUDP(t *testing.T) {
 		{"all addresses", "0.0.0.0:0", "127.0.0.3:0"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
+			needAddress(t, tc.a)
 			a := newNode(t, 1, netip.MustParseAddrPort(tc.a), nil)
 			a.run(t)
 			portA := a.port()

@@ -59,6 +59,7 @@ func TestBatches(t *testing.T) {
 				"tiny":  equal(128, 32), "large": {65000, 65000, 65000},
 			} {
 				t.Run(fmt.Sprint(addr, " gso=", gso, " ", name), func(t *testing.T) {
+					needAddress(t, addr)
 					from, _, _ := openBind(t, addr)
 					_, fns, to := openBind(t, addr)
 					for _, s := range []*socket{from.v4, from.v6} {
@@ -80,6 +81,16 @@ func TestBatches(t *testing.T) {
 			}
 		}
 	}
+}
+
+// needAddress skips a test where the machine lacks a loopback address. A container of Docker has none for IPv6.
+func needAddress(t *testing.T, addr string) {
+	t.Helper()
+	c, err := net.ListenPacket("udp", addr)
+	if err != nil {
+		skiptest.Lacks(t, "%v", err)
+	}
+	_ = c.Close()
 }
 
 // receiveAll receives n datagrams, a few at a time.
