@@ -2,6 +2,7 @@ package engine
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 	"strconv"
 
@@ -96,6 +97,9 @@ func (e *Engine) withoutNamespaces(c *ctr, s *shim.Spec) error {
 	box, err := e.networkOwner(c)
 	if err != nil {
 		return err
+	}
+	if runtime.NumCPU() <= 2 { // gVisor's threads would spin on the processors that carry the task's packets
+		s.Runtime = append(s.Runtime, "--systrap-disable-fast-path")
 	}
 	// These replace earlier flags. With neither files nor a network of the machine, the sentry's filter allows it no
 	// call that opens a file or a socket.
