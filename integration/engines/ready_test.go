@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/closed"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
@@ -89,6 +90,21 @@ func TestReadyWithoutNamespaces(t *testing.T) {
 
 	n.takesNoTasks(n.start(filter), "may not use user namespaces.*--oci-runtime gvisor-landlock")
 	matches(t, n.say("doctor"), "-> "+change+"gvisor-landlock")
+}
+
+// The native runtime has unpacked the images in a namespace, which the machine then stops allowing.
+func TestImagesOutliveNamespaces(t *testing.T) {
+	n := newRestricted(t, lab.NewAccountNode)
+	n.start(nil)
+	lab.ImportImage(t, n.Host, images.Probe)
+	n.start(closed.Args(closed.Namespaces), "--oci-runtime", "gvisor-landlock")
+	out, err := n.Docker("", "run", "--rm", "--network", "none", images.Probe, "/probe", "cat", "/proc/version")
+	if err != nil || !regexp.MustCompile("(?i)gvisor").MatchString(out) {
+		t.Errorf("a container: %v: %s", err, out)
+	}
+	archive := filepath.Join(t.TempDir(), "image.tar")
+	n.Do(t, "image", "save", "-o", archive, images.Probe)
+	n.Do(t, "image", "load", "-i", archive)
 }
 
 func TestReadyWithoutLandlock(t *testing.T) {

@@ -72,11 +72,25 @@ func asOwners(ids userns.IDs, in io.Reader, out io.Writer, args ...string) error
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Args, cmd.Stdin, cmd.Stdout, cmd.Stderr = args, in, out, &text
 	if err := ids.Start(cmd); err != nil {
-		return fmt.Errorf("make a user namespace for the image's files: %w", err)
+		return withoutNamespace(err, in, out, args)
 	}
 	err := cmd.Wait()
 	if err != nil && text.Len() > 0 {
 		return errors.New(strings.TrimSpace(text.String()))
+	}
+	return err
+}
+
+// withoutNamespace does work that only reads, on a machine that has stopped allowing user namespaces. The account can
+// read most images by itself.
+func withoutNamespace(refusal error, in io.Reader, out io.Writer, args []string) error {
+	if args[0] == arrangeName || args[0] == unpackName {
+		return fmt.Errorf("make a user namespace for the image's files: %w", refusal)
+	}
+	_, err := work(args, in, out)
+	if errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("%w, and there is no user namespace to read it in (%v): remove the image, and pull, load "+
+			"or build it again", err, refusal)
 	}
 	return err
 }
