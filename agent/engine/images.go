@@ -139,7 +139,14 @@ func (r imageRoutes) save(ctx context.Context, w http.ResponseWriter, req *http.
 		}
 	}
 	w.Header().Set("Content-Type", "application/x-tar")
-	return r.images.Save(ctx, w, names)
+	out := ioutils.NewWriteFlusher(w)
+	defer out.Close()
+	err := r.images.Save(ctx, out, names)
+	if err != nil && out.Flushed() { // an error after the status would look like the archive's end
+		r.log.Warn("save images", "images", names, "err", err)
+		panic(http.ErrAbortHandler)
+	}
+	return err
 }
 
 func (r imageRoutes) tag(_ context.Context, w http.ResponseWriter, req *http.Request, vars map[string]string) error {

@@ -233,3 +233,26 @@ func testConversion(t *testing.T, e *testEngine, crun string) {
 		e.remove(t, id)
 	}
 }
+
+// An image that cannot be read to its end must not look like a whole archive.
+func TestSaveOfDamagedImage(t *testing.T) {
+	t.Parallel()
+	e := newEngine(t, testProgram(t), nil)
+	err := filepath.Walk(e.dir+"/e/images", func(path string, info os.FileInfo, err error) error {
+		if err == nil && info.Size() > 1<<20 {
+			err = os.Truncate(path, 1<<20)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	archive, err := e.ImageSave(t.Context(), []string{testImage})
+	if err == nil {
+		defer archive.Close()
+		_, err = io.Copy(io.Discard, archive)
+	}
+	if err == nil {
+		t.Error("the archive has ended without an error")
+	}
+}
