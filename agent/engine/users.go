@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/errdefs"
 	"github.com/moby/sys/user"
@@ -198,7 +199,7 @@ func (e *Engine) adoptVolumes(c *ctr, to owner) error {
 		if !m.RW || to.UID == 0 {
 			writer = nil
 		}
-		if err := e.volumes.adopt(m.Name, writer, e.adopt); err != nil && (writer != nil || !errdefs.IsConflict(err)) {
+		if err := e.volumes.adopt(m.Name, writer, e.adopt); err != nil && (writer != nil || !cerrdefs.IsConflict(err)) {
 			return fmt.Errorf("give the files of volume %s to their owners: %w", m.Name, err)
 		}
 	}
