@@ -41,6 +41,9 @@ func TestSecretsAsVariables(t *testing.T) {
 	lab.AsRoot(t, "compare nodes of several accounts")
 	archive := secretImages(t)
 	for i, k := range strings.Split(*kinds, ",") {
+		if kind(k) == plain && !skiptest.Thorough() { // for this, it is the same as gvisor
+			continue
+		}
 		n := startNode(t, kind(k), i+1, archive)
 		t.Run(k, func(t *testing.T) {
 			t.Parallel()
