@@ -16,7 +16,6 @@ import (
 // TestEntryNode: the only manager is on a machine where no container can start. It is healthy while it is drained,
 // serves a worker's task, has both machines checked, and is upgraded.
 func TestEntryNode(t *testing.T) {
-	lab.OnlyOnce(t)
 	engine := lab.EngineHost(t)
 	entry := lab.NewSoleNode(t, &lab.Lab{Binary: lab.InstallCopy(t, lab.Binary(t))})
 	worker := lab.NewSoleNode(t, &lab.Lab{Binary: lab.InstallCopy(t, lab.Binary(t))})
