@@ -20,7 +20,7 @@ import (
 // archiveLevel is that of the first binary that exports and imports volumes.
 const archiveLevel = 3
 
-// doctorLevel is that of the first binary that checks its machine on request.
+// doctorLevel is the first level at which a node checks its machine on request.
 const doctorLevel = 4
 
 func isArchive(path string) bool {

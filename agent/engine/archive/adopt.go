@@ -16,7 +16,7 @@ import (
 type adoptee struct {
 	name string
 	*syscall.Stat_t
-	// record is that of its directory if it cannot have one.
+	// record is the directory's if the file cannot have its own.
 	record   owners.Record
 	recorded bool
 }

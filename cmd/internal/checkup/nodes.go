@@ -34,7 +34,7 @@ const (
 type target struct{ id, name string }
 
 // CheckNodes has the named nodes check their machines. Without names it asks all nodes, and checks the swarm, too. A
-// node that cannot be asked is a finding; the error is that of the node which the command talks to, or of a name.
+// node that cannot be asked is a finding; an error means a wrong name, or a failure of the node that was called.
 func CheckNodes(ctx context.Context, p *command.Program, names []string) (lines []Line, err error) {
 	node, err := p.Client()
 	if err != nil {

@@ -33,7 +33,7 @@ type doctor struct {
 	p       *command.Program
 	dataDir string
 	engine  string // the value of --docker-host
-	// namesDir: --data-dir was given. socket is that of its node, unless the user has named one.
+	// namesDir: --data-dir was given. socket then belongs to that node, unless the user has named another.
 	namesDir bool
 	socket   string
 	// node is the answer of the running node; empty if none answers.

@@ -25,7 +25,7 @@ type Mount struct {
 	// Conn is a SOCK_STREAM socket to the sentry.
 	Conn     int  `json:"conn"`
 	ReadOnly bool `json:"read_only,omitempty"`
-	// Volume: the owner is recorded even if it is that of Config, which may be another for the volume's next task.
+	// Volume: the owner is recorded even if it is Config's default, which may differ for the volume's next task.
 	// Other mounts are the user's own directories, and get as few attributes as possible.
 	Volume bool `json:"volume,omitempty"`
 }

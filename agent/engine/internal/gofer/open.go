@@ -27,7 +27,7 @@ func (f *file) reopen(flags int) (fd int, err error) {
 }
 
 // Open implements lisafs.ControlFDImpl. The sentry gets a descriptor, and reads, writes, maps, syncs and locks the file
-// by itself. That of a directory does not lead it to "..", because its seccomp filter lets it open nothing.
+// by itself. It cannot open ".." from a directory's descriptor, because its seccomp filter allows no openat.
 func (f *file) Open(flags uint32) (*lisafs.OpenFD, int, error) {
 	switch f.FileType() {
 	case unix.S_IFREG, unix.S_IFDIR:

@@ -32,7 +32,7 @@ func newLink(d Device, w *watch) *link {
 	return l
 }
 
-// GSOMaxSize implements stack.GSOEndpoint. gVisor leaves room for the header of TCP in it, but not for that of IP.
+// GSOMaxSize implements stack.GSOEndpoint. gVisor subtracts the TCP header from it, but not the IP header.
 func (l *link) GSOMaxSize() uint32 { return packet.MaxSize - header.IPv6MinimumSize }
 
 // Wait implements stack.NetworkLinkEndpoint.

@@ -127,7 +127,7 @@ func withPrefix(p netip.Prefix) tcpip.AddressWithPrefix {
 	return tcpip.AddressWithPrefix{Address: tcpip.AddrFromSlice(p.Addr().AsSlice()), PrefixLen: p.Bits()}
 }
 
-// endpoints returns the TCP endpoints by their addresses. That of a socket for IPv6 and IPv4 is registered twice.
+// endpoints returns the TCP endpoints by their addresses. The stack registers a dual-stack socket twice.
 func (n *Network) endpoints() map[sandbox.Socket]*tcp.Endpoint {
 	all := map[sandbox.Socket]*tcp.Endpoint{}
 	for _, e := range n.stack.RegisteredEndpoints() {

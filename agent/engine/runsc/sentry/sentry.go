@@ -23,7 +23,7 @@ import (
 const (
 	// Name is the sentry's.
 	Name = "runsc-sandbox"
-	// GoferName is that of the gofer of a container without namespaces. Its argument is a gofer.Config, as JSON.
+	// GoferName starts the gofer of a container without namespaces. Its argument is a gofer.Config, as JSON.
 	GoferName = "runsc-plain-gofer"
 )
 
