@@ -34,8 +34,8 @@ func init() {
 	}
 }
 
-// field returns the address of a field, given a pointer to its struct. The names lead through pointers. It panics unless
-// the field exists and is a T.
+// field returns the address of a field, given a pointer to its struct. The names lead through pointers. It panics
+// unless the field exists and is a T.
 func field[T any](of any, names ...string) *T {
 	v := reflect.ValueOf(of)
 	for _, name := range names {
