@@ -47,7 +47,8 @@ func FindNative(path string) (*Native, error) {
 	defer cancel()
 	full, err := exec.LookPath(path)
 	if err != nil {
-		return nil, fmt.Errorf("OCI runtime: %w: there are native, gvisor, and the programs crun and runc", err)
+		return nil, fmt.Errorf("OCI runtime: %w: there are native, gvisor, %s, %s, and the programs crun and runc",
+			err, LandlockRuntime, UnconfinedRuntime)
 	}
 	if full, err = filepath.Abs(full); err != nil {
 		return nil, err
