@@ -358,7 +358,7 @@ func exitError(st *container.State, cause error) error {
 	if cause == nil && st.Error != "" {
 		cause = errors.New(st.Error)
 	}
-	if cause == nil && st.OOMKilled {
+	if cause == nil && st.OOMKilled && st.ExitCode != 0 { // a program can survive the loss of a child
 		cause = errMemory
 	}
 	if st.ExitCode == 0 && cause == nil {

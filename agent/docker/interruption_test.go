@@ -18,6 +18,7 @@ func TestInterruption(t *testing.T) {
 	}
 	runs := &container.State{Running: true}
 	const hour = time.Hour
+	victim, survivor := &container.State{OOMKilled: true, ExitCode: 137}, &container.State{OOMKilled: true}
 	for name, tc := range map[string]struct {
 		own, sandbox    *container.State
 		watched, reboot bool
@@ -33,7 +34,8 @@ func TestInterruption(t *testing.T) {
 		"engine has begun to stop":    {runs, ended(0, hour), true, false, task.ErrInterrupted},
 		"sandbox crashes":             {runs, ended(137, hour), true, false, nil},
 		"both crash while it watches": {ended(137, hour), ended(137, hour), true, false, nil},
-		"out of memory":               {own: &container.State{OOMKilled: true}, sandbox: ended(137, hour)},
+		"out of memory":               {own: victim, sandbox: ended(137, hour)},
+		"has lost a child to OOM":     {survivor, ended(0, hour), false, true, task.ErrRebooted},
 		"prepared before a reboot":    {&container.State{}, ended(255, hour), false, true, task.ErrRebooted},
 	} {
 		var sb *container.InspectResponse
@@ -46,6 +48,15 @@ func TestInterruption(t *testing.T) {
 		}
 		if got := interruption(tc.own, sb, tc.watched, boot); !errors.Is(got, tc.want) {
 			t.Errorf("%s: %v, want %v", name, got, tc.want)
+		}
+	}
+}
+
+// As in Swarm, a task that has lost a process to its memory limit is complete if it exits with 0.
+func TestExitAfterOOM(t *testing.T) {
+	for code, want := range map[int]error{0: nil, 1: errMemory, 137: errMemory} {
+		if err := exitError(&container.State{OOMKilled: true, ExitCode: code}, nil); !errors.Is(err, want) {
+			t.Errorf("exit code %d: %v, want %v", code, err, want)
 		}
 	}
 }

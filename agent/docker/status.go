@@ -88,7 +88,8 @@ const (
 // interruption returns task.ErrRebooted or task.ErrInterrupted if a container was stopped with its machine or engine,
 // and otherwise nil. sb is its sandbox, or nil. watched is controller.watched.
 func interruption(own *container.State, sb *container.InspectResponse, watched bool, boot time.Time) error {
-	if sb == nil || sb.State.Running || sb.State.OOMKilled || own.OOMKilled {
+	const killed = 128 + int(syscall.SIGKILL) // with another code, it has only lost a child to its memory limit
+	if sb == nil || sb.State.Running || sb.State.OOMKilled || own.OOMKilled && own.ExitCode == killed {
 		return nil
 	}
 	asked := sb.State.ExitCode == 0 || sb.State.ExitCode == 128+int(syscall.SIGTERM)

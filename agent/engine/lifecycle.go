@@ -111,7 +111,7 @@ func (e *Engine) followLocked(c *ctr) {
 	e.running.Go(func() error {
 		health, stop := context.WithCancel(e.base)
 		defer stop()
-		exit, err := c.shim().Follow(e.base, func(pid int) {
+		exit, err := c.shim().Watch(e.base, func(pid int) {
 			e.mu.Lock()
 			first := c.Pid == 0
 			c.Pid = pid
@@ -124,6 +124,12 @@ func (e *Engine) followLocked(c *ctr) {
 				e.emit(c, events.ActionStart, nil)
 			}
 			e.running.Go(func() error { e.checkHealth(health, c); return nil })
+		}, func() {
+			e.mu.Lock()
+			c.Exit.OOM = true
+			e.changeLocked(c)
+			e.mu.Unlock()
+			e.emit(c, events.ActionOOM, nil)
 		})
 		if err != nil {
 			return nil // the engine stops, and the container goes on
@@ -143,12 +149,13 @@ func (e *Engine) ended(c *ctr, exit shim.Exit) {
 	if failed && exit.Error == "" && e.ids.Single() {
 		exit.Error = c.blameUsers(exit)
 	}
+	unreported := exit.OOM && !c.Exit.OOM
 	c.Running, c.Paused, c.Exit, c.health = false, false, exit, nil
 	again := !c.removed && !c.Stopped && c.Pid != 0 && wantsRestart(c.HostConfig.RestartPolicy, exit.Code, c.Restarts)
 	remove := c.HostConfig.AutoRemove && !again && !c.removed
 	e.changeLocked(c)
 	e.mu.Unlock()
-	if exit.OOM {
+	if unreported {
 		e.emit(c, events.ActionOOM, nil)
 	}
 	e.emit(c, events.ActionDie, map[string]string{"exitCode": fmt.Sprint(exit.Code)})

@@ -59,6 +59,11 @@ func (c Client) call(ctx context.Context, r request, files ...*os.File) (a reply
 // Follow calls started when the container runs, and returns how it has ended. If the shim has just been started, it
 // waits for it.
 func (c Client) Follow(ctx context.Context, started func(pid int)) (Exit, error) {
+	return c.Watch(ctx, started, func() {})
+}
+
+// Watch is like Follow, and calls oom whenever the container loses a process other than its first to its memory limit.
+func (c Client) Watch(ctx context.Context, started func(pid int), oom func()) (Exit, error) {
 	conn, err := c.dial(ctx)
 	for until := time.Now().Add(startPatience); err != nil; conn, err = c.dial(ctx) {
 		if e, rerr := ReadExit(c.Dir); rerr == nil {
@@ -89,6 +94,9 @@ func (c Client) Follow(ctx context.Context, started func(pid int)) (Exit, error)
 		}
 		if a.Started != 0 {
 			started(a.Started)
+		}
+		if a.OOM {
+			oom()
 		}
 		if a.Exit != nil {
 			return *a.Exit, nil

@@ -43,6 +43,7 @@ func Main() {
 	runtime.LockOSThread() // or a goroutine could take this thread, and /proc/self with it, into the container
 	s := &shim{
 		dir: os.Args[2], connected: make(chan struct{}), started: make(chan struct{}), ended: make(chan struct{}),
+		ooms: make(chan struct{}, 16),
 	}
 	if err := s.run(); err != nil {
 		fmt.Fprintln(os.Stderr, "meshswarm shim:", err)
@@ -74,6 +75,10 @@ type shim struct {
 	first     int          // a pidfd of the container's first process, if that is the machine's
 	used      atomic.Int64 // bytes of memory, as the guard has last read them
 	group     *os.File     // the folder of the container's control group; nil: none
+	// ranOut is set when the guard has killed a process for its memory. ooms has a value for each one that the engine
+	// has not heard of.
+	ranOut atomic.Bool
+	ooms   chan struct{}
 	// killed is how the container has ended, if the shim has killed it because of a limit.
 	killed atomic.Pointer[Exit]
 	ended  chan struct{} // closed when it has ended
@@ -198,11 +203,12 @@ func (s *shim) outcome(p *process) Exit {
 	if killed := s.killed.Load(); killed != nil {
 		return *killed
 	}
-	if ranOutOfMemory(s.group) {
+	oom := s.ranOut.Load() || ranOutOfMemory(s.group)
+	if oom && s.spec.Native == nil { // gVisor does not survive that
 		return outOfMemory("")
 	}
 	e := Exit{Code: native.Code(p.status), UID: p.seen.UID, GID: p.seen.GID, Setuid: p.seen.Setuid}
-	if p.seen.Crash != 0 {
+	if e.OOM = oom; p.seen.Crash != 0 {
 		e.Code = 128 + int(p.seen.Crash)
 	}
 	if !s.failedToStart(e.Code) {

@@ -2,10 +2,13 @@ package shim
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -132,18 +135,44 @@ func (u *Usage) tree(enough int64) (int64, error) {
 		return 0, err
 	}
 	pids, files := Processes(u.Pid), u.files()
-	sum := func(read func(pid int) (anonymous, shared int64, err error)) (own int64) {
-		var mapped int64
-		for _, pid := range pids {
-			anonymous, shared, _ := read(pid)
-			own, mapped = own+anonymous, mapped+shared
-		}
-		return own + max(mapped, files) // what is mapped may be these files
+	if rough := total(footprints(pids, resident), files); rough <= enough || len(pids) == 1 {
+		return rough, nil
 	}
-	if total := sum(resident); total <= enough || len(pids) == 1 {
-		return total, nil
+	return total(footprints(pids, proportional), files), nil
+}
+
+// footprint is the memory of a process: its own, and what it has mapped of files that are only in memory.
+type footprint struct {
+	pid               int
+	anonymous, shared int64
+}
+
+func footprints(pids []int, read func(pid int) (anonymous, shared int64, err error)) (all []footprint) {
+	for _, pid := range pids {
+		anonymous, shared, _ := read(pid)
+		all = append(all, footprint{pid, anonymous, shared})
 	}
-	return sum(proportional), nil
+	return all
+}
+
+// total returns the memory of some processes, and of files in memory with this size.
+func total(all []footprint, files int64) int64 {
+	var own, mapped int64
+	for _, p := range all {
+		own, mapped = own+p.anonymous, mapped+p.shared
+	}
+	return own + max(mapped, files) // what is mapped may be these files
+}
+
+// victims returns the processes that have to end for the others to fit into a limit, the largest first.
+func victims(all []footprint, files, limit int64) (pids []int) {
+	slices.SortStableFunc(all, func(a, b footprint) int {
+		return cmp.Compare(b.anonymous+b.shared, a.anonymous+a.shared)
+	})
+	for ; len(all) > 0 && total(all, files) > limit; all = all[1:] {
+		pids = append(pids, all[0].pid)
+	}
+	return pids
 }
 
 // resident returns a process' own memory, and what it has in memory of files that are only there.
@@ -157,11 +186,23 @@ func resident(pid int) (anonymous, shared int64, err error) {
 
 // proportional is like resident, with the process' share of what it has in common with others.
 func proportional(pid int) (anonymous, shared int64, err error) {
+	if borrowsMemory(pid) { // asked first: if it has memory of its own now, it still has when that is read
+		return 0, 0, nil
+	}
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", pid))
 	if err != nil {
 		return resident(pid)
 	}
 	return field(data, "Pss_Anon:"), field(data, "Pss_Shmem:"), nil
+}
+
+// borrowsMemory reports whether a process has its parent's address space, as it does between vfork and exec. The kernel
+// then reports all of that memory for both.
+func borrowsMemory(pid int) bool {
+	const addressSpace = 1 // KCMP_VM
+	parent, _ := strconv.Atoi(procValue(pid, "status", "PPid:"))
+	order, _, errno := unix.Syscall(unix.SYS_KCMP, uintptr(pid), uintptr(parent), addressSpace)
+	return errno == 0 && order == 0
 }
 
 // field returns a number of a file in /proc that has kilobytes, in bytes.
@@ -170,8 +211,8 @@ func field(data []byte, name string) int64 {
 	return n << 10
 }
 
-// guardMemory ends the container when it uses more memory than its limit, until done is closed. It is for machines
-// where no control group can do that.
+// guardMemory keeps the container within its limit of memory, until done is closed. It is for machines where no control
+// group can do that. gVisor does not say which of its processes has the memory, so there the whole container ends.
 func (s *shim) guardMemory(done <-chan struct{}) {
 	limit := s.spec.MemoryLimit
 	select {
@@ -180,6 +221,8 @@ func (s *shim) guardMemory(done <-chan struct{}) {
 		return
 	}
 	u := Usage{Pid: s.pid}
+	var shown int64 // the rough usage when the container was last shown its exact one
+	var ending []int
 	for wait := minGuard; ; {
 		select {
 		case <-done:
@@ -187,18 +230,45 @@ func (s *shim) guardMemory(done <-chan struct{}) {
 		case <-time.After(wait):
 		}
 		wait = minGuard
-		used, err := u.Read(limit)
-		switch {
-		case err != nil:
-		case used > limit:
-			s.kill(outOfMemory(""))
-			return
-		default:
-			wait = UntilGrown(limit - used)
-			if s.used.Swap(used)>>20 != used>>20 && s.spec.Native != nil {
+		rough, err := u.Read(math.MaxInt64)
+		used := rough
+		// An exact reading walks the page tables, so it is made only when it can make a difference.
+		if err == nil && u.native && (rough > limit || max(rough-shown, shown-rough) > limit/32) {
+			used, err = u.Read(0)
+			if shown = rough; s.used.Swap(used)>>20 != used>>20 {
 				_ = s.showMemory(used)
 			}
 		}
+		switch {
+		case err != nil:
+		case used <= limit:
+			wait = UntilGrown(limit - used)
+		case !u.native:
+			s.kill(outOfMemory(""))
+			return
+		default: // a second reading, because shares shift while processes end
+			next := victims(footprints(Processes(s.pid), proportional), u.files(), limit)
+			if slices.Contains(next, s.pid) {
+				s.kill(outOfMemory(""))
+				return
+			}
+			for _, pid := range next {
+				if !slices.Contains(ending, pid) {
+					s.killForMemory(pid)
+				}
+			}
+			ending = next
+		}
+	}
+}
+
+// killForMemory ends one process of the container, and tells the engine.
+func (s *shim) killForMemory(pid int) {
+	s.ranOut.Store(true) // first: the container may end with this process
+	_ = syscall.Kill(pid, syscall.SIGKILL)
+	select {
+	case s.ooms <- struct{}{}:
+	default: // no engine is listening
 	}
 }
 

@@ -3,6 +3,7 @@ package shim
 import (
 	"os"
 	"os/exec"
+	"slices"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -62,5 +63,57 @@ func TestUsageOfTree(t *testing.T) {
 	_ = child.Wait()
 	if n, err := gone.Read(0); err == nil {
 		t.Errorf("an ended process uses %d", n)
+	}
+}
+
+// Go starts programs with vfork, so for a moment each child has all of this process' memory.
+func TestUsageWhileStartingPrograms(t *testing.T) {
+	const size = 128 << 20
+	program := skiptest.Program(t, "true", "coreutils")
+	data, err := unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE,
+		unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_POPULATE)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Munmap(data)
+	u := Usage{Pid: os.Getpid()}
+	alone, _ := u.Read(0)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for range 200 {
+			_ = exec.Command(program).Run()
+		}
+	}()
+	var most int64
+	for {
+		select {
+		case <-done:
+			if most < size || most > alone+size/2 {
+				t.Errorf("up to %d MiB, and %d MiB without children", most>>20, alone>>20)
+			}
+			return
+		default:
+			used, _ := u.Read(0)
+			most = max(most, used)
+		}
+	}
+}
+
+func TestVictims(t *testing.T) {
+	for name, tt := range map[string]struct {
+		files, limit int64
+		want         []int
+	}{
+		"all fit":                  {0, 100, nil},
+		"the largest is enough":    {0, 99, []int{3}},
+		"several are too large":    {0, 30, []int{3, 2}},
+		"mapped files count once":  {20, 100, nil},
+		"files alone are too much": {101, 100, []int{3, 2, 1}},
+	} {
+		all := []footprint{{1, 10, 0}, {2, 20, 20}, {3, 50, 0}}
+		if got := victims(all, tt.files, tt.limit); !slices.Equal(got, tt.want) {
+			t.Errorf("%s: %v, want %v", name, got, tt.want)
+		}
 	}
 }

@@ -202,6 +202,7 @@ type reply struct {
 	Code    int    `json:"code,omitempty"`
 	Started int    `json:"started,omitempty"` // a process ID of the host
 	Exit    *Exit  `json:"exit,omitempty"`
+	OOM     bool   `json:"oom,omitempty"` // a process has been killed for its memory
 }
 
 // maxRequest bounds a request; maxFiles are the most descriptors that come with one.

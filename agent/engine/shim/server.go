@@ -99,7 +99,7 @@ func hangup(c *net.UnixConn) <-chan struct{} {
 	return gone
 }
 
-// answerWait reports the start and the end of the container.
+// answerWait reports the start and the end of the container, and the processes that are killed for their memory.
 func (s *shim) answerWait(c *net.UnixConn, enc *json.Encoder) {
 	gone := hangup(c)
 	if s.spec.Build {
@@ -114,10 +114,16 @@ func (s *shim) answerWait(c *net.UnixConn, enc *json.Encoder) {
 	case <-gone:
 		return
 	}
-	select {
-	case <-s.ended:
-		_ = enc.Encode(reply{Exit: &s.exit})
-	case <-gone:
+	for {
+		select {
+		case <-s.ooms:
+			_ = enc.Encode(reply{OOM: true})
+		case <-s.ended:
+			_ = enc.Encode(reply{Exit: &s.exit})
+			return
+		case <-gone:
+			return
+		}
 	}
 }
 
