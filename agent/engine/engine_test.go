@@ -93,6 +93,7 @@ func TestEngine(t *testing.T) {
 			testLimits(t, e)
 			testLife(t, e)
 			testCopy(t, e)
+			testFilling(t, e)
 			testAttach(t, e)
 			testTerminated(t, e)
 			testFollow(t, e)

@@ -1,10 +1,13 @@
 package engine
 
 import (
+	"archive/tar"
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -12,6 +15,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
@@ -41,7 +45,8 @@ func (e *Engine) makeMounts(ctx context.Context, c *ctr, image images.Image) err
 		all = append(all, spec)
 	}
 	for target := range c.Config.Volumes {
-		if !slices.ContainsFunc(all, func(m mount.Mount) bool { return path.Clean(m.Target) == path.Clean(target) }) {
+		target = path.Join("/", target) // as in Docker, a relative path does not begin at the working directory
+		if !slices.ContainsFunc(all, func(m mount.Mount) bool { return path.Clean(m.Target) == target }) {
 			all = append(all, mount.Mount{Type: mount.TypeVolume, Target: target})
 		}
 	}
@@ -97,7 +102,7 @@ func checkBind(m mount.Mount) error {
 		"invalid mount config for type \"bind\": bind source path does not exist: %s", m.Source))
 }
 
-// mountVolume makes the volume of a mount, if there is none, and fills a new one from the image.
+// mountVolume makes the volume of a mount, if there is none, and fills an empty one from the image.
 func (e *Engine) mountVolume(
 	ctx context.Context, c *ctr, m mount.Mount, p *container.MountPoint, image images.Image,
 ) error {
@@ -123,12 +128,54 @@ func (e *Engine) mountVolume(
 			return errdefs.InvalidParameter(fmt.Errorf("subpath %s of volume %s: %w", o.Subpath, name, err))
 		}
 		p.Source = filepath.Join(v.dir, o.Subpath)
-		return nil
 	}
 	if o.NoCopy || c.Direct {
 		return nil
 	}
-	return e.volumes.fill(v, func(to string) error { return e.copyOut(c, image, p.Destination, to) })
+	files, done, err := e.imageFiles(c.Image)
+	if err != nil {
+		return err
+	}
+	defer done()
+	from, _ := archive.FollowLinks(files, p.Destination)
+	entries, err := fs.ReadDir(files, strings.TrimPrefix(from, "/"))
+	if err != nil {
+		return nil // the image has no directory there
+	}
+	began := time.Now()
+	return e.volumes.fill(v, filling{
+		subpath: o.Subpath, bare: len(entries) == 0,
+		copy:   func(to string) error { return e.copyOut(c, image, from, to) },
+		empty:  func() bool { return e.isEmpty(v.dir, o.Subpath) },
+		shared: func() bool { return e.writtenSince(name, began) },
+	})
+}
+
+// isEmpty reports whether a directory in a volume is known to be empty. It looks as the root of the containers' users.
+func (e *Engine) isEmpty(volume, dir string) bool {
+	r, w := io.Pipe()
+	defer r.Close()
+	read := archive.Request{Do: archive.Read, Root: volume, Path: path.Join("/", dir) + "/."}
+	go func() { w.CloseWithError(runArchive(e.ids, read, nil, w)) }()
+	out := bufio.NewReader(r)
+	_, _ = out.ReadString('\n')
+	files := tar.NewReader(out)
+	_, itself := files.Next()
+	_, next := files.Next()
+	return itself == nil && next == io.EOF
+}
+
+// writtenSince reports whether a container that can write to a volume has been running at any moment since a time.
+func (e *Engine) writtenSince(volume string, since time.Time) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, c := range e.containers {
+		if (c.Running || c.Exit.Finished.After(since)) &&
+			slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool { return m.Name == volume && m.RW }) {
+			return true
+		}
+	}
+	return false
 }
 
 // removeAnonymous removes the volumes that only this container has had, and that no user has named.

@@ -105,6 +105,7 @@ func TestFromOneUserToRange(t *testing.T) {
 	}
 	e.subIDs = true
 	e.restart(t, engine.NativeRuntime)
+	testFilling(t, e)
 	reader := container.Config{Cmd: []string{"exit", "0"}, User: "2000"} // it does not take the volume from its writer
 	e.once(t, reader, container.HostConfig{Binds: []string{"data:/data:ro"}})
 	if got := mkdir("1000", "/data/a/b"); got.code != 0 {

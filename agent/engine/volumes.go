@@ -18,7 +18,9 @@ import (
 	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/errdefs"
 	"github.com/docker/docker/volume/service/opts"
+	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 	"github.com/meshswarm/meshswarm/agent/internal/owners"
 	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/secrets/durable"
@@ -54,7 +56,8 @@ type volumeRecord struct {
 	Labels    map[string]string `json:"labels,omitempty"`
 	Options   map[string]string `json:"options,omitempty"`
 	Anonymous bool              `json:"anonymous,omitempty"`
-	// Filled: the volume has had its first container, whose image may have filled it.
+	// Filled: the volume has had a container in version 0.3 or earlier. Its services may rely on its owner and mode, so
+	// an empty directory of an image does not change those.
 	Filled bool `json:"filled,omitempty"`
 	// Filling: files are being copied from an image. If that was interrupted, they are removed at the next start.
 	Filling bool `json:"filling,omitempty"`
@@ -162,29 +165,61 @@ func (v *volumes) use(
 	return x, v.saveLocked(x)
 }
 
-// fill calls copy for a volume that has never been used, if it is empty.
-func (v *volumes) fill(x *vol, copy func(to string) error) error {
+// filling says how a directory of an image gets into a volume.
+type filling struct {
+	// subpath is the directory in the volume; empty: its top.
+	subpath string
+	// bare: the image's directory has no files, only an owner and a mode.
+	bare bool
+	copy func(to string) error
+	// empty looks into a directory that the account may not read.
+	empty func() bool
+	// shared reports whether another container may have written to the volume during the copy.
+	shared func() bool
+}
+
+// fill copies from an image into a volume if that is empty, however often it has been used, as Docker does. A copy that
+// fails is removed, unless files of other containers could be among it.
+func (v *volumes) fill(x *vol, f filling) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	entries, err := os.ReadDir(x.dir)
-	if x.Filled || len(entries) > 0 || errors.Is(err, fs.ErrPermission) { // a container has given it to its user
-		return nil
-	} else if err != nil {
+	top, err := os.OpenFile(x.dir, unix.O_PATH, 0)
+	if err != nil {
 		return err
 	}
-	x.Filling = true
+	defer top.Close()
+	to := x.dir
+	if f.subpath != "" { // a container can replace it with a link at any time
+		fd, err := native.Root(top.Fd()).Open(f.subpath, unix.O_PATH|unix.O_DIRECTORY)
+		if err != nil {
+			return nil // a file is mounted as it is
+		}
+		defer unix.Close(fd)
+		to = owners.Path(fd)
+	}
+	entries, err := os.ReadDir(to)
+	closed := errors.Is(err, fs.ErrPermission) // a container has given it to its user
+	if len(entries) > 0 || f.bare && (x.Filled || closed) || closed && !f.empty() {
+		return nil
+	} else if err != nil && !closed {
+		return err
+	}
+	removable := f.subpath == "" && !closed && !f.bare
+	x.Filling = removable
 	if err := v.saveLocked(x); err != nil {
 		x.Filling = false
 		return err
 	}
-	if err := copy(x.dir); err != nil {
-		return errors.Join(err, v.emptyLocked(x))
+	if err = f.copy(to); err == nil && !f.bare {
+		err = syncFiles(x.dir) // after a loss of power, they would be empty, and count as complete
 	}
-	if err := syncFiles(x.dir); err != nil { // after a loss of power, they would be empty, and count as complete
+	if err != nil && removable && !f.shared() {
 		return errors.Join(err, v.emptyLocked(x))
+	} else if err != nil {
+		err = fmt.Errorf("volume %s may have only some of the image's files: %w", x.Name, err)
 	}
-	x.Filled, x.Filling = true, false
-	return v.saveLocked(x)
+	x.Filling = false
+	return errors.Join(err, v.saveLocked(x))
 }
 
 // adopt calls give for a volume that may have no real owners yet, with its folder, its containers, and the owner of the

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/meshswarm/meshswarm/internal/skiptest"
@@ -22,7 +23,8 @@ func TestInterruptedVolumes(t *testing.T) {
 		t.Fatal(err)
 	}
 	half := func(to string) error { return os.WriteFile(filepath.Join(to, "half"), nil, 0o600) }
-	if err := v.fill(x, func(to string) error { return errors.Join(half(to), os.ErrPermission) }); err == nil {
+	fails := func(to string) error { return errors.Join(half(to), os.ErrPermission) }
+	if err := v.fill(x, filling{copy: fails, shared: func() bool { return false }}); err == nil {
 		t.Error("a copy that failed is no error")
 	}
 	if left, err := os.ReadDir(x.dir); err != nil || len(left) > 0 {
@@ -45,8 +47,60 @@ func TestInterruptedVolumes(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(dir, "unfinished")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("half a volume is left: %v", err)
 	}
-	if err := again.fill(again.all["data"], half); err != nil || !again.all["data"].Filled {
+	if err := again.fill(again.all["data"], filling{copy: half}); err != nil || !exists(x.dir+"/half") {
 		t.Errorf("the next container does not fill the volume: %v", err)
+	}
+}
+
+// An image fills a volume whenever that is empty, and never touches other files.
+func TestFill(t *testing.T) {
+	for name, tt := range map[string]struct {
+		filling
+		has       string // a directory, or with > a link
+		of03      bool
+		fails     bool
+		want, not string
+	}{
+		"after an image without files":    {want: "new"},
+		"of version 0.3":                  {of03: true, want: "new"},
+		"an owner":                        {filling: filling{bare: true}, want: "new"},
+		"no other owner for version 0.3":  {filling: filling{bare: true}, of03: true, not: "new"},
+		"not empty":                       {has: "a", want: "a", not: "new"},
+		"a subpath":                       {filling: filling{subpath: "a"}, has: "a", want: "a/new"},
+		"a subpath that leads outside":    {filling: filling{subpath: "a"}, has: ">a", not: "../new"},
+		"a failure beside a writer":       {fails: true, want: "new"},
+		"a failure beside other subpaths": {filling: filling{subpath: "a/b"}, has: "a/b", fails: true, want: "a"},
+	} {
+		v, err := openVolumes(t.TempDir(), false, nil, slog.Default())
+		if err != nil {
+			t.Fatal(err)
+		}
+		x, err := v.use(t.Context(), "data", "", nil, nil, "first", false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = v.fill(x, filling{bare: true, copy: func(string) error { return nil }})
+		if link, is := strings.CutPrefix(tt.has, ">"); is {
+			err = errors.Join(err, os.Symlink(filepath.Dir(x.dir), filepath.Join(x.dir, link)))
+		} else {
+			err = errors.Join(err, os.MkdirAll(filepath.Join(x.dir, tt.has), 0o700))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		x.Filled = x.Filled || tt.of03
+		tt.shared = func() bool { return tt.subpath == "" }
+		tt.copy = func(to string) error {
+			if err := os.WriteFile(to+"/new", nil, 0o600); err != nil || !tt.fails {
+				return err
+			}
+			return os.ErrExist
+		}
+		err = v.fill(x, tt.filling)
+		if (err != nil) != tt.fails || x.Filling || !exists(filepath.Join(x.dir, tt.want)) ||
+			tt.not != "" && exists(filepath.Join(x.dir, tt.not)) {
+			t.Errorf("%s: want %q and no %q; filling %t, %v", name, tt.want, tt.not, x.Filling, err)
+		}
 	}
 }
 

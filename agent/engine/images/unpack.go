@@ -68,7 +68,15 @@ func Unpack(root, dir, to string, ids userns.IDs) error {
 	if ids.Single() && !isTop(root) {
 		return unpack(root, dir, to)
 	}
-	return asOwners(ids, nil, nil, unpackName, root, dir, to)
+	if os.Getuid() == 0 {
+		return asOwners(ids, nil, nil, unpackName, root, dir, to)
+	}
+	target, err := os.OpenFile(to, unix.O_PATH, 0) // the path may be that of a descriptor, which only this process has
+	if err != nil {
+		return err
+	}
+	defer target.Close()
+	return asOwners(ids, target, nil, unpackName, root, dir, "/proc/self/fd/0")
 }
 
 // unpack is Unpack in this process. If it has a single user, all files belong to that one.
