@@ -108,7 +108,7 @@ func (b *board) evict(t *state.Task, message, err string) {
 
 // placeable reports whether a node satisfies the constraints and has a suitable platform.
 func (i *revisionInfo) placeable(n *state.Node) bool {
-	return i.constraints.match(n) && platformFits(i.platforms, n)
+	return i.constraints.match(n) && i.platformFits(n)
 }
 
 // holds reports whether the node still has the resources that were assigned to a task, in addition to those used by

@@ -84,7 +84,7 @@ var pipeline = [filters]filter{
 	},
 	{
 		name: "platform", asks: func(r *revisionInfo) bool { return len(r.platforms) > 0 },
-		fits: func(j *filterRun, n *nodeInfo) bool { return platformFits(j.r.platforms, n.node) },
+		fits: func(j *filterRun, n *nodeInfo) bool { return j.r.platformFits(n.node) },
 		text: on("unsupported platform"), reasons: platformReasons, why: whyNoPlatform,
 	},
 	{
@@ -321,15 +321,21 @@ func whyNoGVisor(_ *filterRun, n *nodeInfo) string {
 	return "its built-in engine cannot run gVisor: `meshswarm doctor` there says why"
 }
 
-func platformFits(want []swarm.Platform, n *state.Node) bool {
-	if len(want) == 0 {
+// platformFits reports whether a node can run an image for these platforms. An image that exists only for 32 bits also
+// runs on the 64-bit successor of its architecture, except in gVisor.
+func (i *revisionInfo) platformFits(n *state.Node) bool {
+	has := n.Description.Platform
+	offers := func(architecture string) bool {
+		return slices.ContainsFunc(i.platforms, func(p swarm.Platform) bool {
+			return (p.Architecture == "" || arch(p.Architecture) == architecture) &&
+				(p.OS == "" || strings.EqualFold(p.OS, has.OS))
+		})
+	}
+	if len(i.platforms) == 0 || offers(arch(has.Architecture)) {
 		return true
 	}
-	has := n.Description.Platform
-	return slices.ContainsFunc(want, func(p swarm.Platform) bool {
-		return (p.Architecture == "" || arch(p.Architecture) == arch(has.Architecture)) &&
-			(p.OS == "" || strings.EqualFold(p.OS, has.OS))
-	})
+	narrow, known := map[string]string{"amd64": "386", "arm64": "arm"}[arch(has.Architecture)]
+	return known && offers(narrow) && !offers("amd64") && !offers("arm64") && !state.InGVisor(&i.Spec, &n.Description)
 }
 
 func whyNoPlatform(j *filterRun, n *nodeInfo) string {

@@ -14,6 +14,27 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
+func TestPlatforms(t *testing.T) {
+	for _, tt := range []struct {
+		image, node, runtime string
+		want                 bool
+	}{
+		{"amd64", "x86_64", state.GVisor, true}, {"386", "x86_64", "", true}, {"386", "x86_64", "native", true},
+		{"arm", "aarch64", "native", true}, {"386", "x86_64", state.GVisor, false}, {"386", "aarch64", "", false},
+		{"amd64", "386", "", false}, {"386 arm64", "x86_64", "", false},
+	} {
+		n, p := &state.Node{}, &swarm.Placement{}
+		n.Description.Platform = swarm.Platform{OS: "linux", Architecture: tt.node}
+		n.Description.Engine.Plugins = state.Runtime{Name: tt.runtime}.Plugins()
+		for name := range strings.FieldsSeq(tt.image) {
+			p.Platforms = append(p.Platforms, swarm.Platform{OS: "linux", Architecture: name})
+		}
+		if got := Placeable(p)(n); got != tt.want {
+			t.Errorf("%+v: %t", tt, got)
+		}
+	}
+}
+
 func TestConstraints(t *testing.T) {
 	n := &state.Node{ID: "abc", Role: swarm.NodeRoleManager}
 	n.Spec.Labels = map[string]string{"disk": "SSD", "Case": "x"}

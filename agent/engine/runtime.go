@@ -192,6 +192,14 @@ func (e *Engine) checkRuntime(c *ctr) error {
 	} else if n != nil || c.Direct {
 		return nil
 	}
+	image, _ := e.images.Get(c.Image)
+	if arch := image.Config.Architecture; arch == "386" || arch == "arm" {
+		instead := useNative
+		if c.build {
+			instead += " and " + realUsers
+		}
+		return refuse("32-bit programs in gVisor", "the image is for linux/"+arch+"; take a 64-bit one, or "+instead)
+	}
 	if len(c.HostConfig.MaskedPaths)+len(c.HostConfig.ReadonlyPaths) > 0 {
 		return refuse("masked or read-only paths in gVisor", useNative)
 	}

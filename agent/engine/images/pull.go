@@ -91,12 +91,11 @@ func (s *Store) Pull(ctx context.Context, ref reference.Named, o PullOptions, pr
 	return image, nil
 }
 
-// matcher returns what suits a platform. Nil is this machine's. Then images for its 32-bit mode do not suit, which
-// Docker would take, because gVisor does not run them.
+// matcher returns what suits a platform. Nil is this machine's.
 func matcher(platform *ocispec.Platform) (platforms.MatchComparer, string) {
 	if platform == nil {
 		p := platforms.DefaultSpec()
-		return platforms.OnlyStrict(p), platforms.Format(p)
+		return Machine(p), platforms.Format(p)
 	}
 	p := platforms.Normalize(*platform)
 	return platforms.Only(p), platforms.Format(p)

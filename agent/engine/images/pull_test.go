@@ -118,7 +118,7 @@ func TestPlatform(t *testing.T) {
 	}
 	if half := map[string]string{"amd64": "386", "arm64": "arm"}[runtime.GOARCH]; half != "" {
 		_, err = s.Pull(t.Context(), push(t, host, "half:1", built(t, half, one)), PullOptions{}, nil)
-		if !strings.Contains(errText(err), "the image is for linux/"+half) {
+		if err != nil {
 			t.Errorf("32 bits: %v", err)
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/containerd/platforms"
 	"github.com/distribution/reference"
 	dockerregistry "github.com/docker/docker/registry"
 	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
@@ -76,7 +75,7 @@ func (j *job) base(ctx context.Context, name string) (image images.Image, err er
 	}
 	image, err = j.cfg.Images.Get(ref.String())
 	its := image.Config.Platform
-	suits := err == nil && (its.Architecture == "" || platforms.Only(j.plan.Platform).Match(its))
+	suits := err == nil && (its.Architecture == "" || images.Machine(j.plan.Platform).Match(its))
 	// The image of another Compose service is a named context, and in no registry.
 	local := len(image.RepoDigests) == 0 && slices.Contains(slices.Collect(maps.Values(j.plan.Contexts)), name)
 	if named, ok := ref.(reference.Named); ok && (!suits || j.pull && !local) {
