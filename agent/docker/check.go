@@ -35,7 +35,7 @@ func (e *Executor) Check(ctx context.Context, check state.NodeCheck) (found stat
 	if found.Directories, err = e.directories.withData(); err != nil {
 		return found, err
 	}
-	plugins := e.plugins(ctx, info.Info)
+	plugins := append(e.plugins(ctx, info.Info), e.builtinPlugins(info)...)
 	for _, t := range check.Tasks {
 		found.Tasks = append(found.Tasks, obstacles(&t, info, plugins))
 	}
@@ -83,7 +83,8 @@ func (e *Executor) engineHas(ctx context.Context, path string) (bool, error) {
 	return false, wrap("look for "+path, err)
 }
 
-// obstacles returns the options for which an engine with these plugins would not start a task.
+// obstacles returns the options for which an engine with these plugins would not start a task, and the ulimits
+// that it would lower.
 func obstacles(t *swarm.TaskSpec, info Engine, plugins []swarm.PluginDescription) (all []state.Obstacle) {
 	add := func(lacks bool, kind state.ObstacleKind, name string) {
 		if lacks {
@@ -115,14 +116,6 @@ func obstacles(t *swarm.TaskSpec, info Engine, plugins []swarm.PluginDescription
 		add(info.Builtin() && len(d.Options) > 0 && d.Options["type"] != "tmpfs" && d.Options["type"] != "ramfs",
 			state.LacksVolumeOptions, m.Source)
 	}
-	for _, u := range t.ContainerSpec.Ulimits {
-		if u == nil || !info.Builtin() || os.Getuid() == 0 {
-			continue
-		}
-		var own unix.Rlimit
-		if r, err := u.GetRlimit(); err == nil && unix.Getrlimit(r.Type, &own) == nil && r.Hard > own.Max {
-			all = append(all, state.Obstacle{Kind: state.LacksUlimit, Name: u.Name, Most: own.Max})
-		}
-	}
-	return all
+	node := swarm.NodeDescription{Engine: swarm.EngineDescription{Plugins: plugins}}
+	return append(all, state.LoweredUlimits(t, &node)...)
 }

@@ -100,6 +100,12 @@ func TestObstacles(t *testing.T) {
 	if got := obstacles(task, Engine{Info: info}, nil); !slices.Equal(got, want) {
 		t.Errorf("the built-in engine: %v, want %v", got, want)
 	}
+	task.ContainerSpec.Ulimits[1].Hard = -1
+	want = append(want, state.Obstacle{Kind: state.LacksUlimit, Name: "core", Most: 64})
+	low := state.MaxUlimits(map[string]uint64{"core": 64})
+	if got := obstacles(task, Engine{Info: info}, low); !slices.Equal(got, want) {
+		t.Errorf("with a low ulimit: %v, want %v", got, want)
+	}
 	info.ID, info.CPUCfsQuota = "docker", true
 	plugins := []swarm.PluginDescription{{Type: "Log", Name: "journald"}, {Type: "Volume", Name: "s3:latest"}}
 	if got := obstacles(task, Engine{Info: info}, plugins); got != nil {

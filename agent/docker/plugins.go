@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/system"
 
+	"github.com/meshswarm/meshswarm/agent/internal/usage"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -70,6 +72,7 @@ func (e *Executor) builtinPlugins(info Engine) []swarm.PluginDescription {
 	}
 	out := state.Runtime{Name: name, Why: e.cfg.RuntimeWhy, CanGVisor: info.hasGVisor()}.Plugins()
 	out = append(out, state.SharedLocks(strings.Fields(info.Runtimes[gVisorRuntime].Status[state.OldLocksStatus]))...)
+	out = append(out, state.MaxUlimits(usage.MaxUlimits(os.DirFS("/")))...) // the engine is in this process
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, name := range e.noSysctls {

@@ -61,6 +61,7 @@ func (e *Engine) ContainerCreate(
 	if err := e.checkRuntime(c); err != nil {
 		return out, err
 	}
+	warnings := append(logWarnings(host.LogConfig), e.lowerUlimits(c)...)
 	if err := os.Mkdir(c.dir, 0o700); err != nil {
 		return out, err
 	}
@@ -80,7 +81,7 @@ func (e *Engine) ContainerCreate(
 		return out, err
 	}
 	e.emit(c, events.ActionCreate, nil)
-	return container.CreateResponse{ID: c.ID, Warnings: logWarnings(host.LogConfig)}, nil
+	return container.CreateResponse{ID: c.ID, Warnings: warnings}, nil
 }
 
 // setDefaults fills in what users see of a container whose request leaves it out, as Docker does.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -57,6 +58,26 @@ func oomScore(wanted int) *int {
 		wanted = min(1000, max(wanted, own+100))
 	}
 	return &wanted
+}
+
+// lowerUlimits replaces the ulimits of a new container that the node may not give with its own, and returns a warning
+// for each. gVisor's are not the machine's.
+func (e *Engine) lowerUlimits(c *ctr) (warnings []string) {
+	if e.runtimeOf(c) == nil {
+		return nil
+	}
+	bounds := usage.MaxUlimits(machineRoot)
+	c.HostConfig.Ulimits = slices.Clone(c.HostConfig.Ulimits) // the steps of a build share theirs
+	for i, u := range c.HostConfig.Ulimits {
+		if most, bounded := bounds[strings.ToLower(u.Name)]; bounded && uint64(u.Hard) > most {
+			c.HostConfig.Ulimits[i] = &container.Ulimit{
+				Name: u.Name, Soft: int64(min(uint64(u.Soft), most)), Hard: int64(most),
+			}
+			warnings = append(warnings, fmt.Sprintf("the ulimit %s is lowered to the node's own, %d: for more, raise "+
+				"that (limits.conf, or Limit%s in the node's unit)", u, most, strings.ToUpper(u.Name)))
+		}
+	}
+	return warnings
 }
 
 // raiseLimits gives a container's shim the limits above the node's own that the container asks for. Only root can, and

@@ -148,6 +148,9 @@ func (s *step) describe() error {
 		Config: &container.Config{Hostname: stepHostname, WorkingDir: s.Dir, User: "0:0"},
 	}}
 	s.c.dir = s.e.path("c", s.c.ID[:12])
+	for _, warning := range s.e.lowerUlimits(s.c) {
+		fmt.Fprintln(s.Output, "warning:", warning)
+	}
 	return cmp.Or(checkHosts(s.ExtraHosts), s.e.checkLimits(host.Resources), s.e.checkRuntime(s.c))
 }
 
@@ -192,7 +195,7 @@ func (s *step) execute(ctx context.Context) (err error) {
 		err = s.work(ctx)
 	}
 	exit, stopped := s.stop()
-	if exit.OOM {
+	if exit.OOM && err != nil {
 		return fmt.Errorf("out of memory: the step may use %s; raise that with `meshswarm build --memory SIZE`",
 			units.BytesSize(float64(s.c.HostConfig.Memory)))
 	}

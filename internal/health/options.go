@@ -11,26 +11,39 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// optionProblems warns of a service whose tasks run without some of their options (state.EffectiveSpec). It names the
-// first such node.
-func optionProblems(s *swarm.Service, tasks []*swarm.Task, nodes map[string]*swarm.NodeDescription) []Problem {
-	var texts []string
+// optionProblems warns of a service whose tasks run without some of their options (state.EffectiveSpec), or with lower
+// ulimits than they ask for. It names the first such node.
+func optionProblems(s *swarm.Service, tasks []*swarm.Task, nodes map[string]*swarm.NodeDescription) (all []Problem) {
+	var texts, ulimits []string
 	for _, t := range tasks {
 		d := nodes[t.NodeID]
 		if d == nil || t.Status.State != swarm.TaskStateRunning {
 			continue
 		}
+		node := cmp.Or(d.Hostname, t.NodeID)
 		if _, ignored := state.EffectiveSpec(t.Spec, d); len(ignored) > 0 {
-			texts = append(texts, fmt.Sprintf("runs without %s, which the built-in engine of %s does not support",
-				strings.Join(ignored, ", "), cmp.Or(d.Hostname, t.NodeID)))
+			texts = append(texts, fmt.Sprintf("runs without %s, which the built-in engine of %s does not support: "+
+				"remove that from the service, or place the service on nodes with Docker",
+				strings.Join(ignored, ", "), node))
+		}
+		var lowered []string
+		for _, o := range state.LoweredUlimits(&t.Spec, d) {
+			lowered = append(lowered, fmt.Sprint(o.Name, "=", o.Most))
+		}
+		if len(lowered) > 0 {
+			ulimits = append(ulimits, fmt.Sprintf("runs with the ulimit %s, the most that node %s allows: ask for "+
+				"that, or raise the node's own limit", strings.Join(lowered, ", "), node))
 		}
 	}
-	if len(texts) == 0 {
-		return nil
+	warn := func(topic string, texts []string) {
+		if len(texts) > 0 {
+			all = append(all, Problem{
+				Severity: Warning, Kind: KindService, ID: s.ID, Name: s.Spec.Name, Topic: topic,
+				Text: slices.Min(texts), Command: "meshswarm service inspect " + s.Spec.Name,
+			})
+		}
 	}
-	return []Problem{{
-		Severity: Warning, Kind: KindService, ID: s.ID, Name: s.Spec.Name, Topic: "ignored options",
-		Text:    slices.Min(texts) + ": remove that from the service, or place the service on nodes with Docker",
-		Command: "meshswarm service inspect " + s.Spec.Name,
-	}}
+	warn("ignored options", texts)
+	warn("ulimits", ulimits)
+	return all
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -20,6 +21,23 @@ func TestIgnoredOptions(t *testing.T) {
 		s := Swarm{Nodes: []swarm.Node{n}, Services: []swarm.Service{{ID: "a"}}, Tasks: []swarm.Task{task, task}}
 		got := fmt.Sprint(s.Problems(time.Now()))
 		if strings.Count(got, "runs without sysctl kernel.shmmax, which the built-in engine of n1") != want {
+			t.Errorf("runtime %q: %s; want %d warnings", runtime, got, want)
+		}
+	}
+}
+
+func TestLoweredUlimits(t *testing.T) {
+	for runtime, want := range map[string]int{state.GVisor: 0, "native": 1} {
+		n := node("n1", swarm.NodeStateReady, "")
+		n.Description.Engine.Plugins = append(state.Runtime{Name: runtime}.Plugins(),
+			state.MaxUlimits(map[string]uint64{"memlock": 64, "nofile": 1024})...)
+		task := swarm.Task{ServiceID: "a", NodeID: n.ID, Status: swarm.TaskStatus{State: swarm.TaskStateRunning}}
+		task.Spec.ContainerSpec = &swarm.ContainerSpec{Ulimits: []*container.Ulimit{
+			{Name: "memlock", Hard: -1}, {Name: "nofile", Hard: 1024}, {Name: "core", Hard: -1},
+		}}
+		s := Swarm{Nodes: []swarm.Node{n}, Services: []swarm.Service{{ID: "a"}}, Tasks: []swarm.Task{task, task}}
+		got := fmt.Sprint(s.Problems(time.Now()))
+		if strings.Count(got, "runs with the ulimit memlock=64, the most that node n1 allows") != want {
 			t.Errorf("runtime %q: %s; want %d warnings", runtime, got, want)
 		}
 	}

@@ -77,6 +77,7 @@ const (
 	pluginCanRun     = "MeshswarmCanRun"
 	pluginLocks      = "MeshswarmLocks"
 	pluginOldLocks   = "MeshswarmOldLocks"
+	pluginMaxUlimit  = "MeshswarmMaxUlimit"
 )
 
 // Runtime is how a node's built-in engine runs containers. It is empty for other engines.
@@ -106,9 +107,11 @@ func (r Runtime) Plugins() (out []swarm.PluginDescription) {
 	return out
 }
 
-// IsRuntimePlugin reports whether an entry is one of Runtime.Plugins or SharedLocks.
+// IsRuntimePlugin reports whether an entry is one of Runtime.Plugins, SharedLocks or MaxUlimits.
 func IsRuntimePlugin(p swarm.PluginDescription) bool {
-	return slices.Contains([]string{pluginRuntime, pluginRuntimeWhy, pluginCanRun, pluginLocks, pluginOldLocks}, p.Type)
+	return slices.Contains([]string{
+		pluginRuntime, pluginRuntimeWhy, pluginCanRun, pluginLocks, pluginOldLocks, pluginMaxUlimit,
+	}, p.Type)
 }
 
 // engineOf02 matches the version of a built-in engine of 0.2, which tells its runtime only there.
@@ -247,6 +250,31 @@ func LimitsOf(r *swarm.ResourceRequirements) (out []Limit) {
 		}
 	}
 	return out
+}
+
+// MaxUlimits returns the entries for a node's list of plugins that have the highest ulimits of its built-in engine.
+func MaxUlimits(most map[string]uint64) (out []swarm.PluginDescription) {
+	for _, name := range slices.Sorted(maps.Keys(most)) {
+		out = append(out, swarm.PluginDescription{Type: pluginMaxUlimit, Name: fmt.Sprint(name, "=", most[name])})
+	}
+	return out
+}
+
+// LoweredUlimits returns the ulimits of a task that a node replaces with its own, because those are lower.
+func LoweredUlimits(spec *swarm.TaskSpec, d *swarm.NodeDescription) (all []Obstacle) {
+	if spec.ContainerSpec == nil || InGVisor(spec, d) {
+		return nil
+	}
+	for _, u := range spec.ContainerSpec.Ulimits {
+		for _, p := range d.Engine.Plugins {
+			name, text, _ := strings.Cut(p.Name, "=")
+			most, err := strconv.ParseUint(text, 10, 64)
+			if p.Type == pluginMaxUlimit && err == nil && u != nil && u.Name == name && uint64(u.Hard) > most {
+				all = append(all, Obstacle{Kind: LacksUlimit, Name: name, Most: most})
+			}
+		}
+	}
+	return all
 }
 
 // NoSysctl is an entry for a node's list of plugins: its built-in engine has found that the network namespace of a task

@@ -34,10 +34,21 @@ func (a *adapter) reportObstacles() {
 				sure = false
 			}
 		}
+		var told []state.Obstacle
+		for j, n := range nodes { // a ulimit keeps no task from starting
+			found[j] = slices.DeleteFunc(found[j], func(o state.Obstacle) bool {
+				if o.Kind == state.LacksUlimit && !has(told, o) {
+					told = append(told, o)
+					a.Notes = append(a.Notes, fmt.Sprintf("warning: %sservice %s: node %s lowers this ulimit to its "+
+						"own: write `%s: %d`, or raise the limit on the node",
+						a.At(s.Key, "ulimits."+o.Name, "ulimits"), s.Key, n.name(), o.Name, o.Most))
+				}
+				return o.Kind == state.LacksUlimit
+			})
+		}
 		if slices.ContainsFunc(found, func(all []state.Obstacle) bool { return len(all) == 0 }) {
 			continue
 		}
-		var told []state.Obstacle
 		for j, n := range nodes {
 			for _, o := range found[j] {
 				if has(told, o) {
@@ -95,10 +106,6 @@ func (a *adapter) describe(s *compose.Service, o state.Obstacle, who string, n *
 		keys = limitKeys[state.Limit(o.Name)]
 		text = fmt.Sprintf("can enforce the %s limit: remove it (`meshswarm doctor` on node %s says what that lacks)",
 			o.Name, n.name())
-	case state.LacksUlimit:
-		keys = []string{"ulimits." + o.Name, "ulimits"}
-		text = fmt.Sprintf("allows a ulimit this high: write `%s: %d`, or raise the limit on the nodes", o.Name,
-			o.Most)
 	case state.LacksLogDriver:
 		keys, text = []string{"logging.driver", "logging"}, fmt.Sprintf("has the log driver %s: write `driver: "+
 			"json-file` without options, or remove logging; `meshswarm logs` then shows the output", o.Name)

@@ -266,9 +266,12 @@ var adaptations = map[string]struct {
 	"a path that someone may create": {now: deploy{services: a("'/srv/x:/d'")},
 		want: []string{"warning: c.yml:2: service a: no node has /srv/x",
 			"`- {type: bind, source: /srv/x, target: /d, x-mount: volume}`", "a: /srv/x@/d;"}},
-	"options": {now: deploy{services: "a:;   image: i;   cpus: 1;   ulimits: {memlock: -1}", lacks: []state.Obstacle{
-		{Kind: state.LacksLimit, Name: string(state.LimitCPU)}, {Kind: state.LacksUlimit, Name: "memlock", Most: 64}}},
-		want: []string{"error: c.yml:4: service a: no node can enforce", "c.yml:5: service a:", "`memlock: 64`"}},
+	"options": {now: deploy{services: "a:;   image: i;   cpus: 1", lacks: []state.Obstacle{
+		{Kind: state.LacksLimit, Name: string(state.LimitCPU)}}},
+		want: []string{"error: c.yml:4: service a: no node can enforce"}},
+	"a high ulimit": {now: deploy{services: "a:;   image: i;   ulimits: {memlock: -1}", lacks: []state.Obstacle{
+		{Kind: state.LacksUlimit, Name: "memlock", Most: 64}}},
+		want: []string{"warning: c.yml:4: service a: node", "`memlock: 64`", "a:;"}},
 	"options that a node may have": {now: deploy{down: true, services: a(""),
 		lacks: []state.Obstacle{{Kind: state.LacksBridge}}}, want: []string{"warning:", "no node that answers", "a:;"}},
 	"options that are deployed": {now: deploy{lacked: true, services: a(""),
