@@ -3,6 +3,7 @@ package runtimes
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -22,7 +23,7 @@ type file struct {
 	xattrs              map[string]string
 }
 
-// image is what `docker build` would make.
+// image is what `docker build` would make. Its label "platform" may name another ARCHITECTURE[/VARIANT].
 type image struct {
 	name   string
 	layers [][]byte
@@ -80,8 +81,9 @@ func save(t *testing.T, images ...image) string {
 			d := add(layer)
 			ids, layers = append(ids, d.String()), append(layers, d.Encoded())
 		}
+		architecture, variant, _ := strings.Cut(cmp.Or(i.config.Labels["platform"], runtime.GOARCH), "/")
 		config := add(jsonOf(t, map[string]any{
-			"os": "linux", "architecture": runtime.GOARCH, "config": i.config,
+			"os": "linux", "architecture": architecture, "variant": variant, "config": i.config,
 			"rootfs": map[string]any{"type": "layers", "diff_ids": ids},
 		}))
 		manifest = append(manifest,

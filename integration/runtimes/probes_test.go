@@ -45,7 +45,8 @@ func TestProbes(t *testing.T) {
 	for i, k := range strings.Split(*kinds, ",") {
 		nodes[kind(k)] = startNode(t, kind(k), i+1, archive)
 	}
-	for _, p := range slices.Concat(sharingProbes, mountProbes, userProbes, processProbes, limitProbes, plainProbes) {
+	for _, p := range slices.Concat(sharingProbes, mountProbes, userProbes, processProbes, limitProbes, plainProbes,
+		imageProbes()) {
 		for k, n := range nodes {
 			if k == docker && p.recorded || p.only != "" && k != p.only {
 				continue
@@ -103,6 +104,7 @@ func probeImages(t *testing.T) string {
 		}}},
 		{name: "private", layers: [][]byte{tarOf(t, file{name: "./", mode: 0o700})}},
 	}
+	images = append(images, acceptedImages(t)...)
 	for i := range images {
 		images[i].layers = append([][]byte{base}, images[i].layers...)
 		images[i].config.Entrypoint = []string{"/probe"}

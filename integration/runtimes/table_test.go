@@ -154,11 +154,19 @@ var limitProbes = []probe{
 	{name: "memory as programs read it", want: "Java 256 MiB, Node.js 256 MiB",
 		run: run("--memory 256m {probe} memory")},
 	{name: "too much memory", want: "exit 137", run: run("--memory 128m {probe} allocate:320")},
+	{name: "memory counts once while programs start", want: "spawned", run: run("--memory 128m {probe} spawn:80")},
+	{name: "memory of one greedy child", want: "signal: killed; lives; exit 137; OOMKilled true", run: loseChild,
+		differs: map[kind]difference{gvisor: {
+			"exit 137; OOMKilled true", "gVisor does not say which process has the memory",
+		}}},
 	// A limit without control groups is checked at intervals, so the container stays for some of them.
 	{name: "files are not memory", want: "filled; filled",
 		run: run("--memory 128m {probe} fill:/a:136 fill:/tmp/a:136 wait:3")},
 	{name: "core files", want: "-1:-1", run: run("--ulimit core=-1 {probe} limit:core")},
 	{name: "open files", want: "1234:2345", run: run("--ulimit nofile=1234:2345 {probe} limit:nofile")},
+	{name: "ulimit without a bound", want: "as much as there is", run: lockMemory,
+		recorded: true}, // Docker cannot raise a limit on a machine whose root lacks CAP_SYS_RESOURCE
+	{name: "ulimit without a bound in a task", want: "as much as there is", run: lockMemoryInTask, recorded: true},
 	{name: "open files by default", want: "above 1024", run: run("{probe} limit:nofile:1024")},
 }
 

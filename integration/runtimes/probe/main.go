@@ -26,6 +26,7 @@ var steps = map[string]step{
 	// process.go
 	"pid": pid, "exec": execute, "orphans": orphans, "signals": signals, "hang": hang, "ended": ended,
 	"limit": limit, "memory": memory, "allocate": allocate, "loopback": loopback, "digest": digest, "need": need,
+	"spawn": spawn, "greedy": greedy,
 	// network.go
 	"listen": listen, "accept": accept, "receive": receive,
 	// users.go

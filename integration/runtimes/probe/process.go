@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -95,12 +96,13 @@ func ended(args ...string) (string, error) {
 	return "they stay", nil
 }
 
-// limit:core and limit:nofile print the soft and the hard limit. limit:nofile:N says whether the soft one is above N.
+// limit:NAME prints the soft and the hard limit. limit:nofile:N says whether the soft one is above N.
 func limit(args ...string) (string, error) {
 	// Go raises its limit of open files, and sets it back before it tries to run another program.
 	_ = syscall.Exec("/", nil, nil)
 	var l unix.Rlimit
-	err := unix.Getrlimit(map[string]int{"core": unix.RLIMIT_CORE, "nofile": unix.RLIMIT_NOFILE}[args[0]], &l)
+	resources := map[string]int{"core": unix.RLIMIT_CORE, "nofile": unix.RLIMIT_NOFILE, "memlock": unix.RLIMIT_MEMLOCK}
+	err := unix.Getrlimit(resources[args[0]], &l)
 	if len(args) > 1 && l.Cur > uint64(number(args[1])) {
 		return "above " + args[1], err
 	}
@@ -134,6 +136,22 @@ func allocate(args ...string) (string, error) {
 	defer runtime.KeepAlive(bytes.Repeat([]byte{1}, number(args[0])<<20))
 	_, err := wait("60")
 	return "survived", err
+}
+
+// spawn:MIB uses that much memory while it starts programs for a second, as system(3) does.
+func spawn(args ...string) (string, error) {
+	defer runtime.KeepAlive(bytes.Repeat([]byte{1}, number(args[0])<<20))
+	for until := time.Now().Add(time.Second); time.Now().Before(until); {
+		if err := exec.Command(os.Args[0]).Run(); err != nil {
+			return "", err
+		}
+	}
+	return "spawned", nil
+}
+
+// greedy:MIB starts a child that uses that much memory, and says how it has ended.
+func greedy(args ...string) (string, error) {
+	return fmt.Sprint(exec.Command(os.Args[0], "allocate:"+args[0]).Run()), nil
 }
 
 // loopback connects to itself.
