@@ -116,22 +116,21 @@ func usersOf(dir, runtime string) (userns.IDs, error) {
 		return userns.Own(), nil
 	}
 	var f format
-	owned := false
 	if dir != "" {
 		_ = jsonfile.Read(filepath.Join(dir, formatFile), &f) // readFormat repairs it
-		owned = hasRealOwners(filepath.Join(dir, volumesDir))
 	}
-	if IsPlain(runtime) && owned {
+	owned := func() bool { return dir != "" && hasRealOwners(filepath.Join(dir, volumesDir)) }
+	if IsPlain(runtime) && owned() {
 		return userns.Own(), fmt.Errorf("%w, which %s cannot have: allow user namespaces, or move the node's volumes "+
 			"to another node or remove them", ErrRealUsers, runtime)
 	}
-	if IsPlain(runtime) || runtime == "" && !owned && !f.Range {
+	if IsPlain(runtime) || runtime == "" && !f.Range && !owned() {
 		return userns.Own(), nil
 	}
 	switch ids, err := userns.Range(); {
 	case err == nil:
 		return ids, nil
-	case owned || f.Range && !errors.Is(err, userns.ErrNoRange):
+	case f.Range && !errors.Is(err, userns.ErrNoRange) || owned():
 		return ids, fmt.Errorf("%w, but %w", ErrRealUsers, err)
 	}
 	return userns.Own(), nil

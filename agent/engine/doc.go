@@ -25,6 +25,7 @@
 //	cgroup.go      control groups made by systemd
 //	spec.go        the OCI runtime's configuration; native.go, gvisor.go: what each kind adds
 //	rootfs.go      the files of an image; users.go: users, and whom files belong to
+//	range.go       IDs outside of the account's range, and the account's files and groups in bind mounts
 //	etc_files.go   /etc/hosts, hostname and resolv.conf
 //	exec.go        docker exec; attach.go: docker attach and run; health.go: health checks
 //	copy.go        docker cp and export, by the process in agent/engine/archive; changes.go: docker diff

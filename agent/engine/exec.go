@@ -209,6 +209,7 @@ func (e *Engine) execProcess(x *execution, s shim.Spec) (json.RawMessage, error)
 		return nil, err
 	}
 	adaptProcess(s, p)
+	e.fitProcess(s, p)
 	return json.Marshal(p)
 }
 

@@ -144,10 +144,13 @@ func (e *Engine) ended(c *ctr, exit shim.Exit) {
 	if err := e.endNative(c); err != nil {
 		e.log.Warn("end a container that has lost its shim", "container", c.Name, "err", err)
 	}
+	binds := c.blameBinds() // without the lock: they may be on a slow file system
 	e.mu.Lock()
 	failed := exit.Code != 0 && !c.Stopped && !exit.OOM || c.health != nil && c.health.Status == container.Unhealthy
 	if failed && exit.Error == "" && e.ids.Single() {
 		exit.Error = c.blameUsers(exit)
+	} else if failed && exit.Error == "" {
+		exit.Error = binds
 	}
 	unreported := exit.OOM && !c.Exit.OOM
 	c.Running, c.Paused, c.Exit, c.health = false, false, exit, nil

@@ -93,7 +93,7 @@ func checkBind(m mount.Mount) error {
 		return nil
 	}
 	if m.BindOptions != nil && m.BindOptions.CreateMountpoint {
-		if err := os.MkdirAll(m.Source, 0o755); err != nil {
+		if err := makeDirs(m.Source, 0o755); err != nil {
 			return errdefs.InvalidParameter(fmt.Errorf("make the folder of a bind mount: %w", err))
 		}
 		return nil

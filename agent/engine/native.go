@@ -48,6 +48,8 @@ func (e *Engine) configureNative(c *ctr, n *Native, s *shim.Spec, o *specs.Spec)
 			o.Mounts[i].Options = slices.DeleteFunc(m.Options, func(o string) bool {
 				return strings.HasPrefix(o, "uid=") || strings.HasPrefix(o, "gid=")
 			})
+		} else if m.Type == "tmpfs" && s.Range != nil {
+			e.fitTmpfs(*s.Range, m.Options)
 		}
 		if m.Type == "bind" && !s.Launch {
 			o.Mounts[i].Options = append(m.Options, lockedOptions(m.Source)...)
@@ -62,7 +64,7 @@ func (e *Engine) configureNative(c *ctr, n *Native, s *shim.Spec, o *specs.Spec)
 	if o.Linux.Seccomp, err = seccompProfile(c, o.Process); err != nil {
 		return err
 	}
-	return compileFilters(s, o)
+	return e.compileFilters(s, o)
 }
 
 // adaptProcess adapts a process to the way in which its container runs.
@@ -97,10 +99,13 @@ func limitNative(c *ctr, s *shim.Spec, o *specs.Spec) {
 
 // compileFilters gives the shim the seccomp filters that it installs: the supervisor's, and for the native runtime the
 // container's. Of two errors for a call, that of the later filter counts.
-func compileFilters(s *shim.Spec, o *specs.Spec) error {
+func (e *Engine) compileFilters(s *shim.Spec, o *specs.Spec) error {
 	var all []*specs.LinuxSeccomp
 	if s.Supervisor != (supervisor.Config{}) {
 		all = append(all, s.Supervisor.Profile())
+	}
+	if s.Launch && s.Range != nil && !s.Build { // an image must not get wrong owners silently
+		all = append(all, e.chownProfile(*s.Range))
 	}
 	if s.Launch && o.Linux.Seccomp != nil {
 		all, o.Linux.Seccomp = append(all, o.Linux.Seccomp), nil

@@ -57,6 +57,19 @@ func (r *runner) needsGVisor() bool {
 	return r.e.native == nil || r.e.ids.Single() || r.noOverlay.Load()
 }
 
+// leavesRange reports whether a step's user, or the owner of a file in its image, is outside of the account's range.
+// In the machine's kernel, its layer would get the ID that stands in for them. The step reports any error itself.
+func (r *runner) leavesRange(ctx context.Context, run build.Run) bool {
+	image, done, err := images.Steps{Store: r.e.images}.Files(ctx, run.Image)
+	if err != nil {
+		return false
+	}
+	defer done()
+	user, _, _ := findUser(image, run.User, nil)
+	root, err := r.e.imageRoot(run.Image)
+	return r.e.ids.Lacks(user.UID, user.GID) || err == nil && images.HasOutsideOwners(root)
+}
+
 // Check implements build.Runner.
 func (r *runner) Check() error {
 	if err := r.e.Obstacle(); err != nil {
@@ -77,7 +90,7 @@ func (r *runner) Check() error {
 
 // Run implements build.Runner.
 func (r *runner) Run(ctx context.Context, run build.Run, layer io.Writer) error {
-	err := (&step{e: r.e, Run: run, gVisor: r.needsGVisor()}).run(ctx, layer)
+	err := (&step{e: r.e, Run: run, gVisor: r.needsGVisor() || r.leavesRange(ctx, run)}).run(ctx, layer)
 	if errors.Is(err, errNoOverlay) && !r.noOverlay.Swap(true) {
 		if err = r.Check(); err == nil {
 			return r.Run(ctx, run, layer)

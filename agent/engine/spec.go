@@ -55,12 +55,10 @@ func (e *Engine) shimSpec(c *ctr) (s shim.Spec, err error) {
 	} else {
 		err = e.writeBundle(c, &s)
 	}
-	if s.Network { // Docker's defaults, for the group that the shim has
-		s.Sysctls["net.ipv4.ip_unprivileged_port_start"], s.Sysctls["net.ipv4.ping_group_range"] = "0", "0 0"
-		if s.Supervisor.Users {
-			s.Sysctls["net.ipv4.ping_group_range"] = fmt.Sprint(s.GID, s.GID)
-		}
+	if s.Network { // Docker's default
+		s.Sysctls["net.ipv4.ip_unprivileged_port_start"] = "0"
 	}
+	e.allowPing(c, &s)
 	for k, v := range c.HostConfig.Sysctls {
 		if strings.HasPrefix(k, "net.") {
 			s.Sysctls[k] = v
@@ -95,6 +93,9 @@ func (e *Engine) writeBundle(c *ctr, s *shim.Spec) error {
 	} else if err := e.adoptVolumes(c, who); err != nil {
 		return err
 	}
+	if !e.ids.Single() && os.Getuid() != 0 {
+		e.planRange(c, files, s, o.Process.User, who)
+	}
 	runtime := e.runtimeOf(c)
 	s.Launch, s.MemoryLimit = runtime != nil && runtime.Name == NativeRuntime, c.HostConfig.Memory
 	if s.GroupLimits = findSystemd().groupLimits(c.limits(), runtime != nil); len(s.GroupLimits) > 0 {
@@ -109,6 +110,7 @@ func (e *Engine) writeBundle(c *ctr, s *shim.Spec) error {
 	if err != nil {
 		return err
 	}
+	e.fitProcess(*s, o.Process)
 	sortMounts(o.Mounts, files)
 	return jsonfile.Write(filepath.Join(c.dir, shim.BundleConfig), o)
 }

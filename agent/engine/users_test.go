@@ -33,8 +33,11 @@ func withSubIDs(t *testing.T, account *syscall.Credential, args []string) *exec.
 	if err := os.WriteFile(file, fmt.Appendf(nil, "%d:900000:65536\n", account.Uid), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	const script = `mount --bind "$0" /etc/subuid && mount --bind "$0" /etc/subgid && exec setpriv --clear-groups "$@"`
-	ids := []string{fmt.Sprint("--reuid=", account.Uid), fmt.Sprint("--regid=", account.Gid)}
+	const script = `mount --bind "$0" /etc/subuid && mount --bind "$0" /etc/subgid && exec setpriv "$@"`
+	ids := []string{fmt.Sprint("--reuid=", account.Uid), fmt.Sprint("--regid=", account.Gid), "--clear-groups"}
+	if len(account.Groups) > 0 {
+		ids[2] = fmt.Sprint("--groups=", account.Groups[0])
+	}
 	return exec.Command("unshare", append(append([]string{"--mount", "sh", "-c", script, file}, ids...), args...)...)
 }
 

@@ -74,6 +74,10 @@ func (v *volumes) load(name string, users []string, log *slog.Logger) (err error
 		x.Users = users
 	}
 	x.dir, v.all[name] = v.dataDir(x.volumeRecord), x
+	if x.Ranged && !v.realOwners { // the last moment at which a closed folder means another user
+		x.RealOwners = x.RealOwners || hasOthersFiles(x.dir)
+	}
+	x.Ranged = v.realOwners && !x.RealOwners
 	if err != nil {
 		return err
 	}
@@ -116,12 +120,14 @@ func removeTemporary(dir string) {
 	}
 }
 
-// hasRealOwners reports whether the files of any volume in a folder belong to a range of user IDs.
+// hasRealOwners reports whether the files of any volume in a folder belong to a range of user IDs. It may
+// have to look at all files of some.
 func hasRealOwners(dir string) bool {
 	entries, _ := os.ReadDir(dir)
 	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
 		var r volumeRecord
-		return jsonfile.Read(filepath.Join(dir, e.Name(), volumeFile), &r) == nil && r.RealOwners
+		return jsonfile.Read(filepath.Join(dir, e.Name(), volumeFile), &r) == nil &&
+			(r.RealOwners || r.Ranged && hasOthersFiles((&volumes{dir: dir, memory: memoryDir(dir)}).dataDir(r)))
 	})
 }
 

@@ -63,6 +63,8 @@ type volumeRecord struct {
 	Filling bool `json:"filling,omitempty"`
 	// RealOwners: its files have the owners of a range of user IDs. Else they may all belong to the account.
 	RealOwners bool `json:"real_owners,omitempty"`
+	// Ranged: it lacks RealOwners, but containers with a range may have given its files away since.
+	Ranged bool `json:"ranged,omitempty"`
 	// Owner is whom the last container that could write has seen as the owner of all files, with a single user.
 	Owner *owner `json:"owner,omitempty"`
 	// Users are the IDs of containers that mount it.
@@ -126,7 +128,7 @@ func (v *volumes) createLocked(r volumeRecord, driver string) (*vol, error) {
 // makeDir makes the folder of a volume's files, if there is none.
 func (v *volumes) makeDir(x *vol) error {
 	if !inMemory(x.volumeRecord) {
-		return os.MkdirAll(x.dir, 0o755)
+		return makeDirs(x.dir, 0o755)
 	}
 	if err := os.Mkdir(v.memory, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
@@ -140,7 +142,30 @@ func (v *volumes) makeDir(x *vol) error {
 		info.Mode().Perm() != 0o700 {
 		return fmt.Errorf("%s does not belong to this account alone: remove it", v.memory)
 	}
-	return os.MkdirAll(x.dir, 0o700)
+	mode := uint32(0o1777) // that of a new tmpfs
+	_, given, _ := strings.Cut(x.Options["o"], "mode=")
+	_, _ = fmt.Sscanf(given, "%o", &mode)
+	return makeDirs(x.dir, mode)
+}
+
+// makeDirs is os.MkdirAll for folders that containers see: the node's umask does not count.
+func makeDirs(dir string, mode uint32) error {
+	if dir = filepath.Clean(dir); exists(dir) {
+		return os.MkdirAll(dir, 0) // only says what is in the way
+	}
+	if above := filepath.Dir(dir); above != dir {
+		if err := makeDirs(above, 0o755); err != nil {
+			return err
+		}
+	}
+	var st syscall.Stat_t
+	if err := cmp.Or(os.MkdirAll(dir, fs.FileMode(mode)&fs.ModePerm), syscall.Stat(dir, &st)); err != nil {
+		return err
+	}
+	if st.Mode&mode == mode {
+		return nil
+	}
+	return syscall.Chmod(dir, st.Mode&0o7777|mode)
 }
 
 // use makes the volume if there is none, and marks it as used by a container.

@@ -6,7 +6,10 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
+
+	"github.com/docker/docker/api/types/mount"
 
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
@@ -128,6 +131,60 @@ func TestAdoptionForRoot(t *testing.T) {
 		})
 		if got := hasRealOwners(dir); err != nil || got != want {
 			t.Errorf("%q is given away: real owners %t, want %t: %v", given, got, want, err)
+		}
+	}
+}
+
+// A volume that was all root's at its adoption needs the range once a container has given a file away.
+func TestGivenAwayAfterAdoption(t *testing.T) {
+	if os.Getuid() != 0 {
+		skiptest.Lacks(t, "root, to give files away")
+	}
+	dir := t.TempDir()
+	open := func(withRange bool) *vol {
+		v, err := openVolumes(dir, withRange, nil, slog.Default())
+		if err != nil {
+			t.Fatal(err)
+		}
+		x, err := v.use(t.Context(), "data", "", nil, nil, "container", false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return x
+	}
+	open(false)
+	x := open(true)
+	if hasRealOwners(dir) {
+		t.Error("a volume of root has real owners")
+	}
+	if err := os.Chown(x.dir, 999, 0); err != nil || !hasRealOwners(dir) {
+		t.Errorf("it has none after a chown: %v", err)
+	}
+	if open(false); !hasRealOwners(dir) {
+		t.Error("a start without the range forgets them")
+	}
+}
+
+func TestFoldersIgnoreUmask(t *testing.T) {
+	dir := t.TempDir()
+	v := &volumes{dir: dir, memory: dir + "/memory", all: map[string]*vol{}}
+	defer syscall.Umask(syscall.Umask(0o077))
+	err := checkBind(mount.Mount{Source: dir + "/a/b", BindOptions: &mount.BindOptions{CreateMountpoint: true}})
+	for name, options := range map[string]map[string]string{
+		"disk": nil, "open": {"type": "tmpfs"}, "secrets": {"type": "ramfs", "o": "nodev,mode=0700,nosuid"},
+	} {
+		_, failed := v.use(t.Context(), name, "", options, nil, "container", false)
+		err = errors.Join(err, failed)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]uint32{
+		"a": 0o755, "a/b": 0o755, "disk/_data": 0o755, "memory": 0o700, "memory/open": 0o1777, "memory/secrets": 0o700,
+	} {
+		var st syscall.Stat_t
+		if err := syscall.Stat(filepath.Join(dir, name), &st); err != nil || st.Mode&0o7777 != want {
+			t.Errorf("%s has the mode %o, want %o: %v", name, st.Mode&0o7777, want, err)
 		}
 	}
 }

@@ -25,6 +25,7 @@ const (
 	docker    kind = "docker"
 	native    kind = "native"    // as root, so with real users
 	pretended kind = "pretended" // the native runtime, as an account without a range of user IDs
+	ranged    kind = "ranged"    // the native runtime, as an account with a range and the umask 077
 	gvisor    kind = "gvisor"    // as such an account
 	plain     kind = "plain"     // gVisor without namespaces, as such an account
 )
@@ -48,6 +49,8 @@ func startNode(t *testing.T, k kind, number int, archive string) node {
 		create, flags = lab.NewSoleNode, []string{"--docker-host", lab.EngineHost(t)}
 	case native:
 		create = lab.NewSoleNode
+	case ranged:
+		create = lab.NewRangeNode
 	case gvisor:
 		flags = []string{"--runtime", "builtin", "--oci-runtime", "builtin"}
 	case plain:
@@ -56,7 +59,10 @@ func startNode(t *testing.T, k kind, number int, archive string) node {
 	n := node{create(t, l), k}
 	if k == plain {
 		n.Under = closed.Args(closed.Namespaces)
+	} else if k == ranged {
+		n.Under = []string{"sh", "-c", `umask 077 && exec "$@"`, "sh"}
 	}
+	n.Group = team
 	n.Up(t, append(flags, "--listen-addr", lab.Addr(number), "--publish-addr", lab.Addr(number))...)
 	n.Do(t, "swarm", "update", "--dispatcher-heartbeat", "1m") // no task is replaced because the machine is busy
 	loaded := n.docker(t, "load", "--quiet", "--input", archive)

@@ -35,7 +35,7 @@ func (d difference) is(got string) bool {
 	return got == d.result || open && strings.HasPrefix(got, start)
 }
 
-var kinds = flag.String("kinds", "docker,native,pretended,gvisor,plain", "the runtimes of TestProbes")
+var kinds = flag.String("kinds", "docker,native,pretended,ranged,gvisor,plain", "the runtimes of TestProbes")
 
 // TestProbes runs each probe on each runtime. A difference that has gone fails, too, so that the table stays true.
 func TestProbes(t *testing.T) {
@@ -45,10 +45,10 @@ func TestProbes(t *testing.T) {
 	for i, k := range strings.Split(*kinds, ",") {
 		nodes[kind(k)] = startNode(t, kind(k), i+1, archive)
 	}
-	for _, p := range slices.Concat(sharingProbes, mountProbes, userProbes, processProbes, limitProbes, plainProbes,
-		imageProbes()) {
+	for i, p := range slices.Concat(rangeProbes, sharingProbes, mountProbes, userProbes, processProbes, limitProbes,
+		plainProbes, imageProbes()) {
 		for k, n := range nodes {
-			if k == docker && p.recorded || p.only != "" && k != p.only {
+			if k == docker && p.recorded || p.only != "" && k != p.only || k == ranged && i >= len(rangeProbes) {
 				continue
 			}
 			t.Run(p.name+"/"+string(k), func(t *testing.T) {
@@ -102,6 +102,13 @@ func probeImages(t *testing.T) string {
 		{name: "hanging", config: container.Config{Healthcheck: &container.HealthConfig{
 			Test: []string{"CMD", "/probe", "hang:/tmp"}, Interval: time.Second, Timeout: 2 * time.Second,
 		}}},
+		{name: "high", layers: [][]byte{tarOf(t,
+			file{name: "stray", content: "content", mode: 0o644, owner: 1516583083},
+			file{name: "home/", mode: 0o700, owner: high},
+			file{name: "home/a", content: "content", mode: 0o600, owner: high},
+		)}},
+		{name: "nobody", config: container.Config{User: "99:99"},
+			layers: [][]byte{tarOf(t, file{name: "store/", mode: 0o755, owner: 99})}},
 		{name: "private", layers: [][]byte{tarOf(t, file{name: "./", mode: 0o700})}},
 	}
 	images = append(images, acceptedImages(t)...)

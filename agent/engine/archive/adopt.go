@@ -1,15 +1,15 @@
 package archive
 
 import (
-	"errors"
-	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/internal/owners"
+	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
 // adoptee is a file in a volume.
@@ -22,10 +22,11 @@ type adoptee struct {
 }
 
 // walkVolume calls do for all files, and for the root folder last.
-func walkVolume(do func(adoptee) error) error {
+func walkVolume(ids userns.IDs, do func(adoptee) error) error {
 	var root, dir adoptee
 	read := func(f *adoptee, mode uint32) (err error) {
 		f.record, f.recorded, err = owners.Read(f.name, mode)
+		f.record.UID, f.record.GID = ids.Fit(f.record.UID, f.record.GID)
 		return err
 	}
 	err := filepath.Walk("/", func(name string, info fs.FileInfo, err error) error {
@@ -59,16 +60,16 @@ func walkVolume(do func(adoptee) error) error {
 // adopt gives real owners to the files of a volume that was used with a single user. Those with a record get its owner
 // and its mode. The others go to one user, unless some of them have real owners already. The root folder changes last,
 // and records are removed after that, so that an adoption can go on after an interruption.
-func adopt(to Owner) error {
+func adopt(ids userns.IDs, to Owner) error {
 	others := false
-	err := walkVolume(func(f adoptee) error {
+	err := walkVolume(ids, func(f adoptee) error {
 		others = others || owners.CanKeep(f.Mode) && !f.recorded && f.Uid != 0 && int(f.Uid) != to.UID
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	err = walkVolume(func(f adoptee) error {
+	err = walkVolume(ids, func(f adoptee) error {
 		if f.name == "/" {
 			unix.Sync()
 		}
@@ -80,12 +81,12 @@ func adopt(to Owner) error {
 		case others || to.UID == 0:
 			return nil
 		}
-		return f.chown(to.UID, to.GID)
+		return os.Lchown(f.name, to.UID, to.GID)
 	})
 	if err != nil {
 		return err
 	}
-	return walkVolume(func(f adoptee) error {
+	return walkVolume(ids, func(f adoptee) error {
 		if !f.recorded || !owners.CanKeep(f.Mode) || f.record.Device != 0 || len(f.record.Xattrs) > 0 {
 			return nil
 		}
@@ -93,17 +94,8 @@ func adopt(to Owner) error {
 	})
 }
 
-func (f adoptee) chown(uid, gid int) error {
-	err := unix.Lchown(f.name, uid, gid)
-	if errors.Is(err, unix.EINVAL) {
-		return fmt.Errorf("the owner %d:%d of %q is outside the account's range of IDs: enlarge it in /etc/subuid and "+
-			"/etc/subgid", uid, gid, f.name)
-	}
-	return err
-}
-
 func (f adoptee) applyRecord() error {
-	if err := f.chown(int(f.record.UID), int(f.record.GID)); err != nil || !owners.CanKeep(f.Mode) {
+	if err := os.Lchown(f.name, int(f.record.UID), int(f.record.GID)); err != nil || !owners.CanKeep(f.Mode) {
 		return err
 	}
 	if f.Mode&unix.S_IFMT == unix.S_IFREG && f.Mode&0o022 != 0 { // whoever can write it may have made up the record

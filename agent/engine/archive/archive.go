@@ -10,6 +10,7 @@
 package archive
 
 import (
+	"archive/tar"
 	"bufio"
 	"cmp"
 	"encoding/json"
@@ -17,6 +18,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"os/signal"
 	"path"
@@ -27,7 +29,10 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/moby/go-archive"
+	"github.com/moby/go-archive/compression"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
 // Command is the argument by which this program becomes the process in a container.
@@ -63,6 +68,12 @@ type Request struct {
 type Owner struct {
 	UID int `json:"uid"`
 	GID int `json:"gid"`
+}
+
+// fit returns the owner, or the one that stands in for it in a range.
+func (o Owner) fit(ids userns.IDs) Owner {
+	uid, gid := ids.Fit(uint32(o.UID), uint32(o.GID))
+	return Owner{int(uid), int(gid)}
 }
 
 // What a Request may ask for.
@@ -123,6 +134,11 @@ func Main() {
 }
 
 func (r Request) run(in io.Reader, out io.Writer) error {
+	unix.Umask(0o022)       // for the directories that an archive only implies
+	ids := userns.Current() // while /proc is there
+	if r.Owner != nil {
+		r.Owner = new(r.Owner.fit(ids))
+	}
 	o := &archive.TarOptions{NoOverwriteDirNonDir: r.KeepType}
 	if r.Root != "" && r.Do == Write {
 		// Before Linux 6.6, modes are set through /proc/self/fd. The container's /proc does not have this process.
@@ -154,7 +170,7 @@ func (r Request) run(in io.Reader, out io.Writer) error {
 	case Read:
 		return read(name, r.Exclude, out)
 	case Write:
-		if err := r.write(name, in, o); err != nil {
+		if err := r.write(name, in, o, ids); err != nil {
 			return err
 		}
 		return mountAll(r.Remove, r.Binds)
@@ -172,7 +188,7 @@ func (r Request) run(in io.Reader, out io.Writer) error {
 		size, _ := SizeOf(name)
 		return json.NewEncoder(out).Encode(size)
 	case Adopt:
-		return adopt(*r.Owner)
+		return adopt(ids, *r.Owner)
 	case Hold:
 		ended := make(chan os.Signal, 1)
 		signal.Notify(ended, syscall.SIGTERM)
@@ -246,7 +262,7 @@ func read(name string, exclude []string, out io.Writer) error {
 	return err
 }
 
-func (r Request) write(name string, in io.Reader, o *archive.TarOptions) error {
+func (r Request) write(name string, in io.Reader, o *archive.TarOptions, ids userns.IDs) error {
 	dir, err := filepath.EvalSymlinks(name)
 	if err != nil {
 		return err
@@ -258,8 +274,41 @@ func (r Request) write(name string, in io.Reader, o *archive.TarOptions) error {
 	}
 	if r.Owner != nil {
 		o.ChownOpts = &archive.ChownOpts{UID: r.Owner.UID, GID: r.Owner.GID}
+	} else if ids.Lacks(math.MaxInt32, math.MaxInt32) {
+		fitted, w := io.Pipe()
+		defer fitted.Close()
+		go func() { w.CloseWithError(fitOwners(ids, in, w)) }()
+		return archive.UntarUncompressed(fitted, dir, o)
 	}
 	return archive.Untar(in, dir, o)
+}
+
+// fitOwners copies an archive, and replaces the owners that are outside of a range.
+func fitOwners(ids userns.IDs, in io.Reader, out io.Writer) error {
+	plain, err := compression.DecompressStream(in)
+	if err != nil {
+		return err
+	}
+	defer plain.Close()
+	for r, w := tar.NewReader(plain), tar.NewWriter(out); ; {
+		h, err := r.Next()
+		if errors.Is(err, io.EOF) {
+			return w.Close()
+		} else if err != nil {
+			return err
+		}
+		if h.Typeflag == tar.TypeXGlobalHeader { // Untar ignores it
+			continue
+		}
+		o := Owner{h.Uid, h.Gid}.fit(ids)
+		h.Uid, h.Gid, h.Format = o.UID, o.GID, tar.FormatPAX
+		if err := w.WriteHeader(h); err != nil {
+			return err
+		}
+		if _, err := io.Copy(w, r); err != nil {
+			return err
+		}
+	}
 }
 
 // SizeOf returns the bytes of the files in a folder, and whether this process could read all its folders.

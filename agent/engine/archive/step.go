@@ -22,7 +22,6 @@ func mountAll(remove []string, binds []Bind) error {
 	for _, dir := range remove {
 		_ = unix.Rmdir(dir) // one stays if the runtime has a mount in it
 	}
-	unix.Umask(0o022)
 	for _, b := range binds {
 		if err := b.mount(); err != nil {
 			return fmt.Errorf("mount %s: %w", b.To, err)

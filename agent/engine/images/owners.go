@@ -102,11 +102,12 @@ func asOwnersReader(args ...string) io.ReadCloser {
 	return r
 }
 
-// hasOwners reports whether this process can give files to other users.
-func hasOwners() bool {
-	data, _ := os.ReadFile("/proc/self/uid_map")
-	ranges := strings.Fields(string(data))
-	return os.Getuid() == 0 && (len(ranges) != 3 || ranges[2] != "1")
+// currentOwners returns the users that this process can give files to; nil if there are no others.
+func currentOwners() *userns.IDs {
+	if ids := userns.Current(); os.Getuid() == 0 && !ids.Single() {
+		return &ids
+	}
+	return nil
 }
 
 // capabilityAttribute has the capabilities of a program. No other attribute of an image's file is kept: some would give
@@ -117,7 +118,7 @@ const capabilityAttribute = "security.capability"
 type arranging struct {
 	store  *os.Root
 	layer  string // in the store
-	owners bool
+	owners *userns.IDs
 	parent *os.File // the folder of the last step
 }
 
@@ -132,7 +133,7 @@ func arrange(dir string, in io.Reader) error {
 		return err
 	}
 	defer store.Close()
-	a := &arranging{store: store, layer: path.Join(tempDir, filepath.Base(dir)), owners: hasOwners()}
+	a := &arranging{store: store, layer: path.Join(tempDir, filepath.Base(dir)), owners: currentOwners()}
 	defer func() { _ = a.parent.Close() }()
 	for _, s := range steps {
 		if err := a.at(s, a.create); err != nil {
@@ -188,9 +189,10 @@ func (a *arranging) create(s step, parent int, name string) error {
 
 // describe sets the owner first: that takes away capabilities and some permissions.
 func (a *arranging) describe(s step, parent int, name string) error {
-	if a.owners {
-		if err := unix.Fchownat(parent, name, int(s.UID), int(s.GID), unix.AT_SYMLINK_NOFOLLOW); err != nil {
-			return ownerError(s.UID, s.GID, err)
+	if a.owners != nil {
+		uid, gid := a.owners.Fit(s.UID, s.GID)
+		if err := unix.Fchownat(parent, name, int(uid), int(gid), unix.AT_SYMLINK_NOFOLLOW); err != nil {
+			return ownerError(uid, gid, err)
 		}
 	}
 	if s.Mode&unix.S_IFMT != unix.S_IFLNK {
@@ -215,10 +217,27 @@ func (a *arranging) describe(s step, parent int, name string) error {
 }
 
 func ownerError(uid, gid uint32, err error) error {
-	if errors.Is(err, unix.EINVAL) {
-		err = errors.New("the account's range of IDs is too small: enlarge it in /etc/subuid and /etc/subgid")
-	}
 	return fmt.Errorf("give it to user %d and group %d: %w", uid, gid, err)
+}
+
+// noteOutside marks the folder of a layer in which an owner is outside of the account's range, and warns.
+func (s *Store) noteOutside(dir string, steps []step) error {
+	ids := s.sharing.IDs
+	i := slices.IndexFunc(steps, func(s step) bool { return ids.Lacks(s.UID, s.GID) })
+	if i < 0 || ids.Single() || os.Getuid() == 0 {
+		return nil
+	}
+	uid, gid := ids.Fit(steps[i].UID, steps[i].GID)
+	s.log.Warn(fmt.Sprintf("an image has owners outside of the account's range of IDs: %.200q of %d:%d goes to %d:%d",
+		strings.TrimPrefix(steps[i].Path, treeFiles), steps[i].UID, steps[i].GID, uid, gid))
+	return os.WriteFile(filepath.Join(dir, outsideFile), nil, 0o600)
+}
+
+// HasOutsideOwners reports whether some files in the folders of an image have another owner than the image gives them,
+// because that is outside of the account's range. root is from Folders.
+func HasOutsideOwners(root string) bool {
+	layers, _ := layersOf(root)
+	return slices.ContainsFunc(layers, func(dir string) bool { return exists(filepath.Join(dir, outsideFile)) })
 }
 
 // setCapabilities gives a program its capabilities. Like Docker, it goes on where the file system has none.

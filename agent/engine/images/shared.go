@@ -25,6 +25,7 @@ const (
 	piecesFile  = "pieces.gz"  // where these belong
 	dataDir     = "data"       // contents before they have a name, and those that the layer itself has replaced
 	sizeFile    = "size"       // of the folder on the disk
+	outsideFile = "outside"    // some owners are outside of the account's range, and its last ID stands in for them
 	flatFile    = "flat"       // the file system has no whiteouts, so the layer is not fit for overlays
 	listFile    = "list"       // EROFS with the files as the image describes them, without their contents
 	lowerFile   = "lower"      // only in an image's top layer: the names of the other layers, the highest first

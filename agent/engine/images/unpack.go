@@ -91,7 +91,7 @@ func unpack(file, dir, to string) error {
 		return err
 	}
 	defer root.Close()
-	u := unpacking{from: from, to: root, owners: hasOwners(), links: map[fileID]string{}}
+	u := unpacking{from: from, to: root, owners: currentOwners(), links: map[fileID]string{}}
 	err = fs.WalkDir(from, dir, func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -120,7 +120,7 @@ func unpack(file, dir, to string) error {
 type unpacking struct {
 	from    fs.FS
 	to      *os.Root
-	owners  bool
+	owners  *userns.IDs
 	folders []unpackedFolder
 	links   map[fileID]string // the first names of files that have several
 }
@@ -222,11 +222,12 @@ func copyCapabilities(from fs.File, to *os.File) error {
 
 func (u *unpacking) chown(target string, info fs.FileInfo) error {
 	s, ok := info.(stored)
-	if !ok || !u.owners {
+	if !ok || u.owners == nil {
 		return nil
 	}
-	if err := u.to.Lchown(target, int(s.UID()), int(s.GID())); err != nil {
-		return ownerError(s.UID(), s.GID(), err)
+	uid, gid := u.owners.Fit(s.UID(), s.GID())
+	if err := u.to.Lchown(target, int(uid), int(gid)); err != nil {
+		return ownerError(uid, gid, err)
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func Install(dir string) (command string, err error) {
 // place links this program to a path, or copies it there. A link to another user's file is refused by most systems, and
 // impossible to another file system.
 func place(info fs.FileInfo, to string) error {
-	if program, err := os.Executable(); err == nil {
+	if program, err := os.Executable(); err == nil && info.Mode()&0o055 == 0o055 { // all users of containers run it
 		if now, err := os.Stat(program); err == nil && os.SameFile(now, info) && os.Link(program, to) == nil {
 			return nil
 		}

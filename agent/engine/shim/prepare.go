@@ -22,6 +22,7 @@ import (
 // prepare sets up what a container needs before its runtime starts. The shim has a mount namespace of its own, with
 // which the mounts end.
 func (s *shim) prepare() error {
+	unix.Umask(0o022) // whatever the node's is: the container sees what the shim and its children make
 	// Unless the container has a limit of its own, it inherits this one. Some programs take time or memory for each
 	// descriptor that they could have, so it is Docker's at most.
 	if open := (unix.Rlimit{}); unix.Getrlimit(unix.RLIMIT_NOFILE, &open) == nil {

@@ -75,6 +75,8 @@ type Spec struct {
 	// UID and GID are the user and group that the runtime's account has in the container; zero: root. gVisor's is root.
 	UID int `json:"uid,omitempty"`
 	GID int `json:"gid,omitempty"`
+	// Range is set if the container has the range of IDs of an account other than root.
+	Range *Range `json:"range,omitempty"`
 	// Program is not used any more: a container that runs this program has it mounted.
 	Program bool `json:"program,omitempty"`
 	// MemoryLimit is how many bytes the container may use, and PidsLimit how many processes and threads it may have,
@@ -103,6 +105,24 @@ type Spec struct {
 	LogSize  int64 `json:"log_size,omitempty"`
 	LogFiles int   `json:"log_files,omitempty"`
 }
+
+// Range is what a container gets beyond the account's range of IDs.
+type Range struct {
+	// UID and GID are outside of the range, and take the place of its last IDs; zero: none.
+	UID uint32 `json:"uid,omitempty"`
+	GID uint32 `json:"gid,omitempty"`
+	// User and Group are those of the first process. With Files, that user may use the account's files. With Groups,
+	// it and root keep the account's supplementary groups instead of their own.
+	User   uint32 `json:"user,omitempty"`
+	Group  uint32 `json:"group,omitempty"`
+	Files  bool   `json:"files,omitempty"`
+	Groups bool   `json:"groups,omitempty"`
+	// Ping is a value for PingGroups in the network that the container joins. That network's shim sets it.
+	Ping string `json:"ping,omitempty"`
+}
+
+// PingGroups is the sysctl with the groups that may open ICMP sockets.
+const PingGroups = "net.ipv4.ping_group_range"
 
 // Plain describes a container without namespaces (agent/engine/runsc).
 type Plain struct {

@@ -2,6 +2,7 @@ package shim
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -260,6 +261,14 @@ func Start(dir string, attr *syscall.SysProcAttr, ids *userns.IDs) (pid int, err
 	spec, err := ReadSpec(dir)
 	if err != nil {
 		return 0, err
+	}
+	if r := spec.Range; r != nil && r.Ping != "" && ids == nil {
+		if err := setSysctls(map[string]string{PingGroups: r.Ping}); err != nil {
+			return 0, err
+		}
+	}
+	if r := spec.Range; r != nil && (r.UID != 0 || r.GID != 0) {
+		ids = new(cmp.Or(ids, new(userns.Current())).With(r.UID, r.GID))
 	}
 	if spec.Plain != nil {
 		attr.Cloneflags = 0

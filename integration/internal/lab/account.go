@@ -70,9 +70,12 @@ func (n *SoleNode) RunAsAccount(args ...string) (string, error) {
 	if n.Account == 0 {
 		return n.Run(args...)
 	}
-	id := fmt.Sprint(n.Account)
+	id, groups := fmt.Sprint(n.Account), "--clear-groups"
+	if n.Group != 0 {
+		groups = fmt.Sprint("--groups=", n.Group)
+	}
 	args = append([]string{
-		"prlimit", "--nofile=1024:", "setpriv", "--reuid", id, "--regid", id, "--clear-groups",
+		"prlimit", "--nofile=1024:", "setpriv", "--reuid", id, "--regid", id, groups,
 		"env", "-i", "-C", n.Dir, "HOME=" + n.Dir, "XDG_RUNTIME_DIR=" + n.Dir, "PATH=/usr/local/bin:/usr/bin:/bin",
 		n.Binary,
 	}, args...)

@@ -20,6 +20,8 @@ type SoleNode struct {
 	Dir, Host string
 	// Account is the user and group ID of the node, if that is not the tests' own.
 	Account int
+	// Group is a supplementary group of that account; zero: none.
+	Group int
 	// Under is a command that runs the account's commands, and so its node, with restrictions. Root starts it.
 	Under []string
 }

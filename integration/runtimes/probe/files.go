@@ -35,6 +35,9 @@ func chown(args ...string) (string, error) {
 	return "", os.Chown(args[0], number(args[1]), number(args[1]))
 }
 
+// access:PATH asks whether a file may be written.
+func access(args ...string) (string, error) { return "", unix.Access(args[0], unix.W_OK) }
+
 func cwd(...string) (string, error) { return unix.Getwd() }
 
 // size:PATH prints the size of a file system.

@@ -20,6 +20,7 @@ var steps = map[string]step{
 	// files.go
 	"read": read, "write": write, "mkdir": mkdir, "owner": owner, "chown": chown, "cwd": cwd, "size": size,
 	"fill": fill, "map": mapFile, "peek": peek, "poke": poke, "watch": watch, "tty": tty, "stdout": stdout,
+	"access": access,
 	// locks.go
 	"flock": flock, "fcntl": fcntl, "ofd": ofd, "holder": holder, "close": closeLocked, "child": child,
 	"append": appendLines, "count": count,
@@ -28,7 +29,7 @@ var steps = map[string]step{
 	"limit": limit, "memory": memory, "allocate": allocate, "loopback": loopback, "digest": digest, "need": need,
 	"spawn": spawn, "greedy": greedy,
 	// network.go
-	"listen": listen, "accept": accept, "receive": receive,
+	"listen": listen, "accept": accept, "receive": receive, "icmp": icmp,
 	// users.go
 	"ids": ids, "become": become, "effective": effective, "capabilities": capabilities, "steady": steady,
 }

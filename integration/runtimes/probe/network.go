@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"syscall"
 	"time"
 )
 
@@ -36,4 +37,10 @@ func receive(args ...string) (string, error) {
 	_ = c.(*net.TCPConn).SetKeepAlive(false) // it would hide a missing end
 	n, err := io.Copy(io.Discard, c)
 	return fmt.Sprint(n, " bytes"), err
+}
+
+// icmp opens the kind of socket with which users ping.
+func icmp(...string) (string, error) {
+	_, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_DGRAM, syscall.IPPROTO_ICMP)
+	return "opened", err
 }

@@ -25,13 +25,13 @@ func Resource(name string) int {
 	return slices.Index(strings.Fields(all), strings.TrimPrefix(name, "RLIMIT_"))
 }
 
-// noSetuidFixup is a securebit. With it, access(2) counts the capabilities of a user who only pretends to be root.
+// noSetuidFixup is a securebit. With it, access(2) counts the capabilities of a user other than root.
 const noSetuidFixup = 1 << 2
 
 // become replaces this program with the process, and returns only if it fails.
 func (c Config) become() error {
 	p := c.Process
-	if c.Pretended {
+	if c.Pretended || p.Capabilities != nil && len(p.Capabilities.Ambient) > 0 {
 		if err := unix.Prctl(unix.PR_SET_SECUREBITS, noSetuidFixup, 0, 0, 0); err != nil {
 			return fmt.Errorf("set the securebits: %w", err)
 		}
@@ -105,7 +105,10 @@ func ownStream(fd int, uid uint32, pretended bool) error {
 	if null || pretended {
 		return nil
 	}
-	return unix.Fchown(fd, int(uid), -1)
+	if err := unix.Fchown(fd, int(uid), -1); !errors.Is(err, unix.EINVAL) { // setUser explains that one
+		return err
+	}
+	return nil
 }
 
 // dropPrivileges gives this thread the process' user, capabilities and filters.
@@ -167,8 +170,11 @@ func (c Config) dropPrivileges() error {
 // setUser changes the IDs of this thread only. Go's own functions would stop all threads for each call.
 func setUser(u specs.User) error {
 	uid, gid := uintptr(u.UID), uintptr(u.GID)
-	_, _, errno := unix.RawSyscall(unix.SYS_SETGROUPS, uintptr(len(u.AdditionalGids)),
-		uintptr(unsafe.Pointer(unsafe.SliceData(u.AdditionalGids))), 0)
+	var errno unix.Errno
+	if len(u.AdditionalGids) > 0 { // else it keeps those of the account, which have no IDs here
+		_, _, errno = unix.RawSyscall(unix.SYS_SETGROUPS, uintptr(len(u.AdditionalGids)),
+			uintptr(unsafe.Pointer(unsafe.SliceData(u.AdditionalGids))), 0)
+	}
 	if errno == 0 {
 		_, _, errno = unix.RawSyscall(unix.SYS_SETRESGID, gid, gid, gid)
 	}

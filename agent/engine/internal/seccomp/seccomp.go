@@ -144,6 +144,9 @@ func compileRule(s specs.LinuxSyscall, wide bool) (out []bpf.Instruction, err er
 	return out, nil
 }
 
+// OpLessEqual32 compares an argument of 32 bits, such as a user ID. The rest of its register may hold anything.
+const OpLessEqual32 specs.LinuxSeccompOperator = "MESHSWARM_CMP_LE_32"
+
 // compare returns what goes on behind its end if an argument meets the condition, and otherwise skips so many
 // instructions. A filter has words of 32 bits: the upper halves decide, unless they are equal.
 func compare(arg specs.LinuxSeccompArg, wide bool, skip uint8) ([]bpf.Instruction, error) {
@@ -155,7 +158,7 @@ func compare(arg specs.LinuxSeccompArg, wide bool, skip uint8) ([]bpf.Instructio
 		specs.OpNotEqual:    {bpf.JumpNotEqual, true, true},
 		specs.OpGreaterThan: {bpf.JumpGreaterThan, true, false}, specs.OpLessThan: {bpf.JumpLessThan, false, true},
 		specs.OpGreaterEqual: {bpf.JumpGreaterOrEqual, true, false},
-		specs.OpLessEqual:    {bpf.JumpLessOrEqual, false, true},
+		specs.OpLessEqual:    {bpf.JumpLessOrEqual, false, true}, OpLessEqual32: {test: bpf.JumpLessOrEqual},
 	}[arg.Op]
 	if !known || arg.Index > 5 {
 		return nil, fmt.Errorf("there is no comparison %q of argument %d", arg.Op, arg.Index)
@@ -170,7 +173,7 @@ func compare(arg specs.LinuxSeccompArg, wide bool, skip uint8) ([]bpf.Instructio
 		bpf.ALUOpConstant{Op: bpf.ALUOpAnd, Val: uint32(mask)},
 		bpf.JumpIf{Cond: op.test, Val: uint32(value), SkipFalse: skip},
 	}
-	if !wide {
+	if !wide || arg.Op == OpLessEqual32 {
 		return lower, nil
 	}
 	to := map[bool]uint8{true: uint8(len(lower)), false: uint8(len(lower)) + skip}

@@ -1,0 +1,194 @@
+package engine
+
+import (
+	"cmp"
+	"fmt"
+	"io/fs"
+	"math"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
+	"github.com/opencontainers/runtime-spec/specs-go"
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/engine/internal/seccomp"
+	"github.com/meshswarm/meshswarm/agent/engine/shim"
+	"github.com/meshswarm/meshswarm/agent/userns"
+)
+
+// With a single user, a container can have any ID, and can do with a bind mount whatever the account can. This file
+// keeps such containers running when the account gets a range of IDs.
+
+// planRange decides what a container gets beyond the account's range. first is the user of its first process, and who
+// is that of filesOwner.
+func (e *Engine) planRange(c *ctr, image fs.FS, s *shim.Spec, first specs.User, who owner) {
+	outside := func(m userns.Map, ids ...uint32) uint32 {
+		if i := slices.IndexFunc(ids, m.Lacks); i >= 0 {
+			return ids[i]
+		}
+		return 0
+	}
+	s.Range = &shim.Range{
+		User: first.UID, UID: outside(e.ids.UIDs, first.UID, who.UID),
+		GID: outside(e.ids.GIDs, append([]uint32{first.GID, who.GID}, first.AdditionalGids...)...),
+	}
+	if e.runtimeOf(c) != nil { // gVisor opens sockets as root
+		s.Range.Group = first.GID
+	}
+	if c.build {
+		return
+	}
+	groups, _ := os.Getgroups()
+	groups = slices.DeleteFunc(groups, func(g int) bool { return g == os.Getgid() })
+	asked := slices.ContainsFunc(groups, func(g int) bool { return slices.Contains(first.AdditionalGids, uint32(g)) })
+	labelled, _, _ := labelledOwner(c.Config.Labels)
+	for m, st := range c.binds {
+		// In Docker, root reads all of another account's directory. Other users get the groups only on a clear sign.
+		others := int(st.Uid) != os.Getuid() && st.Mode&unix.S_IFMT == unix.S_IFDIR
+		forGroup := slices.Contains(groups, int(st.Gid)) && st.Mode>>3&7&^st.Mode != 0
+		if forGroup || len(groups) > 0 && others && (first.UID == 0 || asked) {
+			s.Range.Groups = true
+		}
+		if closed(m, st, first) && (first.UID == labelled.UID || int(first.UID) == os.Getuid() ||
+			m.RW && c.isDataOf(image, m.Destination, first.UID)) {
+			s.Range.Files = true
+		}
+	}
+}
+
+// allowPing lets the groups of a container open ICMP sockets, as Docker does. If the account's own group has a higher
+// ID than its range, a network can allow only one of the two, and the container's first process decides.
+func (e *Engine) allowPing(c *ctr, s *shim.Spec) {
+	r := cmp.Or(s.Range, &shim.Range{})
+	switch from, to := userns.Map(e.ids.GIDs).Around(r.Group); {
+	case s.Network && s.Supervisor.Users:
+		s.Sysctls[shim.PingGroups] = fmt.Sprint(s.GID, s.GID)
+	case s.Network:
+		s.Sysctls[shim.PingGroups] = fmt.Sprint(userns.Map(e.ids.With(r.UID, r.GID).GIDs).Around(r.Group))
+	case from > 0:
+		n, err := e.networkOwner(c)
+		if err == nil && !n.HostConfig.NetworkMode.IsHost() && n.HostConfig.Sysctls[shim.PingGroups] == "" {
+			r.Ping = fmt.Sprint(from, to)
+		}
+	}
+}
+
+// binds yields a container's bind mounts, and their sources.
+func (c *ctr) binds(yield func(container.MountPoint, unix.Stat_t) bool) {
+	for _, m := range c.Mounts {
+		if st := (unix.Stat_t{}); m.Type == mount.TypeBind && unix.Stat(m.Source, &st) == nil && !yield(m, st) {
+			return
+		}
+	}
+}
+
+// closed reports whether the source of a bind mount is the account's, which is root in a container, and denies a user
+// something that it allows the account.
+func closed(m container.MountPoint, st unix.Stat_t, u specs.User) bool {
+	needed, allowed := st.Mode>>6&7, st.Mode&7
+	if !m.RW {
+		needed &^= unix.W_OK
+	}
+	if int(st.Gid) == os.Getgid() && slices.Contains(u.AdditionalGids, 0) {
+		allowed = st.Mode >> 3 & 7
+	}
+	return u.UID != 0 && int(st.Uid) == os.Getuid() && needed&^allowed != 0
+}
+
+// isDataOf reports whether a container's image means a user to write to a path: it is a VOLUME, or the user's own.
+func (c *ctr) isDataOf(image fs.FS, path string, user uint32) bool {
+	for volume := range c.Config.Volumes {
+		if strings.Trim(volume, "/") == path[1:] {
+			return true
+		}
+	}
+	info, err := fs.Stat(image, path[1:])
+	uid, _ := ownerOf(info)
+	return err == nil && uint32(uid) == user
+}
+
+// fitProcess gives a process what planRange has decided for its container.
+func (e *Engine) fitProcess(s shim.Spec, p *specs.Process) {
+	if s.Range == nil {
+		return
+	}
+	u, c := &p.User, p.Capabilities
+	if ids := e.ids.With(s.Range.UID, s.Range.GID); s.Native != nil { // gVisor has all IDs
+		for i, g := range u.AdditionalGids {
+			u.AdditionalGids[i] = userns.Map(ids.GIDs).Fit(g)
+		}
+		if s.Range.Groups && s.Launch && (u.UID == s.Range.User || u.UID == 0) {
+			u.AdditionalGids = nil
+		}
+	}
+	if s.Range.Files && u.UID == s.Range.User {
+		files := slices.DeleteFunc([]string{"CAP_DAC_OVERRIDE", "CAP_FOWNER"}, func(name string) bool {
+			return !slices.Contains(c.Bounding, name)
+		})
+		c.Effective, c.Permitted, c.Inheritable, c.Ambient = files, files, files, files
+	}
+}
+
+// fitTmpfs replaces the owner in the options of a tmpfs, if the container lacks it.
+func (e *Engine) fitTmpfs(r shim.Range, options []string) {
+	ids := e.ids.With(r.UID, r.GID)
+	maps := map[string]userns.Map{"uid": ids.UIDs, "gid": ids.GIDs}
+	for i, o := range options {
+		key, value, _ := strings.Cut(o, "=")
+		if id, err := strconv.ParseUint(value, 10, 32); err == nil && maps[key] != nil {
+			options[i] = fmt.Sprint(key, "=", maps[key].Fit(uint32(id)))
+		}
+	}
+}
+
+// chownProfile lets chown succeed without effect for an owner that the container lacks. tar and npm restore the owners
+// in their archives, and fail if they cannot.
+func (e *Engine) chownProfile(r shim.Range) *specs.LinuxSeccomp {
+	valid := func(index uint, m userns.Map, also uint32) []specs.LinuxSeccompArg {
+		return []specs.LinuxSeccompArg{
+			{Index: index, Op: seccomp.OpLessEqual32, Value: uint64(m.Last())},
+			{Index: index, Op: specs.OpMaskedEqual, Value: math.MaxUint32, ValueTwo: uint64(also)},
+			{Index: index, Op: specs.OpMaskedEqual, Value: math.MaxUint32, ValueTwo: math.MaxUint32}, // no change
+		}
+	}
+	p := &specs.LinuxSeccomp{DefaultAction: specs.ActAllow, Architectures: []specs.Arch{specs.ArchX86, specs.ArchARM}}
+	for i, names := range [][]string{{"chown", "lchown", "fchown", "chown32", "lchown32", "fchown32"}, {"fchownat"}} {
+		for _, uid := range valid(uint(i+1), e.ids.UIDs, r.UID) {
+			for _, gid := range valid(uint(i+2), e.ids.GIDs, r.GID) {
+				p.Syscalls = append(p.Syscalls,
+					specs.LinuxSyscall{Names: names, Action: specs.ActAllow, Args: []specs.LinuxSeccompArg{uid, gid}})
+			}
+		}
+		p.Syscalls = append(p.Syscalls, specs.LinuxSyscall{Names: names, Action: specs.ActErrno, ErrnoRet: new(uint)})
+	}
+	return p
+}
+
+// blameBinds names the bind mounts that may be why a container has failed, and the remedy.
+func (c *ctr) blameBinds() string {
+	s, err := shim.ReadSpec(c.dir)
+	bundle, missing := shim.ReadBundle(c.dir)
+	if err != nil || missing != nil || s.Range == nil {
+		return ""
+	}
+	var sources []string
+	for m, st := range c.binds {
+		// Files are often mounted without "ro", although they are only read.
+		if m.RW = m.RW && st.Mode&unix.S_IFMT == unix.S_IFDIR; closed(m, st, bundle.Process.User) {
+			sources = append(sources, m.Source)
+		}
+	}
+	if len(sources) == 0 {
+		return ""
+	}
+	remedy := fmt.Sprintf("set the label %s=%d", ownerLabel, s.Range.User)
+	if s.Range.Files {
+		remedy = fmt.Sprintf("use a volume, or run `chown -R %d` on it in a container of root", s.Range.User)
+	}
+	return fmt.Sprintf("it ran as user %d, but %s belongs to the node's account, which is root in the container. If "+
+		"that is the reason, %s, or set user: \"0\"", s.Range.User, strings.Join(sources, " and "), remedy)
+}
