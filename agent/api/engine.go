@@ -41,8 +41,8 @@ type engine struct {
 	lastPing time.Time
 }
 
-// pingResult has the engine's API version and the version of its builder.
-type pingResult struct{ version, builder string }
+// pingResult has the engine's API version, the version of its builder, and its oldestVersion once that is known.
+type pingResult struct{ version, builder, oldest string }
 
 func newEngine(c *client.Client, log *slog.Logger) *engine {
 	dial := c.Dialer()
@@ -91,15 +91,20 @@ func (e *engine) forgetVersion() {
 }
 
 // negotiate returns the API version for a request to the engine: the client's (want; "" if it sent none), or the
-// engine's if that is older.
+// nearest one that the engine serves.
 func (e *engine) negotiate(ctx context.Context, want string) (string, error) {
 	p, err := e.ping(ctx)
 	if err != nil {
 		return "", err
 	}
 	want = cmp.Or(want, MaxVersion)
-	if versions.LessThan(p.version, want) {
+	if !versions.LessThan(want, p.version) {
 		return p.version, nil
+	}
+	if versions.LessThan(want, MaxVersion) {
+		if oldest := e.oldestVersion(ctx, p); versions.LessThan(want, oldest) {
+			return oldest, nil
+		}
 	}
 	return want, nil
 }

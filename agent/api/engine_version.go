@@ -222,10 +222,24 @@ func (e *engine) createEngineNetwork(
 		return err
 	}
 	// This is the response of an engine that would need the managers of a swarm of its own. Docker 20.10 gives it
-	// the status of any failure, so only its text tells it apart.
+	// the status of any failure, so only its text tells it apart. Docker 29 creates the network instead.
 	if req.Driver != "" && (made.Code == http.StatusServiceUnavailable ||
-		made.Code == http.StatusInternalServerError && strings.Contains(made.String(), "not a swarm manager")) {
+		made.Code == http.StatusInternalServerError && strings.Contains(made.String(), "not a swarm manager") ||
+		made.Code == http.StatusCreated && e.removeGlobalNetwork(ctx, made.Bytes())) {
 		return apierr.NotSupported("the network driver %q is not supported in swarm mode: use overlay", req.Driver)
 	}
 	return made.CopyTo(w)
+}
+
+// removeGlobalNetwork removes a new network of the engine if its driver has global scope, and reports whether it has.
+// The other nodes would know nothing of it, and the engine does not tell a driver's scope in advance.
+func (e *engine) removeGlobalNetwork(ctx context.Context, made []byte) bool {
+	ctx = context.WithoutCancel(ctx)
+	var n struct{ ID, Scope string }
+	if json.Unmarshal(made, &n) != nil {
+		return false
+	}
+	path := "/networks/" + url.PathEscape(n.ID)
+	return e.query(ctx, "", http.MethodGet, path, nil, &n) == nil && n.Scope == "global" &&
+		e.query(ctx, "", http.MethodDelete, path, nil, nil) == nil
 }

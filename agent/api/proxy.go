@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"net/http"
@@ -26,6 +27,10 @@ func (e *engine) proxy(ctx context.Context, w http.ResponseWriter, r *http.Reque
 		}
 		version = v
 	}
+	translate := raised{client: vars["version"], engine: version}
+	if err := translate.request(r, path); err != nil {
+		return err
+	}
 	var failed error
 	p := &httputil.ReverseProxy{
 		Rewrite: func(pr *httputil.ProxyRequest) {
@@ -36,10 +41,12 @@ func (e *engine) proxy(ctx context.Context, w http.ResponseWriter, r *http.Reque
 				pr.Out.URL.RawPath = withVersion(pr.In.URL.RawPath, version)
 			}
 		},
-		Transport:      e.transport,
-		FlushInterval:  -1,
-		ModifyResponse: ownHeaders,
-		ErrorLog:       slog.NewLogLogger(e.log.Handler(), slog.LevelDebug),
+		Transport:     e.transport,
+		FlushInterval: -1,
+		ModifyResponse: func(resp *http.Response) error {
+			return errors.Join(ownHeaders(resp), translate.response(resp, path))
+		},
+		ErrorLog: slog.NewLogLogger(e.log.Handler(), slog.LevelDebug),
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, err error) {
 			e.forgetVersion()
 			failed = e.unreachable(err)
