@@ -121,7 +121,7 @@ func (s *containerServer) changeRunning(
 	m, _ := s.member()
 	switch t, in := s.provider(a.Container, a.Started, n.ID); {
 	case in && !leaves:
-		return apierr.Forbidden("endpoint with name %s already exists in network %s", a.Name, n.Name)
+		return apierr.Conflict("%s is already attached to network %s", a.Name, n.Name)
 	case in && m.Attacher != nil:
 		err = m.Attacher.Disconnect(ctx, t, n.ID)
 		ctx, cancel := context.WithTimeout(ctx, exitTimeout)

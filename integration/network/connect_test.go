@@ -179,7 +179,7 @@ func (h handLab) connectRunning(bridges bool) {
 	h.refused("in no subnet", "network connect --ip 192.0.2.1 a %s", id)
 	h.isIn(id, ","+mode)
 	h.docker("network connect --alias wrench a %s", id)
-	h.refused("already exists in network a", "network connect a %s", id)
+	h.refused("is already attached to network a", "network connect a %s", id)
 	h.docker("network connect b %s", id)
 	h.isIn(id, ",a,b,"+mode)
 	h.reaches(unique("peer"), h.docker("inspect -f {{.NetworkSettings.Networks.a.IPAddress}} %s", id))
