@@ -36,7 +36,8 @@ func (i *revisionInfo) rank(n *nodeInfo, at time.Time) nodeRank {
 
 // gVisorNode has the runtime that supports the fewest options.
 var gVisorNode = swarm.NodeDescription{
-	Engine: swarm.EngineDescription{Plugins: state.Runtime{Name: state.GVisor}.Plugins()},
+	Engine: swarm.EngineDescription{Plugins: append(state.Runtime{Name: state.GVisor}.Plugins(),
+		state.NoLimit(state.LimitSwap), state.NoLimit(state.LimitSwappiness))},
 }
 
 func ignores(d *swarm.NodeDescription, spec swarm.TaskSpec) bool {

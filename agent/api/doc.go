@@ -12,9 +12,12 @@
 //     replaced.
 //   - All other requests are proxied to the node's container engine (proxy.go), including connection upgrades. The API
 //     version in the path is lowered to the engine's, and options that the engine is too old for are rejected
-//     (engine_version.go). Sandbox containers are hidden from lists of containers. Containers in the network namespace
-//     of a sandbox are shown with their networks and ports in the swarm (container_view.go). The networks of
-//     those that users have created can change (network_connect.go).
+//     (engine_version.go). A version that the engine no longer serves is raised (engine_old_clients.go). Sandbox
+//     containers are hidden from lists of containers. Containers in the network namespace of a sandbox are shown with
+//     their networks and ports in the swarm (container_view.go). The networks of those that users have created can
+//     change (network_connect.go).
+//
+// Fields of newer API versions are translated or refused before a request reaches its route (newer_fields.go).
 //
 // While people have access, a manager also serves them on a port of their own (people_server.go, people_request.go).
 // A viewer's requests and answers pass through the rules of agent/access (viewer.go). Changes go to the audit log

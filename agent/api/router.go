@@ -235,7 +235,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 		defer linger(w, r)()
 	}
 	rw.Header().Set("Docker-Experimental", "false")
-	if err := s.versions.WrapHandler(handler)(r.Context(), rw, r, vars); err != nil {
+	if err := s.versions.WrapHandler(s.withNewerFields(rt, handler))(r.Context(), rw, r, vars); err != nil {
 		s.writeError(rw, r, version, err)
 	}
 	if rw.code == 0 {

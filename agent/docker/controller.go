@@ -162,7 +162,7 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 	cfg, host := c.containerConfig(spec), c.hostConfig(spec)
 	host.Devices = devices
 	if effective, ignored := c.e.effectiveSpec(&c.task, info); len(ignored) > 0 {
-		c.log.Warn("the task runs without options that the built-in engine does not support", "options", ignored)
+		c.log.Warn("the task runs without options that the engine does not support", "options", ignored)
 		host.LogConfig.Config = cmp.Or(effective.LogDriver, &swarm.Driver{}).Options
 	}
 	program, err := addSecretVariables(ctx, c, spec, cfg)

@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/system"
+	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/internal/usage"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -43,6 +44,9 @@ func (e *Executor) plugins(ctx context.Context, info system.Info) []swarm.Plugin
 	for _, l := range missingLimits(info) {
 		out = append(out, state.NoLimit(l))
 	}
+	if hasSwap() { // without it, every task stays within its swap limit
+		out = append(out, missingSwapLimits(Engine{Info: info})...)
+	}
 	// Engines that are not Docker's have no managed plugins.
 	managed, err := e.api.PluginList(ctx, filters.NewArgs(filters.Arg("enabled", "true")))
 	if err != nil {
@@ -59,6 +63,24 @@ func (e *Executor) plugins(ctx context.Context, info system.Info) []swarm.Plugin
 		return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Name, b.Name))
 	})
 	return slices.Compact(out)
+}
+
+// hasSwap reports whether the machine has swap space.
+var hasSwap = func() bool {
+	var machine unix.Sysinfo_t
+	return unix.Sysinfo(&machine) != nil || machine.Totalswap > 0
+}
+
+// missingSwapLimits returns the entries for the swap settings that the engine would discard or refuse. Only control
+// groups of version 1 have a swappiness.
+func missingSwapLimits(info Engine) (out []swarm.PluginDescription) {
+	if !info.SwapLimit {
+		out = append(out, state.NoLimit(state.LimitSwap))
+	}
+	if !info.MemoryLimit || info.CgroupVersion == "2" || info.Builtin() {
+		out = append(out, state.NoLimit(state.LimitSwappiness))
+	}
+	return out
 }
 
 // builtinPlugins returns the entries that describe the built-in engine, and none for other engines.
@@ -83,7 +105,8 @@ func (e *Executor) builtinPlugins(info Engine) []swarm.PluginDescription {
 
 // effectiveSpec returns a task's spec, with the swarm's default log driver, as the engine can run it.
 func (e *Executor) effectiveSpec(t *state.AssignedTask, info Engine) (_ swarm.TaskSpec, ignored []string) {
-	spec, d := t.Spec, swarm.NodeDescription{Engine: swarm.EngineDescription{Plugins: e.builtinPlugins(info)}}
+	spec, d := t.Spec, swarm.NodeDescription{}
+	d.Engine.Plugins = append(e.builtinPlugins(info), missingSwapLimits(info)...)
 	spec.LogDriver = cmp.Or(spec.LogDriver, t.Task.LogDriver)
 	return state.EffectiveSpec(spec, &d)
 }

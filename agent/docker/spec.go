@@ -212,12 +212,18 @@ func (c *controller) hostConfig(s *swarm.ContainerSpec) *container.HostConfig {
 }
 
 func (c *controller) resources(s *swarm.ContainerSpec) container.Resources {
-	out := container.Resources{Ulimits: s.Ulimits}
+	swap, _ := state.ParseSwap(s.Labels) // checkSpec has accepted them
+	out := container.Resources{Ulimits: s.Ulimits, MemorySwappiness: swap.Swappiness}
 	r := c.task.Spec.Resources
 	if r == nil || r.Limits == nil {
 		return out
 	}
 	out.Memory, out.NanoCPUs = r.Limits.MemoryBytes, r.Limits.NanoCPUs
+	if swap.Bytes != nil && out.Memory > 0 {
+		if out.MemorySwap = *swap.Bytes; out.MemorySwap >= 0 {
+			out.MemorySwap += out.Memory // the engine's limit is that of both together
+		}
+	}
 	if r.Limits.Pids > 0 {
 		out.PidsLimit = &r.Limits.Pids
 	}

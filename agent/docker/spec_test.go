@@ -2,6 +2,7 @@ package docker
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -13,6 +14,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/system"
+	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -35,6 +37,53 @@ func TestCheckLimits(t *testing.T) {
 	reserved := &swarm.ResourceRequirements{Reservations: &swarm.Resources{MemoryBytes: 1}}
 	if err := checkLimits(reserved, rootless); err != nil {
 		t.Errorf("reservations are the scheduler's: %v", err)
+	}
+}
+
+// A container gets the swap settings that its engine can apply.
+func TestSwap(t *testing.T) {
+	for _, tt := range []struct {
+		info       system.Info
+		swap, want string
+	}{
+		{system.Info{MemoryLimit: true, SwapLimit: true, CgroupVersion: "1"}, "1k", "1124 true []"},
+		{system.Info{MemoryLimit: true, SwapLimit: true, CgroupVersion: "2"}, "0", "100 false [its swappiness]"},
+		{system.Info{MemoryLimit: true, CgroupVersion: "1"}, "0", "0 true [its swap limit]"},
+		{system.Info{MemoryLimit: true, ID: BuiltinID, DefaultRuntime: "native"}, "-1", "-1 false [its swappiness]"},
+	} {
+		c := &controller{e: &Executor{}}
+		c.task.Spec.Resources = &swarm.ResourceRequirements{Limits: &swarm.Limit{MemoryBytes: 100}}
+		c.task.Spec.ContainerSpec = &swarm.ContainerSpec{
+			Labels: map[string]string{state.LabelSwap: tt.swap, state.LabelSwappiness: "0"},
+		}
+		spec, ignored := c.e.effectiveSpec(&c.task, Engine{Info: tt.info})
+		r := c.resources(spec.ContainerSpec)
+		if got := fmt.Sprint(r.MemorySwap, r.MemorySwappiness != nil, ignored); got != tt.want {
+			t.Errorf("got %s, want %s", got, tt.want)
+		}
+	}
+}
+
+// A node reports what it cannot apply only if its machine can swap.
+func TestSwapInDescription(t *testing.T) {
+	defer func(was func() bool) { hasSwap = was }(hasSwap)
+	api, err := client.NewClientWithOpts(client.WithHost("unix://" + t.TempDir() + "/none"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := &Executor{api: api, log: slog.New(slog.DiscardHandler)}
+	for _, swaps := range []bool{false, true} {
+		hasSwap = func() bool { return swaps }
+		if got := e.plugins(t.Context(), system.Info{}); slices.Contains(got, state.NoLimit(state.LimitSwap)) != swaps {
+			t.Errorf("with swap space: %t; it reports %v", swaps, got)
+		}
+	}
+}
+
+func TestEngineUpgradedUnderTheNode(t *testing.T) {
+	err := wrap("create", errors.New("Error response from daemon: client version 1.41 is too old. Minimum supported"))
+	if !strings.Contains(err.Error(), "restart the node") {
+		t.Error(err)
 	}
 }
 

@@ -20,6 +20,8 @@ type Corrections struct {
 	NoEntrypoint bool
 	// Executable has the targets of secrets and configs whose files are executable, and that have no mode.
 	Executable []string
+	// Labels are the service's labels for memswap_limit and mem_swappiness. Apply does not set them.
+	Labels map[string]string
 }
 
 // Apply corrects a container's spec.

@@ -40,7 +40,7 @@ var serviceKeys = map[string]keySupport{
 	"logging": {}, "group_add": {}, "restart": {}, "depends_on": {}, "build": {}, "scale": {}, "mem_limit": {},
 	"mem_reservation": {}, "cpus": {}, "pids_limit": {}, "security_opt": {}, "shm_size": {}, "profiles": {},
 	"extends": {}, "platform": {}, "expose": {}, "develop": {}, "attach": {}, "isolation": {}, "pull_policy": {},
-	"pre_start": {}, "post_start": {}, "pre_stop": {}, "container_name": {},
+	"pre_start": {}, "post_start": {}, "pre_stop": {}, "container_name": {}, "memswap_limit": {}, "mem_swappiness": {},
 	"links": {}, "network_mode": {}, // except for the modes that refusedNetworkMode refuses
 
 	// docker stack deploy accepts and ignores these, too.
@@ -64,8 +64,6 @@ var serviceKeys = map[string]keySupport{
 	"cpu_rt_runtime":     {note: asDocker},
 	"cpu_shares":         {note: asDocker + ": deploy.resources.reservations.cpus keeps a share free"},
 	"cpuset":             {note: asDocker},
-	"mem_swappiness":     {note: asDocker},
-	"memswap_limit":      {note: asDocker},
 	"pull_refresh_after": {note: asDocker},
 	"uts":                {note: asDocker},
 

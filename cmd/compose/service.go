@@ -70,6 +70,7 @@ func (l *load) service(name string, s *types.ServiceConfig) Service {
 	if err != nil {
 		l.errorAt(at("deploy", "resources"), "service %s: %w", name, err)
 	}
+	out.Corrections.Labels = l.swapLabels(name, s, resources)
 	mode, err := mode(s, d)
 	if err != nil {
 		l.errorAt(at("deploy", "mode"), "service %s: %w", name, err)

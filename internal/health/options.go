@@ -22,9 +22,9 @@ func optionProblems(s *swarm.Service, tasks []*swarm.Task, nodes map[string]*swa
 		}
 		node := cmp.Or(d.Hostname, t.NodeID)
 		if _, ignored := state.EffectiveSpec(t.Spec, d); len(ignored) > 0 {
-			texts = append(texts, fmt.Sprintf("runs without %s, which the built-in engine of %s does not support: "+
-				"remove that from the service, or place the service on nodes with Docker",
-				strings.Join(ignored, ", "), node))
+			engine, remedy := state.ExplainIgnored(ignored)
+			texts = append(texts, fmt.Sprintf("runs without %s, which %s of %s does not support: %s",
+				strings.Join(ignored, ", "), engine, node, remedy))
 		}
 		var lowered []string
 		for _, o := range state.LoweredUlimits(&t.Spec, d) {

@@ -42,3 +42,15 @@ func TestLoweredUlimits(t *testing.T) {
 		}
 	}
 }
+
+func TestIgnoredSwapLimit(t *testing.T) {
+	n := node("n1", swarm.NodeStateReady, "")
+	n.Description.Engine.Plugins = []swarm.PluginDescription{state.NoLimit(state.LimitSwap)}
+	task := swarm.Task{ServiceID: "a", NodeID: n.ID, Status: swarm.TaskStatus{State: swarm.TaskStateRunning}}
+	task.Spec.ContainerSpec = &swarm.ContainerSpec{Labels: map[string]string{state.LabelSwap: "0"}}
+	s := Swarm{Nodes: []swarm.Node{n}, Services: []swarm.Service{{ID: "a"}}, Tasks: []swarm.Task{task}}
+	if got := fmt.Sprint(s.Problems(time.Now())); !strings.Contains(got,
+		"runs without its swap limit, which the engine of n1 does not support: remove that") {
+		t.Error(got)
+	}
+}

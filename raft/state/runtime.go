@@ -16,8 +16,10 @@ import (
 const GVisor = "gvisor"
 
 // TaskLabels are the labels of a service that become labels of its containers, where they may also be written. They
-// wait for level 3: version 0.2 would ignore them.
-var TaskLabels = []string{LabelRuntime, LabelOwner, LabelPreStart, LabelPostStart, LabelPreStop, LabelSecretEnv}
+// wait for level 3, at least: version 0.2 would ignore them.
+var TaskLabels = []string{
+	LabelRuntime, LabelOwner, LabelPreStart, LabelPostStart, LabelPreStop, LabelSecretEnv, LabelSwap, LabelSwappiness,
+}
 
 // TaskSpecOf returns the spec that a service's tasks follow: its template, with its TaskLabels on the container. So a
 // change of these is a new revision.
@@ -62,7 +64,8 @@ func CheckTaskLabels(labels map[string]string) error {
 	if ok && (!ownerForm.MatchString(value) || slices.ContainsFunc(strings.Split(value, ":"), tooLarge)) {
 		return fmt.Errorf("%s=%q: must be UID or UID:GID in numbers, such as 999:999", LabelOwner, value)
 	}
-	return nil
+	_, err := ParseSwap(labels)
+	return err
 }
 
 // WantsGVisor reports whether the tasks of a revision's spec must run in gVisor.
@@ -289,10 +292,12 @@ var builtinLogOptions = strings.Fields(
 
 // EffectiveSpec returns a revision's spec without the options that a node's built-in engine refuses, but accepted in
 // 0.2, and their sorted names. Nodes run this spec, so that stored services keep starting. Managers refuse to add such
-// options to a service. The argument is not modified.
+// options to a service. Swap settings that the node's engine cannot apply are left out, too, whichever engine it is.
+// The argument is not modified.
 func EffectiveSpec(spec swarm.TaskSpec, d *swarm.NodeDescription) (_ swarm.TaskSpec, ignored []string) {
+	spec, ignored = withoutSwap(spec, d)
 	if spec.ContainerSpec == nil || RuntimeOf(d).Name == "" {
-		return spec, nil
+		return spec, ignored
 	}
 	ignore := func(unsupported bool, kind, name string) bool {
 		if unsupported {

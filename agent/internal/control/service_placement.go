@@ -98,12 +98,11 @@ func ignoredOptions(v state.View, s *swarm.ServiceSpec) (bySome, byAll []string)
 	return bySome, slices.DeleteFunc(slices.Clone(bySome), func(o string) bool { return count[o] < nodes })
 }
 
-const optionsRemedy = "remove that from the service, or place the service on nodes with Docker"
-
 // checkOptions rejects options that none of a service's nodes supports. A service that already runs without such an
 // option may keep it, and roll back to it. old is nil for a new service.
 func checkOptions(v state.View, s, old *state.Service) error {
 	_, added := ignoredOptions(v, &s.Spec)
+	added = slices.DeleteFunc(added, state.IsSwapOption)
 	if old != nil && len(added) > 0 {
 		had, _ := ignoredOptions(v, &old.Spec)
 		before, _ := ignoredOptions(v, old.PreviousSpec)
@@ -113,8 +112,9 @@ func checkOptions(v state.View, s, old *state.Service) error {
 	if len(added) == 0 {
 		return nil
 	}
-	return apierr.Invalid("the built-in engine on the nodes of service %s does not support %s: %s", s.Spec.Name,
-		strings.Join(added, ", "), optionsRemedy)
+	engine, remedy := state.ExplainIgnored(added)
+	return apierr.Invalid("%s on the nodes of service %s does not support %s: %s", engine, s.Spec.Name,
+		strings.Join(added, ", "), remedy)
 }
 
 // optionWarnings names the ignored options that checkOptions has accepted.
@@ -123,6 +123,11 @@ func optionWarnings(v state.View, s *state.Service) []string {
 	if len(ignored) == 0 {
 		return nil
 	}
-	return warnings(fmt.Sprintf("on the built-in engine, service %s runs without %s: %s", s.Spec.Name,
-		strings.Join(ignored, ", "), optionsRemedy))
+	where := "on the built-in engine"
+	if slices.ContainsFunc(ignored, state.IsSwapOption) {
+		where = "on some or all of its nodes"
+	}
+	_, remedy := state.ExplainIgnored(ignored)
+	return warnings(fmt.Sprintf("%s, service %s runs without %s: %s", where, s.Spec.Name, strings.Join(ignored, ", "),
+		remedy))
 }

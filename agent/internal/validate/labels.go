@@ -93,6 +93,11 @@ func validateTaskLabels(s *swarm.ServiceSpec) error {
 	if err := state.CheckTaskLabels(all); err != nil {
 		return apierr.Invalid("invalid label %w", err)
 	}
+	if r := s.TaskTemplate.Resources; all[state.LabelSwap] != "" &&
+		(r == nil || r.Limits == nil || r.Limits.MemoryBytes == 0) {
+		return apierr.Invalid("a swap limit (SwapBytes, label %s) needs a memory limit: set one, or remove the label",
+			state.LabelSwap)
+	}
 	return validateSecretEnv(s)
 }
 
@@ -107,6 +112,10 @@ func checkTaskLabels(v state.View, s *state.Service) error {
 	if slices.ContainsFunc(s.Spec.TaskTemplate.ContainerSpec.Secrets, state.IsArchive) &&
 		v.Level() < state.ProjectLevel {
 		return apierr.Invalid("sending the files of a project %s", NeedsUpgrade)
+	}
+	if swap, _ := state.ParseSwap(state.TaskSpecOf(&s.Spec).ContainerSpec.Labels); swap != (state.Swap{}) &&
+		v.Level() < state.SwapLevel {
+		return apierr.Invalid("a swap limit or swappiness (SwapBytes, MemorySwappiness) %s", NeedsUpgrade)
 	}
 	for _, key := range state.TaskLabels {
 		if _, ok := state.TaskSpecOf(&s.Spec).ContainerSpec.Labels[key]; ok && v.Level() < runtimeLevel {

@@ -3,6 +3,7 @@ package stack
 // labelRefusals are the rows about schedules, hooks, sites and secrets as variables in the table of what managers
 // refuse.
 var labelRefusals = []struct{ refusal, line, says string }{
+	{"a swap limit", `    deploy: {labels: {meshswarm.memory.swap: "0"}}`, "needs a memory limit"},
 	{"invalid label %s=%q: must be empty", `    deploy: {labels: {meshswarm-stack.habits: all}}`, "must be empty"},
 	{"label %s is for jobs", `    deploy: {labels: {meshswarm.schedule.timeout: 1m}}`, "is for jobs with a schedule"},
 	{"only a job can have a schedule", `    deploy: {labels: {meshswarm.schedule: "@daily"}}`, ""},

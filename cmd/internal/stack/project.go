@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -133,6 +134,28 @@ func (plan *stackPlan) addHabits(s *compose.Service, old *swarm.ServiceSpec) {
 		labels[state.LabelHabits] = string(state.HabitNames) + "," + string(state.HabitSlowStart)
 	}
 	plan.correct(s, old)
+	plan.limitSwap(s, old)
+}
+
+// limitSwap gives a service its swap settings. One that an earlier version has deployed without them keeps its tasks.
+func (plan *stackPlan) limitSwap(s *compose.Service, old *swarm.ServiceSpec) {
+	const note = "note: %sservice %s gets its memswap_limit or mem_swappiness %s\n"
+	switch {
+	case len(s.Corrections.Labels) == 0:
+	case !plan.recorded:
+		fmt.Fprintf(plan.p.Err, note, at(s), s.Key, "from a deploy after all nodes run meshswarm 0.4")
+	case old != nil && !state.HabitNames.In(old.Labels) && !plan.replacesTasks(s, old):
+		fmt.Fprintf(plan.p.Err, note, at(s), s.Key, "when a deploy next replaces its tasks")
+	default:
+		maps.Copy(s.Spec.Labels, s.Corrections.Labels)
+	}
+}
+
+// replacesTasks reports whether a service's spec, as it is so far, would replace the tasks of the spec old.
+func (plan *stackPlan) replacesTasks(s *compose.Service, old *swarm.ServiceSpec) bool {
+	plain := s.Spec
+	plain.TaskTemplate.ForceUpdate = old.TaskTemplate.ForceUpdate
+	return diffSpecs(*old, plain, plan.have.names).tasks
 }
 
 // correct applies a service's corrections, unless they alone would replace its tasks.
@@ -140,14 +163,10 @@ func (plan *stackPlan) correct(s *compose.Service, old *swarm.ServiceSpec) {
 	if !s.Corrections.NoEntrypoint && len(s.Corrections.Executable) == 0 {
 		return
 	}
-	if old != nil {
-		plain := s.Spec
-		plain.TaskTemplate.ForceUpdate = old.TaskTemplate.ForceUpdate
-		if !diffSpecs(*old, plain, plan.have.names).tasks {
-			fmt.Fprintf(plan.p.Err, "note: %sservice %s gets its empty entrypoint or executable files when a deploy "+
-				"next replaces its tasks\n", at(s), s.Key)
-			return
-		}
+	if old != nil && !plan.replacesTasks(s, old) {
+		fmt.Fprintf(plan.p.Err, "note: %sservice %s gets its empty entrypoint or executable files when a deploy "+
+			"next replaces its tasks\n", at(s), s.Key)
+		return
 	}
 	s.Corrections.Apply(s.Spec.TaskTemplate.ContainerSpec)
 }

@@ -36,6 +36,38 @@ func TestHabitsReplaceNoTasks(t *testing.T) {
 	}
 }
 
+func TestSwapSettings(t *testing.T) {
+	const plain, habits = "a: {image: i, mem_limit: 8m", ", deploy: {labels: {" + state.LabelHabits + ": names}}"
+	for _, c := range []struct {
+		what, running, files, want string
+		oldSwarm                   bool
+	}{
+		{"a new service", "", plain + ", memswap_limit: 9m, mem_swappiness: 0}", "1048576,0", false},
+		{"no swap", "", plain + ", memswap_limit: 8m}", "0,", false},
+		{"any amount", "", plain + ", memswap_limit: -1, mem_swappiness: '60'}", "-1,60", false},
+		{"what Docker refuses", "", plain + ", memswap_limit: 7m, mem_swappiness: 101}", ",", false},
+		{"no memory limit", "", "a: {image: i, memswap_limit: 7m}", ",", false},
+		{"a swarm of 0.3", "", plain + ", memswap_limit: 8m}", ",", true},
+		{"a service of 0.3", plain + "}", plain + ", memswap_limit: 8m}", ",", false},
+		{"whose tasks are replaced anyway", plain + "}", plain + ", memswap_limit: 8m, user: x}", "0,", false},
+		{"a service of 0.4", plain + habits + "}", plain + ", memswap_limit: 8m}", "0,", false},
+		{"one that has it", plain + ", deploy: {labels: {" + state.LabelSwap + ": '0'}}}",
+			plain + ", memswap_limit: 8m}", "0,", false},
+	} {
+		plan := planOver(t, loadServices(t, c.files), c.running)
+		plan.recorded = !c.oldSwarm
+		var old *swarm.ServiceSpec
+		if have, there := plan.have.services["s_a"]; there {
+			old = &have.Spec
+		}
+		s := &plan.stack.Services[0]
+		plan.addHabits(s, old)
+		if got := s.Spec.Labels[state.LabelSwap] + "," + s.Spec.Labels[state.LabelSwappiness]; got != c.want {
+			t.Errorf("%s: %s, want %s", c.what, got, c.want)
+		}
+	}
+}
+
 func TestStartSuffices(t *testing.T) {
 	now := time.Now()
 	for _, c := range []struct {

@@ -1,0 +1,44 @@
+package compose
+
+import (
+	"strconv"
+
+	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// swapLabels returns the labels for memswap_limit and mem_swappiness. Values that Docker would refuse get a note,
+// because earlier versions have deployed such files. r may be nil.
+func (l *load) swapLabels(name string, s *types.ServiceConfig, r *swarm.ResourceRequirements) map[string]string {
+	labels := map[string]string{}
+	var memory int64
+	if r != nil && r.Limits != nil {
+		memory = r.Limits.MemoryBytes
+	}
+	switch both := int64(s.MemSwapLimit); { // memory and swap space together
+	case both == 0, both == -1 && memory == 0:
+	case both == -1:
+		labels[state.LabelSwap] = "-1"
+	case memory == 0 || both < memory:
+		l.noteAt([]string{"services", name, "memswap_limit"}, "service %s: memswap_limit has no effect: it needs a "+
+			"mem_limit, and includes that amount", name)
+	default:
+		labels[state.LabelSwap] = strconv.FormatInt(both-memory, 10)
+	}
+	services, _ := l.model["services"].(map[string]any)
+	written, _ := services[name].(map[string]any) // the type does not tell 0 from no value
+	switch n := int64(s.MemSwappiness); {
+	case written["mem_swappiness"] == nil, n == -1:
+	case n < 0 || n > 100:
+		l.noteAt([]string{"services", name, "mem_swappiness"}, "service %s: mem_swappiness has no effect: write a "+
+			"number from 0 to 100", name)
+	default:
+		labels[state.LabelSwappiness] = strconv.FormatInt(n, 10)
+	}
+	if len(labels) == 0 {
+		return nil
+	}
+	return labels
+}
