@@ -6,13 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"net/http"
 	"path/filepath"
 	"strings"
 
 	"github.com/adrg/xdg"
+	cerrdefs "github.com/containerd/errdefs"
 	"github.com/distribution/reference"
 	"github.com/docker/docker/api/server/httputils"
+	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/events"
 	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/errdefs"
@@ -60,14 +63,32 @@ func registries(dirs []string) (o images.PullOptions, err error) {
 
 // UseProxy sets the proxy for registries with TLS, and the addresses that need none, in place of HTTPS_PROXY and
 // NO_PROXY. It may be called at any time.
-func (e *Engine) UseProxy(url, without string) {
-	if url != "" {
-		e.proxy.Store(&httpproxy.Config{
-			HTTPSProxy: url, HTTPProxy: httpproxy.FromEnvironment().HTTPProxy, NoProxy: without,
-		})
-		return
+func (e *Engine) UseProxy(url, without string) { e.proxy.Store(proxyConfig(url, without)) }
+
+func proxyConfig(url, without string) *httpproxy.Config {
+	if url == "" {
+		return nil
 	}
-	e.proxy.Store(nil)
+	return &httpproxy.Config{HTTPSProxy: url, HTTPProxy: httpproxy.FromEnvironment().HTTPProxy, NoProxy: without}
+}
+
+// AskRegistries returns a function that asks an image's registry as this engine would, for nodes with any engine. Its
+// results are those of images.Client.Distribution; auth is encoded as in Docker's API. UseProxy describes the proxy.
+func AskRegistries(log *slog.Logger, proxy, without string,
+) func(ctx context.Context, name, auth string) (registry.DistributionInspect, error) {
+	client := images.NewClient(log)
+	return func(ctx context.Context, name, auth string) (none registry.DistributionInspect, err error) {
+		ref, err := reference.ParseNormalizedNamed(name)
+		if err != nil {
+			return none, err
+		}
+		o, err := registries(dockerDirs())
+		if err != nil {
+			return none, err
+		}
+		o.Proxy, o.Auth = proxyConfig(proxy, without), decodeLogin(auth)
+		return client.Distribution(ctx, ref, o)
+	}
 }
 
 // pullOptions returns the settings for a request to a registry.
@@ -176,7 +197,11 @@ func (r imageRoutes) push(ctx context.Context, w http.ResponseWriter, req *http.
 
 // login is the login at the registry that a request contains.
 func login(req *http.Request) registry.AuthConfig {
-	a, err := registry.DecodeAuthConfig(req.Header.Get(registry.AuthHeader))
+	return decodeLogin(req.Header.Get(registry.AuthHeader))
+}
+
+func decodeLogin(auth string) registry.AuthConfig {
+	a, err := registry.DecodeAuthConfig(auth)
 	if err != nil || a == nil {
 		return registry.AuthConfig{}
 	}
@@ -196,6 +221,9 @@ func (r imageRoutes) distribution(
 	}
 	o.Auth = login(req)
 	found, err := r.images.Distribution(ctx, reference.TagNameOnly(ref), o)
+	if cerrdefs.IsResourceExhausted(err) { // Docker's status, which its router has no class for
+		return httputils.WriteJSON(w, http.StatusTooManyRequests, types.ErrorResponse{Message: err.Error()})
+	}
 	if err != nil {
 		return err
 	}

@@ -30,6 +30,7 @@
 //
 // Operations run concurrently. Two that need the same file or folder share the work. Each holds the files
 // that it needs until it ends, and what no image needs then is removed: an operation that fails leaves nothing behind.
+// Only a pull that the registry has failed keeps its finished layers, for an hour or until the disk needs the space.
 // A mutex guards the list of images. It is not held during downloads, while layers are read, or while large files are
 // removed.
 //
@@ -42,6 +43,7 @@
 //	store.go      the folder and its index; space.go: what is kept and counted; operation.go: shared work, new files
 //	names.go      names, tags, removal in Docker's way
 //	pull.go       pulling an image; push.go: sending one to its registry
+//	client.go     what a name means in a registry, and the manifests that need no second download
 //	source.go     mirrors; registry.go: requests to a registry; transport.go: their TLS, retries and limits
 //	load.go       reading archives of images; save.go: writing them; import.go: archives of files
 //	layer.go      decompressing layers; tree.go: merging them; erofs.go: the root file system's format

@@ -21,6 +21,9 @@ import (
 type operation struct {
 	s    *Store
 	held []string
+	// These are set in a pull that has been suspended.
+	manifest digest.Digest
+	expiry   *time.Timer
 }
 
 func (s *Store) begin() *operation { return &operation{s: s} }
@@ -49,6 +52,40 @@ func (o *operation) end() {
 		}
 	}
 	o.s.sweep()
+}
+
+// keepUnfinished is how long the files of a failed download wait for the next attempt. Tests change it.
+var keepUnfinished = time.Hour
+
+// suspend keeps the files of a pull beyond the end of the operation, in place of those of an earlier attempt.
+func (o *operation) suspend(manifest digest.Digest) {
+	s, kept := o.s, &operation{s: o.s, held: o.held}
+	o.held = nil
+	s.abandon(manifest)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	kept.manifest, kept.expiry = manifest, time.AfterFunc(keepUnfinished, func() { s.abandon(manifest) })
+	s.unfinished = append(s.unfinished, kept)
+}
+
+// abandon gives up what failed pulls of a manifest have left, or with "" those of all. It reports whether there were
+// any.
+func (s *Store) abandon(manifest digest.Digest) bool {
+	var ended []*operation
+	s.mu.Lock()
+	s.unfinished = slices.DeleteFunc(s.unfinished, func(o *operation) bool {
+		if manifest != "" && o.manifest != manifest {
+			return false
+		}
+		ended = append(ended, o)
+		return true
+	})
+	s.mu.Unlock()
+	for _, o := range ended {
+		o.expiry.Stop()
+		o.end()
+	}
+	return len(ended) > 0
 }
 
 // job is the making of a file for all operations that need it.
@@ -167,6 +204,9 @@ func (s *Store) room(size int64) error {
 		return err
 	}
 	if left := int64(free) - reserve; left < size {
+		if s.abandon("") {
+			return s.room(size)
+		}
 		return fmt.Errorf("the disk of %s has only %s left, and the image needs at least %s: make room, or remove "+
 			"images", s.dir, units.BytesSize(float64(max(0, left))), units.BytesSize(float64(size)))
 	}

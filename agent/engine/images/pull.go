@@ -2,6 +2,7 @@ package images
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"sync"
@@ -48,9 +49,9 @@ func (p Progress) bytes(id, text string, current, total int64) {
 func (s *Store) Pull(ctx context.Context, ref reference.Named, o PullOptions, progress Progress) (Image, error) {
 	ref = exact(ref)
 	progress = progress.serial()
-	repo, data, err := s.resolve(ctx, ref, o)
+	repo, data, err := s.client.resolve(ctx, ref, o, false)
 	if err != nil {
-		return Image{}, err
+		return Image{}, explain(err, ref)
 	}
 	defer repo.idle()
 	progress.status(version(ref), "Pulling from "+reference.FamiliarName(reference.TrimNamed(ref)))
@@ -69,6 +70,9 @@ func (s *Store) Pull(ctx context.Context, ref reference.Named, o PullOptions, pr
 	e := op.existing(m.Config.Digest)
 	if e == nil {
 		if e, err = s.download(ctx, op, repo, manifest, m, o.Platform, progress); err != nil {
+			if errors.Is(err, errDownload) {
+				op.suspend(manifest)
+			}
 			return Image{}, fmt.Errorf("pull %s: %w", reference.FamiliarString(ref), err)
 		}
 	} else if err := suits(e, o.Platform); err != nil {
@@ -82,6 +86,7 @@ func (s *Store) Pull(ctx context.Context, ref reference.Named, o PullOptions, pr
 	if err != nil {
 		return Image{}, err
 	}
+	s.abandon(manifest)
 	progress.status("", "Digest: "+digest.FromBytes(data).String())
 	if before.ID == image.ID {
 		progress.status("", "Status: Image is up to date for "+reference.FamiliarString(ref))

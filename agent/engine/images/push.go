@@ -22,8 +22,6 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/opencontainers/image-spec/specs-go"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
-
-	"github.com/meshswarm/meshswarm/agent/ctxtime"
 )
 
 // pusher sends one image to a repository.
@@ -64,13 +62,13 @@ func (s *Store) Push(ctx context.Context, ref reference.NamedTagged, o PullOptio
 	}
 	var data []byte
 	var err error
-	if p.repository, err = connect(ctx, source{host: reference.Domain(ref), PullOptions: o}, scopes...); err == nil {
+	to := source{host: reference.Domain(ref), PullOptions: o, pushes: true}
+	if p.repository, err = connect(ctx, to, scopes...); err == nil {
 		defer p.idle()
 		p.base += reference.Path(ref)
 		data, err = p.image(ctx, e, ref.Tag())
 	}
-	if answer, ok := errors.AsType[*transport.Error](err); ok &&
-		(answer.StatusCode == http.StatusUnauthorized || answer.StatusCode == http.StatusForbidden) {
+	if answer, ok := errors.AsType[*transport.Error](err); ok && denied(err) {
 		return errdefs.ErrPermissionDenied.WithMessage(fmt.Sprintf("push access denied for %s: log in with "+
 			"`meshswarm login %s`, as a user who may write there: %v", ref.Name(), reference.Domain(ref), answer))
 	} else if err != nil {
@@ -205,7 +203,7 @@ func (p *pusher) upload(ctx context.Context, d ocispec.Descriptor, moved func(in
 		return false, err
 	}
 	defer f.Close()
-	for try := 0; !p.has(ctx, d.Digest); try++ {
+	for pauses := newBackoff(p.patience, maxTries); !p.has(ctx, d.Digest); {
 		var resp *http.Response
 		var to *url.URL
 		if resp, err = p.send(ctx, http.MethodPost, p.base+"/blobs/uploads/", "", nil, nil); err == nil {
@@ -216,15 +214,15 @@ func (p *pusher) upload(ctx context.Context, d ocispec.Descriptor, moved func(in
 			_, err = p.send(ctx, http.MethodPut, to.String(), "application/octet-stream",
 				io.NewSectionReader(f, 0, d.Size), moved)
 		}
-		if err == nil || try == maxTries || !temporary(err) || ctxtime.Sleep(ctx, retryDelay<<try) != nil {
+		if err == nil || !broken(err) && !busy(statusOf(err)) || !pauses.again(ctx) {
 			return err == nil, err
 		}
 	}
 	return false, nil
 }
 
-// send returns an answer of success, without its body. It gives up if the registry takes no bytes for a while. body may
-// be nil; moved gets how much of it is sent.
+// send returns an answer of success, without its body. It gives up if the registry takes no bytes for a while, or does
+// not answer within storeTime of the last one. body may be nil; moved gets how much of it is sent.
 func (p *pusher) send(
 	ctx context.Context, method, to, kind string, body *io.SectionReader, moved func(int64),
 ) (*http.Response, error) {
@@ -235,7 +233,8 @@ func (p *pusher) send(
 		defer reporting.Unlock()
 		cancel(nil)
 	}()
-	quiet := time.AfterFunc(2*silence, func() { cancel(fmt.Errorf("the registry %s does not answer", p.host)) })
+	idle := p.patience + 2*silence
+	quiet := time.AfterFunc(idle, func() { cancel(fmt.Errorf("the registry %s does not answer", p.host)) })
 	defer quiet.Stop()
 	req, err := http.NewRequestWithContext(ctx, method, to, nil)
 	if err != nil {
@@ -249,8 +248,12 @@ func (p *pusher) send(
 			return io.NopCloser(counter{io.NewSectionReader(body, 0, body.Size()), func(n int) {
 				reporting.Lock()
 				defer reporting.Unlock()
-				quiet.Reset(2 * silence)
-				if at += int64(n); time.Since(reported) > watchEvery && ctx.Err() == nil {
+				if at += int64(n); at < body.Size() {
+					quiet.Reset(idle)
+				} else {
+					quiet.Reset(storeTime)
+				}
+				if time.Since(reported) > watchEvery && ctx.Err() == nil {
 					reported = time.Now()
 					moved(at)
 				}

@@ -25,8 +25,6 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
-
-	"github.com/meshswarm/meshswarm/agent/ctxtime"
 )
 
 // Docker Hub in the names of images, and the host that serves it.
@@ -35,8 +33,8 @@ const (
 	dockerHubHost = "registry-1.docker.io"
 )
 
-// How often a request is repeated when the registry breaks off or is busy. For a blob, tries that bring new bytes do
-// not count.
+// How often a request is repeated at least when the registry breaks off or is busy. For a blob, tries that bring new
+// bytes do not count.
 const (
 	maxSilentTries = 5
 	maxTries       = 2
@@ -46,8 +44,14 @@ const (
 var (
 	// retryDelay grows with each try without a new byte.
 	retryDelay = 500 * time.Millisecond
+	// patience is how long a request is repeated. A mirror, and a registry that is only asked what a name means, get
+	// shortPatience: there is another source, or a deploy is waiting.
+	patience      = time.Minute
+	shortPatience = 5 * time.Second
 	// silence is how long a registry may send nothing in the middle of a blob.
 	silence = 30 * time.Second
+	// storeTime is how long a registry may take to check and store what it has been sent.
+	storeTime = 10 * time.Minute
 )
 
 // Media types of manifests. The last two are what registries call images from before 2016.
@@ -68,6 +72,9 @@ type repository struct {
 	host string
 	base string // URL
 	idle func()
+	// patience is how long requests are repeated.
+	patience time.Duration
+	known    *Client
 	// others log in at the sources that come after this one. They are asked for what it does not deliver.
 	others []func() (*repository, error)
 }
@@ -93,7 +100,9 @@ func connect(ctx context.Context, from source, scopes ...string) (*repository, e
 	}
 	base := http.DefaultTransport.(*http.Transport).Clone()
 	base.TLSClientConfig = tlsConfig
-	base.ResponseHeaderTimeout = silence
+	if !from.pushes { // send has its own limits
+		base.ResponseHeaderTimeout = silence
+	}
 	if o.Proxy != nil {
 		base.Proxy = func(r *http.Request) (*url.URL, error) { return o.Proxy.ProxyFunc()(r.URL) }
 	}
@@ -105,7 +114,10 @@ func connect(ctx context.Context, from source, scopes ...string) (*repository, e
 	if err != nil {
 		return nil, invalid("%w", err)
 	}
-	tr := wire{RoundTripper: base, host: host, path: from.path, insecure: insecure}
+	tr := wire{RoundTripper: base, host: host, path: from.path, insecure: insecure, patience: patience}
+	if from.brief {
+		tr.patience = shortPatience
+	}
 	login, err := transport.NewWithContext(ctx, reg, authenticator(o.Auth), tr, scopes)
 	if err != nil {
 		base.CloseIdleConnections()
@@ -116,19 +128,31 @@ func connect(ctx context.Context, from source, scopes ...string) (*repository, e
 		host: host,
 		base: "https://" + host + from.path + "/v2/", // login replaces the scheme where there is no TLS
 		idle: base.CloseIdleConnections,
+
+		patience: tr.patience,
+		known:    from.known,
 	}, nil
 }
 
 // patient limits the time for everything but blobs.
 func patient(ctx context.Context, host string) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(ctx, 4*silence, fmt.Errorf("the registry %s does not answer", host))
+	return context.WithTimeoutCause(ctx, patience+4*silence, fmt.Errorf("the registry %s does not answer", host))
 }
 
 // Login checks whether a registry accepts a login. host is a name or an address, with or without a port.
 func Login(ctx context.Context, host string, o PullOptions) error {
+	err := login(ctx, host, o)
+	if statusOf(err) == http.StatusUnauthorized {
+		return errdefs.ErrUnauthenticated.WithMessage(
+			"unauthorized: " + host + " does not accept this user and password")
+	}
+	return err
+}
+
+func login(ctx context.Context, host string, o PullOptions) error {
 	ctx, cancel := patient(ctx, host)
 	defer cancel()
-	r, err := connect(ctx, source{host: host, PullOptions: o})
+	r, err := connect(ctx, source{host: host, PullOptions: o, brief: true})
 	if err == nil {
 		defer r.idle()
 		var resp *http.Response
@@ -136,11 +160,19 @@ func Login(ctx context.Context, host string, o PullOptions) error {
 			return resp.Body.Close()
 		}
 	}
-	if answer, ok := errors.AsType[*transport.Error](err); ok && answer.StatusCode == http.StatusUnauthorized {
-		return errdefs.ErrUnauthenticated.WithMessage(
-			"unauthorized: " + host + " does not accept this user and password")
-	}
 	return because(ctx, err)
+}
+
+// statusOf returns the status of the registry's answer in an error, or 0.
+func statusOf(err error) int {
+	if answer, ok := errors.AsType[*transport.Error](err); ok {
+		return answer.StatusCode
+	}
+	return 0
+}
+
+func denied(err error) bool {
+	return statusOf(err) == http.StatusUnauthorized || statusOf(err) == http.StatusForbidden
 }
 
 func authenticator(a registry.AuthConfig) authn.Authenticator {
@@ -172,14 +204,56 @@ func (r *repository) get(ctx context.Context, path string, header http.Header) (
 	return resp, nil
 }
 
-// ownManifest gets a manifest or an index by its tag or digest.
+// head returns the digest of a manifest or an index, or "". Registries do not count that as a pull.
+func (r *repository) head(ctx context.Context, version string) digest.Digest {
+	req, err := http.NewRequestWithContext(ctx, http.MethodHead, r.base+"/manifests/"+version, nil)
+	if err != nil {
+		return ""
+	}
+	req.Header.Set("Accept", manifestTypes)
+	resp, err := r.http.Do(req)
+	if err != nil {
+		return ""
+	}
+	defer resp.Body.Close()
+	d := digest.Digest(resp.Header.Get("Docker-Content-Digest"))
+	if asked := digest.Digest(version); asked.Validate() == nil {
+		d = asked
+	}
+	if resp.StatusCode != http.StatusOK || valid(d) != nil {
+		return ""
+	}
+	return d
+}
+
+// ownManifest gets a manifest or an index by its tag or digest. The registry is asked even for one that is known,
+// because it decides who may have the image.
 func (r *repository) ownManifest(ctx context.Context, version string) ([]byte, error) {
+	current := r.head(ctx, version)
+	if data := r.known.manifest(current); data != nil {
+		return data, nil
+	}
+	data, err := r.getManifest(ctx, version)
+	if err == nil {
+		r.known.keep(data)
+	} else if current != "" && busy(statusOf(err)) {
+		err = &unreadError{err, current}
+	}
+	return data, err
+}
+
+// unreadError: the registry has named the digest of a manifest, and is too busy to send it.
+type unreadError struct {
+	error
+	digest digest.Digest
+}
+
+func (e *unreadError) Unwrap() error { return e.error }
+
+func (r *repository) getManifest(ctx context.Context, version string) ([]byte, error) {
+	pauses := newBackoff(r.patience, maxTries)
 	resp, err := r.get(ctx, "/manifests/"+version, http.Header{"Accept": {manifestTypes}})
-	var answer *transport.Error // that has been asked for again already
-	for try := 0; err != nil && temporary(err) && !errors.As(err, &answer) && try < maxTries; try++ {
-		if err := ctxtime.Sleep(ctx, retryDelay<<try); err != nil {
-			return nil, err
-		}
+	for err != nil && broken(err) && pauses.again(ctx) {
 		resp, err = r.get(ctx, "/manifests/"+version, http.Header{"Accept": {manifestTypes}})
 	}
 	if err != nil {
@@ -211,22 +285,15 @@ func (r *repository) ownManifest(ctx context.Context, version string) ([]byte, e
 func (r *repository) rest(
 	ctx context.Context, d ocispec.Descriptor, at int64, w io.Writer, count func(int),
 ) (int64, error) {
-	for tries := 0; at < d.Size; {
+	for pauses := newBackoff(r.patience, maxSilentTries); at < d.Size; {
 		n, err := r.part(ctx, d, at, w, count)
 		at += n
 		if n > 0 {
-			tries = 0
+			pauses = newBackoff(r.patience, maxSilentTries)
 		}
 		var local *writeError
-		switch {
-		case at >= d.Size:
-		case ctx.Err() != nil, errors.As(err, &local), !temporary(err), tries == maxSilentTries:
+		if at < d.Size && (errors.As(err, &local) || !broken(err) || !pauses.again(ctx)) {
 			return at, err
-		default:
-			if err := ctxtime.Sleep(ctx, retryDelay<<tries); err != nil {
-				return at, err
-			}
-			tries++
 		}
 	}
 	return at, nil
@@ -238,7 +305,7 @@ func (r *repository) part(
 ) (int64, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	quiet := time.AfterFunc(2*silence, func() {
+	quiet := time.AfterFunc(r.patience+2*silence, func() {
 		cancel(fmt.Errorf("the registry has sent nothing for %v", silence))
 	})
 	defer quiet.Stop()
@@ -288,14 +355,11 @@ func (w localWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// temporary reports whether a registry may answer the same request better next time.
-func temporary(err error) bool {
-	if answer, ok := errors.AsType[*transport.Error](err); ok {
-		return busy(answer.StatusCode) && answer.StatusCode != http.StatusTooManyRequests // wire has waited for that
-	}
+// broken reports whether a request has got no whole answer, and may get one next time. wire repeats those that have.
+func broken(err error) bool {
 	var badURL *url.Error
 	var cert *tls.CertificateVerificationError
-	return !errors.As(err, &cert) && !(errors.As(err, &badURL) && badURL.Op == "parse")
+	return statusOf(err) == 0 && !errors.As(err, &cert) && !(errors.As(err, &badURL) && badURL.Op == "parse")
 }
 
 // explain says what users can do about a registry's answer, in Docker's words, and adds the registry's.
@@ -320,7 +384,7 @@ func explain(err error, ref reference.Named) error {
 			", repository does not exist or may require 'docker login'" + cmp.Or(reason, ": "+answer.Error()))
 	case code == http.StatusTooManyRequests:
 		return errdefs.ErrResourceExhausted.WithMessage("toomanyrequests: the registry allows no more pulls now; a " +
-			"login may raise its limit" + reason)
+			"login may raise its limit" + cmp.Or(reason, ": "+answer.Error()))
 	}
 	return err
 }

@@ -37,6 +37,7 @@ import (
 
 func TestMain(m *testing.M) {
 	retryDelay, silence = time.Millisecond, 10*time.Second
+	patience, shortPatience = 0, 0
 	lookup = func(_ context.Context, _, host string) ([]netip.Addr, error) {
 		addr, err := netip.ParseAddr(map[string]string{"lan.test": "10.77.0.5", "here.test": "127.0.0.1"}[host])
 		return []netip.Addr{addr}, err
@@ -445,5 +446,6 @@ func TestResume(t *testing.T) {
 	if _, err := s.Pull(t.Context(), ref, PullOptions{}, nil); !strings.Contains(errText(err), "unexpected EOF") {
 		t.Errorf("a registry that always breaks off: %v", err)
 	}
+	s.abandon("")
 	checkFiles(t, s)
 }

@@ -1,7 +1,6 @@
 package images
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -42,10 +41,13 @@ func version(ref reference.Named) string {
 type source struct {
 	PullOptions
 	host, path string // the path comes before /v2/
+	known      *Client
+	// brief: requests are repeated only for a short time. pushes: the connection is for uploads.
+	brief, pushes bool
 }
 
 // sources returns where an image may be, in Docker's order: at the mirrors, and in its registry.
-func sources(ref reference.Named, o PullOptions) (all []source, err error) {
+func (c *Client) sources(ref reference.Named, o PullOptions, brief bool) (all []source, err error) {
 	host := reference.Domain(ref)
 	for _, m := range o.Mirrors {
 		if host != dockerHub {
@@ -55,14 +57,14 @@ func sources(ref reference.Named, o PullOptions) (all []source, err error) {
 		if err != nil || u.Host == "" {
 			return nil, invalid("%q is no URL of a mirror", m)
 		}
-		mirror := source{PullOptions: o, host: u.Host, path: strings.TrimSuffix(u.Path, "/")}
+		mirror := source{PullOptions: o, host: u.Host, path: strings.TrimSuffix(u.Path, "/"), known: c, brief: true}
 		mirror.Auth = registry.AuthConfig{} // the login is for Docker Hub alone
 		if u.Scheme == "http" {
 			mirror.Insecure = append([]string{u.Host}, o.Insecure...)
 		}
 		all = append(all, mirror)
 	}
-	return append(all, source{PullOptions: o, host: host}), nil
+	return append(all, source{PullOptions: o, host: host, known: c, brief: brief}), nil
 }
 
 // dial logs in for an image's repository.
@@ -75,8 +77,10 @@ func (from source) dial(ctx context.Context, ref reference.Named) (*repository, 
 }
 
 // resolve gets the manifest or index that a name refers to, from the first source that has it.
-func (s *Store) resolve(ctx context.Context, ref reference.Named, o PullOptions) (*repository, []byte, error) {
-	all, err := sources(ref, o)
+func (c *Client) resolve(
+	ctx context.Context, ref reference.Named, o PullOptions, brief bool,
+) (*repository, []byte, error) {
+	all, err := c.sources(ref, o, brief)
 	for i, from := range all {
 		var repo *repository
 		var data []byte
@@ -93,11 +97,11 @@ func (s *Store) resolve(ctx context.Context, ref reference.Named, o PullOptions)
 			return repo, data, nil
 		}
 		if i < len(all)-1 {
-			s.log.Warn("a mirror does not have an image, or does not answer", "addr", from.host, "image", ref,
+			c.log.Warn("a mirror does not have an image, or does not answer", "addr", from.host, "image", ref,
 				"err", err)
 		}
 	}
-	return nil, nil, explain(err, ref)
+	return nil, nil, err
 }
 
 // each calls get for this source and then for the others, until one delivers. The error is the last one's.
@@ -128,6 +132,9 @@ func (r *repository) manifest(ctx context.Context, version string) (data []byte,
 	return data, err
 }
 
+// errDownload: no source has delivered a blob.
+var errDownload = errors.New("download")
+
 // blob copies a blob to w, and counts the bytes. A source goes on where the one before has given up.
 func (r *repository) blob(ctx context.Context, d ocispec.Descriptor, w io.Writer, count func(int)) error {
 	sum, at := d.Digest.Verifier(), int64(0)
@@ -142,7 +149,7 @@ func (r *repository) blob(ctx context.Context, d ocispec.Descriptor, w io.Writer
 	case err != nil && ctx.Err() != nil:
 		return context.Cause(ctx)
 	case err != nil:
-		return fmt.Errorf("download %s: %w", d.Digest, err)
+		return fmt.Errorf("%w %s: %w", errDownload, d.Digest, err)
 	case !sum.Verified():
 		return fmt.Errorf("download %s: the registry has sent something else (another digest)", d.Digest)
 	}
@@ -198,47 +205,4 @@ func pick(list []ocispec.Descriptor, platform *ocispec.Platform) (ocispec.Descri
 			"no matching manifest for " + want + " in the manifest list entries")
 	}
 	return *best, nil
-}
-
-// Distribution returns what a registry has under a name, and for which platforms, without pulling it.
-func (s *Store) Distribution(
-	ctx context.Context, ref reference.Named, o PullOptions,
-) (out registry.DistributionInspect, err error) {
-	ref = exact(ref)
-	repo, data, err := s.resolve(ctx, ref, o)
-	if err != nil {
-		return out, err
-	}
-	defer repo.idle()
-	var m manifestOrIndex
-	if err := json.Unmarshal(data, &m); err != nil {
-		return out, fmt.Errorf("read the manifest: %w", err)
-	}
-	out.Descriptor = ocispec.Descriptor{
-		MediaType: m.MediaType, Digest: digest.FromBytes(data), Size: int64(len(data)),
-	}
-	for _, d := range m.Manifests {
-		if d.Platform != nil {
-			out.Platforms = append(out.Platforms, *d.Platform)
-		}
-	}
-	if len(m.Manifests) > 0 {
-		return out, nil
-	}
-	if valid(m.Config.Digest) != nil {
-		return out, checkManifest(m.Manifest)
-	}
-	if m.Config.Size > maxDocument {
-		return out, errors.New("the image's configuration is too large")
-	}
-	var config bytes.Buffer
-	var p ocispec.Platform
-	if err := repo.blob(ctx, m.Config, &config, func(int) {}); err != nil {
-		return out, explain(err, ref)
-	}
-	if err := json.Unmarshal(config.Bytes(), &p); err != nil {
-		return out, fmt.Errorf("read the image's configuration: %w", err)
-	}
-	out.Platforms = []ocispec.Platform{p}
-	return out, nil
 }

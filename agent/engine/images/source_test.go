@@ -129,6 +129,7 @@ func TestBusyTokenServer(t *testing.T) {
 }
 
 func TestRetryAfter(t *testing.T) {
+	set(t, &patience, time.Minute)
 	for wait, requests := range map[string]int64{"1": 2, "3600": 1} {
 		var asked atomic.Int64
 		ref := push(t, serve(t, answering(func(w http.ResponseWriter, r *http.Request) bool {

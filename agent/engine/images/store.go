@@ -42,9 +42,10 @@ const maxDocument = 8 << 20
 //
 // Errors have the classes of errdefs: ErrNotFound, ErrConflict, ErrInvalidArgument.
 type Store struct {
-	dir  string
-	log  *slog.Logger
-	lock *os.File
+	dir    string
+	log    *slog.Logger
+	lock   *os.File
+	client *Client
 	// free returns how many bytes the disk has left; tests replace it.
 	free func() (uint64, error)
 	// sharing is nil if layers are kept as they came. stop ends the conversion of images.
@@ -57,6 +58,8 @@ type Store struct {
 	held   map[string]int             // files that operations need, by path
 	jobs   map[string]*job            // files that are being made, by path
 	trash  []string                   // files that unlock removes
+	// unfinished has the pulls that a registry has failed.
+	unfinished []*operation
 	// indexStale: the index has an image that was dropped, and unlock writes it when the files are gone.
 	indexStale bool
 	// outdated: a container has kept an image's earlier form from being removed.
@@ -93,7 +96,7 @@ func Open(dir string, log *slog.Logger) (*Store, error) { return openStore(dir, 
 
 func openStore(dir string, log *slog.Logger, sharing *Sharing) (*Store, error) {
 	s := &Store{
-		dir: filepath.Clean(dir), log: log, sharing: sharing, stop: func() {},
+		dir: filepath.Clean(dir), log: log, sharing: sharing, stop: func() {}, client: NewClient(log),
 		images: map[digest.Digest]*entry{},
 		using:  map[digest.Digest][]string{},
 		held:   map[string]int{},
@@ -127,6 +130,7 @@ func openStore(dir string, log *slog.Logger, sharing *Sharing) (*Store, error) {
 // Close lets another process open the store. No operation may be running.
 func (s *Store) Close() error {
 	s.stop()
+	s.abandon("")
 	return s.lock.Close()
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/netip"
@@ -19,8 +20,6 @@ const (
 	// How many bytes are read of an error, and of an answer with a token. The library reads and prints whole bodies.
 	maxError = 4 << 10
 	maxToken = 64 << 10
-	// maxRetryAfter is the longest wait that a registry can ask for. If it asks for more, the request fails at once.
-	maxRetryAfter = 20 * time.Second
 	// lookupTime limits the search for a registry's addresses. Behind a proxy there may be no name server.
 	lookupTime = 2 * time.Second
 )
@@ -55,6 +54,32 @@ type wire struct {
 	http.RoundTripper
 	host, path string // the path comes before /v2/
 	insecure   bool
+	patience   time.Duration
+}
+
+// backoff has the pauses between the tries of a request. They grow, and are random, so that the pulls of a stack and
+// of several nodes do not collide again.
+type backoff struct {
+	until time.Time
+	// least is how often the request is repeated even if the tries themselves use up the time.
+	least, tries int
+}
+
+func newBackoff(patience time.Duration, least int) *backoff {
+	return &backoff{until: time.Now().Add(patience), least: least}
+}
+
+// next returns the pause before another try, and whether there is one. asked is the pause that the server wants.
+func (b *backoff) next(asked time.Duration) (time.Duration, bool) {
+	pause, left := retryDelay<<min(b.tries, 4), max(0, time.Until(b.until))
+	b.tries++
+	return max(asked, min(pause/2+rand.N(pause), max(left, retryDelay))), asked <= left && (left > 0 || b.tries <= b.least)
+}
+
+// again pauses after an error, and reports whether the request should be repeated.
+func (b *backoff) again(ctx context.Context) bool {
+	pause, ok := b.next(0)
+	return ok && ctxtime.Sleep(ctx, pause) == nil
 }
 
 // RoundTrip repeats a request that a server is too busy for, and limits what is read of the answer.
@@ -67,7 +92,11 @@ func (t wire) RoundTrip(r *http.Request) (*http.Response, error) {
 		r = r.Clone(r.Context())
 		r.URL.Path = t.path + r.URL.Path
 	}
-	for try := 0; ; try++ {
+	// A failed HEAD of a manifest is followed by a GET, and a failed upload by the question whether the registry has
+	// stored the blob nevertheless.
+	once := r.Method == http.MethodHead && r.Header.Get("Accept") == manifestTypes ||
+		r.Method == http.MethodPut && r.URL.Query().Has("digest")
+	for pauses := newBackoff(t.patience, maxTries); ; {
 		if r.GetBody != nil { // also for the first try: the library repeats a request whose token has expired
 			body, err := r.GetBody()
 			if err != nil {
@@ -80,8 +109,8 @@ func (t wire) RoundTrip(r *http.Request) (*http.Response, error) {
 		if err != nil {
 			return nil, err
 		}
-		wait := max(retryDelay<<try, retryAfter(resp))
-		if !busy(resp.StatusCode) || try == maxTries || wait > maxRetryAfter {
+		wait, again := pauses.next(retryAfter(resp))
+		if !busy(resp.StatusCode) || once || !again {
 			if resp.StatusCode >= http.StatusMultipleChoices {
 				resp.Body = limit(resp.Body, maxError)
 			} else if r.Header.Get("Accept") == "" { // requests for manifests and blobs have it
