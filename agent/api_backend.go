@@ -81,12 +81,17 @@ func (d *daemon) member() (api.Member, bool) {
 	if m == nil {
 		return api.Member{}, false
 	}
+	ask := m.askRegistry
+	if m.builtin != nil {
+		ask = nil
+	}
 	return api.Member{
 		Forward:       m,
 		Authority:     m,
 		Attacher:      m.containers,
 		Dialer:        m.nodes,
 		DescribeImage: m.images.Describe,
+		AskRegistry:   ask,
 		Backup:        m.backup,
 		Stats:         m.stats,
 		VolumeArchive: m.disk.ServeArchive,

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -36,7 +37,10 @@ func (m *membership) buildImages() (err error) {
 		Registry: m.settings.Registry,
 	}
 	m.images, err = image.New(c)
-	m.secondCopies = &image.SecondCopies{Exchange: m.images, Self: m.member.identity.NodeID()}
+	m.logins = &image.Logins{Exchange: m.images}
+	m.secondCopies = &image.SecondCopies{
+		Exchange: m.images, Self: m.member.identity.NodeID(), NeedsLogin: m.logins.Needed,
+	}
 	return err
 }
 
@@ -74,6 +78,8 @@ const (
 	// secondCopiesEvery and collectImagesEvery are the times between two rounds.
 	secondCopiesEvery  = 15 * time.Second
 	collectImagesEvery = time.Minute
+	// loginsEvery is short, because a login may end with the job that has deployed.
+	loginsEvery = 2 * time.Second
 	// tightDisk is the free part of a disk below which it is nearly full.
 	tightDisk = 0.15
 )
@@ -109,6 +115,34 @@ func (m *membership) keepSecondCopies(ctx context.Context) error {
 		m.secondCopies.Check(ctx, slices.Sorted(maps.Keys(logins)), time.Now())
 	}
 	return nil
+}
+
+// watchLogins looks after the images that need a login, while this node is a manager.
+func (m *membership) watchLogins(ctx context.Context) error {
+	var tries sync.WaitGroup
+	defer tries.Wait()
+	m.logins.Pull = m.executor.Fetch
+	m.logins.Ask = func(ctx context.Context, name, auth string) error {
+		_, err := m.askRegistry(ctx, name, auth)
+		return err
+	}
+	for now := range ctxtime.Ticks(ctx, loginsEvery) {
+		logins, leader := map[image.Login]bool{}, ""
+		if c := m.supervisor.Cluster(); c != nil {
+			leader, _ = c.Leader()
+			for _, s := range c.Store().View().Services() {
+				if l := loginOf(s); l.Name != "" && l.Auth != "" && !s.PendingDelete {
+					logins[l] = true
+				}
+			}
+		}
+		m.logins.Check(ctx, logins, leader == m.member.identity.NodeID(), now, tries.Go)
+	}
+	return nil
+}
+
+func loginOf(s *state.Service) image.Login {
+	return image.Login{Name: imageOf(&s.Spec.TaskTemplate), Auth: s.RegistryAuth}
 }
 
 func imageOf(t *swarm.TaskSpec) string {
@@ -158,17 +192,24 @@ func needsImage(v state.View, keys []string) bool {
 	})
 }
 
-// withLoneImages adds the images that lack their second copy to a manager's figures.
-type withLoneImages struct {
+// withImages adds to a manager's figures the images that lack their second copy, and the logins that are refused.
+type withImages struct {
 	api.StatsSource
-	copies *image.SecondCopies
+	m *membership
 }
 
 // Stats implements api.StatsSource.
-func (w withLoneImages) Stats() ownapi.Stats {
+func (w withImages) Stats() ownapi.Stats {
 	s := w.StatsSource.Stats()
-	for _, l := range w.copies.Lone(time.Now()) {
+	for _, l := range w.m.secondCopies.Lone(time.Now()) {
 		s.LoneImages = append(s.LoneImages, ownapi.LoneImage{Image: l.Name, NodeID: l.NodeID, Error: l.Err})
+	}
+	if c := w.m.supervisor.Cluster(); c != nil {
+		for _, service := range c.Store().View().Services() {
+			if why := w.m.logins.Refusal(loginOf(service)); why != "" {
+				s.RefusedLogins = append(s.RefusedLogins, ownapi.RefusedLogin{ServiceID: service.ID, Error: why})
+			}
+		}
 	}
 	return s
 }

@@ -10,11 +10,13 @@ import (
 
 	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/csi"
 	"github.com/meshswarm/meshswarm/agent/discovery"
 	"github.com/meshswarm/meshswarm/agent/dispatch"
 	"github.com/meshswarm/meshswarm/agent/docker"
+	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/internal/datadir"
@@ -69,6 +71,8 @@ type membership struct {
 	siteKeys     *webcert.Keyring
 	images       *image.Exchange
 	secondCopies *image.SecondCopies
+	logins       *image.Logins
+	askRegistry  api.AskRegistry
 	executor     *docker.Executor
 	// clusterVolumes mounts the cluster volumes of tasks, with CSI plugins.
 	clusterVolumes *csi.Node
@@ -135,6 +139,7 @@ func (m *membership) buildClient() (err error) {
 	if b := m.builtin; b != nil {
 		b.engine.UseProxy(proxy.URL, proxy.Without)
 	}
+	m.askRegistry = engine.AskRegistries(m.settings.Logger, proxy.URL, proxy.Without)
 	m.dialer = &managerDialer{
 		settings: m.settings,
 		proxy:    proxy,

@@ -48,6 +48,7 @@ func (m *membership) run(ctx context.Context) (released bool, err error) {
 	run(m.gossip.Run)
 	run(m.images.Run)
 	run(m.keepSecondCopies)
+	run(m.watchLogins)
 	run(m.collectImages)
 	run(m.serveTaskProxy)
 	run(func(ctx context.Context) error { return runKeyring(ctx, m.siteKeys, m.plane) })

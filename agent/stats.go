@@ -142,7 +142,7 @@ func (m *membership) fetchReport(ctx context.Context, nodeID string) (*stats.Rep
 // stats returns the figures of this node's manager, nil if there are none.
 func (m *membership) stats() api.StatsSource {
 	if c := m.collector.Load(); c != nil {
-		return withLoneImages{c, m.secondCopies}
+		return withImages{c, m}
 	}
 	return nil
 }

@@ -91,7 +91,7 @@ const (
 		Overlaps{Network Ingress Subnet Node Route Hidden}
 		Traffic{From To Sent Received` + tcpFields + `}
 		TroubledSites{` + siteFields + `}
-		LoneImages{Image NodeID Error:t}`
+		LoneImages{Image NodeID Error:t} RefusedLogins{ServiceID Error:t}`
 	historyFields = ` Tasks{ID NodeID Slot` + usageFields + `} History{Times Restarts` + usageFields + `}`
 
 	cpuFields      = `cpu_usage{total_usage percpu_usage} system_cpu_usage online_cpus`

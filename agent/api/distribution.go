@@ -7,13 +7,20 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
+	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/client"
+	"github.com/opencontainers/go-digest"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/internal/apierr"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const (
@@ -41,39 +48,110 @@ func (s *Server) inspectDistribution(
 	return httputils.WriteJSON(w, http.StatusOK, found)
 }
 
-// resolveImage asks the registry and the swarm at the same time. An error is the registry's, as the engine reports it.
+// AskRegistry asks an image's registry without the engine. The error is ErrResourceExhausted or ErrUnavailable if the
+// registry is busy, and ErrUnauthenticated if it refuses the login as such.
+type AskRegistry = func(ctx context.Context, name, auth string) (registry.DistributionInspect, error)
+
+// registryAnswer is what a registry has said about a name.
+type registryAnswer struct {
+	found registry.DistributionInspect
+	err   error
+	// withheld: the registry is busy or refuses the login, so it may well have a newer image than the swarm.
+	withheld bool
+}
+
+// resolveImage asks the registry and the swarm at the same time. An error is the registry's, or a conflict if going on
+// without the registry's answer could leave an old image running.
 func (s *Server) resolveImage(ctx context.Context, version, name, auth string) (registry.DistributionInspect, error) {
-	type answer struct {
-		found registry.DistributionInspect
-		err   error
-	}
 	ctx, cancel := context.WithTimeout(ctx, registryTimeout)
 	defer cancel()
-	theirs := make(chan answer, 1)
-	s.active.Go(func() {
-		found, err := s.engine.distribution(ctx, version, name, auth)
-		theirs <- answer{found, err}
-	})
-	_, manager := s.cfg.Node.Cluster()
 	m, _ := s.cfg.Member()
-	if !manager || m.DescribeImage == nil {
-		a := <-theirs
-		return a.found, a.err
-	}
-	ours, err := m.DescribeImage(ctx, name)
-	if err != nil {
-		a := <-theirs
-		return a.found, a.err
-	}
-	select {
-	case a := <-theirs:
-		if a.err == nil {
-			return a.found, nil
+	theirs := make(chan registryAnswer, 1)
+	s.active.Go(func() { theirs <- s.askRegistry(ctx, m.AskRegistry, version, name, auth) })
+	var ours registry.DistributionInspect
+	var impatient <-chan time.Time
+	cluster, manager := s.cfg.Node.Cluster()
+	if manager && m.DescribeImage != nil {
+		if found, err := m.DescribeImage(ctx, name); err == nil {
+			ours, impatient = found, time.After(registryShortTimeout)
 		}
-		s.log.Debug("no registry knows the image; the swarm does", "image", name, "err", a.err)
-	case <-time.After(registryShortTimeout):
 	}
+	a := registryAnswer{err: fmt.Errorf("the registry has not answered for %v", registryShortTimeout)}
+	select {
+	case a = <-theirs:
+	case <-impatient:
+	}
+	switch {
+	case a.err == nil, impatient == nil && !a.withheld:
+		return a.found, a.err
+	case impatient == nil:
+		return a.found, apierr.Conflict("the registry has not said which image %s is: %v", name, a.err)
+	}
+	// Nobody's job pushes Docker's official images, which have the same names as many that are built here.
+	withheld := a.withheld && strings.Contains(image.Name(name), "/")
+	if image.DigestOf(name) == "" && !standsIn(ctx, m, cluster.Store().View(), name, &ours.Descriptor, withheld) {
+		return a.found, apierr.Conflict("the registry has not said which image %s is, and the managers' image "+
+			"of that name may be an old one: %v", name, a.err)
+	}
+	if ours.Descriptor.Annotations == nil {
+		ours.Descriptor.Annotations = map[string]string{}
+	}
+	ours.Descriptor.Annotations[ownapi.AnnotationUnchecked] = a.err.Error()
 	return ours, nil
+}
+
+// standsIn reports whether a manager's image may be taken for a tag. Tasks pull by digest and do not move the tag, so
+// the image may be several versions behind the services. If one of them runs it already, d gets that service's digest.
+func standsIn(ctx context.Context, m Member, v state.View, tag string, d *ocispec.Descriptor, withheld bool) bool {
+	ours, own := image.Described(*d), d.Digest
+	for _, s := range v.Services() {
+		c := s.Spec.TaskTemplate.ContainerSpec
+		if c == nil || s.PendingDelete {
+			continue
+		}
+		name, pinned, _ := strings.Cut(c.Image, "@")
+		if image.Name(name) != image.Name(tag) || pinned == "" || pinned == own.String() {
+			continue
+		}
+		found, err := m.DescribeImage(ctx, c.Image)
+		runs := image.Described(found.Descriptor)
+		if err != nil {
+			runs.Created = s.UpdatedAt
+		}
+		switch {
+		case ours.Local && runs.ID == pinned: // both were built or loaded
+		case withheld:
+			return false
+		case found.Descriptor.Digest == own:
+			d.Digest = digest.Digest(pinned)
+		case ours.Local && err != nil, ours.Tagged.After(s.UpdatedAt), ours.Created.IsZero():
+		case ours.Created.Before(runs.Created):
+			return false
+		}
+	}
+	return ours.Local || !withheld
+}
+
+// askRegistry asks through the engine, which may have a proxy or mirrors of its own, and then directly.
+func (s *Server) askRegistry(ctx context.Context, direct AskRegistry, version, name, auth string) (a registryAnswer) {
+	a.found, a.err = s.engine.distribution(ctx, version, name, auth)
+	code := 0
+	if answered, ok := a.err.(*engineError); ok {
+		code = answered.code
+	}
+	a.withheld = code == http.StatusTooManyRequests ||
+		direct == nil && (code == http.StatusServiceUnavailable || code == http.StatusUnauthorized)
+	if a.err == nil || direct == nil || strings.HasPrefix(name, "localhost/") { // Podman's name for what it builds
+		return a
+	}
+	ctx, cancel := context.WithTimeout(ctx, registryShortTimeout)
+	defer cancel()
+	found, err := direct(ctx, name, auth)
+	withheld := cerrdefs.IsResourceExhausted(err) || cerrdefs.IsUnavailable(err) || cerrdefs.IsUnauthorized(err)
+	if err == nil || withheld || code == http.StatusNotFound { // which is Podman's answer to everything
+		return registryAnswer{found, err, withheld}
+	}
+	return a
 }
 
 // distribution asks the registry through the engine.

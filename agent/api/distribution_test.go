@@ -1,13 +1,17 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"io"
+	"maps"
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/registry"
@@ -15,6 +19,8 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 var (
@@ -34,7 +40,7 @@ func registryEngine() http.Handler {
 		"/v1.41/distribution/reg.example:5000/team/shop:1/json",
 		func(w http.ResponseWriter, r *http.Request) {
 			if r.Header.Get(registry.AuthHeader) != authHeader("right") {
-				w.WriteHeader(http.StatusUnauthorized)
+				w.WriteHeader(http.StatusForbidden)
 				fmt.Fprint(w, `{"message":"unauthorized"}`)
 				return
 			}
@@ -65,7 +71,7 @@ func TestDistribution(t *testing.T) {
 	})
 	for _, tt := range []struct{ name, auth, want string }{
 		{"reg.example:5000/team/shop:1", authHeader("right"), theirDigest},
-		{"reg.example:5000/team/shop:1", authHeader("wrong"), ourDigest},
+		{"reg.example:5000/team/shop:1", "", ourDigest},
 		{"built:1", "", ourDigest},
 	} {
 		d, err := c.DistributionInspect(t.Context(), tt.name, tt.auth)
@@ -98,6 +104,118 @@ func TestDistribution(t *testing.T) {
 		t.Errorf("an old client's service has image %s", got)
 	}
 }
+
+// TestTagWithoutAnswer: what a tag means when the registry does not say it. The image "ours" is a manager's, and
+// "theirs" is one that a service runs.
+func TestTagWithoutAnswer(t *testing.T) {
+	at := func(year int) string { return time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC).Format(time.RFC3339) }
+	pulled := func(d string, created, tagged int) *ocispec.Descriptor {
+		return &ocispec.Descriptor{Digest: digest.Digest(d), Annotations: map[string]string{
+			ocispec.AnnotationCreated: at(created), "meshswarm.tagged": at(tagged),
+		}}
+	}
+	built := func(d string, created int) *ocispec.Descriptor {
+		i := pulled(d, created, created)
+		i.MediaType = "application/vnd.docker.container.image.v1+json"
+		return i
+	}
+	old, running := pulled(ourDigest, 2001, 2001), pulled(theirDigest, 2002, 2002)
+	const refused, newest = "", "sha256:new"
+	for name, tt := range map[string]struct {
+		image        string
+		engine       int   // its status
+		direct       error // nil with the built-in engine
+		ours, theirs *ocispec.Descriptor
+		runs         bool
+		want         string
+	}{
+		"rate limit":               {engine: 429, runs: true},
+		"rate limit, an old pull":  {engine: 429, ours: old},
+		"rate limit, an old build": {engine: 429, ours: built(ourDigest, 2001), runs: true},
+		"rate limit, a second copy": {
+			engine: 429, ours: built(ourDigest, 2001), theirs: built(ourDigest, 2001), runs: true,
+		},
+		"rate limit, only builds": {
+			engine: 429, ours: built(ourDigest, 2001), theirs: built(theirDigest, 2002), runs: true, want: ourDigest,
+		},
+		"rate limit, an official image": {image: "redis:7", engine: 429, ours: old, want: ourDigest},
+		"outage":                        {engine: 503, ours: old},
+		"expired login":                 {engine: 401, ours: old},
+		"Docker, outage":                {engine: 500, direct: cerrdefs.ErrUnavailable, ours: old},
+		"Docker, expired login":         {engine: 403, direct: cerrdefs.ErrUnauthenticated, ours: old},
+		"Docker, denied": {
+			engine: 401, direct: cerrdefs.ErrPermissionDenied, ours: old, want: ourDigest,
+		},
+		"Docker, behind its own proxy": {engine: 429, direct: io.EOF, ours: old},
+		"Podman":                       {engine: 404, direct: errAnswers, ours: old, want: newest},
+		"air gap":                      {engine: 500, ours: old, want: ourDigest},
+		"air gap, a newer image": {
+			engine: 500, ours: pulled(ourDigest, 2003, 2003), theirs: running, runs: true, want: ourDigest,
+		},
+		"air gap, tagged again": {
+			engine: 500, ours: pulled(ourDigest, 2001, 2999), theirs: running, runs: true, want: ourDigest,
+		},
+		"no answer, an older image":          {engine: 500, ours: old, theirs: running, runs: true},
+		"no answer, a worker has pulled one": {engine: 500, ours: old, runs: true},
+		"no answer, a second copy": {
+			engine: 500, ours: built(ourDigest, 2001), theirs: built(ourDigest, 2001), runs: true, want: theirDigest,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tag := cmp.Or(tt.image, "reg.example/app:latest")
+			m := Member{DescribeImage: func(_ context.Context, name string) (d registry.DistributionInspect, _ error) {
+				found := map[string]*ocispec.Descriptor{tag: tt.ours, tag + "@" + theirDigest: tt.theirs}[name]
+				if found == nil {
+					return d, errors.New("nowhere")
+				}
+				d.Descriptor = *found
+				d.Descriptor.Annotations = maps.Clone(found.Annotations)
+				return d, nil
+			}}
+			if tt.direct != nil {
+				m.AskRegistry = func(context.Context, string, string) (d registry.DistributionInspect, _ error) {
+					if d.Descriptor.Digest = newest; tt.direct == errAnswers {
+						return d, nil
+					}
+					return d, fmt.Errorf("its own words: %w", tt.direct)
+				}
+			}
+			_, c := start(t, Config{Node: managerNode(newFakeCluster(t)), Member: memberWith(m),
+				Engine: startEngine(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					if w.Header().Set("Api-Version", "1.41"); r.URL.Path != "/_ping" {
+						w.WriteHeader(tt.engine)
+						fmt.Fprint(w, `{"message":"its own words"}`)
+					}
+				}))})
+			if tt.runs {
+				service := spec("app")
+				service.TaskTemplate.ContainerSpec.Image = tag + "@" + theirDigest
+				made, err := c.ServiceCreate(t.Context(), service, swarm.ServiceCreateOptions{})
+				if err != nil {
+					t.Fatal(err)
+				}
+				service.TaskTemplate.ContainerSpec.Image = tag // as `docker service update --image` does
+				_, err = c.ServiceUpdate(t.Context(), made.ID, inspect(t, c, made.ID).Version, service,
+					swarm.ServiceUpdateOptions{QueryRegistry: true})
+				got := inspect(t, c, made.ID).Spec.TaskTemplate.ContainerSpec.Image
+				if cerrdefs.IsConflict(err) != (tt.want == refused) || got != tag+"@"+cmp.Or(tt.want, theirDigest) {
+					t.Errorf("the service has %s: %v", got, err)
+				}
+			}
+			d, err := c.DistributionInspect(t.Context(), tag, "")
+			why := d.Descriptor.Annotations[ownapi.AnnotationUnchecked]
+			if tt.want == refused {
+				wantError(t, err, cerrdefs.IsConflict, "its own words")
+			} else if d.Descriptor.Digest.String() != tt.want ||
+				strings.Contains(why, "its own words") == (tt.want == newest) {
+				t.Errorf("%+v, %v", d.Descriptor, err)
+			}
+		})
+	}
+}
+
+// errAnswers stands for a registry that answers.
+var errAnswers = errors.New("no error")
 
 // Credentials stay with the service until an update replaces them, are restored by a rollback, and are never in a
 // response.

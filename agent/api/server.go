@@ -108,6 +108,9 @@ type Member struct {
 	Dialer    Dialer
 	// DescribeImage returns which image a name means in the swarm, for images that no registry has (image.Exchange).
 	DescribeImage func(ctx context.Context, name string) (registry.DistributionInspect, error)
+	// AskRegistry is used when the engine has not got an answer: Podman asks no registry, and Docker's errors do not
+	// tell the cause. It is nil with the built-in engine, whose errors do.
+	AskRegistry AskRegistry
 	// Backup writes the state in a view to w, sealed as the request's body says.
 	Backup func(v state.View, how []byte, w io.Writer) error
 	// Stats returns what this node's manager has measured, nil while it starts.

@@ -303,7 +303,7 @@ func TestAccessTable(t *testing.T) {
 func TestViewerStats(t *testing.T) {
 	all := goldentest.Filled[ownapi.Stats]()
 	all.MetricsAddr, all.MetricsError, all.Nodes[0].EngineError = "", "", ""
-	all.LoneImages[0].Error, all.Backups.Err = "", ""
+	all.LoneImages[0].Error, all.RefusedLogins[0].Error, all.Backups.Err = "", "", ""
 	all.Paths, all.FailingDisks = nil, nil // paths of the nodes are for admins
 	all.Nodes[0].Disks[0].Path, all.Rollbacks = "", map[string]string{"id": ""}
 	all.Webhooks[0].Failure, all.ClosedWebPorts[0].Error, all.TroubledSites[0].Problem = "", "", ""

@@ -63,6 +63,12 @@ func (e *Executor) Prefetch(ctx context.Context, name string) error {
 	return err
 }
 
+// Fetch fetches an image with a login, unless the engine has it.
+func (e *Executor) Fetch(ctx context.Context, name, auth string) error {
+	_, err := e.fetchImage(ctx, name, auth)
+	return err
+}
+
 // fetchImage fetches an image that the engine does not have, or joins the fetch of other tasks.
 func (e *Executor) fetchImage(ctx context.Context, name, auth string) (engineImage, error) {
 	key := wantedImage{name, auth}

@@ -31,6 +31,7 @@
 //	copy.go          finding sources; source.go: one transfer from a source; repack.go: its archive
 //	serve.go         answering other nodes
 //	second_copy.go   keeping images that no registry has on two nodes
+//	logins.go        images that need a login: a manager's copy, and noticing when the login has expired
 //	fetched.go       the record of what this node has fetched, and removing what no service needs
 //	messages.go      an engine's progress messages
 package image

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/distribution/reference"
@@ -27,6 +28,9 @@ type Image struct {
 	// Digests are those in registries, with the name there: shop@sha256:…. Podman, and Docker with containerd's store,
 	// have one for each name, even if no registry has the image.
 	Digests []string `json:"Digests,omitempty"`
+	// Created is when the image was built, and Tagged when it last got a name in the engine, if that is known.
+	Created time.Time `json:"Created,omitzero"`
+	Tagged  time.Time `json:"Tagged,omitzero"`
 
 	Architecture string `json:"Architecture"`
 	OS           string `json:"OS"`
@@ -76,9 +80,11 @@ func Lookup(ctx context.Context, engine Inspector, name string) (found Image, us
 		} else if strings.HasPrefix(use, copies) {
 			use = i.ID
 		}
+		created, _ := time.Parse(time.RFC3339Nano, i.Created) // an image need not say it
 		return Image{
 			ID: i.ID, Size: i.Size, Local: len(digestsOf(i.RepoDigests, name)) == 0, Digests: i.RepoDigests,
 			Architecture: i.Architecture, OS: i.Os, Variant: i.Variant,
+			Created: created, Tagged: i.Metadata.LastTagTime,
 		}, use, nil
 	}
 	return Image{}, "", nil
@@ -203,8 +209,25 @@ func (x *Exchange) Describe(ctx context.Context, name string) (registry.Distribu
 }
 
 func (i Image) descriptor(name string) ocispec.Descriptor {
+	d := ocispec.Descriptor{MediaType: mediaTypeConfig, Digest: digest.Digest(i.ID)}
 	if digests := digestsOf(i.Digests, name); len(digests) > 0 {
-		return ocispec.Descriptor{Digest: digest.Digest(DigestOf(digests[0]))}
+		d = ocispec.Descriptor{Digest: digest.Digest(DigestOf(digests[0]))}
 	}
-	return ocispec.Descriptor{MediaType: mediaTypeConfig, Digest: digest.Digest(i.ID)}
+	d.Annotations = map[string]string{
+		ocispec.AnnotationCreated: i.Created.Format(time.RFC3339Nano),
+		annotationTagged:          i.Tagged.Format(time.RFC3339Nano),
+	}
+	return d
+}
+
+const annotationTagged = "meshswarm.tagged"
+
+// Described returns ID, Local, Created and Tagged of the image in an answer of Describe. Only a Local one has ID.
+func Described(d ocispec.Descriptor) (i Image) {
+	if d.MediaType == mediaTypeConfig {
+		i.ID, i.Local = d.Digest.String(), true
+	}
+	i.Created, _ = time.Parse(time.RFC3339Nano, d.Annotations[ocispec.AnnotationCreated])
+	i.Tagged, _ = time.Parse(time.RFC3339Nano, d.Annotations[annotationTagged])
+	return i
 }

@@ -39,8 +39,8 @@ type Lone struct {
 	since time.Time
 }
 
-// SecondCopies keeps the images of services on two nodes if no registry has them. Each manager has one. They choose the
-// same nodes, so it does not matter which of them asks first.
+// SecondCopies keeps the images of services on two nodes if no registry has them, or only for a login. Each manager has
+// one. They choose the same nodes, so it does not matter which of them asks first.
 type SecondCopies struct {
 	Exchange *Exchange
 	// Self is this node's ID.
@@ -49,6 +49,8 @@ type SecondCopies struct {
 	// registry has one.
 	HidesOrigin func(ctx context.Context) bool
 	Pullable    func(ctx context.Context, name string) bool
+	// NeedsLogin, if set, reports whether a registry has an image only for a login, which may expire.
+	NeedsLogin func(name string) bool
 
 	peers []Peer
 	due   map[string]time.Time // when a name is checked again
@@ -112,7 +114,8 @@ func (s *SecondCopies) ensure(ctx context.Context, name string, peers []Peer, no
 			found = Image{ID: DigestOf(name), Local: true} // workers may have it by this ID
 		}
 	}
-	if found.ID == "" || !found.Local && !s.HidesOrigin(ctx) {
+	unsafe := found.Local || s.NeedsLogin != nil && s.NeedsLogin(name)
+	if found.ID == "" || !unsafe && !s.HidesOrigin(ctx) {
 		return true
 	}
 	for group := range slices.Chunk(peers[:min(len(peers), maxWorkers)], maxRequests) {
@@ -120,7 +123,7 @@ func (s *SecondCopies) ensure(ctx context.Context, name string, peers []Peer, no
 			holders = append(holders, x.holderIDs(ctx, group, found.ID)...)
 		}
 	}
-	if len(holders) != 1 || !found.Local && s.Pullable(ctx, name) {
+	if len(holders) != 1 || !unsafe && s.Pullable(ctx, name) {
 		return true
 	}
 	lone := Lone{Name: name, NodeID: holders[0], since: now}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	cerrdefs "github.com/containerd/errdefs"
 )
 
 // TestSecondCopies: two managers and two workers, of which one node has the image of a service.
@@ -16,6 +18,7 @@ func TestSecondCopies(t *testing.T) {
 	for name, tt := range map[string]struct {
 		on                      int
 		pulled, hides, pullable bool
+		private                 bool
 		full                    []int // nodes that cannot load
 		want                    string
 	}{
@@ -25,6 +28,7 @@ func TestSecondCopies(t *testing.T) {
 		"a manager is full":                   {on: 0, full: []int{1}, want: "[0 2]"},
 		"all are full":                        {on: 0, full: []int{1, 2, 3}, want: "[0]"},
 		"from a registry":                     {pulled: true, want: "[0]"},
+		"from a registry, with a login":       {pulled: true, private: true, pullable: true, want: "[0 1]"},
 		"of unknown origin":                   {pulled: true, hides: true, want: "[0 1]"},
 		"of unknown origin, a registry knows": {pulled: true, hides: true, pullable: true, want: "[0]"},
 	} {
@@ -42,6 +46,7 @@ func TestSecondCopies(t *testing.T) {
 				Exchange: n[0].Exchange, Self: "n0",
 				HidesOrigin: func(context.Context) bool { return tt.hides },
 				Pullable:    func(context.Context, string) bool { return tt.pullable },
+				NeedsLogin:  func(string) bool { return tt.private },
 			}
 			s.Check(t.Context(), names, time.Now())
 			s.Check(t.Context(), names, time.Now())
@@ -65,6 +70,58 @@ func TestSecondCopies(t *testing.T) {
 				t.Errorf("reported: %+v", lone)
 			}
 		})
+	}
+}
+
+// TestLogins: the leader pulls a private image while its login works, and all managers notice when that has ended.
+func TestLogins(t *testing.T) {
+	t.Parallel()
+	_, n := newWorld(t, 1, 1)
+	private, public := Login{"private:1", "job"}, Login{"public:1", "job"}
+	for _, leader := range []bool{true, false} {
+		valid, asked, pulled, now := "job", 0, "", time.Now()
+		l := &Logins{
+			Exchange: n[0].Exchange,
+			Ask: func(_ context.Context, name, auth string) error {
+				if asked++; auth == "" && name == private.Name {
+					return cerrdefs.ErrPermissionDenied
+				} else if auth != "" && auth != valid {
+					return cerrdefs.ErrUnauthenticated.WithMessage("it has expired")
+				}
+				return nil
+			},
+			Pull: func(_ context.Context, name, auth string) error {
+				pulled += name + " " + auth
+				return nil
+			},
+		}
+		after := func(d time.Duration) {
+			var tries []func()
+			now, asked = now.Add(d), 0
+			for range 2 { // the second round finds the tries under way
+				l.Check(t.Context(), map[Login]bool{private: true, public: true}, leader, now,
+					func(try func()) { tries = append(tries, try) })
+			}
+			for _, try := range tries {
+				try()
+			}
+		}
+		after(0)
+		if want := map[bool]string{true: "private:1 job"}[leader]; pulled != want || !l.Needed(private.Name) ||
+			l.Needed(public.Name) || l.Refusal(private) != "" {
+			t.Errorf("leader %v: pulled %q; %+v, %+v", leader, pulled, l.tried[private], l.tried[public])
+		}
+		valid = ""
+		if after(tryLoginEvery); l.Refusal(private) != "it has expired" || !l.Needed(private.Name) {
+			t.Errorf("after its end: %+v", l.tried[private])
+		}
+		if after(time.Hour); asked > 0 {
+			t.Error("a refused login is repeated soon")
+		}
+		valid = "job"
+		if after(tryRefusedEvery); l.Refusal(private) != "" {
+			t.Error("a login that works again is reported")
+		}
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -155,7 +156,13 @@ secrets: {token: {environment: TOKEN}}`}
 
 func testPushAndPrivateBase(t *testing.T, n buildNode) {
 	open := registry.New(registry.Logger(log.New(io.Discard, "", 0)))
+	var trouble atomic.Int64 // the status of all answers
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if status := trouble.Load(); status != 0 {
+			w.Header().Set("Retry-After", "3600")
+			http.Error(w, "come back tomorrow", int(status))
+			return
+		}
 		if user, password, _ := r.BasicAuth(); user != "anna" || password != "sesame" {
 			w.Header().Set("WWW-Authenticate", `Basic realm="test"`)
 			w.WriteHeader(http.StatusUnauthorized)
@@ -174,6 +181,20 @@ func testPushAndPrivateBase(t *testing.T, n buildNode) {
 	if strings.Count(out, ": Pushed") != 2 || !strings.Contains(out, "Layer already exists") {
 		t.Errorf("two pushes with one new layer each:\n%s", out)
 	}
+
+	// The leader keeps a private image that no task has pulled. Its own image is no substitute for the registry's word.
+	files["compose.yaml"] = `services: {a: {image: "$R/base:1", scale: 0}, b: {image: "$R/base:2", scale: 0}}`
+	const deploy = "m deploy --detach --with-registry-auth private"
+	n.must(t, files, deploy+`
+		for i in $(seq 300); do
+			m image inspect $(m service inspect private_a | grep -om1 "$R/base:1@sha256:[0-9a-f]*") && exit; sleep .2
+		done; false`)
+	for _, status := range []int64{http.StatusTooManyRequests, http.StatusBadGateway, http.StatusForbidden} {
+		trouble.Store(status)
+		n.refuses(t, files, deploy, "come back tomorrow")
+		n.refuses(t, files, "m service update -d --with-registry-auth --image $R/base:2 private_b", "may be an old one")
+	}
+	n.must(t, files, "m deploy --detach --resolve-image changed private; m stack rm private")
 }
 
 func testWhoMayBuild(t *testing.T, n buildNode) {

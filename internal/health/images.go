@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -20,6 +21,23 @@ func imageProblems(nodes []swarm.Node, stats ownapi.Stats) (found []Problem) {
 			"registry, or save it there and load it on another node", name, cmp.Or(l.Error, "it is being copied"))
 		p.Command = "meshswarm image save --output image.tar " + name
 		found = append(found, p)
+	}
+	return found
+}
+
+// loginProblems reports the services whose image can no longer be pulled.
+func loginProblems(services []swarm.Service, refused []ownapi.RefusedLogin) (found []Problem) {
+	for _, l := range refused {
+		if i := slices.IndexFunc(services, func(s swarm.Service) bool { return s.ID == l.ServiceID }); i >= 0 {
+			name := services[i].Spec.Name
+			found = append(found, Problem{
+				Severity: Warning, Kind: KindService, ID: l.ServiceID, Name: name, Topic: "login",
+				Text: fmt.Sprintf("can no longer pull its image, only copy it from a node that has it (%s): run "+
+					"`meshswarm login` with a token that does not expire, and send that to the swarm",
+					cmp.Or(l.Error, "the registry refuses its login")),
+				Command: "meshswarm service update --with-registry-auth " + name,
+			})
+		}
 	}
 	return found
 }

@@ -22,6 +22,18 @@ func TestLoneImage(t *testing.T) {
 	t.Error("the image is not reported")
 }
 
+func TestRefusedLogin(t *testing.T) {
+	services := []swarm.Service{{ID: "s", Spec: swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "app"}}}}
+	stats := ownapi.Stats{RefusedLogins: []ownapi.RefusedLogin{{ServiceID: "gone"}, {ServiceID: "s", Error: "expired"}}}
+	for _, p := range Problems(nil, services, nil, stats, time.Now()) {
+		if p.Name == "app" && p.Severity == Warning && strings.Contains(p.Text, "(expired)") &&
+			p.Command == "meshswarm service update --with-registry-auth app" {
+			return
+		}
+	}
+	t.Error("the login is not reported")
+}
+
 func TestRollbackIsAdvisedOnlyIfPossible(t *testing.T) {
 	tasks := []*swarm.Task{{ID: "t1", Status: swarm.TaskStatus{Err: "no table"}}}
 	for _, previous := range []*swarm.ServiceSpec{nil, {}} {

@@ -102,6 +102,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, refusalProblems(services, stats.Traffic)...)
 	found = append(found, failingSiteProblems(services, stats.Sites)...)
 	found = append(found, imageProblems(nodes, stats)...)
+	found = append(found, loginProblems(services, stats.RefusedLogins)...)
 	found = append(found, certificateProblems(stats.TroubledSites, now)...)
 	found = append(found, webhookProblems(stats)...)
 	found = append(found, clockProblems(nodes, stats.Nodes)...)

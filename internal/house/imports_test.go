@@ -57,7 +57,7 @@ agent/internal/orphans: agent/dispatch agent/docker agent/task raft/state
 agent/internal/volume: agent/docker agent/internal/disk agent/task raft/state
 agent/access:    raft/state
 agent/api:       agent/access agent/handover agent/internal/apierr agent/internal/control agent/internal/listen
-                 agent/internal/validate internal/ownapi raft/state sched agent/secretenv internal/health
+                 agent/internal/validate internal/ownapi raft/state sched agent/secretenv internal/health agent/image
 agent/internal/apierr:
 agent/internal/control: agent/access agent/internal/apierr agent/internal/webcert internal/backup
                  agent/internal/validate internal/ownapi raft/state sched internal/cron

@@ -45,6 +45,8 @@ type Stats struct {
 	Webhooks []Webhook `json:"Webhooks,omitempty"`
 	// LoneImages is absent unless images of services lack their second copy.
 	LoneImages []LoneImage `json:"LoneImages,omitempty"`
+	// RefusedLogins is absent unless registries refuse the logins of services.
+	RefusedLogins []RefusedLogin `json:"RefusedLogins,omitempty"`
 	// TroubledSites has a site of each host whose certificate is not ready.
 	TroubledSites []Site `json:"TroubledSites,omitempty"`
 }
@@ -56,6 +58,16 @@ type LoneImage struct {
 	// Error is why the second copy has failed; empty while it is being made.
 	Error string `json:"Error,omitempty"`
 }
+
+// RefusedLogin is a service whose login a registry no longer accepts.
+type RefusedLogin struct {
+	ServiceID string `json:"ServiceID"`
+	Error     string `json:"Error,omitempty"`
+}
+
+// AnnotationUnchecked is in the descriptor of an answer to GET /distribution/NAME/json that is a manager's image. Its
+// value is why the registry has not described the image. If no image may be taken in its place, the status is 409.
+const AnnotationUnchecked = "meshswarm.unchecked"
 
 // Usage is what a task uses, or several together.
 type Usage struct {

@@ -73,7 +73,8 @@ func newBackoff(patience time.Duration, least int) *backoff {
 func (b *backoff) next(asked time.Duration) (time.Duration, bool) {
 	pause, left := retryDelay<<min(b.tries, 4), max(0, time.Until(b.until))
 	b.tries++
-	return max(asked, min(pause/2+rand.N(pause), max(left, retryDelay))), asked <= left && (left > 0 || b.tries <= b.least)
+	pause = min(pause/2+rand.N(pause), max(left, retryDelay))
+	return max(asked, pause), asked <= left && (left > 0 || b.tries <= b.least)
 }
 
 // again pauses after an error, and reports whether the request should be repeated.

@@ -70,7 +70,8 @@ func TestOnlyNewManifestsCount(t *testing.T) {
 	next := built(t, runtime.GOARCH, one, []file{{name: "new"}})
 	push(t, host, "shop", next)
 	limited.Store(true)
-	if found, err := s.Distribution(t.Context(), ref, PullOptions{}); found.Descriptor.Digest.String() != next.digest() {
+	found, err := s.Distribution(t.Context(), ref, PullOptions{})
+	if found.Descriptor.Digest.String() != next.digest() {
 		t.Errorf("the new digest at the limit: %+v, %v", found, err)
 	}
 	if _, err := s.Pull(t.Context(), ref, PullOptions{}, nil); !errdefs.IsResourceExhausted(err) {
@@ -147,7 +148,8 @@ func TestFinishedLayersStay(t *testing.T) {
 			case "full disk":
 				_ = s.room(1 << 60)
 			case "wait":
-				for end := time.Now().Add(time.Minute); len(s.contents(blobsDir, tempDir)) > 0 && time.Now().Before(end); {
+				end := time.Now().Add(time.Minute)
+				for len(s.contents(blobsDir, tempDir)) > 0 && time.Now().Before(end) {
 					time.Sleep(time.Millisecond)
 				}
 			default:
@@ -191,7 +193,8 @@ func TestSlowUpload(t *testing.T) {
 			})
 		})
 		s := open(t)
-		if _, err := pushed(t, s, loaded(t, s, image), host+"/shop:1", PullOptions{}); err != nil || uploads.Load() != 2 {
+		_, err := pushed(t, s, loaded(t, s, image), host+"/shop:1", PullOptions{})
+		if err != nil || uploads.Load() != 2 {
 			t.Errorf("proxy %v: %d uploads for a layer and the configuration: %v", proxy, uploads.Load(), err)
 		}
 	}

@@ -2,9 +2,12 @@ package control
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
+	"strings"
 
+	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/apierr"
@@ -32,6 +35,9 @@ func (b *Backend) UpdateService(
 	}
 	spec, err = validate.Service(spec)
 	if err != nil {
+		return nil, err
+	}
+	if err := b.checkUnpinned(id, auth, &spec, opts); err != nil {
 		return nil, err
 	}
 	var out swarm.ServiceUpdateResponse
@@ -65,6 +71,29 @@ func (b *Backend) UpdateService(
 	}
 	out.Warnings = append(out.Warnings, order...)
 	return &out, nil
+}
+
+// checkUnpinned refuses to take the digest off a service's image while the registry withholds its answer. Docker's
+// clients send the bare tag then, and each node would run whatever it has under that name.
+func (b *Backend) checkUnpinned(id, auth string, spec *swarm.ServiceSpec, opts swarm.ServiceUpdateOptions) error {
+	_, v, err := b.View()
+	if err != nil {
+		return err
+	}
+	_, dryRun := b.Node.(trialNode)
+	old, _ := FindService(v, id) // the update reports it
+	if old == nil || dryRun || b.restoring || b.ResolveImage == nil || opts.Rollback == rollbackPrevious {
+		return nil
+	}
+	was, is := old.Spec.TaskTemplate.ContainerSpec, spec.TaskTemplate.ContainerSpec
+	if was == nil || is == nil || !strings.HasPrefix(was.Image, is.Image+"@") {
+		return nil
+	}
+	_, err = b.ResolveImage(context.Background(), "", is.Image, cmp.Or(auth, authFrom(old, opts)))
+	if cerrdefs.IsConflict(err) {
+		return apierr.Conflict("%v; try again later, or name the image with its digest", err)
+	}
+	return nil
 }
 
 // revisionsOf returns the revisions that tasks of a service have, or may get.

@@ -67,9 +67,13 @@ func createService(c *cli.Context, p *command.Program, o *serviceOptions) error 
 		DefaultOrder(&spec)
 	}
 	var create swarm.ServiceCreateOptions
-	create.QueryRegistry = !o.noResolveImage
 	if o.registryAuth {
 		if create.EncodedRegistryAuth, err = image.RegistryAuth(o.image); err != nil {
+			return err
+		}
+	}
+	if !o.noResolveImage {
+		if err := pinImage(c.Context, p, node, &spec.TaskTemplate, create.EncodedRegistryAuth); err != nil {
 			return err
 		}
 	}
@@ -122,10 +126,14 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 		NoteEngineSocket(c.Context, p, node, &service.Spec)
 	}
 	update := swarm.ServiceUpdateOptions{RegistryAuthFrom: swarm.RegistryAuthFromSpec}
-	update.QueryRegistry = c.IsSet("image") && !o.noResolveImage
 	if o.registryAuth {
 		ref := command.ValueOf(service.Spec.TaskTemplate.ContainerSpec).Image
 		if update.EncodedRegistryAuth, err = image.RegistryAuth(ref); err != nil {
+			return err
+		}
+	}
+	if c.IsSet("image") && !o.noResolveImage {
+		if err := pinImage(c.Context, p, node, &service.Spec.TaskTemplate, update.EncodedRegistryAuth); err != nil {
 			return err
 		}
 	}

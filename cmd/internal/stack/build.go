@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
+	"github.com/meshswarm/meshswarm/cmd/internal/service"
 )
 
 // checkBuilds returns all problems of the services' build sections, each with its place in the files. It builds and
@@ -232,7 +233,7 @@ func (b *stackBuild) use(ctx context.Context, node *client.Client) error {
 	built, err := node.ImageInspect(ctx, b.id)
 	task := &b.Spec.TaskTemplate
 	task.ContainerSpec.Image = name
-	task.Placement.Platforms = platforms([]ocispec.Platform{{OS: built.Os, Architecture: built.Architecture}})
+	task.Placement.Platforms = service.Platforms([]ocispec.Platform{{OS: built.Os, Architecture: built.Architecture}})
 	return err
 }
 

@@ -132,7 +132,7 @@ func goneImages(ctx context.Context, node *client.Client, have *stackState,
 				_, err := node.DistributionInspect(ctx, image, "")
 				private := (errdefs.IsUnauthorized(err) || errdefs.IsPermissionDenied(err)) &&
 					strings.Contains(image, "/") && strings.Contains(image, "@")
-				if err != nil && !private && ctx.Err() == nil {
+				if err != nil && !private && !errdefs.IsConflict(err) && ctx.Err() == nil {
 					gone.Store(image, true)
 				}
 				return nil

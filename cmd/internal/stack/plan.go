@@ -99,6 +99,11 @@ func planStack(ctx context.Context, p *command.Program, node *client.Client, sta
 
 // noteMissing reports why a registry has not described an image.
 func (plan *stackPlan) noteMissing(image string, err error) {
+	if errdefs.IsConflict(err) {
+		fmt.Fprintf(plan.p.Err, "note: the tag %s was not checked, and services keep the image that they have: %v\n",
+			image, err)
+		return
+	}
 	if !errdefs.IsUnauthorized(err) && !errdefs.IsPermissionDenied(err) {
 		plan.local = append(plan.local, image)
 		return
@@ -108,7 +113,7 @@ func (plan *stackPlan) noteMissing(image string, err error) {
 		remedy = "renew it with `meshswarm login`"
 	}
 	fmt.Fprintf(plan.p.Err, "note: the registry wants a login for %s, or has no such image: %s; until then tasks "+
-		"start only on nodes that have it\n", image, remedy)
+		"start only on nodes that have it, and services keep the image that they have\n", image, remedy)
 }
 
 func (plan *stackPlan) add(s planStep) { plan.steps = append(plan.steps, s) }

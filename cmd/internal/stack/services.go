@@ -6,10 +6,10 @@ import (
 	"sort"
 	"strings"
 
+	"github.com/containerd/errdefs"
 	"github.com/distribution/reference"
 	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/api/types/swarm"
-	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
@@ -145,7 +145,7 @@ func (plan *stackPlan) fillIDs(c *swarm.ContainerSpec) {
 	}
 }
 
-// chooseImage pins a service's image to the digest that the registry has now. If the registry does not answer, or
+// chooseImage pins a service's image to the digest that the registry has now. If there is no such registry, or
 // --resolve-image says not to ask it, the service keeps the digest that it has.
 func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have *swarm.ServiceSpec) error {
 	c, placement := s.Spec.TaskTemplate.ContainerSpec, s.Spec.TaskTemplate.Placement
@@ -171,10 +171,14 @@ func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have
 				return fmt.Errorf("service %s: image %s: %w", s.Key, image, err)
 			}
 			c.Image = reference.FamiliarString(exact)
-			if len(placement.Platforms) == 0 {
-				placement.Platforms = platforms(found.Platforms)
+			// Only the registry knows all platforms of the image that runs, and at its limit it may not tell them.
+			complete := len(found.Platforms) > 0 && found.Descriptor.Annotations[ownapi.AnnotationUnchecked] == ""
+			if complete || !same || c.Image != have.TaskTemplate.ContainerSpec.Image {
+				if len(placement.Platforms) == 0 {
+					placement.Platforms = service.Platforms(found.Platforms)
+				}
+				return nil
 			}
-			return nil
 		}
 	}
 	if same {
@@ -196,26 +200,24 @@ func (plan *stackPlan) askRegistry(ctx context.Context, image string) (*registry
 		return nil, err
 	}
 	found, err := plan.node.DistributionInspect(ctx, image, auth)
+	if errdefs.IsConflict(err) && !isOfficial(image) {
+		return nil, fmt.Errorf("%w\nNothing was deployed. Try again later, or after `meshswarm login` if the login is "+
+			"refused; `--resolve-image changed` keeps the images that run", err)
+	}
 	if err != nil {
 		plan.registry[image] = nil
 		plan.noteMissing(image, err)
 		return nil, ctx.Err()
 	}
+	service.NoteUnchecked(plan.p, image, found)
 	plan.registry[image] = &found
 	return &found, nil
 }
 
-// platforms are the platforms of an image in the registry, with the names that nodes use. As with Docker, variants of
-// ARM are left to the node.
-func platforms(list []ocispec.Platform) []swarm.Platform {
-	var out []swarm.Platform
-	for _, p := range list {
-		if strings.EqualFold(p.Architecture, "arm") {
-			p.Architecture = ""
-		}
-		out = append(out, swarm.Platform{Architecture: p.Architecture, OS: p.OS})
-	}
-	return out
+// isOfficial reports whether an image is one of Docker's own, which the job that deploys cannot have pushed.
+func isOfficial(name string) bool {
+	named, err := reference.ParseNormalizedNamed(name)
+	return err == nil && !strings.Contains(reference.FamiliarName(named), "/")
 }
 
 // auth has the credentials for an image's registry, if the user wants to send them.
