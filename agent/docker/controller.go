@@ -309,6 +309,10 @@ func (c *controller) Wait(ctx context.Context) error {
 			return c.ended(ctx, found.State)
 		case failsChecks(found):
 			return c.unhealthy(ctx, unhealthyError(found.State))
+		case found.State.Error != "": // other engines keep that of a start that has failed before
+			if info, err := c.e.engine(ctx); err == nil && info.Builtin() {
+				task.Warn(ctx, found.State.Error)
+			}
 		}
 		if err := c.attach(ctx); err != nil {
 			return err

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -59,7 +60,7 @@ func (e *Executor) follow(ctx context.Context, connected func()) error {
 	// Of all containers: those that a user connects to a network have no labels of this node.
 	f := filters.NewArgs(filters.Arg("type", string(events.ContainerEventType)))
 	// The last two are Podman's names.
-	for _, action := range []string{"die", "health_status", "oom", "destroy", "start", "unpause", "died", "remove"} {
+	for action := range strings.FieldsSeq("die health_status oom destroy start unpause update died remove") {
 		f.Add("event", action)
 	}
 	// The engine answers before it subscribes. Asking for the last two seconds, too, closes that gap.

@@ -54,8 +54,7 @@ type record struct {
 	IDs string `json:"ids,omitempty"`
 	// SharedLocks: its file locks hold on the machine, also in gVisor. It is unset after a start by 0.3 or earlier.
 	SharedLocks bool `json:"shared_locks,omitempty"`
-	// Became is the pretended user with whom this container has failed, or the last one of its service.
-	Became *became `json:"became,omitempty"`
+	guesses
 	// Secrets is the owner that the node has given to the files in a sandbox's volume, if that is not root.
 	Secrets *owner `json:"secrets,omitempty"`
 }
@@ -80,6 +79,8 @@ type ctr struct {
 	build   bool
 	clients int // that are attached before the next start
 	health  *container.Health
+	// warning is what is wrong with it although it runs.
+	warning string
 	// changed is closed and replaced after each change.
 	changed chan struct{}
 	// imageInUse releases the image.
@@ -269,7 +270,7 @@ func (c *ctr) stateLocked() *container.State {
 	case c.Paused:
 		s.Status = container.StatePaused
 	case c.Running:
-		s.Status, s.Pid = container.StateRunning, c.Pid
+		s.Status, s.Pid, s.Error = container.StateRunning, c.Pid, c.warning
 	case c.Started.IsZero() && c.Exit.Finished.IsZero():
 		s.Status = container.StateCreated
 	default:

@@ -221,7 +221,7 @@ func (e *Engine) whileStopped(ctx context.Context, c *ctr, do func(holder *ctr) 
 	e.mu.Lock()
 	changed := c.Running || c.removing
 	h := &ctr{standsFor: c, record: record{
-		ID: newID(), Name: c.Name, Image: c.Image, Mounts: c.Mounts, Became: c.Became, IDs: e.ids.Key(),
+		ID: newID(), Name: c.Name, Image: c.Image, Mounts: c.Mounts, guesses: c.guesses, IDs: e.ids.Key(),
 		Config: &container.Config{User: c.Config.User, Env: c.Config.Env, Labels: c.Config.Labels},
 		HostConfig: &container.HostConfig{
 			NetworkMode: "none", ReadonlyRootfs: c.HostConfig.ReadonlyRootfs, Tmpfs: c.HostConfig.Tmpfs,

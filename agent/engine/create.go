@@ -124,7 +124,7 @@ func (e *Engine) add(c *ctr, name string) error {
 				"%q. You have to remove (or rename) that container to be able to reuse that name.", "/"+name, other.ID))
 		}
 	}
-	c.Name, c.Became = name, e.lastBecameLocked(c)
+	c.Name, c.guesses = name, e.guessesLocked(c)
 	if err := c.save(); err != nil {
 		return err
 	}

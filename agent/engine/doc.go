@@ -24,7 +24,7 @@
 //	limits.go      limits of memory, processors and processes; the guard of the machine's memory
 //	cgroup.go      control groups made by systemd
 //	spec.go        the OCI runtime's configuration; native.go, gvisor.go: what each kind adds
-//	rootfs.go      the files of an image; users.go: users, and whom files belong to
+//	rootfs.go      the files of an image; users.go: users; guess.go: whom files belong to if there is only one
 //	range.go       IDs outside of the account's range, and the account's files and groups in bind mounts
 //	etc_files.go   /etc/hosts, hostname and resolv.conf
 //	exec.go        docker exec; attach.go: docker attach and run; health.go: health checks

@@ -132,7 +132,9 @@ func (e *Engine) noteCheck(c *ctr, r *container.HealthcheckResult, starting bool
 		}
 	}
 	changed := next.Status != c.health.Status
-	c.health = &next
+	if c.health = &next; changed {
+		c.settle()
+	}
 	e.changeLocked(c)
 	e.mu.Unlock()
 	if changed {

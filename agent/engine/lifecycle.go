@@ -124,6 +124,7 @@ func (e *Engine) followLocked(c *ctr) {
 				e.emit(c, events.ActionStart, nil)
 			}
 			e.running.Go(func() error { e.checkHealth(health, c); return nil })
+			e.running.Go(func() error { e.watchOwners(health, c); return nil })
 		}, func() {
 			e.mu.Lock()
 			c.Exit.OOM = true
@@ -147,13 +148,15 @@ func (e *Engine) ended(c *ctr, exit shim.Exit) {
 	binds := c.blameBinds() // without the lock: they may be on a slow file system
 	e.mu.Lock()
 	failed := exit.Code != 0 && !c.Stopped && !exit.OOM || c.health != nil && c.health.Status == container.Unhealthy
-	if failed && exit.Error == "" && e.ids.Single() {
-		exit.Error = c.blameUsers(exit)
-	} else if failed && exit.Error == "" {
-		exit.Error = binds
-	}
 	unreported := exit.OOM && !c.Exit.OOM
-	c.Running, c.Paused, c.Exit, c.health = false, false, exit, nil
+	c.Exit = exit
+	c.settle()
+	if failed && exit.Error == "" && e.ids.Single() {
+		c.Exit.Error = c.blameUsers()
+	} else if failed && exit.Error == "" {
+		c.Exit.Error = binds
+	}
+	c.Running, c.Paused, c.health, c.warning = false, false, nil, ""
 	again := !c.removed && !c.Stopped && c.Pid != 0 && wantsRestart(c.HostConfig.RestartPolicy, exit.Code, c.Restarts)
 	remove := c.HostConfig.AutoRemove && !again && !c.removed
 	e.changeLocked(c)

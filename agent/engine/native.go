@@ -99,7 +99,7 @@ func limitNative(c *ctr, s *shim.Spec, o *specs.Spec) {
 
 // compileFilters gives the shim the seccomp filters that it installs: the supervisor's, and for the native runtime the
 // container's. Of two errors for a call, that of the later filter counts.
-func (e *Engine) compileFilters(s *shim.Spec, o *specs.Spec) error {
+func (e *Engine) compileFilters(s *shim.Spec, o *specs.Spec) (err error) {
 	var all []*specs.LinuxSeccomp
 	if s.Supervisor != (supervisor.Config{}) {
 		all = append(all, s.Supervisor.Profile())
@@ -117,7 +117,10 @@ func (e *Engine) compileFilters(s *shim.Spec, o *specs.Spec) error {
 		}
 		s.Filters = append(s.Filters, filter)
 	}
-	return nil
+	if s.Supervisor.Users {
+		s.Corrections, err = seccomp.Compile(supervisor.Corrections())
+	}
+	return err
 }
 
 // nativeMounts are the file systems of every container in the machine's kernel.

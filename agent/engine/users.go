@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/mount"
@@ -21,7 +20,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine/archive"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
-	"github.com/meshswarm/meshswarm/agent/engine/shim"
 	"github.com/meshswarm/meshswarm/agent/internal/owners"
 )
 
@@ -103,86 +101,6 @@ func labelledOwner(labels map[string]string) (o owner, given bool, err error) {
 		return o, false, fmt.Errorf("the label %s=%s is not of the form UID or UID:GID, with numbers", ownerLabel, text)
 	}
 	return o, given, nil
-}
-
-// became is a user that a container of an image has pretended to be.
-type became struct {
-	Owner owner  `json:"owner"`
-	Image string `json:"image"`
-}
-
-// filesOwner returns the user whom a container's files belong to if the account has only one; in gVisor, those that
-// have no recorded owner. That should be the user who works with them: many images begin as root and go on as another,
-// and PostgreSQL, git and sshd refuse the files of others. image has the image's files, and first is the user of the
-// first process.
-func (e *Engine) filesOwner(c *ctr, image fs.FS, first specs.User) owner {
-	if o, given, _ := labelledOwner(c.Config.Labels); given {
-		return o
-	}
-	env := map[string]string{}
-	for _, v := range c.Config.Env {
-		key, value, _ := strings.Cut(v, "=")
-		env[key] = value
-	}
-	sandbox, _ := e.networkOwner(c)
-	e.mu.Lock()
-	last, secrets := *cmp.Or(c.Became, &became{}), *cmp.Or(cmp.Or(sandbox, c).Secrets, &owner{})
-	e.mu.Unlock()
-	hints := []owner{{first.UID, first.GID}}
-	if last.Image == c.Image {
-		hints = append(hints, last.Owner)
-	}
-	if o, err := parseOwner(cmp.Or(env["PUID"], env["USER_UID"]), cmp.Or(env["PGID"], env["USER_GID"])); err == nil {
-		hints = append(hints, o)
-	}
-	for _, kind := range []mount.Type{mount.TypeVolume, mount.TypeBind} {
-		for _, m := range c.Mounts {
-			if info, err := fs.Stat(image, m.Destination[1:]); err == nil && m.Type == kind {
-				uid, gid := ownerOf(info)
-				hints = append(hints, owner{uint32(uid), uint32(gid)})
-			}
-		}
-	}
-	named, _, _ := findUser(image, env["USER"], nil) // Gitea's image has it
-	for _, o := range append(hints, last.Owner, owner{named.UID, named.GID}, secrets) {
-		if o.UID != 0 {
-			return o
-		}
-	}
-	return owner{}
-}
-
-// lastBecameLocked returns the user that the newest container of c's service remembers.
-func (e *Engine) lastBecameLocked(c *ctr) (found *became) {
-	const service = "com.docker.swarm.service.id"
-	var newest time.Time
-	for _, other := range e.containers {
-		id := other.Config.Labels[service]
-		if id != "" && id == c.Config.Labels[service] && other.Became != nil && other.Created.After(newest) {
-			found, newest = other.Became, other.Created
-		}
-	}
-	return found
-}
-
-// blameUsers says what a container that has failed may have lacked because the account has a single user, and remembers
-// the user for the next one. Engine.mu is held.
-func (c *ctr) blameUsers(exit shim.Exit) string {
-	s, err := shim.ReadSpec(c.dir)
-	switch files, user := (owner{uint32(s.UID), uint32(s.GID)}), (owner{exit.UID, exit.GID}); {
-	case err != nil:
-	case exit.Setuid != "":
-		return fmt.Sprintf("it ran %q, a set-user-ID program, which may need real users: %s", exit.Setuid, realUsers)
-	case user.UID != 0 && user.UID != files.UID:
-		c.Became = &became{user, c.Image}
-		next := "the next task tries that user by itself"
-		if _, given, _ := labelledOwner(c.Config.Labels); given || c.Config.User != "" && files.UID != 0 {
-			next = fmt.Sprintf("set the label %s=%s", ownerLabel, user)
-		}
-		return fmt.Sprintf("it went on as user %s, but users are pretended, and all its files belong to %s. If that "+
-			"is the reason, %s; or %s", user, files, next, realUsers)
-	}
-	return ""
 }
 
 // hasRange reports whether the account's containers have gone on from one user to a range, or may have.

@@ -77,16 +77,45 @@ func TestOwnerOfFiles(t *testing.T) {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
+	t.Run("guesses", func(t *testing.T) { testGuesses(t, e) })
+}
 
-	task := container.Config{Cmd: become("77"), Labels: map[string]string{"com.docker.swarm.service.id": "a"}}
-	if got := e.once(t, task, folder); !strings.Contains(got.failure, "user 77:77") ||
-		!strings.Contains(got.failure, "/etc/subuid") {
-		t.Errorf("the first task of a service: %+v", got)
-	}
-	for range 2 {
-		if got := e.once(t, task, folder); got.code != 0 {
-			t.Errorf("a later task: %+v", got)
+// Each step is a task of a service, whose user may need the files.
+func testGuesses(t *testing.T, e *testEngine) {
+	const tries, works = "the next task tries that user by itself", ""
+	type step struct{ command, failure string }
+	for service, steps := range map[string][]step{
+		"a guess that works stays": {
+			{"become 77 /program", tries}, {"become 77 /program", works}, {"become 78 /program", "set the label"},
+			{"become 77 /program", works},
+		},
+		"a guess that fails is dropped": {
+			{"become 77 /missing", tries}, {"become 77 /missing", "their former owner"}, {"become 0 /program", works},
+		},
+		"no guess after it has worked": {
+			{"become 0 /program", works}, {"become 77 /program", "meshswarm.runtime=gvisor"},
+			{"become 0 /program", works},
+		},
+	} {
+		for i, s := range steps {
+			got := e.once(t, container.Config{
+				Cmd: strings.Fields(s.command), Labels: map[string]string{"com.docker.swarm.service.id": service},
+			}, container.HostConfig{})
+			if (got.code == 0) != (s.failure == works) || !strings.Contains(got.failure, s.failure) {
+				t.Errorf("%s, task %d: %+v", service, i+1, got)
+			}
 		}
+	}
+	// As sshd after a login: it has given up root, and is killed.
+	labels := map[string]string{"com.docker.swarm.service.id": "killed"}
+	got := e.once(t, container.Config{Cmd: []string{"killed", "77"}, Labels: labels},
+		container.HostConfig{Init: new(true)})
+	if got.code != 137 || got.failure != "" {
+		t.Errorf("a task that is killed: %+v", got)
+	}
+	if got := e.once(t, container.Config{Cmd: []string{"become", "0", "/program"}, Labels: labels},
+		container.HostConfig{}); got.code != 0 {
+		t.Errorf("the task after it: %+v", got)
 	}
 }
 

@@ -47,7 +47,18 @@ type Controller interface {
 	Status(ctx context.Context) (*swarm.ContainerStatus, error)
 }
 
-type progressKey struct{}
+type (
+	progressKey struct{}
+	warningKey  struct{}
+)
+
+// Warn reports what is wrong with a task that goes on running. The text is the error in its status from then on. ctx is
+// that of Controller.Wait.
+func Warn(ctx context.Context, text string) {
+	if warn, ok := ctx.Value(warningKey{}).(func(string)); ok {
+		warn(text)
+	}
+}
 
 // Progress reports how far a Controller's call is: the message is in the task's status until the next step. ctx is the
 // call's, and so is the goroutine. Each new message goes to the managers, so call Progress every few seconds at most.

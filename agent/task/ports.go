@@ -8,10 +8,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -64,7 +66,15 @@ func (r *runner) start(ctx context.Context) error {
 // wait is Controller.Wait. Meanwhile it reports on which of its ports the task listens, for its successor's Readiness.
 func (r *runner) wait(ctx context.Context) error {
 	began := time.Now()
+	var warning atomic.Pointer[string]
+	ctx = context.WithValue(ctx, warningKey{}, func(text string) {
+		warning.Store(&text)
+		wakeup.Send(r.wake)
+	})
 	return r.watchWhile(ctx, func() (time.Duration, bool) {
+		if text := warning.Load(); text != nil {
+			r.setError(*text)
+		}
 		t, was := r.task(), r.status.PortStatus
 		r.lookForVolumes(ctx)
 		ports := servedPorts(t)

@@ -213,14 +213,14 @@ func (r *runner) setMessage(message string) {
 	}
 }
 
-// setError reports why the task stays in its state; "": it continues.
+// setError reports why the task stays in its state, or what is wrong while it runs; "": nothing.
 func (r *runner) setError(errText string) {
 	if r.status.Err == errText {
 		return
 	}
 	r.status.Err = errText
 	if errText != "" {
-		r.log.Warn("task waits", "state", r.status.State, "err", errText)
+		r.log.Warn("task has a problem", "state", r.status.State, "err", errText)
 	}
 	r.w.publish(r.id, r.status)
 }

@@ -130,6 +130,13 @@ func (c Client) EndForMemory(ctx context.Context, reason string) error {
 	return err
 }
 
+// Unmet waits until the container starts a program that pretended users cannot satisfy, and returns its name. Without
+// one, it returns when the container has ended.
+func (c Client) Unmet(ctx context.Context) (program string, err error) {
+	a, err := c.call(ctx, request{Do: doUnmet})
+	return string(a.Output), err
+}
+
 // Runtime calls the OCI runtime with args, the container's ID and after, and returns its output.
 func (c Client) Runtime(ctx context.Context, args []string, after ...string) ([]byte, error) {
 	a, err := c.call(ctx, request{Do: doRuntime, Args: args, After: after})

@@ -208,6 +208,9 @@ func (s *shim) outcome(p *process) Exit {
 		return outOfMemory("")
 	}
 	e := Exit{Code: native.Code(p.status), UID: p.seen.UID, GID: p.seen.GID, Setuid: p.seen.Setuid}
+	if s.supervisor != nil {
+		e.Unmet, _ = s.supervisor.Unmet()
+	}
 	if e.OOM = oom; p.seen.Crash != 0 {
 		e.Code = 128 + int(p.seen.Crash)
 	}

@@ -64,6 +64,9 @@ func (s *shim) start(cmd *exec.Cmd, launch *native.Config) (*process, error) {
 		}
 		defer launcher.Close()
 		launch.Pretended, launch.Filters = s.spec.Supervisor.Users, s.spec.Filters
+		if s.spec.Corrections != nil {
+			launch.Filters = append([][]byte{s.spec.Corrections}, launch.Filters...)
+		}
 	}
 	p, started := &process{done: make(chan struct{})}, make(chan error)
 	go s.parent(p, cmd, launch, started)

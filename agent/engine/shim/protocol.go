@@ -58,6 +58,9 @@ type Spec struct {
 	// Supervisor says which system calls the shim answers. Filters are the compiled seccomp filters that it installs.
 	Supervisor supervisor.Config `json:"supervisor,omitzero"`
 	Filters    [][]byte          `json:"filters,omitempty"`
+	// Corrections comes before them. A shim of 0.3, which its sandbox may still start, would refuse the calls of this
+	// filter, and so must not know it.
+	Corrections []byte `json:"corrections,omitempty"`
 	// Build: the container is part of a build. It has a low priority, its files need not reach the disk, and it is
 	// killed when the engine stops following it.
 	Build bool `json:"build,omitempty"`
@@ -163,11 +166,13 @@ type Exit struct {
 	OOM      bool      `json:"oom,omitempty"`
 	Error    string    `json:"error,omitempty"` // it did not start, or its runtime died
 	Finished time.Time `json:"finished"`
-	// With pretended users: the last user besides root that a process has become, and a set-user-ID program that has
-	// run.
+	// With pretended users, these describe a process that has failed soon after its start: its user, unless that is
+	// root, and its name if it is a set-user-ID program.
 	UID    uint32 `json:"uid,omitempty"`
 	GID    uint32 `json:"gid,omitempty"`
 	Setuid string `json:"setuid,omitempty"`
+	// Unmet is the program that Client.Unmet has reported, or would have.
+	Unmet string `json:"unmet,omitempty"`
 }
 
 // ReadExit returns how the container of a folder ended; os.ErrNotExist if it has not.
@@ -212,6 +217,7 @@ const (
 	doExec    = "exec"    // runs another process in the container
 	doAttach  = "attach"  // connects to the container's input and output
 	doResize  = "resize"  // sets the size of the container's terminal
+	doUnmet   = "unmet"   // answers when a program has started whose demands on owners cannot be met
 	doMemory  = "memory"  // kills the container because of its memory
 )
 

@@ -54,6 +54,9 @@ func (s *shim) answer(c *net.UnixConn) {
 		pid, err := Start(r.Dir, nil, nil)
 		_ = enc.Encode(reply{Started: pid, Error: text(err)})
 		return
+	case doUnmet:
+		_ = enc.Encode(reply{Output: []byte(s.unmet(hangup(c)))})
+		return
 	case doSignal:
 		err = s.signal(syscall.Signal(r.Signal))
 	case doMemory:
@@ -126,6 +129,22 @@ func (s *shim) answerWait(c *net.UnixConn, enc *json.Encoder) {
 			return
 		}
 	}
+}
+
+// unmet waits for a program that pretended users cannot satisfy, and returns its name; "" if there is none. The
+// container has started.
+func (s *shim) unmet(gone <-chan struct{}) string {
+	if s.container.Load() == nil || s.supervisor == nil {
+		return ""
+	}
+	_, known := s.supervisor.Unmet()
+	select {
+	case <-known:
+	case <-s.ended:
+	case <-gone:
+	}
+	program, _ := s.supervisor.Unmet()
+	return program
 }
 
 // signal sends a signal to the container's first process.

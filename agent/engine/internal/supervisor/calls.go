@@ -1,8 +1,11 @@
 package supervisor
 
 import (
+	"math"
 	"slices"
 	"strconv"
+	"strings"
+	"time"
 
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
@@ -25,6 +28,9 @@ const (
 	callSecurebits
 	callClone
 	callSysinfo
+	callSetAttribute
+	callSetIPC
+	callPeer
 
 	forGroup = 1
 	// narrow is added for a call that has a successor in programs of 32 bits. There it has IDs of 16 bits, and is left
@@ -78,6 +84,43 @@ func (c Config) Profile() *specs.LinuxSeccomp {
 	return p
 }
 
+// Corrections returns a second profile for pretended users. It stops the calls that the kernel makes, but whose results
+// may be wrong because it knows only one user.
+func Corrections() *specs.LinuxSeccomp {
+	p := &specs.LinuxSeccomp{DefaultAction: specs.ActAllow, Architectures: []specs.Arch{specs.ArchX86, specs.ArchARM}}
+	add := func(data uint, names string, args ...specs.LinuxSeccompArg) {
+		p.Syscalls = append(p.Syscalls,
+			specs.LinuxSyscall{Names: strings.Fields(names), Action: specs.ActTrace, ErrnoRet: &data, Args: args})
+	}
+	is := func(index uint, mask, value uint64) specs.LinuxSeccompArg {
+		return specs.LinuxSeccompArg{Index: index, Op: specs.OpMaskedEqual, Value: mask, ValueTwo: value}
+	}
+	add(callSetAttribute, "setxattr lsetxattr fsetxattr")
+	add(callSetIPC, "shmctl msgctl", is(1, math.MaxUint8, unix.IPC_SET))
+	add(callSetIPC, "semctl", is(2, math.MaxUint8, unix.IPC_SET))
+	add(callPeer, "getsockopt", is(1, math.MaxUint32, unix.SOL_SOCKET), is(2, math.MaxUint32, unix.SO_PEERCRED))
+	return p
+}
+
+// ignoreUnknownUser lets a call succeed without effect, as chown does, if it has named a user that the kernel lacks.
+func ignoreUnknownUser(result int64) int64 {
+	if result == failure(unix.EINVAL) {
+		return 0
+	}
+	return result
+}
+
+// correctPeer puts the pretended user into the struct ucred of a Unix socket's peer, if that is in this container.
+func (s *Supervisor) correctPeer(th *thread, at, sizeAt uint64) {
+	var size, pid [1]int32
+	if read(th.id, sizeAt, size[:]) != 0 || size[0] < unix.SizeofUcred || read(th.id, at, pid[:]) != 0 {
+		return
+	}
+	if peer, found := s.users.find(int(pid[0])); found {
+		_ = write(th.id, at+4, []identity{peer}) // the kernel has just written there
+	}
+}
+
 func failure(e unix.Errno) int64 { return -int64(e) }
 
 // answer returns the result of a call, unless the kernel has to make it.
@@ -94,6 +137,19 @@ func (t *Tracer) answer(th *thread, c call) (result int64, answered bool) {
 		t.cloning++
 	case callSysinfo:
 		return t.s.sysinfo(th, c.args[0]), true
+	case callSetAttribute:
+		if strings.HasPrefix(readText(th.id, c.args[1]), "system.posix_acl_") {
+			th.correct = ignoreUnknownUser
+		}
+	case callSetIPC:
+		th.correct = ignoreUnknownUser
+	case callPeer:
+		th.correct = func(result int64) int64 {
+			if result == 0 {
+				t.s.correctPeer(th, c.args[3], c.args[4])
+			}
+			return result
+		}
 	case callCapset:
 		var sets [2]uint32 // effective, permitted
 		if read(th.id, c.args[1], sets[:]) == 0 {
@@ -145,8 +201,9 @@ func (t *Tracer) answerIDs(th *thread, which uint32, args [6]uint64) (result int
 		result = failure(i.setRES(privileged, a, b, c))
 	}
 	th.userChanged(old)
-	if !th.user.has(0) && th.inside {
-		t.seen.UID, t.seen.GID = th.user.effective, th.group.effective
+	t.s.users.set(th)
+	if old.has(0) && !th.user.has(0) {
+		th.began = time.Now()
 	}
 	return result
 }

@@ -4,6 +4,8 @@
 //   - Without a range, a container has one real user. Its processes pretend to be others: the supervisor keeps the
 //     real, effective and saved IDs and the groups of each thread, and changes them by Linux's rules. Changes of a
 //     file's owner succeed without effect. This separates nobody: the kernel sees one user.
+//   - The kernel shows one owner for all files, and some programs refuse files that are not root's, or not their own.
+//     The supervisor knows these programs by name, and shows each the owner that it expects. So nothing is stored.
 //   - Above the limit of processes, clone fails with EAGAIN.
 //   - sysinfo reports the limit of memory as the machine's.
 //
@@ -12,11 +14,15 @@
 // a signal interrupts the wait for them, and getuid would return -EINTR as an ID. The price is that no debugger can
 // attach to these processes. The kernel kills them when their tracer ends.
 //
+// A filter for stat would slow down all programs, or at least the children of these, since no filter can be removed.
+// So the tracer follows each system call of such a program instead, and only while the kernel's answer is wrong for it.
+//
 // Each process that the shim starts has a thread that traces it and its descendants. Tracers share only the count of
-// processes.
+// processes, and their users.
 //
 //	calls.go         the filter, and the answers
 //	credentials.go   the IDs of a thread, and Linux's rules for them
+//	owners.go        the programs that check the owners of files, and what they are shown
 //	tracer.go        following processes; ptrace*.go: the kernel's side of that
-//	supervisor.go    what the tracers of a container share
+//	supervisor.go    what the tracers of a container share; users.go: the users of each other's processes
 package supervisor

@@ -20,14 +20,19 @@ import (
 const programName = "supervised"
 
 func init() {
-	if os.Args[0] != programName {
+	if os.Args[0] != programName && checkerOf(strings.Join(os.Args, "\x00")).demand == anyOwner {
 		return
+	}
+	if os.Args[0] == "busybox" {
+		os.Args = os.Args[1:]
 	}
 	runtime.LockOSThread()
 	map[string]func(){
 		"launch": launch, "random": randomCalls, "threads": threads, "storm": storm, "killed": killed,
 		"stopped": stopped,
 		"zombies": zombies, "escape": escape, "memory": memory, "forks": forks,
+		"checkers": checkers, "look": look, "parent": parent, "busy": busy, "closing": closing, "others": others,
+		"listen": listen, "unknown": unknownUsers,
 		"ids": func() {
 			real, effective, saved := unix.Getresuid()
 			fmt.Println("after exec:", real, effective, saved)
@@ -52,7 +57,7 @@ func launch() {
 	if errno != 0 {
 		panic(errno)
 	}
-	must(unix.Exec("/proc/self/exe", []string{programName, os.Args[2]}, nil))
+	must(unix.Exec("/proc/self/exe", []string{programName, os.Args[2]}, os.Environ()))
 }
 
 // inThread makes a system call in this thread only.

@@ -6,13 +6,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// call is struct ptrace_syscall_info at a stop by a seccomp filter.
+// call is struct ptrace_syscall_info.
 type call struct {
-	_    uint32
-	arch uint32
-	_    [3]uint64
-	args [6]uint64
-	data uint32 // of the filter's result
+	op     uint8 // the kind of the stop
+	arch   uint32
+	_      [2]uint64
+	number int64 // after the call, its result
+	args   [6]uint64
+	data   uint32 // of the filter's result
 }
 
 // wide reports whether a program of 64 bits has made the call.
@@ -34,7 +35,7 @@ func ptraceAt(request, tid int, addr uintptr, data unsafe.Pointer) error {
 	return nil
 }
 
-// stoppedCall returns the call at which a filter has stopped a thread.
+// stoppedCall returns the call at which a thread has stopped.
 func stoppedCall(tid int) (c call, err error) {
 	err = ptraceAt(unix.PTRACE_GET_SYSCALL_INFO, tid, unsafe.Sizeof(c), unsafe.Pointer(&c))
 	for i := 0; i < len(c.args) && !c.wide(); i++ {
@@ -56,6 +57,13 @@ func read[T any](tid int, addr uint64, to []T) unix.Errno {
 
 func write[T any](tid int, addr uint64, from []T) unix.Errno {
 	return transfer(unix.ProcessVMWritev, tid, addr, from)
+}
+
+// readText returns the beginning of a C string.
+func readText(tid int, addr uint64) string {
+	text := make([]byte, 32)
+	_ = read(tid, addr, text) // at the end of a mapping, it has read what is before that
+	return unix.ByteSliceToString(text)
 }
 
 func transfer[T any](

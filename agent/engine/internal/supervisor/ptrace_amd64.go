@@ -7,7 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// skip makes a stopped call return a result without running.
+const sysStat, sysLstat = unix.SYS_STAT, unix.SYS_LSTAT
+
+// skip makes a stopped call return a result. If the call has not run yet, it never does.
 func skip(tid int, _ call, result int64) error {
 	var regs unix.PtraceRegs
 	return errors.Join(

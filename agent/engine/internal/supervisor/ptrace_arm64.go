@@ -13,7 +13,11 @@ const (
 	callNumber       = 0x404
 )
 
-// skip makes a stopped call return a result without running. That is in the first register.
+// This architecture lacks these calls.
+const sysStat, sysLstat = -2, -3
+
+// skip makes a stopped call return a result, which is in the first register. If the call has not run yet, it never
+// does.
 func skip(tid int, c call, result int64) error {
 	set := func(registers uintptr, value int64, size uint64) error {
 		first := unix.Iovec{Base: (*byte)(unsafe.Pointer(&value)), Len: size}

@@ -24,6 +24,9 @@ type Config struct {
 // Supervisor supervises the processes of one container.
 type Supervisor struct {
 	cfg Config
+	// owner is the user whom the kernel shows as the owner of all files.
+	owner uint32
+	users users
 	// used returns the container's memory in bytes.
 	used func() int64
 	// proc is the machine's /proc: a tracer's thread may be in the container's mount namespace.
@@ -34,6 +37,9 @@ type Supervisor struct {
 	mu    sync.Mutex
 	tasks int64 // processes and threads that count against the limit, with those in ended
 	ended []int // they count until their parents have waited for them
+	// unmet and known are what Unmet returns.
+	unmet string
+	known chan struct{}
 }
 
 // New returns a supervisor. used returns how many bytes of memory the container uses.
@@ -42,9 +48,27 @@ func New(cfg Config, used func() int64) (*Supervisor, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open /proc: %w", err)
 	}
-	s := &Supervisor{cfg: cfg, used: used, proc: proc}
+	s := &Supervisor{cfg: cfg, owner: uint32(os.Getuid()), used: used, proc: proc, known: make(chan struct{})}
+	s.users.status, s.users.all = s.status, map[int]user{}
 	s.outside = s.stat(os.Getpid(), "ns/pid").Ino
 	return s, nil
+}
+
+// Unmet returns the first program whose demands on the owners of files cannot be met, or "". The channel is closed
+// when there is one.
+func (s *Supervisor) Unmet() (program string, known <-chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.unmet, s.known
+}
+
+func (s *Supervisor) noteUnmet(program string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.unmet == "" {
+		s.unmet = program
+		close(s.known)
+	}
 }
 
 // reserve counts another process or thread, and reports whether the limit allows it.
@@ -80,14 +104,21 @@ func (s *Supervisor) stat(tid int, name string) (st unix.Stat_t) {
 	return st
 }
 
+// read returns the beginning of a thread's file in /proc; it is empty if the thread is gone.
+func (s *Supervisor) read(tid int, name string, most int64) []byte {
+	fd, err := unix.Openat(s.proc, fmt.Sprintf("%d/%s", tid, name), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil
+	}
+	f := os.NewFile(uintptr(fd), name)
+	defer f.Close()
+	data, _ := io.ReadAll(io.LimitReader(f, most))
+	return data
+}
+
 // status returns the fields of /proc/TID/status; they are empty if the thread is gone.
 func (s *Supervisor) status(tid int) (field func(name string) string) {
-	var data []byte
-	if fd, err := unix.Openat(s.proc, fmt.Sprintf("%d/status", tid), unix.O_RDONLY|unix.O_CLOEXEC, 0); err == nil {
-		f := os.NewFile(uintptr(fd), "status")
-		data, _ = io.ReadAll(f)
-		_ = f.Close()
-	}
+	data := s.read(tid, "status", 1<<20)
 	return func(name string) string {
 		_, rest, _ := bytes.Cut(append([]byte("\n"), data...), []byte("\n"+name+":"))
 		line, _, _ := bytes.Cut(rest, []byte("\n"))

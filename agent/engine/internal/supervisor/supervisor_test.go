@@ -30,8 +30,12 @@ func supervise(t *testing.T, cfg Config, name string) (output string, s *Supervi
 		t.Fatal(err)
 	}
 	defer unix.Close(s.proc)
-	s.outside = 0 // as if the program were in a container
-	filter, err := seccomp.Compile(cfg.Profile())
+	s.outside, s.owner = 0, filesOwner // as if the program were in a container
+	profile := cfg.Profile()
+	if cfg.Users {
+		profile.Syscalls = append(profile.Syscalls, Corrections().Syscalls...)
+	}
+	filter, err := seccomp.Compile(profile)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,8 +70,9 @@ func supervise(t *testing.T, cfg Config, name string) (output string, s *Supervi
 				t.Errorf("the program has ended with status %#x", status)
 			}
 		})
-		if len(tracer.threads)+len(tracer.unknown)+tracer.cloning > 0 {
-			t.Errorf("left: threads %v, unknown %v, %d in clone", tracer.threads, tracer.unknown, tracer.cloning)
+		if len(tracer.threads)+len(tracer.unknown)+tracer.cloning+len(s.users.all) > 0 {
+			t.Errorf("left: threads %v, unknown %v, %d in clone, users %v", tracer.threads, tracer.unknown,
+				tracer.cloning, s.users.all)
 		}
 	}()
 	_ = out.SetReadDeadline(time.Now().Add(3 * time.Minute))

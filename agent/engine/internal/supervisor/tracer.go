@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
@@ -12,13 +13,16 @@ import (
 
 // Seen is what a process and its descendants have done.
 type Seen struct {
-	// UID and GID are those of the last process that has given up root; zero: none has.
+	// UID and GID are those of the last process besides root's that has failed soon after its start; zero: none has.
 	UID, GID uint32
-	// Setuid is the name of a set-user-ID program that may have needed real users.
+	// Setuid is the name of the last set-user-ID program that has failed so.
 	Setuid string
 	// Crash is the signal of a fault for which the container's first process was killed.
 	Crash unix.Signal
 }
+
+// soon is how long a program may take to find that it cannot work, and its parents to give up after that.
+const soon = 10 * time.Second
 
 // Tracer follows a process and its descendants. Only the thread that has made it can use it.
 type Tracer struct {
@@ -26,6 +30,7 @@ type Tracer struct {
 	first   int
 	threads map[int]*thread
 	seen    Seen
+	failed  time.Time // when seen last got a failure
 	// cloning is how many threads are in clone. A new thread may stop before its parent reports it, and then waits in
 	// unknown. If the parent is killed meanwhile, that never happens: lost is the last such parent.
 	cloning int
@@ -36,9 +41,15 @@ type Tracer struct {
 type thread struct {
 	id int
 	credentials
+	checker
 	// inside: it runs a program of the container, not of the runtime, and counts against the limit.
 	inside  bool
 	cloning bool
+	// correct is set while the thread is in a call whose result the tracer may change.
+	correct func(result int64) int64
+	// began is when it has started its program or given up root. setuid names that program if it has made it root.
+	began  time.Time
+	setuid string
 }
 
 // Trace makes the calling thread, to which the goroutine must be locked, the tracer of its child. The child has not yet
@@ -77,7 +88,9 @@ func (t *Tracer) Run(ended func(unix.WaitStatus, Seen)) {
 			}
 		}
 		if id == t.first && !status.Stopped() {
-			t.first = 0
+			if t.first = 0; status.ExitStatus() > 0 && time.Since(t.failed) > soon { // it has another reason
+				t.seen = Seen{Crash: t.seen.Crash}
+			}
 			ended(status, t.seen)
 		}
 	}
@@ -86,22 +99,21 @@ func (t *Tracer) Run(ended func(unix.WaitStatus, Seen)) {
 // handle acts on a stop or the end of a thread. Requests fail if it is killed meanwhile, and its end is reported next.
 func (t *Tracer) handle(th *thread, status unix.WaitStatus) {
 	if !status.Stopped() {
+		t.noteFailure(th, status)
 		t.forget(th, th.id)
 		return
 	}
 	resume, deliver := unix.PTRACE_CONT, unix.Signal(0)
 	switch event, signal := int(status>>16), status.StopSignal(); {
 	case event == unix.PTRACE_EVENT_SECCOMP:
+		th.closes = 0
 		if c, err := stoppedCall(th.id); err == nil {
 			if result, answered := t.answer(th, c); answered {
 				_ = skip(th.id, c, result)
 			}
 		}
-		if th.cloning {
-			resume = unix.PTRACE_SYSCALL // stops again if clone fails
-		}
 	case event == unix.PTRACE_EVENT_EXEC:
-		t.executed(th)
+		th = t.executed(th)
 	case event == unix.PTRACE_EVENT_STOP:
 		if signal != unix.SIGTRAP { // stopped by a signal, until SIGCONT
 			resume = unix.PTRACE_LISTEN
@@ -114,17 +126,53 @@ func (t *Tracer) handle(th *thread, status unix.WaitStatus) {
 		}
 	case event != 0: // a thread from before the filter
 	case signal == unix.SIGTRAP|0x80:
-		t.cloneFailed(th)
+		t.aroundCall(th)
 	default:
 		deliver = signal
 		t.endIfCrashed(th, signal)
 	}
+	if _, follow := t.shownOwner(th); resume == unix.PTRACE_CONT && (follow || th.cloning || th.correct != nil) {
+		resume = unix.PTRACE_SYSCALL
+	}
 	_ = ptrace(resume, th.id, 0, uintptr(deliver))
+}
+
+// aroundCall acts on a stop before or after a system call. Only a followed thread stops before one.
+func (t *Tracer) aroundCall(th *thread) {
+	c, err := stoppedCall(th.id)
+	if err != nil {
+		return
+	}
+	if c.op == unix.PTRACE_SYSCALL_INFO_ENTRY {
+		t.entering(th, c)
+		return
+	}
+	t.cloneFailed(th) // or it would have reported its child
+	if correct := th.correct; correct != nil {
+		th.correct = nil
+		if result := correct(c.number); result != c.number {
+			_ = skip(th.id, c, result)
+		}
+	}
+}
+
+// noteFailure remembers a thread that has ended as those do that refuse the owner of a file.
+func (t *Tracer) noteFailure(th *thread, status unix.WaitStatus) {
+	if status.ExitStatus() <= 0 && status.Signal() != unix.SIGABRT || !th.inside || time.Since(th.began) > soon {
+		return
+	}
+	if th.setuid != "" {
+		t.seen.Setuid, t.failed = th.setuid, time.Now()
+	} else if !th.user.has(0) {
+		t.seen.UID, t.seen.GID, t.failed = th.user.effective, th.group.effective, time.Now()
+	}
 }
 
 // adopt follows a new thread.
 func (t *Tracer) adopt(id int, parent thread, counted bool) {
-	th := &thread{id: id, credentials: parent.credentials, inside: counted}
+	th := &thread{id: id, credentials: parent.credentials, checker: parent.inherited(), inside: counted}
+	th.began = parent.began
+	t.s.users.set(th)
 	if parent.inside && !counted {
 		_ = unix.Kill(id, unix.SIGKILL) // it has lost its place with its parent
 	}
@@ -156,14 +204,16 @@ func (t *Tracer) forget(th *thread, zombie int) {
 		t.s.release(zombie)
 	}
 	delete(t.threads, th.id)
+	t.s.users.remove(th.id)
 }
 
 // executed follows the start of another program. The thread that has started it takes the ID of the process' leader.
-func (t *Tracer) executed(th *thread) {
+func (t *Tracer) executed(th *thread) *thread {
 	if former, err := unix.PtraceGetEventMsg(th.id); err == nil && int(former) != th.id {
 		if other := t.threads[int(former)]; other != nil {
 			t.forget(th, 0)
 			delete(t.threads, other.id)
+			t.s.users.remove(other.id)
 			other.id, t.threads[th.id], th = th.id, other, other
 		}
 	}
@@ -174,17 +224,24 @@ func (t *Tracer) executed(th *thread) {
 		t.s.mu.Unlock()
 		th.inside = true
 	}
+	if !t.s.cfg.Users {
+		return th
+	}
 	// Files have one owner here. Nearly all programs with this bit are root's.
-	setuid := t.s.cfg.Users && t.s.stat(th.id, "exe").Mode&unix.S_ISUID != 0
-	if setuid {
+	setuid := t.s.stat(th.id, "exe").Mode&unix.S_ISUID != 0
+	if th.began, th.setuid = time.Now(), ""; setuid {
 		field := t.s.status(th.id)
-		setuid = field("NoNewPrivs") == "0"
-		if name := field("Name"); setuid && th.user.effective != 0 ||
-			name == "sudo" { // it checks owners, even for root
-			t.seen.Setuid = name
+		if setuid = field("NoNewPrivs") == "0"; setuid && th.user.effective != 0 {
+			th.setuid = field("Name")
 		}
 	}
 	th.exec(setuid)
+	t.s.users.set(th)
+	th.checker = checkerOf(string(t.s.read(th.id, "cmdline", 256)))
+	if th.demand == severalOwners || th.demand == severalUnlessRoot && t.s.owner != 0 {
+		t.s.noteUnmet(th.name)
+	}
+	return th
 }
 
 // endIfCrashed kills the first process of a PID namespace that has a fault and no handler for it. While that process is

@@ -102,6 +102,9 @@ func others(args []string) (bool, error) {
 			return true, fmt.Errorf("it belongs to %d: %v", st.Uid, err)
 		}
 		return true, nil
+	case "killed": // UID: goes on as this user, and is killed
+		uid, err := strconv.Atoi(args[1])
+		return true, errors.Join(err, syscall.Setuid(uid), syscall.Kill(os.Getpid(), syscall.SIGKILL))
 	case "chroot": // FOLDER, and wait
 		err := unix.Chroot(args[1])
 		fmt.Println("changed")

@@ -1,0 +1,167 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io/fs"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/events"
+	"github.com/docker/docker/api/types/mount"
+	"github.com/opencontainers/runtime-spec/specs-go"
+
+	"github.com/meshswarm/meshswarm/agent/engine/shim"
+)
+
+// guesses are what the containers of a service hand on about the owner of their files, where the account has one user.
+type guesses struct {
+	// Trial is the user with whom the last container has failed early. It has the files until the next one has worked,
+	// and is Became from then on; or until that one has failed, too.
+	Trial  *became `json:"trial,omitempty"`
+	Became *became `json:"became,omitempty"`
+	// Worked is the last image with which a container has worked. Its failures change no owner.
+	Worked string `json:"worked,omitempty"`
+}
+
+// became is a user that a container of an image has pretended to be.
+type became struct {
+	Owner owner  `json:"owner"`
+	Image string `json:"image"`
+}
+
+// provenAfter is when a container without a health check has worked.
+const provenAfter = time.Minute
+
+// inGVisor is the remedy for all that one owner of files lacks. It needs no root.
+const inGVisor = "give the service the label meshswarm.runtime=gvisor, where each file has its own owner"
+
+// filesOwner returns the user whom a container's files belong to if the account has only one; in gVisor, those that
+// have no recorded owner. That should be the user who works with them: many images begin as root and go on as another,
+// and some programs refuse the files of others. image has the image's files, and first is the user of the first
+// process.
+func (e *Engine) filesOwner(c *ctr, image fs.FS, first specs.User) owner {
+	if o, given, _ := labelledOwner(c.Config.Labels); given {
+		return o
+	}
+	env := map[string]string{}
+	for _, v := range c.Config.Env {
+		key, value, _ := strings.Cut(v, "=")
+		env[key] = value
+	}
+	sandbox, _ := e.networkOwner(c)
+	e.mu.Lock()
+	last, secrets := *cmp.Or(c.Trial, c.Became, &became{}), *cmp.Or(cmp.Or(sandbox, c).Secrets, &owner{})
+	e.mu.Unlock()
+	hints := []owner{{first.UID, first.GID}}
+	if last.Image == c.Image {
+		hints = append(hints, last.Owner)
+	}
+	if o, err := parseOwner(cmp.Or(env["PUID"], env["USER_UID"]), cmp.Or(env["PGID"], env["USER_GID"])); err == nil {
+		hints = append(hints, o)
+	}
+	for _, kind := range []mount.Type{mount.TypeVolume, mount.TypeBind} {
+		for _, m := range c.Mounts {
+			if info, err := fs.Stat(image, m.Destination[1:]); err == nil && m.Type == kind {
+				uid, gid := ownerOf(info)
+				hints = append(hints, owner{uint32(uid), uint32(gid)})
+			}
+		}
+	}
+	named, _, _ := findUser(image, env["USER"], nil) // Gitea's image has it
+	for _, o := range append(hints, last.Owner, owner{named.UID, named.GID}, secrets) {
+		if o.UID != 0 {
+			return o
+		}
+	}
+	return owner{}
+}
+
+// guessesLocked returns what a new container takes from the others of its service: from one that has worked with its
+// image, or else from the last that was created or has ended.
+func (e *Engine) guessesLocked(c *ctr) (found guesses) {
+	const service = "com.docker.swarm.service.id"
+	var newest time.Time
+	for _, other := range e.containers {
+		if id := other.Config.Labels[service]; id == "" || id != c.Config.Labels[service] || !e.ids.Single() {
+			continue
+		}
+		other.settle()
+		at := cmp.Or(other.Exit.Finished, other.Created)
+		if its, ours := other.Worked == c.Image, found.Worked == c.Image; its && !ours || its == ours && at.After(newest) {
+			found, newest = other.guesses, at
+		}
+	}
+	if found.Trial != nil && found.Trial.Image != c.Image {
+		found.Trial = nil
+	}
+	return found
+}
+
+// settle ends the guessing if the container has worked: it is healthy, has run for long, or has finished its job.
+// Engine.mu is held.
+func (c *ctr) settle() {
+	lasted := !c.Started.IsZero() && cmp.Or(c.Exit.Finished, time.Now()).Sub(c.Started) > provenAfter
+	finished := !c.Exit.Finished.IsZero() && c.Exit.Code == 0 && !c.Stopped
+	healthy := c.health != nil && c.health.Status == container.Healthy
+	if c.Worked == c.Image || !finished && !healthy && (!lasted || c.hasCheck()) {
+		return
+	}
+	if s, _ := shim.ReadSpec(c.dir); s.Supervisor.Users { // what works in gVisor says nothing about these
+		c.guesses = guesses{Became: cmp.Or(c.Trial, c.Became), Worked: c.Image}
+	}
+}
+
+// blameUsers says what a container that has just failed may have lacked because the account has a single user, and
+// decides on the owner for the next one. Engine.mu is held.
+func (c *ctr) blameUsers() string {
+	exit := c.Exit
+	killed := exit.Code == 128+int(syscall.SIGKILL) || exit.Code == 128+int(syscall.SIGTERM)
+	s, err := shim.ReadSpec(c.dir)
+	if err != nil || killed && (c.health == nil || c.health.Status != container.Unhealthy) {
+		return ""
+	}
+	switch files, user := (owner{uint32(s.UID), uint32(s.GID)}), (owner{exit.UID, exit.GID}); {
+	case c.Trial != nil:
+		c.Trial = nil
+		return fmt.Sprintf("it has also failed with its files given to user %s, so the next task has their former "+
+			"owner. If it needs several owners, %s", files, inGVisor)
+	case exit.Unmet != "":
+		return unmet(exit.Unmet)
+	case user.UID != 0 && user.UID != files.UID:
+		next := fmt.Sprintf("set the label %s=%s", ownerLabel, user)
+		_, given, _ := labelledOwner(c.Config.Labels)
+		if !given && (c.Config.User == "" || files.UID == 0) && c.Worked != c.Image {
+			c.Trial, next = &became{user, c.Image}, "the next task tries that user by itself"
+		}
+		return fmt.Sprintf("a process of user %s has failed. Users are pretended, and all files belong to %s. If that "+
+			"is the reason, %s; or %s", user, files, next, inGVisor)
+	case exit.Setuid != "":
+		return fmt.Sprintf("%q, a set-user-ID program, has failed, and users are pretended. If that is the reason, %s",
+			exit.Setuid, inGVisor)
+	}
+	return ""
+}
+
+// watchOwners warns when a container with pretended users starts a program that may not work with them.
+func (e *Engine) watchOwners(ctx context.Context, c *ctr) {
+	if !e.ids.Single() || c.Direct || e.runtimeOf(c) == nil {
+		return
+	}
+	program, _ := c.shim().Unmet(ctx) // an error means that the container has ended, or that its shim is of 0.3
+	if program == "" {
+		return
+	}
+	e.mu.Lock()
+	c.warning = unmet(program)
+	e.changeLocked(c)
+	e.mu.Unlock()
+	e.emit(c, events.ActionUpdate, nil)
+}
+
+func unmet(program string) string {
+	return fmt.Sprintf("%s needs files of several owners, and with pretended users all have one: %s", program, inGVisor)
+}

@@ -1,0 +1,142 @@
+package supervisor
+
+import (
+	"path"
+	"strconv"
+	"strings"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// demand is what a program asks of the owners of files.
+type demand uint8
+
+const (
+	anyOwner demand = iota
+	// rootOwns: while it can act as root, it refuses files of other users.
+	rootOwns
+	// userOwns: it refuses files that are not its user's. With userOwnsAtStart, it only looks before it begins to work.
+	userOwns
+	userOwnsAtStart
+	// processOwners is userOwns for a program that also takes the user of a process from its directory in /proc.
+	processOwners
+	// severalOwners: it tells users apart by their files, which no answer can replace. With severalUnlessRoot, it can
+	// do without that if the files are root's.
+	severalOwners
+	severalUnlessRoot
+)
+
+// demands has the names of the programs that check owners.
+var demands = [...]string{
+	rootOwns: "cron crond doas dropbear logrotate sshd sshd-auth sshd-session sudo sudoedit visudo vsftpd",
+	// The last two deliver Postfix's mail.
+	userOwns: "git git-daemon git-http-backend git-receive-pack git-upload-archive git-upload-pack local virtual",
+
+	userOwnsAtStart:   "monit postgres postmaster ssh tmux",
+	processOwners:     "start-stop-daemon",
+	severalOwners:     "atd dovecot",
+	severalUnlessRoot: "postfix",
+}
+
+const (
+	// startCalls is how many system calls the start of a program may take. PostgreSQL's takes some hundred.
+	startCalls = 5000
+	// maxCloses is how many calls of close in a row show that a process closes all possible descriptors. It may have a
+	// million, so it runs freely until the filter stops it again.
+	maxCloses = 256
+)
+
+// checker is what is known of a thread's program.
+type checker struct {
+	name          string
+	demand        demand
+	calls, closes int // that were followed
+}
+
+// checkerOf finds the program of a command line. BusyBox may have the name of its applet as an argument.
+func checkerOf(line string) checker {
+	first, rest, _ := strings.Cut(line, "\x00")
+	name := path.Base(first)
+	if strings.HasPrefix(name, "busybox") {
+		name, _, _ = strings.Cut(rest, "\x00")
+	}
+	for d, names := range demands {
+		for known := range strings.FieldsSeq(names) {
+			if known == name {
+				return checker{name: known, demand: demand(d)}
+			}
+		}
+	}
+	return checker{}
+}
+
+// inherited returns the checker of a new thread or process.
+func (c checker) inherited() checker {
+	if c.demand == userOwnsAtStart {
+		return checker{}
+	}
+	return c
+}
+
+// shownOwner returns whom files belong to for a thread, and whether the kernel would tell it otherwise.
+func (t *Tracer) shownOwner(th *thread) (o identity, follow bool) {
+	o = th.identity()
+	switch {
+	case th.closes >= maxCloses:
+	case th.demand == rootOwns:
+		return identity{}, th.user.has(0) && t.s.owner != 0
+	case th.demand == userOwns, th.demand == userOwnsAtStart && th.calls < startCalls:
+		return o, o.uid != t.s.owner
+	case th.demand == processOwners:
+		return o, true
+	}
+	return o, false
+}
+
+// entering prepares the correction of a followed thread's call, if that describes a file.
+func (t *Tracer) entering(th *thread, c call) {
+	if !c.wide() {
+		t.s.noteUnmet("the 32-bit " + th.name)
+		th.checker = checker{}
+		return
+	}
+	if th.calls, th.closes = th.calls+1, th.closes+1; c.number != unix.SYS_CLOSE {
+		th.closes = 0
+	}
+	const inStat, inStatx = uint64(unsafe.Offsetof(unix.Stat_t{}.Uid)), uint64(unsafe.Offsetof(unix.Statx_t{}.Uid))
+	var name, owner uint64 // addresses; the group follows the user
+	switch c.number {
+	case sysStat, sysLstat:
+		name, owner = c.args[0], c.args[1]+inStat
+	case unix.SYS_FSTAT:
+		owner = c.args[1] + inStat
+	case unix.SYS_NEWFSTATAT:
+		name, owner = c.args[1], c.args[2]+inStat
+	case unix.SYS_STATX:
+		name, owner = c.args[1], c.args[4]+inStatx
+	default:
+		return
+	}
+	th.correct = func(result int64) int64 {
+		if result != 0 {
+			return result
+		}
+		o, _ := t.shownOwner(th)
+		if th.demand == processOwners {
+			o = t.s.ownerInProc(readText(th.id, name), o)
+		}
+		return failure(write(th.id, owner, []identity{o}))
+	}
+}
+
+// ownerInProc returns the user of the process that a path in /proc belongs to; for other paths, otherwise.
+func (s *Supervisor) ownerInProc(name string, otherwise identity) identity {
+	if rest, ok := strings.CutPrefix(name, "/proc/"); ok {
+		pid, _ := strconv.Atoi(strings.TrimSuffix(rest, "/"))
+		if o, found := s.users.find(pid); found {
+			return o
+		}
+	}
+	return otherwise
+}
