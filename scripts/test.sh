@@ -67,7 +67,7 @@ programs() { build && GOGC=400 make --no-print-directory laptop && GOGC=400 scri
 
 images() {
   go run ./integration/images/load &&
-    go run ./integration/images/load -make meshswarm-example/{shell,applications,apt,languages}:1
+    go run ./integration/images/load -make meshswarm-example/{shell,applications,daemons,apt,languages}:1
 }
 
 units() { gotest -short -p 4 -parallel 8 ./netstack $(without "${areas[@]}" "${engines[@]}" ./integration/sim); }

@@ -24,7 +24,7 @@ const enginesMethod = `
 A swarm has a node for each column, and clients on another node, which reach the tasks through their VIPs. The nodes for
 Docker, native and gVisor run as root, so users are real. The others belong to an account without privileges and without
 a range of user IDs. Each of %d rounds measures all, one after the other; the table has the medians of the figures, and
-in brackets those of the rounds' ratios to Docker. ` + "`make bench-engines` writes it.\n\n"
+in brackets the median ratio to Docker. ` + "`make bench-engines` writes it.\n\n"
 
 var onlyFigures = flag.String("figures", "", "measure only what matches this regular expression (BenchmarkEngines)")
 
@@ -51,6 +51,7 @@ var engineFigures = []engineFigure{
 		of: byClient(`tps = ([0-9.]+)`, "pgbench -h postgres-NODE -U postgres -n -c 4 -T 2 postgres")},
 	{what: "the same, only reading", unit: "transactions/s", format: "%.0f",
 		of: byClient(`tps = ([0-9.]+)`, "pgbench -h postgres-NODE -U postgres -n -S -c 4 -T 2 postgres")},
+	{what: "`stat` of files in the task, by `find`", unit: "thousand calls/s", format: "%.0f", of: statRate},
 }
 
 // engineNode is a node whose tasks are measured, its column in the table, and its engine.
@@ -171,6 +172,14 @@ func byClient(pattern, command string) func(*testing.B, *lab.Lab, engineNode) fl
 		out := l.On(b, 1, append([]string{"service", "exec", "clients"}, words...)...)
 		return lab.Number(b, pattern, out)
 	}
+}
+
+// statRate lets a task look at each of a thousand files many times, as PHP does with the sources of an application.
+func statRate(b *testing.B, l *lab.Lab, n engineNode) float64 {
+	const times = 500
+	script := fmt.Sprintf(`busybox mkdir -p /tmp/app/src && cd /tmp/app/src && busybox touch $(busybox seq 1000) &&
+		busybox time -p busybox find $(busybox yes /tmp/app | head -%d) -type f -size +1 2>&1`, times)
+	return times / lab.Number(b, `real ([0-9.]+)`, l.On(b, 1, "service", "exec", "iperf-"+n.name, "sh", "-c", script))
 }
 
 // idleTask returns the memory of a task's processes in MiB: all that only they use, without pages of files, which the

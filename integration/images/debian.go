@@ -28,6 +28,8 @@ type debian struct {
 	shell bool
 	// commands are more of busybox's programs, for those that programs does not have.
 	commands []string
+	// setuid are programs that get that bit.
+	setuid []string
 	// add are additional files by path; folders end with a slash.
 	add map[string]string
 }
@@ -172,6 +174,11 @@ func (b *Builder) makeDebian(ctx context.Context, name, tarPath string, d debian
 	}
 	if err := d.copy(full, root); err != nil {
 		return err
+	}
+	for _, path := range d.setuid {
+		if err := os.Chmod(filepath.Join(root, path), 0o755|fs.ModeSetuid); err != nil {
+			return err
+		}
 	}
 	add := map[string]string{"/etc/passwd": passwd, "/etc/group": groups}
 	maps.Copy(add, d.add)
@@ -377,7 +384,7 @@ func parseDepends(tree string) []string {
 // libraryFolders returns the folders of shared libraries, which Debian has for each architecture.
 func libraryFolders(full string) []string {
 	var found []string
-	for _, pattern := range []string{"lib/*-linux-gnu*", "usr/lib/*-linux-gnu*", "lib64", "lib"} {
+	for _, pattern := range []string{"lib/*-linux-gnu*", "usr/lib/*-linux-gnu*", "lib64", "lib", "usr/libexec/sudo"} {
 		dirs, _ := filepath.Glob(filepath.Join(full, pattern))
 		found = append(found, dirs...)
 	}

@@ -37,8 +37,9 @@ const (
 	Load = "meshswarm-example/load:1"
 	// Prometheus is that of examples/monitoring. It is made only by name.
 	Prometheus = "meshswarm-example/prometheus:1"
-	// Applications has the programs of the tests in integration/runtimes. It is made only by name.
+	// Applications and Daemons have the programs of the tests in integration/runtimes. They are made only by name.
 	Applications = "meshswarm-example/applications:1"
+	Daemons      = "meshswarm-example/daemons:1"
 	// Shell, Apt and Languages are the base images of integration/builds. They are made only by name.
 	Shell     = "meshswarm-example/shell:1"
 	Apt       = "meshswarm-example/apt:1"
@@ -81,6 +82,7 @@ var recipes = []recipe{
 		`ENTRYPOINT ["/usr/bin/prometheus"]`, `EXPOSE 9090`,
 	}},
 	{name: Applications, file: "applications.tar", make: makeApplications, rare: true, changes: []string{`CMD ["sh"]`}},
+	{name: Daemons, file: "daemons.tar", make: makeDaemons, rare: true, changes: []string{`CMD ["sh"]`}},
 	{name: Shell, file: "shell.tar", make: makeShell, rare: true, changes: baseChanges},
 	{name: Apt, file: "apt.tar", make: makeApt, rare: true, changes: baseChanges},
 	{name: Languages, file: "languages.tar", make: makeLanguages, rare: true, changes: baseChanges},

@@ -23,8 +23,10 @@ type probe struct {
 	differs map[kind]difference
 	// recorded: Docker is not asked again, because its result depends on its load and on nothing of ours.
 	recorded bool
-	// only is the runtime that the probe is for; empty: all.
-	only kind
+	// only is the runtime that the probe is for; empty: all but except.
+	only, except kind
+	// early: run begins before all other probes, and calls t.Parallel itself.
+	early bool
 }
 
 // difference is a result that a runtime cannot avoid. Of a result that ends with "…", only the start is compared.
@@ -40,19 +42,29 @@ var kinds = flag.String("kinds", "docker,native,pretended,ranged,gvisor,plain", 
 // TestProbes runs each probe on each runtime. A difference that has gone fails, too, so that the table stays true.
 func TestProbes(t *testing.T) {
 	lab.AsRoot(t, "compare nodes of several accounts")
-	archive := probeImages(t)
+	probes := slices.Concat(sharingProbes, mountProbes, userProbes, processProbes, limitProbes, plainProbes,
+		imageProbes())
+	for i := range probes {
+		probes[i].except = ranged // a range makes no difference to these
+	}
+	compare(t, probeImages(t), strings.Split(*kinds, ","), slices.Concat(rangeProbes, probes))
+}
+
+// compare runs probes on a node of each kind, which has the images of an archive.
+func compare(t *testing.T, archive string, kinds []string, probes []probe) {
 	nodes := map[kind]node{}
-	for i, k := range strings.Split(*kinds, ",") {
+	for i, k := range kinds {
 		nodes[kind(k)] = startNode(t, kind(k), i+1, archive)
 	}
-	for i, p := range slices.Concat(rangeProbes, sharingProbes, mountProbes, userProbes, processProbes, limitProbes,
-		plainProbes, imageProbes()) {
+	for _, p := range probes {
 		for k, n := range nodes {
-			if k == docker && p.recorded || p.only != "" && k != p.only || k == ranged && i >= len(rangeProbes) {
+			if k == docker && p.recorded || p.only != "" && k != p.only || k == p.except {
 				continue
 			}
 			t.Run(p.name+"/"+string(k), func(t *testing.T) {
-				t.Parallel()
+				if !p.early {
+					t.Parallel()
+				}
 				got := p.run(t, n)
 				d, differs := p.differs[k]
 				if k == plain && !differs {
