@@ -91,7 +91,8 @@ func (e *Engine) guessesLocked(c *ctr) (found guesses) {
 		}
 		other.settle()
 		at := cmp.Or(other.Exit.Finished, other.Created)
-		if its, ours := other.Worked == c.Image, found.Worked == c.Image; its && !ours || its == ours && at.After(newest) {
+		its, ours := other.Worked == c.Image, found.Worked == c.Image
+		if its && !ours || its == ours && at.After(newest) {
 			found, newest = other.guesses, at
 		}
 	}

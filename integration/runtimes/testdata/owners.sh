@@ -65,7 +65,8 @@ gitea)
   mkdir -p /usr/share/git-core/templates
   as git 'cd && git init -qb main --bare r.git && git init -qb main work && cd work && echo pushed >file && git add file &&
     git -c user.name=a -c user.email=a@example.com commit -qm first && git push -q 127.0.0.1:r.git main &&
-    git diff-index --quiet HEAD && git clone -q 127.0.0.1:r.git ../copy && cat ../copy/file' 2>&1
+    git clone -q 127.0.0.1:r.git ../copy && git -C ../copy worktree add -q ../tree && cd ../tree &&
+    git update-index -q --refresh && git diff-index --quiet HEAD && cat file' 2>&1
   ;;
 sftp) # only root may own the directory to which a user is confined
   serve_ssh git

@@ -19,6 +19,9 @@ const (
 	// userOwns: it refuses files that are not its user's. With userOwnsAtStart, it only looks before it begins to work.
 	userOwns
 	userOwnsAtStart
+	// userOwnsRepository is userOwnsAtStart for directories and .git. Git keeps the owners of other files in its index,
+	// so these must not seem to change.
+	userOwnsRepository
 	// processOwners is userOwns for a program that also takes the user of a process from its directory in /proc.
 	processOwners
 	// severalOwners: it tells users apart by their files, which no answer can replace. With severalUnlessRoot, it can
@@ -29,19 +32,18 @@ const (
 
 // demands has the names of the programs that check owners.
 var demands = [...]string{
-	rootOwns: "cron crond doas dropbear logrotate sshd sshd-auth sshd-session sudo sudoedit visudo vsftpd",
-	// The last two deliver Postfix's mail.
-	userOwns: "git git-daemon git-http-backend git-receive-pack git-upload-archive git-upload-pack local virtual",
-
-	userOwnsAtStart:   "monit postgres postmaster ssh tmux",
-	processOwners:     "start-stop-daemon",
-	severalOwners:     "atd dovecot",
-	severalUnlessRoot: "postfix",
+	rootOwns:           "cron crond doas dropbear logrotate sshd sshd-auth sshd-session sudo sudoedit visudo",
+	userOwns:           "local virtual", // of Postfix
+	userOwnsRepository: "git git-daemon git-http-backend git-receive-pack git-upload-archive git-upload-pack",
+	userOwnsAtStart:    "monit postgres postmaster ssh tmux",
+	processOwners:      "start-stop-daemon",
+	severalOwners:      "atd dovecot vsftpd",
+	severalUnlessRoot:  "postfix",
 }
 
 const (
-	// startCalls is how many system calls the start of a program may take. PostgreSQL's takes some hundred.
-	startCalls = 5000
+	// startCalls is how many system calls the start of a program may take. Git's is shorter, and more frequent.
+	startCalls, gitCalls = 5000, 1000
 	// maxCloses is how many calls of close in a row show that a process closes all possible descriptors. It may have a
 	// million, so it runs freely until the filter stops it again.
 	maxCloses = 256
@@ -73,7 +75,7 @@ func checkerOf(line string) checker {
 
 // inherited returns the checker of a new thread or process.
 func (c checker) inherited() checker {
-	if c.demand == userOwnsAtStart {
+	if c.demand == userOwnsAtStart || c.demand == userOwnsRepository {
 		return checker{}
 	}
 	return c
@@ -86,7 +88,8 @@ func (t *Tracer) shownOwner(th *thread) (o identity, follow bool) {
 	case th.closes >= maxCloses:
 	case th.demand == rootOwns:
 		return identity{}, th.user.has(0) && t.s.owner != 0
-	case th.demand == userOwns, th.demand == userOwnsAtStart && th.calls < startCalls:
+	case th.demand == userOwns, th.demand == userOwnsAtStart && th.calls < startCalls,
+		th.demand == userOwnsRepository && th.calls < gitCalls:
 		return o, o.uid != t.s.owner
 	case th.demand == processOwners:
 		return o, true
@@ -104,30 +107,38 @@ func (t *Tracer) entering(th *thread, c call) {
 	if th.calls, th.closes = th.calls+1, th.closes+1; c.number != unix.SYS_CLOSE {
 		th.closes = 0
 	}
-	const inStat, inStatx = uint64(unsafe.Offsetof(unix.Stat_t{}.Uid)), uint64(unsafe.Offsetof(unix.Statx_t{}.Uid))
-	var name, owner uint64 // addresses; the group follows the user
+	var name, file uint64 // addresses
+	mode, owner := unsafe.Offsetof(unix.Stat_t{}.Mode), unsafe.Offsetof(unix.Stat_t{}.Uid)
 	switch c.number {
 	case sysStat, sysLstat:
-		name, owner = c.args[0], c.args[1]+inStat
+		name, file = c.args[0], c.args[1]
 	case unix.SYS_FSTAT:
-		owner = c.args[1] + inStat
+		file = c.args[1]
 	case unix.SYS_NEWFSTATAT:
-		name, owner = c.args[1], c.args[2]+inStat
+		name, file = c.args[1], c.args[2]
 	case unix.SYS_STATX:
-		name, owner = c.args[1], c.args[4]+inStatx
+		name, file = c.args[1], c.args[4]
+		mode, owner = unsafe.Offsetof(unix.Statx_t{}.Mode), unsafe.Offsetof(unix.Statx_t{}.Uid)
 	default:
 		return
 	}
 	th.correct = func(result int64) int64 {
-		if result != 0 {
+		if result != 0 || th.demand == userOwnsRepository && !maybeRepository(th.id, name, file+uint64(mode)) {
 			return result
 		}
 		o, _ := t.shownOwner(th)
 		if th.demand == processOwners {
 			o = t.s.ownerInProc(readText(th.id, name), o)
 		}
-		return failure(write(th.id, owner, []identity{o}))
+		return failure(write(th.id, file+uint64(owner), []identity{o}))
 	}
+}
+
+// maybeRepository reports whether a file is a directory or named .git, given the addresses of its name and its mode.
+func maybeRepository(tid int, name, modeAt uint64) bool {
+	var mode [1]uint16
+	return read(tid, modeAt, mode[:]) == 0 && mode[0]&unix.S_IFMT == unix.S_IFDIR ||
+		path.Base(readText(tid, name)) == ".git"
 }
 
 // ownerInProc returns the user of the process that a path in /proc belongs to; for other paths, otherwise.

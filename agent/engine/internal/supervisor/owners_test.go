@@ -6,10 +6,12 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
+	"unsafe"
 
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
@@ -30,17 +32,19 @@ func named(user uint32, args ...string) *exec.Cmd {
 }
 
 // owner describes the owner of a file, as each of the calls for that has it.
-func owner() string {
+func owner() string { return ownerOf(os.Getenv("FILE")) }
+
+func ownerOf(name string) string {
 	var byName, open unix.Stat_t
 	var extended unix.Statx_t
-	f, err := os.Open(os.Getenv("FILE"))
+	f, err := os.Open(name)
 	must(err)
 	defer f.Close()
 	must(unix.Stat(f.Name(), &byName))
 	must(unix.Fstat(int(f.Fd()), &open))
 	must(unix.Statx(unix.AT_FDCWD, f.Name(), 0, unix.STATX_BASIC_STATS, &extended))
-	if unix.Stat(f.Name()+"/missing", &unix.Stat_t{}) != unix.ENOTDIR {
-		return "wrong error"
+	if unix.Stat(f.Name()+"/missing", &unix.Stat_t{}) == nil {
+		return "no error"
 	}
 	all := []string{
 		fmt.Sprint(byName.Uid, byName.Gid), fmt.Sprint(open.Uid, open.Gid), fmt.Sprint(extended.Uid, extended.Gid),
@@ -60,6 +64,11 @@ func parent() {
 	must(child.Run())
 }
 
+func repository() {
+	dir := filepath.Dir(os.Getenv("FILE"))
+	fmt.Printf("%s; directory: %s; .git: %s\n", owner(), ownerOf(dir), ownerOf(dir+"/.git"))
+}
+
 func busy() {
 	fmt.Print(owner(), "; later: ")
 	for range startCalls {
@@ -68,13 +77,20 @@ func busy() {
 	look()
 }
 
+// closing makes no other call between those that count: it has no signals, and stays away from Go's scheduler.
 func closing() {
-	for fd := range 2 * maxCloses {
-		_, _ = inThread(unix.SYS_CLOSE, uintptr(1000+fd))
+	f, err := os.Open(os.Getenv("FILE"))
+	must(err)
+	fd, st := f.Fd(), &unix.Stat_t{}
+	must(unix.PthreadSigmask(unix.SIG_BLOCK, &unix.Sigset_t{Val: [16]uint64{1 << (unix.SIGURG - 1)}}, nil))
+	for i := range uintptr(maxCloses + 1) {
+		_, _, _ = syscall.RawSyscall(unix.SYS_CLOSE, 1000+i, 0, 0)
 	}
-	fmt.Print(owner(), "; after getuid: ")
+	_, _, _ = syscall.RawSyscall(unix.SYS_FSTAT, fd, uintptr(unsafe.Pointer(st)), 0)
+	fmt.Print("followed: ", st.Uid == 0, "; after getuid: ")
 	unix.Getuid()
 	look()
+	must(f.Close())
 }
 
 func checkers() {
@@ -83,8 +99,8 @@ func checkers() {
 		line string
 	}{
 		{0, programName + " look"}, {0, "/usr/sbin/cron parent"}, {7, "cron look"}, {0, "busybox crond look"},
-		{7, "git parent"}, {filesOwner, "git look"}, {7, "postgres busy"}, {0, "cron closing"},
-		{0, "start-stop-daemon others"}, {0, "atd look"},
+		{7, "local parent"}, {filesOwner, "local look"}, {7, "git repository"}, {7, "postgres busy"},
+		{0, "cron closing"}, {0, "start-stop-daemon others"}, {0, "atd look"},
 	} {
 		fmt.Printf("%s as %d: ", c.line, c.user)
 		must(named(c.user, strings.Fields(c.line)...).Run())
@@ -158,6 +174,9 @@ func testFile(t *testing.T) {
 	if st.Uid == 0 {
 		skiptest.Lacks(t, "root cannot give a file away")
 	}
+	if err := os.Link(f.Name(), filepath.Dir(f.Name())+"/.git"); err != nil {
+		t.Fatal(err)
+	}
 	t.Setenv("FILE", f.Name())
 	t.Setenv("KERNEL", fmt.Sprint(st.Uid, st.Gid))
 }
@@ -170,10 +189,11 @@ func TestShownOwners(t *testing.T) {
 /usr/sbin/cron parent as 0: 0 0; child: kernel
 cron look as 7: kernel
 busybox crond look as 0: 0 0
-git parent as 7: 7 8; child: kernel
-git look as 33: kernel
+local parent as 7: 7 8; child: kernel
+local look as 33: kernel
+git repository as 7: kernel; directory: 7 8; .git: 7 8, kernel, 7 8
 postgres busy as 7: 7 8; later: kernel
-cron closing as 0: kernel; after getuid: 0 0
+cron closing as 0: followed: false; after getuid: 0 0
 start-stop-daemon others as 0: process 7 8 peer 7 8 true
 atd look as 0: kernel
 `

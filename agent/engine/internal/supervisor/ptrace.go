@@ -59,9 +59,9 @@ func write[T any](tid int, addr uint64, from []T) unix.Errno {
 	return transfer(unix.ProcessVMWritev, tid, addr, from)
 }
 
-// readText returns the beginning of a C string.
+// readText returns a path, or another C string of that length.
 func readText(tid int, addr uint64) string {
-	text := make([]byte, 32)
+	text := make([]byte, unix.PathMax)
 	_ = read(tid, addr, text) // at the end of a mapping, it has read what is before that
 	return unix.ByteSliceToString(text)
 }
