@@ -101,10 +101,10 @@ func (s systemd) groupLimits(r container.Resources, native bool) map[string]stri
 	limits := map[string]string{}
 	if r.Memory > 0 && s.has("memory") {
 		most := r.Memory
-		if !native {
-			most += shim.RuntimeMemory
+		if !native { // gVisor does not survive the loss of one of its processes
+			most, limits["memory.oom.group"] = most+shim.RuntimeMemory, "1"
 		}
-		limits["memory.max"], limits["memory.oom.group"] = strconv.FormatInt(most, 10), "1"
+		limits["memory.max"] = strconv.FormatInt(most, 10)
 	}
 	if quota, period := cpuLimit(r); quota > 0 && s.has("cpu") {
 		limits["cpu.max"] = fmt.Sprintf("%d %d", quota, period)

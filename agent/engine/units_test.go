@@ -95,6 +95,19 @@ func TestTmpfsOptions(t *testing.T) {
 	}
 }
 
+// Above its limit, a container in the machine's kernel loses its largest process, and one in gVisor all of them.
+func TestGroupMemory(t *testing.T) {
+	s := systemd{controllers: []string{"memory"}}
+	for native, want := range map[bool]map[string]string{
+		true:  {"memory.max": "1000"},
+		false: {"memory.max": fmt.Sprint(1000 + shim.RuntimeMemory), "memory.oom.group": "1"},
+	} {
+		if diff := cmp.Diff(want, s.groupLimits(container.Resources{Memory: 1000}, native)); diff != "" {
+			t.Errorf("native %t, want (-) and got (+):\n%s", native, diff)
+		}
+	}
+}
+
 func TestImportChanges(t *testing.T) {
 	var c dockerspec.DockerOCIImageConfig
 	for _, change := range []string{
