@@ -173,6 +173,9 @@ func (c *controller) labels(s *swarm.ContainerSpec) map[string]string {
 	out["com.docker.swarm.service.id"] = c.task.Task.ServiceID
 	out["com.docker.swarm.service.name"] = c.task.Task.ServiceName
 	out[state.LabelSwarm], out[state.LabelNode], out[state.LabelTask] = c.e.cfg.SwarmID, c.e.cfg.NodeID, c.id
+	if c.task.Task.Hook {
+		out[state.LabelHook] = c.task.Task.HookName()
+	}
 	return out
 }
 

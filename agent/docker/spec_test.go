@@ -40,6 +40,17 @@ func TestCheckLimits(t *testing.T) {
 	}
 }
 
+// The built-in engine tells a hook from the service's own tasks by this label.
+func TestHookLabel(t *testing.T) {
+	for hook, want := range map[bool]string{false: "", true: state.PreStartName} {
+		c := &controller{e: &Executor{}}
+		c.task.Task.Hook = hook
+		if got := c.labels(&swarm.ContainerSpec{})[state.LabelHook]; got != want {
+			t.Errorf("hook %t: %q, want %q", hook, got, want)
+		}
+	}
+}
+
 // A container gets the swap settings that its engine can apply.
 func TestSwap(t *testing.T) {
 	for _, tt := range []struct {

@@ -15,6 +15,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // guesses are what the containers of a service hand on about the owner of their files, where the account has one user.
@@ -103,12 +104,13 @@ func (e *Engine) guessesLocked(c *ctr) (found guesses) {
 }
 
 // settle ends the guessing if the container has worked: it is healthy, has run for long, or has finished its job.
-// Engine.mu is held.
+// A hook or a one-off command runs another program than its service, and so proves nothing. Engine.mu is held.
 func (c *ctr) settle() {
 	lasted := !c.Started.IsZero() && cmp.Or(c.Exit.Finished, time.Now()).Sub(c.Started) > provenAfter
 	finished := !c.Exit.Finished.IsZero() && c.Exit.Code == 0 && !c.Stopped
 	healthy := c.health != nil && c.health.Status == container.Healthy
-	if c.Worked == c.Image || !finished && !healthy && (!lasted || c.hasCheck()) {
+	hook := c.Config.Labels[state.LabelHook] != ""
+	if c.Worked == c.Image || hook || !finished && !healthy && (!lasted || c.hasCheck()) {
 		return
 	}
 	if s, _ := shim.ReadSpec(c.dir); s.Supervisor.Users { // what works in gVisor says nothing about these

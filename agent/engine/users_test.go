@@ -82,7 +82,7 @@ func TestOwnerOfFiles(t *testing.T) {
 
 // Each step is a task of a service, whose user may need the files.
 func testGuesses(t *testing.T, e *testEngine) {
-	const tries, works = "the next task tries that user by itself", ""
+	const tries, works, hook = "the next task tries that user by itself", "", "exit 0"
 	type step struct{ command, failure string }
 	for service, steps := range map[string][]step{
 		"a guess that works stays": {
@@ -92,15 +92,20 @@ func testGuesses(t *testing.T, e *testEngine) {
 		"a guess that fails is dropped": {
 			{"become 77 /missing", tries}, {"become 77 /missing", "their former owner"}, {"become 0 /program", works},
 		},
+		"a hook proves nothing": {
+			{hook, works}, {"become 77 /program", tries}, {hook, works}, {"become 77 /program", works},
+		},
 		"no guess after it has worked": {
 			{"become 0 /program", works}, {"become 77 /program", "meshswarm.runtime=gvisor"},
 			{"become 0 /program", works},
 		},
 	} {
 		for i, s := range steps {
-			got := e.once(t, container.Config{
-				Cmd: strings.Fields(s.command), Labels: map[string]string{"com.docker.swarm.service.id": service},
-			}, container.HostConfig{})
+			labels := map[string]string{"com.docker.swarm.service.id": service}
+			if s.command == hook {
+				labels["meshswarm.hook"] = "pre_start"
+			}
+			got := e.once(t, container.Config{Cmd: strings.Fields(s.command), Labels: labels}, container.HostConfig{})
 			if (got.code == 0) != (s.failure == works) || !strings.Contains(got.failure, s.failure) {
 				t.Errorf("%s, task %d: %+v", service, i+1, got)
 			}

@@ -24,7 +24,7 @@ const (
 	LabelPreStop   = "meshswarm.pre_stop"
 )
 
-// LabelHook is on the tasks of hooks in the API's answers. Its value is Task.HookName.
+// LabelHook is on the tasks of hooks in the API's answers, and on their containers. Its value is Task.HookName.
 const LabelHook = "meshswarm.hook"
 
 // Words in the names and messages of hooks.
