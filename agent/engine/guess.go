@@ -118,13 +118,19 @@ func (c *ctr) settle() {
 	}
 }
 
+// mayLackAccess reports whether the owners of files could explain a container's end: it was unhealthy, or has failed
+// by itself. Engine.mu is held.
+func (c *ctr) mayLackAccess(exit shim.Exit) bool {
+	killed := c.Stopped || exit.OOM || exit.Code == 128+int(syscall.SIGKILL) || exit.Code == 128+int(syscall.SIGTERM)
+	return exit.Error == "" && (exit.Code != 0 && !killed || c.health != nil && c.health.Status == container.Unhealthy)
+}
+
 // blameUsers says what a container that has just failed may have lacked because the account has a single user, and
 // decides on the owner for the next one. Engine.mu is held.
 func (c *ctr) blameUsers() string {
 	exit := c.Exit
-	killed := exit.Code == 128+int(syscall.SIGKILL) || exit.Code == 128+int(syscall.SIGTERM)
 	s, err := shim.ReadSpec(c.dir)
-	if err != nil || killed && (c.health == nil || c.health.Status != container.Unhealthy) {
+	if err != nil {
 		return ""
 	}
 	switch files, user := (owner{uint32(s.UID), uint32(s.GID)}), (owner{exit.UID, exit.GID}); {

@@ -145,16 +145,18 @@ func (e *Engine) ended(c *ctr, exit shim.Exit) {
 	if err := e.endNative(c); err != nil {
 		e.log.Warn("end a container that has lost its shim", "container", c.Name, "err", err)
 	}
-	binds := c.blameBinds() // without the lock: they may be on a slow file system
 	e.mu.Lock()
-	failed := exit.Code != 0 && !c.Stopped && !exit.OOM || c.health != nil && c.health.Status == container.Unhealthy
+	failed := c.mayLackAccess(exit)
+	e.mu.Unlock()
+	if failed && !e.ids.Single() {
+		exit.Error = c.blameBinds() // without the lock: they may be on a slow file system
+	}
+	e.mu.Lock()
 	unreported := exit.OOM && !c.Exit.OOM
 	c.Exit = exit
 	c.settle()
-	if failed && exit.Error == "" && e.ids.Single() {
+	if failed && e.ids.Single() {
 		c.Exit.Error = c.blameUsers()
-	} else if failed && exit.Error == "" {
-		c.Exit.Error = binds
 	}
 	c.Running, c.Paused, c.health, c.warning = false, false, nil, ""
 	again := !c.removed && !c.Stopped && c.Pid != 0 && wantsRestart(c.HostConfig.RestartPolicy, exit.Code, c.Restarts)

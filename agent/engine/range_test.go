@@ -81,6 +81,11 @@ func TestRangeBreaksNothing(t *testing.T) {
 		}
 	}
 
+	killed := container.HostConfig{Binds: []string{own + ":/v"}, Init: new(true)}
+	if got := e.once(t, words("7", "killed 7"), killed); got.code != 137 || got.failure != "" {
+		t.Errorf("a container with a closed folder that is killed: %+v", got)
+	}
+
 	id, err := e.startAs(t, "", "fill", "0")
 	if err != nil {
 		t.Fatal(err)
