@@ -48,7 +48,7 @@ func (e *Engine) planRange(c *ctr, image fs.FS, s *shim.Spec, first specs.User, 
 	labelled, _, _ := labelledOwner(c.Config.Labels)
 	for m, st := range c.binds {
 		// In Docker, root reads all of another account's directory. Other users get the groups only on a clear sign.
-		others := int(st.Uid) != os.Getuid() && st.Mode&unix.S_IFMT == unix.S_IFDIR
+		others := !userns.Map(e.ids.UIDs).HasHost(st.Uid) && st.Mode&unix.S_IFMT == unix.S_IFDIR
 		forGroup := slices.Contains(groups, int(st.Gid)) && st.Mode>>3&7&^st.Mode != 0
 		if forGroup || len(groups) > 0 && others && (first.UID == 0 || asked) {
 			s.Range.Groups = true

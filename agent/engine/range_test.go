@@ -31,8 +31,9 @@ func TestRangeBreaksNothing(t *testing.T) {
 	if got := e.once(t, words("", "become "+high+" /v"), bind("high:/v")); got.code != 0 {
 		t.Fatalf("%+v", got)
 	}
-	own, shared := e.dir+"/own", e.dir+"/shared"
+	own, shared, given := e.dir+"/own", e.dir+"/shared", e.dir+"/given" // the last one by a container, to 1:team
 	if err := errors.Join(os.Mkdir(own, 0o755), os.Chown(own, int(account.Uid), int(account.Gid)),
+		os.Mkdir(given, 0o700), os.Chmod(given, 0o770), os.Chown(given, 900000, 900000+team-1),
 		os.Mkdir(shared, 0o700), os.Chmod(shared, 0o770), os.Chown(shared, 0, team)); err != nil {
 		t.Fatal(err)
 	}
@@ -59,6 +60,10 @@ func TestRangeBreaksNothing(t *testing.T) {
 		"the account's ID":    {cfg: words("65534", "mkdir /v/c"), host: bind(own + ":/v")},
 		"the label":           {cfg: with(words("7", "mkdir /v/d"), "7"), host: bind(own + ":/v")},
 		"the account's group": {cfg: words("7", "mkdir /v/a"), host: bind(shared + ":/v")},
+		"its own group of that number": {
+			cfg:  words("7", "mkdir /v/a"),
+			host: container.HostConfig{Binds: []string{given + ":/v"}, GroupAdd: []string{"4321"}},
+		},
 		"added groups": {
 			cfg: words("7", "exit 0"), host: container.HostConfig{GroupAdd: []string{"70000", "80000"}},
 		},

@@ -37,6 +37,13 @@ func (m Map) index(id uint32) int {
 // Lacks reports whether an ID is outside of the map. An empty map lacks none.
 func (m Map) Lacks(id uint32) bool { return len(m) > 0 && m.index(id) < 0 }
 
+// HasHost reports whether an ID of the machine is in the map.
+func (m Map) HasHost(id uint32) bool {
+	return slices.ContainsFunc(m, func(r syscall.SysProcIDMap) bool {
+		return int(id) >= r.HostID && int(id)-r.HostID < r.Size
+	})
+}
+
 // Fit returns an ID, or the one that stands in for it.
 func (m Map) Fit(id uint32) uint32 {
 	if m.Lacks(id) {
