@@ -11,12 +11,13 @@ import (
 // changed returns the values in got that differ from those in want. A missing value is a new field, or lost, and does
 // not count.
 func changed(got, want reflect.Value, path string) (list []string) {
-	if got.IsZero() || reflect.DeepEqual(got.Interface(), want.Interface()) {
+	open := got.CanInterface() // an embedded struct that is not exported only shows its fields
+	if got.IsZero() || open && reflect.DeepEqual(got.Interface(), want.Interface()) {
 		return nil
 	}
 	differ := []string{fmt.Sprintf("%s is %v, not %v", path, got, want)}
-	if a, ok := got.Interface().(time.Time); ok {
-		if a.Equal(want.Interface().(time.Time)) {
+	if got.Type() == reflect.TypeFor[time.Time]() {
+		if got.Interface().(time.Time).Equal(want.Interface().(time.Time)) {
 			return nil
 		}
 		return differ

@@ -43,7 +43,7 @@ func fill(v reflect.Value, path string) {
 	h := fnv.New32a()
 	h.Write([]byte(path))
 	n := h.Sum32()
-	switch v.Interface().(type) {
+	switch reflect.Zero(v.Type()).Interface().(type) { // v may be an embedded struct that is not exported
 	case time.Time:
 		v.Set(reflect.ValueOf(time.Unix(1e9+int64(n%1e8), 0).UTC()))
 		return
