@@ -176,7 +176,7 @@ func byClient(pattern, command string) func(*testing.B, *lab.Lab, engineNode) fl
 
 // statRate lets a task look at each of a thousand files many times, as PHP does with the sources of an application.
 func statRate(b *testing.B, l *lab.Lab, n engineNode) float64 {
-	const times = 500
+	const times = 200
 	script := fmt.Sprintf(`busybox mkdir -p /tmp/app/src && cd /tmp/app/src && busybox touch $(busybox seq 1000) &&
 		busybox time -p busybox find $(busybox yes /tmp/app | head -%d) -type f -size +1 2>&1`, times)
 	return times / lab.Number(b, `real ([0-9.]+)`, l.On(b, 1, "service", "exec", "iperf-"+n.name, "sh", "-c", script))
