@@ -117,12 +117,13 @@ func (v raised) response(resp *http.Response, path string) error {
 func (v raised) imageList(list []byte) ([]byte, error) {
 	var images []jsonObject
 	err := json.Unmarshal(list, &images)
+	none := func(names json.RawMessage) bool { return !bytes.ContainsRune(names, '"') }
 	for _, image := range images {
 		if image == nil {
 			continue
 		}
 		image["VirtualSize"] = image["Size"]
-		if v.crosses("1.43") && isEmpty(image["RepoTags"]) && isEmpty(image["RepoDigests"]) {
+		if v.crosses("1.43") && none(image["RepoTags"]) && none(image["RepoDigests"]) {
 			err = errors.Join(err, image.set("RepoTags", []string{"<none>:<none>"}),
 				image.set("RepoDigests", []string{"<none>@<none>"}))
 		}

@@ -19,7 +19,7 @@ import (
 // It counts its networks, of which those of the driver "far" have global scope.
 func docker29(oldest string, networks *atomic.Int32) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Api-Version", "1.55")
+		w.Header().Set("Api-Version", "1.56")
 		w.Header().Set("Content-Type", "application/json")
 		version, path := splitVersion(r.URL.Path)
 		if version != "" && versions.LessThan(version, oldest) {

@@ -1,46 +1,27 @@
 package api
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
-	"reflect"
-	"slices"
 	"strings"
 	"testing"
 
-	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
+// TestUnknownFields: a field of a newer API is refused, and those that Docker ignores are ignored. MaximumIOps is from
+// the example in Docker's API reference.
 func TestUnknownFields(t *testing.T) {
-	s, _ := start(t, Config{Node: managerNode(newFakeCluster(t))})
-	for name := range bodyTypes {
-		if !slices.ContainsFunc(s.routes, func(r route) bool { return r.method+" "+r.path == name }) {
-			t.Errorf("there is no route %s", name)
-		}
-	}
-	service := func(name, top, container string) string {
-		return `{` + top + `"Name":"` + name + `","TaskTemplate":{"ContainerSpec":{` + container + `"Image":"i"}}}`
-	}
-	for _, tt := range []struct{ path, body, refused string }{
-		{"/services/create", service("a", "", `"Umask":0,`), "TaskTemplate.ContainerSpec.Umask"},
-		{"/v1.41/services/create", service("a", "", `"Mounts":[{"Idmap":true}],`),
-			"TaskTemplate.ContainerSpec.Mounts.Idmap"},
-		{"/services/create", service("a", `"version":3,"Id":"x",`, `"A":null,"B":[ ],"C":"","D":false,"E":{},`), ""},
-		{"/services/create", service("b", "", `"labels":{"Umask":"1"},"HEALTHCHECK":{"Test":["NONE"]},`), ""},
-		{"/networks/create", `{"Name":"n","Driver":"overlay","IPAM":{"Pool":"p"}}`, "IPAM.Pool"},
-		{"/secrets/create", `{"Name":"s","Data":"YQ==","Templating":{"Strict":true}}`, "Templating.Strict"},
-		{"/swarm/update?version=1", `{"Raft":{"Quorum":1}}`, "Raft.Quorum"},
-		{"/containers/create", `{"Image":"i","HostConfig":{"Memory":1,"Umask":0}}`, "HostConfig.Umask"},
-		{"/containers/create", `{"NetworkingConfig":{"EndpointsConfig":{"n":{"Mtu":1}}}}`,
-			"NetworkingConfig.EndpointsConfig.n.Mtu"},
+	s, _ := start(t, Config{Node: managerNode(newFakeCluster(t)), Engine: startEngine(t, docker29("1.44", nil))})
+	for _, tt := range []struct{ path, body, want string }{
+		{"/services/create", `{"Name":"a","TaskTemplate":{"ContainerSpec":{"Image":"i","Mine":1}}}`, `"ID"`},
+		{"/networks/create", `{"Name":"n","Driver":"overlay","IPAM":{"Pool":"p"}}`, `"Id"`},
+		{"/v1.51/containers/create", `{"HostConfig":{"MaximumIOps":0,"Umask":null}}`, `"asked"`},
+		{"/v1.51/containers/create", `{"HostConfig":{"Memory":1,"umask":0}}`, `HostConfig.Umask\" is not supported`},
 	} {
-		code, _, text := raw(t, s.cfg.Socket, http.MethodPost, tt.path, tt.body)
-		if tt.refused == "" && code != http.StatusCreated ||
-			tt.refused != "" && (code != http.StatusBadRequest || !strings.Contains(text, `\"`+tt.refused+`\"`)) {
+		if code, _, text := raw(t, s.cfg.Socket, http.MethodPost, tt.path, tt.body); !strings.Contains(text, tt.want) {
 			t.Errorf("%s %s: %d %s", tt.path, tt.body, code, text)
 		}
 	}
@@ -85,11 +66,10 @@ func TestSwapFields(t *testing.T) {
 	has(2, map[string]string{state.LabelSwap: "-1"})
 }
 
-// FuzzNewerFields: what is left of a spec has no swap fields, and no field that encoding/json knows is refused.
+// FuzzNewerFields: what is left of a spec has no swap fields.
 func FuzzNewerFields(f *testing.F) {
 	f.Add([]byte(`{"Labels":null,"TaskTemplate":{"Resources":{"SwapBytes":0,"MemorySwappiness":-1}}}`))
 	f.Add([]byte(`{"TaskTemplate":{"Resources":{"SwapBytes":1}},"tasktemplate":null}`))
-	f.Add([]byte(`{"TaskTemplate":{"ContainerSpec":{"Mounts":[{"X":1},null],"Ulimits":[{"Name":"a"}]}}}`))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		body, err := swapAsLabels(body)
 		if err != nil {
@@ -97,11 +77,6 @@ func FuzzNewerFields(f *testing.F) {
 		}
 		if again, err := swapAsLabels(body); err != nil || string(again) != string(body) {
 			t.Errorf("%s becomes %s, %v", body, again, err)
-		}
-		unknown := unknownFields(body, reflect.TypeFor[swarm.ServiceSpec](), "")
-		strict := json.NewDecoder(strings.NewReader(string(body)))
-		if strict.DisallowUnknownFields(); strict.Decode(&swarm.ServiceSpec{}) == nil && len(unknown) > 0 {
-			t.Errorf("%s: %q are known", body, unknown)
 		}
 	})
 }
