@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 
@@ -18,10 +19,17 @@ import (
 // EngineClient constructs the client of the node's container engine. Without an address it uses EngineAddr.
 func EngineClient(dockerHost string) (*client.Client, error) {
 	dockerHost = cmp.Or(dockerHost, EngineAddr("", ""), client.DefaultDockerHost)
+	var own *http.Client
 	engine, err := client.NewClientWithOpts(client.FromEnv, client.WithAPIVersionNegotiation(),
-		client.WithHost(dockerHost))
+		client.WithHost(dockerHost), func(c *client.Client) error {
+			own = c.HTTPClient()
+			return client.WithHTTPClient(own)(c)
+		})
 	if err != nil {
 		return nil, fmt.Errorf("container engine: %w: check --docker-host", err)
+	}
+	if os.Getenv(client.EnvOverrideAPIVersion) == "" {
+		own.Transport = &renegotiator{next: own.Transport} // only now: the client must find its TLS settings first
 	}
 	return engine, nil
 }

@@ -25,18 +25,12 @@ type engineError struct {
 func (e engineError) Error() string { return e.text }
 func (e engineError) Unwrap() error { return e.err }
 
-// tooOld matches Docker's refusal of the API version, which a client negotiates only once.
-var tooOld = regexp.MustCompile(`^client version \S+ is too old`)
-
 // wrap adds what was being done, and marks errors that pass when the engine is back as temporary.
 func wrap(doing string, err error) error {
 	if err == nil {
 		return nil
 	}
 	text := strings.TrimPrefix(err.Error(), "Error response from daemon: ")
-	if tooOld.MatchString(text) {
-		text += " (the engine was upgraded while the node ran, or DOCKER_API_VERSION is set: restart the node)"
-	}
 	wrapped := fmt.Errorf("%s: %w", doing, engineError{text: text, err: err})
 	if away(err) {
 		return task.Temporary(wrapped)

@@ -3,6 +3,7 @@ package docker
 import (
 	"cmp"
 	"context"
+	"net"
 	"strconv"
 	"strings"
 	"sync"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/docker/docker/api/types/events"
 	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
@@ -29,6 +31,7 @@ func (e *Executor) Run(ctx context.Context) error {
 		err := e.follow(ctx, func() {
 			if !connected {
 				e.log.Info("engine is back")
+				e.renegotiate(ctx)
 			}
 			connected = true
 		})
@@ -44,6 +47,29 @@ func (e *Executor) Run(ctx context.Context) error {
 		_ = ctxtime.Sleep(ctx, reconnectDelay)
 	}
 	return nil
+}
+
+// versioned returns the client for calls that depend on the engine's API version, and for those that take over their
+// connection. Config.Client only knows the version of the engine that it met first.
+func (e *Executor) versioned() *client.Client { return cmp.Or(e.renegotiated.Load(), e.api) }
+
+// renegotiate gives versioned the API version of an engine that may have been upgraded.
+func (e *Executor) renegotiate(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	ping, err := e.api.Ping(ctx)
+	if err != nil {
+		return // it is away again
+	}
+	dial := e.api.Dialer()
+	c, err := client.NewClientWithOpts(client.WithVersionFromEnv(), client.WithAPIVersionNegotiation(),
+		client.WithDialContext(func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }))
+	if err != nil {
+		return
+	}
+	if c.NegotiateAPIVersionPing(ping); c.ClientVersion() != e.versioned().ClientVersion() {
+		e.renegotiated.Store(c)
+	}
 }
 
 // follow reads one stream of events to its end.

@@ -41,7 +41,7 @@ func runProcess(ctx context.Context, e *Executor, id string, options container.E
 	if err != nil {
 		return wrap("create the process", err)
 	}
-	streams, err := e.api.ContainerExecAttach(ctx, exec.ID, container.ExecAttachOptions{})
+	streams, err := e.versioned().ContainerExecAttach(ctx, exec.ID, container.ExecAttachOptions{})
 	if err != nil {
 		return wrap("start the process", err)
 	}

@@ -97,6 +97,8 @@ type Executor struct {
 	// secretEnv is the program that sets secrets as variables.
 	secretEnv secretEnvBinary
 	pulls     *prometheus.CounterVec
+	// renegotiated is the result of versioned after the engine was away.
+	renegotiated atomic.Pointer[client.Client]
 	// disconnects: see Disconnect.
 	disconnects atomic.Bool
 	// noLogLimit: the engine's own configuration does not limit logs.

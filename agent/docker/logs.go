@@ -98,7 +98,7 @@ func (c *controller) createWithLogLimit(
 	ctx context.Context, cfg *container.Config, host *container.HostConfig, info Engine,
 ) (container.CreateResponse, error) {
 	create := func() (container.CreateResponse, error) {
-		return c.e.api.ContainerCreate(ctx, cfg, host, nil, nil, c.name)
+		return c.e.versioned().ContainerCreate(ctx, cfg, host, nil, nil, c.name)
 	}
 	if !unlimitedLog(host.LogConfig, info) || info.Podman && podmanLimitsLogs() {
 		return create()

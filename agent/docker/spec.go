@@ -101,7 +101,7 @@ func checkRuntime(spec *swarm.TaskSpec, e Engine) error {
 
 // checkVersion rejects what an older engine would silently ignore.
 func (c *controller) checkVersion(s *swarm.ContainerSpec) error {
-	api := c.e.api.ClientVersion()
+	api := c.e.versioned().ClientVersion()
 	for _, m := range s.Mounts {
 		if m.VolumeOptions != nil && m.VolumeOptions.Subpath != "" && versions.LessThan(api, "1.45") {
 			return fmt.Errorf("this node's engine (API %s) has no volume subpaths: they need API 1.45", api)
@@ -208,7 +208,7 @@ func (c *controller) hostConfig(s *swarm.ContainerSpec) *container.HostConfig {
 	if d := cmp.Or(c.task.Spec.LogDriver, c.task.Task.LogDriver); d != nil {
 		h.LogConfig = container.LogConfig{Type: d.Name, Config: d.Options}
 	}
-	if versions.LessThan(c.e.api.ClientVersion(), "1.42") {
+	if versions.LessThan(c.e.versioned().ClientVersion(), "1.42") {
 		createMountpoints(h)
 	}
 	return h

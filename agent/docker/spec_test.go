@@ -1,13 +1,17 @@
 package docker
 
 import (
+	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net/http/httptest"
+	"path"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -91,10 +95,51 @@ func TestSwapInDescription(t *testing.T) {
 	}
 }
 
+// TestEngineUpgradedUnderTheNode: tasks get the options of the engine that has come back, and hooks reach it.
 func TestEngineUpgradedUnderTheNode(t *testing.T) {
-	err := wrap("create", errors.New("Error response from daemon: client version 1.41 is too old. Minimum supported"))
-	if !strings.Contains(err.Error(), "restart the node") {
-		t.Error(err)
+	var upgraded atomic.Bool
+	started := make(chan string, 1)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Api-Version", map[bool]string{false: "1.41", true: "1.55"}[upgraded.Load()])
+		switch path.Base(r.URL.Path) {
+		case "events":
+			if upgraded.Swap(true) {
+				_ = http.NewResponseController(w).Flush()
+				<-r.Context().Done()
+			}
+		case "start":
+			started <- r.URL.Path
+		case "_ping":
+		default:
+			fmt.Fprint(w, `{"Id":"x"}`)
+		}
+	}))
+	defer server.Close()
+	t.Setenv(client.EnvOverrideAPIVersion, "")
+	api, err := client.NewClientWithOpts(client.WithHost("tcp://"+server.Listener.Addr().String()),
+		client.WithAPIVersionNegotiation())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer api.Close()
+	e := &Executor{api: api, log: slog.New(slog.DiscardHandler), cfg: Config{Answered: func(error) {}}}
+	ctx, cancel := context.WithCancel(t.Context())
+	var run sync.WaitGroup
+	defer run.Wait()
+	defer cancel()
+	api.NegotiateAPIVersion(ctx)
+	run.Go(func() { _ = e.Run(ctx) })
+	spec := &swarm.ContainerSpec{Healthcheck: &container.HealthConfig{StartInterval: time.Second}}
+	c, deadline := &controller{e: e}, time.Now().Add(time.Minute)
+	for c.checkVersion(spec) != nil {
+		if time.Now().After(deadline) {
+			t.Fatal(c.checkVersion(spec))
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+	err = runProcess(ctx, e, "c", container.ExecOptions{}, false)
+	if len(started) == 0 || <-started != "/v1.51/exec/x/start" {
+		t.Errorf("the process was not started in API 1.51: %v", err)
 	}
 }
 
