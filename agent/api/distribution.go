@@ -23,12 +23,10 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-const (
-	// registryShortTimeout limits how long a registry may take if the swarm knows the image itself, registryTimeout if
-	// not.
-	registryShortTimeout = 10 * time.Second
-	registryTimeout      = time.Minute
-)
+// registryTimeout limits how long a registry may take, and registryShortTimeout if the swarm knows the image itself.
+const registryTimeout = time.Minute
+
+var registryShortTimeout = 10 * time.Second // tests change it
 
 // inspectDistribution returns the digest by which all nodes get an image. Clients request it before they create or
 // update a service, and put it into the spec. The engine asks the registry. If the registry does not know the image, or
@@ -67,7 +65,9 @@ func (s *Server) resolveImage(ctx context.Context, version, name, auth string) (
 	defer cancel()
 	m, _ := s.cfg.Member()
 	theirs := make(chan registryAnswer, 1)
-	s.active.Go(func() { theirs <- s.askRegistry(ctx, m.AskRegistry, version, name, auth) })
+	asking, stop := context.WithCancel(ctx)
+	defer stop()
+	s.active.Go(func() { theirs <- s.askRegistry(asking, m.AskRegistry, version, name, auth) })
 	var ours registry.DistributionInspect
 	var impatient <-chan time.Time
 	cluster, manager := s.cfg.Node.Cluster()
@@ -76,10 +76,14 @@ func (s *Server) resolveImage(ctx context.Context, version, name, auth string) (
 			ours, impatient = found, time.After(registryShortTimeout)
 		}
 	}
-	a := registryAnswer{err: fmt.Errorf("the registry has not answered for %v", registryShortTimeout)}
+	var a registryAnswer
 	select {
 	case a = <-theirs:
 	case <-impatient:
+		stop() // the engine may have reported a rate limit, and only the direct request hangs
+		if a = <-theirs; a.err != nil && !a.withheld {
+			a.err = fmt.Errorf("the registry has not answered for %v", registryShortTimeout)
+		}
 	}
 	switch {
 	case a.err == nil, impatient == nil && !a.withheld:

@@ -147,6 +147,8 @@ func TestTagWithoutAnswer(t *testing.T) {
 			engine: 401, direct: cerrdefs.ErrPermissionDenied, ours: old, want: ourDigest,
 		},
 		"Docker, behind its own proxy": {engine: 429, direct: io.EOF, ours: old},
+		"Docker, behind a firewall":    {engine: 429, direct: errHangs, ours: old},
+		"Podman, behind a firewall":    {engine: 404, direct: errHangs, ours: old, want: ourDigest},
 		"Podman":                       {engine: 404, direct: errAnswers, ours: old, want: newest},
 		"air gap":                      {engine: 500, ours: old, want: ourDigest},
 		"air gap, a newer image": {
@@ -162,7 +164,11 @@ func TestTagWithoutAnswer(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			tag := cmp.Or(tt.image, "reg.example/app:latest")
+			tag, words := cmp.Or(tt.image, "reg.example/app:latest"), "its own words"
+			if was := registryShortTimeout; tt.direct == errHangs {
+				t.Cleanup(func() { registryShortTimeout = was })
+				registryShortTimeout, words = time.Second, "has not answered"
+			}
 			m := Member{DescribeImage: func(_ context.Context, name string) (d registry.DistributionInspect, _ error) {
 				found := map[string]*ocispec.Descriptor{tag: tt.ours, tag + "@" + theirDigest: tt.theirs}[name]
 				if found == nil {
@@ -173,7 +179,10 @@ func TestTagWithoutAnswer(t *testing.T) {
 				return d, nil
 			}}
 			if tt.direct != nil {
-				m.AskRegistry = func(context.Context, string, string) (d registry.DistributionInspect, _ error) {
+				m.AskRegistry = func(ctx context.Context, _, _ string) (d registry.DistributionInspect, _ error) {
+					if tt.direct == errHangs {
+						<-ctx.Done()
+					}
 					if d.Descriptor.Digest = newest; tt.direct == errAnswers {
 						return d, nil
 					}
@@ -207,15 +216,15 @@ func TestTagWithoutAnswer(t *testing.T) {
 			if tt.want == refused {
 				wantError(t, err, cerrdefs.IsConflict, "its own words")
 			} else if d.Descriptor.Digest.String() != tt.want ||
-				strings.Contains(why, "its own words") == (tt.want == newest) {
+				strings.Contains(why, words) == (tt.want == newest) {
 				t.Errorf("%+v, %v", d.Descriptor, err)
 			}
 		})
 	}
 }
 
-// errAnswers stands for a registry that answers.
-var errAnswers = errors.New("no error")
+// errAnswers stands for a registry that answers, and errHangs for one whose packets are dropped.
+var errAnswers, errHangs = errors.New("no error"), errors.New("no answer")
 
 // Credentials stay with the service until an update replaces them, are restored by a rollback, and are never in a
 // response.

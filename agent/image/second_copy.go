@@ -114,7 +114,8 @@ func (s *SecondCopies) ensure(ctx context.Context, name string, peers []Peer, no
 			found = Image{ID: DigestOf(name), Local: true} // workers may have it by this ID
 		}
 	}
-	unsafe := found.Local || s.NeedsLogin != nil && s.NeedsLogin(name)
+	private := s.NeedsLogin != nil && s.NeedsLogin(name)
+	unsafe := found.Local || private
 	if found.ID == "" || !unsafe && !s.HidesOrigin(ctx) {
 		return true
 	}
@@ -122,6 +123,10 @@ func (s *SecondCopies) ensure(ctx context.Context, name string, peers []Peer, no
 		if len(holders) < 2 {
 			holders = append(holders, x.holderIDs(ctx, group, found.ID)...)
 		}
+	}
+	if len(holders) == 0 && private {
+		s.setLone(name, nil)
+		return false // the leader is still pulling it
 	}
 	if len(holders) != 1 || !unsafe && s.Pullable(ctx, name) {
 		return true

@@ -18,7 +18,7 @@ func TestSecondCopies(t *testing.T) {
 	for name, tt := range map[string]struct {
 		on                      int
 		pulled, hides, pullable bool
-		private                 bool
+		private, late           bool
 		full                    []int // nodes that cannot load
 		want                    string
 	}{
@@ -29,16 +29,13 @@ func TestSecondCopies(t *testing.T) {
 		"all are full":                        {on: 0, full: []int{1, 2, 3}, want: "[0]"},
 		"from a registry":                     {pulled: true, want: "[0]"},
 		"from a registry, with a login":       {pulled: true, private: true, pullable: true, want: "[0 1]"},
+		"with a login, after a long pull":     {pulled: true, private: true, late: true, want: "[0 1]"},
 		"of unknown origin":                   {pulled: true, hides: true, want: "[0 1]"},
 		"of unknown origin, a registry knows": {pulled: true, hides: true, pullable: true, want: "[0]"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, n := newWorld(t, 2, 2)
-			n[tt.on].engine.add(id, data, "shop:1")
 			names := []string{"shop:1@" + id, "unknown:1"}
-			if tt.pulled {
-				n[tt.on].engine.digests[id] = []string{"shop@" + id}
-			}
 			for _, i := range tt.full {
 				n[i].engine.load = errors.New("no space left")
 			}
@@ -48,7 +45,12 @@ func TestSecondCopies(t *testing.T) {
 				Pullable:    func(context.Context, string) bool { return tt.pullable },
 				NeedsLogin:  func(string) bool { return tt.private },
 			}
-			s.Check(t.Context(), names, time.Now())
+			if s.Check(t.Context(), names, time.Now()); tt.late {
+				s.Check(t.Context(), names, time.Now())
+			}
+			if n[tt.on].engine.add(id, data, "shop:1"); tt.pulled {
+				n[tt.on].engine.digests[id] = []string{"shop@" + id}
+			}
 			s.Check(t.Context(), names, time.Now())
 			var holders []int
 			for i := range n {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/swarm"
@@ -73,6 +74,9 @@ func (b *Backend) UpdateService(
 	return &out, nil
 }
 
+// unpinTimeout is enough for a busy registry to say so. A silent one must not use up the timeouts of clients.
+const unpinTimeout = 15 * time.Second
+
 // checkUnpinned refuses to take the digest off a service's image while the registry withholds its answer. Docker's
 // clients send the bare tag then, and each node would run whatever it has under that name.
 func (b *Backend) checkUnpinned(id, auth string, spec *swarm.ServiceSpec, opts swarm.ServiceUpdateOptions) error {
@@ -89,7 +93,9 @@ func (b *Backend) checkUnpinned(id, auth string, spec *swarm.ServiceSpec, opts s
 	if was == nil || is == nil || !strings.HasPrefix(was.Image, is.Image+"@") {
 		return nil
 	}
-	_, err = b.ResolveImage(context.Background(), "", is.Image, cmp.Or(auth, authFrom(old, opts)))
+	ctx, cancel := context.WithTimeout(context.Background(), unpinTimeout)
+	defer cancel()
+	_, err = b.ResolveImage(ctx, "", is.Image, cmp.Or(auth, authFrom(old, opts)))
 	if cerrdefs.IsConflict(err) {
 		return apierr.Conflict("%v; try again later, or name the image with its digest", err)
 	}

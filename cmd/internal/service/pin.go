@@ -29,7 +29,7 @@ func pinImage(ctx context.Context, p *command.Program, node *client.Client, t *s
 	_, pinned := named.(reference.Digested)
 	found, err := node.DistributionInspect(ctx, name, auth)
 	switch {
-	case errdefs.IsConflict(err) && !pinned:
+	case errdefs.IsConflict(err) && !pinned && !IsOfficial(name):
 		return fmt.Errorf("%w\nNothing was changed. Try again later, or after `meshswarm login` if the login is "+
 			"refused; or name the image with its digest", err)
 	case err != nil:
@@ -45,6 +45,12 @@ func pinImage(ctx context.Context, p *command.Program, node *client.Client, t *s
 		t.Placement.Platforms = Platforms(found.Platforms)
 	}
 	return nil
+}
+
+// IsOfficial reports whether an image is one of Docker's own, which the job that deploys cannot have pushed.
+func IsOfficial(name string) bool {
+	named, err := reference.ParseNormalizedNamed(name)
+	return err == nil && !strings.Contains(reference.FamiliarName(named), "/")
 }
 
 // NoteUnchecked says so if a manager's image was taken in place of a registry's.
