@@ -98,6 +98,33 @@ func TestRestoreRunsNoHook(t *testing.T) {
 	}
 }
 
+// TestRenewLogin: a job gets a login without running again, and no other registry gets that login.
+func TestRenewLogin(t *testing.T) {
+	fc, c := startManager(t)
+	for previous, want := range map[string]string{"reg.example/app:0": authHeader("new"), "other.example/app:0": ""} {
+		job := spec(previous[:3])
+		job.Mode = swarm.ServiceMode{ReplicatedJob: &swarm.ReplicatedJob{}}
+		job.TaskTemplate.ContainerSpec.Image = previous
+		s := inspect(t, c, create(t, c, job))
+		s.Spec.TaskTemplate.ContainerSpec.Image = "reg.example/app:1"
+		if _, err := c.ServiceUpdate(t.Context(), s.ID, s.Version, s.Spec, swarm.ServiceUpdateOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		before, api := inspect(t, c, s.ID), ownapi.New(c)
+		for _, auth := range []string{authHeader("new"), ""} {
+			if err := api.RenewLogin(t.Context(), s.ID, "reg.example/app:1", auth); err != nil {
+				t.Fatal(err)
+			}
+		}
+		wantText(t, api.RenewLogin(t.Context(), s.ID, "app:1", authHeader("hub")), "does not run docker.io/library/app")
+		got := fc.store.View().Service(s.ID)
+		if got.RegistryAuth != authHeader("new") || got.PreviousRegistryAuth != want ||
+			!state.SameJSON(before, inspect(t, c, s.ID)) {
+			t.Errorf("after %s: %+v", previous, got)
+		}
+	}
+}
+
 func TestOneOffCommand(t *testing.T) {
 	fc, c := startManager(t)
 	ctx, api, id := t.Context(), ownapi.New(c), create(t, c, spec("web"))

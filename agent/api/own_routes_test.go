@@ -124,6 +124,7 @@ func TestOwnClientRequests(t *testing.T) {
 		`POST /stacks/s/deploy {"Services":null}`: func() { c.CreateDeploy(ctx, "s", ownapi.DeploySpec{}) },
 		`POST /stacks/s/outcome {"Number":0}`:     func() { c.EndDeploy(ctx, "s", ownapi.DeployEnd{}) },
 		"POST /services/web/command {}":           func() { c.CreateOneOff(ctx, "web", ownapi.OneOffSpec{}) },
+		"POST /services/web/login?image=i":        func() { c.RenewLogin(ctx, "web", "i", "") },
 		"POST /commands/t/start":                  func() { c.StartOneOff(ctx, "t") },
 		"POST /commands/t/stop":                   func() { c.StopOneOff(ctx, "t") },
 

@@ -104,7 +104,7 @@ POST /meshswarm/services/web/command  POST /meshswarm/commands/t/start  POST /me
 DELETE /meshswarm/stacks/shop/history  POST /meshswarm/stacks/shop/deploy  POST /meshswarm/stacks/shop/outcome
 POST /meshswarm/services/web/restore  PUT /meshswarm/tasks/t/engine/containers/task/archive
 GET /meshswarm/tasks/t/engine/containers/task/archive  POST /meshswarm/tasks/t/engine/containers/task/attach
-POST /meshswarm/ingress/move  POST /meshswarm/sites/shop.test/retry
+POST /meshswarm/services/web/login  POST /meshswarm/ingress/move  POST /meshswarm/sites/shop.test/retry
 GET /meshswarm/nodes/self/log  GET /meshswarm/nodes/self/audit  POST /meshswarm/nodes/self/upgrade
 GET /meshswarm/nodes/self/doctor
 GET /meshswarm/nodes/self/program  PUT /meshswarm/nodes/self/program  DELETE /meshswarm/nodes/self/program

@@ -3,20 +3,14 @@ package engines
 import (
 	"crypto/rand"
 	"fmt"
-	"io"
-	"log"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/google/go-containerregistry/pkg/registry"
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
@@ -155,23 +149,8 @@ secrets: {token: {environment: TOKEN}}`}
 }
 
 func testPushAndPrivateBase(t *testing.T, n buildNode) {
-	open := registry.New(registry.Logger(log.New(io.Discard, "", 0)))
-	var trouble atomic.Int64 // the status of all answers
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if status := trouble.Load(); status != 0 {
-			w.Header().Set("Retry-After", "3600")
-			http.Error(w, "come back tomorrow", int(status))
-			return
-		}
-		if user, password, _ := r.BasicAuth(); user != "anna" || password != "sesame" {
-			w.Header().Set("WWW-Authenticate", `Basic realm="test"`)
-			w.WriteHeader(http.StatusUnauthorized)
-			return
-		}
-		open.ServeHTTP(w, r)
-	}))
-	defer server.Close()
-	n.env = append(slices.Clip(n.env), "R="+server.Listener.Addr().String(), "DOCKER_CONFIG="+t.TempDir())
+	r := newPrivateRegistry(t)
+	n.env = append(slices.Clip(n.env), r.env...)
 	files := map[string]string{"Dockerfile": "FROM scratch\nCOPY text /", "text": rand.Text()}
 	n.refuses(t, files, "m build -q -t $R/base:1 . && m image push $R/base:1", "push access denied")
 	out := n.must(t, files, `echo $TOKEN | m login --username anna --password-stdin $R
@@ -190,7 +169,7 @@ func testPushAndPrivateBase(t *testing.T, n buildNode) {
 			m image inspect $(m service inspect private_a | grep -om1 "$R/base:1@sha256:[0-9a-f]*") && exit; sleep .2
 		done; false`)
 	for _, status := range []int64{http.StatusTooManyRequests, http.StatusBadGateway, http.StatusForbidden} {
-		trouble.Store(status)
+		r.trouble.Store(status)
 		n.refuses(t, files, deploy, "come back tomorrow")
 		n.refuses(t, files, "m service update -d --with-registry-auth --image $R/base:2 private_b", "may be an old one")
 	}

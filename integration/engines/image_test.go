@@ -22,7 +22,7 @@ func TestImageCopies(t *testing.T) {
 	l.Nodes = 2
 	l.Control(t, "up", "--nodes", "2", "--docker-host", second.host())
 
-	checkSecondCopy := keepSecondCopy(t, l)
+	checkSecondCopy, checkLogin := keepSecondCopy(t, l), deployWithLogin(t, l, first)
 	out := l.Docker(t, 1, "service", "create", "--name", "probe", "--mode", "global", "--update-monitor", "1ms",
 		"--health-interval", "1s", images.Probe)
 	if strings.Contains(out, "could not be accessed on a registry") {
@@ -83,5 +83,6 @@ func TestImageCopies(t *testing.T) {
 	}
 
 	checkSecondCopy()
+	checkLogin()
 	testLongEngineStop(t, l, second)
 }

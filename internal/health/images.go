@@ -28,12 +28,16 @@ func imageProblems(nodes []swarm.Node, stats ownapi.Stats) (found []Problem) {
 // loginProblems reports the services whose image can no longer be pulled.
 func loginProblems(services []swarm.Service, refused []ownapi.RefusedLogin) (found []Problem) {
 	for _, l := range refused {
-		if i := slices.IndexFunc(services, func(s swarm.Service) bool { return s.ID == l.ServiceID }); i >= 0 {
+		if i := slices.IndexFunc(services, func(s swarm.Service) bool {
+			// A job without a schedule only runs when it is updated, and the command below would run it again.
+			return s.ID == l.ServiceID && (!state.ModeOf(s.Spec.Mode).Job() || state.Scheduled(&s.Spec))
+		}); i >= 0 {
 			name := services[i].Spec.Name
 			found = append(found, Problem{
 				Severity: Warning, Kind: KindService, ID: l.ServiceID, Name: name, Topic: "login",
 				Text: fmt.Sprintf("can no longer pull its image, only copy it from a node that has it (%s): run "+
-					"`meshswarm login` with a token that does not expire, and send that to the swarm",
+					"`meshswarm login` with a token that does not expire, and deploy or update it with "+
+					"--with-registry-auth",
 					cmp.Or(l.Error, "the registry refuses its login")),
 				Command: "meshswarm service update --with-registry-auth " + name,
 			})

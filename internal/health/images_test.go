@@ -34,6 +34,13 @@ func TestRefusedLogin(t *testing.T) {
 	t.Error("the login is not reported")
 }
 
+func TestLoginOfJobIsNotReported(t *testing.T) {
+	job := swarm.Service{ID: "s", Spec: swarm.ServiceSpec{Mode: swarm.ServiceMode{GlobalJob: &swarm.GlobalJob{}}}}
+	if found := loginProblems([]swarm.Service{job}, []ownapi.RefusedLogin{{ServiceID: "s"}}); len(found) > 0 {
+		t.Errorf("the remedy would run the job again: %+v", found)
+	}
+}
+
 func TestRollbackIsAdvisedOnlyIfPossible(t *testing.T) {
 	tasks := []*swarm.Task{{ID: "t1", Status: swarm.TaskStatus{Err: "no table"}}}
 	for _, previous := range []*swarm.ServiceSpec{nil, {}} {

@@ -3,6 +3,7 @@ package ownapi
 import (
 	"context"
 	"net/http"
+	"net/url"
 	"time"
 
 	"github.com/docker/docker/api/types/registry"
@@ -16,6 +17,7 @@ const (
 	PathDeploy         = "/meshswarm/stacks/{name}/deploy"
 	PathEndDeploy      = "/meshswarm/stacks/{name}/outcome"
 	PathRestoreService = "/meshswarm/services/{id}/restore"
+	PathServiceLogin   = "/meshswarm/services/{id}/login"
 
 	PathCreateOneOff = "/meshswarm/services/{id}/command"
 	PathStartOneOff  = "/meshswarm/commands/{id}/start"
@@ -71,6 +73,22 @@ func (c Client) RemoveDeploys(ctx context.Context, stack string) error {
 // RestoreService makes the change that creates or updates a service, without running the service's hooks. auth is as
 // in Docker's API, and may be empty. It returns the warnings.
 func (c Client) RestoreService(ctx context.Context, name string, change Change, auth string) ([]string, error) {
+	answer, err := call[struct{ Warnings []string }](ctx, c.withLogin(auth), http.MethodPost,
+		Path(PathRestoreService, name), change)
+	return answer.Warnings, err
+}
+
+// ParamImage is the image for which PathServiceLogin gets a login.
+const ParamImage = "image"
+
+// RenewLogin stores a login for a service's image. Unlike an update, it runs no job and resumes nothing.
+func (c Client) RenewLogin(ctx context.Context, service, image, auth string) error {
+	return c.withLogin(auth).command(ctx, http.MethodPost,
+		Path(PathServiceLogin, service)+"?"+url.Values{ParamImage: {image}}.Encode())
+}
+
+// withLogin returns a client whose requests have a login for a registry.
+func (c Client) withLogin(auth string) Client {
 	send := c.Send
 	if send == nil {
 		send = c.sendOnce
@@ -79,8 +97,7 @@ func (c Client) RestoreService(ctx context.Context, name string, change Change, 
 		r.Header.Set(registry.AuthHeader, auth)
 		return send(r)
 	}
-	answer, err := call[struct{ Warnings []string }](ctx, c, http.MethodPost, Path(PathRestoreService, name), change)
-	return answer.Warnings, err
+	return c
 }
 
 // OneOffSpec is a command that runs once, like a hook of its service.

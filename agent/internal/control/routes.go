@@ -58,6 +58,7 @@ func (b *Backend) Routes() []router.Route {
 	add(http.MethodPost, ownapi.PathDeploy, http.StatusCreated, request.createDeploy)
 	add(http.MethodPost, ownapi.PathEndDeploy, http.StatusNoContent, request.endDeploy)
 	add(http.MethodPost, ownapi.PathRestoreService, http.StatusOK, request.restoreService)
+	add(http.MethodPost, ownapi.PathServiceLogin, http.StatusNoContent, request.renewLogin)
 	add(http.MethodPost, ownapi.PathMoveIngress, http.StatusOK, request.moveIngress)
 	add(http.MethodGet, ownapi.PathVolumes, http.StatusOK, request.listSwarmVolumes)
 	add(http.MethodPost, ownapi.PathCreateVolume, http.StatusCreated, request.createSwarmVolume)

@@ -135,6 +135,9 @@ func (plan *stackPlan) carryOut(ctx context.Context) error {
 		wait, cancel = context.WithTimeoutCause(ctx, limit, &waitTimeoutError{limit})
 		defer cancel()
 	}
+	if err := plan.renewLogins(ctx); err != nil {
+		return err
+	}
 	plan.record(ctx)
 	err := plan.apply(ctx, wait)
 	if plan.recordEnd(ctx, ownapi.DeployEnd{Applied: err == nil}, err); err == nil && (plan.o.wait || !plan.o.Detach) {

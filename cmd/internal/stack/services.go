@@ -3,6 +3,7 @@ package stack
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"sort"
 	"strings"
 
@@ -200,7 +201,7 @@ func (plan *stackPlan) askRegistry(ctx context.Context, image string) (*registry
 		return nil, err
 	}
 	found, err := plan.node.DistributionInspect(ctx, image, auth)
-	if errdefs.IsConflict(err) && !isOfficial(image) {
+	if errdefs.IsConflict(err) && !service.IsOfficial(image) {
 		return nil, fmt.Errorf("%w\nNothing was deployed. Try again later, or after `meshswarm login` if the login is "+
 			"refused; `--resolve-image changed` keeps the images that run", err)
 	}
@@ -214,18 +215,34 @@ func (plan *stackPlan) askRegistry(ctx context.Context, image string) (*registry
 	return &found, nil
 }
 
-// isOfficial reports whether an image is one of Docker's own, which the job that deploys cannot have pushed.
-func isOfficial(name string) bool {
-	named, err := reference.ParseNormalizedNamed(name)
-	return err == nil && !strings.Contains(reference.FamiliarName(named), "/")
-}
-
 // auth has the credentials for an image's registry, if the user wants to send them.
 func (plan *stackPlan) auth(ref string) (string, error) {
 	if !plan.o.auth {
 		return "", nil
 	}
 	return image.RegistryAuth(ref)
+}
+
+// renewLogins sends the user's logins for the services that stay as they are, as Docker does: theirs may have expired.
+func (plan *stackPlan) renewLogins(ctx context.Context) error {
+	for _, step := range plan.steps {
+		have, there := plan.have.services[step.name]
+		if !plan.o.auth || step.kind != "service" || step.do != doKeep || !there {
+			continue
+		}
+		name := have.Spec.TaskTemplate.ContainerSpec.Image
+		auth, err := plan.auth(name)
+		if err == nil {
+			err = ownapi.New(plan.node).RenewLogin(ctx, have.ID, name, auth)
+		}
+		if ownapi.StatusOf(err) == http.StatusNotFound {
+			fmt.Fprintf(plan.p.Err, "note: service %s keeps its login, as a manager is older than 0.4: renew it with "+
+				"`meshswarm service update --with-registry-auth %[1]s`\n", step.name)
+		} else if err != nil {
+			return fmt.Errorf("renew the login of service %s: %w", step.name, err)
+		}
+	}
+	return nil
 }
 
 // sendService creates a service, or updates the one with an ID.
