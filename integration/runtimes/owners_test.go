@@ -20,6 +20,7 @@ var ownerProbes = []probe{
 	{name: "sshd and git", want: "pushed", run: run("-e USER=git -v VOLUME:/data {daemons} gitea")},
 	{name: "sshd and git with root's files", want: "pushed", run: run("--label meshswarm.owner=0 {daemons} gitea")},
 	{name: "sftp", want: "uploaded", run: run("-e PUID=1000 {daemons} sftp")},
+	{name: "the task after a crash", want: "files-of-0; files-of-0", run: crashOnce},
 	{name: "sudo", want: "0; 33", run: run("--user git --hostname localhost {daemons} sudo")},
 	{name: "logrotate", want: "rotated", run: run("-v VOLUME:/var/www/html {daemons} logrotate")},
 	{name: "setfacl", want: "640", run: run("-v VOLUME:/data {daemons} setfacl")},
@@ -46,6 +47,27 @@ func nextMinute(line string) func(*testing.T, node) string {
 		t.Parallel()
 		return n.begin(t, "logs --follow "+c.container).result()
 	}
+}
+
+// crashOnce kills a service's task when that has written a line, and returns the lines of it and its successor.
+func crashOnce(t *testing.T, n node) string {
+	name := newName()
+	n.Do(t, "service", "create", "--detach", "--stop-grace-period", "0s", "--restart-delay", "1ms", "--name", name,
+		named("daemons"), "crash")
+	t.Cleanup(func() { n.Do(t, "service", "rm", name) })
+	lines := func(count int) (all []string) {
+		lab.Eventually(t, patience, "a login", func() error {
+			out, err := n.Run("-H", n.Host, "service", "logs", "--raw", name)
+			if all = strings.Fields(out); err != nil || len(all) < count {
+				return fmt.Errorf("output %q: %w", out, lab.ErrOr(err))
+			}
+			return nil
+		})
+		return all
+	}
+	lines(1)
+	n.docker(t, "kill", n.docker(t, "ps", "--quiet", "--filter", "label=com.docker.swarm.service.name="+name))
+	return strings.Join(lines(2), "; ")
 }
 
 // followWarning does what `status` says about a running task, and returns the output of the next one.

@@ -1,6 +1,7 @@
 #!/bin/sh
 # The cases of TestSeveralOwners. Each begins as its kind of image does. BusyBox's shell prefers its own programs, so
 # those of Debian have their paths.
+# shellcheck disable=SC2016 # other shells expand these
 set -e
 await() { for _ in $(seq 500); do "$@" >/dev/null 2>&1 && return; sleep 0.3; done; echo "never: $*"; exit 1; }
 show() { for file; do await test -s "$file"; cat "$file"; done; }
@@ -77,6 +78,11 @@ sftp) # only root may own the directory to which a user is confined
   echo uploaded >/tmp/file
   await as git 'echo put /tmp/file upload | sftp -b - 127.0.0.1'
   cat /data/upload/file
+  ;;
+crash) # sshd is the first process, and each login gives up root
+  serve_ssh git
+  { await as git ssh 127.0.0.1 true && as git ssh 127.0.0.1 stat -c files-of-%u /run/sshd; } &
+  exec /usr/sbin/sshd -D
   ;;
 sudo) sudo -n id -u 2>&1 && sudo -n -u www-data id -u 2>&1 ;;
 logrotate)
