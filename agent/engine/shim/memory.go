@@ -155,6 +155,16 @@ func footprints(pids []int, read func(pid int) (anonymous, shared int64, err err
 	return all
 }
 
+// certain returns footprints whose sum is not too high. A process' share grows when others end, so one pass over
+// processes that are ending counts the same pages several times. Of two passes, the lower figure of each does not.
+func certain(pids []int, read func(pid int) (anonymous, shared int64, err error)) []footprint {
+	all := footprints(pids, read)
+	for i, again := range footprints(pids, read) {
+		all[i].anonymous, all[i].shared = min(all[i].anonymous, again.anonymous), min(all[i].shared, again.shared)
+	}
+	return all
+}
+
 // total returns the memory of some processes, and of files in memory with this size.
 func total(all []footprint, files int64) int64 {
 	var own, mapped int64
@@ -246,8 +256,8 @@ func (s *shim) guardMemory(done <-chan struct{}) {
 		case !u.native:
 			s.kill(outOfMemory(""))
 			return
-		default: // a second reading, because shares shift while processes end
-			next := victims(footprints(Processes(s.pid), proportional), u.files(), limit)
+		default:
+			next := victims(certain(Processes(s.pid), proportional), u.files(), limit)
 			if slices.Contains(next, s.pid) {
 				s.kill(outOfMemory(""))
 				return

@@ -117,3 +117,28 @@ func TestVictims(t *testing.T) {
 		}
 	}
 }
+
+// Twelve processes share their memory. Each ends as soon as it has been read, except the first.
+func TestNoVictimAmongEndingProcesses(t *testing.T) {
+	const size = 1200
+	var pids []int
+	alive := map[int]bool{}
+	for pid := range 12 {
+		pids, alive[pid] = append(pids, pid), true
+	}
+	read := func(pid int) (anonymous, shared int64, err error) {
+		if alive[pid] {
+			anonymous = size / int64(len(alive))
+		}
+		if pid != 0 {
+			delete(alive, pid)
+		}
+		return anonymous, 0, nil
+	}
+	if got := victims(certain(pids, read), 0, size); len(got) > 0 {
+		t.Errorf("the victims are %v", got)
+	}
+	if got := victims(certain(pids, read), 0, size-1); len(got) != 1 || got[0] != 0 {
+		t.Errorf("above the limit, the victims are %v", got)
+	}
+}
