@@ -105,6 +105,7 @@ func (e *Engine) writeBundle(c *ctr, s *shim.Spec) error {
 	if runtime == nil {
 		err = e.configureGVisor(c, files, s, o)
 	} else {
+		e.allowSudo(files, o.Process)
 		err = e.configureNative(c, runtime, s, o)
 	}
 	if err != nil {

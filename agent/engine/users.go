@@ -166,3 +166,16 @@ func (e *Engine) recordOwner(root *os.File, name string, uid, gid int) error {
 	}
 	return nil
 }
+
+// allowSudo prepares a first process for becoming a pretended root by sudo, which gives it no real capability. sshd
+// needs the one for chroot, so the process has that from its start.
+func (e *Engine) allowSudo(image fs.FS, p *specs.Process) {
+	const chroot = "CAP_SYS_CHROOT"
+	c := p.Capabilities
+	if !e.ids.Single() || p.User.UID == 0 || p.NoNewPrivileges || !slices.Contains(c.Bounding, chroot) {
+		return
+	}
+	if _, err := fs.Stat(image, "usr/bin/sudo"); err == nil {
+		c.Effective, c.Permitted = []string{chroot}, []string{chroot}
+	}
+}

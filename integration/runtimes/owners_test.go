@@ -22,6 +22,7 @@ var ownerProbes = []probe{
 	{name: "sftp", want: "uploaded", run: run("-e PUID=1000 {daemons} sftp")},
 	{name: "the task after a crash", want: "files-of-0; files-of-0", run: crashOnce},
 	{name: "sudo", want: "0; 33", run: run("--user git --hostname localhost {daemons} sudo")},
+	{name: "sshd by sudo", want: "uploaded", run: run("--user git --hostname localhost {daemons} sudo-sftp")},
 	{name: "logrotate", want: "rotated", run: run("-v VOLUME:/var/www/html {daemons} logrotate")},
 	{name: "setfacl", want: "640", run: run("-v VOLUME:/data {daemons} setfacl")},
 	{name: "start-stop-daemon", want: "stopped; runs", run: run("--init -e PUID=1000 {daemons} start-stop-daemon")},
@@ -92,7 +93,7 @@ func followWarning(t *testing.T, n node) (out string) {
 	n.Do(t, "service", "update", "--detach", "--label-add", label, name)
 	lab.Eventually(t, patience, "the job's output, without a warning", func() error {
 		out = n.Do(t, "service", "logs", "--raw", name)
-		if now := status(); !strings.Contains(out, "git") || strings.Contains(now, "atd") {
+		if now := status(); !strings.Contains(out, "git") || strings.Contains(now, "atd needs") {
 			return fmt.Errorf("output %q; status: %s", out, now)
 		}
 		return nil

@@ -85,6 +85,7 @@ crash) # sshd is the first process, and each login gives up root
   exec /usr/sbin/sshd -D
   ;;
 sudo) sudo -n id -u 2>&1 && sudo -n -u www-data id -u 2>&1 ;;
+sudo-sftp) sudo -n /app sftp ;;
 logrotate)
   echo rotated >/var/www/html/log
   printf '/var/www/html/log {\n rotate 1\n create 0640 www-data www-data\n}\n' >/etc/logrotate.conf
