@@ -297,6 +297,7 @@ func (c *controller) Wait(ctx context.Context) error {
 	kicked, stop := c.e.watch(c.id)
 	defer stop()
 	defer c.runHealthChecks(ctx)()
+	var warning string
 	for {
 		found, err := c.inspectBoth(ctx)
 		if err != nil {
@@ -309,9 +310,10 @@ func (c *controller) Wait(ctx context.Context) error {
 			return c.ended(ctx, found.State)
 		case failsChecks(found):
 			return c.unhealthy(ctx, unhealthyError(found.State))
-		case found.State.Error != "": // other engines keep that of a start that has failed before
+		case found.State.Error != warning: // other engines keep the error of a start that has failed before
 			if info, err := c.e.engine(ctx); err == nil && info.Builtin() {
-				task.Warn(ctx, found.State.Error)
+				warning = found.State.Error
+				task.Warn(ctx, warning)
 			}
 		}
 		if err := c.attach(ctx); err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/storage"
 	"github.com/docker/docker/errdefs"
+	"github.com/docker/go-units"
 
 	"github.com/meshswarm/meshswarm/agent/ctxtime"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
@@ -81,6 +82,8 @@ type ctr struct {
 	health  *container.Health
 	// warning is what is wrong with it although it runs.
 	warning string
+	// lostProcess is when it has last survived the kill of a process for its memory limit.
+	lostProcess time.Time
 	// changed is closed and replaced after each change.
 	changed chan struct{}
 	// imageInUse releases the image.
@@ -257,6 +260,9 @@ func (e *Engine) findLocked(name string) (*ctr, error) {
 	return found, nil
 }
 
+// lossShown is how long a container's state says that it has lost a process.
+const lossShown = 10 * time.Minute
+
 // stateLocked is the container's state in Docker's form.
 func (c *ctr) stateLocked() *container.State {
 	s := &container.State{
@@ -271,6 +277,10 @@ func (c *ctr) stateLocked() *container.State {
 		s.Status = container.StatePaused
 	case c.Running:
 		s.Status, s.Pid, s.Error = container.StateRunning, c.Pid, c.warning
+		if time.Since(c.lostProcess) < lossShown {
+			s.Error = fmt.Sprintf("one of its processes was killed at the memory limit of %s: raise the limit",
+				units.BytesSize(float64(c.HostConfig.Memory)))
+		}
 	case c.Started.IsZero() && c.Exit.Finished.IsZero():
 		s.Status = container.StateCreated
 	default:

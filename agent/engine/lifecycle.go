@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"syscall"
 	"time"
@@ -111,6 +112,8 @@ func (e *Engine) followLocked(c *ctr) {
 	e.running.Go(func() error {
 		health, stop := context.WithCancel(e.base)
 		defer stop()
+		forgotten := time.AfterFunc(math.MaxInt64, func() { e.emit(c, events.ActionUpdate, nil) })
+		defer forgotten.Stop()
 		exit, err := c.shim().Watch(e.base, func(pid int) {
 			e.mu.Lock()
 			first := c.Pid == 0
@@ -127,7 +130,8 @@ func (e *Engine) followLocked(c *ctr) {
 			e.running.Go(func() error { e.watchOwners(health, c); return nil })
 		}, func() {
 			e.mu.Lock()
-			c.Exit.OOM = true
+			c.Exit.OOM, c.lostProcess = true, time.Now()
+			forgotten.Reset(lossShown)
 			e.changeLocked(c)
 			e.mu.Unlock()
 			e.emit(c, events.ActionOOM, nil)
@@ -158,7 +162,7 @@ func (e *Engine) ended(c *ctr, exit shim.Exit) {
 	if failed && e.ids.Single() {
 		c.Exit.Error = c.blameUsers()
 	}
-	c.Running, c.Paused, c.health, c.warning = false, false, nil, ""
+	c.Running, c.Paused, c.health, c.warning, c.lostProcess = false, false, nil, "", time.Time{}
 	again := !c.removed && !c.Stopped && c.Pid != 0 && wantsRestart(c.HostConfig.RestartPolicy, exit.Code, c.Restarts)
 	remove := c.HostConfig.AutoRemove && !again && !c.removed
 	e.changeLocked(c)

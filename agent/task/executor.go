@@ -52,8 +52,8 @@ type (
 	warningKey  struct{}
 )
 
-// Warn reports what is wrong with a task that goes on running. The text is the error in its status from then on. ctx is
-// that of Controller.Wait.
+// Warn reports what is wrong with a task that goes on running. The text is the error in its status from then on; ""
+// ends the warning. ctx comes from Controller.Wait.
 func Warn(ctx context.Context, text string) {
 	if warn, ok := ctx.Value(warningKey{}).(func(string)); ok {
 		warn(text)

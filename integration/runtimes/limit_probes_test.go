@@ -20,6 +20,19 @@ func loseChild(t *testing.T, n node) string {
 	return c.result() + "; OOMKilled " + n.docker(t, "inspect", "--format", "{{.State.OOMKilled}}", c.container)
 }
 
+// loseChildOfTask does the same in a service, which goes on running with a warning.
+func loseChildOfTask(t *testing.T, n node) string {
+	got := n.task(t, "--limit-memory 120m {probe} greedy:320")
+	lab.Eventually(t, patience, "the warning", func() error {
+		out, _ := n.Run("-H", n.Host, "status") // it fails if there is a problem
+		if !strings.Contains(strings.Join(strings.Fields(out), " "), "killed at the memory limit of 120MiB") {
+			return fmt.Errorf("status: %s", out)
+		}
+		return nil
+	})
+	return got
+}
+
 // lockMemory asks for memlock=-1, as Elasticsearch's Compose files do. A lower limit must come with a warning.
 func lockMemory(t *testing.T, n node) string {
 	c := n.start(t, "--ulimit memlock=-1 {probe} limit:memlock")

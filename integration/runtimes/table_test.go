@@ -159,6 +159,7 @@ var limitProbes = []probe{
 		differs: map[kind]difference{gvisor: {
 			"exit 137; OOMKilled true", "gVisor does not say which process has the memory",
 		}}},
+	{name: "memory of a task's greedy child", want: "signal: killed", run: loseChildOfTask, only: pretended},
 	// A limit without control groups is checked at intervals, so the container stays for some of them.
 	{name: "files are not memory", want: "filled; filled",
 		run: run("--memory 128m {probe} fill:/a:136 fill:/tmp/a:136 wait:3")},
