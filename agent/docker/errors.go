@@ -57,3 +57,15 @@ func loginHint(err error, auth string) error {
 	return fmt.Errorf("%w (the service has no login: for a private image, deploy or update it with "+
 		"--with-registry-auth)", err)
 }
+
+// busyPull matches what engines say when a registry is at its rate limit or out of order.
+var busyPull = regexp.MustCompile(`(?i)too ?many ?requests|status( code)?:? (429|5\d\d)\b|\bunavailable: |` +
+	`service unavailable|bad gateway|gateway time-?out`)
+
+// pullRemedy says what to do about an image that no node has and whose pull has failed.
+func pullRemedy(err error) string {
+	if busyPull.MatchString(err.Error()) {
+		return "the registry is busy, so wait and deploy again"
+	}
+	return "build or load it on a manager, or push it to a registry"
+}

@@ -167,8 +167,7 @@ func (e *Executor) obtain(ctx context.Context, want wantedImage, report func(str
 	}
 	switch {
 	case errors.Is(copyErr, image.ErrNowhere):
-		err = fmt.Errorf("%w; and no manager has it: build or load it on a manager, or push it to a registry",
-			wrap(cannotPull(want.name), pullErr))
+		err = fmt.Errorf("%w; and no manager has it: %s", wrap(cannotPull(want.name), pullErr), pullRemedy(pullErr))
 	case found.Local: // the registry was only the last resort, so its error is not the reason
 		err = fmt.Errorf("image %s: not on this node and cannot be copied: %w", want.name, copyErr)
 	default:

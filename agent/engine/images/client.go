@@ -6,9 +6,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
+	"net/http/httptrace"
+	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/containerd/errdefs"
 	"github.com/distribution/reference"
@@ -64,13 +68,22 @@ func (s *Store) Distribution(
 // Distribution returns what a registry has under a name, and for which platforms, without pulling it. A registry at its
 // limit of pulls may only tell the digest; then the result has no platforms.
 //
-// The error is ErrResourceExhausted or ErrUnavailable if the registry is too busy, ErrUnauthenticated if it refuses the
-// login as such, and ErrPermissionDenied or ErrNotFound if it has no such image for this user.
+// The error is ErrResourceExhausted or ErrUnavailable if the registry is too busy or leaves a request unanswered,
+// ErrUnauthenticated if it refuses the login as such, and ErrPermissionDenied or ErrNotFound if it has no such image
+// for this user.
 func (c *Client) Distribution(
 	ctx context.Context, ref reference.Named, o PullOptions,
 ) (registry.DistributionInspect, error) {
 	ref = exact(ref)
-	out, err := c.describe(ctx, ref, o)
+	// A connection counts only after the TLS handshake, which is where firewalls cut it.
+	var waiting atomic.Bool
+	ctx, cancel := context.WithTimeout(ctx, describeTime)
+	defer cancel()
+	out, err := c.describe(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GetConn:              func(string) { waiting.Store(false) },
+		GotConn:              func(httptrace.GotConnInfo) { waiting.Store(true) },
+		GotFirstResponseByte: func() { waiting.Store(false) },
+	}), ref, o)
 	if unread, ok := errors.AsType[*unreadError](err); ok {
 		out.Descriptor.Digest = unread.digest
 	}
@@ -81,6 +94,10 @@ func (c *Client) Distribution(
 		return out, errdefs.ErrUnauthenticated.WithMessage(fmt.Sprintf("%s refuses the login: %v", host, err))
 	case busy(statusOf(err)) && statusOf(err) != http.StatusTooManyRequests:
 		return out, errdefs.ErrUnavailable.WithMessage(err.Error())
+	case err != nil && statusOf(err) == 0 && (waiting.Load() || errors.Is(err, io.ErrUnexpectedEOF)):
+		tries := strings.Split(err.Error(), "; ") // with TLS, and then without if the registry is insecure
+		return out, errdefs.ErrUnavailable.WithMessage(
+			host + " accepts the connection, but breaks it off or does not answer: " + tries[len(tries)-1])
 	}
 	return out, explain(err, ref)
 }

@@ -48,6 +48,8 @@ var (
 	// shortPatience: there is another source, or a deploy is waiting.
 	patience      = time.Minute
 	shortPatience = 5 * time.Second
+	// describeTime ends Distribution before the API gives up on it, so that the reason arrives.
+	describeTime = 55 * time.Second
 	// silence is how long a registry may send nothing in the middle of a blob.
 	silence = 30 * time.Second
 	// storeTime is how long a registry may take to check and store what it has been sent.
@@ -121,6 +123,9 @@ func connect(ctx context.Context, from source, scopes ...string) (*repository, e
 	login, err := transport.NewWithContext(ctx, reg, authenticator(o.Auth), tr, scopes)
 	if err != nil {
 		base.CloseIdleConnections()
+		if answer, ok := errors.AsType[*transport.Error](err); ok {
+			err = answer // without the failed try of TLS at a registry that has none
+		}
 		return nil, because(ctx, err)
 	}
 	return &repository{

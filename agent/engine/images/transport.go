@@ -1,6 +1,7 @@
 package images
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -112,6 +113,9 @@ func (t wire) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		wait, again := pauses.next(retryAfter(resp))
 		if !busy(resp.StatusCode) || once || !again {
+			if busy(resp.StatusCode) {
+				resp.Body = withoutPage(resp.Body)
+			}
 			if resp.StatusCode >= http.StatusMultipleChoices {
 				resp.Body = limit(resp.Body, maxError)
 			} else if r.Header.Get("Accept") == "" { // requests for manifests and blobs have it
@@ -124,6 +128,16 @@ func (t wire) RoundTrip(r *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 	}
+}
+
+// withoutPage empties a body that is a proxy's error page, whose markup says no more than its status.
+func withoutPage(body io.ReadCloser) io.ReadCloser {
+	text, _ := io.ReadAll(io.LimitReader(body, maxError)) // the status is the error
+	_ = body.Close()
+	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("<")) {
+		text = nil
+	}
+	return io.NopCloser(bytes.NewReader(text))
 }
 
 func limit(body io.ReadCloser, n int64) io.ReadCloser {

@@ -239,3 +239,36 @@ func TestWhyNotDescribed(t *testing.T) {
 		}
 	}
 }
+
+// TestBrokenRegistry: one that takes a request and gives no whole answer is busy, unlike one that cannot be reached.
+func TestBrokenRegistry(t *testing.T) {
+	for name, tt := range map[string]struct {
+		handle http.HandlerFunc
+		want   string
+	}{
+		"drops": {func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, "breaks it off"},
+		"hangs": {func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, "does not answer"},
+		"error page": {func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Retry-After", "3600")
+			http.Error(w, "\n<html>", http.StatusServiceUnavailable)
+		}, "503 Service Unavailable"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			server := httptest.NewServer(tt.handle)
+			defer server.Close()
+			s, ref := open(t), named(t, server.Listener.Addr().String()+"/shop:1")
+			if name == "hangs" {
+				set(t, &describeTime, 3*time.Second)
+			}
+			_, err := s.Distribution(t.Context(), ref, PullOptions{})
+			if text := errText(err); !errdefs.IsUnavailable(err) || !strings.Contains(text, tt.want) ||
+				strings.Contains(text, "<") || name != "hangs" && strings.Contains(text, "https:") {
+				t.Errorf("while it listens: %v", err)
+			}
+			server.Close()
+			if _, err := s.Distribution(t.Context(), ref, PullOptions{}); err == nil || errdefs.IsUnavailable(err) {
+				t.Errorf("without a listener: %v", err)
+			}
+		})
+	}
+}
