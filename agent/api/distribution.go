@@ -7,10 +7,12 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
+	"github.com/distribution/reference"
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/client"
@@ -67,10 +69,14 @@ func (s *Server) resolveImage(ctx context.Context, version, name, auth string) (
 	theirs := make(chan registryAnswer, 1)
 	asking, stop := context.WithCancel(ctx)
 	defer stop()
-	s.active.Go(func() { theirs <- s.askRegistry(asking, m.AskRegistry, version, name, auth) })
+	cluster, manager := s.cfg.Node.Cluster()
+	var stored []string
+	if manager && auth == "" {
+		stored = storedLogins(cluster.Store().View(), name)
+	}
+	s.active.Go(func() { theirs <- s.askWithLogins(asking, m.AskRegistry, version, name, auth, stored) })
 	var ours registry.DistributionInspect
 	var impatient <-chan time.Time
-	cluster, manager := s.cfg.Node.Cluster()
 	if manager && m.DescribeImage != nil {
 		if found, err := m.DescribeImage(ctx, name); err == nil {
 			ours, impatient = found, time.After(registryShortTimeout)
@@ -134,6 +140,44 @@ func standsIn(ctx context.Context, m Member, v state.View, tag string, d *ocispe
 		}
 	}
 	return ours.Local || !withheld
+}
+
+// storedLogins returns the logins of the services that run an image of the same repository.
+func storedLogins(v state.View, name string) (logins []string) {
+	wanted, err := reference.ParseNormalizedNamed(name)
+	if err != nil {
+		return nil
+	}
+	for _, s := range v.Services() {
+		c := s.Spec.TaskTemplate.ContainerSpec
+		if c == nil || s.PendingDelete || s.RegistryAuth == "" || slices.Contains(logins, s.RegistryAuth) {
+			continue
+		}
+		if runs, err := reference.ParseNormalizedNamed(c.Image); err == nil && runs.Name() == wanted.Name() {
+			logins = append(logins, s.RegistryAuth)
+		}
+	}
+	return logins
+}
+
+// askWithLogins asks with the client's login, if any, and then with the stored ones. They come last, so that an expired
+// one does not hold up a public image.
+func (s *Server) askWithLogins(
+	ctx context.Context, direct AskRegistry, version, name, auth string, stored []string,
+) registryAnswer {
+	a := s.askRegistry(ctx, direct, version, name, auth)
+	if a.withheld {
+		return a
+	}
+	for _, login := range stored {
+		if a.err == nil || ctx.Err() != nil {
+			break
+		}
+		if next := s.askRegistry(ctx, direct, version, name, login); next.err == nil || !a.withheld {
+			a = next
+		}
+	}
+	return a
 }
 
 // askRegistry asks through the engine, which may have a proxy or mirrors of its own, and then directly.

@@ -105,6 +105,44 @@ func TestDistribution(t *testing.T) {
 	}
 }
 
+// TestTagWithStoredLogin: a client without a login gets the answer for the login of a service of that repository.
+func TestTagWithStoredLogin(t *testing.T) {
+	const tag = "reg.example:5000/team/shop:1"
+	_, c := start(t, Config{Node: managerNode(newFakeCluster(t)), Engine: startEngine(t, registryEngine()),
+		Member: memberWith(Member{AskRegistry: func(
+			_ context.Context, _, auth string,
+		) (none registry.DistributionInspect, _ error) {
+			if auth == "" {
+				return none, cerrdefs.ErrPermissionDenied
+			}
+			return none, cerrdefs.ErrUnauthenticated
+		}}),
+	})
+	for i, tt := range []struct {
+		image, password string
+		want            func(error) bool
+	}{
+		{"other.example/team/shop:1", "right", cerrdefs.IsPermissionDenied},
+		{tag + "@" + ourDigest, "expired", cerrdefs.IsConflict},
+		{"reg.example:5000/team/shop:0", "right", func(err error) bool { return err == nil }},
+	} {
+		service := spec(fmt.Sprint("app", i))
+		service.TaskTemplate.ContainerSpec.Image = tt.image
+		_, err := c.ServiceCreate(t.Context(), service,
+			swarm.ServiceCreateOptions{EncodedRegistryAuth: authHeader(tt.password)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		d, err := c.DistributionInspect(t.Context(), tag, "")
+		if !tt.want(err) || err == nil && d.Descriptor.Digest.String() != theirDigest {
+			t.Errorf("beside %s with the password %q: %+v, %v", tt.image, tt.password, d, err)
+		}
+	}
+	if _, err := c.DistributionInspect(t.Context(), tag, authHeader("expired")); !cerrdefs.IsConflict(err) {
+		t.Errorf("the client's own login is refused: %v", err)
+	}
+}
+
 // TestTagWithoutAnswer: what a tag means when the registry does not say it. The image "ours" is a manager's, and
 // "theirs" is one that a service runs.
 func TestTagWithoutAnswer(t *testing.T) {

@@ -30,8 +30,8 @@ func pinImage(ctx context.Context, p *command.Program, node *client.Client, t *s
 	found, err := node.DistributionInspect(ctx, name, auth)
 	switch {
 	case errdefs.IsConflict(err) && !pinned && !IsOfficial(name):
-		return fmt.Errorf("%w\nNothing was changed. Try again later, or after `meshswarm login` if the login is "+
-			"refused; or name the image with its digest", err)
+		return fmt.Errorf("%w\nNothing was changed. Try again later, or with --with-registry-auth after "+
+			"`meshswarm login` if the login is refused; or name the image with its digest", err)
 	case err != nil:
 		fmt.Fprintf(p.Err, "image %s could not be accessed on a registry to record its digest, so nodes may run "+
 			"different versions of it: %v\n", name, err)

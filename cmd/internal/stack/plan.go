@@ -19,6 +19,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -59,14 +60,16 @@ type stackPlan struct {
 	// with the name in the files, the value is the version's name. ids has the versions' IDs by "secret VERSION",
 	// including those of versions that a step has just created.
 	current, ids map[string]string
-	// registry caches the registries' answers by image, nil if no registry has the image. local lists those images.
-	registry map[string]*registry.DistributionInspect
-	local    []string
+	// registry caches the registries' answers by image, nil if no registry has the image. unanswered has the reasons
+	// that the user has not been told yet, and local lists those of their images for which a service has no digest.
+	registry   map[string]*registry.DistributionInspect
+	unanswered map[string]string
+	local      []string
 }
 
 func newPlan(p *command.Program, node *client.Client, stack *compose.Stack, o *Options) *stackPlan {
 	return &stackPlan{
-		p: p, node: node, o: o, stack: stack,
+		p: p, node: node, o: o, stack: stack, unanswered: map[string]string{},
 		current: map[string]string{}, ids: map[string]string{}, registry: map[string]*registry.DistributionInspect{},
 	}
 }
@@ -91,8 +94,8 @@ func planStack(ctx context.Context, p *command.Program, node *client.Client, sta
 	plan.removeLeftovers()
 	if len(plan.local) > 0 {
 		fmt.Fprintf(p.Err, "note: no registry answers for %s, and no manager has such an image: tasks start only "+
-			"on nodes that have it, and running ones stay until then; check the name, or build or load it\n",
-			strings.Join(plan.local, ", "))
+			"on nodes that have it, and running ones stay until then; check the name, or build or load it (%s: %s)\n",
+			strings.Join(plan.local, ", "), plan.local[0], plan.unanswered[plan.local[0]])
 	}
 	return plan, nil
 }
@@ -105,7 +108,7 @@ func (plan *stackPlan) noteMissing(image string, err error) {
 		return
 	}
 	if !errdefs.IsUnauthorized(err) && !errdefs.IsPermissionDenied(err) {
-		plan.local = append(plan.local, image)
+		plan.unanswered[image] = output.OneLine(strings.TrimPrefix(err.Error(), "Error response from daemon: "))
 		return
 	}
 	remedy := "deploy with --with-registry-auth, after `meshswarm login`"
@@ -114,6 +117,19 @@ func (plan *stackPlan) noteMissing(image string, err error) {
 	}
 	fmt.Fprintf(plan.p.Err, "note: the registry wants a login for %s, or has no such image: %s; until then tasks "+
 		"start only on nodes that have it, and services keep the image that they have\n", image, remedy)
+}
+
+// noteUnanswered says what becomes of a service whose tag nobody has resolved. kept is its present image, or "".
+func (plan *stackPlan) noteUnanswered(service, image, kept string) {
+	why, untold := plan.unanswered[image]
+	switch _, digest, pinned := strings.Cut(kept, "@sha256:"); {
+	case !untold:
+	case pinned:
+		fmt.Fprintf(plan.p.Err, "note: service %s keeps its old image (%.12s), as the registry has not said which "+
+			"image %s is now: %s\n", service, digest, image, why)
+	case !slices.Contains(plan.local, image):
+		plan.local = append(plan.local, image)
+	}
 }
 
 func (plan *stackPlan) add(s planStep) { plan.steps = append(plan.steps, s) }

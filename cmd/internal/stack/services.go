@@ -78,9 +78,15 @@ func (plan *stackPlan) planService(ctx context.Context, s *compose.Service) erro
 	s.Spec.TaskTemplate.ForceUpdate = have.Spec.TaskTemplate.ForceUpdate
 	keepScale(&s.Spec.Mode, have.Spec.Mode)
 	diff := diffSpecs(have.Spec, s.Spec, plan.have.names)
-	if u := have.UpdateStatus; len(diff.fields) == 0 && u != nil && u.State == swarm.UpdateStatePaused &&
-		converge.HookFailed(u.Message) && plan.restores == nil {
-		diff.fields = []string{"its pre_start is tried again"}
+	if u := have.UpdateStatus; len(diff.fields) == 0 && u != nil && plan.restores == nil {
+		switch {
+		case u.State == swarm.UpdateStatePaused && converge.HookFailed(u.Message):
+			diff.fields = []string{"its pre_start is tried again"}
+		case u.State == swarm.UpdateStatePaused:
+			diff.fields = []string{"its paused update is resumed"}
+		case u.State == swarm.UpdateStateRollbackPaused:
+			diff.fields = []string{"its paused rollback is resumed"}
+		}
 	}
 	if len(diff.fields) == 0 {
 		step = planStep{do: doKeep, kind: "service", name: s.Spec.Name}
@@ -180,6 +186,10 @@ func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have
 				}
 				return nil
 			}
+		} else if same {
+			plan.noteUnanswered(s.Spec.Name, image, have.TaskTemplate.ContainerSpec.Image)
+		} else {
+			plan.noteUnanswered(s.Spec.Name, image, "")
 		}
 	}
 	if same {
@@ -202,8 +212,8 @@ func (plan *stackPlan) askRegistry(ctx context.Context, image string) (*registry
 	}
 	found, err := plan.node.DistributionInspect(ctx, image, auth)
 	if errdefs.IsConflict(err) && !service.IsOfficial(image) {
-		return nil, fmt.Errorf("%w\nNothing was deployed. Try again later, or after `meshswarm login` if the login is "+
-			"refused; `--resolve-image changed` keeps the images that run", err)
+		return nil, fmt.Errorf("%w\nNothing was deployed. Try again later, or with --with-registry-auth after "+
+			"`meshswarm login` if the login is refused; `--resolve-image changed` keeps the images that run", err)
 	}
 	if err != nil {
 		plan.registry[image] = nil
