@@ -15,7 +15,9 @@ func loseChild(t *testing.T, n node) string {
 	c := n.start(t, "--memory 128m {probe} greedy:320 say:lives wait:600")
 	n.begin(t, fmt.Sprintf("events --since %d --filter container=%s --format {{.Action}}", since, c.container)).
 		until(t, "oom")
-	_ = c.next() && c.next()
+	for range 2 {
+		c.next()
+	}
 	_, _ = n.Docker("", "kill", c.container) // it may have ended
 	return c.result() + "; OOMKilled " + n.docker(t, "inspect", "--format", "{{.State.OOMKilled}}", c.container)
 }
