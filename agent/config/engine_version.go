@@ -11,7 +11,7 @@ import (
 )
 
 // renegotiator keeps a client working when its engine is replaced by one that refuses the negotiated API version, as
-// Docker 29 does with that of 20.10. Docker's client negotiates only once, and cannot be changed while it is in use.
+// Docker 29 may after 20.10. Docker's client negotiates only once, and cannot be changed while it is in use.
 type renegotiator struct {
 	next    http.RoundTripper
 	version atomic.Pointer[string] // nil until the engine has refused the client's own

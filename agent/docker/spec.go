@@ -224,7 +224,7 @@ func (c *controller) resources(s *swarm.ContainerSpec) container.Resources {
 	out.Memory, out.NanoCPUs = r.Limits.MemoryBytes, r.Limits.NanoCPUs
 	if swap.Bytes != nil && out.Memory > 0 {
 		if out.MemorySwap = *swap.Bytes; out.MemorySwap >= 0 {
-			out.MemorySwap += out.Memory // the engine's limit is that of both together
+			out.MemorySwap += out.Memory // the engine's limit covers both
 		}
 	}
 	if r.Limits.Pids > 0 {

@@ -24,7 +24,7 @@ import (
 // keeps such containers running when the account gets a range of IDs.
 
 // planRange decides what a container gets beyond the account's range. first is the user of its first process, and who
-// is that of filesOwner.
+// is the result of filesOwner.
 func (e *Engine) planRange(c *ctr, image fs.FS, s *shim.Spec, first specs.User, who owner) {
 	outside := func(m userns.Map, ids ...uint32) uint32 {
 		if i := slices.IndexFunc(ids, m.Lacks); i >= 0 {

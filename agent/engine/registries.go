@@ -73,7 +73,7 @@ func proxyConfig(url, without string) *httpproxy.Config {
 }
 
 // AskRegistries returns a function that asks an image's registry as this engine would, for nodes with any engine. Its
-// results are those of images.Client.Distribution; auth is encoded as in Docker's API. UseProxy describes the proxy.
+// results come from images.Client.Distribution; auth is encoded as in Docker's API. UseProxy describes the proxy.
 func AskRegistries(log *slog.Logger, proxy, without string,
 ) func(ctx context.Context, name, auth string) (registry.DistributionInspect, error) {
 	client := images.NewClient(log)

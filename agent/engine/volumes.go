@@ -142,7 +142,7 @@ func (v *volumes) makeDir(x *vol) error {
 		info.Mode().Perm() != 0o700 {
 		return fmt.Errorf("%s does not belong to this account alone: remove it", v.memory)
 	}
-	mode := uint32(0o1777) // that of a new tmpfs
+	mode := uint32(0o1777) // as for a new tmpfs
 	_, given, _ := strings.Cut(x.Options["o"], "mode=")
 	_, _ = fmt.Sscanf(given, "%o", &mode)
 	return makeDirs(x.dir, mode)

@@ -71,7 +71,7 @@ func Unpack(root, dir, to string, ids userns.IDs) error {
 	if os.Getuid() == 0 {
 		return asOwners(ids, nil, nil, unpackName, root, dir, to)
 	}
-	target, err := os.OpenFile(to, unix.O_PATH, 0) // the path may be that of a descriptor, which only this process has
+	target, err := os.OpenFile(to, unix.O_PATH, 0) // the path may name a descriptor, which only this process has
 	if err != nil {
 		return err
 	}

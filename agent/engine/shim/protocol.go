@@ -114,7 +114,7 @@ type Range struct {
 	// UID and GID are outside of the range, and take the place of its last IDs; zero: none.
 	UID uint32 `json:"uid,omitempty"`
 	GID uint32 `json:"gid,omitempty"`
-	// User and Group are those of the first process. With Files, that user may use the account's files. With Groups,
+	// User and Group belong to the first process. With Files, that user may use the account's files. With Groups,
 	// it and root keep the account's supplementary groups instead of their own.
 	User   uint32 `json:"user,omitempty"`
 	Group  uint32 `json:"group,omitempty"`

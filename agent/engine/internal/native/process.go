@@ -171,7 +171,7 @@ func (c Config) dropPrivileges() error {
 func setUser(u specs.User) error {
 	uid, gid := uintptr(u.UID), uintptr(u.GID)
 	var errno unix.Errno
-	if len(u.AdditionalGids) > 0 { // else it keeps those of the account, which have no IDs here
+	if len(u.AdditionalGids) > 0 { // else it keeps the account's groups, which have no IDs here
 		_, _, errno = unix.RawSyscall(unix.SYS_SETGROUPS, uintptr(len(u.AdditionalGids)),
 			uintptr(unsafe.Pointer(unsafe.SliceData(u.AdditionalGids))), 0)
 	}

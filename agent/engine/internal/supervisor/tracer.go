@@ -13,7 +13,7 @@ import (
 
 // Seen is what a process and its descendants have done.
 type Seen struct {
-	// UID and GID are those of the last process besides root's that has failed soon after its start; zero: none has.
+	// UID and GID belong to the last non-root process that has failed soon after its start; zero: none has.
 	UID, GID uint32
 	// Setuid is the name of the last set-user-ID program that has failed so.
 	Setuid string
