@@ -77,6 +77,7 @@ type Manager struct {
 func NewCluster(t testing.TB, n int, adjust func(*raft.Config)) *Cluster {
 	t.Helper()
 	c := &Cluster{Net: NewNetwork(), t: t, adjust: adjust, timeout: Timeout(800 * time.Millisecond)}
+	_ = t.TempDir() // the first call registers the removal of all, which must come after the managers have stopped
 	t.Cleanup(c.stop)
 	for i := range n {
 		c.Add()
