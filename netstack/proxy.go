@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -244,10 +245,33 @@ func (r *proxyRun) close() {
 	r.egress.close()
 	r.gateways.close()
 	r.peers.close()
-	r.ip.abortAll() // also connections that are in their handshake
-	r.flows.Wait()
+	r.abortFlows()
 	r.poller.close()
 	r.ip.close()
+}
+
+// abortInterval is the pause between two rounds of abortFlows.
+const abortInterval = 10 * time.Millisecond
+
+// abortFlows resets the stack's connections, including those in their handshake, until all flows have ended. One round
+// is not enough: a flow that is under way can still create an endpoint, and gVisor's CreateEndpoint cannot be
+// cancelled. It would wait two minutes for a task that no longer answers.
+func (r *proxyRun) abortFlows() {
+	ended := make(chan struct{})
+	go func() {
+		r.flows.Wait()
+		close(ended)
+	}()
+	tick := time.NewTicker(abortInterval)
+	defer tick.Stop()
+	for {
+		r.ip.abortAll()
+		select {
+		case <-ended:
+			return
+		case <-tick.C:
+		}
+	}
 }
 
 // spawn runs fn in a goroutine that close waits for. fn must return soon after ctx has ended and its connection was

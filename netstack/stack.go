@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"gvisor.dev/gvisor/pkg/log"
@@ -47,6 +48,8 @@ type ipStack struct {
 	windows *shrunkWindows
 	// inUse reports whether the stack of an earlier process has a connection; nil if there is no such process.
 	inUse func(Tuple) bool
+	// closing is set before close aborts the endpoints.
+	closing atomic.Bool
 
 	mu  sync.Mutex
 	own map[netip.Addr]struct{} // the addresses that the NIC has
@@ -177,6 +180,7 @@ func (ip *ipStack) abortAll() {
 
 // close ends all connections and waits for the stack's goroutines.
 func (ip *ipStack) close() {
+	ip.closing.Store(true)
 	ip.windows.close()
 	ip.Destroy()
 }

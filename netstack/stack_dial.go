@@ -70,6 +70,11 @@ func (ip *ipStack) dialTCPOnce(ctx context.Context, src, dst netip.AddrPort) (*s
 		return nil, stackError("bind to "+src.String(), err)
 	}
 	err = ep.Connect(fullAddr(dst))
+	// The check follows Connect, which registers the endpoint. Otherwise close could miss it, and then wait for it.
+	if ip.closing.Load() {
+		ep.Abort()
+		return nil, fmt.Errorf("connect to %s: %w", dst, net.ErrClosed)
+	}
 	if _, started := err.(*tcpip.ErrConnectStarted); started {
 		select {
 		case <-ctx.Done():
