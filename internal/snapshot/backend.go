@@ -76,7 +76,11 @@ type directory struct {
 	foreign bool
 }
 
-// call runs f. It gives up on a mounted directory that hangs, as network file systems do.
+// stopTimeout is how long a canceled call may take to end. A mounted directory that hangs delays a stop by that much.
+const stopTimeout = 10 * time.Second
+
+// call runs f, and waits for it even if ctx ends, so that nothing is written after the caller has stopped. It gives up
+// only on a mounted directory that hangs, as network file systems do.
 func (d directory) call(ctx context.Context, f func() error) error {
 	if err := context.Cause(ctx); err != nil {
 		return err
@@ -102,8 +106,15 @@ func (d directory) call(ctx context.Context, f func() error) error {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("%s: %w", d.root, context.Cause(ctx))
 	}
+	cause := context.Cause(ctx)
+	if !errors.Is(cause, ErrStalled) {
+		select {
+		case <-done:
+		case <-time.After(stopTimeout):
+		}
+	}
+	return fmt.Errorf("%s: %w", d.root, cause)
 }
 
 func makeDir(dir string) error {
@@ -163,6 +174,9 @@ var temporary = regexp.MustCompile(`^\.([0-9a-f]{12}|[0-9a-f]{32})\.[0-9]+$`)
 func (d directory) list(ctx context.Context, prefix string) (map[string]int64, error) {
 	sizes := map[string]int64{}
 	visit := func(name string, e fs.DirEntry, err error) error {
+		if ctx.Err() != nil { // call waits for the walk, which can be long
+			return context.Cause(ctx)
+		}
 		var info fs.FileInfo
 		if err == nil && !e.IsDir() {
 			info, err = e.Info()

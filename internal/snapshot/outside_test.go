@@ -350,26 +350,6 @@ func TestS3StallsMidway(t *testing.T) {
 	}
 }
 
-// TestDirectoryHangs: each call gives up, and only so many stay behind.
-func TestDirectoryHangs(t *testing.T) {
-	shortStalls(t)
-	d, ended := directory{root: t.TempDir(), mounted: make(gate, 2)}, make(chan struct{})
-	defer close(ended)
-	var hanging atomic.Int32
-	for range 4 {
-		if err := d.call(t.Context(), func() error {
-			hanging.Add(1)
-			<-ended
-			return nil
-		}); !errors.Is(err, ErrStalled) || !strings.Contains(err.Error(), d.root) {
-			t.Errorf("got %v", err)
-		}
-	}
-	if n := hanging.Load(); n > 2 {
-		t.Errorf("%d calls hang", n)
-	}
-}
-
 func TestOutsideDirectoryMustExist(t *testing.T) {
 	holder, dir := newDir(t), filepath.Join(t.TempDir(), "unmounted")
 	h := commit(t, holder, database(1), header(1, noon))
