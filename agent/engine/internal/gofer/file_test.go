@@ -75,6 +75,18 @@ func TestRealOwners(t *testing.T) {
 	equal(t, "its chmod", chmod(single.at("d"), 0o777), error(unix.EPERM))
 }
 
+// countEntries reads a directory from its start until the result is empty: a pending signal cuts getdents short.
+func countEntries(dir lisafs.ClientFD) int {
+	const size = 4096
+	count := 0
+	batch := must(dir.Getdents64(ctx, -size)) // a negative size rewinds
+	for len(batch) > 0 {
+		count += len(batch)
+		batch = must(dir.Getdents64(ctx, size))
+	}
+	return count
+}
+
 // Another runtime has left files that the account cannot use as they are.
 func TestClosedModes(t *testing.T) {
 	for _, readOnly := range []bool{false, true} {
@@ -92,7 +104,7 @@ func TestClosedModes(t *testing.T) {
 		check(err)
 		open := k.NewFD(id)
 		check(errors.Join(unix.Flock(fd, unix.LOCK_SH), unix.Close(fd)))
-		equal(t, "entries", len(must(open.Getdents64(ctx, -4096))), 2)
+		equal(t, "entries", countEntries(open), 2)
 		check(open.Sync(ctx))
 		if readOnly {
 			equal(t, "read-only directory", onMachine(dir+"/closed"), "0")
