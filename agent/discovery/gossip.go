@@ -137,7 +137,11 @@ func (g *Gossip) Run(ctx context.Context) error {
 			if err != nil {
 				return nil // closed
 			}
-			group.Go(func() error { g.answer(c); return nil })
+			group.Go(func() error {
+				defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+				g.answer(c)
+				return nil
+			})
 		}
 	})
 	group.Go(func() error { return g.ask(ctx) })

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 	"testing"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -124,4 +125,24 @@ func TestLiesAboutManagers(t *testing.T) {
 	if got := b.addrs(); len(got) != 1 || got["m"] != "10.0.9.1:2377" {
 		t.Errorf("it tells others %v", got)
 	}
+}
+
+// A caller that sends nothing does not delay the node's stop.
+func TestGossipStopsWithSilentCaller(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		port := meshPort{make(chan net.Conn), make(chan struct{})}
+		g := &Gossip{Listen: func() (net.Listener, error) { return port, nil }}
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan error, 1)
+		go func() { ended <- g.Run(ctx) }()
+		near, far := net.Pipe()
+		defer near.Close()
+		port.conns <- far
+		began := time.Now()
+		cancel()
+		err := <-ended
+		if took := time.Since(began); err != nil || took > 0 {
+			t.Errorf("Run returned %v after %v", err, took)
+		}
+	})
 }
