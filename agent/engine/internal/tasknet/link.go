@@ -1,7 +1,9 @@
 package tasknet
 
 import (
+	"errors"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
 	"gvisor.dev/gvisor/pkg/rawfile"
@@ -13,8 +15,8 @@ import (
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
-// writePatience is how long a sender waits for the node to read, in milliseconds, before it drops its packet.
-const writePatience = 20
+// writePatience is how long a sender waits for the node to read before it drops its packet.
+const writePatience = 20 * time.Millisecond
 
 // link is a device on a socket pair, whose frames are those of a TUN. gVisor's own (fdbased) assumes an Ethernet header
 // in the virtio-net header, truncates the largest super-packets, and holds half a megabyte of buffers.
@@ -58,12 +60,25 @@ func (l *link) WritePackets(list stack.PacketBufferList) (int, tcpip.Error) {
 		}
 		errno := rawfile.NonBlockingWriteIovec(l.fd, frame)
 		if errno == unix.EAGAIN && !l.stalled.Load() {
-			_, _ = unix.Poll([]unix.PollFd{{Fd: int32(l.fd), Events: unix.POLLOUT}}, writePatience)
+			l.awaitRoom()
 			errno = rawfile.NonBlockingWriteIovec(l.fd, frame)
 		}
 		l.stalled.Store(errno == unix.EAGAIN)
 	}
 	return list.Len(), nil
+}
+
+// awaitRoom waits until the pair takes another packet, at most for writePatience. A signal does not shorten the wait:
+// the link would count as stalled, and drop all packets until the node has read one.
+func (l *link) awaitRoom() {
+	fds := []unix.PollFd{{Fd: int32(l.fd), Events: unix.POLLOUT}}
+	until := time.Now().Add(writePatience)
+	for left := writePatience; left > 0; left = time.Until(until) {
+		_, err := unix.Ppoll(fds, new(unix.NsecToTimespec(left.Nanoseconds())), nil)
+		if !errors.Is(err, unix.EINTR) {
+			return
+		}
+	}
 }
 
 // read passes the node's packets to the stack, until the other end of the pair is closed.

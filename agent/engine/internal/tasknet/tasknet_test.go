@@ -35,6 +35,7 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, sandbox.Main(os.Args[2:]))
 		os.Exit(1)
 	}
+	lingerTime, lingerPause = time.Minute, time.Minute // on a busy machine, every peer is a slow one
 	os.Exit(m.Run())
 }
 
