@@ -18,6 +18,8 @@ import (
 	"github.com/distribution/reference"
 	"github.com/google/go-cmp/cmp"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 )
 
 func TestPull(t *testing.T) {
@@ -267,24 +269,23 @@ func TestNoAnswer(t *testing.T) {
 
 // TestSilentRegistry: a registry that stops in the middle without closing the connection.
 func TestSilentRegistry(t *testing.T) {
-	before := silence
-	silence = 2 * time.Second // also the limit for the answers that do come, on a busy machine
-	defer func() { silence = before }()
-	var blobs atomic.Int32
-	host := serve(t, func(h http.Handler) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/blobs/") && blobs.Add(1) <= 2 {
-				w.Header().Set("Content-Length", "100")
-				w.WriteHeader(http.StatusOK)
-				w.(http.Flusher).Flush()
-				<-r.Context().Done()
-				return
-			}
-			h.ServeHTTP(w, r)
+	bubbletest.Test(t, func(t *testing.T) {
+		var blobs atomic.Int32
+		host := serveInMemory(t, func(h http.Handler) http.Handler {
+			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/blobs/") && blobs.Add(1) <= 2 {
+					w.Header().Set("Content-Length", "100")
+					w.WriteHeader(http.StatusOK)
+					w.(http.Flusher).Flush()
+					<-r.Context().Done()
+					return
+				}
+				h.ServeHTTP(w, r)
+			})
 		})
+		ref := push(t, host, "shop:1", built(t, runtime.GOARCH, one))
+		if _, err := open(t).Pull(t.Context(), ref, PullOptions{}, nil); err != nil {
+			t.Error(err)
+		}
 	})
-	ref := push(t, host, "shop:1", built(t, runtime.GOARCH, one))
-	if _, err := open(t).Pull(t.Context(), ref, PullOptions{}, nil); err != nil {
-		t.Error(err)
-	}
 }

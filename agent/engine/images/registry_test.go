@@ -33,6 +33,7 @@ import (
 	ggcr "github.com/google/go-containerregistry/pkg/registry"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+	"google.golang.org/grpc/test/bufconn"
 )
 
 func TestMain(m *testing.M) {
@@ -150,13 +151,37 @@ func encoded(t testing.TB, v any) []byte {
 // serve starts a registry, and returns its host. wrap may change what it answers.
 func serve(t testing.TB, wrap func(http.Handler) http.Handler) string {
 	t.Helper()
-	h := ggcr.New(ggcr.Logger(log.New(io.Discard, "", 0)))
-	if wrap != nil {
-		h = wrap(h)
-	}
-	server := httptest.NewServer(h)
+	server := httptest.NewServer(registryHandler(wrap))
 	t.Cleanup(server.Close)
 	return strings.TrimPrefix(server.URL, "http://")
+}
+
+// serveInMemory is serve for a bubbletest, whose clock stands still while a goroutine reads from a socket. All
+// connections of the test lead to this registry.
+func serveInMemory(t *testing.T, wrap func(http.Handler) http.Handler) string {
+	ln := bufconn.Listen(1 << 20)
+	server := &http.Server{Handler: registryHandler(wrap)}
+	var serving sync.WaitGroup
+	serving.Go(func() { _ = server.Serve(ln) })
+	before := http.DefaultTransport
+	http.DefaultTransport = &http.Transport{
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return ln.DialContext(ctx) },
+	}
+	t.Cleanup(func() {
+		http.DefaultTransport = before
+		_ = server.Close()
+		serving.Wait()
+		<-time.After(time.Minute) // net/http lingers before it closes a connection, and the bubble must end empty
+	})
+	return "127.0.0.1:0" // no real socket has this port
+}
+
+func registryHandler(wrap func(http.Handler) http.Handler) http.Handler {
+	h := ggcr.New(ggcr.Logger(log.New(io.Discard, "", 0)))
+	if wrap != nil {
+		return wrap(h)
+	}
+	return h
 }
 
 // push adds an image or an index to a registry, and returns its name for the store. The URL may contain a login.
@@ -182,7 +207,9 @@ func upload(t testing.TB, repository, version string, image builtImage) {
 			t.Fatal(err)
 		}
 		req.Header.Set("Content-Type", kind)
-		client := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
+		transport := http.DefaultTransport.(*http.Transport).Clone() // serveInMemory replaces it
+		transport.TLSClientConfig = &tls.Config{InsecureSkipVerify: true}
+		client := http.Client{Transport: transport}
 		defer client.CloseIdleConnections()
 		resp, err := client.Do(req)
 		if err != nil {

@@ -15,6 +15,8 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/pkg/jsonmessage"
+
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 )
 
 // set changes one of the package's durations for a test.
@@ -169,35 +171,36 @@ func TestFinishedLayersStay(t *testing.T) {
 
 // TestSlowUpload: a registry stores a layer long after its last byte, and a proxy in front of it may not wait for that.
 func TestSlowUpload(t *testing.T) {
-	set(t, &silence, 500*time.Millisecond)
-	image := built(t, runtime.GOARCH, one)
-	for _, proxy := range []bool{false, true} {
-		var uploads atomic.Int64
-		host := serve(t, func(h http.Handler) http.Handler {
-			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if r.Method != http.MethodPut || !r.URL.Query().Has("digest") || uploads.Add(1) > 1 {
-					h.ServeHTTP(w, r)
-					return
-				}
-				h.ServeHTTP(httptest.NewRecorder(), r)
-				if proxy {
-					w.WriteHeader(http.StatusGatewayTimeout)
-					return
-				}
-				select {
-				case <-time.After(patience + 3*silence):
-					w.WriteHeader(http.StatusCreated)
-				case <-r.Context().Done():
-					t.Error("the push did not wait")
-				}
+	bubbletest.Test(t, func(t *testing.T) {
+		image := built(t, runtime.GOARCH, one)
+		for _, proxy := range []bool{false, true} {
+			var uploads atomic.Int64
+			host := serveInMemory(t, func(h http.Handler) http.Handler {
+				return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					if r.Method != http.MethodPut || !r.URL.Query().Has("digest") || uploads.Add(1) > 1 {
+						h.ServeHTTP(w, r)
+						return
+					}
+					h.ServeHTTP(httptest.NewRecorder(), r)
+					if proxy {
+						w.WriteHeader(http.StatusGatewayTimeout)
+						return
+					}
+					select {
+					case <-time.After(patience + 3*silence):
+						w.WriteHeader(http.StatusCreated)
+					case <-r.Context().Done():
+						t.Error("the push did not wait")
+					}
+				})
 			})
-		})
-		s := open(t)
-		_, err := pushed(t, s, loaded(t, s, image), host+"/shop:1", PullOptions{})
-		if err != nil || uploads.Load() != 2 {
-			t.Errorf("proxy %v: %d uploads for a layer and the configuration: %v", proxy, uploads.Load(), err)
+			s := open(t)
+			_, err := pushed(t, s, loaded(t, s, image), host+"/shop:1", PullOptions{})
+			if err != nil || uploads.Load() != 2 {
+				t.Errorf("proxy %v: %d uploads for a layer and the configuration: %v", proxy, uploads.Load(), err)
+			}
 		}
-	}
+	})
 }
 
 // TestWhyNotDescribed: callers can tell a busy registry and an expired login from an image that is not there for them.
