@@ -12,6 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/raft/rafttest"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
@@ -90,64 +91,64 @@ func wish(container, network string, addrs ...string) AttachRequest {
 }
 
 func TestAttach(t *testing.T) {
-	m := leading(t)
-	id, err := m.attach(t.Context(), "n1", wish("c1", "shop", "10.0.0.7"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	task := m.store.View().Task(id)
-	if task.Status.State != swarm.TaskStateAssigned || task.NodeID != "n1" || task.Name() != "c1-name" ||
-		task.Networks[0].Addresses[0].String() != "10.0.0.7/28" {
-		t.Errorf("the task is %+v", task)
-	}
-	for name, tt := range map[string]struct {
-		node string
-		req  AttachRequest
-		want string
-	}{
-		"unknown network":  {"n1", wish("c2", "nope"), "network nope not found"},
-		"not for them":     {"n1", wish("c3", "back"), "not manually attachable"},
-		"address in use":   {"n2", wish("c4", "shop", "10.0.0.7"), "10.0.0.7 of network shop is in use"},
-		"gateway":          {"n2", wish("c5", "shop", "10.0.0.1"), "is in use"},
-		"reserved":         {"n2", wish("c6", "shop", "10.0.0.9"), "10.0.0.9 is not for containers"},
-		"other subnet":     {"n2", wish("c7", "shop", "10.9.0.7"), "in no subnet"},
-		"no such node":     {"n9", wish("c8", "shop"), "no member"},
-		"nothing asked of": {"n1", AttachRequest{}, "needs a name"},
-	} {
-		t.Run(name, func(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		m := leading(t)
+		id, err := m.attach(t.Context(), "n1", wish("c1", "shop", "10.0.0.7"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		task := m.store.View().Task(id)
+		if task.Status.State != swarm.TaskStateAssigned || task.NodeID != "n1" || task.Name() != "c1-name" ||
+			task.Networks[0].Addresses[0].String() != "10.0.0.7/28" {
+			t.Errorf("the task is %+v", task)
+		}
+		for name, tt := range map[string]struct {
+			node string
+			req  AttachRequest
+			want string
+		}{
+			"unknown network":  {"n1", wish("c2", "nope"), "network nope not found"},
+			"not for them":     {"n1", wish("c3", "back"), "not manually attachable"},
+			"address in use":   {"n2", wish("c4", "shop", "10.0.0.7"), "10.0.0.7 of network shop is in use"},
+			"gateway":          {"n2", wish("c5", "shop", "10.0.0.1"), "is in use"},
+			"reserved":         {"n2", wish("c6", "shop", "10.0.0.9"), "10.0.0.9 is not for containers"},
+			"other subnet":     {"n2", wish("c7", "shop", "10.9.0.7"), "in no subnet"},
+			"no such node":     {"n9", wish("c8", "shop"), "no member"},
+			"nothing asked of": {"n1", AttachRequest{}, "needs a name"},
+		} {
 			_, err := m.attach(t.Context(), tt.node, tt.req)
 			var refusal *rpc.Error
 			if !errors.As(err, &refusal) || !strings.Contains(err.Error(), tt.want) {
-				t.Errorf("got %v, want a refusal with %q", err, tt.want)
+				t.Errorf("%s: got %v, want a refusal with %q", name, err, tt.want)
 			}
-		})
-	}
+		}
 
-	// The container runs again: its earlier task is removed first, and another node cannot do that.
-	if err := m.detach(t.Context(), "n2", id); err != nil ||
-		m.store.View().Task(id).DesiredState != swarm.TaskStateRunning {
-		t.Errorf("another node gave the place up: %v", err)
-	}
-	again := make(chan error, 1)
-	go func() {
-		_, err := m.attach(context.Background(), "n1", wish("c1", "shop", "10.0.0.7"))
-		again <- err
-	}()
-	if err := m.await(t.Context(),
-		func(v state.View) bool { return v.Task(id).DesiredState == swarm.TaskStateRemove }); err != nil {
-		t.Fatal(err)
-	}
-	ended := m.store.View().Task(id).Clone()
-	ended.Status.State = swarm.TaskStateShutdown // as its node reports
-	if _, err := m.raft.Propose(t.Context(),
-		state.Batch{
-			Ops: []state.Op{{Action: state.Update, Object: ended, Expected: ended.Modified}}, Time: time.Now(),
-		}); err != nil {
-		t.Fatal(err)
-	}
-	if err := <-again; err != nil {
-		t.Errorf("the second run: %v", err)
-	}
+		// The container runs again: its earlier task is removed first, and another node cannot do that.
+		if err := m.detach(t.Context(), "n2", id); err != nil ||
+			m.store.View().Task(id).DesiredState != swarm.TaskStateRunning {
+			t.Errorf("another node gave the place up: %v", err)
+		}
+		again := make(chan error, 1)
+		go func() {
+			_, err := m.attach(context.Background(), "n1", wish("c1", "shop", "10.0.0.7"))
+			again <- err
+		}()
+		if err := m.await(t.Context(),
+			func(v state.View) bool { return v.Task(id).DesiredState == swarm.TaskStateRemove }); err != nil {
+			t.Fatal(err)
+		}
+		ended := m.store.View().Task(id).Clone()
+		ended.Status.State = swarm.TaskStateShutdown // as its node reports
+		if _, err := m.raft.Propose(t.Context(),
+			state.Batch{
+				Ops: []state.Op{{Action: state.Update, Object: ended, Expected: ended.Modified}}, Time: time.Now(),
+			}); err != nil {
+			t.Fatal(err)
+		}
+		if err := <-again; err != nil {
+			t.Errorf("the second run: %v", err)
+		}
+	})
 }
 
 // A port that somebody has is refused before the container runs, as an engine does.
@@ -193,50 +194,55 @@ func TestPublisher(t *testing.T) {
 
 // A network that was made a moment ago takes containers: its addresses are waited for.
 func TestAttachToNewNetwork(t *testing.T) {
-	m := leading(t)
-	n := &state.Network{
-		ID: "new", Spec: swarm.NetworkSpec{Annotations: swarm.Annotations{Name: "new"}, Attachable: true},
-	}
-	if _, err := m.raft.Propose(t.Context(),
-		state.Batch{Ops: []state.Op{{Action: state.Create, Object: n}}, Time: time.Now()}); err != nil {
-		t.Fatal(err)
-	}
-	m.awaitSubnets(t.Context())
-	if m.store.View().Network("new").IPAM == nil {
-		t.Error("the network has no addresses yet")
-	}
+	bubbletest.Test(t, func(t *testing.T) {
+		m := leading(t)
+		n := &state.Network{
+			ID: "new", Spec: swarm.NetworkSpec{Annotations: swarm.Annotations{Name: "new"}, Attachable: true},
+		}
+		if _, err := m.raft.Propose(t.Context(),
+			state.Batch{Ops: []state.Op{{Action: state.Create, Object: n}}, Time: time.Now()}); err != nil {
+			t.Fatal(err)
+		}
+		m.awaitSubnets(t.Context())
+		if m.store.View().Network("new").IPAM == nil {
+			t.Error("the network has no addresses yet")
+		}
+	})
 }
 
 func TestDisconnect(t *testing.T) {
-	m := leading(t)
-	id, err := m.attach(t.Context(), "n1", wish("c1", "shop", "10.0.0.7"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	disconnect := func(node string) (networks int, err error) {
-		body := strings.NewReader(`{"TaskID": "` + id + `", "NetworkID": "shop"}`)
-		_, err = m.serveDisconnect(t.Context(), node, httptest.NewRequest("POST", rpc.PathDisconnect, body))
-		return len(m.store.View().Task(id).Networks), err
-	}
-	if n, err := disconnect("n1"); n != 1 || err == nil {
-		t.Errorf("below level 3: %d networks, %v", n, err)
-	}
-	c := m.store.View().Cluster().Clone()
-	c.Level = 3
-	if err := m.commit(t.Context(), state.Op{Action: state.Update, Object: c, Expected: c.Version.Index}); err != nil {
-		t.Fatal(err)
-	}
-	if n, _ := disconnect("n2"); n != 1 {
-		t.Error("another node took the network away")
-	}
-	if n, err := disconnect("n1"); n != 0 || err != nil {
-		t.Fatalf("%d networks, %v", n, err)
-	}
-	// A task that joins the container gets the address, and leaves the first task alone.
-	if _, err := m.attach(t.Context(), "n1", wish("c1/shop", "shop", "10.0.0.7")); err != nil {
-		t.Error(err)
-	}
-	if task := m.store.View().Task(id); task.DesiredState != swarm.TaskStateRunning {
-		t.Errorf("the first task is %+v", task)
-	}
+	bubbletest.Test(t, func(t *testing.T) {
+		m := leading(t)
+		id, err := m.attach(t.Context(), "n1", wish("c1", "shop", "10.0.0.7"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		disconnect := func(node string) (networks int, err error) {
+			body := strings.NewReader(`{"TaskID": "` + id + `", "NetworkID": "shop"}`)
+			_, err = m.serveDisconnect(t.Context(), node, httptest.NewRequest("POST", rpc.PathDisconnect, body))
+			return len(m.store.View().Task(id).Networks), err
+		}
+		if n, err := disconnect("n1"); n != 1 || err == nil {
+			t.Errorf("below level 3: %d networks, %v", n, err)
+		}
+		c := m.store.View().Cluster().Clone()
+		c.Level = 3
+		raise := state.Op{Action: state.Update, Object: c, Expected: c.Version.Index}
+		if err := m.commit(t.Context(), raise); err != nil {
+			t.Fatal(err)
+		}
+		if n, _ := disconnect("n2"); n != 1 {
+			t.Error("another node took the network away")
+		}
+		if n, err := disconnect("n1"); n != 0 || err != nil {
+			t.Fatalf("%d networks, %v", n, err)
+		}
+		// A task that joins the container gets the address, and leaves the first task alone.
+		if _, err := m.attach(t.Context(), "n1", wish("c1/shop", "shop", "10.0.0.7")); err != nil {
+			t.Error(err)
+		}
+		if task := m.store.View().Task(id); task.DesiredState != swarm.TaskStateRunning {
+			t.Errorf("the first task is %+v", task)
+		}
+	})
 }
