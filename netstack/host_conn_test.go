@@ -6,6 +6,7 @@ import (
 	"net"
 	"syscall"
 	"testing"
+	"time"
 )
 
 // hostPair returns the two ends of a connection of the host.
@@ -77,5 +78,33 @@ func TestPollerForgetsClosedConns(t *testing.T) {
 	defer p.close()
 	if err := p.watch(duplexOf(c).(*hostConn), &pollEntry{poller: &p}); err == nil || len(p.entries) != 0 {
 		t.Errorf("%d entries, %v", len(p.entries), err)
+	}
+}
+
+// A datagram whose read is interrupted is read again, without another event of the socket.
+func TestReadChunkIsInterrupted(t *testing.T) {
+	c, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.ParseIP(loopback)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	_ = c.SetDeadline(time.Now().Add(time.Minute))
+	if _, err := c.WriteTo([]byte("hello"), c.LocalAddr()); err != nil {
+		t.Fatal(err)
+	}
+	interruptions := 3
+	chunk, n, err := readChunk(c, func(fd int, b []byte) (int, error) {
+		if interruptions > 0 {
+			interruptions--
+			return 0, syscall.EINTR
+		}
+		return syscall.Read(fd, b)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer chunks.Put(chunk)
+	if got := string((*chunk)[:n]); got != "hello" {
+		t.Errorf("got %q", got)
 	}
 }

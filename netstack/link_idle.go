@@ -75,10 +75,11 @@ func (n *Netstack) WaitIdle(ctx context.Context, addrs []netip.Addr, tcp, udp bo
 	}
 	last := time.Since(processStart)
 	for {
+		now := time.Since(processStart) // first, or a pause of this goroutine would count as silence
 		for _, l := range links {
 			last = max(last, l.idle.last(tcp, udp))
 		}
-		wait := idleFor - (time.Since(processStart) - last)
+		wait := idleFor - (now - last)
 		if wait <= 0 {
 			return nil
 		}

@@ -165,6 +165,10 @@ func (p *peerUDP) flowOf(from netip.AddrPort, d peerDatagram, source netip.AddrP
 		p.end(f)
 		return nil
 	}
+	if !p.pub.state.Load().hasTask(taskPort{"udp", d.task}) { // it has left the tables while the flow was opened
+		p.end(f)
+		return nil
+	}
 	p.pub.run.proxy.metrics.published.WithLabelValues("udp", "peer").Inc()
 	return f
 }

@@ -88,9 +88,8 @@ func TestPublishUDPBackendLeaves(t *testing.T) {
 	if task, _, _ := askUDP(t, c, "b"); task != "10.1.0.10" {
 		t.Errorf("served by %s after its backend left", task)
 	}
-	if n := len(n2.proxy.live.Load().publish.peer.udp.flows); n != 0 {
-		t.Errorf("the other node still has %d flows", n)
-	}
+	polltest.Until(t, "the other node has no flows", // a repeated datagram may still be under way
+		func() bool { return len(n2.proxy.live.Load().publish.peer.udp.list()) == 0 })
 }
 
 // A backend without a socket is noticed, on this node and on another.

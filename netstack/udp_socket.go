@@ -55,10 +55,14 @@ func readChunk(c *net.UDPConn, read func(fd int, b []byte) (int, error)) (chunk 
 	var readErr error
 	err = raw.Read(func(fd uintptr) bool {
 		chunk = chunks.Get().(*[]byte)
-		if n, readErr = read(int(fd), *chunk); readErr != nil {
+		n, readErr = read(int(fd), *chunk)
+		for errors.Is(readErr, unix.EINTR) { // the poller would not report the same datagram again
+			n, readErr = read(int(fd), *chunk)
+		}
+		if readErr != nil {
 			chunks.Put(chunk)
 		}
-		return !errors.Is(readErr, unix.EAGAIN) && !errors.Is(readErr, unix.EINTR)
+		return !errors.Is(readErr, unix.EAGAIN)
 	})
 	if err = cmp.Or(err, readErr); err != nil {
 		return nil, 0, err
