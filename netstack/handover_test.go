@@ -126,6 +126,7 @@ func (m *machine) start(t *testing.T, from *testAgent) *testAgent {
 	if err != nil {
 		t.Fatal(err)
 	}
+	n.proxy.limits = patientLimits
 	a := &testAgent{wholeNode: &wholeNode{Netstack: n, self: addr(node1)}}
 	a.set(m.tables)
 	for task, f := range m.devices {

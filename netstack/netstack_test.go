@@ -44,6 +44,7 @@ func newWholeNodeOn(t *testing.T, self string, pathMTU func(netip.Addr) int) *wh
 			t.Errorf("run: %v", err)
 		}
 	})
+	<-n.proxy.begun
 	return &wholeNode{Netstack: n, self: addr(self)}
 }
 

@@ -31,6 +31,7 @@ type proxy struct {
 	log       *slog.Logger
 	tables    func() *tables
 	outside   Outside
+	limits    dialLimits
 	metrics   *proxyMetrics
 	pairs     pairTable // of published ports
 	resolvers *dns.ResolvConf
@@ -68,6 +69,7 @@ func newProxy(cfg Config, tables func() *tables) (*proxy, error) {
 		log:       cfg.Logger.With("component", "netstack"),
 		tables:    tables,
 		outside:   cfg.Outside,
+		limits:    defaultDialLimits,
 		metrics:   newProxyMetrics(cfg.Registry),
 		resolvers: dns.NewResolvConf(resolvConf, cfg.Resolvers),
 		dns:       make(map[*taskDNS]struct{}),

@@ -16,7 +16,6 @@ import (
 	"golang.org/x/sys/unix"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 
-	"github.com/meshswarm/meshswarm/internal/polltest"
 	"github.com/meshswarm/meshswarm/netstack/netstacktest"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
@@ -34,6 +33,14 @@ type testWorld struct {
 	t     testing.TB
 	nodes map[netip.Addr]*testNode // by mesh address
 	tasks map[netip.Addr]*testTask
+	// limits are those of the nodes that start from now on.
+	limits dialLimits
+}
+
+// patientLimits are not reached on a busy machine.
+var patientLimits = dialLimits{
+	total: time.Minute, task: time.Minute, peer: time.Minute, answer: time.Minute, header: time.Minute,
+	lag: time.Minute, startup: time.Minute,
 }
 
 type testNode struct {
@@ -57,7 +64,9 @@ type testTask struct {
 }
 
 func newTestWorld(t testing.TB) *testWorld {
-	return &testWorld{t: t, nodes: make(map[netip.Addr]*testNode), tasks: make(map[netip.Addr]*testTask)}
+	return &testWorld{
+		t: t, nodes: make(map[netip.Addr]*testNode), tasks: make(map[netip.Addr]*testTask), limits: patientLimits,
+	}
 }
 
 func copyOf(p *packet.Packet) []byte {
@@ -108,7 +117,7 @@ func (w *testWorld) node(self string, change func(*Config)) *testNode {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	n.proxy = p
+	n.proxy, p.limits = p, w.limits
 	w.nodes[n.self] = n
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -125,7 +134,7 @@ func (w *testWorld) node(self string, change func(*Config)) *testNode {
 		}
 	})
 	w.t.Cleanup(n.stop)
-	polltest.Until(w.t, "the stack runs", func() bool { return p.live.Load() != nil })
+	<-p.begun // until then, run may apply the tables over what a test has set up
 	w.pump(n.in, func(b []byte) { n.inject(b) })
 	return n
 }

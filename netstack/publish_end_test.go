@@ -118,7 +118,7 @@ func TestPublishTaskStarts(t *testing.T) {
 // If the node of the only backend is too busy to answer in time, the client waits.
 func TestPublishOnlyBackendIsLate(t *testing.T) {
 	t.Parallel()
-	w, _, n2, _, t2 := twoNodes(t)
+	w, _, n2, _, t2 := twoNodesWith(t, func(l *dialLimits) { l.peer = peerDialTimeout })
 	t2.echoTCP(t, 80)
 	port := freePort(t, "tcp")
 	w.publish("tcp", port, backend(t2, n2))
@@ -133,7 +133,7 @@ func TestPublishOnlyBackendIsLate(t *testing.T) {
 // A client that waits for a backend can get one that has come meanwhile, but none that drains meanwhile.
 func TestPublishTablesChangeWhileDialling(t *testing.T) {
 	t.Parallel()
-	w, n1, _, t1, t2 := twoNodes(t)
+	w, n1, _, t1, t2 := twoNodesWith(t, func(l *dialLimits) { l.task = taskDialTimeout })
 	t1.echoTCP(t, 80)
 	t2.echoTCP(t, 80)
 	port := freePort(t, "tcp")
@@ -157,7 +157,7 @@ func TestPublishOnlyBackendRefuses(t *testing.T) {
 	for name, node := range map[string]string{"it does not listen": node1, "its node does not know it": node2} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w, _, _, t1, _ := twoNodes(t)
+			w, _, _, t1, _ := twoNodesWith(t, func(l *dialLimits) { l.lag = tablesLag })
 			port := freePort(t, "tcp")
 			w.publish("tcp", port, PortBackend{Addr: t1.addr, Node: addr(node)})
 			wantNoBackend(t, port)

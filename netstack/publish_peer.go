@@ -64,7 +64,7 @@ func (p *publisher) dialPeer(ctx context.Context, node netip.Addr, client caller
 		p.avoid.add(node)
 		return nil, err
 	}
-	if err := requestTask(ctx, c, client, task); err != nil {
+	if err := p.requestTask(ctx, c, client, task); err != nil {
 		if !errors.Is(err, errUnknownTask) {
 			p.avoid.add(task.Addr())
 		}
@@ -79,7 +79,7 @@ func (p *publisher) dialNode(ctx context.Context, node netip.Addr) (*stackConn, 
 	if !self.IsValid() || self.Is4() != node.Is4() {
 		return nil, errors.New("this node has no mesh address yet")
 	}
-	ctx, cancel := context.WithTimeout(ctx, peerDialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, p.run.proxy.limits.peer)
 	defer cancel()
 	c, err := p.run.ip.dialTCP(ctx, netip.AddrPortFrom(self, 0), netip.AddrPortFrom(node, peerPort))
 	if err != nil {
@@ -97,10 +97,10 @@ var errMayHaveData = errors.New("the task may have got the client's first data")
 
 // requestTask asks a node for its task. What the client has sent so far goes along, which saves a round trip. It stays
 // in the client's socket until the task has accepted.
-func requestTask(ctx context.Context, c net.Conn, client caller, task netip.AddrPort) error {
+func (p *publisher) requestTask(ctx context.Context, c net.Conn, client caller, task netip.AddrPort) error {
 	chunk := chunks.Get().(*[]byte)
 	request := peerRequest{task: task, client: client.addr}.append((*chunk)[:0])
-	early, deadline := 0, time.Now().Add(peerAnswerTimeout)
+	early, deadline := 0, time.Now().Add(p.run.proxy.limits.answer)
 	if client.conn != nil {
 		early, _ = client.conn.receive((*chunk)[len(request):][:maxEarlyData], unix.MSG_PEEK)
 	}
@@ -273,12 +273,13 @@ func closeUnread(peer duplex) {
 
 // open reads the node's request, dials the task and answers.
 func (s *peerServer) open(peer duplex) (peerRequest, duplex, error) {
-	_ = peer.SetDeadline(time.Now().Add(peerHeaderTimeout))
+	limits := &s.pub.run.proxy.limits
+	_ = peer.SetDeadline(time.Now().Add(limits.header))
 	req, err := readPeerRequest(peer)
 	if err != nil {
 		return req, nil, err
 	}
-	_ = peer.SetDeadline(time.Now().Add(peerAnswerTimeout))
+	_ = peer.SetDeadline(time.Now().Add(limits.answer))
 	if !s.pub.state.Load().hasTask(taskPort{"tcp", req.task}) {
 		_, _ = peer.Write([]byte{peerUnknown})
 		return req, nil, fmt.Errorf("task %s: not served by this node", req.task)

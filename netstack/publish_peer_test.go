@@ -107,9 +107,6 @@ func TestRefusalOfEarlyData(t *testing.T) {
 	w, n1, n2, t1, _ := twoNodes(t)
 	w.publish("tcp", freePort(t, "tcp"), backend(t1, n1))
 	c, err := n2.proxy.live.Load().publish.dialNode(t.Context(), n1.self)
-	for timedOut(err) { // on a busy machine
-		c, err = n2.proxy.live.Load().publish.dialNode(t.Context(), n1.self)
-	}
 	if err != nil {
 		t.Fatal(err)
 	}

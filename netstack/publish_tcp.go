@@ -32,6 +32,16 @@ const (
 	startupTime = 3 * time.Second
 )
 
+// dialLimits are the time limits of a client's way to a task. Tests extend those that they are not about.
+type dialLimits struct {
+	total, task, peer, answer, header, lag, startup time.Duration
+}
+
+var defaultDialLimits = dialLimits{
+	total: publishDialTimeout, task: taskDialTimeout, peer: peerDialTimeout, answer: peerAnswerTimeout,
+	header: peerHeaderTimeout, lag: tablesLag, startup: startupTime,
+}
+
 // A caller is on whose behalf a task is dialled.
 type caller struct {
 	addr netip.AddrPort
@@ -110,7 +120,8 @@ func (p *publisher) join(key backendKey, c *taskConn, done func()) {
 // that did not answer in time are tried again as long as the client can wait: a busy node is late, and a dead one
 // leaves the tables.
 func (p *publishedPort) connect(client caller) (duplex, PortBackend, error) {
-	ctx, cancel := context.WithTimeout(p.pub.run.ctx, publishDialTimeout)
+	limits := &p.pub.run.proxy.limits
+	ctx, cancel := context.WithTimeout(p.pub.run.ctx, limits.total)
 	defer cancel()
 	start := time.Now()
 	for {
@@ -136,12 +147,12 @@ func (p *publishedPort) connect(client caller) (duplex, PortBackend, error) {
 				return nil, PortBackend{}, errors.Join(errs...)
 			}
 			notYet = notYet || errors.Is(err, errUnknownTask) ||
-				errors.Is(err, errRefused) && start.Sub(table.since) < startupTime
+				errors.Is(err, errRefused) && start.Sub(table.since) < limits.startup
 			late = late || timedOut(err)
 		}
 		switch {
 		case p.table.Load() != table:
-		case (late || notYet && time.Since(start) < tablesLag) && ctxtime.Sleep(ctx, retryPause) == nil:
+		case (late || notYet && time.Since(start) < limits.lag) && ctxtime.Sleep(ctx, retryPause) == nil:
 		default:
 			return nil, PortBackend{}, errors.Join(errs...)
 		}
@@ -180,7 +191,7 @@ func (p *publisher) dial(ctx context.Context, b PortBackend, client caller, task
 
 // dialTask connects to a task of this node, with the client's address as the source.
 func (p *publisher) dialTask(ctx context.Context, client, task netip.AddrPort) (*stackConn, error) {
-	ctx, cancel := context.WithTimeout(ctx, taskDialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, p.run.proxy.limits.task)
 	defer cancel()
 	src := sourceFor(p.run.proxy.tables(), client, task.Addr())
 	if !src.Addr().IsValid() {

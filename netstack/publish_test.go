@@ -41,22 +41,17 @@ func who(t testing.TB, c net.Conn) (task, client string) {
 
 // twoNodes is a world of two nodes with one task each (10.1.0.10, 10.1.0.11).
 func twoNodes(t testing.TB) (w *testWorld, n1, n2 *testNode, t1, t2 *testTask) {
+	return twoNodesWith(t, func(*dialLimits) {})
+}
+
+// twoNodesWith is twoNodes for a test that reaches some of the limits.
+func twoNodesWith(t testing.TB, shorten func(*dialLimits)) (w *testWorld, n1, n2 *testNode, t1, t2 *testTask) {
 	w = newTestWorld(t)
+	shorten(&w.limits)
 	n1 = w.node("100.127.0.1", nil)
 	n2 = w.node("100.127.0.2", func(c *Config) { c.PublishAddr = netip.MustParseAddr(loopback2) })
 	t1, t2 = w.task(n1, "10.1.0.10"), w.task(n2, "10.1.0.11")
 	return w, n1, n2, t1, t2
-}
-
-// wasLate reports whether the node avoids a backend because it was late, and resets that.
-func (n *testNode) wasLate() bool {
-	l := &n.proxy.live.Load().publish.avoid
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	late := len(l.until) > 0
-	clear(l.until)
-	l.size.Store(0)
-	return late
 }
 
 // publish publishes a port with the backends on all nodes of the world.
@@ -81,7 +76,7 @@ func TestPublishTCP(t *testing.T) {
 	w.publish("tcp", port, backend(t1, n1), backend(t2, n2))
 
 	seen := map[string]int{}
-	for late, served := 0, 0; served < 20; served++ {
+	for range 20 {
 		c := dialPublished(t, port)
 		task, client := who(t, c)
 		seen[task]++
@@ -95,11 +90,6 @@ func TestPublishTCP(t *testing.T) {
 		_ = c.CloseWrite()
 		if got, err := io.ReadAll(c); err != nil || string(got) != "hello" {
 			t.Fatalf("echo: %q, %v", got, err)
-		}
-		if n1.wasLate() && late < 20 { // on a busy machine, the client got the other one
-			late++
-			served = -1
-			clear(seen)
 		}
 	}
 	if seen["10.1.0.10"] != 10 || seen["10.1.0.11"] != 10 {
@@ -308,7 +298,7 @@ func TestPublishRefusingBackends(t *testing.T) {
 // A dead node costs one client a second, and then none.
 func TestPublishDeadNode(t *testing.T) {
 	t.Parallel()
-	w, n1, _, t1, t2 := twoNodes(t)
+	w, n1, _, t1, t2 := twoNodesWith(t, func(l *dialLimits) { l.peer = peerDialTimeout })
 	t1.echoTCP(t, 80)
 	port := freePort(t, "tcp")
 	dead := PortBackend{Addr: t2.addr, Node: netip.MustParseAddr("100.127.0.99")}

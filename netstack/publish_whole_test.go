@@ -22,6 +22,7 @@ func publishingNode(t testing.TB, self, publish string, out Outside) *wholeNode 
 	if err != nil {
 		t.Fatal(err)
 	}
+	n.proxy.limits = patientLimits
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- n.Run(ctx) }()
@@ -31,6 +32,7 @@ func publishingNode(t testing.TB, self, publish string, out Outside) *wholeNode 
 			t.Errorf("run: %v", err)
 		}
 	})
+	<-n.proxy.begun
 	return &wholeNode{Netstack: n, self: addr(self)}
 }
 

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -230,28 +231,34 @@ func (l patientListener) Accept() (net.Conn, error) {
 
 func (patientConn) SetDeadline(time.Time) error { return nil }
 
+// notingListener reports when it has been closed.
+type notingListener struct {
+	net.Listener
+	closed func()
+}
+
+func (l *notingListener) Close() error {
+	defer l.closed()
+	return l.Listener.Close()
+}
+
 // A query that is being forwarded when the next server takes over is still answered.
 func TestShutdownAnswers(t *testing.T) {
 	pc, ln := dnstest.Listen(t)
 	var server atomic.Pointer[Server]
-	ended := make(chan struct{})
+	closed, ended := make(chan struct{}), make(chan struct{})
+	shutDown := sync.OnceFunc(func() { // the forwarder repeats a query whose answer is late
+		server.Load().Shutdown()
+		_ = server.Load().Close()
+		close(ended)
+	})
 	up := dnstest.NewServer(t, func(w dns.ResponseWriter, m *dns.Msg) {
-		go func() {
-			defer close(ended)
-			server.Load().Shutdown()
-			_ = server.Load().Close()
-		}()
-		for limit := time.Now().Add(time.Minute); time.Now().Before(limit); time.Sleep(time.Millisecond) {
-			c, err := net.Dial("tcp", ln.Addr().String())
-			if err != nil {
-				break // it has begun
-			}
-			_ = c.Close()
-		}
+		go shutDown()
+		<-closed // the shutdown has begun
 		dnstest.Reply(w, m, "example.test. 60 IN A 203.0.113.5")
 	})
 	cfg := testConfig(testView{front: true, upstream: []netip.AddrPort{up}})
-	cfg.UDP, cfg.TCP = pc, ln
+	cfg.UDP, cfg.TCP = pc, &notingListener{ln, sync.OnceFunc(func() { close(closed) })}
 	server.Store(Serve(cfg))
 	if r := dnstest.Query(t, "udp", pc.LocalAddr().String(), "example.test.", dns.TypeA, nil); len(r.Answer) != 1 {
 		t.Error(r)
