@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -56,7 +57,8 @@ func dial(ctx context.Context, addr, id string) (net.Conn, error) {
 	return c, err
 }
 
-// connect returns a running Client of the node with an ID, when it is connected to all relays.
+// connect returns a running Client of the node with an ID, when all relays know it. They drop datagrams for
+// a node until then.
 func connect(t testing.TB, id string, relays ...string) *Client {
 	t.Helper()
 	c := NewClient(ClientConfig{
@@ -75,7 +77,11 @@ func connect(t testing.TB, id string, relays ...string) *Client {
 			t.Errorf("run: %v", err)
 		}
 	})
-	polltest.Until(t, "connections", func() bool { return len(c.Links()) == len(relays) })
+	polltest.Until(t, "the first notice of each relay", func() bool {
+		links := c.Links()
+		silent := slices.ContainsFunc(links, func(l *Link) bool { return l.heard.Load() == 0 })
+		return len(links) == len(relays) && !silent
+	})
 	return c
 }
 
@@ -180,6 +186,13 @@ func TestSlowNode(t *testing.T) {
 	for range 20000 {
 		_ = a.Links()[0].Send("s", burst)
 	}
+	// In a queue with others, a datagram is dropped after maxWait.
+	polltest.Until(t, "the relay has taken the flood", func() bool {
+		q := a.Links()[0].queue
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		return q.size == 0
+	})
 	_ = a.Links()[0].Send("b", [][]byte{[]byte("hello")})
 	if got := receive(t, b); got != "a: hello" {
 		t.Errorf("got %q", got)
