@@ -2,10 +2,12 @@ package sandbox
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"os"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -89,13 +91,31 @@ func connectTo(addr netip.AddrPort, udp bool) (int, error) {
 	if err != nil {
 		return -1, err
 	}
-	timeout := unix.Timeval{Sec: connectTimeout}
-	if err = unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_SNDTIMEO, &timeout); err == nil {
-		err = unix.Connect(fd, to)
-	}
-	if err != nil {
+	if err := connectWithin(fd, to, connectTimeout*time.Second); err != nil {
 		unix.Close(fd)
 		return -1, err
 	}
 	return fd, unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_SNDTIMEO, &unix.Timeval{})
+}
+
+// connectWithin connects a blocking socket, and leaves it with a send timeout. The kernel does not restart a call with
+// a timeout after a signal (signal(7)), and Go's runtime sends signals. The next call waits for the same handshake.
+func connectWithin(fd int, to unix.Sockaddr, limit time.Duration) error {
+	deadline := time.Now().Add(limit)
+	for left := limit; left > 0; left = time.Until(deadline) {
+		timeout := unix.NsecToTimeval(left.Nanoseconds()) // rounds up, so it is not 0, which means no limit
+		if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_SNDTIMEO, &timeout); err != nil {
+			return err
+		}
+		switch err := unix.Connect(fd, to); {
+		case errors.Is(err, unix.EINTR):
+		case errors.Is(err, unix.EINPROGRESS), errors.Is(err, unix.EALREADY):
+			return unix.ETIMEDOUT
+		case errors.Is(err, unix.EISCONN):
+			return nil
+		default:
+			return err
+		}
+	}
+	return unix.ETIMEDOUT
 }

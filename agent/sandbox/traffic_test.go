@@ -74,6 +74,11 @@ func TestRequestWithTheHandshakeWaits(t *testing.T) {
 		if _, err := c.Write([]byte("request")); err != nil {
 			t.Fatal(err)
 		}
+		served, err := ln.Accept() // the kernel may complete the handshake after Dial has returned
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer served.Close()
 	}
 	var got Traffic
 	err = diagAll(diagStates, func(s diagSocket) {
