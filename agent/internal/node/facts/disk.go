@@ -65,6 +65,9 @@ func (f *Facts) watchDisk(ctx context.Context) {
 			now = was
 		}
 		now.Err = probe.note(dir, tryWrite(dir, f.HasSets()))
+		if ctx.Err() != nil { // Run may have returned
+			return
+		}
 		if now.Err != "" && was.Err == "" {
 			f.Settings.Logger.Error("the disk with this node's volumes fails", "err", now.Err)
 		}

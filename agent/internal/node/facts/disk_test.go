@@ -1,10 +1,17 @@
 package facts
 
 import (
+	"context"
 	"os"
 	"testing"
+	"time"
 
+	"github.com/docker/docker/api/types/swarm"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/config"
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 func TestOnlyLastingErrorsFailADisk(t *testing.T) {
@@ -63,5 +70,45 @@ func TestRoom(t *testing.T) {
 		if got := room(&s); got != want {
 			t.Errorf("%+v: %d, want %d", s, got, want)
 		}
+	}
+}
+
+// Run waits for a look at the disk, unless that hangs. A look that ends later reports nothing.
+func TestRunWaitsForTheDisk(t *testing.T) {
+	for name, takes := range map[string]time.Duration{"slow": diskPatience / 2, "broken": time.Hour} {
+		t.Run(name, func(t *testing.T) {
+			s, err := config.NewSettings(config.Config{
+				DataDir: t.TempDir(), Socket: "/s", Flags: config.Flags{Hostname: "h", ListenAddr: "127.0.0.1"},
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			bubbletest.Test(t, func(t *testing.T) {
+				f := newFacts(Config{
+					Settings: s,
+					Engine:   describes(func() (swarm.NodeDescription, error) { return swarm.NodeDescription{}, nil }),
+					Trusts:   func() []string { return nil },
+					Changed:  func() {},
+				})
+				ctx, stop := context.WithCancel(t.Context())
+				defer stop()
+				f.HasSets = func() bool {
+					stop()
+					<-time.After(takes)
+					return false
+				}
+				began := time.Now()
+				if err := f.Run(ctx); err != nil {
+					t.Error(err)
+				}
+				if got, want := time.Since(began), min(takes, diskPatience); got != want {
+					t.Errorf("Run has returned after %v, want %v", got, want)
+				}
+				<-time.After(2 * takes)
+				if got := f.Disk(); got != (state.Disk{}) {
+					t.Errorf("reported after the stop: %+v", got)
+				}
+			})
+		})
 	}
 }

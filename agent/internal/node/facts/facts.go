@@ -31,6 +31,8 @@ const (
 	// firstLook is how long a session waits for the first look. Without that, a node that resumes would look to the
 	// leader as if it had lost its CPUs and labels, and its tasks would be moved.
 	firstLook = 5 * time.Second
+	// diskPatience is how long Run waits for the last look at the disk. A call on a broken disk may never return.
+	diskPatience = time.Second
 	// maxElsewhere is how many ports a node reports that it has no address for.
 	maxElsewhere = 512
 )
@@ -188,7 +190,11 @@ func (f *Facts) Run(ctx context.Context) error {
 	defer tick.Stop()
 	glance := time.NewTicker(glanceEvery)
 	defer glance.Stop()
-	go f.watchDisk(ctx) // not awaited: a call on a broken disk may never return
+	watched := make(chan struct{})
+	go func() {
+		defer close(watched)
+		f.watchDisk(ctx)
+	}()
 	for first := true; ; first = false {
 		seen := f.look(ctx)
 		if first {
@@ -200,6 +206,10 @@ func (f *Facts) Run(ctx context.Context) error {
 		for again := false; !again; {
 			select {
 			case <-ctx.Done():
+				select {
+				case <-watched:
+				case <-time.After(diskPatience):
+				}
 				return nil
 			case <-f.volumes:
 				if f.lookForVolumes(ctx) {
