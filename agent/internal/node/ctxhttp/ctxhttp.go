@@ -16,7 +16,9 @@ func Serve(ctx context.Context, srv *http.Server, ln net.Listener) error {
 	defer conns.Wait()
 	serving, cancel := context.WithCancel(ctx)
 	defer cancel()
-	context.AfterFunc(serving, func() { _ = ln.Close() })
+	closeListener := sync.OnceFunc(func() { _ = ln.Close() })
+	defer closeListener() // waits for the other call, so that the address is free when Serve returns
+	context.AfterFunc(serving, closeListener)
 	defer srv.Close()
 	srv.BaseContext = func(net.Listener) context.Context { return serving }
 	srv.ConnState = func(_ net.Conn, state http.ConnState) {
