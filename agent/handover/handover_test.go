@@ -52,9 +52,10 @@ func TestMessagesOfAnySize(t *testing.T) {
 
 // A client that comes between two agents waits, and a port that the new one does not want closes.
 func TestSocketsOutliveTheirOwner(t *testing.T) {
+	const ownAddr = "127.0.71.1:0" // on 127.0.0.1, a test of another package may get a port that this one has closed
 	var old, next Sockets
 	listen := func(s *Sockets, name string) net.Listener {
-		ln, err := s.Listen("tcp", name, func() (net.Listener, error) { return net.Listen("tcp", "127.0.0.1:0") })
+		ln, err := s.Listen("tcp", name, func() (net.Listener, error) { return net.Listen("tcp", ownAddr) })
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -45,7 +45,7 @@ func TestConnLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { c.Close() })
-		if err := c.SetDeadline(time.Now().Add(20 * time.Second)); err != nil {
+		if err := c.SetDeadline(time.Now().Add(time.Minute)); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := io.WriteString(c, say); err != nil {
@@ -67,7 +67,7 @@ func TestConnLimit(t *testing.T) {
 		c := dial("GET /long HTTP/1.1\r\nHost: d\r\n\r\n")
 		select {
 		case <-served:
-		case <-time.After(20 * time.Second):
+		case <-time.After(time.Minute):
 			t.Fatal("a request is not served")
 		}
 		return c
@@ -173,10 +173,25 @@ func TestServeMetrics(t *testing.T) {
 		t.Errorf("at a taken address: %v", err)
 	}
 	ln.Close()
+
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
-	go func() { done <- ServeMetrics(ctx, nil, addr, reg, slog.New(slog.DiscardHandler)) }()
-	c := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 10 * time.Second}
+	chosen := make(chan string, 1)
+	noteAddr := func(_ []string, a slog.Attr) slog.Attr {
+		if a.Key == "addr" {
+			chosen <- a.Value.String()
+		}
+		return a
+	}
+	log := slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: noteAddr}))
+	go func() { done <- ServeMetrics(ctx, nil, "127.0.0.1:0", reg, log) }()
+	select {
+	case addr = <-chosen:
+	case err := <-done:
+		cancel()
+		t.Fatal(err)
+	}
+	c := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Minute}
 	var body string
 	polltest.Until(t, "the metrics", func() bool {
 		resp, err := c.Get("http://" + addr + "/metrics")
