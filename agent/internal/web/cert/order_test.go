@@ -144,11 +144,11 @@ func TestCAWaitsForNodes(t *testing.T) {
 	s.await(shop, issued)
 }
 
-// TestOtherChallenge: with port 80 closed, TLS-ALPN-01 follows, and the renewal begins with it.
+// TestOtherChallenge: if port 80 does not answer, TLS-ALPN-01 follows, and the renewal begins with it.
 func TestOtherChallenge(t *testing.T) {
 	t.Parallel()
 	s := newSwarmWithCA(t, acmetest.Options{})
-	s.plain.Close()
+	s.plainBroken.Store(true)
 	s.deploy(shop + ":80")
 	first := s.await(shop, issued)
 	s.verify(s.keys, first, s.ca.Roots)

@@ -19,6 +19,7 @@ import (
 	"path"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -50,7 +51,9 @@ type fakeSwarm struct {
 	keys   *Keyring
 	// plain is the server of the HTTP port.
 	plain *httptest.Server
-	stop  func() // ends the leader's term
+	// plainBroken makes it drop all connections. Another test could get its port if it were closed.
+	plainBroken atomic.Bool
+	stop        func() // ends the leader's term
 
 	applying sync.Mutex
 }
@@ -76,6 +79,9 @@ func newSwarmWithCA(t *testing.T, o acmetest.Options) *fakeSwarm {
 	s := newSwarm(t)
 	s.keys = s.addNode("manager", swarm.NodeRoleManager)
 	s.plain = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if s.plainBroken.Load() {
+			panic(http.ErrAbortHandler)
+		}
 		host, _, _ := net.SplitHostPort(r.Host)
 		answer, _ := s.keys.Token(host, path.Base(r.URL.Path))
 		_, _ = io.WriteString(w, answer)
