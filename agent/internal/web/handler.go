@@ -15,6 +15,8 @@ const challengePath = "/.well-known/acme-challenge/"
 
 // serve answers a request.
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
+	s.handlers.Add(1)
+	defer s.handlers.Add(-1)
 	e := &exchange{ResponseWriter: w, server: s, routes: s.routes.Load(), in: r, began: time.Now()}
 	e.conn = r.Context().Value(connKey{}).(*conn)
 	e.trusted = e.routes.trusts(e.conn.addr)

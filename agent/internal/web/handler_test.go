@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/meshswarm/meshswarm/internal/polltest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -163,6 +164,7 @@ func TestCountsAndLog(t *testing.T) {
 	n.task("s", "t", says("s"))
 	n.want("200 s /x%0Ay?token=hidden", "https://a.test/x%0Ay?token=hidden")
 	n.want("200 s /", "https://b.test/")
+	polltest.Within(t, patience, "the handlers have ended", func() bool { return n.handlers.Load() == 0 })
 	got := map[string]string{}
 	for _, c := range n.Counts() {
 		got[c.Route] = fmt.Sprint(c.Requests(), c.Errors, c.Latency > 0)

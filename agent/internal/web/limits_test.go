@@ -2,7 +2,6 @@ package web
 
 import (
 	"bufio"
-	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -10,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/net/http2"
@@ -66,73 +66,74 @@ func TestSlowHeader(t *testing.T) {
 }
 
 func TestStalledBody(t *testing.T) {
-	t.Parallel()
-	n := newNode(t, func(l *limits) { l.stall = brief })
-	n.sites("s", "a.test:80,http")
-	n.task("s", "t", says("s"))
-	for _, host := range []string{"a.test", "unknown.test"} {
-		untilClosed(t, n.raw(1, "POST / HTTP/1.1\r\nHost: "+host+"\r\nContent-Length: 9\r\n\r\nx"))
-	}
-	n.client = n.newClient(true)
-	body, w := io.Pipe()
-	defer w.Close()
-	n.do("POST", "https://a.test/", body)
-	polltest.Within(t, patience, "no request is left", func() bool { return n.clients.requests.Load() == 0 })
-	if c := n.Counts(); len(c) != 1 || c[0].Requests() != 2 || c[0].Errors != 0 {
-		t.Errorf("the client's fault counts as %+v", c)
-	}
+	inBubble(t, func(l *limits) { l.stall = brief }, func(t *testing.T, n *node) {
+		n.sites("s", "a.test:80,http")
+		n.task("s", "t", says("s"))
+		for _, host := range []string{"a.test", "unknown.test"} {
+			untilClosed(t, n.raw(1, "POST / HTTP/1.1\r\nHost: "+host+"\r\nContent-Length: 9\r\n\r\nx"))
+		}
+		n.client = n.newClient(true)
+		body, w := io.Pipe()
+		defer w.Close()
+		n.do("POST", "https://a.test/", body)
+		polltest.Within(t, patience, "no request is left", func() bool { return n.clients.requests.Load() == 0 })
+		if c := n.Counts(); len(c) != 1 || c[0].Requests() != 2 || c[0].Errors != 0 {
+			t.Errorf("the client's fault counts as %+v", c)
+		}
+	})
 }
 
 // TestStalledReader: a client that takes nothing of a response loses it, also if it only withholds the window of
 // HTTP/2.
 func TestStalledReader(t *testing.T) {
-	n := newNode(t, func(l *limits) { l.stall = brief })
-	n.sites("s", "a.test:80,http")
-	ended := make(chan struct{})
-	n.task("s", "t", func(w http.ResponseWriter, _ *http.Request) {
-		for chunk, err := make([]byte, 64<<10), error(nil); err == nil; {
-			_, err = w.Write(chunk)
+	inBubble(t, func(l *limits) { l.stall = brief }, func(t *testing.T, n *node) {
+		n.sites("s", "a.test:80,http")
+		ended := make(chan struct{})
+		n.task("s", "t", func(w http.ResponseWriter, _ *http.Request) {
+			for chunk, err := make([]byte, 64<<10), error(nil); err == nil; {
+				_, err = w.Write(chunk)
+			}
+			ended <- struct{}{}
+		})
+		n.raw(1, get)
+		openStreams(t, n, 1)
+		for range 2 {
+			select {
+			case <-ended:
+			case <-time.After(patience):
+				t.Fatal("the response goes on")
+			}
 		}
-		ended <- struct{}{}
 	})
-	n.raw(1, get)
-	openStreams(t, n, 1)
-	for range 2 {
-		select {
-		case <-ended:
-		case <-time.After(patience):
-			t.Fatal("the response goes on")
-		}
-	}
 }
 
 // TestPauseIsNoStall: a task may take longer than a client may.
 func TestPauseIsNoStall(t *testing.T) {
-	t.Parallel()
 	const stall = time.Second
-	n := newNode(t, func(l *limits) { l.stall = stall })
-	n.sites("s", "a.test:80")
-	n.task("s", "t", func(w http.ResponseWriter, r *http.Request) {
-		io.Copy(w, r.Body)
-		http.NewResponseController(w).Flush()
-		<-time.After(2 * stall)
-		io.WriteString(w, " end")
-	})
-	answers := make(chan string)
-	for _, h2 := range []bool{false, true} {
-		other := &node{client: n.newClient(h2)}
-		go func() { answers <- other.do("POST", "https://a.test/", strings.NewReader("begin")) }()
-	}
-	for range 2 {
-		if got := <-answers; got != "200 begin end" {
-			t.Error(got)
+	inBubble(t, func(l *limits) { l.stall = stall }, func(t *testing.T, n *node) {
+		n.sites("s", "a.test:80")
+		n.task("s", "t", func(w http.ResponseWriter, r *http.Request) {
+			io.Copy(w, r.Body)
+			http.NewResponseController(w).Flush()
+			<-time.After(2 * stall)
+			io.WriteString(w, " end")
+		})
+		answers := make(chan string)
+		for _, h2 := range []bool{false, true} {
+			other := &node{client: n.newClient(h2)}
+			go func() { answers <- other.do("POST", "https://a.test/", strings.NewReader("begin")) }()
 		}
-	}
+		for range 2 {
+			if got := <-answers; got != "200 begin end" {
+				t.Error(got)
+			}
+		}
+	})
 }
 
 // openStreams opens streams of HTTP/2 whatever the Server's settings say.
 func openStreams(t *testing.T, n *node, count int) *http2.Framer {
-	c, err := tls.Dial("tcp", n.https, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}})
+	c, err := n.connectTLS(t.Context(), "h2")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -208,4 +209,30 @@ func TestConnectionLimits(t *testing.T) {
 	has(4, 4)
 	untilClosed(t, n.raw(4, ""))
 	has(4, 4)
+}
+
+// Run returns only after the handlers, which write the log.
+func TestRunWaitsForHandlers(t *testing.T) {
+	inBubble(t, func(*limits) {}, func(t *testing.T, n *node) {
+		const slowly = handlerPatience / 2
+		n.cfg.Keys = slowTokens{n, slowly}
+		n.raw(1, "GET "+challengePath+"known HTTP/1.1\r\nHost: a.test\r\n\r\n")
+		synctest.Wait()
+		began := time.Now()
+		n.stop()
+		if took := time.Since(began); took < slowly || took >= handlerPatience {
+			t.Errorf("Run has returned after %v, the handler after %v", took, slowly)
+		}
+	})
+}
+
+// slowTokens delays the handler of a challenge, whatever happens to its request.
+type slowTokens struct {
+	*node
+	delay time.Duration
+}
+
+func (k slowTokens) Token(host, token string) (string, bool) {
+	<-time.After(k.delay)
+	return k.node.Token(host, token)
 }

@@ -222,37 +222,45 @@ func TestParkedUploads(t *testing.T) {
 }
 
 func TestTimeout(t *testing.T) {
-	t.Parallel()
 	const limit = 500 * time.Millisecond
-	for _, options := range []string{"", ",h2c"} {
-		t.Run("options"+options, func(t *testing.T) {
-			t.Parallel()
-			n := newNode(t)
-			n.sites("s", fmt.Sprintf("a.test:80,timeout=%v%s", limit, options))
-			var got atomic.Int32
-			n.task("s", "t", func(w http.ResponseWriter, r *http.Request) {
-				if r.URL.Path == "/hangs" {
-					got.Add(1)
-					<-t.Context().Done()
-					return
-				}
-				io.Copy(w, r.Body)
-				http.NewResponseController(w).Flush()
-				<-time.After(2 * limit)
-				io.WriteString(w, " end")
-			})
-			const late = "504 504 Gateway Timeout"
-			n.want(late, "https://a.test/hangs")
-			if answer := n.do("PUT", "https://a.test/hangs", io.LimitReader(zeros{}, 1<<30)); answer != late {
-				t.Errorf("a body that the task does not read: %s", answer)
+	// hang returns the number of the requests that the task has got.
+	hang := func(t *testing.T, n *node, options string) *atomic.Int32 {
+		n.sites("s", fmt.Sprintf("a.test:80,timeout=%v%s", limit, options))
+		var got atomic.Int32
+		n.task("s", "t", func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/hangs" {
+				got.Add(1)
+				<-t.Context().Done()
+				return
 			}
-			polltest.Within(t, patience, "each request has arrived once", func() bool { return got.Load() == 2 })
-			polltest.Within(t, patience, "a slow client gets a slow response",
-				func() bool { // a busy machine may miss the limit
-					body, w := io.Pipe()
-					time.AfterFunc(2*limit, func() { io.WriteString(w, "begin"); w.Close() })
-					return n.do("POST", "https://a.test/", body) == "200 begin end"
-				})
+			io.Copy(w, r.Body)
+			http.NewResponseController(w).Flush()
+			<-time.After(2 * limit)
+			io.WriteString(w, " end")
+		})
+		const late = "504 504 Gateway Timeout"
+		n.want(late, "https://a.test/hangs")
+		if answer := n.do("PUT", "https://a.test/hangs", io.LimitReader(zeros{}, 1<<30)); answer != late {
+			t.Errorf("a body that the task does not read: %s", answer)
+		}
+		return &got
+	}
+	for _, options := range []string{"", ",h2c"} {
+		t.Run("sockets"+options, func(t *testing.T) {
+			t.Parallel()
+			hang(t, newNode(t), options)
+		})
+		t.Run("bubble"+options, func(t *testing.T) {
+			inBubble(t, func(*limits) {}, func(t *testing.T, n *node) {
+				if got := hang(t, n, options).Load(); got != 2 {
+					t.Errorf("2 requests have arrived %d times", got)
+				}
+				body, w := io.Pipe()
+				time.AfterFunc(2*limit, func() { io.WriteString(w, "begin"); w.Close() })
+				if got := n.do("POST", "https://a.test/", body); got != "200 begin end" {
+					t.Errorf("a slow client of a slow response gets %q", got)
+				}
+			})
 		})
 	}
 }

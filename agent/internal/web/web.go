@@ -94,6 +94,7 @@ type Server struct {
 	requests atomic.Uint64 // since tend has last looked
 	changed  chan struct{} // capacity 1: there are new routes
 	routes   atomic.Pointer[routes]
+	handlers atomic.Int64 // the calls of serve that have not returned
 
 	// These limit the log's lines about the PROXY protocol.
 	untrustedLog, brokenLog rate.Sometimes
@@ -122,7 +123,7 @@ func New(cfg Config) *Server {
 // silent takes what net/http says about single connections: anybody can cause that.
 var silent = log.New(io.Discard, "", 0)
 
-// Run serves until ctx ends, and then closes all connections.
+// Run serves until ctx ends, and then closes all connections and waits for their handlers.
 func (s *Server) Run(ctx context.Context) error {
 	srv := &http.Server{
 		Handler:           http.HandlerFunc(s.serve),
@@ -159,7 +160,20 @@ func (s *Server) Run(ctx context.Context) error {
 		}
 		return nil
 	})
-	return g.Wait()
+	err := g.Wait()
+	s.awaitHandlers()
+	return err
+}
+
+// handlerPatience is how long Run waits for handlers whose connections are closed. The log that they write may hang.
+const handlerPatience = 2 * time.Second
+
+// awaitHandlers polls, because net/http can still start a handler for a request that it has read.
+func (s *Server) awaitHandlers() {
+	deadline := time.Now().Add(handlerPatience)
+	for s.handlers.Load() > 0 && time.Now().Before(deadline) {
+		time.Sleep(time.Millisecond)
+	}
 }
 
 // tend looks after the connections to tasks, and those of a retired Server's clients, until ctx ends.

@@ -39,6 +39,8 @@ type node struct {
 	http, https string
 	client      *http.Client
 	cert        tls.Certificate
+	pipes       *pipes // takes the place of loopback; may be nil
+	stop        func() // ends Run, and waits for it
 
 	mu      sync.Mutex
 	a       state.Assignments
@@ -49,8 +51,10 @@ type node struct {
 	lost    []netip.Addr // other nodes
 }
 
-func newNode(t testing.TB, change ...func(*limits)) *node {
-	n := &node{t: t, tasks: map[netip.Addr]string{}}
+func newNode(t testing.TB, change ...func(*limits)) *node { return newNodeOn(t, nil, change...) }
+
+func newNodeOn(t testing.TB, p *pipes, change ...func(*limits)) *node {
+	n := &node{t: t, pipes: p, tasks: map[netip.Addr]string{}}
 	n.a = state.Assignments{Services: map[string]state.AssignedService{}, Endpoints: map[string]state.Endpoint{}}
 	sample := httptest.NewTLSServer(nil)
 	n.cert = sample.TLS.Certificates[0]
@@ -68,20 +72,55 @@ func newNode(t testing.TB, change ...func(*limits)) *node {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
 	go func() { done <- n.Run(ctx) }()
-	t.Cleanup(func() {
+	n.stop = sync.OnceFunc(func() {
 		cancel()
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	})
+	t.Cleanup(n.stop)
 	return n
 }
 
-func (n *node) listen(accept func(net.Conn)) string {
+func (n *node) newListener() net.Listener {
+	if n.pipes != nil {
+		return n.pipes.listen()
+	}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		n.t.Fatal(err)
 	}
+	return ln
+}
+
+// connect connects to an address of newListener from an address of loopback.
+func (n *node) connect(from byte, addr string) (net.Conn, error) {
+	local := &net.TCPAddr{IP: net.IPv4(127, 0, 0, from)}
+	if n.pipes != nil {
+		return n.pipes.dial(local, addr), nil
+	}
+	if from == 1 { // without a bind, the kernel can use a port for several connections
+		return net.Dial("tcp", addr)
+	}
+	return (&net.Dialer{LocalAddr: local}).Dial("tcp", addr)
+}
+
+// connectTLS connects to the HTTPS port.
+func (n *node) connectTLS(ctx context.Context, protocols ...string) (*tls.Conn, error) {
+	c, err := n.connect(1, n.https)
+	if err != nil {
+		return nil, err
+	}
+	secure := tls.Client(c, &tls.Config{InsecureSkipVerify: true, NextProtos: protocols})
+	if err := secure.HandshakeContext(ctx); err != nil {
+		c.Close()
+		return nil, err
+	}
+	return secure, nil
+}
+
+func (n *node) listen(accept func(net.Conn)) string {
+	ln := n.newListener()
 	n.t.Cleanup(func() { ln.Close() })
 	go func() {
 		for c, err := ln.Accept(); err == nil; c, err = ln.Accept() {
@@ -93,15 +132,15 @@ func (n *node) listen(accept func(net.Conn)) string {
 
 // newClient returns a client that reaches the node under every name, and follows no redirect.
 func (n *node) newClient(h2 bool) *http.Client {
-	secure := &tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true}}
+	var protocols []string
 	if h2 {
-		secure.Config.NextProtos = []string{"h2"}
+		protocols = []string{"h2"}
 	}
 	transport := &http.Transport{
 		ForceAttemptHTTP2: h2, MaxIdleConnsPerHost: 100,
-		DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("tcp", n.http) },
+		DialContext: func(context.Context, string, string) (net.Conn, error) { return n.connect(1, n.http) },
 		DialTLSContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return secure.DialContext(ctx, "tcp", n.https)
+			return n.connectTLS(ctx, protocols...)
 		},
 	}
 	n.t.Cleanup(transport.CloseIdleConnections)
@@ -116,11 +155,11 @@ func (n *node) dial(_ context.Context, _ netip.Addr, task netip.AddrPort) (net.C
 	if at == "" {
 		return nil, errors.New("connection refused")
 	}
-	c, err := net.Dial("tcp", at)
-	if err != nil {
-		return nil, err
+	c, err := n.connect(1, at)
+	if tcp, ok := c.(*net.TCPConn); ok {
+		return peeking{tcp}, nil
 	}
-	return peeking{c.(*net.TCPConn)}, nil
+	return c, err
 }
 
 // peeking has the method Quiet of the data plane's connections.
@@ -176,7 +215,7 @@ func (n *node) sites(service, label string, change ...func(*state.AssignedWeb)) 
 
 // task adds a serving task. Without a handler it refuses connections.
 func (n *node) task(service, id string, handler http.HandlerFunc) *httptest.Server {
-	s := httptest.NewUnstartedServer(handler)
+	s := &httptest.Server{Listener: n.newListener(), Config: &http.Server{Handler: handler}}
 	s.Config.Protocols = new(http.Protocols)
 	s.Config.Protocols.SetHTTP1(true)
 	s.Config.Protocols.SetUnencryptedHTTP2(true)
@@ -239,7 +278,7 @@ func (n *node) want(want, url string, headers ...string) {
 // raw connects to the HTTP port from an address of loopback, and sends a text.
 func (n *node) raw(from byte, text string) net.Conn {
 	n.t.Helper()
-	c, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, from)}}).Dial("tcp", n.http)
+	c, err := n.connect(from, n.http)
 	if err != nil {
 		n.t.Fatal(err)
 	}
