@@ -16,10 +16,11 @@ import (
 const (
 	joinTimeout = 20 * time.Second
 	maxRoot     = 64 << 10
-	// answerTime is how much longer than its context a join waits for the answer: the swarm may have added the node
-	// already, and only with the certificate in that answer can the node withdraw.
-	answerTime = time.Second
 )
+
+// answerTime is how much longer than its context a join waits for the answer: the swarm may have added the node
+// already, and only with the certificate in that answer can the node withdraw.
+var answerTime = time.Second
 
 // outlive returns a context that ends some time after its parent.
 func outlive(parent context.Context, after time.Duration) (ctx context.Context, end func()) {

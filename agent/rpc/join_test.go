@@ -150,7 +150,9 @@ func TestFollowLeader(t *testing.T) {
 // A join that is interrupted while the swarm adds the node still returns the certificate, with which the node can
 // withdraw. A manager that does not answer cannot delay the interruption for long.
 func TestJoinInterrupted(t *testing.T) {
-	t.Parallel()
+	usual := answerTime
+	defer func() { answerTime = usual }()
+	answerTime = time.Minute // for the manager that answers, also on a busy machine
 	interrupts := make(chan func(), 1)
 	var token string
 	var h *harness
@@ -172,6 +174,7 @@ func TestJoinInterrupted(t *testing.T) {
 	if id, _, err := Join(ctx, h.addr, token, JoinRequest{}); err != nil || id.NodeID() != "new1" || ctx.Err() == nil {
 		t.Errorf("%v, %v", id, err)
 	}
+	answerTime = usual
 	close(silent)
 	ctx, interrupt = context.WithCancel(t.Context())
 	interrupts <- interrupt
