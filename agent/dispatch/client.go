@@ -88,6 +88,7 @@ type Client struct {
 	lowWater      *lowWaterClient
 	leader        atomic.Value // string: the control address of the last session's manager
 	absence       atomic.Int64 // see SetAbsence
+	endingTimeout time.Duration
 }
 
 // NewClient returns a Client; Run starts it.
@@ -110,6 +111,7 @@ func NewClient(cfg ClientConfig) (*Client, error) {
 		managersMoved: make(chan struct{}, 1),
 		latest:        newLatestAssignments(),
 		lowWater:      newLowWaterClient(),
+		endingTimeout: endingTimeout,
 	}, nil
 }
 
@@ -211,14 +213,21 @@ func (c *Client) connectUnlessMoved(
 ) (welcomed bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	watched := make(chan struct{})
 	go func() {
+		defer close(watched)
 		select {
 		case <-c.managersMoved:
 			cancel(errMoved)
+			if !errors.Is(context.Cause(ctx), errMoved) { // connect has just ended, so keepSession needs the news
+				c.Moved()
+			}
 		case <-ctx.Done():
 		}
 	}()
 	welcomed, err = c.connect(ctx, addr, timeout)
+	cancel(nil)
+	<-watched
 	if errors.Is(context.Cause(ctx), errMoved) {
 		err = errMoved
 	}

@@ -86,7 +86,7 @@ func (c *Client) session(ctx context.Context, addr string, timeout time.Duration
 		if clientCtx.Err() != nil { // send reports it, and the leader ends the session
 			select {
 			case <-s.receiverDone:
-			case <-time.After(endingTimeout):
+			case <-time.After(c.endingTimeout):
 			}
 		}
 		stream.Close()

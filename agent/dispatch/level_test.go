@@ -31,12 +31,18 @@ func (f *swarmFixture) setLevel(level int) {
 func TestSessionLevel(t *testing.T) {
 	t.Parallel()
 	f := newSwarm(t)
-	m := f.startManager("m1").lead()
+	slow := &slowStore{Proposer: f.proposer}
+	m := f.startManager("m1", func(c *Config) { c.Proposer = slow }).lead()
+	setLevel := func(level int) {
+		slow.mu.Lock() // or a proposal of the leader could take the same index
+		defer slow.mu.Unlock()
+		f.setLevel(level)
+	}
 	f.addNode("n1", swarm.NodeRoleWorker)
 	s := m.raw("n1")
 	s.send(upMessage{Facts: &Facts{}})
 	s.until("the level", func(m downMessage) bool { return m.Level == 1 })
-	f.setLevel(2)
+	setLevel(2)
 	s.until("the new level", func(m downMessage) bool { return m.Level == 2 })
 
 	// A program of 0.1 does not send its level.
@@ -56,7 +62,7 @@ func TestSessionLevel(t *testing.T) {
 	}
 
 	f.addNode("n2", swarm.NodeRoleWorker)
-	f.setLevel(state.Level + 1)
+	setLevel(state.Level + 1)
 	late := f.runNode("n2", m)
 	polltest.Until(t, "the client to give up", func() bool { return late.renews.Load() == -1 })
 }

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -32,6 +33,8 @@ type swarmFixture struct {
 	authority *secrets.Authority
 	tokens    swarm.JoinTokens
 	clock     Clock // of managers when they sign; nil: the machine's
+	// endingTimeout is that of the nodes' clients; zero is the usual one.
+	endingTimeout time.Duration
 
 	mu     sync.Mutex
 	leader *manager
@@ -327,6 +330,7 @@ func (f *swarmFixture) runNode(id string, managers ...*manager) *node {
 	if err != nil {
 		f.t.Fatal(err)
 	}
+	n.client.endingTimeout = cmp.Or(f.endingTimeout, endingTimeout)
 	n.stop = f.run("client of "+id, func(ctx context.Context) error {
 		err := n.client.Run(ctx)
 		if errors.Is(err, rpc.ErrRemoved) || errors.Is(err, rpc.ErrOutdated) {

@@ -277,8 +277,10 @@ func testRestart(t *testing.T, asks, gets time.Duration) {
 	f := newSwarm(t)
 	clk := newClock()
 	m := f.startManager("m1", func(c *Config) { c.Clock = clk }).lead()
+	f.endingTimeout = time.Hour // the leader gets the last message, however busy the machine is
 	n := f.startNode("n1", m)
 	f.becomes("n1", swarm.NodeStateReady)
+	polltest.Until(t, "the node is welcomed", func() bool { return n.client.leader.Load() == m.addr })
 	n.client.SetAbsence(asks)
 	n.stop()
 	polltest.Until(t, "the leader knows that the process stops", func() bool {
@@ -406,6 +408,11 @@ func TestBadNodes(t *testing.T) {
 	t.Run("flood", func(t *testing.T) {
 		f.addNode("n1", swarm.NodeRoleWorker)
 		r := m.raw("n1")
+		limit := m.dispatcher.term.session("n1").messageLimit
+		if limit.Limit() != maxMessages {
+			t.Errorf("a node may send %v messages a second, want %d", limit.Limit(), maxMessages)
+		}
+		limit.SetLimit(1) // a busy machine may not reach the real rate
 		go func() {
 			for r.Send(upMessage{Resync: true}) == nil {
 			}
