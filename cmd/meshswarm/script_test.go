@@ -6,16 +6,19 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/moby/go-archive"
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/completion"
 	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 func TestMain(m *testing.M) {
+	completion.Timeout = time.Minute // a node that is slow on a busy machine still has to complete the names
 	testscript.Main(m, map[string]func(){
 		"meshswarm": main,
 		// The same program with a stub in place of the node, see stubnode_test.go.

@@ -64,8 +64,13 @@ func TestShells(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer node.Stop()
-			term := startInTerminal(t, path, shell.args,
-				append(os.Environ(), command.HostEnv+"=unix://"+filepath.Join(dir, "s"), "HOME="+dir, "TERM=xterm"))
+			// Without this directory, fish parses all manual pages of the machine in the background.
+			if err := os.MkdirAll(filepath.Join(dir, "fish", "generated_completions"), 0o700); err != nil {
+				t.Fatal(err)
+			}
+			env := append(os.Environ(), command.HostEnv+"=unix://"+filepath.Join(dir, "s"), "TERM=xterm",
+				"HOME="+dir, "XDG_DATA_HOME="+dir, "XDG_CACHE_HOME="+dir)
+			term := startInTerminal(t, path, shell.args, env)
 			term.enter(shell.load + "\n")
 			term.await("the completion is loaded", func() bool { return strings.Contains(term.screen(), "loaded") })
 			term.enter("meshswarm service rm stor\t\n")

@@ -15,8 +15,8 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 )
 
-// completeTimeout limits how long the shell waits after the tab key for a node that does not answer.
-const completeTimeout = 2 * time.Second
+// Timeout limits how long the shell waits after the tab key for a node that does not answer. Only tests change it.
+var Timeout = 2 * time.Second
 
 // CompleteCommand is what the scripts of `completion` call. It prints a line "WORD\tDESCRIPTION" for each word that may
 // come at the end of a command line, or ":files" for a file name. It never fails: no completion is not an error.
@@ -34,7 +34,7 @@ func CompleteCommand(p *command.Program) *cli.Command {
 			if len(words) == 0 {
 				words = []string{""}
 			}
-			ctx, cancel := context.WithTimeout(c.Context, completeTimeout)
+			ctx, cancel := context.WithTimeout(c.Context, Timeout)
 			defer cancel()
 			app := p.App()
 			point := newCursor(app, words)
