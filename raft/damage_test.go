@@ -14,6 +14,8 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -45,33 +47,38 @@ func filesOf(t *testing.T, dir string) []string {
 // TestDamagedFiles changes, truncates and empties files at random. A manager must either start with everything that was
 // acknowledged, or refuse to start.
 func TestDamagedFiles(t *testing.T) {
-	m := &manager{t: t, dir: filepath.Join(t.TempDir(), "raft")}
-	if err := m.run(nil, nil, 15); err != nil {
-		t.Fatal(err)
-	}
-	seed := rand.Uint64()
-	rnd := rand.New(rand.NewPCG(seed, 1))
-	refused := 0
-	const tries = 40
-	for i := range tries {
-		again := &manager{t: t, dir: copyDir(t, m.dir), acked: slices.Clone(m.acked)}
-		files := filesOf(t, again.dir)
-		path := files[rnd.IntN(len(files))]
-		what := damage(t, path, rnd, i)
-		t.Logf("seed %d, try %d: %s %s", seed, i, what, strings.TrimPrefix(path, again.dir))
-		err := again.run(nil, nil, 1)
-		var failure *StorageError
-		switch {
-		case errors.As(err, &failure):
-			refused++
-		case err != nil:
-			t.Errorf("%s: Run: %v", what, err)
+	bubbletest.Test(t, func(t *testing.T) {
+		m := &manager{t: t, dir: filepath.Join(t.TempDir(), "raft")}
+		if err := m.run(nil, nil, 15); err != nil {
+			t.Fatal(err)
 		}
-		if t.Failed() {
-			t.FailNow()
+		seed := uint64(1)
+		if skiptest.Thorough() {
+			seed = rand.Uint64()
 		}
-	}
-	t.Logf("%d of %d refused", refused, tries)
+		rnd := rand.New(rand.NewPCG(seed, 1))
+		refused := 0
+		const tries = 40
+		for i := range tries {
+			again := &manager{t: t, dir: copyDir(t, m.dir), acked: slices.Clone(m.acked)}
+			files := filesOf(t, again.dir)
+			path := files[rnd.IntN(len(files))]
+			what := damage(t, path, rnd, i)
+			t.Logf("seed %d, try %d: %s %s", seed, i, what, strings.TrimPrefix(path, again.dir))
+			err := again.run(nil, nil, 1)
+			var failure *StorageError
+			switch {
+			case errors.As(err, &failure):
+				refused++
+			case err != nil:
+				t.Errorf("%s: Run: %v", what, err)
+			}
+			if t.Failed() {
+				t.FailNow()
+			}
+		}
+		t.Logf("%d of %d refused", refused, tries)
+	})
 }
 
 // TestDamagedVersion: with another version in the head, hashicorp/raft would read the managers from another field, find
@@ -116,7 +123,8 @@ func damage(t *testing.T, path string, rnd *rand.Rand, i int) string {
 	case i%8 == 1:
 		data, what = nil, "all of"
 	case i%8 == 2:
-		clear(data[rnd.IntN(used)/4096*4096:][:min(4096, used)])
+		page := rnd.IntN(used) / 4096 * 4096
+		clear(data[page:min(page+4096, used)])
 		what = "a page of"
 	default:
 		data[rnd.IntN(used)] ^= 1 << rnd.IntN(8)

@@ -13,6 +13,7 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -70,30 +71,32 @@ func nodeBatch(id string) state.Batch {
 // An entry that cannot be read stops the manager. One of a newer program is not damage: that program can continue where
 // this one stopped.
 func TestUnknownEntryEndsRun(t *testing.T) {
-	for _, tt := range []struct {
-		entry   []byte
-		want    error
-		damaged bool
-	}{{[]byte{1, '{'}, state.ErrInvalid, true}, {[]byte{state.Level + 1, '{', '}'}, state.ErrNewer, false}} {
-		r := newTestRaft(t)
-		ended := make(chan error, 1)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		go func() { ended <- r.Run(ctx) }()
-		<-r.Ready()
-		for !r.IsLeader() {
-			if ctxtime.Sleep(ctx, 10*time.Millisecond) != nil {
-				t.Fatal("the only manager does not lead")
+	bubbletest.Test(t, func(t *testing.T) {
+		for _, tt := range []struct {
+			entry   []byte
+			want    error
+			damaged bool
+		}{{[]byte{1, '{'}, state.ErrInvalid, true}, {[]byte{state.Level + 1, '{', '}'}, state.ErrNewer, false}} {
+			r := newTestRaft(t)
+			ended := make(chan error, 1)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			go func() { ended <- r.Run(ctx) }()
+			<-r.Ready()
+			for !r.IsLeader() {
+				if ctxtime.Sleep(ctx, 10*time.Millisecond) != nil {
+					t.Fatal("the only manager does not lead")
+				}
+			}
+			if err := r.node.Apply(tt.entry, enqueueTimeout).Error(); err != nil {
+				t.Fatal(err)
+			}
+			var failure *StorageError
+			if err := <-ended; !errors.Is(err, tt.want) || !errors.As(err, &failure) || failure.Damaged != tt.damaged {
+				t.Errorf("%q: Run: %+v", tt.entry, err)
 			}
 		}
-		if err := r.node.Apply(tt.entry, enqueueTimeout).Error(); err != nil {
-			t.Fatal(err)
-		}
-		var failure *StorageError
-		if err := <-ended; !errors.Is(err, tt.want) || !errors.As(err, &failure) || failure.Damaged != tt.damaged {
-			t.Errorf("%q: Run: %+v", tt.entry, err)
-		}
-	}
+	})
 }
 
 func TestSealedSnapshots(t *testing.T) {

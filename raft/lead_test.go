@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/raft/rafttest"
 )
@@ -81,33 +82,34 @@ func led(c *rafttest.Cluster, terms map[*rafttest.Manager]*term) (leader *raftte
 }
 
 func TestLead(t *testing.T) {
-	t.Parallel()
-	c := rafttest.NewCluster(t, 3, nil)
-	c.Propose(create("n1"))
-	terms := map[*rafttest.Manager]*term{}
-	for _, m := range c.Managers {
-		terms[m] = &term{}
-		lead(t, m, terms[m])
-	}
-	old := led(c, terms)
-	c.Net.Isolate(old.Addr)
-	next := led(c, terms)
-	if next.Store.View().Node("n1") == nil {
-		t.Error("led before all was applied")
-	}
-	rafttest.Eventually(t, "the old term ends", func() error {
-		x := terms[old]
-		x.mu.Lock()
-		defer x.mu.Unlock()
-		if x.running != 0 {
-			return errors.New("still running")
+	bubbletest.Test(t, func(t *testing.T) {
+		c := rafttest.NewCluster(t, 3, nil)
+		c.Propose(create("n1"))
+		terms := map[*rafttest.Manager]*term{}
+		for _, m := range c.Managers {
+			terms[m] = &term{}
+			lead(t, m, terms[m])
 		}
-		if !errors.Is(x.causes[0], raft.ErrLeadershipLost) {
-			return fmt.Errorf("cause %w", x.causes[0])
+		old := led(c, terms)
+		c.Net.Isolate(old.Addr)
+		next := led(c, terms)
+		if next.Store.View().Node("n1") == nil {
+			t.Error("led before all was applied")
 		}
-		return nil
+		rafttest.Eventually(t, "the old term ends", func() error {
+			x := terms[old]
+			x.mu.Lock()
+			defer x.mu.Unlock()
+			if x.running != 0 {
+				return errors.New("still running")
+			}
+			if !errors.Is(x.causes[0], raft.ErrLeadershipLost) {
+				return fmt.Errorf("cause %w", x.causes[0])
+			}
+			return nil
+		})
+		c.Net.Rejoin(old.Addr)
 	})
-	c.Net.Rejoin(old.Addr)
 }
 
 func TestLeadErrorGivesLeadershipUp(t *testing.T) {
@@ -139,26 +141,27 @@ func TestLeadErrorWithoutOthersRunsAgain(t *testing.T) {
 }
 
 func TestServes(t *testing.T) {
-	t.Parallel()
-	c := rafttest.NewCluster(t, 3, nil)
-	terms := map[*rafttest.Manager]*term{}
-	for _, m := range c.Managers {
-		terms[m] = &term{}
-		lead(t, m, terms[m])
-	}
-	var old *rafttest.Manager
-	c.Eventually("a leader that has caught up serves", func() error {
-		if old = led(c, terms); !old.Raft.Serves() {
-			return fmt.Errorf("%s does not", old.ID)
+	bubbletest.Test(t, func(t *testing.T) {
+		c := rafttest.NewCluster(t, 3, nil)
+		terms := map[*rafttest.Manager]*term{}
+		for _, m := range c.Managers {
+			terms[m] = &term{}
+			lead(t, m, terms[m])
 		}
-		return nil
+		var old *rafttest.Manager
+		c.Eventually("a leader that has caught up serves", func() error {
+			if old = led(c, terms); !old.Raft.Serves() {
+				return fmt.Errorf("%s does not", old.ID)
+			}
+			return nil
+		})
+		c.Net.Isolate(old.Addr)
+		rafttest.Eventually(t, "the end of the term", func() error {
+			if old.Raft.Serves() {
+				return errors.New("still serves")
+			}
+			return nil
+		})
+		c.Net.Rejoin(old.Addr)
 	})
-	c.Net.Isolate(old.Addr)
-	rafttest.Eventually(t, "the end of the term", func() error {
-		if old.Raft.Serves() {
-			return errors.New("still serves")
-		}
-		return nil
-	})
-	c.Net.Rejoin(old.Addr)
 }

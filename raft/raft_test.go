@@ -15,6 +15,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/raft/rafttest"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -262,84 +263,87 @@ func TestNothingInClear(t *testing.T) {
 }
 
 func TestLeaderKilled(t *testing.T) {
-	t.Parallel()
-	c := rafttest.NewCluster(t, 3, nil)
-	c.Propose(create("n1"))
-	for _, m := range c.Managers {
-		sees(t, m, "n1")
-	}
-	c.Eventually("a follower refuses a change", func() error {
-		leader := c.Leader()
-		m := c.Managers[(c.Index(leader)+1)%3]
-		if _, err := m.Raft.Propose(t.Context(), create("x")); !errors.Is(err, state.ErrNotLeader) {
-			return fmt.Errorf("propose to %s while %s leads: %v", m.ID, leader.ID, err)
+	bubbletest.Test(t, func(t *testing.T) {
+		c := rafttest.NewCluster(t, 3, nil)
+		c.Propose(create("n1"))
+		for _, m := range c.Managers {
+			sees(t, m, "n1")
 		}
-		return nil
+		c.Eventually("a follower refuses a change", func() error {
+			leader := c.Leader()
+			m := c.Managers[(c.Index(leader)+1)%3]
+			if _, err := m.Raft.Propose(t.Context(), create("x")); !errors.Is(err, state.ErrNotLeader) {
+				return fmt.Errorf("propose to %s while %s leads: %v", m.ID, leader.ID, err)
+			}
+			return nil
+		})
+		old := c.Leader()
+		if err := c.Kill(c.Index(old)); err != nil {
+			t.Fatal(err)
+		}
+		c.Propose(create("n2"))
+		if now := c.Leader(); now == old {
+			t.Fatal("a dead leader leads")
+		}
+		c.Start(c.Index(old))
+		sees(t, old, "n2")
+		c.Propose(create("n3"))
+		for _, m := range c.Managers {
+			sees(t, m, "n3")
+		}
+		if a, b := snapshotOf(t, c.Managers[0].Store), snapshotOf(t, c.Managers[2].Store); a != b {
+			t.Errorf("stores differ:\n%s\n%s", a, b)
+		}
 	})
-	old := c.Leader()
-	if err := c.Kill(c.Index(old)); err != nil {
-		t.Fatal(err)
-	}
-	c.Propose(create("n2"))
-	if now := c.Leader(); now == old {
-		t.Fatal("a dead leader leads")
-	}
-	c.Start(c.Index(old))
-	sees(t, old, "n2")
-	c.Propose(create("n3"))
-	for _, m := range c.Managers {
-		sees(t, m, "n3")
-	}
-	if a, b := snapshotOf(t, c.Managers[0].Store), snapshotOf(t, c.Managers[2].Store); a != b {
-		t.Errorf("stores differ:\n%s\n%s", a, b)
-	}
 }
 
 func TestMajorityLost(t *testing.T) {
-	t.Parallel()
-	c := rafttest.NewCluster(t, 3, nil)
-	leader := c.Leader()
-	for i, m := range c.Managers {
-		if m != leader {
-			_ = c.Kill(i)
+	bubbletest.Test(t, func(t *testing.T) {
+		c := rafttest.NewCluster(t, 3, nil)
+		leader := c.Leader()
+		for i, m := range c.Managers {
+			if m != leader {
+				_ = c.Kill(i)
+			}
 		}
-	}
-	rafttest.Eventually(t, "no leader", func() error {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		_, err := leader.Raft.Propose(ctx, create("x"))
-		if !errors.Is(err, raft.ErrNoLeader) {
-			return fmt.Errorf("propose: %w", err)
-		}
-		return nil
+		rafttest.Eventually(t, "no leader", func() error {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			_, err := leader.Raft.Propose(ctx, create("x"))
+			if !errors.Is(err, raft.ErrNoLeader) {
+				return fmt.Errorf("propose: %w", err)
+			}
+			return nil
+		})
 	})
 }
 
 func TestPartition(t *testing.T) {
-	t.Parallel()
-	c := rafttest.NewCluster(t, 3, nil)
-	c.Propose(create("n1"))
-	old := c.Leader()
-	c.Net.Isolate(old.Addr)
-	rafttest.Eventually(t, "the isolated leader steps down", func() error {
-		if old.Raft.IsLeader() {
-			return errors.New("still leads")
+	bubbletest.Test(t, func(t *testing.T) {
+		c := rafttest.NewCluster(t, 3, nil)
+		c.Propose(create("n1"))
+		old := c.Leader()
+		c.Net.Isolate(old.Addr)
+		rafttest.Eventually(t, "the isolated leader steps down", func() error {
+			if old.Raft.IsLeader() {
+				return errors.New("still leads")
+			}
+			return nil
+		})
+		if err := old.Raft.Verify(t.Context()); !errors.Is(err, state.ErrNotLeader) {
+			t.Errorf("verify in the minority: %v", err)
 		}
-		return nil
+		c.Propose(create("n2"))
+		if old.Store.View().Node("n2") != nil {
+			t.Error("the minority saw a write")
+		}
+		c.Net.Rejoin(old.Addr)
+		sees(t, old, "n2")
+		c.Propose(create("n3"))
+		for _, m := range c.Managers {
+			sees(t, m, "n3")
+		}
 	})
-	if err := old.Raft.Verify(t.Context()); !errors.Is(err, state.ErrNotLeader) {
-		t.Errorf("verify in the minority: %v", err)
-	}
-	c.Propose(create("n2"))
-	if old.Store.View().Node("n2") != nil {
-		t.Error("the minority saw a write")
-	}
-	c.Net.Rejoin(old.Addr)
-	sees(t, old, "n2")
-	c.Propose(create("n3"))
-	for _, m := range c.Managers {
-		sees(t, m, "n3")
-	}
 }
 
 // TestSnapshotBySize: a large log triggers a snapshot, even if it has few entries.
@@ -362,100 +366,103 @@ func TestSnapshotBySize(t *testing.T) {
 }
 
 func TestCatchUpBySnapshot(t *testing.T) {
-	t.Parallel()
-	c := rafttest.NewCluster(t, 3, func(cfg *raft.Config) { cfg.SnapshotThreshold = 8 })
-	behind := -1
-	for i, m := range c.Managers {
-		if m != c.Leader() {
-			behind = i
-		}
-	}
-	_ = c.Kill(behind)
-	for i := range 100 {
-		b := create(fmt.Sprintf("n%d", i))
-		b.Ops[0].Object.(*state.Node).Description.Hostname = strings.Repeat("h", 4000)
-		c.Propose(b)
-	}
-	for i, m := range c.Managers {
-		if i != behind {
-			if err := m.Raft.Snapshot(t.Context()); err != nil {
-				t.Fatal(err)
+	bubbletest.Test(t, func(t *testing.T) {
+		c := rafttest.NewCluster(t, 3, func(cfg *raft.Config) { cfg.SnapshotThreshold = 8 })
+		behind := -1
+		for i, m := range c.Managers {
+			if m != c.Leader() {
+				behind = i
 			}
 		}
-	}
-	m := c.Managers[behind]
-	c.Start(behind)
-	sees(t, m, "n0")
-	sees(t, m, "n99")
-	if snaps, _ := filepath.Glob(filepath.Join(m.Dir, "snapshots", "*", "state.bin")); len(snaps) == 0 {
-		t.Error("caught up without a snapshot")
-	}
-	want := snapshotOf(t, c.Leader().Store)
-	if got := snapshotOf(t, m.Store); got != want {
-		t.Error("another store than the leader's")
-	}
-	_ = c.Kill(behind)
-	c.Start(behind)
-	sees(t, m, "n99")
+		_ = c.Kill(behind)
+		for i := range 100 {
+			b := create(fmt.Sprintf("n%d", i))
+			b.Ops[0].Object.(*state.Node).Description.Hostname = strings.Repeat("h", 4000)
+			c.Propose(b)
+		}
+		for i, m := range c.Managers {
+			if i != behind {
+				if err := m.Raft.Snapshot(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		m := c.Managers[behind]
+		c.Start(behind)
+		sees(t, m, "n0")
+		sees(t, m, "n99")
+		if snaps, _ := filepath.Glob(filepath.Join(m.Dir, "snapshots", "*", "state.bin")); len(snaps) == 0 {
+			t.Error("caught up without a snapshot")
+		}
+		want := snapshotOf(t, c.Leader().Store)
+		if got := snapshotOf(t, m.Store); got != want {
+			t.Error("another store than the leader's")
+		}
+		_ = c.Kill(behind)
+		c.Start(behind)
+		sees(t, m, "n99")
+	})
 }
 
 func TestMembers(t *testing.T) {
-	t.Parallel()
-	c := rafttest.NewCluster(t, 3, nil)
-	if n := len(c.Leader().Raft.Members()); n != 3 {
-		t.Fatalf("%d members", n)
-	}
-	add := func(id, addr string, limit time.Duration) func(*raft.Raft) error {
-		return func(r *raft.Raft) error {
-			ctx, cancel := context.WithTimeout(t.Context(), limit)
-			defer cancel()
-			return r.AddManager(ctx, id, addr)
+	bubbletest.Test(t, func(t *testing.T) {
+		c := rafttest.NewCluster(t, 3, nil)
+		if n := len(c.Leader().Raft.Members()); n != 3 {
+			t.Fatalf("%d members", n)
 		}
-	}
-	if err := onLeader(c, "same address", add("other", c.Managers[1].Addr, time.Minute)); err == nil {
-		t.Error("two managers at one address")
-	}
-	if err := onLeader(c, "ghost", add("ghost", "10.99.0.99:2377", time.Second)); err == nil {
-		t.Error("a manager that does not answer was added")
-	}
-	if n := len(c.Leader().Raft.Members()); n != 3 {
-		t.Errorf("%d members after a failed add", n)
-	}
-	leader := c.Leader()
-	var out *rafttest.Manager
-	for _, m := range c.Managers {
-		if m != leader {
-			out = m
+		add := func(id, addr string, limit time.Duration) func(*raft.Raft) error {
+			return func(r *raft.Raft) error {
+				ctx, cancel := context.WithTimeout(t.Context(), limit)
+				defer cancel()
+				return r.AddManager(ctx, id, addr)
+			}
 		}
-	}
-	remove := func(id string) func(*raft.Raft) error {
-		return func(r *raft.Raft) error { return r.RemoveManager(t.Context(), id) }
-	}
-	for range 2 { // the second time there is nothing to remove
-		if err := onLeader(c, "remove", remove(out.ID)); err != nil {
-			t.Fatal(err)
+		if err := onLeader(c, "same address", add("other", c.Managers[1].Addr, time.Minute)); err == nil {
+			t.Error("two managers at one address")
 		}
-	}
-	if err := onLeader(c, "remove the leader", remove(leader.ID)); err != nil {
-		t.Fatalf("remove the leader: %v", err)
-	}
-	if now := c.Leader(); now == leader || now == out {
-		t.Errorf("%s leads", now.ID)
-	}
+		if err := onLeader(c, "ghost", add("ghost", "10.99.0.99:2377", time.Second)); err == nil {
+			t.Error("a manager that does not answer was added")
+		}
+		if n := len(c.Leader().Raft.Members()); n != 3 {
+			t.Errorf("%d members after a failed add", n)
+		}
+		leader := c.Leader()
+		var out *rafttest.Manager
+		for _, m := range c.Managers {
+			if m != leader {
+				out = m
+			}
+		}
+		remove := func(id string) func(*raft.Raft) error {
+			return func(r *raft.Raft) error { return r.RemoveManager(t.Context(), id) }
+		}
+		for range 2 { // the second time there is nothing to remove
+			if err := onLeader(c, "remove", remove(out.ID)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := onLeader(c, "remove the leader", remove(leader.ID)); err != nil {
+			t.Fatalf("remove the leader: %v", err)
+		}
+		if now := c.Leader(); now == leader || now == out {
+			t.Errorf("%s leads", now.ID)
+		}
+	})
 }
 
 func TestTransferLeadership(t *testing.T) {
-	t.Parallel()
-	c := rafttest.NewCluster(t, 3, nil)
-	c.Eventually("transfer", func() error {
-		old := c.Leader()
-		if err := old.Raft.TransferLeadership(t.Context()); err != nil {
-			return err
-		}
-		if c.Leader() == old {
-			return errors.New("same leader")
-		}
-		return nil
+	bubbletest.Test(t, func(t *testing.T) {
+		c := rafttest.NewCluster(t, 3, nil)
+		c.Eventually("transfer", func() error {
+			old := c.Leader()
+			if err := old.Raft.TransferLeadership(t.Context()); err != nil {
+				return err
+			}
+			if c.Leader() == old {
+				return errors.New("same leader")
+			}
+			return nil
+		})
 	})
 }
 

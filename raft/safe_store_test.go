@@ -17,6 +17,7 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -297,35 +298,36 @@ func TestFaults(t *testing.T) {
 	} {
 		for _, f := range c.faults {
 			t.Run(c.op+"/"+string(f), func(t *testing.T) {
-				t.Parallel()
-				m := &manager{t: t, dir: filepath.Join(t.TempDir(), "raft")}
-				s := &faultyDisk{t: t}
-				var err error
-				if c.atStart {
-					if err := m.run(nil, nil, 8); err != nil {
-						t.Fatal(err)
+				bubbletest.Test(t, func(t *testing.T) { // on a busy machine, a slow stop would count as one that hangs
+					m := &manager{t: t, dir: filepath.Join(t.TempDir(), "raft")}
+					s := &faultyDisk{t: t}
+					var err error
+					if c.atStart {
+						if err := m.run(nil, nil, 8); err != nil {
+							t.Fatal(err)
+						}
+						s.failAt(c.op, f, 0)
+						err = m.run(s, nil, 1000)
+					} else {
+						err = m.run(s, func() { s.failAt(c.op, f, 1) }, 1000)
 					}
-					s.failAt(c.op, f, 0)
-					err = m.run(s, nil, 1000)
-				} else {
-					err = m.run(s, func() { s.failAt(c.op, f, 1) }, 1000)
-				}
-				var failure *StorageError
-				if !errors.As(err, &failure) {
-					t.Fatalf("Run: %v", err)
-				}
-				if !strings.HasPrefix(failure.File, m.dir) || failure.Advice() == "" {
-					t.Errorf("%v: %s", failure, failure.Advice())
-				}
-				if want := f != full && f != short; failure.Damaged != want {
-					t.Errorf("damaged: %v (%v)", failure.Damaged, failure)
-				}
-				if n := s.hits(); n != 1 && strings.HasSuffix(c.op, "write") {
-					t.Errorf("%d writes after the first that failed", n-1)
-				}
-				if err := m.run(nil, nil, 3); err != nil {
-					t.Errorf("after the fault: %v", err)
-				}
+					var failure *StorageError
+					if !errors.As(err, &failure) {
+						t.Fatalf("Run: %v", err)
+					}
+					if !strings.HasPrefix(failure.File, m.dir) || failure.Advice() == "" {
+						t.Errorf("%v: %s", failure, failure.Advice())
+					}
+					if want := f != full && f != short; failure.Damaged != want {
+						t.Errorf("damaged: %v (%v)", failure.Damaged, failure)
+					}
+					if n := s.hits(); n != 1 && strings.HasSuffix(c.op, "write") {
+						t.Errorf("%d writes after the first that failed", n-1)
+					}
+					if err := m.run(nil, nil, 3); err != nil {
+						t.Errorf("after the fault: %v", err)
+					}
+				})
 			})
 		}
 	}
