@@ -103,11 +103,13 @@ func runReleased(t *testing.T, f *releaseddatatest.Folder) {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	control, err := net.Listen("tcp", "127.0.0.1:0")
+	// No other package listens at this address, so the ports stay free until the node opens them.
+	const anyPort = "127.94.67.1:0"
+	control, err := net.Listen("tcp", anyPort)
 	if err != nil {
 		t.Fatal(err)
 	}
-	mesh, err := net.ListenPacket("udp", "127.0.0.1:0")
+	mesh, err := net.ListenPacket("udp", anyPort)
 	if err != nil {
 		t.Fatal(err)
 	}

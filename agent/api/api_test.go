@@ -40,6 +40,8 @@ const (
 // fakeCluster is a manager that applies proposals at once.
 type fakeCluster struct {
 	store *state.Store
+	// applying gives concurrent changes an index each.
+	applying sync.Mutex
 
 	mu      sync.Mutex
 	leader  string // node ID
@@ -98,9 +100,16 @@ func testNodeObject(id, name string, role swarm.NodeRole) *state.Node {
 
 func (c *fakeCluster) apply(t *testing.T, ops ...state.Op) {
 	t.Helper()
-	if err := c.store.Apply(c.store.Index()+1, state.Batch{Ops: ops, Time: time.Now()}); err != nil {
+	if _, err := c.applyNext(state.Batch{Ops: ops, Time: time.Now()}); err != nil {
 		t.Fatalf("apply: %v", err)
 	}
+}
+
+func (c *fakeCluster) applyNext(b state.Batch) (uint64, error) {
+	c.applying.Lock()
+	defer c.applying.Unlock()
+	index := c.store.Index() + 1
+	return index, c.store.Apply(index, b)
 }
 
 // change applies a change to an object as the system would.
@@ -135,8 +144,7 @@ func (c *fakeCluster) Propose(_ context.Context, b state.Batch) (uint64, error) 
 	if lose != nil {
 		return 0, lose
 	}
-	index := c.store.Index() + 1
-	return index, c.store.Apply(index, b)
+	return c.applyNext(b)
 }
 
 func (c *fakeCluster) Leader() (string, string) {
@@ -342,12 +350,12 @@ func start(t *testing.T, cfg Config) (*Server, *client.Client) {
 		}
 	})
 	polltest.Until(t, "the socket", func() bool {
-		c, err := net.Dial("unix", cfg.Socket)
-		if err != nil {
+		select {
+		case <-s.Listening(): // the TCP port, too
+			return true
+		default:
 			return false
 		}
-		c.Close()
-		return true
 	})
 	c, err := client.NewClientWithOpts(client.WithHost("unix://"+cfg.Socket), client.WithAPIVersionNegotiation())
 	if err != nil {

@@ -54,7 +54,7 @@ func TestNetworkOfEndedContainer(t *testing.T) {
 		w.WriteHeader(http.StatusNotFound)
 		go func(task *state.Task) { // the node reports it
 			task.Status.State = swarm.TaskStateComplete
-			_ = fc.store.Apply(fc.store.Index()+1,
+			_, _ = fc.applyNext(
 				state.Batch{Ops: []state.Op{{Action: state.Update, Object: task, Expected: task.Modified}}})
 		}(fc.store.View().Task(r.PathValue("id")).Clone())
 	})

@@ -14,8 +14,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/meshswarm/meshswarm/internal/polltest"
 )
 
 func TestRouting(t *testing.T) {
@@ -158,7 +156,7 @@ func TestRunEndsStreams(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()
-	polltest.Until(t, "the socket", func() bool { _, err := os.Stat(s.cfg.Socket); return err == nil })
+	<-s.Listening() // the socket's file exists a moment before it accepts connections
 	conn, err := net.Dial("unix", s.cfg.Socket)
 	if err != nil {
 		t.Fatal(err)

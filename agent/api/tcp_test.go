@@ -22,7 +22,10 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
 )
 
-// testCerts creates a directory with a CA and a certificate for 127.0.0.1 that is valid for both sides.
+// ownLoopback is an address that no other package listens at, so that a port that a test has freed there stays free.
+const ownLoopback = "127.94.66.1"
+
+// testCerts creates a directory with a CA and a certificate for ownLoopback that is valid for both sides.
 func testCerts(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -41,7 +44,8 @@ func testCerts(t *testing.T) string {
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}
 	leaf := &x509.Certificate{
-		SerialNumber: big.NewInt(2), NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		SerialNumber: big.NewInt(2), NotAfter: time.Now().Add(time.Hour),
+		IPAddresses: []net.IP{net.ParseIP(ownLoopback)},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
 	for name, c := range map[string]*x509.Certificate{"ca.pem": authority, "cert.pem": leaf} {
@@ -61,7 +65,7 @@ func testCerts(t *testing.T) string {
 
 func TestTCP(t *testing.T) {
 	certs, others := testCerts(t), testCerts(t)
-	free, err := net.Listen("tcp", "127.0.0.1:0")
+	free, err := net.Listen("tcp", ownLoopback+":0")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -155,8 +155,9 @@ func TestRetryAfter(t *testing.T) {
 
 // soleManager is a Cluster that leads unless it is lost.
 type soleManager struct {
-	store *state.Store
-	lost  atomic.Bool
+	proposing sync.Mutex
+	store     *state.Store
+	lost      atomic.Bool
 }
 
 func (c *soleManager) Store() *state.Store { return c.store }
@@ -167,6 +168,8 @@ func (c *soleManager) Leader() (id, addr string) {
 }
 
 func (c *soleManager) Propose(_ context.Context, b state.Batch) (uint64, error) {
+	c.proposing.Lock()
+	defer c.proposing.Unlock()
 	index := c.store.View().Index() + 1
 	return index, c.store.Apply(index, b)
 }
