@@ -131,3 +131,8 @@ func (d *Device) SendKeepalivesToPeersWithCurrentKeypair() {
 		}
 	}
 }
+
+// Enlarge is a name of version 0.1.
+//
+// Deprecated: Use EnlargeBuffers.
+func (d *Device) Enlarge(n int) { d.EnlargeBuffers(n) }

@@ -51,11 +51,13 @@ func (d *Device) setPeer(key wg.NoisePublicKey, c PeerConfig) error {
 		p = newPeer(d, key, c.Route)
 	}
 	p.exchange.setStandby(c.Standby)
+	restarted := p.stopped.Swap(false)
 	d.allowed.set(p, c.AllowedIPs)
 	d.mu.Lock()
 	d.peers[key] = p
 	d.mu.Unlock()
-	if p.timers.interval.Swap(int64(c.Keepalive.Truncate(time.Second))) == 0 && p.active() {
+	hadKeepalive := p.timers.interval.Swap(int64(c.Keepalive.Truncate(time.Second))) != 0
+	if (restarted || !hadKeepalive) && p.active() {
 		p.persist()
 	}
 	p.SendStagedPackets()
@@ -126,5 +128,5 @@ func (p *Peer) SendControl(message []byte, send func(datagram []byte) error) err
 	}
 	buf := make([]byte, wg.MessageTransportSize+len(message)+wg.PaddingMultiple)
 	size := copy(buf[wg.MessageTransportHeaderSize:], message)
-	return send(s.seal(buf, size, p.device.mtu, counter, new(nonce)))
+	return send(s.seal(buf, size, int(p.device.mtu.Load()), counter, new(nonce)))
 }

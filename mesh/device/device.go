@@ -26,7 +26,7 @@ type Device struct {
 	tun   tun.Device
 	bind  conn.Bind
 	log   *wg.Logger
-	mtu   int
+	mtu   atomic.Int64
 	began time.Time
 
 	identity identity
@@ -39,12 +39,14 @@ type Device struct {
 	direct  int         // see directMessages
 	work    chan *batch // unbuffered: only an idle worker takes a batch
 
-	up      atomic.Bool
-	port    atomic.Uint32
-	closed  chan struct{}
-	running sync.WaitGroup
+	up        atomic.Bool
+	port      atomic.Uint32
+	closed    chan struct{}
+	running   sync.WaitGroup // all goroutines but the receivers
+	receiving sync.WaitGroup
 
-	configuring sync.Mutex // held by Up, Close and changes of peers
+	configuring sync.Mutex // held by Up, Down, Close, and changes of peers and of the bind
+	start       sync.Once  // of the goroutines in running
 
 	mu    sync.RWMutex
 	peers map[wg.NoisePublicKey]*Peer
@@ -52,7 +54,8 @@ type Device struct {
 
 var errClosed = errors.New("the WireGuard device is closed")
 
-// NewDevice returns a device that does nothing until Up. It reads the MTU once, and ignores the tun.Device's events.
+// NewDevice returns a device that does nothing until Up. It reads the MTU once, and ignores the tun.Device's events
+// unless the caller runs RoutineTUNEventReader.
 func NewDevice(packets tun.Device, bind conn.Bind, log *wg.Logger) *Device {
 	mtu, err := packets.MTU()
 	if err != nil || mtu <= 0 {
@@ -63,7 +66,6 @@ func NewDevice(packets tun.Device, bind conn.Bind, log *wg.Logger) *Device {
 		tun:       packets,
 		bind:      bind,
 		log:       log,
-		mtu:       mtu,
 		began:     time.Now(),
 		gate:      gate{queue: make(chan *message, wg.QueueHandshakeSize)},
 		allowed:   newAllowedIPs(),
@@ -73,6 +75,7 @@ func NewDevice(packets tun.Device, bind conn.Bind, log *wg.Logger) *Device {
 		closed:    make(chan struct{}),
 		peers:     make(map[wg.NoisePublicKey]*Peer),
 	}
+	d.mtu.Store(int64(mtu))
 	d.pools.init(messageSize(mtu), d.BatchSize())
 	d.senders.New = func() any { return d.newSender() }
 	return d
@@ -87,7 +90,7 @@ func (d *Device) Port() uint16 { return uint16(d.port.Load()) }
 // age is the device's monotonic clock, in nanoseconds.
 func (d *Device) age() int64 { return int64(time.Since(d.began)) }
 
-// Up opens the bind and starts the device's goroutines. Peers with a keepalive get their first handshake.
+// Up opens the bind, and starts the goroutines and the peers. Peers with a keepalive get their first handshake.
 func (d *Device) Up() error {
 	d.configuring.Lock()
 	defer d.configuring.Unlock()
@@ -97,26 +100,45 @@ func (d *Device) Up() error {
 	case d.up.Load():
 		return nil
 	}
-	sockets, port, err := d.bind.Open(0)
+	sockets, err := d.openBind()
 	if err != nil {
-		return fmt.Errorf("open the sockets: %w", err)
+		return err
 	}
-	d.port.Store(uint32(port))
-	d.gate.limiter.Init()
 	d.up.Store(true)
-	d.log.Verbosef("WireGuard listens on port %d", port)
+	d.start.Do(d.run)
+	d.receiveFrom(sockets)
+	for _, p := range d.allPeers() {
+		p.stopped.Store(false)
+		p.persist()
+	}
+	return nil
+}
+
+// run starts the goroutines that last until Close.
+func (d *Device) run() {
+	d.gate.limiter.Init()
 	for range runtime.NumCPU() {
 		d.running.Go(d.worker)
 		d.running.Go(d.handshaker)
 	}
-	for _, receive := range sockets {
-		d.running.Go(func() { d.receiver(d.bind.BatchSize(), receive) })
-	}
 	d.running.Go(d.reader)
-	for _, p := range d.allPeers() {
-		p.persist()
+}
+
+// openBind opens the sockets, on the port that they had before, if any.
+func (d *Device) openBind() ([]conn.ReceiveFunc, error) {
+	sockets, port, err := d.bind.Open(d.Port())
+	if err != nil {
+		return nil, fmt.Errorf("open the sockets: %w", err)
 	}
-	return nil
+	d.port.Store(uint32(port))
+	d.log.Verbosef("WireGuard listens on port %d", port)
+	return sockets, nil
+}
+
+func (d *Device) receiveFrom(sockets []conn.ReceiveFunc) {
+	for _, receive := range sockets {
+		d.receiving.Go(func() { d.receiver(d.bind.BatchSize(), receive) })
+	}
 }
 
 // Close closes the tun.Device and the bind, forgets all keys, and waits for the goroutines that Up has started.
@@ -134,6 +156,7 @@ func (d *Device) Close() {
 	for _, p := range d.allPeers() {
 		d.remove(p)
 	}
+	d.receiving.Wait()
 	d.running.Wait()
 	d.gate.limiter.Close()
 	d.identity.Lock()

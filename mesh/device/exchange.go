@@ -41,6 +41,7 @@ type exchange struct {
 	attempt  *attempt      // nil: none
 	pause    time.Duration // before it is sent again
 	response []byte        // our last response, without its MACs
+	steps    steps         // of a handshake that the caller drives
 
 	// Of the last initiation that was accepted: the peer's time in it, and ours.
 	latest     tai64n.Timestamp
@@ -124,10 +125,7 @@ func (p *Peer) accept(timestamp tai64n.Timestamp, from conn.Endpoint, now time.T
 		d.log.Verbosef("%v: drop an initiation that follows the last too soon", p)
 		return false
 	case x.standby:
-		x.expectedUntil = now.Add(overtaken)
-		if d.OnStandby != nil {
-			d.OnStandby(p.key)
-		}
+		p.reportStandby(now)
 		return false
 	case now.Sub(x.completedAt) < overtaken:
 		return false
@@ -146,6 +144,14 @@ func (p *Peer) accept(timestamp tai64n.Timestamp, from conn.Endpoint, now time.T
 	x.latest, x.acceptedAt, x.expectedUntil = timestamp, now, time.Time{}
 	p.dropAttempt()
 	return true
+}
+
+// reportStandby handles a valid initiation of a standby peer. The caller holds the exchange's lock.
+func (p *Peer) reportStandby(now time.Time) {
+	p.exchange.expectedUntil = now.Add(overtaken)
+	if p.device.OnStandby != nil {
+		p.device.OnStandby(p.key)
+	}
 }
 
 // oursCounts reports whether our initiation counts if it crosses the peer's: that of the smaller key does.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/flynn/noise"
 	"golang.zx2c4.com/wireguard/conn"
 	wg "golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/tai64n"
@@ -63,29 +64,41 @@ func (p *Peer) SendHandshakeInitiation(retry bool) error {
 		return nil
 	}
 	x.quietUntil.Store(d.age() + int64(wg.RekeyTimeout))
-	p.dropAttempt()
-	a := &attempt{timestamp: d.Timestamp(), made: time.Now()}
-	rand.Read(a.ephemeral[:])
-	state, body, err := a.write(&d.identity, p.key)
+	a, err := p.newAttempt()
 	if err != nil {
-		return fmt.Errorf("make an initiation: %w", err)
+		return err
 	}
-	wipe(state)
-	a.index = d.indices.claim(p)
-	a.message = frame(body, wg.MessageInitiationType, a.index)
 	p.timers.retry.set(wg.RekeyTimeout + jitter())
 	p.timers.sent(false)
 	return p.start(a)
 }
 
-// dropAttempt forgets our initiation, if there is one. The caller holds the exchange's lock.
+// newAttempt forgets the handshake in progress, and makes an initiation. The caller holds the identity and the
+// exchange's lock.
+func (p *Peer) newAttempt() (*attempt, error) {
+	d := p.device
+	p.dropAttempt()
+	a := &attempt{timestamp: d.Timestamp(), made: time.Now()}
+	rand.Read(a.ephemeral[:])
+	state, body, err := a.write(&d.identity, p.key)
+	if err != nil {
+		return nil, fmt.Errorf("make an initiation: %w", err)
+	}
+	wipe(state)
+	a.index = d.indices.claim(p)
+	a.message = frame(body, wg.MessageInitiationType, a.index)
+	return a, nil
+}
+
+// dropAttempt forgets the handshake in progress, if there is one. The caller holds the exchange's lock.
 func (p *Peer) dropAttempt() {
+	p.dropSteps()
 	if a := p.endAttempt(); a != nil {
 		p.device.indices.free(a.index)
 	}
 }
 
-// endAttempt is dropAttempt, but leaves the index to a session.
+// endAttempt forgets our initiation, but leaves its index to a session.
 func (p *Peer) endAttempt() *attempt {
 	a := p.exchange.attempt
 	if a != nil {
@@ -96,47 +109,81 @@ func (p *Peer) endAttempt() *attempt {
 	return a
 }
 
-// respond answers an initiation, if it is a peer's and the exchange accepts it.
-func (d *Device) respond(message []byte, from conn.Endpoint) error {
-	d.identity.RLock()
-	defer d.identity.RUnlock()
+// An initiation is an authentic one of a peer's. Whoever has it wipes its state.
+type initiation struct {
+	peer      *Peer
+	state     *noise.HandshakeState
+	timestamp tai64n.Timestamp
+	sender    uint32
+}
+
+// openInitiation decrypts an initiation, and finds its peer. The caller holds the identity.
+func (d *Device) openInitiation(message []byte) (initiation, error) {
 	state, err := d.identity.handshakeState(nil, nil)
 	if err != nil {
-		return err
+		return initiation{}, err
 	}
-	defer wipe(state)
 	payload, _, _, err := state.ReadMessage(nil, message[initiationBody:len(message)-macsSize])
 	if err != nil {
-		return err
+		wipe(state)
+		return initiation{}, err
 	}
 	p := d.LookupPeer(wg.NoisePublicKey(state.PeerStatic()))
 	if p == nil || p.key == d.identity.public { // the latter would be our own, reflected
-		return errUnexpected
+		wipe(state)
+		return initiation{}, errUnexpected
 	}
-	x, now := &p.exchange, time.Now()
-	x.Lock()
-	defer x.Unlock()
-	if !p.active() || !p.accept(tai64n.Timestamp(payload), from, now) {
-		return nil
-	}
-	body, theirs, ours, err := state.WriteMessage(nil, nil)
+	return initiation{p, state, tai64n.Timestamp(payload), binary.LittleEndian.Uint32(message[senderAt:])}, nil
+}
+
+// answer returns the session that an initiation leads to, and the response without its MACs. The caller holds the
+// identity.
+func (in initiation) answer(now time.Time) (*session, []byte, error) {
+	body, theirs, ours, err := in.state.WriteMessage(nil, nil)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	s := &session{
 		sealer:  transportKey(ours),
 		opener:  transportKey(theirs),
-		local:   d.indices.claim(p),
-		remote:  binary.LittleEndian.Uint32(message[senderAt:]),
+		local:   in.peer.device.indices.claim(in.peer),
+		remote:  in.sender,
 		created: now,
+	}
+	return s, frame(body, wg.MessageResponseType, s.local, s.remote), nil
+}
+
+// respond answers an initiation, if it is a peer's and the exchange accepts it.
+func (d *Device) respond(message []byte, from conn.Endpoint) error {
+	d.identity.RLock()
+	defer d.identity.RUnlock()
+	in, err := d.openInitiation(message)
+	if err != nil {
+		return err
+	}
+	defer wipe(in.state)
+	p, now := in.peer, time.Now()
+	p.exchange.Lock()
+	defer p.exchange.Unlock()
+	if !p.active() || !p.accept(in.timestamp, from, now) {
+		return nil
+	}
+	s, response, err := in.answer(now)
+	if err != nil {
+		return err
 	}
 	p.begin(s)
 	p.heardHandshake(message, from)
-	x.response = frame(body, wg.MessageResponseType, s.local, s.remote)
-	x.quietUntil.Store(d.age() + int64(wg.RekeyTimeout))
-	p.timers.sent(false)
-	_ = p.sendHandshake(x.response) // the peer asks again
+	_ = p.sendResponse(response) // the peer asks again
 	return nil
+}
+
+// sendResponse sends a response, and keeps it for copies of its initiation. The caller holds the exchange's lock.
+func (p *Peer) sendResponse(response []byte) error {
+	p.exchange.response = response
+	p.exchange.quietUntil.Store(p.device.age() + int64(wg.RekeyTimeout))
+	p.timers.sent(false)
+	return p.sendHandshake(response)
 }
 
 // complete ends our handshake with a response, if that is authentic. Otherwise nothing changes.
@@ -146,29 +193,43 @@ func (p *Peer) complete(message []byte, from conn.Endpoint) error {
 	defer d.identity.RUnlock()
 	x.Lock()
 	defer x.Unlock()
-	if x.attempt == nil || x.attempt.index != binary.LittleEndian.Uint32(message[receiverAt:]) || !p.active() {
+	if !p.active() {
 		return errUnexpected
 	}
-	state, _, err := x.attempt.write(&d.identity, p.key)
+	s, err := p.openResponse(message)
 	if err != nil {
 		return err
+	}
+	p.heardHandshake(message, from) // first, so that the session's packets find their path
+	p.begin(s)
+	return nil
+}
+
+// openResponse ends our attempt, and returns its session, if the response is authentic. The caller holds the identity
+// and the exchange's lock.
+func (p *Peer) openResponse(message []byte) (*session, error) {
+	x := &p.exchange
+	if x.attempt == nil || x.attempt.index != binary.LittleEndian.Uint32(message[receiverAt:]) {
+		return nil, errUnexpected
+	}
+	state, _, err := x.attempt.write(&p.device.identity, p.key)
+	if err != nil {
+		return nil, err
 	}
 	defer wipe(state)
 	_, ours, theirs, err := state.ReadMessage(nil, message[responseBody:len(message)-macsSize])
 	if err != nil {
-		return err
+		return nil, err
 	}
 	x.completedAt = time.Now()
-	p.heardHandshake(message, from) // first, so that the session's packets find their path
-	p.begin(&session{
+	return &session{
 		sealer:    transportKey(ours),
 		opener:    transportKey(theirs),
 		local:     p.endAttempt().index,
 		remote:    binary.LittleEndian.Uint32(message[senderAt:]),
 		initiator: true,
 		created:   x.completedAt,
-	})
-	return nil
+	}, nil
 }
 
 func (p *Peer) heardHandshake(message []byte, from conn.Endpoint) {

@@ -181,7 +181,7 @@ func (p *Peer) unstage() *batch {
 }
 
 // SendStagedPackets sends the staged packets if there is a session, and otherwise starts a handshake. It drops them if
-// the peer was removed: stop drops those that it finds, and those that are staged later end here.
+// the peer is not active: reset drops those that it finds, and those that are staged later end here.
 func (p *Peer) SendStagedPackets() {
 	for p.staged.messages.Load() > 0 {
 		if !p.active() {
@@ -221,7 +221,7 @@ func (p *Peer) transmit(b *batch, s *session) bool {
 	b.session, b.counter = s, first
 	if len(b.messages) <= d.direct && p.outbound.tryAcquire() {
 		p.sending.Unlock()
-		b.seal(d.mtu)
+		b.seal(int(d.mtu.Load()))
 		p.transmitSealed(b)
 		p.outbound.release()
 		return true
