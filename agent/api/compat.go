@@ -1,10 +1,13 @@
 package api
 
 import (
+	"net/http"
+
 	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // These types of 0.2 have moved to other packages.
@@ -79,6 +82,34 @@ var (
 	ServeMetrics    = listen.ServeMetrics
 	ServeScrapes    = listen.ServeScrapes
 )
+
+// Types of version 0.1 that have moved or were renamed.
+//
+// Deprecated: Use the names on the right.
+type (
+	Local           = control.LocalNode
+	Attached        = state.AttachedContainer
+	NodeVolume      = state.EngineVolume
+	AttachedNetwork = state.AttachedNetwork
+	Move            = state.Move
+	VolumeAnswer    = state.VolumeAnswer
+	VolumeRequest   = state.VolumeRequest
+)
+
+// Spares is a name of version 0.1.
+//
+// Deprecated: It is now internal to meshswarm, and remains for compatibility.
+var Spares = control.KeepsQuorum
+
+// ErrElsewhere is a name of version 0.1.
+//
+// Deprecated: Use state.ErrNotLeader.
+var ErrElsewhere = state.ErrNotLeader
+
+// Visits is a name of version 0.1.
+//
+// Deprecated: Use TaskProxy.
+func (s *Server) Visits() http.Handler { return s.TaskProxy() }
 
 // fixedMember returns the member that the fields of 0.2 describe.
 func (c Config) fixedMember() (Member, bool) {

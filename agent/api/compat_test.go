@@ -3,6 +3,7 @@ package api
 import (
 	"errors"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -36,4 +37,19 @@ func TestSchedulerOverrides(t *testing.T) {
 	s.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.role==worker"}}
 	_, err := c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{})
 	wantError(t, err, cerrdefs.IsInvalidArgument, mine.Error())
+}
+
+// A program for version 0.1 can still run a server.
+func TestOldNames(t *testing.T) {
+	fc := newFakeCluster(t)
+	if Spares(fc, testNode) {
+		t.Error("the only manager can be spared")
+	}
+	s, c := start(t, Config{Local: managerNode(fc)})
+	create(t, c, spec("web"))
+	answer := httptest.NewRecorder()
+	s.Visits().ServeHTTP(answer, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil))
+	if answer.Code < http.StatusBadRequest {
+		t.Errorf("a visit without a task gets the status %d", answer.Code)
+	}
 }

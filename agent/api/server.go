@@ -52,6 +52,10 @@ type Config struct {
 	// TCP is an additional address for the API.
 	TCP  listen.TCP
 	Node control.LocalNode
+	// Local is the name of Node in version 0.1.
+	//
+	// Deprecated: Use Node.
+	Local control.LocalNode
 	// Engine is the client of the node's container engine. Only its address and dialer are used.
 	Engine *client.Client
 	// Member returns the node as a member of its swarm, false while it is none.
@@ -153,6 +157,9 @@ type Server struct {
 
 // New checks the configuration. It does not open anything.
 func New(cfg Config) (*Server, error) {
+	if cfg.Node == nil {
+		cfg.Node = cfg.Local
+	}
 	switch {
 	case cfg.Socket == "":
 		return nil, errors.New("api: no socket path")

@@ -62,6 +62,7 @@ agent/internal/control/validate: agent/internal/control/apierr agent/secretenv i
     sched/volumeset
 agent/manager: agent/discovery agent/dispatch agent/internal/control agent/internal/web/cert agent/internal/web/dnszone
     agent/rpc mesh/relay raft raft/state sched sched/assign secrets
+agent/provider: agent/secretdriver
 agent/rpc: mesh/relay raft/state secrets
 agent/secretdriver: raft/state
 agent/specs: agent/internal/control/validate sched
@@ -136,7 +137,7 @@ netstack/internal/congestion:
 netstack/packet:
 raft: raft/state
 raft/state:
-sched: internal/cron raft/state sched/volumeset
+sched: internal/cron raft/state sched/assign sched/volumeset
 sched/assign: raft/state
 sched/volumeset: raft/state
 secrets:
