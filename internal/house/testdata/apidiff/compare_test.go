@@ -16,6 +16,12 @@ type Alias = in.Inner
 type Face = in.Face
 type Moves struct{ M int }
 func Get(Moves) (r in.Result) { return }
+func Find() *Own { return nil }
+type Stored struct{ Head; Parts []*Part; Skipped Loose ` + "`json:\"-\"`" + `; hidden Loose; S int }
+type Head struct{ H int }
+type Part struct{ P int }
+type Loose struct{ L int }
+type Message = in.Message
 `
 
 const internal = `package in
@@ -25,24 +31,42 @@ type Face interface{ Look() }
 type Result struct{ C int }
 type Hidden struct{ D int }
 type Moved struct{ M int }
+type Message struct{ N int }
 `
 
-func TestCompare(t *testing.T) {
-	write := func(from, to string) string {
-		dir := t.TempDir()
-		if err := os.CopyFS(dir, fstest.MapFS{
-			"go.mod":            {Data: []byte("module example.org/m\ngo 1.26\n")},
-			"p/p.go":            {Data: []byte(strings.ReplaceAll(public, from, to))},
-			"internal/in/in.go": {Data: []byte(strings.ReplaceAll(internal, from, to))},
-		}); err != nil {
-			t.Fatal(err)
-		}
-		return dir
+const golden = `package p
+import inner "example.org/m/internal/in"
+var _, _ = check[Stored](), check[inner.Message]()
+`
+
+// write returns a new directory with these files.
+func write(t *testing.T, files map[string]string) string {
+	dir, all := t.TempDir(), fstest.MapFS{}
+	for name, text := range files {
+		all[name] = &fstest.MapFile{Data: []byte(text)}
 	}
-	old := write("", "")
+	if err := os.CopyFS(dir, all); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+// module writes the sample module, with replacements in pairs of old and new text.
+func module(t *testing.T, replacements ...string) string {
+	edit := strings.NewReplacer(replacements...).Replace
+	return write(t, map[string]string{
+		"go.mod":            "module example.org/m\ngo 1.26\n",
+		"p/p.go":            edit(public),
+		"p/golden_test.go":  golden,
+		"internal/in/in.go": edit(internal),
+	})
+}
+
+func TestCompare(t *testing.T) {
+	old := module(t)
 	for _, tt := range []struct{ name, from, to, want string }{
 		{"removed function", "Get", "get", "p.Get: removed"},
-		{"removed method", "Run", "run", "(*p.Own).Run: removed"},
+		{"removed method", "Run", "run", "p.Own.Run: removed"},
 		{"changed field", "A int", "A bool", "p.Own.A: changed from int to bool"},
 		{"larger interface", "Do()", "Do(); More()", "p.Doer.More: added"},
 		{"removed method of an alias", "Stop", "stop", "in.Inner.Stop: removed"},
@@ -50,13 +74,24 @@ func TestCompare(t *testing.T) {
 		{"larger interface of an alias", "Look()", "Look(); More()", "in.Face.More: added"},
 		{"changed field of a result", "C int", "C bool", "in.Result.C: changed"},
 		{"not comparable", "A int", "A int; b []int", "p.Own: old is comparable"},
+		{"another type in a signature", "Find() *Own", "Find() *Part", "p.Find: changed"},
 		{"new field", "A int", "A, Z int", ""},
 		{"change of a hidden type", "D int", "D bool", ""},
 		{"move that leaves an alias", "Moves struct{ M int }", "Moves = in.Moved", ""},
 	} {
-		broken, err := compare(old, write(tt.from, tt.to))
-		if got := strings.Join(broken, "\n"); err != nil || !strings.Contains(got, tt.want) || tt.want == "" && got != "" {
+		broken, err := run("compare", old, module(t, tt.from, tt.to))
+		got := strings.Join(broken, "\n")
+		if err != nil || !strings.Contains(got, tt.want) || tt.want == "" && got != "" {
 			t.Errorf("%s: %q, %v; want %q", tt.name, got, err, tt.want)
 		}
+	}
+}
+
+// TestPairsByName: a signature that uses another type does not hide the changes of the type that it used before.
+func TestPairsByName(t *testing.T) {
+	broken, err := run("compare", module(t), module(t, "Find() *Own", "Find() *Part", "Run", "run"))
+	want := "p.Find: changed from func() *p.Own to func() *p.Part\np.Own.Run: removed"
+	if got := strings.Join(broken, "\n"); err != nil || got != want {
+		t.Errorf("%q, %v; want %q", got, err, want)
 	}
 }
