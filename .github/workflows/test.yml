@@ -1,11 +1,12 @@
-# Runs the README's test command, so that forks and pull requests get it too. The full suite is .ci/run, which needs
-# root and about an hour.
+# Runs the README's test command, so that forks and pull requests get it too. The project's CI is .ci/run, which
+# needs root and about 35 minutes. nightly.yml runs the rest.
 name: test
 
 on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
 
 permissions:
   contents: read

@@ -1,0 +1,49 @@
+# Runs `make test-all` for nightly.yml and release.yml. It takes about 70 minutes.
+name: test-all
+
+on:
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  test-all:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # earlier releases are built from the history
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+          cache: false # the container has its own
+      - name: Allow user namespaces
+        run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      # Only 14 GB of a runner's disk are promised, which the images and the build cache could fill.
+      - name: Free disk space
+        run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+      # The tests make their images from Debian 12's packages, and use its Docker, so they run as root in a container.
+      # The job's `container` key would hand them the runner's Docker instead. The anonymous volumes are where engines
+      # mount overlays, which cannot be stacked on the container's own.
+      - name: make test-all
+        run: |
+          goroot=$(go env GOROOT)
+          sudo chown -R 0:0 . # git refuses another account's repository
+          docker run --rm --init --privileged --cgroupns host --shm-size 1g \
+            --volume "$PWD:/src" --workdir /src \
+            --volume "$goroot:/usr/local/go:ro" --volume /lib/modules:/lib/modules:ro \
+            --volume /var/lib/docker --volume /var/lib/containers --volume /home --volume /tmp --volume /var/tmp \
+            --env PATH=/usr/local/go/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
+            --env CI=true buildpack-deps:bookworm make test-all
+      - name: Take the checkout back
+        if: always()
+        run: sudo chown -R "$(id -u):$(id -g)" .
+      - name: Keep the logs
+        if: failure()
+        uses: actions/upload-artifact@v5
+        with:
+          name: test-all-logs
+          path: bin/test
