@@ -87,6 +87,11 @@ func (a *adapter) note(b compose.Bind, format string, args ...any) {
 	a.Notes = append(a.Notes, fmt.Sprintf("note: %sservice %s: ", b.At, b.Service)+fmt.Sprintf(format, args...))
 }
 
+func (a *adapter) warn(p *place, format string, args ...any) {
+	where := fmt.Sprintf("warning: %sservice %s: %s: ", p.At, p.Service, p.Path)
+	a.Notes = append(a.Notes, where+fmt.Sprintf(format, args...))
+}
+
 func (a *adapter) container(b compose.Bind) *swarm.ContainerSpec {
 	return a.Service(b.Service).Spec.TaskTemplate.ContainerSpec
 }
@@ -140,7 +145,11 @@ func (a *adapter) convert(p *place) (err error) {
 		a.keep(p)
 		return nil
 	case compose.MountSend:
-		err = a.send(p)
+		if p.missing {
+			err = a.sendEmpty(p)
+		} else {
+			err = a.send(p)
+		}
 	default:
 		a.mountVolume(p)
 	}
@@ -183,6 +192,12 @@ func (a *adapter) keep(p *place) {
 	if a.swarm.Old {
 		a.note(p.Bind, "%s is not sent to the swarm, which needs meshswarm 0.4 on all nodes: the task's node "+
 			"needs the path %s", p.Path, p.Source)
+		return
+	}
+	if p.silent != nil {
+		a.warn(p, "node %s does not answer, and may have that path, so it stays the path %s of the nodes; on another "+
+			"node the service starts with an empty directory. To keep it in the swarm instead, write %s",
+			p.silent.name(), source, line(p.Bind, likely(p)))
 		return
 	}
 	why := "a deployed service mounts it"
@@ -247,15 +262,7 @@ func (a *adapter) send(p *place) error {
 		return err
 	}
 	name := a.secretName(p.Path)
-	a.Secrets = append(a.Secrets, compose.Secret{Key: p.Path, Spec: swarm.SecretSpec{Data: packed.data.Bytes(),
-		Annotations: swarm.Annotations{Name: name,
-			Labels: map[string]string{compose.LabelStack: a.Name, state.LabelProjectPath: p.Path}}}})
-	for _, b := range p.binds {
-		a.removeMount(b)
-		c := a.container(b)
-		c.Secrets = append(c.Secrets, &swarm.SecretReference{SecretName: name, File: &swarm.SecretReferenceFileTarget{
-			Name: path.Clean(b.Target), UID: "0", GID: "0", Mode: state.ArchiveMode}})
-	}
+	a.mountArchive(p, name, packed.data.Bytes())
 	text := "it is sent as secret " + name + ", and is read-only"
 	if p.writes && p.As == "" && isDir(p.Source) {
 		text += "; if a service writes there, write " + line(p.Bind, compose.MountVolume)
@@ -268,6 +275,32 @@ func (a *adapter) send(p *place) error {
 			packed.script)
 	}
 	return nil
+}
+
+// sendEmpty gives the services an empty directory for a missing path, as Compose does.
+func (a *adapter) sendEmpty(p *place) error {
+	data, err := emptyArchive()
+	if err != nil {
+		return err
+	}
+	a.mountArchive(p, a.emptySecretName(p.Path), data)
+	a.warn(p, "neither this machine nor a node has it, so %s is an empty, read-only directory: create it here and "+
+		"deploy again, or for a directory that a service writes to, write %s", p.Target,
+		line(p.Bind, compose.MountVolume))
+	return nil
+}
+
+// mountArchive adds a secret with the files of a place, and has the services mount it there.
+func (a *adapter) mountArchive(p *place, name string, data []byte) {
+	a.Secrets = append(a.Secrets, compose.Secret{Key: p.Path, Spec: swarm.SecretSpec{Data: data,
+		Annotations: swarm.Annotations{Name: name,
+			Labels: map[string]string{compose.LabelStack: a.Name, state.LabelProjectPath: p.Path}}}})
+	for _, b := range p.binds {
+		a.removeMount(b)
+		c := a.container(b)
+		c.Secrets = append(c.Secrets, &swarm.SecretReference{SecretName: name, File: &swarm.SecretReferenceFileTarget{
+			Name: path.Clean(b.Target), UID: "0", GID: "0", Mode: state.ArchiveMode}})
+	}
 }
 
 // checkPacked adds the remedy to an error of packing, and refuses to send a database that a service would write to.

@@ -27,6 +27,10 @@ type place struct {
 	// kind is a value of x-mount, or "" while it is open. known is set if that is what has been deployed.
 	kind  string
 	known bool
+	// missing is set if neither this machine nor a node has the path, so that an empty directory is sent.
+	missing bool
+	// silent is a node that does not answer, if the path stays one of the nodes because that node may have it.
+	silent *Node
 	// root is the path that the volume stands for: this one, or one above it.
 	root string
 	// former replaces the source and options of a path of the node: it was deployed from another checkout.
@@ -98,14 +102,13 @@ func (a *adapter) decide() {
 	}
 	for _, p := range slices.Backward(a.places) {
 		if p.kind == "" && p.err == nil {
-			p.kind, p.err = a.byContent(p)
+			p.kind = a.byContent(p)
 		}
 	}
 	for _, p := range a.places {
 		above := a.volumeAbove(p)
-		if above != nil && p.As == "" && !p.known && p.kind != compose.MountNode && !namesFile(p) &&
-			(p.err == nil || errors.Is(p.err, errMissing)) {
-			p.kind, p.err = compose.MountVolume, nil
+		if above != nil && p.As == "" && !p.known && p.kind != compose.MountNode && !namesFile(p) && p.err == nil {
+			p.kind = compose.MountVolume
 		}
 		if p.kind == compose.MountVolume {
 			p.root = cmp.Or(a.existingRoot(p.Path), command.ValueOf(above).root, p.Path)
@@ -137,6 +140,11 @@ func isDir(source string) bool {
 	return err == nil && info.IsDir()
 }
 
+func isMissing(source string) bool {
+	_, err := os.Stat(source)
+	return errors.Is(err, fs.ErrNotExist)
+}
+
 func (a *adapter) volumeAbove(p *place) *place {
 	for _, o := range a.places {
 		if o.kind == compose.MountVolume && p.isBelow(o.Path) {
@@ -145,8 +153,6 @@ func (a *adapter) volumeAbove(p *place) *place {
 	}
 	return nil
 }
-
-var errMissing = errors.New("neither this machine nor a node has it")
 
 // silentNode returns a node that does not answer, and may have the path of one of the mounts, or nil.
 func (a *adapter) silentNode(binds ...compose.Bind) *Node {
@@ -189,11 +195,21 @@ func (a *adapter) byHistory(p *place) (kind string, _ error) {
 		return "", fmt.Errorf("the stack has files in %s on a node, which may be this path of another checkout: "+
 			"write that path, or else %s", source, line(p.Bind, likely(p)))
 	}
-	if n := a.silentNode(p.binds...); n != nil && cmp.Or(a.Machine.System, "linux") == "linux" {
-		return "", fmt.Errorf("node %s does not answer, and may have that path: deploy when it is back or removed, or "+
-			"write %s", n.name(), line(p.Bind, likely(p)))
+	return a.bySilentNode(p)
+}
+
+// bySilentNode is byHistory for a new path that no answering node has.
+func (a *adapter) bySilentNode(p *place) (kind string, _ error) {
+	n := a.silentNode(p.binds...)
+	switch {
+	case n == nil, cmp.Or(a.Machine.System, "linux") != "linux", a.hasArchive(a.emptySecretName(p.Path)):
+		return "", nil
+	case isMissing(p.Source): // any node can create it
+		p.silent = n
+		return compose.MountNode, nil
 	}
-	return "", nil
+	return "", fmt.Errorf("node %s does not answer, and may have that path: deploy when it is back or removed, or "+
+		"write %s", n.name(), line(p.Bind, likely(p)))
 }
 
 // byVolume is byHistory for a path that is in the existing volume of root.
@@ -287,10 +303,13 @@ func (a *adapter) givenUp(p *place) string {
 }
 
 // wasSent reports whether a deployed service has the files of a path.
-func (a *adapter) wasSent(p string) bool {
+func (a *adapter) wasSent(p string) bool { return a.hasArchive(a.secretName(p)) }
+
+// hasArchive reports whether a deployed service mounts a version of a secret with files.
+func (a *adapter) hasArchive(secret string) bool {
 	for _, s := range a.swarm.Deployed {
 		for _, r := range command.ValueOf(s.TaskTemplate.ContainerSpec).Secrets {
-			if state.IsArchive(r) && strings.HasPrefix(r.SecretName, a.secretName(p)) {
+			if state.IsArchive(r) && strings.HasPrefix(r.SecretName, secret) {
 				return true
 			}
 		}
@@ -314,7 +333,7 @@ func (a *adapter) isMounted(p string) bool {
 }
 
 // byContent returns the kind of a path that the swarm knows nothing of. The paths below it are decided.
-func (a *adapter) byContent(p *place) (kind string, _ error) {
+func (a *adapter) byContent(p *place) (kind string) {
 	var separate []string
 	writes := p.writes
 	for _, o := range a.places {
@@ -322,15 +341,13 @@ func (a *adapter) byContent(p *place) (kind string, _ error) {
 			separate, writes = append(separate, o.Source), true
 		}
 	}
-	info, err := os.Stat(p.Source)
-	switch missing := errors.Is(err, fs.ErrNotExist); {
+	switch missing := isMissing(p.Source); {
 	case missing && (!writes || looksLikeFile(p.Path, p.Target)):
-		return "", fmt.Errorf("%w: create it here; only if it is a directory that may start empty, write %s",
-			errMissing, line(p.Bind, compose.MountVolume))
-	case missing, err == nil && info.IsDir() && writes && !hasFiles(p.Source, separate):
-		return compose.MountVolume, nil
+		p.missing = true
+	case missing, isDir(p.Source) && writes && !hasFiles(p.Source, separate):
+		return compose.MountVolume
 	}
-	return compose.MountSend, nil
+	return compose.MountSend
 }
 
 // checkVolume refuses a volume that is another one's, and a new one where a node has files.
@@ -395,4 +412,10 @@ func (a *adapter) volumeName(p string) string {
 // secretName returns the name of the secret with a path's files. It is short enough for the suffix of its versions.
 func (a *adapter) secretName(p string) string {
 	return fmt.Sprintf("%.44s-%s", a.Name+"_"+slug(p), hash(a.Name+" "+p))
+}
+
+// emptySecretName returns the name of the secret that stands in for a missing path. It differs from secretName, so that
+// later deploys do not take it for files that their checkout lacks.
+func (a *adapter) emptySecretName(p string) string {
+	return fmt.Sprintf("%.44s-%s", a.Name+"_"+slug(p), hash(a.Name+" "+p+"\x00"))
 }

@@ -139,6 +139,17 @@ func (a *archive) pack(source string) error {
 	return errTooLarge
 }
 
+// emptyArchive returns the archive of an empty directory.
+func emptyArchive() ([]byte, error) {
+	var data bytes.Buffer
+	w := tar.NewWriter(&data)
+	if err := w.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: ".", Mode: 0o755}); err != nil {
+		return nil, err
+	}
+	err := w.Close()
+	return data.Bytes(), err
+}
+
 // add writes a file, or a directory with its content. Links are followed.
 func (a *archive) add(w *tar.Writer, file, name string) error {
 	resolved, err := filepath.EvalSymlinks(file)

@@ -11,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -19,7 +20,7 @@ import (
 const noPath state.ObstacleKind = "path"
 
 // reportObstacles reports the services that none of their nodes could start. That is an error if waiting cannot help,
-// and the service is not deployed with the same fault already.
+// the service is to have tasks, and it is not deployed with the same fault already.
 func (a *adapter) reportObstacles() {
 	for i := range a.Services {
 		s := &a.Services[i]
@@ -63,7 +64,8 @@ func (a *adapter) reportObstacles() {
 					who = "no node that answers"
 				}
 				text, lasting := a.describe(s, o, who, &n)
-				if lasting && everywhere && sure && !has(n.Tasks[2*i+1], o) {
+				hopeless := lasting && everywhere && sure
+				if hopeless && a.wantsTasks(s) && !has(n.Tasks[2*i+1], o) {
 					a.errs = append(a.errs, errors.New(text))
 				} else {
 					a.Notes = append(a.Notes, "warning: "+text)
@@ -71,6 +73,16 @@ func (a *adapter) reportObstacles() {
 			}
 		}
 	}
+}
+
+// wantsTasks reports whether a service will have replicas. If the files set no number, it keeps the deployed one.
+func (a *adapter) wantsTasks(s *compose.Service) bool {
+	if s.Spec.Mode.Replicated == nil {
+		return true
+	}
+	deployed := command.ValueOf(a.swarm.Deployed[s.Spec.Name].Mode.Replicated)
+	replicas := cmp.Or(s.Spec.Mode.Replicated.Replicas, deployed.Replicas)
+	return replicas == nil || *replicas > 0
 }
 
 func has(all []state.Obstacle, o state.Obstacle) bool {
@@ -144,7 +156,7 @@ func (a *adapter) describePath(s *compose.Service, target, who string, n *Node) 
 		remedy += ", or keep the data in a volume with " + line(b, compose.MountVolume)
 	}
 	waits := ", and its tasks are rejected until one has"
-	if lasting || s.Spec.Mode.Replicated != nil && *cmp.Or(s.Spec.Mode.Replicated.Replicas, new(uint64(1))) == 0 {
+	if lasting || !a.wantsTasks(s) {
 		waits = ""
 	}
 	return fmt.Sprintf("%sservice %s: %s has %s%s: %s", b.At, s.Key, who, source, waits, remedy), lasting
