@@ -157,6 +157,11 @@ func TestIgnoredOptions(t *testing.T) {
 	s.Name = "new"
 	_, err = c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{})
 	wantError(t, err, cerrdefs.IsInvalidArgument, "does not support sysctl kernel.shmmax")
+	s.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(uint64(0))}
+	made, err = c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{})
+	if err != nil || !strings.Contains(fmt.Sprint(made.Warnings), "runs without sysctl kernel.shmmax") {
+		t.Errorf("without replicas: %q, %v", made.Warnings, err)
+	}
 	update := func(sysctl, rollback string) error {
 		s := fc.store.View().ServiceByName("stored").Clone()
 		s.Spec.TaskTemplate.ContainerSpec.Sysctls = map[string]string{sysctl: "2"}

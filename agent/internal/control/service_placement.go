@@ -99,8 +99,11 @@ func ignoredOptions(v state.View, s *swarm.ServiceSpec) (bySome, byAll []string)
 }
 
 // checkOptions rejects options that none of a service's nodes supports. A service that already runs without such an
-// option may keep it, and roll back to it. old is nil for a new service.
+// option may keep it, and roll back to it. One without replicas is only warned. old is nil for a new service.
 func checkOptions(v state.View, s, old *state.Service) error {
+	if r := s.Spec.Mode.Replicated; r != nil && r.Replicas != nil && *r.Replicas == 0 {
+		return nil
+	}
 	_, added := ignoredOptions(v, &s.Spec)
 	added = slices.DeleteFunc(added, state.IsSwapOption)
 	if old != nil && len(added) > 0 {
