@@ -242,11 +242,15 @@ func TestTagWithoutAnswer(t *testing.T) {
 					t.Fatal(err)
 				}
 				service.TaskTemplate.ContainerSpec.Image = tag // as `docker service update --image` does
-				_, err = c.ServiceUpdate(t.Context(), made.ID, inspect(t, c, made.ID).Version, service,
+				done, err := c.ServiceUpdate(t.Context(), made.ID, inspect(t, c, made.ID).Version, service,
 					swarm.ServiceUpdateOptions{QueryRegistry: true})
 				got := inspect(t, c, made.ID).Spec.TaskTemplate.ContainerSpec.Image
-				if cerrdefs.IsConflict(err) != (tt.want == refused) || got != tag+"@"+cmp.Or(tt.want, theirDigest) {
+				if err != nil || got != tag+"@"+cmp.Or(tt.want, theirDigest) {
 					t.Errorf("the service has %s: %v", got, err)
+				}
+				warned := strings.Contains(strings.Join(done.Warnings, "\n"), "keeps its image")
+				if warned != (tt.want == refused) {
+					t.Errorf("the warnings are %q", done.Warnings)
 				}
 			}
 			d, err := c.DistributionInspect(t.Context(), tag, "")

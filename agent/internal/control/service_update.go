@@ -3,6 +3,7 @@ package control
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -38,12 +39,13 @@ func (b *Backend) UpdateService(
 	if err != nil {
 		return nil, err
 	}
-	if err := b.checkUnpinned(id, auth, &spec, opts); err != nil {
+	kept, err := b.keepDigest(id, auth, &spec, opts)
+	if err != nil {
 		return nil, err
 	}
-	var out swarm.ServiceUpdateResponse
+	out := swarm.ServiceUpdateResponse{Warnings: warnings(kept)}
 	if queryRegistry && opts.Rollback != rollbackPrevious {
-		out.Warnings = warnings(b.pinImage(&spec, cmp.Or(auth, b.keptAuth(id, opts))))
+		out.Warnings = append(out.Warnings, warnings(b.pinImage(&spec, cmp.Or(auth, b.keptAuth(id, opts))))...)
 	}
 	out.Warnings = append(out.Warnings, validate.Warnings(&spec)...)
 	var order []string
@@ -77,29 +79,39 @@ func (b *Backend) UpdateService(
 // unpinTimeout is enough for a busy registry to say so. A silent one must not use up the timeouts of clients.
 const unpinTimeout = 15 * time.Second
 
-// checkUnpinned refuses to take the digest off a service's image while the registry withholds its answer. Docker's
-// clients send the bare tag then, and each node would run whatever it has under that name.
-func (b *Backend) checkUnpinned(id, auth string, spec *swarm.ServiceSpec, opts swarm.ServiceUpdateOptions) error {
+// keepDigest puts a service's digest back into a spec with the same tag while the registry withholds its answer.
+// Docker's clients send the bare tag then, and each node would run whatever it has under that name.
+func (b *Backend) keepDigest(
+	id, auth string, spec *swarm.ServiceSpec, opts swarm.ServiceUpdateOptions,
+) (warning string, _ error) {
 	_, v, err := b.View()
 	if err != nil {
-		return err
+		return "", err
 	}
 	_, dryRun := b.Node.(trialNode)
 	old, _ := FindService(v, id) // the update reports it
 	if old == nil || dryRun || b.restoring || b.ResolveImage == nil || opts.Rollback == rollbackPrevious {
-		return nil
+		return "", nil
 	}
 	was, is := old.Spec.TaskTemplate.ContainerSpec, spec.TaskTemplate.ContainerSpec
 	if was == nil || is == nil || !strings.HasPrefix(was.Image, is.Image+"@") {
-		return nil
+		return "", nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), unpinTimeout)
 	defer cancel()
 	_, err = b.ResolveImage(ctx, "", is.Image, cmp.Or(auth, authFrom(old, opts)))
-	if cerrdefs.IsConflict(err) {
-		return apierr.Conflict("%v; try again later, or name the image with its digest", err)
+	if !cerrdefs.IsConflict(err) {
+		return "", nil
 	}
-	return nil
+	is.Image = was.Image
+	if had := old.Spec.TaskTemplate.Placement; had != nil && len(had.Platforms) > 0 {
+		placement := *cmp.Or(spec.TaskTemplate.Placement, &swarm.Placement{})
+		if len(placement.Platforms) == 0 {
+			placement.Platforms = had.Platforms
+		}
+		spec.TaskTemplate.Placement = &placement
+	}
+	return fmt.Sprintf("service %s keeps its image %s: %v", old.Spec.Name, was.Image, err), nil
 }
 
 // revisionsOf returns the revisions that tasks of a service have, or may get.
