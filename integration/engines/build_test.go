@@ -56,6 +56,17 @@ func (n buildNode) refuses(t *testing.T, files map[string]string, script, want s
 	}
 }
 
+// warns runs a script that must succeed, and print all of the texts.
+func (n buildNode) warns(t *testing.T, files map[string]string, script string, want ...string) {
+	t.Helper()
+	out := n.must(t, files, script)
+	for _, text := range want {
+		if !strings.Contains(out, text) {
+			t.Errorf("%s\nwant %q:\n%s", script, text, out)
+		}
+	}
+}
+
 func startBuildNode(t *testing.T, n *lab.SoleNode, args ...string) buildNode {
 	t.Helper()
 	n.Up(t, append(args, "--listen-addr", lab.Addr(1), "--publish-addr", lab.Addr(1))...)
@@ -81,7 +92,7 @@ func TestBuildAsAccount(t *testing.T) {
 	n.must(t, nil, "docker -H "+lab.EngineHost(t)+" save $BASE | m image load")
 	for name, test := range map[string]func(*testing.T, buildNode){
 		"example": testBuildExample, "compose": testBuildKeys, "registry": testPushAndPrivateBase,
-		"users": testWhoMayBuild,
+		"users": testWhoMayBuild, "same": testSameImage,
 	} {
 		t.Run(name, func(t *testing.T) { t.Parallel(); test(t, n) })
 	}
@@ -148,6 +159,18 @@ secrets: {token: {environment: TOKEN}}`}
   b: {build: {context: ., ssh: [default]}}`}, "m deploy --build ssh", "compose.yaml:3: service b: build ssh-b")
 }
 
+// testSameImage: services that are pinned to an image stay as they are if a build gives the same image.
+func testSameImage(t *testing.T, n buildNode) {
+	n.env = append(slices.Clip(n.env), newPrivateRegistry(t).env...)
+	files := map[string]string{"Dockerfile": "FROM scratch\nCOPY Dockerfile /same", "compose.yaml": `services:
+  web: {image: "$R/same:1", build: ., scale: 0}
+  worker: {image: "$R/same:1", scale: 0}`}
+	out := n.must(t, files, "m build -q -t $R/same:1 .; m deploy same; m deploy --build same; m stack rm same")
+	if strings.Contains(out, "Updating service") {
+		t.Errorf("the image is the same:\n%s", out)
+	}
+}
+
 func testPushAndPrivateBase(t *testing.T, n buildNode) {
 	r := newPrivateRegistry(t)
 	n.env = append(slices.Clip(n.env), r.env...)
@@ -168,10 +191,12 @@ func testPushAndPrivateBase(t *testing.T, n buildNode) {
 		for i in $(seq 300); do
 			m image inspect $(m service inspect private_a | grep -om1 "$R/base:1@sha256:[0-9a-f]*") && exit; sleep .2
 		done; false`)
+	const update = "m service update -d --with-registry-auth --image $R/base:2 "
 	for _, status := range []int64{http.StatusTooManyRequests, http.StatusBadGateway, http.StatusForbidden} {
 		r.trouble.Store(status)
-		n.refuses(t, files, deploy, "come back tomorrow")
-		n.refuses(t, files, "m service update -d --with-registry-auth --image $R/base:2 private_b", "may be an old one")
+		n.warns(t, files, deploy, "keeps its image", "come back tomorrow")
+		n.warns(t, files, update+"private_b", "keeps its image", "may be an old one")
+		n.refuses(t, files, update+"private_a", "may be an old one")
 	}
 	n.must(t, files, "m deploy --detach --resolve-image changed private; m stack rm private")
 }

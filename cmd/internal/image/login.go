@@ -2,6 +2,7 @@ package image
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -148,4 +149,18 @@ func RegistryAuth(image string) (string, error) {
 		Username: auth.Username, Password: auth.Password, Auth: auth.Auth, ServerAddress: auth.ServerAddress,
 		IdentityToken: auth.IdentityToken, RegistryToken: auth.RegistryToken,
 	})
+}
+
+// SavedLogin is RegistryAuth for a command that can do without a login. It returns "" if there is none, or if it cannot
+// be read.
+func SavedLogin(image string) string {
+	encoded, err := RegistryAuth(image)
+	if err != nil {
+		return ""
+	}
+	login, err := registry.DecodeAuthConfig(encoded)
+	if err != nil || cmp.Or(login.Password, login.Auth, login.IdentityToken, login.RegistryToken) == "" {
+		return ""
+	}
+	return encoded
 }

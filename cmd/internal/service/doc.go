@@ -5,7 +5,7 @@
 //	their flags           options.go declares them. spec.go turns them into a new spec, and change.go and
 //	                      change_lists.go apply them to an existing one
 //	single flags          publish.go, sites.go, secrets.go, secret_env.go, bind_mounts.go; pin.go pins the image's
-//	                      digest
+//	                      digest, and tag.go decides what happens if the registry gives none
 //	meshswarm run         one_off.go. run.go is "service run", which starts a scheduled job
 //	exec, top, stats, cp  exec.go, top.go, stats.go, copy.go; task_container.go reaches containers on other nodes
 //	Compose habits        compose_habits.go guesses what users of Compose meant

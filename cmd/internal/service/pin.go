@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -17,40 +18,53 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// pinImage adds the digest and the platforms of its image to a task's spec. Docker's client does that, too, but it
-// drops the reason of a failure, and always goes on.
-func pinImage(ctx context.Context, p *command.Program, node *client.Client, t *swarm.TaskSpec, auth string) error {
-	named, err := reference.ParseNormalizedNamed(command.ValueOf(t.ContainerSpec).Image)
+// pinImage adds the digest and the platforms of its image to a service's spec. Docker's client does that, too, but it
+// drops the reason of a failure, and always goes on. has is the service's present task, or nil if the service is new.
+func pinImage(ctx context.Context, p *command.Program, node *client.Client, spec *swarm.ServiceSpec,
+	has *swarm.TaskSpec, auth string) error {
+	t := &spec.TaskTemplate
+	named, err := reference.ParseNormalizedNamed(imageOf(*t))
 	if err != nil {
 		return nil // an ID, or a name that the node refuses
 	}
 	named = reference.TagNameOnly(named)
 	name := reference.FamiliarString(named)
-	_, pinned := named.(reference.Digested)
-	found, err := node.DistributionInspect(ctx, name, auth)
-	switch {
-	case errdefs.IsConflict(err) && !pinned && !IsOfficial(name):
-		return fmt.Errorf("%w\nNothing was changed. Try again later, or with --with-registry-auth after "+
-			"`meshswarm login` if the login is refused; or name the image with its digest", err)
-	case err != nil:
-		fmt.Fprintf(p.Err, "image %s could not be accessed on a registry to record its digest, so nodes may run "+
-			"different versions of it: %v\n", name, err)
+	if _, pinned := named.(reference.Digested); pinned {
+		found, err := node.DistributionInspect(ctx, name, auth)
+		if err != nil {
+			noteInaccessible(p, name, err)
+		}
+		setPlatforms(t, found)
 		return ctx.Err()
-	case !pinned:
-		NoteUnchecked(p, name, found)
-		t.ContainerSpec.Image = name + "@" + found.Descriptor.Digest.String()
 	}
+	tag := LookUpTag(ctx, p, node, name, auth)
+	user := TagUser{Name: spec.Name, Has: has, Unchanged: has != nil && hasTag(*has, name)}
+	keepsDigest := has != nil && IsPinnedTo(*has, name)
+	if tag.Err != nil && !errdefs.IsConflict(tag.Err) && !keepsDigest {
+		noteInaccessible(p, name, tag.Err)
+		return ctx.Err()
+	}
+	other, err := tag.Substitute(ctx, p, node, user)
+	if other != nil {
+		TakeImage(t, other)
+	} else if tag.Err == nil {
+		NoteUnchecked(p, name, tag.Found)
+		t.ContainerSpec.Image = name + "@" + tag.Found.Descriptor.Digest.String()
+		setPlatforms(t, tag.Found)
+	}
+	return cmp.Or(ctx.Err(), err)
+}
+
+func noteInaccessible(p *command.Program, name string, err error) {
+	fmt.Fprintf(p.Err, "image %s could not be accessed on a registry to record its digest, so nodes may run "+
+		"different versions of it: %v\n", name, err)
+}
+
+func setPlatforms(t *swarm.TaskSpec, found registry.DistributionInspect) {
 	if len(found.Platforms) > 0 {
 		t.Placement = new(command.ValueOf(t.Placement))
 		t.Placement.Platforms = Platforms(found.Platforms)
 	}
-	return nil
-}
-
-// IsOfficial reports whether an image is one of Docker's own, which the job that deploys cannot have pushed.
-func IsOfficial(name string) bool {
-	named, err := reference.ParseNormalizedNamed(name)
-	return err == nil && !strings.Contains(reference.FamiliarName(named), "/")
 }
 
 // NoteUnchecked says so if a manager's image was taken in place of a registry's.

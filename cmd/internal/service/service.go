@@ -76,7 +76,7 @@ func createService(c *cli.Context, p *command.Program, o *serviceOptions) error 
 		}
 	}
 	if !o.noResolveImage {
-		if err := pinImage(c.Context, p, node, &spec.TaskTemplate, create.EncodedRegistryAuth); err != nil {
+		if err := pinImage(c.Context, p, node, &spec, nil, create.EncodedRegistryAuth); err != nil {
 			return err
 		}
 	}
@@ -121,6 +121,8 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 	if err != nil {
 		return err
 	}
+	had := service.Spec.TaskTemplate
+	had.ContainerSpec = new(command.ValueOf(had.ContainerSpec)) // the change is made in place
 	change := specChange{o: o, set: c.IsSet, node: node, spec: &service.Spec}
 	if err := change.apply(c.Context); err != nil {
 		return err
@@ -141,7 +143,7 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 		}
 	}
 	if c.IsSet("image") && !o.noResolveImage {
-		if err := pinImage(c.Context, p, node, &service.Spec.TaskTemplate, update.EncodedRegistryAuth); err != nil {
+		if err := pinImage(c.Context, p, node, &service.Spec, &had, update.EncodedRegistryAuth); err != nil {
 			return err
 		}
 	}

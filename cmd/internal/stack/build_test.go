@@ -2,10 +2,13 @@ package stack
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 )
@@ -54,5 +57,42 @@ func TestShareBuilds(t *testing.T) {
 		if (task.ContainerSpec.Image == "shop:latest-3fa9") != gets || (len(task.Placement.Platforms) == 1) != gets {
 			t.Errorf("%s becomes %s for %v", named, task.ContainerSpec.Image, task.Placement.Platforms)
 		}
+	}
+}
+
+// TestSameBuildKeepsName: a service that is pinned to the image that was just built keeps its spec, and so its tasks.
+func TestSameBuildKeepsName(t *testing.T) {
+	const built = "shop:1-aaaaaaaaaaaa"
+	id, pushed := "sha256:"+strings.Repeat("a", 64), "sha256:"+strings.Repeat("b", 64)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, `{"Id": %q, "RepoDigests": ["shop@%s"]}`, id, pushed)
+	}))
+	defer server.Close()
+	node, err := client.NewClientWithOpts(client.WithHost("tcp://" + server.Listener.Addr().String()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer node.Close()
+	spec := func(image string) swarm.ServiceSpec {
+		task := swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: image}, Placement: &swarm.Placement{}}
+		return swarm.ServiceSpec{
+			Annotations:  swarm.Annotations{Labels: map[string]string{compose.LabelImage: "shop:1"}},
+			TaskTemplate: task,
+		}
+	}
+	for name, c := range map[string]struct{ has, want string }{
+		"pinned to the ID":                {"shop:1@" + id, "shop:1@" + id},
+		"pinned to the registry's digest": {"shop:1@" + pushed, "shop:1@" + pushed},
+		"pinned to another image":         {"shop:1@sha256:" + strings.Repeat("c", 64), built},
+		"not pinned":                      {"shop:1", built},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, have := compose.Service{Spec: spec(built)}, spec(c.has)
+			plan := newPlan(nil, node, &compose.Stack{}, &Options{build: true})
+			err := plan.chooseImage(t.Context(), &s, &have)
+			if got := s.Spec.TaskTemplate.ContainerSpec.Image; err != nil || got != c.want {
+				t.Errorf("the service gets %s, want %s: %v", got, c.want, err)
+			}
+		})
 	}
 }

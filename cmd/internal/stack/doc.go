@@ -4,7 +4,7 @@
 //	the commands        deploy.go, remove.go, rollback.go, history_list.go; stack.go has the others
 //	loading             project.go makes a stack behave like the Compose project; build.go builds its images
 //	the plan            state.go reads the swarm; plan.go, services.go and diff.go compare the files with it
-//	parts of the plan   sites.go, publish.go, volumes.go, shared_volumes.go, unnamed_volumes.go
+//	parts of the plan   images.go, sites.go, publish.go, volumes.go, shared_volumes.go, unnamed_volumes.go
 //	the order of steps  order.go (dependencies, hooks); handover.go (routes that move to another service)
 //	checking first      check.go asks the managers for a dry run
 //	waiting             wait.go (dependencies, hooks, the end); progress.go displays it

@@ -13,13 +13,12 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/network"
-	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -60,9 +59,9 @@ type stackPlan struct {
 	// with the name in the files, the value is the version's name. ids has the versions' IDs by "secret VERSION",
 	// including those of versions that a step has just created.
 	current, ids map[string]string
-	// registry caches the registries' answers by image, nil if no registry has the image. unanswered has the reasons
-	// that the user has not been told yet, and local lists those of their images for which a service has no digest.
-	registry   map[string]*registry.DistributionInspect
+	// registry caches the answers about tags by image. unanswered has the reasons that the user has not been told yet,
+	// and local lists those of their images for which a service has no digest.
+	registry   map[string]*service.Tag
 	unanswered map[string]string
 	local      []string
 }
@@ -70,7 +69,7 @@ type stackPlan struct {
 func newPlan(p *command.Program, node *client.Client, stack *compose.Stack, o *Options) *stackPlan {
 	return &stackPlan{
 		p: p, node: node, o: o, stack: stack, unanswered: map[string]string{},
-		current: map[string]string{}, ids: map[string]string{}, registry: map[string]*registry.DistributionInspect{},
+		current: map[string]string{}, ids: map[string]string{}, registry: map[string]*service.Tag{},
 	}
 }
 
@@ -98,38 +97,6 @@ func planStack(ctx context.Context, p *command.Program, node *client.Client, sta
 			strings.Join(plan.local, ", "), plan.local[0], plan.unanswered[plan.local[0]])
 	}
 	return plan, nil
-}
-
-// noteMissing reports why a registry has not described an image.
-func (plan *stackPlan) noteMissing(image string, err error) {
-	if errdefs.IsConflict(err) {
-		fmt.Fprintf(plan.p.Err, "note: the tag %s was not checked, and services keep the image that they have: %v\n",
-			image, err)
-		return
-	}
-	if !errdefs.IsUnauthorized(err) && !errdefs.IsPermissionDenied(err) {
-		plan.unanswered[image] = output.OneLine(strings.TrimPrefix(err.Error(), "Error response from daemon: "))
-		return
-	}
-	remedy := "deploy with --with-registry-auth, after `meshswarm login`"
-	if plan.o.auth {
-		remedy = "renew it with `meshswarm login`"
-	}
-	fmt.Fprintf(plan.p.Err, "note: the registry requires a login for %s, or has no such image: %s; until then tasks "+
-		"start only on nodes that have it, and services keep the image that they have\n", image, remedy)
-}
-
-// noteUnanswered says what becomes of a service whose tag nobody has resolved. kept is its present image, or "".
-func (plan *stackPlan) noteUnanswered(service, image, kept string) {
-	why, untold := plan.unanswered[image]
-	switch _, digest, pinned := strings.Cut(kept, "@sha256:"); {
-	case !untold:
-	case pinned:
-		fmt.Fprintf(plan.p.Err, "note: service %s keeps its old image (%.12s), as the registry has not said which "+
-			"image %s is now: %s\n", service, digest, image, why)
-	case !slices.Contains(plan.local, image):
-		plan.local = append(plan.local, image)
-	}
 }
 
 func (plan *stackPlan) add(s planStep) { plan.steps = append(plan.steps, s) }

@@ -7,9 +7,6 @@ import (
 	"sort"
 	"strings"
 
-	"github.com/containerd/errdefs"
-	"github.com/distribution/reference"
-	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
@@ -150,79 +147,6 @@ func (plan *stackPlan) fillIDs(c *swarm.ContainerSpec) {
 	for _, r := range c.Configs {
 		r.ConfigID = plan.ids[stackConfigs.Name+" "+r.ConfigName]
 	}
-}
-
-// chooseImage pins a service's image to the digest that the registry has now. If there is no such registry, or
-// --resolve-image says not to ask it, the service keeps the digest that it has.
-func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have *swarm.ServiceSpec) error {
-	c, placement := s.Spec.TaskTemplate.ContainerSpec, s.Spec.TaskTemplate.Placement
-	image := s.Spec.Labels[compose.LabelImage]
-	named, err := reference.ParseNormalizedNamed(image)
-	if c.Image != image || err != nil {
-		return nil // built here, or an ID
-	}
-	_, pinned := named.(reference.Digested)
-	if !pinned {
-		c.Image = reference.FamiliarString(reference.TagNameOnly(named))
-	}
-	same := have != nil && have.Labels[compose.LabelImage] == image && have.TaskTemplate.ContainerSpec != nil
-	built := plan.o.build && builderOf(plan.stack, s) != nil // --dry-run: it would be
-	if !pinned && !built && (plan.o.Resolve == ResolveAlways || plan.o.Resolve == resolveChanged && !same) {
-		found, err := plan.askRegistry(ctx, image)
-		if err != nil {
-			return err
-		}
-		if found != nil {
-			exact, err := reference.WithDigest(reference.TagNameOnly(named), found.Descriptor.Digest)
-			if err != nil {
-				return fmt.Errorf("service %s: image %s: %w", s.Key, image, err)
-			}
-			c.Image = reference.FamiliarString(exact)
-			// Only the registry knows all platforms of the image that runs, and at its limit it may not tell them.
-			complete := len(found.Platforms) > 0 && found.Descriptor.Annotations[ownapi.AnnotationUnchecked] == ""
-			if complete || !same || c.Image != have.TaskTemplate.ContainerSpec.Image {
-				if len(placement.Platforms) == 0 {
-					placement.Platforms = service.Platforms(found.Platforms)
-				}
-				return nil
-			}
-		} else if same {
-			plan.noteUnanswered(s.Spec.Name, image, have.TaskTemplate.ContainerSpec.Image)
-		} else {
-			plan.noteUnanswered(s.Spec.Name, image, "")
-		}
-	}
-	if same {
-		c.Image = have.TaskTemplate.ContainerSpec.Image
-		if p := have.TaskTemplate.Placement; p != nil && len(placement.Platforms) == 0 {
-			placement.Platforms = p.Platforms
-		}
-	}
-	return nil
-}
-
-// askRegistry asks once for each image. It returns nil if no registry answers or has the image.
-func (plan *stackPlan) askRegistry(ctx context.Context, image string) (*registry.DistributionInspect, error) {
-	if found, asked := plan.registry[image]; asked {
-		return found, nil
-	}
-	auth, err := plan.auth(image)
-	if err != nil {
-		return nil, err
-	}
-	found, err := plan.node.DistributionInspect(ctx, image, auth)
-	if errdefs.IsConflict(err) && !service.IsOfficial(image) {
-		return nil, fmt.Errorf("%w\nNothing was deployed. Try again later, or with --with-registry-auth after "+
-			"`meshswarm login` if the login is refused; `--resolve-image changed` keeps the images that run", err)
-	}
-	if err != nil {
-		plan.registry[image] = nil
-		plan.noteMissing(image, err)
-		return nil, ctx.Err()
-	}
-	service.NoteUnchecked(plan.p, image, found)
-	plan.registry[image] = &found
-	return &found, nil
 }
 
 // auth has the credentials for an image's registry, if the user wants to send them.

@@ -1,0 +1,152 @@
+package stack
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/containerd/errdefs"
+	"github.com/distribution/reference"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
+
+// chooseImage pins a service's image to the digest that the registry has now. If the registry gives no answer, or
+// --resolve-image says not to ask it, a service whose tag is unchanged keeps the digest that it has.
+func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have *swarm.ServiceSpec) error {
+	task, image := &s.Spec.TaskTemplate, s.Spec.Labels[compose.LabelImage]
+	user := service.TagUser{Name: s.Spec.Name}
+	if have != nil && have.TaskTemplate.ContainerSpec != nil {
+		user.Has, user.Unchanged = &have.TaskTemplate, have.Labels[compose.LabelImage] == image
+	}
+	if task.ContainerSpec.Image != image {
+		return plan.keepSameBuild(ctx, task, user)
+	}
+	named, err := reference.ParseNormalizedNamed(image)
+	if err != nil {
+		return nil // an ID
+	}
+	_, pinned := named.(reference.Digested)
+	if !pinned {
+		task.ContainerSpec.Image = reference.FamiliarString(reference.TagNameOnly(named))
+	}
+	built := plan.o.build && builderOf(plan.stack, s) != nil // --dry-run: it would be
+	asks := plan.o.Resolve == ResolveAlways || plan.o.Resolve == resolveChanged && !user.Unchanged
+	if asks && !pinned && !built {
+		return plan.pinImage(ctx, task, image, user)
+	}
+	if user.Unchanged {
+		service.TakeImage(task, user.Has)
+	}
+	return nil
+}
+
+// keepSameBuild undoes the new name of a built image if the service is pinned to that very image, as the name alone
+// would replace its tasks.
+func (plan *stackPlan) keepSameBuild(ctx context.Context, task *swarm.TaskSpec, user service.TagUser) error {
+	if !user.Unchanged {
+		return nil
+	}
+	_, digest, pinned := strings.Cut(user.Has.ContainerSpec.Image, "@")
+	if !pinned {
+		return nil
+	}
+	built, err := plan.node.ImageInspect(ctx, task.ContainerSpec.Image)
+	if err != nil {
+		return fmt.Errorf("service %s: inspect the built image: %w", user.Name, err)
+	}
+	pushed := slices.ContainsFunc(built.RepoDigests, func(d string) bool { return strings.HasSuffix(d, "@"+digest) })
+	if built.ID == digest || pushed {
+		task.Placement.Platforms = nil
+		service.TakeImage(task, user.Has)
+	}
+	return nil
+}
+
+// pinImage adds the digest to a task's tag. image is that tag as the files spell it.
+func (plan *stackPlan) pinImage(ctx context.Context, task *swarm.TaskSpec, image string, user service.TagUser) error {
+	tag, err := plan.askRegistry(ctx, image)
+	if err != nil {
+		return err
+	}
+	// `service update` may have given the service the tag before the files did.
+	user.Unchanged = user.Unchanged || user.Has != nil && service.IsPinnedTo(*user.Has, image)
+	if tag.Err != nil && !errdefs.IsConflict(tag.Err) {
+		if user.Unchanged {
+			service.TakeImage(task, user.Has)
+		}
+		plan.noteUnanswered(user.Name, image, task.ContainerSpec.Image)
+		return nil
+	}
+	other, err := tag.Substitute(ctx, plan.p, plan.node, user)
+	if other != nil {
+		service.TakeImage(task, other)
+	}
+	if other != nil || tag.Err != nil {
+		return err
+	}
+	found := tag.Found
+	if err := found.Descriptor.Digest.Validate(); err != nil {
+		return fmt.Errorf("service %s: image %s: %w", user.Name, image, err)
+	}
+	task.ContainerSpec.Image += "@" + found.Descriptor.Digest.String()
+	// Only the registry knows all platforms of the image that runs, and at its limit it may not tell them.
+	complete := len(found.Platforms) > 0 && found.Descriptor.Annotations[ownapi.AnnotationUnchecked] == ""
+	if !complete && user.Unchanged && task.ContainerSpec.Image == user.Has.ContainerSpec.Image {
+		service.TakeImage(task, user.Has)
+	} else if len(task.Placement.Platforms) == 0 {
+		task.Placement.Platforms = service.Platforms(found.Platforms)
+	}
+	return nil
+}
+
+// askRegistry asks once for each image.
+func (plan *stackPlan) askRegistry(ctx context.Context, image string) (*service.Tag, error) {
+	if tag := plan.registry[image]; tag != nil {
+		return tag, nil
+	}
+	auth, err := plan.auth(image)
+	if err != nil {
+		return nil, err
+	}
+	tag := service.LookUpTag(ctx, plan.p, plan.node, image, auth)
+	plan.registry[image] = tag
+	if tag.Err == nil {
+		service.NoteUnchecked(plan.p, image, tag.Found)
+	} else if !errdefs.IsConflict(tag.Err) {
+		plan.noteMissing(image, tag.Err)
+	}
+	return tag, ctx.Err()
+}
+
+// noteMissing reports why a registry has not described an image.
+func (plan *stackPlan) noteMissing(image string, err error) {
+	if !errdefs.IsUnauthorized(err) && !errdefs.IsPermissionDenied(err) {
+		plan.unanswered[image] = output.OneLine(strings.TrimPrefix(err.Error(), "Error response from daemon: "))
+		return
+	}
+	remedy := "deploy with --with-registry-auth, after `meshswarm login`"
+	if plan.o.auth {
+		remedy = "renew it with `meshswarm login`"
+	}
+	fmt.Fprintf(plan.p.Err, "note: the registry requires a login for %s, or has no such image: %s; until then tasks "+
+		"start only on nodes that have it, and services keep the image that they have\n", image, remedy)
+}
+
+// noteUnanswered says what becomes of a service whose tag nobody has resolved. kept is the image that it gets.
+func (plan *stackPlan) noteUnanswered(service, image, kept string) {
+	why, untold := plan.unanswered[image]
+	switch _, digest, pinned := strings.Cut(kept, "@sha256:"); {
+	case !untold:
+	case pinned:
+		fmt.Fprintf(plan.p.Err, "note: service %s keeps its old image (%.12s), as the registry has not said which "+
+			"image %s is now: %s\n", service, digest, image, why)
+	case !slices.Contains(plan.local, image):
+		plan.local = append(plan.local, image)
+	}
+}
