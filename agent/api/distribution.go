@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -88,7 +89,7 @@ func (s *Server) resolveImage(ctx context.Context, version, name, auth string) (
 	case <-impatient:
 		stop() // the engine may have reported a rate limit, and only the direct request hangs
 		if a = <-theirs; a.err != nil && !a.withheld {
-			a.err = fmt.Errorf("the registry has not answered for %v", registryShortTimeout)
+			a.err = silentRegistry()
 		}
 	}
 	switch {
@@ -196,10 +197,17 @@ func (s *Server) askRegistry(ctx context.Context, direct AskRegistry, version, n
 	defer cancel()
 	found, err := direct(ctx, name, auth)
 	withheld := cerrdefs.IsResourceExhausted(err) || cerrdefs.IsUnavailable(err) || cerrdefs.IsUnauthorized(err)
+	if err != nil && !withheld && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		err = silentRegistry() // resolveImage gives up at the same time, and either may be first
+	}
 	if err == nil || withheld || code == http.StatusNotFound { // which is Podman's answer to everything
 		return registryAnswer{found, err, withheld}
 	}
 	return a
+}
+
+func silentRegistry() error {
+	return fmt.Errorf("the registry has not answered for %v", registryShortTimeout)
 }
 
 // distribution asks the registry through the engine.

@@ -265,6 +265,29 @@ func TestTagWithoutAnswer(t *testing.T) {
 	}
 }
 
+// TestSilentRegistry: the reason is the same if the direct request is the first to run out of time.
+func TestSilentRegistry(t *testing.T) {
+	was := registryShortTimeout
+	t.Cleanup(func() { registryShortTimeout = was })
+	registryShortTimeout = time.Millisecond
+	hangs := func(ctx context.Context, _, _ string) (none registry.DistributionInspect, _ error) {
+		<-ctx.Done()
+		return none, errHangs
+	}
+	podman := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Api-Version", "1.41")
+		if r.URL.Path != "/_ping" {
+			w.WriteHeader(http.StatusNotFound)
+		}
+	})
+	_, c := start(t, Config{
+		Node: managerNode(newFakeCluster(t)), Engine: startEngine(t, podman),
+		Member: memberWith(Member{AskRegistry: hangs}),
+	})
+	_, err := c.DistributionInspect(t.Context(), "reg.example/app:1", "")
+	wantError(t, err, cerrdefs.IsInternal, "has not answered")
+}
+
 // errAnswers stands for a registry that answers, and errHangs for one whose packets are dropped.
 var errAnswers, errHangs = errors.New("no error"), errors.New("no answer")
 
