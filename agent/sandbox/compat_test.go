@@ -17,6 +17,7 @@ func TestOldNames(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		//lint:ignore SA1019 the old name is the subject
 		sw.Plug(handover)
 	}
 	b.do("listen 10.0.16.6:80")
