@@ -154,10 +154,10 @@ func TestPublishTablesChangeWhileDialling(t *testing.T) {
 // The client of a port whose only backend is new is reset, after the backend has had time to start.
 func TestPublishOnlyBackendRefuses(t *testing.T) {
 	t.Parallel()
-	for name, node := range map[string]string{"it does not listen": node1, "its node does not know it": node2} {
+	for name, node := range map[string]string{"it does not listen": node1, "its node cannot reach it": node2} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w, _, _, t1, _ := twoNodesWith(t, func(l *dialLimits) { l.lag = tablesLag })
+			w, _, _, t1, _ := twoNodesWith(t, func(l *dialLimits) { *l = defaultDialLimits })
 			port := freePort(t, "tcp")
 			w.publish("tcp", port, PortBackend{Addr: t1.addr, Node: addr(node)})
 			wantNoBackend(t, port)
