@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Creates integration/testdata/released/COMMIT: data folders as that version leaves them, with what it reads from them
-# itself. The tests of integration/releaseddatatest open them. The nodes run on 127.0.0.60 to 127.0.0.66 for about five
-# minutes, because the first snapshot takes that long.
+# itself. The tests of integration/releaseddatatest open them. The nodes run on 127.0.0.60 to 127.0.0.67 for about five
+# minutes, because the first snapshot takes that long. Run no tests in the same network namespace meanwhile: they
+# start the recorded nodes of earlier releases, which would write to this run's bucket.
 #
 #     scripts/released-data.sh COMMIT
 #
@@ -27,6 +28,11 @@ since_0_3() { since_0_2 && [ "$commit" != 6208dae ]; }
 if since_0_3; then
   hash rclone openssl || die "the bucket needs rclone, and the sites need openssl"
 fi
+# since_0_4 reports whether it has deploy histories, sent files, kept volumes, DNS credentials and off-site backups.
+since_0_4() { since_0_3 && [ "$commit" != 66d62435 ]; }
+if since_0_4; then
+  hash curl || die "the DNS zone is read with curl"
+fi
 
 dir=$(mktemp -d) # a short path: sockets live in it
 nodes=$dir/nodes released=$dir/released servers=()
@@ -36,7 +42,7 @@ probe=meshswarm-example/probe:1 tools=meshswarm-example/tools:1
 
 clean_up() {
   local names entry node
-  for entry in builtin:64 holder:65 keeper:66; do # only its node can end the containers of a built-in engine
+  for entry in builtin:64 holder:65 keeper:66 deployer:67; do # only its node can end the containers of a built-in engine
     node=${entry%:*}
     [ -d "$nodes/$node" ] || continue
     process "$node" >/dev/null || up "$node" "127.0.0.${entry#*:}" || true
@@ -49,7 +55,7 @@ clean_up() {
   [ ${#names[@]} = 0 ] || "$released" purge "${names[@]/#/$nodes/}" || true
   docker rm --force "$container" >/dev/null 2>&1 || true
   docker volume rm "${volumes[@]}" >/dev/null 2>&1 || true
-  [ ${#servers[@]} = 0 ] || kill "${servers[@]}" || true
+  [ ${#servers[@]} = 0 ] || kill "${servers[@]}" 2>/dev/null || true
   rm -rf "$dir"
 }
 trap clean_up EXIT
@@ -158,6 +164,12 @@ say "creating one object of each kind"
     --container-label c=d $tools sleep 1d
 } >/dev/null
 
+if since_0_4; then # a stack that is older than its history, and a directory that a node creates for a bind mount
+  service --name bound_old --label com.docker.stack.namespace=bound --replicas 0 $probe >/dev/null
+  echo "services: {app: {image: '$tools', command: [sleep, 1d], volumes: ['$dir/bound:/bound']}}" |
+    m deploy --wait --quiet --resolve-image never --compose-file - bound >/dev/null
+fi
+
 say "starting a locked manager that changes its CA while its worker is off"
 up locked 127.0.0.62 --no-swarm
 init locked --autolock
@@ -165,6 +177,10 @@ join away 127.0.0.63 locked 127.0.0.62
 echo locked | on locked secret create password - >/dev/null
 on locked service create --quiet --no-resolve-image --name web --secret password $tools sleep 1d >/dev/null
 key=$(on locked swarm unlock-key --quiet)
+if since_0_4; then # its task keeps its place while the node is unreachable
+  on locked service create --quiet --no-resolve-image --name stranded --constraint node.hostname==away \
+    $tools sleep 1d >/dev/null
+fi
 stop away
 down() { on locked node ls --format '{{.Hostname}} {{.Status}}' | grep -qx 'away Down'; }
 wait_for 60 down
@@ -181,6 +197,10 @@ fi
 if since_0_3; then
   say "starting a swarm with volume snapshots, sites, schedules, webhooks and a build cache"
   . scripts/released-holder.sh
+fi
+if since_0_4; then
+  say "starting a swarm with a deploy history, sent files, kept volumes, a DNS credential and backups"
+  . scripts/released-deployer.sh
 fi
 
 say "waiting for a snapshot"
@@ -204,10 +224,22 @@ say "changing things"
 } >/dev/null
 # The new task must be running. Otherwise the update would time out when a test opens the folder, and be rolled back.
 replaced() {
-  [ "$(m service ps slow --filter desired-state=shutdown --quiet | wc -l)" = 1 ] &&
-    [ "$(m service ps slow --filter desired-state=running --format '{{.CurrentState}}' | grep -c ^Running)" = 2 ]
+  [ "$(m service ps "$1" --filter desired-state=shutdown --quiet | wc -l)" = 1 ] &&
+    [ "$(m service ps "$1" --filter desired-state=running --format '{{.CurrentState}}' | grep -c ^Running)" = 2 ]
 }
-wait_for 60 replaced
+wait_for 60 replaced slow
+
+if since_0_4; then
+  # An update that does not end, and whose old task keeps its former port.
+  service --name moving --replicas 2 --publish 18083:8080 --update-delay 1h --stop-signal KILL $probe >/dev/null
+  m service update --detach --publish-rm 8080 --publish-add 18083:7000 moving >/dev/null
+  wait_for 60 replaced moving
+  # A one-off command that still runs.
+  "$meshswarm" --host "unix://$dir/manager.sock" run -T bound_app sh -c 'echo running; exec sleep 1d' \
+    </dev/null >"$dir/one-off" 2>/dev/null &
+  servers+=($!)
+  wait_for 60 grep running "$dir/one-off"
+fi
 
 stop manager worker
 
@@ -234,8 +266,10 @@ if since_0_2; then
   cat "$dir/builtin.jsonl" >>"$dir/out/builtin.node.jsonl"
 fi
 if since_0_3; then
-  for node in holder keeper; do
-    pack $node
+  packed=(holder keeper)
+  if since_0_4; then packed+=(deployer); fi
+  for node in "${packed[@]}"; do
+    pack "$node"
     echo '{"Kind":"folder","Object":"'"$nodes/$node"'"}' >>"$dir/out/$node.node.jsonl"
   done
   archive "$dir/external" >"$dir/out/external.tgz"

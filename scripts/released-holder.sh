@@ -11,7 +11,7 @@ mkdir -p "$external"/{buckets/copies,context,exports,sites} "$dir"/files/{empty,
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 90 -subj /CN=own.example.org \
   -addext subjectAltName=DNS:own.example.org,IP:$addr -keyout "$dir/own.key" -out "$dir/own.crt" 2>/dev/null
 (cd "$dir/source" && CGO_ENABLED=0 go build -o "$dir/servers" ./servers)
-"$dir/servers" "$dir/own.crt" "$dir/own.key" >"$dir/notifications" &
+"$dir/servers" "$dir/own.crt" "$dir/own.key" "$dir/dns-token" >"$dir/notifications" &
 servers+=($!)
 rclone serve s3 --quiet --addr $addr:19000 --auth-key released,example --config '' --cache-dir "$dir/rclone" \
   "$external/buckets" &
@@ -56,8 +56,16 @@ in_step() {
   all=$(snapshots "$external/buckets")
   [ "$all" = "$(snapshots "${nodes:?}/holder")" ] && [ "$all" = "$(snapshots "$nodes/keeper")" ]
 }
-# served HOST saves the certificate that the keeper serves.
-served() { openssl s_client -connect 127.0.0.66:18443 -servername "$1" </dev/null | openssl x509 >"$external/sites/$1"; }
+# served HOST saves the certificate that the keeper serves. A temporary one is self-signed, and does not count.
+served() {
+  local file=$external/sites/$1
+  openssl s_client -connect 127.0.0.66:18443 -servername "$1" </dev/null | openssl x509 >"$file" || return
+  if [ "$1" = own.example.org ]; then
+    cmp "$file" "$dir/own.crt"
+  else
+    [ "$(openssl x509 -in "$file" -noout -issuer_hash)" != "$(openssl x509 -in "$file" -noout -subject_hash)" ]
+  fi
+}
 has_run() { h service ps tick --format '{{.CurrentState}}' | grep ^Complete; }
 
 {

@@ -65,8 +65,14 @@ func start(t *testing.T, f *releaseddatatest.Folder) *node {
 	if f.Incomplete != nil {
 		skiptest.Lacks(t, "the recorded images need a TMPDIR that supports whiteouts: %v", f.Incomplete)
 	}
+	return up(t, f)
+}
+
+// up runs a node on the folder until the test ends.
+func up(t *testing.T, f *releaseddatatest.Folder, flags ...string) *node {
+	t.Helper()
 	n := &node{folder: f, program: lab.Binary(t), host: "unix://" + filepath.Join(f.Dir, "s")}
-	n.do(t, "up", "--detach", "--data-dir", f.Dir, "--socket", filepath.Join(f.Dir, "s"))
+	n.do(t, append([]string{"up", "--detach", "--data-dir", f.Dir, "--socket", filepath.Join(f.Dir, "s")}, flags...)...)
 	t.Cleanup(func() {
 		if log, err := os.ReadFile(filepath.Join(f.Dir, "log")); err == nil && t.Failed() {
 			t.Logf("the node's log:\n%s", log)
@@ -99,6 +105,18 @@ func awaitEnd(t *testing.T, dir string) {
 func (n *node) do(t *testing.T, args ...string) string {
 	t.Helper()
 	return output(t, n.program, "MESHSWARM_HOST="+n.host, args)
+}
+
+// await repeats a command until it succeeds, and its output contains want.
+func (n *node) await(t *testing.T, want string, args ...string) {
+	t.Helper()
+	lab.Eventually(t, time.Minute, fmt.Sprintf("%q from %q", want, args), func() error {
+		out, err := lab.Command(n.program, []string{"MESHSWARM_HOST=" + n.host}, args...)
+		if err != nil || !strings.Contains(out, want) {
+			return fmt.Errorf("%.300q: %w", out, lab.ErrOr(err))
+		}
+		return nil
+	})
 }
 
 func (n *node) docker(t *testing.T, args ...string) string {

@@ -7,4 +7,5 @@
 //	COMMIT      what that program needs of the release's unexported names; since 0.3 also servers for the swarm
 //	small       the program in the built-in engine's images
 //	shop.yaml   a stack
+//	wiki.yaml   a stack with a hook, sent files, kept volumes and DNS records, since 0.4
 package released

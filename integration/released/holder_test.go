@@ -63,18 +63,6 @@ func serve(t *testing.T, addr string, handler http.Handler) {
 	t.Cleanup(func() { server.Close() })
 }
 
-// await repeats a command until it succeeds, and its output contains want.
-func (h *holder) await(t *testing.T, want string, args ...string) {
-	t.Helper()
-	lab.Eventually(t, time.Minute, fmt.Sprintf("%q from %q", want, args), func() error {
-		out, err := lab.Command(h.program, []string{"MESHSWARM_HOST=" + h.host}, args...)
-		if err != nil || !strings.Contains(out, want) {
-			return fmt.Errorf("%.300q: %w", out, lab.ErrOr(err))
-		}
-		return nil
-	})
-}
-
 // testBuildCache: the same build runs no step, and a new step finds the cached files. The age of the cache does not
 // matter, because it is pruned only after a build that has added to it.
 func (h *holder) testBuildCache(t *testing.T, sameIDs bool) {

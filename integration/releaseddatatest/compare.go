@@ -125,8 +125,11 @@ func objects(lines []byte) (map[string]object, error) {
 			continue
 		}
 		key := cmp.Or(o.Object["ID"], o.Object["Host"]) // a certificate has only its host
-		if key == nil {                                 // a revision
+		switch o.Kind {
+		case "revision":
 			key = fmt.Sprintf("%v.%v", o.Object["ServiceID"], o.Object["SpecVersion"])
+		case "deploy":
+			key = fmt.Sprintf("%v/%v", o.Object["Stack"], o.Object["Number"])
 		}
 		name := fmt.Sprintf("%s %v", o.Kind, key)
 		if _, twice := out[name]; twice {

@@ -20,6 +20,16 @@ import (
 //	exports/ID    the release's export of the volume "files", for each snapshot
 //	sites/HOST    the certificate that the release served; sites.pem is the swarm's authority
 //	context/      the context of a build; image-id is its result
+//
+// Since 0.4 it also has what the swarm of deployer had:
+//
+//	project/       the Compose project of the last deploy; its outside.conf describes a second store in the bucket
+//	history        the stack's history, as the release listed it
+//	snapshot-id    a snapshot of the volume "wiki_data" that was taken on request
+//	backup.key     the key of the state backups in the bucket
+//	small.tar      the image of all services
+//	zone.json      the DNS zone, as Cloudflare's API lists it
+//	wildcard.pem   the certificate that the release served for the wildcard
 type External string
 
 // BucketAddr is the address of the S3 server in outside.conf.
@@ -73,10 +83,14 @@ func (e External) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	path := e.Path("buckets" + filepath.Clean(r.URL.Path))
 	var err error
 	switch {
+	case r.Header.Get("X-Amz-Copy-Source") != "":
+		http.Error(w, "this server does not copy objects", http.StatusNotImplemented)
 	case r.Method == http.MethodPut:
 		err = put(path, string(e), r.Body)
+	case r.Method == http.MethodDelete:
+		err = os.RemoveAll(path) // as in S3, a missing object is no error
 	case r.Method != http.MethodGet:
-		http.Error(w, "this server accepts only GET and PUT", http.StatusMethodNotAllowed)
+		http.Error(w, "this server accepts only GET, PUT and DELETE", http.StatusMethodNotAllowed)
 	case r.URL.Query().Has("list-type"):
 		err = listObjects(w, path, r.URL.Query().Get("prefix"))
 	default:
@@ -95,6 +109,9 @@ func put(path, scratch string, body io.Reader) error {
 	}
 	scratch = filepath.Join(scratch, filepath.Base(path))
 	if err := os.WriteFile(scratch, data, 0o600); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
 	return os.Rename(scratch, path)

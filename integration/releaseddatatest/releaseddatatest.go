@@ -5,7 +5,8 @@
 // Each release has the folders manager, worker and locked. Since 0.2 there is also builtin: a manager with the built-in
 // engine and with people. Its containers ran when it was packed, so it is like a machine that has lost power.
 // Since 0.3 there are holder and keeper: a manager and its worker with volume snapshots, sites, a schedule, webhooks
-// and a build cache.
+// and a build cache. Since 0.4 there is deployer: a manager with a stack's history, sent files, kept volumes, a DNS
+// credential, and backups in a bucket.
 package releaseddatatest
 
 import (

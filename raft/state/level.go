@@ -20,10 +20,10 @@ import (
 //	4  0.4: final and requested snapshots, restores in place, the outside store's own interval and retention, backups
 //	   there; the nodes' disks and data paths; the readiness of tasks, one-off commands, the history of stacks
 //
-// What a released level means never changes. Level 4 is not released yet, and all that 0.3 does not store waits for it:
-// a field, a kind of object, an action of a batch. Managers of 0.3 would preserve a new field, but decide as if it were
-// not there. TestReleasedFields lists these changes. A new field in a message, or a new meaning of a stored value,
-// waits, too, if 0.3 would do something wrong with it.
+// What a released level means never changes. What is stored next waits for level 5: a field, a kind of object, an
+// action of a batch. Managers of 0.4 would preserve a new field, but decide as if it were not there. The first such
+// change raises Level, and all until the next release share it; TestReleasedFields fails for one that does not. A new
+// field in a message, or a new meaning of a stored value, waits, too, if 0.4 would do something wrong with it.
 const Level = 4
 
 // ErrNewer refuses data of a level above this program's.

@@ -14,39 +14,7 @@ import (
 // unreleased has what this tree stores and the last release does not, each with the place where it waits for the next
 // level: "service Spec.Shield": "agent/internal/control/validate refuses it". An entry includes the fields below it.
 // A release empties the table.
-var unreleased = map[string]string{
-	"volumeset Status.Stopping": "agent/dispatch drops it from reports",
-	"volumeset Status.Final":    "agent/dispatch drops it from reports",
-	"volumeset Change.Final":    "it needs Status.Final",
-	"volumeset Last.Final":      "it needs Status.Final",
-
-	"certificate Record":        "agent/internal/web/cert does not set it",
-	"certificate Failure.Watch": "agent/internal/web/cert does not set it",
-
-	"volumeset Status.Stored":       "agent/dispatch drops it from reports",
-	"volumeset Copies.SameAs":       "agent/dispatch drops it from reports",
-	"volumeset Copies.Stored":       "agent/dispatch drops it from reports",
-	"volumeset Copies.Failing":      "agent/dispatch drops it from reports",
-	"volumeset Requests":            "sched/volumeset makes none",
-	"volumeset Seen":                "sched/volumeset does not set it",
-	"volumeset OutsideEnded":        "sched/volumeset does not set it",
-	"volumeset Dropped":             "sched/volumeset refuses it",
-	"volumeset Policy.OutsideEvery": "agent/internal/control/validate refuses its label",
-	"volumeset Policy.OutsideKeep":  "agent/internal/control/validate refuses its label",
-	"node Paths":                    "agent/dispatch drops it from facts",
-	"node Disk":                     "agent/dispatch drops it from facts",
-	"task Unreachable":              "sched does not set it",
-	"task Timeout":                  "sched does not set it",
-	"service RollbackCause":         "sched does not set it",
-	"task Readiness":                "sched does not set it",
-	"service FormerPorts":           "sched and agent/internal/control do not set it",
-	"task OneOff":                   "agent/internal/control refuses it",
-	"task Attached":                 "it needs OneOff",
-	"service PreStart.Blocked":      "sched does not set it",
-	"deploy":                        "agent/internal/control refuses it",
-	"cluster Records":               "it needs the option dns, which agent/internal/control refuses",
-	"cluster Backups":               "agent/internal/control refuses it",
-}
+var unreleased = map[string]string{}
 
 // TestReleasedFields: nothing new is stored without a level that keeps the last release out of the swarm.
 func TestReleasedFields(t *testing.T) {

@@ -2,9 +2,11 @@
 // few hundred bytes in the repository. For x86-64.
 //
 //	small wait               prints "waiting", and runs until it is killed
+//	small listen             accepts connections at port 8080 and closes them, until it is killed
 //	small cat FILE           prints a short file
 //	small write FILE TEXT    writes a file
-enum { READ = 0, WRITE = 1, OPEN = 2, PAUSE = 34, EXIT = 60, CREATE = 85 };
+enum { READ = 0, WRITE = 1, OPEN = 2, CLOSE = 3, PAUSE = 34, EXIT = 60, CREATE = 85 };
+enum { SOCKET = 41, ACCEPT = 43, BIND = 49, LISTEN = 50, INET = 2, STREAM = 1, PORT = 8080 };
 
 static long call(long number, long a, long b, long c) {
 	__asm__ volatile("syscall" : "+a"(number) : "D"(a), "S"(b), "d"(c) : "rcx", "r11", "memory");
@@ -17,11 +19,20 @@ static long put(long file, const char *text) {
 	return call(WRITE, file, (long)text, n);
 }
 
+// serve returns only if it fails.
+static long serve(void) {
+	static const unsigned char any[16] = {INET, 0, PORT >> 8, PORT & 255};
+	long listener = call(SOCKET, INET, STREAM, 0);
+	if (call(BIND, listener, (long)any, sizeof any) < 0 || call(LISTEN, listener, 16, 0) < 0) return -1;
+	for (;;) call(CLOSE, call(ACCEPT, listener, 0, 0), 0, 0);
+}
+
 // run returns a negative number if it fails.
 static long run(long count, char **args) {
 	char text[256];
 	switch (count) {
 	case 2:
+		if (args[1][0] == 'l') return serve();
 		put(1, "waiting\n");
 		for (;;) call(PAUSE, 0, 0, 0);
 	case 3:
