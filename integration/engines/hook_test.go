@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/integration/internal/releases"
 )
 
 // TestHookIsAloneInGVisor: a hook that writes to the files of a task that 0.3 has started runs after the task has
@@ -11,7 +12,7 @@ import (
 // that new task hold, so the next hook runs beside it.
 func TestHookIsAloneInGVisor(t *testing.T) {
 	lab.OnlyOnce(t)
-	n := startSoleBuiltin(t, releasedProgram(t, "66d62435"))
+	n := startSoleBuiltin(t, releases.Program(t, "66d62435"))
 	hook := func(end string) string {
 		return "meshswarm.pre_start=sh -c 'echo hook >>/out/db; sleep 1; echo done >>/out/db; " + end + "'"
 	}

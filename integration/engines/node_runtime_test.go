@@ -14,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/integration/internal/releases"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
@@ -78,19 +79,7 @@ func contains(t *testing.T, text, want string) {
 // programOf02 returns the path of version 0.2.
 func programOf02(t *testing.T) string {
 	t.Helper()
-	return releasedProgram(t, "6208dae")
-}
-
-func releasedProgram(t *testing.T, commit string) string {
-	t.Helper()
-	path, err := filepath.Abs("bin/released/" + commit + "/meshswarm")
-	if err == nil {
-		_, err = os.Stat(path)
-	}
-	if err != nil {
-		skiptest.Lacks(t, "no program of %s (scripts/released.sh builds it): %v", commit, err)
-	}
-	return path
+	return releases.Program(t, "6208dae")
 }
 
 // TestConversionWaitsForLevel: a worker goes back to 0.2 as long as another node runs that, and not after it.

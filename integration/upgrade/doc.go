@@ -1,2 +1,4 @@
 // Package upgrade tests upgrades from each release to this program, and from this program to the next.
+// scripts/released.sh builds the releases. With MESHSWARM_TEST_RELEASES=last, the script and the tests use only the
+// last one.
 package upgrade

@@ -11,29 +11,39 @@ import (
 	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/integration/internal/releases"
 	"github.com/meshswarm/meshswarm/integration/releasedtest"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
-// TestEngineGoesBack: while a node of 0.2 holds the swarm at level 2, this program converts nothing in the folder of a
-// built-in engine. So 0.2 finds the images, containers and volumes of both versions.
+// TestEngineGoesBack: while a node of a release holds the swarm at its level, this program writes nothing to a
+// built-in engine's folder that the release could not read. So the release finds the images, containers and volumes
+// of both versions. The test runs with the last release, and with 0.2, whose images are converted at level 3.
 func TestEngineGoesBack(t *testing.T) {
 	lab.OnlyOnce(t)
 	if err := userns.Check(); err != nil {
 		skiptest.Lacks(t, "the built-in engine needs user namespaces: %v", err)
 	}
-	old := &lab.Lab{Binary: release(releasedtest.Releases()[1]).program(t)}
-	for _, runtime := range []string{"builtin", "crun"} {
-		t.Run(runtime, func(t *testing.T) {
-			if runtime == "crun" { // the one whose images are converted at level 3
-				skiptest.Program(t, "crun", "crun")
-			}
-			goBack(t, old, runtime)
-		})
+	for _, from := range releases.Selected(t) {
+		if from.Level != unconvertedLevel && from != releasedtest.Last() {
+			continue
+		}
+		for _, runtime := range []string{"builtin", "crun"} {
+			t.Run(from.Version+"/"+runtime, func(t *testing.T) {
+				if runtime == "crun" { // the one whose images are converted at level 3
+					skiptest.Program(t, "crun", "crun")
+				}
+				goBack(t, release(from), runtime)
+			})
+		}
 	}
 }
 
-func goBack(t *testing.T, old *lab.Lab, runtime string) {
+// unconvertedLevel is the last level at which the built-in engine unpacks no layers.
+const unconvertedLevel = 2
+
+func goBack(t *testing.T, from release, runtime string) {
+	old := &lab.Lab{Binary: from.program(t)}
 	manager, n := lab.NewSoleNode(t, old), lab.NewSoleNode(t, old)
 	for i, node := range []*lab.SoleNode{manager, n} {
 		addr := lab.Addr(81 + i)
@@ -92,13 +102,14 @@ func goBack(t *testing.T, old *lab.Lab, runtime string) {
 	docker(n, "load", "--input", dir+"/image.tar")
 	use("after", "imported")
 	want := records()
-	if _, err := os.Stat(filepath.Join(n.Dir, "d", "engine", "images", "layers")); err == nil {
+	_, err := os.Stat(filepath.Join(n.Dir, "d", "engine", "images", "layers"))
+	if err == nil && from.Level == unconvertedLevel {
 		t.Error("the engine has unpacked layers")
 	}
 
 	restart(old)
 	if got := records(); got != want {
-		t.Errorf("0.2 has\n%s\nof\n%s", got, want)
+		t.Errorf("%s has\n%s\nof\n%s", from.Version, got, want)
 	}
 	for _, name := range []string{"before", "after"} {
 		if out := docker(n, "start", "--attach", name); out != name {

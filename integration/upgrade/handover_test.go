@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/integration/internal/releases"
 	"github.com/meshswarm/meshswarm/integration/releasedtest"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -50,10 +51,12 @@ type handover struct {
 
 // TestHandoverFromRelease upgrades a swarm of each release to this program, with its own `meshswarm upgrade`.
 func TestHandoverFromRelease(t *testing.T) {
-	releases := releasedtest.Releases()[1:] // 0.1 has no such command
-	for i, from := range releases {
+	for _, from := range releases.Selected(t) {
+		if from.Level == 1 {
+			continue // 0.1 has no such command
+		}
 		t.Run(from.Version, func(t *testing.T) {
-			if i < len(releases)-1 { // the last one gets both engines
+			if from != releasedtest.Last() { // the last one gets both engines
 				lab.OnlyOnce(t)
 			}
 			h := newHandover(t, release(from).program(t), lab.Binary(t))

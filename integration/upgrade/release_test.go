@@ -1,12 +1,10 @@
 package upgrade
 
 import (
-	"os"
-	"path/filepath"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/integration/internal/releases"
 	"github.com/meshswarm/meshswarm/integration/releasedtest"
-	"github.com/meshswarm/meshswarm/internal/skiptest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -27,12 +25,5 @@ func (r release) shown() string {
 // program returns the path of the release's program.
 func (r release) program(t *testing.T) string {
 	t.Helper()
-	path, err := filepath.Abs(filepath.Join("bin", "released", r.Commit, "meshswarm"))
-	if err == nil {
-		_, err = os.Stat(path)
-	}
-	if err != nil {
-		skiptest.Lacks(t, "no program of %s (scripts/released.sh builds it): %v", r.Version, err)
-	}
-	return path
+	return releases.Program(t, r.Commit)
 }

@@ -19,7 +19,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/integration/releasedtest"
+	"github.com/meshswarm/meshswarm/integration/internal/releases"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -39,7 +39,7 @@ type upgrade struct {
 // managers, with old and new leaders. Nothing is lost or restarted. Afterwards a release of a lower level refuses to
 // start, and one of the same level still takes part.
 func TestUpgrade(t *testing.T) {
-	for _, from := range releasedtest.Releases() {
+	for _, from := range releases.Selected(t) {
 		t.Run(from.Version, func(t *testing.T) { upgradeFrom(t, release(from)) })
 	}
 }
