@@ -2,6 +2,8 @@
 //
 //	runner record FOLDER STAGE   reads the output of a stage; prints a line for each package and each failure
 //	runner report FOLDER         prints the failures and a summary; fails if anything has failed
+//	runner rates FOLDER          prints how often each test has failed, if the stages are rounds of the same tests
+//	runner skipped FOLDER        prints the arguments with which `go test` runs the tests that all stages have skipped
 //	runner guard COMMAND…        runs a command, and ends the processes that it leaves; also for `go test -exec`
 //
 // A stage prints the events of `go test -json`, or any text, and last the line "stage-exit CODE". With CI=true, a test
@@ -31,6 +33,10 @@ func main() {
 		err = record(args[1], args[2], untilInterrupt{os.Stdin, interrupt}, os.Stdout)
 	case len(args) == 2 && args[0] == "report":
 		err = report(args[1], os.Getenv("CI") == "true", os.Stdout)
+	case len(args) == 2 && args[0] == "rates":
+		err = rates(args[1], os.Stdout)
+	case len(args) == 2 && args[0] == "skipped":
+		err = printSkipped(args[1], os.Stdout)
 	case len(args) > 1 && args[0] == "guard":
 		var code int
 		tests := strings.HasSuffix(args[1], ".test")
@@ -41,7 +47,7 @@ func main() {
 			os.Exit(code)
 		}
 	default:
-		err = errors.New("usage: runner record FOLDER STAGE, runner report FOLDER, or runner guard COMMAND…")
+		err = errors.New("usage: runner record FOLDER STAGE, runner report|rates|skipped FOLDER, or runner guard COMMAND…")
 	}
 	if err != nil {
 		if !errors.Is(err, errFailed) { // the report has said so

@@ -54,10 +54,14 @@ type result struct {
 
 func (r result) name() string { return strings.TrimSpace(r.Package + " " + r.Test) }
 
+func (r result) failed() bool { return r.Outcome == fail }
+
 // event is a line of `go test -json` (go doc cmd/test2json).
 type event struct {
 	Action, Package, Test, Output string
 	Time                          time.Time
+	// ImportPath is the package that the compiler's output is about. FailedBuild is the one for which a test has failed.
+	ImportPath, FailedBuild string
 }
 
 // recorder turns the output of a stage into its results.
@@ -69,7 +73,9 @@ type recorder struct {
 	running map[[2]string][]string
 	// began is when they began to run. The duration that go test reports lacks that of parallel subtests.
 	began map[[2]string]time.Time
-	// text is the output that belongs to no test.
+	// compiled has the compiler's output for each package.
+	compiled map[string][]string
+	// text is the output that belongs to no test and no package.
 	text []string
 }
 
@@ -82,7 +88,8 @@ func record(dir, name string, output io.Reader, progress io.Writer) error {
 	}
 	defer log.Close()
 	r := &recorder{stage: stage{Name: name, Began: time.Now(), CPU: map[string]float64{}}, progress: progress,
-		log: log, running: map[[2]string][]string{}, began: map[[2]string]time.Time{}}
+		log: log, running: map[[2]string][]string{}, began: map[[2]string]time.Time{},
+		compiled: map[string][]string{}}
 	if err := r.save(dir); err != nil { // if this process is killed, the report still has the stage
 		return err
 	}
@@ -99,7 +106,10 @@ func record(dir, name string, output io.Reader, progress io.Writer) error {
 	}
 	r.Took = time.Since(r.Began)
 	if r.Code != 0 {
-		fmt.Fprintf(progress, "%sFAIL  stage %s\n", excerpt(r.text), name)
+		if !slices.ContainsFunc(r.Results, result.failed) { // otherwise it would bury their output
+			fmt.Fprint(progress, excerpt(r.text))
+		}
+		fmt.Fprintf(progress, "FAIL  stage %s\n", name)
 	}
 	return errors.Join(err, r.save(dir))
 }
@@ -179,7 +189,13 @@ func (r *recorder) read(line string) {
 	if text, ok := strings.CutPrefix(strings.TrimSpace(e.Output), "lab warning: "); ok {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("%s %s: %s", key[0], key[1], text))
 	}
+	if e.FailedBuild != "" {
+		r.running[key] = append(r.running[key], r.compiled[e.FailedBuild]...)
+		delete(r.compiled, e.FailedBuild) // all packages that import it fail, too
+	}
 	switch {
+	case e.ImportPath != "":
+		r.compiled[e.ImportPath] = append(r.compiled[e.ImportPath], e.Output)
 	case e.Package == "":
 		r.text = append(r.text, e.Output)
 	case e.Action == pass || e.Action == fail || e.Action == skip:
