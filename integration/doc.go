@@ -10,5 +10,5 @@
 //	                            testdata/golden and testdata/released beside the code
 //	releaseddatatest, released  open the data directories of earlier releases
 //
-// scripts/test.sh has the stages of `make test` and of CI.
+// scripts/plans has the stages of `make test` and of CI.
 package integration

@@ -9,6 +9,10 @@ export CGO_ENABLED=0
 make --no-print-directory build
 listed=$(go test -vet=off -list "^$2\$" "$1")
 [[ $listed == Test* ]] || { echo "stress: $1 has no test $2" >&2 && exit 2; }
+if [ -z "${MESHSWARM_TEST_ENGINE:-}" ] && grep -qs 'lab\.Main' "$1"/*_test.go; then
+  trap 'scripts/engine.sh stop' EXIT
+  scripts/engine.sh start
+fi
 for _ in $(seq "$(nproc)"); do
   while kill -0 $$ 2>/dev/null; do :; done & # it ends with this script
 done

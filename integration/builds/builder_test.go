@@ -83,7 +83,7 @@ func (b *builder) up(t testing.TB) {
 // newDocker finds a docker command that builds with BuildKit. Since version 23 that takes the plugin buildx.
 func newDocker(t testing.TB) *builder {
 	t.Helper()
-	host := lab.EngineHost(t)
+	host := lab.DockerHost(t)
 	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
 		path := filepath.Join(dir, "docker")
 		help, _ := lab.Command(path, []string{"DOCKER_BUILDKIT=1"}, "-H", host, "build", "--help")

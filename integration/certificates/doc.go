@@ -3,5 +3,5 @@
 //
 // By default one leader is killed in the middle of an order. To kill more:
 //
-//	make build && go test ./integration/certificates -run Certificates -timeout 0 -v -args -kills 10
+//	make engine && go test ./integration/certificates -run Certificates -timeout 0 -v -args -kills 10
 package certificates

@@ -47,9 +47,7 @@ type swarm struct {
 func newSwarm(t testing.TB, scale, rate int) *swarm {
 	skiptest.Program(t, "go", "golang")
 	m := lab.NewMachines(t, nodes)
-	if lab.UsesBuiltin(t, m.Engine) {
-		skiptest.Elsewhere(t, "it starts built-in engines itself, beside Docker")
-	}
+	m.Engine = lab.DockerHost(t) // for the first node: volumes move between Docker and built-in engines
 	s := &swarm{Machines: m, t: t, docker: m.Engine, data: m.Tag + "-data", files: m.Tag + "-files",
 		ledger: filepath.Join(t.TempDir(), "ledger"), numbers: map[string]int{}}
 	s.must(lab.Command("go", []string{"CGO_ENABLED=0"}, "build", "-o", s.ledger, "./integration/copies/ledger"))

@@ -21,7 +21,7 @@ import (
 func TestReboot(t *testing.T) {
 	for _, engine := range []string{"docker", "builtin"} {
 		t.Run(engine, func(t *testing.T) {
-			host := &lab.Lab{Binary: lab.Binary(t), Engine: lab.EngineHost(t)}
+			host := &lab.Lab{Binary: lab.Binary(t), Engine: lab.DockerHost(t)}
 			n := lab.NewSoleNode(t, host)
 			if flags := []string{"--listen-addr", "127.0.0.82"}; engine == "docker" {
 				n.Up(t, append(flags, "--docker-host", host.Engine)...)

@@ -6,5 +6,5 @@
 //
 // To take the README's picture again, preferably on an idle machine:
 //
-//	make build images && go test ./integration/monitoring -run TestDashboard -args -picture docs/dashboard.png
+//	make engine && go test ./integration/monitoring -run TestDashboard -args -picture docs/dashboard.png
 package monitoring

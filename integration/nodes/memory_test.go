@@ -22,7 +22,7 @@ const (
 func TestMemory(t *testing.T) {
 	// A copy, as users have it: of the file that the linker has just written, the kernel maps up to 6 MiB more.
 	program := lab.InstallCopy(t, lab.Binary(t))
-	l := lab.NewOf(t, program, lab.EngineHost(t), 3, 1)
+	l := lab.NewOf(t, program, lab.DockerHost(t), 3, 1)
 	// An agent returns what its start has used once it is idle, and maps again at once what it still needs. So it has
 	// to stay below the limit for a while.
 	agents, above := l.Agents(t), time.Now()

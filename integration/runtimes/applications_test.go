@@ -45,7 +45,7 @@ func TestApplications(t *testing.T) {
 	skiptest.Long(t)
 	lab.AsRoot(t, "start a node of another account")
 	if kind(*applicationsOn) == docker { // to check the scripts themselves; this engine outlives the node
-		l := lab.Lab{Engine: lab.EngineHost(t)}
+		l := lab.Lab{Engine: lab.DockerHost(t)}
 		t.Cleanup(func() {
 			l.OnEngine(t, "volume", "prune", "--force", "--filter", "label=com.docker.stack.namespace=kept")
 		})

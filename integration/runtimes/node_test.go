@@ -46,7 +46,7 @@ func startNode(t *testing.T, k kind, number int, archive string) node {
 	create, flags := lab.NewAccountNode, []string{"--runtime", "builtin", "--oci-runtime", "native"}
 	switch k {
 	case docker:
-		create, flags = lab.NewSoleNode, []string{"--docker-host", lab.EngineHost(t)}
+		create, flags = lab.NewSoleNode, []string{"--docker-host", lab.DockerHost(t)}
 	case native:
 		create = lab.NewSoleNode
 	case ranged:

@@ -4,5 +4,5 @@
 // docs/reference/volumes.md. It finds them by heading, and fails if a block is run by no test. Other tests run single
 // blocks of docs/guides/recovery.md and docs/guides/backups.md with lab.RunDocumented.
 //
-//	make build && go test ./integration/volumes -run TestManual -v
+//	make engine && go test ./integration/volumes -run TestManual -v
 package volumes

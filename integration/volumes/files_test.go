@@ -36,7 +36,7 @@ type kindsOfNodes struct {
 func newKindsOfNodes(t *testing.T) kindsOfNodes {
 	lab.AsRoot(t, "start nodes of other accounts")
 	skiptest.Program(t, "tar", "tar")
-	k := kindsOfNodes{lab.New(t, 1, 1), map[string]*lab.SoleNode{}}
+	k := kindsOfNodes{lab.NewOn(t, lab.DockerHost(t), 1, 1), map[string]*lab.SoleNode{}}
 	k.TolerateRestarts(t)
 	k.join(t, "subuids", lab.NewRangeNode, "--runtime", "builtin", "--oci-runtime", "native")
 	k.join(t, "single", lab.NewAccountNode, "--runtime", "builtin", "--oci-runtime", "native")

@@ -5,8 +5,9 @@
 // turn. Tests that need no swarm of their own use Shared. Machines are nodes with a network namespace each, for tests
 // that cut cables and change addresses.
 //
-// All packages use the same engine. A test finds its containers by the ID of its swarm (Lab.Containers), and gives its
-// volumes and images names that no other test uses.
+// All packages use the same engine (EngineHost), by default the built-in one that `make engine` starts. Tests that are
+// about Docker ask for it (DockerHost). A test finds its containers by the ID of its swarm (Lab.Containers), and gives
+// its volumes and images names that no other test uses.
 //
 // When a test ends, its lab reports each election and each node that went down, unless the test caused it.
 //

@@ -3,6 +3,7 @@ package lab
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,7 +17,7 @@ import (
 
 // Environment variables that choose what is tested.
 const (
-	EnvEngine = "MESHSWARM_TEST_ENGINE" // address of the engine; default the usual socket
+	EnvEngine = "MESHSWARM_TEST_ENGINE" // address of the labs' engine; default that of scripts/engine.sh
 	envBinary = "MESHSWARM_TEST_BINARY" // a built meshswarm; default bin/meshswarm of this checkout
 	envDevice = "MESHSWARM_TEST_DEVICE" // tun or veth: what kind of device tasks get; default what the node chooses
 	// envRuntime is the --oci-runtime of labs with built-in engines; default what the node chooses.
@@ -27,11 +28,30 @@ const (
 
 const defaultBinary = "bin/meshswarm"
 
-// EngineHost returns the address of the engine under test.
+// EngineHost returns the address of the engine under test. By default that is a built-in engine, which needs less than
+// half of Docker's processor time. Benchmarks get Docker, with which their published results were measured.
 func EngineHost(t testing.TB) string {
 	t.Helper()
+	if host := os.Getenv(EnvEngine); host != "" {
+		return answering(t, host, "start it, or unset "+EnvEngine)
+	}
+	if _, measures := t.(*testing.B); measures {
+		return DockerHost(t)
+	}
+	host := fmt.Sprintf("unix:///tmp/meshswarm-engine-%d/node/engine/engine.sock", os.Getuid())
+	return answering(t, host, "`make engine` starts it")
+}
+
+// DockerHost returns the address of the machine's Docker, for tests that are about Docker or compare with it.
+func DockerHost(t testing.TB) string {
+	t.Helper()
+	return answering(t, client.DefaultDockerHost, "`make setup images` prepares it")
+}
+
+// answering returns the address of an engine if that answers. Otherwise the test lacks it.
+func answering(t testing.TB, host, remedy string) string {
+	t.Helper()
 	skiptest.Program(t, "docker", "docker.io") // the labs use this client with every engine
-	host := cmp.Or(os.Getenv(EnvEngine), client.DefaultDockerHost)
 	c, err := client.NewClientWithOpts(client.WithHost(host), client.WithAPIVersionNegotiation())
 	if err == nil {
 		defer c.Close()
@@ -40,7 +60,7 @@ func EngineHost(t testing.TB) string {
 		_, err = c.Ping(ctx)
 	}
 	if err != nil {
-		skiptest.Lacks(t, "no container engine at %s (`make setup` installs one): %v", host, err)
+		skiptest.Lacks(t, "no container engine at %s (%s): %v", host, remedy, err)
 	}
 	return host
 }
