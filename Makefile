@@ -13,13 +13,14 @@ MODULES := . dist integration/bench sched/swarmkitbench internal/house/testdata/
 # detector. Nothing here needs a debugger's tables.
 export GOFLAGS := $(filter-out -trimpath -gcflags=%,$(shell go env GOFLAGS)) -trimpath -gcflags=all=-dwarf=false
 
-.PHONY: help setup build laptop dist images demo check test test-all test-long lint audit sim chaos upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites bench-builds clean
+.PHONY: help setup build laptop dist images engine demo check test stress test-ci test-all test-long lint audit sim chaos upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites bench-builds clean
 
 help:
 	@echo "make demo    start three nodes, deploy the example, show failures and recovery; needs no container engine"
 	@echo "make check   the house rules, go vet, and the unit tests that need no engine"
 	@echo "make test    house rules, unit tests, command scripts and a swarm of three nodes; needs only Go and make"
-	@echo "make test-all   all other tests, as root: race detector, Docker, Podman, earlier releases; installs what it needs"
+	@echo "make stress  the unit tests, shuffled and under load, with their failure rates; ROUNDS=N PACKAGES='./raft ./sched'"
+	@echo "make test-all   all tests with every engine, account and release, and the race detector; as root, installs what it needs"
 	@echo "make test-long  the same, with more repetitions and new random cases"
 	@echo "make sim     the whole control loop with 1,000 simulated nodes and 20,000 tasks; SIM='-agents 100 -tasks 2000' for others"
 	@echo "make chaos   two swarms under load, with 100 random faults each (as root); FAULTS=N SEED=N for others"
@@ -32,6 +33,7 @@ help:
 	@echo "make dist    bin/dist, a release: binaries, packages, an image, install.sh; KEY=FILE signs it"
 	@echo "make setup   install what make test-all needs, and start Docker; as root"
 	@echo "make images  make the example images, without a registry, for the engine or node at DOCKER_HOST"
+	@echo "make engine  start the built-in engine for integration tests by hand; scripts/engine.sh stop ends it"
 	@echo "make lint    gofmt, go vet, staticcheck, actionlint; eslint, tsc and shellcheck for new JavaScript and scripts"
 	@echo "make audit   known vulnerabilities in Go and the dependencies (govulncheck); needs the network"
 	@echo "make bench   the data plane beside its peers, as root; BENCH=-short for one quick round"
@@ -63,6 +65,9 @@ dist:
 images:
 	go run ./integration/images/load
 
+engine: build
+	scripts/engine.sh start
+
 demo:
 	scripts/demo.sh
 
@@ -71,6 +76,13 @@ check:
 
 test:
 	@scripts/test.sh test
+
+stress:
+	@scripts/test.sh stress
+
+# The second half of .ci/run.
+test-ci:
+	@scripts/test.sh ci
 
 test-all:
 	@scripts/test.sh all
@@ -83,12 +95,14 @@ SIM ?= -agents 1000 -tasks 20000
 sim:
 	GOGC=200 go test ./integration/sim -run TestControlLoop -count 1 -timeout 60m -v -args -slack 1 -downlink 100 -patience 10m -report RESULTS.md $(SIM)
 
+ON_DOCKER := MESHSWARM_TEST_ENGINE=$(or $(MESHSWARM_TEST_ENGINE),unix:///var/run/docker.sock)
+
 FAULTS ?= 100
 SEED ?= 1
 
 chaos: build
 	scripts/setup.sh && go run ./integration/images/load
-	CGO_ENABLED=0 go test ./integration/chaos -count 1 -timeout 0 -v -args -faults $(FAULTS) -seed $(SEED)
+	$(ON_DOCKER) CGO_ENABLED=0 go test ./integration/chaos -count 1 -timeout 0 -v -args -faults $(FAULTS) -seed $(SEED)
 
 lint:
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); [ -z "$$unformatted" ] || { echo "gofmt -w $$unformatted"; exit 1; }
@@ -103,7 +117,7 @@ audit:
 # Every change at every step, and steps back; the tests do a shorter round.
 upgrade: build
 	scripts/setup.sh && go run ./integration/images/load && scripts/released.sh >/dev/null
-	CGO_ENABLED=0 go test ./integration/upgrade -run TestUpgrade -count 1 -timeout 30m -v -args -whole-upgrade
+	$(ON_DOCKER) CGO_ENABLED=0 go test ./integration/upgrade -run TestUpgrade -count 1 -timeout 30m -v -args -whole-upgrade
 
 vm:
 	$(MAKE) dist ARCHS=amd64 LAPTOPS=

@@ -27,6 +27,7 @@ export CI=true MESHSWARM_TEST_BINARY=$dir/meshswarm
 tests=(-short -run '^(TestMainJob|TestVolumes)$' "$@")
 # Other stages run the main job on the first two engines.
 areas=(volumes ${MESHSWARM_TEST_LONG:+traffic})
-CGO_ENABLED=0 go test -vet=off -trimpath -count 1 "${tests[@]}" "${areas[@]/#/./integration/}"
+MESHSWARM_TEST_ENGINE=unix:///var/run/docker.sock CGO_ENABLED=0 \
+  go test -vet=off -trimpath -count 1 "${tests[@]}" "${areas[@]/#/./integration/}"
 AREAS=${areas[*]} scripts/test-rootless.sh builtin -skip= "${tests[@]}"
 scripts/test-rootless.sh gvisor "${tests[@]}"

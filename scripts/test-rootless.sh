@@ -5,6 +5,7 @@
 #   scripts/test-rootless.sh gvisor [ARG…]    the same with gVisor, for the main job and volumes
 #   scripts/test-rootless.sh closed [ARG…]    the main job, networks and volumes under a filter that refuses namespaces
 #   scripts/test-rootless.sh docker [ARG…]    the main job with a rootless Docker; swarms that also have other engines
+#   scripts/test-rootless.sh podman [ARG…]    the main job with a rootless Podman
 #
 # Arguments are for go test, for example -run NAME. MESHSWARM_TEST_BINARY replaces bin/meshswarm.
 # LONG=1 runs the long forms, too, and AREAS='A B' only these packages of integration.
@@ -34,9 +35,14 @@ builtin) tests=(-skip "^Test($elsewhere)\$") ;;
 gvisor) areas=(traffic volumes) tests=(-run '^Test(MainJob|Volumes)$') runtime=builtin ;;
 closed) areas=(traffic network volumes) tests=(-p 1 -run '^Test(MainJob|Network|Volumes)$') refuse=namespaces ;;
 docker) areas=(engines traffic) tests=(-run 'TestMainJob|TestPodman|TestMixedSwarm') ;;
-*) sed -n '2,10s/^# \{0,1\}//p' "$0" >&2; exit 2 ;;
+podman) areas=(traffic) tests=(-run '^TestMainJob$') ;;
+*) sed -n '2,11s/^# \{0,1\}//p' "$0" >&2; exit 2 ;;
 esac
 [ -z "${AREAS:-}" ] || areas=($AREAS)
+images=() # all
+if [[ $kind != builtin && ${areas[*]} = traffic && " $* " != *" -run"* ]]; then
+  images=(meshswarm-example/{redis,web}:1) # those of the main job
+fi
 
 [ -n "${MESHSWARM_TEST_BINARY:-}" ] || make --no-print-directory build
 scripts/released.sh >/dev/null
@@ -57,14 +63,36 @@ as() {
 }
 arguments=("$@")
 
-if [ "$kind" = docker ]; then
-  if ! scripts/rootless.sh run true 2>/dev/null; then # only an engine that ran before keeps running
-    trap 'scripts/rootless.sh stop; rm -rf "$dir"' EXIT
-  fi
+# start_podman serves Podman's API for the account, and sets engine. crun refuses machines with both versions of control
+# groups.
+start_podman() {
+  install -d -o "${ids%:*}" "$dir/podman"
+  engine=unix://$dir/podman/socket
+  scripts/rootless.sh run setsid env -C / sh -c 'echo $$ >"$0" && exec "$@"' "$dir/podman/pid" \
+    podman --runtime runc system service --time 0 "$engine" >&2 &
+  for _ in $(seq 600); do
+    ! DOCKER_HOST=$engine scripts/setup.sh answers || return 0
+    sleep 0.1
+  done
+  echo "test-rootless: Podman does not answer at $engine" >&2
+  return 1
+}
+
+# stop_engines leaves only an engine that ran before.
+stop_engines() {
+  [ ! -s "$dir/podman/pid" ] || kill -KILL -- "-$(cat "$dir/podman/pid")" || true
+  [ -n "$ran_before" ] || scripts/rootless.sh stop
+  rm -rf "$dir"
+}
+
+if [[ $kind = docker || $kind = podman ]]; then
+  ran_before=$(scripts/rootless.sh run echo yes 2>/dev/null) || true
+  trap stop_engines EXIT
   engine=$(scripts/rootless.sh start)
   engine=${engine#DOCKER_HOST=}
-  DOCKER_HOST=$engine go run ./integration/images/load
   ids=$(scripts/rootless.sh run sh -c 'echo "$(id -u):$(id -g)"')
+  [ "$kind" = docker ] || start_podman
+  DOCKER_HOST=$engine go run ./integration/images/load "${images[@]}"
   as "$ids" "$engine" env -i $(scripts/rootless.sh run env | grep -v ^PATH=) PATH=/usr/local/bin:/usr/bin:/usr/sbin
   exit
 fi
@@ -83,6 +111,6 @@ meshswarm up --detach --no-swarm --runtime builtin ${runtime:+--oci-runtime $run
   --data-dir "$dir/home/node" --socket "${node#unix://}"
 trap 'meshswarm -H "$node" down --force || true; rm -rf "$dir"' EXIT
 engine=unix://$dir/home/node/engine/engine.sock
-DOCKER_HOST=$engine go run ./integration/images/load
+DOCKER_HOST=$engine go run ./integration/images/load "${images[@]}"
 as $uid:$uid "$engine" setpriv --no-new-privs "${environment[@]}" ${runtime:+MESHSWARM_TEST_RUNTIME=$runtime} \
   ${refuse:+MESHSWARM_TEST_REFUSE=$refuse}

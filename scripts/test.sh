@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Runs the stages of a plan. After a failure it goes on, and it ends with a report (internal/runner). The stages' whole
-# output is in bin/test. CONTRIBUTING.md says what each plan has.
+# output is in bin/test. This file has what the plans in scripts/plans share; CONTRIBUTING.md says what each is for.
 #
-#     scripts/test.sh check|test|all|long
+#     scripts/test.sh check|test|stress|ci|all|long
 set -uo pipefail
 cd "$(dirname "$0")/.."
 
 plan=${1:-}
-[[ $plan =~ ^(check|test|all|long)$ ]] || { sed -n '2,5s/^# \{0,1\}//p' "$0" >&2; exit 2; }
+[[ $plan =~ ^(check|test|stress|ci|all|long)$ ]] || { sed -n '2,5s/^# \{0,1\}//p' "$0" >&2; exit 2; }
 export CGO_ENABLED=0
 # The properties get the same cases in every run, so that a commit passes or fails. `make test-long` draws new ones.
 if [ "$plan" = long ]; then export MESHSWARM_TEST_LONG=1; else export RAPID_SEED=${RAPID_SEED:-1}; fi
@@ -63,108 +63,63 @@ build() {
   fi
 }
 
-programs() { build && GOGC=400 make --no-print-directory laptop && GOGC=400 scripts/released.sh; }
-
 images() {
   go run ./integration/images/load &&
     go run ./integration/images/load -make meshswarm-example/{shell,applications,daemons,apt,languages}:1
 }
 
-units() { gotest -short -p 4 -parallel 8 ./netstack $(without "${areas[@]}" "${engines[@]}" ./integration/sim); }
-
-# `make test` has the tests that only compute, and TestManagersMove, which the race detector leaves out, too. One of
-# them has a longer form. The last test needs cgo.
-tagged() {
-  gotest -run '^TestManyNetworksStayApart$' ./netstack && CGO_ENABLED=1 gotest -run '^TestStaticWithCgo$' ./cmd/meshswarm
-}
-
-other_modules() {
-  local failed=0
-  (cd dist && gotest .) || failed=1
-  (cd integration/bench && go build ./... && gotest ./...) || failed=1
-  (cd sched/swarmkitbench && go test -vet=off -run '^$' -bench /1000x1000-service -benchtime 1x) || failed=1
-  return $failed
-}
-
-# Each target gets a number of new inputs, made from its seeds; that takes some seconds. With a limit of time instead,
-# Go's fuzzer sometimes reports the limit itself as a failure.
-fuzz() {
-  local target failed=0 inputs=5000x
-  [ "$plan" != long ] || inputs=100000x
-  for target in secrets:FuzzArchive raft:FuzzEntry sched/assign:FuzzShare agent/internal/node/fdpass:FuzzParseRights \
-    mesh/device:FuzzMessages internal/snapshot:FuzzManifest agent/engine/internal/dockerfile:FuzzPlan \
-    agent/docker:FuzzUnpack; do
-    gotest "./${target%:*}" -run '^$' -fuzz "^${target#*:}\$" -fuzztime "$inputs" -fuzzminimizetime 100x || failed=1
-  done
-  return $failed
-}
-
-if [[ $plan = check || $plan = test ]]; then
-  # Interrupted tests leave their files. The path is short, because it will contain sockets.
-  scratch=$(mktemp -d "${TMPDIR:-/tmp}/XXX") && chmod 1777 "$scratch" || exit
-  trap 'chmod -R u+rwX "$scratch"; rm -rf --one-file-system "$scratch"' EXIT
-  [ "$plan" = check ] || export TMPDIR=$scratch # a new value would empty Go's cache of results
-  unset CI # a unit test that needs more than Go is skipped, wherever this runs
-  if [ "$plan" = check ]; then stage vet go vet ./...; else stage build build; fi
-  [ "$plan" = check ] || export RAPID_CHECKS=500 # with -short, a property gets a fifth of them
-  stage unit units
-  [ "$plan" = check ] || stage swarm gotest ./integration/core
-  report
-  exit
-fi
-
-if [ $UID != 0 ]; then
-  scripts/tools.sh --list
-  echo "test: these tests need root, for their networks, accounts and engines; \`make test\` does not" >&2
-  exit 1
-fi
-echo "test: this also starts Docker while it runs, and adds the account meshswarm-rootless (scripts/rootless.sh remove)"
-scripts/tools.sh || exit
-scripts/setup.sh answers || trap 'scripts/setup.sh stop' EXIT
-scripts/setup.sh || exit
-stage images images &
-stage programs programs
-wait
-stage debian scripts/test-dist.sh --prepare &
+programs() { build && GOGC=400 make --no-print-directory laptop && GOGC=400 scripts/released.sh; }
 
 # netstack takes longest, so it comes first.
-stage race racing -skip "$computing" -p 3 -parallel 8 ./netstack \
-  $(without "${areas[@]}" "${commands[@]}" ./integration/sim)
-# From here on, many nodes share two cores, and the race detector would delay their heartbeats.
-stage simulation gotest ./integration/sim -args -agents 60 -tasks 1000 & # it mostly waits
-stage commands gotest -parallel 8 "${commands[@]}"
-stage tagged tagged
-wait
+unit_packages() { echo ./netstack && without ./netstack "${areas[@]}" "${engines[@]}" ./integration/sim; }
+
+remove_scratch() { chmod -R u+rwX "$scratch"; rm -rf --one-file-system "$scratch"; }
+
+# like_a_newcomer gives the unit tests the same conditions, wherever they run.
+like_a_newcomer() {
+  # Interrupted tests leave their files. The path is short, because it will contain sockets.
+  scratch=$(mktemp -d "${TMPDIR:-/tmp}/XXX") && chmod 1777 "$scratch" || exit
+  trap remove_scratch EXIT
+  unset CI # a unit test that needs more than Go is skipped
+  [ "$plan" != check ] || return 0
+  export TMPDIR=$scratch  # a new value would empty Go's cache of results
+  export RAPID_CHECKS=500 # with -short, a property gets a fifth of them
+}
+
+# prepare_machine installs the tools, and starts Docker. The engines that the plan starts end with it.
+prepare_machine() {
+  if [ $UID != 0 ]; then
+    scripts/tools.sh --list
+    echo "test: these tests need root, for their networks, accounts and engines; \`make test\` does not" >&2
+    exit 1
+  fi
+  echo "test: this also starts Docker while it runs, and adds the account meshswarm-rootless" \
+    "(scripts/rootless.sh remove)"
+  scripts/tools.sh || exit
+  if scripts/setup.sh answers; then
+    trap 'scripts/engine.sh stop' EXIT
+  else
+    trap 'scripts/engine.sh stop; scripts/setup.sh stop' EXIT
+  fi
+  scripts/setup.sh || exit
+}
+
 # These need both processors for their load, or measure memory.
 alone='^Test(Core|Deploys|MainJob|UpdateLosesNothing|Handover|HandoverFromRelease|Memory)$'
-MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 stage alone gotest -p 1 -run "$alone" ./integration/{core,deploys,traffic,upgrade,nodes}
+# The other areas. Builds run at a low priority: beside other labs they starve, and take many times as long.
+mapfile -t together < <(printf '%s\n' "${areas[@]}" | grep -vE '/(builds|projects|core|deploys)$')
+docker=unix:///var/run/docker.sock
 
-# These only compile, on the processor time that the labs leave.
-{
-  stage lint scripts/idle.sh make --no-print-directory lint
+# linters only compile, on the processor time that the other stages leave.
+linters() {
   stage apidiff scripts/idle.sh scripts/apidiff.sh
-} &
-# Builds run at a low priority: beside other labs they starve, and take many times as long.
-stage builds gotest ./integration/builds
-stage projects gotest ./integration/projects
-MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 \
-  stage integration gotest -p 4 -skip "$alone" $(printf '%s\n' "${areas[@]}" | grep -vE '/(builds|projects|core|deploys)$')
+  stage lint scripts/idle.sh make --no-print-directory lint
+}
 
-# The other labs leave a third of the processors idle, so each of their stages has company.
-export MESHSWARM_TEST_BINARY=$PWD/bin/meshswarm
-(
-  renice 10 $BASHPID >/dev/null
-  stage laptop scripts/test-laptop.sh -json
-  stage modules other_modules
-  stage fuzz fuzz
-) &
-stage rootless-builtin scripts/test-rootless.sh builtin -json
-wait $!
-stage go-install scripts/test-go-install.sh -json &
-stage rootless-docker scripts/test-rootless.sh docker -json
-wait
-# Alone: the demo's nodes detect failures in seconds, and the load of the main job needs both processors.
-stage closed scripts/test-rootless.sh closed -json
-stage demo env CI=true scripts/demo.sh
-stage dist scripts/test-dist.sh
+case $plan in
+check | test) . scripts/plans/test.sh ;;
+stress) . scripts/plans/stress.sh ;;
+ci) . scripts/plans/ci.sh ;;
+all | long) . scripts/plans/all.sh ;;
+esac
 report

@@ -1,0 +1,71 @@
+# The stages of `make test-all` and `make test-long`: the race detector everywhere, and the scenarios on Docker, under
+# accounts without privileges, and from every release.
+# shellcheck shell=bash disable=SC2154 # scripts/test.sh has the functions and variables
+
+# `make test` has the tests that only compute, and TestManagersMove, which the race detector leaves out, too. One of
+# them has a longer form. The last test needs cgo.
+tagged() {
+  gotest -run '^TestManyNetworksStayApart$' ./netstack && CGO_ENABLED=1 gotest -run '^TestStaticWithCgo$' ./cmd/meshswarm
+}
+
+other_modules() {
+  local failed=0
+  (cd dist && gotest .) || failed=1
+  (cd integration/bench && go build ./... && gotest ./...) || failed=1
+  (cd sched/swarmkitbench && go test -vet=off -run '^$' -bench /1000x1000-service -benchtime 1x) || failed=1
+  return $failed
+}
+
+# Each target gets a number of new inputs, made from its seeds; that takes some seconds. With a limit of time instead,
+# Go's fuzzer sometimes reports the limit itself as a failure.
+fuzz() {
+  local target failed=0 inputs=5000x
+  [ "$plan" != long ] || inputs=100000x
+  for target in secrets:FuzzArchive raft:FuzzEntry sched/assign:FuzzShare agent/internal/node/fdpass:FuzzParseRights \
+    mesh/device:FuzzMessages internal/snapshot:FuzzManifest agent/engine/internal/dockerfile:FuzzPlan \
+    agent/docker:FuzzUnpack; do
+    gotest "./${target%:*}" -run '^$' -fuzz "^${target#*:}\$" -fuzztime "$inputs" -fuzzminimizetime 100x || failed=1
+  done
+  return $failed
+}
+
+prepare_machine
+export MESHSWARM_TEST_ENGINE=$docker
+stage images images &
+stage programs programs
+wait
+stage debian scripts/test-dist.sh --prepare &
+
+mapfile -t raced < <(without ./netstack "${areas[@]}" "${commands[@]}" ./integration/sim)
+stage race racing -skip "$computing" -p 3 -parallel 8 ./netstack "${raced[@]}"
+# From here on, many nodes share two cores, and the race detector would delay their heartbeats.
+stage simulation gotest ./integration/sim -args -agents 60 -tasks 1000 & # it mostly waits
+stage commands gotest -parallel 8 "${commands[@]}"
+stage tagged tagged
+wait
+MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 \
+  stage alone gotest -p 1 -run "$alone" ./integration/{core,deploys,traffic,upgrade,nodes}
+
+linters &
+stage builds gotest ./integration/builds
+stage projects gotest ./integration/projects
+MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 stage integration gotest -p 4 -skip "$alone" "${together[@]}"
+
+# The other labs leave a third of the processors idle, so each of their stages has company.
+export MESHSWARM_TEST_BINARY=$PWD/bin/meshswarm
+(
+  renice 10 $BASHPID >/dev/null
+  stage laptop scripts/test-laptop.sh -json
+  stage modules other_modules
+  stage fuzz fuzz
+) &
+stage rootless-builtin scripts/test-rootless.sh builtin -json
+wait $!
+stage go-install scripts/test-go-install.sh -json &
+stage rootless-docker scripts/test-rootless.sh docker -json
+wait
+# Alone: the demo's nodes detect failures in seconds, and the load of the main job needs both processors.
+stage podman scripts/test-rootless.sh podman -json
+stage closed scripts/test-rootless.sh closed -json
+stage demo env CI=true scripts/demo.sh
+stage dist scripts/test-dist.sh

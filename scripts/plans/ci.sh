@@ -1,0 +1,64 @@
+# The stages of .ci/run after `make test` and `make demo`: every other scenario once, and the linters. Labs use the
+# built-in engine unless the engine is their subject. The repetitions are in all.sh.
+# shellcheck shell=bash disable=SC2154 # scripts/test.sh has the functions and variables
+
+# The arguments with which `go test` runs the unit tests that `make test` has skipped in the minimal system.
+skipped=$("$runner" skipped bin/test/bare) || { echo "test: run scripts/bare.sh test first" >&2 && exit 1; }
+mapfile -t skipped <<<"$skipped"
+
+# changed_directories prints the directories in which Go files have changed since RACE_SINCE, which is a commit. The
+# default is four hours before the last commit.
+changed_directories() {
+  local hours=4 base=${RACE_SINCE:-}
+  [ -n "$base" ] || base=$(git rev-list -1 --before="@$(($(git log -1 --format=%ct) - hours * 3600))" HEAD)
+  [ -n "$base" ] || base=$(git hash-object -t tree /dev/null) # the history is shorter: all files are new
+  git diff --name-only "$base" -- '*.go' | sed 's,^,./,; s,/[^/]*$,,' | sort -u
+}
+
+race_changed() {
+  local changed packages
+  changed=$(changed_directories) || return
+  mapfile -t packages < <(without "${areas[@]}" "${commands[@]}" ./integration/sim | grep -xF "$changed")
+  [ ${#packages[@]} != 0 ] || { echo "no package has changed" && return; }
+  racing -short -skip "$computing" -p 3 -parallel 8 "${packages[@]}"
+}
+
+other_units() {
+  local failed=0
+  gotest -p 3 -parallel 8 "${skipped[@]}" || failed=1
+  gotest -parallel 8 "${engines[@]}" || failed=1
+  (cd dist && gotest .) || failed=1
+  return $failed
+}
+
+on_docker() { MESHSWARM_TEST_ENGINE=$docker gotest "$@"; }
+
+prepare_machine
+unset MESHSWARM_TEST_ENGINE
+export MESHSWARM_TEST_RELEASES=last
+stage images images &
+stage programs programs
+wait
+export MESHSWARM_TEST_BINARY=$PWD/bin/meshswarm
+stage engine scripts/engine.sh start
+
+linters &
+linting=$!
+stage simulation gotest ./integration/sim -args -agents 60 -tasks 1000 & # it mostly waits
+stage units other_units
+wait $!
+stage race race_changed
+stage alone gotest -p 1 -run "$alone" ./integration/{deploys,traffic,upgrade,nodes}
+stage builds gotest ./integration/builds
+stage projects gotest ./integration/projects
+stage integration gotest -p 4 -skip "$alone" "${together[@]}"
+
+AREAS=engines stage mixed scripts/test-rootless.sh docker -json &
+stage docker on_docker -run '^Test(Volumes|Network|Connect)$' ./integration/{volumes,network}
+wait $!
+# The load of the main job needs both processors.
+stage main-docker on_docker -run '^TestMainJob$' ./integration/traffic
+for setting in podman gvisor closed; do
+  AREAS=traffic stage "main-$setting" scripts/test-rootless.sh $setting -json
+done
+wait $linting
