@@ -1,6 +1,7 @@
 package raft_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/raft/rafttest"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -19,7 +21,7 @@ import (
 
 var (
 	linearSeeds = flag.Int("seeds", 4, "runs of TestLinearizable")
-	linearFirst = flag.Uint64("seed", 0, "first seed of TestLinearizable; 0: by the clock")
+	linearFirst = flag.Uint64("seed", 0, "first seed of TestLinearizable; 0: 1, or by the clock in make test-long")
 )
 
 // TestLinearizable: clients read and change a few names through all managers, while leaders are killed, isolated and
@@ -27,8 +29,8 @@ var (
 // state.
 func TestLinearizable(t *testing.T) {
 	t.Parallel()
-	first := *linearFirst
-	if first == 0 {
+	first := cmp.Or(*linearFirst, 1)
+	if *linearFirst == 0 && skiptest.Thorough() {
 		first = uint64(time.Now().UnixNano())
 	}
 	for i := range *linearSeeds {

@@ -87,20 +87,14 @@ func TestTurns(t *testing.T) {
 		}))
 	})
 	busy := h.client(h.identity("w1", secrets.RoleWorker))
+	// The requests share this connection. Otherwise each would begin its own handshake.
+	if err := busy.Call(t.Context(), h.addr, "/quick", nil, nil); err != nil {
+		t.Fatal(err)
+	}
 	const requests = 3 * maxAtOnce
 	done := make(chan error, requests)
 	for range requests {
-		go func() {
-			var refusal *Error
-			err := busy.Call(t.Context(), h.addr, "/work", nil, nil)
-			for range 20 { // a starved machine loses connections
-				if err == nil || errors.As(err, &refusal) {
-					break
-				}
-				err = busy.Call(t.Context(), h.addr, "/work", nil, nil)
-			}
-			done <- err
-		}()
+		go func() { done <- busy.Call(t.Context(), h.addr, "/work", nil, nil) }()
 	}
 	polltest.Until(t, "the limit", func() bool { return working.Load() == maxAtOnce })
 	if err := h.call("w2", "/quick", nil); err != nil {
