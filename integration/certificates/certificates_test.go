@@ -332,7 +332,12 @@ func (s *swarm) restored(t *testing.T) {
 	if out, err := s.Run("restore", "--data-dir", s.Data(1), "--passphrase-file", key, backup); err != nil {
 		t.Fatal(err, out)
 	}
-	s.Control(t, "start", "node1", "node2", "node3") // the last two return as workers
+	s.Control(t, "start", "node1")
+	// The former managers return as workers. Together they would be a quorum, and could continue the old swarm.
+	for _, i := range []int{2, 3} {
+		s.Control(t, "start", fmt.Sprint("node", i))
+		s.awaitKeys(t, i, false)
+	}
 	s.shows(t, "node update --label-rm meshswarm.web.keys node4", "node4")
 	for i := s.Nodes; i >= 1; i-- {
 		s.awaitKeys(t, i, i == 1)
