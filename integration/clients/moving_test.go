@@ -106,7 +106,11 @@ func checkMoving(t *testing.T, l *lab.Lab, engine string, pid int) {
 			t.Fatal(err)
 		}
 	}
-	m.run(t, fmt.Sprintf("docker -H %s save %s | docker load\ndocker tag %[2]s busybox", l.Engine, images.Shell))
+	builder := images.Builder{Dir: "bin/images", Source: ".", Out: t.Output()}
+	if err := builder.Ensure(t.Context(), lab.Connect(t, engine), images.Shell); err != nil {
+		t.Fatal(err)
+	}
+	m.run(t, "docker tag "+images.Shell+" busybox")
 	m.run(t, composeUp+swarmUp)
 	const flags, compose = "--listen-addr 0.0.0.0:2387 --data-path-port 4790", "Compose runs these projects here: crm."
 	m.run(t, "meshswarm doctor", "Docker's swarm has TCP 2377", flags, "docker swarm leave", compose)
