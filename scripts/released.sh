@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
 # Builds a released version from this repository's history, for tests with both versions, and prints the program's path.
-# Without a commit it does so for each release, the oldest first, or with MESHSWARM_TEST_RELEASES=last only for the
-# last one.
+# Without a commit it does so for each release, the oldest first, or with MESHSWARM_TEST_ONCE=1 only for the last one.
 #
 #     scripts/released.sh [COMMIT]
 set -euo pipefail
@@ -30,14 +29,8 @@ build() {
   echo "$folder/meshswarm"
 }
 
-case ${MESHSWARM_TEST_RELEASES:-} in
-'') selected=$(awk '/^[^#]/ { print $1 }' $releases) ;;
-last) selected=$(awk '/^[^#]/ { last = $1 } END { print last }' $releases) ;;
-*)
-  echo "released: MESHSWARM_TEST_RELEASES is \"$MESHSWARM_TEST_RELEASES\": set it to \"last\", or unset it" >&2
-  exit 1
-  ;;
-esac
+selected=$(awk '/^[^#]/ { print $1 }' $releases)
+[ -z "${MESHSWARM_TEST_ONCE:-}" ] || selected=$(tail -n 1 <<<"$selected")
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

@@ -57,8 +57,9 @@ chmod -R go+rX "$dir"
 
 # as UID:GID ENGINE COMMAND… runs the tests through a command that sets their environment.
 as() {
+  local kept="${CI:+CI=$CI} ${MESHSWARM_TEST_ONCE:+MESHSWARM_TEST_ONCE=1}"
   CGO_ENABLED=0 go test -vet=off -trimpath -count 1 -p 2 -timeout 35m $short "${tests[@]}" "${arguments[@]}" -exec \
-    "${*:3} LANG=C.UTF-8 ${CI:+CI=$CI} MESHSWARM_TEST_ROOT=$dir MESHSWARM_TEST_ACCOUNT=$1 MESHSWARM_TEST_ENGINE=$2" \
+    "${*:3} LANG=C.UTF-8 $kept MESHSWARM_TEST_ROOT=$dir MESHSWARM_TEST_ACCOUNT=$1 MESHSWARM_TEST_ENGINE=$2" \
     "${areas[@]/#/./integration/}"
 }
 arguments=("$@")

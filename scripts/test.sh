@@ -36,8 +36,10 @@ cases=20
 racing() { CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 RAPID_CHECKS=$cases gotest -race "$@"; }
 exec 3>&2
 
-# The areas are the packages that start labs. The longest come first, so that none of them is left alone at the end.
-areas=(./integration/{volumes,upgrade,engines,copies,runtimes,chaos,services,firewalls,laptop})
+# The areas are the packages that start labs. The longest come first, so that none of them is left alone at the end,
+# and those that keep the processors busy alternate with those that mostly wait.
+areas=(./integration/{volumes,runtimes,engines,upgrade,managers,faults,copies,certificates,services,recovery,manual})
+areas+=(./integration/{chaos,nodes,laptop,firewalls,traffic,clients})
 areas+=($(dirname $(grep -l 'lab\.Main' ./integration/*/*_test.go)))
 # These do little at once, and start the binary or read files again and again, which is slow with the race detector.
 commands=(./cmd/meshswarm ./cmd/internal/stack ./cmd/compose ./internal/house)

@@ -40,6 +40,7 @@ secrets:
 func TestSecretsAsVariables(t *testing.T) {
 	lab.AsRoot(t, "compare nodes of several accounts")
 	archive := secretImages(t)
+	everyRuntime := !testing.Short() && !skiptest.Once() // PostgreSQL takes most of the time
 	for i, k := range strings.Split(*kinds, ",") {
 		if kind(k) == plain && !skiptest.Thorough() { // for this, it is the same as gvisor
 			continue
@@ -49,7 +50,7 @@ func TestSecretsAsVariables(t *testing.T) {
 			t.Parallel()
 			marker := rand.Text()
 			n.withoutShell(t, marker)
-			if !testing.Short() || n.kind == pretended {
+			if everyRuntime || n.kind == pretended {
 				n.withPostgres(t, marker)
 			}
 			n.checkNowhere(t, marker)

@@ -24,7 +24,7 @@ func TestEngineGoesBack(t *testing.T) {
 	if err := userns.Check(); err != nil {
 		skiptest.Lacks(t, "the built-in engine needs user namespaces: %v", err)
 	}
-	for _, from := range releases.Selected(t) {
+	for _, from := range releases.Selected() {
 		if from.Level != unconvertedLevel && from != releasedtest.Last() {
 			continue
 		}

@@ -51,7 +51,7 @@ type handover struct {
 
 // TestHandoverFromRelease upgrades a swarm of each release to this program, with its own `meshswarm upgrade`.
 func TestHandoverFromRelease(t *testing.T) {
-	for _, from := range releases.Selected(t) {
+	for _, from := range releases.Selected() {
 		if from.Level == 1 {
 			continue // 0.1 has no such command
 		}

@@ -39,7 +39,7 @@ type upgrade struct {
 // managers, with old and new leaders. Nothing is lost or restarted. Afterwards a release of a lower level refuses to
 // start, and one of the same level still takes part.
 func TestUpgrade(t *testing.T) {
-	for _, from := range releases.Selected(t) {
+	for _, from := range releases.Selected() {
 		t.Run(from.Version, func(t *testing.T) { upgradeFrom(t, release(from)) })
 	}
 }

@@ -6,6 +6,10 @@ import "os"
 // every scenario without it.
 func Thorough() bool { return os.Getenv("MESHSWARM_TEST_LONG") != "" }
 
+// Once reports whether .ci/run runs the tests. They then run every scenario, but do not repeat it with further runtimes
+// or earlier releases. `make test-all` does.
+func Once() bool { return os.Getenv("MESHSWARM_TEST_ONCE") != "" }
+
 // Rounds returns how often a test repeats something: many times in `make test-long`, and otherwise a few.
 func Rounds(few, many int) int {
 	if Thorough() {

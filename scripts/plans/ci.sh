@@ -31,11 +31,14 @@ other_units() {
   return $failed
 }
 
+# These are about the programs of 0.2 and 0.3.
+earlier_releases='^Test(ConversionWaitsForLevel|RuntimeOfReleasedNode|HookIsAloneInGVisor)$'
+
 on_docker() { MESHSWARM_TEST_ENGINE=$docker gotest "$@"; }
 
 prepare_machine
 unset MESHSWARM_TEST_ENGINE
-export MESHSWARM_TEST_RELEASES=last
+export MESHSWARM_TEST_ONCE=1
 stage images images &
 stage programs programs
 wait
@@ -51,7 +54,7 @@ stage race race_changed
 stage alone gotest -p 1 -run "$alone" ./integration/{deploys,traffic,upgrade,nodes}
 stage builds gotest ./integration/builds
 stage projects gotest ./integration/projects
-stage integration gotest -p 4 -skip "$alone" "${together[@]}"
+stage integration gotest -p 5 -skip "$alone|$earlier_releases" "${together[@]}"
 
 AREAS=engines stage mixed scripts/test-rootless.sh docker -json &
 stage docker on_docker -run '^Test(Volumes|Network|Connect)$' ./integration/{volumes,network}

@@ -12,23 +12,13 @@ import (
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
-// envReleases is "last" if tests run no program of an earlier release. scripts/released.sh then builds none either.
-// Tests that only read recorded data ignore it.
-const envReleases = "MESHSWARM_TEST_RELEASES"
-
 // Selected returns the releases whose programs the tests run, the oldest first: all of them, or only the last one with
-// MESHSWARM_TEST_RELEASES=last.
-func Selected(t testing.TB) []releasedtest.Release {
-	t.Helper()
-	switch value := os.Getenv(envReleases); value {
-	case "":
-		return releasedtest.Releases()
-	case "last":
+// skiptest.Once. Tests that only read recorded data always use all.
+func Selected() []releasedtest.Release {
+	if skiptest.Once() {
 		return []releasedtest.Release{releasedtest.Last()}
-	default:
-		t.Fatalf("%s is %q: set it to \"last\", or unset it for all releases", envReleases, value)
-		return nil
 	}
+	return releasedtest.Releases()
 }
 
 // Program returns the path of a release's program. The working directory must be the repository's root, as it is after
@@ -39,7 +29,7 @@ func Program(t testing.TB, commit string) string {
 	if !slices.ContainsFunc(releasedtest.Releases(), isWanted) {
 		t.Fatalf("%s is no release: releases.txt lists them", commit)
 	}
-	if !slices.ContainsFunc(Selected(t), isWanted) {
+	if !slices.ContainsFunc(Selected(), isWanted) {
 		skiptest.Elsewhere(t, "it needs the earlier release %s: make test-all runs it", commit)
 	}
 	path, err := filepath.Abs(filepath.Join("bin", "released", commit, "meshswarm"))

@@ -13,11 +13,11 @@ func TestSelected(t *testing.T) {
 		want        []releasedtest.Release
 	}{
 		{"all", "", releasedtest.Releases()},
-		{"last", "last", []releasedtest.Release{releasedtest.Last()}},
+		{"once", "1", []releasedtest.Release{releasedtest.Last()}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			t.Setenv(envReleases, c.value)
-			if got := Selected(t); !slices.Equal(got, c.want) {
+			t.Setenv("MESHSWARM_TEST_ONCE", c.value)
+			if got := Selected(); !slices.Equal(got, c.want) {
 				t.Errorf("got %v, want %v", got, c.want)
 			}
 		})
