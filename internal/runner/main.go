@@ -47,7 +47,8 @@ func main() {
 			os.Exit(code)
 		}
 	default:
-		err = errors.New("usage: runner record FOLDER STAGE, runner report|rates|skipped FOLDER, or runner guard COMMAND…")
+		err = errors.New("usage: runner record FOLDER STAGE, runner report|rates|skipped FOLDER, " +
+			"or runner guard COMMAND…")
 	}
 	if err != nil {
 		if !errors.Is(err, errFailed) { // the report has said so

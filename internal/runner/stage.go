@@ -60,7 +60,7 @@ func (r result) failed() bool { return r.Outcome == fail }
 type event struct {
 	Action, Package, Test, Output string
 	Time                          time.Time
-	// ImportPath is the package that the compiler's output is about. FailedBuild is the one for which a test has failed.
+	// ImportPath is the subject of the compiler's output. FailedBuild is the one that a failed package lacks.
 	ImportPath, FailedBuild string
 }
 
