@@ -40,7 +40,7 @@ podman) areas=(traffic) tests=(-run '^TestMainJob$') ;;
 esac
 [ -z "${AREAS:-}" ] || areas=($AREAS)
 images=() # all
-if [[ $kind != builtin && ${areas[*]} = traffic && " $* " != *" -run"* ]]; then
+if [[ $kind = podman || $kind != builtin && ${areas[*]} = traffic && " $* " != *" -run"* ]]; then
   images=(meshswarm-example/{redis,web}:1) # those of the main job
 fi
 
@@ -81,7 +81,7 @@ start_podman() {
 
 # stop_engines leaves only an engine that ran before.
 stop_engines() {
-  [ ! -s "$dir/podman/pid" ] || kill -KILL -- "-$(cat "$dir/podman/pid")" || true
+  [ ! -s "$dir/podman/pid" ] || kill -- "-$(cat "$dir/podman/pid")" || true
   [ -n "$ran_before" ] || scripts/rootless.sh stop
   rm -rf "$dir"
 }
@@ -92,8 +92,12 @@ if [[ $kind = docker || $kind = podman ]]; then
   engine=$(scripts/rootless.sh start)
   engine=${engine#DOCKER_HOST=}
   ids=$(scripts/rootless.sh run sh -c 'echo "$(id -u):$(id -g)"')
-  [ "$kind" = docker ] || start_podman
   DOCKER_HOST=$engine go run ./integration/images/load "${images[@]}"
+  if [ "$kind" = podman ]; then # it cannot import an image with a health check, so it gets Docker's
+    docker --host "$engine" save --output "$dir/images.tar" "${images[@]}"
+    start_podman
+    docker --host "$engine" load --quiet --input "$dir/images.tar"
+  fi
   as "$ids" "$engine" env -i $(scripts/rootless.sh run env | grep -v ^PATH=) PATH=/usr/local/bin:/usr/bin:/usr/sbin
   exit
 fi

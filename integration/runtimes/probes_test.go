@@ -65,6 +65,9 @@ func compare(t *testing.T, archive string, kinds []string, probes []probe) {
 			if k == docker && p.recorded || p.only != "" && k != p.only || k == p.except {
 				continue
 			}
+			if k == plain && skiptest.Once() && !p.isAboutPlain() { // it would repeat gvisor
+				continue
+			}
 			t.Run(p.name+"/"+string(k), func(t *testing.T) {
 				if !p.early {
 					t.Parallel()
@@ -82,6 +85,13 @@ func compare(t *testing.T, archive string, kinds []string, probes []probe) {
 			})
 		}
 	}
+}
+
+// isAboutPlain reports whether a probe has something to say about gVisor without namespaces in particular.
+func (p probe) isAboutPlain() bool {
+	_, differs := p.differs[plain]
+	isListed := slices.ContainsFunc(plainProbes, func(other probe) bool { return other.name == p.name })
+	return differs || isListed || p.only == plain
 }
 
 // bindService is the attribute that `setcap cap_net_bind_service=ep` writes.

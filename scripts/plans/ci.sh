@@ -53,12 +53,15 @@ wait $!
 stage race race_changed
 stage alone gotest -p 1 -run "$alone" ./integration/{deploys,traffic,upgrade,nodes}
 stage builds gotest ./integration/builds
-stage projects gotest ./integration/projects
+# Each of these three leaves the processors idle for much of its time.
+stage projects gotest ./integration/projects &
+projects=$!
+AREAS=engines stage mixed scripts/test-rootless.sh docker -json &
+mixed=$!
+stage docker on_docker -p 1 -run '^Test(Volumes|Network|Connect)$' ./integration/{volumes,network}
+wait $projects $mixed
 stage integration gotest -p 5 -skip "$alone|$earlier_releases" "${together[@]}"
 
-AREAS=engines stage mixed scripts/test-rootless.sh docker -json &
-stage docker on_docker -run '^Test(Volumes|Network|Connect)$' ./integration/{volumes,network}
-wait $!
 # The load of the main job needs both processors.
 stage main-docker on_docker -run '^TestMainJob$' ./integration/traffic
 for setting in podman gvisor closed; do
