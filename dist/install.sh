@@ -46,7 +46,7 @@ check() { # NAME: gets a file, and checks it
 		ssh-keygen -Y verify -f "$work/signers" -I meshswarm -n meshswarm -s "$work/SHA256SUMS.sig" \
 			<"$work/SHA256SUMS" >/dev/null 2>&1 || fail "the release is not signed by the public key in $key; nothing was installed"
 	fi
-	want=$(grep "  $1\$" "$work/SHA256SUMS") || fail "the release has no $1"
+	want=$(grep "  $1\$" "$work/SHA256SUMS") || fail "the release has no $1: build one for this platform, with ARCHS or LAPTOPS of \`make dist\`"
 	fetch "$1"
 	[ "$(cd "$work" && checksum "$1")" = "$want" ] || fail "$1 has a wrong checksum: get the release again; nothing was installed"
 }

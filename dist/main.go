@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -43,6 +44,10 @@ func main() {
 }
 
 func write(archs, laptops []string, version, key string) error {
+	targets, err := parseTargets(archs, laptops)
+	if err != nil {
+		return err
+	}
 	if err := os.Chdir(".."); err != nil {
 		return err
 	}
@@ -57,14 +62,6 @@ func write(archs, laptops []string, version, key string) error {
 	}
 	if err := errors.Join(os.RemoveAll(out), os.MkdirAll(out, 0o755)); err != nil {
 		return err
-	}
-	var targets []target
-	for _, arch := range archs {
-		targets = append(targets, target{"linux", arch})
-	}
-	for _, name := range laptops {
-		system, arch, _ := strings.Cut(name, "/")
-		targets = append(targets, target{system, arch})
 	}
 	for _, t := range targets {
 		fmt.Println("building for", t.system, t.arch)
@@ -99,6 +96,29 @@ func write(archs, laptops []string, version, key string) error {
 type target struct{ system, arch string }
 
 var here = target{"linux", runtime.GOARCH}
+
+// parseTargets refuses an unknown platform, before the last release is removed.
+func parseTargets(archs, laptops []string) (targets []target, _ error) {
+	known, err := run("go", "tool", "dist", "list")
+	if err != nil {
+		return nil, err
+	}
+	platforms := strings.Fields(known)
+	for _, arch := range archs {
+		if !slices.Contains(platforms, "linux/"+arch) {
+			return nil, fmt.Errorf("ARCHS has %s: use amd64 (x86_64) or arm64 (aarch64)", arch)
+		}
+		targets = append(targets, target{"linux", arch})
+	}
+	for _, name := range laptops {
+		if !slices.Contains(platforms, name) {
+			return nil, fmt.Errorf("LAPTOPS has %s: use darwin/arm64, darwin/amd64 or windows/amd64", name)
+		}
+		system, arch, _ := strings.Cut(name, "/")
+		targets = append(targets, target{system, arch})
+	}
+	return targets, nil
+}
 
 // program is the target's binary. `meshswarm upgrade` takes all files that begin with meshswarm-linux- for nodes'.
 func (t target) program() string {
