@@ -284,9 +284,11 @@ func (a *adapter) sendEmpty(p *place) error {
 		return err
 	}
 	a.mountArchive(p, a.emptySecretName(p.Path), data)
+	writable := p.Bind
+	writable.ReadOnly = false
 	a.warn(p, "neither this machine nor a node has it, so %s is an empty, read-only directory: create it here and "+
 		"deploy again, or for a directory that a service writes to, write %s", p.Target,
-		line(p.Bind, compose.MountVolume))
+		line(writable, compose.MountVolume))
 	return nil
 }
 

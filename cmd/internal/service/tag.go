@@ -80,8 +80,10 @@ func (t *Tag) Substitute(ctx context.Context, p *command.Program, node *client.C
 	}
 	why := output.OneLine(strings.TrimPrefix(t.Err.Error(), "Error response from daemon: "))
 	if u.Unchanged {
-		fmt.Fprintf(p.Err, "warning: %s keeps its image (%s), as the tag %s was not checked: %s\n", u,
-			shortDigest(u.image()), t.Name, why)
+		const remedy = "If the tag has moved, try again later; if the login is refused, run `meshswarm login`, and " +
+			"add --with-registry-auth"
+		fmt.Fprintf(p.Err, "warning: %s keeps its image (%s), as the tag %s was not checked: %s\n%s\n", u,
+			shortDigest(u.image()), t.Name, why, remedy)
 		return u.Has, nil
 	}
 	if u.Has != nil && !isOfficial(t.Name) {
