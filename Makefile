@@ -30,7 +30,7 @@ help:
 	@echo "make vm-arm64  the arm64 binary with two nodes and a service, on an emulated processor"
 	@echo "make go-install  tasks and volumes with a binary from a plain go install, on both engines; as root"
 	@echo "make build   bin/meshswarm, one static binary"
-	@echo "make dist    bin/dist, a release: binaries, packages, an image, install.sh; KEY=FILE signs it"
+	@echo "make dist    bin/dist, a release: binaries, packages, an image, install.sh; ARCHS and LAPTOPS choose the platforms, KEY=FILE signs it"
 	@echo "make setup   install what make test-all needs, and start Docker; as root"
 	@echo "make images  make the example images, without a registry, for the engine or node at DOCKER_HOST"
 	@echo "make engine  start the built-in engine for integration tests by hand; scripts/engine.sh stop ends it"

@@ -1,4 +1,4 @@
-# Runs `make test-all` for nightly.yml and release.yml. It takes about 70 minutes.
+# Runs `make test-all` for nightly.yml and release.yml.
 name: test-all
 
 on:
