@@ -47,6 +47,18 @@ func (t *term) addDeadline(n *state.Node, grace time.Duration) {
 	}
 }
 
+// dropDeadline removes the deadline of a node that is down, unless the node has come back. Commits are observed with a
+// delay, so an earlier one may have given the node a deadline after it was marked as down.
+func (t *term) dropDeadline(node string) {
+	n := t.cfg.Store.View().Node(node)
+	isDown := n != nil && n.Status.State == swarm.NodeStateDown
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if isDown && t.sessions[node] == nil {
+		delete(t.deadlines, node)
+	}
+}
+
 // extendDeadline gives a node a new deadline after a message in session s.
 func (t *term) extendDeadline(s *session) {
 	t.mu.Lock()

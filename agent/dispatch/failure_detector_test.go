@@ -151,3 +151,27 @@ func TestHeartbeatPeriodOfSpec(t *testing.T) {
 	clk.step(MaxSilence)
 	f.becomes("n2", swarm.NodeStateDown)
 }
+
+// The leader follows the store with a delay, so it may see a node as ready after it has marked the node as down. That
+// node must not keep a deadline: together with the next node that dies, it would make the leader doubt its own network.
+func TestDownNodeKeepsNoDeadline(t *testing.T) {
+	t.Parallel()
+	f := newSwarm(t)
+	clk := newClock()
+	m := f.startManager("m1", func(c *Config) { c.Clock = clk }).lead()
+	term := m.dispatcher.term
+	f.addNode("n1", swarm.NodeRoleWorker)
+	m.raw("n1")
+	ready := f.store.View().Node("n1")
+	clk.step(DefaultTimeout)
+	f.becomes("n1", swarm.NodeStateDown)
+
+	term.handleNodeChange(state.Change{Old: ready, New: ready})
+	term.handleNodeChange(state.Change{Old: ready, New: f.store.View().Node("n1")})
+	polltest.Until(t, "no deadline for n1", func() bool {
+		term.mu.Lock()
+		defer term.mu.Unlock()
+		_, has := term.deadlines["n1"]
+		return !has
+	})
+}

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/docker/docker/api/types/swarm"
+
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
@@ -202,7 +204,11 @@ func (t *term) handleNodeChange(c state.Change) {
 		if c.Old == nil {
 			grace = joinGrace
 		}
-		t.addDeadline(n, grace)
+		if n.Status.State == swarm.NodeStateDown {
+			t.dropDeadline(n.ID)
+		} else {
+			t.addDeadline(n, grace)
+		}
 		t.lowWater.setReady(n.ID, n.Answers())
 		t.markChanged(n.ID) // its session compares it with the node's facts
 		return
