@@ -96,7 +96,7 @@ if [[ $kind = docker || $kind = podman ]]; then
   if [ "$kind" = podman ]; then # it cannot import an image with a health check, so it gets Docker's
     docker --host "$engine" save --output "$dir/images.tar" "${images[@]}"
     start_podman
-    docker --host "$engine" load --quiet --input "$dir/images.tar"
+    docker --host "$engine" load --quiet --input "$dir/images.tar" >/dev/null
   fi
   as "$ids" "$engine" env -i $(scripts/rootless.sh run env | grep -v ^PATH=) PATH=/usr/local/bin:/usr/bin:/usr/sbin
   exit
