@@ -1,5 +1,5 @@
 # Runs the README's test command, so that forks and pull requests get it too. The project's CI is .ci/run, which
-# needs root and about 35 minutes. nightly.yml runs the rest.
+# needs root. nightly.yml runs the rest.
 name: test
 
 on:

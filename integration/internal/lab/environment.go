@@ -17,7 +17,7 @@ import (
 
 // Environment variables that choose what is tested.
 const (
-	EnvEngine = "MESHSWARM_TEST_ENGINE" // address of the labs' engine; default that of scripts/engine.sh
+	EnvEngine = "MESHSWARM_TEST_ENGINE" // address of the labs' engine; default: see scripts/engine.sh
 	envBinary = "MESHSWARM_TEST_BINARY" // a built meshswarm; default bin/meshswarm of this checkout
 	envDevice = "MESHSWARM_TEST_DEVICE" // tun or veth: what kind of device tasks get; default what the node chooses
 	// envRuntime is the --oci-runtime of labs with built-in engines; default what the node chooses.
