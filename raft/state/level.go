@@ -19,12 +19,13 @@ import (
 //	   folders of their built-in engines
 //	4  0.4: final and requested snapshots, restores in place, the outside store's own interval and retention, backups
 //	   there; the nodes' disks and data paths; the readiness of tasks, one-off commands, the history of stacks
+//	5  0.5, not released yet: a site's fixed status and body limit, load balancers that must send the PROXY protocol
 //
-// What a released level means never changes. What is stored next waits for level 5: a field, a kind of object, an
-// action of a batch. Managers of 0.4 would preserve a new field, but decide as if it were not there. The first such
-// change raises Level, and all until the next release share it; TestReleasedFields fails for one that does not. A new
-// field in a message, or a new meaning of a stored value, waits, too, if 0.4 would do something wrong with it.
-const Level = 4
+// What a released level means never changes. Whatever 0.4 does not store waits for level 5: a field, a kind of object,
+// an action of a batch. Managers of 0.4 would preserve a new field, but decide as if it were not there. All changes
+// until the next release share the level; TestReleasedFields fails for one that does not wait. A new field in a
+// message, or a new meaning of a stored value, waits, too, if 0.4 would do something wrong with it.
+const Level = 5
 
 // ErrNewer refuses data of a level above this program's.
 var ErrNewer = errors.New("written by a newer meshswarm")
