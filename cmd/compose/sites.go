@@ -110,30 +110,9 @@ func noteSiteLabels(l *load, name string, s *types.ServiceConfig, labels map[str
 		l.noteAt([]string{"services", name, "labels"}, "service %s: the label %s does not create a site under "+
 			"labels, which are the container's: write `%s: %s`", name, state.LabelWeb, webKey, siteList(sites))
 	}
-	all := map[string]string{}
-	maps.Copy(all, s.Labels)
-	maps.Copy(all, labels)
-	if sites := proxySites(all, s); len(sites) > 0 && labels[state.LabelWeb] == "" {
-		l.noteAt([]string{"services", name}, "service %s has labels for a proxy, which the swarm's sites do not read; "+
-			"to do without the proxy, write `%s: %s`%s", name, webKey, siteList(sites), untranslated(all))
+	if labels[state.LabelWeb] == "" {
+		noteProxyLabels(l, name, s, labels)
 	}
-}
-
-// untranslated names the middlewares of Traefik's routers and the directives of Caddy, which proxySites leaves out.
-func untranslated(labels map[string]string) string {
-	var left []string
-	for key, value := range labels {
-		if traefikChain.MatchString(key) {
-			left = append(left, strings.Fields(strings.ReplaceAll(value, ",", " "))...)
-		} else if m := caddyDirective.FindStringSubmatch(key); m != nil && m[1] != "reverse_proxy" {
-			left = append(left, m[1])
-		}
-	}
-	if slices.Sort(left); left == nil {
-		return ""
-	}
-	return fmt.Sprintf(". That line lacks %s, which may protect the site: add the options from \"Coming from "+
-		"Traefik or Caddy\" in docs/guides/sites.md", strings.Join(slices.Compact(left), ", "))
 }
 
 func siteList(sites []string) string {
@@ -145,60 +124,6 @@ func siteList(sites []string) string {
 		quoted[i] = strconv.Quote(site)
 	}
 	return "[" + strings.Join(quoted, ", ") + "]"
-}
-
-var (
-	traefikRule = regexp.MustCompile(`^traefik\.http\.routers\.[^.]+\.rule$`)
-	traefikPort = regexp.MustCompile(`^traefik\.http\.services\.[^.]+\.loadbalancer\.server\.port$`)
-	traefikHost = regexp.MustCompile("Host\\([`\"]([^`\"]+)")
-	traefikPath = regexp.MustCompile("PathPrefix\\([`\"](/[^`\"]*)")
-	caddySite   = regexp.MustCompile(`^caddy(_\d+)?$`)
-	caddyPort   = regexp.MustCompile(`upstreams(?: (https?|h2c))? (\d+)`)
-
-	traefikScheme  = regexp.MustCompile(`(?i)^traefik\.http\.services\.[^.]+\.loadbalancer\.server\.scheme$`)
-	traefikSticky  = regexp.MustCompile(`(?i)^traefik\.http\.services\.[^.]+\.loadbalancer\.sticky\b`)
-	traefikChain   = regexp.MustCompile(`(?i)^traefik\.http\.routers\.[^.]+\.middlewares$`)
-	caddyDirective = regexp.MustCompile(`^caddy(?:_\d+)?\.(?:reverse_proxy\.)?(?:\d+_)?([a-z_]*[a-z])`)
-)
-
-// proxySites returns the sites that the labels of Traefik or caddy-docker-proxy describe.
-func proxySites(labels map[string]string, s *types.ServiceConfig) (sites []string) {
-	port, keys := "PORT", slices.Sorted(maps.Keys(labels))
-	if len(s.Expose) == 1 {
-		port, _, _ = strings.Cut(s.Expose[0], "/")
-	}
-	var routes []string
-	var scheme, sticky string
-	for _, key := range keys {
-		switch value := labels[key]; {
-		case traefikPort.MatchString(key):
-			port = value
-		case strings.HasPrefix(key, "caddy") && caddyPort.MatchString(value):
-			m := caddyPort.FindStringSubmatch(value)
-			scheme, port = m[1], m[2]
-		case traefikScheme.MatchString(key):
-			scheme = value
-		case traefikSticky.MatchString(key) && value != "false":
-			sticky = ",sticky"
-		case caddySite.MatchString(key):
-			routes = append(routes, strings.Fields(strings.ReplaceAll(value, ",", " "))...)
-		case traefikRule.MatchString(key):
-			path := ""
-			if m := traefikPath.FindStringSubmatch(value); m != nil {
-				path = m[1]
-			}
-			for _, m := range traefikHost.FindAllStringSubmatch(value, -1) {
-				routes = append(routes, m[1]+path)
-			}
-		}
-	}
-	port += map[string]string{"https": ",tls", "h2c": ",h2c"}[scheme] + sticky
-	for _, route := range routes {
-		if host, path, err := state.ParseRoute(route); err == nil && !slices.Contains(sites, host+path+":"+port) {
-			sites = append(sites, host+path+":"+port)
-		}
-	}
-	return sites
 }
 
 // withSwarmSecrets replaces the keys of a site's secrets by their names in the swarm.

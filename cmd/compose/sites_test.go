@@ -143,7 +143,6 @@ func TestSiteErrorsHavePlaces(t *testing.T) {
 
 func TestSiteMistakesAreNamed(t *testing.T) {
 	const service, long = "services:\n  a:\n    image: x\n    ", webService + "      {host: a.test, port: 1, "
-	const traefik, balancer = "\n      traefik.http.", "services.s.loadbalancer."
 	for text, want := range map[string]string{
 		webService + "      - a.test:1,allow=::1\n      - a.test:1,log": "0.yaml:5 and 0.yaml:6, and the first would",
 		webService + "      - a.test:1,log\n      - a.test:1":           "0.yaml:5 and 0.yaml:6, and only the second",
@@ -152,11 +151,6 @@ func TestSiteMistakesAreNamed(t *testing.T) {
 		long + "headers: {Cache-Control: no-cache, private}}":           `"private" has no value`,
 		long + "auth-url: 'http://b'}":                                  "did you mean auth_url?",
 		long + "hsts: 31536000}":                                        "headers: {Strict-Transport-Security",
-		service + "labels:" + traefik + "routers.r.rule: Host(`a.test`)" + traefik + balancer + "sticky: true" +
-			traefik + balancer + "server.scheme: https" + traefik + "routers.r.middlewares: b, a@file": "" +
-			"`x-web: a.test:PORT,tls,sticky`. That line lacks a@file, b, which",
-		service + "labels: {caddy: a.test, caddy.reverse_proxy: '{{upstreams h2c 1}}', caddy.1_forward_auth: b}": "" +
-			"`x-web: a.test:1,h2c`. That line lacks forward_auth, which",
 	} {
 		if got := sitesIn(t, text); !strings.Contains(got, want) {
 			t.Errorf("%s\n got %s\nwant %s", text, got, want)
