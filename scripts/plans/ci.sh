@@ -15,12 +15,15 @@ changed_directories() {
   git diff --name-only "$base" -- '*.go' | sed 's,^,./,; s,/[^/]*$,,' | sort -u
 }
 
+changed=$(changed_directories) || exit
+mapfile -t raced < <(without "${areas[@]}" "${commands[@]}" ./integration/sim | grep -xF "$changed")
+
+# Compiling for the race detector can take as long as its tests, so it gets the time that earlier stages leave.
+compile_raced() { [ ${#raced[@]} = 0 ] || CGO_ENABLED=1 scripts/idle.sh go list -race -test -export "${raced[@]}"; }
+
 race_changed() {
-  local changed packages
-  changed=$(changed_directories) || return
-  mapfile -t packages < <(without "${areas[@]}" "${commands[@]}" ./integration/sim | grep -xF "$changed")
-  [ ${#packages[@]} != 0 ] || { echo "no package has changed" && return; }
-  racing -short -skip "$computing" -p 3 -parallel 8 "${packages[@]}"
+  [ ${#raced[@]} != 0 ] || { echo "no package has changed" && return; }
+  racing -short -skip "$computing" -p 3 -parallel 8 "${raced[@]}"
 }
 
 other_units() {
@@ -39,18 +42,20 @@ on_docker() { MESHSWARM_TEST_ENGINE=$docker gotest "$@"; }
 prepare_machine
 unset MESHSWARM_TEST_ENGINE
 export MESHSWARM_TEST_ONCE=1
+{
+  compile_raced >/dev/null 2>&1 # the stage race reports any error
+  linters
+} &
+linting=$!
 stage images images &
 stage programs programs
-wait
+wait $!
 export MESHSWARM_TEST_BINARY=$PWD/bin/meshswarm
 stage engine scripts/engine.sh start
 
-linters &
-linting=$!
 stage simulation gotest ./integration/sim -args -agents 60 -tasks 1000 & # it mostly waits
 stage units other_units
 wait $!
-stage race race_changed
 stage alone gotest -p 1 -run "$alone" ./integration/{deploys,traffic,upgrade,nodes}
 stage builds gotest ./integration/builds
 # Each of these three leaves the processors idle for much of its time.
@@ -60,6 +65,7 @@ AREAS=engines stage mixed scripts/test-rootless.sh docker -json &
 mixed=$!
 stage docker on_docker -p 1 -run '^Test(Volumes|Network|Connect)$' ./integration/{volumes,network}
 wait $projects $mixed
+stage race race_changed
 stage integration gotest -p 5 -skip "$alone|$earlier_releases" "${together[@]}"
 
 # The load of the main job needs both processors.
