@@ -24,6 +24,8 @@ type site struct {
 	requests, errors, abandoned, latency float64
 	hung                                 string // the ID of a task
 	cause                                string
+	// severalClients: a node has had its errors from more than one client, or cannot tell.
+	severalClients bool
 }
 
 func combine(a, b ownapi.SiteCounts, op func(a, b uint64) uint64) ownapi.SiteCounts {
@@ -65,11 +67,12 @@ func (s *snapshot) addSites(last *snapshot) {
 			t.requests += float64(share.grown.Requests()) * n.perSecond
 			t.errors += float64(share.grown.Errors) * n.perSecond
 			t.abandoned += float64(share.grown.Abandoned) * n.perSecond
-			if task := s.view.Task(share.total.Hung); task != nil && task.ServiceID == t.service {
+			if task := s.view.Task(share.total.TimingOut); task != nil && task.ServiceID == t.service {
 				t.hung = max(t.hung, task.ID)
 			}
 			if share.grown.Errors > 0 {
 				t.cause = max(t.cause, state.Clip(share.total.Cause, 32))
+				t.severalClients = t.severalClients || !share.total.OneClient
 			}
 			t.latency += seconds(share.grown.Latency) * n.perSecond
 			if last.reports[id] != n {
@@ -90,7 +93,10 @@ func (s *snapshot) siteStats() (sites []ownapi.SiteStats, closed []ownapi.Closed
 		t := s.sites[route]
 		one := ownapi.SiteStats{
 			Route: route, ServiceID: t.service, URL: settings.URL(t.Site), Requests: t.requests, Errors: t.errors,
-			Abandoned: t.abandoned, HungTask: t.hung, Cause: t.cause,
+			Abandoned: t.abandoned, HungTask: t.hung, Cause: t.cause, OneClient: t.errors > 0 && !t.severalClients,
+		}
+		if t.hung != "" {
+			one.Cause = ownapi.CauseTimeout
 		}
 		if t.requests > 0 {
 			one.Latency = t.latency / t.requests

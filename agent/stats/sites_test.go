@@ -39,3 +39,38 @@ func TestSiteStats(t *testing.T) {
 		}
 	}
 }
+
+func TestEvidenceAgainstSites(t *testing.T) {
+	const task = "web1"
+	for name, c := range map[string]struct {
+		a, b ownapi.SiteCounts // the reports of two nodes
+		want ownapi.SiteStats
+	}{
+		"the guess of a 0.4 node": {a: ownapi.SiteCounts{Hung: task}},
+		"timeouts": {
+			a:    ownapi.SiteCounts{TimingOut: task},
+			want: ownapi.SiteStats{HungTask: task, Cause: ownapi.CauseTimeout},
+		},
+		"one client": {a: ownapi.SiteCounts{Errors: 1, OneClient: true}, want: ownapi.SiteStats{OneClient: true}},
+		"several clients at another node": {
+			a: ownapi.SiteCounts{Errors: 1, OneClient: true}, b: ownapi.SiteCounts{Errors: 1},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newTestSwarm(t)
+			change(s, s.store.View().Service("web"), func(web *state.Service) {
+				web.Spec.Labels[state.LabelWeb] = "a.test:80"
+			})
+			for n := range uint64(3) {
+				s.work(n)
+				for node, counts := range map[string]ownapi.SiteCounts{"a": c.a, "b": c.b} {
+					counts.Route, counts.Errors = "a.test", n*counts.Errors
+					s.reports[node].Sites = []ownapi.SiteCounts{counts}
+				}
+				s.step()
+			}
+			got := s.Stats().Sites[0]
+			equal(t, "site", ownapi.SiteStats{HungTask: got.HungTask, Cause: got.Cause, OneClient: got.OneClient}, c.want)
+		})
+	}
+}

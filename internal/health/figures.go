@@ -3,7 +3,6 @@ package health
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 
@@ -61,45 +60,59 @@ var siteHints = map[string]string{
 	ownapi.CauseTask:    "its tasks answer with that error",
 }
 
-// failingSiteProblems finds the services that run, and yet have a task that hangs, or sites at which every request
-// fails.
+// failingSiteProblems finds the services that run, and yet have sites at which every request fails, or a task that
+// keeps exceeding a site's timeout. Requests that clients abandon say nothing about a service.
 func failingSiteProblems(services []swarm.Service, sites []ownapi.SiteStats) (found []Problem) {
-	failing, hung := map[string][]ownapi.SiteStats{}, map[string]string{}
-	requests, abandoned := map[string]float64{}, map[string]float64{}
+	failing, ofOneClient := map[string][]ownapi.SiteStats{}, map[string][]ownapi.SiteStats{}
+	timingOut := map[string]ownapi.SiteStats{}
 	for _, site := range sites {
-		requests[site.ServiceID] += site.Requests
-		abandoned[site.ServiceID] += site.Abandoned
-		hung[site.ServiceID] = max(hung[site.ServiceID], site.HungTask)
-		if site.Errors > 0 && site.Errors >= site.Requests {
-			failing[site.ServiceID] = append(failing[site.ServiceID], site)
+		id := site.ServiceID
+		if site.HungTask != "" && site.Cause == ownapi.CauseTimeout {
+			timingOut[id] = site
+		}
+		switch {
+		case site.Errors == 0, site.Errors < site.Requests, site.Cause == ownapi.CauseNode:
+		case site.OneClient && site.Cause != "": // a task refuses connections whatever the request is
+			ofOneClient[id] = append(ofOneClient[id], site)
+		default:
+			failing[id] = append(failing[id], site)
 		}
 	}
 	for _, s := range services {
+		if s.ServiceStatus != nil && s.ServiceStatus.RunningTasks == 0 {
+			continue
+		}
 		p := Problem{Severity: Warning, Kind: KindService, ID: s.ID, Name: s.Spec.Name, Topic: "sites"}
-		switch list := failing[s.ID]; {
-		case hung[s.ID] != "":
-			p.Text = fmt.Sprintf("has a task that hangs: %.12s has stopped answering requests", hung[s.ID])
-			if lost := abandoned[s.ID]; lost > 0 {
-				p.Text += fmt.Sprintf(", and clients give up on %.0f %% of the service's requests",
-					math.Ceil(100*lost/max(requests[s.ID], lost)))
-			}
-			p.Text += ". Replace the task, and add a health check so that this happens automatically"
-			p.Command = "meshswarm service update --force " + s.Spec.Name
-		case list != nil && (s.ServiceStatus == nil || s.ServiceStatus.RunningTasks > 0):
-			p.Text = "fails every request for " + list[0].Route + " with a status of 500 or more: " +
-				cmp.Or(siteHints[list[0].Cause], "check that it listens on the site's port, and not only on localhost")
-			if len(list) > 1 {
-				p.Text += fmt.Sprintf(" (%d of its sites fail, including %s)", len(list), list[1].Route)
-			}
-			if p.Command = "meshswarm service logs --tail 50 " + s.Spec.Name; list[0].Cause == ownapi.CauseAuth {
-				p.Command = "meshswarm service ls"
-			}
+		switch slow := timingOut[s.ID]; {
+		case slow.HungTask != "":
+			p.Text = fmt.Sprintf("has a task that exceeds the timeout of %s: %.12s has answered none of its latest "+
+				"requests in time. Restart the service if the task is stuck, or else raise the timeout",
+				slow.Route, slow.HungTask)
+			p.Command = "meshswarm service logs --tail 50 " + s.Spec.Name
+		case failing[s.ID] != nil:
+			p.Text, p.Command = explainErrors("every request", s, failing[s.ID])
+		case ofOneClient[s.ID] != nil:
+			p.Severity = Info
+			p.Text, p.Command = explainErrors("one client's requests", s, ofOneClient[s.ID])
 		default:
 			continue
 		}
 		found = append(found, p)
 	}
 	return found
+}
+
+// explainErrors returns the text and the command for a service whose sites fail some requests.
+func explainErrors(requests string, s swarm.Service, sites []ownapi.SiteStats) (text, command string) {
+	text = "fails " + requests + " for " + sites[0].Route + " with a status of 500 or more: " +
+		cmp.Or(siteHints[sites[0].Cause], "check that it listens on the site's port, and not only on localhost")
+	if len(sites) > 1 {
+		text += fmt.Sprintf(" (%d of its sites fail, including %s)", len(sites), sites[1].Route)
+	}
+	if sites[0].Cause == ownapi.CauseAuth {
+		return text, "meshswarm service ls"
+	}
+	return text, "meshswarm service logs --tail 50 " + s.Spec.Name
 }
 
 func metricsProblems(stats ownapi.Stats) []Problem {

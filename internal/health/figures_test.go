@@ -47,11 +47,39 @@ func TestSiteProblemsNameTheCause(t *testing.T) {
 		"remove the option tls":        {failing("a.test", ownapi.CauseHandshake)},
 		"not only on localhost":        {failing("a.test", "of a later version")},
 		"sites fail, including b.test": {failing("a.test", ""), failing("b.test", "")},
-		"give up on 25 % of":           {{Route: "a.test", ServiceID: "s", HungTask: "t", Requests: 8, Abandoned: 2}},
-		"hangs: t has stopped":         {{Route: "a.test", ServiceID: "s", HungTask: "t"}, failing("b.test", "")},
+		"timeout of a.test: t has answered none": {
+			{Route: "a.test", ServiceID: "s", HungTask: "t", Cause: ownapi.CauseTimeout}, failing("b.test", ""),
+		},
 	} {
 		if found := failingSiteProblems(services, sites); len(found) != 1 || !strings.Contains(found[0].Text, want) {
 			t.Errorf("got %q, want %q", lines(found), want)
+		}
+	}
+}
+
+// TestClientsRaiseNoAlarm: only what does not depend on one client's behaviour is a warning.
+func TestClientsRaiseNoAlarm(t *testing.T) {
+	const timeout, task = ownapi.CauseTimeout, ownapi.CauseTask
+	for name, c := range map[string]struct {
+		site ownapi.SiteStats
+		want string
+	}{
+		"abandoned requests":           {ownapi.SiteStats{Abandoned: 1}, ""},
+		"the guess of a 0.4 manager":   {ownapi.SiteStats{Abandoned: 1, HungTask: "t"}, ""},
+		"a limit of the node":          {ownapi.SiteStats{Errors: 1, Cause: ownapi.CauseNode}, ""},
+		"one client's errors":          {ownapi.SiteStats{Errors: 1, Cause: task, OneClient: true}, Info},
+		"one client's timeouts":        {ownapi.SiteStats{Errors: 1, Cause: timeout, OneClient: true}, Info},
+		"one client that is refused":   {ownapi.SiteStats{Errors: 1, OneClient: true}, Warning},
+		"the errors of several":        {ownapi.SiteStats{Errors: 1, Cause: task}, Warning},
+		"a task that keeps timing out": {ownapi.SiteStats{HungTask: "t", Cause: timeout}, Warning},
+	} {
+		c.site.Route, c.site.ServiceID, c.site.Requests = "a.test", "s", 1
+		got := ""
+		for _, p := range failingSiteProblems([]swarm.Service{{ID: "s"}}, []ownapi.SiteStats{c.site}) {
+			got += p.Severity
+		}
+		if got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }

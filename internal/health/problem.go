@@ -21,7 +21,7 @@ const (
 	Error = "error"
 	// Warning is something that runs, but is at risk or not as requested.
 	Warning = "warning"
-	// Info is something that is in progress, or was asked for.
+	// Info is something that is in progress, was asked for, or may be no fault of the swarm or a service.
 	Info = "info"
 )
 

@@ -16,10 +16,13 @@ type SiteStats struct {
 	Latency float64 `json:"Latency"`
 	// Abandoned are the requests per second whose clients have left before the response began.
 	Abandoned float64 `json:"Abandoned,omitempty"`
-	// HungTask is the ID of a task that has stopped answering the site's requests.
+	// HungTask is the ID of a task that has let several clients run into the site's timeout, and has answered none
+	// since. Cause is then CauseTimeout. A manager of 0.4 also names tasks whose clients have merely left.
 	HungTask string `json:"HungTask,omitempty"`
 	// Cause is one of the constants below if that explains the last of the Errors.
 	Cause string `json:"Cause,omitempty"`
+	// OneClient is set if each node has had its latest Errors from a single client.
+	OneClient bool `json:"OneClient,omitempty"`
 }
 
 // Causes of a site's errors.
@@ -32,6 +35,8 @@ const (
 	CauseTimeout   = "timeout"
 	// CauseTask: the task itself has answered with the error.
 	CauseTask = "task"
+	// CauseNode: the node has turned the request away, because of a limit of its own.
+	CauseNode = "node"
 )
 
 // LatencyBounds are the upper bounds of all but the last of SiteCounts.Buckets. They never change.
@@ -48,10 +53,13 @@ type SiteCounts struct {
 	// Latency is the sum of these times, in nanoseconds.
 	Latency uint64 `json:"Latency"`
 	Errors  uint64 `json:"Errors,omitempty"`
-	// Abandoned, Hung and Cause are as Abandoned, HungTask and Cause in SiteStats.
+	// Abandoned, Cause, OneClient and TimingOut are as Abandoned, Cause, OneClient and HungTask in SiteStats.
 	Abandoned uint64 `json:"Abandoned,omitempty"`
-	Hung      string `json:"Hung,omitempty"`
 	Cause     string `json:"Cause,omitempty"`
+	OneClient bool   `json:"OneClient,omitempty"`
+	TimingOut string `json:"TimingOut,omitempty"`
+	// Hung is a task that a node of 0.4 suspects because clients have left. Managers ignore it.
+	Hung string `json:"Hung,omitempty"`
 }
 
 // Requests returns the number of all requests.

@@ -102,30 +102,26 @@ type affinity struct {
 }
 
 // pickSticky returns the task that a client's cookie names. Without one it is the task that all nodes choose for the
-// client's address (rendezvous hashing), because some clients keep no cookies. A client leaves a task only if that
-// hangs or refuses: its session is there.
+// client's address (rendezvous hashing), because some clients keep no cookies. The client's session is at that task, so
+// it stays there, however slow the task seems, for as long as the task takes connections.
 func (b *balancer) pickSticky(tasks, tried []*task, a affinity, now time.Time) *task {
 	var found *task
 	var highest string
-	var trial bool
 	for _, t := range tasks {
 		v := t.look(now, math.MaxInt64)
-		if v.rank >= hung && !v.trial || slices.Contains(tried, t) {
-			continue
-		}
 		if a.cookie != "" && a.cookie == digest(t.id) {
-			found, trial = t, v.trial
-			break
+			// A new cookie ends the session for good, so what has happened to other requests is not enough.
+			refusedThis := v.rank == refused && slices.Contains(tried, t)
+			if !v.unreachable && !refusedThis {
+				return t
+			}
 		}
-		if weight := digest(t.id + a.client.String()); weight > highest {
-			found, highest, trial = t, weight, v.trial
+		if weight := digest(t.id + a.client.String()); v.rank != refused && weight > highest {
+			found, highest = t, weight
 		}
 	}
 	if found == nil {
 		return b.pick(tasks, tried, now)
-	}
-	if trial && !found.claimTrial(now) { // another request was quicker
-		return b.pickSticky(tasks, tried, a, now)
 	}
 	return found
 }

@@ -101,56 +101,33 @@ func TestShares(t *testing.T) {
 func TestStanding(t *testing.T) {
 	var s standing
 	now := time.Now()
-	after := func(d time.Duration, want rank, trial, reported bool) {
+	after := func(d time.Duration, want rank, trial bool) {
 		t.Helper()
 		now = now.Add(d)
-		if v := s.look(now, time.Second); v.rank != want || v.trial != trial || s.hangsNow(now) != reported {
-			t.Fatalf("got %+v and %v, want rank %d, %v and %v", v, s.hangsNow(now), want, trial, reported)
+		if v := s.look(now, time.Second); v.rank != want || v.trial != trial {
+			t.Fatalf("got %+v, want rank %d and %v", v, want, trial)
 		}
 	}
 	s.ask(now)
 	s.gaveUp(now, false) // a visitor has clicked on
-	after(time.Hour, well, false, false)
+	after(time.Hour, well, false)
 	for range hangRequests { // long polls
 		s.ask(now)
 	}
-	after(time.Second, well, false, false)
-	after(time.Minute, overdue, true, false)
+	after(time.Second, well, false)
+	after(time.Minute, overdue, true)
 	if !s.claimTrial(now) || s.claimTrial(now) {
 		t.Error("want one trial")
 	}
-	after(30*time.Second, hung, false, true)
+	after(30*time.Second, hung, false)
 	s.ask(now) // the trial
 	for range hangRequests + 1 {
 		s.gaveUp(now, true)
 	}
-	after(time.Minute, hung, true, true)
-	after(time.Hour, hung, true, false) // nobody has asked it lately
+	after(time.Minute, hung, true)
 	s.ask(now)
 	s.answered(now, http.StatusOK, 0)
-	after(time.Hour, well, false, false)
-}
-
-// TestHungTask: clients that give up are counted, and the task is named.
-func TestHungTask(t *testing.T) {
-	t.Parallel()
-	n := newNode(t)
-	n.sites("s", "a.test:80,http")
-	var got atomic.Int32
-	n.task("s", "t", func(w http.ResponseWriter, r *http.Request) { got.Add(1); hangs(w, r) })
-	hung := n.routes.Load().find("a.test", "/").pool.serving.Load().tasks[0]
-	for i := range int32(hangRequests) {
-		c := n.raw(1, get)
-		polltest.Within(t, patience, "the task has the request", func() bool { return got.Load() > i })
-		since := time.Now()
-		polltest.Within(t, patience, "the client has waited", func() bool { return time.Since(since) > minPatience })
-		c.Close()
-	}
-	hung.change(func() { hung.since = hung.since.Add(-hangsAfter) })
-	polltest.Within(t, patience, "the task is reported", func() bool {
-		c := n.Counts()
-		return len(c) == 1 && c[0].Hung == "t" && c[0].Abandoned == hangRequests && c[0].Errors == 0
-	})
+	after(time.Hour, well, false)
 }
 
 func TestSticky(t *testing.T) {
@@ -207,7 +184,7 @@ func TestSilentButWell(t *testing.T) {
 			s.gaveUp(now.Add(10*time.Second), true)
 		}
 		for _, d := range []time.Duration{10 * time.Second, waitsAfter} {
-			if s.hangsNow(now.Add(d)) {
+			if s.hangs(now.Add(d)) {
 				t.Errorf("it hangs after %v", d)
 			}
 		}
@@ -222,36 +199,59 @@ func TestSilentButWell(t *testing.T) {
 			n.raw(1, "POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n")
 		}
 		polltest.Within(t, patience, "the task has the requests", func() bool { return got.Load() == 2*hangRequests })
-		if n.routes.Load().find("a.test", "/").pool.serving.Load().tasks[0].hangsNow(time.Now().Add(time.Hour)) {
+		task := n.routes.Load().find("a.test", "/").pool.serving.Load().tasks[0]
+		if task.look(time.Now().Add(time.Hour), time.Second).rank == hung {
 			t.Error("it hangs")
 		}
 	})
 }
 
-// TestStickyTrial: only its own clients try a task that has hung. Any other would lose its session.
-func TestStickyTrial(t *testing.T) {
-	var b balancer
-	tasks, now := []*task{{taskKey: taskKey{id: "a"}}, {taskKey: taskKey{id: "b"}}}, time.Now()
-	clients := map[*task]affinity{}
-	for i := range byte(30) {
-		a := affinity{client: netip.AddrFrom4([4]byte{192, 0, 2, i})}
-		clients[b.pickSticky(tasks, nil, a, now)] = a
-	}
-	for range hangRequests {
-		now = now.Add(lateAfter)
-		tasks[0].ask(now)
-		tasks[0].gaveUp(now, true)
-	}
-	now = now.Add(time.Minute)
-	for i, c := range []struct {
-		affinity
-		want string
-	}{
-		{affinity{cookie: digest("b"), client: clients[tasks[0]].client}, "b"}, {clients[tasks[1]], "b"},
-		{clients[tasks[0]], "a"}, {clients[tasks[0]], "b"}, {affinity{cookie: digest("a")}, "b"},
-	} {
-		if got := b.pickSticky(tasks, nil, c.affinity, now).id; got != c.want {
-			t.Errorf("request %d goes to %s", i, got)
+// TestSessionStays: a client of a sticky site leaves its task only if that takes no connections.
+func TestSessionStays(t *testing.T) {
+	now := time.Now()
+	abandon := func(own *task) {
+		for i := range hangRequests {
+			own.ask(now.Add(time.Duration(i-hangRequests) * lateAfter))
+			own.gaveUp(now, true)
 		}
+	}
+	fail := func(own *task) {
+		for range errorStreak {
+			own.ask(now)
+			own.answered(now, http.StatusInternalServerError, 0)
+		}
+	}
+	refuse := func(own *task) { own.refuse(now) }
+	for name, c := range map[string]struct {
+		before func(own *task)
+		tried  bool // this request has failed there
+		// Whether a client stays.
+		withCookie, without bool
+	}{
+		"abandoned requests":         {abandon, false, true, true},
+		"errors":                     {fail, false, true, true},
+		"closed without a response":  {fail, true, true, true},
+		"another request is refused": {refuse, false, true, false},
+		"this request is refused":    {refuse, true, false, false},
+		"the node is unreachable":    {func(own *task) { own.setWay(false, 0) }, false, false, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var b balancer
+			tasks := []*task{{taskKey: taskKey{id: "a"}}, {taskKey: taskKey{id: "b"}}}
+			byAddress := affinity{client: netip.MustParseAddr("192.0.2.1")}
+			own := b.pickSticky(tasks, nil, byAddress, now)
+			c.before(own)
+			var tried []*task
+			if c.tried {
+				tried = append(tried, own)
+			}
+			for a, want := range map[affinity]bool{{cookie: digest(own.id)}: c.withCookie, byAddress: c.without} {
+				for range 2 { // the first request might be a trial
+					if stays := b.pickSticky(tasks, tried, a, now) == own; stays != want {
+						t.Errorf("%+v stays: %v", a, stays)
+					}
+				}
+			}
+		})
 	}
 }

@@ -1,8 +1,11 @@
 package web
 
 import (
+	"context"
 	"errors"
+	"hash/maphash"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,7 +16,7 @@ import (
 type counters struct {
 	errors, abandoned, nanoseconds atomic.Uint64
 	buckets                        [len(ownapi.SiteCounts{}.Buckets)]atomic.Uint64
-	cause                          atomic.Value // a string, of the last error
+	cause                          lastCause
 }
 
 // add counts a request whose response begins after latency. So a download or a stream does not count as slow.
@@ -24,20 +27,95 @@ func (c *counters) add(status int, latency time.Duration) {
 	}
 	c.buckets[bucket].Add(1)
 	c.nanoseconds.Add(uint64(latency))
-	if status >= http.StatusInternalServerError {
+	switch {
+	case status >= http.StatusInternalServerError:
 		c.errors.Add(1)
-	} else if status == statusClientLeft {
+	case status == statusClientLeft:
 		c.abandoned.Add(1)
+	default:
+		c.cause.endStreak()
 	}
 }
 
-// cause returns why a request gets a status of 500 or more, or "" if no task takes its connection.
-func (e *exchange) cause() string {
+// visitor tells clients apart, by their address and their program: many may be behind one router or proxy.
+type visitor uint64
+
+var visitorSeed = maphash.MakeSeed()
+
+func (e *exchange) visitor() visitor {
+	return visitor(maphash.String(visitorSeed, e.clientAddr().String()+" "+e.in.UserAgent()))
+}
+
+// streak is a series of failed requests. Those of one client may be due to what it asks for.
+type streak struct {
+	length         int
+	first          visitor
+	severalClients bool
+}
+
+func (s *streak) add(from visitor) {
+	if s.length == 0 {
+		s.first = from
+	}
+	s.length++
+	s.severalClients = s.severalClients || from != s.first
+}
+
+// cause describes a request that gets a status of 500 or more.
+type cause struct {
+	kind  string // as in ownapi.SiteCounts
+	from  visitor
+	task  *task // may be nil
+	began time.Time
+}
+
+// lastCause explains the latest errors of a site. It is safe for concurrent use.
+type lastCause struct {
+	mu     sync.Mutex
+	kind   string
+	errors streak
+}
+
+// Store notes an error.
+func (l *lastCause) Store(c cause) {
+	if c.kind == ownapi.CauseTimeout && c.task != nil {
+		c.task.timedOut(c.from, c.began, time.Now())
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.kind = c.kind
+	if c.kind != ownapi.CauseNode {
+		l.errors.add(c.from)
+	}
+}
+
+func (l *lastCause) endStreak() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.errors = streak{}
+}
+
+func (l *lastCause) load() (kind string, oneClient bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.kind, l.errors.length > 0 && !l.errors.severalClients
+}
+
+func (e *exchange) cause() cause {
+	return cause{kind: e.causeKind(), from: e.visitor(), task: e.task, began: e.began}
+}
+
+// causeKind returns why a request gets a status of 500 or more, or "" if no task takes its connection.
+func (e *exchange) causeKind() string {
 	_, handshake := errors.AsType[handshakeError](e.err)
 	_, unsent := errors.AsType[dialError](e.err)
 	switch {
+	case context.Cause(e.in.Context()) == errParked:
+		return ownapi.CauseNode
 	case e.site.AuthURL != "" && e.granted == nil:
 		return ownapi.CauseAuth
+	case e.err == nil && e.task == nil:
+		return ownapi.CauseNode
 	case e.err == nil:
 		return ownapi.CauseTask
 	case handshake:
@@ -58,14 +136,14 @@ func (s *Server) Counts() (list []ownapi.SiteCounts) {
 			for i := range c.Buckets {
 				c.Buckets[i] = site.counters.buckets[i].Load()
 			}
-			c.Cause, _ = site.counters.cause.Load().(string)
+			c.Cause, c.OneClient = site.counters.cause.load()
 			c.Abandoned = site.counters.abandoned.Load()
 			for _, t := range site.pool.serving.Load().tasks {
-				if t.hangsNow(time.Now()) {
-					c.Hung = t.id
+				if site.Timeout > 0 && t.keepsTimingOut(time.Now()) {
+					c.TimingOut = t.id
 				}
 			}
-			if c.Requests() > 0 || c.Hung != "" {
+			if c.Requests() > 0 {
 				c.Route = site.Route()
 				list = append(list, c)
 			}

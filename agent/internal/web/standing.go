@@ -11,9 +11,9 @@ const (
 	// only if no better one takes them.
 	avoidFor    = 5 * time.Second
 	errorStreak = 3
-	// A task hangs if it has answered nothing for hangsAfter, while the clients of hangRequests requests have given up.
-	// One must have come lateAfter into the silence: long polls follow an answer at once, and are given up whenever a
-	// browser closes. If the clients still wait, it takes waitsAfter, which is longer than a long poll.
+	// A task seems to hang if it has answered nothing for hangsAfter, while the clients of hangRequests requests have
+	// given up. One must have come lateAfter into the silence: long polls follow an answer at once, and are given up
+	// whenever a browser closes. If the clients still wait, it takes waitsAfter, which is longer than a long poll.
 	hangRequests           = 3
 	hangsAfter, waitsAfter = 5 * time.Second, 90 * time.Second
 	lateAfter              = 2 * time.Second
@@ -26,7 +26,8 @@ const (
 	streamsPerRequest = 32
 )
 
-// rank says how much is wrong with a task. One gets requests only if none has a lower rank.
+// rank says how much is wrong with a task. One gets requests only if none has a lower rank. Any client can make a
+// healthy task overdue, erring or hung, so these ranks must neither move a session nor be reported.
 type rank int
 
 const (
@@ -47,13 +48,17 @@ type standing struct {
 	// that time has passed: a task that fails quickly must not seem idle. streams are the responses in progress.
 	waiting, early, streams int
 	// since is when its silence began, with a request or with the last answer; zero if it owes none. lost are the
-	// requests that were given up since then, the last one at lostAt.
-	since, lostAt, triedAt time.Time
-	lost                   int
+	// requests that were given up since then.
+	since, triedAt time.Time
+	lost           int
 	// uploads are the waiting requests with a long body, which their clients may send for hours.
 	uploads int
-	// askedAt is when the latest request came. lostUpTo is what that was at lostAt.
+	// askedAt is when the latest request came. lostUpTo is what that was when the last one was lost.
 	askedAt, lostUpTo time.Time
+
+	// timeouts are the requests that have come since answeredAt, and have exceeded their site's timeout.
+	timeouts               streak
+	answeredAt, timedOutAt time.Time
 
 	errors                   int // in a row
 	erringUntil, refuseUntil time.Time
@@ -64,6 +69,8 @@ type view struct {
 	rank     rank
 	distance time.Duration
 	load     int
+	// unreachable: the mesh has no way to its node.
+	unreachable bool
 	// trial: it is silent, and it is time to try it again.
 	trial bool
 }
@@ -72,7 +79,7 @@ type view struct {
 func (s *standing) look(now time.Time, patience time.Duration) view {
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	v := view{distance: s.distance, load: s.waiting + s.early + s.streams/streamsPerRequest}
+	v := view{distance: s.distance, load: s.waiting + s.early + s.streams/streamsPerRequest, unreachable: s.unreachable}
 	quiet := !s.since.IsZero() && now.Sub(s.since) > patience
 	switch {
 	case s.unreachable || now.Before(s.refuseUntil):
@@ -94,11 +101,22 @@ func (s *standing) hangs(now time.Time) bool {
 		s.waiting-s.uploads >= hangRequests && now.Sub(s.since) >= waitsAfter
 }
 
-// hangsNow reports whether the task hangs, and has shown that lately.
-func (s *standing) hangsNow(now time.Time) bool {
+// timedOut notes a request that has exceeded its site's timeout. If the task has answered another one meanwhile, only
+// the request was slow.
+func (s *standing) timedOut(from visitor, began, now time.Time) {
+	s.change(func() {
+		if !began.Before(s.answeredAt) {
+			s.timeouts.add(from)
+			s.timedOutAt = now
+		}
+	})
+}
+
+// keepsTimingOut reports whether the task has lately let several clients run into the timeout, and has answered none.
+func (s *standing) keepsTimingOut(now time.Time) bool {
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	return s.hangs(now) && (s.waiting > 0 || now.Sub(s.lostAt) < 2*lastTrial)
+	return s.timeouts.length >= errorStreak && s.timeouts.severalClients && now.Sub(s.timedOutAt) < 2*lastTrial
 }
 
 func (s *standing) trialDue(now time.Time) bool {
@@ -143,6 +161,7 @@ func (s *standing) ask(now time.Time) {
 func (s *standing) answered(now time.Time, status int, more time.Duration) time.Duration {
 	s.lock.Lock()
 	defer s.lock.Unlock()
+	s.timeouts, s.answeredAt = streak{}, now
 	if s.waiting, s.lost, s.since = s.waiting-1, 0, now; s.waiting == 0 {
 		s.since = time.Time{}
 	}
@@ -159,10 +178,10 @@ func (s *standing) answered(now time.Time, status int, more time.Duration) time.
 }
 
 // gaveUp notes a request that has ended without an answer. It is lost if the task has had all of it for long enough.
-func (s *standing) gaveUp(now time.Time, lost bool) {
+func (s *standing) gaveUp(_ time.Time, lost bool) {
 	s.change(func() {
 		if s.waiting--; lost {
-			s.lost, s.lostAt, s.lostUpTo = s.lost+1, now, s.askedAt
+			s.lost, s.lostUpTo = s.lost+1, s.askedAt
 		} else if s.waiting == 0 && s.lost == 0 {
 			s.since = time.Time{}
 		}
