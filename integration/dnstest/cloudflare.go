@@ -22,6 +22,8 @@ type Cloudflare struct {
 	*Server
 	// Pending are zones whose domains do not use Cloudflare yet. Set it before the first request.
 	Pending []string
+	// Secondaries are the addresses of further name servers of the zones. Set it before the first request.
+	Secondaries []string
 
 	zones []string
 	dns   *dns.Server
@@ -155,7 +157,7 @@ func (c *Cloudflare) listZones(w http.ResponseWriter, r *http.Request) {
 	var all []object
 	for _, zone := range c.zones {
 		all = append(all, object{"id": "id-" + zone, "name": zone, "status": "active",
-			"name_servers": []string{c.Addr}})
+			"name_servers": append([]string{c.Addr}, c.Secondaries...)})
 	}
 	for _, zone := range c.Pending {
 		all = append(all, object{"id": "pending-" + zone, "name": zone, "status": "pending"})

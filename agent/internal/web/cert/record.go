@@ -112,17 +112,15 @@ func (a *attempt) locate(ctx context.Context, name string) (*state.ChallengeReco
 	if a.zones.err != nil {
 		return nil, a.zones.err
 	}
-	target, _, _ := a.resolver.Lookup(ctx, name)
-	if target != name {
-		if other, _, _ := a.resolver.Lookup(ctx, "_no"+name); other == target {
-			target = name // the CNAME is a wildcard's, which the new record overrides
-		}
+	target, err := a.resolver.Locate(ctx, a.zones.Provider, name)
+	if err != nil {
+		return nil, err
 	}
 	zone, err := a.zones.Zone(ctx, target)
 	switch foreign := errors.Is(err, dnszone.ErrNoZone); {
-	case target != name && (foreign || !strings.HasPrefix(target, "_")):
-		return nil, fmt.Errorf("%s is a CNAME for %s: remove it, or point it at a name that begins with _ in a zone "+
-			"of the DNS provider", name, target)
+	case foreign && target != name:
+		return nil, fmt.Errorf("%s is a CNAME for %s: remove it, or point it at a name in a zone of the DNS provider",
+			name, target)
 	case foreign:
 		return nil, fmt.Errorf("%w: give the credential access to the zone, or point a CNAME from %s into one of its "+
 			"zones", err, name)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mholt/acmez/v3/acme"
 
+	"github.com/meshswarm/meshswarm/agent/internal/web/dnszone"
 	"github.com/meshswarm/meshswarm/integration/acmetest"
 	"github.com/meshswarm/meshswarm/integration/dnstest"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -167,15 +168,25 @@ func TestChallengeAlias(t *testing.T) {
 	withProviders(t, func(t *testing.T, zones *dnstest.Server) {
 		records := []string{
 			shopRecord + ". 60 CNAME _shop.example.net.",
+			"_acme-challenge.label.example.org. 60 CNAME d420c923.example.net.",
+			"d420c923.example.net. 60 TXT another",
+			"d420c923.example.net. 60 A 192.0.2.1",
+			"_acme-challenge.apex.example.org. 60 CNAME example.net.",
 			"_acme-challenge.lost.example.org. 60 CNAME _shop.example.com.",
 			"*.wild.example.org. 60 CNAME entry.example.com.",
 		}
 		zones.Add(t, records...)
 		s := newSwarmWithZones(t, zones, records...)
-		s.deploy(wildcard + ":80 *.lost.example.org:80 *.wild.example.org:80")
-		s.await(wildcard, cleaned)
+		s.deploy(wildcard + ":80 *.label.example.org:80 *.apex.example.org:80 *.lost.example.org:80 " +
+			"*.wild.example.org:80")
+		for _, host := range []string{wildcard, "*.label.example.org", "*.apex.example.org", "*.wild.example.org"} {
+			s.await(host, cleaned)
+		}
 		s.wantTexts(zones, "_shop.example.net")
-		s.await("*.wild.example.org", cleaned)
+		s.wantTexts(zones, "example.net")
+		if got := zones.Query(t, "d420c923.example.net", "A", "TXT"); !slices.Equal(got, []string{"192.0.2.1", "another"}) {
+			t.Errorf("the target has %q", got)
+		}
 		text := s.await("*.lost.example.org", failed).Failure.Text
 		if !strings.Contains(text, "is a CNAME for _shop.example.com: remove it") {
 			t.Error(text)
@@ -183,13 +194,74 @@ func TestChallengeAlias(t *testing.T) {
 	})
 }
 
-// TestSlowZone: Knot ignores a record beside a CNAME, so these orders wait. They keep no other host waiting.
+// TestLocate: the node's resolver, which the CA may share, must not learn that the record's name does not exist.
+func TestLocate(t *testing.T) {
+	t.Parallel()
+	const target = "d420c923.example.net"
+	alias := []string{shopRecord + " CNAME " + target}
+	both, other := []string{"example.org", "example.net"}, []string{"example.net"}
+	for name, c := range map[string]struct {
+		zones            []string // of the provider
+		provider, public []string // records
+		want             string
+	}{
+		"no alias":                     {both, nil, nil, shopRecord},
+		"an alias at the provider":     {both, alias, alias, target},
+		"an alias elsewhere":           {other, nil, alias, target},
+		"an alias in a subzone":        {both, []string{shop + " NS ns.example.com"}, alias, target},
+		"a wildcard's alias elsewhere": {other, nil, []string{"*." + shop + " CNAME " + target}, ""},
+	} {
+		for _, closed := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s, port 53 closed: %v", name, closed), func(t *testing.T) {
+				t.Parallel()
+				provider, s := dnstest.NewCloudflare(t, c.zones...), newSwarm(t)
+				provider.Add(t, c.provider...)
+				internet := s.connect(c.public...)
+				if closed {
+					internet.route(map[string]string{nameServer + ":53": ""})
+				}
+				s.secret("dns", provider.Secret)
+				s.label(state.LabelDNSProvider, provider.Setting("dns"))
+				a := &attempt{Leader: s.leader, host: shop}
+				a.zones.Provider, a.zones.err = dnszone.Open(s.store.View())
+				got := ""
+				r, err := a.locate(t.Context(), shopRecord)
+				if err == nil {
+					got = r.Name + "." + strings.TrimSuffix(r.Zone, ".")
+				}
+				if got != c.want {
+					t.Fatalf("got %q, %v, want %q", got, err, c.want)
+				}
+				if _, heard := internet.cache.heard.Load(got + "."); heard {
+					t.Errorf("the resolver was asked about %s", got)
+				}
+			})
+		}
+	}
+}
+
+// TestLookupSparesResolver: a host's address record may be created a moment after the leader has looked for it.
+func TestLookupSparesResolver(t *testing.T) {
+	t.Parallel()
+	s := newSwarm(t)
+	internet := s.connect("example.org A 192.0.2.1")
+	for host, want := range map[string]int{shop: 0, "example.org": 1} {
+		if _, addrs, err := s.leader.resolver.Lookup(t.Context(), host); len(addrs) != want || err != nil {
+			t.Errorf("%s has %v, %v", host, addrs, err)
+		}
+	}
+	if _, heard := internet.cache.heard.Load(shop + "."); heard {
+		t.Error("the resolver was asked about the host")
+	}
+}
+
+// TestSlowZone: a secondary server lacks the records, so these orders wait. They keep no other host waiting.
 func TestSlowZone(t *testing.T) {
 	t.Parallel()
-	zones := dnstest.NewKnot(t, "example.org")
-	s, sites := newSwarmWithZones(t, zones), ""
+	zones := dnstest.NewCloudflare(t, "example.org")
+	zones.Secondaries = []string{dnstest.NewCloudflare(t, "example.org").Addr}
+	s, sites := newSwarmWithZones(t, zones.Server, shop+" A 192.0.2.1"), ""
 	for i := range maxOrders {
-		zones.Add(t, fmt.Sprintf("_acme-challenge.n%d.example.org. 60 CNAME other.example.com.", i))
 		sites += fmt.Sprintf("*.n%d.example.org:80 ", i)
 	}
 	s.deploy(sites + shop + ":80")

@@ -29,6 +29,8 @@ type names struct {
 	addr    string
 	records atomic.Pointer[[]dns.RR]
 	asked   atomic.Int32
+	// heard has the names for which a resolver would have cached the answer.
+	heard sync.Map
 }
 
 // newNames starts a server that knows the name server of example.org.
@@ -63,12 +65,16 @@ func (n *names) set(t *testing.T, records ...string) {
 func (n *names) ServeDNS(w dns.ResponseWriter, query *dns.Msg) {
 	reply, q := new(dns.Msg).SetReply(query), query.Question[0]
 	reply.Authoritative = true
+	n.heard.Store(q.Name, true)
 	for _, record := range *n.records.Load() {
 		h := record.Header()
 		wild := strings.HasPrefix(h.Name, "*.") && strings.HasSuffix(q.Name, h.Name[1:])
 		if (h.Name == q.Name || wild) && (h.Rrtype == q.Qtype || h.Rrtype == dns.TypeCNAME) {
 			record = dns.Copy(record)
 			record.Header().Name, reply.Answer = q.Name, append(reply.Answer, record)
+			if alias, ok := record.(*dns.CNAME); ok && q.Qtype != dns.TypeCNAME {
+				n.heard.Store(alias.Target, true)
+			}
 		}
 	}
 	if q.Qtype == dns.TypeA {

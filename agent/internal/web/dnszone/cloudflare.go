@@ -192,8 +192,25 @@ func (c *cloudflare) servers(ctx context.Context, zone string) (all []string, er
 	return all, err
 }
 
+func (c *cloudflare) alias(ctx context.Context, zone, name string) (string, error) {
+	if z, err := c.find(ctx, zone); err != nil || z.Status != "active" {
+		return "", cmp.Or(err, ErrNoZone)
+	}
+	var names []string
+	for above := name; len(above) > len(zone); _, above, _ = strings.Cut(above, ".") {
+		names = append(names, above)
+	}
+	found, err := c.lookup(ctx, zone, names, nil)
+	if slices.ContainsFunc(found, func(r record) bool { return r.kind == "NS" }) { // the name is delegated
+		return "", ErrNoZone
+	}
+	return aliasIn(found, name), err
+}
+
 // lookup reads the whole zone for more than one name: requests are limited, their size hardly is.
-func (c *cloudflare) lookup(ctx context.Context, zone string, names []string) (found []record, err error) {
+func (c *cloudflare) lookup(
+	ctx context.Context, zone string, names []string, _ func(string) []string,
+) (found []record, err error) {
 	z, err := c.find(ctx, zone)
 	if err != nil {
 		return nil, err

@@ -47,8 +47,10 @@ type record struct {
 // backend is a kind of provider. Zones are written like the names of records.
 type backend interface {
 	zone(ctx context.Context, host string) (string, error)
-	// lookup returns at least the A, AAAA and CNAME records of names, and TXT records where they begin with "_".
-	lookup(ctx context.Context, zone string, names []string) ([]record, error)
+	// lookup returns at least the CNAME records of names, and those of the types that kindsAt gives for each.
+	lookup(ctx context.Context, zone string, names []string, kindsAt func(name string) []string) ([]record, error)
+	// alias is Provider.Alias, given the name's zone.
+	alias(ctx context.Context, zone, name string) (string, error)
 	// change makes up to maxChanges changes, or none. remove has records from lookup. If add has one, it gets its TTL.
 	change(ctx context.Context, zone string, remove, add []record) error
 	// servers returns HOST:PORT of the zone's authoritative servers.
@@ -106,8 +108,26 @@ func (p *Provider) Zone(ctx context.Context, host string) (string, error) {
 	return zone + ".", nil
 }
 
-// AppendRecords implements libdns.RecordAppender, for A and AAAA records, and for TXT records whose names begin with
-// "_". A record that exists already is no error. The TTL is at least a minute.
+// Alias returns the target of a name's own CNAME record, or "". A wildcard's does not count. The error is ErrNoZone if
+// other servers than the provider's answer for the name.
+func (p *Provider) Alias(ctx context.Context, name string) (string, error) {
+	zone, err := p.zone(ctx, name)
+	if err != nil {
+		return "", err
+	}
+	return p.alias(ctx, zone, name)
+}
+
+// aliasIn returns the target of a name's CNAME among records, or "".
+func aliasIn(records []record, name string) string {
+	if i := slices.IndexFunc(records, record{name: name, kind: "CNAME"}.matches); i >= 0 {
+		return plain(records[i].data)
+	}
+	return ""
+}
+
+// AppendRecords implements libdns.RecordAppender, for TXT records with a value. A record that exists already is no
+// error. The TTL is at least a minute.
 func (p *Provider) AppendRecords(ctx context.Context, zone string, recs []libdns.Record) ([]libdns.Record, error) {
 	wanted, found, err := p.find(ctx, zone, recs)
 	if err != nil {
@@ -122,14 +142,14 @@ func (p *Provider) AppendRecords(ctx context.Context, zone string, recs []libdns
 	return toLibdns(zone, add), p.add(ctx, plain(zone), add)
 }
 
-// DeleteRecords implements libdns.RecordDeleter, for the same records. It ignores the TTL, and spares proxied records.
+// DeleteRecords implements libdns.RecordDeleter, for the same records. It ignores the TTL.
 func (p *Provider) DeleteRecords(ctx context.Context, zone string, recs []libdns.Record) ([]libdns.Record, error) {
 	wanted, found, err := p.find(ctx, zone, recs)
 	if err != nil {
 		return nil, err
 	}
 	found = slices.DeleteFunc(found, func(r record) bool {
-		return r.proxied || !slices.ContainsFunc(wanted, func(w record) bool { return w.matches(r) })
+		return !slices.ContainsFunc(wanted, func(w record) bool { return w.matches(r) })
 	})
 	return toLibdns(zone, found), p.remove(ctx, plain(zone), found)
 }
@@ -139,29 +159,24 @@ func (r record) matches(o record) bool {
 	return r.name == o.name && (r.kind == "" || r.kind == o.kind) && (r.data == "" || r.data == o.data)
 }
 
-// find converts records, and returns what the zone has at their names.
+// find converts records, and returns what the zone has at their names. A CNAME can lead a challenge to any name, where
+// others may have records, too. So it accepts nothing that could match more than one TXT value.
 func (p *Provider) find(ctx context.Context, zone string, recs []libdns.Record) (wanted, found []record, err error) {
 	var names []string
 	for _, rec := range recs {
 		rr := rec.RR()
 		r := record{name: plain(libdns.AbsoluteName(rr.Name, zone)), kind: rr.Type, data: rr.Data, ttl: rr.TTL}
-		if r.kind != "" && !slices.Contains(kindsAt(r.name), r.kind) {
-			return nil, nil, fmt.Errorf("a record of type %s at %s is not supported", r.kind, r.name)
+		if r.kind != "TXT" || r.data == "" {
+			return nil, nil, fmt.Errorf("the record at %s is no TXT record with a value", r.name)
 		}
 		wanted, names = append(wanted, r), append(names, r.name)
 	}
 	slices.Sort(names)
-	found, err = p.lookup(ctx, plain(zone), slices.Compact(names))
+	found, err = p.lookup(ctx, plain(zone), slices.Compact(names), onlyTXT)
 	return wanted, found, err
 }
 
-// kindsAt returns the types of records that the swarm may have at a name.
-func kindsAt(name string) []string {
-	if strings.HasPrefix(name, "_") {
-		return []string{"TXT"}
-	}
-	return []string{"A", "AAAA"}
-}
+func onlyTXT(string) []string { return []string{"TXT"} }
 
 func toLibdns(zone string, records []record) (out []libdns.Record) {
 	for _, r := range records {

@@ -91,6 +91,24 @@ func TestChallengeRecords(t *testing.T) {
 	})
 }
 
+// TestOnlyOwnTexts: no change can match a record that the caller has not named in full.
+func TestOnlyOwnTexts(t *testing.T) {
+	withEach(t, func(t *testing.T, s *dnstest.Server) {
+		s.Add(t, "www.example.org. A 192.0.2.1", `www.example.org. TXT "other"`)
+		p := providerOf(t, s)
+		for _, r := range []libdns.RR{
+			{Name: "www"}, {Name: "www", Type: "TXT"}, {Name: "www", Type: "A", Data: "192.0.2.1"},
+		} {
+			if _, err := p.DeleteRecords(t.Context(), "example.org.", []libdns.Record{r}); err == nil {
+				t.Errorf("%+v is accepted", r)
+			}
+		}
+		if got := s.Query(t, "www.example.org", "A", "TXT"); len(got) != 2 {
+			t.Errorf("the zone has %q", got)
+		}
+	})
+}
+
 func TestWrongCredential(t *testing.T) {
 	withEach(t, func(t *testing.T, s *dnstest.Server) {
 		s.Secret = []byte(strings.ReplaceAll(string(s.Secret), dnstest.Key, strings.Repeat("A", len(dnstest.Key))))

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"net/netip"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -21,11 +20,16 @@ const (
 	// keepServers is how long the name servers of zones are cached.
 	keepServers = 10 * time.Minute
 	maxAliases  = 8
+	// resolvConf names the node's resolvers.
+	resolvConf = "/etc/resolv.conf"
 )
 
 // A Resolver looks names up at their authoritative servers, because the node's resolver may cache an old answer for
 // hours. It uses the node's resolver to find these servers, and in their place if they do not answer. It is safe
 // for concurrent use.
+//
+// The node's resolver also caches that a name does not exist, and a private CA may use the same one. So a Resolver
+// asks it about the name itself only as a last resort.
 type Resolver struct {
 	// Dial connects to name servers. If it is nil, no name has an address.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -46,17 +50,72 @@ func (r *Resolver) Lookup(ctx context.Context, name string) (last string, addrs 
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	for range maxAliases {
-		records, ok := r.authoritative(ctx, name)
+		records, ok := r.authoritative(ctx, name, append(domainsAbove(name), name), dns.TypeA, dns.TypeAAAA)
 		if !ok {
 			return r.cached(ctx, name)
 		}
-		i := slices.IndexFunc(records, func(r record) bool { return r.kind == "CNAME" })
-		if i < 0 {
+		target := aliasIn(records, name)
+		if target == "" {
 			return name, addressesOf(records), nil
 		}
-		name = records[i].data
+		name = target
 	}
-	return name, nil, errors.New("too many CNAME records")
+	return name, nil, errTooManyAliases
+}
+
+var errTooManyAliases = errors.New("too many CNAME records")
+
+// Locate follows the CNAME records of a name at which p is about to add a record, and returns the last name. It ignores
+// those of wildcards, which the new record overrides. No resolver hears of the names in the zones of p.
+func (r *Resolver) Locate(ctx context.Context, p *Provider, name string) (string, error) {
+	for range maxAliases {
+		target, err := p.Alias(ctx, name)
+		if errors.Is(err, ErrNoZone) {
+			if target = r.alias(ctx, name); target != "" && target == r.alias(ctx, "_no"+name) {
+				target = ""
+			}
+		} else if err != nil {
+			return "", err
+		}
+		if target == "" {
+			return name, nil
+		}
+		name = target
+	}
+	return "", errTooManyAliases
+}
+
+// alias returns the target of a name's CNAME record, or "" if it finds none. It asks for that type alone: for any
+// other, a resolver would go on to the target.
+func (r *Resolver) alias(ctx context.Context, name string) string {
+	if r.Dial == nil {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	if records, ok := r.authoritative(ctx, name, domainsAbove(name), dns.TypeCNAME); ok {
+		return aliasIn(records, name)
+	}
+	resolvers := []string{"127.0.0.1"} // the default of resolv.conf(5)
+	if config, err := dns.ClientConfigFromFile(resolvConf); err == nil && len(config.Servers) > 0 {
+		resolvers = config.Servers
+	}
+	for _, resolver := range resolvers {
+		query := new(dns.Msg).SetQuestion(dns.Fqdn(name), dns.TypeCNAME)
+		answer, err := r.exchange(ctx, "udp", withPort(resolver), query)
+		if err == nil && (answer.Rcode == dns.RcodeSuccess || answer.Rcode == dns.RcodeNameError) {
+			return aliasIn(recordsOf(answer, name), name)
+		}
+	}
+	return ""
+}
+
+// domainsAbove returns the domains that contain a name, the nearest first, without the top-level one.
+func domainsAbove(name string) (domains []string) {
+	for _, above, _ := strings.Cut(name, "."); strings.Contains(above, "."); _, above, _ = strings.Cut(above, ".") {
+		domains = append(domains, above)
+	}
+	return domains
 }
 
 // cached is Lookup by the node's resolver.
@@ -79,22 +138,20 @@ func notFound(err error) bool {
 	return ok && e.IsNotFound
 }
 
-// authoritative returns the answers of a name's zone for both types of addresses.
-func (r *Resolver) authoritative(ctx context.Context, name string) (records []record, ok bool) {
-	for zone := name; strings.Contains(zone, "."); _, zone, _ = strings.Cut(zone, ".") {
+// authoritative returns a name's records of some types, from the first of some domains that turns out to be its zone.
+func (r *Resolver) authoritative(
+	ctx context.Context, name string, domains []string, kinds ...uint16,
+) (records []record, ok bool) {
+	for _, zone := range domains {
 		silent := false
 		for _, addr := range r.serversOf(ctx, zone) {
-			server := netip.AddrPortFrom(addr, 53).String()
-			v4, err := r.ask(ctx, "udp", server, name, dns.TypeA)
+			found, err := r.ask(ctx, "udp", netip.AddrPortFrom(addr, 53).String(), name, kinds...)
 			if err == nil {
-				var v6 []record
-				if v6, err = r.ask(ctx, "udp", server, name, dns.TypeAAAA); err == nil {
-					return append(v4, v6...), true
-				}
+				return found, true
 			}
 			silent = silent || !errors.Is(err, errNoAuthority)
 		}
-		if silent { // otherwise no zone begins here, or the name is an alias of one
+		if silent { // otherwise no zone begins here, or it has delegated the name
 			break
 		}
 	}
@@ -104,7 +161,21 @@ func (r *Resolver) authoritative(ctx context.Context, name string) (records []re
 var errNoAuthority = errors.New("the answer is not authoritative")
 
 // ask returns the records of a name at one of its authoritative servers.
-func (r *Resolver) ask(ctx context.Context, network, server, name string, kind uint16) ([]record, error) {
+func (r *Resolver) ask(ctx context.Context, network, server, name string, kinds ...uint16) (found []record, _ error) {
+	for _, kind := range kinds {
+		answer, err := r.exchange(ctx, network, server, question(name, kind))
+		if err != nil {
+			return nil, err
+		}
+		if !answer.Authoritative { // a firewall may answer in the server's place
+			return nil, errNoAuthority
+		}
+		found = append(found, recordsOf(answer, name)...)
+	}
+	return found, nil
+}
+
+func (r *Resolver) exchange(ctx context.Context, network, server string, query *dns.Msg) (*dns.Msg, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	c, err := r.Dial(ctx, network, server)
@@ -112,17 +183,12 @@ func (r *Resolver) ask(ctx context.Context, network, server, name string, kind u
 		return nil, err
 	}
 	defer c.Close()
-	client, query := dns.Client{Timeout: queryTimeout}, question(name, kind).SetEdns0(1232, false)
-	answer, _, err := client.ExchangeWithConnContext(ctx, query, &dns.Conn{Conn: c})
-	switch {
-	case err != nil:
-		return nil, err
-	case answer.Truncated:
+	client := dns.Client{Timeout: queryTimeout}
+	answer, _, err := client.ExchangeWithConnContext(ctx, query.SetEdns0(1232, false), &dns.Conn{Conn: c})
+	if err == nil && answer.Truncated {
 		return nil, errors.New("the answer is truncated")
-	case !answer.Authoritative: // a firewall may answer in the server's place
-		return nil, errNoAuthority
 	}
-	return recordsOf(answer, name), nil
+	return answer, err
 }
 
 // serversOf returns an address for each of the first name servers of a zone. The zone's owner chooses them, so

@@ -172,14 +172,21 @@ func (s *nameServer) servers(ctx context.Context, zone string) (all []string, er
 	return all, err
 }
 
-func (s *nameServer) lookup(ctx context.Context, zone string, names []string) ([]record, error) {
+func (s *nameServer) alias(ctx context.Context, zone, name string) (string, error) {
+	found, err := s.lookup(ctx, zone, []string{name}, func(string) []string { return []string{"CNAME"} })
+	return aliasIn(found, name), err
+}
+
+func (s *nameServer) lookup(
+	ctx context.Context, zone string, names []string, kindsAt func(string) []string,
+) ([]record, error) {
 	g, ctx := errgroup.WithContext(ctx)
 	parts := slices.Collect(slices.Chunk(names, max(16, len(names)/connections+1)))
 	found := make([][]record, len(parts))
 	for i, part := range parts {
 		g.Go(func() error {
 			return s.connect(ctx, func(ask exchange) (err error) {
-				if found[i], err = s.query(ask, part); err == nil {
+				if found[i], err = s.query(ask, part, kindsAt); err == nil {
 					found[i], err = s.withoutSynthesized(ask, zone, found[i])
 				}
 				return err
@@ -192,7 +199,7 @@ func (s *nameServer) lookup(ctx context.Context, zone string, names []string) ([
 	return slices.Concat(found...), nil
 }
 
-func (s *nameServer) query(ask exchange, names []string) (found []record, err error) {
+func (s *nameServer) query(ask exchange, names []string, kindsAt func(string) []string) (found []record, err error) {
 	for _, name := range names {
 		for _, kind := range kindsAt(name) {
 			answer, err := ask(question(name, dns.StringToType[kind]))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 )
 
 const (
@@ -22,7 +23,7 @@ func (t *term) updateZone(ctx context.Context, swarmID, zone string, hosts []*ho
 		for _, h := range hosts {
 			names = append(names, h.name, ownerName(h.name))
 		}
-		found, err := p.lookup(ctx, zone, names)
+		found, err := p.lookup(ctx, zone, names, keptKinds)
 		byName := map[string][]record{}
 		for _, r := range found {
 			byName[r.name] = append(byName[r.name], r)
@@ -62,6 +63,14 @@ func (t *term) updateZone(ctx context.Context, swarmID, zone string, hosts []*ho
 		together(hosts, remove, func(records []record) error { return p.remove(ctx, zone, records) })
 		together(hosts, add, func(records []record) error { return p.add(ctx, zone, records) })
 	}
+}
+
+// keptKinds returns the types of the records that a Keeper has at a host, or at its ownerName.
+func keptKinds(name string) []string {
+	if strings.HasPrefix(name, "_") {
+		return []string{"TXT"}
+	}
+	return []string{"A", "AAAA"}
 }
 
 // together makes the changes of many hosts in few requests, each host's in one. If the provider rejects a request, its
