@@ -1,10 +1,14 @@
 package stats
 
 import (
+	"cmp"
 	"io"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control"
+	"github.com/meshswarm/meshswarm/agent/internal/web/cert"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -17,20 +21,31 @@ var certificateMetrics = []metric[*state.Certificate]{
 }
 
 func (s *snapshot) writeCertificates(w io.Writer) {
-	var all []series[*state.Certificate]
+	byHost := map[string]*state.Certificate{}
 	for _, c := range s.view.Certificates() {
 		if c.Unused.IsZero() {
-			all = append(all, series[*state.Certificate]{labels("host", c.Host), c})
+			byHost[c.Host] = c
 		}
+	}
+	s.view.ServedSites(func(_ *state.Service, site state.Site) {
+		if c := cert.Of(s.view, site.Host, time.Now()); c != nil && !site.HTTP {
+			byHost[site.Host] = c // it may be a wildcard's
+		}
+	})
+	var all []series[*state.Certificate]
+	for _, host := range slices.Sorted(maps.Keys(byHost)) {
+		all = append(all, series[*state.Certificate]{labels("host", host), byHost[host]})
 	}
 	write(w, "certificate", certificateMetrics, all)
 }
 
 // troubledSites returns a site of each host whose certificate is not as it should be, and the sites without their
-// authentication service. It reads the present store, so that a problem ends at once.
+// authentication service. It reads the present store, so that a problem ends at once. Hosts that use a
+// wildcard's certificate count as that wildcard.
 func (c *Collector) troubledSites() (troubled []ownapi.Site) {
 	seen := map[string]bool{}
 	for _, s := range control.ListSites(c.cfg.Store.View(), time.Now()) {
+		s.Host = cmp.Or(s.Wildcard, s.Host)
 		if s.State != ownapi.SiteReady && !seen[s.Host] {
 			troubled, seen[s.Host] = append(troubled, s), true
 		} else if s.AuthProblem != "" {

@@ -32,7 +32,7 @@ func ListSites(v state.View, now time.Time) []ownapi.Site {
 		} else if v.TooOldToGuard(site) {
 			out.State, out.Problem = ownapi.SiteFailed, site.NewOption()+" "+validate.NeedsUpgrade
 		} else if !site.HTTP {
-			c := v.Certificate(site.Host)
+			c := cert.Of(v, site.Host, now)
 			describeCertificate(&out, c, allClosed, now)
 			if !out.Retry.IsZero() {
 				out.Problem = cert.Explain(v, c.Failure)
@@ -71,6 +71,9 @@ func describeCertificate(s *ownapi.Site, c *state.Certificate, allClosed bool, n
 		return
 	}
 	s.Source, s.Issuer, s.Expires = c.Source, c.Issuer, c.NotAfter
+	if c.Host != s.Host {
+		s.Wildcard = c.Host
+	}
 	if c.Ordered() {
 		s.Source = "acme"
 	}
@@ -105,7 +108,7 @@ func (r request) siteAuthority() (any, error) {
 
 func (r request) retryCertificate() (any, error) {
 	return nil, r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
-		c := v.Certificate(strings.ToLower(r.object))
+		c := cert.Of(v, strings.ToLower(r.object), r.Now())
 		switch {
 		case c == nil || !c.Unused.IsZero():
 			return nil, apierr.NotFound("no site with HTTPS has the host name %q: see `meshswarm web ls`", r.object)
@@ -117,7 +120,7 @@ func (r request) retryCertificate() (any, error) {
 			return nil, apierr.Conflict("the CA has asked for no attempt before %s",
 				c.Failure.NotBefore.UTC().Format(time.RFC3339))
 		}
-		c = c.Clone()
+		c = v.Certificate(c.Host).Clone()
 		c.Failure.RetryAt = r.Now()
 		return []state.Op{updateOp(c, false)}, nil
 	})

@@ -35,6 +35,37 @@ func TestListSites(t *testing.T) {
 	}
 }
 
+// TestListCoveredSites: a host shows the certificate that nodes serve for it.
+func TestListCoveredSites(t *testing.T) {
+	const host, wildcard = "a.example.org", "*.example.org"
+	now, failure := time.Now(), &state.Failure{Text: "refused"}
+	issued := state.Certificate{Source: state.LetsEncrypt, Issuer: "CA", NotAfter: now.Add(time.Hour)}
+	failing, secret := issued, issued
+	failing.Failure = failure
+	secret.Source, secret.Secrets = state.SourceSecret, "id"
+	for name, c := range map[string]struct {
+		wildcard state.Certificate
+		own      *state.Certificate
+		want     [3]string // state, issuer and wildcard
+	}{
+		"issued":         {issued, nil, [3]string{ownapi.SiteReady, "CA", wildcard}},
+		"ordered":        {state.Certificate{}, nil, [3]string{ownapi.SitePending, "", wildcard}},
+		"not renewed":    {failing, nil, [3]string{ownapi.SiteAtRisk, "CA", wildcard}},
+		"from a secret":  {secret, nil, [3]string{ownapi.SitePending, "", ""}},
+		"own is refused": {issued, &state.Certificate{Host: host, Failure: failure}, [3]string{ownapi.SiteAtRisk, "CA", ""}},
+	} {
+		c.wildcard.Host = wildcard
+		objects := []state.Object{siteService("a", host+":80"), &c.wildcard}
+		if c.own != nil {
+			objects = append(objects, c.own)
+		}
+		s := ListSites(siteView(t, 5, objects...), now)[0]
+		if got := [3]string{s.State, s.Issuer, s.Wildcard}; got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
 // TestSitesThatWait: for the upgrade of a node, or for a port.
 func TestSitesThatWait(t *testing.T) {
 	service, closed := siteService("a", "shop.example.org:80"), &state.Node{ID: "closed"}

@@ -126,6 +126,9 @@ func (r *siteRow) Certificate() string {
 	case state.SourceSecret:
 		return health.OneLine(r.s.Issuer) + " (secret)"
 	}
+	if r.s.Wildcard != "" {
+		return health.OneLine(r.s.Issuer + " (wildcard)")
+	}
 	return health.OneLine(r.s.Issuer)
 }
 

@@ -6,6 +6,8 @@
 //	the swarm       for names that no public CA signs (authority.go)
 //	an ACME server  for all others (order.go, account.go); failure.go handles its refusals
 //
+// A host that a wildcard's certificate from the ACME server covers has none of its own (cover.go).
+//
 // step.go decides what comes next for a host. Each step of an order is stored before the next one, so a new leader
 // continues the same order. Nothing is ever ordered in a handshake. An ACME certificate is kept for a month after its
 // site is removed, because CAs limit duplicates. The pauses after failures are stored, too, and outlive a leader and a

@@ -216,6 +216,7 @@ func hostsOf(v state.View) map[string]state.Site {
 func (t *term) look(ctx context.Context) (next time.Time) {
 	v, now := t.Store.View(), time.Now()
 	hosts := hostsOf(v)
+	addWildcardsInUse(v, hosts, now)
 	t.publish(offerOf(v, hosts))
 	settings, closed := settingsOf(v, t.Loopback), PortsClosed(v)
 	for host, cancel := range t.busy {
@@ -244,6 +245,7 @@ func (t *term) look(ctx context.Context) (next time.Time) {
 		}
 		s := step{
 			view: v, settings: t.settings, now: now, closed: closed, nodes: nodes, host: host, site: hosts[host],
+			wildcard: hosts[wildcardOf(v, host)],
 		}.decide()
 		switch {
 		case s.op != nil:

@@ -23,6 +23,7 @@ type step struct {
 	nodes    map[netip.Addr]*state.Node // nodesByAddr
 	host     string
 	site     state.Site // the zero value if the host has none any more
+	wildcard state.Site // that of wildcardOf, if it is in use
 }
 
 // decision has at most one field set.
@@ -58,6 +59,8 @@ func (s step) decide() decision {
 		return s.fromSecrets(&c)
 	case dnszone.IsPrivate(s.host):
 		return s.fromSwarm(&c)
+	case s.covered(&c):
+		return s.fromWildcard(&c)
 	}
 	return s.fromCA(&c)
 }

@@ -1,0 +1,97 @@
+package cert
+
+import (
+	"strings"
+	"time"
+
+	"github.com/meshswarm/meshswarm/agent/internal/web/dnszone"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	// coverLevel is the level from which hosts use the certificate of a wildcard. Nodes of 0.4 would serve it, but
+	// such a leader would order for each host again, and would withdraw a wildcard that has no site.
+	coverLevel = 5
+	// coverPatience is how far off the second attempt for a wildcard may be, if its hosts are to wait for that.
+	coverPatience = time.Minute
+)
+
+// wildcardOf returns the wildcard whose certificate a host may use, or "". The swarm's authority has no limit to spare.
+func wildcardOf(v state.View, host string) string {
+	first, rest, ok := strings.Cut(host, ".")
+	if !ok || first == "*" || dnszone.IsPrivate(host) || v.Level() < coverLevel {
+		return ""
+	}
+	return "*." + rest
+}
+
+// isTrusted reports whether c, which may be nil, is valid and from an ACME server. Other hosts never rely on a
+// certificate from a secret: only its owner knows which clients accept it, and for how long it is renewed.
+func isTrusted(c *state.Certificate, now time.Time) bool {
+	return c != nil && c.Ordered() && c.Secrets == "" && now.Before(c.NotAfter)
+}
+
+// addWildcardsInUse adds the wildcards without a site whose certificates other hosts still depend on. These are served
+// and renewed as before: their hosts would otherwise be without a certificate, and then order all at once.
+func addWildcardsInUse(v state.View, hosts map[string]state.Site, now time.Time) {
+	for host, site := range hosts {
+		wildcard, own := wildcardOf(v, host), v.Certificate(host)
+		if wildcard == "" || site.Cert != "" || own != nil && own.Chain != nil {
+			continue
+		}
+		if _, ok := hosts[wildcard]; !ok && isTrusted(v.Certificate(wildcard), now) {
+			hosts[wildcard] = state.Site{Host: wildcard}
+		}
+	}
+}
+
+// covered reports whether the host needs no order, because the swarm has its wildcard's certificate or is about to get
+// that. If the wildcard's renewal keeps failing, the host has the second half of the remaining time to get its own.
+func (s step) covered(c *state.Certificate) bool {
+	fromCA := s.wildcard.Host != "" && s.wildcard.Cert == "" && s.settings.dns != ""
+	underWay := c.Order != nil && c.Failure == nil
+	if !fromCA || underWay || isFresh(c, s.settings, s.now) {
+		return false
+	}
+	w := s.view.Certificate(s.wildcard.Host)
+	if w == nil || !keepsFailing(w.Failure, s.now) {
+		return true
+	}
+	return w.Source == s.settings.Directory && s.now.Before(w.RenewAt.Add(w.NotAfter.Sub(w.RenewAt)/2))
+}
+
+// keepsFailing reports whether f, which may be nil, is more than one failure that is about to be retried.
+func keepsFailing(f *state.Failure, now time.Time) bool {
+	return f != nil && (f.Refusals+f.Outages > 1 || f.RetryAt.IsZero() || f.RetryAt.Sub(now) > coverPatience)
+}
+
+// fromWildcard removes what a covered host has, once the wildcard's certificate is there. Nodes then serve that one.
+func (s step) fromWildcard(c *state.Certificate) decision {
+	switch {
+	case c.Modified == 0, !isTrusted(s.view.Certificate(s.wildcard.Host), s.now):
+		return decision{}
+	case c.Record == nil:
+		return decision{op: &state.Op{Action: state.Delete, Object: c, Expected: c.Modified}}
+	case c.Chain != nil || c.Order != nil || c.Failure != nil:
+		return write(&state.Certificate{Host: c.Host, Header: c.Header, Record: c.Record})
+	}
+	return decision{at: c.Record.RetryAt}
+}
+
+// Of returns the certificate that stands for a host with HTTPS, or nil. If the host uses a wildcard's, Host names that
+// wildcard. A host that is getting its first own one has the dates of what nodes serve meanwhile, and its own failure.
+func Of(v state.View, host string, now time.Time) *state.Certificate {
+	own, wildcard := v.Certificate(host), wildcardOf(v, host)
+	if wildcard == "" {
+		return own
+	}
+	switch w := v.Certificate(wildcard); {
+	case own == nil && w != nil && w.Secrets == "" && w.Unused.IsZero():
+		return w
+	case own != nil && own.Chain == nil && own.Secrets == "" && isTrusted(w, now):
+		c := *own
+		c.Source, c.Issuer, c.NotAfter = w.Source, w.Issuer, w.NotAfter
+		return &c
+	}
+	return own
+}
