@@ -35,7 +35,7 @@ const (
 	CauseTimeout   = "timeout"
 	// CauseTask: the task itself has answered with the error.
 	CauseTask = "task"
-	// CauseNode: the node has turned the request away, because of a limit of its own.
+	// CauseNode: the node has answered without asking a task, for example because of a limit of its own.
 	CauseNode = "node"
 )
 
