@@ -69,8 +69,9 @@ func TestEvidenceAgainstSites(t *testing.T) {
 				}
 				s.step()
 			}
-			got := s.Stats().Sites[0]
-			equal(t, "site", ownapi.SiteStats{HungTask: got.HungTask, Cause: got.Cause, OneClient: got.OneClient}, c.want)
+			all := s.Stats().Sites[0]
+			got := ownapi.SiteStats{HungTask: all.HungTask, Cause: all.Cause, OneClient: all.OneClient}
+			equal(t, "site", got, c.want)
 		})
 	}
 }

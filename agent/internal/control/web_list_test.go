@@ -48,11 +48,13 @@ func TestListCoveredSites(t *testing.T) {
 		own      *state.Certificate
 		want     [3]string // state, issuer and wildcard
 	}{
-		"issued":         {issued, nil, [3]string{ownapi.SiteReady, "CA", wildcard}},
-		"ordered":        {state.Certificate{}, nil, [3]string{ownapi.SitePending, "", wildcard}},
-		"not renewed":    {failing, nil, [3]string{ownapi.SiteAtRisk, "CA", wildcard}},
-		"from a secret":  {secret, nil, [3]string{ownapi.SitePending, "", ""}},
-		"own is refused": {issued, &state.Certificate{Host: host, Failure: failure}, [3]string{ownapi.SiteAtRisk, "CA", ""}},
+		"issued":        {issued, nil, [3]string{ownapi.SiteReady, "CA", wildcard}},
+		"ordered":       {state.Certificate{}, nil, [3]string{ownapi.SitePending, "", wildcard}},
+		"not renewed":   {failing, nil, [3]string{ownapi.SiteAtRisk, "CA", wildcard}},
+		"from a secret": {secret, nil, [3]string{ownapi.SitePending, "", ""}},
+		"own is refused": {
+			issued, &state.Certificate{Host: host, Failure: failure}, [3]string{ownapi.SiteAtRisk, "CA", ""},
+		},
 	} {
 		c.wildcard.Host = wildcard
 		objects := []state.Object{siteService("a", host+":80"), &c.wildcard}

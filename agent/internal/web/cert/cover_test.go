@@ -80,15 +80,23 @@ func TestWhenAWildcardCovers(t *testing.T) {
 		"renewal fails":               {wildcard: aged(74, twice), want: "nothing"},
 		"renewal has failed for long": {wildcard: aged(76, twice), want: "create"},
 		"beside 0.4":                  {wildcard: aged(1, nil), level: coverLevel - 1, want: "create"},
-		"from a secret":               {wildcard: aged(1, nil), change: func(s *step) { s.wildcard.Cert = "own" }, want: "create"},
-		"no credential":               {wildcard: aged(1, nil), change: func(s *step) { s.settings.dns = "" }, want: "create"},
-		"host has cert=":              {wildcard: aged(1, nil), change: func(s *step) { s.site.Cert = "own" }, want: "create"},
+		"from a secret": {
+			wildcard: aged(1, nil), change: func(s *step) { s.wildcard.Cert = "own" }, want: "create",
+		},
+		"no credential": {
+			wildcard: aged(1, nil), change: func(s *step) { s.settings.dns = "" }, want: "create",
+		},
+		"host has cert=": {
+			wildcard: aged(1, nil), change: func(s *step) { s.site.Cert = "own" }, want: "create",
+		},
 
 		"own is fresh":            {wildcard: aged(1, nil), own: aged(59, nil), want: "nothing"},
 		"own is due":              {wildcard: aged(1, nil), own: aged(61, nil), want: "delete"},
 		"own is due, none issued": {wildcard: &state.Certificate{}, own: aged(61, nil), want: "nothing"},
 		"own has failed":          {wildcard: aged(1, nil), own: &state.Certificate{Failure: twice}, want: "delete"},
-		"own is being ordered":    {wildcard: aged(1, nil), own: &state.Certificate{Order: &state.Order{}}, want: "ask"},
+		"own is being ordered": {
+			wildcard: aged(1, nil), own: &state.Certificate{Order: &state.Order{}}, want: "ask",
+		},
 		"own has left a record": {
 			wildcard: aged(1, nil), own: &state.Certificate{Failure: twice, Record: record}, want: "update",
 		},

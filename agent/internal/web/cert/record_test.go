@@ -184,7 +184,8 @@ func TestChallengeAlias(t *testing.T) {
 		}
 		s.wantTexts(zones, "_shop.example.net")
 		s.wantTexts(zones, "example.net")
-		if got := zones.Query(t, "d420c923.example.net", "A", "TXT"); !slices.Equal(got, []string{"192.0.2.1", "another"}) {
+		got := zones.Query(t, "d420c923.example.net", "A", "TXT")
+		if !slices.Equal(got, []string{"192.0.2.1", "another"}) {
 			t.Errorf("the target has %q", got)
 		}
 		text := s.await("*.lost.example.org", failed).Failure.Text
