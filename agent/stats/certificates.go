@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control"
-	"github.com/meshswarm/meshswarm/agent/internal/web/cert"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -27,11 +26,11 @@ func (s *snapshot) writeCertificates(w io.Writer) {
 			byHost[c.Host] = c
 		}
 	}
-	s.view.ServedSites(func(_ *state.Service, site state.Site) {
-		if c := cert.Of(s.view, site.Host, time.Now()); c != nil && !site.HTTP {
-			byHost[site.Host] = c // it may be a wildcard's
+	for _, site := range control.ListSites(s.view, time.Now()) {
+		if site.Wildcard != "" {
+			byHost[site.Host] = s.view.Certificate(site.Wildcard)
 		}
-	})
+	}
 	var all []series[*state.Certificate]
 	for _, host := range slices.Sorted(maps.Keys(byHost)) {
 		all = append(all, series[*state.Certificate]{labels("host", host), byHost[host]})

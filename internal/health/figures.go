@@ -90,10 +90,10 @@ func failingSiteProblems(services []swarm.Service, sites []ownapi.SiteStats) (fo
 				slow.Route, slow.HungTask)
 			p.Command = "meshswarm service logs --tail 50 " + s.Spec.Name
 		case failing[s.ID] != nil:
-			p.Text, p.Command = explainErrors("every request", s, failing[s.ID])
+			p.Text, p.Command = explainErrors("fails every request for ", s, failing[s.ID])
 		case ofOneClient[s.ID] != nil:
 			p.Severity = Info
-			p.Text, p.Command = explainErrors("one client's requests", s, ofOneClient[s.ID])
+			p.Text, p.Command = explainErrors("fails one client's requests for ", s, ofOneClient[s.ID])
 		default:
 			continue
 		}
@@ -103,8 +103,8 @@ func failingSiteProblems(services []swarm.Service, sites []ownapi.SiteStats) (fo
 }
 
 // explainErrors returns the text and the command for a service whose sites fail some requests.
-func explainErrors(requests string, s swarm.Service, sites []ownapi.SiteStats) (text, command string) {
-	text = "fails " + requests + " for " + sites[0].Route + " with a status of 500 or more: " +
+func explainErrors(beginning string, s swarm.Service, sites []ownapi.SiteStats) (text, command string) {
+	text = beginning + sites[0].Route + " with a status of 500 or more: " +
 		cmp.Or(siteHints[sites[0].Cause], "check that it listens on the site's port, and not only on localhost")
 	if len(sites) > 1 {
 		text += fmt.Sprintf(" (%d of its sites fail, including %s)", len(sites), sites[1].Route)
