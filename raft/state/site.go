@@ -19,6 +19,8 @@ const (
 	WebLevel = 3
 	// SiteOptionsLevel is the level for what Site.NewOption names.
 	SiteOptionsLevel = 4
+	// GuardsLevel is the level for Site.Status, Site.MaxBody and WebSettings.ProxyProtocolFrom.
+	GuardsLevel = 5
 	// maxSites limits the sites of one service.
 	maxSites = 1000
 )
@@ -30,7 +32,7 @@ type Site struct {
 	// Path is "" for the whole host. Otherwise it begins with a slash, does not end with one, and matches whole
 	// segments.
 	Path string `json:"Path,omitempty"`
-	// Port is where the tasks listen; 0 with Redirect.
+	// Port is where the tasks listen; 0 with Redirect or Status.
 	Port uint16 `json:"Port,omitempty"`
 	// HTTP: the site is served in plain HTTP only, and has no certificate.
 	HTTP bool `json:"HTTP,omitempty"`
@@ -75,6 +77,11 @@ type Site struct {
 	Default bool `json:"Default,omitempty"`
 	// DNS: the leader keeps the host's address records pointed at nodes that can serve it.
 	DNS bool `json:"DNS,omitempty"`
+
+	// Status is the node's answer to every request, from 400 to 599; 0 for a site that is not blocked.
+	Status int `json:"Status,omitempty"`
+	// MaxBody limits the body of a request, in bytes; 0 is no limit.
+	MaxBody int64 `json:"MaxBody,omitempty"`
 }
 
 // These check no lengths: each count in an expression costs every process a kilobyte.
@@ -84,8 +91,8 @@ var (
 	secretName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]*$`)
 )
 
-// ParseSite reads HOST[/PATH]:PORT[,OPTION…]. A site with the option redirect has no port. The value of an option may
-// be in double quotes, with the escapes of Go.
+// ParseSite reads HOST[/PATH]:PORT[,OPTION…]. A site with the option redirect or status has no port. The value of an
+// option may be in double quotes, with the escapes of Go.
 func ParseSite(text string) (Site, error) {
 	s, err := parseSite(text)
 	if err != nil {
@@ -260,6 +267,7 @@ func ParseSites(value string) ([]Site, error) {
 		}
 		out, routes[s.Route()] = append(out, s), true
 	}
+	blockInPlainHTTP(out)
 	return out, nil
 }
 

@@ -66,6 +66,9 @@ func (s Site) FindAuthSite(stack string, all []ServiceSite) (found int, byName b
 	case all[found].Path != "" || all[found].Redirect != "" || all[found].AuthURL != "":
 		err = fmt.Errorf("it leads to the site %s, which has a path, redirect or auth-url: name the authentication "+
 			"service, as in http://SERVICE:PORT/PATH", all[found].Route())
+	case all[found].Status != 0:
+		err = fmt.Errorf("it leads to the site %s, which has a fixed status: name the authentication service, as in "+
+			"http://SERVICE:PORT/PATH", all[found].Route())
 	default:
 		return found, false, nil
 	}

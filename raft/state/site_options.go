@@ -38,7 +38,7 @@ func (l Lines) List() []string {
 type siteOption struct {
 	// form stands for the value in messages. A flag has none.
 	name, form string
-	// field returns a *bool, *string, *time.Duration or *Lines.
+	// field returns a *bool, *string, *int, *time.Duration or *Lines, or an *int64 for a size.
 	field func(*Site) any
 	// parse checks a value, and returns it as it is stored.
 	parse func(string) (string, error)
@@ -67,6 +67,8 @@ var siteOptions = []siteOption{
 	{"auth-header", "NAME", func(s *Site) any { return &s.AuthHeaders }, parseAuthHeader},
 	{"default", "", func(s *Site) any { return &s.Default }, nil},
 	{"dns", "", func(s *Site) any { return &s.DNS }, nil},
+	{"status", "CODE", func(s *Site) any { return &s.Status }, parseStatus},
+	{"max-body", "SIZE", func(s *Site) any { return &s.MaxBody }, parseSize},
 }
 
 const releasedOptions = 8
@@ -83,6 +85,14 @@ func (o siteOption) values(s *Site) []string {
 		}
 	case *string:
 		return Lines(*field).List()
+	case *int:
+		if *field != 0 {
+			return []string{strconv.Itoa(*field)}
+		}
+	case *int64:
+		if *field != 0 {
+			return []string{formatSize(*field)}
+		}
 	case *time.Duration:
 		if *field != 0 {
 			return []string{field.String()}
@@ -93,7 +103,7 @@ func (o siteOption) values(s *Site) []string {
 	return nil
 }
 
-// NewOption names something of the site that needs SiteOptionsLevel, or returns "".
+// NewOption names something of the site that needs at least SiteOptionsLevel, or returns "".
 func (s Site) NewOption() string {
 	for _, o := range siteOptions[releasedOptions:] {
 		if o.values(&s) != nil {
@@ -174,6 +184,10 @@ func (s *Site) SetOption(name, value string, hasValue bool) error {
 	switch field := o.field(s).(type) {
 	case *string:
 		*field = value
+	case *int:
+		*field, _ = strconv.Atoi(value)
+	case *int64:
+		*field, _ = strconv.ParseInt(value, 10, 64)
 	case *time.Duration:
 		*field, _ = time.ParseDuration(value)
 	case *Lines:
@@ -281,9 +295,12 @@ func parseAuthURL(text string) (string, error) {
 
 // Check refuses options that contradict each other, or would have no effect.
 func (s Site) Check() error {
+	if err := s.checkStatus(); err != nil {
+		return err
+	}
 	_, notIP := netip.ParseAddr(strings.TrimPrefix(s.Host, "*."))
 	switch {
-	case s.Redirect == "" && s.Port == 0:
+	case s.Redirect == "" && s.Status == 0 && s.Port == 0:
 		return fmt.Errorf("add the port on which the tasks listen, as in %s:8080", s.Route())
 	case s.Redirect != "" && (s.Port != 0 || s.H2C || s.Auth != ""):
 		return errors.New("a redirect reaches no task: leave out the port, h2c and auth")
@@ -291,6 +308,8 @@ func (s Site) Check() error {
 		s.AuthURL != ""):
 		return errors.New("a redirect reaches no task: leave out tls, sticky, timeout, compress, request-header and " +
 			"auth-url")
+	case s.Redirect != "" && s.MaxBody != 0:
+		return errors.New("a redirect reads no body: leave out max-body")
 	case s.Redirect == s.Host:
 		return errors.New("it would redirect to itself")
 	case s.Strip && s.Path == "":

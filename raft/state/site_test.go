@@ -97,7 +97,7 @@ func TestFindAuthSite(t *testing.T) {
 	for service, label := range map[string]string{
 		"shop_login": "login.test:9091 app.test/oauth2:4180",
 		"login":      "other.test:9091 web.test:80",
-		"sso_server": "sso.test:9000 old.test,redirect=sso.test",
+		"sso_server": "sso.test:9000 old.test,redirect=sso.test off.test,status=404",
 		"shop_app":   "app.test:80,auth-url=http://login *.test:80,default",
 	} {
 		for _, s := range SitesOf(map[string]string{LabelWeb: label}) {
@@ -113,6 +113,7 @@ func TestFindAuthSite(t *testing.T) {
 		"https://app.test/oauth2/auth": "site app.test/oauth2, which has a path",
 		"https://app.test/oauth22":     "site app.test, which has",
 		"https://old.test/":            "site old.test, which has",
+		"https://off.test/":            "site off.test, which has a fixed status",
 		"http://server:9000/":          "or write STACK_server",
 		"http://login:1/":              "no service login has a site with port 1, only with 80 and 4180 and 9091",
 		"https://gone.test/":           "gone.test/ is not a site of this swarm",

@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -13,8 +14,9 @@ import (
 const (
 	LabelWebHTTPPort  = "meshswarm.web.http-port"
 	LabelWebHTTPSPort = "meshswarm.web.https-port"
-	// LabelWebTrustedProxies has addresses and subnets, separated by commas.
-	LabelWebTrustedProxies = "meshswarm.web.trusted-proxies"
+	// LabelWebTrustedProxies and LabelWebProxyProtocolFrom have addresses and subnets, separated by commas.
+	LabelWebTrustedProxies    = "meshswarm.web.trusted-proxies"
+	LabelWebProxyProtocolFrom = "meshswarm.web.proxy-protocol-from"
 )
 
 // WebSettings are the same for all sites of a swarm.
@@ -23,6 +25,9 @@ type WebSettings struct {
 	HTTPSPort uint16 `json:"HTTPSPort"`
 	// TrustedProxies are the clients whose X-Forwarded-* headers are believed.
 	TrustedProxies []netip.Prefix `json:"TrustedProxies,omitempty"`
+	// ProxyProtocolFrom are the load balancers that must send the PROXY protocol. Their HTTP headers are never
+	// believed. It needs GuardsLevel.
+	ProxyProtocolFrom []netip.Prefix `json:"ProxyProtocolFrom,omitempty"`
 }
 
 // ParseWebSettings reads the labels of the swarm. With an error it returns the defaults.
@@ -39,15 +44,27 @@ func ParseWebSettings(labels map[string]string) (WebSettings, error) {
 	if s.HTTPPort == s.HTTPSPort {
 		return defaults, fmt.Errorf("HTTP and HTTPS cannot both have port %d", s.HTTPPort)
 	}
-	for text := range strings.FieldsSeq(strings.ReplaceAll(labels[LabelWebTrustedProxies], ",", " ")) {
-		p, err := parseSubnet(text)
-		if err != nil {
-			return defaults, fmt.Errorf("%q is no trusted proxy: write an IP address, or a subnet such as 10.0.0.0/8",
-				Clip(text, 64))
-		}
-		s.TrustedProxies = append(s.TrustedProxies, p)
+	var err error
+	if s.TrustedProxies, err = parseSubnets(labels[LabelWebTrustedProxies], "trusted proxy"); err != nil {
+		return defaults, err
+	}
+	if s.ProxyProtocolFrom, err = parseSubnets(labels[LabelWebProxyProtocolFrom], "load balancer"); err != nil {
+		return defaults, err
 	}
 	return s, nil
+}
+
+// parseSubnets reads a list of addresses and subnets. what names one of them in the error.
+func parseSubnets(list, what string) (subnets []netip.Prefix, err error) {
+	for text := range strings.FieldsSeq(strings.ReplaceAll(list, ",", " ")) {
+		p, err := parseSubnet(text)
+		if err != nil {
+			return nil, fmt.Errorf("%q is no %s: write an IP address, or a subnet such as 10.0.0.0/8", Clip(text, 64),
+				what)
+		}
+		subnets = append(subnets, p)
+	}
+	return subnets, nil
 }
 
 // WebSettings returns the swarm's.
@@ -55,6 +72,11 @@ func (v View) WebSettings() WebSettings {
 	var labels map[string]string
 	if c := v.Cluster(); c != nil {
 		labels = c.Spec.Labels
+	}
+	// An older manager stores this label without checking it, and older nodes would not require the header.
+	if labels[LabelWebProxyProtocolFrom] != "" && v.Level() < GuardsLevel {
+		labels = maps.Clone(labels)
+		delete(labels, LabelWebProxyProtocolFrom)
 	}
 	s, _ := ParseWebSettings(labels) // the managers have accepted them
 	return s
@@ -91,9 +113,12 @@ type AssignedWeb struct {
 	Users map[string]map[string]string `json:"Users,omitempty"`
 }
 
-// TooOldToGuard reports whether some nodes may ignore a site's allow or auth-url. Only a manager of 0.2, which accepts
-// any label, can have stored such a site. It admits nobody until all nodes are upgraded.
+// TooOldToGuard reports whether some nodes may ignore a site's allow, auth-url, status or max-body. Only a manager of
+// 0.2, which accepts any label, can have stored such a site. It admits nobody until all nodes are upgraded.
 func (v View) TooOldToGuard(s Site) bool {
+	if s.Status != 0 || s.MaxBody != 0 {
+		return v.Level() < GuardsLevel
+	}
 	return (s.Allow != "" || s.AuthURL != "") && v.Level() < SiteOptionsLevel
 }
 

@@ -54,6 +54,7 @@ func TestParseSites(t *testing.T) {
 func FuzzParseSites(f *testing.F) {
 	f.Add("a.test/api:80,strip,auth=u www.a.test,redirect=a.test")
 	f.Add(`*.a.test:80,tls,timeout=90s,allow=::1,header="A:b, \"c\"",request-header=B: b.test:1,auth-url=http://a/?b`)
+	f.Add("a.test:80,http,max-body=1.5MB a.test/metrics,status=404")
 	f.Fuzz(func(t *testing.T, text string) {
 		sites, err := ParseSites(text)
 		again, errAgain := ParseSites(FormatSites(sites))

@@ -21,6 +21,22 @@ import (
 const textWebLevel = "a node of the swarm runs an older meshswarm, which serves no sites: upgrade all nodes first " +
 	"(`meshswarm doctor` names them)"
 
+// textGuardsLevel ends the refusal of something that waits for state.GuardsLevel.
+const textGuardsLevel = "needs meshswarm 0.5 on all nodes: upgrade them first (`meshswarm doctor` names them)"
+
+// waitsForUpgrade says what of a site some nodes do not support yet, or returns "".
+func waitsForUpgrade(v state.View, site state.Site) string {
+	switch {
+	case site.Status != 0 && v.Level() < state.GuardsLevel:
+		return "the option status " + textGuardsLevel
+	case site.MaxBody != 0 && v.Level() < state.GuardsLevel:
+		return "the option max-body " + textGuardsLevel
+	case site.NewOption() != "" && v.Level() < state.SiteOptionsLevel:
+		return site.NewOption() + " " + validate.NeedsUpgrade
+	}
+	return ""
+}
+
 // claimedSites returns the sites of a service, and those that a rollback of its present update would bring back.
 func claimedSites(s *state.Service) []state.Site {
 	sites := s.Sites()
@@ -56,8 +72,8 @@ func checkSites(v state.View, s *state.Service, dryRun bool) error {
 		return apierr.Invalid("site %s: %s", sites[0].Route(), textWebLevel)
 	}
 	for _, site := range sites {
-		if what := site.NewOption(); what != "" && v.Level() < state.SiteOptionsLevel {
-			return apierr.Invalid("site %s: %s %s", site.Route(), what, validate.NeedsUpgrade)
+		if why := waitsForUpgrade(v, site); why != "" {
+			return apierr.Invalid("site %s: %s", site.Route(), why)
 		}
 		for _, name := range site.Secrets() {
 			if err := checkSiteSecret(v.SecretByName(name), name == site.Auth, dryRun); err != nil {
@@ -178,9 +194,13 @@ func checkNotWebPorts(v state.View, serviceID string, ports []swarm.PortConfig) 
 // checkWebSettings checks the new labels of the swarm.
 func checkWebSettings(v state.View, labels map[string]string) error {
 	settings, err := state.ParseWebSettings(labels)
+	balancers := labels[state.LabelWebProxyProtocolFrom]
+	addsBalancers := balancers != "" && balancers != v.Cluster().Spec.Labels[state.LabelWebProxyProtocolFrom]
 	switch {
 	case err != nil:
 		return apierr.Invalid("%w", err)
+	case addsBalancers && v.Level() < state.GuardsLevel:
+		return apierr.Invalid("--web-proxy-protocol-from %s", textGuardsLevel)
 	case reflect.DeepEqual(settings, v.WebSettings()):
 		return nil
 	case v.Level() < state.WebLevel:

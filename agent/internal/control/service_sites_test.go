@@ -100,6 +100,35 @@ func TestGuardsWaitForAllNodes(t *testing.T) {
 	}
 }
 
+// Nodes of 0.4 would ignore a limit, and would not require the PROXY protocol.
+func TestGuardsWaitForLevel5(t *testing.T) {
+	balancers := map[string]string{state.LabelWebProxyProtocolFrom: "192.0.2.0/24"}
+	for level, want := range map[int]string{4: "needs meshswarm 0.5", 5: ""} {
+		for _, site := range []string{"a.test/x,http,status=404", "a.test:80,http,max-body=1m"} {
+			app := siteService("app", site)
+			wantRefusal(t, site, checkSites(siteView(t, level), app, true), want)
+			v := siteView(t, level, app) // as a manager of 0.2 would store it
+			assigned, listed := v.AssignedWeb(app).Sites[0], ListSites(v, time.Now())[0]
+			if (assigned.Auth == "") != (want == "") || !strings.Contains(listed.Problem, want) {
+				t.Errorf("level %d: nodes get %s, and the list has %+v", level, assigned, listed)
+			}
+		}
+		wantRefusal(t, "load balancers", checkWebSettings(siteView(t, level), balancers), want)
+
+		store, cluster := state.New(), &state.Cluster{ID: "swarm", Level: level}
+		cluster.Spec.Labels = balancers // as a manager of 0.4 would store it
+		if err := store.Apply(1, state.Batch{Ops: []state.Op{{Action: state.Create, Object: cluster}}}); err != nil {
+			t.Fatal(err)
+		}
+		wantRefusal(t, "another change", checkWebSettings(store.View(), balancers), "")
+		if got := store.View().WebSettings().ProxyProtocolFrom; (got != nil) != (want == "") {
+			t.Errorf("level %d: nodes get %v", level, got)
+		}
+	}
+	balancers[state.LabelWebProxyProtocolFrom] = "lb.test"
+	wantRefusal(t, "a name", checkWebSettings(siteView(t, 5), balancers), `"lb.test" is no load balancer`)
+}
+
 func TestLostAuthService(t *testing.T) {
 	app := siteService("app", "a.test:80,auth-url=http://login:1")
 	if got := ListSites(siteView(t, 4, app), time.Now()); !strings.Contains(got[0].AuthProblem, "no service login") {

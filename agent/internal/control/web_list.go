@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
-	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/agent/internal/web/cert"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -30,7 +29,7 @@ func ListSites(v state.View, now time.Time) []ownapi.Site {
 		if v.Level() < state.WebLevel { // a manager of 0.2 accepts any label
 			out.State, out.Problem = ownapi.SiteFailed, textWebLevel
 		} else if v.TooOldToGuard(site) {
-			out.State, out.Problem = ownapi.SiteFailed, site.NewOption()+" "+validate.NeedsUpgrade
+			out.State, out.Problem = ownapi.SiteFailed, waitsForUpgrade(v, site)
 		} else if !site.HTTP {
 			c := cert.Of(v, site.Host, now)
 			describeCertificate(&out, c, allClosed, now)
