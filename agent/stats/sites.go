@@ -65,7 +65,9 @@ func (s *snapshot) addSites(last *snapshot) {
 				continue
 			}
 			t.requests += float64(share.grown.Requests()) * n.perSecond
-			t.errors += float64(share.grown.Errors) * n.perSecond
+			if t.Status == 0 { // a fixed status such as 503 is no failure
+				t.errors += float64(share.grown.Errors) * n.perSecond
+			}
 			t.abandoned += float64(share.grown.Abandoned) * n.perSecond
 			if task := s.view.Task(share.total.TimingOut); task != nil && task.ServiceID == t.service {
 				t.hung = max(t.hung, task.ID)

@@ -75,3 +75,21 @@ func TestEvidenceAgainstSites(t *testing.T) {
 		})
 	}
 }
+
+// TestFixedStatusIsNoFailure: a site that answers 503 on purpose must not raise a warning.
+func TestFixedStatusIsNoFailure(t *testing.T) {
+	s := newTestSwarm(t)
+	change(s, s.store.View().Service("web"), func(web *state.Service) {
+		web.Spec.Labels[state.LabelWeb] = "a.test,status=503"
+	})
+	for n := range uint64(3) {
+		s.work(n)
+		for _, r := range s.reports {
+			r.Sites = []ownapi.SiteCounts{{Route: "a.test", Errors: n * 50}}
+			r.Sites[0].Buckets[0] = n * 50
+		}
+		s.step()
+	}
+	equal(t, "sites", s.Stats().Sites,
+		[]ownapi.SiteStats{{Route: "a.test", ServiceID: "web", URL: "https://a.test", Requests: 10}})
+}

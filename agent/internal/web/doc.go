@@ -9,8 +9,9 @@
 //	           node
 //	proxying   forwarded.go builds the request for a task; relay.go returns the response; pool.go retries
 //	balancing  balance.go chooses a task by its recent behavior (standing.go); task.go keeps its idle connections
-//	options    options.go (headers, allow), auth.go, forward_auth.go, compress.go; only sites that set them pay for
-//	           them
+//	options    options.go (headers, allow, status), auth.go, forward_auth.go, max_body.go, compress.go; only sites
+//	           that set them pay for them
+//	guards     are the options that refuse requests; paths.go keeps other spellings of a path from evading them
 //
 // A new option of a site is parsed in raft/state/site_options.go, checked against the swarm in
 // agent/internal/control/service_sites.go, and applied here.

@@ -229,7 +229,7 @@ func TestProxyProtocol(t *testing.T) {
 			t.Errorf("a header that is not a trusted proxy's gets %d", got)
 		}
 	}
-	if n.logLines("--web-trusted-proxies") != 1 || n.logLines("addr=127.0.0.2") != 1 {
+	if n.logLines("--web-proxy-protocol-from") != 1 || n.logLines("addr=127.0.0.2") != 1 {
 		t.Error("the log does not have one hint")
 	}
 }

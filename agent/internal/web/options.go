@@ -3,8 +3,6 @@ package web
 import (
 	"net/http"
 	"net/netip"
-	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -23,21 +21,22 @@ type options struct {
 	// reserved has the names of the headers that a client cannot send to the tasks, with "-" for "_".
 	reserved map[string]bool
 	allow    []netip.Prefix
-	// guarded has the longer paths of the host that have allow or auth-url, in lower case and with a slash at the end.
-	guarded []string
-	auth    *forwardAuth
+	auth     *forwardAuth
+	// guards are those of the host, unless it has only one site. depth is the number of segments in the site's path.
+	guards []guard
+	depth  int
 }
 
 // prepareOptions gives the sites their options.
 func (rs *routes) prepareOptions(services map[string]state.AssignedService) {
 	var asking []*site
 	for _, sites := range rs.hosts {
-		var guarded []string
-		for _, s := range sites { // the longest path first
-			s.options = newOptions(s.Site, guarded)
-			if s.Allow != "" || s.AuthURL != "" {
-				guarded = append(guarded, strings.ToLower(s.Path)+"/")
-			}
+		var guards []guard
+		if len(sites) > 1 {
+			guards = guardsOf(sites)
+		}
+		for _, s := range sites {
+			s.options = newOptions(s.Site, guards)
 			if s.AuthURL != "" {
 				asking = append(asking, s)
 			}
@@ -48,14 +47,20 @@ func (rs *routes) prepareOptions(services map[string]state.AssignedService) {
 	}
 }
 
-func newOptions(s *state.Site, guarded []string) *options {
-	if s.Headers == "" && s.RequestHeaders == "" && s.Allow == "" && s.AuthURL == "" && !s.HSTS && !s.Compress &&
-		guarded == nil {
+func newOptions(s *state.Site, guards []guard) *options {
+	changesMessages := s.Headers != "" || s.RequestHeaders != "" || s.HSTS || s.Compress
+	refusesSome := s.Allow != "" || s.AuthURL != "" || s.Status != 0 || s.MaxBody != 0
+	if !changesMessages && !refusesSome && guards == nil {
 		return nil
 	}
 	o := &options{
 		response: headerOf(s.Headers), request: headerOf(s.RequestHeaders), reserved: map[string]bool{},
-		guarded: guarded,
+		guards: guards, depth: len(readPath(s.Path).segments),
+	}
+	if guards != nil {
+		for _, name := range pathHeaders {
+			o.reserved[name] = true
+		}
 	}
 	o.host = o.request.Get("Host")
 	delete(o.request, "Host")
@@ -93,27 +98,19 @@ func withHyphens(name string) string {
 	return http.CanonicalHeaderKey(strings.ReplaceAll(name, "_", "-"))
 }
 
-var pathParameters = regexp.MustCompile(`;[^/]*`)
-
-// admit reports whether the client may use a site with options. If not, it answers.
+// admit reports whether a request may go on to a site with options. If not, it answers.
 func (e *exchange) admit() bool {
-	o := e.site.options
-	if o.allow != nil {
-		addr := e.clientAddr()
-		if !slices.ContainsFunc(o.allow, func(p netip.Prefix) bool { return p.Contains(addr) }) {
-			e.page(http.StatusForbidden)
-			return false
-		}
+	switch allow := e.site.options.allow; {
+	case e.site.evadesGuard(e.in.URL.EscapedPath()):
+		e.page(http.StatusBadRequest)
+	case allow != nil && !anyContains(allow, e.clientAddr()):
+		e.page(http.StatusForbidden)
+	case e.site.Status != 0:
+		e.page(e.site.Status)
+	default:
+		return e.admitBody()
 	}
-	if o.guarded != nil { // Express takes /ADMIN for /admin, and Tomcat /admin;x
-		p := pathParameters.ReplaceAllString(strings.ReplaceAll(e.in.URL.Path, `\`, "/"), "")
-		p = strings.ToLower(path.Clean(p)) + "/"
-		if slices.ContainsFunc(o.guarded, func(prefix string) bool { return strings.HasPrefix(p, prefix) }) {
-			e.page(http.StatusBadRequest)
-			return false
-		}
-	}
-	return true
+	return false
 }
 
 // proxyWithOptions is proxy for a site with options.

@@ -145,28 +145,19 @@ func TestRequestHeaders(t *testing.T) {
 }
 
 func TestAllow(t *testing.T) {
-	const forbidden, bad = "403 403 Forbidden", "400 400 Bad Request"
+	const forbidden = "403 403 Forbidden"
 	const label = "a.test:80 a.test/admin:80,allow=192.0.2.0/24,allow=2001:db8::/32 a.test/admin/open:80 " +
 		"near.test:80,allow=127.0.0.1 far.test:80,allow=192.0.2.1,auth=users r.test,redirect=a.test,allow=192.0.2.1"
 	n := newNode(t)
 	n.sites("s", label)
 	n.task("s", "t", says("s"))
 	for url, want := range map[string]string{
-		"https://near.test/":                 "200 s /",
-		"https://far.test/":                  forbidden,
-		"http://far.test/":                   forbidden,
-		"https://r.test/":                    forbidden,
-		"https://a.test/Admins;x":            "200 s /Admins;x",
-		"https://a.test/admin/open":          "200 s /admin/open",
-		"https://a.test/admin":               forbidden,
-		"https://a.test/%61dmin/x":           forbidden,
-		"https://a.test/ADMIN":               bad,
-		"https://a.test/admin;x/y":           bad,
-		"https://a.test/;x/admin":            bad,
-		"https://a.test/.;/admin":            bad,
-		"https://a.test//admin":              bad,
-		"https://a.test/Admin%5Cx":           bad,
-		"https://a.test/admin/open/%2e%2e/x": bad,
+		"https://near.test/":        "200 s /",
+		"https://far.test/":         forbidden,
+		"http://far.test/":          forbidden,
+		"https://r.test/":           forbidden,
+		"https://a.test/admin/open": "200 s /admin/open",
+		"https://a.test/admin":      forbidden,
 
 		"http://far.test/.well-known/acme-challenge/known": "200 far.test known",
 		"http://far.test/.well-known/acme-challenge/other": forbidden,

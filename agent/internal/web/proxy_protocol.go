@@ -5,10 +5,14 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
+	"net/netip"
+	"sync/atomic"
 	"time"
 
 	"github.com/pires/go-proxyproto"
+	"golang.org/x/time/rate"
 
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -16,19 +20,22 @@ import (
 // proxyBuffer is more than a header of version 1, which has to arrive in one read.
 const proxyBuffer = 256
 
-// enter admits a client of a web port, or closes it and returns nil. A trusted proxy may begin with a header of the
-// PROXY protocol. From then on the connection counts in every respect as one from the address in that header.
+// enter admits a client of a web port, or closes it and returns nil. A load balancer in ProxyProtocolFrom must begin
+// with a header of the PROXY protocol, and a trusted proxy may. From then on the connection counts in every respect as
+// one from the address in that header.
 func (s *Server) enter(nc net.Conn) *conn {
 	c := s.admit(nc)
 	if c == nil {
 		return nil
 	}
-	if !s.routes.Load().trusts(c.addr) {
+	rs := s.routes.Load()
+	required := anyContains(rs.settings.ProxyProtocolFrom, c.addr)
+	if !required && !rs.trusts(c.addr) {
 		c.first = func(b []byte) {
 			if bytes.HasPrefix(b, []byte("PROXY ")) || bytes.HasPrefix(b, proxyproto.SIGV2) {
 				s.untrustedLog.Do(func() {
-					s.cfg.Logger.Warn("a client sends the PROXY protocol, but is no trusted proxy: if it is your load "+
-						"balancer, add it to `meshswarm swarm update --web-trusted-proxies`", "addr", c.addr)
+					s.cfg.Logger.Warn("a client sends the PROXY protocol, but is not allowed to: if it is your load "+
+						"balancer, add it to `meshswarm swarm update --web-proxy-protocol-from`", "addr", c.addr)
 				})
 			}
 		}
@@ -39,16 +46,60 @@ func (s *Server) enter(nc net.Conn) *conn {
 	if err != nil {
 		if !errors.Is(err, errNothingSent) {
 			s.brokenLog.Do(func() {
-				s.cfg.Logger.Warn("a trusted proxy sends a broken header of the PROXY protocol", "addr", c.addr,
+				s.cfg.Logger.Warn("a load balancer sends a broken header of the PROXY protocol", "addr", c.addr,
 					"err", state.Clip(err.Error(), 256))
 			})
 		}
 		c.drop()
 		return nil
 	}
+	if required && !stream.announced {
+		rs.headerless.note(c.addr, s.cfg.Logger)
+		c.drop()
+		return nil
+	}
 	_ = nc.SetReadDeadline(time.Time{})
 	s.clients.remove(c)
 	return s.admit(stream)
+}
+
+// headerlessMemory is how long a refusal is reported, and how often one is logged.
+const headerlessMemory = time.Minute
+
+// headerless records the load balancers that are refused because they have sent no header of the PROXY protocol.
+type headerless struct {
+	log  rate.Sometimes
+	last atomic.Pointer[refusedBalancer]
+}
+
+type refusedBalancer struct {
+	addr netip.Addr
+	at   time.Time
+}
+
+func newHeaderless() *headerless { return &headerless{log: rate.Sometimes{Interval: headerlessMemory}} }
+
+func (h *headerless) note(addr netip.Addr, logger *slog.Logger) {
+	h.last.Store(&refusedBalancer{addr, time.Now()})
+	h.log.Do(func() {
+		logger.Warn("a load balancer is refused, because it does not send the PROXY protocol: turn that on there, "+
+			"also for health checks, or remove it from `meshswarm swarm update --web-proxy-protocol-from`",
+			"addr", addr)
+	})
+}
+
+// RefusedBalancer returns the address of a load balancer that has connected without the required header of the PROXY
+// protocol in the last minute, or "".
+func (s *Server) RefusedBalancer() string {
+	rs := s.routes.Load()
+	if rs.headerless == nil {
+		return ""
+	}
+	last := rs.headerless.last.Load()
+	if last == nil || time.Since(last.at) > headerlessMemory || !anyContains(rs.settings.ProxyProtocolFrom, last.addr) {
+		return ""
+	}
+	return last.addr.String()
 }
 
 // errNothingSent is how the TCP checks of load balancers end.
@@ -60,7 +111,9 @@ func readProxyHeader(nc net.Conn) (*proxied, error) {
 	if _, err := r.Peek(1); err != nil {
 		return nil, errNothingSent
 	}
-	switch h, err := proxyproto.Read(r); {
+	h, err := proxyproto.Read(r)
+	stream.announced = err == nil
+	switch {
 	case errors.Is(err, proxyproto.ErrNoProxyProtocol):
 	case err != nil:
 		return nil, fmt.Errorf("read the header: %w", err)
@@ -75,11 +128,13 @@ func readProxyHeader(nc net.Conn) (*proxied, error) {
 	return stream, nil
 }
 
-// proxied is the connection of a trusted proxy, after its header.
+// proxied is the connection of a proxy, after its header.
 type proxied struct {
 	net.Conn
 	client net.Addr
 	unread []byte
+	// announced is set if there was a header.
+	announced bool
 }
 
 // Read implements net.Conn.

@@ -164,6 +164,8 @@ func (e *exchange) tunnel(resp *http.Response, wanted string) error {
 // fail answers a request that no task has answered.
 func (e *exchange) fail(err error) {
 	switch e.err = err; {
+	case e.bodyTooLarge():
+		e.page(http.StatusRequestEntityTooLarge)
 	case e.body != nil && e.body.stalled.Load():
 		e.page(http.StatusRequestTimeout)
 	case context.Cause(e.in.Context()) == errParked:

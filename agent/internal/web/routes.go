@@ -3,7 +3,6 @@ package web
 import (
 	"cmp"
 	"net/netip"
-	"path"
 	"slices"
 	"strings"
 
@@ -21,6 +20,7 @@ type routes struct {
 	// defaultHost answers for the hosts without a site. It may be "".
 	defaultHost string
 	needs       map[string]needs
+	headerless  *headerless
 }
 
 // site is a state.Site with what serves it.
@@ -39,6 +39,7 @@ func (s *Server) Assign(a state.Assignments) {
 	defer s.assigning.Unlock()
 	last := s.routes.Load()
 	next := &routes{hosts: map[string][]*site{}, tasks: map[taskKey]*task{}}
+	next.headerless = cmp.Or(last.headerless, newHeaderless())
 	for id, service := range a.Services {
 		if service.Web != nil {
 			next.addSites(id, service.Web, last)
@@ -128,25 +129,19 @@ func (rs *routes) sitesOf(host string) []*site {
 // find returns the site of a host with the longest path that is a prefix of p, or nil.
 func (rs *routes) find(host, p string) *site {
 	for _, s := range rs.sitesOf(host) {
-		if rest, ok := strings.CutPrefix(p, s.Path); ok && (rest == "" || rest[0] == '/') {
+		if hasPathPrefix(p, s.Path) {
 			return s
 		}
 	}
 	return nil
 }
 
-// ambiguous reports whether a task may take a path for that of another site. Such a request could get around the
-// password of that site. Any ".." counts, because servers differ in what the segment before it is: "%2F" and `\` end
-// one for some, and "//" has an empty one.
-func (rs *routes) ambiguous(host, p string, found *site) bool {
-	if found.Path == "" && found.AuthURL == "" && len(rs.sitesOf(host)) == 1 {
-		return false
-	}
-	p = strings.ReplaceAll(p, `\`, "/")
-	climbs := strings.Contains(p, "/../") || strings.HasSuffix(p, "/..") || strings.Contains(p, "/..;")
-	return climbs || rs.find(host, path.Clean(p)) != found
+// trusts reports whether the X-Forwarded-* headers of an address are believed. A load balancer that must send the PROXY
+// protocol passes on whatever its clients write, so it is never trusted, even if both settings list it.
+func (rs *routes) trusts(a netip.Addr) bool {
+	return anyContains(rs.settings.TrustedProxies, a) && !anyContains(rs.settings.ProxyProtocolFrom, a)
 }
 
-func (rs *routes) trusts(a netip.Addr) bool {
-	return slices.ContainsFunc(rs.settings.TrustedProxies, func(p netip.Prefix) bool { return p.Contains(a) })
+func anyContains(subnets []netip.Prefix, a netip.Addr) bool {
+	return slices.ContainsFunc(subnets, func(p netip.Prefix) bool { return p.Contains(a) })
 }

@@ -1,0 +1,163 @@
+package web
+
+import (
+	"encoding/hex"
+	"path"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// The node routes by the exact path, but servers take many spellings for the same one. This file decides which requests
+// are refused because a task might read their path as that of another site.
+
+// ambiguous reports whether the usual normalization would give a path to another site, guarded or not. Any ".." counts,
+// because servers differ in what the segment before it is: "%2F" and `\` end one for some, and "//" has an empty one.
+func (rs *routes) ambiguous(host, p string, found *site) bool {
+	if found.Path == "" && found.AuthURL == "" && len(rs.sitesOf(host)) == 1 {
+		return false
+	}
+	p = strings.ReplaceAll(p, `\`, "/")
+	climbs := strings.Contains(p, "/../") || strings.HasSuffix(p, "/..") || strings.Contains(p, "/..;")
+	return climbs || rs.find(host, path.Clean(p)) != found
+}
+
+// guard is a site that refuses some requests.
+type guard struct {
+	site     *site
+	segments []string // of its path, as readPath returns them
+}
+
+// guardsOf returns the guards among the sites of a host.
+func guardsOf(sites []*site) (guards []guard) {
+	for _, s := range sites {
+		checksClients := s.Auth != "" || s.Allow != "" || s.AuthURL != ""
+		if checksClients || s.Status != 0 || s.MaxBody != 0 {
+			guards = append(guards, guard{s, readPath(s.Path).segments})
+		}
+	}
+	return guards
+}
+
+// pathHeaders replace the request's path in some frameworks, such as Zend and older versions of Symfony.
+var pathHeaders = []string{"X-Original-Url", "X-Rewrite-Url"}
+
+// usualEscapes are the characters of a site's path that ordinary clients may escape.
+var usualEscapes = strings.NewReplacer("%40", "@", "%2B", "+", "%2b", "+", "%7E", "~", "%7e", "~")
+
+// evadesGuard reports whether a task might take a request for this site as one for another site of the host that has a
+// guard. escaped is the path as the task would get it. The other site's service does not matter: two services can run
+// the same application, or one can pass requests on to the other.
+func (s *site) evadesGuard(escaped string) bool {
+	o := s.options
+	if o.guards == nil {
+		return false
+	}
+	read := readPath(escaped)
+	if read.climbs {
+		return true
+	}
+	// A server that routes before it decodes takes neither /pub%2Fx nor /%70ub for a path below /pub.
+	exact := hasPathPrefix(usualEscapes.Replace(escaped), s.Path)
+	return slices.ContainsFunc(o.guards, func(g guard) bool {
+		if len(g.segments) > o.depth {
+			return read.mayBeginWith(g.segments)
+		}
+		return !exact && g.site != s && hasPathPrefix(s.Path, g.site.Path)
+	})
+}
+
+// hasPathPrefix reports whether a path begins with the whole segments of a site's path.
+func hasPathPrefix(p, prefix string) bool {
+	rest, ok := strings.CutPrefix(p, prefix)
+	return ok && (rest == "" || rest[0] == '/')
+}
+
+// reading is a path as the most lenient server would understand it.
+type reading struct {
+	// segments are in lower case. None is empty, or consists of dots.
+	segments []string
+	// unsure is set if servers differ in which segments follow these. In /a;x%2Fb/c, the parameter ends before b for
+	// those that decode first, and before c for the others.
+	unsure bool
+	// climbs is set if a segment may be "..".
+	climbs bool
+}
+
+func (r reading) mayBeginWith(prefix []string) bool {
+	if len(r.segments) < len(prefix) {
+		return r.unsure && slices.Equal(r.segments, prefix[:len(r.segments)])
+	}
+	return slices.Equal(r.segments[:len(prefix)], prefix)
+}
+
+// nameEnds end the name of a segment: ";" begins the parameters of servlets, a proxy in the task that has decoded "?"
+// or "#" may pass it on as syntax, and C ends a string at a zero.
+const nameEnds = ";?#\x00"
+
+// readPath applies all that servers are known to do to an escaped path. It takes linear time.
+func readPath(escaped string) (r reading) {
+	for written := range strings.SplitSeq(escaped, "/") {
+		afterName := false
+		for name := range strings.SplitSeq(fold(unescapeAll(written)), "/") {
+			r.unsure = r.unsure || afterName
+			if end := strings.IndexAny(name, nameEnds); end >= 0 {
+				name, afterName = name[:end], true
+			}
+			name = strings.TrimSpace(name)
+			r.climbs = r.climbs || name == ".."
+			name = strings.TrimRightFunc(name, func(c rune) bool { return c == '.' || unicode.IsSpace(c) })
+			if name != "" && !r.unsure {
+				r.segments = append(r.segments, name)
+			}
+		}
+	}
+	return r
+}
+
+// unescapeAll decodes a text until no escape is left, as a chain of servers might. A stray "%" stays.
+func unescapeAll(text string) string {
+	if !strings.Contains(text, "%") {
+		return text
+	}
+	out := make([]byte, 0, len(text))
+	for i := range len(text) {
+		out = append(out, text[i])
+		for len(out) >= 3 && out[len(out)-3] == '%' {
+			var decoded [1]byte
+			if _, err := hex.Decode(decoded[:], out[len(out)-2:]); err != nil {
+				break
+			}
+			out = append(out[:len(out)-3], decoded[0])
+		}
+	}
+	return string(out)
+}
+
+// ligatures are the letters whose capitals are several letters of ASCII.
+var ligatures = strings.NewReplacer("ß", "ss", "ﬀ", "ff", "ﬁ", "fi", "ﬂ", "fl", "ﬃ", "ffi", "ﬄ", "ffl", "ﬅ", "st",
+	"ﬆ", "st")
+
+// fold returns the same text for all that a server may take as equal to one text in ASCII, which a site's path is.
+func fold(text string) string {
+	return ligatures.Replace(strings.Map(foldRune, text))
+}
+
+// foldRune returns -1 for what some servers drop: invalid bytes, and control and invisible characters.
+func foldRune(c rune) rune {
+	if c >= '！' && c <= '～' { // the full-width forms of ASCII
+		c += '!' - '！'
+	}
+	switch {
+	case c == '\\':
+		return '/'
+	case c == 0: // one of nameEnds
+		return c
+	case c == utf8.RuneError || unicode.IsControl(c):
+		return -1
+	case c == '\u0307' || unicode.Is(unicode.Cf, c): // "İ" in lower case is "i" with this combining dot
+		return -1
+	}
+	return unicode.ToLower(unicode.ToUpper(c)) // "ı" and "ſ" have capitals in ASCII
+}
