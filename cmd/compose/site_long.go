@@ -19,7 +19,7 @@ var (
 	siteFlags = []string{
 		"http", "strip", "h2c", "log", "standby", "tls", "sticky", "compress", "hsts", "default", "dns",
 	}
-	siteTexts = []string{"redirect", "auth", "cert", "key", "timeout", "auth_url"}
+	siteTexts = []string{"redirect", "auth", "cert", "key", "timeout", "auth_url", "status", "max_body"}
 	siteLists = []string{"allow", "auth_headers"}
 	siteMaps  = []string{"headers", "request_headers"}
 )
@@ -71,7 +71,7 @@ func longSite(item map[string]any, report func(err error, path ...string)) (site
 	}
 	if _, ok := item["host"]; !ok {
 		report(errors.New("a site needs the key host"))
-	} else if _, ok := item["port"]; !ok && item["redirect"] == nil {
+	} else if _, ok := item["port"]; !ok && item["redirect"] == nil && item["status"] == nil {
 		report(errors.New("a site needs the key port, with the port on which the tasks listen"))
 	}
 	return site

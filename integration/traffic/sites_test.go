@@ -38,6 +38,8 @@ const siteStack = `services:
     x-web:
       - app.test:8080,log
       - app.test/private:8080,strip,auth=users
+      - app.test/metrics,status=404
+      - small.test:8080,http,max-body=4
       - rpc.test:8080,h2c
       - plain.test:8080,http,auth=users
       - www.app.test,redirect=app.test
@@ -65,7 +67,7 @@ func TestSites(t *testing.T) {
 	lab.Installed(t, "curl", "--version")
 	s := &sites{Lab: lab.NewOwn(t, 2, 1, images.Site), dir: t.TempDir()}
 	s.DetectFailures(t)
-	s.UseWebPorts(t, "--web-trusted-proxies", "127.0.0.8")
+	s.UseWebPorts(t, "--web-proxy-protocol-from", "127.0.0.8")
 	s.write(t, "compose.yaml", siteStack)
 	if out := s.deploy(t, "first"); !strings.Contains(out, "shop_app is at https://app.test:8343/private\n") {
 		t.Errorf("deploy names no address:\n%s", out)
@@ -78,6 +80,10 @@ func TestSites(t *testing.T) {
 		s.curl(t, i, "https\n200 1.1", "--http1.1", "--location", "http://www.app.test:8380/who")
 		s.curl(t, i, "Unauthorized\n401 2", "https://app.test:8343/private/who")
 		s.curl(t, i, "https\n200 2", "--user", "ada:first", "https://app.test:8343/private/who")
+		s.curl(t, i, "Bad Request\n400 2", "https://app.test:8343/PRIVATE/who")
+		s.curl(t, i, "404 Not Found\n404 2", "https://app.test:8343/metrics")
+		s.curl(t, i, "413 1.1", "--header", "Transfer-Encoding: chunked", "--data", "large",
+			"http://small.test:8380/upload")
 		s.curl(t, i, "https\n200 2", "https://rpc.test:8343/who")
 		s.curl(t, i, "https\n200 2", "--interface", "127.0.0.8", "--haproxy-protocol", "https://app.test:8343/who")
 		s.curl(t, i, "OK\n200 2", "--insecure", "https://"+lab.Addr(i)+":8343"+healthPath)

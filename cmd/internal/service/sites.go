@@ -14,9 +14,10 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-const webUsage = "HOST[/PATH]:PORT[,OPTION…], or HOST,redirect=HOST. Options: http, strip, h2c, tls, log, standby, " +
-	"sticky, compress, hsts, default, dns, timeout=DURATION, auth=SECRET, cert=SECRET, key=SECRET, allow=SUBNET, " +
-	`header="NAME:VALUE", request-header="NAME:VALUE", auth-url=URL, auth-header=NAME`
+const webUsage = "HOST[/PATH]:PORT[,OPTION…], HOST,redirect=HOST or HOST[/PATH],status=CODE. Options: http, strip, " +
+	"h2c, tls, log, standby, sticky, compress, hsts, default, dns, timeout=DURATION, max-body=SIZE, auth=SECRET, " +
+	`cert=SECRET, key=SECRET, allow=SUBNET, header="NAME:VALUE", request-header="NAME:VALUE", auth-url=URL, ` +
+	"auth-header=NAME"
 
 // changeSites removes sites from a service by their routes, and adds others. A new one replaces that of its route.
 func changeSites(spec *swarm.ServiceSpec, add, remove []string) (warnings []string, err error) {
@@ -71,7 +72,7 @@ func droppedOptions(sites, added []state.Site) (warnings []string, err error) {
 			warnings = append(warnings, fmt.Sprintf("warning: %s does not inherit %s of %s: each site has only its "+
 				"own options", now.Route(), strings.Join(guards, " and "), was.Route()))
 		case was.Path != now.Path || lacks == nil:
-		case now.Redirect == "" && (was.Allow != "" && now.Allow == "" || was.AuthURL != "" && now.AuthURL == ""):
+		case now.Port != 0 && (was.Allow != "" && now.Allow == "" || was.AuthURL != "" && now.AuthURL == ""):
 			return nil, fmt.Errorf("%s\nTo remove %s on purpose, write\n    --web-rm %s --web-add %s", text,
 				strings.Join(guards, " and "), shellWord(now.Route()), shellWord(now.String()))
 		default:
@@ -101,6 +102,12 @@ func SiteFor(other state.Site, sites []state.Site) (found *state.Site) {
 
 // LostGuards names what has kept clients out of a site, and does not any more.
 func LostGuards(was, now state.Site) (lost []string) {
+	if now.Status != 0 {
+		return nil // it keeps everybody out
+	}
+	if was.Status != 0 {
+		lost = append(lost, "the fixed status")
+	}
 	if was.Auth != "" && now.Auth == "" {
 		lost = append(lost, "the password")
 	}
@@ -193,7 +200,11 @@ func PrintSites(ctx context.Context, w io.Writer, node *client.Client, specs ...
 	settings, _ := state.ParseWebSettings(now.Spec.Labels)
 	for _, spec := range specs {
 		for _, site := range state.SitesOf(spec.Labels) {
-			fmt.Fprintf(w, "%s is at %s\n", spec.Name, settings.URL(site))
+			if site.Status != 0 {
+				fmt.Fprintf(w, "%s is blocked with status %d\n", settings.URL(site), site.Status)
+			} else {
+				fmt.Fprintf(w, "%s is at %s\n", spec.Name, settings.URL(site))
+			}
 		}
 	}
 }

@@ -209,6 +209,9 @@ func updateCommand(p *command.Program) *cli.Command {
 			if err := spec.change(c, &now.Spec); err != nil {
 				return err
 			}
+			if err := web.check(c.Context, node); err != nil {
+				return err
+			}
 			web.change(c, &now.Spec)
 			if err := setACME(c, &now.Spec); err != nil {
 				return err

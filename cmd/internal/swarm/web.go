@@ -1,7 +1,11 @@
 package swarm
 
 import (
+	"context"
+	"fmt"
+
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
@@ -9,7 +13,7 @@ import (
 )
 
 // webFlags are the flags for state.WebSettings.
-type webFlags struct{ httpPort, httpsPort, trustedProxies string }
+type webFlags struct{ httpPort, httpsPort, trustedProxies, proxyProtocolFrom string }
 
 func (w *webFlags) flags() []cli.Flag {
 	return []cli.Flag{
@@ -17,6 +21,8 @@ func (w *webFlags) flags() []cli.Flag {
 		flags.String(&w.httpsPort, "web-https-port", "Port on which every node serves sites over HTTPS (default 443)"),
 		flags.String(&w.trustedProxies, "web-trusted-proxies",
 			`Comma-separated addresses and subnets whose X-Forwarded-* and PROXY headers are trusted ("": none)`),
+		flags.String(&w.proxyProtocolFrom, "web-proxy-protocol-from",
+			`Comma-separated addresses and subnets of load balancers that must send the PROXY protocol ("": none)`),
 	}
 }
 
@@ -36,4 +42,23 @@ func (w *webFlags) change(c *cli.Context, spec *swarm.Spec) {
 	set("web-http-port", state.LabelWebHTTPPort, w.httpPort)
 	set("web-https-port", state.LabelWebHTTPSPort, w.httpsPort)
 	set("web-trusted-proxies", state.LabelWebTrustedProxies, w.trustedProxies)
+	set("web-proxy-protocol-from", state.LabelWebProxyProtocolFrom, w.proxyProtocolFrom)
+}
+
+// check refuses a setting that an older manager would store and ignore.
+func (w *webFlags) check(ctx context.Context, node *client.Client) error {
+	if w.proxyProtocolFrom == "" {
+		return nil
+	}
+	nodes, err := node.NodeList(ctx, swarm.NodeListOptions{})
+	if err != nil {
+		return err
+	}
+	for _, n := range nodes {
+		if n.ManagerStatus != nil && state.ProgramOf(n.Description).Level < state.GuardsLevel {
+			return fmt.Errorf("--web-proxy-protocol-from needs meshswarm 0.5 on all nodes, and %s runs an older "+
+				"version: upgrade them first", n.Description.Hostname)
+		}
+	}
+	return nil
 }
