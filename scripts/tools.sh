@@ -23,19 +23,24 @@ needs=(
   crontab:cron curl:curl update-ca-certificates:ca-certificates                    # the manual's commands
   mmdebstrap:mmdebstrap mount:mount                                                # clean systems
 )
-# The S3 server for snapshots. Debian 12's is too old.
-rclone=github.com/rclone/rclone@v1.68.2
+# Programs in Go that Debian 12 lacks, each with its package in conda-forge and its module.
+declare -A conda=([rclone]='rclone>=1.65' [oauth2-proxy]='oauth2-proxy>=7.15')
+declare -A module=(
+  [rclone]=github.com/rclone/rclone@v1.68.2                      # the S3 server for snapshots
+  [oauth2-proxy]=github.com/oauth2-proxy/oauth2-proxy/v7@v7.15.6 # a login in front of a site
+)
 PATH=$PATH:/usr/sbin
 
 say() { echo "tools: $*" | fold -s -w 120 >&2; }
 
 list=
 [ "${1:-}" != --list ] || { list=1 && shift; }
-packages=() modules=() s3=
+packages=() modules=() programs=()
 if [ $# != 0 ]; then
   needs=("$@")
 else
-  [[ $(rclone serve s3 --help 2>/dev/null) == *--auth-key* ]] || s3=/usr/local/bin/rclone
+  [[ $(rclone serve s3 --help 2>/dev/null) == *--auth-key* ]] || programs+=(rclone)
+  command -v oauth2-proxy >/dev/null || programs+=(oauth2-proxy)
   for dir in .ci/lint integration/monitoring/testdata/browser; do
     [ "$dir/node_modules" -nt "$dir/package-lock.json" ] || modules+=("$dir")
   done
@@ -45,10 +50,11 @@ for pair in "${needs[@]}"; do
 done
 
 [ -z "${packages[*]}" ] || say "to install with apt-get, with what they depend on: ${packages[*]}"
-[ -z "$s3" ] || say "to install, from conda-forge if micromamba is here, otherwise from source: $s3"
+[ -z "${programs[*]}" ] ||
+  say "to install, from conda-forge if micromamba is here, otherwise from source: ${programs[*]/#//usr/local/bin/}"
 [ -z "${modules[*]}" ] || say "to install with npm, in this checkout: ${modules[*]/%//node_modules}"
 [ -z "$list" ] || exit 0
-if [ -n "${packages[*]}$s3" ] && [ $UID != 0 ]; then
+if [ -n "${packages[*]}${programs[*]}" ] && [ $UID != 0 ]; then
   say "only root can install these"
   exit 1
 elif [ -n "${packages[*]}" ] && ! command -v apt-get >/dev/null; then
@@ -90,15 +96,17 @@ if [ -n "${packages[*]}" ]; then
   )
 fi
 
-if [ -n "$s3" ]; then
+if [ -n "${programs[*]}" ]; then
   scratch=$(mktemp -d)
   trap 'rm -rf "$scratch"' EXIT
-  if command -v micromamba >/dev/null; then
-    micromamba create -y -q -p "$scratch/env" --override-channels -c conda-forge 'rclone>=1.65' >/dev/null
-  else
-    CGO_ENABLED=0 GOBIN=$scratch/env/bin go install $rclone
-  fi
-  install "$scratch/env/bin/rclone" "$s3"
 fi
+for program in "${programs[@]}"; do
+  if command -v micromamba >/dev/null; then
+    micromamba create -y -q -p "$scratch/$program" --override-channels -c conda-forge "${conda[$program]}" >/dev/null
+  else
+    CGO_ENABLED=0 GOBIN=$scratch/$program/bin go install "${module[$program]}"
+  fi
+  install "$scratch/$program/bin/$program" /usr/local/bin/
+done
 
 for dir in "${modules[@]}"; do (cd "$dir" && npm ci --ignore-scripts --no-audit --no-fund >/dev/null); done

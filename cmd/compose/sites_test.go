@@ -14,6 +14,7 @@ func sitesIn(t *testing.T, texts ...string) string {
 	t.Helper()
 	t.Chdir(t.TempDir())
 	from := Source{Stack: "shop", Env: []string{"PORT=81", "ON=true", "EVIL=a\r\nSet-Cookie: b"}}
+	from.Env = append(from.Env, "CLIENT_SECRET=a", "COOKIE_SECRET=b") // for the guide
 	for i, text := range texts {
 		from.Files = append(from.Files, fmt.Sprint(i, ".yaml"))
 		if err := os.WriteFile(from.Files[i], []byte(text), 0o600); err != nil {
@@ -45,6 +46,12 @@ secrets: {s: {external: true}}`},
 			"a.test/p:81,strip,log,auth=s,cert=s,key=s,standby,tls,sticky,timeout=1m30s,compress,hsts," +
 				"request-header=Host:inner,allow=10.0.0.0/8,auth-url=http://b:1/,auth-header=A,auth-header=B,default," +
 				"dns b.test:80,http,h2c c.test,redirect=a.test d.test:80"},
+		"status and max_body": {[]string{webService + `
+      - {host: a.test, port: 80, max_body: 10 MB}
+      - {host: a.test, path: /form, port: 80, max_body: 4096}
+      - {host: a.test, path: /metrics, status: 404}
+      - a.test/.git,status=403`},
+			"a.test:80,max-body=10m a.test/form:80,max-body=4k a.test/metrics,status=404 a.test/.git,status=403"},
 		"values of headers": {[]string{webService + `
       - host: a.test
         port: $PORT
@@ -150,6 +157,9 @@ func TestSiteMistakesAreNamed(t *testing.T) {
 		service + "deploy:\n      x-web: a.test:1":                      "0.yaml:5: service a: x-web does not create",
 		long + "headers: {Cache-Control: no-cache, private}}":           `"private" has no value`,
 		long + "auth-url: 'http://b'}":                                  "did you mean auth_url?",
+		long + "status: 404}":                                           "leave out the port",
+		long + "max_body: big}":                                         "option max-body: write a size",
+		webService + "      - a.test,status=404\n      - a.test:1":      "and the first would lose its protection",
 		long + "hsts: 31536000}":                                        "headers: {Strict-Transport-Security",
 	} {
 		if got := sitesIn(t, text); !strings.Contains(got, want) {
@@ -181,6 +191,8 @@ func TestSitesOfTheManual(t *testing.T) {
 		`compress,hsts,header="Content-Security-Policy:default-src 'self'; img-src *",header=Server: `,
 		"shop.example.org/admin:8080,request-header=X-Role:admin,allow=192.0.2.0/24,allow=2001:db8::/32 ",
 		"auth-url=http://authelia:9091/api/authz/forward-auth,auth-header=Remote-User,",
+		"shop.example.org/metrics,status=404", "shop.example.org:8080,max-body=1m",
+		"auth-url=http://oauth2-proxy:4180/,",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no example gives %s: %s", want, got)
