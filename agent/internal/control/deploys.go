@@ -20,8 +20,6 @@ import (
 )
 
 const (
-	// orphanedHistory is how long the history of a stack without services is kept at least, after its last deploy.
-	orphanedHistory = 7 * 24 * time.Hour
 	// updateLag is how long after a deploy has been applied an update may begin that still belongs to it.
 	updateLag = time.Minute
 	// quietDeploy is how long an unfinished deploy may change nothing before it counts as interrupted.
@@ -226,24 +224,6 @@ func noteSecrets(v state.View, d *state.Deploy) {
 	}
 }
 
-// orphanedDeploys deletes the history of one stack that was removed long ago, by a client that knows no history.
-func orphanedDeploys(v state.View, except string, now time.Time) (ops []state.Op) {
-	alive := map[string]bool{except: true}
-	for _, s := range v.Services() {
-		alive[s.Spec.Labels[state.LabelStack]] = true
-	}
-	for _, d := range slices.Backward(v.Deploys("")) {
-		if !alive[d.Stack] && now.Sub(d.CreatedAt) > orphanedHistory {
-			for _, old := range v.Deploys(d.Stack) {
-				ops = append(ops, deleteOp(old))
-			}
-			break
-		}
-		alive[d.Stack] = true
-	}
-	return ops
-}
-
 // endDeploy records how far a deploy has got.
 func (r request) endDeploy() (any, error) {
 	var end ownapi.DeployEnd
@@ -266,16 +246,6 @@ func (r request) endDeploy() (any, error) {
 			d.Outcome, d.Error = state.DeploySucceeded, ""
 		}
 		return []state.Op{updateOp(d, false)}, nil
-	})
-}
-
-// removeDeploys deletes the history of a stack.
-func (r request) removeDeploys() (any, error) {
-	return nil, r.transaction(func(_ Cluster, v state.View) (ops []state.Op, _ error) {
-		for _, d := range v.Deploys(r.object) {
-			ops = append(ops, deleteOp(d))
-		}
-		return ops, nil
 	})
 }
 

@@ -152,11 +152,16 @@ func (b *Backend) checkService(v state.View, s, old *state.Service) error {
 // RemoveService implements swarm.Backend. The service disappears at once. Its tasks stop, and then the leader deletes
 // it.
 func (b *Backend) RemoveService(id string) error {
-	return change(b, FindService, id, func(v state.View, old *state.Service) ([]state.Op, error) {
-		s := old.Clone()
-		s.PendingDelete = true
-		return []state.Op{updateOp(s, false)}, nil
+	var removed *state.Service
+	err := change(b, FindService, id, func(_ state.View, old *state.Service) ([]state.Op, error) {
+		removed = old.Clone()
+		removed.PendingDelete = true
+		return []state.Op{updateOp(removed, false)}, nil
 	})
+	if err != nil {
+		return err
+	}
+	return b.endHistory(&removed.Spec)
 }
 
 // resolveNetworks replaces the names of networks in a spec by IDs.
