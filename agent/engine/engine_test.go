@@ -41,6 +41,8 @@ type testEngine struct {
 	process *exec.Cmd
 	// subIDs: the account has a range of user IDs.
 	subIDs bool
+	// inherits are the engine's descriptors from 3 on.
+	inherits []*os.File
 }
 
 // base has the program of the tests, and the folders of their engines. Sockets need a short path.
@@ -171,7 +173,7 @@ func (e *testEngine) start(t *testing.T) {
 	if e.subIDs {
 		e.process = withSubIDs(t, e.account, e.process.Args)
 	}
-	e.process.Stderr = os.Stderr
+	e.process.Stderr, e.process.ExtraFiles = os.Stderr, e.inherits
 	if err := e.process.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -114,6 +114,7 @@ agent/userns:
 internal/backup: secrets
 internal/cron: raft/state
 internal/ctxtime:
+internal/descriptors:
 internal/gcpolicy:
 internal/health: internal/cron internal/ownapi raft/state
 internal/house:
@@ -161,6 +162,7 @@ var leaves = map[string]string{
 	"agent/internal/volume/lease":  "agent",
 	"agent/userns":                 "agent",
 	"internal/ctxtime":             "",
+	"internal/descriptors":         "",
 	"internal/gcpolicy":            "",
 	"internal/jsonfile":            "",
 	"internal/keyheap":             "",

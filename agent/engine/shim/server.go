@@ -21,6 +21,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/internal/descriptors"
 )
 
 func bytesOf(b []byte) io.Reader { return bytes.NewReader(b) }
@@ -255,6 +256,10 @@ func Start(dir string, attr *syscall.SysProcAttr, ids *userns.IDs) (pid int, err
 		return 0, err
 	}
 	defer log.Close()
+	// A shim outlives the node, so it must not hold a lock or a pipe that the node has inherited.
+	if err := descriptors.CloseOnExec(); err != nil {
+		return 0, err
+	}
 	if attr == nil {
 		attr = &syscall.SysProcAttr{}
 	}

@@ -16,6 +16,7 @@ import (
 	"syscall"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/descriptors"
 )
 
 // readyFD is the file descriptor on which a spawned node reports.
@@ -108,6 +109,10 @@ func Spawn(ctx context.Context, o *UpOptions, logPath string) (spawned, error) {
 		return spawned{}, fmt.Errorf("make pipe: %w", err)
 	}
 	defer r.Close()
+	// The node outlives the caller, whose locks it would hold, and whose pipes it would keep from ending.
+	if err := descriptors.CloseOnExec(); err != nil {
+		return spawned{}, err
+	}
 
 	cmd := exec.Command(self, append([]string{"up", "--ready-fd", strconv.Itoa(readyFD)}, o.args()...)...)
 	cmd.Dir = "/"

@@ -12,6 +12,8 @@ import (
 
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/descriptors"
 )
 
 // InitPath is where this program is mounted in a container that needs it, whatever its runtime is.
@@ -36,6 +38,9 @@ func runInit(args []string) error {
 	for len(args) < 2 {
 		signal.Ignore(unix.SIGCHLD) // then the kernel reaps orphans
 		_ = unix.Pause()
+	}
+	if err := descriptors.CloseOnExec(); err != nil {
+		return err
 	}
 	if args[0] == "--" {
 		return supervise(args[1:])

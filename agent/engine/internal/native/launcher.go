@@ -13,6 +13,8 @@ import (
 
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/descriptors"
 )
 
 // Namespaces are those that a container has for itself, besides what it shares with its shim.
@@ -62,7 +64,9 @@ func launch(socket *os.File) error {
 	if err := json.NewDecoder(socket).Decode(&c); err != nil {
 		return fmt.Errorf("read the configuration: %w", err)
 	}
-	unix.CloseOnExec(3)
+	if err := descriptors.CloseOnExec(); err != nil { // the end of the socket then tells the shim of the start
+		return err
+	}
 	_ = unix.Close(4)
 	if score := c.Process.OOMScoreAdj; score != nil {
 		if err := os.WriteFile("/proc/self/oom_score_adj", []byte(strconv.Itoa(*score)), 0); err != nil {

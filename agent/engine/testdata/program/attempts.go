@@ -14,6 +14,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/engine/testdata/program/inherited"
 )
 
 // attempt tries to get out of the container, and prints each way that was open. dir is the engine's folder, with the
@@ -82,6 +84,11 @@ func others(args []string) (bool, error) {
 		pid, err := strconv.Atoi(args[2])
 		attempt(args[1], pid)
 		return true, err
+	case "inherited": // fails if this process has inherited more than its standard streams
+		if len(inherited.Descriptors) > 0 {
+			return true, fmt.Errorf("inherited the descriptors %v", inherited.Descriptors)
+		}
+		return true, nil
 	case "link": // TARGET NAME, in place of what is there
 		return true, errors.Join(os.RemoveAll(args[2]), os.Symlink(args[1], args[2]))
 	case "mkdir": // NAME
