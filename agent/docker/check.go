@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/docker/docker/api/types/container"
@@ -15,6 +16,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/agent/image"
+	"github.com/meshswarm/meshswarm/agent/internal/binds"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -32,6 +35,10 @@ func (e *Executor) Check(ctx context.Context, check state.NodeCheck) (found stat
 			return found, err
 		}
 	}
+	found.RangeAccount = info.rangeAccount()
+	if found.RangeAccount != 0 {
+		found.ImageUsers = e.imageUsers(ctx, check.Images)
+	}
 	if found.Directories, err = e.directories.withData(); err != nil {
 		return found, err
 	}
@@ -42,6 +49,32 @@ func (e *Executor) Check(ctx context.Context, check state.NodeCheck) (found stat
 	return found, nil
 }
 
+// rangeAccount returns the UID of the account, if it runs the built-in engine with a range of IDs, and otherwise 0.
+func (e Engine) rangeAccount() int {
+	for _, status := range e.DriverStatus {
+		if status[0] == binds.RangeStatus {
+			uid, _ := strconv.Atoi(status[1])
+			return uid
+		}
+	}
+	return 0
+}
+
+// imageUsers returns the users of those images that the engine has and can describe.
+func (e *Executor) imageUsers(ctx context.Context, names []string) map[string]string {
+	users := map[string]string{}
+	for _, name := range names {
+		found, err := e.lookupImage(ctx, image.Name(name))
+		if err != nil || found.name == "" {
+			continue
+		}
+		if config, err := e.imageConfig(ctx, found.name); err == nil {
+			users[name] = config.User
+		}
+	}
+	return users
+}
+
 func (e *Executor) pathInfo(ctx context.Context, path string, info Engine) (state.PathInfo, error) {
 	ownRights := info.Builtin() || hasSecurityOption(info.Info, "rootless")
 	switch _, err := os.Stat(path); {
@@ -49,7 +82,12 @@ func (e *Executor) pathInfo(ctx context.Context, path string, info Engine) (stat
 		return state.PathInfo{}, nil
 	case err == nil:
 		filled, err := hasEntries(path)
-		return state.PathInfo{Exists: true, Empty: err == nil && !filled}, nil
+		found := state.PathInfo{Exists: true, Empty: err == nil && !filled}
+		if info.rangeAccount() != 0 {
+			found.ClosedToWriters = binds.Use{Writes: true}.AnyClosed(path)
+			found.ClosedToReaders = found.ClosedToWriters && binds.Use{}.AnyClosed(path)
+		}
+		return found, nil
 	case ownRights:
 		parent := path
 		for !visible(parent) {
@@ -65,12 +103,12 @@ func (e *Executor) pathInfo(ctx context.Context, path string, info Engine) (stat
 
 // engineHas asks an engine that has more rights than the node for a path: it creates no container with a missing one.
 func (e *Executor) engineHas(ctx context.Context, path string) (bool, error) {
-	image, err := e.ensureSandboxImage(ctx)
+	name, err := e.ensureSandboxImage(ctx)
 	if err != nil {
 		return false, err
 	}
 	made, err := e.api.ContainerCreate(ctx,
-		&container.Config{Image: image, Entrypoint: []string{"/none"}, Labels: Labels(e.cfg.SwarmID, e.cfg.NodeID)},
+		&container.Config{Image: name, Entrypoint: []string{"/none"}, Labels: Labels(e.cfg.SwarmID, e.cfg.NodeID)},
 		&container.HostConfig{NetworkMode: "none", Mounts: []mount.Mount{
 			{Type: mount.TypeBind, Source: path, Target: "/path", ReadOnly: true},
 		}}, nil, nil, "")

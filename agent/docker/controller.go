@@ -165,8 +165,8 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 		return err
 	}
 	content = append(content, program...)
-	if r := c.task.Spec.Resources; info.Builtin() && r != nil && r.Reservations != nil {
-		host.MemoryReservation = r.Reservations.MemoryBytes // it spares tasks that use no more than that
+	if info.Builtin() {
+		c.tellBuiltin(spec, cfg, host)
 	}
 	if own != "" {
 		c.joinOwnNetwork(own, spec, cfg, host)

@@ -16,6 +16,7 @@ import (
 	"github.com/docker/docker/api/types/system"
 	"github.com/docker/docker/api/types/versions"
 
+	"github.com/meshswarm/meshswarm/agent/internal/binds"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -177,6 +178,18 @@ func (c *controller) labels(s *swarm.ContainerSpec) map[string]string {
 		out[state.LabelHook] = c.task.Task.HookName()
 	}
 	return out
+}
+
+// tellBuiltin adds what only the built-in engine uses.
+func (c *controller) tellBuiltin(s *swarm.ContainerSpec, cfg *container.Config, host *container.HostConfig) {
+	var targets []string
+	for _, m := range state.Binds(s) { // the node's own mounts are never part of a spec
+		targets = append(targets, m.Target)
+	}
+	cfg.Labels[binds.Label] = binds.Record(targets)
+	if r := c.task.Spec.Resources; r != nil && r.Reservations != nil {
+		host.MemoryReservation = r.Reservations.MemoryBytes // it spares tasks that use no more than that
+	}
 }
 
 func (c *controller) hostConfig(s *swarm.ContainerSpec) *container.HostConfig {

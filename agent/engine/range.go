@@ -17,11 +17,15 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine/internal/seccomp"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
+	"github.com/meshswarm/meshswarm/agent/internal/binds"
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
 // With a single user, a container can have any ID, and can do with a bind mount whatever the account can. This file
 // keeps such containers running when the account gets a range of IDs.
+
+// limitedToRange reports whether containers have a range of IDs, in which the account is root.
+func limitedToRange(ids userns.IDs) bool { return !ids.Single() && os.Getuid() != 0 }
 
 // planRange decides what a container gets beyond the account's range. first is the user of its first process, and who
 // is the result of filesOwner.
@@ -45,7 +49,6 @@ func (l *launcher) planRange(c *ctr, image fs.FS, s *shim.Spec, first specs.User
 	groups, _ := os.Getgroups()
 	groups = slices.DeleteFunc(groups, func(g int) bool { return g == os.Getgid() })
 	asked := slices.ContainsFunc(groups, func(g int) bool { return slices.Contains(first.AdditionalGids, uint32(g)) })
-	labelled, _, _ := labelledOwner(c.Config.Labels)
 	for m, st := range c.binds {
 		// In Docker, root reads all of another account's directory. Other users get the groups only on a clear sign.
 		others := !userns.Map(l.ids.UIDs).HasHost(st.Uid) && st.Mode&unix.S_IFMT == unix.S_IFDIR
@@ -53,8 +56,7 @@ func (l *launcher) planRange(c *ctr, image fs.FS, s *shim.Spec, first specs.User
 		if forGroup || len(groups) > 0 && others && (first.UID == 0 || asked) {
 			s.Range.Groups = true
 		}
-		if closed(m, st, first) && (first.UID == labelled.UID || int(first.UID) == os.Getuid() ||
-			m.RW && c.isDataOf(image, m.Destination, first.UID)) {
+		if !s.Range.Files && c.needsOverride(image, m, st, first) {
 			s.Range.Files = true
 		}
 	}
@@ -77,26 +79,34 @@ func (l *launcher) allowPing(c *ctr, s *shim.Spec) {
 	}
 }
 
-// binds yields a container's bind mounts, and their sources.
+// binds yields the bind mounts that a container's user has asked for, and their sources. The node's own files, such as
+// /etc/hosts and secrets, are never a reason to give a task more.
 func (c *ctr) binds(yield func(container.MountPoint, unix.Stat_t) bool) {
 	for _, m := range c.Mounts {
-		if st := (unix.Stat_t{}); m.Type == mount.TypeBind && unix.Stat(m.Source, &st) == nil && !yield(m, st) {
+		if m.Type != mount.TypeBind || !binds.Declared(c.Config.Labels, m.Destination) {
+			continue
+		}
+		if st := (unix.Stat_t{}); unix.Stat(m.Source, &st) == nil && !yield(m, st) {
 			return
 		}
 	}
 }
 
-// closed reports whether the source of a bind mount is the account's, which is root in a container, and denies a user
-// something that it allows the account.
-func closed(m container.MountPoint, st unix.Stat_t, u specs.User) bool {
-	needed, allowed := st.Mode>>6&7, st.Mode&7
-	if !m.RW {
-		needed &^= unix.W_OK
+// needsOverride reports whether a user is meant to use a bind mount, and cannot without overriding file permissions.
+// cmd/internal/project predicts the answer for `deploy`.
+func (c *ctr) needsOverride(image fs.FS, m container.MountPoint, st unix.Stat_t, u specs.User) bool {
+	labelled, _, _ := labelledOwner(c.Config.Labels)
+	switch {
+	case u.UID == 0:
+		return false
+	case u.UID == labelled.UID || int(u.UID) == os.Getuid(): // the user stands for the account
+		return useOf(m, u).AnyClosed(m.Source)
 	}
-	if int(st.Gid) == os.Getgid() && slices.Contains(u.AdditionalGids, 0) {
-		allowed = st.Mode >> 3 & 7
-	}
-	return u.UID != 0 && int(st.Uid) == os.Getuid() && needed&^allowed != 0
+	return m.RW && useOf(m, u).Closed(st) && c.isDataOf(image, m.Destination, u.UID)
+}
+
+func useOf(m container.MountPoint, u specs.User) binds.Use {
+	return binds.Use{Writes: m.RW, RootGroup: slices.Contains(u.AdditionalGids, 0)}
 }
 
 // isDataOf reports whether a container's image means a user to write to a path: it is a VOLUME, or the user's own.
@@ -172,13 +182,14 @@ func (l *launcher) chownProfile(r shim.Range) *specs.LinuxSeccomp {
 func (c *ctr) blameBinds() string {
 	s, err := shim.ReadSpec(c.dir)
 	bundle, missing := shim.ReadBundle(c.dir)
-	if err != nil || missing != nil || s.Range == nil {
+	if err != nil || missing != nil || s.Range == nil || bundle.Process.User.UID == 0 {
 		return ""
 	}
 	var sources []string
 	for m, st := range c.binds {
 		// Files are often mounted without "ro", although they are only read.
-		if m.RW = m.RW && st.Mode&unix.S_IFMT == unix.S_IFDIR; closed(m, st, bundle.Process.User) {
+		m.RW = m.RW && st.Mode&unix.S_IFMT == unix.S_IFDIR
+		if useOf(m, bundle.Process.User).Closed(st) {
 			sources = append(sources, m.Source)
 		}
 	}

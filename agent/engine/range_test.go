@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 
 	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/agent/internal/binds"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
@@ -37,6 +38,12 @@ func TestRangeBreaksNothing(t *testing.T) {
 		os.Mkdir(shared, 0o700), os.Chmod(shared, 0o770), os.Chown(shared, 0, team)); err != nil {
 		t.Fatal(err)
 	}
+	certs := e.dir + "/certs"
+	if err := errors.Join(os.Mkdir(certs, 0o755), os.WriteFile(certs+"/key", nil, 0o600),
+		os.Chown(certs, int(account.Uid), int(account.Gid)),
+		os.Chown(certs+"/key", int(account.Uid), int(account.Gid))); err != nil {
+		t.Fatal(err)
+	}
 	e.subIDs = true
 	e.restart(t, engine.NativeRuntime)
 
@@ -44,6 +51,10 @@ func TestRangeBreaksNothing(t *testing.T) {
 		if c.Env = env; label != "" {
 			c.Labels = map[string]string{"meshswarm.owner": label}
 		}
+		return c
+	}
+	task := func(c container.Config, declared ...string) container.Config {
+		c.Labels = map[string]string{binds.Label: binds.Record(declared)}
 		return c
 	}
 	gVisor := func(h container.HostConfig) container.HostConfig { h.Runtime = engine.BuiltinRuntime; return h }
@@ -60,6 +71,10 @@ func TestRangeBreaksNothing(t *testing.T) {
 		"the account's ID":    {cfg: words("65534", "mkdir /v/c"), host: bind(own + ":/v")},
 		"the label":           {cfg: with(words("7", "mkdir /v/d"), "7"), host: bind(own + ":/v")},
 		"the account's group": {cfg: words("7", "mkdir /v/a"), host: bind(shared + ":/v")},
+		"a service's mount":   {cfg: task(words("65534", "mkdir /v/g"), "/v"), host: bind(own + ":/v")},
+		"a private file in an open folder": {
+			cfg: task(words("65534", "read /v/key"), "/v"), host: bind(certs + ":/v:ro"),
+		},
 		"its own group of that number": {
 			cfg:  words("7", "mkdir /v/a"),
 			host: container.HostConfig{Binds: []string{given + ":/v"}, GroupAdd: []string{"4321"}},
@@ -83,6 +98,14 @@ func TestRangeBreaksNothing(t *testing.T) {
 		got := e.once(t, c.cfg, c.host)
 		if (got.code == 0) != (c.failure == "") || !strings.Contains(got.failure, c.failure) {
 			t.Errorf("%s: %+v", name, got)
+		}
+	}
+
+	// The node's own mounts are no reason for capabilities.
+	for _, host := range []container.HostConfig{bind(own+":/v", certs+":/c"), gVisor(bind(own+":/v", certs+":/c"))} {
+		got := e.once(t, task(words("65534", "read /proc/self/status")), host)
+		if !strings.Contains(got.output, "CapEff:\t0000000000000000") {
+			t.Errorf("a task with only the node's mounts, in runtime %q: %+v", host.Runtime, got)
 		}
 	}
 

@@ -95,7 +95,7 @@ func (l *launcher) writeBundle(c *ctr, s *shim.Spec) error {
 	} else if err := l.adoptVolumes(c, who); err != nil {
 		return err
 	}
-	if !l.ids.Single() && os.Getuid() != 0 {
+	if limitedToRange(l.ids) {
 		l.planRange(c, files, s, o.Process.User, who)
 	}
 	runtime := l.runtimes.of(c)

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"os"
 	"runtime"
+	"strconv"
 	"strings"
 	"time"
 
@@ -22,6 +23,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/internal/systemd"
 	"github.com/meshswarm/meshswarm/agent/engine/runsc"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
+	"github.com/meshswarm/meshswarm/agent/internal/binds"
 	"github.com/meshswarm/meshswarm/agent/internal/node/usage"
 	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -56,6 +58,9 @@ func (e *Engine) SystemInfo(context.Context) (*system.Info, error) {
 		Images:         len(e.images.List()),
 	}
 	i.Labels, i.Warnings = reportDamage(e.damage)
+	if limitedToRange(e.runtimes.ids) {
+		i.DriverStatus = [][2]string{{binds.RangeStatus, strconv.Itoa(os.Getuid())}}
+	}
 	if e.runtimes.configured != "" {
 		i.Runtimes[e.runtimes.name()] = system.RuntimeWithStatus{}
 	}

@@ -163,6 +163,7 @@ func TestFilesOfVolumes(t *testing.T) {
 	k := newKindsOfNodes(t)
 	t.Run("moves keep everything", k.movesKeepEverything)
 	t.Run("owner as the container sees it", k.pretendedOwner)
+	t.Run("capabilities for bind mounts", k.capabilitiesForBinds)
 	t.Run("bad imports", k.badImports)
 	t.Run("killed during an import", k.killedDuringImport)
 	k.join(t, "docker", lab.NewSoleNode, "--docker-host", k.Engine)

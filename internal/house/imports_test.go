@@ -75,6 +75,7 @@ agent/ctxtime:
 agent/docker: agent/image agent/sandbox agent/secretenv agent/task raft/state
 agent/handover:
 agent/image:
+agent/internal/binds:
 agent/internal/node/ctxhttp:
 agent/internal/node/datadir: raft raft/state secrets
 agent/internal/node/dataplane: agent/config agent/docker agent/handover agent/internal/node/datadir
@@ -154,6 +155,7 @@ integration/evil: agent/dispatch agent/rpc raft/state secrets
 
 // leaves are small rooms that import no other. The value is the folder whose rooms may import them, empty for all.
 var leaves = map[string]string{
+	"agent/internal/binds":         "agent",
 	"agent/internal/node/ctxhttp":  "agent",
 	"agent/internal/node/fdpass":   "agent",
 	"agent/internal/node/meshport": "agent",

@@ -6,6 +6,8 @@ import "github.com/docker/docker/api/types/swarm"
 type NodeCheck struct {
 	Paths []string         `json:"Paths,omitempty"`
 	Tasks []swarm.TaskSpec `json:"Tasks,omitempty"`
+	// Images are those whose users matter. None is fetched.
+	Images []string `json:"Images,omitempty"`
 }
 
 // NodeFindings answers a NodeCheck.
@@ -15,6 +17,10 @@ type NodeFindings struct {
 	Tasks [][]Obstacle `json:"Tasks,omitempty"`
 	// Directories are those that the node has created for tasks, which have written to them.
 	Directories []DataPath `json:"Directories,omitempty"`
+	// RangeAccount is the UID of the node's account, if it runs the built-in engine with a range of IDs. Only such a
+	// node reports closed paths, and ImageUsers: the user of each image that it has, which may be empty.
+	RangeAccount int               `json:"RangeAccount,omitempty"`
+	ImageUsers   map[string]string `json:"ImageUsers,omitempty"`
 	// Socket is the path of the node's socket.
 	Socket string `json:"Socket"`
 }
@@ -26,6 +32,10 @@ type PathInfo struct {
 	Empty bool `json:"Empty,omitempty"`
 	// Creatable is set for a missing path at which the engine may create a directory.
 	Creatable bool `json:"Creatable,omitempty"`
+	// ClosedToReaders and ClosedToWriters are set if the path has files of the account that only a container's root
+	// could read, or use in every way.
+	ClosedToReaders bool `json:"ClosedToReaders,omitempty"`
+	ClosedToWriters bool `json:"ClosedToWriters,omitempty"`
 }
 
 // Obstacle is an option of a task that a node cannot give it.

@@ -80,6 +80,7 @@ func Adapt(p *compose.Project, s *Swarm) (Report, error) {
 	}
 	a.noteUnused()
 	a.reportObstacles()
+	a.noteCapabilities()
 	return a.Report, errors.Join(a.errs...)
 }
 

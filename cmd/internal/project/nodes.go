@@ -134,12 +134,15 @@ func (s *Swarm) question(p *compose.Project) (check state.NodeCheck) {
 	}
 	for _, b := range p.Binds {
 		check.Paths = append(check.Paths, b.Source)
+		check.Images = append(check.Images, s.imageOf(p.Service(b.Service)))
 		if m := s.deployedMount(p.Service(b.Service), b.Target); m.Type == mount.TypeBind {
 			check.Paths = append(check.Paths, m.Source)
 		}
 	}
 	slices.Sort(check.Paths)
 	check.Paths = slices.Compact(check.Paths)
+	slices.Sort(check.Images)
+	check.Images = slices.Compact(check.Images)
 	return check
 }
 
