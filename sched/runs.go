@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/cron"
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -95,7 +96,7 @@ func (r *runs) watch(s *serviceInfo, all *state.Runs, limit time.Duration) {
 	run.Ended = b.now
 	all.Last, all.Current = *run, state.Run{}
 	if all.Last.Error != "" {
-		r.log.Warn("run failed", "service", s.id, "err", all.Last.Error)
+		r.log.Warn("run failed", "service", s.id, "err", allowlist.Text(all.Last.Error))
 	}
 }
 

@@ -3,7 +3,7 @@
 //	Authority   signs the certificates of users and of the API that they call. No port between nodes trusts it
 //	File        what one user gets: a key, its certificate, the authority's, and the managers' addresses
 //	Rights      what a caller may do
-//	Rule        what a viewer may ask on one route, and which fields of the answer it gets (viewer.go)
+//	Rule        what a viewer may ask on one route, and which fields of the answer it gets (routes.go)
 //	AuditLog    the changes that were requested at one node, in two files of limited size
 //
 // A certificate only names its holder. The role is in the store (state.Person), beside the certificate's fingerprint,
@@ -11,8 +11,8 @@
 // of date, and a certificate that is missing from the store is worthless, whoever signed it.
 //
 // A viewer's responses are filtered as JSON, on the manager that the viewer called. So one list covers the responses of
-// the leader, the engine and other nodes, and a new field stays hidden until it is listed. viewer.go lists the routes
-// and fields, and text.go filters messages. Every route needs a row in agent/api/viewer_test.go.
+// the leader, the engine and other nodes, and a new field stays hidden until it is listed. routes.go lists the routes,
+// and internal/ownapi/allowlist their fields. Every route needs a row in agent/api/viewer_test.go.
 //
 // The audit log is a file on each node instead of a part of the store. That way it also records failed requests and
 // changes to a single node, and costs no second commit.

@@ -13,8 +13,10 @@ import (
 	"strings"
 
 	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/events"
 	"github.com/docker/docker/api/types/filters"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -35,9 +37,9 @@ type Rule struct {
 	upgrades bool
 	// body checks a request's body, and returns the one to pass on.
 	body func([]byte) ([]byte, error)
-	// fields is nil for an answer that is passed on as it is. keeps decides about each value of a stream.
-	fields *fields
-	keeps  func(value any) bool
+	// fields is empty for an answer that is passed on as it is. keeps decides about each line of a stream.
+	fields allowlist.List
+	keeps  func(line []byte) bool
 }
 
 // inTask matches a request to the engine of a task: the version, and the exec or else the rest.
@@ -94,7 +96,7 @@ func (rule *Rule) checkQuery(raw string) error {
 			}
 		}
 		for _, label := range f.Get("label") {
-			if key, _, _ := strings.Cut(label, "="); !visibleLabel(key) {
+			if key, _, _ := strings.Cut(label, "="); !allowlist.Label(key) {
 				return fmt.Errorf("the label %.80q is for admins: viewers filter by %s", key, state.LabelStack)
 			}
 		}
@@ -135,37 +137,22 @@ func unprivileged(body []byte) ([]byte, error) {
 }
 
 // Whole reports whether a successful answer is passed on as it is.
-func (rule *Rule) Whole() bool { return rule.fields == nil }
+func (rule *Rule) Whole() bool { return rule.fields == "" }
 
 // Reduce returns what a viewer gets of a successful answer, or of one line of a stream: one line, or nothing.
 func (rule *Rule) Reduce(answer []byte) ([]byte, error) {
-	in := json.NewDecoder(bytes.NewReader(answer))
-	in.UseNumber()
-	if !bytes.HasPrefix(answer, []byte("[")) {
-		return rule.reduceNext(in, nil, "\n")
-	}
-	// One item at a time: the maps of ten thousand tasks would take much memory.
-	out := []byte("[")
-	_, err := in.Token()
-	for err == nil && in.More() {
-		out, err = rule.reduceNext(in, out, ",")
-	}
-	return append(bytes.TrimSuffix(out, []byte(",")), "]\n"...), err
-}
-
-// reduceNext appends what is left of the next value to out, and end after it.
-func (rule *Rule) reduceNext(in *json.Decoder, out []byte, end string) ([]byte, error) {
-	var value any
-	if err := in.Decode(&value); err != nil {
+	line, err := rule.fields.Reduce(answer)
+	if err != nil || rule.keeps != nil && !rule.keeps(line) {
 		return nil, err
 	}
-	value, ok := rule.fields.reduce(value)
-	if !ok || rule.keeps != nil && !rule.keeps(value) {
-		return out, nil
-	}
-	text, err := json.Marshal(value)
-	return append(append(out, text...), end...), err
+	return line, nil
 }
+
+// Hidden ends a text of which a viewer does not get the rest.
+const Hidden = allowlist.Hidden
+
+// Text returns what a viewer gets of a message.
+func Text(message string) string { return allowlist.Text(message) }
 
 // ErrorText returns what a viewer gets of an error's message.
 func (rule *Rule) ErrorText(message string) string {
@@ -181,11 +168,11 @@ var taskActions = []string{
 }
 
 // visibleEvent reports whether a viewer gets an event: those of the swarm, and some of its tasks.
-func visibleEvent(value any) bool {
-	event, _ := value.(map[string]any)
-	actor, _ := event["Actor"].(map[string]any)
-	attributes, _ := actor["Attributes"].(map[string]any)
-	action, _ := event["Action"].(string)
-	return event["scope"] == "swarm" ||
-		event["Type"] == "container" && attributes[state.LabelTask] != nil && slices.Contains(taskActions, action)
+func visibleEvent(line []byte) bool {
+	var e events.Message
+	if json.Unmarshal(line, &e) != nil {
+		return false
+	}
+	ofTask := e.Type == events.ContainerEventType && e.Actor.Attributes[state.LabelTask] != ""
+	return e.Scope == "swarm" || ofTask && slices.Contains(taskActions, string(e.Action))
 }

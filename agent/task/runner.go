@@ -11,6 +11,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -201,7 +202,9 @@ func (r *runner) set(ctx context.Context, to swarm.TaskState, message, errText s
 	if errText != "" {
 		level = slog.LevelInfo
 	}
-	r.log.Log(ctx, level, "task "+message, "state", to, "err", errText)
+	if r.log.Enabled(ctx, level) { // both texts may quote the task's command or its output
+		r.log.Log(ctx, level, "task "+allowlist.Text(message), "state", to, "err", allowlist.Text(errText))
+	}
 	r.w.publish(r.id, st)
 }
 
@@ -220,7 +223,7 @@ func (r *runner) setError(errText string) {
 	}
 	r.status.Err = errText
 	if errText != "" {
-		r.log.Warn("task has a problem", "state", r.status.State, "err", errText)
+		r.log.Warn("task has a problem", "state", r.status.State, "err", allowlist.Text(errText))
 	}
 	r.w.publish(r.id, r.status)
 }

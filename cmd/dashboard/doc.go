@@ -6,7 +6,7 @@
 //     link carries a single-use token, which is exchanged for a session key (sessions.go).
 //   - assets.go serves the directory page, which is embedded: plain ES modules, without libraries.
 //   - watcher.go reads the swarm while a page is open, and switches to the next manager if one is lost. read.go reads
-//     it once, and rows.go reduces Docker's objects to what the page shows: no environment, no contents. runs.go does
+//     it once, through internal/ownapi/allowlist, and rows.go turns the objects into what the page shows. runs.go does
 //     so for the runs of jobs.
 //   - A snapshot is tables of rows in JSON (snapshot.go). stream.go sends each page the rows that differ from the
 //     snapshot that it has. A slow page skips snapshots, so nothing waits for it.
@@ -24,7 +24,7 @@
 // texts.js has all the wording. views has a file for each address, and parts has their components. template.js and
 // ui.js render them.
 //
-// A new view is a file in page/views, with the fields that it needs in rows.go. A new action gets its command line in
-// actions.go. The whole page must stay below 100 KB on the wire (go test ./cmd/dashboard -run PageSize -v). The browser
-// tests are in integration/monitoring.
+// A new view is a file in page/views, with the fields that it needs in rows.go and in the allowlist. A new action gets
+// its command line in actions.go. The whole page must stay below 100 KB on the wire (go test ./cmd/dashboard -run
+// PageSize -v). The browser tests are in integration/monitoring.
 package dashboard

@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 )
 
 // answer is a manager's answer in JSON, or why there is none.
@@ -30,7 +31,19 @@ func ownClient(commands Commands, manager *client.Client) ownapi.Client {
 	}}
 }
 
-// ask returns an answer as it was sent, for the page.
+// reduced returns what the page gets of an answer.
+func (a answer) reduced(list allowlist.List) answer {
+	if a.Value == nil {
+		return answer{Error: allowlist.Text(a.Error), Missing: a.Missing}
+	}
+	value, err := list.Reduce(a.Value)
+	if err != nil {
+		return answer{Error: "the manager's answer is not JSON"}
+	}
+	return answer{Value: value}
+}
+
+// ask returns an answer as it was sent.
 func ask(ctx context.Context, c ownapi.Client, path string) answer {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
@@ -46,29 +59,35 @@ func ask(ctx context.Context, c ownapi.Client, path string) answer {
 	return answer{Value: value}
 }
 
+// lookups are the routes that the page may ask for, by its names for them.
+var lookups = map[string]struct {
+	path string
+	list allowlist.List
+}{
+	"explain":  {ownapi.PathExplain, allowlist.Explanation},
+	"service":  {ownapi.PathServiceStats, allowlist.ServiceHistory},
+	"node":     {ownapi.PathNodeStats, allowlist.NodeHistory},
+	"volumes":  {ownapi.PathVolumes, allowlist.Volumes},
+	"webhooks": {ownapi.PathWebhooks, allowlist.Webhook},
+}
+
 // lookup answers with what a manager says about one thing. A manager's refusal is an answer, too.
 func (s *Server) lookup(w http.ResponseWriter, r *http.Request) {
 	if r.PathValue("what") == "deploys" {
-		_ = newSender(w).send(s.deploys(r.Context(), r.URL.Query().Get("id")))
+		_ = newSender(w).send(s.deploys(r.Context(), r.URL.Query().Get("id")).reduced(allowlist.DeployRow))
 		return
 	}
-	path := map[string]string{
-		"explain":  ownapi.PathExplain,
-		"service":  ownapi.PathServiceStats,
-		"node":     ownapi.PathNodeStats,
-		"volumes":  ownapi.PathVolumes,
-		"webhooks": ownapi.PathWebhooks,
-	}[r.PathValue("what")]
+	what, known := lookups[r.PathValue("what")]
 	id := r.URL.Query().Get("id")
-	if path == "" || strings.Contains(path, "{id}") && !isID(id) {
+	if !known || strings.Contains(what.path, "{id}") && !isID(id) {
 		http.Error(w, "there is no such thing to look up", http.StatusNotFound)
 		return
 	}
-	_ = newSender(w).send(ask(r.Context(), ownClient(s.cfg.Commands, s.watcher.manager()), ownapi.Path(path, id)))
+	whole := ask(r.Context(), ownClient(s.cfg.Commands, s.watcher.manager()), ownapi.Path(what.path, id))
+	_ = newSender(w).send(whole.reduced(what.list))
 }
 
-// deploys returns the rows of `stack history`. The manager's own answer has the values of variables, which the page
-// must not get.
+// deploys returns the rows of `stack history`.
 func (s *Server) deploys(ctx context.Context, stack string) answer {
 	var rows bytes.Buffer
 	args := []string{"stack", "history", "--format=json", "--", stack}

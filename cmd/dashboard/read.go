@@ -18,6 +18,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -93,7 +94,8 @@ func (r *reader) read(ctx context.Context) (tables snapshot, state string, err e
 	tables = snapshot{"rights": {"": encode(r.rights)}}
 	if time.Since(r.counted) > statsAge {
 		stats := ask(ctx, r.own, ownapi.PathStats)
-		tables["stats"], r.stats, r.counted = table{"": encode(stats)}, ownapi.Stats{}, time.Now()
+		tables["stats"] = table{"": encode(stats.reduced(allowlist.Stats))}
+		r.stats, r.counted = ownapi.Stats{}, time.Now()
 		_ = json.Unmarshal(stats.Value, &r.stats) // without them, the problems are those of the lists
 	}
 	switch {
@@ -122,7 +124,7 @@ func (r *reader) storeIndex(ctx context.Context) (index, state string, err error
 	return index, live, nil
 }
 
-// objects are the lists of one reading.
+// objects are the lists of one reading, as far as the allowlist lets them out. Rows are made from nothing else.
 type objects struct {
 	nodes    []swarm.Node
 	services []swarm.Service
@@ -137,7 +139,7 @@ type objects struct {
 func (r *reader) lists(ctx context.Context) (snapshot, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	o := objects{stats: r.stats}
+	var o objects
 	var g errgroup.Group
 	m := r.manager
 	// The page is useful without these lists: networks need the manager's engine, and a role may lack one.
@@ -156,15 +158,19 @@ func (r *reader) lists(ctx context.Context) (snapshot, error) {
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	o.nodes, o.services, o.tasks, o.runs = all.Nodes, all.Services, all.Tasks, all.Runs
+	listed, problems := all.Public(time.Now())
+	o.nodes, o.services, o.tasks = listed.Nodes, listed.Services, listed.Tasks
+	o.runs, o.stats = listed.Runs, listed.Stats
+	o.networks = allowlist.Copy(allowlist.Network, o.networks)
+	o.secrets, o.configs = allowlist.Copy(allowlist.Content, o.secrets), allowlist.Copy(allowlist.Content, o.configs)
 	tables := o.tables(r.oldTasks(ctx, &o))
 	tables["unread"] = table{}
 	for name, err := range map[string]error{"networks": networks, "secrets": secrets, "configs": configs} {
 		if err != nil {
-			tables["unread"][name] = encode(err.Error())
+			tables["unread"][name] = encode(allowlist.Text(err.Error()))
 		}
 	}
-	tables["problems"] = table{"": encode(all.Problems(time.Now()))}
+	tables["problems"] = table{"": encode(problems)}
 	return tables, nil
 }
 

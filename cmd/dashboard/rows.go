@@ -14,7 +14,7 @@ import (
 )
 
 // Rows have what the page shows and nothing else. They go only to the page of the same program, so their fields are
-// free to change. Every part of an object may be missing, because viewers get fewer fields.
+// free to change. Every part of an object may be missing, because it has passed the allowlist.
 
 const stackLabel = "com.docker.stack.namespace"
 
@@ -46,7 +46,7 @@ type serviceRow struct {
 	PreviousImage                       string
 	CanRollBack, TTY                    bool
 	MemoryLimit                         int64
-	Ports, Constraints, Volumes         []string
+	Ports, Volumes                      []string
 	Networks, Secrets, Configs, Address []string // IDs, and the virtual IPs
 	Labels                              map[string]string
 	// Runs is set for a job with a schedule.
@@ -142,7 +142,7 @@ func newServiceRow(s *swarm.Service) serviceRow {
 		Updated: millis(s.UpdatedAt), Update: s.UpdateStatus, Parallelism: 1, CanRollBack: s.PreviousSpec != nil,
 		PreviousImage: valueOf(valueOf(s.PreviousSpec).TaskTemplate.ContainerSpec).Image,
 		MemoryLimit:   valueOf(valueOf(task.Resources).Limits).MemoryBytes,
-		Constraints:   valueOf(task.Placement).Constraints, Labels: s.Spec.Labels,
+		Labels:        s.Spec.Labels,
 	}
 	if u := s.Spec.UpdateConfig; u != nil {
 		row.Parallelism, row.Order = u.Parallelism, u.Order

@@ -1,11 +1,17 @@
 package dashboard
 
 import (
+	"bytes"
 	"encoding/json"
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 )
+
+// hiddenInPage replaces allowlist.Hidden, because the page hides details from admins, too.
+const hiddenInPage = "(admins get details on the command line)"
 
 // sender writes the messages of a response, each a line of JSON. The page reads them with fetch, because an EventSource
 // cannot send the session's key in a header.
@@ -26,6 +32,7 @@ func (s *sender) send(message any) error {
 	if err != nil {
 		return err
 	}
+	line = bytes.ReplaceAll(line, []byte(allowlist.Hidden), []byte(hiddenInPage))
 	return s.write(append(line, '\n'))
 }
 

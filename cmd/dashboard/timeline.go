@@ -10,6 +10,8 @@ import (
 	"github.com/docker/docker/api/types/events"
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 )
 
 // maxEvents is how many events the page gets.
@@ -46,6 +48,7 @@ func (t *timeline) follow(ctx context.Context, manager *client.Client, added fun
 }
 
 func (t *timeline) add(e events.Message) {
+	e = allowlist.Copy(allowlist.Event, e)
 	row := eventRow{
 		ID: fmt.Sprint(e.TimeNano, "-", e.Actor.ID, "-", e.Action), Time: e.TimeNano / 1e6,
 		Kind: string(e.Type), Action: string(e.Action), Object: e.Actor.ID, Attributes: e.Actor.Attributes,

@@ -3,6 +3,7 @@ package dashboard
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"maps"
 	"net/http"
 	"slices"
@@ -12,6 +13,9 @@ import (
 
 	"github.com/docker/docker/api/types/events"
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // until reads deltas until one has all of these texts, and returns it.
@@ -51,9 +55,9 @@ func TestStreamSendsChanges(t *testing.T) {
 		!strings.Contains(string(first["rights"][""]), `"admin"`) {
 		t.Errorf("the first message is %s", encode(first))
 	}
-	changed := append([]swarm.Task{{ID: "task1", Status: swarm.TaskStatus{Err: "broken"}}}, tasks[2:]...)
+	changed := append([]swarm.Task{{ID: "task1", Status: swarm.TaskStatus{Err: "sandbox died"}}}, tasks[2:]...)
 	m.set("/tasks", changed)
-	delta := until(t, stream, "broken")
+	delta := until(t, stream, "sandbox died")
 	if len(delta) != 1 || len(delta["tasks"]) != 2 || string(delta["tasks"]["task0"]) != "null" {
 		t.Errorf("one task has changed and one is gone, but the message is %s", encode(delta))
 	}
@@ -139,23 +143,34 @@ func TestNoLeader(t *testing.T) {
 	}
 }
 
-// TestRowsHaveNoValues: what users keep in variables, arguments and configs does not reach the browser. Objects without
-// any field, as a viewer may get them, have rows too.
-func TestRowsHaveNoValues(t *testing.T) {
-	hidden := []string{"HIDDEN"}
-	task := swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{
-		Image: "web", Env: hidden, Args: hidden, Command: hidden,
-	}}
-	spec := swarm.ServiceSpec{TaskTemplate: task}
-	o := objects{
-		nodes:    []swarm.Node{{}},
-		services: []swarm.Service{{}, {ID: "a", Spec: spec, PreviousSpec: &spec}},
-		tasks:    []swarm.Task{{}, {ID: "b", Spec: task}},
-		secrets:  []swarm.Secret{{Spec: swarm.SecretSpec{Data: []byte("HIDDEN")}}},
-		configs:  []swarm.Config{{Spec: swarm.ConfigSpec{Data: []byte("HIDDEN")}}},
+// TestPageGetsNoValues: what users keep in variables, arguments, labels and configs does not reach an admin's browser,
+// and neither does what errors quote. Objects without any field have rows too.
+func TestPageGetsNoValues(t *testing.T) {
+	const hidden, failure = "HIDDEN", "post_start failed: sh: exit code 3: HIDDEN"
+	words, labels := []string{hidden}, map[string]string{state.LabelPreStart: hidden, "team": hidden}
+	task := swarm.TaskSpec{
+		ContainerSpec: &swarm.ContainerSpec{Image: "web", Env: words, Args: words, Command: words},
+		Placement:     &swarm.Placement{Constraints: words},
 	}
-	text := string(encode(o.tables(nil)))
-	if strings.Contains(text, "HIDDEN") || strings.Contains(text, "SElEREVO") || !strings.Contains(text, `"web"`) {
+	named := swarm.Annotations{Labels: labels}
+	spec := swarm.ServiceSpec{Annotations: named, TaskTemplate: task}
+	m := newManager(t, "one")
+	m.set("/nodes", []swarm.Node{{}, {ID: "n", Spec: swarm.NodeSpec{Annotations: named}}})
+	m.set("/services", []swarm.Service{
+		{}, {ID: "a", Spec: spec, PreviousSpec: &spec, ServiceStatus: &swarm.ServiceStatus{DesiredTasks: 1}},
+	})
+	m.set("/tasks", []swarm.Task{
+		{}, {ID: "b", ServiceID: "a", Spec: task, Status: swarm.TaskStatus{State: swarm.TaskStateFailed, Err: failure}},
+	})
+	m.set("/configs", []swarm.Config{{Spec: swarm.ConfigSpec{Annotations: named, Data: []byte(hidden)}}})
+	set := &state.VolumeSet{ID: "set", Users: []state.VolumeUser{{Before: hidden}}}
+	m.set(ownapi.PathStats, ownapi.Stats{VolumeSets: []*state.VolumeSet{set}})
+	m.set(ownapi.PathVolumes, map[string]any{"Volumes": []any{map[string]any{"Set": set, "Options": labels}}})
+	v := start(t, m)
+	volumes, _ := io.ReadAll(v.do("GET", "/api/lookup/volumes", "").Body)
+	tables := until(t, v.stream(), `"live"`, `"PreviousImage":"web"`, "tasks: post_start failed: exit code 3")
+	text := string(encode(tables)) + string(volumes)
+	if strings.Contains(text, hidden) || strings.Contains(text, "SElEREVO") || strings.Count(text, `"set"`) != 2 {
 		t.Error(text)
 	}
 }

@@ -3,7 +3,8 @@
 //
 // Read fetches everything that the checks need from a manager (swarm.go); the rest has no IO and no state. The checks
 // also work with the filtered objects that viewers get. To add one, write it in the file of its topic, and call it from
-// problem.go.
+// problem.go. The dashboard and notifications get their texts through the allowlist (public.go): list the fields that a
+// new check reads in internal/ownapi/allowlist.
 //
 //	nodes     nodes.go, shortage.go (disk and memory), boot.go, damaged.go, overlaps.go
 //	services  services.go, runs.go (jobs and hooks), options.go, figures.go (refused clients, failing sites)

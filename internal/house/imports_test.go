@@ -25,15 +25,15 @@ var rooms = parseRooms(`
 cmd: agent/access agent/config agent/engine agent/parent agent/sandbox agent/secretenv cmd/compose cmd/internal
     cmd/internal/doctor cmd/internal/lab cmd/internal/local internal/ownapi raft/state
 cmd/compose: internal/cron raft/state
-cmd/dashboard: internal/health internal/ownapi raft/state
+cmd/dashboard: internal/ownapi/allowlist internal/health internal/ownapi raft/state
 cmd/health: internal/health
-cmd/internal: agent/access agent/program agent/specs cmd/compose cmd/dashboard internal/backup internal/cron
-    internal/health internal/ownapi raft/state sched
+cmd/internal: agent/access agent/program agent/specs cmd/compose cmd/dashboard internal/ownapi/allowlist internal/backup
+    internal/cron internal/health internal/ownapi raft/state sched
 cmd/internal/doctor: agent agent/access agent/config agent/engine agent/userns cmd/internal cmd/internal/local
-    internal/health internal/ownapi raft/state
+    internal/ownapi/allowlist internal/health internal/ownapi raft/state
 cmd/internal/lab: agent agent/config cmd/internal cmd/internal/local
-cmd/internal/local: agent agent/config agent/engine agent/parent agent/program agent/userns cmd/internal internal/ownapi
-    raft/state
+cmd/internal/local: agent agent/config agent/engine agent/parent agent/program agent/userns cmd/internal
+    internal/ownapi/allowlist internal/ownapi raft/state
 
 # The agent, which connects everything below.
 agent: agent/access agent/api agent/cfssl agent/config agent/csi agent/discovery agent/dispatch agent/docker
@@ -45,7 +45,7 @@ agent: agent/access agent/api agent/cfssl agent/config agent/csi agent/discovery
     internal/backup internal/ownapi mesh mesh/relay netstack raft raft/state sched secrets
 
 # The control plane.
-agent/access: internal/ownapi raft/state
+agent/access: internal/ownapi/allowlist internal/ownapi raft/state
 agent/api: agent/access agent/handover agent/image agent/internal/control agent/internal/control/apierr
     agent/internal/control/validate agent/internal/node/listen agent/secretenv internal/health internal/ownapi
     raft/state sched
@@ -57,7 +57,7 @@ agent/internal/control: agent/access agent/internal/control/apierr agent/interna
     sched/volumeset
 agent/internal/control/apierr:
 agent/internal/control/backups: agent/internal/control/apierr internal/backup raft/state secrets
-agent/internal/control/notify: internal/health internal/ownapi raft/state
+agent/internal/control/notify: internal/ownapi/allowlist internal/health internal/ownapi raft/state
 agent/internal/control/validate: agent/internal/control/apierr agent/secretenv internal/cron raft/state sched
     sched/volumeset
 agent/manager: agent/discovery agent/dispatch agent/internal/control agent/internal/web/cert agent/internal/web/dnszone
@@ -93,7 +93,7 @@ agent/parent: agent/handover agent/sandbox
 agent/program:
 agent/sandbox:
 agent/secretenv:
-agent/task: raft/state
+agent/task: internal/ownapi/allowlist raft/state
 
 # Volumes.
 agent/csi: agent/task raft/state
@@ -117,11 +117,12 @@ internal/cron: raft/state
 internal/ctxtime:
 internal/descriptors:
 internal/gcpolicy:
-internal/health: internal/cron internal/ownapi raft/state
+internal/health: internal/ownapi/allowlist internal/cron internal/ownapi raft/state
 internal/house:
 internal/jsonfile:
 internal/keyheap:
 internal/ownapi: raft/state
+internal/ownapi/allowlist: internal/ownapi raft/state
 internal/polltest:
 internal/publicip:
 internal/runner:
@@ -139,7 +140,7 @@ netstack/internal/congestion:
 netstack/packet:
 raft: raft/state
 raft/state:
-sched: internal/cron raft/state sched/assign sched/volumeset
+sched: internal/ownapi/allowlist internal/cron raft/state sched/assign sched/volumeset
 sched/assign: raft/state
 sched/volumeset: raft/state
 secrets:

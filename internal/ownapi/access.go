@@ -16,7 +16,7 @@ import (
 const (
 	// RoleAdmin may do what the account of a manager may do.
 	RoleAdmin = "admin"
-	// RoleViewer may read the fields that agent/access/viewer.go lists.
+	// RoleViewer may read the fields that internal/ownapi/allowlist lists.
 	RoleViewer = "viewer"
 )
 

@@ -4,7 +4,8 @@
 //
 // A new route needs its path in paths.go, a method in routes.go or in the file of its topic, and a row in
 // docs/reference/api.md. Its handler goes into agent/internal/control/routes.go if it needs only the store, and
-// otherwise into agent/api/own_routes.go. Decide in agent/access/viewer.go whether viewers may call it.
+// otherwise into agent/api/own_routes.go. Decide in agent/access/routes.go whether viewers may call it.
+// The subpackage allowlist has the fields of all answers that may leave the swarm.
 //
 // The package needs neither Linux nor a node in the same process. A Client is safe for concurrent use.
 //

@@ -107,7 +107,7 @@ export const t = {
     when: 'When', onRequest: 'only on request', runs: 'Runs',
     run: { never: 'never run', started: 'started', running: 'running', failed: 'failed', complete: 'completed' },
     digest: 'Image digest', mode: 'Mode', updated: 'Updated',
-    addresses: 'Virtual IPs', constraints: 'Constraints', limit: 'Memory limit', labels: 'Labels', id: 'ID',
+    addresses: 'Virtual IPs', limit: 'Memory limit', labels: 'Labels of meshswarm', id: 'ID',
     restarts: 'Restarts in the last hour', none: 'No services yet. Deploy a stack, or run meshswarm service create.',
   },
   logs: {

@@ -2,14 +2,15 @@ package doctor
 
 import (
 	"archive/tar"
+	"bytes"
 	"compress/gzip"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"time"
 
@@ -20,13 +21,21 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
+	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 )
 
-// bundleRequests are the requests whose responses go into a bundle.
-var bundleRequests = []string{
-	"version", "info", "swarm", "nodes", "services?status=true", "tasks", "networks", "secrets", "configs",
-	ownapi.PathPeers[1:], ownapi.PathVolumes[1:],
+// bundleRequests are the requests whose responses go into a bundle. The command applies the lists itself, so the bundle
+// of an older node is as safe.
+var bundleRequests = []struct {
+	path string
+	list allowlist.List
+}{
+	{"/version", allowlist.Version}, {"/info", allowlist.Info}, {"/swarm", allowlist.Swarm}, {"/nodes", allowlist.Node},
+	{"/services?status=true", allowlist.Service}, {"/tasks", allowlist.Task}, {"/networks", allowlist.Network},
+	{"/secrets", allowlist.Content}, {"/configs", allowlist.Content}, {ownapi.PathPeers, allowlist.Peer},
+	{ownapi.PathVolumes, allowlist.Volumes}, {ownapi.PathStats, allowlist.Stats}, {ownapi.PathSites, allowlist.Site},
 }
 
 // maxBundledLog is how much of the end of a log goes into a bundle, in bytes.
@@ -38,10 +47,11 @@ func SupportBundleCommand(p *command.Program) *cli.Command {
 	var output string
 	return &cli.Command{
 		Name: "support-bundle", Usage: "Write a file with information for troubleshooting, without secrets",
-		Description: "The file contains the doctor's findings and the node's view of the swarm. It leaves out " +
-			"tokens, keys, and values of\n" +
-			"environment variables, arguments, options and labels. Review it before you send it: it includes names " +
-			"and addresses.",
+		Description: "The file contains the doctor's findings, the swarm's problems, the node's log, and what a " +
+			"viewer sees of the swarm.\n" +
+			"It leaves out tokens, keys, environment variables, commands, options, your own labels, and the output " +
+			"of hooks\n" +
+			"and health checks. Review it before you send it: it includes names and addresses.",
 		Flags: append(d.Flags(),
 			flags.String(&output, "output,o", "File to write (default: meshswarm-support-TIME.tar.gz here)")),
 		Action: func(c *cli.Context) error {
@@ -86,34 +96,26 @@ func (d *doctor) bundle(ctx context.Context, w io.Writer, here bool) error {
 		}
 		return err
 	}
-	var found any
-	if here {
-		found = d.Check(ctx)
-	} else if lines, err := checkup.CheckNodes(ctx, d.p, nil); err != nil {
-		found = err.Error()
-	} else {
-		found = lines
-	}
-	report, err := json.MarshalIndent(found, "", "  ")
-	if err == nil {
-		err = add("doctor.json", report)
-	}
-	if err != nil {
-		return err
-	}
 	node, err := d.p.Client()
 	if err != nil {
 		return err
 	}
-	for _, question := range bundleRequests {
-		name, _, _ := strings.Cut(question, "?")
-		if err := add(strings.ReplaceAll(name, "/", "-")+".json", bundleResponse(ctx, node, question)); err != nil {
+	if err := add("doctor.json", d.bundleFindings(ctx, here)); err != nil {
+		return err
+	}
+	if err := add("problems.json", bundleProblems(ctx, node)); err != nil {
+		return err
+	}
+	for _, request := range bundleRequests {
+		name, _, _ := strings.Cut(request.path[1:], "?")
+		name = strings.ReplaceAll(name, "/", "-") + ".json"
+		if err := add(name, bundleResponse(ctx, node, request.path, request.list)); err != nil {
 			return err
 		}
 	}
 	if here { // the log of up --detach
 		log := local.Tail(filepath.Join(d.dataDir, "log"), 0, maxBundledLog)
-		if err := add("node.log", redactTokens([]byte(log))); err != nil {
+		if err := add("node.log", []byte(allowlist.Log(log)+"\n")); err != nil {
 			return err
 		}
 	}
@@ -123,68 +125,59 @@ func (d *doctor) bundle(ctx context.Context, w io.Writer, here bool) error {
 	return packed.Close()
 }
 
-func bundleResponse(ctx context.Context, node *client.Client, question string) []byte {
+func (d *doctor) bundleFindings(ctx context.Context, here bool) []byte {
+	if here {
+		return bundleJSON(allowlist.Copy(allowlist.Finding, d.Check(ctx)))
+	}
+	lines, err := checkup.CheckNodes(ctx, d.p, nil)
+	if err != nil {
+		return bundleError(err)
+	}
+	return bundleJSON(allowlist.Copy(allowlist.Finding, lines))
+}
+
+func bundleProblems(ctx context.Context, node *client.Client) []byte {
 	ctx, cancel := context.WithTimeout(ctx, doctorTimeout)
 	defer cancel()
-	answer, err := ownapi.Get[any](ctx, ownapi.New(node), "/"+question)
+	swarm, err := health.Read(ctx, node, ownapi.New(node), nil)
 	if err != nil {
-		return []byte(err.Error() + "\n")
+		return bundleError(err)
 	}
-	text, err := json.MarshalIndent(redact("", answer), "", "  ")
+	_, problems := swarm.Public(time.Now())
+	return bundleJSON(problems)
+}
+
+func bundleResponse(ctx context.Context, node *client.Client, path string, list allowlist.List) []byte {
+	ctx, cancel := context.WithTimeout(ctx, doctorTimeout)
+	defer cancel()
+	answer, err := ownapi.Get[json.RawMessage](ctx, ownapi.New(node), path)
 	if err != nil {
-		return []byte(err.Error() + "\n")
+		return bundleError(err)
 	}
-	return redactTokens(text)
-}
-
-// redacted replaces values that are left out.
-const redacted = "***"
-
-// secretFields are the fields of API objects that may contain secrets. Maps keep their keys, lists of NAME=VALUE keep
-// the names, and other lists their length.
-var secretFields = map[string]bool{
-	"Env": true, "Args": true, "Command": true, "Test": true, "Labels": true, "Options": true, "DriverOpts": true,
-	"JoinTokens": true, "Data": true, "UnlockKey": true, "SigningCAKey": true, "HttpProxy": true, "HttpsProxy": true,
-}
-
-// redact replaces the values of secretFields, at any depth. field is the name of v.
-func redact(field string, v any) any {
-	hide := secretFields[field]
-	switch v := v.(type) {
-	case map[string]any:
-		for key, value := range v {
-			if hide {
-				if !strings.HasPrefix(key, "com.docker.") && !strings.HasPrefix(key, "meshswarm.") {
-					v[key] = redacted
-				}
-				continue
-			}
-			v[key] = redact(key, value)
-		}
-		return v
-	case []any:
-		for i, value := range v {
-			if text, ok := value.(string); ok && hide {
-				name, _, isPair := strings.Cut(text, "=")
-				if v[i] = redacted; isPair && field == "Env" {
-					v[i] = name + "=" + redacted
-				}
-				continue
-			}
-			v[i] = redact(field, value)
-		}
-		return v
-	case string:
-		if hide && v != "" {
-			return redacted
-		}
+	listed, err := list.Reduce(answer)
+	if err != nil {
+		return bundleError(err)
 	}
-	return v
+	var text bytes.Buffer
+	if err := json.Indent(&text, listed, "", "  "); err != nil {
+		return bundleError(err)
+	}
+	return text.Bytes()
 }
 
-// tokenPattern matches join tokens and unlock keys, wherever they occur.
-var tokenPattern = regexp.MustCompile(`SWM(TKN|KEY)-[0-9A-Za-z+/=-]+`)
+func bundleJSON(listed any) []byte {
+	text, err := json.MarshalIndent(listed, "", "  ")
+	if err != nil {
+		return bundleError(err)
+	}
+	return append(text, '\n')
+}
 
-func redactTokens(text []byte) []byte {
-	return tokenPattern.ReplaceAll(text, []byte("SWM$1-"+redacted))
+// bundleError returns the content of a file for which there is no answer.
+func bundleError(err error) []byte {
+	if refusal, ok := errors.AsType[*ownapi.Error](err); ok {
+		return fmt.Appendf(nil, "%s: %s: %s\n", refusal.Request, refusal.Status, allowlist.Text(refusal.Message))
+	}
+	message := strings.TrimPrefix(err.Error(), "Error response from daemon: ")
+	return fmt.Appendf(nil, "no answer: %s\n", allowlist.Text(message))
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 )
 
 // NodeInfo describes a node when it is ready.
@@ -44,7 +45,7 @@ func runUp(ctx context.Context, p *command.Program, o *UpOptions, node NodeFunc,
 	out, logPath, closeLog := openLog(output.Unfiltered(p.Err), o.DataDir, o.Parent.Log)
 	defer closeLog()
 	o.LogFile = logPath
-	log := slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: level}))
+	log := slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: level, ReplaceAttr: allowlist.LogAttr}))
 
 	ready := make(chan NodeInfo, 1)
 	run, ctx := errgroup.WithContext(ctx)

@@ -6,6 +6,8 @@
 // message describes the state at that time. What was reported is stored after each message, and a new leader continues
 // from there. If a leader dies between sending and storing, the next one repeats the message.
 //
+// A message has only what internal/ownapi/allowlist lets out of the swarm.
+//
 // A manager without a leader cannot store anything in the swarm. It reports that one problem in the same way, and
 // records its report in a file.
 //

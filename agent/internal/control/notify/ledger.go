@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/health"
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -54,6 +55,7 @@ type ledger struct {
 func newLedger(grace time.Duration, told []state.ReportedProblem) *ledger {
 	l := &ledger{grace: grace, told: map[string]state.ReportedProblem{}, tried: map[string]state.ReportedProblem{}}
 	for _, p := range told {
+		p.Text = allowlist.Unquoted(p.Text) // a leader of 0.4 has stored it whole, and its end repeats it
 		l.told[p.Key] = p
 	}
 	return l

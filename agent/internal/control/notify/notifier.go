@@ -14,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -169,7 +170,8 @@ func (l *loop) look(ctx context.Context) {
 	l.nextLook = start.Add(min(lookShare*time.Since(start), maxLookPause))
 }
 
-// problems returns those of the swarm, and whether they are all. A leader that cannot look has that as its problem.
+// problems returns those of the swarm as they may leave it, and whether they are all. A leader that cannot look has
+// that as its problem.
 func (l *loop) problems(ctx context.Context) (found []health.Problem, complete bool) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -177,14 +179,15 @@ func (l *loop) problems(ctx context.Context) (found []health.Problem, complete b
 	if err != nil {
 		return []health.Problem{{
 			Severity: health.Error, Kind: health.KindSwarm, Topic: "look", Command: "meshswarm status",
-			Text: "has a leader that cannot look for problems: " + health.OneLine(err.Error()),
+			Text: "has a leader that cannot look for problems: " + allowlist.Text(err.Error()),
 		}}, false
 	}
 	// Each deploy of an image that was built here begins with a single copy.
 	swarm.Stats.LoneImages = slices.DeleteFunc(swarm.Stats.LoneImages, func(i ownapi.LoneImage) bool {
 		return i.Error == ""
 	})
-	return swarm.Problems(time.Now()), !swarm.Stats.Time.IsZero() // a manager that has just started has no metrics
+	_, found = swarm.Public(time.Now())
+	return found, !swarm.Stats.Time.IsZero() // a manager that has just started has no metrics
 }
 
 // send starts a request if one is due.

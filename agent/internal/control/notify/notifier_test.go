@@ -3,7 +3,6 @@ package notify
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"io"
 	"log"
 	"log/slog"
@@ -20,6 +19,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/meshswarm/meshswarm/internal/health"
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 	"github.com/meshswarm/meshswarm/internal/polltest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -254,10 +254,10 @@ func TestFailedLookIsSent(t *testing.T) {
 	t.Parallel()
 	n, c := newNotifier(t, state.Webhook{Name: "ops", Grace: time.Second,
 		URL: serve(t, func(http.ResponseWriter, *http.Request) {})})
-	n.Read = func(context.Context) (health.Swarm, error) { return health.Swarm{}, errors.New("no luck") }
+	n.Read = func(context.Context) (health.Swarm, error) { return health.Swarm{}, io.EOF }
 	run(t, n)
 	polltest.Until(t, "the message", func() bool {
 		sent := c.store.View().Webhooks()[0].Reported
-		return len(sent) == 1 && strings.HasSuffix(sent[0].Text, "cannot look for problems: no luck")
+		return len(sent) == 1 && strings.HasSuffix(sent[0].Text, "cannot look for problems: EOF "+allowlist.Hidden)
 	})
 }

@@ -87,7 +87,6 @@ function Summary({ service: s }) {
         [t.section.volumes, s.Volumes],
         [t.section.secrets, names('secrets', s.Secrets)],
         [t.section.configs, names('configs', s.Configs)],
-        [t.service.constraints, s.Constraints],
         [t.service.limit, s.MemoryLimit && bytes(s.MemoryLimit)],
         [t.service.labels, labelList(s.Labels)],
         [t.service.id, s.ID],

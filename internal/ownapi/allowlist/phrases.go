@@ -1,26 +1,17 @@
-package access
+package allowlist
 
-import (
-	"regexp"
-	"strings"
-	"sync"
-)
+// The lists have alternatives of a regular expression, separated by | or a line break. # is a number or a duration, @
+// the name or ID of an object, and % a path in a container.
 
-// Messages quote what a viewer must not see: an engine names the command that it cannot start, the scheduler the
-// constraint that no node meets. So a viewer gets a message only as far as it consists of known phrases. A phrase that
-// is reworded elsewhere is hidden until it is reworded here.
-
-// Hidden ends a text of which a viewer does not get the rest.
-const Hidden = "(details are for admins)"
-
-// phrases has one on each line. # is a number or a duration, and @ the name or ID of an object.
+// phrases may follow each other in any order. A phrase that is followed by a task's output belongs in causes instead,
+// or that output could pass for further phrases.
 const phrases = `
 created|accepted|preparing|prepared|starting|started|finished|shutdown before it was assigned|shutdown
 pending task scheduling|scheduler assigned task to node|task rejected by (constraint|volume) enforcer
 task: non-zero exit \(-?#\)|dockerexec: unhealthy container|the task's container (is gone|was never started)
 its machine restarted|it was stopped with its machine or its container engine
 out of memory: the container reached its memory limit, or the node ran out
-(create|start|stop|remove) (container|sandbox)|create volume|hand secrets and configs to the engine
+(create|start|stop|remove|inspect) (container|sandbox)|create volume|hand secrets and configs to the engine
 image @: not on this node and cannot be (pulled|copied)
 crashed # times in a row|waits before its next start|restart in #(, by the delay of the restart policy)?
 waits until task @ has stopped, which uses the same files|the task before it runs until this one is prepared
@@ -69,24 +60,56 @@ No such (network|volume|exec instance): @|get @: no such volume|page not found|i
 task @ does not run: it is [a-z]+|node @ (does not answer|is down)
 client version # is too (new|old)\. (Maximum|Minimum) supported API version is #
 The swarm does not have a leader|The swarm's leader does not answer yet|This node is not a swarm manager
+403 Forbidden|404 Not Found|500 Internal Server Error|501 Not Implemented|503 Service Unavailable
+is not healthy yet|assigned node no longer meets constraints|a volume of the task is drained
+sandbox (died|does not answer)|attach to the network|list (containers|volumes)|pulling the image
+the command meshswarm\.volumes\.before of service @|it took more than #|it was cancelled|it has not ended yet
+this node's engine (cannot limit|is rootless)|the service asks for gVisor
+neither the service nor its image has a command|the output of a one-off command is for admins
+tasks that (keep an unnamed volume|write to a volume or folder in gVisor) stop first
+a task stops first where it holds the host-mode port or the resources that the new one needs
+the swarm was restored, and might be a drill|the swarm has no DNS provider|the DNS provider has no zone for this name
+extend the credential to its zone, or remove the option dns|the name is too long for its owner record
+the DNS provider accepts changes, but does not show them
+meshswarm swarm (take-over|update --dns-provider cloudflare:SECRET)
 `
 
-// known matches the phrases at the beginning of a text. It is compiled when the first viewer asks.
-var known = sync.OnceValue(func() *regexp.Regexp {
-	one := strings.NewReplacer("\n", "|", "#", `[0-9][0-9.hms]*`, "@", `[\w][\w.:/@-]*`).
-		Replace(strings.TrimSpace(phrases))
-	re := regexp.MustCompile(`^(?:(?:` + one + `)(?:\)*(?:[:;,.] | \(| |$)))+`)
-	re.Longest()
-	return re
-})
+// openings count only before all phrases: the problems of volume sets, the notes of deploys, the problems that depend
+// on hidden fields (health.Swarm.Public), and the messages of the log that begin with "task".
+const openings = `
+has nodes for only # of # copies|stays on the drained node @, with its tasks|gets no failover by itself
+fits on none of its keepers|has no node for a failover|has copies only of its files on @
+does not get the outside, keep or keepers that service @ asks for|has no failover while service @
+is neither copied at one instant nor moved with volume @|has no copies outside, because there is no secret @
+has changed nodes since the state to which the managers were restored|one of its nodes was removed
+the managers were restored to an earlier state|the swarm has no (further|other) node|no other node has a copy
+what ran before the first recorded deploy|rollback to #|(secret|config) @ is gone|service @:
+runs # of # tasks|the others are starting|has set aside a damaged record
+may lose data: tasks of @(, @)* can write
+loses the files in % whenever a task is replaced: if they matter, mount a named volume there
+no longer sees its files in %, which remain in volume @ on @|has files
+runs on @ (with older files from an earlier run there|without (its earlier|the) files)
+runs with the ulimit [a-z]+=#(, [a-z]+=#)*, the most that node @ allows|runs without
+is the only node with the sites' TLS keys, so HTTPS depends on it: share them with a trusted worker
+has a problem|has to leave its node|is adopted: its node is back|assigned
+`
 
-// Text returns what a viewer gets of a message.
-func Text(message string) string {
-	start := known().FindString(message)
-	if start == message {
-		return message
-	}
-	start = strings.TrimRight(start, ":;,.( ")
-	start += strings.Repeat(")", max(0, strings.Count(start, "(")-strings.Count(start, ")")))
-	return strings.TrimSpace(start + " " + Hidden)
-}
+// causes are looked for in the hidden part of a message, which a task may have written. So they have no names.
+const causes = `
+exit code [0-9]{1,3}|the health check exited with -?[0-9]{1,3}|has not (finished|ended)|it was not healthy once
+executable file not found|exec format error|no such file or directory|not a directory|is a directory|file exists
+permission denied|operation not permitted|operation not supported|invalid argument|read-only file system
+no space left on device|disk quota exceeded|input/output error|too many open files|cannot allocate memory
+out of memory|device or resource busy|resource temporarily unavailable|address already in use
+connection refused|connection reset|connection timed out|broken pipe|no route to host|network is unreachable
+no such host|i/o timeout|timeout|context deadline exceeded|context canceled|use of closed network connection|EOF
+certificate has expired|certificate signed by unknown authority|bad certificate|no leader
+not found|manifest unknown|no matching manifest|access denied|unauthorized|authentication required|toomanyrequests
+the service has no login|the registry is busy|no manager has it|AccessDenied|NoSuchBucket|SignatureDoesNotMatch
+bind source path does not exist|unable to find user|unknown log opt|not replicated|sysctl|log option|SELinux
+insufficient resources|missing plugin|unsupported platform|scheduling constraints not satisfied
+has no copy yet|lacks the last writes|has a copy that is older|is not known to fence the lost node
+has a failing disk|has availability (drain|pause)|does not satisfy|free some space|file locks do not work
+nil pointer dereference|index out of range|slice bounds out of range|(send on|close of) closed channel|nil map
+concurrent map|all goroutines are asleep|stack overflow
+`

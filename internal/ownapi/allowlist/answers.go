@@ -1,8 +1,43 @@
-package access
+package allowlist
 
-import "sync"
+// The lists for the answers of the API. Each also fits an array of such objects.
+const (
+	Version        List = versionFields
+	Info           List = infoFields
+	Swarm          List = swarmFields
+	Event          List = eventFields
+	Node           List = nodeFields
+	Service        List = serviceFields
+	Task           List = taskFields
+	Content        List = contentFields // a secret or a config
+	Network        List = networkFields
+	Volume         List = volumeFields
+	Volumes        List = volumesFields
+	Explanation    List = explainFields
+	Runs           List = runsFields
+	Site           List = siteFields
+	SiteAuthority  List = `Cert`
+	Deploy         List = deployFields
+	Stats          List = statsFields
+	ServiceHistory List = `Now{ID Restarts` + usageFields + `}` + historyFields
+	NodeHistory    List = `Now{` + nodeStats + `}` + historyFields
+	ContainerStats List = containerStats
+	Exec           List = `ID Running ExitCode`
+	Machine        List = `Hostname NoLeader`
+	Rights         List = `Name Role Logs Exec`
+	Webhook        List = webhookFields
+	Peer           List = `ID Hostname Addr Relay RTT Direct Avoided NAT OwnNAT Pings Lost MTU Down Took Err:t`
+)
 
-// What a viewer gets of each kind of object; fields.go explains the form.
+// The lists for what commands print as JSON.
+const (
+	// DeployRow is a row of `stack history`.
+	DeployRow List = `Number Time User Outcome Images Notes:t`
+	// Finding is one of `doctor`, which looks at machines, and never at services.
+	Finding List = `Node Check State Found Fix`
+)
+
+// The fields of each kind of object. List explains the form.
 const (
 	metaFields    = `ID Version{Index} CreatedAt UpdatedAt `
 	portFields    = `Name Protocol TargetPort PublishedPort PublishMode`
@@ -13,7 +48,8 @@ const (
 	contentFields = metaFields + `Spec{Name Labels:l}`
 
 	taskSpecFields = `Runtime ForceUpdate Networks{Target Aliases}
-		ContainerSpec{Image TTY ReadOnly Init StopSignal StopGracePeriod Labels:l Mounts{Type Target ReadOnly}
+		ContainerSpec{Image TTY ReadOnly Init StopSignal StopGracePeriod Labels:l Mounts{Type Source:n Target ReadOnly}
+			Healthcheck{Interval Timeout StartPeriod StartInterval Retries}
 			Secrets{SecretID SecretName File{Name}} Configs{ConfigID ConfigName File{Name}}}
 		Resources{Limits{NanoCPUs MemoryBytes Pids} Reservations{NanoCPUs MemoryBytes}}
 		RestartPolicy{Condition Delay MaxAttempts Window} Placement{MaxReplicas Platforms{Architecture OS}}`
@@ -22,6 +58,7 @@ const (
 		Spec{Name Labels:l TaskTemplate{` + taskSpecFields + `} EndpointSpec{` + endpointSpec + `}
 			Mode{Replicated{Replicas} Global{} ReplicatedJob{MaxConcurrent TotalCompletions} GlobalJob{}}
 			UpdateConfig{` + updateFields + `} RollbackConfig{` + updateFields + `}}
+		PreviousSpec{TaskTemplate{ContainerSpec{Image}}}
 		Endpoint{Spec{` + endpointSpec + `} Ports{` + portFields + `} VirtualIPs{NetworkID Addr}}
 		UpdateStatus{` + progress + `} ServiceStatus{RunningTasks DesiredTasks CompletedTasks}
 		JobStatus{JobIteration{Index} LastExecution}`
@@ -41,7 +78,7 @@ const (
 	networkFields = `Name Id Created Scope Driver EnableIPv4 EnableIPv6 Internal Attachable Ingress Labels:l
 		IPAM{Driver Config{Subnet IPRange Gateway}} Peers{Name IP}`
 
-	changeFields = `ID Kind From To Phase Done ByHand Started Since Taken Bytes Total Err:t`
+	changeFields = `ID Kind From To Phase Done ByHand Final Snapshot Started Since Taken Bytes Total Err:t`
 	setFields    = `ID CreatedAt Volumes Users{Service Slot} Holder Epoch Arriving Keepers Problem:t OutsideEnded
 		Policy{Copies Every Pause Failover MaxAge Outside OutsideEvery}
 		Status{Size Stored Pause Err:t OverBudget Fenced Final} Requests{Service Since Snapshot Err:t}
@@ -54,11 +91,13 @@ const (
 	volumesFields = `Volumes{` + volumeFields + `} Warnings:t`
 
 	infoFields = `ID Name ServerVersion OperatingSystem OSType Architecture KernelVersion NCPU MemTotal SystemTime
+		Driver LoggingDriver CgroupDriver CgroupVersion DefaultRuntime
 		Swarm{NodeID NodeAddr LocalNodeState ControlAvailable Error:t Nodes Managers RemoteManagers{NodeID Addr}
-			Cluster{` + metaFields + `RootRotationInProgress DefaultAddrPool SubnetSize DataPathPort Spec{Name
-				Orchestration{TaskHistoryRetentionLimit} Dispatcher{HeartbeatPeriod} CAConfig{NodeCertExpiry}
-				Raft{SnapshotInterval KeepOldSnapshots ElectionTick HeartbeatTick}
-				EncryptionConfig{AutoLockManagers}}}}`
+			Cluster{` + swarmFields + `}}`
+
+	swarmFields = metaFields + `RootRotationInProgress DefaultAddrPool SubnetSize DataPathPort Spec{Name
+		Orchestration{TaskHistoryRetentionLimit} Dispatcher{HeartbeatPeriod} CAConfig{NodeCertExpiry}
+		Raft{SnapshotInterval KeepOldSnapshots ElectionTick HeartbeatTick} EncryptionConfig{AutoLockManagers}}`
 
 	versionFields = `Platform{Name} Version ApiVersion MinAPIVersion GoVersion Os Arch
 		Components{Name Version Details{ApiVersion MinAPIVersion GoVersion Os Arch}}`
@@ -80,6 +119,9 @@ const (
 	deployFields = `Stack Number CreatedAt Restores Found Applied Outcome
 		Services{Once Spec{Name TaskTemplate{` + taskSpecFields + `}}}`
 
+	// A webhook's Failure never quotes its address or its receiver.
+	webhookFields = `Name Type Grace Ping Created Problems Failure`
+
 	tcpFields   = ` Connections Refusals Retransmissions RTT `
 	usageFields = ` CPU Memory DiskRead DiskWrite BytesIn BytesOut` + tcpFields
 	nodeStats   = `ID Reporting CPU Cores Memory MemoryTotal DiskFree ClockAhead NoBoot EngineError:t Ways{*}
@@ -87,7 +129,7 @@ const (
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
 		Backups{Last Err:t} Rollbacks{*:t} LeftBehind{*}
-		Webhooks{Name Type Grace Ping Created Problems Failure:t}
+		Webhooks{` + webhookFields + `} FailingDisks{*:t} MetricsError:t
 		Sites{Route ServiceID URL Requests Errors Latency Abandoned HungTask Cause}
 		ClosedWebPorts{NodeID Port Error:t Privileged}
 		Overlaps{Network Ingress Subnet Node Route Hidden}
@@ -101,68 +143,3 @@ const (
 		cpu_stats{` + cpuFields + `} precpu_stats{` + cpuFields + `}
 		memory_stats{usage limit stats{*}} blkio_stats{io_service_bytes_recursive{op value}} networks{*{*}}`
 )
-
-const (
-	logParams = "follow stdout stderr since until timestamps tail details"
-	// taskEngine begins the rules for requests to the engine of a task, in which * is an exec.
-	taskEngine = " /meshswarm/tasks/{id}/engine/"
-)
-
-// rules has all that a viewer may ask, by method and route. Everything else is for admins.
-var rules = sync.OnceValue(func() map[string]*Rule {
-	object := func(list, params string) *Rule { return &Rule{fields: parseFields(list), params: params} }
-	stream := func(list, params string) *Rule { return &Rule{fields: parseFields(list), params: params, Stream: true} }
-	ping, logs := &Rule{}, &Rule{needs: needsLogs, params: logParams, Stream: true}
-	events := stream(eventFields, "since until filters")
-	events.keeps = visibleEvent
-	return map[string]*Rule{
-		"GET /_ping":             ping,
-		"HEAD /_ping":            ping,
-		"GET /version":           object(versionFields, ""),
-		"GET /info":              object(infoFields, ""),
-		"GET /events":            events,
-		"GET /nodes":             object(nodeFields, "filters"),
-		"GET /nodes/{id}":        object(nodeFields, ""),
-		"GET /services":          object(serviceFields, "filters status"),
-		"GET /services/{id}":     object(serviceFields, "insertDefaults"),
-		"GET /tasks":             object(taskFields, "filters"),
-		"GET /tasks/{id}":        object(taskFields, ""),
-		"GET /secrets":           object(contentFields, "filters"),
-		"GET /secrets/{id}":      object(contentFields, ""),
-		"GET /configs":           object(contentFields, "filters"),
-		"GET /configs/{id}":      object(contentFields, ""),
-		"GET /networks":          object(networkFields, "filters"),
-		"GET /networks/":         object(networkFields, "filters"),
-		"GET /networks/{id}":     object(networkFields, "scope verbose"),
-		"GET /volumes":           object(volumesFields, "filters"),
-		"GET /volumes/{name}":    object(volumeFields, ""),
-		"GET /meshswarm/volumes": object(volumesFields, "filters node"),
-		"GET /meshswarm/machine": object("Hostname NoLeader", ""),
-		"GET " + PathSelf:        object("Name Role Logs Exec", ""),
-
-		"GET /meshswarm/services/{id}/explain": object(explainFields, ""),
-		"GET /meshswarm/runs":                  object(runsFields, ""),
-		"GET /meshswarm/index":                 {},
-		"GET /meshswarm/metrics":               {}, // numbers, with the names of services, tasks, nodes and stacks
-		"GET /meshswarm/stats":                 object(statsFields, ""),
-		"GET /meshswarm/stats/services/{id}":   object(`Now{ID Restarts`+usageFields+`}`+historyFields, ""),
-		"GET /meshswarm/stats/nodes/{id}":      object(`Now{`+nodeStats+`}`+historyFields, ""),
-
-		"GET /meshswarm/stacks/{name}/history": object(deployFields, ""),
-
-		"GET /meshswarm/sites":           object(siteFields, ""),
-		"GET /meshswarm/sites/authority": object("Cert", ""),
-
-		"GET /services/{id}/logs": logs,
-		"GET /tasks/{id}/logs":    logs,
-
-		"GET" + taskEngine + "_ping":                 ping,
-		"HEAD" + taskEngine + "_ping":                ping,
-		"GET" + taskEngine + "containers/task/stats": stream(containerStats, "stream one-shot"),
-		"GET" + taskEngine + "containers/task/top":   {needs: needsExec},
-		"POST" + taskEngine + "containers/task/exec": {needs: needsExec, body: unprivileged},
-		"POST" + taskEngine + "exec/*/start":         {needs: needsExec, Stream: true, upgrades: true},
-		"POST" + taskEngine + "exec/*/resize":        {needs: needsExec, params: "h w"},
-		"GET" + taskEngine + "exec/*/json":           {needs: needsExec, fields: parseFields("ID Running ExitCode")},
-	}
-})

@@ -1,0 +1,74 @@
+package access
+
+import (
+	"sync"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
+)
+
+const (
+	logParams = "follow stdout stderr since until timestamps tail details"
+	// taskEngine begins the rules for requests to the engine of a task, in which * is an exec.
+	taskEngine = " /meshswarm/tasks/{id}/engine/"
+)
+
+// rules has all that a viewer may ask, by method and route. Everything else is for admins.
+var rules = sync.OnceValue(func() map[string]*Rule {
+	object := func(list allowlist.List, params string) *Rule { return &Rule{fields: list, params: params} }
+	stream := func(list allowlist.List, params string) *Rule {
+		return &Rule{fields: list, params: params, Stream: true}
+	}
+	ping, logs := &Rule{}, &Rule{needs: needsLogs, params: logParams, Stream: true}
+	events := stream(allowlist.Event, "since until filters")
+	events.keeps = visibleEvent
+	return map[string]*Rule{
+		"GET /_ping":             ping,
+		"HEAD /_ping":            ping,
+		"GET /version":           object(allowlist.Version, ""),
+		"GET /info":              object(allowlist.Info, ""),
+		"GET /events":            events,
+		"GET /nodes":             object(allowlist.Node, "filters"),
+		"GET /nodes/{id}":        object(allowlist.Node, ""),
+		"GET /services":          object(allowlist.Service, "filters status"),
+		"GET /services/{id}":     object(allowlist.Service, "insertDefaults"),
+		"GET /tasks":             object(allowlist.Task, "filters"),
+		"GET /tasks/{id}":        object(allowlist.Task, ""),
+		"GET /secrets":           object(allowlist.Content, "filters"),
+		"GET /secrets/{id}":      object(allowlist.Content, ""),
+		"GET /configs":           object(allowlist.Content, "filters"),
+		"GET /configs/{id}":      object(allowlist.Content, ""),
+		"GET /networks":          object(allowlist.Network, "filters"),
+		"GET /networks/":         object(allowlist.Network, "filters"),
+		"GET /networks/{id}":     object(allowlist.Network, "scope verbose"),
+		"GET /volumes":           object(allowlist.Volumes, "filters"),
+		"GET /volumes/{name}":    object(allowlist.Volume, ""),
+		"GET /meshswarm/volumes": object(allowlist.Volumes, "filters node"),
+		"GET /meshswarm/machine": object(allowlist.Machine, ""),
+		"GET " + PathSelf:        object(allowlist.Rights, ""),
+
+		"GET /meshswarm/services/{id}/explain": object(allowlist.Explanation, ""),
+		"GET /meshswarm/runs":                  object(allowlist.Runs, ""),
+		"GET /meshswarm/index":                 {},
+		"GET /meshswarm/metrics":               {}, // numbers, with the names of services, tasks, nodes and stacks
+		"GET /meshswarm/stats":                 object(allowlist.Stats, ""),
+		"GET /meshswarm/stats/services/{id}":   object(allowlist.ServiceHistory, ""),
+		"GET /meshswarm/stats/nodes/{id}":      object(allowlist.NodeHistory, ""),
+
+		"GET /meshswarm/stacks/{name}/history": object(allowlist.Deploy, ""),
+
+		"GET /meshswarm/sites":           object(allowlist.Site, ""),
+		"GET /meshswarm/sites/authority": object(allowlist.SiteAuthority, ""),
+
+		"GET /services/{id}/logs": logs,
+		"GET /tasks/{id}/logs":    logs,
+
+		"GET" + taskEngine + "_ping":                 ping,
+		"HEAD" + taskEngine + "_ping":                ping,
+		"GET" + taskEngine + "containers/task/stats": stream(allowlist.ContainerStats, "stream one-shot"),
+		"GET" + taskEngine + "containers/task/top":   {needs: needsExec},
+		"POST" + taskEngine + "containers/task/exec": {needs: needsExec, body: unprivileged},
+		"POST" + taskEngine + "exec/*/start":         {needs: needsExec, Stream: true, upgrades: true},
+		"POST" + taskEngine + "exec/*/resize":        {needs: needsExec, params: "h w"},
+		"GET" + taskEngine + "exec/*/json":           {needs: needsExec, fields: allowlist.Exec},
+	}
+})

@@ -1,0 +1,44 @@
+package health
+
+import (
+	"time"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
+)
+
+// Public returns what may leave the swarm of its objects and of its problems. The problems are the same as those of
+// Problems, but their texts are made from the listed fields alone. A problem that those fields do not reveal keeps what
+// the allowlist leaves of its text.
+func (s Swarm) Public(now time.Time) (Swarm, []Problem) {
+	listed := Swarm{
+		Nodes:    allowlist.Copy(allowlist.Node, s.Nodes),
+		Services: allowlist.Copy(allowlist.Service, s.Services),
+		Tasks:    allowlist.Copy(allowlist.Task, s.Tasks),
+		Runs:     allowlist.Copy(allowlist.Runs, s.Runs),
+		Stats:    allowlist.Copy(allowlist.Stats, s.Stats),
+	}
+	for _, n := range listed.Stats.Nodes {
+		for i := range n.Disks { // their paths are hidden
+			n.Disks[i].Path = "the node's data"
+			if i > 0 {
+				n.Disks[i].Path = "the engine's data"
+			}
+		}
+	}
+	type identity struct{ key, severity string }
+	worded := map[identity][]Problem{}
+	for _, p := range listed.Problems(now) {
+		id := identity{p.Key(), p.Severity}
+		worded[id] = append(worded[id], p)
+	}
+	problems := s.Problems(now)
+	for i, p := range problems {
+		id := identity{p.Key(), p.Severity}
+		if same := worded[id]; len(same) > 0 {
+			problems[i], worded[id] = same[0], same[1:]
+		} else {
+			problems[i].Text, problems[i].Command = allowlist.Text(p.Text), "meshswarm status"
+		}
+	}
+	return listed, problems
+}

@@ -1,0 +1,61 @@
+package health
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/jsonfile"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// TestPublic: each problem is still there and names its cause, even one that depends on hidden fields.
+func TestPublic(t *testing.T) {
+	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	failed := func(err string) func(*Swarm) {
+		return func(s *Swarm) {
+			s.Services[0].ServiceStatus = &swarm.ServiceStatus{DesiredTasks: 1}
+			s.Tasks = []swarm.Task{{ServiceID: "s", Slot: 1, DesiredState: swarm.TaskStateShutdown,
+				Status: swarm.TaskStatus{Timestamp: now, State: swarm.TaskStateFailed, Err: err}}}
+		}
+	}
+	for want, change := range map[string]func(*Swarm){
+		"runs 0 of 1 tasks: post_start failed: exit code 3 " + allowlist.Hidden: failed(
+			"post_start failed: hunter2: exit code 3: hunter2"),
+		"runs 0 of 1 tasks: non-zero exit (2)": failed("task: non-zero exit (2)"),
+		"has a failing disk (input/output error " + allowlist.Hidden + "): repair or replace it": func(s *Swarm) {
+			s.Stats.FailingDisks = map[string]string{"n": "write /hunter2: input/output error"}
+		},
+		"has 0B of 1KiB left on the disk with the node's data": func(s *Swarm) {
+			s.Stats.Nodes = []ownapi.NodeStats{{ID: "n", Disks: []ownapi.Disk{{Path: "/hunter2", Size: 1024}}}}
+		},
+		"has set aside a damaged record " + allowlist.Hidden: func(s *Swarm) {
+			s.Nodes[0].Description.Engine.Labels = map[string]string{
+				jsonfile.DamagedLabel + "a": `has set aside a damaged record as "/hunter2"`,
+			}
+		},
+		"loses the files in /var/lib/db whenever a task is replaced": func(s *Swarm) {
+			path := state.DataPath{Kind: state.PathDropped, Path: "/var/lib/db", Service: "web"}
+			s.Stats.Paths = []state.NodePath{{DataPath: path, NodeID: "n"}}
+		},
+	} {
+		s := Swarm{
+			Nodes:    []swarm.Node{{ID: "n", Status: swarm.NodeStatus{State: swarm.NodeStateReady}}},
+			Services: []swarm.Service{{ID: "s", Spec: swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "web"}}}},
+		}
+		change(&s)
+		whole := s.Problems(now)
+		listed, problems := s.Public(now)
+		if len(problems) != 1 || !strings.HasPrefix(problems[0].Text, want) || problems[0].Key() != whole[0].Key() {
+			t.Errorf("got %+v, want %q", problems, want)
+		}
+		if text, _ := json.Marshal([]any{listed, problems}); strings.Contains(string(text), "hunter2") {
+			t.Errorf("%s: %s", want, text)
+		}
+	}
+}

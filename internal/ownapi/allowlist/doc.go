@@ -1,0 +1,15 @@
+// Package allowlist decides what may leave the swarm. A viewer's answers, the dashboard, notifications and the support
+// bundle all pass through it, so a new field, label or message is hidden from all of them until it is listed here.
+//
+//	answers.go   the fields of each kind of object
+//	labels.go    the labels
+//	phrases.go   the words of messages; text.go applies them
+//	list.go      applies a list to JSON, and copy.go to a Go value
+//	log.go       applies them to a node's log
+//
+// List only names, numbers, states and times: nothing that a user may fill with a password, and nothing that a task
+// prints. TestNoValueLeaves in integration/trust plants a secret in each key of a Compose file.
+//
+// The filter runs where the data leaves, and not where it is stored. It therefore also covers what older nodes report.
+// Filtering twice changes nothing. The package has no IO, and everything is safe for concurrent use.
+package allowlist

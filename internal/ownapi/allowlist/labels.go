@@ -1,0 +1,23 @@
+package allowlist
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// labels group objects, or have a number, a duration or a keyword. Hooks and sites are labels, too, and are missing
+// because they contain commands and headers.
+var labels = []string{
+	state.LabelStack, state.LabelVersionOf, state.LabelHook, state.LabelRuntime, state.LabelHabits,
+	state.LabelSchedule, state.LabelManual, state.LabelRunTimeout,
+	state.LabelUpdateOrder, state.LabelUpdateTimeout, state.LabelRebalance, state.LabelSwap, state.LabelSwappiness,
+	state.LabelVolumeCopies, state.LabelVolumeEvery, state.LabelVolumeKeep, state.LabelVolumePause,
+	state.LabelVolumeFailover, state.LabelVolumeMaxAge, state.LabelVolumeWait, state.LabelWebKeys,
+}
+
+// Label reports whether the label with a key is listed.
+func Label(key string) bool {
+	return slices.Contains(labels, key) || strings.HasPrefix(key, state.LabelPublish)
+}
