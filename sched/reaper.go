@@ -52,7 +52,7 @@ func (r *reaper) run() {
 // a slot which was removed by scaling a replicated service down. It is ignored when the slot is used again.
 func (b *board) keptAsHistory(t *state.Task) bool {
 	s := b.services[t.ServiceID]
-	return t.Slot > 0 && t.NodeID != "" && s != nil && s.service != nil && !s.service.PendingDelete &&
+	return t.Slot > 0 && !t.OneOff && t.NodeID != "" && s != nil && s.service != nil && !s.service.PendingDelete &&
 		s.service.Mode() == state.ModeReplicated && b.history(s) != 0
 }
 

@@ -48,6 +48,8 @@ func (s *scenario) deployCommand(f []string) (printed string) {
 			OneOff: true, Timeout: time.Hour, DesiredState: swarm.TaskStateReady,
 			Status: swarm.TaskStatus{State: swarm.TaskStateNew},
 		}})
+	case "discard": // discard ID, as the client of a one-off command does at its end
+		change(v.Task(f[1]), func(t *state.Task) { t.DesiredState = swarm.TaskStateRemove })
 	case "attach": // attach ID
 		change(v.Task(f[1]), func(t *state.Task) { t.Attached = true })
 	}

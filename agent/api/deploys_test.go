@@ -2,6 +2,7 @@ package api
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -150,6 +151,34 @@ func TestOneOffCommand(t *testing.T) {
 	}
 	addTask(t, fc, id, "replica", 1, swarm.TaskStateRunning, swarm.TaskStateRunning)
 	wantText(t, api.StopOneOff(ctx, "replica"), "is not a one-off command")
+	wantText(t, api.RemoveOneOff(ctx, "replica"), "is not a one-off command")
+	wantText(t, api.RemoveOneOff(ctx, last.TaskID), "has not ended")
+	if err := errors.Join(api.StopOneOff(ctx, last.TaskID), api.RemoveOneOff(ctx, last.TaskID)); err != nil {
+		t.Fatal(err)
+	}
+	if got := fc.store.View().Task(last.TaskID).DesiredState; got != swarm.TaskStateRemove {
+		t.Errorf("a removed command should be %s", got)
+	}
+}
+
+// TestOneOffLogDriver: the output of a command is not sent to the service's log collector.
+func TestOneOffLogDriver(t *testing.T) {
+	fc, c := startManager(t)
+	setLevel(t, fc, state.DeployLevel)
+	for driver, want := range map[string]string{"local": "local", "none": "none", "syslog": ""} {
+		s := spec(driver)
+		s.TaskTemplate.LogDriver = &swarm.Driver{Name: driver}
+		create(t, c, s)
+		made, err := ownapi.New(c).CreateOneOff(t.Context(), driver,
+			ownapi.OneOffSpec{Hook: state.Hook{Command: []string{"sh"}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if task, _, err := c.TaskInspectWithRaw(t.Context(), made.TaskID); err != nil ||
+			task.Spec.LogDriver.Name != want {
+			t.Errorf("%s: %+v, %v", driver, task.Spec.LogDriver, err)
+		}
+	}
 }
 
 func TestInterruptedDeployIsNamed(t *testing.T) {

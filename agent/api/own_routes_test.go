@@ -126,6 +126,7 @@ func TestOwnClientRequests(t *testing.T) {
 		"POST /services/web/command {}":           func() { c.CreateOneOff(ctx, "web", ownapi.OneOffSpec{}) },
 		"POST /services/web/login?image=i":        func() { c.RenewLogin(ctx, "web", "i", "") },
 		"POST /commands/t/start":                  func() { c.StartOneOff(ctx, "t") },
+		"DELETE /commands/t":                      func() { c.RemoveOneOff(ctx, "t") },
 		"POST /commands/t/stop":                   func() { c.StopOneOff(ctx, "t") },
 
 		`POST /services/web/restore {"Do":"","Kind":""}`: func() { c.RestoreService(ctx, "web", ownapi.Change{}, "") },

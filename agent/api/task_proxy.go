@@ -16,6 +16,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -68,6 +69,11 @@ func (s *Server) proxyTask(ctx context.Context, w http.ResponseWriter, r *http.R
 	if err != nil {
 		return err
 	}
+	if callerOf(r).Role != access.Admin && !isStatsRequest(vars["path"]) {
+		if err := control.CheckViewer(t); err != nil {
+			return err
+		}
+	}
 	if t.Status.State != swarm.TaskStateRunning && t.Status.State != swarm.TaskStateStarting &&
 		(!t.OneOff || t.Status.State != swarm.TaskStateReady) {
 		return apierr.Conflict("task %s does not run: it is %s", t.ID, t.Status.State)
@@ -78,6 +84,11 @@ func (s *Server) proxyTask(ctx context.Context, w http.ResponseWriter, r *http.R
 		return s.serveTask(ctx, w, r)
 	}
 	return proxyToNode(w, r, m.Dialer, v.Node(t.NodeID), path)
+}
+
+// isStatsRequest reports whether a path below a task is one of those that `service stats` asks for.
+func isStatsRequest(path string) bool {
+	return strings.HasSuffix(path, "/_ping") || strings.HasSuffix(path, "/containers/task/stats")
 }
 
 // proxyToNode passes a request to another node.

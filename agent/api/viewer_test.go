@@ -101,6 +101,7 @@ POST /meshswarm/down  GET /meshswarm/peers  GET /meshswarm/authority  GET /meshs
 POST /meshswarm/dry-run  GET /meshswarm/state  POST /meshswarm/services/web/rebalance
 POST /meshswarm/services/web/run  GET /meshswarm/networks/app/resolve
 POST /meshswarm/services/web/command  POST /meshswarm/commands/t/start  POST /meshswarm/commands/t/stop
+DELETE /meshswarm/commands/t
 DELETE /meshswarm/stacks/shop/history  POST /meshswarm/stacks/shop/deploy  POST /meshswarm/stacks/shop/outcome
 POST /meshswarm/services/web/restore  PUT /meshswarm/tasks/t/engine/containers/task/archive
 GET /meshswarm/tasks/t/engine/containers/task/archive  POST /meshswarm/tasks/t/engine/containers/task/attach
@@ -225,8 +226,14 @@ func viewerSwarm(t *testing.T, asked *atomic.Int32) (*Server, map[string]person)
 	addTask(t, fc, id, "task2", 2, swarm.TaskStatePending, swarm.TaskStateRunning, func(task *state.Task) {
 		task.NodeID, task.Status.Err = "", "no suitable node ("+hidden+")"
 	})
-	fc.onLogs(func(_ context.Context, _, _ string, o container.LogsOptions) (io.ReadCloser, bool, error) {
+	addTask(t, fc, id, "command", 1, swarm.TaskStateRunning, swarm.TaskStateComplete, func(task *state.Task) {
+		task.NodeID, task.Hook, task.OneOff = testNode, true, true
+	})
+	fc.onLogs(func(_ context.Context, _, task string, o container.LogsOptions) (io.ReadCloser, bool, error) {
 		line := map[bool]string{true: "out:PW=" + hidden + " hello", false: "out:hello"}[o.Details]
+		if task == "command" {
+			line = "out:dump of " + hidden
+		}
 		return io.NopCloser(bytes.NewReader(engineLog(line))), false, nil
 	})
 	people := map[string]person{"admin": addPerson(t, socketOf(c), n, access.Rights{Name: "admin", Role: access.Admin})}
@@ -284,7 +291,7 @@ func TestAccessTable(t *testing.T) {
 	}
 	for i, rt := range s.routes {
 		if !decided[&s.routes[i]] {
-			t.Errorf("%s %s has no row: add it to adminsOnly, or to accessTable and agent/access/viewer.go", rt.method,
+			t.Errorf("%s %s has no row: add it to adminsOnly, or to accessTable and agent/access/routes.go", rt.method,
 				rt.path)
 		}
 	}
@@ -297,6 +304,23 @@ func TestAccessTable(t *testing.T) {
 	}
 	people["viewer"].want(t, "GET /volumes/data", 403, "for admins", "Connection: Upgrade", "Upgrade: tcp")
 	people["viewer"].want(t, "GET /services/shop", 404, "service shop not found")
+}
+
+// TestOneOffIsPrivate: only an admin who asks for its task gets the output of a one-off command.
+func TestOneOffIsPrivate(t *testing.T) {
+	t.Parallel()
+	_, people := viewerSwarm(t, new(atomic.Int32))
+	const refusal, inCommand = "one-off command is for admins", " /meshswarm/tasks/command/engine/containers/task/"
+	people["admin"].want(t, "GET /tasks/command/logs?stdout=1", 200, "dump of")
+	people["logs"].want(t, "GET /tasks/command/logs?stdout=1", 403, refusal)
+	people["logs"].want(t, "GET /tasks/comm/logs?stdout=1&follow=1", 403, refusal)
+	people["exec"].want(t, "GET"+inCommand+"top", 403, refusal)
+	for _, who := range []string{"admin", "logs"} {
+		if _, text := people[who].do(t, "GET /services/web/logs?stdout=1", ""); strings.Contains(text, "dump of") ||
+			!strings.Contains(text, "hello") {
+			t.Errorf("%s reads %q", who, text)
+		}
+	}
 }
 
 // TestViewerStats: a viewer gets all numbers of the statistics.
@@ -326,7 +350,7 @@ func TestViewerStats(t *testing.T) {
 		}
 		whole, _ := json.Marshal(answer)
 		if got, err := rule.Reduce(whole); err != nil || len(got) != len(whole)+1 {
-			t.Errorf("%s: %v: add the new fields to agent/access/viewer.go\n got %s\nwant %s", route, err, got, whole)
+			t.Errorf("%s: %v: list the new fields in ownapi/allowlist\n got %s\nwant %s", route, err, got, whole)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package deploys
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -147,7 +148,12 @@ func testREADME(t *testing.T, l *lab.Lab) {
 	expect(t, l, "echo $A $POSTGRES_PASSWORD; exit 9", "run --rm -e A=a shop_web sh", 9, "a hunter2\n")
 	expect(t, l, "", "run --tty shop_web busybox tty", 0, "/dev/")
 	expect(t, l, "", "run shop_web nothing", 127, "executable file not found")
-	expect(t, l, "", "service ps shop_web", 0, "shop_web.run")
+	lab.Eventually(t, time.Minute, "the removal of the commands' tasks", func() error {
+		if out, code := try(t, l, "", "service", "ps", "shop_web"); code != 0 || strings.Contains(out, "shop_web.run") {
+			return errors.New(out)
+		}
+		return nil
+	})
 	testCopy(t, l, "shop_db")
 }
 

@@ -22,6 +22,7 @@ const (
 	PathCreateOneOff = "/meshswarm/services/{id}/command"
 	PathStartOneOff  = "/meshswarm/commands/{id}/start"
 	PathStopOneOff   = "/meshswarm/commands/{id}/stop"
+	PathOneOff       = "/meshswarm/commands/{id}"
 )
 
 // ParamUser names the caller of PathDeploy. The manager that gets the request sets it.
@@ -130,4 +131,9 @@ func (c Client) StartOneOff(ctx context.Context, task string) error {
 // StopOneOff stops the task of a command, if it has not ended.
 func (c Client) StopOneOff(ctx context.Context, task string) error {
 	return c.command(ctx, http.MethodPost, Path(PathStopOneOff, task))
+}
+
+// RemoveOneOff deletes the task of a command that has ended, with its log. A manager of 0.4 answers 404.
+func (c Client) RemoveOneOff(ctx context.Context, task string) error {
+	return c.command(ctx, http.MethodDelete, Path(PathOneOff, task))
 }

@@ -25,7 +25,8 @@ import (
 const maxLogStreams = 1000
 
 // ServiceLogs implements swarm.Backend. The lines of all tasks are ordered by time, and Tail counts them together. With
-// Follow, new lines of a service are sent as they are written, until it is removed or has finished.
+// Follow, new lines of a service are sent as they are written, until it is removed or has finished. A service's log
+// leaves out its one-off commands.
 func (b *Backend) ServiceLogs(
 	ctx context.Context, sel *backend.LogSelector, o *container.LogsOptions,
 ) (<-chan *backend.LogMessage, error) {
@@ -37,9 +38,8 @@ func (b *Backend) ServiceLogs(
 	if err != nil {
 		return nil, err
 	}
-	if bare, _ := ctx.Value(bareKey{}).(bool); bare {
-		opts.Details = false
-	}
+	forViewer, _ := ctx.Value(bareKey{}).(bool)
+	opts.Details = opts.Details && !forViewer
 	until, _ := ctx.Value(untilKey{}).(string)
 	end, err := logTime("until", until, b.Now())
 	if err != nil {
@@ -48,6 +48,11 @@ func (b *Backend) ServiceLogs(
 	services, tasks, err := resolveSelector(v, sel)
 	if err != nil {
 		return nil, fmt.Errorf("error making log selector: %w", err)
+	}
+	for _, id := range tasks {
+		if err := CheckViewer(v.Task(id)); err != nil && forViewer {
+			return nil, err
+		}
 	}
 	s := &logStream{
 		cluster: c, opts: opts, services: services, tasks: tasks, until: end,
@@ -100,7 +105,8 @@ func logTime(name, text string, now time.Time) (time.Time, error) {
 	return time.Unix(sec, nano), nil
 }
 
-// BareLogs is the parameter that leaves out what log drivers add to lines, which is labels and variables.
+// BareLogs is the parameter of a viewer's request. It leaves out what log drivers add to lines, which is labels and
+// variables, and refuses the log of a one-off command.
 const BareLogs = "bare"
 
 type (
@@ -286,7 +292,8 @@ func hasLog(t *state.Task) bool {
 }
 
 func (s *logStream) findTask(ctx context.Context, logs []*taskLog, v state.View, t *state.Task) []*taskLog {
-	if s.seen[t.ID] || !hasLog(t) {
+	private := t.OneOff && !slices.Contains(s.tasks, t.ID)
+	if s.seen[t.ID] || !hasLog(t) || private {
 		return logs
 	}
 	s.seen[t.ID] = true

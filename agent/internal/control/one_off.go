@@ -2,6 +2,7 @@ package control
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/docker/docker/api/server/httputils"
@@ -44,6 +45,7 @@ func (r request) createOneOff() (any, error) {
 		}
 		rev := s.OneOffRevision(v, spec.Hook)
 		rev.Spec.ContainerSpec.TTY, rev.Spec.ContainerSpec.OpenStdin = spec.TTY, true
+		rev.Spec.LogDriver = oneOffLogDriver(v, rev.Spec.LogDriver)
 		whole := swarm.ServiceSpec{Annotations: swarm.Annotations{Name: s.Spec.Name}, TaskTemplate: rev.Spec}
 		if _, err := validate.Service(whole); err != nil {
 			return nil, err
@@ -71,16 +73,57 @@ func (r request) stopOneOff() (any, error) {
 	})
 }
 
+// removeOneOff has the scheduler delete the task of a command that has ended. Its node then removes the container,
+// which has the log.
+func (r request) removeOneOff() (any, error) {
+	return nil, change(r.Backend, findOneOff, r.object, func(_ state.View, old *state.Task) ([]state.Op, error) {
+		if !state.Terminal(old.Status.State) {
+			return nil, apierr.Conflict("the command of task %s has not ended: stop it first", old.ID)
+		}
+		t := old.Clone()
+		t.DesiredState = swarm.TaskStateRemove
+		return []state.Op{updateOp(t, false)}, nil
+	})
+}
+
 // changeOneOff changes the task of a one-off command, unless that has been told to stop.
 func (r request) changeOneOff(edit func(*state.Task)) error {
-	return change(r.Backend, FindTask, r.object, func(_ state.View, old *state.Task) ([]state.Op, error) {
-		if !old.OneOff {
-			return nil, apierr.Invalid("task %s is not a one-off command", old.ID)
-		} else if !shouldRun(old) {
+	return change(r.Backend, findOneOff, r.object, func(_ state.View, old *state.Task) ([]state.Op, error) {
+		if !shouldRun(old) {
 			return nil, nil
 		}
 		t := old.Clone()
 		edit(t)
 		return []state.Op{updateOp(t, false)}, nil
 	})
+}
+
+func findOneOff(v state.View, term string) (*state.Task, error) {
+	t, err := FindTask(v, term)
+	if err == nil && !t.OneOff {
+		return nil, apierr.Invalid("task %s is not a one-off command", t.ID)
+	}
+	return t, err
+}
+
+// CheckViewer refuses a viewer the log and the processes of a task, if it is a one-off command. An admin may print
+// anything there, as with exec.
+func CheckViewer(t *state.Task) error {
+	if t.OneOff {
+		return apierr.Forbidden("the output of a one-off command is for admins")
+	}
+	return nil
+}
+
+// localLogDrivers keep a log with its container, or keep none.
+var localLogDrivers = []string{"", "json-file", "local", "k8s-file", "none"}
+
+// oneOffLogDriver returns the log driver for a command of a service with the given one. It is the engine's default
+// instead of a driver that would send the output to a collector.
+func oneOffLogDriver(v state.View, ofService *swarm.Driver) *swarm.Driver {
+	if d := cmp.Or(ofService, v.Cluster().Spec.TaskDefaults.LogDriver); d != nil &&
+		!slices.Contains(localLogDrivers, d.Name) {
+		return &swarm.Driver{}
+	}
+	return ofService
 }

@@ -53,6 +53,7 @@ func (b *Backend) Routes() []router.Route {
 	add(http.MethodPost, ownapi.PathCreateOneOff, http.StatusCreated, request.createOneOff)
 	add(http.MethodPost, ownapi.PathStartOneOff, http.StatusNoContent, request.startOneOff)
 	add(http.MethodPost, ownapi.PathStopOneOff, http.StatusNoContent, request.stopOneOff)
+	add(http.MethodDelete, ownapi.PathOneOff, http.StatusNoContent, request.removeOneOff)
 	add(http.MethodGet, ownapi.PathDeploys, http.StatusOK, request.listDeploys)
 	add(http.MethodDelete, ownapi.PathDeploys, http.StatusNoContent, request.removeDeploys)
 	add(http.MethodPost, ownapi.PathDeploy, http.StatusCreated, request.createDeploy)

@@ -46,7 +46,8 @@ func RunCommand(p *command.Program) *cli.Command {
 		Name: "run", Usage: "Run a command once, in a new task of a service", ArgsUsage: "SERVICE COMMAND [ARG...]",
 		Description: "The task uses the service's image, environment, secrets, networks and volumes, but receives no " +
 			"traffic.\n" +
-			"It has a terminal if this command has one. It exits with the command's exit code.",
+			"It has a terminal if this command has one. It exits with the command's exit code, and then deletes the " +
+			"task and its output.",
 		Flags: []cli.Flag{
 			flags.String(&entrypoint, "entrypoint", "Program to run instead of the entrypoint"),
 			flags.List(&o.Env, "env,e", "Environment variable (NAME=VALUE)"),
@@ -107,15 +108,20 @@ func runOneOff(ctx context.Context, p *command.Program, node *client.Client, s s
 	}
 	t := oneOff{p, node, made.TaskID}
 	started, err := t.run(ctx, o)
+	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), resultWait)
+	defer cancel()
 	if ctx.Err() == nil && started {
+		if !errors.Is(err, errOutputKept) {
+			t.remove(cleanup)
+		}
 		return err
 	}
-	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), resultWait)
-	defer cancel()
-	failed := ownapi.New(node).StopOneOff(stopping, t.id)
+	failed := ownapi.New(node).StopOneOff(cleanup, t.id)
 	if failed == nil && started {
 		fmt.Fprintln(p.Err, "Stopping the command")
-		_, failed = t.await(stopping, swarm.TaskStateComplete)
+		if _, failed = t.await(cleanup, swarm.TaskStateComplete); failed == nil {
+			t.remove(cleanup)
+		}
 	}
 	switch {
 	case failed != nil && started:
@@ -124,6 +130,28 @@ func runOneOff(ctx context.Context, p *command.Program, node *client.Client, s s
 		return &command.StatusError{Code: exitInterrupted}
 	}
 	return err
+}
+
+// errOutputKept is in the error of a command whose output has not all arrived.
+var errOutputKept = errors.New("its output is kept for admins")
+
+// lostOutput returns the error for such a command.
+func (t oneOff) lostOutput(cause error) error {
+	return fmt.Errorf("%w; %w: see `meshswarm service logs --raw --follow %s`", cause, errOutputKept, t.id)
+}
+
+// remove deletes the task of a command that has ended, and with it the output.
+func (t oneOff) remove(ctx context.Context) {
+	err := ownapi.New(t.node).RemoveOneOff(ctx, t.id)
+	if ownapi.StatusOf(err) == http.StatusNotFound {
+		if _, _, err := t.node.TaskInspectWithRaw(ctx, t.id); errdefs.IsNotFound(err) {
+			return // its service was removed
+		}
+		err = errors.New("a manager runs an older meshswarm, which also shows it to viewers with --logs")
+	}
+	if err != nil {
+		fmt.Fprintf(t.p.Err, "warning: the output stays in the log of task %s: %v\n", t.id, err)
+	}
 }
 
 // run attaches to the task when that is ready, starts it, and returns its result.
@@ -148,8 +176,10 @@ func (t oneOff) run(ctx context.Context, o *ExecOptions) (started bool, _ error)
 		return false, err
 	}
 	task, err := t.await(ctx, swarm.TaskStateRunning)
-	if err != nil || !hasRun(task) {
-		return err != nil, cmp.Or(err, resultOf(task))
+	if err != nil {
+		return true, t.lostOutput(err)
+	} else if !hasRun(task) {
+		return false, resultOf(task)
 	}
 	broken := relay(ctx, t.p, stream, o, func(ctx context.Context, height, width uint) error {
 		return engine.ContainerResize(ctx, taskContainer, container.ResizeOptions{Height: height, Width: width})
@@ -157,10 +187,13 @@ func (t oneOff) run(ctx context.Context, o *ExecOptions) (started bool, _ error)
 	ending, cancel := context.WithTimeout(ctx, resultWait)
 	defer cancel()
 	if task, err = t.await(ending, swarm.TaskStateComplete); err != nil {
-		return true, fmt.Errorf("the connection to the command has ended, and it may still be running: see "+
-			"`meshswarm service logs --follow %s`", t.id)
+		return true, t.lostOutput(errors.New("the connection to the command has ended, and it may still be running"))
 	}
-	return true, cmp.Or(resultOf(task), broken)
+	if broken != nil {
+		code := command.ValueOf(task.Status.ContainerStatus).ExitCode
+		return true, &command.StatusError{Code: max(code, 1), Err: t.lostOutput(broken)}
+	}
+	return true, resultOf(task)
 }
 
 // await returns the task when it has reached a state, and says why if that has to wait.
