@@ -20,7 +20,7 @@ const WebhookToken = "token-of-the-webhook"
 // Notification is a message that a Receiver has accepted.
 type Notification struct {
 	Event, Manager string
-	Begun, Over    []struct{ Severity, Kind, Name, Text string }
+	Begun, Over    []struct{ Severity, Kind, Name, Text, Command string }
 }
 
 // Receiver serves webhooks on a loopback address. The one with the name "fails" answers 500, and "stalls" never
