@@ -114,7 +114,7 @@ const (
 	runFields  = `{Iteration Due Started Ended Error:t ExitCode}`
 	runsFields = `*{Schedule Next Skipped Overlap Current` + runFields + ` Last` + runFields + `}`
 	siteFields = `Route Host URL ServiceID Service Port Redirect Source Issuer Expires State Problem:t Retry ClosedOn
-		Addresses DNSProblem:t AuthProblem:t`
+		Addresses DNSProblem:t AuthProblem:t Status MaxBody Wildcard`
 
 	deployFields = `Stack Number CreatedAt Restores Found Applied Outcome
 		Services{Once Spec{Name TaskTemplate{` + taskSpecFields + `}}}`
@@ -125,12 +125,12 @@ const (
 	tcpFields   = ` Connections Refusals Retransmissions RTT `
 	usageFields = ` CPU Memory DiskRead DiskWrite BytesIn BytesOut` + tcpFields
 	nodeStats   = `ID Reporting CPU Cores Memory MemoryTotal DiskFree ClockAhead NoBoot EngineError:t Ways{*}
-		Disks{Path:t Free Size FreeInodes Inodes ReadOnly} Tasks{` + usageFields + `}`
+		Disks{Path:t Free Size FreeInodes Inodes ReadOnly} RefusedBalancer Tasks{` + usageFields + `}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
 		Backups{Last Err:t} Rollbacks{*:t} LeftBehind{*}
 		Webhooks{` + webhookFields + `} FailingDisks{*:t} MetricsError:t
-		Sites{Route ServiceID URL Requests Errors Latency Abandoned HungTask Cause}
+		Sites{Route ServiceID URL Requests Errors Latency Abandoned HungTask Cause OneClient}
 		ClosedWebPorts{NodeID Port Error:t Privileged}
 		Overlaps{Network Ingress Subnet Node Route Hidden}
 		Traffic{From To Sent Received` + tcpFields + `}
