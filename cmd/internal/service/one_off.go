@@ -122,6 +122,8 @@ func runOneOff(ctx context.Context, p *command.Program, node *client.Client, s s
 		if _, failed = t.await(cleanup, swarm.TaskStateComplete); failed == nil {
 			t.remove(cleanup)
 		}
+	} else if failed == nil {
+		_ = ownapi.New(node).RemoveOneOff(cleanup, t.id) // it has no output, so it may stay if it has not ended yet
 	}
 	switch {
 	case failed != nil && started:
