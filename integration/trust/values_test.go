@@ -48,6 +48,9 @@ func TestNoValueLeaves(t *testing.T) {
 	if err := hasAll(l.On(t, 1, "run", "vault_stops", "busybox", "echo", printed), printed); err != nil {
 		t.Error(err)
 	}
+	if out, err := l.Run("-H", l.Socket(1), "run", "vault_stops", "/"+printed); err == nil {
+		t.Errorf("a program that does not exist has run: %s", out)
+	}
 	l.On(t, 1, "service", "scale", "--detach", "vault_stops=0")
 	l.On(t, 1, "service", "run", "--detach", "vault_report")
 
@@ -56,8 +59,19 @@ func TestNoValueLeaves(t *testing.T) {
 		answers["notifications"] = fmt.Sprint(webhook.Got("ops"))
 		return hasAll(answers["notifications"], causes...)
 	})
+	lab.Eventually(t, time.Minute, "the removal of the commands' containers", func() error {
+		left := l.OnEngine(t, "ps", "-aq", "--filter", l.SwarmFilter(t), "--filter", "label=meshswarm.hook=run")
+		if left != "" {
+			return errors.New(left)
+		}
+		return nil
+	})
 	awaitAccess(t, l, viewer)
 	answers["a viewer's answers"] = describeSwarm(t, l, viewer)
+	logFile := filepath.Join(l.Dir, "node1", "log") // other nodes than a lab's have it in their data directory
+	if err := os.Symlink(logFile, filepath.Join(l.Data(1), "log")); err != nil {
+		t.Fatal(err)
+	}
 	answers["the support bundle"] = supportBundle(t, l)
 	answers["the dashboard"] = readDashboard(t, l)
 	for from, text := range answers {
@@ -65,8 +79,9 @@ func TestNoValueLeaves(t *testing.T) {
 			t.Errorf("%s: %.1000s", from, err)
 		}
 	}
-	log, err := os.ReadFile(filepath.Join(l.Dir, "node1", "log"))
-	if err := errors.Join(err, hasAll(string(log), "post_start failed: exit code 6")); err != nil {
+	const logged = `err="post_start failed: exit code 6`
+	log, err := os.ReadFile(logFile)
+	if err := errors.Join(err, hasAll(string(log), logged), hasAll(answers["the support bundle"], logged)); err != nil {
 		t.Errorf("the node's log: %.1000s", err)
 	}
 	answers["the node's log"] = string(log)

@@ -19,11 +19,11 @@ func LogAttr(_ []string, a slog.Attr) slog.Attr {
 
 // logKeys have names, numbers and addresses.
 var logKeys = strings.Fields(`time level component node service task slot network peer addr port term state attempt dur
-	version from to role image volume volumes snapshot epoch host site webhook container runtime plugin count size
+	version from to role image volume volumes set snapshot epoch host site webhook container runtime plugin count size
 	index connections method status bytes`)
 
 // plainComponents know nothing of services but their addresses and ports, so their records are kept whole.
-var plainComponents = []string{"raft", "mesh", "netstack", "rpc"}
+var plainComponents = []string{"raft", "mesh", "netstack", "rpc", "notify"}
 
 var (
 	recordStart = regexp.MustCompile(`^time=[0-9]\S* level=(DEBUG|INFO|WARN|ERROR) msg=`)
