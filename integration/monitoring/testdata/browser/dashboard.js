@@ -108,7 +108,7 @@ const steps = {
 
   async 'scale, and search the log of all tasks'() {
     await visit('Services', 'shop_web');
-    await see('com.docker.stack.namespace=shop');
+    await see('Virtual IPs');
     assert.equal(await main().getByText('note=').count(), 0);
     assert.match(await main().getByRole('link', { name: '18480→8080/tcp' }).getAttribute('href'),
       /^http:\/\/127\.[\d.]+:18480\/$/);
