@@ -74,7 +74,11 @@ func (plan *stackPlan) planService(ctx context.Context, s *compose.Service) erro
 	}
 	s.Spec.TaskTemplate.ForceUpdate = have.Spec.TaskTemplate.ForceUpdate
 	keepScale(&s.Spec.Mode, have.Spec.Mode)
-	diff := diffSpecs(have.Spec, s.Spec, plan.have.names)
+	compare := diffSpecs
+	if plan.p != nil && plan.p.Manager != nil { // the plan goes to the dashboard
+		compare = listedDiff
+	}
+	diff := compare(have.Spec, s.Spec, plan.have.names)
 	if u := have.UpdateStatus; len(diff.fields) == 0 && u != nil && plan.restores == nil {
 		switch {
 		case u.State == swarm.UpdateStatePaused && converge.HookFailed(u.Message):
