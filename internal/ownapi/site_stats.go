@@ -22,7 +22,7 @@ type SiteStats struct {
 	// Cause is one of the constants below if that explains the last of the Errors.
 	Cause string `json:"Cause,omitempty"`
 	// OneClient is set if each node has had its latest Errors from a single client.
-	OneClient bool `json:"-"`
+	OneClient bool `json:"OneClient,omitempty"`
 }
 
 // Causes of a site's errors.

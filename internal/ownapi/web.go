@@ -23,7 +23,7 @@ type Site struct {
 	Issuer  string    `json:"Issuer,omitempty"`
 	Expires time.Time `json:"Expires,omitzero"`
 	// Wildcard is set if the host uses the certificate of a wildcard, such as "*.example.org".
-	Wildcard string `json:"-"`
+	Wildcard string `json:"Wildcard,omitempty"`
 	// State is one of the constants below.
 	State string `json:"State"`
 	// Problem says what is wrong with the certificate, and Retry when the CA is asked again.
