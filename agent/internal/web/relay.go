@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"golang.org/x/net/http/httpguts"
 )
@@ -147,18 +148,63 @@ func (e *exchange) tunnel(resp *http.Response, wanted string) error {
 	if fmt.Fprint(buffered, "\r\n"); buffered.Flush() != nil {
 		return nil
 	}
+	toClient := &halfOpen{Writer: client, limit: e.server.limits.idle}
+	defer toClient.stop()
 	sending.Go(func() {
-		defer task.Close()
 		early, _ := buffered.Peek(buffered.Reader.Buffered())
-		if _, err := task.Write(early); err == nil {
-			_, _ = io.Copy(task, client)
+		_, err := task.Write(early)
+		if err == nil {
+			_, err = io.Copy(task, client)
+		}
+		if half, ok := task.(interface{ CloseWrite() error }); ok && err == nil && half.CloseWrite() == nil {
+			toClient.watch(task)
+		} else {
+			_ = task.Close()
 		}
 	})
-	_, err = io.Copy(client, task)
-	if half, ok := client.(interface{ CloseWrite() error }); ok && err == nil && half.CloseWrite() == nil {
+	if _, err := io.Copy(toClient, task); err == nil && closeWrite(client) == nil {
 		sending.Wait()
 	}
 	return nil
+}
+
+// halfOpen is the way to the client of a tunnel. A client that has closed its half looks the same as one that is gone.
+// So from then on the task's silence has a limit, or a task that ignores the end would keep the tunnel for ever.
+type halfOpen struct {
+	io.Writer
+	limit time.Duration
+
+	mu      sync.Mutex
+	timer   *time.Timer // nil until the client has closed its half
+	stopped bool
+}
+
+// watch closes the task's connection once nothing has been written for the limit.
+func (h *halfOpen) watch(task io.Closer) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.stopped {
+		h.timer = time.AfterFunc(h.limit, func() { _ = task.Close() })
+	}
+}
+
+// Write implements io.Writer.
+func (h *halfOpen) Write(p []byte) (int, error) {
+	h.mu.Lock()
+	if h.timer != nil {
+		h.timer.Reset(h.limit)
+	}
+	h.mu.Unlock()
+	return h.Writer.Write(p)
+}
+
+func (h *halfOpen) stop() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.stopped = true
+	if h.timer != nil {
+		h.timer.Stop()
+	}
 }
 
 // fail answers a request that no task has answered.

@@ -124,6 +124,9 @@ type abrupt struct {
 // Close implements net.Conn.
 func (c abrupt) Close() error { return c.below.Close() }
 
+// CloseWrite is for tunnels, which end in one direction at a time.
+func (c abrupt) CloseWrite() error { return closeWrite(c.Conn) }
+
 // takeIdle returns the latest idle connection that suits a request, or nil.
 func (t *task) takeIdle(p protocol, repeatable bool, now time.Time) *keptConn {
 	for {
@@ -308,6 +311,9 @@ func (c *taskConn) Read(b []byte) (int, error) {
 	}
 	return c.Conn.Read(b)
 }
+
+// CloseWrite ends the stream towards the task.
+func (c *taskConn) CloseWrite() error { return closeWrite(c.Conn) }
 
 // Quiet reports whether a Read would wait.
 func (c *taskConn) Quiet() bool {

@@ -159,6 +159,14 @@ type tunnel struct {
 	io.WriteCloser
 }
 
+// CloseWrite ends the stream towards the server, if the connection can do that.
+func (t tunnel) CloseWrite() error {
+	if half, ok := t.WriteCloser.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return errors.ErrUnsupported
+}
+
 // call is a request in progress, and the body of its response.
 type call struct {
 	conn        *Conn
