@@ -12,11 +12,14 @@ type Site struct {
 	Route string `json:"Route"`
 	Host  string `json:"Host"`
 	URL   string `json:"URL"`
-	// Port is where the service's tasks listen; 0 if the site redirects to the host Redirect.
+	// Port is where the service's tasks listen; 0 if the site redirects to the host Redirect, or has a fixed Status.
 	ServiceID string `json:"ServiceID"`
 	Service   string `json:"Service"`
 	Port      uint16 `json:"Port,omitempty"`
 	Redirect  string `json:"Redirect,omitempty"`
+	Status    int    `json:"Status,omitempty"`
+	// MaxBody limits the body of a request, in bytes.
+	MaxBody int64 `json:"MaxBody,omitempty"`
 	// Source is where the present certificate is from: "acme", "swarm" or "secret". Without one it is absent, as are
 	// Issuer and Expires.
 	Source  string    `json:"Source,omitempty"`

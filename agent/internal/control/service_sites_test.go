@@ -109,7 +109,8 @@ func TestGuardsWaitForLevel5(t *testing.T) {
 			wantRefusal(t, site, checkSites(siteView(t, level), app, true), want)
 			v := siteView(t, level, app) // as a manager of 0.2 would store it
 			assigned, listed := v.AssignedWeb(app).Sites[0], ListSites(v, time.Now())[0]
-			if (assigned.Auth == "") != (want == "") || !strings.Contains(listed.Problem, want) {
+			if (assigned.Auth == "") != (want == "") || !strings.Contains(listed.Problem, want) ||
+				listed.Status != assigned.Status || listed.MaxBody != assigned.MaxBody {
 				t.Errorf("level %d: nodes get %s, and the list has %+v", level, assigned, listed)
 			}
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/docker/cli/cli/command/formatter"
 	"github.com/docker/docker/client"
+	"github.com/docker/go-units"
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
@@ -86,11 +87,14 @@ func listCommand(p *command.Program) *cli.Command {
 			header := &siteRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
 				"ID": "ROUTE", "Route": "ROUTE", "URL": "URL", "Service": "SERVICE", "Target": "TARGET",
 				"Certificate": "CERTIFICATE", "Expires": "EXPIRES", "State": "STATE", "Problem": "PROBLEM",
-				"Addresses": "ADDRESSES",
+				"Addresses": "ADDRESSES", "MaxBody": "MAX BODY",
 			}}}
 			table := siteTable
 			if slices.ContainsFunc(all, func(s ownapi.Site) bool { return s.Addresses != nil }) {
 				table = strings.Replace(table, "{{.Problem}}", "{{.Addresses}}\t{{.Problem}}", 1)
+			}
+			if slices.ContainsFunc(all, func(s ownapi.Site) bool { return s.MaxBody != 0 }) {
+				table = strings.Replace(table, "{{.Service}}", "{{.Service}}\t{{.MaxBody}}", 1)
 			}
 			return output.Table(list.Formatter(p, table, ""), header, all,
 				func(s ownapi.Site) formatter.SubContext { return &siteRow{s: s} })
@@ -111,13 +115,33 @@ func (r *siteRow) ID() string      { return r.s.Route }
 func (r *siteRow) Route() string   { return r.s.Route }
 func (r *siteRow) URL() string     { return r.s.URL }
 func (r *siteRow) Service() string { return r.s.Service }
-func (r *siteRow) State() string   { return r.s.State }
+
+// State says so if a site that is ready has a fixed status.
+func (r *siteRow) State() string {
+	if r.s.Status != 0 && r.s.State == ownapi.SiteReady {
+		return fmt.Sprintf("blocked (%d)", r.s.Status)
+	}
+	return r.s.State
+}
 
 // Addresses are those of the records that the swarm keeps for the host.
 func (r *siteRow) Addresses() string { return health.OneLine(strings.Join(r.s.Addresses, ",")) }
 
-// Target is the port of the tasks, or the host of a redirect.
-func (r *siteRow) Target() string { return cmp.Or(r.s.Redirect, fmt.Sprint(r.s.Port)) }
+// Target is the port of the tasks, the host of a redirect, or a fixed status.
+func (r *siteRow) Target() string {
+	if r.s.Status != 0 {
+		return fmt.Sprint("status ", r.s.Status)
+	}
+	return cmp.Or(r.s.Redirect, fmt.Sprint(r.s.Port))
+}
+
+// MaxBody is the limit on the body of a request.
+func (r *siteRow) MaxBody() string {
+	if r.s.MaxBody == 0 {
+		return ""
+	}
+	return units.BytesSize(float64(r.s.MaxBody))
+}
 
 func (r *siteRow) Certificate() string {
 	switch r.s.Source {
