@@ -72,6 +72,7 @@ func (m nodeMeter) describe(r *stats.Report) {
 	r.Disks = m.facts.Disks()
 	r.EngineError, _ = m.facts.Watch.State()
 	r.Sites = m.plane.Web.Counts()
+	r.RefusedBalancer = m.plane.Web.RefusedBalancer()
 	ways := m.plane.Paths()
 	for id, n := range m.plane.Assignments.Get().Nodes {
 		switch {

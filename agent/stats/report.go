@@ -53,6 +53,8 @@ type Report struct {
 	Tasks     []TaskReport        `json:"Tasks,omitempty"`
 	Pairs     []PairReport        `json:"Pairs,omitempty"`
 	Sites     []ownapi.SiteCounts `json:"Sites,omitempty"`
+	// RefusedBalancer is as in ownapi.NodeStats.
+	RefusedBalancer string `json:"RefusedBalancer,omitempty"`
 }
 
 // Counts are the totals of the data plane, with the meanings of netstack.Counts.

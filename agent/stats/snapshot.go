@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"math"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -127,6 +128,9 @@ func (n *node) stats(id string, lastRTT float64) ownapi.NodeStats {
 	stats := ownapi.NodeStats{
 		ID: id, Reporting: true, CPU: n.cpu, Cores: int(r.Cores), Memory: r.Memory, MemoryTotal: r.MemoryTotal,
 		DiskFree: r.DiskFree, Disks: r.Disks, EngineError: r.EngineError, NoBoot: r.NoBoot,
+	}
+	if addr, err := netip.ParseAddr(r.RefusedBalancer); err == nil {
+		stats.RefusedBalancer = addr.WithZone("").String()
 	}
 	if ahead := float64(r.Time) - float64(n.at.Unix()); r.Time != 0 && math.Abs(ahead) >= clockTolerance {
 		stats.ClockAhead = ahead

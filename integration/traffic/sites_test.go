@@ -98,6 +98,7 @@ func TestSites(t *testing.T) {
 	t.Run("address records", s.records)
 	t.Run("programs", s.programs)
 	t.Run("a port that is taken", s.takenPort)
+	t.Run("a load balancer without the PROXY protocol", s.refusedBalancer)
 
 	s.deploy(t, "second") // another password needs no new task
 	s.curl(t, 2, "http\n200 1.1", "--user", "ada:second", "http://plain.test:8380/who")
@@ -279,6 +280,17 @@ func (s *sites) refusals(t *testing.T) {
 			t.Errorf("%s: %v: %s", args, err, out)
 		}
 	}
+}
+
+func (s *sites) refusedBalancer(t *testing.T) {
+	s.curl(t, 2, "000 0", "--interface", "127.0.0.8", "http://plain.test:8380/")
+	lab.Eventually(t, time.Minute, "the problem", func() error {
+		out, _ := s.Run("-H", s.Socket(1), "status")
+		if !strings.Contains(out, "refuses the load balancer at 127.0.0.8") {
+			return fmt.Errorf("status says\n%s", out)
+		}
+		return nil
+	})
 }
 
 func (s *sites) takenPort(t *testing.T) {

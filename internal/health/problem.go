@@ -92,6 +92,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	}
 	found = append(found, volumeProblems(nodes, services, stats)...)
 	found = append(found, webPortProblems(nodes, stats.ClosedWebPorts)...)
+	found = append(found, balancerProblems(nodes, stats.Nodes)...)
 	found = append(found, keyProblems(nodes, services)...)
 	found = append(found, copyProblems(nodes, stats.VolumeSets, now)...)
 	found = append(found, pathProblems(nodes, services, byService, stats.Paths)...)

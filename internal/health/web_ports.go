@@ -33,3 +33,17 @@ func webPortProblems(nodes []swarm.Node, closed []ownapi.ClosedPort) (found []Pr
 	}
 	return found
 }
+
+// balancerProblems has one problem for each node that refuses a load balancer.
+func balancerProblems(nodes []swarm.Node, stats []ownapi.NodeStats) (found []Problem) {
+	for _, n := range stats {
+		if n.RefusedBalancer != "" {
+			p := nodeWarning(nodes, n.ID, "load balancer")
+			p.Text = "refuses the load balancer at " + n.RefusedBalancer + ", which does not send the PROXY " +
+				"protocol: turn that on there, also for health checks, or take its address off the swarm's list"
+			p.Command = "meshswarm swarm update --web-proxy-protocol-from ADDRESSES"
+			found = append(found, p)
+		}
+	}
+	return found
+}

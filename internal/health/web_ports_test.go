@@ -1,6 +1,7 @@
 package health
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -15,6 +16,14 @@ func TestWebPortProblems(t *testing.T) {
 		{NodeID: "b", Port: 80, Privileged: true}, {NodeID: "b", Port: 443, Privileged: true},
 	})
 	if len(got) != 1 || got[0].ID != "b" || got[0].Command != state.AllowPorts(80) {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestBalancerProblems(t *testing.T) {
+	got := balancerProblems([]swarm.Node{{ID: "a"}, {ID: "b"}},
+		[]ownapi.NodeStats{{ID: "a"}, {ID: "b", RefusedBalancer: "192.0.2.7"}})
+	if len(got) != 1 || got[0].ID != "b" || !strings.Contains(got[0].Text, "192.0.2.7, which does not send the PROXY") {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -126,6 +126,9 @@ type NodeStats struct {
 	ClockAhead float64 `json:"ClockAhead,omitempty"`
 	// NoBoot is set if `node add` has found nothing on the machine that can start the node at boot.
 	NoBoot bool `json:"NoBoot,omitempty"`
+	// RefusedBalancer is the address of a load balancer that has connected in the last minute without the required
+	// header of the PROXY protocol.
+	RefusedBalancer string `json:"RefusedBalancer,omitempty"`
 	// Tasks is the sum of the node's tasks.
 	Tasks Usage `json:"Tasks"`
 	// Ways has the way to each other node, by its ID. In a swarm of more than 100 nodes it has only ways that are not
