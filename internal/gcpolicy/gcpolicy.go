@@ -1,7 +1,8 @@
 // Package gcpolicy has all that a running agent does about its garbage collector. By default the collector allows as
-// much garbage as there is live memory. The agent departs from that in three cases:
+// much garbage as there is live memory. The agent departs from that in four cases:
 //
-//	large indexes of snapshots   less garbage: CountIndex, the only code in an agent that changes the percentage
+//	large indexes of snapshots   less garbage: CountIndex
+//	many open connections        less garbage: CountTraffic
 //	many requests to sites       more garbage, by a fixed amount: Ballast. The percentage applies to it, too
 //	an idle process              free memory goes back to the system: TrimWhileIdle
 package gcpolicy
@@ -19,27 +20,47 @@ import (
 // ordinaryHeap is about what a node has on its heap without indexes.
 const ordinaryHeap = 32 << 20
 
-// indexed is the size of all indexes of the process.
-var indexed struct {
-	sync.Mutex
-	bytes int64
+// heap is what decides the percentage. Sizes are bytes.
+type heap struct {
+	indexes         int64
+	traffic, budget int64
+	ballasts        int
 }
 
-// CountIndex notes that the indexes have grown or shrunk by some bytes. An index has no pointers and makes no work for
-// the collector, so this keeps the garbage at what it would be without it. GOGC takes precedence.
-func CountIndex(delta int64) {
-	indexed.Lock()
-	defer indexed.Unlock()
-	before := gcPercent(indexed.bytes)
-	indexed.bytes += delta
-	if now := gcPercent(indexed.bytes); now != before && os.Getenv("GOGC") == "" {
+// process is the heap of this process.
+var process struct {
+	sync.Mutex
+	heap
+}
+
+// change is the only code in an agent that changes the percentage. GOGC takes precedence.
+func change(apply func(*heap)) {
+	process.Lock()
+	defer process.Unlock()
+	before := process.percent()
+	apply(&process.heap)
+	if now := process.percent(); now != before && os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(now)
 	}
 }
 
-// gcPercent changes in steps of 8 MiB, so small volumes have no effect.
-func gcPercent(indexBytes int64) int {
-	return int(max(20, 100*ordinaryHeap/(ordinaryHeap+indexBytes&^(8<<20-1))))
+// CountIndex notes that the indexes have grown or shrunk by some bytes. An index has no pointers and makes no work for
+// the collector, so this keeps the garbage at what it would be without it.
+func CountIndex(delta int64) { change(func(h *heap) { h.indexes += delta }) }
+
+// CountTraffic notes how many bytes of the node's budget for traffic are in use. If that is more than an ordinary heap,
+// less garbage is allowed. A busy server has no time for that, so there it applies only from half of the budget.
+func CountTraffic(used, budget int64) { change(func(h *heap) { h.traffic, h.budget = used, budget }) }
+
+// percent changes in steps of 8 MiB, so small amounts have no effect.
+func (h heap) percent() int {
+	const step, least = 8 << 20, 20
+	percent := 100 * ordinaryHeap / (ordinaryHeap + h.indexes&^(step-1))
+	busy := h.ballasts > 0 && h.traffic < h.budget/2
+	if h.traffic >= ordinaryHeap && !busy {
+		percent = min(percent, 50*ordinaryHeap/(h.traffic&^(step-1)))
+	}
+	return int(max(least, percent))
 }
 
 const (
@@ -64,9 +85,11 @@ func (b *Ballast) Tend(now time.Time, requests uint64) (held bool) {
 	case requests >= busyRequests:
 		if b.busy = now; b.bytes == nil {
 			b.bytes = make([]byte, ballastSize)
+			change(func(h *heap) { h.ballasts++ })
 		}
-	case now.Sub(b.busy) > calmAfter:
+	case b.bytes != nil && now.Sub(b.busy) > calmAfter:
 		b.bytes = nil
+		change(func(h *heap) { h.ballasts-- })
 	}
 	return b.bytes != nil
 }

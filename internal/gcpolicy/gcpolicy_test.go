@@ -56,3 +56,22 @@ func TestBallast(t *testing.T) {
 		}
 	}
 }
+
+func TestPercent(t *testing.T) {
+	const mib = 1 << 20
+	for name, tc := range map[string]struct {
+		heap heap
+		want int
+	}{
+		"little of everything":  {heap{indexes: 7 * mib, traffic: 31 * mib, budget: 128 * mib}, 100},
+		"indexes":               {heap{indexes: 32 * mib}, 50},
+		"huge indexes":          {heap{indexes: 4096 * mib}, 20},
+		"traffic":               {heap{traffic: 32 * mib, budget: 128 * mib}, 50},
+		"a busy server":         {heap{traffic: 32 * mib, budget: 128 * mib, ballasts: 1}, 100},
+		"one with little space": {heap{traffic: 96 * mib, budget: 128 * mib, ballasts: 1}, 20},
+	} {
+		if got := tc.heap.percent(); got != tc.want {
+			t.Errorf("%s: got %d, want %d", name, got, tc.want)
+		}
+	}
+}

@@ -113,6 +113,7 @@ agent/userns:
 
 # Below the agent.
 internal/backup: secrets
+internal/budget:
 internal/cron: raft/state
 internal/ctxtime:
 internal/descriptors:
@@ -164,6 +165,7 @@ var leaves = map[string]string{
 	"agent/internal/node/usage":    "agent",
 	"agent/internal/volume/lease":  "agent",
 	"agent/userns":                 "agent",
+	"internal/budget":              "",
 	"internal/ctxtime":             "",
 	"internal/descriptors":         "",
 	"internal/gcpolicy":            "",
