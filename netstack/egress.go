@@ -78,7 +78,7 @@ func newEgress(run *proxyRun) *egress {
 		conns:    newConnLimit(maxTaskConns, maxEgressConns),
 		udp:      newEgressUDP(run),
 	}
-	e.tcp = tcp.NewForwarder(run.ip.Stack, tcpBuffer, maxHalfOpen, e.forwardTCP)
+	e.tcp = tcp.NewForwarder(run.ip.Stack, firstReceiveBuffer, maxHalfOpen, e.forwardTCP)
 	e.pings = newPinger(run)
 	return e
 }

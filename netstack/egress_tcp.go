@@ -12,6 +12,8 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 	"gvisor.dev/gvisor/pkg/waiter"
+
+	"github.com/meshswarm/meshswarm/internal/budget"
 )
 
 // halfOpen limits the connection attempts that the TCP forwarder handles at once. A repeated SYN is not a second
@@ -91,7 +93,7 @@ func (e *egress) forwardTCP(r *tcp.ForwarderRequest) {
 		e.acceptSite(r, t.siteServer(src.Addr(), dst))
 		return
 	}
-	if !e.conns.Acquire(src.Addr()) {
+	if !e.acquire(src.Addr()) {
 		e.run.proxy.metrics.egress.WithLabelValues("tcp", "limit").Inc()
 		r.Complete(true)
 		e.halfOpen.release(id)
@@ -101,11 +103,28 @@ func (e *egress) forwardTCP(r *tcp.ForwarderRequest) {
 	e.halfOpen.release(id)
 	if err != nil {
 		e.run.proxy.metrics.egress.WithLabelValues("tcp", "failed").Inc()
-		e.conns.Release(src.Addr())
+		e.release(src.Addr())
 		return
 	}
 	e.run.proxy.metrics.egress.WithLabelValues("tcp", "ok").Inc()
 	e.splice(src.Addr(), in, out)
+}
+
+// acquire reports whether a task may have one more connection. If so, release must follow.
+func (e *egress) acquire(task netip.Addr) bool {
+	if !e.conns.Acquire(task) {
+		return false
+	}
+	if !e.run.proxy.budget.Extend(task, budget.StackConn) {
+		e.conns.Release(task)
+		return false
+	}
+	return true
+}
+
+func (e *egress) release(task netip.Addr) {
+	e.conns.Release(task)
+	e.run.proxy.budget.Release(task, budget.StackConn)
 }
 
 // open dials the destination, and then accepts the task's connection.
@@ -136,7 +155,7 @@ func (e *egress) splice(task netip.Addr, in, out duplex) {
 	remove, ok := e.flows.add(task, c.cut, c.drain)
 	if !ok {
 		c.cut()
-		e.conns.Release(task)
+		e.release(task)
 		return
 	}
 	gauge := e.run.proxy.metrics.conns.WithLabelValues("egress")
@@ -144,6 +163,6 @@ func (e *egress) splice(task netip.Addr, in, out duplex) {
 	c.start(e.run, func() {
 		gauge.Dec()
 		remove()
-		e.conns.Release(task)
+		e.release(task)
 	})
 }

@@ -40,7 +40,8 @@ func (m *udpMapping) entry() (netip.AddrPort, netip.Addr, *udpTimer) {
 func (m *udpMapping) close() { _ = m.out.Close() }
 
 func newEgressUDP(run *proxyRun) *egressUDP {
-	return &egressUDP{run: run, udpFlows: newUDPFlows[netip.AddrPort, *udpMapping](maxTaskUDPFlows, maxUDPFlows)}
+	flows := newUDPFlows[netip.AddrPort, *udpMapping](run.proxy.budget, maxTaskUDPFlows, maxUDPFlows)
+	return &egressUDP{run: run, udpFlows: flows}
 }
 
 // handleUDP gets the datagrams that belong to no socket of the stack. One goroutine handles those of a task.
@@ -87,7 +88,7 @@ func (u *egressUDP) of(task netip.AddrPort) *udpMapping {
 	}
 	out, err := openEgressSocket(u.run.ctx, u.run.proxy.outside, task.Addr())
 	if err != nil {
-		u.limit.Release(task.Addr())
+		u.release(task.Addr())
 		result.WithLabelValues("udp", "failed").Inc()
 		return nil
 	}

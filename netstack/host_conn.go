@@ -272,3 +272,16 @@ var hostKeepalive = net.KeepAliveConfig{
 	Interval: keepaliveInterval,
 	Count:    keepaliveCount,
 }
+
+// maxUnsent is how many bytes a client's socket takes that the kernel cannot send yet. By default that is megabytes,
+// which cost the machine's memory, and make a slow client seem fast. Data in flight does not count.
+const maxUnsent = 64 << 10
+
+// limitUnsent applies maxUnsent, if the kernel can.
+func limitUnsent(c *net.TCPConn) {
+	if raw, err := c.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) {
+			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsent)
+		})
+	}
+}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.zx2c4.com/wireguard/tun"
 
+	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
@@ -53,6 +54,8 @@ type Config struct {
 	Fenced func(taskID string) bool
 	// Sockets provides the sockets of published ports.
 	Sockets Sockets
+	// Budget limits the memory of connections and flows. A node shares it with its sites. nil is a budget of 4 GiB.
+	Budget *budget.Budget
 }
 
 // Sockets returns the socket that an earlier process has left for an address, or else the result of open.

@@ -1,6 +1,7 @@
 package netstack
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/netstack/dns"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
@@ -31,6 +33,7 @@ type proxy struct {
 	log       *slog.Logger
 	tables    func() *tables
 	outside   Outside
+	budget    *budget.Budget
 	limits    dialLimits
 	metrics   *proxyMetrics
 	pairs     pairTable // of published ports
@@ -69,6 +72,7 @@ func newProxy(cfg Config, tables func() *tables) (*proxy, error) {
 		log:       cfg.Logger.With("component", "netstack"),
 		tables:    tables,
 		outside:   cfg.Outside,
+		budget:    cmp.Or(cfg.Budget, budget.ForMemory(0)),
 		limits:    defaultDialLimits,
 		metrics:   newProxyMetrics(cfg.Registry),
 		resolvers: dns.NewResolvConf(resolvConf, cfg.Resolvers),
@@ -200,7 +204,7 @@ func newProxyRun(ctx context.Context, p *proxy, out func([]packet.Packet)) (*pro
 	link := &stackLink{out: out, toTask: p.toTask, isTask: p.isTask}
 	link.Bypass = nicID // the fabric has checked the addresses
 	link.SetMTU(uint32(p.cfg.MTU))
-	ip, err := newIPStack(link)
+	ip, err := newIPStack(link, p.budget)
 	if err != nil {
 		return nil, fmt.Errorf("start the IP stack: %w", err)
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/netstack/netstacktest"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
@@ -76,7 +77,7 @@ func TestEgressStopsBeforeHandshake(t *testing.T) {
 func TestStackClosesDuringDial(t *testing.T) {
 	link := &stackLink{}
 	link.SetMTU(DefaultMTU)
-	ip, err := newIPStack(link)
+	ip, err := newIPStack(link, budget.ForMemory(0))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 
+	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/netstack/netstacktest"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
@@ -174,7 +175,7 @@ func (w *testWorld) task(n *testNode, addr string) *testTask {
 		}
 	}}
 	link.SetMTU(DefaultMTU)
-	ip, err := newIPStack(link)
+	ip, err := newIPStack(link, budget.ForMemory(0))
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -74,7 +74,7 @@ type taskPort struct {
 func newPublisher(r *proxyRun) *publisher {
 	p := &publisher{
 		run:      r,
-		udp:      newUDPTable(),
+		udp:      newUDPTable(r.proxy.budget),
 		sockets:  cmp.Or[Sockets](r.proxy.cfg.Sockets, newSockets{}),
 		halfOpen: newConnLimit(maxClientHalfOpen, maxPublishHalfOpen),
 		conns:    newConnLimit(maxPublishConns, maxPublishConns),

@@ -129,6 +129,7 @@ func (p *publishedPort) accept(ln net.Listener) {
 		}
 		if tcp, ok := c.(*net.TCPConn); ok {
 			_ = tcp.SetKeepAliveConfig(hostKeepalive)
+			limitUnsent(tcp)
 		}
 		if serve := p.table.Load().serve; serve != nil {
 			if !p.pub.run.spawn(func() { serve(c) }) {

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/budget"
 )
 
 const (
@@ -142,7 +144,7 @@ func peerError(answer byte) error {
 	case peerLate:
 		return fmt.Errorf("dial the task: %w", context.DeadlineExceeded)
 	case peerBusy:
-		return errors.New("the node has too many attempts under way")
+		return fmt.Errorf("the node is busy: %w", budget.ErrExhausted)
 	}
 	return fmt.Errorf("the node answered %d, which is unknown here", answer)
 }
@@ -251,7 +253,7 @@ func (s *peerServer) serve(peer duplex) {
 		release()
 		return
 	}
-	req, task, err := s.open(peer)
+	req, task, err := s.open(peer, node)
 	s.halfOpen.Release(node)
 	if err != nil {
 		s.pub.run.proxy.log.Debug("client of a peer got no task", "peer", node, "err", err)
@@ -259,7 +261,22 @@ func (s *peerServer) serve(peer duplex) {
 		release()
 		return
 	}
-	s.join(taskPort{"tcp", req.task}, peer, task, release)
+	s.join(taskPort{"tcp", req.task}, peer, task, func() {
+		release()
+		s.pub.run.proxy.budget.Release(req.payer(node), peerConnCost)
+	})
+}
+
+// peerConnCost is what another node's client takes of the budget: a connection with that node, and one with the task.
+const peerConnCost = 2 * budget.StackConn
+
+// payer returns the address for whose share of the budget a request of a node counts. Sites name no client, because
+// they use a connection for several.
+func (r peerRequest) payer(node netip.Addr) netip.Addr {
+	if r.client.Addr().Unmap().IsUnspecified() {
+		return node
+	}
+	return r.client.Addr()
 }
 
 // closeUnread closes a connection that has got no task, once the other node has. With unread data Close is a reset, and
@@ -271,8 +288,8 @@ func closeUnread(peer duplex) {
 	_ = peer.Close()
 }
 
-// open reads the node's request, dials the task and answers.
-func (s *peerServer) open(peer duplex) (peerRequest, duplex, error) {
+// open reads the node's request, dials the task and answers. Unless it fails, it has taken peerConnCost.
+func (s *peerServer) open(peer duplex, node netip.Addr) (peerRequest, duplex, error) {
 	limits := &s.pub.run.proxy.limits
 	_ = peer.SetDeadline(time.Now().Add(limits.header))
 	req, err := readPeerRequest(peer)
@@ -284,8 +301,14 @@ func (s *peerServer) open(peer duplex) (peerRequest, duplex, error) {
 		_, _ = peer.Write([]byte{peerUnknown})
 		return req, nil, fmt.Errorf("task %s: not served by this node", req.task)
 	}
+	memory := s.pub.run.proxy.budget
+	if !memory.Admit(req.payer(node), peerConnCost) {
+		_, _ = peer.Write([]byte{peerBusy})
+		return req, nil, budget.ErrExhausted
+	}
 	task, err := s.pub.dialTask(s.pub.run.ctx, req.client, req.task)
 	if err != nil {
+		memory.Release(req.payer(node), peerConnCost)
 		answer := byte(peerRefused)
 		if timedOut(err) {
 			answer = peerLate
@@ -295,6 +318,7 @@ func (s *peerServer) open(peer duplex) (peerRequest, duplex, error) {
 	}
 	if _, err := peer.Write([]byte{peerOK}); err != nil {
 		task.abort()
+		memory.Release(req.payer(node), peerConnCost)
 		return req, nil, fmt.Errorf("answer: %w", err)
 	}
 	_ = peer.SetDeadline(time.Time{})

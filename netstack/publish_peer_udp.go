@@ -42,7 +42,8 @@ func (f *peerFlow) entry() (peerFlowKey, netip.Addr, *udpTimer) {
 func (f *peerFlow) close() { _ = f.conn.Close() }
 
 func newPeerUDP(pub *publisher) *peerUDP {
-	return &peerUDP{pub: pub, udpFlows: newUDPFlows[peerFlowKey, *peerFlow](maxNodeUDPFlows, maxPeerUDPFlows)}
+	flows := newUDPFlows[peerFlowKey, *peerFlow](pub.run.proxy.budget, maxNodeUDPFlows, maxPeerUDPFlows)
+	return &peerUDP{pub: pub, udpFlows: flows}
 }
 
 func (p *peerUDP) listen(at netip.AddrPort) error {
@@ -156,7 +157,7 @@ func (p *peerUDP) flowOf(from netip.AddrPort, d peerDatagram, source netip.AddrP
 		conn, err = p.pub.openTaskUDP(d.client, d.task)
 	}
 	if err != nil {
-		p.limit.Release(from.Addr())
+		p.release(from.Addr())
 		return nil
 	}
 	f = &peerFlow{key: key, client: d.client, conn: conn}

@@ -12,6 +12,7 @@ import (
 
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 
+	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
@@ -57,6 +58,12 @@ func (p *publishedPort) serve(client duplex) {
 	pub, result := p.pub, p.pub.run.proxy.metrics.published
 	from := addrPortOf(client.RemoteAddr())
 	traffic := p.table.Load().traffic
+	memory := pub.run.proxy.budget
+	if !memory.Admit(from.Addr(), budget.StackConn) { // not the service's refusal, so its traffic does not count it
+		result.WithLabelValues("tcp", "limit").Inc()
+		client.abort()
+		return
+	}
 	traffic.addConnection()
 	refuse := func(why string) {
 		result.WithLabelValues("tcp", why).Inc()
@@ -65,9 +72,13 @@ func (p *publishedPort) serve(client duplex) {
 	}
 	if !pub.conns.Acquire(from.Addr()) {
 		refuse("limit")
+		memory.Release(from.Addr(), budget.StackConn)
 		return
 	}
-	release := func() { pub.conns.Release(from.Addr()) }
+	release := func() {
+		pub.conns.Release(from.Addr())
+		memory.Release(from.Addr(), budget.StackConn)
+	}
 	if !pub.halfOpen.Acquire(from.Addr()) {
 		refuse("limit")
 		release()
@@ -76,6 +87,12 @@ func (p *publishedPort) serve(client duplex) {
 	conn, _ := client.(*hostConn)
 	task, b, err := p.connect(caller{from, conn, traffic})
 	pub.halfOpen.Release(from.Addr())
+	if errors.Is(err, budget.ErrExhausted) { // that of the task's node
+		result.WithLabelValues("tcp", "limit").Inc()
+		client.abort()
+		release()
+		return
+	}
 	if err != nil {
 		pub.run.proxy.log.Debug("no backend for a client of a published port", "port", p.key, "err", err)
 		refuse("none")

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
 
@@ -56,9 +57,9 @@ type udpTable struct {
 	byID   map[uint32]*udpFlow
 }
 
-func newUDPTable() *udpTable {
+func newUDPTable(b *budget.Budget) *udpTable {
 	t := &udpTable{
-		udpFlows: newUDPFlows[udpClient, *udpFlow](maxClientUDPFlows, maxPublishUDPFlows),
+		udpFlows: newUDPFlows[udpClient, *udpFlow](b, maxClientUDPFlows, maxPublishUDPFlows),
 		nextID:   rand.Uint32(),
 		byID:     map[uint32]*udpFlow{},
 	}
@@ -82,7 +83,7 @@ func (t *udpTable) add(f *udpFlow) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.ended || t.flows[f.client] != nil {
-		t.limit.Release(owner)
+		t.release(owner)
 		return false
 	}
 	for f.id == 0 || t.byID[f.id] != nil {

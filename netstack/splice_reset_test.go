@@ -15,7 +15,7 @@ import (
 )
 
 // refusal is more than a slow client's socket accepts, and less than the buffers on its way.
-var refusal = bytes.Repeat([]byte("413 is too large"), 96<<10/16)
+var refusal = bytes.Repeat([]byte("413 is too large"), 12<<10/16)
 
 // refuseUpload answers the next client without reading its data, and resets the connection.
 func refuseUpload(t *testing.T, l net.Listener) {
@@ -71,7 +71,7 @@ func TestAnswerBeforeReset(t *testing.T) {
 			_, _, l, port := start(t)
 			slow := net.Dialer{Control: func(_, _ string, raw syscall.RawConn) error {
 				return raw.Control(func(fd uintptr) {
-					_ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 16<<10)
+					_ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 2<<10)
 				})
 			}}
 			c, err := slow.Dial("tcp", netip.AddrPortFrom(addr(loopback), port).String())
@@ -147,7 +147,7 @@ func TestEgressAnswerBeforeReset(t *testing.T) {
 // What a task has sent before it ended reaches a slow server after the task has left the tables.
 func TestEgressLastWords(t *testing.T) {
 	n, c, l := dialOutside(t)
-	sent := bytes.Repeat(refusal, 2)
+	sent := bytes.Repeat(refusal, 16)
 	if _, err := c.Write(sent); err != nil {
 		t.Fatal(err)
 	}

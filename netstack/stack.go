@@ -16,15 +16,12 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/transport/icmp"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/udp"
+
+	"github.com/meshswarm/meshswarm/internal/budget"
 )
 
 const (
 	nicID = 1
-	// maxTCPBuffer is the largest size that auto-tuning gives a connection's buffer. Linux's tcp_rmem has 6 MiB; that
-	// carries 1 Gbit/s with a round trip of 50 ms.
-	maxTCPBuffer = 8 << 20
-	minTCPBuffer = 4 << 10
-	tcpBuffer    = 256 << 10
 	// timeWait is far below 2 MSL: no packet between a stack and a task is older than two seconds. Otherwise a busy
 	// published port would have tens of thousands of dead connections.
 	timeWait = 2 * time.Second
@@ -44,7 +41,7 @@ const (
 type ipStack struct {
 	*stack.Stack
 	link    *stackLink
-	buffers *bufferBudget
+	buffers *stackBuffers
 	windows *shrunkWindows
 	// inUse reports whether the stack of an earlier process has a connection; nil if there is no such process.
 	inUse func(Tuple) bool
@@ -58,9 +55,11 @@ type ipStack struct {
 // limitGVisorLog stops gVisor from logging each odd packet of a task to standard error. Its log level is global.
 var limitGVisorLog = sync.OnceFunc(func() { log.SetLevel(log.Warning) })
 
-func newIPStack(link *stackLink) (*ipStack, error) { return newIPStackOn(tcpip.NewStdClock(), link) }
+func newIPStack(link *stackLink, b *budget.Budget) (*ipStack, error) {
+	return newIPStackOn(tcpip.NewStdClock(), link, b)
+}
 
-func newIPStackOn(clock tcpip.Clock, link *stackLink) (*ipStack, error) {
+func newIPStackOn(clock tcpip.Clock, link *stackLink, b *budget.Budget) (*ipStack, error) {
 	limitGVisorLog()
 	windows := newShrunkWindows(clock, link.Deliver)
 	link.acks.clock, link.windows = clock, windows
@@ -75,10 +74,7 @@ func newIPStackOn(clock tcpip.Clock, link *stackLink) (*ipStack, error) {
 		},
 	})
 	ip := &ipStack{Stack: s, link: link, windows: windows, own: make(map[netip.Addr]struct{})}
-	ip.buffers = &bufferBudget{
-		limit: maxBufferGrowth,
-		apply: func(first, most int) { _ = ip.setBuffers(first, most) }, // fails only if first is more than most
-	}
+	ip.buffers = newStackBuffers(b, clock)
 	if err := ip.configure(); err != nil {
 		s.Destroy()
 		return nil, err
@@ -108,6 +104,11 @@ func (ip *ipStack) configure() error {
 
 func (ip *ipStack) configureTCP() error {
 	sack := tcpip.TCPSACKEnabled(true)
+	// The largest receive buffer decides the scale of windows. For all other sizes see connBuffers.
+	send := tcpip.TCPSendBufferSizeRangeOption{Min: tcp.MinBufferSize, Default: firstSendBuffer, Max: maxTCPBuffer}
+	receive := tcpip.TCPReceiveBufferSizeRangeOption{
+		Min: tcp.MinBufferSize, Default: firstReceiveBuffer, Max: maxTCPBuffer,
+	}
 	moderate := tcpip.TCPModerateReceiveBufferOption(true)
 	wait := tcpip.TCPTimeWaitTimeoutOption(timeWait)
 	// RACK makes gVisor's sender take reordering for loss (gVisor issue 9778); SACK recovery is what it does well.
@@ -115,23 +116,9 @@ func (ip *ipStack) configureTCP() error {
 	// that timer again only if it counts packets in flight. After a recovery the count can be zero while data is
 	// unacknowledged. If the probe is lost then, nothing is ever sent again.
 	recovery := tcpip.TCPRecovery(0)
-	for _, opt := range []tcpip.SettableTransportProtocolOption{&sack, &moderate, &wait, &recovery} {
+	for _, opt := range []tcpip.SettableTransportProtocolOption{&sack, &send, &receive, &moderate, &wait, &recovery} {
 		if err := ip.SetTransportProtocolOption(tcp.ProtocolNumber, opt); err != nil {
 			return fmt.Errorf("set TCP option %T: %s", opt, err)
-		}
-	}
-	ip.buffers.change(0, 0)
-	return nil
-}
-
-// setBuffers sets the initial size of connections' buffers, and the largest size of those for receiving, in bytes. For
-// the size of send buffers see stackConn.growSendBuffer.
-func (ip *ipStack) setBuffers(first, most int) error {
-	send := tcpip.TCPSendBufferSizeRangeOption{Min: minTCPBuffer, Default: first, Max: maxTCPBuffer}
-	recv := tcpip.TCPReceiveBufferSizeRangeOption{Min: minTCPBuffer, Default: first, Max: most}
-	for _, opt := range []tcpip.SettableTransportProtocolOption{&send, &recv} {
-		if err := ip.SetTransportProtocolOption(tcp.ProtocolNumber, opt); err != nil {
-			return fmt.Errorf("set TCP buffers to %d and %d bytes: %s", first, most, err)
 		}
 	}
 	return nil

@@ -4,10 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"net"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -22,103 +20,56 @@ import (
 // stackConn is a TCP connection of the gVisor stack.
 type stackConn struct {
 	*gonet.TCPConn
-	ep     *tcp.Endpoint
-	wq     *waiter.Queue
-	budget *bufferBudget
-	sender *congestion.Sender // nil if the peer is a task of this node
-	muted  *congestion.Muted  // nil unless it is
-	taken  payload            // of take
-	// first and size are the initial and the current size of its buffers in bytes. size is released once the budget has
-	// them back.
-	first int64
-	size  atomic.Int64
+	ep      *tcp.Endpoint
+	wq      *waiter.Queue
+	buffers connBuffers
+	flight  congestion.Flight
+	sender  *congestion.Sender // nil if the peer is a task of this node
+	muted   *congestion.Muted  // nil unless it is
+	taken   payload            // of take
 }
 
-const released = math.MaxInt64
-
-func newStackConn(budget *bufferBudget, wq *waiter.Queue, ep tcpip.Endpoint) *stackConn {
-	c := &stackConn{TCPConn: gonet.NewTCPConn(wq, ep), ep: ep.(*tcp.Endpoint), wq: wq, budget: budget}
-	o := ep.SocketOptions()
-	o.SetSendBufferSize(o.GetSendBufferSize(), true) // ends gVisor's auto-tuning: see growSendBuffer
-	c.first = c.buffers()
-	c.size.Store(c.first)
-	budget.change(1, 0)
+func newStackConn(all *stackBuffers, wq *waiter.Queue, ep tcpip.Endpoint) *stackConn {
+	c := &stackConn{TCPConn: gonet.NewTCPConn(wq, ep), ep: ep.(*tcp.Endpoint), wq: wq}
+	c.flight = congestion.FlightOf(c.ep)
+	c.buffers.init(all, c.ep)
 	return c
 }
 
 // followLine prepares a new connection with another node for delay and loss: its window and buffers follow the line.
-func (c *stackConn) followLine() { c.sender = congestion.Attach(c.ep) }
+func (c *stackConn) followLine() {
+	c.sender = congestion.Attach(c.ep)
+	c.buffers.followLine()
+}
 
 // withLocalTask prepares a new connection with a task of this node. shrunkWindows, which costs a copy of its state for
 // each segment, only watches it once a write has come close to the end of the task's window.
 func (c *stackConn) withLocalTask() *stackConn {
-	c.muted = congestion.Mute(c.ep)
+	c.muted = c.flight.Mute()
 	return c
 }
 
-func (c *stackConn) buffers() int64 {
-	o := c.ep.SocketOptions()
-	return o.GetReceiveBufferSize() + o.GetSendBufferSize()
-}
-
-// countGrowth takes from the budget what gVisor has let the buffers grow by. They never shrink.
-func (c *stackConn) countGrowth() {
-	now := c.buffers()
-	for was := c.size.Load(); was < now; was = c.size.Load() {
-		if c.size.CompareAndSwap(was, now) {
-			c.budget.change(0, now-was)
-		}
-	}
-}
-
-// windowsInBuffer is how many congestion windows a buffer has room for. Only half of it is sure to be used, and each
-// repeated retransmission keeps another window in it.
-const windowsInBuffer = 6
-
-// localSendBuffer is enough towards a task of this node. More would only leave the processor's cache.
-const localSendBuffer = 1 << 20
-
-// growSendBuffer is called by the writer, before it writes n bytes. If the buffer grew while it waits, gVisor would not
-// wake it.
+// growSendBuffer is called by the writer, before it writes n bytes.
 func (c *stackConn) growSendBuffer(n int) {
 	c.muted.BeforeWrite(n)
-	want := min(int64(n)*windowsInBuffer, localSendBuffer)
+	most := min(int64(n)*windowsInBuffer, localSendBuffer)
 	if c.sender != nil {
-		want = c.sender.Window() * windowsInBuffer
+		most = min(max(c.sender.Window()*windowsInBuffer, eagerBuffer), maxTCPBuffer)
 	}
-	o := c.ep.SocketOptions()
-	if want = min(want, c.budget.most.Load()); want > o.GetSendBufferSize() {
-		c.ep.LockUser() // or an acknowledgement might store the old size again
-		o.SetSendBufferSize(want, false)
-		c.ep.UnlockUser()
-		c.countGrowth()
-	}
+	c.buffers.beforeWrite(n, most, c.flight)
 }
 
-// smallRead is the size in bytes below which a read from a task of this node is no reason for a larger buffer.
-const smallRead = 2 << 10
-
-// growReceiveBuffer is called after n bytes were read. gVisor makes room for twice what is read in a round trip.
-func (c *stackConn) growReceiveBuffer(n int) {
-	if c.sender != nil {
-		n *= windowsInBuffer / 2
-	} else if n < smallRead {
-		return
+// Write implements net.Conn. It writes a buffer's worth at a time, so that the buffer can grow in between.
+func (c *stackConn) Write(b []byte) (written int, err error) {
+	for {
+		rest := b[written:]
+		c.growSendBuffer(len(rest))
+		n, err := c.TCPConn.Write(rest[:min(int64(len(rest)), c.ep.SocketOptions().GetSendBufferSize())])
+		written += n
+		if err != nil || written == len(b) {
+			return written, err
+		}
 	}
-	c.ep.ModerateRecvBuf(n)
-	c.countGrowth()
-}
-
-func (c *stackConn) releaseBuffers() {
-	if was := c.size.Swap(released); was != released {
-		c.budget.change(-1, c.first-was)
-	}
-}
-
-// Write implements net.Conn.
-func (c *stackConn) Write(b []byte) (int, error) {
-	c.growSendBuffer(len(b))
-	return c.TCPConn.Write(b)
 }
 
 // Read implements net.Conn. Data that arrived before a reset can still be read, and an error follows it.
@@ -127,7 +78,7 @@ func (c *stackConn) Read(b []byte) (int, error) {
 	if err == io.EOF {
 		return 0, c.end()
 	}
-	c.growReceiveBuffer(n)
+	c.buffers.afterRead(n)
 	return n, err
 }
 
@@ -148,13 +99,13 @@ func (c *stackConn) Quiet() bool { return c.ep.Readiness(readEvents) == 0 }
 
 // Close implements net.Conn.
 func (c *stackConn) Close() error {
-	defer c.releaseBuffers()
+	defer c.buffers.release()
 	return c.TCPConn.Close()
 }
 
 func (c *stackConn) abort() {
 	c.ep.Abort()
-	c.releaseBuffers()
+	c.buffers.release()
 }
 
 var errWouldBlock = errors.New("no data yet")
@@ -218,7 +169,7 @@ func (c *stackConn) readTo(w io.Writer) (int, error) {
 	res, err := c.ep.Read(w, tcpip.ReadOptions{})
 	switch err.(type) {
 	case nil:
-		c.growReceiveBuffer(res.Count)
+		c.buffers.afterRead(res.Count)
 		return res.Count, nil
 	case *tcpip.ErrBadBuffer: // w has taken nothing
 		return 0, nil

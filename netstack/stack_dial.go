@@ -137,12 +137,12 @@ func (ip *ipStack) openUDP(local, remote netip.AddrPort) (*stackPacketConn, erro
 
 // stackListener is a TCP listener of the stack.
 type stackListener struct {
-	budget *bufferBudget
-	ep     tcpip.Endpoint
-	wq     *waiter.Queue
-	addr   netip.AddrPort
-	once   sync.Once
-	done   chan struct{}
+	buffers *stackBuffers
+	ep      tcpip.Endpoint
+	wq      *waiter.Queue
+	addr    netip.AddrPort
+	once    sync.Once
+	done    chan struct{}
 }
 
 func (ip *ipStack) listenTCP(at netip.AddrPort) (*stackListener, error) {
@@ -160,7 +160,7 @@ func (ip *ipStack) listenTCP(at netip.AddrPort) (*stackListener, error) {
 		ep.Close()
 		return nil, stackError("listen on "+at.String(), err)
 	}
-	return &stackListener{budget: ip.buffers, ep: ep, wq: wq, addr: at, done: make(chan struct{})}, nil
+	return &stackListener{buffers: ip.buffers, ep: ep, wq: wq, addr: at, done: make(chan struct{})}, nil
 }
 
 // Accept implements net.Listener.
@@ -172,7 +172,7 @@ func (l *stackListener) Accept() (net.Conn, error) {
 		ep, wq, err := l.ep.Accept(nil)
 		if err == nil {
 			setKeepalive(ep)
-			return newStackConn(l.budget, wq, ep), nil
+			return newStackConn(l.buffers, wq, ep), nil
 		}
 		if _, ok := err.(*tcpip.ErrWouldBlock); !ok {
 			return nil, fmt.Errorf("accept on %s: %w (%s)", l.addr, net.ErrClosed, err)

@@ -151,6 +151,7 @@ func TestLineIsShared(t *testing.T) {
 				w.addrs[i] = netip.AddrPortFrom(a.Addr(), a.Port()+1)
 			}
 			both := [][2]*stackConn{ours, w.connectPlain()}
+			both[1][1].buffers.followLine()
 			sendFor(w, 0, both[first])
 			shares := sendFor(w, 8*time.Second, both...)
 			t.Logf("ours %.2f, Reno %.2f", shares[0], shares[1])

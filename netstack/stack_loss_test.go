@@ -16,6 +16,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 
+	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 	"github.com/meshswarm/meshswarm/netstack/netstacktest"
 )
@@ -66,7 +67,7 @@ func TestStackUnderLoss(t *testing.T) {
 // starts at a seed that is known to show it; about one in 500 and one in 2,000 do.
 func TestStackUnderLossFindsStalls(t *testing.T) {
 	oneProcessor(t)
-	for name, first := range map[string]uint64{"rack": 1108, "shrunk": 402} {
+	for name, first := range map[string]uint64{"rack": 1131, "shrunk": 460} {
 		t.Run(name, func(t *testing.T) {
 			for seed := first; seed < first+20000; seed++ {
 				err := runUnderLoss(t, seed, stackFlaws[name])
@@ -99,7 +100,7 @@ func runUnderLoss(t *testing.T, seed uint64, flaw func(*ipStack)) error {
 	defer w.close()
 	for _, ip := range w.stacks {
 		flaw(ip)
-		ip.buffers.change(oneOf(r, 0, 16384), 0) // with many connections, buffers are small
+		ip.buffers.budget = budget.New(oneOf[int64](r, 1<<30, 0)) // without a budget, buffers stay small
 	}
 	w.carry = lossyPath(r, &w.clock)
 	var ends [2]*lossEnd

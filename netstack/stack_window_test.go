@@ -9,6 +9,8 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
+
+	"github.com/meshswarm/meshswarm/internal/budget"
 )
 
 // TestShrunkWindow: a segment is lost, and the peer's window becomes too small for it. The segment is sent again,
@@ -92,7 +94,7 @@ func TestRoundedWindow(t *testing.T) {
 	for first := 1; first < 1340; first += 32 {
 		w := newStackWire(t, wireIPv4)
 		chosenFlaw(t)(w.stacks[0])
-		w.stacks[1].buffers.change(16384, 0)
+		w.stacks[1].buffers.budget = budget.New(0)
 		conns := w.connect()
 		var edge uint32 // of the reader's window
 		lost, dark := false, false
@@ -107,6 +109,7 @@ func TestRoundedWindow(t *testing.T) {
 		}
 		reader := &lossEnd{conn: conns[1]}
 		const total = 32 << 10
+		conns[0].ep.SocketOptions().SetSendBufferSize(total, false)
 		for _, part := range [][]byte{lossData[:first], lossData[first:total]} {
 			if _, err := conns[0].ep.Write(bytes.NewReader(part), tcpip.WriteOptions{}); err != nil {
 				t.Fatal(err)
@@ -134,6 +137,7 @@ func TestAnswerBehindClosedWindow(t *testing.T) {
 	w := newStackWire(t, wireIPv4)
 	defer w.close()
 	conns := w.connect()
+	w.run(time.Second)
 	w.carry = func(int, header.TCP) (time.Duration, bool) { return 0, false }
 	if _, err := conns[0].Write(lossData[:100]); err != nil {
 		t.Fatal(err)
@@ -151,7 +155,8 @@ func TestAnswerBehindClosedWindow(t *testing.T) {
 		}
 		return time.Millisecond, true
 	}
-	if _, err := conns[1].Write(refusal); err != nil {
+	conns[1].ep.SocketOptions().SetSendBufferSize(eagerBuffer, false)
+	if _, err := conns[1].Write(lossData[:96<<10]); err != nil {
 		t.Fatal(err)
 	}
 	w.run(time.Second)

@@ -12,6 +12,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 	"gvisor.dev/gvisor/pkg/waiter"
 
+	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/netstack/netstacktest"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
@@ -51,7 +52,7 @@ func newStackWire(t *testing.T, addrs [2]netip.AddrPort) *stackWire {
 			}
 		}}
 		link.SetMTU(DefaultMTU)
-		ip, err := newIPStackOn(&w.clock, link)
+		ip, err := newIPStackOn(&w.clock, link, budget.ForMemory(0))
 		if err != nil {
 			t.Fatal(err)
 		}

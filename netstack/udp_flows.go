@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/budget"
 )
 
 // For clients of published ports, and for what tasks send outside.
@@ -60,7 +62,8 @@ type timedFlow[K comparable] interface {
 
 // udpFlows is a table of UDP flows, with limits for each owner and for all. Safe for concurrent use.
 type udpFlows[K comparable, F timedFlow[K]] struct {
-	limit *connLimit
+	limit  *connLimit
+	budget *budget.Budget
 	// removed, if set, is called with mu held for each flow that leaves the table.
 	removed func(F)
 
@@ -69,8 +72,14 @@ type udpFlows[K comparable, F timedFlow[K]] struct {
 	flows map[K]F
 }
 
-func newUDPFlows[K comparable, F timedFlow[K]](each, all int) *udpFlows[K, F] {
-	return &udpFlows[K, F]{limit: newConnLimit(each, all), flows: map[K]F{}}
+// udpFlowCost is what a flow takes of the budget, in bytes. Its datagrams are passed on as they come.
+const udpFlowCost = 8 << 10
+
+// newUDPFlows returns a table that takes a quarter of the budget at most, because anybody can forge the senders of
+// datagrams.
+func newUDPFlows[K comparable, F timedFlow[K]](b *budget.Budget, each, all int) *udpFlows[K, F] {
+	all = int(min(int64(all), b.Size()/4/udpFlowCost))
+	return &udpFlows[K, F]{limit: newConnLimit(each, all), budget: b, flows: map[K]F{}}
 }
 
 func (t *udpFlows[K, F]) find(key K) F {
@@ -79,10 +88,28 @@ func (t *udpFlows[K, F]) find(key K) F {
 	return t.flows[key]
 }
 
-// acquire counts a new flow of an owner, and reports whether the limits allow it. In a full table it ends the eighth of
-// the flows that would time out first: of the owner's if there are any, otherwise of all. It ends more than one so that
-// not each new flow has to look at all others.
+// acquire counts a new flow of an owner, and reports whether the limits and the budget allow it.
 func (t *udpFlows[K, F]) acquire(owner netip.Addr) bool {
+	if !t.makeRoom(owner) {
+		return false
+	}
+	if !t.budget.Extend(owner, udpFlowCost) {
+		t.limit.Release(owner)
+		return false
+	}
+	return true
+}
+
+// release undoes acquire.
+func (t *udpFlows[K, F]) release(owner netip.Addr) {
+	t.limit.Release(owner)
+	t.budget.Release(owner, udpFlowCost)
+}
+
+// makeRoom takes a place in the table. In a full table it ends the eighth of the flows that would time out first: of
+// the owner's if there are any, otherwise of all. It ends more than one so that not each new flow has to look at all
+// others.
+func (t *udpFlows[K, F]) makeRoom(owner netip.Addr) bool {
 	if t.limit.Acquire(owner) {
 		return true
 	}
@@ -129,7 +156,7 @@ func (t *udpFlows[K, F]) end(f F) {
 	t.mu.Lock()
 	if t.flows[key] == f {
 		delete(t.flows, key)
-		t.limit.Release(owner)
+		t.release(owner)
 		if t.removed != nil {
 			t.removed(f)
 		}

@@ -53,24 +53,46 @@ func Unacknowledged(ep *tcp.Endpoint) int {
 	return 0
 }
 
+// Flight reads what a connected endpoint has to send.
+type Flight struct {
+	ep     *tcp.Endpoint
+	state  *tcp.TCPSenderState // nil if the endpoint was reset in its handshake
+	queued *int
+}
+
+// FlightOf returns the Flight of an endpoint whose handshake has ended.
+func FlightOf(ep *tcp.Endpoint) Flight {
+	ep.LockUser()
+	defer ep.UnlockUser()
+	return Flight{ep: ep, state: field[tcp.TCPSenderState](ep, senderField), queued: field[int](ep, queuedField)}
+}
+
+// State returns how many bytes are in the send buffer, and the size of the peer's window in bytes.
+func (f Flight) State() (queued, window int) {
+	if f.state == nil {
+		return 0, 0
+	}
+	f.ep.LockUser()
+	defer f.ep.UnlockUser()
+	return *f.queued, int(f.state.SndWnd)
+}
+
 // Muted is an endpoint that does not call the stack's probe while the peer's window has ample room.
 type Muted struct {
-	ep     *tcp.Endpoint
-	state  *tcp.TCPSenderState
-	queued *int
-	probe  tcp.TCPProbeFunc // nil once the endpoint has it again
+	Flight
+	probe tcp.TCPProbeFunc // nil once the endpoint has it again
 }
 
 // windowMargin is more than a peer takes back of its window by rounding it, in bytes.
 const windowMargin = 4 << 10
 
 // Mute takes the probe from a connected endpoint that has sent nothing yet, and has no Sender.
-func Mute(ep *tcp.Endpoint) *Muted {
-	ep.LockUser()
-	defer ep.UnlockUser()
-	m := &Muted{ep: ep, state: field[tcp.TCPSenderState](ep, senderField), queued: field[int](ep, queuedField)}
+func (f Flight) Mute() *Muted {
+	f.ep.LockUser()
+	defer f.ep.UnlockUser()
+	m := &Muted{Flight: f}
 	if m.state != nil {
-		probe := field[tcp.TCPProbeFunc](ep, probeField)
+		probe := field[tcp.TCPProbeFunc](f.ep, probeField)
 		m.probe, *probe = *probe, nil
 	}
 	return m
