@@ -13,6 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/facts"
 	"github.com/meshswarm/meshswarm/agent/stats"
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/netstack"
 )
 
@@ -73,6 +74,10 @@ func (m nodeMeter) describe(r *stats.Report) {
 	r.EngineError, _ = m.facts.Watch.State()
 	r.Sites = m.plane.Web.Counts()
 	r.RefusedBalancer = m.plane.Web.RefusedBalancer()
+	budget := m.plane.Budget.State()
+	r.TrafficBudget = ownapi.TrafficBudget{
+		Size: uint64(budget.Size), Used: uint64(budget.Used), Refusals: budget.Refusals, Refusing: budget.Refusing,
+	}
 	ways := m.plane.Paths()
 	for id, n := range m.plane.Assignments.Get().Nodes {
 		switch {

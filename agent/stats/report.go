@@ -47,6 +47,8 @@ type Report struct {
 	NoBoot bool `json:"NoBoot,omitempty"`
 	// Disks is empty from a node of 0.3 or earlier.
 	Disks []ownapi.Disk `json:"Disks,omitempty"`
+	// TrafficBudget is absent from a node of 0.4 or earlier.
+	TrafficBudget ownapi.TrafficBudget `json:"TrafficBudget,omitzero"`
 	// Relayed are the IDs of nodes that it reaches through a relay, Unreached of those that it does not reach.
 	Relayed   []string            `json:"Relayed,omitempty"`
 	Unreached []string            `json:"Unreached,omitempty"`

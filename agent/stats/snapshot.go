@@ -128,6 +128,7 @@ func (n *node) stats(id string, lastRTT float64) ownapi.NodeStats {
 	stats := ownapi.NodeStats{
 		ID: id, Reporting: true, CPU: n.cpu, Cores: int(r.Cores), Memory: r.Memory, MemoryTotal: r.MemoryTotal,
 		DiskFree: r.DiskFree, Disks: r.Disks, EngineError: r.EngineError, NoBoot: r.NoBoot,
+		TrafficBudget: r.TrafficBudget,
 	}
 	if addr, err := netip.ParseAddr(r.RefusedBalancer); err == nil {
 		stats.RefusedBalancer = addr.WithZone("").String()

@@ -129,11 +129,24 @@ type NodeStats struct {
 	// RefusedBalancer is the address of a load balancer that has connected in the last minute without the required
 	// header of the PROXY protocol.
 	RefusedBalancer string `json:"RefusedBalancer,omitempty"`
+	// TrafficBudget is absent for a node of 0.4 or earlier.
+	TrafficBudget TrafficBudget `json:"TrafficBudget,omitzero"`
 	// Tasks is the sum of the node's tasks.
 	Tasks Usage `json:"Tasks"`
 	// Ways has the way to each other node, by its ID. In a swarm of more than 100 nodes it has only ways that are not
 	// direct, at most 100.
 	Ways map[string]string `json:"Ways"`
+}
+
+// TrafficBudget describes the memory that a node allows for connections, requests and their buffers.
+type TrafficBudget struct {
+	// Size and Used are bytes.
+	Size uint64 `json:"Size"`
+	Used uint64 `json:"Used"`
+	// Refusals counts how often the budget has refused memory since the node started. Refusing is set for a minute
+	// after each refusal.
+	Refusals uint64 `json:"Refusals"`
+	Refusing bool   `json:"Refusing,omitempty"`
 }
 
 // Disk describes a file system.

@@ -1,29 +1,18 @@
 package web
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
 	"net/http"
 	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
-const (
-	// streamWindow is how much of a body a client of HTTP/2 may send ahead. A connection has room for that in all of
-	// its streams, or uploads that wait for a task would starve the one that the task reads.
-	streamWindow = 1 << 20
-	// An upload that may have watchedFrom bytes is parked once tend has found parkedAfter times in a row that nothing
-	// reads it: it waits for a login or a task. Then it may hold a streamWindow of memory.
-	watchedFrom = 32 << 10
-	parkedAfter = 4
-)
-
-var errParked = errors.New("too many uploads wait for tasks")
+// watchedFrom is the length in bytes from which a body counts as an upload.
+const watchedFrom = 32 << 10
 
 // body is a request's body. It stays open when a task cannot be dialled, and fails when the client stalls.
 type body struct {
@@ -31,19 +20,16 @@ type body struct {
 	http1 bool
 	stall time.Duration // 0: it may pause for any time
 
-	begun, reading, ended, broken, stalled, closed atomic.Bool
+	begun, ended, broken, stalled, closed atomic.Bool
 	// reader is held during Read.
 	reader sync.Mutex
 
 	cancel context.CancelCauseFunc // ends the request to the task
 
-	// uploads is set if it watches the body, and may end the whole request with refuse.
-	uploads *uploads
+	// conn is set if its uploads count the body, and may end the whole request with refuse.
+	conn    *conn
 	refuse  context.CancelCauseFunc
-	client  *client
-	// small: it is an admitted call of gRPC, of which less than watchedFrom has been read. These have no length.
-	small atomic.Bool
-	read  int64
+	arrived interface{ Len() int } // the bytes that wait for Read
 
 	mu sync.Mutex
 	// control is nil once the handler has returned. A transport may read after that.
@@ -57,15 +43,16 @@ func (e *exchange) limitBody() {
 	}
 	e.body = &body{
 		from: e.in.Body, http1: e.in.ProtoMajor == 1, stall: e.server.limits.stall,
-		control: http.NewResponseController(e.ResponseWriter), client: e.conn.client,
+		control: http.NewResponseController(e.ResponseWriter),
 	}
 	if e.body.http1 {
 		_ = e.body.control.EnableFullDuplex()            // a task may answer while it reads
 		e.body.setDeadline(time.Now().Add(e.body.stall)) // net/http reads some of a body that nobody wants
-	} else if e.in.ContentLength < 0 || e.in.ContentLength >= watchedFrom {
+	} else {
 		ctx, refuse := context.WithCancelCause(e.in.Context())
-		e.in, e.body.refuse, e.body.uploads = e.in.WithContext(ctx), refuse, &e.server.uploads
-		e.body.uploads.watch(e.body, true)
+		e.in, e.body.refuse, e.body.conn = e.in.WithContext(ctx), refuse, e.conn
+		e.body.arrived = arrivedOf(e.body.from)
+		e.conn.addUpload(e.body)
 	}
 }
 
@@ -85,11 +72,10 @@ func (b *body) Read(p []byte) (int, error) {
 			defer b.setDeadline(time.Time{})
 		}
 	}
-	b.reading.Store(true)
+	p = p[:min(len(p), copyBuffer)] // the transport of HTTP/2 would fill up to 512 KiB
 	n, err := b.from.Read(p)
-	b.reading.Store(false)
-	if b.read += int64(n); b.read >= watchedFrom {
-		b.small.Store(false)
+	if b.conn != nil {
+		b.conn.noteUploads(n)
 	}
 	b.ended.Store(err == io.EOF)
 	b.broken.Store(err != nil && err != io.EOF && !b.closed.Load())
@@ -121,59 +107,16 @@ func (b *body) setDeadline(t time.Time) bool {
 func (b *body) release() {
 	b.mu.Lock()
 	control := b.control
-	if b.control = nil; b.uploads != nil {
-		b.uploads.watch(b, false)
-	}
+	b.control = nil
 	b.mu.Unlock()
+	if b.conn != nil {
+		b.conn.removeUpload(b)
+	}
 	// If net/http had to end a Read itself, it would clear the deadline, and then wait for the rest of the body.
 	if b.http1 && b.begun.Load() && !b.ended.Load() {
 		_ = control.SetReadDeadline(time.Unix(1, 0))
 		b.reader.Lock()
 		defer b.reader.Unlock()
 		_ = control.SetReadDeadline(time.Now().Add(b.stall))
-	}
-}
-
-// uploads are the large bodies of HTTP/2 that have not been read to their end.
-type uploads struct {
-	mu sync.Mutex
-	// waited has how often in a row each was found waiting.
-	waited map[*body]int
-}
-
-func (u *uploads) watch(b *body, watch bool) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if !watch {
-		delete(u.waited, b)
-	} else if u.waited == nil {
-		u.waited = map[*body]int{b: 0}
-	} else {
-		u.waited[b] = 0
-	}
-}
-
-// tend ends the parked uploads above a limit: those of the clients that have most.
-func (u *uploads) tend(limit int) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	var parked []*body
-	for b := range u.waited {
-		if b.reading.Load() || b.ended.Load() || b.small.Load() {
-			u.waited[b] = 0
-		} else if u.waited[b]++; u.waited[b] >= parkedAfter {
-			parked = append(parked, b)
-		}
-	}
-	if len(parked) <= limit {
-		return
-	}
-	of := map[*client]int{}
-	for _, b := range parked {
-		of[b.client]++
-	}
-	slices.SortFunc(parked, func(a, b *body) int { return cmp.Compare(of[a.client], of[b.client]) })
-	for _, b := range parked[limit:] {
-		b.refuse(errParked)
 	}
 }

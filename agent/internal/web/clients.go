@@ -13,6 +13,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/budget"
 )
 
 // Values of conn.state.
@@ -28,9 +30,9 @@ const evictionSample = 64
 // lingerTime is how long a closed connection waits for the client's end of it.
 const lingerTime = 30 * time.Second
 
-// clients has the connections of all clients, and counts their requests.
+// clients has the connections of all clients.
 type clients struct {
-	requests atomic.Int64
+	budget *budget.Budget
 
 	mu    sync.Mutex
 	conns map[*conn]struct{}
@@ -40,9 +42,8 @@ type clients struct {
 
 // client is an IPv4 address, or a /64 of IPv6: what one party easily has.
 type client struct {
-	prefix   netip.Prefix
-	conns    int // guarded by clients.mu
-	requests atomic.Int64
+	prefix netip.Prefix
+	conns  int // guarded by clients.mu
 	// active is when its last request has ended, in nanoseconds since 1970.
 	active atomic.Int64
 }
@@ -61,27 +62,38 @@ type conn struct {
 	reading sync.Mutex
 	// first, if set, sees the first bytes that are read.
 	first func([]byte)
+	// cost is what it has of the budget, besides its uploads, until clients removes it.
+	cost    int64
+	uploads uploads
 }
 
 // admit counts a connection, or closes it and returns nil. When the node has all that it takes, a new one replaces one
 // without a request, so that clients that send nothing cannot keep others out.
-func (s *Server) admit(nc net.Conn) *conn {
+func (s *Server) admit(nc net.Conn) *conn { return s.admitAt(nc, connCost) }
+
+// admitAt is admit for a connection that takes cost bytes of the budget.
+func (s *Server) admitAt(nc net.Conn, cost int64) *conn {
 	from, _ := netip.ParseAddrPort(nc.RemoteAddr().String())
-	c := &conn{Conn: nc, all: &s.clients, addr: from.Addr().Unmap().WithZone("")}
+	c := &conn{Conn: nc, all: &s.clients, addr: from.Addr().Unmap().WithZone(""), cost: cost}
 	c.from = []string{c.addr.String()}
 	c.state.Store(fresh)
+	if !s.take(c.addr, cost) {
+		_ = nc.Close()
+		return nil
+	}
 	replaced, ok := s.clients.add(c, s.limits.all, s.clientLimit(s.routes.Load().trusts(c.addr)))
 	if replaced != nil {
 		_ = replaced.Conn.Close()
 	}
 	if !ok {
+		s.cfg.Budget.Release(c.addr, cost)
 		_ = nc.Close()
 		return nil
 	}
 	return c
 }
 
-// clientLimit returns how many connections and requests a client may have. A trusted proxy stands for many.
+// clientLimit returns how many connections a client may have. A trusted proxy stands for many.
 func (s *Server) clientLimit(trusted bool) int {
 	if trusted {
 		return s.limits.all
@@ -90,7 +102,7 @@ func (s *Server) clientLimit(trusted bool) int {
 }
 
 func (cs *clients) add(c *conn, all, perClient int) (replaced *conn, ok bool) {
-	prefix, _ := c.addr.Prefix(min(c.addr.BitLen(), 64))
+	prefix := budget.ClientOf(c.addr)
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	if known := cs.by[prefix]; cs.ended || known != nil && known.conns >= perClient {
@@ -127,6 +139,26 @@ func (cs *clients) idleLocked() (found *conn) {
 	return found
 }
 
+// evictFor closes a connection without a request, of a client that has more connections than the one at an address. It
+// reports whether there was one.
+func (cs *clients) evictFor(addr netip.Addr) bool {
+	cs.mu.Lock()
+	own := 1 // the one that it asks for
+	if known := cs.by[budget.ClientOf(addr)]; known != nil {
+		own += known.conns
+	}
+	c := cs.idleLocked()
+	found := c != nil && c.client.conns > own
+	if found {
+		cs.removeLocked(c)
+	}
+	cs.mu.Unlock()
+	if found {
+		_ = c.Conn.Close()
+	}
+	return found
+}
+
 func (cs *clients) remove(c *conn) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -138,6 +170,7 @@ func (cs *clients) removeLocked(c *conn) {
 		return
 	}
 	delete(cs.conns, c)
+	cs.budget.Release(c.addr, c.cost)
 	if c.client.conns--; c.client.conns == 0 {
 		delete(cs.by, c.client.prefix)
 	}
@@ -175,18 +208,6 @@ func (cs *clients) list() []*conn {
 	return slices.Collect(maps.Keys(cs.conns))
 }
 
-// begin counts a request, and reports whether it is within the limits. finish must follow in both cases.
-func (c *conn) begin(all, perClient int) bool {
-	ofAll, ofClient := c.all.requests.Add(1), c.client.requests.Add(1)
-	return ofAll <= int64(all) && ofClient <= int64(perClient)
-}
-
-func (c *conn) finish() {
-	c.all.requests.Add(-1)
-	c.client.requests.Add(-1)
-	c.client.active.Store(time.Now().UnixNano())
-}
-
 // leaving reports whether the client should reconnect, because the agent that passes its stream on is replaced.
 func (c *conn) leaving() bool {
 	passed, ok := c.Conn.(interface{ Leaving() bool })
@@ -200,6 +221,7 @@ func (c *conn) Read(p []byte) (n int, err error) {
 	if !c.closed.Load() {
 		n, err = c.Conn.Read(p)
 	}
+	c.noteUploads(n)
 	if c.first != nil {
 		c.first(p[:n])
 		c.first = nil

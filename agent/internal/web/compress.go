@@ -6,24 +6,17 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/klauspost/compress/gzip"
+
+	"github.com/meshswarm/meshswarm/internal/budget"
 )
 
-const (
-	// minCompressed is the length in bytes below which compression saves no packet.
-	minCompressed = 1024
-	// maxCompressing limits the responses that are compressed at once, because each takes about a megabyte. Others are
-	// sent as they are.
-	maxCompressing = 128
-)
+// minCompressed is the length in bytes below which compression saves no packet.
+const minCompressed = 1024
 
-var (
-	compressing atomic.Int32
-	gzipWriters = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
-)
+var gzipWriters = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
 
 // compressibleTypes are in addition to text/*, *+json and *+xml.
 var compressibleTypes = []string{
@@ -35,18 +28,19 @@ var compressibleTypes = []string{
 // by the header alone, so it never holds back the beginning of a stream.
 type compressor struct {
 	http.ResponseWriter
-	in   *http.Request
-	gzip *gzip.Writer // nil unless the response is compressed
+	in     *http.Request
+	budget *budget.Budget
+	gzip   *gzip.Writer // nil unless the response is compressed
 }
 
 func (e *exchange) proxyCompressed() {
-	c := &compressor{ResponseWriter: e.ResponseWriter, in: e.in}
+	c := &compressor{ResponseWriter: e.ResponseWriter, in: e.in, budget: e.server.cfg.Budget}
 	e.ResponseWriter = c
 	defer func() {
 		if e.ResponseWriter = c.ResponseWriter; c.gzip != nil {
 			c.gzip.Reset(nil)
 			gzipWriters.Put(c.gzip)
-			compressing.Add(-1)
+			c.budget.Shrink(compressorCost)
 		}
 	}()
 	e.proxy() // it panics if the response breaks off, which must not get the end of a complete one
@@ -80,13 +74,12 @@ func (c *compressor) WriteHeader(status int) {
 	c.ResponseWriter.WriteHeader(status)
 }
 
-// start reports whether the response is compressed from now on.
+// start reports whether the response is compressed from now on. It is not if memory is short.
 func (c *compressor) start() bool {
 	if c.in.Method == http.MethodHead || c.in.Header["Range"] != nil || !acceptsGzip(c.in.Header) {
 		return false
 	}
-	if compressing.Add(1) > maxCompressing {
-		compressing.Add(-1)
+	if c.budget.Grow(0, compressorCost, compressorCost) == 0 {
 		return false
 	}
 	c.gzip = gzipWriters.Get().(*gzip.Writer)

@@ -1,7 +1,6 @@
 package web
 
 import (
-	"context"
 	"errors"
 	"hash/maphash"
 	"net/http"
@@ -110,7 +109,7 @@ func (e *exchange) causeKind() string {
 	_, handshake := errors.AsType[handshakeError](e.err)
 	_, unsent := errors.AsType[dialError](e.err)
 	switch {
-	case context.Cause(e.in.Context()) == errParked:
+	case e.overloaded():
 		return ownapi.CauseNode
 	case e.site.AuthURL != "" && e.granted == nil:
 		return ownapi.CauseAuth

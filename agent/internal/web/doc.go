@@ -7,6 +7,7 @@
 //	routing    routes.go; handler.go finds a request's route, or redirects it; default.go: unknown hosts
 //	clients    clients.go limits connections; proxy_protocol.go and health.go serve load balancers in front of the
 //	           node
+//	memory     memory.go has what each thing takes of the node's budget; uploads.go counts the bodies of HTTP/2
 //	proxying   forwarded.go builds the request for a task; relay.go returns the response; pool.go retries
 //	balancing  balance.go chooses a task by its recent behavior (standing.go); task.go keeps its idle connections
 //	options    options.go (headers, allow, status), auth.go, forward_auth.go, max_body.go, compress.go; only sites

@@ -1,9 +1,14 @@
 package web
 
 import (
+	"context"
+	"errors"
 	"net/http"
+	"net/netip"
 	"sync"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/budget"
 )
 
 const (
@@ -26,6 +31,9 @@ type exchange struct {
 	user    string
 	granted http.Header // of the answer with which the authentication service has admitted the request
 	began   time.Time
+	// reserved is how many bytes of the budget it has, for the share of payer.
+	reserved int64
+	payer    netip.Addr
 
 	// informing guards informed: no more informational responses are passed on.
 	informing sync.Mutex
@@ -35,6 +43,11 @@ type exchange struct {
 	err     error
 	status  int
 	written int64
+}
+
+// overloaded reports whether the request has failed because this node, or the task's, has no memory for it.
+func (e *exchange) overloaded() bool {
+	return e.err != nil && (errors.Is(e.err, budget.ErrExhausted) || context.Cause(e.in.Context()) == errParked)
 }
 
 // count notes the status, once.
@@ -90,7 +103,10 @@ func (e *exchange) setWriteDeadline(t time.Time) {
 }
 
 func (e *exchange) finish() {
-	e.conn.finish()
+	e.conn.client.active.Store(time.Now().UnixNano())
+	if e.reserved > 0 {
+		e.server.cfg.Budget.Release(e.payer, e.reserved)
+	}
 	if e.body != nil {
 		e.body.release()
 	}

@@ -39,7 +39,6 @@ func (e *exchange) outgoing(ctx context.Context) *http.Request {
 		out.Body = e.body
 		if e.site.http2(e.in) && !e.body.http1 && e.in.ContentLength < 0 {
 			e.body.stall = 0 // a stream of gRPC
-			e.body.small.Store(true)
 		}
 	}
 	if e.body == nil || e.site.H2C || !e.in.ProtoAtLeast(1, 1) {

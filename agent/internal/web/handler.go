@@ -26,10 +26,6 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	name, port := splitHost(r.Host)
 	host := e.routes.orDefault(name)
 	e.site = e.routes.find(host, r.URL.Path)
-	if !e.conn.begin(s.limits.all, s.clientLimit(e.trusted)) {
-		e.page(http.StatusTooManyRequests)
-		return
-	}
 	if token, ok := strings.CutPrefix(r.URL.Path, challengePath); ok && s.cfg.Keys != nil {
 		if answer, ok := s.cfg.Keys.Token(name, token); ok {
 			e.text(http.StatusOK, answer)
@@ -39,6 +35,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.URL.Path == healthPath:
 		e.health(name)
+	case !e.reserve():
+		e.refuse()
 	case e.site == nil:
 		e.page(http.StatusNotFound)
 	case r.Method == http.MethodConnect:
@@ -114,6 +112,9 @@ func (e *exchange) redirect(name, port string) {
 
 // page answers with a status and its name. It says nothing about the swarm.
 func (e *exchange) page(status int) {
+	if e.overloaded() {
+		e.Header().Set("Retry-After", retryAfter)
+	}
 	e.text(status, strconv.Itoa(status)+" "+http.StatusText(status)+"\n")
 }
 

@@ -76,7 +76,7 @@ func TestStalledBody(t *testing.T) {
 		body, w := io.Pipe()
 		defer w.Close()
 		n.do("POST", "https://a.test/", body)
-		polltest.Within(t, patience, "no request is left", func() bool { return n.clients.requests.Load() == 0 })
+		polltest.Within(t, patience, "no request is left", func() bool { return n.handlers.Load() == 0 })
 		if c := n.Counts(); len(c) != 1 || c[0].Requests() != 2 || c[0].Errors != 0 {
 			t.Errorf("the client's fault counts as %+v", c)
 		}
@@ -174,18 +174,6 @@ func TestStreamLimit(t *testing.T) {
 	}
 }
 
-func TestRequestLimit(t *testing.T) {
-	n := newNode(t, func(l *limits) { l.perClient = 4 })
-	n.sites("s", "a.test:80,http")
-	n.task("s", "t", hangs)
-	openStreams(t, n, 4)
-	polltest.Within(t, patience, "four requests", func() bool { return n.clients.requests.Load() == 4 })
-	n.want("429 429 Too Many Requests", "http://a.test/")
-	if got := status(n.raw(2, "GET / HTTP/1.1\r\nHost: unknown.test\r\n\r\n")); got != http.StatusNotFound {
-		t.Errorf("another client gets %d", got)
-	}
-}
-
 // TestConnectionLimits: one address gets only its share. Silent connections make room, those with requests stay.
 func TestConnectionLimits(t *testing.T) {
 	n := newNode(t, func(l *limits) { l.all, l.perClient, l.header = 4, 2, time.Hour })
@@ -194,7 +182,7 @@ func TestConnectionLimits(t *testing.T) {
 	has := func(conns int, requests int64) {
 		t.Helper()
 		polltest.Within(t, patience, "the connections are counted", func() bool {
-			return n.Connections() == conns && n.clients.requests.Load() == requests
+			return n.Connections() == conns && n.handlers.Load() == requests
 		})
 	}
 	n.raw(1, get)

@@ -232,9 +232,11 @@ func TestCompress(t *testing.T) {
 	if got := n.do("GET", "https://a.test/broken", nil); strings.HasPrefix(got, "200") {
 		t.Errorf("a response that broke off looks complete: %q", got)
 	}
-	polltest.Within(t, patience, "all compressors are free", func() bool { return compressing.Load() == 0 })
-	compressing.Add(maxCompressing)
-	defer compressing.Add(-maxCompressing)
+	polltest.Within(t, patience, "all compressors are free", func() bool {
+		return n.cfg.Budget.State().Used < compressorCost
+	})
+	for n.cfg.Budget.Grow(0, compressorCost, n.cfg.Budget.Size()) > 0 {
+	}
 	if got := summary(n.get("GET", "https://a.test/", "Accept-Encoding", "gzip"), "Content-Encoding"); got != "200|" {
 		t.Errorf("beyond the limit: %s", got)
 	}

@@ -203,7 +203,7 @@ func TestIdleConnectionsOfActiveClient(t *testing.T) {
 	n := newNode(t)
 	old := n.raw(1, get)
 	status(old)
-	settled := func() bool { return n.clients.requests.Load() == 0 }
+	settled := func() bool { return n.handlers.Load() == 0 }
 	polltest.Within(t, patience, "the first request has ended", settled)
 	since := time.Now()
 	status(n.raw(1, get))

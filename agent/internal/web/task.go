@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"net/netip"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/web/http1"
+	"github.com/meshswarm/meshswarm/internal/budget"
 )
 
 const (
@@ -51,9 +53,10 @@ type task struct {
 	idle []*keptConn
 	// keeps: the task has shown that it keeps connections open. uWSGI closes each one without saying so.
 	keeps bool
-	// h2 has the connections of HTTP/2, once a request needs one.
-	h2     *http.Transport
+	// h2 has the connections of HTTP/2 by the size of their windows, once a request needs one.
+	h2     map[int]*http.Transport
 	h2Made time.Time
+	wide   atomic.Int32 // the requests with a wide window
 }
 
 // protocol is how a request is sent to a task.
@@ -180,30 +183,38 @@ func (c *keptConn) quiet() bool {
 
 // roundTripHTTP2 leaves the connections to an http.Transport, which repeats only what a task says it has not processed.
 func (t *task) roundTripHTTP2(r *http.Request, p protocol) (*http.Response, error) {
+	window := narrowWindow
+	if t.takeWideWindow(r.Context()) {
+		window = wideWindow
+	}
 	t.mu.Lock()
 	if t.h2 == nil {
+		t.h2, t.h2Made = map[int]*http.Transport{}, time.Now()
+	}
+	h2 := t.h2[window]
+	if h2 == nil {
 		dial := func(p protocol) func(context.Context, string, string) (net.Conn, error) {
 			return func(ctx context.Context, _, _ string) (net.Conn, error) {
 				conn, _, err := t.dial(ctx, p)
 				return conn, err
 			}
 		}
-		t.h2, t.h2Made = &http.Transport{
+		h2 = &http.Transport{
 			DialContext: dial(protocol{}), DialTLSContext: dial(protocol{true, true, p.serverName}),
 			Protocols: new(http.Protocols), DisableCompression: true, IdleConnTimeout: poolAge,
-			MaxResponseHeaderBytes: http1.MaxHeader,
-		}, time.Now()
-		t.h2.Protocols.SetUnencryptedHTTP2(true)
-		t.h2.Protocols.SetHTTP2(true)
+			MaxResponseHeaderBytes: http1.MaxHeader, HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: window},
+		}
+		h2.Protocols.SetUnencryptedHTTP2(true)
+		h2.Protocols.SetHTTP2(true)
+		t.h2[window] = h2
 	}
-	h2 := t.h2
 	t.mu.Unlock()
 	if r.URL.Scheme = "http"; p.tls {
 		r.URL.Scheme = "https"
 	}
 	resp, err := h2.RoundTrip(r)
 	t.mu.Lock()
-	replaced := t.h2 != h2
+	replaced := t.h2[window] != h2
 	t.mu.Unlock()
 	if replaced { // this request has made the transport keep connections again
 		h2.CloseIdleConnections()
@@ -213,6 +224,9 @@ func (t *task) roundTripHTTP2(r *http.Request, p protocol) (*http.Response, erro
 
 func (t *task) dial(ctx context.Context, p protocol) (net.Conn, *taskConn, error) {
 	nc, err := t.cfg.Dial(ctx, t.node, t.addr)
+	if errors.Is(err, budget.ErrExhausted) {
+		err = fmt.Errorf("%w: %w", errNoTask, err)
+	}
 	if err != nil {
 		return nil, nil, dialError{err}
 	}
@@ -262,7 +276,7 @@ func (t *task) closePool() { t.closeIdle(time.Now(), true) }
 // closeIdle closes the idle connections that are old or broken, or all. The others show whether the task keeps any.
 func (t *task) closeIdle(now time.Time, all bool) {
 	var closing []*keptConn
-	var h2 *http.Transport
+	var h2 map[int]*http.Transport
 	t.mu.Lock()
 	t.idle = slices.DeleteFunc(t.idle, func(c *keptConn) bool {
 		open, idle := c.below.Quiet(), now.Sub(c.idleSince)
@@ -282,8 +296,8 @@ func (t *task) closeIdle(now time.Time, all bool) {
 	for _, c := range closing {
 		_ = c.below.Close()
 	}
-	if h2 != nil {
-		h2.CloseIdleConnections()
+	for _, transport := range h2 {
+		transport.CloseIdleConnections()
 	}
 }
 

@@ -204,7 +204,7 @@ func TestParkedUploads(t *testing.T) {
 	} {
 		t.Run(waitsFor, func(t *testing.T) {
 			t.Parallel()
-			n := newNode(t, func(l *limits) { l.parked = 1 })
+			n := newNodeWithin(t, 2<<20)
 			n.client = n.newClient(true)
 			n.sites("s", "login.test:80 a.test:80"+options)
 			proceed, answers := make(chan struct{}), make(chan string)

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -18,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
+	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/gcpolicy"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
@@ -49,7 +51,9 @@ type Config struct {
 	// Distance returns the round trip to another node; zero if it is unknown.
 	Distance func(node netip.Addr) time.Duration
 	// Keys may be nil: then every TLS handshake fails.
-	Keys   Keys
+	Keys Keys
+	// Budget limits the memory of connections and requests. nil is that of a large machine.
+	Budget *budget.Budget
 	Logger *slog.Logger
 }
 
@@ -61,15 +65,13 @@ type limits struct {
 	headerBytes         int
 	// streams are those of one HTTP/2 connection.
 	streams int
-	// all and perClient limit connections, and also requests in progress.
+	// all and perClient limit connections, each of which needs a file descriptor.
 	all, perClient int
-	// parked limits the uploads of HTTP/2 that wait for their tasks.
-	parked int
 }
 
 var defaultLimits = limits{
 	header: 10 * time.Second, idle: 2 * time.Minute, stall: time.Minute,
-	headerBytes: 64 << 10, streams: 128, all: 16384, perClient: 4096, parked: 256,
+	headerBytes: 64 << 10, streams: 128, all: 16384, perClient: 4096,
 }
 
 const (
@@ -88,7 +90,6 @@ type Server struct {
 	tls      *tls.Config
 	accepted *queue
 	clients  clients
-	uploads  uploads
 	logins   *logins
 	retired  atomic.Bool
 	requests atomic.Uint64 // since tend has last looked
@@ -104,11 +105,13 @@ type Server struct {
 
 // New returns a Server without sites.
 func New(cfg Config) *Server {
+	cfg.Budget = cmp.Or(cfg.Budget, budget.ForMemory(0))
 	s := &Server{
 		cfg:      cfg,
 		limits:   defaultLimits,
 		tls:      &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1", acmeProtocol}},
 		accepted: &queue{conns: make(chan net.Conn), closed: make(chan struct{})},
+		clients:  clients{budget: cfg.Budget},
 		logins:   newLogins(),
 		changed:  make(chan struct{}, 1),
 	}
@@ -181,7 +184,6 @@ func (s *Server) tend(ctx context.Context) {
 	for b := new(gcpolicy.Ballast); ctxtime.Sleep(ctx, tendEvery) == nil; {
 		now, tasks, retired := time.Now(), s.routes.Load().tasks, s.retired.Load()
 		busy := b.Tend(now, s.requests.Swap(0))
-		s.uploads.tend(s.limits.parked)
 		if retired {
 			s.clients.closeIdle(now.Add(-retiredIdle))
 		}
@@ -211,12 +213,18 @@ func (s *Server) AcceptHTTPS(client net.Conn) {
 		return
 	}
 	c.state.Store(busy)
-	if s.cfg.Keys != nil && s.cfg.Keys.PassOn(c) {
+	if s.cfg.Keys != nil && s.passOn(c) {
 		_ = c.Close()
 		return
 	}
 	c.state.Store(fresh)
 	s.accepted.put(tls.Server(c, s.tls))
+}
+
+func (s *Server) passOn(c *conn) bool {
+	s.cfg.Budget.Charge(c.addr, passedCost)
+	defer s.cfg.Budget.Release(c.addr, passedCost)
+	return s.cfg.Keys.PassOn(c)
 }
 
 // ServePassed serves the TLS streams that other nodes pass on, until ln is closed. Their RemoteAddr must be the
@@ -229,7 +237,7 @@ func (s *Server) ServePassed(ln net.Listener) error {
 		} else if err != nil {
 			return fmt.Errorf("accept the clients of other nodes: %w", err)
 		}
-		if c := s.admit(stream); c != nil {
+		if c := s.admitAt(stream, connCost+budget.StackConn); c != nil {
 			s.accepted.put(tls.Server(c, s.tls))
 		}
 	}

@@ -21,6 +21,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -54,13 +55,20 @@ type node struct {
 func newNode(t testing.TB, change ...func(*limits)) *node { return newNodeOn(t, nil, change...) }
 
 func newNodeOn(t testing.TB, p *pipes, change ...func(*limits)) *node {
+	return startNode(t, p, nil, change...)
+}
+
+// newNodeWithin returns a node with a budget of some bytes.
+func newNodeWithin(t testing.TB, size int64) *node { return startNode(t, nil, budget.New(size)) }
+
+func startNode(t testing.TB, p *pipes, b *budget.Budget, change ...func(*limits)) *node {
 	n := &node{t: t, pipes: p, tasks: map[netip.Addr]string{}}
 	n.a = state.Assignments{Services: map[string]state.AssignedService{}, Endpoints: map[string]state.Endpoint{}}
 	sample := httptest.NewTLSServer(nil)
 	n.cert = sample.TLS.Certificates[0]
 	sample.Close()
 	n.Server = New(Config{
-		NodeID: "self", Dial: n.dial, Keys: n, Logger: slog.New(slog.NewTextHandler(n, nil)),
+		NodeID: "self", Dial: n.dial, Keys: n, Budget: b, Logger: slog.New(slog.NewTextHandler(n, nil)),
 		Reachable: func(netip.Addr) bool { return true }, Answers: n.answers,
 		Distance: func(netip.Addr) time.Duration { return 0 },
 	})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"os"
 	"slices"
 	"time"
 
@@ -12,7 +13,9 @@ import (
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/node/usage"
 	"github.com/meshswarm/meshswarm/agent/internal/web"
+	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/mesh/relay"
 	"github.com/meshswarm/meshswarm/netstack"
@@ -56,6 +59,8 @@ type Plane struct {
 	Keys        *MeshKeys
 	Rekeyer     *Rekeyer
 	Web         *web.Server
+	// Budget limits the memory of Stack and Web together.
+	Budget *budget.Budget
 
 	cfg    Config
 	prober *prober
@@ -67,7 +72,7 @@ type Plane struct {
 
 // New constructs a data plane, and reads or makes the node's mesh key. Nothing runs yet.
 func New(c Config) (*Plane, error) {
-	s, p := c.Settings, &Plane{cfg: c}
+	s, p := c.Settings, &Plane{cfg: c, Budget: budget.ForMemory(usage.OwnMemory(os.DirFS("/")).Total)}
 	if err := p.buildMesh(); err != nil {
 		return nil, err
 	}
@@ -83,6 +88,7 @@ func New(c Config) (*Plane, error) {
 		Answers:   p.Answers,
 		Distance:  p.Mesh.Distance,
 		Keys:      c.WebKeys,
+		Budget:    p.Budget,
 		Logger:    s.Logger.With("component", "web"),
 	})
 	p.Assignments = newAssignments(assignmentsConfig{
@@ -121,6 +127,7 @@ func (p *Plane) buildMesh() (err error) {
 	p.Stack, err = netstack.New(netstack.Config{
 		MTU:          config.DefaultMTU,
 		Sockets:      c.Sockets,
+		Budget:       p.Budget,
 		PublishAddr:  s.Publish,
 		PortsChanged: c.PortsChanged,
 		Fenced:       c.Fenced,
@@ -171,6 +178,7 @@ func (p *Plane) Start(ctx context.Context, afterMesh bool) {
 	var meshCtx context.Context
 	meshCtx, p.stopMesh = context.WithCancel(ctx)
 	g.Go(func() error { return p.Web.Run(ctx) })
+	g.Go(func() error { p.watchBudget(ctx); return nil })
 	g.Go(func() error { return p.Relays.Run(meshCtx) })
 	g.Go(func() error { p.prober.run(meshCtx); return nil })
 	if p.cfg.Renew != nil {

@@ -1,0 +1,191 @@
+package web
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/meshswarm/meshswarm/internal/budget"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/polltest"
+)
+
+const (
+	smallBudget = 16 << 20
+	getQuick    = "GET /quick HTTP/1.1\r\nHost: a.test\r\n"
+)
+
+// crowdedNode has a task that answers /quick at once, and other paths never. It counts those.
+func crowdedNode(t *testing.T) (*node, *atomic.Int64) {
+	n, open := newNodeWithin(t, smallBudget), new(atomic.Int64)
+	n.sites("s", "a.test:80,http")
+	n.task("s", "t", func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/quick" {
+			open.Add(1)
+			<-r.Context().Done()
+		}
+	})
+	return n, open
+}
+
+func (n *node) awaitEmptyBudget(t *testing.T) {
+	t.Helper()
+	polltest.Within(t, patience, "the budget has all memory back", func() bool {
+		return n.cfg.Budget.State().Used == 0
+	})
+}
+
+// useShare takes all of the budget that a client gets, and returns the function that gives it back.
+func (n *node) useShare(addr string) (release func()) {
+	from, taken := netip.MustParseAddr(addr), int64(0)
+	for n.cfg.Budget.Admit(from, 1<<10) {
+		taken += 1 << 10
+	}
+	return func() { n.cfg.Budget.Release(from, taken) }
+}
+
+// One client cannot use the whole budget.
+func TestRequestLimit(t *testing.T) {
+	n, open := crowdedNode(t)
+	early := n.raw(1, "")
+	polltest.Within(t, patience, "the connection is admitted", func() bool { return n.Connections() == 1 })
+	const streams = 120
+	openStreams(t, n, streams)
+	polltest.Within(t, patience, "each request is open or refused", func() bool {
+		return open.Load()+int64(n.cfg.Budget.State().Refusals) == streams
+	})
+	if got := open.Load() * requestCost; got < smallBudget/2 || got > smallBudget*2/3 {
+		t.Errorf("%d requests are open", open.Load())
+	}
+	io.WriteString(early, getQuick+"\r\n")
+	resp, err := http.ReadResponse(bufio.NewReader(early), nil)
+	if err != nil || resp.StatusCode != http.StatusServiceUnavailable || resp.Header.Get("Retry-After") == "" {
+		t.Errorf("one more request gets %v, %v", resp, err)
+	}
+	if counts := n.Counts(); len(counts) != 1 || counts[0].Cause != ownapi.CauseNode {
+		t.Errorf("the refusals count as %+v", counts)
+	}
+	if got := status(n.raw(2, getQuick+"\r\n")); got != http.StatusOK {
+		t.Errorf("another client gets %d", got)
+	}
+	n.stop()
+	n.awaitEmptyBudget(t)
+}
+
+func TestConnectionBeyondTheBudget(t *testing.T) {
+	n, _ := crowdedNode(t)
+	release := n.useShare("127.0.0.1")
+	if got := untilClosed(t, n.raw(1, getQuick+"\r\n")); got != "" {
+		t.Errorf("got %q", got)
+	}
+	release()
+	n.awaitEmptyBudget(t)
+}
+
+func TestClientsOfAProxyHaveTheirOwnShares(t *testing.T) {
+	n, _ := crowdedNode(t)
+	n.sites("s", "a.test:80,http", trustsLocalhost)
+	n.useShare("192.0.2.1")
+	n.want("503 503 Service Unavailable", "http://a.test/quick", "X-Forwarded-For", "192.0.2.1")
+	n.want("200 ", "http://a.test/quick", "X-Forwarded-For", "192.0.2.2")
+}
+
+func TestIdleConnectionsMakeRoom(t *testing.T) {
+	n, _ := crowdedNode(t)
+	const silent = 40
+	for range silent {
+		n.raw(1, "")
+	}
+	polltest.Within(t, patience, "the connections are admitted", func() bool { return n.Connections() == silent })
+	// What is left is just too little for a connection with a request.
+	state := n.cfg.Budget.State()
+	n.cfg.Budget.Charge(netip.MustParseAddr("192.0.2.1"), state.Size-state.Used-16*(connCost+requestCost))
+	if got := status(n.raw(2, getQuick+"\r\n")); got != http.StatusOK || n.Connections() > silent {
+		t.Errorf("got %d, with %d connections", got, n.Connections())
+	}
+}
+
+func TestBusyNodeOfTheTask(t *testing.T) {
+	n, _ := crowdedNode(t)
+	n.cfg.Dial = func(context.Context, netip.Addr, netip.AddrPort) (net.Conn, error) { return nil, budget.ErrExhausted }
+	resp := n.get("GET", "http://a.test/quick")
+	defer resp.Body.Close()
+	if got := summary(resp, "Retry-After"); got != "503|"+retryAfter {
+		t.Errorf("got %s", got)
+	}
+}
+
+// Streams that wait for their clients cost no window, however much else their connection carries.
+func TestQuietUploadsAreCheap(t *testing.T) {
+	const streams = 12
+	n := newNodeWithin(t, streams*streamWindow/2)
+	n.client = n.newClient(true)
+	n.sites("s", "a.test:80")
+	var open atomic.Int64
+	n.task("s", "t", func(_ http.ResponseWriter, r *http.Request) {
+		r.Body.Read(make([]byte, 1))
+		open.Add(1)
+		io.Copy(io.Discard, r.Body)
+	})
+	n.want("200 ", "https://a.test/")
+	answers := make(chan string, streams)
+	var ends []io.Closer
+	for range streams {
+		rest, end := io.Pipe()
+		ends = append(ends, end)
+		go func() { answers <- n.do("POST", "https://a.test/", io.MultiReader(strings.NewReader("x"), rest)) }()
+	}
+	polltest.Within(t, patience, "the streams are open", func() bool { return open.Load() == 1+streams })
+	if got := n.do("POST", "https://a.test/", bytes.NewReader(make([]byte, streams*streamWindow))); got != "200 " {
+		t.Errorf("an upload beside them gets %q", got)
+	}
+	for _, end := range ends {
+		end.Close()
+	}
+	for range streams {
+		if got := <-answers; got != "200 " {
+			t.Errorf("a stream gets %q", got)
+		}
+	}
+	n.stop()
+	n.awaitEmptyBudget(t)
+}
+
+func TestWideWindows(t *testing.T) {
+	other := netip.MustParseAddr("100.127.0.2")
+	const requests = 20
+	for name, tc := range map[string]struct {
+		node     netip.Addr
+		distance time.Duration
+		budget   int64
+		want     int
+	}{
+		"a local task":   {budget: 1 << 30, want: maxNearWide},
+		"a near node":    {other, time.Millisecond, 1 << 30, maxNearWide},
+		"a far node":     {other, 40 * time.Millisecond, 1 << 30, requests},
+		"a small budget": {other, 40 * time.Millisecond, 64 << 20, 5},
+	} {
+		cfg := &Config{Budget: budget.New(tc.budget), Distance: func(netip.Addr) time.Duration { return tc.distance }}
+		to, got := &task{taskKey: taskKey{node: tc.node}, cfg: cfg}, 0
+		ctx, cancel := context.WithCancel(t.Context())
+		for range requests {
+			if to.takeWideWindow(ctx) {
+				got++
+			}
+		}
+		if cancel(); got != tc.want {
+			t.Errorf("%s: %d requests have a wide window, want %d", name, got, tc.want)
+		}
+		polltest.Within(t, patience, "the windows are given back", func() bool {
+			return cfg.Budget.State().Used == 0 && to.wide.Load() == 0
+		})
+	}
+}
