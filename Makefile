@@ -13,7 +13,7 @@ MODULES := . dist integration/bench sched/swarmkitbench internal/house/testdata/
 # detector. Nothing here needs a debugger's tables.
 export GOFLAGS := $(filter-out -trimpath -gcflags=%,$(shell go env GOFLAGS)) -trimpath -gcflags=all=-dwarf=false
 
-.PHONY: help setup build laptop dist images engine demo check test stress test-ci test-all test-long lint audit sim chaos upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites bench-builds clean
+.PHONY: help setup build laptop dist images engine demo check test stress test-ci test-all test-long lint audit sim chaos upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites bench-memory bench-builds clean
 
 help:
 	@echo "make demo    start three nodes, deploy the example, show failures and recovery; needs no container engine"
@@ -43,6 +43,7 @@ help:
 	@echo "make bench-relay    a path through a manager beside the direct one, as root; the result goes there, too"
 	@echo "make bench-builds   builds beside \`docker build\`, as root; it prints a table"
 	@echo "make bench-sites    sites beside Caddy, nginx and Traefik, as root; the result goes there, too"
+	@echo "make bench-memory   what slow downloads cost, and a manager in 512 MiB under ten times its budget; as root"
 	@echo "make clean   remove bin"
 
 setup:
@@ -171,6 +172,10 @@ bench-sites: build
 	go run ./integration/images/load $(patsubst %,meshswarm-example/%:1,nginx probe site tools)
 	PATH="$(CURDIR)/bin/proxies/bin:$$PATH" CGO_ENABLED=0 go test ./integration/traffic -run - -bench Sites \
 		-benchtime 5x -timeout 30m -v -args -results docs/reference/measurements.md
+
+bench-memory: build
+	go run ./integration/images/load meshswarm-example/site:1
+	CGO_ENABLED=0 go test ./integration/traffic -run - -bench 'SlowDownloads|Overload' -benchtime 1x -timeout 30m -v
 
 clean:
 	rm -rf bin

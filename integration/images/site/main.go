@@ -78,6 +78,12 @@ func main() {
 			fmt.Fprintf(w, "%x", sum.Sum(nil))
 		}
 	})
+	mux.HandleFunc("/zeros", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Length", "50000000")
+		for piece, err := make([]byte, 50000), error(nil); err == nil; { // the length ends it
+			_, err = w.Write(piece)
+		}
+	})
 	server := &http.Server{Addr: ":8080", Handler: mux, Protocols: new(http.Protocols)}
 	server.Protocols.SetHTTP1(true)
 	server.Protocols.SetUnencryptedHTTP2(true)
