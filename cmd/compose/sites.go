@@ -62,7 +62,7 @@ func addSites(l *load, name string, s *types.ServiceConfig, labels map[string]st
 			was := sites[slices.IndexFunc(sites, func(o state.Site) bool { return o.Route() == site.Route() })]
 			twice := fmt.Sprintf("site %s is listed twice, at %s and %s", site.Route(),
 				strings.TrimSuffix(first.position(), ": "), strings.TrimSuffix(here.position(), ": "))
-			protected := was.Allow != "" || was.AuthURL != "" || was.Status != 0 || was.MaxBody != 0
+			protected := was.Auth != "" || was.Allow != "" || was.AuthURL != "" || was.Status != 0 || was.MaxBody != 0
 			if was != site && protected {
 				report(fmt.Errorf("%s, and the first would lose its protection: put all options in one entry", twice))
 			} else if was != site {

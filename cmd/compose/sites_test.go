@@ -152,15 +152,17 @@ func TestSiteMistakesAreNamed(t *testing.T) {
 	const service, long = "services:\n  a:\n    image: x\n    ", webService + "      {host: a.test, port: 1, "
 	for text, want := range map[string]string{
 		webService + "      - a.test:1,allow=::1\n      - a.test:1,log": "0.yaml:5 and 0.yaml:6, and the first would",
-		webService + "      - a.test:1,log\n      - a.test:1":           "0.yaml:5 and 0.yaml:6, and only the second",
-		service + "x-webs: a.test:1":                                    "0.yaml:4: service a: x-webs has no effect",
-		service + "deploy:\n      x-web: a.test:1":                      "0.yaml:5: service a: x-web does not create",
-		long + "headers: {Cache-Control: no-cache, private}}":           `"private" has no value`,
-		long + "auth-url: 'http://b'}":                                  "did you mean auth_url?",
-		long + "status: 404}":                                           "leave out the port",
-		long + "max_body: big}":                                         "option max-body: write a size",
-		webService + "      - a.test,status=404\n      - a.test:1":      "and the first would lose its protection",
-		long + "hsts: 31536000}":                                        "headers: {Strict-Transport-Security",
+		webService + "      - a.test:1,auth=s\n      - a.test:1,log\nsecrets: {s: {external: true}}": "" +
+			"0.yaml:5 and 0.yaml:6, and the first would",
+		webService + "      - a.test:1,log\n      - a.test:1":      "0.yaml:5 and 0.yaml:6, and only the second",
+		service + "x-webs: a.test:1":                               "0.yaml:4: service a: x-webs has no effect",
+		service + "deploy:\n      x-web: a.test:1":                 "0.yaml:5: service a: x-web does not create",
+		long + "headers: {Cache-Control: no-cache, private}}":      `"private" has no value`,
+		long + "auth-url: 'http://b'}":                             "did you mean auth_url?",
+		long + "status: 404}":                                      "leave out the port",
+		long + "max_body: big}":                                    "option max-body: write a size",
+		webService + "      - a.test,status=404\n      - a.test:1": "and the first would lose its protection",
+		long + "hsts: 31536000}":                                   "headers: {Strict-Transport-Security",
 	} {
 		if got := sitesIn(t, text); !strings.Contains(got, want) {
 			t.Errorf("%s\n got %s\nwant %s", text, got, want)
