@@ -51,6 +51,11 @@ func TestNoValueLeaves(t *testing.T) {
 	if out, err := l.Run("-H", l.Socket(1), "run", "vault_stops", "/"+printed); err == nil {
 		t.Errorf("a program that does not exist has run: %s", out)
 	}
+	out, _ := lab.Command("bash", nil, "-c", `"$@" | head -n 1; echo ${PIPESTATUS[0]}`, "bash", l.Binary, "-H",
+		l.Socket(1), "run", "vault_stops", "busybox", "sh", "-c", "trap exit TERM; while echo a; do sleep 0.1; done")
+	if want := "a\nStopping the command\n141\n"; out != want {
+		t.Errorf("a command whose reader leaves prints %q, want %q", out, want)
+	}
 	l.On(t, 1, "service", "scale", "--detach", "vault_stops=0")
 	l.On(t, 1, "service", "run", "--detach", "vault_report")
 

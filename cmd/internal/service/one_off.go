@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
 	"os/signal"
 	"strings"
 	"syscall"
@@ -96,6 +97,10 @@ func runOneOff(ctx context.Context, p *command.Program, node *client.Client, s s
 	o *ExecOptions) error {
 	ctx, cancel := signal.NotifyContext(ctx, syscall.SIGHUP)
 	defer cancel()
+	// A write to a closed pipe then fails, instead of ending this process and leaving the command behind.
+	brokenPipe := make(chan os.Signal, 1)
+	signal.Notify(brokenPipe, syscall.SIGPIPE)
+	defer signal.Stop(brokenPipe)
 	made, err := ownapi.New(node).CreateOneOff(ctx, s.ID, spec)
 	if ownapi.StatusOf(err) == http.StatusNotFound { // the service has just been found
 		return errors.New("the manager runs an older meshswarm, which has no one-off commands: use `meshswarm exec`")
@@ -110,7 +115,7 @@ func runOneOff(ctx context.Context, p *command.Program, node *client.Client, s s
 	started, err := t.run(ctx, o)
 	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), resultWait)
 	defer cancel()
-	if ctx.Err() == nil && started {
+	if ctx.Err() == nil && started && !errors.Is(err, errReaderLeft) {
 		if !errors.Is(err, errOutputKept) {
 			t.remove(cleanup)
 		}
@@ -133,6 +138,9 @@ func runOneOff(ctx context.Context, p *command.Program, node *client.Client, s s
 	}
 	return err
 }
+
+// errReaderLeft ends a command whose output nobody reads any more, with the exit code that SIGPIPE would cause.
+var errReaderLeft = &command.StatusError{Code: 128 + int(syscall.SIGPIPE)}
 
 // errOutputKept is in the error of a command whose output has not all arrived.
 var errOutputKept = errors.New("its output is kept for admins")
@@ -186,6 +194,9 @@ func (t oneOff) run(ctx context.Context, o *ExecOptions) (started bool, _ error)
 	broken := relay(ctx, t.p, stream, o, func(ctx context.Context, height, width uint) error {
 		return engine.ContainerResize(ctx, taskContainer, container.ResizeOptions{Height: height, Width: width})
 	})
+	if errors.Is(broken, syscall.EPIPE) {
+		return true, errReaderLeft
+	}
 	ending, cancel := context.WithTimeout(ctx, resultWait)
 	defer cancel()
 	if task, err = t.await(ending, swarm.TaskStateComplete); err != nil {
