@@ -14,12 +14,22 @@ func (e *exchange) admitBody() bool {
 	switch {
 	case limit == 0:
 	case e.in.ContentLength > limit:
-		e.page(http.StatusRequestEntityTooLarge)
+		e.refuseBody()
 		return false
 	case e.in.ContentLength < 0:
 		e.body.from = &cappedBody{ReadCloser: http.MaxBytesReader(nil, e.body.from, limit)}
 	}
 	return true
+}
+
+// refuseBody answers with status 413. In HTTP/2 the answer is a single frame, without a text: curl ends its upload as
+// soon as it has the status, and the stream is then reset before a text could follow.
+func (e *exchange) refuseBody() {
+	if e.in.ProtoMajor == 2 {
+		e.text(http.StatusRequestEntityTooLarge, "")
+	} else {
+		e.page(http.StatusRequestEntityTooLarge)
+	}
 }
 
 // cappedBody is a result of http.MaxBytesReader. It records its failure, which the transports do not pass on.

@@ -11,12 +11,16 @@ import (
 
 func TestMaxBody(t *testing.T) {
 	t.Parallel()
-	const limit, tooLarge = 64 << 10, "413 413 Request Entity Too Large"
+	const limit = 64 << 10
 	for _, options := range []string{"", ",h2c", ",timeout=1m,compress"} {
 		for _, h2 := range []bool{false, true} {
 			t.Run(fmt.Sprint(options, " HTTP/2 ", h2), func(t *testing.T) {
 				n := newNode(t)
 				n.client = n.newClient(h2)
+				tooLarge := "413 413 Request Entity Too Large"
+				if h2 {
+					tooLarge = "413 "
+				}
 				n.sites("s", "a.test:80,max-body=64k"+options+" a.test/upload:80"+options)
 				var declared, complete atomic.Int32
 				task := n.task("s", "t", func(w http.ResponseWriter, r *http.Request) {

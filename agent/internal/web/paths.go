@@ -32,12 +32,21 @@ type guard struct {
 // guardsOf returns the guards among the sites of a host.
 func guardsOf(sites []*site) (guards []guard) {
 	for _, s := range sites {
-		checksClients := s.Auth != "" || s.Allow != "" || s.AuthURL != ""
-		if checksClients || s.Status != 0 || s.MaxBody != 0 {
+		if s.checksClients() || s.MaxBody != 0 {
 			guards = append(guards, guard{s, readPath(s.Path).segments})
 		}
 	}
 	return guards
+}
+
+// checksClients reports whether a site refuses requests for another reason than their size.
+func (s *site) checksClients() bool {
+	return s.Auth != "" || s.Allow != "" || s.AuthURL != "" || s.Status != 0
+}
+
+// stricterThan reports whether the guard may refuse a request that a site admits.
+func (g guard) stricterThan(s *site) bool {
+	return g.site.checksClients() || s.MaxBody == 0 || g.site.MaxBody < s.MaxBody
 }
 
 // pathHeaders replace the request's path in some frameworks, such as Zend and older versions of Symfony.
@@ -61,6 +70,9 @@ func (s *site) evadesGuard(escaped string) bool {
 	// A server that routes before it decodes takes neither /pub%2Fx nor /%70ub for a path below /pub.
 	exact := hasPathPrefix(usualEscapes.Replace(escaped), s.Path)
 	return slices.ContainsFunc(o.guards, func(g guard) bool {
+		if !g.stricterThan(s) {
+			return false
+		}
 		if len(g.segments) > o.depth {
 			return read.mayBeginWith(g.segments)
 		}

@@ -141,13 +141,15 @@ func TestGuardsSideBySide(t *testing.T) {
 	n := newNode(t)
 	n.sites("s", "a.test:80,http,auth=users a.test/admin:80,http,allow=192.0.2.1 a.test/ADMIN,http,status=410 "+
 		"a.test/Admin:80,http a.test/Admin/Class,http,status=404 a.test/~ada@b:80,http "+
-		"alone.test:80,http,allow=127.0.0.1 open.test:80,http open.test/admin:80,http")
+		"alone.test:80,http,allow=127.0.0.1 open.test:80,http open.test/admin:80,http "+
+		"size.test:80,http,max-body=2k size.test/upload:80,http,max-body=3k size.test/form:80,http,max-body=1k")
 	n.task("s", "t", says("s"))
 	for route, want := range map[string]int{
 		"a.test/": 401, "a.test/admin": 403, "a.test/ADMIN": 410, "a.test/Admin": reachesTask,
 		"a.test/aDMIN": misspelled, "a.test/Admin/Class": 404, "a.test/Admin/class": misspelled,
 		"a.test/Admin/Claß": misspelled, "a.test/%7Eada%40b/x": reachesTask,
 		"alone.test/a/../B": reachesTask, "open.test/ADMIN": reachesTask,
+		"size.test/Upload": reachesTask, "size.test/Form": misspelled,
 	} {
 		host, target, _ := strings.Cut(route, "/")
 		if got := n.post(host, "/"+target); got != want {

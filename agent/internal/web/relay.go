@@ -211,7 +211,7 @@ func (h *halfOpen) stop() {
 func (e *exchange) fail(err error) {
 	switch e.err = err; {
 	case e.bodyTooLarge():
-		e.page(http.StatusRequestEntityTooLarge)
+		e.refuseBody()
 	case e.body != nil && e.body.stalled.Load():
 		e.page(http.StatusRequestTimeout)
 	case context.Cause(e.in.Context()) == errParked:
