@@ -16,9 +16,8 @@ func budgetProblems(nodes []swarm.Node, stats []ownapi.NodeStats) (found []Probl
 		}
 		p := nodeWarning(nodes, n.ID, "traffic budget")
 		p.Text = fmt.Sprintf("has refused connections or requests within the last minute, to stay within its memory "+
-			"budget for traffic (%s of %s in use): if its log names a client that you do not expect, block it in "+
-			"your firewall; otherwise add memory, or spread the clients over more nodes",
-			size(n.TrafficBudget.Used), size(n.TrafficBudget.Size))
+			"budget for traffic (%s): if its log names a client that you do not expect, block it in your firewall; "+
+			"otherwise add memory, or spread the clients over more nodes", size(n.TrafficBudget.Size))
 		p.Command = "meshswarm node logs " + nodeWord(nodes, p)
 		found = append(found, p)
 	}

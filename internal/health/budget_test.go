@@ -19,7 +19,7 @@ func TestBudgetProblems(t *testing.T) {
 		"an older node":     {},
 		"refusals long ago": {budget: ownapi.TrafficBudget{Size: 128 << 20, Used: 127 << 20, Refusals: 9}},
 		"refusals now": {
-			ownapi.TrafficBudget{Size: 128 << 20, Used: 96 << 20, Refusals: 9, Refusing: true}, "96MiB of 128MiB",
+			ownapi.TrafficBudget{Size: 128 << 20, Used: 96 << 20, Refusals: 9, Refusing: true}, "(128MiB)",
 		},
 	} {
 		stats := ownapi.Stats{Nodes: []ownapi.NodeStats{{ID: "n1", TrafficBudget: tc.budget}}}
