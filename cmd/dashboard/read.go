@@ -158,7 +158,7 @@ func (r *reader) lists(ctx context.Context) (snapshot, error) {
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	listed, problems := all.Public(time.Now())
+	listed, problems := health.Public(all, time.Now())
 	o.nodes, o.services, o.tasks = listed.Nodes, listed.Services, listed.Tasks
 	o.runs, o.stats = listed.Runs, listed.Stats
 	o.networks = allowlist.Copy(allowlist.Network, o.networks)

@@ -9,7 +9,7 @@ import (
 // Public returns what may leave the swarm of its objects and of its problems. The problems are the same as those of
 // Problems, but their texts are made from the listed fields alone. A problem that those fields do not reveal keeps what
 // the allowlist leaves of its text.
-func (s Swarm) Public(now time.Time) (Swarm, []Problem) {
+func Public(s Swarm, now time.Time) (Swarm, []Problem) {
 	listed := Swarm{
 		Nodes:    allowlist.Copy(allowlist.Node, s.Nodes),
 		Services: allowlist.Copy(allowlist.Service, s.Services),

@@ -50,7 +50,7 @@ func TestPublic(t *testing.T) {
 		}
 		change(&s)
 		whole := s.Problems(now)
-		listed, problems := s.Public(now)
+		listed, problems := Public(s, now)
 		if len(problems) != 1 || !strings.HasPrefix(problems[0].Text, want) || problems[0].Key() != whole[0].Key() {
 			t.Errorf("got %+v, want %q", problems, want)
 		}

@@ -143,7 +143,7 @@ func bundleProblems(ctx context.Context, node *client.Client) []byte {
 	if err != nil {
 		return bundleError(err)
 	}
-	_, problems := swarm.Public(time.Now())
+	_, problems := health.Public(swarm, time.Now())
 	return bundleJSON(problems)
 }
 

@@ -75,7 +75,7 @@ meshswarm swarm (take-over|update --dns-provider cloudflare:SECRET)
 `
 
 // openings count only before all phrases: the problems of volume sets, the notes of deploys, the problems that depend
-// on hidden fields (health.Swarm.Public), and the messages of the log that begin with "task".
+// on hidden fields (health.Public), and the messages of the log that begin with "task".
 const openings = `
 has nodes for only # of # copies|stays on the drained node @, with its tasks|gets no failover by itself
 fits on none of its keepers|has no node for a failover|has copies only of its files on @

@@ -186,7 +186,7 @@ func (l *loop) problems(ctx context.Context) (found []health.Problem, complete b
 	swarm.Stats.LoneImages = slices.DeleteFunc(swarm.Stats.LoneImages, func(i ownapi.LoneImage) bool {
 		return i.Error == ""
 	})
-	_, found = swarm.Public(time.Now())
+	_, found = health.Public(swarm, time.Now())
 	return found, !swarm.Stats.Time.IsZero() // a manager that has just started has no metrics
 }
 
