@@ -102,6 +102,8 @@ func (b *connBuffers) beforeWrite(n int, most int64, flight congestion.Flight) {
 	b.mu.Lock()
 	if b.far > 0 && b.inARow == 0 { // nothing has come from the peer yet, whose window is about to grow
 		window = max(window, eagerBuffer/2)
+	} else if window <= firstReceiveBuffer/2 && b.all.crowded.Load() { // the peer holds back, too
+		window = 0
 	}
 	want := min(most, int64(queued+n)*windowsInBuffer, 2*int64(window))
 	size, short := b.growLocked(&b.send, o.GetSendBufferSize(), want)

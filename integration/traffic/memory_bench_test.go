@@ -71,6 +71,12 @@ func BenchmarkSlowDownloads(b *testing.B) {
 			defer running.Wait()
 			defer cancel()
 			running.Go(func() { f.run(ctx, secure) })
+			lab.Eventually(b, 2*time.Minute, "the downloads begin", func() error {
+				if n := f.served.Load(); n < downloads*9/10 {
+					return fmt.Errorf("%d are in progress", n)
+				}
+				return nil
+			})
 			most := slices.Clone(before)
 			for end := time.Now().Add(floodFor); time.Now().Before(end); _ = ctxtime.Sleep(ctx, time.Second) {
 				for i, pid := range agents {

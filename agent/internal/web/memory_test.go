@@ -189,3 +189,26 @@ func TestWideWindows(t *testing.T) {
 		})
 	}
 }
+
+func TestRelayBuffer(t *testing.T) {
+	for name, tc := range map[string]struct {
+		writing, written int64
+		took             time.Duration
+		want             int
+	}{
+		"few slow clients":      {crowd - 1, 0, 0, copyBuffer},
+		"a crowd":               {crowd, fastBytes - 1, 0, smallBuffer},
+		"a fast client in it":   {crowd, fastBytes, -time.Hour, copyBuffer},
+		"a slow one, after all": {crowd, fastBytes, fastTime, smallBuffer},
+	} {
+		e := &exchange{server: new(Server), began: time.Now().Add(-tc.took)}
+		var b relayBuffer
+		b.next(e)
+		e.server.writing.Store(tc.writing)
+		e.written = tc.written
+		if got := len(b.next(e)); got != tc.want || b.large != nil && b.small != nil {
+			t.Errorf("%s: a buffer of %d bytes, want only one of %d", name, got, tc.want)
+		}
+		b.release()
+	}
+}

@@ -17,9 +17,6 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// buffers are those that responses are copied through.
-var buffers = sync.Pool{New: func() any { return new([32 << 10]byte) }}
-
 // proxy has a task answer. If the response breaks off, so does the one to the client.
 func (e *exchange) proxy() {
 	// HTTP/2 can carry spaces in these, with which a task would read another request line.
@@ -89,15 +86,16 @@ func (e *exchange) relay(resp *http.Response) error {
 	stream := resp.ContentLength < 0 || len(kind) > 0 && strings.HasPrefix(kind[0], "text/event-stream")
 	e.WriteHeader(resp.StatusCode)
 	body, knows := resp.Body.(interface{ Buffered() int })
-	buffer := buffers.Get().(*[32 << 10]byte)
-	defer buffers.Put(buffer)
+	var buffers relayBuffer
+	defer buffers.release()
 	for flush := stream && !(knows && body.Buffered() > 0); ; flush = stream {
 		if flush {
 			if err := e.FlushError(); err != nil {
 				return err
 			}
 		}
-		n, err := resp.Body.Read(buffer[:])
+		buffer := buffers.next(e)
+		n, err := resp.Body.Read(buffer)
 		if n > 0 {
 			if _, err := e.Write(buffer[:n]); err != nil {
 				return err

@@ -96,6 +96,7 @@ type Server struct {
 	changed  chan struct{} // capacity 1: there are new routes
 	routes   atomic.Pointer[routes]
 	handlers atomic.Int64 // the calls of serve that have not returned
+	writing  atomic.Int64 // the writes to clients that have not returned
 
 	// These limit the log's lines about the PROXY protocol.
 	untrustedLog, brokenLog rate.Sometimes
