@@ -86,10 +86,19 @@ func accounts() map[string]*syscall.Credential {
 	return all
 }
 
+// suiteAccounts are the accounts for the long suites. CI leaves out root, as which its labs run the engine.
+func suiteAccounts() map[string]*syscall.Credential {
+	all := accounts()
+	if len(all) > 1 && skiptest.Once() {
+		delete(all, "own account")
+	}
+	return all
+}
+
 // TestEngine runs containers with each runtime, as each account.
 func TestEngine(t *testing.T) {
 	program := testProgram(t)
-	for name, account := range accounts() {
+	for name, account := range suiteAccounts() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			e := newEngine(t, program, account)

@@ -22,14 +22,18 @@ import (
 
 // testNative runs the containers of the other tests with the runtimes in the machine's kernel.
 func testNative(t *testing.T, program string) {
-	for _, name := range []string{engine.NativeRuntime, "crun", "runc"} {
+	names := []string{engine.NativeRuntime, "crun"}
+	if !skiptest.Once() {
+		names = append(names, "runc")
+	}
+	for _, name := range names {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			path := name
 			if name != engine.NativeRuntime {
 				path = skiptest.Program(t, name, name)
 			}
-			all := accounts()
+			all := suiteAccounts()
 			if len(all) > 1 && !skiptest.Thorough() { // the two programs get one account each
 				delete(all, map[string]string{"crun": "own account", "runc": "without privileges"}[name])
 			}

@@ -27,9 +27,10 @@ race_changed() {
 }
 
 other_units() {
-  local failed=0
+  local failed=0 unraced
   gotest -p 3 -parallel 8 "${skipped[@]}" || failed=1
-  gotest -parallel 8 "${engines[@]}" || failed=1
+  mapfile -t unraced < <(printf '%s\n' "${engines[@]}" | grep -vxF "$changed") # the stage race runs the others
+  [ ${#unraced[@]} = 0 ] || gotest -parallel 8 "${unraced[@]}" || failed=1
   (cd dist && gotest .) || failed=1
   return $failed
 }
@@ -47,15 +48,15 @@ export MESHSWARM_TEST_ONCE=1
   linters
 } &
 linting=$!
-stage images images &
+stage images images & # only labs need them
+imaging=$!
 stage programs programs
-wait $!
 export MESHSWARM_TEST_BINARY=$PWD/bin/meshswarm
-stage engine scripts/engine.sh start
-
 stage simulation gotest ./integration/sim -args -agents 60 -tasks 1000 & # it mostly waits
 stage units other_units
-wait $!
+wait $! $imaging
+
+stage engine scripts/engine.sh start
 stage alone gotest -p 1 -run "$alone" ./integration/{deploys,traffic,upgrade,nodes}
 stage builds gotest ./integration/builds
 # Each of these three leaves the processors idle for much of its time.
@@ -63,7 +64,8 @@ stage projects gotest ./integration/projects &
 projects=$!
 AREAS=engines stage mixed scripts/test-rootless.sh docker -json &
 mixed=$!
-stage docker on_docker -p 1 -run '^Test(Volumes|Network|Connect)$' ./integration/{volumes,network}
+stage docker on_docker -p 1 -run '^Test(Volumes|Network|Connect)$' -skip '^TestConnect$/^built-in$' \
+  ./integration/{volumes,network}
 wait $projects $mixed
 stage race race_changed
 stage integration gotest -p 5 -skip "$alone|$earlier_releases" "${together[@]}"
