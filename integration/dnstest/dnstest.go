@@ -3,6 +3,7 @@ package dnstest
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -92,6 +93,21 @@ func listen(t testing.TB) net.Listener {
 	return ln
 }
 
+// listenBelowEphemeral finds a free port for another program. Between the listener's end and that program's start, the
+// kernel could give an ephemeral port to any connection.
+func listenBelowEphemeral(t testing.TB) (ln net.Listener) {
+	t.Helper()
+	const first, count = 20000, 10000
+	var err error
+	for _, offset := range rand.Perm(count) {
+		if ln, err = net.Listen("tcp", fmt.Sprint("127.0.0.1:", first+offset)); err == nil {
+			return ln
+		}
+	}
+	t.Fatal(err)
+	return nil
+}
+
 // knotKey is what `keymgr -t swarm` prints.
 const knotKey = "# hmac-sha256:swarm:" + Key + "\nkey:\n  - id: swarm\n    algorithm: hmac-sha256\n    secret: " + Key +
 	"\n"
@@ -138,7 +154,7 @@ func NewKnot(t testing.TB, zones ...string) *Server {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	ln := listen(t)
+	ln := listenBelowEphemeral(t)
 	s := &Server{Addr: ln.Addr().String(), provider: ln.Addr().String(), Secret: []byte(knotKey)}
 	s.update = func(rr dns.RR, remove bool) error { return updateKnot(s.Addr, zones, rr, remove) }
 	config := fmt.Sprintf(knotConfig, dir, strings.Replace(s.Addr, ":", "@", 1))
