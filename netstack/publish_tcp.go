@@ -87,7 +87,7 @@ func (p *publishedPort) serve(client duplex) {
 	conn, _ := client.(*hostConn)
 	task, b, err := p.connect(caller{from, conn, traffic})
 	pub.halfOpen.Release(from.Addr())
-	if errors.Is(err, budget.ErrExhausted) { // that of the task's node
+	if errors.Is(err, budget.ErrExhausted) { // on the task's node
 		result.WithLabelValues("tcp", "limit").Inc()
 		client.abort()
 		release()

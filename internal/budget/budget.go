@@ -4,7 +4,7 @@
 // As the budget fills, memory is refused in this order:
 //
 //	Grow    what only makes traffic faster, such as larger buffers. It has half of the budget at most
-//	Admit   new work of a client that has much already, and in the end that of all clients
+//	Admit   new work: first for clients that already use a lot, and finally for everyone
 //	Extend  work that is under way, or that a task or a trusted proxy asks for
 //
 // The swarm's own traffic only calls Grow, so it is never refused.

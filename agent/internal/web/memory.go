@@ -18,7 +18,7 @@ const (
 	requestCost = 16<<10 + copyBuffer + budget.StackConn
 	// copyBuffer is in addition for a request's body, and for each direction of a WebSocket.
 	copyBuffer = 32 << 10
-	// compressorCost is that of a gzip.Writer.
+	// compressorCost is for a gzip.Writer.
 	compressorCost = 1 << 20
 )
 

@@ -10,7 +10,7 @@ import (
 )
 
 // The node routes by the exact path, but servers take many spellings for the same one. This file decides which requests
-// are refused because a task might read their path as that of another site.
+// are refused because a task might read their path as another site's.
 
 // ambiguous reports whether the usual normalization would give a path to another site, guarded or not. Any ".." counts,
 // because servers differ in what the segment before it is: "%2F" and `\` end one for some, and "//" has an empty one.

@@ -52,7 +52,7 @@ type Config struct {
 	Distance func(node netip.Addr) time.Duration
 	// Keys may be nil: then every TLS handshake fails.
 	Keys Keys
-	// Budget limits the memory of connections and requests. nil is that of a large machine.
+	// Budget limits the memory of connections and requests. The default suits a large machine.
 	Budget *budget.Budget
 	Logger *slog.Logger
 }

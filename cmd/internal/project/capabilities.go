@@ -119,7 +119,7 @@ func keeps(c *swarm.ContainerSpec, capability string) bool {
 	return !names(c.CapabilityDrop, capability) && !names(c.CapabilityDrop, "ALL")
 }
 
-// userOf returns the user of a service. It is unknown if it is that of an image which no node has.
+// userOf returns the user of a service. The user is unknown if it comes from an image that no node has.
 func (s *Swarm) userOf(service *compose.Service) (user string, known bool) {
 	if user := service.Spec.TaskTemplate.ContainerSpec.User; user != "" {
 		return user, true

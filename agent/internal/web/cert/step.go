@@ -23,7 +23,7 @@ type step struct {
 	nodes    map[netip.Addr]*state.Node // nodesByAddr
 	host     string
 	site     state.Site // the zero value if the host has none any more
-	wildcard state.Site // that of wildcardOf, if it is in use
+	wildcard state.Site // the site that wildcardOf names, if it is in use
 }
 
 // decision has at most one field set.
