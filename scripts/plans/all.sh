@@ -36,22 +36,8 @@ stage programs programs
 wait
 stage debian scripts/test-dist.sh --prepare &
 
-mapfile -t raced < <(without ./netstack "${areas[@]}" "${commands[@]}" ./integration/sim)
-stage race racing -skip "$computing" -p 3 -parallel 8 ./netstack "${raced[@]}"
-# From here on, many nodes share two cores, and the race detector would delay their heartbeats.
-stage simulation gotest ./integration/sim -args -agents 60 -tasks 1000 & # it mostly waits
-stage commands gotest -parallel 8 "${commands[@]}"
-stage tagged tagged
-wait
-MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 \
-  stage alone gotest -p 1 -run "$alone" ./integration/{core,deploys,traffic,upgrade,nodes}
-
-linters &
-stage builds gotest ./integration/builds
-stage projects gotest ./integration/projects
-MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 stage integration gotest -p 4 -skip "$alone" "${together[@]}"
-
-# The other labs leave a third of the processors idle, so each of their stages has company.
+# What CI never runs is the most likely to be broken, so it comes first. These labs leave a third of the processors
+# idle, so each of their stages has company.
 export MESHSWARM_TEST_BINARY=$PWD/bin/meshswarm
 (
   renice 10 $BASHPID >/dev/null
@@ -69,3 +55,20 @@ stage podman scripts/test-rootless.sh podman -json
 stage closed scripts/test-rootless.sh closed -json
 stage demo env CI=true scripts/demo.sh
 stage dist scripts/test-dist.sh
+unset MESHSWARM_TEST_BINARY
+
+mapfile -t raced < <(without ./netstack "${areas[@]}" "${commands[@]}" ./integration/sim)
+stage race racing -skip "$computing" -p 3 -parallel 8 ./netstack "${raced[@]}"
+# From here on, many nodes share two cores, and the race detector would delay their heartbeats.
+stage simulation gotest ./integration/sim -args -agents 60 -tasks 1000 & # it mostly waits
+stage commands gotest -parallel 8 "${commands[@]}"
+stage tagged tagged
+wait
+MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 \
+  stage alone gotest -p 1 -run "$alone" ./integration/{core,deploys,traffic,upgrade,nodes}
+
+linters &
+stage builds gotest ./integration/builds
+stage projects gotest ./integration/projects
+MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 stage integration gotest -p 4 -skip "$alone" "${together[@]}"
+wait
