@@ -166,6 +166,9 @@ func serveInMemory(t *testing.T, wrap func(http.Handler) http.Handler) string {
 	before := http.DefaultTransport
 	http.DefaultTransport = &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return ln.DialContext(ctx) },
+		// The server ends each request with a deadline in the past. bufconn applies that from a timer, which may fire
+		// after the deadline is lifted, and cancel the connection's next request.
+		DisableKeepAlives: true,
 	}
 	t.Cleanup(func() {
 		http.DefaultTransport = before
