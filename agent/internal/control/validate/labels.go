@@ -20,7 +20,7 @@ const runtimeLevel = 3
 func validateOwnLabels(s *swarm.ServiceSpec) error {
 	for k, value := range s.Labels {
 		switch {
-		case k == state.LabelKeepUnnamed || k == state.LabelSharedBinds:
+		case k == state.LabelKeepUnnamed || k == state.LabelSharedBinds || k == state.LabelProbe:
 			if value != "true" && value != "false" {
 				return apierr.Invalid(`invalid label %s=%q: must be "true" or "false"`, k, value)
 			}
@@ -72,8 +72,8 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 			}
 		default:
 			known := slices.Concat(state.TaskLabels, scheduleLabels,
-				[]string{state.LabelRebalance, state.LabelUpdateOrder, state.LabelUpdateTimeout, state.LabelWeb,
-					volumeLabels + "*"})
+				[]string{state.LabelRebalance, state.LabelUpdateOrder, state.LabelProbe, state.LabelUpdateTimeout,
+					state.LabelWeb, volumeLabels + "*"})
 			return apierr.Invalid("unknown label %s: of those that start with %q there are %s and %sPORT/PROTOCOL",
 				k, state.LabelPrefix, strings.Join(known, ", "), state.LabelPublish)
 		}
@@ -108,6 +108,10 @@ const NeedsUpgrade = "needs meshswarm 0.4 on all nodes: upgrade them first (`mes
 func checkTaskLabels(v state.View, s *state.Service) error {
 	if s.Spec.Labels[state.LabelUpdateOrder] != "" && v.Level() < state.DeployLevel {
 		return apierr.Invalid("label %s %s", state.LabelUpdateOrder, NeedsUpgrade)
+	}
+	if s.Spec.Labels[state.LabelProbe] != "" && v.Level() < state.RunLevel {
+		return apierr.Invalid("label %s needs meshswarm 0.5 on all nodes: upgrade them first (`meshswarm doctor` "+
+			"names them)", state.LabelProbe)
 	}
 	if slices.ContainsFunc(s.Spec.TaskTemplate.ContainerSpec.Secrets, state.IsArchive) &&
 		v.Level() < state.ProjectLevel {
