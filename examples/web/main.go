@@ -9,6 +9,10 @@
 // echoes datagrams with its name in front. After SIGTERM it completes running requests. With $START_DELAY, such as 3s,
 // it waits that long before it listens, as most applications do.
 //
+// $BROKEN makes it a version that listens, but does not work. With "error" it answers every request with status 500,
+// and with "hang" it answers none. With "crash" it answers none either, and exits after 2 s, as gunicorn does when it
+// cannot load its application.
+//
 // In its container, "/web health" is the health check, and "/web crash" ends the server with an error.
 package main
 
@@ -75,7 +79,11 @@ func serve() error {
 		return err
 	}
 	go w.echo(packets)
-	server := &http.Server{Addr: ":" + port, Handler: mux, ReadHeaderTimeout: 10 * time.Second}
+	handler, err := breakAs(env("BROKEN", ""), mux)
+	if err != nil {
+		return err
+	}
+	server := &http.Server{Addr: ":" + port, Handler: handler, ReadHeaderTimeout: 10 * time.Second}
 	ended := make(chan struct{})
 	context.AfterFunc(ctx, func() {
 		defer close(ended)
@@ -89,6 +97,25 @@ func serve() error {
 	}
 	<-ended // ListenAndServe returns before the running requests have ended
 	return nil
+}
+
+// breakAs returns the handler for a value of $BROKEN, and schedules the crash.
+func breakAs(how string, working http.Handler) (http.Handler, error) {
+	hang := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+	switch how {
+	case "":
+		return working, nil
+	case "error":
+		return http.HandlerFunc(func(out http.ResponseWriter, _ *http.Request) {
+			http.Error(out, "this version is broken", http.StatusInternalServerError)
+		}), nil
+	case "hang":
+		return hang, nil
+	case "crash":
+		time.AfterFunc(2*time.Second, func() { log.Fatal("this version is broken: it cannot load its application") })
+		return hang, nil
+	}
+	return nil, fmt.Errorf("BROKEN=%s: write error, hang or crash", how)
 }
 
 // health is the image's healthcheck, because the image has no shell and no other program.
