@@ -22,13 +22,19 @@ func (b *board) readiness(s *serviceInfo, p state.Place) *state.Readiness {
 	for _, t := range slices.Backward(s.tasksIn(p)) {
 		switch {
 		case t.Status.State == swarm.TaskStateRunning && (updates || live(t)):
-			return s.readinessAfter(t, sites, updates)
+			if !updates {
+				return s.readinessAfter(t, sites, updates)
+			}
+			return b.withProbes(s, s.readinessAfter(t, sites, updates), t)
 		case t.Readiness != nil && t.RunningAt.IsZero() && t.SpecVersion == s.service.SpecVersion &&
 			s.versionFor(p) == t.SpecVersion:
 			return t.Readiness // the next attempt
 		}
 	}
-	if updates && len(sites) > 0 || slices.ContainsFunc(sites, func(s state.Site) bool { return s.Standby }) {
+	if updates && len(sites) > 0 {
+		return b.withProbes(s, &state.Readiness{}, s.oldestStale())
+	}
+	if slices.ContainsFunc(sites, func(s state.Site) bool { return s.Standby }) {
 		return &state.Readiness{}
 	}
 	return nil

@@ -25,6 +25,8 @@ type rollout struct {
 	givenUp map[state.Place]struct{} // places whose new task took too long, or failed and gets no successor
 	// Until when places wait whose new task has failed beside the old one and is tried again.
 	again map[state.Place]time.Time
+	// Since when it waits for the tasks to answer on a site's new port.
+	portsAwaited time.Time
 }
 
 // step continues the update of a service; places are those that have changed.
@@ -45,7 +47,7 @@ func (u *updater) step(s *serviceInfo, changed []state.Place) {
 		if !running {
 			u.begin(s, r) // the spec has changed, but not for its tasks
 		}
-	case len(s.stale) == 0 && !running && !resumed(s.service):
+	case len(s.stale) == 0 && !running && !resumed(s.service) && len(s.heldVersions()) == 0:
 		if s.rollout = nil; s.service.Rebalance != nil { // what was to move has ended
 			u.drop(s)
 		}
@@ -78,7 +80,13 @@ func (u *updater) step(s *serviceInfo, changed []state.Place) {
 	for _, p := range changed {
 		u.enqueue(s, r, p)
 	}
-	if u.startChanges(s, r, c); len(r.queue) == 0 && len(r.work) == 0 && len(r.again) == 0 {
+	u.startChanges(s, r, c)
+	whyNot := u.movePorts(s)
+	switch {
+	case len(r.queue) > 0 || len(r.work) > 0 || len(r.again) > 0:
+	case whyNot != "" && !r.moves:
+		u.awaitPorts(s, r, c, whyNot)
+	default:
 		u.finish(s, r, c)
 	}
 }
@@ -181,6 +189,7 @@ func (u *updater) advance(s *serviceInfo, r *rollout, p state.Place, c swarm.Upd
 		if at := u.deadline(s, t.Task); at.After(u.b.now) || held {
 			u.b.wakePlace(s.id, p, later(at, u.b.now.Add(time.Second)))
 			u.makeRoom(s, r, t.Task)
+			u.dropProbes(s, u.b.tasks[id].Task)
 		} else {
 			u.giveUp(s, r, p, t.Task, c)
 		}

@@ -33,6 +33,21 @@ func (s *scenario) deployCommand(f []string) (printed string) {
 				change(t, func(t *state.Task) { t.Status.PortStatus = o.PortStatus() })
 			}
 		}
+	case "answers": // answers SERVICE|TASK ROUTE:PORT[=FAILURE]…: where running tasks listen, and how they answer
+		var o state.Observed
+		for _, text := range f[2:] {
+			at, failure, _ := strings.Cut(text, "=")
+			site, _ := state.ParseSite(at)
+			o.Listens = append(o.Listens, site.Port)
+			o.Probes = append(o.Probes, state.ProbeResult{Route: site.Route(), Port: site.Port, Failure: failure})
+		}
+		for _, t := range v.Tasks() {
+			if (t.ServiceName == f[1] || t.ID == f[1]) && serves(t) {
+				change(t, func(t *state.Task) { t.Status.PortStatus = o.PortStatus() })
+			}
+		}
+	case "former": // former SERVICE: its FormerPorts
+		printed = fmt.Sprintln("former ports:", service.FormerPorts)
 	case "readiness": // readiness SERVICE: that of each task which is about to start
 		for _, t := range slices.SortedFunc(slices.Values(v.TasksByService(service.ID)), byAge) {
 			if live(t) && t.RunningAt.IsZero() {

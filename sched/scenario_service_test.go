@@ -59,6 +59,13 @@ func (w *world) updateService(is *state.Service, spec swarm.ServiceSpec) {
 func (w *world) storeSpec(is, c *state.Service) {
 	w.t.Helper()
 	ops := []state.Op{{Action: state.Update, Object: c, Expected: is.Modified, SpecChange: true}}
+	if v := w.store.View(); state.Probes(c.Spec.Labels) || state.Probes(is.Spec.Labels) {
+		revisions := []*state.Revision{is.Revision()}
+		for _, t := range v.TasksByService(is.ID) {
+			revisions = append(revisions, v.Revision(is.ID, t.SpecVersion))
+		}
+		c.KeepPorts(is, revisions)
+	}
 	if !equal(is.Revision(), c.Revision()) {
 		c.SpecVersion++
 		ops = append(ops, state.Op{Action: state.Create, Object: c.Revision()})

@@ -206,7 +206,7 @@ func (s *scenario) command(f []string) string {
 			*v.Spec.Mode.Replicated.Replicas, before)
 	case "spread":
 		return s.spread(f[1])
-	case "observe", "readiness", "hook", "oneoff", "attach", "discard":
+	case "observe", "answers", "former", "readiness", "hook", "oneoff", "attach", "discard":
 		return s.deployCommand(f)
 	default:
 		return s.runCommand(f)

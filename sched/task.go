@@ -303,6 +303,9 @@ func (b *board) markTask(old, t *state.Task) {
 		b.capacity = true
 	}
 	if old.Status.State == t.Status.State {
+		if b.services[t.ServiceID].awaitsProbes(old, t) {
+			b.touchPlace(t.ServiceID, t.Place())
+		}
 		return
 	}
 	switch s := b.services[t.ServiceID]; {

@@ -245,7 +245,8 @@ type Service struct {
 	Runs Runs `json:"Runs,omitzero"`
 	// PreStart is set until the hooks of the present spec have succeeded.
 	PreStart *PreStart `json:"PreStart,omitempty"`
-	// FormerPorts has, by SpecVersion, the ports of tasks that an update has yet to replace. It needs DeployLevel.
+	// FormerPorts has, by SpecVersion, the ports of tasks that an update has yet to replace, or whose sites it has
+	// yet to move to another port. It needs DeployLevel.
 	FormerPorts map[uint64]FormerPorts `json:"FormerPorts,omitempty"`
 	// Rebalance is set while replicas move to other nodes for a better spread.
 	Rebalance *Rebalance `json:"Rebalance,omitempty"`

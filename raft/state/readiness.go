@@ -13,12 +13,16 @@ import (
 // standby, and stacks a history.
 const DeployLevel = 4
 
-// Readiness delays a task that replaces another one: it counts as running only when it listens on its sites' ports.
+// Readiness delays a task that replaces another one: it counts as running only when it listens on its sites' ports, and
+// in an update with LabelProbe, when it answers requests there.
 type Readiness struct {
 	// Except are ports of sites that the task need not listen on, because its predecessor did not.
 	Except []uint16 `json:"Except,omitempty"`
 	// Published are targets of published TCP ports on which its predecessor listened. The wait for these is bounded.
 	Published []uint16 `json:"Published,omitempty"`
+	// Probe has the routes of the sites whose request the task has to answer, unless it has a health check. It needs
+	// RunLevel.
+	Probe []string `json:"Probe,omitempty"`
 }
 
 // NotListening begins the message of a task that waits for its Readiness. SiteNeedsPort ends the warning about a task
@@ -30,7 +34,8 @@ const (
 
 // DelaysStart reports whether the message of a task that is starting says what it waits for.
 func DelaysStart(message string) bool {
-	return strings.HasPrefix(message, NotListening) || strings.HasPrefix(message, NotHealthyYet)
+	return strings.HasPrefix(message, NotListening) || strings.HasPrefix(message, NotAnswering) ||
+		strings.HasPrefix(message, NotHealthyYet)
 }
 
 // Observed is what a node has found out about a task, for the leader's decisions. It travels and is stored in the
@@ -41,6 +46,8 @@ type Observed struct {
 	// NoVolumes is set if the task's container has no writable volume, not even its image's. Only the tasks of
 	// services with OrderAuto are examined.
 	NoVolumes bool
+	// Probes has the results for the ProbedSites on whose ports a running task listens.
+	Probes []ProbeResult
 }
 
 // noVolumes names the entry of a PortStatus that stands for Observed.NoVolumes.
@@ -54,15 +61,23 @@ func (o Observed) PortStatus() (st swarm.PortStatus) {
 	for _, port := range o.Listens {
 		st.Ports = append(st.Ports, swarm.PortConfig{TargetPort: uint32(port)})
 	}
+	for _, r := range o.Probes {
+		name := probeEntry + r.Route + " " + r.Failure
+		st.Ports = append(st.Ports, swarm.PortConfig{Name: name, TargetPort: uint32(r.Port)})
+	}
 	return st
 }
 
 // ObservedOf decodes what PortStatus has returned.
 func ObservedOf(st swarm.TaskStatus) (o Observed) {
 	for _, p := range st.PortStatus.Ports {
-		if p.Name == noVolumes {
+		switch result, isProbe := strings.CutPrefix(p.Name, probeEntry); {
+		case p.Name == noVolumes:
 			o.NoVolumes = true
-		} else {
+		case isProbe:
+			route, failure, _ := strings.Cut(result, " ")
+			o.Probes = append(o.Probes, ProbeResult{route, uint16(p.TargetPort), failure})
+		default:
 			o.Listens = append(o.Listens, uint16(p.TargetPort))
 		}
 	}
@@ -91,15 +106,17 @@ func (f FormerPorts) Sites(labels map[string]string) (ports []uint16) {
 func (f FormerPorts) Target(p swarm.PortConfig) uint16 { return f[":"+PortName(p)] }
 
 // KeepPorts sets FormerPorts for a service that has got another spec. Of the revisions that may still have tasks, those
-// that the update replaces keep their ports. The others follow the new spec at once.
+// that the update replaces keep their ports. The others follow the new spec at once, except with LabelProbe: then the
+// leader moves their sites when the tasks answer on the new ports.
 func (s *Service) KeepPorts(old *Service, revisions []*Revision) {
 	s.FormerPorts = nil
 	next, before := s.Revision(), map[string]Site{}
 	for _, site := range SitesOf(old.Spec.Labels) {
 		before[site.Route()] = site
 	}
+	holds := Probes(s.Spec.Labels) && !s.Mode().Job()
 	for _, r := range revisions {
-		if r == nil || r.SpecVersion >= hookVersions || SameJSON(r.work(), next.work()) {
+		if r == nil || r.SpecVersion >= hookVersions || !holds && SameJSON(r.work(), next.work()) {
 			continue
 		}
 		ports := formerTargets(r.Endpoint, next.Endpoint)

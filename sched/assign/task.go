@@ -74,7 +74,8 @@ func isEcho(a, b *state.Task) bool {
 		a.Iteration == b.Iteration && a.Crashes == b.Crashes && a.Version == b.Version &&
 		slices.EqualFunc(a.Networks, b.Networks, sameAttachment) &&
 		slices.EqualFunc(a.GenericResources, b.GenericResources, sameGeneric) &&
-		slices.Equal(a.HostPorts, b.HostPorts) && slices.Equal(a.Volumes, b.Volumes)
+		slices.Equal(a.HostPorts, b.HostPorts) && slices.Equal(a.Volumes, b.Volumes) &&
+		(a.Readiness == nil || b.Readiness == nil || slices.Equal(a.Readiness.Probe, b.Readiness.Probe))
 }
 
 func sameAttachment(a, b state.Attachment) bool {

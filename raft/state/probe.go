@@ -1,0 +1,84 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// NotAnswering begins the message of a task that listens, but has not passed the probe of a site.
+const NotAnswering = "does not answer "
+
+// maxProbed limits the sites of a service that are probed, and with them the size of a task's status.
+const maxProbed = 16
+
+// ProbedSites returns the sites that a service's tasks get probes for: none unless its labels ask for them.
+func ProbedSites(labels map[string]string) []Site {
+	if !Probes(labels) {
+		return nil
+	}
+	sites := slices.DeleteFunc(SitesOf(labels), func(s Site) bool { return s.Port == 0 })
+	return sites[:min(len(sites), maxProbed)]
+}
+
+// ProbeResult is how a task has answered the request for a site on one of its ports. A task that has passed is not
+// asked again. A task with a health check gets no request, and passes when it listens.
+type ProbeResult struct {
+	Route string
+	Port  uint16
+	// Failure is the status, or what has happened instead of a response. It is empty for a status below 500.
+	Failure string
+}
+
+// Message describes a failure, with its remedies. Its subject is the task.
+func (r ProbeResult) Message() string {
+	host, path, _ := strings.Cut(r.Route, "/")
+	return fmt.Sprintf("%sGET %s/%s on port %d: %s; check its logs, or if that is intended, add a health check or "+
+		"the label %s=false", NotAnswering, host, path, r.Port, r.Failure, LabelProbe)
+}
+
+// probeEntry begins the names of the entries of a PortStatus that stand for a ProbeResult.
+const probeEntry = "probe "
+
+// Result returns the latest result for a route on a port, or false if no probe has ended.
+func (o Observed) Result(route string, port uint16) (ProbeResult, bool) {
+	for _, r := range o.Probes {
+		if r.Route == route && r.Port == port {
+			return r, true
+		}
+	}
+	return ProbeResult{}, false
+}
+
+// Fails reports whether the task is known to fail the probe of a route on a port.
+func (o Observed) Fails(route string, port uint16) bool {
+	r, _ := o.Result(route, port)
+	return r.Failure != ""
+}
+
+// WhyPortsStay returns why a running task has to keep the former ports of its sites, or "" if it can serve them on the
+// ports in its service's labels. The subject is the task.
+func (o Observed) WhyPortsStay(labels map[string]string, former FormerPorts) string {
+	probed := ProbedSites(labels)
+	for _, site := range SitesOf(labels) {
+		route, was := site.Route(), former.Site(site)
+		if was == site.Port {
+			continue
+		}
+		if !slices.Contains(o.Listens, site.Port) {
+			return fmt.Sprint(NotListening, site.Port)
+		}
+		worksNow := slices.Contains(o.Listens, was) && !o.Fails(route, was)
+		if !worksNow || !slices.Contains(probed, site) {
+			continue
+		}
+		if r, ended := o.Result(route, site.Port); !ended || r.Failure != "" {
+			return ProbeResult{route, site.Port, cmp.Or(r.Failure, NoResponse)}.Message()
+		}
+	}
+	return ""
+}
+
+// NoResponse is the Failure of a probe that is still waiting, or has timed out.
+const NoResponse = "no response"
