@@ -98,6 +98,9 @@ func (m *membership) buildWorker() (err error) {
 			return givenUp
 		},
 		Report: func(id string, st swarm.TaskStatus) { m.session.Report(id, st) },
+
+		Probe:          m.plane.Probe,
+		HasHealthCheck: m.executor.HasHealthCheck,
 	})
 	return err
 }

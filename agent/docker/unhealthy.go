@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -45,4 +46,17 @@ func (c *controller) unhealthyAtStart(ctx context.Context, found *container.Insp
 			strings.TrimPrefix(cause.Error(), errUnhealthy.Error()), limit))
 	}
 	return nil
+}
+
+// HasHealthCheck is task.Config.HasHealthCheck.
+func (e *Executor) HasHealthCheck(ctx context.Context, taskID string) (bool, error) {
+	id, err := e.Container(ctx, taskID)
+	if err != nil {
+		return false, err
+	}
+	found, err := e.inspect(ctx, id, taskID)
+	if err != nil || found == nil {
+		return false, cmp.Or(err, errGone)
+	}
+	return healthOf(found.State) != nil, nil
 }

@@ -33,29 +33,25 @@ const (
 // errFinished is the end of a task with exit code 0 while it is watched.
 var errFinished = errors.New("the task has finished")
 
-// start starts a task, and waits until it listens on the ports of its state.Readiness.
+// start starts a task, and waits until it listens on the ports of its state.Readiness, and answers its probes.
 func (r *runner) start(ctx context.Context) error {
-	want := r.task().Task.Readiness
-	if err := r.ctl.Start(ctx); err != nil || want == nil || r.w.cfg.Listeners == nil {
+	if err := r.ctl.Start(ctx); err != nil || r.task().Task.Readiness == nil || r.w.cfg.Listeners == nil {
 		return err
 	}
+	probes := newProber(r, maxReadyProbe)
+	defer probes.close()
 	began, messages := time.Now(), 0
 	return r.watchWhile(ctx, func() (time.Duration, bool) {
 		t, waited := r.task(), time.Since(began)
 		if len(t.Task.Networks) == 0 {
 			return 0, false
 		}
-		all, err := r.w.cfg.Listeners(ctx, r.id)
-		missing := without(t.FormerPorts.Sites(t.ServiceLabels), want.Except)
-		if waited < min(publishedWait, state.UpdateTimeout(t.ServiceLabels)/2) {
-			missing = append(missing, want.Published...)
-		}
-		if missing = without(missing, reachable(all)); len(missing) == 0 {
-			r.status.PortStatus = r.observed(t, reachable(all)).PortStatus()
+		o, text := r.readiness(ctx, t, probes, waited)
+		if text == "" {
+			r.status.PortStatus = o.PortStatus()
 			return 0, false
 		}
-		if text := notListening(missing[0], all, err); waited > quietWait && text != r.status.Message &&
-			messages < maxMessages && ctx.Err() == nil {
+		if waited > quietWait && text != r.status.Message && messages < maxMessages && ctx.Err() == nil {
 			messages++
 			r.setMessage(text)
 		}
@@ -63,14 +59,39 @@ func (r *runner) start(ctx context.Context) error {
 	})
 }
 
-// wait is Controller.Wait. Meanwhile it reports on which of its ports the task listens, for its successor's Readiness.
+// readiness returns what is known about a task that has started, and what it still lacks; "" if it is ready.
+func (r *runner) readiness(
+	ctx context.Context, t state.AssignedTask, probes *prober, waited time.Duration,
+) (o state.Observed, lacks string) {
+	want := t.Task.Readiness
+	all, err := r.w.cfg.Listeners(ctx, r.id)
+	missing := without(t.FormerPorts.Sites(t.ServiceLabels), want.Except)
+	if waited < min(publishedWait, state.UpdateTimeout(t.ServiceLabels)/2) {
+		missing = append(missing, want.Published...)
+	}
+	if missing = without(missing, reachable(all)); len(missing) > 0 {
+		return o, notListening(missing[0], all, err)
+	}
+	o = r.observed(t, reachable(all))
+	sites := slices.DeleteFunc(r.awaitedSites(t), func(s state.Site) bool {
+		return !slices.Contains(reachable(all), s.Port) // the site has been changed to a port in want.Except
+	})
+	o.Probes, _ = probes.follow(ctx, sites, state.Observed{Listens: reachable(all)})
+	return o, notAnswering(sites, o)
+}
+
+// wait is Controller.Wait. Meanwhile it reports on which of its ports the task listens, and which probes it passes, for
+// its successor's Readiness and for sites that get another port.
 func (r *runner) wait(ctx context.Context) error {
-	began := time.Now()
+	var began time.Time
+	var watched []uint16
 	var warning atomic.Pointer[string]
 	ctx = context.WithValue(ctx, warningKey{}, func(text string) {
 		warning.Store(&text)
 		wakeup.Send(r.wake)
 	})
+	probes := newProber(r, maxLook)
+	defer probes.close()
 	return r.watchWhile(ctx, func() (time.Duration, bool) {
 		if text := warning.Load(); text != nil {
 			r.setError(*text)
@@ -78,6 +99,9 @@ func (r *runner) wait(ctx context.Context) error {
 		t, was := r.task(), r.status.PortStatus
 		r.lookForVolumes(ctx)
 		ports := servedPorts(t)
+		if !slices.Equal(ports, watched) {
+			began, watched = time.Now(), ports
+		}
 		missing := func() bool { return len(without(ports, state.ObservedOf(r.status).Listens)) > 0 }
 		if r.w.cfg.Listeners != nil && missing() {
 			listens := ports // a sandbox of 0.3 cannot tell, and a needless wait is bounded
@@ -86,10 +110,13 @@ func (r *runner) wait(ctx context.Context) error {
 			}
 			r.status.PortStatus = r.observed(t, listens).PortStatus()
 		}
+		o, probing := state.ObservedOf(r.status), false
+		o.Probes, probing = probes.follow(ctx, r.probedSites(t), o)
+		r.status.PortStatus = o.PortStatus()
 		if !slices.Equal(was.Ports, r.status.PortStatus.Ports) {
 			r.w.publish(r.id, r.status)
 		}
-		if r.w.cfg.Listeners == nil || !missing() {
+		if r.w.cfg.Listeners == nil || !missing() && probing {
 			return 0, true
 		}
 		return min(max(time.Since(began)/10, 5*minLook), maxLook), true
@@ -150,12 +177,16 @@ func (r *runner) observed(t state.AssignedTask, listens []uint16) state.Observed
 	return o
 }
 
-// servedPorts returns the TCP ports at which a task gets the clients of sites and published ports, sorted.
+// servedPorts returns the TCP ports at which a task gets the clients of sites and published ports, sorted. With
+// probes, they include the ports that its sites are to move to.
 func servedPorts(t state.AssignedTask) []uint16 {
 	if len(t.Task.Networks) == 0 || t.Task.DesiredState != swarm.TaskStateRunning {
 		return nil
 	}
 	ports := t.FormerPorts.Sites(t.ServiceLabels)
+	if state.Probes(t.ServiceLabels) {
+		ports = append(ports, state.FormerPorts{}.Sites(t.ServiceLabels)...)
+	}
 	for _, p := range state.PublishedTCP(t.EndpointSpec) {
 		ports = append(ports, uint16(p.TargetPort))
 	}

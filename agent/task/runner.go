@@ -44,6 +44,7 @@ type runner struct {
 	drained  bool // the drain is over
 	removed  bool
 	examined bool      // the status says whether the task has volumes
+	checked  *bool     // whether the task has a health check; nil until that is needed
 	hookEnd  time.Time // when a hook's time is over; zero until it may start
 
 	mu     sync.Mutex

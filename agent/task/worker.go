@@ -44,6 +44,12 @@ type Config struct {
 	// Listeners returns where a task with networks listens for TCP. Optional: without it, a task's state.Readiness
 	// has no effect.
 	Listeners func(ctx context.Context, taskID string) ([]netip.AddrPort, error)
+	// Probe sends a task the request for a site, on the site's Port, and returns a state.ProbeResult's Failure. It has
+	// its own timeout, and is called concurrently. Optional: without it, tasks only have to listen.
+	Probe func(ctx context.Context, t state.AssignedTask, site state.Site) (failure string)
+	// HasHealthCheck reports whether the container of a started task has a health check, which replaces its probes.
+	// Optional.
+	HasHealthCheck func(ctx context.Context, taskID string) (bool, error)
 	// HasVolumes reports whether the container of a prepared task can write to a volume. Optional.
 	HasVolumes func(ctx context.Context, taskID string) (bool, error)
 	// Sever cuts a task off from its networks if the node has given up its engine, and reports whether it has. A task

@@ -52,6 +52,8 @@ type node struct {
 	stop   func()
 
 	listeners func(context.Context, string) ([]netip.AddrPort, error)
+	probe     func(context.Context, state.AssignedTask, state.Site) string
+	checked   func(context.Context, string) (bool, error)
 
 	mu      sync.Mutex
 	reports map[string][]swarm.TaskStatus
@@ -83,7 +85,7 @@ func (n *node) start() {
 		Permit:   n.permit,
 		Sever:    n.sever,
 
-		Listeners: n.listeners,
+		Listeners: n.listeners, Probe: n.probe, HasHealthCheck: n.checked,
 	})
 	if err != nil {
 		n.t.Fatal(err)

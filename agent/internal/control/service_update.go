@@ -218,6 +218,12 @@ func (b *Backend) serviceUpdate(s, old *state.Service, rollback bool) []state.Op
 		s.SpecVersion++
 		ops = append(ops, state.Op{Action: state.Create, Object: s.Revision()})
 	}
+	if s.UpdateStatus == nil && len(s.FormerPorts[s.SpecVersion]) > 0 {
+		// A site waits for its new port. No task is out of date, so only the status keeps clients waiting.
+		s.UpdateStatus = &swarm.UpdateStatus{
+			State: swarm.UpdateStateUpdating, StartedAt: &now, Message: "update in progress",
+		}
+	}
 	ops[0] = updateOp(s, true)
 	return ops
 }

@@ -131,7 +131,13 @@ func (v *taskView) task(t *state.Task) swarm.Task {
 // notListening is the warning for a running task that does not listen on the port of a site that it has just got, or on
 // a published one for which the update has waited in vain.
 func (v *taskView) notListening(t *state.Task) string {
-	listens := state.ObservedOf(t.Status).Listens
+	observed := state.ObservedOf(t.Status)
+	listens := observed.Listens
+	if s := v.Service(t.ServiceID); s != nil && len(s.FormerPorts[t.SpecVersion]) > 0 && v.upToDate(s, t) {
+		if why := observed.WhyPortsStay(s.Spec.Labels, s.FormerPorts[t.SpecVersion]); why != "" {
+			return "a site stays on its former port, because a task " + why
+		}
+	}
 	if s := v.Service(t.ServiceID); s != nil && s.PreviousSpec != nil && v.Level() >= state.DeployLevel &&
 		s.Spec.Labels[state.LabelWeb] != s.PreviousSpec.Labels[state.LabelWeb] && v.upToDate(s, t) {
 		before := state.SitesOf(s.PreviousSpec.Labels)

@@ -12,6 +12,7 @@
 //	balancing  balance.go chooses a task by its recent behavior (standing.go); task.go keeps its idle connections
 //	options    options.go (headers, allow, status), auth.go, forward_auth.go, max_body.go, compress.go; only sites
 //	           that set them pay for them
+//	probes     probe.go sends a task the request that it has to answer in an update
 //	guards     are the options that refuse requests; paths.go keeps other spellings of a path from evading them
 //
 // A new option of a site is parsed in raft/state/site_options.go, checked against the swarm in

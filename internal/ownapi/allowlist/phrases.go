@@ -37,6 +37,12 @@ its node is down: it goes on if the node returns, and the restart policy starts 
 failure (or early termination of|of pre_start) task @|(task @, )?which (was not running|had not finished) after #
 (update paused|update rolled back) due to failure of pre_start of service @|it would write to a volume that is in use
 (it |a task )?does not listen on port #|nor on any other|which its new site needs
+(it |task @ |a task )?does not answer GET (\*\.)?@ on port #|no response|no connection|the TLS handshake failed
+5[0-9][0-9]( Internal Server Error| Not Implemented| Bad Gateway| Service Unavailable| Gateway Timeout)?
+the connection ended without a valid response|check its logs, or if that is intended
+add a health check or the label meshswarm.update.probe=false|task @ does not listen on port #
+(update paused|rollback paused|update rolled back) due to (task @|a site's new port)
+a site's new port|which was not ready after #|a site stays on its former port|because
 although the one before it did: its published port refuses clients
 heartbeat failure|its container engine does not answer|no container can start there
 went down # times within # minutes; the next tasks come in #

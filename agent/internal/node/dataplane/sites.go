@@ -54,3 +54,11 @@ func (v view) addSites(t *netstack.Tables, server *web.Server) {
 func (p *Plane) Listeners(ctx context.Context, task string) ([]netip.AddrPort, error) {
 	return sandbox.Listeners(ctx, p.sandboxDir(task))
 }
+
+// Probe is task.Config.Probe. It dials the address that the proxies will use.
+func (p *Plane) Probe(ctx context.Context, t state.AssignedTask, site state.Site) (failure string) {
+	if len(t.Task.Networks) == 0 || len(t.Task.Networks[0].Addresses) == 0 {
+		return "it has no address"
+	}
+	return web.Probe(ctx, p.Stack.DialOwnTask, t.Task.Networks[0].Addresses[0].Addr(), site)
+}
