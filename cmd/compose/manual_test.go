@@ -27,7 +27,7 @@ type tableKey struct{ in, name string }
 // ownKeys are the keys that the specification does not have.
 var ownKeys = []tableKey{
 	{"service", webKey}, {"service", copiesKey}, {"service volume", mountKey}, {"service secret", secretEnvKey},
-	{"job", jobDeploy}, {"job", jobTimeout}, {"volume", clusterSpec},
+	{"job", jobDeploy}, {"job", jobTimeout}, {"volume", clusterSpec}, {"top level", safeDeploysKey},
 }
 
 // TestKeysAreDocumented: the table in docs/reference/compose.md lists all keys and no others, with their handling.

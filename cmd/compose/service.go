@@ -22,6 +22,7 @@ func (l *load) translate() (*Stack, error) {
 	if len(l.project.Services) == 0 {
 		return nil, errors.New("the files have no service to deploy: are all in profiles that are not enabled?")
 	}
+	l.stack.SafeDeploys = l.safeDeploys()
 	l.networks()
 	l.secretsAndConfigs()
 	l.clusterVolumes()
@@ -30,6 +31,7 @@ func (l *load) translate() (*Stack, error) {
 	for _, name := range slices.Sorted(maps.Keys(l.project.Services)) {
 		s := l.project.Services[name]
 		l.stack.Services = append(l.stack.Services, l.service(name, &s))
+		l.noteStraySafeDeploys(name)
 	}
 	l.adapt()
 	for _, s := range l.stack.Services {

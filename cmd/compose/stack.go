@@ -26,6 +26,8 @@ type Stack struct {
 	Configs  []Config
 	// Volumes are cluster volumes. The nodes create the others themselves.
 	Volumes []Volume
+	// SafeDeploys is the value of x-safe-deploys; nil if the files have none.
+	SafeDeploys *bool
 	// Notes are for the user: keys without effect, variables that are not set. Each has its file and line.
 	Notes []string
 	// Files are the files that were read; "-" is the standard input.
