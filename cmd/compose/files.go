@@ -142,7 +142,8 @@ func (l *load) firstOf(names []string) []string {
 }
 
 // chooseName determines the stack's name: the one on the command line, the one in the files, or COMPOSE_PROJECT_NAME.
-// It may be empty.
+// It may be empty. If the last two differ, the error is a *twoNamesError: Compose prefers the variable, and a stack
+// that was deployed before has the files' name, so either choice could update the wrong stack.
 func (l *load) chooseName() error {
 	if l.Stack != "" {
 		return CheckName(l.Stack)
@@ -152,8 +153,7 @@ func (l *load) chooseName() error {
 	case l.Stack != "":
 		at = l.sources.position("name")
 		if variable != "" && variable != l.Stack {
-			l.noteValue("%sthe stack is %s, although %s says %s: name it on the command line to choose",
-				at, l.Stack, projectVariable, variable)
+			return &twoNamesError{at: at, inFiles: l.Stack, variable: variable}
 		}
 	case variable != "":
 		l.Stack, at = variable, projectVariable+": "
@@ -164,4 +164,12 @@ func (l *load) chooseName() error {
 		return fmt.Errorf("%s%w", at, err)
 	}
 	return nil
+}
+
+// twoNamesError says that the files and COMPOSE_PROJECT_NAME name different stacks.
+type twoNamesError struct{ at, inFiles, variable string }
+
+func (e *twoNamesError) Error() string {
+	return fmt.Sprintf("%sthe file names the stack %s, but %s says %s: add the one that you mean to the command, as "+
+		"in `meshswarm deploy %[4]s`", e.at, e.inFiles, projectVariable, e.variable)
 }

@@ -13,12 +13,14 @@ import (
 func TestFilesChosen(t *testing.T) {
 	service := func(name string) string { return "services: {" + name + ": {image: x}}\n" }
 	named := "name: shop\n" + service("web")
+	const twoNames = "compose.yml:1: the file names the stack shop, but COMPOSE_PROJECT_NAME says market: add the one"
 	for name, test := range map[string]struct {
-		files map[string]string
-		env   []string
-		named []string // --compose-file
-		want  string   // "STACK: SERVICES", or the error
-		note  string
+		files         map[string]string
+		env, envFiles []string
+		stack         string
+		named         []string // --compose-file
+		want          string   // "STACK: SERVICES", or the error
+		note          string
 	}{
 		"one": {files: map[string]string{"compose.yml": named}, want: "shop: web"},
 		"override": {
@@ -90,8 +92,27 @@ func TestFilesChosen(t *testing.T) {
 		},
 		"two stack names": {
 			files: map[string]string{"compose.yml": named, ".env": "COMPOSE_PROJECT_NAME=market\n"},
-			want:  "shop: web",
-			note:  "compose.yml:1: the stack is shop, although COMPOSE_PROJECT_NAME says market",
+			want:  twoNames,
+		},
+		"one from the environment": {
+			files: map[string]string{"compose.yml": named},
+			env:   []string{"COMPOSE_PROJECT_NAME=market"},
+			want:  twoNames,
+		},
+		"one from --env-file": {
+			files:    map[string]string{"compose.yml": named, "staging.env": "COMPOSE_PROJECT_NAME=market\n"},
+			envFiles: []string{"staging.env"},
+			want:     twoNames,
+		},
+		"the command line chooses": {
+			files: map[string]string{"compose.yml": named, ".env": "COMPOSE_PROJECT_NAME=market\n"},
+			stack: "market",
+			want:  "market: web",
+		},
+		"the same name twice": {
+			files: map[string]string{"compose.yml": "name: ${COMPOSE_PROJECT_NAME:-shop}\n" + service("web")},
+			env:   []string{"COMPOSE_PROJECT_NAME=market"},
+			want:  "market: web",
 		},
 		"wrong name": {
 			files: map[string]string{"compose.yml": "name: a b\n" + service("web")},
@@ -119,7 +140,9 @@ func TestFilesChosen(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			stack, err := Load(t.Context(), Source{Files: slices.Clone(test.named), Env: test.env})
+			stack, err := Load(t.Context(), Source{
+				Files: slices.Clone(test.named), Env: test.env, EnvFiles: test.envFiles, Stack: test.stack,
+			})
 			if err != nil {
 				if !strings.Contains(err.Error(), test.want) {
 					t.Errorf("got %q, want %q", err, test.want)

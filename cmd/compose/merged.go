@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -20,7 +21,10 @@ import (
 // that supports the keys. A "$" that is text is written "$$". The notes are those on values.
 func Merged(ctx context.Context, from Source) (text []byte, notes []string, err error) {
 	l, err := readFiles(from)
-	if err != nil {
+	if two, ok := errors.AsType[*twoNamesError](err); ok {
+		l.Stack = "" // the text has no name, so the command that deploys it chooses
+		l.noteValue("%v", two)
+	} else if err != nil {
 		return nil, nil, err
 	}
 	l.Stack = cmp.Or(l.Stack, unnamed)

@@ -125,3 +125,14 @@ func TestMergedWithoutName(t *testing.T) {
 		t.Errorf("the host is %s in\n%s", name, text)
 	}
 }
+
+// TestMergedWithTwoNames: the output has the name of neither stack, so that it fits the one that it is deployed as.
+func TestMergedWithTwoNames(t *testing.T) {
+	file := "name: shop\nservices: {a: {image: x, hostname: \"${COMPOSE_PROJECT_NAME}-1\"}}"
+	text, notes, err := Merged(t.Context(), Source{
+		Files: []string{stdin}, Stdin: strings.NewReader(file), Env: []string{"COMPOSE_PROJECT_NAME=staging"},
+	})
+	if err != nil || !strings.Contains(string(text), "${COMPOSE_PROJECT_NAME}-1") || len(notes) != 1 {
+		t.Errorf("%v, with the notes %q:\n%s", err, notes, text)
+	}
+}
