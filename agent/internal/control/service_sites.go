@@ -150,11 +150,12 @@ func checkWebPorts(v state.View, s *state.Service, ports []uint16) error {
 	s = cmp.Or(s, &state.Service{})
 	for _, port := range ports {
 		p := swarm.PortConfig{PublishedPort: uint32(port)}
-		err := checkPortHolders(v, s.ID, []swarm.PortConfig{p})
-		if e := s.Spec.EndpointSpec; err == nil && e != nil {
-			err = portConflict(map[portKey]bool{keyOf(p): true}, e.Ports, s)
+		if e := s.Spec.EndpointSpec; e != nil && portConflict(map[portKey]bool{keyOf(p): true}, e.Ports, s) != nil {
+			return apierr.Invalid("service %s has a site and also publishes port %d, at which every node serves "+
+				"sites: remove that port from its `ports` (or --publish), since a site needs no published port",
+				s.Spec.Name, port)
 		}
-		if err != nil {
+		if err := checkPortHolders(v, s.ID, []swarm.PortConfig{p}); err != nil {
 			return apierr.Invalid("sites need port %d on every node, but %w: free it, or move sites to other ports "+
 				"with `meshswarm swarm update --web-http-port PORT --web-https-port PORT`", port, err)
 		}

@@ -144,7 +144,8 @@ func TestWebPorts(t *testing.T) {
 	v := siteView(t, 3, siteService("proxy", "", 443))
 	wantRefusal(t, "HTTPS", checkSites(v, siteService("a", "a.test:80"), false), "in use by service 'proxy'")
 	wantRefusal(t, "HTTP", checkSites(v, siteService("a", "a.test:80,http"), false), "")
-	wantRefusal(t, "its own port", checkSites(v, siteService("a", "a.test:80,http", 80), false), "by service 'a'")
+	wantRefusal(t, "its own port", checkSites(v, siteService("a", "a.test:80,http", 80), false),
+		"also publishes port 80, at which every node serves sites: remove that port from its `ports`")
 
 	v = siteView(t, 3, siteService("shop", "shop.test:80"), siteService("other", "", 8080),
 		&state.Node{ID: "boss", ControlAddr: "192.0.2.1:2377"})
