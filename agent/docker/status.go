@@ -8,6 +8,7 @@ import (
 	"sync"
 	"syscall"
 	"time"
+	"unicode"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
@@ -61,8 +62,30 @@ func (s *statusCache) take() (swarm.ContainerStatus, bool) {
 // maxHealthOutput is how many bytes of a health check's output a task's error has.
 const maxHealthOutput = 240
 
-// unhealthyError returns errUnhealthy with the end of what the last failed health check printed, in one line. The
-// state must be from before the container was stopped, because that makes a running check fail, too.
+// healthOutput returns what a health check has printed, in one line. A long output is cut to what begins with its last
+// message, since programs print their error last, and indent its stack trace.
+func healthOutput(printed string) string {
+	oneLine := func(text string) string { return strings.Join(strings.Fields(text), " ") }
+	out := oneLine(printed)
+	if len(out) <= maxHealthOutput {
+		return out
+	}
+	lines := strings.FieldsFunc(printed, func(c rune) bool { return c == '\n' || c == '\r' })
+	for i, line := range slices.Backward(lines) {
+		indented := line[0] == ' ' || line[0] == '\t'
+		if !indented && strings.ContainsFunc(line, unicode.IsLetter) {
+			out = oneLine(strings.Join(lines[i:], " "))
+			break
+		}
+	}
+	if len(out) > maxHealthOutput {
+		out = strings.ToValidUTF8(out[:maxHealthOutput], "") + "…"
+	}
+	return out
+}
+
+// unhealthyError returns errUnhealthy with the healthOutput of the last failed health check. The state must be from
+// before the container was stopped, because that makes a running check fail, too.
 func unhealthyError(st *container.State) error {
 	if st.Health == nil {
 		return errUnhealthy
@@ -71,10 +94,7 @@ func unhealthyError(st *container.State) error {
 		if check == nil || check.ExitCode == 0 {
 			continue
 		}
-		out := strings.Join(strings.Fields(check.Output), " ")
-		if over := len(out) - maxHealthOutput; over > 0 {
-			out = "…" + strings.ToValidUTF8(out[over:], "")
-		}
+		out := healthOutput(check.Output)
 		if out == "" {
 			return fmt.Errorf("%w: the health check exited with %d and printed nothing", errUnhealthy, check.ExitCode)
 		}

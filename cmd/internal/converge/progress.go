@@ -220,6 +220,9 @@ func taskLine(t swarm.Task) string {
 		// the message has the remaining restart delay
 		return output.Ellipsis(fmt.Sprintf("%-9s %s", t.Status.State, t.Status.Message), width)
 	}
+	if check := failedCheck(t); check != "" {
+		return output.Ellipsis(fmt.Sprintf("%-9s %s", t.Status.State, check), 2*width)
+	}
 	if doing := Preparation(t); doing != "" {
 		return output.Ellipsis(fmt.Sprintf("%-9s %s", t.Status.State, doing), width)
 	}
@@ -234,6 +237,17 @@ func taskLine(t swarm.Task) string {
 		return string(t.Status.State)
 	}
 	return fmt.Sprintf("%-9s %s", t.Status.State, bar(stateRank(t.Status.State)+1, stateRank(goal)+1))
+}
+
+// failedCheck returns what a task's status says about its failing health check, or "". It leaves out the words before
+// that, which would push the check's output off the line.
+func failedCheck(t swarm.Task) string {
+	const words = "health check exited with "
+	_, rest, found := strings.Cut(cmp.Or(t.Status.Err, Preparation(t)), ": the "+words)
+	if !found || t.Status.State == swarm.TaskStateRunning {
+		return ""
+	}
+	return words + strings.ReplaceAll(rest, "\n", " ")
 }
 
 func bar(n, of int) string {
