@@ -19,17 +19,22 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 )
 
-// checkBuilds returns all problems of the services' build sections, each with its place in the files. It builds and
-// changes nothing, and contacts no Git server.
-func checkBuilds(ctx context.Context, node *client.Client, stack *compose.Stack, o *Options) error {
+// checkBuilds finds out which images the deploy builds, and notes that in o. It returns all problems of those builds,
+// each with its place in the files. It builds and changes nothing, and contacts no Git server.
+func checkBuilds(ctx context.Context, node *client.Client, stack *compose.Stack, o *Options) (err error) {
 	if !o.build {
-		return checkImagesNamed(stack, o.Sealed)
+		if o.unbuilt, err = findUnbuilt(ctx, node, stack, o); err != nil || len(o.unbuilt) == 0 {
+			return err
+		}
+	}
+	if o.Sealed {
+		return refuseBuilds(stack, o)
 	}
 	engine, err := node.Info(ctx)
 	if err != nil {
 		return err
 	}
-	services, err := buildOrder(stack)
+	services, err := buildOrder(stack, o)
 	problems := []error{err}
 	for _, s := range services {
 		_, err := image.NewBuild(resolveContexts(stack, s), engine)
@@ -44,17 +49,13 @@ func checkBuilds(ctx context.Context, node *client.Client, stack *compose.Stack,
 	return errors.Join(problems...)
 }
 
-// checkImagesNamed refuses the services that have no image unless it is built.
-func checkImagesNamed(stack *compose.Stack, sealed bool) error {
-	remedy := "deploy with --build, or name an image that is there (image: …)"
-	if sealed {
-		remedy = "name one that is there (image: …), or run `meshswarm deploy --build`"
-	}
+// refuseBuilds names the services that need a build, in a file that has come without its project.
+func refuseBuilds(stack *compose.Stack, o *Options) error {
 	var problems []error
 	for _, s := range stack.Services {
-		if s.Build != nil && s.Build.Alone {
-			problems = append(problems, fmt.Errorf("%sservice %s has a build section and no image: %s", at(&s), s.Key,
-				remedy))
+		if o.builds(&s) {
+			problems = append(problems, fmt.Errorf("%sservice %s has a build section and no image: name one that is "+
+				"there (image: …), or run `meshswarm deploy`", at(&s), s.Key))
 		}
 	}
 	return errors.Join(problems...)
@@ -64,29 +65,31 @@ func buildError(s *compose.Service, err error) error {
 	return fmt.Errorf("%sservice %s: build %s: %w", at(s), s.Key, s.Build.Tag, err)
 }
 
-// buildImages builds the images for which the files have a build section, if --build is given. Without it the services
-// use the images that they name.
+// buildImages builds the images that checkBuilds has chosen: with --build all, and otherwise the missing ones.
 func buildImages(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, o *Options) error {
-	if o.build && !o.DryRun {
-		return buildAll(ctx, p, node, stack, o.Quiet)
-	}
-	var named []string
+	var kept []string
+	var needed bool
 	for i := range stack.Services {
 		s := &stack.Services[i]
 		switch {
 		case s.Build == nil:
-		case o.build:
+		case !o.builds(s):
+			kept = append(kept, s.Key)
+		case o.DryRun:
 			fmt.Fprintf(p.Out, "%-6s  %-7s  %s: for service %s, from %s\n", "build", "image", s.Build.Tag, s.Key,
 				image.WithoutLogins(s.Build.Context))
 		default:
-			named = append(named, s.Key)
+			needed = true
 		}
 	}
-	if len(named) > 0 {
+	if len(kept) > 0 {
 		fmt.Fprintf(p.Err, "note: %s an image to build, and it is used as it is: --build builds it first\n",
-			servicesHave(named))
+			servicesHave(kept))
 	}
-	return nil
+	if !needed {
+		return nil
+	}
+	return buildAll(ctx, p, node, stack, o)
 }
 
 // servicesHave begins a sentence about services.
@@ -104,12 +107,12 @@ type stackBuild struct {
 }
 
 // buildAll runs the builds in turn.
-func buildAll(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, quiet bool) error {
+func buildAll(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, o *Options) error {
 	engine, err := node.Info(ctx)
 	if err != nil {
 		return err
 	}
-	services, err := buildOrder(stack)
+	services, err := buildOrder(stack, o)
 	if err != nil {
 		return err
 	}
@@ -123,7 +126,7 @@ func buildAll(ctx context.Context, p *command.Program, node *client.Client, stac
 			fmt.Fprintln(p.Out, "Building image", b.Build.Tag)
 			var build *image.Build
 			if build, err = image.NewBuild(resolveContexts(stack, s), engine); err == nil {
-				b.id, err = build.Run(ctx, p, node, quiet)
+				b.id, err = build.Run(ctx, p, node, o.Quiet)
 			}
 		}
 		if err == nil {
@@ -133,15 +136,15 @@ func buildAll(ctx context.Context, p *command.Program, node *client.Client, stac
 			return buildError(s, err)
 		}
 	}
-	shareBuilds(stack)
+	shareBuilds(stack, o)
 	return nil
 }
 
 // shareBuilds gives the images that were built to the other services that name them.
-func shareBuilds(stack *compose.Stack) {
+func shareBuilds(stack *compose.Stack, o *Options) {
 	for i := range stack.Services {
 		s := &stack.Services[i]
-		if from := builderOf(stack, s); from != nil {
+		if from := builderOf(stack, s); o.builds(from) {
 			task, built := &s.Spec.TaskTemplate, from.Spec.TaskTemplate
 			task.ContainerSpec.Image, task.Placement.Platforms = built.ContainerSpec.Image, built.Placement.Platforms
 		}
@@ -154,25 +157,27 @@ func builderOf(stack *compose.Stack, s *compose.Service) *compose.Service {
 	if s.Build != nil {
 		return s
 	}
-	full := func(name string) string {
-		if named, err := reference.ParseDockerRef(name); err == nil {
-			return named.String()
-		}
-		return name
-	}
-	image := full(s.Spec.Labels[compose.LabelImage])
+	image := fullName(s.Spec.Labels[compose.LabelImage])
 	for i, o := range slices.Backward(stack.Services) {
 		if o.Build != nil && slices.ContainsFunc(append([]string{o.Build.Tag}, o.Build.Tags...),
-			func(tag string) bool { return full(tag) == image }) {
+			func(tag string) bool { return fullName(tag) == image }) {
 			return &stack.Services[i]
 		}
 	}
 	return nil
 }
 
-// buildOrder returns all services with a build, each after those whose images are its contexts. The error names each
-// context for which that is impossible.
-func buildOrder(stack *compose.Stack) (order []*compose.Service, err error) {
+// fullName returns an image's name with its registry and tag, so that two spellings are equal.
+func fullName(name string) string {
+	if named, err := reference.ParseDockerRef(name); err == nil {
+		return named.String()
+	}
+	return name
+}
+
+// buildOrder returns the services that the deploy builds, each after those whose images are its contexts. The error
+// names each context for which that is impossible.
+func buildOrder(stack *compose.Stack, o *Options) (order []*compose.Service, err error) {
 	begun := map[*compose.Service]bool{}
 	var visit func(s *compose.Service)
 	visit = func(s *compose.Service) {
@@ -192,9 +197,11 @@ func buildOrder(stack *compose.Stack) (order []*compose.Service, err error) {
 		order = append(order, s)
 	}
 	for i := range stack.Services {
-		visit(&stack.Services[i])
+		if s := &stack.Services[i]; o.builds(s) {
+			visit(s)
+		}
 	}
-	return order, err
+	return slices.DeleteFunc(order, func(s *compose.Service) bool { return !o.builds(s) }), err
 }
 
 // resolveContexts returns a copy of a service's build, in which contexts name images instead of services. It leaves out

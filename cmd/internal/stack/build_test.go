@@ -25,7 +25,7 @@ func TestBuildOrder(t *testing.T) {
 				Key: key, Build: &compose.Build{Tag: key + ":1", Contexts: map[string]string{"base": bases[i]}},
 			})
 		}
-		order, err := buildOrder(&stack)
+		order, err := buildOrder(&stack, &Options{build: true})
 		got := fmt.Sprintln(err)
 		for _, s := range order {
 			got += s.Key + " " + resolveContexts(&stack, s).Contexts["base"] + ", "
@@ -52,7 +52,7 @@ func TestShareBuilds(t *testing.T) {
 		web := service("shop", "shop:latest-3fa9", &compose.Build{Tag: "shop", Tags: []string{"shop:stable"}})
 		web.Spec.TaskTemplate.Placement.Platforms = []swarm.Platform{{Architecture: "arm64"}}
 		stack := compose.Stack{Services: []compose.Service{service(named, named, nil), web}}
-		shareBuilds(&stack)
+		shareBuilds(&stack, &Options{build: true})
 		task := stack.Services[0].Spec.TaskTemplate
 		if (task.ContainerSpec.Image == "shop:latest-3fa9") != gets || (len(task.Placement.Platforms) == 1) != gets {
 			t.Errorf("%s becomes %s for %v", named, task.ContainerSpec.Image, task.Placement.Platforms)
@@ -94,5 +94,21 @@ func TestSameBuildKeepsName(t *testing.T) {
 				t.Errorf("the service gets %s, want %s: %v", got, c.want, err)
 			}
 		})
+	}
+}
+
+// TestDashboardBuildsNothing: a file from the dashboard has no project, and this machine's directories are not its own.
+func TestDashboardBuildsNothing(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "[]") }))
+	defer server.Close()
+	node, err := client.NewClientWithOpts(client.WithHost("tcp://" + server.Listener.Addr().String()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer node.Close()
+	stack := loadServices(t, "alone: {build: .}, named: {build: ., image: i}")
+	err = checkBuilds(t.Context(), node, stack, &Options{Sealed: true})
+	if got := fmt.Sprint(err); !strings.Contains(got, "service alone has a build") || strings.Contains(got, "named") {
+		t.Errorf("got %v", err)
 	}
 }

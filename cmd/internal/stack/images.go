@@ -35,9 +35,11 @@ func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have
 	if !pinned {
 		task.ContainerSpec.Image = reference.FamiliarString(reference.TagNameOnly(named))
 	}
-	built := plan.o.build && builderOf(plan.stack, s) != nil // --dry-run: it would be
+	builder := builderOf(plan.stack, s)
+	built := plan.o.builds(builder) // --dry-run: it would be
+	keepsBuild := builder != nil && builder.Build.Alone && user.Unchanged
 	asks := plan.o.Resolve == ResolveAlways || plan.o.Resolve == resolveChanged && !user.Unchanged
-	if asks && !pinned && !built {
+	if asks && !pinned && !built && !keepsBuild {
 		return plan.pinImage(ctx, task, image, user)
 	}
 	if user.Unchanged {
@@ -93,6 +95,11 @@ func (plan *stackPlan) pinImage(ctx context.Context, task *swarm.TaskSpec, image
 	found := tag.Found
 	if err := found.Descriptor.Digest.Validate(); err != nil {
 		return fmt.Errorf("service %s: image %s: %w", user.Name, image, err)
+	}
+	asBuilt, err := uniqueTag(image, found.Descriptor.Digest.String())
+	if err == nil && user.Unchanged && asBuilt == user.Has.ContainerSpec.Image {
+		service.TakeImage(task, user.Has) // the same image under another name would replace the tasks
+		return nil
 	}
 	task.ContainerSpec.Image += "@" + found.Descriptor.Digest.String()
 	// Only the registry knows all platforms of the image that runs, and at its limit it may not tell them.

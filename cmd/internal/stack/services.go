@@ -91,7 +91,7 @@ func (plan *stackPlan) planService(ctx context.Context, s *compose.Service) erro
 	}
 	if len(diff.fields) == 0 {
 		step = planStep{do: doKeep, kind: "service", name: s.Spec.Name}
-		if plan.o.build && plan.o.DryRun && builderOf(plan.stack, s) != nil {
+		if plan.o.DryRun && plan.o.builds(builderOf(plan.stack, s)) {
 			step.why = "updated if the build gives another image"
 		}
 		plan.add(step)

@@ -190,6 +190,8 @@ type Options struct {
 	Resolve                          string
 	// origin is state.Deploy.Origin, once the files are read.
 	origin string
+	// unbuilt has the keys of the services that are built without --build, once checkBuilds has run.
+	unbuilt map[string]bool
 }
 
 func (o *Options) sourceFlags() []cli.Flag {

@@ -1,0 +1,82 @@
+package stack
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/image"
+)
+
+// builds reports whether the deploy builds the image of a service, or would if it were not a dry run. s may be nil.
+func (o *Options) builds(s *compose.Service) bool {
+	return s != nil && s.Build != nil && (o.build || o.unbuilt[s.Key])
+}
+
+// findUnbuilt returns the keys of the services that have a build section, and no image yet.
+func findUnbuilt(ctx context.Context, node *client.Client, stack *compose.Stack, o *Options) (map[string]bool, error) {
+	var candidates []*compose.Service
+	for i, s := range stack.Services {
+		canBeBuilt := s.Build != nil && !strings.Contains(s.Build.Tag, "@")
+		if canBeBuilt && (s.Build.Alone || !o.Sealed) {
+			candidates = append(candidates, &stack.Services[i])
+		}
+	}
+	if len(candidates) == 0 {
+		return nil, nil
+	}
+	services, err := node.ServiceList(ctx, swarm.ServiceListOptions{Filters: ofStack(stack.Name), Status: true})
+	if err != nil {
+		return nil, err
+	}
+	deployed := map[string]swarm.Service{}
+	for _, s := range services {
+		deployed[s.Spec.Name] = s
+	}
+	unbuilt := map[string]bool{}
+	for _, s := range candidates {
+		switch {
+		case hasImage(deployed[s.Spec.Name], s.Build.Tag):
+		case s.Build.Alone: // whatever a registry has under the generated name is somebody else's
+			unbuilt[s.Key] = true
+		default:
+			missing, err := isNowhere(ctx, node, s.Build.Tag, o)
+			if err != nil {
+				return nil, fmt.Errorf("%sservice %s: %w", at(s), s.Key, err)
+			}
+			if missing {
+				unbuilt[s.Key] = true
+			}
+		}
+	}
+	return unbuilt, nil
+}
+
+// hasImage reports whether a deployed service was given a tag, and got an image for it: a deploy has built or pinned
+// one, or a task has found one on its node.
+func hasImage(s swarm.Service, tag string) bool {
+	if s.Spec.Labels[compose.LabelImage] != tag {
+		return false
+	}
+	runs := command.ValueOf(s.Spec.TaskTemplate.ContainerSpec).Image
+	return fullName(runs) != fullName(tag) || command.ValueOf(s.ServiceStatus).RunningTasks > 0
+}
+
+// isNowhere reports whether neither a registry nor a manager offers an image. As with Compose, any failure to pull
+// counts, because registries also deny access to names that they do not have. A tag that is in doubt does not.
+func isNowhere(ctx context.Context, node *client.Client, tag string, o *Options) (_ bool, err error) {
+	var auth string
+	if o.auth {
+		if auth, err = image.RegistryAuth(tag); err != nil {
+			return false, err
+		}
+	}
+	_, err = node.DistributionInspect(ctx, tag, auth)
+	return err != nil && !errdefs.IsConflict(err), ctx.Err()
+}
