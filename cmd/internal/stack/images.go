@@ -157,3 +157,25 @@ func (plan *stackPlan) noteUnanswered(service, image, kept string) {
 		plan.local = append(plan.local, image)
 	}
 }
+
+// noteUnresolved names the images that services get without a digest: first those that their registries do not have,
+// then those whose registries have not answered.
+func (plan *stackPlan) noteUnresolved() {
+	var unknown, unanswered []string
+	for _, image := range plan.local {
+		if errdefs.IsNotFound(plan.registry[image].Err) {
+			unknown = append(unknown, image)
+		} else {
+			unanswered = append(unanswered, image)
+		}
+	}
+	note := func(what string, images []string) {
+		if len(images) > 0 {
+			fmt.Fprintf(plan.p.Err, "note: %s %s, and no manager has such an image: tasks start only on nodes that "+
+				"have it, and running ones stay until then; check the name, or build or load it (%s: %s)\n", what,
+				strings.Join(images, ", "), images[0], plan.unanswered[images[0]])
+		}
+	}
+	note("the registry does not have", unknown)
+	note("no registry answers for", unanswered)
+}

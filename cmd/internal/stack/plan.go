@@ -91,11 +91,7 @@ func planStack(ctx context.Context, p *command.Program, node *client.Client, sta
 		}
 	}
 	plan.removeLeftovers()
-	if len(plan.local) > 0 {
-		fmt.Fprintf(p.Err, "note: no registry answers for %s, and no manager has such an image: tasks start only "+
-			"on nodes that have it, and running ones stay until then; check the name, or build or load it (%s: %s)\n",
-			strings.Join(plan.local, ", "), plan.local[0], plan.unanswered[plan.local[0]])
-	}
+	plan.noteUnresolved()
 	return plan, nil
 }
 
