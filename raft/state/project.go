@@ -24,6 +24,9 @@ const (
 	LabelAliases = "meshswarm-stack.aliases"
 	// LabelHabits lists a service's Habits, with commas.
 	LabelHabits = "meshswarm-stack.habits"
+	// LabelReplaceVolume lists, with commas, the targets at which the user wants a service to have a directory in place
+	// of a volume with its data. The leader refuses such an update without it.
+	LabelReplaceVolume = "meshswarm-stack.replace-volume"
 )
 
 // Habit is a behaviour of Compose that Swarm does not have.
@@ -98,4 +101,14 @@ func ProjectPath(m mount.Mount) string {
 		return ""
 	}
 	return m.VolumeOptions.Labels[LabelProjectPath]
+}
+
+// ReplacedVolumes returns the targets in a service's LabelReplaceVolume, as clean paths.
+func ReplacedVolumes(labels map[string]string) (targets []string) {
+	for target := range strings.SplitSeq(labels[LabelReplaceVolume], ",") {
+		if target = strings.TrimSpace(target); target != "" {
+			targets = append(targets, path.Clean(target))
+		}
+	}
+	return targets
 }

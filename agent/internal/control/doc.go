@@ -13,7 +13,7 @@
 //	networks          network_create.go, network_view.go, network_endpoints.go, ingress_move.go
 //	secrets, configs  secrets.go, configs.go; content.go: what they share, including rotation
 //	volumes           node_volumes.go, cluster_volumes.go; volume_sets.go: moves, failovers, snapshots;
-//	                  volume_notes.go: warnings
+//	                  volume_notes.go: warnings; service_data.go refuses updates that would hide data
 //	sites             service_sites.go, site_front.go and dns.go check them; web_list.go lists them with their
 //	                  certificates
 //	shared            lookup.go finds objects by ID or name; errors.go has Docker's texts; event_buffer.go turns

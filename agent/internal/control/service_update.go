@@ -61,7 +61,11 @@ func (b *Backend) UpdateService(
 		if err := b.checkService(v, s, old); err != nil {
 			return nil, err
 		}
-		order = stopsFirstWarning(v, s, old, opts.Rollback == rollbackPrevious)
+		if order, err = checkDataStays(v, s, old, opts.Rollback == rollbackPrevious); err != nil {
+			return nil, err
+		}
+		order = append(order, stopsFirstWarning(v, s, old, opts.Rollback == rollbackPrevious)...)
+		order = append(order, removedSites(v, s, old)...)
 		order = append(order, volumeWarnings(v, s, old)...)
 		order = slices.Concat(order, siteWarnings(v, s, old), keyWarnings(v, s), optionWarnings(v, s))
 		if v.Level() >= state.DeployLevel {

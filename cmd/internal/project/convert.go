@@ -37,7 +37,8 @@ type Report struct {
 type adapter struct {
 	*compose.Project
 	Report
-	swarm *Swarm
+	swarm  *Swarm
+	choose Chooser
 	// volumes is Swarm.Volumes, with those that deployed services are about to create.
 	volumes map[string]string
 	places  []*place
@@ -46,8 +47,9 @@ type adapter struct {
 }
 
 // Adapt replaces the bind mounts of a project's own paths. Its error has all that the swarm could not run.
-func Adapt(p *compose.Project, s *Swarm) (Report, error) {
-	a := &adapter{Project: p, swarm: s, volumes: map[string]string{}}
+// choose is nil if nobody can be asked.
+func Adapt(p *compose.Project, s *Swarm, choose Chooser) (Report, error) {
+	a := &adapter{Project: p, swarm: s, choose: choose, volumes: map[string]string{}}
 	maps.Copy(a.volumes, s.Volumes)
 	for _, spec := range s.Deployed {
 		for _, m := range command.ValueOf(spec.TaskTemplate.ContainerSpec).Mounts {
@@ -126,7 +128,7 @@ func (a *adapter) checkDeployed(p *place) error {
 			return nil
 		}
 		remedy = "run `meshswarm volume create " + a.volumeName(p.root) + "`"
-	} else if p.As != "" {
+	} else if p.As != "" || p.chosen {
 		return nil
 	}
 	for _, b := range p.binds {
@@ -144,6 +146,7 @@ func (a *adapter) convert(p *place) (err error) {
 	switch p.kind {
 	case compose.MountNode:
 		a.keep(p)
+		a.labelReplaced(p)
 		return nil
 	case compose.MountSend:
 		if p.missing {

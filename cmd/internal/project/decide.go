@@ -27,6 +27,8 @@ type place struct {
 	// kind is a value of x-mount, or "" while it is open. known is set if that is what has been deployed.
 	kind  string
 	known bool
+	// chosen is set if the user has preferred the nodes' directory to the path's volume, without x-mount.
+	chosen bool
 	// missing is set if neither this machine nor a node has the path, so that an empty directory is sent.
 	missing bool
 	// silent is a node that does not answer, if the path stays one of the nodes because that node may have it.
@@ -180,10 +182,14 @@ func (a *adapter) byHistory(p *place) (kind string, _ error) {
 	case sent:
 		p.known = true
 		return compose.MountSend, nil
-	case a.isBound(p):
-		return compose.MountNode, nil
 	}
-	if volume && (root == p.Path || !namesFile(p)) {
+	inVolume, bound := volume && (root == p.Path || !namesFile(p)), a.isBound(p)
+	switch {
+	case bound && inVolume && a.volumes[a.volumeName(root)] != "":
+		return a.byContest(p, a.volumeName(root))
+	case bound:
+		return compose.MountNode, nil
+	case inVolume:
 		if kind, err := a.byVolume(p, root); kind != "" || err != nil {
 			return kind, err
 		}

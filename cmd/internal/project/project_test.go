@@ -31,6 +31,8 @@ type deploy struct {
 	// has are paths of node1, with a / at the end if they are empty directories. $DIR is the checkout.
 	has          string
 	volumes      string // that the swarm has without a label
+	labelled     string // a path that has a volume with the label
+	choose       Chooser
 	onNode, down bool
 	old          bool
 	system       string
@@ -69,6 +71,9 @@ func (d deploy) swarm(p *compose.Project, deployed *compose.Stack) *Swarm {
 	for name := range strings.FieldsSeq(d.volumes) {
 		s.Volumes[name] = ""
 	}
+	if d.labelled != "" {
+		s.Volumes["s_"+slug(d.labelled)] = d.labelled
+	}
 	for i := 1; i <= 2 && !d.old; i++ {
 		var n Node
 		n.Paths, n.Socket = map[string]state.PathInfo{}, "/run/user/7/m/m.sock"
@@ -106,7 +111,7 @@ func (d deploy) run(t *testing.T, deployed *compose.Stack) (*compose.Stack, stri
 	stack, err := compose.Load(t.Context(), compose.Source{
 		Files: []string{filepath.Join(dir, "c.yml")}, Stack: "s", Rules: specs.Rules{},
 		Machine: compose.Machine{Remote: !d.onNode, System: d.system, Home: filepath.Dir(dir)},
-		Adapt:   func(p *compose.Project) { report, refused = Adapt(p, d.swarm(p, deployed)) },
+		Adapt:   func(p *compose.Project) { report, refused = Adapt(p, d.swarm(p, deployed), d.choose) },
 	})
 	lines := report.Notes
 	for _, c := range report.Conversions {

@@ -31,6 +31,10 @@ func loadProject(ctx context.Context, p *command.Program, node *client.Client, o
 	var misnamed, unreached error
 	from := o.Source(p, name)
 	from.NameFromDir = p.Attended() && !o.Sealed
+	var choose project.Chooser
+	if p.Attended() && !o.Sealed {
+		choose = p.Choose
+	}
 	from.Adapt = func(files *compose.Project) {
 		if !o.Sealed {
 			o.origin = origin(files)
@@ -43,7 +47,7 @@ func loadProject(ctx context.Context, p *command.Program, node *client.Client, o
 			found, unreached = project.Ask(ctx, node, files)
 		}
 		if unreached == nil {
-			report, obstacles = project.Adapt(files, found)
+			report, obstacles = project.Adapt(files, found, choose)
 		}
 	}
 	stack, err := compose.Load(ctx, from)

@@ -1,0 +1,110 @@
+package control
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// dataService returns the service db with one mount, and labels in the form KEY=VALUE.
+func dataService(m mount.Mount, labels ...string) *state.Service {
+	s := &state.Service{ID: "db"}
+	s.Spec.Name, s.Spec.Labels = "db", map[string]string{}
+	s.Spec.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(uint64(1))}
+	s.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Image: "db", Mounts: []mount.Mount{m}}
+	for _, label := range labels {
+		key, value, _ := strings.Cut(label, "=")
+		s.Spec.Labels[key] = value
+	}
+	return s
+}
+
+func projectVolume() mount.Mount {
+	return mount.Mount{Type: mount.TypeVolume, Source: "notes_pg", Target: "/pg",
+		VolumeOptions: &mount.VolumeOptions{Labels: map[string]string{state.LabelProjectPath: "./pg"}}}
+}
+
+func bindAt(target string) mount.Mount {
+	return mount.Mount{Type: mount.TypeBind, Source: "/home/ada/notes/pg", Target: target}
+}
+
+func TestDataStays(t *testing.T) {
+	const keep, replace = state.LabelKeepUnnamed + "=", state.LabelReplaceVolume + "="
+	named := mount.Mount{Type: mount.TypeVolume, Source: "named", Target: "/pg"}
+	unnamed := mount.Mount{Type: mount.TypeVolume, Target: "/cache"}
+	project, keeping := dataService(projectVolume()), dataService(unnamed, keep+"true")
+	for name, c := range map[string]struct {
+		old, next        *state.Service
+		empty, rollback  bool
+		refusal, warning string
+	}{
+		"the same volume":     {old: project, next: project},
+		"a bind mount":        {old: project, next: dataService(bindAt("/pg/")), refusal: replace + "/pg "},
+		"which is meant":      {old: project, next: dataService(bindAt("/pg"), replace+"/x, /pg/")},
+		"another is meant":    {old: project, next: dataService(bindAt("/pg"), replace+"/x"), refusal: "=/x,/pg "},
+		"at another target":   {old: project, next: dataService(bindAt("/other"))},
+		"a named volume":      {old: project, next: dataService(named)},
+		"over a named volume": {old: dataService(named), next: dataService(bindAt("/pg"))},
+		"back to the volume":  {old: dataService(bindAt("/pg")), next: project},
+		"a rollback": {old: project, next: dataService(bindAt("/pg")), rollback: true,
+			warning: "in place of volume notes_pg"},
+
+		"the label stays":       {old: keeping, next: keeping},
+		"the label is dropped":  {old: keeping, next: dataService(unnamed), refusal: "empty directory at /cache"},
+		"without files":         {old: keeping, next: dataService(unnamed), empty: true},
+		"by a rollback":         {old: keeping, next: dataService(unnamed), rollback: true},
+		"the label is false":    {old: keeping, next: dataService(unnamed, keep+"false")},
+		"the loss is meant":     {old: keeping, next: dataService(unnamed, replace+"/cache")},
+		"another mount is used": {old: keeping, next: dataService(bindAt("/cache"))},
+	} {
+		v := viewOf(t, &state.Node{ID: "n", Paths: []state.DataPath{
+			{Kind: state.PathKept, Path: "/cache", Volume: "db.1.unnamed-aaaaaaaa", Service: "db", Unused: c.empty}}})
+		warnings, err := checkDataStays(v, c.next, c.old, c.rollback)
+		wantRefusal(t, name, err, c.refusal)
+		if got := strings.Join(warnings, "\n"); (got == "") != (c.warning == "") || !strings.Contains(got, c.warning) {
+			t.Errorf("%s: the warnings are %q, want %q", name, got, c.warning)
+		}
+	}
+}
+
+// TestUpdateOfAnOlderClient: such a client sends the file as it is written, without its volume and its site.
+func TestUpdateOfAnOlderClient(t *testing.T) {
+	store, old := state.New(), dataService(projectVolume(), state.LabelWeb+"=notes.test:80")
+	if err := store.Apply(1, state.Batch{Ops: []state.Op{
+		{Action: state.Create, Object: &state.Cluster{ID: "swarm", Level: state.Level}},
+		{Action: state.Create, Object: old},
+	}}); err != nil {
+		t.Fatal(err)
+	}
+	b := &Backend{Node: trialNode{cluster: &trialCluster{store: store}}, Now: time.Now}
+	update := func(s *state.Service) (*swarm.ServiceUpdateResponse, error) {
+		version := store.View().Service("db").Version.Index
+		return b.UpdateService("db", version, s.Spec, swarm.ServiceUpdateOptions{}, false)
+	}
+	_, err := update(dataService(bindAt("/pg")))
+	wantRefusal(t, "by accident", err, "upgrade the meshswarm command")
+	done, err := update(dataService(bindAt("/pg"), state.LabelReplaceVolume+"=/pg"))
+	if err != nil || !strings.Contains(strings.Join(done.Warnings, "\n"), "no longer has the site notes.test") {
+		t.Errorf("on purpose: %+v, %v", done, err)
+	}
+}
+
+func TestRemovedSitesAreNoted(t *testing.T) {
+	old := siteService("a", "a.test:80 a.test/api:81 moved.test:80 spare.test:80,standby")
+	v := siteView(t, 4, old, siteService("b", "moved.test:80,standby"))
+	for sites, want := range map[string]string{
+		"a.test:90 a.test/api:81,standby": "",
+		"a.test:80":                       "no longer has the site a.test/api;",
+		"":                                "no longer has the sites a.test, a.test/api;",
+	} {
+		got := strings.Join(removedSites(v, siteService("a", sites), old), "\n")
+		if (got == "") != (want == "") || !strings.Contains(got, want) {
+			t.Errorf("%q: got %q, want %q", sites, got, want)
+		}
+	}
+}
