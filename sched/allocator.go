@@ -56,9 +56,9 @@ func (a *allocator) ipam(n *state.Network) (*swarm.IPAMOptions, error) {
 		}) {
 			continue
 		}
-		p, ok := freeSubnet(f.pools, f.size, a.taken(n.ID, true))
+		p, ok := f.largestFree(a.taken(n.ID, true))
 		if !ok { // a host that routes everything, or reports so, must not prevent networks
-			p, ok = freeSubnet(f.pools, f.size, a.taken(n.ID, false))
+			p, ok = f.largestFree(a.taken(n.ID, false))
 		}
 		if !ok {
 			return nil, fmt.Errorf("no free subnet of size /%d is left in the address pools %v: remove networks, or "+
@@ -119,15 +119,26 @@ func (a *allocator) overlapError(network string, p netip.Prefix) error {
 type family struct {
 	four  bool
 	pools []netip.Prefix
-	size  int
+	// size is the default length of a subnet's prefix, and wanted the network's own, which is not longer.
+	size, wanted int
+}
+
+// largestFree returns a free subnet of the wanted size, or else the largest one that has at least the default size.
+func (f family) largestFree(taken []netip.Prefix) (netip.Prefix, bool) {
+	for bits := f.wanted; bits <= f.size; bits++ {
+		if p, ok := freeSubnet(f.pools, bits, taken); ok {
+			return p, true
+		}
+	}
+	return netip.Prefix{}, false
 }
 
 // families returns the address families that a network needs subnets of: IPv4 always.
 func (a *allocator) families(n *state.Network) []family {
 	c := a.b.cluster
-	out := []family{{true, c.DefaultAddrPool, c.SubnetSize}}
+	out := []family{{true, c.DefaultAddrPool, c.SubnetSize, wantedSize(n, c.SubnetSize)}}
 	if n.Spec.IPv6Enabled {
-		out = append(out, family{false, []netip.Prefix{uniqueLocal(c.ID)}, 64})
+		out = append(out, family{false, []netip.Prefix{uniqueLocal(c.ID)}, 64, 64})
 	}
 	return out
 }

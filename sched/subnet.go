@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strconv"
 
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -79,6 +80,20 @@ func Subnets(n *state.Network) []netip.Prefix {
 		}
 	}
 	return out
+}
+
+// largestWanted is the shortest prefix that state.LabelAddresses can ask for, so that one network cannot drain a pool.
+const largestWanted = 16
+
+// wantedSize returns the length of an IPv4 prefix with room for a network's state.LabelAddresses, at most byDefault.
+func wantedSize(n *state.Network, byDefault int) int {
+	const reserved = 3 // the subnet's own address, its gateway and its broadcast address
+	addresses, _ := strconv.Atoi(n.Spec.Labels[state.LabelAddresses])
+	bits := byDefault
+	for bits > largestWanted && 1<<(32-bits)-reserved < addresses {
+		bits--
+	}
+	return bits
 }
 
 // freeSubnet returns the first subnet of a size in the pools that overlaps none of the taken ones.

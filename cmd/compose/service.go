@@ -37,6 +37,7 @@ func (l *load) translate() (*Stack, error) {
 	for _, s := range l.stack.Services {
 		l.validateService(s.Key, s.Spec)
 	}
+	l.sizeNetworks()
 	l.sharedPorts()
 	l.dependencies()
 	if len(l.problems) > 0 {

@@ -85,7 +85,7 @@ func planStack(ctx context.Context, p *command.Program, node *client.Client, sta
 		}
 	}
 	for _, step := range []func(context.Context) error{plan.readHistory, plan.planNetworks, plan.planContents,
-		plan.planVolumes, plan.planServices} {
+		plan.planVolumes, plan.planServices, plan.checkNetworkRoom} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
