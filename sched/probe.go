@@ -16,6 +16,9 @@ func (b *board) withProbes(s *serviceInfo, r *state.Readiness, old *state.Task) 
 	if r == nil || old == nil || !b.reached(state.RunLevel) || b.specCheck(s).upToDate(old) {
 		return r
 	}
+	if inState(s.service, swarm.UpdateStateRollbackStarted) && s.service.PreviousSpec == nil {
+		return r // an automatic rollback restores what ran before, however that answered
+	}
 	for _, site := range state.ProbedSites(s.service.Spec.Labels) {
 		if !slices.Contains(r.Except, site.Port) && !s.failsProbe(old, site) {
 			r.Probe = append(r.Probe, site.Route())

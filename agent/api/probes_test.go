@@ -1,0 +1,49 @@
+package api
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func TestProbeLabel(t *testing.T) {
+	fc, c := startManager(t)
+	for _, tt := range []struct {
+		level       int
+		value, want string
+	}{
+		{state.RunLevel - 1, "true", "needs meshswarm 0.5 on all nodes"},
+		{state.RunLevel, "yes", `must be "true" or "false"`},
+	} {
+		setLevel(t, fc, tt.level)
+		s := spec("x", withLabel(state.LabelProbe, tt.value))
+		if _, err := c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{}); err == nil ||
+			!strings.Contains(err.Error(), tt.want) {
+			t.Errorf("%v, want %q", err, tt.want)
+		}
+	}
+}
+
+// With probes, a change of only a site's port is an update from its first moment, and the task says what it lacks.
+func TestSiteKeepsItsPort(t *testing.T) {
+	fc, c := startManager(t)
+	setLevel(t, fc, state.RunLevel)
+	id := create(t, c, spec("web", withLabel(state.LabelWeb, "a.test:80")))
+	addTask(t, fc, id, "web1task", 1, swarm.TaskStateRunning, swarm.TaskStateRunning)
+	s := inspect(t, c, id)
+	s.Spec.Labels = map[string]string{state.LabelWeb: "a.test:81", state.LabelProbe: "true"}
+	if _, err := c.ServiceUpdate(t.Context(), id, s.Version, s.Spec, swarm.ServiceUpdateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	if st := inspect(t, c, id).UpdateStatus; st == nil || st.State != swarm.UpdateStateUpdating {
+		t.Errorf("the update's status is %+v", st)
+	}
+	task, _, err := c.TaskInspectWithRaw(t.Context(), "web1task")
+	if want := "a site stays on its former port, because a task does not listen on port 81"; err != nil ||
+		task.Status.Err != want {
+		t.Errorf("%q, %v, want %q", task.Status.Err, err, want)
+	}
+}
