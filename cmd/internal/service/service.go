@@ -69,6 +69,7 @@ func createService(c *cli.Context, p *command.Program, o *serviceOptions) error 
 		}
 		DefaultOrder(&spec)
 	}
+	defaultProbe(c.Context, node, &spec)
 	var create swarm.ServiceCreateOptions
 	if o.registryAuth {
 		if create.EncodedRegistryAuth, err = image.RegistryAuth(o.image); err != nil {

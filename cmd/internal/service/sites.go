@@ -174,10 +174,22 @@ func CheckSites(ctx context.Context, node *client.Client, removed []swarm.Servic
 // SupportsDeploys reports whether all nodes run a program of state.DeployLevel. Where that is not known, the request
 // that follows will have the error.
 func SupportsDeploys(ctx context.Context, node *client.Client) bool {
+	return supportsLevel(ctx, node, state.DeployLevel)
+}
+
+func supportsLevel(ctx context.Context, node *client.Client, level int) bool {
 	nodes, err := node.NodeList(ctx, swarm.NodeListOptions{})
 	return err == nil && !slices.ContainsFunc(nodes, func(n swarm.Node) bool {
-		return state.ProgramOf(n.Description).Level < state.DeployLevel
+		return state.ProgramOf(n.Description).Level < level
 	})
+}
+
+// defaultProbe turns on probes for a new service with a site that reaches its tasks, unless it has the label.
+func defaultProbe(ctx context.Context, node *client.Client, spec *swarm.ServiceSpec) {
+	serves := len(state.FormerPorts{}.Sites(spec.Labels)) > 0 && !state.ModeOf(spec.Mode).Job()
+	if _, chosen := spec.Labels[state.LabelProbe]; serves && !chosen && supportsLevel(ctx, node, state.RunLevel) {
+		spec.Labels[state.LabelProbe] = "true"
+	}
 }
 
 // DefaultOrder gives a new service the automatic order, if it has a site that reaches its tasks, and no order.
