@@ -24,9 +24,12 @@ func TestDeploys(t *testing.T) {
 	for _, c := range updates {
 		all.Go(func() { t.Run("update/"+c.name, func(t *testing.T) { c.run(t, l) }) })
 	}
+	for _, b := range brokenVersions {
+		all.Go(func() { t.Run("broken/"+b.how, func(t *testing.T) { b.run(t, l) }) })
+	}
 	for name, test := range map[string]func(*testing.T, *lab.Lab){
 		"never listens": testNeverListens, "routes move": testRoutesMove, "hooks and history": testHooksAndHistory,
-		"README": testREADME,
+		"README": testREADME, "port only": testPortOnly,
 	} {
 		all.Go(func() { t.Run(name, func(t *testing.T) { test(t, l) }) })
 	}
