@@ -119,6 +119,11 @@ func TestOwnClientRequests(t *testing.T) {
 
 		"GET /networks/n/resolve?name=db": func() { c.Resolve(ctx, "n", "db") },
 
+		"GET /stacks/s/progress?from=2&number=1": func() { c.DeployProgress(ctx, "s", 1, 2, false) },
+		`POST /stacks/s/submit {"Services":null,"Listed":null}`: func() {
+			c.SubmitDeploy(ctx, "s", ownapi.DeployRequest{})
+		},
+
 		"GET /stacks/s/history":                   func() { c.Deploys(ctx, "s") },
 		"DELETE /stacks/s/history":                func() { c.RemoveDeploys(ctx, "s") },
 		`POST /stacks/s/deploy {"Services":null}`: func() { c.CreateDeploy(ctx, "s", ownapi.DeploySpec{}) },

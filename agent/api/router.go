@@ -51,7 +51,7 @@ var swarmRoots = map[string]bool{
 }
 
 // publishing are the routes that may request a port that a container has just released.
-var publishing = map[string]bool{"/services/create": true, "/services/{id}/update": true}
+var publishing = map[string]bool{"/services/create": true, "/services/{id}/update": true, ownapi.PathSubmitDeploy: true}
 
 func (s *Server) allRoutes() []route {
 	var out []route
@@ -215,7 +215,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 		if publishing[rt.path] {
 			handler = s.containers.afterExits(handler)
 		}
-		if rt.path == ownapi.PathDeploy && !isForwarded(r.Context()) {
+		if (rt.path == ownapi.PathDeploy || rt.path == ownapi.PathSubmitDeploy) && !isForwarded(r.Context()) {
 			r.URL.RawQuery = url.Values{ownapi.ParamUser: {callerOf(r).Name}}.Encode()
 		}
 	case byEither:

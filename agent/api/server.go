@@ -208,6 +208,7 @@ func New(cfg Config) (*Server, error) {
 		NewUnlockKey: cfg.NewUnlockKey,
 		Authority:    func() control.Authority { m, _ := cfg.Member(); return m.Authority },
 		TestWebhook:  cfg.testWebhook,
+		Submitted:    make(chan struct{}, 1),
 	}
 	cfg.overrides().Apply(s.backend)
 	s.leader = &forwarder{node: cfg.Node, backend: s.backend, member: cfg.Member, metrics: m, log: log,
@@ -247,6 +248,10 @@ func (s *Server) Run(ctx context.Context) error {
 	}()
 	g.Go(func() error {
 		s.eventBuffer.Run(gctx)
+		return nil
+	})
+	g.Go(func() error {
+		s.backend.RunDeploys(gctx, s.log)
 		return nil
 	})
 	g.Go(func() error {

@@ -60,7 +60,7 @@ func (s *Server) getStats(_ context.Context, w http.ResponseWriter, _ *http.Requ
 			out.Rollbacks[service.ID] = service.RollbackCause
 		}
 	}
-	out.LeftBehind = control.LeftBehind(v, s.cfg.Now())
+	out.LeftBehind, out.FailedDeploys = control.LeftBehind(v, s.cfg.Now()), control.FailedDeploys(v)
 	if c := v.Cluster(); c != nil && c.Backups != nil {
 		out.Backups = &c.Backups.BackupStatus
 	}

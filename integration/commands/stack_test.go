@@ -114,8 +114,15 @@ func TestStack(t *testing.T) {
 		"services: {bad: {image: "+images.Probe+", command: [/probe, fail, \"3\"], "+
 			"deploy: {restart_policy: {condition: none}}}}\n")
 	out, err := l.Run("--host", l.Socket(1), "deploy", "-c", file, "-c", bad, "--wait", "shop")
-	if err == nil || !strings.Contains(out, "| failing as asked") {
+	if err == nil || !strings.Contains(out, "| failing as asked") || !strings.Contains(out, "Undone: shop_bad") {
 		t.Errorf("a service that fails: %v\n%s", err, out)
+	}
+
+	// A stack that has opted out keeps it until it is pruned.
+	unsafe := write("unsafe.yaml", "x-safe-deploys: false\n")
+	out, err = l.Run("--host", l.Socket(1), "deploy", "-c", file, "-c", bad, "-c", unsafe, "--wait", "shop")
+	if err == nil || !strings.Contains(out, "The deploy is not undone") {
+		t.Errorf("without x-safe-deploys: %v\n%s", err, out)
 	}
 	if out := deploy("--prune"); !strings.Contains(out, "Removing service shop_bad") {
 		t.Errorf("--prune:\n%s", out)

@@ -97,6 +97,7 @@ func TestFailingHookCostsNoRequest(t *testing.T) {
 	l := lab.Shared(t)
 	file := func(hook string) string {
 		return fmt.Sprintf(`
+x-safe-deploys: false # it stays paused
 services:
   web:
     image: %s
@@ -132,6 +133,7 @@ services:
 	l.AwaitReplicas(t, time.Minute, "s_web", "2/2")
 	awaitOutput(t, l, "was not updated", "status")
 	webhook.Await(t, "ops", "begun service s_web was not updated")
+	awaitOutput(t, l, "or run `meshswarm stack rollback s`", "status")
 	l.On(t, 1, "service", "rollback", "s_web")
 	if got := strings.Count(l.On(t, 1, "service", "ps", "s_web"), "s_web.pre_start"); got != 3 || replicas() != before {
 		t.Errorf("%d hooks have run, want 3, or the rollback has replaced tasks", got)

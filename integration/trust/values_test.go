@@ -121,7 +121,7 @@ func deployValues(t *testing.T, l *lab.Lab) *planted {
 	writeFile(t, filepath.Join(dir, "compose.yaml"), file.text)
 	writeFile(t, filepath.Join(dir, ".env"), "DOT_ENV="+file.newSecret(".env"))
 	writeFile(t, filepath.Join(dir, "values.env"), "FROM_FILE="+file.newSecret("values.env"))
-	deploy := []string{"deploy", "vault", "--detach", "--resolve-image=never", "-c", filepath.Join(dir, "compose.yaml")}
+	deploy := []string{"deploy", "vault", "--resolve-image=never", "-c", filepath.Join(dir, "compose.yaml")}
 	out, _ := l.Run(append([]string{"-H", l.Socket(1)}, append(deploy, "--profile", "first")...)...)
 	if err := hasAll(out, "failure of pre_start"); err != nil {
 		t.Fatal(err)

@@ -1,4 +1,4 @@
-package stack
+package deploy
 
 import (
 	"cmp"
@@ -10,61 +10,78 @@ import (
 	"strings"
 
 	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched"
 )
 
-// specDiff is the difference between a service's present spec and the new one.
-type specDiff struct {
-	fields []string // what changes, for people; values only if they are short and not secret
-	tasks  bool     // the change replaces tasks
+// Diff describes how a service's present spec differs from a new one, with values only if they are short and not
+// secret. Both must name their networks. It compares secrets and configs by name, and ignores what the swarm fills in.
+func Diff(have, want swarm.ServiceSpec) (fields []string) {
+	walkDiff("", specTree(have), specTree(want), func(path string, old, now any) {
+		fields = append(fields, describeChange(path, old, now))
+	})
+	if addsFolderCreation(have, want) {
+		fields = append(fields, "missing directories of bind mounts are created")
+	}
+	return fields
 }
 
-// diffSpecs compares a service's present spec with the new one. It compares networks, secrets and configs by name, and
-// ignores values that the swarm fills in.
-func diffSpecs(have, want swarm.ServiceSpec, names map[string]string) specDiff {
-	a, b := specTree(have, names), specTree(want, names)
-	var d specDiff
-	walkDiff("", a, b, func(path string, old, now any) {
-		d.fields = append(d.fields, describeChange(path, old, now))
-		if strings.HasPrefix(path, "EndpointSpec") || strings.HasPrefix(path, "TaskTemplate") &&
-			!strings.HasPrefix(path, "TaskTemplate.Placement") {
-			d.tasks = true
+// ReplacesTasks reports whether an update between the specs replaces tasks, wherever they run.
+func ReplacesTasks(have, want swarm.ServiceSpec) bool {
+	revision := func(spec swarm.ServiceSpec) *state.Revision {
+		var s state.Service
+		text, _ := json.Marshal(withoutEmpty(specTree(spec))) // plain data
+		if err := json.Unmarshal(text, &s.Spec); err != nil {
+			panic(err)
 		}
+		s.Spec.TaskTemplate.Placement = nil
+		return s.Revision()
+	}
+	return !sched.UpToDate(revision(have), revision(want))(nil)
+}
+
+// withoutEmpty deletes the fields of a tree that mean the same as missing ones.
+func withoutEmpty(tree map[string]any) map[string]any {
+	for key, value := range tree {
+		if empty(value) {
+			delete(tree, key)
+		} else if inner, isTree := value.(map[string]any); isTree {
+			withoutEmpty(inner)
+		}
+	}
+	return tree
+}
+
+// addsFolderCreation reports whether an update lets engines create the folders of mounts that the service already has.
+// Such a change replaces no tasks.
+func addsFolderCreation(have, want swarm.ServiceSpec) bool {
+	creates := func(m mount.Mount) bool { return valueOf(m.BindOptions).CreateMountpoint }
+	old := valueOf(have.TaskTemplate.ContainerSpec).Mounts
+	return slices.ContainsFunc(valueOf(want.TaskTemplate.ContainerSpec).Mounts, func(m mount.Mount) bool {
+		i := slices.IndexFunc(old, func(o mount.Mount) bool { return o.Target == m.Target })
+		return creates(m) && i >= 0 && !creates(old[i])
 	})
-	if slices.ContainsFunc(state.TaskLabels, func(key string) bool { return have.Labels[key] != want.Labels[key] }) {
-		d.tasks = true
-	}
-	if service.AddsFolderCreation(have, want) {
-		d.fields = append(d.fields, "missing directories of bind mounts are created")
-	}
-	return d
 }
 
 // specTree converts a spec into plain values, with the defaults that the swarm stores.
-func specTree(s swarm.ServiceSpec, names map[string]string) map[string]any {
+func specTree(s swarm.ServiceSpec) map[string]any {
 	s.TaskTemplate.Runtime = cmp.Or(s.TaskTemplate.Runtime, swarm.RuntimeContainer)
 	if s.Mode.Replicated != nil && s.Mode.Replicated.Replicas == nil {
 		s.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(uint64(1))}
 	}
 	state.FillUpdateConfigs(&s, state.ShownUpdateConfig)
-	endpoint := command.ValueOf(s.EndpointSpec)
+	endpoint := valueOf(s.EndpointSpec)
 	endpoint.Mode = cmp.Or(endpoint.Mode, swarm.ResolutionModeVIP)
 	endpoint.Ports = slices.Clone(endpoint.Ports)
 	for i, p := range endpoint.Ports {
-		endpoint.Ports[i] = service.FullPort(p)
+		endpoint.Ports[i].Protocol = state.Protocol(p)
+		endpoint.Ports[i].PublishMode = cmp.Or(p.PublishMode, swarm.PortConfigPublishModeIngress)
 	}
 	s.EndpointSpec = &endpoint
 	s = state.OrderedService(s)
-	s.TaskTemplate.Networks = slices.Clone(s.TaskTemplate.Networks)
-	for i := range s.TaskTemplate.Networks {
-		if name := names[s.TaskTemplate.Networks[i].Target]; name != "" {
-			s.TaskTemplate.Networks[i].Target = name
-		}
-	}
 	if c := s.TaskTemplate.ContainerSpec; c != nil && c.Isolation.IsDefault() {
 		copied := *c
 		copied.Isolation = container.IsolationEmpty
@@ -162,7 +179,8 @@ func changedNames(old, now any) []string {
 	for list, into := range map[*any]map[string]string{&old: a, &now: b} {
 		values, _ := (*list).([]any)
 		for _, v := range values {
-			into[service.KeyOf(v.(string))] = v.(string)
+			name, _, _ := strings.Cut(v.(string), "=")
+			into[name] = v.(string)
 		}
 	}
 	var names []string

@@ -3,7 +3,6 @@ package health
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -134,18 +133,6 @@ func diskProblems(nodes []swarm.Node, stats ownapi.Stats) (out []Problem) {
 		})
 	}
 	return out
-}
-
-// deployProblems names the stacks whose last deploy has stopped halfway.
-func deployProblems(stats ownapi.Stats) (found []Problem) {
-	for _, stack := range slices.Sorted(maps.Keys(stats.LeftBehind)) {
-		found = append(found, Problem{
-			Severity: Warning, Kind: KindSwarm, Topic: "deploy " + stack, Command: "meshswarm stack history " + stack,
-			Text: fmt.Sprintf("has an unfinished deploy of stack %s, which has not reached %s: unless the deploy is "+
-				"still running, deploy again or roll back", stack, strings.Join(stats.LeftBehind[stack], ", ")),
-		})
-	}
-	return found
 }
 
 // backupProblems names backups that fail, and suggests them where copies would outlive the only manager.

@@ -28,7 +28,7 @@ cmd/compose: internal/cron raft/state
 cmd/dashboard: internal/ownapi/allowlist internal/health internal/ownapi raft/state
 cmd/health: internal/health
 cmd/internal: agent/access agent/program agent/specs cmd/compose cmd/dashboard internal/ownapi/allowlist internal/backup
-    internal/cron internal/health internal/ownapi raft/state sched
+    internal/cron internal/deploy internal/health internal/ownapi raft/state sched
 cmd/internal/doctor: agent agent/access agent/config agent/engine agent/userns cmd/internal cmd/internal/local
     internal/ownapi/allowlist internal/health internal/ownapi raft/state
 cmd/internal/lab: agent agent/config cmd/internal cmd/internal/local
@@ -53,8 +53,8 @@ agent/cfssl: raft/state secrets
 agent/discovery: agent/rpc raft/state
 agent/dispatch: agent/rpc raft/state sched/assign sched/volumeset secrets
 agent/internal/control: agent/access agent/internal/control/apierr agent/internal/control/validate
-    agent/internal/web/cert agent/internal/web/dnszone internal/backup internal/cron internal/ownapi raft/state sched
-    sched/volumeset
+    agent/internal/web/cert agent/internal/web/dnszone internal/backup internal/cron internal/deploy internal/ownapi
+    raft/state sched sched/volumeset
 agent/internal/control/apierr:
 agent/internal/control/backups: agent/internal/control/apierr internal/backup raft/state secrets
 agent/internal/control/notify: internal/ownapi/allowlist internal/health internal/ownapi raft/state
@@ -116,6 +116,7 @@ internal/backup: secrets
 internal/budget:
 internal/cron: raft/state
 internal/ctxtime:
+internal/deploy: internal/ownapi raft/state sched
 internal/descriptors:
 internal/gcpolicy:
 internal/health: internal/ownapi/allowlist internal/cron internal/ownapi raft/state

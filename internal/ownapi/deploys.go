@@ -25,7 +25,7 @@ const (
 	PathOneOff       = "/meshswarm/commands/{id}"
 )
 
-// ParamUser names the caller of PathDeploy. The manager that gets the request sets it.
+// ParamUser names the caller of PathDeploy and PathSubmitDeploy. The manager that gets the request sets it.
 const ParamUser = "user"
 
 // DeploySpec is a new entry of a stack's history. The fields are those of state.Deploy.

@@ -36,6 +36,8 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "webhook-spec", goldentest.JSON[WebhookSpec]())
 	goldentest.Check(t, "deploy-spec", goldentest.JSON[DeploySpec]())
 	goldentest.Check(t, "deploy-end", goldentest.JSON[DeployEnd]())
+	goldentest.Check(t, "deploy-request", goldentest.JSON[DeployRequest]())
+	goldentest.Check(t, "deploy-progress", goldentest.JSON[DeployProgress]())
 	goldentest.Check(t, "one-off-spec", goldentest.JSON[OneOffSpec]())
 	goldentest.Check(t, "one-off", goldentest.JSON[OneOff]())
 	goldentest.Check(t, "node-check", goldentest.JSON[state.NodeCheck]())

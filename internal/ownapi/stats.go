@@ -31,6 +31,8 @@ type Stats struct {
 	Rollbacks map[string]string `json:"Rollbacks,omitempty"`
 	// LeftBehind has the services that a deploy which was interrupted has not given their images, by stack.
 	LeftBehind map[string][]string `json:"LeftBehind,omitempty"`
+	// FailedDeploys is absent unless the last deploy of a stack has failed.
+	FailedDeploys []FailedDeploy `json:"FailedDeploys,omitempty"`
 	// FailingDisks has the errors of the nodes that cannot write beside their volumes, by the nodes' IDs.
 	FailingDisks map[string]string `json:"FailingDisks,omitempty"`
 	// Backups is absent unless the leader keeps backups of the swarm in an outside store.

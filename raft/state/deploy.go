@@ -53,6 +53,10 @@ type Deploy struct {
 	// Outcome is stored only when it is final. Error is the cause of DeployFailed.
 	Outcome Outcome `json:"Outcome,omitempty"`
 	Error   string  `json:"Error,omitempty"`
+	// Safe is set if the stack's failed deploys are undone, and its sites probed. It needs RunLevel.
+	Safe bool `json:"Safe,omitempty"`
+	// Run is nil for a deploy that its command has carried out.
+	Run *DeployRun `json:"Run,omitempty"`
 }
 
 // DeployedService is a service of a Deploy.

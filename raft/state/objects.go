@@ -231,6 +231,9 @@ type Service struct {
 	// RollbackCause is why a rollback that has completed was begun; it is empty for one by hand. UpdateStatus has
 	// Swarm's message then, which says no more. It needs UnreachableLevel.
 	RollbackCause string `json:"RollbackCause,omitempty"`
+	// Deploy is the number of the stack's deploy that gave the service its spec. Any other update resets it to 0,
+	// unless it only scales or restarts the service. It needs RunLevel.
+	Deploy int `json:"Deploy,omitempty"`
 	// SpecVersion numbers the versions of what the tasks follow: it grows by one whenever TaskSpecOf(Spec) or
 	// Spec.EndpointSpec changes. The Revision with this number holds the task spec.
 	SpecVersion uint64         `json:"SpecVersion"`

@@ -10,6 +10,9 @@ import (
 // NotAnswering begins the message of a task that listens, but has not passed the probe of a site.
 const NotAnswering = "does not answer "
 
+// PortsStay begins the warning about a task that keeps a site from moving to its new port.
+const PortsStay = "a site stays on its former port, because a task "
+
 // maxProbed limits the sites of a service that are probed, and with them the size of a task's status.
 const maxProbed = 16
 

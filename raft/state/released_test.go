@@ -15,6 +15,9 @@ import (
 // level: "service Spec.Shield": "agent/internal/control/validate refuses it". An entry includes the fields below it.
 // A release empties the table.
 var unreleased = map[string]string{
+	"deploy Run":           "agent/internal/control refuses to queue a deploy",
+	"deploy Safe":          "it comes with a Run, or from the entry before",
+	"service Deploy":       "only a Run sets it",
 	"task Readiness.Probe": "sched/probe.go sets it from RunLevel",
 }
 

@@ -1,6 +1,7 @@
 package state
 
-// RunLevel is the level from which updates probe the sites of their new tasks (LabelProbe).
+// RunLevel is the level from which the leader carries out deploys (DeployRun), and updates probe the sites of their new
+// tasks (LabelProbe).
 const RunLevel = 5
 
 // LabelProbe, "true" or "false", determines whether a new task of an update has to answer a request to each of its

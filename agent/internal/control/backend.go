@@ -11,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -34,7 +35,12 @@ type Backend struct {
 	NewUnlockKey func() (string, error)
 	Authority    func() Authority // its result may be nil
 
+	// Submitted wakes RunDeploys. It has room for one value.
+	Submitted chan struct{}
+
 	overrides Overrides
+	// action is set in the copy that makes an action of a deploy.
+	action *deploy.Action
 	// restoring is set in the copy that serves a stack's rollback, which runs no hooks.
 	restoring bool
 }

@@ -2,33 +2,22 @@ package control
 
 import (
 	"cmp"
-	"encoding/json"
-	"fmt"
 	"slices"
-	"strings"
-	"time"
+	"strconv"
 
-	"github.com/distribution/reference"
 	"github.com/docker/docker/api/server/httputils"
-	"github.com/docker/docker/api/types/registry"
-	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
+	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-const (
-	// updateLag is how long after a deploy has been applied an update may begin that still belongs to it.
-	updateLag = time.Minute
-	// quietDeploy is how long an unfinished deploy may change nothing before it counts as interrupted.
-	quietDeploy = 2 * time.Minute
-	// crashCycle is the longest time from one crash of a task in a loop to the next.
-	crashCycle     = 6 * time.Minute
-	maxDeployError = 1 << 10
-	maxStackName   = 255
-)
+const maxStackName = 255
+
+var errNoRuns = apierr.NotSupported("a deploy by the leader %s", textGuardsLevel)
 
 // listDeploys returns the history of a stack, each entry with an outcome.
 func (r request) listDeploys() (any, error) {
@@ -37,175 +26,180 @@ func (r request) listDeploys() (any, error) {
 	}
 	all := []*state.Deploy{}
 	for _, d := range r.view.Deploys(r.object) {
-		judged := *d
-		judged.Outcome, judged.Error = outcomeOf(r.view, d, r.Now())
-		all = append(all, &judged)
+		shown := *d
+		shown.Outcome, shown.Error = outcomeOf(r.view, d, r.Now())
+		if run := d.Run; run != nil { // without logins, earlier specs and logs
+			shown.Run = &state.DeployRun{
+				Phase: run.Phase, Began: run.Began, Previous: run.Previous, Undone: run.Undone, Stayed: run.Stayed,
+			}
+			for _, c := range run.Changes {
+				c.Before, c.BeforeLogin = nil, ""
+				shown.Run.Changes = append(shown.Run.Changes, c)
+			}
+		}
+		all = append(all, &shown)
 	}
 	return all, nil
 }
 
-// outcomeOf returns the stored outcome of a deploy, or else what has become of its services so far.
-func outcomeOf(v state.View, d *state.Deploy, now time.Time) (state.Outcome, string) {
-	if d.Outcome != "" {
-		return d.Outcome, d.Error
-	} else if d.Applied.IsZero() {
-		return state.DeployUnfinished, ""
-	}
-	outcome := state.DeploySucceeded
-	for _, deployed := range d.Services {
-		s := v.ServiceByName(deployed.Spec.Name)
-		if s == nil || !visibleService(s) {
-			continue
-		}
-		u := s.UpdateStatus
-		ours := u != nil && u.StartedAt != nil && !u.StartedAt.Before(d.CreatedAt) &&
-			u.StartedAt.Before(d.Applied.Add(updateLag))
-		switch {
-		case ours && u.State == swarm.UpdateStateUpdating:
-			outcome = state.DeployInProgress
-		case ours && u.State != swarm.UpdateStateCompleted:
-			return state.DeployFailed, fmt.Sprintf("service %s: %s", s.Spec.Name, cmp.Or(s.RollbackCause, u.Message))
-		case s.CreatedAt.Before(d.CreatedAt):
-		default:
-			for _, t := range v.TasksByService(s.ID) {
-				// A crash loop that began later is not the deploy's fault.
-				if shouldRun(t) && t.Crashes > 1 && now.Sub(d.Applied) < time.Duration(t.Crashes)*crashCycle &&
-					(t.RunningAt.IsZero() || now.Sub(t.RunningAt) < state.DefaultMonitor) {
-					return state.DeployFailed, fmt.Sprintf("service %s: its tasks keep failing", s.Spec.Name)
-				}
-				if shouldRun(t) && state.Rank(t.Status.State) < state.Rank(swarm.TaskStateRunning) {
-					outcome = state.DeployInProgress
-				}
-			}
-		}
-		if s.Spec.Labels[state.LabelWeb] != deployed.Spec.Labels[state.LabelWeb] {
-			continue // its sites have been changed by hand since
-		}
-		if why, overdue := unservedSite(v, s, d.Applied, now); overdue {
-			return state.DeployFailed, fmt.Sprintf("service %s: %s", s.Spec.Name, why)
-		} else if why != "" {
-			outcome = state.DeployInProgress
-		}
-	}
-	return outcome, ""
-}
-
-// unservedSite returns the warning of a task that does not listen for a new or changed site, and whether its time for
-// that is over. No update reports this, because a change of sites replaces no task. A task that was created long after
-// the deploy was applied says nothing about the deploy.
-func unservedSite(v state.View, s *state.Service, applied, now time.Time) (why string, overdue bool) {
-	tasks := newTaskView(v)
-	for _, t := range v.TasksByService(s.ID) {
-		if t.Status.State != swarm.TaskStateRunning || t.DesiredState != swarm.TaskStateRunning || unreachable(v, t) ||
-			t.CreatedAt.After(applied.Add(updateLag)) {
-			continue
-		}
-		if text := tasks.notListening(t); strings.HasSuffix(text, state.SiteNeedsPort) {
-			if why = text; min(now.Sub(applied), now.Sub(t.RunningAt)) > ownapi.ListenWait {
-				return why, true
-			}
-		}
-	}
-	return why, false
-}
-
-// LeftBehind returns, by stack, the services that lack their images of a deploy which does not seem to go on.
-func LeftBehind(v state.View, now time.Time) map[string][]string {
-	seen, left := map[string]bool{}, map[string][]string{}
-	for _, d := range slices.Backward(v.Deploys("")) {
-		newest := !seen[d.Stack]
-		if seen[d.Stack] = true; !newest || d.Outcome != "" || !d.Applied.IsZero() {
-			continue
-		}
-		active, exists := now.Sub(d.CreatedAt) < quietDeploy, false
-		var names []string
-		for _, deployed := range d.Services {
-			s := v.ServiceByName(deployed.Spec.Name)
-			if s == nil || s.Spec.TaskTemplate.ContainerSpec.Image != deployed.Spec.TaskTemplate.ContainerSpec.Image {
-				names = append(names, deployed.Spec.Name)
-			}
-			if s != nil {
-				exists, active = true, active || updating(s) || now.Sub(s.UpdatedAt) < quietDeploy
-			}
-		}
-		if exists && !active && len(names) > 0 {
-			left[d.Stack] = names
-		}
-	}
-	return left
-}
-
-// keepFailure stores the outcome of a stack's last deploy if that has failed, before an update of one of its services
-// erases the evidence.
-func keepFailure(v state.View, s *state.Service, now time.Time) []state.Op {
-	stack := s.Spec.Labels[state.LabelStack]
-	if stack == "" {
-		return nil
-	}
-	history := v.Deploys(stack)
-	if len(history) == 0 || history[len(history)-1].Outcome != "" {
-		return nil
-	}
-	last := *history[len(history)-1]
-	if last.Outcome, last.Error = outcomeOf(v, &last, now); last.Outcome != state.DeployFailed {
-		return nil
-	}
-	return []state.Op{updateOp(last.Clone(), false)}
-}
-
-// createDeploy adds an entry to the history of a stack, and deletes those that are too old.
-func (r request) createDeploy() (any, error) {
-	var spec ownapi.DeploySpec
-	if err := httputils.ReadJSON(r.Request, &spec); err != nil {
+// submitDeploy puts a deploy into the queue of its stack.
+func (r request) submitDeploy() (any, error) {
+	var req ownapi.DeployRequest
+	if err := httputils.ReadJSON(r.Request, &req); err != nil {
 		return nil, err
 	}
-	if len(r.object) > maxStackName {
-		return nil, apierr.Invalid("the name of a stack has at most %d bytes", maxStackName)
-	}
-	for _, s := range spec.Services {
-		if err := checkDeployed(&s.Spec, r.object); err != nil {
-			return nil, err
-		}
-	}
-	var made ownapi.DeployEnd
-	err := r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
-		if v.Level() < state.DeployLevel {
-			return nil, apierr.NotSupported("the history of stacks %s", validate.NeedsUpgrade)
-		}
-		d := &state.Deploy{Stack: r.object, Number: 1, User: r.URL.Query().Get(ownapi.ParamUser),
-			Origin: state.Clip(spec.Origin, 64), Restores: spec.Restores, Services: spec.Services}
-		if spec.Found {
-			d.User, d.Found, d.Applied, d.Outcome = "", true, r.Now(), state.DeploySucceeded
-		}
-		noteSecrets(v, d)
-		ops, history := orphanedDeploys(v, d.Stack, r.Now()), v.Deploys(d.Stack)
-		if len(history) > 0 {
-			last := history[len(history)-1].Clone()
-			if last.Outcome, last.Error = outcomeOf(v, last, r.Now()); last.Outcome == state.DeployInProgress {
-				last.Outcome = state.DeploySuperseded
-			}
-			d.Number, history[len(history)-1], ops = last.Number+1, last, append(ops, updateOp(last, false))
-		}
-		if len(history) >= state.MaxDeploys {
-			oldest := history[0]
-			if !slices.ContainsFunc(history[1:], func(o *state.Deploy) bool { return o.Outcome == oldest.Outcome }) &&
-				oldest.Outcome == state.DeploySucceeded {
-				oldest = history[1] // a series of failures must not push out the way back
-			}
-			ops = append(ops, deleteOp(oldest))
-		}
-		made.Number = d.Number
-		return append(ops, state.Op{Action: state.Create, Object: d}), nil
-	})
-	return made, err
+	return r.submit(r.object, r.URL.Query().Get(ownapi.ParamUser), req)
 }
 
-// checkDeployed refuses a spec that the readers of a history could not handle. A rollback validates the rest.
-func checkDeployed(s *swarm.ServiceSpec, stack string) error {
-	c := s.TaskTemplate.ContainerSpec
-	if c == nil || s.Labels[state.LabelStack] != stack || slices.Contains(c.Secrets, nil) ||
-		slices.Contains(c.Configs, nil) {
-		return apierr.Invalid("service %s is not a service of stack %s", state.Clip(s.Name, 64), stack)
+func (b *Backend) submit(stack, user string, req ownapi.DeployRequest) (p ownapi.DeployProgress, err error) {
+	if err := checkRequest(stack, req); err != nil {
+		return p, err
+	}
+	req.Origin = state.Clip(req.Origin, 64)
+	err = b.transaction(func(_ Cluster, v state.View) (ops []state.Op, _ error) {
+		if v.Level() < state.RunLevel {
+			return nil, errNoRuns
+		}
+		d, history, sw := req.Deploy(stack), v.Deploys(stack), b.stackView(v, stack)
+		d.User = user
+		if size := deploy.Size(d, sw); size > deploy.MaxBytes {
+			return nil, apierr.Invalid("the deploy takes %d bytes, and the leader can keep %d", size, deploy.MaxBytes)
+		}
+		planned := req.Deploy(stack)
+		planned.Services = slices.Clone(planned.Services)
+		if err := deploy.Plan(planned, sw); err != nil {
+			return nil, apierr.Invalid("%w", err)
+		}
+		if len(history) > 0 {
+			switch last := history[len(history)-1]; {
+			case last.Unfinished() && last.Outcome == "" && repeats(last, d):
+				p = deploy.Progress(last, nil, 0)
+				return nil, nil
+			case isNeedless(v, last, planned, sw):
+				planned.Outcome, planned.Applied, planned.Run.Phase = state.DeploySucceeded, sw.Now, state.PhaseEnded
+				p = deploy.Progress(planned, sw, 0)
+				return nil, nil
+			}
+		} else if len(sw.Services) > 0 && !deploy.ChangesNothing(planned) {
+			found := &state.Deploy{Stack: stack, Number: 1, Found: true, Services: deploy.Found(d, sw),
+				Applied: sw.Now, Outcome: state.DeploySucceeded}
+			noteSecrets(v, found)
+			history, ops = append(history, found), append(ops, state.Op{Action: state.Create, Object: found})
+		}
+		ops = append(ops, b.appendDeploy(v, history, d)...)
+		p = deploy.Progress(d, nil, 0)
+		return ops, nil
+	})
+	wakeup.Send(b.Submitted)
+	return p, err
+}
+
+// repeats reports whether a request is the one that an unfinished deploy came from, as after a lost answer.
+func repeats(last, d *state.Deploy) bool {
+	options := func(d *state.Deploy) any {
+		return []any{d.Safe, d.Restores, d.Run.Prune, d.Run.Remove, d.Run.Listed}
+	}
+	return state.SameJSON(options(last), options(d)) &&
+		deploy.SameServices(last.Services[:len(last.Run.Listed)], d.Services)
+}
+
+// isNeedless reports whether a planned deploy gets no entry: it repeats the last one, changes nothing, and works.
+func isNeedless(v state.View, last, planned *state.Deploy, sw *deploy.Swarm) bool {
+	outcome, _ := outcomeOf(v, last, sw.Now)
+	return outcome == state.DeploySucceeded && !last.Unfinished() && last.Safe == planned.Safe &&
+		deploy.ChangesNothing(planned) && deploy.SameServices(last.Services, planned.Services) &&
+		deploy.Works(planned, sw)
+}
+
+// checkRequest refuses a request that the steps could not handle. Each step validates its own spec.
+func checkRequest(stack string, req ownapi.DeployRequest) error {
+	if err := checkEntry(stack, req.Services); err != nil {
+		return err
+	}
+	if len(req.Listed) != len(req.Services) {
+		return apierr.Invalid("a deploy needs an element of Listed for each of its Services")
+	}
+	earlier := map[string]bool{}
+	for i, l := range req.Listed {
+		if l.Name != req.Services[i].Spec.Name || earlier[l.Name] {
+			return apierr.Invalid("service %s is listed twice, or in another place than its spec",
+				state.Clip(l.Name, 64))
+		}
+		if _, err := validate.RegistryAuth(l.Login); err != nil {
+			return err
+		}
+		for _, c := range l.After {
+			known := slices.Contains([]string{deploy.Started, deploy.Healthy, deploy.Completed}, c.Is)
+			if !earlier[c.Service] || !known {
+				return apierr.Invalid("service %s can only depend on an earlier service, with a condition of Compose",
+					state.Clip(l.Name, 64))
+			}
+		}
+		earlier[l.Name] = true
+	}
+	for _, step := range req.Unused {
+		isContent := step.Kind == deploy.KindSecret || step.Kind == deploy.KindConfig
+		if step.Do != deploy.Remove || !isContent || len(step.After) > 0 {
+			return apierr.Invalid("the steps in Unused can only remove secrets and configs")
+		}
+	}
+	return nil
+}
+
+// checkEntry refuses what the readers of a history could not handle.
+func checkEntry(stack string, services []state.DeployedService) error {
+	if len(stack) > maxStackName {
+		return apierr.Invalid("the name of a stack has at most %d bytes", maxStackName)
+	}
+	for _, s := range services {
+		c := s.Spec.TaskTemplate.ContainerSpec
+		if c == nil || s.Spec.Labels[state.LabelStack] != stack || slices.Contains(c.Secrets, nil) ||
+			slices.Contains(c.Configs, nil) {
+			return apierr.Invalid("service %s is not a service of stack %s", state.Clip(s.Spec.Name, 64), stack)
+		}
+	}
+	return nil
+}
+
+// appendDeploy numbers a deploy, and returns the ops that add it to a history and delete what is too old.
+func (b *Backend) appendDeploy(v state.View, history []*state.Deploy, d *state.Deploy) []state.Op {
+	noteSecrets(v, d)
+	ops := orphanedDeploys(v, d.Stack, b.Now())
+	d.Number = 1
+	if len(history) > 0 {
+		last := history[len(history)-1]
+		d.Number = last.Number + 1
+		if last.Run == nil && last.Outcome == "" {
+			last = last.Clone()
+			last.Outcome, last.Error = outcomeOf(v, last, b.Now())
+			if last.Outcome == state.DeployInProgress {
+				last.Outcome = state.DeploySuperseded
+			}
+			history[len(history)-1], ops = last, append(ops, updateOp(last, false))
+		}
+	}
+	if len(history) >= state.MaxDeploys {
+		if oldest := dispensable(history); oldest != nil {
+			ops = append(ops, deleteOp(oldest))
+		}
+	}
+	return append(ops, state.Op{Action: state.Create, Object: d})
+}
+
+// dispensable returns the oldest entry that a full history can lose, or nil. A series of failures must not push out
+// the way back.
+func dispensable(history []*state.Deploy) *state.Deploy {
+	var good *state.Deploy
+	for _, d := range history {
+		if d.Outcome == state.DeploySucceeded {
+			good = d
+		}
+	}
+	current := deploy.Current(history)
+	for _, d := range history[:len(history)-1] {
+		if d != good && d.Number != current && !d.Unfinished() {
+			return d
+		}
 	}
 	return nil
 }
@@ -224,86 +218,72 @@ func noteSecrets(v state.View, d *state.Deploy) {
 	}
 }
 
-// endDeploy records how far a deploy has got.
-func (r request) endDeploy() (any, error) {
-	var end ownapi.DeployEnd
-	if err := httputils.ReadJSON(r.Request, &end); err != nil {
-		return nil, err
+// deployProgress answers those who watch a deploy.
+func (r request) deployProgress() (any, error) {
+	if r.view.Level() < state.RunLevel {
+		return nil, errNoRuns
 	}
-	return nil, r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
-		history := v.Deploys(r.object)
-		i := slices.IndexFunc(history, func(d *state.Deploy) bool { return d.Number == end.Number })
-		if i < 0 {
-			return nil, apierr.NotFound("stack %s has no deploy %d", r.object, end.Number)
-		}
-		d := history[i].Clone()
-		if noteSecrets(v, d); end.Applied && d.Applied.IsZero() {
-			d.Applied = r.Now()
-		}
-		if end.Error != "" {
-			d.Outcome, d.Error = state.DeployFailed, state.Clip(end.Error, maxDeployError)
-		} else if end.Succeeded {
-			d.Outcome, d.Error = state.DeploySucceeded, ""
-		}
-		return []state.Op{updateOp(d, false)}, nil
-	})
-}
-
-// restoreService creates or updates a service without running its hooks.
-func (r request) restoreService() (any, error) {
-	var c ownapi.Change
-	var spec swarm.ServiceSpec
-	if err := httputils.ReadJSON(r.Request, &c); err != nil {
-		return nil, err
-	}
-	if err := json.Unmarshal(c.Spec, &spec); err != nil {
-		return nil, apierr.Invalid("the service's spec: %w", err)
-	}
-	b, auth := *r.Backend, r.Header.Get(registry.AuthHeader)
-	if b.restoring = true; c.ID == "" {
-		return b.CreateService(spec, auth, false)
-	}
-	return b.UpdateService(c.ID, c.Version, spec, swarm.ServiceUpdateOptions{EncodedRegistryAuth: auth}, false)
-}
-
-// renewLogin replaces the login of a service, and that for a rollback to an image of the same repository.
-func (r request) renewLogin() (any, error) {
-	auth, err := validate.RegistryAuth(r.Header.Get(registry.AuthHeader))
-	if err != nil || auth == "" {
-		return nil, err
-	}
-	image, err := reference.ParseNormalizedNamed(r.URL.Query().Get(ownapi.ParamImage))
+	query := r.URL.Query()
+	number, err := strconv.ParseUint(query.Get(ownapi.ParamNumber), 10, 31)
 	if err != nil {
-		return nil, apierr.Invalid("the image of the login: %w", err)
+		return nil, apierr.Invalid("the parameter %s must be the number of a deploy", ownapi.ParamNumber)
 	}
-	uses := func(s *swarm.ServiceSpec) bool {
-		if s == nil || s.TaskTemplate.ContainerSpec == nil {
-			return false
-		}
-		own, err := reference.ParseNormalizedNamed(s.TaskTemplate.ContainerSpec.Image)
-		return err == nil && own.Name() == image.Name()
+	if number == 0 {
+		return ownapi.DeployProgress{}, nil
 	}
-	return nil, change(r.Backend, FindService, r.object, func(_ state.View, old *state.Service) ([]state.Op, error) {
-		if !uses(&old.Spec) { // it has changed meanwhile, and another registry must not get the login
-			return nil, apierr.Conflict("service %s does not run %s", old.Spec.Name, image.Name())
+	from, err := strconv.ParseUint(cmp.Or(query.Get(ownapi.ParamFrom), "0"), 10, 31)
+	if err != nil {
+		return nil, apierr.Invalid("the parameter %s must be the index of a message", ownapi.ParamFrom)
+	}
+	for _, d := range r.view.Deploys(r.object) {
+		if d.Number != int(number) || d.Run == nil {
+			continue
 		}
-		s := old.Clone()
-		if s.RegistryAuth = auth; uses(s.PreviousSpec) {
-			s.PreviousRegistryAuth = auth
+		var sw *deploy.Swarm
+		if query.Has(ownapi.ParamServices) {
+			sw = r.stackView(r.view, r.object)
 		}
-		return []state.Op{updateOp(s, false)}, nil
-	})
+		return deploy.Progress(d, sw, int(from)), nil
+	}
+	return nil, apierr.NotFound("stack %s has no deploy %d: it has been removed, or newer deploys have replaced it",
+		r.object, number)
 }
 
-// planHooks is state.Service.PlanHooks. The status says at once that a hook is due, so that no client takes the time
-// until the leader's next pass for its end.
-func (b *Backend) planHooks(s, old *state.Service, rollback bool) {
-	switch s.PlanHooks(old, rollback); {
-	case b.restoring:
-		s.PreStart, s.UpdateStatus = nil, nil
-	case s.PreStart != nil && s.UpdateStatus == nil:
-		s.UpdateStatus = &swarm.UpdateStatus{
-			State: swarm.UpdateStateUpdating, StartedAt: new(b.Now()), Message: state.PreStartRuns,
-		}
+// FailedDeploys returns the last deploys that have failed, of the stacks in which no service has been changed since.
+func FailedDeploys(v state.View) (failed []ownapi.FailedDeploy) {
+	changed := map[string]uint64{}
+	for _, s := range v.Services() {
+		stack := s.Spec.Labels[state.LabelStack]
+		changed[stack] = max(changed[stack], s.Version.Index)
 	}
+	for _, history := range histories(v) {
+		d := history[len(history)-1]
+		index, exists := changed[d.Stack]
+		if d.Run == nil || d.Run.Failure == nil || d.Run.Phase == state.PhaseUndoing || !exists {
+			continue
+		}
+		if index > d.Modified && !d.Unfinished() {
+			continue
+		}
+		f := ownapi.FailedDeploy{
+			Stack: d.Stack, Number: d.Number, Service: d.Run.Failure.Service, Undone: d.Run.Undone,
+			CanRollBack: slices.ContainsFunc(history, deploy.Worked),
+		}
+		for _, s := range d.Run.Stayed {
+			f.Stayed = append(f.Stayed, s.Name)
+		}
+		failed = append(failed, f)
+	}
+	return failed
+}
+
+// histories returns the histories of all stacks. None is empty.
+func histories(v state.View) (all [][]*state.Deploy) {
+	for _, d := range v.Deploys("") {
+		if len(all) == 0 || all[len(all)-1][0].Stack != d.Stack {
+			all = append(all, nil)
+		}
+		all[len(all)-1] = append(all[len(all)-1], d)
+	}
+	return all
 }

@@ -29,7 +29,7 @@ func (r request) removeDeploys() (any, error) {
 // This is a transaction of its own: two concurrent removals would each still see the other's service.
 func (b *Backend) endHistory(removed *swarm.ServiceSpec) error {
 	stack := removed.Labels[state.LabelStack]
-	if stack == "" {
+	if stack == "" || b.action != nil {
 		return nil
 	}
 	err := b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
@@ -52,11 +52,11 @@ func hasServices(v state.View, stack string) bool {
 	})
 }
 
-// isRemoving reports whether a deploy or rollback is unfinished, and leaves a service out. Its entry lists every
-// service that stays.
+// isRemoving reports whether a command's deploy or rollback is unfinished, and leaves a service out. Its entry lists
+// every service that stays.
 func isRemoving(d *state.Deploy, service string) bool {
 	stays := slices.ContainsFunc(d.Services, func(s state.DeployedService) bool { return s.Spec.Name == service })
-	return d.Outcome == "" && d.Applied.IsZero() && !stays
+	return d.Run == nil && d.Outcome == "" && d.Applied.IsZero() && !stays
 }
 
 // orphanedDeploys deletes one history whose stack has long been without services, as after a failed deploy.

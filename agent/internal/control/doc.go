@@ -8,7 +8,8 @@
 //	services          services.go, service_update.go, service_status.go; service_ports.go and service_placement.go
 //	                  check a spec against the swarm
 //	tasks             tasks.go, task_view.go; one_off.go: meshswarm run; runs.go: scheduled jobs; logs.go, log_*.go
-//	stacks            deploys.go: their history; dry_run.go
+//	stacks            deploys.go: the history and the queue; deployer.go carries deploys out, on stack_view.go;
+//	                  deploys_hand.go: changes beside them; deploys_commands.go: those of older commands; dry_run.go
 //	nodes, the swarm  nodes.go, swarm.go, ca.go; people.go: users; backups.go; webhooks.go
 //	networks          network_create.go, network_view.go, network_endpoints.go, ingress_move.go
 //	secrets, configs  secrets.go, configs.go; content.go: what they share, including rotation
@@ -34,5 +35,5 @@
 // and agent/rpc do that, behind Cluster).
 //
 // Everything exported is safe for concurrent use. A log stream has a goroutine for each task, which ends with the
-// request. Only EventBuffer has state.
+// request. Only EventBuffer and RunDeploys have state.
 package control

@@ -56,6 +56,8 @@ func (b *Backend) Routes() []router.Route {
 	add(http.MethodDelete, ownapi.PathOneOff, http.StatusNoContent, request.removeOneOff)
 	add(http.MethodGet, ownapi.PathDeploys, http.StatusOK, request.listDeploys)
 	add(http.MethodDelete, ownapi.PathDeploys, http.StatusNoContent, request.removeDeploys)
+	add(http.MethodPost, ownapi.PathSubmitDeploy, http.StatusAccepted, request.submitDeploy)
+	add(http.MethodGet, ownapi.PathDeployProgress, http.StatusOK, request.deployProgress)
 	add(http.MethodPost, ownapi.PathDeploy, http.StatusCreated, request.createDeploy)
 	add(http.MethodPost, ownapi.PathEndDeploy, http.StatusNoContent, request.endDeploy)
 	add(http.MethodPost, ownapi.PathRestoreService, http.StatusOK, request.restoreService)

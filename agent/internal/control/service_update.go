@@ -68,10 +68,15 @@ func (b *Backend) UpdateService(
 		order = append(order, removedSites(v, s, old)...)
 		order = append(order, volumeWarnings(v, s, old)...)
 		order = slices.Concat(order, siteWarnings(v, s, old), keyWarnings(v, s), optionWarnings(v, s))
+		order = append(order, b.olderCommandWarning(s, old)...)
 		if v.Level() >= state.DeployLevel {
 			s.KeepPorts(old, revisionsOf(v, old))
 		}
-		return append(b.serviceUpdate(s, old, opts.Rollback == rollbackPrevious), keepFailure(v, old, b.Now())...), nil
+		ops := append(b.serviceUpdate(s, old, opts.Rollback == rollbackPrevious), keepFailure(v, old, b.Now())...)
+		if opts.Rollback == rollbackPrevious {
+			return ops, nil
+		}
+		return ops, b.checkHookGoesOn(v, s, old)
 	})
 	if err != nil {
 		return nil, err
@@ -200,7 +205,7 @@ func (b *Backend) serviceUpdate(s, old *state.Service, rollback bool) []state.Op
 	case !state.SameJSON(s.Spec, old.Spec) && (old.PreviousSpec == nil || !handsOver(s.Spec, old.Spec)):
 		s.PreviousSpec, s.PreviousRegistryAuth = old.Before()
 	}
-	s.UpdateStatus, s.Rebalance = nil, nil
+	s.UpdateStatus, s.Rebalance, s.Deploy = nil, nil, b.deployOf(s, old)
 	b.planHooks(s, old, rollback)
 	switch {
 	case state.Scheduled(&s.Spec): // its next run has the new spec
@@ -253,4 +258,17 @@ func stopsFirstWarning(v state.View, s, old *state.Service, rollback bool) []str
 	}
 	return warnings("service " + s.Spec.Name + " asks for start-first, but " + state.WhyStopsFirst +
 		"; that ends with the tasks that version 0.3 or earlier has started")
+}
+
+// planHooks is state.Service.PlanHooks. The status says at once that a hook is due, so that no client takes the time
+// until the leader's next pass for its end.
+func (b *Backend) planHooks(s, old *state.Service, rollback bool) {
+	switch s.PlanHooks(old, rollback); {
+	case b.restoring:
+		s.PreStart, s.UpdateStatus = nil, nil
+	case s.PreStart != nil && s.UpdateStatus == nil:
+		s.UpdateStatus = &swarm.UpdateStatus{
+			State: swarm.UpdateStateUpdating, StartedAt: new(b.Now()), Message: state.PreStartRuns,
+		}
+	}
 }

@@ -93,6 +93,7 @@ func (b *Backend) CreateService(
 			return nil, err
 		}
 		b.planHooks(s, nil, false)
+		s.Deploy = b.deployOf(s, nil)
 		notes = slices.Concat(volumeWarnings(v, s, nil), siteWarnings(v, s, nil), keyWarnings(v, s),
 			optionWarnings(v, s))
 		return []state.Op{

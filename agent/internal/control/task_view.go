@@ -135,7 +135,7 @@ func (v *taskView) notListening(t *state.Task) string {
 	listens := observed.Listens
 	if s := v.Service(t.ServiceID); s != nil && len(s.FormerPorts[t.SpecVersion]) > 0 && v.upToDate(s, t) {
 		if why := observed.WhyPortsStay(s.Spec.Labels, s.FormerPorts[t.SpecVersion]); why != "" {
-			return "a site stays on its former port, because a task " + why
+			return state.PortsStay + why
 		}
 	}
 	if s := v.Service(t.ServiceID); s != nil && s.PreviousSpec != nil && v.Level() >= state.DeployLevel &&

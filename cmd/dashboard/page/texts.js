@@ -134,7 +134,7 @@ export const t = {
     sealed: 'One NAME=VALUE per line. The file can use only these, not your environment or other local files.',
     show: 'Show the plan', plan: 'Plan', before: 'The plan appears here. Nothing changes before you confirm it.',
     confirm: 'Deploy this plan', busy: 'Working…', output: 'Output of the command',
-    done: (stack) => `${stack} is deployed.`,
+    done: (stack) => `The swarm is deploying ${stack}. Its page shows the outcome.`,
     places: (text) => text.replace(/standard input:(\d+)/g, 'line $1'), // the command reads the file from there
   },
   resources: {

@@ -14,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -30,10 +31,6 @@ type Options struct {
 	Rollback bool
 	// Scale is set if only the number of tasks has changed, which the failed hook of an earlier update does not hinder.
 	Scale bool
-	// Sites makes it an error if tasks that stay do not come to listen on the port of a new or changed site.
-	Sites bool
-	// Stack is set if the change is a deploy that is in the history of this stack.
-	Stack string
 	// Moves are the tasks that a rebalance moves to other nodes. PreviousUpdate is the status of the update before this
 	// one.
 	Moves          []state.Move
@@ -75,8 +72,6 @@ func PrintWarnings(p *command.Program, w *Watch) {
 
 // Watch is the state of waiting for one service.
 type Watch struct {
-	// Starting is when ConditionMet has first seen a task that starts.
-	Starting time.Time
 	Options
 	node    *client.Client
 	Service string
@@ -127,7 +122,8 @@ func (w *Watch) Step(ctx context.Context) (done bool, err error) {
 		return false, err
 	}
 	s.status = w.currentUpdate(s.service.UpdateStatus)
-	if w.Scale && s.updateIs(swarm.UpdateStatePaused) && HookFailed(s.status.Message) && s.service.PreviousSpec != nil {
+	hookFailed := s.updateIs(swarm.UpdateStatePaused) && deploy.HookFailed(s.status.Message)
+	if w.Scale && hookFailed && s.service.PreviousSpec != nil {
 		s.status, s.earlier = nil, true
 	}
 	if done, err := w.updateStatus(ctx, &s); done || err != nil {
@@ -156,9 +152,6 @@ func (w *Watch) Step(ctx context.Context) (done bool, err error) {
 	}
 	done = w.stable(&s)
 	w.show.Flush()
-	if done && w.Sites {
-		return w.sitesServed(&s)
-	}
 	if done || s.updateIs(swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted) {
 		return done, nil // during an update the swarm decides what counts as a failure
 	}
@@ -268,16 +261,13 @@ func (w *Watch) updateStatus(ctx context.Context, s *snapshot) (done bool, err e
 		w.updated = true
 		return w.lines == nil, nil // all tasks were ready before the first poll
 	case swarm.UpdateStatePaused:
-		if HookFailed(message) {
+		if deploy.HookFailed(message) {
 			return false, w.hookFailure(ctx, s)
 		}
-		again := "service update"
-		if w.Stack != "" {
-			again = "deploy"
-		}
 		return false, fmt.Errorf("service update paused: %s%s\nThe other tasks stay as they were. See `meshswarm "+
-			"service ps --no-trunc %s`, then continue with another `meshswarm %s`, or roll back with `%s`",
-			message, w.lastFailure(ctx, s), name, again, w.rollbackCommand(s))
+			"service ps --no-trunc %s`, then continue with another `meshswarm service update`, or roll back with "+
+			"`%s`",
+			message, w.lastFailure(ctx, s), name, rollbackCommand(s.service))
 	case swarm.UpdateStateRollbackStarted:
 		w.updated, w.hooked, w.rollbackReason = true, false, message
 		w.show.Set("rollback", message)
@@ -362,7 +352,7 @@ func (w *Watch) lastFailure(ctx context.Context, s *snapshot) string {
 		return ""
 	}
 	w.Failed = last
-	return fmt.Sprintf("\nLast failure: task %s (%s): %s", w.taskName(s, *last), last.Status.State, reason(*last))
+	return fmt.Sprintf("\nLast failure: task %s (%s): %s", w.taskName(s, *last), last.Status.State, deploy.Reason(last))
 }
 
 func isJob(s swarm.Service) bool {

@@ -12,29 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/raft/state"
 )
-
-func TestUnservedSiteNamesTheWayBack(t *testing.T) {
-	spec := func(sites string) *swarm.ServiceSpec {
-		return &swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "shop_web",
-			Labels: map[string]string{state.LabelWeb: sites}}}
-	}
-	const warning = "a task does not listen on port 8080, which its new site needs"
-	for _, c := range []struct{ stack, before, former, command string }{
-		{"shop", "shop.test:80", " Until this change, shop.test used port 80.", "stack rollback shop"},
-		{"", "other.test:80", "", "service rollback shop_web"},
-	} {
-		w := &Watch{Options: Options{Stack: c.stack}, Service: "shop_web", warnings: []string{warning}}
-		_, err := w.sitesServed(&snapshot{service: swarm.Service{Spec: *spec("shop.test:8080"),
-			PreviousSpec: spec(c.before)}})
-		want := "service shop_web: " + warning + "\nThe site's requests to that task are failing now." + c.former +
-			" Correct the port in x-web and deploy again, or roll back with `meshswarm " + c.command + "`"
-		if err == nil || err.Error() != want {
-			t.Errorf("got %v\nwant %s", err, want)
-		}
-	}
-}
 
 func TestHopeless(t *testing.T) {
 	now := time.Now()

@@ -17,6 +17,7 @@ import (
 	"github.com/docker/docker/pkg/stdcopy"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -29,10 +30,6 @@ const patience = time.Minute
 func Hiccup(err error, heard time.Time) bool {
 	return (errdefs.IsUnavailable(err) || client.IsErrConnectionFailed(err)) && time.Since(heard) < patience
 }
-
-// maxAttempts is how often a slot may fail in a row before the command stops waiting and returns an error. The swarm
-// continues to try.
-const maxAttempts = 3
 
 // persistentFailure returns an error if a slot has failed so often since the first poll, or in such a way, that the
 // user has to act.
@@ -47,7 +44,7 @@ func (w *Watch) persistentFailure(s *snapshot) error {
 		key := placeOf(t)
 		switch {
 		case live(t) && (!Ended(t.Status.State) || isJob(s.service) && t.Status.State == swarm.TaskStateComplete),
-			finished(s.service, t):
+			deploy.Finished(&s.service.Spec, &t):
 			alive[key] = true
 		case !Ended(t.Status.State) || t.Status.State == swarm.TaskStateShutdown:
 		case first && t.CreatedAt.Before(w.since.Add(-state.DefaultMonitor)):
@@ -62,20 +59,12 @@ func (w *Watch) persistentFailure(s *snapshot) error {
 	for key, list := range failed {
 		slices.SortFunc(list, func(a, b swarm.Task) int { return a.CreatedAt.Compare(b.CreatedAt) })
 		last := list[len(list)-1]
-		if len(list) >= attempts(s.service, last) && (!alive[key] || len(list) >= maxAttempts) {
+		if len(list) >= deploy.Attempts(&s.service.Spec, &last) && (!alive[key] || len(list) >= deploy.MaxAttempts) {
 			w.Failed = &last
 			return w.failure(s, last, len(list))
 		}
 	}
 	return nil
-}
-
-// finished reports whether a task has completed and its restart policy does not restart it: the service has done its
-// work.
-func finished(service swarm.Service, t swarm.Task) bool {
-	condition := command.ValueOf(service.Spec.TaskTemplate.RestartPolicy).Condition
-	return t.Status.State == swarm.TaskStateComplete &&
-		(condition == swarm.RestartPolicyConditionNone || condition == swarm.RestartPolicyConditionOnFailure)
 }
 
 // noNodes reports whether a global service has found no node for so long that the command should stop waiting.
@@ -89,54 +78,8 @@ func (w *Watch) noNodes(s *snapshot) bool {
 	return true
 }
 
-// attempts is how many tasks of a slot may end before the service counts as failed.
-func attempts(service swarm.Service, last swarm.Task) int {
-	policy := command.ValueOf(service.Spec.TaskTemplate.RestartPolicy)
-	limit := maxAttempts
-	if n := command.ValueOf(policy.MaxAttempts); n > 0 {
-		limit = min(limit, int(n)+1)
-	}
-	switch {
-	case policy.Condition == swarm.RestartPolicyConditionNone, strings.Contains(last.Status.Err, state.NeverHealthy):
-		return 1
-	case last.Status.State == swarm.TaskStateRejected:
-		return min(limit, 2)
-	}
-	return limit
-}
-
-// sitesServed is the result of Step for a service that has converged, with Options.Sites.
-func (w *Watch) sitesServed(s *snapshot) (done bool, err error) {
-	i := slices.IndexFunc(w.warnings, func(text string) bool { return strings.HasSuffix(text, state.SiteNeedsPort) })
-	if i < 0 || time.Since(w.convergedAt) <= ownapi.ListenWait {
-		return i < 0, nil
-	}
-	return false, fmt.Errorf("service %s: %s\nThe site's requests to that task are failing now.%s Correct the port in "+
-		"x-web and deploy again, or roll back with `%s`", w.Service, w.warnings[i],
-		formerPort(s.service, w.warnings[i]), w.rollbackCommand(s))
-}
-
-// formerPort returns a sentence with the previous port of the site that a warning is about, if it had one. The swarm
-// does not know on which other ports a running task listens.
-func formerPort(s swarm.Service, warning string) string {
-	for _, site := range state.SitesOf(s.Spec.Labels) {
-		for _, old := range state.SitesOf(command.ValueOf(s.PreviousSpec).Labels) {
-			if old.Route() == site.Route() && old.Port != 0 && old.Port != site.Port &&
-				strings.HasSuffix(warning, fmt.Sprint(state.NotListening, site.Port, state.SiteNeedsPort)) {
-				return fmt.Sprintf(" Until this change, %s used port %d.", old.Route(), old.Port)
-			}
-		}
-	}
-	return ""
-}
-
-// rollbackCommand returns the command that undoes the change.
-func (w *Watch) rollbackCommand(s *snapshot) string {
-	if w.Stack != "" {
-		return "meshswarm stack rollback " + w.Stack
-	}
-	return "meshswarm service rollback " + s.service.Spec.Name
-}
+// rollbackCommand returns the command that undoes the last change of a service.
+func rollbackCommand(s swarm.Service) string { return "meshswarm service rollback " + s.Spec.Name }
 
 // askRollbackReason asks for the cause of a rollback that has ended between two polls. Swarm's message lacks it.
 func (w *Watch) askRollbackReason(ctx context.Context, s *snapshot) {
@@ -148,14 +91,6 @@ func (w *Watch) askRollbackReason(ctx context.Context, s *snapshot) {
 	}
 }
 
-// reason is why a task ended.
-func reason(t swarm.Task) string {
-	if t.Status.Err != "" {
-		return strings.TrimSpace(t.Status.Err)
-	}
-	return strings.TrimSpace(t.Status.Message)
-}
-
 func (w *Watch) failure(s *snapshot, last swarm.Task, times int) error {
 	once := "once"
 	if times > 1 {
@@ -165,7 +100,7 @@ func (w *Watch) failure(s *snapshot, last swarm.Task, times int) error {
 	if isJob(s.service) {
 		ends = "complete"
 	}
-	why := reason(last)
+	why := deploy.Reason(&last)
 	if last.Status.State == swarm.TaskStateComplete && !isJob(s.service) {
 		why += "; " + state.OneShotRemedy
 	}
@@ -186,21 +121,21 @@ func (w *Watch) WithLog(ctx context.Context, err error) error {
 	if err == nil || w.Failed == nil {
 		return err
 	}
-	lines := lastLogLines(ctx, w.node, *w.Failed)
-	if lines == "" {
+	lines := LastLines(ctx, w.node, *w.Failed)
+	if len(lines) == 0 {
 		return err
 	}
-	return fmt.Errorf("%w\nIts last lines:\n%s", err, lines)
+	return fmt.Errorf("%w\nIts last lines:\n  | %s", err, strings.Join(lines, "\n  | "))
 }
 
-// lastLogLines returns the last lines that a task wrote, indented. It is empty if they cannot be read, because the
-// caller's error is more important.
-func lastLogLines(ctx context.Context, node *client.Client, t swarm.Task) string {
+// LastLines returns the last lines that a task wrote. There are none if they cannot be read, because the caller's error
+// is more important.
+func LastLines(ctx context.Context, node *client.Client, t swarm.Task) (lines []string) {
 	ctx, cancel := context.WithTimeout(ctx, lastLinesWait)
 	defer cancel()
 	body, err := node.TaskLogs(ctx, t.ID, container.LogsOptions{ShowStdout: true, ShowStderr: true, Tail: lastLines})
 	if err != nil {
-		return ""
+		return nil
 	}
 	defer body.Close()
 	var text bytes.Buffer
@@ -210,9 +145,8 @@ func lastLogLines(ctx context.Context, node *client.Client, t swarm.Task) string
 	} else {
 		stdcopy.StdCopy(&text, &text, from)
 	}
-	var out strings.Builder
 	for line := range strings.Lines(strings.TrimRight(text.String(), "\n")) {
-		out.WriteString("  | " + strings.TrimRight(line, "\r\n") + "\n")
+		lines = append(lines, strings.TrimRight(line, "\r\n"))
 	}
-	return strings.TrimRight(out.String(), "\n")
+	return lines
 }

@@ -11,11 +11,9 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
-
-// HookFailed reports whether the message of an update says that a pre_start hook has ended it.
-func HookFailed(message string) bool { return strings.Contains(message, state.PreStartFailed) }
 
 // showHook has a line for pre_start, while the update waits for it and afterwards. It reports whether it does wait.
 func (w *Watch) showHook(ctx context.Context, s *snapshot) bool {
@@ -50,8 +48,8 @@ func (w *Watch) hookState(ctx context.Context, s *snapshot) string {
 	case last.CreatedAt.Before(command.ValueOf(s.status.StartedAt)):
 	case last.Status.State == swarm.TaskStateFailed:
 		if w.retried[0] != last.ID {
-			lines := strings.Split(lastLogLines(ctx, w.node, last), "  | ")
-			cause := cmp.Or(lines[len(lines)-1], strings.TrimPrefix(reason(last), "task: "))
+			lines := append([]string{""}, LastLines(ctx, w.node, last)...)
+			cause := cmp.Or(lines[len(lines)-1], strings.TrimPrefix(deploy.Reason(&last), "task: "))
 			w.retried = [2]string{last.ID, "tried again while its stack starts: " + output.Ellipsis(cause, 200)}
 		}
 		return w.retried[1]
@@ -66,24 +64,4 @@ func (w *Watch) hookFailure(ctx context.Context, s *snapshot) error {
 	return fmt.Errorf("service %[1]s: %[2]s%[3]s\nNo task was updated. See `meshswarm service logs %[1]s`; the next "+
 		"deploy or `meshswarm service update` tries again", s.service.Spec.Name, s.status.Message,
 		w.lastFailure(ctx, s))
-}
-
-// HooksPassed polls once whether no hook holds the service's spec back. It is an error if one has failed.
-func (w *Watch) HooksPassed(ctx context.Context) (passed bool, err error) {
-	var s snapshot
-	if s.service, _, err = w.node.ServiceInspectWithRaw(ctx, w.Service, swarm.ServiceInspectOptions{}); err != nil {
-		return false, err
-	}
-	if s.status = s.service.UpdateStatus; !HookPending(s.status) {
-		s.status = w.currentUpdate(s.status)
-	}
-	if _, err := w.updateStatus(ctx, &s); err != nil {
-		return false, err
-	}
-	return !w.showHook(ctx, &s) && !s.updateIs(swarm.UpdateStateRollbackStarted), nil // its end is an error
-}
-
-// HookPending reports whether an update waits for a hook, or was paused by one.
-func HookPending(u *swarm.UpdateStatus) bool {
-	return u != nil && (u.Message == state.PreStartRuns || u.State == swarm.UpdateStatePaused && HookFailed(u.Message))
 }

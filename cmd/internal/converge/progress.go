@@ -12,6 +12,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -27,7 +28,7 @@ func (w *Watch) updateLines(s *snapshot) {
 	w.warnings = nil
 	for _, key := range w.sortedSlots(s, newest) {
 		t := newest[key]
-		if live(t) && t.Status.State == swarm.TaskStateRunning || finished(s.service, t) {
+		if live(t) && t.Status.State == swarm.TaskStateRunning || deploy.Finished(&s.service.Spec, &t) {
 			s.running++
 			if t.Status.Err != "" && !slices.Contains(w.warnings, t.Status.Err) {
 				w.warnings = append(w.warnings, t.Status.Err)

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path"
 	"runtime"
-	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types/mount"
@@ -65,16 +64,6 @@ func LimitFolderCreation(spec *swarm.ServiceSpec) {
 }
 
 func createsFolder(m mount.Mount) bool { return m.BindOptions != nil && m.BindOptions.CreateMountpoint }
-
-// AddsFolderCreation reports whether an update lets engines create the folders of mounts that the service already has.
-// Such a change replaces no tasks.
-func AddsFolderCreation(have, want swarm.ServiceSpec) bool {
-	old := command.ValueOf(have.TaskTemplate.ContainerSpec).Mounts
-	return slices.ContainsFunc(command.ValueOf(want.TaskTemplate.ContainerSpec).Mounts, func(m mount.Mount) bool {
-		i := slices.IndexFunc(old, func(o mount.Mount) bool { return o.Target == m.Target })
-		return createsFolder(m) && i >= 0 && !createsFolder(old[i])
-	})
-}
 
 // NoteEngineSocket prints a note if a service mounts the engine's socket, as the stack files of Traefik, Portainer and
 // Swarmpit do. The engine behind it is in no swarm; the swarm's API is on the node's own socket. That socket has to be

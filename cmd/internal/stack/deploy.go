@@ -16,30 +16,31 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // DeployCommand is `meshswarm deploy` and `meshswarm stack deploy`.
 func DeployCommand(p *command.Program, name string, aliases ...string) *cli.Command {
-	o := Options{Detach: true, Resolve: ResolveAlways}
+	o, detach := Options{Resolve: ResolveAlways}, true
 	return &cli.Command{
 		Name: name, Aliases: aliases, Usage: "Create or change a stack, from Compose files", ArgsUsage: "[STACK]",
 		Description: `STACK defaults to the name in the Compose file (name: …), or on a terminal to the directory's.
 Without --compose-file it reads the files in COMPOSE_FILE, or the Compose file here and its override.
 Services are created in the order of depends_on, each when its dependencies meet their conditions.
-Services with pre_start come first, and the others only when those hooks have succeeded.`,
+Services with pre_start come first, and the others only when those hooks have succeeded.
+The leader carries out the deploy, so Ctrl-C only stops watching. On a terminal the command waits for the outcome.
+Elsewhere it returns when all services have their specs, unless --wait or --detach is given.`,
 		Flags: append(o.sourceFlags(),
 			flags.Bool(&o.build, "build", "First build the images of services with a build section"),
-			flags.Bool(&o.Detach, "detach,d", "Do not wait until the tasks run"),
+			flags.Bool(&detach, "detach,d", "If given, do not wait for hooks, dependencies or tasks"),
 			flags.Bool(&o.DryRun, "dry-run", "Show what would be created, changed and removed, and change nothing"),
 			flags.Bool(&o.Prune, "prune", "Delete the services, secrets and configs that are no longer in the files"),
 			flags.Bool(&o.Quiet, "quiet,q", "Print no progress"),
 			flags.String(&o.Resolve, "resolve-image",
 				`When to pin the digests of images: "always", "changed" or "never"`),
 			flags.Bool(&o.wait, "wait",
-				"Wait until all tasks run; if one fails, exit with an error and its last lines"),
+				"Wait for the outcome; if the deploy fails, exit with an error and the last lines"),
 			flags.Duration(&o.waitTimeout, "wait-timeout",
-				"How long to wait for tasks, including those of dependencies, before failing (default: forever)"),
+				"How long to watch before exiting with an error; the deploy goes on (default: forever)"),
 			flags.Bool(&o.auth, "with-registry-auth", "Give the nodes your logins for the images' registries"),
 		),
 		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
@@ -56,6 +57,14 @@ Services with pre_start come first, and the others only when those hooks have su
 			if !slices.Contains([]string{ResolveAlways, resolveChanged, resolveNever}, o.Resolve) {
 				return command.UsageError(c.Command.HelpName, "invalid option %s for flag --resolve-image: write "+
 					"always, changed or never", o.Resolve)
+			}
+			switch {
+			case o.wait || !detach:
+				o.until = untilOutcome
+			case c.IsSet("detach"):
+				o.until = untilWaiting
+			case p.Attended():
+				o.until = untilOutcome
 			}
 			return Deploy(c.Context, p, node, &o, c.Args().First())
 		}),
@@ -130,29 +139,6 @@ func withRefusals(ctx context.Context, node *client.Client, stack *compose.Stack
 	return errors.Join(found, cmp.Or(err, errors.New("nothing was changed")))
 }
 
-// carryOut applies the plan, waits for the tasks if the options say so, and keeps the history.
-func (plan *stackPlan) carryOut(ctx context.Context) error {
-	wait := ctx
-	if limit := plan.o.waitTimeout; limit > 0 {
-		var cancel context.CancelFunc
-		wait, cancel = context.WithTimeoutCause(ctx, limit, &waitTimeoutError{limit})
-		defer cancel()
-	}
-	if err := plan.renewLogins(ctx); err != nil {
-		return err
-	}
-	plan.record(ctx)
-	err := plan.apply(ctx, wait)
-	if plan.recordEnd(ctx, ownapi.DeployEnd{Applied: err == nil}, err); err == nil && (plan.o.wait || !plan.o.Detach) {
-		err = plan.awaitServices(wait)
-		plan.recordEnd(ctx, ownapi.DeployEnd{Succeeded: true}, err)
-	}
-	if err == nil {
-		plan.printSites(ctx)
-	}
-	return err
-}
-
 // NeedsManager returns an error unless the node is a manager.
 func NeedsManager(ctx context.Context, node *client.Client) error {
 	info, err := node.Info(ctx)
@@ -165,61 +151,9 @@ func NeedsManager(ctx context.Context, node *client.Client) error {
 	return nil
 }
 
-var doing = map[string]string{doCreate: "Creating", doUpdate: "Updating", doRemove: "Removing", doMove: "Moving"}
-
-// apply carries out the plan. It waits for dependencies until wait ends. If a step fails, the earlier ones remain, and
-// the next deploy continues from there.
-func (plan *stackPlan) apply(ctx, wait context.Context) error {
-	done := 0
-	for i, step := range plan.steps {
-		if step.do == doKeep && step.why != "" {
-			fmt.Fprintf(plan.p.Err, "note: %s %s: %s\n", step.kind, step.name, step.why)
-		}
-		if err := plan.applyStep(ctx, wait, step); err != nil {
-			return plan.incomplete(err, done, plan.steps[i:])
-		}
-		if step.run != nil {
-			done++
-		}
-	}
-	return nil
-}
-
-func (plan *stackPlan) applyStep(ctx, wait context.Context, step planStep) error {
-	if step.await != nil {
-		if err := step.await(wait); err != nil {
-			return err
-		}
-	}
-	if step.run == nil {
-		return nil
-	}
-	fmt.Fprintln(plan.p.Out, doing[step.do], step.kind, step.name)
-	if err := step.run(ctx); err != nil {
-		return fmt.Errorf("%s %s %s: %w", step.do, step.kind, step.name, err)
-	}
-	return nil
-}
-
-// incomplete adds the steps that were not carried out to the error.
-func (plan *stackPlan) incomplete(err error, done int, left []planStep) error {
-	var names []string
-	for _, s := range left {
-		if s.run != nil {
-			names = append(names, s.do+" "+s.kind+" "+s.name)
-		}
-	}
-	if len(names) == 0 || done == 0 && len(names) == 1 {
-		return err
-	}
-	return &command.IncompleteError{Err: err, Remaining: fmt.Sprintf("stack %s is partly deployed, and running the "+
-		"same command again continues from there. Left to do: %s",
-		plan.stack.Name, strings.Join(names, ", "))}
-}
-
 // printSteps shows the plan: one line per object, and one where it waits for hooks.
 func (plan *stackPlan) printSteps() {
-	changes := func(s planStep) bool { return s.run != nil }
+	changes := planStep.changes
 	for i, s := range plan.steps {
 		line := fmt.Sprintf("%-6s  %-7s  %s", s.do, s.kind, s.name)
 		if s.why != "" {

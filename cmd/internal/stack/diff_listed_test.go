@@ -18,7 +18,7 @@ func TestListedDiff(t *testing.T) {
 		return s
 	}
 	want := []string{"Labels." + state.LabelWeb, "Args", "Env (PW)", "Image app:1 → app:2"}
-	if d := listedDiff(spec("app:1", "old"), spec("app:2", "new"), nil); !slices.Equal(d.fields, want) || !d.tasks {
-		t.Errorf("got %q, want %q; tasks replaced: %v", d.fields, want, d.tasks)
+	if d := listedDiff(spec("app:1", "old"), spec("app:2", "new")); !slices.Equal(d, want) {
+		t.Errorf("got %q, want %q", d, want)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -122,6 +123,7 @@ type paperSwarm struct {
 	mu                 sync.Mutex
 	services, networks map[string]any
 	secrets, configs   []string
+	created            []swarm.Service
 }
 
 func newPaperSwarm(t *testing.T) *paperSwarm {
@@ -207,14 +209,16 @@ func (s *paperSwarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "POST/volumes/create":
 		created("id-" + body.Name)
 	case "GET/services":
-		answer([]swarm.Service{})
+		answer(append([]swarm.Service{}, s.created...))
 	case "POST/services/create":
 		s.services[body.Name] = plainJSON(text)
+		made := swarm.Service{ID: "id-" + body.Name}
+		json.Unmarshal(text, &made.Spec)
+		made.Spec.Mode = swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: new(uint64(0))}}
+		s.created = append(s.created, made) // without replicas, it keeps no other service waiting
 		created("id-" + body.Name)
 	case "GET/tasks":
-		// All tasks run, so that no command waits.
-		answer([]swarm.Task{{ID: "t", Slot: 1, DesiredState: swarm.TaskStateRunning,
-			Status: swarm.TaskStatus{State: swarm.TaskStateRunning}}})
+		answer([]swarm.Task{})
 	case "GET/nodes":
 		answer([]swarm.Node{})
 	default:
@@ -240,7 +244,8 @@ func prune(v any) any {
 	switch v := v.(type) {
 	case map[string]any:
 		for k, one := range v {
-			if v[k] = prune(one); empty(v[k]) || strings.HasPrefix(k, compose.LabelPublish) || k == "CreateMountpoint" {
+			v[k] = prune(one)
+			if empty(v[k]) || strings.HasPrefix(k, compose.LabelPublish) || k == "CreateMountpoint" {
 				delete(v, k)
 			}
 		}
@@ -250,4 +255,9 @@ func prune(v any) any {
 		}
 	}
 	return v
+}
+
+// empty reports whether a value that has been pruned means the same as a missing one.
+func empty(v any) bool {
+	return slices.Contains([]string{"null", `""`, "false", "[]", "{}", ""}, jsonOf(v))
 }

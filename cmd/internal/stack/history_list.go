@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -51,8 +52,10 @@ func historyCommand(p *command.Program) *cli.Command {
 			}
 			gone := goneImages(c.Context, node, have, history...)
 			var rows []deployRow
+			current := currentDeploy(history)
 			for i, d := range slices.Backward(history) {
-				row := deployRow{d: d, images: imagesOf(d), whole: whole || list.Format != ""}
+				row := deployRow{d: d, current: d.Number == current, images: imagesOf(d)}
+				row.whole = whole || list.Format != ""
 				if i > 0 { // those that it has changed come first
 					changed := without(row.images, imagesOf(history[i-1]))
 					row.images = append(changed, without(row.images, changed)...)
@@ -86,6 +89,15 @@ func readDeploys(ctx context.Context, node *client.Client, name string) ([]state
 		err = fmt.Errorf("stack %s has no history yet: it starts with its next `meshswarm deploy`", name)
 	}
 	return history, have, err
+}
+
+// currentDeploy is deploy.Current.
+func currentDeploy(history []state.Deploy) int {
+	entries := make([]*state.Deploy, len(history))
+	for i := range history {
+		entries[i] = &history[i]
+	}
+	return deploy.Current(entries)
 }
 
 func imagesOf(d state.Deploy) (images []string) {
@@ -167,9 +179,9 @@ func (s *stackState) goneContents(d state.Deploy) (gone []string) {
 // deployRow has the columns of stack history; its methods are the fields of --format.
 type deployRow struct {
 	formatter.HeaderContext
-	d            state.Deploy
-	images, gone []string
-	whole        bool
+	d              state.Deploy
+	images, gone   []string
+	whole, current bool
 }
 
 // MarshalJSON implements json.Marshaler: an object of all columns.
@@ -202,6 +214,9 @@ func (r *deployRow) Images() string {
 // Notes say what kind of entry it is, what it lacks for a rollback, and why it has failed.
 func (r *deployRow) Notes() string {
 	var notes []string
+	if r.current {
+		notes = append(notes, "current")
+	}
 	if r.d.Found {
 		notes = append(notes, "what ran before the first recorded deploy")
 	} else if r.d.Restores != 0 {
@@ -209,6 +224,23 @@ func (r *deployRow) Notes() string {
 	}
 	for _, what := range r.gone {
 		notes = append(notes, what+" is gone")
+	}
+	if run := r.d.Run; run != nil {
+		if run.Phase == state.PhaseQueued {
+			notes = append(notes, "queued")
+		}
+		var stayed []string
+		for _, s := range run.Stayed {
+			stayed = append(stayed, s.Name)
+		}
+		switch {
+		case run.Undone && len(stayed) > 0:
+			notes = append(notes, "undone except for "+strings.Join(stayed, ", "))
+		case run.Undone:
+			notes = append(notes, "undone")
+		case len(stayed) > 0:
+			notes = append(notes, "differs in "+strings.Join(stayed, ", "))
+		}
 	}
 	if r.d.Error != "" {
 		notes = append(notes, r.d.Error)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -88,14 +89,20 @@ func TestOrderOfServices(t *testing.T) {
 			"update db, create b | update a, update c | create z"},
 	} {
 		plan := planOver(t, loadServices(t, c.files), c.running)
-		for _, s := range plan.have.sortedServices() {
-			if plan.service(s.Spec.Name) == nil {
-				plan.removed = append(plan.removed, s)
-			}
-		}
+		plan.o.Prune = true
 		if got := stepsOf(t, plan); got != c.want {
 			t.Errorf("%s: %s, want %s", c.what, got, c.want)
 		}
+	}
+}
+
+// A deploy that can be undone removes only what is in the way before it has succeeded.
+func TestSafeStacksPruneLast(t *testing.T) {
+	plan := planOver(t, loadServices(t, "a: {image: a, ports: ['80:80']}"),
+		"old: {image: old}, port: {image: old, ports: ['80:80']}")
+	plan.o.Prune, plan.safe = true, true
+	if got, want := stepsOf(t, plan), "remove port, create a, remove old"; got != want {
+		t.Errorf("%s, want %s", got, want)
 	}
 }
 
@@ -109,7 +116,7 @@ func TestWhatARollbackKeeps(t *testing.T) {
 	plan := planOver(t, &compose.Stack{Name: "s"}, now+", by-hand: {image: x}")
 	for i, files := range []string{before, now} {
 		earlier := planOver(t, loadServices(t, files), "")
-		earlier.noteServices()
+		stepsOf(t, earlier)
 		plan.history = append(plan.history, state.Deploy{Number: i + 1, Services: earlier.wanted})
 	}
 	plan.restores = &plan.history[0]
@@ -119,17 +126,18 @@ func TestWhatARollbackKeeps(t *testing.T) {
 	}
 	web := plan.service("s_web").Spec
 	c := web.TaskTemplate.ContainerSpec
-	got := fmt.Sprintln(c.Image, c.Mounts[0].Source, c.Mounts[1].Source, hasCopies(&web))
+	got := fmt.Sprintln(c.Image, c.Mounts[0].Source, c.Mounts[1].Source, deploy.HasCopies(&web))
 	if got != "app:1 s_other /a true\n" {
 		t.Error(got)
 	}
 }
 
 func TestChooseDeploy(t *testing.T) {
-	// Each entry is good (g), failed (f) or unfinished (u), followed by the number that it restores, if any.
+	// Each entry is good (g), failed (f), unfinished (u) or superseded while its tasks started (s), followed by the
+	// number that it restores, if any.
 	for history, want := range map[string]int{
 		"g": 0, "g g": 1, "g f": 1, "g f u g": 1, "f g": 0, "g g g g2": 1, "g g g u2": 2, "g g g1 g": 3, "g g g1": 0,
-		"g g g1 g g3": 0, "g g g g2 g g4": 1,
+		"g g g1 g g3": 0, "g g g g2 g g4": 1, "g s g": 1, "s g": 1,
 	} {
 		var all []state.Deploy
 		for i, entry := range strings.Fields(history) {
@@ -137,8 +145,11 @@ func TestChooseDeploy(t *testing.T) {
 			if _, _ = fmt.Sscan(entry[1:], &d.Restores); entry[0] != 'u' {
 				d.Applied = d.Applied.Add(1)
 			}
-			if entry[0] == 'f' {
+			switch entry[0] {
+			case 'f':
 				d.Outcome = state.DeployFailed
+			case 's':
+				d.Outcome, d.Run = state.DeploySuperseded, &state.DeployRun{}
 			}
 			all = append(all, d)
 		}

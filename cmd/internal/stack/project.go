@@ -18,6 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -157,9 +158,7 @@ func (plan *stackPlan) limitSwap(s *compose.Service, old *swarm.ServiceSpec) {
 
 // replacesTasks reports whether a service's spec, as it is so far, would replace the tasks of the spec old.
 func (plan *stackPlan) replacesTasks(s *compose.Service, old *swarm.ServiceSpec) bool {
-	plain := s.Spec
-	plain.TaskTemplate.ForceUpdate = old.TaskTemplate.ForceUpdate
-	return diffSpecs(*old, plain, plan.have.names).tasks
+	return deploy.ReplacesTasks(plan.have.withNames(*old), deploy.NextSpec(plan.have.withNames(s.Spec), old, nil))
 }
 
 // correct applies a service's corrections, unless they alone would replace its tasks.

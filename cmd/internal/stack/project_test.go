@@ -3,9 +3,7 @@ package stack
 import (
 	"fmt"
 	"testing"
-	"time"
 
-	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -65,47 +63,5 @@ func TestSwapSettings(t *testing.T) {
 		if got := s.Spec.Labels[state.LabelSwap] + "," + s.Spec.Labels[state.LabelSwappiness]; got != c.want {
 			t.Errorf("%s: %s, want %s", c.what, got, c.want)
 		}
-	}
-}
-
-func TestStartSuffices(t *testing.T) {
-	now := time.Now()
-	for _, c := range []struct {
-		running, files string
-		since          time.Time
-		want           bool
-	}{
-		{"", "a: {image: i}", time.Time{}, false},
-		{"", "a: {image: i}", now, true},
-		{"a: {image: i}", "a: {image: i}", now, false},
-		{"", "a: {image: i, restart: 'no'}", now, false},
-		{"", "a: {image: i, restart: 'no'}", now.Add(-2 * healthWait), true},
-	} {
-		plan := planOver(t, loadServices(t, c.files), c.running)
-		if got := plan.startSuffices(&plan.stack.Services[0], c.since); got != c.want {
-			t.Errorf("%+v: %v", c, got)
-		}
-	}
-}
-
-func TestRollbackOverAChangeOfKind(t *testing.T) {
-	spec := func(sent bool) *swarm.ServiceSpec {
-		c := &swarm.ContainerSpec{Mounts: []mount.Mount{{Type: mount.TypeVolume, Source: "v", Target: "/d/"}}}
-		if sent {
-			c = &swarm.ContainerSpec{Secrets: []*swarm.SecretReference{
-				{File: &swarm.SecretReferenceFileTarget{Name: "/d", Mode: state.ArchiveMode}}}}
-		}
-		return &swarm.ServiceSpec{TaskTemplate: swarm.TaskSpec{ContainerSpec: c}}
-	}
-	for _, wasSent := range []bool{false, true} {
-		old := spec(wasSent)
-		lost := keepData(old, spec(!wasSent))
-		if c := old.TaskTemplate.ContainerSpec; len(c.Mounts) != 1 || len(c.Secrets) > 0 || (lost != nil) != wasSent {
-			t.Errorf("sent before: %v; it gets %v and %v, and loses %v", wasSent, c.Mounts, c.Secrets, lost)
-		}
-	}
-	image := map[string]struct{}{"/d": {}}
-	if paths := state.UnnamedPaths(spec(true).TaskTemplate.ContainerSpec, image); paths != nil {
-		t.Errorf("sent files are covered by the unnamed volumes %v", paths)
 	}
 }

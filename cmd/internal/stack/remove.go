@@ -53,12 +53,20 @@ func removeCommand(p *command.Program) *cli.Command {
 }
 
 func removeStack(ctx context.Context, p *command.Program, node *client.Client, name string, detach bool) error {
+	// The history goes first, because an unfinished deploy would go on creating services.
+	found := false
+	var failed []error
+	history, err := ownapi.New(node).Deploys(ctx, name)
+	if len(history) > 0 {
+		found, err = true, ownapi.New(node).RemoveDeploys(ctx, name)
+	}
+	if err != nil && !ownapi.NoHistory(err) {
+		failed = append(failed, fmt.Errorf("remove the history: %w", err))
+	}
 	have, err := readStack(ctx, node, name)
 	if err != nil {
 		return err
 	}
-	found := false
-	var failed []error
 	remove := func(kind, what string, do func() error) {
 		found = true
 		fmt.Fprintln(p.Out, "Removing", kind, what)
@@ -80,13 +88,6 @@ func removeStack(ctx context.Context, p *command.Program, node *client.Client, n
 		if n := have.networks[key]; n.Labels[compose.LabelStack] == name {
 			remove("network", n.Name, func() error { return removeFreeNetwork(ctx, node, have, n) })
 		}
-	}
-	history, err := ownapi.New(node).Deploys(ctx, name)
-	if len(history) > 0 {
-		found, err = true, ownapi.New(node).RemoveDeploys(ctx, name)
-	}
-	if err != nil && !ownapi.NoHistory(err) {
-		failed = append(failed, fmt.Errorf("remove the history: %w", err))
 	}
 	switch {
 	case !found && len(failed) == 0:

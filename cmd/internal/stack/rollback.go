@@ -6,13 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
@@ -20,6 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -29,14 +28,14 @@ const snapshotTimeout = 10 * time.Second
 
 func rollbackCommand(p *command.Program) *cli.Command {
 	var o Options
-	var force bool
+	var force, detach bool
 	return &cli.Command{
 		Name: "rollback", Usage: "Roll a stack back to an earlier deploy", ArgsUsage: "STACK [DEPLOY]",
-		Description: "Without a number from `stack history` it uses the last successful deploy before the current " +
+		Description: "Without a number from `stack history` it uses the last successful deploy before the newest " +
 			"one.\n" +
 			"It runs no hooks, and leaves volumes and their mounts as they are.",
 		Flags: []cli.Flag{
-			flags.Bool(&o.Detach, "detach,d", "Do not wait until the tasks run"),
+			flags.Bool(&detach, "detach,d", "Do not wait until the tasks run"),
 			flags.Bool(&o.DryRun, "dry-run", "Show what would be created, changed and removed, and change nothing"),
 			flags.Bool(&force, "force,f", "Do not ask if a site loses its protection, or an image seems to be gone"),
 			flags.Bool(&o.Quiet, "quiet,q", "Print no progress"),
@@ -49,6 +48,10 @@ func rollbackCommand(p *command.Program) *cli.Command {
 			name, err := checkStackName(c.Args().First())
 			if err != nil {
 				return err
+			}
+			o.until = untilOutcome
+			if detach {
+				o.until = untilWaiting
 			}
 			plan := newPlan(p, node, &compose.Stack{Name: name}, &o)
 			if plan.history, plan.have, err = readDeploys(c.Context, node, name); err != nil {
@@ -65,7 +68,6 @@ func rollbackCommand(p *command.Program) *cli.Command {
 // chooseDeploy returns the deploy with a number. Without one, it returns the last good one before the present one, and
 // after a rollback that before the restored one, so that a bad deploy never comes back by default.
 func chooseDeploy(history []state.Deploy, number string) (*state.Deploy, error) {
-	good := func(d state.Deploy) bool { return d.Outcome != state.DeployFailed && !d.Applied.IsZero() }
 	if number != "" {
 		i := slices.IndexFunc(history, func(d state.Deploy) bool { return strconv.Itoa(d.Number) == number })
 		if i < 0 {
@@ -87,12 +89,16 @@ func chooseDeploy(history []state.Deploy, number string) (*state.Deploy, error) 
 	if last.Restores != 0 && last.Applied.IsZero() {
 		return chooseDeploy(history, strconv.Itoa(last.Restores)) // it was interrupted
 	}
-	for i, d := range slices.Backward(history) {
-		undone := slices.ContainsFunc(history[i+1:], func(o state.Deploy) bool {
-			return o.Restores != 0 && o.Restores < d.Number
-		})
-		if d.Number < before && good(d) && !undone {
-			return &history[i], nil
+	// A deploy that was superseded before anybody saw it work is the last resort.
+	applied := func(d *state.Deploy) bool { return d.Outcome != state.DeployFailed && !d.Applied.IsZero() }
+	for _, good := range []func(*state.Deploy) bool{deploy.Worked, applied} {
+		for i, d := range slices.Backward(history) {
+			undone := slices.ContainsFunc(history[i+1:], func(o state.Deploy) bool {
+				return o.Restores != 0 && o.Restores < d.Number
+			})
+			if d.Number < before && good(&d) && !undone {
+				return &history[i], nil
+			}
 		}
 	}
 	return nil, errors.New("there is no earlier successful deploy")
@@ -112,6 +118,9 @@ func (plan *stackPlan) rollBack(ctx context.Context, force bool) error {
 		(&deployRow{d: *d}).Time())
 	tasks, err := plan.node.TaskList(ctx, swarm.TaskListOptions{Filters: ofStack(d.Stack)})
 	if err != nil {
+		return err
+	}
+	if err := plan.askLeader(ctx); err != nil {
 		return err
 	}
 	plan.restoreServices(tasks)
@@ -156,22 +165,23 @@ func (plan *stackPlan) restoreServices(tasks []swarm.Task) {
 	note := func(format string, args ...any) { fmt.Fprintf(plan.p.Err, "note: "+format+"\n", args...) }
 	for _, old := range plan.restores.Services {
 		now, there := plan.have.services[old.Spec.Name]
-		spec := cloneSpec(old.Spec)
+		spec := deploy.CloneSpec(old.Spec)
 		switch {
 		case old.Once && !there:
 			continue
-		case old.Once, there && hasCompleted(now, tasks):
-			spec = cloneSpec(now.Spec)
+		case old.Once, there && deploy.HasCompleted(&now.Spec, tasksOf(now, tasks)):
+			spec = deploy.CloneSpec(now.Spec)
 			if spec.TaskTemplate.ContainerSpec.Image != old.Spec.TaskTemplate.ContainerSpec.Image {
 				note("service %s stays as it is, because it would run again", spec.Name)
 			}
 		default:
 			if there {
-				for _, m := range keepData(&spec, &now.Spec) {
+				for _, m := range deploy.KeepData(&spec, &now.Spec) {
 					note("service %s keeps its present volumes, so it does not get %s at %s back; to mount that "+
 						"again, deploy a file that does", spec.Name, cmp.Or(m.Source, "a volume"), m.Target)
 				}
 			}
+			plan.chooseProbes(&spec, &now.Spec)
 			for _, name := range plan.keepRotated(&spec) {
 				note("service %s keeps secret %s, which has been rotated", spec.Name, name)
 			}
@@ -185,8 +195,8 @@ func (plan *stackPlan) restoreServices(tasks []swarm.Task) {
 		}) {
 			continue // no deploy has added it
 		}
-		if hasCopies(&s.Spec) && !slices.ContainsFunc(plan.stack.Services,
-			func(o compose.Service) bool { return sharesData(&o.Spec, &s.Spec) }) {
+		if deploy.HasCopies(&s.Spec) && !slices.ContainsFunc(plan.stack.Services,
+			func(o compose.Service) bool { return deploy.SharesData(&o.Spec, &s.Spec) }) {
 			note("service %s stays, so that its volumes keep their copies; `meshswarm service rm %[1]s` removes it",
 				s.Spec.Name)
 		} else {
@@ -203,57 +213,8 @@ func (plan *stackPlan) restoreServices(tasks []swarm.Task) {
 	}
 }
 
-// hasCompleted reports whether a service does its work and ends, as a migration with `restart: "no"` does.
-func hasCompleted(s swarm.Service, tasks []swarm.Task) (completed bool) {
-	p := s.Spec.TaskTemplate.RestartPolicy
-	if p == nil || cmp.Or(p.Condition, "any") == swarm.RestartPolicyConditionAny {
-		return false
-	}
-	for _, t := range tasks {
-		if t.ServiceID == s.ID && !state.IsHook(&t) {
-			if t.Status.State == swarm.TaskStateShutdown && t.Status.ContainerStatus != nil {
-				return false // it had to be stopped
-			}
-			completed = completed || t.Status.State == swarm.TaskStateComplete
-		}
-	}
-	return completed
-}
-
-// keepData gives a spec the mounts with data, and the labels about them, that the service has now. It returns those of
-// the spec's own mounts that it thereby loses.
-func keepData(spec, now *swarm.ServiceSpec) (lost []mount.Mount) {
-	aboutData := func(key, _ string) bool {
-		return strings.HasPrefix(key, state.LabelPrefix+"volumes.") || key == state.LabelKeepUnnamed
-	}
-	maps.DeleteFunc(spec.Labels, aboutData)
-	for key, value := range now.Labels {
-		if aboutData(key, value) {
-			spec.Labels[key] = value
-		}
-	}
-	noData := func(m mount.Mount) bool { return m.Type == mount.TypeTmpfs || m.Type == mount.TypeBind && m.ReadOnly }
-	c := spec.TaskTemplate.ContainerSpec
-	kept := slices.DeleteFunc(slices.Clone(now.TaskTemplate.ContainerSpec.Mounts), noData)
-	all := slices.Clone(kept)
-	for _, m := range c.Mounts {
-		i := slices.IndexFunc(kept, func(o mount.Mount) bool { return o.Target == m.Target })
-		if i < 0 && (noData(m) || state.HasArchiveAt(now.TaskTemplate.ContainerSpec, m.Target)) {
-			all = append(all, m)
-		} else if i < 0 || kept[i].Source != m.Source {
-			lost = append(lost, m)
-		}
-	}
-	c.Mounts = all
-	c.Secrets = slices.DeleteFunc(c.Secrets, func(r *swarm.SecretReference) bool {
-		covered := state.IsArchive(r) &&
-			slices.ContainsFunc(kept, func(m mount.Mount) bool { return path.Clean(m.Target) == r.File.Name })
-		if covered {
-			lost = append(lost, mount.Mount{Source: "the files of secret " + r.SecretName, Target: r.File.Name})
-		}
-		return covered
-	})
-	return lost
+func tasksOf(s swarm.Service, tasks []swarm.Task) []swarm.Task {
+	return slices.DeleteFunc(slices.Clone(tasks), func(t swarm.Task) bool { return t.ServiceID != s.ID })
 }
 
 // keepRotated gives a spec the present versions of the secrets that have been rotated since the restored deploy,
@@ -290,7 +251,7 @@ func (plan *stackPlan) keepRotated(spec *swarm.ServiceSpec) (kept []string) {
 	for i := range sites {
 		sites[i] = sites[i].WithSecrets(rename)
 	}
-	setSites(spec, sites)
+	deploy.SetSitesOf(spec, sites)
 	slices.Sort(kept)
 	return slices.Compact(kept)
 }

@@ -1,19 +1,17 @@
 package stack
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"net/http"
 	"sort"
 	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/converge"
-	"github.com/meshswarm/meshswarm/cmd/internal/image"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -49,71 +47,57 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 			service.DefaultOrder(&s.Spec)
 		}
 		plan.addHabits(s, old)
+		plan.chooseProbes(&s.Spec, old)
 	}
 	return plan.orderServices(ctx)
 }
 
-// planService compares a service with the existing one.
-func (plan *stackPlan) planService(ctx context.Context, s *compose.Service) error {
-	have, there := plan.have.services[s.Spec.Name]
-	step := planStep{
-		do: doCreate, kind: "service", name: s.Spec.Name, why: imageNote(s), change: changeTo(&s.Spec),
-		await: func(ctx context.Context) error { return plan.awaitDependencies(ctx, s) },
-		run:   func(ctx context.Context) error { return plan.sendService(ctx, s, have.ID) },
-	}
-	if !there {
-		if order, _ := plan.describeOrder(ctx, &s.Spec, nil); order != "" {
-			step.why += " (its updates are " + order + ")"
+// serviceStep describes a step for a service of the files.
+func (plan *stackPlan) serviceStep(ctx context.Context, s *compose.Service, step state.DeployStep) planStep {
+	out := planStep{do: step.Do, kind: step.Kind, name: step.Name}
+	have := plan.have.services[step.Name]
+	switch step.Do {
+	case doKeep:
+		if plan.o.DryRun && plan.o.builds(builderOf(plan.stack, s)) {
+			out.why = "updated if the build gives another image"
 		}
-		plan.add(step)
-		return nil
+		return out
+	case doCreate:
+		spec := deploy.NextSpec(s.Spec, nil, step.Sites)
+		out.why, out.change = imageNote(s), changeTo(&spec)
+		if order, _ := plan.describeOrder(ctx, &spec, nil); order != "" {
+			out.why += " (its updates are " + order + ")"
+		}
+		return out
 	}
-	if a, b := modeName(have.Spec.Mode), modeName(s.Spec.Mode); a != b {
-		return fmt.Errorf("%sservice %s is %s, and the file says %s: %w; remove it first with `meshswarm "+
-			"service rm %s`", at(s), s.Spec.Name, a, b, errModeChange, s.Spec.Name)
-	}
-	s.Spec.TaskTemplate.ForceUpdate = have.Spec.TaskTemplate.ForceUpdate
-	keepScale(&s.Spec.Mode, have.Spec.Mode)
-	compare := diffSpecs
-	if plan.p != nil && plan.p.Manager != nil { // the plan goes to the dashboard
+	old := plan.have.withNames(have.Spec)
+	spec := deploy.NextSpec(plan.have.withNames(s.Spec), &old, step.Sites)
+	compare := deploy.Diff
+	if plan.p.Manager != nil { // the plan goes to the dashboard
 		compare = listedDiff
 	}
-	diff := compare(have.Spec, s.Spec, plan.have.names)
-	if u := have.UpdateStatus; len(diff.fields) == 0 && u != nil && plan.restores == nil {
-		switch {
-		case u.State == swarm.UpdateStatePaused && converge.HookFailed(u.Message):
-			diff.fields = []string{"its pre_start is tried again"}
-		case u.State == swarm.UpdateStatePaused:
-			diff.fields = []string{"its paused update is resumed"}
-		case u.State == swarm.UpdateStateRollbackPaused:
-			diff.fields = []string{"its paused rollback is resumed"}
-		}
-	}
-	if len(diff.fields) == 0 {
-		step = planStep{do: doKeep, kind: "service", name: s.Spec.Name}
-		if plan.o.DryRun && plan.o.builds(builderOf(plan.stack, s)) {
-			step.why = "updated if the build gives another image"
-		}
-		plan.add(step)
-		return nil
-	}
-	step.do, step.why, step.change = doUpdate, strings.Join(diff.fields, "; "), changeOf(have, &s.Spec)
-	if diff.tasks && !state.Scheduled(&s.Spec) {
-		order, stopsFirst := plan.describeOrder(ctx, &s.Spec, &have.Spec)
-		step.why += " (" + strings.TrimSuffix("its tasks are replaced "+order, " ") + ")"
+	out.why, out.change = cmp.Or(step.Why, strings.Join(compare(old, spec), "; ")), changeOf(have, &spec)
+	if deploy.ReplacesTasks(old, spec) && !state.Scheduled(&spec) {
+		order, stopsFirst := plan.describeOrder(ctx, &spec, &old)
+		out.why += " (" + strings.TrimSuffix("its tasks are replaced "+order, " ") + ")"
 		if stopsFirst && !plan.o.DryRun && plan.restores == nil {
 			fmt.Fprintf(plan.p.Err, "note: the update of service %s is %s; while no task serves, requests to its "+
-				"sites wait for up to a minute\n", s.Spec.Name, order)
+				"sites wait for up to a minute\n", step.Name, order)
 		}
 	}
-	plan.add(step)
-	return nil
+	return out
 }
 
-// keepScale keeps a service's number of replicas if the files set none.
-func keepScale(want *swarm.ServiceMode, have swarm.ServiceMode) {
-	if want.Replicated != nil && want.Replicated.Replicas == nil && have.Replicated != nil {
-		want.Replicated = have.Replicated
+// chooseProbes gives a service with sites its state.LabelProbe, unless the files set it. old is its spec, or nil.
+func (plan *stackPlan) chooseProbes(spec, old *swarm.ServiceSpec) {
+	_, given := spec.Labels[state.LabelProbe]
+	hasSites := len(state.FormerPorts{}.Sites(spec.Labels)) > 0
+	optedOut := plan.stack.SafeDeploys != nil && !*plan.stack.SafeDeploys
+	if given || !plan.leaderRuns || !hasSites || optedOut || state.ModeOf(spec.Mode).Job() {
+		return
+	}
+	if plan.safe || old == nil || state.Probes(old.Labels) {
+		spec.Labels[state.LabelProbe] = "true"
 	}
 }
 
@@ -122,10 +106,6 @@ func at(s *compose.Service) string {
 		return ""
 	}
 	return s.At + ": "
-}
-
-func modeName(m swarm.ServiceMode) string {
-	return service.NewRow(swarm.Service{Spec: swarm.ServiceSpec{Mode: m}}).Mode()
 }
 
 func imageNote(s *compose.Service) string { return "from " + s.Spec.TaskTemplate.ContainerSpec.Image }
@@ -153,62 +133,26 @@ func (plan *stackPlan) fillIDs(c *swarm.ContainerSpec) {
 	}
 }
 
-// auth has the credentials for an image's registry, if the user wants to send them.
-func (plan *stackPlan) auth(ref string) (string, error) {
-	if !plan.o.auth {
-		return "", nil
+// describeOrder says how the automatic order will replace the tasks of a service. old is its present spec, or nil.
+func (plan *stackPlan) describeOrder(ctx context.Context, spec, old *swarm.ServiceSpec) (text string, stopsFirst bool) {
+	if !state.AutoOrder(spec, false) {
+		return "", false
 	}
-	return image.RegistryAuth(ref)
-}
-
-// renewLogins sends the user's logins for the services that stay as they are, as Docker does: theirs may have expired.
-func (plan *stackPlan) renewLogins(ctx context.Context) error {
-	for _, step := range plan.steps {
-		have, there := plan.have.services[step.name]
-		if !plan.o.auth || step.kind != "service" || step.do != doKeep || !there {
+	unless := ""
+	for _, s := range []*swarm.ServiceSpec{spec, old} {
+		if s == nil {
 			continue
 		}
-		name := have.Spec.TaskTemplate.ContainerSpec.Image
-		auth, err := plan.auth(name)
-		if err == nil {
-			err = ownapi.New(plan.node).RenewLogin(ctx, have.ID, name, auth)
+		why := state.WhyNotBeside(&s.TaskTemplate, s.EndpointSpec)
+		paths, known := plan.unnamedPaths(ctx, s.TaskTemplate.ContainerSpec)
+		if why == "" && len(paths) > 0 {
+			why = "it has a volume at " + paths[0]
 		}
-		if ownapi.StatusOf(err) == http.StatusNotFound {
-			fmt.Fprintf(plan.p.Err, "note: service %s keeps its login, as a manager is older than 0.4: renew it with "+
-				"`meshswarm service update --with-registry-auth %[1]s`\n", step.name)
-		} else if err != nil {
-			return fmt.Errorf("renew the login of service %s: %w", step.name, err)
+		if why != "" {
+			return "stop-first, because " + why, true
+		} else if !known {
+			unless = ", unless the image has a volume"
 		}
 	}
-	return nil
-}
-
-// sendService creates a service, or updates the one with an ID.
-func (plan *stackPlan) sendService(ctx context.Context, s *compose.Service, id string) error {
-	plan.fillIDs(s.Spec.TaskTemplate.ContainerSpec)
-	auth, err := plan.auth(s.Spec.TaskTemplate.ContainerSpec.Image)
-	var have swarm.Service
-	if err == nil && id != "" { // the dependencies may have taken minutes, so read the version again
-		have, _, err = plan.node.ServiceInspectWithRaw(ctx, id, swarm.ServiceInspectOptions{})
-	}
-	var warnings []string
-	switch {
-	case err != nil:
-	case plan.restores != nil:
-		var change ownapi.Change
-		if change, err = changeOf(have, &s.Spec)(); err == nil {
-			warnings, err = ownapi.New(plan.node).RestoreService(ctx, s.Spec.Name, change, auth)
-		}
-	case id == "":
-		var made swarm.ServiceCreateResponse
-		made, err = plan.node.ServiceCreate(ctx, s.Spec, swarm.ServiceCreateOptions{EncodedRegistryAuth: auth})
-		warnings = made.Warnings
-	default:
-		var done swarm.ServiceUpdateResponse
-		done, err = plan.node.ServiceUpdate(ctx, id, have.Version, s.Spec,
-			swarm.ServiceUpdateOptions{EncodedRegistryAuth: auth})
-		warnings = done.Warnings
-	}
-	plan.p.Warn(warnings)
-	return err
+	return "start-first" + unless, false
 }

@@ -1,16 +1,19 @@
 package stack
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // TestDeployResumes: a service whose spec is unchanged gets an update only if its last one is paused.
 func TestDeployResumes(t *testing.T) {
-	for state, want := range map[swarm.UpdateState]string{
+	for update, want := range map[swarm.UpdateState]string{
 		swarm.UpdateStatePaused:         "update: its paused update is resumed",
 		swarm.UpdateStateRollbackPaused: "update: its paused rollback is resumed",
 		swarm.UpdateStateUpdating:       "keep: ",
@@ -20,15 +23,49 @@ func TestDeployResumes(t *testing.T) {
 			Annotations:  swarm.Annotations{Name: "web"},
 			TaskTemplate: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: "web:1"}},
 		}
-		plan := newPlan(nil, nil, &compose.Stack{}, &Options{})
+		stack := &compose.Stack{Services: []compose.Service{{Spec: spec}}}
+		plan := newPlan(&command.Program{}, nil, stack, &Options{})
 		plan.have = &stackState{services: map[string]swarm.Service{
-			"web": {Spec: spec, UpdateStatus: &swarm.UpdateStatus{State: state}},
+			"web": {Spec: spec, UpdateStatus: &swarm.UpdateStatus{State: update}},
 		}}
-		if err := plan.planService(t.Context(), &compose.Service{Spec: spec}); err != nil {
+		if err := plan.orderServices(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if step := plan.steps[0]; step.do+": "+step.why != want || (step.run == nil) != (step.do == doKeep) {
-			t.Errorf("%s: %s: %s", state, step.do, step.why)
+		if step := plan.steps[0]; step.do+": "+step.why != want || (step.change == nil) != (step.do == doKeep) {
+			t.Errorf("%s: %s: %s", update, step.do, step.why)
+		}
+	}
+}
+
+// New stacks and new services are probed. Existing ones are only when the files ask for it.
+func TestWhoIsProbed(t *testing.T) {
+	const site = "a: {image: a, x-web: 'a.test:80'}"
+	const probed = "a: {image: a, x-web: 'a.test:80', deploy: {labels: {meshswarm.update.probe: 'true'}}}"
+	for _, c := range []struct {
+		what, files, running string
+		safe, old            bool
+		asked                *bool
+		want                 string
+	}{
+		{what: "a safe stack", files: site, running: site, safe: true, want: "true"},
+		{what: "a new service of an older stack", files: site, want: "true"},
+		{what: "an existing service", files: site, running: site},
+		{what: "one that was created with probes", files: site, running: probed, want: "true"},
+		{what: "opted out", files: site, running: probed, asked: new(false)},
+		{what: "its own label", files: strings.Replace(probed, "true", "false", 1), safe: true, want: "false"},
+		{what: "no site", files: "a: {image: a}", safe: true},
+		{what: "a swarm of 0.4", files: site, old: true},
+	} {
+		plan := planOver(t, loadServices(t, c.files), c.running)
+		plan.leaderRuns, plan.safe, plan.stack.SafeDeploys = !c.old, c.safe, c.asked
+		var old *swarm.ServiceSpec
+		if have, there := plan.have.services["s_a"]; there {
+			old = &have.Spec
+		}
+		spec := &plan.stack.Services[0].Spec
+		plan.chooseProbes(spec, old)
+		if got := spec.Labels[state.LabelProbe]; got != c.want {
+			t.Errorf("%s: %q, want %q", c.what, got, c.want)
 		}
 	}
 }

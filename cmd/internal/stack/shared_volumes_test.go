@@ -8,6 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/sched"
 )
 
@@ -32,7 +33,7 @@ volumes: {html: , data: }
 			if err != nil {
 				t.Fatal(err)
 			}
-			plan := &stackPlan{stack: stack, o: &Options{Resolve: resolveNever},
+			plan := &stackPlan{p: &command.Program{}, stack: stack, o: &Options{Resolve: resolveNever},
 				have: &stackState{services: map[string]swarm.Service{}}}
 			for _, s := range stack.Services {
 				if label, there := tc.have[s.Spec.Name]; there {

@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -54,20 +55,15 @@ func (plan *stackPlan) losses() []loss {
 	for _, s := range plan.have.sortedServices() {
 		before = append(before, state.SitesOf(s.Spec.Labels)...)
 		// The managers warn of an update that ends copies, but only when it is made.
-		if hasCopies(&s.Spec) && (plan.o.DryRun || plan.removes(s.Spec.Name)) &&
+		if deploy.HasCopies(&s.Spec) && (plan.o.DryRun || plan.removes(s.Spec.Name)) &&
 			!slices.ContainsFunc(plan.wanted, func(w state.DeployedService) bool {
-				return hasCopies(&w.Spec) && (w.Spec.Name == s.Spec.Name || sharesData(&w.Spec, &s.Spec))
+				return deploy.HasCopies(&w.Spec) && (w.Spec.Name == s.Spec.Name || deploy.SharesData(&w.Spec, &s.Spec))
 			}) {
 			copies = append(copies, loss{what: "the replication of the volumes of service " + s.Spec.Name,
 				remedy: "give the service x-copies"})
 		}
 	}
 	return append(siteLosses(before, after), copies...)
-}
-
-func hasCopies(s *swarm.ServiceSpec) bool {
-	policy, err := state.ParseCopyPolicy(s.Labels)
-	return err == nil && policy.Active()
 }
 
 func siteLosses(before, after []state.Site) (losses []loss) {

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -11,8 +12,11 @@ import (
 func TestDefaultMovesBesideARoute(t *testing.T) {
 	plan := planOver(t, loadServices(t, "a: {image: a, x-web: 'new.test:80,default'}, "+
 		"b: {image: a, depends_on: [a], x-web: 'old.test:80'}"), "a: {image: a, x-web: 'old.test:80,default'}")
-	stepsOf(t, plan)
-	if got := plan.service("s_a").Spec.Labels[state.LabelWeb]; got != "new.test:80,default old.test:80" {
+	d := plan.request().Deploy("s")
+	if err := deploy.Plan(d, plan.view()); err != nil {
+		t.Fatal(err)
+	}
+	if got := *d.Run.Steps[0].Sites; got != "new.test:80,default old.test:80" {
 		t.Error(got)
 	}
 }

@@ -184,10 +184,11 @@ type Options struct {
 	Sealed    bool
 	Variables []string
 
-	auth, Prune, Detach, wait, Quiet bool
-	waitTimeout                      time.Duration
-	build, DryRun                    bool
-	Resolve                          string
+	auth, Prune, wait, Quiet bool
+	until                    until
+	waitTimeout              time.Duration
+	build, DryRun            bool
+	Resolve                  string
 	// origin is state.Deploy.Origin, once the files are read.
 	origin string
 	// unbuilt has the keys of the services that are built without --build, once checkBuilds has run.

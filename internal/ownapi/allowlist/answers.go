@@ -116,7 +116,8 @@ const (
 	siteFields = `Route Host URL ServiceID Service Port Redirect Source Issuer Expires State Problem:t Retry ClosedOn
 		Addresses DNSProblem:t AuthProblem:t Status MaxBody Wildcard`
 
-	deployFields = `Stack Number CreatedAt Restores Found Applied Outcome
+	deployFields = `Stack Number CreatedAt Restores Found Applied Outcome Safe
+		Run{Phase Began Previous Undone Changes{Name} Stayed{Name}}
 		Services{Once Spec{Name TaskTemplate{` + taskSpecFields + `}}}`
 
 	// A webhook's Failure never quotes its address or its receiver.
@@ -130,6 +131,7 @@ const (
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
 		Backups{Last Err:t} Rollbacks{*:t} LeftBehind{*}
+		FailedDeploys{Stack Number Service Undone Stayed CanRollBack}
 		Webhooks{` + webhookFields + `} FailingDisks{*:t} MetricsError:t
 		Sites{Route ServiceID URL Requests Errors Latency Abandoned HungTask Cause OneClient}
 		ClosedWebPorts{NodeID Port Error:t Privileged}

@@ -9,7 +9,7 @@ import { Table } from './table.js';
 /** @typedef {{Number: string, Time: string, User: string, Outcome: string, Images: string, Notes: string}} Deploy */
 /** @typedef {{Name: string, Services: {ID: string, Updated: number, Update?: {State: string}}[]}} Stack */
 
-const hour = 3600e3;
+const minute = 60e3;
 /** @type {Record<string, string>} */
 const tones = { succeeded: 'good', failed: 'bad', unfinished: 'warn', 'in progress': 'busy' };
 const cut = (/** @type {string} */ text) => html`<span title=${text}>${text}</span>`;
@@ -43,10 +43,10 @@ const columns = (stack, newest) => [
 
 /** @param {{stack: Stack}} props */
 export function Deploys({ stack }) {
-  // Each answer may cost requests to registries, so it is read again only when a service has changed.
+  // Each answer may cost requests to registries, so it is read again when a service has changed, and otherwise rarely.
   const again = stack.Services.map((s) => `${s.ID} ${s.Updated} ${s.Update?.State}`).join();
   /** @type {{Value?: Deploy[], Error?: string}} */
-  const { Value, Error: error } = useLookup('deploys', encodeURIComponent(stack.Name), { every: hour, again });
+  const { Value, Error: error } = useLookup('deploys', encodeURIComponent(stack.Name), { every: minute, again });
   return html`
     <${Card} title=${t.deploys.title}>
       <${Table} name=${t.deploys.title} rows=${(Value ?? []).map((d) => ({ ...d, ID: d.Number }))} filter=${false}

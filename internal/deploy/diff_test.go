@@ -1,4 +1,4 @@
-package stack
+package deploy
 
 import (
 	"testing"
@@ -13,20 +13,22 @@ func TestSpecDiffDefaults(t *testing.T) {
 		RollbackConfig: &swarm.UpdateConfig{Parallelism: 1}}
 	have := want
 	have.UpdateConfig = &swarm.UpdateConfig{Parallelism: 2, FailureAction: "pause", Order: "stop-first"}
-	if d := diffSpecs(have, want, nil); len(d.fields) > 0 {
-		t.Errorf("%q", d.fields)
+	if d := Diff(have, want); len(d) > 0 {
+		t.Errorf("%q", d)
 	}
 	have.UpdateConfig.Order = "start-first"
-	if d := diffSpecs(have, want, nil); len(d.fields) != 1 || d.tasks {
-		t.Errorf("%q, tasks replaced: %v", d.fields, d.tasks)
+	if d := Diff(have, want); len(d) != 1 || ReplacesTasks(have, want) {
+		t.Errorf("%q, tasks replaced: %v", d, ReplacesTasks(have, want))
 	}
 }
 
 func TestSpecDiffLabels(t *testing.T) {
 	for key, replaces := range map[string]bool{"meshswarm.runtime": true, "meshswarm.owner": true, "team": false} {
-		want := swarm.ServiceSpec{Annotations: swarm.Annotations{Labels: map[string]string{key: "x"}}}
-		if d := diffSpecs(swarm.ServiceSpec{}, want, nil); d.tasks != replaces {
-			t.Errorf("%s: tasks replaced: %v", key, d.tasks)
+		have := swarm.ServiceSpec{TaskTemplate: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: "i"}}}
+		want := have
+		want.Labels = map[string]string{key: "x"}
+		if got := ReplacesTasks(have, want); got != replaces {
+			t.Errorf("%s: tasks replaced: %v", key, got)
 		}
 	}
 }
@@ -41,10 +43,10 @@ func TestNewFoldersReplaceNoTask(t *testing.T) {
 	strict := withMounts(mount.Mount{Type: mount.TypeBind, Source: "/data", Target: "/data"})
 	makes := withMounts(mount.Mount{Type: mount.TypeBind, Source: "/data", Target: "/data",
 		BindOptions: &mount.BindOptions{CreateMountpoint: true}})
-	if d := diffSpecs(strict, makes, nil); len(d.fields) != 1 || d.tasks {
-		t.Errorf("%q, tasks replaced: %v", d.fields, d.tasks)
+	if d := Diff(strict, makes); len(d) != 1 || ReplacesTasks(strict, makes) {
+		t.Errorf("%q, tasks replaced: %v", d, ReplacesTasks(strict, makes))
 	}
-	if d := diffSpecs(makes, strict, nil); len(d.fields) > 0 {
-		t.Errorf("%q", d.fields)
+	if d := Diff(makes, strict); len(d) > 0 {
+		t.Errorf("%q", d)
 	}
 }

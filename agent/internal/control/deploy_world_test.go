@@ -1,0 +1,388 @@
+package control
+
+import (
+	"context"
+	"encoding/base64"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/rafttest"
+	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched"
+)
+
+// world is a swarm with the real store, API, scheduler and deployer, and simulated nodes. A task behaves as the tag of
+// its image says:
+//
+//	crash    exits with 1 after a second        late   does so after 8 s
+//	done     exits with 0 after a second        error  listens, but fails its probe
+//	missing  is rejected                        slow   needs a minute to start
+//
+// A hook's command is the number of seconds that it takes, and its exit code. Sites are served on port 80.
+type world struct {
+	t        testing.TB
+	store    *state.Store
+	proposer *rafttest.Proposer
+	backend  *Backend
+	// endTerm stops the present leader.
+	endTerm func()
+	// warnings are those of the last change by hand.
+	warnings []string
+
+	mu sync.Mutex
+	// hooks has the hooks that run, by task. faults are the rules that hooks have broken.
+	hooks  map[string]string
+	faults []string
+}
+
+const testStack = "s"
+
+// newWorld starts a world, which ends with the test.
+func newWorld(t testing.TB) *world {
+	w := &world{t: t, store: state.New(), hooks: map[string]string{}}
+	w.proposer = rafttest.NewProposer(w.store)
+	w.backend = &Backend{Node: worldNode{w: w}, Now: time.Now, Submitted: make(chan struct{}, 1)}
+	ops := []state.Op{{Action: state.Create, Object: &state.Cluster{
+		ID: "swarm", Level: state.Level, SubnetSize: 20, MeshSubnet: netip.MustParsePrefix("100.127.0.0/16"),
+		DefaultAddrPool: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")},
+	}}, {Action: state.Create, Object: &state.Network{ID: "ingress", Spec: swarm.NetworkSpec{
+		Annotations: swarm.Annotations{Name: "ingress"}, Ingress: true,
+	}}}}
+	for _, name := range []string{"users", "admins"} {
+		ops = append(ops, state.Op{Action: state.Create, Object: &state.Secret{ID: name, Spec: swarm.SecretSpec{
+			Annotations: swarm.Annotations{Name: name}, Data: []byte("ada:$2y$05$" + strings.Repeat("a", 53)),
+		}}})
+	}
+	n := &state.Node{ID: "n1", MinPort: 1, Status: swarm.NodeStatus{State: swarm.NodeStateReady}}
+	n.Description.Hostname = "n1"
+	state.SetProgram(&n.Description, state.Program{Version: "test", Level: state.Level})
+	w.must(w.propose(append(ops, state.Op{Action: state.Create, Object: n})...))
+	stopNodes := w.start(w.runNodes)
+	w.elect()
+	t.Cleanup(func() {
+		w.endTerm()
+		stopNodes()
+	})
+	return w
+}
+
+func (w *world) must(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *world) propose(ops ...state.Op) error {
+	_, err := w.proposer.Propose(context.Background(), state.Batch{Ops: ops, Time: time.Now()})
+	return err
+}
+
+func (w *world) start(loops ...func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var all sync.WaitGroup
+	for _, loop := range loops {
+		all.Go(func() { loop(ctx) })
+	}
+	return func() {
+		cancel()
+		all.Wait()
+	}
+}
+
+// elect replaces the leader by one that knows only the store.
+func (w *world) elect() {
+	if w.endTerm != nil {
+		w.endTerm()
+	}
+	scheduler, err := sched.New(sched.Config{Store: w.store, Proposer: w.proposer})
+	w.must(err)
+	w.endTerm = w.start(func(ctx context.Context) {
+		if err := scheduler.Run(ctx); err != nil {
+			w.t.Error(err)
+		}
+	}, func(ctx context.Context) { w.backend.RunDeploys(ctx, slog.New(slog.NewTextHandler(w, problems))) })
+}
+
+var problems = &slog.HandlerOptions{Level: slog.LevelError}
+
+// Write fails the test with a line of the deployer's log.
+func (w *world) Write(line []byte) (int, error) {
+	w.t.Errorf("%s", line)
+	return len(line), nil
+}
+
+type worldNode struct {
+	LocalNode
+	w *world
+}
+
+func (n worldNode) Cluster() (Cluster, bool) { return worldCluster{w: n.w}, true }
+
+type worldCluster struct {
+	Cluster
+	w *world
+}
+
+func (c worldCluster) Store() *state.Store { return c.w.store }
+func (c worldCluster) IsLeader() bool      { return true }
+
+func (c worldCluster) Propose(ctx context.Context, b state.Batch) (uint64, error) {
+	return c.w.proposer.Propose(ctx, b)
+}
+
+func (c worldCluster) Logs(context.Context, string, string, container.LogsOptions) (io.ReadCloser, bool, error) {
+	return io.NopCloser(strings.NewReader("2026-01-01T00:00:00.000000000Z its last words\n")), true, nil
+}
+
+// runNodes moves each task on, as its node would.
+func (w *world) runNodes(ctx context.Context) {
+	for tick := time.Tick(100 * time.Millisecond); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+		}
+		v := w.store.View()
+		var ops []state.Op
+		for _, t := range v.Tasks() {
+			if t.NodeID == "" || state.Terminal(t.Status.State) || state.Rank(t.Status.State) < state.Rank("assigned") {
+				continue
+			}
+			status := nextStatus(v, t)
+			if state.SameJSON(status, t.Status) {
+				continue
+			}
+			next := t.Clone()
+			next.Status, next.AppliedAt = status, time.Now()
+			next.Status.Timestamp = next.AppliedAt
+			if status.State == swarm.TaskStateRunning && t.RunningAt.IsZero() {
+				next.RunningAt = next.AppliedAt
+			}
+			ops = append(ops, updateOp(next, false))
+		}
+		if len(ops) > 0 && w.propose(ops...) == nil { // after a conflict, the next tick tries again
+			for _, op := range ops {
+				w.watchHook(op.Object.(*state.Task))
+			}
+		}
+	}
+}
+
+// nextStatus returns the status that a task has by now.
+func nextStatus(v state.View, t *state.Task) swarm.TaskStatus {
+	st, spec := t.Status, v.Revision(t.ServiceID, t.SpecVersion).Spec.ContainerSpec
+	_, tag, _ := strings.Cut(spec.Image, ":")
+	behaviour, _, _ := strings.Cut(tag, "-")
+	end := func(after time.Duration, code int) {
+		if time.Since(t.RunningAt) >= after {
+			st.State, st.ContainerStatus = swarm.TaskStateComplete, &swarm.ContainerStatus{ExitCode: code}
+			if code != 0 {
+				st.State, st.Err = swarm.TaskStateFailed, fmt.Sprintf("task: non-zero exit (%d)", code)
+			}
+		}
+	}
+	observed := state.Observed{NoVolumes: len(spec.Mounts) == 0}
+	switch {
+	case state.Rank(t.DesiredState) > state.Rank(swarm.TaskStateComplete):
+		st.State, st.Message = swarm.TaskStateShutdown, ""
+	case st.State == swarm.TaskStateAssigned && behaviour == "missing":
+		st.State, st.Err = swarm.TaskStateRejected, "no such image"
+	case st.State == swarm.TaskStateAssigned:
+		st.State, st.PortStatus = swarm.TaskStateReady, observed.PortStatus()
+	case t.DesiredState == swarm.TaskStateReady:
+	case st.State == swarm.TaskStateReady:
+		st.State, st.ContainerStatus = swarm.TaskStateStarting, &swarm.ContainerStatus{ContainerID: t.ID}
+	case st.State == swarm.TaskStateStarting && !t.Hook && behaviour == "slow" && time.Since(t.AppliedAt) < time.Minute:
+	case st.State == swarm.TaskStateStarting && behaviour == "error" && t.Readiness != nil && t.Readiness.Probe != nil:
+		st.Message = state.NotAnswering + "its site: 500"
+	case st.State == swarm.TaskStateStarting:
+		observed.Listens = []uint16{80}
+		st.State, st.Message, st.PortStatus = swarm.TaskStateRunning, "", observed.PortStatus()
+	case t.Hook:
+		seconds, _ := strconv.Atoi(spec.Args[0])
+		code, _ := strconv.Atoi(spec.Args[1])
+		end(time.Duration(seconds)*time.Second, code)
+	case behaviour == "crash":
+		end(time.Second, 1)
+	case behaviour == "late":
+		end(8*time.Second, 1)
+	case behaviour == "done":
+		end(time.Second, 0)
+	}
+	return st
+}
+
+// watchHook notes hooks of different versions that overlap, and those that are stopped halfway.
+func (w *world) watchHook(t *state.Task) {
+	if !t.Hook {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	_, ran := w.hooks[t.ID]
+	switch {
+	case t.Status.State == swarm.TaskStateStarting:
+		image := w.store.View().Revision(t.ServiceID, t.SpecVersion).Spec.ContainerSpec.Image
+		for _, other := range w.hooks {
+			if other != image {
+				w.faults = append(w.faults, "the hooks of "+image+" and "+other+" overlap")
+			}
+		}
+		w.hooks[t.ID] = image
+	case ran && t.Status.State == swarm.TaskStateShutdown:
+		w.faults = append(w.faults, "the hook of "+w.hooks[t.ID]+" was stopped halfway")
+		fallthrough
+	case state.Terminal(t.Status.State):
+		delete(w.hooks, t.ID)
+	}
+}
+
+func (w *world) checkHooks() {
+	w.t.Helper()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.faults) > 0 {
+		w.t.Errorf("%q", w.faults)
+	}
+}
+
+// parseServices reads services like "web=app:1 site=a.test:80; db=pg:1 volume=data".
+func parseServices(text string) (r ownapi.DeployRequest, err error) {
+	for line := range strings.SplitSeq(text, ";") {
+		words := strings.Fields(line)
+		name, image, _ := strings.Cut(words[0], "=")
+		listed, entry := state.ListedService{Name: name}, state.DeployedService{}
+		s := &entry.Spec
+		s.Name, s.Labels = name, map[string]string{state.LabelStack: testStack}
+		s.Mode.Replicated = &swarm.ReplicatedService{}
+		s.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Image: image}
+		for _, word := range words[1:] {
+			if err := setOption(&entry, &listed, word); err != nil {
+				return r, err
+			}
+		}
+		r.Listed, r.Services = append(r.Listed, listed), append(r.Services, entry)
+	}
+	return r, nil
+}
+
+func setOption(entry *state.DeployedService, listed *state.ListedService, word string) error {
+	s := &entry.Spec
+	c := s.TaskTemplate.ContainerSpec
+	switch key, value, _ := strings.Cut(word, "="); key {
+	case "site":
+		s.Labels[state.LabelWeb] = strings.TrimSpace(s.Labels[state.LabelWeb] + " " + value)
+		s.Labels[state.LabelProbe], s.Labels[state.LabelUpdateOrder] = "true", state.OrderAuto
+	case "hook":
+		s.Labels[state.LabelPreStart] = strings.ReplaceAll(value, ",", " ")
+	case "volume":
+		c.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: value, Target: "/data"}}
+	case "copies":
+		s.Labels[state.LabelVolumeCopies] = value
+	case "env":
+		c.Env = []string{"V=" + value}
+	case "port":
+		port, _ := strconv.Atoi(value)
+		s.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{PublishedPort: uint32(port), TargetPort: 80}}}
+	case "restart":
+		condition, attempts, limited := strings.Cut(value, ":")
+		s.TaskTemplate.RestartPolicy = &swarm.RestartPolicy{Condition: swarm.RestartPolicyCondition(condition)}
+		if n, _ := strconv.ParseUint(attempts, 10, 8); limited {
+			s.TaskTemplate.RestartPolicy.MaxAttempts = &n
+		}
+	case "action":
+		s.UpdateConfig = &swarm.UpdateConfig{Parallelism: 1, FailureAction: value}
+	case "monitor":
+		monitor, err := time.ParseDuration(value)
+		s.UpdateConfig = &swarm.UpdateConfig{Parallelism: 1, Monitor: monitor}
+		return err
+	case "on":
+		s.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.hostname==" + value}}
+	case "global":
+		s.Mode = swarm.ServiceMode{Global: &swarm.GlobalService{}}
+	case "job":
+		s.Mode, entry.Once = swarm.ServiceMode{ReplicatedJob: &swarm.ReplicatedJob{}}, true
+	case "once":
+		entry.Once = true
+	case "after":
+		listed.After = append(listed.After, state.Condition{Service: value, Is: deploy.Healthy})
+	case "completed":
+		listed.After = append(listed.After, state.Condition{Service: value, Is: deploy.Completed})
+	case "login":
+		listed.Login = loginOf(value)
+	default:
+		return fmt.Errorf("unknown option %q", word)
+	}
+	return nil
+}
+
+func loginOf(user string) string {
+	return base64.URLEncoding.EncodeToString([]byte(`{"username":"` + user + `","password":"hunter2"}`))
+}
+
+// submit submits a safe deploy, unless the options say otherwise.
+func (w *world) submit(services string, options ...string) (ownapi.DeployProgress, error) {
+	w.t.Helper()
+	r, err := parseServices(services)
+	w.must(err)
+	r.Safe, r.Prune = !slices.Contains(options, "unsafe"), slices.Contains(options, "prune")
+	return w.backend.submit(testStack, "ada", r)
+}
+
+func (w *world) history() []*state.Deploy { return w.store.View().Deploys(testStack) }
+
+// pass lets simulated time pass.
+func (w *world) pass(d time.Duration) { <-time.After(d) }
+
+// settle waits until no deploy is unfinished.
+func (w *world) settle() {
+	w.t.Helper()
+	for end := time.Now().Add(time.Hour); slices.ContainsFunc(w.history(), (*state.Deploy).Unfinished); {
+		if time.Now().After(end) {
+			last := w.history()[len(w.history())-1]
+			w.t.Fatalf("deploy %d is still %s, and waits for %q", last.Number, last.Run.Phase, last.Run.Waiting)
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+}
+
+// byHand updates a service through the service API.
+func (w *world) byHand(name string, edit func(*swarm.ServiceSpec)) error {
+	s, err := w.backend.GetService(name, false)
+	if err != nil {
+		return err
+	}
+	spec := deploy.CloneSpec(s.Spec)
+	edit(&spec)
+	done, err := w.backend.UpdateService(s.ID, s.Version.Index, spec, swarm.ServiceUpdateOptions{}, false)
+	if err == nil {
+		w.warnings = done.Warnings
+	}
+	return err
+}
+
+// runningImages returns the images of the tasks that run for a service.
+func runningImages(v state.View, s *state.Service) (images []string) {
+	for _, t := range v.TasksByService(s.ID) {
+		if t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning {
+			images = append(images, v.Revision(t.ServiceID, t.SpecVersion).Spec.ContainerSpec.Image)
+		}
+	}
+	slices.Sort(images)
+	return images
+}

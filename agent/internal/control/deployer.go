@@ -1,0 +1,227 @@
+package control
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"runtime/debug"
+	"time"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	// busyLook is the time between two looks at an unfinished deploy, and idleLook that for everything else.
+	busyLook = 50 * time.Millisecond
+	idleLook = time.Second
+
+	// The limits for the last lines of a failed task. All deploys wait while they are read.
+	lastLineCount = "10"
+	lastLinesWait = 3 * time.Second
+	lastLineBytes = 1 << 10
+	lastLogBytes  = 64 << 10
+)
+
+// RunDeploys carries out the swarm's deploys whenever this node leads, until ctx ends.
+func (b *Backend) RunDeploys(ctx context.Context, log *slog.Logger) {
+	d := deployer{Backend: b, log: log}
+	for {
+		began := time.Now()
+		pause := d.pass(ctx)
+		if pause > 0 {
+			pause = max(pause, 4*time.Since(began)) // a large stack must leave the leader time for other work
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-b.Submitted:
+		case <-time.After(min(pause, idleLook)):
+		}
+	}
+}
+
+// deployer is the state of RunDeploys. All that matters is in the store.
+type deployer struct {
+	*Backend
+	log *slog.Logger
+	// index is that of the store at the last pass, and looked the time of the last pass over all stacks.
+	index  uint64
+	looked time.Time
+}
+
+// pass makes a move for each stack that has one, and returns the time until the next pass.
+func (d *deployer) pass(ctx context.Context) (pause time.Duration) {
+	c, ok := d.Node.Cluster()
+	if !ok || !c.IsLeader() {
+		return idleLook
+	}
+	v, now := c.Store().View(), d.Now()
+	changed, due := v.Index() != d.index, now.Sub(d.looked).Abs() >= idleLook/2
+	d.index, pause = v.Index(), idleLook
+	if due {
+		d.looked = now
+	}
+	for _, history := range histories(v) {
+		unfinished, watched := deploy.NeedsStep(history, now)
+		if unfinished {
+			pause = min(pause, busyLook)
+		}
+		if !(unfinished && (changed || due) || watched && due) {
+			continue
+		}
+		switch moved, err := d.step(ctx, c, history[0].Stack); {
+		case errors.Is(err, state.ErrSequence), ctx.Err() != nil:
+		case err != nil:
+			d.log.Warn("a step of a deploy has failed, and is tried again", "stack", history[0].Stack, "err", err)
+		case moved:
+			pause = 0
+		}
+	}
+	return pause
+}
+
+// step makes the next move of a stack's deploys. It tries the actions on a copy of the store, as if a client had asked
+// for them, and commits their result together with the deploy's progress.
+func (d *deployer) step(ctx context.Context, c Cluster, stack string) (moved bool, err error) {
+	draft := &draftCluster{trialCluster: trialCluster{c, c.Store().Branch()}}
+	v := draft.store.View()
+	history, sw := v.Deploys(stack), d.stackView(v, stack)
+	defer func() {
+		// The deploy is stored, so a panic would end every manager that takes over.
+		if cause := recover(); cause != nil {
+			d.log.Error("a deploy has met a bug", "stack", stack, "err", cause, "trace", string(debug.Stack()))
+			moved, err = false, d.commit(ctx, c, nil, deploy.Abandon(history, sw, fmt.Sprint(cause))...)
+		}
+	}()
+	result := deploy.Step(history, sw)
+	if len(result.Deploys) == 0 {
+		return false, nil
+	}
+	for _, a := range result.Actions {
+		warnings, err := d.try(draft, a)
+		if err != nil {
+			return true, d.commit(ctx, c, nil, deploy.Refused(history, sw, a, err))
+		}
+		for _, text := range warnings {
+			deploy.Say(result.Deploys[0], state.DeployMessage{Text: text, Note: true})
+		}
+	}
+	err = d.commit(ctx, c, draft.ops, result.Deploys...)
+	if errors.Is(err, state.ErrTooLarge) || errors.Is(err, state.ErrInvalid) {
+		err = d.commit(ctx, c, nil, deploy.Refused(history, sw, deploy.Action{}, err))
+	}
+	return true, err
+}
+
+// try makes an action on the draft.
+func (d *deployer) try(draft *draftCluster, a deploy.Action) (warnings []string, err error) {
+	b := *d.Backend
+	b.Node, b.action, b.restoring, b.ResolveImage = draftNode{b.Node, draft}, &a, a.NoHooks, nil
+	switch {
+	case a.Kind != deploy.KindService:
+		remove := b.RemoveSecret
+		if a.Kind == deploy.KindConfig {
+			remove = b.RemoveConfig
+		}
+		if err := remove(a.ID); err != nil && !cerrdefs.IsNotFound(err) {
+			warnings = []string{fmt.Sprintf("warning: %s %s stays: %v", a.Kind, a.Name, err)}
+		}
+		return warnings, nil
+	case a.Do == deploy.Remove:
+		return nil, b.RemoveService(a.ID)
+	}
+	spec := deploy.CloneSpec(a.Spec)
+	if a.Do == deploy.Create {
+		made, err := b.CreateService(spec, a.Login, false)
+		if err != nil {
+			return nil, err
+		}
+		return made.Warnings, nil
+	}
+	done, err := b.UpdateService(a.ID, a.Version, spec, swarm.ServiceUpdateOptions{EncodedRegistryAuth: a.Login}, false)
+	if err != nil {
+		return nil, err
+	}
+	return done.Warnings, nil
+}
+
+// commit proposes ops together with the entries that have changed.
+func (d *deployer) commit(ctx context.Context, c Cluster, ops []state.Op, entries ...*state.Deploy) error {
+	v := c.Store().View()
+	var decided []*state.Deploy
+	for _, entry := range entries {
+		ops = append(ops, updateOp(entry, false))
+		for _, old := range v.Deploys(entry.Stack) {
+			if old.Number == entry.Number && old.Outcome != entry.Outcome {
+				decided = append(decided, entry)
+			}
+		}
+	}
+	for _, entry := range decided {
+		if f := entry.Run.Failure; f != nil { // an undo may remove the task
+			f.Log = lastLog(ctx, c, v.Task(f.Task))
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
+	defer cancel()
+	if _, err := c.Propose(ctx, state.Batch{Ops: ops, Time: d.Now()}); err != nil {
+		return err
+	}
+	for _, entry := range decided {
+		d.log.Info("a deploy has its outcome", "stack", entry.Stack, "deploy", entry.Number, "state", entry.Outcome)
+	}
+	return nil
+}
+
+// lastLog returns the last lines that a task, which may be nil, has written. It returns what it can get in time.
+func lastLog(ctx context.Context, c Cluster, t *state.Task) (lines []string) {
+	if t == nil || t.NodeID == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, lastLinesWait)
+	defer cancel()
+	stream, tty, err := c.Logs(ctx, t.NodeID, t.ID,
+		container.LogsOptions{ShowStdout: true, ShowStderr: true, Timestamps: true, Tail: lastLineCount})
+	if err != nil {
+		return nil
+	}
+	defer stream.Close()
+	defer context.AfterFunc(ctx, func() { stream.Close() })()
+	_ = readLog(io.LimitReader(stream, lastLogBytes), tty, func(_ string, _ time.Time, line []byte) error {
+		lines = append(lines, state.Clip(string(bytes.TrimRight(line, "\r\n")), lastLineBytes))
+		return nil
+	})
+	return lines
+}
+
+// draftNode is this node with a draft of the swarm's state. Unlike a dry run, it has the content of all secrets.
+type draftNode struct {
+	LocalNode
+	cluster *draftCluster
+}
+
+// Cluster implements LocalNode.
+func (n draftNode) Cluster() (Cluster, bool) { return n.cluster, true }
+
+// draftCluster collects the ops that its own store has accepted.
+type draftCluster struct {
+	trialCluster
+	ops []state.Op
+}
+
+// Propose implements Cluster.
+func (c *draftCluster) Propose(ctx context.Context, b state.Batch) (uint64, error) {
+	index, err := c.trialCluster.Propose(ctx, b)
+	if err == nil {
+		c.ops = append(c.ops, b.Ops...)
+	}
+	return index, err
+}

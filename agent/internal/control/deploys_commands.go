@@ -1,0 +1,217 @@
+package control
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/server/httputils"
+	"github.com/docker/docker/api/types/registry"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// The deploys that a command carries out through the service API, as those of 0.4 do. The leader sees only their
+// entries, and infers their outcomes.
+
+const (
+	// updateLag is how long after a deploy has been applied an update may begin that still belongs to it.
+	updateLag = time.Minute
+	// quietDeploy is how long an unfinished deploy may change nothing before it counts as interrupted.
+	quietDeploy = 2 * time.Minute
+	// crashCycle is the longest time from one crash of a task in a loop to the next.
+	crashCycle     = 6 * time.Minute
+	maxDeployError = 1 << 10
+)
+
+// outcomeOf returns the stored outcome of a deploy, or else what has become of its services so far.
+func outcomeOf(v state.View, d *state.Deploy, now time.Time) (state.Outcome, string) {
+	if d.Outcome != "" {
+		return d.Outcome, d.Error
+	}
+	if d.Run != nil {
+		return state.DeployInProgress, ""
+	}
+	if d.Applied.IsZero() {
+		return state.DeployUnfinished, ""
+	}
+	outcome := state.DeploySucceeded
+	for _, deployed := range d.Services {
+		s := v.ServiceByName(deployed.Spec.Name)
+		if s == nil || !visibleService(s) {
+			continue
+		}
+		u := s.UpdateStatus
+		ours := u != nil && u.StartedAt != nil && !u.StartedAt.Before(d.CreatedAt) &&
+			u.StartedAt.Before(d.Applied.Add(updateLag))
+		switch {
+		case ours && u.State == swarm.UpdateStateUpdating:
+			outcome = state.DeployInProgress
+		case ours && u.State != swarm.UpdateStateCompleted:
+			return state.DeployFailed, fmt.Sprintf("service %s: %s", s.Spec.Name, cmp.Or(s.RollbackCause, u.Message))
+		case s.CreatedAt.Before(d.CreatedAt):
+		default:
+			for _, t := range v.TasksByService(s.ID) {
+				// A crash loop that began later is not the deploy's fault.
+				if shouldRun(t) && t.Crashes > 1 && now.Sub(d.Applied) < time.Duration(t.Crashes)*crashCycle &&
+					(t.RunningAt.IsZero() || now.Sub(t.RunningAt) < state.DefaultMonitor) {
+					return state.DeployFailed, fmt.Sprintf("service %s: its tasks keep failing", s.Spec.Name)
+				}
+				if shouldRun(t) && state.Rank(t.Status.State) < state.Rank(swarm.TaskStateRunning) {
+					outcome = state.DeployInProgress
+				}
+			}
+		}
+		if s.Spec.Labels[state.LabelWeb] != deployed.Spec.Labels[state.LabelWeb] {
+			continue // its sites have been changed by hand since
+		}
+		if why, overdue := unservedSite(v, s, d.Applied, now); overdue {
+			return state.DeployFailed, fmt.Sprintf("service %s: %s", s.Spec.Name, why)
+		} else if why != "" {
+			outcome = state.DeployInProgress
+		}
+	}
+	return outcome, ""
+}
+
+// unservedSite returns the warning of a task that does not listen for a new or changed site, and whether its time for
+// that is over. No update reports this, because a change of sites replaces no task. A task that was created long after
+// the deploy was applied says nothing about the deploy.
+func unservedSite(v state.View, s *state.Service, applied, now time.Time) (why string, overdue bool) {
+	tasks := newTaskView(v)
+	for _, t := range v.TasksByService(s.ID) {
+		if t.Status.State != swarm.TaskStateRunning || t.DesiredState != swarm.TaskStateRunning || unreachable(v, t) ||
+			t.CreatedAt.After(applied.Add(updateLag)) {
+			continue
+		}
+		if text := tasks.notListening(t); strings.HasSuffix(text, state.SiteNeedsPort) {
+			if why = text; min(now.Sub(applied), now.Sub(t.RunningAt)) > ownapi.ListenWait {
+				return why, true
+			}
+		}
+	}
+	return why, false
+}
+
+// LeftBehind returns, by stack, the services that lack their images of a deploy which does not seem to go on.
+func LeftBehind(v state.View, now time.Time) map[string][]string {
+	seen, left := map[string]bool{}, map[string][]string{}
+	for _, d := range slices.Backward(v.Deploys("")) {
+		newest := !seen[d.Stack]
+		if seen[d.Stack] = true; !newest || d.Run != nil || d.Outcome != "" || !d.Applied.IsZero() {
+			continue
+		}
+		active, exists := now.Sub(d.CreatedAt) < quietDeploy, false
+		var names []string
+		for _, deployed := range d.Services {
+			s := v.ServiceByName(deployed.Spec.Name)
+			if s == nil || s.Spec.TaskTemplate.ContainerSpec.Image != deployed.Spec.TaskTemplate.ContainerSpec.Image {
+				names = append(names, deployed.Spec.Name)
+			}
+			if s != nil {
+				exists, active = true, active || updating(s) || now.Sub(s.UpdatedAt) < quietDeploy
+			}
+		}
+		if exists && !active && len(names) > 0 {
+			left[d.Stack] = names
+		}
+	}
+	return left
+}
+
+// keepFailure stores the outcome of a stack's last deploy if that has failed, before an update of one of its services
+// erases the evidence.
+func keepFailure(v state.View, s *state.Service, now time.Time) []state.Op {
+	stack := s.Spec.Labels[state.LabelStack]
+	if stack == "" {
+		return nil
+	}
+	history := v.Deploys(stack)
+	if len(history) == 0 || history[len(history)-1].Outcome != "" {
+		return nil
+	}
+	last := *history[len(history)-1]
+	if last.Outcome, last.Error = outcomeOf(v, &last, now); last.Outcome != state.DeployFailed {
+		return nil
+	}
+	return []state.Op{updateOp(last.Clone(), false)}
+}
+
+// createDeploy adds an entry to the history of a stack, and deletes those that are too old.
+func (r request) createDeploy() (any, error) {
+	var spec ownapi.DeploySpec
+	if err := httputils.ReadJSON(r.Request, &spec); err != nil {
+		return nil, err
+	}
+	if err := checkEntry(r.object, spec.Services); err != nil {
+		return nil, err
+	}
+	var made ownapi.DeployEnd
+	err := r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+		if v.Level() < state.DeployLevel {
+			return nil, apierr.NotSupported("the history of stacks %s", validate.NeedsUpgrade)
+		}
+		d := &state.Deploy{Stack: r.object, User: r.URL.Query().Get(ownapi.ParamUser),
+			Origin: state.Clip(spec.Origin, 64), Restores: spec.Restores, Services: spec.Services}
+		if spec.Found {
+			d.User, d.Found, d.Applied, d.Outcome = "", true, r.Now(), state.DeploySucceeded
+		}
+		history := v.Deploys(d.Stack)
+		if len(history) > 0 {
+			d.Safe = history[len(history)-1].Safe
+		}
+		ops := r.appendDeploy(v, history, d)
+		made.Number = d.Number
+		return ops, nil
+	})
+	return made, err
+}
+
+// endDeploy records how far a deploy has got.
+func (r request) endDeploy() (any, error) {
+	var end ownapi.DeployEnd
+	if err := httputils.ReadJSON(r.Request, &end); err != nil {
+		return nil, err
+	}
+	return nil, r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+		history := v.Deploys(r.object)
+		i := slices.IndexFunc(history, func(d *state.Deploy) bool { return d.Number == end.Number && d.Run == nil })
+		if i < 0 {
+			return nil, apierr.NotFound("stack %s has no deploy %d", r.object, end.Number)
+		}
+		d := history[i].Clone()
+		if noteSecrets(v, d); end.Applied && d.Applied.IsZero() {
+			d.Applied = r.Now()
+		}
+		if end.Error != "" {
+			d.Outcome, d.Error = state.DeployFailed, state.Clip(end.Error, maxDeployError)
+		} else if end.Succeeded {
+			d.Outcome, d.Error = state.DeploySucceeded, ""
+		}
+		return []state.Op{updateOp(d, false)}, nil
+	})
+}
+
+// restoreService creates or updates a service without running its hooks.
+func (r request) restoreService() (any, error) {
+	var c ownapi.Change
+	var spec swarm.ServiceSpec
+	if err := httputils.ReadJSON(r.Request, &c); err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(c.Spec, &spec); err != nil {
+		return nil, apierr.Invalid("the service's spec: %w", err)
+	}
+	b, auth := *r.Backend, r.Header.Get(registry.AuthHeader)
+	if b.restoring = true; c.ID == "" {
+		return b.CreateService(spec, auth, false)
+	}
+	return b.UpdateService(c.ID, c.Version, spec, swarm.ServiceUpdateOptions{EncodedRegistryAuth: auth}, false)
+}

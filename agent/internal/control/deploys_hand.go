@@ -1,0 +1,63 @@
+package control
+
+import (
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// What a change through the service API means for the deploys of its stack.
+
+// deployOf returns the value of Deploy for a service after an update. old is nil for a new service.
+func (b *Backend) deployOf(s, old *state.Service) int {
+	work := func(spec swarm.ServiceSpec) swarm.ServiceSpec {
+		spec = toServiceSpec(spec)
+		spec.Mode.Replicated, spec.TaskTemplate.ForceUpdate = nil, 0
+		return spec
+	}
+	switch {
+	case b.action != nil:
+		return b.action.Deploy
+	case old != nil && old.Deploy != 0 && len(deploy.Diff(work(old.Spec), work(s.Spec))) == 0:
+		return old.Deploy
+	}
+	return 0
+}
+
+// checkHookGoesOn refuses an update that would stop a hook of an unfinished deploy halfway. A rollback of the service
+// remains the way to stop one.
+func (b *Backend) checkHookGoesOn(v state.View, s, old *state.Service) error {
+	stack := old.Spec.Labels[state.LabelStack]
+	_, dryRun := b.Node.(trialNode) // the deploy that it checks will wait for the hook
+	if b.action != nil || dryRun {
+		return nil
+	}
+	if old.PreStart == nil || s.SpecVersion == old.SpecVersion || stack == "" {
+		return nil
+	}
+	if !slices.ContainsFunc(v.Deploys(stack), (*state.Deploy).Unfinished) {
+		return nil
+	}
+	goesOn := s.PreStart != nil && s.PreStart.Task == old.PreStart.Task
+	if goesOn || !newTaskView(v).deployService(old).HookRuns() {
+		return nil
+	}
+	return apierr.Conflict("a deploy of stack %s is running the pre_start hook of service %s, which this update would "+
+		"stop halfway: try again when it has ended, or use `meshswarm deploy` 0.5 or later, which waits for it. To "+
+		"stop the hook, run `meshswarm service rollback %[2]s`", stack, old.Spec.Name)
+}
+
+// olderCommandWarning warns of an update from a client that knows nothing of probes, and so turns them off.
+func (b *Backend) olderCommandWarning(s, old *state.Service) []string {
+	_, kept := s.Spec.Labels[state.LabelProbe]
+	if b.action != nil || kept || !state.Probes(old.Spec.Labels) || old.Spec.Labels[state.LabelStack] == "" {
+		return nil
+	}
+	return warnings("warning: service " + s.Spec.Name + " loses the label " + state.LabelProbe + ", so a broken " +
+		"version can replace a working one, and nothing undoes this update. If an older command has sent it, " +
+		"upgrade that to meshswarm 0.5 or later")
+}

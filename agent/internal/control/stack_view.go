@@ -1,0 +1,75 @@
+package control
+
+import (
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// stackView returns what a deploy sees of a stack.
+func (b *Backend) stackView(v state.View, stack string) *deploy.Swarm {
+	sw := &deploy.Swarm{
+		Now: b.Now(), Services: map[string]*deploy.Service{}, Stopping: map[string]bool{}, Standby: true,
+	}
+	tasks := newTaskView(v)
+	tasks.overrides = b.overrides
+	kept := map[string][]state.DataPath{}
+	for _, n := range v.Nodes() {
+		for _, p := range n.Paths {
+			if !p.Unused {
+				kept[p.Service] = append(kept[p.Service], p)
+			}
+		}
+	}
+	for _, s := range v.Services() {
+		switch {
+		case s.Spec.Labels[state.LabelStack] != stack:
+		case visibleService(s):
+			shown := tasks.deployService(s)
+			shown.KeepsFiles = slices.ContainsFunc(kept[s.Spec.Name], func(p state.DataPath) bool {
+				return p.KeptFor(&s.Spec)
+			})
+			sw.Services[s.Spec.Name] = shown
+		case slices.ContainsFunc(v.TasksByService(s.ID), func(t *state.Task) bool { return mayRun(v, t) }):
+			sw.Stopping[s.Spec.Name] = true
+		}
+	}
+	return sw
+}
+
+// mayRun reports whether a task has not ended, and is on a node that can report its end.
+func mayRun(v state.View, t *state.Task) bool {
+	return !state.Terminal(t.Status.State) && t.NodeID != "" && !isDown(v.Node(t.NodeID))
+}
+
+func isDown(n *state.Node) bool { return n == nil || n.Status.State == swarm.NodeStateDown }
+
+// deployService converts a service with its tasks.
+func (v *taskView) deployService(s *state.Service) *deploy.Service {
+	out := &deploy.Service{
+		Service: toService(s), Deploy: s.Deploy, RollbackCause: s.RollbackCause,
+		Login: s.RegistryAuth, PreviousLogin: s.PreviousRegistryAuth,
+	}
+	name := func(id string) string { return v.network(id).Spec.Name }
+	out.Spec = deploy.NameNetworks(out.Spec, name)
+	if out.PreviousSpec != nil {
+		out.PreviousSpec = new(deploy.NameNetworks(*out.PreviousSpec, name))
+	}
+	for _, t := range v.TasksByService(s.ID) {
+		task := deploy.Task{Task: v.task(t), UpToDate: v.upToDate(s, t), Since: t.AppliedAt, Crashes: int(t.Crashes)}
+		if t.Status.State == swarm.TaskStateRunning {
+			task.Since = t.RunningAt
+		}
+		if n := v.Node(t.NodeID); t.NodeID != "" {
+			task.NodeDown = isDown(n)
+			if n != nil {
+				task.Node = n.Name()
+			}
+		}
+		out.Tasks = append(out.Tasks, task)
+	}
+	return out
+}

@@ -1,0 +1,170 @@
+package stack
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"strings"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// planContents finds the version of each secret and config that has the content in the files, or creates one. Content
+// cannot be changed, so services get a new version, in a rolling update.
+func (plan *stackPlan) planContents(ctx context.Context) error {
+	for _, s := range plan.stack.Secrets {
+		if err := plan.planContent(ctx, &stackSecrets, s.External, s.Spec); err != nil {
+			return err
+		}
+	}
+	for _, c := range plan.stack.Configs {
+		if err := plan.planContent(ctx, &stackConfigs, c.External, swarm.SecretSpec{
+			Annotations: c.Spec.Annotations,
+			Data:        c.Spec.Data,
+			Templating:  c.Spec.Templating,
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (plan *stackPlan) planContent(ctx context.Context, k *stackContent, external bool, want swarm.SecretSpec) error {
+	list := *k.listIn(plan.have)
+	key := k.Name + " " + want.Name
+	if external {
+		have, err := named(list, want.Name)
+		if err != nil {
+			return fmt.Errorf("%s %q is declared as external, but could not be found: create it with `meshswarm %s "+
+				"create %s FILE`", k.Name, want.Name, k.Name, want.Name)
+		}
+		plan.current[key], plan.ids[key] = have.Spec.Name, have.ID
+		return nil
+	}
+	known := versions(list, want.Name)
+	for _, have := range known {
+		same, err := k.same(ctx, plan.node, have, want.Data)
+		if err != nil {
+			return fmt.Errorf("%s %s: %w", k.Name, have.Spec.Name, err)
+		}
+		if same && command.DriverName(have.Spec.Templating) == command.DriverName(want.Templating) &&
+			command.DriverName(have.Spec.Driver) == command.DriverName(want.Driver) {
+			plan.current[key], plan.ids[k.Name+" "+have.Spec.Name] = have.Spec.Name, have.ID
+			plan.keepContent(k, have, want)
+			return nil
+		}
+	}
+	step := planStep{do: doCreate, kind: k.Name, name: want.Name}
+	if len(known) > 0 {
+		suffix := k.suffix(want)
+		if plan.o.DryRun && k == &stackSecrets {
+			suffix = "new" // the deploy will generate one
+		}
+		step.name = versionPrefix(want.Name) + suffix
+		step.why = "the content of " + want.Name + " has changed"
+		want.Labels = withLabel(want.Labels, state.LabelVersionOf, want.Name)
+		want.Name = step.name
+	}
+	plan.current[key] = want.Name
+	step.change = changeTo(withoutContent(want))
+	step.run = func(ctx context.Context) error {
+		id, err := k.Create(ctx, plan.node, want)
+		plan.ids[k.Name+" "+want.Name] = id
+		return err
+	}
+	plan.add(step)
+	return nil
+}
+
+// keepContent keeps a version, and updates only its labels.
+func (plan *stackPlan) keepContent(k *stackContent, have swarm.Secret, want swarm.SecretSpec) {
+	if base := have.Spec.Labels[state.LabelVersionOf]; base != "" {
+		want.Labels = withLabel(want.Labels, state.LabelVersionOf, base)
+	}
+	want.Name = have.Spec.Name
+	if sameLabels(have.Spec.Labels, want.Labels) {
+		plan.add(planStep{do: doKeep, kind: k.Name, name: have.Spec.Name})
+		return
+	}
+	plan.add(planStep{do: doUpdate, kind: k.Name, name: have.Spec.Name, why: "Labels",
+		run: func(ctx context.Context) error {
+			return k.update(ctx, plan.node, have, want)
+		}})
+}
+
+// suffix distinguishes versions. For a config it is a hash of the content. For a secret it is random, because the hash
+// of a short password is nearly as good as the password.
+func (k *stackContent) suffix(want swarm.SecretSpec) string {
+	hash := sha256.Sum256(append([]byte(command.DriverName(want.Templating)+"\x00"), want.Data...))
+	if k == &stackSecrets {
+		rand.Read(hash[:])
+	}
+	return hex.EncodeToString(hash[:suffixLength/2])
+}
+
+const suffixLength = 10
+
+// versionPrefix begins the names of the later versions of a secret or config. Names may have 64 characters.
+func versionPrefix(base string) string { return fmt.Sprintf("%.53s-", base) }
+
+// isVersionOf reports whether a name belongs to a version of base, even if that version is gone.
+func isVersionOf(name, base string) bool {
+	suffix, later := strings.CutPrefix(name, versionPrefix(base))
+	return name == base || later && len(suffix) == suffixLength
+}
+
+func withLabel(labels map[string]string, key, value string) map[string]string {
+	out := map[string]string{key: value}
+	for k, v := range labels {
+		if k != key {
+			out[k] = v
+		}
+	}
+	return out
+}
+
+func sameLabels(a, b map[string]string) bool {
+	for k, v := range a {
+		if w, there := b[k]; !there || w != v {
+			return false
+		}
+	}
+	return len(a) == len(b)
+}
+
+// removeLeftovers removes versions that no service uses, and that none would use after a rollback of a service or the
+// stack. With --prune it also removes secrets and configs that are no longer in the files.
+func (plan *stackPlan) removeLeftovers() {
+	used := plan.have.used(func(service string) string {
+		if step := plan.stepOf(service); step != nil {
+			return step.do
+		}
+		return doKeep
+	})
+	for _, k := range stackContents {
+		for _, c := range *k.listIn(plan.have) {
+			current, declared := plan.current[k.Name+" "+baseName(c)]
+			why := "this version is no longer used"
+			if !declared {
+				why = "it is not in the files"
+			}
+			declared = declared || c.Spec.Labels[state.LabelProjectPath] != "" // the files never declare those
+			switch {
+			case c.Spec.Labels[compose.LabelStack] != plan.stack.Name, used[c.ID], declared && current == c.Spec.Name,
+				!declared && !plan.o.Prune, declared && plan.inHistory(k, c.Spec.Name):
+				continue
+			case plan.inHistory(k, c.Spec.Name):
+				plan.add(planStep{do: doKeep, kind: k.Name, name: c.Spec.Name, why: fmt.Sprintf("it stays while a "+
+					"rollback of the stack could need it; `meshswarm %s rm %s` removes it now", k.Name, c.Spec.Name)})
+				continue
+			}
+			plan.add(planStep{do: doRemove, kind: k.Name, name: c.Spec.Name, why: why, unused: c.ID})
+		}
+	}
+}

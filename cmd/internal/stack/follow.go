@@ -1,0 +1,190 @@
+package stack
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/converge"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// until says how long a command stays with its deploy.
+type until int
+
+const (
+	// untilApplied: all services have their specs, after their dependencies and hooks.
+	untilApplied until = iota
+	// untilWaiting: the deploy has done what it can do at once.
+	untilWaiting
+	// untilOutcome: the deploy has ended.
+	untilOutcome
+)
+
+// asking is how the pause between two looks at a deploy grows while nothing happens.
+var asking = ctxtime.Backoff{First: 10 * time.Millisecond, Max: converge.Poll}
+
+// progressFunc returns the state of a deploy, with its messages from an index on.
+type progressFunc func(ctx context.Context, from int, services bool) (ownapi.DeployProgress, error)
+
+// follower prints what a deploy does.
+type follower struct {
+	*stackPlan
+	// told counts the messages that have been printed.
+	told int
+	// display has a line for each service. It is nil until the deploy waits for them all.
+	display output.Display
+	last    ownapi.DeployProgress
+}
+
+// follow prints the progress of a deploy from its first state on, for as long as the options say, and returns its
+// failure. The end of ctx only ends the watching.
+func (plan *stackPlan) follow(ctx context.Context, first ownapi.DeployProgress, progress progressFunc) error {
+	watch := ctx
+	if limit := plan.o.waitTimeout; limit > 0 {
+		var cancel context.CancelFunc
+		watch, cancel = context.WithTimeoutCause(ctx, limit, &waitTimeoutError{limit})
+		defer cancel()
+	}
+	f := &follower{stackPlan: plan}
+	f.show(first)
+	for quiet, heard := 0, time.Now(); !f.hasSeenEnough(); quiet++ {
+		if ctxtime.Sleep(watch, asking.Pause(quiet)) != nil {
+			return f.leave(context.Cause(watch))
+		}
+		switch p, err := progress(watch, f.told, plan.o.until == untilOutcome); {
+		case watch.Err() != nil, plan.leaderRuns && converge.Hiccup(err, heard):
+		case err != nil && plan.leaderRuns:
+			return &command.IncompleteError{Err: err, Remaining: f.goesOn()}
+		case err != nil:
+			return err
+		default:
+			if len(p.Messages) > 0 {
+				quiet = 0
+			}
+			heard = time.Now()
+			f.show(p)
+		}
+	}
+	return f.finish(ctx)
+}
+
+// hasSeenEnough reports whether the command may return. It sees a failure through, so that it can say what runs.
+func (f *follower) hasSeenEnough() bool {
+	p := f.last
+	switch {
+	case p.Phase == state.PhaseEnded:
+		return true
+	case f.o.until == untilWaiting && f.leaderRuns:
+		return p.Applied || p.Waiting != ""
+	}
+	return f.o.until != untilOutcome && p.Applied && p.Outcome == ""
+}
+
+func (f *follower) show(p ownapi.DeployProgress) {
+	f.last, f.told = p, f.told+len(p.Messages)
+	if len(p.Services) > 0 && f.o.until == untilOutcome {
+		if f.display == nil {
+			f.print(p.Messages)
+			p.Messages, f.display = nil, output.NewDisplay(f.p.Out, f.o.Quiet)
+		}
+		for _, s := range p.Services {
+			f.display.Set(s.Name, output.OneLine(s.Text))
+		}
+		f.display.Flush()
+	}
+	if len(p.Messages) > 0 {
+		f.display = nil // it cannot redraw its lines above others
+		f.print(p.Messages)
+	}
+}
+
+func (f *follower) print(messages []state.DeployMessage) {
+	for _, m := range messages {
+		switch {
+		case m.Note:
+			fmt.Fprintln(f.p.Err, m.Text)
+		case !m.Progress || !f.o.Quiet:
+			fmt.Fprintln(f.p.Out, m.Text)
+		}
+	}
+}
+
+// finish returns the error of a deploy that has gone wrong, or prints where its sites are.
+func (f *follower) finish(ctx context.Context) error {
+	p := f.last
+	if p.Outcome == state.DeployFailed || p.Outcome == state.DeploySuperseded {
+		return f.report(p)
+	}
+	for _, s := range p.Stayed {
+		fmt.Fprintf(f.p.Err, "warning: service %s differs from the files: %s\n", s.Name, s.Why)
+	}
+	if !p.Applied {
+		fmt.Fprintln(f.p.Out, f.goesOn())
+	}
+	if p.Phase != state.PhaseEnded && f.safe && f.restores == nil && len(f.removed) > 0 {
+		fmt.Fprintln(f.p.Err, "note: --prune removes the remaining services when the deploy has succeeded")
+	}
+	f.printSites(ctx)
+	return nil
+}
+
+// goesOn tells the user how to find the outcome of a deploy that the command no longer watches.
+func (f *follower) goesOn() string {
+	return fmt.Sprintf("Deploy %d goes on in the background. `meshswarm stack history %s` shows its outcome.",
+		f.last.Number, f.stack.Name)
+}
+
+// waitTimeoutError is the error when a command stops waiting.
+type waitTimeoutError struct{ limit time.Duration }
+
+func (e *waitTimeoutError) Error() string { return fmt.Sprintf("not all tasks run after %v", e.limit) }
+
+// leave ends the watching early, because of a timeout or an interruption.
+func (f *follower) leave(cause error) error {
+	p := f.last
+	if p.Outcome == state.DeployFailed {
+		return f.report(p)
+	}
+	remaining := f.goesOn()
+	switch {
+	case f.leaderRuns:
+	case p.Applied:
+		remaining = fmt.Sprintf("Operation continuing in background.\nUse `meshswarm stack ps %s` to check progress.",
+			f.stack.Name)
+	default:
+		remaining = f.partlyDeployed()
+	}
+	if _, late := errors.AsType[*waitTimeoutError](cause); late {
+		return &command.IncompleteError{Remaining: remaining,
+			Err: fmt.Errorf("%w: %s (see `meshswarm stack ps %s`)", cause, awaited(p), f.stack.Name)}
+	}
+	fmt.Fprintln(f.p.Out, remaining)
+	// A script must not take an unknown outcome for a success.
+	onlyWatched := f.p.Attended() && (p.Applied || f.leaderRuns)
+	if f.o.wait || f.restores != nil || !onlyWatched {
+		return &command.StatusError{Code: 1, Err: cause}
+	}
+	return nil
+}
+
+// awaited says what a deploy is waiting for.
+func awaited(p ownapi.DeployProgress) string {
+	var names []string
+	for _, s := range p.Services {
+		if !s.Ready {
+			names = append(names, s.Name)
+		}
+	}
+	if len(names) > 0 {
+		return strings.Join(names, ", ")
+	}
+	return "the deploy waits for " + cmp.Or(p.Waiting, "the leader")
+}

@@ -1,0 +1,81 @@
+package stack
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/network"
+)
+
+// planNetworks checks external networks and creates missing ones. Existing networks are not changed, as with Docker.
+func (plan *stackPlan) planNetworks(ctx context.Context) error {
+	for _, n := range plan.stack.Networks {
+		have, there := plan.have.networks[n.Name]
+		switch {
+		case n.External && !container.NetworkMode(n.Name).IsUserDefined():
+		case n.External && !there:
+			if err := plan.externalNetwork(ctx, n.Name); err != nil {
+				return err
+			}
+		case n.External:
+		case there:
+			plan.add(planStep{do: doKeep, kind: "network", name: n.Name, why: networkDrift(n.Options, have)})
+		default:
+			plan.add(planStep{do: doCreate, kind: "network", name: n.Name, change: changeTo(networkRequest(n)),
+				run: func(ctx context.Context) error {
+					_, err := plan.node.NetworkCreate(ctx, n.Name, n.Options)
+					return err
+				}})
+		}
+	}
+	return nil
+}
+
+// externalNetwork returns the reason why an external network is not in the list of the swarm's networks.
+func (plan *stackPlan) externalNetwork(ctx context.Context, name string) error {
+	n, err := plan.node.NetworkInspect(ctx, name, network.InspectOptions{})
+	switch {
+	// the node also finds objects by the beginning of their IDs
+	case errdefs.IsNotFound(err), err == nil && n.Name != name && n.ID != name:
+		return fmt.Errorf("network %q is declared as external, but could not be found: create it with `meshswarm "+
+			"network create %s`", name, name)
+	case err != nil:
+		return err
+	case n.Scope != "swarm":
+		return fmt.Errorf("network %q is declared as external, but it is not in the right scope: %q instead of "+
+			"\"swarm\". Stop the containers in it (`docker compose down`), then run `docker network rm %[1]s` on the "+
+			"node, and `meshswarm network create %[1]s`", name, n.Scope)
+	case n.ID == name:
+		return nil
+	}
+	return fmt.Errorf("network %q is declared as external, but it belongs to Docker's swarm: create one for this "+
+		"swarm with `meshswarm network create %[1]s`", name)
+}
+
+// networkDrift says how an existing network differs from the files. It cannot be changed while services use it.
+func networkDrift(want network.CreateOptions, have network.Summary) string {
+	var differs []string
+	if want.Internal != have.Internal {
+		differs = append(differs, "internal")
+	}
+	if want.Attachable != have.Attachable {
+		differs = append(differs, "attachable")
+	}
+	if want.IPAM != nil {
+		for _, c := range want.IPAM.Config {
+			if c.Subnet != "" && !slices.ContainsFunc(have.IPAM.Config,
+				func(h network.IPAMConfig) bool { return h.Subnet == c.Subnet }) {
+				differs = append(differs, "subnet")
+			}
+		}
+	}
+	if len(differs) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("it stays as it is, although the files differ in %s: remove the stack first to change a network",
+		strings.Join(differs, " and "))
+}

@@ -1,0 +1,76 @@
+package stack
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// report returns the error for a deploy that has failed or was superseded: why, what was undone, and what stayed.
+func (plan *stackPlan) report(p ownapi.DeployProgress) error {
+	if p.Failure == nil {
+		return fmt.Errorf("deploy %d was %s, and changes nothing more: see `meshswarm stack history %s`", p.Number,
+			p.Error, plan.stack.Name)
+	}
+	f, lines := p.Failure, []string{p.Error}
+	switch {
+	case f.Cause != "" && strings.HasPrefix(f.Cause, "task "):
+		lines = append(lines, "Last failure: "+f.Cause)
+	case f.Cause != "":
+		lines[0] += ": " + f.Cause
+	}
+	if len(f.Log) > 0 {
+		lines = append(lines, "Its last lines:", "  | "+strings.Join(f.Log, "\n  | "))
+	}
+	if len(f.Left) > 0 {
+		lines = append(lines, "Not done: "+strings.Join(f.Left, ", "))
+	}
+	if len(p.Undone) > 0 {
+		lines = append(lines, "Undone: "+strings.Join(p.Undone, ", "))
+	}
+	for _, s := range p.Stayed {
+		lines = append(lines, "Not undone: "+s.Name+", because "+s.Why)
+	}
+	return errors.New(strings.Join(append(lines, plan.advice(p)...), "\n"))
+}
+
+// advice says what runs after a failed deploy, and what the user can do.
+func (plan *stackPlan) advice(p ownapi.DeployProgress) (lines []string) {
+	f, stack := p.Failure, plan.stack.Name
+	switch {
+	case f.NotUndone == "" && p.Phase != state.PhaseEnded:
+		return []string{"The leader is undoing the deploy: see `meshswarm stack history " + stack + "`."}
+	case f.NotUndone == "" && len(p.Stayed) == 0:
+		return []string{"The services have their earlier specs again; what hooks and tasks have written stays. " +
+			"Correct the cause, and deploy again."}
+	case f.NotUndone == "":
+		return []string{"Correct the cause, and deploy again. `meshswarm stack rollback --dry-run " + stack +
+			"` shows what a rollback could still restore."}
+	case !plan.leaderRuns && f.NotUndone == deploy.NotSafe:
+	default:
+		lines = append(lines, "The deploy is not undone, because "+f.NotUndone+".")
+	}
+	next := "Correct the cause, and deploy again"
+	if f.Service != "" {
+		next = "See `meshswarm service ps --no-trunc " + f.Service + "`, then deploy again"
+	}
+	if plan.canRollBack() {
+		next += ", or roll back with `meshswarm stack rollback " + stack + "`"
+	}
+	return append(lines, next+".")
+}
+
+// canRollBack reports whether the history has, or has just got, an entry for a rollback after this deploy.
+func (plan *stackPlan) canRollBack() bool {
+	if plan.recorded && len(plan.history) == 0 {
+		return len(plan.have.services) > 0
+	}
+	return plan.restores == nil && slices.ContainsFunc(plan.history, func(d state.Deploy) bool {
+		return deploy.Worked(&d)
+	})
+}

@@ -1,0 +1,109 @@
+package stack
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/image"
+	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
+
+// carryOut creates what the services need, hands the deploy to the leader, and watches it as the options say.
+func (plan *stackPlan) carryOut(ctx context.Context) error {
+	if err := plan.renewLogins(ctx); err != nil {
+		return err
+	}
+	if err := plan.prepare(ctx); err != nil {
+		return err
+	}
+	for _, s := range plan.stack.Services {
+		plan.fillIDs(s.Spec.TaskTemplate.ContainerSpec)
+	}
+	request := plan.request()
+	for i, s := range request.Services {
+		var err error
+		if request.Listed[i].Login, err = plan.auth(s.Spec.TaskTemplate.ContainerSpec.Image); err != nil {
+			return fmt.Errorf("the login for service %s: %w", s.Spec.Name, err)
+		}
+	}
+	if plan.leaderRuns && deploy.Size(request.Deploy(plan.stack.Name), plan.view()) > deploy.MaxBytes {
+		plan.leaderRuns = false
+		fmt.Fprintln(plan.p.Err, "warning: the stack's specs are too large for the leader to keep, so this command "+
+			"carries out the deploy: keep it running. A failure is not undone")
+	}
+	if plan.leaderRuns {
+		return plan.submit(ctx, request)
+	}
+	return plan.drive(ctx, request)
+}
+
+// prepare makes the steps that come before those for services: networks, secrets, configs and volumes. They change
+// nothing that runs.
+func (plan *stackPlan) prepare(ctx context.Context) error {
+	for _, step := range plan.steps {
+		if step.do == doKeep && step.why != "" {
+			fmt.Fprintf(plan.p.Err, "note: %s %s: %s\n", step.kind, step.name, step.why)
+		}
+		if step.run == nil {
+			continue
+		}
+		fmt.Fprintln(plan.p.Out, deploy.Announce(step.do, step.kind, step.name))
+		if err := step.run(ctx); err != nil {
+			return &command.IncompleteError{
+				Err:       fmt.Errorf("%s %s %s: %w", step.do, step.kind, step.name, err),
+				Remaining: "No service has been changed, and running the same command again continues from there.",
+			}
+		}
+	}
+	return nil
+}
+
+// submit has the leader carry out the deploy.
+func (plan *stackPlan) submit(ctx context.Context, request ownapi.DeployRequest) error {
+	api := ownapi.New(plan.node)
+	accepted, err := api.SubmitDeploy(ctx, plan.stack.Name, request)
+	if err != nil && (ownapi.StatusOf(err) == 0 || ownapi.StatusOf(err) >= http.StatusInternalServerError) {
+		return &command.IncompleteError{Err: err, Remaining: fmt.Sprintf("The leader may have got the deploy: see "+
+			"`meshswarm stack history %s`. It is safe to run the same command again.", plan.stack.Name)}
+	}
+	if err != nil {
+		return err
+	}
+	progress := func(ctx context.Context, from int, services bool) (ownapi.DeployProgress, error) {
+		return api.DeployProgress(ctx, plan.stack.Name, accepted.Number, from, services)
+	}
+	return plan.follow(ctx, accepted, progress)
+}
+
+// auth has the credentials for an image's registry, if the user wants to send them.
+func (plan *stackPlan) auth(ref string) (string, error) {
+	if !plan.o.auth {
+		return "", nil
+	}
+	return image.RegistryAuth(ref)
+}
+
+// renewLogins sends the user's logins for the services that stay as they are, as Docker does: theirs may have expired.
+func (plan *stackPlan) renewLogins(ctx context.Context) error {
+	for _, step := range plan.steps {
+		have, there := plan.have.services[step.name]
+		if !plan.o.auth || step.kind != "service" || step.do != doKeep || !there {
+			continue
+		}
+		name := have.Spec.TaskTemplate.ContainerSpec.Image
+		auth, err := plan.auth(name)
+		if err == nil {
+			err = ownapi.New(plan.node).RenewLogin(ctx, have.ID, name, auth)
+		}
+		if ownapi.StatusOf(err) == http.StatusNotFound {
+			fmt.Fprintf(plan.p.Err, "note: service %s keeps its login, as a manager is older than 0.4: renew it with "+
+				"`meshswarm service update --with-registry-auth %[1]s`\n", step.name)
+		} else if err != nil {
+			return fmt.Errorf("renew the login of service %s: %w", step.name, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,122 @@
+package deploy
+
+import (
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// What neither an undo nor a rollback may do to data.
+
+// whyItStays returns why the change of a service is not taken back, or "".
+func (r *run) whyItStays(c state.ServiceChange, s *Service) string {
+	_, want := r.wanted(c.Name)
+	runsOnce := valueOf(want).Once || HasCompleted(&s.Spec, s.apiTasks())
+	switch {
+	case c.Created && HasCopies(&s.Spec):
+		return "its volumes would lose their copies"
+	case !c.Created && runsOnce:
+		return "its earlier version would run again"
+	case !s.hasData():
+		return ""
+	}
+	image := s.Spec.TaskTemplate.ContainerSpec.Image
+	if !c.Created && image == c.Before.TaskTemplate.ContainerSpec.Image {
+		return ""
+	}
+	started, exited, runs := false, false, false
+	for _, t := range s.Tasks {
+		if !state.IsHook(&t.Task) && valueOf(t.Spec.ContainerSpec).Image == image && !t.CreatedAt.Before(c.First) {
+			started = started || t.started()
+			exited = exited || t.started() && t.failed()
+			runs = runs || t.runs()
+		}
+	}
+	servesSite := len(state.FormerPorts{}.Sites(s.Spec.Labels)) > 0
+	if !started || servesSite && exited && !runs {
+		return ""
+	}
+	return "its new image has started on a volume, and may have converted the data"
+}
+
+func (s *Service) hasData() bool {
+	return s.KeepsFiles || len(state.WritableMounts(&s.Spec.TaskTemplate)) > 0
+}
+
+func (s *Service) apiTasks() (tasks []swarm.Task) {
+	for _, t := range s.Tasks {
+		tasks = append(tasks, t.Task)
+	}
+	return tasks
+}
+
+// HasCompleted reports whether a service does its work and ends, as a migration with `restart: "no"` does. tasks are
+// its own.
+func HasCompleted(spec *swarm.ServiceSpec, tasks []swarm.Task) (completed bool) {
+	for _, t := range tasks {
+		if state.IsHook(&t) {
+			continue
+		}
+		if t.Status.State == swarm.TaskStateShutdown && t.Status.ContainerStatus != nil {
+			return false // it had to be stopped
+		}
+		completed = completed || Finished(spec, &t)
+	}
+	return completed
+}
+
+// HasCopies reports whether the volumes of a service are replicated.
+func HasCopies(s *swarm.ServiceSpec) bool {
+	policy, err := state.ParseCopyPolicy(s.Labels)
+	return err == nil && policy.Active()
+}
+
+// SharesData reports whether two services write to the same volume or directory.
+func SharesData(a, b *swarm.ServiceSpec) bool {
+	theirs := state.WritableMounts(&b.TaskTemplate)
+	return slices.ContainsFunc(state.WritableMounts(&a.TaskTemplate), func(m mount.Mount) bool {
+		return slices.ContainsFunc(theirs, func(o mount.Mount) bool { return o.Source == m.Source })
+	})
+}
+
+// KeepData gives a spec the mounts with data, and the labels about them, that the service has now. It returns those of
+// the spec's own mounts that it thereby loses.
+func KeepData(spec, now *swarm.ServiceSpec) (lost []mount.Mount) {
+	aboutData := func(key, _ string) bool {
+		return strings.HasPrefix(key, state.LabelPrefix+"volumes.") || key == state.LabelKeepUnnamed
+	}
+	maps.DeleteFunc(spec.Labels, aboutData)
+	for key, value := range now.Labels {
+		if aboutData(key, value) {
+			spec.Labels[key] = value
+		}
+	}
+	noData := func(m mount.Mount) bool { return m.Type == mount.TypeTmpfs || m.Type == mount.TypeBind && m.ReadOnly }
+	c := spec.TaskTemplate.ContainerSpec
+	kept := slices.DeleteFunc(slices.Clone(now.TaskTemplate.ContainerSpec.Mounts), noData)
+	all := slices.Clone(kept)
+	for _, m := range c.Mounts {
+		i := slices.IndexFunc(kept, func(o mount.Mount) bool { return o.Target == m.Target })
+		if i < 0 && (noData(m) || state.HasArchiveAt(now.TaskTemplate.ContainerSpec, m.Target)) {
+			all = append(all, m)
+		} else if i < 0 || kept[i].Source != m.Source {
+			lost = append(lost, m)
+		}
+	}
+	c.Mounts = all
+	c.Secrets = slices.DeleteFunc(c.Secrets, func(r *swarm.SecretReference) bool {
+		covered := state.IsArchive(r) &&
+			slices.ContainsFunc(kept, func(m mount.Mount) bool { return path.Clean(m.Target) == r.File.Name })
+		if covered {
+			lost = append(lost, mount.Mount{Source: "the files of secret " + r.SecretName, Target: r.File.Name})
+		}
+		return covered
+	})
+	return lost
+}

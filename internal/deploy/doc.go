@@ -1,0 +1,17 @@
+// Package deploy decides what a deploy of a stack does next, and what its outcome is. It does no I/O: Step takes a
+// stack's history, a view of its services and the time, and returns the changes to make. The leader commits them
+// together with the deploy's progress (agent/internal/control). For a swarm whose leader cannot, the command makes
+// them through the service API (cmd/internal/stack).
+//
+//	the view      swarm.go
+//	the plan      plan.go orders the steps; hooks.go finds what precedes the hooks; handover.go moves routes between
+//	              services; diff.go compares specs
+//	the run       queue.go decides which deploy of a stack runs; step.go makes its steps; await.go has the conditions
+//	the outcome   judge.go judges one service by its tasks (tasks.go); verify.go judges the deploy
+//	undoing       undo.go, with guards.go and data.go for what it must not take back
+//	the history   history.go
+//
+// A deploy never changes a service whose pre_start hook is running, and no deploy leaves the queue while one runs.
+//
+// The scenarios that test the package run it with the real scheduler and API, in agent/internal/control.
+package deploy

@@ -1,0 +1,106 @@
+package deploy
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// keepGuards changes the sites of earlier specs, so that no request gets in which the present sites keep out. It also
+// drops the routes that a service which stays has taken.
+func (r *run) keepGuards(earlier map[string]*swarm.ServiceSpec) {
+	for _, s := range r.sw.sorted() {
+		if spec := earlier[s.Spec.Name]; spec != nil {
+			for _, site := range r.guardedFromOthers(s) {
+				if indexOfRoute(state.SitesOf(spec.Labels), site) < 0 {
+					SetSitesOf(spec, append(state.SitesOf(spec.Labels), site))
+				}
+			}
+		}
+		stays := earlier[s.Spec.Name] == nil && (r.stays(s.Spec.Name) || !valueOf(r.change(s.Spec.Name)).Created)
+		for _, present := range state.SitesOf(s.Spec.Labels) {
+			if present.Standby {
+				continue
+			}
+			spec, site := siteAfterUndo(earlier, present)
+			if spec == nil {
+				continue
+			}
+			sites := state.SitesOf(spec.Labels)
+			guarded := withGuards(site, present)
+			switch {
+			case stays && site.Route() == present.Route():
+				SetSitesOf(spec, slices.DeleteFunc(sites, func(o state.Site) bool { return o == site }))
+			case stays, guarded == site:
+			case site.Route() == present.Route():
+				SetSitesOf(spec, state.MergeSites(sites, guarded))
+			default: // the deploy has added a route, whose requests would fall back to a wider one
+				guarded.Host, guarded.Path, guarded.Default = present.Host, present.Path, false
+				guarded.Strip = false
+				SetSitesOf(spec, append(sites, guarded))
+			}
+		}
+	}
+}
+
+// guardedFromOthers returns the sites of a service that keep clients out whom a service that the deploy has not
+// changed would let in.
+func (r *run) guardedFromOthers(s *Service) (guarded []state.Site) {
+	unchanged := map[string]*swarm.ServiceSpec{}
+	for name, other := range r.sw.Services {
+		if r.change(name) == nil {
+			unchanged[name] = &other.Spec
+		}
+	}
+	for _, site := range state.SitesOf(s.Spec.Labels) {
+		if spec, wider := siteAfterUndo(unchanged, site); spec != nil && withGuards(wider, site) != wider {
+			guarded = append(guarded, site)
+		}
+	}
+	return guarded
+}
+
+// siteAfterUndo returns the site of the earlier specs that would get the requests of a present site, with its spec.
+func siteAfterUndo(earlier map[string]*swarm.ServiceSpec, present state.Site) (*swarm.ServiceSpec, state.Site) {
+	var owner *swarm.ServiceSpec
+	var best state.Site
+	_, parent, _ := strings.Cut(present.Host, ".")
+	for _, host := range []string{present.Host, "*." + parent} {
+		for _, name := range slices.Sorted(maps.Keys(earlier)) {
+			for _, site := range state.SitesOf(earlier[name].Labels) {
+				covers := site.Host == host && strings.HasPrefix(present.Path+"/", site.Path+"/")
+				if covers && !site.Standby && (owner == nil || len(site.Path) > len(best.Path)) {
+					owner, best = earlier[name], site
+				}
+			}
+		}
+		if owner != nil {
+			break
+		}
+	}
+	return owner, best
+}
+
+// withGuards returns a site with the guards of a newer one, and with its own where that has none.
+func withGuards(site, newer state.Site) state.Site {
+	if site.Redirect != "" || site.Status != 0 {
+		return site // it lets nobody in
+	}
+	if newer.Status != 0 {
+		return state.Site{Host: site.Host, Path: site.Path, HTTP: site.HTTP && newer.HTTP, Status: newer.Status,
+			Cert: site.Cert, Key: site.Key, Default: site.Default}
+	}
+	site.Auth, site.Allow = cmp.Or(newer.Auth, site.Auth), cmp.Or(newer.Allow, site.Allow)
+	if newer.AuthURL != "" {
+		site.AuthURL, site.AuthHeaders = newer.AuthURL, newer.AuthHeaders
+	}
+	if site.HTTP && !newer.HTTP {
+		site.HTTP, site.Cert, site.Key, site.HSTS = false, newer.Cert, newer.Key, newer.HSTS
+	}
+	return site
+}

@@ -1,0 +1,81 @@
+package deploy
+
+import (
+	"encoding/json"
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// Current returns the number of the deploy whose specs a stack has, or is getting; 0 if there is none.
+func Current(history []*state.Deploy) int {
+	for _, d := range slices.Backward(history) {
+		switch run := d.Run; {
+		case run == nil:
+			return d.Number
+		case run.Undone:
+			return run.Previous
+		case run.Began.IsZero(), len(run.Changes) == 0 && d.Applied.IsZero():
+		default:
+			return d.Number
+		}
+	}
+	return 0
+}
+
+// Worked reports whether a deploy is one to return to. The outcome of one that its command has carried out is often
+// unknown, so it only must not have failed.
+func Worked(d *state.Deploy) bool {
+	if d.Run != nil {
+		return d.Outcome == state.DeploySucceeded
+	}
+	return d.Outcome != state.DeployFailed && !d.Applied.IsZero()
+}
+
+// SameServices reports whether two entries want the same of the same services.
+func SameServices(a, b []state.DeployedService) bool {
+	return slices.EqualFunc(a, b, func(a, b state.DeployedService) bool { return len(Diff(a.Spec, b.Spec)) == 0 })
+}
+
+// ChangesNothing reports whether a deploy that has been planned leaves everything as it is.
+func ChangesNothing(d *state.Deploy) bool {
+	return !slices.ContainsFunc(d.Run.Steps, func(s state.DeployStep) bool { return doing[s.Do] != "" })
+}
+
+// Found returns the services of a stack without a history as an entry's, so that its first recorded deploy, next, can
+// be rolled back, too.
+func Found(next *state.Deploy, sw *Swarm) (services []state.DeployedService) {
+	for _, s := range sw.sorted() {
+		spec, _ := s.Running()
+		found := Unlisted(spec)
+		found.Once = found.Once || slices.ContainsFunc(next.Services, func(w state.DeployedService) bool {
+			return w.Once && w.Spec.Name == spec.Name
+		})
+		services = append(services, found)
+	}
+	return services
+}
+
+// MaxBytes limits what Size returns for a deploy that the leader carries out.
+const MaxBytes = 900 << 10
+
+// Size estimates how much of a raft entry a deploy needs: for its specs, for the present ones that it may have to
+// restore, and for the update of its largest service.
+func Size(d *state.Deploy, sw *Swarm) int {
+	const perService = 600 // its steps, its change and its messages
+	total, largest := 0, 0
+	add := func(spec swarm.ServiceSpec) {
+		text, _ := json.Marshal(spec) // plain data
+		total, largest = total+len(text), max(largest, len(text))
+	}
+	for i, s := range d.Services {
+		add(s.Spec)
+		total += perService + 2*len(d.Run.Listed[i].Login)
+	}
+	for _, s := range sw.Services {
+		add(s.Spec)
+	}
+	return total + 4*largest
+}

@@ -1,0 +1,113 @@
+package deploy
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/distribution/reference"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// beforeHooks returns the services that are deployed before the hooks have succeeded, in order, and the names of those
+// among them that have hooks. A rollback runs none.
+func (p *planner) beforeHooks() (first []*listed, hooks []string) {
+	var migrating []*listed
+	for _, s := range p.listed {
+		if p.d.Restores == 0 && s.hooked() {
+			migrating, hooks = append(migrating, s), append(hooks, s.Name)
+		}
+	}
+	seen := map[*listed]bool{}
+	var visit func(s *listed)
+	visit = func(s *listed) {
+		if seen[s] {
+			return
+		}
+		seen[s] = true
+		for _, o := range p.listed {
+			if o.precedes(s) {
+				visit(o)
+			}
+		}
+		first = append(first, s)
+	}
+	// Compose starts all services at once, so files often lack the depends_on that a first migration needs.
+	if slices.ContainsFunc(migrating, func(s *listed) bool { return s.have.neverRan() }) {
+		for _, s := range p.listed {
+			if s.have.neverRan() && p.supports(s, migrating) {
+				visit(s)
+			}
+		}
+	}
+	for _, s := range migrating {
+		visit(s)
+	}
+	// What comes after no hook goes first, then the new services with hooks, unless they come after another one.
+	rank := map[*listed]int{}
+	for i, s := range first {
+		switch {
+		case s.hooked() && s.have.neverRan():
+			rank[s] = 1
+		case s.hooked():
+			rank[s] = 2
+		}
+		for _, o := range first[:i] {
+			if o.precedes(s) {
+				rank[s] = max(rank[s], rank[o])
+			}
+		}
+	}
+	slices.SortStableFunc(first, func(a, b *listed) int { return rank[a] - rank[b] })
+	return first, hooks
+}
+
+// precedes reports whether other depends on s, or takes a published port from it.
+func (s *listed) precedes(other *listed) bool {
+	depends := slices.ContainsFunc(other.After, func(c state.Condition) bool { return c.Service == s.Name })
+	return depends || s.have != nil && sharesPort(&s.have.Spec, other.spec)
+}
+
+// supports reports whether a service could be one that hooks need, such as a database: neither it nor its dependencies
+// run the application's code, which may expect what the hooks do, unless the hooks' settings name them.
+func (p *planner) supports(s *listed, migrating []*listed) bool {
+	code := s.Built || slices.ContainsFunc(migrating, func(h *listed) bool { return h.repository() == s.repository() })
+	named := slices.ContainsFunc(migrating, func(h *listed) bool { return p.mentions(h, s) })
+	if s.hooked() || state.ModeOf(s.spec.Mode).Job() || code && !named {
+		return false
+	}
+	return !slices.ContainsFunc(s.After, func(c state.Condition) bool {
+		return !p.supports(p.byName[c.Service], migrating)
+	})
+}
+
+// hostName matches what could be the name of a service.
+var hostName = regexp.MustCompile(`[\w.-]+`)
+
+// mentions reports whether the variables or hooks of a service have a name of another one, as in PGHOST=db.
+func (p *planner) mentions(s, other *listed) bool {
+	names := append(hostName.FindAllString(other.spec.Labels[state.LabelAliases], -1), other.Name,
+		strings.TrimPrefix(other.Name, p.d.Stack+"_"))
+	texts := append([]string{s.spec.Labels[state.LabelPreStart]}, s.spec.TaskTemplate.ContainerSpec.Env...)
+	return slices.ContainsFunc(hostName.FindAllString(strings.Join(texts, " "), -1),
+		func(word string) bool { return slices.Contains(names, word) })
+}
+
+// repository returns the name of a service's image, without tag and digest.
+func (s *listed) repository() string {
+	image := s.spec.TaskTemplate.ContainerSpec.Image
+	if named, err := reference.ParseNormalizedNamed(image); err == nil {
+		return named.Name()
+	}
+	return image
+}
+
+// sharesPort reports whether two services publish the same port.
+func sharesPort(a, b *swarm.ServiceSpec) bool {
+	return slices.ContainsFunc(valueOf(a.EndpointSpec).Ports, func(p swarm.PortConfig) bool {
+		_, both := state.SamePublished(b.EndpointSpec, p)
+		return both && p.PublishedPort != 0
+	})
+}

@@ -1,0 +1,284 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// warmUp is how long a new service may take to serve after its task has started, such as a database that creates its
+// files. The stack's other new services may crash meanwhile.
+const warmUp = 90 * time.Second
+
+// verdict is the state of one service in a deploy.
+type verdict struct {
+	// ready is set when the service has converged, and has stayed so for its monitoring period.
+	ready bool
+	// failure is set when it will not converge.
+	failure *failure
+	// running counts the tasks that run or have completed, out of wanted. completed counts only the latter.
+	running, completed, wanted int
+	// starting is since when a task has been started without running; zero if none has.
+	starting time.Time
+	// detail says what the service waits for. warnings are problems of tasks that run anyway.
+	detail   string
+	warnings []string
+}
+
+// failure is why a deploy has failed.
+type failure struct {
+	summary string
+	state.DeployFailure
+}
+
+func failureOf(s *Service, t *Task, format string, args ...any) *failure {
+	f := &failure{summary: fmt.Sprintf(format, args...)}
+	f.Service = s.Spec.Name
+	if t != nil {
+		f.Task = t.ID
+	}
+	return f
+}
+
+// judge returns the verdict on a service of a deploy. It is the only function that decides whether a service works.
+func (r *run) judge(s *Service) verdict {
+	c := r.change(s.Spec.Name)
+	since := r.Began
+	if c != nil {
+		since = c.At
+	}
+	if f := updateFailure(s); f != nil && (c != nil || HookPending(s.UpdateStatus)) {
+		return verdict{failure: f}
+	}
+	switch {
+	case state.Scheduled(&s.Spec):
+		return verdict{ready: true, detail: "waits for its next run"}
+	case s.awaitsHook():
+		return verdict{detail: state.PreStartName + ": " + hookState(s)}
+	}
+	v := r.count(s, since)
+	switch {
+	case s.updateIs(swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted):
+		v.ready, v.failure = false, nil // the scheduler decides, by the service's update_config
+		if c != nil {
+			r.checkSitePorts(s, since, &v)
+		}
+	case v.failure != nil:
+		if c != nil && c.Created && r.mayNeedOthers(s, v.failure) {
+			v.failure = nil
+		}
+	case v.running < v.wanted:
+		v.failure = r.overdue(s, since, v.detail)
+	case v.wanted == 0 && state.ModeOf(s.Spec.Mode).PerNode():
+		v.ready = c == nil || r.sw.Now.Sub(since) >= state.DefaultMonitor
+		v.warnings = []string{fmt.Sprintf("no node can run service %[1]s. It starts on suitable nodes that join "+
+			"later. See `meshswarm service explain %[1]s`", s.Spec.Name)}
+	case c != nil:
+		r.checkSitePorts(s, since, &v)
+	}
+	return v
+}
+
+// updateFailure returns the failure of an update that the scheduler has paused or rolled back, or nil.
+func updateFailure(s *Service) *failure {
+	var message string
+	switch valueOf(s.UpdateStatus).State {
+	case swarm.UpdateStatePaused, swarm.UpdateStateRollbackPaused, swarm.UpdateStateRollbackStarted:
+		message = s.UpdateStatus.Message
+	case swarm.UpdateStateRollbackCompleted:
+		message = "update rolled back due to " + cmp.Or(s.RollbackCause, "a failure")
+	default:
+		return nil
+	}
+	var last *Task
+	for i, t := range s.Tasks {
+		tooSlow := strings.Contains(message, t.ID)
+		ofUpdate := !t.CreatedAt.Before(s.updateBegan()) && t.Labels[state.LabelHook] != state.OneOffName
+		if (t.failed() || tooSlow) && ofUpdate && (last == nil || last.CreatedAt.Before(t.CreatedAt)) {
+			last = &s.Tasks[i]
+		}
+	}
+	f := failureOf(s, last, "service %s: %s", s.Spec.Name, message)
+	if last != nil && last.failed() { // the message says why a slow one was given up
+		f.Cause = fmt.Sprintf("task %s (%s): %s", last.name(s), last.Status.State, Reason(&last.Task))
+	}
+	return f
+}
+
+// hookState says why an update waits for its hook.
+func hookState(s *Service) string {
+	for _, t := range s.Tasks {
+		if t.isHook() && t.Status.Message == state.UnreachableMessage {
+			return t.Status.Err
+		}
+	}
+	switch last := s.lastHook(); {
+	case last == nil:
+	case last.failed():
+		return "tried again while its stack starts: " + strings.TrimPrefix(Reason(&last.Task), "task: ")
+	case last.unplaceable():
+		return last.Status.Err
+	}
+	return hookRunning
+}
+
+const hookRunning = "running"
+
+// count returns the verdict on a service by its tasks alone.
+func (r *run) count(s *Service, since time.Time) verdict {
+	places := s.places()
+	v := verdict{wanted: wantedTasks(s, places)}
+	isJob := state.ModeOf(s.Spec.Mode).Job()
+	monitor := cmp.Or(valueOf(s.Spec.UpdateConfig).Monitor, state.DefaultMonitor)
+	monitored := valueOf(valueOf(s.UpdateStatus).CompletedAt)
+	stable := true
+	for _, p := range places {
+		switch t := p.current(); {
+		case Finished(&s.Spec, &t.Task), isJob && t.Status.State == swarm.TaskStateComplete:
+			v.running++
+			v.completed++
+		case t.runs() && !isJob:
+			v.running++
+			stable = stable && (r.sw.Now.Sub(t.Since) >= monitor || t.CreatedAt.Before(monitored))
+			if t.Status.Err != "" && !slices.Contains(v.warnings, t.Status.Err) {
+				v.warnings = append(v.warnings, t.Status.Err)
+			}
+		case t.DesiredState != swarm.TaskStateRemove:
+			if t.Status.State == swarm.TaskStateStarting {
+				v.starting = t.Since
+			}
+			if t.wanted() {
+				v.detail = cmp.Or(v.detail, t.doing())
+			}
+			if last, times := p.failure(s, since); last != nil && v.failure == nil && !t.runs() {
+				v.failure = taskFailure(s, last, times)
+			}
+		}
+	}
+	if v.running >= v.wanted {
+		v.ready, v.failure, v.detail = stable, nil, "checking that they keep running"
+	}
+	return v
+}
+
+// wantedTasks returns how many tasks of a service should run, or complete.
+func wantedTasks(s *Service, places []place) int {
+	switch mode := s.Spec.Mode; {
+	case mode.ReplicatedJob != nil:
+		return int(*cmp.Or(mode.ReplicatedJob.TotalCompletions, mode.ReplicatedJob.MaxConcurrent, new(uint64(1))))
+	case mode.GlobalJob != nil:
+		return len(places)
+	case mode.Global == nil:
+		return int(*cmp.Or(valueOf(mode.Replicated).Replicas, new(uint64(1))))
+	}
+	nodes := map[string]bool{}
+	for _, t := range s.Tasks {
+		endedItself := t.UpToDate && (t.failed() || t.Status.State == swarm.TaskStateComplete)
+		if !state.IsHook(&t.Task) && !t.NodeDown && (t.wanted() || endedItself) {
+			nodes[t.NodeID] = true
+		}
+	}
+	return len(nodes)
+}
+
+func taskFailure(s *Service, last *Task, times int) *failure {
+	often := "once"
+	if times > 1 {
+		often = fmt.Sprintf("%d times", times)
+	}
+	goal, why := "converge", Reason(&last.Task)
+	if state.ModeOf(s.Spec.Mode).Job() {
+		goal = "complete"
+	} else if last.Status.State == swarm.TaskStateComplete {
+		why += "; " + state.OneShotRemedy
+	}
+	return failureOf(s, last, "service %s does not %s: task %s ended %s (%s): %s", s.Spec.Name, goal, last.name(s),
+		often, last.Status.State, why)
+}
+
+// mayNeedOthers reports whether a new service that keeps crashing gets more tries, because a service that it may
+// need is still starting. That is one with data which the deploy has created, too.
+func (r *run) mayNeedOthers(s *Service, f *failure) bool {
+	crashed := slices.ContainsFunc(s.Tasks, func(t Task) bool {
+		return t.ID == f.Task && t.Status.State == swarm.TaskStateFailed &&
+			!strings.Contains(t.Status.Err, state.NeverHealthy)
+	})
+	if !crashed || !slices.ContainsFunc(s.Tasks, Task.wanted) {
+		return false
+	}
+	for _, c := range r.Changes {
+		other := r.sw.Services[c.Name]
+		if !c.Created || other == nil || other == s || slices.ContainsFunc(other.Tasks, Task.failed) {
+			continue
+		}
+		for _, t := range other.Tasks {
+			comes := t.wanted() && !t.ended() && !t.unplaceable()
+			if comes && (!t.runs() || other.hasData() && r.sw.Now.Sub(t.Since) < warmUp) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// overdue returns the failure of a service whose tasks have not come to run within its update timeout, or nil. A job
+// may take as long as it needs.
+func (r *run) overdue(s *Service, since time.Time, detail string) *failure {
+	limit := state.UpdateTimeout(s.Spec.Labels)
+	if c := s.Spec.TaskTemplate.ContainerSpec; c != nil && c.Healthcheck != nil {
+		limit += c.Healthcheck.StartPeriod
+	}
+	var waiting *Task
+	for i, t := range s.Tasks {
+		if (t.isHook() || t.runs()) && t.Since.After(since) {
+			since = t.Since // the time of hooks and of a slow rollout is not the next task's
+		}
+		if t.UpToDate && t.wanted() && !t.runs() {
+			waiting = &s.Tasks[i]
+		}
+	}
+	if state.ModeOf(s.Spec.Mode).Job() || r.sw.Now.Sub(since) < limit {
+		return nil
+	}
+	return failureOf(s, waiting, "service %s does not converge: not all its tasks run after %s: %s", s.Spec.Name, limit,
+		cmp.Or(detail, "see `meshswarm service explain "+s.Spec.Name+"`"))
+}
+
+// checkSitePorts holds back the verdict while a task that stays does not serve a new or changed site. The task
+// has started long ago, so it does not get the whole update timeout.
+func (r *run) checkSitePorts(s *Service, since time.Time, v *verdict) {
+	i := slices.IndexFunc(s.Tasks, func(t Task) bool {
+		unserved := strings.HasSuffix(t.Status.Err, state.SiteNeedsPort) ||
+			strings.HasPrefix(t.Status.Err, state.PortsStay)
+		return t.UpToDate && t.runs() && unserved
+	})
+	if i < 0 {
+		return
+	}
+	t := &s.Tasks[i]
+	v.ready, v.detail = false, t.Status.Err
+	if min(r.sw.Now.Sub(since), r.sw.Now.Sub(t.Since)) > ownapi.ListenWait {
+		v.failure = failureOf(s, t, "service %s: %s", s.Spec.Name, t.Status.Err)
+		v.failure.Cause = formerPort(s, t.Status.Err)
+	}
+}
+
+// formerPort names the previous port of the site that a warning is about, if it had one.
+func formerPort(s *Service, warning string) string {
+	for _, site := range state.SitesOf(s.Spec.Labels) {
+		for _, old := range state.SitesOf(valueOf(s.PreviousSpec).Labels) {
+			moved := old.Route() == site.Route() && old.Port != 0 && old.Port != site.Port
+			if moved && strings.Contains(warning, fmt.Sprint("port ", site.Port)) {
+				return fmt.Sprintf("until this deploy, %s used port %d; check the port in x-web", old.Route(), old.Port)
+			}
+		}
+	}
+	return "check the port in x-web"
+}

@@ -1,0 +1,110 @@
+package deploy
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// Result is what Step has decided. The entries are valid only if all actions succeed.
+type Result struct {
+	// Deploys are the entries of the history that change. They share their specs with the old ones.
+	Deploys []*state.Deploy
+	Actions []Action
+}
+
+// Step decides the next move of a stack's deploys. It changes neither of its arguments. After a result that is not
+// empty, it may have more to do at once.
+func Step(history []*state.Deploy, sw *Swarm) Result {
+	if len(history) == 0 {
+		return Result{}
+	}
+	newest := history[len(history)-1]
+	i := slices.IndexFunc(history, (*state.Deploy).Unfinished)
+	if i < 0 {
+		return lateFailure(newest, sw)
+	}
+	r := newRun(history[i], history, sw)
+	switch {
+	case r.Phase == state.PhaseUndoing && r.hasRestored(): // the stack is half restored, and nobody else knows the rest
+		r.undo()
+	case history[i] != newest:
+		return giveWay(history, sw)
+	case r.Phase == state.PhaseQueued && sw.hookRuns():
+		r.wait(runningHook)
+	case r.Phase == state.PhaseQueued:
+		r.begin()
+	case r.Phase == state.PhaseRunning:
+		r.advance()
+	case r.Phase == state.PhaseUndoing:
+		r.undo()
+	case r.Phase == state.PhaseSettling:
+		r.settle()
+	}
+	return r.result()
+}
+
+const runningHook = "the pre_start hook of an earlier deploy to end"
+
+// NeedsStep reports whether Step could have something to do for a stack, now or later.
+func NeedsStep(history []*state.Deploy, now time.Time) (unfinished, watched bool) {
+	return slices.ContainsFunc(history, (*state.Deploy).Unfinished), isWatched(history[len(history)-1], now)
+}
+
+// giveWay ends the unfinished deploys before the newest one. A deploy that has begun keeps its place while a hook is
+// running, and hands its changes over, so that a failure of the newest undoes them, too.
+func giveWay(history []*state.Deploy, sw *Swarm) (all Result) {
+	newest := history[len(history)-1]
+	heir := newRun(newest, history, sw)
+	for _, d := range history[:len(history)-1] {
+		if !d.Unfinished() {
+			continue
+		}
+		r := newRun(d, history, sw)
+		if r.Phase != state.PhaseQueued && sw.hookRuns() {
+			heir.wait(runningHook)
+			continue
+		}
+		heir.inherit(r)
+		if f := r.changedFailure(); r.Phase == state.PhaseRunning && r.d.Outcome == "" && f != nil {
+			r.record(f)
+		}
+		switch {
+		case r.d.Outcome == "":
+			r.d.Outcome, r.d.Error = state.DeploySuperseded, fmt.Sprintf("superseded by deploy %d", heir.d.Number)
+		case r.Failure != nil && !r.Undone:
+			r.Failure.NotUndone = fmt.Sprintf("deploy %d has taken over", heir.d.Number)
+		}
+		r.end()
+		all.Deploys = append(all.Deploys, r.d)
+	}
+	if newest.Unfinished() { // otherwise an older command carries it out
+		all.Deploys = append(all.Deploys, heir.result().Deploys...)
+	}
+	return all
+}
+
+// inherit takes over the changes of a deploy that has neither succeeded nor been undone.
+func (r *run) inherit(from *run) {
+	isOpen := !from.Undone && from.d.Outcome != state.DeploySucceeded
+	if isOpen && len(from.Changes) > 0 {
+		r.Changes, r.Previous, r.dirty = slices.Clone(from.Changes), from.Previous, true
+	}
+}
+
+// begin plans the steps of a deploy that leaves the queue.
+func (r *run) begin() {
+	if len(r.Changes) == 0 {
+		r.Previous = Current(r.history)
+	}
+	r.enter(state.PhaseRunning)
+	r.Began = r.sw.Now
+	r.d.Services = slices.Clone(r.d.Services)
+	if err := Plan(r.d, r.sw); err != nil {
+		r.fail(&failure{summary: err.Error()})
+		return
+	}
+	r.advance()
+}

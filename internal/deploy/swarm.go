@@ -1,0 +1,141 @@
+package deploy
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// Swarm is what a deploy sees of the swarm at one moment.
+type Swarm struct {
+	Now time.Time
+	// Services are those of the stack, by name.
+	Services map[string]*Service
+	// Stopping has the names of removed services with tasks that still run.
+	Stopping map[string]bool
+	// Standby is set if the swarm has sites on standby (state.DeployLevel).
+	Standby bool
+}
+
+// Service is a service as the API shows it, except that its specs name their networks.
+type Service struct {
+	swarm.Service
+	Tasks []Task
+	// Deploy, RollbackCause and the logins are those of state.Service.
+	Deploy               int
+	RollbackCause        string
+	Login, PreviousLogin string
+	// KeepsFiles is set if a node keeps an unnamed volume with files for it.
+	KeepsFiles bool
+}
+
+// Task is a task as the API shows it.
+type Task struct {
+	swarm.Task
+	// UpToDate is set if it follows its service's spec.
+	UpToDate bool
+	// NodeDown is set if it has a node that is down or gone. Node is the name of its node.
+	NodeDown bool
+	Node     string
+	// Since is when it reached its state, by the clock of Swarm.Now.
+	Since time.Time
+	// Crashes is that of state.Task, or 0 if unknown.
+	Crashes int
+}
+
+// sorted returns the services by name.
+func (sw *Swarm) sorted() []*Service {
+	return slices.SortedFunc(maps.Values(sw.Services), func(a, b *Service) int {
+		return strings.Compare(a.Spec.Name, b.Spec.Name)
+	})
+}
+
+// hookRuns reports whether a pre_start hook of the stack is running, or is about to.
+func (sw *Swarm) hookRuns() bool {
+	due, stuck := false, false
+	for _, s := range sw.Services {
+		if slices.ContainsFunc(s.Tasks, Task.runsHook) {
+			return true
+		}
+		if s.awaitsHook() {
+			due = true
+			stuck = stuck || s.hookIsStuck()
+		}
+	}
+	return due && !stuck
+}
+
+// HookRuns reports whether an update of the service could interrupt a pre_start hook.
+func (s *Service) HookRuns() bool { return slices.ContainsFunc(s.Tasks, Task.runsHook) }
+
+func (s *Service) awaitsHook() bool {
+	return s.UpdateStatus != nil && s.UpdateStatus.Message == state.PreStartRuns
+}
+
+// hookIsStuck reports whether the hook that the service waits for finds no node, or waits for another try.
+func (s *Service) hookIsStuck() bool {
+	last := s.lastHook()
+	return last != nil && (last.unplaceable() || last.failed())
+}
+
+// lastHook returns the newest task of a hook of the service's present update, or nil.
+func (s *Service) lastHook() (last *Task) {
+	for i := range s.Tasks {
+		t := &s.Tasks[i]
+		if t.isHook() && !t.CreatedAt.Before(s.updateBegan()) && (last == nil || t.CreatedAt.After(last.CreatedAt)) {
+			last = t
+		}
+	}
+	return last
+}
+
+func (s *Service) updateBegan() time.Time { return valueOf(valueOf(s.UpdateStatus).StartedAt) }
+
+func (s *Service) updateIs(states ...swarm.UpdateState) bool {
+	return s.UpdateStatus != nil && slices.Contains(states, s.UpdateStatus.State)
+}
+
+// neverRan reports whether a service, which may be nil, is new or has been held back by its hooks since its creation.
+func (s *Service) neverRan() bool {
+	return s == nil || s.PreviousSpec == nil && HookPending(s.UpdateStatus)
+}
+
+// Running returns the spec that the service's tasks are meant to run with, and its login. That is the previous spec
+// while an update waits for a hook, or is paused.
+func (s *Service) Running() (spec swarm.ServiceSpec, login string) {
+	if s.PreviousSpec != nil && (HookPending(s.UpdateStatus) || s.updateIs(swarm.UpdateStatePaused)) {
+		return *s.PreviousSpec, s.PreviousLogin
+	}
+	return s.Spec, s.Login
+}
+
+// HookFailed reports whether the message of an update says that a pre_start hook has ended it.
+func HookFailed(message string) bool { return strings.Contains(message, state.PreStartFailed) }
+
+// HookPending reports whether an update waits for a hook, or was paused by one.
+func HookPending(u *swarm.UpdateStatus) bool {
+	return u != nil && (u.Message == state.PreStartRuns || u.State == swarm.UpdateStatePaused && HookFailed(u.Message))
+}
+
+// NameNetworks returns a spec that refers to its networks by the names that name returns for their IDs.
+func NameNetworks(spec swarm.ServiceSpec, name func(id string) string) swarm.ServiceSpec {
+	spec.TaskTemplate.Networks = slices.Clone(spec.TaskTemplate.Networks)
+	for i, n := range spec.TaskTemplate.Networks {
+		if known := name(n.Target); known != "" {
+			spec.TaskTemplate.Networks[i].Target = known
+		}
+	}
+	return spec
+}
+
+func valueOf[T any](p *T) (value T) {
+	if p != nil {
+		value = *p
+	}
+	return value
+}

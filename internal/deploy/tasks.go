@@ -1,0 +1,145 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// MaxAttempts is how often the tasks of a place may fail in a row before their service counts as failed.
+const MaxAttempts = 3
+
+// Attempts is how many tasks of a place may end like last before a service with this spec counts as failed.
+func Attempts(spec *swarm.ServiceSpec, last *swarm.Task) int {
+	policy := valueOf(spec.TaskTemplate.RestartPolicy)
+	limit := MaxAttempts
+	if n := valueOf(policy.MaxAttempts); n > 0 {
+		limit = min(limit, int(n)+1)
+	}
+	switch {
+	case policy.Condition == swarm.RestartPolicyConditionNone, strings.Contains(last.Status.Err, state.NeverHealthy):
+		return 1
+	case last.Status.State == swarm.TaskStateRejected:
+		return min(limit, 2)
+	}
+	return limit
+}
+
+// Finished reports whether a task has done its service's work: it has completed, and is not restarted.
+func Finished(spec *swarm.ServiceSpec, t *swarm.Task) bool {
+	condition := valueOf(spec.TaskTemplate.RestartPolicy).Condition
+	return t.Status.State == swarm.TaskStateComplete &&
+		(condition == swarm.RestartPolicyConditionNone || condition == swarm.RestartPolicyConditionOnFailure)
+}
+
+// Reason is why a task has ended.
+func Reason(t *swarm.Task) string { return strings.TrimSpace(cmp.Or(t.Status.Err, t.Status.Message)) }
+
+func (t Task) isHook() bool { return t.Labels[state.LabelHook] == state.PreStartName }
+
+func (t Task) ended() bool { return state.Terminal(t.Status.State) }
+
+// wanted reports whether the swarm still wants the task to run, or to complete.
+func (t Task) wanted() bool { return state.Rank(t.DesiredState) <= state.Rank(swarm.TaskStateComplete) }
+
+func (t Task) runs() bool { return t.wanted() && t.Status.State == swarm.TaskStateRunning }
+
+// failed reports whether the task has ended through its own fault, and not with its machine.
+func (t Task) failed() bool {
+	isFailure := t.Status.State == swarm.TaskStateFailed || t.Status.State == swarm.TaskStateRejected
+	return isFailure && !state.Interrupted(t.Status)
+}
+
+// started reports whether the task's command has been started, or may have been.
+func (t Task) started() bool {
+	if t.ended() {
+		return t.Status.ContainerStatus != nil && t.Status.State != swarm.TaskStateRejected
+	}
+	return state.Rank(t.Status.State) >= state.Rank(swarm.TaskStateStarting) || t.NodeDown
+}
+
+func (t Task) unplaceable() bool {
+	return t.Status.State == swarm.TaskStatePending && t.Status.Err != ""
+}
+
+// runsHook reports whether the task is that of a hook which runs, or is about to.
+func (t Task) runsHook() bool {
+	return t.isHook() && !t.ended() && !t.unplaceable() && (t.wanted() || t.NodeID != "" && !t.NodeDown)
+}
+
+// name is the task's name for users.
+func (t Task) name(s *Service) string {
+	switch {
+	case state.IsHook(&t.Task):
+		return s.Spec.Name + "." + t.Labels[state.LabelHook]
+	case t.Slot != 0:
+		return fmt.Sprintf("%s.%d", s.Spec.Name, t.Slot)
+	}
+	return s.Spec.Name + "." + t.Node
+}
+
+// doing says what a task that does not run yet is waiting for.
+func (t Task) doing() string {
+	hasDetail := t.Status.State == swarm.TaskStateStarting && state.DelaysStart(t.Status.Message) ||
+		t.Status.State == swarm.TaskStatePreparing && t.Status.Message != ""
+	if t.Status.Err != "" || hasDetail {
+		return Reason(&t.Task)
+	}
+	return string(t.Status.State)
+}
+
+// place has the tasks of one slot or node that follow their service's spec, the oldest first.
+type place []Task
+
+// places groups the service's tasks that are up to date.
+func (s *Service) places() []place {
+	tasks := slices.DeleteFunc(slices.Clone(s.Tasks), func(t Task) bool { return !t.UpToDate })
+	slices.SortStableFunc(tasks, func(a, b Task) int {
+		return cmp.Or(cmp.Compare(a.Slot, b.Slot), a.CreatedAt.Compare(b.CreatedAt))
+	})
+	var all []place
+	index := map[state.Place]int{}
+	for _, t := range tasks {
+		key := state.PlaceOf(t.Slot, t.NodeID)
+		if _, known := index[key]; !known {
+			index[key] = len(all)
+			all = append(all, nil)
+		}
+		all[index[key]] = append(all[index[key]], t)
+	}
+	return all
+}
+
+// current returns the task that stands for a place: one that runs, or else the newest.
+func (p place) current() Task {
+	if i := slices.IndexFunc(p, Task.runs); i >= 0 {
+		return p[i]
+	}
+	return p[len(p)-1]
+}
+
+// failure returns the last task of a place that keeps failing or has failed for good, and how many have failed.
+// While the place is still being tried, only the tasks that have ended since a time count.
+func (p place) failure(s *Service, since time.Time) (last *Task, times int) {
+	isJob := state.ModeOf(s.Spec.Mode).Job()
+	newest := p[len(p)-1]
+	givenUp := newest.ended() && !newest.wanted()
+	for i, t := range p {
+		exitedUnasked := t.Status.State == swarm.TaskStateComplete && !isJob && !Finished(&s.Spec, &t.Task)
+		if (t.failed() || exitedUnasked) && (givenUp || !t.Since.Before(since)) {
+			last, times = &p[i], max(times+1, t.Crashes+1)
+		}
+	}
+	switch {
+	case last == nil:
+	case givenUp && last.ID == newest.ID, !givenUp && times >= Attempts(&s.Spec, &last.Task):
+		return last, times
+	}
+	return nil, 0
+}

@@ -1,0 +1,207 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// lateWatch is how long after its success a crash loop still counts as the deploy's failure.
+const lateWatch = 10 * time.Minute
+
+const (
+	byHand   = "it was changed by hand during the deploy"
+	allTasks = "all tasks to run"
+)
+
+// verify reports whether the deploy has succeeded. If it has another outcome, it gives it that.
+func (r *run) verify() bool {
+	if f := r.changedFailure(); f != nil {
+		r.fail(f)
+		return false
+	}
+	var unchanged *failure
+	var warnings []string
+	changedReady, allReady := true, true
+	for _, l := range r.Listed {
+		s := r.sw.Services[l.Name]
+		if s == nil || r.changedByHand(l.Name) {
+			continue
+		}
+		v := r.judge(s)
+		warnings = append(warnings, v.warnings...)
+		unchanged = cmp.Or(unchanged, v.failure)
+		allReady = allReady && v.ready
+		changedReady = changedReady && (v.ready || r.change(l.Name) == nil)
+	}
+	if unchanged != nil && changedReady {
+		unchanged.NotUndone = "the deploy has not changed service " + unchanged.Service
+		r.fail(unchanged)
+		return false
+	}
+	if !allReady {
+		r.dirty = r.dirty || r.Waiting != allTasks
+		r.Waiting = allTasks
+		return false
+	}
+	for _, text := range warnings {
+		r.note("warning: %s", text)
+	}
+	return r.conclude()
+}
+
+// conclude gives a deploy whose services work its outcome. Nobody has seen a spec work that was replaced by hand, so
+// such a deploy is superseded.
+func (r *run) conclude() (succeeded bool) {
+	r.d.Outcome = state.DeploySucceeded
+	for _, step := range r.Steps[:r.Next] {
+		s := r.sw.Services[step.Name]
+		_, want := r.wanted(step.Name)
+		switch {
+		case step.Kind != KindService || want == nil:
+		case r.changedByHand(step.Name):
+			r.stay(step.Name, byHand)
+			r.d.Outcome = state.DeploySuperseded
+			r.d.Error = "superseded by a change of service " + step.Name + " by hand"
+		case step.Do != Keep || step.Sites != nil || s != nil && s.Version.Index == step.Version:
+		case s == nil || len(Diff(s.Spec, NextSpec(want.Spec, &s.Spec, nil))) > 0:
+			r.stay(step.Name, byHand)
+		}
+	}
+	if r.d.Outcome != state.DeploySucceeded {
+		r.end()
+	}
+	return r.d.Outcome == state.DeploySucceeded
+}
+
+// changedFailure returns the failure of a listed service that the deploy has changed, or nil.
+func (r *run) changedFailure() (found *failure) {
+	for _, c := range r.Changes {
+		if l, _ := r.wanted(c.Name); l == nil || c.Removed || r.changedByHand(c.Name) {
+			continue
+		}
+		// One without a task may only follow from another.
+		if f := r.judge(r.sw.Services[c.Name]).failure; f != nil && (found == nil || found.Task == "") {
+			found = f
+		}
+	}
+	return found
+}
+
+// record gives the deploy the outcome of a failure.
+func (r *run) record(f *failure) {
+	r.d.Outcome, r.d.Error, r.Failure = state.DeployFailed, state.Clip(f.summary, maxText), &f.DeployFailure
+	f.Cause, r.dirty = state.Clip(f.Cause, maxText), true
+	for _, step := range r.Steps[r.Next:] {
+		if doing[step.Do] != "" {
+			f.Left = append(f.Left, step.Do+" "+step.Kind+" "+step.Name)
+		}
+	}
+}
+
+// fail ends the deploy, or begins to undo it. The actions so far are still made.
+func (r *run) fail(f *failure) {
+	r.record(f)
+	f.NotUndone = cmp.Or(f.NotUndone, r.whyNotUndone())
+	if f.NotUndone == "" {
+		r.enter(state.PhaseUndoing)
+	} else {
+		r.end()
+	}
+}
+
+func (r *run) stay(service, why string) {
+	if !r.stays(service) {
+		r.Stayed, r.dirty = append(r.Stayed, state.StayedService{Name: service, Why: state.Clip(why, maxText)}), true
+	}
+}
+
+func (r *run) stays(service string) bool {
+	return slices.ContainsFunc(r.Stayed, func(s state.StayedService) bool { return s.Name == service })
+}
+
+func isWatched(d *state.Deploy, now time.Time) bool {
+	succeeded := d.Run != nil && d.Outcome == state.DeploySucceeded
+	return succeeded && len(d.Run.Changes) > 0 && now.Sub(d.Run.Moved) < lateWatch
+}
+
+// lateFailure fails a deploy that has just succeeded if a service that it has changed keeps crashing. It undoes
+// nothing, because the new version has served.
+func lateFailure(d *state.Deploy, sw *Swarm) Result {
+	if !isWatched(d, sw.Now) {
+		return Result{}
+	}
+	r := newRun(d, nil, sw)
+	for _, c := range r.Changes {
+		if l, _ := r.wanted(c.Name); l == nil || c.Removed || r.changedByHand(c.Name) {
+			continue
+		}
+		s := sw.Services[c.Name]
+		f := r.count(s, c.At).failure
+		if f != nil && !state.Scheduled(&s.Spec) && !r.mayNeedOthers(s, f) {
+			f.NotUndone = "it had already succeeded"
+			r.fail(f)
+			break
+		}
+	}
+	return r.result()
+}
+
+// Works reports whether all listed services of a deploy that would change nothing have converged.
+func Works(d *state.Deploy, sw *Swarm) bool {
+	r := newRun(d, nil, sw)
+	r.Began = sw.Now
+	return !slices.ContainsFunc(r.Listed, func(l state.ListedService) bool {
+		v := r.judge(sw.Services[l.Name])
+		return !v.ready || len(v.warnings) > 0
+	})
+}
+
+// Progress returns the state of a deploy for its watchers, with the messages from an index on. With a view, it has a
+// line for each service that the deploy waits for.
+func Progress(d *state.Deploy, sw *Swarm, from int) ownapi.DeployProgress {
+	p := ownapi.DeployProgress{
+		Number: d.Number, Phase: d.Run.Phase, Waiting: d.Run.Waiting, Applied: !d.Applied.IsZero(),
+		Outcome: d.Outcome, Error: d.Error, Failure: d.Run.Failure, Stayed: d.Run.Stayed,
+		Messages: d.Run.Messages[min(from, len(d.Run.Messages)):],
+	}
+	for _, c := range d.Run.Changes {
+		if c.Restored {
+			p.Undone = append(p.Undone, c.Name)
+		}
+	}
+	if sw == nil || !p.Applied || d.Outcome != "" && d.Outcome != state.DeploySucceeded {
+		return p
+	}
+	r := newRun(d, nil, sw)
+	for _, l := range r.Listed {
+		if s := sw.Services[l.Name]; s != nil {
+			v := r.judge(s)
+			v.ready = v.ready || d.Outcome == state.DeploySucceeded
+			p.Services = append(p.Services, ownapi.ServiceProgress{Name: l.Name, Ready: v.ready, Text: v.text(s)})
+		}
+	}
+	return p
+}
+
+// text is the line of a service in a display.
+func (v verdict) text(s *Service) string {
+	isJob := state.ModeOf(s.Spec.Mode).Job()
+	switch {
+	case v.failure != nil:
+		return "failed"
+	case state.Scheduled(&s.Spec), s.awaitsHook():
+		return v.detail
+	case isJob && v.ready:
+		return "job complete"
+	case isJob:
+		return fmt.Sprintf("%d out of %d complete, %s", v.completed, v.wanted, cmp.Or(v.detail, "starting"))
+	case v.ready:
+		v.detail = "converged"
+	}
+	return fmt.Sprintf("%d out of %d tasks, %s", v.running, v.wanted, cmp.Or(v.detail, "starting"))
+}

@@ -1,0 +1,47 @@
+package health
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
+
+// deployProblems names the stacks whose last deploy has failed, or has stopped halfway.
+func deployProblems(stats ownapi.Stats) (found []Problem) {
+	for _, d := range stats.FailedDeploys {
+		found = append(found, failedDeploy(d))
+	}
+	for _, stack := range slices.Sorted(maps.Keys(stats.LeftBehind)) {
+		found = append(found, Problem{
+			Severity: Warning, Kind: KindSwarm, Topic: "deploy " + stack, Command: "meshswarm stack history " + stack,
+			Text: fmt.Sprintf("has an unfinished deploy of stack %s, which has not reached %s: unless the deploy is "+
+				"still running, deploy again or roll back", stack, strings.Join(stats.LeftBehind[stack], ", ")),
+		})
+	}
+	return found
+}
+
+// failedDeploy is the problem of a stack whose last deploy has failed. Each such deploy is news.
+func failedDeploy(d ownapi.FailedDeploy) Problem {
+	text := fmt.Sprintf("has a failed deploy of stack %s (number %d)", d.Stack, d.Number)
+	if d.Service != "" {
+		text += ", because of service " + d.Service
+	}
+	switch {
+	case d.Undone && len(d.Stayed) > 0:
+		text += ": it was undone, except for " + strings.Join(d.Stayed, ", ") + "; deploy a corrected version"
+	case d.Undone:
+		text += ": it was undone, and the version before it runs"
+	case d.CanRollBack:
+		text += ": deploy a corrected version, or run `meshswarm stack rollback " + d.Stack + "`"
+	default:
+		text += ": deploy a corrected version"
+	}
+	return Problem{
+		Severity: Warning, Kind: KindSwarm, Topic: fmt.Sprint("deploy ", d.Stack, " ", d.Number), Text: text,
+		Command: "meshswarm stack history " + d.Stack,
+	}
+}

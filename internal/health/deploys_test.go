@@ -1,0 +1,23 @@
+package health
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
+
+func TestFailedDeployNamesTheRemedy(t *testing.T) {
+	for want, d := range map[string]ownapi.FailedDeploy{
+		"because of service web: it was undone, and the version before it runs": {Service: "web", Undone: true},
+		"it was undone, except for db; deploy a corrected version":              {Undone: true, Stayed: []string{"db"}},
+		"or run `meshswarm stack rollback shop`":                                {CanRollBack: true},
+		"(number 2): deploy a corrected version":                                {},
+	} {
+		d.Stack, d.Number = "shop", 2
+		found := deployProblems(ownapi.Stats{FailedDeploys: []ownapi.FailedDeploy{d}})
+		if len(found) != 1 || !strings.HasSuffix(found[0].Text, want) {
+			t.Errorf("%+v, want a text that ends in %q", found, want)
+		}
+	}
+}
