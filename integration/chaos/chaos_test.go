@@ -20,7 +20,7 @@ import (
 
 var (
 	count = flag.Int("faults", 0, "random faults for each of the two swarms of TestChaos; 0: a few chosen ones")
-	seed  = flag.Uint64("seed", 1, "seed of TestChaos")
+	seed  = flag.Uint64("seed", 1, "seed of TestChaos and TestDeployModel")
 )
 
 // round is one fault. Its victim is a number, "db" for the node with the database, or "leader".

@@ -10,29 +10,47 @@ import (
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/integration/load"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 func TestMain(m *testing.M) { lab.Main(m) }
 
-// TestDeploys runs all scenarios side by side in one swarm, because they mostly wait.
+// TestDeploys runs its scenarios side by side in one swarm, because they mostly wait. It takes two rounds, since the
+// client load of all of them would be too much for two processors.
 func TestDeploys(t *testing.T) {
 	l := lab.NewOn(t, "", 3, 1)
 	l.LoadArchive(t, lab.EngineHost(t), images.Web, images.Postgres)
 	l.UseWebPorts(t)
-	var all sync.WaitGroup
-	defer all.Wait()
+	working := scenarios{
+		"never listens": testNeverListens, "routes move": testRoutesMove, "hooks and history": testHooksAndHistory,
+		"README": testREADME,
+	}
 	for _, c := range updates {
-		all.Go(func() { t.Run("update/"+c.name, func(t *testing.T) { c.run(t, l) }) })
+		working["update/"+c.name] = c.run
+	}
+	working.run(t, l)
+	troubled := scenarios{
+		"port only": testPortOnly, "killed command": testKilledCommand, "quick deploys": testQuickDeploys,
+		"terminal": testTerminal, "undone": testUndone, "fails unwatched": testFailsUnwatched,
+		"command of 0.4": olderCommand(release04),
+	}
+	if !skiptest.Once() {
+		troubled["command of 0.3"] = olderCommand(release03)
 	}
 	for _, b := range brokenVersions {
-		all.Go(func() { t.Run("broken/"+b.how, func(t *testing.T) { b.run(t, l) }) })
+		troubled["broken/"+b.how] = b.run
 	}
-	for name, test := range map[string]func(*testing.T, *lab.Lab){
-		"never listens": testNeverListens, "routes move": testRoutesMove, "hooks and history": testHooksAndHistory,
-		"README": testREADME, "port only": testPortOnly,
-	} {
+	troubled.run(t, l)
+}
+
+type scenarios map[string]func(*testing.T, *lab.Lab)
+
+func (s scenarios) run(t *testing.T, l *lab.Lab) {
+	var all sync.WaitGroup
+	for name, test := range s {
 		all.Go(func() { t.Run(name, func(t *testing.T) { test(t, l) }) })
 	}
+	all.Wait()
 }
 
 // try runs a command with the manager, and returns its output and exit code.

@@ -37,8 +37,11 @@ func testRoutesMove(t *testing.T, l *lab.Lab) {
 		expect(t, l, "", "web ls", 0, "moves.test", "moves_green")
 		expect(t, l, file("blue", "green"), deploy+"--dry-run moves", 0, "from moves_green to moves_blue")
 		expect(t, l, file("blue", "green"), deploy+"moves", 0, "Moving site moves.test")
-		expect(t, l, file("red"), deploy+"--prune moves", 0, "Removing service moves_green",
-			"Creating service moves_red", "Moving site", "Removing service moves_blue")
+		out := expect(t, l, file("red"), deploy+"--prune --wait moves", 0, "Creating service moves_red", "Moving site",
+			"Removing service moves_blue")
+		if strings.Index(out, "Removing service moves_green") < strings.Index(out, "Moving site") {
+			t.Errorf("moves_green has to be pruned after the deploy has succeeded:\n%s", out)
+		}
 		expect(t, l, "", "stack rollback --quiet moves 1", 0, "Creating service moves_blue", "Moving site",
 			"Removing service moves_red")
 	})

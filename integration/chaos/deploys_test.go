@@ -1,0 +1,262 @@
+package chaos
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/integration/load"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+var operations = flag.Int("operations", 6, "random operations of TestDeployModel")
+
+// modelFile has a start-first site, a worker, and a hook that notes its beginning and its end on the fourth node.
+const modelFile = `
+x-app: &app
+  image: %[1]s
+  command: busybox sleep 50000
+  stop_signal: SIGKILL
+  environment: {VERSION: "%[3]d"}
+  deploy: {update_config: {monitor: 100ms}, placement: {constraints: [node.hostname==node4]}}
+services:
+  web:
+    image: %[2]s
+    healthcheck: {disable: true}
+    stop_grace_period: 3s
+    environment: {VERSION: "%[3]d", REDIS: "", BROKEN: %[4]q}
+    x-web: model.test:8080
+    deploy:
+      labels: {meshswarm.update.timeout: 6s}
+      update_config: {monitor: 100ms}
+      placement: {constraints: [node.hostname==node4]}
+  migrator:
+    <<: *app
+    volumes: [data:/data]
+    pre_start:
+      - command: [sh, -c, "echo begin %[3]d >>/data/log; busybox sleep 1; echo end %[3]d >>/data/log; exit %[5]d"]
+  worker: *app
+volumes: {data: }
+`
+
+// model is a stack on three managers, which may be killed, and a worker, which has the tasks and the clients.
+type model struct {
+	*lab.Lab
+	t        *testing.T
+	random   *rand.Rand
+	commands sync.WaitGroup
+	version  int
+
+	mu sync.Mutex
+	// confirmed has the versions whose commands have exited with 0.
+	confirmed []int
+}
+
+// TestDeployModel mixes deploys and faults in rounds of three operations, and checks the stack at rest after each.
+func TestDeployModel(t *testing.T) {
+	m := &model{Lab: lab.NewOn(t, "", 4, 3), t: t, random: rand.New(rand.NewPCG(*seed, 0))}
+	defer m.commands.Wait()
+	m.LoadArchive(t, lab.EngineHost(t), images.Web, images.Postgres)
+	m.UseWebPorts(t)
+	m.deploy("good", time.Hour)
+	m.checkAtRest()
+	_, secure := m.SiteCA(t)
+	reports := map[bool]load.Report{}
+	for done := 0; done < *operations; {
+		m.LoadSite(t, 0, "model.test", "/name")() // it waits until the site answers at every node
+		ctx, stop := context.WithCancel(t.Context())
+		report := make(chan load.Report, 1)
+		go func() {
+			report <- load.Run(ctx, load.Config{Rate: 20, Workers: 64, KeepAlive: true, Once: true,
+				URLs:      []string{"https://model.test:" + lab.HTTPSPort + "/name"},
+				Transport: lab.SiteTransport(4, secure, false)})
+		}()
+		killed := false
+		for end := min(done+3, *operations); done < end; done++ {
+			killed = m.operate() || killed
+			_ = ctxtime.Sleep(ctx, m.moment()) // it varies how the operations overlap
+		}
+		m.checkAtRest()
+		stop()
+		reports[killed] = reports[killed].Add(<-report)
+	}
+	t.Logf("seed %d; rounds with a killed leader: %v; other rounds: %v", *seed, reports[true], reports[false])
+	if calm := reports[false]; calm.Failed > 0 {
+		t.Errorf("requests were lost although no node was killed:\n%s", strings.Join(calm.Errors, "\n"))
+	}
+	transport := lab.SiteTransport(4, secure, false)
+	lab.Eventually(t, time.Minute, "the site", func() error {
+		_, err := lab.FetchWith(transport, "https://model.test:"+lab.HTTPSPort+"/name", 15*time.Second)
+		return err
+	})
+}
+
+func (m *model) moment() time.Duration { return time.Duration(m.random.Int64N(int64(2 * time.Second))) }
+
+// operate begins a random operation, and reports whether it has killed a node.
+func (m *model) operate() (killed bool) {
+	kinds := []string{"good", "good", "good", "crash", "error", "hook", "killed command", "rollback", "scale", "env",
+		"killed leader"}
+	kind := kinds[m.random.IntN(len(kinds))]
+	m.t.Log("operation:", kind)
+	switch kind {
+	case "killed command":
+		m.deploy("good", m.moment())
+	case "rollback":
+		m.commands.Go(func() { m.run(time.Hour, "", "stack rollback --quiet --force model") })
+	case "scale":
+		m.run(time.Hour, "", fmt.Sprint("scale --detach model_worker=", 1+m.random.IntN(3)))
+	case "env":
+		m.run(time.Hour, "", fmt.Sprint("service update --detach --env-add HAND=", m.version, " model_worker"))
+	case "killed leader":
+		var leader string
+		lab.Eventually(m.t, time.Minute, "a leader", func() error {
+			out, err := m.Run("-H", m.Socket(1), "node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}")
+			found := regexp.MustCompile(`(node\d) Leader`).FindStringSubmatch(out)
+			if found == nil {
+				return fmt.Errorf("%s: %w", out, lab.ErrOr(err))
+			}
+			leader = found[1]
+			return nil
+		})
+		m.Control(m.t, "kill", leader)
+		m.Control(m.t, "start", leader)
+		return true
+	default:
+		m.deploy(kind, time.Hour)
+	}
+	return false
+}
+
+// run runs a command, kills it at the end of its life, and reports whether it has exited with 0.
+func (m *model) run(life time.Duration, stdin, line string) bool {
+	ctx, cancel := context.WithTimeout(m.t.Context(), life)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, m.Binary, append([]string{"-H", m.Socket(1)}, strings.Fields(line)...)...)
+	cmd.Stdin = strings.NewReader(stdin)
+	out, err := cmd.CombinedOutput()
+	m.t.Logf("%s: %v\n%s", line, err, out)
+	return err == nil
+}
+
+// deploy starts the command for the next version.
+func (m *model) deploy(kind string, life time.Duration) {
+	m.version++
+	version, broken, hookCode := m.version, "", 0
+	switch kind {
+	case "crash", "error":
+		broken = kind
+	case "hook":
+		hookCode = 1
+	}
+	file := fmt.Sprintf(modelFile, images.Postgres, images.Web, version, broken, hookCode)
+	m.commands.Go(func() {
+		if !m.run(life, file, "deploy --quiet --wait --resolve-image never --compose-file - model") {
+			return
+		}
+		if kind != "good" {
+			m.t.Errorf("the command for the broken version %d (%s) has exited with 0", version, kind)
+		}
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.confirmed = append(m.confirmed, version)
+	})
+}
+
+// checkAtRest waits for all commands and deploys, and compares the history with the services and the hooks' log.
+func (m *model) checkAtRest() {
+	m.commands.Wait()
+	var history []*state.Deploy
+	api := ownapi.New(lab.Connect(m.t, m.Socket(1)))
+	lab.Eventually(m.t, 2*time.Minute, "the end of all deploys", func() error {
+		entries, err := api.Deploys(m.t.Context(), "model")
+		history = nil
+		for i := range entries {
+			history = append(history, &entries[i])
+		}
+		if i := slices.IndexFunc(history, (*state.Deploy).Unfinished); i >= 0 {
+			return fmt.Errorf("deploy %d: %+v", history[i].Number, history[i].Run)
+		}
+		return err
+	})
+	m.t.Log(m.On(m.t, 1, "stack", "history", "model"))
+	for _, version := range m.confirmed {
+		if !slices.ContainsFunc(history, func(d *state.Deploy) bool {
+			return d.Restores == 0 && d.Outcome == state.DeploySucceeded &&
+				slices.Contains(envOf(d.Services[0].Spec), fmt.Sprint("VERSION=", version))
+		}) {
+			m.t.Errorf("the command for version %d has exited with 0, but its deploy has not succeeded", version)
+		}
+	}
+	m.confirmed = nil
+	m.checkSpecs(history)
+	m.checkHooks()
+	if m.t.Failed() {
+		m.t.FailNow()
+	}
+}
+
+// envOf returns a service's variables without the one that is only set by hand.
+func envOf(spec swarm.ServiceSpec) []string {
+	all := slices.Sorted(slices.Values(spec.TaskTemplate.ContainerSpec.Env))
+	return slices.DeleteFunc(all, func(v string) bool { return strings.HasPrefix(v, "HAND=") })
+}
+
+// checkSpecs compares the services with the current deploy. Versions differ only in their variables.
+func (m *model) checkSpecs(history []*state.Deploy) {
+	current := deploy.Current(history)
+	i := slices.IndexFunc(history, func(d *state.Deploy) bool { return d.Number == current })
+	if i < 0 {
+		m.t.Fatalf("the history lacks the current deploy, %d", current)
+	}
+	stayed := map[string]bool{}
+	for _, d := range history[i:] {
+		for _, s := range d.Run.Stayed {
+			stayed[s.Name] = true
+		}
+	}
+	node := lab.Connect(m.t, m.Socket(1))
+	for _, want := range history[i].Services {
+		name := want.Spec.Name
+		got, _, err := node.ServiceInspectWithRaw(m.t.Context(), name, swarm.ServiceInspectOptions{})
+		if err != nil {
+			m.t.Fatal(err)
+		}
+		if !stayed[name] && !slices.Equal(envOf(got.Spec), envOf(want.Spec)) {
+			m.t.Errorf("%s has %v, but deploy %d has %v", name, envOf(got.Spec), current, envOf(want.Spec))
+		}
+	}
+}
+
+// checkHooks checks that each hook has ended before the next one began.
+func (m *model) checkHooks() {
+	var log string
+	lab.Eventually(m.t, time.Minute, "the hooks' log", func() (err error) {
+		log, err = m.Run("-H", m.Socket(1), "exec", "model_migrator", "cat", "/data/log")
+		if err != nil {
+			return fmt.Errorf("%s: %w", log, err)
+		}
+		return nil
+	})
+	for pair := range slices.Chunk(strings.Split(strings.TrimSpace(log), "\n"), 2) {
+		version, begins := strings.CutPrefix(pair[0], "begin ")
+		if !begins || len(pair) < 2 || pair[1] != "end "+version {
+			m.t.Fatalf("hooks have overlapped, or one was cut off:\n%s", log)
+		}
+	}
+}
