@@ -72,10 +72,16 @@ func (r *run) conclude() (succeeded bool) {
 			r.stay(step.Name, byHand)
 		}
 	}
-	if r.d.Outcome != state.DeploySucceeded {
-		r.end()
+	if r.d.Outcome == state.DeploySucceeded {
+		return true
 	}
-	return r.d.Outcome == state.DeploySucceeded
+	for _, step := range r.Steps[r.Next:] {
+		if step.Kind == KindService {
+			r.stay(step.Name, "only a deploy that has succeeded prunes it")
+		}
+	}
+	r.end()
+	return false
 }
 
 // changedFailure returns the failure of a listed service that the deploy has changed, or nil.

@@ -195,9 +195,14 @@ func dispensable(history []*state.Deploy) *state.Deploy {
 			good = d
 		}
 	}
-	current := deploy.Current(history)
+	needed := []int{deploy.Current(history)}
+	for _, d := range history {
+		if d.Unfinished() {
+			needed = append(needed, d.Number, d.Run.Previous) // an undo would make that current again
+		}
+	}
 	for _, d := range history[:len(history)-1] {
-		if d != good && d.Number != current && !d.Unfinished() {
+		if d != good && !slices.Contains(needed, d.Number) {
 			return d
 		}
 	}

@@ -65,6 +65,8 @@ Elsewhere it returns when all services have their specs, unless --wait or --deta
 				o.until = untilWaiting
 			case p.Attended():
 				o.until = untilOutcome
+			default:
+				o.until = untilApplied
 			}
 			return Deploy(c.Context, p, node, &o, c.Args().First())
 		}),

@@ -120,11 +120,14 @@ func (f *follower) print(messages []state.DeployMessage) {
 // finish returns the error of a deploy that has gone wrong, or prints where its sites are.
 func (f *follower) finish(ctx context.Context) error {
 	p := f.last
-	if p.Outcome == state.DeployFailed || p.Outcome == state.DeploySuperseded {
+	if p.Outcome == state.DeployFailed {
 		return f.report(p)
 	}
 	for _, s := range p.Stayed {
 		fmt.Fprintf(f.p.Err, "warning: service %s differs from the files: %s\n", s.Name, s.Why)
+	}
+	if p.Outcome == state.DeploySuperseded {
+		return f.report(p)
 	}
 	if !p.Applied {
 		fmt.Fprintln(f.p.Out, f.goesOn())
