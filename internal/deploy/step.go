@@ -220,7 +220,7 @@ func (r *run) recordChange(name string, s *Service) *state.ServiceChange {
 		r.Changes = slices.DeleteFunc(r.Changes, func(c state.ServiceChange) bool { return c.Name == name })
 		r.Changes = append(r.Changes, state.ServiceChange{Name: name, First: r.sw.Now, Created: s.neverRan()})
 		c = &r.Changes[len(r.Changes)-1]
-		if !c.Created && Undoes(r.d) {
+		if !c.Created && r.d.Safe { // also in a rollback, which a deploy may supersede
 			spec, login := s.Running()
 			c.Before, c.BeforeLogin = &spec, login
 			c.Ran = slices.ContainsFunc(s.Tasks, func(t Task) bool {

@@ -40,16 +40,19 @@ type model struct {
 	rand *rand.Rand
 	// edited has the services that were changed by hand, with the number of the newest deploy at that time.
 	edited map[string]int
+	// listed has the last deploy whose outcome has listed a service. The history may have lost it since.
+	listed map[string]int
 }
 
 func (m *model) run(operations int) {
-	m.edited = map[string]int{}
+	m.edited, m.listed = map[string]int{}, map[string]int{}
 	_, err := m.submit("db=pg:1 volume=data; web=app:ok-0 site=a.test:80; worker=app:ok-0")
 	m.must(err)
 	m.settle()
 	stop := m.start(m.watchSite)
 	defer stop()
 	for i := 1; i <= operations && !m.t.Failed(); i++ {
+		m.noteListed()
 		switch n := m.rand.IntN(10); {
 		case n < 6:
 			m.deploy(i)
@@ -120,6 +123,20 @@ func (m *model) watchSite(ctx context.Context) {
 	})
 }
 
+func (m *model) noteListed() {
+	for _, d := range m.history() {
+		for _, s := range d.Run.Stayed {
+			m.listed[s.Name] = max(m.listed[s.Name], d.Number)
+		}
+		if f := d.Run.Failure; f != nil && !d.Run.Undone {
+			for _, step := range f.Left {
+				name := step[strings.LastIndexByte(step, ' ')+1:]
+				m.listed[name] = max(m.listed[name], d.Number)
+			}
+		}
+	}
+}
+
 // check compares the stack at rest with the deploy that its history names as current.
 func (m *model) check() {
 	history := m.history()
@@ -132,14 +149,8 @@ func (m *model) check() {
 	if newest.Outcome == state.DeployFailed && newest.Restores == 0 && !newest.Run.Undone {
 		m.t.Logf("deploy %d is not undone, because %s", newest.Number, newest.Run.Failure.NotUndone)
 	}
-	listed := func(name string) bool {
-		return m.edited[name] >= current.Number || slices.ContainsFunc(history, func(d *state.Deploy) bool {
-			stayed := slices.ContainsFunc(d.Run.Stayed, func(s state.StayedService) bool { return s.Name == name })
-			left := d.Run.Failure != nil && !d.Run.Undone && slices.ContainsFunc(d.Run.Failure.Left,
-				func(step string) bool { return strings.HasSuffix(step, " "+name) })
-			return d.Number >= current.Number && (stayed || left)
-		})
-	}
+	m.noteListed()
+	listed := func(name string) bool { return m.edited[name] >= current.Number || m.listed[name] >= current.Number }
 	services := m.backend.stackView(m.store.View(), testStack).Services
 	for _, want := range current.Services {
 		name, have := want.Spec.Name, services[want.Spec.Name]
