@@ -63,13 +63,18 @@ func (d *deployer) pass(ctx context.Context) (pause time.Duration) {
 	if !ok || !c.IsLeader() {
 		return idleLook
 	}
-	v, now := c.Store().View(), d.Now()
+	v := c.Store().View()
+	stacks := histories(v)
+	if len(stacks) == 0 {
+		return idleLook
+	}
+	now := d.Now()
 	changed, due := v.Index() != d.index, now.Sub(d.looked).Abs() >= idleLook/2
 	d.index, pause = v.Index(), idleLook
 	if due {
 		d.looked = now
 	}
-	for _, history := range histories(v) {
+	for _, history := range stacks {
 		unfinished, watched := deploy.NeedsStep(history, now)
 		if unfinished {
 			pause = min(pause, busyLook)
