@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/adapters/gonet"
+	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/network/ipv4"
 	"gvisor.dev/gvisor/pkg/tcpip/network/ipv6"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
@@ -180,6 +181,24 @@ func TestSocketsAndTraffic(t *testing.T) {
 	expect("an answer that the client does not read", 1, 0, 1)
 	_ = client.Close()
 	expect("a client that has gone", 0, 0, 0)
+}
+
+// Data waits behind a closed window even if all that was sent has arrived, and the send buffer has room.
+func TestWatchSeesAClosedWindow(t *testing.T) {
+	var w watch
+	at := sandbox.Socket{Local: netip.AddrPortFrom(task4, 80), Remote: netip.AddrPortFrom(peer4, 1)}
+	w.beginLocked(at, &activity{answered: true, next: 100, acked: 1})
+	for _, window := range []uint16{1000, 0, 1000} {
+		ip := header.IPv4(make([]byte, header.IPv4MinimumSize+header.TCPMinimumSize))
+		ip.Encode(&header.IPv4Fields{TotalLength: uint16(len(ip)), TTL: 64, Protocol: uint8(header.TCPProtocolNumber),
+			SrcAddr: tcpip.AddrFrom4(peer4.As4()), DstAddr: tcpip.AddrFrom4(task4.As4())})
+		header.TCP(ip.Payload()).Encode(&header.TCPFields{SrcPort: 1, DstPort: 80, AckNum: 100,
+			DataOffset: header.TCPMinimumSize, Flags: header.TCPFlagAck, WindowSize: window})
+		w.received(ip)
+		if s := (sandbox.TCPSocket{Socket: at}); !w.describe(&s) || s.Unsent != (window == 0) {
+			t.Errorf("with a window of %d: %+v", window, s)
+		}
+	}
 }
 
 func TestWatchForgets(t *testing.T) {

@@ -34,6 +34,8 @@ type activity struct {
 	answered              bool
 	// next follows the last byte that was sent, and acked the last one that has arrived.
 	next, acked seqnum.Value
+	// full is set while the peer's window is closed. gVisor does not tell whether data is waiting behind it.
+	full bool
 }
 
 var start = time.Now()
@@ -106,8 +108,8 @@ func (w *watch) received(ip []byte) {
 	if a.heard = now; len(t) > int(t.DataOffset()) {
 		a.received = now
 	}
-	if acked := seqnum.Value(t.AckNumber()); a.acked.LessThan(acked) {
-		a.acked = acked
+	if acked := seqnum.Value(t.AckNumber()); a.acked.LessThanEq(acked) {
+		a.acked, a.full = acked, t.WindowSize() == 0 && !t.Flags().Contains(header.TCPFlagRst)
 	}
 }
 
@@ -117,7 +119,7 @@ func (w *watch) describe(s *sandbox.TCPSocket) bool {
 	defer w.mu.Unlock()
 	a, now := w.all[s.Socket], time.Since(start)
 	if s.Watched = a != nil; s.Watched {
-		s.Unsent, s.Fresh = a.acked.LessThan(a.next), !a.answered
+		s.Unsent, s.Fresh = a.acked.LessThan(a.next) || a.full, !a.answered
 		s.LastSent, s.LastReceived, s.LastAck = now-a.sent, now-a.received, now-a.heard
 	}
 	return s.Watched
