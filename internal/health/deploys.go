@@ -6,7 +6,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/docker/docker/api/types/swarm"
+
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // deployProblems names the stacks whose last deploy has failed, or has stopped halfway.
@@ -44,4 +47,18 @@ func failedDeploy(d ownapi.FailedDeploy) Problem {
 		Severity: Warning, Kind: KindSwarm, Topic: fmt.Sprint("deploy ", d.Stack, " ", d.Number), Text: text,
 		Command: "meshswarm stack history " + d.Stack,
 	}
+}
+
+// wayBack returns the command that undoes a service's paused update, or "" if there is nothing to return to. After a
+// failed deploy, the rest of the stack has to return, too.
+func wayBack(s *swarm.Service, failed []ownapi.FailedDeploy) string {
+	stack := s.Spec.Labels[state.LabelStack]
+	i := slices.IndexFunc(failed, func(d ownapi.FailedDeploy) bool { return d.Stack == stack })
+	switch {
+	case i >= 0 && failed[i].CanRollBack:
+		return "meshswarm stack rollback " + stack
+	case i < 0 && s.PreviousSpec != nil: // a new service whose hook has failed has none
+		return "meshswarm service rollback " + s.Spec.Name
+	}
+	return ""
 }

@@ -4,7 +4,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/docker/docker/api/types/swarm"
+
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 func TestFailedDeployNamesTheRemedy(t *testing.T) {
@@ -18,6 +21,20 @@ func TestFailedDeployNamesTheRemedy(t *testing.T) {
 		found := deployProblems(ownapi.Stats{FailedDeploys: []ownapi.FailedDeploy{d}})
 		if len(found) != 1 || !strings.HasSuffix(found[0].Text, want) {
 			t.Errorf("%+v, want a text that ends in %q", found, want)
+		}
+	}
+}
+
+func TestWayBack(t *testing.T) {
+	s := &swarm.Service{PreviousSpec: &swarm.ServiceSpec{}}
+	s.Spec.Name, s.Spec.Labels = "shop_web", map[string]string{state.LabelStack: "shop"}
+	for want, d := range map[string]ownapi.FailedDeploy{
+		"meshswarm stack rollback shop":       {Stack: "shop", CanRollBack: true},
+		"meshswarm service rollback shop_web": {Stack: "other", CanRollBack: true},
+		"":                                    {Stack: "shop"},
+	} {
+		if got := wayBack(s, []ownapi.FailedDeploy{d}); got != want {
+			t.Errorf("after %+v: %q, want %q", d, got, want)
 		}
 	}
 }

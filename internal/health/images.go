@@ -47,8 +47,8 @@ func loginProblems(services []swarm.Service, refused []ownapi.RefusedLogin) (fou
 }
 
 // withCause adds to the problem of an update that was paused or rolled back why its task has failed, and what to do.
-// The old tasks may still run, so that nothing else names the cause for long.
-func withCause(p Problem, s *swarm.Service, tasks []*swarm.Task) Problem {
+// The old tasks may still run, so that nothing else names the cause for long. failed are the swarm's failed deploys.
+func withCause(p Problem, s *swarm.Service, tasks []*swarm.Task, failed ...ownapi.FailedDeploy) Problem {
 	if s.UpdateStatus == nil || s.UpdateStatus.State != swarm.UpdateStatePaused && p.Topic != "rollback" {
 		return p
 	}
@@ -60,8 +60,8 @@ func withCause(p Problem, s *swarm.Service, tasks []*swarm.Task) Problem {
 			}
 			if p.Topic == "rollback" {
 				p.Text += ", and deploy again"
-			} else if s.PreviousSpec != nil { // a new service whose hook has failed has none
-				p.Text += fmt.Sprintf(", or roll back with `meshswarm service rollback %s`", s.Spec.Name)
+			} else if command := wayBack(s, failed); command != "" {
+				p.Text += ", or roll back with `" + command + "`"
 			}
 		}
 	}

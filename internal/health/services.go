@@ -134,7 +134,8 @@ func serviceProblems(all *Swarm, s *swarm.Service, tasks []*swarm.Task, now time
 		own = taskProblem(s, c, now)
 	}
 	for _, p := range []Problem{
-		own, runningProblem(c), withCause(updateProblem(s, all.Stats.Rollbacks[s.ID], now), s, tasks),
+		own, runningProblem(c),
+		withCause(updateProblem(s, all.Stats.Rollbacks[s.ID], now), s, tasks, all.Stats.FailedDeploys...),
 		preStopProblem(tasks, now), lostHookProblem(s, tasks),
 	} {
 		if p.Severity != "" {
