@@ -9,7 +9,8 @@
 //	                    compare the files with it
 //	parts of the plan   images.go, sites.go, publish.go, volumes.go, shared_volumes.go, unnamed_volumes.go
 //	checking first      check.go asks the managers for a dry run; network_room.go counts addresses
-//	the deploy          request.go describes it, submit.go sends it, follow.go watches it, report.go explains a failure
+//	the deploy          request.go describes it, submit.go sends it and follow.go watches it; report.go explains
+//	                    a failure
 //	without the leader  older_swarm.go takes the leader's steps in a swarm that still has nodes of 0.4
 //
 // A rollback is an ordinary deploy whose services come from an entry in the history.
