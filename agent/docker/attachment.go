@@ -108,7 +108,7 @@ func (a *attachmentController) awaitOldSandbox(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, oldSandboxTimeout)
 	defer cancel()
 	for {
-		found, err := a.e.api.ContainerInspect(ctx, a.sandbox.name)
+		found, err := a.e.inspectContainer(ctx, a.sandbox.name)
 		if cerrdefs.IsNotFound(err) {
 			return nil
 		}
@@ -225,7 +225,7 @@ func (a *attachmentController) restart(ctx context.Context, found *container.Ins
 func (a *attachmentController) find(ctx context.Context) (*container.InspectResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	found, err := a.e.api.ContainerInspect(ctx, a.container)
+	found, err := a.e.inspectContainer(ctx, a.container)
 	switch {
 	case cerrdefs.IsNotFound(err):
 		return nil, nil

@@ -428,7 +428,7 @@ func (c *controller) inspect(ctx context.Context) (*container.InspectResponse, e
 func (e *Executor) inspect(ctx context.Context, name, taskID string) (*container.InspectResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	found, err := e.api.ContainerInspect(ctx, name)
+	found, err := e.inspectContainer(ctx, name)
 	switch {
 	case cerrdefs.IsNotFound(err):
 		return nil, nil

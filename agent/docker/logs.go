@@ -27,7 +27,7 @@ func (e *Executor) Logs(
 	if err != nil {
 		return nil, false, err
 	}
-	found, err := e.api.ContainerInspect(ctx, id)
+	found, err := e.inspectContainer(ctx, id)
 	if err != nil {
 		return nil, false, wrap("inspect container", err)
 	}
@@ -109,7 +109,7 @@ func (c *controller) createWithLogLimit(
 		if err != nil {
 			return made, err
 		}
-		found, err := c.e.api.ContainerInspect(ctx, made.ID)
+		found, err := c.e.inspectContainer(ctx, made.ID)
 		if err != nil || found.ContainerJSONBase == nil || found.HostConfig == nil ||
 			!unlimitedLog(found.HostConfig.LogConfig, info) {
 			return made, err

@@ -73,7 +73,7 @@ func (tv *taskVolumes) prepareProject(ctx context.Context, spec *swarm.Container
 func (e *Executor) makeDirectories(ctx context.Context, id string, dirs []string) error {
 	e.preparing.Lock()
 	defer e.preparing.Unlock()
-	found, err := e.api.ContainerInspect(ctx, id)
+	found, err := e.inspectContainer(ctx, id)
 	if err != nil {
 		return wrap("inspect container", err)
 	}
