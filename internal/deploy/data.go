@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/database"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -39,7 +40,8 @@ func (r *run) whyItStays(c state.ServiceChange, s *Service) string {
 		}
 	}
 	servesSite := len(state.FormerPorts{}.Sites(s.Spec.Labels)) > 0
-	if !started || servesSite && exited && !runs {
+	siteIsDown := servesSite && exited && !runs
+	if !started || siteIsDown {
 		return ""
 	}
 	return "its new image has started on a volume, and may have converted the data"
@@ -82,6 +84,24 @@ func SharesData(a, b *swarm.ServiceSpec) bool {
 	theirs := state.WritableMounts(&b.TaskTemplate)
 	return slices.ContainsFunc(state.WritableMounts(&a.TaskTemplate), func(m mount.Mount) bool {
 		return slices.ContainsFunc(theirs, func(o mount.Mount) bool { return o.Source == m.Source })
+	})
+}
+
+// HasOutgrown reports whether a database server has got both a new image and a new volume in place of an old one since
+// its spec was old, as in a major upgrade. The old image may be unable to read that volume.
+func HasOutgrown(now, old *swarm.ServiceSpec) bool {
+	image := old.TaskTemplate.ContainerSpec.Image
+	if !database.IsServer(image) || image == now.TaskTemplate.ContainerSpec.Image {
+		return false
+	}
+	return writesOutside(now, old) && writesOutside(old, now)
+}
+
+// writesOutside reports whether service a writes to a volume or directory that b does not write to.
+func writesOutside(a, b *swarm.ServiceSpec) bool {
+	theirs := state.WritableMounts(&b.TaskTemplate)
+	return slices.ContainsFunc(state.WritableMounts(&a.TaskTemplate), func(m mount.Mount) bool {
+		return !slices.ContainsFunc(theirs, func(o mount.Mount) bool { return o.Source == m.Source })
 	})
 }
 

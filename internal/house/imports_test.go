@@ -116,7 +116,8 @@ internal/backup: secrets
 internal/budget:
 internal/cron: raft/state
 internal/ctxtime:
-internal/deploy: internal/ownapi raft/state sched
+internal/database:
+internal/deploy: internal/database internal/ownapi raft/state sched
 internal/descriptors:
 internal/gcpolicy:
 internal/health: internal/ownapi/allowlist internal/cron internal/ownapi raft/state

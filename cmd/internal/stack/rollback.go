@@ -174,6 +174,10 @@ func (plan *stackPlan) restoreServices(tasks []swarm.Task) {
 			if spec.TaskTemplate.ContainerSpec.Image != old.Spec.TaskTemplate.ContainerSpec.Image {
 				note("service %s stays as it is, because it would run again", spec.Name)
 			}
+		case there && deploy.HasOutgrown(&now.Spec, &old.Spec):
+			spec = deploy.CloneSpec(now.Spec)
+			note("service %s stays as it is, because %s may be unable to read its new volume; to return to the old "+
+				"image and volume, deploy a file that has both", spec.Name, old.Spec.TaskTemplate.ContainerSpec.Image)
 		default:
 			if there {
 				for _, m := range deploy.KeepData(&spec, &now.Spec) {

@@ -1,0 +1,25 @@
+// Package database recognizes the images of database servers. Their files tolerate only one server at a time, and an
+// older version of the server may be unable to read them.
+package database
+
+import (
+	"path"
+	"slices"
+
+	"github.com/distribution/reference"
+)
+
+// servers has the last elements of the repositories of well-known servers, whoever publishes them.
+var servers = []string{
+	"cassandra", "clickhouse", "clickhouse-server", "cockroach", "couchdb", "elasticsearch", "etcd", "influxdb",
+	"mariadb", "meilisearch", "mongo", "mongodb", "mysql", "mysql-server", "neo4j", "opensearch", "percona",
+	"percona-server", "pgautoupgrade", "pgvector", "postgis", "postgres", "postgresql", "rabbitmq", "redis",
+	"redis-stack", "redis-stack-server", "timescaledb", "timescaledb-ha", "valkey",
+}
+
+// IsServer reports whether an image has the name of a well-known database server, such as postgres:17 or
+// bitnami/mariadb. It does not recognize a server under another name.
+func IsServer(image string) bool {
+	named, err := reference.ParseNormalizedNamed(image)
+	return err == nil && slices.Contains(servers, path.Base(reference.Path(named)))
+}
