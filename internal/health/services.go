@@ -20,6 +20,8 @@ const (
 	rolledBack = time.Hour
 	// slowStart is how long a task may take to start before that is worth a warning.
 	slowStart = 5 * time.Minute
+	// slowAnswer is the same for a task that has been started, and says what it waits for.
+	slowAnswer = time.Minute
 	// longRun is after how long a task counts as a server, whose end is a problem whatever its exit code is.
 	longRun = 10 * time.Minute
 )
@@ -168,6 +170,9 @@ func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 			Text: "keeps exiting with code 0 and being restarted; " + state.OneShotRemedy}
 	case missing && c.starting != nil && strings.HasPrefix(c.starting.Status.Message, state.NotHealthyYet):
 		return Problem{Severity: Warning, Command: ps, Text: runs + ": one " + c.starting.Status.Message}
+	case c.starting != nil && isSilent(c.starting, now):
+		return Problem{Severity: Warning, Command: "service logs --tail 50",
+			Text: runs + ", and a new one " + c.starting.Status.Message}
 	case missing && c.starting != nil && now.Sub(c.starting.CreatedAt) > slowStart:
 		return Problem{Severity: Warning, Command: ps,
 			Text: fmt.Sprintf("%s: one has been %s for more than %.0f minutes", runs, c.starting.Status.State,
@@ -188,6 +193,12 @@ func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 		return Problem{Severity: Info, Text: because(runs+", and one was replaced", reason(c.interrupted)), Command: ps}
 	}
 	return Problem{}
+}
+
+// isSilent reports whether a task has been started a while ago, and still does not serve its site.
+func isSilent(t *swarm.Task, now time.Time) bool {
+	isLate := now.Sub(t.CreatedAt) > slowAnswer
+	return t.Status.State == swarm.TaskStateStarting && state.DelaysStart(t.Status.Message) && isLate
 }
 
 // runningProblem is like taskProblem, for tasks that run.

@@ -28,6 +28,9 @@ func TestPresentReason(t *testing.T) {
 	again.Spec.RestartPolicy = nil
 	slow := task(1, "starting", 0, "")
 	slow.Status.Message = state.NotHealthyYet + ": no curl"
+	silent, warming := task(1, "starting", 2, ""), task(1, "starting", 0, "")
+	silent.Status.Message = state.NotAnswering + "GET shop.test/ on port 80: status 500"
+	warming.Status.Message = silent.Status.Message
 	const stays = ", and the restart policy does not replace it | meshswarm service update --force web"
 	for name, tc := range map[string]struct {
 		running, desired uint64
@@ -39,6 +42,9 @@ func TestPresentReason(t *testing.T) {
 			"warning service web keeps exiting with code 0 and being restarted; to run it only once"},
 		"a check that does not pass": {0, 1, []swarm.Task{slow},
 			"warning service web runs 0 of 1 tasks: one is not healthy yet: no curl"},
+		"a new version does not answer": {1, 1, []swarm.Task{task(1, running, 30, ""), silent},
+			"warning service web runs 1 of 1 tasks, and a new one does not answer GET shop.test/ on port 80"},
+		"a new version is warming up": {1, 1, []swarm.Task{task(1, running, 30, ""), warming}, ""},
 		"a server has ended": {0, 1, []swarm.Task{ended("complete", 600, "", "on-failure")},
 			"error service web runs 0 of 1 tasks: a task exited with code 0" + stays},
 		"no attempt is left": {0, 1, []swarm.Task{ended("complete", 2, "", "any")},
