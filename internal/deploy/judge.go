@@ -265,8 +265,7 @@ func (r *run) checkSitePorts(s *Service, since time.Time, v *verdict) {
 	t := &s.Tasks[i]
 	v.ready, v.detail = false, t.Status.Err
 	if min(r.sw.Now.Sub(since), r.sw.Now.Sub(t.Since)) > ownapi.ListenWait {
-		v.failure = failureOf(s, t, "service %s: %s", s.Spec.Name, t.Status.Err)
-		v.failure.Cause = formerPort(s, t.Status.Err)
+		v.failure = failureOf(s, t, "service %s: %s: %s", s.Spec.Name, t.Status.Err, formerPort(s, t.Status.Err))
 	}
 }
 

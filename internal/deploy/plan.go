@@ -158,7 +158,7 @@ func CloneSpec(spec swarm.ServiceSpec) (out swarm.ServiceSpec) {
 }
 
 // NextSpec returns the spec that a deploy gives a service whose present spec is have: the one that it wants, with
-// the present count of restarts, and the present number of replicas if it sets none. sites is that of the step.
+// the present count of restarts, and the present number of replicas if it sets none. sites is the step's Sites.
 func NextSpec(want swarm.ServiceSpec, have *swarm.ServiceSpec, sites *string) swarm.ServiceSpec {
 	if have != nil {
 		want.TaskTemplate.ForceUpdate = have.TaskTemplate.ForceUpdate

@@ -44,8 +44,8 @@ type run struct {
 
 	dirty   bool
 	actions []Action
-	// touched has the services that the actions change, so that the view is out of date for them. size is that of
-	// their specs.
+	// touched has the services that the actions change, so that the view is out of date for them. size counts the
+	// bytes of their specs.
 	touched map[string]bool
 	size    int
 }

@@ -26,7 +26,7 @@ type Swarm struct {
 type Service struct {
 	swarm.Service
 	Tasks []Task
-	// Deploy, RollbackCause and the logins are those of state.Service.
+	// Deploy, RollbackCause and the logins are copied from state.Service.
 	Deploy               int
 	RollbackCause        string
 	Login, PreviousLogin string
@@ -44,7 +44,7 @@ type Task struct {
 	Node     string
 	// Since is when it reached its state, by the clock of Swarm.Now.
 	Since time.Time
-	// Crashes is that of state.Task, or 0 if unknown.
+	// Crashes is copied from state.Task. It is 0 if unknown.
 	Crashes int
 }
 

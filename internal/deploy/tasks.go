@@ -68,7 +68,7 @@ func (t Task) unplaceable() bool {
 	return t.Status.State == swarm.TaskStatePending && t.Status.Err != ""
 }
 
-// runsHook reports whether the task is that of a hook which runs, or is about to.
+// runsHook reports whether the task is a hook that is running, or is about to.
 func (t Task) runsHook() bool {
 	return t.isHook() && !t.ended() && !t.unplaceable() && (t.wanted() || t.NodeID != "" && !t.NodeDown)
 }

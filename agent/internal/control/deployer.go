@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// busyLook is the time between two looks at an unfinished deploy, and idleLook that for everything else.
+	// busyLook is the time between two looks at an unfinished deploy, and idleLook the time when there is none.
 	busyLook = 50 * time.Millisecond
 	idleLook = time.Second
 
@@ -52,7 +52,7 @@ func (b *Backend) RunDeploys(ctx context.Context, log *slog.Logger) {
 type deployer struct {
 	*Backend
 	log *slog.Logger
-	// index is that of the store at the last pass, and looked the time of the last pass over all stacks.
+	// index is the store's index at the last pass, and looked the time of the last pass over all stacks.
 	index  uint64
 	looked time.Time
 }
@@ -79,7 +79,9 @@ func (d *deployer) pass(ctx context.Context) (pause time.Duration) {
 		if unfinished {
 			pause = min(pause, busyLook)
 		}
-		if !(unfinished && (changed || due) || watched && due) {
+		hasNews := unfinished && changed
+		isDue := due && (unfinished || watched)
+		if !hasNews && !isDue {
 			continue
 		}
 		switch moved, err := d.step(ctx, c, history[0].Stack); {

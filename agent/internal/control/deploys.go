@@ -106,9 +106,11 @@ func repeats(last, d *state.Deploy) bool {
 // isNeedless reports whether a planned deploy gets no entry: it repeats the last one, changes nothing, and works.
 func isNeedless(v state.View, last, planned *state.Deploy, sw *deploy.Swarm) bool {
 	outcome, _ := outcomeOf(v, last, sw.Now)
-	return outcome == state.DeploySucceeded && !last.Unfinished() && last.Safe == planned.Safe &&
-		deploy.ChangesNothing(planned) && deploy.SameServices(last.Services, planned.Services) &&
-		deploy.Works(planned, sw)
+	if outcome != state.DeploySucceeded || last.Unfinished() {
+		return false
+	}
+	repeatsLast := last.Safe == planned.Safe && deploy.SameServices(last.Services, planned.Services)
+	return repeatsLast && deploy.ChangesNothing(planned) && deploy.Works(planned, sw)
 }
 
 // checkRequest refuses a request that the steps could not handle. Each step validates its own spec.
@@ -263,11 +265,12 @@ func FailedDeploys(v state.View) (failed []ownapi.FailedDeploy) {
 	}
 	for _, history := range histories(v) {
 		d := history[len(history)-1]
-		index, exists := changed[d.Stack]
-		if d.Run == nil || d.Run.Failure == nil || d.Run.Phase == state.PhaseUndoing || !exists {
+		if d.Run == nil || d.Run.Failure == nil || d.Run.Phase == state.PhaseUndoing {
 			continue
 		}
-		if index > d.Modified && !d.Unfinished() {
+		index, hasServices := changed[d.Stack]
+		changedSince := index > d.Modified && !d.Unfinished()
+		if !hasServices || changedSince {
 			continue
 		}
 		f := ownapi.FailedDeploy{

@@ -65,7 +65,9 @@ func (b *Backend) UpdateService(
 			return nil, err
 		}
 		order = append(order, stopsFirstWarning(v, s, old, opts.Rollback == rollbackPrevious)...)
-		order = append(order, removedSites(v, s, old)...)
+		if b.action == nil { // the plan of a deploy has named them
+			order = append(order, removedSites(v, s, old)...)
+		}
 		order = append(order, volumeWarnings(v, s, old)...)
 		order = slices.Concat(order, siteWarnings(v, s, old), keyWarnings(v, s), optionWarnings(v, s))
 		order = append(order, b.olderCommandWarning(s, old)...)

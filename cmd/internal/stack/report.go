@@ -18,11 +18,8 @@ func (plan *stackPlan) report(p ownapi.DeployProgress) error {
 			p.Error, plan.stack.Name)
 	}
 	f, lines := p.Failure, []string{p.Error}
-	switch {
-	case f.Cause != "" && strings.HasPrefix(f.Cause, "task "):
+	if f.Cause != "" {
 		lines = append(lines, "Last failure: "+f.Cause)
-	case f.Cause != "":
-		lines[0] += ": " + f.Cause
 	}
 	if len(f.Log) > 0 {
 		lines = append(lines, "Its last lines:", "  | "+strings.Join(f.Log, "\n  | "))
