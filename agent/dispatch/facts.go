@@ -75,7 +75,7 @@ func (f *Facts) check() error {
 		texts = append(texts, v.Name, v.Service)
 	}
 	for _, p := range f.Paths {
-		texts = append(texts, string(p.Kind), p.Path, p.Volume, p.Service)
+		texts = append(texts, string(p.Kind), p.Path, p.Volume, p.Service, p.Renewal)
 	}
 	for _, text := range texts {
 		if len(text) > maxText || strings.ContainsFunc(text, unicode.IsControl) {
@@ -118,6 +118,23 @@ func (f *Facts) check() error {
 	return nil
 }
 
+// withoutSeeds returns the facts without what needs state.SeedLevel.
+func (f Facts) withoutSeeds() Facts {
+	f.Volumes = slices.Clone(f.Volumes)
+	for i := range f.Volumes {
+		f.Volumes[i].Unchanged = false
+	}
+	var paths []state.DataPath
+	for _, p := range f.Paths {
+		if p.Kind != state.PathFork && p.Kind != state.PathConflict {
+			p.Provisional, p.Renewal = false, ""
+			paths = append(paths, p)
+		}
+	}
+	f.Paths = paths
+	return f
+}
+
 // isMeshKey reports whether text is a WireGuard public key, or empty. Only one spelling of a key is valid, because the
 // store compares keys as text.
 func isMeshKey(text string) bool {
@@ -145,6 +162,9 @@ func (s *session) register(ctx context.Context) error {
 		}
 		if view.Level() < state.PathsLevel {
 			facts.Paths, facts.Disk = nil, state.Disk{}
+		}
+		if view.Level() < state.SeedLevel {
+			facts = facts.withoutSeeds()
 		}
 		n := s.describe(old, facts)
 		if n.Status.Message == "" {

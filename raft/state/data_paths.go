@@ -18,10 +18,27 @@ const (
 	// LabelKeepUnnamed, with "true", has each slot keep its unnamed volumes on its node, if the image has no files
 	// there. It lacks LabelPrefix, because managers of 0.3 refuse what they do not know there.
 	LabelKeepUnnamed = "meshswarm-stack.keep-unnamed"
+	// LabelUnnamedGeneration extends LabelKeepUnnamed to the paths where the image has files, and lets updates start
+	// first while no task has changed the volumes. Another value gives the service new volumes. It needs SeedLevel.
+	LabelUnnamedGeneration = "meshswarm-stack.unnamed-generation"
 )
 
 // KeepsUnnamed reports whether the labels of a service switch LabelKeepUnnamed on.
 func KeepsUnnamed(labels map[string]string) bool { return labels[LabelKeepUnnamed] == "true" }
+
+// FirstGeneration is the LabelUnnamedGeneration of a service whose unnamed volumes were never renewed.
+const FirstGeneration = "0"
+
+// Renewal returns the DataPath.Renewal of the volumes that a service with these labels keeps.
+func Renewal(labels map[string]string) string {
+	if generation := labels[LabelUnnamedGeneration]; generation != FirstGeneration {
+		return generation
+	}
+	return ""
+}
+
+// SeedLevel is the level from which nodes report whether tasks have changed a volume that started with files.
+const SeedLevel = 5
 
 // PathsLevel is the level from which on nodes' Paths and Disk are stored.
 const PathsLevel = 4
@@ -40,6 +57,11 @@ const (
 	PathDirectory PathKind = "directory" // of the node, which the swarm has created for a bind mount
 	PathKept      PathKind = "kept"      // an unnamed volume that the slot's next task on this node gets, too
 	PathDropped   PathKind = "dropped"   // an unnamed volume that ends with its task
+	// PathFork is a volume that a task has changed while its successor already ran with another copy. No task mounts
+	// it again. It needs SeedLevel.
+	PathFork PathKind = "fork"
+	// PathConflict is a file that a deploy has not updated, because a task had changed it. It needs SeedLevel.
+	PathConflict PathKind = "conflict"
 )
 
 // DataPath is a place on a node where tasks have data, other than a named volume.
@@ -47,24 +69,35 @@ type DataPath struct {
 	Kind PathKind `json:"Kind"`
 	// Path is a directory's own, and else the one in the container.
 	Path string `json:"Path"`
-	// Volume is the name of a kept volume.
+	// Volume is the name of a kept volume, of a fork, or of the volume with a conflict.
 	Volume string `json:"Volume,omitempty"`
 	// Service and Slot are those of its first writer, as in Volume.
 	Service string `json:"Service,omitempty"`
 	Slot    int    `json:"Slot,omitempty"`
 	// Created is in seconds since 1970, by the node's clock.
 	Created int64 `json:"Created,omitempty"`
-	// Unused is set for a kept volume without files, and for a directory that no task has mounted for writing.
+	// Unused is set for a kept volume that no task has changed, and for a directory that no task has mounted for
+	// writing.
 	Unused bool `json:"Unused,omitempty"`
+	// Provisional is set with Unused until the node has examined the kept volume with its task stopped. Some programs
+	// write their data only when they stop. It needs SeedLevel.
+	Provisional bool `json:"Provisional,omitempty"`
+	// Renewal is the LabelUnnamedGeneration that a kept volume belongs to, or "" for the first. It needs SeedLevel.
+	Renewal string `json:"Renewal,omitempty"`
 }
 
 // KeptFor reports whether p is a kept volume that the tasks of a spec get. They do not if it has another mount there.
 func (p DataPath) KeptFor(spec *swarm.ServiceSpec) bool {
 	c := spec.TaskTemplate.ContainerSpec
-	return p.Kind == PathKept && p.Service == spec.Name && KeepsUnnamed(spec.Labels) && c != nil &&
-		!slices.ContainsFunc(c.Mounts, func(m mount.Mount) bool {
-			return path.Clean(m.Target) == p.Path && (m.Type != mount.TypeVolume || m.Source != "")
-		})
+	if p.Kind != PathKept || p.Service != spec.Name || c == nil {
+		return false
+	}
+	if !KeepsUnnamed(spec.Labels) || p.Renewal != Renewal(spec.Labels) {
+		return false
+	}
+	return !slices.ContainsFunc(c.Mounts, func(m mount.Mount) bool {
+		return path.Clean(m.Target) == p.Path && (m.Type != mount.TypeVolume || m.Source != "")
+	})
 }
 
 // LeftBy reports whether p is a kept volume with files of a service that its spec no longer mounts, not even by name.
@@ -151,8 +184,7 @@ func ServicePaths(v View) (all []NodePath) {
 	services := v.Services()
 	for _, n := range v.Nodes() {
 		for _, p := range n.Paths {
-			if s := v.ServiceByName(p.Service); s != nil && !s.PendingDelete &&
-				(p.Kind == PathDropped || !p.Unused && p.KeptFor(&s.Spec) || p.LeftBy(&s.Spec)) {
+			if s := v.ServiceByName(p.Service); s != nil && !s.PendingDelete && p.concerns(&s.Spec) {
 				all = append(all, NodePath{p, n.ID})
 			}
 		}
@@ -164,6 +196,15 @@ func ServicePaths(v View) (all []NodePath) {
 		}
 	}
 	return all
+}
+
+// concerns reports whether the users of a service need to know about one of its paths, other than a directory.
+func (p DataPath) concerns(spec *swarm.ServiceSpec) bool {
+	switch p.Kind {
+	case PathDropped, PathFork, PathConflict:
+		return true
+	}
+	return !p.Unused && p.KeptFor(spec) || p.LeftBy(spec)
 }
 
 // Disk is what a node reports about the file systems with its volumes and its snapshots.

@@ -196,11 +196,15 @@ type Volume struct {
 	Slot    int    `json:"Slot,omitempty"`
 	// Created is when it was created, by the node's clock.
 	Created time.Time `json:"Created,omitzero"`
+	// Unchanged is set for a volume that started with files, from an image or a checkout, if no task has changed them.
+	// It holds no data, because any node can create it again. It needs SeedLevel.
+	Unchanged bool `json:"Unchanged,omitempty"`
 }
 
 // Equal reports whether a and b are equal.
 func (a Volume) Equal(b Volume) bool {
-	return a.Name == b.Name && a.Service == b.Service && a.Slot == b.Slot && a.Created.Equal(b.Created)
+	sameOwner := a.Service == b.Service && a.Slot == b.Slot
+	return a.Name == b.Name && sameOwner && a.Created.Equal(b.Created) && a.Unchanged == b.Unchanged
 }
 
 // MaxVolumes limits Node.Volumes.

@@ -43,9 +43,12 @@ func DelaysStart(message string) bool {
 type Observed struct {
 	// Listens has the ports of its sites and the targets of its published TCP ports on which a running task listens.
 	Listens []uint16
-	// NoVolumes is set if the task's container has no writable volume, not even its image's. Only the tasks of
-	// services with OrderAuto are examined.
+	// NoVolumes is set if the task's container has no writable volume with data, not even its image's. Only the tasks
+	// of services with OrderAuto are examined.
 	NoVolumes bool
+	// AwaitsOldTasks is set if the task cannot start until the service's older tasks on its node have stopped, because
+	// they use a volume that it must have alone or update first.
+	AwaitsOldTasks bool
 	// Probes has the results for the ProbedSites on whose ports a running task listens.
 	Probes []ProbeResult
 }
@@ -53,10 +56,16 @@ type Observed struct {
 // noVolumes names the entry of a PortStatus that stands for Observed.NoVolumes.
 const noVolumes = "no-volumes"
 
+// awaitsOldTasks names the entry that stands for Observed.AwaitsOldTasks.
+const awaitsOldTasks = "awaits-old-tasks"
+
 // PortStatus encodes o.
 func (o Observed) PortStatus() (st swarm.PortStatus) {
 	if o.NoVolumes {
 		st.Ports = append(st.Ports, swarm.PortConfig{Name: noVolumes})
+	}
+	if o.AwaitsOldTasks {
+		st.Ports = append(st.Ports, swarm.PortConfig{Name: awaitsOldTasks})
 	}
 	for _, port := range o.Listens {
 		st.Ports = append(st.Ports, swarm.PortConfig{TargetPort: uint32(port)})
@@ -74,6 +83,8 @@ func ObservedOf(st swarm.TaskStatus) (o Observed) {
 		switch result, isProbe := strings.CutPrefix(p.Name, probeEntry); {
 		case p.Name == noVolumes:
 			o.NoVolumes = true
+		case p.Name == awaitsOldTasks:
+			o.AwaitsOldTasks = true
 		case isProbe:
 			route, failure, _ := strings.Cut(result, " ")
 			o.Probes = append(o.Probes, ProbeResult{route, uint16(p.TargetPort), failure})

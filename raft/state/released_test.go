@@ -15,10 +15,14 @@ import (
 // level: "service Spec.Shield": "agent/internal/control/validate refuses it". An entry includes the fields below it.
 // A release empties the table.
 var unreleased = map[string]string{
-	"deploy Run":           "agent/internal/control refuses to queue a deploy",
-	"deploy Safe":          "it comes with a Run, or from the entry before",
-	"service Deploy":       "only a Run sets it",
-	"task Readiness.Probe": "sched/probe.go sets it from RunLevel",
+	"deploy Run":                    "agent/internal/control refuses to queue a deploy",
+	"deploy Safe":                   "it comes with a Run, or from the entry before",
+	"node Paths.Provisional":        "agent/dispatch drops it below SeedLevel",
+	"node Paths.Renewal":            "agent/dispatch drops it below SeedLevel",
+	"node Volumes.Unchanged":        "agent/dispatch drops it below SeedLevel",
+	"cluster LostVolumes.Unchanged": "it is copied from a node's volume",
+	"service Deploy":                "only a Run sets it",
+	"task Readiness.Probe":          "sched/probe.go sets it from RunLevel",
 }
 
 // TestReleasedFields: nothing new is stored without a level that keeps the last release out of the swarm.
