@@ -7,10 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
@@ -19,6 +19,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/system"
 	"github.com/docker/docker/api/types/volume"
+	"github.com/moby/sys/user"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/task"
@@ -53,8 +54,8 @@ type contentFile struct {
 	mode       int64
 	data       []byte
 	isTemplate bool
-	isArchive  bool           // see state.ArchiveMode
-	entries    []archiveEntry // of an archive, from unpackArchives on
+	isArchive  bool // see state.ArchiveMode
+	isSeed     bool // see state.SeedMode; the task does not get such a file
 }
 
 func (f *contentFile) String() string { return string(f.kind) + " " + f.name }
@@ -76,7 +77,7 @@ func contentFiles(s *swarm.ContainerSpec) ([]*contentFile, error) {
 	for _, r := range s.Secrets {
 		p, err := state.SecretPath(r)
 		f := &contentFile{kind: state.KindSecret, id: r.SecretID, name: r.SecretName, path: p,
-			isArchive: state.IsArchive(r)}
+			isArchive: state.IsArchive(r), isSeed: state.IsSeed(r)}
 		if err := add(f, r.File, err); err != nil {
 			return nil, err
 		}
@@ -127,6 +128,14 @@ func (sb *taskSandbox) contentVolume(info system.Info) mount.Mount {
 	}}
 }
 
+// largeVolume is the sandbox's volume for large archives, which is on disk.
+func (sb *taskSandbox) largeVolume(info system.Info) mount.Mount {
+	m := sb.contentVolume(info)
+	m.Target = largeMount
+	m.VolumeOptions.DriverConfig.Options = nil
+	return m
+}
+
 // removeContent removes a task's volumes for secrets and configs that are left. After a restart, an engine keeps the
 // volumes of containers that ended before, even if a container is removed together with its volumes.
 func (e *Executor) removeContent(ctx context.Context, taskID string) error {
@@ -155,7 +164,7 @@ func (c *controller) writeContent(ctx context.Context, spec *swarm.ContainerSpec
 	if err != nil || len(files) == 0 {
 		return nil, err
 	}
-	if err := c.fetchContent(ctx, files); err != nil {
+	if err := c.e.fetchContent(ctx, c.id, files...); err != nil {
 		return nil, err
 	}
 	p, err := c.placeholders(ctx)
@@ -168,9 +177,6 @@ func (c *controller) writeContent(ctx context.Context, spec *swarm.ContainerSpec
 	if err := checkSecretVariables(spec, files); err != nil {
 		return nil, err
 	}
-	if err := unpackArchives(files, spec.Mounts); err != nil {
-		return nil, err
-	}
 	sb, err := c.sandbox.inspect(ctx)
 	if err != nil {
 		return nil, err
@@ -178,35 +184,34 @@ func (c *controller) writeContent(ctx context.Context, spec *swarm.ContainerSpec
 	if sb == nil || !sb.State.Running {
 		return nil, c.sandbox.check(ctx, sb)
 	}
-	i := slices.IndexFunc(sb.Mounts, func(m container.MountPoint) bool { return m.Destination == contentMount })
-	if i < 0 {
-		return nil, errors.New("the sandbox has no volume for secrets and configs")
+	files = slices.DeleteFunc(files, func(f *contentFile) bool { return f.isSeed })
+	volumes := taskVolumes{e: c.e, task: &c.task, image: c.image, log: c.log}
+	u := &unpacker{e: c.e, sandbox: sb, targets: mountTargets(files, spec.Mounts),
+		serviceUser: sync.OnceValues(func() (*user.ExecUser, error) { return volumes.serviceUser(ctx) })}
+	mounts, files, err := u.unpackAllLarge(ctx, files)
+	if err != nil || len(files) == 0 {
+		return mounts, err
 	}
-	if err := c.upload(ctx, sb.ID, files); err != nil {
-		return nil, err
-	}
-	mounts := make([]mount.Mount, len(files))
 	for n, f := range files {
-		mounts[n] = mount.Mount{
-			Type:     mount.TypeBind,
-			Source:   path.Join(sb.Mounts[i].Source, strconv.Itoa(n)),
-			Target:   f.path,
-			ReadOnly: true,
+		m, err := u.bind(contentMount, n, f)
+		if err != nil {
+			return nil, err
 		}
+		mounts = append(mounts, m)
 	}
-	return mounts, nil
+	return mounts, u.upload(ctx, files)
 }
 
 // fetchContent gets the data from a manager. If no manager answers, the error is temporary.
-func (c *controller) fetchContent(ctx context.Context, files []*contentFile) error {
-	if c.e.cfg.Content == nil {
+func (e *Executor) fetchContent(ctx context.Context, taskID string, files ...*contentFile) error {
+	if e.cfg.Content == nil {
 		return errors.New("this node has nowhere to get secrets and configs from")
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(4)
 	for _, f := range files {
 		g.Go(func() (err error) {
-			f.data, f.isTemplate, err = c.e.cfg.Content(ctx, c.id, f.kind, f.id)
+			f.data, f.isTemplate, err = e.cfg.Content(ctx, taskID, f.kind, f.id)
 			switch {
 			case errors.Is(err, fs.ErrNotExist):
 				return fmt.Errorf("%s: it was removed", f)
@@ -260,11 +265,11 @@ func expandTemplates(p state.Placeholders, spec *swarm.ContainerSpec, files []*c
 }
 
 // upload sends the files to the engine as an archive, named by their numbers.
-func (c *controller) upload(ctx context.Context, sandbox string, files []*contentFile) error {
+func (u *unpacker) upload(ctx context.Context, files []*contentFile) error {
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
 	for n, f := range files {
-		if err := f.pack(w, strconv.Itoa(n)); err != nil {
+		if err := u.pack(w, f, strconv.Itoa(n)); err != nil {
 			return fmt.Errorf("pack %s: %w", f, err)
 		}
 	}
@@ -273,27 +278,16 @@ func (c *controller) upload(ctx context.Context, sandbox string, files []*conten
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	err := c.e.api.CopyToContainer(ctx, sandbox, contentMount, &archive, container.CopyToContainerOptions{})
+	err := u.e.api.CopyToContainer(ctx, u.sandbox.ID, contentMount, &archive, container.CopyToContainerOptions{})
 	return wrap("hand secrets and configs to the engine", err)
 }
 
 // pack writes a file, or the entries of an archive, under a name.
-func (f *contentFile) pack(w *tar.Writer, name string) error {
-	entries := f.entries
-	if !f.isArchive {
-		entries = []archiveEntry{{name: ".", data: f.data}}
+func (u *unpacker) pack(w *tar.Writer, f *contentFile, name string) error {
+	if f.isArchive {
+		return u.writeSmall(w, f, name)
 	}
-	for _, e := range entries {
-		h := e.header(name)
-		if h.Uid, h.Gid, h.ModTime = f.uid, f.gid, time.Now(); !f.isArchive {
-			h.Mode = f.mode
-		}
-		if err := w.WriteHeader(h); err != nil {
-			return err
-		}
-		if _, err := w.Write(e.data); err != nil {
-			return err
-		}
-	}
-	return nil
+	h := &tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: f.mode, Size: int64(len(f.data)), Uid: f.uid, Gid: f.gid,
+		ModTime: time.Now()}
+	return writeEntry(w, h, bytes.NewReader(f.data))
 }

@@ -3,102 +3,199 @@ package docker
 import (
 	"archive/tar"
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
+	"slices"
+	"strconv"
 	"strings"
+	"time"
 
+	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
+	"github.com/moby/sys/user"
 
+	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// archiveEntry is a file or directory of a secret with state.ArchiveMode. Its name is "." or a path below that.
-type archiveEntry struct {
-	name            string
-	dir, executable bool
-	data            []byte
+// A secret with state.ArchiveMode is unpacked in memory, beside the task's other secrets. A large archive is unpacked
+// in a second volume of the sandbox, which is on disk. Its secret files stay in memory, and are mounted one by one.
+
+// largeMount is the path of that second volume in the sandbox.
+const largeMount = "/run/files"
+
+// unpacker hands the archives of one task to the engine.
+type unpacker struct {
+	e       *Executor
+	sandbox *container.InspectResponse
+	// serviceUser is called only if an archive has private files.
+	serviceUser func() (*user.ExecUser, error)
+	// targets has the targets of all the task's mounts, and whether each is a directory.
+	targets map[string]bool
 }
 
-func (e archiveEntry) header(below string) *tar.Header {
-	h := &tar.Header{Typeflag: tar.TypeReg, Name: path.Join(below, e.name), Mode: 0o644, Size: int64(len(e.data))}
-	if e.dir {
-		h.Typeflag = tar.TypeDir
-	}
-	if e.dir || e.executable {
-		h.Mode = 0o755
-	}
-	return h
-}
-
-// unpack reads an archive. It accepts only files and directories, each after its parent.
-func unpack(data []byte) (entries []archiveEntry, _ error) {
-	isDir, left := map[string]bool{}, int64(len(data))
-	for r := tar.NewReader(bytes.NewReader(data)); ; {
-		h, err := r.Next()
-		if err == io.EOF && len(entries) > 0 {
-			return entries, nil
-		} else if err != nil {
-			return nil, fmt.Errorf("it is no archive: %w", err)
-		}
-		e := archiveEntry{name: path.Clean(h.Name), dir: h.Typeflag == tar.TypeDir, executable: h.Mode&0o100 != 0}
-		_, twice := isDir[e.name]
-		left -= max(h.Size, 0) // sparse files are larger than their archive
-		switch {
-		case !fs.ValidPath(e.name), twice, e.name != "." && !isDir[path.Dir(e.name)],
-			!e.dir && h.Typeflag != tar.TypeReg:
-			return nil, fmt.Errorf("its entry %q is no file or directory of the archive", h.Name)
-		case len(entries) == state.MaxArchiveEntries, left < 0:
-			return nil, fmt.Errorf("it has more than %d entries, or sparse files", state.MaxArchiveEntries)
-		}
-		if e.data, err = io.ReadAll(r); err != nil {
-			return nil, fmt.Errorf("it is no archive: %w", err)
-		}
-		entries, isDir[e.name] = append(entries, e), e.dir
-	}
-}
-
-// unpackArchives fills the entries of the archives. An engine cannot create the mount points of other mounts in a
-// read-only directory, so they become entries, too.
-func unpackArchives(files []*contentFile, mounts []mount.Mount) (err error) {
+// mountTargets returns unpacker.targets.
+func mountTargets(files []*contentFile, mounts []mount.Mount) map[string]bool {
+	targets := map[string]bool{}
 	for _, f := range files {
-		if !f.isArchive {
+		targets[f.path] = f.isArchive && isDirectoryArchive(f.data)
+	}
+	for _, m := range mounts {
+		info, err := os.Stat(m.Source)
+		isFile := m.Type == mount.TypeBind && err == nil && !info.IsDir()
+		targets[path.Clean(m.Target)] = !isFile && !state.IsSeededFile(m)
+	}
+	return targets
+}
+
+func isDirectoryArchive(secret []byte) bool {
+	if large, _ := checkout.ParseLarge(secret); large != nil {
+		return large.Directory
+	}
+	first, err := tar.NewReader(bytes.NewReader(secret)).Next()
+	return err == nil && first.Typeflag == tar.TypeDir
+}
+
+// writeSmall writes the entries of a small archive under a name.
+func (u *unpacker) writeSmall(w *tar.Writer, f *contentFile, name string) error {
+	return u.write(w, f, name, func(visit checkout.Visitor) error {
+		return checkout.Walk(bytes.NewReader(f.data), int64(len(f.data)), visit)
+	})
+}
+
+// unpackLarge unpacks a large archive under a name. It returns the secret files, which are still empty there.
+func (u *unpacker) unpackLarge(
+	ctx context.Context, f *contentFile, large *checkout.Large, name string,
+) (secrets []*contentFile, _ error) {
+	walk := func(visit checkout.Visitor) error {
+		return u.e.walkImage(ctx, large, func(h *tar.Header, content io.Reader) error {
+			target := path.Join(f.path, h.Name)
+			data, isSecret := large.Secret[h.Name]
+			err := visit(h, content)
+			if isSecret && h.Typeflag == tar.TypeReg && !u.isCovered(f, target) {
+				secrets = append(secrets, &contentFile{kind: f.kind, name: f.name, path: target, uid: h.Uid, gid: h.Gid,
+					mode: h.Mode, data: data})
+			}
+			return err
+		})
+	}
+	archive := streamArchive(func(w *tar.Writer) error { return u.write(w, f, name, walk) })
+	err := u.e.api.CopyToContainer(ctx, u.sandbox.ID, largeMount, io.NopCloser(archive),
+		container.CopyToContainerOptions{})
+	archive.Close()
+	if archive.err != nil && !errors.Is(archive.err, io.ErrClosedPipe) {
+		return nil, archive.err
+	}
+	return secrets, wrap("hand its files to the engine", err)
+}
+
+// isCovered reports whether another mount hides a path in an archive.
+func (u *unpacker) isCovered(f *contentFile, target string) bool {
+	for ; target != f.path; target = path.Dir(target) {
+		if _, mounted := u.targets[target]; mounted {
+			return true
+		}
+	}
+	return false
+}
+
+// write writes the entries of an archive under a name. An entry that others may not read is for the service's user.
+func (u *unpacker) write(w *tar.Writer, f *contentFile, name string, walk func(checkout.Visitor) error) error {
+	types := map[string]byte{}
+	now := time.Now()
+	add := func(h *tar.Header, content io.Reader) error {
+		types[h.Name] = h.Typeflag
+		h.Name = path.Join(name, h.Name)
+		h.Uid, h.Gid, h.ModTime = f.uid, f.gid, now
+		h.PAXRecords = nil
+		if h.Mode&0o004 == 0 {
+			who, err := u.serviceUser()
+			if err != nil {
+				return err
+			}
+			h.Uid, h.Gid = who.Uid, who.Gid
+		}
+		return writeEntry(w, h, content)
+	}
+	if err := walk(add); err != nil {
+		return err
+	}
+	// An engine cannot create the mount points of other mounts in a read-only directory.
+	for _, target := range slices.Sorted(maps.Keys(u.targets)) {
+		inside, isBelow := strings.CutPrefix(target, f.path+"/")
+		if !isBelow || !fs.ValidPath(inside) {
 			continue
 		}
-		if f.entries, err = unpack(f.data); err != nil {
-			return fmt.Errorf("%s: %w", f, err)
-		}
-	}
-	for _, f := range files {
-		if !f.isDir() {
-			continue
-		}
-		for _, o := range files {
-			f.addMountPoint(o.path, o.isDir())
-		}
-		for _, m := range mounts {
-			info, err := os.Stat(m.Source)
-			f.addMountPoint(path.Clean(m.Target), m.Type != mount.TypeBind || err != nil || info.IsDir())
+		for _, h := range missingEntries(types, inside, u.targets[target]) {
+			if err := add(h, strings.NewReader("")); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
 }
 
-func (f *contentFile) isDir() bool { return len(f.entries) > 0 && f.entries[0].dir }
-
-// addMountPoint adds an empty entry, with its parents, if target is below the directory and missing.
-func (f *contentFile) addMountPoint(target string, dir bool) {
-	name, below := strings.CutPrefix(target, f.path+"/")
-	if !below {
-		return
+// missingEntries returns the empty entries that an archive with these types needs in order to have a name. There are
+// none if a link or a file is in the way.
+func missingEntries(types map[string]byte, name string, isDir bool) (missing []*tar.Header) {
+	for ; types[name] == 0; name = path.Dir(name) {
+		h := &tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: 0o644}
+		if isDir || len(missing) > 0 {
+			h.Typeflag, h.Mode = tar.TypeDir, 0o755
+		}
+		missing = append(missing, h)
 	}
-	for _, e := range f.entries {
-		if e.name == name {
-			return
+	if types[name] != tar.TypeDir {
+		return nil
+	}
+	slices.Reverse(missing)
+	return missing
+}
+
+// unpackAllLarge unpacks the large archives among the files, and returns their mounts. The rest belongs in memory.
+func (u *unpacker) unpackAllLarge(
+	ctx context.Context, files []*contentFile,
+) (mounts []mount.Mount, rest []*contentFile, _ error) {
+	for n, f := range files {
+		var large *checkout.Large
+		var err error
+		if f.isArchive {
+			large, err = checkout.ParseLarge(f.data)
+		}
+		if err != nil {
+			return nil, nil, fmt.Errorf("%s: %w", f, err)
+		}
+		if large == nil {
+			rest = append(rest, f)
+			continue
+		}
+		m, err := u.bind(largeMount, n, f)
+		if err != nil {
+			return nil, nil, err
+		}
+		secrets, err := u.unpackLarge(ctx, f, large, strconv.Itoa(n))
+		if err != nil {
+			return nil, nil, fmt.Errorf("%s: %w", f, err)
+		}
+		mounts = append(mounts, m)
+		rest = append(rest, secrets...)
+	}
+	return mounts, rest, nil
+}
+
+// bind returns the mount of a file that has a number in one of the sandbox's volumes.
+func (u *unpacker) bind(volume string, n int, f *contentFile) (mount.Mount, error) {
+	for _, m := range u.sandbox.Mounts {
+		if m.Destination == volume {
+			source := path.Join(m.Source, strconv.Itoa(n))
+			return mount.Mount{Type: mount.TypeBind, Source: source, Target: f.path, ReadOnly: true}, nil
 		}
 	}
-	f.addMountPoint(path.Dir(target), true)
-	f.entries = append(f.entries, archiveEntry{name: name, dir: dir})
+	return mount.Mount{}, fmt.Errorf("the sandbox has no volume for %s", f)
 }

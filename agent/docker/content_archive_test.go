@@ -3,7 +3,8 @@ package docker
 import (
 	"archive/tar"
 	"bytes"
-	"io/fs"
+	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -12,17 +13,21 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/system"
+	"github.com/moby/sys/user"
 
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// archiveOf returns an archive of files, directories (NAME/) and links (NAME@).
+// archiveOf returns an archive of files, private files (NAME!), directories (NAME/) and links (NAME@).
 func archiveOf(tb testing.TB, names string) []byte {
 	tb.Helper()
 	var data bytes.Buffer
 	w := tar.NewWriter(&data)
 	for name := range strings.FieldsSeq(names) {
-		h := &tar.Header{Name: name}
+		h := &tar.Header{Name: name, Mode: 0o755}
+		if private, ok := strings.CutSuffix(name, "!"); ok {
+			h.Name, h.Mode = private, 0o600
+		}
 		if link, ok := strings.CutSuffix(name, "@"); ok {
 			h.Typeflag, h.Name, h.Linkname = tar.TypeSymlink, link, "/etc"
 		}
@@ -36,45 +41,28 @@ func archiveOf(tb testing.TB, names string) []byte {
 	return data.Bytes()
 }
 
-var archives = map[string]bool{
-	".": true, "./ a b/ b/c": true,
-	"": false, "a": false, ". a": false, "./ a a": false, "./ a/b": false, "./ ../a": false, "./ /a": false,
-	"./ a@": false,
-}
-
-func TestUnpack(t *testing.T) {
-	for names, valid := range archives {
-		if _, err := unpack(archiveOf(t, names)); (err == nil) != valid {
-			t.Errorf("%q: %v", names, err)
-		}
+func TestUnpackedArchive(t *testing.T) {
+	files := []*contentFile{{path: "/app", isArchive: true, data: archiveOf(t, "./ a key! link@")},
+		{path: "/app/keys/k"}, {path: "/app/a"}, {path: "/app/link/k"}}
+	u := unpacker{
+		targets:     mountTargets(files, []mount.Mount{{Target: "/app/data/"}, {Target: "/apple"}}),
+		serviceUser: func() (*user.ExecUser, error) { return &user.ExecUser{Uid: 7}, nil },
 	}
-}
-
-func FuzzUnpack(f *testing.F) {
-	for names := range archives {
-		f.Add(archiveOf(f, names))
-	}
-	f.Fuzz(func(t *testing.T, data []byte) {
-		entries, _ := unpack(data)
-		for i, e := range entries {
-			if !fs.ValidPath(e.name) || (i == 0) != (e.name == ".") || len(e.data) > len(data) {
-				t.Errorf("entry %d is %q, with %d bytes", i, e.name, len(e.data))
-			}
-		}
-	})
-}
-
-func TestArchivesGetMountPoints(t *testing.T) {
-	files := []*contentFile{{path: "/app", isArchive: true, data: archiveOf(t, "./ a")}, {path: "/app/keys/k"},
-		{path: "/app/a"}}
-	if err := unpackArchives(files, []mount.Mount{{Target: "/app/data/"}, {Target: "/apple"}}); err != nil {
-		t.Fatal(err)
-	}
+	archive := streamArchive(func(w *tar.Writer) error { return u.pack(w, files[0], ".") })
+	defer archive.Close()
 	var got []string
-	for _, e := range files[0].entries {
-		got = append(got, e.name+map[bool]string{true: "/"}[e.dir])
+	for r := tar.NewReader(archive); ; {
+		h, err := r.Next()
+		if err == io.EOF {
+			break
+		} else if err != nil {
+			t.Fatal(err)
+		}
+		got = append(got, fmt.Sprint(h.Name, " ", h.FileInfo().Mode(), " ", h.Uid))
 	}
-	if want := []string{"./", "a", "keys/", "keys/k", "data/"}; !slices.Equal(got, want) {
+	want := []string{". drwxr-xr-x 0", "a -rwxr-xr-x 0", "key -rw------- 7", "link Lrwxr-xr-x 0", "data drwxr-xr-x 0",
+		"keys drwxr-xr-x 0", "keys/k -rw-r--r-- 0"}
+	if !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }

@@ -78,6 +78,9 @@ func (c *controller) Prepare(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := c.fetchProjectFiles(ctx, spec); err != nil {
+		return err
+	}
 	// A task that waits here leaves its predecessor running, and does not claim the volume.
 	if err := c.e.checkWriters(ctx, spec); err != nil {
 		return err

@@ -33,6 +33,7 @@
 //	spec.go, ownnetwork.go                  from Swarm's spec to the engine's; tasks in the engine's own networks
 //	hooks.go, unhealthy.go, paused.go       post_start and pre_stop; failed health checks
 //	content.go, content_archive.go          secrets and configs, which never reach a disk; directories of a project
+//	project_files.go                        reading a project's files, from a secret or an image; the task's user
 //	secret_env.go                           secrets as environment variables
 //	sandbox.go, sandbox_image.go            taskSandbox; etc_files.go: the hosts and resolv.conf that it writes
 //	volumes.go                              taskVolumes, and the node's volumes; cluster_volumes.go: CSI plugins

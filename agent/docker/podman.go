@@ -2,6 +2,7 @@ package docker
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -137,6 +138,9 @@ func (c *controller) runHealthChecks(ctx context.Context) (stop func()) {
 func (sb *taskSandbox) createContentVolume(ctx context.Context, m *mount.Mount) error {
 	o := m.VolumeOptions
 	m.Source = sb.name
+	if m.Target == largeMount { // a name like those of unnamed volumes, so that it does not count as data
+		m.Source = fmt.Sprintf("%x", sha256.Sum256([]byte(sb.name)))
+	}
 	_, err := sb.e.api.VolumeCreate(ctx, volume.CreateOptions{
 		Name:       m.Source,
 		Labels:     o.Labels,

@@ -138,13 +138,18 @@ func (sb *taskSandbox) run(
 		if err != nil {
 			return err
 		}
-		m := sb.contentVolume(info.Info)
-		if info.Podman {
-			if err := sb.createContentVolume(ctx, &m); err != nil {
-				return err
-			}
+		volumes := []mount.Mount{sb.contentVolume(info.Info)}
+		if slices.ContainsFunc(spec.Secrets, state.IsArchive) {
+			volumes = append(volumes, sb.largeVolume(info.Info))
 		}
-		host.Mounts = append(host.Mounts, m)
+		for _, m := range volumes {
+			if info.Podman {
+				if err := sb.createContentVolume(ctx, &m); err != nil {
+					return err
+				}
+			}
+			host.Mounts = append(host.Mounts, m)
+		}
 	}
 	if s.Joins {
 		sb.configureJoin(s, cfg, host)

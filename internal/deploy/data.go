@@ -118,18 +118,20 @@ func KeepData(spec, now *swarm.ServiceSpec) (lost []mount.Mount) {
 		}
 	}
 	noData := func(m mount.Mount) bool { return m.Type == mount.TypeTmpfs || m.Type == mount.TypeBind && m.ReadOnly }
-	c := spec.TaskTemplate.ContainerSpec
-	kept := slices.DeleteFunc(slices.Clone(now.TaskTemplate.ContainerSpec.Mounts), noData)
+	c, present := spec.TaskTemplate.ContainerSpec, now.TaskTemplate.ContainerSpec
+	kept := slices.DeleteFunc(slices.Clone(present.Mounts), func(m mount.Mount) bool {
+		return noData(m) || isAddedSetting(m, c)
+	})
 	all := slices.Clone(kept)
 	for _, m := range c.Mounts {
 		i := slices.IndexFunc(kept, func(o mount.Mount) bool { return o.Target == m.Target })
-		if i < 0 && (noData(m) || state.HasArchiveAt(now.TaskTemplate.ContainerSpec, m.Target)) {
+		if i < 0 && (noData(m) || state.IsSeeded(m) || state.HasArchiveAt(present, m.Target)) {
 			all = append(all, m)
 		} else if i < 0 || kept[i].Source != m.Source {
 			lost = append(lost, m)
 		}
 	}
-	c.Mounts = all
+	replaceMounts(c, all, present)
 	c.Secrets = slices.DeleteFunc(c.Secrets, func(r *swarm.SecretReference) bool {
 		covered := state.IsArchive(r) &&
 			slices.ContainsFunc(kept, func(m mount.Mount) bool { return path.Clean(m.Target) == r.File.Name })
@@ -139,4 +141,36 @@ func KeepData(spec, now *swarm.ServiceSpec) (lost []mount.Mount) {
 		return covered
 	})
 	return lost
+}
+
+// isAddedSetting reports whether a mount has files of the checkout that are most likely configuration, and an earlier
+// container had no mount there.
+func isAddedSetting(m mount.Mount, earlier *swarm.ContainerSpec) bool {
+	isSetting := state.IsSeededFile(m) || state.IsSeeded(m) && m.ReadOnly
+	return isSetting && !slices.ContainsFunc(earlier.Mounts, func(o mount.Mount) bool { return o.Target == m.Target })
+}
+
+// replaceMounts gives a container other mounts. Each has the container's own seed for its volume, or else the one that
+// the present container has.
+func replaceMounts(c *swarm.ContainerSpec, mounts []mount.Mount, present *swarm.ContainerSpec) {
+	var seeds []*swarm.SecretReference
+	for _, m := range mounts {
+		from := present
+		isSame := func(o mount.Mount) bool { return o.Target == m.Target && o.Source == m.Source }
+		if slices.ContainsFunc(c.Mounts, isSame) {
+			from = c
+		}
+		if seed := state.SeedOf(from, m); seed != nil {
+			seeds = append(seeds, seed)
+		}
+	}
+	c.Mounts = mounts
+	c.Secrets = slices.DeleteFunc(c.Secrets, func(r *swarm.SecretReference) bool {
+		return state.IsSeed(r) && !slices.Contains(seeds, r)
+	})
+	for _, seed := range seeds {
+		if !slices.Contains(c.Secrets, seed) {
+			c.Secrets = append(c.Secrets, new(*seed))
+		}
+	}
 }

@@ -114,6 +114,7 @@ agent/userns:
 # Below the agent.
 internal/backup: secrets
 internal/budget:
+internal/checkout:
 internal/cron: raft/state
 internal/ctxtime:
 internal/database:
@@ -168,6 +169,7 @@ var leaves = map[string]string{
 	"agent/internal/volume/lease":  "agent",
 	"agent/userns":                 "agent",
 	"internal/budget":              "",
+	"internal/checkout":            "",
 	"internal/ctxtime":             "",
 	"internal/descriptors":         "",
 	"internal/gcpolicy":            "",

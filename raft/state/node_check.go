@@ -8,7 +8,12 @@ type NodeCheck struct {
 	Tasks []swarm.TaskSpec `json:"Tasks,omitempty"`
 	// Images are those whose users matter. None is fetched.
 	Images []string `json:"Images,omitempty"`
+	// Volumes are the seeded volumes whose changed files matter.
+	Volumes []string `json:"Volumes,omitempty"`
 }
+
+// MaxChangedFiles limits NodeFindings.ChangedFiles for each volume. Files that came from the seed are listed first.
+const MaxChangedFiles = 2000
 
 // NodeFindings answers a NodeCheck.
 type NodeFindings struct {
@@ -21,6 +26,9 @@ type NodeFindings struct {
 	// node reports closed paths, and ImageUsers: the user of each image that it has, which may be empty.
 	RangeAccount int               `json:"RangeAccount,omitempty"`
 	ImageUsers   map[string]string `json:"ImageUsers,omitempty"`
+	// ChangedFiles has, for each volume, the files and links that tasks have written, added or deleted. Each has the
+	// SHA-256, in hex, of the content or target that the volume's last seed had there, or "" if that had none.
+	ChangedFiles map[string]map[string]string `json:"ChangedFiles,omitempty"`
 	// Socket is the path of the node's socket.
 	Socket string `json:"Socket"`
 }

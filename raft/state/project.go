@@ -103,6 +103,42 @@ func ProjectPath(m mount.Mount) string {
 	return m.VolumeOptions.Labels[LabelProjectPath]
 }
 
+// LabelSeeded is on a project's volume that starts with the files of the checkout: its seed. A single file has a volume
+// of its own, which is mounted with the file's name as its subpath.
+const LabelSeeded = "meshswarm-stack.seeded"
+
+// SeededFile is the value of LabelSeeded on a mount of a single file. Otherwise the value is "true".
+const SeededFile = "file"
+
+// SeedMode, as the mode of a reference to a secret, says that the secret is the seed of the volume that is mounted at
+// the reference's target. The seed is a directory, and stands for the whole volume, whatever the mount's subpath.
+const SeedMode = fs.ModeDir | 0o755
+
+// IsSeed reports whether a reference has SeedMode.
+func IsSeed(r *swarm.SecretReference) bool {
+	return r != nil && r.File != nil && r.File.Mode == SeedMode
+}
+
+// IsSeeded reports whether a mount's volume starts with the files of a checkout.
+func IsSeeded(m mount.Mount) bool {
+	return ProjectPath(m) != "" && m.VolumeOptions.Labels[LabelSeeded] != ""
+}
+
+// IsSeededFile reports whether a mount is a single file in such a volume.
+func IsSeededFile(m mount.Mount) bool {
+	return IsSeeded(m) && m.VolumeOptions.Labels[LabelSeeded] == SeededFile
+}
+
+// SeedOf returns the seed of one of a container's mounts, or nil. Its SecretID identifies the version of the files.
+func SeedOf(c *swarm.ContainerSpec, m mount.Mount) *swarm.SecretReference {
+	for _, r := range c.Secrets {
+		if IsSeeded(m) && IsSeed(r) && r.File.Name == path.Clean(m.Target) {
+			return r
+		}
+	}
+	return nil
+}
+
 // ReplacedVolumes returns the targets in a service's LabelReplaceVolume, as clean paths.
 func ReplacedVolumes(labels map[string]string) (targets []string) {
 	for target := range strings.SplitSeq(labels[LabelReplaceVolume], ",") {

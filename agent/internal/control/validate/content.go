@@ -97,6 +97,12 @@ func validateReferences(c *swarm.ContainerSpec) error {
 		case r.File.Name == "":
 			return apierr.Invalid("malformed file secret reference, invalid target file name provided")
 		}
+		if state.IsSeed(r) {
+			if err := validateSeed(c, r); err != nil {
+				return err
+			}
+			continue
+		}
 		path, err := state.SecretPath(r)
 		if err := files.add("secret", r.SecretName, path, r.File, err); err != nil {
 			return err
@@ -125,6 +131,20 @@ func validateReferences(c *swarm.ContainerSpec) error {
 		}
 	}
 	return nil
+}
+
+// validateSeed checks that a reference with state.SeedMode is the only seed of a mount.
+func validateSeed(c *swarm.ContainerSpec, r *swarm.SecretReference) error {
+	if _, err := state.SecretPath(r); err != nil {
+		return apierr.Invalid("secret %s: %w", r.SecretName, err)
+	}
+	for _, m := range c.Mounts {
+		if state.SeedOf(c, m) == r {
+			return nil
+		}
+	}
+	return apierr.Invalid("secret %s has a project's files for the volume at %s, and no volume there takes them: "+
+		"remove the secret, too, or deploy the stack again", r.SecretName, r.File.Name)
 }
 
 // fileTargets are the paths inside a container that are taken, with what is mounted there.

@@ -117,6 +117,10 @@ func checkTaskLabels(v state.View, s *state.Service) error {
 		v.Level() < state.ProjectLevel {
 		return apierr.Invalid("sending the files of a project %s", NeedsUpgrade)
 	}
+	if slices.ContainsFunc(s.Spec.TaskTemplate.ContainerSpec.Secrets, state.IsSeed) && v.Level() < state.SeedLevel {
+		return apierr.Invalid("a volume that starts with the files of a project needs meshswarm 0.5 on all nodes: " +
+			"upgrade them first (`meshswarm doctor` names them)")
+	}
 	if swap, _ := state.ParseSwap(state.TaskSpecOf(&s.Spec).ContainerSpec.Labels); swap != (state.Swap{}) &&
 		v.Level() < state.SwapLevel {
 		return apierr.Invalid("a swap limit or swappiness (SwapBytes, MemorySwappiness) %s", NeedsUpgrade)

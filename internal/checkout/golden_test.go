@@ -1,0 +1,12 @@
+package checkout
+
+import (
+	"testing"
+
+	"github.com/meshswarm/meshswarm/integration/goldentest"
+)
+
+// The secrets of large archives that released versions have stored are still understood.
+func TestGolden(t *testing.T) {
+	goldentest.Check(t, "large", goldentest.JSON[Large]())
+}
