@@ -105,17 +105,17 @@ func (f *fabric) sendOn(l *Link, t *tables, v *vip, w *flow, forward bool, p *pk
 		}
 	}
 	w.forward(&p.Packet, h)
-	f.toBackend(t, v.net, w.backend, to, p)
+	f.toBackend(t, v.net, w.backend, to, p, h)
 }
 
 // toBackend delivers a translated packet.
-func (f *fabric) toBackend(t *tables, net *network, backend netip.Addr, to *Link, p *pkt) {
+func (f *fabric) toBackend(t *tables, net *network, backend netip.Addr, to *Link, p *pkt, h *packet.Info) {
 	if to != nil {
 		if to.cfg.NetworkID != net.ID {
 			f.drop(dropIsolation)
 			return
 		}
-		to.write(&p.Packet)
+		f.toTask(net, to, p, h)
 		return
 	}
 	e, ok := t.endpoints[backend]
@@ -129,6 +129,9 @@ func (f *fabric) toBackend(t *tables, net *network, backend netip.Addr, to *Link
 // translateBack gives a packet the VIP as its source if it comes from the backend of one of the task's flows, or is an
 // ICMP error about one. It returns false if the task must not get the packet, because another backend is tried.
 func (f *fabric) translateBack(to *Link, p *packet.Packet, h *packet.Info) (deliver bool) {
+	if opensConnection(h) {
+		f.openIncoming(to, p, h)
+	}
 	if to.flows.Load() == 0 {
 		return true
 	}

@@ -41,7 +41,7 @@ func score(seed uint64, a netip.Addr) uint64 {
 // connection. Other packets belong to a connection that is older than the flow, which may have a draining backend.
 func (t *flowTable) open(link *Link, v *vip, k flowKey, fresh bool) (*flow, openResult) {
 	if !fresh {
-		return t.openTo(link, v.Backends, k, func(*flow) {})
+		return t.openTo(link, v.likely, k, func(*flow) {})
 	}
 	return t.openTo(link, t.reachable(v.serving, &k), k, func(*flow) {})
 }

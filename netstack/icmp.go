@@ -92,5 +92,5 @@ func (f *fabric) errorToVIP(l *Link, t *tables, v *vip, p *pkt, h *packet.Info) 
 		vip = nil // the backend sees the client's own address
 	}
 	p.TranslateError(h, &q, vip, &w.rev.src)
-	f.toBackend(t, v.net, w.backend, f.link(w.backend), p)
+	f.toBackend(t, v.net, w.backend, f.link(w.backend), p, h)
 }

@@ -64,6 +64,10 @@ type VIP struct {
 	Addr     netip.Addr
 	Service  string
 	Backends []Backend
+	// Starting are tasks that are not healthy yet. They get new flows only while there are no Backends.
+	Starting []netip.Addr
+	// Sources are tasks whose TCP connections to other tasks come from the VIP.
+	Sources []netip.Addr
 }
 
 // Backend is a task behind a VIP. A draining one gets new flows only if there is no other.
@@ -108,6 +112,7 @@ type tables struct {
 	networks  map[string]*network
 	endpoints map[netip.Addr]endpoint
 	vips      map[netip.Addr]*vip
+	sources   map[netip.Addr]*vip // by the addresses in VIP.Sources
 	gateways  map[netip.Addr]*network
 	subnets   []subnet
 }
@@ -128,9 +133,33 @@ type endpoint struct {
 type vip struct {
 	*VIP
 	net     *network
-	serving []Backend // those that get new flows
-	since   time.Time // when they last changed
-	members map[netip.Addr]struct{}
+	serving []Backend               // those that get new flows
+	since   time.Time               // when they last changed
+	likely  []Backend               // those among which a connection that is older than its flow is looked for
+	members map[netip.Addr]struct{} // all tasks that keep their flows
+}
+
+func newVIP(spec *VIP, n *network) *vip {
+	v := &vip{VIP: spec, net: n, likely: spec.Backends, members: make(map[netip.Addr]struct{}, len(spec.Backends))}
+	for _, b := range spec.Backends {
+		v.members[b.Addr] = struct{}{}
+		if !b.Draining {
+			v.serving = append(v.serving, b)
+		}
+	}
+	for _, a := range slices.Concat(spec.Starting, spec.Sources) {
+		v.members[a] = struct{}{}
+	}
+	if len(spec.Backends) == 0 {
+		v.likely = make([]Backend, len(spec.Starting))
+		for i, a := range spec.Starting {
+			v.likely[i].Addr = a
+		}
+	}
+	if len(v.serving) == 0 {
+		v.serving = v.likely // other services may need the tasks that stop to the end, and those that start early
+	}
+	return v
 }
 
 type subnet struct {
@@ -145,6 +174,7 @@ func compile(t *Tables) *tables {
 		networks:  make(map[string]*network, len(t.Networks)),
 		endpoints: make(map[netip.Addr]endpoint),
 		vips:      make(map[netip.Addr]*vip),
+		sources:   make(map[netip.Addr]*vip),
 		gateways:  make(map[netip.Addr]*network),
 	}
 	for i := range t.Networks {
@@ -186,18 +216,13 @@ func (c *tables) addNetwork(n *network) {
 		}
 	}
 	for i := range n.VIPs {
-		v := &vip{VIP: &n.VIPs[i], net: n, members: make(map[netip.Addr]struct{}, len(n.VIPs[i].Backends))}
-		for _, b := range v.Backends {
-			v.members[b.Addr] = struct{}{}
-			if !b.Draining {
-				v.serving = append(v.serving, b)
-			}
+		v := newVIP(&n.VIPs[i], n)
+		if _, dup := c.vips[v.Addr]; dup {
+			continue
 		}
-		if len(v.serving) == 0 {
-			v.serving = v.Backends // other services that are stopping may need them to the end
-		}
-		if _, dup := c.vips[v.Addr]; !dup {
-			c.vips[v.Addr] = v
+		c.vips[v.Addr] = v
+		for _, a := range v.Sources {
+			c.sources[a] = v
 		}
 	}
 }

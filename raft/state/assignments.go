@@ -92,6 +92,10 @@ type Endpoint struct {
 	// WebAddr is where the task's node reaches it for its service's sites; zero if there are none.
 	WebAddr     netip.Addr  `json:"WebAddr,omitzero"`
 	FormerPorts FormerPorts `json:"FormerPorts,omitempty"`
+	// Starting is set for a task with HabitPeers whose container runs, but is not healthy yet. Its State is EndpointUp.
+	Starting bool `json:"Starting,omitempty"`
+	// Sole is set for the tasks of a service with HabitPeers and one replica. An update may have two of them at once.
+	Sole bool `json:"Sole,omitempty"`
 }
 
 // EndpointState is whether an endpoint accepts new flows.
@@ -99,8 +103,8 @@ type EndpointState string
 
 // Endpoint states. An endpoint that is gone is no longer listed.
 const (
-	// EndpointUp: routed to, but not (yet) serving: starting, or not healthy. It has an address, but no DNS name and no
-	// flows.
+	// EndpointUp: routed to, but not (yet) serving: starting, or not healthy. It has an address, but gets no clients
+	// of its service, except as Endpoint.Starting.
 	EndpointUp EndpointState = "up"
 	// EndpointServing: running and healthy.
 	EndpointServing EndpointState = "serving"

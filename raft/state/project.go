@@ -37,6 +37,9 @@ const (
 	HabitNames Habit = "names"
 	// HabitSlowStart: unless its health check has a start period, a task has the UpdateTimeout to become healthy.
 	HabitSlowStart Habit = "slow-start"
+	// HabitPeers: while no task of the service is healthy, its names lead to the tasks that are starting. If it has one
+	// replica, that task's TCP connections come from the service's virtual IP. It needs RunLevel.
+	HabitPeers Habit = "peers"
 )
 
 // NotHealthyYet begins the message of a task that uses the time of HabitSlowStart, and NeverHealthy is part of its

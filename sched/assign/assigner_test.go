@@ -250,6 +250,10 @@ func (w *randomStore) service() *state.Service {
 		s.Spec.TaskTemplate.Networks = append(s.Spec.TaskTemplate.Networks,
 			swarm.NetworkAttachmentConfig{Target: n, Aliases: []string{"alias"}})
 	}
+	if w.chance("peers", 2) {
+		s.Spec.Labels[state.LabelHabits] = string(state.HabitPeers)
+		s.Spec.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(rapid.Uint64Range(1, 2).Draw(w.T, "replicas"))}
+	}
 	if w.chance("sites", 3) {
 		s.Spec.Labels[state.LabelWeb] = w.pick("site", "a.test:80", "b.test:80,auth=users")
 	}

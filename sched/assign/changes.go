@@ -47,7 +47,7 @@ func (d *dirty) note(v state.View, c state.Change) {
 		old, _ := c.Old.(*state.Service)
 		next, _ := c.New.(*state.Service)
 		if old == nil || next == nil || old.PendingDelete != next.PendingDelete ||
-			!maps.Equal(old.Spec.Labels, next.Spec.Labels) ||
+			!maps.Equal(old.Spec.Labels, next.Spec.Labels) || hasOneReplica(old) != hasOneReplica(next) ||
 			!maps.EqualFunc(old.FormerPorts, next.FormerPorts, maps.Equal) {
 			tasks = v.TasksByService(o.ID)
 		}

@@ -21,6 +21,8 @@ type endpointBody struct {
 	published bool       // it serves a port that all nodes publish, or sites
 	web       netip.Addr // state.Endpoint.WebAddr
 	former    state.FormerPorts
+	starting  bool // state.Endpoint.Starting
+	sole      bool // state.Endpoint.Sole
 }
 
 // newEndpointBody returns nil for a task that no other node needs.
@@ -41,6 +43,10 @@ func newEndpointBody(v source, t *state.Task) *endpointBody {
 	if s != nil {
 		e.former = s.FormerPorts[t.SpecVersion]
 	}
+	if isPeer(t, s) {
+		e.starting = isStarting(t) && !s.PendingDelete
+		e.sole = hasOneReplica(s)
+	}
 	if r := v.Revision(t.ServiceID, t.SpecVersion); r != nil {
 		e.hostname = hostname(t, n, s, r.Spec.ContainerSpec)
 		e.published = publishes(r.Endpoint)
@@ -55,6 +61,22 @@ func newEndpointBody(v source, t *state.Task) *endpointBody {
 		e.web, e.published = first[0].Addr(), true
 	}
 	return e
+}
+
+// isPeer reports whether state.HabitPeers applies to a task. Hooks and one-off commands do not stand for their service.
+func isPeer(t *state.Task, s *state.Service) bool {
+	return s != nil && !t.Hook && !t.OneOff && state.HabitPeers.In(s.Spec.Labels)
+}
+
+// isStarting reports whether a task waits for its first good health check. Before that state, nothing may answer at its
+// address, so clients would hang instead of being refused.
+func isStarting(t *state.Task) bool {
+	return t.Status.State == swarm.TaskStateStarting && t.DesiredState == swarm.TaskStateRunning
+}
+
+// hasOneReplica reports whether a service is replicated and wants at most one task.
+func hasOneReplica(s *state.Service) bool {
+	return s.Mode() == state.ModeReplicated && state.RunsOnce(s)
 }
 
 func down(n *state.Node) bool { return n.Status.State == swarm.NodeStateDown }
@@ -114,6 +136,8 @@ func (b *endpointBody) value(knows func(string) bool) any {
 		Addrs:     make(map[string][]netip.Addr, len(b.networks)),
 
 		FormerPorts: b.former,
+		Starting:    b.starting,
+		Sole:        b.sole,
 	}
 	for _, l := range t.Networks {
 		for _, p := range l.Addresses {
@@ -136,7 +160,10 @@ func (b *endpointBody) same(other body) bool {
 
 func (b *endpointBody) sameButState(other body) bool {
 	o, ok := other.(*endpointBody)
-	return ok && b.hostname == o.hostname && b.published == o.published && b.task.NodeID == o.task.NodeID &&
+	if !ok || b.starting != o.starting || b.sole != o.sole {
+		return false
+	}
+	return b.hostname == o.hostname && b.published == o.published && b.task.NodeID == o.task.NodeID &&
 		b.task.Slot == o.task.Slot && b.task.ServiceID == o.task.ServiceID &&
 		b.task.ServiceName == o.task.ServiceName && b.web == o.web && maps.Equal(b.former, o.former) &&
 		slices.EqualFunc(b.task.Networks, o.task.Networks, func(x, y state.Attachment) bool {
@@ -157,6 +184,8 @@ func (b *endpointBody) share(network string) sharedEndpoint {
 		State:    b.state,
 		WebAddr:  b.web,
 		Former:   b.former,
+		Starting: b.starting,
+		Sole:     b.sole,
 	}
 	for _, l := range t.Networks {
 		if l.NetworkID == network {

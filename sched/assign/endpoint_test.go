@@ -54,3 +54,25 @@ func TestSingleIsShared(t *testing.T) {
 		t.Errorf("shared as %+v", e)
 	}
 }
+
+// A one-off command that listens must not get the service's clients, and must not appear as the service.
+func TestIsPeer(t *testing.T) {
+	s := &state.Service{}
+	s.Spec.Labels = map[string]string{state.LabelHabits: "names,peers"}
+	for _, tt := range []struct {
+		name    string
+		task    state.Task
+		service *state.Service
+		want    bool
+	}{
+		{"a replica", state.Task{}, s, true},
+		{"a hook", state.Task{Hook: true}, s, false},
+		{"a one-off command", state.Task{OneOff: true}, s, false},
+		{"without the habit", state.Task{}, &state.Service{}, false},
+		{"without a service", state.Task{}, nil, false},
+	} {
+		if got := isPeer(&tt.task, tt.service); got != tt.want {
+			t.Errorf("%s: %t", tt.name, got)
+		}
+	}
+}

@@ -134,6 +134,8 @@ func (s *Set) applyShare(m share, stale *stale) error {
 			WebAddr:   o.WebAddr,
 
 			FormerPorts: o.Former,
+			Starting:    o.Starting,
+			Sole:        o.Sole,
 		}
 		if len(o.Addrs) > 0 { // the task of a site need not be in the ingress network
 			e.Addrs = map[string][]netip.Addr{m.Network: o.Addrs}

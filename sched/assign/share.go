@@ -58,6 +58,8 @@ type sharedEndpoint struct {
 	State    state.EndpointState `json:"State"`
 	WebAddr  netip.Addr          `json:"WebAddr,omitzero"`
 	Former   state.FormerPorts   `json:"FormerPorts,omitempty"`
+	Starting bool                `json:"Starting,omitempty"`
+	Sole     bool                `json:"Sole,omitempty"`
 }
 
 const (

@@ -131,15 +131,31 @@ func (plan *stackPlan) addHabits(s *compose.Service, old *swarm.ServiceSpec) {
 				s.Key, enumerate(s.Aliases))
 		}
 	}
-	switch _, given := labels[state.LabelHabits]; {
-	case given, old == nil && !plan.recorded, old != nil && !state.HabitNames.In(old.Labels):
-	case command.ValueOf(s.Spec.UpdateConfig).FailureAction == swarm.UpdateFailureActionRollback:
-		labels[state.LabelHabits] = string(state.HabitNames) // a bad version has to be gone soon
-	default:
-		labels[state.LabelHabits] = string(state.HabitNames) + "," + string(state.HabitSlowStart)
+	_, given := labels[state.LabelHabits]
+	if habits := plan.habitsOf(s, old); !given && len(habits) > 0 {
+		labels[state.LabelHabits] = strings.Join(habits, ",")
 	}
 	plan.correct(s, old)
 	plan.limitSwap(s, old)
+}
+
+// habitsOf returns the habits of a service whose file lists none. An existing service gets no further ones.
+func (plan *stackPlan) habitsOf(s *compose.Service, old *swarm.ServiceSpec) []string {
+	isNew := old == nil
+	if isNew && !plan.recorded || !isNew && !state.HabitNames.In(old.Labels) {
+		return nil
+	}
+	habits := []string{string(state.HabitNames)}
+	// With a rollback, a bad version has to be gone soon.
+	if command.ValueOf(s.Spec.UpdateConfig).FailureAction != swarm.UpdateFailureActionRollback {
+		habits = append(habits, string(state.HabitSlowStart))
+	}
+	for _, h := range []state.Habit{state.HabitPeers} {
+		if isNew && plan.leaderRuns || !isNew && h.In(old.Labels) {
+			habits = append(habits, string(h))
+		}
+	}
+	return habits
 }
 
 // limitSwap gives a service its swap settings. One that an earlier version has deployed without them keeps its tasks.

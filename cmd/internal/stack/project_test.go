@@ -34,6 +34,28 @@ func TestHabitsReplaceNoTasks(t *testing.T) {
 	}
 }
 
+// Only new services get the habits of 0.5, and only from a swarm that knows them.
+func TestLaterHabits(t *testing.T) {
+	const plain, labelled = "a: {image: i}", "a: {image: i, deploy: {labels: {" + state.LabelHabits + ": '%s'}}}"
+	for _, c := range []struct{ what, running, want string }{
+		{"a new service", "", "names,slow-start,peers"},
+		{"one of 0.4", fmt.Sprintf(labelled, "names,slow-start"), "names,slow-start"},
+		{"one that has them", fmt.Sprintf(labelled, "names,peers"), "names,slow-start,peers"},
+	} {
+		plan := planOver(t, loadServices(t, plain), c.running)
+		plan.leaderRuns = true
+		var old *swarm.ServiceSpec
+		if have, there := plan.have.services["s_a"]; there {
+			old = &have.Spec
+		}
+		s := &plan.stack.Services[0]
+		plan.addHabits(s, old)
+		if got := s.Spec.Labels[state.LabelHabits]; got != c.want {
+			t.Errorf("%s: %s, want %s", c.what, got, c.want)
+		}
+	}
+}
+
 func TestSwapSettings(t *testing.T) {
 	const plain, habits = "a: {image: i, mem_limit: 8m", ", deploy: {labels: {" + state.LabelHabits + ": names}}"
 	for _, c := range []struct {

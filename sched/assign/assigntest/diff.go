@@ -87,6 +87,6 @@ func sameTask(a, b state.AssignedTask) bool {
 func sameEndpoint(a, b state.Endpoint) bool {
 	return a.TaskID == b.TaskID && a.ServiceID == b.ServiceID && a.NodeID == b.NodeID && a.Slot == b.Slot &&
 		a.Name == b.Name && a.Hostname == b.Hostname && a.State == b.State && a.WebAddr == b.WebAddr &&
-		maps.Equal(a.FormerPorts, b.FormerPorts) &&
+		maps.Equal(a.FormerPorts, b.FormerPorts) && a.Starting == b.Starting && a.Sole == b.Sole &&
 		maps.EqualFunc(a.Addrs, b.Addrs, slices.Equal) && maps.EqualFunc(a.Aliases, b.Aliases, slices.Equal)
 }

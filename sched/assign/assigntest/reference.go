@@ -161,6 +161,10 @@ func newEndpoint(v state.View, t *state.Task) (endpoint, bool) {
 	if s != nil {
 		e.FormerPorts = s.FormerPorts[t.SpecVersion]
 	}
+	if s != nil && state.HabitPeers.In(s.Spec.Labels) && !t.Hook && !t.OneOff {
+		e.Starting = !removed && t.Status.State == swarm.TaskStateStarting && t.DesiredState == swarm.TaskStateRunning
+		e.Sole = s.Mode() == state.ModeReplicated && state.RunsOnce(s)
+	}
 	r := v.Revision(t.ServiceID, t.SpecVersion)
 	if r == nil {
 		return e, true

@@ -15,6 +15,16 @@ import (
 // runtimeLevel is the level from which on all nodes and leaders honour state.TaskLabels.
 const runtimeLevel = 3
 
+// firstHabits are those that managers of 0.4 accept. They refuse laterHabits, which therefore need state.RunLevel.
+var (
+	firstHabits = []state.Habit{state.HabitNames, state.HabitSlowStart}
+	laterHabits = []state.Habit{state.HabitPeers}
+)
+
+func isUnknownHabit(h state.Habit) bool {
+	return !slices.Contains(firstHabits, h) && !slices.Contains(laterHabits, h)
+}
+
 // validateOwnLabels checks the labels that have a meaning in meshswarm. Others with its prefix are rejected, because a
 // misspelt label would silently have no effect.
 func validateOwnLabels(s *swarm.ServiceSpec) error {
@@ -25,11 +35,9 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 				return apierr.Invalid(`invalid label %s=%q: must be "true" or "false"`, k, value)
 			}
 		case k == state.LabelHabits:
-			if slices.ContainsFunc(state.Habits(s.Labels), func(h state.Habit) bool {
-				return h != state.HabitNames && h != state.HabitSlowStart
-			}) {
-				return apierr.Invalid("invalid label %s=%q: must be empty, or list %s and %s, with a comma", k, value,
-					state.HabitNames, state.HabitSlowStart)
+			if slices.ContainsFunc(state.Habits(s.Labels), isUnknownHabit) {
+				return apierr.Invalid("invalid label %s=%q: must be empty, or list some of %s, with commas", k, value,
+					slices.Concat(firstHabits, laterHabits))
 			}
 		case !strings.HasPrefix(k, state.LabelPrefix), slices.Contains(state.TaskLabels, k):
 		case slices.Contains(scheduleLabels, k):
@@ -112,6 +120,12 @@ func checkTaskLabels(v state.View, s *state.Service) error {
 	if s.Spec.Labels[state.LabelProbe] != "" && v.Level() < state.RunLevel {
 		return apierr.Invalid("label %s needs meshswarm 0.5 on all nodes: upgrade them first (`meshswarm doctor` "+
 			"names them)", state.LabelProbe)
+	}
+	for _, h := range laterHabits {
+		if h.In(s.Spec.Labels) && v.Level() < state.RunLevel {
+			return apierr.Invalid("%s in the label %s needs meshswarm 0.5 on all nodes: upgrade them first "+
+				"(`meshswarm doctor` names them)", h, state.LabelHabits)
+		}
 	}
 	if slices.ContainsFunc(s.Spec.TaskTemplate.ContainerSpec.Secrets, state.IsArchive) &&
 		v.Level() < state.ProjectLevel {

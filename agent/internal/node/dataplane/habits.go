@@ -61,3 +61,32 @@ func (v view) addFallback(t *netstack.Tables, task *state.Task, e state.Endpoint
 		t.Fallbacks[b.Addr] = addrs[0]
 	}
 }
+
+// peersByService returns the tasks for which state.HabitPeers currently means something, by service ID.
+func peersByService(endpoints []state.Endpoint) map[string][]state.Endpoint {
+	peers := map[string][]state.Endpoint{}
+	for _, e := range endpoints {
+		if e.Starting || e.Sole {
+			peers[e.ServiceID] = append(peers[e.ServiceID], e)
+		}
+	}
+	return peers
+}
+
+// addPeers adds what state.HabitPeers means for a service's VIP in a network. Published ports and sites do not use
+// VIPs, so their clients still reach only healthy tasks.
+func addPeers(vip *netstack.VIP, network string, peers []state.Endpoint) {
+	for _, e := range peers {
+		for _, a := range e.Addrs[network] {
+			if a.Is4() != vip.Addr.Is4() {
+				continue
+			}
+			if e.Starting {
+				vip.Starting = append(vip.Starting, a)
+			}
+			if e.Sole {
+				vip.Sources = append(vip.Sources, a)
+			}
+		}
+	}
+}

@@ -103,11 +103,13 @@ func (v view) network(
 			out.Endpoints = append(out.Endpoints, netstack.Endpoint{Addr: a, Node: v.meshAddr(e.NodeID)})
 		}
 	}
+	peers := peersByService(endpoints)
 	for _, id := range slices.Sorted(maps.Keys(v.Services)) {
 		s := v.Services[id]
-		for _, vip := range s.VIPs[n.ID] {
-			out.VIPs = append(out.VIPs,
-				netstack.VIP{Addr: vip, Service: s.Name, Backends: backends(n.ID, vip, tasks[s.ID])})
+		for _, addr := range s.VIPs[n.ID] {
+			vip := netstack.VIP{Addr: addr, Service: s.Name, Backends: backends(n.ID, addr, tasks[s.ID])}
+			addPeers(&vip, n.ID, peers[s.ID])
+			out.VIPs = append(out.VIPs, vip)
 		}
 	}
 	// The ingress network has no names: its tasks reach only the agent.
@@ -151,7 +153,8 @@ func (b byState) best() []netip.Addr {
 
 // names fills a network's DNS, and the reverse. Services come first: neither tasks nor containers can take their names.
 func (v view) names(n *netstack.Network, endpoints []state.Endpoint) {
-	tasks := map[string]byState{} // by service ID
+	tasks := map[string]byState{}         // by service ID
+	starting := map[string][]netip.Addr{} // by service ID
 	var members, singles []state.Endpoint
 	for _, e := range endpoints {
 		addrs := e.Addrs[n.ID]
@@ -170,11 +173,14 @@ func (v view) names(n *netstack.Network, endpoints []state.Endpoint) {
 			tasks[e.ServiceID] = byState{}
 		}
 		tasks[e.ServiceID][e.State] = append(tasks[e.ServiceID][e.State], addrs...)
+		if e.Starting {
+			starting[e.ServiceID] = append(starting[e.ServiceID], addrs...)
+		}
 	}
 	for _, removed := range []bool{false, true} { // those that stay first
 		for _, id := range slices.Sorted(maps.Keys(v.Services)) {
 			if s := v.Services[id]; s.Removed == removed {
-				v.serviceNames(n, s, tasks[id])
+				v.serviceNames(n, s, tasks[id], starting[id])
 			}
 		}
 	}
@@ -184,8 +190,8 @@ func (v view) names(n *netstack.Network, endpoints []state.Endpoint) {
 
 // serviceNames adds a service's name and aliases (its VIP, or its tasks for dnsrr), each also as tasks.NAME and
 // peers.NAME. The last tasks of a removed service keep their names until they have ended, except names that another
-// service of the stack has taken.
-func (v view) serviceNames(n *netstack.Network, s state.AssignedService, tasks byState) {
+// service of the stack has taken. starting has the addresses of the tasks with Endpoint.Starting.
+func (v view) serviceNames(n *netstack.Network, s state.AssignedService, tasks byState, starting []netip.Addr) {
 	vips, running := s.VIPs[n.ID], tasks.first(state.EndpointServing, state.EndpointDraining)
 	if len(vips)+len(tasks)+len(s.Aliases[n.ID]) == 0 || s.Removed && len(running) == 0 {
 		return
@@ -193,6 +199,9 @@ func (v view) serviceNames(n *netstack.Network, s state.AssignedService, tasks b
 	face := vips
 	if len(face) == 0 {
 		face = running
+	}
+	if len(face) == 0 {
+		face = starting
 	}
 	peers := slices.Concat(tasks[state.EndpointServing], tasks[state.EndpointUp])
 	for _, name := range append([]string{s.Name}, s.Aliases[n.ID]...) {

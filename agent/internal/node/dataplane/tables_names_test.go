@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/netstack"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -96,5 +97,39 @@ func TestTablesHabits(t *testing.T) {
 		if (got == addr("10.0.16.99")) != (tt.habits != "" && !tt.once) {
 			t.Errorf("%s: published ports fall back to %v", tt.what, got)
 		}
+	}
+}
+
+func TestTablesStartingPeers(t *testing.T) {
+	v := sample(t)
+	starting := v.Endpoints["w3"]
+	starting.Starting, starting.Sole = true, true
+	v.Endpoints["w3"] = starting
+	dnsrr := func() string {
+		withVIP := v.Services["web"]
+		defer func() { v.Services["web"] = withVIP }()
+		without := withVIP
+		without.VIPs = nil
+		v.Services["web"] = without
+		return fmt.Sprint(meaning(appOf(t, v).Names, "www"))
+	}
+	if got := dnsrr(); got != "[10.0.16.10 10.0.16.11]" {
+		t.Errorf("while tasks serve, the name is %s", got)
+	}
+
+	preparing := v.Endpoints["w2"]
+	preparing.State = state.EndpointUp
+	v.Endpoints["w2"] = preparing
+	delete(v.Endpoints, "w1")
+	if got := dnsrr(); got != "[10.0.16.12]" {
+		t.Errorf("while no task serves, the name is %s", got)
+	}
+	vips := appOf(t, v).VIPs
+	web := vips[slices.IndexFunc(vips, func(vip netstack.VIP) bool { return vip.Service == "Web" })]
+	if got := fmt.Sprint(web.Backends, web.Starting, web.Sources); got != "[] [10.0.16.12] [10.0.16.12]" {
+		t.Errorf("the VIP's backends, starting tasks and sources are %s", got)
+	}
+	if backends := v.tables().Ports[0].Backends; len(backends) > 0 {
+		t.Errorf("the published port leads to %v", backends)
 	}
 }
