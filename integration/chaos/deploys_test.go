@@ -8,11 +8,13 @@ import (
 	"os/exec"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/integration/images"
@@ -63,8 +65,15 @@ type model struct {
 	version  int
 
 	mu sync.Mutex
-	// confirmed has the versions whose commands have exited with 0.
-	confirmed []int
+	// ended has the commands of this round that have ended by themselves.
+	ended []ending
+}
+
+// ending is how a command has ended. Its version is 0 for a rollback.
+type ending struct {
+	version   int
+	succeeded bool
+	output    string
 }
 
 // TestDeployModel mixes deploys and faults in rounds of three operations, and checks the stack at rest after each.
@@ -74,7 +83,7 @@ func TestDeployModel(t *testing.T) {
 	m.LoadArchive(t, lab.EngineHost(t), images.Web, images.Postgres)
 	m.UseWebPorts(t)
 	m.deploy("good", time.Hour)
-	m.checkAtRest()
+	m.checkCommands(m.checkAtRest())
 	_, secure := m.SiteCA(t)
 	reports := map[bool]load.Report{}
 	for done := 0; done < *operations; {
@@ -91,7 +100,11 @@ func TestDeployModel(t *testing.T) {
 			killed = m.operate() || killed
 			_ = ctxtime.Sleep(ctx, m.moment()) // it varies how the operations overlap
 		}
-		m.checkAtRest()
+		history := m.checkAtRest()
+		if !killed {
+			m.checkAccepted(history)
+		}
+		m.checkCommands(history)
 		stop()
 		reports[killed] = reports[killed].Add(<-report)
 	}
@@ -118,7 +131,7 @@ func (m *model) operate() (killed bool) {
 	case "killed command":
 		m.deploy("good", m.moment())
 	case "rollback":
-		m.commands.Go(func() { m.run(time.Hour, "", "stack rollback --quiet --force model") })
+		m.commands.Go(func() { m.note(m.run(time.Hour, "", "stack rollback --quiet --force model")) })
 	case "scale":
 		m.run(time.Hour, "", fmt.Sprint("scale --detach model_worker=", 1+m.random.IntN(3)))
 	case "env":
@@ -143,15 +156,24 @@ func (m *model) operate() (killed bool) {
 	return false
 }
 
-// run runs a command, kills it at the end of its life, and reports whether it has exited with 0.
-func (m *model) run(life time.Duration, stdin, line string) bool {
+// run runs a command, and kills it at the end of its life. It returns nil if it has had to.
+func (m *model) run(life time.Duration, stdin, line string) *ending {
 	ctx, cancel := context.WithTimeout(m.t.Context(), life)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, m.Binary, append([]string{"-H", m.Socket(1)}, strings.Fields(line)...)...)
 	cmd.Stdin = strings.NewReader(stdin)
 	out, err := cmd.CombinedOutput()
 	m.t.Logf("%s: %v\n%s", line, err, out)
-	return err == nil
+	if err != nil && ctx.Err() != nil {
+		return nil
+	}
+	return &ending{succeeded: err == nil, output: string(out)}
+}
+
+func (m *model) note(e *ending) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.ended = append(m.ended, *e)
 }
 
 // deploy starts the command for the next version.
@@ -166,20 +188,21 @@ func (m *model) deploy(kind string, life time.Duration) {
 	}
 	file := fmt.Sprintf(modelFile, images.Postgres, images.Web, version, broken, hookCode)
 	m.commands.Go(func() {
-		if !m.run(life, file, "deploy --quiet --wait --resolve-image never --compose-file - model") {
+		e := m.run(life, file, "deploy --quiet --wait --resolve-image never --compose-file - model")
+		if e == nil {
 			return
 		}
-		if kind != "good" {
+		if e.succeeded && kind != "good" {
 			m.t.Errorf("the command for the broken version %d (%s) has exited with 0", version, kind)
 		}
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		m.confirmed = append(m.confirmed, version)
+		e.version = version
+		m.note(e)
 	})
 }
 
 // checkAtRest waits for all commands and deploys, and compares the history with the services and the hooks' log.
-func (m *model) checkAtRest() {
+// It returns the history.
+func (m *model) checkAtRest() []*state.Deploy {
 	m.commands.Wait()
 	var history []*state.Deploy
 	api := ownapi.New(lab.Connect(m.t, m.Socket(1)))
@@ -195,29 +218,61 @@ func (m *model) checkAtRest() {
 		return err
 	})
 	m.t.Log(m.On(m.t, 1, "stack", "history", "model"))
-	for _, version := range m.confirmed {
-		if !slices.ContainsFunc(history, func(d *state.Deploy) bool {
-			return d.Restores == 0 && d.Outcome == state.DeploySucceeded &&
-				slices.Contains(envOf(d.Services[0].Spec), fmt.Sprint("VERSION=", version))
-		}) {
-			m.t.Errorf("the command for version %d has exited with 0, but its deploy has not succeeded", version)
-		}
-	}
-	m.confirmed = nil
 	m.checkSpecs(history)
 	m.checkHooks()
+	return history
+}
+
+// deployOf returns the deploy of a version, or nil.
+func deployOf(history []*state.Deploy, version int) *state.Deploy {
+	for _, d := range history {
+		variables := d.Services[0].Spec.TaskTemplate.ContainerSpec.Env
+		if d.Restores == 0 && slices.Contains(variables, fmt.Sprint("VERSION=", version)) {
+			return d
+		}
+	}
+	return nil
+}
+
+// checkAccepted checks that the leader has accepted each deploy, and that each command has reported the outcome that
+// the history has. Neither is certain while managers are killed.
+func (m *model) checkAccepted(history []*state.Deploy) {
+	for _, e := range m.ended {
+		switch d := deployOf(history, e.version); {
+		case e.version == 0:
+		case d == nil:
+			m.t.Errorf("version %d was refused:\n%s", e.version, e.output)
+		case !e.succeeded && d.Outcome == state.DeploySucceeded:
+			m.t.Errorf("deploy %d has succeeded, but its command has failed:\n%s", d.Number, e.output)
+		}
+	}
+}
+
+var rollbackTarget = regexp.MustCompile(`Rollback of stack model to deploy (\d+)`)
+
+// checkCommands checks that each command that has exited with 0 has a deploy that has succeeded. It ends the round.
+func (m *model) checkCommands(history []*state.Deploy) {
+	for _, e := range m.ended {
+		target := rollbackTarget.FindStringSubmatch(e.output)
+		isItsSuccess := func(d *state.Deploy) bool {
+			if target == nil {
+				return d == deployOf(history, e.version) && d.Outcome == state.DeploySucceeded
+			}
+			// A rollback that changes nothing gets no entry.
+			reachesTarget := strconv.Itoa(d.Restores) == target[1] || strconv.Itoa(d.Number) == target[1]
+			return reachesTarget && d.Outcome == state.DeploySucceeded
+		}
+		if e.succeeded && !slices.ContainsFunc(history, isItsSuccess) {
+			m.t.Errorf("a command has exited with 0, but its deploy has not succeeded:\n%s", e.output)
+		}
+	}
+	m.ended = nil
 	if m.t.Failed() {
 		m.t.FailNow()
 	}
 }
 
-// envOf returns a service's variables without the one that is only set by hand.
-func envOf(spec swarm.ServiceSpec) []string {
-	all := slices.Sorted(slices.Values(spec.TaskTemplate.ContainerSpec.Env))
-	return slices.DeleteFunc(all, func(v string) bool { return strings.HasPrefix(v, "HAND=") })
-}
-
-// checkSpecs compares the services with the current deploy. Versions differ only in their variables.
+// checkSpecs compares the services and their running tasks with the current deploy.
 func (m *model) checkSpecs(history []*state.Deploy) {
 	current := deploy.Current(history)
 	i := slices.IndexFunc(history, func(d *state.Deploy) bool { return d.Number == current })
@@ -230,17 +285,46 @@ func (m *model) checkSpecs(history []*state.Deploy) {
 			stayed[s.Name] = true
 		}
 	}
-	node := lab.Connect(m.t, m.Socket(1))
 	for _, want := range history[i].Services {
-		name := want.Spec.Name
-		got, _, err := node.ServiceInspectWithRaw(m.t.Context(), name, swarm.ServiceInspectOptions{})
-		if err != nil {
-			m.t.Fatal(err)
-		}
-		if !stayed[name] && !slices.Equal(envOf(got.Spec), envOf(want.Spec)) {
-			m.t.Errorf("%s has %v, but deploy %d has %v", name, envOf(got.Spec), current, envOf(want.Spec))
+		if !stayed[want.Spec.Name] {
+			m.checkService(want.Spec, history[i])
 		}
 	}
+}
+
+// checkService compares a service with its spec in a deploy, apart from the changes by hand.
+func (m *model) checkService(want swarm.ServiceSpec, d *state.Deploy) {
+	node := lab.Connect(m.t, m.Socket(1))
+	got, _, err := node.ServiceInspectWithRaw(m.t.Context(), want.Name, swarm.ServiceInspectOptions{})
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	have := deploy.NameNetworks(got.Spec, func(string) string { return "model_default" })
+	have.Mode = want.Mode
+	have.TaskTemplate.ContainerSpec.Env = withoutHand(have.TaskTemplate.ContainerSpec.Env)
+	if differences := deploy.Diff(have, want); len(differences) > 0 {
+		m.t.Errorf("%s differs from deploy %d: %v", want.Name, d.Number, differences)
+	}
+	if d.Outcome != state.DeploySucceeded {
+		return // an update may have been paused
+	}
+	tasks, err := node.TaskList(m.t.Context(), swarm.TaskListOptions{Filters: filters.NewArgs(
+		filters.Arg("service", got.ID), filters.Arg("desired-state", "running"))})
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	for _, t := range tasks {
+		variables := withoutHand(t.Spec.ContainerSpec.Env)
+		if !slices.Equal(variables, withoutHand(want.TaskTemplate.ContainerSpec.Env)) {
+			m.t.Errorf("a task of %s has %v, which is not what deploy %d has", want.Name, variables, d.Number)
+		}
+	}
+}
+
+// withoutHand returns variables without the one that is only set by hand.
+func withoutHand(variables []string) []string {
+	all := slices.Sorted(slices.Values(variables))
+	return slices.DeleteFunc(all, func(v string) bool { return strings.HasPrefix(v, "HAND=") })
 }
 
 // checkHooks checks that each hook has ended before the next one began.

@@ -32,10 +32,11 @@ func TestDeploys(t *testing.T) {
 	troubled := scenarios{
 		"port only": testPortOnly, "killed command": testKilledCommand, "quick deploys": testQuickDeploys,
 		"terminal": testTerminal, "undone": testUndone, "fails unwatched": testFailsUnwatched,
-		"command of 0.4": olderCommand(release04),
+		"command of 0.4": olderCommand(release04), "first deploys at once": testFirstDeploysAtOnce,
 	}
 	if !skiptest.Once() {
 		troubled["command of 0.3"] = olderCommand(release03)
+		troubled["command of 0.3 over data"] = testOlderCommandOverData
 	}
 	for _, b := range brokenVersions {
 		troubled["broken/"+b.how] = b.run

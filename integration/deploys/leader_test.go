@@ -122,6 +122,20 @@ func testKilledCommand(t *testing.T, l *lab.Lab) {
 	m.awaitLog(t, "begin 1\nend 1\nbegin 2\nend 2\n")
 }
 
+// testFirstDeploysAtOnce: several commands that create the same stack at the same moment all succeed.
+func testFirstDeploysAtOnce(t *testing.T, l *lab.Lab) {
+	file := fmt.Sprintf(`
+services:
+  app: {image: %s, command: busybox sleep 5000, stop_signal: SIGKILL, configs: [settings]}
+configs: {settings: {content: text}}
+`, images.Postgres)
+	commands := scenarios{}
+	for i := range 4 {
+		commands[fmt.Sprint(i)] = func(t *testing.T, l *lab.Lab) { expect(t, l, file, deploy+"--wait twins", 0) }
+	}
+	commands.run(t, l)
+}
+
 // testQuickDeploys: a second deploy waits for the hook of the first, and then supersedes it.
 func testQuickDeploys(t *testing.T, l *lab.Lab) {
 	m := newMigrating(t, l, "quick")

@@ -2,6 +2,8 @@ package deploys
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/meshswarm/meshswarm/integration/images"
@@ -58,4 +60,26 @@ func olderCommand(commit string) func(*testing.T, *lab.Lab) {
 			expect(t, l, "", versionsOf+stack+"_web "+stack+"_worker", 0, want, want)
 		}
 	}
+}
+
+// testOlderCommandOverData: the command of 0.3 would mount a directory of the node in place of a project's volume.
+func testOlderCommandOverData(t *testing.T, l *lab.Lab) {
+	older := *l
+	older.Binary = releases.Program(t, release03)
+	file := filepath.Join(t.TempDir(), "compose.yaml")
+	line := "deploy --quiet --wait --resolve-image never --compose-file " + file + " notes"
+	write := func(volume string) {
+		text := fmt.Sprintf("services: {db: {image: %s, command: busybox sleep 5000, stop_signal: SIGKILL, "+
+			"volumes: [%s]}}", images.Postgres, volume)
+		if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("{type: bind, source: ./pgdata, target: /pg, x-mount: volume}")
+	expect(t, l, "", line, 0)
+	expect(t, l, "", "exec notes_db busybox touch /pg/row", 0)
+	write(`"./pgdata:/pg"`)
+	expect(t, &older, "", line, 1, "in place of volume notes_pgdata", "upgrade the meshswarm command")
+	expect(t, l, "", line, 0)
+	expect(t, l, "", "exec notes_db busybox ls /pg", 0, "row")
 }

@@ -11,6 +11,9 @@ import (
 // ones: a service may use a network of the same dry run. It asks no registries.
 type DryRunRequest struct {
 	Changes []Change `json:"Changes"`
+	// Stack is set if the changes are a deploy of this stack that the leader will carry out. Another deploy may have
+	// changed the stack since the client has read it, so the changes apply to what the stack has now.
+	Stack string `json:"Stack,omitempty"`
 }
 
 // Change is one request to the API.

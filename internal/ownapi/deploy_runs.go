@@ -56,6 +56,8 @@ type DeployProgress struct {
 	Error    string                `json:"Error,omitempty"`
 	Failure  *state.DeployFailure  `json:"Failure,omitempty"`
 	Messages []state.DeployMessage `json:"Messages,omitempty"`
+	// Newer is the number of the stack's newest deploy, if that is a later one.
+	Newer int `json:"Newer,omitempty"`
 	// Undone are the services whose changes have been taken back.
 	Undone   []string              `json:"Undone,omitempty"`
 	Stayed   []state.StayedService `json:"Stayed,omitempty"`

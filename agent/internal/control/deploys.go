@@ -242,7 +242,8 @@ func (r request) deployProgress() (any, error) {
 	if err != nil {
 		return nil, apierr.Invalid("the parameter %s must be the index of a message", ownapi.ParamFrom)
 	}
-	for _, d := range r.view.Deploys(r.object) {
+	history := r.view.Deploys(r.object)
+	for _, d := range history {
 		if d.Number != int(number) || d.Run == nil {
 			continue
 		}
@@ -250,7 +251,11 @@ func (r request) deployProgress() (any, error) {
 		if query.Has(ownapi.ParamServices) {
 			sw = r.stackView(r.view, r.object)
 		}
-		return deploy.Progress(d, sw, int(from)), nil
+		p := deploy.Progress(d, sw, int(from))
+		if newest := history[len(history)-1]; newest != d {
+			p.Newer = newest.Number
+		}
+		return p, nil
 	}
 	return nil, apierr.NotFound("stack %s has no deploy %d: it has been removed, or newer deploys have replaced it",
 		r.object, number)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
+	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -21,14 +22,46 @@ func (b *Backend) DryRun(req ownapi.DryRunRequest) (ownapi.DryRunResponse, error
 	if err != nil {
 		return answer, err
 	}
-	trial := *b
-	trial.Node = trialNode{b.Node, &trialCluster{cluster, cluster.Store().Branch()}}
+	trial, branch := *b, cluster.Store().Branch()
+	trial.Node = trialNode{b.Node, &trialCluster{cluster, branch}}
 	for i, c := range req.Changes {
+		if req.Stack != "" && !catchUp(branch.View(), req.Stack, &c) {
+			continue
+		}
 		if err := trial.dryRun(c); err != nil {
 			answer.Refused = append(answer.Refused, ownapi.Refusal{Change: i, Message: err.Error()})
 		}
 	}
 	return answer, nil
+}
+
+// catchUp adjusts a change to what a stack has now, and reports whether it is still needed.
+func catchUp(v state.View, stack string, c *ownapi.Change) (needed bool) {
+	if c.Do == deploy.Remove {
+		s := v.Service(c.ID)
+		return s != nil && visibleService(s)
+	}
+	var want swarm.Annotations
+	if json.Unmarshal(c.Spec, &want) != nil {
+		return true // the change itself reports it
+	}
+	switch c.Kind {
+	case "network":
+		n := v.NetworkByName(want.Name)
+		return n == nil || n.Spec.Labels[state.LabelStack] != stack
+	case deploy.KindSecret:
+		s := v.SecretByName(want.Name)
+		return s == nil || s.Spec.Labels[state.LabelStack] != stack
+	case deploy.KindConfig:
+		s := v.ConfigByName(want.Name)
+		return s == nil || s.Spec.Labels[state.LabelStack] != stack
+	case deploy.KindService:
+		c.Do = deploy.Create
+		if s := v.ServiceByName(want.Name); s != nil && visibleService(s) && s.Spec.Labels[state.LabelStack] == stack {
+			c.Do, c.ID, c.Version = deploy.Update, s.ID, s.Version.Index
+		}
+	}
+	return true
 }
 
 // trialNode is this node with another copy of the swarm's state.

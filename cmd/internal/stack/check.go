@@ -24,6 +24,9 @@ const maxCheck = 4 << 20
 func (plan *stackPlan) checkByManagers(ctx context.Context) error {
 	var steps []planStep
 	var request ownapi.DryRunRequest
+	if plan.leaderRuns {
+		request.Stack = plan.stack.Name
+	}
 	for _, s := range plan.steps {
 		if s.change == nil {
 			continue

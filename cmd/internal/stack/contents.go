@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
@@ -74,12 +75,32 @@ func (plan *stackPlan) planContent(ctx context.Context, k *stackContent, externa
 	plan.current[key] = want.Name
 	step.change = changeTo(withoutContent(want))
 	step.run = func(ctx context.Context) error {
-		id, err := k.Create(ctx, plan.node, want)
+		id, err := plan.createContent(ctx, k, want)
 		plan.ids[k.Name+" "+want.Name] = id
 		return err
 	}
 	plan.add(step)
 	return nil
+}
+
+// createContent creates a secret or config, unless another deploy of the stack has just created the same one.
+func (plan *stackPlan) createContent(ctx context.Context, k *stackContent, want swarm.SecretSpec) (id string, _ error) {
+	id, refusal := k.Create(ctx, plan.node, want)
+	if !errdefs.IsConflict(refusal) {
+		return id, refusal
+	}
+	list, err := k.List(ctx, plan.node, ofStack(plan.stack.Name))
+	if err != nil {
+		return "", refusal
+	}
+	have, err := named(list, want.Name)
+	if err != nil {
+		return "", refusal
+	}
+	if same, err := k.same(ctx, plan.node, have, want.Data); err != nil || !same {
+		return "", refusal
+	}
+	return have.ID, nil
 }
 
 // keepContent keeps a version, and updates only its labels.

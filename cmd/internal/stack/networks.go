@@ -9,6 +9,8 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/network"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
 )
 
 // planNetworks checks external networks and creates missing ones. Existing networks are not changed, as with Docker.
@@ -26,11 +28,21 @@ func (plan *stackPlan) planNetworks(ctx context.Context) error {
 			plan.add(planStep{do: doKeep, kind: "network", name: n.Name, why: networkDrift(n.Options, have)})
 		default:
 			plan.add(planStep{do: doCreate, kind: "network", name: n.Name, change: changeTo(networkRequest(n)),
-				run: func(ctx context.Context) error {
-					_, err := plan.node.NetworkCreate(ctx, n.Name, n.Options)
-					return err
-				}})
+				run: func(ctx context.Context) error { return plan.createNetwork(ctx, n) }})
 		}
+	}
+	return nil
+}
+
+// createNetwork creates a network, unless another deploy of the stack has just done so.
+func (plan *stackPlan) createNetwork(ctx context.Context, n compose.Network) error {
+	_, refusal := plan.node.NetworkCreate(ctx, n.Name, n.Options)
+	if !errdefs.IsConflict(refusal) {
+		return refusal
+	}
+	have, err := plan.node.NetworkInspect(ctx, n.Name, network.InspectOptions{Scope: "swarm"})
+	if err != nil || have.Labels[compose.LabelStack] != plan.stack.Name {
+		return refusal
 	}
 	return nil
 }

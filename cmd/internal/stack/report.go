@@ -40,6 +40,8 @@ func (plan *stackPlan) report(p ownapi.DeployProgress) error {
 func (plan *stackPlan) advice(p ownapi.DeployProgress) (lines []string) {
 	f, stack := p.Failure, plan.stack.Name
 	switch {
+	case p.Newer != 0:
+		return []string{fmt.Sprintf("Deploy %d has taken over: see `meshswarm stack history %s`.", p.Newer, stack)}
 	case f.NotUndone == "" && p.Phase != state.PhaseEnded:
 		return []string{"The leader is undoing the deploy: see `meshswarm stack history " + stack + "`."}
 	case f.NotUndone == "" && len(p.Stayed) == 0:
