@@ -118,3 +118,15 @@ func changeKeys(t *testing.T, delay time.Duration) {
 		t.Errorf("peers after the changes: %v", peers)
 	}
 }
+
+// The next key has to get a node's addresses before the old key gives them up.
+func TestAddressesMoveInOneStep(t *testing.T) {
+	next := PublicKey{255}
+	peers := map[PublicKey]Peer{next: {AllowedIPs: []netip.Prefix{netip.MustParsePrefix("100.127.0.1/32")}}}
+	for i := range byte(100) {
+		peers[PublicKey{i}] = Peer{}
+	}
+	if keys := addressedFirst(peers); len(keys) != len(peers) || keys[0] != next {
+		t.Errorf("%d keys, and the first is %s", len(keys), keys[0])
+	}
+}

@@ -271,7 +271,8 @@ func (m *Mesh) configure(dev *device.Device, have, want map[PublicKey]Peer) erro
 			delete(m.paths, key)
 		}
 	}
-	for key, p := range want {
+	for _, key := range addressedFirst(want) {
+		p := want[key]
 		old, known := have[key]
 		ways := m.paths[key]
 		if ways == nil {
@@ -294,6 +295,20 @@ func (m *Mesh) configure(dev *device.Device, have, want map[PublicKey]Peer) erro
 		ways.peer.Store(dev.LookupPeer(wg.NoisePublicKey(key)))
 	}
 	return nil
+}
+
+// addressedFirst returns the keys of the peers, beginning with those that have addresses. In that order, an address
+// moves to a node's next key in one step. If the old key gave it up first, packets would be dropped in between.
+func addressedFirst(peers map[PublicKey]Peer) []PublicKey {
+	var with, without []PublicKey
+	for key, p := range peers {
+		if len(p.AllowedIPs) > 0 {
+			with = append(with, key)
+		} else {
+			without = append(without, key)
+		}
+	}
+	return append(with, without...)
 }
 
 // Peers returns the status of all peers, in no order.
