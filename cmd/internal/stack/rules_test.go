@@ -110,6 +110,7 @@ var unwritable = []string{
 	"plugins do not run as services",
 	"a network attachment is not", "a credential spec", "invalid argument for resource %s: a service reserves",
 	"invalid generic resource: no amount",
+	"secret %s: %w", "secret %s has a project's files",
 	"malformed", "ContainerSpec: an empty ulimit", "config %s: a runtime config", "invalid seccomp mode",
 	"a seccomp profile goes with", "invalid AppArmor mode",
 	"invalid mount config for type %q: field", "secret driver must", "secret %s: its driver", "meta: name must",
