@@ -96,7 +96,9 @@ func (b *Backend) transaction(decide func(c Cluster, v state.View) ([]state.Op, 
 		if _, err = c.Propose(ctx, state.Batch{Ops: ops, Time: b.Now()}); err == nil {
 			return nil
 		}
-		if !errors.Is(err, state.ErrSequence) {
+		// Two requests may have chosen the same key, such as the next number in a stack's history.
+		keyTakenSince := errors.Is(err, state.ErrExists) && c.Store().Index() != v.Index()
+		if !errors.Is(err, state.ErrSequence) && !keyTakenSince {
 			return proposalError(err)
 		}
 	}
