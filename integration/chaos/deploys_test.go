@@ -106,7 +106,11 @@ func TestDeployModel(t *testing.T) {
 		}
 		m.checkCommands(history)
 		stop()
-		reports[killed] = reports[killed].Add(<-report)
+		r := <-report
+		if r.Failed > 0 {
+			t.Logf("this round has lost requests:\n%s", strings.Join(r.Errors, "\n"))
+		}
+		reports[killed] = reports[killed].Add(r)
 	}
 	t.Logf("seed %d; rounds with a killed leader: %v; other rounds: %v", *seed, reports[true], reports[false])
 	if calm := reports[false]; calm.Failed > 0 {

@@ -96,9 +96,10 @@ func (b *Backend) transaction(decide func(c Cluster, v state.View) ([]state.Op, 
 		if _, err = c.Propose(ctx, state.Batch{Ops: ops, Time: b.Now()}); err == nil {
 			return nil
 		}
-		// Two requests may have chosen the same key, such as the next number in a stack's history.
-		keyTakenSince := errors.Is(err, state.ErrExists) && c.Store().Index() != v.Index()
-		if !errors.Is(err, state.ErrSequence) && !keyTakenSince {
+		// Another request may have created or deleted the same object first, such as an entry of a stack's history.
+		collides := errors.Is(err, state.ErrExists) || errors.Is(err, state.ErrNotFound)
+		overtaken := collides && c.Store().Index() != v.Index()
+		if !errors.Is(err, state.ErrSequence) && !overtaken {
 			return proposalError(err)
 		}
 	}

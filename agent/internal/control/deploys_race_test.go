@@ -2,6 +2,7 @@ package control
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"testing"
 
@@ -27,18 +28,26 @@ type overtakenNode struct {
 
 func (n overtakenNode) Cluster() (Cluster, bool) { return n.cluster, true }
 
+// Both requests choose the same number and, if the history is full, delete the same entry.
 func TestDeploysAtOnceGetTheirOwnNumbers(t *testing.T) {
-	bubbletest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		slow := *w.backend
-		slow.Node = overtakenNode{slow.Node, overtakenCluster{worldCluster{w: w}, sync.OnceFunc(func() {
-			_, err := w.submit("web=app:1")
+	for _, earlier := range []int{0, state.MaxDeploys} {
+		bubbletest.Test(t, func(t *testing.T) {
+			w := newWorld(t)
+			for i := range earlier {
+				_, err := w.submit(fmt.Sprint("web=old:", i))
+				w.must(err)
+				w.settle()
+			}
+			slow := *w.backend
+			slow.Node = overtakenNode{slow.Node, overtakenCluster{worldCluster{w: w}, sync.OnceFunc(func() {
+				_, err := w.submit("web=app:1")
+				w.must(err)
+			})}}
+			request, err := parseServices("web=app:2")
 			w.must(err)
-		})}}
-		request, err := parseServices("web=app:2")
-		w.must(err)
-		if p, err := slow.submit(testStack, "ada", request); err != nil || p.Number != 2 {
-			t.Errorf("the second deploy has got the number %d: %v", p.Number, err)
-		}
-	})
+			if p, err := slow.submit(testStack, "ada", request); err != nil || p.Number != earlier+2 {
+				t.Errorf("after %d deploys, the second of two has got the number %d: %v", earlier, p.Number, err)
+			}
+		})
+	}
 }
