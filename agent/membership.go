@@ -181,6 +181,7 @@ func (m *membership) buildSession() (err error) {
 		Connected: m.session.setConnected,
 		Logger:    m.settings.Logger,
 		Level:     m.session.setLevel,
+		Watch:     m.facts.WatchSources,
 	})
 	return err
 }

@@ -227,6 +227,7 @@ func (b *board) set(o state.Object) {
 			r := newRevisionInfo(o)
 			r.clusterVolumes = b.clusterVolumes
 			r.defaultLog(b.logDriver())
+			r.followBinds(s.service, b.allNodes)
 			s.revisions[o.SpecVersion] = r
 			b.follow(r)
 			b.touch(o.ServiceID)

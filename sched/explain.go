@@ -174,7 +174,7 @@ func (b *board) explainNodes(e *Explanation, s *serviceInfo, r *revisionInfo) {
 	j := newExplainingRun(r, b.now)
 	j.lenient = s.service.Mode().PerNode()
 	g := b.candidates(j, placing)
-	if g.empty() && len(b.held) > 0 {
+	if g.empty() && len(b.held)+len(r.bindRule.preferred) > 0 {
 		j = newExplainingRun(r, b.now)
 		j.lenient = true
 		g = b.candidates(j, placing)

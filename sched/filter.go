@@ -31,7 +31,7 @@ type filter struct {
 }
 
 // filters is the number of filters.
-const filters = 13
+const filters = 15
 
 // pipeline has the filters in the order in which they are applied. A node counts as refused by the first one that it
 // fails.
@@ -87,6 +87,7 @@ var pipeline = [filters]filter{
 		fits: func(j *filterRun, n *nodeInfo) bool { return j.r.platformFits(n.node) },
 		text: on("unsupported platform"), reasons: platformReasons, why: whyNoPlatform,
 	},
+	sourcesFilter("bind mounts", func(r *revisionInfo) []bindNeed { return r.bindRule.needed }),
 	{
 		name: "privileged ports", asks: func(r *revisionInfo) bool { return len(r.hostPorts) > 0 && !r.own },
 		fits:    func(j *filterRun, n *nodeInfo) bool { return portsAllowed(n, j.r) },
@@ -113,6 +114,7 @@ var pipeline = [filters]filter{
 		fits: func(j *filterRun, n *nodeInfo) bool { return volumesFit(n, j.r) },
 		text: on("cannot fulfill requested CSI volume mounts"), reasons: volumeReasons, why: whyNoVolume,
 	},
+	preferredSourcesFilter(),
 	{
 		name: "disk", preferenceOnly: true, fits: func(_ *filterRun, n *nodeInfo) bool { return !badDisk(n.node) },
 		text: on("disk full or failing"),
@@ -139,6 +141,7 @@ type filterRun struct {
 	lenient bool
 	refused [filters]int
 	lacked  [filters]uint64
+	surveys map[string]pathSurvey // by path
 }
 
 func newFilterRun(r *revisionInfo, now time.Time) *filterRun { return &filterRun{r: r, now: now} }
@@ -200,6 +203,7 @@ func (r *revisionInfo) selectFilters() {
 	slices.Sort(ports)
 	r.class = fmt.Sprintf("%q %q %q %q %q %t %d", r.constraints.texts(), r.platforms, r.volumeDrivers, r.logDriver,
 		r.limits, r.gVisor, ports[:min(1, len(ports))])
+	r.class += r.bindRule.class()
 	r.ask = fmt.Sprintf("%s %d %d %v %v", r.class, r.cpu, r.memory, r.generic, r.hostPorts)
 	for _, m := range r.mounts {
 		r.ask += fmt.Sprintf(" %q %t", m.Source, m.ReadOnly)

@@ -28,6 +28,8 @@ func (b *board) coverage(s *serviceInfo, node string) coverage {
 		return kept // nothing else can run there either
 	case n.node.Leaving:
 		return unwanted
+	case coverageBySources(s, n.node) != wanted:
+		return coverageBySources(s, n.node)
 	case n.node.Spec.Availability == swarm.NodeAvailabilityPause, s.service.Idle(),
 		s.service.Mode() == state.ModeGlobalJob && n.node.Status.State != swarm.NodeStateReady:
 		return kept
@@ -49,7 +51,7 @@ func (o *orchestrator) reconcileNodes(s *serviceInfo, places []state.Place) {
 			for _, t := range s.tasksIn(p) {
 				if live(t) && !b.awaitsNode(s, t) {
 					b.together()
-					b.setDesired(t, swarm.TaskStateShutdown)
+					b.setDesired(t, b.unwantedState(s, t))
 				}
 			}
 		case wanted:
@@ -59,6 +61,15 @@ func (o *orchestrator) reconcileNodes(s *serviceInfo, places []state.Place) {
 			}
 		}
 	}
+}
+
+// unwantedState returns the desired state of a task whose node needs none. A task that has only waited for the node's
+// answer about a path leaves no trace, so that it counts neither as a failure nor as the node's one run.
+func (b *board) unwantedState(s *serviceInfo, t *state.Task) swarm.TaskState {
+	if preassigned(t) && len(s.revision().sourcesElsewhere(b.nodes[t.NodeID].node)) > 0 {
+		return swarm.TaskStateRemove
+	}
+	return swarm.TaskStateShutdown
 }
 
 // next creates a task on a node without one. The task does not start before its predecessor has stopped and the delay

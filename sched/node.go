@@ -52,6 +52,7 @@ func (b *board) setNode(id string, n *state.Node) {
 	old := i.node
 	i.node = n
 	b.nodeChanged(id, old, i)
+	b.sourcesChanged(old, n)
 	b.keepVolumes(id, old, n)
 	b.keepPaths(id, n)
 	i.hold = time.Time{}

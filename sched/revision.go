@@ -28,6 +28,7 @@ type revisionInfo struct {
 	clusterVolumes *clusterVolumes            // the board's cluster volumes
 	logDriver      string                     // the swarm's default if the spec has none
 	constraints    constraints
+	bindRule       bindRule
 	spread         []string // keys of labels, outermost first
 	platforms      []swarm.Platform
 	limits         []state.Limit // those that its tasks have

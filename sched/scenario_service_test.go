@@ -235,6 +235,11 @@ func serviceSpec(name string, o map[string][]string) swarm.ServiceSpec {
 			BindOptions: &mount.BindOptions{CreateMountpoint: true},
 		})
 	}
+	for _, source := range o["file"] { // a bind mount whose source has to exist
+		spec.TaskTemplate.ContainerSpec.Mounts = append(spec.TaskTemplate.ContainerSpec.Mounts, mount.Mount{
+			Type: mount.TypeBind, Source: source, Target: source, ReadOnly: true,
+		})
+	}
 	for _, v := range o["mount"] { // a cluster volume: NAME[:ro] or group:NAME[:ro]
 		source, readOnly := strings.CutSuffix(v, ":ro")
 		spec.TaskTemplate.ContainerSpec.Mounts = append(spec.TaskTemplate.ContainerSpec.Mounts, mount.Mount{

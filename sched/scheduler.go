@@ -31,7 +31,7 @@ func (s *scheduler) run() {
 		todo = b.unassigned
 	}
 	b.capacity, b.newUnassigned = false, nil // before drafting: what drafts release is for the next pass
-	groups := groupByRevision(todo)
+	groups := slices.DeleteFunc(groupByRevision(todo), b.awaitsAnswers)
 	if len(groups) == 0 {
 		return
 	}
@@ -121,7 +121,7 @@ func (s *scheduler) place(todo *group) {
 		g = b.candidates(j, placing)
 	}
 	tasks = s.fill(g, j, tasks)
-	if len(tasks) > 0 && len(b.held)+len(b.badDisks) > 0 {
+	if len(tasks) > 0 && len(b.held)+len(b.badDisks)+len(r.bindRule.preferred) > 0 {
 		j = newFilterRun(r, b.now)
 		j.lenient = true
 		tasks = s.fill(b.candidates(j, placing), j, tasks)

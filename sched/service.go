@@ -269,6 +269,9 @@ func (b *board) setService(id string, s *state.Service) {
 	if single && !b.single(id) || shared && b.sharing(id) == nil {
 		b.capacity = true // and neither may those that share it
 	}
+	for _, r := range i.revisions {
+		b.capacity = r.followBinds(s, b.allNodes) || b.capacity
+	}
 	if old == nil || s == nil || !sameOrders(old, s) {
 		i.look(s)
 	}

@@ -67,7 +67,10 @@ func (b *board) confined(s *serviceInfo, t *taskInfo) bool {
 		return true
 	}
 	for id, n := range b.nodes {
-		if id != t.NodeID && n.node != nil && s.revision().placeable(n.node) {
+		if id == t.NodeID || n.node == nil {
+			continue
+		}
+		if s.revision().placeable(n.node) && len(s.revision().sourcesElsewhere(n.node)) == 0 {
 			return false
 		}
 	}

@@ -2,6 +2,7 @@ package sched
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -44,6 +45,8 @@ func (f setFilters) Refuses(n *state.Node, services []*state.Service, room bool)
 		}
 		b.set(s.Revision())
 		j := newFilterRun(b.services[s.ID].revisions[s.SpecVersion], f.now)
+		j.lenient = true
+		j.r.followBinds(s, f.allNodes)
 		for _, i := range j.r.filters {
 			if pipeline[i].asks != nil && !j.passes(i, node) {
 				return fmt.Sprintf("%s: %s", s.Spec.Name, pipeline[i].why(j, node))
@@ -53,3 +56,6 @@ func (f setFilters) Refuses(n *state.Node, services []*state.Service, room bool)
 	}
 	return ""
 }
+
+// allNodes yields the nodes of the swarm.
+func (f setFilters) allNodes(yield func(*state.Node) bool) { slices.Values(f.view.Nodes())(yield) }

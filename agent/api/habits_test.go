@@ -12,7 +12,7 @@ import (
 // A leader of 0.4 would refuse every later update of a service with a habit that it does not know.
 func TestLaterHabitsNeedTheirLevel(t *testing.T) {
 	fc, c := startManager(t)
-	for _, habit := range []string{"peers"} {
+	for _, habit := range []string{"peers", "binds"} {
 		s := spec(habit, withLabel(state.LabelHabits, "names,"+habit))
 		setLevel(t, fc, state.RunLevel-1)
 		_, err := c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{})

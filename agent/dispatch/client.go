@@ -74,6 +74,8 @@ type ClientConfig struct {
 	Trust func(rootsPEM []byte)
 	// Level, if set, is called with the swarm's level when a session begins, and when the level rises.
 	Level func(level int)
+	// Watch, if set, is called with the paths for which Facts has to report BindSources. It must not block.
+	Watch func(paths []string)
 	// Connected, if set, is called with the manager's address when a session begins, and with "" when it ends.
 	Connected       func(addr string)
 	Period, Timeout time.Duration // zero: the defaults

@@ -147,6 +147,10 @@ func (s *clientSession) send(facts Facts) error {
 	}
 	heartbeat := time.NewTicker(s.cfg.Period)
 	defer heartbeat.Stop()
+	// The leader ends a session with more than 20 facts in 10 s. Beyond this pace, changes are collected.
+	factsPace := limitOf(15, 10*time.Second)
+	factsChanged := s.factsChanged
+	var factsAllowed <-chan time.Time
 	for {
 		var err error
 		select {
@@ -157,9 +161,14 @@ func (s *clientSession) send(facts Facts) error {
 			return nil
 		case <-heartbeat.C:
 			err = s.stream.Send(nil)
-		case <-s.factsChanged:
+		case <-factsChanged:
 			facts := s.cfg.Facts()
 			err = s.stream.Send(upMessage{Facts: &facts})
+			if wait := factsPace.Reserve().Delay(); wait > 0 {
+				factsChanged, factsAllowed = nil, time.After(wait)
+			}
+		case <-factsAllowed:
+			factsChanged, factsAllowed = s.factsChanged, nil
 		case m := <-s.toSend:
 			err = s.stream.Send(m)
 		case <-s.lowWater.wake:
@@ -231,6 +240,9 @@ func (s *clientSession) receive() error {
 		}
 		if m.Level != 0 && s.cfg.Level != nil {
 			s.cfg.Level(m.Level)
+		}
+		if m.Watch != nil && s.cfg.Watch != nil {
+			s.cfg.Watch(*m.Watch)
 		}
 		if len(m.Roots) > 0 && s.cfg.Trust != nil {
 			s.cfg.Trust(m.Roots)

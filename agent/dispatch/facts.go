@@ -157,7 +157,9 @@ func (s *session) register(ctx context.Context) error {
 		s.mu.Lock()
 		facts, version, note := s.facts, s.factsVersion, s.cloneNote
 		s.mu.Unlock()
-		if s.storedAs == old.Modified && s.storedVersion == version && s.storedLevel == view.Level() {
+		watched := s.term.watched.all.Load()
+		sameQuestions := s.storedLevel == view.Level() && s.storedWatched == watched
+		if s.storedAs == old.Modified && s.storedVersion == version && sameQuestions {
 			return nil
 		}
 		if view.Level() < state.PathsLevel {
@@ -167,6 +169,7 @@ func (s *session) register(ctx context.Context) error {
 			facts = facts.withoutSeeds()
 		}
 		n := s.describe(old, facts)
+		n.BindSources = mergeSources(old.BindSources, facts.BindSources, watched)
 		if n.Status.Message == "" {
 			n.Status.Message = note
 		}
@@ -184,6 +187,7 @@ func (s *session) register(ctx context.Context) error {
 		}
 		if len(ops) == 0 && reflect.DeepEqual(old, n) {
 			s.storedAs, s.storedVersion, s.storedLevel = old.Modified, version, view.Level()
+			s.storedWatched = watched
 			return nil
 		}
 		if (n.Mesh.PublicKey != old.Mesh.PublicKey || n.Mesh.NextKey != old.Mesh.NextKey) && keyTaken(view, n) {

@@ -37,6 +37,8 @@ type Facts struct {
 	// Paths is state.Node.Paths; it counts if Volumes does.
 	Paths []state.DataPath `json:"Paths,omitempty"`
 	Disk  state.Disk       `json:"Disk,omitzero"`
+	// BindSources has the paths of downMessage.Watch at which the node has looked since its process started.
+	BindSources map[string]state.BindSource `json:"BindSources,omitempty"`
 	// Trusts are the CAs that the node trusts (secrets.Identity.Trusts).
 	Trusts []string `json:"Trusts,omitempty"`
 	// Leaving: the node is about to stop together with its tasks, or has given up its engine.
@@ -92,6 +94,8 @@ type downMessage struct {
 	Level   int          `json:"Level,omitempty"` // the swarm's (state.Level)
 	// CopyOf refuses the session: the node has one at this address. Nodes of 0.2 only see the session end.
 	CopyOf string `json:"CopyOf,omitempty"`
+	// Watch replaces the paths for which the node reports Facts.BindSources. The list may be empty.
+	Watch *[]string `json:"Watch,omitempty"`
 }
 
 type welcome struct {

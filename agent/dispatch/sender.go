@@ -105,6 +105,9 @@ func (s *session) sendUpdate(ctx context.Context) error {
 	if err := s.sendIdentity(s.term.cfg.Store.View()); err != nil {
 		return err
 	}
+	if err := s.sendWatched(); err != nil {
+		return err
+	}
 	if full {
 		release, err := s.term.acquireFull(ctx)
 		if err != nil {

@@ -38,11 +38,13 @@ type session struct {
 	assignments   *assign.Subscription
 	seq           uint64
 	toldToRenew   bool
-	sentTrusts    []string // the CAs that were sent last
-	sentLevel     int      // the swarm's level that was sent last
-	storedAs      uint64   // Modified of the node when the store last had its facts ...
-	storedVersion uint64   // ... and the version of those facts
-	storedLevel   int      // of the swarm then: a higher one stores more facts
+	sentTrusts    []string  // the CAs that were sent last
+	sentLevel     int       // the swarm's level that was sent last
+	storedAs      uint64    // Modified of the node when the store last had its facts ...
+	storedVersion uint64    // ... and the version of those facts
+	storedLevel   int       // of the swarm then: a higher one stores more facts
+	storedWatched *[]string // the watched paths then
+	sentWatched   *[]string // the watched paths that were sent last
 
 	waitingFor []uint64 // indexes, for lowWater
 

@@ -38,6 +38,7 @@ type term struct {
 	reverseCount map[string]int             // reverse streams that are pending or open, by node ID
 	arrivals     *nodeLimiter               // of new sessions
 	lowWater     *lowWater
+	watched      watchedSources
 	// assigner computes what each node gets.
 	assigner     *assign.Assigner
 	computing    chan struct{} // a place for each session that computes its update
@@ -169,11 +170,8 @@ func (t *term) observe(ctx context.Context) error {
 		}
 		t.assigner.Start(view)
 		t.lowWater.start(view.Index(), ready)
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		for _, s := range t.sessions {
-			s.markChanged()
-		}
+		t.watched.start(view)
+		t.markAllChanged()
 	}, func(commits []state.Commit) {
 		for _, c := range commits {
 			for _, change := range c.Changes {
@@ -182,6 +180,9 @@ func (t *term) observe(ctx context.Context) error {
 				}
 				t.handleNodeChange(change)
 			}
+		}
+		if t.watched.apply(commits) {
+			t.markAllChanged()
 		}
 		start := time.Now()
 		concerned := t.assigner.Apply(commits)
@@ -237,5 +238,14 @@ func (t *term) markChanged(nodes ...string) {
 		if s := t.sessions[id]; s != nil {
 			s.markChanged()
 		}
+	}
+}
+
+// markAllChanged is markChanged for all nodes.
+func (t *term) markAllChanged() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, s := range t.sessions {
+		s.markChanged()
 	}
 }

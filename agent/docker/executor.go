@@ -111,6 +111,8 @@ type Executor struct {
 	noSysctls []string                              // see noteMissingSysctl
 
 	directories directories
+	// hiddenSources has a hiddenSource for each path that only the engine may look at.
+	hiddenSources sync.Map
 	// filledPaths has the paths, after their images' IDs, and the kept volumes that are known to have files.
 	filledPaths sync.Map
 	// preparing is held while the directories of project volumes are created.

@@ -79,6 +79,7 @@ func (n *Node) Clone() *Node {
 	c.Downs = slices.Clone(n.Downs)
 	c.Volumes = slices.Clone(n.Volumes)
 	c.Paths = slices.Clone(n.Paths)
+	c.BindSources = maps.Clone(n.BindSources)
 	c.UsedCopies = slices.Clone(n.UsedCopies)
 	c.Trusts = slices.Clone(n.Trusts)
 	return &c

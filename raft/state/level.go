@@ -23,7 +23,7 @@ import (
 //	   hosts use the certificate of their wildcard; updates probe sites; the leader carries out deploys, and undoes
 //	   those that fail; nodes report unchanged volumes, forks and conflicts;
 //	   volumes that start with a checkout's files, and large archives;
-//	   HabitPeers
+//	   HabitPeers; HabitBinds, for which nodes report the sources of bind mounts
 //
 // What a released level means never changes. Whatever 0.4 does not store waits for level 5: a field, a kind of object,
 // an action of a batch. Managers of 0.4 would preserve a new field, but decide as if it were not there. All changes

@@ -176,6 +176,8 @@ type Node struct {
 	// Paths are the other places where tasks have data on the node, at most MaxVolumes.
 	Paths []DataPath `json:"Paths,omitempty"`
 	Disk  Disk       `json:"Disk,omitzero"`
+	// BindSources has the node's answers for the paths of WatchedSources. A path is missing until the node has looked.
+	BindSources map[string]BindSource `json:"BindSources,omitempty"`
 }
 
 // Name returns the node's hostname, or its ID if it has not reported one.

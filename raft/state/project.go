@@ -40,6 +40,8 @@ const (
 	// HabitPeers: while no task of the service is healthy, its names lead to the tasks that are starting. If it has one
 	// replica, that task's TCP connections come from the service's virtual IP. It needs RunLevel.
 	HabitPeers Habit = "peers"
+	// HabitBinds: a bind mount restricts the service to the nodes that have its source. It needs RunLevel.
+	HabitBinds Habit = "binds"
 )
 
 // NotHealthyYet begins the message of a task that uses the time of HabitSlowStart, and NeverHealthy is part of its

@@ -21,6 +21,7 @@ var unreleased = map[string]string{
 	"node Paths.Renewal":            "agent/dispatch drops it below SeedLevel",
 	"node Volumes.Unchanged":        "agent/dispatch drops it below SeedLevel",
 	"cluster LostVolumes.Unchanged": "it is copied from a node's volume",
+	"node BindSources":              "validation refuses HabitBinds, without which no node is asked",
 	"service Deploy":                "only a Run sets it",
 	"task Readiness.Probe":          "sched/probe.go sets it from RunLevel",
 }

@@ -82,6 +82,7 @@ func Adapt(p *compose.Project, s *Swarm, choose Chooser) (Report, error) {
 	}
 	a.noteUnused()
 	a.reportObstacles()
+	a.reportRestrictions()
 	a.noteCapabilities()
 	return a.Report, errors.Join(a.errs...)
 }

@@ -156,6 +156,9 @@ func (a *adapter) describePath(s *compose.Service, target, who string, n *Node) 
 		remedy += ", or keep the data in a volume with " + line(b, compose.MountVolume)
 	}
 	waits := ", and its tasks are rejected until one has"
+	if a.followsBinds(s) {
+		waits = ", and its tasks wait until one has"
+	}
 	if lasting || !a.wantsTasks(s) {
 		waits = ""
 	}

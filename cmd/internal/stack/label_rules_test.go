@@ -5,6 +5,7 @@ package stack
 var labelRefusals = []struct{ refusal, line, says string }{
 	{"a swap limit", `    deploy: {labels: {meshswarm.memory.swap: "0"}}`, "needs a memory limit"},
 	{"invalid label %s=%q: must be empty", `    deploy: {labels: {meshswarm-stack.habits: all}}`, "must be empty"},
+	{"invalid label %s=%q: must list absolute", `    deploy: {labels: {meshswarm-stack.beside-paths: a}}`, "must list"},
 	{"label %s is for jobs", `    deploy: {labels: {meshswarm.schedule.timeout: 1m}}`, "is for jobs with a schedule"},
 	{"only a job can have a schedule", `    deploy: {labels: {meshswarm.schedule: "@daily"}}`, ""},
 	{"invalid schedule", `    deploy: {mode: replicated-job, labels: {meshswarm.schedule: "0 25 * * *"}}`, ""},

@@ -150,7 +150,7 @@ func (plan *stackPlan) habitsOf(s *compose.Service, old *swarm.ServiceSpec) []st
 	if command.ValueOf(s.Spec.UpdateConfig).FailureAction != swarm.UpdateFailureActionRollback {
 		habits = append(habits, string(state.HabitSlowStart))
 	}
-	for _, h := range []state.Habit{state.HabitPeers} {
+	for _, h := range []state.Habit{state.HabitPeers, state.HabitBinds} {
 		if isNew && plan.leaderRuns || !isNew && h.In(old.Labels) {
 			habits = append(habits, string(h))
 		}

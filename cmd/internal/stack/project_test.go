@@ -38,7 +38,7 @@ func TestHabitsReplaceNoTasks(t *testing.T) {
 func TestLaterHabits(t *testing.T) {
 	const plain, labelled = "a: {image: i}", "a: {image: i, deploy: {labels: {" + state.LabelHabits + ": '%s'}}}"
 	for _, c := range []struct{ what, running, want string }{
-		{"a new service", "", "names,slow-start,peers"},
+		{"a new service", "", "names,slow-start,peers,binds"},
 		{"one of 0.4", fmt.Sprintf(labelled, "names,slow-start"), "names,slow-start"},
 		{"one that has them", fmt.Sprintf(labelled, "names,peers"), "names,slow-start,peers"},
 	} {

@@ -47,6 +47,7 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 			service.DefaultOrder(&s.Spec)
 		}
 		plan.addHabits(s, old)
+		plan.labelBesidePaths(&s.Spec, old)
 		plan.chooseProbes(&s.Spec, old)
 	}
 	return plan.orderServices(ctx)

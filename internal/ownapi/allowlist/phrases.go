@@ -20,6 +20,7 @@ no suitable node|# nodes? not available for new tasks|max replicas per node limi
 down|leaving|drained|paused|without a container engine
 (held down after it went down repeatedly|insufficient resources|missing plugin|limits not supported) on # nodes?
 (scheduling constraints not satisfied|unsupported platform|cannot fulfill requested CSI volume mounts) on # nodes?
+bind mount source not found on # nodes?
 host-mode port (needs privileges|already in use) on # nodes?|#[KMGT]i?B of memory|# CPUs?
 the name has no address: point it at a node|port # is closed for the CA, or the name points elsewhere
 the name points elsewhere, or its port # does not lead to the swarm|the validation has failed

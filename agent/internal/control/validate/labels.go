@@ -18,7 +18,7 @@ const runtimeLevel = 3
 // firstHabits are those that managers of 0.4 accept. They refuse laterHabits, which therefore need state.RunLevel.
 var (
 	firstHabits = []state.Habit{state.HabitNames, state.HabitSlowStart}
-	laterHabits = []state.Habit{state.HabitPeers}
+	laterHabits = []state.Habit{state.HabitPeers, state.HabitBinds}
 )
 
 func isUnknownHabit(h state.Habit) bool {
@@ -38,6 +38,10 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 			if slices.ContainsFunc(state.Habits(s.Labels), isUnknownHabit) {
 				return apierr.Invalid("invalid label %s=%q: must be empty, or list some of %s, with commas", k, value,
 					slices.Concat(firstHabits, laterHabits))
+			}
+		case k == state.LabelBesidePaths:
+			if _, ok := state.BesidePaths(s.Labels); !ok {
+				return apierr.Invalid(`invalid label %s=%q: must list absolute paths, such as ["/srv/conf"]`, k, value)
 			}
 		case !strings.HasPrefix(k, state.LabelPrefix), slices.Contains(state.TaskLabels, k):
 		case slices.Contains(scheduleLabels, k):

@@ -43,6 +43,7 @@ type describer interface {
 	DataVolumes(ctx context.Context) ([]state.Volume, error)
 	DataPaths(ctx context.Context) ([]state.DataPath, error)
 	VolumesDir() string
+	BindSource(ctx context.Context, path string) (state.BindSource, error)
 }
 
 // Config says where the facts come from.
@@ -72,20 +73,24 @@ type Facts struct {
 	looked chan struct{}
 	// volumes: the list of volumes may have changed.
 	volumes chan struct{}
+	// newSources: the leader has sent the paths to watch.
+	newSources chan struct{}
 
 	mu      sync.Mutex
 	current dispatch.Facts
-	name    string // the machine's, if the node has no other
+	name    string   // the machine's, if the node has no other
+	sources []string // the paths to watch
 }
 
 // New constructs the facts of a node that has not looked at itself yet.
 func New(c Config) *Facts {
 	s := c.Settings
 	return &Facts{
-		Config:  c,
-		Watch:   &EngineWatch{patience: s.EngineTimeout, changed: c.Changed},
-		looked:  make(chan struct{}),
-		volumes: make(chan struct{}, 1),
+		Config:     c,
+		Watch:      &EngineWatch{patience: s.EngineTimeout, changed: c.Changed},
+		looked:     make(chan struct{}),
+		volumes:    make(chan struct{}, 1),
+		newSources: make(chan struct{}, 1),
 		current: dispatch.Facts{
 			Addr:        s.Advertise.Addr().String(),
 			ControlAddr: s.Advertise.String(),
@@ -114,6 +119,7 @@ func (f *Facts) Get() dispatch.Facts {
 	}
 	state.SetProgram(&c.Description, state.Program{Version: f.Settings.Version, Level: level})
 	c.PortErrors = maps.Clone(c.PortErrors)
+	c.BindSources = maps.Clone(c.BindSources)
 	c.Trusts = f.Trusts()
 	var givenUp bool
 	c.EngineError, givenUp = f.Watch.State()
@@ -193,7 +199,10 @@ func (f *Facts) Run(ctx context.Context) error {
 	watched := make(chan struct{})
 	go func() {
 		defer close(watched)
-		f.watchDisk(ctx)
+		var watchers sync.WaitGroup
+		watchers.Go(func() { f.watchDisk(ctx) })
+		watchers.Go(func() { f.followSources(ctx) })
+		watchers.Wait()
 	}()
 	for first := true; ; first = false {
 		seen := f.look(ctx)

@@ -23,6 +23,8 @@ func (d describes) DataVolumes(context.Context) ([]state.Volume, error) { return
 
 func (d describes) DataPaths(context.Context) ([]state.DataPath, error) { return nil, nil }
 
+func (d describes) BindSource(context.Context, string) (state.BindSource, error) { return "", nil }
+
 func (d describes) VolumesDir() string { return "" }
 
 // The first facts of a session are those of the first look: the leader moves the tasks of a node that has lost what

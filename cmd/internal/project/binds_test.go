@@ -1,0 +1,85 @@
+package project
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/specs"
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// swarmWithPaths returns a swarm with a node for each list of paths. It has no services.
+func swarmWithPaths(p *compose.Project, level int, lists ...string) *Swarm {
+	s := &Swarm{Deployed: map[string]swarm.ServiceSpec{}}
+	for i, list := range lists {
+		n := Node{NodeFindings: state.NodeFindings{Paths: map[string]state.PathInfo{}}}
+		n.Description.Hostname = fmt.Sprint("n", i+1)
+		n.Tasks = make([][]state.Obstacle, 2*len(p.Services))
+		state.SetProgram(&n.Description, state.Program{Level: level})
+		for _, b := range p.Binds {
+			has := strings.Contains(list, b.Source)
+			n.Paths[b.Source] = state.PathInfo{Exists: has, Creatable: !has}
+		}
+		s.Nodes = append(s.Nodes, n)
+	}
+	return s
+}
+
+func TestPlanNamesRestrictions(t *testing.T) {
+	const one, only = "volumes: [/srv/one:/d]", "/srv/one: service a runs only on the nodes that have this path: n1"
+	for name, c := range map[string]struct {
+		service, want      string
+		oldSwarm, deployed bool
+	}{
+		"one node has the path":  {service: one, want: only},
+		"all have it":            {service: "volumes: [/srv/all:/d]"},
+		"none has it":            {service: "volumes: [/srv/none:/d]"},
+		"constrained to another": {service: one + ", deploy: {placement: {constraints: [node.hostname==n2]}}"},
+		"a directory per node":   {service: one + ", deploy: {mode: global}"},
+		"a swarm of 0.4":         {service: one, oldSwarm: true},
+		"an existing service":    {service: one, deployed: true},
+		"on different nodes": {
+			service: "volumes: [/srv/one:/d, /srv/two:/e]", want: "wait until one node has all of /srv/one, /srv/two",
+		},
+		"it may not be created": {
+			service: "volumes: [{type: bind, source: /srv/none, target: /d, bind: {create_host_path: false}}]",
+			want:    "has /srv/none, and its tasks wait until one has",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			file := t.TempDir() + "/c.yml"
+			if err := os.WriteFile(file, []byte("services: {a: {image: i, "+c.service+"}}"), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			level := state.Level
+			if c.oldSwarm {
+				level = state.ProjectLevel
+			}
+			var report Report
+			var refused error
+			adapt := func(p *compose.Project) {
+				s := swarmWithPaths(p, level, "/srv/all /srv/one", "/srv/all /srv/two")
+				if c.deployed {
+					s.Deployed["s_a"] = swarm.ServiceSpec{}
+				}
+				report, refused = Adapt(p, s, nil)
+			}
+			from := compose.Source{Files: []string{file}, Stack: "s", Rules: specs.Rules{}, Adapt: adapt}
+			if _, err := compose.Load(t.Context(), from); err != nil || refused != nil {
+				t.Fatal(err, refused)
+			}
+			got := strings.Join(report.Notes, "\n")
+			for _, line := range report.Conversions {
+				got += line.Path + ": " + line.Text + "\n"
+			}
+			if !strings.Contains(got, c.want) || c.want == "" && got != "" {
+				t.Errorf("%q, want %q", got, c.want)
+			}
+		})
+	}
+}

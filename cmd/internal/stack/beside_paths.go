@@ -1,0 +1,75 @@
+package stack
+
+import (
+	"encoding/json"
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// labelBesidePaths gives a service state.LabelBesidePaths. An existing one, whose spec is old, keeps what it has: its
+// data has a node already, and an update would run a job again.
+func (plan *stackPlan) labelBesidePaths(s, old *swarm.ServiceSpec) {
+	if s.Labels[state.LabelBesidePaths] != "" || !state.HabitBinds.In(s.Labels) {
+		return
+	}
+	if old != nil {
+		if label := old.Labels[state.LabelBesidePaths]; label != "" {
+			s.Labels[state.LabelBesidePaths] = label
+		}
+		return
+	}
+	if paths := besidePaths(*s, plan.specs()); len(paths) > 0 {
+		label, _ := json.Marshal(paths) // strings always have an encoding
+		s.Labels[state.LabelBesidePaths] = string(label)
+	}
+}
+
+// besidePaths returns the paths that a service does not bind, but that services do which share data with it, directly
+// or through others.
+func besidePaths(s swarm.ServiceSpec, stack []swarm.ServiceSpec) (paths []string) {
+	group := []swarm.ServiceSpec{s}
+	for i := 0; i < len(group); i++ {
+		for _, other := range stack {
+			known := slices.ContainsFunc(group, func(g swarm.ServiceSpec) bool { return g.Name == other.Name })
+			if !known && shareData(group[i], other) {
+				group = append(group, other)
+				paths = append(paths, sourcesOf(other)...)
+			}
+		}
+	}
+	own := sourcesOf(s)
+	paths = slices.DeleteFunc(paths, func(p string) bool { return slices.Contains(own, p) })
+	slices.Sort(paths)
+	return slices.Compact(paths)
+}
+
+func sourcesOf(s swarm.ServiceSpec) (paths []string) {
+	for _, m := range state.PlainBinds(s.TaskTemplate.ContainerSpec) {
+		paths = append(paths, m.Source)
+	}
+	return paths
+}
+
+// shareData reports whether the node of one service decides that of the other.
+func shareData(a, b swarm.ServiceSpec) bool {
+	if state.ModeOf(a.Mode).PerNode() || state.ModeOf(b.Mode).PerNode() {
+		return false
+	}
+	ofB := newData(b)
+	return slices.ContainsFunc(newData(a), func(name string) bool { return slices.Contains(ofB, name) })
+}
+
+// newData returns the volumes and directories that a service's first task may create on its node.
+func newData(s swarm.ServiceSpec) []string {
+	names := state.LocalVolumes(s.TaskTemplate.ContainerSpec)
+	for _, m := range state.PlainBinds(s.TaskTemplate.ContainerSpec) {
+		if command.ValueOf(m.BindOptions).CreateMountpoint {
+			names = append(names, m.Source)
+		}
+	}
+	return names
+}

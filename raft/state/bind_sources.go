@@ -1,0 +1,79 @@
+package state
+
+import (
+	"encoding/json"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+)
+
+// LabelBesidePaths is a JSON list of paths that a service does not mount, but that the services which share its data
+// do. With HabitBinds, the service prefers the nodes that have them: it may start first, and so choose for all.
+const LabelBesidePaths = "meshswarm-stack.beside-paths"
+
+// BindSource is what a node has found at the source of a bind mount.
+type BindSource string
+
+// The answers of a node.
+const (
+	SourcePresent BindSource = "present"
+	SourceMissing BindSource = "missing"
+	// SourceDoubtful is an empty directory that the node has created for a task, or a path that the node may not look
+	// at. A task can try it, but it is no reason to choose the node.
+	SourceDoubtful BindSource = "doubtful"
+)
+
+// RestrictingBinds returns the bind mounts by which HabitBinds restricts a service's tasks with the container c. Left
+// out are directories that any node may create: those of a global service that writes there, and with LabelSharedBinds.
+func RestrictingBinds(s *swarm.ServiceSpec, c *swarm.ContainerSpec) []mount.Mount {
+	return slices.DeleteFunc(PlainBinds(c), func(m mount.Mount) bool {
+		creates := m.BindOptions != nil && m.BindOptions.CreateMountpoint
+		onePerNode := ModeOf(s.Mode).PerNode() && !m.ReadOnly
+		return creates && (onePerNode || s.Labels[LabelSharedBinds] == "true")
+	})
+}
+
+// PlainBinds returns those of Binds whose sources are the same path for every task, because they are no templates.
+func PlainBinds(c *swarm.ContainerSpec) []mount.Mount {
+	return slices.DeleteFunc(Binds(c), func(m mount.Mount) bool { return !isPlainPath(m.Source) })
+}
+
+func isPlainPath(p string) bool { return path.IsAbs(p) && !strings.Contains(p, "{{") }
+
+// BesidePaths returns the paths in a service's LabelBesidePaths, and false if the label is not a list of such paths.
+func BesidePaths(labels map[string]string) (paths []string, ok bool) {
+	text := labels[LabelBesidePaths]
+	if text == "" {
+		return nil, true
+	}
+	if json.Unmarshal([]byte(text), &paths) != nil {
+		return nil, false
+	}
+	for i, p := range paths {
+		if !isPlainPath(p) {
+			return nil, false
+		}
+		paths[i] = path.Clean(p)
+	}
+	return paths, true
+}
+
+// WatchedSources returns the paths that all nodes look for on behalf of a service, sorted. They include those of its
+// earlier revisions, which a rollback or a restart may need.
+func WatchedSources(v View, serviceID string) []string {
+	s := v.Service(serviceID)
+	if s == nil || !HabitBinds.In(s.Spec.Labels) {
+		return nil
+	}
+	paths, _ := BesidePaths(s.Spec.Labels)
+	for _, r := range v.Revisions(serviceID) {
+		for _, m := range PlainBinds(r.Spec.ContainerSpec) {
+			paths = append(paths, m.Source)
+		}
+	}
+	slices.Sort(paths)
+	return slices.Compact(paths)
+}
