@@ -1,12 +1,23 @@
 package compose
 
-import "strings"
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/spelling"
+)
 
 // safeDeploysKey is the top-level key for Stack.SafeDeploys.
 const safeDeploysKey = "x-safe-deploys"
 
 // safeDeploys returns the value of safeDeploysKey, or nil if the files have none.
 func (l *load) safeDeploys() *bool {
+	for _, key := range slices.Sorted(maps.Keys(l.model)) {
+		if key != safeDeploysKey && spelling.Distance(strings.ToLower(key), safeDeploysKey) <= 2 {
+			l.noteAt([]string{key}, "%s has no effect (did you mean %s?)", key, safeDeploysKey)
+		}
+	}
 	value, given := l.model[safeDeploysKey]
 	if !given {
 		return nil
