@@ -38,7 +38,7 @@ its node is down: it goes on if the node returns, and the restart policy starts 
 failure (or early termination of|of pre_start) task @|(task @, )?which (was not running|had not finished) after #
 (update paused|update rolled back) due to failure of pre_start of service @|it would write to a volume that is in use
 (it |a task )?does not listen on port #|nor on any other|which its new site needs
-(it |task @ |a task )?does not answer GET (\*\.)?@ on port #|no response|no connection|the TLS handshake failed
+(it |task @ |a task )?does not answer GET (\*\.)?@ on port #|no response( yet)?|no connection|the TLS handshake failed
 5[0-9][0-9]( Internal Server Error| Not Implemented| Bad Gateway| Service Unavailable| Gateway Timeout)?
 the connection ended without a valid response|check its logs, or if that is intended
 add a health check or the label meshswarm.update.probe=false|task @ does not listen on port #
@@ -90,6 +90,7 @@ does not get the outside, keep or keepers that service @ asks for|has no failove
 is neither copied at one instant nor moved with volume @|has no copies outside, because there is no secret @
 has changed nodes since the state to which the managers were restored|one of its nodes was removed
 the managers were restored to an earlier state|the swarm has no (further|other) node|no other node has a copy
+current|queued|(undone except for|differs in) @(, @)*|undone|superseded by (deploy #|a change of service @ by hand)
 what ran before the first recorded deploy|rollback to #|(secret|config) @ is gone|service @:
 runs # of # tasks|the others are starting|has set aside a damaged record
 may lose data: tasks of @(, @)* can write

@@ -21,6 +21,9 @@ func TestTextKeepsKnownMessages(t *testing.T) {
 		"update rolled back due to a site's new port, which was not ready after 3s: task q1w2 " +
 			state.ProbeResult{Route: "*.a.test", Port: 80, Failure: state.NoResponse}.Message(),
 		"a site stays on its former port, because a task does not listen on port 81",
+		"current", "current; rollback to 2", "superseded by deploy 8",
+		"undone except for shop_db, shop_kv; service shop_web: update paused",
+		"undone; service shop_web: update paused",
 		"rollback to 2; service shop_web: failure of pre_start task q1w2",
 	} {
 		if got := Text(message); got != message {
