@@ -1,9 +1,10 @@
 package task
 
 import (
-	"cmp"
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -146,9 +147,13 @@ func (r *runner) awaitedSites(t state.AssignedTask) []state.Site {
 // notAnswering returns the message for the first of the sites that has not passed, or "" if all have.
 func notAnswering(sites []state.Site, o state.Observed) string {
 	for _, site := range sites {
-		if r, ended := o.Result(site.Route(), site.Port); !ended || r.Failure != "" {
-			failure := cmp.Or(r.Failure, state.NoResponse)
-			return state.ProbeResult{Route: site.Route(), Port: site.Port, Failure: failure}.Message()
+		switch r, ended := o.Result(site.Route(), site.Port); {
+		case !ended: // no remedy is due yet
+			host, path, _ := strings.Cut(site.Route(), "/")
+			return fmt.Sprintf("%sGET %s/%s on port %d: %s yet", state.NotAnswering, host, path, site.Port,
+				state.NoResponse)
+		case r.Failure != "":
+			return r.Message()
 		}
 	}
 	return ""

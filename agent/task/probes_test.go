@@ -70,7 +70,7 @@ func (n *node) awaitResults(id string, want ...state.ProbeResult) {
 }
 
 func TestProbes(t *testing.T) {
-	silent := "starting " + result("a.test", 80, state.NoResponse).Message()
+	const silent = "starting does not answer GET a.test/ on port 80: no response yet"
 	t.Run("it waits for the routes of its readiness, and reports all", func(t *testing.T) {
 		t.Parallel()
 		n, answer := answering(t)

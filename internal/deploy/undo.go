@@ -39,6 +39,8 @@ func (r *run) hasRestored() bool {
 	return slices.ContainsFunc(r.Changes, func(c state.ServiceChange) bool { return c.Restored })
 }
 
+func (r *run) canRestore(c state.ServiceChange) bool { return c.Restored || !r.stays(c.Name) }
+
 // undo gives the services that the deploy has changed their earlier specs, as far as that is safe.
 func (r *run) undo() {
 	if !r.hasRestored() && r.sw.hookRuns() {
@@ -46,6 +48,11 @@ func (r *run) undo() {
 		return
 	}
 	r.findStaying()
+	if !slices.ContainsFunc(r.Changes, r.canRestore) {
+		r.Failure.NotUndone = "none of its changes can be taken back safely"
+		r.end()
+		return
+	}
 	earlier := r.earlierSpecs()
 	for i, c := range r.Changes {
 		if spec := earlier[c.Name]; spec != nil { // a later pass no longer sees all the guards

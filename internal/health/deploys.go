@@ -35,7 +35,8 @@ func failedDeploy(d ownapi.FailedDeploy) Problem {
 	}
 	switch {
 	case d.Undone && len(d.Stayed) > 0:
-		text += ": it was undone, except for " + strings.Join(d.Stayed, ", ") + "; deploy a corrected version"
+		text += ": it was undone, except for " + strings.Join(d.Stayed, ", ") + "; deploy a corrected version, or " +
+			"see `meshswarm stack rollback --dry-run " + d.Stack + "`"
 	case d.Undone:
 		text += ": it was undone, and the version before it runs"
 	case d.CanRollBack:

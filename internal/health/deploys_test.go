@@ -13,9 +13,11 @@ import (
 func TestFailedDeployNamesTheRemedy(t *testing.T) {
 	for want, d := range map[string]ownapi.FailedDeploy{
 		"because of service web: it was undone, and the version before it runs": {Service: "web", Undone: true},
-		"it was undone, except for db; deploy a corrected version":              {Undone: true, Stayed: []string{"db"}},
-		"or run `meshswarm stack rollback shop`":                                {CanRollBack: true},
-		"(number 2): deploy a corrected version":                                {},
+		"except for db; deploy a corrected version, or see `meshswarm stack rollback --dry-run shop`": {
+			Undone: true, Stayed: []string{"db"},
+		},
+		"or run `meshswarm stack rollback shop`": {CanRollBack: true},
+		"(number 2): deploy a corrected version": {},
 	} {
 		d.Stack, d.Number = "shop", 2
 		found := deployProblems(ownapi.Stats{FailedDeploys: []ownapi.FailedDeploy{d}})

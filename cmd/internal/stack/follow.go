@@ -28,6 +28,9 @@ const (
 	untilOutcome
 )
 
+// longSilence is how long a node may fail to answer before the user is told.
+const longSilence = 5 * time.Second
+
 // asking is how the pause between two looks at a deploy grows while nothing happens.
 var asking = ctxtime.Backoff{First: 10 * time.Millisecond, Max: converge.Poll}
 
@@ -39,6 +42,8 @@ type follower struct {
 	*stackPlan
 	// told counts the messages that have been printed.
 	told int
+	// silenceNoted is set when the user knows that the node does not answer.
+	silenceNoted bool
 	// display has a line for each service. It is nil until the deploy waits for them all.
 	display output.Display
 	last    ownapi.DeployProgress
@@ -60,9 +65,12 @@ func (plan *stackPlan) follow(ctx context.Context, first ownapi.DeployProgress, 
 			return f.leave(context.Cause(watch))
 		}
 		switch p, err := progress(watch, f.told, plan.o.until == untilOutcome); {
-		case watch.Err() != nil, plan.leaderRuns && converge.Hiccup(err, heard):
+		case watch.Err() != nil:
+		case plan.leaderRuns && converge.Hiccup(err, heard):
+			f.noteSilence(heard)
 		case err != nil && plan.leaderRuns:
-			return &command.IncompleteError{Err: err, Remaining: f.goesOn()}
+			return &command.IncompleteError{Err: err, Remaining: fmt.Sprintf("The outcome of deploy %d is unknown. "+
+				"Run `meshswarm stack history %s` with a manager that answers.", f.last.Number, f.stack.Name)}
 		case err != nil:
 			return err
 		default:
@@ -74,6 +82,15 @@ func (plan *stackPlan) follow(ctx context.Context, first ownapi.DeployProgress, 
 		}
 	}
 	return f.finish(ctx)
+}
+
+// noteSilence says once that the node has not answered since a time, unless that is as short as an election.
+func (f *follower) noteSilence(heard time.Time) {
+	if time.Since(heard) < longSilence || f.silenceNoted {
+		return
+	}
+	f.silenceNoted, f.display = true, nil
+	fmt.Fprintln(f.p.Err, "note: the node does not answer; this command keeps trying for a minute")
 }
 
 // hasSeenEnough reports whether the command may return. It sees a failure through, so that it can say what runs.
