@@ -181,8 +181,10 @@ func Uninstall(ctx context.Context, dataDir string, volumes bool) (kept []string
 		}
 	}
 	if volumes { // otherwise they may be the only copy of a volume
-		if err := os.RemoveAll(filepath.Join(dataDir, datadir.Snapshots)); err != nil {
-			return nil, err
+		for _, name := range []string{datadir.Snapshots, datadir.Seeds} {
+			if err := os.RemoveAll(filepath.Join(dataDir, name)); err != nil {
+				return nil, err
+			}
 		}
 	}
 	own, err := engine.Remove(filepath.Join(dataDir, datadir.Engine), volumes)

@@ -203,12 +203,6 @@ func (b *board) besideVolumes(r *revisionInfo, t *taskInfo, at tie) tie {
 	}
 }
 
-// keepsUnnamed reports whether a task has a kept volume, to which its successor must not write beside it.
-func (b *board) keepsUnnamed(n *nodeInfo, t *state.Task) bool {
-	spec := &b.service(t.ServiceID).service.Spec
-	return slices.ContainsFunc(n.node.Paths, func(p state.DataPath) bool { return p.KeptFor(spec) && p.Slot == t.Slot })
-}
-
 // hasPathOn reports whether a task has a directory or kept volume on the node where it runs.
 func (b *board) hasPathOn(n *nodeInfo, t *taskInfo) bool {
 	if wait, limited := state.VolumeWait(b.service(t.ServiceID).service); t.rev == nil || limited && wait == 0 {

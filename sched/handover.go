@@ -41,7 +41,7 @@ func (o *orchestrator) handOver(s *serviceInfo, p state.Place, t *state.Task) bo
 // replacedFirst reports whether a task that has to leave its node is stopped only after its replacement runs.
 func (b *board) replacedFirst(s *serviceInfo, t *state.Task) bool {
 	return s.service != nil && s.service.Mode() == state.ModeReplicated &&
-		(updateConfig(s.service).Order == swarm.UpdateOrderStartFirst || autoOrder(s.service) && s.stateless(t)) &&
+		(updateConfig(s.service).Order == swarm.UpdateOrderStartFirst || autoOrder(s.service) && b.stateless(s, t)) &&
 		t.Status.State == swarm.TaskStateRunning && !b.lost(t) && b.onDrained(t) &&
 		!disconnected(b.nodes[t.NodeID].node) && s.shouldRestart(t) && !b.stopsFirst(s, t) &&
 		!b.sets.displaces(t)

@@ -173,8 +173,21 @@ func (h hooks) neighbours(t *taskInfo) (alone bool, beside []*taskInfo) {
 	return alone, beside
 }
 
-// release starts a hook that is prepared. If it must be alone, the service's tasks that use its files are stopped
-// first. Their replacements wait until the hooks are over.
+// withOlderFiles returns the service's tasks that have to end before the node can update a volume's files for a hook.
+func (h hooks) withOlderFiles(t *taskInfo) (older []*taskInfo) {
+	n := h.b.nodes[t.NodeID]
+	for _, id := range sorted(n.tasks) {
+		o := n.tasks[id]
+		mayRun := o.DesiredState != swarm.TaskStateReady && !state.Terminal(o.Status.State)
+		if o.ServiceID == t.ServiceID && mayRun && o.rev != nil && updatesFilesOf(n.node, t.rev, o.rev) {
+			older = append(older, o)
+		}
+	}
+	return older
+}
+
+// release starts a hook that is prepared. If it must be alone, or brings new files, the service's tasks that use its
+// files are stopped first. Their replacements wait until the hooks are over.
 func (h hooks) release(s *serviceInfo, gate state.PreStart, t *taskInfo) {
 	b, n := h.b, h.b.nodes[t.NodeID]
 	if b.stopping(s, state.HookPlace) {
@@ -190,7 +203,11 @@ func (h hooks) release(s *serviceInfo, gate state.PreStart, t *taskInfo) {
 			return
 		}
 	}
-	if c.Alone && gate.Node != n.id {
+	outdated := h.withOlderFiles(t)
+	if !c.Alone {
+		beside = outdated
+	}
+	if (c.Alone || len(outdated) > 0) && gate.Node != n.id {
 		gate.Node = n.id
 		h.set(s, &gate)
 	}

@@ -79,15 +79,18 @@ func autoOrder(s *state.Service) bool {
 }
 
 // stateless reports whether a prepared task is known to have no data that another task could share or miss.
-func (s *serviceInfo) stateless(t *state.Task) bool {
+func (b *board) stateless(s *serviceInfo, t *state.Task) bool {
 	r := s.revisions[t.SpecVersion]
-	return r != nil && state.ObservedOf(t.Status).NoVolumes && state.WhyNotBeside(&r.Spec, r.Endpoint) == ""
+	if r == nil || !state.ObservedOf(t.Status).NoVolumes {
+		return false
+	}
+	return state.WhyNotBeside(&r.Spec, r.Endpoint) == "" && !b.hasChangedVolume(r, t)
 }
 
 // startsBeside reports whether the automatic order starts the prepared task t while old still runs. If t has got the
 // room of old, it has to wait for that.
 func (b *board) startsBeside(s *serviceInfo, old, t *state.Task) bool {
-	if !autoOrder(s.service) || !s.stateless(old) || !s.stateless(t) {
+	if !autoOrder(s.service) || !b.stateless(s, old) || !b.stateless(s, t) {
 		return false
 	}
 	n := b.node(t.NodeID)

@@ -80,6 +80,9 @@ func (u *updater) step(s *serviceInfo, changed []state.Place) {
 	for _, p := range changed {
 		u.enqueue(s, r, p)
 	}
+	if u.clearTheWay(s, r) {
+		c.Parallelism = 0
+	}
 	u.startChanges(s, r, c)
 	whyNot := u.movePorts(s)
 	switch {

@@ -33,6 +33,19 @@ func (s *scenario) deployCommand(f []string) (printed string) {
 				change(t, func(t *state.Task) { t.Status.PortStatus = o.PortStatus() })
 			}
 		}
+	case "awaits": // awaits SERVICE: its node cannot start the new tasks beside the old ones
+		waiting := state.Observed{AwaitsOldTasks: true}.PortStatus()
+		for _, t := range v.TasksByService(service.ID) {
+			if t.DesiredState == swarm.TaskStateRunning && t.RunningAt.IsZero() {
+				change(t, func(t *state.Task) {
+					t.Status.State, t.Status.PortStatus = swarm.TaskStateStarting, waiting
+				})
+			}
+		}
+	case "changed", "unchanged": // changed NODE VOLUME: whether tasks have written to a seeded volume
+		n := v.Node(f[1]).Clone()
+		n.Volume(f[2]).Unchanged = f[0] == "unchanged"
+		s.apply(state.Op{Action: state.Update, Object: n, Expected: n.Modified})
 	case "answers": // answers SERVICE|TASK ROUTE:PORT[=FAILURE]…: where running tasks listen, and how they answer
 		var o state.Observed
 		for _, text := range f[2:] {

@@ -228,6 +228,15 @@ func serviceSpec(name string, o map[string][]string) swarm.ServiceSpec {
 			Type: mount.TypeVolume, Source: v, Target: "/" + v, VolumeOptions: &mount.VolumeOptions{Labels: labels},
 		})
 	}
+	for _, v := range o["seed"] { // NAME:VERSION, a project's volume that starts with files
+		name, version, _ := strings.Cut(v, ":")
+		labels := map[string]string{state.LabelProjectPath: "./" + name, state.LabelSeeded: "true"}
+		c := spec.TaskTemplate.ContainerSpec
+		c.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: name, Target: "/" + name,
+			VolumeOptions: &mount.VolumeOptions{Labels: labels}}}
+		c.Secrets = []*swarm.SecretReference{{SecretID: version, SecretName: version,
+			File: &swarm.SecretReferenceFileTarget{Name: "/" + name, Mode: state.SeedMode}}}
+	}
 	for _, v := range o["bind"] { // PATH[:ro], which nodes may create
 		source, readOnly := strings.CutSuffix(v, ":ro")
 		spec.TaskTemplate.ContainerSpec.Mounts = append(spec.TaskTemplate.ContainerSpec.Mounts, mount.Mount{

@@ -205,7 +205,8 @@ func (s *scenario) command(f []string) string {
 			*v.Spec.Mode.Replicated.Replicas, before)
 	case "spread":
 		return s.spread(f[1])
-	case "observe", "answers", "former", "readiness", "hook", "oneoff", "attach", "discard":
+	case "observe", "answers", "former", "readiness", "hook", "oneoff", "attach", "discard", "awaits", "changed",
+		"unchanged":
 		return s.deployCommand(f)
 	default:
 		return s.runCommand(f)

@@ -302,6 +302,9 @@ func (b *board) markTask(old, t *state.Task) {
 		b.historyGrown[placeKey{t.ServiceID, t.Place()}] = struct{}{}
 		b.capacity = true
 	}
+	if beginsToAwaitOldTasks(old, t) {
+		b.touchPlace(t.ServiceID, t.Place())
+	}
 	if old.Status.State == t.Status.State {
 		if b.services[t.ServiceID].awaitsProbes(old, t) {
 			b.touchPlace(t.ServiceID, t.Place())

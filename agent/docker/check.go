@@ -42,6 +42,7 @@ func (e *Executor) Check(ctx context.Context, check state.NodeCheck) (found stat
 	if found.Directories, err = e.directories.withData(); err != nil {
 		return found, err
 	}
+	found.ChangedFiles = e.findChangedFiles(ctx, check.Volumes)
 	plugins := append(e.plugins(ctx, info.Info), e.builtinPlugins(info)...)
 	for _, t := range check.Tasks {
 		found.Tasks = append(found.Tasks, obstacles(&t, info, plugins))

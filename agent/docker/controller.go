@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -18,7 +17,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/task"
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -48,6 +46,10 @@ type controller struct {
 	// postStarted and preStopped: this process has run those hooks. Shutdown has yet to report preStopErr.
 	postStarted, preStopped bool
 	preStopErr              error
+	// outdated is set while the container is created again with other copies of its volumes.
+	outdated bool
+	// stopped: this process has stopped the running container. adopted: it has looked for unnamed volumes to adopt.
+	stopped, adopted bool
 	// slow is set once the task has failed its health checks while it starts. patience ends the wait for it.
 	slow     bool
 	patience <-chan time.Time
@@ -148,12 +150,12 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
-	defer cancel()
 	volumes := taskVolumes{e: c.e, task: &c.task, image: c.image, log: c.log}
 	if spec, err = volumes.prepare(ctx, spec); err != nil {
 		return err
 	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
 	if len(state.Binds(spec)) > 0 {
 		defer c.e.volumesChanged() // the engine may create their directories
 	}
@@ -200,6 +202,18 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 
 // Start implements task.Controller.
 func (c *controller) Start(ctx context.Context) error {
+	if !c.outdated {
+		if err := c.start(ctx); !errors.Is(err, errOtherCopy) {
+			return err
+		}
+	}
+	if err := c.recreate(ctx); err != nil {
+		return err
+	}
+	return c.start(ctx)
+}
+
+func (c *controller) start(ctx context.Context) error {
 	kicked, stop := c.e.watch(c.id)
 	defer stop()
 	found, err := c.inspect(ctx)
@@ -225,10 +239,7 @@ func (c *controller) Start(ctx context.Context) error {
 		if err := c.remountClusterVolumes(ctx); err != nil {
 			return err
 		}
-		if err := c.e.awaitKept(ctx, found.Mounts); err != nil {
-			return err
-		}
-		if err := c.e.startContainer(ctx, found.ID); err != nil {
+		if err := c.startWithCopies(ctx, found); err != nil {
 			return err
 		}
 		c.watched = true
@@ -309,6 +320,7 @@ func (c *controller) Wait(ctx context.Context) error {
 		if err := c.sandbox.attach(ctx); err != nil {
 			return err
 		}
+		c.adoptUnnamed(ctx, found)
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -371,6 +383,7 @@ func (c *controller) Shutdown(ctx context.Context) error {
 	if err := c.e.cfg.ClusterVolumes.TaskStopped(c.id); err != nil {
 		return err
 	}
+	c.examineCopies(ctx)
 	c.sandbox.linger(ctx)
 	err := c.sandbox.remove(ctx)
 	if err == nil {
@@ -395,6 +408,7 @@ func (c *controller) stop(ctx context.Context) error {
 	if err != nil || found == nil || !found.State.Running {
 		return err
 	}
+	c.stopped = true
 	seconds := c.preStop(ctx, found.ID)
 	stopCtx, cancel := context.WithTimeout(ctx, time.Duration(seconds)*time.Second+killMargin)
 	defer cancel()
@@ -444,41 +458,4 @@ func (e *Executor) inspect(ctx context.Context, name, taskID string) (*container
 			"remove or rename it", name)
 	}
 	return &found, nil
-}
-
-func (e *Executor) startContainer(ctx context.Context, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
-	defer cancel()
-	err := e.api.ContainerStart(ctx, id, container.StartOptions{})
-	e.noteMissingSysctl(err) // in the network "none"; the next task runs without it
-	return wrap("start container", err)
-}
-
-// removeContainer removes a container with its anonymous volumes, running or not. If the engine is already removing it,
-// for a node that was stopped meanwhile or for a user, it waits until that is done.
-func (e *Executor) removeContainer(ctx context.Context, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	for {
-		err := e.api.ContainerRemove(ctx, id, container.RemoveOptions{Force: true, RemoveVolumes: true})
-		switch {
-		case err == nil, cerrdefs.IsNotFound(err):
-			return nil
-		case !cerrdefs.IsConflict(err):
-			return wrap("remove container", err)
-		}
-		if ctxtime.Sleep(ctx, removalPoll) != nil {
-			return task.Temporary(wrap("remove container", err))
-		}
-	}
-}
-
-// removalPoll is how often removeContainer checks whether the engine has finished a removal.
-const removalPoll = 100 * time.Millisecond
-
-func (e *Executor) removeDir(taskID string) error {
-	if err := os.RemoveAll(e.dir(taskID)); err != nil {
-		return fmt.Errorf("remove the sandbox's directory: %w", err)
-	}
-	return nil
 }

@@ -29,7 +29,7 @@
 //
 // Each task has a controller for its container:
 //
-//	controller.go, status.go                create, start, wait and stop; why the container has ended
+//	controller.go, containers.go            create, start, wait and stop; status.go: why the container has ended
 //	spec.go, ownnetwork.go                  from Swarm's spec to the engine's; tasks in the engine's own networks
 //	hooks.go, unhealthy.go, paused.go       post_start and pre_stop; failed health checks
 //	content.go, content_archive.go          secrets and configs, which never reach a disk; directories of a project
@@ -38,6 +38,9 @@
 //	sandbox.go, sandbox_image.go            taskSandbox; etc_files.go: the hosts and resolv.conf that it writes
 //	volumes.go                              taskVolumes, and the node's volumes; cluster_volumes.go: CSI plugins
 //	unnamed.go, project_volumes.go          unnamed volumes that a slot keeps; volumes for a project's directories
+//	unnamed_adopt.go                        unnamed volumes that tasks of 0.4 have, and would lose
+//	seeded.go                               volumes that start with a project's files
+//	copies*.go                              the copies of volumes that start with files: changes, forks and names
 //	volume_writers.go                       containers of Compose and Swarm that write to a task's volumes
 //
 // A container of `docker run --network` is created so that it joins a sandbox by name. Its start requests a task

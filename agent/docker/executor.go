@@ -22,6 +22,7 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -113,8 +114,11 @@ type Executor struct {
 	directories directories
 	// hiddenSources has a hiddenSource for each path that only the engine may look at.
 	hiddenSources sync.Map
-	// filledPaths has the paths, after their images' IDs, and the kept volumes that are known to have files.
-	filledPaths sync.Map
+	// seeds has the records of volumes that started with files, and copies guards them.
+	seeds  seed.Store
+	copies *copyGuard
+	// imagePaths has a pathSummary for paths, after their images' IDs.
+	imagePaths sync.Map
 	// preparing is held while the directories of project volumes are created.
 	preparing sync.Mutex
 
@@ -154,6 +158,8 @@ func New(cfg Config) (*Executor, error) {
 		cfg: cfg, api: cfg.Client, log: cfg.Logger.With("component", "docker"),
 		image:       sandboxImage{path: cfg.Binary},
 		directories: directories{file: filepath.Join(cfg.Dir, directoriesFile), log: cfg.Logger},
+		seeds:       seed.Store{Dir: filepath.Join(cfg.Dir, seedsDir), Logger: cfg.Logger},
+		copies:      newCopyGuard(),
 		watchers:    map[string]map[chan struct{}]struct{}{},
 		fetches:     map[wantedImage]*fetch{},
 		pulls: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -249,10 +255,14 @@ func (e *Executor) Remove(ctx context.Context, taskID string) error {
 	// The task's container first, because it has joined the sandbox's namespace.
 	slices.SortFunc(list, sandboxesLast)
 	for _, c := range list {
+		if err := e.rescueAdopted(ctx, c); err != nil {
+			return err
+		}
 		if err := e.removeContainer(ctx, c.ID); err != nil {
 			return err
 		}
 	}
+	e.copies.release(taskID)
 	if err := e.cfg.ClusterVolumes.TaskStopped(taskID); err != nil {
 		return err
 	}

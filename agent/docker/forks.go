@@ -29,8 +29,12 @@ func (e *Executor) RenameVolume(ctx context.Context, from, to string, labels map
 	if err := e.freeVolume(ctx, from, true); err != nil {
 		return err
 	}
-	_, err := e.CreateVolume(ctx,
-		volume.CreateOptions{Name: to, Labels: labels, DriverOpts: map[string]string{RenameOption: from}})
+	inEngine, err := e.engineName(ctx, from)
+	if err != nil {
+		return err
+	}
+	_, err = e.CreateVolume(ctx,
+		volume.CreateOptions{Name: to, Labels: labels, DriverOpts: map[string]string{RenameOption: inEngine}})
 	return err
 }
 
@@ -48,13 +52,26 @@ func (e *Executor) VolumesDir() string {
 
 // VolumeIdle returns an error that names a container with a volume, if one runs or is paused.
 func (e *Executor) VolumeIdle(ctx context.Context, name string) error {
+	inEngine, err := e.engineName(ctx, name)
+	if err != nil {
+		return err
+	}
+	user, err := e.runningUser(ctx, inEngine)
+	if user != "" {
+		return fmt.Errorf("volume %s is in use by %s", name, user)
+	}
+	return err
+}
+
+// runningUser returns the name of a container that runs or is paused with one of the engine's volumes, or "".
+func (e *Executor) runningUser(ctx context.Context, name string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	list, err := e.api.ContainerList(ctx, container.ListOptions{})
 	for _, c := range list {
 		if slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool { return m.Name == name }) {
-			return fmt.Errorf("volume %s is in use by %s", name, strings.TrimPrefix(strings.Join(c.Names, ", "), "/"))
+			return cmp.Or(strings.TrimPrefix(strings.Join(c.Names, ", "), "/"), c.ID), nil
 		}
 	}
-	return wrap("list containers", err)
+	return "", wrap("list containers", err)
 }

@@ -39,7 +39,20 @@ func (e Helpers) Start(
 		LogConfig: container.LogConfig{Type: "json-file"},
 		Mounts:    append([]mount.Mount{{Type: mount.TypeBind, Source: dir, Target: sandbox.MountPoint}}, mounts...),
 	}
+	id, err = e.createOwn(ctx, cfg, host)
+	if err != nil {
+		return "", wrap("create the container for "+command, err)
+	}
+	if err := e.api.ContainerStart(ctx, id, container.StartOptions{}); err != nil {
+		return "", errors.Join(wrap("start the container for "+command, err), e.removeContainer(ctx, id))
+	}
+	return id, nil
+}
+
+// createOwn creates a container of the image with this binary, and returns its ID.
+func (e *Executor) createOwn(ctx context.Context, cfg *container.Config, host *container.HostConfig) (string, error) {
 	var made container.CreateResponse
+	var err error
 	for range 2 {
 		if cfg.Image, err = e.ensureSandboxImage(ctx); err != nil {
 			return "", err
@@ -49,13 +62,7 @@ func (e Helpers) Start(
 		}
 		e.image.lost()
 	}
-	if err != nil {
-		return "", wrap("create the container for "+command, err)
-	}
-	if err := e.api.ContainerStart(ctx, made.ID, container.StartOptions{}); err != nil {
-		return "", errors.Join(wrap("start the container for "+command, err), e.removeContainer(ctx, made.ID))
-	}
-	return made.ID, nil
+	return made.ID, err
 }
 
 // Stop removes a container of Start, and returns when it is gone.

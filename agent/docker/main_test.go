@@ -90,9 +90,19 @@ func prepare(ctx context.Context, api *client.Client) (err error) {
 	}
 	sum := sha256.Sum256(binary)
 	shared.sandbox = docker.SandboxRepository + ":" + hex.EncodeToString(sum[:])[:16]
+	return importImage(ctx, api, tasktest.Image, nil)
+}
+
+// importImage creates an image with the program and further entries. A file's content is its Linkname.
+func importImage(ctx context.Context, api *client.Client, name string, entries []tar.Header, changes ...string) error {
+	binary, err := os.ReadFile(filepath.Join(shared.dir, "program"))
+	if err != nil {
+		return err
+	}
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
 	err = errors.Join(
+		writeEntries(w, entries),
 		w.WriteHeader(&tar.Header{Name: "program", Mode: 0o755, Size: int64(len(binary))}),
 		second(w.Write(binary)),
 		w.WriteHeader(
@@ -103,12 +113,23 @@ func prepare(ctx context.Context, api *client.Client) (err error) {
 	if err != nil {
 		return err
 	}
-	r, err := api.ImageImport(ctx, dockerimage.ImportSource{Source: &b, SourceName: "-"}, tasktest.Image,
-		dockerimage.ImportOptions{Changes: []string{`ENTRYPOINT ["/program"]`, "LABEL " + testLabel}})
+	r, err := api.ImageImport(ctx, dockerimage.ImportSource{Source: &b, SourceName: "-"}, name,
+		dockerimage.ImportOptions{Changes: append(changes, `ENTRYPOINT ["/program"]`, "LABEL "+testLabel)})
 	if err != nil {
 		return err
 	}
 	return errors.Join(second(io.Copy(io.Discard, r)), r.Close())
+}
+
+func writeEntries(w *tar.Writer, entries []tar.Header) (err error) {
+	for _, h := range entries {
+		content := ""
+		if h.Typeflag == tar.TypeReg {
+			content, h.Size, h.Linkname = h.Linkname, int64(len(h.Linkname)), ""
+		}
+		err = errors.Join(err, w.WriteHeader(&h), second(io.WriteString(w, content)))
+	}
+	return err
 }
 
 func second[T any](_ T, err error) error { return err }

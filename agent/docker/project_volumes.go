@@ -38,12 +38,17 @@ func projectDirectories(m mount.Mount, all []mount.Mount) []string {
 	return dirs
 }
 
+// isDirectoryIn reports whether a mount is a directory inside a seeded volume, which the seed may lack.
+func isDirectoryIn(m mount.Mount) bool {
+	return m.VolumeOptions.Subpath != "" && !state.IsSeededFile(m)
+}
+
 // prepareProject creates those directories, through a container that is never started.
 func (tv *taskVolumes) prepareProject(ctx context.Context, spec *swarm.ContainerSpec) error {
 	var mounts []mount.Mount
 	var dirs []string
 	for _, m := range spec.Mounts {
-		if state.ProjectPath(m) == "" {
+		if state.ProjectPath(m) == "" || state.IsSeeded(m) && !isDirectoryIn(m) {
 			continue
 		}
 		v, err := tv.e.api.VolumeInspect(ctx, m.Source)

@@ -104,7 +104,7 @@ func checkRuntime(spec *swarm.TaskSpec, e Engine) error {
 func (c *controller) checkVersion(s *swarm.ContainerSpec) error {
 	api := c.e.versioned().ClientVersion()
 	for _, m := range s.Mounts {
-		if m.VolumeOptions != nil && m.VolumeOptions.Subpath != "" && versions.LessThan(api, "1.45") {
+		if m.VolumeOptions != nil && m.VolumeOptions.Subpath != "" && !c.e.hasSubpaths() && !canBind(m) {
 			return fmt.Errorf("this node's engine (API %s) has no volume subpaths: they need API 1.45", api)
 		}
 	}

@@ -48,13 +48,21 @@ func (tv *taskVolumes) prepare(ctx context.Context, spec *swarm.ContainerSpec) (
 	if err := tv.e.directories.note(&tv.task.Task, spec); err != nil {
 		return nil, fmt.Errorf("record the directories of its bind mounts: %w", err)
 	}
+	if err := tv.mountCopies(ctx, &with); err != nil {
+		return nil, err
+	}
 	if err := tv.keepUnnamed(ctx, &with); err != nil {
 		return nil, err
 	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
 	if err := tv.createNamed(ctx, &with); err != nil {
 		return nil, err
 	}
-	return &with, tv.prepareProject(ctx, &with)
+	if err := tv.prepareProject(ctx, &with); err != nil {
+		return nil, err
+	}
+	return &with, tv.bindSubpaths(ctx, &with)
 }
 
 // createNamed creates the task's named volumes, if they do not exist, with labels for their owner.
@@ -136,10 +144,14 @@ func (e *Executor) foreign(v *volume.Volume) bool {
 // for tasks or by CreateVolume, others that tasks use, and the rest as state.Unclaimed. Of more than state.MaxVolumes,
 // the unclaimed and then the oldest are left out.
 func (e *Executor) DataVolumes(ctx context.Context) ([]state.Volume, error) {
-	all, used, err := e.volumes(ctx)
+	inv, err := e.settledInventory(ctx)
 	if err != nil {
 		return nil, err
 	}
+	if err := e.forgetRemoved(ctx, inv); err != nil {
+		e.log.Warn("remove the records of volumes that are gone", "err", err)
+	}
+	all, used := inv.public()
 	out := []state.Volume{}
 	for _, v := range all {
 		if v.Driver != "local" || v.Options["device"] != "" || v.Options["type"] != "" || anonymous(v) {
@@ -160,6 +172,9 @@ func (e *Executor) DataVolumes(ctx context.Context) ([]state.Volume, error) {
 		if at, err := time.Parse(time.RFC3339, v.CreatedAt); err == nil {
 			d.Created = at.UTC()
 		}
+		if c := inv.named(v.Name); c != nil {
+			d.Unchanged = c.HoldsNoData() && !c.Foreign
+		}
 		out = append(out, d)
 	}
 	if len(out) > state.MaxVolumes {
@@ -176,6 +191,7 @@ func (e *Executor) DataVolumes(ctx context.Context) ([]state.Volume, error) {
 type volumeUser struct {
 	container string // its name
 	running   bool
+	works     bool   // it runs or is paused, and is none of the node's helpers
 	service   string // "" if it is not a task of this node
 	slot      int
 }
@@ -187,9 +203,9 @@ func (u volumeUser) String() string {
 	return u.container + " (stopped)"
 }
 
-// volumes lists the engine's volumes, and which containers use each: this node's tasks first, then running containers,
-// then the newest.
-func (e *Executor) volumes(ctx context.Context) ([]*volume.Volume, map[string][]volumeUser, error) {
+// engineVolumes lists the engine's volumes, and which containers use each: this node's tasks first, then running
+// containers, then the newest.
+func (e *Executor) engineVolumes(ctx context.Context) ([]*volume.Volume, map[string][]volumeUser, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	hidden := e.incomplete()
@@ -208,6 +224,7 @@ func (e *Executor) volumes(ctx context.Context) ([]*volume.Volume, map[string][]
 	used := map[string][]volumeUser{}
 	for _, c := range containers {
 		u := volumeUser{container: c.ID, running: c.State == container.StateRunning}
+		u.works = (u.running || c.State == container.StatePaused) && !strings.Contains(c.Image, SandboxRepository)
 		if len(c.Names) > 0 {
 			u.container = strings.TrimPrefix(c.Names[0], "/")
 		}
@@ -284,6 +301,12 @@ func (e *Executor) CreateVolume(ctx context.Context, o volume.CreateOptions) (st
 		o.Labels = map[string]string{}
 	}
 	e.labelVolume(o.Labels)
+	name := o.Name
+	inEngine, err := e.engineName(ctx, name)
+	if err != nil {
+		return state.EngineVolume{}, err
+	}
+	o.Name = inEngine
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	v, err := e.api.VolumeCreate(ctx, o)
@@ -291,6 +314,7 @@ func (e *Executor) CreateVolume(ctx context.Context, o volume.CreateOptions) (st
 		e.adopted.Store(v.Name, v.CreatedAt)
 	}
 	e.volumesChanged()
+	v.Name = cmp.Or(name, v.Name)
 	return state.EngineVolume{Volume: v}, wrap("create volume", err)
 }
 
@@ -301,11 +325,8 @@ func (e *Executor) RemoveVolume(ctx context.Context, name string, force bool) er
 	if err := e.freeVolume(ctx, name, force); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	err := e.api.VolumeRemove(ctx, name, force)
-	e.volumesChanged()
-	return wrap("remove volume "+name, err)
+	defer e.volumesChanged()
+	return e.removeNamed(ctx, name, force)
 }
 
 // freeVolume returns nil if the volume is this node's, and no container uses it any more.
@@ -348,7 +369,7 @@ func (e *Executor) PruneVolumes(
 			slices.Contains(keep, v.Name) || v.Labels[LabelForkOf] != "" || !matches(v) {
 			continue
 		}
-		if rerr := e.api.VolumeRemove(ctx, v.Name, false); rerr != nil {
+		if rerr := e.removeNamed(ctx, v.Name, false); rerr != nil {
 			e.log.Warn("prune a volume", "volume", v.Name, "err", rerr)
 			continue
 		}

@@ -82,7 +82,7 @@ func (l *launcher) withoutNamespaces(c *ctr, s *shim.Spec) error {
 	s.Network, s.Sysctls = false, nil
 	s.Plain = &shim.Plain{Unconfined: l.runtimes.configured == UnconfinedRuntime, Sandbox: c.sandbox}
 	if c.Direct {
-		if s.Args[0] != copierCommand {
+		if s.Args[0] != copierCommand && s.Args[0] != seederCommand {
 			s.Args = slices.Insert(s.Args, 1, sandbox.PairsArg)
 		}
 		for _, m := range c.Mounts {

@@ -26,9 +26,12 @@ import (
 
 const defaultPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-// copierCommand is what a container of the sandbox's image may run instead of a sandbox: the process that reads and
-// writes volumes for the node (agent/internal/volume/disk/copier).
-const copierCommand = "copier"
+// A container of the sandbox's image may run one of these commands instead of a sandbox. They read and write volumes
+// for the node (agent/internal/volume/disk/copier, agent/internal/volume/seed).
+const (
+	copierCommand = "copier"
+	seederCommand = "seeder"
+)
 
 // shimSpec writes what the container's runtime needs, and returns the shim's part.
 func (l *launcher) shimSpec(c *ctr) (s shim.Spec, err error) {
@@ -51,8 +54,10 @@ func (l *launcher) shimSpec(c *ctr) (s shim.Spec, err error) {
 		var dir string
 		dir, err = c.sandboxDir()
 		s.Args = []string{"sandbox", dir}
-		if slices.Contains(c.Config.Entrypoint, copierCommand) {
-			s.Args[0] = copierCommand
+		for _, command := range []string{copierCommand, seederCommand} {
+			if slices.Contains(c.Config.Entrypoint, command) {
+				s.Args[0] = command
+			}
 		}
 	} else {
 		err = l.writeBundle(c, &s)

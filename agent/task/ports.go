@@ -35,7 +35,9 @@ var errFinished = errors.New("the task has finished")
 
 // start starts a task, and waits until it listens on the ports of its state.Readiness, and answers its probes.
 func (r *runner) start(ctx context.Context) error {
-	if err := r.ctl.Start(ctx); err != nil || r.task().Task.Readiness == nil || r.w.cfg.Listeners == nil {
+	err := r.ctl.Start(ctx)
+	r.noteOldTasks(errors.Is(err, ErrOldTasksRun))
+	if err != nil || r.task().Task.Readiness == nil || r.w.cfg.Listeners == nil {
 		return err
 	}
 	probes := newProber(r, maxReadyProbe)
@@ -165,8 +167,19 @@ func (r *runner) lookForVolumes(ctx context.Context) {
 		return
 	}
 	o := state.ObservedOf(r.status)
-	r.examined, o.NoVolumes = true, !has
+	o.NoVolumes = !has
+	r.examined = !has || r.status.State == swarm.TaskStateRunning // the old task's stop may show that it has no data
 	r.status.PortStatus = o.PortStatus()
+}
+
+// noteOldTasks tells the leader whether the task waits for older tasks to stop.
+func (r *runner) noteOldTasks(waits bool) {
+	o := state.ObservedOf(r.status)
+	if o.AwaitsOldTasks != waits {
+		o.AwaitsOldTasks = waits
+		r.status.PortStatus = o.PortStatus()
+		r.w.publish(r.id, r.status)
+	}
 }
 
 // observed adds those of the task's ports that are in listens to what its status has.

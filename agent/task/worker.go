@@ -50,7 +50,7 @@ type Config struct {
 	// HasHealthCheck reports whether the container of a started task has a health check, which replaces its probes.
 	// Optional.
 	HasHealthCheck func(ctx context.Context, taskID string) (bool, error)
-	// HasVolumes reports whether the container of a prepared task can write to a volume. Optional.
+	// HasVolumes reports whether the container of a prepared task can write to a volume with data. Optional.
 	HasVolumes func(ctx context.Context, taskID string) (bool, error)
 	// Sever cuts a task off from its networks if the node has given up its engine, and reports whether it has. A task
 	// that was ordered to stop then counts as stopped, if its container can do no more harm. The container may still

@@ -109,7 +109,8 @@ func writesOutside(a, b *swarm.ServiceSpec) bool {
 // the spec's own mounts that it thereby loses.
 func KeepData(spec, now *swarm.ServiceSpec) (lost []mount.Mount) {
 	aboutData := func(key, _ string) bool {
-		return strings.HasPrefix(key, state.LabelPrefix+"volumes.") || key == state.LabelKeepUnnamed
+		isAboutUnnamed := key == state.LabelKeepUnnamed || key == state.LabelUnnamedGeneration
+		return strings.HasPrefix(key, state.LabelPrefix+"volumes.") || isAboutUnnamed
 	}
 	maps.DeleteFunc(spec.Labels, aboutData)
 	for key, value := range now.Labels {

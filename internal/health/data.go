@@ -40,6 +40,13 @@ func pathProblems(
 			case p.Kind == state.PathDropped:
 				add(Info, "path "+p.Path, "loses the files in %s whenever a task is replaced: if they matter, mount "+
 					"a named volume there", p.Path)
+			case p.Kind == state.PathFork:
+				add(Warning, "volume "+p.Volume, "does not see what an earlier task wrote to %s on %s, because its "+
+					"successor had already started with another copy. Those files are in volume %s: save them with "+
+					"`meshswarm volume export`", p.Path, names[p.NodeID], p.Volume)
+			case p.Kind == state.PathConflict:
+				add(Info, "path "+p.Path, "keeps %s as a task has left it, although the checkout has changed it, too: "+
+					"to use the checkout's version, copy it there with `meshswarm cp`", p.Path)
 			case p.LeftBy(&s.Spec):
 				add(Warning, "volume "+p.Volume, "no longer sees its files in %s, which remain in volume %s on %s: "+
 					"%s, or remove them with `meshswarm volume rm --force %[2]s`", p.Path, p.Volume, names[p.NodeID],
@@ -105,6 +112,9 @@ func PathsOn(nodeID string, paths []state.NodePath) (out []string) {
 		case p.Kind == state.PathDirectory:
 			out = append(out, OneLine(fmt.Sprintf("directory %s holds data of %s that exists only on this node: "+
 				"tasks will wait for the node", p.Path, p.Service)))
+		case p.Kind == state.PathFork:
+			out = append(out, OneLine(fmt.Sprintf("volume %s holds files that an earlier task of %s wrote to %s, and "+
+				"exists only on this node", p.Volume, p.Service, p.Path)))
 		case p.Kind == state.PathKept:
 			out = append(out, OneLine(fmt.Sprintf("volume %s holds the files of %s in %s: a task on another node "+
 				"will start without them", p.Volume, p.Service, p.Path)))

@@ -72,7 +72,8 @@ agent/stats: agent/handover agent/internal/control agent/internal/node/listen in
 agent/config: agent/engine agent/internal/node/datadir agent/internal/node/host agent/manager agent/parent agent/rpc
     agent/sandbox raft/state secrets
 agent/ctxtime:
-agent/docker: agent/image agent/sandbox agent/secretenv agent/task raft/state
+agent/docker: agent/image agent/internal/volume/seed agent/sandbox agent/secretenv agent/task internal/database
+    raft/state
 agent/handover:
 agent/image:
 agent/internal/binds:
@@ -98,8 +99,10 @@ agent/task: internal/ownapi/allowlist raft/state
 # Volumes.
 agent/csi: agent/task raft/state
 agent/internal/volume: agent/docker agent/internal/volume/disk agent/task raft/state
-agent/internal/volume/disk: agent/docker agent/engine agent/internal/control/apierr internal/ownapi raft/state
+agent/internal/volume/disk: agent/docker agent/engine agent/internal/control/apierr agent/internal/volume/seed
+    internal/ownapi raft/state
 agent/internal/volume/lease:
+agent/internal/volume/seed:
 
 # Sites.
 agent/internal/web: internal/ownapi raft/state

@@ -4,6 +4,7 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/mount"
@@ -131,6 +132,20 @@ func UnnamedPaths(c *swarm.ContainerSpec, declared map[string]struct{}) (paths [
 	}
 	slices.Sort(paths)
 	return slices.Compact(paths)
+}
+
+// IsBelowProject reports whether a path in a container is inside a directory of the project or of the node. An unnamed
+// volume there shields the image's files from that mount.
+func IsBelowProject(c *swarm.ContainerSpec, at string) bool {
+	contains := func(dir string) bool { return strings.HasPrefix(at, path.Clean(dir)+"/") }
+	for _, m := range c.Mounts {
+		if (m.Type == mount.TypeBind || ProjectPath(m) != "") && contains(m.Target) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(c.Secrets, func(r *swarm.SecretReference) bool {
+		return IsArchive(r) && contains(r.File.Name)
+	})
 }
 
 // Binds returns the bind mounts of a spec, with clean sources.

@@ -40,9 +40,9 @@ func FillUpdateConfigs(s *swarm.ServiceSpec, fill func(*swarm.UpdateConfig) *swa
 }
 
 // WhyNotBeside returns why OrderAuto never runs a task of this spec beside the one that it replaces, or that replaces
-// it. It is empty if only the image's volumes could prevent that.
+// it. It is empty if only the image's volumes or seeded ones could prevent that, which the node finds out.
 func WhyNotBeside(spec *swarm.TaskSpec, e *swarm.EndpointSpec) string {
-	if writable := WritableMounts(spec); len(writable) > 0 {
+	if writable := slices.DeleteFunc(WritableMounts(spec), IsSeeded); len(writable) > 0 {
 		return "it writes to " + writable[0].Target
 	}
 	if slices.ContainsFunc(portsOf(e), func(p swarm.PortConfig) bool { return !Ingress(p) && p.PublishedPort != 0 }) {

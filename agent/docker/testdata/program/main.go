@@ -16,6 +16,7 @@ import (
 	_ "github.com/prometheus/client_golang/prometheus"
 	_ "gvisor.dev/gvisor/pkg/tcpip/stack"
 
+	_ "github.com/meshswarm/meshswarm/agent/internal/volume/seed"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 )
 
@@ -96,6 +97,20 @@ func run(args []string) error {
 			fmt.Printf("%s %o %d:%d %s %t\n", name, st.Mode&0o7777, st.Uid, st.Gid, b, err == nil)
 		}
 		<-stop
+	case "write": // FILE TEXT
+		return os.WriteFile(args[1], []byte(args[2]), 0o600)
+	case "dump": // FILE TEXT, which is written on the way out
+		fmt.Println("ready")
+		<-stop
+		return os.WriteFile(args[1], []byte(args[2]), 0o600)
+	case "expect": // FILE TEXT
+		b, err := os.ReadFile(args[1])
+		if err == nil && string(b) != args[2] {
+			return fmt.Errorf("%s has %q", args[1], b)
+		}
+		return err
+	case "lock": // DIR
+		return os.Chmod(args[1], 0o700)
 	case "echo": // ADDR
 		l, err := net.Listen("tcp", args[1])
 		if err != nil {

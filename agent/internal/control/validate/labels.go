@@ -2,6 +2,7 @@ package validate
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -33,6 +34,10 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 		case k == state.LabelKeepUnnamed || k == state.LabelSharedBinds || k == state.LabelProbe:
 			if value != "true" && value != "false" {
 				return apierr.Invalid(`invalid label %s=%q: must be "true" or "false"`, k, value)
+			}
+		case k == state.LabelUnnamedGeneration:
+			if _, err := strconv.ParseUint(value, 10, 64); err != nil {
+				return apierr.Invalid("invalid label %s=%q: must be a number", k, value)
 			}
 		case k == state.LabelHabits:
 			if slices.ContainsFunc(state.Habits(s.Labels), isUnknownHabit) {

@@ -22,6 +22,7 @@ const (
 	Tasks       = "tasks"
 	Plugins     = "plugins"   // the user's: sockets of secret drivers
 	Sandboxes   = "sandboxes" // agent/docker's
+	Seeds       = "seeds"     // agent/docker's
 	CSI         = "csi"       // agent/csi's, and the user's: sockets of CSI plugins
 	Engine      = "engine"    // the built-in engine's
 	Snapshots   = "snapshots" // agent/internal/volume's

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -58,6 +59,10 @@ type Helpers interface {
 	Start(ctx context.Context, command, dir string, mounts []mount.Mount, labels map[string]string) (string, error)
 	Stop(ctx context.Context, id string) error
 	CreateIncomplete(ctx context.Context, name string, labels map[string]string) (volume.Volume, error)
+	// Locate returns the engine's name for a volume, and further labels for its copies.
+	Locate(ctx context.Context, name string) (inEngine string, labels map[string]string, _ error)
+	// MakeRoom removes the volume with a name if that holds no data.
+	MakeRoom(ctx context.Context, name string) error
 }
 
 // Config is what a Disk needs.
@@ -131,9 +136,16 @@ func (d *Disk) Describe(ctx context.Context, names []string) (out []Volume, err 
 
 // inspect returns a whole volume with files on this node's disk.
 func (d *Disk) inspect(ctx context.Context, name string) (volume.Volume, error) {
-	v, err := d.api.VolumeInspect(ctx, name)
+	inEngine, labels, err := d.helpers.Locate(ctx, name)
+	if err != nil {
+		return volume.Volume{}, err
+	}
+	v, err := d.api.VolumeInspect(ctx, inEngine)
+	if v.Labels != nil {
+		maps.Copy(v.Labels, labels)
+	}
 	switch {
-	case cerrdefs.IsNotFound(err), err == nil && (v.Name != name || d.isIncomplete(name)):
+	case cerrdefs.IsNotFound(err), err == nil && (v.Name != inEngine || d.isIncomplete(name)):
 		return v, fmt.Errorf("%w: %s", ErrNoVolume, name)
 	case err != nil:
 		return v, fmt.Errorf("inspect volume %s: %w", name, err)
@@ -144,6 +156,18 @@ func (d *Disk) inspect(ctx context.Context, name string) (volume.Volume, error) 
 			name)
 	}
 	return v, nil
+}
+
+// engineNames returns the engine's names for volumes.
+func (d *Disk) engineNames(ctx context.Context, names []string) (inEngine []string, _ error) {
+	for _, name := range names {
+		located, _, err := d.helpers.Locate(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		inEngine = append(inEngine, located)
+	}
+	return inEngine, nil
 }
 
 // work makes a directory for one operation. done removes it, or with keep leaves it to Run.

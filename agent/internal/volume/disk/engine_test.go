@@ -125,6 +125,12 @@ func (n *testNode) CreateIncomplete(_ context.Context, name string, labels map[s
 	return n.volumes[name], os.MkdirAll(n.path(name), 0o755)
 }
 
+func (n *testNode) Locate(_ context.Context, name string) (string, map[string]string, error) {
+	return name, nil, nil
+}
+
+func (n *testNode) MakeRoom(context.Context, string) error { return nil }
+
 // with gives the node the volume "data" with the file "file".
 func (n *testNode) with(content []byte) *testNode {
 	_, err := n.CreateIncomplete(n.t.Context(), "data", map[string]string{"of": "user"})

@@ -188,8 +188,16 @@ func (in *Incoming) create(ctx context.Context, volumes []Volume) error {
 		return err
 	}
 	for _, v := range volumes {
-		found, err := d.api.VolumeInspect(ctx, v.Name)
-		if err == nil && found.Name == v.Name {
+		if err := d.helpers.MakeRoom(ctx, v.Name); err != nil {
+			return err
+		}
+		inEngine, _, err := d.helpers.Locate(ctx, v.Name)
+		if err != nil {
+			return err
+		}
+		found, err := d.api.VolumeInspect(ctx, inEngine)
+		if err == nil && found.Name == inEngine {
+			found.Name = v.Name
 			return d.exists(found)
 		} else if err != nil && !cerrdefs.IsNotFound(err) {
 			return fmt.Errorf("inspect volume %s: %w", v.Name, err)

@@ -98,13 +98,17 @@ func (d *Disk) locate(ctx context.Context, p *process, volumes []Volume, write b
 		return nil, err
 	}
 	for _, v := range volumes {
+		inEngine, _, err := d.helpers.Locate(ctx, v.Name)
+		if err != nil {
+			return nil, err
+		}
 		at := copier.Volume{Name: cmp.Or(v.From, v.Name), Dir: "/volumes/" + v.Name}
 		all = append(all, mount.Mount{
-			Type: mount.TypeVolume, Source: v.Name, Target: at.Dir, ReadOnly: !write,
+			Type: mount.TypeVolume, Source: inEngine, Target: at.Dir, ReadOnly: !write,
 			VolumeOptions: &mount.VolumeOptions{NoCopy: true},
 		})
 		if info.Builtin() { // its helpers have the machine's files
-			found, err := d.api.VolumeInspect(ctx, v.Name)
+			found, err := d.api.VolumeInspect(ctx, inEngine)
 			if err != nil {
 				return nil, fmt.Errorf("inspect volume %s: %w", v.Name, err)
 			}

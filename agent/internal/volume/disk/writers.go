@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/pause"
+	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
 )
 
@@ -36,7 +37,11 @@ func (d *Disk) writers(ctx context.Context, names []string) (out []writer, err e
 	if err != nil {
 		return nil, fmt.Errorf("list containers: %w", err)
 	}
-	writes := func(m container.MountPoint) bool { return m.RW && slices.Contains(names, m.Name) }
+	inEngine, err := d.engineNames(ctx, names)
+	if err != nil {
+		return nil, err
+	}
+	writes := func(m container.MountPoint) bool { return seed.Writes(m) && slices.Contains(inEngine, m.Name) }
 	for _, c := range list {
 		if !slices.ContainsFunc(c.Mounts, writes) {
 			continue

@@ -1,0 +1,299 @@
+package docker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
+	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/database"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// What happens to a task's copies when it starts and stops.
+
+// errOtherCopy means that a container has to be created again. Usually the old task has written on its way out.
+var errOtherCopy = task.Temporary(errors.New("a task has changed another copy of its volume"))
+
+// killedCode is the exit code of a container that has not stopped in time.
+const killedCode = 137
+
+// starter starts one container.
+type starter struct {
+	taskVolumes
+	spec  *swarm.ContainerSpec
+	found *container.InspectResponse
+}
+
+// startWithCopies starts a container as soon as its copies are ready for it.
+func (c *controller) startWithCopies(ctx context.Context, found *container.InspectResponse) error {
+	start := func() error {
+		if err := c.e.awaitKept(ctx, found.Mounts); err != nil {
+			return err
+		}
+		return c.e.startContainer(ctx, found.ID)
+	}
+	keys, err := c.e.keysOf(found.Mounts)
+	if err != nil {
+		return err
+	}
+	if len(keys) == 0 || found.State.Status != container.StateCreated {
+		return start()
+	}
+	s := starter{taskVolumes: c.volumesOf(found), found: found}
+	if s.spec, err = c.expand(ctx); err != nil {
+		return err
+	}
+	return c.e.withCopies(ctx, keys, func(inv *inventory) error {
+		for _, step := range []func(context.Context, *inventory, *seed.Copy) error{s.check, s.refresh, s.noteStart} {
+			for _, mounted := range inv.mountedBy(found) {
+				if err := step(ctx, inv, mounted); err != nil {
+					return err
+				}
+			}
+		}
+		return start()
+	})
+}
+
+// volumesOf returns the volumes of a task whose container an earlier process may have created.
+func (c *controller) volumesOf(found *container.InspectResponse) taskVolumes {
+	return taskVolumes{e: c.e, task: &c.task, image: engineImage{name: found.Image, id: found.Image}, log: c.log}
+}
+
+// mountedBy returns a container's copies.
+func (inv *inventory) mountedBy(found *container.InspectResponse) seed.Copies {
+	return slices.DeleteFunc(inv.sorted(), func(c *seed.Copy) bool {
+		return !slices.ContainsFunc(found.Mounts, func(m container.MountPoint) bool { return m.Name == c.Volume })
+	})
+}
+
+// namedMounts returns the mounts of the spec that name a copy.
+func (s starter) namedMounts(c *seed.Copy) []mount.Mount {
+	return slices.DeleteFunc(slices.Clone(s.spec.Mounts), func(m mount.Mount) bool {
+		return m.Type != mount.TypeVolume || m.Source == "" ||
+			!slices.Contains([]string{c.Of.Name, c.Volume, c.Fork}, m.Source)
+	})
+}
+
+// seedOf returns the task's seed for a copy, with a mount that has it. The seed is nil if there is none.
+func (s starter) seedOf(c *seed.Copy) (files *swarm.SecretReference, with mount.Mount) {
+	for _, m := range s.namedMounts(c) {
+		if r := state.SeedOf(s.spec, m); r != nil && (files == nil || !m.ReadOnly) {
+			files, with = r, m
+		}
+	}
+	return files, with
+}
+
+// check returns nil if the container's copy is still the right one, and the old tasks are out of the way.
+func (s starter) check(ctx context.Context, inv *inventory, c *seed.Copy) error {
+	named := s.namedMounts(c)
+	files, _ := s.seedOf(c)
+	var right *seed.Copy
+	switch {
+	case files != nil:
+		right = inv.of(c.Of).Shared(files.SecretID, c.Volume)
+	case len(named) > 0:
+		right = inv.named(named[0].Source)
+	case keepsImageFiles(s.task):
+		right = inv.of(c.Of).Exclusive(c.Version, c.Volume)
+	default:
+		right = inv.of(c.Of).Only()
+	}
+	if right != nil && right.Adopted {
+		return awaitOldTasks("waits for the old task's files in %s", c.Of.Path)
+	}
+	if right != c && (right != nil || c.Fork != "") {
+		return errOtherCopy
+	}
+	if files == nil || !c.NeedsUpdate(s.task.Task.ServiceName, files.SecretID) {
+		return nil
+	}
+	for _, u := range inv.users[c.Volume] {
+		if u.works && u.service == s.task.Task.ServiceName {
+			return awaitOldTasks("waits to update the files in volume %s until %s has stopped", c.Of.Name, u.container)
+		}
+	}
+	return nil
+}
+
+// awaitOldTasks returns an error that has the leader stop the older tasks of the service.
+func awaitOldTasks(format string, args ...any) error {
+	return task.Temporary(oldTasksError{fmt.Errorf(format, args...)})
+}
+
+type oldTasksError struct{ error }
+
+func (oldTasksError) Is(target error) bool { return target == task.ErrOldTasksRun }
+
+// refresh brings the task's seed into a copy.
+func (s starter) refresh(ctx context.Context, inv *inventory, c *seed.Copy) error {
+	files, m := s.seedOf(c)
+	if files == nil {
+		return nil
+	}
+	needed := c.NeedsUpdate(s.task.Task.ServiceName, files.SecretID)
+	if !needed && c.Version == files.SecretID {
+		claim, err := s.claimOf(ctx, m)
+		if err != nil {
+			return err
+		}
+		needed = claim.Overrides(c.Claim)
+	}
+	if needed {
+		if err := s.update(ctx, inv, c, m, files); err != nil {
+			return err
+		}
+	}
+	if c.Versions == nil {
+		c.Versions = map[string]string{}
+	}
+	c.Versions[s.task.Task.ServiceName] = files.SecretID
+	return s.checkBindable(ctx, c, m)
+}
+
+// noteStart records that the task may write to a copy from now on.
+func (s starter) noteStart(_ context.Context, inv *inventory, c *seed.Copy) error {
+	c.Used, c.Examined = true, false
+	c.Started = inv.of(c.Of).NextStart(time.Now().UnixNano())
+	c.AddMountPoints(mountPointsIn(s.found, c.Volume))
+	return s.e.seeds.SaveCopy(c)
+}
+
+// mountPointsIn returns the paths in a volume that the engine creates for a container.
+func mountPointsIn(found *container.InspectResponse, volume string) (points []string) {
+	targets := slices.Collect(maps.Keys(found.HostConfig.Tmpfs))
+	targets = append(targets, found.Config.WorkingDir)
+	for _, m := range found.Mounts {
+		targets = append(targets, m.Destination)
+	}
+	subpaths := map[string]string{}
+	for _, m := range found.HostConfig.Mounts {
+		targets = append(targets, m.Target)
+		if m.VolumeOptions != nil {
+			subpaths[path.Clean(m.Target)] = m.VolumeOptions.Subpath
+		}
+	}
+	for _, m := range found.Mounts {
+		for _, target := range targets {
+			if name, isBelow := strings.CutPrefix(path.Clean(target), m.Destination+"/"); isBelow && m.Name == volume {
+				points = append(points, path.Join(subpaths[m.Destination], name))
+			}
+		}
+	}
+	return points
+}
+
+// recreate replaces a container that was never started by one with the right copies.
+func (c *controller) recreate(ctx context.Context) error {
+	c.outdated = true
+	found, err := c.inspect(ctx)
+	if err != nil {
+		return err
+	}
+	if found != nil {
+		if err := c.e.removeContainer(ctx, found.ID); err != nil {
+			return err
+		}
+	}
+	if err := c.Prepare(ctx); err != nil {
+		return err
+	}
+	c.outdated = false
+	return nil
+}
+
+// examineCopies finds out what a task that has ended leaves in its copies, before the leader hears of its end. If it
+// was asked to stop, and has left a copy unchanged, the service is not one that writes only then.
+func (c *controller) examineCopies(ctx context.Context) {
+	if !state.KeepsUnnamed(c.task.ServiceLabels) && len(c.task.Spec.ContainerSpec.Mounts) == 0 {
+		return
+	}
+	found, err := c.inspect(ctx)
+	if found != nil {
+		err = c.e.settleMounts(ctx, found.Mounts, func(inv *inventory) error {
+			if !c.stopped || found.State.ExitCode == killedCode {
+				return nil
+			}
+			return c.noteQuiet(inv, found)
+		})
+	}
+	if err != nil && ctx.Err() == nil { // the next task and the routine look try again
+		c.log.Warn("examine the volumes of a task that has ended", "err", err)
+	}
+}
+
+func (c *controller) noteQuiet(inv *inventory, found *container.InspectResponse) (err error) {
+	for _, left := range inv.mountedBy(found) {
+		mayOverlap := left.Of.Name != "" || keepsImageFiles(&c.task)
+		if !left.Examined || !left.ForData || !mayOverlap {
+			continue
+		}
+		for _, other := range inv.of(left.Of) {
+			other.Quiet = true
+			err = errors.Join(err, c.e.seeds.SaveCopy(other))
+		}
+	}
+	return err
+}
+
+// redisPort is where Redis and its relatives listen. They write nothing until they stop, or for up to an hour.
+const redisPort = 6379
+
+// expectData notes that a copy is at a path for data. The first task with it stops before its successor starts, which
+// shows whether it writes on its way out. A service with clients outside the swarm is spared that outage.
+func (tv *taskVolumes) expectData(inv *inventory, c *seed.Copy) {
+	ports := state.PublishedTCP(tv.task.EndpointSpec)
+	isRedis := slices.ContainsFunc(ports, func(p swarm.PortConfig) bool { return p.TargetPort == redisPort })
+	isDatabase := isRedis || database.IsServer(tv.task.Spec.ContainerSpec.Image)
+	hasClients := tv.task.ServiceLabels[state.LabelWeb] != "" || len(ports) > 0 && !isDatabase
+	c.ForData = true
+	c.Quiet = hasClients || slices.ContainsFunc(inv.of(c.Of), func(other *seed.Copy) bool { return other.Quiet })
+}
+
+// HasVolumes is task.Config.HasVolumes. Copies that hold no data do not count, nor do unnamed volumes below them.
+func (e *Executor) HasVolumes(ctx context.Context, taskID string) (bool, error) {
+	id, err := e.Container(ctx, taskID)
+	if err != nil {
+		return false, err
+	}
+	found, err := e.inspect(ctx, id, taskID)
+	if err != nil {
+		return false, err
+	}
+	if found == nil {
+		return false, errGone
+	}
+	var harmless []string
+	byPath := func(a, b container.MountPoint) int { return strings.Compare(a.Destination, b.Destination) }
+	for _, m := range slices.SortedFunc(slices.Values(found.Mounts), byPath) {
+		if m.Type != mount.TypeVolume || !seed.Writes(m) {
+			continue
+		}
+		c, err := e.recordedCopy(m)
+		switch {
+		case err != nil:
+			return false, err
+		case c != nil && c.AllowsStartFirst():
+			harmless = append(harmless, m.Destination)
+		case c != nil, !randomName.MatchString(m.Name), !isBelowAny(m.Destination, harmless):
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+func isBelowAny(at string, dirs []string) bool {
+	return slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(at, path.Clean(dir)+"/") })
+}

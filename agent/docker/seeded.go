@@ -1,0 +1,309 @@
+package docker
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path"
+	"slices"
+	"strconv"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/api/types/versions"
+	"github.com/docker/docker/api/types/volume"
+
+	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
+	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/checkout"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// A project's volume that starts with the checkout's files (state.IsSeeded). A new copy is filled while its task is
+// prepared. A changed one is updated when the task starts; see copies_start.go.
+
+// mountCopies replaces the names of the task's volumes by the engine's names for the copies that it gets.
+func (tv *taskVolumes) mountCopies(ctx context.Context, spec *swarm.ContainerSpec) (err error) {
+	spec.Mounts = slices.Clone(spec.Mounts)
+	for i, m := range spec.Mounts {
+		if m.Type != mount.TypeVolume || m.Source == "" {
+			continue
+		}
+		if files := state.SeedOf(spec, m); files != nil {
+			spec.Mounts[i].Source, err = tv.chooseSeeded(ctx, m, files)
+		} else {
+			spec.Mounts[i].Source, err = tv.e.engineName(ctx, m.Source)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// chooseSeeded returns the name of the copy for a mount, which it creates and fills if necessary.
+func (tv *taskVolumes) chooseSeeded(
+	ctx context.Context, m mount.Mount, files *swarm.SecretReference,
+) (name string, err error) {
+	key, version := seed.Key{Name: m.Source}, files.SecretID
+	err = tv.e.withCopies(ctx, []seed.Key{key}, func(inv *inventory) error {
+		if err := tv.e.checkComplete(m.Source); err != nil {
+			return err
+		}
+		if v := inv.volume(m.Source); v != nil && inv.copies[v.Name] == nil { // a user has created or imported it
+			inv.add(foreignCopy(v, key))
+		}
+		list := func() (seed.Files, error) { return tv.listSeed(ctx, files) }
+		if err := tv.e.recognize(ctx, inv, key, version, list); err != nil {
+			return err
+		}
+		c := inv.of(key).Shared(version, "")
+		if c == nil {
+			if c, err = tv.createSeeded(ctx, inv, m); err != nil {
+				return err
+			}
+		}
+		name = c.Volume
+		if !c.Changed && c.Version != version {
+			if err := tv.update(ctx, inv, c, m, files); err != nil {
+				return err
+			}
+		}
+		declared, err := tv.declaredVolumes(ctx)
+		if err != nil {
+			return err
+		}
+		if _, isData := declared[path.Clean(m.Target)]; isData && !m.ReadOnly {
+			tv.expectData(inv, c)
+		}
+		return tv.take(c)
+	})
+	return name, err
+}
+
+// recognize restores the record of a copy that has arrived from another node with the same version of its seed, and
+// then settles the volume. With another version, all of the copy's files count as written by tasks.
+func (e *Executor) recognize(
+	ctx context.Context, inv *inventory, key seed.Key, version string, list func() (seed.Files, error),
+) error {
+	for _, c := range inv.of(key) {
+		if !c.Foreign {
+			continue
+		}
+		if c.Labels[labelSeedVersion] == version {
+			files, err := list()
+			if err != nil {
+				return err
+			}
+			if err := e.seeds.SaveRecord(c, seed.Record{Files: files}); err != nil {
+				return err
+			}
+			c.Foreign, c.Version, c.Changed, c.Examined, c.Unknown = false, version, false, false, true
+		}
+		if c.NeedsLook() {
+			if err := e.examine(ctx, inv, c); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (tv *taskVolumes) createSeeded(ctx context.Context, inv *inventory, m mount.Mount) (*seed.Copy, error) {
+	c := &seed.Copy{Volume: m.Source, Of: seed.Key{Name: m.Source}, Labels: maps.Clone(m.VolumeOptions.Labels)}
+	if inv.volume(c.Volume) != nil {
+		c.Volume += ".copy-" + randomSuffix()
+	}
+	return c, tv.createCopy(ctx, inv, c, nil)
+}
+
+// createCopy creates an empty volume for the task. Its record comes first, so that it is never seen without one.
+func (tv *taskVolumes) createCopy(ctx context.Context, inv *inventory, c *seed.Copy, files seed.Files) error {
+	t := &tv.task.Task
+	c.Labels[state.LabelService], c.Labels[state.LabelSlot] = t.ServiceName, strconv.Itoa(t.Slot)
+	c.Service, c.Slot = t.ServiceName, t.Slot
+	tv.e.copies.claim(c.Volume, t.ID)
+	return tv.e.createCopy(ctx, inv, c, files)
+}
+
+func (e *Executor) createCopy(ctx context.Context, inv *inventory, c *seed.Copy, files seed.Files) error {
+	c.Labels[labelCopy] = randomSuffix()
+	e.labelVolume(c.Labels)
+	if err := e.seeds.SaveRecord(c, seed.Record{Files: files}); err != nil {
+		return err
+	}
+	if err := e.seeds.SaveCopy(c); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	v, err := e.api.VolumeCreate(ctx, volume.CreateOptions{Name: c.Volume, Labels: c.Labels})
+	if err != nil {
+		return wrap("create volume "+c.Volume, err)
+	}
+	if v.Labels[labelCopy] != c.Labels[labelCopy] {
+		return task.Temporary(fmt.Errorf("something else has just created volume %s", c.Volume))
+	}
+	inv.volumes = append(inv.volumes, &v)
+	inv.add(c)
+	return nil
+}
+
+// take keeps a copy for the task's container, and stores its record.
+func (tv *taskVolumes) take(c *seed.Copy) error {
+	tv.e.copies.claim(c.Volume, tv.task.Task.ID)
+	return tv.e.seeds.SaveCopy(c)
+}
+
+func (tv *taskVolumes) listSeed(ctx context.Context, files *swarm.SecretReference) (seed.Files, error) {
+	archive, err := tv.openSeed(ctx, files)
+	if err != nil {
+		return nil, err
+	}
+	defer archive.Close()
+	list, err := seed.Read(archive, checkout.NeverAdded)
+	for name, entry := range list {
+		entry.Modified = 0 // unknown until the file is written
+		list[name] = entry
+	}
+	return list, err
+}
+
+// claimOf returns the task's wish to own the files of a mount.
+func (tv *taskVolumes) claimOf(ctx context.Context, m mount.Mount) (seed.Claim, error) {
+	who, err := tv.serviceUser(ctx)
+	if err != nil {
+		return seed.Claim{}, err
+	}
+	owner := seed.Owner{UID: who.Uid, GID: who.Gid}
+	return seed.Claim{Owner: owner, Service: tv.task.Task.ServiceName, Writes: !m.ReadOnly}, nil
+}
+
+// update merges the task's seed into a copy, and gives the files to the service's user if that needs them most.
+func (tv *taskVolumes) update(
+	ctx context.Context, inv *inventory, c *seed.Copy, m mount.Mount, files *swarm.SecretReference,
+) error {
+	claim, err := tv.claimOf(ctx, m)
+	if err != nil {
+		return err
+	}
+	u := seed.Update{Owner: claim.Owner, Unused: !c.Used, Changed: c.Changed}
+	if claim.Overrides(c.Claim) {
+		u.Former = new(c.Claim.Owner)
+	} else if c.Claim.Service != "" {
+		claim, u.Owner = c.Claim, c.Claim.Owner
+	}
+	if u.Seed, err = tv.listSeed(ctx, files); err != nil {
+		return err
+	}
+	if u.Record, err = tv.e.seeds.Record(c); err != nil {
+		return err
+	}
+	if c.Version != files.SecretID {
+		if err := tv.e.seeds.Begin(c, u); err != nil {
+			return err
+		}
+	}
+	archive, err := tv.openSeed(ctx, files)
+	if err != nil {
+		return err
+	}
+	defer archive.Close()
+	result, err := tv.runUpdate(ctx, inv.volume(c.Volume), u, archive)
+	if err != nil {
+		return fmt.Errorf("copy the files of %s into its volume: %w", state.ProjectPath(m), err)
+	}
+	if len(result.Conflicts) > 0 {
+		tv.log.Warn("files were not updated, because tasks have changed them",
+			"volume", m.Source, "files", len(result.Conflicts), "first", result.Conflicts[0])
+	}
+	c.Claim, c.Service = claim, tv.task.Task.ServiceName
+	c.Target, c.Subpath = path.Clean(m.Target), m.VolumeOptions.Subpath
+	return tv.e.seeds.End(c, files.SecretID, result)
+}
+
+// runUpdate applies an update in a helper.
+func (tv *taskVolumes) runUpdate(
+	ctx context.Context, v *volume.Volume, u seed.Update, archive io.Reader,
+) (result seed.Result, err error) {
+	e, taskID := tv.e, tv.task.Task.ID
+	info, err := e.engine(ctx)
+	if err != nil {
+		return result, err
+	}
+	if err := os.MkdirAll(e.dir(taskID), 0o700); err != nil {
+		return result, err
+	}
+	helper := seed.Helper{Volume: volumeMount}
+	if info.Builtin() { // its helpers have the machine's files
+		helper.Volume = v.Mountpoint
+	}
+	if helper.Shared, err = os.MkdirTemp(e.dir(taskID), "seed"); err != nil {
+		return result, err
+	}
+	defer os.RemoveAll(helper.Shared)
+	labels := Labels(e.cfg.SwarmID, e.cfg.NodeID)
+	labels[state.LabelTask] = taskID // so it goes with the task at the latest
+	// An engine goes on with a request that is given up, and the container would then be left behind.
+	lasting, id := context.WithoutCancel(ctx), ""
+	helper.Start = func() (err error) {
+		id, err = Helpers{e}.Start(lasting, seed.Command, helper.Shared, []mount.Mount{ownMount(v.Name)}, labels)
+		return err
+	}
+	result, err = helper.Apply(ctx, u, archive)
+	if id != "" {
+		err = cmp.Or(err, e.removeContainer(lasting, id))
+	}
+	return result, err
+}
+
+// hasSubpaths reports whether the engine can mount a part of a volume.
+func (e *Executor) hasSubpaths() bool {
+	return !versions.LessThan(e.versioned().ClientVersion(), "1.45")
+}
+
+// canBind reports whether a bind mount can stand in for the subpath of a mount.
+func canBind(m mount.Mount) bool {
+	return state.IsSeededFile(m) && path.Dir(m.VolumeOptions.Subpath) == "."
+}
+
+// bindSubpaths mounts single files from their volumes' directories, for an engine without subpaths. The container also
+// gets each volume, read-only, so that the engine knows it to be in use.
+func (tv *taskVolumes) bindSubpaths(ctx context.Context, spec *swarm.ContainerSpec) error {
+	if tv.e.hasSubpaths() {
+		return nil
+	}
+	for i, m := range slices.Clone(spec.Mounts) {
+		if !canBind(m) {
+			continue
+		}
+		v, err := tv.e.api.VolumeInspect(ctx, m.Source)
+		if err != nil {
+			return wrap("inspect volume "+m.Source, err)
+		}
+		whole := ownMount(m.Source)
+		whole.Target, whole.ReadOnly = seed.MarkerPath(m), true
+		source := path.Join(v.Mountpoint, m.VolumeOptions.Subpath)
+		spec.Mounts[i] = mount.Mount{Type: mount.TypeBind, Source: source, Target: m.Target, ReadOnly: m.ReadOnly}
+		spec.Mounts = append(spec.Mounts, whole)
+	}
+	return nil
+}
+
+// checkBindable refuses to bind a file that is a link, because the engine would follow that on the node.
+func (tv *taskVolumes) checkBindable(ctx context.Context, c *seed.Copy, m mount.Mount) error {
+	if tv.e.hasSubpaths() || !canBind(m) {
+		return nil
+	}
+	return tv.e.withVolume(ctx, c.Volume, func(id string) error {
+		name := m.VolumeOptions.Subpath
+		info, err := tv.e.api.ContainerStatPath(ctx, id, path.Join(volumeMount, name))
+		if err == nil && !info.Mode.IsRegular() {
+			return fmt.Errorf("%s in volume %s is not a regular file", name, m.Source)
+		}
+		return wrap("look for "+name+" in volume "+m.Source, err)
+	})
+}

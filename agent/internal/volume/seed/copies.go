@@ -1,0 +1,214 @@
+package seed
+
+import (
+	"cmp"
+	"path"
+	"path/filepath"
+	"slices"
+)
+
+// Copy is an engine volume that started with a seed.
+type Copy struct {
+	// Volume is its name in the engine. Labels are its labels there, which tell it from a later volume of that name.
+	Volume string            `json:"volume"`
+	Labels map[string]string `json:"labels,omitempty"`
+	// Of identifies the volume that it is a copy of.
+	Of Key `json:"of"`
+	// Version identifies its seed. It is empty while an update is under way, and for a Foreign copy.
+	Version string `json:"version,omitempty"`
+	// Foreign is set while the node has no record of its seed, as after a move or an import. All its entries then
+	// count as changes.
+	Foreign bool `json:"foreign,omitempty"`
+	// Adopted is set for an engine's own unnamed volume, which ends with its container unless its files are saved.
+	// Stack is for the labels of the volume that gets them.
+	Adopted bool   `json:"adopted,omitempty"`
+	Stack   string `json:"stack,omitempty"`
+
+	// Used is set once a task may have written to it. Started orders the copies by the last start of a task.
+	Used    bool  `json:"used,omitempty"`
+	Started int64 `json:"started,omitempty"`
+	// Service and Slot are those of the task that has filled it, which has mounted Subpath, or all of it, at Target.
+	Service string `json:"service,omitempty"`
+	Slot    int    `json:"slot,omitempty"`
+	Target  string `json:"target,omitempty"`
+	Subpath string `json:"subpath,omitempty"`
+	// Versions has the version with which each service last started a task on it.
+	Versions map[string]string `json:"versions,omitempty"`
+	// MountPoints are for a Comparison.
+	MountPoints []string `json:"mount_points,omitempty"`
+	// Claim says whose the seed's files are.
+	Claim Claim `json:"claim,omitzero"`
+
+	// Changed is set once a task has changed it. Examined is set if it was found unchanged after its last task ended.
+	Changed  bool `json:"changed,omitempty"`
+	Examined bool `json:"examined,omitempty"`
+	// ForData is set if its path is meant for data, which a task may write only when it stops. Quiet is set if the
+	// service is not expected to do that.
+	ForData bool `json:"for_data,omitempty"`
+	Quiet   bool `json:"quiet,omitempty"`
+	// Conflicts are those of the last update.
+	Conflicts []string `json:"conflicts,omitempty"`
+	// Fork is the name by which users know it, once it has become a fork.
+	Fork string `json:"fork,omitempty"`
+
+	// Running is set while a container runs with it.
+	Running bool `json:"-"`
+	// Unknown is set until a Foreign copy has been compared for the first time.
+	Unknown bool `json:"-"`
+}
+
+// Key identifies a volume across its copies: by its Name, or else as the unnamed volume of a slot.
+type Key struct {
+	Name    string `json:"name,omitempty"`
+	Service string `json:"service,omitempty"`
+	Slot    int    `json:"slot,omitempty"`
+	Path    string `json:"path,omitempty"`
+	Renewal string `json:"renewal,omitempty"`
+}
+
+// Claim is a service's wish to own a seed's files.
+type Claim struct {
+	Owner   Owner  `json:"owner"`
+	Service string `json:"service"`
+	Writes  bool   `json:"writes,omitempty"`
+}
+
+// Overrides reports whether the files go to the owner of c. Root can use the files of any user, and a service that
+// writes needs them more than one that reads.
+func (c Claim) Overrides(earlier Claim) bool {
+	need := func(c Claim) int {
+		switch {
+		case c.Owner.UID == 0:
+			return 0
+		case c.Writes:
+			return 2
+		}
+		return 1
+	}
+	if c.Owner == earlier.Owner || need(c) == 0 {
+		return false
+	}
+	return c.Service == earlier.Service || need(c) > need(earlier)
+}
+
+// HoldsNoData reports whether the copy is known to have only its seed.
+func (c *Copy) HoldsNoData() bool { return !c.Changed && !c.Unknown }
+
+// AllowsStartFirst reports whether a task with the copy may run beside one with another copy.
+func (c *Copy) AllowsStartFirst() bool {
+	return c.HoldsNoData() && !c.Foreign && (!c.ForData || c.Quiet)
+}
+
+// NeedsLook reports whether a task may have changed the copy since it was last compared.
+func (c *Copy) NeedsLook() bool { return c.Used && !c.Changed && (c.Running || !c.Examined) }
+
+// NeedsUpdate reports whether a service's task brings its version into the copy. A task that merely restarts does not,
+// so that it never undoes the update of another service.
+func (c *Copy) NeedsUpdate(service, version string) bool {
+	return c.Version == "" || c.Version != version && c.Versions[service] != version
+}
+
+// PathOf returns the path in the container of one of the copy's files, or its name if it is outside the mount.
+func (c *Copy) PathOf(name string) string {
+	below, err := filepath.Rel(path.Clean(c.Subpath), name)
+	if err != nil || !filepath.IsLocal(below) {
+		return name
+	}
+	return path.Join(c.Target, below)
+}
+
+// AddMountPoints adds to MountPoints.
+func (c *Copy) AddMountPoints(points []string) {
+	c.MountPoints = append(c.MountPoints, points...)
+	slices.Sort(c.MountPoints)
+	c.MountPoints = slices.Compact(c.MountPoints)
+}
+
+// Copies are the copies of one volume on a node, without its forks.
+type Copies []*Copy
+
+// newest returns the matching copy with which a task has started last, or nil.
+func (all Copies) newest(matches func(*Copy) bool) *Copy {
+	matching := slices.DeleteFunc(slices.Clone(all), func(c *Copy) bool { return !matches(c) })
+	if len(matching) == 0 {
+		return nil
+	}
+	return slices.MaxFunc(matching, func(a, b *Copy) int { return cmp.Compare(a.Started, b.Started) })
+}
+
+// Current returns the copy that stands for the volume outside the node, or nil if there is none.
+func (all Copies) Current() *Copy {
+	return cmp.Or(
+		all.newest(func(c *Copy) bool { return c.Changed && c.Running }),
+		all.newest(func(c *Copy) bool { return c.Changed }),
+		all.newest(func(c *Copy) bool { return c.Running }),
+		all.newest(func(*Copy) bool { return true }),
+	)
+}
+
+// Shared returns the copy for a task that shares the volume with others, or nil if it needs a new one. mounted names
+// the copy that its container already has, if any.
+func (all Copies) Shared(version, mounted string) *Copy {
+	return cmp.Or(
+		all.newest(func(c *Copy) bool { return c.Changed && c.Running }),
+		all.newest(func(c *Copy) bool { return c.Running && c.Version == version }),
+		all.newest(func(c *Copy) bool { return c.Changed }),
+		all.newest(func(c *Copy) bool { return c.Version == version && c.Volume == mounted }),
+		all.newest(func(c *Copy) bool { return c.Version == version }),
+		all.newest(func(c *Copy) bool { return c.Version == "" }), // it is empty, or was not filled completely
+	)
+}
+
+// Exclusive is Shared for a task that has to be the only one with its copy. It gets a changed copy even if another
+// task runs with that, and then has to wait.
+func (all Copies) Exclusive(version, mounted string) *Copy {
+	if current := all.Current(); current != nil && current.Changed {
+		return current
+	}
+	return cmp.Or(
+		all.newest(func(c *Copy) bool { return c.Version == version && c.Volume == mounted }),
+		all.newest(func(c *Copy) bool { return c.Version == version && !c.Running && !c.Adopted }),
+	)
+}
+
+// Only is Exclusive for a service that has one copy for all its versions.
+func (all Copies) Only() *Copy {
+	usable := func(c *Copy) bool { return c.Changed || !c.Adopted && (c.Used || c.Version != "") }
+	return Copies(slices.DeleteFunc(slices.Clone(all), func(c *Copy) bool { return !usable(c) })).Current()
+}
+
+// Forks returns the changed copies that no task may get again, because the service has gone on with another one.
+func (all Copies) Forks() (forks Copies) {
+	for _, c := range all {
+		replaces := func(other *Copy) bool {
+			isLater := other.Started > c.Started
+			return other.Running && (isLater || other.Changed) || isLater && other.Changed
+		}
+		if c.Changed && !c.Running && !c.Adopted && slices.ContainsFunc(all, replaces) {
+			forks = append(forks, c)
+		}
+	}
+	return forks
+}
+
+// Obsolete returns the copies that hold no data, and do not stand for the volume.
+func (all Copies) Obsolete() (obsolete Copies) {
+	current := all.Current()
+	for _, c := range all {
+		if c != current && c.IsDisposable() {
+			obsolete = append(obsolete, c)
+		}
+	}
+	return obsolete
+}
+
+// IsDisposable reports whether the copy was never used, or was found unchanged with its tasks stopped.
+func (c *Copy) IsDisposable() bool { return !c.Changed && !c.Running && (c.Examined || !c.Used) }
+
+// NextStart returns the Started of a copy with which a task starts at a time, even if the clock has gone back.
+func (all Copies) NextStart(now int64) int64 {
+	for _, c := range all {
+		now = max(now, c.Started+1)
+	}
+	return now
+}

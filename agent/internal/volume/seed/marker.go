@@ -1,0 +1,31 @@
+package seed
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"strings"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
+)
+
+// An engine without subpaths gets a bind mount of a single file instead, and does not know whose volume that is in. So
+// the container also has the volume itself, read-only, at a path that says whether the file is writable.
+const (
+	readMarker  = "/.meshswarm/read/"
+	writeMarker = "/.meshswarm/write/"
+)
+
+// MarkerPath returns that path for the mount of a single file.
+func MarkerPath(m mount.Mount) string {
+	name := fmt.Sprintf("%.4x", sha256.Sum256([]byte(m.Target)))
+	if m.ReadOnly {
+		return readMarker + name
+	}
+	return writeMarker + name
+}
+
+// Writes reports whether a container can write to the volume of one of its mounts.
+func Writes(m container.MountPoint) bool {
+	return m.RW || strings.HasPrefix(m.Destination, writeMarker)
+}
