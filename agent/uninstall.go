@@ -214,7 +214,7 @@ func clearEngine(ctx context.Context, host, volumesOf string) (kept []string, er
 	list, e := c.VolumeList(ctx, volume.ListOptions{Filters: filters.NewArgs(filters.Arg("label", state.LabelNode))})
 	for _, v := range list.Volumes {
 		if volumesOf == "" || v.Labels[state.LabelNode] != volumesOf || c.VolumeRemove(ctx, v.Name, false) != nil {
-			kept = append(kept, fmt.Sprintf("%s (docker -H %s volume rm %[1]s)", v.Name, host))
+			kept = append(kept, fmt.Sprintf("%s (in the engine at %s)", v.Name, host))
 		}
 	}
 	return kept, errors.Join(err, e)

@@ -22,7 +22,7 @@ var _ = add(fault{
 		t.Cleanup(func() { l.On(t, 1, "service", "rm", "db", "reader") })
 		return l.Socket(1)
 	},
-	cause: `db uses volume \S+ on node1, but a duplicate volume .* on node2`, remedy: `volume rm --force --node`,
+	cause: `db uses volume \S+ on node1, but a duplicate volume .* on node2`, remedy: `volume export --node`,
 }, fault{
 	name: "a removed node had the only volume", ownLab: true,
 	make: func(t *testing.T) string {

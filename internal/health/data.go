@@ -49,8 +49,8 @@ func pathProblems(
 					"to use the checkout's version, copy it there with `meshswarm cp`", p.Path)
 			case p.LeftBy(&s.Spec):
 				add(Warning, "volume "+p.Volume, "no longer sees its files in %s, which remain in volume %s on %s: "+
-					"%s, or remove them with `meshswarm volume rm --force %[2]s`", p.Path, p.Volume, names[p.NodeID],
-					p.KeptRemedy())
+					"%s, or save them with `meshswarm volume export -o FILE %[2]s`", p.Path, p.Volume,
+					names[p.NodeID], p.KeptRemedy())
 			case on != "" && p.Kind == state.PathKept && hasOlder(paths, on, p):
 				add(Warning, "volume "+p.Volume, "runs on %s with older files from an earlier run there; what it "+
 					"wrote to %s on %s is in volume %s. Compare the two volumes with `meshswarm volume export` "+

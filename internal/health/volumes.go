@@ -66,8 +66,8 @@ func volumeProblems(nodes []swarm.Node, services []swarm.Service, stats ownapi.S
 		if p.Severity == Warning && !slices.ContainsFunc(u.Nodes, unused) {
 			p.Text += ": a service writes to each of them, so choose one with the constraint node.hostname==NODE"
 		} else if p.Severity == Warning {
-			p.Text += ": remove the volume that you do not need with `meshswarm volume rm --force --node NODE " +
-				u.Name + "`"
+			p.Text += ": those files may exist nowhere else, so save them with `meshswarm volume export --node NODE " +
+				"-o FILE " + u.Name + "` before you remove a duplicate"
 		}
 		out = append(out, p)
 	}

@@ -17,7 +17,8 @@ func TestVolumeProblems(t *testing.T) {
 	both := []string{"n1", "n2"}
 	db := state.ServiceVolume{Name: "pg", Service: "db", Nodes: both, Single: true, Waits: true, Used: "n1"}
 	const two = "uses volume pg on n1, but a duplicate volume with its own files exists on n2"
-	const remove = ": remove the volume that you do not need with `meshswarm volume rm --force --node NODE pg`"
+	const remove = ": those files may exist nowhere else, so save them with `meshswarm volume export --node NODE " +
+		"-o FILE pg` before you remove a duplicate"
 	for _, tt := range []struct {
 		name string
 		uses []state.ServiceVolume

@@ -81,7 +81,8 @@ func occupied(s *state.VolumeSet, n *state.Node) string {
 	}
 	for _, name := range s.Volumes {
 		if n.Volume(name) != nil {
-			return fmt.Sprintf("has a volume %s, too (`meshswarm volume rm --force --node %s %[1]s`)", name, n.Name())
+			return fmt.Sprintf("has a volume %s with its own files (save them with `meshswarm volume export --node "+
+				"%s -o FILE %[1]s` before you remove it)", name, n.Name())
 		}
 	}
 	return ""

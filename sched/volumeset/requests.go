@@ -5,9 +5,26 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/meshswarm/meshswarm/raft/state"
 )
+
+// severalVolumes refuses to move a name that is on several nodes. Each may have live data, as for a global service.
+func severalVolumes(volume string, on []*state.Node) error {
+	const named = 5
+	var nodes []string
+	for _, n := range on {
+		nodes = append(nodes, n.Name())
+	}
+	slices.Sort(nodes)
+	if len(nodes) > named {
+		nodes = append(nodes[:named], fmt.Sprintf("%d more", len(on)-named))
+	}
+	return fmt.Errorf("%d nodes (%s) each have a volume %s with its own files, and only a volume that exists once can "+
+		"move: to take one node's files elsewhere, use `meshswarm volume export --node NODE -o FILE %[3]s` and "+
+		"`meshswarm volume import`", len(on), strings.Join(nodes, ", "), volume)
+}
 
 // notFound is state.ErrNotFound with another text.
 type notFound string
@@ -33,9 +50,7 @@ func (p *Planner) Move(volume string, to *state.Node) (state.Op, error) {
 		p.adjustPolicy(s)
 		for _, name := range s.Volumes {
 			if on := p.having(name); len(on) > 1 {
-				return op, fmt.Errorf("volume %s is on %d nodes (%s, %s), and only a volume that exists once can "+
-					"move: remove the others with `meshswarm volume rm --force --node NODE %[1]s`", name, len(on),
-					on[0].Name(), on[1].Name())
+				return op, severalVolumes(name, on)
 			}
 		}
 	}

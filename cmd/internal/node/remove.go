@@ -180,9 +180,9 @@ func (r *removing) checkData(ctx context.Context, n swarm.Node) error {
 	if err != nil || len(data) == 0 {
 		return err
 	}
-	return fmt.Errorf("it has the only copy of %s: move a volume with `meshswarm volume move VOLUME --to NODE`, "+
-		"delete it with `meshswarm volume rm --node %s VOLUME`, or add --force to leave the data behind on the machine",
-		strings.Join(data, ", "), n.ID)
+	return fmt.Errorf("it has the only copy of %s: move a volume with `meshswarm volume move VOLUME --to NODE`, or if "+
+		"each node has its own, save it with `meshswarm volume export --node %s -o FILE VOLUME`; --force leaves the "+
+		"data behind on the machine", strings.Join(data, ", "), n.ID)
 }
 
 // retire drains and demotes a node in one change, and returns when it is a worker.
