@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/keyheap"
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched/internal/placement"
 )
 
 // board is the leader's own copy of the store, indexed for its parts. It already includes the changes of the current
@@ -25,20 +26,17 @@ type board struct {
 	index uint64    // of the newest commit on the board
 	news  bool      // commits were added since the start of the last pass
 
-	cluster          *state.Cluster
-	nodes            map[string]*nodeInfo
-	networks         map[string]*networkInfo
-	services         map[string]*serviceInfo
-	tasks            map[string]*taskInfo
-	ports            map[portKey]string // published ingress ports: service ID
-	nodesByOwner     map[owner]set      // nodes that have volumes made for a place
-	nodesByVolume    map[string]set     // nodes that have a volume of this name
-	duplicateVolumes set                // names of volumes that several nodes have
-	servicesByVolume map[string]set     // services that use a volume of this name
-	clusterVolumes   *clusterVolumes    // cluster volumes
-	sets             *volumeSets        // volumes with copies, or on the move
-	mesh             *pool              // the nodes' mesh addresses
-	ingress          *networkInfo       // the network of published ports; nil if there is none
+	cluster        *state.Cluster
+	nodes          map[string]*nodeInfo
+	networks       map[string]*networkInfo
+	services       map[string]*serviceInfo
+	tasks          map[string]*taskInfo
+	ports          map[portKey]string // published ingress ports: service ID
+	data           *placement.Map     // where the data of tasks lives
+	clusterVolumes *clusterVolumes    // cluster volumes
+	sets           *volumeSets        // volumes with copies, or on the move
+	mesh           *pool              // the nodes' mesh addresses
+	ingress        *networkInfo       // the network of published ports; nil if there is none
 
 	draft draft
 	pass  int // counts the passes
@@ -61,10 +59,9 @@ type board struct {
 	orphanAt       map[string]time.Time  // when the tasks of nodes that are down are given up
 
 	wake             *keyheap.Heap[placeKey, time.Time] // places (or, with no place, services) to check later
-	nodesWithPaths   set
-	badDisks         set                              // nodes that get only tasks for which there is no other
-	waitingForVolume *keyheap.Heap[string, time.Time] // until when tasks wait for the node with their data
-	held             map[string]time.Time             // until when nodes get no new tasks
+	badDisks         set                                // nodes that get only tasks for which there is no other
+	waitingForVolume *keyheap.Heap[string, time.Time]   // until when tasks wait for the node with their data
+	held             map[string]time.Time               // until when nodes get no new tasks
 	// as they were when their tasks were last checked; nil if unknown
 	changedNodes   map[string]*state.Node
 	global         map[string]struct{} // services that need a task on each node
@@ -97,7 +94,6 @@ func newBoard(v state.View, at time.Time) *board {
 		index:            v.Index(),
 		news:             true,
 		wake:             keyheap.New[placeKey](time.Time.Before),
-		nodesWithPaths:   set{},
 		badDisks:         set{},
 		waitingForVolume: keyheap.New[string](time.Time.Before),
 		nodes:            map[string]*nodeInfo{},
@@ -105,11 +101,7 @@ func newBoard(v state.View, at time.Time) *board {
 		services:         map[string]*serviceInfo{},
 		tasks:            make(map[string]*taskInfo, len(tasks)),
 		ports:            map[portKey]string{},
-		nodesByOwner:     map[owner]set{},
 		clusterVolumes:   newClusterVolumes(),
-		nodesByVolume:    map[string]set{},
-		duplicateVolumes: set{},
-		servicesByVolume: map[string]set{},
 		unallocated:      set{},
 		reapable:         set{},
 		withoutSubnet:    set{},
@@ -127,6 +119,7 @@ func newBoard(v state.View, at time.Time) *board {
 		global:           set{},
 		autoRebalanced:   set{},
 	}
+	b.data = placement.New(boardTasks{b}, placementRules{}, v)
 	b.sets = newVolumeSets(b, v)
 	if c := v.Cluster(); c != nil {
 		b.set(c)
@@ -229,7 +222,7 @@ func (b *board) set(o state.Object) {
 			r.defaultLog(b.logDriver())
 			r.followBinds(s.service, b.allNodes)
 			s.revisions[o.SpecVersion] = r
-			b.follow(r)
+			r.data = b.data.AddSpec(o, r.constraints.match)
 			b.touch(o.ServiceID)
 		}
 	case *state.ClusterVolume:
@@ -251,9 +244,8 @@ func (b *board) unset(o state.Object) {
 		b.setService(o.ID, nil)
 	case *state.Revision:
 		s := b.service(o.ServiceID)
-		r := s.revisions[o.SpecVersion]
 		delete(s.revisions, o.SpecVersion)
-		b.unfollow(s, r)
+		b.data.RemoveSpec(o.ServiceID, o.SpecVersion)
 		b.forget(s)
 	case *state.ClusterVolume:
 		b.clusterVolumes.set(o.ID, nil)
@@ -274,6 +266,7 @@ func (b *board) setCluster(c *state.Cluster) {
 	}
 	b.capacity = b.capacity || b.cluster != nil && !slices.Equal(b.cluster.LostVolumes, c.LostVolumes)
 	b.cluster = c
+	b.data.SetCluster(c)
 	b.freed = true
 	for _, s := range b.services {
 		for _, r := range s.revisions {

@@ -21,8 +21,8 @@
 //	which nodes fit       filter.go, generic_resources.go; constraint.go, with its keys in constraint_check.go;
 //	                      flapping.go: nodes that keep going down
 //	which node is best    ranking.go, spread.go, scheduler.go; rebalance*.go: moves to new nodes
-//	tasks and their data  volume_affinity.go, shared_volumes*.go, data_paths.go; volume_sets.go: replication;
-//	                      cluster_volumes.go: CSI
+//	tasks and their data  data.go, by the ties of internal/placement; data_room.go: room for those that share
+//	                      volumes; volume_sets.go: replication; cluster_volumes.go: CSI
 //	how many tasks        orchestrator.go, replicated.go, global.go, scaledown.go
 //	restarts              restart.go, backoff.go; unreachable.go: the tasks of a silent node; handover.go: of a
 //	                      drained node

@@ -119,6 +119,7 @@ func Explain(v state.View, serviceID string, now time.Time) (*Explanation, error
 		}
 	}
 	b.explainNodes(e, s, r)
+	b.explainRecords(e)
 	b.explainSharers(e, s)
 	b.sets.explain(e)
 	b.explainPorts(e, s, v.Nodes())
@@ -188,7 +189,9 @@ func (b *board) explainNodes(e *Explanation, s *serviceInfo, r *revisionInfo) {
 		}
 	}
 	perNode := s.service.Mode().PerNode()
-	switch {
+	switch shared := b.sharedNode(s, r); {
+	case shared != nil:
+		e.Summary = "another task would run on " + shared.Name() + ", or wait for it, because all share its volumes"
 	case g.empty():
 		e.Summary = "another task would get no node: " + j.explain()
 	case perNode:

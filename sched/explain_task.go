@@ -94,14 +94,8 @@ func (b *board) unmetReason(s *serviceInfo, t *state.Task) (reason string, next 
 		if t.Status.Err == "" {
 			return "waits for a node: the leader has not looked for one yet", next
 		}
-		i := b.tasks[t.ID]
-		if set, volume := b.sets.of(t, nil); set != nil {
-			return t.Status.Err + b.sets.advice(t, set, volume), next
-		}
-		if i.rev != nil && b.followsVolumes(i.rev) {
-			if nodes, hold := b.dataNodes(i.rev, i, b.sharers(i.rev)); len(nodes) > 0 || hold != "" {
-				return b.whyWaitsForVolume(s, t)
-			}
+		if reason, next := b.whyWaitsForData(b.tasks[t.ID]); reason != "" {
+			return reason, next
 		}
 		return t.Status.Err, b.nextRoom()
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -25,18 +26,96 @@ func volumesOf(n *nodeInfo, s *serviceInfo) []string {
 	return out
 }
 
+// sharedNode returns the node of the volumes that all replicas of a service share, or nil.
+func (b *board) sharedNode(s *serviceInfo, r *revisionInfo) *state.Node {
+	if !b.data.Shares(r.data) {
+		return nil
+	}
+	// No replica has this slot.
+	next := &state.Task{ServiceID: s.id, ServiceName: s.service.Spec.Name, SpecVersion: r.SpecVersion, Slot: -1}
+	for _, tie := range b.data.Ties(r.data, next) {
+		if len(tie.Places) == 1 && !tie.Loose {
+			return tie.Places[0].Node
+		}
+	}
+	return nil
+}
+
+// maxRecords is how many records an explanation names.
+const maxRecords = 5
+
+// explainRecords adds the records that place the tasks of a service. The holder of a set overrides them.
+func (b *board) explainRecords(e *Explanation) {
+	var all []string
+	for _, id := range sorted(b.nodes) {
+		n := b.nodes[id].node
+		if n == nil {
+			continue
+		}
+		for _, record := range n.Records {
+			if record.Service == e.Service && b.sets.view.VolumeSetOf(record.Name) == nil {
+				all = append(all, describeRecord(n, record))
+			}
+		}
+	}
+	if len(all) > maxRecords {
+		all = append(all[:maxRecords], fmt.Sprintf("%d more", len(all)-maxRecords))
+	}
+	if len(all) > 0 {
+		e.Summary += "; its tasks follow the record of " + strings.Join(all, ", and of ")
+	}
+}
+
+func describeRecord(n *state.Node, record state.DataRecord) string {
+	what, whose := "volume ", "all replicas"
+	switch record.Kind {
+	case state.PathDirectory:
+		what = "directory "
+	case state.PathKept:
+		what = "the unnamed volume at "
+	}
+	if record.Slot > 0 {
+		whose = fmt.Sprint("replica ", record.Slot)
+	}
+	if v := n.Volume(record.Name); v != nil && v.Unchanged {
+		whose += ", no data yet"
+	}
+	return fmt.Sprintf("%s%s on %s (%s)", what, record.Name, n.Name(), whose)
+}
+
+// whyWaitsForData returns what a task without a node waits for and what a user can do, if it waits for named volumes.
+func (b *board) whyWaitsForData(t *taskInfo) (reason string, next time.Time) {
+	if t.rev == nil {
+		return "", next
+	}
+	if set, volume := b.data.NamedSetOf(t.rev.data, t.Task); set != nil {
+		return t.Status.Err + b.sets.advice(t.Task, set, volume), next
+	}
+	tie := b.data.NamedTie(t.rev.data, t.Task)
+	switch {
+	case tie.Loose || !tie.Exists():
+		return "", next
+	case tie.Wait > 0:
+		next = b.past(t.CreatedAt).Add(tie.Wait)
+		return fmt.Sprintf("%s; starts elsewhere with an empty volume in %s", t.Status.Err,
+			next.Sub(b.now).Round(time.Second)), next
+	}
+	return fmt.Sprintf("%s; to start it elsewhere with an empty volume, set the service label %s=0s",
+		t.Status.Err, state.LabelVolumeWait), next
+}
+
 // explainSharers adds the services that share volumes with a service, and those of them that are on other nodes with
 // their own data.
 func (b *board) explainSharers(e *Explanation, s *serviceInfo) {
 	at := b.runsOn(s.id)
 	var here []string
-	for _, o := range b.sharers(s.revision()) {
-		name, node := b.services[o.rev.ServiceID].service.Spec.Name, b.runsOn(o.rev.ServiceID)
+	for _, o := range b.data.Sharers(s.revision().data) {
+		name, node := b.services[o.Spec.ServiceID].service.Spec.Name, b.runsOn(o.Spec.ServiceID)
 		if at == nil || node == nil || at == node {
 			here = append(here, name)
 			continue
 		}
-		e.Summary += fmt.Sprintf("; %s shares volume %s, but has data of its own on %s and stays there", name, o.volume,
+		e.Summary += fmt.Sprintf("; %s shares volume %s, but has data of its own on %s and stays there", name, o.Volume,
 			nodeName(node))
 	}
 	if len(here) > 0 {
@@ -60,8 +139,8 @@ func (x *volumeSets) explain(e *Explanation) {
 		if !slices.ContainsFunc(s.Users, func(u state.VolumeUser) bool { return u.Service == e.Service }) {
 			continue
 		}
-		e.Summary += fmt.Sprintf("; volume %s is on %s", s.Name(), x.name(s.Holder))
-		if text := s.CopiesText(x.name, x.b.now); text != "" {
+		e.Summary += fmt.Sprintf("; volume %s is on %s", s.Name(), x.b.data.NodeName(s.Holder))
+		if text := s.CopiesText(x.b.data.NodeName, x.b.now); text != "" {
 			e.Summary += ", with copies: " + text
 		}
 		if text := s.FailoverText(); text != "" {
@@ -77,7 +156,9 @@ func (x *volumeSets) explain(e *Explanation) {
 func (x *volumeSets) advice(t *state.Task, s *state.VolumeSet, volume string) string {
 	holder := x.view.Node(s.Holder)
 	switch {
-	case !s.Open() || holder.Answers() && holder.Volume(volume) == nil || x.apart(x.b.tasks[t.ID], s) != "":
+	case !s.Open() || holder.Answers() && holder.Volume(volume) == nil:
+		return ""
+	case x.b.data.WhyNotOnHolder(x.b.tasks[t.ID].rev.data, t, s) != "":
 		return ""
 	case holder.Answers() && holder.Leaving:
 		return ""

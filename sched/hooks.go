@@ -131,7 +131,7 @@ func (h hooks) advance(s *serviceInfo, gate state.PreStart) {
 // unreported reports whether a hook has volumes of which the leader does not know yet. The service's first task would
 // get empty ones on another node.
 func (h hooks) unreported(t *taskInfo) bool {
-	return t.rev != nil && h.b.followsVolumes(t.rev) && !h.b.hasVolumeOn(h.b.nodes[t.NodeID], t)
+	return t.rev != nil && h.b.data.Unreported(h.b.nodeOfTask(t.Task), t.rev.data, t.Task)
 }
 
 // create makes the task of the current hook, held at READY. It has the volumes of the first replica.
@@ -234,10 +234,10 @@ func (h hooks) release(s *serviceInfo, gate state.PreStart, t *taskInfo) {
 
 // shares reports whether a hook writes to a volume or directory that another task of its node mounts.
 func (h hooks) shares(hook, other *taskInfo) bool {
-	n, spec := h.b.nodes[hook.NodeID], other.rev.Spec.ContainerSpec
+	n, spec, name := h.b.nodeOfTask(hook.Task), other.rev.Spec.ContainerSpec, h.b.data.VolumeName
 	return spec != nil && slices.ContainsFunc(state.WritableMounts(&hook.rev.Spec), func(w mount.Mount) bool {
 		return slices.ContainsFunc(spec.Mounts, func(m mount.Mount) bool {
-			return m.Type == w.Type && h.b.volumeName(m.Source, n, other.Task) == h.b.volumeName(w.Source, n, hook.Task)
+			return m.Type == w.Type && name(m.Source, n, other.Task) == name(w.Source, n, hook.Task)
 		})
 	})
 }

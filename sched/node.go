@@ -53,8 +53,7 @@ func (b *board) setNode(id string, n *state.Node) {
 	i.node = n
 	b.nodeChanged(id, old, i)
 	b.sourcesChanged(old, n)
-	b.keepVolumes(id, old, n)
-	b.keepPaths(id, n)
+	b.data.SetNode(id, n)
 	i.hold = time.Time{}
 	delete(b.held, id)
 	delete(b.badDisks, id)

@@ -186,10 +186,16 @@ func checkBoard(r *rapid.T, w *world) {
 			r.Fatalf("%s (-store +board):\n%s", name, d)
 		}
 	}
-	d := cmp.Diff(want.servicesByVolume, got.servicesByVolume) + cmp.Diff(want.nodesByVolume, got.nodesByVolume) +
-		cmp.Diff(want.nodesByOwner, got.nodesByOwner, cmp.AllowUnexported(owner{}))
-	if d != "" {
-		r.Fatalf("volumes, who has them and who names them (-store +board):\n%s", d)
+	for _, name := range []string{"data", "a_x", "b_x", "c_x"} {
+		if d := cmp.Diff(want.data.Mounters(name), got.data.Mounters(name)); d != "" {
+			r.Fatalf("services with volume %s (-store +board):\n%s", name, d)
+		}
+	}
+	if want.data.HasDuplicates() != got.data.HasDuplicates() {
+		r.Fatalf("the board and the store disagree about duplicate volumes")
+	}
+	if due := want.data.Changes(); len(due) > 0 {
+		r.Fatalf("node %s should have the records %v", due[0].ID, due[0].Records)
 	}
 	for id, x := range want.services {
 		checkPlaces(r, want, got.services[id], x)

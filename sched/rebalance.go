@@ -95,8 +95,8 @@ func (b *board) planRebalance(s *serviceInfo) []state.Move {
 func (b *board) movable(s *serviceInfo, n *nodeInfo) []*state.Task {
 	var out []*state.Task
 	for _, t := range n.tasks {
-		if t.ServiceID == s.id && live(t.Task) && t.Status.State == swarm.TaskStateRunning && !b.hasVolumeOn(n, t) &&
-			!b.hasPathOn(n, t) {
+		if t.ServiceID == s.id && live(t.Task) && t.Status.State == swarm.TaskStateRunning &&
+			(t.rev == nil || !b.data.Stays(n.node, t.rev.data, t.Task)) {
 			out = append(out, t.Task)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched/internal/placement"
 )
 
 // revisionInfo is a revision with what the parts need of it, computed once.
@@ -22,8 +23,7 @@ type revisionInfo struct {
 	own            bool                       // in a network of its node, whose engine opens the host-mode ports
 	volumeDrivers  []string                   // except the engine's own
 	volumes        []string                   // with data on the node's own disk, as the spec names them
-	projectVolumes []string                   // those of them that all tasks share
-	binds          []mount.Mount              // see state.Binds
+	data           *placement.Spec            // set by the board
 	mounts         []mount.Mount              // those that are cluster volumes
 	clusterVolumes *clusterVolumes            // the board's cluster volumes
 	logDriver      string                     // the swarm's default if the spec has none
@@ -67,8 +67,7 @@ func newRevisionInfo(r *state.Revision) *revisionInfo {
 		i.spread = spreadKeys(p.Preferences)
 	}
 	i.volumeDrivers, i.volumes = volumeDrivers(r.Spec.ContainerSpec), state.LocalVolumes(r.Spec.ContainerSpec)
-	i.projectVolumes = projectVolumes(r.Spec.ContainerSpec)
-	i.mounts, i.binds = clusterMounts(r.Spec.ContainerSpec), state.Binds(r.Spec.ContainerSpec)
+	i.mounts = clusterMounts(r.Spec.ContainerSpec)
 	i.logDriver = driverToFind(r.Spec.LogDriver)
 	i.selectFilters()
 	return i

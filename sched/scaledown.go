@@ -41,8 +41,8 @@ func (b *board) lastPlaced(r *revisionInfo, have map[state.Place][]*state.Task, 
 		rank.volume = math.MaxInt64
 		rank.same = len(places)
 		// Between nodes with as many replicas, the age of their data decides, not their other tasks.
-		v := b.has(i, r, have[places[0]][0], func(*state.Volume) bool { return true })
-		if v != nil && b.followsVolumes(r) {
+		v := b.data.VolumeOn(i.node, r.data, have[places[0]][0])
+		if v != nil && b.data.FollowsVolumes(r.data) {
 			rank.volume, rank.failures = v.Created.Unix(), 0
 		}
 		leaf.nodes = append(leaf.nodes, rank)

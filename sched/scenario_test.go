@@ -154,10 +154,8 @@ func (s *scenario) command(f []string) string {
 			Unused: len(f) > 5,
 		})
 		s.apply(state.Op{Action: state.Update, Object: n, Expected: n.Modified})
-	case "rmvolume": // rmvolume NODE NAME
-		n := s.store.View().Node(f[1]).Clone()
-		n.SetVolumes(slices.DeleteFunc(n.Volumes, func(v state.Volume) bool { return v.Name == f[2] }))
-		s.apply(state.Op{Action: state.Update, Object: n, Expected: n.Modified})
+	case "rmvolume", "write", "keep", "records":
+		return s.dataCommand(f)
 	case "storage": // storage NAME OPTION=VALUE: a cluster volume
 		s.clusterVolume(f[1], f[2:])
 	case "set":

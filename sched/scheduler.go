@@ -25,7 +25,7 @@ type scheduler struct {
 // run places the tasks that it has not tried yet, or all pending ones if a node may accept more than before.
 func (s *scheduler) run() {
 	b := s.b
-	b.recordUsedDuplicates()
+	b.recordData()
 	todo := b.newUnassigned
 	if b.capacity {
 		todo = b.unassigned
@@ -91,15 +91,10 @@ func groupByRevision(todo []*taskInfo) []*group {
 // moves to its new rank. For tasks that were created for a node, only that node is checked.
 func (s *scheduler) place(todo *group) {
 	b, r := s.b, todo.rev
-	tasks := s.placeBySets(r, s.awaitSnapshots(r, todo.tasks))
+	tasks := s.placeByData(r, s.awaitSnapshots(r, todo.tasks))
 	for len(tasks) > 0 && tasks[0].task.NodeID != "" {
-		if tasks[0].task.waits == forNode { // otherwise it was already placed, with a task that shares its volumes
-			s.placePreassigned(r, tasks[0].task)
-		}
+		s.placePreassigned(r, tasks[0].task)
 		tasks = tasks[1:]
-	}
-	if tasks = s.placeByPaths(r, tasks); len(tasks) > 0 && b.followsVolumes(r) {
-		tasks = s.placeByVolumes(r, tasks)
 	}
 	if len(tasks) == 0 {
 		return

@@ -244,7 +244,6 @@ func (b *board) forget(s *serviceInfo) {
 func (b *board) setService(id string, s *state.Service) {
 	i := b.service(id)
 	old := i.service
-	shared := b.sharing(id) != nil
 	if old != nil {
 		for _, v := range old.Endpoint.VirtualIPs {
 			b.releaseAddr(v.NetworkID, addrOf(v.Addr), id)
@@ -259,15 +258,9 @@ func (b *board) setService(id string, s *state.Service) {
 		}
 		b.freed = true
 	}
-	single := b.single(id)
 	i.service = s
-	for _, label := range []string{state.LabelVolumeWait, state.LabelSharedBinds, state.LabelKeepUnnamed} {
-		if old != nil && s != nil && old.Spec.Labels[label] != s.Spec.Labels[label] {
-			b.capacity = true // tasks that wait for their data may no longer have to
-		}
-	}
-	if single && !b.single(id) || shared && b.sharing(id) == nil {
-		b.capacity = true // and neither may those that share it
+	if b.data.SetService(id, s) {
+		b.capacity = true
 	}
 	for _, r := range i.revisions {
 		b.capacity = r.followBinds(s, b.allNodes) || b.capacity

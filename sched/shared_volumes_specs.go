@@ -10,7 +10,13 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched/internal/placement"
 )
+
+// LabelLinkedVolumes is a label of a service in a stack. It lists, with commas, the volumes that the service does not
+// mount, but has to run beside, because other services link them to its own. Those services may not exist yet. The
+// label lacks state.LabelPrefix, because managers of 0.3 refuse what they do not know there; they ignore this label.
+const LabelLinkedVolumes = placement.LabelLinkedVolumes
 
 // SharedVolume is a volume on a node's own disk that several services mount.
 type SharedVolume struct {
@@ -29,7 +35,7 @@ func SharedVolumes(specs []swarm.ServiceSpec) []SharedVolume {
 	users := map[string][]*revisionInfo{}
 	for _, r := range revisions {
 		for _, name := range r.volumes {
-			if _, one := b.servicesByVolume[name][r.ServiceID]; one && b.followsVolumes(r) {
+			if slices.Contains(b.data.Mounters(name), r.ServiceID) && b.data.FollowsVolumes(r.data) {
 				users[name] = append(users[name], r)
 			}
 		}
@@ -50,12 +56,12 @@ func LinkedVolumes(specs []swarm.ServiceSpec) []string {
 	labels := make([]string, len(specs))
 	for i, r := range revisions {
 		linked := set{}
-		for _, s := range b.sharers(r) {
-			if slices.Contains(r.volumes, s.volume) {
+		for _, s := range b.data.Sharers(r.data) {
+			if slices.Contains(r.volumes, s.Volume) {
 				continue
 			}
-			for _, name := range s.rev.volumes {
-				if len(b.servicesByVolume[name]) > 1 {
+			for _, name := range state.LocalVolumes(s.Spec.Spec.ContainerSpec) {
+				if len(b.data.Mounters(name)) > 1 {
 					linked[name] = struct{}{}
 				}
 			}
@@ -83,7 +89,8 @@ func (b *board) sharedBy(volume string, users []*revisionInfo) SharedVolume {
 	alike := true // one replica each, and the same placement: that was meant for one node
 	for _, r := range users {
 		s := b.services[r.ServiceID].service
-		if b.sharing(r.ServiceID) != nil {
+		apart := slices.ContainsFunc(users, func(o *revisionInfo) bool { return b.data.Apart(r.data, o.data) })
+		if b.data.RunsWithSharers(r.ServiceID) && !apart {
 			v.Together = append(v.Together, s.Spec.Name)
 		} else {
 			v.Apart = append(v.Apart, s.Spec.Name)

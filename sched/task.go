@@ -102,6 +102,7 @@ func (b *board) setTask(id string, t *state.Task) {
 		b.uncount(i)
 		delete(b.tasks, id)
 		b.markTask(i.Task, nil)
+		b.data.TaskChanged(i.Task)
 		s := b.service(i.ServiceID)
 		if p := s.places[i.Place()]; len(p.tasks) == 0 {
 			s.counts[p.occupancy]--
@@ -115,6 +116,7 @@ func (b *board) setTask(id string, t *state.Task) {
 		b.clusterVolumes.follow(nil, t)
 		b.count(i)
 		b.markNew(s, i)
+		b.data.TaskChanged(t)
 	default:
 		b.changeTask(i, t)
 	}
@@ -123,6 +125,7 @@ func (b *board) setTask(id string, t *state.Task) {
 // changeTask replaces a task by its next version.
 func (b *board) changeTask(i *taskInfo, t *state.Task) {
 	b.clusterVolumes.follow(i.Task, t)
+	b.data.TaskChanged(t)
 	switch {
 	case b.small(i, t):
 		b.markTask(i.Task, t)

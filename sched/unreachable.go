@@ -79,12 +79,7 @@ func (b *board) confined(s *serviceInfo, t *taskInfo) bool {
 
 // hasData reports whether a task has files on its node that its successors would follow.
 func (b *board) hasData(t *taskInfo) bool {
-	n := b.nodes[t.NodeID]
-	if !b.hasPathOn(n, t) {
-		return b.hasVolumeOn(n, t)
-	}
-	p, _ := b.pathOn(n, t.rev, t.Task)
-	return !p.Unused || b.hasVolumeOn(n, t)
+	return t.rev != nil && b.data.HasDataOn(b.nodeOfTask(t.Task), t.rev.data, t.Task)
 }
 
 // revisit decides about the unreachable tasks of a place: each is told to stop, is adopted, or goes on waiting.
@@ -129,6 +124,9 @@ func (b *board) unconfirmed(s *serviceInfo, t *taskInfo) bool {
 // superseded reports whether another task has taken the place of an unreachable one for good. If that has data, it is
 // enough that its replacement has got a node: the place's data is where its last task was.
 func (b *board) superseded(s *serviceInfo, t *state.Task) bool {
+	if r := b.tasks[t.ID].rev; r != nil && b.data.Left(r.data, t) {
+		return true
+	}
 	ended := state.Terminal(t.Status.State) && !done(t)
 	return ended && b.lost(t) || slices.ContainsFunc(s.tasksIn(t.Place()), func(n *state.Task) bool {
 		if byAge(n, t) <= 0 || n.DesiredState == swarm.TaskStateRemove {

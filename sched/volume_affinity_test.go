@@ -27,7 +27,10 @@ func (w *world) useVolumes(t *state.Task) {
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		w.makeVolume(t.NodeID, state.Volume{Name: name, Service: t.ServiceName, Slot: t.Slot, Created: w.clock.Now()})
+		w.makeVolume(t.NodeID, state.Volume{
+			Name: name, Service: t.ServiceName, Slot: t.Slot, Created: w.clock.Now(),
+			Unchanged: strings.HasPrefix(name, seededPrefix),
+		})
 	}
 }
 

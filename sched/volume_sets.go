@@ -2,7 +2,6 @@ package sched
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -29,6 +28,9 @@ func newVolumeSets(b *board, v state.View) *volumeSets {
 // take marks what the changes of a commit affect. v has them, and perhaps later ones that the board is about to take.
 func (x *volumeSets) take(v state.View, changes []state.Change) {
 	x.view = v
+	x.b.data.SetView(v, slices.ContainsFunc(changes, func(ch state.Change) bool {
+		return cmp.Or(ch.New, ch.Old).Kind() == state.KindVolumeSet
+	}))
 	for _, ch := range changes {
 		kind := cmp.Or(ch.New, ch.Old).Kind()
 		x.changed = x.changed || kind != state.KindTask || x.plan.Tasks
@@ -55,30 +57,13 @@ func (x *volumeSets) take(v state.View, changes []state.Change) {
 	}
 }
 
-// volumes returns the names of a task's local volumes.
-func (x *volumeSets) volumes(t *state.Task) (names []string) {
+// of returns the first set that is accepted among those with volumes of a task, and that volume. nil accepts all.
+func (x *volumeSets) of(t *state.Task, accept func(*state.VolumeSet) bool) (*state.VolumeSet, string) {
 	i := x.b.tasks[t.ID]
 	if x.count == 0 || i == nil || i.rev == nil {
-		return nil
+		return nil, ""
 	}
-	n := x.b.nodes[t.NodeID]
-	if n == nil || n.node == nil {
-		n = &nodeInfo{node: &state.Node{}}
-	}
-	for _, name := range i.rev.volumes {
-		names = append(names, x.b.volumeName(name, n, t))
-	}
-	return names
-}
-
-// of returns the first set that is accepted among those whose volumes a task mounts, with that volume. nil accepts all.
-func (x *volumeSets) of(t *state.Task, accept func(*state.VolumeSet) bool) (*state.VolumeSet, string) {
-	for _, name := range x.volumes(t) {
-		if s := x.view.VolumeSetOf(name); s != nil && (accept == nil || accept(s)) {
-			return s, name
-		}
-	}
-	return nil, ""
+	return x.b.data.SetOf(i.rev.data, t, accept)
 }
 
 // displaces reports whether a task has to stop, because its volumes leave its node or have left it.
@@ -102,96 +87,9 @@ func (x *volumeSets) endsOnReturn(s *state.VolumeSet) bool {
 // retains reports whether a task stays on its drained node until its volumes have been copied to another.
 func (x *volumeSets) retains(t *state.Task) bool {
 	s, _ := x.of(t, func(s *state.VolumeSet) bool {
-		return s.Holder == t.NodeID && (s.Change != nil || s.Policy.Active())
+		return s.Holder == t.NodeID && (s.Change != nil || s.Policy.Active() || s.Unnamed && s.Failed())
 	})
 	return s != nil && !x.b.nodes[t.NodeID].node.Leaving
-}
-
-func (x *volumeSets) name(node string) string {
-	if n := x.view.Node(node); n != nil {
-		return n.Name()
-	}
-	return node
-}
-
-// hold returns why a task cannot start on the holder of its first set, apart from the filters, or "".
-func (x *volumeSets) hold(t *state.Task, first *state.VolumeSet, volume string) string {
-	holder := x.b.nodes[first.Holder]
-	for _, name := range x.volumes(t) {
-		s := x.view.VolumeSetOf(name)
-		switch elsewhere := x.b.nodesWith(name); {
-		case s != nil && s.Behind() && s.Change == nil:
-			return fmt.Sprintf("waits because its volume %s has changed nodes since the state to which the managers "+
-				"were restored: see `meshswarm status`", name)
-		case s != nil && !s.Open():
-			if s.Change == nil {
-				return fmt.Sprintf("waits for its volume %s to arrive on node %s", name, x.name(s.Holder))
-			}
-			if s.Change.Kind == state.ChangeRestore {
-				return "waits for the restore of its volume " + name
-			}
-			return fmt.Sprintf("waits for the %s of its volume %s to node %s", s.Change.Kind, name, x.name(s.Change.To))
-		case holder == nil || holder.node == nil:
-			return fmt.Sprintf("waits for its volume %s, which was on a removed node", volume)
-		case s != nil && s.Holder != first.Holder,
-			s == nil && holder.volume(name) == nil && len(elsewhere) > 0 && x.b.single(t.ServiceID):
-			return fmt.Sprintf("waits because no node has all its volumes: move %s to %s, which has %s", name,
-				nodeName(holder), volume)
-		case s != nil && holder.volume(name) == nil && len(elsewhere) > 0 && s.FormerOn(elsewhere[0].id) == nil:
-			return fmt.Sprintf("waits for its volume %s, which node %s does not have: `meshswarm volume restore "+
-				"%[1]s` continues from a copy, and `meshswarm volume create --node %[3]s %[1]s` with the one there",
-				name, nodeName(holder), nodeName(elsewhere[0].nodeInfo))
-		case s != nil && holder.volume(name) == nil:
-			return fmt.Sprintf("waits for its volume %s, which node %s does not have: `meshswarm volume restore "+
-				"%[1]s` continues from a copy, and `meshswarm volume rm --force %[1]s` starts empty",
-				name, nodeName(holder))
-		}
-	}
-	if t.NodeID != "" && t.NodeID != first.Holder {
-		return fmt.Sprintf("its volume %s is on node %s, and has copies or is moving", volume, nodeName(holder))
-	}
-	return ""
-}
-
-// apart returns why a single writer does not go to a set's holder, if it has other data under the same name, or "".
-func (x *volumeSets) apart(t *taskInfo, s *state.VolumeSet) string {
-	for _, last := range x.b.lastVolumeNode(t.rev, t) {
-		left := s.FormerOn(last.id) != nil || s.Last != nil && s.Last.From == last.id
-		if last.id != s.Holder && !left && slices.Contains(s.Volumes, last.volume) && t.rev.writes(last.volume) &&
-			x.b.single(t.ServiceID) {
-			return fmt.Sprintf("waits because it has used volume %s on %s, and the one with copies is on %s: give it "+
-				"a volume with another name, or remove its own with `meshswarm volume rm --force --node %[2]s %[1]s`",
-				last.volume, nodeName(last.nodeInfo), x.name(s.Holder))
-		}
-	}
-	return ""
-}
-
-// placeBySets assigns the tasks that mount a volume of a set to its holder, or lets them wait. It returns the others.
-func (s *scheduler) placeBySets(r *revisionInfo, tasks []queued) (others []queued) {
-	b := s.b
-	if b.sets.count == 0 || len(r.volumes) == 0 {
-		return tasks
-	}
-	for _, q := range tasks {
-		set, volume := b.sets.of(q.task.Task, nil)
-		if set == nil || q.task.waits != forNode {
-			others = append(others, q)
-			continue
-		}
-		j := newExplainingRun(r, b.now)
-		j.lenient = true // there is no better node to wait for
-		hold, holder := cmp.Or(b.sets.hold(q.task.Task, set, volume), b.sets.apart(q.task, set)), b.nodes[set.Holder]
-		if hold == "" && j.fits(holder) {
-			s.assign(q.task, holder, r)
-			continue
-		}
-		if hold == "" {
-			hold = j.whyVolumeNodesRefuse([]volumeNode{{holder, volume, ""}})
-		}
-		s.refuse(q.task.Task, hold)
-	}
-	return others
 }
 
 // awaitSnapshots lets the tasks of a service's new spec wait while a set takes the snapshot from before. It returns the
@@ -206,7 +104,7 @@ func (s *scheduler) awaitSnapshots(r *revisionInfo, tasks []queued) []queued {
 		if t := q.task; t.waits != forNode || !t.Hook && t.SpecVersion != service.SpecVersion {
 			return false
 		}
-		volumes := x.volumes(q.task.Task)
+		volumes := s.b.data.Volumes(r.data, q.task.Task)
 		for _, set := range sets {
 			mounts := slices.ContainsFunc(volumes, func(name string) bool { return slices.Contains(set.Volumes, name) })
 			if volumeset.AwaitsSnapshot(x.view, set, service, mounts) {

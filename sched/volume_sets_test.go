@@ -162,7 +162,7 @@ func (w *world) stepSet(set *state.VolumeSet) {
 	}
 	if set.Arriving && v.Node(set.Holder).Answers() {
 		for _, name := range set.Volumes {
-			w.makeVolume(set.Holder, state.Volume{Name: name, Created: w.clock.Now()})
+			w.arrive(set, name)
 		}
 		w.reportSet(set, set.Holder, state.VolumeSetReport{Status: &state.HolderStatus{}, Terms: set.Terms})
 	}
@@ -175,6 +175,8 @@ func (w *world) stepSet(set *state.VolumeSet) {
 		r, n := state.VolumeSetReport{GaveUp: true}, n.Clone()
 		n.SetVolumes(slices.DeleteFunc(n.Volumes,
 			func(v state.Volume) bool { return slices.Contains(f.Volumes, v.Name) }))
+		n.Paths = slices.DeleteFunc(n.Paths,
+			func(p state.DataPath) bool { return slices.Contains(f.Volumes, p.Volume) })
 		w.apply(state.Op{Action: state.Update, Object: n, Expected: n.Modified})
 		if f.Fork && had {
 			r.Forks = []string{f.Volumes[0] + "-fork"}

@@ -38,7 +38,6 @@ CMD ["postgres"]
 // elsewhere has the code blocks of the pages that TestManual does not run, and why.
 var elsewhere = map[string]string{
 	"Share a volume between services":      "the scenarios of package sched have these cases",
-	"Shared volumes":                       "the scenarios of package sched have these cases",
 	"Volumes of Compose and Docker Swarm":  "a message",
 	"Cluster volumes (CSI)":                "TestClusterVolumes",
 	"Cluster volumes in Compose files":     "TestClusterVolumes",
@@ -194,7 +193,6 @@ const unnamed = `
     image: postgres:17
     environment: {POSTGRES_PASSWORD: %s}
     volumes: [/usr/share/postgresql]
-    deploy: {labels: {meshswarm.volumes.wait: 2s}}
 `
 
 func (m *manual) otherPlaces(t *testing.T) {
@@ -217,7 +215,8 @@ func (m *manual) otherPlaces(t *testing.T) {
 		t.Errorf("the drain does not name the directory:\n%s", out)
 	}
 	m.PsShows(t, "old_db", "waits for node node1, which has its files in "+m.Dir+"/pgdata")
-	shows("old_bare runs on node2 without its earlier files in "+pgdata+": they are on node1", "status")
+	shows("the unnamed volume at "+pgdata+" on node2", "service", "explain", "old_bare")
+	shows("unnamed", "service", "exec", "old_bare", "psql", "-Atc", "select note from notes")
 	m.only(t, 1, 2, 3)
 	m.wantNotes(t, "old_db", "directory")
 	out = m.On(t, 1, "service", "update", "--detach", "--replicas=0", "--mount-add", "src=new,dst="+pgdata, "old_bare")

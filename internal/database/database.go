@@ -5,6 +5,7 @@ package database
 import (
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/distribution/reference"
 )
@@ -22,4 +23,12 @@ var servers = []string{
 func IsServer(image string) bool {
 	named, err := reference.ParseNormalizedNamed(image)
 	return err == nil && slices.Contains(servers, path.Base(reference.Path(named)))
+}
+
+// dataDirs are directories in which only a database server keeps its files.
+var dataDirs = []string{"/data/db", "/var/lib/mysql", "/var/lib/postgresql"}
+
+// IsDataDir reports whether a clean path in a container is, or is in, such a directory, whatever the image is called.
+func IsDataDir(target string) bool {
+	return slices.ContainsFunc(dataDirs, func(dir string) bool { return strings.HasPrefix(target+"/", dir+"/") })
 }

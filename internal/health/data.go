@@ -116,8 +116,9 @@ func PathsOn(nodeID string, paths []state.NodePath) (out []string) {
 			out = append(out, OneLine(fmt.Sprintf("volume %s holds files that an earlier task of %s wrote to %s, and "+
 				"exists only on this node", p.Volume, p.Service, p.Path)))
 		case p.Kind == state.PathKept:
-			out = append(out, OneLine(fmt.Sprintf("volume %s holds the files of %s in %s: a task on another node "+
-				"will start without them", p.Volume, p.Service, p.Path)))
+			out = append(out, OneLine(fmt.Sprintf("volume %s holds the files of %s in %s: a drain moves it with "+
+				"its task if all nodes run 0.5 or later; otherwise a task on another node will start without them",
+				p.Volume, p.Service, p.Path)))
 		}
 	}
 	return out

@@ -58,8 +58,8 @@ agent/internal/control: agent/access agent/internal/control/apierr agent/interna
 agent/internal/control/apierr:
 agent/internal/control/backups: agent/internal/control/apierr internal/backup raft/state secrets
 agent/internal/control/notify: internal/ownapi/allowlist internal/health internal/ownapi raft/state
-agent/internal/control/validate: agent/internal/control/apierr agent/secretenv internal/cron raft/state sched
-    sched/volumeset
+agent/internal/control/validate: agent/internal/control/apierr agent/secretenv internal/cron internal/database
+    raft/state sched sched/volumeset
 agent/manager: agent/discovery agent/dispatch agent/internal/control agent/internal/web/cert agent/internal/web/dnszone
     agent/rpc mesh/relay raft raft/state sched sched/assign secrets
 agent/provider: agent/secretdriver
@@ -147,8 +147,10 @@ netstack/internal/congestion:
 netstack/packet:
 raft: raft/state
 raft/state:
-sched: internal/ownapi/allowlist internal/cron raft/state sched/assign sched/volumeset
+sched: internal/ownapi/allowlist internal/cron raft/state sched/assign sched/internal/placement
+    sched/volumeset
 sched/assign: raft/state
+sched/internal/placement: raft/state
 sched/volumeset: raft/state
 secrets:
 secrets/durable:

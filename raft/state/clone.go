@@ -80,6 +80,7 @@ func (n *Node) Clone() *Node {
 	c.Volumes = slices.Clone(n.Volumes)
 	c.Paths = slices.Clone(n.Paths)
 	c.BindSources = maps.Clone(n.BindSources)
+	c.Records = slices.Clone(n.Records)
 	c.UsedCopies = slices.Clone(n.UsedCopies)
 	c.Trusts = slices.Clone(n.Trusts)
 	return &c

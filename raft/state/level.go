@@ -22,6 +22,7 @@ import (
 //	5  0.5, not released yet: a site's fixed status and body limit, load balancers that must send the PROXY protocol;
 //	   hosts use the certificate of their wildcard; updates probe sites; the leader carries out deploys, and undoes
 //	   those that fail; nodes report unchanged volumes, forks and conflicts;
+//	   records of where data lives, volumes that all replicas share, moves of kept volumes;
 //	   volumes that start with a checkout's files, and large archives;
 //	   HabitPeers; HabitBinds, for which nodes report the sources of bind mounts
 //

@@ -173,6 +173,8 @@ type Node struct {
 	Volumes []Volume `json:"Volumes,omitempty"`
 	// UsedCopies has those of Volumes that a service used last among several with the name. The leader writes it.
 	UsedCopies []UsedCopy `json:"UsedCopies,omitempty"`
+	// Records say which services have their data here, sorted. The leader writes them, from RecordLevel on.
+	Records []DataRecord `json:"Records,omitempty"`
 	// Paths are the other places where tasks have data on the node, at most MaxVolumes.
 	Paths []DataPath `json:"Paths,omitempty"`
 	Disk  Disk       `json:"Disk,omitzero"`

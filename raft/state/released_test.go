@@ -22,6 +22,8 @@ var unreleased = map[string]string{
 	"node Volumes.Unchanged":        "agent/dispatch drops it below SeedLevel",
 	"cluster LostVolumes.Unchanged": "it is copied from a node's volume",
 	"node BindSources":              "validation refuses HabitBinds, without which no node is asked",
+	"node Records":                  "sched/internal/placement writes them from RecordLevel",
+	"volumeset Unnamed":             "sched/volumeset creates such sets from RecordLevel",
 	"service Deploy":                "only a Run sets it",
 	"task Readiness.Probe":          "sched/probe.go sets it from RunLevel",
 }

@@ -16,8 +16,8 @@ type ServiceVolume struct {
 	Service string `json:"Service"` // its name
 	// Nodes has the IDs of the nodes that have a volume with the name.
 	Nodes []string `json:"Nodes"`
-	// Single is true if the service has at most one task, which waits for its data. Then Used is the ID of the node
-	// whose copy it used last, if that is known.
+	// Single is true if the service waits for its data, and has at most one task or SharesVolumes. Then Used is the ID
+	// of the node whose copy it used last, if that is known.
 	Single bool   `json:"Single,omitempty"`
 	Used   string `json:"Used,omitempty"`
 	// Waits is true if tasks wait for their data. Those of global services and of services that accept empty volumes
@@ -34,11 +34,14 @@ func (u ServiceVolume) OnlyOn(nodeID string) bool {
 	return u.Used == nodeID && !u.ReadOnly || len(u.Nodes) == 1 && u.Nodes[0] == nodeID
 }
 
-// ServiceVolumes returns the volumes that nodes have reported and services mount, by name and service.
+// ServiceVolumes returns the volumes with data that nodes have reported and services mount, by name and service.
 func ServiceVolumes(v View) (uses []ServiceVolume) {
 	nodes, templated := map[string][]*Node{}, map[string][]Volume{}
 	for _, n := range v.Nodes() {
 		for _, x := range n.Volumes {
+			if x.Unchanged {
+				continue
+			}
 			nodes[x.Name] = append(nodes[x.Name], n)
 			templated[x.Service] = append(templated[x.Service], x)
 		}
@@ -73,12 +76,13 @@ func ServiceVolumes(v View) (uses []ServiceVolume) {
 func serviceVolume(v View, s *Service, name string, slot int, nodes []*Node) ServiceVolume {
 	u := ServiceVolume{Name: name, Service: s.Spec.Name, slot: slot}
 	u.Waits, u.Single = WaitsForVolumes(s)
+	u.Single = u.Single || SharesVolumes(&s.Spec)
 	u.ReadOnly = slices.Contains(LocalVolumes(s.Spec.TaskTemplate.ContainerSpec), name) &&
 		!slices.ContainsFunc(s.Spec.TaskTemplate.ContainerSpec.Mounts,
 			func(m mount.Mount) bool { return m.Source == name && !m.ReadOnly })
 	for _, n := range nodes {
 		u.Nodes = append(u.Nodes, n.ID)
-		if u.Single && slices.Contains(n.UsedCopies, UsedCopy{Volume: name, Service: s.Spec.Name}) {
+		if u.Single && n.usedBy(s.Spec.Name, name) {
 			u.Used = n.ID
 		}
 	}

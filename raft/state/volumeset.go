@@ -16,6 +16,9 @@ type VolumeSet struct {
 	Volumes []string `json:"Volumes,omitempty"`
 	// Users are the services that mount the volumes, by name.
 	Users []VolumeUser `json:"Users,omitempty"`
+	// Unnamed is set if the volumes are kept volumes that move with the slot of the only user. Such a set has no
+	// policy, and no named volume joins it. It needs RecordLevel.
+	Unnamed bool `json:"Unnamed,omitempty"`
 	// Policy is zero while no service asks for copies. The snapshots that exist then stay.
 	Policy CopyPolicy `json:"Policy,omitzero"`
 	// OutsideSecret is the ID of the secret that Policy.Outside names, or "" if there is none.

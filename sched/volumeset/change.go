@@ -130,6 +130,9 @@ func (p *Planner) inUse(s *state.VolumeSet, awaited bool) bool {
 
 // Mounts reports whether a task that has a node mounts a volume of a set.
 func Mounts(v state.View, t *state.Task, s *state.VolumeSet) bool {
+	if s.MovesWith(t) {
+		return true
+	}
 	r := v.Revision(t.ServiceID, t.SpecVersion)
 	if r == nil {
 		return false

@@ -71,9 +71,23 @@ func (p *Planner) findPlaces() {
 	}
 }
 
-// having returns the nodes that have a volume.
+// having returns the nodes that have data in a volume. If none has, it returns those where tasks use it unchanged.
 func (p *Planner) having(name string) []*state.Node {
-	return slices.DeleteFunc(p.View.Nodes(), func(n *state.Node) bool { return n.Volume(name) == nil })
+	var changed, used []*state.Node
+	recorded := func(r state.DataRecord) bool { return r.Name == name }
+	for _, n := range p.View.Nodes() {
+		switch v := n.Volume(name); {
+		case v == nil:
+		case !v.Unchanged:
+			changed = append(changed, n)
+		case state.IsKept(name) || slices.ContainsFunc(n.Records, recorded):
+			used = append(used, n)
+		}
+	}
+	if len(changed) == 0 {
+		return used
+	}
+	return changed
 }
 
 // holderOf returns the node that has all volumes of a place: that of its task, or else the only one, if the
@@ -141,6 +155,12 @@ func (p *Planner) users(s *state.VolumeSet) (all []*place) {
 }
 
 func (p *Planner) services(s *state.VolumeSet) (all []*state.Service) {
+	if s.Unnamed {
+		if service := p.View.ServiceByName(s.Users[0].Service); service != nil && !service.PendingDelete {
+			return []*state.Service{service}
+		}
+		return nil
+	}
 	for _, at := range p.users(s) {
 		all = append(all, at.service)
 	}

@@ -46,8 +46,11 @@ func (p *Planner) Move(volume string, to *state.Node) (state.Op, error) {
 		if len(on) == 0 {
 			return op, notFound("no node has a local volume " + volume + ": see `meshswarm volume ls`")
 		}
-		s, op.Action = p.newSet(on[0], volume, map[string]bool{}), state.Create
-		p.adjustPolicy(s)
+		s, op.Action = p.keptSet(on[0], volume), state.Create
+		if s == nil {
+			s = p.newSet(on[0], volume, map[string]bool{})
+			p.adjustPolicy(s)
+		}
 		for _, name := range s.Volumes {
 			if on := p.having(name); len(on) > 1 {
 				return op, severalVolumes(name, on)
@@ -68,6 +71,11 @@ func (p *Planner) Move(volume string, to *state.Node) (state.Op, error) {
 	case !ready(holder):
 		return op, fmt.Errorf("volume %s is on node %s, which is not ready: wait for it, or continue from a copy with "+
 			"`meshswarm volume restore %[1]s`", volume, p.name(s.Holder))
+	}
+	if s.Unnamed {
+		if err := p.checkAlone(s, to); err != nil {
+			return op, err
+		}
 	}
 	if why := p.leftBehind(s); why != "" {
 		return op, fmt.Errorf("volume %s cannot move: %s", volume, why)

@@ -41,7 +41,9 @@ type Planner struct {
 	Filters Filters
 
 	places map[string][]*place // by volume
-	plan   Plan
+	// leaving has, by their holder, the target of the unnamed sets that begin to move in this plan.
+	leaving map[string]string
+	plan    Plan
 }
 
 // Plan is what is due.
@@ -57,10 +59,13 @@ type Plan struct {
 // Plan returns the next step for every set, and the sets to create.
 func (p *Planner) Plan() Plan {
 	sets := p.View.VolumeSets()
-	if p.View.Level() < Level || len(sets) == 0 && !slices.ContainsFunc(p.View.Services(), asks) {
+	due := len(sets) > 0 || slices.ContainsFunc(p.View.Services(), asks) ||
+		slices.ContainsFunc(p.View.Nodes(), hasKeptToMove)
+	if p.View.Level() < Level || !due {
 		return Plan{}
 	}
 	p.findPlaces()
+	p.leaving = map[string]string{}
 	taken := map[string]bool{}
 	for _, old := range sets {
 		s := old.Clone()
@@ -93,6 +98,7 @@ func (p *Planner) Plan() Plan {
 			p.plan.Batches = append(p.plan.Batches, []state.Op{{Action: state.Create, Object: s}})
 		}
 	}
+	p.planUnnamed()
 	return p.plan
 }
 
@@ -108,6 +114,9 @@ func (p *Planner) step(s *state.VolumeSet, taken map[string]bool) (others []stat
 	}
 	if s.Change != nil || len(s.Volumes) == 0 {
 		return others
+	}
+	if s.Unnamed {
+		return p.stepUnnamed(s)
 	}
 	before := state.Lease{Wait: s.Policy.Failover, Keepers: slices.Clone(s.Keepers)}
 	p.adjustVolumes(s, taken)
@@ -187,7 +196,7 @@ func dissolve(s *state.VolumeSet) {
 func (p *Planner) over(s *state.VolumeSet) bool {
 	return !s.Policy.Active() && s.Change == nil && !s.Arriving && !hasSnapshots(s) &&
 		len(s.Keepers)+len(s.Retired)+len(s.Former)+len(s.Forks) == 0 &&
-		(s.Last == nil || p.due(s.Last.Since.Add(linger)))
+		(s.Last == nil || p.due(s.Last.Since.Add(linger))) && !p.awaited(s)
 }
 
 func hasSnapshots(s *state.VolumeSet) bool {

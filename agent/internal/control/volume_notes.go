@@ -80,7 +80,7 @@ func volumeNotes(v state.View, s *state.Service, isNew bool) []string {
 	notes := copyNotes(v, s)
 	for _, name := range state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec) {
 		if set := v.VolumeSetOf(name); set != nil {
-			if !state.RunsOnce(s) {
+			if !state.RunsOnce(s) && !state.SharesVolumes(&s.Spec) {
 				notes = append(notes, fmt.Sprintf("volume %s has copies, so tasks of service %s start only on the "+
 					"node that holds it", name, s.Spec.Name))
 			}
@@ -89,7 +89,7 @@ func volumeNotes(v state.View, s *state.Service, isNew bool) []string {
 		var on []string
 		byHand := true
 		for _, n := range v.Nodes() {
-			if x := n.Volume(name); x != nil {
+			if x := n.Volume(name); x != nil && !x.Unchanged {
 				on, byHand = append(on, n.Name()), byHand && x.Service == "" && x.Slot != state.Unclaimed
 			}
 		}
@@ -98,7 +98,9 @@ func volumeNotes(v state.View, s *state.Service, isNew bool) []string {
 		if len(on) > 5 {
 			where += fmt.Sprintf(" and %d more", len(on)-5)
 		}
-		switch waits, single := state.WaitsForVolumes(s); {
+		waits, single := state.WaitsForVolumes(s)
+		single = single || state.SharesVolumes(&s.Spec)
+		switch {
 		case isNew && slices.Contains(sched.SeparateVolumes(v, s), name):
 			notes = append(notes, fmt.Sprintf("service %s gets a new, empty volume %s of its own, because its "+
 				"constraints exclude the other nodes that use this name (`meshswarm volume ls`)", s.Spec.Name, name))

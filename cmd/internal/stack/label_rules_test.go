@@ -6,6 +6,12 @@ var labelRefusals = []struct{ refusal, line, says string }{
 	{"a swap limit", `    deploy: {labels: {meshswarm.memory.swap: "0"}}`, "needs a memory limit"},
 	{"invalid label %s=%q: must be empty", `    deploy: {labels: {meshswarm-stack.habits: all}}`, "must be empty"},
 	{"invalid label %s=%q: must list absolute", `    deploy: {labels: {meshswarm-stack.beside-paths: a}}`, "must list"},
+	{"invalid label %s=%q: must be %q or %q", `    deploy: {labels: {meshswarm.volumes.placement: all}}`, "per-node"},
+	{
+		"service %s cannot run %d replicas",
+		"    volumes: [\"vv:/var/lib/mysql\"]\n" +
+			"    deploy: {replicas: 2, labels: {meshswarm.volumes.placement: shared}}\nvolumes: {vv: }", "one writer",
+	},
 	{"label %s is for jobs", `    deploy: {labels: {meshswarm.schedule.timeout: 1m}}`, "is for jobs with a schedule"},
 	{"only a job can have a schedule", `    deploy: {labels: {meshswarm.schedule: "@daily"}}`, ""},
 	{"invalid schedule", `    deploy: {mode: replicated-job, labels: {meshswarm.schedule: "0 25 * * *"}}`, ""},

@@ -24,6 +24,7 @@ const (
 
 // planServices completes the specs of the files by what the swarm has, and adds the steps for them.
 func (plan *stackPlan) planServices(ctx context.Context) error {
+	plan.shareVolumes()
 	plan.linkVolumes()
 	for i := range plan.stack.Services {
 		s := &plan.stack.Services[i]

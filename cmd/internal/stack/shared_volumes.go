@@ -24,6 +24,21 @@ func (plan *stackPlan) specs() []swarm.ServiceSpec {
 	return specs
 }
 
+// shareVolumes labels the new services, whose replicas share their named volumes as they do with Compose. An existing
+// service keeps the rule that it has.
+func (plan *stackPlan) shareVolumes() {
+	for _, s := range plan.stack.Services {
+		have, there := plan.have.services[s.Spec.Name]
+		rule := have.Spec.Labels[state.LabelVolumePlacement]
+		if !there && plan.leaderRuns {
+			rule = state.VolumesShared
+		}
+		if _, given := s.Spec.Labels[state.LabelVolumePlacement]; !given && rule != "" {
+			s.Spec.Labels[state.LabelVolumePlacement] = rule
+		}
+	}
+}
+
 // linkVolumes labels the services that have to run on one node because of a third one, which may be created after they
 // have started. An existing service has its node, and is not updated to add or change the label: a job would run again.
 func (plan *stackPlan) linkVolumes() {

@@ -64,9 +64,10 @@ func validateCopies(spec *swarm.ServiceSpec) error {
 		case name != names(1, "b")[i]:
 			return apierr.Invalid("volume %s cannot have copies, because its name changes with the task or its node: "+
 				"use {{.Task.Slot}} and {{.Service.Name}} only", source)
-		case !state.RunsOnce(s) && slices.Contains(names(2, "a"), name):
+		case !state.RunsOnce(s) && !state.SharesVolumes(spec) && slices.Contains(names(2, "a"), name):
 			return apierr.Invalid("volume %s cannot have copies, because several replicas would each have one with "+
-				"this name: call it %[1]s-{{.Task.Slot}}, or run one replica", source)
+				"this name: call it %[1]s-{{.Task.Slot}}, or run one replica. To let them share one volume, "+
+				"set the label %s=%s", source, state.LabelVolumePlacement, state.VolumesShared)
 		}
 	}
 	return nil

@@ -54,8 +54,12 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 			if err := validateCopies(s); err != nil {
 				return err
 			}
+		case k == state.LabelVolumePlacement:
+			if err := validateVolumePlacement(s); err != nil {
+				return err
+			}
 		case strings.HasPrefix(k, volumeLabels) && k != state.LabelVolumeWait:
-			others := append(state.CopyLabels(), state.LabelSharedBinds)
+			others := append(state.CopyLabels(), state.LabelSharedBinds, state.LabelVolumePlacement)
 			return apierr.Invalid("unknown label %s: for volumes there are %s, %s", k, state.LabelVolumeWait,
 				strings.ReplaceAll(strings.Join(others, ", "), volumeLabels, "."))
 		case k == state.LabelUpdateTimeout:

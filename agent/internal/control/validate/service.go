@@ -204,6 +204,7 @@ func Service(spec swarm.ServiceSpec) (swarm.ServiceSpec, error) {
 func ServiceInSwarm(v state.View, s, old *state.Service) error {
 	return cmp.Or(checkReferences(v, s.Spec.TaskTemplate.ContainerSpec), checkTaskCount(s, old), checkTmpfs(v, s, old),
 		checkUpwardTargets(v, s), checkNewConstraints(s, old), checkTaskLabels(v, s), checkCopies(v, s),
+		checkVolumePlacement(v, s),
 		checkSecretEnv(v, s), checkSchedule(v, s))
 }
 

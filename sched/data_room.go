@@ -6,6 +6,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched/internal/placement"
 )
 
 // nodeChoice is a node for a task, with those of the waiting sharers that also fit there.
@@ -16,13 +17,11 @@ type nodeChoice struct {
 
 // waitingSharers returns the tasks of sharers that also wait for a node, and have no data of their own, not even in a
 // set or on a removed node.
-func (b *board) waitingSharers(sharers []sharer) []*taskInfo {
+func (b *board) waitingSharers(sharers []placement.Sharer) []*taskInfo {
 	var out []*taskInfo
 	for _, s := range sharers {
-		for _, t := range b.liveTasks(s.rev.ServiceID) {
-			set, _ := b.sets.of(t.Task, nil)
-			if t.waits == forNode && t.NodeID == "" && t.rev != nil && set == nil &&
-				len(b.ownVolumeNode(t.rev, t))+len(b.lostVolumes(t.rev, t)) == 0 {
+		for _, t := range b.liveTasks(s.Spec.ServiceID) {
+			if t.waits == forNode && t.NodeID == "" && t.rev != nil && b.data.CanGoAlong(t.rev.data, t.Task) {
 				out = append(out, t)
 			}
 		}
@@ -69,13 +68,13 @@ func (s *scheduler) mostRoom(j *filterRun, nodes []*nodeInfo, waitingSharers []*
 	return best
 }
 
-// bestVolumeNode returns the best node with a task's data, or none if none of them can run it.
-func (s *scheduler) bestVolumeNode(j *filterRun, volumeNodes []volumeNode, sharers []sharer) nodeChoice {
-	nodes := make([]*nodeInfo, len(volumeNodes))
-	for i, h := range volumeNodes {
-		nodes[i] = h.nodeInfo
+// bestPlace returns the best node with a task's data, or none if none of them can run it.
+func (s *scheduler) bestPlace(j *filterRun, places []placement.Place, sharers []placement.Sharer) nodeChoice {
+	nodes := make([]*nodeInfo, len(places))
+	for i, at := range places {
+		nodes[i] = s.b.nodes[at.Node.ID]
 	}
-	if len(volumeNodes) <= 1 {
+	if len(places) <= 1 {
 		return s.mostRoom(j, nodes, nil)
 	}
 	return s.mostRoom(j, nodes, s.b.waitingSharers(sharers))
@@ -84,16 +83,16 @@ func (s *scheduler) bestVolumeNode(j *filterRun, volumeNodes []volumeNode, share
 // placeWithSharers is for a task whose shared data does not exist yet, or that has waited for it long enough. It
 // chooses the node where a sharer runs, or otherwise one that can run most of the waiting sharers. If it chooses none,
 // the task can run anywhere.
-func (s *scheduler) placeWithSharers(r *revisionInfo, sharers []sharer) nodeChoice {
+func (s *scheduler) placeWithSharers(r *revisionInfo, sharers []placement.Sharer) nodeChoice {
 	j := newFilterRun(r, s.b.now)
 	for _, o := range sharers {
-		for _, t := range s.b.liveTasks(o.rev.ServiceID) {
+		for _, t := range s.b.liveTasks(o.Spec.ServiceID) {
 			if n := s.b.nodes[t.NodeID]; n != nil && j.fits(n) {
 				return nodeChoice{node: n}
 			}
 		}
 	}
-	if waitingSharers := s.b.waitingSharers(sharers); len(waitingSharers)+len(r.projectVolumes) > 0 {
+	if waitingSharers := s.b.waitingSharers(sharers); len(waitingSharers) > 0 || s.b.data.ChoosesForAll(r.data) {
 		return s.mostRoom(j, s.classes.nodes, waitingSharers)
 	}
 	return nodeChoice{}
@@ -110,12 +109,12 @@ func (s *scheduler) assignAll(at nodeChoice, t *taskInfo, r *revisionInfo) {
 // regroup evicts the sharers from a node that cannot run a task, too, if another node can run all of them. That is
 // possible as long as none has started: a stack's services are created one after another, and the first is placed
 // before the others exist. It reports whether they were evicted. Then all are placed together in the next pass.
-func (s *scheduler) regroup(t *taskInfo, r *revisionInfo, at volumeNode, sharers []sharer) bool {
+func (s *scheduler) regroup(t *taskInfo, r *revisionInfo, at placement.Place, sharers []placement.Sharer) bool {
 	b := s.b
 	var all, leave []*taskInfo
 	for _, o := range sharers {
-		for _, t := range b.liveTasks(o.rev.ServiceID) {
-			if t.rev == nil || t.NodeID != "" && t.NodeID != at.id || b.mayHaveStarted(t) || !b.replaceable(t) {
+		for _, t := range b.liveTasks(o.Spec.ServiceID) {
+			if t.rev == nil || t.NodeID != "" && t.NodeID != at.Node.ID || b.mayHaveStarted(t) || !b.replaceable(t) {
 				return false
 			}
 			if all = append(all, t); t.NodeID != "" {
@@ -137,8 +136,8 @@ func (s *scheduler) regroup(t *taskInfo, r *revisionInfo, at volumeNode, sharers
 
 // mayHaveStarted reports whether a task or one of its predecessors may have used its volumes.
 func (b *board) mayHaveStarted(t *taskInfo) bool {
-	return slices.ContainsFunc(t.place.tasks, state.TouchedDisk) || len(b.ownVolumeNode(t.rev, t)) > 0 ||
-		b.has(b.nodes[t.NodeID], t.rev, t.Task, func(*state.Volume) bool { return true }) != nil
+	return slices.ContainsFunc(t.place.tasks, state.TouchedDisk) || b.data.HasOwnVolume(t.rev.data, t.Task) ||
+		b.data.VolumeOn(b.nodeOfTask(t.Task), t.rev.data, t.Task) != nil
 }
 
 // replaceable reports whether another task would follow immediately if the leader ended this one.
@@ -149,9 +148,9 @@ func (b *board) replaceable(t *taskInfo) bool {
 }
 
 // regrouping reports whether a sharer has just been evicted by regroup.
-func (b *board) regrouping(sharers []sharer) bool {
-	return slices.ContainsFunc(sharers, func(o sharer) bool {
-		for _, p := range b.services[o.rev.ServiceID].places {
+func (b *board) regrouping(sharers []placement.Sharer) bool {
+	return slices.ContainsFunc(sharers, func(o placement.Sharer) bool {
+		for _, p := range b.services[o.Spec.ServiceID].places {
 			if slices.ContainsFunc(p.tasks, func(t *state.Task) bool { return t.Evicted && live(t) }) {
 				return true
 			}

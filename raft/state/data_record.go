@@ -1,0 +1,61 @@
+package state
+
+import (
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+)
+
+// RecordLevel is the level from which the leader stores Node.Records, services may have LabelVolumePlacement, and
+// kept volumes move with their tasks.
+const RecordLevel = 5
+
+// LabelVolumePlacement says how many volumes the replicas of a service have for each name. `meshswarm deploy` gives
+// new services VolumesShared. Without the label, a service with several replicas has a volume on each of its nodes.
+const (
+	LabelVolumePlacement = "meshswarm.volumes.placement"
+	// VolumesShared makes a named volume one volume on one node, beside which all its users run.
+	VolumesShared = "shared"
+	// VolumesPerNode lets replicas spread, with a volume on each node.
+	VolumesPerNode = "per-node"
+)
+
+// DataRecord says that a service has data on the node that has the record. The leader writes it, and places the
+// service's tasks by it.
+type DataRecord struct {
+	// Service is the name, so that the record holds for a service that is removed and created again.
+	Service string `json:"Service"`
+	// Slot is 0 for a volume that all replicas share.
+	Slot int `json:"Slot,omitempty"`
+	// Kind is empty for a named volume. Name is the volume's name, or else DataPath.Path.
+	Kind PathKind `json:"Kind,omitempty"`
+	Name string   `json:"Name"`
+}
+
+// SharesVolumes reports whether all replicas of a service use one volume for each name, together with the other
+// services that mount it. That is not so if the spec asks for tasks on several nodes, or gives up its volumes.
+func SharesVolumes(spec *swarm.ServiceSpec) bool {
+	if spec.Labels[LabelVolumePlacement] != VolumesShared {
+		return false
+	}
+	if p := spec.TaskTemplate.Placement; p != nil && (p.MaxReplicas > 0 || len(p.Preferences) > 0) {
+		return false
+	}
+	waits, _ := WaitsForVolumes(&Service{Spec: *spec})
+	return waits
+}
+
+// usedBy reports whether a service is known to use this node's volume of a name, rather than another node's.
+func (n *Node) usedBy(service, volume string) bool {
+	return slices.Contains(n.Records, DataRecord{Service: service, Name: volume}) ||
+		slices.Contains(n.UsedCopies, UsedCopy{Volume: volume, Service: service})
+}
+
+// MovesWith reports whether a set has the kept volumes of a task's slot.
+func (s *VolumeSet) MovesWith(t *Task) bool {
+	return s.Unnamed && len(s.Volumes) > 0 && !t.Hook &&
+		slices.ContainsFunc(s.Users, func(u VolumeUser) bool { return u.Service == t.ServiceName && u.Slot == t.Slot })
+}
+
+// Failed reports whether the last change of a set's holder has failed, and no other has begun.
+func (s *VolumeSet) Failed() bool { return s.Change == nil && s.Last != nil && s.Last.Err != "" }

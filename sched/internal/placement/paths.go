@@ -1,0 +1,139 @@
+package placement
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/docker/docker/api/types/mount"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// Tasks also have data in directories that the swarm has created for their bind mounts, and in kept unnamed volumes
+// (state.Node.Paths). Both tie a task to their node. Directories that users have created are not reported.
+
+// pathTie is the node with a task's directory or kept volume, or why the task has to wait for it.
+type pathTie struct {
+	node *state.Node
+	path state.DataPath
+	// loose is set while nothing is known to be written there. The task then goes there only if it can at once.
+	loose bool
+	hold  string
+}
+
+// pathOn returns the path on a node that matters most to a task: a directory, then a kept volume with files.
+func (m *Map) pathOn(n *state.Node, r *Spec, t *state.Task) (best state.DataPath, found bool) {
+	if n == nil {
+		return best, false
+	}
+	for _, p := range n.Paths {
+		switch {
+		case !m.usesPath(n, r, t, p):
+		case p.Kind == state.PathDirectory:
+			return p, true
+		case !found || best.Unused:
+			best, found = p, true
+		}
+	}
+	return best, found
+}
+
+// usesPath reports whether a path of a node is a directory or kept volume that ties a task to the node.
+func (m *Map) usesPath(n *state.Node, r *Spec, t *state.Task, p state.DataPath) bool {
+	s := m.services[t.ServiceID]
+	if s == nil {
+		return false
+	}
+	if p.Kind != state.PathDirectory {
+		return p.KeptFor(&s.Spec) && p.Slot == t.Slot && !t.Hook
+	}
+	mounts := func(bind mount.Mount) bool { return m.VolumeName(bind.Source, n, t) == p.Path }
+	return state.TiedByDirectories(s) && slices.ContainsFunc(r.binds, mounts)
+}
+
+// tieOf infers where a task's paths are if they have no record; it is zero if the task is free.
+func (m *Map) tieOf(r *Spec, t *state.Task) (own pathTie) {
+	s := m.services[t.ServiceID]
+	for _, last := range slices.Backward(m.tasks.DiskUsers(t)) {
+		n, rev := m.nodes[last.NodeID], m.spec(last)
+		if last.ID == t.ID || !state.TouchedDisk(last) {
+			continue
+		}
+		if p, found := m.pathOn(n, r, t); found && (!last.Hook || p.Kind == state.PathDirectory) {
+			return pathTie{node: n, path: p, loose: p.Unused}
+		}
+		if n != nil && rev != nil && !last.Hook && !r.addsBinds(rev) {
+			return pathTie{} // what it has used there is the user's
+		}
+		break
+	}
+	var shared pathTie
+	for _, id := range sorted(m.nodesWithPaths) {
+		switch p, found := m.pathOn(m.nodes[id], r, t); {
+		case !found || p.Unused:
+		case p.Service == t.ServiceName && p.Slot == t.Slot:
+			if own.node == nil || p.Created > own.path.Created {
+				own = pathTie{node: m.nodes[id], path: p}
+			}
+		case state.RunsOnce(s) && r.Allows(m.nodes[id]) &&
+			(shared.node == nil || p.Created > shared.path.Created):
+			shared = pathTie{node: m.nodes[id], path: p}
+		}
+	}
+	switch {
+	case own.node != nil:
+		return own
+	case shared.node != nil:
+		return shared
+	}
+	return m.tieWithoutData(r, t)
+}
+
+// addsBinds reports whether a revision mounts a directory that an earlier one did not.
+func (r *Spec) addsBinds(earlier *Spec) bool {
+	return slices.ContainsFunc(r.binds, func(m mount.Mount) bool {
+		return !slices.ContainsFunc(earlier.binds, func(o mount.Mount) bool { return o.Source == m.Source })
+	})
+}
+
+// tieWithoutData is tieOf for a task whose directories no node has: they were lost, or are about to be created.
+func (m *Map) tieWithoutData(r *Spec, t *state.Task) pathTie {
+	s := m.services[t.ServiceID]
+	if len(r.binds) == 0 || !state.TiedByDirectories(s) {
+		return pathTie{}
+	}
+	single, anywhere := state.RunsOnce(s), &state.Node{}
+	for _, l := range m.cluster.LostVolumes {
+		mounts := func(bind mount.Mount) bool { return m.VolumeName(bind.Source, anywhere, t) == l.Name }
+		if l.Service == t.ServiceName && (single || l.Slot == t.Slot) && !s.CreatedAt.After(l.Removed) &&
+			slices.ContainsFunc(r.binds, mounts) {
+			return pathTie{path: state.DataPath{Kind: state.PathDirectory, Path: l.Name},
+				hold: fmt.Sprintf("waits for its directory %s, which was on the removed node %s", l.Name, l.Node)}
+		}
+	}
+	if !single {
+		return pathTie{}
+	}
+	for _, id := range sorted(m.services) {
+		o := m.services[id]
+		if id == s.ID || !state.RunsOnce(o) || !state.TiedByDirectories(o) {
+			continue
+		}
+		for _, task := range m.tasks.Live(id) {
+			if n := m.nodes[task.NodeID]; n != nil && m.spec(task) != nil && r.createsWith(m.spec(task)) {
+				return pathTie{node: n, loose: true}
+			}
+		}
+	}
+	return pathTie{}
+}
+
+// createsWith reports whether two revisions mount a directory that nodes may create, and one of them writes to it.
+func (r *Spec) createsWith(other *Spec) bool {
+	creates := func(m mount.Mount) bool { return m.BindOptions != nil && m.BindOptions.CreateMountpoint }
+	return slices.ContainsFunc(r.binds, func(m mount.Mount) bool {
+		return slices.ContainsFunc(other.binds, func(o mount.Mount) bool {
+			return m.Source == o.Source && creates(m) && creates(o) && !(m.ReadOnly && o.ReadOnly)
+		})
+	})
+}

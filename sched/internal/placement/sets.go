@@ -1,0 +1,194 @@
+package placement
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// Volumes returns the names of a task's named volumes, with its templates filled in.
+func (m *Map) Volumes(r *Spec, t *state.Task) (names []string) {
+	n := cmp.Or(m.nodes[t.NodeID], &state.Node{})
+	for _, name := range r.volumes {
+		names = append(names, m.VolumeName(name, n, t))
+	}
+	return names
+}
+
+// SetOf returns the first set that is accepted among those with volumes of a task, and that volume. nil accepts all.
+func (m *Map) SetOf(r *Spec, t *state.Task, accept func(*state.VolumeSet) bool) (*state.VolumeSet, string) {
+	if len(m.sets) == 0 {
+		return nil, ""
+	}
+	for _, name := range m.Volumes(r, t) {
+		if s := m.view.VolumeSetOf(name); s != nil && (accept == nil || accept(s)) {
+			return s, name
+		}
+	}
+	for _, s := range m.sets {
+		if s.MovesWith(t) && (accept == nil || accept(s)) {
+			return s, s.Volumes[0]
+		}
+	}
+	return nil, ""
+}
+
+// NamedSetOf is SetOf for the volumes that a task mounts by name.
+func (m *Map) NamedSetOf(r *Spec, t *state.Task) (*state.VolumeSet, string) {
+	return m.SetOf(r, t, func(s *state.VolumeSet) bool { return !s.MovesWith(t) })
+}
+
+// destination returns the ID of the node that holds a set, or is about to.
+func destination(s *state.VolumeSet) string {
+	if s.Change != nil {
+		return s.Change.To
+	}
+	return s.Holder
+}
+
+// setTie ties a task that mounts a volume of a set to its holder.
+func (m *Map) setTie(r *Spec, t *state.Task) Tie {
+	set, volume := m.NamedSetOf(r, t)
+	if set == nil {
+		return Tie{}
+	}
+	if hold := cmp.Or(m.setHold(r, t, set, volume), m.WhyNotOnHolder(r, t, set)); hold != "" {
+		return Tie{Hold: hold}
+	}
+	return Tie{Places: []Place{{Node: m.nodes[set.Holder], Volume: volume}}}
+}
+
+// NodeName returns the name of a node, or its ID if it was removed.
+func (m *Map) NodeName(id string) string {
+	if n := m.nodes[id]; n != nil {
+		return n.Name()
+	}
+	return id
+}
+
+// whyClosed returns what a task waits for while it cannot use a set's volume, or "" if the set is open.
+func (m *Map) whyClosed(s *state.VolumeSet, volume string) string {
+	switch {
+	case s.Open():
+		return ""
+	case s.Change == nil && s.Behind():
+		return fmt.Sprintf("waits because its volume %s has changed nodes since the state to which the managers "+
+			"were restored: see `meshswarm status`", volume)
+	case s.Change == nil:
+		return fmt.Sprintf("waits for its volume %s to arrive on node %s", volume, m.NodeName(s.Holder))
+	case s.Change.Kind == state.ChangeRestore:
+		return "waits for the restore of its volume " + volume
+	}
+	return m.whyChanging(s, volume)
+}
+
+func (m *Map) whyChanging(s *state.VolumeSet, volume string) string {
+	return fmt.Sprintf("waits for the %s of its volume %s to node %s", s.Change.Kind, volume, m.NodeName(s.Change.To))
+}
+
+// setHold returns why a task cannot start on the holder of its first set, apart from the filters, or "".
+func (m *Map) setHold(r *Spec, t *state.Task, first *state.VolumeSet, volume string) string {
+	holder := m.nodes[first.Holder]
+	for _, name := range m.Volumes(r, t) {
+		s := m.view.VolumeSetOf(name)
+		switch elsewhere := m.nodesWith(name); {
+		case s != nil && !s.Open():
+			return m.whyClosed(s, name)
+		case holder == nil:
+			return fmt.Sprintf("waits for its volume %s, which was on a removed node", volume)
+		case s != nil && s.Holder != first.Holder,
+			s == nil && data(holder, name) == nil && len(elsewhere) > 0 && m.Single(t.ServiceID):
+			return fmt.Sprintf("waits because no node has all its volumes: move %s to %s, which has %s", name,
+				holder.Name(), volume)
+		case s == nil || holder.Volume(name) != nil:
+		case len(elsewhere) > 0 && s.FormerOn(elsewhere[0].Node.ID) == nil:
+			return fmt.Sprintf("waits for its volume %s, which node %s does not have: `meshswarm volume restore "+
+				"%[1]s` continues from a copy, and `meshswarm volume create --node %[3]s %[1]s` with the one there",
+				name, holder.Name(), elsewhere[0].Node.Name())
+		default:
+			return fmt.Sprintf("waits for its volume %s, which node %s does not have: `meshswarm volume restore "+
+				"%[1]s` continues from a copy, and `meshswarm volume rm --force %[1]s` starts empty",
+				name, holder.Name())
+		}
+	}
+	if t.NodeID != "" && t.NodeID != first.Holder {
+		return fmt.Sprintf("its volume %s is on node %s, and has copies or is moving", volume, holder.Name())
+	}
+	return ""
+}
+
+// WhyNotOnHolder returns why a single writer does not go to a set's holder: it has other data under the same name.
+func (m *Map) WhyNotOnHolder(r *Spec, t *state.Task, s *state.VolumeSet) string {
+	for _, last := range m.lastVolumeNode(r, t) {
+		id := last.Node.ID
+		moved := id == s.Holder || s.FormerOn(id) != nil || s.Last != nil && s.Last.From == id
+		if !moved && slices.Contains(s.Volumes, last.Volume) && r.writes(last.Volume) && m.Single(t.ServiceID) {
+			return fmt.Sprintf("waits because it has used volume %s on %s, and the one with copies is on %s: give it "+
+				"a volume with another name. `meshswarm volume export --node %[2]s %[1]s` saves its files",
+				last.Volume, last.Node.Name(), m.NodeName(s.Holder))
+		}
+	}
+	return ""
+}
+
+// awaitsUnnamed holds a task back while the kept volumes of its slot are moving, or may have to.
+func (m *Map) awaitsUnnamed(t *state.Task) Tie {
+	for _, s := range m.sets {
+		if !s.MovesWith(t) {
+			continue
+		}
+		holder := m.nodes[s.Holder]
+		switch {
+		case !s.Open():
+			return Tie{Hold: m.whyClosed(s, s.Volumes[0])}
+		case s.Change != nil && !s.Change.ByHand:
+			return Tie{Hold: m.whyChanging(s, s.Volumes[0])}
+		case s.Failed() && holder.Answers() && holder.Spec.Availability == swarm.NodeAvailabilityDrain:
+			return Tie{Hold: fmt.Sprintf("waits for another attempt to move its volume %s off node %s: %s",
+				s.Volumes[0], holder.Name(), s.Last.Err)}
+		}
+	}
+	return m.awaitsExamination(t)
+}
+
+// awaitsExamination holds back the successor of a task that has to leave its node, until the node has looked into the
+// task's kept volumes. Some programs write their data only when they stop.
+func (m *Map) awaitsExamination(t *state.Task) Tie {
+	s, r := m.services[t.ServiceID], m.spec(t)
+	if s == nil || r == nil || t.Hook {
+		return Tie{}
+	}
+	for _, id := range sorted(m.recorded[owner{t.ServiceName, t.Slot}]) {
+		n := m.nodes[id]
+		set, _ := m.NamedSetOf(r, t)
+		leaves := n.Spec.Availability == swarm.NodeAvailabilityDrain || set != nil && set.Holder != id
+		if !leaves || n.Status.State != swarm.NodeStateReady {
+			continue
+		}
+		for _, p := range n.Paths {
+			if p.Provisional && m.usesPath(n, r, t, p) {
+				hold := fmt.Sprintf("waits until node %s has looked for files in %s", n.Name(), p.Path)
+				return Tie{Hold: hold, Wait: state.UnnamedWait + stopGrace(r)}
+			}
+		}
+	}
+	return Tie{}
+}
+
+// movedUnnamed returns the node to which the kept volumes of a task's slot were moved, unless the slot has run on a
+// third node since. The nodes may not have reported the move yet.
+func (m *Map) movedUnnamed(t *state.Task) pathTie {
+	for _, s := range m.sets {
+		if !s.MovesWith(t) || s.Last == nil || s.Epoch == 1 {
+			continue
+		}
+		if last := m.lastDiskUser(t); last == nil || last.NodeID == s.Last.From || last.NodeID == s.Holder {
+			return pathTie{node: m.nodes[s.Holder], path: state.DataPath{Kind: state.PathKept, Path: s.Volumes[0]}}
+		}
+	}
+	return pathTie{}
+}

@@ -1,0 +1,205 @@
+package placement
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// Tie is what some of its data demands of a task: to run on one of certain nodes, or to wait.
+type Tie struct {
+	// Places are the nodes with the data. Any of them will do. There are none if Hold is set.
+	Places []Place
+	// Hold is why no node is right, and what a user can do.
+	Hold string
+	// Loose is set while there is no data yet. The task then goes there only if it can at once.
+	Loose bool
+	// Wait is how long after its creation the task gives up the data; zero for never.
+	Wait time.Duration
+	// Remedy is appended to the reason why the task waits.
+	Remedy string
+	// Named is set if the data is in named volumes that are in no set. The task is then placed with its sharers.
+	Named bool
+}
+
+// Exists reports whether the tie demands anything.
+func (t Tie) Exists() bool { return len(t.Places) > 0 || t.Hold != "" }
+
+// MayTie reports whether tasks of a revision can have data at all.
+func (m *Map) MayTie(r *Spec) bool {
+	if len(r.volumes)+len(r.binds) > 0 {
+		return true
+	}
+	s := m.services[r.ServiceID]
+	return s != nil && state.KeepsUnnamed(s.Spec.Labels) && len(m.nodesWithPaths)+len(m.sets) > 0
+}
+
+// Ties returns what ties a task without a node, the strongest first. A later tie counts only if those before it are
+// loose, or their wait is over. A task that was created for one node can only be tied by a volume set.
+func (m *Map) Ties(r *Spec, t *state.Task) []Tie {
+	if hold := m.awaitsUnnamed(t); hold.Exists() {
+		return append([]Tie{hold}, m.dataTies(r, t)...)
+	}
+	return m.dataTies(r, t)
+}
+
+func (m *Map) dataTies(r *Spec, t *state.Task) []Tie {
+	if tie := m.setTie(r, t); tie.Exists() {
+		return []Tie{tie}
+	}
+	s := m.services[t.ServiceID]
+	if t.NodeID != "" || s == nil {
+		return nil
+	}
+	named := m.NamedTie(r, t)
+	ties := []Tie{m.besideVolumes(r, m.pathTie(r, t), named).tie(s), named}
+	return slices.DeleteFunc(ties, func(tie Tie) bool { return !tie.Exists() })
+}
+
+// NamedTie returns the tie of a task's named volumes, whether or not they are in a set. It is empty if there is none.
+func (m *Map) NamedTie(r *Spec, t *state.Task) Tie {
+	if !m.FollowsVolumes(r) {
+		return Tie{}
+	}
+	var tie Tie
+	if m.Shares(r) {
+		tie = m.sharedTie(r, t)
+	} else if tie.Places = m.recordedVolumes(r, t); len(tie.Places) == 0 {
+		tie.Places, tie.Hold = m.dataNodes(r, t, m.Sharers(r))
+	}
+	tie.Named = true
+	if wait, limited := state.VolumeWait(m.services[t.ServiceID]); limited {
+		tie.Wait = wait
+	}
+	if len(tie.Places) > 0 {
+		tie.Remedy = m.constraintRemedy(r, tie.Places)
+	}
+	return tie
+}
+
+// constraintRemedy says what to do if a task's constraints exclude all nodes with its data, so that waiting is futile.
+func (m *Map) constraintRemedy(r *Spec, places []Place) string {
+	switch at := places[0]; {
+	case slices.ContainsFunc(places, func(at Place) bool { return r.Allows(at.Node) }):
+		return ""
+	case len(places) == 1 && (at.With == "" || m.Shares(r)):
+		return "; change the constraints, or move the data with `meshswarm volume move " + at.Volume + " --to NODE`"
+	default:
+		return "; change the constraints, or create an empty volume with `meshswarm volume create --node NODE " +
+			at.Volume + "`"
+	}
+}
+
+// pathTie returns where a task's directories and kept volumes are.
+func (m *Map) pathTie(r *Spec, t *state.Task) pathTie {
+	s := m.services[t.ServiceID]
+	if s == nil || m.cluster.Level < state.PathsLevel || !m.waits(s.ID) {
+		return pathTie{}
+	}
+	if len(r.binds) == 0 && !state.KeepsUnnamed(s.Spec.Labels) {
+		return pathTie{}
+	}
+	if moved := m.movedUnnamed(t); moved.node != nil {
+		return moved
+	}
+	if recorded := m.recordedPath(r, t); recorded.node != nil {
+		return recorded
+	}
+	return m.tieOf(r, t)
+}
+
+// besideVolumes returns what is left of the tie of a path if the task also has named volumes. Those come first, but a
+// task is not separated from a directory for them.
+func (m *Map) besideVolumes(r *Spec, at pathTie, named Tie) pathTie {
+	if at.node == nil || !m.FollowsVolumes(r) {
+		return at
+	}
+	if named.Loose || !named.Exists() {
+		if at.loose && (m.Shares(r) || len(m.Sharers(r)) > 0) {
+			return pathTie{}
+		}
+		return at
+	}
+	if onNode(named.Places, at.node) {
+		return at
+	}
+	if named.Hold != "" || at.loose || at.path.Kind != state.PathDirectory {
+		return pathTie{}
+	}
+	volume := named.Places[0]
+	at.hold = fmt.Sprintf("waits because its directory %s is on %s, and its volume %s on %s: bring the volume "+
+		"with `meshswarm volume move %[3]s --to %[2]s`", at.path.Path, at.node.Name(), volume.Volume,
+		volume.Node.Name())
+	return at
+}
+
+// tie returns the Tie for a task of a service.
+func (at pathTie) tie(s *state.Service) Tie {
+	tie := Tie{Hold: at.hold, Loose: at.loose}
+	if at.node != nil && at.hold == "" {
+		tie.Places = []Place{{Node: at.node, Volume: at.path.Path}}
+	}
+	if !tie.Exists() {
+		return Tie{}
+	}
+	if wait, limited := state.VolumeWait(s); limited {
+		tie.Wait = wait
+	} else if at.path.Kind != state.PathDirectory {
+		tie.Wait = state.UnnamedWait
+	}
+	if tie.Wait > 0 {
+		tie.Remedy = fmt.Sprintf("; after %s it starts elsewhere without these files", tie.Wait)
+	} else {
+		tie.Remedy = "; to start it elsewhere without these files, or with a copy that you have put there, set the " +
+			"service label " + state.LabelSharedBinds + "=true"
+	}
+	return tie
+}
+
+// ChoosesForAll reports whether the node of a revision's first task becomes the node of its other replicas.
+func (m *Map) ChoosesForAll(r *Spec) bool { return m.Shares(r) || len(m.projectVolumesOf(r)) > 0 }
+
+// HasOwnVolume reports whether a task's place has data in a named volume.
+func (m *Map) HasOwnVolume(r *Spec, t *state.Task) bool { return len(m.ownVolumeNode(r, t)) > 0 }
+
+// CanGoAlong reports whether a task may be assigned to whichever node a service that shares its volumes gets.
+func (m *Map) CanGoAlong(r *Spec, t *state.Task) bool {
+	if set, _ := m.SetOf(r, t, nil); set != nil {
+		return false
+	}
+	if m.Shares(r) {
+		return !slices.ContainsFunc(m.Ties(r, t), func(tie Tie) bool { return !tie.Loose && len(tie.Places) < 2 })
+	}
+	return !m.HasOwnVolume(r, t) && len(m.lostVolumes(r, t)) == 0
+}
+
+// HasDataOn reports whether a task has files on a node that its successors would follow. n may be nil.
+func (m *Map) HasDataOn(n *state.Node, r *Spec, t *state.Task) bool {
+	if !m.waits(t.ServiceID) {
+		return false
+	}
+	p, found := m.pathOn(n, r, t)
+	return found && !p.Unused || m.VolumeOn(n, r, t) != nil
+}
+
+// Stays reports whether the successor of a task would return to its node, so that a rebalance cannot move it.
+func (m *Map) Stays(n *state.Node, r *Spec, t *state.Task) bool {
+	_, found := m.pathOn(n, r, t)
+	return m.waits(t.ServiceID) && found || m.Shares(r) || m.HasDataOn(n, r, t)
+}
+
+// Unreported reports whether a task follows named volumes, none of which its node has reported yet. n may be nil.
+func (m *Map) Unreported(n *state.Node, r *Spec, t *state.Task) bool {
+	return m.FollowsVolumes(r) && !slices.ContainsFunc(r.volumes, func(name string) bool {
+		return n != nil && n.Volume(m.VolumeName(name, n, t)) != nil
+	})
+}
+
+// keepsTasks reports whether the tasks of a node go on running there.
+func keepsTasks(n *state.Node) bool {
+	return n.Status.State != swarm.NodeStateDown && n.Spec.Availability != swarm.NodeAvailabilityDrain && !n.Leaving
+}

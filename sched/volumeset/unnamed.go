@@ -1,0 +1,225 @@
+package volumeset
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// Nobody has chosen the node of a kept volume, so it goes with its task: off a drained node, and after the task's named
+// volumes. It moves in a set of its own (state.VolumeSet.Unnamed), which ends after the move.
+
+// keptSlots returns the slots that have kept volumes on a node, according to its records.
+func keptSlots(n *state.Node) (slots []state.VolumeUser) {
+	for _, record := range n.Records {
+		if record.Kind == state.PathKept {
+			slots = append(slots, state.VolumeUser{Service: record.Service, Slot: record.Slot})
+		}
+	}
+	return slices.Compact(slots)
+}
+
+// hasKeptToMove reports whether a node is drained, and has kept volumes.
+func hasKeptToMove(n *state.Node) bool { return drained(n) && len(keptSlots(n)) > 0 }
+
+// keptVolumes returns the kept volumes with data that a slot has on a node, and that are in no set. A volume with an
+// engine's random name is left out: its node replaces it once its task has stopped.
+func (p *Planner) keptVolumes(n *state.Node, slot state.VolumeUser) (names []string) {
+	service := p.View.ServiceByName(slot.Service)
+	if service == nil || service.PendingDelete {
+		return nil
+	}
+	for _, path := range n.Paths {
+		ofSlot := path.KeptFor(&service.Spec) && path.Slot == slot.Slot
+		movable := state.IsKept(path.Volume) && n.Volume(path.Volume) != nil
+		if ofSlot && movable && !path.Unused && p.View.VolumeSetOf(path.Volume) == nil {
+			names = append(names, path.Volume)
+		}
+	}
+	return names
+}
+
+// unnamedSet returns a set without an ID for kept volumes of a slot.
+func (p *Planner) unnamedSet(n *state.Node, slot state.VolumeUser, volumes []string) *state.VolumeSet {
+	slot.Image = p.View.ServiceByName(slot.Service).Spec.TaskTemplate.ContainerSpec.Image
+	return &state.VolumeSet{
+		Unnamed: true, Holder: n.ID, Epoch: 1, Users: []state.VolumeUser{slot},
+		Volumes: slices.Compact(slices.Sorted(slices.Values(volumes))),
+	}
+}
+
+// planUnnamed creates the sets for kept volumes that have to begin a move.
+func (p *Planner) planUnnamed() {
+	for _, n := range p.View.Nodes() {
+		for _, slot := range keptSlots(n) {
+			volumes := p.keptVolumes(n, slot)
+			if len(volumes) == 0 || !ready(n) {
+				continue
+			}
+			s := p.unnamedSet(n, slot, volumes)
+			p.followTask(s)
+			if s.Change != nil {
+				s.ID = p.NewID()
+				p.plan.Batches = append(p.plan.Batches, []state.Op{{Action: state.Create, Object: s}})
+			}
+		}
+	}
+}
+
+// stepUnnamed is step for an unnamed set that is not moving.
+func (p *Planner) stepUnnamed(s *state.VolumeSet) (others []state.Op) {
+	switch holder := p.View.Node(s.Holder); {
+	case holder == nil && !s.Arriving:
+		dissolve(s)
+	case !holder.Answers():
+		return p.react(s)
+	case ready(holder) && !s.Arriving && hasAll(holder, s.Volumes):
+		p.followTask(s)
+	}
+	return nil
+}
+
+// followTask begins the move of an unnamed set if its task has to leave the holder.
+func (p *Planner) followTask(s *state.VolumeSet) {
+	services := p.services(s)
+	if len(services) == 0 {
+		return
+	}
+	holder := p.View.Node(s.Holder)
+	target, stays := p.otherData(s, services[0])
+	if stays || target == "" && !drained(holder) {
+		return
+	}
+	p.plan.Tasks = true // one that ends may make room
+	elsewhere := func(t *state.Task) bool { return t.NodeID != "" && t.NodeID != s.Holder }
+	if slices.ContainsFunc(p.slotTasks(s), elsewhere) || p.leftBehind(s) != "" {
+		return
+	}
+	target = cmp.Or(target, p.sharersNode(s, services[0]))
+	var why []string
+	for _, n := range p.candidates(s) {
+		if target != "" && n.ID != target {
+			continue
+		}
+		no := cmp.Or(p.cannotHold(s, n, true), p.resting(s, n.ID, retryDrain))
+		if no == "" {
+			p.begin(s, state.ChangeMove, n.ID)
+			p.leaving[s.Holder] = n.ID
+			return
+		}
+		why = append(why, n.Name()+" "+no)
+	}
+	problem(s, "cannot leave node %s with its task: %s", holder.Name(), reasons(why, "the swarm has no other node"))
+}
+
+// slotTasks returns the tasks that should run in the slot of an unnamed set, and have not ended.
+func (p *Planner) slotTasks(s *state.VolumeSet) (tasks []*state.Task) {
+	for _, service := range p.services(s) {
+		for _, t := range p.View.TasksByService(service.ID) {
+			if s.MovesWith(t) && shouldRun(t) {
+				tasks = append(tasks, t)
+			}
+		}
+	}
+	return tasks
+}
+
+func shouldRun(t *state.Task) bool {
+	return state.Rank(t.DesiredState) <= state.Rank(swarm.TaskStateComplete) && !t.Unreachable &&
+		!state.Terminal(t.Status.State)
+}
+
+// awaited reports whether a task has yet to follow an unnamed set to its holder. Until then, only the set says where
+// the volumes are.
+func (p *Planner) awaited(s *state.VolumeSet) bool {
+	if !s.Unnamed || s.Epoch == 1 {
+		return false
+	}
+	p.plan.Tasks = true
+	return slices.ContainsFunc(p.slotTasks(s), func(t *state.Task) bool { return t.NodeID == "" })
+}
+
+// namedVolumes returns the volumes that the slot of an unnamed set mounts by name.
+func (p *Planner) namedVolumes(s *state.VolumeSet, service *state.Service) []string {
+	t := &state.Task{ServiceID: service.ID, ServiceName: service.Spec.Name, NodeID: s.Holder, Slot: s.Users[0].Slot}
+	return state.TaskVolumes(t, service.Spec.TaskTemplate.ContainerSpec, service.Spec.Labels,
+		p.View.Node(s.Holder).Description)
+}
+
+// otherData returns the node to which other volumes of an unnamed set's slot have moved, or that they keep the task on
+// the holder for now. The set follows only a finished move, because one that is under way may still fail.
+func (p *Planner) otherData(s *state.VolumeSet, service *state.Service) (movedTo string, stays bool) {
+	holder := p.View.Node(s.Holder)
+	for _, name := range p.namedVolumes(s, service) {
+		if set := p.View.VolumeSetOf(name); set != nil && set.Holder != s.Holder {
+			return set.Holder, false
+		} else if v := holder.Volume(name); set != nil || v != nil && !v.Unchanged {
+			return "", true
+		}
+	}
+	for _, o := range p.View.VolumeSets() {
+		sameSlot := o.ID != s.ID && o.MovesWith(&state.Task{ServiceName: service.Spec.Name, Slot: s.Users[0].Slot})
+		if sameSlot && o.Change != nil {
+			return "", true
+		}
+		if sameSlot && o.Holder != s.Holder && o.Last != nil && o.Last.From == s.Holder {
+			return o.Holder, false
+		}
+	}
+	return "", false
+}
+
+// sharersNode returns the node to which the tasks go that share an unchanged volume with an unnamed set's slot, or "".
+func (p *Planner) sharersNode(s *state.VolumeSet, service *state.Service) string {
+	named := p.namedVolumes(s, service)
+	if len(named) == 0 || !state.SharesVolumes(&service.Spec) {
+		return ""
+	}
+	for _, name := range named {
+		for _, at := range p.places[name] {
+			n := p.View.Node(at.node)
+			if n != nil && n.ID != s.Holder && state.SharesVolumes(&at.service.Spec) && p.cannotRun(s, n, false) == "" {
+				return n.ID
+			}
+		}
+	}
+	for _, o := range p.View.VolumeSets() {
+		if o.Unnamed && o.Change != nil && o.Change.From == s.Holder {
+			return o.Change.To
+		}
+	}
+	return p.leaving[s.Holder]
+}
+
+// keptSet returns the set that moves a volume of a node, if a slot keeps that volume. Otherwise it returns nil.
+func (p *Planner) keptSet(n *state.Node, volume string) *state.VolumeSet {
+	for _, slot := range keptSlots(n) {
+		service := p.View.ServiceByName(slot.Service)
+		kept := func(path state.DataPath) bool {
+			return path.Volume == volume && path.Slot == slot.Slot && path.KeptFor(&service.Spec)
+		}
+		if service != nil && !service.PendingDelete && slices.ContainsFunc(n.Paths, kept) {
+			s := p.unnamedSet(n, slot, append(p.keptVolumes(n, slot), volume))
+			s.ID = p.NewID()
+			return s
+		}
+	}
+	return nil
+}
+
+// checkAlone returns an error if the task of an unnamed set also has named volumes on the holder.
+func (p *Planner) checkAlone(s *state.VolumeSet, to *state.Node) error {
+	for _, service := range p.services(s) {
+		for _, name := range p.namedVolumes(s, service) {
+			if p.View.Node(s.Holder).Volume(name) != nil {
+				return fmt.Errorf("service %s also mounts volume %s: run `meshswarm volume move %[2]s --to %s`, and "+
+					"its unnamed volumes follow", service.Spec.Name, name, to.Name())
+			}
+		}
+	}
+	return nil
+}
