@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/manager"
+	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -82,7 +84,7 @@ func (u *imageUpkeep) keepSecondCopies(ctx context.Context) error {
 	var logins map[string]string  // by image
 	u.secondCopies.HidesOrigin = u.executor.HidesOrigin
 	u.secondCopies.Pullable = func(ctx context.Context, name string) bool {
-		if !pullable[name] {
+		if !pullable[name] && !strings.HasPrefix(name, checkout.Repository+":") {
 			ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 			defer cancel()
 			_, err := u.engine.DistributionInspect(ctx, name, logins[name])
@@ -93,6 +95,9 @@ func (u *imageUpkeep) keepSecondCopies(ctx context.Context) error {
 	for ctxtime.Sleep(ctx, secondCopiesEvery) == nil {
 		logins = map[string]string{}
 		if c := u.cluster(); c != nil {
+			for _, name := range filesImages(c.Store().View()) {
+				logins[name] = ""
+			}
 			for _, s := range c.Store().View().Services() {
 				if name := imageOf(&s.Spec.TaskTemplate); name != "" && !s.PendingDelete {
 					logins[name] = max(logins[name], s.RegistryAuth)
@@ -144,7 +149,18 @@ func imageOf(t *swarm.TaskSpec) string {
 	return image.Name(t.ContainerSpec.Image)
 }
 
-// collectImages removes the images that this node has fetched, when they are no longer needed.
+// filesImages returns the images with the files of projects that the swarm needs: those that its secrets name.
+func filesImages(v state.View) (names []string) {
+	for _, s := range v.Secrets() {
+		if name := s.Spec.Labels[checkout.LabelImage]; name != "" {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// collectImages removes the images that this node has fetched, and those with a project's files, when
+// they are no longer needed.
 func (u *imageUpkeep) collectImages(ctx context.Context) error {
 	for ctxtime.Sleep(ctx, collectImagesEvery) == nil {
 		var s unix.Statfs_t
@@ -171,8 +187,12 @@ func (u *imageUpkeep) needsImage(keys []string) (needed, known bool) {
 	return needsImage(c.Store().View(), keys), leader != ""
 }
 
-// needsImage reports whether a spec, a previous spec or a task that has not ended has an image with one of the keys.
+// needsImage reports whether a spec, a previous spec, a task that has not ended or a secret has an image with one of
+// the keys.
 func needsImage(v state.View, keys []string) bool {
+	if slices.ContainsFunc(filesImages(v), func(name string) bool { return slices.Contains(keys, image.Key(name)) }) {
+		return true
+	}
 	has := func(t *swarm.TaskSpec) bool { return slices.Contains(keys, image.Key(imageOf(t))) }
 	return slices.ContainsFunc(v.Services(), func(s *state.Service) bool {
 		return has(&s.Spec.TaskTemplate) || s.PreviousSpec != nil && has(&s.PreviousSpec.TaskTemplate) ||

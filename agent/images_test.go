@@ -5,6 +5,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/raft/rafttest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -24,6 +25,8 @@ func TestNeedsImage(t *testing.T) {
 			&state.Revision{ServiceID: "s", SpecVersion: version, Spec: spec("web:" + id).TaskTemplate},
 			&state.Task{ID: id, ServiceID: "s", SpecVersion: version, Slot: 1, Status: swarm.TaskStatus{State: is}})
 	}
+	files := swarm.Annotations{Name: "files", Labels: map[string]string{checkout.LabelImage: "files:1"}}
+	objects = append(objects, &state.Secret{ID: "f", Spec: swarm.SecretSpec{Annotations: files}})
 	store := state.New()
 	var batch state.Batch
 	for _, o := range objects {
@@ -32,7 +35,9 @@ func TestNeedsImage(t *testing.T) {
 	if _, err := rafttest.NewProposer(store).Propose(t.Context(), batch); err != nil {
 		t.Fatal(err)
 	}
-	for key, want := range map[string]bool{"web:latest": true, "web:3": true, "web:2": true, "web:1": false} {
+	for key, want := range map[string]bool{
+		"web:latest": true, "web:3": true, "web:2": true, "web:1": false, "files:1": true, "files:2": false,
+	} {
 		if got := needsImage(store.View(), []string{"other:1", key}); got != want {
 			t.Errorf("%s: needed is %t", key, got)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/meshport"
 	"github.com/meshswarm/meshswarm/agent/internal/node/orphans"
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -121,6 +122,11 @@ func (m *membership) permit(ctx context.Context, t state.AssignedTask) error {
 
 // newImageExchange constructs the node's part in the exchange of images.
 func (m *membership) newImageExchange() (*image.Exchange, error) {
+	fetched := &image.Fetched{
+		Engine: m.engine,
+		Path:   m.settings.Path(datadir.FetchedImages),
+		Label:  checkout.LabelSwarm + "=" + m.member.identity.SwarmID(),
+	}
 	return image.New(image.Config{
 		Engine:   m.engine,
 		Listen:   meshport.Listener(m.plane.Stack, meshport.Images),
@@ -128,7 +134,7 @@ func (m *membership) newImageExchange() (*image.Exchange, error) {
 		Peers:    func() []image.Peer { return imagePeers(m.assignments.Get(), m.nodeID) },
 		Runs:     func(nodeID, name string) bool { return m.imageUpkeep.runsImage(nodeID, name) },
 		Needs:    func(keys []string) (needed, known bool) { return m.imageUpkeep.needsImage(keys) },
-		Fetched:  &image.Fetched{Engine: m.engine, Path: m.settings.Path(datadir.FetchedImages)},
+		Fetched:  fetched,
 		Logger:   m.settings.Logger,
 		Registry: m.settings.Registry,
 	})

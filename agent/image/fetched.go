@@ -45,11 +45,13 @@ type Remover interface {
 }
 
 // Fetched is the record of the images that this node has pulled or copied, and that its engine did not have before.
-// Only these are ever removed. Its methods are safe for concurrent use.
+// Only these, and those with its Label, are ever removed. Its methods are safe for concurrent use.
 type Fetched struct {
 	Engine Remover
 	// Path is the file that has the record.
 	Path string
+	// Label, as KEY=VALUE, is on images that count as fetched, whoever has loaded them. It may be empty.
+	Label string
 
 	mu       sync.Mutex
 	unneeded map[string]time.Time // since when, by ID
@@ -111,6 +113,37 @@ func (x *Exchange) Fetching(ctx context.Context, name string) (arrived func(id s
 	}
 }
 
+// claimLabelled adds the images with the Label to the record.
+func (f *Fetched) claimLabelled(ctx context.Context) error {
+	if f.Label == "" {
+		return nil
+	}
+	labelled := filters.NewArgs(filters.Arg("label", f.Label))
+	list, err := f.Engine.ImageList(ctx, dockerimage.ListOptions{Filters: labelled})
+	if err != nil {
+		return fmt.Errorf("list images: %w", err)
+	}
+	known, err := f.update(nil)
+	if err != nil {
+		return err
+	}
+	for _, listed := range list {
+		i, err := f.Engine.ImageInspect(ctx, listed.ID)
+		if _, recorded := known[i.ID]; recorded || cerrdefs.IsNotFound(err) {
+			continue
+		}
+		if err == nil {
+			_, err = f.update(func(all map[string]fetchedImage) {
+				all[i.ID] = fetchedImage{Name: i.ID, Tags: i.RepoTags, Tagged: i.Metadata.LastTagTime, At: time.Now()}
+			})
+		}
+		if err != nil {
+			return fmt.Errorf("image %s: %w", listed.ID, err)
+		}
+	}
+	return nil
+}
+
 // watch drops an image from the record when somebody loads or pulls it again, until ctx ends. The image itself shows no
 // trace of that. It begins with the events that the engine remembers from the time when the node was down.
 func (f *Fetched) watch(ctx context.Context) {
@@ -146,6 +179,7 @@ func (f *Fetched) release(ctx context.Context, name string, at time.Time) {
 // is nearly full. Calls must not overlap.
 func (x *Exchange) Collect(ctx context.Context, tight bool, now time.Time) error {
 	f := x.cfg.Fetched
+	errs := []error{f.claimLabelled(ctx)}
 	all, err := f.update(nil)
 	if err != nil {
 		return err
@@ -154,7 +188,6 @@ func (x *Exchange) Collect(ctx context.Context, tight bool, now time.Time) error
 	if tight {
 		patience = keepIfTight
 	}
-	var errs []error
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		was := all[id]
 		i, err := f.Engine.ImageInspect(ctx, id)

@@ -49,6 +49,7 @@ func TestCollect(t *testing.T) {
 			w.specs = []string{"other:1", name}
 		}
 	}
+	labelled := func(_ *world, n []*node) { n[1].cfg.Fetched.Label = "all=of-them" }
 	loaded := func(ago time.Duration) func(*world, []*node) {
 		return func(_ *world, n []*node) {
 			n[1].engine.events <- events.Message{
@@ -68,6 +69,7 @@ func TestCollect(t *testing.T) {
 		"a spec has its digest":     {then: need("renamed:7@" + id)},
 		"a spec has its name":       {then: need("docker.io/library/shop:1")},
 		"a user had loaded it":      {hadIt: true},
+		"it has the label":          {hadIt: true, then: labelled, removed: true},
 		"a user has loaded it too":  {then: loaded(0)},
 		"the copy's event is late":  {then: loaded(time.Hour), removed: true},
 		"a user has tagged it":      {then: func(_ *world, n []*node) { n[1].engine.add(id, data, "mine:1") }},
