@@ -33,6 +33,7 @@ func (l *load) resolveFiles() {
 		values := s.Environment.ToMapping()
 		for _, f := range s.EnvFiles {
 			l.readValues(name, "env_file", f, inService, values)
+			l.serviceEnvFiles = append(l.serviceEnvFiles, f.Path)
 		}
 		s.Environment, s.EnvFiles = values.ToMappingWithEquals().OverrideBy(s.Environment), nil
 		labels := types.Mapping{}

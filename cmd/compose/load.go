@@ -102,6 +102,8 @@ type load struct {
 	// hosts are the extra_hosts of services that have them as a list, in its order.
 	hosts map[string][]string
 	binds []Bind
+	// serviceEnvFiles are the paths in all env_file keys.
+	serviceEnvFiles []string
 	// sitePlaces has the places of each service's sites, in their order.
 	sitePlaces map[string][]sitePlaces
 	// interpolation has the options for compose-go's interpolation.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -19,6 +20,8 @@ const (
 	MountSend   = "send"   // the files are sent to the swarm
 	MountVolume = "volume" // a volume takes the place of the directory
 	MountNode   = "node"   // the path is the node's
+	MountCopy   = "copy"   // a volume that starts with the files takes their place
+	MountOmit   = "omit"   // the service does not get this mount
 )
 
 // Project is a stack before its specs are validated, with what Source.Adapt needs to know of its files.
@@ -31,6 +34,8 @@ type Project struct {
 	Binds      []Bind
 	// VolumeNames are those of the volumes that the files declare.
 	VolumeNames []string
+	// SecretFiles are the paths of the project's env files, and of the files of its secrets.
+	SecretFiles []string
 
 	sources *sourceFiles
 }
@@ -42,6 +47,8 @@ type Bind struct {
 	ReadOnly       bool
 	// Path names the source in the same way on every machine: ./data or ../shared in the project, else ~/data or /data.
 	Path string
+	// AtHome is set if the files name the source by the home directory, as in ~/.app.
+	AtHome bool
 	// As is the value of x-mount, or "".
 	As string
 	// At is its file and line, with ": ".
@@ -71,9 +78,9 @@ func (l *load) addBind(service string, v types.ServiceVolumeConfig, m mount.Moun
 		return fmt.Errorf("%s belongs beside source and target, not under bind", mountKey)
 	case given && m.Type != mount.TypeBind:
 		return fmt.Errorf("%s is for mounts of type bind", mountKey)
-	case given && !slices.Contains([]string{MountSend, MountVolume, MountNode}, as):
-		return fmt.Errorf("%s: %v: write %s, %s or %s", mountKey, value, MountSend, MountVolume, MountNode)
-	case as == MountSend && l.Sealed:
+	case given && !slices.Contains([]string{MountSend, MountCopy, MountVolume, MountNode, MountOmit}, as):
+		return fmt.Errorf("%s: %v: write send, copy, volume, node or omit", mountKey, value)
+	case (as == MountSend || as == MountCopy) && l.Sealed:
 		return errSealed
 	case strings.Contains(m.Source+m.Target, "{{") && given && as != MountNode:
 		return fmt.Errorf("%s: %s needs paths without templates", mountKey, as)
@@ -83,12 +90,15 @@ func (l *load) addBind(service string, v types.ServiceVolumeConfig, m mount.Moun
 	at, written := l.sources.mountAt(service, v.Target)
 	b := Bind{Service: service, Source: m.Source, Target: m.Target, ReadOnly: m.ReadOnly,
 		Path: l.pathOf(m.Source, written), As: as, At: at}
-	if as == MountVolume && strings.HasPrefix(written, "/") {
+	b.AtHome = !l.Sealed && strings.HasPrefix(b.Path, "~/") && homePrefix.MatchString(written)
+	if (as == MountVolume || as == MountCopy) && strings.HasPrefix(written, "/") {
 		b.Path = path.Clean(m.Source) // the volume's name must not depend on where the project and the user are
 	}
 	l.binds = append(l.binds, b)
 	return nil
 }
+
+var homePrefix = regexp.MustCompile(`^(~|\$HOME|\$\{HOME\})/`)
 
 // pathOf returns Bind.Path for a source. written is the source as the files have it.
 func (l *load) pathOf(source, written string) string {
@@ -118,7 +128,12 @@ func (l *load) pathOf(source, written string) string {
 func (l *load) adapt() {
 	if l.Adapt != nil {
 		p := &Project{Stack: l.stack, Machine: l.Machine, Dir: l.dir, NamedByDir: l.namedByDir, Binds: l.binds,
-			sources: l.sources}
+			SecretFiles: slices.Concat(l.EnvFiles, l.serviceEnvFiles), sources: l.sources}
+		for _, secret := range l.project.Secrets {
+			if secret.File != "" {
+				p.SecretFiles = append(p.SecretFiles, secret.File)
+			}
+		}
 		for key := range l.project.Volumes {
 			p.VolumeNames = append(p.VolumeNames, l.volumeName(key))
 		}

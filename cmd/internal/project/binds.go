@@ -21,8 +21,7 @@ func (a *adapter) followsBinds(s *compose.Service) bool {
 	if old, exists := a.swarm.Deployed[s.Spec.Name]; exists {
 		return state.HabitBinds.In(old.Labels)
 	}
-	isOlder := func(n Node) bool { return state.ProgramOf(n.Description).Level < state.RunLevel }
-	return !a.swarm.Old && !slices.ContainsFunc(a.swarm.Nodes, isOlder)
+	return !a.swarm.Guesses
 }
 
 // reportRestrictions names the paths that keep services off some of their nodes.

@@ -15,12 +15,11 @@ import (
 
 // swarmWithPaths returns a swarm with a node for each list of paths. It has no services.
 func swarmWithPaths(p *compose.Project, level int, lists ...string) *Swarm {
-	s := &Swarm{Deployed: map[string]swarm.ServiceSpec{}}
+	s := &Swarm{Guesses: level < state.SeedLevel, Deployed: map[string]swarm.ServiceSpec{}}
 	for i, list := range lists {
 		n := Node{NodeFindings: state.NodeFindings{Paths: map[string]state.PathInfo{}}}
 		n.Description.Hostname = fmt.Sprint("n", i+1)
 		n.Tasks = make([][]state.Obstacle, 2*len(p.Services))
-		state.SetProgram(&n.Description, state.Program{Level: level})
 		for _, b := range p.Binds {
 			has := strings.Contains(list, b.Source)
 			n.Paths[b.Source] = state.PathInfo{Exists: has, Creatable: !has}

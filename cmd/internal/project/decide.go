@@ -2,17 +2,17 @@ package project
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
@@ -27,7 +27,7 @@ type place struct {
 	// kind is a value of x-mount, or "" while it is open. known is set if that is what has been deployed.
 	kind  string
 	known bool
-	// chosen is set if the user has preferred the nodes' directory to the path's volume, without x-mount.
+	// chosen is set if the user has given up the path's volume without x-mount: for the nodes' directory, or by :ro.
 	chosen bool
 	// missing is set if neither this machine nor a node has the path, so that an empty directory is sent.
 	missing bool
@@ -60,8 +60,8 @@ func line(b compose.Bind, as string) string {
 
 // findPlaces groups the project's bind mounts by their paths, each before those below it.
 func (a *adapter) findPlaces() {
-	for _, b := range a.Binds {
-		if a.isCode(b) {
+	for _, b := range slices.Concat(a.Binds, a.keepNested()) {
+		if b.As == compose.MountOmit || a.isCode(b) {
 			a.leftOut = append(a.leftOut, b)
 			continue
 		}
@@ -78,23 +78,6 @@ func (a *adapter) findPlaces() {
 	slices.SortStableFunc(a.places, func(x, y *place) int { return cmp.Compare(x.Path+"/", y.Path+"/") })
 }
 
-// isCode reports whether a mount only serves development: it hides the image's code behind the laptop's.
-func (a *adapter) isCode(b compose.Bind) bool {
-	s := a.Service(b.Service)
-	if b.As != "" || !b.InProject() || !a.Machine.Remote || a.swarm.Old || a.swarm.holder(b.Source, false) != nil ||
-		a.swarm.deployedMount(s, b.Target).Type != "" {
-		return false
-	}
-	if c := a.swarm.Deployed[s.Spec.Name].TaskTemplate.ContainerSpec; c == nil && a.silentNode(b) != nil ||
-		c != nil && state.HasArchiveAt(c, b.Target) {
-		return false
-	}
-	return slices.ContainsFunc(a.Services, func(o compose.Service) bool {
-		return o.Build != nil && o.Spec.Labels[compose.LabelImage] == s.Spec.Labels[compose.LabelImage] &&
-			holdsCode(b, o.Build)
-	})
-}
-
 // decide chooses the kind of each place: first by what the swarm has, then by what this machine has.
 func (a *adapter) decide() {
 	for _, p := range a.places {
@@ -103,25 +86,55 @@ func (a *adapter) decide() {
 		}
 	}
 	for _, p := range slices.Backward(a.places) {
-		if p.kind == "" && p.err == nil {
+		switch {
+		case p.kind != "" || p.err != nil:
+		case !a.swarm.CopiesByDefault:
 			p.kind = a.byContent(p)
+		default:
+			p.kind = a.byRules(p)
 		}
 	}
 	for _, p := range a.places {
 		above := a.volumeAbove(p)
-		if above != nil && p.As == "" && !p.known && p.kind != compose.MountNode && !namesFile(p) && p.err == nil {
+		isOpen := p.As == "" && !p.known && p.err == nil
+		isShared := p.kind != compose.MountNode && p.kind != compose.MountCopy && !namesFile(p)
+		if above != nil && isOpen && isShared {
 			p.kind = compose.MountVolume
 		}
-		if p.kind == compose.MountVolume {
-			p.root = cmp.Or(a.existingRoot(p.Path), command.ValueOf(above).root, p.Path)
+		if p.isVolume() {
+			a.chooseRoot(p, above)
 			p.err = cmp.Or(p.err, a.checkVolume(p))
 		}
 	}
 }
 
+// chooseRoot chooses the volume of a place. An existing volume stays what it is. A new one with files is never part of
+// another, so that an edit there restarts only the services that see it.
+func (a *adapter) chooseRoot(p, above *place) {
+	root := a.existingRoot(p.Path)
+	switch {
+	case root != "" && a.seeded[a.volumeName(root)] != "":
+		p.root, p.kind = root, compose.MountCopy
+	case p.kind == compose.MountVolume:
+		p.root = cmp.Or(root, command.ValueOf(above).root, p.Path)
+	case root != "" && !isFile(p.Source):
+		p.root = root
+		p.err = fmt.Errorf("it has the volume %s, which did not start with the checkout's files: remove x-mount, or "+
+			"remove the stack and that volume", a.volumeName(root))
+	default:
+		p.root = p.Path
+	}
+}
+
+func (p *place) isVolume() bool { return p.kind == compose.MountVolume || p.kind == compose.MountCopy }
+
 // likely returns the value of x-mount that is most likely meant.
-func likely(p *place) string {
-	if namesFile(p) || isDir(p.Source) && hasFiles(p.Source, nil) {
+func (a *adapter) likely(p *place) string {
+	hasFiles := isFile(p.Source) || isDir(p.Source) && hasFiles(p.Source, nil)
+	if hasFiles && p.writes && !a.swarm.Guesses {
+		return compose.MountCopy
+	}
+	if hasFiles || namesFile(p) {
 		return compose.MountSend
 	}
 	return compose.MountVolume
@@ -147,13 +160,19 @@ func isMissing(source string) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-func (a *adapter) volumeAbove(p *place) *place {
+// volumeAbove returns the outermost place whose plain volume could hold another, or nil.
+func (a *adapter) volumeAbove(p *place) (above *place) {
 	for _, o := range a.places {
-		if o.kind == compose.MountVolume && p.isBelow(o.Path) {
-			return o
+		if !p.isBelow(o.Path) {
+			continue
+		}
+		if o.kind == compose.MountCopy {
+			above = nil // its own volume covers those above it
+		} else if o.kind == compose.MountVolume && above == nil {
+			above = o
 		}
 	}
-	return nil
+	return above
 }
 
 // silentNode returns a node that does not answer, and may have the path of one of the mounts, or nil.
@@ -174,32 +193,41 @@ func (a *adapter) byHistory(p *place) (kind string, _ error) {
 	switch {
 	case a.swarm.Old && p.As != "" && p.As != compose.MountNode:
 		return "", fmt.Errorf("`x-mount: %s` needs meshswarm 0.4 on all nodes: upgrade them first", p.As)
+	case a.swarm.Guesses && p.As == compose.MountCopy:
+		return "", fmt.Errorf("`x-mount: %s` needs meshswarm 0.5 on all nodes: upgrade them first", p.As)
 	case p.As != "":
-		p.known = p.As == compose.MountSend && sent || p.As == compose.MountVolume && volume
+		p.known = p.As == compose.MountSend && sent || p.As == compose.MountVolume && volume ||
+			p.As == compose.MountCopy && root != ""
 		return p.As, nil
-	case a.swarm.Old, !p.InProject():
+	case a.swarm.Old, !a.isOwn(p):
 		return compose.MountNode, nil
-	case sent:
+	case sent && (a.wasSentPlain(p.Path) || !a.isWritten(p)):
 		p.known = true
 		return compose.MountSend, nil
 	}
 	inVolume, bound := volume && (root == p.Path || !namesFile(p)), a.isBound(p)
+	isSeeded := root != "" && a.seeded[a.volumeName(root)] != ""
 	switch {
 	case bound && inVolume && a.volumes[a.volumeName(root)] != "":
 		return a.byContest(p, a.volumeName(root))
 	case bound:
 		return compose.MountNode, nil
+	case isSeeded:
+		return a.bySeededVolume(p, root), nil
 	case inVolume:
 		if kind, err := a.byVolume(p, root); kind != "" || err != nil {
 			return kind, err
 		}
 	}
-	if !a.Machine.Remote || a.swarm.holder(p.Source, false) != nil || a.isBelowBound(p) {
+	if sent {
+		return "", nil // it has lost its :ro
+	}
+	if !a.Machine.Remote || a.isOnNode(p) || a.isBelowBound(p) {
 		return compose.MountNode, nil
 	}
 	if source := a.givenUp(p); source != "" {
 		return "", fmt.Errorf("the stack has files in %s on a node, which may be this path of another checkout: "+
-			"write that path, or else %s", source, line(p.Bind, likely(p)))
+			"write that path, or else %s", source, line(p.Bind, a.likely(p)))
 	}
 	return a.bySilentNode(p)
 }
@@ -210,12 +238,14 @@ func (a *adapter) bySilentNode(p *place) (kind string, _ error) {
 	switch {
 	case n == nil, cmp.Or(a.Machine.System, "linux") != "linux", a.hasArchive(a.emptySecretName(p.Path)):
 		return "", nil
+	case a.checkoutWins(p):
+		return "", nil
 	case isMissing(p.Source): // any node can create it
 		p.silent = n
 		return compose.MountNode, nil
 	}
 	return "", fmt.Errorf("node %s does not answer, and may have that path: deploy when it is back or removed, or "+
-		"write %s", n.name(), line(p.Bind, likely(p)))
+		"write %s", n.name(), line(p.Bind, a.likely(p)))
 }
 
 // byVolume is byHistory for a path that is in the existing volume of root.
@@ -272,7 +302,7 @@ func (a *adapter) isBound(p *place) bool {
 // isBelowBound reports whether a place is inside of one that stays a path of the nodes.
 func (a *adapter) isBelowBound(p *place) bool {
 	for _, o := range a.places {
-		if name, ok := below(o.Path, p.Path); ok && o.kind == compose.MountNode && o.As == "" && o.InProject() {
+		if name, ok := below(o.Path, p.Path); ok && o.kind == compose.MountNode && o.As == "" && a.isOwn(o) {
 			if o.former != nil {
 				p.former = &mount.Mount{Source: path.Join(o.former.Source, name), BindOptions: o.former.BindOptions}
 			}
@@ -311,16 +341,25 @@ func (a *adapter) givenUp(p *place) string {
 // wasSent reports whether a deployed service has the files of a path.
 func (a *adapter) wasSent(p string) bool { return a.hasArchive(a.secretName(p)) }
 
-// hasArchive reports whether a deployed service mounts a version of a secret with files.
-func (a *adapter) hasArchive(secret string) bool {
-	for _, s := range a.swarm.Deployed {
-		for _, r := range command.ValueOf(s.TaskTemplate.ContainerSpec).Secrets {
-			if state.IsArchive(r) && strings.HasPrefix(r.SecretName, secret) {
-				return true
+// wasSentPlain reports whether a deployed service has them in the form of plain_archive.go.
+func (a *adapter) wasSentPlain(p string) bool {
+	r := a.deployedArchive(a.secretName(p))
+	return r != nil && r.File.UID == plainOwner
+}
+
+func (a *adapter) hasArchive(secret string) bool { return a.deployedArchive(secret) != nil }
+
+// deployedArchive returns a deployed service's reference to a version of a secret with files, or nil.
+func (a *adapter) deployedArchive(secret string) *swarm.SecretReference {
+	for _, name := range slices.Sorted(maps.Keys(a.swarm.Deployed)) {
+		for _, r := range command.ValueOf(a.swarm.Deployed[name].TaskTemplate.ContainerSpec).Secrets {
+			hasFiles := state.IsArchive(r) || state.IsSeed(r)
+			if hasFiles && strings.HasPrefix(r.SecretName, secret) {
+				return r
 			}
 		}
 	}
-	return false
+	return nil
 }
 
 // existingRoot returns the nearest path at or above one whose volume exists, or "".
@@ -338,24 +377,6 @@ func (a *adapter) isMounted(p string) bool {
 	return slices.ContainsFunc(a.places, func(o *place) bool { return o.Path == p })
 }
 
-// byContent returns the kind of a path that the swarm knows nothing of. The paths below it are decided.
-func (a *adapter) byContent(p *place) (kind string) {
-	var separate []string
-	writes := p.writes
-	for _, o := range a.places {
-		if o.isBelow(p.Path) && (o.kind == compose.MountVolume || p.writes && isFile(o.Source)) {
-			separate, writes = append(separate, o.Source), true
-		}
-	}
-	switch missing := isMissing(p.Source); {
-	case missing && (!writes || looksLikeFile(p.Path, p.Target)):
-		p.missing = true
-	case missing, isDir(p.Source) && writes && !hasFiles(p.Source, separate):
-		return compose.MountVolume
-	}
-	return compose.MountSend
-}
-
 // checkVolume refuses a volume that is another one's, and a new one where a node has files.
 func (a *adapter) checkVolume(p *place) error {
 	if name := a.volumeName(p.root); slices.Contains(a.VolumeNames, name) {
@@ -363,6 +384,9 @@ func (a *adapter) checkVolume(p *place) error {
 			"or rename the top-level volume", name)
 	} else if _, exists := a.volumes[name]; exists {
 		return nil
+	}
+	if p.kind == compose.MountCopy {
+		return a.checkCopy(p)
 	}
 	if isFile(p.Source) {
 		return errors.New("it is a file, and a volume is a directory: mount the directory that it is in")
@@ -390,38 +414,4 @@ func (a *adapter) checkVolume(p *place) error {
 		}
 	}
 	return nil
-}
-
-var notInNames = regexp.MustCompile(`[^a-zA-Z0-9_]+`)
-
-// slug returns a path as a part of a name: data-pg for ./data/pg.
-func slug(p string) string {
-	p = strings.NewReplacer("..", "up", "~", "home").Replace(p)
-	return cmp.Or(strings.Trim(notInNames.ReplaceAllString(p, "-"), "-"), "project")
-}
-
-func hash(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text)))[:8] }
-
-// volumeName returns the name of a path's volume. It gets a suffix if something else has or wants the plain name.
-func (a *adapter) volumeName(p string) string {
-	name := a.Name + "_" + slug(p)
-	longer := name + "-" + hash(p)
-	_, exists := a.volumes[longer]
-	stands := a.volumes[name]
-	if exists || stands != p && (stands != "" || slices.Contains(a.VolumeNames, name) ||
-		slices.ContainsFunc(a.places, func(o *place) bool { return o.Path < p && slug(o.Path) == slug(p) })) {
-		return longer
-	}
-	return name
-}
-
-// secretName returns the name of the secret with a path's files. It is short enough for the suffix of its versions.
-func (a *adapter) secretName(p string) string {
-	return fmt.Sprintf("%.44s-%s", a.Name+"_"+slug(p), hash(a.Name+" "+p))
-}
-
-// emptySecretName returns the name of the secret that stands in for a missing path. It differs from secretName, so that
-// later deploys do not take it for files that their checkout lacks.
-func (a *adapter) emptySecretName(p string) string {
-	return fmt.Sprintf("%.44s-%s", a.Name+"_"+slug(p), hash(a.Name+" "+p+"\x00"))
 }

@@ -1,9 +1,18 @@
-// Package project adapts a Compose project to the swarm that it is deployed to. Files that its services mount are sent
-// as secrets, and its data directories become volumes, unless the nodes have those paths.
+// Package project adapts a Compose project to the swarm that it is deployed to. A path that its services only read is
+// sent. One that they can write to becomes a volume, which starts with the path's files: its seed. Paths that the nodes
+// have stay bind mounts.
 //
-// nodes.go asks the swarm. decide.go chooses what becomes of each path, from that and from what local.go finds on this
-// machine. convert.go changes the specs, and obstacles.go reports what no node could start.
+//	nodes.go, local.go             what the swarm has, and what this machine has
+//	decide.go, contested.go        what x-mount, earlier deploys and the nodes' disks demand for each path
+//	rules.go                       what becomes of a path otherwise
+//	convert.go, names.go           changing the specs; the names of volumes and secrets
+//	send.go, seed.go               the files of read-only paths, and those of volumes, with their conflicts
+//	tree.go, gitignore.go          reading a path's files
+//	upload.go                      packing them, into a secret or an image (package checkout)
+//	binds.go                       the nodes to which bind mounts restrict a service
+//	obstacles.go, capabilities.go  what no node could start; what a node grants for a bind mount
+//	guesses.go, plain_archive.go   swarms of 0.4, and the services that they have created
 //
-// The node's side is in agent/docker: check.go answers the questions, content_archive.go unpacks the files, and
+// The node's side is in agent/docker: check.go answers the questions, project_files.go reads the files, and
 // project_volumes.go manages the volumes.
 package project

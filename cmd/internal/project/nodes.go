@@ -2,6 +2,7 @@ package project
 
 import (
 	"context"
+	"maps"
 	"net/http"
 	"path"
 	"slices"
@@ -30,11 +31,17 @@ const (
 type Swarm struct {
 	// Old is set while the swarm is below state.ProjectLevel. Then its nodes are not asked.
 	Old bool
+	// Guesses is set while the swarm is below state.SeedLevel; see guesses.go.
+	Guesses bool
+	// CopiesByDefault gives a writable path with files a seeded volume even without x-mount.
+	CopiesByDefault bool
 	// Deployed are the stack's services, by name.
 	Deployed map[string]swarm.ServiceSpec
 	// Volumes has the names of all volumes, each with its state.LabelProjectPath.
 	Volumes map[string]string
-	Nodes   []Node
+	// Seeded has the state.LabelSeeded of the stack's volumes that have one.
+	Seeded map[string]string
+	Nodes  []Node
 }
 
 // Node is a node with its answer. That has two tasks for each service of the project: the new and the deployed one.
@@ -77,12 +84,20 @@ func Depends(p *compose.Project) bool {
 
 // Ask reads the swarm's state from a manager, and asks all nodes.
 func Ask(ctx context.Context, manager *client.Client, p *compose.Project) (*Swarm, error) {
-	api, s := ownapi.New(manager), &Swarm{Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}}
+	api := ownapi.New(manager)
+	s := &Swarm{Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}, Seeded: map[string]string{}}
 	if _, err := api.Deploys(ctx, p.Name); err != nil {
 		if s.Old = ownapi.NoHistory(err); !s.Old {
 			return nil, err
 		}
+		s.Guesses = true
 		return s, nil
+	}
+	// The leader has carried out deploys since the same level.
+	if _, err := api.DeployProgress(ctx, p.Name, 0, 0, false); err != nil {
+		if s.Guesses = ownapi.NoHistory(err); !s.Guesses {
+			return nil, err
+		}
 	}
 	services, err := manager.ServiceList(ctx,
 		swarm.ServiceListOptions{Filters: filters.NewArgs(filters.Arg("label", compose.LabelStack+"="+p.Name))})
@@ -99,6 +114,9 @@ func Ask(ctx context.Context, manager *client.Client, p *compose.Project) (*Swar
 		}
 		for _, v := range list.Volumes {
 			s.Volumes[v.Name] = max(s.Volumes[v.Name], v.Labels[state.LabelProjectPath])
+			if seeded := v.Labels[state.LabelSeeded]; seeded != "" && v.Labels[compose.LabelStack] == p.Name {
+				s.Seeded[v.Name] = seeded
+			}
 		}
 	}
 	nodes, err := manager.NodeList(ctx, swarm.NodeListOptions{})
@@ -139,6 +157,7 @@ func (s *Swarm) question(p *compose.Project) (check state.NodeCheck) {
 			check.Paths = append(check.Paths, m.Source)
 		}
 	}
+	check.Volumes = slices.Sorted(maps.Keys(s.Seeded))
 	slices.Sort(check.Paths)
 	check.Paths = slices.Compact(check.Paths)
 	slices.Sort(check.Images)

@@ -4,27 +4,29 @@ import (
 	"archive/tar"
 	"bytes"
 	"cmp"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"reflect"
 	"runtime"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/specs"
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // deploy is one deploy of the stack s to a swarm with two nodes.
 type deploy struct {
-	// files are in the checkout: NAME, NAME=CONTENT, NAME* (executable), NAME/ or NAME->TARGET.
+	// files are in the checkout: NAME, NAME=CONTENT, NAME* (executable), NAME! (private), NAME/ or NAME->TARGET.
 	files    string
 	services string
 	declares string // a named volume
@@ -34,27 +36,33 @@ type deploy struct {
 	labelled     string // a path that has a volume with the label
 	choose       Chooser
 	onNode, down bool
-	old          bool
-	system       string
-	lacks        []state.Obstacle // on all nodes, for all new tasks
-	lacked       bool             // and for the deployed ones
+	old, guesses bool
+	// changed are the files that tasks have changed, as VOLUME/NAME=CONTENT, with the content of the last seed, if any.
+	changed string
+	system  string
+	lacks   []state.Obstacle // on all nodes, for all new tasks
+	lacked  bool             // and for the deployed ones
 }
 
-func checkout(t *testing.T, files string) string {
+func writeCheckout(t *testing.T, files string) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "shop")
 	for _, f := range append(strings.Fields(files), "./") {
 		name, content, _ := strings.Cut(f, "=")
 		name, link, _ := strings.Cut(name, "->")
 		name, executable := strings.CutSuffix(name, "*")
-		file, mode := filepath.Join(dir, name), map[bool]os.FileMode{true: 0o700, false: 0o600}[executable]
+		name, private := strings.CutSuffix(name, "!")
+		file, mode := filepath.Join(dir, name), map[bool]os.FileMode{true: 0o775, false: 0o664}[executable]
+		if private {
+			mode &= 0o700
+		}
 		err := os.MkdirAll(filepath.Dir(dir+"/"+name), 0o755)
 		content = strings.NewReplacer("_", " ", `\0`, "\x00", `\n`, "\n",
 			"LARGE", strings.Repeat("x", 1<<20)).Replace(content)
 		if link != "" {
 			err = errors.Join(err, os.Symlink(link, file))
 		} else if !strings.HasSuffix(name, "/") {
-			err = errors.Join(err, os.WriteFile(file, []byte(content), mode))
+			err = errors.Join(err, os.WriteFile(file, []byte(content), mode), os.Chmod(file, mode))
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -64,7 +72,9 @@ func checkout(t *testing.T, files string) string {
 }
 
 func (d deploy) swarm(p *compose.Project, deployed *compose.Stack) *Swarm {
-	s := &Swarm{Old: d.old, Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}}
+	s := &Swarm{Old: d.old, Guesses: d.old || d.guesses,
+		Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}}
+	s.CopiesByDefault = !s.Guesses
 	for _, one := range cmp.Or(deployed, &compose.Stack{}).Services {
 		s.Deployed[one.Spec.Name] = one.Spec
 	}
@@ -86,6 +96,18 @@ func (d deploy) swarm(p *compose.Project, deployed *compose.Stack) *Swarm {
 				n.Paths[path] = state.PathInfo{Exists: true, Empty: empty}
 			}
 		}
+		n.ChangedFiles = map[string]map[string]string{}
+		for file := range strings.FieldsSeq(d.changed) {
+			file, seeded, _ := strings.Cut(file, "=")
+			volume, name, _ := strings.Cut(file, "/")
+			if seeded != "" {
+				seeded = fmt.Sprintf("%x", sha256.Sum256([]byte(seeded)))
+			}
+			if n.ChangedFiles[volume] == nil {
+				n.ChangedFiles[volume] = map[string]string{}
+			}
+			n.ChangedFiles[volume][name] = seeded
+		}
 		for range p.Services {
 			n.Tasks = append(n.Tasks, d.lacks, map[bool][]state.Obstacle{true: d.lacks}[d.lacked])
 		}
@@ -100,10 +122,11 @@ func (d deploy) swarm(p *compose.Project, deployed *compose.Stack) *Swarm {
 // run returns the stack, and a text with its mounts, the notes and the errors.
 func (d deploy) run(t *testing.T, deployed *compose.Stack) (*compose.Stack, string) {
 	t.Helper()
-	dir := checkout(t, d.files)
+	dir := writeCheckout(t, d.files)
+	t.Setenv("HOME", filepath.Dir(dir))
 	text := "services:\n  " + strings.ReplaceAll(d.services, "; ", "\n  ") + "\nvolumes: {" +
 		cmp.Or(d.declares, "named") + ": }\n"
-	if err := os.WriteFile(filepath.Join(dir, "c.yml"), []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "c.yml"), []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	var report Report
@@ -115,7 +138,7 @@ func (d deploy) run(t *testing.T, deployed *compose.Stack) (*compose.Stack, stri
 	})
 	lines := report.Notes
 	for _, c := range report.Conversions {
-		if d.onNode && c.Do == "bind" {
+		if d.onNode && c.Do == "bind" || !d.guesses {
 			lines = append(lines, c.Path+": "+c.Text)
 		}
 	}
@@ -123,6 +146,12 @@ func (d deploy) run(t *testing.T, deployed *compose.Stack) (*compose.Stack, stri
 		lines = append(lines, "error: "+err.Error())
 	} else {
 		lines = append(lines, describe(t, stack)...)
+		wasGuessed := deployed != nil && !state.HabitPeers.In(deployed.Services[0].Spec.Labels)
+		for _, s := range stack.Services {
+			if !d.guesses && !wasGuessed {
+				s.Spec.Labels[state.LabelHabits] = string(state.HabitPeers)
+			}
+		}
 	}
 	return stack, strings.NewReplacer(dir+"/c.yml", "c.yml", dir, "$DIR").Replace(strings.Join(lines, "\n"))
 }
@@ -133,16 +162,17 @@ func describe(t *testing.T, stack *compose.Stack) (lines []string) {
 		line, c := s.Key+":", s.Spec.TaskTemplate.ContainerSpec
 		for _, m := range c.Mounts {
 			source := m.Source
-			if m.Type == mount.TypeVolume && m.VolumeOptions.Subpath != "" {
+			if m.VolumeOptions != nil && m.VolumeOptions.Subpath != "" {
 				source += "/" + m.VolumeOptions.Subpath
+			}
+			if seed := state.SeedOf(c, m); seed != nil {
+				source += filesOf(t, stack, seed)
 			}
 			line += " " + source + "@" + m.Target + map[bool]string{true: ":ro"}[m.ReadOnly]
 		}
 		for _, r := range c.Secrets {
-			for _, secret := range stack.Secrets {
-				if secret.Spec.Name == r.SecretName && state.IsArchive(r) {
-					line += " [" + entries(t, secret.Spec.Data) + "]@" + r.File.Name
-				}
+			if state.IsArchive(r) {
+				line += " " + filesOf(t, stack, r) + "@" + r.File.Name
 			}
 		}
 		lines = append(lines, line+";")
@@ -150,6 +180,25 @@ func describe(t *testing.T, stack *compose.Stack) (lines []string) {
 	return lines
 }
 
+// filesOf describes the files in a secret.
+func filesOf(t *testing.T, stack *compose.Stack, r *swarm.SecretReference) string {
+	t.Helper()
+	for _, secret := range stack.Secrets {
+		switch {
+		case secret.Spec.Name != r.SecretName:
+		case secret.External:
+			return "[as deployed]"
+		case bytes.HasPrefix(secret.Spec.Data, []byte("{")):
+			return string(secret.Spec.Data)
+		default:
+			return "[" + entries(t, secret.Spec.Data) + "]"
+		}
+	}
+	t.Fatalf("the stack lacks secret %s", r.SecretName)
+	return ""
+}
+
+// entries lists an archive like deploy.files, without contents. NAME? is never added to a changed volume.
 func entries(t *testing.T, data []byte) string {
 	t.Helper()
 	var names []string
@@ -164,6 +213,13 @@ func entries(t *testing.T, data []byte) string {
 			h.Name += "/"
 		} else if h.Mode == 0o755 {
 			h.Name += "*"
+		} else if h.Mode == 0o600 {
+			h.Name += "!"
+		} else if h.Typeflag == tar.TypeSymlink {
+			h.Name += "->" + h.Linkname
+		}
+		if checkout.NeverAdded(h) {
+			h.Name += "?"
 		}
 		names = append(names, h.Name)
 	}
@@ -176,11 +232,15 @@ func long(source, as string) string {
 	return "{type: bind, source: " + source + ", target: /d, x-mount: " + as + "}"
 }
 
-// adaptations have the earlier deploy, if there is one, the present one, and parts of what that gives.
-var adaptations = map[string]struct {
+// adaptation has the earlier deploy, if there is one, the present one, and parts of what that gives. A part that begins
+// with "!" must be missing.
+type adaptation struct {
 	before, now deploy
 	want        []string
-}{
+}
+
+// guesses are deploys to a swarm of 0.4.
+var guesses = map[string]adaptation{
 	"files are sent": {now: deploy{files: "n.conf=x init/1.sh*=x init/empty init/sub/ init/.git/HEAD init/l->../n.conf",
 		services: a("'./n.conf:/n.conf', './init:/init:ro'")},
 		want: []string{"a: [./ 1.sh* empty l sub/]@/init [.]@/n.conf;"}},
@@ -263,8 +323,8 @@ var adaptations = map[string]struct {
 		want: []string{"a: $DIR/data@/d;"}},
 	"x-mount over data": {now: deploy{has: "/srv/db", services: a(long("/srv/db", "volume"))},
 		want: []string{"node node1 has files at /srv/db", "`tar -C /srv/db -c . | meshswarm volume import s_srv-db`"}},
-	"wrong x-mount": {now: deploy{services: a(long("./x", "copy")) + "; b: {image: i, x-mount: send}"},
-		want: []string{"x-mount: copy: write send, volume or node",
+	"wrong x-mount": {now: deploy{services: a(long("./x", "move")) + "; b: {image: i, x-mount: send}"},
+		want: []string{"x-mount: move: write send, copy, volume, node or omit",
 			"c.yml:3: service b: x-mount belongs in a mount"}},
 
 	"all refusals in one run": {now: deploy{
@@ -306,32 +366,65 @@ var adaptations = map[string]struct {
 		lacks: []state.Obstacle{{Kind: state.LacksBridge}}}, want: []string{"warning:", "a:;"}},
 }
 
-func TestAdapt(t *testing.T) {
-	for name, c := range adaptations {
+func TestGuesses(t *testing.T) {
+	for name, c := range guesses {
+		c.before.guesses, c.now.guesses = true, true
+		t.Run(name, c.check)
+	}
+}
+
+// A swarm that has been upgraded from 0.4 gives its services what they had.
+func TestUpgradeKeepsMounts(t *testing.T) {
+	for name, c := range guesses {
 		t.Run(name, func(t *testing.T) {
-			var deployed *compose.Stack
 			if c.before.services != "" {
-				deployed, _ = c.before.run(t, nil)
-			}
-			stack, got := c.now.run(t, deployed)
-			for _, want := range c.want {
-				if !strings.Contains(got, want) {
-					t.Errorf("%q is missing:\n%s", want, got)
-				}
-			}
-			if strings.Contains(got, "error:") || strings.Contains(got, "$DIR") || strings.Contains(got, "/shop/") {
 				return
 			}
-			if again, _ := c.now.run(t, stack); fmt.Sprint(describe(t, again)) != fmt.Sprint(describe(t, stack)) {
-				t.Errorf("the next deploy, from another checkout, has %v:\n%s", describe(t, again), got)
+			c.now.guesses = true
+			deployed, had := c.now.run(t, nil)
+			if strings.Contains(had, "error:") || strings.Contains(had, "$DIR") || c.now.old {
+				return
+			}
+			c.now.guesses = false
+			stack, got := c.now.run(t, deployed)
+			if strings.Contains(got, "error:") {
+				t.Fatal(got)
+			}
+			for i, s := range stack.Services {
+				if !reflect.DeepEqual(s.Spec.TaskTemplate, deployed.Services[i].Spec.TaskTemplate) {
+					t.Errorf("service %s had\n%s\nand gets\n%s", s.Key, had, got)
+				}
+			}
+			if !reflect.DeepEqual(stack.Secrets, deployed.Secrets) {
+				t.Errorf("the files were\n%s\nand are\n%s", had, got)
 			}
 		})
 	}
 }
 
+func (c adaptation) check(t *testing.T) {
+	var deployed *compose.Stack
+	if c.before.services != "" {
+		deployed, _ = c.before.run(t, nil)
+	}
+	stack, got := c.now.run(t, deployed)
+	for _, want := range c.want {
+		if part, unwanted := strings.CutPrefix(want, "!"); strings.Contains(got, part) == unwanted {
+			t.Errorf("want %q:\n%s", want, got)
+		}
+	}
+	if strings.Contains(got, "error:") || strings.Contains(got, "$DIR") || strings.Contains(got, "/shop/") ||
+		strings.Contains(got, "/.ssh@") {
+		return
+	}
+	if again, _ := c.now.run(t, stack); fmt.Sprint(describe(t, again)) != fmt.Sprint(describe(t, stack)) {
+		t.Errorf("the next deploy, from another checkout, has %v:\n%s", describe(t, again), got)
+	}
+}
+
 // A change of these bytes would replace the tasks of all services with files at their next deploy.
 func TestArchiveIsTheSameEverywhere(t *testing.T) {
-	dir := checkout(t, "a=text sub/run*=#!/bin/sh .DS_Store=x")
+	dir := writeCheckout(t, "a=text sub/run*=#!/bin/sh .DS_Store=x")
 	if err := os.Chtimes(filepath.Join(dir, "a"), time.Time{}, time.Unix(1e9, 0)); err != nil {
 		t.Fatal(err)
 	}

@@ -94,6 +94,9 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 	if err := buildImages(ctx, p, node, stack, o); err != nil {
 		return err
 	}
+	if err := uploadFiles(ctx, p, node, stack, o); err != nil {
+		return err
+	}
 	if err := omitPublishAddrs(ctx, p, node, stack); err != nil {
 		return err
 	}

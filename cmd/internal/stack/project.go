@@ -63,6 +63,7 @@ func loadProject(ctx context.Context, p *command.Program, node *client.Client, o
 	if misnamed != nil {
 		return nil, misnamed
 	}
+	o.uploads = report.Uploads
 	for _, c := range report.Conversions {
 		if o.DryRun && err == nil && obstacles == nil {
 			fmt.Fprintf(p.Out, "%-6s  %-7s  %s\n", c.Do, "path", output.OneLine(c.Path+": "+c.Text))
@@ -80,6 +81,20 @@ func loadProject(ctx context.Context, p *command.Program, node *client.Client, o
 		service.LimitFolderCreation(&stack.Services[i].Spec)
 	}
 	return stack, obstacles
+}
+
+// uploadFiles gives the swarm the project's files that are too large for secrets.
+func uploadFiles(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, o *Options) error {
+	for _, u := range o.uploads {
+		send := u.Send
+		if o.DryRun {
+			send = u.Preview
+		}
+		if err := send(ctx, p, node, stack); err != nil {
+			return fmt.Errorf("send %s: %w", u.Path, err)
+		}
+	}
+	return nil
 }
 
 // origin tells the checkouts of projects apart, without giving away their paths.

@@ -1,0 +1,106 @@
+package project
+
+import (
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// The .gitignore files are read here, and not by git, so that a project gives the same archive on every machine: with
+// or without git, a repository or personal excludes. The syntax is that of gitignore(5).
+
+// ignoreRule is a line of a .gitignore file.
+type ignoreRule struct {
+	dir             string   // of that file
+	parts           []string // of the pattern, from dir on
+	negated         bool
+	onlyDirectories bool
+}
+
+// ignoreRules are those that apply in a directory, the strongest last.
+type ignoreRules []ignoreRule
+
+// with adds the rules of a directory. A file that cannot be read has none.
+func (rules ignoreRules) with(dir string) ignoreRules {
+	text, _ := os.ReadFile(filepath.Join(dir, ".gitignore"))
+	return slices.Concat(rules, parseIgnoreRules(dir, string(text)))
+}
+
+func parseIgnoreRules(dir, text string) (rules ignoreRules) {
+	for line := range strings.Lines(text) {
+		pattern := strings.TrimRight(line, " \r\n")
+		if pattern == "" || strings.HasPrefix(pattern, "#") {
+			continue
+		}
+		r := ignoreRule{dir: dir}
+		pattern, r.negated = strings.CutPrefix(pattern, "!")
+		pattern, r.onlyDirectories = strings.CutSuffix(pattern, "/")
+		if !strings.Contains(pattern, "/") {
+			pattern = "**/" + pattern
+		}
+		if strings.HasSuffix(pattern, "/**") {
+			pattern += "/*" // everything inside, but not the directory itself
+		}
+		pattern = strings.ReplaceAll(pattern, "[!", "[^")
+		r.parts = strings.Split(strings.TrimPrefix(pattern, "/"), "/")
+		rules = append(rules, r)
+	}
+	return rules
+}
+
+// ignores reports whether git ignores a file in a directory that it does not ignore.
+func (rules ignoreRules) ignores(file string, kind os.FileMode) bool {
+	for _, r := range slices.Backward(rules) {
+		rel, err := filepath.Rel(r.dir, file)
+		if err != nil || r.onlyDirectories && !kind.IsDir() {
+			continue
+		}
+		if matchParts(r.parts, strings.Split(filepath.ToSlash(rel), "/")) {
+			return !r.negated
+		}
+	}
+	return false
+}
+
+// matchParts matches the parts of a path. In the pattern, ** stands for any number of them.
+func matchParts(pattern, name []string) bool {
+	matched := make([]bool, len(name)+1) // whether the pattern so far matches that many parts
+	matched[0] = true
+	for _, part := range pattern {
+		next := make([]bool, len(matched))
+		for n := range next {
+			if part == "**" {
+				next[n] = matched[n] || n > 0 && next[n-1]
+			} else if n > 0 && matched[n-1] {
+				next[n], _ = path.Match(part, name[n-1]) // as in git, a malformed pattern matches nothing
+			}
+		}
+		matched = next
+	}
+	return matched[len(name)]
+}
+
+// ignoreRulesAbove returns the rules of the directories above a path, and whether they ignore it. They begin at the top
+// of the project's repository, or without one at the project.
+func ignoreRulesAbove(project, source string) (rules ignoreRules, ignored bool) {
+	top := project
+	for dir := project; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if !isMissing(filepath.Join(dir, ".git")) {
+			top = dir
+			break
+		}
+	}
+	rel, err := filepath.Rel(top, source)
+	if err != nil || rel == "." || !filepath.IsLocal(rel) {
+		return nil, false
+	}
+	dir := top
+	for name := range strings.SplitSeq(rel, string(filepath.Separator)) {
+		rules = rules.with(dir)
+		dir = filepath.Join(dir, name)
+		ignored = ignored || rules.ignores(dir, os.ModeDir)
+	}
+	return rules, ignored
+}

@@ -1,0 +1,177 @@
+package project
+
+import (
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/mount"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// credentials are the user's own logins below the home directory. They are sent only with x-mount.
+var credentials = []string{".aws", ".azure", ".config/gcloud", ".config/gh", ".docker", ".git-credentials", ".gnupg",
+	".kube", ".netrc", ".ssh"}
+
+// isOwn reports whether a place is a project path, and so stands for files of this machine.
+func (a *adapter) isOwn(p *place) bool {
+	if p.InProject() || !p.AtHome || a.swarm.Guesses {
+		return p.InProject()
+	}
+	return !slices.ContainsFunc(credentials, func(name string) bool {
+		return isInside("~/"+name, p.Path) || isInside(p.Path, "~/"+name)
+	})
+}
+
+// isWritten reports whether a service can write to a place. It also can through the mount of a directory above it.
+func (a *adapter) isWritten(p *place) bool {
+	if p.writes || namesFile(p) {
+		return p.writes
+	}
+	return slices.ContainsFunc(a.places, func(o *place) bool {
+		mayBeVolume := o.kind == "" || o.isVolume()
+		return o.writes && mayBeVolume && p.isBelow(o.Path)
+	})
+}
+
+// byRules returns the kind of a path that the swarm knows nothing of. The paths below it are decided.
+func (a *adapter) byRules(p *place) (kind string) {
+	var volumesBelow []string
+	for _, o := range a.places {
+		if o.isBelow(p.Path) && o.isVolume() && !isFile(o.Source) {
+			volumesBelow = append(volumesBelow, o.Source)
+		}
+	}
+	written := a.isWritten(p)
+	needsVolume := written || len(volumesBelow) > 0
+	missing := isMissing(p.Source)
+	empty := isDir(p.Source) && !hasContent(p.Source, volumesBelow)
+	switch {
+	case missing && (!needsVolume || looksLikeFile(p.Path, p.Target)):
+		p.missing = true
+		return compose.MountSend
+	case missing, empty && needsVolume:
+		return compose.MountVolume
+	case written:
+		return compose.MountCopy
+	}
+	return compose.MountSend
+}
+
+// checkoutWins reports whether this machine's files are meant, whatever a node has at their path. That does not hold
+// for what may be a program's data there.
+func (a *adapter) checkoutWins(p *place) bool {
+	info, err := os.Stat(p.Source)
+	switch {
+	case err != nil, a.swarm.Guesses:
+		return false
+	case info.IsDir():
+		return !a.isWritten(p) && hasContent(p.Source, nil)
+	}
+	mayBeData := info.Size() == 0 || isDatabase(p.Source)
+	return !p.writes || !mayBeData
+}
+
+// isOnNode reports whether a path stays a bind mount because a node has it.
+func (a *adapter) isOnNode(p *place) bool {
+	if a.swarm.holder(p.Source, false) == nil || a.checkoutWins(p) {
+		return false
+	}
+	isEmptyThere := a.swarm.holder(p.Source, true) == nil
+	hasFilesHere := isDir(p.Source) && hasContent(p.Source, nil)
+	return a.swarm.Guesses || !isEmptyThere || !hasFilesHere
+}
+
+// bySeededVolume is byHistory for a path in the existing seeded volume of root. A path that is only read is sent, as
+// long as that hides nothing that a task has written.
+func (a *adapter) bySeededVolume(p *place, root string) (kind string) {
+	volume := a.volumeName(root)
+	mounted := slices.ContainsFunc(p.binds, func(b compose.Bind) bool {
+		return a.swarm.deployedMount(a.Service(b.Service), b.Target).Source == volume
+	})
+	isNewFile := root != p.Path && !mounted && isFile(p.Source)
+	canBeSent := !isMissing(p.Source) && (isNewFile || a.isPristine(volume))
+	if canBeSent && !a.isWritten(p) {
+		p.chosen = true
+		return compose.MountSend
+	}
+	p.known = mounted
+	return compose.MountCopy
+}
+
+// isPristine reports whether a volume is known to have nothing but the files of its seed.
+func (a *adapter) isPristine(volume string) bool {
+	return a.seeded[volume] != "" && !slices.ContainsFunc(a.swarm.Nodes, func(n Node) bool {
+		return n.Silent != nil || len(n.ChangedFiles[volume]) > 0
+	})
+}
+
+// checkCopy refuses a new seeded volume in place of a node's path that a service has written to.
+func (a *adapter) checkCopy(p *place) error {
+	for _, b := range p.binds {
+		m := a.swarm.deployedMount(a.Service(b.Service), b.Target)
+		if m.Type != mount.TypeBind || m.ReadOnly {
+			continue
+		}
+		// The files of this very path are not lost: they are the seed.
+		if !a.Machine.Remote && m.Source == p.Source {
+			continue
+		}
+		if n := a.silentNode(b); n != nil {
+			return fmt.Errorf("node %s does not answer, and may have files at %s: deploy when it is back or removed",
+				n.name(), m.Source)
+		}
+		if n := a.swarm.holder(m.Source, true); n != nil {
+			return fmt.Errorf("service %s may have written to %s on node %s, and the volume would lack that: copy "+
+				"what you need into your checkout, and remove the service first", b.Service, m.Source, n.name())
+		}
+	}
+	return nil
+}
+
+// isFileVolume reports whether a place is a single file with a volume of its own.
+func (a *adapter) isFileVolume(p *place) bool {
+	if p.kind != compose.MountCopy || p.root != p.Path {
+		return false
+	}
+	return isFile(p.Source) || isMissing(p.Source) && a.seeded[a.volumeName(p.root)] == state.SeededFile
+}
+
+// isFileVolume reports the same for a mount.
+func isFileVolume(m mount.Mount) bool {
+	return state.IsSeededFile(m) && m.VolumeOptions.Subpath == path.Base(state.ProjectPath(m))
+}
+
+// keepNested returns mounts for the volumes that deployed services have inside of a seeded volume, and whose own paths
+// the files no longer mount. The directory around them would otherwise lose their data.
+func (a *adapter) keepNested() (nested []compose.Bind) {
+	for _, b := range a.Binds {
+		s := a.Service(b.Service)
+		if b.As == compose.MountOmit || !state.IsSeeded(a.swarm.deployedMount(s, b.Target)) {
+			continue
+		}
+		c := a.container(b)
+		for _, m := range command.ValueOf(a.swarm.Deployed[s.Spec.Name].TaskTemplate.ContainerSpec).Mounts {
+			name, isBelow := strings.CutPrefix(state.ProjectPath(m), b.Path+"/")
+			isNested := isBelow && m.Target == path.Join(b.Target, name)
+			isMounted := slices.ContainsFunc(a.Binds, func(o compose.Bind) bool {
+				return o.Path == state.ProjectPath(m)
+			})
+			if !isNested || isMounted || a.isPristine(m.Source) || slices.Contains(mountTargets(c), m.Target) {
+				continue
+			}
+			inner := b
+			inner.Path, inner.Target, inner.As = state.ProjectPath(m), m.Target, compose.MountVolume
+			inner.Source = filepath.Join(b.Source, name)
+			c.Mounts = append(c.Mounts, mount.Mount{Target: m.Target})
+			nested = append(nested, inner)
+		}
+	}
+	return nested
+}

@@ -1,0 +1,209 @@
+package project
+
+import (
+	"bytes"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/checkout"
+)
+
+const (
+	sqlite  = `SQLite_format_3\0`
+	builtIn = "a: {build: ., image: i, volumes: ['.:/app']}"
+)
+
+var uploads = deploy{files: "up/a=x", services: a("'./up:/up'")}
+
+var rules = map[string]adaptation{
+	"read-only paths arrive as they are": {
+		now: deploy{files: "c/run*=x c/key!=x c/sub/ c/out->/etc/passwd c/none->x c/.git/HEAD n=x",
+			services: a("'./c:/c:ro', './n:/n:ro'")},
+		want: []string{"a: [./ key! none->x out->/etc/passwd run* sub/]@/c [.]@/n;"}},
+	"writable paths are volumes with their files": {
+		now: deploy{files: "up/a=x app.db st/sessions/.gitignore", services: a("'./up:/u', './app.db:/a', './st:/s'")},
+		want: []string{"a: s_up[./ a]@/u s_app-db/app.db[./ app.db]@/a s_st[./ sessions/ sessions/.gitignore]@/s;",
+			"add :ro"}},
+	"missing and empty ones are plain volumes": {
+		now:  deploy{files: "up/.gitkeep", services: a("'./up:/u', './data:/d'") + b("'./data/x:/x:ro'")},
+		want: []string{"a: s_up@/u s_data@/d;", "b: s_data/x@/x:ro;"}},
+	"and stay so": {before: deploy{services: a("'./up:/up'")}, now: uploads, want: []string{"a: s_up@/up;"}},
+	"a reader shares the volume": {now: deploy{files: "up/a=x", services: a("'./up:/u'") + b("'./up:/in:ro'")},
+		want: []string{"b: s_up[./ a]@/in:ro;"}},
+	"on a node": {now: deploy{onNode: true, files: "up/a=x", has: "$DIR/up", services: a("'./up:/up'")},
+		want: []string{"a: $DIR/up@/up;"}},
+	"on a node, after a laptop": {before: uploads,
+		now:  deploy{onNode: true, files: "up/a=x", has: "$DIR/up", services: uploads.services},
+		want: []string{"a: s_up[./ a]@/up;"}},
+
+	"the source tree": {
+		now: deploy{files: `.gitignore=.env\nlog/ .env=A log/x=1 node_modules/m=1 db.sqlite3=` + sqlite +
+			" db.sqlite3-wal pg/PG_VERSION=1 pg/base/1=x",
+			services: "a: {build: ., volumes: ['.:/app', /app/node_modules]}"},
+		want: []string{
+			"a: s_project[./ .env? .gitignore c.yml log/? log/x? node_modules/ pg/]@/app @/app/node_modules;",
+			"not sent: db.sqlite3, db.sqlite3-wal, pg/PG_VERSION", "x-mount: omit"}},
+	"paths in it have their own volumes": {
+		now: deploy{files: "static/a=x n.conf=x", services: builtIn +
+			b("'./static:/s:ro', './pg:/pg', './n.conf:/n:ro'")},
+		want: []string{"a: s_project[./ c.yml n.conf static/]@/app s_pg@/app/pg s_static[./ a]@/app/static;",
+			"b: s_static[./ a]@/s:ro s_pg@/pg [.]@/n;"}},
+	"which stay in it when their mounts go": {before: deploy{services: builtIn + b("'./up:/up'")},
+		now: deploy{services: builtIn + b("")}, want: []string{"@/app s_up@/app/up;"}},
+	"a later path in it is where its data is": {before: deploy{services: builtIn},
+		now:  deploy{services: builtIn + b("'./media:/m:ro'")},
+		want: []string{"b: s_project/media[./ c.yml media/]@/m:ro;"}},
+	"omitted": {now: deploy{services: a(long(".", "omit")) + b("'.:/app'")}, want: []string{"a:;", "b: s_project["}},
+	"dropped by 0.4": {before: deploy{guesses: true, files: "Dockerfile=COPY_._.", services: builtIn},
+		now: deploy{files: "Dockerfile=COPY_._.", services: builtIn}, want: []string{"x-mount: copy"}},
+	"added to a newer service": {before: deploy{services: "a: {build: ., image: i}"},
+		now: deploy{files: "Dockerfile=COPY_._.", services: builtIn}, want: []string{"a: s_project["}},
+
+	"a database at first": {now: deploy{files: "db/app.db=" + sqlite, services: a("'./db:/d'")},
+		want: []string{"error:", "app.db is a program's data", "volume import s_db"}},
+	"a database later": {before: uploads,
+		now:  deploy{files: "up/a=x up/app.db=" + sqlite + " up/app.db-wal=x up/new.db", services: uploads.services},
+		want: []string{"a: s_up[./ a new.db?]@/up;", "not sent: app.db, app.db-wal"}},
+	"a file that has become a database": {before: deploy{files: "app.db", services: a("'./app.db:/a'")},
+		now:  deploy{files: "app.db=" + sqlite, services: a("'./app.db:/a'")},
+		want: []string{"a: s_app-db/app.db[./ app.db]@/a;", "not sent: app.db"}},
+	"a checkout without the path": {before: uploads, now: deploy{services: uploads.services},
+		want: []string{"a: s_up[as deployed]@/up;"}},
+	"a directory that has become a file": {before: uploads, now: deploy{files: "up=x", services: uploads.services},
+		want: []string{"error:", "between a file and a directory"}},
+	"conflicts": {before: uploads,
+		now: deploy{files: "up/edited=2 up/same=1 up/both=x up/.gitignore=log up/log=x", services: uploads.services,
+			changed: "s_up/edited=1 s_up/same=1 s_up/removed=1 s_up/both s_up/upload s_up/log"},
+		want: []string{"have changed both, edited, removed; volume s_up keeps"}},
+
+	"adding :ro": {before: uploads, now: deploy{files: "up/a=x", services: a("'./up:/up:ro'")},
+		want: []string{"a: [./ a]@/up;"}},
+	"adding :ro after a write": {before: uploads,
+		now:  deploy{files: "up/a=x", changed: "s_up/new", services: a("'./up:/up:ro'")},
+		want: []string{"a: s_up[./ a]@/up:ro;"}},
+	"removing :ro": {before: deploy{files: "up/a=x", services: a("'./up:/up:ro'")}, now: uploads,
+		want: []string{"a: s_up[./ a]@/up;"}},
+	"renaming a path": {before: uploads, now: deploy{files: "new/a=x", services: a("'./new:/up'")},
+		want: []string{"a: s_new[./ a]@/up;", "!warning"}},
+	"renaming it after a write": {before: uploads,
+		now:  deploy{files: "new/a=x", changed: "s_up/new", services: a("'./new:/up'")},
+		want: []string{"error:", "has its data at /up in volume s_up, from ./up"}},
+	"what 0.4 has sent stays read-only": {before: deploy{guesses: true, files: "up/a!=x", services: uploads.services},
+		now:  deploy{files: "up/a!=y", services: uploads.services},
+		want: []string{"a: [./ a]@/up;", "x-mount: copy"}},
+	"until x-mount says otherwise": {before: deploy{guesses: true, files: "up/a=x", services: a("'./up:/d'")},
+		now: deploy{files: "up/a=x", services: a(long("./up", "copy"))}, want: []string{"a: s_up[./ a]@/d;"}},
+	"and may outgrow its form": {before: deploy{guesses: true, files: "c/a=x", services: a("'./c:/c:ro'")},
+		now: deploy{files: "c/a=LARGE", services: a("'./c:/c:ro'")}, want: []string{`"Directory":true}@/c;`}},
+	"x-mount: copy with 0.4": {now: deploy{guesses: true, files: "up/a=x", services: a(long("./up", "copy"))},
+		want: []string{"error:", "needs meshswarm 0.5"}},
+	"x-mount: copy over a plain volume": {before: deploy{services: a("'./up:/d'")},
+		now:  deploy{files: "up/a=x", services: a(long("./up", "copy"))},
+		want: []string{"error:", "did not start with"}},
+
+	"an old clone on a node": {
+		now: deploy{files: "a.conf=x c/a=x up/a=x", has: "$DIR/a.conf $DIR/c $DIR/up/",
+			services: a("'./a.conf:/a', './c:/c:ro', './up:/up'")},
+		want: []string{"a: s_a-conf/a.conf[./ a.conf]@/a s_up[./ a]@/up [./ a]@/c;"}},
+	"a node's data": {now: deploy{files: "up/a=x app.db", has: "$DIR/up $DIR/app.db",
+		services: a("'./up:/up', './app.db:/a'")}, want: []string{"a: $DIR/up@/up $DIR/app.db@/a;"}},
+	"a node that may have data is down": {now: deploy{down: true, files: "up/a=x c=x",
+		services: a("'./up:/up', './c:/c'")},
+		want: []string{"./up: node node2 does not", "x-mount: copy", "!./c: node"}},
+	"the home directory": {now: deploy{files: "../.app/a=x ../.ssh/key=x",
+		services: a("'~/.app:/a', '~/.ssh:/k:ro'")}, want: []string{"a: s_home-app[./ a]@/a /", "/.ssh@/k:ro;"}},
+	"a source that leads out of the project": {now: deploy{files: "../secret=x c->../secret .git/config",
+		services: a("'./c:/c:ro', './.git:/g'")},
+		want: []string{"leads out of the project", "would send the project's"}},
+
+	"secrets stay out of the image": {
+		now: deploy{files: `big=LARGE .env=A vars=B=1 tls=-----BEGIN_PRIVATE_KEY-----\n ca=-----BEGIN_CERTIFICATE-----`,
+			services: "a: {image: i, env_file: vars, volumes: ['.:/app']}"},
+		want: []string{
+			`"Secret":{".env":"QQ==","tls":"LS0tLS1CRUdJTiBQUklWQVRFIEtFWS0tLS0tCg==","vars":"Qj0x"}}@/app`}},
+}
+
+func TestRules(t *testing.T) {
+	for name, c := range rules {
+		t.Run(name, c.check)
+	}
+}
+
+func readTree(dir string) (*tree, error) {
+	t := &tree{isHidden: func(string) bool { return false }}
+	return t, t.read(dir, dir, ".")
+}
+
+func TestLimitOfSize(t *testing.T) {
+	dir := writeCheckout(t, "sparse")
+	if err := os.Truncate(filepath.Join(dir, "sparse"), checkout.MaxSize+1); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := readTree(dir); err != errHuge {
+		t.Error(err)
+	}
+}
+
+func TestImageOfFiles(t *testing.T) {
+	imageOf := func(dir string) checkout.Image {
+		files, err := readTree(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		a := &adapter{Project: &compose.Project{Stack: &compose.Stack{}}}
+		if err := a.pack("s", ".", files); err != nil {
+			t.Fatal(err)
+		}
+		image, err := a.Uploads[0].image("swarm")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return image
+	}
+	files := "big=LARGE " + strings.Repeat("long", 40) + "=text "
+	dir := writeCheckout(t, files+".env=hush")
+	image := imageOf(dir)
+	var saved bytes.Buffer
+	if err := image.Save(&saved); err != nil || bytes.Contains(saved.Bytes(), []byte("hush")) {
+		t.Errorf("the image has a secret, or cannot be saved: %v", err)
+	}
+	if other := imageOf(writeCheckout(t, files+".env=other")); other.Name != image.Name {
+		t.Error("the image's name depends on the checkout's place, or on a secret")
+	}
+	if err := os.WriteFile(filepath.Join(dir, "big"), bytes.Repeat([]byte("y"), 1<<20), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if err := image.Save(io.Discard); err == nil || imageOf(dir).Name == image.Name {
+		t.Errorf("an edit is not noticed: %v", err)
+	}
+}
+
+func TestIgnoreRules(t *testing.T) {
+	const text = "# note\n*.log\n!keep.log\n/top\nbuild/\ndoc/*.pdf\na/**/z\ntmp/**\n[!x]y \r\n\\#hash\n[\n"
+	for file, want := range map[string]bool{
+		"a.log": true, "sub/a.log": true, "keep.log": false, "top": true, "sub/top": false, "build/": true,
+		"sub/build/": true, "build": false, "doc/a.pdf": true, "doc/sub/a.pdf": false, "a/z": true, "a/b/c/z": true,
+		"tmp/": false, "tmp/a": true, "ay": true, "xy": false, "#hash": true, "# note": false, "[": false,
+	} {
+		var kind os.FileMode
+		if strings.HasSuffix(file, "/") {
+			kind = os.ModeDir
+		}
+		if got := parseIgnoreRules("/p", text).ignores("/p/"+file, kind); got != want {
+			t.Errorf("%s: %v", file, got)
+		}
+	}
+}
+
+func FuzzIgnoreRules(f *testing.F) {
+	f.Add("a/**/**/b\n![", "a/x/b")
+	f.Fuzz(func(t *testing.T, text, file string) {
+		if parseIgnoreRules("/p", text+"\n!*").ignores("/p/"+file, 0) {
+			t.Error("the last rule does not win")
+		}
+	})
+}

@@ -1,0 +1,244 @@
+package project
+
+import (
+	"archive/tar"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/checkout"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// maxListed is how many files a note names.
+const maxListed = 20
+
+// mountCopy has the services mount the seeded volume of a place, and says what follows from that.
+func (a *adapter) mountCopy(p *place) {
+	for _, b := range p.binds {
+		a.replaceMount(b, func(m *mount.Mount) { *m = a.volumeMount(p, b.Target, b.ReadOnly) })
+	}
+	volume := a.volumeName(p.root)
+	text := fmt.Sprintf("volume %s starts with its files, gets your edits, and keeps what tasks write; all tasks that "+
+		"mount it run on one node", volume)
+	if name, isBelow := below(p.root, p.Path); isBelow {
+		text = fmt.Sprintf("its files are in %s of volume %s", name, volume)
+	}
+	switch {
+	case a.isSourceTree(p.Source) && a.Service(p.Service).Build != nil:
+		text += ". Production rarely needs this mount: to run the code in the image, write " +
+			line(p.Bind, compose.MountOmit)
+	case p.writes && p.As == "":
+		text += ". If nothing writes there, add :ro to spread them"
+	}
+	a.Conversions = append(a.Conversions, Conversion{Do: "copy", Path: p.Path, Text: text, Known: p.known})
+}
+
+// isSourceTree reports whether a directory contains the project, or the context of a build.
+func (a *adapter) isSourceTree(dir string) bool {
+	return isInside(dir, a.Dir) || slices.ContainsFunc(a.Services, func(s compose.Service) bool {
+		return s.Build != nil && isInside(dir, s.Build.Context)
+	})
+}
+
+// volumeUse is a mount of a volume.
+type volumeUse struct {
+	mount.Mount
+	container *swarm.ContainerSpec
+	// inner has the names in the volume that the container's other mounts cover.
+	inner []string
+}
+
+// sees reports whether the mount includes a name in the volume, or a part of it.
+func (u volumeUse) sees(name string) bool {
+	subpath := path.Clean(u.VolumeOptions.Subpath)
+	return isInside(subpath, name) || isInside(name, subpath)
+}
+
+// usesOf returns the mounts of a seeded volume.
+func (a *adapter) usesOf(volume string) (uses []volumeUse) {
+	for _, s := range a.Services {
+		c := s.Spec.TaskTemplate.ContainerSpec
+		for _, m := range c.Mounts {
+			if m.Source != volume || !state.IsSeeded(m) {
+				continue
+			}
+			use := volumeUse{Mount: m, container: c}
+			for _, target := range mountTargets(c) {
+				if name, isBelow := below(path.Clean(m.Target), target); isBelow {
+					use.inner = append(use.inner, path.Join(m.VolumeOptions.Subpath, name))
+				}
+			}
+			uses = append(uses, use)
+		}
+	}
+	return uses
+}
+
+// addSeeds gives every mount of a seeded volume its files. All mounts have been converted.
+func (a *adapter) addSeeds() {
+	done := map[string]bool{}
+	for _, p := range a.places {
+		if p.kind != compose.MountCopy || p.err != nil || done[p.root] {
+			continue
+		}
+		done[p.root] = true
+		uses := a.usesOf(a.volumeName(p.root))
+		secret, err := a.addSeed(p, uses)
+		if err != nil {
+			p.err = a.withRemedy(p, err)
+		}
+		if secret == "" {
+			continue
+		}
+		for _, use := range uses {
+			at := &swarm.SecretReferenceFileTarget{Name: path.Clean(use.Target), Mode: state.SeedMode}
+			use.container.Secrets = append(use.container.Secrets, &swarm.SecretReference{SecretName: secret, File: at})
+		}
+	}
+}
+
+// addSeed adds the secret with the files of a place's volume, and returns its name; "" if there is none.
+func (a *adapter) addSeed(p *place, uses []volumeUse) (secret string, _ error) {
+	source := p.Source
+	if name, isBelow := below(p.root, p.Path); isBelow {
+		source = filepath.Clean(strings.TrimSuffix(p.Source, filepath.FromSlash(name)))
+	}
+	volume := a.volumeName(p.root)
+	_, exists := a.volumes[volume]
+	if exists && isMissing(source) {
+		return a.keepSeed(p)
+	}
+	if wasFile := a.seeded[volume] == state.SeededFile; exists && p.root == p.Path && wasFile != isFile(source) {
+		return "", fmt.Errorf("%w: choose another name, or remove the stack and volume %s", errOtherType, volume)
+	}
+	t, err := a.readSeed(p, source, uses)
+	if err != nil {
+		return "", err
+	}
+	if !exists && !a.isSourceTree(source) {
+		if len(t.data) > 0 {
+			return "", fmt.Errorf("%s is a program's data, and may be this machine's own", t.data[0])
+		}
+		if len(t.unreadable) > 0 {
+			return "", fmt.Errorf("%s cannot be read", filepath.Join(source, t.unreadable[0]))
+		}
+	}
+	if len(t.data) > 0 {
+		a.note(p.Bind, "%s: this machine's databases are not sent: %s", p.root, list(t.data))
+	}
+	if len(t.unreadable) > 0 {
+		a.warn(p, "what cannot be read is not sent: %s", list(t.unreadable))
+	}
+	a.noteScript(p, t.script)
+	a.noteConflicts(p, t)
+	secret = a.seedName(p.root)
+	if err := a.pack(secret, p.root, t); err != nil {
+		return "", err
+	}
+	return secret, nil
+}
+
+var errOtherType = errors.New("it has changed between a file and a directory")
+
+// keepSeed is addSeed for a volume whose path this checkout lacks, as when git ignores it. The volume keeps its files.
+func (a *adapter) keepSeed(p *place) (secret string, _ error) {
+	deployed := a.deployedArchive(a.seedName(p.root))
+	if deployed == nil && a.isFileVolume(p) {
+		return "", errors.New("it is missing")
+	}
+	a.note(p.Bind, "%s is missing here, so volume %s keeps the files that it has", p.root, a.volumeName(p.root))
+	if deployed == nil {
+		return "", nil
+	}
+	spec := swarm.SecretSpec{Annotations: swarm.Annotations{Name: deployed.SecretName}}
+	a.Secrets = append(a.Secrets, compose.Secret{Key: p.root, External: true, Spec: spec})
+	return deployed.SecretName, nil
+}
+
+// readSeed reads the files of a volume. It leaves out what no mount shows, such as node_modules.
+func (a *adapter) readSeed(p *place, source string, uses []volumeUse) (*tree, error) {
+	if err := a.checkSource(p, source); err != nil {
+		return nil, err
+	}
+	t := a.newTree()
+	t.isSeed = true
+	t.isHidden = func(name string) bool {
+		covers := func(u volumeUse) bool { return slices.Contains(u.inner, name) }
+		shows := func(u volumeUse) bool { return u.sees(name) && !covers(u) }
+		return slices.ContainsFunc(uses, covers) && !slices.ContainsFunc(uses, shows)
+	}
+	name := "."
+	if isFile(source) {
+		name = path.Base(p.root)
+		t.require(".")
+	}
+	if err := t.read(a.Dir, source, name); err != nil {
+		return nil, err
+	}
+	for _, use := range uses {
+		subpath := path.Clean(use.VolumeOptions.Subpath)
+		if state.IsSeededFile(use.Mount) {
+			t.requireFile(subpath)
+			continue
+		}
+		t.require(subpath)
+		// An engine cannot create a mount point in a read-only mount.
+		for _, m := range use.container.Mounts {
+			inner, isBelow := below(path.Clean(use.Target), path.Clean(m.Target))
+			if isBelow && use.ReadOnly && m.Type != mount.TypeBind && !state.IsSeededFile(m) {
+				t.require(path.Join(subpath, inner))
+			}
+		}
+	}
+	return t, nil
+}
+
+// requireFile is require for a file. One that was left out becomes empty.
+func (t *tree) requireFile(name string) {
+	t.require(path.Dir(name))
+	if i := slices.IndexFunc(t.entries, func(e entry) bool { return e.Name == name }); i >= 0 {
+		t.entries[i].PAXRecords = nil
+	} else {
+		t.addEmptyFile(entry{Header: tar.Header{Name: name, Mode: 0o644}})
+	}
+}
+
+// noteConflicts names the files that both a task and the checkout have changed since the volume's last seed.
+func (a *adapter) noteConflicts(p *place, t *tree) {
+	local := make(map[string]entry, len(t.entries))
+	for _, e := range t.entries {
+		local[e.Name] = e
+	}
+	volume := a.volumeName(p.root)
+	conflicts := map[string]bool{}
+	for _, n := range a.swarm.Nodes {
+		for name, seeded := range n.ChangedFiles[volume] {
+			e := local[name]
+			isLocalData := t.isLeftOut(name) || seeded == "" && checkout.NeverAdded(&e.Header)
+			if e.hash != seeded && !isLocalData {
+				conflicts[name] = true
+			}
+		}
+	}
+	if len(conflicts) > 0 {
+		a.warn(p, "both a task and your checkout have changed %s; volume %s keeps the task's version, and "+
+			"`meshswarm cp` replaces it with yours", list(slices.Sorted(maps.Keys(conflicts))), volume)
+	}
+}
+
+// list names some files in a note.
+func list(names []string) string {
+	if len(names) > maxListed {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListed], ", "), len(names)-maxListed)
+	}
+	return strings.Join(names, ", ")
+}

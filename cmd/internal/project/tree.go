@@ -1,0 +1,273 @@
+package project
+
+import (
+	"archive/tar"
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/checkout"
+)
+
+// headSize is how much of a file is examined, in bytes. No env file or private key is larger.
+const headSize = 256 << 10
+
+var errHuge = fmt.Errorf("it has more than the %d GiB or %d files and directories that can be sent",
+	checkout.MaxSize>>30, checkout.MaxEntries)
+
+var (
+	// secretFile matches the names of env files, keys and logins.
+	secretFile = regexp.MustCompile(`^\.env($|\.|rc$)|\.(env|key|p12|pfx|jks)$|^\.(npmrc|netrc|pgpass|htpasswd)$`)
+	// privateKey matches one in PEM, by itself or in a string of JSON.
+	privateKey = regexp.MustCompile(`(?m)(^|: *")-----BEGIN [A-Z ]*PRIVATE KEY( BLOCK)?-----(\r?$|\\n)`)
+	// journalFile matches the names of SQLite's files beside a database.
+	journalFile = regexp.MustCompile(`^(.+)-(wal|shm|journal)$`)
+)
+
+// serverFiles mark the directory of a database server.
+var serverFiles = []string{"PG_VERSION", "ibdata1", "WiredTiger"}
+
+// entry is a file, directory or link of a tree.
+type entry struct {
+	tar.Header
+	// file has its content, unless that is empty.
+	file string
+	// hash is the SHA-256, in hex, of a file's content or a link's target.
+	hash string
+	// isSecret is set for an env file or a private key.
+	isSecret bool
+}
+
+// tree is what is sent of a path. The same files give the same entries on all machines.
+type tree struct {
+	machine compose.Machine
+	// secretFiles are secret, whatever their names.
+	secretFiles []string
+	// isHidden reports whether other mounts cover an entry. It is then sent empty.
+	isHidden func(name string) bool
+	// isSeed is set for the files of a volume. Those never include a program's data.
+	isSeed bool
+
+	entries []entry
+	size    int64
+	// data has the names of a seed's databases, and unreadable those of its files that cannot be read. Both are left
+	// out.
+	data, unreadable []string
+	// script is the name of one with Windows line ends.
+	script string
+}
+
+// isDatabase reports whether a file has a program's data.
+func isDatabase(file string) bool {
+	if beside := journalFile.FindStringSubmatch(file); beside != nil {
+		return isDatabase(beside[1]) || isMissing(beside[1]) && looksLikeDatabase(beside[1])
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	const sqlite = "SQLite format 3\x00"
+	head, _ := io.ReadAll(io.LimitReader(f, int64(len(sqlite))))
+	return string(head) == sqlite || len(head) > 0 && dataFile.MatchString(filepath.Base(file))
+}
+
+func looksLikeDatabase(file string) bool {
+	name := filepath.Base(file)
+	if beside := journalFile.FindStringSubmatch(name); beside != nil {
+		name = beside[1]
+	}
+	return dataFile.MatchString(name) || path.Ext(name) == ".db"
+}
+
+// read reads a file or directory as the entry with a name. A link at that very path is followed, as engines do.
+func (t *tree) read(project, source, name string) error {
+	info, err := os.Stat(source)
+	if err != nil {
+		return err
+	}
+	if !info.IsDir() && !info.Mode().IsRegular() {
+		return fmt.Errorf("%s is neither a file nor a directory", source)
+	}
+	var at position
+	if t.isSeed && info.IsDir() {
+		at.rules, at.ignored = ignoreRulesAbove(project, source)
+	}
+	at.file, at.name = source, name
+	return t.add(at, info)
+}
+
+// position is where an entry is, with what git says of it.
+type position struct {
+	file, name string
+	rules      ignoreRules
+	ignored    bool
+}
+
+func (t *tree) add(at position, info fs.FileInfo) (err error) {
+	e := entry{Header: tar.Header{Name: at.name, Mode: t.mode(info.Mode())}}
+	if t.isSeed && at.name != "." && (at.ignored || looksLikeDatabase(at.file)) {
+		checkout.MarkNeverAdded(&e.Header)
+	}
+	if len(t.entries) >= checkout.MaxEntries {
+		return errHuge
+	}
+	hidden := at.name != "." && t.isHidden(at.name)
+	switch {
+	case info.IsDir():
+		e.Typeflag = tar.TypeDir
+		t.entries = append(t.entries, e)
+		if hidden {
+			return nil
+		}
+		err = t.addDirectory(at)
+	case info.Mode()&fs.ModeSymlink != 0:
+		err = t.addLink(e, at.file)
+	case !info.Mode().IsRegular():
+		return nil // a socket or a pipe belongs to a program on this machine
+	case hidden:
+		t.addEmptyFile(e)
+	case t.isSeed && isDatabase(at.file):
+		t.data = append(t.data, at.name)
+	default:
+		err = t.addFile(e, at.file, info)
+	}
+	if t.isSeed && errors.Is(err, fs.ErrPermission) {
+		t.unreadable = append(t.unreadable, at.name)
+		return nil
+	}
+	return err
+}
+
+// mode returns the permissions of an entry. Whether the group may write depends on the machine's umask, so that is
+// dropped unless everyone may.
+func (t *tree) mode(local fs.FileMode) int64 {
+	switch {
+	case local&fs.ModeSymlink != 0:
+		return 0o777
+	case t.machine.System == "windows" && local.IsDir():
+		return 0o755
+	case t.machine.System == "windows":
+		return 0o644
+	case local&0o002 == 0:
+		local &^= 0o020
+	}
+	return int64(local.Perm())
+}
+
+func (t *tree) addDirectory(at position) error {
+	children, err := os.ReadDir(at.file)
+	if err != nil {
+		return err
+	}
+	if t.isSeed {
+		for _, child := range children {
+			if slices.Contains(serverFiles, child.Name()) {
+				t.data = append(t.data, path.Join(at.name, child.Name()))
+				return nil
+			}
+		}
+		at.rules = at.rules.with(at.file)
+	}
+	for _, child := range children {
+		if litter(child.Name()) {
+			continue
+		}
+		info, err := child.Info()
+		if err != nil {
+			return err
+		}
+		next := position{file: filepath.Join(at.file, child.Name()), name: path.Join(at.name, child.Name())}
+		next.rules = at.rules
+		next.ignored = at.ignored || at.rules.ignores(next.file, info.Mode())
+		if err := t.add(next, info); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *tree) addLink(e entry, file string) error {
+	target, err := os.Readlink(file)
+	if err != nil {
+		return err
+	}
+	e.Typeflag, e.Linkname = tar.TypeSymlink, filepath.ToSlash(target)
+	e.hash = fmt.Sprintf("%x", sha256.Sum256([]byte(e.Linkname)))
+	t.entries = append(t.entries, e)
+	return nil
+}
+
+func (t *tree) addEmptyFile(e entry) {
+	e.Typeflag = tar.TypeReg
+	e.hash = fmt.Sprintf("%x", sha256.Sum256(nil))
+	t.entries = append(t.entries, e)
+}
+
+func (t *tree) addFile(e entry, file string, info fs.FileInfo) error {
+	if t.size+info.Size() > checkout.MaxSize {
+		return errHuge
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	hash := sha256.New()
+	content := io.TeeReader(io.LimitReader(f, info.Size()), hash)
+	head, err := io.ReadAll(io.LimitReader(content, headSize))
+	if err != nil {
+		return err
+	}
+	rest, err := io.Copy(io.Discard, content)
+	if err != nil {
+		return err
+	}
+	e.Typeflag, e.Size = tar.TypeReg, int64(len(head))+rest
+	e.file, e.hash = file, fmt.Sprintf("%x", hash.Sum(nil))
+	looksSecret := secretFile.MatchString(filepath.Base(file)) ||
+		bytes.Contains(head, []byte("PRIVATE KEY")) && privateKey.Match(head)
+	e.isSecret = looksSecret && rest == 0 || slices.Contains(t.secretFiles, file)
+	if t.machine.System == "windows" && t.machine.Executable(info.Mode(), head) {
+		e.Mode = 0o755
+	}
+	if bytes.HasPrefix(head, []byte("#!")) && t.machine.NoteText(head) != "" {
+		t.script = filepath.Base(file)
+	}
+	t.size += e.Size
+	t.entries = append(t.entries, e)
+	return nil
+}
+
+// require makes sure that a volume gets an entry, because something is mounted from it or on it. A missing one becomes
+// a directory.
+func (t *tree) require(name string) {
+	if name != "." {
+		t.require(path.Dir(name))
+	}
+	i := slices.IndexFunc(t.entries, func(e entry) bool { return e.Name == name })
+	parent := slices.IndexFunc(t.entries, func(e entry) bool { return e.Name == path.Dir(name) })
+	switch {
+	case i >= 0 && t.entries[i].Typeflag == tar.TypeDir:
+		t.entries[i].PAXRecords = nil
+	case i < 0 && (name == "." || parent >= 0 && t.entries[parent].Typeflag == tar.TypeDir):
+		t.entries = append(t.entries, entry{Header: tar.Header{Typeflag: tar.TypeDir, Name: name, Mode: 0o755}})
+	}
+}
+
+// isLeftOut reports whether a name is that of a database or an unreadable file, or is below one.
+func (t *tree) isLeftOut(name string) bool {
+	return slices.ContainsFunc(slices.Concat(t.data, t.unreadable), func(out string) bool {
+		return strings.HasPrefix(name+"/", out+"/")
+	})
+}

@@ -1,0 +1,248 @@
+package project
+
+import (
+	"archive/tar"
+	"bytes"
+	"cmp"
+	"compress/gzip"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	"github.com/docker/docker/pkg/jsonmessage"
+	"github.com/docker/go-units"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/checkout"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// maxImageName is more than the name of an image with files takes in its secret, in bytes.
+const maxImageName = 200
+
+// addSecret adds a secret with the files of a path to the stack.
+func (a *adapter) addSecret(name, path string, data []byte) {
+	labels := map[string]string{compose.LabelStack: a.Name, state.LabelProjectPath: path}
+	spec := swarm.SecretSpec{Annotations: swarm.Annotations{Name: name, Labels: labels}, Data: data}
+	a.Secrets = append(a.Secrets, compose.Secret{Key: path, Spec: spec})
+}
+
+// pack adds the secret for a tree. For a large tree, it also adds the upload that completes the secret.
+func (a *adapter) pack(name, path string, t *tree) error {
+	if t.size < state.MaxArchive && len(t.entries) <= state.MaxArchiveEntries {
+		var archive bytes.Buffer
+		if err := writeArchive(&archive, t.entries, entry.copyTo); err != nil {
+			return err
+		}
+		if archive.Len() < state.MaxArchive {
+			a.addSecret(name, path, archive.Bytes())
+			return nil
+		}
+	}
+	u := Upload{Path: path, secret: name}
+	u.large = checkout.Large{Directory: t.entries[0].Typeflag == tar.TypeDir, Secret: map[string][]byte{}}
+	for _, e := range t.entries {
+		if e.isSecret {
+			var content bytes.Buffer
+			if err := e.copyTo(&content); err != nil {
+				return err
+			}
+			u.large.Secret[e.Name] = content.Bytes()
+			e = entry{Header: e.Header}
+			e.Size = 0
+		}
+		u.entries = append(u.entries, e)
+	}
+	data, err := json.Marshal(u.large)
+	if err != nil {
+		return err
+	}
+	if len(data)+maxImageName >= state.MaxArchive || len(u.large.Secret) > state.MaxArchiveEntries {
+		return fmt.Errorf("its %d env files and private keys do not fit into one secret, which has room for %d with "+
+			"about 700 KiB", len(u.large.Secret), state.MaxArchiveEntries)
+	}
+	a.addSecret(name, path, data)
+	a.Uploads = append(a.Uploads, u)
+	return nil
+}
+
+// writeArchive writes entries as a tar archive. content writes that of each file.
+func writeArchive(w io.Writer, entries []entry, content func(entry, io.Writer) error) error {
+	archive := tar.NewWriter(w)
+	for _, e := range entries {
+		if err := archive.WriteHeader(&e.Header); err != nil {
+			return fmt.Errorf("%s: %w", e.Name, err)
+		}
+		if e.Size == 0 {
+			continue
+		}
+		if err := content(e, archive); err != nil {
+			return err
+		}
+	}
+	return archive.Close()
+}
+
+// copyTo writes the content that a file had when its tree was read.
+func (e entry) copyTo(w io.Writer) error {
+	f, err := os.Open(e.file)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	hash := sha256.New()
+	if _, err := io.Copy(io.MultiWriter(w, hash), io.LimitReader(f, e.Size)); err != nil {
+		return err
+	}
+	if fmt.Sprintf("%x", hash.Sum(nil)) != e.hash {
+		return fmt.Errorf("%s has changed while the command was running: stop what writes to it, and deploy again",
+			e.file)
+	}
+	return nil
+}
+
+// Upload is the image with the files of a path that are too large for a secret.
+type Upload struct {
+	Path string
+
+	secret  string
+	large   checkout.Large
+	entries []entry
+}
+
+// Send loads the image into the manager's engine, unless that has it, and names it in the stack's secret.
+func (u Upload) Send(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack) error {
+	return u.resolve(ctx, node, stack, func(image checkout.Image) error {
+		fmt.Fprintf(p.Out, "Sending %s (%s)\n", u.Path, units.HumanSize(float64(image.Size)))
+		return load(ctx, node, image)
+	})
+}
+
+// Preview is Send for a dry run.
+func (u Upload) Preview(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack) error {
+	return u.resolve(ctx, node, stack, func(image checkout.Image) error {
+		fmt.Fprintf(p.Out, "%-6s  %-7s  %s: %s, as an image\n", "upload", "path", u.Path,
+			units.HumanSize(float64(image.Size)))
+		return nil
+	})
+}
+
+// resolve names the image in the stack's secret. It calls missing first if the engine lacks the image.
+func (u Upload) resolve(
+	ctx context.Context, node *client.Client, stack *compose.Stack, missing func(checkout.Image) error,
+) error {
+	cluster, err := node.SwarmInspect(ctx)
+	if err != nil {
+		return err
+	}
+	image, err := u.image(cluster.ID)
+	if err != nil {
+		return err
+	}
+	found, err := node.ImageInspect(ctx, image.Name)
+	if errdefs.IsNotFound(err) {
+		if err := missing(image); err != nil {
+			return err
+		}
+		found, err = node.ImageInspect(ctx, image.Name)
+	}
+	if err != nil && !errdefs.IsNotFound(err) {
+		return err
+	}
+	u.large.Image = image.Name + "@" + found.ID
+	data, err := json.Marshal(u.large)
+	for i, s := range stack.Secrets {
+		if s.Spec.Name == u.secret {
+			stack.Secrets[i].Spec.Data = data
+			s.Spec.Labels[checkout.LabelImage] = u.large.Image
+		}
+	}
+	return err
+}
+
+// image describes the image without reading any file again.
+func (u Upload) image(swarmID string) (checkout.Image, error) {
+	hashed := sha256.New()
+	fmt.Fprintln(hashed, swarmID)
+	var size byteCounter
+	for _, e := range u.entries {
+		fmt.Fprintf(hashed, "%q %c %o %q %s %t\n", e.Name, e.Typeflag, e.Mode, e.Linkname, e.hash,
+			checkout.NeverAdded(&e.Header))
+	}
+	err := writeArchive(&size, u.entries, func(e entry, w io.Writer) error {
+		_, err := io.CopyN(w, anyBytes{}, e.Size)
+		return err
+	})
+	return checkout.Image{
+		Name:    fmt.Sprintf("%s:%.16x", checkout.Repository, hashed.Sum(nil)),
+		SwarmID: swarmID,
+		Size:    int64(size),
+		Write:   func(w io.Writer) error { return writeArchive(w, u.entries, entry.copyTo) },
+	}, err
+}
+
+type byteCounter int64
+
+func (c *byteCounter) Write(p []byte) (int, error) {
+	*c += byteCounter(len(p))
+	return len(p), nil
+}
+
+// anyBytes is an endless reader for when only the number of bytes matters.
+type anyBytes struct{}
+
+func (anyBytes) Read(p []byte) (int, error) { return len(p), nil }
+
+// load streams an image to an engine. Some versions of Podman refuse a compressed stream, so a plain one follows.
+func load(ctx context.Context, node *client.Client, image checkout.Image) error {
+	refused, err := stream(ctx, node, func(w io.Writer) error { return saveCompressed(w, image) })
+	if refused != nil && err == nil {
+		refused, err = stream(ctx, node, image.Save)
+	}
+	if err := cmp.Or(err, refused); err != nil {
+		return err
+	}
+	_, err = node.ImageInspect(ctx, image.Name)
+	return err
+}
+
+// stream has an engine load what save writes. It returns the engine's error, and that of save.
+func stream(ctx context.Context, node *client.Client, save func(io.Writer) error) (refused, unread error) {
+	r, w := io.Pipe()
+	var g errgroup.Group
+	g.Go(func() error {
+		err := save(w)
+		w.CloseWithError(err)
+		return err
+	})
+	answer, refused := node.ImageLoad(ctx, r, client.ImageLoadWithQuiet(true))
+	if refused == nil {
+		refused = jsonmessage.DisplayJSONMessagesStream(answer.Body, io.Discard, 0, false, nil)
+		answer.Body.Close()
+	}
+	r.Close()
+	if err := g.Wait(); !errors.Is(err, io.ErrClosedPipe) {
+		return refused, err
+	}
+	return refused, nil
+}
+
+func saveCompressed(w io.Writer, image checkout.Image) error {
+	compressed, err := gzip.NewWriterLevel(w, gzip.BestSpeed)
+	if err != nil {
+		return err
+	}
+	if err := image.Save(compressed); err != nil {
+		return err
+	}
+	return compressed.Close()
+}
