@@ -111,7 +111,7 @@ func (m *Map) setHold(r *Spec, t *state.Task, first *state.VolumeSet, volume str
 				name, holder.Name(), elsewhere[0].Node.Name())
 		default:
 			return fmt.Sprintf("waits for its volume %s, which node %s does not have: `meshswarm volume restore "+
-				"%[1]s` continues from a copy, and `meshswarm volume rm --force %[1]s` starts empty",
+				"%[1]s` continues from a copy",
 				name, holder.Name())
 		}
 	}
