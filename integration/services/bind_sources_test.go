@@ -33,6 +33,7 @@ func TestTaskWaitsForItsPath(t *testing.T) {
 	if err := os.WriteFile(source, nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { os.Remove(source) }) // the lab's directory outlives the test
 	l.AwaitReplicas(t, time.Minute, "late_web", "1/1")
 	if tasks := strings.Fields(l.On(t, 1, "service", "ps", "--quiet", "late_web")); len(tasks) != 1 {
 		t.Errorf("the service has had the tasks %v, want only one", tasks)
