@@ -199,16 +199,17 @@ func (m *manual) otherPlaces(t *testing.T) {
 	shows, file := showing(t, m.Lab), m.block(t, "Keep data in a project directory", 0)+unnamed
 	m.only(t, 1)
 	if out := m.deploy(t, "old", fmt.Sprintf(file, "first")); !strings.Contains(out, "without a name at /usr/share/"+
-		"postgresql and "+pgdata+": unless the image has files there, they are kept on one node") {
+		"postgresql and "+pgdata+": each replica keeps the files there") {
 		t.Errorf("deploy does not name the paths:\n%s", out)
 	}
 	m.note(t, "old_db", "directory")
 	m.note(t, "old_bare", "unnamed")
+	m.exec(t, "old_bare", "sh", "-c", "echo picture >/usr/share/postgresql/upload")
 	m.only(t, 1, 2) // which is emptier
 	m.deploy(t, "old", fmt.Sprintf(file, "second"))
 	m.exec(t, "old_bare", "sh", "-c", "[ $POSTGRES_PASSWORD = second ]")
 	m.wantNotes(t, "old_bare", "unnamed")
-	shows("old_bare loses the files in /usr/share/postgresql whenever a task is replaced", "status")
+	m.exec(t, "old_bare", "sh", "-c", "[ -s /usr/share/postgresql/upload ]") // although the image has files there
 
 	out := m.On(t, 1, "node", "update", "--availability", "drain", "node1")
 	if !strings.Contains(out, "/pgdata holds data of old_db that exists only on this node") {

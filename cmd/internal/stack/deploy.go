@@ -35,6 +35,8 @@ Elsewhere it returns when all services have their specs, unless --wait or --deta
 			flags.Bool(&o.DryRun, "dry-run", "Show what would be created, changed and removed, and change nothing"),
 			flags.Bool(&o.Prune, "prune", "Delete the services, secrets and configs that are no longer in the files"),
 			flags.Bool(&o.Quiet, "quiet,q", "Print no progress"),
+			flags.Bool(&o.renewUnnamed, "renew-anon-volumes,V",
+				"Give the services new unnamed volumes, filled from their images"),
 			flags.String(&o.Resolve, "resolve-image",
 				`When to pin the digests of images: "always", "changed" or "never"`),
 			flags.Bool(&o.wait, "wait",
@@ -109,6 +111,9 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 	}
 	for i := range plan.stack.Services {
 		plan.noteUnnamed(ctx, &plan.stack.Services[i])
+		if err := plan.warnDropped(ctx, &plan.stack.Services[i]); err != nil {
+			return err
+		}
 	}
 	if err := plan.sharedVolumes(ctx); err != nil {
 		return err

@@ -66,6 +66,7 @@ func TestAsDocker(t *testing.T) {
 			for _, s := range ours.services { // with docker, a service keeps no unnamed volume
 				labels, _ := s.(map[string]any)["Labels"].(map[string]any)
 				delete(labels, state.LabelKeepUnnamed)
+				delete(labels, state.LabelUnnamedGeneration)
 				delete(labels, state.LabelAliases)
 			}
 			diff := cmp.Diff(theirs.services, ours.services) + cmp.Diff(theirs.networks, ours.networks)

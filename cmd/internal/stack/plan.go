@@ -59,6 +59,8 @@ type stackPlan struct {
 	registry   map[string]*service.Tag
 	unanswered map[string]string
 	local      []string
+	// knownStats is the result of stats, once that was called.
+	knownStats *ownapi.Stats
 }
 
 func newPlan(p *command.Program, node *client.Client, stack *compose.Stack, o *Options) *stackPlan {

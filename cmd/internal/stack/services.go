@@ -41,7 +41,10 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 		if err := plan.chooseImage(ctx, s, old); err != nil {
 			return err
 		}
-		keepUnnamed(&s.Spec, old)
+		plan.keepUnnamed(&s.Spec, old)
+		if err := plan.renewUnnamed(ctx, &s.Spec, old); err != nil {
+			return err
+		}
 		if order := have.Spec.Labels[state.LabelUpdateOrder]; order != "" {
 			s.Spec.Labels[state.LabelUpdateOrder] = order
 		} else if !there && plan.recorded {
@@ -147,12 +150,15 @@ func (plan *stackPlan) describeOrder(ctx context.Context, spec, old *swarm.Servi
 		}
 		why := state.WhyNotBeside(&s.TaskTemplate, s.EndpointSpec)
 		paths, known := plan.unnamedPaths(ctx, s.TaskTemplate.ContainerSpec)
-		if why == "" && len(paths) > 0 {
+		if why == "" && len(paths) > 0 && !keepsImageFiles(s) {
 			why = "it has a volume at " + paths[0]
 		}
 		if why != "" {
 			return "stop-first, because " + why, true
-		} else if !known {
+		}
+		if at := possibleData(s, paths); at != "" {
+			unless = ", unless a task may have data in " + at
+		} else if !known && unless == "" {
 			unless = ", unless the image has a volume"
 		}
 	}

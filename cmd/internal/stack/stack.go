@@ -189,6 +189,7 @@ type Options struct {
 	until                    until
 	waitTimeout              time.Duration
 	build, DryRun            bool
+	renewUnnamed             bool
 	Resolve                  string
 	// origin is state.Deploy.Origin, once the files are read.
 	origin string

@@ -2,32 +2,133 @@ package stack
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // keepUnnamed labels a new service that keeps its unnamed volumes, as it does with Compose. An existing one stays as it
 // is; old is its spec, or nil.
-func keepUnnamed(spec, old *swarm.ServiceSpec) {
-	s := &state.Service{Spec: *spec}
-	_, given := spec.Labels[state.LabelKeepUnnamed]
-	switch {
-	case given:
-	case old != nil:
-		if value, had := old.Labels[state.LabelKeepUnnamed]; had {
-			spec.Labels[state.LabelKeepUnnamed] = value
+func (plan *stackPlan) keepUnnamed(spec, old *swarm.ServiceSpec) {
+	if old != nil {
+		inherit(&spec.Labels, old.Labels, state.LabelKeepUnnamed)
+		inherit(&spec.Labels, old.Labels, state.LabelUnnamedGeneration)
+		if c := old.TaskTemplate.ContainerSpec; c != nil {
+			inherit(&spec.TaskTemplate.ContainerSpec.Labels, c.Labels, state.LabelUnnamedGeneration)
 		}
-	case s.Mode() == state.ModeReplicated && state.RunsOnce(s) &&
-		command.ValueOf(spec.UpdateConfig).Order != swarm.UpdateOrderStartFirst:
-		spec.Labels[state.LabelKeepUnnamed] = "true"
+		return
 	}
+	s := &state.Service{Spec: *spec}
+	defaults := map[string]string{}
+	if plan.leaderRuns && !s.Mode().Job() {
+		defaults[state.LabelKeepUnnamed] = "true"
+		defaults[state.LabelUnnamedGeneration] = state.FirstGeneration
+	}
+	startsFirst := command.ValueOf(spec.UpdateConfig).Order == swarm.UpdateOrderStartFirst
+	if s.Mode() == state.ModeReplicated && state.RunsOnce(s) && !startsFirst {
+		defaults[state.LabelKeepUnnamed] = "true"
+	}
+	for key := range defaults {
+		inherit(&spec.Labels, defaults, key)
+	}
+}
+
+// inherit copies a label, unless the files have set it.
+func inherit(labels *map[string]string, from map[string]string, key string) {
+	value, exists := from[key]
+	if _, given := (*labels)[key]; given || !exists {
+		return
+	}
+	if *labels == nil {
+		*labels = map[string]string{}
+	}
+	(*labels)[key] = value
+}
+
+// renewUnnamed gives an existing service new unnamed volumes, for --renew-anon-volumes. The label on its containers
+// makes that an update of its tasks.
+func (plan *stackPlan) renewUnnamed(ctx context.Context, spec, old *swarm.ServiceSpec) error {
+	if !plan.o.renewUnnamed {
+		return nil
+	}
+	if !plan.leaderRuns {
+		return errors.New("--renew-anon-volumes needs meshswarm 0.5 on all nodes: upgrade them first")
+	}
+	if old == nil || !state.KeepsUnnamed(spec.Labels) {
+		return nil
+	}
+	stats, err := plan.stats(ctx)
+	if err != nil {
+		return err
+	}
+	hasData := slices.ContainsFunc(stats.Paths, func(p state.NodePath) bool { return p.KeptFor(old) })
+	paths, known := plan.unnamedPaths(ctx, spec.TaskTemplate.ContainerSpec)
+	if known && len(paths) == 0 && !hasData {
+		return nil
+	}
+	// The time keeps a stack that is created again from meeting the volumes of an earlier renewal.
+	last, _ := strconv.ParseInt(old.Labels[state.LabelUnnamedGeneration], 10, 64)
+	generation := strconv.FormatInt(max(time.Now().Unix(), last+1), 10)
+	spec.Labels[state.LabelUnnamedGeneration] = generation
+	c := spec.TaskTemplate.ContainerSpec
+	delete(c.Labels, state.LabelUnnamedGeneration)
+	inherit(&c.Labels, spec.Labels, state.LabelUnnamedGeneration)
+	return nil
+}
+
+// stats asks the managers once where tasks have data.
+func (plan *stackPlan) stats(ctx context.Context) (ownapi.Stats, error) {
+	if plan.knownStats == nil {
+		stats, err := ownapi.New(plan.node).Stats(ctx)
+		if err != nil {
+			return stats, fmt.Errorf("ask which unnamed volumes the tasks have: %w", err)
+		}
+		plan.knownStats = &stats
+	}
+	return *plan.knownStats, nil
+}
+
+// warnDropped names the unnamed volumes that running tasks have, and that the tasks of this deploy will not get.
+func (plan *stackPlan) warnDropped(ctx context.Context, s *compose.Service) error {
+	have, exists := plan.have.services[s.Spec.Name]
+	if !exists || !plan.leaderRuns || plan.o.renewUnnamed || have.Spec.Labels[state.LabelUnnamedGeneration] != "" {
+		return nil
+	}
+	old := plan.have.withNames(have.Spec)
+	next := deploy.NextSpec(plan.have.withNames(s.Spec), &old, nil)
+	if s.Spec.Labels[state.LabelKeepUnnamed] == "false" || !deploy.ReplacesTasks(old, next) {
+		return nil
+	}
+	stats, err := plan.stats(ctx)
+	if err != nil {
+		return err
+	}
+	var paths []string
+	for _, p := range stats.Paths {
+		isDropped := p.Kind == state.PathDropped && p.Service == s.Spec.Name
+		if isDropped && !state.IsBelowProject(old.TaskTemplate.ContainerSpec, p.Path) {
+			paths = append(paths, p.Path)
+		}
+	}
+	slices.Sort(paths)
+	for _, dropped := range slices.Compact(paths) {
+		fmt.Fprintln(plan.p.Err, output.OneLine(fmt.Sprintf("warning: %sservice %s: its new tasks start without what "+
+			"the running ones have written to %s; if that matters, first save it with `meshswarm cp %[2]s:%[3]s .`, "+
+			"and mount a named volume there", at(s), s.Spec.Name, dropped)))
+	}
+	return nil
 }
 
 // unnamedPaths returns where a container has unnamed volumes: those of the files, and those of its image if the
@@ -42,15 +143,43 @@ func (plan *stackPlan) unnamedPaths(ctx context.Context, c *swarm.ContainerSpec)
 	return state.UnnamedPaths(c, declared), err == nil
 }
 
+func keepsImageFiles(spec *swarm.ServiceSpec) bool {
+	return state.KeepsUnnamed(spec.Labels) && spec.Labels[state.LabelUnnamedGeneration] != ""
+}
+
+// withoutShields removes the paths such as /app/node_modules, which follow the image.
+func withoutShields(c *swarm.ContainerSpec, paths []string) []string {
+	return slices.DeleteFunc(paths, func(at string) bool { return state.IsBelowProject(c, at) })
+}
+
+// possibleData returns a path at which a service's volume holds no data until a task writes there, or "".
+func possibleData(spec *swarm.ServiceSpec, unnamed []string) string {
+	if keepsImageFiles(spec) && len(unnamed) > 0 {
+		return unnamed[0]
+	}
+	for _, m := range state.WritableMounts(&spec.TaskTemplate) {
+		if state.IsSeeded(m) {
+			return m.Target
+		}
+	}
+	return ""
+}
+
 // noteUnnamed says what becomes of a service's unnamed volumes.
 func (plan *stackPlan) noteUnnamed(ctx context.Context, s *compose.Service) {
 	paths, _ := plan.unnamedPaths(ctx, s.Spec.TaskTemplate.ContainerSpec)
+	if keepsImageFiles(&s.Spec) {
+		paths = withoutShields(s.Spec.TaskTemplate.ContainerSpec, paths)
+	}
 	if len(paths) == 0 || (&state.Service{Spec: s.Spec}).Mode().Job() {
 		return
 	}
 	what := "every update and restart drops the files there"
-	if state.KeepsUnnamed(s.Spec.Labels) {
-		what = "unless the image has files there, they are kept on one node, but are not copied or moved"
+	switch {
+	case keepsImageFiles(&s.Spec):
+		what = "each replica keeps the files there, but they are not replicated"
+	case state.KeepsUnnamed(s.Spec.Labels):
+		what = "unless the image has files there, they are kept on one node, but are not replicated"
 	}
 	fmt.Fprintln(plan.p.Err, output.OneLine(fmt.Sprintf("note: %sservice %s has a volume without a name at %s: %s; "+
 		"for data that matters, write `NAME:%s`, and add NAME to the top-level volumes", at(s), s.Spec.Name,
