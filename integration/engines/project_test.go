@@ -12,7 +12,8 @@ import (
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
 
-// projectService is a service for the node NODE. It has a volume in a directory that is sent.
+// projectService is a service for the node NODE. It has a volume in a large directory that is sent, and a
+// writable file.
 const projectService = `
   NODE:
     image: ` + images.Tools + `
@@ -23,6 +24,7 @@ const projectService = `
     volumes:
       - {type: bind, source: ./conf, target: /www, x-mount: send}
       - {type: bind, source: ./NODE, target: /www/data, x-mount: volume}
+      - {type: bind, source: ./NODE.log, target: /log, x-mount: copy}
 `
 
 // checkProjectPaths deploys a project's files and directories to each engine, and changes and rolls back a file.
@@ -38,15 +40,20 @@ func checkProjectPaths(t *testing.T, l *lab.Lab, nodes ...string) {
 	}
 	for _, node := range nodes {
 		text += strings.ReplaceAll(projectService, "NODE", node)
+		write(node+".log", "sent\n")
 	}
 	write("compose.yaml", text)
 	write("conf/empty", "")
-	const script = "#!/bin/sh\ncd /www; echo %d >>data/log; busybox touch x 2>/dev/null; echo * $(busybox cat data/log)"
+	write("conf/bin/large", strings.Repeat(".", 1<<20))
+	write("conf/bin/.env", "SECRET=key")
+	const script = `#!/bin/sh
+cd /www; . bin/.env; echo %d | busybox tee -a /log >>data/log; busybox touch x 2>/dev/null
+echo * $SECRET $(busybox cat data/log /log)`
 	check := func(want string) {
 		t.Helper()
 		for _, node := range nodes {
 			out := strings.TrimSpace(l.On(t, 1, "service", "exec", stack+"_"+node, "/www/bin/run"))
-			if out != "bin data empty "+want {
+			if out != "bin data empty key "+want+" sent "+want {
 				t.Errorf("on %s: %q, want the files and %q", node, out, want)
 			}
 		}
@@ -60,9 +67,11 @@ func checkProjectPaths(t *testing.T, l *lab.Lab, nodes ...string) {
 	check("0 1 0")
 	l.On(t, 1, "stack", "rm", "--detach=false", stack)
 	for _, node := range nodes {
-		lab.Eventually(t, time.Minute, "the removal of the volume", func() error {
-			_, err := lab.Command(l.Binary, nil, "-H", l.Socket(1), "volume", "rm", "--force", stack+"_"+node)
-			return err
-		})
+		for _, volume := range []string{stack + "_" + node, stack + "_" + node + "-log"} {
+			lab.Eventually(t, time.Minute, "the removal of "+volume, func() error {
+				_, err := lab.Command(l.Binary, nil, "-H", l.Socket(1), "volume", "rm", "--force", volume)
+				return err
+			})
+		}
 	}
 }

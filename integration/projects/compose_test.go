@@ -94,6 +94,10 @@ func (c *compose) exec(project, service, slot, script string) (string, error) {
 	return c.in(project, "exec", "-T", "--index", slot, service, "sh", "-ec", script)
 }
 
+func (c *compose) restartService(project, service string) (string, error) {
+	return c.in(project, "restart", service)
+}
+
 func (c *compose) discard(project string) (all string) {
 	for _, args := range [][]string{{"ps", "--all"}, {"logs", "--tail", "10"}, {"kill"}} {
 		out, _ := c.in(project, args...) // the output has the errors

@@ -26,4 +26,14 @@
 //
 // The checks of a phase are repeated until all have their recorded output. So a check that writes must be idempotent,
 // and must not write what an earlier phase has written: that would hide a loss of data.
+//
+// # Generated projects
+//
+// The same test generates projects with every kind of mount, and takes them through random writes, edits, deploys and
+// restarts. After each step, every task has to read what a model of Compose predicts (model_test.go).
+// MESHSWARM_TEST_COMPOSE checks the model itself. Two seeds are fixed, and `make test-long` adds 20 random ones, and
+// more steps. Then, and for seeds that you name, each project is also deployed from a node. A subtest's name ends with
+// its seed.
+//
+//	MESHSWARM_TEST_SEEDS="7 8 9" go test ./integration/projects -run TestProjects/generated
 package projects

@@ -23,22 +23,33 @@ func onSwarm(t *testing.T) *trial {
 	if err != nil {
 		t.Fatal(err)
 	}
+	owner := int(home.Sys().(*syscall.Stat_t).Uid)
+	manager := hosts.Servers[0]
 	return &trial{
-		platform: swarm{hosts},
+		platform: swarm{hosts, hosts.Laptop, useAccess},
+		onNode:   &site{swarm{hosts, manager, useNode}, manager.Home, owner},
 		machines: hosts.Machines,
 		addr:     hosts.Servers[1].Addr,
 		dir:      hosts.Laptop.Home,
-		owner:    int(home.Sys().(*syscall.Stat_t).Uid),
+		owner:    owner,
 	}
 }
 
 // swarm is a manager and two workers, which the laptop reaches with an access file.
-type swarm struct{ hosts *lab.Hosts }
+type swarm struct {
+	hosts *lab.Hosts
+	// Commands run on from, after the script prelude.
+	from    *lab.Host
+	prelude string
+}
 
-const useAccess = "export MESHSWARM_HOST=$HOME/laptop.access\n"
+const (
+	useAccess = "export MESHSWARM_HOST=$HOME/laptop.access\n"
+	useNode   = "export PATH=$HOME/.local/bin:$PATH\n"
+)
 
 func (s swarm) run(format string, args ...any) (string, error) {
-	return s.hosts.Laptop.Run(useAccess + fmt.Sprintf(format, args...))
+	return s.from.Run(s.prelude + fmt.Sprintf(format, args...))
 }
 
 // load gives the manager an image. The workers copy it from there.
@@ -62,6 +73,11 @@ func (s swarm) up(project string) (string, error) {
 
 func (s swarm) exec(project, service, slot, script string) (string, error) {
 	return s.run("meshswarm exec %s_%s.%s sh -ec '%s'", project, service, slot, strings.ReplaceAll(script, "'", `'\''`))
+}
+
+func (s swarm) restartService(project, service string) (string, error) {
+	return s.run("timeout %d meshswarm service update --force --quiet --detach=false %s_%s", int(patience.Seconds()),
+		project, service)
 }
 
 func (s swarm) discard(project string) string {

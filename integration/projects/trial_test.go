@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -38,6 +39,8 @@ type platform interface {
 	// up builds and starts or updates a project, and waits for it.
 	up(project string) (string, error)
 	exec(project, service, slot, script string) (string, error)
+	// restartService stops and starts the containers of a service, and waits for them.
+	restartService(project, service string) (string, error)
 	// discard returns the state and the logs of a project that has failed, and stops it, so that it slows no other.
 	discard(project string) string
 	// restart stops and starts all machines.
@@ -52,6 +55,7 @@ type trial struct {
 	dir      string // has the checkouts
 	owner    int    // of the checkouts
 	record   bool   // write the results instead of comparing them
+	onNode   *site  // a second place from which generated projects are deployed, or nil
 
 	git    gitServer
 	images map[string]func() error // each loads its image once
@@ -78,13 +82,26 @@ func (r *trial) run(t *testing.T) {
 	restarted := make(chan struct{})
 	defer ended.Wait()
 	defer close(restarted)
-	for _, p := range readProjects(t) {
+	start := func(name string, run func(t *testing.T, awaitRestart func())) {
 		updated.Add(1)
 		ended.Go(func() {
 			arrive := sync.OnceFunc(updated.Done)
 			defer arrive() // the project has failed, or -run leaves it out
-			t.Run(p.name, func(t *testing.T) { r.runProject(t, p, func() { arrive(); <-restarted }) })
+			t.Run(name, func(t *testing.T) { run(t, func() { arrive(); <-restarted }) })
 		})
+	}
+	for _, p := range readProjects(t) {
+		start(p.name, func(t *testing.T, awaitRestart func()) { r.runProject(t, p, awaitRestart) })
+	}
+	sites := map[string]*site{"generated": {r.platform, r.dir, r.owner}}
+	if r.onNode != nil && (skiptest.Thorough() || os.Getenv(envSeeds) != "") {
+		sites["generated-on-node"] = r.onNode
+	}
+	for _, seed := range seeds(t) {
+		for prefix, from := range sites {
+			name := fmt.Sprint(prefix, "-", seed)
+			start(name, func(t *testing.T, awaitRestart func()) { r.runGenerated(t, *from, name, seed, awaitRestart) })
+		}
 	}
 	updated.Wait()
 	r.platform.restart(t)

@@ -88,7 +88,7 @@ func (a *adapter) decide() {
 	for _, p := range slices.Backward(a.places) {
 		switch {
 		case p.kind != "" || p.err != nil:
-		case !a.swarm.CopiesByDefault:
+		case a.swarm.Guesses:
 			p.kind = a.byContent(p)
 		default:
 			p.kind = a.byRules(p)

@@ -22,7 +22,7 @@ func (a *adapter) isCode(b compose.Bind) bool {
 	s := a.Service(b.Service)
 	deployed, exists := a.swarm.Deployed[s.Spec.Name]
 	wasGuessed := exists && !state.HabitPeers.In(deployed.Labels) // services have had it since the same level
-	if a.swarm.CopiesByDefault && !wasGuessed {
+	if !a.swarm.Guesses && !wasGuessed {
 		return false
 	}
 	if b.As != "" || !b.InProject() || !a.Machine.Remote || a.swarm.Old || a.swarm.holder(b.Source, false) != nil ||

@@ -33,8 +33,6 @@ type Swarm struct {
 	Old bool
 	// Guesses is set while the swarm is below state.SeedLevel; see guesses.go.
 	Guesses bool
-	// CopiesByDefault gives a writable path with files a seeded volume even without x-mount.
-	CopiesByDefault bool
 	// Deployed are the stack's services, by name.
 	Deployed map[string]swarm.ServiceSpec
 	// Volumes has the names of all volumes, each with its state.LabelProjectPath.

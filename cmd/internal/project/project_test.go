@@ -74,7 +74,6 @@ func writeCheckout(t *testing.T, files string) string {
 func (d deploy) swarm(p *compose.Project, deployed *compose.Stack) *Swarm {
 	s := &Swarm{Old: d.old, Guesses: d.old || d.guesses,
 		Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}}
-	s.CopiesByDefault = !s.Guesses
 	for _, one := range cmp.Or(deployed, &compose.Stack{}).Services {
 		s.Deployed[one.Spec.Name] = one.Spec
 	}

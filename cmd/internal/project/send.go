@@ -18,8 +18,7 @@ import (
 
 // send has the services mount the files of a place, read-only.
 func (a *adapter) send(p *place) error {
-	isGuess := p.writes && p.As == "" && !a.swarm.CopiesByDefault
-	if a.swarm.Guesses || isGuess || a.wasSentPlain(p.Path) {
+	if a.swarm.Guesses || a.wasSentPlain(p.Path) {
 		err := a.sendPlain(p)
 		isOutgrown := errors.Is(err, errTooLarge) || errors.Is(err, errLink)
 		if a.swarm.Guesses || !isOutgrown {
