@@ -30,11 +30,16 @@ services:
     stop_grace_period: 100ms
     volumes: ["cache:/data"]
     deploy: {placement: {constraints: [node.role==worker]}}
+  dump: # like Redis, it writes only when it stops
+    image: %[1]s
+    entrypoint: [sh, -c, "trap 'echo saved >> /data/dump; exit' TERM; sleep 1d & wait"]
+    volumes: [/data]
+    deploy: {placement: {constraints: [node.role==worker]}}
 volumes: {db: , cache: }
 `
 
-// TestDrainMovesCopies: a drain moves the volume with copies, and names the command for the other. The snapshots
-// outlive the stack, and go with the volume.
+// TestDrainMovesCopies: a drain moves the volume with copies and the unnamed one, and names the command for the third,
+// which two replicas share. The snapshots outlive the stack, and go with the volume.
 func TestDrainMovesCopies(t *testing.T) {
 	lab.OnlyOnce(t)
 	l := lab.NewOn(t, "", 3, 1) // each node needs volumes of its own
@@ -54,6 +59,10 @@ func TestDrainMovesCopies(t *testing.T) {
 	r.Await(t, "ops", "begun volume shop_db has nodes for only 0 of 1 copies")
 	l.On(t, 1, "node", "update", "--availability", "active", "node3")
 	shows(" old)", "volume", "ls")
+	l.On(t, 1, "scale", "shop_cache=2")
+	if on := l.On(t, 1, "service", "ps", "--format", "{{.Node}}", "shop_cache"); strings.Contains(on, "node3") {
+		t.Errorf("a replica has left the volume:\n%s", on)
+	}
 
 	out := l.On(t, 1, "node", "update", "--availability", "drain", "--wait", "node2")
 	if !strings.Contains(out, "meshswarm volume move shop_cache --to NODE") {
@@ -64,8 +73,9 @@ func TestDrainMovesCopies(t *testing.T) {
 		t.Errorf("after the drain: %+v, %v", set, err)
 	}
 	shows("shop_cache is on node3", "volume", "move", "shop_cache", "--to", "node3")
-	lab.Eventually(t, 2*time.Minute, "both volumes only on node3", func() error {
-		if on := l.On(t, 1, "volume", "ls", "--format", "{{.Node}}"); strings.TrimSpace(on) != "node3\nnode3" {
+	lab.Eventually(t, 2*time.Minute, "all volumes only on node3", func() error {
+		on := l.On(t, 1, "volume", "ls", "--format", "{{.Node}}")
+		if strings.TrimSpace(on) != "node3\nnode3\nnode3" {
 			return errors.New(on)
 		}
 		return nil
@@ -74,6 +84,11 @@ func TestDrainMovesCopies(t *testing.T) {
 		shows("kept", "service", "exec", service, "cat", "/data/notes")
 	}
 	shows("volume shop_db is on node3", "service", "explain", "shop_db")
+	shows("saved", "service", "exec", "shop_dump", "cat", "/data/dump")
+	l.On(t, 1, "node", "update", "--availability", "active", "node2")
+	unnamed := strings.TrimSpace(l.On(t, 1, "volume", "ls", "--quiet", "--filter", "name=shop_dump"))
+	shows(unnamed+" is on node2", "volume", "move", unnamed, "--to", "node2")
+	shows("saved\nsaved", "service", "exec", "shop_dump", "cat", "/data/dump")
 	r.None(t, "ops", "begun service shop_db")
 	lab.Eventually(t, time.Minute, "the holder in the metrics", func() error {
 		body, err := manager.Metrics(t.Context())
