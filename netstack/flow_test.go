@@ -149,7 +149,7 @@ func TestFullFlowTableHasRoomForOthers(t *testing.T) {
 // Only an answer of the backend makes a flow stay for a day.
 func TestMidStreamSegmentIsNoConnection(t *testing.T) {
 	ft := newFlowTable(noneDown)
-	v := &vip{VIP: &VIP{Backends: testBackends(3)}, serving: testBackends(3)}
+	v := newVIP(&VIP{Backends: testBackends(3)}, nil)
 	w, _ := ft.open(&Link{}, v, testKey(1, 1), false)
 	if got := w.idle(); got != idleNew {
 		t.Errorf("a flow found in mid-stream lives for %d s, want %d", got, idleNew)
