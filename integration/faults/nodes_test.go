@@ -27,8 +27,10 @@ var _ = add(fault{
 		l := lab.Shared(t)
 		l.Deploy(t, "--name", "once", "--restart-condition", "none", images.Probe)
 		both := strings.Fields(l.OnEngine(t, "ps", "--quiet", "--filter", l.SwarmFilter(t)))
-		slices.Reverse(both) // the sandbox first
-		l.OnEngine(t, append([]string{"stop"}, both...)...)
+		// The sandbox goes first. One command would stop both at once, and a busy engine may then be late with it.
+		for _, id := range slices.Backward(both) {
+			l.OnEngine(t, "stop", id)
+		}
 		return l.Socket(1)
 	},
 	cause: `once runs 0 of 1 tasks: it was stopped with its machine`, remedy: `meshswarm service update --force once`,
