@@ -1,6 +1,7 @@
 package services
 
 import (
+	"crypto/rand"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -15,7 +16,7 @@ import (
 // TestTaskWaitsForItsPath: nodes report the source of a bind mount, so its task waits instead of being rejected.
 func TestTaskWaitsForItsPath(t *testing.T) {
 	l := lab.Shared(t)
-	source := filepath.Join(l.Dir, "late.conf")
+	source := filepath.Join(l.Dir, rand.Text()[:8]+".conf") // nodes may still report the file of an earlier run
 	stack := fmt.Sprintf(`services: {web: {image: %q, volumes: [{type: bind, source: %q, target: /conf,
   bind: {create_host_path: false}}]}}`, images.Probe, source)
 	file := filepath.Join(t.TempDir(), "compose.yaml")
@@ -33,7 +34,6 @@ func TestTaskWaitsForItsPath(t *testing.T) {
 	if err := os.WriteFile(source, nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { os.Remove(source) }) // the lab's directory outlives the test
 	l.AwaitReplicas(t, time.Minute, "late_web", "1/1")
 	if tasks := strings.Fields(l.On(t, 1, "service", "ps", "--quiet", "late_web")); len(tasks) != 1 {
 		t.Errorf("the service has had the tasks %v, want only one", tasks)
