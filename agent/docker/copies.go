@@ -231,7 +231,7 @@ func (inv *inventory) named(name string) *seed.Copy {
 	return nil
 }
 
-// mayBeCopy reports cheaply whether a name, of the engine or of the swarm, may be that of a recorded copy.
+// mayBeCopy reports cheaply whether a name, of the engine or of the swarm, may belong to a recorded copy.
 func (e *Executor) mayBeCopy(name string) (bool, error) {
 	recorded, err := e.seeds.Volumes()
 	base := copySuffix.ReplaceAllString(name, "")

@@ -29,7 +29,8 @@ func (e *Executor) needsSettling(inv *inventory, c *seed.Copy) bool {
 	}
 	all := inv.of(c.Of)
 	isObsolete := slices.Contains(all.Obsolete(), c) && e.isFree(inv, c)
-	return isObsolete || slices.Contains(all.Forks(), c) || c.Adopted && !c.Running
+	adoptionEnds := c.Adopted && !c.Running
+	return isObsolete || slices.Contains(all.Forks(), c) || adoptionEnds
 }
 
 // isFree reports whether no container has a copy, or is about to get it.

@@ -77,7 +77,7 @@ func newModel(seed uint64) *model {
 
 func pick[T any](m *model, all []T) T { return all[m.IntN(len(all))] }
 
-// dockerfile returns that of the image with a volume.
+// dockerfile returns the Dockerfile of the image with a volume.
 func dockerfile() string {
 	return fmt.Sprintf("FROM %s\nVOLUME /m%d\n", images.Shell, slices.Index(sources, imageVolume))
 }
@@ -204,7 +204,7 @@ func (m *model) edit(value int) (file string) {
 	return file
 }
 
-// content returns that of a file in the checkout.
+// content returns the content of a file in the checkout.
 func (m *model) content(file string) []byte {
 	text := fmt.Sprintf("value=%d\n", m.files[file])
 	if path.Dir(file) == "large" {

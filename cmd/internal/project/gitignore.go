@@ -9,7 +9,7 @@ import (
 )
 
 // The .gitignore files are read here, and not by git, so that a project gives the same archive on every machine: with
-// or without git, a repository or personal excludes. The syntax is that of gitignore(5).
+// or without git, a repository or personal excludes. The syntax follows gitignore(5).
 
 // ignoreRule is a line of a .gitignore file.
 type ignoreRule struct {

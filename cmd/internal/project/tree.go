@@ -265,7 +265,7 @@ func (t *tree) require(name string) {
 	}
 }
 
-// isLeftOut reports whether a name is that of a database or an unreadable file, or is below one.
+// isLeftOut reports whether a name belongs to a database or an unreadable file, or is below one.
 func (t *tree) isLeftOut(name string) bool {
 	return slices.ContainsFunc(slices.Concat(t.data, t.unreadable), func(out string) bool {
 		return strings.HasPrefix(name+"/", out+"/")

@@ -75,7 +75,7 @@ func (a *adapter) pack(name, path string, t *tree) error {
 	return nil
 }
 
-// writeArchive writes entries as a tar archive. content writes that of each file.
+// writeArchive writes entries as a tar archive. content writes each file's data.
 func writeArchive(w io.Writer, entries []entry, content func(entry, io.Writer) error) error {
 	archive := tar.NewWriter(w)
 	for _, e := range entries {
@@ -215,7 +215,7 @@ func load(ctx context.Context, node *client.Client, image checkout.Image) error 
 	return err
 }
 
-// stream has an engine load what save writes. It returns the engine's error, and that of save.
+// stream has an engine load what save writes. It returns the engine's error, and save's error.
 func stream(ctx context.Context, node *client.Client, save func(io.Writer) error) (refused, unread error) {
 	r, w := io.Pipe()
 	var g errgroup.Group

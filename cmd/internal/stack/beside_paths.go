@@ -54,7 +54,7 @@ func sourcesOf(s swarm.ServiceSpec) (paths []string) {
 	return paths
 }
 
-// shareData reports whether the node of one service decides that of the other.
+// shareData reports whether one service's node decides where the other runs.
 func shareData(a, b swarm.ServiceSpec) bool {
 	if state.ModeOf(a.Mode).PerNode() || state.ModeOf(b.Mode).PerNode() {
 		return false

@@ -34,7 +34,7 @@ type activity struct {
 	answered              bool
 	// next follows the last byte that was sent, and acked the last one that has arrived.
 	next, acked seqnum.Value
-	// full is set while the peer's window is closed. gVisor does not tell whether data is waiting behind it.
+	// full is set while the peer's window is closed. gVisor does not report whether data is waiting behind it.
 	full bool
 }
 
