@@ -22,15 +22,17 @@ func (e *Executor) startContainer(ctx context.Context, id string) error {
 }
 
 // removeContainer removes a container with its anonymous volumes, running or not. If the engine is already removing it,
-// for a node that was stopped meanwhile or for a user, it waits until that is done.
+// for a node that was stopped meanwhile or for a user, it waits until that is done. It also tries again after an
+// internal error: Podman answers with one if the container's process exits just before it is killed.
 func (e *Executor) removeContainer(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	for {
+	for tries := 1; ; tries++ {
 		err := e.api.ContainerRemove(ctx, id, container.RemoveOptions{Force: true, RemoveVolumes: true})
 		switch {
 		case err == nil, cerrdefs.IsNotFound(err):
 			return nil
+		case cerrdefs.IsInternal(err) && tries < removalTries:
 		case !cerrdefs.IsConflict(err):
 			return wrap("remove container", err)
 		}
@@ -40,8 +42,19 @@ func (e *Executor) removeContainer(ctx context.Context, id string) error {
 	}
 }
 
-// removalPoll is how often removeContainer checks whether the engine has finished a removal.
-const removalPoll = 100 * time.Millisecond
+const (
+	// removalPoll is how often removeContainer checks whether the engine has finished a removal.
+	removalPoll = 100 * time.Millisecond
+	// removalTries is how often it asks an engine that answers with internal errors.
+	removalTries = 5
+)
+
+// discard removes a container that has done its work for a task. If that fails, it is removed with the task.
+func (e *Executor) discard(ctx context.Context, id string) {
+	if err := e.removeContainer(context.WithoutCancel(ctx), id); err != nil {
+		e.log.Warn("remove a helper's container", "container", id, "err", err)
+	}
+}
 
 func (e *Executor) removeDir(taskID string) error {
 	if err := os.RemoveAll(e.dir(taskID)); err != nil {

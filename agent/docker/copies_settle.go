@@ -163,7 +163,8 @@ func (e *Executor) withVolume(ctx context.Context, name string, do func(id strin
 	if err != nil {
 		return wrap("create a container for volume "+name, err)
 	}
-	return cmp.Or(do(id), e.removeContainer(context.WithoutCancel(ctx), id))
+	defer e.discard(ctx, id)
+	return do(id)
 }
 
 func ownMount(volume string) mount.Mount {

@@ -177,9 +177,10 @@ func (tv *taskVolumes) serviceUser(ctx context.Context) (*user.ExecUser, error) 
 	if err != nil {
 		return nil, wrap("create a container to look into the image", err)
 	}
+	defer tv.e.discard(ctx, made.ID)
 	passwd, passwdErr := tv.e.readUserFile(ctx, made.ID, "/etc/passwd")
 	groups, groupsErr := tv.e.readUserFile(ctx, made.ID, "/etc/group")
-	if err := cmp.Or(passwdErr, groupsErr, tv.e.removeContainer(ctx, made.ID)); err != nil {
+	if err := cmp.Or(passwdErr, groupsErr); err != nil {
 		return nil, err
 	}
 	who, err := user.GetExecUser(name, nil, bytes.NewReader(passwd), bytes.NewReader(groups))

@@ -24,3 +24,21 @@ func TestRemovalUnderWay(t *testing.T) {
 		t.Errorf("%v after %d requests", err, requests)
 	}
 }
+
+func TestRemovalWhileTheProcessExits(t *testing.T) {
+	for failures, succeeds := range map[int]bool{1: true, removalTries: false} {
+		requests := 0
+		e := &Executor{api: podmanAPI(t, map[string]http.HandlerFunc{
+			"DELETE containers/one": func(w http.ResponseWriter, _ *http.Request) {
+				if requests++; requests <= failures {
+					http.Error(w, "container state improper: stopped", http.StatusInternalServerError)
+					return
+				}
+				w.WriteHeader(http.StatusNoContent)
+			},
+		})}
+		if err := e.removeContainer(t.Context(), "one"); (err == nil) != succeeds {
+			t.Errorf("after %d failures: %v", failures, err)
+		}
+	}
+}

@@ -1,7 +1,6 @@
 package docker
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -255,7 +254,7 @@ func (tv *taskVolumes) runUpdate(
 	}
 	result, err = helper.Apply(ctx, u, archive)
 	if id != "" {
-		err = cmp.Or(err, e.removeContainer(lasting, id))
+		e.discard(ctx, id)
 	}
 	return result, err
 }
