@@ -263,22 +263,36 @@ func reason(output []string) string {
 // messageStart matches the line with which package testing begins a message.
 var messageStart = regexp.MustCompile(`^\s+\w+\.go:\d+: `)
 
-// outline returns the first lines of each message of a test. Errors look like other messages, and may come between long
-// ones, such as a command's output. The logs of a lab's nodes are left out, because they would bury the error.
-func outline(output []string) (text string) {
-	const perMessage, first, last = 3, 8, 32
-	var lines []string
-	taken := 0
+// nodeLog matches the start of a message with the log of a node.
+var nodeLog = regexp.MustCompile(`: (log of node\d+|the node's log):`)
+
+// messages splits the output of a test into its messages, without empty lines.
+func messages(output []string) (all [][]string) {
 	for line := range strings.Lines(strings.Join(output, "")) {
-		if messageStart.MatchString(line) {
-			taken = 0
-			if strings.Contains(line, ": log of node") {
-				taken = perMessage
-			}
+		if strings.TrimSpace(line) == "" {
+			continue
 		}
-		if taken++; taken <= perMessage && strings.TrimSpace(line) != "" {
-			lines = append(lines, strings.TrimRight(line, "\n"))
+		if len(all) == 0 || messageStart.MatchString(line) {
+			all = append(all, nil)
 		}
+		all[len(all)-1] = append(all[len(all)-1], strings.TrimRight(line, "\n"))
+	}
+	return all
+}
+
+// outline returns the first and last lines of each message of a test: a command's output ends with its error. The logs
+// of a lab's nodes are left out, because they would bury the error.
+func outline(output []string) (text string) {
+	const head, tail, first, last = 2, 5, 8, 32
+	var lines []string
+	for _, message := range messages(output) {
+		if nodeLog.MatchString(message[0]) {
+			continue
+		}
+		if len(message) > head+tail {
+			message = slices.Concat(message[:head], []string{"        …"}, message[len(message)-tail:])
+		}
+		lines = append(lines, message...)
 	}
 	if len(lines) > first+last {
 		lines = slices.Concat(lines[:first], []string{"    …"}, lines[len(lines)-last:])
