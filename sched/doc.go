@@ -26,7 +26,8 @@
 //	how many tasks        orchestrator.go, replicated.go, global.go, scaledown.go
 //	restarts              restart.go, backoff.go; unreachable.go: the tasks of a silent node; handover.go: of a
 //	                      drained node
-//	updates, rollbacks    updater.go, rollout.go, update_*.go; the defaults are in raft/state/defaults.go
+//	updates, rollbacks    updater.go, rollout.go, update_*.go; the defaults are in raft/state/defaults.go;
+//	                      seeded_*.go: who stops before the files in a volume are updated
 //	readiness             readiness.go: the ports that a new task must open, and the automatic update order;
 //	                      agent/task/ports.go watches them, and raft/state/readiness.go has those of old tasks
 //	jobs and hooks        runs.go with internal/cron: schedules; one_off.go; hooks.go: pre_start. The other hooks

@@ -173,19 +173,6 @@ func (h hooks) neighbours(t *taskInfo) (alone bool, beside []*taskInfo) {
 	return alone, beside
 }
 
-// withOlderFiles returns the service's tasks that have to end before the node can update a volume's files for a hook.
-func (h hooks) withOlderFiles(t *taskInfo) (older []*taskInfo) {
-	n := h.b.nodes[t.NodeID]
-	for _, id := range sorted(n.tasks) {
-		o := n.tasks[id]
-		mayRun := o.DesiredState != swarm.TaskStateReady && !state.Terminal(o.Status.State)
-		if o.ServiceID == t.ServiceID && mayRun && o.rev != nil && updatesFilesOf(n.node, t.rev, o.rev) {
-			older = append(older, o)
-		}
-	}
-	return older
-}
-
 // release starts a hook that is prepared. If it must be alone, or brings new files, the service's tasks that use its
 // files are stopped first. Their replacements wait until the hooks are over.
 func (h hooks) release(s *serviceInfo, gate state.PreStart, t *taskInfo) {
@@ -203,7 +190,9 @@ func (h hooks) release(s *serviceInfo, gate state.PreStart, t *taskInfo) {
 			return
 		}
 	}
-	outdated := h.withOlderFiles(t)
+	outdated := slices.DeleteFunc(b.withOlderFiles(t), func(o *taskInfo) bool {
+		return o.ServiceID != s.id && !b.endsByItself(o) // see stopSharers
+	})
 	if !c.Alone {
 		beside = outdated
 	}
@@ -212,17 +201,13 @@ func (h hooks) release(s *serviceInfo, gate state.PreStart, t *taskInfo) {
 		h.set(s, &gate)
 	}
 	if slices.ContainsFunc(beside, func(o *taskInfo) bool {
-		return (o.OneOff || o.ServiceID != s.id && !o.Hook) && live(o.Task)
+		return (o.OneOff || o.ServiceID != s.id && (!o.Hook || !c.Alone)) && live(o.Task)
 	}) {
 		return // a job or a one-off command ends by itself, and the service serves until then
 	}
 	for _, o := range beside {
 		if o.ServiceID == s.id && live(o.Task) {
-			b.together()
-			b.setDesired(o.Task, swarm.TaskStateShutdown)
-			next := newTask(b, h.newID(), s, o.Place(), swarm.TaskStateReady)
-			next.SpecVersion = o.SpecVersion
-			b.put(next)
+			h.suspend(o)
 		}
 	}
 	if len(beside) == 0 {

@@ -86,6 +86,7 @@ func (o *orchestrator) reconcile(s *serviceInfo) {
 	}
 	for _, p := range o.places(s) { // first, because the scheduler would put a replacement beside its task
 		o.revisit(s, p)
+		o.stopSharers(s, p)
 	}
 	if (hooks{o.updater}).step(s) {
 		return // the spec has changed

@@ -203,7 +203,7 @@ func endedItself(t *state.Task) bool {
 func (o *orchestrator) release(s *serviceInfo, p state.Place) {
 	for _, t := range s.tasksIn(p) {
 		if t.DesiredState != swarm.TaskStateReady || state.Terminal(t.Status.State) || s.heldByHook(t) ||
-			s.unprepared(t) || o.takeOver(s, t) {
+			s.unprepared(t) || o.awaitsFiles(s, t) || o.takeOver(s, t) {
 			continue
 		}
 		t = o.b.tasks[t.ID].Task

@@ -11,7 +11,7 @@ import (
 
 // The order of updates for volumes that start with files, from an image or a checkout. While no task has changed such a
 // volume, the node gives each version its own copy, and tasks can overlap. A changed one has a single copy, whose files
-// the node updates only while no older task of the service runs.
+// the node updates only while no task of another version runs. seeded_sharers.go stops those of other services.
 
 // keepsUnnamed reports whether a task has a kept volume, to which its successor must not write beside it.
 func (b *board) keepsUnnamed(n *nodeInfo, t *state.Task) bool {
@@ -38,11 +38,12 @@ func isChanged(n *state.Node, m mount.Mount) bool {
 	return v != nil && !v.Unchanged
 }
 
-// updatesFilesOf reports whether a task brings other files into a changed volume that an older task on its node has.
-func updatesFilesOf(n *state.Node, t, older *revisionInfo) bool {
+// updatedVolume returns a changed volume into which a task brings other files than an older task on its node has, or
+// "". A service without a seed for the volume takes its files as they come.
+func updatedVolume(n *state.Node, t, older *revisionInfo) string {
 	own, theirs := t.Spec.ContainerSpec, older.Spec.ContainerSpec
 	if own == nil || theirs == nil {
-		return false
+		return ""
 	}
 	for _, m := range own.Mounts {
 		files := state.SeedOf(own, m)
@@ -50,18 +51,45 @@ func updatesFilesOf(n *state.Node, t, older *revisionInfo) bool {
 			continue
 		}
 		for _, other := range theirs.Mounts {
+			if other.Source != m.Source {
+				continue
+			}
 			former := state.SeedOf(theirs, other)
-			if other.Source == m.Source && (former == nil || former.SecretID != files.SecretID) {
-				return true
+			if former == nil && t.ServiceID == older.ServiceID || former != nil && former.SecretID != files.SecretID {
+				return m.Source
 			}
 		}
 	}
-	return false
+	return ""
+}
+
+// withOlderFiles returns the tasks that have to end before the node can update a volume's files for t.
+func (b *board) withOlderFiles(t *taskInfo) (older []*taskInfo) {
+	n := b.nodes[t.NodeID]
+	if n == nil || n.node == nil || !t.rev.hasSeeds() {
+		return nil
+	}
+	for _, id := range sorted(n.tasks) {
+		o := n.tasks[id]
+		mayRun := o.DesiredState != swarm.TaskStateReady && !state.Terminal(o.Status.State)
+		if mayRun && o.rev != nil && updatedVolume(n.node, t.rev, o.rev) != "" {
+			older = append(older, o)
+		}
+	}
+	return older
+}
+
+// hasSeeds reports whether a revision, which may be nil, mounts a volume that starts with the files of a checkout.
+func (i *revisionInfo) hasSeeds() bool {
+	return i != nil && i.Spec.ContainerSpec != nil && slices.ContainsFunc(i.Spec.ContainerSpec.Mounts, state.IsSeeded)
+}
+
+func awaitsOldTasks(t *state.Task) bool {
+	return live(t) && t.Status.State == swarm.TaskStateStarting && state.ObservedOf(t.Status).AwaitsOldTasks
 }
 
 func beginsToAwaitOldTasks(old, t *state.Task) bool {
-	return t.Status.State == swarm.TaskStateStarting && state.ObservedOf(t.Status).AwaitsOldTasks &&
-		!state.ObservedOf(old.Status).AwaitsOldTasks
+	return awaitsOldTasks(t) && !state.ObservedOf(old.Status).AwaitsOldTasks
 }
 
 // clearTheWay stops the old tasks for which new ones wait on their nodes. It reports whether all places have to change
@@ -73,9 +101,7 @@ func (u *updater) clearTheWay(s *serviceInfo, r *rollout) (all bool) {
 			continue
 		}
 		u.stopOthers(s.currentTasks(p), t.ID)
-		if c := s.revision().Spec.ContainerSpec; c != nil && slices.ContainsFunc(c.Mounts, state.IsSeeded) {
-			all = true
-		}
+		all = all || s.revision().hasSeeds()
 	}
 	return all
 }

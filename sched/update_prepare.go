@@ -70,6 +70,8 @@ func (o *orchestrator) takeOver(s *serviceInfo, t *state.Task) (waits bool) {
 		}
 	} else if b.startsBeside(s, outgoing(tasks, t), t) {
 		return false
+	} else if o.awaitsRuns(s, t) {
+		return true
 	}
 	b.together()
 	c := *t

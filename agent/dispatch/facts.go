@@ -72,7 +72,7 @@ func (f *Facts) check() error {
 	}
 	texts = slices.Concat(texts, f.Trusts, f.PortsElsewhere, f.Unreached)
 	for _, v := range f.Volumes {
-		texts = append(texts, v.Name, v.Service)
+		texts = append(texts, v.Name, v.Service, v.Seed)
 	}
 	for _, p := range f.Paths {
 		texts = append(texts, string(p.Kind), p.Path, p.Volume, p.Service, p.Renewal)
@@ -122,7 +122,7 @@ func (f *Facts) check() error {
 func (f Facts) withoutSeeds() Facts {
 	f.Volumes = slices.Clone(f.Volumes)
 	for i := range f.Volumes {
-		f.Volumes[i].Unchanged = false
+		f.Volumes[i].Unchanged, f.Volumes[i].Seed = false, ""
 	}
 	var paths []state.DataPath
 	for _, p := range f.Paths {

@@ -117,18 +117,23 @@ func (s starter) check(ctx context.Context, inv *inventory, c *seed.Copy) error 
 	if right != c && (right != nil || c.Fork != "") {
 		return errOtherCopy
 	}
-	if files == nil || !c.NeedsUpdate(s.task.Task.ServiceName, files.SecretID) {
+	if files == nil || !c.NeedsUpdate(s.task.Task.ServiceName, s.release(files)) {
 		return nil
 	}
 	for _, u := range inv.users[c.Volume] {
-		if u.works && u.service == s.task.Task.ServiceName {
+		version, hasSeed := u.labels[labelSeedOf+c.Of.Name]
+		if u.works && version != files.SecretID && (hasSeed || u.service == s.task.Task.ServiceName) {
 			return awaitOldTasks("waits to update the files in volume %s until %s has stopped", c.Of.Name, u.container)
 		}
 	}
 	return nil
 }
 
-// awaitOldTasks returns an error that has the leader stop the older tasks of the service.
+func (s starter) release(files *swarm.SecretReference) seed.Release {
+	return seed.Release{Version: files.SecretID, Restarts: s.task.Spec.ForceUpdate}
+}
+
+// awaitOldTasks returns an error that has the leader stop the tasks that are in the way.
 func awaitOldTasks(format string, args ...any) error {
 	return task.Temporary(oldTasksError{fmt.Errorf(format, args...)})
 }
@@ -143,7 +148,7 @@ func (s starter) refresh(ctx context.Context, inv *inventory, c *seed.Copy) erro
 	if files == nil {
 		return nil
 	}
-	needed := c.NeedsUpdate(s.task.Task.ServiceName, files.SecretID)
+	needed := c.NeedsUpdate(s.task.Task.ServiceName, s.release(files))
 	if !needed && c.Version == files.SecretID {
 		claim, err := s.claimOf(ctx, m)
 		if err != nil {
@@ -156,10 +161,10 @@ func (s starter) refresh(ctx context.Context, inv *inventory, c *seed.Copy) erro
 			return err
 		}
 	}
-	if c.Versions == nil {
-		c.Versions = map[string]string{}
+	if c.Releases == nil {
+		c.Releases = map[string]seed.Release{}
 	}
-	c.Versions[s.task.Task.ServiceName] = files.SecretID
+	c.Releases[s.task.Task.ServiceName] = s.release(files)
 	return s.checkBindable(ctx, c, m)
 }
 

@@ -228,6 +228,33 @@ func TestSeededVolume(t *testing.T) {
 	}
 }
 
+func TestFilesWaitForOtherServices(t *testing.T) {
+	s := newStage(t, nil)
+	worker := func(at *state.AssignedTask) {
+		s.seeded("code=1", "")(at)
+		at.Task.ServiceName += "-worker"
+	}
+	s.start(s.seeded("code=1", ""), "run").stop()
+	old := s.start(worker, "run")
+	old.do("write", "/app/upload", "picture")
+	next := s.prepare(s.seeded("code=2", ""), "run")
+	if err := next.Start(t.Context()); !errors.Is(err, task.ErrOldTasksRun) {
+		t.Fatalf("beside the other service's task: %v", err)
+	}
+	old.do("expect", "/app/code", "1")
+	old.stop()
+	s.must(next.Start(t.Context()))
+	next.do("expect", "/app/code", "2")
+	next.stop()
+
+	restarted := s.start(func(at *state.AssignedTask) {
+		worker(at)
+		at.Spec.ForceUpdate++
+	}, "run")
+	restarted.do("expect", "/app/code", "1")
+	restarted.do("expect", "/app/upload", "picture")
+}
+
 // What the old task writes on its way out reaches a task that waits for it, and is a fork for one that runs already.
 func TestWriteOnTheWayOut(t *testing.T) {
 	t.Parallel()

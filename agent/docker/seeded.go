@@ -24,6 +24,17 @@ import (
 // A project's volume that starts with the checkout's files (state.IsSeeded). A new copy is filled while its task is
 // prepared. A changed one is updated when the task starts; see copies_start.go.
 
+// labelSeedOf, followed by the name of a volume, is on a container. It has the version of the seed that its task has.
+const labelSeedOf = "meshswarm.seed."
+
+func labelSeeds(labels map[string]string, spec *swarm.ContainerSpec) {
+	for _, m := range spec.Mounts {
+		if files := state.SeedOf(spec, m); files != nil {
+			labels[labelSeedOf+m.Source] = files.SecretID
+		}
+	}
+}
+
 // mountCopies replaces the names of the task's volumes by the engine's names for the copies that it gets.
 func (tv *taskVolumes) mountCopies(ctx context.Context, spec *swarm.ContainerSpec) (err error) {
 	spec.Mounts = slices.Clone(spec.Mounts)

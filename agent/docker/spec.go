@@ -177,6 +177,7 @@ func (c *controller) labels(s *swarm.ContainerSpec) map[string]string {
 	if c.task.Task.Hook {
 		out[state.LabelHook] = c.task.Task.HookName()
 	}
+	labelSeeds(out, c.task.Spec.ContainerSpec)
 	return out
 }
 

@@ -174,6 +174,9 @@ func (e *Executor) DataVolumes(ctx context.Context) ([]state.Volume, error) {
 		}
 		if c := inv.named(v.Name); c != nil {
 			d.Unchanged = c.HoldsNoData() && !c.Foreign
+			if c.Changed && c.Of.Name == v.Name {
+				d.Seed = c.Version
+			}
 		}
 		out = append(out, d)
 	}
@@ -194,6 +197,7 @@ type volumeUser struct {
 	works     bool   // it runs or is paused, and is none of the node's helpers
 	service   string // "" if it is not a task of this node
 	slot      int
+	labels    map[string]string // nil if it is not a task of this node
 }
 
 func (u volumeUser) String() string {
@@ -231,6 +235,7 @@ func (e *Executor) engineVolumes(ctx context.Context) ([]*volume.Volume, map[str
 		if e.owns(c.Labels, c.Labels[state.LabelTask]) {
 			u.service = c.Labels["com.docker.swarm.service.name"]
 			u.slot = slotOf(c.Labels["com.docker.swarm.task.name"], u.service)
+			u.labels = c.Labels
 		}
 		for _, m := range c.Mounts {
 			if m.Type == mount.TypeVolume && m.Name != "" {

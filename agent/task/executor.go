@@ -89,8 +89,8 @@ var (
 	ErrInterrupted = errors.New(state.WhyInterrupted)
 )
 
-// ErrOldTasksRun is matched by a temporary error of Start for a task that needs the older tasks of its service to stop.
-var ErrOldTasksRun = errors.New("older tasks of the service still run")
+// ErrOldTasksRun is matched by a temporary error of Start for a task that needs older tasks on its node to stop.
+var ErrOldTasksRun = errors.New("older tasks still run")
 
 // ErrPreStop is wrapped by the error of a Shutdown that has stopped the task although its pre_stop hook failed.
 var ErrPreStop = errors.New(state.PreStopFailed)

@@ -8,7 +8,7 @@
 //	              services; diff.go compares specs
 //	the run       queue.go decides which deploy of a stack runs; step.go makes its steps; await.go has the conditions
 //	the outcome   judge.go judges one service by its tasks (tasks.go); verify.go judges the deploy
-//	undoing       undo.go, with guards.go and data.go for what it must not take back
+//	undoing       undo.go, with guards.go and data.go for what it must not take back; files.go for shared files
 //	the history   history.go
 //
 // A deploy never changes a service whose pre_start hook is running, and no deploy leaves the queue while one runs.

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -229,8 +230,12 @@ func (p *planner) addService(s *listed) {
 	step := state.DeployStep{Do: Create, Kind: KindService, Name: s.Name, After: s.After, Sites: s.sites}
 	if have != nil {
 		step.Do, step.Version = Update, s.have.Version.Index
+		step.Restart = s.have.LacksFiles && s.have.canRestart()
 		if len(Diff(*have, next)) == 0 {
 			step.Why = p.whyResumed(s.have)
+			if step.Restart {
+				step.Why = cmp.Or(step.Why, "its volume has another version of the project's files")
+			}
 			if step.Why == "" {
 				step.Do, step.After = Keep, nil
 			}

@@ -197,6 +197,9 @@ func (r *run) apply(step state.DeployStep, s *Service) {
 			step.Name)
 	}
 	a.Spec = NextSpec(want.Spec, have, step.Sites)
+	if step.Restart {
+		a.Spec.TaskTemplate.ForceUpdate++
+	}
 	r.say(state.DeployMessage{Text: Announce(a.Do, KindService, step.Name)})
 	r.recordChange(step.Name, s)
 	r.act(a, step.Name)

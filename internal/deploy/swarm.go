@@ -32,6 +32,9 @@ type Service struct {
 	Login, PreviousLogin string
 	// KeepsFiles is set if a node keeps an unnamed volume with files for it.
 	KeepsFiles bool
+	// MergesFiles is set if the files that it has from a checkout are in a volume that tasks have changed. LacksFiles
+	// is set if that volume has another version of them.
+	MergesFiles, LacksFiles bool
 }
 
 // Task is a task as the API shows it.

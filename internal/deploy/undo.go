@@ -48,7 +48,8 @@ func (r *run) undo() {
 		return
 	}
 	r.findStaying()
-	if !slices.ContainsFunc(r.Changes, r.canRestore) {
+	displaced := r.displaced()
+	if !slices.ContainsFunc(r.Changes, r.canRestore) && len(displaced) == 0 {
 		r.Failure.NotUndone = "none of its changes can be taken back safely"
 		r.end()
 		return
@@ -85,6 +86,12 @@ func (r *run) undo() {
 			return
 		}
 		r.restore(c, earlier[c.Name])
+	}
+	for _, s := range displaced {
+		if r.size > batchBytes {
+			return
+		}
+		r.restoreFiles(s)
 	}
 	r.Undone = true
 	r.enter(state.PhaseSettling)

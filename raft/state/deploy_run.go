@@ -84,6 +84,8 @@ type DeployStep struct {
 	Delay time.Duration `json:"Delay,omitempty"`
 	// Sites replaces the service's LabelWeb while routes move between services.
 	Sites *string `json:"Sites,omitempty"`
+	// Restart replaces the service's tasks, even if its spec stays the same.
+	Restart bool `json:"Restart,omitempty"`
 	// Why explains the step in a plan.
 	Why string `json:"Why,omitempty"`
 }

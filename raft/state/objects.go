@@ -203,12 +203,15 @@ type Volume struct {
 	// Unchanged is set for a volume that started with files, from an image or a checkout, if no task has changed them.
 	// It holds no data, because any node can create it again. It needs SeedLevel.
 	Unchanged bool `json:"Unchanged,omitempty"`
+	// Seed is the ID of the secret whose files were last put into a changed volume (see SeedOf). It needs SeedLevel.
+	Seed string `json:"Seed,omitempty"`
 }
 
 // Equal reports whether a and b are equal.
 func (a Volume) Equal(b Volume) bool {
 	sameOwner := a.Service == b.Service && a.Slot == b.Slot
-	return a.Name == b.Name && sameOwner && a.Created.Equal(b.Created) && a.Unchanged == b.Unchanged
+	sameFiles := a.Unchanged == b.Unchanged && a.Seed == b.Seed
+	return a.Name == b.Name && sameOwner && a.Created.Equal(b.Created) && sameFiles
 }
 
 // MaxVolumes limits Node.Volumes.

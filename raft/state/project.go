@@ -144,6 +144,22 @@ func SeedOf(c *swarm.ContainerSpec, m mount.Mount) *swarm.SecretReference {
 	return nil
 }
 
+// SameSeeds reports whether two specs have the same seeds. It compares names, because a Deploy has no IDs.
+func SameSeeds(a, b *swarm.TaskSpec) bool { return slices.Equal(seedNames(a), seedNames(b)) }
+
+func seedNames(spec *swarm.TaskSpec) (names []string) {
+	if spec.ContainerSpec == nil {
+		return nil
+	}
+	for _, r := range spec.ContainerSpec.Secrets {
+		if IsSeed(r) {
+			names = append(names, r.SecretName)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
 // ReplacedVolumes returns the targets in a service's LabelReplaceVolume, as clean paths.
 func ReplacedVolumes(labels map[string]string) (targets []string) {
 	for target := range strings.SplitSeq(labels[LabelReplaceVolume], ",") {

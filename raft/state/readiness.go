@@ -46,8 +46,8 @@ type Observed struct {
 	// NoVolumes is set if the task's container has no writable volume with data, not even its image's. Only the tasks
 	// of services with OrderAuto are examined.
 	NoVolumes bool
-	// AwaitsOldTasks is set if the task cannot start until the service's older tasks on its node have stopped, because
-	// they use a volume that it must have alone or update first.
+	// AwaitsOldTasks is set if the task cannot start until older tasks on its node have stopped, because they
+	// use a volume that it must have alone or update first.
 	AwaitsOldTasks bool
 	// Probes has the results for the ProbedSites on whose ports a running task listens.
 	Probes []ProbeResult

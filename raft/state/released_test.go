@@ -21,6 +21,8 @@ var unreleased = map[string]string{
 	"node Paths.Renewal":            "agent/dispatch drops it below SeedLevel",
 	"node Volumes.Unchanged":        "agent/dispatch drops it below SeedLevel",
 	"cluster LostVolumes.Unchanged": "it is copied from a node's volume",
+	"node Volumes.Seed":             "agent/dispatch drops it below SeedLevel",
+	"cluster LostVolumes.Seed":      "it is copied from a node's volume",
 	"node BindSources":              "validation refuses HabitBinds, without which no node is asked",
 	"node Records":                  "sched/internal/placement writes them from RecordLevel",
 	"volumeset Unnamed":             "sched/volumeset creates such sets from RecordLevel",

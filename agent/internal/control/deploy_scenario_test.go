@@ -33,8 +33,10 @@ var updateScenarios = flag.Bool("update", false, "write the results into the sce
 //	submit [unsafe] [prune]: SERVICES   only submit it
 //	wait [DURATION]                     wait for a time, or until all deploys have ended
 //	set SERVICE IMAGE, scale SERVICE N, unlabel SERVICE KEY, rm SERVICE    changes by hand
+//	bring SERVICE VERSION               give one service other files by hand
 //	elect                               replace the leader
 //	show, messages, status              print the history and the services, the last output, or the failed deploys
+//	files                               print which tasks have started with which version of the project's files
 func TestDeployScenarios(t *testing.T) {
 	files, err := filepath.Glob("testdata/deploys/*.txt")
 	if err != nil || len(files) == 0 {
@@ -128,6 +130,10 @@ func (w *world) command(line string) (results []string) {
 				results = append(results, m.Text)
 			}
 		}
+	case "files":
+		results = w.files.takeEvents()
+	case "bring":
+		err = w.byHand(words[1], func(s *swarm.ServiceSpec) { mountFiles(s.TaskTemplate.ContainerSpec, words[2]) })
 	case "status":
 		results = []string{fmt.Sprintf("%+v", FailedDeploys(w.store.View()))}
 	default:

@@ -47,6 +47,7 @@ type world struct {
 	// hooks has the hooks that run, by task. faults are the rules that hooks have broken.
 	hooks  map[string]string
 	faults []string
+	files  projectFiles
 }
 
 const testStack = "s"
@@ -67,6 +68,7 @@ func newWorld(t testing.TB) *world {
 			Annotations: swarm.Annotations{Name: name}, Data: []byte("ada:$2y$05$" + strings.Repeat("a", 53)),
 		}}})
 	}
+	ops = append(ops, seedSecrets()...)
 	n := &state.Node{ID: "n1", MinPort: 1, Status: swarm.NodeStatus{State: swarm.NodeStateReady}}
 	n.Description.Hostname = "n1"
 	state.SetProgram(&n.Description, state.Program{Version: "test", Level: state.Level})
@@ -163,7 +165,7 @@ func (w *world) runNodes(ctx context.Context) {
 			if t.NodeID == "" || state.Terminal(t.Status.State) || state.Rank(t.Status.State) < state.Rank("assigned") {
 				continue
 			}
-			status := nextStatus(v, t)
+			status := w.files.start(v, t, nextStatus(v, t))
 			if state.SameJSON(status, t.Status) {
 				continue
 			}
@@ -175,6 +177,7 @@ func (w *world) runNodes(ctx context.Context) {
 			}
 			ops = append(ops, updateOp(next, false))
 		}
+		w.reportFiles(v)
 		if len(ops) > 0 && w.propose(ops...) == nil { // after a conflict, the next tick tries again
 			for _, op := range ops {
 				w.watchHook(op.Object.(*state.Task))
@@ -292,6 +295,11 @@ func setOption(entry *state.DeployedService, listed *state.ListedService, word s
 		s.Labels[state.LabelPreStart] = strings.ReplaceAll(value, ",", " ")
 	case "volume":
 		c.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: value, Target: "/data"}}
+	case "files":
+		mountFiles(c, value)
+	case "replicas":
+		n, _ := strconv.ParseUint(value, 10, 8)
+		s.Mode.Replicated.Replicas = &n
 	case "copies":
 		s.Labels[state.LabelVolumeCopies] = value
 	case "env":

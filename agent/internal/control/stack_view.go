@@ -32,12 +32,35 @@ func (b *Backend) stackView(v state.View, stack string) *deploy.Swarm {
 			shown.KeepsFiles = slices.ContainsFunc(kept[s.Spec.Name], func(p state.DataPath) bool {
 				return p.KeptFor(&s.Spec)
 			})
+			shown.MergesFiles, shown.LacksFiles = seededFiles(v, s)
 			sw.Services[s.Spec.Name] = shown
 		case slices.ContainsFunc(v.TasksByService(s.ID), func(t *state.Task) bool { return mayRun(v, t) }):
 			sw.Stopping[s.Spec.Name] = true
 		}
 	}
 	return sw
+}
+
+// seededFiles returns deploy.Service's MergesFiles and LacksFiles, by the volumes on the node of the newest task.
+func seededFiles(v state.View, s *state.Service) (merges, lacks bool) {
+	var newest *state.Task
+	for _, t := range v.TasksByService(s.ID) {
+		if t.NodeID != "" && (newest == nil || t.CreatedAt.After(newest.CreatedAt)) {
+			newest = t
+		}
+	}
+	c := s.Spec.TaskTemplate.ContainerSpec
+	if newest == nil || c == nil || v.Node(newest.NodeID) == nil {
+		return false, false
+	}
+	for _, m := range c.Mounts {
+		files, volume := state.SeedOf(c, m), v.Node(newest.NodeID).Volume(m.Source)
+		if files != nil && volume != nil && !volume.Unchanged {
+			merges = true
+			lacks = lacks || volume.Seed != "" && volume.Seed != files.SecretID
+		}
+	}
+	return merges, lacks
 }
 
 // mayRun reports whether a task has not ended, and is on a node that can report its end.

@@ -15,6 +15,8 @@ out of memory: the container reached its memory limit, or the node ran out
 image @: not on this node and cannot be (pulled|copied)
 crashed # times in a row|waits before its next start|restart in #(, by the delay of the restart policy)?
 waits until task @ has stopped, which uses the same files|the task before it runs until this one is prepared
+waits to update the files in volume @ until (@ has stopped|task @ of service @ has ended)
+waits while the files in volume @ are updated
 port #/[a-z]+ is not served on @|no way from @(, @)*( and # more)? to @
 no suitable node|# nodes? not available for new tasks|max replicas per node limit exceed
 down|leaving|drained|paused|without a container engine

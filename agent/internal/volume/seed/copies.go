@@ -32,8 +32,8 @@ type Copy struct {
 	Slot    int    `json:"slot,omitempty"`
 	Target  string `json:"target,omitempty"`
 	Subpath string `json:"subpath,omitempty"`
-	// Versions has the version with which each service last started a task on it.
-	Versions map[string]string `json:"versions,omitempty"`
+	// Releases has the one with which each service last started a task on it.
+	Releases map[string]Release `json:"releases,omitempty"`
 	// MountPoints are for a Comparison.
 	MountPoints []string `json:"mount_points,omitempty"`
 	// Claim says whose the seed's files are.
@@ -64,6 +64,12 @@ type Key struct {
 	Slot    int    `json:"slot,omitempty"`
 	Path    string `json:"path,omitempty"`
 	Renewal string `json:"renewal,omitempty"`
+}
+
+// Release is the version of a service's seed, and how often the service has been restarted by an update.
+type Release struct {
+	Version  string `json:"version"`
+	Restarts uint64 `json:"restarts,omitempty"`
 }
 
 // Claim is a service's wish to own a seed's files.
@@ -102,10 +108,10 @@ func (c *Copy) AllowsStartFirst() bool {
 // NeedsLook reports whether a task may have changed the copy since it was last compared.
 func (c *Copy) NeedsLook() bool { return c.Used && !c.Changed && (c.Running || !c.Examined) }
 
-// NeedsUpdate reports whether a service's task brings its version into the copy. A task that merely restarts does not,
-// so that it never undoes the update of another service.
-func (c *Copy) NeedsUpdate(service, version string) bool {
-	return c.Version == "" || c.Version != version && c.Versions[service] != version
+// NeedsUpdate reports whether a service's task brings its version into the copy. One that follows a crash does not, so
+// that it never undoes the update of another service.
+func (c *Copy) NeedsUpdate(service string, r Release) bool {
+	return c.Version == "" || c.Version != r.Version && c.Releases[service] != r
 }
 
 // PathOf returns the path in the container of one of the copy's files, or its name if it is outside the mount.

@@ -57,13 +57,17 @@ func TestCopies(t *testing.T) {
 	}
 }
 
-func TestRestartUndoesNoUpdate(t *testing.T) {
-	c := &Copy{Version: "2", Versions: map[string]string{"web": "2", "worker": "1"}}
-	if c.NeedsUpdate("worker", "1") || c.NeedsUpdate("worker", "2") || !c.NeedsUpdate("web", "1") {
+func TestCrashUndoesNoUpdate(t *testing.T) {
+	first, second := Release{Version: "1"}, Release{Version: "2"}
+	c := &Copy{Version: "2", Releases: map[string]Release{"web": second, "worker": first}}
+	if c.NeedsUpdate("worker", first) || c.NeedsUpdate("worker", second) || !c.NeedsUpdate("web", first) {
 		t.Error("only the rollback of web may change the files")
 	}
+	if !c.NeedsUpdate("worker", Release{Version: "1", Restarts: 1}) {
+		t.Error("a restart of the service does not bring its files back")
+	}
 	c.Version = ""
-	if !c.NeedsUpdate("worker", "1") {
+	if !c.NeedsUpdate("worker", first) {
 		t.Error("a task would start after half an update")
 	}
 }

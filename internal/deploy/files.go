@@ -1,0 +1,61 @@
+package deploy
+
+import (
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// A volume that started with a checkout's files, and that tasks have changed, has one version of those files. The
+// first task of a service with another version brings that, and so does the first one after a restart of the service.
+
+// canRestart reports whether a restart of the service would start a task now, and disturb no update.
+func (s *Service) canRestart() bool {
+	hasTasks := slices.ContainsFunc(s.Tasks, func(t Task) bool {
+		return t.UpToDate && t.DesiredState != swarm.TaskStateRemove
+	})
+	isUpdating := s.updateIs(swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted)
+	return hasTasks && !isUpdating && !state.Scheduled(&s.Spec)
+}
+
+// displaced returns the services that a failed deploy has not come to, although it has replaced their files. The node
+// may not have reported that yet, but their tasks were stopped for it.
+func (r *run) displaced() (all []*Service) {
+	for _, s := range r.sw.sorted() {
+		_, want := r.wanted(s.Spec.Name)
+		runsOnce := valueOf(want).Once || state.ModeOf(s.Spec.Mode).Job() || !slices.ContainsFunc(s.Tasks, Task.wanted)
+		if r.change(s.Spec.Name) != nil || runsOnce || !s.canRestart() {
+			continue
+		}
+		if s.updateIs(swarm.UpdateStatePaused, swarm.UpdateStateRollbackPaused) || r.hasFailedFiles(s) {
+			continue
+		}
+		if s.LacksFiles || s.MergesFiles && !slices.ContainsFunc(s.Tasks, Task.runs) {
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
+// hasFailedFiles reports whether a service has stayed on other files than those of the last deploy that worked.
+func (r *run) hasFailedFiles(s *Service) bool {
+	for _, d := range r.history {
+		for _, o := range d.Services {
+			if d.Number == r.Previous && o.Spec.Name == s.Spec.Name {
+				return !state.SameSeeds(&o.Spec.TaskTemplate, &s.Spec.TaskTemplate)
+			}
+		}
+	}
+	return false
+}
+
+// restoreFiles restarts a service, which brings its version of the files back.
+func (r *run) restoreFiles(s *Service) {
+	spec := s.Spec
+	spec.TaskTemplate.ForceUpdate++
+	r.say(state.DeployMessage{Text: "Undoing: restoring the files of service " + spec.Name})
+	r.recordChange(spec.Name, s).Restored = true
+	r.act(Action{Do: Update, Spec: spec, NoHooks: true}, spec.Name)
+}
