@@ -92,10 +92,51 @@ func (s *scheduler) placeWithSharers(r *revisionInfo, sharers []placement.Sharer
 			}
 		}
 	}
-	if waitingSharers := s.b.waitingSharers(sharers); len(waitingSharers) > 0 || s.b.data.ChoosesForAll(r.data) {
+	waitingSharers := s.b.waitingSharers(sharers)
+	if coming := s.b.comingSharers(r); len(coming) > 0 {
+		suitable := slices.DeleteFunc(slices.Clone(s.classes.nodes), func(n *nodeInfo) bool {
+			return slices.ContainsFunc(coming, func(o placement.Sharer) bool { return !o.Spec.Allows(n.node) })
+		})
+		if at := s.mostRoom(j, suitable, waitingSharers); at.node != nil {
+			return at
+		}
+	}
+	if len(waitingSharers) > 0 || s.b.data.ChoosesForAll(r.data) {
 		return s.mostRoom(j, s.classes.nodes, waitingSharers)
 	}
 	return nodeChoice{}
+}
+
+// comingSharers returns the services with constraints that a deploy in progress has yet to create, and that will share
+// volumes with a revision. They may depend on its service, which cannot move for them once it has started.
+func (b *board) comingSharers(r *revisionInfo) []placement.Sharer {
+	s := b.services[r.ServiceID]
+	d := b.deployInProgress(s)
+	if d == nil || !b.data.Shares(r.data) {
+		return nil
+	}
+	specs, coming := []swarm.ServiceSpec{s.service.Spec}, set{}
+	for _, other := range d.Services {
+		if other.Spec.Name == s.service.Spec.Name {
+			continue
+		}
+		p := other.Spec.TaskTemplate.Placement
+		if p != nil && len(p.Constraints) > 0 && b.sets.view.ServiceByName(other.Spec.Name) == nil {
+			coming[other.Spec.Name] = struct{}{}
+		}
+		specs = append(specs, other.Spec)
+	}
+	if len(coming) == 0 {
+		return nil
+	}
+	planned, revisions := boardOfSpecs(specs)
+	for n := range b.allNodes { // they decide which services are kept apart
+		planned.data.SetNode(n.ID, n)
+	}
+	return slices.DeleteFunc(planned.data.Sharers(revisions[0].data), func(o placement.Sharer) bool {
+		_, isComing := coming[planned.services[o.Spec.ServiceID].service.Spec.Name]
+		return !isComing
+	})
 }
 
 // assignAll assigns a task to a node, together with the sharers that fit there.

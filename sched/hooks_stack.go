@@ -31,6 +31,19 @@ func (b *board) siblings(s *serviceInfo) iter.Seq[*serviceInfo] {
 	}
 }
 
+// deployInProgress returns the deploy that is changing a service's stack, or nil.
+func (b *board) deployInProgress(s *serviceInfo) *state.Deploy {
+	if s.service == nil {
+		return nil
+	}
+	for _, d := range b.sets.view.Deploys(s.service.Spec.Labels[state.LabelStack]) {
+		if d.Run != nil && (d.Run.Phase == state.PhaseRunning || d.Run.Phase == state.PhaseUndoing) {
+			return d
+		}
+	}
+	return nil
+}
+
 // tooEarly reports whether the failed hook of a new service gets another try, because what it needs may be starting.
 func (h hooks) tooEarly(s *serviceInfo, gate state.PreStart, t *state.Task) bool {
 	b, began := h.b, s.service.UpdateStatus.StartedAt

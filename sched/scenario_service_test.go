@@ -29,6 +29,19 @@ func (s *scenario) service(name string, args []string) {
 	s.updateService(is, spec)
 }
 
+func (s *scenario) coming(spec swarm.ServiceSpec) {
+	stack := spec.Labels[state.LabelStack]
+	d := &state.Deploy{Stack: stack, Number: 1, Run: &state.DeployRun{Phase: state.PhaseRunning}}
+	op := state.Op{Action: state.Create}
+	if all := s.store.View().Deploys(stack); len(all) > 0 {
+		d.Header, d.Services = all[0].Header, slices.Clone(all[0].Services)
+		op.Action, op.Expected = state.Update, all[0].Modified
+	}
+	d.Services = append(d.Services, state.DeployedService{Spec: spec})
+	op.Object = d
+	s.apply(op)
+}
+
 func (w *world) create(id string, spec swarm.ServiceSpec) {
 	w.t.Helper()
 	c := &state.Service{ID: id, Spec: spec, SpecVersion: 1}

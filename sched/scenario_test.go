@@ -106,6 +106,8 @@ func (s *scenario) command(f []string) string {
 		s.apply(state.Op{Action: state.Update, Object: n, Expected: n.Modified})
 	case "service":
 		s.service(f[1], f[2:])
+	case "coming": // coming SERVICE OPTION…: a deploy in progress is going to create it
+		s.coming(serviceSpec(f[1], s.options("service "+f[1], f[2:])))
 	case "rm":
 		c := s.store.View().ServiceByName(f[1]).Clone()
 		c.PendingDelete = true

@@ -119,21 +119,18 @@ func (b *board) lastNode(s *serviceInfo, t *state.Task) *nodeInfo {
 // deployedBefore returns the revisions that a deploy in progress has given to other services, if it is going to give
 // s other seeds than r has.
 func (b *board) deployedBefore(s *serviceInfo, r *revisionInfo) (deployed []*revisionInfo) {
-	for _, d := range b.sets.view.Deploys(s.service.Spec.Labels[state.LabelStack]) {
-		if d.Run == nil || d.Run.Phase != state.PhaseRunning && d.Run.Phase != state.PhaseUndoing {
-			continue
-		}
-		i := slices.IndexFunc(d.Services, func(o state.DeployedService) bool {
-			return o.Spec.Name == s.service.Spec.Name
-		})
-		if i < 0 || state.SameSeeds(&d.Services[i].Spec.TaskTemplate, &r.Spec) {
-			continue
-		}
-		for other := range b.siblings(s) {
-			isChanged := func(c state.ServiceChange) bool { return c.Name == other.service.Spec.Name }
-			if slices.ContainsFunc(d.Run.Changes, isChanged) {
-				deployed = append(deployed, other.revision())
-			}
+	d := b.deployInProgress(s)
+	if d == nil {
+		return nil
+	}
+	i := slices.IndexFunc(d.Services, func(o state.DeployedService) bool { return o.Spec.Name == s.service.Spec.Name })
+	if i < 0 || state.SameSeeds(&d.Services[i].Spec.TaskTemplate, &r.Spec) {
+		return nil
+	}
+	for other := range b.siblings(s) {
+		isChanged := func(c state.ServiceChange) bool { return c.Name == other.service.Spec.Name }
+		if slices.ContainsFunc(d.Run.Changes, isChanged) {
+			deployed = append(deployed, other.revision())
 		}
 	}
 	return deployed
