@@ -121,6 +121,9 @@ func (l *load) validateService(key string, spec swarm.ServiceSpec) {
 		return
 	}
 	spec = withIDs(spec)
+	if l.Rules.Service(asNewService(spec)) == nil {
+		return // the managers check it again, when it is known whether the service is new
+	}
 	refuse := l.refusalReporter()
 	suspects, service := slices.Clone(specParts), valueAt(l.model["services"], key)
 	for err := l.Rules.Service(spec); err != nil; {
@@ -143,6 +146,15 @@ func (l *load) validateService(key string, spec swarm.ServiceSpec) {
 		suspects = slices.Delete(suspects, i, i+1)
 		err = l.Rules.Service(spec)
 	}
+}
+
+// asNewService returns a spec whose replicas share their volumes, unless the files say otherwise. A deploy gives that
+// label to the services that it creates.
+func asNewService(spec swarm.ServiceSpec) swarm.ServiceSpec {
+	labels := map[string]string{state.LabelVolumePlacement: state.VolumesShared}
+	maps.Copy(labels, spec.Labels)
+	spec.Labels = labels
+	return spec
 }
 
 // refusalReporter returns a function that reports errors of the rules, except for places that already have another

@@ -24,7 +24,8 @@ var copyRefusals = []struct{ refusal, line, says string }{
 		"changes with the task",
 	},
 	{
-		"volume %s cannot have copies, because several", "    x-copies: 1\n    deploy: {replicas: 2}" + withVolume,
+		"volume %s cannot have copies, because several",
+		"    x-copies: 1\n    deploy: {replicas: 2, labels: {meshswarm.volumes.placement: per-node}}" + withVolume,
 		"shop_vol-{{.Task.Slot}}",
 	},
 }

@@ -1,0 +1,87 @@
+package stack
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// planWithPaths returns a plan for service s_a, on a manager whose engine has no images.
+func planWithPaths(t *testing.T, files, running string, paths ...state.DataPath) *stackPlan {
+	t.Helper()
+	manager := httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(manager.Close)
+	node, err := client.NewClientWithOpts(client.WithHost("tcp://" + manager.Listener.Addr().String()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = node.Close() })
+	plan := planOver(t, loadServices(t, files), running)
+	plan.node, plan.leaderRuns, plan.knownStats = node, true, &ownapi.Stats{}
+	for _, p := range paths {
+		plan.knownStats.Paths = append(plan.knownStats.Paths, state.NodePath{DataPath: p})
+	}
+	return plan
+}
+
+func TestRenewalReplacesTasksOnce(t *testing.T) {
+	const files = "a: {image: a, volumes: [/data]}"
+	plan := planWithPaths(t, files, "")
+	old := plan.stack.Services[0].Spec
+	plan.keepUnnamed(&old, nil)
+	for _, renews := range []bool{true, false, true, true} {
+		plan = planWithPaths(t, files, "")
+		plan.o.renewUnnamed = renews
+		next := plan.stack.Services[0].Spec
+		plan.keepUnnamed(&next, &old)
+		if err := plan.renewUnnamed(t.Context(), &next, &old); err != nil {
+			t.Fatal(err)
+		}
+		hasNewVolumes := state.Renewal(next.Labels) != state.Renewal(old.Labels)
+		if replaces := deploy.ReplacesTasks(old, next); hasNewVolumes != renews || replaces != renews {
+			t.Fatalf("with the flag: %t; new volumes: %t; new tasks: %t", renews, hasNewVolumes, replaces)
+		}
+		old = next
+	}
+}
+
+func TestWarningOfDroppedVolume(t *testing.T) {
+	dropped := state.DataPath{Kind: state.PathDropped, Path: "/var/www/html", Service: "s_a"}
+	kept := state.DataPath{Kind: state.PathKept, Path: "/var/www/html", Service: "s_a"}
+	for _, c := range []struct {
+		what, files string
+		path        state.DataPath
+		warns       bool
+	}{
+		{what: "an update", files: "a: {image: 'a:2'}", path: dropped, warns: true},
+		{what: "no new tasks", files: "a: {image: 'a:1'}", path: dropped},
+		{what: "an adopted volume", files: "a: {image: 'a:2'}", path: kept},
+	} {
+		var said strings.Builder
+		plan := planWithPaths(t, c.files, "a: {image: 'a:1'}", c.path)
+		plan.p.Err = &said
+		if err := plan.warnDropped(t.Context(), &plan.stack.Services[0]); err != nil {
+			t.Fatal(err)
+		}
+		if strings.Contains(said.String(), "meshswarm cp s_a:/var/www/html") != c.warns {
+			t.Errorf("%s: %q", c.what, &said)
+		}
+	}
+}
+
+// The managers allow copies of a volume with several replicas only if those share it.
+func TestReplicasShareReplicatedVolume(t *testing.T) {
+	const files = "a: {image: a, x-copies: 1, deploy: {replicas: 2}, volumes: ['data:/data']}"
+	plan := planWithPaths(t, files, "")
+	plan.shareVolumes()
+	if !state.SharesVolumes(&plan.stack.Services[0].Spec) {
+		t.Error("each replica gets its own volume")
+	}
+}
