@@ -222,10 +222,19 @@ func (e *Executor) changedFiles(ctx context.Context, name string) (map[string]st
 	if err != nil {
 		return nil, err
 	}
-	limit := len(record.Files) + state.MaxChangedFiles
-	changes, err := e.changesIn(ctx, inv, c, seed.Comparison{
-		Seeded: record.Files, MountPoints: c.MountPoints, Limit: limit,
-	})
+	comparison := seed.Comparison{
+		Seeded: record.Files, MountPoints: c.MountPoints, Limit: len(record.Files) + state.MaxChangedFiles,
+	}
+	changes, err := e.changesIn(ctx, inv, c, comparison)
+	if err == nil && len(record.Offered) > 0 { // a user may have resolved conflicts
+		var unresolved []string
+		comparison.Seeded = maps.Clone(record.Files)
+		maps.Copy(comparison.Seeded, record.Offered)
+		unresolved, err = e.changesIn(ctx, inv, c, comparison)
+		changes = slices.DeleteFunc(changes, func(file string) bool {
+			return record.Offered[file].Kind != "" && !slices.Contains(unresolved, file)
+		})
+	}
 	hashes := map[string]string{}
 	for _, seeded := range []bool{true, false} {
 		for _, file := range changes {

@@ -95,7 +95,7 @@ func (tv *taskVolumes) chooseSeeded(
 }
 
 // recognize restores the record of a copy that has arrived from another node with the same version of its seed, and
-// then settles the volume. With another version, all of the copy's files count as written by tasks.
+// then settles the volume. With another version, the copy counts as changed, and the next update makes the record.
 func (e *Executor) recognize(
 	ctx context.Context, inv *inventory, key seed.Key, version string, list func() (seed.Files, error),
 ) error {

@@ -17,7 +17,7 @@ type Copy struct {
 	// Version identifies its seed. It is empty while an update is under way, and for a Foreign copy.
 	Version string `json:"version,omitempty"`
 	// Foreign is set while the node has no record of its seed, as after a move or an import. All its entries then
-	// count as changes.
+	// count as changes, until an update has found their stamps.
 	Foreign bool `json:"foreign,omitempty"`
 	// Adopted is set for an engine's own unnamed volume, which ends with its container unless its files are saved.
 	// Stack is for the labels of the volume that gets them.

@@ -11,6 +11,7 @@
 //	files.go     the list of a seed's files
 //	changes.go   what tasks have changed
 //	update.go    merging a seed into a volume; write.go: replacing one entry atomically
+//	stamp.go     how a seed's files are recognized in a volume that comes without a record
 //	helper.go    the process that does so, with the rights of the containers' root
 //	copies.go    which copy a task gets, and what becomes of the others
 //	store.go     the node's records

@@ -64,7 +64,7 @@ func (s Store) Begin(c *Copy, u Update) error {
 
 // End records the result of an update.
 func (s Store) End(c *Copy, version string, result Result) error {
-	if err := s.SaveRecord(c, Record{Files: result.Files}); err != nil {
+	if err := s.SaveRecord(c, Record{Files: result.Files, Offered: result.Offered}); err != nil {
 		return err
 	}
 	c.Version, c.Conflicts = version, result.Conflicts[:min(len(result.Conflicts), maxConflicts)]

@@ -18,6 +18,9 @@ import (
 type Record struct {
 	// Files has each entry as it was last written. A task may have changed or removed it since.
 	Files Files `json:"files,omitempty"`
+	// Offered has the entries of the last seed that were not written, because of a conflict. A user may have copied one
+	// into the volume since.
+	Offered Files `json:"offered,omitempty"`
 	// Interrupted has the seeds of the updates that have begun since, and have not ended.
 	Interrupted []Files `json:"interrupted,omitempty"`
 }
@@ -44,8 +47,9 @@ type Update struct {
 
 // Result is the outcome of an Update.
 type Result struct {
-	// Files replaces the whole Record.
-	Files Files `json:"files"`
+	// Files and Offered replace the whole Record.
+	Files   Files `json:"files"`
+	Offered Files `json:"offered,omitempty"`
 	// Conflicts are the paths that differ in the seed, and were left alone because a task had changed them, too.
 	Conflicts []string `json:"conflicts,omitempty"`
 }
@@ -75,9 +79,15 @@ func (u Update) Apply(dir string, archive io.Reader) (Result, error) {
 	if err := retryInterrupted(func() error { return unix.Flock(int(self.Fd()), unix.LOCK_EX) }); err != nil {
 		return Result{}, fmt.Errorf("lock the volume: %w", err)
 	}
-	m := &merge{Update: u, root: root, result: Result{Files: Files{}}, removed: map[string]bool{}}
+	m := &merge{Update: u, root: root, result: Result{Files: Files{}, Offered: Files{}}, removed: map[string]bool{}}
 	if err := root.RemoveAll(staging); err != nil {
 		return Result{}, err
+	}
+	if len(m.Record.Files) == 0 && !m.Unused {
+		m.Record.Files = Files{}
+		if err := m.Record.Files.addStamped(root, top); err != nil {
+			return Result{}, fmt.Errorf("look for the files of earlier seeds: %w", err)
+		}
 	}
 	if err := m.removeObsolete(); err != nil {
 		return Result{}, err
@@ -116,6 +126,11 @@ func (m *merge) removeObsolete() error {
 		if found.Kind == "" || found.Kind == wanted.Kind {
 			continue
 		}
+		// Another checkout may lack what git ignores, such as an env file or the first uploads.
+		if recorded := m.Record.Files[name]; m.Changed && recorded.NeverAdded && wanted.Kind == "" {
+			m.result.Files[name] = recorded
+			continue
+		}
 		if !m.isOurs(name, found) {
 			if wanted.Kind == "" {
 				m.conflict(name)
@@ -133,7 +148,7 @@ func (m *merge) removeObsolete() error {
 }
 
 // versions returns all seeds of which the volume may have entries.
-func (r Record) versions() []Files { return append([]Files{r.Files}, r.Interrupted...) }
+func (r Record) versions() []Files { return append([]Files{r.Files, r.Offered}, r.Interrupted...) }
 
 // hasOnly reports whether no update has written another kind of entry at a path.
 func (r Record) hasOnly(name string, kind Kind) bool {
@@ -244,8 +259,12 @@ func (m *merge) leave(name string) {
 	if recorded.Kind != "" {
 		m.result.Files[name] = recorded
 	}
-	if !recorded.sameContent(wanted) {
-		m.conflict(name)
+	if recorded.sameContent(wanted) {
+		return
+	}
+	m.conflict(name)
+	if wanted.Kind == File {
+		m.result.Offered[name] = wanted
 	}
 }
 
@@ -256,7 +275,10 @@ func (m *merge) keep(name string, found Entry) error {
 	wanted := m.Seed[name]
 	wanted.Modified = found.Modified
 	m.result.Files[name] = wanted
-	_, isRecorded := m.Record.Files[name]
+	recorded, isRecorded := m.Record.Files[name]
+	if !recorded.sameContent(wanted) {
+		stamp(m.root, name, name, wanted)
+	}
 	if !isRecorded && !m.Changed { // the top, which the engine has created
 		return m.setMetadata(name, wanted)
 	}

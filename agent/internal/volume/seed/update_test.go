@@ -18,7 +18,10 @@ import (
 	"testing/iotest"
 
 	"github.com/google/go-cmp/cmp"
+	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
+
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // tree has the content of each file, "/" for a directory, and ">TARGET" for a link.
@@ -212,6 +215,7 @@ func TestUpdate(t *testing.T) {
 		"a task's removal stays":  {"a=1 b=1 d/c=1", "", "a=1 b=2 d/c=1", "", "b"},
 		"a new file in its place": {"d/a=1", "", "d/a=1 d/b=2", "d/b=2", ""},
 		"ignored files":           {"ignored=1", "ignored=1 up=t", "ignored=2 ignored-wal=2", "ignored=2 up=t", ""},
+		"they are not removed":    {"ignored/a=1", "ignored/a=1 up=t", "", "ignored/a=1 up=t", ""},
 		"kinds change":            {"a=1 d/b=1 l=>a", "a=1 d/b=1 l=>a u=t", "a/b=2 d=2 l=>d", "a/b=2 d=2 l=>d u=t", ""},
 		"a directory has uploads": {"d/a=1", "d/a=1 d/up=t", "d=2", "d/up=t", "d"},
 		"a link is not followed":  {"d/a=1", "d=>e e/a=1", "d/a=2 d/b=2", "d=>e e/a=1", "d/a d/b"},
@@ -227,6 +231,38 @@ func TestUpdate(t *testing.T) {
 				t.Errorf("conflicts %q, want %q; files (-want +got):\n%s", conflicts, c.conflicts, diff)
 			}
 		})
+	}
+}
+
+func TestResolvedConflictStaysResolved(t *testing.T) {
+	v := newVolume(t, memoryDir(t))
+	v.deploy(parse("a=1 b=1"), -1)
+	v.become(parse("a=t b=t"))
+	v.deploy(parse("a=22 b=22"), -1)
+	v.become(parse("a=22 b=t")) // a user copies one of the files into the task
+	conflicts := v.deploy(parse("a=333 b=333"), -1)
+	if diff := cmp.Diff(parse("a=333 b=t"), v.read()); diff != "" || !slices.Equal(conflicts, []string{"b"}) {
+		t.Errorf("conflicts %q; files (-want +got):\n%s", conflicts, diff)
+	}
+}
+
+// A volume comes without its record from a snapshot or an export, which may be older than the last deploy.
+func TestUpdateWithoutRecord(t *testing.T) {
+	v := newVolume(t, t.TempDir())
+	if err := unix.Setxattr(v.dir, "user.test", []byte("1"), 0); err != nil {
+		skiptest.Lacks(t, "extended attributes in the temporary directory: %v", err)
+	}
+	v.deploy(parse("d/edited=1 d/removed=1 both=1 own=1 renamed=1"), -1)
+	for _, name := range []string{"both", "own", "upload"} {
+		must(t, os.WriteFile(filepath.Join(v.dir, name), []byte("t"), 0o644))
+	}
+	must(t, os.Rename(filepath.Join(v.dir, "renamed"), filepath.Join(v.dir, "copy")))
+	must(t, v.store.Forget("v"), v.store.SaveCopy(&Copy{Volume: "v", Foreign: true, Used: true, Changed: true}))
+
+	conflicts := v.deploy(parse("d/edited=2 both=2 own=1"), -1)
+	want := parse("d/edited=2 both=t own=t upload=t copy=1")
+	if diff := cmp.Diff(want, v.read()); diff != "" || !slices.Equal(conflicts, []string{"both"}) {
+		t.Errorf("conflicts %q; files (-want +got):\n%s", conflicts, diff)
 	}
 }
 

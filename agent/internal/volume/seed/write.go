@@ -23,7 +23,7 @@ func (m *merge) write(name string, found Entry, h *tar.Header, content io.Reader
 		return false, err
 	}
 	wanted := m.Seed[name]
-	if err := m.stage(&wanted, h, content); err != nil {
+	if err := m.stage(name, &wanted, h, content); err != nil {
 		return false, err
 	}
 	// Tasks of other services may be running.
@@ -59,7 +59,7 @@ func (m *merge) restoreParents(name string) (bool, error) {
 }
 
 // stage creates an entry under the name staging, and sets the time of a file in it. A directory needs no header.
-func (m *merge) stage(e *Entry, h *tar.Header, content io.Reader) (err error) {
+func (m *merge) stage(name string, e *Entry, h *tar.Header, content io.Reader) (err error) {
 	switch e.Kind {
 	case Directory:
 		err = m.root.Mkdir(staging, 0o700)
@@ -71,6 +71,7 @@ func (m *merge) stage(e *Entry, h *tar.Header, content io.Reader) (err error) {
 	if err != nil {
 		return err
 	}
+	stamp(m.root, staging, name, *e) // the mode may forbid that later
 	return m.setMetadata(staging, *e)
 }
 

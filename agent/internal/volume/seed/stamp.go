@@ -1,0 +1,88 @@
+package seed
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"io/fs"
+	"os"
+	"path"
+
+	"golang.org/x/sys/unix"
+)
+
+// The Record stays on its node, but extended attributes travel with a volume's files: in moves, snapshots and exports.
+// So each file of a seed is stamped with its hash, from which a node can rebuild the record.
+
+// stampAttribute has the file's hash, and the start of the hash of its path, because a copy is not the seed's file.
+// Both are binary, so that they fit into an inode.
+const stampAttribute = "user.meshswarm.seed"
+
+const pathHashSize = 8
+
+func pathHash(name string) string {
+	sum := sha256.Sum256([]byte(name))
+	return string(sum[:pathHashSize])
+}
+
+// stamp marks the file at a path as the seed's file of a name. Without the attribute, which some file systems lack, the
+// file merely counts as a task's if the record is lost. The same goes for one that git ignores.
+func stamp(root *os.Root, at, name string, e Entry) {
+	if e.Kind != File || e.NeverAdded {
+		return
+	}
+	f, err := openRegular(root, at)
+	if err != nil {
+		return
+	}
+	defer f.Close()
+	sum, _ := hex.DecodeString(e.Hash) // Read has encoded it
+	_ = unix.Fsetxattr(int(f.Fd()), stampAttribute, append(sum, pathHash(name)...), 0)
+}
+
+// openRegular opens a file that was regular when it was listed. It does not wait if that has become a pipe.
+func openRegular(root *os.Root, name string) (*os.File, error) {
+	return root.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK, 0)
+}
+
+// stampedHash returns the hash that a file had when a seed was written, or "".
+func stampedHash(root *os.Root, name string) string {
+	f, err := openRegular(root, name)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	value := make([]byte, sha256.Size+pathHashSize)
+	n, err := unix.Fgetxattr(int(f.Fd()), stampAttribute, value)
+	if err != nil || n != len(value) || string(value[sha256.Size:]) != pathHash(name) {
+		return ""
+	}
+	return hex.EncodeToString(value[:sha256.Size])
+}
+
+// addStamped adds the stamped files below a directory. A task may have changed them since, so they have no time.
+func (f Files) addStamped(root *os.Root, dir string) error {
+	entries, err := readDirectory(root, dir)
+	if err != nil {
+		return err
+	}
+	for _, child := range entries {
+		name := path.Join(dir, child.Name())
+		if child.Type() == fs.ModeDir {
+			if err := f.addStamped(root, name); err != nil {
+				return err
+			}
+			continue
+		}
+		found, err := stat(root, name)
+		if err != nil {
+			return err
+		}
+		if found.Kind != File {
+			continue
+		}
+		if sum := stampedHash(root, name); sum != "" {
+			f[name] = Entry{Kind: File, Hash: sum, Size: found.Size, Mode: found.Mode}
+		}
+	}
+	return nil
+}
