@@ -41,7 +41,9 @@ type adapter struct {
 	// volumes is Swarm.Volumes, with those that deployed services are about to create.
 	volumes map[string]string
 	// seeded has the same for Swarm.Seeded.
-	seeded  map[string]string
+	seeded map[string]string
+	// adopted has the plain volumes that become seeded ones in this deploy.
+	adopted []string
 	places  []*place
 	leftOut []compose.Bind
 	errs    []error
@@ -62,6 +64,7 @@ func Adapt(p *compose.Project, s *Swarm, choose Chooser) (Report, error) {
 		}
 	}
 	a.findPlaces()
+	a.adoptVolumes()
 	a.decide()
 	for _, b := range a.leftOut {
 		a.omit(b)
@@ -122,8 +125,19 @@ func (a *adapter) omit(b compose.Bind) {
 			mounts[i].VolumeOptions = &mount.VolumeOptions{}
 		}
 	}
+	a.warnOfHidden(b)
 	text := fmt.Sprintf("service %s has its image's files at %s, and loses what it writes there", b.Service, b.Target)
 	a.Conversions = append(a.Conversions, Conversion{Do: "omit", Path: b.Path, Text: text, Known: true})
+}
+
+// warnOfHidden warns if a mount that is dropped has a volume to which tasks have written.
+func (a *adapter) warnOfHidden(b compose.Bind) {
+	m := a.swarm.deployedMount(a.Service(b.Service), b.Target)
+	if state.ProjectPath(m) == "" || a.isPristine(m.Source) {
+		return
+	}
+	a.warn(&place{Bind: b}, "the service no longer sees what tasks have written to %s. That stays in volume %s, and "+
+		"comes back with the mount", b.Target, m.Source)
 }
 
 // noteUnused names the stack's volumes that no path stands for any more, if there is a new one.
@@ -315,8 +329,11 @@ func (a *adapter) mountVolume(p *place) {
 		!hasFiles(p.Source, nil) {
 		return
 	} else if exists {
-		a.note(p.Bind, "the files in %s are not sent: the service has those of volume %s, and `meshswarm cp` adds to "+
-			"them", p.Path, name)
+		remedy := "`meshswarm cp` adds to them"
+		if !a.swarm.Guesses {
+			remedy += "; to get your edits there, write " + line(p.Bind, compose.MountCopy)
+		}
+		a.note(p.Bind, "the files in %s are not sent: the service has those of volume %s, and %s", p.Path, name, remedy)
 	} else {
 		a.note(p.Bind, "the files in %s are not sent; to start with them, run `tar -C %[1]s -c . | meshswarm volume "+
 			"import %s` before this deploy, or after removing the stack and that volume", p.Path, name)

@@ -119,8 +119,8 @@ func (a *adapter) chooseRoot(p, above *place) {
 		p.root = cmp.Or(root, command.ValueOf(above).root, p.Path)
 	case root != "" && !isFile(p.Source):
 		p.root = root
-		p.err = fmt.Errorf("it has the volume %s, which did not start with the checkout's files: remove x-mount, or "+
-			"remove the stack and that volume", a.volumeName(root))
+		p.err = fmt.Errorf("it is missing here, or is a part of volume %s, which did not start with the checkout's "+
+			"files: remove x-mount", a.volumeName(root))
 	default:
 		p.root = p.Path
 	}

@@ -88,6 +88,25 @@ func (a *adapter) isOnNode(p *place) bool {
 	return a.swarm.Guesses || !isEmptyThere || !hasFilesHere
 }
 
+// adoptVolumes lets plain volumes get the checkout's files from now on: where x-mount asks for that, and one that was
+// imported for the source tree, whose edits have to arrive. The files that they have count as written by tasks.
+func (a *adapter) adoptVolumes() {
+	for _, p := range a.places {
+		volume := a.volumeName(p.Path)
+		stands, exists := a.volumes[volume]
+		isPlain := exists && a.seeded[volume] == "" && (stands == "" || stands == p.Path)
+		if !isPlain || a.swarm.Guesses || !isDir(p.Source) {
+			continue
+		}
+		isImportedCode := stands == "" && p.As == "" && p.writes && a.isSourceTree(p.Source)
+		isSent := a.Machine.Remote && a.isOwn(p) && a.swarm.holder(p.Source, true) == nil
+		if p.As == compose.MountCopy || isImportedCode && isSent && !a.wasSent(p.Path) && !a.isBound(p) {
+			a.seeded[volume] = "true"
+			a.adopted = append(a.adopted, volume)
+		}
+	}
+}
+
 // bySeededVolume is byHistory for a path in the existing seeded volume of root. A path that is only read is sent, as
 // long as that hides nothing that a task has written.
 func (a *adapter) bySeededVolume(p *place, root string) (kind string) {
@@ -107,6 +126,9 @@ func (a *adapter) bySeededVolume(p *place, root string) (kind string) {
 
 // isPristine reports whether a volume is known to have nothing but the files of its seed.
 func (a *adapter) isPristine(volume string) bool {
+	if slices.Contains(a.adopted, volume) {
+		return false
+	}
 	return a.seeded[volume] != "" && !slices.ContainsFunc(a.swarm.Nodes, func(n Node) bool {
 		return n.Silent != nil || len(n.ChangedFiles[volume]) > 0
 	})

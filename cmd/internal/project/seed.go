@@ -32,9 +32,11 @@ func (a *adapter) mountCopy(p *place) {
 	if name, isBelow := below(p.root, p.Path); isBelow {
 		text = fmt.Sprintf("its files are in %s of volume %s", name, volume)
 	}
+	_, exists := a.volumes[volume]
 	switch {
+	case exists && !a.isPristine(volume): // tasks do write there
 	case a.isSourceTree(p.Source) && a.Service(p.Service).Build != nil:
-		text += ". Production rarely needs this mount: to run the code in the image, write " +
+		text += ". Production rarely needs this mount: if it holds no data, run the code in the image with " +
 			line(p.Bind, compose.MountOmit)
 	case p.writes && p.As == "":
 		text += ". If nothing writes there, add :ro to spread them"
