@@ -25,6 +25,9 @@ const (
 // healthWait is how long a service that gets only one try waits for the health of one that only has to start.
 const healthWait = time.Minute
 
+// placementPatience is how long a dependency may be without a node before the deploy says why.
+const placementPatience = 10 * time.Second
+
 // await reports whether the conditions of a step are met. It fails the deploy if one never will be.
 func (r *run) await(step state.DeployStep) bool {
 	if step.Delay > 0 && r.sw.Now.Sub(r.Moved) < step.Delay {
@@ -84,6 +87,11 @@ func (r *run) meets(c state.Condition, dependent string) (bool, *failure) {
 		return r.hooksPassed(s)
 	}
 	v := r.judge(s)
+	for _, t := range s.Tasks {
+		if t.wanted() && t.unplaceable() && r.sw.Now.Sub(t.Since) > placementPatience {
+			r.note("note: service %s: %s", c.Service, t.Status.Err)
+		}
+	}
 	switch c.Is {
 	case converged:
 		return v.ready, v.failure

@@ -17,7 +17,7 @@ import (
 
 // whyItStays returns why the change of a service is not taken back, or "".
 func (r *run) whyItStays(c state.ServiceChange, s *Service) string {
-	_, want := r.wanted(c.Name)
+	listed, want := r.wanted(c.Name)
 	runsOnce := valueOf(want).Once || HasCompleted(&s.Spec, s.apiTasks())
 	switch {
 	case c.Created && HasCopies(&s.Spec):
@@ -40,8 +40,9 @@ func (r *run) whyItStays(c state.ServiceChange, s *Service) string {
 		}
 	}
 	servesSite := len(state.FormerPorts{}.Sites(s.Spec.Labels)) > 0
-	siteIsDown := servesSite && exited && !runs
-	if !started || siteIsDown {
+	isApplication := servesSite || valueOf(listed).Built && !s.mountsDatabase()
+	isDown := exited && !runs
+	if !started || isApplication && isDown {
 		return ""
 	}
 	return "its new image has started on a volume, and may have converted the data"
@@ -49,6 +50,12 @@ func (r *run) whyItStays(c state.ServiceChange, s *Service) string {
 
 func (s *Service) hasData() bool {
 	return s.KeepsFiles || len(state.WritableMounts(&s.Spec.TaskTemplate)) > 0
+}
+
+func (s *Service) mountsDatabase() bool {
+	return slices.ContainsFunc(state.WritableMounts(&s.Spec.TaskTemplate), func(m mount.Mount) bool {
+		return database.IsDataDir(path.Clean(m.Target))
+	})
 }
 
 func (s *Service) apiTasks() (tasks []swarm.Task) {

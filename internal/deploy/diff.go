@@ -163,7 +163,7 @@ func describeChange(path string, old, now any) string {
 		return "Env (" + strings.Join(changedNames(old, now), ", ") + ")"
 	}
 	if path == "Secrets" || path == "Configs" {
-		return path + " (" + strings.Join(changedReferences(old, now), ", ") + ")"
+		return describeReferences(path, changedReferences(old, now))
 	}
 	a, ok1 := short(old)
 	b, ok2 := short(now)
@@ -198,26 +198,36 @@ func changedNames(old, now any) []string {
 	return names
 }
 
-// changedReferences are the secrets or configs that a service gains or loses.
-func changedReferences(old, now any) []string {
-	var names []string
+// changedReferences are the references to secrets or configs that a service gains or loses.
+func changedReferences(old, now any) (changed []map[string]any) {
 	for _, pair := range [][2]any{{now, old}, {old, now}} {
 		list, _ := pair[0].([]any)
 		other, _ := pair[1].([]any)
 		for _, one := range list {
 			if !slices.ContainsFunc(other, func(o any) bool { return reflect.DeepEqual(o, one) }) {
-				ref := one.(map[string]any)
-				name := ref["SecretName"]
-				if name == nil {
-					name = ref["ConfigName"]
-				}
-				if text := fmt.Sprint(name); !slices.Contains(names, text) {
-					names = append(names, text)
-				}
+				changed = append(changed, one.(map[string]any))
 			}
 		}
 	}
-	return names
+	return changed
+}
+
+// describeReferences names secrets or configs. A volume's seed is known to users only by the path of its mount.
+func describeReferences(field string, references []map[string]any) string {
+	var names, parts []string
+	for _, ref := range references {
+		list, text := &names, fmt.Sprint(cmp.Or(ref["SecretName"], ref["ConfigName"]))
+		if file, _ := ref["File"].(map[string]any); file["Mode"] == float64(state.SeedMode) {
+			list, text = &parts, fmt.Sprint("the files at ", file["Name"])
+		}
+		if !slices.Contains(*list, text) {
+			*list = append(*list, text)
+		}
+	}
+	if len(names) > 0 || len(parts) == 0 {
+		parts = append(parts, field+" ("+strings.Join(names, ", ")+")")
+	}
+	return strings.Join(parts, "; ")
 }
 
 // short formats a value if it fits into a line.

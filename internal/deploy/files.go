@@ -20,6 +20,12 @@ func (s *Service) canRestart() bool {
 	return hasTasks && !isUpdating && !state.Scheduled(&s.Spec)
 }
 
+// isLeftAlone reports whether a rollback keeps a service as it is, because that would run again.
+func (p *planner) isLeftAlone(s *listed) bool {
+	isOnce := func(o state.DeployedService) bool { return o.Once && o.Spec.Name == s.Name }
+	return p.d.Restores != 0 && (slices.ContainsFunc(p.d.Services, isOnce) || HasCompleted(s.spec, s.have.apiTasks()))
+}
+
 // displaced returns the services that a failed deploy has not come to, although it has replaced their files. The node
 // may not have reported that yet, but their tasks were stopped for it.
 func (r *run) displaced() (all []*Service) {

@@ -230,7 +230,7 @@ func (p *planner) addService(s *listed) {
 	step := state.DeployStep{Do: Create, Kind: KindService, Name: s.Name, After: s.After, Sites: s.sites}
 	if have != nil {
 		step.Do, step.Version = Update, s.have.Version.Index
-		step.Restart = s.have.LacksFiles && s.have.canRestart()
+		step.Restart = s.have.LacksFiles && s.have.canRestart() && !p.isLeftAlone(s)
 		if len(Diff(*have, next)) == 0 {
 			step.Why = p.whyResumed(s.have)
 			if step.Restart {

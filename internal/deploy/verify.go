@@ -32,6 +32,9 @@ func (r *run) verify() bool {
 		if s == nil || r.changedByHand(l.Name) {
 			continue
 		}
+		if _, want := r.wanted(l.Name); r.d.Restores != 0 && want.Once && r.change(l.Name) == nil {
+			continue // a rollback does not repeat a migration, so it cannot repair a failed one
+		}
 		v := r.judge(s)
 		warnings = append(warnings, v.warnings...)
 		unchanged = cmp.Or(unchanged, v.failure)

@@ -8,16 +8,23 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // projectFiles is the world's one volume that started with a checkout's files. Tasks have changed it.
 type projectFiles struct {
-	mu   sync.Mutex
-	copy seed.Copy
+	mu sync.Mutex
+	// version is that of the files, and releases has the one with which each service has last started.
+	version  string
+	releases map[string]release
 	// events says which tasks have started with which files.
 	events []string
+}
+
+// release is the version of a service's files, and how often the service has been restarted.
+type release struct {
+	version  string
+	restarts uint64
 }
 
 const filesVolume = "app"
@@ -44,38 +51,38 @@ func mountFiles(c *swarm.ContainerSpec, version string) {
 }
 
 // releaseOf returns the zero value for a task without the files.
-func releaseOf(v state.View, t *state.Task) seed.Release {
+func releaseOf(v state.View, t *state.Task) release {
 	spec := v.Revision(t.ServiceID, t.SpecVersion).Spec
 	if !slices.ContainsFunc(spec.ContainerSpec.Mounts, state.IsSeeded) {
-		return seed.Release{}
+		return release{}
 	}
-	return seed.Release{Version: spec.ContainerSpec.Secrets[0].SecretID, Restarts: spec.ForceUpdate}
+	return release{version: spec.ContainerSpec.Secrets[0].SecretID, restarts: spec.ForceUpdate}
 }
 
 // start holds back a task that is about to run until it can have its files, as a node does.
 func (f *projectFiles) start(v state.View, t *state.Task, next swarm.TaskStatus) swarm.TaskStatus {
-	release := releaseOf(v, t)
-	if release.Version == "" || t.Status.State != swarm.TaskStateStarting || next.State != swarm.TaskStateRunning {
+	own := releaseOf(v, t)
+	if own.version == "" || t.Status.State != swarm.TaskStateStarting || next.State != swarm.TaskStateRunning {
 		return next
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.copy.NeedsUpdate(t.ServiceName, release) {
+	if f.version != own.version && f.releases[t.ServiceName] != own {
 		for _, other := range v.Tasks() {
-			version := releaseOf(v, other).Version
-			if other.Status.State == swarm.TaskStateRunning && version != "" && version != release.Version {
+			version := releaseOf(v, other).version
+			if other.Status.State == swarm.TaskStateRunning && version != "" && version != own.version {
 				waiting := t.Status
 				waiting.PortStatus = state.Observed{AwaitsOldTasks: true}.PortStatus()
 				return waiting
 			}
 		}
-		f.copy.Version = release.Version
+		f.version = own.version
 	}
-	if f.copy.Releases == nil {
-		f.copy.Releases = map[string]seed.Release{}
+	if f.releases == nil {
+		f.releases = map[string]release{}
 	}
-	f.copy.Releases[t.ServiceName] = release
-	event := fmt.Sprintf("%s of %s starts with %s", t.ServiceName, release.Version, f.copy.Version)
+	f.releases[t.ServiceName] = own
+	event := fmt.Sprintf("%s of %s starts with %s", t.ServiceName, own.version, f.version)
 	if !slices.Contains(f.events, event) {
 		f.events = append(f.events, event)
 	}
@@ -88,13 +95,13 @@ func (f *projectFiles) takeEvents() []string {
 	defer f.mu.Unlock()
 	events := slices.Sorted(slices.Values(f.events))
 	f.events = nil
-	return append(events, "the files are "+f.copy.Version)
+	return append(events, "the files are "+f.version)
 }
 
 // reportFiles gives the node the volume's state. After a conflict, the next call tries again.
 func (w *world) reportFiles(v state.View) {
 	w.files.mu.Lock()
-	volume := state.Volume{Name: filesVolume, Seed: w.files.copy.Version}
+	volume := state.Volume{Name: filesVolume, Seed: w.files.version}
 	w.files.mu.Unlock()
 	n := v.Node("n1")
 	if volume.Seed == "" || slices.ContainsFunc(n.Volumes, volume.Equal) {

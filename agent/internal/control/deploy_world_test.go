@@ -325,6 +325,8 @@ func setOption(entry *state.DeployedService, listed *state.ListedService, word s
 		s.Mode = swarm.ServiceMode{Global: &swarm.GlobalService{}}
 	case "job":
 		s.Mode, entry.Once = swarm.ServiceMode{ReplicatedJob: &swarm.ReplicatedJob{}}, true
+	case "built":
+		listed.Built = true
 	case "once":
 		entry.Once = true
 	case "after":
@@ -349,6 +351,9 @@ func (w *world) submit(services string, options ...string) (ownapi.DeployProgres
 	r, err := parseServices(services)
 	w.must(err)
 	r.Safe, r.Prune = !slices.Contains(options, "unsafe"), slices.Contains(options, "prune")
+	if slices.Contains(options, "rollback") {
+		r.Restores = 1
+	}
 	return w.backend.submit(testStack, "ada", r)
 }
 
