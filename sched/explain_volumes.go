@@ -99,6 +99,9 @@ func (b *board) whyWaitsForData(t *taskInfo) (reason string, next time.Time) {
 		next = b.past(t.CreatedAt).Add(tie.Wait)
 		return fmt.Sprintf("%s; starts elsewhere with an empty volume in %s", t.Status.Err,
 			next.Sub(b.now).Round(time.Second)), next
+	case len(tie.Places) == 1 && tie.Places[0].Node.Answers() && drained(tie.Places[0].Node):
+		return fmt.Sprintf("%s; `meshswarm volume move %s --to NODE` moves the volume", t.Status.Err,
+			tie.Places[0].Volume), next
 	}
 	return fmt.Sprintf("%s; to start it elsewhere with an empty volume, set the service label %s=0s",
 		t.Status.Err, state.LabelVolumeWait), next

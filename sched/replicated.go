@@ -19,7 +19,7 @@ func replicas(s *state.Service) int {
 	return int(min(*m.Replicas, math.MaxInt32))
 }
 
-// scale adds slots with the lowest free numbers, or removes those that the scheduler would have filled last.
+// scale adds slots with the lowest free numbers, or removes the surplus ones.
 func (o *orchestrator) scale(s *serviceInfo, changed []state.Place) {
 	have, want := len(s.places)-s.counts[vacant], replicas(s.service)
 	switch {
@@ -41,7 +41,7 @@ func (o *orchestrator) scale(s *serviceInfo, changed []state.Place) {
 				occupancy[p] = s.currentTasks(p)
 			}
 		}
-		for _, p := range o.b.lastPlaced(s.revision(), occupancy, have-want) {
+		for _, p := range o.b.surplus(s, occupancy, have-want) {
 			o.removePlace(s, p)
 		}
 		o.b.assess(s)

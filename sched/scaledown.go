@@ -10,6 +10,18 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
+// surplus chooses n of a service's places to remove. If replicas have files in unnamed volumes, those with the highest
+// numbers go, as with Compose: the first one has the oldest data.
+func (b *board) surplus(s *serviceInfo, have map[state.Place][]*state.Task, n int) []state.Place {
+	hasFiles := func(p state.DataPath) bool { return !p.Unused && p.KeptFor(&s.service.Spec) }
+	for node := range b.allNodes {
+		if slices.ContainsFunc(node.Paths, hasFiles) {
+			return sortedPlaces(have)[len(have)-n:]
+		}
+	}
+	return b.lastPlaced(s.revision(), have, n)
+}
+
 // lastPlaced chooses n of a service's places to remove: first those without a node, and then those that the scheduler
 // would have filled last on the nodes of their tasks. That is the scheduler's order reversed: in the branch with the
 // most tasks, on the node with the lowest rank, first tasks that do not run, and then the highest slot.

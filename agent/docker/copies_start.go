@@ -38,7 +38,7 @@ type starter struct {
 // startWithCopies starts a container as soon as its copies are ready for it.
 func (c *controller) startWithCopies(ctx context.Context, found *container.InspectResponse) error {
 	start := func() error {
-		if err := c.e.awaitKept(ctx, found.Mounts); err != nil {
+		if err := c.awaitKept(ctx, found.Mounts); err != nil {
 			return err
 		}
 		return c.e.startContainer(ctx, found.ID)
@@ -160,6 +160,9 @@ func (s starter) refresh(ctx context.Context, inv *inventory, c *seed.Copy) erro
 		if err := s.update(ctx, inv, c, m, files); err != nil {
 			return err
 		}
+	}
+	if !m.ReadOnly && !s.task.Task.Hook { // conflicts are reported for a service that runs, and not for a migration
+		c.Service, c.Target, c.Subpath = s.task.Task.ServiceName, path.Clean(m.Target), m.VolumeOptions.Subpath
 	}
 	if c.Releases == nil {
 		c.Releases = map[string]seed.Release{}

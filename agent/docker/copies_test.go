@@ -324,6 +324,22 @@ func TestVolumeWithImageFiles(t *testing.T) {
 	s.start(s.image("1", "/www"), "run").do("expect", "/www/index", "1")
 }
 
+func TestReplicasShareKeptVolumeByName(t *testing.T) {
+	s := newStage(t, map[string]string{
+		state.LabelKeepUnnamed: "true", state.LabelVolumePlacement: state.VolumesShared,
+	})
+	first := s.start(s.image("1", "/data"), "run")
+	first.do("write", "/data/upload", "picture")
+	name := s.expectPaths("kept /data unused=false")
+	first.stop()
+	for slot := 1; slot <= 2; slot++ {
+		s.start(func(at *state.AssignedTask) {
+			s.image("1", "/data")(at)
+			at.Task.Slot, at.Spec.ContainerSpec.Mounts[0].Source = slot, name
+		}, "run").do("expect", "/data/upload", "picture")
+	}
+}
+
 // A task of 0.4 has the engine's own volume where its image has only directories.
 func TestUnnamedVolumeIsAdopted(t *testing.T) {
 	s := newStage(t, nil)

@@ -223,13 +223,18 @@ func (e *Executor) hasFiles(ctx context.Context, id, at string) (bool, error) {
 	}
 }
 
-// awaitKept returns a temporary error while another container runs with one of a container's kept volumes.
-func (e *Executor) awaitKept(ctx context.Context, mounts []container.MountPoint) error {
+// awaitKept returns a temporary error while another container runs with one of a container's kept volumes. One that
+// the service mounts by its name is shared like any other.
+func (c *controller) awaitKept(ctx context.Context, mounts []container.MountPoint) error {
+	var shared []string
+	if c.task.ServiceLabels[state.LabelVolumePlacement] == state.VolumesShared {
+		shared = state.LocalVolumes(c.task.Spec.ContainerSpec)
+	}
 	for _, m := range mounts {
-		if !state.IsKept(m.Name) {
+		if !state.IsKept(m.Name) || slices.Contains(shared, m.Name) {
 			continue
 		}
-		user, err := e.runningUser(ctx, m.Name)
+		user, err := c.e.runningUser(ctx, m.Name)
 		if err != nil {
 			return task.Temporary(err)
 		}

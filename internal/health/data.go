@@ -37,6 +37,7 @@ func pathProblems(
 				continue
 			}
 			switch on := runsElsewhere(&s, tasks[s.ID], p); {
+			case p.Kind == state.PathKept && hasMoved(paths, on, p):
 			case p.Kind == state.PathDropped:
 				add(Info, "path "+p.Path, "loses the files in %s whenever a task is replaced: if they matter, mount "+
 					"a named volume there", p.Path)
@@ -57,11 +58,14 @@ func pathProblems(
 					"before you remove either", names[on], p.Path, names[p.NodeID], p.Volume)
 			case on != "" && p.Kind == state.PathKept:
 				add(Warning, "volume "+p.Volume, "runs on %s without its earlier files in %s: they are on %s, in "+
-					"volume %s. Save them with `meshswarm volume export`, and then remove that volume", names[on],
-					p.Path, names[p.NodeID], p.Volume)
+					"volume %s. Save them with `meshswarm volume export`; %s", names[on], p.Path, names[p.NodeID],
+					p.Volume, p.KeptRemedy())
 			case on != "":
 				add(Warning, "path "+p.Path+p.NodeID, "runs on %s without the files in %s on %s: copy what you need, "+
 					"and remove the directory there", names[on], p.Path, names[p.NodeID])
+			case p.Kind == state.PathKept && isScaledAway(tasks[s.ID], p):
+				add(Info, "volume "+p.Volume, "no longer has replica %d, whose files in %s remain in volume %s on %s",
+					p.Slot, p.Path, p.Volume, names[p.NodeID])
 			case policy.Active():
 				add(Info, "path "+p.Path, "has files in %s that are not replicated: mount a named volume instead",
 					p.Path)
@@ -86,6 +90,32 @@ func runsElsewhere(s *swarm.Service, tasks []*swarm.Task, p state.NodePath) (nod
 		}
 	}
 	return node
+}
+
+// hasMoved reports whether a kept volume has arrived on a node, although its former node still reports it.
+func hasMoved(paths []state.NodePath, node string, p state.NodePath) bool {
+	return slices.ContainsFunc(paths, func(o state.NodePath) bool { return o.NodeID == node && o.Volume == p.Volume })
+}
+
+// withoutMoved leaves out the volumes that the record of a move places on another node.
+func withoutMoved(paths []state.NodePath, sets []*state.VolumeSet) []state.NodePath {
+	return slices.DeleteFunc(slices.Clone(paths), func(p state.NodePath) bool {
+		return p.Kind == state.PathKept && slices.ContainsFunc(sets, func(s *state.VolumeSet) bool {
+			return s.Holder != p.NodeID && slices.Contains(s.Volumes, p.Volume)
+		})
+	})
+}
+
+// isScaledAway reports whether a service goes on without the replica that a kept volume belongs to.
+func isScaledAway(tasks []*swarm.Task, p state.NodePath) bool {
+	others := false
+	for _, t := range tasks {
+		if t.Slot == p.Slot && t.DesiredState != swarm.TaskStateRemove {
+			return false
+		}
+		others = others || t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning
+	}
+	return others
 }
 
 // hasOlder reports whether a node has a kept volume for the slot and path of p that was created before p.
@@ -116,8 +146,8 @@ func PathsOn(nodeID string, paths []state.NodePath) (out []string) {
 			out = append(out, OneLine(fmt.Sprintf("volume %s holds files that an earlier task of %s wrote to %s, and "+
 				"exists only on this node", p.Volume, p.Service, p.Path)))
 		case p.Kind == state.PathKept:
-			out = append(out, OneLine(fmt.Sprintf("volume %s holds the files of %s in %s: a drain moves it with "+
-				"its task if all nodes run 0.5 or later; otherwise a task on another node will start without them",
+			out = append(out, OneLine(fmt.Sprintf("volume %s holds the files of %s in %s, and exists only on "+
+				"this node: it moves when a drain moves its task, unless a node still runs 0.4",
 				p.Volume, p.Service, p.Path)))
 		}
 	}

@@ -26,8 +26,9 @@ func TestPathProblems(t *testing.T) {
 		"a directory left behind": {state.PathDirectory, "old", "", []string{"warning service db runs on n without " +
 			"the files in /data on old: copy what you need, and remove the directory there | meshswarm service ps db"}},
 		"a kept volume left behind": {state.PathKept, "old", "", []string{"warning service db runs on n without its " +
-			"earlier files in /data: they are on old, in volume v. Save them with `meshswarm volume export`, and " +
-			"then remove that volume | meshswarm service ps db"}},
+			"earlier files in /data: they are on old, in volume v. Save them with `meshswarm volume export`; to " +
+			"go on with them, mount a volume there that has `name: v` in the top-level volumes | meshswarm service " +
+			"ps db"}},
 		"not in the copies": {state.PathDirectory, "n", state.LabelVolumeCopies, []string{"info service db has files " +
 			"in /data that are not replicated: mount a named volume instead | meshswarm service ps db"}},
 		"not kept": {state.PathDropped, "n", "", []string{"info service db loses the files in /data " +
@@ -56,7 +57,9 @@ func TestKeptVolumeProblems(t *testing.T) {
 		source string
 		paths  []state.NodePath
 	}{
-		"": {"", []state.NodePath{kept("n", 1, 1), kept("old", 2, 2)}},
+		"": {"", []state.NodePath{kept("n", 1, 1), {NodeID: "old", DataPath: kept("n", 1, 2).DataPath}}},
+
+		"no longer has replica 2":                    {"", []state.NodePath{kept("n", 1, 1), kept("old", 2, 2)}},
 		"with older files from an earlier run there": {"", []state.NodePath{kept("n", 1, 1), kept("old", 1, 2)}},
 		"a volume there that has `name: n`":          {"named", []state.NodePath{kept("n", 1, 1)}},
 	} {

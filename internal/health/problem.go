@@ -95,7 +95,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, balancerProblems(nodes, stats.Nodes)...)
 	found = append(found, keyProblems(nodes, services)...)
 	found = append(found, copyProblems(nodes, stats.VolumeSets, now)...)
-	found = append(found, pathProblems(nodes, services, byService, stats.Paths)...)
+	found = append(found, pathProblems(nodes, services, byService, withoutMoved(stats.Paths, stats.VolumeSets))...)
 	found = append(found, diskProblems(nodes, stats)...)
 	found = append(found, shortageProblems(nodes, stats)...)
 	found = append(found, budgetProblems(nodes, stats.Nodes)...)

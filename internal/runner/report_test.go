@@ -93,8 +93,8 @@ func TestReportWithoutStages(t *testing.T) {
 }
 
 func TestOutlineEndsWithTheError(t *testing.T) {
-	output := "    a_test.go:1: deploy: exit status 1\n" + strings.Repeat("        note\n", 20) + "        the cause\n" +
-		"    node.go:2: the node's log:\n        a line\n"
+	output := "    a_test.go:1: deploy: exit status 1\n" + strings.Repeat("        note\n", 20) +
+		"        the cause\n    node.go:2: the node's log:\n        a line\n"
 	if got := outline([]string{output}); !strings.HasSuffix(got, "the cause") || strings.Count(got, "note") > 5 {
 		t.Errorf("the outline is:%s", got)
 	}

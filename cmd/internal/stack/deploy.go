@@ -110,6 +110,9 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 		return err
 	}
 	for i := range plan.stack.Services {
+		if err := plan.checkKept(ctx, &plan.stack.Services[i]); err != nil {
+			return err
+		}
 		plan.noteUnnamed(ctx, &plan.stack.Services[i])
 		if err := plan.warnDropped(ctx, &plan.stack.Services[i]); err != nil {
 			return err

@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
@@ -131,6 +134,52 @@ func (plan *stackPlan) warnDropped(ctx context.Context, s *compose.Service) erro
 	return nil
 }
 
+// keptWithData returns the unnamed volumes in which an existing service has files.
+func (plan *stackPlan) keptWithData(ctx context.Context, s *compose.Service) ([]state.NodePath, error) {
+	have, exists := plan.have.services[s.Spec.Name]
+	if !exists || !plan.leaderRuns || !state.KeepsUnnamed(have.Spec.Labels) {
+		return nil, nil
+	}
+	stats, err := plan.stats(ctx)
+	return slices.DeleteFunc(slices.Clone(stats.Paths), func(p state.NodePath) bool {
+		return p.Unused || !p.KeptFor(&have.Spec)
+	}), err
+}
+
+// checkKept refuses a new, empty volume in the place of an unnamed one with files, and names the files that a renewal
+// leaves behind. For a service of 0.4 the leader only warns, as it did then.
+func (plan *stackPlan) checkKept(ctx context.Context, s *compose.Service) error {
+	kept, err := plan.keptWithData(ctx, s)
+	if err != nil || !keepsImageFiles(&s.Spec) {
+		return err
+	}
+	c := s.Spec.TaskTemplate.ContainerSpec
+	for _, p := range kept {
+		if !p.LeftBy(&s.Spec) {
+			continue
+		}
+		if plan.o.DryRun {
+			fmt.Fprintln(plan.p.Err, output.OneLine(fmt.Sprintf("warning: %sservice %s no longer gets its files in "+
+				"%s, which stay in volume %s", at(s), s.Spec.Name, p.Path, p.Volume)))
+		}
+		i := slices.IndexFunc(c.Mounts, func(m mount.Mount) bool { return path.Clean(m.Target) == p.Path })
+		if i < 0 || plan.o.renewUnnamed || !startsEmpty(c, c.Mounts[i]) {
+			continue
+		}
+		name := c.Mounts[i].Source
+		if _, err := plan.node.VolumeInspect(ctx, name); cerrdefs.IsNotFound(err) {
+			return fmt.Errorf("%sservice %s has files in %s, and volume %s would start without them: %s; to start "+
+				"empty, run `meshswarm volume create %[4]s` first", at(s), s.Spec.Name, p.Path, name, p.KeptRemedy())
+		}
+	}
+	return nil
+}
+
+// startsEmpty reports whether a mount has a volume on a node's own disk that gets no files from the checkout.
+func startsEmpty(c *swarm.ContainerSpec, m mount.Mount) bool {
+	return slices.Contains(state.LocalVolumes(c), m.Source) && !state.IsSeeded(m) && !strings.Contains(m.Source, "{{")
+}
+
 // unnamedPaths returns where a container has unnamed volumes: those of the files, and those of its image if the
 // manager's engine has that, which known reports.
 func (plan *stackPlan) unnamedPaths(ctx context.Context, c *swarm.ContainerSpec) (paths []string, known bool) {
@@ -177,11 +226,16 @@ func (plan *stackPlan) noteUnnamed(ctx context.Context, s *compose.Service) {
 	what := "every update and restart drops the files there"
 	switch {
 	case keepsImageFiles(&s.Spec):
-		what = "each replica keeps the files there, but they are not replicated"
+		what = "each replica keeps the files there, but starts without them if its node is lost for a minute"
 	case state.KeepsUnnamed(s.Spec.Labels):
 		what = "unless the image has files there, they are kept on one node, but are not replicated"
 	}
+	target, volume := paths[0], "NAME"
+	kept, _ := plan.keptWithData(ctx, s) // checkKept reports the error
+	if i := slices.IndexFunc(kept, func(p state.NodePath) bool { return p.KeptFor(&s.Spec) }); i >= 0 {
+		target, volume = kept[i].Path, "`NAME: {name: "+kept[i].Volume+"}`, which has the present files,"
+	}
 	fmt.Fprintln(plan.p.Err, output.OneLine(fmt.Sprintf("note: %sservice %s has a volume without a name at %s: %s; "+
-		"for data that matters, write `NAME:%s`, and add NAME to the top-level volumes", at(s), s.Spec.Name,
-		strings.Join(paths, " and "), what, paths[0])))
+		"for data that matters, write `NAME:%s`, and add %s to the top-level volumes", at(s), s.Spec.Name,
+		strings.Join(paths, " and "), what, target, volume)))
 }

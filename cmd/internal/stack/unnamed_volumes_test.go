@@ -76,6 +76,34 @@ func TestWarningOfDroppedVolume(t *testing.T) {
 	}
 }
 
+func TestNewVolumeDoesNotHideFiles(t *testing.T) {
+	const running = "a: {image: a, volumes: [/html]}"
+	for _, c := range []struct {
+		what, files string
+		unused      bool
+		want        string
+	}{
+		{what: "a new volume", files: "a: {image: a, volumes: ['data:/html']}", want: "volume create s_data"},
+		{what: "no files yet", files: "a: {image: a, volumes: ['data:/html']}", unused: true},
+		{what: "another path", files: "a: {image: a, volumes: [/html, 'data:/data']}", want: "`NAME: {name: kept}`"},
+	} {
+		var said strings.Builder
+		kept := state.DataPath{Kind: state.PathKept, Path: "/html", Service: "s_a", Volume: "kept", Unused: c.unused}
+		plan := planWithPaths(t, c.files, running, kept)
+		plan.p.Err = &said
+		s, old := &plan.stack.Services[0], plan.have.services["s_a"].Spec
+		plan.keepUnnamed(&old, nil)
+		plan.keepUnnamed(&s.Spec, &old)
+		if err := plan.checkKept(t.Context(), s); err != nil {
+			said.WriteString(err.Error())
+		}
+		plan.noteUnnamed(t.Context(), s)
+		if got := said.String(); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+			t.Errorf("%s: %q, want %q", c.what, got, c.want)
+		}
+	}
+}
+
 // The managers allow copies of a volume with several replicas only if those share it.
 func TestReplicasShareReplicatedVolume(t *testing.T) {
 	const files = "a: {image: a, x-copies: 1, deploy: {replicas: 2}, volumes: ['data:/data']}"

@@ -97,6 +97,7 @@ what ran before the first recorded deploy|rollback to #|(secret|config) @ is gon
 runs # of # tasks|the others are starting|has set aside a damaged record
 may lose data: tasks of @(, @)* can write
 loses the files in % whenever a task is replaced: if they matter, mount a named volume there
+no longer has replica #, whose files in % remain in volume @ on @
 no longer sees its files in %, which remain in volume @ on @|has files
 runs on @ (with older files from an earlier run there|without (its earlier|the) files)
 runs with the ulimit [a-z]+=#(, [a-z]+=#)*, the most that node @ allows|runs without

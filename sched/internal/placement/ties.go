@@ -125,6 +125,9 @@ func (m *Map) besideVolumes(r *Spec, at pathTie, named Tie) pathTie {
 		return at
 	}
 	if onNode(named.Places, at.node) {
+		if at.path.Kind == state.PathKept && len(named.Places) == 1 {
+			return pathTie{} // the named volume demands the same node, and says for how long
+		}
 		return at
 	}
 	if named.Hold != "" || at.loose || at.path.Kind != state.PathDirectory {
