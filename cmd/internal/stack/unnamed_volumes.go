@@ -134,16 +134,18 @@ func (plan *stackPlan) warnDropped(ctx context.Context, s *compose.Service) erro
 	return nil
 }
 
-// keptWithData returns the unnamed volumes in which an existing service has files.
+// keptWithData returns the unnamed volumes in which an existing service has files, the first replica's first.
 func (plan *stackPlan) keptWithData(ctx context.Context, s *compose.Service) ([]state.NodePath, error) {
 	have, exists := plan.have.services[s.Spec.Name]
 	if !exists || !plan.leaderRuns || !state.KeepsUnnamed(have.Spec.Labels) {
 		return nil, nil
 	}
 	stats, err := plan.stats(ctx)
-	return slices.DeleteFunc(slices.Clone(stats.Paths), func(p state.NodePath) bool {
+	kept := slices.DeleteFunc(slices.Clone(stats.Paths), func(p state.NodePath) bool {
 		return p.Unused || !p.KeptFor(&have.Spec)
-	}), err
+	})
+	slices.SortStableFunc(kept, func(a, b state.NodePath) int { return a.Slot - b.Slot })
+	return kept, err
 }
 
 // checkKept refuses a new, empty volume in the place of an unnamed one with files, and names the files that a renewal
