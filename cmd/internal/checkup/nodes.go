@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -22,8 +23,8 @@ import (
 const (
 	// askTimeout limits a request. A node's checks take at most half of it.
 	askTimeout = time.Minute
-	// atOnce is how many nodes are asked at the same time.
-	atOnce = 16
+	// atOnce is how many checks run at the same time. Each node has two: its own, and that of its ports.
+	atOnce = 32
 	// self is the node that the command talks to. It answers without a leader, and without a swarm.
 	self = "self"
 	// checkNode is the check that says whether a node runs, and as what.
@@ -33,8 +34,9 @@ const (
 // target is a node to ask.
 type target struct{ id, name string }
 
-// CheckNodes has the named nodes check their machines. Without names it asks all nodes, and checks the swarm, too. A
-// node that cannot be asked is a finding; an error means a wrong name, or a failure of the node that was called.
+// CheckNodes has the named nodes check their machines, and connects to their ports. Without names it asks all nodes,
+// and checks the swarm, too. A node that cannot be asked is a finding; an error means a wrong name, or a failure of the
+// node that was called.
 func CheckNodes(ctx context.Context, p *command.Program, names []string) (lines []Line, err error) {
 	node, err := p.Client()
 	if err != nil {
@@ -64,9 +66,15 @@ func CheckNodes(ctx context.Context, p *command.Program, names []string) (lines 
 		}
 	}
 	answers := make([][]ownapi.Finding, len(targets))
+	ports := make([][]ownapi.Finding, len(targets))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(atOnce)
+	fromOutside := sync.OnceValue(func() outside { return lookFromOutside(ctx, p, node) })
 	for i, t := range targets {
+		g.Go(func() error {
+			ports[i] = fromOutside().checkPorts(ctx, t)
+			return nil
+		})
 		g.Go(func() (err error) {
 			answers[i], err = ask(ctx, node, t)
 			return err
@@ -76,7 +84,7 @@ func CheckNodes(ctx context.Context, p *command.Program, names []string) (lines 
 		return nil, err
 	}
 	for i, t := range targets {
-		for _, f := range answers[i] {
+		for _, f := range slices.Concat(answers[i], ports[i]) {
 			if len(names) > 0 || !slices.Contains(swarmChecks, f.Check) { // each manager repeats those
 				lines = append(lines, lineOf(t.name, f))
 			}

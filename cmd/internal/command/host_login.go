@@ -58,6 +58,28 @@ func keyOption(path string) []string {
 // cannot look the name up, which a jump host may.
 func ResolveSSH(ctx context.Context, host string) netip.AddrPort {
 	settings, _ := sshSettings(host) // the login has failed for the same reason
+	return resolveSettings(ctx, settings)
+}
+
+// DirectSSHAddr returns the address of a machine to which ssh connects directly. It is zero if ssh goes through a jump
+// host, a proxy or a tunnel, because this computer then need not have a route to the machine.
+func DirectSSHAddr(ctx context.Context, host string) netip.Addr {
+	settings, _ := sshSettings(host) // the login has failed for the same reason
+	for line := range strings.Lines(settings) {
+		key, value, _ := strings.Cut(strings.TrimSpace(line), " ")
+		if (key == "proxyjump" || key == "proxycommand") && value != "none" {
+			return netip.Addr{}
+		}
+	}
+	addr := resolveSettings(ctx, settings).Addr()
+	if addr.IsLoopback() {
+		return netip.Addr{}
+	}
+	return addr
+}
+
+// resolveSettings returns the address and port in the result of sshSettings.
+func resolveSettings(ctx context.Context, settings string) netip.AddrPort {
 	name, port := "", uint64(0)
 	for line := range strings.Lines(settings) {
 		switch key, value, _ := strings.Cut(strings.TrimSpace(line), " "); key {

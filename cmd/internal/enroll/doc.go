@@ -12,6 +12,8 @@
 // Before a new machine joins, it reports where it reaches a manager. That report and the address that ssh uses decide
 // which address and name its node gets, and whether it replaces a former node (place.go). No other service is asked.
 //
+// At the end, the command connects to the ports of each machine, and warns about closed ones (reachable.go).
+//
 // `node rm` uses the same script to uninstall a machine (installation.go).
 //
 // Machines are added one after the other, because ssh and sudo may ask at the terminal.

@@ -33,6 +33,8 @@ type adding struct {
 	swarm *client.Client
 	// through is that manager's machine, if it is reached by ssh.
 	through machine
+	// ready are the machines that were added, or were nodes already.
+	ready []readyMachine
 	// warnings are printed last, where they are seen.
 	warnings []string
 }
@@ -180,5 +182,6 @@ func (a *adding) run(ctx context.Context, machines []machine) (failed error) {
 	if ctx.Err() != nil {
 		return errors.New("interrupted: run the same command again to continue")
 	}
+	a.warnings = append(a.closedPorts(ctx), a.warnings...)
 	return failed
 }

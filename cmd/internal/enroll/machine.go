@@ -85,6 +85,7 @@ func (a *adding) add(ctx context.Context, m machine) (err error) {
 		return err
 	}
 	a.printOutcome(m, n, result, isFirst)
+	a.ready = append(a.ready, readyMachine{m, n})
 	if n.ManagerStatus == nil {
 		return nil
 	}

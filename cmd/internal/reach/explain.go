@@ -1,0 +1,85 @@
+package reach
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
+
+// check is the name of the findings in doctor's table.
+const check = "reachable"
+
+// causes has the explanation for each way in which a port can be closed, in the order of the findings.
+var causes = []struct {
+	outcome     outcome
+	likely, fix string
+}{
+	{
+		rejected, "connections are rejected, probably by the machine's own firewall rules",
+		"allow them on the machine (`sudo iptables -S` or `sudo nft list ruleset` shows its rules)",
+	},
+	{
+		dropped, "nothing answers, so probably a cloud's security group, a router or ufw drops the packets",
+		"allow them in the provider's firewall, and on the machine",
+	},
+	{
+		refused, "connections are refused, so nothing listens at this address, or a rule on the machine refuses them",
+		"see whether `meshswarm status` reports the ports, and check the node's --listen-addr and --publish-addr",
+	},
+}
+
+// NotChecked returns the finding for a node to whose ports this computer has not connected.
+func NotChecked(reason string) []ownapi.Finding {
+	return []ownapi.Finding{{Check: check, State: ownapi.FindingOK, Found: "not checked: " + reason}}
+}
+
+// explain returns the findings for the attempts at an address. untried is the number of further ports.
+func (s *Swarm) explain(at netip.Addr, attempts []attempt, untried int) []ownapi.Finding {
+	by := map[outcome][]attempt{}
+	for _, a := range attempts {
+		if a.outcome == refused && a.idle {
+			a.outcome = accepted
+		}
+		by[a.outcome] = append(by[a.outcome], a)
+	}
+	var found []ownapi.Finding
+	for _, c := range causes {
+		if len(by[c.outcome]) == 0 {
+			continue
+		}
+		fix := "unless that is intended, " + c.fix
+		if c.outcome != refused {
+			fix += fmt.Sprintf("; nodes also use UDP %d, which only `meshswarm doctor network` can test", s.meshPort)
+		}
+		text := fmt.Sprintf("this computer cannot reach %s on TCP %s: %s", at, describe(by[c.outcome]), c.likely)
+		found = append(found, ownapi.Finding{Check: check, State: ownapi.FindingLimited, Found: text, Fix: fix})
+	}
+	switch {
+	case len(found) > 0:
+		return found
+	case len(by[unsent]) > 0:
+		return NotChecked(by[unsent][0].err.Error())
+	case len(attempts) == 0:
+		return NotChecked("it needs no open TCP port")
+	}
+	text := fmt.Sprintf("%s answers this computer on TCP %s", at, describe(attempts))
+	if untried > 0 {
+		text += fmt.Sprintf("; %d more ports were not tried", untried)
+	}
+	return []ownapi.Finding{{Check: check, State: ownapi.FindingOK, Found: text}}
+}
+
+// describe lists ports with their purposes: "2377 (for other nodes), 80, 443 (for sites)".
+func describe(attempts []attempt) string {
+	var words []string
+	for i, a := range attempts {
+		word := fmt.Sprint(a.number)
+		if i+1 == len(attempts) || attempts[i+1].purpose != a.purpose {
+			word += " (for " + a.purpose + ")"
+		}
+		words = append(words, word)
+	}
+	return strings.Join(words, ", ")
+}
