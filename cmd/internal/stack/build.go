@@ -137,6 +137,7 @@ func buildAll(ctx context.Context, p *command.Program, node *client.Client, stac
 		}
 	}
 	shareBuilds(stack, o)
+	noteArchitecture(ctx, p, node, stack, o, engine.Architecture)
 	return nil
 }
 
