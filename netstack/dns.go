@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/meshswarm/meshswarm/internal/ipv6only"
+	"github.com/meshswarm/meshswarm/internal/publicip"
 	"github.com/meshswarm/meshswarm/netstack/dns"
 )
 
@@ -183,6 +185,15 @@ func (v *dnsView) permitted(networkIDs []string, internal bool) dns.Upstream {
 func (v *dnsView) Isolated() bool {
 	_, internal := v.networks()
 	return internal && len(v.Upstream().Servers) == 0
+}
+
+// LacksIPv4 implements routedView of package dns.
+func (v *dnsView) LacksIPv4() bool { return v.proxy.uplink.isIPv6Only() }
+
+// Reaches implements routedView of package dns.
+func (v *dnsView) Reaches(a netip.Addr) bool {
+	translated := len(v.proxy.uplink.nat64()) > 0 && publicip.Is(a)
+	return translated || v.proxy.tables().networkOf(a) != nil || ipv6only.HasRoute(a)
 }
 
 // dialUpstream connects to a name server: through the stack if it is in an overlay network, otherwise as the host.

@@ -23,7 +23,7 @@
 //	VIPs                   fabric_vip.go, flow*.go
 //	published ports        publish_listen.go opens them; publish_pick.go balances; publish_tcp.go, publish_udp.go;
 //	                       publish_peer*.go: between nodes; udp_flows.go: when a UDP client is forgotten
-//	egress                 egress*.go
+//	egress                 egress*.go; uplink.go: machines with only IPv6
 //	the gVisor stack       stack*.go; proxy.go; splice.go copies between connections
 //	DNS, ICMP, MTU         dns.go, icmp.go, path_mtu.go, path_probe.go
 //	metrics                fabric_metrics.go: packets and drops; proxy_metrics.go: connections; link_meter.go: each

@@ -12,6 +12,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/udp"
 
+	"github.com/meshswarm/meshswarm/internal/ipv6only"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
@@ -95,6 +96,7 @@ func (e *egress) start() {
 // apply ends the connections of tasks that are no longer here, or whose network has become internal.
 func (e *egress) apply(t *tables) {
 	stays := func(task netip.Addr) bool {
+		task = ipv6only.Origin(task)
 		n := t.networkOf(task)
 		if n == nil || n.Internal {
 			return false
@@ -114,16 +116,34 @@ func (e *egress) close() {
 
 // permitted reports whether a packet from src to dst may leave, and counts it if not.
 func (e *egress) permitted(src, dst netip.Addr, protocol string) bool {
-	if mayLeave(e.tables(), src, dst) {
+	if mayLeave(e.tables(), src, dst) && e.mayLeaveIPv6Only(src, dst) {
 		return true
 	}
 	e.run.proxy.metrics.egress.WithLabelValues(protocol, "denied").Inc()
 	return false
 }
 
+// mayLeaveIPv6Only has the further rules for a machine without IPv4: its cloud has a metadata service for IPv6, and its
+// NAT64 must not lead to an IPv4 address that mayLeave refuses.
+func (e *egress) mayLeaveIPv6Only(src, dst netip.Addr) bool {
+	uplink := e.run.proxy.uplink
+	if dst.Is4() || !uplink.isIPv6Only() {
+		return true
+	}
+	if ipv6only.IsMetadata(dst) {
+		return false
+	}
+	inner, translated := uplink.nat64().ToIPv4(dst)
+	return !translated || mayLeave(e.tables(), src, inner)
+}
+
 // mayLeave reports whether src is in a network that is not internal, and dst is a unicast address outside of that
 // network. A task loses only its own networks' subnets, and the addresses of the stack itself.
 func mayLeave(t *tables, src, dst netip.Addr) bool {
+	if ipv6only.Origin(dst) != dst {
+		return false // such an address serves only as a source
+	}
+	src = ipv6only.Origin(src)
 	n := t.networkOf(src)
 	if n == nil || n.Internal || t.inMesh(src) {
 		return false

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 
+	"github.com/meshswarm/meshswarm/internal/ipv6only"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
@@ -177,7 +178,7 @@ func (l *Link) resolve(t *tables, c *meteredConn, ip []byte) {
 	b := dst.As16()
 	p := &l.meter.peers[b[15]%meterPeers]
 	if p.addr != dst || p.client != c.client {
-		own, peer := t.Services[packet.Src(ip)], peerService(t, l.net, dst)
+		own, peer := t.Services[ipv6only.Origin(packet.Src(ip))], peerService(t, l.net, dst)
 		*p = meteredPeer{addr: dst, client: c.client, published: !c.client && peer == ""}
 		switch {
 		case own == "":

@@ -33,6 +33,7 @@ type proxy struct {
 	log       *slog.Logger
 	tables    func() *tables
 	outside   Outside
+	uplink    *uplink // nil with a Config.Outside
 	budget    *budget.Budget
 	limits    dialLimits
 	metrics   *proxyMetrics
@@ -82,7 +83,8 @@ func newProxy(cfg Config, tables func() *tables) (*proxy, error) {
 	}
 	p.setBegun = sync.OnceFunc(func() { close(p.begun) })
 	if p.outside == nil {
-		p.outside = hostDialer{}
+		p.uplink = newUplink(p.log)
+		p.outside = p.uplink
 	}
 	p.forwarder = dns.NewForwarder(p.dialUpstream)
 	return p, nil
@@ -95,6 +97,9 @@ func (p *proxy) run(ctx context.Context, out func([]packet.Packet)) error {
 	r, err := p.begin(ctx, out)
 	if err != nil {
 		return err
+	}
+	if p.uplink != nil {
+		r.spawn(func() { p.uplink.run(r.ctx) })
 	}
 	p.apply()
 	if h := p.inherited.Load(); h != nil {

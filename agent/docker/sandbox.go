@@ -22,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/ipv6only"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -83,6 +84,9 @@ func (sb *taskSandbox) create(ctx context.Context, spec *swarm.ContainerSpec) er
 	devices, err := sb.devices()
 	if err != nil {
 		return err
+	}
+	if sb.joined == nil && ipv6only.Machine() { // a container that is joined has the engine's routes
+		addOutgoingIPv6(devices, spec.Sysctls)
 	}
 	dir := sb.e.dir(sb.id)
 	if err := sb.e.removeDir(sb.id); err != nil {

@@ -32,6 +32,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/secretenv"
 	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/ipv6only"
 )
 
 const (
@@ -265,6 +266,10 @@ func (s *step) connect(ctx context.Context, g *errgroup.Group) (err error) {
 		Name: "eth0", NetworkID: "build", Default: true, MTU: 1500,
 		Addrs:    []netip.Prefix{netip.MustParsePrefix("192.0.0.6/30")},
 		Gateways: []netip.Addr{netip.MustParseAddr("192.0.0.5")},
+	}
+	if ipv6only.Machine() {
+		device.Addrs = append(device.Addrs, ipv6only.TaskPrefix(device.Addrs[0]))
+		device.Gateways = append(device.Gateways, ipv6only.TaskAddr(device.Gateways[0]))
 	}
 	spec := shim.Spec{Args: []string{"sandbox", box.dir}, Build: true}
 	if s.r.runtimes.plain() {

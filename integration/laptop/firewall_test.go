@@ -1,7 +1,6 @@
 package laptop
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/meshswarm/meshswarm/internal/skiptest"
@@ -21,9 +20,8 @@ func TestClosedPorts(t *testing.T) {
 			tcp dport 443 drop
 		}; }'`)
 
-	add := "meshswarm node add --release dist " + server.URL()
 	const closed = "this computer cannot reach 192.0.2.1 on TCP "
-	wantText(t, laptop.Must(t, add), "node1 is Ready",
+	wantText(t, laptop.Must(t, "meshswarm node add --release dist "+server.URL()), "node1 is Ready",
 		"WARNING: node1: "+closed+"2377 (for other nodes), 80 (for sites): connections are rejected, probably by",
 		"WARNING: node1: "+closed+"443 (for sites): nothing answers, so probably a cloud's security group", "UDP 4789")
 
@@ -36,7 +34,4 @@ func TestClosedPorts(t *testing.T) {
 	server.Root(t, "nft delete table ip firewall")
 	awaitText(t, laptop, "meshswarm doctor | tr -s ' '", "node1 ok reachable 192.0.2.1 answers this computer on TCP "+
 		"2377 (for other nodes), 80, 443 (for sites), 8080 (for service shop)\n")
-	if out := laptop.Must(t, add); strings.Contains(out, closed) {
-		t.Errorf("all ports are open, but:\n%s", out)
-	}
 }

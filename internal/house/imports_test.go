@@ -126,6 +126,7 @@ internal/descriptors:
 internal/gcpolicy:
 internal/health: internal/ownapi/allowlist internal/cron internal/ownapi raft/state
 internal/house:
+internal/ipv6only:
 internal/jsonfile:
 internal/keyheap:
 internal/ownapi: raft/state
@@ -178,6 +179,7 @@ var leaves = map[string]string{
 	"internal/ctxtime":             "",
 	"internal/descriptors":         "",
 	"internal/gcpolicy":            "",
+	"internal/ipv6only":            "",
 	"internal/jsonfile":            "",
 	"internal/keyheap":             "",
 	"internal/publicip":            "",

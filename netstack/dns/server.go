@@ -331,6 +331,9 @@ func (s *Server) forward(ctx context.Context, raw []byte, req *dns.Msg, limit in
 		return s.pack(req, failure(req, dns.RcodeServerFailure), limit)
 	}
 	s.count("forwarded")
+	if reply := s.withholdIPv4(ctx, req, answer); reply != nil {
+		return s.pack(req, reply, limit)
+	}
 	if len(answer) <= limit {
 		return answer
 	}

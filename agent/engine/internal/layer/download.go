@@ -17,6 +17,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/meshswarm/meshswarm/internal/ipv6only"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
@@ -52,7 +53,18 @@ func CheckURL(source, checksum string) (isURL bool, err error) {
 // Download gets the file at a URL, and keeps it in the directory dir until done is called. It reaches what tasks reach
 // outside of the swarm: neither the node's loopback nor link-local addresses. The checksum may be empty.
 func Download(ctx context.Context, source, checksum, dir string) (s Source, done func(), err error) {
+	var nat64 ipv6only.NAT64
+	lacksIPv4 := ipv6only.Machine()
+	if lacksIPv4 {
+		nat64, _ = ipv6only.FindNAT64(ctx) // the rules below still know the usual prefix, and the metadata address
+	}
 	return download(ctx, source, checksum, dir, func(a netip.Addr) bool {
+		if lacksIPv4 && ipv6only.IsMetadata(a) {
+			return false
+		}
+		if inner, translated := nat64.ToIPv4(a); translated {
+			a = inner
+		}
 		return packet.IsRemote(a, func(netip.Addr) bool { return false })
 	})
 }
