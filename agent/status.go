@@ -59,6 +59,7 @@ func (r *statusReporter) get() control.Status {
 	st.WaitsFor, _ = r.leaver.waitsFor.Load().(string)
 	if st.NoLeader {
 		st.ProxyError = r.dialer.proxyError()
+		st.Waiting = r.session.worker.Waiting()
 	}
 	select {
 	case <-r.session.removed:
@@ -149,6 +150,10 @@ func (r *statusReporter) reportReady(problem string, alone bool) {
 	for _, o := range r.overlaps() {
 		overlaps += "WARNING: " + o.Text() + ".\n    " + o.Remedy() + "\n\n"
 	}
+	waiting := ""
+	if alone {
+		waiting = ownapi.WaitingText(r.get().Waiting)
+	}
 	r.settings.Ready(config.Info{
 		State:         r.get().State,
 		NodeID:        id.NodeID(),
@@ -157,6 +162,7 @@ func (r *statusReporter) reportReady(problem string, alone bool) {
 		Socket:        r.settings.Socket,
 		Problem:       problem,
 		Alone:         alone,
+		Waiting:       waiting,
 		AdvertiseAddr: r.settings.Advertised().String(),
 		Created:       r.member.created,
 		Overlaps:      overlaps,

@@ -29,6 +29,7 @@ func (s *Server) describeMachine(_ context.Context, w http.ResponseWriter, _ *ht
 		OpenFiles:  limit.Max,
 		NoLeader:   st.NoLeader,
 		ProxyError: st.ProxyError,
+		Waiting:    st.Waiting,
 		Hostname:   st.Hostname,
 		Drained:    st.Drained,
 		PortErrors: st.PortErrors,

@@ -167,6 +167,8 @@ type Info struct {
 	Problem string
 	// Alone: a member resumed and found no leader. It continues with its last assignments.
 	Alone bool
+	// Waiting is a paragraph about the tasks that do not run then; empty if all do.
+	Waiting string
 	// Engine is the address of the engine that runs the node's containers, RuntimeBuiltin for the one in this program.
 	Engine string
 	// OCIRuntime is native, crun or runc, if the built-in engine runs containers with it, and empty for gVisor.

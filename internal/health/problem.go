@@ -57,8 +57,8 @@ func (p Problem) Key() string {
 func NoLeader() Problem {
 	return Problem{
 		Severity: Error, Kind: KindSwarm, Topic: "leader", Command: "meshswarm doctor",
-		Text: "has no leader that this manager can reach: tasks keep running, but nothing is changed or replaced " +
-			"until more than half of the managers are back",
+		Text: "has no leader that this manager can reach: running tasks continue, but nothing is changed or " +
+			"replaced until more than half of the managers are back",
 	}
 }
 

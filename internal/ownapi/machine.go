@@ -2,6 +2,7 @@ package ownapi
 
 import (
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -15,6 +16,8 @@ type Machine struct {
 	NoLeader bool `json:"NoLeader,omitempty"`
 	// ProxyError is why its HTTP proxy makes no connection to a manager then.
 	ProxyError string `json:"ProxyError,omitempty"`
+	// Waiting has a line for each of its tasks that should run and does not then, with the reason.
+	Waiting []string `json:"Waiting,omitempty"`
 	// Hostname is the node's name in the swarm; Docker's info has the engine's.
 	Hostname string `json:"Hostname,omitempty"`
 	// StartError is why the machine lets the node's built-in engine start no container.
@@ -25,6 +28,14 @@ type Machine struct {
 	Overlaps []Overlap `json:"Overlaps,omitempty"`
 	// PortErrors has the published ports that the node cannot serve ("8080/tcp"), with the reasons.
 	PortErrors map[string]string `json:"PortErrors,omitempty"`
+}
+
+// WaitingText returns Machine.Waiting as a paragraph for users, or "" if no task waits.
+func WaitingText(waiting []string) string {
+	if len(waiting) == 0 {
+		return ""
+	}
+	return "These tasks of this node do not run:\n    " + strings.Join(waiting, "\n    ") + "\n"
 }
 
 // EngineAddr answers GET /meshswarm/engine.

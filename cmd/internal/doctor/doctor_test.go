@@ -68,8 +68,9 @@ func TestDoctorNodeAlone(t *testing.T) {
 		"manager": {"active/manager", true, finding{"node", stateBroken, "manager n1 at 192.0.2.1, without a " +
 			"majority of the managers: nothing can be changed", command.LostMajority}},
 		"worker": {"active/worker", true, finding{
-			"node", stateLimited, "worker n1 at 192.0.2.1, without a connection to a leader: its tasks keep running, " +
-				"but none is changed or replaced", "start the managers, and let TCP through to them",
+			"node", stateLimited, "worker n1 at 192.0.2.1, without a connection to a leader: none of its tasks is " +
+				"changed or replaced, and `meshswarm status` lists those that do not run",
+			"start the managers, and let TCP through to them",
 		}},
 		"worker that is heard": {"active/worker", false,
 			finding{Check: "node", State: stateOK, Found: "worker n1 at 192.0.2.1"}},

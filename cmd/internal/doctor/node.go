@@ -209,8 +209,8 @@ func (d *doctor) checkLeaderless(ctx context.Context, node *client.Client, s swa
 			"managers: nothing can be changed", s.NodeID, s.NodeAddr)
 	case d.node.NoLeader:
 		return oneFinding(check, stateLimited, "start the managers, and let TCP through to them",
-			"worker %s at %s, without a connection to a leader: its tasks keep running, but none is "+
-				"changed or replaced",
+			"worker %s at %s, without a connection to a leader: none of its tasks is changed or replaced, "+
+				"and `meshswarm status` lists those that do not run",
 			s.NodeID, s.NodeAddr)
 	}
 	return oneFinding(check, stateOK, "", "worker %s at %s", s.NodeID, s.NodeAddr)

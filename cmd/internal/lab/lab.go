@@ -294,7 +294,7 @@ func eachNodeNamed(p *command.Program, nodes []*labNode, do func(n *labNode) err
 		}
 		fmt.Fprintln(p.Out, n.Name)
 		if n.alone {
-			fmt.Fprintf(p.Err, "%s runs, but %s\n", n.Name, local.NoLeader)
+			fmt.Fprintf(p.Err, "%s runs, but %s\n%s", n.Name, local.NoLeader, n.waiting)
 		}
 		return nil
 	})

@@ -49,7 +49,7 @@ func (l *lab) start(ctx context.Context, n *labNode, from *command.JoinInfo) err
 	if n.Process, err = process.Find(node.PID); err != nil {
 		return fmt.Errorf("start %s: it exited right after starting; its log is %s", n.Name, n.logPath())
 	}
-	n.Joined, n.alone = true, node.Info.Alone
+	n.Joined, n.alone, n.waiting = true, node.Info.Alone, node.Info.Waiting
 	if node.Info.Problem != "" {
 		return fmt.Errorf("%s runs, but %s", n.Name, node.Info.Problem)
 	}

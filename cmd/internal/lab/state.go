@@ -56,8 +56,9 @@ type labNode struct {
 	Joined  bool       `json:"Joined"`
 	Process process.ID `json:"Process"`
 
-	dir   string
-	alone bool // it was started by this command, and found no leader
+	dir     string
+	alone   bool   // it was started by this command, and found no leader
+	waiting string // describes the tasks that do not run then
 }
 
 // labNodeName is the name of the node with this index, from 0.

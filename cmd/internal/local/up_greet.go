@@ -18,8 +18,8 @@ func interactive(p *command.Program) bool {
 }
 
 // NoLeader describes a node that has resumed and found no leader.
-const NoLeader = "no leader of its swarm answers: its tasks keep running, and nothing can be changed until a " +
-	"majority of the managers is up and reachable (see `meshswarm doctor`)"
+const NoLeader = "no leader of its swarm answers: nothing can be changed until a majority of the managers is " +
+	"up and reachable (see `meshswarm doctor`)"
 
 // engineUsed is a line that says where the node's containers run; empty if that is not known.
 func engineUsed(info NodeInfo) string {
@@ -59,11 +59,11 @@ func greet(ctx context.Context, p *command.Program, info NodeInfo, dataDir strin
 	defer fmt.Fprint(p.Err, info.Overlaps)
 	defer fmt.Fprint(p.Err, startWarning(info)) // last, where it is seen
 	if info.Problem != "" {
-		fmt.Fprintf(p.Err, "Node %s runs, but %s\n", info.NodeID, info.Problem)
+		fmt.Fprintf(p.Err, "Node %s runs, but %s\n%s", info.NodeID, info.Problem, info.Waiting)
 		return
 	}
 	if info.Alone {
-		fmt.Fprintf(p.Err, "Node %s runs, but %s\n", info.NodeID, NoLeader)
+		fmt.Fprintf(p.Err, "Node %s runs, but %s\n%s", info.NodeID, NoLeader, info.Waiting)
 		return
 	}
 	defer greetNeighbours(ctx, p, info)

@@ -122,6 +122,7 @@ func printStatus(w io.Writer, s *swarmStatus) error {
 		return nil
 	}
 	fmt.Fprintf(w, "This node is %s, a %s at %s.\n%s", s.Node.Hostname, s.Node.Role, s.Node.Addr, s.note)
+	fmt.Fprint(w, ownapi.WaitingText(s.Node.Waiting))
 	if len(s.Nodes)+len(s.Problems) > 0 {
 		printProblems(w, s.Problems)
 	}

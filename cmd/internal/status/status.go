@@ -49,6 +49,8 @@ type statusSelf struct {
 	State                    swarm.LocalNodeState
 	// Error is why the node is not in a working swarm.
 	Error string
+	// Waiting has a line for each of its tasks that does not run while it has no leader.
+	Waiting []string
 }
 
 // Command is `status`.
@@ -191,6 +193,7 @@ func readStatus(ctx context.Context, node *client.Client) (*swarmStatus, error) 
 	}
 	machine, _ := ownapi.New(node).Machine(ctx) // it only adds details
 	s.Node.Hostname, s.Node.Role = cmp.Or(machine.Hostname, info.Name), "manager"
+	s.Node.Waiting = machine.Waiting
 	switch {
 	case in.ControlAvailable:
 		err := s.readSwarm(ctx, node)
