@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/docker/docker/api/types/swarm"
+
 	"github.com/meshswarm/meshswarm/agent/internal/web"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
@@ -81,12 +83,12 @@ func (as *Assignments) Restore(a state.Assignments) {
 
 // Assign takes new assignments from a session, and calls inForce when the data plane follows them. The list of tasks is
 // on disk before the worker gets it: after a crash it has every container that this node has created, and none is
-// removed as a leftover.
+// removed as a leftover. So is each order to stop, or a node without a leader might start that task again.
 func (as *Assignments) Assign(a state.Assignments, inForce func()) {
 	had := as.Get().Tasks
 	as.apply(a, func() {
 		inForce()
-		if maps.EqualFunc(had, a.Tasks, func(_, _ state.AssignedTask) bool { return true }) {
+		if maps.EqualFunc(had, a.Tasks, equallyStopped) {
 			return
 		}
 		as.saving.Lock()
@@ -97,6 +99,12 @@ func (as *Assignments) Assign(a state.Assignments, inForce func()) {
 	})
 	as.first.Do(func() { close(as.synced) })
 	wakeup.Send(as.dirty)
+}
+
+// equallyStopped reports whether both versions of a task, or neither, have the order to stop.
+func equallyStopped(a, b state.AssignedTask) bool {
+	stop := state.Rank(swarm.TaskStateShutdown)
+	return (state.Rank(a.Task.DesiredState) >= stop) == (state.Rank(b.Task.DesiredState) >= stop)
 }
 
 // apply applies a; between is called after the data plane's part and before the tasks' part.

@@ -4,7 +4,10 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
+
+	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/mesh"
@@ -80,5 +83,27 @@ func TestAssignmentsClear(t *testing.T) {
 	}
 	if err := r.Clear(path); err != nil {
 		t.Errorf("a second time: %v", err)
+	}
+}
+
+// After a loss of power, a task that was stopped must not look like one that should run.
+func TestOrderToStopIsSavedFirst(t *testing.T) {
+	r := newRecorded()
+	for _, step := range []struct {
+		desired swarm.TaskState
+		saved   bool
+	}{
+		{swarm.TaskStateReady, true},
+		{swarm.TaskStateRunning, false},
+		{swarm.TaskStateShutdown, true},
+		{swarm.TaskStateRemove, false},
+	} {
+		a := sample(t).Assignments
+		a.Tasks = map[string]state.AssignedTask{"w1": {Task: state.Task{ID: "w1", DesiredState: step.desired}}}
+		r.order = nil
+		r.Assign(a, func() {})
+		if slices.Contains(r.order, "save") != step.saved {
+			t.Errorf("desired state %s: steps %v, want a save: %v", step.desired, r.order, step.saved)
+		}
 	}
 }
