@@ -102,6 +102,7 @@ func (m *membership) buildWorker() (err error) {
 
 		Probe:          m.plane.Probe,
 		HasHealthCheck: m.executor.HasHealthCheck,
+		Leaderless:     &task.Leaderless{Assignments: m.assignments.Get, UnnamedVolumes: m.executor.UnnamedVolumes},
 	})
 	return err
 }

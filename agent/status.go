@@ -22,7 +22,8 @@ import (
 )
 
 const (
-	// readyTimeout is how long a node that resumes waits for a manager before it reports that it is ready without one.
+	// readyTimeout is how long a node that resumes waits for a leader. It then reports that it is ready without one,
+	// and starts the tasks that are safe to start.
 	readyTimeout = 15 * time.Second
 	// startTimeout is how long the first start of a new member may take.
 	startTimeout = time.Minute
@@ -121,6 +122,7 @@ func (r *statusReporter) awaitReady(ctx context.Context) error {
 		}
 		r.settings.Logger.Warn("no manager answers yet: continuing with the last assignments")
 		alone = true
+		r.session.worker.ContinueAlone()
 		if f := r.supervisor.Problem(); f != "" {
 			problem = "does not manage the swarm: " + f
 		} else if f := r.dialer.proxyError(); f != "" {

@@ -246,6 +246,27 @@ func (c *controller) awaitKept(ctx context.Context, mounts []container.MountPoin
 	return nil
 }
 
+// UnnamedVolumes is task.Leaderless.UnnamedVolumes.
+func (e *Executor) UnnamedVolumes(ctx context.Context, taskID string) (names []string, err error) {
+	id, err := e.Container(ctx, taskID)
+	if err != nil {
+		return nil, err
+	}
+	found, err := e.inspect(ctx, id, taskID)
+	if err != nil {
+		return nil, err
+	}
+	if found == nil {
+		return nil, errGone
+	}
+	for _, m := range found.Mounts {
+		if unnamed(m) {
+			names = append(names, m.Name)
+		}
+	}
+	return names, nil
+}
+
 // DataPaths lists where tasks have data on this node apart from named volumes: directories that were created for them,
 // kept volumes, and the other unnamed volumes of running tasks in stacks. It adds forks and conflicts.
 func (e *Executor) DataPaths(ctx context.Context) ([]state.DataPath, error) {

@@ -12,6 +12,9 @@
 // reason. A task that is no longer assigned is stopped, and everything that is left of it is removed. One that was
 // stopped with its machine or its engine ends as SHUTDOWN, so that it is replaced and uses up no attempt.
 //
+// A node that finds no leader after its start begins ended tasks again from ACCEPTED, where that is safe
+// (leaderless.go, with the decision in leaderless_rule.go). No leader has heard of their end, so it adopts them.
+//
 // Config.Drain is called between the order to stop and the stop signal. It waits until no node sends the task new
 // flows, and the old ones have ended. The task's grace period bounds it, and if it fails, the task stops anyway.
 //

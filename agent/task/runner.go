@@ -22,7 +22,7 @@ var errOrder = errors.New("the task is to stop")
 // order is what a runner has to do.
 type order struct {
 	task   state.AssignedTask
-	stop   bool // the node is stopping
+	stop   bool // the node is stopping, or the task is runner.late
 	remove bool // the task left the assignment
 }
 
@@ -46,6 +46,12 @@ type runner struct {
 	examined bool      // the status says whether the task has volumes
 	checked  *bool     // whether the task has a health check; nil until that is needed
 	hookEnd  time.Time // when a hook's time is over; zero until it may start
+	restarts restarts
+
+	// Worker.mu guards these:
+	waiting   string // why the task does not run since its end, until the first leader has answered
+	restarted bool   // the node has started it again without a leader
+	late      bool   // and it was not running yet when one answered
 
 	mu     sync.Mutex
 	order  order
@@ -94,7 +100,7 @@ func (r *runner) task() state.AssignedTask {
 func (r *runner) run(ctx context.Context) {
 	r.log.Debug("task assigned", "state", r.status.State)
 	if known := r.task().Task.Status; r.status.State != known.State {
-		r.w.cfg.Report(r.id, r.status) // the managers may have missed it
+		r.w.report(r.id, r.status) // the managers may have missed it
 	}
 	for ctx.Err() == nil {
 		r.mu.Lock()
@@ -110,17 +116,17 @@ func (r *runner) run(ctx context.Context) {
 			case <-r.wake:
 			}
 		case err != nil && ctx.Err() == nil && !errors.Is(err, errOrder):
-			r.pause(ctx)
+			r.pause(ctx, r.w.cfg.Retry)
 		}
 	}
 }
 
 // pause waits before a step is repeated, or until there is a new order.
-func (r *runner) pause(ctx context.Context) {
+func (r *runner) pause(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
 	case <-r.wake:
-	case <-time.After(r.w.cfg.Retry):
+	case <-time.After(d):
 	}
 }
 

@@ -19,8 +19,10 @@ func (r *runner) transition(ctx context.Context, o order) error {
 	switch {
 	case o.remove:
 		return r.remove(ctx)
-	case terminal(r.status.State):
+	case terminal(r.status.State) && r.unfreed:
 		return r.free(ctx)
+	case terminal(r.status.State):
+		return r.restart(ctx, o)
 	case o.stops():
 		return r.shutdown(ctx, o)
 	}
@@ -125,16 +127,13 @@ func (r *runner) end(ctx context.Context, to swarm.TaskState, message, errText s
 
 // free frees the network of an ended task, if that has failed before.
 func (r *runner) free(ctx context.Context) error {
-	if !r.unfreed {
-		return errIdle
-	}
 	if err := r.freeNetwork(ctx); err != nil {
 		return err
 	}
 	if r.status.Err == severed {
 		r.setError("")
 	}
-	return errIdle
+	return nil
 }
 
 func (r *runner) freeNetwork(ctx context.Context) error {

@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 
@@ -11,7 +12,10 @@ import (
 )
 
 const (
-	whyEnded = "it has ended, and only a leader replaces it"
+	whyEnded      = "it has ended, and only a leader replaces it"
+	whyHeld       = "the leader has not ordered its start yet"
+	whyRestarting = "it is about to start again"
+
 	// allStopped stands for tasks that are not this node's any more, so that it cannot name them.
 	allStopped = "all: the leader has stopped this node's tasks, as it does when a node shuts down"
 )
@@ -22,7 +26,7 @@ func (w *Worker) Waiting() (lines []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var wanted, stopped int
-	for id, r := range w.runners {
+	for _, r := range w.runners {
 		t, stops := r.ordered()
 		if t.Task.Single() {
 			continue
@@ -32,7 +36,7 @@ func (w *Worker) Waiting() (lines []string) {
 			continue
 		}
 		wanted++
-		if why := whyNotRunning(t, w.statuses[id]); why != "" {
+		if why := r.whyNotRunningLocked(t); why != "" {
 			lines = append(lines, shortName(&t.Task)+": "+why)
 		}
 	}
@@ -43,19 +47,22 @@ func (w *Worker) Waiting() (lines []string) {
 	return lines
 }
 
-// whyNotRunning returns "" for a task that runs, is about to, or has done its work.
-func whyNotRunning(t state.AssignedTask, st swarm.TaskStatus) string {
+// whyNotRunningLocked returns "" for a task that runs, has done its work, or is on its way to its first start.
+func (r *runner) whyNotRunningLocked(t state.AssignedTask) string {
+	st := r.w.statuses[r.id]
 	switch {
 	case st.State == swarm.TaskStateRunning:
 		return ""
 	case st.State == swarm.TaskStateComplete && t.Task.DesiredState == swarm.TaskStateComplete:
 		return ""
-	case terminal(st.State):
+	case terminal(st.State) && r.w.contact == led:
 		return whyEnded
+	case terminal(st.State):
+		return cmp.Or(r.waiting, "it has ended")
 	case t.Task.DesiredState == swarm.TaskStateReady:
-		return "the leader has not ordered its start yet"
+		return whyHeld
 	}
-	return allowlist.Text(st.Err)
+	return cmp.Or(allowlist.Text(st.Err), r.waiting)
 }
 
 // shortName names a task among those of its node.

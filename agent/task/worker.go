@@ -55,7 +55,10 @@ type Config struct {
 	// Sever cuts a task off from its networks if the node has given up its engine, and reports whether it has. A task
 	// that was ordered to stop then counts as stopped, if its container can do no more harm. The container may still
 	// run: it is stopped when the engine is back. Optional: without it, the engine is never given up.
-	Sever    func(taskID string) bool
+	Sever func(taskID string) bool
+	// Leaderless is optional: without it, a task that has ended never starts again.
+	Leaderless *Leaderless
+
 	Logger   *slog.Logger
 	Registry prometheus.Registerer
 }
@@ -81,6 +84,7 @@ type Worker struct {
 	statuses map[string]swarm.TaskStatus
 	changed  chan struct{} // closed and replaced when a status changes
 	stopping bool
+	contact  contact
 }
 
 // NewWorker checks the configuration.
@@ -111,6 +115,9 @@ func NewWorker(cfg Config) (*Worker, error) {
 			Name: "meshswarm_task_transitions_total", Help: "Task states reached on this node.",
 		}, []string{"state"}),
 	}
+	if cfg.Leaderless == nil {
+		w.contact = led
+	}
 	if cfg.Registry != nil {
 		if err := cfg.Registry.Register(w.transitions); err != nil {
 			return nil, fmt.Errorf("worker: register metrics: %w", err)
@@ -136,6 +143,7 @@ func (w *Worker) Assign(tasks map[string]state.AssignedTask) {
 func (w *Worker) ReportAll() {
 	w.mu.Lock()
 	defer w.mu.Unlock() // so that no later status is overtaken
+	w.meetLeaderLocked()
 	for id := range w.runners {
 		if st := w.statuses[id]; state.Rank(st.State) > state.Rank(swarm.TaskStateAssigned) {
 			w.cfg.Report(id, st)
@@ -215,7 +223,7 @@ func (w *Worker) reconcile(ctx context.Context, g *errgroup.Group) bool {
 	}
 	for id, t := range w.assigned {
 		if r := w.runners[id]; r != nil {
-			r.update(order{task: t, stop: w.stopping})
+			r.update(order{task: t, stop: w.stopping || r.late})
 			continue
 		}
 		r := newRunner(w, t, w.statuses[id], w.stopping)
@@ -254,7 +262,14 @@ func (w *Worker) publish(id string, st swarm.TaskStatus) {
 	w.statuses[id] = st
 	w.notify()
 	w.mu.Unlock()
-	w.cfg.Report(id, st)
+	w.report(id, st)
+}
+
+// report passes on a status that is in w.statuses, or leaves that to the first ReportAll.
+func (w *Worker) report(id string, st swarm.TaskStatus) {
+	if w.currentContact() == led {
+		w.cfg.Report(id, st)
+	}
 }
 
 // notify wakes up the callers that wait for a status. mu is held.

@@ -51,6 +51,8 @@ type node struct {
 	sever  func(string) bool
 	stop   func()
 
+	leaderless *task.Leaderless
+
 	listeners func(context.Context, string) ([]netip.AddrPort, error)
 	probe     func(context.Context, state.AssignedTask, state.Site) string
 	checked   func(context.Context, string) (bool, error)
@@ -84,6 +86,8 @@ func (n *node) start() {
 		Drain:    n.drain,
 		Permit:   n.permit,
 		Sever:    n.sever,
+
+		Leaderless: n.leaderless,
 
 		Listeners: n.listeners, Probe: n.probe, HasHealthCheck: n.checked,
 	})

@@ -1,8 +1,11 @@
 package faults
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -43,7 +46,8 @@ func TestReboot(t *testing.T) {
 					all := strings.Fields(host.OnEngine(t, "ps", "-q", "--filter", filter))
 					host.OnEngine(t, append([]string{"stop"}, all...)...)
 				} else {
-					cutPower(t, n)
+					n.End(t, syscall.SIGKILL)
+					killContainers(t, n.Dir)
 				}
 				n.Up(t)
 				lab.Eventually(t, time.Minute, "new tasks", func() error {
@@ -62,14 +66,98 @@ func TestReboot(t *testing.T) {
 	}
 }
 
-// cutPower kills a node, and then the processes that watch its containers, with all below them.
-func cutPower(t *testing.T, n *lab.SoleNode) {
+// TestRebootWithoutLeader: a worker and its manager lose their power, and only the worker boots. It serves what is safe
+// to start, and says what waits. The manager then adopts those tasks, and replaces the others.
+func TestRebootWithoutLeader(t *testing.T) {
+	s := lab.NewMachines(t, 2)
+	worker := s.Nodes[1]
+	worker.Builtin = true
+	s.Swarm(1)
+	lab.ImportImage(t, worker.Host, images.Probe)
+	s.On(1, "swarm", "update", "--dispatcher-heartbeat", "1m")
+	create := func(name string, flags ...string) {
+		s.On(1, slices.Concat([]string{"service", "create", lab.Unwatched, "--name", name, "--stop-grace-period", "0s",
+			"--restart-delay", "1ms", "--constraint", "node.role==worker"}, flags, []string{images.Probe})...)
+	}
+	create("site", "--web", "site.test:8080,http")
+	create("db", "--mount", "source=data,target=/data", "--publish", "8090:8080",
+		"--publish", "mode=host,published=8091,target=8080")
+	create("queue")
+	serves := func(when string) {
+		t.Helper()
+		lab.Eventually(t, time.Minute, "answers "+when, func() error {
+			return errors.Join(getSite(s, 2, "80"), getSite(s, 2, "8090"), getSite(s, 2, "8091"))
+		})
+	}
+	tasks := func(services ...string) string {
+		return s.On(1, append([]string{"service", "ps", "--format", "{{.ID}} {{.DesiredState}}"}, services...)...)
+	}
+	serves("with a leader")
+	safe, queue := tasks("site", "db"), s.On(1, "service", "ps", "--format", "{{.ID}}", "queue")
+	// A node saves the news that its tasks serve up to a second later, and when it is terminated.
+	s.Kill(1)
+	terminate(t, s, 2)
+	killContainers(t, worker.Dir)
+
+	const waits = "    queue.1: it serves no site, and may have been replaced on another node"
+	if out, err := s.Up(2); err != nil || !strings.Contains(out, "These tasks of this node do not run:") {
+		t.Errorf("up: %v\n%s", err, out)
+	}
+	lab.Eventually(t, time.Minute, "only the task that has to wait", func() error {
+		if out := s.On(2, "status"); !strings.HasSuffix(out, "do not run:\n"+waits) {
+			return errors.New(out)
+		}
+		return nil
+	})
+	serves("without a leader")
+
+	s.Start(1)
+	lab.Eventually(t, time.Minute, "a new task in place of the one that has waited", func() error {
+		out := s.On(1, "service", "ps", "--filter", "desired-state=running", "--format", "{{.ID}} {{.CurrentState}}",
+			"queue")
+		if strings.Contains(out, queue) || !strings.Contains(out, "Running") {
+			return errors.New(out)
+		}
+		return nil
+	})
+	if now := tasks("site", "db"); now != safe {
+		t.Errorf("the tasks are:\n%s\nand were:\n%s", now, safe)
+	}
+	serves("when the leader is back")
+}
+
+// getSite requests site.test from a port of a node, and expects a task's answer.
+func getSite(s *lab.Machines, node int, port string) error {
+	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return s.Dial(ctx, 0, network, net.JoinHostPort(lab.MachineAddr(node), port))
+	}
+	transport := &http.Transport{DisableKeepAlives: true, DialContext: dial}
+	client := http.Client{Timeout: 5 * time.Second, Transport: transport}
+	resp, err := client.Get("http://site.test/")
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("port %s: %s", port, resp.Status)
+	}
+	return nil
+}
+
+// terminate ends a node's process in order. Its containers continue.
+func terminate(t *testing.T, s *lab.Machines, i int) {
 	t.Helper()
-	n.End(t, syscall.SIGKILL)
+	node := lab.SoleNode{Lab: &lab.Lab{Binary: s.Binary}, Dir: s.Nodes[i-1].Dir, Host: s.Nodes[i-1].Host}
+	node.Terminate(t)
+}
+
+// killContainers kills the processes that watch the containers of a node that has ended, with all below them.
+func killContainers(t *testing.T, dir string) {
+	t.Helper()
 	var pids []int
 	lines, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, path := range lines {
-		if line, _ := os.ReadFile(path); strings.Contains(string(line), n.Dir+"/") {
+		if line, _ := os.ReadFile(path); strings.Contains(string(line), dir+"/") {
 			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(path)))
 			pids = append(pids, pid)
 		}
