@@ -67,12 +67,14 @@ func Main() {
 		unix.CloseOnExec(lockFD)
 		setName(name)
 		isAgent = true
+		surviveHangup()
 	}
 	text, ok := os.LookupEnv(parentEnv)
 	if !ok {
 		return
 	}
 	_ = os.Unsetenv(parentEnv)
+	surviveHangup()
 	p := &parent{signals: make(chan os.Signal, 8), exits: make(chan os.Signal, 1), messages: make(chan received)}
 	signal.Notify(p.signals, unix.SIGTERM, unix.SIGINT, unix.SIGQUIT, unix.SIGUSR2)
 	signal.Notify(p.exits, unix.SIGCHLD)
@@ -83,6 +85,10 @@ func Main() {
 	sandbox.TrimMemory()
 	os.Exit(p.run())
 }
+
+// surviveHangup discards SIGHUP. systemd sends it right after SIGTERM when it ends a login, and the node still has to
+// stop in order. The signal is caught rather than ignored, because containers would inherit that.
+func surviveHangup() { signal.Notify(make(chan os.Signal, 1), unix.SIGHUP) }
 
 // setName sets the name in the list of processes, which would be that of the file that was executed.
 func setName(name string) {

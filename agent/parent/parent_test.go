@@ -212,6 +212,22 @@ func (n *testNode) wantExit(t *testing.T, code int) {
 }
 
 // After an upgrade, the next one goes back to the new program if it fails.
+// agentPID finds the parent's only child.
+func (n *testNode) agentPID(t *testing.T) int {
+	t.Helper()
+	stats, _ := filepath.Glob("/proc/[0-9]*/stat")
+	for _, path := range stats {
+		var pid, parent int
+		stat, _ := os.ReadFile(path)
+		_, _ = fmt.Sscanf(string(stat), "%d (installed) %s %d", &pid, new(string), &parent)
+		if parent == n.Process.Pid {
+			return pid
+		}
+	}
+	t.Fatal("no agent has the program's name")
+	return 0
+}
+
 func TestUpgradeInstalls(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
@@ -254,6 +270,18 @@ func TestEnd(t *testing.T) {
 		n.want(t, "old stops", "")
 		n.wantExit(t, 0)
 	})
+	t.Run("SIGHUP, as at the end of a login", func(t *testing.T) {
+		n := newNode(t)
+		if err := syscall.Kill(n.agentPID(t), syscall.SIGHUP); err != nil {
+			t.Fatal(err)
+		}
+		n.signal(t, syscall.SIGHUP)
+		n.upgrade(t, "slow")
+		n.want(t, "slow takes over from old")
+		n.signal(t, syscall.SIGTERM)
+		n.signal(t, syscall.SIGHUP)
+		n.wantExit(t, 0)
+	})
 	t.Run("SIGKILL", func(t *testing.T) {
 		n := newNode(t)
 		n.upgrade(t, "slow")
@@ -263,18 +291,8 @@ func TestEnd(t *testing.T) {
 	})
 	t.Run("the agent is killed", func(t *testing.T) {
 		n := newNode(t)
-		var agent int
-		stats, _ := filepath.Glob("/proc/[0-9]*/stat")
-		for _, path := range stats {
-			var pid, parent int
-			stat, _ := os.ReadFile(path)
-			_, _ = fmt.Sscanf(string(stat), "%d (installed) %s %d", &pid, new(string), &parent)
-			if parent == n.Process.Pid {
-				agent = pid
-			}
-		}
-		if agent == 0 || syscall.Kill(agent, syscall.SIGKILL) != nil {
-			t.Fatal("no agent has the program's name")
+		if err := syscall.Kill(n.agentPID(t), syscall.SIGKILL); err != nil {
+			t.Fatal(err)
 		}
 		n.want(t, "parent: the agent was ended by a signal: killed", "")
 		n.wantExit(t, 137)

@@ -40,8 +40,8 @@ func Main() {
 	sentry.Main()
 	switch filepath.Base(os.Args[0]) {
 	case commandName, goferName:
-		// At a shutdown every process gets it. These have to serve the container until its shim has stopped it.
-		signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM)
+		// At a shutdown every process gets them. These have to serve the container until its shim has stopped it.
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM, syscall.SIGHUP)
 		sentry.PostponeGC()
 		extension.Register(&gofer.Extension{})
 		cli.Run(nil, commands(), nil)

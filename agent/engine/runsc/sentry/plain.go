@@ -145,7 +145,7 @@ func kernelOf(l *loader.Loader) *kernel.Kernel {
 
 // servePlain is the gofer's process, and does not return.
 func servePlain(arg string) {
-	signal.Ignore(unix.SIGTERM) // at a shutdown every process gets it, and the container has yet to stop
+	signal.Ignore(unix.SIGTERM, unix.SIGHUP) // at a shutdown every process gets them, and the container has yet to stop
 	PostponeGC()
 	var c gofer.Config
 	err := json.Unmarshal([]byte(arg), &c)
