@@ -8,8 +8,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math"
 	"os"
+	"os/user"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -39,11 +41,33 @@ func Find() Manager {
 		socket = filepath.Join(cmp.Or(os.Getenv("XDG_RUNTIME_DIR"), fmt.Sprint("/run/user/", uid)), "systemd/private")
 		group += fmt.Sprintf("/user.slice/user-%d.slice/user@%d.service", uid, uid)
 	}
+	if uid != 0 && !outlivesLogins(os.DirFS("/"), uid, accountName()) {
+		return Manager{}
+	}
 	data, err := os.ReadFile(filepath.Join(group, "cgroup.controllers"))
 	if err != nil || unix.Access(socket, unix.W_OK) != nil {
 		return Manager{}
 	}
 	return Manager{socket: socket, controllers: strings.Fields(string(data))}
+}
+
+// outlivesLogins reports whether an account's systemd runs for as long as this process does. Without lingering it ends
+// with the last login, and kills all its scopes. root is the machine's "/".
+func outlivesLogins(root fs.FS, uid int, account string) bool {
+	if _, err := fs.Stat(root, "var/lib/systemd/linger/"+account); err == nil {
+		return true
+	}
+	ownGroup := usage.CgroupOf(root, os.Getpid())[""]
+	return strings.Contains(ownGroup, fmt.Sprintf("/user@%d.service/", uid))
+}
+
+// accountName returns "" if the account has no name.
+func accountName() string {
+	me, err := user.Current()
+	if err != nil {
+		return ""
+	}
+	return me.Username
 }
 
 // Has reports whether containers can be limited by a controller.

@@ -2,7 +2,9 @@ package systemd
 
 import (
 	"fmt"
+	"os"
 	"testing"
+	"testing/fstest"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/google/go-cmp/cmp"
@@ -19,6 +21,28 @@ func TestGroupMemory(t *testing.T) {
 	} {
 		if diff := cmp.Diff(want, s.GroupLimits(container.Resources{Memory: 1000}, native)); diff != "" {
 			t.Errorf("native %t, want (-) and got (+):\n%s", native, diff)
+		}
+	}
+}
+
+func TestOutlivesLogins(t *testing.T) {
+	const slice = "/user.slice/user-1000.slice"
+	for name, c := range map[string]struct {
+		account, lingering, group string
+		want                      bool
+	}{
+		"lingering":               {"ada", "ada", "/system.slice/cron.service", true},
+		"another account lingers": {"ada", "bob", "/system.slice/cron.service", false},
+		"no name":                 {"", "bob", "/system.slice/cron.service", false},
+		"in a login":              {"ada", "bob", slice + "/session-3.scope", false},
+		"in the account's unit":   {"ada", "bob", slice + "/user@1000.service/app.slice/meshswarm.service", true},
+	} {
+		root := fstest.MapFS{
+			"var/lib/systemd/linger/" + c.lingering:    {},
+			fmt.Sprintf("proc/%d/cgroup", os.Getpid()): {Data: []byte("0::" + c.group + "\n")},
+		}
+		if got := outlivesLogins(root, 1000, c.account); got != c.want {
+			t.Errorf("%s: got %t", name, got)
 		}
 	}
 }
