@@ -65,8 +65,8 @@ func BootCommand(p *command.Program) *cli.Command {
 		Subcommands: []*cli.Command{
 			{
 				Name: "on", Usage: "Start the node at each boot, with the flags of its last start",
-				Description: "It uses a systemd unit, or cron if systemd is not available. It does not start or stop " +
-					"the node now.",
+				Description: "It uses a systemd unit, or cron if systemd is not available. A running node restarts " +
+					"in the unit,\nand its tasks keep running.",
 				Flags: []cli.Flag{flags.String(&dataDir, "data-dir", "Data directory of the node")},
 				Action: thenStatus(func(ctx context.Context) error {
 					if _, err := datadir.LastOwner(dataDir); err != nil && dataDir == command.DefaultDataDir() {
@@ -74,7 +74,10 @@ func BootCommand(p *command.Program) *cli.Command {
 							return err
 						}
 					}
-					return bootOn(ctx, starters(), dataDir)
+					if err := bootOn(ctx, starters(), dataDir); err != nil {
+						return err
+					}
+					return moveAndTell(ctx, p, dataDir)
 				}),
 			},
 			{
@@ -124,6 +127,23 @@ func bootOn(ctx context.Context, all []starter, dataDir string) error {
 		}
 	}
 	return reasons
+}
+
+// moveAndTell moves a running node into its unit, and prints the outcome.
+func moveAndTell(ctx context.Context, p *command.Program, dataDir string) error {
+	self, err := os.Executable()
+	if err != nil {
+		return fmt.Errorf("find this binary: %w", err)
+	}
+	moved, err := moveToUnit(ctx, newSystemd(), self, dataDir)
+	if errors.Is(err, errStays) {
+		fmt.Fprintln(p.Err, "note:", err)
+		return nil
+	}
+	if moved {
+		fmt.Fprintln(p.Out, "The node has restarted in its unit, and its tasks have kept running.")
+	}
+	return err
 }
 
 func bootOff(ctx context.Context, all []starter) (err error) {

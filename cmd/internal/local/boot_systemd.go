@@ -49,10 +49,36 @@ func (s systemd) control(ctx context.Context, args ...string) (string, error) {
 	return runTool(ctx, "", append([]string{"systemctl"}, args...)...)
 }
 
+// commandLine is what a user types for control.
+func (s systemd) commandLine(args ...string) string {
+	if s.user {
+		return "systemctl --user " + strings.Join(args, " ")
+	}
+	return "systemctl " + strings.Join(args, " ")
+}
+
+// show returns properties of a unit. It has none if systemd does not answer.
+func (s systemd) show(ctx context.Context, unit string, properties ...string) map[string]string {
+	out, err := s.control(ctx, "show", "--property", strings.Join(properties, ","), "--", unit)
+	if err != nil {
+		return nil
+	}
+	values := map[string]string{}
+	for line := range strings.Lines(out) {
+		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
+		values[key] = value
+	}
+	return values
+}
+
 // runs reports whether a process is the node of the unit.
 func (s systemd) runs(ctx context.Context, pid int) bool {
-	out, _ := s.control(ctx, "show", "--property", "MainPID", unitName)
-	return strings.TrimSpace(out) == "MainPID="+strconv.Itoa(pid)
+	return s.show(ctx, unitName, "MainPID")["MainPID"] == strconv.Itoa(pid)
+}
+
+// startsAtBoot reports whether the unit is enabled, and runs without a login.
+func (s systemd) startsAtBoot(ctx context.Context) bool {
+	return s.booted && s.status(ctx) != "" && s.lingers(ctx)
 }
 
 // shuttingDown reports whether the systemd of the machine or of the account is stopping all its units. The node asks

@@ -4,7 +4,8 @@
 //	                background; up_parent.go becomes its parent process; up_runtime.go changes its runtime;
 //	                up_greet.go prints the welcome
 //	down, leave     down.go
-//	boot            boot.go, boot_systemd.go, boot_cron.go; the unit is meshswarm.service
+//	boot            boot.go, boot_systemd.go, boot_cron.go; the unit is meshswarm.service, and boot_move.go
+//	                moves a running node into it; unit.go finds the unit of a process
 //	restore         restore.go
 //	uninstall       uninstall.go, uninstall_needed.go; the node's part is agent/uninstall.go
 //	node add        enroll*.go: the hidden command that cmd/internal/enroll runs on the new machine

@@ -1,7 +1,6 @@
 package local
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,14 +51,13 @@ func (e *enrolment) startNode(ctx context.Context, runs bool) (err error) {
 	} else if !cronMayRun(ctx, s, "/proc") && (cron{}).status(ctx) != "" {
 		e.NoBoot = "only cron would start it, and no cron daemon runs: enable that, and run this command again"
 	}
-	if e.Known && runs && !e.Restarted {
-		return nil
+	if err := e.moveToUnit(ctx, s); err != nil {
+		return err
 	}
-	inUnit, err := e.moveToUnit(ctx, s)
-	if err == nil && !inUnit && !runs && s.killsAtLogout(ctx) {
+	if !runs && !s.startsAtBoot(ctx) && s.killsAtLogout(ctx) {
 		return errLogout
 	}
-	return err
+	return nil
 }
 
 // up starts the node, and passes on what `up` says about its runtime.
@@ -102,7 +100,7 @@ func (e *enrolment) applyFlags(ctx context.Context, s systemd) error {
 		return errLogout
 	}
 	ctx = context.WithoutCancel(ctx) // the node must not stay down
-	if err := e.terminate(ctx, last.PID); err != nil {
+	if err := terminate(ctx, last); err != nil {
 		return err
 	}
 	if err = e.up(ctx, e.Up); err == nil {
@@ -111,7 +109,7 @@ func (e *enrolment) applyFlags(ctx context.Context, s systemd) error {
 	}
 	again := e.up(ctx, []string{"--data-dir", e.o.DataDir})
 	if again == nil {
-		_, again = e.moveToUnit(ctx, s)
+		again = e.moveToUnit(ctx, s)
 	}
 	if again != nil {
 		return fmt.Errorf("%w; with its old flags it does not start either: %w", err, again)
@@ -119,33 +117,14 @@ func (e *enrolment) applyFlags(ctx context.Context, s systemd) error {
 	return fmt.Errorf("%w; it runs with its old flags", err)
 }
 
-// terminate ends the node's processes, and leaves its tasks running.
-func (e *enrolment) terminate(ctx context.Context, pid int) error {
-	node, err := command.DialHost("unix://" + e.o.Socket)
-	if err != nil {
-		return err
+// moveToUnit has systemd run the node. The `boot on` of a node's binary before version 0.5 does not do that.
+func (e *enrolment) moveToUnit(ctx context.Context, s systemd) error {
+	_, err := moveToUnit(ctx, s, e.program, e.o.DataDir)
+	if errors.Is(err, errStays) {
+		e.Notes = append(e.Notes, err.Error())
+		return nil
 	}
-	defer node.Close()
-	return cmp.Or(unix.Kill(pid, unix.SIGTERM), awaitExit(ctx, node))
-}
-
-// moveToUnit has systemd run the node instead of this login, whose processes it may kill at the logout. It reports
-// whether the node is in its unit.
-func (e *enrolment) moveToUnit(ctx context.Context, s systemd) (bool, error) {
-	last, err := datadir.LastOwner(e.o.DataDir)
-	if err != nil || s.status(ctx) == "" || !s.lingers(ctx) {
-		return false, err
-	}
-	if s.runs(ctx, last.PID) {
-		return true, nil
-	}
-	if err := e.terminate(ctx, last.PID); err != nil {
-		return false, err
-	}
-	if _, err := s.control(ctx, "start", unitName); err != nil {
-		return false, err
-	}
-	return true, awaitUnit(ctx, e.quiet, s, e.o)
+	return err
 }
 
 // whyNoBoot gives the cause and the remedy for an error of `boot on`, which lists all that it has tried.

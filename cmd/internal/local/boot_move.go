@@ -1,0 +1,109 @@
+package local
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+)
+
+// errStays is wrapped by the error of moveToUnit if the node still runs where it did, and has not been disturbed.
+var errStays = errors.New("the running node stays outside of its unit until the next boot")
+
+// moveToUnit has systemd run the node of a data directory instead of a login or cron, so that it survives a logout and
+// stops in order. Its tasks keep running. It reports whether the node has restarted, and does nothing without a running
+// node or an enabled unit. If the unit fails, program starts the node in the background again.
+func moveToUnit(ctx context.Context, s systemd, program, dataDir string) (moved bool, err error) {
+	last, err := datadir.LastOwner(dataDir)
+	if err != nil {
+		return false, err
+	}
+	if !last.Runs(ctx) || !s.startsAtBoot(ctx) || s.runs(ctx, last.PID) {
+		return false, nil
+	}
+	if err := checkMovable(ctx, s, dataDir, last); err != nil {
+		return false, fmt.Errorf("%w: %w", errStays, err)
+	}
+
+	ctx = context.WithoutCancel(ctx) // the node must not stay down
+	if err := terminate(ctx, last); err != nil {
+		return false, err
+	}
+	err = startUnit(ctx, s, dataDir, last.Socket)
+	if err == nil {
+		return true, nil
+	}
+	_, _ = s.control(ctx, "stop", unitName) // or systemd would keep trying
+	if _, again := runTool(ctx, "", program, "up", "--detach", "--no-swarm", "--data-dir", dataDir); again != nil {
+		return false, fmt.Errorf("start the node in its unit: %w; it does not start outside either: %w", err, again)
+	}
+	return false, fmt.Errorf("start the node in its unit: %w; it runs in the background again", err)
+}
+
+// checkMovable returns why a restart in the unit would do harm.
+func checkMovable(ctx context.Context, s systemd, dataDir string, node datadir.Owner) error {
+	if own := findUnit(ctx, node.PID); own.mainPID == node.PID {
+		return fmt.Errorf("it is the service %s: disable either that or %s", own.name, unitName)
+	}
+	if s.show(ctx, unitName, "ActiveState")["ActiveState"] == "active" {
+		return fmt.Errorf("%s runs another node", unitName)
+	}
+	if agent.ReadLastMembership(dataDir).Locked && localState(ctx, node.Socket) != swarm.LocalNodeStateLocked {
+		return fmt.Errorf("a restart would lock this manager: to move it now, run `kill %d`, `%s` and `meshswarm "+
+			"swarm unlock`", node.PID, s.commandLine("start", unitName))
+	}
+	return nil
+}
+
+// terminate ends the processes of a node, and leaves its tasks running.
+func terminate(ctx context.Context, running datadir.Owner) error {
+	node, err := command.DialHost("unix://" + running.Socket)
+	if err != nil {
+		return err
+	}
+	defer node.Close()
+	if err := unix.Kill(running.PID, unix.SIGTERM); err != nil {
+		return fmt.Errorf("stop the node: %w", err)
+	}
+	return awaitExit(ctx, node)
+}
+
+// startUnit returns when the unit's node answers, and has had time to return to its swarm.
+func startUnit(ctx context.Context, s systemd, dataDir, socket string) error {
+	if _, err := s.control(ctx, "start", unitName); err != nil {
+		return err
+	}
+	o := NewUpOptions()
+	o.DataDir, o.Socket = dataDir, socket
+	if err := awaitUnit(ctx, &command.Program{Out: io.Discard}, s, o); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	for localState(ctx, socket) == swarm.LocalNodeStatePending {
+		if ctxtime.Sleep(ctx, 50*time.Millisecond) != nil {
+			break // `status` says what the node waits for
+		}
+	}
+	return nil
+}
+
+// localState returns the state of the node at a socket, or "" if it does not answer.
+func localState(ctx context.Context, socket string) swarm.LocalNodeState {
+	node, err := command.DialHost("unix://" + socket)
+	if err != nil {
+		return ""
+	}
+	defer node.Close()
+	info, _ := node.Info(ctx)
+	return info.Swarm.LocalNodeState
+}

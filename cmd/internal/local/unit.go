@@ -1,0 +1,55 @@
+package local
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// unit is the service or scope of systemd that contains a process.
+type unit struct {
+	// name is empty if the unit is not known.
+	name string
+	// mainPID is 0 for a scope.
+	mainPID int
+}
+
+// findUnit asks systemd about the unit of a process of this account.
+func findUnit(ctx context.Context, pid int) unit {
+	manager := newSystemd()
+	groups, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid)) // without it, the unit is not known
+	names := unitNames(string(groups))
+	if !manager.booted || len(names) == 0 {
+		return unit{}
+	}
+	manager.user = len(names) > 1
+	u := unit{name: names[len(names)-1]}
+	u.mainPID, _ = strconv.Atoi(manager.show(ctx, u.name, "MainPID")["MainPID"])
+	return u
+}
+
+// unitNames returns the units in the text of /proc/PID/cgroup: one of the machine's systemd, and if that is an account's
+// systemd, one of the account.
+func unitNames(groups string) (names []string) {
+	var path string
+	for line := range strings.Lines(groups) {
+		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
+		isOfSystemd := len(fields) == 3 && slices.Contains([]string{"", "name=systemd"}, fields[1])
+		if isOfSystemd && len(fields[2]) > len(path) { // it may use only one of these two hierarchies
+			path = fields[2]
+		}
+	}
+	for name := range strings.SplitSeq(path, "/") {
+		if !strings.HasSuffix(name, ".service") && !strings.HasSuffix(name, ".scope") {
+			continue
+		}
+		names = append(names, name)
+		if !strings.HasPrefix(name, "user@") {
+			break
+		}
+	}
+	return names
+}
