@@ -30,7 +30,7 @@ func PortName(p swarm.PortConfig) string {
 // AllowPorts returns the command that lets all accounts of a machine open the ports from one on, also after a reboot.
 func AllowPorts(from uint32) string {
 	return fmt.Sprintf("echo net.ipv4.ip_unprivileged_port_start=%d | sudo tee /etc/sysctl.d/60-meshswarm-ports.conf "+
-		"&& sudo sysctl --system", from)
+		"&& sudo sysctl -p /etc/sysctl.d/60-meshswarm-ports.conf", from)
 }
 
 // PublishedAt returns the addresses that a service's labels set for a port; none: it listens wherever its node

@@ -119,7 +119,7 @@ func (d *doctor) runChecks(ctx context.Context) []finding {
 	for _, f := range found {
 		out = append(out, f...)
 	}
-	return out
+	return append(out, d.checkRootSteps(ctx, out)...)
 }
 
 func oneFinding(check, state, fix, format string, args ...any) []finding {

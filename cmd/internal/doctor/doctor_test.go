@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/docker/docker/api/types/system"
 	"github.com/google/go-cmp/cmp"
@@ -132,6 +133,30 @@ func TestDoctorEngine(t *testing.T) {
 	if got := describeEngine("A", agent.Engine{Info: system.Info{CgroupDriver: "none",
 		Driver: "vfs"}}); got != "Docker  at A, as root, no CPU or memory limits, images on vfs" {
 		t.Error(got)
+	}
+}
+
+func TestFindCgroups(t *testing.T) {
+	const all = "cpuset cpu io memory pids"
+	for _, c := range []struct {
+		kernel, delegated string
+		lingers           bool
+		want              string
+	}{
+		{all, "cpu memory pids", true, "delegated to this account"},
+		{all, "cpu memory pids", false, "does not linger"},
+		{all, "cpuset memory pids", true, "may not limit cpu"},
+		{"cpuset cpu io pids", "cpu pids", true, "the kernel offers no controller for memory"},
+	} {
+		groups := fstest.MapFS{
+			"init.scope":         {},
+			"cgroup.controllers": {Data: []byte(c.kernel)},
+			"user.slice/user-7.slice/user@7.service/cgroup.controllers": {Data: []byte(c.delegated)},
+		}
+		found, fix, lacks := findCgroups(groups, 7, c.lingers)
+		if !strings.HasSuffix(found, c.want) || lacks != (fix != "") {
+			t.Errorf("%+v: got %q, the fix %q, and lacks is %t", c, found, fix, lacks)
+		}
 	}
 }
 

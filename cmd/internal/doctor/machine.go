@@ -75,7 +75,7 @@ func checkNamespaces(context.Context) []finding {
 
 // checkCgroups says what the machine's control groups mean for limits on the node's engine.
 func (d *doctor) checkCgroups(ctx context.Context) []finding {
-	found, fix, lacks := findCgroups()
+	found, fix, lacks := findCgroups(os.DirFS("/sys/fs/cgroup"), os.Getuid(), local.Lingers(ctx))
 	_, info, err := d.findEngine(ctx)
 	builtin := agent.IsBuiltin(info) || d.usesBuiltin(ctx)
 	if err == nil { // the engine knows best
@@ -94,33 +94,39 @@ func cgroupFinding(found, fix string, lacks, builtin bool) []finding {
 		return oneFinding(check, stateOK, "", "%s", found)
 	case builtin:
 		return oneFinding(check, stateLimited, fix, "%s: the built-in engine enforces --limit-memory and "+
-			"--limit-pids itself; --limit-cpu needs systemd and cgroup v2, so a task with it waits for another node",
-			found)
+			"--limit-pids itself, and a task with --limit-cpu waits for another node", found)
 	}
 	return oneFinding(check, stateLimited, fix, "%s: a task with a limit that the engine cannot enforce "+
 		"(--limit-cpu, --limit-memory, --limit-pids) waits for another node", found)
 }
 
-// findCgroups describes the control groups of the machine, and reports whether this account lacks some of their limits.
-func findCgroups() (found, fix string, lacks bool) {
-	controllers, err := os.ReadFile("/sys/fs/cgroup/cgroup.controllers")
+// findCgroups describes the control groups of the machine, and reports whether an account lacks some of their limits.
+func findCgroups(groups fs.FS, uid int, lingers bool) (found, fix string, lacks bool) {
+	const seeRootStep = "see \"" + rootStepCheck + "\" below"
+	controllers, err := fs.ReadFile(groups, "cgroup.controllers")
 	if err != nil {
-		if _, err := os.Stat("/sys/fs/cgroup/memory"); err != nil {
+		if _, err := fs.Stat(groups, "memory"); err != nil {
 			return "not mounted", "", true
 		}
-		return "version 1", "boot with systemd.unified_cgroup_hierarchy=1", !command.IsRoot()
+		return "version 1", "boot with systemd.unified_cgroup_hierarchy=1", uid != 0
 	}
-	if command.IsRoot() {
+	if missing := local.MissingControllers(string(controllers)); len(missing) > 0 {
+		return "version 2, but the kernel offers no controller for " + strings.Join(missing, ", "),
+			"boot with cgroup_enable=" + strings.Join(missing, " cgroup_enable="), true
+	}
+	if uid == 0 {
 		return "version 2", "", false
 	}
-	own := fmt.Sprintf("/sys/fs/cgroup/user.slice/user-%d.slice/user@%d.service/cgroup.controllers",
-		os.Getuid(), os.Getuid())
-	delegated, _ := os.ReadFile(own)
-	for _, c := range []string{"cpu", "memory", "pids"} {
-		if strings.Contains(string(controllers), c) && !strings.Contains(string(delegated), c) {
-			return "version 2, but this account may not limit " + c, "delegate cpu, memory and pids to accounts: " +
-				"Delegate=cpu cpuset io memory pids in a drop-in of user@.service", true
-		}
+	if _, err := fs.Stat(groups, "init.scope"); err != nil {
+		return "version 2, but without systemd", "", true
+	}
+	if !lingers {
+		return "version 2, but this account does not linger", seeRootStep, true
+	}
+	own := fmt.Sprintf("user.slice/user-%d.slice/user@%[1]d.service/cgroup.controllers", uid)
+	delegated, _ := fs.ReadFile(groups, own) // without the file, nothing is delegated
+	if missing := local.MissingControllers(string(delegated)); len(missing) > 0 {
+		return "version 2, but this account may not limit " + strings.Join(missing, ", "), seeRootStep, true
 	}
 	return "version 2, delegated to this account", "", false
 }

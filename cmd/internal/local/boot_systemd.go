@@ -108,6 +108,12 @@ func OutdatedUnit(dataDir string) (path string, outdated bool) {
 		strings.Contains(string(text), quoteWords([]string{dataDir}, "%%"))
 }
 
+// Lingers reports whether this account's systemd runs while nobody is logged in.
+func Lingers(ctx context.Context) bool {
+	s := newSystemd()
+	return s.booted && s.lingers(ctx)
+}
+
 // lingers reports whether the units run while nobody is logged in.
 func (s systemd) lingers(ctx context.Context) bool {
 	if !s.user {

@@ -16,16 +16,8 @@ import (
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
-
-// What the steps for root are for.
-const (
-	forNative = "containers at native speed"
-	forLinger = "a node that systemd starts, and keeps after a logout"
-)
-
-// finding is a line of `doctor --format json`.
-type finding struct{ Check, State, Found, Fix string }
 
 // prepareMachine finds what is left for root, and does that if it may. If no node has run here yet, it returns an error
 // for what doctor finds broken. Otherwise that may be only that the node does not run.
@@ -35,7 +27,10 @@ func (e *enrolment) prepareMachine(ctx context.Context, isNew bool) error {
 		return err
 	}
 	noTasks := e.o.Availability == swarm.NodeAvailabilityDrain
-	steps := slices.Concat(rootSteps(found, noTasks), lingerStep(ctx, newSystemd()), e.firewallStep(ctx))
+	if s := newSystemd(); s.booted && !s.lingers(ctx) {
+		_, _ = runTool(ctx, "", "loginctl", "--no-ask-password", "enable-linger") // or it becomes a step for root
+	}
+	steps := slices.Concat(RootSteps(ctx, found, e.o.DataDir, noTasks), e.firewallStep(ctx))
 	if !e.Sudo {
 		e.ForRoot = steps
 	} else if len(steps) > 0 {
@@ -71,46 +66,12 @@ func (e *enrolment) prepareMachine(ctx context.Context, isNew bool) error {
 }
 
 // doctor runs in a new process, because an AppArmor profile applies only to those.
-func (e *enrolment) doctor(ctx context.Context) (found []finding, err error) {
+func (e *enrolment) doctor(ctx context.Context) (found []ownapi.Finding, err error) {
 	out, err := e.command(ctx, "doctor", "--format=json", "--data-dir="+e.o.DataDir, "--docker-host="+e.o.DockerHost)
 	if notJSON := json.Unmarshal(out, &found); notJSON != nil { // it also fails for what is broken
 		return nil, fmt.Errorf("run doctor: %w", cmp.Or(err, notJSON))
 	}
 	return found, nil
-}
-
-// rootSteps returns those of doctor's commands that matter to a node: for its sites, and for user namespaces if it
-// runs tasks without another engine.
-func rootSteps(found []finding, noTasks bool) (steps []enroll.RootStep) {
-	builtin := slices.ContainsFunc(found, func(f finding) bool {
-		return f.Check == "runtime" || f.Check == "engine" && f.State == "broken"
-	})
-	for _, f := range found {
-		step := enroll.RootStep{For: "ports 80 and 443", Command: f.Fix}
-		if f.Check == "user namespaces" && builtin && !noTasks {
-			step.For = forNative
-		} else if f.Check != "published ports" {
-			continue
-		}
-		if strings.Contains(f.Fix, "sudo ") && !slices.Contains(steps, step) {
-			steps = append(steps, step)
-		}
-	}
-	return steps
-}
-
-// lingerStep turns lingering on, or returns the step if only root may.
-func lingerStep(ctx context.Context, s systemd) []enroll.RootStep {
-	if !s.booted || s.lingers(ctx) {
-		return nil
-	}
-	if _, err := runTool(ctx, "", "loginctl", "--no-ask-password", "enable-linger"); err == nil {
-		return nil
-	}
-	return []enroll.RootStep{{
-		For:     forLinger,
-		Command: fmt.Sprint("sudo loginctl enable-linger ", os.Getuid()),
-	}}
 }
 
 // firewallStep opens the node's ports, if ufw or firewalld is on. Only root could see whether they are open.
@@ -150,10 +111,16 @@ func (e *enrolment) runRootSteps(ctx context.Context, steps []enroll.RootStep) e
 		return fmt.Errorf("--sudo failed (%s): run the command without it to see the steps that need root", said)
 	}
 	for _, step := range steps {
-		if said, err := run(step.Command); err != nil {
+		said, err := run(step.Command)
+		switch {
+		case err == nil:
+			e.Notes = append(e.Notes, "has run: "+step.Command)
+		case step.For == forRealUsers: // the machine may have no way to its packages
+			e.Notes = append(e.Notes, fmt.Sprintf("its containers get emulated users, because `%s` has failed: %s",
+				step.Command, said))
+		default:
 			return fmt.Errorf("`%s` has failed: %s", step.Command, said)
 		}
-		e.Notes = append(e.Notes, "has run: "+step.Command)
 	}
 	return nil
 }

@@ -4,33 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
-
 	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
 )
-
-func TestRootSteps(t *testing.T) {
-	profile := finding{"user namespaces", "limited", "", "echo … | sudo tee"}
-	port := finding{"published ports", "limited", "", "sudo sysctl"}
-	others := []finding{
-		profile, port, port, {"UDP buffers", "limited", "", "sudo more"}, {"published ports", "limited", "", "free it"},
-	}
-	want := []enroll.RootStep{{For: forNative, Command: profile.Fix}, {For: "ports 80 and 443", Command: port.Fix}}
-	for _, c := range []struct {
-		finding
-		noTasks bool
-		want    []enroll.RootStep
-	}{
-		{finding{Check: "engine", State: "broken"}, false, want},
-		{finding{Check: "runtime", State: "limited"}, false, want},
-		{finding{Check: "runtime", State: "limited"}, true, want[1:]},
-		{finding{Check: "engine", State: "ok"}, false, want[1:]},
-	} {
-		if diff := cmp.Diff(c.want, rootSteps(append(others, c.finding), c.noTasks)); diff != "" {
-			t.Errorf("with %v, without tasks %v:\n%s", c.finding, c.noTasks, diff)
-		}
-	}
-}
 
 // FuzzKills also checks logind's rules: an exclusion wins over the list of accounts, and that over the switch.
 func FuzzKills(f *testing.F) {

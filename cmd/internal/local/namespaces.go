@@ -12,6 +12,10 @@ import (
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
+// usernsSettings is the file that switches user namespaces on. Such files apply in the order of their names, and
+// hardening tools also write some that begin with letters.
+const usernsSettings = "/etc/sysctl.d/zz-meshswarm-userns.conf"
+
 // Closure is what keeps an account from using user namespaces.
 type Closure struct {
 	// Cause names the setting, and Command is what root runs once to change it for good; empty if there is none.
@@ -48,15 +52,13 @@ func explainClosure(err error, root fs.FS, program string) *Closure {
 		}
 	}
 	if len(off) > 0 {
-		// Files are applied in the order of their names, and hardening tools also write some that begin with letters.
-		const file = "/etc/sysctl.d/zz-meshswarm-userns.conf"
 		cause := "switched off by " + strings.Join(off, " and ") + ", a part of this machine's hardening that the " +
 			"command undoes for all accounts"
 		if files := settingFiles(root, off); len(files) > 0 {
 			cause += "; also remove the setting from " + strings.Join(files, " and ") + ", which may override it"
 		}
 		return &Closure{cause, fmt.Sprintf(`printf '%%s\n' %s | sudo tee -a %s && sudo sysctl -p %[2]s`,
-			strings.Join(on, " "), file)}
+			strings.Join(on, " "), usernsSettings)}
 	}
 	if read("proc/sys/kernel/apparmor_restrict_unprivileged_userns") == "1" ||
 		errors.Is(err, userns.ErrNoRights) && read("sys/module/apparmor/parameters/enabled") == "Y" {

@@ -122,6 +122,7 @@ func uninstall(ctx context.Context, p *command.Program, dir string, last datadir
 		fmt.Fprintf(p.Out, "The binary stays for %s.\n", other)
 		return nil
 	}
+	printRootLeftovers(p)
 	return removeProgram(ctx, p, self, files)
 }
 

@@ -7,7 +7,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
+
+// leastStopTime is what a node needs at a shutdown to stop its tasks and send their final snapshots. It is systemd's
+// own default.
+const leastStopTime = 90 * time.Second
 
 // unit is the service or scope of systemd that contains a process.
 type unit struct {
@@ -52,4 +57,10 @@ func unitNames(groups string) (names []string) {
 		}
 	}
 	return names
+}
+
+// isTooShort reports whether a value of TimeoutStopUSec, such as "1min 30s", is below leastStopTime.
+func isTooShort(timeout string) bool {
+	d, err := time.ParseDuration(strings.NewReplacer("min", "m", " ", "").Replace(timeout))
+	return err == nil && 0 < d && d < leastStopTime // Go knows neither days nor "infinity"
 }

@@ -1,0 +1,88 @@
+package local
+
+import (
+	"os/user"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+var ada = &user.User{Uid: "1000", Username: "ada"}
+
+func TestFindingSteps(t *testing.T) {
+	profile := ownapi.Finding{Check: "user namespaces", Fix: "echo … | sudo tee"}
+	port := ownapi.Finding{Check: "published ports", Fix: "sudo sysctl"}
+	others := []ownapi.Finding{
+		profile, port, port, {Check: "UDP buffers", Fix: "sudo more"}, {Check: "published ports", Fix: "free it"},
+	}
+	want := []enroll.RootStep{{For: forNative, Command: profile.Fix}, {For: forPorts, Command: port.Fix}}
+	for _, c := range []struct {
+		check, state string
+		noTasks      bool
+		want         []enroll.RootStep
+	}{
+		{"engine", "broken", false, want},
+		{"runtime", "limited", false, want},
+		{"runtime", "limited", true, want[1:]},
+		{"engine", "ok", false, want[1:]},
+	} {
+		found := append(others, ownapi.Finding{Check: c.check, State: c.state})
+		if diff := cmp.Diff(c.want, findingSteps(found, c.noTasks)); diff != "" {
+			t.Errorf("%s is %s, without tasks %v:\n%s", c.check, c.state, c.noTasks, diff)
+		}
+	}
+}
+
+func TestDropInStep(t *testing.T) {
+	const timeout, delegate, reexec = "TimeoutStopSec=15min", "Delegate=cpu memory pids", "daemon-reexec"
+	for name, c := range map[string]struct {
+		stopTime, controllers, state string
+		want                         []string
+	}{
+		"Debian":               {"2min", "cpu memory pids", "active", nil},
+		"no time limit":        {"infinity", "cpu cpuset io memory pids", "active", nil},
+		"just enough time":     {"1min 30s", "cpu memory pids", "active", nil},
+		"Ubuntu 24.04":         {"5s", "cpu memory pids", "active", []string{timeout}},
+		"Ubuntu 22.04":         {"5s", "memory pids", "active", []string{timeout, delegate, reexec}},
+		"RHEL without a login": {"2min", "cpuset memory pids", "inactive", []string{delegate}},
+	} {
+		var command string
+		for _, step := range dropInStep(ada, map[string]string{
+			"TimeoutStopUSec": c.stopTime, "DelegateControllers": c.controllers, "ActiveState": c.state,
+		}) {
+			command += step.Command
+		}
+		var got []string
+		for _, part := range []string{timeout, delegate, reexec} {
+			if strings.Contains(command, part) {
+				got = append(got, part)
+			}
+		}
+		if !cmp.Equal(got, c.want) || (command == "") != (c.want == nil) {
+			t.Errorf("%s: got %q, want a command with %q", name, command, c.want)
+		}
+	}
+	if steps := dropInStep(ada, nil); steps != nil {
+		t.Errorf("without an answer of systemd: %v", steps)
+	}
+}
+
+func TestRootLeftovers(t *testing.T) {
+	words := strings.Fields(state.AllowPorts(80))
+	portsFile := words[len(words)-1]
+	root := fstest.MapFS{
+		portsFile[1:]: {},
+		"etc/systemd/system/user@1001.service.d/zz-meshswarm.conf": {},
+		"var/lib/systemd/linger/ada":                               {},
+	}
+	want := []string{"low ports for all accounts: sudo rm " + portsFile, "lingering: sudo loginctl disable-linger 1000"}
+	if diff := cmp.Diff(want, rootLeftovers(root, ada)); diff != "" {
+		t.Error(diff)
+	}
+}
