@@ -14,7 +14,7 @@ import (
 
 const (
 	// A move may take downMoveTime when a user stops the node, but only shutdownMoveTime when the machine shuts down:
-	// systemd may kill the node after two minutes.
+	// systemd may kill the node after 90 s. `doctor` and `status` warn if it has less.
 	downMoveTime, shutdownMoveTime = 24 * time.Hour, 30 * time.Second
 	// flushTime bounds the final snapshots and their copies.
 	flushTime = 10 * time.Minute

@@ -115,7 +115,8 @@ func build(p process, s config.Settings, self *member, end func(error)) (*member
 		}
 	}
 	m.recovery = m.newRecovery()
-	m.sampler = nodeMeter{m.nodeID, s.DataDir, m.plane, m.worker, m.facts}.newSampler(m.builtin != nil)
+	meter := nodeMeter{m.nodeID, s.DataDir, m.plane, m.worker, m.facts, s.ShutdownRisk}
+	m.sampler = meter.newSampler(m.builtin != nil)
 	m.buildBackend(end)
 	m.buildManagerJobs()
 	m.last = &lastAssignments{assignments: m.assignments}

@@ -43,6 +43,9 @@ func (d *daemon) downAtShutdown(ctx context.Context) (_ context.Context, release
 			return
 		}
 		d.cfg.Logger.Info("the machine shuts down: the node stops its containers")
+		if m != nil {
+			m.leaver.sets.Stopping() // first of all: the node may have only moments to rule out a failover to old data
+		}
 		if err := errors.Join(d.noteRestarts(later), d.downWithin(later, shutdownMoveTime)); err != nil {
 			d.cfg.Logger.Warn("stop the containers", "err", err)
 		}

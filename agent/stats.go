@@ -23,6 +23,7 @@ type nodeMeter struct {
 	plane           *dataplane.Plane
 	worker          *task.Worker
 	facts           *facts.Facts
+	shutdownRisk    func() string // may be nil
 }
 
 // newSampler returns what measures this node for the managers.
@@ -70,6 +71,9 @@ func (m nodeMeter) traffic() (map[string]stats.Counts, []stats.PairReport) {
 func (m nodeMeter) describe(r *stats.Report) {
 	r.DiskFree = uint64(freeBytes(m.dataDir))
 	r.NoBoot = config.NoBoot(m.dataDir)
+	if m.shutdownRisk != nil {
+		r.ShutdownRisk = m.shutdownRisk()
+	}
 	r.Disks = m.facts.Disks()
 	r.EngineError, _ = m.facts.Watch.State()
 	r.Sites = m.plane.Web.Counts()

@@ -151,6 +151,9 @@ type Config struct {
 	Ready func(Info)
 	// ShuttingDown reports whether the machine is shutting down. The node asks when Run's context ends. Nil: it is not.
 	ShuttingDown func(context.Context) (bool, error)
+	// ShutdownRisk returns why the node could not stop in order at a shutdown, "unordered" or "hasty", or "" if it
+	// could. The node reports that to the managers. It must not block, and may be nil.
+	ShutdownRisk func() string
 }
 
 // Info is what the user is told when the node is up.

@@ -45,6 +45,8 @@ type Report struct {
 	EngineError string `json:"EngineError,omitempty"`
 	// NoBoot is as in ownapi.NodeStats.
 	NoBoot bool `json:"NoBoot,omitempty"`
+	// ShutdownRisk is as in ownapi.NodeStats.
+	ShutdownRisk string `json:"ShutdownRisk,omitempty"`
 	// Disks is empty from a node of 0.3 or earlier.
 	Disks []ownapi.Disk `json:"Disks,omitempty"`
 	// TrafficBudget is absent from a node of 0.4 or earlier.

@@ -1,9 +1,12 @@
 package health
 
 import (
+	"slices"
+
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // bootProblems finds the nodes that nothing would start again after a reboot.
@@ -16,6 +19,26 @@ func bootProblems(nodes []swarm.Node, stats []ownapi.NodeStats) (found []Problem
 			p.Command = "meshswarm boot on"
 			found = append(found, p)
 		}
+	}
+	return found
+}
+
+// shutdownProblems finds the holders of replicated volumes that may not send their final snapshots at a shutdown.
+func shutdownProblems(nodes []swarm.Node, stats ownapi.Stats) (found []Problem) {
+	for _, n := range stats.Nodes {
+		holdsCopied := func(s *state.VolumeSet) bool { return s.Holder == n.ID && s.Policy.Active() }
+		if n.ShutdownRisk == "" || !slices.ContainsFunc(stats.VolumeSets, holdsCopied) {
+			continue
+		}
+		p := nodeWarning(nodes, n.ID, "shutdown")
+		p.Text = "has too little time to stop when its machine shuts down"
+		if n.ShutdownRisk == ownapi.ShutdownUnordered {
+			p.Text = "does not run in its systemd unit, so a shutdown does not wait for it"
+		}
+		p.Text += ": the copies of its volumes may miss the final snapshot. Run `node add --sudo` for it again, or " +
+			"see the step for root"
+		p.Command = "meshswarm doctor " + n.ID
+		found = append(found, p)
 	}
 	return found
 }

@@ -128,6 +128,8 @@ type NodeStats struct {
 	ClockAhead float64 `json:"ClockAhead,omitempty"`
 	// NoBoot is set if `node add` has found nothing on the machine that can start the node at boot.
 	NoBoot bool `json:"NoBoot,omitempty"`
+	// ShutdownRisk is ShutdownUnordered or ShutdownHasty if the node may not stop in order when its machine shuts down.
+	ShutdownRisk string `json:"ShutdownRisk,omitempty"`
 	// RefusedBalancer is the address of a load balancer that has connected in the last minute without the required
 	// header of the PROXY protocol.
 	RefusedBalancer string `json:"RefusedBalancer,omitempty"`
@@ -225,3 +227,11 @@ type History struct {
 	// Restarts are those since the row before.
 	Restarts []float32 `json:"Restarts"`
 }
+
+// The values of NodeStats.ShutdownRisk.
+const (
+	// ShutdownUnordered means that systemd would not wait for the node before it stops the network, as under cron.
+	ShutdownUnordered = "unordered"
+	// ShutdownHasty means that systemd would soon kill the node.
+	ShutdownHasty = "hasty"
+)

@@ -104,7 +104,7 @@ func (d *doctor) runChecks(ctx context.Context) []finding {
 			d.checkCgroups)
 	}
 	checks = append(checks, d.checkPorts, checkBuffers, d.checkFiles, checkClock, d.checkDisk, checkMTU, d.checkUnit,
-		d.checkNode, d.checkSubnets, d.checkNeighbours, checkIPv6Only)
+		d.checkShutdown, d.checkNode, d.checkSubnets, d.checkNeighbours, checkIPv6Only)
 	found := make([][]finding, len(checks))
 	var all sync.WaitGroup
 	for i, check := range checks {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 )
@@ -193,4 +194,17 @@ func (d *doctor) checkUnit(ctx context.Context) []finding {
 	}
 	return oneFinding("start at boot", stateLimited, "meshswarm boot on --data-dir "+output.ShellWord(d.dataDir),
 		"%s is of an older version: at a shutdown, tasks have 90 s to stop, whatever their grace period", path)
+}
+
+// checkShutdown has a finding if the running node could not stop in order when the machine shuts down.
+func (d *doctor) checkShutdown(ctx context.Context) []finding {
+	node, err := datadir.LastOwner(d.dataDir)
+	if err != nil || !node.Runs(ctx) {
+		return nil
+	}
+	found, fix := local.ShutdownFinding(ctx, node.PID)
+	if found == "" {
+		return nil
+	}
+	return oneFinding("shutdown", stateLimited, fix, "%s", found)
 }

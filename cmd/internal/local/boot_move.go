@@ -51,7 +51,7 @@ func moveToUnit(ctx context.Context, s systemd, program, dataDir string) (moved 
 
 // checkMovable returns why a restart in the unit would do harm.
 func checkMovable(ctx context.Context, s systemd, dataDir string, node datadir.Owner) error {
-	if own := findUnit(ctx, node.PID); own.mainPID == node.PID {
+	if own := findUnit(ctx, node.PID); own.isMain {
 		return fmt.Errorf("it is the service %s: disable either that or %s", own.name, unitName)
 	}
 	if s.show(ctx, unitName, "ActiveState")["ActiveState"] == "active" {

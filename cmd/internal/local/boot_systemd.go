@@ -7,12 +7,10 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/adrg/xdg"
 
@@ -79,24 +77,6 @@ func (s systemd) runs(ctx context.Context, pid int) bool {
 // startsAtBoot reports whether the unit is enabled, and runs without a login.
 func (s systemd) startsAtBoot(ctx context.Context) bool {
 	return s.booted && s.status(ctx) != "" && s.lingers(ctx)
-}
-
-// shuttingDown reports whether the systemd of the machine or of the account is stopping all its units. The node asks
-// that itself, so that it works with every unit. A machine that shuts down is busy, so the node is patient: half of
-// what a unit has by default.
-func shuttingDown(ctx context.Context) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, 45*time.Second)
-	defer cancel()
-	for _, manager := range []string{"--user", "--system"} {
-		if manager == "--user" && command.IsRoot() {
-			continue
-		}
-		out, _ := exec.CommandContext(ctx, "systemctl", manager, "is-system-running").Output() // 1 unless "running"
-		if strings.TrimSpace(string(out)) == "stopping" {
-			return true, nil
-		}
-	}
-	return false, ctx.Err()
 }
 
 // OutdatedUnit returns the path of the unit, if `boot on` has written it for a data directory without the time that

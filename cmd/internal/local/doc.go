@@ -6,6 +6,7 @@
 //	down, leave     down.go
 //	boot            boot.go, boot_systemd.go, boot_cron.go; the unit is meshswarm.service, and boot_move.go
 //	                moves a running node into it; unit.go finds the unit of a process
+//	shutdown        shutdown.go notices the machine's shutdown, and says whether the node can stop in order then
 //	restore         restore.go
 //	uninstall       uninstall.go, uninstall_needed.go; the node's part is agent/uninstall.go
 //	node add        enroll*.go: the hidden command that cmd/internal/enroll runs on the new machine

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // leastStopTime is what a node needs at a shutdown to stop its tasks and send their final snapshots. It is systemd's
@@ -18,8 +20,12 @@ const leastStopTime = 90 * time.Second
 type unit struct {
 	// name is empty if the unit is not known.
 	name string
-	// mainPID is 0 for a scope.
-	mainPID int
+	// isMain is set if the process is the service's main process.
+	isMain bool
+	// isPassedOver is set if the process gets no SIGTERM when systemd stops the unit.
+	isPassedOver bool
+	// hastyUnit is this unit or the account's systemd around it, if its stop timeout is below leastStopTime.
+	hastyUnit, hastyTimeout string
 }
 
 // findUnit asks systemd about the unit of a process of this account.
@@ -30,14 +36,33 @@ func findUnit(ctx context.Context, pid int) unit {
 	if !manager.booted || len(names) == 0 {
 		return unit{}
 	}
-	manager.user = len(names) > 1
-	u := unit{name: names[len(names)-1]}
-	u.mainPID, _ = strconv.Atoi(manager.show(ctx, u.name, "MainPID")["MainPID"])
+	var u unit
+	for i, name := range names {
+		manager.user = i > 0
+		properties := manager.show(ctx, name, "MainPID", "KillMode", "TimeoutStopUSec")
+		u.name = name
+		u.isMain = properties["MainPID"] == strconv.Itoa(pid)
+		u.isPassedOver = !u.isMain && slices.Contains([]string{"process", "mixed", "none"}, properties["KillMode"])
+		if timeout := properties["TimeoutStopUSec"]; u.hastyUnit == "" && isTooShort(timeout) {
+			u.hastyUnit, u.hastyTimeout = name, timeout
+		}
+	}
 	return u
 }
 
-// unitNames returns the units in the text of /proc/PID/cgroup: one of the machine's systemd, and if that is an account's
-// systemd, one of the account.
+// shutdownRisk is ownapi.NodeStats.ShutdownRisk for a node in the unit.
+func (u unit) shutdownRisk() string {
+	switch {
+	case u.isPassedOver:
+		return ownapi.ShutdownUnordered
+	case u.hastyUnit != "":
+		return ownapi.ShutdownHasty
+	}
+	return ""
+}
+
+// unitNames returns the units in the text of /proc/PID/cgroup: one of the machine's systemd, and if that is an
+// account's systemd, one of the account.
 func unitNames(groups string) (names []string) {
 	var path string
 	for line := range strings.Lines(groups) {

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"slices"
+	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -87,11 +89,17 @@ func RunNode(ctx context.Context, o *UpOptions, log *slog.Logger, ready func(Nod
 	cfg.Logger = log
 	cfg.Registry, cfg.Metrics = registry, registry
 	cfg.Ready = ready
-	cfg.ShuttingDown = shuttingDown
+	watch := &shutdownWatch{log: log, pid: os.Getppid()}
+	cfg.ShuttingDown, cfg.ShutdownRisk = watch.shuttingDown, watch.risk
 	node, err := agent.New(cfg)
 	if err != nil {
 		return err
 	}
+	ctx, stop := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer stop()
+	watching.Go(func() { watch.run(ctx, stop) })
 	return node.Run(ctx)
 }
 

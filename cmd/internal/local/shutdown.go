@@ -1,0 +1,166 @@
+package local
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/godbus/dbus/v5"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
+
+const (
+	// unitCheckInterval is how often a node reads the settings of its unit, which root may change at any time.
+	unitCheckInterval = 30 * time.Second
+
+	systemBus = "unix:path=/run/dbus/system_bus_socket"
+	busDaemon = "org.freedesktop.DBus"
+	logind    = "org.freedesktop.login1"
+)
+
+// shutdownWatch knows how the machine's shutdown will treat the node, and whether it has begun.
+type shutdownWatch struct {
+	log *slog.Logger
+	// pid is the node's process, which is the agent's parent.
+	pid int
+
+	lastRisk  atomic.Value // a string, as in ownapi.NodeStats.ShutdownRisk
+	announced atomic.Bool
+}
+
+// run calls stopNode when a shutdown begins in which systemd would not stop the node in order, as under cron. Such a
+// node gets its SIGTERM only after the network is gone. run returns at the latest when ctx ends.
+func (w *shutdownWatch) run(ctx context.Context, stopNode func()) {
+	if !newSystemd().booted {
+		return
+	}
+	for warned := false; ; {
+		risk := findUnit(ctx, w.pid).shutdownRisk()
+		w.lastRisk.Store(risk)
+		if risk == ownapi.ShutdownUnordered {
+			err := awaitShutdown(ctx)
+			if err == nil {
+				w.announced.Store(true)
+				stopNode()
+				return
+			}
+			if ctx.Err() == nil && !warned {
+				w.log.Warn("the node will not notice a shutdown in time: run `meshswarm doctor`", "err", err)
+				warned = true
+			}
+		}
+		if ctxtime.Sleep(ctx, unitCheckInterval) != nil {
+			return
+		}
+	}
+}
+
+// risk is config.Config.ShutdownRisk.
+func (w *shutdownWatch) risk() string {
+	risk, _ := w.lastRisk.Load().(string)
+	return risk
+}
+
+// shuttingDown reports whether the systemd of the machine or of the account is stopping all its units. The node asks
+// that itself, so that it works with every unit. A machine that shuts down is busy, so the node is patient: half of
+// what a unit has by default.
+func (w *shutdownWatch) shuttingDown(ctx context.Context) (bool, error) {
+	if w.announced.Load() {
+		return true, nil
+	}
+	// After all units have stopped, systemd-shutdown replaces systemd, and signals the processes that are left.
+	if init, _ := os.ReadFile("/proc/1/comm"); strings.HasPrefix(string(init), "systemd-shutdow") {
+		return true, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, leastStopTime/2)
+	defer cancel()
+	for _, manager := range []string{"--user", "--system"} {
+		if manager == "--user" && command.IsRoot() {
+			continue
+		}
+		out, _ := exec.CommandContext(ctx, "systemctl", manager, "is-system-running").Output() // 1 unless "running"
+		if strings.TrimSpace(string(out)) == "stopping" {
+			return true, nil
+		}
+	}
+	return false, ctx.Err()
+}
+
+// awaitShutdown returns nil when logind announces a shutdown, which it does before any unit stops.
+func awaitShutdown(ctx context.Context) error {
+	bus, err := dbus.Connect(systemBus, dbus.WithContext(ctx))
+	if err != nil {
+		return fmt.Errorf("connect to the system bus: %w", err)
+	}
+	defer bus.Close()
+	signals := make(chan *dbus.Signal, 8)
+	bus.Signal(signals)
+	err = errors.Join(
+		bus.AddMatchSignal(dbus.WithMatchSender(logind), dbus.WithMatchMember("PrepareForShutdown")),
+		bus.AddMatchSignal(dbus.WithMatchSender(busDaemon), dbus.WithMatchMember("NameOwnerChanged"),
+			dbus.WithMatchArg(0, logind)))
+	if err != nil {
+		return fmt.Errorf("subscribe to logind: %w", err)
+	}
+	var owner string
+	_ = bus.BusObject().Call(busDaemon+".GetNameOwner", 0, logind).Store(&owner) // at boot, it may come later
+	if !hearsShutdown(signals, owner) {
+		return errors.New("the system bus has closed the connection")
+	}
+	return nil
+}
+
+// hearsShutdown reads signals until logind announces a shutdown, or until there are no more. Every account can send us
+// signals, so only those of owner count, which is logind's connection.
+func hearsShutdown(signals <-chan *dbus.Signal, owner string) bool {
+	for s := range signals {
+		switch {
+		case s.Sender == busDaemon && s.Name == busDaemon+".NameOwnerChanged" && len(s.Body) == 3:
+			owner, _ = s.Body[2].(string)
+		case s.Sender == owner && s.Name == logind+".Manager.PrepareForShutdown" && len(s.Body) == 1:
+			if begins, _ := s.Body[0].(bool); begins {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// ShutdownFinding describes what the machine's shutdown would do to a running node, and the remedy. Both are empty if
+// the node would stop in order.
+func ShutdownFinding(ctx context.Context, pid int) (found, fix string) {
+	const moveIt = "meshswarm boot on"
+	u := findUnit(ctx, pid)
+	switch risk := u.shutdownRisk(); {
+	case risk == "":
+		return "", ""
+	case risk == ownapi.ShutdownUnordered:
+		found = "the node runs in " + u.name + ", for which a shutdown does not wait: the network may be gone " +
+			"before its final snapshots are sent"
+		fix = moveIt
+	default:
+		found = fmt.Sprintf("%s gives the node only %s to stop its tasks and send its final snapshots",
+			u.hastyUnit, u.hastyTimeout)
+		fix = "raise TimeoutStopSec of " + u.hastyUnit
+		if !u.isMain {
+			fix = moveIt
+		}
+	}
+	needsRoot := len(systemdSteps(ctx)) > 0
+	switch {
+	case needsRoot && fix == moveIt:
+		fix = "run the step for root (below), and then: " + moveIt
+	case needsRoot && strings.HasPrefix(u.hastyUnit, "user@"):
+		fix = "run the step for root (below)"
+	}
+	return found, fix
+}
