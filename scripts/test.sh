@@ -108,8 +108,9 @@ prepare_machine() {
 
 # These need both processors for their load, or measure memory.
 alone='^Test(Core|Deploys|OlderSwarm|MainJob|UpdateLosesNothing|Handover|HandoverFromRelease|Memory)$'
-# The other areas. Builds run at a low priority: beside other labs they starve, and take many times as long.
-mapfile -t together < <(printf '%s\n' "${areas[@]}" | grep -vE '/(builds|projects|core|deploys)$')
+# The other areas. Builds run at a low priority: beside other labs they starve, and take many times as long. The
+# lab with systemd has a stage of its own.
+mapfile -t together < <(printf '%s\n' "${areas[@]}" | grep -vE '/(builds|projects|core|deploys|systemd)$')
 docker=unix:///var/run/docker.sock
 
 # linters only compile, on the processor time that the other stages leave.

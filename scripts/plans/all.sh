@@ -70,5 +70,6 @@ MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 \
 linters &
 stage builds gotest ./integration/builds
 stage projects gotest ./integration/projects
+stage systemd gotest ./integration/systemd
 MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 stage integration gotest -p 4 -skip "$alone" "${together[@]}"
 wait

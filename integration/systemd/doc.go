@@ -1,0 +1,8 @@
+// Package systemd tests a node on a machine with real systemd, logind, cron and sshd (lab.SystemdHost): how it starts
+// at boot, the steps for root, and what a shutdown does to a replicated volume. It needs root, control groups of
+// version 2 (their controllers may be in version 1), and a file system for /usr that supports ID-mapped mounts.
+//
+//	make engine && go test ./integration/systemd
+//
+// With MESHSWARM_TEST_ONCE=1, only the first scenario runs.
+package systemd
