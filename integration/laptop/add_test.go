@@ -181,37 +181,13 @@ func TestFromLaptop(t *testing.T) {
 	servers[1].Must(t, "[ ! -e .local/share/meshswarm ] && ! grep -sx web /proc/*/comm")
 }
 
-// TestUnitTakesOver checks that the node is no process of the login on a machine with systemd. Two scripts stand for
-// systemd's commands.
-func TestUnitTakesOver(t *testing.T) {
+// TestEmptiedMachine adds a machine again whose swarm the laptop still has.
+func TestEmptiedMachine(t *testing.T) {
 	t.Parallel()
 	s := newHosts(t, 1)
 	h := s.Servers[0]
-	h.Root(t, "mkdir -p /run/systemd/system;"+
-		shim("loginctl", `case $* in
-			*enable-linger) [ -e ~/allowed ] && touch ~/on ;;
-			show-session) echo KillUserProcesses=yes ;;
-			*) [ -e ~/on ] && echo Linger=yes ;;
-			esac`)+
-		shim("systemctl", `[ $1 = --user ] && cd ~/.config/systemd/user 2>&-; case $2 in
-			reenable) mkdir -p default.target.wants; ln -sf ../$3 default.target.wants ;;
-			start) IN_UNIT=1 setsid sh -c "exec $(sed -n s/^ExecStart=//p $3)" >~/unit.log 2>&1 </dev/null & ;;
-			--quiet) exit 3 ;;
-			esac`))
-	add := "meshswarm node add --release dist " + h.URL() + " -- --hostname "
-	out, err := s.Laptop.Run(add + "one")
-	if wantText(t, out, "would kill its node at the logout", "sudo loginctl enable-linger"); err == nil {
-		t.Error("a node that ends at the logout was added")
-	}
-	h.Must(t, "[ ! -e .local/share/meshswarm ]; touch allowed")
-	wantText(t, s.Laptop.Must(t, add+"one"), "is Ready: it has created the swarm as manager one at")
-	wantText(t, s.Laptop.Must(t, add+"two"), "has restarted with other flags as manager two at")
-	wantText(t, h.Must(t, `PATH=/usr/local/bin:$PATH .local/bin/meshswarm boot status
-		cat /proc/$(sed 's/[^0-9]*\([0-9]*\).*/\1/' .local/share/meshswarm/lock)/environ`),
-		"starts at boot, by systemd", "IN_UNIT=1")
-
-	// The laptop still has the swarm of a machine that was emptied.
-	h.Must(t, "PATH=/usr/local/bin:$PATH .local/bin/meshswarm uninstall --force --volumes; ! ls .local/bin/*")
+	s.Laptop.Must(t, "meshswarm node add --release dist "+h.URL())
+	h.Must(t, ".local/bin/meshswarm uninstall --force --volumes; ! ls .local/bin/*")
 	refusal(t, s.Laptop, "meshswarm node add --release dist "+h.URL(), "run `meshswarm context use default` first")
 }
 

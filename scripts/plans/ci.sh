@@ -67,6 +67,7 @@ mixed=$!
 stage docker on_docker -p 1 -run '^Test(Volumes|Network|Connect)$' -skip '^TestConnect$/^built-in$' \
   ./integration/{volumes,network}
 wait $projects $mixed
+stage systemd gotest ./integration/systemd
 stage race race_changed
 stage integration gotest -p 5 -skip "$alone|$earlier_releases" "${together[@]}"
 
