@@ -51,6 +51,10 @@ check() { # NAME: gets a file, and checks it
 	[ "$(cd "$work" && checksum "$1")" = "$want" ] || fail "$1 has a wrong checksum: get the release again; nothing was installed"
 }
 
+flush() { # FOLDER: writes its file system to the disk. Some systems can only write all of them.
+	sync -f "$1" 2>/dev/null || sync
+}
+
 completion() { # SHELL FOLDER NAME
 	mkdir -p "$new/share/$2"
 	"$new/bin/meshswarm" completion "$1" >"$new/share/$2/$3"
@@ -100,11 +104,16 @@ main() {
 	had='' list=$prefix/share/meshswarm.files # for meshswarm uninstall
 	[ ! -e "$prefix/bin/meshswarm" ] || had=yes
 	caps=$(PATH=$PATH:/usr/sbin:/sbin getcap "$prefix/bin/meshswarm" 2>/dev/null) || caps=''
-	(cd "$new" && find bin share -type f) | tee -a "$list" | while read -r file; do
+	(cd "$new" && find bin share -type f) >"$work/files"
+	{ [ ! -e "$list" ] || cat "$list"; } | sort -u - "$work/files" >"$work/list"
+	flush "$work" # before the renames, or a loss of power could leave empty files in place of the old ones
+	mv -f "$work/list" "$list"
+	while read -r file; do
 		mkdir -p "$prefix/${file%/*}"
 		mv -f "$new/$file" "$prefix/$file"
-	done
-	sort -u -o "$list" "$list"
+	done <"$work/files"
+	flush "$prefix/bin"
+	flush "$prefix/share"
 
 	echo "Installed meshswarm $version as $prefix/bin/meshswarm, with manual pages and completions in $prefix/share."
 	if [ -n "$key" ]; then

@@ -31,7 +31,7 @@ func TestInstallOnMac(t *testing.T) {
 		must(os.WriteFile(filepath.Join(dir, name), data, 0o755))
 		return data
 	}
-	for name := range strings.FieldsSeq("cat chmod dirname find grep id mkdir mktemp mv rm sort ssh-keygen tee") {
+	for name := range strings.FieldsSeq("cat chmod dirname find grep id mkdir mktemp mv rm sort ssh-keygen sync") {
 		must(os.Symlink(found(name), filepath.Join(bin, name)))
 	}
 	script(bin, "uname", `if [ "$1" = -s ]; then echo "${MACHINE% *}"; else echo "$MACHINE"; fi`)

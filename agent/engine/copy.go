@@ -279,5 +279,12 @@ func keepWritten(ctx context.Context, holder, c *ctr) error {
 	if err := writeUpper(ctx, holder, tmp); err != nil {
 		return errors.Join(fmt.Errorf("keep the copied files: %w", err), os.Remove(tmp))
 	}
+	f, err := os.Open(tmp)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(f.Sync(), f.Close()); err != nil { // half an archive would fail each start
+		return err
+	}
 	return os.Rename(tmp, c.written())
 }

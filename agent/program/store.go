@@ -113,7 +113,7 @@ func (s *Store) Receive(sum string, r io.Reader) error {
 	}
 	h := sha256.New()
 	_, err = io.Copy(io.MultiWriter(f, h), io.LimitReader(r, MaxSize))
-	err = errors.Join(err, f.Close())
+	err = errors.Join(err, f.Sync(), f.Close())
 	if got := hex.EncodeToString(h.Sum(nil)); err == nil && got != sum {
 		err = fmt.Errorf("%w: the program has the SHA-256 %s, not %s", ErrChecksum, got, sum)
 	}

@@ -26,14 +26,10 @@ func Install(dir string) (command string, err error) {
 		return "", err
 	}
 	command = filepath.Join(build, commandName)
-	if _, err := os.Stat(command); errors.Is(err, fs.ErrNotExist) {
-		err = place(info, command)
-		if err != nil {
-			return "", fmt.Errorf("install gVisor's parts: %w", err)
-		}
+	if err := place(info, command); err != nil {
+		return "", fmt.Errorf("install gVisor's parts: %w", err)
 	}
-	err = os.Link(command, filepath.Join(build, helpers, sentryName))
-	if err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := linkSentry(command, filepath.Join(build, helpers, sentryName)); err != nil {
 		return "", fmt.Errorf("install gVisor's parts: %w", err)
 	}
 	if err := sentry.InstallFilters(filepath.Join(build, helpers)); err != nil {
@@ -42,19 +38,26 @@ func Install(dir string) (command string, err error) {
 	return command, nil
 }
 
-// place links this program to a path, or copies it there. A link to another user's file is refused by most systems, and
-// impossible to another file system.
+// place links this program to a path, or copies it there, unless the path has it already. A link to another user's file
+// is refused by most systems, and impossible to another file system.
 func place(info fs.FileInfo, to string) error {
-	if program, err := os.Executable(); err == nil && info.Mode()&0o055 == 0o055 { // all users of containers run it
-		if now, err := os.Stat(program); err == nil && os.SameFile(now, info) && os.Link(program, to) == nil {
-			return nil
-		}
+	if old, err := os.Stat(to); err == nil && old.Size() == info.Size() {
+		return nil
+	}
+	// A loss of power may have truncated the file.
+	if err := os.Remove(to); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
 	from, err := os.Open(self)
 	if err != nil {
 		return err
 	}
 	defer from.Close()
+	if program, err := os.Executable(); err == nil && info.Mode()&0o055 == 0o055 { // all users of containers run it
+		if now, err := os.Stat(program); err == nil && os.SameFile(now, info) && os.Link(program, to) == nil {
+			return from.Sync() // the program may have been copied a moment ago
+		}
+	}
 	tmp, err := os.CreateTemp(filepath.Dir(to), ".copy-*")
 	if err != nil {
 		return err
@@ -62,10 +65,27 @@ func place(info fs.FileInfo, to string) error {
 	defer os.Remove(tmp.Name()) // gone after the rename
 	_, err = io.Copy(tmp, from)
 	// The folder keeps others out. If the file did, gVisor would give that as the reason for every failed start.
-	if err = errors.Join(err, tmp.Chmod(0o755), tmp.Close()); err != nil {
+	if err = errors.Join(err, tmp.Chmod(0o755), tmp.Sync(), tmp.Close()); err != nil {
 		return err
 	}
 	return os.Rename(tmp.Name(), to)
+}
+
+// linkSentry gives the command's file a second name, in place of any other file with that name.
+func linkSentry(command, to string) error {
+	want, err := os.Stat(command)
+	if err != nil {
+		return err
+	}
+	if old, err := os.Stat(to); err == nil && !os.SameFile(old, want) {
+		if err := os.Remove(to); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	if err := os.Link(command, to); !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return nil
 }
 
 // RemoveOthers removes the folders of other builds, except those whose command line is in use.

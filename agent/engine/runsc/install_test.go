@@ -1,6 +1,7 @@
 package runsc
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -49,5 +50,29 @@ func TestInstall(t *testing.T) {
 				t.Errorf("left: %v, %v", left, err)
 			}
 		})
+	}
+}
+
+// A loss of power can leave both names of the program with an empty file.
+func TestInstallReplacesTruncatedProgram(t *testing.T) {
+	dir := t.TempDir()
+	command, err := Install(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	sentry := filepath.Join(filepath.Dir(command), helpers, sentryName)
+	if err := errors.Join(os.Remove(command), os.Remove(sentry)); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(os.WriteFile(command, nil, 0o755), os.Link(command, sentry)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Install(dir); err != nil {
+		t.Fatal(err)
+	}
+	for _, part := range []string{command, sentry} {
+		if info, err := os.Stat(part); err != nil || info.Size() == 0 {
+			t.Errorf("%s is still empty: %v", part, err)
+		}
 	}
 }

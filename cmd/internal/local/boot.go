@@ -119,7 +119,8 @@ func bootOn(ctx context.Context, all []starter, dataDir string) error {
 	for i, s := range all {
 		switch err := s.on(ctx, []string{self, "up", "--no-swarm", "--data-dir", dataDir}); {
 		case err == nil:
-			return errors.Join(bootOff(ctx, all[:i]), bootOff(ctx, all[i+1:]), config.MarkNoBoot(dataDir, false))
+			return errors.Join(bootOff(ctx, all[:i]), bootOff(ctx, all[i+1:]), config.MarkNoBoot(dataDir, false),
+				syncBootFiles(self))
 		case !errors.Is(err, errNoStarter):
 			return err
 		default:

@@ -123,7 +123,7 @@ func (s systemd) on(ctx context.Context, command []string) error {
 	if err := os.MkdirAll(filepath.Dir(s.path), 0o755); err != nil {
 		return err
 	}
-	if err := os.WriteFile(s.path, []byte(bootMark+"\n"+text), 0o644); err != nil {
+	if err := writePublicFile(s.path, bootMark+"\n"+text); err != nil {
 		return err
 	}
 	_, err := s.control(ctx, "reenable", unitName)

@@ -29,6 +29,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
 const (
@@ -286,10 +287,13 @@ func (e *enrolment) install() error {
 	}
 	err = errors.Join(f.Sync(), f.Close(), os.MkdirAll(filepath.Dir(list), 0o755))
 	if _, none := os.Stat(list); err == nil && none != nil {
-		err = os.WriteFile(list, []byte("bin/meshswarm\n"), 0o644)
+		err = writePublicFile(list, "bin/meshswarm\n")
 	}
 	if err == nil {
 		err = os.Rename(e.program, to)
+	}
+	if err == nil {
+		err = durable.SyncDir(e.binDir)
 	}
 	e.program = to
 	return err
