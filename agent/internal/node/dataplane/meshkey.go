@@ -27,23 +27,47 @@ type MeshKeys struct {
 	Present, Next mesh.Key // Next is zero while there is none
 }
 
+// errDamagedKeys is the error for a file that the node's storage key does not open.
+var errDamagedKeys = errors.New("it is damaged or of another node")
+
+// loadOrReplaceMeshKeys is LoadMeshKeys, but replaces a damaged file. That loses nothing: the key protects no stored
+// data, and the leader tells the other nodes the new one. A file that cannot be read may be intact, so it stays.
+func loadOrReplaceMeshKeys(dir string, s datadir.Sealer, log *slog.Logger) (*MeshKeys, error) {
+	k, err := LoadMeshKeys(dir, s)
+	if !errors.Is(err, errDamagedKeys) {
+		return k, err
+	}
+	log.Warn("the node replaces its mesh key", "err", err)
+	return newMeshKeys(filepath.Join(dir, datadir.MeshKey), s)
+}
+
+// newMeshKeys makes a key, and stores it at path.
+func newMeshKeys(path string, s datadir.Sealer) (*MeshKeys, error) {
+	key, err := mesh.NewKey()
+	if err != nil {
+		return nil, fmt.Errorf("make the mesh key: %w", err)
+	}
+	k := &MeshKeys{path: path, seal: s, Present: key}
+	return k, k.Save()
+}
+
 // LoadMeshKeys reads the node's keys, or makes one.
 func LoadMeshKeys(dir string, s datadir.Sealer) (*MeshKeys, error) {
 	k := &MeshKeys{path: filepath.Join(dir, datadir.MeshKey), seal: s}
 	sealed, err := os.ReadFile(k.path)
 	if errors.Is(err, fs.ErrNotExist) {
-		if k.Present, err = mesh.NewKey(); err != nil {
-			return nil, fmt.Errorf("make the mesh key: %w", err)
-		}
-		return k, k.Save()
+		return newMeshKeys(k.path, s)
 	}
 	if err != nil {
 		return nil, err
 	}
-	const size = len(mesh.Key{})
 	plain, err := s.Open([]byte(datadir.MeshKey), sealed)
-	if err != nil || len(plain) != size && len(plain) != 2*size {
-		return nil, fmt.Errorf("%s is damaged or of another node: remove it to make a new key", k.path)
+	if err != nil {
+		return nil, fmt.Errorf("open %s: %w", k.path, errDamagedKeys)
+	}
+	const size = len(mesh.Key{})
+	if len(plain) != size && len(plain) != 2*size {
+		return nil, fmt.Errorf("%s has an unknown format: remove it to make a new key", k.path)
 	}
 	k.Present = mesh.Key(plain[:size])
 	if len(plain) > size {

@@ -99,3 +99,32 @@ func TestRekeyer(t *testing.T) {
 		t.Error("a damaged file gave keys")
 	}
 }
+
+func TestReplaceMeshKeys(t *testing.T) {
+	seal, log := rafttest.NewSealer(), slog.New(slog.DiscardHandler)
+	for name, c := range map[string]struct {
+		content  []byte
+		replaced bool
+	}{
+		"empty":          {content: nil, replaced: true},
+		"zeros":          {content: make([]byte, 80), replaced: true},
+		"unknown format": {content: seal.Seal([]byte(datadir.MeshKey), make([]byte, 96))},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			if err := os.WriteFile(filepath.Join(dir, datadir.MeshKey), c.content, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			keys, err := loadOrReplaceMeshKeys(dir, seal, log)
+			if (err == nil) != c.replaced {
+				t.Fatalf("the error is %v", err)
+			}
+			if !c.replaced {
+				return
+			}
+			if again, err := loadOrReplaceMeshKeys(dir, seal, log); err != nil || again.Present != keys.Present {
+				t.Errorf("the next start has another key: %v", err)
+			}
+		})
+	}
+}

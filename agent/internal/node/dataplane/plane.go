@@ -121,7 +121,7 @@ func New(c Config) (*Plane, error) {
 // buildMesh constructs the stack, and the mesh below it.
 func (p *Plane) buildMesh() (err error) {
 	c, s := p.cfg, p.cfg.Settings
-	if p.Keys, err = LoadMeshKeys(s.DataDir, c.Seal); err != nil {
+	if p.Keys, err = loadOrReplaceMeshKeys(s.DataDir, c.Seal, s.Logger); err != nil {
 		return err
 	}
 	p.Stack, err = netstack.New(netstack.Config{
