@@ -221,7 +221,7 @@ func (c *controller) start(ctx context.Context) error {
 		return err
 	}
 	if found == nil {
-		return errGone
+		return cmp.Or(c.interrupted(ctx, nil), errGone)
 	}
 	// Without a process, the built-in engine is still busy with an earlier request, which may yet fail.
 	if st := found.State; st.Status == container.StateCreated || st.Status == container.StateRunning && st.Pid == 0 {
@@ -306,7 +306,7 @@ func (c *controller) Wait(ctx context.Context) error {
 		}
 		switch {
 		case found.State.Status == container.StateCreated:
-			return errors.New("the task's container was never started")
+			return cmp.Or(c.interrupted(ctx, found.State), errors.New("the task's container was never started"))
 		case !found.State.Running:
 			return c.ended(ctx, found.State)
 		case failsChecks(found):
@@ -343,7 +343,7 @@ func (c *controller) inspectBoth(ctx context.Context) (*container.InspectRespons
 		return nil, err
 	}
 	if found == nil {
-		return nil, errGone
+		return nil, cmp.Or(c.interrupted(ctx, nil), errGone)
 	}
 	if !found.State.Running {
 		return found, nil

@@ -52,6 +52,29 @@ func TestInterruption(t *testing.T) {
 	}
 }
 
+func TestLostRecord(t *testing.T) {
+	sandbox := func(state container.State) *container.InspectResponse {
+		return &container.InspectResponse{ContainerJSONBase: &container.ContainerJSONBase{State: &state}}
+	}
+	for name, tc := range map[string]struct {
+		own     *container.State
+		sandbox *container.InspectResponse
+		want    bool
+	}{
+		"both are gone":                   {want: true},
+		"gone, and its sandbox has ended": {sandbox: sandbox(container.State{ExitCode: killed}), want: true},
+		"removed beside its sandbox":      {sandbox: sandbox(container.State{Running: true})},
+		"killed, without a sandbox":       {own: &container.State{ExitCode: killed}, want: true},
+		"prepared, without a sandbox":     {own: &container.State{Status: container.StateCreated}, want: true},
+		"failed, without a sandbox":       {own: &container.State{ExitCode: 1}},
+		"out of memory":                   {own: &container.State{ExitCode: killed, OOMKilled: true}},
+	} {
+		if got := isLostRecord(tc.own, tc.sandbox); got != tc.want {
+			t.Errorf("%s: %t", name, got)
+		}
+	}
+}
+
 // As in Swarm, a task that has lost a process to its memory limit is complete if it exits with 0.
 func TestExitAfterOOM(t *testing.T) {
 	for code, want := range map[int]error{0: nil, 1: errMemory, 137: errMemory} {

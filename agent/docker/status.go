@@ -112,10 +112,28 @@ const (
 	stopSpread = 300 * time.Millisecond
 )
 
+// killed is the exit code of a container that SIGKILL has ended.
+const killed = 128 + int(syscall.SIGKILL)
+
+// isLostRecord reports whether the engine has forgotten a task's container or its sandbox, as the built-in engine does
+// when the power fails soon after their start. It is for tasks of an earlier process. own and sb are nil if they are
+// gone.
+func isLostRecord(own *container.State, sb *container.InspectResponse) bool {
+	switch {
+	case sb != nil && sb.State.Running:
+		return false // the machine has kept running
+	case own == nil:
+		return true
+	case sb != nil || own.Running || own.OOMKilled:
+		return false
+	}
+	return own.Status == container.StateCreated || own.ExitCode == killed
+}
+
 // interruption returns task.ErrRebooted or task.ErrInterrupted if a container was stopped with its machine or engine,
 // and otherwise nil. sb is its sandbox, or nil. watched is controller.watched.
 func interruption(own *container.State, sb *container.InspectResponse, watched bool, boot time.Time) error {
-	const killed = 128 + int(syscall.SIGKILL) // with another code, it has only lost a child to its memory limit
+	// With another code than killed, it has only lost a child to its memory limit.
 	if sb == nil || sb.State.Running || sb.State.OOMKilled || own.OOMKilled && own.ExitCode == killed {
 		return nil
 	}
@@ -148,12 +166,20 @@ func bootTime() time.Time {
 	return time.Now().Add(-time.Duration(up.Nano()))
 }
 
-// interrupted looks at the sandbox, and returns the result of interruption, or why it cannot look.
+// interrupted looks at the sandbox, and returns the result of interruption, or why it cannot look. own is nil if the
+// container is gone.
 func (c *controller) interrupted(ctx context.Context, own *container.State) error {
 	sb, err := c.sandbox.inspect(ctx)
 	if err != nil {
 		c.watched = false
 		return err
+	}
+	isInherited := !c.watched && !c.sandbox.attached
+	if isInherited && isLostRecord(own, sb) {
+		return task.ErrInterrupted
+	}
+	if own == nil {
+		return nil
 	}
 	return interruption(own, sb, c.watched, bootTime())
 }

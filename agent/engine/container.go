@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
+	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
 // record is what is stored of a container.
@@ -95,6 +96,26 @@ func newID() string {
 // containerFile, in a container's folder, has its record.
 const containerFile = "container.json"
 
+// disposableFile is an empty file in the folder of a container that is of no use once it has ended. It still tells that
+// when a loss of power has damaged the record.
+const disposableFile = "disposable"
+
+// isDisposable reports whether the container is a task or a task's sandbox, which the node replaces when it has ended.
+func (c *ctr) isDisposable() bool { return c.Direct || c.isTask() }
+
+func (c *ctr) isTask() bool { return c.Config.Labels["com.docker.swarm.task.id"] != "" }
+
+// makeFolder makes the folder of a new container.
+func (c *ctr) makeFolder() error {
+	if err := os.Mkdir(c.dir, 0o700); err != nil || !c.isDisposable() {
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(c.dir, disposableFile), nil, 0o600); err != nil {
+		return errors.Join(err, os.RemoveAll(c.dir))
+	}
+	return nil
+}
+
 // read reads the container's record. The error is fs.ErrNotExist if it has never been stored.
 func (c *ctr) read() (err error) {
 	if c.stored, err = os.ReadFile(filepath.Join(c.dir, containerFile)); err != nil {
@@ -125,7 +146,8 @@ func endShim(dir string) {
 
 // removeLeftovers removes files that an engine was writing when it was killed. Others belong to the shim.
 func (c *ctr) removeLeftovers() {
-	for _, pattern := range []string{containerFile + ".tmp", "written.tar.tmp", "changes-*.tar"} {
+	patterns := []string{containerFile + ".tmp", "." + containerFile + ".*", "written.tar.tmp", "changes-*.tar"}
+	for _, pattern := range patterns {
 		left, _ := filepath.Glob(filepath.Join(c.dir, pattern))
 		for _, path := range left {
 			_ = os.Remove(path)
@@ -133,9 +155,14 @@ func (c *ctr) removeLeftovers() {
 	}
 }
 
-// save stores a container; mu is held, or nobody else knows the container.
+// save stores a container; mu is held, or nobody else knows the container. It waits for the disk, unless the container
+// is disposable.
 func (c *ctr) save() error {
-	return c.stored.update(filepath.Join(c.dir, containerFile), c.record, jsonfile.Write)
+	write := durable.WriteJSON
+	if c.isDisposable() {
+		write = jsonfile.Write
+	}
+	return c.stored.update(filepath.Join(c.dir, containerFile), c.record, write)
 }
 
 // storedJSON is the content of a record's file; nil if that is not known.

@@ -63,7 +63,7 @@ func (cr *creator) ContainerCreate(
 		return out, err
 	}
 	warnings := append(logWarnings(host.LogConfig), cr.runtimes.lowerUlimits(c)...)
-	if err := os.Mkdir(c.dir, 0o700); err != nil {
+	if err := c.makeFolder(); err != nil {
 		return out, err
 	}
 	if c.imageInUse, err = cr.images.useFor(c); err != nil {

@@ -141,6 +141,25 @@ func TestDamagedContainerRecord(t *testing.T) {
 	}
 }
 
+func TestDamagedRecordOfDeadTask(t *testing.T) {
+	dir := t.TempDir()
+	for name, content := range damagedContents {
+		t.Run(name, func(t *testing.T) {
+			c, x := withData(t, reopen(t, dir))
+			c.Direct, c.Config.Labels = false, map[string]string{"com.docker.swarm.task.id": "task"}
+			noErrors(t, os.RemoveAll(c.dir), c.makeFolder(), os.Mkdir(shim.Changes(c.dir), 0o700))
+			noErrors(t, os.WriteFile(c.dir+"/container.json", []byte(content), 0o600))
+			info, _ := reopen(t, dir).SystemInfo(t.Context())
+			if len(info.Labels)+len(info.Warnings) > 0 || exists(c.dir) {
+				t.Errorf("its folder stays: labels %q, warnings %q", info.Labels, info.Warnings)
+			}
+			if !exists(x.dir + "/row") {
+				t.Error("its volume has lost a file")
+			}
+		})
+	}
+}
+
 func TestDamagedFormatAndIndex(t *testing.T) {
 	dir := t.TempDir()
 	e := reopen(t, dir)

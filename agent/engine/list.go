@@ -173,7 +173,7 @@ func (in *inspector) matchesLocked(c *ctr, s *container.State, f filters.Args) b
 		(exact("ancestor", c.Config.Image, c.Image, strings.TrimPrefix(c.Image, "sha256:")) ||
 			in.images != nil && slices.ContainsFunc(f.Get("ancestor"), sameImage)) &&
 		exact("exited", fmt.Sprint(s.ExitCode)) && exact("isolation", "default") &&
-		is(f, "is-task", c.Config.Labels["com.docker.swarm.task.id"] != "")
+		is(f, "is-task", c.isTask())
 }
 
 // exposes reports whether a container exposes one of some ports: FIRST[-LAST][/PROTOCOL].

@@ -65,15 +65,18 @@ func (t *containerTable) load(store *imageStore) error {
 }
 
 // discard ends a container whose record could not be read, for this reason: its task is replaced, and must not have two
-// writers. The folder stays while it has a damaged record. Without any record, it is from a creation, a removal, a copy
-// or a build that did not finish.
+// writers. The folder stays while it has a damaged record, unless it is that of a task that had ended, as all have
+// after a loss of power. Without any record, it is from a creation, a removal, a copy or a build that did not finish.
 func (t *containerTable) discard(c *ctr, reason error) error {
+	isDeadTask := exists(filepath.Join(c.dir, disposableFile)) && !shim.Alive(c.dir)
 	endShim(c.dir)
 	err := t.runtimes.endNative(c)
 	if len(c.ID) == 12 {
 		t.runtimes.deleteGVisor(c)
 	}
 	switch path := filepath.Join(c.dir, containerFile); {
+	case isDeadTask && !errors.Is(reason, fs.ErrNotExist):
+		t.log.Info("remove an ended task's container, whose record is damaged", "container", c.ID, "err", reason)
 	case !errors.Is(reason, fs.ErrNotExist):
 		t.log.Error("read "+path, "err", reason)
 		return errors.Join(err, jsonfile.SetAside(path))
