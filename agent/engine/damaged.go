@@ -5,9 +5,13 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"unicode"
 
+	"github.com/docker/docker/pkg/stringid"
+
+	"github.com/meshswarm/meshswarm/agent/engine/images"
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
 )
 
@@ -29,7 +33,7 @@ const (
 	maxDamageText   = 512
 )
 
-// damage is a record that has been set aside. file is its path in the engine's folder.
+// damage is a record that has been set aside, or an image. file is its path in the engine's folder.
 type damage struct{ file, path, text string }
 
 // findDamage lists the records that this or an earlier start has set aside.
@@ -46,13 +50,26 @@ func findDamage(dir engineDir, log *slog.Logger) (all []damage) {
 	return all
 }
 
-// reportDamage returns the records that the user has not removed yet: as labels of the engine, which the node sends to
-// the leader, and as warnings for `docker info`.
-func reportDamage(all []damage) (labels, warnings []string) {
-	for _, d := range all {
-		if !exists(d.path) {
-			continue
+// damagedImages lists the images that need a repair.
+func damagedImages(store *imageStore) (all []damage) {
+	for _, image := range images.Damaged(store.Store) {
+		name := stringid.TruncateID(image.ID.String())
+		key := imagesDir + "/" + name
+		if len(image.RepoTags) > 0 {
+			name = image.RepoTags[0]
 		}
+		text := fmt.Sprintf("has a damaged image %q: pull or load it again on that node, and then replace its tasks "+
+			"with `meshswarm service update --force`. The node's log says what has changed", name)
+		all = append(all, damage{file: key, text: text})
+	}
+	return all
+}
+
+// reportDamage returns the damaged images, and the records that the user has not removed yet: as labels of the engine,
+// which the node sends to the leader, and as warnings for `docker info`.
+func reportDamage(store *imageStore, records []damage) (labels, warnings []string) {
+	records = slices.DeleteFunc(slices.Clone(records), func(d damage) bool { return !exists(d.path) })
+	for _, d := range append(damagedImages(store), records...) {
 		warnings = append(warnings, "WARNING: the built-in engine "+d.text)
 		if len(labels) < maxDamageLabels && !strings.ContainsFunc(d.file, unicode.IsControl) {
 			text := strings.ToValidUTF8(d.text[:min(len(d.text), maxDamageText)], "")

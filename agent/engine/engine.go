@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/meshswarm/meshswarm/agent/engine/images"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/build"
 	"github.com/meshswarm/meshswarm/agent/internal/node/ctxhttp"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
@@ -150,5 +151,6 @@ func (e *Engine) Run(ctx context.Context) error {
 	g.Go(func() error { return ctxhttp.Serve(ctx, srv, ln) })
 	g.Go(func() error { return (&memoryGuard{table: e.table, log: e.log}).run(ctx) })
 	g.Go(func() error { return e.builder.Run(ctx) })
+	g.Go(func() error { return images.RunChecks(ctx, e.images.Store) })
 	return errors.Join(g.Wait(), e.images.Close())
 }

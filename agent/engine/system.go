@@ -57,7 +57,7 @@ func (e *Engine) SystemInfo(context.Context) (*system.Info, error) {
 		PidsLimit:      true,
 		Images:         len(e.images.List()),
 	}
-	i.Labels, i.Warnings = reportDamage(e.damage)
+	i.Labels, i.Warnings = reportDamage(e.images, e.damage)
 	if limitedToRange(e.runtimes.ids) {
 		i.DriverStatus = [][2]string{{binds.RangeStatus, strconv.Itoa(os.Getuid())}}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
 )
 
-// damageProblems reports the damaged records that the built-in engines of nodes have set aside.
+// damageProblems reports the damaged records and images that the built-in engines of nodes have found.
 func damageProblems(nodes []swarm.Node) (found []Problem) {
 	for i, n := range nodes {
 		labels := n.Description.Engine.Labels

@@ -91,6 +91,14 @@ var errDamagedRoot = errors.New("the root file system of a lower image is damage
 
 // resume makes the tree what it was before the mount points were added and its file was finished.
 func (t *tree) resume() error {
+	if err := t.readRoot(); err != nil {
+		return err
+	}
+	return t.out.f.Truncate(t.out.next * blockSize)
+}
+
+// readRoot gives a new tree the files that its root file system has, without the mount points.
+func (t *tree) readRoot() error {
 	f, sb := t.out.f, make([]byte, 128)
 	if _, err := f.ReadAt(sb, superBlockOffset); err != nil {
 		return err
@@ -108,7 +116,7 @@ func (t *tree) resume() error {
 		return err
 	}
 	t.root, t.out.next = root, start
-	return f.Truncate(start * blockSize)
+	return nil
 }
 
 // inodeReader reads what erofsWriter.finish has written.

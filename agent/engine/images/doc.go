@@ -35,7 +35,8 @@
 // is not held during downloads, while layers are read (type directory), or while large files are removed.
 //
 // Digests are compared when a blob arrives, when its content is unpacked, when it is saved, and for manifests and
-// configurations each time that the store is opened.
+// configurations each time that the store is opened. A whole image is checked in the background (RunChecks), and when a
+// pull or a load brings it again, which repairs it. The start of a container checks nothing.
 //
 // Not here: which images a node should have (agent/docker), copies from other nodes (agent/image), containers
 // (agent/engine).
@@ -48,6 +49,7 @@
 //	load.go       reading archives of images; save.go: writing them; import.go: archives of files
 //	layer.go      decompressing layers; tree.go: merging them; erofs.go: the root file system's format
 //	shared.go     unpacked layers; stack.go: what each one has; split.go: their archives; owners.go: work as root
+//	check.go      finding damage; repair.go: replacing what is damaged
 //	files.go      reading an image's files; unpack.go: copying them to a folder
 //	steps.go      the steps of builds; stage.go: their files; append.go: their root file systems
 package images

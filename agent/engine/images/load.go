@@ -103,6 +103,10 @@ func (o *operation) unpackLoaded(ctx context.Context, l loadedImage, progress Pr
 	if err != nil {
 		return nil, err
 	}
+	stored := func(ocispec.Descriptor) error { return nil } // all blobs of the archive are in the store
+	if err := o.repair(ctx, arrival{manifest: l.manifest, m: m, fetch: stored, progress: progress}); err != nil {
+		return nil, err
+	}
 	if e := o.existing(m.Config.Digest); e != nil {
 		return e, nil
 	}

@@ -166,7 +166,8 @@ func (s directory) produce(path string, write func(*os.File) error) error {
 	return os.Rename(f.Name(), path)
 }
 
-// put stores a blob whose digest is not known before. The operation holds it.
+// put stores a blob whose digest is not known before, also in place of one that may be damaged. The operation holds
+// it.
 func (o *operation) put(r io.Reader) (ocispec.Descriptor, error) {
 	f, err := os.CreateTemp(filepath.Join(o.s.dir, tempDir), "")
 	if err != nil {
@@ -182,9 +183,6 @@ func (o *operation) put(r io.Reader) (ocispec.Descriptor, error) {
 	d := ocispec.Descriptor{Digest: sum.Digest(), Size: n}
 	path := o.s.blob(d.Digest)
 	o.hold(path)
-	if _, err := os.Stat(path); err == nil {
-		return d, nil
-	}
 	if err := f.Sync(); err != nil {
 		return d, err
 	}

@@ -1,6 +1,7 @@
 package images
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -53,7 +54,7 @@ type pull struct {
 }
 
 // Pull gets an image from its registry. A name without tag and digest means latest. It is only asked for what the store
-// does not have.
+// does not have, or has with damage.
 func (s *Store) Pull(ctx context.Context, ref reference.Named, o PullOptions, progress Progress) (Image, error) {
 	ref = exact(ref)
 	progress = progress.serial()
@@ -75,6 +76,10 @@ func (s *Store) Pull(ctx context.Context, ref reference.Named, o PullOptions, pr
 		names = append(names, canonical)
 	}
 	before, _ := s.Get(ref.String())
+	fetch := func(d ocispec.Descriptor) error { return op.receive(ctx, d, &job{}) }
+	if err := op.repair(ctx, arrival{manifest: manifest, m: m, fetch: fetch, progress: progress}); err != nil {
+		return Image{}, fmt.Errorf("pull %s: %w", reference.FamiliarString(ref), err)
+	}
 	e := op.existing(m.Config.Digest)
 	if e == nil {
 		if e, err = op.download(ctx, manifest, m); err != nil {
@@ -131,13 +136,13 @@ func (o *operation) putDocument(data []byte) (digest.Digest, error) {
 	d := digest.FromBytes(data)
 	path := o.s.blob(d)
 	o.hold(path)
-	_, err := o.s.once(context.Background(), path, func(*job) {}, func(*job) error {
-		return o.s.produce(path, func(f *os.File) error {
-			_, err := f.Write(data)
-			return err
-		})
+	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, data) {
+		return d, nil
+	}
+	return d, o.s.produce(path, func(f *os.File) error {
+		_, err := f.Write(data)
+		return err
 	})
-	return d, err
 }
 
 // existing returns an image that the store has, and holds its files.
@@ -237,15 +242,19 @@ func (p pull) unpack(ctx context.Context, e *entry, m ocispec.Manifest, arrived 
 // fetch gets a blob from the registry, unless the store has it or another operation is getting it.
 func (p pull) fetch(ctx context.Context, d ocispec.Descriptor, moved func(int64)) error {
 	path := p.s.blob(d.Digest)
-	_, err := p.s.once(ctx, path, func(j *job) { moved(j.current.Load()) }, func(j *job) error {
-		if err := p.s.room(d.Size); err != nil {
-			return err
-		}
-		return p.s.produce(path, func(f *os.File) error {
-			return p.repo.blob(ctx, d, &roomy{w: f, s: p.s}, func(n int) { j.current.Add(int64(n)) })
-		})
-	})
+	watch := func(j *job) { moved(j.current.Load()) }
+	_, err := p.s.once(ctx, path, watch, func(j *job) error { return p.receive(ctx, d, j) })
 	return err
+}
+
+// receive gets a blob from the registry, and counts its bytes in the job. The caller holds the file.
+func (p pull) receive(ctx context.Context, d ocispec.Descriptor, j *job) error {
+	if err := p.s.room(d.Size); err != nil {
+		return err
+	}
+	return p.s.produce(p.s.blob(d.Digest), func(f *os.File) error {
+		return p.repo.blob(ctx, d, &roomy{w: f, s: p.s}, func(n int) { j.current.Add(int64(n)) })
+	})
 }
 
 // commit adds an image whose files are complete, or only its names. It calls change, with s.mu, for the entry that the

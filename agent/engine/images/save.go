@@ -21,6 +21,8 @@ import (
 // Save writes images to an archive with an OCI layout and docker save's manifest.json, which Docker, Podman and Load
 // read. An image that is named by its ID is saved without names, and the name of a repository means all its tags, like
 // in docker save.
+//
+// Damage is found while the archive is written. From then on, Save refuses that image before it writes anything.
 func (s *Store) Save(ctx context.Context, w io.Writer, names []string) error {
 	op := s.begin()
 	defer op.end()
@@ -39,7 +41,7 @@ func (s *Store) Save(ctx context.Context, w io.Writer, names []string) error {
 		if err != nil {
 			return err
 		}
-		if e = op.existing(e.ID); e == nil {
+		if e = op.listed(e.ID); e == nil {
 			return noSuchImage(name)
 		}
 		if !slices.ContainsFunc(entries, func(o *entry) bool { return o.ID == e.ID }) {
@@ -49,8 +51,17 @@ func (s *Store) Save(ctx context.Context, w io.Writer, names []string) error {
 			tags[e.ID] = append(tags[e.ID], ref)
 		}
 	}
+	s.mu.Lock()
+	suspects := slices.DeleteFunc(slices.Clone(entries), func(e *entry) bool { return !e.damaged })
+	s.mu.Unlock()
+	if err := s.checkLayersOf(ctx, suspects); err != nil {
+		return err
+	}
 	a := &packer{ctx: ctx, s: s, op: op, out: tar.NewWriter(w), written: map[digest.Digest]bool{}}
-	return a.pack(entries, tags)
+	if err := a.pack(entries, tags); err != nil {
+		return cmp.Or(s.checkLayersOf(ctx, entries), err)
+	}
+	return nil
 }
 
 // expand replaces names of repositories by those of their tags.

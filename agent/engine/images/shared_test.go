@@ -298,7 +298,7 @@ func TestSharedArchives(t *testing.T) {
 		if err := os.WriteFile(lower[1]+"/z", []byte("lost"), 0); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Save(t.Context(), io.Discard, []string{i.ID.String()}); !strings.Contains(errText(err), "changed") {
+		if err := s.Save(t.Context(), io.Discard, []string{i.ID.String()}); !strings.Contains(errText(err), "damaged") {
 			t.Errorf("a changed file: %v", err)
 		}
 	}

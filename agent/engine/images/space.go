@@ -44,7 +44,7 @@ func (s *Store) needs(e *entry, all map[string][]string) []string {
 	}
 	list := slices.Clone(e.files)
 	if converted {
-		list = list[:firstLayer]
+		list = append(list[:firstLayer], s.replacedLayers(e, all)...)
 	}
 	for _, f := range all[strings.TrimSuffix(e.root, rootsSuffix)] {
 		if strings.HasPrefix(f, e.root+".") && stays(f) {

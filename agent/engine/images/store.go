@@ -61,7 +61,7 @@ type Store struct {
 	unfinished []*operation
 	// indexStale: the index has an image that was dropped, and unlock writes it when the files are gone.
 	indexStale bool
-	// outdated: a container has kept an image's earlier form from being removed.
+	// outdated: a container has kept an image's earlier form, or a damaged layer, from being removed.
 	outdated bool
 	// building has the layers of a running build's last step, so that the next need not read their lists again.
 	building atomic.Pointer[stack]
@@ -76,6 +76,8 @@ type entry struct {
 	// The folders of its layers, and of its top layer, without the ending that says whom their files belong to.
 	stems []string
 	top   string
+	// damaged is the result of the last check. Store.mu guards it.
+	damaged bool
 	cached
 }
 

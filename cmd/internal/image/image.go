@@ -213,12 +213,26 @@ func saveCommand(p *command.Program) *cli.Command {
 					return err
 				}
 				_, err = io.Copy(f, body)
-				return errors.Join(err, f.Close())
+				return errors.Join(explainBrokenSave(c, node, err), f.Close())
 			}
 			_, err = io.Copy(output.Unfiltered(p.Out), body)
-			return err
+			return explainBrokenSave(c, node, err)
 		}),
 	}
+}
+
+// explainBrokenSave asks the node why it has broken off an archive. An archive has no place for an error, but the
+// built-in engine refuses the next request for an image that it has found damaged.
+func explainBrokenSave(c *cli.Context, node *client.Client, err error) error {
+	if !errors.Is(err, io.ErrUnexpectedEOF) {
+		return err
+	}
+	body, refusal := node.ImageSave(c.Context, c.Args().Slice())
+	if refusal != nil {
+		return fmt.Errorf("the archive is incomplete: %w", refusal)
+	}
+	body.Close()
+	return fmt.Errorf("the archive is incomplete (%w): the node's log may say why", err)
 }
 
 func importCommand(p *command.Program) *cli.Command {

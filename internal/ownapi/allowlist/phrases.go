@@ -94,7 +94,7 @@ has changed nodes since the state to which the managers were restored|one of its
 the managers were restored to an earlier state|the swarm has no (further|other) node|no other node has a copy
 current|queued|(undone except for|differs in) @(, @)*|undone|superseded by (deploy #|a change of service @ by hand)
 what ran before the first recorded deploy|rollback to #|(secret|config) @ is gone|service @:
-runs # of # tasks|the others are starting|has set aside a damaged record
+runs # of # tasks|the others are starting|has set aside a damaged record|has a damaged image
 may lose data: tasks of @(, @)* can write
 loses the files in % whenever a task is replaced: if they matter, mount a named volume there
 no longer has replica #, whose files in % remain in volume @ on @
