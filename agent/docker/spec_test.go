@@ -49,6 +49,7 @@ func TestHookLabel(t *testing.T) {
 	for hook, want := range map[bool]string{false: "", true: state.PreStartName} {
 		c := &controller{e: &Executor{}}
 		c.task.Task.Hook = hook
+		c.task.Spec.ContainerSpec = &swarm.ContainerSpec{}
 		if got := c.labels(&swarm.ContainerSpec{})[state.LabelHook]; got != want {
 			t.Errorf("hook %t: %q, want %q", hook, got, want)
 		}
