@@ -34,6 +34,7 @@ type Host struct {
 	Home string
 
 	disk  string    // the directory with what survives a reboot
+	drive *drive    // nil without UseDrive
 	init  *exec.Cmd // nil while it is off
 	power io.Closer // init ends when this is closed, and with it all processes of the machine
 }
@@ -84,6 +85,7 @@ cp -r $1/etc/. /etc
 for dir in /etc/sysctl.d /usr/lib/sysctl.d /lib/sysctl.d /usr/local/lib/sysctl.d /usr/local/bin /var/lib/sudo; do
 	[ ! -d $dir ] || mount -t tmpfs -o mode=755 empty $dir
 done
+[ -z "$3" ] || mount $3 $1 # the device of UseDrive
 mount --bind $1/crontabs /var/spool/cron/crontabs
 mount --bind $1/log /var/log
 mount --bind $1/home /home
@@ -161,7 +163,9 @@ func (h *Host) SwitchOn(t testing.TB) {
 	if h.init != nil {
 		t.Fatalf("%s is on already", h.Name)
 	}
-	init := exec.Command("nsenter", "--net=/run/netns/"+h.Netns, "sh", "-ec", bootHost, "sh", h.disk, h.Name)
+	device, release := h.drive.attach(t)
+	defer release()
+	init := exec.Command("nsenter", "--net=/run/netns/"+h.Netns, "sh", "-ec", bootHost, "sh", h.disk, h.Name, device)
 	init.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags:   syscall.CLONE_NEWPID | syscall.CLONE_NEWUTS,
 		Unshareflags: syscall.CLONE_NEWNS, // Go also makes all mounts private
