@@ -22,7 +22,7 @@ const (
 )
 
 // uplink is the Outside of the host. On a machine with only IPv6, it sends to IPv4 addresses through the network's
-// NAT64, as a CLAT does (RFC 6877). Everywhere else it is a hostDialer. A nil uplink is that of a machine with IPv4.
+// NAT64, as a CLAT does (RFC 6877). Everywhere else it is a hostDialer. A nil uplink means that the machine has IPv4.
 type uplink struct {
 	hostDialer
 	log *slog.Logger

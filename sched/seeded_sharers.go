@@ -102,7 +102,7 @@ func (o *orchestrator) awaitsFiles(s *serviceInfo, t *state.Task) bool {
 	return false
 }
 
-// lastNode returns the node of a task, or else that of its predecessor. It returns nil if there is none.
+// lastNode returns a task's node or, if it has none yet, its predecessor's. It returns nil if neither has one.
 func (b *board) lastNode(s *serviceInfo, t *state.Task) *nodeInfo {
 	id := t.NodeID
 	for _, earlier := range slices.Backward(s.tasksIn(t.Place())) {

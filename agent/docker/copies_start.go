@@ -122,7 +122,8 @@ func (s starter) check(ctx context.Context, inv *inventory, c *seed.Copy) error 
 	}
 	for _, u := range inv.users[c.Volume] {
 		version, hasSeed := u.labels[labelSeedOf+c.Of.Name]
-		if u.works && version != files.SecretID && (hasSeed || u.service == s.task.Task.ServiceName) {
+		expectsFiles := hasSeed || u.service == s.task.Task.ServiceName
+		if u.works && expectsFiles && version != files.SecretID {
 			return awaitOldTasks("waits to update the files in volume %s until %s has stopped", c.Of.Name, u.container)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 // projectFiles is the world's one volume that started with a checkout's files. Tasks have changed it.
 type projectFiles struct {
 	mu sync.Mutex
-	// version is that of the files, and releases has the one with which each service has last started.
+	// version identifies the files in the volume. releases records what each service last started with.
 	version  string
 	releases map[string]release
 	// events says which tasks have started with which files.

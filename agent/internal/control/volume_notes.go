@@ -31,7 +31,8 @@ func volumeWarnings(v state.View, s, old *state.Service) []string {
 				notes = append(notes, fmt.Sprintf("service %s no longer gets its files in %s, which stay in "+
 					"volume %s on %s: %s", s.Spec.Name, p.Path, p.Volume, n.Name(), p.KeptRemedy()))
 			}
-			if state.RunsOnce(old) && !state.RunsOnce(s) && p.KeptFor(&s.Spec) && !p.Unused {
+			gainsReplicas := state.RunsOnce(old) && !state.RunsOnce(s)
+			if gainsReplicas && p.KeptFor(&s.Spec) && !p.Unused {
 				notes = append(notes, fmt.Sprintf("the new replicas of service %s do not see its files in %s, because "+
 					"each has its own volume there: to share them, mount a volume there that has `name: %s` in the "+
 					"top-level volumes", s.Spec.Name, p.Path, p.Volume))

@@ -23,7 +23,7 @@ import (
 const (
 	// askTimeout limits a request. A node's checks take at most half of it.
 	askTimeout = time.Minute
-	// atOnce is how many checks run at the same time. Each node has two: its own, and that of its ports.
+	// atOnce is how many checks run at the same time. Each node needs two: one for its machine, one for its ports.
 	atOnce = 32
 	// self is the node that the command talks to. It answers without a leader, and without a swarm.
 	self = "self"

@@ -100,7 +100,8 @@ func (a *adapter) adoptVolumes() {
 		}
 		isImportedCode := stands == "" && p.As == "" && p.writes && a.isSourceTree(p.Source)
 		isSent := a.Machine.Remote && a.isOwn(p) && a.swarm.holder(p.Source, true) == nil
-		if p.As == compose.MountCopy || isImportedCode && isSent && !a.wasSent(p.Path) && !a.isBound(p) {
+		needsEdits := isImportedCode && isSent && !a.wasSent(p.Path) && !a.isBound(p)
+		if p.As == compose.MountCopy || needsEdits {
 			a.seeded[volume] = "true"
 			a.adopted = append(a.adopted, volume)
 		}

@@ -51,7 +51,7 @@ func architectureNote(services []string, architecture string, nodes []swarm.Node
 		enumerate(others))
 }
 
-// goArchitecture returns the name that images use for an architecture. Nodes report that of uname.
+// goArchitecture returns the name that images use for an architecture. Nodes report uname's name.
 func goArchitecture(name string) string {
 	return platforms.Normalize(ocispec.Platform{OS: "linux", Architecture: name}).Architecture
 }
