@@ -21,6 +21,7 @@ var copyKeys = map[string]string{
 	"pause": state.LabelVolumePause, "before": state.LabelVolumeBefore, "failover": state.LabelVolumeFailover,
 	"max-age": state.LabelVolumeMaxAge, "outside": state.LabelVolumeOutside, "keepers": state.LabelVolumeKeepers,
 	"outside-every": state.LabelVolumeOutsideEvery, "outside-keep": state.LabelVolumeOutsideKeep,
+	"wal": state.LabelVolumeWAL,
 }
 
 // addCopies sets the labels for the copies of a service's volumes.

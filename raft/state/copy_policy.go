@@ -24,13 +24,33 @@ const (
 	LabelVolumeOutsideKeep  = "meshswarm.volumes.outside-keep"
 	// LabelVolumeBefore is a shell command that runs in the service's task before each snapshot.
 	LabelVolumeBefore = "meshswarm.volumes.before"
+	// LabelVolumeWAL is true or false. It needs AdaptLevel.
+	LabelVolumeWAL = "meshswarm.volumes.wal"
+)
+
+// AdaptLevel is the level from which on snapshots adapt to their cost, and PostgreSQL's WAL is replicated.
+const AdaptLevel = 5
+
+// PauseAuto is the value of LabelVolumePause that sets CopyPolicy.AutoPause. It needs AdaptLevel.
+const PauseAuto = "auto"
+
+// WALMode says whether the holder sends PostgreSQL's WAL between snapshots.
+type WALMode string
+
+// The values of CopyPolicy.WAL.
+const (
+	WALOff WALMode = ""
+	// WALAlone sends it if the database's volume is the only one of its set. Other volumes would be older than the
+	// database after a failover.
+	WALAlone WALMode = "alone"
+	WALOn    WALMode = "on"
 )
 
 // CopyLabels returns the labels that ParseCopyPolicy reads.
 func CopyLabels() []string {
 	return []string{LabelVolumeCopies, LabelVolumeEvery, LabelVolumeKeep, LabelVolumePause, LabelVolumeFailover,
 		LabelVolumeMaxAge, LabelVolumeOutside, LabelVolumeKeepers, LabelVolumeBefore, LabelVolumeOutsideEvery,
-		LabelVolumeOutsideKeep}
+		LabelVolumeOutsideKeep, LabelVolumeWAL}
 }
 
 // maxCopies limits CopyPolicy.Copies.
@@ -58,6 +78,10 @@ type CopyPolicy struct {
 	OutsideKeep  string        `json:"OutsideKeep,omitempty"`
 	// Keepers has constraints, separated by commas, that nodes must satisfy to get copies.
 	Keepers string `json:"Keepers,omitempty"`
+	// AutoEvery and AutoPause let the holder go beyond Every and Pause. HolderStatus has the actual values.
+	AutoEvery bool    `json:"AutoEvery,omitempty"`
+	AutoPause bool    `json:"AutoPause,omitempty"`
+	WAL       WALMode `json:"WAL,omitempty"`
 }
 
 // Active reports whether snapshots are taken.
@@ -66,6 +90,11 @@ func (p CopyPolicy) Active() bool { return p.Every > 0 }
 // ParseCopyPolicy reads the labels of a service. The policy is zero if they ask for no copies. It does not check the
 // syntax of the retentions and of Keepers.
 func ParseCopyPolicy(labels map[string]string) (CopyPolicy, error) {
+	return ParseCopyPolicyAt(labels, 0)
+}
+
+// ParseCopyPolicyAt is ParseCopyPolicy with the defaults of replication that began at a level (VolumeSet.PolicyLevel).
+func ParseCopyPolicyAt(labels map[string]string, level int) (CopyPolicy, error) {
 	p := CopyPolicy{Every: time.Minute, Pause: 2 * time.Second, Keep: labels[LabelVolumeKeep],
 		Outside: labels[LabelVolumeOutside], Keepers: labels[LabelVolumeKeepers],
 		OutsideKeep: labels[LabelVolumeOutsideKeep]}
@@ -79,7 +108,7 @@ func ParseCopyPolicy(labels map[string]string) (CopyPolicy, error) {
 	}
 	duration := func(label string, to *time.Duration, least, most time.Duration, example string) (err error) {
 		text, ok := labels[label]
-		if !ok {
+		if !ok || label == LabelVolumePause && text == PauseAuto {
 			return nil
 		}
 		if *to, err = time.ParseDuration(text); err != nil || *to < least || *to > most {
@@ -94,6 +123,7 @@ func ParseCopyPolicy(labels map[string]string) (CopyPolicy, error) {
 		duration(LabelVolumeFailover, &p.Failover, 5*time.Second, year, "30s"),
 		duration(LabelVolumeMaxAge, &p.MaxAge, time.Second, year, "15m"),
 		duration(LabelVolumeOutsideEvery, &p.OutsideEvery, time.Second, year, "1h"),
+		p.parseAdapting(labels, level >= AdaptLevel),
 	); err != nil {
 		return CopyPolicy{}, err
 	}
@@ -112,6 +142,24 @@ func ParseCopyPolicy(labels map[string]string) (CopyPolicy, error) {
 		return CopyPolicy{}, err
 	}
 	return p, nil
+}
+
+// parseAdapting sets what AdaptLevel has added. byDefault says that it needs no label.
+func (p *CopyPolicy) parseAdapting(labels map[string]string, byDefault bool) error {
+	switch text, ok := labels[LabelVolumeWAL]; {
+	case text == "true":
+		p.WAL = WALOn
+	case ok && text != "false":
+		return fmt.Errorf("label %s: %q is neither true nor false", LabelVolumeWAL, text)
+	case !ok && byDefault:
+		p.WAL = WALAlone
+	}
+	pause, fixedPause := labels[LabelVolumePause]
+	p.AutoPause = pause == PauseAuto || !fixedPause && byDefault
+	if _, fixedEvery := labels[LabelVolumeEvery]; !fixedEvery {
+		p.AutoEvery = byDefault || p.AutoPause || p.WAL == WALOn
+	}
+	return nil
 }
 
 func (p CopyPolicy) checkOutside() error {

@@ -24,7 +24,8 @@ import (
 //	   those that fail; nodes report unchanged volumes, forks and conflicts;
 //	   records of where data lives, volumes that all replicas share, moves of kept volumes;
 //	   volumes that start with a checkout's files, and large archives;
-//	   HabitPeers; HabitBinds, for which nodes report the sources of bind mounts
+//	   HabitPeers; HabitBinds, for which nodes report the sources of bind mounts;
+//	   snapshots that adapt to their cost, PostgreSQL's WAL between snapshots, restores to a point in time
 //
 // What a released level means never changes. Whatever 0.4 does not store waits for level 5: a field, a kind of object,
 // an action of a batch. Managers of 0.4 would preserve a new field, but decide as if it were not there. All changes

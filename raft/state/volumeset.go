@@ -21,6 +21,9 @@ type VolumeSet struct {
 	Unnamed bool `json:"Unnamed,omitempty"`
 	// Policy is zero while no service asks for copies. The snapshots that exist then stay.
 	Policy CopyPolicy `json:"Policy,omitzero"`
+	// PolicyLevel is the swarm's level when the services began to ask for copies, or 0 for one below AdaptLevel. It
+	// decides the defaults of Policy.
+	PolicyLevel int `json:"PolicyLevel,omitempty"`
 	// OutsideSecret is the ID of the secret that Policy.Outside names, or "" if there is none.
 	OutsideSecret string `json:"OutsideSecret,omitempty"`
 	// OutsideEnded is when the services stopped asking for a store that had copies, unless they ask for one again.
@@ -163,6 +166,9 @@ type HolderChange struct {
 	Snapshot  string    `json:"Snapshot,omitempty"`
 	NotBefore time.Time `json:"NotBefore,omitzero"`
 	Taken     time.Time `json:"Taken,omitzero"`
+	// Until is the instant up to which WAL is replayed on top of Snapshot. Without it, a Snapshot that was asked for is
+	// restored as it is, and the newest one with all its WAL. It needs AdaptLevel.
+	Until time.Time `json:"Until,omitzero"`
 	// Epoch is the highest that the target has seen in Source. A swarm from a backup may be behind it.
 	Epoch uint64 `json:"Epoch,omitempty"`
 	// Bytes have been sent or restored, of about Total (0: unknown).
@@ -212,6 +218,11 @@ type HolderStatus struct {
 	Stopping bool `json:"Stopping,omitempty"`
 	// Final is the ID of a snapshot that has all writes: no task that writes has run since it was begun.
 	Final string `json:"Final,omitempty"`
+	// Every is the actual time between snapshots, if that is longer than CopyPolicy.Every.
+	Every time.Duration `json:"Every,omitempty"`
+	// WAL is the volume whose WAL is sent between snapshots. NoWAL is why that of a database is not.
+	WAL   string `json:"WAL,omitempty"`
+	NoWAL string `json:"NoWAL,omitempty"`
 }
 
 // VolumeCopy is the newest snapshot in one place.
@@ -228,6 +239,23 @@ type VolumeCopy struct {
 	// Err is why a newer one has not arrived, and Failing is since when.
 	Err     string    `json:"Err,omitempty"`
 	Failing time.Time `json:"Failing,omitzero"`
+	// Following is set while the place gets WAL as it is written. WAL is the instant that its copy had reached when that
+	// last changed, because a report for each batch would be a write to the store each second.
+	Following bool      `json:"Following,omitempty"`
+	WAL       time.Time `json:"WAL,omitzero"`
+}
+
+// UpTo returns the instant that a restore from this copy would show. heard is when the holder was last heard from,
+// which is now for one that answers.
+func (c VolumeCopy) UpTo(heard time.Time) time.Time {
+	upTo := c.Taken
+	if c.WAL.After(upTo) {
+		upTo = c.WAL
+	}
+	if c.Following && heard.After(upTo) {
+		upTo = heard
+	}
+	return upTo
 }
 
 // Kind implements Object.

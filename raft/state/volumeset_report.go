@@ -68,6 +68,7 @@ func (s *VolumeSet) WithReport(node string, r VolumeSetReport, now time.Time) *V
 	if r.Status != nil && node == s.Holder {
 		s.Status, s.Arriving = *r.Status, false
 		s.Status.Err, s.Status.Final = Clip(s.Status.Err, maxReportText), Clip(s.Status.Final, maxReportText)
+		s.Status.WAL, s.Status.NoWAL = Clip(s.Status.WAL, maxReportText), Clip(s.Status.NoWAL, maxReportText)
 		if r.Terms == s.Terms {
 			s.Obeyed = Lease{Wait: s.Policy.Failover, Keepers: slices.Clone(s.Keepers)}
 		}
@@ -124,6 +125,9 @@ func (s *VolumeSet) noteCopy(c VolumeCopy, byHolder bool, now time.Time) {
 	if c.Snapshot != "" && (byHolder || c.Taken.After(next.Taken)) {
 		next.Snapshot, next.Taken, next.Sent = Clip(c.Snapshot, maxReportText), c.Taken.UTC(), c.Sent
 		next.SameAs = Clip(c.SameAs, maxReportText)
+	}
+	if byHolder {
+		next.Following, next.WAL = c.Following, c.WAL.UTC()
 	}
 	if !byHolder {
 		next.Stored = max(c.Stored, 0)

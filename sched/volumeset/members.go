@@ -201,6 +201,10 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 		}
 		return false
 	}
+	level := s.PolicyLevel
+	if isNew := !s.Policy.Active() && !hasSnapshots(s); isNew && p.View.Level() >= state.AdaptLevel {
+		level = p.View.Level()
+	}
 	s.Policy, s.OutsideSecret = state.CopyPolicy{}, ""
 	for _, at := range users {
 		labels, name := at.service.Spec.Labels, at.service.Spec.Name
@@ -214,7 +218,7 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 			problem(s, "has copies only of its files on %s: service %s has other files under that name on %s, "+
 				"and needs a volume with another name", p.name(s.Holder), name, n.Name())
 		}
-		own, _ := state.ParseCopyPolicy(labels)
+		own, _ := state.ParseCopyPolicyAt(labels, level)
 		if !own.Active() {
 			released = released || labels[state.LabelVolumeCopies] == "0"
 			continue
@@ -224,7 +228,7 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 			problem(s, "does not get the outside, keep or keepers that service %s asks for, because another of its "+
 				"services asks for others: give them the same labels", name)
 		}
-		s.Policy = merge(s.Policy, own)
+		s.Policy, s.PolicyLevel = merge(s.Policy, own), level
 		for _, volume := range at.volumes {
 			if other := p.View.VolumeSetOf(volume); other != nil && other.ID != s.ID {
 				problem(s, "is neither copied at one instant nor moved with volume %s, which service %s also mounts: "+
@@ -261,6 +265,10 @@ func merge(a, b state.CopyPolicy) state.CopyPolicy {
 		return b
 	}
 	a.Copies, a.Every, a.Pause = max(a.Copies, b.Copies), min(a.Every, b.Every), min(a.Pause, b.Pause)
+	a.AutoEvery, a.AutoPause = a.AutoEvery && b.AutoEvery, a.AutoPause && b.AutoPause
+	if a.WAL != state.WALOn && b.WAL != state.WALAlone { // a label counts more than the default
+		a.WAL = b.WAL
+	}
 	if b.Failover > a.Failover {
 		a.Failover, a.MaxAge = b.Failover, b.MaxAge
 	}

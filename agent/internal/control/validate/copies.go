@@ -82,6 +82,11 @@ func checkCopies(v state.View, s *state.Service) error {
 		}
 	}
 	policy, _ := state.ParseCopyPolicy(s.Spec.Labels)
+	if (policy.AutoPause || policy.WAL != state.WALOff) && v.Level() < state.AdaptLevel {
+		return apierr.Invalid("a node of the swarm runs an older meshswarm, which knows neither %s=%s nor %s: upgrade "+
+			"all nodes first (`meshswarm doctor` names them)", state.LabelVolumePause, state.PauseAuto,
+			state.LabelVolumeWAL)
+	}
 	switch _, counted := s.Spec.Labels[state.LabelVolumeCopies]; {
 	case (counted || policy.Active()) && v.Level() < volumeset.Level:
 		return apierr.Invalid("a node of the swarm runs an older meshswarm, which cannot copy volumes: upgrade all " +
