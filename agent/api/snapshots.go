@@ -41,7 +41,11 @@ func (s snapshotRoutes) list(ctx context.Context, w http.ResponseWriter, r *http
 	if err != nil {
 		return err
 	}
-	all, err := s.find(ctx, v, r.FormValue("volume"))
+	reach, err := parseReach(r)
+	if err != nil {
+		return err
+	}
+	all, err := s.find(ctx, v, r.FormValue("volume"), reach)
 	if err != nil {
 		return err
 	}
@@ -50,7 +54,9 @@ func (s snapshotRoutes) list(ctx context.Context, w http.ResponseWriter, r *http
 
 // find returns the snapshots that have a volume, or with "" all. A volume that was removed from its set is still in
 // the older snapshots of that set.
-func (s snapshotRoutes) find(ctx context.Context, v state.View, volume string) (ownapi.SnapshotList, error) {
+func (s snapshotRoutes) find(
+	ctx context.Context, v state.View, volume string, reach reachQuery,
+) (ownapi.SnapshotList, error) {
 	sets, own := v.VolumeSets(), v.VolumeSetOf(volume)
 	if own != nil {
 		sets = []*state.VolumeSet{own}
@@ -60,7 +66,7 @@ func (s snapshotRoutes) find(ctx context.Context, v state.View, volume string) (
 	lists := make([]ownapi.SnapshotList, len(sets))
 	var asking sync.WaitGroup
 	for i, set := range sets {
-		asking.Go(func() { lists[i] = s.ofSet(ctx, v, set) })
+		asking.Go(func() { lists[i] = s.ofSet(ctx, v, set, reach) })
 	}
 	asking.Wait()
 	all := ownapi.SnapshotList{Snapshots: []ownapi.Snapshot{}}
@@ -79,16 +85,22 @@ func (s snapshotRoutes) find(ctx context.Context, v state.View, volume string) (
 }
 
 // ofSet asks the holder and the keepers of a set at once, and merges their answers.
-func (s snapshotRoutes) ofSet(ctx context.Context, v state.View, set *state.VolumeSet) (list ownapi.SnapshotList) {
+func (s snapshotRoutes) ofSet(
+	ctx context.Context, v state.View, set *state.VolumeSet, reach reachQuery,
+) (list ownapi.SnapshotList) {
 	nodes := slices.DeleteFunc(append([]string{set.Holder}, set.Keepers...),
 		func(id string) bool { return v.Node(id) == nil })
 	headers, errs := make([][]snapshot.Header, len(nodes)), make([]error, len(nodes))
+	points := make([]map[string]snapshot.WALPoint, len(nodes))
 	var asking sync.WaitGroup
 	for i, id := range nodes {
 		asking.Go(func() {
 			var src snapshot.Source
 			if src, errs[i] = s.source(v.Node(id), set.ID); errs[i] == nil {
 				headers[i], errs[i] = src.Snapshots(ctx)
+			}
+			if errs[i] == nil && reach.asked {
+				points[i], errs[i] = snapshot.Reaches(ctx, src, headers[i], reach.until)
 			}
 		})
 	}
@@ -110,6 +122,12 @@ func (s snapshotRoutes) ofSet(ctx context.Context, v state.View, set *state.Volu
 			}
 			x := &list.Snapshots[positions[h.ID]]
 			x.Nodes = append(x.Nodes, id)
+			if point, ok := points[i][h.ID]; ok {
+				if x.Reach == nil {
+					x.Reach = map[string]snapshot.WALPoint{}
+				}
+				x.Reach[id] = point
+			}
 		}
 	}
 	if len(list.Snapshots) == 0 && set.Copy(state.Outside).Snapshot != "" {
@@ -130,7 +148,7 @@ func (s snapshotRoutes) read(
 	volume, id := vars["name"], r.FormValue("id")
 	set := v.VolumeSetOf(volume)
 	if set == nil {
-		all, err := s.find(ctx, v, volume)
+		all, err := s.find(ctx, v, volume, reachQuery{})
 		if err != nil {
 			return err
 		}
@@ -149,12 +167,16 @@ func (s snapshotRoutes) read(
 	if err != nil {
 		return err
 	}
+	names := map[string]string{volume: cmp.Or(r.FormValue("as"), volume)}
+	sink, err := withWAL(ctx, r, src, names, snapshot.NewEncoder(w))
+	if err != nil {
+		return err
+	}
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Trailer", ownapi.ResultTrailer)
 	w.WriteHeader(http.StatusOK)
-	names := map[string]string{volume: cmp.Or(r.FormValue("as"), volume)}
 	result := ownapi.ResultOK
-	if err := snapshot.Restore(ctx, src, id, names, snapshot.NewEncoder(w)); err != nil {
+	if err := snapshot.Restore(ctx, src, id, names, sink); err != nil {
 		result = strconv.QuoteToASCII(fmt.Sprintf("node %s: %.500s", node.Name(), err))
 	}
 	w.Header().Set(ownapi.ResultTrailer, result)

@@ -34,6 +34,7 @@ func copyProblems(nodes []swarm.Node, sets []*state.VolumeSet, now time.Time) (o
 			c.holder()
 			c.changes()
 			c.requests()
+			c.wal()
 		}
 		c.faults()
 		c.leftovers()

@@ -131,6 +131,7 @@ internal/jsonfile:
 internal/keyheap:
 internal/ownapi: raft/state
 internal/ownapi/allowlist: internal/ownapi raft/state
+internal/pgwal:
 internal/polltest:
 internal/publicip:
 internal/runner:
@@ -182,6 +183,7 @@ var leaves = map[string]string{
 	"internal/ipv6only":            "",
 	"internal/jsonfile":            "",
 	"internal/keyheap":             "",
+	"internal/pgwal":               "",
 	"internal/publicip":            "",
 	"internal/snapshot":            "",
 	"internal/spelling":            "",

@@ -8,6 +8,8 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"strconv"
+	"time"
 
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
@@ -19,6 +21,8 @@ type Snapshot struct {
 	Nodes []string `json:"Nodes"`
 	// Spared is set if a failover or restore has used the snapshot, so that retention leaves it.
 	Spared bool `json:"Spared,omitempty"`
+	// Reach has, by node, how far PostgreSQL's WAL takes the snapshot there. Only SnapshotsWithWAL sets it.
+	Reach map[string]snapshot.WALPoint `json:"Reach,omitempty"`
 }
 
 // SnapshotList has the snapshots of each set, the newest first, and a warning for each node that has not answered.
@@ -32,9 +36,32 @@ func (c Client) Snapshots(ctx context.Context, volume string) (SnapshotList, err
 	return Get[SnapshotList](ctx, c, Path(PathSnapshots, "", "volume", volume))
 }
 
+// ReachEnd stands for the end of the WAL in the request of SnapshotsWithWAL.
+const ReachEnd = "end"
+
+// SnapshotsWithWAL is Snapshots with the Reach of each, up to a time unless that is zero.
+func (c Client) SnapshotsWithWAL(ctx context.Context, volume string, until time.Time) (SnapshotList, error) {
+	reach := ReachEnd
+	if !until.IsZero() {
+		reach = until.UTC().Format(time.RFC3339Nano)
+	}
+	return Get[SnapshotList](ctx, c, Path(PathSnapshots, "", "volume", volume, "reach", reach))
+}
+
 // ReadSnapshot sends one volume of a snapshot on a node to sink, as a pass over a volume with the name as.
 func (c Client) ReadSnapshot(ctx context.Context, volume, id, node, as string, sink snapshot.Sink) error {
-	response, err := c.Do(ctx, http.MethodPost, Path(PathSnapshot, volume, "id", id, "node", node, "as", as), nil)
+	return c.ReadWithWAL(ctx, volume, id, node, as, snapshot.WALPoint{}, sink)
+}
+
+// ReadWithWAL is ReadSnapshot with the WAL up to a point of the snapshot's Reach.
+func (c Client) ReadWithWAL(
+	ctx context.Context, volume, id, node, as string, to snapshot.WALPoint, sink snapshot.Sink,
+) error {
+	query := []string{"id", id, "node", node, "as", as}
+	if to.Index > 0 {
+		query = append(query, "wal", strconv.FormatInt(to.Index, 10))
+	}
+	response, err := c.Do(ctx, http.MethodPost, Path(PathSnapshot, volume, query...), nil)
 	if err != nil {
 		return err
 	}

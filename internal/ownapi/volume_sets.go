@@ -3,6 +3,7 @@ package ownapi
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -29,6 +30,8 @@ type Failover struct {
 	Node string `json:"Node,omitempty"`
 	// Snapshot is an ID. Without it, the newest is used.
 	Snapshot string `json:"Snapshot,omitempty"`
+	// Until is the time of a point in the Reach of Snapshot, to which its WAL is replayed.
+	Until time.Time `json:"Until,omitzero"`
 	// Outside reads the snapshot from the outside store, even if a node has a copy.
 	Outside bool `json:"Outside,omitempty"`
 	// Force also replaces a holder that is ready. It is fenced first, and keeps its volumes as forks.
@@ -43,6 +46,15 @@ func (c Client) FailOver(ctx context.Context, volume string, f Failover) (state.
 // RestoreVolume begins to take the volume back to a snapshot, with the others of its set. It returns like MoveVolume.
 func (c Client) RestoreVolume(ctx context.Context, volume, id string) (state.VolumeSet, error) {
 	return call[state.VolumeSet](ctx, c, http.MethodPost, Path(PathRestoreVolume, volume, "id", id), nil)
+}
+
+// RestoreUntil is RestoreVolume with the snapshot's WAL, up to the time of a point in its Reach.
+func (c Client) RestoreUntil(ctx context.Context, volume, id string, until time.Time) (state.VolumeSet, error) {
+	if until.IsZero() {
+		return c.RestoreVolume(ctx, volume, id)
+	}
+	path := Path(PathRestoreVolume, volume, "id", id, "until", until.UTC().Format(time.RFC3339Nano))
+	return call[state.VolumeSet](ctx, c, http.MethodPost, path, nil)
 }
 
 // TakeSnapshot asks for a snapshot that is kept until it is removed. The request is the last of the result's Requests.

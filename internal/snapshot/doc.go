@@ -15,6 +15,7 @@
 //	streams, tar     stream.go, tar_reader.go, tar_writer.go
 //	repositories     repository.go, writer.go, restore.go, part.go; manifest.go, block.go, pack.go, index.go
 //	retention        keep.go, prune.go; space.go: free disk space
+//	PostgreSQL's WAL wal.go, wal_store.go, wal_remote.go; overlay.go: laying it over a snapshot
 //	transfers        copy.go, remote.go
 //	off-site stores  outside.go, s3.go; backups.go: backups of swarms
 //

@@ -79,6 +79,9 @@ func (r *Repository) Prune(ctx context.Context, keep Retention) error {
 	if err != nil {
 		return err
 	}
+	if err := r.pruneWAL(ctx, headers, kept, keep.Now); err != nil {
+		return err
+	}
 	store, err := r.store(ctx, keep.Epoch)
 	if err != nil {
 		return err

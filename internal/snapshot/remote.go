@@ -150,6 +150,12 @@ func (r *Repository) Serve(rw http.ResponseWriter, req *http.Request, accept fun
 	case action == "blocks":
 		r.noteAsked(req.URL.Query().Get("id"))
 		w.finish(w.answer(r.anyReader(req.Context()), checkBlock))
+	case action == "wal-objects":
+		w.finish(r.serveWALList(req.Context(), w))
+	case action == "wal":
+		w.finish(r.serveWAL(req.Context(), w))
+	case action == ActionPushWAL && req.Method == http.MethodPost && accept != nil:
+		w.finish(r.servePushWAL(req.Context(), w, accept))
 	case action == "push" && req.Method == http.MethodPost && accept != nil:
 		control.EnableFullDuplex()             // HTTP/2 needs none
 		rw.Header().Set("Connection", "close") // net/http cannot go on after such a request if its body is not read
@@ -213,7 +219,9 @@ func (m *Remote) call(ctx context.Context, action string, kind byte, first []byt
 	w := &wire{out: &start, progress: dog.progress}
 	w.send(kind, first)
 	method, body := http.MethodGet, io.Reader(&start)
-	if action == "push" {
+	if action == ActionPushWAL {
+		method, body = http.MethodPost, watched{body, dog.progress}
+	} else if action == "push" {
 		method = http.MethodPost
 		rest, out := io.Pipe()
 		context.AfterFunc(ctx, func() { rest.Close() })

@@ -42,6 +42,9 @@ type Header struct {
 	// Reason says why a snapshot was taken out of turn. Retention keeps the latest of those, and each that is Kept.
 	Reason string `json:"Reason,omitempty"`
 	Kept   bool   `json:"Kept,omitempty"`
+	// Postgres and WAL are set only if the set asks for WAL. WAL is nil if no run continues the snapshot.
+	Postgres *Postgres `json:"Postgres,omitempty"`
+	WAL      *WALStart `json:"WAL,omitempty"`
 
 	Version int    `json:"Version"`
 	ID      string `json:"ID"`
@@ -61,9 +64,9 @@ func (h *Header) Has(volume string) bool {
 	return slices.ContainsFunc(h.Volumes, func(v Volume) bool { return v.Name == volume })
 }
 
-// SameFiles reports whether two snapshots have the same volumes and files.
+// SameFiles reports whether two snapshots have the same volumes and files, and are continued by the same WAL.
 func (h *Header) SameFiles(other *Header) bool {
-	return slices.Equal(h.Root, other.Root) && reflect.DeepEqual(h.Volumes, other.Volumes)
+	return slices.Equal(h.Root, other.Root) && reflect.DeepEqual(h.Volumes, other.Volumes) && h.Run() == other.Run()
 }
 
 // NewestFirst orders the snapshots of one set.
@@ -82,6 +85,9 @@ func parseHeader(raw []byte) (h Header, err error) {
 	if err != nil || h.Version != Version || !ValidID(h.ID) || len(h.Volumes) == 0 {
 		return h, damaged("the header of a snapshot is malformed")
 	}
+	if h.WAL != nil && !h.WAL.valid() {
+		return h, damaged("the header of a snapshot has a malformed WAL")
+	}
 	return h, nil
 }
 
@@ -98,6 +104,7 @@ type Repository struct {
 
 	writing gate
 	pruned  pruneState // guarded by writing
+	tail    walTail    // WAL does not wait for writing
 
 	mu      sync.Mutex
 	blocks  *blockStore       // the one that was used last
@@ -242,6 +249,8 @@ type Source interface {
 	Snapshots(ctx context.Context) ([]Header, error)
 	// open returns a snapshot for reading, until done is called.
 	open(ctx context.Context, id string) (h *Header, read readFunc, done func(), err error)
+	listWAL(ctx context.Context) ([]walObject, error)
+	readWAL(ctx context.Context, o walObject) ([]chunk, error)
 }
 
 // asked is a snapshot that another node reads. Prune leaves its blocks for askedTime after the last request.

@@ -32,8 +32,8 @@ func (r *Repository) Tight() bool {
 	return total > 0 && free < 2*min(maxReserve, total/20)
 }
 
-// Stored returns the size of a node's packs, as of their last use.
+// Stored returns the size of a node's packs and WAL, as of their last use.
 func (r *Repository) Stored() int64 {
 	_, size := r.cachedStore(0).index.list()
-	return size
+	return size + r.tail.stored.Load()
 }

@@ -48,8 +48,28 @@ func (r request) failOver() (any, error) {
 		if f.Force {
 			begin = p.ForceFailOver
 		}
-		return begin(r.object, to, state.Clip(f.Snapshot, 128), f.Outside)
+		op, err := begin(r.object, to, state.Clip(f.Snapshot, 128), f.Outside)
+		if err != nil {
+			return op, err
+		}
+		return op, replayUntil(p.View, op, f.Until)
 	})
+}
+
+// replayUntil lets the change that op begins replay its snapshot's WAL, unless the time is zero.
+func replayUntil(v state.View, op state.Op, until time.Time) error {
+	change := op.Object.(*state.VolumeSet).Change
+	switch {
+	case until.IsZero():
+		return nil
+	case v.Level() < state.AdaptLevel:
+		return errors.New("a node of the swarm runs an older meshswarm, which cannot replay WAL: upgrade all nodes " +
+			"first (`meshswarm doctor` names them), or restore with --as NAME")
+	case change.Snapshot == "":
+		return errors.New("a restore to a point in time needs the ID of its snapshot")
+	}
+	change.Until = until.UTC()
+	return nil
 }
 
 func (r request) takeSnapshot() (any, error) {
@@ -60,7 +80,19 @@ func (r request) takeSnapshot() (any, error) {
 
 func (r request) removeSnapshot() (any, error) { return r.withSnapshot((*volumeset.Planner).Drop) }
 
-func (r request) restoreInPlace() (any, error) { return r.withSnapshot((*volumeset.Planner).Restore) }
+func (r request) restoreInPlace() (any, error) {
+	var until time.Time
+	if text := r.FormValue("until"); text != "" && until.UnmarshalText([]byte(text)) != nil {
+		return nil, apierr.Invalid("until %.40q is not a time", text)
+	}
+	return r.withSnapshot(func(p *volumeset.Planner, volume, id string) (state.Op, error) {
+		op, err := p.Restore(volume, id)
+		if err != nil {
+			return op, err
+		}
+		return op, replayUntil(p.View, op, until)
+	})
+}
 
 func (r request) withSnapshot(f func(p *volumeset.Planner, volume, id string) (state.Op, error)) (any, error) {
 	id := r.FormValue("id")

@@ -72,6 +72,7 @@ func (s *set) newest(ctx context.Context) (h snapshot.Header, next <-chan struct
 // tellCopy reports the newest snapshot in a place, or, without an ID, only why there is no newer one.
 func (s *set) tellCopy(v *state.VolumeSet, c state.VolumeCopy) {
 	s.tell(v, func(r *state.VolumeSetReport) {
+		c.Following, c.WAL = s.walCopies[c.Node].following, s.walCopies[c.Node].upTo
 		switch i := slices.IndexFunc(r.Copies, func(o state.VolumeCopy) bool { return o.Node == c.Node }); {
 		case i < 0:
 			r.Copies = append(r.Copies, c)
@@ -154,7 +155,7 @@ func (s *set) takeSnapshots(ctx context.Context, v *state.VolumeSet) {
 // takeNext takes a snapshot, for the first open request if there is one, and reports the outcome.
 func (s *set) takeNext(ctx context.Context, v *state.VolumeSet) error {
 	lull, _ := s.lull()
-	request := s.request()
+	request, run := s.request(), s.wal.current()
 	h, err := s.takeSnapshot(ctx, v, func(h *snapshot.Header) {
 		if request.ID != "" && request.ID == s.request().ID { // else the change that waited for it has begun
 			h.Reason, h.Kept = request.Reason, request.Service == ""
@@ -162,6 +163,9 @@ func (s *set) takeNext(ctx context.Context, v *state.VolumeSet) error {
 	})
 	if ctx.Err() != nil {
 		return err
+	}
+	if current, _ := s.view(); followsWAL(current) && !errors.Is(err, disk.ErrStarting) {
+		s.wal.noteAttempt(run)
 	}
 	s.tell(v, func(r *state.VolumeSetReport) {
 		s.taken = taken{outcome{h.ID, err}, v.Epoch, lull}
@@ -271,16 +275,20 @@ func (s *set) capture(
 	}
 	defer w.Close()
 	base := filepath.Join(s.dir, baseDir)
-	got, err := s.n.cfg.Disk.Capture(ctx,
-		disk.CaptureOptions{Volumes: v.Volumes, Dir: base, Parent: parent, Budget: v.Policy.Pause}, w)
+	tie := &walTie{set: s}
+	options := disk.CaptureOptions{Volumes: v.Volumes, Dir: base, Parent: parent, Budget: v.Policy.Pause}
+	options.BeforePause = func(found snapshot.Postgres) { tie.beforePause(ctx, found) }
+	got, err := s.n.cfg.Disk.Capture(ctx, options, w)
 	if err != nil {
 		return h, err
 	}
 	h.Time = got.Time
+	tie.mark(ctx, &h)
 	mark(&h)
 	if h, err = w.Commit(h); err != nil {
 		return h, err
 	}
+	tie.committed(h)
 	s.tell(v, func(r *state.VolumeSetReport) { r.Status.Size, r.Status.Pause = got.Size, got.Pause })
 	if err := disk.KeepBase(base, h.ID); err != nil {
 		s.log.Warn("the next snapshot has to read more", "err", err)

@@ -30,16 +30,17 @@ func (s *set) failOver(ctx context.Context, v *state.VolumeSet) {
 		return
 	}
 	offers, unlisted := s.search(ctx, v)
-	h, err := s.restore(ctx, v, offers)
+	used, err := s.restore(ctx, v, offers)
 	if err != nil && unlisted != nil {
 		err = fmt.Errorf("%w; %w", err, unlisted)
 	} else if err == nil {
 		err = s.awaitFence(ctx, v)
 	}
 	if s.failChange(ctx, v, err); err == nil {
-		s.log.Info("restored the volumes for a failover", "volumes", v.Volumes, "snapshot", h.ID, "taken", h.Time)
+		s.log.Info("restored the volumes for a failover", "volumes", v.Volumes, "snapshot", used.ID,
+			"taken", used.instant())
 		s.tellChange(v, state.ChangeReport{
-			Phase: state.PhaseRestoring, Done: true, Snapshot: h.ID, Taken: h.Time, Epoch: offers[0].Epoch,
+			Phase: state.PhaseRestoring, Done: true, Snapshot: used.ID, Taken: used.instant(), Epoch: offers[0].Epoch,
 		})
 	}
 }
@@ -49,6 +50,26 @@ type offer struct {
 	snapshot.Header
 	place  string
 	source snapshot.Source
+	// wal is the place's, and takes the snapshot to reach.
+	wal   *snapshot.WAL
+	reach snapshot.WALPoint
+}
+
+// instant returns the time that the volumes will show.
+func (o offer) instant() time.Time {
+	if o.reach.Time.After(o.Time) {
+		return o.reach.Time
+	}
+	return o.Time
+}
+
+// sortOffers puts the newest state first. Of those that reach the same, the newest snapshot has the least to replay.
+func sortOffers(offers []offer) {
+	order := func(o offer) int64 { return max(o.Sequence, o.reach.Time.UnixMilli()) }
+	slices.SortStableFunc(offers, func(a, b offer) int {
+		return cmp.Or(cmp.Compare(b.Epoch, a.Epoch), cmp.Compare(order(b), order(a)),
+			cmp.Compare(b.reach.Index, a.reach.Index), snapshot.NewestFirst(a.Header, b.Header))
+	})
 }
 
 // search returns the snapshots of all places that answer, the newest first, and of equal ones this node's. The leader
@@ -87,7 +108,7 @@ func (s *set) search(ctx context.Context, v *state.VolumeSet) (offers []offer, u
 	if !v.Recovered && v.Change.Snapshot == "" { // later epochs then come from a swarm restored from our backup
 		offers = slices.DeleteFunc(offers, func(o offer) bool { return o.Epoch > v.Epoch })
 	}
-	slices.SortStableFunc(offers, func(a, b offer) int { return snapshot.NewestFirst(a.Header, b.Header) })
+	sortOffers(offers)
 	return offers, cmp.Or(errs...)
 }
 
@@ -107,7 +128,17 @@ func (s *set) offersOf(ctx context.Context, c *state.HolderChange, place string)
 		headers, err = src.Snapshots(ctx)
 	}
 	for _, h := range headers {
-		offers = append(offers, offer{h, place, src})
+		offers = append(offers, offer{Header: h, place: place, source: src})
+	}
+	if err != nil || c.Snapshot != "" && c.Until.IsZero() {
+		return offers, err
+	}
+	wal, err := snapshot.OpenWAL(ctx, src, headers)
+	for i := range offers {
+		if o := &offers[i]; err == nil && (c.Snapshot == "" || c.Snapshot == o.ID) {
+			o.wal = wal
+			o.reach, err = wal.Reach(ctx, &o.Header, c.Until)
+		}
 	}
 	return offers, err
 }
@@ -136,26 +167,30 @@ func (s *set) awaitFence(ctx context.Context, v *state.VolumeSet) error {
 
 // restore leaves the set's volumes sealed, from the newest snapshot that the failover may use and that is whole. An
 // automatic failover goes on without a place that fails meanwhile.
-func (s *set) restore(ctx context.Context, v *state.VolumeSet, offers []offer) (snapshot.Header, error) {
+func (s *set) restore(ctx context.Context, v *state.VolumeSet, offers []offer) (offer, error) {
 	c, self := v.Change, s.n.cfg.NodeID
 	tag := func(o offer) string { return tagOf(s.id, c.ID) + "." + o.ID }
 	sealed := s.n.cfg.Disk.Sealed()
 	if i := slices.IndexFunc(offers, func(o offer) bool { return slices.Contains(sealed, tag(o)) }); i >= 0 {
-		return offers[i].Header, nil // before a restart; the leader may have heard of it
+		return offers[i], nil // before a restart; the leader may have heard of it
 	}
 	keeps := slices.ContainsFunc(offers, func(o offer) bool { return o.place == self })
 	var failed error
 	var lost []string
-	for _, o := range offers {
+	for left := slices.Clone(offers); len(left) > 0; {
+		o := left[0]
+		left = left[1:]
 		switch {
 		case c.Snapshot != "" && o.ID != c.Snapshot, slices.Contains(lost, o.place):
-		case o.Time.Before(c.NotBefore):
+		case o.instant().Before(c.NotBefore):
 			old := fmt.Errorf("snapshot %s of %s is older than %s allows",
-				o.ID, o.Time.UTC().Format(time.RFC3339), state.LabelVolumeMaxAge)
+				o.ID, o.instant().UTC().Format(time.RFC3339), state.LabelVolumeMaxAge)
 			if failed != nil {
 				old = fmt.Errorf("%w; %w", failed, old)
 			}
-			return o.Header, old
+			return o, old
+		case o.checkReach(c.Until) != nil:
+			failed = cmp.Or(failed, o.checkReach(c.Until))
 		case !hasAll(&o.Header, v.Volumes):
 			failed = cmp.Or(failed, lacksVolume(o.ID, v))
 		default:
@@ -164,10 +199,16 @@ func (s *set) restore(ctx context.Context, v *state.VolumeSet, offers []offer) (
 					o.source = s.repository()
 				}
 			}
-			err := s.restoreOne(ctx, v, o.source, o.Header, tag(o))
+			err := s.restoreOne(ctx, v, o, tag(o))
+			// Another place may have more of the WAL. A time that a user has chosen is not given up for an earlier one.
+			if short, ok := errors.AsType[snapshot.ShortWAL](err); ok && c.Until.IsZero() {
+				o.reach = short.Valid
+				left = append(left, o)
+				sortOffers(left)
+			}
 			if !errors.Is(err, snapshot.ErrDamaged) {
 				if err == nil || o.place == self || c.ByHand || ctx.Err() != nil {
-					return o.Header, err
+					return o, err
 				}
 				lost = append(lost, o.place)
 			}
@@ -175,15 +216,18 @@ func (s *set) restore(ctx context.Context, v *state.VolumeSet, offers []offer) (
 			failed = cmp.Or(failed, err)
 		}
 	}
-	return snapshot.Header{}, cmp.Or(failed, errors.New("there is no such snapshot"))
+	return offer{}, cmp.Or(failed, errors.New("there is no such snapshot"))
 }
 
-func (s *set) restoreOne(
-	ctx context.Context, v *state.VolumeSet, src snapshot.Source, h snapshot.Header, tag string,
-) error {
+// send sends the snapshot with its WAL to sink, like snapshot.Restore.
+func (o offer) send(ctx context.Context, names map[string]string, sink snapshot.Sink) error {
+	return snapshot.Restore(ctx, o.source, o.ID, names, o.wal.Overlay(ctx, &o.Header, o.reach, names, sink))
+}
+
+func (s *set) restoreOne(ctx context.Context, v *state.VolumeSet, o offer, tag string) error {
 	var volumes []disk.Volume
 	names := map[string]string{}
-	for _, x := range h.Volumes {
+	for _, x := range o.Volumes {
 		if slices.Contains(v.Volumes, x.Name) {
 			volumes, names[x.Name] = append(volumes, disk.Volume{Name: x.Name, Labels: x.Labels}), x.Name
 		}
@@ -193,8 +237,8 @@ func (s *set) restoreOne(
 		return err
 	}
 	defer in.Close()
-	if err := snapshot.Restore(ctx, src, h.ID, names, &counter{Sink: in, tell: func(bytes int64) {
-		s.tellChange(v, state.ChangeReport{Phase: state.PhaseRestoring, Bytes: bytes, Total: h.Size})
+	if err := o.send(ctx, names, &counter{Sink: in, tell: func(bytes int64) {
+		s.tellChange(v, state.ChangeReport{Phase: state.PhaseRestoring, Bytes: bytes, Total: o.Size})
 	}}); err != nil {
 		return err
 	}

@@ -125,12 +125,15 @@ func (s *set) noteFinalLocked(v *state.VolumeSet, status *state.HolderStatus) {
 func (s *set) awaitTurn(ctx context.Context, v *state.VolumeSet, wait time.Duration) error {
 	onTime, settled := time.After(wait), time.After(startTime)
 	for {
-		_, changed := s.view()
+		current, changed := s.view()
+		walChanged := s.wal.changes()
 		now, _ := s.lull()
 		final, tried := s.final(v)
 		var unwritten <-chan time.Time
 		switch {
 		case now != nodeStopped && s.request().ID != "":
+			return nil
+		case now == writing && s.wal.needsSnapshot(current):
 			return nil
 		case now == noWriterYet && !tried && len(v.Users) > 0:
 			unwritten = settled // tasks are probably about to start
@@ -143,7 +146,11 @@ func (s *set) awaitTurn(ctx context.Context, v *state.VolumeSet, wait time.Durat
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-onTime:
-			return nil
+			if !s.wal.replacesSnapshot(current) {
+				return nil
+			}
+			onTime = time.After(walEvery)
+		case <-walChanged:
 		case <-unwritten:
 			return nil
 		case <-changed:

@@ -36,6 +36,7 @@ type Disk interface {
 	Send(ctx context.Context, conn net.Conn, o disk.SendOptions) error
 	Receive(ctx context.Context, conn net.Conn, tag string, names []string) error
 	Create(ctx context.Context, tag string, volumes []disk.Volume) (Incoming, error)
+	OpenWAL(ctx context.Context, names []string) (WALReader, error)
 	Sealed() (tags []string)
 	Commit(ctx context.Context, tag string) error
 	Discard(ctx context.Context, tag string) error
@@ -47,6 +48,15 @@ type RealDisk struct{ *disk.Disk }
 // Create implements Disk.
 func (d RealDisk) Create(ctx context.Context, tag string, volumes []disk.Volume) (Incoming, error) {
 	return d.Disk.Create(ctx, tag, volumes)
+}
+
+// OpenWAL implements Disk.
+func (d RealDisk) OpenWAL(ctx context.Context, names []string) (WALReader, error) {
+	r, err := d.Disk.OpenWAL(ctx, names)
+	if err != nil {
+		return nil, err
+	}
+	return r, nil
 }
 
 // Incoming fills new volumes (disk.Incoming).

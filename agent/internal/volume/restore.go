@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
@@ -44,18 +45,28 @@ func (s *set) fetchWhole(ctx context.Context, v *state.VolumeSet) error {
 		if !hasAll(&o.Header, v.Volumes) {
 			return lacksVolume(o.ID, v)
 		}
-		var err error
-		if o.place != s.n.cfg.NodeID {
+		err := o.checkReach(v.Change.Until)
+		if err == nil && o.place != s.n.cfg.NodeID {
 			_, err = snapshot.Copy(ctx, s.repository(), o.source, id)
 		}
 		if err == nil {
-			if err = snapshot.Restore(ctx, s.repository(), id, nil, snapshot.NewEncoder(io.Discard)); err == nil {
+			o.source = s.repository()
+			if err = o.send(ctx, nil, snapshot.NewEncoder(io.Discard)); err == nil {
 				return nil
 			}
 		}
 		failed = cmp.Or(failed, err)
 	}
 	return cmp.Or(failed, unlisted, errors.New("there is no such snapshot"))
+}
+
+// checkReach returns an error if the WAL does not take the snapshot to an instant, which a place's WAL has reached when
+// the user chose it. A zero instant asks for no WAL.
+func (o offer) checkReach(until time.Time) error {
+	if o.instant().Before(until) {
+		return fmt.Errorf("no place that answers has the WAL of snapshot %s until %s", o.ID, until.Format(time.RFC3339))
+	}
+	return nil
 }
 
 func lacksVolume(id string, v *state.VolumeSet) error {
@@ -86,6 +97,13 @@ func (s *set) replace(ctx context.Context, v *state.VolumeSet) error {
 	offers, err := s.offersOf(ctx, v.Change, s.n.cfg.NodeID)
 	if err != nil || !slices.ContainsFunc(offers, func(o offer) bool { return o.ID == v.Change.Snapshot }) {
 		return cmp.Or(err, errors.New("the snapshot was removed meanwhile"))
+	}
+	if until := v.Change.Until; !until.IsZero() { // the WAL may be elsewhere
+		offers, _ = s.search(ctx, v) // the next check says what is missing
+		offers = slices.DeleteFunc(offers, func(o offer) bool { return o.checkReach(until) != nil })
+		if !slices.ContainsFunc(offers, func(o offer) bool { return o.ID == v.Change.Snapshot }) {
+			return errors.New("the WAL was removed meanwhile, or its node does not answer")
+		}
 	}
 	for _, name := range v.Volumes {
 		if err := s.n.cfg.Idle(ctx, name); err != nil {

@@ -33,6 +33,7 @@ func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
 		r.Copies = slices.DeleteFunc(r.Copies, func(c state.VolumeCopy) bool { return c.Node == place })
 		delete(s.sent, place)
 	})
+	defer s.wal.noteSnapshot(place, snapshot.Header{})
 	to := &sender{set: s, v: v, place: place}
 	if place == state.Outside {
 		defer s.fault(checkOutside, nil)
@@ -103,6 +104,7 @@ func (to *sender) deliver(ctx context.Context, h snapshot.Header) (wait time.Dur
 	}
 	if to.settled(report, h.ID, err); err == nil {
 		to.last, to.at = h, began
+		to.wal.noteSnapshot(to.place, h)
 		to.pruneStore(ctx, unchanged)
 	}
 	return 0, err

@@ -106,13 +106,13 @@ func (n *Node) find(r *http.Request) (*set, state.VolumeSet) {
 	return n.sets[v.ID], v
 }
 
-// serveSnapshots lets the holder of a set add snapshots on its keepers. Both may read, like managers and the target of
-// a failover. A retired node may only list them.
+// serveSnapshots lets the holder of a set add snapshots and WAL on its keepers. Both may read, like managers and the
+// target of a failover. A retired node may only list them.
 func (n *Node) serveSnapshots(w http.ResponseWriter, r *http.Request) {
 	s, v := n.find(r)
-	switch from := n.caller(r); {
+	switch from, action := n.caller(r), r.PathValue("action"); {
 	case s == nil || from.ID == "":
-	case r.PathValue("action") == "push":
+	case action == "push" || action == snapshot.ActionPushWAL:
 		if !n.keepsFor(v.ID, from.ID, v.Epoch) {
 			break
 		}
@@ -122,11 +122,13 @@ func (n *Node) serveSnapshots(w http.ResponseWriter, r *http.Request) {
 			}
 			return nil
 		})
-		s.noteStored()
+		if action == "push" {
+			s.noteStored()
+		}
 		return
 	case from.ControlAddr != "", from.ID == v.Holder, slices.Contains(v.Keepers, from.ID),
 		v.Change != nil && v.Change.To == from.ID,
-		slices.Contains(v.Retired, from.ID) && r.PathValue("action") == "snapshots":
+		slices.Contains(v.Retired, from.ID) && action == "snapshots":
 		s.repository().Serve(w, r, nil)
 		return
 	}

@@ -39,6 +39,7 @@ type set struct {
 	conns     chan moveConn
 	receiving atomic.Value
 	dirty     chan struct{} // capacity 1: the report has changed
+	wal       *walState
 
 	mu     sync.Mutex
 	report state.VolumeSetReport
@@ -47,6 +48,8 @@ type set struct {
 	stored chan struct{}        // closed and replaced when the repository gets a snapshot
 	taken  taken
 	sent   map[string]outcome // by place
+	// walCopies has what was last told of each place's WAL.
+	walCopies map[string]walCopy
 	// shedded are the snapshots that this node has given up for their space.
 	shedded []string
 	// unreported is set from a change of the report until the leader has it.
@@ -64,6 +67,9 @@ func newSet(n *Node, id string) *set {
 		faults: map[string]string{},
 		stored: make(chan struct{}),
 		sent:   map[string]outcome{},
+
+		wal:       newWALState(),
+		walCopies: map[string]walCopy{},
 	}
 }
 
@@ -127,6 +133,16 @@ func (s *set) jobs(v *state.VolumeSet, fenced bool) map[string]job {
 		if v.Policy.Outside != "" {
 			add(func(ctx context.Context, v *state.VolumeSet) { s.copyTo(ctx, v, state.Outside) },
 				"outside", v.OutsideSecret, v.Policy.OutsideEvery, v.Dropped)
+		}
+		if followsWAL(v) {
+			add(s.followWAL, "follow WAL", v.Volumes, v.Policy.WAL)
+			for _, keeper := range v.Keepers {
+				add(func(ctx context.Context, v *state.VolumeSet) { s.sendWAL(ctx, v, keeper) }, "WAL", keeper)
+			}
+			if v.Policy.Outside != "" {
+				add(func(ctx context.Context, v *state.VolumeSet) { s.sendWAL(ctx, v, state.Outside) },
+					"WAL outside", v.OutsideSecret)
+			}
 		}
 	case slices.Contains(v.Keepers, self) && v.Change == nil:
 		add(s.keep, "keep")

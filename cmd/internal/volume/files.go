@@ -20,7 +20,7 @@ import (
 const fileTable = "table {{.Type}}\t{{.Mode}}\t{{.Owner}}\t{{.Size}}\t{{.Modified}}\t{{.Path}}"
 
 func filesCommand(p *command.Program) *cli.Command {
-	var choice snapshotChoice
+	choice := snapshotChoice{asTaken: true}
 	var list command.ListFlags
 	return &cli.Command{
 		Name: "files", Usage: "Show the files in a snapshot of a volume", ArgsUsage: "VOLUME [PATH]",

@@ -98,6 +98,8 @@ func follow(ctx context.Context, p *command.Program, node *client.Client, name s
 				last.Err)
 		case set.Arriving:
 			return false, nil
+		case last.Kind == state.ChangeRestore && !last.Until.IsZero():
+			fmt.Fprintf(p.Out, "%s is back at %s\n", volumes, last.Until.Local().Format(zonedTime))
 		case last.Kind == state.ChangeRestore:
 			fmt.Fprintf(p.Out, "%s is back at snapshot %s\n", volumes, last.Snapshot)
 		default:

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
@@ -39,6 +40,7 @@ func restoreCommand(p *command.Program) *cli.Command {
 			choice.outsideFlag(),
 			flags.Bool(&quiet, "quiet,q", "Show no progress"),
 			choice.idFlag(),
+			choice.timeFlag(),
 		},
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
 			ctx, name, swarm := c.Context, c.Args().First(), ownapi.New(node)
@@ -46,14 +48,14 @@ func restoreCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			switch {
-			case inPlace && (force || as+on+choice.file+choice.dataDir != ""):
-				return errors.New("--in-place can only be combined with --snapshot: the volume's node finds the " +
-					"snapshot, even off-site")
+			case inPlace && (force || as+on+choice.dataDir != "" || choice.file != "" && choice.time == ""):
+				return errors.New("--in-place can only be combined with --snapshot or --time: the volume's node " +
+					"finds the snapshot, even off-site")
 			case inPlace:
 				return restoreInPlace(ctx, p, node, name, choice)
 			case force && as+choice.dataDir != "":
 				return errors.New("--force replaces the volume's node: it cannot be combined with --as or --data-dir")
-			case as == "" && choice.file == "" && choice.dataDir == "":
+			case as == "" && choice.file == "" && choice.dataDir == "" && choice.time == "":
 				f := ownapi.Failover{Node: on, Snapshot: choice.explicitID(), Force: force}
 				return suggestDataDir(ctx, node, failOver(ctx, p, node, name, f))
 			}
@@ -71,11 +73,13 @@ func restoreCommand(p *command.Program) *cli.Command {
 				return fmt.Errorf("this swarm knows volume %s: leave out --data-dir to continue from the copies on "+
 					"its nodes, or restore with --as NAME", name)
 			} else if as == "" && ours {
-				outside := from.catalog.store.(*snapshot.Outside)
-				if err := checkSameStore(ctx, swarm, &set, outside, choice.file); err != nil {
-					return err
+				f := ownapi.Failover{Node: on, Snapshot: from.ID, Until: from.upTo.Time, Force: force}
+				if outside, ok := from.catalog.store.(*snapshot.Outside); ok {
+					if err := checkSameStore(ctx, swarm, &set, outside, choice.file); err != nil {
+						return err
+					}
+					f.Outside = true
 				}
-				f := ownapi.Failover{Node: on, Snapshot: from.ID, Outside: true, Force: force}
 				return failOver(ctx, p, node, name, f)
 			} else if as == "" && err == nil {
 				return fmt.Errorf("this swarm's %s is not the volume that the snapshot was taken from: restore with "+
@@ -97,17 +101,20 @@ func restoreCommand(p *command.Program) *cli.Command {
 }
 
 func restoreInPlace(ctx context.Context, p *command.Program, node *client.Client, name string, c snapshotChoice) error {
-	if c.id == "" {
-		return fmt.Errorf("--in-place needs --snapshot ID: `meshswarm volume snapshots %s` lists them", name)
+	if c.id == "" && c.time == "" {
+		return fmt.Errorf("--in-place needs --snapshot ID or --time: `meshswarm volume snapshots %s` lists the "+
+			"snapshots", name)
 	}
-	if !snapshot.ValidID(c.id) {
-		from, err := c.choose(ctx, p, name)
+	var until time.Time
+	if !snapshot.ValidID(c.id) || c.time != "" {
+		c.asTaken = true // with all its WAL, the newest snapshot is the present state
+		from, err := c.choose(patient(ctx, p), p, name)
 		if err != nil {
 			return err
 		}
-		c.id = from.ID
+		c.id, until = from.ID, from.upTo.Time
 	}
-	set, err := ownapi.New(node).RestoreVolume(ctx, name, c.id)
+	set, err := ownapi.New(node).RestoreUntil(ctx, name, c.id, until)
 	if err != nil {
 		return err
 	}
@@ -161,7 +168,7 @@ func exportSnapshot(
 			return err
 		}
 	}
-	ctx = patient(ctx, p)
+	ctx, choice.asTaken = patient(ctx, p), len(paths) > 0
 	from, err := choice.choose(ctx, p, name)
 	if err != nil {
 		return err

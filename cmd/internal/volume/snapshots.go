@@ -26,7 +26,11 @@ import (
 const snapshotTable = "table {{.ID}}\t{{.Taken}}\t{{.Age}}\t{{.Volumes}}\t{{.Size}}\t{{.Where}}"
 
 // snapshotChoice is the flags that name a snapshot, and where it is read.
-type snapshotChoice struct{ id, file, dataDir string }
+type snapshotChoice struct {
+	id, time, file, dataDir string
+	// asTaken leaves out the WAL, unless --time asks for it.
+	asTaken bool
+}
 
 func (c *snapshotChoice) outsideFlag() cli.Flag {
 	return flags.String(&c.file, "outside", "Read snapshots from the directory or bucket that this file describes")
@@ -42,7 +46,7 @@ func (c *snapshotChoice) idFlag() cli.Flag {
 
 // notEmpty refuses an empty value, as from an unset variable, for the flags that choose what a command acts on.
 func notEmpty(c *cli.Context) error {
-	for _, name := range []string{"as", "data-dir", "outside", "remove", "snapshot"} {
+	for _, name := range []string{"as", "data-dir", "outside", "remove", "snapshot", "time"} {
 		if c.IsSet(name) && c.String(name) == "" {
 			return fmt.Errorf("--%s needs a value", name)
 		}
@@ -70,25 +74,72 @@ type catalog struct {
 	snapshots []ownapi.Snapshot
 	swarm     ownapi.Client // without a Node if there is a store
 	store     store
+	// until is the time up to which the snapshots' Reach goes; zero for no limit.
+	until time.Time
 }
 
 // list returns the snapshots that have a volume, or with "" all. With a file or a data directory it needs no node.
 func (c *snapshotChoice) list(ctx context.Context, p *command.Program, volume string) (*catalog, error) {
+	replays, until, err := c.replays()
+	if err != nil {
+		return nil, err
+	}
+	if c.file == "" && c.dataDir == "" {
+		return listNodes(ctx, p, volume, replays, until)
+	}
+	all, err := c.listLocally(ctx, p, volume)
+	if err != nil || !replays {
+		return all, err
+	}
+	return all, all.findWAL(ctx, until)
+}
+
+// listNodes is list for the swarm's nodes.
+func listNodes(ctx context.Context, p *command.Program, volume string, replays bool, until time.Time) (*catalog, error) {
+	node, err := p.Client()
+	if err != nil {
+		return nil, err
+	}
+	var list ownapi.SnapshotList
+	if swarm := ownapi.New(node); replays {
+		list, err = swarm.SnapshotsWithWAL(ctx, volume, until)
+	} else {
+		list, err = swarm.Snapshots(ctx, volume)
+	}
+	for _, w := range list.Warnings {
+		fmt.Fprintln(p.Err, "WARNING: "+w)
+	}
+	return &catalog{snapshots: list.Snapshots, swarm: ownapi.New(node), until: until}, suggestDataDir(ctx, node, err)
+}
+
+// findWAL sets the Reach of the snapshots of a store.
+func (c *catalog) findWAL(ctx context.Context, until time.Time) error {
+	c.until = until
+	sets := map[string][]snapshot.Header{}
+	for _, s := range c.snapshots {
+		sets[s.Set] = append(sets[s.Set], s.Header)
+	}
+	for set, headers := range sets {
+		points, err := snapshot.Reaches(ctx, c.store.Open(set), headers, until)
+		if err != nil {
+			return err
+		}
+		for i, s := range c.snapshots {
+			if point, ok := points[s.ID]; ok {
+				c.snapshots[i].Reach = map[string]snapshot.WALPoint{s.Nodes[0]: point}
+			}
+		}
+	}
+	return nil
+}
+
+// listLocally is list for the store that the flags name.
+func (c *snapshotChoice) listLocally(ctx context.Context, p *command.Program, volume string) (*catalog, error) {
 	switch {
 	case c.file != "" && c.dataDir != "":
 		return nil, errors.New("--outside and --data-dir both say where the snapshots are: use one of them")
 	case c.dataDir != "":
 		return listStore(ctx, p, snapshot.DataDir(c.dataDir), c.dataDir, volume)
-	case c.file == "":
-		node, err := p.Client()
-		if err != nil {
-			return nil, err
-		}
-		list, err := ownapi.New(node).Snapshots(ctx, volume)
-		for _, w := range list.Warnings {
-			fmt.Fprintln(p.Err, "WARNING: "+w)
-		}
-		return &catalog{snapshots: list.Snapshots, swarm: ownapi.New(node)}, suggestDataDir(ctx, node, err)
 	}
 	outside, _, err := snapshot.ReadOutside(c.file)
 	if err != nil {
@@ -136,9 +187,12 @@ type chosen struct {
 	ownapi.Snapshot
 	catalog *catalog
 	volume  string
+	// upTo is how far WAL is added to it.
+	upTo snapshot.WALPoint
 }
 
-// choose finds the snapshot that the flags name: the newest if they have no ID.
+// choose finds the snapshot that the flags name. Without an ID, it is the latest state that the snapshots and their WAL
+// have, or the last one before --time.
 func (c *snapshotChoice) choose(ctx context.Context, p *command.Program, volume string) (*chosen, error) {
 	all, err := c.list(ctx, p, volume)
 	if err != nil {
@@ -147,29 +201,48 @@ func (c *snapshotChoice) choose(ctx context.Context, p *command.Program, volume 
 	if len(all.snapshots) == 0 {
 		return nil, fmt.Errorf("found no snapshot of volume %s", volume)
 	}
-	i, set := 0, all.snapshots[0].Set
+	candidates, set := all.snapshots, all.snapshots[0].Set
 	if c.explicitID() != "" {
-		if i = slices.IndexFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.ID == c.id }); i < 0 {
+		i := slices.IndexFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.ID == c.id })
+		if i < 0 {
 			return nil, noSnapshot(volume, c.id)
 		}
+		candidates = all.snapshots[i : i+1]
 	} else if slices.ContainsFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.Set != set }) {
 		return nil, fmt.Errorf("there are snapshots of several volumes with the name %s, from other swarms or from "+
 			"before a removal: choose one with --snapshot ID", volume)
 	}
-	return &chosen{all.snapshots[i], all, volume}, nil
+	best, err := latest(candidates, all.until)
+	if err != nil {
+		return nil, err
+	}
+	best, upTo := furthest(best)
+	return &chosen{Snapshot: best, catalog: all, volume: volume, upTo: upTo}, nil
 }
 
 // String says which snapshot it is, and how old.
 func (s *chosen) String() string {
+	if at := s.upTo.Time; !at.IsZero() {
+		return fmt.Sprintf("snapshot %s with the WAL until %s (%s)", s.ID, at.Local().Format(time.DateTime),
+			output.Ago(at))
+	}
 	return fmt.Sprintf("snapshot %s of %s (%s)", s.ID, s.Time.Local().Format(time.DateTime), output.Ago(s.Time))
 }
 
 // read sends the volume to sink from one of the snapshot's Nodes, under the name as.
 func (s *chosen) read(ctx context.Context, node, as string, sink snapshot.Sink) error {
-	if o := s.catalog.store; o != nil {
-		return snapshot.Restore(ctx, o.Open(s.Set), s.ID, map[string]string{s.volume: as}, sink)
+	if s.catalog.store == nil {
+		return s.catalog.swarm.ReadWithWAL(ctx, s.volume, s.ID, node, as, s.upTo, sink)
 	}
-	return s.catalog.swarm.ReadSnapshot(ctx, s.volume, s.ID, node, as, sink)
+	src, names := s.catalog.store.Open(s.Set), map[string]string{s.volume: as}
+	if s.upTo.Index > 0 {
+		wal, err := snapshot.OpenWAL(ctx, src, []snapshot.Header{s.Header})
+		if err != nil {
+			return err
+		}
+		sink = wal.Overlay(ctx, &s.Header, s.upTo, names, sink)
+	}
+	return snapshot.Restore(ctx, src, s.ID, names, sink)
 }
 
 func snapshotsCommand(p *command.Program) *cli.Command {
@@ -196,8 +269,12 @@ func snapshotsCommand(p *command.Program) *cli.Command {
 			header := &snapshotRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
 				"ID": "ID", "Taken": "TAKEN", "Age": "AGE", "Volumes": "VOLUMES", "Services": "SERVICES",
 				"Size": "SIZE", "Files": "FILES", "Holder": "HOLDER", "Where": "WHERE", "Reason": "REASON",
+				"WAL": "WAL UNTIL",
 			}}}
 			table := snapshotTable
+			if slices.ContainsFunc(all.snapshots, func(s ownapi.Snapshot) bool { return len(s.Reach) > 0 }) {
+				table += "\t{{.WAL}}"
+			}
 			if slices.ContainsFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.Reason != "" }) {
 				table += "\t{{.Reason}}"
 			}
@@ -230,6 +307,14 @@ func (r *snapshotRow) Reason() string {
 		return output.OneLine(r.s.Reason) + " (kept)"
 	}
 	return output.OneLine(r.s.Reason)
+}
+
+// WAL is the time up to which the snapshot can be restored with PostgreSQL's WAL.
+func (r *snapshotRow) WAL() string {
+	if _, point := furthest(r.s); point.Index > 0 {
+		return point.Time.Local().Format(time.DateTime)
+	}
+	return ""
 }
 
 func (r *snapshotRow) Volumes() string {

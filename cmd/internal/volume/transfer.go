@@ -42,7 +42,7 @@ func exportCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "export", Usage: "Write the files of a volume as a tar archive", ArgsUsage: "VOLUME",
 		Description: "The archive is crash-consistent: running tasks are paused for a moment. If that takes longer " +
-			"than --pause, their files are read while they change, with a warning. With --snapshot, --outside or " +
+			"than --pause, their files are read while they change, with a warning. With --snapshot, --time, --outside or " +
 			"--data-dir it exports a snapshot instead; the last two need no swarm.",
 		Flags: []cli.Flag{
 			choice.dataDirFlag(),
@@ -53,6 +53,7 @@ func exportCommand(p *command.Program) *cli.Command {
 			flags.Duration(&pause, "pause", "Longest pause of the tasks that write to the volume; 0 for none"),
 			flags.Bool(&quiet, "quiet,q", "Show no progress"),
 			choice.idFlag(),
+			choice.timeFlag(),
 		},
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
 			name := c.Args().First()

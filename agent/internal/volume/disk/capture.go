@@ -49,6 +49,8 @@ type CaptureOptions struct {
 	Dir, Parent string
 	// Budget is how long writers may be paused.
 	Budget time.Duration
+	// BeforePause, unless nil, is called before the last pass, with what the others have found of PostgreSQL.
+	BeforePause func(snapshot.Postgres)
 }
 
 // Captured describes a capture.
@@ -111,6 +113,9 @@ func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink
 		last, err := converge(o.Budget, o.Parent != "", func() (copier.Result, error) { return s.scanBeside(ctx) })
 		if err != nil {
 			return c, err
+		}
+		if o.BeforePause != nil {
+			o.BeforePause(last.Postgres)
 		}
 		if c, err = d.lastPass(ctx, s, o, last); err == nil {
 			break

@@ -13,6 +13,7 @@
 //	capture.go    passes, and the budget of the pause
 //	spool.go      the passes that wait until the pause is over; replaced.go: their blocks that need not be stored
 //	writers.go    the containers that write to volumes, and their pauses
+//	wal.go        a copier that keeps running, for PostgreSQL's WAL
 //	incoming.go   incomplete volumes
 //	move.go       both ends of a move
 //	archive.go    the routes of `volume export` and `volume import`

@@ -57,9 +57,12 @@ type Request struct {
 	Patch bool `json:"patch,omitempty"`
 	// Limit, unless 0, ends a scan that would send more bytes of blocks. Its Result.Sent is then above the limit.
 	Limit int64 `json:"limit,omitempty"`
+	// WAL asks for no pass, but for the new WAL in one of these data directories. It comes with a file for the bytes.
+	WAL []string `json:"wal,omitempty"`
 
-	// pages is what the process remembers of its earlier scans with Patch.
-	pages pageHashes
+	// pages is what the process remembers of its earlier scans with Patch, and follower of its requests for WAL.
+	pages    pageHashes
+	follower *follower
 }
 
 // Result is the answer to a Request.
@@ -77,6 +80,9 @@ type Result struct {
 	// symbolic links, pipes and sockets.
 	Lost  string `json:"lost,omitempty"`
 	Grave bool   `json:"grave,omitempty"`
+	// Postgres is what a scan has found of PostgreSQL.
+	Postgres snapshot.Postgres `json:"postgres,omitzero"`
+	WAL      WAL               `json:"wal,omitzero"`
 }
 
 // The process begins here, before most other packages are initialized, as in the packages named early.
@@ -127,9 +133,9 @@ func serve(path string) error {
 		return err
 	}
 	may := findRights()
-	target, pages := newApplier(may), pageHashes{}
+	target, pages, wal := newApplier(may), pageHashes{}, &follower{}
 	for {
-		r := Request{pages: pages}
+		r := Request{pages: pages, follower: wal}
 		files, err := Receive(c, &r)
 		if errors.Is(err, io.EOF) {
 			return nil
@@ -137,7 +143,6 @@ func serve(path string) error {
 			return err
 		}
 		go func() { // the node sends no request before it has the last answer
-			runtime.LockOSThread() // the thread ends with the pass, and its priority with it
 			result, err := r.run(files, target, may)
 			for _, f := range files {
 				_ = f.Close()
@@ -151,6 +156,11 @@ func serve(path string) error {
 }
 
 func (r Request) run(files []*os.File, target *applier, may rights) (Result, error) {
+	if len(r.WAL) > 0 {
+		wal, err := r.follower.read(r, files[0])
+		return Result{WAL: wal}, err
+	}
+	runtime.LockOSThread() // the thread ends with the pass, and its priority with it
 	if r.Apply {
 		target.volumes = r.Volumes
 		err := snapshot.Decode(bufio.NewReaderSize(files[0], bufferSize), target)

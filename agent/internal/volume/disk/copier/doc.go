@@ -12,6 +12,7 @@
 //	copier.go   the process and its messages
 //	scan.go     a pass over the volumes; base.go: the file that it compares with
 //	pages.go    the changed pages of a block, for moves
+//	postgres.go finding PostgreSQL's data directories, and reading their WAL
 //	apply.go    writing passes into new volumes
 //	xattr.go    extended attributes, and the one that keeps what a node cannot represent (package owners)
 //	rights.go   what the process may do with files

@@ -167,6 +167,9 @@ func (s *scanner) visit(dir int, name, path string, parent Owner) error {
 	f := &file{dir: dir, name: name, fd: -1}
 	defer f.close()
 	err := unix.Fstatat(dir, name, &f.stat, unix.AT_SYMLINK_NOFOLLOW)
+	if err == nil && f.is(unix.S_IFREG) {
+		s.noteFile(path)
+	}
 	if err == nil && f.is(unix.S_IFREG) && f.stat.Nlink == 1 && s.base.path == path &&
 		s.base.signature == s.signature(&f.stat) {
 		s.keep()
@@ -197,11 +200,13 @@ func (s *scanner) visit(dir int, name, path string, parent Owner) error {
 	if err := s.checkStill(f, path); err != nil {
 		return err
 	}
+	other := s.Postgres.Other
 	for _, name := range names {
 		if err := s.visit(f.fd, name, path+"/"+name, Owner{e.UID, e.GID}); err != nil {
 			return err
 		}
 	}
+	s.noteDir(path, names, other)
 	return nil
 }
 

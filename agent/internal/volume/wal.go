@@ -1,0 +1,188 @@
+package volume
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// Between snapshots, the holder reads PostgreSQL's WAL into its repository (wal_follow.go), and sends it to each place
+// that has a snapshot of the same run (wal_send.go). This file has what those jobs share with the one that takes the
+// snapshots.
+
+const (
+	// walSnapshotEvery is the time between snapshots while the WAL covers everything, unless a label sets it.
+	walSnapshotEvery = time.Hour
+	// A snapshot is also due after this much WAL, which keeps a replay within seconds. The size is that of PostgreSQL's
+	// own limit for a recovery, the default of max_wal_size.
+	maxReplayBytes, maxReplayRecords = 1 << 30, 2_000_000
+	// The snapshots that the WAL asks for are at least walSnapshotGap apart, and pausesPerGap times their pause.
+	walSnapshotGap, pausesPerGap = 3 * time.Second, 100
+	// positionTime is how long a snapshot waits for the position of the WAL.
+	positionTime = 30 * time.Second
+)
+
+// walRun is how far the holder has read a run.
+type walRun struct {
+	// WALStart has the index of the next chunk, and written that after the last one with data.
+	snapshot.WALStart
+	written int64
+	// read is the time of the last chunk.
+	read           time.Time
+	bytes, records int64
+	ended          bool
+}
+
+func (r walRun) live() bool { return r.Run != "" && !r.ended }
+
+// walState is a holder's knowledge of the WAL of a set.
+type walState struct {
+	// asks go to the job that follows the WAL. It reads once more, and then closes the channel.
+	asks chan chan struct{}
+
+	mu      sync.Mutex
+	changed chan struct{} // closed and replaced after each read, and when a place gets a snapshot
+	// postgres is what the last snapshot has found; looked is set if one has looked.
+	postgres *snapshot.Postgres
+	looked   bool
+	// run is the last one, and former the one before.
+	run, former walRun
+	// base is the run as it was at the newest snapshot, if it continues that. The snapshot was complete at taken.
+	base  walRun
+	taken time.Time
+	// tried is the run as it was before the last attempt at a snapshot, which has ended at attempted.
+	tried     walRun
+	attempted time.Time
+	// starts has, by place, where the WAL begins for the last snapshot that the place has got.
+	starts map[string]*snapshot.WALStart
+}
+
+func newWALState() *walState {
+	return &walState{
+		asks: make(chan chan struct{}), changed: make(chan struct{}), starts: map[string]*snapshot.WALStart{},
+	}
+}
+
+// update calls change with the lock, and wakes all that wait.
+func (w *walState) update(change func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	change()
+	close(w.changed)
+	w.changed = make(chan struct{})
+}
+
+// changes returns a channel that is closed by the next update.
+func (w *walState) changes() <-chan struct{} {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.changed
+}
+
+// position returns the run as it is after a read that begins now.
+func (w *walState) position(ctx context.Context) walRun {
+	ctx, cancel := context.WithTimeout(ctx, positionTime)
+	defer cancel()
+	done := make(chan struct{})
+	select {
+	case w.asks <- done:
+	case <-ctx.Done():
+		return walRun{}
+	}
+	select {
+	case <-done:
+	case <-ctx.Done():
+		return walRun{}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.run
+}
+
+// walTie ties one snapshot to the run during which it is taken.
+type walTie struct {
+	*set
+	found *snapshot.Postgres
+	run   walRun
+}
+
+// followsWAL reports whether a holder runs the jobs for the WAL.
+func followsWAL(v *state.VolumeSet) bool {
+	return v.Policy.WAL != state.WALOff && v.Policy.Active() && v.Open()
+}
+
+// beforePause takes what the snapshot has found so far, and notes a position that the snapshot will have reached.
+func (t *walTie) beforePause(ctx context.Context, found snapshot.Postgres) {
+	if v, _ := t.view(); !followsWAL(v) {
+		return
+	}
+	t.found, t.run = nil, walRun{}
+	if len(found.Dirs) > 0 {
+		t.found = &found
+	}
+	t.wal.update(func() { t.wal.postgres, t.wal.looked = t.found, true })
+	if t.found != nil {
+		t.run = t.wal.position(ctx)
+	}
+}
+
+// mark completes the header, after the pause. The run must have outlasted that: the files could be another database's.
+func (t *walTie) mark(ctx context.Context, h *snapshot.Header) {
+	if h.Postgres = t.found; !t.run.live() {
+		return
+	}
+	if now := t.wal.position(ctx); now.live() && now.Run == t.run.Run {
+		h.WAL = &t.run.WALStart
+	}
+}
+
+// committed records that the snapshot is the newest.
+func (t *walTie) committed(h snapshot.Header) {
+	t.wal.update(func() {
+		t.wal.base, t.wal.taken = walRun{}, time.Now()
+		if h.WAL != nil {
+			t.wal.base = t.run
+		}
+	})
+}
+
+// noteAttempt records the end of an attempt at a snapshot, which began with the WAL as in run.
+func (w *walState) noteAttempt(run walRun) {
+	w.update(func() { w.tried, w.attempted = run, time.Now() })
+}
+
+// current returns the last run.
+func (w *walState) current() walRun {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.run
+}
+
+// outgrows reports whether a run has to be replayed for too long from a snapshot that was taken at base.
+func (r walRun) outgrows(base walRun) bool {
+	return r.Run != base.Run || r.bytes-base.bytes > maxReplayBytes || r.records-base.records > maxReplayRecords
+}
+
+// needsSnapshot reports whether the WAL calls for a snapshot out of turn: to find the database, to begin a run, or to
+// shorten its replay. If that fails, the next attempt comes in turn.
+func (w *walState) needsSnapshot(v *state.VolumeSet) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.looked {
+		return v.Policy.WAL == state.WALOn && w.attempted.IsZero()
+	}
+	rested := time.Since(w.attempted) >= max(walSnapshotGap, pausesPerGap*v.Status.Pause)
+	return w.run.live() && w.run.outgrows(w.base) && w.run.outgrows(w.tried) && rested
+}
+
+// replacesSnapshot reports whether a snapshot that is due in turn can wait, because the WAL has all changes.
+func (w *walState) replacesSnapshot(v *state.VolumeSet) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	alone := len(v.Volumes) == 1 && w.postgres != nil && w.postgres.Other == ""
+	covered := w.run.live() && !w.run.outgrows(w.base)
+	return v.Policy.AutoEvery && alone && covered && time.Since(w.taken) < walSnapshotEvery
+}

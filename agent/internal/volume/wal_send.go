@@ -1,0 +1,189 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// walOutsideEvery is the least time between two batches for an off-site store, which charges for each. Tests shorten it.
+var walOutsideEvery = time.Minute
+
+const (
+	// walLate is how long WAL may wait, beyond walOutsideEvery off-site, while a place still counts as following.
+	walLate = 30 * time.Second
+	// walReportEvery is how often the leader hears how far a place has got that does not follow.
+	walReportEvery = time.Minute
+)
+
+// walRetry is short, because commits are at stake.
+var walRetry = ctxtime.Backoff{First: minRetry / 4, Max: 5 * minRetry}
+
+// walCopy is the part of a state.VolumeCopy that is about the WAL.
+type walCopy struct {
+	following bool
+	upTo      time.Time
+}
+
+// walSender gives the WAL to one place: a keeper, or state.Outside.
+type walSender struct {
+	sender
+	// run is being sent, and next is the index of the chunk that the place lacks. The last one was read at upTo.
+	run  string
+	next int64
+	upTo time.Time
+	// caughtUp is when the place last had everything, and sent when it last got something.
+	caughtUp, sent time.Time
+}
+
+// sendWAL sends the chunks of each run to a place, once that has a snapshot of the run.
+func (s *set) sendWAL(ctx context.Context, v *state.VolumeSet, place string) {
+	to := &walSender{sender: sender{set: s, v: v, place: place}, upTo: s.earlierWAL(ctx, v.Copy(place))}
+	what := "send the WAL to " + s.n.name(place)
+	defer s.fault(what, nil)
+	defer func() { s.tellWAL(v, place, walCopy{upTo: to.upTo}) }()
+	for failures := 0; ctx.Err() == nil; {
+		changed := s.wal.changes()
+		again, err := to.step(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		s.tellWAL(v, place, walCopy{to.follows(), to.upTo})
+		if err != nil {
+			// The copy of the snapshots reports a keeper that is down.
+			isUp := place == state.Outside || len(s.n.up([]string{place})) > 0
+			if !isUp || time.Since(to.caughtUp) < walLate {
+				err = nil
+			}
+			s.fault(what, err)
+			_ = ctxtime.Sleep(ctx, max(walRetry.Pause(failures), to.interval()))
+			failures++
+			continue
+		}
+		failures = 0
+		if s.fault(what, nil); !again {
+			select {
+			case <-ctx.Done():
+			case <-changed:
+			}
+		}
+	}
+}
+
+// earlierWAL returns how far a copy had got before the job began, which may be before this node's restart.
+func (s *set) earlierWAL(ctx context.Context, c state.VolumeCopy) time.Time {
+	h, _, _ := s.newest(ctx) // other jobs report the errors of the repository
+	if wal, err := snapshot.OpenWAL(ctx, s.repository(), []snapshot.Header{h}); err == nil && c.Following {
+		if reach, _ := wal.Reach(ctx, &h, time.Time{}); reach.Time.After(c.WAL) {
+			return reach.Time
+		}
+	}
+	return c.WAL
+}
+
+// interval returns the least time between two batches for a place that has caught up.
+func (to *walSender) interval() time.Duration {
+	if to.place != state.Outside {
+		return 0
+	}
+	return walOutsideEvery
+}
+
+// state returns the run that is being sent, if the holder still knows it, and where the place's last snapshot begins.
+func (to *walSender) state() (run walRun, start *snapshot.WALStart) {
+	to.wal.mu.Lock()
+	defer to.wal.mu.Unlock()
+	for _, known := range []walRun{to.wal.former, to.wal.run} {
+		if known.Run == to.run {
+			run = known
+		}
+	}
+	return run, to.wal.starts[to.place]
+}
+
+// step sends a batch if one is due, and reports whether another step should follow at once.
+func (to *walSender) step(ctx context.Context) (again bool, err error) {
+	run, start := to.state()
+	wanted := run.Index
+	if to.place == state.Outside { // an idle database makes no requests
+		wanted = run.written
+	}
+	if to.next >= wanted {
+		to.caughtUp = time.Now()
+		if start == nil || start.Run == to.run {
+			return false, nil
+		}
+		to.run, to.next = start.Run, start.Index
+		return true, nil
+	}
+	v, _ := to.view()
+	wasComplete := !to.caughtUp.Before(to.sent)
+	if to.place == state.Outside && run.live() && wasComplete &&
+		time.Since(to.sent) < max(walOutsideEvery, v.Policy.OutsideEvery) {
+		return false, nil
+	}
+	b, err := to.repository().WALFrom(ctx, to.run, to.next)
+	if err == nil {
+		err = to.push(ctx, b)
+	}
+	if errors.Is(err, snapshot.ErrNotFound) { // one of the two has pruned it, so only a later snapshot can go on
+		if start == nil || start.Run == to.run && start.Index <= to.next {
+			return false, nil
+		}
+		to.run, to.next = start.Run, start.Index
+		return true, nil
+	} else if err != nil {
+		return false, err
+	}
+	to.next, to.upTo, to.sent = b.End().Index, b.End().Time, time.Now()
+	if to.next >= wanted {
+		to.caughtUp = to.sent
+	}
+	return true, nil
+}
+
+func (to *walSender) push(ctx context.Context, b snapshot.WALBatch) error {
+	if to.place == state.Outside {
+		if err := to.open(ctx); err != nil {
+			return err
+		}
+		return to.store.PushWAL(ctx, b)
+	}
+	keeper, err := to.n.remote(to.place, to.id)
+	if err != nil {
+		return err
+	}
+	return keeper.PushWAL(ctx, b)
+}
+
+// follows reports whether the place gets the WAL as it is written.
+func (to *walSender) follows() bool {
+	run, _ := to.state()
+	return run.live() && time.Since(to.caughtUp) < to.interval()+walLate
+}
+
+// noteSnapshot records the last snapshot that a place has got. With a zero header, it has none.
+func (w *walState) noteSnapshot(place string, h snapshot.Header) {
+	w.update(func() { w.starts[place] = h.WAL })
+}
+
+// tellWAL reports how a place gets the WAL. Small changes wait, because each report is a write to the store.
+func (s *set) tellWAL(v *state.VolumeSet, place string, now walCopy) {
+	s.mu.Lock()
+	was := s.walCopies[place]
+	s.mu.Unlock()
+	if now.following == was.following && (now.following || now.upTo.Sub(was.upTo) < walReportEvery) {
+		return
+	}
+	s.tell(v, func(r *state.VolumeSetReport) {
+		s.walCopies[place] = now
+		if i := slices.IndexFunc(r.Copies, func(c state.VolumeCopy) bool { return c.Node == place }); i >= 0 {
+			r.Copies[i].Following, r.Copies[i].WAL = now.following, now.upTo
+		}
+	})
+}

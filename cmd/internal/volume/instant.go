@@ -1,0 +1,102 @@
+package volume
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+)
+
+// timeTolerance is how much earlier than --time the restored state may be. The WAL is much finer than that, so a larger
+// distance means that there is none for that time.
+const timeTolerance = time.Minute
+
+func (c *snapshotChoice) timeFlag() cli.Flag {
+	return flags.String(&c.time, "time", `Use PostgreSQL's WAL until this time, such as "2026-05-01 14:30:05", `+
+		"or 10m for ten minutes ago")
+}
+
+// parseTime reads the value of --time. A time without a zone is local, like those that the commands print.
+func parseTime(text string, now time.Time) (time.Time, error) {
+	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
+		return now.Add(-ago), nil
+	}
+	for _, layout := range []string{
+		time.RFC3339, "2006-01-02T15:04:05", time.DateTime, "2006-01-02 15:04",
+		// PostgreSQL prints these. Other abbreviations than UTC are ambiguous.
+		"2006-01-02 15:04:05Z07:00", "2006-01-02 15:04:05Z07", "2006-01-02 15:04:05 UTC",
+	} {
+		zone := now.Location()
+		if layout == "2006-01-02 15:04:05 UTC" {
+			zone = time.UTC
+		}
+		if at, err := time.ParseInLocation(layout, text, zone); err == nil {
+			if at.After(now.Add(timeTolerance)) {
+				return at, fmt.Errorf("--time %s is in the future: it is %s here", text, now.Format(zonedTime))
+			}
+			return at, nil
+		}
+	}
+	return time.Time{}, fmt.Errorf("--time %q is not a time: write it like %q or %s, or 10m for ten minutes ago", text,
+		now.Format(time.DateTime), now.UTC().Format(time.RFC3339))
+}
+
+const zonedTime = time.DateTime + " MST"
+
+// replays reports whether the flags ask for WAL on top of the snapshot, and up to which time; zero is its end.
+func (c *snapshotChoice) replays() (_ bool, until time.Time, err error) {
+	if c.time == "" {
+		return c.explicitID() == "" && !c.asTaken, until, nil
+	}
+	until, err = parseTime(c.time, time.Now())
+	return true, until, err
+}
+
+// furthest returns a snapshot with the nodes whose WAL takes it furthest, and that point.
+func furthest(s ownapi.Snapshot) (ownapi.Snapshot, snapshot.WALPoint) {
+	var best snapshot.WALPoint
+	for _, point := range s.Reach {
+		if point.Index > best.Index {
+			best = point
+		}
+	}
+	s.Nodes = slices.DeleteFunc(slices.Clone(s.Nodes), func(node string) bool { return s.Reach[node].Index < best.Index })
+	return s, best
+}
+
+// instantOf returns the time that a snapshot shows with its WAL.
+func instantOf(s ownapi.Snapshot) time.Time {
+	_, point := furthest(s)
+	return cmp.Or(point.Time, s.Time)
+}
+
+// latest returns the one of a set's snapshots, which are the newest first, that shows the latest state. With a time, it
+// is the latest until then, and the error says so if that is much earlier.
+func latest(list []ownapi.Snapshot, until time.Time) (ownapi.Snapshot, error) {
+	oldest := list[len(list)-1]
+	if !until.IsZero() {
+		list = slices.DeleteFunc(slices.Clone(list), func(s ownapi.Snapshot) bool { return s.Time.After(until) })
+	}
+	if len(list) == 0 {
+		return oldest, fmt.Errorf("there is no snapshot from before %s: the oldest is from %s",
+			until.Local().Format(zonedTime), oldest.Time.Local().Format(zonedTime))
+	}
+	best := list[0]
+	for _, s := range list { // a keeper may have more WAL, but not the newest snapshot
+		if _, point := furthest(s); s.Epoch == best.Epoch && point.Time.After(instantOf(best)) {
+			best = s
+		}
+	}
+	if at := instantOf(best); !until.IsZero() && until.Sub(at) > timeTolerance {
+		rounded := at.Add(time.Second).Truncate(time.Second)
+		return best, fmt.Errorf("there is no WAL for %s. The last state before that is from %s: to restore it, use "+
+			"--time %s", until.Local().Format(zonedTime), at.Local().Format(zonedTime), rounded.Local().Format(time.RFC3339))
+	}
+	return best, nil
+}

@@ -1,0 +1,121 @@
+package pgwal
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"math"
+	"math/bits"
+	"os"
+	"syscall"
+)
+
+// The values of DBState that matter here.
+const (
+	stateStandby    = 5
+	stateProduction = 6
+)
+
+// floatFormat is a constant that each pg_control has at a known place.
+const floatFormat = 1234567.0
+
+var (
+	le         = binary.LittleEndian
+	castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+	errChecksum = errors.New("the checksum of global/pg_control does not match")
+)
+
+// control has the parts of global/pg_control that a Reader needs.
+type control struct {
+	system     uint64
+	state      uint32
+	checkpoint uint64 // the position of the last checkpoint's record
+	timeline   uint32
+	// promoted is set until the first checkpoint of a former standby. Until then, timeline is the old one.
+	promoted              bool
+	minimal               bool // wal_level
+	pageSize, segmentSize uint64
+}
+
+func parseControl(b []byte) (control, error) {
+	const size = 296
+	if len(b) < size {
+		return control{}, errChecksum
+	}
+	version, checksumAt := le.Uint32(b[8:]), 288
+	if version >= 1800 {
+		checksumAt = 292
+	}
+	if version < 1201 || version > 1800 || math.Float64frombits(le.Uint64(b[208:])) != floatFormat {
+		return control{}, errors.New("meshswarm can read the WAL only of PostgreSQL 12 to 18")
+	}
+	if crc32.Checksum(b[:checksumAt], castagnoli) != le.Uint32(b[checksumAt:]) {
+		return control{}, errChecksum
+	}
+	c := control{
+		system: le.Uint64(b), state: le.Uint32(b[16:]), checkpoint: le.Uint64(b[32:]), timeline: le.Uint32(b[48:]),
+		promoted: le.Uint64(b[136:]) != 0, minimal: le.Uint32(b[172:]) == 0,
+		pageSize: uint64(le.Uint32(b[224:])), segmentSize: uint64(le.Uint32(b[228:])),
+	}
+	validPage := bits.OnesCount64(c.pageSize) == 1 && c.pageSize >= 1<<10 && c.pageSize <= 64<<10
+	if !validPage || !ValidSegmentSize(c.segmentSize) || c.checkpoint%alignment != 0 {
+		return control{}, errors.New("global/pg_control has impossible values")
+	}
+	return c, nil
+}
+
+// readControl tries several times, because the server overwrites the file in place.
+func readControl(dir *os.Root) (c control, err error) {
+	for range 3 {
+		var b []byte
+		if b, err = readAt(dir, "global/pg_control", make([]byte, 512), 0); err != nil {
+			return c, err
+		}
+		if c, err = parseControl(b); !errors.Is(err, errChecksum) {
+			break
+		}
+	}
+	return c, err
+}
+
+// readAt fills as much of b as a file has. The files belong to a task, so one may be a pipe, which must not block.
+func readAt(dir *os.Root, name string, b []byte, offset int64) ([]byte, error) {
+	f, err := dir.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	n, err := f.ReadAt(b, offset)
+	if n > 0 {
+		err = nil
+	}
+	return b[:n], err
+}
+
+// checkLayout returns an error if a part of the database is outside its directory.
+func checkLayout(dir *os.Root) error {
+	if info, err := dir.Lstat("pg_wal"); err != nil || !info.IsDir() {
+		return errElsewhere
+	}
+	if info, err := dir.Lstat("pg_tblspc"); err != nil || !info.IsDir() {
+		return nil
+	}
+	tablespaces, err := fs.ReadDir(dir.FS(), "pg_tblspc")
+	if len(tablespaces) > 0 {
+		return errors.New("the database has a tablespace")
+	}
+	return err
+}
+
+// ValidSegmentSize reports whether PostgreSQL allows a size for the files of its WAL.
+func ValidSegmentSize(size uint64) bool {
+	return bits.OnesCount64(size) == 1 && size >= 1<<20 && size <= 1<<30
+}
+
+// Segment returns the path, from the data directory, of the file that has a position of the WAL.
+func Segment(timeline uint32, segmentSize, lsn uint64) string {
+	return fmt.Sprintf("pg_wal/%08X%08X%08X", timeline, lsn>>32, uint64(uint32(lsn))/segmentSize)
+}

@@ -1,0 +1,138 @@
+package pgwal
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+)
+
+// batchSize is the size above which a Batch takes no further record.
+const batchSize = 4 << 20
+
+var (
+	// ErrNotRunning means that no server accepts writes in the directory at the moment.
+	ErrNotRunning = errors.New("PostgreSQL is not running")
+	// ErrEnded is wrapped by the error of a Reader that cannot go on. Later WAL needs a new copy of the directory.
+	ErrEnded = errors.New("the WAL does not continue")
+
+	errElsewhere = errors.New("pg_wal is not inside the data directory")
+)
+
+// Reader follows the WAL of one data directory. It is for one goroutine.
+type Reader struct {
+	dir *os.Root
+	// control is as Open found it, but with the newest checkpoint.
+	control control
+	// next is the position after the last record, and last that of its beginning.
+	next, last uint64
+	ended      error
+	buffer     []byte
+}
+
+// Batch is a part of the WAL, as its files have it.
+type Batch struct {
+	// LSN is the position of Data. It is beyond the end of the last batch if the server has skipped the rest of a file.
+	LSN     uint64
+	Data    []byte
+	Records int
+	// More is set if the batch may not reach the present end of the WAL.
+	More bool
+}
+
+// Open returns a Reader for the WAL that is written from now on. Errors other than ErrNotRunning say why the WAL cannot
+// be followed, for users. The caller keeps dir open while it uses the Reader.
+func Open(dir *os.Root) (*Reader, error) {
+	if _, err := dir.Lstat("postmaster.pid"); errors.Is(err, fs.ErrNotExist) {
+		return nil, ErrNotRunning
+	}
+	c, err := readControl(dir)
+	switch {
+	case err != nil:
+		return nil, err
+	case c.state == stateStandby:
+		return nil, errors.New("the database is a standby")
+	case c.state != stateProduction || c.promoted:
+		return nil, ErrNotRunning
+	case c.minimal:
+		return nil, errors.New("wal_level is minimal, so not every change is in the WAL: set it to replica")
+	}
+	if err := checkLayout(dir); err != nil {
+		return nil, err
+	}
+	r := &Reader{dir: dir, control: c, next: c.checkpoint}
+	for more := true; more; {
+		b, err := r.records()
+		if err != nil {
+			return nil, err
+		}
+		more, r.ended = b.More, nil // what has ended a WAL in the past is over
+	}
+	if r.last == 0 {
+		return nil, errElsewhere
+	}
+	return r, nil
+}
+
+// Timeline and SegmentSize are the arguments for Segment.
+func (r *Reader) Timeline() uint32 { return r.control.timeline }
+
+// SegmentSize is in bytes.
+func (r *Reader) SegmentSize() uint64 { return r.control.segmentSize }
+
+// Read returns the records that were written since the last call, which may be none. Data is valid until the next call.
+// After an error, the Reader is of no use.
+func (r *Reader) Read() (Batch, error) {
+	if r.ended != nil {
+		return Batch{}, r.ended
+	}
+	// The control file comes first: the record of its checkpoint has been written by then.
+	now, err := readControl(r.dir)
+	if err != nil {
+		return Batch{}, fmt.Errorf("%w: %w", ErrEnded, err)
+	}
+	if was := r.control; now.system != was.system || now.timeline != was.timeline || now.checkpoint < was.checkpoint {
+		return Batch{}, fmt.Errorf("%w: the database was replaced", ErrEnded)
+	}
+	r.control.checkpoint = now.checkpoint
+	b, err := r.records()
+	switch {
+	case err != nil:
+		return Batch{}, err
+	case b.More:
+	case now.state != stateProduction:
+		r.ended, b.More = fmt.Errorf("%w: %w", ErrEnded, ErrNotRunning), true
+	case r.next <= now.checkpoint:
+		r.ended, b.More = fmt.Errorf("%w: a part of it was removed before it was read", ErrEnded), true
+	}
+	return b, nil
+}
+
+// records reads the valid records from r.next on.
+func (r *Reader) records() (Batch, error) {
+	if cap(r.buffer) > 4*batchSize {
+		r.buffer = nil
+	}
+	w := &window{dir: r.dir, control: &r.control, start: r.next, data: r.buffer[:0]}
+	b, end := Batch{LSN: r.next}, r.next
+	for !b.More {
+		rec, ok := w.record(r.next)
+		if !ok || r.last != 0 && rec.previous != r.last {
+			break
+		}
+		r.last, r.next = rec.start, rec.end
+		if rec.manager == managerTablespace { // a replay would look for its directory
+			r.ended, b.More = fmt.Errorf("%w: a tablespace was created or dropped", ErrEnded), true
+			break
+		}
+		end, b.Records, b.More = rec.end, b.Records+1, rec.end-b.LSN >= batchSize
+		switch {
+		case rec.is(infoShutdown): // each start has one before it, even after a crash
+			r.ended, b.More = fmt.Errorf("%w: PostgreSQL has stopped or restarted", ErrEnded), true
+		case rec.is(infoSwitch):
+			r.next, b.More = roundUp(rec.end, r.control.segmentSize), true
+		}
+	}
+	r.buffer, b.Data = w.data, w.data[:end-b.LSN]
+	return b, w.err
+}

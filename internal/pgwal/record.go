@@ -1,0 +1,121 @@
+package pgwal
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+)
+
+const (
+	// alignment is that of records.
+	alignment = 8
+	// The sizes of the headers of a record, a page, and the first page of a segment.
+	recordHeader, pageHeader, longHeader = 24, 24, 40
+	// flagContinues is set in a page that begins with the rest of a record.
+	flagContinues = 1
+
+	// Resource managers, and two kinds of record that the first one has.
+	managerXLog, managerTablespace = 0, 5
+	infoShutdown, infoSwitch       = 0x00, 0x40
+
+	// maxWindow limits the memory for a batch, and so the size of a record.
+	maxWindow = 128 << 20
+)
+
+// record is one whose checksum matches. end is rounded up to the alignment.
+type record struct {
+	start, end, previous uint64
+	manager, info        byte
+}
+
+func (r record) is(info byte) bool { return r.manager == managerXLog && r.info&0xf0 == info }
+
+func roundUp(n, unit uint64) uint64 { return (n + unit - 1) / unit * unit }
+
+// window has the bytes of the WAL from start on, as far as they were needed. Each is read once, so the bytes that are
+// checked are those that a Batch gets, whatever the server does to the files meanwhile.
+type window struct {
+	dir     *os.Root
+	control *control
+	start   uint64
+	data    []byte
+	err     error
+}
+
+// at returns n bytes at a position, or nil if the files lack them.
+func (w *window) at(lsn, n uint64) []byte {
+	size := w.control.segmentSize
+	for have := uint64(len(w.data)); w.start+have < lsn+n; have = uint64(len(w.data)) {
+		if have >= maxWindow {
+			w.err = fmt.Errorf("a record of the WAL is larger than %d MiB", (maxWindow-batchSize)>>20)
+			return nil
+		}
+		from := w.start + have
+		step := min(max(have, 2*w.control.pageSize), 1<<20, size-from%size)
+		w.data = slices.Grow(w.data, int(step))
+		got, err := readAt(w.dir, Segment(w.control.timeline, size, from), w.data[have:have+step], int64(from%size))
+		if err != nil {
+			if !errors.Is(err, fs.ErrNotExist) && err != io.EOF {
+				w.err = err
+			}
+			return nil
+		}
+		w.data = w.data[:len(w.data)+len(got)]
+	}
+	return w.data[lsn-w.start:][:n]
+}
+
+// enter returns the position after the header of the page that begins at lsn, if one does. left is the length of the
+// record that should continue there, or 0. A recycled file still has the pages of its former position.
+func (w *window) enter(lsn, left uint64) (_ uint64, ok bool) {
+	if lsn%w.control.pageSize != 0 {
+		return lsn, true
+	}
+	h := w.at(lsn, longHeader)
+	if h == nil || le.Uint64(h[8:]) != lsn {
+		return 0, false
+	}
+	if continues := le.Uint16(h[2:])&flagContinues != 0; continues != (left > 0) {
+		return 0, false
+	}
+	if left > 0 && uint64(le.Uint32(h[16:])) != left {
+		return 0, false
+	}
+	if lsn%w.control.segmentSize != 0 {
+		return lsn + pageHeader, true
+	}
+	return lsn + longHeader, le.Uint64(h[24:]) == w.control.system
+}
+
+// record returns the record that follows a position. There is none at the end of the WAL, or while it is being written.
+func (w *window) record(lsn uint64) (r record, ok bool) {
+	if r.start, ok = w.enter(lsn, 0); !ok {
+		return r, false
+	}
+	length := w.at(r.start, 4)
+	if length == nil || le.Uint32(length) < recordHeader {
+		return r, false
+	}
+	var header [recordHeader]byte
+	var sum uint32
+	lsn, missing := r.start, header[:]
+	for left := uint64(le.Uint32(length)); left > 0; {
+		if lsn, ok = w.enter(lsn, left); !ok {
+			return r, false
+		}
+		n := min(left, w.control.pageSize-lsn%w.control.pageSize)
+		part := w.at(lsn, roundUp(n, alignment))
+		if part == nil {
+			return r, false
+		}
+		taken := copy(missing, part[:n])
+		sum = crc32.Update(sum, castagnoli, part[taken:n])
+		lsn, left, missing = lsn+n, left-n, missing[taken:]
+	}
+	r.end, r.previous, r.info, r.manager = roundUp(lsn, alignment), le.Uint64(header[8:]), header[16], header[17]
+	return r, crc32.Update(sum, castagnoli, header[:20]) == le.Uint32(header[20:])
+}
