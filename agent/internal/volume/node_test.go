@@ -41,6 +41,8 @@ type fakeDisk struct {
 	hidden   []disk.Hidden
 	sealed   []string
 	settled  []string
+	postgres fakePostgres
+	restored string // all blocks of new volumes
 }
 
 func (d *fakeDisk) with(f func()) {
@@ -59,7 +61,9 @@ func (d *fakeDisk) Describe(_ context.Context, names []string) (out []disk.Volum
 
 func (d *fakeDisk) Capture(_ context.Context, o disk.CaptureOptions, sink snapshot.Sink) (c disk.Captured, err error) {
 	var data []byte
+	var found snapshot.Postgres
 	d.with(func() {
+		found = d.postgres.found
 		if !d.still {
 			d.captures++
 		}
@@ -68,10 +72,18 @@ func (d *fakeDisk) Capture(_ context.Context, o disk.CaptureOptions, sink snapsh
 	if err != nil {
 		return c, err
 	}
-	return disk.Captured{Time: time.Now(), Size: int64(len(data))}, errors.Join(
+	if o.BeforePause != nil {
+		o.BeforePause(found)
+	}
+	err = errors.Join(
 		sink.Entry(&snapshot.Entry{Path: o.Volumes[0], Type: snapshot.Dir}),
 		sink.Entry(&snapshot.Entry{Path: o.Volumes[0] + "/file", Type: snapshot.File, Size: int64(len(data))}),
-		sink.Block(0, data), sink.End())
+		sink.Block(0, data))
+	for _, dir := range found.Dirs {
+		err = errors.Join(err, sink.Entry(&snapshot.Entry{Path: dir + "/global", Type: snapshot.Dir}),
+			sink.Entry(&snapshot.Entry{Path: dir + "/global/pg_control", Type: snapshot.File}))
+	}
+	return disk.Captured{Time: time.Now(), Size: int64(len(data))}, errors.Join(err, sink.End())
 }
 
 func (d *fakeDisk) Hiding(context.Context, []string) (hidden []disk.Hidden, _ error) {
@@ -116,11 +128,15 @@ type fakeIncoming struct {
 }
 
 func (*fakeIncoming) Entry(*snapshot.Entry) error { return nil }
-func (*fakeIncoming) Block(int64, []byte) error   { return nil }
 func (*fakeIncoming) Hole(int64, int64) error     { return nil }
 func (*fakeIncoming) Note() string                { return "no owners" }
 func (*fakeIncoming) End() error                  { return nil }
 func (*fakeIncoming) Close() error                { return nil }
+
+func (in *fakeIncoming) Block(_ int64, data []byte) error {
+	in.disk.with(func() { in.disk.restored += string(data) })
+	return nil
+}
 
 func (in *fakeIncoming) Seal() error {
 	in.disk.with(func() { in.disk.sealed = append(in.disk.sealed, in.tag) })

@@ -19,11 +19,14 @@ const (
 	// A snapshot is also due after this much WAL, which keeps a replay within seconds. The size is that of PostgreSQL's
 	// own limit for a recovery, the default of max_wal_size.
 	maxReplayBytes, maxReplayRecords = 1 << 30, 2_000_000
-	// The snapshots that the WAL asks for are at least walSnapshotGap apart, and pausesPerGap times their pause.
-	walSnapshotGap, pausesPerGap = 3 * time.Second, 100
+	// pausesPerGap is how many times their pause the snapshots that the WAL asks for are apart, at least.
+	pausesPerGap = 100
 	// positionTime is how long a snapshot waits for the position of the WAL.
 	positionTime = 30 * time.Second
 )
+
+// walSnapshotGap is their least distance in any case. Tests shorten it.
+var walSnapshotGap = 3 * time.Second
 
 // walRun is how far the holder has read a run.
 type walRun struct {

@@ -45,7 +45,9 @@ func TestNextNodeContinues(t *testing.T) {
 	var got, messages bytes.Buffer
 	p := &command.Program{}
 	p.Out, p.Err = io.Discard, &messages
-	from := &chosen{ownapi.Snapshot{Nodes: []string{"bad", "good"}}, &catalog{swarm: manager}, "v"}
+	from := &chosen{
+		Snapshot: ownapi.Snapshot{Nodes: []string{"bad", "good"}}, catalog: &catalog{swarm: manager}, volume: "v",
+	}
 	if err := from.send(t.Context(), p, true, "v", snapshot.NewEncoder(&got)); err != nil ||
 		!bytes.Equal(got.Bytes(), whole.Bytes()) || !strings.Contains(messages.String(), "WARNING: a damaged block") {
 		t.Errorf("got %d of %d bytes: %v\n%s", got.Len(), whole.Len(), err, &messages)

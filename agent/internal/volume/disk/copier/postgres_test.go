@@ -1,0 +1,47 @@
+package copier
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+)
+
+func TestScanFindsPostgres(t *testing.T) {
+	for name, c := range map[string]struct {
+		databases, files []string
+		want             snapshot.Postgres
+	}{
+		"none":             {nil, []string{"PG_VERSION"}, snapshot.Postgres{Other: "v/PG_VERSION"}},
+		"the whole volume": {[]string{"."}, []string{"dump.sql"}, snapshot.Postgres{Dirs: []string{"v"}}},
+		"after an upgrade": {
+			[]string{"17/docker", "18/docker"}, []string{".psql_history", ".cache/x"},
+			snapshot.Postgres{Dirs: []string{"v/17/docker", "v/18/docker"}},
+		},
+		"beside uploads": {
+			[]string{"db"}, []string{"uploads/a"}, snapshot.Postgres{Dirs: []string{"v/db"}, Other: "v/uploads/a"},
+		},
+		"after assets": {
+			[]string{"db"}, []string{"assets/a"}, snapshot.Postgres{Dirs: []string{"v/db"}, Other: "v/assets/a"},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m, files := newMirror(t, t.TempDir()), c.files
+			for _, dir := range c.databases {
+				files = append(files, dir+"/PG_VERSION", dir+"/global/pg_control", dir+"/pg_wal/1")
+			}
+			for _, file := range files {
+				check(t, os.MkdirAll(filepath.Dir(filepath.Join(m.from, file)), 0o700))
+				check(t, os.WriteFile(filepath.Join(m.from, file), nil, 0o600))
+			}
+			for range 2 {
+				if diff := cmp.Diff(c.want, m.pass(t).Postgres); diff != "" {
+					t.Errorf("(-want +got):\n%s", diff)
+				}
+			}
+		})
+	}
+}

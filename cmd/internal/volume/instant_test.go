@@ -1,0 +1,79 @@
+package volume
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+)
+
+var berlinNoon = time.Date(2026, 5, 1, 12, 0, 0, 0, time.FixedZone("CEST", 2*3600))
+
+func TestParseTime(t *testing.T) {
+	for text, want := range map[string]string{
+		"10m":                           "09:50:00",
+		"2026-05-01 11:30":              "09:30:00",
+		"2026-05-01 11:30:05":           "09:30:05",
+		"2026-05-01T11:30:05":           "09:30:05",
+		"2026-05-01T09:30:05Z":          "09:30:05",
+		"2026-05-01 09:30:05.123 UTC":   "09:30:05.123",
+		"2026-05-01 10:30:05.123456+01": "09:30:05.123456",
+		"2026-05-01 15:00:05+05:30":     "09:30:05",
+		"2026-05-01 11:30:05 UTC":       "in the future",
+		"2026-05-01 03:30:05 CST":       "is not a time",
+		"-10m":                          "is not a time",
+		"yesterday":                     "is not a time",
+	} {
+		at, err := parseTime(text, berlinNoon)
+		got := at.UTC().Format("15:04:05.999999")
+		if err != nil && !strings.Contains(err.Error(), want) || err == nil && got != want {
+			t.Errorf("%s: %s (%v), want %s", text, got, err, want)
+		}
+	}
+}
+
+func TestLatest(t *testing.T) {
+	minute := func(n int) time.Time { return berlinNoon.Add(time.Duration(n) * time.Minute) }
+	// reach has the minute that the WAL of each node reaches.
+	taken := func(id string, epoch uint64, at int, reach map[string]int) ownapi.Snapshot {
+		s := ownapi.Snapshot{
+			Header: snapshot.Header{ID: id, Epoch: epoch, Time: minute(at)},
+			Nodes:  []string{"a", "b"}, Reach: map[string]snapshot.WALPoint{},
+		}
+		for node, n := range reach {
+			s.Reach[node] = snapshot.WALPoint{Index: int64(n), Time: minute(n)}
+		}
+		return s
+	}
+	for name, c := range map[string]struct {
+		list  []ownapi.Snapshot
+		until time.Time
+		want  string
+	}{
+		"without WAL": {[]ownapi.Snapshot{taken("new", 1, 5, nil), taken("old", 1, 1, nil)}, time.Time{}, "new [a b]"},
+		"the shortest replay": {[]ownapi.Snapshot{
+			taken("new", 1, 5, map[string]int{"a": 8, "b": 9}), taken("old", 1, 1, map[string]int{"b": 9}),
+		}, time.Time{}, "new [b]"},
+		"an older snapshot with more WAL": {[]ownapi.Snapshot{
+			taken("new", 1, 5, nil), taken("old", 1, 1, map[string]int{"a": 9}),
+		}, time.Time{}, "old [a]"},
+		"not a former holder's": {[]ownapi.Snapshot{
+			taken("new", 2, 5, nil), taken("old", 1, 1, map[string]int{"a": 9}),
+		}, time.Time{}, "new [a b]"},
+		"before a failover": {[]ownapi.Snapshot{
+			taken("new", 2, 5, nil), taken("old", 1, 1, map[string]int{"a": 4}),
+		}, minute(4), "old [a]"},
+		"in a gap":  {[]ownapi.Snapshot{taken("old", 1, 1, map[string]int{"a": 2})}, minute(4), "no WAL for"},
+		"too early": {[]ownapi.Snapshot{taken("old", 1, 1, nil)}, minute(0), "the oldest is"},
+	} {
+		s, err := latest(c.list, c.until)
+		s, _ = furthest(s)
+		if got := fmt.Sprint(s.ID, " ", s.Nodes); err == nil && got != c.want ||
+			err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %s (%v), want %s", name, got, err, c.want)
+		}
+	}
+}
