@@ -18,7 +18,7 @@ const (
 	walSnapshotEvery = time.Hour
 	// A snapshot is also due after this much WAL, which keeps a replay within seconds. The size is that of PostgreSQL's
 	// own limit for a recovery, the default of max_wal_size.
-	maxReplayBytes, maxReplayRecords = 1 << 30, 2_000_000
+	maxReplayBytes, maxReplayRecords = 1 << 30, 10_000_000
 	// pausesPerGap is how many times their pause the snapshots that the WAL asks for are apart, at least.
 	pausesPerGap = 100
 	// positionTime is how long a snapshot waits for the position of the WAL.
@@ -177,8 +177,11 @@ func (w *walState) needsSnapshot(v *state.VolumeSet) bool {
 	if !w.looked {
 		return v.Policy.WAL == state.WALOn && w.attempted.IsZero()
 	}
-	rested := time.Since(w.attempted) >= max(walSnapshotGap, pausesPerGap*v.Status.Pause)
-	return w.run.live() && w.run.outgrows(w.base) && w.run.outgrows(w.tried) && rested
+	gap := walSnapshotGap
+	if w.base.Run != "" { // else the last snapshot was taken before the server was ready
+		gap = max(gap, pausesPerGap*v.Status.Pause)
+	}
+	return w.run.live() && w.run.outgrows(w.base) && w.run.outgrows(w.tried) && time.Since(w.attempted) >= gap
 }
 
 // replacesSnapshot reports whether a snapshot that is due in turn can wait, because the WAL has all changes.
