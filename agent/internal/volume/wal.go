@@ -61,11 +61,14 @@ type walState struct {
 	attempted time.Time
 	// starts has, by place, where the WAL begins for the last snapshot that the place has got.
 	starts map[string]*snapshot.WALStart
+	// refusing has the places that are up, but do not take the WAL.
+	refusing map[string]bool
 }
 
 func newWALState() *walState {
 	return &walState{
 		asks: make(chan chan struct{}), changed: make(chan struct{}), starts: map[string]*snapshot.WALStart{},
+		refusing: map[string]bool{},
 	}
 }
 
@@ -189,6 +192,6 @@ func (w *walState) replacesSnapshot(v *state.VolumeSet) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	alone := len(v.Volumes) == 1 && w.postgres != nil && w.postgres.Other == ""
-	covered := w.run.live() && !w.run.outgrows(w.base)
+	covered := w.run.live() && !w.run.outgrows(w.base) && len(w.refusing) == 0
 	return v.Policy.AutoEvery && alone && covered && time.Since(w.taken) < walSnapshotEvery
 }

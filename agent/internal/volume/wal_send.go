@@ -11,15 +11,16 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// walOutsideEvery is the least time between two batches for an off-site store, which charges for each. Tests shorten it.
-var walOutsideEvery = time.Minute
-
-const (
+// Tests shorten these.
+var (
+	// walOutsideEvery is the least time between two batches for an off-site store, which charges for each.
+	walOutsideEvery = time.Minute
 	// walLate is how long WAL may wait, beyond walOutsideEvery off-site, while a place still counts as following.
 	walLate = 30 * time.Second
-	// walReportEvery is how often the leader hears how far a place has got that does not follow.
-	walReportEvery = time.Minute
 )
+
+// walReportEvery is how often the leader hears how far a place has got that does not follow.
+const walReportEvery = time.Minute
 
 // walRetry is short, because commits are at stake.
 var walRetry = ctxtime.Backoff{First: minRetry / 4, Max: 5 * minRetry}
@@ -33,6 +34,7 @@ type walCopy struct {
 // walSender gives the WAL to one place: a keeper, or state.Outside.
 type walSender struct {
 	sender
+	name string // of the place
 	// run is being sent, and next is the index of the chunk that the place lacks. The last one was read at upTo.
 	run  string
 	next int64
@@ -43,9 +45,9 @@ type walSender struct {
 
 // sendWAL sends the chunks of each run to a place, once that has a snapshot of the run.
 func (s *set) sendWAL(ctx context.Context, v *state.VolumeSet, place string) {
-	to := &walSender{sender: sender{set: s, v: v, place: place}, upTo: s.earlierWAL(ctx, v.Copy(place))}
-	what := "send the WAL to " + s.n.name(place)
-	defer s.fault(what, nil)
+	to := &walSender{sender: sender{set: s, v: v, place: place}, name: s.n.name(place)}
+	to.upTo = s.earlierWAL(ctx, v.Copy(place))
+	defer to.noteError(nil)
 	defer func() { s.tellWAL(v, place, walCopy{upTo: to.upTo}) }()
 	for failures := 0; ctx.Err() == nil; {
 		changed := s.wal.changes()
@@ -54,24 +56,35 @@ func (s *set) sendWAL(ctx context.Context, v *state.VolumeSet, place string) {
 			return
 		}
 		s.tellWAL(v, place, walCopy{to.follows(), to.upTo})
+		to.noteError(err)
 		if err != nil {
-			// The copy of the snapshots reports a keeper that is down.
-			isUp := place == state.Outside || len(s.n.up([]string{place})) > 0
-			if !isUp || time.Since(to.caughtUp) < walLate {
-				err = nil
-			}
-			s.fault(what, err)
 			_ = ctxtime.Sleep(ctx, max(walRetry.Pause(failures), to.interval()))
 			failures++
 			continue
 		}
 		failures = 0
-		if s.fault(what, nil); !again {
+		if !again {
 			select {
 			case <-ctx.Done():
 			case <-changed:
 			}
 		}
+	}
+}
+
+// noteError reports the outcome of a step, unless a failure is still new. The copy of the snapshots reports a keeper
+// that is down.
+func (to *walSender) noteError(err error) {
+	isUp := to.place == state.Outside || len(to.n.up([]string{to.place})) > 0
+	if !isUp || time.Since(to.caughtUp) < walLate {
+		err = nil
+	}
+	to.fault("send the WAL to "+to.name, err)
+	to.wal.mu.Lock()
+	defer to.wal.mu.Unlock()
+	delete(to.wal.refusing, to.place)
+	if err != nil {
+		to.wal.refusing[to.place] = true
 	}
 }
 

@@ -3,6 +3,7 @@ package volume
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,7 +16,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-func init() { walEvery, walOutsideEvery, walSnapshotGap = 5*time.Millisecond, 20*time.Millisecond, 0 }
+func init() {
+	walEvery, walOutsideEvery, walSnapshotGap, walLate = 5*time.Millisecond, 20*time.Millisecond, 0, time.Second
+}
 
 // fakePostgres is the database in a fakeDisk, whose lock guards it.
 type fakePostgres struct {
@@ -153,6 +156,22 @@ func TestSnapshotsGoOnWithoutWAL(t *testing.T) {
 			w.copied()
 		})
 	}
+}
+
+func TestKeeperRefusesWAL(t *testing.T) {
+	w := withPostgres(t, state.WALAlone, func(*fakePostgres) {})
+	w.following("keeper", "")
+	w.commit("stored", w.repository("keeper"))
+	dir := filepath.Join(w.nodes["keeper"].cfg.Dir, "s", repoDir, "wal")
+	if err := errors.Join(os.Rename(dir, dir+".away"), os.Symlink("wal", dir)); err != nil {
+		t.Fatal(err)
+	}
+	w.commit("refused", w.repository("self"))
+	w.await("the fault", func(s *state.VolumeSet) bool {
+		return !s.Copy("keeper").Following && strings.Contains(fmt.Sprint(s.Faults), "cannot send the WAL to keeper")
+	})
+	w.copied()
+	w.copied()
 }
 
 // A failover replays the WAL as far as it is whole, and its age counts for max-age.
