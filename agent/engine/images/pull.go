@@ -147,14 +147,11 @@ func (o *operation) putDocument(data []byte) (digest.Digest, error) {
 
 // existing returns an image that the store has, and holds its files.
 func (o *operation) existing(id digest.Digest) *entry {
-	o.s.mu.Lock()
-	e := o.s.images[id]
-	o.s.mu.Unlock()
+	e := o.listed(id)
 	if e == nil {
 		return nil
 	}
-	o.holdImage(e)
-	if _, err := o.s.read(e.Manifest); err != nil { // removed before it was held
+	if _, err := o.s.read(e.Manifest); err != nil {
 		return nil
 	}
 	return e
