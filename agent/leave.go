@@ -22,7 +22,7 @@ import (
 
 // Reasons for a node's end that are not failures.
 var (
-	errDown = errors.New("stopped by `meshswarm down`")
+	errDown = errors.New("stopped by `meshswarm down` or a shutdown")
 	errLeft = errors.New("left the swarm")
 )
 

@@ -112,7 +112,7 @@ func TestFromLaptop(t *testing.T) {
 	out := laptop.Must(t, add)
 	t.Log(out)
 	wantText(t, out, "The current swarm is now node1", "has created the swarm as manager node1 at 192.0.2.1",
-		"has joined as worker node2 at 192.0.2.2", "has joined as worker node3", "has run: echo net.ipv4.ip_unpriv")
+		"has joined as worker node2 at 192.0.2.2", "has joined as worker node3", "running: echo net.ipv4.ip_unpriv")
 	wantLogins(t, 1, servers...)
 	seen := laptop.Must(t, "cat /tmp/seen") + servers[1].Must(t, "cat /tmp/seen")
 	if wantText(t, seen, "-- node2", "enroll", "--no-swarm"); strings.Contains(seen, "SWMTKN") {

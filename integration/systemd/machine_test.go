@@ -29,6 +29,7 @@ func TestMachine(t *testing.T) {
 		{"shutdown under cron", shutdownUnderCron},
 		{"shutdown under cron without a network", shutdownWithoutNetwork},
 		{"from cron to the unit", cronToUnit},
+		{"by hand from cron to the unit", cronToUnitByHand},
 		{"logind kills at logout", killedAtLogout},
 		{"nodes that cannot move", nodesThatCannotMove},
 		{"uidmap", uidmapForNewNode},
@@ -150,11 +151,23 @@ func cronToUnit(s swarm) {
 	s.likeUbuntu()
 	s.startByCron()
 	s.wantText(s.run("meshswarm doctor server || true"), "enable-linger", "meshswarm boot on")
-	s.wantText(s.run("meshswarm node add --sudo "+s.server.URL()), "has run: sudo mkdir", "has run: sudo loginctl")
+	s.wantText(s.run("meshswarm node add --sudo "+s.server.URL()), "running: sudo mkdir", "running: sudo loginctl")
 	s.wantUnit(inUnit)
 	s.wantText(s.server.Login(s, "crontab -l 2>&1 || true"), "no crontab")
 	s.wantText(s.run("meshswarm node rm "+s.server.URL()),
 		"zz-meshswarm.conf", "60-meshswarm-ports.conf", "disable-linger")
+}
+
+// cronToUnitByHand moves a node whose socket was not in the runtime directory, and is there afterward.
+func cronToUnitByHand(s swarm) {
+	s.joinFromLogin()
+	s.wantText(s.server.Login(s, "meshswarm boot on"), "cron")
+	s.powerOff()
+	s.server.SwitchOn(s)
+	s.await("meshswarm doctor server", "the node runs in cron.service")
+	s.wantText(s.run("meshswarm node add --sudo "+s.server.URL()), "was already worker")
+	s.wantUnit(inUnit)
+	s.wantText(s.server.Login(s, "meshswarm down && meshswarm up --detach"), "outside of its systemd unit")
 }
 
 // killedAtLogout checks that `node add` refuses a machine whose logind would kill the node.

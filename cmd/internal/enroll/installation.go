@@ -52,7 +52,7 @@ func (in *Installation) Uninstall(volumes bool) ([]string, error) {
 
 func (in *Installation) request(r Removal) (Result, error) {
 	r.DataDir = in.dataDir
-	result, err := in.login.request(r)
+	result, err := in.login.request(r, func(string) {})
 	if result.Error != "" {
 		err = cmp.Or(err, errors.New(result.Error))
 	}

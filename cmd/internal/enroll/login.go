@@ -172,17 +172,24 @@ func (l *login) start(ctx context.Context, b binary) error {
 }
 
 // request returns the machine's answer to a Request or a Removal. If that is final, the machine has tidied up by then.
-func (l *login) request(r any) (result Result, err error) {
+// announce gets the steps that the Request has asked for.
+func (l *login) request(r any, announce func(step string)) (result Result, err error) {
 	text, err := json.Marshal(r)
 	if err != nil {
 		return result, err
 	}
-	line, err := l.ask(string(text) + "\n")
-	if err != nil {
-		return result, err
-	}
-	if err := json.Unmarshal([]byte(line), &result); err != nil {
-		return result, fmt.Errorf("read the machine's answer: %w", err)
+	for question := string(text) + "\n"; question != "" || result.Step != ""; question = "" {
+		line, err := l.ask(question)
+		if err != nil {
+			return Result{}, err
+		}
+		result = Result{}
+		if err := json.Unmarshal([]byte(line), &result); err != nil {
+			return result, fmt.Errorf("read the machine's answer: %w", err)
+		}
+		if result.Step != "" {
+			announce(result.Step)
+		}
 	}
 	if result.Final() {
 		_, err = l.ask("")

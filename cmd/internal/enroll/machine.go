@@ -32,7 +32,7 @@ var errNoManager = errors.New("it is not a manager")
 
 // add makes a machine a node. While there is no client for the swarm, the machine's login becomes that.
 func (a *adding) add(ctx context.Context, m machine) (err error) {
-	r, isFirst := Request{Up: a.up, Sudo: a.sudo, WantSurvey: true}, a.swarm == nil
+	r, isFirst := Request{Up: a.up, Sudo: a.sudo, WantSurvey: true, WantSteps: a.sudo}, a.swarm == nil
 	var in invitation
 	if isFirst {
 		c, _ := command.ReadContext(a.ContextName()) // there may be none
@@ -180,7 +180,7 @@ func (a *adding) invite(ctx context.Context, r *Request) (in invitation, err err
 // request has the machine carry a request out, and asks the user for sudo's password if that is needed.
 func (a *adding) request(ctx context.Context, l *login, m machine, r Request) (Result, error) {
 	for try := 0; ; try++ {
-		result, err := l.request(r)
+		result, err := l.request(r, func(step string) { a.note(m, "running: %s", step) })
 		switch {
 		case err != nil:
 			return result, err

@@ -28,6 +28,8 @@ type Request struct {
 	// Sudo allows the steps that need root. Password is for sudo.
 	Sudo     bool   `json:"Sudo,omitempty"`
 	Password string `json:"Password,omitempty"`
+	// WantSteps has the machine announce each of those steps, in a Result with only Step. Those of 0.4 list them in Notes.
+	WantSteps bool `json:"WantSteps,omitempty"`
 }
 
 // Removal is a line of JSON from `node rm`. Without Uninstall it only asks for the IDs of the node and its swarm.
@@ -54,6 +56,8 @@ type Survey struct {
 
 // Result is the answer to a Request or a Removal.
 type Result struct {
+	// Step is a command that root is about to run. Another Result follows.
+	Step string `json:"Step,omitempty"`
 	// Error says why the machine is no node. With AskPassword nothing was done, and another Request may follow.
 	Error       string `json:"Error,omitempty"`
 	AskPassword bool   `json:"AskPassword,omitempty"`

@@ -213,7 +213,11 @@ func saveCommand(p *command.Program) *cli.Command {
 					return err
 				}
 				_, err = io.Copy(f, body)
-				return errors.Join(explainBrokenSave(c, node, err), f.Close())
+				err = errors.Join(explainBrokenSave(c, node, err), f.Close())
+				if info, unknown := os.Lstat(path); err != nil && unknown == nil && info.Mode().IsRegular() {
+					err = errors.Join(err, os.Remove(path)) // nobody should take it for a backup
+				}
+				return err
 			}
 			_, err = io.Copy(output.Unfiltered(p.Out), body)
 			return explainBrokenSave(c, node, err)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -13,8 +12,12 @@ import (
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 )
+
+// unitTimeout is how long a node may take to answer after systemd has started it.
+const unitTimeout = 3 * time.Minute
 
 // errStays is wrapped by the error of moveToUnit if the node still runs where it did, and has not been disturbed.
 var errStays = errors.New("the running node stays outside of its unit until the next boot")
@@ -38,7 +41,7 @@ func moveToUnit(ctx context.Context, s systemd, program, dataDir string) (moved 
 	if err := terminate(ctx, last); err != nil {
 		return false, err
 	}
-	err = startUnit(ctx, s, dataDir, last.Socket)
+	err = startUnit(ctx, s, dataDir)
 	if err == nil {
 		return true, nil
 	}
@@ -78,23 +81,54 @@ func terminate(ctx context.Context, running datadir.Owner) error {
 }
 
 // startUnit returns when the unit's node answers, and has had time to return to its swarm.
-func startUnit(ctx context.Context, s systemd, dataDir, socket string) error {
+func startUnit(ctx context.Context, s systemd, dataDir string) error {
 	if _, err := s.control(ctx, "start", unitName); err != nil {
 		return err
 	}
-	o := NewUpOptions()
-	o.DataDir, o.Socket = dataDir, socket
-	if err := awaitUnit(ctx, &command.Program{Out: io.Discard}, s, o); err != nil {
+	node, err := awaitUnitsNode(ctx, s, dataDir)
+	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	for localState(ctx, socket) == swarm.LocalNodeStatePending {
+	for localState(ctx, node.Socket) == swarm.LocalNodeStatePending {
 		if ctxtime.Sleep(ctx, 50*time.Millisecond) != nil {
 			break // `status` says what the node waits for
 		}
 	}
 	return nil
+}
+
+// awaitUnitsNode returns the node that systemd has started, once it answers. Its socket may be another one than before:
+// a node that cron has started had no runtime directory.
+func awaitUnitsNode(ctx context.Context, s systemd, dataDir string) (datadir.Owner, error) {
+	ctx, cancel := context.WithTimeout(ctx, unitTimeout)
+	defer cancel()
+	for {
+		if node, _ := datadir.LastOwner(dataDir); node.Runs(ctx) { // the node may be writing the file
+			return node, nil
+		}
+		_, inactive := s.control(ctx, "is-active", "--quiet", unitName)
+		if inactive != nil || ctxtime.Sleep(ctx, 200*time.Millisecond) != nil {
+			return datadir.Owner{}, fmt.Errorf("the node has not started again: its log in %s says why", dataDir)
+		}
+	}
+}
+
+// noteUnit says that a node which was started by hand is not in the unit that starts it at boot.
+func noteUnit(ctx context.Context, p *command.Program, dataDir string) {
+	s := newSystemd()
+	if s.isWrittenFor(dataDir) && s.startsAtBoot(ctx) {
+		fmt.Fprintf(p.Err, "note: the node runs outside of its systemd unit, which a shutdown would wait for. To move it "+
+			"there: %s\n", bootOnCommand(dataDir))
+	}
+}
+
+func bootOnCommand(dataDir string) string {
+	if dataDir == command.DefaultDataDir() {
+		return "meshswarm boot on"
+	}
+	return "meshswarm boot on --data-dir " + output.ShellWord(dataDir)
 }
 
 // localState returns the state of the node at a socket, or "" if it does not answer.

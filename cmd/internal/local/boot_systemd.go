@@ -82,10 +82,15 @@ func (s systemd) startsAtBoot(ctx context.Context) bool {
 // OutdatedUnit returns the path of the unit, if `boot on` has written it for a data directory without the time that
 // tasks need at a shutdown.
 func OutdatedUnit(dataDir string) (path string, outdated bool) {
-	path = newSystemd().path
-	text, _ := os.ReadFile(path)
-	return path, strings.HasPrefix(string(text), bootMark) && !strings.Contains(string(text), "TimeoutStopSec=") &&
-		strings.Contains(string(text), quoteWords([]string{dataDir}, "%%"))
+	s := newSystemd()
+	text, _ := os.ReadFile(s.path)
+	return s.path, s.isWrittenFor(dataDir) && !strings.Contains(string(text), "TimeoutStopSec=")
+}
+
+// isWrittenFor reports whether `boot on` has written the unit for a data directory.
+func (s systemd) isWrittenFor(dataDir string) bool {
+	text, _ := os.ReadFile(s.path)
+	return strings.HasPrefix(string(text), bootMark) && strings.Contains(string(text), quoteWords([]string{dataDir}, "%%"))
 }
 
 // Lingers reports whether this account's systemd runs while nobody is logged in.

@@ -35,6 +35,8 @@ import (
 const (
 	// startTimeout is how long a node without a swarm may be pending.
 	startTimeout = 30 * time.Second
+	// lockTimeout is how long a request waits for an earlier one.
+	lockTimeout = 2 * time.Minute
 	// headStart is how much later than at a fallback a manager may answer at its own address.
 	headStart = 3 * time.Second
 )
@@ -51,6 +53,8 @@ type enrolment struct {
 	quiet *command.Program
 	// binDir is where the binary is installed, and program the binary that runs the node.
 	binDir, program string
+	// out takes the results that come before the final one.
+	out io.Writer
 	// undo takes the changes back, the last one first.
 	undo []func() error
 }
@@ -72,7 +76,7 @@ func EnrollCommand(p *command.Program) *cli.Command {
 			}
 			return serveRequests(c.Context, p, func(ctx context.Context, r enroll.Request) (enroll.Result, error) {
 				quiet := &command.Program{Out: io.Discard, Err: io.Discard}
-				e := enrolment{Request: r, binDir: c.Args().First(), quiet: quiet}
+				e := enrolment{Request: r, binDir: c.Args().First(), quiet: quiet, out: output.Unfiltered(p.Out)}
 				err := e.run(ctx)
 				return e.Result, err
 			})
@@ -95,27 +99,44 @@ func serveRequests[R any](
 		if err != nil {
 			result.Error = err.Error()
 		}
-		text, _ := json.Marshal(result) // all its fields can be encoded
-		if _, err := fmt.Fprintf(out, "%s%s\n", enroll.Mark, text); err != nil || result.Final() {
+		if err := writeResult(out, result); err != nil || result.Final() {
 			return err
 		}
 	}
 }
 
+func writeResult(out io.Writer, result enroll.Result) error {
+	text, _ := json.Marshal(result) // all its fields can be encoded
+	_, err := fmt.Fprintf(out, "%s%s\n", enroll.Mark, text)
+	return err
+}
+
 // lockHome waits for an earlier run, which goes on after its login has broken. Some network file systems have no such
 // locks.
-func lockHome() (unlock func()) {
+func lockHome(ctx context.Context) (unlock func(), _ error) {
 	home, err := os.Open(xdg.Home)
 	if err != nil {
-		return func() {}
+		return func() {}, nil
 	}
-	_ = unix.Flock(int(home.Fd()), unix.LOCK_EX)
-	return func() { home.Close() }
+	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
+	defer cancel()
+	for errors.Is(unix.Flock(int(home.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK) {
+		if ctxtime.Sleep(ctx, 50*time.Millisecond) != nil {
+			home.Close()
+			return nil, errors.New("an earlier `node add` or `node rm` is still at work there: try again, or end its " +
+				"process, which `pgrep -af 'meshswarm.* enroll'` shows")
+		}
+	}
+	return func() { home.Close() }, nil
 }
 
 // run changes nothing until all checks have passed.
 func (e *enrolment) run(ctx context.Context) (err error) {
-	defer lockHome()()
+	unlock, err := lockHome(ctx)
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	if err := e.parseUp(); err != nil {
 		first, _, _ := strings.Cut(err.Error(), "\n") // without the advice to ask for help there
 		return errors.New(first)

@@ -23,7 +23,11 @@ var bootDataDir = regexp.MustCompile(`'--data-dir' '([^']+)'`)
 
 // answerRemoval is what this machine does for one request of `node rm`.
 func answerRemoval(ctx context.Context, r enroll.Removal) (result enroll.Result, err error) {
-	defer lockHome()()
+	unlock, err := lockHome(ctx)
+	if err != nil {
+		return enroll.Result{}, err
+	}
+	defer unlock()
 	dir := r.DataDir
 	if found := bootDataDir.FindStringSubmatch(unescapePercent.Replace(bootStatus(ctx))); found != nil {
 		dir = cmp.Or(dir, found[1])

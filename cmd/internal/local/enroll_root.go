@@ -111,8 +111,14 @@ func (e *enrolment) runRootSteps(ctx context.Context, steps []enroll.RootStep) e
 		return fmt.Errorf("--sudo failed (%s): run the command without it to see the steps that need root", said)
 	}
 	for _, step := range steps {
+		if e.WantSteps { // nothing is changed that the user could not be told of
+			if err := writeResult(e.out, enroll.Result{Step: step.Command}); err != nil {
+				return err
+			}
+		}
 		said, err := run(step.Command)
 		switch {
+		case err == nil && e.WantSteps:
 		case err == nil:
 			e.Notes = append(e.Notes, "has run: "+step.Command)
 		case step.For == forRealUsers: // the machine may have no way to its packages

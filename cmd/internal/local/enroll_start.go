@@ -120,6 +120,9 @@ func (e *enrolment) applyFlags(ctx context.Context, s systemd) error {
 // moveToUnit has systemd run the node. The `boot on` of a node's binary before version 0.5 does not do that.
 func (e *enrolment) moveToUnit(ctx context.Context, s systemd) error {
 	_, err := moveToUnit(ctx, s, e.program, e.o.DataDir)
+	if node, _ := datadir.LastOwner(e.o.DataDir); node.Runs(ctx) { // its socket may have changed with the move
+		e.o.Socket = node.Socket
+	}
 	if errors.Is(err, errStays) {
 		e.Notes = append(e.Notes, err.Error())
 		return nil

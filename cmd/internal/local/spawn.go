@@ -73,6 +73,7 @@ func upDetached(ctx context.Context, p *command.Program, o *UpOptions) error {
 	if !node.Info.Resumed && o.DataDir == command.DefaultDataDir() {
 		fmt.Fprintln(p.Out, "To start it at boot: meshswarm boot on")
 	}
+	noteUnit(ctx, p, o.DataDir)
 	if text := logoutWarning(o.Socket); text != "" {
 		fmt.Fprintln(p.Err, text)
 	}

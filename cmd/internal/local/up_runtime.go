@@ -3,7 +3,6 @@ package local
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/engine"
@@ -58,13 +57,8 @@ func stopForRuntime(ctx context.Context, p *command.Program, o *UpOptions) (star
 
 // awaitUnit returns when the node that systemd has started answers, and says which runtime it has.
 func awaitUnit(ctx context.Context, p *command.Program, manager systemd, o *UpOptions) error {
-	tick := time.NewTicker(200 * time.Millisecond)
-	defer tick.Stop()
-	for !(datadir.Owner{Socket: o.Socket}).Answers(ctx) {
-		if _, err := manager.control(ctx, "is-active", "--quiet", unitName); err != nil {
-			return fmt.Errorf("the node has not started again: its log in %s says why", o.DataDir)
-		}
-		<-tick.C
+	if _, err := awaitUnitsNode(ctx, manager, o.DataDir); err != nil {
+		return err
 	}
 	runtime, why, _, err := config.RuntimeOf(o.DataDir)
 	if err != nil {
