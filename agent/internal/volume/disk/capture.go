@@ -47,15 +47,16 @@ type CaptureOptions struct {
 	// Dir keeps the base between captures; empty: none is kept. Parent is the result of Base if the sink has that
 	// snapshot, else empty.
 	Dir, Parent string
-	// Budget is how long writers may be paused.
-	Budget time.Duration
 	// BeforePause, unless nil, is called before the last pass, with what the others have found of PostgreSQL.
 	BeforePause func(snapshot.Postgres)
+	// Budget is how long writers may be paused, unless Stretch is set.
+	Budget  time.Duration
+	Stretch *Stretch
 }
 
 // Captured describes a capture.
 type Captured struct {
-	// Time is its instant, and Pause how long the writers were paused for it.
+	// Time is its instant, and Pause how long the writers were paused for it, in all tries.
 	Time  time.Time
 	Pause time.Duration
 	// Size is in bytes, without holes. Files counts entries of all types.
@@ -89,7 +90,7 @@ func KeepBase(dir, id string) error {
 }
 
 // Capture gives sink several passes, after which it has the volumes as a loss of power at one instant would have left
-// them. After an error it has nothing of use.
+// them. After an error it has nothing of use, and only Captured.Pause is valid.
 func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink) (c Captured, err error) {
 	if _, err := d.toPause(ctx, o.Volumes); err != nil {
 		return c, err
@@ -109,15 +110,24 @@ func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink
 		return c, err
 	}
 	defer s.close()
+	inDoubt := false // whether the pause fits
+	beside := func() (copier.Result, error) {
+		r, err := s.scanBeside(ctx, copier.Request{Trial: inDoubt})
+		inDoubt = inDoubt || o.Stretch == nil && r.Work > o.Budget/2
+		return r, err
+	}
 	for try := 1; ; try++ {
-		last, err := converge(o.Budget, o.Parent != "", func() (copier.Result, error) { return s.scanBeside(ctx) })
+		last, err := converge(o.Budget, o.Parent != "", beside)
 		if err != nil {
 			return c, err
 		}
 		if o.BeforePause != nil {
 			o.BeforePause(last.Postgres)
 		}
-		if c, err = d.lastPass(ctx, s, o, last); err == nil {
+		inVain := c.Pause
+		c, err = d.lastPass(ctx, s, o, last)
+		c.Pause += inVain
+		if err == nil {
 			break
 		} else if !errors.Is(err, ErrWritten) || try == maxPauses {
 			return c, err
@@ -136,7 +146,7 @@ func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink
 }
 
 // converge makes passes beside the writers until another one would not help. It returns the result of the
-// last, whose processor time is an estimate for the next. If the first pass is incremental, it reads only the busy
+// last, whose Work is an estimate for the next. If the first pass is incremental, it reads only the busy
 // files, as the next one will. Where that fits the budget, a second one would only store their hot blocks once more.
 func converge(budget time.Duration, incremental bool, scan func() (copier.Result, error)) (copier.Result, error) {
 	var before copier.Result
@@ -163,11 +173,13 @@ func (d *Disk) lastPass(ctx context.Context, s *spool, o CaptureOptions, last co
 	if err != nil {
 		return c, err
 	}
-	if len(writers) > 0 && last.Work > o.Budget {
-		return c, fmt.Errorf("%w of %v: checking %d files and reading those that change takes %v",
-			ErrBudget, o.Budget, last.Files, last.Work.Round(time.Millisecond))
+	var limit time.Duration
+	if len(writers) > 0 {
+		if limit, err = o.limit(last); err != nil {
+			return c, err
+		}
 	}
-	paused, end, err := d.pause(ctx, writers, o.Budget)
+	paused, end, err := d.pause(ctx, writers, limit)
 	if err != nil {
 		if now, unknown := d.toPause(ctx, o.Volumes); unknown == nil && !slices.Equal(now, writers) {
 			err = fmt.Errorf("%w: %w", ErrWritten, err) // one has just ended
@@ -175,13 +187,18 @@ func (d *Disk) lastPass(ctx context.Context, s *spool, o CaptureOptions, last co
 		return c, err
 	}
 	c.Time = time.Now().UTC()
+	release := func() {}
+	if len(writers) > 0 {
+		paused, release = o.untilStopping(paused)
+	}
 	r, err := s.scan(paused, copier.Request{Still: true, Urgent: len(writers) > 0})
+	release()
 	outcome, resumed := end()
 	switch c.Pause, c.Size, c.Files = outcome.Took, r.Size, r.Files; {
 	case resumed != nil || ctx.Err() != nil:
 		return c, cmp.Or(resumed, context.Cause(ctx))
 	case !outcome.Held:
-		return c, fmt.Errorf("%w of %v: the files that change were not read in that time", ErrBudget, o.Budget)
+		return c, fmt.Errorf("%w of %v: the files that change were not read in that time", ErrBudget, limit)
 	case err != nil:
 		return c, written(r, err)
 	}

@@ -33,7 +33,7 @@ const (
 	silence   = 20 * time.Second
 	maxLine   = 1 << 20
 	window    = 128 << 10 // of zstd
-	// moveEstimate is the processor time that the last pass should not exceed, if more passes help.
+	// moveEstimate is the copier.Result.Work that the last pass should not exceed, if more passes help.
 	moveEstimate = time.Second
 )
 

@@ -47,16 +47,18 @@ func (s *spool) scan(ctx context.Context, r copier.Request) (copier.Result, erro
 }
 
 // scanBeside makes a pass beside the writers. One that does not fit goes to the sink directly.
-func (s *spool) scanBeside(ctx context.Context) (copier.Result, error) {
+func (s *spool) scanBeside(ctx context.Context, r copier.Request) (copier.Result, error) {
 	if room := s.limit - s.size; room > 0 {
-		if r, err := s.scan(ctx, copier.Request{Limit: room}); r.Sent <= room {
-			return r, err
+		limited := r
+		limited.Limit = room
+		if result, err := s.scan(ctx, limited); result.Sent <= room {
+			return result, err
 		}
 	}
 	if err := s.flush(); err != nil {
 		return copier.Result{}, err
 	}
-	return s.copier.scan(ctx, copier.Request{}, into(s.sink))
+	return s.copier.scan(ctx, r, into(s.sink))
 }
 
 // flush gives all passes to the sink, without the blocks that a later one replaces.

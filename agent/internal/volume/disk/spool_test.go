@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/copier"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
 
@@ -53,7 +54,7 @@ func TestSpool(t *testing.T) {
 		{"a", ""}, {"ab", ""}, {"xyzw", "a.b.xyzw."}, {"xyvw", "a.b.xyzw."},
 	} {
 		n.writeBlocks("data/file", step.blocks)
-		_, err := s.scanBeside(ctx)
+		_, err := s.scanBeside(ctx, copier.Request{})
 		if check(t, err); string(got.text) != step.want {
 			t.Fatalf("after %s the sink has %q, want %q", step.blocks, got.text, step.want)
 		}
@@ -85,7 +86,7 @@ func TestSpoolLeavesOutReplacedBlocks(t *testing.T) {
 		got.text = nil
 		for _, blocks := range step.passes {
 			n.writeBlocks("data/file", blocks)
-			_, err := s.scanBeside(ctx)
+			_, err := s.scanBeside(ctx, copier.Request{})
 			check(t, err)
 		}
 		if check(t, s.flush()); string(got.text) != step.want {

@@ -51,6 +51,9 @@ type Request struct {
 	// Still says that nothing writes. The scan fails if something does. Urgent says that writers wait for it.
 	Still  bool `json:"still,omitempty"`
 	Urgent bool `json:"urgent,omitempty"`
+	// Trial says that the scan decides whether writers are paused. It keeps its priority at the disk, because a wait
+	// behind other requests cannot be told from a slow disk.
+	Trial bool `json:"trial,omitempty"`
 	// Spool says that the output is a file. It is compressed with S2, which costs less than the disk would.
 	Spool bool `json:"spool,omitempty"`
 	// Patch says that the receiver is a snapshot.Patcher.
@@ -63,6 +66,7 @@ type Request struct {
 	// pages is what the process remembers of its earlier scans with Patch, and follower of its requests for WAL.
 	pages    pageHashes
 	follower *follower
+	meter    *meter
 }
 
 // Result is the answer to a Request.
@@ -74,7 +78,7 @@ type Result struct {
 	Files int64 `json:"files"`
 	Size  int64 `json:"size"`
 	Sent  int64 `json:"sent"`
-	// Work is the processor time that the scan has taken.
+	// Work is the processor time that the scan has taken, and the time for which it has waited to read from the disk.
 	Work time.Duration `json:"work"`
 	// Lost describes the metadata that all passes so far could not write. Grave: that is more than the owners of
 	// symbolic links, pipes and sockets.
@@ -170,15 +174,22 @@ func (r Request) run(files []*os.File, target *applier, may rights) (Result, err
 		return target.result(), err
 	}
 	if !r.Urgent {
-		const ofThread, lowestBestEffort = 1, 2<<13 | 7 // ioprio_set(2)
+		const ofThread, bestEffort, normal, lowest = 1, 2 << 13, 4, 7 // ioprio_set(2)
+		level := uintptr(lowest)
+		if r.Trial {
+			level = normal
+		}
 		_ = unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), 10)
-		_, _, _ = unix.Syscall(unix.SYS_IOPRIO_SET, ofThread, 0, lowestBestEffort)
+		_, _, _ = unix.Syscall(unix.SYS_IOPRIO_SET, ofThread, 0, bestEffort|level)
 	}
 	var base io.Reader
 	if len(files) > 2 {
 		base = io.NewSectionReader(files[2], 0, 1<<62)
 	}
-	before, out := threadTime(), io.WriteCloser(files[0])
+	read, release := threadUsage()
+	defer release()
+	r.meter = newMeter(read)
+	out := io.WriteCloser(excusedWriter{files[0], r.meter})
 	if r.Spool {
 		out = s2.NewWriter(out, s2.WriterConcurrency(1), s2.WriterBlockSize(bufferSize))
 	}
@@ -186,11 +197,9 @@ func (r Request) run(files []*os.File, target *applier, may rights) (Result, err
 	if r.Spool && err == nil {
 		err = out.Close()
 	}
-	result.Work = threadTime() - before
+	result.Work = r.meter.work()
 	return result, err
 }
-
-func threadTime() time.Duration { return time.Duration(clock(unix.CLOCK_THREAD_CPUTIME_ID)) }
 
 // clock returns a clock's nanoseconds.
 func clock(id int32) int64 {

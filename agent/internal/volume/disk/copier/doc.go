@@ -11,6 +11,7 @@
 //
 //	copier.go   the process and its messages
 //	scan.go     a pass over the volumes; base.go: the file that it compares with
+//	meter.go    how long a pass would take while the writers are paused
 //	pages.go    the changed pages of a block, for moves
 //	postgres.go finding PostgreSQL's data directories, and reading their WAL
 //	apply.go    writing passes into new volumes

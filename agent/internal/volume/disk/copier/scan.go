@@ -53,6 +53,7 @@ type scanner struct {
 	block  []byte
 	pages  pageHashes // nil unless out is a snapshot.Patcher that may get patches
 	buf    []byte
+	meter  *meter
 
 	volume Volume
 	// trusted: the volume's file system updates a file's times with each change.
@@ -67,6 +68,7 @@ func scan(r Request, may rights, base io.Reader, next io.Writer, out snapshot.Si
 	s := &scanner{
 		out: out, base: newBaseReader(base), next: newBaseWriter(next), urgent: r.Urgent, rights: may,
 		limit: cmp.Or(r.Limit, math.MaxInt64), block: make([]byte, snapshot.BlockSize), unlocked: map[inode]int64{},
+		meter: r.meter,
 	}
 	if r.Patch {
 		s.pages = r.pages
@@ -383,7 +385,9 @@ func (s *scanner) settle(f *file) (uint64, error) {
 	if !s.trusted || s.urgent || age < settleTime {
 		return 0, nil
 	}
-	switch err := unix.SyncFileRange(f.fd, 0, 0, whole); err {
+	var err error
+	s.meter.excuse(func() { err = unix.SyncFileRange(f.fd, 0, 0, whole) })
+	switch err {
 	case nil:
 		return s.signature(&f.stat), nil
 	case unix.EIO, unix.ENOSPC: // the kernel may tell nobody else that data was lost

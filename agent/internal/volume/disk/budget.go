@@ -1,0 +1,70 @@
+package disk
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/copier"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+)
+
+const (
+	// stretchFactor is how many times as long as expected a stretched pause may last. It is generous, because a pause
+	// that is given up has cost as much as one that succeeds.
+	stretchFactor = 4
+	// maxStretched is the longest of them. The built-in engine excuses failed health checks for as long.
+	maxStretched = 10 * time.Minute
+	// stoppingLook is how often a stretched pause asks whether a writer has to stop.
+	stoppingLook = 100 * time.Millisecond
+)
+
+// ErrStopping is the error of a capture that needs a stretched pause while a writer has to stop. A paused process
+// handles no signal, so it would be killed at the end of its grace period.
+var ErrStopping = errors.New("a task that writes to the volumes is stopping")
+
+// Stretch lets a pause exceed CaptureOptions.Budget.
+type Stretch struct {
+	// Last is how long the last pause took. The passes beside the writers may miss a file that is busy only at times.
+	Last time.Duration
+	// Stopping reports whether a writer has to stop.
+	Stopping func() bool
+}
+
+// limit returns how long writers may be paused after the pass last. It fails if a pause would be in vain.
+func (o CaptureOptions) limit(last copier.Result) (time.Duration, error) {
+	limit := o.Budget
+	if o.Stretch != nil {
+		limit = min(stretchFactor*max(o.Budget, last.Work, o.Stretch.Last), maxStretched)
+	}
+	if last.Work > limit {
+		return 0, fmt.Errorf("%w of %v: checking %d files and reading those that change takes %v",
+			ErrBudget, limit, last.Files, last.Work.Round(time.Millisecond))
+	}
+	if o.Stretch != nil && last.Work > o.Budget && o.Stretch.Stopping() {
+		return 0, ErrStopping
+	}
+	return limit, nil
+}
+
+// untilStopping returns a context that ends with ErrStopping once the budget is spent and a writer has to stop.
+func (o CaptureOptions) untilStopping(ctx context.Context) (_ context.Context, release func()) {
+	if o.Stretch == nil {
+		return ctx, func() {}
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for wait := o.Budget; ctxtime.Sleep(ctx, wait) == nil; wait = stoppingLook {
+			if o.Stretch.Stopping() {
+				cancel(ErrStopping)
+			}
+		}
+	}()
+	return ctx, func() {
+		cancel(nil)
+		<-done
+	}
+}
