@@ -13,7 +13,7 @@ var volumeMetrics = []metric[*state.VolumeSet]{
 	{"pause_seconds", "How long the last snapshot paused the writers.",
 		func(s *state.VolumeSet) float64 { return s.Status.Pause.Seconds() }},
 	{"interval_seconds", "The time between two snapshots, 0 if none are taken.",
-		func(s *state.VolumeSet) float64 { return s.Policy.Every.Seconds() }},
+		func(s *state.VolumeSet) float64 { return max(s.Policy.Every, s.Status.Every).Seconds() }},
 	{"snapshot_failing", "1 while snapshots fail, or are given up over their pause.",
 		func(s *state.VolumeSet) float64 { return one(s.Status.Err != "") }},
 	{"copies_desired", "Copies that other nodes should keep.",

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -118,22 +119,29 @@ func (s *set) takeSnapshots(ctx context.Context, v *state.VolumeSet) {
 	defer s.fault(checkOwn, nil)
 	defer s.fault(coverAll, nil)
 	every, wait := v.Policy.Every, time.Duration(0)
+	var pace *pace
+	s.tell(v, func(r *state.VolumeSetReport) { pace = newPace(v.Policy, *r.Status) })
 	if h, _, _ := s.newest(ctx); h.Epoch == v.Epoch && hasAll(&h, v.Volumes) {
-		wait = min(every, time.Until(h.Time.Add(every))) // the clock may have been set back
+		interval := pace.interval(every)
+		wait = min(interval, time.Until(h.Time.Add(interval))) // the clock may have been set back
 		s.tellCopy(v, copyOf(v.Holder, h))
 	} else if v.Epoch > 1 {
 		wait = min(every, startTime)
 	} else {
 		s.awaitWriters(ctx, v)
 	}
-	for failures := 0; s.awaitTurn(ctx, v, wait) == nil; {
-		began := time.Now()
+	for due := time.Now().Add(wait); s.awaitTurn(ctx, v, time.Until(due)) == nil; {
+		a := attempt{began: time.Now()}
+		s.paused = 0
 		err := s.takeNext(ctx, v)
 		if ctx.Err() != nil {
 			return
 		}
-		if errors.Is(err, disk.ErrStarting) {
-			wait, _ = 0, ctxtime.Sleep(ctx, min(every, minRetry))
+		a.ended, a.pause, a.err = time.Now(), s.paused, err
+		due = a.ended.Add(pace.next(every, a))
+		s.tell(v, func(r *state.VolumeSetReport) { pace.report(r.Status) })
+		if postponed(err) {
+			_ = ctxtime.Sleep(ctx, min(every, minRetry))
 			continue
 		}
 		s.fault(coverAll, s.covered(ctx, v))
@@ -142,13 +150,6 @@ func (s *set) takeSnapshots(ctx context.Context, v *state.VolumeSet) {
 			s.shed(ctx, v)
 		}
 		s.prune(ctx) // after a failure, too: the disk may be full
-		// Writers that are paused for each snapshot get time between two, however long those take.
-		wait = max(every-time.Since(began), every/10)
-		if failures++; err == nil {
-			failures = 0
-		} else {
-			wait = min(wait, ctxtime.Backoff{First: maxRetry, Max: 1024 * maxRetry}.Pause(failures-1))
-		}
 	}
 }
 
@@ -164,13 +165,13 @@ func (s *set) takeNext(ctx context.Context, v *state.VolumeSet) error {
 	if ctx.Err() != nil {
 		return err
 	}
-	if current, _ := s.view(); followsWAL(current) && !errors.Is(err, disk.ErrStarting) {
+	if current, _ := s.view(); followsWAL(current) && !postponed(err) {
 		s.wal.noteAttempt(run)
 	}
 	s.tell(v, func(r *state.VolumeSetReport) {
 		s.taken = taken{outcome{h.ID, err}, v.Epoch, lull}
 		s.noteFinalLocked(v, r.Status)
-		if request.ID != "" && !errors.Is(err, disk.ErrStarting) {
+		if request.ID != "" && !postponed(err) {
 			answer := state.SnapshotAnswer{ID: request.ID, Snapshot: h.ID, Taken: h.Time, Err: errorText(err)}
 			r.Answers = append(r.Answers[max(0, len(r.Answers)+1-state.MaxSnapshotRequests):], answer)
 		}
@@ -276,9 +277,11 @@ func (s *set) capture(
 	defer w.Close()
 	base := filepath.Join(s.dir, baseDir)
 	tie := &walTie{set: s}
-	options := disk.CaptureOptions{Volumes: v.Volumes, Dir: base, Parent: parent, Budget: v.Policy.Pause}
-	options.BeforePause = func(found snapshot.Postgres) { tie.beforePause(ctx, found) }
-	got, err := s.n.cfg.Disk.Capture(ctx, options, w)
+	got, err := s.n.cfg.Disk.Capture(ctx, disk.CaptureOptions{
+		Volumes: v.Volumes, Dir: base, Parent: parent, Budget: v.Policy.Pause, Stretch: s.stretch(v),
+		BeforePause: func(found snapshot.Postgres) { tie.beforePause(ctx, found) },
+	}, w)
+	s.paused += got.Pause
 	if err != nil {
 		return h, err
 	}
@@ -289,11 +292,26 @@ func (s *set) capture(
 		return h, err
 	}
 	tie.committed(h)
-	s.tell(v, func(r *state.VolumeSetReport) { r.Status.Size, r.Status.Pause = got.Size, got.Pause })
+	s.tell(v, func(r *state.VolumeSetReport) {
+		r.Status.Size, r.Status.Pause = got.Size, cmp.Or(got.Pause, r.Status.Pause)
+	})
 	if err := disk.KeepBase(base, h.ID); err != nil {
 		s.log.Warn("the next snapshot has to read more", "err", err)
 	}
 	return h, nil
+}
+
+// stretch returns nil if the pause has a fixed limit.
+func (s *set) stretch(v *state.VolumeSet) *disk.Stretch {
+	if !v.Policy.AutoPause {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return &disk.Stretch{Last: s.report.Status.Pause, Stopping: func() bool {
+		_, nodeStops := s.lull()
+		return nodeStops || slices.ContainsFunc(s.tasks(v), mustStop)
+	}}
 }
 
 // outside opens the set's repository outside.

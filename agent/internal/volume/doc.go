@@ -13,7 +13,8 @@
 //	holder          takes snapshots on schedule and on request (copies.go), and sends them to each keeper and
 //	                off-site (send.go). This needs no leader. When the writers have ended, it takes a final snapshot
 //	                (final.go). Without a lease it pauses the tasks instead (holder.go). It also restores in place
-//	                (restore.go). Between snapshots, it reads and sends PostgreSQL's WAL (wal.go).
+//	                (restore.go). The interval follows the length of the pauses (pace.go). Between snapshots, it reads
+//	                and sends PostgreSQL's WAL (wal.go).
 //	keeper          stores what the holder sends, applies the retention (copies.go), and grants promises
 //	                (server.go).
 //	holder, keeper  fetch the older snapshots that they lack from the set's other nodes (history.go).

@@ -35,6 +35,8 @@ type fakeDisk struct {
 	captures int
 	still    bool // the file stays as it is
 	fail     error
+	pause    time.Duration // of each capture
+	stretch  *disk.Stretch // of the last one
 	paused   bool
 	missing  error // of Describe
 	removed  bool  // the engine has lost the sealed volumes
@@ -68,6 +70,7 @@ func (d *fakeDisk) Capture(_ context.Context, o disk.CaptureOptions, sink snapsh
 			d.captures++
 		}
 		data, err = fmt.Appendf(nil, "capture %d", d.captures), d.fail
+		c.Pause, d.stretch = d.pause, o.Stretch
 	})
 	if err != nil {
 		return c, err
@@ -83,7 +86,7 @@ func (d *fakeDisk) Capture(_ context.Context, o disk.CaptureOptions, sink snapsh
 		err = errors.Join(err, sink.Entry(&snapshot.Entry{Path: dir + "/global", Type: snapshot.Dir}),
 			sink.Entry(&snapshot.Entry{Path: dir + "/global/pg_control", Type: snapshot.File}))
 	}
-	return disk.Captured{Time: time.Now(), Size: int64(len(data))}, errors.Join(err, sink.End())
+	return disk.Captured{Time: time.Now(), Pause: c.Pause, Size: int64(len(data))}, errors.Join(err, sink.End())
 }
 
 func (d *fakeDisk) Hiding(context.Context, []string) (hidden []disk.Hidden, _ error) {

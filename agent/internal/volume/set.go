@@ -40,6 +40,8 @@ type set struct {
 	receiving atomic.Value
 	dirty     chan struct{} // capacity 1: the report has changed
 	wal       *walState
+	// paused is how long the present attempt at a snapshot has paused the writers. Attempts never overlap.
+	paused time.Duration
 
 	mu     sync.Mutex
 	report state.VolumeSetReport
@@ -126,7 +128,8 @@ func (s *set) jobs(v *state.VolumeSet, fenced bool) map[string]job {
 			add(s.pause, "pause", v.Volumes)
 		}
 	case v.Holder == self && v.Open() && v.Policy.Active():
-		add(s.takeSnapshots, "snapshots", v.Volumes, v.Users, v.Policy.Every, v.Policy.Pause)
+		add(s.takeSnapshots, "snapshots", v.Volumes, v.Users, v.Policy.Every, v.Policy.Pause,
+			v.Policy.AutoEvery, v.Policy.AutoPause)
 		for _, keeper := range v.Keepers {
 			add(func(ctx context.Context, v *state.VolumeSet) { s.copyTo(ctx, v, keeper) }, "copy", keeper)
 		}
@@ -302,6 +305,10 @@ func (s *set) tellTerms(v *state.VolumeSet, fenced bool) {
 	s.tell(v, func(r *state.VolumeSetReport) {
 		if r.Status == nil { // what was true before a restart stays for now
 			r.Status = &state.HolderStatus{Size: v.Status.Size, Pause: v.Status.Pause, Stored: v.Status.Stored}
+			r.Status.Every = v.Status.Every
+		}
+		if !v.Policy.AutoEvery {
+			r.Status.Every = 0
 		}
 		if !v.Policy.Active() {
 			r.Status.Err, r.Status.OverBudget = "", false

@@ -19,13 +19,11 @@ const (
 	// A snapshot is also due after this much WAL, which keeps a replay within seconds. The size is that of PostgreSQL's
 	// own limit for a recovery, the default of max_wal_size.
 	maxReplayBytes, maxReplayRecords = 1 << 30, 10_000_000
-	// pausesPerGap is how many times their pause the snapshots that the WAL asks for are apart, at least.
-	pausesPerGap = 100
 	// positionTime is how long a snapshot waits for the position of the WAL.
 	positionTime = 30 * time.Second
 )
 
-// walSnapshotGap is their least distance in any case. Tests shorten it.
+// walSnapshotGap is the least time before a snapshot that the WAL asks for. Tests shorten it.
 var walSnapshotGap = 3 * time.Second
 
 // walRun is how far the holder has read a run.
@@ -182,7 +180,7 @@ func (w *walState) needsSnapshot(v *state.VolumeSet) bool {
 	}
 	gap := walSnapshotGap
 	if w.base.Run != "" { // else the last snapshot was taken before the server was ready
-		gap = max(gap, pausesPerGap*v.Status.Pause)
+		gap = max(gap, restPerPause*v.Status.Pause)
 	}
 	return w.run.live() && w.run.outgrows(w.base) && w.run.outgrows(w.tried) && time.Since(w.attempted) >= gap
 }
