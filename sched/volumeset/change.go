@@ -163,7 +163,8 @@ func (p *Planner) handOver(s *state.VolumeSet, to string, fork bool) (others []s
 			s.Keepers = slices.Insert(s.Keepers, 0, s.Holder)
 		}
 	}
-	s.Holder, s.Arriving, s.Status = to, true, state.HolderStatus{Size: s.Status.Size}
+	s.Holder, s.Arriving = to, true
+	s.Status = state.HolderStatus{Size: s.Status.Size, Pause: s.Status.Pause, Every: s.Status.Every}
 	s.Epoch = max(s.Epoch, s.Later) + 1
 	s.Terms++
 	// The new holder learns of its role and of these terms at once.

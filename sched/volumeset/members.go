@@ -264,7 +264,10 @@ func merge(a, b state.CopyPolicy) state.CopyPolicy {
 	if !a.Active() {
 		return b
 	}
-	a.Copies, a.Every, a.Pause = max(a.Copies, b.Copies), min(a.Every, b.Every), min(a.Pause, b.Pause)
+	a.Copies, a.Every = max(a.Copies, b.Copies), min(a.Every, b.Every)
+	if !b.AutoPause && (a.AutoPause || b.Pause < a.Pause) { // a pause that adapts accepts any limit
+		a.Pause = b.Pause
+	}
 	a.AutoEvery, a.AutoPause = a.AutoEvery && b.AutoEvery, a.AutoPause && b.AutoPause
 	if a.WAL != state.WALOn && b.WAL != state.WALAlone { // a label counts more than the default
 		a.WAL = b.WAL

@@ -15,8 +15,9 @@ import (
 // before pre_start hooks run in its stack: a migration usually reaches the database through the network.
 
 const (
-	// guardTime is how long a change of a service waits for its snapshot.
-	guardTime = 2 * time.Minute
+	// guardTime is how long a change of a service waits for its snapshot. Where the pause adapts, it also waits for
+	// guardPauses times the pause: a snapshot reads the busy files several times, and another may be under way.
+	guardTime, guardPauses = 2 * time.Minute, 10
 	// answerTime is how long the outcome of a request stays in the set.
 	answerTime = 10 * time.Minute
 	// maxDropped limits VolumeSet.Dropped, and maxSeen the entries of removed services in VolumeSet.Seen.
@@ -112,13 +113,24 @@ func (p *Planner) guard(s *state.VolumeSet) {
 		case !q.Pending():
 		case cannotSnapshot(p.View, s) != "":
 			q.Err = cannotSnapshot(p.View, s)
-		case q.Service != "" && p.due(q.Since.Add(guardTime)):
-			q.Err = "it took more than " + guardTime.String()
+		case q.Service != "" && p.due(q.Since.Add(p.patience(s, q.Service))):
+			q.Err = "it took more than " + p.patience(s, q.Service).String()
 		}
 	}
 	s.Requests = slices.DeleteFunc(s.Requests, func(q state.SnapshotRequest) bool {
 		return !q.Pending() && p.due(q.Since.Add(answerTime)) && p.due(q.Taken.Add(linger))
 	})
+}
+
+// patience returns how long a change of a service waits for its snapshot. The wait counts toward the update timeout, so
+// long pauses extend it only to half of that.
+func (p *Planner) patience(s *state.VolumeSet, name string) time.Duration {
+	service := p.View.ServiceByName(name)
+	if service == nil || !s.Policy.AutoPause {
+		return guardTime
+	}
+	needed := guardTime + (guardPauses * s.Status.Pause).Truncate(time.Second)
+	return max(guardTime, min(needed, state.UpdateTimeout(service.Spec.Labels)/2))
 }
 
 // request adds a request, and reports whether the set had room for it.
