@@ -115,13 +115,12 @@ func (c *setCheck) holder() {
 			state.LabelVolumeCopies)
 	case !c.Policy.Active():
 	case c.Status.OverBudget:
-		c.add(Warning, "snapshots", inspect,
-			"cannot take a snapshot within its pause limit of %s (%s): raise %s", c.Policy.Pause,
-			c.Status.Err, state.LabelVolumePause)
+		c.overBudget(inspect)
 	case c.Status.Err != "":
 		c.add(Warning, "snapshots", log, "has a problem with its snapshots: %s", c.Status.Err)
 	default:
 		c.copies()
+		c.pauses(inspect)
 	}
 }
 

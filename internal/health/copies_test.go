@@ -27,7 +27,7 @@ func TestCopyProblems(t *testing.T) {
 		"1h0m0s old, too old for a failover":    func(s *set) { s.Copies[0].Taken = now.Add(-time.Hour) },
 		"cannot be copied to node-b: disk full": func(s *set) { s.Copies[0].Err = "disk full" },
 		"no copy on the off-site store yet":     func(s *set) { s.Policy.Outside = "s3" },
-		"raise meshswarm.volumes.pause": func(s *set) {
+		"set meshswarm.volumes.pause=auto": func(s *set) {
 			s.Status.Err, s.Status.OverBudget = "needs 3s",
 				true
 		},

@@ -80,8 +80,8 @@ const (
 
 	changeFields = `ID Kind From To Phase Done ByHand Final Snapshot Started Since Taken Bytes Total Err:t`
 	setFields    = `ID CreatedAt Volumes Users{Service Slot} Holder Epoch Arriving Keepers Problem:t OutsideEnded
-		Policy{Copies Every Pause Failover MaxAge Outside OutsideEvery}
-		Status{Size Stored Pause Err:t OverBudget Fenced Final} Requests{Service Since Snapshot Err:t}
+		Policy{Copies Every Pause Failover MaxAge Outside OutsideEvery AutoEvery AutoPause}
+		Status{Size Stored Pause Every WAL Err:t OverBudget Fenced Final} Requests{Service Since Snapshot Err:t}
 		Change{` + changeFields + `} Last{` + changeFields + `} Copies{Node Snapshot SameAs Taken Sent Err:t}
 		Former{Node Volumes Fork Err:t} Forks{Node Volume Time} Faults{Node Err:t}`
 
