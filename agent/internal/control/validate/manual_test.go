@@ -59,11 +59,15 @@ func TestLabelsAreDocumented(t *testing.T) {
 	}
 	for name, want := range map[string]time.Duration{
 		state.LabelUpdateTimeout: state.UpdateTimeout(nil), state.LabelRunTimeout: cron.DefaultTimeout,
-		state.LabelVolumeEvery: policy.Every, state.LabelVolumePause: policy.Pause,
+		state.LabelVolumeEvery: policy.Every,
 	} {
 		if got, _ := time.ParseDuration(strings.Trim(rows[name].byDefault, "`")); got != want {
 			t.Errorf("the table has the default %s for %s, and the code %s", rows[name].byDefault, name, want)
 		}
+	}
+	pause := "`" + state.PauseAuto + "`; `" + policy.Pause.String() + "`"
+	if got := rows[state.LabelVolumePause].byDefault; !strings.HasPrefix(got, pause) {
+		t.Errorf("the table has the default %s for the pause, and the code %s", got, pause)
 	}
 }
 
