@@ -47,7 +47,7 @@ func BenchmarkLargerThanMemory(b *testing.B) {
 		"sh", "-c", largeDatabase)
 	lab.Eventually(b, 10*time.Minute, "the database is filled", func() error {
 		if out, _ := k.Run("-H", k.Socket(1), "service", "logs", "db"); !strings.Contains(out, "database is filled") {
-			time.Sleep(2 * time.Second) // each look starts a process
+			noErrors(b, ctxtime.Sleep(b.Context(), 2*time.Second)) // each look starts a process
 			return fmt.Errorf("its log: %s", out)
 		}
 		return nil

@@ -203,7 +203,7 @@ type NodeFault struct {
 
 // HolderStatus is what the holder reports about a set.
 type HolderStatus struct {
-	// Size is the bytes in the volumes at the last snapshot. Pause is how long that paused the writers.
+	// Size is the bytes in the volumes at the last snapshot. Pause is how long the writers were last paused.
 	Size  int64         `json:"Size,omitempty"`
 	Pause time.Duration `json:"Pause,omitempty"`
 	// Stored is the bytes that the snapshots take on the holder.

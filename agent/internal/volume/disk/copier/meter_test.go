@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
@@ -43,7 +44,7 @@ func TestThreadUsage(t *testing.T) {
 	// The kernel's figures are not read at one instant, so a busy machine may spoil a reading.
 	for range 100 {
 		before := read()
-		time.Sleep(10 * time.Millisecond)
+		check(t, ctxtime.Sleep(t.Context(), 10*time.Millisecond))
 		slept := read()
 		for read().running < slept.running+10*time.Millisecond {
 			continue
