@@ -276,7 +276,13 @@ func (o *operator) redeploy(_, _ int) {
 
 func (o *operator) drain(holder, _ int) {
 	node := fmt.Sprint("node", holder)
-	o.do("node", "update", "--availability", "drain", "--wait", node)
+	lab.Eventually(o.t, patience, "the drain", func() error { // no third node can keep the copy
+		out, err := o.Run("-H", o.Socket(1), "node", "update", "--availability", "drain", "--wait", node)
+		if err != nil && !strings.Contains(out, "the node is drained") {
+			return fmt.Errorf("%s: %w", out, err)
+		}
+		return nil
+	})
 	o.do("node", "update", "--availability", "active", node)
 }
 

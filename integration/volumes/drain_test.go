@@ -64,7 +64,10 @@ func TestDrainMovesCopies(t *testing.T) {
 		t.Errorf("a replica has left the volume:\n%s", on)
 	}
 
-	out := l.On(t, 1, "node", "update", "--availability", "drain", "--wait", "node2")
+	out, err := l.Run("-H", l.Socket(1), "node", "update", "--availability", "drain", "--wait", "node2")
+	if err == nil || !strings.Contains(out, "it has the only copy of volume shop_db, which has nodes for only 0 of 1") {
+		t.Errorf("the drain ends with %v, although no other node can keep a copy:\n%s", err, out)
+	}
 	if !strings.Contains(out, "meshswarm volume move shop_cache --to NODE") {
 		t.Errorf("the drain does not name the volume that stays:\n%s", out)
 	}

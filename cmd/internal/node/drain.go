@@ -25,12 +25,13 @@ const (
 	stuckTime, silentTime = 3 * time.Second, time.Minute
 )
 
-// awaitDrain returns nil when a drained node has no running task, and no volume with copies.
+// awaitDrain returns nil when a drained node has no running task, no volume with copies, and no volume's only copy.
 func awaitDrain(ctx context.Context, p *command.Program, node *client.Client, name string) error {
 	id, err := command.NodeID(ctx, node, name)
 	if err != nil {
 		return err
 	}
+	copying := time.Now()
 	for said, answered, moved := "", time.Now(), time.Now(); ; {
 		left, err := askDrain(ctx, node, id)
 		switch waits := left.String(); {
@@ -42,7 +43,12 @@ func awaitDrain(ctx context.Context, p *command.Program, node *client.Client, na
 		case left.stuck != nil && len(left.moving) == 0 && time.Since(moved) > stuckTime:
 			return fmt.Errorf("volume %s %s", left.stuck.Name(),
 				output.Printable(cmp.Or(left.stuck.Problem, "cannot move: see `meshswarm status`")))
+		case left.waitsOnlyForCopy() && left.copy.obstacle != "" && time.Since(copying) > left.copy.patience():
+			return left.copy
 		default:
+			if !left.waitsOnlyForCopy() || left.copy.obstacle == "" {
+				copying = time.Now()
+			}
 			if answered = time.Now(); len(left.moving) > 0 {
 				moved = answered
 			}
@@ -63,6 +69,12 @@ type undrained struct {
 	moving []string
 	// stuck is a set that should move, and does not.
 	stuck *state.VolumeSet
+	// copy is a set whose only copy is on the node.
+	copy *onlyCopy
+}
+
+func (u undrained) waitsOnlyForCopy() bool {
+	return u.copy != nil && u.stuck == nil && u.tasks+len(u.moving) == 0
 }
 
 func askDrain(ctx context.Context, node *client.Client, name string) (undrained, error) {
@@ -75,7 +87,12 @@ func askDrain(ctx context.Context, node *client.Client, name string) (undrained,
 		return undrained{}, err
 	}
 	stats, err := ownapi.New(node).Stats(ctx)
-	return leftOn(n, tasks, stats.VolumeSets), err
+	if err != nil {
+		return undrained{}, err
+	}
+	left := leftOn(n, tasks, stats.VolumeSets)
+	left.copy, err = findOnlyCopy(ctx, node, n.ID, stats.VolumeSets)
+	return left, err
 }
 
 func leftOn(n swarm.Node, tasks []swarm.Task, sets []*state.VolumeSet) (left undrained) {
@@ -106,6 +123,8 @@ func (u undrained) String() string {
 		return "volume " + u.stuck.Name() + " to move"
 	case u.tasks > 0:
 		return fmt.Sprintf("%d %s to end", u.tasks, output.Plural(u.tasks, "task"))
+	case u.copy != nil:
+		return "a copy of volume " + u.copy.Name() + " on another node"
 	}
 	return ""
 }

@@ -70,7 +70,7 @@ func isMachine(arg string) bool {
 }
 
 func (r *removing) removeNode(ctx context.Context, name string) error {
-	warnings := dataOn(ctx, r.swarm, name, false)
+	warnings := append(dataOn(ctx, r.swarm, name, false), onlyCopiesOn(ctx, r.swarm, name)...)
 	if err := r.swarm.NodeRemove(ctx, name, swarm.NodeRemoveOptions{Force: r.force}); err != nil {
 		return err
 	}
@@ -142,8 +142,13 @@ func (r *removing) leave(ctx context.Context, url string, there *enroll.Installa
 		return err
 	}
 	if err := awaitDrain(ctx, r.Program, r.swarm, n.ID); err != nil && (!r.force || ctx.Err() != nil) {
+		if only := new(onlyCopy); errors.As(err, &only) {
+			return fmt.Errorf("%w. Add a node or fix that, and run this command again; --force removes the node anyway",
+				err)
+		}
 		return fmt.Errorf("%w. The node stays drained: run this command again", err)
 	}
+	warnings := onlyCopiesOn(ctx, r.swarm, n.ID)
 	if err := r.checkData(ctx, n); err != nil { // tasks may have created volumes meanwhile
 		return fmt.Errorf("%w. The node stays drained", err)
 	}
@@ -151,6 +156,7 @@ func (r *removing) leave(ctx context.Context, url string, there *enroll.Installa
 		!errdefs.IsNotFound(err) {
 		return err
 	}
+	r.Warn(warnings)
 	if n.ManagerStatus != nil {
 		warnTwoManagers(ctx, r.Program, r.swarm)
 	}
