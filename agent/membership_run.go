@@ -24,6 +24,7 @@ func (m *membership) run(ctx context.Context) (released bool, err error) {
 		return false, fmt.Errorf("take over the data plane: %w", err)
 	}
 	m.plane.Start(ctx, took)
+	outer := ctx
 	g, ctx := errgroup.WithContext(ctx)
 	run := func(fn func(context.Context) error) { g.Go(func() error { return fn(ctx) }) }
 	run(m.plane.Follow)
@@ -58,6 +59,9 @@ func (m *membership) run(ctx context.Context) (released bool, err error) {
 	err = g.Wait()
 	if released = errors.Is(context.Cause(ctx), dataplane.ErrHandover); !released {
 		m.close()
+	}
+	if wasStopped := outer.Err() != nil; wasStopped && !released {
+		m.volumes.Stopped()
 	}
 	return released, err
 }

@@ -62,7 +62,7 @@ func (m *membership) buildVolumes() {
 		Logger:   m.settings.Logger,
 	}
 	if m.takeover != nil {
-		c.Leases = m.takeover.Leases
+		c.Leases, c.Upgraded = m.takeover.Leases, m.takeover.old != nil
 	}
 	m.volumes = volume.New(c)
 }

@@ -169,6 +169,8 @@ func (x *volumeSets) advice(t *state.Task, s *state.VolumeSet, volume string) st
 		return "; `meshswarm volume move " + volume + " --to NODE` moves the volume"
 	case s.Policy.Failover > 0 && s.Problem == "":
 		return "; it starts from a copy when the node has been lost for " + s.Policy.Failover.String()
+	case holder != nil && s.AwaitsHolder():
+		return "; start that node, because the copies may lack its last writes"
 	}
 	return "; `meshswarm volume restore " + volume + "` continues from the newest copy"
 }

@@ -45,6 +45,9 @@ func (s *scenario) setCommand(f []string) (printed string) {
 		set := v.VolumeSetOf(f[1])
 		s.reportSet(set, set.Holder, state.VolumeSetReport{Copies: []state.VolumeCopy{{Node: f[2], Err: "broken"}}})
 		return ""
+	case "contact", "relay", "every", "follow":
+		s.reportOutage(v.VolumeSetOf(f[1]), f[0], f[2:])
+		return ""
 	case "step": // the nodes do what the sets ask of them now
 		s.eachSet(s.stepSet)
 		return ""
@@ -121,7 +124,7 @@ func (w *world) copySet(set *state.VolumeSet) {
 	if !set.Policy.Active() || !set.Open() {
 		return
 	}
-	r := state.VolumeSetReport{Status: &state.HolderStatus{Size: set.Status.Size}, Terms: set.Terms}
+	r := state.VolumeSetReport{Status: &state.HolderStatus{Size: set.Status.Size, Run: "run"}, Terms: set.Terms}
 	for _, id := range append([]string{set.Holder}, set.Keepers...) {
 		if w.store.View().Node(id).Answers() {
 			r.Copies = append(r.Copies,
@@ -129,6 +132,30 @@ func (w *world) copySet(set *state.VolumeSet) {
 		}
 	}
 	w.reportSet(set, set.Holder, r)
+}
+
+// reportOutage stores a report that decides whether a failover waits.
+func (w *world) reportOutage(set *state.VolumeSet, command string, args []string) {
+	var r state.VolumeSetReport
+	from, now := set.Holder, w.clock.Now()
+	switch command {
+	case "contact": // contact VOLUME KEEPER up|crashed|stopped AGO: what it has been through since it heard the holder
+		ago, _ := time.ParseDuration(args[2])
+		from, r.Contact = args[0], &state.KeeperContact{Heard: now.Add(-ago), Orderly: args[1] == "stopped"}
+		if args[1] != "up" {
+			r.Contact.Restart = now.String()
+		}
+	case "relay": // relay VOLUME KEEPER: it was stopped after it had got the final snapshot
+		from, r.Stop = args[0], state.HolderStop{Run: "run", Final: "final"}
+		r.Contact = &state.KeeperContact{Restart: "relay", Orderly: true}
+		r.Copies = []state.VolumeCopy{{Node: from, Snapshot: "final", Taken: set.Copy(from).Taken.Add(time.Minute)}}
+	case "every": // every VOLUME INTERVAL: the actual one
+		r.Status = new(set.Status)
+		r.Status.Every, _ = time.ParseDuration(args[0])
+	case "follow": // follow VOLUME KEEPER: it gets the WAL
+		r.Copies = []state.VolumeCopy{{Node: args[0], Following: true}}
+	}
+	w.reportSet(set, from, r)
 }
 
 func (w *world) answerSet(set *state.VolumeSet, err string) {
@@ -209,6 +236,7 @@ func (s *scenario) sets() string {
 		}
 		for _, f := range set.Former {
 			line("former", fmt.Sprintf("%s, fork %t", f.Node, f.Fork))
+			line("no fork if it equals", f.Final)
 		}
 		for _, f := range set.Forks {
 			line("fork", f.Volume+" on "+f.Node)

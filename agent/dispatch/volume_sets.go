@@ -50,6 +50,9 @@ func (d *Dispatcher) storeVolumeSet(ctx context.Context, node string, r state.Vo
 				s.Copies[i].SameAs, s.Copies[i].Stored, s.Copies[i].Failing = "", 0, time.Time{}
 			}
 		}
+		if v.Level() < state.AdaptLevel {
+			s.Contacts, s.Status.Run, s.Status.Served = nil, "", time.Time{}
+		}
 		if reflect.DeepEqual(old, s) {
 			return nil
 		}

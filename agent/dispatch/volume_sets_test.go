@@ -52,6 +52,16 @@ func TestVolumeSets(t *testing.T) {
 			t.Errorf("at level %d, the holder's stop is stored: %t", level, stored)
 		}
 	}
+	contact := state.VolumeSetReport{Set: "set", Epoch: 1, Contact: &state.KeeperContact{Restart: "1"}}
+	for _, level := range []int{4, state.AdaptLevel} {
+		f.setLevel(level)
+		if err := keeper.client.ReportVolumeSet(t.Context(), contact); err != nil {
+			t.Fatal(err)
+		}
+		if stored := f.store.View().VolumeSet("set").Contacts; (len(stored) == 1) != (level == state.AdaptLevel) {
+			t.Errorf("at level %d, these contacts are stored: %+v", level, stored)
+		}
+	}
 	change(f, f.store.View().VolumeSet("set").Clone(), func(s *state.VolumeSet) {
 		s.Change = &state.HolderChange{Kind: state.ChangeFailover, To: "n2", Source: "n2"}
 	})

@@ -43,6 +43,7 @@ var elsewhere = map[string]string{
 	"Cluster volumes in Compose files":     "TestClusterVolumes",
 	"Dump a database before each snapshot": "TestCommandBeforeSnapshot",
 	"Protect backups against deletion":     "a command of AWS",
+	"Stop all machines":                    "a message",
 	"Back up the state to a file":          "integration/recovery",
 	"Replace a lost manager":               "integration/recovery",
 	"Recover from lost quorum":             "integration/recovery",

@@ -54,6 +54,7 @@ func (c counting) stopManager(t *testing.T) {
 	c.await(t, "a lease again", func(s *state.VolumeSet) bool {
 		return s.Obeyed.Wait > 0 && len(s.Former) == 0 && s.Copy(s.Keepers[0]).Taken.After(s.Last.Since)
 	})
+	c.await(t, "no fork of the final snapshot", func(s *state.VolumeSet) bool { return len(s.Forks) == 2 })
 }
 
 func (c counting) removeService(t *testing.T) {

@@ -94,6 +94,10 @@ func (c *setCheck) holder() {
 		case c.Policy.Failover > 0 && c.Problem == "": // a restore by hand would only give up the holder sooner
 			severity, command = Warning, "meshswarm volume ls"
 			text += fmt.Sprintf("; a failover is due %s after the loss", c.Policy.Failover)
+		case s != "" && c.AwaitsHolder():
+			text += fmt.Sprintf("; start %s, or if it is gone for good, give up its last writes with `%s`",
+				c.name(c.Holder), command)
+			command = "on " + c.name(c.Holder) + ": meshswarm up --detach"
 		}
 		if c.Change == nil {
 			c.add(severity, "holder", command, "%s", text)
@@ -133,11 +137,12 @@ func (c *setCheck) copies() {
 			state.LabelVolumeOutside)
 	}
 	for _, id := range c.Places() {
-		x, every := c.Copy(id), c.Policy.Every
+		interval := max(c.Policy.Every, c.Status.Every)
+		x, every := c.Copy(id), interval
 		if id == state.Outside {
 			every = max(every, c.Policy.OutsideEvery)
 		}
-		switch age := c.age(x.Taken); {
+		switch age := c.age(x.UpTo(c.now)); {
 		case c.HasFinal(id) && len(c.Users) == 0: // no further snapshot is due
 		case x.Err != "":
 			c.add(Warning, id, command, "cannot be copied to %s: %s", c.name(id), x.Err)
@@ -148,10 +153,10 @@ func (c *setCheck) copies() {
 				severity = Warning
 			}
 			c.add(severity, id, command, "has no copy on %s yet", c.name(id))
-		case c.Policy.Failover > 0 && id != state.Outside && age > c.Policy.MaxAge:
+		case c.Policy.Failover > 0 && id != state.Outside && age > c.MaxCopyAge():
 			c.add(Warning, id, command, "has a copy on %s that is %s old, too old for a failover (%s=%s)",
-				c.name(id), age, state.LabelVolumeMaxAge, c.Policy.MaxAge)
-		case age > every+c.Policy.Every+time.Minute:
+				c.name(id), age, state.LabelVolumeMaxAge, c.MaxCopyAge())
+		case age > every+interval+time.Minute:
 			c.add(Warning, id, command, "has a copy on %s that is late: it is %s old, and a new copy is due every %s",
 				c.name(id), age, every)
 		}

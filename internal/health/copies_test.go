@@ -43,6 +43,16 @@ func TestCopyProblems(t *testing.T) {
 			s.Holder, s.Problem = "c", "gets no failover"
 		},
 
+		"last writes with `meshswarm volume restore data` → on node-c: meshswarm up": func(s *set) {
+			s.Holder, s.Policy.Failover, s.Status.Stopping = "c", 0, true
+		},
+		"start node-c, or if it is gone for good": func(s *set) {
+			s.Holder, s.Problem, s.Contacts = "c", "waits", []state.KeeperContact{{Node: "b", Restart: "1"}}
+		},
+		"it is 30m0s old, and a new copy is due every 10m0s": func(s *set) {
+			s.Policy.AutoEvery, s.Status.Every, s.Copies[0].Taken = true, 10*time.Minute, now.Add(-30*time.Minute)
+		},
+
 		"no off-site backup for 1m0s": func(s *set) { s.OutsideEnded = now.Add(-time.Minute) },
 		"was not snapshotted before service app was changed 0s ago: full": func(s *set) {
 			s.Requests = []state.SnapshotRequest{{Service: "app", Since: now}, {Service: "db", Since: now}}
@@ -94,6 +104,25 @@ func TestCopyProblems(t *testing.T) {
 		}
 		if len(got) != min(len(want), 1) || !strings.Contains(strings.Join(got, ""), want) {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestOldSnapshotIsNoProblem(t *testing.T) {
+	nodes := []swarm.Node{{ID: "a", Status: swarm.NodeStatus{State: swarm.NodeStateReady}}}
+	for name, change := range map[string]func(*state.VolumeSet){
+		"the interval has grown": func(s *state.VolumeSet) { s.Status.Every = time.Hour },
+		"the WAL follows":        func(s *state.VolumeSet) { s.Copies[0].Following = true },
+		"it has just followed":   func(s *state.VolumeSet) { s.Copies[0].WAL = now.Add(-time.Minute) },
+	} {
+		s := &state.VolumeSet{
+			Volumes: []string{"data"}, Holder: "a", Keepers: []string{"b"},
+			Policy: state.CopyPolicy{Every: time.Minute, AutoEvery: true, Failover: 1, MaxAge: 15 * time.Minute},
+			Copies: []state.VolumeCopy{{Node: "b", Snapshot: "s", Taken: now.Add(-time.Hour)}},
+		}
+		change(s)
+		if got := copyProblems(nodes, []*state.VolumeSet{s}, now); len(got) > 0 {
+			t.Errorf("%s: %q", name, lines(got))
 		}
 	}
 }

@@ -68,8 +68,10 @@ type CopyPolicy struct {
 	Pause time.Duration `json:"Pause,omitempty"`
 	// Failover is how long the holder may be lost before the service starts from a copy. Zero means never.
 	Failover time.Duration `json:"Failover,omitempty"`
-	// MaxAge is the age of the oldest copy that a failover uses by itself.
-	MaxAge time.Duration `json:"MaxAge,omitempty"`
+	// MaxAge is by how much a copy may predate the holder's loss in an automatic failover. With AutoEvery it grows
+	// (VolumeSet.MaxCopyAge), unless FixedMaxAge says that a label has set it.
+	MaxAge      time.Duration `json:"MaxAge,omitempty"`
+	FixedMaxAge bool          `json:"FixedMaxAge,omitempty"`
 	// Outside is the name of the secret that describes a directory or bucket for the snapshots.
 	Outside string `json:"Outside,omitempty"`
 	// OutsideEvery is the time between two snapshots that are sent outside; zero sends each. OutsideKeep is the
@@ -136,7 +138,8 @@ func ParseCopyPolicyAt(labels map[string]string, level int) (CopyPolicy, error) 
 			CopyLabels()[i], LabelVolumeCopies, LabelVolumeOutside)
 	}
 	if p.Failover > 0 {
-		p.MaxAge = cmp.Or(p.MaxAge, p.Failover+max(3*p.Every, 15*time.Minute))
+		p.FixedMaxAge = p.AutoEvery && p.MaxAge > 0
+		p.MaxAge = cmp.Or(p.MaxAge, defaultMaxAge(p.Failover, p.Every))
 	}
 	if err := cmp.Or(p.checkFailover(), p.checkOutside()); err != nil {
 		return CopyPolicy{}, err
@@ -181,9 +184,9 @@ func (p CopyPolicy) checkFailover() error {
 		return errors.New("label " + LabelVolumeMaxAge + " has no effect without " + LabelVolumeFailover)
 	case p.Failover > 0 && p.Copies == 0:
 		return fmt.Errorf("label %s needs a copy on another node: add %s=1", LabelVolumeFailover, LabelVolumeCopies)
-	case p.Failover > 0 && p.MaxAge <= p.Every+p.Failover:
-		return fmt.Errorf("label %s: with a copy every %s and a failover after %s, the copy may be %s old by then: "+
-			"set more than that", LabelVolumeMaxAge, p.Every, p.Failover, p.Every+p.Failover)
+	case p.Failover > 0 && p.MaxAge <= p.Every:
+		return fmt.Errorf("label %s: the copy may be %s old when its holder is lost: set more than that, or shorten %s",
+			LabelVolumeMaxAge, p.Every, LabelVolumeEvery)
 	}
 	return nil
 }

@@ -54,6 +54,8 @@ type VolumeSet struct {
 	Status HolderStatus `json:"Status,omitzero"`
 	// Copies has the newest snapshot of the holder, of each keeper, and Outside.
 	Copies []VolumeCopy `json:"Copies,omitempty"`
+	// Contacts are what the keepers know about the holder while that is down.
+	Contacts []KeeperContact `json:"Contacts,omitempty"`
 	// Spared are the IDs of snapshots that a failover or restore has used. Retention keeps them.
 	Spared []string `json:"Spared,omitempty"`
 	// Dropped are the IDs of snapshots that a user has removed. Each place deletes them, unless one is its newest.
@@ -184,6 +186,9 @@ type FormerHolder struct {
 	// Fork is set if its volumes may have data that the holder lacks: it keeps them under other names. Otherwise they
 	// were moved, and it removes them, but not while the set is Arriving.
 	Fork bool `json:"Fork,omitempty"`
+	// Final is the ID of its final snapshot, if the new holder has continued from that. A volume with the same files
+	// needs no fork. It needs AdaptLevel.
+	Final string `json:"Final,omitempty"`
 	// Err is why it has not done so yet.
 	Err string `json:"Err,omitempty"`
 }
@@ -216,6 +221,10 @@ type HolderStatus struct {
 	// Stopping is set from the beginning of the holder's orderly stop until it runs again. An automatic failover then
 	// uses only Final.
 	Stopping bool `json:"Stopping,omitempty"`
+	// Run identifies the holder's process. Served is the last minute in which the holder has served while a keeper did
+	// not answer. Both need AdaptLevel.
+	Run    string    `json:"Run,omitempty"`
+	Served time.Time `json:"Served,omitzero"`
 	// Final is the ID of a snapshot that has all writes: no task that writes has run since it was begun.
 	Final string `json:"Final,omitempty"`
 	// Every is the actual time between snapshots, if that is longer than CopyPolicy.Every.

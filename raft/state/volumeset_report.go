@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -19,6 +20,9 @@ type VolumeSetReport struct {
 	// Copies are those that the holder has made or tried to make; from a keeper, its own. One without a Snapshot only
 	// sets Err.
 	Copies []VolumeCopy `json:"Copies,omitempty"`
+	// Contact and Stop are sent by a keeper while the holder is down. The leader sets Node and Since.
+	Contact *KeeperContact `json:"Contact,omitempty"`
+	Stop    HolderStop     `json:"Stop,omitzero"`
 	// Answers are the holder's, to VolumeSet.Requests.
 	Answers []SnapshotAnswer `json:"Answers,omitempty"`
 	// Change is sent by the holder or the target. Only the target can say that the last phase is done.
@@ -66,7 +70,9 @@ func (s *VolumeSet) WithReport(node string, r VolumeSetReport, now time.Time) *V
 		s.Later = max(s.Later, later)
 	}
 	if r.Status != nil && node == s.Holder {
+		served := s.Status.Served
 		s.Status, s.Arriving = *r.Status, false
+		s.Status.Run, s.Status.Served = Clip(s.Status.Run, maxReportText), cmp.Or(s.Status.Served.UTC(), served)
 		s.Status.Err, s.Status.Final = Clip(s.Status.Err, maxReportText), Clip(s.Status.Final, maxReportText)
 		s.Status.WAL, s.Status.NoWAL = Clip(s.Status.WAL, maxReportText), Clip(s.Status.NoWAL, maxReportText)
 		if r.Terms == s.Terms {
@@ -79,6 +85,8 @@ func (s *VolumeSet) WithReport(node string, r VolumeSetReport, now time.Time) *V
 			s.noteCopy(c, node == s.Holder, now)
 		}
 	}
+	s.noteContact(node, r, now)
+	s.noteStop(node, r.Stop)
 	for _, a := range r.Answers {
 		i := slices.IndexFunc(s.Requests, func(q SnapshotRequest) bool { return q.ID == a.ID && q.Pending() })
 		if i >= 0 && node == s.Holder {

@@ -41,7 +41,7 @@ func TestParseCopyPolicy(t *testing.T) {
 		"failover=30s":                    "no effect without copies",
 		"outside=s3 failover=30s":         "needs a copy on another node",
 		"copies=1 max-age=1h":             "no effect without meshswarm.volumes.failover",
-		"copies=1 failover=1m max-age=2m": "may be 2m0s old",
+		"copies=1 failover=1m max-age=1m": "may be 1m0s old",
 	} {
 		if got, err := ParseCopyPolicy(copyLabels(text)); err == nil || !strings.Contains(err.Error(), want) ||
 			got.Active() {
@@ -55,7 +55,7 @@ func FuzzParseCopyPolicy(f *testing.F) {
 	f.Add("outside=s3 pause=9999999h")
 	f.Fuzz(func(t *testing.T, text string) {
 		p, _ := ParseCopyPolicy(copyLabels(text))
-		if p.Active() != (p != CopyPolicy{}) || p.Failover > 0 && (p.Copies == 0 || p.MaxAge <= p.Every+p.Failover) {
+		if p.Active() != (p != CopyPolicy{}) || p.Failover > 0 && (p.Copies == 0 || p.MaxAge <= p.Every) {
 			t.Errorf("%+v", p)
 		}
 	})

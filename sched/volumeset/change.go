@@ -26,6 +26,8 @@ const (
 	restoreRate = 64 << 20
 	// maxSpared limits VolumeSet.Spared.
 	maxSpared = 32
+	// noFailover is the problem of a set whose holder is not replaced, with the reasons.
+	noFailover = "gets no failover by itself: %s"
 )
 
 func (p *Planner) begin(s *state.VolumeSet, kind state.ChangeKind, to string) *state.HolderChange {
@@ -63,9 +65,16 @@ func (p *Planner) advance(s *state.VolumeSet) (others []state.Op) {
 		if c.Snapshot != "" {
 			Spare(s, c.Snapshot)
 		}
+		if c.Kind == state.ChangeFailover && s.Status.Stopping && s.HasFinal(c.Source) {
+			c.Final = c.Final || c.Snapshot == s.Copy(c.Source).Snapshot
+		}
 		p.end(s)
 		s.Epoch = max(s.Epoch, c.Epoch)
-		return p.handOver(s, c.To, c.Kind == state.ChangeFailover)
+		others = p.handOver(s, c.To, c.Kind == state.ChangeFailover)
+		if f := s.FormerOn(c.From); f != nil && c.Final && p.View.Level() >= state.AdaptLevel {
+			f.Final = c.Snapshot
+		}
+		return others
 	}
 	return nil
 }
@@ -114,7 +123,7 @@ func (p *Planner) obstacle(s *state.VolumeSet) string {
 	case c.Kind == state.ChangeFailover && !c.ByHand && ready(from) && from.Disk.Err == "":
 		return "node " + from.Name() + " has returned in time"
 	}
-	return ""
+	return p.calledOff(s)
 }
 
 // inUse reports whether a task on the holder that mounts one of the volumes has not ended. With awaited, only those
@@ -163,7 +172,7 @@ func (p *Planner) handOver(s *state.VolumeSet, to string, fork bool) (others []s
 			s.Keepers = slices.Insert(s.Keepers, 0, s.Holder)
 		}
 	}
-	s.Holder, s.Arriving = to, true
+	s.Holder, s.Arriving, s.Contacts = to, true, nil
 	s.Status = state.HolderStatus{Size: s.Status.Size, Pause: s.Status.Pause, Every: s.Status.Every}
 	s.Epoch = max(s.Epoch, s.Later) + 1
 	s.Terms++
@@ -207,9 +216,12 @@ func (p *Planner) react(s *state.VolumeSet) (others []state.Op) {
 		return p.adopt(s, n)
 	}
 	ahead := time.Duration(min(max(s.Status.Size, 0)/restoreRate, 3600)) * time.Second
-	if s.Policy.Failover > 0 && (holder == nil || holder.Status.State == swarm.NodeStateDown &&
-		p.due(p.waitEnds(s).Add(-ahead))) {
+	switch isLost := holder == nil || holder.Status.State == swarm.NodeStateDown; {
+	case s.Policy.Failover == 0 || !isLost:
+	case holder == nil || p.due(p.waitEnds(s).Add(-ahead)):
 		p.failOver(s)
+	default:
+		p.announceWait(s)
 	}
 	return nil
 }
@@ -301,8 +313,10 @@ func (p *Planner) keepers(s *state.VolumeSet) []*state.Node {
 
 // byNewestCopy returns the candidates in the order of keepers.
 func (p *Planner) byNewestCopy(s *state.VolumeSet) []*state.Node {
-	nodes := p.candidates(s)
-	slices.SortStableFunc(nodes, func(a, b *state.Node) int { return s.Copy(b.ID).Taken.Compare(s.Copy(a.ID).Taken) })
+	nodes, heard := p.candidates(s), p.lastHeard(s)
+	slices.SortStableFunc(nodes, func(a, b *state.Node) int {
+		return s.Copy(b.ID).UpTo(heard).Compare(s.Copy(a.ID).UpTo(heard))
+	})
 	return lastOf(nodes, func(n *state.Node) bool { return cramped(s, n) != "" })
 }
 
@@ -314,13 +328,14 @@ func unfenced(s *state.VolumeSet, node string) bool {
 
 // newestFor returns the newest known copy that a keeper could restore. The keeper may find a newer one.
 func (p *Planner) newestFor(s *state.VolumeSet, keeper string) state.VolumeCopy {
-	newest := s.Copy(keeper)
+	newest, heard := s.Copy(keeper), p.lastHeard(s)
 	if p.View.Level() < FinalLevel {
 		return newest
 	}
 	for _, id := range s.Places() {
 		reachable := id == state.Outside && s.OutsideSecret != "" || p.View.Node(id).Answers()
-		if reachable && !s.HasFinal(newest.Node) && (s.HasFinal(id) || s.Copy(id).Taken.After(newest.Taken)) {
+		isNewer := s.HasFinal(id) || s.Copy(id).UpTo(heard).After(newest.UpTo(heard))
+		if reachable && isNewer && !s.HasFinal(newest.Node) {
 			newest = s.Copy(id)
 		}
 	}
@@ -329,19 +344,20 @@ func (p *Planner) newestFor(s *state.VolumeSet, keeper string) state.VolumeCopy 
 
 // failOver begins a failover, if a copy is new enough. After the holder's orderly stop, only its final snapshot is.
 func (p *Planner) failOver(s *state.VolumeSet) {
-	oldest := p.Now.Add(-s.Policy.MaxAge)
+	heard := p.lastHeard(s)
+	oldest := heard.Add(-s.MaxCopyAge())
 	var why []string
 	for _, n := range p.keepers(s) {
 		no, c := p.cannotHold(s, n, true), p.newestFor(s, n.ID)
-		final := s.Status.Stopping && s.HasFinal(c.Node)
+		final := p.hasAllWrites(s, n.ID)
 		switch {
 		case no != "":
 		case c.Snapshot == "":
 			no = "has no copy yet"
-		case !final && s.Status.Stopping:
-			no = "lacks the last writes, which " + p.name(s.Holder) + " could not send when it was stopped"
-		case !final && c.Taken.Before(oldest):
-			no = "has a copy that is older than " + s.Policy.MaxAge.String() + " (" + state.LabelVolumeMaxAge + ")"
+		case !s.Status.Stopping && c.UpTo(heard).Before(oldest):
+			no = "has a copy that is older than " + s.MaxCopyAge().String() + " (" + state.LabelVolumeMaxAge + ")"
+		case p.awaitsHolder(s, n.ID) != "":
+			no = p.awaitsHolder(s, n.ID)
 		case unfenced(s, n.ID):
 			no = "is not known to fence the lost node"
 		case s.Last != nil && s.Last.Err != "" && s.Last.Kind == state.ChangeFailover && cramped(s, n) != "":
@@ -359,5 +375,5 @@ func (p *Planner) failOver(s *state.VolumeSet) {
 		why = append(why, n.Name()+" "+no)
 	}
 	p.plan.Tasks = true // one that ends may make room
-	problem(s, "gets no failover by itself: %s", reasons(why, "no other node has a copy"))
+	problem(s, noFailover, reasons(why, "no other node has a copy"))
 }

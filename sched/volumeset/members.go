@@ -273,7 +273,7 @@ func merge(a, b state.CopyPolicy) state.CopyPolicy {
 		a.WAL = b.WAL
 	}
 	if b.Failover > a.Failover {
-		a.Failover, a.MaxAge = b.Failover, b.MaxAge
+		a.Failover, a.MaxAge, a.FixedMaxAge = b.Failover, b.MaxAge, b.FixedMaxAge
 	}
 	if a.Outside == "" || b.Outside != "" && b.OutsideEvery < a.OutsideEvery {
 		a.OutsideEvery = b.OutsideEvery

@@ -178,7 +178,7 @@ func (p *Planner) forgetGone(s *state.VolumeSet) {
 // keepFormer has the former holders keep their volumes as forks: the holder is lost, so those may be the best there is.
 func keepFormer(s *state.VolumeSet) {
 	for i := range s.Former {
-		s.Former[i].Fork = true
+		s.Former[i].Fork, s.Former[i].Final = true, ""
 	}
 }
 

@@ -19,7 +19,7 @@ import (
 // In the directory of a set: its snapshots, and what the holder knows of its volumes at the last one.
 const repoDir, baseDir = "repository", "base"
 
-// startTime is left to the tasks on a new holder before its first snapshot, which reads everything.
+// startTime is the most that is left to the tasks on a new holder before its first snapshot.
 const startTime = 15 * time.Second
 
 // The names of the faults that prune finds.
@@ -126,7 +126,7 @@ func (s *set) takeSnapshots(ctx context.Context, v *state.VolumeSet) {
 		wait = min(interval, time.Until(h.Time.Add(interval))) // the clock may have been set back
 		s.tellCopy(v, copyOf(v.Holder, h))
 	} else if v.Epoch > 1 {
-		wait = min(every, startTime)
+		s.awaitStart(ctx, v)
 	} else {
 		s.awaitWriters(ctx, v)
 	}

@@ -16,19 +16,21 @@
 //	                (restore.go). The interval follows the length of the pauses (pace.go). Between snapshots, it reads
 //	                and sends PostgreSQL's WAL (wal.go).
 //	keeper          stores what the holder sends, applies the retention (copies.go), and grants promises
-//	                (server.go).
+//	                (server.go). It records when it has last heard from the holder (contacts.go).
 //	holder, keeper  fetch the older snapshots that they lack from the set's other nodes (history.go).
 //	retired node    deletes its snapshots when the others have fetched them (history.go).
 //	source, target  send and receive the volumes of a move (change.go). The target of a failover restores the newest
 //	                snapshot from any node, and waits until the old holder is fenced (failover.go). New volumes stay
 //	                hidden until the store names their node as holder.
-//	former holder   removes volumes that were moved. After a failover it keeps them as forks (holder.go).
+//	former holder   removes volumes that were moved. After a failover it keeps them as forks (holder.go), unless
+//	                they equal the final snapshot (unchanged.go).
 //
 // The node reports a job's failures to the leader, so that they appear in `status` (report.go).
 //
 // The Fence (fence.go) is separate, because the data plane consults it for each packet, and because it keeps running in
 // an upgrade until the next agent has taken over the data plane.
 //
-// Concurrency: Node.Run owns the server of the mesh port, and for each set one goroutine that starts and ends its jobs,
-// one that reports to the leader, and one for each job. Fence.Run owns one for each request in flight.
+// Concurrency: Node.Run owns the server of the mesh port, a goroutine that saves the contacts, and for each set one
+// that starts and ends its jobs, one that reports to the leader, and one for each job. Fence.Run owns one for each
+// request in flight.
 package volume

@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -181,6 +182,7 @@ func (n *Node) Stopping() {
 	defer n.mu.Unlock()
 	n.lulls.stopping = true
 	n.notifyLocked()
+	wakeup.Send(n.contacts.dirty)
 }
 
 // Flush takes the final snapshots and sends them. Call it when all tasks have stopped for good. It tries each place
@@ -238,6 +240,7 @@ func (s *set) flush(ctx context.Context, watch *keeperWatch) string {
 		v, _ = s.view()
 	}
 	// A failover needs the leader to know the final snapshot.
+	s.tellKeepers(ctx, v, watch)
 	for began := time.Now(); v.Policy.Failover > 0 && !s.reported() && time.Since(began) < flushPatience; {
 		if ctxtime.Sleep(ctx, flushLook) != nil {
 			break

@@ -146,10 +146,12 @@ func TestFilesOutsideOfTheVolume(t *testing.T) {
 // stack rm removes the secret with the service, maybe before a new holder has taken any snapshot.
 func TestFinalSnapshotOutlivesTheSecret(t *testing.T) {
 	w := newTestSwarm(t, func(s *state.VolumeSet) {
-		s.Epoch, s.Policy.Every, s.Users = 2, 24*time.Hour, []state.VolumeUser{{Service: "db"}}
+		s.Epoch, s.Policy.Every, s.Users = 2, 0, []state.VolumeUser{{Service: "db"}}
 	})
-	w.with(func() { w.outside = testKey + "directory=" + t.TempDir() })
-	w.update(func(s *state.VolumeSet) { s.Policy.Outside, s.OutsideSecret = "store", "id" })
+	w.with(func() { w.outside, w.starting = testKey+"directory="+t.TempDir(), 1<<30 })
+	w.update(func(s *state.VolumeSet) {
+		s.Policy.Every, s.Policy.Outside, s.OutsideSecret = 24*time.Hour, "store", "id"
+	})
 	w.await("the question for the secret", func(s *state.VolumeSet) (asked bool) {
 		if s.Copy("self").Snapshot != "" {
 			t.Fatal("a snapshot was taken before that")

@@ -39,7 +39,7 @@ func (s *set) giveUp(ctx context.Context, v *state.VolumeSet) {
 			if err := s.n.cfg.Idle(ctx, name); err != nil { // a task writes as it stops
 				return err
 			}
-			if former.Fork {
+			if former.Fork && !s.isUnchanged(ctx, name, former.Final) {
 				fork, err := s.fork(ctx, name, v.Status.Size)
 				if err != nil {
 					return fmt.Errorf("keep volume %s as a fork: %w", name, err)

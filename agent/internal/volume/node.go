@@ -97,6 +97,8 @@ type Config struct {
 	Free func() int64
 	// Prefetch fetches an image, unless the node has it.
 	Prefetch func(ctx context.Context, image string) error
+	// Upgraded is set if this process takes over from one that has run until now.
+	Upgraded bool
 	// Attached and Leases are those of FenceConfig.
 	Attached func() []string
 	Leases   map[string]lease.Lease
@@ -113,6 +115,9 @@ type Node struct {
 	client *http.Client
 	// promises are this keeper's. Run sets them before it starts anything.
 	promises *lease.Promises
+	// runID identifies this process.
+	runID    string
+	contacts contacts
 
 	mu       sync.Mutex
 	assigned state.Assignments
@@ -129,7 +134,9 @@ func New(c Config) *Node {
 		client:  newClient(c.Dial),
 		changed: make(chan struct{}),
 		sets:    map[string]*set{},
+		runID:   state.NewID(),
 	}
+	n.contacts.dirty = make(chan struct{}, 1)
 	n.Fence = NewFence(FenceConfig{
 		NodeID:   c.NodeID,
 		Leader:   c.Leader,
@@ -195,6 +202,8 @@ func (n *Node) Permit(t state.AssignedTask) error {
 // Run follows the assignments until ctx ends. Call it once.
 func (n *Node) Run(ctx context.Context) error {
 	n.promises = lease.NewPromises(lease.Now)
+	n.loadContacts()
+	defer start(context.WithoutCancel(ctx), n.keepContacts)()
 	defer n.client.CloseIdleConnections()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return n.serve(ctx) })

@@ -65,6 +65,7 @@ func (n *Node) serveLease(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	from := n.caller(r).ID
+	n.hearQuestion(from, q)
 	_ = json.NewEncoder(w).Encode(n.promises.Give(q, func(id string, epoch uint64) bool {
 		return n.keepsFor(id, from, epoch)
 	}))
@@ -77,7 +78,7 @@ func (n *Node) askKeeper(nodeID string) Ask {
 		if err != nil {
 			return a, err
 		}
-		body, _ := json.Marshal(q) // it has nothing that JSON lacks
+		body, _ := json.Marshal(n.withStop(q)) // it has nothing that JSON lacks
 		r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addr.String()+"/lease",
 			bytes.NewReader(body))
 		if err != nil {
@@ -115,6 +116,9 @@ func (n *Node) serveSnapshots(w http.ResponseWriter, r *http.Request) {
 	case action == "push" || action == snapshot.ActionPushWAL:
 		if !n.keepsFor(v.ID, from.ID, v.Epoch) {
 			break
+		}
+		if v.Policy.Failover > 0 {
+			n.hear(v.ID, state.HolderStop{})
 		}
 		s.repository().Serve(w, r, func(h snapshot.Header) error {
 			if !n.keepsFor(v.ID, from.ID, h.Epoch) {

@@ -107,7 +107,7 @@ func (s *set) jobs(v *state.VolumeSet, fenced bool) map[string]job {
 		add(func(ctx context.Context, _ *state.VolumeSet) { s.prune(ctx) }, "drop", v.Dropped)
 	}
 	if f := v.FormerOn(self); f != nil && (f.Fork || !v.Arriving) {
-		add(s.giveUp, "give up", f.Fork, f.Volumes)
+		add(s.giveUp, "give up", f.Fork, f.Final, f.Volumes)
 	}
 	if v.Recovered && (v.Holder == self || slices.Contains(v.Keepers, self)) {
 		add(s.tellLater, "later")
@@ -197,7 +197,7 @@ func (s *set) run(ctx context.Context) {
 		if v.Change == nil && (v.Holder != s.n.cfg.NodeID || v.Last == nil || time.Since(v.Last.Since) > inexactTime) {
 			s.fault(restoreExactly, nil)
 		}
-		s.tell(v, func(*state.VolumeSetReport) {}) // each epoch gets a report, which ends the faults of the last
+		s.tellContact(v) // each epoch gets a report, which ends the faults of the last
 		if err != nil {
 			again = time.After(minRetry)
 		} else {
@@ -302,6 +302,7 @@ func (s *set) tellTerms(v *state.VolumeSet, fenced bool) {
 		return
 	}
 	terms, was := s.n.Fence.obeys(s.id), false
+	isUnseen := s.hearSelf(v) && s.n.Fence.missesKeeper(s.id)
 	s.tell(v, func(r *state.VolumeSetReport) {
 		if r.Status == nil { // what was true before a restart stays for now
 			r.Status = &state.HolderStatus{Size: v.Status.Size, Pause: v.Status.Pause, Stored: v.Status.Stored}
@@ -314,6 +315,7 @@ func (s *set) tellTerms(v *state.VolumeSet, fenced bool) {
 			r.Status.Err, r.Status.OverBudget = "", false
 		}
 		s.noteFinalLocked(v, r.Status)
+		s.noteAlive(r.Status, isUnseen)
 		was, r.Status.Fenced, r.Terms = r.Status.Fenced, fenced, terms
 	})
 	if fenced && !was {

@@ -13,6 +13,7 @@ func TestOnlyCopyOnDrainedNode(t *testing.T) {
 		return func(s *set) { s.Keepers, s.Copies = append(s.Keepers, "k"), append(s.Copies, c) }
 	}
 	outside := func(s *set) { s.Copies = append(s.Copies, state.VolumeCopy{Node: state.Outside, Snapshot: "1"}) }
+	failing := state.VolumeCopy{Node: "k", Err: "full"}
 	noNode := func(s *set) { s.Problem = "has no nodes" }
 	for name, c := range map[string]struct {
 		changes []func(*set)
@@ -20,7 +21,7 @@ func TestOnlyCopyOnDrainedNode(t *testing.T) {
 	}{
 		"another keeper has one":  {[]func(*set){other(state.VolumeCopy{Node: "k", Snapshot: "1"})}, none},
 		"another keeper gets one": {[]func(*set){other(state.VolumeCopy{Node: "k"}), outside}, waits},
-		"that fails":              {[]func(*set){other(state.VolumeCopy{Node: "k", Err: "full"})}, "cannot be copied: full"},
+		"that fails":              {[]func(*set){other(failing)}, "cannot be copied: full"},
 		"no node is left":         {[]func(*set){noNode}, "has no nodes"},
 		"only the off-site store": {[]func(*set){noNode, outside}, none},
 		"the volume arrives":      {[]func(*set){func(s *set) { s.Arriving = true }}, waits},

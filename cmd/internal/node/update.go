@@ -29,7 +29,7 @@ func updateCommand(p *command.Program) *cli.Command {
 			flags.List(&remove, "label-rm", "Remove the label with this key"),
 			flags.String(&role, "role", `New role: "worker" or "manager"`),
 			flags.Bool(&wait, "wait",
-				"With a drain, wait until the node's tasks have ended, and its volumes and their only copies have moved"),
+				"With a drain, wait until the node's tasks have ended, and its volumes and only copies have moved"),
 		},
 		Action: func(c *cli.Context) error {
 			if err := command.ExactArgs(c, 1); err != nil {

@@ -78,12 +78,14 @@ const (
 	networkFields = `Name Id Created Scope Driver EnableIPv4 EnableIPv6 Internal Attachable Ingress Labels:l
 		IPAM{Driver Config{Subnet IPRange Gateway}} Peers{Name IP}`
 
-	changeFields = `ID Kind From To Phase Done ByHand Final Snapshot Started Since Taken Bytes Total Err:t`
+	changeFields = `ID Kind From To Phase Done ByHand Final Snapshot Started Since Taken Until Bytes Total Err:t`
 	setFields    = `ID CreatedAt Volumes Users{Service Slot} Holder Epoch Arriving Keepers Problem:t OutsideEnded
-		Policy{Copies Every Pause Failover MaxAge Outside OutsideEvery AutoEvery AutoPause}
-		Status{Size Stored Pause Every WAL Err:t OverBudget Fenced Final} Requests{Service Since Snapshot Err:t}
-		Change{` + changeFields + `} Last{` + changeFields + `} Copies{Node Snapshot SameAs Taken Sent Err:t}
-		Former{Node Volumes Fork Err:t} Forks{Node Volume Time} Faults{Node Err:t}`
+		Policy{Copies Every Pause Failover MaxAge FixedMaxAge AutoEvery AutoPause WAL Outside OutsideEvery}
+		Status{Size Stored Pause Err:t OverBudget Fenced Final Stopping Every WAL NoWAL:t}
+		Requests{Service Since Snapshot Err:t}
+		Change{` + changeFields + `} Last{` + changeFields + `}
+		Copies{Node Snapshot SameAs Taken Sent Err:t Following WAL}
+		Former{Node Volumes Fork Err:t} Forks{Node Volume Time} Faults{Node Err:t} Contacts{Node Restart Orderly}`
 
 	volumeFields = `Name Driver Scope CreatedAt Labels:l UsedBy NodeID Node Away Set{` + setFields + `}
 		ClusterVolume{` + metaFields + `Spec{Group Availability AccessMode{Scope Sharing}} Info{CapacityBytes}

@@ -120,6 +120,7 @@ the service has no login|the registry is busy|no manager has it|AccessDenied|NoS
 bind source path does not exist|unable to find user|unknown log opt|not replicated|sysctl|log option|SELinux
 insufficient resources|missing plugin|unsupported platform|scheduling constraints not satisfied
 has no copy yet|lacks the last writes|has a copy that is older|is not known to fence the lost node
+may lack the last writes|it was stopped, too|it has crashed, too
 has a failing disk|has availability (drain|pause)|does not satisfy|free some space|file locks do not work
 nil pointer dereference|index out of range|slice bounds out of range|(send on|close of) closed channel|nil map
 concurrent map|all goroutines are asleep|stack overflow

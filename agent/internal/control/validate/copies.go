@@ -87,6 +87,11 @@ func checkCopies(v state.View, s *state.Service) error {
 			"all nodes first (`meshswarm doctor` names them)", state.LabelVolumePause, state.PauseAuto,
 			state.LabelVolumeWAL)
 	}
+	if policy.Failover > 0 && policy.MaxAge <= policy.Every+policy.Failover && v.Level() < state.AdaptLevel {
+		return apierr.Invalid("label %s: a node of the swarm runs an older meshswarm, which counts the wait for the "+
+			"failover, too: set more than %s, or upgrade all nodes first (`meshswarm doctor` names them)",
+			state.LabelVolumeMaxAge, policy.Every+policy.Failover)
+	}
 	switch _, counted := s.Spec.Labels[state.LabelVolumeCopies]; {
 	case (counted || policy.Active()) && v.Level() < volumeset.Level:
 		return apierr.Invalid("a node of the swarm runs an older meshswarm, which cannot copy volumes: upgrade all " +

@@ -88,6 +88,10 @@ func (p *Promises) Left(set string, failover func() (wait time.Duration, ok bool
 type Question struct {
 	// Epochs has the sets for which a holder wants promises, by ID.
 	Epochs map[string]uint64 `json:"Epochs,omitempty"`
+	// Stopping is the holder's state.HolderStatus.Run while it stops in order. Finals then has the sets' final
+	// snapshots. Only keepers get these.
+	Stopping string            `json:"Stopping,omitempty"`
+	Finals   map[string]string `json:"Finals,omitempty"`
 	// Set and Change name a failover. Its target asks how long the leader's last promise binds.
 	Set    string `json:"Set,omitempty"`
 	Change string `json:"Change,omitempty"`

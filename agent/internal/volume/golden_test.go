@@ -1,0 +1,11 @@
+package volume
+
+import (
+	"testing"
+
+	"github.com/meshswarm/meshswarm/integration/goldentest"
+)
+
+func TestGolden(t *testing.T) {
+	goldentest.Check(t, "contact", goldentest.JSON[contact]())
+}
