@@ -248,8 +248,8 @@ type VolumeCopy struct {
 	// Err is why a newer one has not arrived, and Failing is since when.
 	Err     string    `json:"Err,omitempty"`
 	Failing time.Time `json:"Failing,omitzero"`
-	// Following is set while the place gets WAL as it is written. WAL is the instant that its copy had reached when that
-	// last changed, because a report for each batch would be a write to the store each second.
+	// Following is set while the place gets WAL as it is written. WAL is the instant that the copy had reached when
+	// that last changed, because a report for each batch would be a write to the store each second.
 	Following bool      `json:"Following,omitempty"`
 	WAL       time.Time `json:"WAL,omitzero"`
 }

@@ -60,20 +60,27 @@ func newOnlyCopy(s *state.VolumeSet, keeper string, holderIsUp bool) *onlyCopy {
 }
 
 // findOnlyCopy returns a set whose only copy is on a node, or nil. Those that are being copied come first.
-func findOnlyCopy(ctx context.Context, c *client.Client, id string, sets []*state.VolumeSet) (*onlyCopy, error) {
+func findOnlyCopy(ctx context.Context, api *client.Client, id string, sets []*state.VolumeSet) (*onlyCopy, error) {
 	var found *onlyCopy
 	for _, s := range sets {
 		if !hasOnlyCopy(s, id) || found != nil && found.obstacle == "" {
 			continue
 		}
-		holder, _, err := c.NodeInspectWithRaw(ctx, s.Holder)
+		holder, _, err := api.NodeInspectWithRaw(ctx, s.Holder)
 		if err != nil && !errdefs.IsNotFound(err) {
 			return nil, err
 		}
-		found = newOnlyCopy(s, id, err == nil && holder.Status.State != swarm.NodeStateDown)
+		c := newOnlyCopy(s, id, err == nil && holder.Status.State != swarm.NodeStateDown)
+		if found == nil || c.obstacle == "" || c.failsDrain() {
+			found = c
+		}
 	}
 	return found, nil
 }
+
+// failsDrain reports whether a lasting obstacle is an error. For replication that began before 0.5 it is a warning,
+// because scripts that drain one of two machines for a reboot have worked.
+func (c *onlyCopy) failsDrain() bool { return c.PolicyLevel >= state.AdaptLevel }
 
 // patience returns how long the obstacle may last before the drain gives up.
 func (c *onlyCopy) patience() time.Duration {
