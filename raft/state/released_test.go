@@ -41,6 +41,8 @@ var unreleased = map[string]string{
 	"volumeset Copies.Following":    "holders report it only with Policy.WAL",
 	"volumeset Copies.WAL":          "holders report it only with Policy.WAL",
 	"volumeset Change.Until":        "agent/internal/control refuses it below AdaptLevel",
+	"volumeset Change.Lost":         "sched/volumeset sets it from AdaptLevel",
+	"volumeset Last.Lost":           "it is copied from Change",
 	"volumeset Last.Until":          "it is copied from Change",
 	"service Deploy":                "only a Run sets it",
 	"task Readiness.Probe":          "sched/probe.go sets it from RunLevel",

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -161,6 +162,8 @@ type HolderChange struct {
 	// Started is when it began, and Since when its phase began or, in VolumeSet.Last, when it ended.
 	Started time.Time `json:"Started"`
 	Since   time.Time `json:"Since"`
+	// Lost is when the holder of an automatic failover was last heard from. It needs AdaptLevel.
+	Lost time.Time `json:"Lost,omitzero"`
 	// Source is where a failover reads its snapshot: a node, usually To, or Outside.
 	Source string `json:"Source,omitempty"`
 	// Snapshot is the ID of the one to restore, or "" for the newest that is whole and was not taken before NotBefore.
@@ -366,8 +369,10 @@ func (s *VolumeSet) CopiesText(name func(id string) string, now time.Time) strin
 	var list []string
 	for _, id := range s.Places() {
 		c, text := s.Copy(id), "none yet"
-		if c.Snapshot != "" {
-			text = max(now.Sub(c.Taken), 0).Round(time.Second).String() + " old"
+		if c.Following {
+			text = "up to date"
+		} else if c.Snapshot != "" {
+			text = max(now.Sub(c.UpTo(now)), 0).Round(time.Second).String() + " old"
 		}
 		if c.Err != "" {
 			text += ", failing"
@@ -397,7 +402,8 @@ func (s *VolumeSet) FailoverText() string {
 	if c.Final {
 		return "continues from a copy that has all writes"
 	}
-	return "continues from a copy that was " + max(c.Started.Sub(c.Taken), 0).Round(time.Second).String() + " old"
+	age := max(cmp.Or(c.Lost, c.Started).Sub(c.Taken), 0).Round(time.Second)
+	return "continues from a copy that was " + age.String() + " old"
 }
 
 // VolumeSet finds a set by ID.

@@ -370,6 +370,9 @@ func (p *Planner) failOver(s *state.VolumeSet) {
 			return
 		default:
 			p.begin(s, state.ChangeFailover, n.ID).NotBefore = oldest
+			if p.View.Level() >= state.AdaptLevel {
+				s.Change.Lost = heard
+			}
 			return
 		}
 		why = append(why, n.Name()+" "+no)

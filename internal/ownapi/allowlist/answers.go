@@ -78,8 +78,9 @@ const (
 	networkFields = `Name Id Created Scope Driver EnableIPv4 EnableIPv6 Internal Attachable Ingress Labels:l
 		IPAM{Driver Config{Subnet IPRange Gateway}} Peers{Name IP}`
 
-	changeFields = `ID Kind From To Phase Done ByHand Final Snapshot Started Since Taken Until Bytes Total Err:t`
-	setFields    = `ID CreatedAt Volumes Users{Service Slot} Holder Epoch Arriving Keepers Problem:t OutsideEnded
+	changeFields = `ID Kind From To Phase Done ByHand Final Snapshot Started Since Taken Until Lost
+		Bytes Total Err:t`
+	setFields = `ID CreatedAt Volumes Users{Service Slot} Holder Epoch Arriving Keepers Problem:t OutsideEnded
 		Policy{Copies Every Pause Failover MaxAge FixedMaxAge AutoEvery AutoPause WAL Outside OutsideEvery}
 		Status{Size Stored Pause Err:t OverBudget Fenced Final Stopping Every WAL NoWAL:t}
 		Requests{Service Since Snapshot Err:t}
