@@ -39,6 +39,10 @@ func (f *fsm) Apply(l *hraft.Log) any {
 	return nil
 }
 
+// StoreConfiguration makes a change of members count as applied. Otherwise hashicorp/raft refuses all snapshots until
+// another entry follows.
+func (*fsm) StoreConfiguration(uint64, hraft.Configuration) {}
+
 func (f *fsm) Snapshot() (hraft.FSMSnapshot, error) {
 	if err := f.failStop.Err(); err != nil {
 		return nil, err
@@ -48,10 +52,12 @@ func (f *fsm) Snapshot() (hraft.FSMSnapshot, error) {
 }
 
 func (f *fsm) Restore(r io.ReadCloser) error {
-	err := errors.Join(f.store.Restore(r), r.Close())
+	size := &counter{Writer: io.Discard}
+	err := errors.Join(f.store.Restore(io.TeeReader(r, size)), r.Close())
 	if err != nil {
 		return f.failStop.fail(filepath.Join(filepath.Dir(f.file), snapshotDir), "load a snapshot", err)
 	}
+	f.snapshotPolicy.holds(size.n)
 	return nil
 }
 

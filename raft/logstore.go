@@ -24,6 +24,9 @@ type sealedLog struct {
 	committed func() uint64
 	// covered is the index of the newest snapshot: before it entries may be missing.
 	covered *atomic.Uint64
+	// spare is told of a damaged entry that the newest snapshot covers, and reports whether this manager can do without
+	// it. Nil: it cannot.
+	spare func(index uint64, damage error) bool
 }
 
 func logAD(l *hraft.Log) []byte {
@@ -65,10 +68,13 @@ func (s *sealedLog) read(index uint64, l *hraft.Log) error {
 	if err == nil {
 		_, err = openEntry(s.sealer, index, l)
 	}
-	if err != nil {
-		return s.failStop.fail(s.file, fmt.Sprintf("read log entry %d", index), err)
+	if err == nil {
+		return nil
 	}
-	return nil
+	if s.spare != nil && index <= s.covered.Load() && s.spare(index, err) {
+		return hraft.ErrLogNotFound
+	}
+	return s.failStop.fail(s.file, fmt.Sprintf("read log entry %d", index), err)
 }
 
 // lost reports whether an entry that was not found should exist. hashicorp/raft also reads before the first entry and

@@ -4,23 +4,43 @@ import (
 	"context"
 	"io"
 	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 )
 
-// minReplay is how many bytes of log are too few for a snapshot: about a second of replay.
-const minReplay = 16 << 20
+const (
+	// minReplay is how many bytes of log are too few for a snapshot: about a second of replay.
+	minReplay = 16 << 20
 
-// snapshotPolicy tracks how much log a restart would have to replay. A snapshot is due when that is as large as the
-// last snapshot: so snapshots write at most twice as much as the log, and a restart replays at most as much as it
-// loads.
+	// A burst has at least minBurst entries, and ends when there has been none for quietTime.
+	minBurst  = 8
+	quietTime = 15 * time.Second
+	// entryCost is about what bbolt writes for the smallest entry.
+	entryCost = 16 << 10
+	// maxWait is how long an entry waits for a snapshot. The wait is longer if snapshots would otherwise write more
+	// than snapshotRate bytes a second.
+	maxWait      = 5 * time.Minute
+	snapshotRate = 64 << 10
+	checkEvery   = 5 * time.Second
+)
+
+// snapshotPolicy tracks the entries that no snapshot has yet. It has two aims.
+//
+// A restart replays at most as much as it loads: a snapshot is due when the log is as large as the last snapshot.
+//
+// A damaged entry costs only minutes, although all entries after it are lost with it: see isAtRisk.
 type snapshotPolicy struct {
 	due chan struct{}
 	min int64
 
-	mu       sync.Mutex
-	log      int64 // bytes of entries applied since the last snapshot
-	snapshot int64 // size of the last one
+	mu             sync.Mutex
+	log            int64     // bytes of entries applied since the last snapshot
+	entries        int64     // their number
+	oldest, newest time.Time // when they were applied
+	snapshot       int64     // size of the last one
 }
 
 func newSnapshotPolicy() *snapshotPolicy {
@@ -31,17 +51,49 @@ func newSnapshotPolicy() *snapshotPolicy {
 func (w *snapshotPolicy) applied(bytes int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.log += int64(bytes); w.log < max(w.min, w.snapshot) {
-		return
+	w.newest = time.Now()
+	if w.entries == 0 {
+		w.oldest = w.newest
 	}
-	wakeup.Send(w.due)
+	w.entries++
+	w.log += int64(bytes)
+	if w.log >= max(w.min, w.snapshot) {
+		wakeup.Send(w.due)
+	}
+}
+
+// isAtRisk reports whether entries have waited long enough for a snapshot. A burst gets one at its end if the snapshot
+// writes no more than the burst did.
+func (w *snapshotPolicy) isAtRisk() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.entries == 0 {
+		return false
+	}
+	isBurst := w.entries >= minBurst && w.log+w.entries*entryCost >= w.snapshot
+	if isBurst && time.Since(w.newest) >= quietTime {
+		return true
+	}
+	return time.Since(w.oldest) >= max(maxWait, time.Duration(w.snapshot/snapshotRate)*time.Second)
+}
+
+// fits reports whether the file system of dir has ample room for the next snapshot. A write that fails would stop a
+// manager that can still work with the log's reserve.
+func (w *snapshotPolicy) fits(dir string) bool {
+	var fs unix.Statfs_t
+	if unix.Statfs(dir, &fs) != nil {
+		return true // the write will tell
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return int64(fs.Bavail)*int64(fs.Bsize) > 2*(w.snapshot+w.log)+minReplay
 }
 
 // taken restarts the count, because a snapshot of everything applied has been taken.
 func (w *snapshotPolicy) taken() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.log = 0
+	w.log, w.entries = 0, 0
 	select {
 	case <-w.due:
 	default:
@@ -68,17 +120,24 @@ func (c *counter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// snapshotWhenDue takes snapshots when the size of the log requires it. hashicorp/raft itself only counts entries,
-// every two minutes.
+// snapshotWhenDue takes the snapshots that the policy asks for. hashicorp/raft itself only counts entries, every two
+// minutes.
 func (r *Raft) snapshotWhenDue(ctx context.Context, w *snapshotPolicy) error {
+	check := time.NewTicker(checkEvery)
+	defer check.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-w.due:
-			if err := r.Snapshot(ctx); err != nil && ctx.Err() == nil {
-				r.log.Warn("take a snapshot because of the log's size", "err", err)
+		case <-check.C:
+			if !w.isAtRisk() || !w.fits(r.cfg.Dir) {
+				continue
 			}
+		}
+		if err := r.Snapshot(ctx); err != nil && ctx.Err() == nil {
+			r.log.Warn("take a snapshot", "err", err)
+			w.applied(0) // the entries still wait for one
 		}
 	}
 }

@@ -173,6 +173,16 @@ func (r *Raft) open() (*openStorage, error) {
 	if err != nil {
 		return nil, err
 	}
+	d.log.spare = func(index uint64, damage error) bool {
+		// A leader reads such entries only for followers, and sends the snapshot if one is missing.
+		node := d.agreed.Load()
+		if node == nil || node.State() != hraft.Leader {
+			return false
+		}
+		r.log.Warn("an old log entry is damaged, and the snapshot replaces it: check this machine's disk and memory",
+			"index", index, "err", damage)
+		return true
+	}
 	s := &openStorage{sealedDisk: d, snapshotPolicy: newSnapshotPolicy(), notify: make(chan bool, 16)}
 	s.stream = newStream(r.cfg.Stream, r.cfg.Addr, r.cfg.Locate, r.log)
 	if err := r.start(s, logger); err != nil {
