@@ -44,12 +44,17 @@ func (e *engine) proxy(ctx context.Context, w http.ResponseWriter, r *http.Reque
 		Transport:     e.transport,
 		FlushInterval: -1,
 		ModifyResponse: func(resp *http.Response) error {
-			return errors.Join(ownHeaders(resp), translate.response(resp, path))
+			if id := copyTarget(r.Method, path); id != "" && resp.StatusCode == http.StatusOK {
+				failed = e.syncCopy(ctx, version, id)
+			}
+			return errors.Join(failed, ownHeaders(resp), translate.response(resp, path))
 		},
 		ErrorLog: slog.NewLogLogger(e.log.Handler(), slog.LevelDebug),
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, err error) {
-			e.forgetVersion()
-			failed = e.unreachable(err)
+			if failed == nil {
+				e.forgetVersion()
+				failed = e.unreachable(err)
+			}
 		},
 	}
 	p.ServeHTTP(w, r)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
 // Version 0.4 did not keep a volume if the image had so much as an empty directory there. A task that it has started
@@ -118,6 +119,13 @@ func (e *Executor) saveAdopted(ctx context.Context, inv *inventory, adopted *see
 	})
 	if err != nil {
 		return err
+	}
+	saved, err := e.api.VolumeInspect(ctx, c.Volume)
+	if err == nil {
+		err = durable.SyncFileSystems(saved.Mountpoint) // the adopted volume is removed next
+	}
+	if err != nil {
+		return wrap("save the files of "+describeKey(key), err)
 	}
 	c.Used, c.Changed, c.Started = true, true, adopted.Started
 	e.log.Info("the files of an unnamed volume are kept from now on", "service", key.Service, "volume", c.Volume)

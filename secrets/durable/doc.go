@@ -7,4 +7,6 @@
 //
 // The temporary file of NAME is called .NAME.* and has mode 0600. It is removed after an error, but a crash leaves it
 // behind. Where such a copy must not stay (the node's private key), its owner removes it at the next start.
+//
+// SyncFileSystems is for files that other programs have written.
 package durable
