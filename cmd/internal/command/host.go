@@ -183,9 +183,12 @@ func ReadAccessFile(path string) (*access.File, error) {
 
 // tlsEndpoint is the node at host:port.
 func tlsEndpoint(addr string, secure *tls.Config) endpoint {
-	dialer := &tls.Dialer{NetDialer: &net.Dialer{Timeout: dialTimeout}, Config: secure}
+	if secure.ServerName == "" {
+		secure = secure.Clone()
+		secure.ServerName, _, _ = net.SplitHostPort(addr) // a bad address fails the dial
+	}
 	return endpoint{host: "tcp://" + addr, dial: func(ctx context.Context) (net.Conn, error) {
-		conn, err := dialer.DialContext(ctx, "tcp", addr)
+		conn, err := dialTLS(ctx, addr, secure)
 		var foreign *tls.CertificateVerificationError
 		switch {
 		case err == nil || ctx.Err() != nil:
@@ -220,6 +223,9 @@ func DialHost(host string) (*client.Client, error) {
 		client.WithUserAgent("meshswarm/" + Version)}
 	if strings.HasPrefix(host, "tcp://") { // DOCKER_CERT_PATH, as for the docker command
 		options = append([]client.Opt{client.WithTLSClientConfigFromEnv()}, options...)
+		options = append(options, client.WithDialContext(func(ctx context.Context, _, addr string) (net.Conn, error) {
+			return dialWatched(ctx, addr, maxSilence)
+		}))
 	}
 	c, err := client.NewClientWithOpts(options...)
 	if err != nil {
