@@ -117,7 +117,7 @@ func (s *Server) onNode(path, ifDown, ifOld string) httputils.APIFunc {
 			return err
 		}
 		m, _ := s.cfg.Member()
-		switch n, err := control.FindNode(v, vars["id"]); {
+		switch n, err := control.FindWorkingNode(v, vars["id"]); {
 		case err != nil:
 			return err
 		case n.ID == s.cfg.Node.Status().NodeID:

@@ -159,7 +159,7 @@ func (s snapshotRoutes) read(
 	if set == nil {
 		return apierr.NotFound("volume %s has no snapshot %.20q", volume, id)
 	}
-	node, err := control.FindNode(v, cmp.Or(r.FormValue("node"), set.Holder))
+	node, err := control.FindWorkingNode(v, cmp.Or(r.FormValue("node"), set.Holder))
 	if err != nil {
 		return err
 	}

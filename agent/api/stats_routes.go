@@ -88,7 +88,7 @@ func (s *Server) nodeStats(_ context.Context, w http.ResponseWriter, _ *http.Req
 	if err != nil {
 		return err
 	}
-	n, err := control.FindNode(v, vars["id"])
+	n, err := control.FindWorkingNode(v, vars["id"])
 	if err != nil {
 		return err
 	}

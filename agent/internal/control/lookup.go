@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -71,16 +72,31 @@ func FindNode(v state.View, term string) (*state.Node, error) {
 	if n := v.Node(term); n != nil {
 		return n, nil
 	}
-	var named []*state.Node
-	for _, n := range v.Nodes() {
-		if term != "" && n.Description.Hostname == term {
-			named = append(named, n)
-		}
-	}
+	named := nodesNamed(v, term)
 	if len(named) == 0 {
 		named = byPrefix(v, state.KindNode, term, all[*state.Node])
 	}
 	return unique("node", term, named)
+}
+
+// FindWorkingNode is FindNode for requests that a node cannot serve while it is down. Of several nodes with one name,
+// such as a lost machine and its replacement, it chooses the only one that is not down.
+func FindWorkingNode(v state.View, term string) (*state.Node, error) {
+	isDown := func(n *state.Node) bool { return n.Status.State == swarm.NodeStateDown }
+	working := slices.DeleteFunc(nodesNamed(v, term), isDown)
+	if len(working) == 1 && v.Node(term) == nil {
+		return working[0], nil
+	}
+	return FindNode(v, term)
+}
+
+func nodesNamed(v state.View, name string) (named []*state.Node) {
+	for _, n := range v.Nodes() {
+		if name != "" && n.Description.Hostname == name {
+			named = append(named, n)
+		}
+	}
+	return named
 }
 
 // FindTask finds a task.

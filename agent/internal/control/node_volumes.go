@@ -193,7 +193,7 @@ func (r request) createSwarmVolume() (any, error) {
 	if o.ClusterVolumeSpec != nil {
 		return nil, apierr.Invalid("a cluster volume is on no node of its own: create it at /volumes/create")
 	}
-	n, err := FindNode(r.view, r.FormValue("node"))
+	n, err := FindWorkingNode(r.view, r.FormValue("node"))
 	if err != nil {
 		return nil, err
 	}

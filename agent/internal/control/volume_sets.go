@@ -110,7 +110,7 @@ func (r request) changeHolder(node string, begin func(*volumeset.Planner, *state
 	err := r.transaction(func(_ Cluster, v state.View) (_ []state.Op, err error) {
 		var to *state.Node
 		if node != "" {
-			if to, err = FindNode(v, node); err != nil {
+			if to, err = FindWorkingNode(v, node); err != nil {
 				return nil, err
 			}
 		}

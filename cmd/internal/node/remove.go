@@ -71,11 +71,41 @@ func isMachine(arg string) bool {
 
 func (r *removing) removeNode(ctx context.Context, name string) error {
 	warnings := append(dataOn(ctx, r.swarm, name, false), onlyCopiesOn(ctx, r.swarm, name)...)
-	if err := r.swarm.NodeRemove(ctx, name, swarm.NodeRemoveOptions{Force: r.force}); err != nil {
+	err := r.swarm.NodeRemove(ctx, name, swarm.NodeRemoveOptions{Force: r.force})
+	if errdefs.IsInvalidArgument(err) { // such as a name that several nodes have
+		nodes, _ := r.swarm.NodeList(ctx, swarm.NodeListOptions{}) // without them, the refusal stands
+		if id := replacedNode(nodes, name); id != "" {
+			fmt.Fprintf(r.Err, "note: of the nodes named %s, only %s is down\n", name, id)
+			return r.removeNode(ctx, id)
+		}
+	}
+	if err != nil {
 		return err
 	}
 	r.Warn(warnings)
 	return nil
+}
+
+// replacedNode returns the ID of the only node that is down among several with a name; "" if there is no such node.
+func replacedNode(nodes []swarm.Node, name string) string {
+	var named int
+	var down []string
+	for _, n := range nodes {
+		if n.ID == name {
+			return "" // an ID comes before any name
+		}
+		if n.Description.Hostname != name {
+			continue
+		}
+		named++
+		if n.Status.State == swarm.NodeStateDown {
+			down = append(down, n.ID)
+		}
+	}
+	if named < 2 || len(down) != 1 {
+		return ""
+	}
+	return down[0]
 }
 
 // removeMachine uninstalls last: until then the machine knows its node's ID, by which another run continues.

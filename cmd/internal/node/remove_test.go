@@ -44,3 +44,30 @@ func TestFlagsNeedMachine(t *testing.T) {
 		}
 	}
 }
+
+func TestReplacedNode(t *testing.T) {
+	const down, ready = swarm.NodeStateDown, swarm.NodeStateReady
+	for _, c := range []struct {
+		name   string
+		states []swarm.NodeState
+		want   string
+	}{
+		{"a lost node and its replacement", []swarm.NodeState{ready, down}, "b"},
+		{"both run", []swarm.NodeState{ready, ready}, ""},
+		{"both are down", []swarm.NodeState{down, down}, ""},
+		{"one has not reported yet", []swarm.NodeState{ready, swarm.NodeStateUnknown}, ""},
+		{"the name is unique", []swarm.NodeState{down}, ""},
+	} {
+		nodes := []swarm.Node{{ID: "other", Status: swarm.NodeStatus{State: down}}}
+		for i, state := range c.states {
+			nodes = append(nodes, swarm.Node{
+				ID:          string(rune('a' + i)),
+				Description: swarm.NodeDescription{Hostname: "node1"},
+				Status:      swarm.NodeStatus{State: state},
+			})
+		}
+		if got := replacedNode(nodes, "node1"); got != c.want {
+			t.Errorf("%s: %q, want %q", c.name, got, c.want)
+		}
+	}
+}
