@@ -22,7 +22,7 @@ const elections = 5
 // forceNewCluster makes this manager the only one, with the state that it has, after the majority was lost. It is
 // refused while any leader answers. The other managers become workers: nothing of their old state gets into the swarm
 // before they present a worker's certificate, which they receive when they come back.
-func (r *raftRecovery) forceNewCluster(ctx context.Context) error {
+func (r *raftRecovery) forceNewCluster(ctx context.Context, loss onLoss) error {
 	if !r.identity.isManager() {
 		return errors.New("this node is a worker, and only managers have the state for a new cluster: use " +
 			"--force-new-cluster on a manager")
@@ -40,21 +40,24 @@ func (r *raftRecovery) forceNewCluster(ctx context.Context) error {
 		return fmt.Errorf("this node is not a manager any more: %w: use --force-new-cluster on one that is "+
 			"still one", f.Rejected)
 	}
-	return r.supervisor.RestartWith(r.reinitialize)
+	return r.supervisor.RestartWith(func() error { return r.reinitialize(loss) })
 }
 
 // forceNewClusterAtStart makes this manager the only one if that was requested, or if a crash has interrupted it. After
 // a crash the state on disk may be the old or the new one, and must not vote before that is settled. If forcing fails
 // then, the state is marked as damaged: a leader that has come back meanwhile sends a new copy.
-func (r *raftRecovery) forceNewClusterAtStart(ctx context.Context, asked bool) error {
+func (r *raftRecovery) forceNewClusterAtStart(ctx context.Context, asked bool, loss onLoss) error {
+	if r.member.ForcingNewCluster {
+		loss = acceptLoss // the repair has begun, so it was confirmed
+	}
 	if asked {
-		return r.forceNewCluster(ctx)
+		return r.forceNewCluster(ctx, loss)
 	}
 	if !r.member.ForcingNewCluster {
 		return nil
 	}
 	r.settings.Logger.Warn("this node ended while it was made the swarm's only manager: it goes on with that")
-	err := r.forceNewCluster(ctx)
+	err := r.forceNewCluster(ctx, loss)
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
@@ -63,13 +66,24 @@ func (r *raftRecovery) forceNewClusterAtStart(ctx context.Context, asked bool) e
 }
 
 // reinitialize rewrites the raft state while no manager runs. While it does, the persistent state says so.
-func (r *raftRecovery) reinitialize() error {
+func (r *raftRecovery) reinitialize(loss onLoss) error {
 	s := r.settings
 	found, err := raft.Salvage(s.Path(datadir.Raft), r.seal)
 	if err != nil {
 		return fmt.Errorf("read the swarm's state: %w", err)
 	}
 	former, batch := soleManager(found.Store.View(), r.member.identity.NodeID(), s.Advertised().String())
+	lost := lostChanges(found)
+	if lost != nil {
+		if loss == refuseLoss {
+			return lossRefusal(lost, found.Damage, s.DataDir)
+		}
+		record, err := recordLoss(found.Store.View().Cluster(), *lost)
+		if err != nil {
+			return err
+		}
+		batch.Ops = append(batch.Ops, record)
+	}
 	if err := found.Store.Apply(raft.NextEpoch(found.Store.Index()), batch); err != nil {
 		return fmt.Errorf("begin a new cluster: %w", err)
 	}
@@ -93,8 +107,10 @@ func (r *raftRecovery) reinitialize() error {
 		s.Logger.Warn("some of the last changes were not known to be agreed on by a majority: they are in force now",
 			"count", found.Open)
 	}
-	if found.Damage != nil {
+	if lost != nil {
 		s.Logger.Warn("the state was damaged: what could not be read is lost", "count", found.Lost, "err", found.Damage)
+	} else if found.Damage != nil {
+		s.Logger.Warn("the state was damaged, and has been repaired without a loss", "err", found.Damage)
 	}
 	return nil
 }

@@ -90,7 +90,7 @@ func TestForcedNewClusterAfterCrash(t *testing.T) {
 				t.Fatal(err)
 			}
 			if changed {
-				if err := m.reinitialize(); err != nil {
+				if err := m.reinitialize(refuseLoss); err != nil {
 					t.Fatal(err)
 				}
 				m.member.RaftDamage = "damaged" // as before
@@ -102,7 +102,7 @@ func TestForcedNewClusterAfterCrash(t *testing.T) {
 			if !slices.Contains(m.raftAddrs(), "127.0.0.1:9") {
 				t.Errorf("asks %v for a leader", m.raftAddrs())
 			}
-			if err := m.forceNewClusterAtStart(t.Context(), false); err != nil {
+			if err := m.forceNewClusterAtStart(t.Context(), false, refuseLoss); err != nil {
 				t.Fatal(err)
 			}
 			if st, err := config.Load(m.settings.DataDir); err != nil || st.ForcingNewCluster || st.RaftDamage != "" ||
@@ -127,10 +127,11 @@ func TestForcedNewClusterImpossibleAfterCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	m = restarted(t, m.settings)
-	if err := m.forceNewClusterAtStart(t.Context(), true); err == nil {
+	if err := m.forceNewClusterAtStart(t.Context(), true, refuseLoss); err == nil {
 		t.Error("a person who asks for it is not told")
 	}
-	if err := m.forceNewClusterAtStart(t.Context(), false); err != nil || m.member.raftDamage() == nil {
+	err := m.forceNewClusterAtStart(t.Context(), false, refuseLoss)
+	if err != nil || m.member.raftDamage() == nil {
 		t.Errorf("start: %v, stands aside for %v", err, m.member.raftDamage())
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -43,7 +44,8 @@ func (d *daemon) Init(ctx context.Context, req swarm.InitRequest) (string, error
 			return "", errdefs.InvalidParameter(errors.New("a running node keeps its address: end it, and begin " +
 				"with `meshswarm up --force-new-cluster --advertise-addr " + a + "`"))
 		}
-		if err := m.recovery.forceNewCluster(ctx); err != nil {
+		loss := acceptLossIf(req.Spec.Labels[ownapi.LabelAcceptLoss] == "true")
+		if err := m.recovery.forceNewCluster(ctx, loss); err != nil {
 			return "", err
 		}
 		for c := m.supervisor.Cluster(); c == nil || !c.IsLeader(); c = m.supervisor.Cluster() {
@@ -53,6 +55,7 @@ func (d *daemon) Init(ctx context.Context, req swarm.InitRequest) (string, error
 		}
 		return m.nodeID, nil
 	}
+	delete(req.Spec.Labels, ownapi.LabelAcceptLoss) // there is no state to repair
 	cfg := d.cfg
 	cfg.Join, cfg.Token = "", ""
 	setAddrs(&cfg, req.ListenAddr, req.AdvertiseAddr, req.DataPathAddr)

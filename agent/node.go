@@ -344,7 +344,8 @@ func (d *daemon) runMembership(ctx context.Context, o *order, ready func(config.
 	if err != nil {
 		return err
 	}
-	if err := m.recovery.forceNewClusterAtStart(ctx, o.cfg.ForceNewCluster); err != nil {
+	loss := acceptLossIf(o.cfg.AcceptLoss)
+	if err := m.recovery.forceNewClusterAtStart(ctx, o.cfg.ForceNewCluster, loss); err != nil {
 		m.client.Close()
 		return err
 	}

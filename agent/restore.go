@@ -100,12 +100,7 @@ func writeRestored(ctx context.Context, dataDir string, store *state.Store) erro
 	}
 	const anywhere = "127.0.0.1:2377" // the first start replaces it by its own
 	_, batch := soleManager(store.View(), nodeID, anywhere)
-	marked := c.Clone()
-	if marked.Spec.Labels == nil {
-		marked.Spec.Labels = map[string]string{}
-	}
-	marked.Spec.Labels[state.LabelRestored] = batch.Time.UTC().Format(time.RFC3339Nano)
-	mark := state.Op{Action: state.Update, Object: marked, Expected: c.Modified, SpecChange: true}
+	mark := labelCluster(c, state.LabelRestored, batch.Time.UTC().Format(time.RFC3339Nano))
 	batch.Ops = append(batch.Ops, mark, state.Op{Action: state.Create, Object: &state.Node{
 		ID:          nodeID,
 		Role:        swarm.NodeRoleManager,

@@ -66,6 +66,9 @@ func (s *Server) getStats(_ context.Context, w http.ResponseWriter, _ *http.Requ
 	}
 	out.Webhooks = ownapi.WebhooksOf(v.Webhooks()...)
 	out.Overlaps = control.SwarmOverlaps(v)
+	if c := v.Cluster(); c != nil {
+		out.LostChanges = ownapi.LostChangesOf(c.Spec.Labels)
+	}
 	return httputils.WriteJSON(w, http.StatusOK, out)
 }
 

@@ -123,6 +123,8 @@ type Config struct {
 	NoSwarm bool
 	// ForceNewCluster makes a manager that has lost the others the only one, with the state that it has.
 	ForceNewCluster bool
+	// AcceptLoss lets ForceNewCluster drop the changes that cannot be read from a damaged state.
+	AcceptLoss bool
 	// Join is host:port of a manager; empty creates a swarm. Token is its join token. Both only matter the first time.
 	Join, Token string
 	// DefaultAddrPool are the CIDRs that overlay subnets are carved from; only matters when the swarm is created.

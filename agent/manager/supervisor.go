@@ -124,7 +124,7 @@ func (s *Supervisor) Restart() {
 // RestartWith stops the manager, or its recovery, calls do to change its state, and starts it again.
 func (s *Supervisor) RestartWith(do func() error) error {
 	s.mu.Lock()
-	enabled, end, ended := s.enabled, s.end, s.ended
+	enabled, end, ended, failure := s.enabled, s.end, s.ended, s.storageErr
 	s.enabled = false
 	s.mu.Unlock()
 	if end != nil {
@@ -135,6 +135,8 @@ func (s *Supervisor) RestartWith(do func() error) error {
 	s.mu.Lock()
 	if err == nil {
 		s.storageErr, s.problem = nil, ""
+	} else if enabled {
+		s.storageErr = failure // Run forgets it while the manager is disabled
 	}
 	s.mu.Unlock()
 	if enabled {

@@ -115,3 +115,17 @@ func TestRestartDuringRecovery(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A repair that is refused leaves the storage marked as damaged, even if Run has woken up meanwhile.
+func TestRefusedRepairKeepsDamage(t *testing.T) {
+	s := NewSupervisor(SupervisorConfig{Enabled: true, Logger: slog.New(slog.DiscardHandler)})
+	damage := &raft.StorageError{Damaged: true, Err: errors.New("a sync has failed")}
+	s.storageErr = damage
+	err := s.RestartWith(func() error {
+		_, err := s.runOnce(t.Context(), func() {})
+		return errors.Join(err, errors.New("refused"))
+	})
+	if err == nil || s.storageErr != damage {
+		t.Errorf("the repair: %v; the storage: %v", err, s.storageErr)
+	}
+}

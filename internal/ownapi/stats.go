@@ -37,6 +37,8 @@ type Stats struct {
 	FailingDisks map[string]string `json:"FailingDisks,omitempty"`
 	// Backups is absent unless the leader keeps backups of the swarm in an outside store.
 	Backups *state.BackupStatus `json:"Backups,omitempty"`
+	// LostChanges is absent unless a repair has dropped changes, and no user has dismissed that.
+	LostChanges *LostChanges `json:"LostChanges,omitempty"`
 	// Overlaps are the subnets of the swarm that nodes also have routes to.
 	Overlaps []Overlap `json:"Overlaps,omitempty"`
 	// MetricsAddr is where this manager should serve the swarm's metrics, and MetricsError why it cannot. Both are

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"time"
 
+	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
@@ -33,6 +34,9 @@ func (b *Backend) Init(req swarm.InitRequest) (string, error) {
 			return "", apierr.Unavailable(textSwarmExists)
 		}
 		id, err := b.Node.Init(ctx, req)
+		if cerrdefs.IsConflict(err) { // the user has to confirm a loss
+			return "", err
+		}
 		if err != nil {
 			return "", apierr.Unavailable("%v", err)
 		}

@@ -97,6 +97,8 @@ func (o *UpOptions) flags() []cli.Flag {
 	ready := flags.Int(&o.readyFD, "ready-fd", "").(*cli.Int64Flag)
 	ready.Hidden = true
 	return []cli.Flag{
+		flags.Bool(&o.AcceptLoss, "accept-loss",
+			"With --force-new-cluster: drop the changes that cannot be read from a damaged state"),
 		flags.String(&o.AdvertiseAddr, "advertise-addr",
 			"Address at which other nodes reach this one (IP or hostname, with an optional :port; default: "+
 				"--listen-addr, or the address of the default route)"),
@@ -262,6 +264,9 @@ func (o *UpOptions) normalize(stdin io.Reader) error {
 	if (o.Join == "") != (o.Token == "") {
 		return errors.New("--join and --token must be used together: `meshswarm join-token worker` on a manager " +
 			"prints both")
+	}
+	if o.AcceptLoss && !o.ForceNewCluster {
+		return errors.New("--accept-loss needs --force-new-cluster")
 	}
 	if o.Join != "" && o.NoSwarm {
 		return errors.New("--join and --no-swarm cannot be used together")

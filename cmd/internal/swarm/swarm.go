@@ -52,13 +52,15 @@ func (e *joinFlags) check() (swarm.NodeAvailability, error) {
 func initCommand(p *command.Program) *cli.Command {
 	var e joinFlags
 	var spec swarmSpec
-	var force bool
+	var force, acceptLoss bool
 	var port, mask uint64
 	pools := opts.NewListOpts(nil)
 	own := append(e.flags(), spec.flags()...)
 	return &cli.Command{
 		Name: "init", Usage: "Start a new swarm, with this node as its manager",
 		Flags: append(own,
+			flags.Bool(&acceptLoss, "accept-loss",
+				"With --force-new-cluster: drop the changes that cannot be read from a damaged state, without asking"),
 			flags.Bool(&spec.autolock, "autolock", "Make managers ask for the unlock key at each start"),
 			flags.Uint(&port, "data-path-port",
 				"UDP port of the mesh, from 1024 to 49151 (default: the node's port, or 4789)"),
@@ -70,6 +72,9 @@ func initCommand(p *command.Program) *cli.Command {
 			availability, err := e.check()
 			if err != nil {
 				return err
+			}
+			if acceptLoss && !force {
+				return command.UsageError(c.Command.HelpName, "--accept-loss needs --force-new-cluster")
 			}
 			req := swarm.InitRequest{
 				ListenAddr:       e.listenAddr,
@@ -85,7 +90,10 @@ func initCommand(p *command.Program) *cli.Command {
 			if err := spec.change(c, &req.Spec); err != nil {
 				return err
 			}
-			id, err := node.SwarmInit(c.Context, req)
+			if acceptLoss {
+				req = acceptingLoss(req)
+			}
+			id, err := initSwarm(c.Context, p, node, req)
 			if err != nil {
 				return err
 			}

@@ -191,10 +191,12 @@ func updateCommand(p *command.Program) *cli.Command {
 	var spec swarmSpec
 	var metrics string
 	var web webFlags
+	var dismissLoss bool
 	return &cli.Command{
 		Name: "update", Usage: "Change the swarm's settings",
 		Flags: append(slices.Concat(acmeFlags(), spec.flags(), web.flags()), flags.Bool(&spec.autolock, "autolock",
 			"Make managers ask for the unlock key at each start; =false turns that off"),
+			flags.Bool(&dismissLoss, "dismiss-loss", "End the warning about changes that a repair has dropped"),
 			flags.String(&metrics, "metrics", "Have the managers serve the swarm's metrics for Prometheus at PORT or "+
 				`IP:PORT, path /metrics ("off": nowhere)`)),
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
@@ -218,6 +220,9 @@ func updateCommand(p *command.Program) *cli.Command {
 			}
 			if c.IsSet("metrics") {
 				setMetrics(&now.Spec, metrics)
+			}
+			if dismissLoss {
+				delete(now.Spec.Labels, ownapi.LabelLostChanges)
 			}
 			if err := node.SwarmUpdate(c.Context, now.Version, now.Spec, swarm.UpdateFlags{}); err != nil {
 				return err
