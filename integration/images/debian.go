@@ -16,6 +16,8 @@ import (
 // debian describes an image made of Debian packages: programs with the libraries that they need, and other files.
 type debian struct {
 	packages []string
+	// conda are packages of conda-forge, which are installed in condaPrefix.
+	conda []string
 	// programs may have * in their paths, for versions. Those outside the usual folders are linked into /usr/bin.
 	programs []string
 	// keep are other files and folders of the packages, with * as above.
@@ -150,9 +152,14 @@ func makePostgres(ctx context.Context, b *Builder, tarPath string) error {
 
 func makeDatabases(ctx context.Context, b *Builder, tarPath string) error {
 	return b.makeDebian(ctx, "databases", tarPath, debian{
-		packages: []string{"busybox", "postgresql", "sqlite3"}, shell: true, keep: postgresFiles,
-		programs: append([]string{"/usr/lib/postgresql/*/bin/pgbench", "/usr/bin/sqlite3"}, postgresPrograms...),
-		add:      map[string]string{"/data/": "", "/files/": "", "/tmp/": ""},
+		packages: []string{"busybox", "postgresql", "sqlite3"}, shell: true,
+		programs: slices.Concat(postgresPrograms, []string{
+			"/usr/lib/postgresql/*/bin/pgbench", "/usr/lib/postgresql/*/bin/pg_amcheck", "/usr/bin/sqlite3",
+		}),
+		keep: slices.Concat(postgresFiles, []string{
+			"/usr/lib/postgresql/*/lib/amcheck.so", "/usr/share/postgresql/*/extension/amcheck*",
+		}),
+		add: map[string]string{"/data/": "", "/files/": "", "/tmp/": ""},
 	})
 }
 
@@ -168,6 +175,9 @@ func (b *Builder) makeDebian(ctx context.Context, name, tarPath string, d debian
 		}
 	}
 	if err := unpack(ctx, debs, full, d.packages); err != nil {
+		return err
+	}
+	if err := installConda(ctx, full, d.conda); err != nil {
 		return err
 	}
 	if err := d.copy(full, root); err != nil {
@@ -309,7 +319,9 @@ func copyLinked(full, root, dir string) error {
 // libraryFolders returns the folders of shared libraries, which Debian has for each architecture.
 func libraryFolders(full string) []string {
 	var found []string
-	for _, pattern := range []string{"lib/*-linux-gnu*", "usr/lib/*-linux-gnu*", "lib64", "lib", "usr/libexec/sudo"} {
+	for _, pattern := range []string{
+		condaPrefix + "/lib", "lib/*-linux-gnu*", "usr/lib/*-linux-gnu*", "lib64", "lib", "usr/libexec/sudo",
+	} {
 		dirs, _ := filepath.Glob(filepath.Join(full, pattern))
 		found = append(found, dirs...)
 	}

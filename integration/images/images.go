@@ -29,8 +29,10 @@ const (
 	// Tools and Postgres are those of examples/voting.
 	Tools    = "meshswarm-example/tools:1"
 	Postgres = "meshswarm-example/postgres:1"
-	// Databases has PostgreSQL with pgbench, and SQLite, for integration/copies.
+	// Databases has PostgreSQL with pgbench and pg_amcheck, and SQLite, for integration/copies.
 	Databases = "meshswarm-example/databases:1"
+	// NewestPostgres has the same programs of conda-forge's newest PostgreSQL. It is made only by name.
+	NewestPostgres = "meshswarm-example/postgres-newest:1"
 	// Terminal has vi, less and top, for the dashboard's terminal.
 	Terminal = "meshswarm-example/terminal:1"
 	// Load has clients that measure servers: iperf3, wrk, redis-benchmark and pgbench. It is made only by name.
@@ -52,7 +54,7 @@ const recipeLabel = "meshswarm.example.digest"
 // recipe describes how to make an image.
 type recipe struct {
 	name string
-	// file is the name of its tar in the build folder.
+	// file is the name of its tar in the build folder. A tar that exists is reused, so new content needs a new name.
 	file string
 	// make writes the image's root as a tar.
 	make func(ctx context.Context, b *Builder, tarPath string) error
@@ -75,7 +77,8 @@ var recipes = []recipe{
 	}},
 	{name: Tools, file: "tools.tar", make: makeTools, changes: []string{`CMD ["sh"]`}},
 	{name: Postgres, file: "postgres.tar", make: makePostgres, changes: []string{`CMD ["postgres"]`, `EXPOSE 5432`}},
-	{name: Databases, file: "databases.tar", make: makeDatabases, changes: []string{`CMD ["sh"]`}},
+	{name: Databases, file: "databases-2.tar", make: makeDatabases, changes: []string{`CMD ["sh"]`}},
+	{name: NewestPostgres, file: "postgres-newest.tar", make: makeNewestPostgres, rare: true, changes: baseChanges},
 	{name: Terminal, file: "terminal.tar", make: makeTerminal, changes: []string{`CMD ["sh"]`, `ENV LANG=C.UTF-8`}},
 	{name: Load, file: "load.tar", make: makeLoad, rare: true, changes: []string{`CMD ["iperf3","--server"]`}},
 	{name: Prometheus, file: "prometheus.tar", make: makePrometheus, rare: true, changes: []string{
