@@ -30,7 +30,10 @@ type clients struct {
 }
 
 // startClients starts two clients on each machine, until the test ends. One of them keeps its connection.
-func (s *swarm) startClients() *clients {
+func (s *swarm) startClients() *clients { return s.startClientsEvery(100 * time.Millisecond) }
+
+// startClientsEvery is startClients with the time that each client waits between its commits.
+func (s *swarm) startClientsEvery(pause time.Duration) *clients {
 	c := &clients{}
 	var running sync.WaitGroup
 	s.t.Cleanup(running.Wait)
@@ -41,7 +44,7 @@ func (s *swarm) startClients() *clients {
 			}}
 		running.Go(func() {
 			defer transport.CloseIdleConnections()
-			for ctxtime.Sleep(s.t.Context(), 100*time.Millisecond) == nil {
+			for ctxtime.Sleep(s.t.Context(), pause) == nil {
 				c.commit(&http.Client{Transport: transport, Timeout: 3 * time.Second})
 			}
 		})
@@ -95,6 +98,25 @@ func (h history) elsewhere(node string, after time.Time) (commit, error) {
 	return commit{}, fmt.Errorf("no other node than %s has answered", node)
 }
 
+// lostBefore returns the time from the last commit that a node's successor has to the last that the node has
+// acknowledged. next is a commit of the successor.
+func (h history) lostBefore(next commit, node string) time.Duration {
+	var kept, last time.Time
+	for _, c := range slices.Backward(h) {
+		if c.Node != node || c.sent.After(next.answered) {
+			continue
+		}
+		kept = c.answered
+		if last.IsZero() {
+			last = c.answered
+		}
+		if c.Counter <= next.Found {
+			break
+		}
+	}
+	return last.Sub(kept)
+}
+
 // check returns an error if clients have reached two writers, or if a process has started without a commit of the one
 // before. That is allowed only with one of the counters of restored snapshots. It returns how often that happened.
 func (h history) check(restored []uint64) (losses int, _ error) {
@@ -143,6 +165,20 @@ func TestHistory(t *testing.T) {
 	} {
 		if _, err := c.history.check([]uint64{5}); (err == nil) != c.ok {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestLostBefore(t *testing.T) {
+	at := func(second int64, node string, counter uint64) commit {
+		return commit{Node: node, Counter: counter, sent: time.Unix(second, 0), answered: time.Unix(second, 0)}
+	}
+	h := history{at(1, "a", 1), at(2, "a", 2), at(5, "a", 3), at(20, "b", 2), at(90, "a", 9)}
+	for found, want := range map[uint64]time.Duration{1: 4 * time.Second, 2: 3 * time.Second, 3: 0, 4: 0} {
+		next := h[3]
+		next.Found = found
+		if got := h.lostBefore(next, "a"); got != want {
+			t.Errorf("with %d rows, %v are lost, want %v", found, got, want)
 		}
 	}
 }

@@ -43,22 +43,46 @@ type swarm struct {
 	numbers map[string]int
 }
 
-// newSwarm returns when the service runs on the first node. scale and rate are those of its pgbench.
+// newSwarm returns when the service with three stores runs on the first node. scale and rate are those of its pgbench.
+// It has two volumes, so it gets no WAL by default.
 func newSwarm(t testing.TB, scale, rate int) *swarm {
-	skiptest.Program(t, "go", "golang")
+	s := prepareSwarm(t)
+	s.start(images.Databases, "--mount", "target=/data,source="+s.data, "--mount", "target=/files,source="+s.files,
+		images.Databases, "/ledger", "serve", fmt.Sprint(scale), fmt.Sprint(rate))
+	s.awaitCheck(1)
+	return s
+}
+
+// prepareSwarm returns machines on which no node runs yet.
+func prepareSwarm(t testing.TB) *swarm {
 	m := lab.NewMachines(t, nodes)
 	m.Engine = lab.DockerHost(t) // for the first node: volumes move between Docker and built-in engines
 	s := &swarm{Machines: m, t: t, docker: m.Engine, data: m.Tag + "-data", files: m.Tag + "-files",
-		ledger: filepath.Join(t.TempDir(), "ledger"), numbers: map[string]int{}}
-	s.must(lab.Command("go", []string{"CGO_ENABLED=0"}, "build", "-o", s.ledger, "./integration/copies/ledger"))
+		ledger: buildLedger(t), numbers: map[string]int{}}
 	for _, n := range m.Nodes {
 		n.Builtin = n.Number > 1 || *inGVisor
 	}
 	t.Cleanup(s.removeFromDocker)
-	m.Swarm(nodes)
-	archive := filepath.Join(t.TempDir(), "image.tar")
-	s.must(lab.Command("docker", nil, "-H", s.docker, "save", "--output", archive, images.Databases))
-	for _, n := range m.Nodes {
+	return s
+}
+
+func buildLedger(t testing.TB) (path string) {
+	skiptest.Program(t, "go", "golang")
+	path = filepath.Join(t.TempDir(), "ledger")
+	out, err := lab.Command("go", []string{"CGO_ENABLED=0"}, "build", "-o", path, "./integration/copies/ledger")
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return path
+}
+
+// start starts the nodes with an image of Docker's, and creates the service on the first. service is the end of the
+// arguments of `service create`.
+func (s *swarm) start(image string, service ...string) {
+	s.Swarm(nodes)
+	archive := filepath.Join(s.t.TempDir(), "image.tar")
+	s.must(lab.Command("docker", nil, "-H", s.docker, "save", "--output", archive, image))
+	for _, n := range s.Nodes {
 		s.numbers[s.On(n.Number, "node", "inspect", "--format", "{{.ID}}", "self")] = n.Number
 		if n.Builtin {
 			s.On(n.Number, "image", "load", "--input", archive)
@@ -66,15 +90,12 @@ func newSwarm(t testing.TB, scale, rate int) *swarm {
 	}
 	s.On(1, "volume", "create", "--node", "node1", s.data)
 	args := []string{"service", "create", "--detach", "--name", "ledger", "--publish", fmt.Sprint(port, ":", port),
-		"--env", "NODE={{.Node.Hostname}}", "--mount", "type=bind,readonly,target=/ledger,source=" + s.ledger,
-		"--mount", "target=/data,source=" + s.data, "--mount", "target=/files,source=" + s.files}
+		"--env", "NODE={{.Node.Hostname}}", "--mount", "type=bind,readonly,target=/ledger,source=" + s.ledger}
 	if *inGVisor {
 		args = append(args, "--label", "meshswarm.runtime=gvisor")
 	}
-	s.On(1, append(args, images.Databases, "/ledger", "serve", fmt.Sprint(scale), fmt.Sprint(rate))...)
-	t.Cleanup(s.describeFailure)
-	s.awaitCheck(1)
-	return s
+	s.On(1, append(args, service...)...)
+	s.t.Cleanup(s.describeFailure)
 }
 
 func (s *swarm) must(out string, err error) string {

@@ -7,6 +7,11 @@
 //
 // POST /commit raises the counter, and returns it with the ID of this process. GET /check checks the stores.
 // GET /transactions returns the number of PostgreSQL's transactions so far.
+//
+// Replicated WAL makes PostgreSQL newer than the other stores, so these two commands use it alone, in PGDATA:
+//
+//	ledger alone accounts|text   serves port 8080 under one of two workloads; the type alone lists the requests
+//	ledger recover               recovers a database with accounts, checks it, and prints its ledger
 package main
 
 import (
@@ -45,8 +50,14 @@ func main() {
 		err = serve(args[1], args[2])
 	case len(args) == 1 && args[0] == "check":
 		err = check()
+	case len(args) == 2 && args[0] == "alone" && args[1] == "accounts":
+		err = serveAlone(accounts)
+	case len(args) == 2 && args[0] == "alone" && args[1] == "text":
+		err = serveAlone(text)
+	case len(args) == 1 && args[0] == "recover":
+		err = recoverAlone()
 	default:
-		err = errors.New("usage: ledger serve SCALE RATE | check")
+		err = errors.New("usage: ledger serve SCALE RATE | check | alone accounts | alone text | recover")
 	}
 	if err != nil {
 		log.Fatal(err)
@@ -97,10 +108,14 @@ func serve(scale, rate string) error {
 		}
 		fmt.Fprint(w, count)
 	})
-	go func() { log.Fatal((&http.Server{Addr: ":8080", ReadHeaderTimeout: time.Minute}).ListenAndServe()) }()
+	go listen()
 	<-signals
 	l.mu.Lock()
 	return db.stop()
+}
+
+func listen() {
+	log.Fatal((&http.Server{Addr: ":8080", ReadHeaderTimeout: time.Minute}).ListenAndServe())
 }
 
 // open recovers the stores. With a scale it creates them in empty volumes.

@@ -2,11 +2,13 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"syscall"
 	"time"
@@ -92,49 +94,93 @@ type postgres struct {
 // postgresID is that of the image's user postgres.
 const postgresID = 70
 
+var dataDir = cmp.Or(os.Getenv("PGDATA"), "/data/pg")
+
 func asPostgres(name string, args ...string) *exec.Cmd {
 	cmd := exec.Command(name, args...)
-	cmd.Env = append(os.Environ(), "PGDATA=/data/pg", "PGHOST=/tmp", "PGUSER=postgres")
+	cmd.Env = append(os.Environ(), "PGDATA="+dataDir, "PGHOST=/tmp", "PGUSER=postgres",
+		"PGOPTIONS=-c client_min_messages=warning")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: postgresID, Gid: postgresID}}
 	cmd.Stderr = os.Stderr
 	return cmd
 }
 
-// startPostgres creates the database if there is a scale and no database.
-func startPostgres(scale string) (p *postgres, err error) {
-	_, missing := os.Stat("/data/pg")
-	create := missing != nil && scale != ""
-	if create {
-		err = errors.Join(os.Chown("/data", postgresID, postgresID),
-			asPostgres("initdb", "--data-checksums", "--wal-segsize=1", "--no-sync", "--auth=trust").Run())
-		if err != nil {
-			return nil, fmt.Errorf("initdb: %w", err)
-		}
+func psql(args ...string) *exec.Cmd {
+	return asPostgres("psql", append([]string{"-XqAt", "--set=ON_ERROR_STOP=1"}, args...)...)
+}
+
+// smallSegments are the options of initdb with which damaged pages show, and segments are recycled often.
+var smallSegments = []string{"--data-checksums", "--wal-segsize=1"}
+
+// initDB creates the database, unless there is one.
+func initDB(options ...string) (created bool, err error) {
+	if _, err := os.Stat(filepath.Join(dataDir, "PG_VERSION")); err == nil {
+		return false, nil
 	}
-	// The server is not process 1 here, as it is in the official image: its last ID may now be another process's.
-	if err := os.RemoveAll("/data/pg/postmaster.pid"); err != nil {
+	err = errors.Join(os.MkdirAll(dataDir, 0o755), os.Chown(dataDir, postgresID, postgresID),
+		asPostgres("initdb", append([]string{"--no-sync", "--auth=trust"}, options...)...).Run())
+	if err != nil {
+		return false, fmt.Errorf("initdb: %w", err)
+	}
+	return true, nil
+}
+
+// startServer returns when PostgreSQL has recovered, with a session. Each setting is NAME=VALUE.
+func startServer(settings ...string) (*postgres, error) {
+	// The official image sets the owner and mode, too. But the server is not process 1 here: its last ID may now be
+	// another process's.
+	err := errors.Join(os.Chown(dataDir, postgresID, postgresID), os.Chmod(dataDir, 0o700),
+		os.RemoveAll(filepath.Join(dataDir, "postmaster.pid")))
+	if err != nil {
 		return nil, err
 	}
-	p = &postgres{server: asPostgres("postgres", "-k", "/tmp", "-c", "listen_addresses=", "-c", "min_wal_size=8MB",
-		"-c", "max_wal_size=64MB", "-c", "log_checkpoints=off", "-c", "checkpoint_warning=0")}
+	args := []string{"-k", "/tmp", "-c", "listen_addresses=", "-c", "log_checkpoints=off", "-c", "checkpoint_warning=0"}
+	for _, s := range settings {
+		args = append(args, "-c", s)
+	}
+	p := &postgres{server: asPostgres("postgres", args...)}
 	if err := p.server.Start(); err != nil {
 		return nil, err
 	}
+	return p, p.connect()
+}
+
+// connect waits for the server, and starts a new session.
+func (p *postgres) connect() (err error) {
 	for deadline := time.Now().Add(time.Minute); asPostgres("pg_isready", "-q").Run() != nil; {
 		if time.Now().After(deadline) {
-			return nil, errors.New("PostgreSQL does not start")
+			return errors.New("PostgreSQL does not start")
 		}
-		time.Sleep(50 * time.Millisecond)
+		time.Sleep(100 * time.Millisecond)
 	}
-	if create {
-		if err := asPostgres("pgbench", "--initialize", "--quiet", "--scale", scale).Run(); err != nil {
-			return nil, fmt.Errorf("pgbench: %w", err)
+	p.session, err = startSession(psql())
+	return err
+}
+
+// startPostgres creates the database if there is a scale and no database.
+func startPostgres(scale string) (p *postgres, err error) {
+	var created bool
+	if scale != "" {
+		if created, err = initDB(smallSegments...); err != nil {
+			return nil, err
 		}
 	}
-	if p.session, err = startSession(asPostgres("psql", "-XqAt", "--set=ON_ERROR_STOP=1")); err != nil {
+	if p, err = startServer("min_wal_size=8MB", "max_wal_size=64MB"); err != nil {
 		return nil, err
 	}
-	return p, p.expect("SET client_min_messages = warning; "+createLedger+" SELECT 'done';", "done")
+	if created {
+		if err := createAccounts(scale); err != nil {
+			return nil, err
+		}
+	}
+	return p, p.expect(createLedger+" SELECT 'done';", "done")
+}
+
+func createAccounts(scale string) error {
+	if err := asPostgres("pgbench", "--initialize", "--quiet", "--scale", scale).Run(); err != nil {
+		return fmt.Errorf("pgbench: %w", err)
+	}
+	return nil
 }
 
 // load runs pgbench until the server ends.

@@ -201,6 +201,17 @@ func (s *Machines) PlugCable(i int, plugged bool) {
 	s.IP("-n", s.Tag+"-0", "link", "set", fmt.Sprint("port", i), state)
 }
 
+// Throttle limits what a node's machine receives to a rate such as "1mbit", until the returned function is called.
+func (s *Machines) Throttle(i int, rate string) (end func()) {
+	s.Disturb()
+	tc := func(verb string, args ...string) {
+		all := []string{"-n", s.Tag + "-0", "qdisc", verb, "dev", fmt.Sprint("port", i), "root"}
+		must(s.T, "tc", nil, append(all, args...)...)
+	}
+	tc("add", "tbf", "rate", rate, "burst", "16k", "latency", "200ms")
+	return func() { tc("del") }
+}
+
 // OpenSocket calls open in the network of a node's machine, or for 0 in that of a machine beside the nodes.
 func OpenSocket[T any](s *Machines, i int, open func() (T, error)) (socket T, err error) {
 	done := make(chan struct{})
