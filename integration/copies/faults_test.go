@@ -21,8 +21,8 @@ import (
 )
 
 var (
-	rounds = flag.Int("rounds", 3, "rounds of TestFaults")
-	seed   = flag.Uint64("seed", 1, "seed of TestFaults; an even one has two keepers")
+	rounds = flag.Int("rounds", 3, "rounds of TestFaults/snapshots")
+	seed   = flag.Uint64("seed", 1, "seed of the tests; with an even one, TestFaults has two keepers")
 )
 
 const (
@@ -40,10 +40,24 @@ type faults struct {
 	caused, forks int
 }
 
-// TestFaults kills, disconnects and stops holders, keepers and leaders, in turn during copies, moves and failovers.
-// Every snapshot and fork has to recover, commits are lost only by a failover, and clients never reach two writers.
+// TestFaults causes faults in a swarm that replicates only snapshots, and beside it in swarms that replicate WAL, too.
 func TestFaults(t *testing.T) {
 	skiptest.Long(t)
+	t.Run("snapshots", func(t *testing.T) {
+		t.Parallel()
+		testSnapshotFaults(t)
+	})
+	for _, r := range chosenReleases(t) {
+		t.Run("WAL-"+r.name, func(t *testing.T) {
+			t.Parallel()
+			testWALFaults(t, r)
+		})
+	}
+}
+
+// testSnapshotFaults kills, disconnects and stops holders, keepers and leaders during copies, moves and failovers.
+// Every snapshot and fork has to recover, commits are lost only by a failover, and clients never reach two writers.
+func testSnapshotFaults(t *testing.T) {
 	f := &faults{swarm: newSwarm(t, 1, 20), random: rand.New(rand.NewPCG(*seed, 0)), counters: map[string]uint64{}}
 	f.clients = f.startClients()
 	f.label(fmt.Sprint("copies=", 2-*seed%2), fmt.Sprint("failover=", failoverWait), "keep=1000", "pause=3s")

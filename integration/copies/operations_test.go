@@ -5,6 +5,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"net"
@@ -44,6 +45,23 @@ volumes: {data: }
 secrets: {store: {file: store.conf}}
 `
 
+// database is a service that keeps a counter.
+type database struct {
+	// stack is a Compose file, with verbs for the image and for a number.
+	image, stack string
+	port         int
+	// increment raises the counter over a new connection, and returns it.
+	increment func(io.ReadWriter) (int, error)
+}
+
+var redis = database{image: images.Redis, stack: operatedStack, port: 6379, increment: incrementRedis}
+
+func incrementRedis(conn io.ReadWriter) (n int, err error) {
+	fmt.Fprint(conn, "INCR n\r\n")
+	_, err = fmt.Fscanf(bufio.NewReader(conn), ":%d\r\n", &n)
+	return n, err
+}
+
 // ledger is a client that raises a counter in the database, and knows what the next answer has to be.
 type ledger struct {
 	mu sync.Mutex
@@ -78,17 +96,15 @@ func (l *ledger) with(f func()) {
 }
 
 // write sends one request after another, through each node in turn, until ctx ends.
-func (l *ledger) write(ctx context.Context) {
+func (l *ledger) write(ctx context.Context, db database) {
 	for i := 0; ctxtime.Sleep(ctx, 50*time.Millisecond) == nil; i++ {
-		conn, err := net.DialTimeout("tcp", lab.Addr(1+i%nodes)+":6379", time.Second)
+		conn, err := net.DialTimeout("tcp", fmt.Sprint(lab.Addr(1+i%nodes), ":", db.port), time.Second)
 		if err != nil {
 			continue
 		}
 		_ = conn.SetDeadline(time.Now().Add(3 * time.Second))
 		l.with(func() { l.unsure++ })
-		fmt.Fprint(conn, "INCR n\r\n")
-		var n int
-		if _, err = fmt.Fscanf(bufio.NewReader(conn), ":%d\r\n", &n); err == nil {
+		if n, err := db.increment(conn); err == nil {
 			l.note(n)
 		}
 		_ = conn.Close()
@@ -122,6 +138,7 @@ type operator struct {
 	own     ownapi.Client
 	random  *rand.Rand
 	ledger  ledger
+	db      database
 	image   string
 	version int
 	// kept has the range of the counter in each snapshot that was taken on request.
@@ -132,34 +149,56 @@ type operator struct {
 // operations lose no write. A crash and a restore go back to their snapshot, and no further.
 func TestOperations(t *testing.T) {
 	skiptest.Long(t)
-	o := &operator{Lab: lab.NewOn(t, "", nodes, 1), t: t, random: rand.New(rand.NewPCG(*seed, 46)), image: images.Redis,
-		kept: map[string][2]int{}}
+	t.Run("snapshots", func(t *testing.T) {
+		o := newOperator(t, lab.EngineHost(t), redis)
+		o.run(o.all(), func(state.VolumeSet) {})
+	})
+	for _, r := range chosenReleases(t) {
+		t.Run("WAL-"+r.name, func(t *testing.T) { testWALOperations(t, r) })
+	}
+}
+
+// newOperator deploys a database, whose image an engine has, and starts its client.
+func newOperator(t *testing.T, engine string, db database) *operator {
+	o := &operator{Lab: lab.NewOn(t, "", nodes, 1), t: t, random: rand.New(rand.NewPCG(*seed, 46)), db: db,
+		image: db.image, kept: map[string][2]int{}}
 	o.own = ownapi.New(lab.Connect(t, o.Socket(1)))
 	o.DetectFailures(t)
-	o.LoadArchive(t, lab.EngineHost(t), images.Redis)
-	o.On(t, 1, "image", "tag", images.Redis, images.Redis+"-next")
+	o.LoadArchive(t, engine, db.image)
+	o.On(t, 1, "image", "tag", db.image, db.image+"-next")
 	o.file("store.conf", "key=AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\ndirectory="+t.TempDir())
 	var writing sync.WaitGroup
 	t.Cleanup(writing.Wait)
-	writing.Go(func() { o.ledger.write(t.Context()) })
+	writing.Go(func() { o.ledger.write(t.Context(), db) })
 	o.deploy()
-	all := map[string]func(holder, keeper int){
+	return o
+}
+
+func (o *operator) all() map[string]func(holder, keeper int) {
+	return map[string]func(holder, keeper int){
 		"a new image": o.newImage, "an update": o.update, "scale to 0": o.scale, "a drain": o.drain,
 		"down and up": o.reboot, "down until the failover": o.stayAway, "the manager's down and up": o.rebootManager,
 		"a move": o.move, "remove and deploy": o.redeploy, "a restore in place": o.restore, "a crash": o.crash,
 	}
+}
+
+// run runs each operation, and then as many as -operations says, all in a random order. It calls check before each,
+// and at the end.
+func (o *operator) run(all map[string]func(holder, keeper int), check func(state.VolumeSet)) {
 	names := slices.Sorted(maps.Keys(all))
 	for range *operations {
 		names = append(names, names[o.random.IntN(len(all))])
 	}
 	o.random.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 	for i, name := range names {
-		holder, keeper := o.settle()
-		t.Logf("%s %d: %s, on node%d", time.Now().Format(time.TimeOnly), i+1, name, holder)
+		set := o.settle()
+		check(set)
+		holder, keeper := o.number(set.Holder), o.number(set.Keepers[0])
+		o.t.Logf("%s %d: %s, on node%d", time.Now().Format(time.TimeOnly), i+1, name, holder)
 		all[name](holder, keeper)
 	}
-	o.settle()
-	o.ledger.with(func() { t.Logf("%d operations, %d acknowledged writes", len(names), o.ledger.answers) })
+	check(o.settle())
+	o.ledger.with(func() { o.t.Logf("%d operations, %d acknowledged writes", len(names), o.ledger.answers) })
 }
 
 func (o *operator) file(name, text string) string {
@@ -213,10 +252,11 @@ func (o *operator) awaitWrites() {
 }
 
 // settle waits until a failover is possible and the database has answered again, and checks the ledger.
-func (o *operator) settle() (holder, keeper int) {
+func (o *operator) settle() state.VolumeSet {
 	o.t.Helper()
 	s := o.await("a holder with a lease", func(s *state.VolumeSet) bool {
-		return s.Change == nil && !s.Arriving && len(s.Former) == 0 && s.Obeyed.Wait > 0 && len(s.Obeyed.Keepers) == 1
+		hasLease := s.Obeyed.Wait > 0 && len(s.Obeyed.Keepers) == 1 && len(s.Keepers) == 1
+		return s.Change == nil && !s.Arriving && len(s.Former) == 0 && hasLease
 	})
 	o.awaitWrites()
 	var broken error
@@ -226,14 +266,19 @@ func (o *operator) settle() (holder, keeper int) {
 	for _, f := range s.Forks {
 		_, _ = o.Run("-H", o.Socket(1), "volume", "rm", f.Volume) // the set may still list one that is gone
 	}
-	if o.do("node", "inspect", "--format", "{{.Description.Hostname}}", s.Holder) == "node2" {
-		return 2, 3
+	return s
+}
+
+// number returns that of the worker with an ID.
+func (o *operator) number(id string) int {
+	if o.do("node", "inspect", "--format", "{{.Description.Hostname}}", id) == "node2" {
+		return 2
 	}
-	return 3, 2
+	return 3
 }
 
 func (o *operator) deploy() {
-	file := o.file("compose.yaml", fmt.Sprintf(operatedStack, o.image, o.version))
+	file := o.file("compose.yaml", fmt.Sprintf(o.db.stack, o.image, o.version))
 	o.do("deploy", "--wait", "--resolve-image", "never", "-c", file, "shop")
 }
 
@@ -244,10 +289,10 @@ func (o *operator) update(_, _ int) {
 
 func (o *operator) newImage(_, _ int) {
 	o.snapshot() // without any, there is no earlier state to protect
-	if next := images.Redis + "-next"; o.image != next {
+	if next := o.db.image + "-next"; o.image != next {
 		o.image = next
 	} else {
-		o.image = images.Redis
+		o.image = o.db.image
 	}
 	o.deploy()
 	newest := o.do("volume", "snapshots", "shop_data", "--format", "{{.Reason}}")
@@ -334,7 +379,12 @@ func (o *operator) snapshot() (id string) {
 }
 
 func (o *operator) crash(holder, _ int) {
-	least := o.kept[o.snapshot()][0]
+	id := o.snapshot()
+	o.crashAfter(holder, o.kept[id][0])
+}
+
+// crashAfter kills the holder, whose keeper has at least this counter.
+func (o *operator) crashAfter(holder, least int) {
 	maps.DeleteFunc(o.kept, func(_ string, c [2]int) bool { return c[1] > least })
 	o.awaitFailover(holder, func() {
 		o.Control(o.t, "kill", fmt.Sprint("node", holder))
@@ -348,11 +398,15 @@ func (o *operator) restore(_, _ int) {
 	o.awaitWrites()
 	ids := slices.Sorted(maps.Keys(o.kept))
 	id := ids[o.random.IntN(len(ids))]
-	counters := o.kept[id]
-	o.ledger.with(func() { o.ledger.rewind = &counters })
-	o.do("volume", "restore", "shop_data", "--in-place", "--snapshot", id)
-	o.awaitLedger("the snapshot's counter", func(l *ledger) bool { return l.rewind == nil })
+	o.restoreInPlace(o.kept[id], "--snapshot", id)
 	o.do("volume", "snapshot", "shop_data", "--remove", id)
-	// Later ones have counters that the database may be about to reach again, so their restore would not show.
-	maps.DeleteFunc(o.kept, func(other string, c [2]int) bool { return other == id || c[1] >= counters[0] })
+}
+
+// restoreInPlace goes back to what the flags choose, which has a counter in a range.
+func (o *operator) restoreInPlace(counters [2]int, flags ...string) {
+	o.ledger.with(func() { o.ledger.rewind = &counters })
+	o.do(append([]string{"volume", "restore", "shop_data", "--in-place"}, flags...)...)
+	o.awaitLedger("the restored counter", func(l *ledger) bool { return l.rewind == nil })
+	// Later snapshots have counters that the database may be about to reach again, so their restore would not show.
+	maps.DeleteFunc(o.kept, func(_ string, c [2]int) bool { return c[1] >= counters[0] })
 }
