@@ -48,10 +48,12 @@ func TestFaults(t *testing.T) {
 		testSnapshotFaults(t)
 	})
 	for _, r := range chosenReleases(t) {
-		t.Run("WAL-"+r.name, func(t *testing.T) {
-			t.Parallel()
-			testWALFaults(t, r)
-		})
+		for i := range *walSwarms {
+			t.Run(fmt.Sprint("WAL-", r.name, "-", i+1), func(t *testing.T) {
+				t.Parallel()
+				testWALFaults(t, r, *seed+i)
+			})
+		}
 	}
 }
 
@@ -88,18 +90,31 @@ func (f *faults) pass(least, most time.Duration) {
 	_ = ctxtime.Sleep(f.t.Context(), least+time.Duration(f.random.Int64N(int64(most-least))))
 }
 
+// nodeFault is what happens to a node. Its tasks keep running.
+type nodeFault int
+
+const (
+	killed nodeFault = iota
+	cutOff
+	stopped
+)
+
 // cause causes a random fault on a node.
 func (f *faults) cause(during string, i int) (heal func()) {
+	return f.inflict([]nodeFault{killed, killed, cutOff, cutOff, stopped}[f.random.IntN(5)], during, i)
+}
+
+func (f *faults) inflict(fault nodeFault, during string, i int) (heal func()) {
 	f.caused++
 	note := func(what string) {
 		f.t.Logf("%s %s: node%d is %s", time.Now().Format(time.StampMilli), during, i, what)
 	}
-	switch f.random.IntN(5) {
-	case 0, 1:
+	switch fault {
+	case killed:
 		note("killed")
 		f.Kill(i)
 		return func() { f.Start(i) }
-	case 2, 3:
+	case cutOff:
 		note("cut off")
 		f.PlugCable(i, false)
 		return func() { f.PlugCable(i, true) }

@@ -96,7 +96,8 @@ const awaitRow = `SET statement_timeout = '10s';
 
 func (p *postgres) findMark(place string, m mark) error {
 	var wal bytes.Buffer
-	if err := p.export(&wal, append(p.newestOf(place), "--path", p.inVolume+"pg_wal")...); err != nil {
+	// Without a time, single files are exported as the snapshot has them.
+	if err := p.export(&wal, append(p.newestOf(place), "--time", "0s", "--path", p.inVolume+"pg_wal")...); err != nil {
 		return err
 	}
 	if !bytes.Contains(wal.Bytes(), []byte(m.text)) {

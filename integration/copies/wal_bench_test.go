@@ -120,12 +120,12 @@ func killHolders(b *testing.B, all []*contender) {
 	for i, c := range all {
 		c.Kill(holders[i])
 	}
-	killed := time.Now()
+	lost := time.Now()
 	for i, c := range all {
 		holder := fmt.Sprint("node", holders[i])
 		var first commit
 		lab.Eventually(b, patience, "another node serves", func() (err error) {
-			first, err = c.clients.history().elsewhere(holder, killed)
+			first, err = c.clients.history().elsewhere(holder, lost)
 			return err
 		})
 		c.Start(holders[i])

@@ -13,7 +13,13 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-var walFaultCount = flag.Int("faults", 0, "faults of TestFaults/WAL; by default one of each kind, or two in CI")
+var (
+	walFaultCount = flag.Int("faults", 0, "faults in each swarm of TestFaults/WAL; 0 is one of each kind, or two in CI")
+	walSwarms     = flag.Uint64("swarms", 1, "swarms of TestFaults/WAL for each PostgreSQL, with consecutive seeds")
+)
+
+// readTime is how much older than its stated time a copy may be. WAL gets its time when it has been read.
+const readTime = 3 * time.Second
 
 // work is what the database does during a fault. Each line can be repeated, and can be broken off.
 var work = []string{
@@ -52,7 +58,8 @@ type walFault struct {
 // walFaultKinds begins with those that CI has time for.
 var walFaultKinds = []walFault{
 	{"a crash of PostgreSQL", func(f *walFaults) { f.restartPostgres("immediate") }},
-	{"a failover", (*walFaults).failOver},
+	{"a failover from a fenced holder", func(f *walFaults) { f.failOver(cutOff) }},
+	{"a failover from a killed holder", func(f *walFaults) { f.failOver(killed) }},
 	{"a restart of PostgreSQL", func(f *walFaults) { f.restartPostgres("fast") }},
 	{"a killed backend", func(f *walFaults) { f.restartPostgres("backend") }},
 	{"a killed task", func(f *walFaults) { f.restartPostgres("task") }},
@@ -67,15 +74,16 @@ var walFaultKinds = []walFault{
 // testWALFaults causes faults while PostgreSQL's WAL is replicated with the default settings. After each, the running
 // database has to be whole, and so does either the result of a failover or a keeper's copy. Those must have a prefix of
 // the ledger that includes a row which only the WAL has.
-func testWALFaults(t *testing.T, r release) {
-	f := &walFaults{faults: &faults{swarm: prepareSwarm(t), random: rand.New(rand.NewPCG(*seed, 66))}}
+func testWALFaults(t *testing.T, r release, seed uint64) {
+	f := &walFaults{faults: &faults{swarm: prepareSwarm(t), random: rand.New(rand.NewPCG(seed, 66))}}
 	f.postgres = f.startPostgres(r, "accounts")
 	f.clients = f.startClientsEvery(400 * time.Millisecond)
-	f.label(fmt.Sprint("copies=", 2-*seed%2), fmt.Sprint("failover=", failoverWait))
+	f.label(fmt.Sprint("copies=", 2-seed%2), fmt.Sprint("failover=", failoverWait))
 	f.awaitKeepers()
 	all := f.choose()
 	for i, fault := range all {
-		f.note("%d: %s, on node%d", i+1, fault.name, f.holder())
+		f.note("%d: %s; node%d holds, and has paused for %v", i+1, fault.name, f.holder(),
+			f.current.Status.Pause.Round(time.Millisecond))
 		was, began := f.current, time.Now()
 		f.before = f.postgres.rows()
 		fault.cause(f)
@@ -174,16 +182,16 @@ func (f *walFaults) interrupt(node int) {
 	heal()
 }
 
-func (f *walFaults) failOver() {
+func (f *walFaults) failOver(fault nodeFault) {
 	f.startWork()
-	f.loseHolder(func() {})
+	f.awaitSuccessor(f.inflict(fault, "failover", f.holder()))
 }
 
 // failOverAfterRestart aims at the time in which the new start's snapshot is taken and sent.
 func (f *walFaults) failOverAfterRestart() {
 	f.restartPostgres([]string{"fast", "immediate", "backend"}[f.random.IntN(3)])
 	f.pass(0, 2*time.Second)
-	f.loseHolder(func() {})
+	f.awaitSuccessor(f.cause("failover", f.holder()))
 }
 
 // failOverWhileLagging loses the holder with WAL on its way. If there is a second keeper, its WAL has to be used.
@@ -194,15 +202,16 @@ func (f *walFaults) failOverWhileLagging() {
 	if others := f.current.Keepers[1:]; len(others) > 0 {
 		f.mark = f.postgres.awaitWAL(others...)
 	}
-	f.loseHolder(end)
+	heal := f.cause("failover", f.holder())
+	end()
+	f.awaitSuccessor(heal)
 }
 
-// loseHolder keeps the holder away until another node serves. Its PostgreSQL may go on writing WAL meanwhile, which
-// must not reach any copy when the node returns.
-func (f *walFaults) loseHolder(then func()) {
+// awaitSuccessor heals the holder when another node serves. Its PostgreSQL goes on writing WAL for some of that time,
+// which must not reach any copy when the node returns.
+func (f *walFaults) awaitSuccessor(heal func()) {
+	defer heal()
 	lost := time.Now()
-	defer f.cause("failover", f.holder())()
-	then()
 	lab.Eventually(f.t, patience, "another node serves", func() error {
 		_, err := f.clients.history().elsewhere(fmt.Sprint("node", f.holder()), lost)
 		return err
@@ -218,13 +227,13 @@ func (f *walFaults) checkFailover(was, now state.VolumeSet, began time.Time) {
 	})
 	kept, err := f.postgres.rows().prefixOf(f.before)
 	history := f.clients.history()
-	switch claimed := history.highest(holder, now.Last.Taken); {
+	switch claimed := history.highest(holder, now.Last.Taken.Add(-readTime)); {
 	case err != nil:
 		f.t.Fatal(err)
 	case kept < f.mark.row:
 		f.t.Fatalf("the failover %+v has kept %d rows, but a keeper had %+v", now.Last, kept, f.mark)
 	case first.Found < claimed:
-		f.t.Fatalf("the failover %+v has kept %d rows, but %d were acknowledged at its time", now.Last, kept, claimed)
+		f.t.Fatalf("the failover %+v has kept %d rows, of %d before its time", now.Last, kept, claimed)
 	}
 	if now.Last.Snapshot == f.mark.snapshot {
 		f.replays++
