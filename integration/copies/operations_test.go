@@ -153,6 +153,7 @@ func TestOperations(t *testing.T) {
 		o := newOperator(t, lab.EngineHost(t), redis)
 		o.run(o.all(), func(state.VolumeSet) {})
 	})
+	t.Parallel() // the rest runs beside TestFaults, whose machines have other addresses
 	for _, r := range chosenReleases(t) {
 		t.Run("WAL-"+r.name, func(t *testing.T) { testWALOperations(t, r) })
 	}
