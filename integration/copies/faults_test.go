@@ -102,7 +102,11 @@ const (
 
 // cause causes a random fault on a node.
 func (f *faults) cause(during string, i int) (heal func()) {
-	return f.inflict([]nodeFault{killed, killed, cutOff, cutOff, stopped}[f.random.IntN(5)], during, i)
+	return f.inflict(f.randomFault(), during, i)
+}
+
+func (f *faults) randomFault() nodeFault {
+	return []nodeFault{killed, killed, cutOff, cutOff, stopped}[f.random.IntN(5)]
 }
 
 func (f *faults) inflict(fault nodeFault, during string, i int) (heal func()) {
@@ -179,16 +183,31 @@ func (f *faults) duringFailover(set state.VolumeSet) {
 	holder := f.numbers[set.Holder]
 	victim, lost := f.victim(f.numbers[set.Keepers[0]], holder), time.Now()
 	defer f.cause("failover", holder)()
+	var restarted bool
 	if victim != holder {
 		f.pass(failoverWait/2, failoverWait+2*time.Second)
-		heal := f.cause("failover, too", victim)
+		fault := f.randomFault()
+		heal := f.inflict(fault, "failover, too", victim)
 		f.pass(0, 2*time.Second)
 		heal()
+		restarted = fault == killed
 	}
 	lab.Eventually(f.t, patience, "another node serves", func() error {
 		_, err := f.clients.history().elsewhere(fmt.Sprint("node", holder), lost)
+		if err != nil && restarted {
+			f.endWait(victim, set.Epoch)
+		}
 		return err
 	})
+}
+
+// endWait decides like a user, through node i, if the swarm waits for the holder of an epoch. It does that if the only
+// keeper has restarted, too.
+func (f *faults) endWait(i int, epoch uint64) {
+	if set, err := f.set(i); err == nil && set.Epoch == epoch && set.Change == nil && set.Problem != "" {
+		out, _ := f.try(i, "volume", "restore", "--quiet", f.data) // the caller repeats it
+		f.t.Logf("the volume %s; restore: %s", set.Problem, out)
+	}
 }
 
 // checkSnapshots recovers each new snapshot, and returns the counters of those that failovers have used.
