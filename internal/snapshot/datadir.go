@@ -26,6 +26,9 @@ func (d DataDir) Open(set string) *Repository {
 	return r
 }
 
+// Find returns the repository that has one of the directory's Snapshots, like Outside.Find.
+func (d DataDir) Find(_ context.Context, h *Header) (*Repository, error) { return d.Open(h.Set), nil }
+
 // Snapshots returns the snapshots of all sets, like Outside.Snapshots. It is an error if there is none.
 func (d DataDir) Snapshots(ctx context.Context) (headers []Header, unreadable int, err error) {
 	sets, err := os.ReadDir(d.sets())

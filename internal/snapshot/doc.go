@@ -17,7 +17,7 @@
 //	retention        keep.go, prune.go; space.go: free disk space
 //	PostgreSQL's WAL wal.go, wal_store.go, wal_remote.go; overlay.go: laying it over a snapshot
 //	transfers        copy.go, remote.go
-//	off-site stores  outside.go, s3.go; backups.go: backups of swarms
+//	off-site stores  outside.go, outside_file.go, outside_keys.go, s3.go; backups.go: backups of swarms
 //
 // Memory does not depend on the number of files, except for an index of about 30 bytes for each stored block. While the
 // indexes are large, the package lowers the garbage collector's percentage for the whole process.
