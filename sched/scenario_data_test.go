@@ -60,7 +60,14 @@ func (w *world) arrive(set *state.VolumeSet, volume string) {
 	if !set.Unnamed {
 		return
 	}
-	for _, p := range w.store.View().Node(set.Last.From).Paths {
+	from := w.store.View().Node(set.Last.From)
+	if from == nil { // the volume was restored, with its labels
+		u := set.Users[0]
+		w.keep(set.Holder,
+			state.DataPath{Kind: state.PathKept, Path: "/data", Service: u.Service, Slot: u.Slot, Volume: volume})
+		return
+	}
+	for _, p := range from.Paths {
 		if p.Volume == volume {
 			w.keep(set.Holder, p)
 		}

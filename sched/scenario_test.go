@@ -162,6 +162,8 @@ func (s *scenario) command(f []string) string {
 		s.clusterVolume(f[1], f[2:])
 	case "set":
 		return s.setCommand(f[1:])
+	case "offsite":
+		return s.backupCommand(f[1:])
 	case "uses":
 		return s.uses()
 	case "volumes":

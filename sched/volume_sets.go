@@ -87,7 +87,7 @@ func (x *volumeSets) endsOnReturn(s *state.VolumeSet) bool {
 // retains reports whether a task stays on its drained node until its volumes have been copied to another.
 func (x *volumeSets) retains(t *state.Task) bool {
 	s, _ := x.of(t, func(s *state.VolumeSet) bool {
-		return s.Holder == t.NodeID && (s.Change != nil || s.Policy.Active() || s.Unnamed && s.Failed())
+		return s.Holder == t.NodeID && (s.Change != nil || s.Replicated() || s.Unnamed && s.Failed())
 	})
 	return s != nil && !x.b.nodes[t.NodeID].node.Leaving
 }

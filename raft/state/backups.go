@@ -2,11 +2,13 @@ package state
 
 import "time"
 
-// Backups says where the leader keeps backups of the swarm. It never leaves the managers.
+// Backups says where the leader keeps backups of the swarm. Workers get only the credentials of its store.
 type Backups struct {
 	// Store is the file that describes the outside store, and Key the secrets.ArchiveKey, as JSON.
 	Store []byte `json:"Store"`
 	Key   []byte `json:"Key"`
+	// Volumes is set if volumes go to the store, too: see WantsBackup. It needs BackupLevel.
+	Volumes bool `json:"Volumes,omitempty"`
 	BackupStatus
 }
 

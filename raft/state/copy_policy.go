@@ -72,7 +72,7 @@ type CopyPolicy struct {
 	// (VolumeSet.MaxCopyAge), unless FixedMaxAge says that a label has set it.
 	MaxAge      time.Duration `json:"MaxAge,omitempty"`
 	FixedMaxAge bool          `json:"FixedMaxAge,omitempty"`
-	// Outside is the name of the secret that describes a directory or bucket for the snapshots.
+	// Outside is the name of the secret that describes a directory or bucket for the snapshots, or SwarmStore.
 	Outside string `json:"Outside,omitempty"`
 	// OutsideEvery is the time between two snapshots that are sent outside; zero sends each. OutsideKeep is the
 	// retention there; "" is Keep.
@@ -131,7 +131,7 @@ func ParseCopyPolicyAt(labels map[string]string, level int) (CopyPolicy, error) 
 	}
 	if p.Copies == 0 && p.Outside == "" {
 		i := slices.IndexFunc(CopyLabels(), func(l string) bool { _, ok := labels[l]; return ok })
-		if counted || i < 0 {
+		if counted || i < 0 || labels[LabelVolumeBackup] == "true" {
 			return CopyPolicy{}, nil
 		}
 		return CopyPolicy{}, fmt.Errorf("label %s has no effect without copies: add %s=1, or %s=SECRET",
@@ -141,7 +141,7 @@ func ParseCopyPolicyAt(labels map[string]string, level int) (CopyPolicy, error) 
 		p.FixedMaxAge = p.AutoEvery && p.MaxAge > 0
 		p.MaxAge = cmp.Or(p.MaxAge, defaultMaxAge(p.Failover, p.Every))
 	}
-	if err := cmp.Or(p.checkFailover(), p.checkOutside()); err != nil {
+	if err := cmp.Or(p.checkFailover(), p.checkOutside(labels)); err != nil {
 		return CopyPolicy{}, err
 	}
 	return p, nil
@@ -165,12 +165,14 @@ func (p *CopyPolicy) parseAdapting(labels map[string]string, byDefault bool) err
 	return nil
 }
 
-func (p CopyPolicy) checkOutside() error {
+func (p CopyPolicy) checkOutside(labels map[string]string) error {
+	const noStore = " has no effect without " + LabelVolumeOutside + ", or " + LabelVolumeBackup + "=true"
+	hasStore := p.Outside != "" || labels[LabelVolumeBackup] == "true"
 	switch {
-	case p.Outside == "" && p.OutsideEvery > 0:
-		return errors.New("label " + LabelVolumeOutsideEvery + " has no effect without " + LabelVolumeOutside)
-	case p.Outside == "" && p.OutsideKeep != "":
-		return errors.New("label " + LabelVolumeOutsideKeep + " has no effect without " + LabelVolumeOutside)
+	case !hasStore && p.OutsideEvery > 0:
+		return errors.New("label " + LabelVolumeOutsideEvery + noStore)
+	case !hasStore && p.OutsideKeep != "":
+		return errors.New("label " + LabelVolumeOutsideKeep + noStore)
 	case p.OutsideEvery > 0 && p.OutsideEvery < p.Every:
 		return fmt.Errorf("label %s: snapshots are taken only every %s: set at least that, or shorten %s",
 			LabelVolumeOutsideEvery, p.Every, LabelVolumeEvery)

@@ -25,6 +25,7 @@ import (
 //	   records of where data lives, volumes that all replicas share, moves of kept volumes;
 //	   volumes that start with a checkout's files, and large archives;
 //	   keepers report their restarts and the holder's stop; a final snapshot saves the fork;
+//	   volumes in the swarm's backup, and a key for each set outside;
 //	   HabitPeers; HabitBinds, for which nodes report the sources of bind mounts;
 //	   snapshots that adapt to their cost, PostgreSQL's WAL between snapshots, restores to a point in time
 //

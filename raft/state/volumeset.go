@@ -18,17 +18,21 @@ type VolumeSet struct {
 	// Users are the services that mount the volumes, by name.
 	Users []VolumeUser `json:"Users,omitempty"`
 	// Unnamed is set if the volumes are kept volumes that move with the slot of the only user. Such a set has no
-	// policy, and no named volume joins it. It needs RecordLevel.
+	// policy unless it is BackupOnly, and no named volume joins it. It needs RecordLevel.
 	Unnamed bool `json:"Unnamed,omitempty"`
 	// Policy is zero while no service asks for copies. The snapshots that exist then stay.
 	Policy CopyPolicy `json:"Policy,omitzero"`
 	// PolicyLevel is the swarm's level when the services began to ask for copies, or 0 for one below AdaptLevel. It
 	// decides the defaults of Policy.
 	PolicyLevel int `json:"PolicyLevel,omitempty"`
-	// OutsideSecret is the ID of the secret that Policy.Outside names, or "" if there is none.
+	// OutsideSecret is the ID of the secret that Policy.Outside names, Backups.StoreID, or "" if there is none.
 	OutsideSecret string `json:"OutsideSecret,omitempty"`
 	// OutsideEnded is when the services stopped asking for a store that had copies, unless they ask for one again.
 	OutsideEnded time.Time `json:"OutsideEnded,omitzero"`
+	// BackupOnly is set if the snapshots are, or last were, taken only for the swarm's backup. It needs BackupLevel.
+	BackupOnly bool `json:"BackupOnly,omitempty"`
+	// OwnKey is set if the snapshots outside have a key that no other set has. It needs BackupLevel.
+	OwnKey bool `json:"OwnKey,omitempty"`
 
 	Holder string `json:"Holder,omitempty"`
 	// Epoch starts at 1, and rises with each change of Holder.

@@ -199,7 +199,7 @@ func (p *Planner) react(s *state.VolumeSet) (others []state.Op) {
 		return nil
 	}
 	if holder.Answers() {
-		if ready(holder) && drained(holder) && s.Policy.Active() && !s.Arriving && hasAll(holder, s.Volumes) {
+		if ready(holder) && drained(holder) && s.Replicated() && !s.Arriving && hasAll(holder, s.Volumes) {
 			p.drain(s)
 		}
 		return nil

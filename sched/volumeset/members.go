@@ -177,10 +177,17 @@ func (p *Planner) adjustVolumes(s *state.VolumeSet, taken map[string]bool) {
 	if s.Epoch == 1 && !hasSnapshots(s) {
 		s.Volumes = slices.DeleteFunc(s.Volumes, func(name string) bool { return holder.Volume(name) == nil })
 	}
+	onlyForBackup := p.onlyForBackup(s)
+	p.joinVolumes(s, taken, func(name string) bool { return !onlyForBackup || p.backsUp(name, holder) })
+}
+
+// joinVolumes is the part of adjustVolumes that adds volumes, if they are accepted.
+func (p *Planner) joinVolumes(s *state.VolumeSet, taken map[string]bool, accept func(volume string) bool) {
+	holder := p.View.Node(s.Holder)
 	for i := 0; i < len(s.Volumes); i++ {
 		for _, at := range p.places[s.Volumes[i]] {
 			for _, name := range at.volumes {
-				if !taken[name] && holder.Volume(name) != nil && p.View.VolumeSetOf(name) == nil {
+				if !taken[name] && holder.Volume(name) != nil && p.View.VolumeSetOf(name) == nil && accept(name) {
 					s.Volumes, taken[name] = append(s.Volumes, name), true
 				}
 			}
@@ -196,11 +203,10 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 	if s.Users = nil; len(users) == 0 && p.awaitsFinal(s) {
 		s.Policy.Failover, s.Policy.MaxAge = 0, 0
 		// If the secret is gone, the holder may still have its content.
-		if secret := p.View.SecretByName(s.Policy.Outside); secret != nil {
-			s.OutsideSecret = secret.ID
-		}
+		s.OutsideSecret = cmp.Or(p.outsideID(s), s.OutsideSecret)
 		return false
 	}
+	defer p.chooseKey(s, s.Policy.Outside)
 	level := s.PolicyLevel
 	if isNew := !s.Policy.Active() && !hasSnapshots(s); isNew && p.View.Level() >= state.AdaptLevel {
 		level = p.View.Level()
@@ -246,9 +252,8 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 	if p.View.Node(s.Holder).Answers() && p.lastManagerStops() {
 		s.Policy.Failover, s.Policy.MaxAge = 0, 0
 	}
-	if secret := p.View.SecretByName(s.Policy.Outside); secret != nil {
-		s.OutsideSecret = secret.ID
-	} else if s.Policy.Outside != "" {
+	p.addBackup(s)
+	if s.OutsideSecret = p.outsideID(s); s.OutsideSecret == "" && s.Policy.Outside != "" {
 		problem(s, "has no copies outside, because there is no secret %s", s.Policy.Outside)
 	}
 	return released && !s.Policy.Active()
@@ -275,7 +280,9 @@ func merge(a, b state.CopyPolicy) state.CopyPolicy {
 	if b.Failover > a.Failover {
 		a.Failover, a.MaxAge, a.FixedMaxAge = b.Failover, b.MaxAge, b.FixedMaxAge
 	}
-	if a.Outside == "" || b.Outside != "" && b.OutsideEvery < a.OutsideEvery {
+	if a.Outside+b.Outside == "" { // it is for the swarm's store
+		a.OutsideEvery = min(cmp.Or(a.OutsideEvery, b.OutsideEvery), cmp.Or(b.OutsideEvery, a.OutsideEvery))
+	} else if a.Outside == "" || b.Outside != "" && b.OutsideEvery < a.OutsideEvery {
 		a.OutsideEvery = b.OutsideEvery
 	}
 	a.OutsideKeep = cmp.Or(a.OutsideKeep, b.OutsideKeep)

@@ -76,6 +76,10 @@ func (p *Planner) Move(volume string, to *state.Node) (state.Op, error) {
 		if err := p.checkAlone(s, to); err != nil {
 			return op, err
 		}
+	} else if s.BackupOnly {
+		if err := p.takeAlong(s); err != nil {
+			return op, err
+		}
 	}
 	if why := p.leftBehind(s); why != "" {
 		return op, fmt.Errorf("volume %s cannot move: %s", volume, why)

@@ -52,17 +52,18 @@ func (p *Planner) unnamedSet(n *state.Node, slot state.VolumeUser, volumes []str
 	}
 }
 
-// planUnnamed creates the sets for kept volumes that have to begin a move.
+// planUnnamed creates the sets for kept volumes that have to begin a move, or are backed up.
 func (p *Planner) planUnnamed() {
 	for _, n := range p.View.Nodes() {
 		for _, slot := range keptSlots(n) {
 			volumes := p.keptVolumes(n, slot)
-			if len(volumes) == 0 || !ready(n) {
+			if len(volumes) == 0 || !ready(n) || p.hasKeptSet(n, slot) {
 				continue
 			}
 			s := p.unnamedSet(n, slot, volumes)
+			p.backUpKept(s)
 			p.followTask(s)
-			if s.Change != nil {
+			if s.Change != nil || s.BackupOnly {
 				s.ID = p.NewID()
 				p.plan.Batches = append(p.plan.Batches, []state.Op{{Action: state.Create, Object: s}})
 			}
@@ -72,8 +73,13 @@ func (p *Planner) planUnnamed() {
 
 // stepUnnamed is step for an unnamed set that is not moving.
 func (p *Planner) stepUnnamed(s *state.VolumeSet) (others []state.Op) {
+	p.backUpKept(s)
+	if s.BackupOnly {
+		p.adjustKept(s)
+	}
 	switch holder := p.View.Node(s.Holder); {
-	case holder == nil && !s.Arriving:
+	case len(s.Volumes) == 0:
+	case holder == nil && !s.Arriving && !s.BackupOnly:
 		dissolve(s)
 	case !holder.Answers():
 		return p.react(s)

@@ -60,7 +60,7 @@ type Plan struct {
 func (p *Planner) Plan() Plan {
 	sets := p.View.VolumeSets()
 	due := len(sets) > 0 || slices.ContainsFunc(p.View.Services(), asks) ||
-		slices.ContainsFunc(p.View.Nodes(), hasKeptToMove)
+		slices.ContainsFunc(p.View.Nodes(), hasKeptToMove) || p.storeID() != ""
 	if p.View.Level() < Level || !due {
 		return Plan{}
 	}
@@ -98,6 +98,7 @@ func (p *Planner) Plan() Plan {
 			p.plan.Batches = append(p.plan.Batches, []state.Op{{Action: state.Create, Object: s}})
 		}
 	}
+	p.planBackups(taken)
 	p.planUnnamed()
 	return p.plan
 }
@@ -120,6 +121,8 @@ func (p *Planner) step(s *state.VolumeSet, taken map[string]bool) (others []stat
 	}
 	before := state.Lease{Wait: s.Policy.Failover, Keepers: slices.Clone(s.Keepers)}
 	p.adjustVolumes(s, taken)
+	p.releaseVolumes(s)
+	usedSwarmStore := s.Policy.Outside == state.SwarmStore
 	released := p.adjustPolicy(s)
 	holder := p.View.Node(s.Holder)
 	// While the volumes are not whole, no copy can be made, and the existing ones count all the more.
@@ -136,7 +139,7 @@ func (p *Planner) step(s *state.VolumeSet, taken map[string]bool) (others []stat
 	if before.Wait != s.Policy.Failover || !slices.Equal(before.Keepers, s.Keepers) {
 		changeTerms(s)
 	}
-	if s.Policy.Outside != "" {
+	if s.Policy.Outside != "" || usedSwarmStore {
 		s.OutsideEnded = time.Time{}
 	} else if s.Policy.Active() && s.Copy(state.Outside).Snapshot != "" && p.View.Level() >= FinalLevel {
 		s.OutsideEnded = p.Now

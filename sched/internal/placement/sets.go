@@ -25,16 +25,29 @@ func (m *Map) SetOf(r *Spec, t *state.Task, accept func(*state.VolumeSet) bool) 
 		return nil, ""
 	}
 	for _, name := range m.Volumes(r, t) {
-		if s := m.view.VolumeSetOf(name); s != nil && (accept == nil || accept(s)) {
+		if s := m.view.VolumeSetOf(name); s != nil && !m.leavesFree(s, t, name) && (accept == nil || accept(s)) {
 			return s, name
 		}
 	}
 	for _, s := range m.sets {
-		if s.MovesWith(t) && (accept == nil || accept(s)) {
+		if s.MovesWith(t) && !m.leavesFree(s, t, s.Volumes[0]) && (accept == nil || accept(s)) {
 			return s, s.Volumes[0]
 		}
 	}
 	return nil, ""
+}
+
+// leavesFree reports whether a set has no say in where a task runs, because it only backs up a volume to which the task
+// would not be tied otherwise.
+func (m *Map) leavesFree(s *state.VolumeSet, t *state.Task, volume string) bool {
+	if !s.BackupOnly || s.Change != nil || !s.Open() || len(s.Former) > 0 {
+		return false
+	}
+	if s.Unnamed {
+		return s.Last == nil
+	}
+	service := m.services[t.ServiceID]
+	return service != nil && state.Spreads(service, volume)
 }
 
 // NamedSetOf is SetOf for the volumes that a task mounts by name.
@@ -142,9 +155,13 @@ func (m *Map) awaitsUnnamed(t *state.Task) Tie {
 			continue
 		}
 		holder := m.nodes[s.Holder]
+		_, restored := m.view.Cluster().Restored()
 		switch {
 		case !s.Open():
 			return Tie{Hold: m.whyClosed(s, s.Volumes[0])}
+		case restored && s.Policy.Active() && !holder.Answers():
+			return Tie{Hold: fmt.Sprintf("waits for its volume %s: `meshswarm volume restore %[1]s` brings it back "+
+				"from the backup", s.Volumes[0])}
 		case s.Change != nil && !s.Change.ByHand:
 			return Tie{Hold: m.whyChanging(s, s.Volumes[0])}
 		case s.Failed() && holder.Answers() && holder.Spec.Availability == swarm.NodeAvailabilityDrain:

@@ -1,0 +1,59 @@
+package sched
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// backupCommand runs the commands of scenarios that are about the swarm's off-site backup.
+func (s *scenario) backupCommand(f []string) (printed string) {
+	s.settle()
+	defer s.settle()
+	v := s.store.View()
+	c := v.Cluster().Clone()
+	switch f[0] {
+	case "show":
+		return s.backupSets() + s.backupGaps()
+	case "upload": // the holders send a snapshot outside
+		s.eachSet(func(set *state.VolumeSet) {
+			sent := state.VolumeCopy{Node: state.Outside, Snapshot: "up", Taken: s.clock.Now()}
+			s.reportSet(set, set.Holder, state.VolumeSetReport{Copies: []state.VolumeCopy{sent}})
+		})
+		return ""
+	case "secret": // secret NAME: the file of a service's own store
+		secret := &state.Secret{ID: f[1]}
+		secret.Spec.Name = f[1]
+		s.apply(state.Op{Action: state.Create, Object: secret})
+		return ""
+	case "state", "volumes":
+		c.Backups = &state.Backups{Store: []byte("file"), Volumes: f[0] == "volumes"}
+	case "stop":
+		c.Backups = nil
+	case "restored":
+		c.Spec.Labels = map[string]string{state.LabelRestored: s.clock.Now().Format(time.RFC3339Nano)}
+	default:
+		s.t.Fatalf("unknown command offsite %q", f)
+	}
+	s.apply(state.Op{Action: state.Update, Object: c, Expected: c.Modified})
+	return ""
+}
+
+func (s *scenario) backupSets() string {
+	rows := []string{"VOLUMES\tHOLDER\tKEEPERS\tSTORE\tEVERY\tOUTSIDE EVERY\tBACKUP ONLY\tOWN KEY"}
+	for _, set := range s.store.View().VolumeSets() {
+		if p := set.Policy; len(set.Volumes) > 0 {
+			rows = append(rows, fmt.Sprintf("%s\t%s\t%s\t%s\t%s\t%s\t%t\t%t", set.Volumes, set.Holder, set.Keepers,
+				or(p.Outside), p.Every, p.OutsideEvery, set.BackupOnly, set.OwnKey))
+		}
+	}
+	return table(rows...)
+}
+
+func (s *scenario) backupGaps() (text string) {
+	for _, g := range VolumePlanner(s.store.View(), s.clock.Now()).BackupGaps() {
+		text += fmt.Sprintf("lacks %s of %s: %s\n", g.Name, g.Service, g.Cause)
+	}
+	return text
+}

@@ -1,0 +1,207 @@
+package volumeset
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// The swarm's backup sends volumes to its store, although no service has asked for copies. It must not change where
+// tasks run. So a set that exists only for it (state.VolumeSet.BackupOnly) has just the volumes that tie their tasks to
+// one node anyway, and gives up a volume as soon as that is no longer so.
+
+// storeID returns the ID of the swarm's store, or "" if the swarm's backup includes no volumes.
+func (p *Planner) storeID() string {
+	if c := p.View.Cluster(); c != nil {
+		return c.Backups.StoreID()
+	}
+	return ""
+}
+
+func asksAt(at *place) bool { return asks(at.service) }
+
+// writes reports whether a place can write to one of its volumes.
+func (at *place) writes(volume string) bool {
+	c := &swarm.ContainerSpec{Mounts: state.WritableMounts(&at.service.Spec.TaskTemplate)}
+	task := &state.Task{ServiceID: at.service.ID, ServiceName: at.service.Spec.Name, Slot: at.slot}
+	return slices.Contains(state.TaskVolumes(task, c, at.service.Spec.Labels, swarm.NodeDescription{}), volume)
+}
+
+// owners returns the places whose labels decide about the backup of a volume: its writers, or else its readers.
+func (p *Planner) owners(volume string) []*place {
+	all := p.places[volume]
+	writers := slices.DeleteFunc(slices.Clone(all), func(at *place) bool { return !at.writes(volume) })
+	if len(writers) == 0 {
+		return all
+	}
+	return writers
+}
+
+// wanted reports whether one of a volume's owners wants it in the swarm's backup.
+func (p *Planner) wanted(volume string) bool {
+	return slices.ContainsFunc(p.owners(volume),
+		func(at *place) bool { return state.WantsBackup(at.service.Spec.Labels) })
+}
+
+func (p *Planner) allows(n *state.Node, s *state.Service) bool {
+	placement := s.Spec.TaskTemplate.Placement
+	return placement == nil || p.Filters.Satisfies(n, placement.Constraints)
+}
+
+// spreader returns a service that a set would tie to the node with a volume although it is free now, or nil.
+func (p *Planner) spreader(volume string, holder *state.Node) *state.Service {
+	all := p.places[volume]
+	usedThere := slices.ContainsFunc(all, func(at *place) bool { return p.allows(holder, at.service) })
+	for _, at := range all {
+		runsElsewhere := at.node != holder.ID && p.View.Node(at.node) != nil
+		pinnedElsewhere := usedThere && !p.allows(holder, at.service)
+		if state.Spreads(at.service, volume) || runsElsewhere || pinnedElsewhere {
+			return at.service
+		}
+	}
+	return nil
+}
+
+// backsUp reports whether a volume on a node belongs in a set that is BackupOnly.
+func (p *Planner) backsUp(volume string, holder *state.Node) bool {
+	v := holder.Volume(volume)
+	return v != nil && !v.Unchanged && p.wanted(volume) && p.spreader(volume, holder) == nil
+}
+
+// backupHolder returns the node whose volume of a name would be backed up, or nil.
+func (p *Planner) backupHolder(volume string) *state.Node {
+	for _, at := range p.places[volume] {
+		alone := *at
+		alone.volumes = []string{volume}
+		if n := p.holderOf(&alone); n != nil {
+			return n
+		}
+	}
+	return nil
+}
+
+// planBackups creates the sets for the named volumes that only the swarm's backup covers.
+func (p *Planner) planBackups(taken map[string]bool) {
+	if p.storeID() == "" {
+		return
+	}
+	for _, name := range slices.Sorted(maps.Keys(p.places)) {
+		hasSet := taken[name] || p.View.VolumeSetOf(name) != nil
+		if hasSet || slices.ContainsFunc(p.places[name], asksAt) || !p.wanted(name) || len(p.having(name)) == 0 {
+			continue
+		}
+		holder := p.backupHolder(name)
+		if !holder.Answers() || !p.backsUp(name, holder) || p.siblingMoves(name) {
+			p.plan.Tasks = true
+			continue
+		}
+		s := &state.VolumeSet{ID: p.NewID(), Holder: holder.ID, Epoch: 1, Volumes: []string{name}, BackupOnly: true}
+		taken[name] = true
+		p.step(s, taken)
+		p.guard(s)
+		p.plan.Batches = append(p.plan.Batches, []state.Op{{Action: state.Create, Object: s}})
+	}
+}
+
+// siblingMoves reports whether a volume may have to join a set that takes none now, because it is changing nodes.
+func (p *Planner) siblingMoves(volume string) bool {
+	for _, at := range p.places[volume] {
+		for _, name := range at.volumes {
+			if s := p.View.VolumeSetOf(name); s != nil && (s.Change != nil || s.Arriving) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// onlyForBackup reports whether a set is BackupOnly, and none of its services has begun to ask for copies.
+func (p *Planner) onlyForBackup(s *state.VolumeSet) bool {
+	return s.BackupOnly && !slices.ContainsFunc(p.users(s), asksAt)
+}
+
+// atRest reports whether a set's volumes are on its holder, and the nodes have had time to report its last change.
+func (p *Planner) atRest(s *state.VolumeSet) bool {
+	if !p.View.Node(s.Holder).Answers() || !s.Open() || len(s.Former) > 0 {
+		return false
+	}
+	return s.Last == nil || p.due(s.Last.Since.Add(linger))
+}
+
+// releaseVolumes takes from a set that is BackupOnly the volumes that no longer belong there. One that no service
+// mounts stays, so that a stack which is deployed again continues its snapshots.
+func (p *Planner) releaseVolumes(s *state.VolumeSet) {
+	holder := p.View.Node(s.Holder)
+	if !p.onlyForBackup(s) || !hasAll(holder, s.Volumes) || !p.atRest(s) {
+		return
+	}
+	s.Volumes = slices.DeleteFunc(s.Volumes,
+		func(name string) bool { return len(p.places[name]) > 0 && !p.backsUp(name, holder) })
+}
+
+// addBackup gives the swarm's store to a set whose services name no other. The policy has what they ask for.
+func (p *Planner) addBackup(s *state.VolumeSet) {
+	if s.Policy.Active() {
+		s.BackupOnly = false
+	}
+	if p.storeID() == "" || s.Policy.Outside != "" || !slices.ContainsFunc(s.Volumes, p.wanted) {
+		return
+	}
+	if s.Policy.Active() {
+		s.Policy = s.Policy.WithSwarmStore()
+		return
+	}
+	holder := p.View.Node(s.Holder)
+	fits := func(volume string) bool { return holder != nil && p.backsUp(volume, holder) }
+	if !s.BackupOnly && !slices.ContainsFunc(s.Volumes, fits) {
+		return
+	}
+	for _, service := range p.services(s) {
+		if state.WantsBackup(service.Spec.Labels) {
+			s.Policy = merge(s.Policy, state.BackupPolicy(service.Spec.Labels))
+		}
+	}
+	if !s.BackupOnly && !hasSnapshots(s) {
+		s.PolicyLevel = p.View.Level()
+	}
+	s.BackupOnly = true
+}
+
+// outsideID returns the OutsideSecret for a set's policy, or "" if there is no such store.
+func (p *Planner) outsideID(s *state.VolumeSet) string {
+	if s.Policy.Outside == state.SwarmStore {
+		return p.storeID()
+	}
+	if secret := p.View.SecretByName(s.Policy.Outside); secret != nil {
+		return secret.ID
+	}
+	return ""
+}
+
+// chooseKey gives a set its own key when it begins to use a store. One that goes on with the snapshots of 0.4 cannot
+// have it without uploading everything again. before is the set's Policy.Outside until now.
+func (p *Planner) chooseKey(s *state.VolumeSet, before string) {
+	if s.OwnKey || s.Policy.Outside == "" || p.View.Level() < state.BackupLevel {
+		return
+	}
+	isFirst := before == "" && s.Copy(state.Outside).Snapshot == ""
+	if isFirst || s.Policy.Outside == state.SwarmStore {
+		s.OwnKey = true
+		s.Copies = slices.DeleteFunc(s.Copies, func(c state.VolumeCopy) bool { return c.Node == state.Outside })
+	}
+}
+
+// takeAlong adds the other volumes of its services to a set that is BackupOnly and about to move.
+func (p *Planner) takeAlong(s *state.VolumeSet) error {
+	added := map[string]bool{}
+	p.joinVolumes(s, added, func(string) bool { return true })
+	for _, name := range slices.Sorted(maps.Keys(added)) {
+		if on := p.having(name); len(on) > 1 {
+			return severalVolumes(name, on)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,68 @@
+package volumeset
+
+import (
+	"slices"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// The swarm's backup of kept volumes. Their unnamed set then has a policy, and lasts as long as the slot uses them.
+
+// backsUpKept reports whether the swarm's backup is meant for the kept volumes of a service.
+func backsUpKept(s *state.Service) bool {
+	return state.WantsBackup(s.Spec.Labels) && !state.Spreads(s, "")
+}
+
+// backUpKept gives an unnamed set the policy of the swarm's backup, or none if that is not meant for it.
+func (p *Planner) backUpKept(s *state.VolumeSet) {
+	s.Policy, s.OutsideSecret = state.CopyPolicy{}, ""
+	for _, service := range p.services(s) {
+		if p.storeID() != "" && backsUpKept(service) {
+			s.Policy, s.OutsideSecret = state.BackupPolicy(service.Spec.Labels), p.storeID()
+			s.PolicyLevel, s.BackupOnly, s.OwnKey = state.BackupLevel, true, true
+			s.Users[0].Image = service.Spec.TaskTemplate.ContainerSpec.Image
+			s.Users[0].Before = service.Spec.Labels[state.LabelVolumeBefore]
+		}
+	}
+}
+
+// hasKeptSet reports whether the kept volumes that a slot has on a node will join a set that exists.
+func (p *Planner) hasKeptSet(n *state.Node, slot state.VolumeUser) bool {
+	task := &state.Task{ServiceName: slot.Service, Slot: slot.Slot}
+	return slices.ContainsFunc(p.View.VolumeSets(),
+		func(s *state.VolumeSet) bool { return s.BackupOnly && s.Holder == n.ID && s.MovesWith(task) })
+}
+
+// adjustKept keeps an unnamed set that is BackupOnly up to date, and dissolves one that has nothing left to back up.
+func (p *Planner) adjustKept(s *state.VolumeSet) {
+	holder, services := p.View.Node(s.Holder), p.services(s)
+	s.Keepers = slices.DeleteFunc(s.Keepers, func(id string) bool { return p.View.Node(id) == nil })
+	if holder == nil && !s.Arriving {
+		hasNode := func(t *state.Task) bool { return p.View.Node(t.NodeID) != nil }
+		if slices.ContainsFunc(p.slotTasks(s), hasNode) || !s.Policy.Active() {
+			dissolve(s)
+		}
+		return
+	}
+	if !p.atRest(s) || p.awaited(s) {
+		return
+	}
+	s.Last = nil // from now on, the task follows the records again
+	if len(services) == 0 || !backsUpKept(services[0]) {
+		dissolve(s)
+		return
+	}
+	s.Volumes = slices.DeleteFunc(s.Volumes, func(name string) bool {
+		return !slices.ContainsFunc(holder.Paths,
+			func(path state.DataPath) bool { return path.Volume == name && path.KeptFor(&services[0].Spec) })
+	})
+	s.Volumes = slices.Sorted(slices.Values(append(s.Volumes, p.keptVolumes(holder, s.Users[0])...)))
+	if s.Volumes = slices.Compact(s.Volumes); len(s.Volumes) == 0 {
+		dissolve(s)
+		return
+	}
+	p.chooseKeepers(s) // it retires the former holder
+	s.Copies = slices.DeleteFunc(s.Copies, func(c state.VolumeCopy) bool {
+		return c.Node != state.Outside && c.Node != s.Holder && !slices.Contains(s.Keepers, c.Node)
+	})
+}
