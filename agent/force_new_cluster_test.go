@@ -45,7 +45,7 @@ func lostManager(t *testing.T) *raftRecovery {
 	if err := store.Apply(1, batch); err != nil {
 		t.Fatal(err)
 	}
-	if err := writeRestored(t.Context(), s.DataDir, store); err != nil {
+	if err := writeRestored(t.Context(), s.DataDir, store, nil); err != nil {
 		t.Fatal(err)
 	}
 	return restarted(t, s)

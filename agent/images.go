@@ -33,6 +33,7 @@ type imageUpkeep struct {
 	exchange        *image.Exchange
 	secondCopies    *image.SecondCopies
 	logins          *image.Logins
+	unpublished     *image.Unpublished
 	askRegistry     api.AskRegistry
 	cluster         func() *manager.Cluster // nil while no manager runs
 	log             *slog.Logger
@@ -217,6 +218,7 @@ func (w withImages) Stats() ownapi.Stats {
 		s.LoneImages = append(s.LoneImages, ownapi.LoneImage{Image: l.Name, NodeID: l.NodeID, Error: l.Err})
 	}
 	if c := w.images.cluster(); c != nil {
+		s.BackupGaps = w.images.backupGaps(c.Store().View())
 		for _, service := range c.Store().View().Services() {
 			if why := w.images.logins.Refusal(loginOf(service)); why != "" {
 				s.RefusedLogins = append(s.RefusedLogins, ownapi.RefusedLogin{ServiceID: service.ID, Error: why})

@@ -151,6 +151,7 @@ func (m *membership) newImageUpkeep() *imageUpkeep {
 		exchange:     m.images,
 		secondCopies: &image.SecondCopies{Exchange: m.images, Self: m.nodeID, NeedsLogin: logins.Needed},
 		logins:       logins,
+		unpublished:  &image.Unpublished{Exchange: m.images, HidesOrigin: m.executor.HidesOrigin},
 		askRegistry:  m.askRegistry,
 		cluster:      m.supervisor.Cluster,
 		log:          m.settings.Logger,

@@ -35,6 +35,14 @@ func NewBackupKey(passphrase []byte) (BackupKey, error) { return backup.NewKey(p
 // Restore makes dataDir the only manager of a swarm with the state of a backup: a new node, which the next start runs.
 // It refuses a directory that belongs to a swarm already. Until it has succeeded, the directory belongs to none.
 func Restore(ctx context.Context, dataDir string, in io.Reader, passphrase func() ([]byte, error)) (Backup, error) {
+	return RestoreFrom(ctx, dataDir, in, nil, passphrase)
+}
+
+// RestoreFrom is Restore for a backup from the off-site store that a file describes. If the backups include volumes,
+// the swarm then reads those with this file, whose address and credentials may be newer than the backup's.
+func RestoreFrom(
+	ctx context.Context, dataDir string, in io.Reader, storeFile []byte, passphrase func() ([]byte, error),
+) (Backup, error) {
 	archive, about, err := backup.Open(in)
 	if err != nil {
 		return about, err
@@ -57,7 +65,7 @@ func Restore(ctx context.Context, dataDir string, in io.Reader, passphrase func(
 	if c := store.View().Cluster(); c == nil || c.ID != about.SwarmID {
 		return about, fmt.Errorf("%w: it holds no state of swarm %s", secrets.ErrArchiveDamaged, about.SwarmID)
 	}
-	return about, writeRestored(ctx, dataDir, store)
+	return about, writeRestored(ctx, dataDir, store, storeFile)
 }
 
 // mayRestore refuses a directory with a state.
@@ -79,7 +87,7 @@ func mayRestore(dataDir, swarmID string) error {
 }
 
 // writeRestored writes a manager's files. The certificate comes last: without it the others belong to no node.
-func writeRestored(ctx context.Context, dataDir string, store *state.Store) error {
+func writeRestored(ctx context.Context, dataDir string, store *state.Store, storeFile []byte) error {
 	key, csr, err := secrets.NewKey()
 	if err != nil {
 		return err
@@ -101,6 +109,9 @@ func writeRestored(ctx context.Context, dataDir string, store *state.Store) erro
 	const anywhere = "127.0.0.1:2377" // the first start replaces it by its own
 	_, batch := soleManager(store.View(), nodeID, anywhere)
 	mark := labelCluster(c, state.LabelRestored, batch.Time.UTC().Format(time.RFC3339Nano))
+	if backups := mark.Object.(*state.Cluster).Backups; storeFile != nil && backups.StoreID() != "" {
+		backups.Store = storeFile
+	}
 	batch.Ops = append(batch.Ops, mark, state.Op{Action: state.Create, Object: &state.Node{
 		ID:          nodeID,
 		Role:        swarm.NodeRoleManager,

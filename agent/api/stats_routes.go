@@ -64,6 +64,7 @@ func (s *Server) getStats(_ context.Context, w http.ResponseWriter, _ *http.Requ
 	if c := v.Cluster(); c != nil && c.Backups != nil {
 		out.Backups = &c.Backups.BackupStatus
 	}
+	out.BackupGaps = append(control.BackupGaps(v, s.cfg.Now()), out.BackupGaps...)
 	out.Webhooks = ownapi.WebhooksOf(v.Webhooks()...)
 	out.Overlaps = control.SwarmOverlaps(v)
 	if c := v.Cluster(); c != nil {

@@ -68,20 +68,37 @@ func (d *Dispatcher) storeVolumeSet(ctx context.Context, node string, r state.Vo
 	}
 }
 
-// grantedOutside returns the secret that describes a set's outside store, to its holder and to the target of its
-// failover, which looks there for the newest snapshot.
+// grantedOutside returns what opens a set's snapshots outside, to its holder and to the target of its failover, which
+// looks there for the newest snapshot.
 func grantedOutside(v state.View, node, id string) (Content, error) {
 	s := v.VolumeSet(id)
 	if s == nil || s.Holder != node &&
 		(s.Change == nil || s.Change.To != node || s.Change.Kind != state.ChangeFailover) {
 		return Content{}, rpc.ErrForbidden.With("this node does not hold the volume set %q", state.Clip(id, 64))
 	}
-	secret := v.Secret(s.OutsideSecret)
-	if secret == nil {
-		return Content{}, rpc.ErrNotFound.With("there is no secret %s", s.Policy.Outside)
+	data, err := grantFor(v, s)
+	if _, restored := v.Cluster().Restored(); restored && err == nil {
+		data = snapshot.ReadOnly(data)
 	}
-	if _, restored := v.Cluster().Restored(); restored {
-		return Content{Data: snapshot.ReadOnly(secret.Spec.Data)}, nil
+	return Content{Data: data}, err
+}
+
+// grantFor returns what snapshot.OpenGrant takes. Nodes of 0.4 need the store's file, with the user's key.
+func grantFor(v state.View, s *state.VolumeSet) ([]byte, error) {
+	var file []byte
+	if b := v.Cluster().Backups; s.Policy.Outside == state.SwarmStore && b.StoreID() != "" {
+		file = b.Store
+	} else if secret := v.Secret(s.OutsideSecret); secret != nil {
+		file = secret.Spec.Data
+	} else {
+		return nil, rpc.ErrNotFound.With("there is no secret %s", s.Policy.Outside)
 	}
-	return Content{Data: secret.Spec.Data}, nil
+	if v.Level() < state.BackupLevel {
+		return file, nil
+	}
+	store, err := snapshot.ParseOutside(file)
+	if err != nil {
+		return nil, rpc.ErrNotFound.With("secret %s describes no store: %v", s.Policy.Outside, err)
+	}
+	return store.Grant(s.ID, snapshot.Keying(s.OwnKey)), nil
 }

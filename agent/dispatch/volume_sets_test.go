@@ -10,6 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/internal/polltest"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/internal/snapshot/snapshottest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -102,4 +103,46 @@ func TestRestoredSwarmOnlyReads(t *testing.T) {
 	restoredAt(joined.Add(time.Second))
 	change(f, f.store.View().Node("n1").Clone(), func(n *state.Node) { n.Status.State = swarm.NodeStateUnknown })
 	polltest.Until(t, "the store for writing", func() bool { return granted() == "store" })
+}
+
+// A holder never gets the user's key, unless the swarm has nodes of 0.4. Those need the store's file.
+func TestGrantedOutside(t *testing.T) {
+	t.Parallel()
+	file := []byte(snapshottest.Key + "directory=/backups")
+	user, err := snapshot.ParseOutside(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	swarmStore, ownKey := state.CopyPolicy{Outside: state.SwarmStore}, user.Grant("s", snapshot.OwnKey)
+	for name, c := range map[string]struct {
+		level   int
+		volumes bool
+		set     state.VolumeSet
+		want    []byte
+	}{
+		"beside 0.4":        {4, false, state.VolumeSet{OutsideSecret: "own"}, file},
+		"a set of 0.4":      {5, false, state.VolumeSet{OutsideSecret: "own"}, user.Grant("s", snapshot.SharedKey)},
+		"a new set":         {5, false, state.VolumeSet{OutsideSecret: "own", OwnKey: true}, ownKey},
+		"the swarm's store": {5, true, state.VolumeSet{Policy: swarmStore, OwnKey: true}, ownKey},
+		"it has no volumes": {5, false, state.VolumeSet{Policy: swarmStore, OwnKey: true}, nil},
+	} {
+		c.set.ID, c.set.Holder = "s", "n1"
+		store := state.New()
+		err := store.Apply(1, state.Batch{Ops: []state.Op{
+			{Action: state.Create, Object: &state.Cluster{
+				ID: "swarm", Level: c.level, Backups: &state.Backups{Store: file, Volumes: c.volumes},
+			}},
+			{Action: state.Create, Object: &state.Secret{ID: "own", Spec: swarm.SecretSpec{Data: file}}},
+			{Action: state.Create, Object: &c.set},
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := grantedOutside(store.View(), "n1", "s"); string(got.Data) != string(c.want) {
+			t.Errorf("%s: got %s, %v", name, got.Data, err)
+		}
+		if got, err := grantedOutside(store.View(), "n2", "s"); err == nil {
+			t.Errorf("%s: another node gets %s", name, got.Data)
+		}
+	}
 }

@@ -24,6 +24,34 @@ var copyKeys = map[string]string{
 	"wal": state.LabelVolumeWAL,
 }
 
+// backupKey is the key of a service that says whether the swarm's backup includes its volumes.
+const backupKey = "x-backup"
+
+// addBackup sets the label for backupKey. Options for an off-site store imply it if the service names none.
+func addBackup(l *load, name string, s *types.ServiceConfig, labels map[string]string) {
+	_, labeled := labels[state.LabelVolumeBackup]
+	at := []string{"services", name, backupKey}
+	isStray := s.Deploy != nil && s.Deploy.Extensions[backupKey] != nil
+	switch value := s.Extensions[backupKey]; {
+	case isStray:
+		l.noteAt([]string{"services", name, "deploy", backupKey}, "service %s: %s has no effect under deploy: indent "+
+			"it like image", name, backupKey)
+	case value == nil:
+		hasOptions := labels[state.LabelVolumeOutsideEvery]+labels[state.LabelVolumeOutsideKeep] != ""
+		if hasOptions && !labeled && labels[state.LabelVolumeOutside] == "" {
+			labels[state.LabelVolumeBackup] = "true"
+		}
+	case labeled:
+		l.errorAt(at, "service %s: %s: deploy.labels has %s, too: keep one of them", name, backupKey,
+			state.LabelVolumeBackup)
+	case value == true, value == false, value == "true", value == "false":
+		labels[state.LabelVolumeBackup] = fmt.Sprint(value)
+	default: // other tools may use the key, and earlier releases ignored it
+		l.noteAt(at, "service %s: %s has no effect unless it is true or false: set the interval and retention in %s",
+			name, backupKey, copiesKey)
+	}
+}
+
 // addCopies sets the labels for the copies of a service's volumes.
 func addCopies(l *load, name string, s *types.ServiceConfig, labels map[string]string) {
 	value := s.Extensions[copiesKey]

@@ -39,3 +39,22 @@ func TestCopies(t *testing.T) {
 		}
 	}
 }
+
+func TestBackupKey(t *testing.T) {
+	for line, want := range map[string]string{
+		`x-backup: false`:                         "false",
+		`x-backup: "true"`:                        "true",
+		`x-backup: {schedule: daily}`:             "",
+		`x-copies: 1`:                             "",
+		`x-copies: {count: 0, outside-every: 5m}`: "true",
+	} {
+		file := "services:\n  db:\n    image: db\n    " + line + "\n"
+		stack, err := Load(t.Context(), Source{Files: []string{"-"}, Stdin: strings.NewReader(file), Stack: "shop"})
+		if err != nil {
+			t.Fatalf("%s: %v", line, err)
+		}
+		if got := stack.Services[0].Spec.Labels["meshswarm.volumes.backup"]; got != want {
+			t.Errorf("%s: the label is %q, want %q", line, got, want)
+		}
+	}
+}

@@ -109,6 +109,7 @@ func (l *load) service(name string, s *types.ServiceConfig) Service {
 	out.Spec.Labels[LabelImage] = image
 	out.SitesAt = addSites(l, name, s, out.Spec.Labels)
 	addCopies(l, name, s, out.Spec.Labels)
+	addBackup(l, name, s, out.Spec.Labels)
 	if nodeNetwork(s) != "" { // other nodes have no route to it
 		for i := range out.Spec.EndpointSpec.Ports {
 			out.Spec.EndpointSpec.Ports[i].PublishMode = swarm.PortConfigPublishModeHost

@@ -26,7 +26,7 @@ func bootProblems(nodes []swarm.Node, stats []ownapi.NodeStats) (found []Problem
 // shutdownProblems finds the holders of replicated volumes that may not send their final snapshots at a shutdown.
 func shutdownProblems(nodes []swarm.Node, stats ownapi.Stats) (found []Problem) {
 	for _, n := range stats.Nodes {
-		holdsCopied := func(s *state.VolumeSet) bool { return s.Holder == n.ID && s.Policy.Active() }
+		holdsCopied := func(s *state.VolumeSet) bool { return s.Holder == n.ID && s.Replicated() }
 		if n.ShutdownRisk == "" || !slices.ContainsFunc(stats.VolumeSets, holdsCopied) {
 			continue
 		}

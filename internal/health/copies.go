@@ -113,6 +113,7 @@ func (c *setCheck) holder() {
 			"is fenced: %s has lost its lease, so it blocks the volume's tasks from serving", c.name(c.Holder))
 	}
 	switch {
+	case !c.Policy.Active() && c.BackupOnly: // it is among the gaps, unless the user has stopped all backups
 	case !c.Policy.Active() && len(c.Users) > 0 && len(c.Places()) > 0:
 		c.add(Info, "snapshots", inspect,
 			"is no longer replicated, but its old snapshots are kept; set the label %s=0 to delete them",

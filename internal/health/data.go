@@ -182,7 +182,7 @@ func backupProblems(nodes []swarm.Node, stats ownapi.Stats, now time.Time) []Pro
 	managers := slices.DeleteFunc(slices.Clone(nodes), func(n swarm.Node) bool { return n.ManagerStatus == nil })
 	switch b := stats.Backups; {
 	case b == nil && len(managers) == 1 &&
-		slices.ContainsFunc(stats.VolumeSets, func(s *state.VolumeSet) bool { return s.Policy.Active() }):
+		slices.ContainsFunc(stats.VolumeSets, func(s *state.VolumeSet) bool { return s.Replicated() }):
 		p.Severity, p.Text = Info, "replicates volumes, but its services and secrets are stored on one manager only: "+
 			"back them up off-site with `meshswarm backup --outside FILE`"
 	case b == nil || b.Err == "":

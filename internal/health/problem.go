@@ -100,6 +100,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, shortageProblems(nodes, stats)...)
 	found = append(found, budgetProblems(nodes, stats.Nodes)...)
 	found = append(found, backupProblems(nodes, stats, now)...)
+	found = append(found, gapProblems(services, stats)...)
 	found = append(found, deployProblems(stats)...)
 	found = append(found, overlapProblems(stats)...)
 	found = append(found, refusalProblems(services, stats.Traffic)...)

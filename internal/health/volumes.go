@@ -79,19 +79,22 @@ func volumeProblems(nodes []swarm.Node, services []swarm.Service, stats ownapi.S
 func DataOn(nodeID string, uses []state.ServiceVolume, sets ...*state.VolumeSet) (out []string) {
 	var copied []string
 	for _, s := range sets {
-		if s.Holder != nodeID || len(s.Volumes) == 0 {
+		if s.Holder != nodeID || len(s.Volumes) == 0 || s.Unnamed {
 			continue
 		}
 		has := slices.ContainsFunc(s.Places(), func(id string) bool { return s.Copy(id).Snapshot != "" })
 		restore := "without this node, `meshswarm volume restore " + s.Volumes[0] + "` restores it from the last copy"
 		var text string
 		switch {
+		case has && s.BackupOnly:
+			text = "is backed up, but a drain does not move it: `meshswarm volume move " + s.Volumes[0] +
+				" --to NODE` does; " + restore
 		case has && s.Policy.Active():
 			text = "has copies: a drain moves it; " + restore
 		case has:
 			text = "is no longer replicated: `meshswarm volume move " + s.Volumes[0] + " --to NODE` moves it; " +
 				restore
-		case s.Policy.Active():
+		case s.Replicated():
 			text = "has no copy yet, so its data is only on this node: a drain moves it"
 		default:
 			continue

@@ -14,11 +14,23 @@ type BackupSetting struct {
 	Store string `json:"Store"`
 	// Key is the body that POST /meshswarm/backup takes.
 	Key json.RawMessage `json:"Key"`
+	// Volumes says whether the backups include volumes. Without it, a new setup does, and an existing one stays as it
+	// is. With it, Store and Key may be absent.
+	Volumes *bool `json:"Volumes,omitempty"`
+}
+
+// BackupOutcome is the response of POST /meshswarm/backups.
+type BackupOutcome struct {
+	state.BackupStatus
+	// Volumes is set if the backups include volumes.
+	Volumes bool `json:"Volumes,omitempty"`
+	// ReadOnly is set if the swarm was restored, and writes no backups yet.
+	ReadOnly bool `json:"ReadOnly,omitempty"`
 }
 
 // KeepBackups has the leader keep backups of the swarm in an outside store. It returns the outcome of the first one.
-func (c Client) KeepBackups(ctx context.Context, s BackupSetting) (state.BackupStatus, error) {
-	return call[state.BackupStatus](ctx, c, http.MethodPost, PathBackups, s)
+func (c Client) KeepBackups(ctx context.Context, s BackupSetting) (BackupOutcome, error) {
+	return call[BackupOutcome](ctx, c, http.MethodPost, PathBackups, s)
 }
 
 // StopBackups ends that. The backups in the store stay.

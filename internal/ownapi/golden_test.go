@@ -21,6 +21,7 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "snapshots", goldentest.JSON[SnapshotList]())
 	goldentest.Check(t, "failover", goldentest.JSON[Failover]())
 	goldentest.Check(t, "backup-setting", goldentest.JSON[BackupSetting]())
+	goldentest.Check(t, "backup-outcome", goldentest.JSON[BackupOutcome]())
 	goldentest.Check(t, "rebalance", goldentest.JSON[RebalanceResponse]())
 	goldentest.Check(t, "ingress-move", goldentest.JSON[IngressMove]())
 	goldentest.Check(t, "rotate", goldentest.JSON[RotateResponse]())

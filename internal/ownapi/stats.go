@@ -39,6 +39,8 @@ type Stats struct {
 	Backups *state.BackupStatus `json:"Backups,omitempty"`
 	// LostChanges is absent unless a repair has dropped changes, and no user has dismissed that.
 	LostChanges *LostChanges `json:"LostChanges,omitempty"`
+	// BackupGaps is what a recovery would lack. It is absent if the swarm has no off-site backups at all.
+	BackupGaps []state.BackupGap `json:"BackupGaps,omitempty"`
 	// Overlaps are the subnets of the swarm that nodes also have routes to.
 	Overlaps []Overlap `json:"Overlaps,omitempty"`
 	// MetricsAddr is where this manager should serve the swarm's metrics, and MetricsError why it cannot. Both are

@@ -2,6 +2,9 @@ package control
 
 import (
 	"context"
+	"crypto/subtle"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/docker/docker/api/server/httputils"
@@ -11,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/sched/volumeset"
 )
 
@@ -27,45 +31,143 @@ func (r request) keepBackups() (any, error) {
 	if err := httputils.ReadJSON(r.Request, &s); err != nil {
 		return nil, err
 	}
-	store, err := snapshot.ParseOutside([]byte(s.Store))
-	switch _, restored := r.view.Cluster().Restored(); {
-	case err != nil:
-		return nil, apierr.Invalid("the off-site store: %w", err)
-	case !backup.ValidRequest(s.Key) || len(s.Store)+len(s.Key) > maxBackupSetting:
-		return nil, apierr.Invalid("no key for the backups, or the request is too large")
-	case r.view.Level() < volumeset.FinalLevel:
-		return nil, apierr.Conflict("a node of the swarm runs an older meshswarm, which would make no backups: " +
+	if s.Volumes != nil && *s.Volumes && r.view.Level() < state.BackupLevel {
+		return nil, apierr.Conflict("a node of the swarm runs an older meshswarm, which would back up no volumes: " +
 			"upgrade all nodes first (`meshswarm doctor` names them)")
-	case restored:
-		return nil, apierr.Conflict("%w", snapshot.ErrReadOnly)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), firstBackupTime)
 	defer cancel()
+	onlyVolumes := s.Store == "" && s.Volumes != nil
+	if !onlyVolumes {
+		if err := r.checkBackupStore(ctx, s); err != nil {
+			return nil, err
+		}
+	}
+	var outcome ownapi.BackupOutcome
+	err := r.changeBackups(func(c *state.Cluster) error {
+		if c.Backups == nil && onlyVolumes {
+			return apierr.Conflict("the swarm has no off-site backups: set them up with `meshswarm backup " +
+				"--outside FILE`")
+		}
+		c.Backups = withSetting(c, s)
+		_, outcome.ReadOnly = c.Restored()
+		outcome.Volumes = c.Backups.Volumes
+		return nil
+	})
+	if err != nil || outcome.ReadOnly {
+		return outcome, err
+	}
+	outcome.BackupStatus = r.awaitBackup(ctx)
+	return outcome, nil
+}
+
+func (r request) checkBackupStore(ctx context.Context, s ownapi.BackupSetting) error {
+	store, err := snapshot.ParseOutside([]byte(s.Store))
+	switch {
+	case err != nil:
+		return apierr.Invalid("the off-site store: %w", err)
+	case !backup.ValidRequest(s.Key) || len(s.Store)+len(s.Key) > maxBackupSetting:
+		return apierr.Invalid("no key for the backups, or the request is too large")
+	case r.view.Level() < volumeset.FinalLevel:
+		return apierr.Conflict("a node of the swarm runs an older meshswarm, which would make no backups: " +
+			"upgrade all nodes first (`meshswarm doctor` names them)")
+	}
 	if _, err := store.Backups(ctx); err != nil {
-		return nil, apierr.Conflict("the leader cannot use the off-site store: %w", err)
+		return apierr.Conflict("the leader cannot use the off-site store: %w", err)
 	}
-	if err := r.setBackups(&state.Backups{Store: []byte(s.Store), Key: s.Key}); err != nil {
-		return nil, err
+	return nil
+}
+
+// withSetting returns a swarm's backups after a request. Only a new setup includes volumes without being asked to.
+func withSetting(c *state.Cluster, s ownapi.BackupSetting) *state.Backups {
+	b := state.Backups{Volumes: c.Level >= state.BackupLevel}
+	if c.Backups != nil {
+		b = *c.Backups
 	}
+	if s.Store != "" {
+		b.Store, b.Key, b.BackupStatus = []byte(s.Store), s.Key, state.BackupStatus{}
+	}
+	if s.Volumes != nil {
+		b.Volumes = *s.Volumes
+	}
+	return &b
+}
+
+// awaitBackup returns the outcome of the first backup.
+func (r request) awaitBackup(ctx context.Context) state.BackupStatus {
 	for v := r.cluster.Store().View(); ; v = r.cluster.Store().View() {
 		if b := v.Cluster().Backups; b != nil && b.BackupStatus != (state.BackupStatus{}) {
-			return b.BackupStatus, nil
+			return b.BackupStatus
 		}
 		if r.cluster.Store().WaitIndex(ctx, v.Index()+1) != nil {
-			return state.BackupStatus{Err: "it has not ended yet"}, nil
+			return state.BackupStatus{Err: "it has not ended yet"}
 		}
 	}
 }
 
-func (r request) stopBackups() (any, error) { return nil, r.setBackups(nil) }
+func (r request) stopBackups() (any, error) {
+	return nil, r.changeBackups(func(c *state.Cluster) error {
+		c.Backups = nil
+		return nil
+	})
+}
 
-func (r request) setBackups(b *state.Backups) error {
+func (r request) changeBackups(change func(*state.Cluster) error) error {
 	return r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		c := v.Cluster().Clone()
 		if c == nil {
 			return nil, apierr.Unavailable(TextPreparing)
 		}
-		c.Backups = b
+		if err := change(c); err != nil {
+			return nil, err
+		}
 		return []state.Op{updateOp(c, false)}, nil
 	})
+}
+
+// HasOffSiteBackups reports whether the swarm's state or one of its volumes goes to an off-site store.
+func HasOffSiteBackups(v state.View) bool {
+	if c := v.Cluster(); c != nil && c.Backups != nil {
+		return true
+	}
+	return slices.ContainsFunc(v.VolumeSets(), func(s *state.VolumeSet) bool { return s.Policy.Outside != "" })
+}
+
+// BackupGaps returns the volumes that a recovery would lack, if the swarm HasOffSiteBackups.
+func BackupGaps(v state.View, now time.Time) []state.BackupGap {
+	if !HasOffSiteBackups(v) {
+		return nil
+	}
+	return sched.VolumePlanner(v, now).BackupGaps()
+}
+
+// compareSwarmStore is compareSecret for the store of the swarm's backups.
+func compareSwarmStore(b *state.Backups, fingerprint string) (any, error) {
+	own, err := snapshot.ParseOutside(b.Store)
+	if err != nil || subtle.ConstantTimeCompare([]byte(fingerprint), []byte(own.Fingerprint())) != 1 {
+		return nil, apierr.Conflict("the swarm's backups use another store, key or credentials")
+	}
+	return ownapi.SecretComparison{Same: true}, nil
+}
+
+// backupNotes says if a service asks for the swarm's backup of its volumes, and does not get it.
+func backupNotes(v state.View, s *state.Service) (notes []string) {
+	c, labels := v.Cluster(), s.Spec.Labels
+	if c == nil || !state.WantsBackup(labels) || labels[state.LabelVolumeOutside] != "" {
+		return nil
+	}
+	if c.Backups.StoreID() == "" {
+		if labels[state.LabelVolumeBackup] == "true" {
+			notes = append(notes, fmt.Sprintf("service %s: its volumes are not backed up until you run `meshswarm "+
+				"backup --outside FILE --volumes`", s.Spec.Name))
+		}
+		return notes
+	}
+	for _, name := range state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec) {
+		if set := v.VolumeSetOf(name); set != nil && set.BackupOnly && state.Spreads(s, name) {
+			notes = append(notes, fmt.Sprintf("volume %s is no longer backed up, because service %s can have its own "+
+				"volume of that name on each node: see `meshswarm status`", name, s.Spec.Name))
+		}
+	}
+	return notes
 }

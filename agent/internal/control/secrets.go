@@ -113,6 +113,9 @@ func (b *Backend) RemoveSecret(id string) error {
 // changes. It reveals no more than UpdateSecret does. With the fingerprint of an outside store, it compares that
 // instead. A difference is then a conflict, so that clients can tell it from the answer of an older manager.
 func (r request) compareSecret() (any, error) {
+	if c := r.view.Cluster(); c != nil && r.object != "" && r.object == c.Backups.StoreID() {
+		return compareSwarmStore(c.Backups, r.URL.Query().Get("store"))
+	}
 	secret, err := findSecret(r.view, r.object)
 	if err != nil {
 		return nil, err

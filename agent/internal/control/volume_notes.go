@@ -39,12 +39,12 @@ func volumeWarnings(v state.View, s, old *state.Service) []string {
 			}
 		}
 	}
-	return append(notes, copyLosses(s, old)...)
+	return append(notes, copyLosses(v, s, old)...)
 }
 
 // copyLosses says which protection of a service's volumes an update ends. A deploy does that to labels that were added
 // by hand.
-func copyLosses(s, old *state.Service) (notes []string) {
+func copyLosses(v state.View, s, old *state.Service) (notes []string) {
 	was, _ := state.ParseCopyPolicy(old.Spec.Labels)
 	now, _ := state.ParseCopyPolicy(s.Spec.Labels)
 	lost := func(what, label, key string) {
@@ -56,7 +56,8 @@ func copyLosses(s, old *state.Service) (notes []string) {
 	} else if was.Failover > 0 && now.Failover == 0 {
 		lost("it no longer fails over automatically", state.LabelVolumeFailover, "failover")
 	}
-	if was.Outside != "" && now.Outside == "" {
+	hasSwarmStore := v.Cluster() != nil && v.Cluster().Backups.StoreID() != "" && state.WantsBackup(s.Spec.Labels)
+	if was.Outside != "" && now.Outside == "" && !hasSwarmStore {
 		lost("its snapshots are no longer backed up off-site", state.LabelVolumeOutside, "outside")
 	}
 	shortened := func(from, to, where string) {
@@ -83,9 +84,9 @@ func keepsLess(now, was string) bool {
 }
 
 func volumeNotes(v state.View, s *state.Service, isNew bool) []string {
-	notes := copyNotes(v, s)
+	notes := append(copyNotes(v, s), backupNotes(v, s)...)
 	for _, name := range state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec) {
-		if set := v.VolumeSetOf(name); set != nil {
+		if set := v.VolumeSetOf(name); set != nil && !set.BackupOnly {
 			if !state.RunsOnce(s) && !state.SharesVolumes(&s.Spec) {
 				notes = append(notes, fmt.Sprintf("volume %s has copies, so tasks of service %s start only on the "+
 					"node that holds it", name, s.Spec.Name))

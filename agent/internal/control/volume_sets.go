@@ -185,6 +185,9 @@ func (r request) giveUpVolume(name string, force bool) error {
 // deletesSnapshots reports whether removing a volume from a node ends a set of which nodes have snapshots.
 func (r request) deletesSnapshots(node, name string) bool {
 	s := r.view.VolumeSetOf(name)
+	if s != nil && s.BackupOnly && s.Copy(state.Outside).Snapshot != "" {
+		return false // nobody has asked for those on the node, and the off-site store keeps its own
+	}
 	if s == nil || !slices.ContainsFunc(s.Copies,
 		func(c state.VolumeCopy) bool { return c.Snapshot != "" && c.Node != state.Outside }) {
 		return false

@@ -316,15 +316,15 @@ func (s *set) stretch(v *state.VolumeSet) *disk.Stretch {
 
 // outside opens the set's repository outside.
 func (s *set) outside(ctx context.Context) (*snapshot.Repository, error) {
-	file, err := s.n.cfg.Outside(ctx, s.id)
+	grant, err := s.n.cfg.Outside(ctx, s.id)
 	if err != nil {
-		return nil, fmt.Errorf("get the secret of label %s: %w", state.LabelVolumeOutside, err)
+		return nil, fmt.Errorf("get the key of the off-site store: %w", err)
 	}
-	o, err := snapshot.ParseOutside(file)
+	store, err := snapshot.OpenGrant(grant, s.id)
 	if err != nil {
-		return nil, fmt.Errorf("the secret of label %s: %w", state.LabelVolumeOutside, err)
+		return nil, fmt.Errorf("open the off-site store: %w", err)
 	}
-	return o.Open(s.id), nil
+	return store, nil
 }
 
 // keep is a keeper's job: it reports its newest snapshot, which the holder may not live to do, and applies the

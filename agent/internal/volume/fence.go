@@ -249,6 +249,9 @@ func tasksOf(s *state.VolumeSet, a state.Assignments, self string) (tasks []stat
 
 // mounts reports whether a task mounts a volume of a set.
 func mounts(t state.AssignedTask, s *state.VolumeSet, hostname string) bool {
+	if s.BackupOnly && s.MovesWith(&t.Task) {
+		return true
+	}
 	node := swarm.NodeDescription{Hostname: hostname}
 	names := state.TaskVolumes(&t.Task, t.Spec.ContainerSpec, t.ServiceLabels, node)
 	return slices.ContainsFunc(names, func(name string) bool { return slices.Contains(s.Volumes, name) })

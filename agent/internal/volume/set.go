@@ -135,7 +135,7 @@ func (s *set) jobs(v *state.VolumeSet, fenced bool) map[string]job {
 		}
 		if v.Policy.Outside != "" {
 			add(func(ctx context.Context, v *state.VolumeSet) { s.copyTo(ctx, v, state.Outside) },
-				"outside", v.OutsideSecret, v.Policy.OutsideEvery, v.Dropped)
+				"outside", v.OwnKey, v.OutsideSecret, v.Policy.OutsideEvery, v.Dropped)
 		}
 		if followsWAL(v) {
 			add(s.followWAL, "follow WAL", v.Volumes, v.Policy.WAL)

@@ -61,7 +61,7 @@ func dispensable(v ownapi.SwarmVolume, stats ownapi.Stats) bool {
 		switch former := s.FormerOn(v.NodeID); {
 		case !slices.Contains(s.Volumes, v.Name):
 		case s.Holder == v.NodeID:
-			return !v.Away && (s.Policy.Active() || s.Change != nil)
+			return !v.Away && (s.Replicated() || s.Change != nil)
 		case former != nil:
 			return !former.Fork || v.Away // after a failover, the swarm has given up a lost node's data already
 		}

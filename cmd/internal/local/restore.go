@@ -38,7 +38,7 @@ func RestoreCommand(p *command.Program) *cli.Command {
 			flags.String(&from, "passphrase-file", swarm.PassphraseUsage),
 		},
 		Action: func(c *cli.Context) error {
-			in, path, err := openBackup(c, p, outside, id)
+			in, path, storeFile, err := openBackup(c, p, outside, id)
 			if in == nil {
 				return err
 			}
@@ -48,7 +48,7 @@ func RestoreCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			defer lock.Close()
-			about, err := agent.Restore(c.Context, dataDir, in,
+			about, err := agent.RestoreFrom(c.Context, dataDir, in, storeFile,
 				func() ([]byte, error) { return swarm.Passphrase(c.Context, p, from, false) })
 			if err != nil {
 				return fmt.Errorf("%s: %w", path, err)
@@ -59,31 +59,34 @@ func RestoreCommand(p *command.Program) *cli.Command {
 	}
 }
 
-// openBackup returns the backup that the command names, and its name. After a listing it returns neither, and no error.
-func openBackup(c *cli.Context, p *command.Program, outside, id string) (_ io.ReadCloser, name string, _ error) {
+// openBackup returns the backup that the command names, its name, and the file of its store if it has one. After a
+// listing it returns none of them, and no error.
+func openBackup(
+	c *cli.Context, p *command.Program, outside, id string,
+) (_ io.ReadCloser, name string, storeFile []byte, _ error) {
 	if !c.IsSet("outside") {
 		if c.IsSet("backup") {
-			return nil, "", errors.New("--backup needs --outside")
+			return nil, "", nil, errors.New("--backup needs --outside")
 		}
 		if err := command.ExactArgs(c, 1); err != nil {
-			return nil, "", err
+			return nil, "", nil, err
 		}
 		f, err := os.Open(c.Args().First())
 		if err != nil {
-			return nil, "", err
+			return nil, "", nil, err
 		}
-		return f, f.Name(), nil
+		return f, f.Name(), nil, nil
 	}
-	store, _, err := snapshot.ReadOutside(outside)
+	store, storeFile, err := snapshot.ReadOutside(outside)
 	if err := cmp.Or(command.ExactArgs(c, 0), err); err != nil {
-		return nil, "", err
+		return nil, "", nil, err
 	}
 	all, err := store.Backups(c.Context)
 	if err != nil {
-		return nil, "", err
+		return nil, "", nil, err
 	}
 	if len(all) == 0 {
-		return nil, "", fmt.Errorf("%s has no backups: `meshswarm backup --outside` makes them", store)
+		return nil, "", nil, fmt.Errorf("%s has no backups: `meshswarm backup --outside` makes them", store)
 	}
 	i := slices.IndexFunc(all, func(b snapshot.Backup) bool { return b.ID == id || id == "" })
 	switch {
@@ -91,17 +94,17 @@ func openBackup(c *cli.Context, p *command.Program, outside, id string) (_ io.Re
 		for _, b := range all {
 			fmt.Fprintf(p.Out, "%s  %s  swarm %.8s\n", b.ID, b.Time.Local().Format(time.DateTime), b.Swarm)
 		}
-		return nil, "", nil
+		return nil, "", nil, nil
 	case i < 0:
-		return nil, "", fmt.Errorf("%s has no backup %s: --backup list shows them", store, id)
+		return nil, "", nil, fmt.Errorf("%s has no backup %s: --backup list shows them", store, id)
 	case id == "" && slices.ContainsFunc(all, func(b snapshot.Backup) bool { return b.Swarm != all[0].Swarm }):
-		return nil, "", fmt.Errorf("%s has backups of several swarms: choose one from --backup list", store)
+		return nil, "", nil, fmt.Errorf("%s has backups of several swarms: choose one from --backup list", store)
 	}
 	data, err := store.ReadBackup(c.Context, all[i])
 	if err != nil {
-		return nil, "", err
+		return nil, "", nil, err
 	}
-	return io.NopCloser(bytes.NewReader(data)), "backup " + all[i].ID, nil
+	return io.NopCloser(bytes.NewReader(data)), "backup " + all[i].ID, storeFile, nil
 }
 
 func printRestored(p *command.Program, about agent.Backup, dataDir string) {
@@ -114,7 +117,7 @@ Start its manager, preferably at the address of a former one, where the other no
 
 Then look at `+"`meshswarm node ls`"+`: former managers come back as workers; remove those that are lost (%s was the one
 that made the backup). What was changed after the backup is lost; nodes removed and tokens rotated since then are valid
-again: remove and rotate them again.
+again: remove and rotate them again. `+"`meshswarm volume restore --all`"+` brings back the volumes of lost nodes.
 
 The swarm only reads its off-site stores until one of its former nodes returns, or you run
 `+"`meshswarm swarm take-over`"+`. In a drill, do not run that.

@@ -110,7 +110,7 @@ func leftOn(n swarm.Node, tasks []swarm.Task, sets []*state.VolumeSet) (left und
 		switch {
 		case s.Holder == n.ID && s.Change != nil, s.Arriving && s.FormerOn(n.ID) != nil:
 			left.moving = append(left.moving, s.Volumes...)
-		case s.Holder == n.ID && s.Policy.Active():
+		case s.Holder == n.ID && s.Replicated():
 			left.stuck = s
 		}
 	}

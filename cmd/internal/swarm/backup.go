@@ -18,7 +18,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/backup"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
@@ -29,24 +28,34 @@ const PassphraseUsage = "File with the passphrase or key, - for standard input (
 // BackupCommand is `backup`.
 func BackupCommand(p *command.Program) *cli.Command {
 	var from, outside string
-	var stop bool
+	var stop, volumes bool
 	return &cli.Command{
-		Name: "backup", Usage: "Write the swarm's state, without volumes and images, to an encrypted file",
+		Name: "backup", Usage: "Back up the swarm and its volumes off-site, or write its state to an encrypted file",
 		ArgsUsage: "FILE",
-		Description: "The file contains a consistent snapshot of the services, networks, secrets, configs, nodes, " +
-			"join tokens and the certificate authority. It does not include volumes or images: back those up " +
-			"separately.\n" +
-			"`meshswarm restore` restores the swarm from it. Any manager can make a backup, even one that has " +
-			"lost the others.\nWith --outside instead of FILE, the leader keeps backups in a bucket or directory, " +
-			"after each change.",
+		Description: "With --outside instead of FILE, the swarm keeps backups in a bucket or directory: of its state " +
+			"after each change, and\nof the volumes of all stacks every hour. Run it again to change the " +
+			"credentials. Images are not backed up.\n" +
+			"FILE gets a consistent snapshot of the services, networks, secrets, configs, nodes, join tokens and " +
+			"the certificate\nauthority, but no volumes. Any manager can write it, even one that has lost the " +
+			"others.\n`meshswarm restore` restores the swarm from either.",
 		Flags: []cli.Flag{
 			flags.String(&outside, "outside", "Keep backups in the directory or bucket that this file describes"),
 			flags.String(&from, "passphrase-file", PassphraseUsage),
 			flags.Bool(&stop, "stop", "Stop making off-site backups"),
+			flags.Bool(&volumes, "volumes", "Include the volumes of stacks in off-site backups, as new setups do; "+
+				"=false leaves them out"),
 		},
 		Action: func(c *cli.Context) error {
 			files := 1
-			if stop || c.IsSet("outside") {
+			var withVolumes *bool
+			if c.IsSet("volumes") {
+				withVolumes = &volumes
+			}
+			if withVolumes != nil && c.NArg() > 0 {
+				return errors.New("--volumes takes no argument, and a backup in a file has no volumes: use " +
+					"--outside, or `meshswarm volume export`")
+			}
+			if stop || c.IsSet("outside") || withVolumes != nil {
 				files = 0
 			}
 			if err := command.ExactArgs(c, files); err != nil {
@@ -60,11 +69,14 @@ func BackupCommand(p *command.Program) *cli.Command {
 				return errors.New("--stop cannot be combined with other flags")
 			case stop:
 				if err = ownapi.New(node).StopBackups(c.Context); err == nil {
-					fmt.Fprintln(p.Out, "The leader makes no off-site backups. Existing backups are kept.")
+					fmt.Fprintln(p.Out, "The swarm backs up neither its state nor its volumes, except for services "+
+						"with x-copies.outside. Existing backups are kept.")
 				}
 				return err
+			case c.IsSet("outside"):
+				return keepBackups(c.Context, p, node, outside, from, withVolumes)
 			case files == 0:
-				return keepBackups(c.Context, p, node, outside, from)
+				return switchVolumes(c.Context, p, node, withVolumes)
 			}
 			path := c.Args().First()
 			if err := checkReplaceable(path); err != nil {
@@ -80,6 +92,7 @@ func BackupCommand(p *command.Program) *cli.Command {
 			}
 			fmt.Fprintf(p.Out, "The backup of swarm %s at index %d is in %s.\nIt can only be opened with the "+
 				"passphrase or key: keep both, in different places.\n", about.SwarmID, about.Index, path)
+			fmt.Fprintln(p.Out, "It has no volumes or images: `meshswarm backup --outside` also backs up volumes.")
 			return nil
 		},
 	}
@@ -98,35 +111,10 @@ func newKey(
 	}
 	key, err := backup.NewKey(secret)
 	if err == nil && bytes.Contains(store, secret) {
-		err = errors.New("the store's file contains the same key, and workers receive that file: use another key for " +
-			"backups")
+		err = errors.New("the store's file contains the same key, and workers receive parts of that file: use " +
+			"another key for backups")
 	}
 	return key, err
-}
-
-func keepBackups(ctx context.Context, p *command.Program, node *client.Client, path, from string) error {
-	store, file, err := snapshot.ReadOutside(path)
-	if err != nil {
-		return err
-	}
-	key, err := newKey(ctx, p, node, from, file)
-	if err != nil {
-		return err
-	}
-	how, err := key.Request()
-	if err != nil {
-		return err
-	}
-	status, err := ownapi.New(node).KeepBackups(ctx, ownapi.BackupSetting{Store: string(file), Key: how})
-	if err != nil {
-		return err
-	}
-	if status.Err != "" {
-		return fmt.Errorf("the first backup has failed, and the leader keeps trying: %s", status.Err)
-	}
-	fmt.Fprintf(p.Out, "The first backup is in %s, and the leader adds one after each change.\nA recovery needs %s "+
-		"and the passphrase or key: keep both, but not on the swarm's machines.\n", store, path)
-	return nil
 }
 
 func takeOverCommand(p *command.Program) *cli.Command {

@@ -147,6 +147,10 @@ func checkSameStore(
 			"NAME", err, set.Policy.Outside)
 	case err != nil || same:
 		return err
+	case set.Policy.Outside == state.SwarmStore:
+		return fmt.Errorf("the swarm's backups use another store, key or credentials than %s, and the node would read "+
+			"and write there: run `meshswarm backup --outside %s` first, or restore with --as NAME", file,
+			output.ShellWord(file))
 	}
 	return fmt.Errorf("secret %s describes another store, key or credentials than %s, and the node would read and "+
 		"write there: run `meshswarm secret rotate %[1]s %[3]s` first, or restore with --as NAME",

@@ -66,7 +66,7 @@ func (c *snapshotChoice) explicitID() string {
 type store interface {
 	fmt.Stringer
 	Snapshots(ctx context.Context) (headers []snapshot.Header, unreadable int, err error)
-	Open(set string) *snapshot.Repository
+	Find(ctx context.Context, h *snapshot.Header) (*snapshot.Repository, error)
 }
 
 // catalog is the snapshots of the swarm's nodes, or of a store.
@@ -115,12 +115,18 @@ func listNodes(ctx context.Context, p *command.Program, volume string, replays b
 // findWAL sets the Reach of the snapshots of a store.
 func (c *catalog) findWAL(ctx context.Context, until time.Time) error {
 	c.until = until
-	sets := map[string][]snapshot.Header{}
+	runs := map[string][]snapshot.Header{} // a run is in one repository, and a set may have two
 	for _, s := range c.snapshots {
-		sets[s.Set] = append(sets[s.Set], s.Header)
+		if s.WAL != nil {
+			runs[s.Run()] = append(runs[s.Run()], s.Header)
+		}
 	}
-	for set, headers := range sets {
-		points, err := snapshot.Reaches(ctx, c.store.Open(set), headers, until)
+	for _, headers := range runs {
+		src, err := c.store.Find(ctx, &headers[0])
+		if err != nil {
+			return err
+		}
+		points, err := snapshot.Reaches(ctx, src, headers, until)
 		if err != nil {
 			return err
 		}
@@ -234,7 +240,11 @@ func (s *chosen) read(ctx context.Context, node, as string, sink snapshot.Sink) 
 	if s.catalog.store == nil {
 		return s.catalog.swarm.ReadWithWAL(ctx, s.volume, s.ID, node, as, s.upTo, sink)
 	}
-	src, names := s.catalog.store.Open(s.Set), map[string]string{s.volume: as}
+	src, err := s.catalog.store.Find(ctx, &s.Header)
+	if err != nil {
+		return err
+	}
+	names := map[string]string{s.volume: as}
 	if s.upTo.Index > 0 {
 		wal, err := snapshot.OpenWAL(ctx, src, []snapshot.Header{s.Header})
 		if err != nil {

@@ -35,7 +35,8 @@ func Command(p *command.Program) *cli.Command {
 		Subcommands: []*cli.Command{createCommand(p), exportCommand(p), filesCommand(p), importCommand(p),
 			inspectCommand(p), listCommand(p), moveCommand(p),
 			pruneCommand(p),
-			removeCommand(p), restoreCommand(p), snapshotCommand(p), snapshotsCommand(p), updateCommand(p)},
+			removeCommand(p), withAll(p, restoreCommand(p)), snapshotCommand(p), snapshotsCommand(p),
+			updateCommand(p)},
 	}
 }
 

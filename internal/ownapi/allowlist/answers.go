@@ -83,7 +83,7 @@ const (
 	setFields = `ID CreatedAt Volumes Users{Service Slot} Holder Epoch Arriving Keepers Problem:t OutsideEnded
 		Policy{Copies Every Pause Failover MaxAge FixedMaxAge AutoEvery AutoPause WAL Outside OutsideEvery}
 		Status{Size Stored Pause Err:t OverBudget Fenced Final Stopping Every WAL NoWAL:t}
-		Requests{Service Since Snapshot Err:t}
+		Requests{Service Since Snapshot Err:t} BackupOnly
 		Change{` + changeFields + `} Last{` + changeFields + `}
 		Copies{Node Snapshot SameAs Taken Sent Err:t Following WAL}
 		Former{Node Volumes Fork Err:t} Forks{Node Volume Time} Faults{Node Err:t} Contacts{Node Restart Orderly}`
@@ -133,7 +133,7 @@ const (
 		TrafficBudget{Size Used Refusals Refusing}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
-		Backups{Last Err:t} Rollbacks{*:t} LeftBehind{*}
+		Backups{Last Err:t} BackupGaps{Cause Name Service} Rollbacks{*:t} LeftBehind{*}
 		FailedDeploys{Stack Number Service Undone Stayed CanRollBack}
 		Webhooks{` + webhookFields + `} FailingDisks{*:t} MetricsError:t
 		Sites{Route ServiceID URL Requests Errors Latency Abandoned HungTask Cause OneClient}

@@ -1,6 +1,7 @@
 package validate
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -25,13 +26,16 @@ func validateCopies(spec *swarm.ServiceSpec) error {
 	if err != nil {
 		return apierr.Invalid("invalid %w", err)
 	}
-	if !policy.Active() {
+	if !policy.Active() && spec.Labels[state.LabelVolumeBackup] != "true" {
 		return nil
 	}
 	for _, label := range []string{state.LabelVolumeKeep, state.LabelVolumeOutsideKeep} {
 		if _, err := snapshot.ParseKeep(spec.Labels[label]); err != nil {
 			return apierr.Invalid("invalid label %s: %w", label, err)
 		}
+	}
+	if !policy.Active() {
+		return validateBackupLabels(spec.Labels)
 	}
 	if policy.Keepers != "" {
 		if err := sched.CheckConstraints(strings.Split(policy.Keepers, ",")); err != nil {
@@ -73,6 +77,19 @@ func validateCopies(spec *swarm.ServiceSpec) error {
 	return nil
 }
 
+// validateBackupLabels checks the labels of a service whose snapshots go only to the store of the swarm's backup.
+func validateBackupLabels(labels map[string]string) error {
+	withStore := maps.Clone(labels)
+	withStore[state.LabelVolumeOutside] = state.SwarmStore
+	if _, fixed := labels[state.LabelVolumeEvery]; !fixed {
+		withStore[state.LabelVolumeEvery] = "1s" // it follows the interval outside
+	}
+	if _, err := state.ParseCopyPolicy(withStore); err != nil {
+		return apierr.Invalid("invalid %w", err)
+	}
+	return nil
+}
+
 // checkCopies refuses copies that the swarm cannot make.
 func checkCopies(v state.View, s *state.Service) error {
 	for _, key := range []string{state.LabelVolumeOutsideEvery, state.LabelVolumeOutsideKeep, state.LabelSharedBinds} {
@@ -80,6 +97,10 @@ func checkCopies(v state.View, s *state.Service) error {
 			return apierr.Invalid("label %s: a node of the swarm runs an older meshswarm, which would ignore it: "+
 				"upgrade all nodes first (`meshswarm doctor` names them)", key)
 		}
+	}
+	if _, ok := s.Spec.Labels[state.LabelVolumeBackup]; ok && v.Level() < state.BackupLevel {
+		return apierr.Invalid("label %s: a node of the swarm runs an older meshswarm, which does not know it: upgrade "+
+			"all nodes first (`meshswarm doctor` names them)", state.LabelVolumeBackup)
 	}
 	policy, _ := state.ParseCopyPolicy(s.Spec.Labels)
 	if (policy.AutoPause || policy.WAL != state.WALOff) && v.Level() < state.AdaptLevel {

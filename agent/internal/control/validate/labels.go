@@ -31,7 +31,8 @@ func isUnknownHabit(h state.Habit) bool {
 func validateOwnLabels(s *swarm.ServiceSpec) error {
 	for k, value := range s.Labels {
 		switch {
-		case k == state.LabelKeepUnnamed || k == state.LabelSharedBinds || k == state.LabelProbe:
+		case k == state.LabelKeepUnnamed, k == state.LabelSharedBinds, k == state.LabelProbe,
+			k == state.LabelVolumeBackup:
 			if value != "true" && value != "false" {
 				return apierr.Invalid(`invalid label %s=%q: must be "true" or "false"`, k, value)
 			}
@@ -59,7 +60,8 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 				return err
 			}
 		case strings.HasPrefix(k, volumeLabels) && k != state.LabelVolumeWait:
-			others := append(state.CopyLabels(), state.LabelSharedBinds, state.LabelVolumePlacement)
+			others := append(state.CopyLabels(), state.LabelSharedBinds, state.LabelVolumePlacement,
+				state.LabelVolumeBackup)
 			return apierr.Invalid("unknown label %s: for volumes there are %s, %s", k, state.LabelVolumeWait,
 				strings.ReplaceAll(strings.Join(others, ", "), volumeLabels, "."))
 		case k == state.LabelUpdateTimeout:

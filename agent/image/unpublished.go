@@ -1,0 +1,72 @@
+package image
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// originTime limits one search of Unpublished.Among, which a request for statistics waits for.
+	originTime = 3 * time.Second
+	// originRetry is when an image is looked for again that no manager had.
+	originRetry = 30 * time.Second
+)
+
+// Unpublished finds the images that exist only on the swarm's nodes. It is safe for concurrent use.
+type Unpublished struct {
+	Exchange *Exchange
+	// HidesOrigin is as in SecondCopies.
+	HidesOrigin func(ctx context.Context) bool
+
+	mu    sync.Mutex
+	known map[string]origin // by name; never changed, only replaced
+}
+
+type origin struct {
+	onlyHere bool
+	expires  time.Time
+}
+
+// Among returns those of the images that a manager has, and no registry. pullable is asked if the engine cannot tell.
+func (u *Unpublished) Among(
+	ctx context.Context, names []string, pullable func(ctx context.Context, name string) bool, now time.Time,
+) []string {
+	ctx, cancel := context.WithTimeout(ctx, originTime)
+	defer cancel()
+	u.mu.Lock()
+	before := u.known
+	u.mu.Unlock()
+	origins := make([]origin, len(names))
+	each(len(names), func(i int) {
+		if origins[i] = before[names[i]]; !now.Before(origins[i].expires) {
+			origins[i] = u.look(ctx, names[i], pullable, now)
+		}
+	})
+	known, found := map[string]origin{}, map[string]bool{}
+	for i, name := range names {
+		if known[name] = origins[i]; origins[i].onlyHere {
+			found[name] = true
+		}
+	}
+	u.mu.Lock()
+	u.known = known
+	u.mu.Unlock()
+	return slices.Sorted(maps.Keys(found))
+}
+
+func (u *Unpublished) look(
+	ctx context.Context, name string, pullable func(context.Context, string) bool, now time.Time,
+) origin {
+	found, use, err := Lookup(ctx, u.Exchange.cfg.Engine, name)
+	if err == nil && use == "" {
+		found, err = u.Exchange.findOnce(ctx, name)
+	}
+	if err != nil { // second copies go to managers first, so an image that only a worker has is on its way
+		return origin{expires: now.Add(originRetry)}
+	}
+	onlyHere := found.Local || u.HidesOrigin(ctx) && !pullable(ctx, name)
+	return origin{onlyHere: onlyHere, expires: now.Add(recheck)}
+}

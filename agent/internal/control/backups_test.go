@@ -1,0 +1,33 @@
+package control
+
+import (
+	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func TestBackupSetting(t *testing.T) {
+	const level = state.BackupLevel
+	stateOnly, whole := &state.Backups{Store: []byte("old")}, &state.Backups{Store: []byte("old"), Volumes: true}
+	rotate, without := ownapi.BackupSetting{Store: "new"}, ownapi.BackupSetting{Store: "new", Volumes: new(false)}
+	for name, c := range map[string]struct {
+		level   int
+		before  *state.Backups
+		request ownapi.BackupSetting
+		store   string
+		volumes bool
+	}{
+		"a new setup":                 {level, nil, rotate, "new", true},
+		"a new setup beside 0.4":      {level - 1, nil, rotate, "new", false},
+		"a new setup without volumes": {level, nil, without, "new", false},
+		"new credentials for 0.4's":   {level, stateOnly, rotate, "new", false},
+		"new credentials":             {level, whole, rotate, "new", true},
+		"volumes are added":           {level, stateOnly, ownapi.BackupSetting{Volumes: new(true)}, "old", true},
+	} {
+		got := withSetting(&state.Cluster{Level: c.level, Backups: c.before}, c.request)
+		if string(got.Store) != c.store || got.Volumes != c.volumes {
+			t.Errorf("%s: store %s, volumes %t", name, got.Store, got.Volumes)
+		}
+	}
+}

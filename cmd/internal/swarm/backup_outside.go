@@ -1,0 +1,126 @@
+package swarm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/health"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// planTime is how long the command waits for the leader to assign the volumes' backups.
+const planTime = 3 * time.Second
+
+const deletionWarning = "A node that uploads a volume gets the store's credentials, so it can delete all backups: " +
+	"turn on versioning for the\nbucket, or take snapshots of the directory.\n"
+
+// keepBackups sets up off-site backups. volumes is nil if the user has not chosen.
+func keepBackups(ctx context.Context, p *command.Program, node *client.Client, path, from string, volumes *bool) error {
+	store, file, err := snapshot.ReadOutside(path)
+	if errors.Is(err, snapshot.ErrKey) {
+		return fmt.Errorf("%w\nOnly for a store without backups, make a key with `openssl rand -base64 32`", err)
+	} else if err != nil {
+		return err
+	}
+	key, err := newKey(ctx, p, node, from, file)
+	if err != nil {
+		return err
+	}
+	how, err := key.Request()
+	if err != nil {
+		return err
+	}
+	outcome, err := setBackups(ctx, node, ownapi.BackupSetting{Store: string(file), Key: how, Volumes: volumes})
+	switch {
+	case err != nil:
+		return err
+	case outcome.ReadOnly:
+		fmt.Fprintf(p.Out, "The swarm reads its backups from %s. It writes there after `meshswarm swarm take-over`.\n",
+			store)
+		return nil
+	case outcome.Err != "":
+		return fmt.Errorf("the first backup has failed, and the leader keeps trying: %s", outcome.Err)
+	}
+	fmt.Fprintf(p.Out, "The first backup of the swarm's state is in %s, and the leader adds one after each change.\n",
+		store)
+	printCoverage(ctx, p, node, outcome.Volumes)
+	fmt.Fprintf(p.Out, "A recovery needs %s and the passphrase or key: keep both, but not on the swarm's machines.\n",
+		path)
+	return nil
+}
+
+// switchVolumes includes volumes in the backups that are set up, or leaves them out.
+func switchVolumes(ctx context.Context, p *command.Program, node *client.Client, include *bool) error {
+	outcome, err := setBackups(ctx, node, ownapi.BackupSetting{Volumes: include})
+	if err == nil {
+		printCoverage(ctx, p, node, outcome.Volumes)
+	}
+	return err
+}
+
+func setBackups(ctx context.Context, node *client.Client, s ownapi.BackupSetting) (ownapi.BackupOutcome, error) {
+	outcome, err := ownapi.New(node).KeepBackups(ctx, s)
+	if err == nil && s.Volumes != nil && *s.Volumes && !outcome.Volumes {
+		err = errors.New("the leader runs an older meshswarm, and backs up only the swarm's state: upgrade all " +
+			"nodes, and run `meshswarm backup --volumes`")
+	}
+	return outcome, err
+}
+
+// printCoverage says which volumes are backed up, and what a recovery would lack.
+func printCoverage(ctx context.Context, p *command.Program, node *client.Client, includesVolumes bool) {
+	stats, err := settledStats(ctx, node)
+	var uploaded []string
+	for _, s := range stats.VolumeSets {
+		if s.Policy.Outside != "" {
+			uploaded = append(uploaded, s.Volumes...)
+		}
+	}
+	if includesVolumes {
+		fmt.Fprintln(p.Out, "The volumes of all present and future stacks are backed up, by default every hour. Their "+
+			"nodes also keep the\nsnapshots, which takes disk space. `x-backup: false` leaves a service out.")
+	} else {
+		fmt.Fprintln(p.Out, "Volumes are backed up only if their service has x-copies.outside. `meshswarm backup "+
+			"--volumes` includes all stacks.")
+	}
+	if len(uploaded) > 0 {
+		fmt.Fprintf(p.Out, "Volumes with off-site backups (`meshswarm volume ls` shows their ages): %s\n",
+			health.OneLine(strings.Join(uploaded, ", ")))
+	}
+	if err != nil {
+		fmt.Fprintf(p.Err, "WARNING: run `meshswarm status` to see what a recovery would lack: %v\n", err)
+	}
+	gaps := health.BackupGaps(stats)
+	if len(gaps) > 0 {
+		fmt.Fprintln(p.Out, "A recovery would lack:")
+	}
+	for _, g := range gaps {
+		fmt.Fprintf(p.Out, "  %s\n      %s\n", health.OneLine(g.Kind+" "+g.Name+" "+g.Text), health.OneLine(g.Command))
+	}
+	if includesVolumes || len(uploaded) > 0 {
+		fmt.Fprint(p.Out, deletionWarning)
+	}
+}
+
+// settledStats returns the statistics once the volume sets follow the new setting, or after planTime.
+func settledStats(ctx context.Context, node *client.Client) (ownapi.Stats, error) {
+	for began := time.Now(); ; {
+		stats, err := ownapi.New(node).Stats(ctx)
+		settled := err == nil
+		for _, g := range stats.BackupGaps {
+			settled = settled && g.Cause != state.GapNotYet
+		}
+		if settled || time.Since(began) > planTime || ctxtime.Sleep(ctx, planTime/20) != nil {
+			return stats, err
+		}
+	}
+}

@@ -1,0 +1,40 @@
+package volume
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func TestLostSets(t *testing.T) {
+	var nodes []swarm.Node
+	for _, is := range []swarm.NodeState{swarm.NodeStateReady, swarm.NodeStateDown, swarm.NodeStateUnknown} {
+		nodes = append(nodes, swarm.Node{ID: string(is), Status: swarm.NodeStatus{State: is}})
+	}
+	set := func(name, holder, service string) *state.VolumeSet {
+		return &state.VolumeSet{
+			Volumes: []string{name}, Holder: holder, Users: []state.VolumeUser{{Service: service, Slot: 1}},
+			Policy: state.CopyPolicy{Outside: state.SwarmStore}, Unnamed: name == "kept",
+		}
+	}
+	moving := set("moving", "down", "other")
+	moving.Policy = state.CopyPolicy{}
+	sets := []*state.VolumeSet{set("kept", "down", "app"), set("fine", "ready", "app"), set("a", "down", "db"),
+		set("b", "removed", "db"), set("silent", "unknown", "other"), moving}
+	names := func(sets []*state.VolumeSet) string {
+		var all []string
+		for _, s := range sets {
+			all = append(all, s.Name())
+		}
+		return strings.Join(all, " ")
+	}
+	if lost, unsure := lostSets(sets, nodes); names(lost) != "a b kept" || names(unsure) != "silent" {
+		t.Errorf("lost: %s; unsure: %s", names(lost), names(unsure))
+	}
+	if kept, a := siblingsNode(sets[0], sets, nodes), siblingsNode(sets[2], sets, nodes); kept != "ready" || a != "" {
+		t.Errorf("the sets go to %q and %q", kept, a)
+	}
+}
