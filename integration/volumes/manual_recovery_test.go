@@ -54,6 +54,42 @@ func (m *manual) checkRestores(t *testing.T) {
 	}
 }
 
+// blogFiles are in a named and in a kept unnamed volume of a service that asks for no copies.
+var blogFiles = []string{"/srv/uploads/picture", pgdata + "/draft"}
+
+// backUpEverything deploys a second stack, and turns on the swarm's backup: at first as 0.4 would have.
+func (m *manual) backUpEverything(t *testing.T) {
+	shows, file := showing(t, m.Lab), m.block(t, "Choose what is backed up", 0)
+	m.deploy(t, "blog", strings.ReplaceAll(file, "example/blog", "postgres:17\n    command: [sleep, 1d]\n"+
+		"    stop_grace_period: 0s"))
+	for _, name := range blogFiles {
+		m.exec(t, "blog_app", "sh", "-c", "echo saved >"+name)
+	}
+	m.exec(t, "blog_thumbnails", "sh", "-c", "echo small >/srv/cache/picture")
+	task := m.On(t, 1, "service", "ps", "--quiet", "blog_app")
+	setup := m.block(t, offSite, 1)
+	m.RunCommands(t, 1, strings.TrimSpace(setup)+" --volumes=false")
+	shows("blog_uploads is not in the off-site backup", "status")
+	out := m.RunCommands(t, 1, setup)
+	for _, want := range []string{"volume blog_uploads is not in", "runs image postgres:17", "versioning"} {
+		if !strings.Contains(out, want) {
+			t.Errorf("the repeated command lacks %q:\n%s", want, out)
+		}
+	}
+
+	if out := m.On(t, 1, "backup", "--volumes"); !strings.Contains(out, "blog_cache is not in the off-site backup") {
+		t.Errorf("the command does not name the volume that is left out:\n%s", out)
+	}
+	kept := m.RunCommands(t, 1, `meshswarm volume ls --quiet | grep '^blog_app.*unnamed'`)
+	m.RunCommands(t, 1, "meshswarm volume snapshot blog_uploads\nmeshswarm volume snapshot "+kept)
+	m.RunCommands(t, 1, "meshswarm volume export --outside outside.conf blog_uploads | tar xO ./picture | grep saved")
+	m.RunCommands(t, 1, "! meshswarm volume snapshots --outside outside.conf blog_cache")
+	if now := m.On(t, 1, "service", "ps", "--quiet", "blog_app"); now != task {
+		t.Errorf("the backup has replaced task %s with %s", task, now)
+	}
+	m.RunCommands(t, 1, setup) // its state backup has the new sets
+}
+
 func (m *manual) workerIsLeft(t *testing.T) {
 	const heading, keeper = "Recover data from a surviving worker", 3
 	m.Control(t, "kill", "node1", "node2")
@@ -78,6 +114,11 @@ func (m *manual) swarmIsLost(t *testing.T) {
 	m.NodesAre(t, 1, "node1 Down ", "node2 Down ", "node3 Down ")
 	m.RunCommands(t, 1, restore)
 	m.wantNotes(t, "shop_db", "first moved restored last")
+	for _, name := range blogFiles {
+		if got := m.exec(t, "blog_app", "busybox", "cat", name); got != "saved" {
+			t.Errorf("%s has %q", name, got)
+		}
+	}
 	shows := showing(t, m.Lab)
 	shows("cannot be copied to the off-site store", "status")
 	shows("cannot write its off-site backup", "status")
@@ -86,6 +127,8 @@ func (m *manual) swarmIsLost(t *testing.T) {
 	}
 
 	m.RunCommands(t, 1, last)
+	m.RunCommands(t, 1, "meshswarm volume rm --force blog_cache")
+	m.exec(t, "blog_thumbnails", "sh", "-c", "[ ! -e /srv/cache/picture ]")
 	m.note(t, "shop_db", "recovered")
 	m.RunCommands(t, 1, "meshswarm volume snapshot shop_pgdata")
 	m.wantExported(t, 1, "recovered", "shop_pgdata --outside outside.conf")

@@ -20,6 +20,7 @@ const (
 	exampleID = "4c0e0300ea30"
 	// These headings have blocks for several steps.
 	database, offSite = "Keep a database's data", "Set up off-site backups in S3"
+	ownStore          = "Give a service its own store"
 )
 
 // postgres17 has the layout of the official image: a VOLUME, and an entry point that begins as root, needs a password,
@@ -71,7 +72,7 @@ func TestManual(t *testing.T) {
 	}
 	m.block(t, offSite, 0) // conf has these lines
 	m.write(t, map[string]string{
-		"outside.conf": conf, "backup.key": "correct horse battery", "image/Dockerfile": postgres17,
+		"outside.conf": conf, "image/Dockerfile": postgres17,
 	})
 	m.LoadArchive(t, lab.EngineHost(t), images.Postgres)
 	m.RunCommands(t, 1, "meshswarm build -t postgres:17 image\nmeshswarm image save -o images.tar postgres:17")
@@ -177,7 +178,7 @@ func (m *manual) volumes(t *testing.T) {
 	m.run(t, database, 1)
 	m.note(t, "db", "kept")
 	m.run(t, "List, create and remove volumes", 0, "volume prune", "volume prune --force")
-	m.run(t, offSite, 2)
+	m.run(t, ownStore, 1)
 	m.only(t, 1, 2, 3)
 	out := m.run(t, "Pinned services with the same volume name", 0, "IMAGE", "--detach postgres:17 sleep 1d")
 	if !strings.Contains(out, "kv2 gets a new, empty volume kv") {
@@ -249,7 +250,7 @@ func (m *manual) copies(t *testing.T) {
 
 func (m *manual) snapshots(t *testing.T) {
 	m.On(t, 1, "node", "update", "--availability", "drain", "node1") // node2 is the keeper
-	m.deploy(t, "shop", m.block(t, offSite, 1))
+	m.deploy(t, "shop", m.block(t, ownStore, 0))
 	const heading = "Take a snapshot now"
 	m.first = strings.TrimSpace(m.run(t, heading, 0))
 	m.run(t, "Restore into a new volume", 0, exampleID, m.first)
@@ -266,7 +267,7 @@ func (m *manual) snapshots(t *testing.T) {
 	m.wantNotes(t, "shop_db", "first moved")
 	m.note(t, "shop_db", "restored")
 	second := strings.TrimSpace(m.RunCommands(t, 1, "meshswarm volume snapshot shop_pgdata"))
-	if out := m.run(t, offSite, 3); !strings.Contains(out, "before the restore of "+m.first+" (kept)") {
+	if out := m.run(t, offSite, 2); !strings.Contains(out, "before the restore of "+m.first+" (kept)") {
 		t.Errorf("the files from before the restore are not outside:\n%s", out)
 	}
 	m.checkRestores(t)
@@ -279,7 +280,7 @@ func (m *manual) snapshots(t *testing.T) {
 	shows := showing(t, m.Lab)
 	shows("shop_pgdata-fork-", "status")
 	shows("off-site with `meshswarm backup --outside FILE`", "status")
-	m.run(t, "Back up the state automatically", 0)
+	m.backUpEverything(t)
 	m.note(t, "shop_db", "last")
 	m.RunCommands(t, 1, "meshswarm volume snapshot shop_pgdata")
 	m.run(t, heading, 1, exampleID, second)
