@@ -2,33 +2,27 @@ package health
 
 import (
 	"fmt"
+	"path"
+	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// BackupGaps returns a problem for each volume, directory and image that a recovery from the off-site stores would
+// BackupGaps returns a problem for each volume, bind mount and image that a recovery from the off-site stores would
 // lack. It includes the volumes of services that have opted out, which `status` leaves alone.
-func BackupGaps(stats ownapi.Stats) (found []Problem) {
+func BackupGaps(services []swarm.Service, stats ownapi.Stats) (found []Problem) {
 	for _, g := range stats.BackupGaps {
 		found = append(found, gapProblem(g, stats.Backups != nil))
 	}
-	for _, path := range stats.Paths {
-		if path.Kind != state.PathDirectory || stats.Backups == nil {
-			continue
-		}
-		p := Problem{
-			Severity: Warning, Kind: KindService, Name: path.Service, Topic: "backup " + path.Service + " " + path.Path,
-			Text: "has files in the directory " + path.Path + ", which is not in the off-site backup: move them to " +
-				"a named volume, or give the service `x-backup: false`",
-			Command: "meshswarm service ps " + path.Service,
-		}
-		if !slices.Contains(found, p) {
-			found = append(found, p)
+	for i := range services {
+		if stats.Backups != nil {
+			found = append(found, bindGaps(&services[i], stats.Paths)...)
 		}
 	}
 	return found
@@ -36,16 +30,38 @@ func BackupGaps(stats ownapi.Stats) (found []Problem) {
 
 // gapProblems is BackupGaps without what users have decided.
 func gapProblems(services []swarm.Service, stats ownapi.Stats) []Problem {
-	optedOut := func(name string) bool {
-		return slices.ContainsFunc(services, func(s swarm.Service) bool {
-			return s.Spec.Name == name && s.Spec.Labels[state.LabelVolumeBackup] == "false"
-		})
-	}
 	stats.BackupGaps = slices.DeleteFunc(slices.Clone(stats.BackupGaps),
 		func(g state.BackupGap) bool { return g.Cause == state.GapOptedOut })
-	stats.Paths = slices.DeleteFunc(slices.Clone(stats.Paths),
-		func(p state.NodePath) bool { return optedOut(p.Service) })
-	return BackupGaps(stats)
+	return BackupGaps(services, stats)
+}
+
+// systemPath matches the sources of bind mounts that belong to the machine, and hold no data of a service.
+var systemPath = regexp.MustCompile(`^/((dev|proc|sys|run|var/run|tmp/\.X11-unix)(/.*)?|etc/(localtime|timezone))?$`)
+
+// bindGaps names the bind mounts to which a service can write. Only in a directory that the swarm has created for it
+// are the files known to be the service's own.
+func bindGaps(s *swarm.Service, paths []state.NodePath) (found []Problem) {
+	if s.Spec.Labels[state.LabelVolumeBackup] == "false" || s.Spec.Labels[state.LabelSharedBinds] == "true" {
+		return nil
+	}
+	for _, m := range state.WritableMounts(&s.Spec.TaskTemplate) {
+		source := path.Clean(m.Source)
+		if m.Type != mount.TypeBind || systemPath.MatchString(source) {
+			continue
+		}
+		p := Problem{
+			Severity: Info, Kind: KindService, ID: s.ID, Name: s.Spec.Name, Topic: "backup " + m.Target,
+			Text: "can write to the bind mount " + source + ", which is not in the off-site backup: keep its data " +
+				"in a named volume, or mount it read-only",
+			Command: "meshswarm service ps " + s.Spec.Name,
+		}
+		isCreated := func(at state.NodePath) bool { return at.Kind == state.PathDirectory && at.Path == source }
+		if slices.ContainsFunc(paths, isCreated) {
+			p.Severity = Warning
+		}
+		found = append(found, p)
+	}
+	return found
 }
 
 // gapProblem words a gap. hasBackups says that `backup --outside` is set up; otherwise only services have stores.

@@ -4,6 +4,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -26,20 +29,29 @@ func TestGapProblems(t *testing.T) {
 		if got := strings.TrimSpace(p.Severity + " " + p.Command); got != want {
 			t.Errorf("%s: status shows %q, want %q", cause, got, want)
 		}
-		if len(BackupGaps(stats)) != 1 {
+		if len(BackupGaps(nil, stats)) != 1 {
 			t.Errorf("%s: the backup command does not name it", cause)
 		}
 	}
 }
 
-func TestDirectoriesAreNotBackedUp(t *testing.T) {
-	path := state.DataPath{Kind: state.PathDirectory, Path: "/srv/db", Service: "db"}
-	stats := ownapi.Stats{Paths: []state.NodePath{{DataPath: path, NodeID: "a"}, {DataPath: path, NodeID: "b"}}}
-	if found := BackupGaps(stats); len(found) > 0 {
-		t.Errorf("without backups: %+v", found)
-	}
-	stats.Backups = &state.BackupStatus{}
-	if found := BackupGaps(stats); len(found) != 1 || !strings.Contains(found[0].Text, "/srv/db") {
-		t.Errorf("with backups: %+v", found)
+func TestBindGaps(t *testing.T) {
+	created := state.NodePath{DataPath: state.DataPath{Kind: state.PathDirectory, Path: "/srv/db"}}
+	for source, want := range map[string]string{
+		"/srv/db": Warning, "/home/ada/shop/data": Info, "/devices": Info,
+		"/var/run/docker.sock": "", "/etc/localtime": "", "/dev/shm": "", "/": "",
+	} {
+		services := make([]swarm.Service, 1)
+		services[0].Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{
+			Mounts: []mount.Mount{{Type: mount.TypeBind, Source: source, Target: "/data"}},
+		}
+		stats := ownapi.Stats{Paths: []state.NodePath{created}}
+		if found := BackupGaps(services, stats); len(found) > 0 {
+			t.Errorf("%s without backups: %+v", source, found)
+		}
+		stats.Backups = &state.BackupStatus{}
+		if got := append(BackupGaps(services, stats), Problem{})[0]; got.Severity != want {
+			t.Errorf("%s: %+v", source, got)
+		}
 	}
 }

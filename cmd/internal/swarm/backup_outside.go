@@ -1,12 +1,14 @@
 package swarm
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"time"
 
+	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
@@ -96,10 +98,11 @@ func printCoverage(ctx context.Context, p *command.Program, node *client.Client,
 		fmt.Fprintf(p.Out, "Volumes with off-site backups (`meshswarm volume ls` shows their ages): %s\n",
 			health.OneLine(strings.Join(uploaded, ", ")))
 	}
-	if err != nil {
+	services, unlisted := node.ServiceList(ctx, swarm.ServiceListOptions{})
+	if err := cmp.Or(err, unlisted); err != nil {
 		fmt.Fprintf(p.Err, "WARNING: run `meshswarm status` to see what a recovery would lack: %v\n", err)
 	}
-	gaps := health.BackupGaps(stats)
+	gaps := health.BackupGaps(services, stats)
 	if len(gaps) > 0 {
 		fmt.Fprintln(p.Out, "A recovery would lack:")
 	}
