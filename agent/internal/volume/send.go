@@ -82,7 +82,8 @@ func (to *sender) deliver(ctx context.Context, h snapshot.Header) (wait time.Dur
 			to.settled(report, h.ID, nil)
 			return 0, nil
 		}
-		if wait := time.Until(to.at.Add(to.v.Policy.OutsideEvery)); wait > 0 && final.snapshot != h.ID {
+		beginsRun := h.Run() != "" && h.Run() != to.last.Run() // no WAL follows until it has arrived
+		if wait := time.Until(to.at.Add(to.v.Policy.OutsideEvery)); wait > 0 && final.snapshot != h.ID && !beginsRun {
 			return wait, nil
 		}
 	}

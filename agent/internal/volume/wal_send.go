@@ -134,10 +134,8 @@ func (to *walSender) step(ctx context.Context) (again bool, err error) {
 		to.run, to.next = start.Run, start.Index
 		return true, nil
 	}
-	v, _ := to.view()
 	wasComplete := !to.caughtUp.Before(to.sent)
-	if to.place == state.Outside && run.live() && wasComplete &&
-		time.Since(to.sent) < max(walOutsideEvery, v.Policy.OutsideEvery) {
+	if run.live() && wasComplete && time.Since(to.sent) < to.interval() {
 		return false, nil
 	}
 	b, err := to.repository().WALFrom(ctx, to.run, to.next)

@@ -108,7 +108,7 @@ func (w *testSwarm) repository(node string) snapshot.Source {
 func TestWALReplacesSnapshots(t *testing.T) {
 	w := withPostgres(t, state.WALAlone, func(*fakePostgres) {})
 	first := w.following("keeper", "")
-	w.withStore(func(*state.CopyPolicy) {})
+	w.withStore(func(p *state.CopyPolicy) { p.OutsideEvery = time.Hour })
 	w.following(state.Outside, "")
 	store, _ := snapshot.ParseOutside([]byte(w.outside))
 	for range 5 { // each batch for the store takes an interval of the snapshots
@@ -123,6 +123,7 @@ func TestWALReplacesSnapshots(t *testing.T) {
 	w.postgres(func(p *fakePostgres) { p.restarted = true })
 	second := w.following("keeper", first)
 	w.commit("after the restart", w.repository("keeper"))
+	w.following(state.Outside, first)
 	w.postgres(func(p *fakePostgres) { p.unread, p.records = []byte("a burst"), maxReplayRecords+1 })
 	w.following("keeper", second)
 
