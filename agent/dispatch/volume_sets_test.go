@@ -53,6 +53,12 @@ func TestVolumeSets(t *testing.T) {
 			t.Errorf("at level %d, the holder's stop is stored: %t", level, stored)
 		}
 	}
+	change(f, f.store.View().VolumeSet("set").Clone(), func(s *state.VolumeSet) {
+		s.Change = &state.HolderChange{Kind: state.ChangeFailover, To: "n2", Source: "n2"}
+	})
+	if _, err := keeper.client.Content(t.Context(), request); err != nil {
+		t.Errorf("the target of a failover: %v", err)
+	}
 	contact := state.VolumeSetReport{Set: "set", Epoch: 1, Contact: &state.KeeperContact{Restart: "1"}}
 	for _, level := range []int{4, state.AdaptLevel} {
 		f.setLevel(level)
@@ -62,12 +68,6 @@ func TestVolumeSets(t *testing.T) {
 		if stored := f.store.View().VolumeSet("set").Contacts; (len(stored) == 1) != (level == state.AdaptLevel) {
 			t.Errorf("at level %d, these contacts are stored: %+v", level, stored)
 		}
-	}
-	change(f, f.store.View().VolumeSet("set").Clone(), func(s *state.VolumeSet) {
-		s.Change = &state.HolderChange{Kind: state.ChangeFailover, To: "n2", Source: "n2"}
-	})
-	if _, err := keeper.client.Content(t.Context(), request); err != nil {
-		t.Errorf("the target of a failover: %v", err)
 	}
 	change(f, f.store.View().VolumeSet("set").Clone(), func(s *state.VolumeSet) { s.Keepers, s.Change = nil, nil })
 	polltest.Until(t, "the set only on the holder", func() bool {

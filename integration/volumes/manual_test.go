@@ -44,6 +44,8 @@ var elsewhere = map[string]string{
 	"Cluster volumes in Compose files":     "TestClusterVolumes",
 	"Dump a database before each snapshot": "TestCommandBeforeSnapshot",
 	"Protect backups against deletion":     "a command of AWS",
+	"PostgreSQL loses seconds":             "TestFaults in integration/copies",
+	"Return to a point in time":            "TestOperations in integration/copies",
 	"Stop all machines":                    "a message",
 	"Back up the state to a file":          "integration/recovery",
 	"Replace a lost manager":               "integration/recovery",

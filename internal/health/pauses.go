@@ -21,15 +21,13 @@ func (c *setCheck) overBudget(command string) {
 		c.Status.Err, state.LabelVolumePause, state.PauseAuto)
 }
 
-// pauses shows the pause and the interval once they exceed the defaults.
+// pauses shows the pause and the interval once the pause is no longer brief.
 func (c *setCheck) pauses(command string) {
 	pause, every := c.Status.Pause.Round(10*time.Millisecond), max(c.Policy.Every, c.Status.Every)
-	isLong := pause > briefPause
-	isRare := c.Status.Every > 0 && c.Status.WAL == "" // with WAL, rare snapshots are the rule
 	percent := 100 * pause.Seconds() / max(every, pause).Seconds()
 	const costs = "pauses its tasks for %s for each snapshot, "
 	switch {
-	case len(c.Users) == 0 || !isLong && !isRare:
+	case len(c.Users) == 0 || pause <= briefPause:
 	case c.Policy.AutoEvery:
 		c.add(Info, "pause", command, costs+"and takes one every %s, so that pauses stay below 1%% of the time",
 			pause, every)

@@ -21,9 +21,9 @@ func TestPauses(t *testing.T) {
 		want   string
 	}{
 		"within the defaults": {auto, status{Pause: s / 4}, ""},
-		"rare because of WAL": {auto, status{Pause: s / 4, Every: 60 * m, WAL: "data"}, ""},
-		"a longer interval": {auto, status{Pause: s, Every: 2 * m},
-			"info: pauses its tasks for 1s for each snapshot, and takes one every 2m0s"},
+		"a noisy machine":     {auto, status{Pause: s, Every: 2 * m}, ""},
+		"a longer interval": {auto, status{Pause: 3 * s, Every: 6 * m},
+			"info: pauses its tasks for 3s for each snapshot, and takes one every 6m0s"},
 		"a longer pause": {auto, status{Pause: 10 * s, Every: 60 * m, WAL: "data"},
 			"info: pauses its tasks for 10s for each snapshot, and takes one every 1h0m0s"},
 		"a fixed interval that is long enough": {policy{Every: 60 * m, AutoPause: true}, status{Pause: 10 * s},
