@@ -159,14 +159,20 @@ func (u usage) hourSince(earlier usage) usage {
 func killHolders(b *testing.B, all []*contender) {
 	holders := make([]int, len(all))
 	for i, c := range all {
-		lab.Eventually(b, patience, "the holder obeys the short wait", func() error {
+		began := time.Now()
+		lab.Eventually(b, 2*patience, "the holder obeys the short wait, and sends any WAL", func() error {
 			set := c.awaitCopies(time.Time{})
 			holders[i] = c.numbers[set.Holder]
 			if set.Obeyed.Wait != failoverWait {
 				return fmt.Errorf("%+v", set.Obeyed)
 			}
-			return nil
+			if set.Policy.WAL == state.WALOff {
+				return nil
+			}
+			_, err := c.postgres.followed(set.Keepers)
+			return err
 		})
+		b.Logf("%s: protected after a wait of %v", c.name, time.Since(began).Round(time.Second))
 		c.serving(c.clients)
 	}
 	all[0].must("", ctxtime.Sleep(b.Context(), rand.N(time.Minute)))
