@@ -166,7 +166,7 @@ func (s *set) takeNext(ctx context.Context, v *state.VolumeSet) error {
 		return err
 	}
 	if current, _ := s.view(); followsWAL(current) && !postponed(err) {
-		s.wal.noteAttempt(run)
+		s.wal.noteAttempt(run, s.paused)
 	}
 	s.tell(v, func(r *state.VolumeSetReport) {
 		s.taken = taken{outcome{h.ID, err}, v.Epoch, lull}

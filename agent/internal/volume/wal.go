@@ -19,6 +19,8 @@ const (
 	// A snapshot is also due after this much WAL, which keeps a replay within seconds. The size is that of PostgreSQL's
 	// own limit for a recovery, the default of max_wal_size.
 	maxReplayBytes, maxReplayRecords = 1 << 30, 10_000_000
+	// pausesAhead is how many pauses the writers may still have to make up for when a run gets its first snapshot.
+	pausesAhead = 3
 	// positionTime is how long a snapshot waits for the position of the WAL.
 	positionTime = 30 * time.Second
 )
@@ -57,6 +59,8 @@ type walState struct {
 	// tried is the run as it was before the last attempt at a snapshot, which has ended at attempted.
 	tried     walRun
 	attempted time.Time
+	// rested is when the writers will have made up for all pauses.
+	rested time.Time
 	// starts has, by place, where the WAL begins for the last snapshot that the place has got.
 	starts map[string]*snapshot.WALStart
 	// refusing has the places that are up, but do not take the WAL.
@@ -154,8 +158,11 @@ func (t *walTie) committed(h snapshot.Header) {
 }
 
 // noteAttempt records the end of an attempt at a snapshot, which began with the WAL as in run.
-func (w *walState) noteAttempt(run walRun) {
-	w.update(func() { w.tried, w.attempted = run, time.Now() })
+func (w *walState) noteAttempt(run walRun, pause time.Duration) {
+	w.update(func() {
+		w.tried, w.attempted = run, time.Now()
+		w.rested = w.attempted.Add(max(time.Until(w.rested), 0) + restPerPause*pause)
+	})
 }
 
 // current returns the last run.
@@ -178,11 +185,15 @@ func (w *walState) needsSnapshot(v *state.VolumeSet) bool {
 	if !w.looked {
 		return v.Policy.WAL == state.WALOn && w.attempted.IsZero()
 	}
-	gap := walSnapshotGap
-	if w.base.Run != "" { // else the last snapshot was taken before the server was ready
-		gap = max(gap, restPerPause*v.Status.Pause)
+	if !w.run.live() || !w.run.outgrows(w.base) || !w.run.outgrows(w.tried) {
+		return false
 	}
-	return w.run.live() && w.run.outgrows(w.base) && w.run.outgrows(w.tried) && time.Since(w.attempted) >= gap
+	// Until a run has a snapshot, its commits are in no copy. So only a server that keeps restarting waits for that.
+	var ahead time.Duration
+	if w.run.Run != w.base.Run {
+		ahead = pausesAhead * restPerPause * v.Status.Pause
+	}
+	return time.Since(w.attempted) >= walSnapshotGap && time.Until(w.rested) <= ahead
 }
 
 // replacesSnapshot reports whether a snapshot that is due in turn can wait, because the WAL has all changes.

@@ -198,3 +198,19 @@ func TestFailoverWithWAL(t *testing.T) {
 		t.Errorf("%+v has restored %.100q, want snapshot %s until %v", c, restored, id, whole.Time)
 	}
 }
+
+func TestSnapshotForNewRun(t *testing.T) {
+	w, v := newWALState(), &state.VolumeSet{Status: state.HolderStatus{Pause: time.Second}}
+	w.looked = true
+	for start := range 5 {
+		w.run = walRun{WALStart: snapshot.WALStart{Run: snapshot.NewRun()}}
+		if got, want := w.needsSnapshot(v), start <= pausesAhead; got != want {
+			t.Errorf("start %d gets a snapshot at once: %t", start, got)
+		}
+		w.noteAttempt(w.run, v.Status.Pause)
+		w.base = w.run
+		if w.run.bytes = maxReplayBytes + 1; w.needsSnapshot(v) {
+			t.Error("a long replay does not wait for the end of the rest")
+		}
+	}
+}
