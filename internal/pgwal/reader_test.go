@@ -151,7 +151,8 @@ func TestOpen(t *testing.T) {
 			s := newServer(t)
 			check(t, c.change(s))
 			s.save()
-			if _, err := s.open(); (err == nil) != (c.why == "") || err != nil && !strings.Contains(err.Error(), c.why) {
+			_, err := s.open()
+			if (err == nil) != (c.why == "") || err != nil && !strings.Contains(err.Error(), c.why) {
 				t.Errorf("got %v, want %q", err, c.why)
 			}
 		})

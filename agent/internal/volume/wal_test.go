@@ -143,9 +143,10 @@ func TestSnapshotsGoOnWithoutWAL(t *testing.T) {
 		change func(*fakePostgres)
 		why    string
 	}{
-		"unsound":                     {state.WALAlone, func(p *fakePostgres) { p.unsound = errors.New("a standby") }, "a standby"},
-		"other files":                 {state.WALAlone, func(p *fakePostgres) { p.found.Other = "data-1/upload" }, "data-1/upload"},
-		"no database":                 {state.WALOn, func(p *fakePostgres) { p.found.Dirs = nil }, "no data directory"},
+		"unsound":     {state.WALAlone, func(p *fakePostgres) { p.unsound = errors.New("a standby") }, "a standby"},
+		"other files": {state.WALAlone, func(p *fakePostgres) { p.found.Other = "data-1/upload" }, "data-1/upload"},
+		"no database": {state.WALOn, func(p *fakePostgres) { p.found.Dirs = nil }, "no data directory"},
+
 		"other files, with the label": {state.WALOn, func(p *fakePostgres) { p.found.Other = "data-1/upload" }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -28,7 +28,8 @@ type Request struct {
 	// Sudo allows the steps that need root. Password is for sudo.
 	Sudo     bool   `json:"Sudo,omitempty"`
 	Password string `json:"Password,omitempty"`
-	// WantSteps has the machine announce each of those steps, in a Result with only Step. Those of 0.4 list them in Notes.
+	// WantSteps has the machine announce each of those steps, in a Result with only Step. Those of 0.4 list them in
+	// Notes.
 	WantSteps bool `json:"WantSteps,omitempty"`
 }
 

@@ -119,8 +119,8 @@ func awaitUnitsNode(ctx context.Context, s systemd, dataDir string) (datadir.Own
 func noteUnit(ctx context.Context, p *command.Program, dataDir string) {
 	s := newSystemd()
 	if s.isWrittenFor(dataDir) && s.startsAtBoot(ctx) {
-		fmt.Fprintf(p.Err, "note: the node runs outside of its systemd unit, which a shutdown would wait for. To move it "+
-			"there: %s\n", bootOnCommand(dataDir))
+		fmt.Fprintf(p.Err, "note: the node runs outside of its systemd unit, which a shutdown would wait for. "+
+			"To move it there: %s\n", bootOnCommand(dataDir))
 	}
 }
 

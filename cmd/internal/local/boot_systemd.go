@@ -90,7 +90,8 @@ func OutdatedUnit(dataDir string) (path string, outdated bool) {
 // isWrittenFor reports whether `boot on` has written the unit for a data directory.
 func (s systemd) isWrittenFor(dataDir string) bool {
 	text, _ := os.ReadFile(s.path)
-	return strings.HasPrefix(string(text), bootMark) && strings.Contains(string(text), quoteWords([]string{dataDir}, "%%"))
+	return strings.HasPrefix(string(text), bootMark) &&
+		strings.Contains(string(text), quoteWords([]string{dataDir}, "%%"))
 }
 
 // Lingers reports whether this account's systemd runs while nobody is logged in.

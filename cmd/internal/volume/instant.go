@@ -66,7 +66,8 @@ func furthest(s ownapi.Snapshot) (ownapi.Snapshot, snapshot.WALPoint) {
 			best = point
 		}
 	}
-	s.Nodes = slices.DeleteFunc(slices.Clone(s.Nodes), func(node string) bool { return s.Reach[node].Index < best.Index })
+	hasLess := func(node string) bool { return s.Reach[node].Index < best.Index }
+	s.Nodes = slices.DeleteFunc(slices.Clone(s.Nodes), hasLess)
 	return s, best
 }
 
@@ -96,7 +97,8 @@ func latest(list []ownapi.Snapshot, until time.Time) (ownapi.Snapshot, error) {
 	if at := instantOf(best); !until.IsZero() && until.Sub(at) > timeTolerance {
 		rounded := at.Add(time.Second).Truncate(time.Second)
 		return best, fmt.Errorf("there is no WAL for %s. The last state before that is from %s: to restore it, use "+
-			"--time %s", until.Local().Format(zonedTime), at.Local().Format(zonedTime), rounded.Local().Format(time.RFC3339))
+			"--time %s", until.Local().Format(zonedTime), at.Local().Format(zonedTime),
+			rounded.Local().Format(time.RFC3339))
 	}
 	return best, nil
 }

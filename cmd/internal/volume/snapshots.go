@@ -95,7 +95,9 @@ func (c *snapshotChoice) list(ctx context.Context, p *command.Program, volume st
 }
 
 // listNodes is list for the swarm's nodes.
-func listNodes(ctx context.Context, p *command.Program, volume string, replays bool, until time.Time) (*catalog, error) {
+func listNodes(
+	ctx context.Context, p *command.Program, volume string, replays bool, until time.Time,
+) (*catalog, error) {
 	node, err := p.Client()
 	if err != nil {
 		return nil, err

@@ -42,8 +42,8 @@ func exportCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "export", Usage: "Write the files of a volume as a tar archive", ArgsUsage: "VOLUME",
 		Description: "The archive is crash-consistent: running tasks are paused for a moment. If that takes longer " +
-			"than --pause, their files are read while they change, with a warning. With --snapshot, --time, --outside or " +
-			"--data-dir it exports a snapshot instead; the last two need no swarm.",
+			"than --pause, their files are read while they change, with a warning. With --snapshot, --time, " +
+			"--outside or --data-dir it exports a snapshot instead; the last two need no swarm.",
 		Flags: []cli.Flag{
 			choice.dataDirFlag(),
 			flags.String(&on, "node", "Node to read from, if several have a volume of this name"),
