@@ -3,6 +3,7 @@ package stats
 import (
 	"io"
 	"strings"
+	"time"
 
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -25,8 +26,8 @@ var volumeMetrics = []metric[*state.VolumeSet]{
 }
 
 var copyMetrics = []metric[state.VolumeCopy]{
-	{"timestamp_seconds", "When the copy's snapshot was taken, 0 for none.",
-		func(c state.VolumeCopy) float64 { return float64(max(c.Taken.Unix(), 0)) }},
+	{"timestamp_seconds", "When the copy's snapshot was taken or its last WAL was read, 0 for none.",
+		func(c state.VolumeCopy) float64 { return float64(max(c.UpTo(time.Time{}).Unix(), 0)) }},
 	{"sent_bytes", "Bytes that were sent for it.", func(c state.VolumeCopy) float64 { return float64(c.Sent) }},
 	{"failing", "1 while newer snapshots do not arrive.", func(c state.VolumeCopy) float64 { return one(c.Err != "") }},
 }
@@ -49,11 +50,24 @@ func (s *snapshot) writeVolumes(w io.Writer) {
 		sets = append(sets, series[*state.VolumeSet]{labels("volume", volumes, "node", name(set.Holder)), set})
 		for _, id := range set.Places() {
 			text := labels("volume", volumes, "node", name(id), "node_id", id)
-			copies = append(copies, series[state.VolumeCopy]{text, set.Copy(id)})
+			c := set.Copy(id)
+			c.WAL = c.UpTo(s.lastHeard(set.Holder))
+			copies = append(copies, series[state.VolumeCopy]{text, c})
 		}
 	}
 	if len(sets) > 0 {
 		write(w, "volume", volumeMetrics, sets)
 		write(w, "volume_copy", copyMetrics, copies)
 	}
+}
+
+// lastHeard returns until when a node is known to have run. It is zero for a node that was removed.
+func (s *snapshot) lastHeard(id string) time.Time {
+	switch n := s.view.Node(id); {
+	case n.Answers():
+		return s.time
+	case n != nil:
+		return n.Down
+	}
+	return time.Time{}
 }

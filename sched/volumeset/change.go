@@ -172,6 +172,11 @@ func (p *Planner) handOver(s *state.VolumeSet, to string, fork bool) (others []s
 			s.Keepers = slices.Insert(s.Keepers, 0, s.Holder)
 		}
 	}
+	for i, c := range s.Copies {
+		if c.Following { // the WAL ends with its holder
+			s.Copies[i].Following, s.Copies[i].WAL = false, c.UpTo(p.lastHeard(s))
+		}
+	}
 	s.Holder, s.Arriving, s.Contacts = to, true, nil
 	s.Status = state.HolderStatus{Size: s.Status.Size, Pause: s.Status.Pause, Every: s.Status.Every}
 	s.Epoch = max(s.Epoch, s.Later) + 1

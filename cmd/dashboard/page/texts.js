@@ -139,6 +139,7 @@ export const t = {
   },
   resources: {
     size: 'Size', copies: 'Copies', outside: 'off-site', noCopy: 'none yet', moving: 'moving to',
+    upToDate: 'up to date',
     with: (others) => `with ${others}`,
     ingress: 'ingress', internal: 'internal', attachable: 'attachable', away: 'node away',
     values: 'Values are never shown here.', containers: (count) => n(count, 'container'),

@@ -47,11 +47,18 @@ export const Networks = () => html`
       usersColumn,
     ]} />`;
 
-/** @typedef {{Node: string, Taken?: string, Err?: string}} Copy */
+/** @typedef {{Node: string, Taken?: string, WAL?: string, Following?: boolean, Err?: string}} Copy */
 /**
  * @typedef {{Volumes: string[], Holder: string, Copies?: Copy[], Status?: {Size?: number}, Change?: {To: string}}}
  *   VolumeSet
  */
+
+/** @param {{copy: Copy}} props */
+function CopyAge({ copy }) {
+  if (copy.Following) return html`${t.resources.upToDate}`;
+  if (!copy.Taken) return html`${t.resources.noCopy}`;
+  return html`<${Ago} time=${Math.max(Date.parse(copy.Taken), Date.parse(copy.WAL ?? copy.Taken))} />`;
+}
 
 /** @param {{set?: VolumeSet}} props */
 function Copies({ set }) {
@@ -59,7 +66,7 @@ function Copies({ set }) {
     ${(set?.Copies ?? []).filter((c) => c.Node !== set?.Holder).map((c) => html`
       <span class=${c.Err ? 'error' : ''} title=${c.Err}>
         ${c.Node === 'outside' ? t.resources.outside : html`<${NodeLink} id=${c.Node} />`}${' '}
-        <small>${c.Taken ? html`<${Ago} time=${Date.parse(c.Taken)} />` : t.resources.noCopy}</small>${' '}
+        <small><${CopyAge} copy=${c} /></small>${' '}
       </span>`)}
     ${set?.Change && html`<small>${t.resources.moving}</small> <${NodeLink} id=${set.Change.To} />`}`;
 }
