@@ -373,10 +373,11 @@ func (s *VolumeSet) CopiesText(name func(id string) string, now time.Time) strin
 	var list []string
 	for _, id := range s.Places() {
 		c, text := s.Copy(id), "none yet"
-		if c.Following {
+		// A holder that is lost or has stopped may not have been able to report that a copy has fallen behind.
+		if holderRuns := len(s.Contacts) == 0 && !s.Status.Stopping; c.Following && holderRuns {
 			text = "up to date"
 		} else if c.Snapshot != "" {
-			text = max(now.Sub(c.UpTo(now)), 0).Round(time.Second).String() + " old"
+			text = max(now.Sub(c.UpTo(s.heardBy(id))), 0).Round(time.Second).String() + " old"
 		}
 		if c.Err != "" {
 			text += ", failing"
@@ -387,6 +388,14 @@ func (s *VolumeSet) CopiesText(name func(id string) string, now time.Time) strin
 		list = append(list, c.Name()+" to "+name(c.To)+" ("+string(c.Phase)+")")
 	}
 	return strings.Join(list, ", ")
+}
+
+// heardBy returns when a keeper last heard from a holder that is down, or zero.
+func (s *VolumeSet) heardBy(keeper string) time.Time {
+	if i := slices.IndexFunc(s.Contacts, func(c KeeperContact) bool { return c.Node == keeper }); i >= 0 {
+		return s.Contacts[i].Heard
+	}
+	return time.Time{}
 }
 
 // Name names a change like the command that has begun it.

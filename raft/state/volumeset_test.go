@@ -169,3 +169,21 @@ func TestRecoveredVolumeSet(t *testing.T) {
 		t.Errorf("a holder that has the later snapshots, too: %+v", got)
 	}
 }
+
+// A copy counts as up to date only while its holder could report otherwise.
+func TestCopiesTextWithWAL(t *testing.T) {
+	now := time.Unix(3600, 0)
+	for want, change := range map[string]func(*VolumeSet){
+		"b (up to date)": func(*VolumeSet) {},
+		"b (1m0s old)":   func(s *VolumeSet) { s.Contacts = []KeeperContact{{Node: "b", Heard: now.Add(-time.Minute)}} },
+		"b (10m0s old)":  func(s *VolumeSet) { s.Status.Stopping = true },
+	} {
+		s := &VolumeSet{Keepers: []string{"b"}, Copies: []VolumeCopy{
+			{Node: "b", Snapshot: "1", Taken: time.Unix(1, 0), Following: true, WAL: now.Add(-10 * time.Minute)},
+		}}
+		change(s)
+		if got := s.CopiesText(func(id string) string { return id }, now); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

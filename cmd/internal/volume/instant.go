@@ -17,6 +17,9 @@ import (
 // distance means that there is none for that time.
 const timeTolerance = time.Minute
 
+// idleTolerance is how much earlier it may be without a warning. An idle database records its state each 10 s.
+const idleTolerance = 12 * time.Second
+
 func (c *snapshotChoice) timeFlag() cli.Flag {
 	return flags.String(&c.time, "time", `Use PostgreSQL's WAL until this time, such as "2026-05-01 14:30:05", `+
 		"or 10m for ten minutes ago")

@@ -64,6 +64,7 @@ func restoreCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return err
 			}
+			from.warnIfEarly(p)
 			set, err := swarm.VolumeSet(ctx, name)
 			if err != nil && ownapi.StatusOf(err) != http.StatusNotFound {
 				return suggestDataDir(ctx, node, err)
@@ -108,10 +109,11 @@ func restoreInPlace(ctx context.Context, p *command.Program, node *client.Client
 	var until time.Time
 	if !snapshot.ValidID(c.id) || c.time != "" {
 		c.asTaken = true // with all its WAL, the newest snapshot is the present state
-		from, err := c.choose(patient(ctx, p), p, name)
+		from, err := c.chooseAnywhere(patient(ctx, p), p, name)
 		if err != nil {
 			return err
 		}
+		from.warnIfEarly(p)
 		c.id, until = from.ID, from.upTo.Time
 	}
 	set, err := ownapi.New(node).RestoreUntil(ctx, name, c.id, until)
@@ -130,6 +132,20 @@ func restoreInPlace(ctx context.Context, p *command.Program, node *client.Client
 			list.Snapshots[i].ID)
 	}
 	return nil
+}
+
+// chooseAnywhere is choose for a restore in place, which can read both the nodes and the store of --outside.
+func (c snapshotChoice) chooseAnywhere(ctx context.Context, p *command.Program, name string) (*chosen, error) {
+	first, err := c.choose(ctx, p, name)
+	if c.file == "" {
+		return first, err
+	}
+	c.file = ""
+	onNodes, lacking := c.choose(ctx, p, name)
+	if lacking == nil && (err != nil || instantOf(onNodes.Snapshot).After(instantOf(first.Snapshot))) {
+		return onNodes, nil
+	}
+	return first, err
 }
 
 // checkSameStore refuses a file that differs from the set's secret: the next holder reads from the secret's store, and
@@ -177,6 +193,7 @@ func exportSnapshot(
 	if err != nil {
 		return err
 	}
+	from.warnIfEarly(p)
 	return writeArchive(p, to, func(w io.Writer) error {
 		tar := snapshot.NewTarWriter(w, "")
 		defer tar.Close()

@@ -53,11 +53,17 @@ func restoreAll(ctx context.Context, p *command.Program, node *client.Client, on
 	if err != nil {
 		return err
 	}
+	for i, n := range nodes { // a swarm that was just restored still shows its former nodes as ready
+		isSilent := func(s ownapi.NodeStats) bool { return s.ID == n.ID && !s.Reporting }
+		if n.Status.State == swarm.NodeStateReady && slices.ContainsFunc(stats.Nodes, isSilent) {
+			nodes[i].Status.State = swarm.NodeStateUnknown
+		}
+	}
 	lost, unsure := lostSets(stats.VolumeSets, nodes)
 	var failed []error
 	for _, s := range unsure {
-		failed = append(failed, fmt.Errorf("volume %s is on a node that is neither ready nor down: wait a moment, and "+
-			"run the command again", s.Name()))
+		failed = append(failed, fmt.Errorf("volume %s is on a node that does not answer, but is not down yet: wait "+
+			"a moment, and run the command again", s.Name()))
 	}
 	for _, s := range lost {
 		if len(s.Users) == 0 {

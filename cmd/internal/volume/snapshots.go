@@ -228,6 +228,16 @@ func (c *snapshotChoice) choose(ctx context.Context, p *command.Program, volume 
 	return &chosen{Snapshot: best, catalog: all, volume: volume, upTo: upTo}, nil
 }
 
+// warnIfEarly says so if the chosen state is well before --time.
+func (s *chosen) warnIfEarly(p *command.Program) {
+	at := instantOf(s.Snapshot)
+	if early := s.catalog.until.Sub(at); early > idleTolerance {
+		fmt.Fprintf(p.Err, "WARNING: the last state before that time is from %s, so any writes of the next %s are "+
+			"missing. An off-site store gets the WAL up to a minute after the nodes.\n", at.Local().Format(zonedTime),
+			early.Round(time.Second))
+	}
+}
+
 // String says which snapshot it is, and how old.
 func (s *chosen) String() string {
 	if at := s.upTo.Time; !at.IsZero() {

@@ -86,7 +86,8 @@ const (
 		Requests{Service Since Snapshot Err:t} BackupOnly
 		Change{` + changeFields + `} Last{` + changeFields + `}
 		Copies{Node Snapshot SameAs Taken Sent Err:t Following WAL}
-		Former{Node Volumes Fork Err:t} Forks{Node Volume Time} Faults{Node Err:t} Contacts{Node Restart Orderly}`
+		Former{Node Volumes Fork Err:t} Forks{Node Volume Time} Faults{Node Err:t}
+		Contacts{Node Restart Orderly Heard}`
 
 	volumeFields = `Name Driver Scope CreatedAt Labels:l UsedBy NodeID Node Away Set{` + setFields + `}
 		ClusterVolume{` + metaFields + `Spec{Group Availability AccessMode{Scope Sharing}} Info{CapacityBytes}
