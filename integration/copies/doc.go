@@ -11,6 +11,7 @@
 //
 // All do only a few rounds by default. For more, run `make setup images engine`, and then:
 //
+//	go run ./integration/images/load meshswarm-example/postgres-newest:1
 //	go test ./integration/copies -run Faults/snapshots -timeout 0 -v -args -rounds 100 -seed 2
 //	go test ./integration/copies -run Faults/WAL -timeout 0 -v -args -postgres debian,newest -swarms 2 -faults 25
 //	go test ./integration/copies -run Operations -timeout 0 -v -args -operations 300 -seed 7

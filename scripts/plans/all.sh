@@ -72,6 +72,7 @@ stage builds gotest ./integration/builds
 stage projects gotest ./integration/projects
 stage systemd gotest ./integration/systemd
 if command -v micromamba >/dev/null; then
+  stage newest-image go run ./integration/images/load meshswarm-example/postgres-newest:1 # labs have no network
   stage newest-postgres gotest ./integration/copies -run Faults/WAL -args -postgres newest -seed 2
 fi
 MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 stage integration gotest -p 4 -skip "$alone" "${together[@]}"
